@@ -12,9 +12,9 @@ import (
 )
 
 // newFS is a file system of which nothing is applied: all state is overlay.
-func newFS(t *testing.T, size uint64) (*FS, *keptLog) {
+func newFS(t *testing.T, size uint64) (*FS, *recordingLog) {
 	t.Helper()
-	log := &keptLog{}
+	log := &recordingLog{}
 	fs, err := Open(t.Context(), Config{Log: log, State: log, Epoch: 1, Incarnation: 1, Session: 7, NewSession: true, Size: size,
 		Now: time.Now, Logger: slog.New(slog.DiscardHandler)}, true)
 	require.NoError(t, err)
@@ -56,12 +56,12 @@ func TestACLAndMode(t *testing.T) {
 		return fs.SetXattr(&Caller{}, a.Ino, meta.XattrAccessACL, acl.Append(nil), flags)
 	}
 	is(0o2755, nil)
-	n := len(log.kept)
+	n := len(log.appended)
 	require.NoError(t, set(forUser5(6), 0))
 	is(0o2761, forUser5(6))
 	chmod(0o2741)
 	is(0o2741, forUser5(4))
-	require.Len(t, log.kept, n+2)
+	require.Len(t, log.appended, n+2)
 	size, mode := uint64(100), uint32(0o2771)
 	_, err = fs.SetAttr(&Caller{}, a.Ino, SetAttr{Size: &size, Mode: &mode})
 	require.NoError(t, err)

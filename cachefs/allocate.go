@@ -41,7 +41,7 @@ func (fs *FS) fallocate(caller *Caller, ino meta.Ino, mode uint32, off, n uint64
 	if off > MaxFileSize || n > MaxFileSize-off {
 		return syscall.EFBIG
 	}
-	if err := fs.roomToAllocate(ino, mode, off, n); err != nil {
+	if err := fs.checkSpaceToAllocate(ino, mode, off, n); err != nil {
 		return err
 	}
 	fs.mu.Lock()
@@ -53,7 +53,7 @@ func (fs *FS) fallocate(caller *Caller, ino meta.Ino, mode uint32, off, n uint64
 	switch mode {
 	case 0, FallocKeepSize:
 	case FallocPunchHole | FallocKeepSize:
-		if err := fs.takeBack(ino, off, n); err != nil {
+		if err := fs.releaseReservation(ino, off, n); err != nil {
 			return err
 		}
 		fallthrough
@@ -92,8 +92,8 @@ func (fs *FS) fallocate(caller *Caller, ino meta.Ino, mode uint32, off, n uint64
 }
 
 // takeBack takes back what was promised of a range. It is a record of its own, and can be done again. fs.mu must be held.
-func (fs *FS) takeBack(ino meta.Ino, off, n uint64) error {
-	if _, ok := fs.promises[ino]; !ok {
+func (fs *FS) releaseReservation(ino meta.Ino, off, n uint64) error {
+	if _, ok := fs.reservations[ino]; !ok {
 		return nil
 	}
 	c := fs.begin(&Caller{})
@@ -114,7 +114,7 @@ func (c *change) allocated(in *meta.Inode) {
 
 // roomToAllocate asks whether the disk has room for what a plain allocation would get, and for the growth of any other. fs.mu must not
 // be held.
-func (fs *FS) roomToAllocate(ino meta.Ino, mode uint32, off, n uint64) error {
+func (fs *FS) checkSpaceToAllocate(ino meta.Ino, mode uint32, off, n uint64) error {
 	fs.mu.RLock()
 	in, err := fs.view.inode(ino)
 	fs.mu.RUnlock()
@@ -134,7 +134,7 @@ func (fs *FS) roomToAllocate(ino meta.Ino, mode uint32, off, n uint64) error {
 		}
 		return fs.cfg.Log.Room(int64(missing * record.BlockSize))
 	case mode&FallocKeepSize == 0:
-		return fs.roomToGrow(ino, off+n)
+		return fs.checkSpaceToGrow(ino, off+n)
 	}
 	return nil
 }

@@ -16,28 +16,28 @@ import (
 )
 
 // keptLog keeps records and applies none, so that all state is overlay.
-type keptLog struct {
-	State // empty
-	kept  []*record.Record
+type recordingLog struct {
+	State    // empty
+	appended []*record.Record
 }
 
-func (l *keptLog) Append(r *record.Record, _ telemetry.SpanRef) error {
-	l.kept = append(l.kept, r)
+func (l *recordingLog) Append(r *record.Record, _ telemetry.SpanRef) error {
+	l.appended = append(l.appended, r)
 	return nil
 }
-func (l *keptLog) OnApplied(func([]*record.Record))                  {}
-func (l *keptLog) Admit() error                                      { return nil }
-func (l *keptLog) Room(int64) error                                  { return nil }
-func (l *keptLog) Get([]byte) ([]byte, bool, error)                  { return nil, false, nil }
-func (l *keptLog) Scan(_, _ []byte, _ func(k, v []byte) error) error { return nil }
-func (l *keptLog) Wait(context.Context, record.Seq) (telemetry.SpanRef, error) {
+func (l *recordingLog) OnApplied(func([]*record.Record))                  {}
+func (l *recordingLog) Admit() error                                      { return nil }
+func (l *recordingLog) Room(int64) error                                  { return nil }
+func (l *recordingLog) Get([]byte) ([]byte, bool, error)                  { return nil, false, nil }
+func (l *recordingLog) Scan(_, _ []byte, _ func(k, v []byte) error) error { return nil }
+func (l *recordingLog) Wait(context.Context, record.Seq) (telemetry.SpanRef, error) {
 	return telemetry.SpanRef{}, nil
 }
 
 // uniques are the requests that name the records from the n-th on.
-func (l *keptLog) uniques(n int) []uint64 {
+func (l *recordingLog) uniques(n int) []uint64 {
 	var all []uint64
-	for _, r := range l.kept[n:] {
+	for _, r := range l.appended[n:] {
 		all = append(all, r.Unique)
 	}
 	return all
@@ -45,7 +45,7 @@ func (l *keptLog) uniques(n int) []uint64 {
 
 // A request of several records counts as done only with the last of them: before that, a successor must not answer it from the table.
 func TestFallocateIsDoneWithItsLastRecord(t *testing.T) {
-	log := &keptLog{}
+	log := &recordingLog{}
 	fs, err := Open(t.Context(), Config{Log: log, State: log, Epoch: 1, Incarnation: 1, Session: 7, NewSession: true, Size: 1 << 40,
 		Now: time.Now, Logger: slog.New(slog.DiscardHandler)}, true)
 	require.NoError(t, err)
@@ -79,7 +79,7 @@ func TestFallocateIsDoneWithItsLastRecord(t *testing.T) {
 		{"a hole in reserved space past EOF", FallocPunchHole | FallocKeepSize, 2 * size, size, []uint64{0, 6}},
 	} {
 		fill()
-		n := len(log.kept)
+		n := len(log.appended)
 		require.NoError(t, fs.Fallocate(&Caller{Unique: 6}, a.Ino, c.mode, c.off, c.n), c.name)
 		require.Equal(t, c.want, log.uniques(n), c.name)
 	}
@@ -97,9 +97,9 @@ func TestPunchTheLargestFile(t *testing.T) {
 	}
 	_, err = fs.Write(&Caller{}, a.Ino, MaxFileSize, []byte("some"), false)
 	require.ErrorIs(t, err, syscall.EFBIG)
-	n := len(log.kept)
+	n := len(log.appended)
 	require.NoError(t, fs.Fallocate(&Caller{}, a.Ino, FallocPunchHole|FallocKeepSize, 2, MaxFileSize-3))
-	require.Len(t, log.kept, n+1)
+	require.Len(t, log.appended, n+1)
 	got := make([]byte, 4)
 	_, err = fs.Read(&Caller{}, a.Ino, 0, got)
 	require.NoError(t, err)
@@ -137,12 +137,12 @@ func TestAllocateInAFullVolume(t *testing.T) {
 
 // fullDisk has room for so many bytes at once.
 type fullDisk struct {
-	*keptLog
-	room int64
+	*recordingLog
+	freeBytes int64
 }
 
 func (d *fullDisk) Room(n int64) error {
-	if n > d.room {
+	if n > d.freeBytes {
 		return syscall.ENOSPC
 	}
 	return nil
@@ -150,7 +150,7 @@ func (d *fullDisk) Room(n int64) error {
 
 // A plain allocation asks the disk for what the file lacks, and not for what it has.
 func TestAllocateOnAFullDisk(t *testing.T) {
-	disk := &fullDisk{&keptLog{}, 1 << 40}
+	disk := &fullDisk{&recordingLog{}, 1 << 40}
 	fs, err := Open(t.Context(), Config{Log: disk, State: disk, Epoch: 1, Incarnation: 1, Session: 7, NewSession: true, Size: 1 << 40,
 		Now: time.Now, Logger: slog.New(slog.DiscardHandler)}, true)
 	require.NoError(t, err)
@@ -163,10 +163,10 @@ func TestAllocateOnAFullDisk(t *testing.T) {
 		require.NoError(t, err)
 	}
 	for _, c := range []struct {
-		room   int64
-		off, n uint64
-		mode   uint32
-		want   error
+		freeBytes int64
+		off, n    uint64
+		mode      uint32
+		want      error
 	}{
 		{0, 0, all, 0, nil},
 		{0, 100, all - 200, FallocKeepSize, nil},
@@ -178,7 +178,7 @@ func TestAllocateOnAFullDisk(t *testing.T) {
 		{record.BlockSize, 0, all + record.BlockSize + 1, FallocKeepSize, syscall.ENOSPC},
 		{record.BlockSize, far, record.ChunkSize + 1, 0, nil},
 	} {
-		disk.room = c.room
+		disk.freeBytes = c.freeBytes
 		err := fs.Fallocate(&Caller{}, a.Ino, c.mode, c.off, c.n)
 		if c.want == nil {
 			require.NoError(t, err, c)

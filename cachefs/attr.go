@@ -48,7 +48,7 @@ func (fs *FS) SetAttr(caller *Caller, ino meta.Ino, s SetAttr) (Attr, error) {
 
 func (fs *FS) setAttr(caller *Caller, ino meta.Ino, s SetAttr) (Attr, error) {
 	if s.Size != nil {
-		if err := fs.roomToGrow(ino, *s.Size); err != nil {
+		if err := fs.checkSpaceToGrow(ino, *s.Size); err != nil {
 			return Attr{}, err
 		}
 	}

@@ -13,8 +13,8 @@ import (
 )
 
 // A new owner takes the set-ID bits away from everything but directories.
-func TestChownTakesSetIDBits(t *testing.T) {
-	log := &keptLog{}
+func TestChownClearsSetIDBits(t *testing.T) {
+	log := &recordingLog{}
 	fs, err := Open(t.Context(), Config{Log: log, State: log, Epoch: 1, Incarnation: 1, Session: 7, NewSession: true, Size: 1 << 40,
 		Now: time.Now, Logger: slog.New(slog.DiscardHandler)}, true)
 	require.NoError(t, err)
@@ -46,7 +46,7 @@ func TestChownTakesSetIDBits(t *testing.T) {
 
 // TestSetIDOfUnnamedCallers: where the kernel does not say who asks, it asks to take set-ID bits before content changes, and only from those
 // who may not keep them.
-func TestSetIDOfUnnamedCallers(t *testing.T) {
+func TestSetIDBitsWithUnknownCaller(t *testing.T) {
 	fs, _ := newFS(t, 1<<20)
 	unnamed := &Caller{UID: Unknown, GID: Unknown}
 	for _, c := range []struct{ mode, asked uint32 }{{0o6755, 0o755}, {0o6745, 0o2745}, {0o2745, 0o745}} {

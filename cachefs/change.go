@@ -22,19 +22,19 @@ func ignoreStop(err error) error {
 
 // change is a record in the making. It lives while fs.mu is held.
 type change struct {
-	fs       *FS
-	caller   *Caller
-	rec      *record.Record
-	counters meta.Counters
-	now      meta.Time
-	began    int64 // by telemetry's clock
-	inodes   []inodeChange
-	chunks   []chunkChange
-	names    []nameChange
-	promises []promised
-	empty    int64 // as FS.empty
-	plain    []plain
-	kept     []record.Seal // room for seals of the record
+	fs           *FS
+	caller       *Caller
+	rec          *record.Record
+	counters     meta.Counters
+	now          meta.Time
+	began        int64 // by telemetry's clock
+	inodes       []inodeChange
+	chunks       []chunkChange
+	names        []nameChange
+	reservations []reservationChange
+	unwritten    int64 // as FS.empty
+	plaintext    []plaintext
+	spareSeals   []record.Seal // room for seals of the record
 }
 
 type nameChange struct {
@@ -57,19 +57,19 @@ type chunkChange struct {
 // begin starts a change. fs.mu must be held for writing.
 func (fs *FS) begin(caller *Caller) *change {
 	t := fs.cfg.Now()
-	k, m := &keeping{}, &making{}
+	k, m := &recordAlloc{}, &changeAlloc{}
 	k.rec = record.Record{Header: record.Header{
 		Kind:    record.Change,
 		Name:    record.Name{Epoch: fs.cfg.Epoch, Incarnation: fs.cfg.Incarnation, Seq: fs.seq + 1},
 		Session: fs.cfg.Session, Unique: caller.Unique, Time: t.UnixNano(),
 	}, Muts: k.muts[:0], Ops: k.ops[:0]}
-	m.change = change{fs: fs, caller: caller, counters: fs.counters, empty: fs.empty, now: meta.TimeOf(t), began: caller.IO.Began(), rec: &k.rec, kept: k.seals[:],
-		inodes: m.inodes[:0], chunks: m.chunks[:0], plain: m.plain[:0]}
+	m.change = change{fs: fs, caller: caller, counters: fs.counters, unwritten: fs.unwritten, now: meta.TimeOf(t), began: caller.IO.Began(), rec: &k.rec, spareSeals: k.seals[:],
+		inodes: m.inodes[:0], chunks: m.chunks[:0], plaintext: m.plaintext[:0]}
 	return &m.change
 }
 
 // keeping is a record with what most of them have, in one piece of memory.
-type keeping struct {
+type recordAlloc struct {
 	rec   record.Record
 	muts  [3]record.Mutation
 	ops   [1]record.BlockOp
@@ -77,20 +77,20 @@ type keeping struct {
 }
 
 // making is a change with what most of them have, likewise.
-type making struct {
+type changeAlloc struct {
 	change
-	inodes [1]inodeChange
-	chunks [1]chunkChange
-	plain  [2]plain
+	inodes    [1]inodeChange
+	chunks    [1]chunkChange
+	plaintext [2]plaintext
 }
 
 // seals returns n of them for the record.
 func (c *change) seals(n uint32) []record.Seal {
-	if int(n) > len(c.kept) {
+	if int(n) > len(c.spareSeals) {
 		return make([]record.Seal, n)
 	}
-	s := c.kept[:n:n]
-	c.kept = c.kept[n:]
+	s := c.spareSeals[:n:n]
+	c.spareSeals = c.spareSeals[n:]
 	return s
 }
 
@@ -145,7 +145,7 @@ func (c *change) newIno() (meta.Ino, error) {
 // use counts bytes of content that come and go; ENOSPC if the volume would be larger than its size.
 func (c *change) use(delta int64) error {
 	used := uint64(int64(c.counters.Used) + delta)
-	if delta > 0 && used+uint64(c.empty)*record.BlockSize > c.fs.cfg.Size && !c.caller.Stored {
+	if delta > 0 && used+uint64(c.unwritten)*record.BlockSize > c.fs.cfg.Size && !c.caller.Stored {
 		return syscall.ENOSPC
 	}
 	c.counters.Used = used
@@ -153,13 +153,13 @@ func (c *change) use(delta int64) error {
 }
 
 // commit appends the change to the log and makes it visible. With an error nothing has changed.
-func (c *change) commit(answer []byte) error {
+func (c *change) commit(response []byte) error {
 	fs := c.fs
-	c.keepPromises()
+	c.dropFullReservations()
 	if c.counters != fs.counters {
 		c.set(meta.CountersKey(), c.counters.Append(make([]byte, 0, 40)))
 	}
-	c.rec.Answer = answer
+	c.rec.Answer = response
 	c.rec.Answered = fs.delivered.take()
 	if err := c.seal(); err != nil {
 		return err
@@ -180,18 +180,18 @@ func (c *change) commit(answer []byte) error {
 	fs.edges.take(c)
 	c.caller.Changed = true
 	c.refreshCaches()
-	c.refreshPromises()
-	c.refreshTops(first)
+	c.refreshReservations()
+	c.refreshHighWater(first)
 	return nil
 }
 
 func (c *change) refreshCaches() {
 	fs := c.fs
 	for _, i := range c.inodes {
-		fs.reaper.named(i.ino, i.gone || i.node.Nlink > 0)
+		fs.reaper.setLinked(i.ino, i.gone || i.node.Nlink > 0)
 		if i.gone {
 			fs.view.cache.deleteInode(i.ino)
-			fs.tails.gone(i.ino)
+			fs.tailPages.gone(i.ino)
 		} else {
 			fs.view.cache.putInode(i.ino, i.node)
 		}

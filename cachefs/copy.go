@@ -80,7 +80,7 @@ func (fs *FS) segment(ino meta.Ino, off uint64) (length uint64, hole bool, err e
 // copyHole makes n bytes at off read as zeros, and the file so long that it has them.
 func (fs *FS) copyHole(caller *Caller, ino meta.Ino, off, n uint64) (int, error) {
 	n = min(n, maxHole-off%record.ChunkSize)
-	if err := fs.roomToGrow(ino, off+n); err != nil {
+	if err := fs.checkSpaceToGrow(ino, off+n); err != nil {
 		return 0, err
 	}
 	fs.mu.Lock()
@@ -103,5 +103,5 @@ func (fs *FS) copyHole(caller *Caller, ino meta.Ino, off, n uint64) (int, error)
 	}
 	c.allocated(&in)
 	c.setInode(ino, in)
-	return int(n), c.commit(answerSize(int(n)))
+	return int(n), c.commit(encodeSizeResponse(int(n)))
 }

@@ -55,23 +55,23 @@ func TestCopyRange(t *testing.T) {
 			continue
 		}
 		for {
-			records := len(log.kept)
+			records := len(log.appended)
 			got, err := fs.CopyRange(&Caller{Unique: 2}, inos[from], uint64(off), inos[to], uint64(toOff), uint64(n))
 			if from == to && off < toOff+n && toOff < off+n {
 				require.ErrorIs(t, err, syscall.EINVAL)
-				require.Len(t, log.kept, records)
+				require.Len(t, log.appended, records)
 				break
 			}
 			require.NoError(t, err)
 			if off >= len(model[from]) {
 				require.Zero(t, got, "at the end")
-				require.Len(t, log.kept, records)
+				require.Len(t, log.appended, records)
 				break
 			}
 			require.Positive(t, got)
 			require.LessOrEqual(t, got, n)
-			require.Len(t, log.kept, records+1)
-			require.Equal(t, got, AnswerSize(log.kept[records].Answer, n), "the saved response for a re-sent request")
+			require.Len(t, log.appended, records+1)
+			require.Equal(t, got, AnswerSize(log.appended[records].Answer, n), "the saved response for a re-sent request")
 			put(to, toOff, bytes.Clone(model[from][off:off+got]))
 			off, toOff, n = off+got, toOff+got, n-got
 			if n == 0 {
@@ -98,7 +98,7 @@ func TestCopyHole(t *testing.T) {
 	require.NoError(t, err)
 	_, err = fs.Write(&Caller{}, to, 100, bytes.Repeat([]byte("x"), 1<<20), false)
 	require.NoError(t, err)
-	records := len(log.kept)
+	records := len(log.appended)
 	for off := uint64(0); ; {
 		n, err := fs.CopyRange(&Caller{}, from, off, to, off, 1<<62)
 		require.NoError(t, err)
@@ -107,7 +107,7 @@ func TestCopyHole(t *testing.T) {
 			break
 		}
 	}
-	require.Len(t, log.kept, records+9, "8 holes of 512 MiB and the data at the end")
+	require.Len(t, log.appended, records+9, "8 holes of 512 MiB and the data at the end")
 	in, err := fs.Attr(to)
 	require.NoError(t, err)
 	require.EqualValues(t, 1, in.Blocks)

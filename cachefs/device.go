@@ -56,7 +56,7 @@ func (d *Device) Write(span *telemetry.IO, off uint64, data []byte) error {
 		case err == nil:
 			d.fullSince.Store(nil)
 			return nil
-		case !d.awaitRoom(err):
+		case !d.waitForSpace(err):
 			if err := f.fetch(err); err != nil { // only tools such as e2fsck write parts of blocks
 				return d.count(err)
 			}
@@ -91,7 +91,7 @@ func (d *Device) write(span *telemetry.IO, off uint64, data []byte) error {
 // Flush returns when every Write and Discard that has returned is on a majority of disks: one commit.
 func (d *Device) Flush(ctx context.Context, span *telemetry.IO) error {
 	for {
-		if err := d.fs.Sync(ctx, &Caller{IO: span}); !d.awaitRoom(err) {
+		if err := d.fs.Sync(ctx, &Caller{IO: span}); !d.waitForSpace(err) {
 			return d.count(err)
 		}
 	}
@@ -103,7 +103,7 @@ func (d *Device) Discard(span *telemetry.IO, off, n uint64) error {
 		switch err := d.discard(span, off, n); {
 		case err == nil:
 			return nil
-		case !d.awaitRoom(err):
+		case !d.waitForSpace(err):
 			if err := f.fetch(err); err != nil {
 				return d.count(err)
 			}
@@ -130,10 +130,10 @@ func (d *Device) Discarded() uint64 { return d.discarded.Load() }
 
 // roomPatience is how long requests wait while a node's disk is full. The file system above has promised the
 // space to its programs long ago, and stops for good when a write of its journal fails.
-const roomPatience = time.Minute
+const fullDiskTimeout = time.Minute
 
 // awaitRoom tells, after a pause, whether a request that ended with err is to be tried again.
-func (d *Device) awaitRoom(err error) bool {
+func (d *Device) waitForSpace(err error) bool {
 	if !errors.Is(err, syscall.ENOSPC) {
 		return false
 	}
@@ -141,9 +141,9 @@ func (d *Device) awaitRoom(err error) bool {
 	if d.fullSince.CompareAndSwap(nil, &now) {
 		d.fs.cfg.Logger.Error("node disk is full; block volume requests wait until the limit expires and "+
 			"then fail; free up space on the node",
-			"limit", roomPatience, "err", err)
+			"limit", fullDiskTimeout, "err", err)
 	}
-	if since := d.fullSince.Load(); since != nil && now.Sub(*since) >= roomPatience {
+	if since := d.fullSince.Load(); since != nil && now.Sub(*since) >= fullDiskTimeout {
 		return false
 	}
 	select {

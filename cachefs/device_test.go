@@ -15,20 +15,20 @@ import (
 )
 
 // crampedLog has no room until a time.
-type crampedLog struct {
-	keptLog
+type temporarilyFullLog struct {
+	recordingLog
 	until time.Time
 }
 
-func (l *crampedLog) Room(int64) error {
+func (l *temporarilyFullLog) Room(int64) error {
 	if time.Now().Before(l.until) {
 		return syscall.ENOSPC
 	}
 	return nil
 }
 
-func newDevice(t *testing.T, size uint64) (*Device, *crampedLog) {
-	log := &crampedLog{}
+func newDevice(t *testing.T, size uint64) (*Device, *temporarilyFullLog) {
+	log := &temporarilyFullLog{}
 	fs, err := Open(t.Context(), Config{Log: log, State: log, Epoch: 1, Incarnation: 1, NewSession: true, Size: size,
 		Now: time.Now, Logger: slog.New(slog.DiscardHandler)}, true)
 	require.NoError(t, err)
@@ -40,7 +40,7 @@ func newDevice(t *testing.T, size uint64) (*Device, *crampedLog) {
 	return d, log
 }
 
-func TestDeviceTakesItsWholeSize(t *testing.T) {
+func TestDeviceIsWritableToItsFullSize(t *testing.T) {
 	const size, block = record.ChunkSize, record.BlockSize
 	d, log := newDevice(t, size)
 	want := bytes.Repeat([]byte{1}, size)
@@ -50,7 +50,7 @@ func TestDeviceTakesItsWholeSize(t *testing.T) {
 
 	clear(want[:3*block])
 	require.NoError(t, d.Write(nil, 0, want[:block]))
-	require.Len(t, log.kept[len(log.kept)-1].Muts, 1, "an overwrite changes its chunk, and no inode")
+	require.Len(t, log.appended[len(log.appended)-1].Muts, 1, "an overwrite changes its chunk, and no inode")
 	for range 2 { // as when the kernel sends it again
 		require.NoError(t, d.Discard(nil, block, 2*block))
 	}
@@ -62,12 +62,12 @@ func TestDeviceTakesItsWholeSize(t *testing.T) {
 	require.True(t, bytes.Equal(want, have))
 }
 
-func TestDeviceWaitsForRoom(t *testing.T) {
+func TestDeviceWaitsForFreeSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d, log := newDevice(t, record.ChunkSize)
 		data := make([]byte, record.BlockSize)
 		for range 2 {
-			log.until = time.Now().Add(roomPatience - 5*time.Second)
+			log.until = time.Now().Add(fullDiskTimeout - 5*time.Second)
 			require.NoError(t, d.Write(nil, 0, data))
 		}
 		start := time.Now()
@@ -75,12 +75,12 @@ func TestDeviceWaitsForRoom(t *testing.T) {
 		for range 2 {
 			require.ErrorIs(t, d.Write(nil, 0, data), syscall.ENOSPC)
 		}
-		require.Equal(t, roomPatience, time.Since(start), "only the first write waits for free space")
+		require.Equal(t, fullDiskTimeout, time.Since(start), "only the first write waits for free space")
 		require.EqualValues(t, 2, d.Failures())
 	})
 }
 
-func TestFormattedDiskIsNeverMadeAgain(t *testing.T) {
+func TestFormattedDiskIsNeverRecreated(t *testing.T) {
 	d, _ := newDevice(t, record.ChunkSize)
 	require.NoError(t, d.fs.SetDiskType(t.Context(), "xfs"))
 	require.NoError(t, d.fs.DropUnformatted())

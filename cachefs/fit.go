@@ -10,12 +10,12 @@ import (
 // fits is how many of the n bytes at off the volume has room for: those before the first block that would be one too many. fs.mu must
 // be held.
 func (fs *FS) fits(ino meta.Ino, in *meta.Inode, off uint64, n int) (int, error) {
-	room := int64(fs.cfg.Size) - int64(fs.used())
-	p := fs.promises[ino]
+	freeBytes := int64(fs.cfg.Size) - int64(fs.used())
+	p := fs.reservations[ino]
 	if in.Flags&meta.FlagInline != 0 { // what is inline moves to block 0
-		room += int64(in.Size)
+		freeBytes += int64(in.Size)
 		if off >= record.BlockSize {
-			room -= record.BlockSize
+			freeBytes -= record.BlockSize
 		}
 	}
 	end := off + uint64(n)
@@ -27,7 +27,7 @@ func (fs *FS) fits(ino meta.Ino, in *meta.Inode, off uint64, n int) (int, error)
 		if ch.Blocks.Has(uint32(at%record.ChunkSize/record.BlockSize)) || p.has(at/record.BlockSize) {
 			continue
 		}
-		if room -= record.BlockSize; room < 0 {
+		if freeBytes -= record.BlockSize; freeBytes < 0 {
 			return int(at - off), nil
 		}
 	}
@@ -36,7 +36,7 @@ func (fs *FS) fits(ino meta.Ino, in *meta.Inode, off uint64, n int) (int, error)
 
 // roomToGrow asks for the room that a file needs to get another size, content not included: a small file is kept whole in the metadata,
 // and one that was small gets a block. fs.mu must not be held.
-func (fs *FS) roomToGrow(ino meta.Ino, size uint64) error {
+func (fs *FS) checkSpaceToGrow(ino meta.Ino, size uint64) error {
 	fs.mu.RLock()
 	in, err := fs.view.inode(ino)
 	fs.mu.RUnlock()
@@ -47,7 +47,7 @@ func (fs *FS) roomToGrow(ino meta.Ino, size uint64) error {
 }
 
 // answerSize is the answer of a write that did less than it was asked for.
-func answerSize(n int) []byte { return binary.LittleEndian.AppendUint32(nil, uint32(n)) }
+func encodeSizeResponse(n int) []byte { return binary.LittleEndian.AppendUint32(nil, uint32(n)) }
 
 // AnswerSize reads a first answer of Write: how much of the n bytes was written.
 func AnswerSize(b []byte, n int) int {

@@ -15,7 +15,7 @@ import (
 // A write for which there is not enough room writes what fits, and a request that is sent again is told the same.
 func TestWriteUpToTheLimit(t *testing.T) {
 	const blocks = 100
-	log := &keptLog{}
+	log := &recordingLog{}
 	fs, err := Open(t.Context(), Config{Log: log, State: log, Epoch: 1, Incarnation: 1, Session: 7, NewSession: true, Size: blocks * record.BlockSize,
 		Now: time.Now, Logger: slog.New(slog.DiscardHandler)}, true)
 	require.NoError(t, err)
@@ -29,7 +29,7 @@ func TestWriteUpToTheLimit(t *testing.T) {
 		}
 		require.NoError(t, err)
 		require.Equal(t, want, got)
-		require.Equal(t, want, AnswerSize(log.kept[len(log.kept)-1].Answer, n))
+		require.Equal(t, want, AnswerSize(log.appended[len(log.appended)-1].Answer, n))
 	}
 	create := func(name string) meta.Ino {
 		a, err := fs.Create(&Caller{}, meta.Root, name, Node{Mode: syscall.S_IFREG | 0o644})

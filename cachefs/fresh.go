@@ -3,12 +3,12 @@ package cachefs
 import "github.com/remora-storage/remora/cachefs/record"
 
 // maxTops bounds the blobs whose last written block is remembered: those that are being written from start to end.
-const maxTops = 4096
+const maxHighWater = 4096
 
 // fresh tells whether no record has ever written to the blob's blocks from first on, or punched it: then a replica may write new content
 // there before the record is durable. It knows only of blobs that this process made.
 func (c *change) fresh(blob record.BlobID, first uint32) bool {
-	top, known := c.fs.tops[blob]
+	top, known := c.fs.highWater[blob]
 	known = known || uint64(blob) >= uint64(c.fs.counters.NextBlob)
 	for i := range c.rec.Ops {
 		if o := &c.rec.Ops[i]; o.Blob == blob {
@@ -20,19 +20,19 @@ func (c *change) fresh(blob record.BlobID, first uint32) bool {
 }
 
 // refreshTops takes in what the change wrote; blobs from made on are its own.
-func (c *change) refreshTops(made uint64) {
-	tops := c.fs.tops
+func (c *change) refreshHighWater(made uint64) {
+	highWater := c.fs.highWater
 	for i := range c.rec.Ops {
 		o := &c.rec.Ops[i]
-		top, known := tops[o.Blob]
+		top, known := highWater[o.Blob]
 		switch {
 		case o.Kind != record.WriteBlocks:
-			delete(tops, o.Blob)
+			delete(highWater, o.Blob)
 		case known:
-			tops[o.Blob] = max(top, o.First+o.Count)
+			highWater[o.Blob] = max(top, o.First+o.Count)
 		case uint64(o.Blob) >= made && o.First+o.Count < record.ChunkBlocks && !c.punched(o.Blob):
-			forgetAny(tops, maxTops)
-			tops[o.Blob] = o.First + o.Count
+			evictIfFull(highWater, maxHighWater)
+			highWater[o.Blob] = o.First + o.Count
 		}
 	}
 }
@@ -48,7 +48,7 @@ func (c *change) punched(blob record.BlobID) bool {
 }
 
 // forgetAny makes room for one more entry.
-func forgetAny[K comparable, V any](m map[K]V, most int) {
+func evictIfFull[K comparable, V any](m map[K]V, most int) {
 	if len(m) < most {
 		return
 	}

@@ -111,18 +111,18 @@ type FS struct {
 	view     view
 	edges    edges
 	// unfinished are files with chunks behind their end: the rest of a truncation found no space on the disk.
-	unfinished map[meta.Ino]bool
-	tops       map[record.BlobID]uint32 // of blobs that this process made: behind the last block that was ever written
-	promises   map[meta.Ino]promise
-	empty      int64 // blocks that were promised and have no content
+	unfinished   map[meta.Ino]bool
+	highWater    map[record.BlobID]uint32 // of blobs that this process made: behind the last block that was ever written
+	reservations map[meta.Ino]reservation
+	unwritten    int64 // blocks that were promised and have no content
 
 	// Each of the following parts has its own lock.
-	unseen    unseen
-	lost      lost
-	tails     tails
-	mapped    mapped
-	delivered deliveredResponses
-	reaper    *reaper
+	cachedHoles cachedHoles
+	lostWrites  lostWrites
+	tailPages   tailPages
+	mappedFiles mappedFiles
+	delivered   deliveredResponses
+	reaper      *reaper
 
 	fetches context.Context // of calls of the Source: requests have none, and Close ends them
 	stop    context.CancelFunc
@@ -171,12 +171,12 @@ func Open(ctx context.Context, cfg Config, format bool) (*FS, error) {
 		}
 	}
 	if !cfg.NewSession { // another process has answered the kernel, of files up to here
-		fs.tails.earlier, fs.unseen.below = meta.Ino(fs.counters.NextIno), meta.Ino(fs.counters.NextIno)
+		fs.tailPages.inheritedBelow, fs.cachedHoles.below = meta.Ino(fs.counters.NextIno), meta.Ino(fs.counters.NextIno)
 	}
 	if cfg.Source != nil {
 		fs.counters.NextBlob = max(fs.counters.NextBlob, FirstBlob(cfg.Epoch))
 	}
-	if err := fs.loadPromises(); err != nil {
+	if err := fs.loadReservations(); err != nil {
 		return nil, err
 	}
 	if err := fs.finishOrphans(); err != nil {
@@ -188,15 +188,15 @@ func Open(ctx context.Context, cfg Config, format bool) (*FS, error) {
 
 func unopened(cfg Config) *FS {
 	fs := &FS{
-		cfg:        cfg,
-		view:       view{state: cfg.State, over: newOverlay(), cache: newMetaCache()},
-		unfinished: map[meta.Ino]bool{},
-		tops:       map[record.BlobID]uint32{},
-		promises:   map[meta.Ino]promise{},
-		unseen:     unseen{holes: map[meta.Ino]span{}},
-		lost:       lost{files: map[meta.Ino]bool{}},
-		tails:      tails{cut: map[meta.Ino]span{}},
-		mapped:     mapped{files: map[meta.Ino]mappedFile{}},
+		cfg:          cfg,
+		view:         view{state: cfg.State, over: newOverlay(), cache: newMetaCache()},
+		unfinished:   map[meta.Ino]bool{},
+		highWater:    map[record.BlobID]uint32{},
+		reservations: map[meta.Ino]reservation{},
+		cachedHoles:  cachedHoles{holes: map[meta.Ino]span{}},
+		lostWrites:   lostWrites{files: map[meta.Ino]bool{}},
+		tailPages:    tailPages{extended: map[meta.Ino]span{}},
+		mappedFiles:  mappedFiles{files: map[meta.Ino]mappedFile{}},
 	}
 	fs.reaper = newReaper(fs)
 	return fs

@@ -16,16 +16,16 @@ import (
 
 // fullLog is a log on a disk that may be full: it has no room for growth then, and takes so many more records.
 type fullLog struct {
-	keptLog
-	full  bool
-	takes atomic.Int64 // records, while it is full
+	recordingLog
+	full        bool
+	acceptsMore atomic.Int64 // records, while it is full
 }
 
 func (l *fullLog) Append(r *record.Record, ref telemetry.SpanRef) error {
-	if l.full && l.takes.Add(-1) < 0 {
+	if l.full && l.acceptsMore.Add(-1) < 0 {
 		return syscall.ENOSPC
 	}
-	return l.keptLog.Append(r, ref)
+	return l.recordingLog.Append(r, ref)
 }
 
 func (l *fullLog) Room(int64) error {
@@ -43,10 +43,10 @@ func openFull(t *testing.T, l *fullLog, newSession bool) *FS {
 }
 
 // fill makes the log full, or not, between two of the reaper's tries.
-func (l *fullLog) fill(fs *FS, full bool, takes int64) {
+func (l *fullLog) fill(fs *FS, full bool, acceptsMore int64) {
 	fs.mu.Lock()
 	l.full = full
-	l.takes.Store(takes)
+	l.acceptsMore.Store(acceptsMore)
 	fs.mu.Unlock()
 }
 
@@ -89,7 +89,7 @@ func TestFullGrowth(t *testing.T) {
 		return err
 	}
 	log.fill(fs, true, 1<<40)
-	records := len(log.kept)
+	records := len(log.appended)
 	for what, call := range map[string]func() error{
 		"truncate grows a small file": func() error { return sized(small.Ino, 100) },
 		"truncate grows a large file": func() error { return sized(large, 5*record.ChunkSize) },
@@ -107,7 +107,7 @@ func TestFullGrowth(t *testing.T) {
 		"rename to a longer name":     func() error { return fs.Rename(&Caller{}, meta.Root, "large", meta.Root, "larger", 0) },
 	} {
 		require.ErrorIs(t, call(), syscall.ENOSPC, what)
-		require.Len(t, log.kept, records, what)
+		require.Len(t, log.appended, records, what)
 	}
 	mode := uint32(0o600)
 	for _, c := range []struct {
@@ -134,15 +134,15 @@ func TestFullGrowth(t *testing.T) {
 
 // TestOrphanWaitsForSpace: an unlinked file that cannot be removed because the journal is full is removed when it is not any more.
 func TestOrphanWaitsForSpace(t *testing.T) {
-	for _, takes := range []int64{0, 1, 2} { // of the three records
+	for _, acceptsMore := range []int64{0, 1, 2} { // of the three records
 		log := &fullLog{}
 		fs := openFull(t, log, true)
 		ino := largeFile(t, fs, "file", 2*chunksPerRecord+1)
 		require.NoError(t, fs.Unlink(&Caller{}, meta.Root, "file"))
-		log.fill(fs, true, takes)
+		log.fill(fs, true, acceptsMore)
 		fs.Forget(ino, 1<<40)
-		eventually(t, "the removal is retried", func() bool { return log.takes.Load() < -3 })
-		require.Equal(t, uint64(2*chunksPerRecord+1-int(takes)*chunksPerRecord)*record.BlockSize, fs.Statfs().Used)
+		eventually(t, "the removal is retried", func() bool { return log.acceptsMore.Load() < -3 })
+		require.Equal(t, uint64(2*chunksPerRecord+1-int(acceptsMore)*chunksPerRecord)*record.BlockSize, fs.Statfs().Used)
 		log.fill(fs, false, 0)
 		eventually(t, "the orphan is removed", func() bool { return fs.Statfs().Used == 0 })
 		fs.Close()
@@ -191,7 +191,7 @@ func TestTruncateWaitsForSpace(t *testing.T) {
 }
 
 // TestNextProcessEndsTruncation: of an open file that has no name, too.
-func TestNextProcessEndsTruncation(t *testing.T) {
+func TestNextProcessFinishesTruncation(t *testing.T) {
 	const n = 2*chunksPerRecord + 1
 	for _, unlinked := range []bool{false, true} {
 		log := &fullLog{}

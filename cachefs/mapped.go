@@ -12,7 +12,7 @@ import (
 // mapped are the files to which programs have stored through shared maps. Their times and blocks are old until the kernel writes back what was
 // stored last, so who looks at them has it asked. That makes it drop the pages from its cache, and is only worth it for few: those from the first one
 // on that was ever stored to. Databases begin with what changes whenever anything does.
-type mapped struct {
+type mappedFiles struct {
 	some  atomic.Bool
 	mu    sync.Mutex
 	files map[meta.Ino]mappedFile
@@ -30,14 +30,14 @@ const (
 )
 
 // stored notes that the kernel has written back what begins at off.
-func (m *mapped) stored(ino meta.Ino, off uint64) {
+func (m *mappedFiles) stored(ino meta.Ino, off uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	f, ok := m.files[ino]
 	if ok && f.first <= off {
 		return
 	}
-	if !ok && len(m.files) >= maxUnseen {
+	if !ok && len(m.files) >= maxTrackedFiles {
 		for other := range m.files {
 			delete(m.files, other)
 			break
@@ -48,7 +48,7 @@ func (m *mapped) stored(ino meta.Ino, off uint64) {
 	m.some.Store(true)
 }
 
-func (m *mapped) has(ino meta.Ino) bool {
+func (m *mappedFiles) has(ino meta.Ino) bool {
 	if !m.some.Load() {
 		return false
 	}
@@ -61,11 +61,11 @@ func (m *mapped) has(ino meta.Ino) bool {
 // Mapped returns the part of a file that the kernel is to be asked for before somebody is told how old the file is: from and to are equal if none.
 // It is not named again for a moment.
 func (fs *FS) Mapped(ino meta.Ino) (from, to uint64) {
-	return fs.mapped.due(ino, fs.cfg.Now)
+	return fs.mappedFiles.due(ino, fs.cfg.Now)
 }
 
 // due implements FS.Mapped. It reads the clock only if some file has been written through a mapping.
-func (m *mapped) due(ino meta.Ino, clock func() time.Time) (from, to uint64) {
+func (m *mappedFiles) due(ino meta.Ino, clock func() time.Time) (from, to uint64) {
 	if !m.some.Load() {
 		return 0, 0
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // Only files to which programs have stored through maps are asked for, from the first page on that was stored to, and now and then.
-func TestMappedFilesAreAskedFor(t *testing.T) {
+func TestMappedFilesAreFlushedPeriodically(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fs, _ := newFS(t, 1<<30)
 		a, err := fs.Create(&Caller{}, meta.Root, "file", Node{Mode: syscall.S_IFREG | 0o644})

@@ -35,7 +35,7 @@ func (fs *FS) Lookup(parent meta.Ino, name string) (Attr, error) {
 	}
 	in, err := fs.view.inode(ino)
 	if err == nil {
-		fs.Remembered(ino)
+		fs.AddKernelRef(ino)
 	}
 	return fs.attr(ino, in), err
 }
@@ -120,10 +120,10 @@ func (fs *FS) Create(caller *Caller, parent meta.Ino, name string, n Node) (Attr
 	c.link(parent, &dir, name, ino, in.Mode)
 	c.setInode(parent, dir)
 	c.setInode(ino, in)
-	if err := c.commit(answerIno(ino)); err != nil {
+	if err := c.commit(encodeInoResponse(ino)); err != nil {
 		return Attr{}, err
 	}
-	fs.Remembered(ino)
+	fs.AddKernelRef(ino)
 	return fs.attr(ino, in), nil
 }
 
@@ -147,10 +147,10 @@ func (fs *FS) Tmpfile(caller *Caller, parent meta.Ino, n Node) (Attr, error) {
 	in.Nlink = 0
 	c.set(meta.OrphanKey(ino), []byte{byte(meta.OrphanUnlinked)})
 	c.setInode(ino, in)
-	if err := c.commit(answerIno(ino)); err != nil {
+	if err := c.commit(encodeInoResponse(ino)); err != nil {
 		return Attr{}, err
 	}
-	fs.Remembered(ino)
+	fs.AddKernelRef(ino)
 	return fs.attr(ino, in), nil
 }
 
@@ -183,7 +183,7 @@ func (c *change) newInode(parent meta.Ino, dir *meta.Inode, n Node) (meta.Ino, m
 }
 
 // answerIno is the answer of what makes an inode: its number.
-func answerIno(ino meta.Ino) []byte {
+func encodeInoResponse(ino meta.Ino) []byte {
 	return binary.LittleEndian.AppendUint64(nil, uint64(ino))
 }
 
@@ -231,10 +231,10 @@ func (fs *FS) Link(caller *Caller, ino, parent meta.Ino, name string) (Attr, err
 	c.link(parent, &dir, name, ino, in.Mode)
 	c.setInode(parent, dir)
 	c.setInode(ino, in)
-	if err := c.commit(answerIno(ino)); err != nil {
+	if err := c.commit(encodeInoResponse(ino)); err != nil {
 		return Attr{}, err
 	}
-	fs.Remembered(ino)
+	fs.AddKernelRef(ino)
 	return fs.attr(ino, in), nil
 }
 

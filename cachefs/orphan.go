@@ -8,7 +8,7 @@ import (
 )
 
 // Remembered counts a reference that an answer gave (LOOKUP, CREATE, LINK, READDIRPLUS), where nobody can be asked.
-func (fs *FS) Remembered(ino meta.Ino) {
+func (fs *FS) AddKernelRef(ino meta.Ino) {
 	fs.reaper.addRef(ino)
 }
 
@@ -40,7 +40,7 @@ func (fs *FS) removeOrphan(ino meta.Ino) error {
 	if err != nil || in.Nlink > 0 {
 		return err
 	}
-	if _, err = fs.freeBehind(ino, true); err == nil {
+	if _, err = fs.freePastEOF(ino, true); err == nil {
 		delete(fs.unfinished, ino)
 	}
 	return err
@@ -62,7 +62,7 @@ func (fs *FS) endTruncate(ino meta.Ino) error {
 	if !fs.unfinished[ino] {
 		return nil
 	}
-	_, err := fs.freeBehind(ino, false)
+	_, err := fs.freePastEOF(ino, false)
 	if err == nil {
 		delete(fs.unfinished, ino)
 	}
@@ -82,18 +82,18 @@ func (fs *FS) finishOrphans() error {
 		remove := kind == meta.OrphanUnlinked && fs.cfg.NewSession
 		if !remove {
 			if kind == meta.OrphanUnlinked {
-				if tail, err := fs.view.tail(ino); err != nil {
+				if hasChunksPastEOF, err := fs.view.hasChunksPastEOF(ino); err != nil {
 					return err
-				} else if !tail {
+				} else if !hasChunksPastEOF {
 					continue
 				}
 			}
 			fs.unfinished[ino] = true
 		}
-		_, err := fs.freeBehind(ino, remove)
+		_, err := fs.freePastEOF(ino, remove)
 		switch {
 		case errors.Is(err, syscall.ENOSPC):
-			fs.reaper.later(ino, remove)
+			fs.reaper.retryLater(ino, remove)
 		case err != nil:
 			return err
 		default:

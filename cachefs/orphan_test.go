@@ -14,7 +14,7 @@ import (
 // After a take-over, the kernel is asked before an unlinked file is removed: it may have forgotten one that no FORGET came for, and it
 // may know one for which more FORGETs came than this process has counted.
 func TestTookOver(t *testing.T) {
-	log := &keptLog{}
+	log := &recordingLog{}
 	fs, err := Open(t.Context(), Config{Log: log, State: log, Epoch: 1, Incarnation: 1, Session: 7, Size: 1 << 30,
 		Now: time.Now, Logger: slog.New(slog.DiscardHandler)}, true)
 	require.NoError(t, err)
@@ -35,7 +35,7 @@ func TestTookOver(t *testing.T) {
 		return knows[ino]
 	})
 	require.ElementsMatch(t, []meta.Ino{open, forgotten}, []meta.Ino{<-asked, <-asked})
-	fs.Remembered(open)
+	fs.AddKernelRef(open)
 	fs.Forget(open, 5) // what was forgotten before it was looked up again
 	require.Equal(t, open, <-asked)
 	fs.Close()

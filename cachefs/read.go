@@ -32,15 +32,15 @@ func (fs *FS) read(ino meta.Ino, off uint64, dst []byte) (int, error) {
 		if err != nil {
 			return 0, err
 		}
-		lack := p.fill(fs)
-		if lack == nil {
+		missingErr := p.fill(fs)
+		if missingErr == nil {
 			return n, nil
 		}
 		// The block does not fit the seal that we saw: it has been written meanwhile, and the next look finds another seal or
 		// the overlay; or it is damaged, and the next look finds the same.
-		at := lack.at
-		if !errors.Is(lack, store.ErrStale) || seen != nil && at.Blob == seen.Blob && at.First == seen.First && sameSeals(at.Seals, seen.Seals) {
-			return 0, lack
+		at := missingErr.at
+		if !errors.Is(missingErr, store.ErrStale) || seen != nil && at.Blob == seen.Blob && at.First == seen.First && sameSeals(at.Seals, seen.Seals) {
+			return 0, missingErr
 		}
 		seen = at
 	}
@@ -82,11 +82,11 @@ func (fs *FS) planRead(ino meta.Ino, off uint64, dst []byte) (*plan, int, error)
 		return &plan{}, 0, err
 	}
 	dst = dst[:min(uint64(len(dst)), in.Size-off)]
-	fs.tails.given(ino, in.Size, off, uint64(len(dst)))
+	fs.tailPages.noteRead(ino, in.Size, off, uint64(len(dst)))
 	if in.Flags&meta.FlagInline != 0 {
 		b, err := fs.view.inline(ino)
 		if err == nil && uint64(len(b)) != in.Size {
-			err = fmt.Errorf("%w: inode %d has %d bytes of inline data, want %d", store.ErrDamaged, ino, len(b), in.Size)
+			err = fmt.Errorf("%w: inode %d has %d bytes of inline data, want %d", store.ErrCorrupt, ino, len(b), in.Size)
 		}
 		if err != nil {
 			return &plan{}, 0, err
@@ -106,7 +106,7 @@ func (fs *FS) planRead(ino meta.Ino, off uint64, dst []byte) (*plan, int, error)
 		off, rest = off+n, rest[n:]
 	}
 	if p.holes.to > 0 {
-		fs.unseen.read(ino, p.holes.from, p.holes.to)
+		fs.cachedHoles.read(ino, p.holes.from, p.holes.to)
 	}
 	return p, len(dst), p.err
 }
@@ -164,18 +164,18 @@ func (p *plan) blocks(fs *FS, id chunkID, blob record.BlobID, first, count uint3
 	}
 	e, err := fs.cfg.State.Locate(blob, first, count)
 	if err != nil {
-		p.err = lacks(id, first, count, err)
+		p.err = wrapAbsent(id, first, count, err)
 		return
 	}
 	p.pieces = append(p.pieces, piece{id: id, at: e, dst: dst, skip: skip})
 }
 
 // fill reads and opens what was planned, or says what is lacking for that.
-func (p *plan) fill(fs *FS) *lackError {
+func (p *plan) fill(fs *FS) *missingBlocksError {
 	for i := range p.pieces {
 		pc := &p.pieces[i]
 		if err := pc.fill(fs); err != nil {
-			return &lackError{id: pc.id, first: pc.at.First, count: uint32(len(pc.at.Seals)), at: &pc.at, cause: err}
+			return &missingBlocksError{id: pc.id, first: pc.at.First, count: uint32(len(pc.at.Seals)), at: &pc.at, cause: err}
 		}
 	}
 	return nil

@@ -19,10 +19,10 @@ type reaper struct {
 	closing atomic.Bool
 
 	mu       sync.Mutex          // taken after FS.mu
-	nameless map[meta.Ino]bool   // inodes whose link count is 0
+	unlinked map[meta.Ino]bool   // inodes whose link count is 0
 	lookups  map[meta.Ino]uint64 // kernel reference counts; only maintained while known is nil
 	known    func(meta.Ino) bool // asks the kernel whether it still references an inode; may be nil
-	late     map[meta.Ino]bool   // inodes to remove (true) or truncate (false) when retry fires
+	deferred map[meta.Ino]bool   // inodes to remove (true) or truncate (false) when retry fires
 	retry    *time.Timer
 }
 
@@ -30,9 +30,9 @@ func newReaper(fs *FS) *reaper {
 	return &reaper{
 		fs:       fs,
 		queue:    make(chan meta.Ino, 1024),
-		nameless: map[meta.Ino]bool{},
+		unlinked: map[meta.Ino]bool{},
 		lookups:  map[meta.Ino]uint64{},
-		late:     map[meta.Ino]bool{},
+		deferred: map[meta.Ino]bool{},
 		retry:    time.NewTimer(fs.cfg.RetryAfter),
 	}
 }
@@ -63,9 +63,9 @@ func (r *reaper) dropRefs(ino meta.Ino, n uint64) {
 		return
 	}
 	delete(r.lookups, ino)
-	nameless := r.nameless[ino]
+	unlinked := r.unlinked[ino]
 	r.mu.Unlock()
-	if nameless {
+	if unlinked {
 		r.queue <- ino
 	}
 }
@@ -86,7 +86,7 @@ func (r *reaper) reapInherited() {
 	}
 	for ino, kind := range orphans {
 		if kind == meta.OrphanUnlinked {
-			r.named(ino, false)
+			r.setLinked(ino, false)
 		}
 	}
 	r.workers.Go(func() {
@@ -99,13 +99,13 @@ func (r *reaper) reapInherited() {
 }
 
 // named notes whether an inode has a name. Inodes without one go when the kernel forgets them.
-func (r *reaper) named(ino meta.Ino, has bool) {
+func (r *reaper) setLinked(ino meta.Ino, has bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if has {
-		delete(r.nameless, ino)
+		delete(r.unlinked, ino)
 	} else {
-		r.nameless[ino] = true
+		r.unlinked[ino] = true
 	}
 }
 
@@ -123,11 +123,11 @@ func (r *reaper) run() {
 				time.Sleep(reapPause)
 			}
 		case <-r.retry.C:
-			for ino, remove := range r.takeLate() {
+			for ino, remove := range r.takeDeferred() {
 				if remove {
 					r.reapOne(ino)
 				} else {
-					r.cutOne(ino)
+					r.truncateOne(ino)
 				}
 			}
 		}
@@ -135,27 +135,27 @@ func (r *reaper) run() {
 }
 
 // later has a file cut, or removed, that could not be now for want of space on the disk: what it frees may be what others wait for.
-func (r *reaper) later(ino meta.Ino, remove bool) {
+func (r *reaper) retryLater(ino meta.Ino, remove bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.late[ino] = r.late[ino] || remove
+	r.deferred[ino] = r.deferred[ino] || remove
 	r.retry.Reset(r.fs.cfg.RetryAfter)
 }
 
-func (r *reaper) takeLate() map[meta.Ino]bool {
+func (r *reaper) takeDeferred() map[meta.Ino]bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	late := r.late
-	r.late = map[meta.Ino]bool{}
-	return late
+	deferred := r.deferred
+	r.deferred = map[meta.Ino]bool{}
+	return deferred
 }
 
 // cutOne ends a truncation.
-func (r *reaper) cutOne(ino meta.Ino) {
+func (r *reaper) truncateOne(ino meta.Ino) {
 	r.fs.mu.Lock()
 	err := r.fs.endTruncate(ino)
 	r.fs.mu.Unlock()
-	r.reaping(ino, false, err)
+	r.handleResult(ino, false, err)
 }
 
 // reapOne removes an inode that has no name, unless the kernel knows it.
@@ -166,15 +166,15 @@ func (r *reaper) reapOne(ino meta.Ino) {
 	if known != nil && known(ino) {
 		return // it will forget it later
 	}
-	r.reaping(ino, true, r.fs.removeOrphan(ino))
+	r.handleResult(ino, true, r.fs.removeOrphan(ino))
 }
 
 // reaping takes the result of what is done in the background.
-func (r *reaper) reaping(ino meta.Ino, remove bool, err error) {
+func (r *reaper) handleResult(ino meta.Ino, remove bool, err error) {
 	switch {
 	case err == nil, errors.Is(err, syscall.ESTALE):
 	case errors.Is(err, syscall.ENOSPC):
-		r.later(ino, remove)
+		r.retryLater(ino, remove)
 	default:
 		r.fs.cfg.Logger.Error("cannot free the space of an unlinked or truncated file until the sidecar restarts",
 			"inode", ino, "err", err)

@@ -15,7 +15,7 @@ const (
 )
 
 // place is one end of a rename.
-type place struct {
+type renameEnd struct {
 	parent meta.Ino
 	name   string
 	d      meta.Dirent
@@ -23,8 +23,8 @@ type place struct {
 	exists bool
 }
 
-func (v *view) place(parent meta.Ino, name string) (place, error) {
-	p := place{parent: parent, name: name}
+func (v *view) renameEnd(parent meta.Ino, name string) (renameEnd, error) {
+	p := renameEnd{parent: parent, name: name}
 	if len(name) > MaxName {
 		return p, syscall.ENAMETOOLONG
 	}
@@ -40,7 +40,7 @@ func (v *view) place(parent meta.Ino, name string) (place, error) {
 	return p, err
 }
 
-func (p *place) isDir() bool { return p.in.Mode&syscall.S_IFMT == syscall.S_IFDIR }
+func (p *renameEnd) isDir() bool { return p.in.Mode&syscall.S_IFMT == syscall.S_IFDIR }
 
 // dirs holds the one or two directories of a rename, so that both ends change the same copy.
 type dirs map[meta.Ino]*meta.Inode
@@ -77,11 +77,11 @@ func (fs *FS) Rename(caller *Caller, parent meta.Ino, name string, newParent met
 	if err != nil {
 		return err
 	}
-	from, err := fs.view.place(parent, name)
+	from, err := fs.view.renameEnd(parent, name)
 	if err != nil {
 		return err
 	}
-	to, err := fs.view.place(newParent, newName)
+	to, err := fs.view.renameEnd(newParent, newName)
 	if err != nil {
 		return err
 	}
@@ -107,7 +107,7 @@ func (fs *FS) Rename(caller *Caller, parent meta.Ino, name string, newParent met
 	return c.commit(nil)
 }
 
-func (c *change) replace(ds dirs, from, to *place, whiteout bool) error {
+func (c *change) replace(ds dirs, from, to *renameEnd, whiteout bool) error {
 	if to.exists {
 		if err := removable(&to.in, from.isDir()); err != nil {
 			return err
@@ -133,7 +133,7 @@ func (c *change) replace(ds dirs, from, to *place, whiteout bool) error {
 
 // whiteout puts at the place of a name that has moved away what says to overlayfs that the layers below have no such name: a character device
 // 0:0, which nobody can open. The name was there all the time, so it keeps its place in a listing.
-func (c *change) whiteout(dir *meta.Inode, p *place) error {
+func (c *change) whiteout(dir *meta.Inode, p *renameEnd) error {
 	ino, in, err := c.newInode(p.parent, dir, Node{Mode: syscall.S_IFCHR})
 	if err != nil {
 		return err
@@ -143,7 +143,7 @@ func (c *change) whiteout(dir *meta.Inode, p *place) error {
 	return nil
 }
 
-func (c *change) exchange(ds dirs, a, b *place) {
+func (c *change) exchange(ds dirs, a, b *renameEnd) {
 	c.unlink(a.parent, ds[a.parent], a.name, a.d)
 	c.unlink(b.parent, ds[b.parent], b.name, b.d)
 	c.linkAt(b.parent, ds[b.parent], b.name, a.d.Ino, a.in.Mode, b.d.Cookie)
@@ -153,7 +153,7 @@ func (c *change) exchange(ds dirs, a, b *place) {
 }
 
 // moved writes the inode of p, whose name is now in another directory.
-func (c *change) moved(ds dirs, p *place, newParent meta.Ino) {
+func (c *change) moved(ds dirs, p *renameEnd, newParent meta.Ino) {
 	p.in.Ctime = c.now
 	if p.isDir() && p.parent != newParent {
 		p.in.Parent = newParent

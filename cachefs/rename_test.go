@@ -33,8 +33,8 @@ func listed(t *testing.T, fs *FS, do func(name string)) map[string]int {
 }
 
 // A listing ends although each name that it shows is renamed and renamed back, and it shows a name that is replaced meanwhile once.
-func TestRenameKeepsItsPlace(t *testing.T) {
-	log := &keptLog{}
+func TestRenameKeepsDirectoryPosition(t *testing.T) {
+	log := &recordingLog{}
 	fs, err := Open(t.Context(), Config{Log: log, State: log, Epoch: 1, Incarnation: 1, Session: 7, Size: 1 << 30,
 		Now: time.Now, Logger: slog.New(slog.DiscardHandler)}, true)
 	require.NoError(t, err)
@@ -88,9 +88,9 @@ func TestRenameLeavesWhiteout(t *testing.T) {
 	} {
 		moved, err := fs.Lookup(meta.Root, c.from)
 		require.NoError(t, err)
-		before := len(log.kept)
+		before := len(log.appended)
 		require.NoError(t, fs.Rename(&Caller{UID: 3, GID: 4}, meta.Root, c.from, c.parent, c.to, c.flags))
-		require.Len(t, log.kept, before+1)
+		require.Len(t, log.appended, before+1)
 		now, err := fs.Lookup(c.parent, c.to)
 		require.NoError(t, err)
 		require.Equal(t, moved.Ino, now.Ino)

@@ -15,7 +15,7 @@ import (
 
 // The kernel must drop the page that a file ends in when the file grows over it, if it has it; after a truncate it writes that page back by
 // itself, and what was behind the old end stays out of the file, but nothing that comes later.
-func TestPageBehindTheEnd(t *testing.T) {
+func TestTailPageIsInvalidatedOnGrowth(t *testing.T) {
 	const k = record.BlockSize
 	fs, _ := newFS(t, 1<<30)
 	a, err := fs.Create(&Caller{}, meta.Root, "file", Node{Mode: syscall.S_IFREG | 0o644})
@@ -74,7 +74,7 @@ func TestPageBehindTheEnd(t *testing.T) {
 // TestTakenOver: a process that takes a mount over cannot know what the kernel has of the files that are there, and must ask. Of files that are made
 // from then on it knows all: to ask for each of them took a second of every SQLite connection in WAL mode, which makes a file of 3 bytes and writes
 // behind its end.
-func TestTakenOver(t *testing.T) {
+func TestTailPagesAfterTakeover(t *testing.T) {
 	l := &fullLog{}
 	short := func(fs *FS, name string) meta.Ino {
 		a, err := fs.Create(&Caller{}, meta.Root, name, Node{Mode: syscall.S_IFREG | 0o644})
@@ -111,7 +111,7 @@ func TestTakenOver(t *testing.T) {
 
 // TestFarApart: what the kernel has of one file says nothing of another one, whatever their numbers are. What is stored behind the end of the second
 // one would appear when it grows.
-func TestFarApart(t *testing.T) {
+func TestTailPagesOfDistantInodes(t *testing.T) {
 	fs, _ := newFS(t, 1<<30)
 	create := func() meta.Ino {
 		a, err := fs.Create(&Caller{}, meta.Root, "file", Node{Mode: syscall.S_IFREG | 0o644})

@@ -50,14 +50,14 @@ func (fs *FS) setAttrSize(caller *Caller, ino meta.Ino, in meta.Inode, s SetAttr
 	if err := c.commit(nil); err != nil {
 		return Attr{}, err
 	}
-	fs.tails.grown(ino, before, *s.Size)
+	fs.tailPages.grown(ino, before, *s.Size)
 	if !more {
 		return fs.attr(ino, in), nil
 	}
-	after, err := fs.freeBehind(ino, false)
+	after, err := fs.freePastEOF(ino, false)
 	if errors.Is(err, syscall.ENOSPC) { // the size is what was asked for; the rest is freed when there is space for that
 		fs.unfinished[ino] = true
-		fs.reaper.later(ino, false)
+		fs.reaper.retryLater(ino, false)
 		return fs.attr(ino, in), nil
 	}
 	return fs.attr(ino, after), err
@@ -66,7 +66,7 @@ func (fs *FS) setAttrSize(caller *Caller, ino meta.Ino, in meta.Inode, s SetAttr
 // resize changes the size of a file and frees the first chunks behind it; more are left if it returns true.
 func (c *change) resize(ino meta.Ino, in *meta.Inode, size uint64) (more bool, err error) {
 	if in.Flags&meta.FlagInline != 0 || in.Size == 0 && in.Blocks == 0 && size <= InlineMax {
-		if size <= InlineMax && (size <= in.Size || !c.startPromised(ino)) {
+		if size <= InlineMax && (size <= in.Size || !c.firstBlockReserved(ino)) {
 			return false, c.resizeInline(ino, in, size)
 		}
 		if err := c.spill(ino, in); err != nil {
@@ -146,13 +146,13 @@ func (c *change) punchChunk(id chunkID, in *meta.Inode, from, to uint64) error {
 
 // punchBlocks makes holes of blocks [first, last); a chunk without content loses its blob.
 func (c *change) punchBlocks(id chunkID, ch *meta.Chunk, in *meta.Inode, first, last uint32) error {
-	freed, p := uint64(0), c.promise(id.ino)
+	freed, p := uint64(0), c.reservation(id.ino)
 	for i := first; i < last; i++ {
 		if ch.Blocks.Has(i) {
 			ch.Blocks.Clear(i)
 			freed++
 			if p != nil && p.has(id.index*record.ChunkBlocks+uint64(i)) {
-				c.spend(p, -1)
+				c.consumeReserved(p, -1)
 			}
 		}
 	}
@@ -197,7 +197,7 @@ func (c *change) freeChunks(ino meta.Ino, in *meta.Inode, from uint64) (more boo
 }
 
 // freeBehind frees all chunks behind the end of a file, or all of them and the inode too, in bounded records. fs.mu must be held.
-func (fs *FS) freeBehind(ino meta.Ino, remove bool) (meta.Inode, error) {
+func (fs *FS) freePastEOF(ino meta.Ino, remove bool) (meta.Inode, error) {
 	for {
 		in, err := fs.view.inode(ino)
 		if err != nil {
@@ -235,7 +235,7 @@ func (fs *FS) freeBehind(ino meta.Ino, remove bool) (meta.Inode, error) {
 }
 
 // tail tells whether a file has chunks behind its end. fs.mu must be held.
-func (v *view) tail(ino meta.Ino) (found bool, err error) {
+func (v *view) hasChunksPastEOF(ino meta.Ino) (found bool, err error) {
 	in, err := v.inode(ino)
 	if err != nil {
 		return false, err

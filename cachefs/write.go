@@ -12,10 +12,10 @@ import (
 // file cannot be longer. It is done with data when it returns, and may have changed what was stored to a memory map.
 func (fs *FS) Write(caller *Caller, ino meta.Ino, off uint64, data []byte, killSuidgid bool) (int, error) {
 	if caller.Stored {
-		fs.tails.clean(ino, off, data)
-		fs.mapped.stored(ino, off)
-	} else if fs.tails.armed.Load() > 0 {
-		fs.tails.forget(ino, off, uint64(len(data)))
+		fs.tailPages.clean(ino, off, data)
+		fs.mappedFiles.stored(ino, off)
+	} else if fs.tailPages.numExtended.Load() > 0 {
+		fs.tailPages.forget(ino, off, uint64(len(data)))
 	}
 	for f := (fetcher{fs: fs, io: caller.IO}); ; {
 		n, err := fs.write(caller, ino, off, data, killSuidgid, len(data))
@@ -24,7 +24,7 @@ func (fs *FS) Write(caller *Caller, ino meta.Ino, off uint64, data []byte, killS
 				continue
 			}
 			if caller.Stored {
-				fs.lose(ino, off, len(data), err)
+				fs.recordLostWrite(ino, off, len(data), err)
 			}
 		}
 		return n, err
@@ -53,9 +53,9 @@ func (fs *FS) write(caller *Caller, ino meta.Ino, off uint64, data []byte, killS
 	if killSuidgid {
 		c.killSuidGid(&in, caller.GID == Unknown) // the kernel has asked before, and that was about groups, too
 	}
-	before, answer := in, []byte(nil)
+	before, response := in, []byte(nil)
 	if len(data) < asked {
-		answer = answerSize(len(data))
+		response = encodeSizeResponse(len(data))
 	}
 	err = c.write(ino, &in, off, data)
 	if errors.Is(err, syscall.ENOSPC) {
@@ -63,7 +63,7 @@ func (fs *FS) write(caller *Caller, ino meta.Ino, off uint64, data []byte, killS
 		if errFits != nil || n == 0 {
 			return 0, errors.Join(errFits, err)
 		}
-		c, in, data, answer = fs.begin(caller), before, data[:n], answerSize(n)
+		c, in, data, response = fs.begin(caller), before, data[:n], encodeSizeResponse(n)
 		err = c.write(ino, &in, off, data)
 	}
 	if err != nil {
@@ -71,7 +71,7 @@ func (fs *FS) write(caller *Caller, ino meta.Ino, off uint64, data []byte, killS
 	}
 	in.Mtime, in.Ctime = c.now, c.now
 	c.setInode(ino, in)
-	if err := c.commit(answer); err != nil {
+	if err := c.commit(response); err != nil {
 		return 0, err
 	}
 	return len(data), nil
@@ -80,7 +80,7 @@ func (fs *FS) write(caller *Caller, ino meta.Ino, off uint64, data []byte, killS
 // write puts data into the file: into its inline content while that is small, into blocks otherwise.
 func (c *change) write(ino meta.Ino, in *meta.Inode, off uint64, data []byte) error {
 	end := off + uint64(len(data))
-	if end <= InlineMax && (in.Flags&meta.FlagInline != 0 || in.Size == 0 && in.Blocks == 0) && !c.startPromised(ino) {
+	if end <= InlineMax && (in.Flags&meta.FlagInline != 0 || in.Size == 0 && in.Blocks == 0) && !c.firstBlockReserved(ino) {
 		return c.writeInline(ino, in, off, data)
 	}
 	if err := c.spill(ino, in); err != nil {
@@ -156,7 +156,7 @@ func (c *change) writeChunk(id chunkID, in *meta.Inode, off uint64, data []byte)
 	}
 	first, count := uint32(off/record.BlockSize), uint32(0)
 	for skip := off % record.BlockSize; len(data) > 0; skip = 0 {
-		part := plain{op: len(c.rec.Ops), first: count}
+		part := plaintext{op: len(c.rec.Ops), first: count}
 		n := len(data) / record.BlockSize * record.BlockSize
 		if skip == 0 && n > 0 {
 			part.data = data[:n]
@@ -167,7 +167,7 @@ func (c *change) writeChunk(id chunkID, in *meta.Inode, off uint64, data []byte)
 			}
 			n = copy(part.data[skip:], data)
 		}
-		c.plain = append(c.plain, part)
+		c.plaintext = append(c.plaintext, part)
 		count += uint32(len(part.data) / record.BlockSize)
 		data = data[n:]
 	}
@@ -203,8 +203,8 @@ func (c *change) readBlock(id chunkID, ch *meta.Chunk, block uint32, dst []byte)
 	if p.err != nil {
 		return p.err
 	}
-	if lack := p.fill(c.fs); lack != nil {
-		return lack
+	if missingErr := p.fill(c.fs); missingErr != nil {
+		return missingErr
 	}
 	return nil
 }
@@ -214,13 +214,13 @@ func (c *change) putBlocks(id chunkID, ch meta.Chunk, in *meta.Inode, first, cou
 	op := record.BlockOp{Kind: record.WriteBlocks, Blob: ch.Blob, First: first, Count: count, Data: make([]byte, count*record.BlockSize)}
 	op.Seals = c.seals(op.Count)
 	op.Fresh = c.fresh(ch.Blob, first)
-	added, p := uint64(0), c.promise(id.ino)
+	added, p := uint64(0), c.reservation(id.ino)
 	for block := first; block < first+op.Count; block++ {
 		if !ch.Blocks.Has(block) {
 			ch.Blocks.Set(block)
 			added++
 			if p != nil && p.has(id.index*record.ChunkBlocks+uint64(block)) {
-				c.spend(p, 1)
+				c.consumeReserved(p, 1)
 			}
 		}
 	}

@@ -19,7 +19,7 @@ func benchFS(b *testing.B) (*FS, meta.Ino) {
 	keys, err := seal.New(make([]byte, seal.KeySize), "tenant")
 	require.NoError(b, err)
 	require.NoError(b, keys.Learn(1, make([]byte, seal.SaltSize)))
-	log := &keptLog{}
+	log := &recordingLog{}
 	fs, err := Open(b.Context(), Config{Log: log, State: log, Keys: keys, Epoch: 1, Incarnation: 1, Session: 7, NewSession: true, Size: 1 << 40,
 		Now: time.Now, Logger: slog.New(slog.DiscardHandler)}, true)
 	require.NoError(b, err)
@@ -33,14 +33,14 @@ func benchFS(b *testing.B) (*FS, meta.Ino) {
 
 // each has do done b.N times, and what was logged forgotten in between, as by an apply loop that is never behind.
 func each(b *testing.B, fs *FS, do func(i int) error) {
-	log := fs.cfg.Log.(*keptLog)
+	log := fs.cfg.Log.(*recordingLog)
 	b.ReportAllocs()
 	for i := 0; b.Loop(); i++ {
 		if err := do(i); err != nil {
 			b.Fatal(err)
 		}
-		if len(log.kept) > 1000 {
-			log.kept = log.kept[:0]
+		if len(log.appended) > 1000 {
+			log.appended = log.appended[:0]
 		}
 	}
 }
@@ -69,8 +69,8 @@ func BenchmarkWriteMiB(b *testing.B) {
 	b.SetBytes(record.ChunkSize)
 	each(b, fs, func(int) error {
 		_, err := fs.Write(&Caller{}, ino, 0, data, false)
-		fs.applied(fs.cfg.Log.(*keptLog).kept)
-		fs.cfg.Log.(*keptLog).kept = nil
+		fs.applied(fs.cfg.Log.(*recordingLog).appended)
+		fs.cfg.Log.(*recordingLog).appended = nil
 		return err
 	})
 }

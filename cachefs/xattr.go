@@ -41,7 +41,7 @@ func (fs *FS) GetXattr(ino meta.Ino, name string) ([]byte, error) {
 	}
 	var b []byte
 	ok := false
-	if in.Flags&meta.FlagPlain == 0 && !isPromise(name) { // security.capability is asked for at the first write to every file
+	if in.Flags&meta.FlagPlain == 0 && !isReservation(name) { // security.capability is asked for at the first write to every file
 		b, ok, err = fs.view.get(meta.XattrKey(ino, name))
 	}
 	if err == nil && !ok {
@@ -64,7 +64,7 @@ func (fs *FS) ListXattr(ino meta.Ino) ([]string, error) {
 	var names []string
 	lower, upper := meta.XattrRange(ino)
 	err = fs.view.scan(lower, upper, func(key, _ []byte) (bool, error) {
-		if name := meta.XattrName(key); !isPromise(name) {
+		if name := meta.XattrName(key); !isReservation(name) {
 			names = append(names, name)
 		}
 		return true, nil
@@ -134,7 +134,7 @@ func (v *view) listFits(ino meta.Ino, name string) error {
 	size := len(name) + 1
 	lower, upper := meta.XattrRange(ino)
 	err := v.scan(lower, upper, func(key, _ []byte) (bool, error) {
-		if name := meta.XattrName(key); !isPromise(name) {
+		if name := meta.XattrName(key); !isReservation(name) {
 			size += len(name) + 1
 		}
 		return true, nil
@@ -156,7 +156,7 @@ func (fs *FS) RemoveXattr(caller *Caller, ino meta.Ino, name string) error {
 	key := meta.XattrKey(ino, name)
 	if _, exists, err := fs.view.get(key); err != nil {
 		return err
-	} else if !exists || isPromise(name) {
+	} else if !exists || isReservation(name) {
 		if isACL(name) {
 			return nil // as local file systems answer
 		}

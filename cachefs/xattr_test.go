@@ -21,9 +21,9 @@ func TestXattrListIsBounded(t *testing.T) {
 	for i := range 256 { // 256 bytes each
 		require.NoError(t, fs.SetXattr(&Caller{}, a.Ino, name(i), []byte("v"), 0))
 	}
-	n := len(log.kept)
+	n := len(log.appended)
 	require.ErrorIs(t, fs.SetXattr(&Caller{}, a.Ino, "user.a", nil, 0), syscall.ENOSPC)
-	require.Len(t, log.kept, n)
+	require.Len(t, log.appended, n)
 	require.NoError(t, fs.SetXattr(&Caller{}, a.Ino, name(7), []byte("another value"), 0))
 	require.NoError(t, fs.RemoveXattr(&Caller{}, a.Ino, name(8)))
 	require.NoError(t, fs.SetXattr(&Caller{}, a.Ino, "user.a", nil, 0))

@@ -66,7 +66,7 @@ func cachedPages(t *testing.T, f File) uint64 {
 	return stat.Cache
 }
 
-func TestDirectWriterOfNothing(t *testing.T) {
+func TestDirectWriterWithoutDescriptor(t *testing.T) {
 	f, err := vfs.NewMem().Create("f", Category)
 	require.NoError(t, err)
 	p := OpenDirectWriter(f)

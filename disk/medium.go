@@ -65,7 +65,7 @@ func openMedium(f File, spare *sync.Pool) *Medium {
 	}
 	if err != nil {
 		m.fd = -1
-		m.give(err)
+		m.fallBackToCache(err)
 	}
 	return m
 }
@@ -87,7 +87,7 @@ func directReads(fd int) error {
 	return nil
 }
 
-func (m *Medium) give(why error) {
+func (m *Medium) fallBackToCache(why error) {
 	text := why.Error()
 	m.cached.CompareAndSwap(nil, &text)
 }
@@ -108,7 +108,7 @@ func (m *Medium) ReadAt(b []byte, off int64) (n int, err error) {
 	for m.fd >= 0 && m.Cached() == "" && n < len(b) {
 		got, err := m.direct(b[n:], off+int64(n))
 		if n += got; errors.Is(err, unix.EINVAL) { // it must be aligned otherwise
-			m.give(err)
+			m.fallBackToCache(err)
 			break
 		}
 		if err != nil {

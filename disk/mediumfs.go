@@ -8,14 +8,14 @@ import (
 
 // MediumFS is fs whose files, opened for reading, are read as the disk has them: see Medium. said is told of each that cannot be, and why; it may
 // be called by several at once.
-func MediumFS(fs FS, said func(path, why string)) FS {
-	return &mediumFS{FS: fs, said: said, spare: newSpare()}
+func MediumFS(fs FS, onCached func(path, why string)) FS {
+	return &mediumFS{FS: fs, onCached: onCached, spare: newSpare()}
 }
 
 type mediumFS struct {
 	FS
-	said  func(path, why string)
-	spare *sync.Pool
+	onCached func(path, why string)
+	spare    *sync.Pool
 }
 
 // Open implements FS.
@@ -32,10 +32,10 @@ func (s *mediumFS) Unwrap() FS { return s.FS }
 
 type mediumFile struct {
 	File
-	fs     *mediumFS
-	name   string
-	medium *Medium
-	told   sync.Once
+	fs       *mediumFS
+	name     string
+	medium   *Medium
+	reported sync.Once
 
 	mu  sync.Mutex
 	pos int64
@@ -45,7 +45,7 @@ type mediumFile struct {
 func (f *mediumFile) ReadAt(b []byte, off int64) (int, error) {
 	n, err := f.medium.ReadAt(b, off)
 	if why := f.medium.Cached(); why != "" {
-		f.told.Do(func() { f.fs.said(f.name, why) })
+		f.reported.Do(func() { f.fs.onCached(f.name, why) })
 	}
 	return n, err
 }

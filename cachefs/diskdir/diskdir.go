@@ -117,7 +117,7 @@ func (d *Dir) open(tenant string, segmentBytes int64, random io.Reader) error {
 	if err != nil {
 		return err
 	}
-	if len(names) > 1 && !d.unborn(names) { // more than the lock
+	if len(names) > 1 && !d.uninitialized(names) { // more than the lock
 		if d.block, err = openSuper(d.fs, d.path, diskMagic, &d.super); err != nil {
 			return err
 		}
@@ -143,7 +143,7 @@ func (d *Dir) open(tenant string, segmentBytes int64, random io.Reader) error {
 }
 
 // unborn tells a directory whose maker died before its superblock was written.
-func (d *Dir) unborn(names []string) bool {
+func (d *Dir) uninitialized(names []string) bool {
 	for _, n := range names {
 		if n != "lock" && n != "superblock" {
 			return false

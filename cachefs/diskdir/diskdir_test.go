@@ -14,7 +14,7 @@ import (
 )
 
 // TestDeathWhileADirectoryIsMade: whatever is left, the next sidecar makes it whole, and nothing that somebody wrote is made anew.
-func TestDeathWhileADirectoryIsMade(t *testing.T) {
+func TestCrashDuringDirectoryCreation(t *testing.T) {
 	random := func() *bytes.Reader { return bytes.NewReader(bytes.Repeat([]byte{7}, 64)) }
 	for _, size := range []int{0, 1, 4096, 8192} {
 		fs := vfs.NewMem()
@@ -44,7 +44,7 @@ func TestDeathWhileADirectoryIsMade(t *testing.T) {
 }
 
 // TestPowerCutWhileADirectoryIsMade does the same with a disk that forgets.
-func TestPowerCutWhileADirectoryIsMade(t *testing.T) {
+func TestPowerCutDuringDirectoryCreation(t *testing.T) {
 	for s := range uint64(50) {
 		t.Run(fmt.Sprintf("seed=%d", s), func(t *testing.T) {
 			fs := vfs.NewCrashableMem()

@@ -14,7 +14,7 @@ import (
 
 // TestWhatIsReadIsDurable: a process writes the superblock of a replica, and is killed before the disk has it. The next process reads it and
 // relies on it (it gives journal back, say), so a power cut must not bring the older one back.
-func TestWhatIsReadIsDurable(t *testing.T) {
+func TestOpenMakesSuperblockDurable(t *testing.T) {
 	const seed = 11
 	random := func() *bytes.Reader { return bytes.NewReader(bytes.Repeat([]byte{7}, 64)) }
 	rng := rand.New(rand.NewPCG(seed, 1))
@@ -46,7 +46,7 @@ func TestWhatIsReadIsDurable(t *testing.T) {
 }
 
 // TestASaveThatFails leaves what the replica says as it was: the disk may have that, and others give journal back by what it says.
-func TestASaveThatFails(t *testing.T) {
+func TestFailedSaveKeepsOldCheckpoint(t *testing.T) {
 	rng := rand.New(rand.NewPCG(12, 1))
 	random := bytes.NewReader(bytes.Repeat([]byte{7}, 64))
 	fs := faultfs.New(rng)
@@ -69,7 +69,7 @@ func TestASaveThatFails(t *testing.T) {
 
 // TestWhatIsReadAfterAFailedSync: after a sync that failed, the system shows what was written to every reader, and takes it for written out, so
 // another sync does nothing. Who reads it must write it again.
-func TestWhatIsReadAfterAFailedSync(t *testing.T) {
+func TestOpenRewritesSuperblockAfterFailedSync(t *testing.T) {
 	for seed := range uint64(20) { // a failed sync may have written it
 		rng := rand.New(rand.NewPCG(seed, 1))
 		random := func() *bytes.Reader { return bytes.NewReader(bytes.Repeat([]byte{7}, 64)) }

@@ -31,7 +31,7 @@ const KeySize = 32
 const SaltSize = 32
 
 // ErrDamaged: the checksum does not fit. The bytes are not those that were sealed.
-var ErrDamaged = errors.New("block checksum mismatch")
+var ErrCorrupt = errors.New("block checksum mismatch")
 
 // ErrWrongKey: the bytes are those that were sealed, and this key does not open them.
 var ErrWrongKey = errors.New("cannot decrypt with this key: the data belongs to another volume or location")
@@ -210,11 +210,11 @@ func (k *Keys) Block(s *record.Seal, dst, block []byte) error {
 	if k.Audit != nil {
 		k.Audit(s.Incarnation, m.iv)
 	}
-	room := m.block[:]
+	out := m.block[:]
 	if len(dst) >= len(block)+Spare {
-		room = dst
+		out = dst
 	}
-	sealed := sub.Seal(room[:0:len(block)+Spare], m.iv[:], block, k.blockData(m.ad[:0], s))
+	sealed := sub.Seal(out[:0:len(block)+Spare], m.iv[:], block, k.blockData(m.ad[:0], s))
 	if len(dst) < len(sealed) {
 		copy(stored, sealed)
 	}
@@ -227,7 +227,7 @@ func (k *Keys) Block(s *record.Seal, dst, block []byte) error {
 // OpenBlock checks a block against its seal and opens it in place. After an error the block is void.
 func (k *Keys) OpenBlock(s *record.Seal, block []byte) error {
 	if record.Checksum(block) != s.CRC {
-		return ErrDamaged
+		return ErrCorrupt
 	}
 	if (k != nil) != (s.Flags&record.Sealed != 0) {
 		return ErrWrongKey // what a volume with a key writes is sealed: anything else was put here by somebody else

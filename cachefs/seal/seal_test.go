@@ -11,18 +11,18 @@ import (
 )
 
 // A block is sealed to the same bytes with and without room behind it, and opens; the bytes behind the room stay.
-func TestBlockWithRoomBehindIt(t *testing.T) {
+func TestBlockWithSpareCapacity(t *testing.T) {
 	keys, err := seal.New(bytes.Repeat([]byte{1}, seal.KeySize), "tenant")
 	require.NoError(t, err)
 	require.NoError(t, keys.Learn(1, bytes.Repeat([]byte{2}, seal.SaltSize)))
 	block := bytes.Repeat([]byte("four"), record.BlockSize/4)
 	for _, k := range []*seal.Keys{keys, nil} {
 		of := record.Seal{Incarnation: 1, Seq: 2, N: 3, Origin: 4, Block: 5}
-		tight, roomy := of, of
+		tight, withSpare := of, of
 		exact, more := make([]byte, record.BlockSize), bytes.Repeat([]byte{9}, record.BlockSize+seal.Spare+1)
 		require.NoError(t, k.Block(&tight, exact, block))
-		require.NoError(t, k.Block(&roomy, more, block))
-		require.Equal(t, tight, roomy)
+		require.NoError(t, k.Block(&withSpare, more, block))
+		require.Equal(t, tight, withSpare)
 		require.True(t, bytes.Equal(exact, more[:record.BlockSize]))
 		require.Equal(t, byte(9), more[len(more)-1])
 		require.NoError(t, k.OpenBlock(&tight, exact))
@@ -32,7 +32,7 @@ func TestBlockWithRoomBehindIt(t *testing.T) {
 }
 
 // What is sealed for an incarnation opens with the salt that was learnt for it last, whichever incarnation was asked for before.
-func TestSaltThatWasLearntLast(t *testing.T) {
+func TestLatestSaltIsUsed(t *testing.T) {
 	keys, err := seal.New(bytes.Repeat([]byte{1}, seal.KeySize), "tenant")
 	require.NoError(t, err)
 	sealed := func(i record.Incarnation) (record.Seal, []byte) {

@@ -122,7 +122,7 @@ func (s *Store) complete() error {
 	if unsaved {
 		return nil
 	}
-	err := s.db.pebble.DeleteRange([]byte{keptPrefix}, []byte{lackPrefix + 1}, pebble.NoSync)
+	err := s.db.pebble.DeleteRange([]byte{keptPrefix}, []byte{missingPrefix + 1}, pebble.NoSync)
 	if err == nil {
 		err = s.db.pebble.Delete(incompleteKey, pebble.NoSync)
 	}
@@ -133,17 +133,17 @@ func (s *Store) complete() error {
 	return nil
 }
 
-var errEnough = errors.New("scan stopped early")
+var errStopScan = errors.New("scan stopped early")
 
 // wantAll is a chunk as its row has it.
-func wantAll(key, value []byte) (Want, error) {
+func decodeChunkRow(key, value []byte) (Want, error) {
 	k, err := meta.ParseKey(key)
 	if err != nil {
-		return Want{}, fmt.Errorf("%w: %w", ErrDamaged, err)
+		return Want{}, fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
 	row, err := meta.DecodeChunk(value)
 	if err != nil {
-		return Want{}, fmt.Errorf("%w: %s: %w", ErrDamaged, meta.Describe(key), err)
+		return Want{}, fmt.Errorf("%w: %s: %w", ErrCorrupt, meta.Describe(key), err)
 	}
 	return Want{Ino: k.Ino, Chunk: k.Number, Blob: row.Blob, Last: row.Last, Blocks: row.Blocks}, nil
 }
@@ -205,7 +205,7 @@ func (s *Store) findBad(id record.BlobID, b *blob, blocks meta.Bitmap) (bad meta
 		seal := b.seal(i)
 		s.blobs.mu.RUnlock()
 		if seal == nil {
-			return bad, fmt.Errorf("%w: blob %d block %d is present but has no checksum", ErrDamaged, id, i)
+			return bad, fmt.Errorf("%w: blob %d block %d is present but has no checksum", ErrCorrupt, id, i)
 		}
 		// Whatever the disk says, a block that cannot be read is one to be written anew.
 		kept := medium(i)
@@ -230,9 +230,9 @@ func (s *Store) findBad(id record.BlobID, b *blob, blocks meta.Bitmap) (bad meta
 }
 
 // before tells whether change a is b or earlier.
-func before(a, b meta.Change) bool {
+func atOrBefore(a, b meta.Change) bool {
 	return a.Epoch < b.Epoch || a.Epoch == b.Epoch && a.Seq <= b.Seq
 }
 
 // applied is the newest change of an acceptance state.
-func applied(a record.Acceptance) meta.Change { return meta.Change{Epoch: a.Epoch, Seq: a.Last} }
+func lastChange(a record.Acceptance) meta.Change { return meta.Change{Epoch: a.Epoch, Seq: a.Last} }

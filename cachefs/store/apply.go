@@ -96,7 +96,7 @@ func (s *Store) applyOne(newest map[string]*newestOf, e Entry, touched map[recor
 		for i := range r.Muts {
 			m := &r.Muts[i]
 			if m.Key[0] >= meta.LocalPrefix {
-				return fmt.Errorf("%w: record %v modifies a replica-local key", ErrDamaged, r.Name)
+				return fmt.Errorf("%w: record %v modifies a replica-local key", ErrCorrupt, r.Name)
 			}
 			if n := newest[string(m.Key)]; n != nil {
 				n.m = m
@@ -104,7 +104,7 @@ func (s *Store) applyOne(newest map[string]*newestOf, e Entry, touched map[recor
 				newest[string(m.Key)] = &newestOf{m}
 			}
 		}
-		s.answers.step(r)
+		s.responses.step(r)
 	}
 	for i := range r.Ops {
 		var err error
@@ -131,7 +131,7 @@ func (s *Store) applyOp(at record.Index, n record.Name, o *record.BlockOp, touch
 	}
 	if placed && b.slot != slot {
 		return fmt.Errorf("%w: data of blob %d was written to arena slot %d, but the blob is in slot %d",
-			ErrDamaged, o.Blob, slot, b.slot)
+			ErrCorrupt, o.Blob, slot, b.slot)
 	}
 	if o.Kind == record.WriteBlocks && !placed {
 		if err := s.arena.write(b.slot, o.First, o.Data); err != nil {
@@ -147,15 +147,15 @@ func (s *Store) applyOp(at record.Index, n record.Name, o *record.BlockOp, touch
 	case record.WriteBlocks:
 		for i := range o.Seals {
 			b.setSeal(o.First+uint32(i), o.Seals[i])
-			b.here.Set(o.First + uint32(i))
+			b.present.Set(o.First + uint32(i))
 			b.changed(o.First + uint32(i))
 		}
 		s.blobs.overwritten(o)
 	case record.PunchBlocks:
 		for i := o.First; i < o.First+o.Count; i++ {
-			if b.here.Has(i) || b.filled.Has(i) {
+			if b.present.Has(i) || b.filled.Has(i) {
 				b.setSeal(i, record.Seal{})
-				b.here.Clear(i)
+				b.present.Clear(i)
 				b.changed(i)
 			}
 		}
@@ -164,7 +164,7 @@ func (s *Store) applyOp(at record.Index, n record.Name, o *record.BlockOp, touch
 	case record.FreeBlob:
 		b.gone = true
 		none := meta.Bitmap{}
-		b.here, b.filled, b.evicted, b.returned = none, none, none, none
+		b.present, b.filled, b.evicted, b.returned = none, none, none, none
 		delete(s.blobs.bad, o.Blob)
 		s.arena.freed = append(s.arena.freed, freed{at: at, slot: b.slot, count: record.ChunkBlocks})
 	}
@@ -192,7 +192,7 @@ func (c *blobCache) forChange(a *arena, o *record.BlockOp, touched map[record.Bl
 		c.add(o.Blob, b)
 	}
 	if b.gone {
-		return nil, fmt.Errorf("%w: record modifies blob %d, which was already freed", ErrDamaged, o.Blob)
+		return nil, fmt.Errorf("%w: record modifies blob %d, which was already freed", ErrCorrupt, o.Blob)
 	}
 	b.pinned = true
 	touched[o.Blob] = b
@@ -263,11 +263,11 @@ func (s *Store) finish(batch *pebble.Batch, touched map[record.BlobID]*blob) err
 		if err := batch.Set(appliedKey, encodeApplied(nil, s.position), nil); err != nil {
 			return err
 		}
-		if s.answers.changed {
-			if err := batch.Set(answersKey, s.answers.append(nil), nil); err != nil {
+		if s.responses.changed {
+			if err := batch.Set(responsesKey, s.responses.append(nil), nil); err != nil {
 				return err
 			}
-			s.answers.changed = false
+			s.responses.changed = false
 		}
 	}
 	if err := s.db.commit(batch); err != nil {
@@ -289,7 +289,7 @@ func (s *Store) finish(batch *pebble.Batch, touched map[record.BlobID]*blob) err
 func (s *Store) EndReplay() (Checkpoint, error) {
 	if at := s.Position().Index; at < s.opened {
 		return Checkpoint{}, s.fail(fmt.Errorf("%w: metadata is at index %d, but the log ends at %d",
-			ErrDamaged, s.opened, at))
+			ErrCorrupt, s.opened, at))
 	}
 	return s.Checkpoint()
 }

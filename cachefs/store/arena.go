@@ -55,7 +55,7 @@ func openArena(fs disk.FS, path string, used []uint32) (*arena, error) {
 		return nil, errors.Join(fmt.Errorf("open arena: %w", err), f.Close())
 	}
 	a := &arena{file: f, direct: f, fresh: true, unclean: map[uint32]bool{}}
-	if p, ok := f.(*patientFile); ok {
+	if p, ok := f.(*retryFile); ok {
 		a.direct = p.File
 	}
 	a.uncached, a.medium = disk.OpenDirectWriter(f), disk.OpenMedium(f)
@@ -134,7 +134,7 @@ func (a *arena) idle(warm int) int {
 }
 
 // cool takes a slot whose blocks are to be given back, and leaves so many warm ones.
-func (a *arena) cool(warm int) (slot uint32, ok bool) {
+func (a *arena) takeIdle(warm int) (slot uint32, ok bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	switch n, m := len(a.warm), len(a.old); {

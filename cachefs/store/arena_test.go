@@ -47,7 +47,7 @@ func (f slowFile) WriteAt(b []byte, off int64) (int, error) {
 }
 
 // TestCleanOnce: a slot that an earlier process left is punched before anybody writes to it, and not after, whoever comes first.
-func TestCleanOnce(t *testing.T) {
+func TestLeftoverSlotIsPunchedOnce(t *testing.T) {
 	const slots, blocks = 10, 4
 	path := filepath.Join(t.TempDir(), "arena")
 	f, err := disk.OS.OpenReadWrite(path, disk.Category)

@@ -17,28 +17,28 @@ const (
 
 // commit gives Pebble a batch. It does not wait: admit does, before.
 func (db *metaDB) commit(batch *pebble.Batch) error {
-	db.unlooked.Add(uint64(batch.Len()) + keyOverhead*uint64(batch.Count()))
+	db.uncheckedBytes.Add(uint64(batch.Len()) + keyOverhead*uint64(batch.Count()))
 	return batch.Commit(pebble.NoSync)
 }
 
 // admit is catchUp, once for every memtable's worth of changes. s.blobs.mu must not be held.
 func (db *metaDB) admit() error {
-	if db.unlooked.Load() < db.cfg.MemTableBytes {
+	if db.uncheckedBytes.Load() < db.cfg.MemTableBytes {
 		return db.failure()
 	}
-	return db.catchUp()
+	return db.waitForBacklog()
 }
 
 // catchUp waits while Pebble is behind and works at it, or until the store stops.
-func (db *metaDB) catchUp() error {
-	db.unlooked.Store(0)
-	for pause := 100 * time.Microsecond; db.failure() == nil && db.behind(); pause = min(2*pause, patience) {
+func (db *metaDB) waitForBacklog() error {
+	db.uncheckedBytes.Store(0)
+	for pause := 100 * time.Microsecond; db.failure() == nil && db.backlogged(); pause = min(2*pause, retryInterval) {
 		time.Sleep(pause)
 	}
 	return db.failure()
 }
 
-func (db *metaDB) behind() bool {
+func (db *metaDB) backlogged() bool {
 	m := db.metrics()
 	return m.Flush.NumInProgress > 0 && m.MemTable.Size > maxMemTables*db.cfg.MemTableBytes ||
 		m.Compact.NumInProgress > 0 && m.Levels[0].Sublevels >= maxSublevels

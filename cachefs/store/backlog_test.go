@@ -24,7 +24,7 @@ func TestBacklog(t *testing.T) {
 	const changes = 200
 	for name, c := range map[string]struct {
 		flushes bool  // are held; else compactions
-		answer  error // of the disk, in the end
+		diskErr error // of the disk, in the end
 	}{
 		"slow flush":        {true, nil},
 		"failed flush":      {true, syscall.EIO},
@@ -35,13 +35,13 @@ func TestBacklog(t *testing.T) {
 			r := newReplica(t, rand.New(rand.NewPCG(1, 1)), nil)
 			s, err := store.Open(r.config(store.Checkpoint{}))
 			require.NoError(t, err)
-			answers := make(chan struct{})
+			unblock := make(chan struct{})
 			r.fs.Watch(&faultfs.Hooks{Before: func(op *faultfs.Op) error {
 				if op.Kind != faultfs.Create || !strings.HasSuffix(op.Path, ".sst") || bytes.Contains(debug.Stack(), []byte("(*DB).flush")) != c.flushes {
 					return nil
 				}
-				<-answers
-				return c.answer
+				<-unblock
+				return c.diskErr
 			}})
 
 			var done atomic.Int64
@@ -67,10 +67,10 @@ func TestBacklog(t *testing.T) {
 			require.NoError(t, err)
 			require.True(t, found)
 
-			close(answers)
+			close(unblock)
 			select {
 			case err := <-ended:
-				require.ErrorIs(t, err, c.answer)
+				require.ErrorIs(t, err, c.diskErr)
 			case <-time.After(time.Minute):
 				require.FailNow(t, "Apply is still blocked")
 			}
@@ -85,7 +85,7 @@ func TestSizeOnAFullDisk(t *testing.T) {
 	r.checkpoint()
 	require.Positive(t, r.store.MetadataBytes())
 	v.create()
-	v.pump()
+	v.applyAll()
 	r.fs.Watch(&faultfs.Hooks{Before: func(op *faultfs.Op) error {
 		if op.Kind == faultfs.Write && strings.HasPrefix(op.Base(), "MANIFEST-") {
 			return syscall.ENOSPC

@@ -36,9 +36,9 @@ type blob struct {
 
 // residency is which blocks are here, and of which change.
 type residency struct {
-	slot uint32
-	last meta.Change
-	here meta.Bitmap
+	slot    uint32
+	last    meta.Change
+	present meta.Bitmap
 }
 
 func residencyKey(id record.BlobID) []byte {
@@ -53,18 +53,18 @@ func (r *residency) append(b []byte) []byte {
 	b = binary.LittleEndian.AppendUint64(b, uint64(r.slot))
 	b = binary.LittleEndian.AppendUint64(b, uint64(r.last.Epoch))
 	b = binary.LittleEndian.AppendUint64(b, uint64(r.last.Seq))
-	return r.here.Append(b)
+	return r.present.Append(b)
 }
 
 func decodeResidency(b []byte) (residency, error) {
 	if len(b) != residencySize {
-		return residency{}, fmt.Errorf("%w: blob residency entry has invalid length %d", ErrDamaged, len(b))
+		return residency{}, fmt.Errorf("%w: blob residency entry has invalid length %d", ErrCorrupt, len(b))
 	}
 	le := binary.LittleEndian
 	return residency{
-		slot: uint32(le.Uint64(b)),
-		last: meta.Change{Epoch: record.Epoch(le.Uint64(b[8:])), Seq: record.Seq(le.Uint64(b[16:]))},
-		here: meta.DecodeBitmap(b[24:]),
+		slot:    uint32(le.Uint64(b)),
+		last:    meta.Change{Epoch: record.Epoch(le.Uint64(b[8:])), Seq: record.Seq(le.Uint64(b[16:]))},
+		present: meta.DecodeBitmap(b[24:]),
 	}, nil
 }
 
@@ -93,7 +93,7 @@ func (b *blob) changed(block uint32) {
 }
 
 // have is which blocks have their seals here.
-func (b *blob) have() meta.Bitmap { return b.here.Or(b.filled) }
+func (b *blob) have() meta.Bitmap { return b.present.Or(b.filled) }
 
 // appendSeals encodes a group of seals for Pebble, without those of blocks that are not durable.
 func (b *blob) appendSeals(buf []byte, group int) []byte {
@@ -119,7 +119,7 @@ func (b *blob) setSeal(block uint32, s record.Seal) {
 
 func (b *blob) decodeSeals(id record.BlobID, group int, v []byte) error {
 	if len(v) != sealGroup*record.SealSize {
-		return fmt.Errorf("%w: checksum entry of blob %d has invalid length %d", ErrDamaged, id, len(v))
+		return fmt.Errorf("%w: checksum entry of blob %d has invalid length %d", ErrCorrupt, id, len(v))
 	}
 	b.seals[group] = new([sealGroup]record.Seal)
 	for k := range b.seals[group] {

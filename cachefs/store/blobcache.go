@@ -190,7 +190,7 @@ func (c *blobCache) absent(w *Want) (meta.Bitmap, error) {
 		return w.Blocks, err
 	}
 	r, err := decodeResidency(v)
-	return w.Blocks.Without(r.here), err
+	return w.Blocks.Without(r.present), err
 }
 
 // evictedOf leaves the cache of blobs as it is.

@@ -17,7 +17,7 @@ import (
 var points = flag.Int("points", 24, "number of crash points in TestCrashWhileFilled")
 
 // wreck is what a crash would have left of a replica's disk, and how far its journal went.
-type wreck struct {
+type crashImage struct {
 	fs    *faultfs.FS
 	upTo  record.Index
 	at    string
@@ -25,20 +25,20 @@ type wreck struct {
 }
 
 // wrecker takes images of a disk: at every sync, and at some other calls.
-type wrecker struct {
+type crashRecorder struct {
 	fs   *faultfs.FS
 	upTo atomic.Uint64 // what Apply was given: the journal has it
 
 	mu     sync.Mutex
 	rng    *rand.Rand
-	wrecks []wreck
+	images []crashImage
 }
 
-func (w *wrecker) hooks() *faultfs.Hooks {
+func (w *crashRecorder) hooks() *faultfs.Hooks {
 	return &faultfs.Hooks{Before: func(op *faultfs.Op) error { w.take(op, "before"); return nil }, After: func(op *faultfs.Op) { w.take(op, "after") }}
 }
 
-func (w *wrecker) take(op *faultfs.Op, when string) {
+func (w *crashRecorder) take(op *faultfs.Op, when string) {
 	if op.Kind == faultfs.Read || op.Kind == faultfs.Open {
 		return
 	}
@@ -53,7 +53,7 @@ func (w *wrecker) take(op *faultfs.Op, when string) {
 		cut = faultfs.Killed
 	}
 	upTo := record.Index(w.upTo.Load())
-	w.wrecks = append(w.wrecks, wreck{w.fs.Image(w.rng, cut, nil), upTo, when + " " + op.Kind.String() + " of " + op.Path + ", " + cut.String(), cut.Power()})
+	w.images = append(w.images, crashImage{w.fs.Image(w.rng, cut, nil), upTo, when + " " + op.Kind.String() + " of " + op.Path + ", " + cut.String(), cut.Power()})
 }
 
 // TestCrashWhileFilled crashes a replica while it installs snapshots, is filled, applies and makes checkpoints. After each crash what is
@@ -81,9 +81,9 @@ func crashWhileFilled(t *testing.T, s uint64, most int) (taken, absent int) {
 	rng := rand.New(rand.NewPCG(s, 31))
 	v, a := newVolume(t, rng)
 	v.steps(20)
-	v.pump()
+	v.applyAll()
 	c := newReplica(t, rng, v.key)
-	w := &wrecker{fs: c.fs, rng: rand.New(rand.NewPCG(s, 32))}
+	w := &crashRecorder{fs: c.fs, rng: rand.New(rand.NewPCG(s, 32))}
 	w.upTo.Store(uint64(a.store.Position().Index))
 	c.fs.Watch(w.hooks())
 	require.NoError(t, c.install(a), "seed %d", s)
@@ -100,7 +100,7 @@ func crashWhileFilled(t *testing.T, s uint64, most int) (taken, absent int) {
 			}
 			require.NoError(t, c.store.Close())
 			v.steps(3)
-			v.pump()
+			v.applyAll()
 			w.upTo.Store(uint64(a.store.Position().Index))
 			require.NoError(t, c.install(a), "seed %d", s)
 			c.open(v, a.store.Position().Index)
@@ -111,22 +111,22 @@ func crashWhileFilled(t *testing.T, s uint64, most int) (taken, absent int) {
 	}
 	c.fs.Watch(nil)
 	require.NoError(t, c.store.Close())
-	v.pump()
+	v.applyAll()
 	v.fs.Close()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, i := range w.rng.Perm(len(w.wrecks))[:min(len(w.wrecks), most, 60)] {
-		k := w.wrecks[i]
+	for _, i := range w.rng.Perm(len(w.images))[:min(len(w.images), most, 60)] {
+		k := w.images[i]
 		taken++
 		if !t.Run(k.at, func(t *testing.T) { absent += k.recover(t, v, a) }) {
-			t.Logf("seed %d, point %d of %d", s, i, len(w.wrecks))
+			t.Logf("seed %d, point %d of %d", s, i, len(w.images))
 		}
 	}
 	return taken, absent
 }
 
 // recover starts a replica again as its process does, and brings it up to its peer.
-func (k *wreck) recover(t *testing.T, v *volume, peer *replica) (absent int) {
+func (k *crashImage) recover(t *testing.T, v *volume, peer *replica) (absent int) {
 	c := &replica{t: t, fs: k.fs, keys: newKeys(t, v.key)}
 	if state, _ := c.super(); state == installing {
 		require.NoError(t, c.install(peer))

@@ -91,9 +91,9 @@ func (s *Store) Evict(h *Holding, blocks meta.Bitmap) (int64, error) {
 		return 0, err
 	}
 	defer s.blobs.unpin(b)
-	blocks = blocks.And(b.here).Without(b.evicted)
+	blocks = blocks.And(b.present).Without(b.evicted)
 	for _, i := range list(blocks) {
-		if now := b.seal(i); now == nil || *now != h.Seals[i] || s.holeWouldPass(b, i) {
+		if now := b.seal(i); now == nil || *now != h.Seals[i] || s.checksumMatchesHole(b, i) {
 			blocks.Clear(i)
 		}
 	}
@@ -157,7 +157,7 @@ var (
 
 // holeWouldPass tells that a block has the checksum of zeros, and other content. It must stay: a reader that
 // has located it before it left would take the hole for it.
-func (s *Store) holeWouldPass(b *blob, block uint32) bool {
+func (s *Store) checksumMatchesHole(b *blob, block uint32) bool {
 	if b.seal(block).CRC != zeroChecksum {
 		return false
 	}

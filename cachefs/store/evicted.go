@@ -31,7 +31,7 @@ func (e *Eviction) append(b []byte) []byte {
 
 func decodeEviction(key, value []byte) (Eviction, error) {
 	if len(key) != 9 || len(value) != 16+32 {
-		return Eviction{}, fmt.Errorf("%w: invalid eviction entry of %d bytes", ErrDamaged, len(value))
+		return Eviction{}, fmt.Errorf("%w: invalid eviction entry of %d bytes", ErrCorrupt, len(value))
 	}
 	le := binary.LittleEndian
 	last := meta.Change{Epoch: record.Epoch(le.Uint64(value)), Seq: record.Seq(le.Uint64(value[8:]))}
@@ -67,7 +67,7 @@ func (s *Store) loadEvictions() error {
 		} else if b == nil {
 			return s.db.pebble.Delete(key, pebble.NoSync)
 		}
-		if b.last != e.Last || b.evicted.And(b.here) != b.evicted {
+		if b.last != e.Last || b.evicted.And(b.present) != b.evicted {
 			err = s.keepHoles(e.Blob, b)
 		}
 		s.blobs.blocks.evicted.Add(int64(b.evicted.Count()))

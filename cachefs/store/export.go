@@ -41,7 +41,7 @@ func (s *Store) exportTo(w Want, old Content, arena io.ReaderAt) (Content, error
 	if blocks.IsZero() || exportRuns(&c, arena, slot, &seals) {
 		return c, nil
 	}
-	return s.exportAgain(w)
+	return s.exportQuiesced(w)
 }
 
 // exportRuns reads the blocks of c, neighbours at once, and tells whether all are what their seals say.
@@ -64,7 +64,7 @@ func exportRuns(c *Content, arena io.ReaderAt, slot uint32, seals *[record.Chunk
 }
 
 // exportAgain is Export while nothing is applied: what does not fit its seal now is bad, and had not just changed.
-func (s *Store) exportAgain(w Want) (Content, error) {
+func (s *Store) exportQuiesced(w Want) (Content, error) {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
 	row, seals, slot, blocks, err := s.exportable(&w)
@@ -99,13 +99,13 @@ func (s *Store) exportable(w *Want) (row Want, seals [record.ChunkBlocks]record.
 		return row, seals, 0, blocks, fmt.Errorf("%w: the log is being replayed", ErrBehind)
 	}
 	row, err = s.db.row(w.Ino, w.Chunk)
-	at := applied(s.position.Acceptance)
+	at := lastChange(s.position.Acceptance)
 	switch {
 	case err != nil:
 		return row, seals, 0, blocks, err
-	case row.Blob != w.Blob && before(w.Last, at):
+	case row.Blob != w.Blob && atOrBefore(w.Last, at):
 		return row, seals, 0, blocks, ErrGone
-	case row.Blob != w.Blob || !before(w.Last, row.Last):
+	case row.Blob != w.Blob || !atOrBefore(w.Last, row.Last):
 		return row, seals, 0, blocks, fmt.Errorf("%w: requested epoch/seq %d/%d, local data is at %d/%d",
 			ErrBehind, w.Last.Epoch, w.Last.Seq, row.Last.Epoch, row.Last.Seq)
 	}
@@ -124,7 +124,7 @@ func (s *Store) exportable(w *Want) (row Want, seals [record.ChunkBlocks]record.
 			seal := b.seal(i)
 			if seal == nil {
 				return row, seals, 0, blocks, fmt.Errorf("%w: blob %d block %d is present but has no checksum",
-					ErrDamaged, w.Blob, i)
+					ErrCorrupt, w.Blob, i)
 			}
 			seals[i] = *seal
 		}

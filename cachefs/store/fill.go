@@ -49,7 +49,7 @@ func (s *Store) FillSealed(c Content) (Filled, error) {
 	if err != nil || row.Blob != c.Blob || c.Blob == 0 {
 		return Filled{}, err // freed since it was asked for
 	}
-	if !before(row.Last, c.Last) {
+	if !atOrBefore(row.Last, c.Last) {
 		return Filled{}, fmt.Errorf("%w: received data is at epoch/seq %d/%d, but the local blob is at %d/%d",
 			ErrBehind, c.Last.Epoch, c.Last.Seq, row.Last.Epoch, row.Last.Seq)
 	}
@@ -230,7 +230,7 @@ func (c *blobCache) saveFilled() error {
 		for _, block := range list(b.filled) {
 			groups |= 1 << (block / sealGroup)
 		}
-		b.here, b.filled, b.returned = b.have(), meta.Bitmap{}, meta.Bitmap{}
+		b.present, b.filled, b.returned = b.have(), meta.Bitmap{}, meta.Bitmap{}
 		if err := b.saveEvicted(batch, id, nil); err != nil {
 			return err
 		}

@@ -44,7 +44,7 @@ func TestRebuild(t *testing.T) {
 		v.write(v.inos[0], 0, 100_000)
 		v.inos = nil // nobody changes this one
 		v.steps(60)
-		v.pump()
+		v.applyAll()
 		c := newReplica(t, rng, v.key)
 		require.NoError(t, c.install(a))
 		c.open(v, a.store.Position().Index)
@@ -56,7 +56,7 @@ func TestRebuild(t *testing.T) {
 			v.step()
 			rebuildStep(t, rng, v, a, c)
 		}
-		v.pump()
+		v.applyAll()
 		c.apply(v, a.store.Position().Index)
 		c.complete(a)
 
@@ -64,7 +64,7 @@ func TestRebuild(t *testing.T) {
 		c.checkpoint()
 		require.NoError(t, c.store.Close())
 		v.steps(20)
-		v.pump()
+		v.applyAll()
 		require.NoError(t, c.install(a))
 		c.open(v, a.store.Position().Index)
 		p, err := c.store.Progress(t.Context())
@@ -102,12 +102,12 @@ func rebuildStep(t *testing.T, rng *rand.Rand, v *volume, a, c *replica) {
 }
 
 // TestOwnerBeforeFill: the file system serves at once on a replica that has the metadata alone, reads and ragged writes included.
-func TestOwnerBeforeFill(t *testing.T) {
+func TestOwnerServesDuringRebuild(t *testing.T) {
 	fetched := 0
 	eachSeed(t, func(t *testing.T, rng *rand.Rand) {
 		v, a := newVolume(t, rng)
 		v.steps(60)
-		v.pump()
+		v.applyAll()
 		v.fs.Close()
 		c := newReplica(t, rng, v.key)
 		require.NoError(t, c.install(a))
@@ -126,7 +126,7 @@ func TestOwnerBeforeFill(t *testing.T) {
 		}
 		v.check()
 		fetched += p.fetched
-		v.pump()
+		v.applyAll()
 		p.before()
 		c.complete(a)
 	})
@@ -140,7 +140,7 @@ func TestHeal(t *testing.T) {
 		v.create()
 		v.write(v.inos[0], 0, 100_000)
 		v.steps(40)
-		v.pump()
+		v.applyAll()
 		v.fs.Close()
 		c := newReplica(t, rng, v.key)
 		require.NoError(t, c.install(a))
@@ -150,12 +150,12 @@ func TestHeal(t *testing.T) {
 		v.own(c, p, false)
 		a.apply(v, v.log.end())
 		defer v.fs.Close()
-		n := rot(t, rng, c)
+		n := corruptBlocks(t, rng, c)
 		v.check()
 		require.EqualValues(t, n, c.store.Counts().HealedBlocks, "blocks repaired by reads")
 		require.EqualValues(t, n, c.store.Counts().BadBlocks)
 		c.scrub(0)
-		m := rot(t, rng, c)
+		m := corruptBlocks(t, rng, c)
 		found := c.scrub(m)
 		require.EqualValues(t, m, c.store.Counts().Unhealed)
 		for _, w := range found {
@@ -177,7 +177,7 @@ func TestHeal(t *testing.T) {
 }
 
 // rot turns bits of some blocks over, and returns how many.
-func rot(t *testing.T, rng *rand.Rand, r *replica) (n int) {
+func corruptBlocks(t *testing.T, rng *rand.Rand, r *replica) (n int) {
 	for _, w := range r.all() {
 		for i := range uint32(record.ChunkBlocks) {
 			if !w.Blocks.Has(i) || n > 0 && rng.IntN(20) > 0 {
@@ -200,7 +200,7 @@ func TestFillRefuses(t *testing.T) {
 	v.create()
 	ino := v.inos[0]
 	v.write(ino, 0, 64<<10)
-	v.pump()
+	v.applyAll()
 	c := newReplica(t, rng, v.key)
 	require.NoError(t, c.install(a))
 	c.open(v, a.store.Position().Index)
@@ -235,20 +235,20 @@ func TestFillRefuses(t *testing.T) {
 	// The peer is behind, then ahead.
 	old := content()
 	v.write(ino, 8192, 4096)
-	v.pump()
+	v.applyAll()
 	c.apply(v, v.log.end())
 	refused(old, store.ErrBehind)
 	_, err = a.store.Export(store.Want{Ino: ino, Blob: w.Blob, Last: meta.Change{Epoch: v.epoch, Seq: 1000}, Blocks: w.Blocks})
 	require.ErrorIs(t, err, store.ErrBehind)
 	v.write(ino, 16384, 4096)
-	v.pump()
+	v.applyAll()
 	f, err := c.store.Fill(content())
 	require.NoError(t, err)
 	require.Equal(t, store.Filled{Blocks: 14, Newer: 1}, f, "block 2 is already applied; block 4 is too new")
 	c.apply(v, v.log.end())
 	require.Zero(t, c.requirePart(a))
 	v.unlink(ino)
-	v.pump()
+	v.applyAll()
 	a.apply(v, v.log.end())
 	_, err = a.store.Export(w)
 	require.ErrorIs(t, err, store.ErrGone)
@@ -265,7 +265,7 @@ func TestInstallFails(t *testing.T) {
 	v, a := newVolume(t, rand.New(rand.NewPCG(4, 4)))
 	defer v.fs.Close()
 	v.steps(20)
-	v.pump()
+	v.applyAll()
 	c := newReplica(t, v.rng, v.key)
 	broken := errors.New("peer disconnected")
 	keys := 0
@@ -277,7 +277,7 @@ func TestInstallFails(t *testing.T) {
 	})
 	require.ErrorIs(t, err, broken)
 	_, err = store.Open(c.config(store.Checkpoint{}))
-	require.ErrorIs(t, err, store.ErrDamaged)
+	require.ErrorIs(t, err, store.ErrCorrupt)
 	for _, keys := range [][]byte{{}, {meta.LocalPrefix, 0}, {99}} {
 		err = store.Install(c.config(store.Checkpoint{}), a.store.Position(), func() ([]byte, []byte, error) { return keys, nil, nil })
 		require.ErrorIs(t, err, store.ErrMalformed, "%x", keys)
@@ -288,13 +288,13 @@ func TestInstallFails(t *testing.T) {
 }
 
 // TestInstallOverDamage: metadata that cannot be opened any more is replaced, and nothing of the content is trusted.
-func TestInstallOverDamage(t *testing.T) {
+func TestInstallOverCorruptMetadata(t *testing.T) {
 	rng := rand.New(rand.NewPCG(5, 5))
 	v, a := newVolume(t, rng)
 	defer v.fs.Close()
 	v.create()
 	v.write(v.inos[0], 0, 300_000)
-	v.pump()
+	v.applyAll()
 	c := newReplica(t, rng, v.key)
 	require.NoError(t, c.install(a))
 	c.open(v, a.store.Position().Index)
@@ -309,7 +309,7 @@ func TestInstallOverDamage(t *testing.T) {
 	}
 	_, at := c.super()
 	_, err = store.Open(c.config(at))
-	require.ErrorIs(t, err, store.ErrDamaged)
+	require.ErrorIs(t, err, store.ErrCorrupt)
 	require.NoError(t, c.install(a))
 	c.open(v, a.store.Position().Index)
 	p, err := c.store.Progress(t.Context())

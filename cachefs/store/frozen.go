@@ -99,7 +99,7 @@ func (s *Store) Freeze(l Label) (*Frozen, error) {
 	}
 	s.frozen.last++
 	f := s.newFrozen(s.frozen.last)
-	f.frozenHeader = frozenHeader{Label: l, Index: s.position.Index, Change: applied(s.position.Acceptance)}
+	f.frozenHeader = frozenHeader{Label: l, Index: s.position.Index, Change: lastChange(s.position.Acceptance)}
 	var err error
 	if f.LastBlob, err = s.db.lastBlob(); err == nil {
 		err = f.create()
@@ -143,13 +143,13 @@ func (f *Frozen) Err() error {
 func (f *Frozen) Drop() { f.drop(ErrDropped) }
 
 // GiveUp removes one that has not, and logs why.
-func (f *Frozen) GiveUp(why error) {
+func (f *Frozen) Abort(why error) {
 	if f.drop(fmt.Errorf("%w: %w", ErrDropped, why)) {
-		f.s.cfg.Logger.Error(givenUp, "snapshot", f.Name, "err", why)
+		f.s.cfg.Logger.Error(abortedMessage, "snapshot", f.Name, "err", why)
 	}
 }
 
-const givenUp = "snapshot aborted before its upload completed; the volume is not affected"
+const abortedMessage = "snapshot aborted before its upload completed; the volume is not affected"
 
 // drop tells the readers, then the disk, and last Apply. It does not need applyMu, whose holder may be
 // waiting for the space.

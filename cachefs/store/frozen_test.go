@@ -17,11 +17,11 @@ import (
 )
 
 // moment is the content that a replica had when it was frozen.
-type moment []store.Content
+type frozenContent []store.Content
 
-func (r *replica) freeze(name string) (*store.Frozen, moment) {
+func (r *replica) freeze(name string) (*store.Frozen, frozenContent) {
 	r.checkpoint()
-	var m moment
+	var m frozenContent
 	for _, w := range r.all() {
 		c, err := r.store.Export(w)
 		require.NoError(r.t, err)
@@ -33,7 +33,7 @@ func (r *replica) freeze(name string) (*store.Frozen, moment) {
 }
 
 // lacking requires that a state has no other bytes than the moment, and counts the blocks that it has not.
-func (m moment) lacking(t testing.TB, f *store.Frozen) (blocks int) {
+func (m frozenContent) countMissing(t testing.TB, f *store.Frozen) (blocks int) {
 	require.NoError(t, f.Use(func(st *store.FrozenState) error {
 		for _, was := range m {
 			w := store.Want{Ino: was.Ino, Chunk: was.Chunk, Blob: was.Blob, Blocks: was.Blocks}
@@ -49,7 +49,7 @@ func (m moment) lacking(t testing.TB, f *store.Frozen) (blocks int) {
 }
 
 func (r *replica) reopen(v *volume) {
-	v.pump()
+	v.applyAll()
 	v.fs.Close()
 	require.NoError(r.t, r.store.Close())
 	r.open(v, v.log.end())
@@ -68,28 +68,28 @@ func withFile(t *testing.T) (*volume, *replica) {
 func (v *volume) fillFile() {
 	v.write(v.inos[0], 0, 1<<20)
 	v.write(v.inos[0], 1<<20, 1<<20)
-	v.pump()
+	v.applyAll()
 }
 
 // TestFrozenStates: four states stay what they were through a random history with restarts.
 func TestFrozenStates(t *testing.T) {
 	eachSeed(t, func(t *testing.T, rng *rand.Rand) {
 		v, r := newVolume(t, rng)
-		moments := map[string]moment{}
+		contents := map[string]frozenContent{}
 		for i := range 6 {
 			v.steps(8)
-			v.pump()
+			v.applyAll()
 			if i >= store.MaxFrozen {
 				require.ErrorIs(t, r.store.CanFreeze("fifth"), store.ErrTooManyFrozen)
 				r.store.Frozen()[rng.IntN(store.MaxFrozen)].Drop()
 				r.reopen(v)
 			}
-			_, moments[fmt.Sprint(i)] = r.freeze(fmt.Sprint(i))
+			_, contents[fmt.Sprint(i)] = r.freeze(fmt.Sprint(i))
 		}
 		require.ErrorIs(t, r.store.CanFreeze("5"), store.ErrFrozenExists)
 		require.Len(t, r.store.Frozen(), store.MaxFrozen)
 		for _, f := range r.store.Frozen() {
-			require.Zero(t, moments[f.Name].lacking(t, f))
+			require.Zero(t, contents[f.Name].countMissing(t, f))
 		}
 		v.check()
 		v.fs.Close()
@@ -111,7 +111,7 @@ func TestFreedSlotsStayFrozen(t *testing.T) {
 	r.freeze("first")
 	_, was := r.freeze("second")
 	v.truncate(v.inos[0], 0)
-	v.pump()
+	v.applyAll()
 	require.EqualValues(t, 2, mebibytes())
 	r.reopen(v)
 	r.store.Frozen()[0].Drop()
@@ -119,7 +119,7 @@ func TestFreedSlotsStayFrozen(t *testing.T) {
 	require.EqualValues(t, 4, mebibytes())
 	require.EqualValues(t, 2, r.store.FrozenBytes()>>20)
 	f := r.store.Frozen()[0]
-	require.Zero(t, was.lacking(t, f))
+	require.Zero(t, was.countMissing(t, f))
 	f.Drop()
 	require.ErrorIs(t, f.Use(nil), store.ErrDropped)
 	require.EqualValues(t, 2, mebibytes())
@@ -134,7 +134,7 @@ func TestFrozenBlockOfTheSameChecksum(t *testing.T) {
 		b = binary.LittleEndian.AppendUint32(b, record.Checksum(b))
 		_, err := v.fs.Write(v.caller(), v.inos[0], 0, slices.Concat(b, b), false)
 		require.NoError(t, err)
-		v.pump()
+		v.applyAll()
 		return record.Checksum(b)
 	}
 	sum := write(1)
@@ -145,8 +145,8 @@ func TestFrozenBlockOfTheSameChecksum(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, sum, write(2))
 	v.truncate(v.inos[0], 0)
-	v.pump()
-	require.Equal(t, 1, was.lacking(t, f), "only the evicted block is missing")
+	v.applyAll()
+	require.Equal(t, 1, was.countMissing(t, f), "only the evicted block is missing")
 }
 
 // TestFrozenStateFailsAlone: what keeps a block from being preserved costs the snapshot, and no write.
@@ -175,7 +175,7 @@ func TestFrozenAfterAnOlderRelease(t *testing.T) {
 	v, r := withFile(t)
 	_, was := r.freeze("old")
 	v.truncate(v.inos[0], 1<<20)
-	v.pump()
+	v.applyAll()
 	require.NoError(t, r.fs.Rename("r/frozen", "r/unseen"))
 	r.reopen(v)
 	v.write(v.inos[0], 0, 4096)
@@ -183,7 +183,7 @@ func TestFrozenAfterAnOlderRelease(t *testing.T) {
 	require.NoError(t, r.fs.Rename("r/unseen", "r/frozen"))
 	r.reopen(v)
 	f := r.store.Frozen()[0]
-	require.Positive(t, was.lacking(t, f))
+	require.Positive(t, was.countMissing(t, f))
 	f.Drop()
 	require.NoError(t, r.store.Reclaim(0, true))
 	v.check()
@@ -198,33 +198,33 @@ func TestCrashWhileFrozen(t *testing.T) {
 		rng := rand.New(rand.NewPCG(s, 41))
 		v, a := newVolume(t, rng)
 		v.steps(12)
-		v.pump()
+		v.applyAll()
 		c := newReplica(t, rng, v.key)
 		require.NoError(t, c.install(a))
 		c.open(v, a.store.Position().Index)
-		w, moments := &wrecker{fs: c.fs, rng: rand.New(rand.NewPCG(s, 42))}, map[string]moment{}
+		w, contents := &crashRecorder{fs: c.fs, rng: rand.New(rand.NewPCG(s, 42))}, map[string]frozenContent{}
 		c.fs.Watch(w.hooks())
 		for i := range 24 {
 			v.step()
 			w.upTo.Store(uint64(v.log.end()))
 			if rebuildStep(t, rng, v, a, c); i%8 == 3 {
-				_, moments[fmt.Sprint(i)] = c.freeze(fmt.Sprint(i))
+				_, contents[fmt.Sprint(i)] = c.freeze(fmt.Sprint(i))
 			}
 		}
 		c.fs.Watch(nil)
 		require.NoError(t, c.store.Close())
-		v.pump()
+		v.applyAll()
 		v.fs.Close()
-		for _, i := range rng.Perm(len(w.wrecks))[:min(len(w.wrecks), *points/3-taken, 40)] {
+		for _, i := range rng.Perm(len(w.images))[:min(len(w.images), *points/3-taken, 40)] {
 			taken++
-			t.Run(fmt.Sprint("seed ", s, " ", w.wrecks[i].at), func(t *testing.T) {
-				c := &replica{t: t, fs: w.wrecks[i].fs, keys: newKeys(t, v.key)}
-				c.open(v, w.wrecks[i].upTo)
+			t.Run(fmt.Sprint("seed ", s, " ", w.images[i].at), func(t *testing.T) {
+				c := &replica{t: t, fs: w.images[i].fs, keys: newKeys(t, v.key)}
+				c.open(v, w.images[i].upTo)
 				c.apply(v, a.store.Position().Index)
 				c.complete(a)
 				for _, f := range c.store.Frozen() {
 					states++
-					require.Zero(t, moments[f.Name].lacking(t, f))
+					require.Zero(t, contents[f.Name].countMissing(t, f))
 				}
 				require.NoError(t, c.store.Close())
 			})

@@ -113,7 +113,7 @@ func (s *Store) loadFrozen() error {
 			f.Drop()
 		default:
 			s.frozen.unreadable[f.dir] = err
-			f.GiveUp(err)
+			f.Abort(err)
 		}
 	}
 	return disk.SyncDir(s.cfg.FS, dir)
@@ -151,7 +151,7 @@ func removeFrozen(cfg Config) error {
 	if len(names) == 0 {
 		return ignoreMissing(err)
 	}
-	cfg.Logger.Error(givenUp, "snapshots", len(names), "err", "a state transfer from a peer is replacing the replica")
+	cfg.Logger.Error(abortedMessage, "snapshots", len(names), "err", "a state transfer from a peer is replacing the replica")
 	if err := cfg.FS.RemoveAll(dir); err != nil {
 		return err
 	}

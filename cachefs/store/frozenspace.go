@@ -80,19 +80,19 @@ func (all *frozenStates) unlist(f *Frozen, a *arena) {
 }
 
 // worthYielding is the least that a state must take to be given up for space.
-const worthYielding = 1 << 20
+const minYieldBytes = 1 << 20
 
 // YieldFrozen gives up a frozen state for a full disk: the oldest expendable one, else the oldest. False if
 // none takes space worth that.
 func (s *Store) YieldFrozen() bool {
 	large := slices.DeleteFunc(slices.Clone(s.Frozen()),
-		func(f *Frozen) bool { return f.Bytes()+f.metadataBytes() < worthYielding })
+		func(f *Frozen) bool { return f.Bytes()+f.metadataBytes() < minYieldBytes })
 	if len(large) == 0 {
 		return false
 	}
 	first := max(slices.IndexFunc(large, func(f *Frozen) bool { return f.Expendable }), 0)
-	large[first].GiveUp(errors.New("the disk is full and writes need the space"))
-	for slot, ok := s.arena.cool(0); ok; slot, ok = s.arena.cool(0) { // not by Apply, which may be stalled
+	large[first].Abort(errors.New("the disk is full and writes need the space"))
+	for slot, ok := s.arena.takeIdle(0); ok; slot, ok = s.arena.takeIdle(0) { // not by Apply, which may be stalled
 		err := disk.PunchHole(s.arena.direct, offset(slot, 0), record.ChunkSize)
 		if err != nil {
 			s.arena.keep(slot) // GiveBack meets the error again

@@ -37,7 +37,7 @@ func (f *Frozen) open() (*FrozenState, error) {
 	cfg := f.s.cfg
 	cfg.Dir, cfg.BlobCache, cfg.MemTableBytes = f.dir, 32, 64<<10
 	cfg.Logger = slog.New(slog.DiscardHandler) // its damage is not the replica's, and the reader is told
-	then := newStore(newMetaDB(cfg, &patient{FS: cfg.FS}, f.s.db.cache))
+	then := newStore(newMetaDB(cfg, &retryFS{FS: cfg.FS}, f.s.db.cache))
 	then.blobs.blocks.any.Store(true)
 	dir, options := filepath.Join(f.dir, "meta"), then.db.pebbleOptions()
 	options.ReadOnly, options.ErrorIfNotExists, options.DisableTableStats = true, true, true
@@ -50,7 +50,7 @@ func (f *Frozen) open() (*FrozenState, error) {
 		then.position.Index, then.position.Acceptance, err = decodeApplied(b)
 	}
 	if err == nil && then.position.Index != f.Index {
-		err = fmt.Errorf("%w: snapshot metadata is at index %d, want %d", ErrDamaged, then.position.Index, f.Index)
+		err = fmt.Errorf("%w: snapshot metadata is at index %d, want %d", ErrCorrupt, then.position.Index, f.Index)
 	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("metadata of %s: %w", f.dir, err), then.db.pebble.Close())
@@ -181,9 +181,9 @@ func (st *FrozenState) Verify(ctx context.Context) (bad, cold int, err error) {
 		}
 		absent, errThen := st.then.blobs.absent(&w)
 		evicted, errNow := st.f.s.blobs.evictedOf(&w)
-		lacks := w.Blocks.Without(c.Blocks)
-		n := lacks.And(absent.Or(evicted).Or(st.f.undo.of(w.Blob).evicted())).Count()
-		bad, cold = bad+lacks.Count()-n, cold+n
+		unavailable := w.Blocks.Without(c.Blocks)
+		n := unavailable.And(absent.Or(evicted).Or(st.f.undo.of(w.Blob).evicted())).Count()
+		bad, cold = bad+unavailable.Count()-n, cold+n
 		return errors.Join(errThen, errNow)
 	})
 	return bad, cold, err

@@ -17,15 +17,15 @@ func FuzzDecodeLocal(f *testing.F) {
 	for i := range sealGroup {
 		seals = record.AppendSeal(seals, &record.Seal{Incarnation: 1, Seq: 2, N: uint16(i), CRC: 3, Origin: 4, Block: 5})
 	}
-	r := residency{slot: 7, last: meta.Change{Epoch: 1, Seq: 2}, here: meta.Bitmap{1, 2, 3, 4}}
+	r := residency{slot: 7, last: meta.Change{Epoch: 1, Seq: 2}, present: meta.Bitmap{1, 2, 3, 4}}
 	f.Add(appliedKey, encodeApplied(nil, Checkpoint{9, record.Acceptance{Epoch: 1, Incarnation: 2, Last: 3}}))
-	f.Add(answersKey, (&answers{session: 5, first: map[uint64][]byte{2: []byte("a"), 9: {}}}).append(nil))
+	f.Add(responsesKey, (&responseTable{session: 5, first: map[uint64][]byte{2: []byte("a"), 9: {}}}).append(nil))
 	f.Add(residencyKey(42), r.append(nil))
 	f.Add(sealKey(42, 3), seals)
 	f.Fuzz(func(t *testing.T, key, value []byte) {
 		l, err := DecodeLocal(key, value)
 		if err != nil {
-			require.ErrorIs(t, err, ErrDamaged)
+			require.ErrorIs(t, err, ErrCorrupt)
 			return
 		}
 		switch {
@@ -35,7 +35,7 @@ func FuzzDecodeLocal(f *testing.F) {
 			require.Equal(t, key, residencyKey(l.Residency.Blob))
 			again, err := decodeResidency((&residency{l.Residency.Slot, l.Residency.Last, l.Residency.Here}).append(nil))
 			require.NoError(t, err)
-			require.Equal(t, l.Residency.Here, again.here)
+			require.Equal(t, l.Residency.Here, again.present)
 		case l.Seals != nil:
 			require.Equal(t, key, sealKey(l.Seals.Blob, int(l.Seals.First/sealGroup)))
 			var b []byte
@@ -47,15 +47,15 @@ func FuzzDecodeLocal(f *testing.F) {
 	})
 }
 
-func FuzzDecodeAnswers(f *testing.F) {
-	f.Add((&answers{session: 5, first: map[uint64][]byte{2: []byte("a"), 9: {}}}).append(nil))
+func FuzzDecodeResponses(f *testing.F) {
+	f.Add((&responseTable{session: 5, first: map[uint64][]byte{2: []byte("a"), 9: {}}}).append(nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		a, err := decodeAnswers(b)
+		a, err := decodeResponses(b)
 		if err != nil {
-			require.ErrorIs(t, err, ErrDamaged)
+			require.ErrorIs(t, err, ErrCorrupt)
 			return
 		}
-		again, err := decodeAnswers(a.append(nil))
+		again, err := decodeResponses(a.append(nil))
 		require.NoError(t, err)
 		require.Equal(t, a, again)
 	})

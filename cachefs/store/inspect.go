@@ -42,7 +42,7 @@ type Seals struct {
 // DecodeLocal reads a local key with its value.
 func DecodeLocal(key, value []byte) (Local, error) {
 	bad := func(err error) (Local, error) {
-		return Local{}, fmt.Errorf("%w: local key %x with a value of %d bytes: %w", ErrDamaged, key, len(value), err)
+		return Local{}, fmt.Errorf("%w: local key %x with a value of %d bytes: %w", ErrCorrupt, key, len(value), err)
 	}
 	switch {
 	case string(key) == string(appliedKey):
@@ -51,8 +51,8 @@ func DecodeLocal(key, value []byte) (Local, error) {
 			return bad(err)
 		}
 		return Local{Applied: &Checkpoint{index, a}}, nil
-	case string(key) == string(answersKey):
-		_, err := decodeAnswers(value)
+	case string(key) == string(responsesKey):
+		_, err := decodeResponses(value)
 		if err != nil {
 			return bad(err)
 		}
@@ -61,8 +61,8 @@ func DecodeLocal(key, value []byte) (Local, error) {
 		return Local{Incomplete: true}, nil
 	case len(key) == 9 && key[0] == keptPrefix && len(value) == 16:
 		return Local{Incomplete: true}, nil
-	case len(key) == 9 && key[0] == lackPrefix:
-		if _, err := decodeLacks(value); err != nil {
+	case len(key) == 9 && key[0] == missingPrefix:
+		if _, err := decodeMissing(value); err != nil {
 			return bad(err)
 		}
 		return Local{Incomplete: true}, nil
@@ -77,7 +77,7 @@ func DecodeLocal(key, value []byte) (Local, error) {
 		if err != nil {
 			return bad(err)
 		}
-		return Local{Residency: &Residency{Blob: keyBlob(key), Slot: r.slot, Last: r.last, Here: r.here}}, nil
+		return Local{Residency: &Residency{Blob: keyBlob(key), Slot: r.slot, Last: r.last, Here: r.present}}, nil
 	case len(key) == 10 && key[0] == sealPrefix && key[9] < sealGroups && len(value) == sealGroup*record.SealSize:
 		s := &Seals{Blob: keyBlob(key), First: uint32(key[9]) * sealGroup}
 		for i := range s.Seals {
@@ -97,7 +97,7 @@ func BlockOffset(slot, block uint32) int64 { return offset(slot, block) }
 func (s *Store) VerifyTables(ctx context.Context, visit func(file string, err error)) error {
 	levels, err := s.db.pebble.SSTables()
 	if err != nil {
-		return fmt.Errorf("list metadata files: %w", damage(err))
+		return fmt.Errorf("list metadata files: %w", markCorruption(err))
 	}
 	seen := map[string]bool{}
 	for _, level := range levels {
@@ -118,7 +118,7 @@ func (s *Store) VerifyTables(ctx context.Context, visit func(file string, err er
 	if len(seen) == 0 {
 		return nil
 	}
-	return damage(s.db.pebble.CheckLevels(nil))
+	return markCorruption(s.db.pebble.CheckLevels(nil))
 }
 
 func (db *metaDB) verifyTable(ctx context.Context, name string) error {
@@ -127,7 +127,7 @@ func (db *metaDB) verifyTable(ctx context.Context, name string) error {
 
 // VerifyTable reads every block of a file of the metadata of a store that may be too damaged to be opened.
 func VerifyTable(ctx context.Context, cfg Config, name string) error {
-	return newMetaDB(cfg, &patient{FS: cfg.FS, logger: cfg.Logger}, nil).verifyTable(ctx, name)
+	return newMetaDB(cfg, &retryFS{FS: cfg.FS, logger: cfg.Logger}, nil).verifyTable(ctx, name)
 }
 
 func verifyTable(ctx context.Context, path string, o *pebble.Options) error {

@@ -41,11 +41,11 @@ func Install(cfg Config, at Checkpoint, next func() (key, value []byte, err erro
 	err = in.run(at, next)
 	batchErr, failed := in.batch.Close(), db.failure()
 	db.beginClose()
-	err = damage(errors.Join(err, batchErr, failed, db.close()))
+	err = markCorruption(errors.Join(err, batchErr, failed, db.close()))
 	if err == nil {
 		err = disk.SyncDir(cfg.FS, cfg.Dir)
 	}
-	if errors.Is(err, ErrDamaged) { // what there was cannot even be read to decide what stays: the next Install begins with nothing
+	if errors.Is(err, ErrCorrupt) { // what there was cannot even be read to decide what stays: the next Install begins with nothing
 		cfg.Logger.Error("metadata is corrupt; removing it, all data will be fetched again", "err", err)
 		err = errors.Join(err, cfg.FS.RemoveAll(filepath.Join(cfg.Dir, "meta")))
 	}
@@ -58,7 +58,7 @@ func Install(cfg Config, at Checkpoint, next func() (key, value []byte, err erro
 // openToInstall opens the metadata. What is damaged, or not there, is made anew: nothing stays.
 func openToInstall(cfg Config) (*metaDB, error) {
 	db, err := openMeta(cfg)
-	if err == nil || !errors.Is(err, ErrDamaged) {
+	if err == nil || !errors.Is(err, ErrCorrupt) {
 		return db, err
 	}
 	cfg.Logger.Error("metadata is corrupt; replacing it, all data will be fetched again", "err", err)
@@ -89,13 +89,13 @@ func (in *install) run(at Checkpoint, next func() (key, value []byte, err error)
 	if err := errors.Join(in.batch.Set(installingKey, nil, nil), in.commit()); err != nil {
 		return err
 	}
-	found := in.db.scan([]byte{residencyPrefix}, []byte{residencyPrefix + 1}, func(_, _ []byte) error { return errEnough })
-	if in.empty = found == nil; found != nil && !errors.Is(found, errEnough) {
+	found := in.db.scan([]byte{residencyPrefix}, []byte{residencyPrefix + 1}, func(_, _ []byte) error { return errStopScan })
+	if in.empty = found == nil; found != nil && !errors.Is(found, errStopScan) {
 		return found
 	}
 	// Before a key of the stream: a batch knows an order too.
 	err := errors.Join(in.batch.DeleteRange([]byte{0}, []byte{meta.LocalPrefix}, nil), in.batch.Delete(appliedKey, nil),
-		in.batch.Delete(answersKey, nil), in.batch.DeleteRange([]byte{keptPrefix}, []byte{lackPrefix + 1}, nil))
+		in.batch.Delete(responsesKey, nil), in.batch.DeleteRange([]byte{keptPrefix}, []byte{missingPrefix + 1}, nil))
 	if err != nil {
 		return err
 	}
@@ -130,21 +130,21 @@ func (in *install) take(key, value []byte) error {
 		return fmt.Errorf("%w: state transfer keys are out of order: %x follows %x", ErrMalformed, key, in.last)
 	}
 	in.last = append(in.last[:0], key...)
-	if string(key) == string(answersKey) {
-		if _, err := decodeAnswers(value); err != nil {
+	if string(key) == string(responsesKey) {
+		if _, err := decodeResponses(value); err != nil {
 			return fmt.Errorf("%w: %w", ErrMalformed, err)
 		}
 		return in.set(key, value)
 	}
-	if key[0] == lackPrefix {
-		return in.lack(key, value)
+	if key[0] == missingPrefix {
+		return in.takeMissing(key, value)
 	}
 	k, err := meta.ParseKey(key)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrMalformed, err)
 	}
 	if k.Kind == meta.KeyChunk {
-		w, err := wantAll(key, value)
+		w, err := decodeChunkRow(key, value)
 		if err == nil {
 			err = in.keep(&w)
 		}
@@ -187,9 +187,9 @@ func (in *install) keep(w *Want) error {
 		if err != nil {
 			return err
 		}
-		beyond := r.here.Without(w.Blocks)
-		if r.last == w.Last && before(r.last, applied(in.db.cfg.Checkpoint.Acceptance)) && beyond.IsZero() {
-			absent = w.Blocks.Without(r.here)
+		beyond := r.present.Without(w.Blocks)
+		if r.last == w.Last && atOrBefore(r.last, lastChange(in.db.cfg.Checkpoint.Acceptance)) && beyond.IsZero() {
+			absent = w.Blocks.Without(r.present)
 			in.kept++
 			if err := in.batch.Set(keptKey(w.Blob), chunkOf(w), nil); err != nil {
 				return err
@@ -200,8 +200,8 @@ func (in *install) keep(w *Want) error {
 	if absent.IsZero() {
 		return nil
 	}
-	l := lacks{w.Ino, w.Chunk, []lack{{w.Last, absent}}}
-	return in.set(lackKey(w.Blob), l.append(nil))
+	l := missingBlocks{w.Ino, w.Chunk, []missingSet{{w.Last, absent}}}
+	return in.set(missingKey(w.Blob), l.append(nil))
 }
 
 // residency returns the encoded residency that a blob had before the installation.

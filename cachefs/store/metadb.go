@@ -24,22 +24,22 @@ type metaDB struct {
 	*stopState
 
 	cfg    Config
-	disk   *patient  // holds the metadata and the arena
-	last   *lastStop // the file system directly below Pebble
+	disk   *retryFS          // holds the metadata and the arena
+	last   *manifestFailStop // the file system directly below Pebble
 	cache  *pebble.Cache
 	pebble *pebble.DB
 
-	replaceable atomic.Bool   // set by Config.Replaceable or Store.MayBeReplaced
-	unlooked    atomic.Uint64 // bytes committed since the last check of Pebble's backlog
-	sampler     sampler
-	epochs      sync.Map // caches epochOf: record.Incarnation to record.Epoch
+	replaceable    atomic.Bool   // set by Config.Replaceable or Store.MayBeReplaced
+	uncheckedBytes atomic.Uint64 // bytes committed since the last check of Pebble's backlog
+	sampler        sampler
+	epochs         sync.Map // caches epochOf: record.Incarnation to record.Epoch
 
-	salts    sync.RWMutex
-	saltless bool // set on shutdown, after which salts cannot be read
+	saltsMu     sync.RWMutex
+	saltsClosed bool // set on shutdown, after which salts cannot be read
 }
 
 // newMetaDB returns a metaDB whose Pebble database is not open yet.
-func newMetaDB(cfg Config, on *patient, cache *pebble.Cache) *metaDB {
+func newMetaDB(cfg Config, on *retryFS, cache *pebble.Cache) *metaDB {
 	stop := &stopState{logger: cfg.Logger, stopped: make(chan struct{})}
 	return &metaDB{stopState: stop, cfg: cfg, disk: on, cache: cache}
 }
@@ -51,7 +51,7 @@ func (db *metaDB) get(key []byte) ([]byte, bool, error) {
 		return nil, false, nil
 	}
 	if err != nil {
-		return nil, false, fmt.Errorf("read metadata: %w", db.found(err))
+		return nil, false, fmt.Errorf("read metadata: %w", db.checkReadError(err))
 	}
 	b := append([]byte(nil), v...)
 	return b, true, closer.Close()
@@ -61,7 +61,7 @@ func (db *metaDB) get(key []byte) ([]byte, bool, error) {
 func (db *metaDB) scan(lower, upper []byte, visit func(key, value []byte) error) error {
 	it, err := db.pebble.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
 	if err != nil {
-		return fmt.Errorf("scan metadata: %w", db.found(err))
+		return fmt.Errorf("scan metadata: %w", db.checkReadError(err))
 	}
 	for ok := it.First(); ok; ok = it.Next() {
 		if err := visit(it.Key(), it.Value()); err != nil {
@@ -69,7 +69,7 @@ func (db *metaDB) scan(lower, upper []byte, visit func(key, value []byte) error)
 		}
 	}
 	if err := it.Error(); err != nil {
-		return errors.Join(fmt.Errorf("scan metadata: %w", db.found(err)), it.Close())
+		return errors.Join(fmt.Errorf("scan metadata: %w", db.checkReadError(err)), it.Close())
 	}
 	return it.Close()
 }
@@ -85,7 +85,7 @@ func openMeta(cfg Config) (*metaDB, error) {
 	if cfg.BlobCache == 0 {
 		cfg.BlobCache = 1024
 	}
-	on := &patient{FS: cfg.FS, logger: cfg.Logger, onFull: cfg.OnFull}
+	on := &retryFS{FS: cfg.FS, logger: cfg.Logger, onFull: cfg.OnFull}
 	db := newMetaDB(cfg, on, pebble.NewCache(cfg.CacheBytes))
 	db.replaceable.Store(cfg.Replaceable)
 	dir, options := filepath.Join(cfg.Dir, "meta"), db.pebbleOptions()
@@ -100,8 +100,8 @@ func openMeta(cfg Config) (*metaDB, error) {
 }
 
 // found says what an error of a read means, and stops the store if that is damage and there is a remedy for it.
-func (db *metaDB) found(err error) error {
-	if err = damage(err); db.replaceable.Load() && errors.Is(err, ErrDamaged) {
+func (db *metaDB) checkReadError(err error) error {
+	if err = markCorruption(err); db.replaceable.Load() && errors.Is(err, ErrCorrupt) {
 		_ = db.fail(fmt.Errorf("metadata: %w", err)) // the reader gets its own
 	}
 	return err
@@ -109,7 +109,7 @@ func (db *metaDB) found(err error) error {
 
 // flush makes durable what Pebble has.
 func (db *metaDB) flush() error {
-	if err := db.catchUp(); err != nil { // a flush adds to level 0, however small it is
+	if err := db.waitForBacklog(); err != nil { // a flush adds to level 0, however small it is
 		return err
 	}
 	flushed, err := db.pebble.AsyncFlush()
@@ -124,7 +124,7 @@ func (db *metaDB) flush() error {
 }
 
 func (db *metaDB) pebbleOptions() *pebble.Options {
-	last := &lastStop{FS: db.disk, stop: db.listFailed}
+	last := &manifestFailStop{FS: db.disk, stop: db.manifestFailed}
 	db.last = last
 	fs := disk.FS(last)
 	if db.cfg.Keys != nil {
@@ -141,13 +141,13 @@ func (db *metaDB) pebbleOptions() *pebble.Options {
 		L0StopWritesThreshold:       neverStall,
 		MaxOpenFiles:                256,
 		ErrorIfNotExists:            db.cfg.Checkpoint.Index > 0, // else Pebble starts anew, and deletes what it does not know
-		Logger:                      quiet{db.cfg.Logger, last},
+		Logger:                      pebbleLogger{db.cfg.Logger, last},
 		EventListener: &pebble.EventListener{
 			// Pebble would try again; after a failed fsync a second one may succeed without having written anything.
 			BackgroundError: func(err error) { db.fail(fmt.Errorf("metadata: %w", err)) },
 			// Without this one Pebble ends the process.
 			DataCorruption: func(i pebble.DataCorruptionInfo) {
-				db.fail(fmt.Errorf("%w: metadata: %s: %w", ErrDamaged, i.Path, i.Details))
+				db.fail(fmt.Errorf("%w: metadata: %s: %w", ErrCorrupt, i.Path, i.Details))
 			},
 		},
 	}
@@ -165,14 +165,14 @@ func (db *metaDB) pebbleOptions() *pebble.Options {
 
 // salt is what an incarnation's Owner record left.
 func (db *metaDB) salt(i record.Incarnation) ([]byte, error) {
-	db.salts.RLock()
-	defer db.salts.RUnlock()
-	if db.saltless {
+	db.saltsMu.RLock()
+	defer db.saltsMu.RUnlock()
+	if db.saltsClosed {
 		return nil, fmt.Errorf("cannot read encryption salt of incarnation %d: the store is closed", i)
 	}
 	b, ok, err := db.get(meta.SaltKey(uint32(i)))
 	if err == nil && (!ok || len(b) != 8+seal.SaltSize) {
-		err = fmt.Errorf("%w: encryption salt of incarnation %d is missing", ErrDamaged, i)
+		err = fmt.Errorf("%w: encryption salt of incarnation %d is missing", ErrCorrupt, i)
 	}
 	if err != nil {
 		return nil, err
@@ -199,7 +199,7 @@ func (db *metaDB) epochOf(i record.Incarnation) (epoch record.Epoch, ok bool, er
 // newer tells whether a block was written by a record that is later than the blob's last change here.
 func (db *metaDB) newer(sl *record.Seal, last meta.Change) (bool, error) {
 	epoch, known, err := db.epochOf(sl.Incarnation)
-	return !known || !before(meta.Change{Epoch: epoch, Seq: sl.Seq}, last), err
+	return !known || !atOrBefore(meta.Change{Epoch: epoch, Seq: sl.Seq}, last), err
 }
 
 // row is a chunk in the applied state; Blob is 0 if there is none. applyMu must be held, or the row may be of any applied index.
@@ -209,7 +209,7 @@ func (db *metaDB) row(ino meta.Ino, chunk uint64) (Want, error) {
 	if err != nil || !ok {
 		return Want{Ino: ino, Chunk: chunk}, err
 	}
-	return wantAll(key, v)
+	return decodeChunkRow(key, v)
 }
 
 // chunks visits all chunks behind a cursor, with all their blocks in Want.
@@ -222,7 +222,7 @@ func (db *metaDB) chunks(ctx context.Context, after Cursor, visit func(key []byt
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		w, err := wantAll(key, value)
+		w, err := decodeChunkRow(key, value)
 		if err != nil {
 			return err
 		}
@@ -241,11 +241,11 @@ func (db *metaDB) pageOfChunks(ctx context.Context, after Cursor, n int,
 		wants = append(wants, w)
 		if len(wants) == n {
 			next = append(Cursor(nil), key...)
-			return errEnough
+			return errStopScan
 		}
 		return nil
 	})
-	if errors.Is(err, errEnough) {
+	if errors.Is(err, errStopScan) {
 		err = nil
 	}
 	return wants, next, err
@@ -267,9 +267,9 @@ func (db *metaDB) lastBlob() (id record.BlobID, _ error) {
 // beginClose unblocks writers that wait for free space, and ends the reads that other goroutines
 // start. It must be called before close.
 func (db *metaDB) beginClose() {
-	db.salts.Lock() // the keys outlive the store, and may ask it
-	db.saltless = true
-	db.salts.Unlock()
+	db.saltsMu.Lock() // the keys outlive the store, and may ask it
+	db.saltsClosed = true
+	db.saltsMu.Unlock()
 	db.disk.close()
 	db.sampler.close()
 }

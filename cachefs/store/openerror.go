@@ -14,9 +14,9 @@ import (
 )
 
 // damage marks errors that mean: what is here is not what was written.
-func damage(err error) error {
-	if pebble.IsCorruptionError(err) || errors.Is(err, pebble.ErrDBDoesNotExist) || errors.Is(err, sealfs.ErrDamaged) {
-		return fmt.Errorf("%w: %w", ErrDamaged, err)
+func markCorruption(err error) error {
+	if pebble.IsCorruptionError(err) || errors.Is(err, pebble.ErrDBDoesNotExist) || errors.Is(err, sealfs.ErrCorrupt) {
+		return fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
 	return err
 }
@@ -27,9 +27,9 @@ func openError(o *pebble.Options, dir string, err error) error {
 		return fmt.Errorf("%w: use the version of remora that wrote it, or a newer one; nothing was changed", peek)
 	}
 	if isErrno(err) && !errors.Is(err, fs.ErrNotExist) {
-		return damage(err)
+		return markCorruption(err)
 	}
-	return fmt.Errorf("%w: %w", ErrDamaged, err)
+	return fmt.Errorf("%w: %w", ErrCorrupt, err)
 }
 
 func isErrno(err error) bool {
@@ -44,10 +44,10 @@ func (s *Store) checkArena(need int64, slots int) error {
 	info, err := s.cfg.FS.Stat(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && slots > 0:
-		return fmt.Errorf("%w: data file %s is missing, but the metadata refers to %d blobs in it", ErrDamaged, path, slots)
+		return fmt.Errorf("%w: data file %s is missing, but the metadata refers to %d blobs in it", ErrCorrupt, path, slots)
 	case err == nil && info.Size() < need:
 		return fmt.Errorf("%w: data file %s has %d bytes, but %d were synced; it was truncated or only partly copied",
-			ErrDamaged, path, info.Size(), need)
+			ErrCorrupt, path, info.Size(), need)
 	}
 	return nil // whoever opens it meets any other error again
 }
@@ -62,7 +62,7 @@ func (s *Store) usedSlots() (used []uint32, end int64, err error) {
 			return err
 		}
 		used = append(used, r.slot)
-		s.blobs.blocks.sealed.Add(int64(r.here.Count()))
+		s.blobs.blocks.sealed.Add(int64(r.present.Count()))
 		if r.last.Epoch < at.Epoch || r.last.Epoch == at.Epoch && r.last.Seq <= at.Last {
 			end = max(end, r.end())
 		}
@@ -74,7 +74,7 @@ func (s *Store) usedSlots() (used []uint32, end int64, err error) {
 // end is where the last block that is here ends in the arena.
 func (r *residency) end() int64 {
 	for b := uint32(record.ChunkBlocks); b > 0; b-- {
-		if r.here.Has(b - 1) {
+		if r.present.Has(b - 1) {
 			return offset(r.slot, b)
 		}
 	}

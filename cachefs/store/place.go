@@ -58,7 +58,7 @@ func (s *Store) Adopt(entries []Entry) error {
 				return err
 			}
 			if have, ok := s.blobs.reserved[id]; ok && have != p.Slot || b != nil && b.slot != p.Slot {
-				return fmt.Errorf("%w: blob %d has data in arena slot %d and in a second slot", ErrDamaged, id, p.Slot)
+				return fmt.Errorf("%w: blob %d has data in arena slot %d and in a second slot", ErrCorrupt, id, p.Slot)
 			}
 			slots[p.Slot] = true
 			if b == nil {

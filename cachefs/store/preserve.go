@@ -12,7 +12,7 @@ func (s *Store) preserve(entries []Entry) {
 	for _, f := range s.Frozen() {
 		p := preserver{f: f, noted: map[record.BlobID]meta.Bitmap{}}
 		if err := p.run(entries); err != nil {
-			f.GiveUp(err)
+			f.Abort(err)
 		}
 	}
 }

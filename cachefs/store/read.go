@@ -30,7 +30,7 @@ func (e *AbsentError) Error() string {
 }
 
 // Is makes it damage to whoever cannot fetch.
-func (e *AbsentError) Is(target error) bool { return target == ErrDamaged }
+func (e *AbsentError) Is(target error) bool { return target == ErrCorrupt }
 
 // Locate looks up blocks [first, first+count) of a blob. An AbsentError names the first that is not here.
 func (s *Store) Locate(id record.BlobID, first, count uint32) (Extent, error) {
@@ -93,7 +93,7 @@ func (e *Extent) fill(b *blob, evicted bool) error {
 // the seal says; it has changed meanwhile, or it is damaged. Whoever gets it for the same seals twice knows which.
 func (s *Store) Read(e Extent, dst []byte) error {
 	if err := s.arena.read(e.slot, e.First, dst); errors.Is(err, io.EOF) {
-		return fmt.Errorf("%w: the arena ends before slot %d block %d", ErrDamaged, e.slot, e.First)
+		return fmt.Errorf("%w: the arena ends before slot %d block %d", ErrCorrupt, e.slot, e.First)
 	} else if err != nil {
 		return err
 	}
@@ -104,10 +104,10 @@ func (s *Store) Read(e Extent, dst []byte) error {
 		for i := from; i < to; i++ {
 			err := s.cfg.Keys.OpenBlock(&e.Seals[i], dst[i*record.BlockSize:(i+1)*record.BlockSize])
 			switch {
-			case errors.Is(err, seal.ErrDamaged):
+			case errors.Is(err, seal.ErrCorrupt):
 				return fmt.Errorf("%w: blob %d block %d", ErrStale, e.Blob, e.First+uint32(i))
 			case err != nil:
-				return fmt.Errorf("%w: blob %d block %d: %w", ErrDamaged, e.Blob, e.First+uint32(i), err)
+				return fmt.Errorf("%w: blob %d block %d: %w", ErrCorrupt, e.Blob, e.First+uint32(i), err)
 			}
 		}
 		return nil

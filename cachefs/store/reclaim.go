@@ -57,7 +57,7 @@ func (s *Store) giveBackOne(warm int) (more bool, err error) {
 		f := s.arena.due[0]
 		s.arena.due = s.arena.due[1:]
 		err = s.punchAbsent(f)
-	} else if slot, ok := s.arena.cool(warm); ok {
+	} else if slot, ok := s.arena.takeIdle(warm); ok {
 		err = s.arena.giveBack(slot)
 	}
 	return len(s.arena.due) > 0 || s.arena.idle(warm) > 0, err
@@ -79,7 +79,7 @@ func (s *Store) punchAbsent(f freed) error {
 	}
 	for i := f.first; i < f.first+f.count; {
 		n := uint32(0)
-		for i+n < f.first+f.count && !b.here.Has(i+n) {
+		for i+n < f.first+f.count && !b.present.Has(i+n) {
 			n++
 		}
 		if n > 0 {

@@ -317,10 +317,10 @@ func (r *replica) all() (wants []store.Want) {
 
 // log is the volume's log: every record is accepted.
 type log struct {
-	mu      sync.Mutex
-	records []*record.Record
-	told    int // of these the file system has been told
-	applied func([]*record.Record)
+	mu       sync.Mutex
+	records  []*record.Record
+	notified int // of these the file system has been told
+	applied  func([]*record.Record)
 }
 
 func (l *log) Append(r *record.Record, _ telemetry.SpanRef) error {
@@ -396,26 +396,26 @@ func (v *volume) own(r *replica, source cachefs.Source, format bool) {
 		Muts: []record.Mutation{{Key: meta.SaltKey(uint32(name.Incarnation)), Value: salt}}}, telemetry.SpanRef{}))
 	v.owner = r
 	v.log.applied = nil
-	v.pump()
+	v.applyAll()
 	var err error
 	v.fs, err = cachefs.Open(v.t.Context(), cachefs.Config{Log: v.log, State: r.store, Source: source, Keys: r.keys, Epoch: name.Epoch,
 		Incarnation: name.Incarnation, Session: uint64(v.epoch), NewSession: true, Size: 1 << 40, Now: func() time.Time { return time.Unix(1, 0) },
 		Logger: slog.New(slog.DiscardHandler)}, format)
 	require.NoError(v.t, err)
-	v.pump()
+	v.applyAll()
 }
 
 // pump applies the log to the owner's replica.
-func (v *volume) pump() {
+func (v *volume) applyAll() {
 	end := v.log.end()
 	v.owner.apply(v, end)
-	var told []*record.Record
-	for i := record.Index(v.log.told) + 1; i <= end; i++ {
-		told = append(told, v.log.at(i))
+	var notified []*record.Record
+	for i := record.Index(v.log.notified) + 1; i <= end; i++ {
+		notified = append(notified, v.log.at(i))
 	}
-	v.log.told = int(end)
+	v.log.notified = int(end)
 	if v.log.applied != nil {
-		v.log.applied(told)
+		v.log.applied(notified)
 	}
 }
 
@@ -452,7 +452,7 @@ func (v *volume) step() {
 		}
 	}
 	if rng.IntN(3) == 0 {
-		v.pump()
+		v.applyAll()
 	}
 }
 

@@ -10,19 +10,19 @@ import (
 // sampler asks Pebble for its metrics. Pebble answers only between two writes of its MANIFEST, and on a full disk such a write waits for
 // space, which the one who asks may be about to make.
 type sampler struct {
-	mu     sync.Mutex
-	last   pebble.Metrics
-	asking chan struct{} // closed when the answer is there; nil: nobody asks
-	closed bool
+	mu       sync.Mutex
+	last     pebble.Metrics
+	inFlight chan struct{} // closed when the answer is there; nil: nobody asks
+	closed   bool
 }
 
 // metrics are Pebble's of now or, while something waits for space, the last that it gave.
 func (db *metaDB) metrics() pebble.Metrics {
-	for answered := db.sampler.ask(db.pebble); answered != nil && !db.disk.stalled(); {
+	for sampled := db.sampler.start(db.pebble); sampled != nil && !db.disk.stalled(); {
 		select {
-		case <-answered:
-			answered = nil
-		case <-time.After(patience):
+		case <-sampled:
+			sampled = nil
+		case <-time.After(retryInterval):
 		}
 	}
 	db.sampler.mu.Lock()
@@ -30,30 +30,30 @@ func (db *metaDB) metrics() pebble.Metrics {
 	return db.sampler.last
 }
 
-func (p *sampler) ask(db *pebble.DB) (answered <-chan struct{}) {
+func (p *sampler) start(db *pebble.DB) (sampled <-chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.asking == nil && !p.closed {
-		p.asking = make(chan struct{})
+	if p.inFlight == nil && !p.closed {
+		p.inFlight = make(chan struct{})
 		go func() {
 			m := db.Metrics()
 			p.mu.Lock()
 			defer p.mu.Unlock()
-			close(p.asking)
-			p.last, p.asking = *m, nil
+			close(p.inFlight)
+			p.last, p.inFlight = *m, nil
 		}()
 	}
-	return p.asking
+	return p.inFlight
 }
 
 // close returns when nobody asks Pebble any more.
 func (p *sampler) close() {
 	p.mu.Lock()
 	p.closed = true
-	asking := p.asking
+	inFlight := p.inFlight
 	p.mu.Unlock()
-	if asking != nil {
-		<-asking
+	if inFlight != nil {
+		<-inFlight
 	}
 }
 

@@ -41,7 +41,7 @@ func (s *Store) scrub(ctx context.Context, w *Want, pace *pacer, found func(Want
 		return err
 	}
 	if suspect {
-		if err := s.scrubAgain(w, found); err != nil {
+		if err := s.confirmCorrupt(w, found); err != nil {
 			return err
 		}
 	}
@@ -84,7 +84,7 @@ func (s *Store) suspect(w *Want) (bytes int64, suspect bool, err error) {
 }
 
 // scrubAgain looks at a chunk while nothing is applied.
-func (s *Store) scrubAgain(w *Want, found func(Want) error) error {
+func (s *Store) confirmCorrupt(w *Want, found func(Want) error) error {
 	s.applyMu.Lock()
 	now, bad, err := s.badOf(w)
 	s.applyMu.Unlock()

@@ -48,13 +48,13 @@ func (n *Snapshot) Each(visit func(key, value []byte) error) error {
 	if err := n.scan(nil, []byte{meta.LocalPrefix}, visit); err != nil {
 		return err
 	}
-	return n.scan(answersKey, append(append([]byte(nil), answersKey...), 0), visit)
+	return n.scan(responsesKey, append(append([]byte(nil), responsesKey...), 0), visit)
 }
 
 func (n *Snapshot) scan(lower, upper []byte, visit func(key, value []byte) error) error {
 	it, err := n.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
 	if err != nil {
-		return fmt.Errorf("scan point-in-time view of metadata: %w", n.s.db.found(err))
+		return fmt.Errorf("scan point-in-time view of metadata: %w", n.s.db.checkReadError(err))
 	}
 	for ok := it.First(); ok; ok = it.Next() {
 		if err := visit(it.Key(), it.Value()); err != nil {
@@ -62,7 +62,7 @@ func (n *Snapshot) scan(lower, upper []byte, visit func(key, value []byte) error
 		}
 	}
 	if err := it.Error(); err != nil {
-		return errors.Join(fmt.Errorf("scan point-in-time view of metadata: %w", n.s.db.found(err)), it.Close())
+		return errors.Join(fmt.Errorf("scan point-in-time view of metadata: %w", n.s.db.checkReadError(err)), it.Close())
 	}
 	return it.Close()
 }
@@ -220,7 +220,7 @@ func (n *Snapshot) Digest(ctx context.Context) (Digest, error) {
 	feed(h, encodeApplied(nil, n.at), nil)
 	seals, err := n.db.NewIter(&pebble.IterOptions{LowerBound: []byte{residencyPrefix}, UpperBound: []byte{sealPrefix + 1}})
 	if err != nil {
-		return d, fmt.Errorf("digest: %w", n.s.db.found(err))
+		return d, fmt.Errorf("digest: %w", n.s.db.checkReadError(err))
 	}
 	keys := 0
 	err = n.Each(func(key, value []byte) error {
@@ -231,7 +231,7 @@ func (n *Snapshot) Digest(ctx context.Context) (Digest, error) {
 		if lower, _ := meta.ChunkRange(); key[0] != lower[0] {
 			return nil
 		}
-		w, err := wantAll(key, value)
+		w, err := decodeChunkRow(key, value)
 		if err != nil {
 			return err
 		}
@@ -266,7 +266,7 @@ func feedSeals(h hash.Hash, it *pebble.Iterator, w *Want) error {
 	if err != nil {
 		return err
 	}
-	if x := w.Blocks.Without(r.here); !x.IsZero() || r.last != w.Last {
+	if x := w.Blocks.Without(r.present); !x.IsZero() || r.last != w.Last {
 		return incomplete()
 	}
 	for g := range sealGroups {
@@ -277,7 +277,7 @@ func feedSeals(h hash.Hash, it *pebble.Iterator, w *Want) error {
 			}
 			if !loaded && (!it.SeekGE(key) || string(it.Key()) != string(key) || len(it.Value()) != sealGroup*record.SealSize) {
 				return errors.Join(it.Error(), fmt.Errorf("%w: blob %d has no checksums starting at block %d",
-					ErrDamaged, w.Blob, g*sealGroup))
+					ErrCorrupt, w.Blob, g*sealGroup))
 			}
 			loaded = true
 			h.Write(it.Value()[k*record.SealSize : (k+1)*record.SealSize])

@@ -24,7 +24,7 @@ import (
 )
 
 // ErrDamaged is the cause of errors that mean: this replica's copy is not what was written.
-var ErrDamaged = errors.New("replica is corrupt")
+var ErrCorrupt = errors.New("replica is corrupt")
 
 const (
 	// FormatVersion is that of Pebble's files here (FORMAT.md). It is no higher than what the release before this one opens, so that a volume can
@@ -95,7 +95,7 @@ type Store struct {
 	applyMu   sync.Mutex
 	position  Checkpoint   // the last applied entry
 	opened    record.Index // the index that Pebble had applied when the store was opened
-	answers   answers
+	responses responseTable
 	evictions evictions
 
 	blobs  blobCache
@@ -108,7 +108,7 @@ type Store struct {
 }
 
 var appliedKey = []byte{meta.LocalPrefix, 0}
-var answersKey = []byte{meta.LocalPrefix, 1}
+var responsesKey = []byte{meta.LocalPrefix, 1}
 var incompleteKey = []byte{meta.LocalPrefix, 2}
 var installingKey = []byte{meta.LocalPrefix, 3}
 
@@ -150,14 +150,14 @@ func (s *Store) load() error {
 		}
 	}
 	if s.opened < s.cfg.Checkpoint.Index {
-		return fmt.Errorf("%w: metadata is at index %d, behind the checkpoint at %d", ErrDamaged, s.opened, s.cfg.Checkpoint.Index)
+		return fmt.Errorf("%w: metadata is at index %d, behind the checkpoint at %d", ErrCorrupt, s.opened, s.cfg.Checkpoint.Index)
 	}
 	// Replay decides again, from the checkpoint on, what was accepted.
 	s.position = s.cfg.Checkpoint
-	if b, ok, err = s.Get(answersKey); err != nil {
+	if b, ok, err = s.Get(responsesKey); err != nil {
 		return err
 	} else if ok {
-		if s.answers, err = decodeAnswers(b); err != nil {
+		if s.responses, err = decodeResponses(b); err != nil {
 			return err
 		}
 	}
@@ -188,7 +188,7 @@ func (s *Store) loadMarks() error {
 		return err
 	}
 	if installing {
-		return fmt.Errorf("%w: a state transfer was interrupted and must be repeated", ErrDamaged)
+		return fmt.Errorf("%w: a state transfer was interrupted and must be repeated", ErrCorrupt)
 	}
 	_, incomplete, err := s.Get(incompleteKey)
 	s.incomplete.Store(incomplete)
@@ -241,7 +241,7 @@ func encodeApplied(b []byte, c Checkpoint) []byte {
 
 func decodeApplied(b []byte) (record.Index, record.Acceptance, error) {
 	if len(b) < 8 {
-		return 0, record.Acceptance{}, fmt.Errorf("%w: applied index has invalid length %d", ErrDamaged, len(b))
+		return 0, record.Acceptance{}, fmt.Errorf("%w: applied index has invalid length %d", ErrCorrupt, len(b))
 	}
 	a, err := record.DecodeAcceptance(b[8:])
 	return record.Index(binary.LittleEndian.Uint64(b)), a, err

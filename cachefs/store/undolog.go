@@ -54,18 +54,18 @@ type undoLog struct {
 	file  disk.File    // nil: closed
 
 	mu    sync.Mutex // below all others
-	blobs map[record.BlobID]undone
+	blobs map[record.BlobID]changedBlocks
 	slots map[uint32]record.BlobID
 }
 
 // undone is which blocks of a blob have changed since the state was frozen.
-type undone struct {
+type changedBlocks struct {
 	blocks meta.Bitmap
 	places []uint32 // page of the file << 8 | block
 }
 
 // evicted are those without content.
-func (u undone) evicted() meta.Bitmap {
+func (u changedBlocks) evicted() meta.Bitmap {
 	for _, place := range u.places {
 		u.blocks.Clear(place & 0xff)
 	}
@@ -73,7 +73,7 @@ func (u undone) evicted() meta.Bitmap {
 }
 
 func newUndoLog() *undoLog {
-	return &undoLog{blobs: map[record.BlobID]undone{}, slots: map[uint32]record.BlobID{}}
+	return &undoLog{blobs: map[record.BlobID]changedBlocks{}, slots: map[uint32]record.BlobID{}}
 }
 
 // undoBatch is the head of a batch.
@@ -212,7 +212,7 @@ func (l *undoLog) append(undos []undo, arena disk.File) error {
 	b := &undoBatch{undos: undos}
 	l.buf = slices.Grow(l.buf[:0], b.size())[:b.size()]
 	head := undoHeadBytes(len(undos))
-	if err := readUndone(l.buf[head:], undos, arena); err != nil {
+	if err := readOldBlocks(l.buf[head:], undos, arena); err != nil {
 		return fmt.Errorf("read the arena: %w", err)
 	}
 	b.sum = record.Checksum(l.buf[head:])
@@ -228,7 +228,7 @@ func (l *undoLog) append(undos []undo, arena disk.File) error {
 }
 
 // readUndone reads neighbours at once, and has the disk look for all of them side by side.
-func readUndone(dst []byte, undos []undo, arena disk.File) error {
+func readOldBlocks(dst []byte, undos []undo, arena disk.File) error {
 	type run struct{ at, bytes int64 }
 	var runs []run
 	for _, u := range undos {
@@ -252,7 +252,7 @@ func readUndone(dst []byte, undos []undo, arena disk.File) error {
 	return nil
 }
 
-func (l *undoLog) of(id record.BlobID) undone {
+func (l *undoLog) of(id record.BlobID) changedBlocks {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.blobs[id]

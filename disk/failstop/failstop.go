@@ -18,16 +18,16 @@ import (
 // proves nothing. So neither a checkpoint nor an acknowledgement may come out of one.
 type FS struct {
 	disk.FS
-	mu     sync.Mutex
-	ended  *sync.Cond // a sync has ended
-	began  uint64     // syncs so far
-	flying map[uint64]bool
-	failed error
+	mu       sync.Mutex
+	ended    *sync.Cond // a sync has ended
+	began    uint64     // syncs so far
+	inFlight map[uint64]bool
+	failed   error
 }
 
 // New wraps a file system.
 func New(fs disk.FS) *FS {
-	s := &FS{FS: fs, flying: map[uint64]bool{}}
+	s := &FS{FS: fs, inFlight: map[uint64]bool{}}
 	s.ended = sync.NewCond(&s.mu)
 	return s
 }
@@ -44,12 +44,12 @@ func (s *FS) sync(name string, sync func() error) error {
 	}
 	s.began++
 	n := s.began
-	s.flying[n] = true
+	s.inFlight[n] = true
 	s.mu.Unlock()
 	err := sync()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.flying, n)
+	delete(s.inFlight, n)
 	s.ended.Broadcast()
 	if err != nil && s.failed == nil {
 		s.failed = fmt.Errorf("disk is marked as failed after a failed sync of %s: %s", name, err.Error()) // what it was concerns that file only
@@ -71,7 +71,7 @@ func (s *FS) Settle() error {
 
 // older tells whether a sync up to the nth is still running. s.mu is held.
 func (s *FS) older(n uint64) bool {
-	for k := range s.flying {
+	for k := range s.inFlight {
 		if k <= n {
 			return true
 		}

@@ -50,11 +50,11 @@ func (f *FS) Torn(name string) (end int64, changed bool, err error) {
 	if _, err := file.ReadAt(rest, end); err != nil && !errors.Is(err, io.EOF) {
 		return end, false, err
 	}
-	return end, r.opensBehind(rest), nil
+	return end, r.hasLaterFrame(rest), nil
 }
 
 // opensBehind tells whether a later frame than the first missing one starts anywhere in b.
-func (r *reader) opensBehind(b []byte) bool {
+func (r *reader) hasLaterFrame(b []byte) bool {
 	for at := 1; at+frameHeader+tagSize < len(b); at++ {
 		n := int(binary.LittleEndian.Uint32(b[at:]))
 		if n == 0 || n > maxFrame || at+frameHeader+n+tagSize > len(b) {

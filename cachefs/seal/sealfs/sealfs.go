@@ -33,7 +33,7 @@ const FormatVersion = 1
 var magic = [8]byte{'R', 'M', 'R', 'F', 'I', 'L', 'E', '1'}
 
 // ErrDamaged: a frame does not open with the volume's key.
-var ErrDamaged = errors.New("encrypted file is corrupt or belongs to another volume")
+var ErrCorrupt = errors.New("encrypted file is corrupt or belongs to another volume")
 
 // FS seals files on an FS below.
 type FS struct {
@@ -144,7 +144,7 @@ func (f *FS) reader(file vfs.File, name string) (*reader, error) {
 		return &reader{File: file}, nil
 	}
 	if [8]byte(head[:8]) != magic || binary.LittleEndian.Uint64(head[8:]) != FormatVersion { // and zeros
-		return nil, fmt.Errorf("%w: invalid header %x", ErrDamaged, head[:16])
+		return nil, fmt.Errorf("%w: invalid header %x", ErrCorrupt, head[:16])
 	}
 	r := &reader{File: file}
 	if r.aead, err = f.keys.File(head[16:]); err != nil {
@@ -154,7 +154,7 @@ func (f *FS) reader(file vfs.File, name string) (*reader, error) {
 		return nil, err
 	}
 	if strings.HasPrefix(filepath.Base(name), "MANIFEST") {
-		r.cutAtDamage()
+		r.truncateAtCorruption()
 	}
 	return r, nil
 }
@@ -177,7 +177,7 @@ func (r *reader) index(size int64) error {
 }
 
 // cutAtDamage ends the file before its first frame that does not open.
-func (r *reader) cutAtDamage() {
+func (r *reader) truncateAtCorruption() {
 	for i := range r.frames {
 		if _, err := r.open(i); err != nil {
 			r.size, r.frames = r.frames[i].start, r.frames[:i]
@@ -196,7 +196,7 @@ func (r *reader) open(i int) ([]byte, error) {
 	nonce := frameNonce(i)
 	plain, err := r.aead.Open(b[frameHeader:frameHeader], nonce[:], b[frameHeader:], b[:frameHeader])
 	if err != nil {
-		return nil, fmt.Errorf("%w: cannot decrypt frame %d at offset %d", ErrDamaged, i, fr.at)
+		return nil, fmt.Errorf("%w: cannot decrypt frame %d at offset %d", ErrCorrupt, i, fr.at)
 	}
 	return plain, nil
 }

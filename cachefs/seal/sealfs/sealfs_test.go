@@ -94,7 +94,7 @@ func TestEveryFlipIsFound(t *testing.T) {
 	f, err := New(mem, keys(t, 2), rand.Reader).Open("f")
 	require.NoError(t, err)
 	_, err = io.ReadAll(f)
-	require.ErrorIs(t, err, ErrDamaged)
+	require.ErrorIs(t, err, ErrCorrupt)
 }
 
 // TestUnsyncedLog: Pebble makes a file for the WAL that the store does not use, and never syncs it. A power cut may leave its size
@@ -114,7 +114,7 @@ func TestUnsyncedLog(t *testing.T) {
 	require.NoError(t, err)
 	require.Empty(t, b)
 	_, err = fs.Open("000003.sst")
-	require.ErrorIs(t, err, ErrDamaged)
+	require.ErrorIs(t, err, ErrCorrupt)
 }
 
 // TestPebble runs the store that it is for.

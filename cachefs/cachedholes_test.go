@@ -12,7 +12,7 @@ import (
 )
 
 // Before Seek says what is a hole, the kernel is asked for the holes that it has read, once, and for nothing else.
-func TestHolesThatWereReadAreUnseen(t *testing.T) {
+func TestCachedHolesAreFlushedBeforeSeek(t *testing.T) {
 	const k = record.BlockSize
 	fs, _ := newFS(t, 1<<30)
 	a, err := fs.Create(&Caller{}, meta.Root, "file", Node{Mode: syscall.S_IFREG | 0o644})
@@ -44,13 +44,13 @@ func TestHolesThatWereReadAreUnseen(t *testing.T) {
 	want(9*k, SeekData, 9*k, 2*record.ChunkSize+k) // what is between counts, too
 
 	// Another process has answered the kernel before, or there are too many files: whatever is a hole may have been read.
-	fs.unseen = unseen{below: math.MaxUint64, holes: map[meta.Ino]span{}}
+	fs.cachedHoles = cachedHoles{below: math.MaxUint64, holes: map[meta.Ino]span{}}
 	want(0, SeekData, 0, 8*k)
 	want(9*k, SeekData, 9*k, math.MaxInt64)
 	want(0, SeekData, 0, 0)
-	for ino := range meta.Ino(maxUnseen + 1) {
-		fs.unseen.read(1000+ino, 0, k)
-		fs.unseen.seen(1000+ino, 0, k)
+	for ino := range meta.Ino(maxTrackedFiles + 1) {
+		fs.cachedHoles.read(1000+ino, 0, k)
+		fs.cachedHoles.seen(1000+ino, 0, k)
 	}
 	want(0, SeekData, 0, 8*k)
 }

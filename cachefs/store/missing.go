@@ -18,31 +18,31 @@ import (
 // was not changed since, or it would be here. Send tells that with the state, and Install keeps what is of that change of the blob or a later.
 
 // lackPrefix, with the blob, is of content that was absent when a snapshot was installed: inode, chunk, and since when which blocks.
-const lackPrefix = meta.LocalPrefix + 4
+const missingPrefix = meta.LocalPrefix + 4
 
 // lacks is what a replica lacks of a chunk.
-type lacks struct {
+type missingBlocks struct {
 	ino   meta.Ino
 	chunk uint64
-	parts []lack
+	parts []missingSet
 }
 
 // lack is blocks that were not changed since a change of their blob.
-type lack struct {
+type missingSet struct {
 	since  meta.Change
 	blocks meta.Bitmap
 }
 
 const (
-	lackHeader = 16
-	lackSize   = 16 + 32
+	missingHeaderSize = 16
+	missingSetSize    = 16 + 32
 )
 
-func lackKey(id record.BlobID) []byte {
-	return binary.BigEndian.AppendUint64([]byte{lackPrefix}, uint64(id))
+func missingKey(id record.BlobID) []byte {
+	return binary.BigEndian.AppendUint64([]byte{missingPrefix}, uint64(id))
 }
 
-func (l *lacks) append(b []byte) []byte {
+func (l *missingBlocks) append(b []byte) []byte {
 	le := binary.LittleEndian
 	b = le.AppendUint64(le.AppendUint64(b, uint64(l.ino)), l.chunk)
 	for i := range l.parts {
@@ -52,22 +52,22 @@ func (l *lacks) append(b []byte) []byte {
 	return b
 }
 
-func decodeLacks(b []byte) (l lacks, err error) {
-	if len(b) <= lackHeader || (len(b)-lackHeader)%lackSize != 0 || len(b) > lackHeader+record.ChunkBlocks*lackSize {
+func decodeMissing(b []byte) (l missingBlocks, err error) {
+	if len(b) <= missingHeaderSize || (len(b)-missingHeaderSize)%missingSetSize != 0 || len(b) > missingHeaderSize+record.ChunkBlocks*missingSetSize {
 		return l, fmt.Errorf("%w: list of missing blocks has invalid length %d", ErrMalformed, len(b))
 	}
 	le := binary.LittleEndian
 	l.ino, l.chunk = meta.Ino(le.Uint64(b)), le.Uint64(b[8:])
-	for b = b[lackHeader:]; len(b) > 0; b = b[lackSize:] {
+	for b = b[missingHeaderSize:]; len(b) > 0; b = b[missingSetSize:] {
 		since := meta.Change{Epoch: record.Epoch(le.Uint64(b)), Seq: record.Seq(le.Uint64(b[8:]))}
-		l.parts = append(l.parts, lack{since, meta.DecodeBitmap(b[16:])})
+		l.parts = append(l.parts, missingSet{since, meta.DecodeBitmap(b[16:])})
 	}
 	return l, nil
 }
 
 // within is what is left of l among some blocks.
-func (l *lacks) within(blocks meta.Bitmap) lacks {
-	left := lacks{ino: l.ino, chunk: l.chunk}
+func (l *missingBlocks) within(blocks meta.Bitmap) missingBlocks {
+	left := missingBlocks{ino: l.ino, chunk: l.chunk}
 	for _, p := range l.parts {
 		if p.blocks = p.blocks.And(blocks); !p.blocks.IsZero() {
 			left.parts = append(left.parts, p)
@@ -78,24 +78,24 @@ func (l *lacks) within(blocks meta.Bitmap) lacks {
 }
 
 // add says that blocks are not changed since a change, where nothing is said yet.
-func (l *lacks) add(since meta.Change, blocks meta.Bitmap) {
+func (l *missingBlocks) add(since meta.Change, blocks meta.Bitmap) {
 	for _, p := range l.parts {
 		blocks = blocks.Without(p.blocks)
 	}
 	if !blocks.IsZero() {
-		l.parts = append(l.parts, lack{since, blocks})
+		l.parts = append(l.parts, missingSet{since, blocks})
 	}
 }
 
 // Unchanged is which of a blob's absent blocks are known to be as they were at a change of the volume.
 func (s *Store) Unchanged(id record.BlobID, absent meta.Bitmap, at meta.Change) (same meta.Bitmap, _ error) {
-	value, ok, err := s.Get(lackKey(id))
+	value, ok, err := s.Get(missingKey(id))
 	if err != nil || !ok {
 		return same, err
 	}
-	l, err := decodeLacks(value)
+	l, err := decodeMissing(value)
 	for _, p := range l.parts {
-		if before(p.since, at) {
+		if atOrBefore(p.since, at) {
 			same = same.Or(p.blocks.And(absent))
 		}
 	}
@@ -104,17 +104,17 @@ func (s *Store) Unchanged(id record.BlobID, absent meta.Bitmap, at meta.Change) 
 
 // absences visits what is absent in a snapshot of an incomplete store, and since when, in the order of blobs.
 func (n *Snapshot) absences(visit func(key, value []byte) error) error {
-	return n.scan([]byte{lackPrefix}, []byte{lackPrefix + 1}, func(key, value []byte) error {
-		all, err := decodeLacks(value)
+	return n.scan([]byte{missingPrefix}, []byte{missingPrefix + 1}, func(key, value []byte) error {
+		all, err := decodeMissing(value)
 		if err != nil {
-			return fmt.Errorf("%w: %w", ErrDamaged, err)
+			return fmt.Errorf("%w: %w", ErrCorrupt, err)
 		}
 		id, rowKey := keyBlob(key), meta.ChunkKey(all.ino, all.chunk)
 		row, ok, err := n.get(rowKey)
 		if err != nil || !ok {
 			return err
 		}
-		w, err := wantAll(rowKey, row)
+		w, err := decodeChunkRow(rowKey, row)
 		if err != nil || w.Blob != id {
 			return err // freed since
 		}
@@ -127,7 +127,7 @@ func (n *Snapshot) absences(visit func(key, value []byte) error) error {
 			if err != nil {
 				return err
 			}
-			w.Blocks = w.Blocks.Without(r.here)
+			w.Blocks = w.Blocks.Without(r.present)
 		}
 		left := all.within(w.Blocks)
 		if len(left.parts) == 0 {
@@ -143,17 +143,17 @@ func (n *Snapshot) get(key []byte) ([]byte, bool, error) {
 		return nil, false, nil
 	}
 	if err != nil {
-		return nil, false, fmt.Errorf("read metadata for state transfer: %w", damage(err))
+		return nil, false, fmt.Errorf("read metadata for state transfer: %w", markCorruption(err))
 	}
 	return bytes.Clone(v), true, closer.Close()
 }
 
 // lack takes in what the sender of a snapshot lacks of a chunk: what is here of that, and not older, stays. All rows came before.
-func (in *install) lack(key, value []byte) error {
+func (in *install) takeMissing(key, value []byte) error {
 	if len(key) != 9 {
 		return fmt.Errorf("%w: state transfer has invalid key %x", ErrMalformed, key)
 	}
-	theirs, err := decodeLacks(value)
+	theirs, err := decodeMissing(value)
 	if err != nil {
 		return err
 	}
@@ -168,51 +168,51 @@ func (in *install) lack(key, value []byte) error {
 	if err != nil || w.Blob != id {
 		return err
 	}
-	r, here, err := in.holds(&w, &theirs)
+	r, present, err := in.holds(&w, &theirs)
 	if err != nil {
 		return err
 	}
-	left := theirs.within(w.Blocks.Without(here))
-	left.add(w.Last, w.Blocks.Without(here))
+	left := theirs.within(w.Blocks.Without(present))
+	left.add(w.Last, w.Blocks.Without(present))
 	if len(left.parts) == 0 {
-		err = in.batch.Delete(lackKey(id), nil)
+		err = in.batch.Delete(missingKey(id), nil)
 	} else {
-		err = in.set(lackKey(id), left.append(nil))
+		err = in.set(missingKey(id), left.append(nil))
 	}
-	if err != nil || r == nil || here.IsZero() {
+	if err != nil || r == nil || present.IsZero() {
 		return err
 	}
-	return in.reduce(&w, *r, here)
+	return in.reduce(&w, *r, present)
 }
 
 // holds is which blocks of a chunk stay here; r is what is to be changed for it, nil where keep has seen to it.
-func (in *install) holds(w *Want, theirs *lacks) (r *residency, here meta.Bitmap, err error) {
+func (in *install) holds(w *Want, theirs *missingBlocks) (r *residency, present meta.Bitmap, err error) {
 	v, ok, err := in.db.get(residencyKey(w.Blob))
 	if err != nil || !ok {
-		return nil, here, err
+		return nil, present, err
 	}
 	have, err := decodeResidency(v)
 	if err != nil {
-		return nil, here, err
+		return nil, present, err
 	}
 	_, stays, err := in.db.get(keptKey(w.Blob))
 	if err != nil || stays {
-		return nil, have.here.And(w.Blocks), err
+		return nil, have.present.And(w.Blocks), err
 	}
-	if !before(have.last, applied(in.db.cfg.Checkpoint.Acceptance)) {
-		return nil, here, nil
+	if !atOrBefore(have.last, lastChange(in.db.cfg.Checkpoint.Acceptance)) {
+		return nil, present, nil
 	}
 	for _, p := range theirs.parts {
-		if before(p.since, have.last) {
-			here = here.Or(have.here.And(p.blocks).And(w.Blocks))
+		if atOrBefore(p.since, have.last) {
+			present = present.Or(have.present.And(p.blocks).And(w.Blocks))
 		}
 	}
-	return &have, here, nil
+	return &have, present, nil
 }
 
 // reduce leaves of a blob the blocks that stay. That they are of the new state is said when all of it is here (finish): until then they are what
 // they were, so that an Install that is cut short and done again finds them.
-func (in *install) reduce(w *Want, r residency, here meta.Bitmap) error {
+func (in *install) reduce(w *Want, r residency, present meta.Bitmap) error {
 	for g := range sealGroups {
 		key := sealKey(w.Blob, g)
 		v, ok, err := in.db.get(key)
@@ -223,7 +223,7 @@ func (in *install) reduce(w *Want, r residency, here meta.Bitmap) error {
 			continue
 		}
 		for k := range sealGroup {
-			if !here.Has(uint32(g*sealGroup + k)) {
+			if !present.Has(uint32(g*sealGroup + k)) {
 				clear(v[k*record.SealSize : (k+1)*record.SealSize])
 			}
 		}
@@ -231,13 +231,13 @@ func (in *install) reduce(w *Want, r residency, here meta.Bitmap) error {
 			return err
 		}
 	}
-	r.here = here
+	r.present = present
 	if err := in.batch.Set(residencyKey(w.Blob), r.append(nil), nil); err != nil {
 		return err
 	}
 	r.last = w.Last
 	in.revised[w.Blob] = r
 	in.saved++
-	in.absent -= int64(here.Count()) * record.BlockSize
+	in.absent -= int64(present.Count()) * record.BlockSize
 	return in.set(keptKey(w.Blob), chunkOf(w))
 }

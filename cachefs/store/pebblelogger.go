@@ -6,20 +6,20 @@ import (
 )
 
 // quiet passes Pebble's errors on and drops its chatter.
-type quiet struct {
+type pebbleLogger struct {
 	l    *slog.Logger
-	disk *lastStop
+	disk *manifestFailStop
 }
 
-func (q quiet) Infof(string, ...any) {}
-func (q quiet) Errorf(format string, args ...any) {
+func (q pebbleLogger) Infof(string, ...any) {}
+func (q pebbleLogger) Errorf(format string, args ...any) {
 	q.l.Error("metadata store error", "err", fmt.Sprintf(format, args...))
 }
 
 // Fatalf returns where the disk has failed Pebble: lastStop sees to it that nothing is written from then on. It ends the process while the
 // store is being opened, because Pebble's Open waits for a flush that it tries again for ever, and for anything else, which is a
 // bug: nobody knows what Pebble would do next.
-func (q quiet) Fatalf(format string, args ...any) {
+func (q pebbleLogger) Fatalf(format string, args ...any) {
 	open, err := q.disk.failure()
 	if err != nil && open {
 		q.Errorf(format, args...)

@@ -9,13 +9,13 @@ import (
 )
 
 // lost are files that lack what a program stored to a map of them.
-type lost struct {
+type lostWrites struct {
 	mu    sync.Mutex
 	files map[meta.Ino]bool
 }
 
 // add inserts ino and reports whether it was not in the set yet.
-func (l *lost) add(ino meta.Ino) bool {
+func (l *lostWrites) add(ino meta.Ino) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	first := !l.files[ino]
@@ -23,7 +23,7 @@ func (l *lost) add(ino meta.Ino) bool {
 	return first
 }
 
-func (l *lost) has(ino meta.Ino) bool {
+func (l *lostWrites) has(ino meta.Ino) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.files[ino]
@@ -31,16 +31,16 @@ func (l *lost) has(ino meta.Ino) bool {
 
 // lose notes that what a program stored to a map of a file could not be written. The kernel will not bring it again, so no later fsync of the
 // file may succeed.
-func (fs *FS) lose(ino meta.Ino, off uint64, n int, err error) {
-	if fs.lost.add(ino) {
+func (fs *FS) recordLostWrite(ino meta.Ino, off uint64, n int, err error) {
+	if fs.lostWrites.add(ino) {
 		fs.cfg.Logger.Error("write to a memory-mapped file was lost; fsync and msync of the file will now fail",
 			"inode", ino, "offset", off, "bytes", n, "err", err)
 	}
 }
 
 // Whole is an error if what a program stored to a map of the file was lost.
-func (fs *FS) Whole(ino meta.Ino) error {
-	if fs.lost.has(ino) {
+func (fs *FS) MappedWriteError(ino meta.Ino) error {
+	if fs.lostWrites.has(ino) {
 		return fmt.Errorf("inode %d lost data that was written through a memory mapping: %w", ino, syscall.EIO)
 	}
 	return nil

@@ -11,7 +11,7 @@ import (
 
 // plain is what blocks of an operation are before they are sealed. Whole blocks are sealed out of the caller's buffer, so that nobody
 // copies them; a block that is written in part is put together in a buffer of its own, an edge.
-type plain struct {
+type plaintext struct {
 	op    int    // of the record
 	first uint32 // block of the operation
 	data  []byte // whole blocks
@@ -20,7 +20,7 @@ type plain struct {
 
 // written is what this change writes to a block, nil if it does not.
 func (c *change) written(id blockID) []byte {
-	for _, part := range slices.Backward(c.plain) {
+	for _, part := range slices.Backward(c.plaintext) {
 		if part.op >= len(c.rec.Ops) { // of the operation that is being put together
 			continue
 		}
@@ -49,8 +49,8 @@ func (c *change) seal() error {
 		return fmt.Errorf("record %v: repeated failures to append it have exhausted its nonces; restart the sidecar",
 			c.rec.Name)
 	}
-	for i := range c.plain {
-		if err := c.sealPart(&c.plain[i]); err != nil {
+	for i := range c.plaintext {
+		if err := c.sealPart(&c.plaintext[i]); err != nil {
 			return err
 		}
 	}
@@ -58,7 +58,7 @@ func (c *change) seal() error {
 	return nil
 }
 
-func (c *change) sealPart(part *plain) error {
+func (c *change) sealPart(part *plaintext) error {
 	n := len(part.data) / record.BlockSize
 	if n == 1 { // which most have: there is nothing to do at a time
 		return c.sealBlocks(part, 0, 1)
@@ -66,7 +66,7 @@ func (c *change) sealPart(part *plain) error {
 	return seal.InParts(n, func(from, to int) error { return c.sealBlocks(part, from, to) })
 }
 
-func (c *change) sealBlocks(part *plain, from, to int) error {
+func (c *change) sealBlocks(part *plaintext, from, to int) error {
 	o, keys := &c.rec.Ops[part.op], c.fs.cfg.Keys
 	for k := from; k < to; k++ {
 		at := (int(part.first) + k) * record.BlockSize
@@ -118,7 +118,7 @@ func (e *edges) get(id blockID) []byte {
 
 // take takes in a change that the log has taken: its edges are kept, and what it replaces is forgotten.
 func (e *edges) take(c *change) {
-	parts := c.plain
+	parts := c.plaintext
 	for i := range c.rec.Ops {
 		o := &c.rec.Ops[i]
 		e.drop(o)

@@ -11,13 +11,13 @@ import (
 )
 
 // patience is how long a call that met a full disk waits before it tries again.
-const patience = 20 * time.Millisecond
+const retryInterval = 20 * time.Millisecond
 
 // patient is an FS on which whoever meets a full disk waits for space: what is applied is acknowledged, so there is no way back, and
 // Pebble ends the process when its MANIFEST cannot be written. Nothing is lost by another try, because a write that found no
 // space was refused before it changed anything but the space that it could get. A sync is never tried again: the second one may
 // succeed without the data. What is not about space is passed on. Until Open is done, and after Close, nobody waits.
-type patient struct {
+type retryFS struct {
 	disk.FS
 	logger *slog.Logger
 	onFull func() // may be nil
@@ -27,14 +27,14 @@ type patient struct {
 	waits   chan struct{} // closed when nobody waits any more; nil: not yet open
 }
 
-func (p *patient) open() {
+func (p *retryFS) open() {
 	p.mu.Lock()
 	p.waits = make(chan struct{})
 	p.mu.Unlock()
 }
 
 // close lets those go who wait.
-func (p *patient) close() {
+func (p *retryFS) close() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.waits != nil && !p.closed() {
@@ -43,7 +43,7 @@ func (p *patient) close() {
 }
 
 // closed tells whether close was called. p.mu must be held.
-func (p *patient) closed() bool {
+func (p *retryFS) closed() bool {
 	select {
 	case <-p.waits:
 		return true
@@ -53,12 +53,12 @@ func (p *patient) closed() bool {
 }
 
 // stalled reports whether any call is waiting for free space.
-func (p *patient) stalled() bool { return p.waiting.Load() > 0 }
+func (p *retryFS) stalled() bool { return p.waiting.Load() > 0 }
 
 func isNoSpace(err error) bool { return disk.IsNoSpace(err) }
 
 // try calls op until it meets something else than a full disk.
-func (p *patient) try(op func() error) error {
+func (p *retryFS) try(op func() error) error {
 	err := op()
 	if !isNoSpace(err) {
 		return err
@@ -76,7 +76,7 @@ func (p *patient) try(op func() error) error {
 		p.onFull()
 	}
 	defer p.waiting.Add(-1)
-	timer := time.NewTicker(patience)
+	timer := time.NewTicker(retryInterval)
 	defer timer.Stop()
 	for isNoSpace(err) {
 		select {
@@ -89,7 +89,7 @@ func (p *patient) try(op func() error) error {
 	return err
 }
 
-func (p *patient) file(open func() (disk.File, error)) (disk.File, error) {
+func (p *retryFS) file(open func() (disk.File, error)) (disk.File, error) {
 	var f disk.File
 	err := p.try(func() (err error) {
 		f, err = open()
@@ -98,42 +98,42 @@ func (p *patient) file(open func() (disk.File, error)) (disk.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &patientFile{f, p}, nil
+	return &retryFile{f, p}, nil
 }
 
-func (p *patient) Create(name string, c disk.WriteCategory) (disk.File, error) {
+func (p *retryFS) Create(name string, c disk.WriteCategory) (disk.File, error) {
 	return p.file(func() (disk.File, error) { return p.FS.Create(name, c) })
 }
 
-func (p *patient) OpenReadWrite(name string, c disk.WriteCategory, opts ...disk.OpenOption) (disk.File, error) {
+func (p *retryFS) OpenReadWrite(name string, c disk.WriteCategory, opts ...disk.OpenOption) (disk.File, error) {
 	return p.file(func() (disk.File, error) { return p.FS.OpenReadWrite(name, c, opts...) })
 }
 
-func (p *patient) ReuseForWrite(from, to string, c disk.WriteCategory) (disk.File, error) {
+func (p *retryFS) ReuseForWrite(from, to string, c disk.WriteCategory) (disk.File, error) {
 	return p.file(func() (disk.File, error) { return p.FS.ReuseForWrite(from, to, c) })
 }
 
-func (p *patient) Link(from, to string) error {
+func (p *retryFS) Link(from, to string) error {
 	return p.try(func() error { return p.FS.Link(from, to) })
 }
 
-func (p *patient) Rename(from, to string) error {
+func (p *retryFS) Rename(from, to string) error {
 	return p.try(func() error { return p.FS.Rename(from, to) })
 }
 
-func (p *patient) MkdirAll(dir string, perm fs.FileMode) error {
+func (p *retryFS) MkdirAll(dir string, perm fs.FileMode) error {
 	return p.try(func() error { return p.FS.MkdirAll(dir, perm) })
 }
 
-func (p *patient) Unwrap() disk.FS { return p.FS }
+func (p *retryFS) Unwrap() disk.FS { return p.FS }
 
 // patientFile is a file on a patient FS.
-type patientFile struct {
+type retryFile struct {
 	disk.File
-	disk *patient
+	disk *retryFS
 }
 
-func (f *patientFile) Write(b []byte) (int, error) {
+func (f *retryFile) Write(b []byte) (int, error) {
 	done := 0
 	err := f.disk.try(func() error {
 		n, err := f.File.Write(b[done:])
@@ -143,7 +143,7 @@ func (f *patientFile) Write(b []byte) (int, error) {
 	return done, err
 }
 
-func (f *patientFile) WriteAt(b []byte, off int64) (int, error) {
+func (f *retryFile) WriteAt(b []byte, off int64) (int, error) {
 	done := 0
 	err := f.disk.try(func() error {
 		n, err := f.File.WriteAt(b[done:], off+int64(done))
@@ -154,9 +154,9 @@ func (f *patientFile) WriteAt(b []byte, off int64) (int, error) {
 }
 
 // Unwrap is for disk.Medium.
-func (f *patientFile) Unwrap() disk.File { return f.File }
+func (f *retryFile) Unwrap() disk.File { return f.File }
 
-func (f *patientFile) PunchHole(off, n int64) error {
+func (f *retryFile) PunchHole(off, n int64) error {
 	return f.disk.try(func() error { return disk.PunchHole(f.File, off, n) })
 }
 

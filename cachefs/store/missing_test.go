@@ -14,10 +14,10 @@ import (
 	"github.com/remora-storage/remora/internal/longtest"
 )
 
-var errCut = errors.New("state transfer interrupted")
+var errInterrupted = errors.New("state transfer interrupted")
 
 // installCut begins to install the state of another replica, and gives up somewhere.
-func (r *replica) installCut(from *replica, rng *rand.Rand) {
+func (r *replica) installInterrupted(from *replica, rng *rand.Rand) {
 	snap, err := from.store.Snapshot()
 	require.NoError(r.t, err)
 	defer snap.Close()
@@ -36,10 +36,10 @@ func (r *replica) installCut(from *replica, rng *rand.Rand) {
 	left := keys - rng.IntN(min(keys, 8)) // what the sender lacks comes last
 	require.ErrorIs(r.t, store.Install(r.config(at), in.Position(), func() (key, value []byte, err error) {
 		if left--; left < 0 {
-			return nil, nil, errCut
+			return nil, nil, errInterrupted
 		}
 		return in.Next()
-	}), errCut)
+	}), errInterrupted)
 }
 
 // fillFrom fills what another replica has of what is absent.
@@ -61,19 +61,19 @@ func (r *replica) fillFrom(from *replica) {
 
 // TestLastCopy: what a replica lacks whose state another takes in stays at that other one, wherever it is not older than what is lacking. The
 // replica that had all of it is lost, and still nothing is.
-func TestLastCopy(t *testing.T) {
+func TestInstallKeepsBlocksThatSenderIsMissing(t *testing.T) {
 	longtest.Skip(t)
 	eachSeed(t, func(t *testing.T, rng *rand.Rand) {
 		v, lost := newVolume(t, rng)
 		defer v.fs.Close()
 		v.steps(80)
-		v.pump()
+		v.applyAll()
 		old := lost.store.Position().Index
 		a, b := newReplica(t, rng, v.key), newReplica(t, rng, v.key)
 		a.open(v, old)
 		require.NoError(t, a.store.Close()) // away
 		v.steps(60)
-		v.pump()
+		v.applyAll()
 		b.open(v, old+record.Index(rng.IntN(20)))
 		b.apply(v, lost.store.Position().Index)
 		b.checkpoint()
@@ -83,13 +83,13 @@ func TestLastCopy(t *testing.T) {
 		require.NotZero(t, a.requirePart(lost))
 		require.NoError(t, b.store.Close()) // away
 		v.steps(60)
-		v.pump()
+		v.applyAll()
 		a.apply(v, lost.store.Position().Index)
 		a.checkpoint()
 		a.requirePart(lost)
 
 		if rng.IntN(2) == 0 {
-			b.installCut(a, rng)
+			b.installInterrupted(a, rng)
 		}
 		require.NoError(t, b.install(a))
 		b.open(v, lost.store.Position().Index)
@@ -106,18 +106,18 @@ func TestLastCopy(t *testing.T) {
 }
 
 // TestLastCopyIsNotOld: what is older than what is lacking does not stay.
-func TestLastCopyIsNotOld(t *testing.T) {
+func TestInstallDropsStaleBlocks(t *testing.T) {
 	eachSeed(t, func(t *testing.T, rng *rand.Rand) {
 		v, lost := newVolume(t, rng)
 		defer v.fs.Close()
 		v.steps(80)
-		v.pump()
+		v.applyAll()
 		old := lost.store.Position().Index
 		a, b := newReplica(t, rng, v.key), newReplica(t, rng, v.key)
 		a.open(v, old)
 		require.NoError(t, a.store.Close())
 		v.steps(60)
-		v.pump()
+		v.applyAll()
 		end := lost.store.Position().Index
 		b.open(v, old+record.Index(rng.IntN(int(end-old))))
 		require.NoError(t, b.store.Close())

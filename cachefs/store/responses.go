@@ -12,18 +12,18 @@ import (
 // answers is the table of first answers: for each change of the current session whose answer was not yet known to have reached the
 // kernel, what was answered. A request that is re-sent after the death of its sidecar gets it again. It stays as small
 // as the number of requests in flight, because every record names the requests that were answered since the one before.
-type answers struct {
+type responseTable struct {
 	session uint64
 	first   map[uint64][]byte
 	changed bool
 }
 
-func (a *answers) step(r *record.Record) {
+func (a *responseTable) step(r *record.Record) {
 	if r.Session == 0 || r.Kind != record.Change {
 		return
 	}
 	if a.first == nil || r.Session != a.session {
-		*a = answers{session: r.Session, first: map[uint64][]byte{}}
+		*a = responseTable{session: r.Session, first: map[uint64][]byte{}}
 	}
 	for _, u := range r.Answered {
 		delete(a.first, u)
@@ -34,7 +34,7 @@ func (a *answers) step(r *record.Record) {
 	a.changed = true
 }
 
-func (a *answers) append(b []byte) []byte {
+func (a *responseTable) append(b []byte) []byte {
 	b = binary.LittleEndian.AppendUint64(b, a.session)
 	for _, u := range slices.Sorted(maps.Keys(a.first)) {
 		b = binary.LittleEndian.AppendUint64(b, u)
@@ -44,14 +44,14 @@ func (a *answers) append(b []byte) []byte {
 	return b
 }
 
-func decodeAnswers(b []byte) (answers, error) {
+func decodeResponses(b []byte) (responseTable, error) {
 	if len(b) < 8 {
-		return answers{}, fmt.Errorf("%w: table of saved responses has invalid length %d", ErrDamaged, len(b))
+		return responseTable{}, fmt.Errorf("%w: table of saved responses has invalid length %d", ErrCorrupt, len(b))
 	}
-	a := answers{session: binary.LittleEndian.Uint64(b), first: map[uint64][]byte{}}
+	a := responseTable{session: binary.LittleEndian.Uint64(b), first: map[uint64][]byte{}}
 	for b = b[8:]; len(b) > 0; {
 		if len(b) < 12 || len(b)-12 < int(binary.LittleEndian.Uint32(b[8:])) {
-			return answers{}, fmt.Errorf("%w: table of saved responses is truncated", ErrDamaged)
+			return responseTable{}, fmt.Errorf("%w: table of saved responses is truncated", ErrCorrupt)
 		}
 		n := int(binary.LittleEndian.Uint32(b[8:]))
 		a.first[binary.LittleEndian.Uint64(b)] = append([]byte{}, b[12:12+n]...)
@@ -64,9 +64,9 @@ func decodeAnswers(b []byte) (answers, error) {
 func (s *Store) Answer(session, unique uint64) ([]byte, bool) {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
-	if s.answers.session != session {
+	if s.responses.session != session {
 		return nil, false
 	}
-	b, ok := s.answers.first[unique]
+	b, ok := s.responses.first[unique]
 	return b, ok
 }

@@ -12,7 +12,7 @@ import (
 // unseen is where the kernel may have content that no write has brought. What a program stores to a shared map is in pages of the kernel until
 // they are written back, and it can store only where the kernel has a page, which it got by reading. Where the file has blocks nobody asks for
 // more: the kernel's pages are what every reader gets. But a hole that was read may be none any more.
-type unseen struct {
+type cachedHoles struct {
 	mu    sync.Mutex
 	below meta.Ino          // a file below it that is not in holes may have any: another process answered the kernel, or holes was full
 	holes map[meta.Ino]span // that were read since the kernel was asked
@@ -22,10 +22,10 @@ type unseen struct {
 type span struct{ from, to uint64 }
 
 // maxUnseen bounds the files that unseen knows. Where there are more it forgets them, and takes all for read.
-const maxUnseen = 4096
+const maxTrackedFiles = 4096
 
 // read notes that the kernel was given [from, to), which is in a hole.
-func (u *unseen) read(ino meta.Ino, from, to uint64) {
+func (u *cachedHoles) read(ino meta.Ino, from, to uint64) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	s, ok := u.holes[ino]
@@ -39,7 +39,7 @@ func (u *unseen) read(ino meta.Ino, from, to uint64) {
 }
 
 // of returns what may be unseen of a file.
-func (u *unseen) of(ino meta.Ino) span {
+func (u *cachedHoles) of(ino meta.Ino) span {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	s, ok := u.holes[ino]
@@ -50,7 +50,7 @@ func (u *unseen) of(ino meta.Ino) span {
 }
 
 // seen notes that the kernel is about to be asked for [from, to). What is before it stays unseen, and so does what is behind.
-func (u *unseen) seen(ino meta.Ino, from, to uint64) {
+func (u *cachedHoles) seen(ino meta.Ino, from, to uint64) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	s, ok := u.holes[ino]
@@ -72,8 +72,8 @@ func (u *unseen) seen(ino meta.Ino, from, to uint64) {
 	u.put(ino, s)
 }
 
-func (u *unseen) put(ino meta.Ino, s span) {
-	if _, ok := u.holes[ino]; !ok && len(u.holes) >= maxUnseen {
+func (u *cachedHoles) put(ino meta.Ino, s span) {
+	if _, ok := u.holes[ino]; !ok && len(u.holes) >= maxTrackedFiles {
 		u.below = math.MaxUint64
 		clear(u.holes)
 	}
@@ -83,7 +83,7 @@ func (u *unseen) put(ino meta.Ino, s span) {
 // Unseen returns where the kernel may have content that was not written yet and would change the answer of Seek: from and to are equal if nowhere.
 // Whoever asks for it asks the kernel next, since what is named here counts as seen from then on.
 func (fs *FS) Unseen(ino meta.Ino, off uint64, whence uint32) (from, to uint64) {
-	s := fs.unseen.of(ino)
+	s := fs.cachedHoles.of(ino)
 	if s.from == s.to {
 		return 0, 0
 	}
@@ -98,6 +98,6 @@ func (fs *FS) Unseen(ino meta.Ino, off uint64, whence uint32) (from, to uint64) 
 	if from, to = max(from, s.from), min(to, s.to); from >= to {
 		return 0, 0
 	}
-	fs.unseen.seen(ino, from, to)
+	fs.cachedHoles.seen(ino, from, to)
 	return from, to
 }

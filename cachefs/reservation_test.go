@@ -14,7 +14,7 @@ import (
 )
 
 // What fallocate gives to a file counts as used, is there when others have filled the volume, and comes back with a hole, a truncate or the file.
-func TestAllocatedSpaceStays(t *testing.T) {
+func TestReservationsPersist(t *testing.T) {
 	const k = record.BlockSize
 	fs, log := openSlow(t, false)
 	fs.cfg.Size = 1000 * k
@@ -78,15 +78,15 @@ func TestAllocatedSpaceStays(t *testing.T) {
 	require.NoError(t, fs.Unlink(&Caller{}, meta.Root, "a"))
 	require.NoError(t, fs.removeOrphan(a))
 	used(815, 815, b)
-	require.Empty(t, fs.promises)
+	require.Empty(t, fs.reservations)
 }
 
 // Runs are what was put into them and not taken out, as few as possible, and read as they were written.
-func TestRuns(t *testing.T) {
+func TestReservationRuns(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	r := rand.New(rand.NewPCG(seed, 0))
-	p, want := promise{}, [64]bool{}
+	p, want := reservation{}, [64]bool{}
 	for range 2000 {
 		from := r.Uint64N(60)
 		next, in := run{from, from + 1 + r.Uint64N(4)}, r.IntN(2) == 0
@@ -103,7 +103,7 @@ func TestRuns(t *testing.T) {
 			require.Equal(t, p.runs, runs)
 		}
 	}
-	for _, bad := range [][]byte{nil, make([]byte, 15), make([]byte, 16), (&promise{runs: []run{{1, 3}, {3, 4}}}).encode()} {
+	for _, bad := range [][]byte{nil, make([]byte, 15), make([]byte, 16), (&reservation{runs: []run{{1, 3}, {3, 4}}}).encode()} {
 		_, err := decodeRuns(bad)
 		require.ErrorIs(t, err, meta.ErrMalformed)
 	}

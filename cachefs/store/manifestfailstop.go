@@ -12,7 +12,7 @@ import (
 )
 
 // listFailed stops the store.
-func (db *metaDB) listFailed(err error) {
+func (db *metaDB) manifestFailed(err error) {
 	_ = db.fail(fmt.Errorf("cannot write the metadata manifest; check the disk, then restart the pod "+
 		"(no acknowledged write is lost): %w", err))
 }
@@ -23,7 +23,7 @@ func (db *metaDB) listFailed(err error) {
 // from then on reaches the disk: the files stay as the failed call left them, which is what the death of the process would leave, and
 // the next Open knows how to read. Reads go on: the version that was not installed is not read, and what it should have flushed is
 // still in memory.
-type lastStop struct {
+type manifestFailStop struct {
 	disk.FS
 	stop func(error) // called once
 
@@ -33,30 +33,30 @@ type lastStop struct {
 }
 
 // brake is how long a caller that tries for ever is kept from its next try.
-const brake = 100 * time.Millisecond
+const failedCreateDelay = 100 * time.Millisecond
 
 // failure is whether Open was done, and the first failed change.
-func (l *lastStop) failure() (opened bool, err error) {
+func (l *manifestFailStop) failure() (opened bool, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.opened, l.failed
 }
 
 // open is called when Pebble's Open is done.
-func (l *lastStop) open() {
+func (l *manifestFailStop) open() {
 	l.mu.Lock()
 	l.opened = true
 	l.mu.Unlock()
 }
 
 // listed tells whether a name is one that Pebble cannot do without.
-func listed(name string) bool {
+func isManifestFile(name string) bool {
 	base := filepath.Base(name)
 	return strings.HasPrefix(base, "MANIFEST-") || strings.HasPrefix(base, "marker.")
 }
 
 // change runs a call that changes something.
-func (l *lastStop) change(last bool, call func() error) error {
+func (l *manifestFailStop) change(last bool, call func() error) error {
 	if _, err := l.failure(); err != nil {
 		return err
 	}
@@ -76,67 +76,67 @@ func (l *lastStop) change(last bool, call func() error) error {
 	return err
 }
 
-func (l *lastStop) file(name string, open func() (disk.File, error)) (f disk.File, err error) {
+func (l *manifestFailStop) file(name string, open func() (disk.File, error)) (f disk.File, err error) {
 	if _, failed := l.failure(); failed != nil {
-		time.Sleep(brake)
+		time.Sleep(failedCreateDelay)
 	}
-	err = l.change(listed(name), func() (err error) {
+	err = l.change(isManifestFile(name), func() (err error) {
 		f, err = open()
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	return &lastStopFile{File: f, fs: l, last: listed(name)}, nil
+	return &manifestFailStopFile{File: f, fs: l, last: isManifestFile(name)}, nil
 }
 
-func (l *lastStop) Create(name string, c disk.WriteCategory) (disk.File, error) {
+func (l *manifestFailStop) Create(name string, c disk.WriteCategory) (disk.File, error) {
 	return l.file(name, func() (disk.File, error) { return l.FS.Create(name, c) })
 }
 
-func (l *lastStop) OpenReadWrite(name string, c disk.WriteCategory, opts ...disk.OpenOption) (disk.File, error) {
+func (l *manifestFailStop) OpenReadWrite(name string, c disk.WriteCategory, opts ...disk.OpenOption) (disk.File, error) {
 	return l.file(name, func() (disk.File, error) { return l.FS.OpenReadWrite(name, c, opts...) })
 }
 
-func (l *lastStop) ReuseForWrite(from, to string, c disk.WriteCategory) (disk.File, error) {
+func (l *manifestFailStop) ReuseForWrite(from, to string, c disk.WriteCategory) (disk.File, error) {
 	return l.file(to, func() (disk.File, error) { return l.FS.ReuseForWrite(from, to, c) })
 }
 
 // OpenDir is for the sync of names, which the list of files needs, whichever they are.
-func (l *lastStop) OpenDir(name string) (disk.File, error) {
+func (l *manifestFailStop) OpenDir(name string) (disk.File, error) {
 	f, err := l.FS.OpenDir(name)
 	if err != nil {
 		return nil, err
 	}
-	return &lastStopFile{File: f, fs: l, last: true}, nil
+	return &manifestFailStopFile{File: f, fs: l, last: true}, nil
 }
 
-func (l *lastStop) Link(from, to string) error {
-	return l.change(listed(to), func() error { return l.FS.Link(from, to) })
+func (l *manifestFailStop) Link(from, to string) error {
+	return l.change(isManifestFile(to), func() error { return l.FS.Link(from, to) })
 }
 
-func (l *lastStop) Rename(from, to string) error {
-	return l.change(listed(to), func() error { return l.FS.Rename(from, to) })
+func (l *manifestFailStop) Rename(from, to string) error {
+	return l.change(isManifestFile(to), func() error { return l.FS.Rename(from, to) })
 }
 
 // Remove fails for what is no longer needed only.
-func (l *lastStop) Remove(name string) error {
+func (l *manifestFailStop) Remove(name string) error {
 	return l.change(false, func() error { return l.FS.Remove(name) })
 }
 
-func (l *lastStop) MkdirAll(dir string, perm fs.FileMode) error {
+func (l *manifestFailStop) MkdirAll(dir string, perm fs.FileMode) error {
 	return l.change(false, func() error { return l.FS.MkdirAll(dir, perm) })
 }
 
-func (l *lastStop) Unwrap() disk.FS { return l.FS }
+func (l *manifestFailStop) Unwrap() disk.FS { return l.FS }
 
-type lastStopFile struct {
+type manifestFailStopFile struct {
 	disk.File
-	fs   *lastStop
+	fs   *manifestFailStop
 	last bool
 }
 
-func (f *lastStopFile) Write(b []byte) (n int, err error) {
+func (f *manifestFailStopFile) Write(b []byte) (n int, err error) {
 	err = f.fs.change(f.last, func() (err error) {
 		n, err = f.File.Write(b)
 		return err
@@ -144,7 +144,7 @@ func (f *lastStopFile) Write(b []byte) (n int, err error) {
 	return n, err
 }
 
-func (f *lastStopFile) WriteAt(b []byte, off int64) (n int, err error) {
+func (f *manifestFailStopFile) WriteAt(b []byte, off int64) (n int, err error) {
 	err = f.fs.change(f.last, func() (err error) {
 		n, err = f.File.WriteAt(b, off)
 		return err
@@ -152,10 +152,10 @@ func (f *lastStopFile) WriteAt(b []byte, off int64) (n int, err error) {
 	return n, err
 }
 
-func (f *lastStopFile) Sync() error     { return f.fs.change(f.last, f.File.Sync) }
-func (f *lastStopFile) SyncData() error { return f.fs.change(f.last, f.File.SyncData) }
+func (f *manifestFailStopFile) Sync() error     { return f.fs.change(f.last, f.File.Sync) }
+func (f *manifestFailStopFile) SyncData() error { return f.fs.change(f.last, f.File.SyncData) }
 
-func (f *lastStopFile) SyncTo(n int64) (full bool, err error) {
+func (f *manifestFailStopFile) SyncTo(n int64) (full bool, err error) {
 	err = f.fs.change(f.last, func() (err error) {
 		full, err = f.File.SyncTo(n)
 		return err

@@ -14,8 +14,8 @@ import (
 
 // What programs stored to memory maps is written although the volume is full, and as a whole. Where the disk has no room for it, it is lost, and
 // the file says so for ever: the kernel brings it only once.
-func TestStoredToMaps(t *testing.T) {
-	disk := &fullDisk{&keptLog{}, 1 << 40}
+func TestMappedWritesOnAFullVolume(t *testing.T) {
+	disk := &fullDisk{&recordingLog{}, 1 << 40}
 	fs, err := Open(t.Context(), Config{Log: disk, State: disk, Epoch: 1, Incarnation: 1, Session: 7, NewSession: true, Size: 10 * record.BlockSize,
 		Now: time.Now, Logger: slog.New(slog.DiscardHandler)}, true)
 	require.NoError(t, err)
@@ -36,14 +36,14 @@ func TestStoredToMaps(t *testing.T) {
 	require.Zero(t, s.Avail)
 	_, err = fs.Write(&Caller{}, a.Ino, 40*record.BlockSize, make([]byte, 1), false)
 	require.ErrorIs(t, err, syscall.ENOSPC)
-	require.NoError(t, fs.Whole(a.Ino), "a failed write(2) is reported to its caller, so it is not lost")
+	require.NoError(t, fs.MappedWriteError(a.Ino), "a failed write(2) is reported to its caller, so it is not lost")
 
-	disk.room = 0
+	disk.freeBytes = 0
 	_, err = stored(50*record.BlockSize, record.BlockSize)
 	require.ErrorIs(t, err, syscall.ENOSPC)
-	disk.room = 1 << 40
+	disk.freeBytes = 1 << 40
 	_, err = stored(60*record.BlockSize, record.BlockSize)
 	require.NoError(t, err)
-	require.ErrorIs(t, fs.Whole(a.Ino), syscall.EIO)
-	require.NoError(t, fs.Whole(meta.Root))
+	require.ErrorIs(t, fs.MappedWriteError(a.Ino), syscall.EIO)
+	require.NoError(t, fs.MappedWriteError(meta.Root))
 }

@@ -1,0 +1,6 @@
+package seal
+
+// ErrDamaged is the former name of ErrCorrupt.
+//
+// Deprecated: use ErrCorrupt.
+var ErrDamaged = ErrCorrupt

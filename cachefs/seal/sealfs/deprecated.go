@@ -1,0 +1,6 @@
+package sealfs
+
+// ErrDamaged is the former name of ErrCorrupt.
+//
+// Deprecated: use ErrCorrupt.
+var ErrDamaged = ErrCorrupt
