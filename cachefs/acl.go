@@ -7,14 +7,15 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 )
 
-// POSIX ACLs are extended attributes whose names the kernel knows (meta.XattrAccessACL, meta.XattrDefaultACL). The kernel checks
-// accesses with them; this package keeps what they have in common with the mode the same in both, as a local file system does: an
-// access ACL sets the mode, chmod sets the ACL's mask, and what is made in a directory with a default ACL inherits it. An inode's
-// flags say whether it has them.
+// isACL reports whether name is one of the two extended attributes that hold POSIX ACLs.
+//
+// The kernel enforces ACLs. This package keeps them consistent with the file mode, as a local file
+// system does: setting an access ACL updates the mode, chmod updates the ACL's mask, and new files
+// inherit their directory's default ACL. Inode flags record which ACLs an inode has.
 
 func isACL(name string) bool { return name == meta.XattrAccessACL || name == meta.XattrDefaultACL }
 
-// aclFlag is the inode flag of an ACL.
+// aclFlag returns the inode flag that marks the presence of the named ACL.
 func aclFlag(name string) uint32 {
 	if name == meta.XattrDefaultACL {
 		return meta.FlagDefaultACL
@@ -22,7 +23,7 @@ func aclFlag(name string) uint32 {
 	return meta.FlagAccessACL
 }
 
-// acl reads an ACL that the inode's flags announce. fs.mu must be held.
+// acl reads an ACL that must exist according to the inode's flags. FS.mu must be held.
 func (v *view) acl(ino meta.Ino, name string) (meta.ACL, error) {
 	b, ok, err := v.get(meta.XattrKey(ino, name))
 	if err == nil && !ok {
@@ -34,7 +35,7 @@ func (v *view) acl(ino meta.Ino, name string) (meta.ACL, error) {
 	return meta.DecodeACL(b)
 }
 
-// putACL sets an ACL. An access ACL that says no more than the mode can is not kept.
+// putACL sets an ACL. An access ACL that the mode bits can fully express is not stored.
 func (c *change) putACL(ino meta.Ino, in *meta.Inode, name string, value []byte, killSgid bool) error {
 	a, err := meta.DecodeACL(value)
 	if err != nil {
@@ -55,7 +56,8 @@ func (c *change) putACL(ino meta.Ino, in *meta.Inode, name string, value []byte,
 	return nil
 }
 
-// setAccessACL sets the mode to what a says, and keeps the rest of it.
+// setAccessACL updates the mode from the ACL a, and stores a if it has entries beyond the mode
+// bits.
 func (c *change) setAccessACL(ino meta.Ino, in *meta.Inode, a meta.ACL) {
 	perm, extended := a.Mode()
 	in.Mode = in.Mode&^0o777 | perm
@@ -70,7 +72,7 @@ func (c *change) setAccessACL(ino meta.Ino, in *meta.Inode, a meta.ACL) {
 	}
 }
 
-// chmodACL makes an access ACL fit a new mode.
+// chmodACL updates the inode's access ACL, if any, to match the inode's new mode.
 func (c *change) chmodACL(ino meta.Ino, in *meta.Inode) error {
 	if in.Flags&meta.FlagAccessACL == 0 {
 		return nil
@@ -82,7 +84,8 @@ func (c *change) chmodACL(ino meta.Ino, in *meta.Inode) error {
 	return err
 }
 
-// inheritACL gives a new inode what the default ACL of its directory says, or takes the umask off where there is none.
+// inheritACL applies the directory's default ACL to a new inode. Without a default ACL, it applies
+// the umask instead.
 func (c *change) inheritACL(parent meta.Ino, dir *meta.Inode, ino meta.Ino, in *meta.Inode, umask uint32) error {
 	if in.Mode&syscall.S_IFMT == syscall.S_IFLNK {
 		return nil

@@ -11,7 +11,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 )
 
-// newFS is a file system of which nothing is applied: all state is overlay.
+// newFS opens a file system whose log never applies records, so all state stays in the overlay.
 func newFS(t *testing.T, size uint64) (*FS, *recordingLog) {
 	t.Helper()
 	log := &recordingLog{}
@@ -24,13 +24,14 @@ func newFS(t *testing.T, size uint64) (*FS, *recordingLog) {
 
 const nobody = 0xffffffff
 
-// forUser5 gives user 5 all that the mask allows.
+// forUser5 returns an ACL that grants user 5 all permissions, limited by mask.
 func forUser5(mask uint16) meta.ACL {
 	return meta.ACL{{Tag: meta.ACLUserObj, Perm: 7, ID: nobody}, {Tag: meta.ACLUser, Perm: 7, ID: 5}, {Tag: meta.ACLGroupObj, Perm: 5, ID: nobody},
 		{Tag: meta.ACLMask, Perm: mask, ID: nobody}, {Tag: meta.ACLOther, Perm: 1, ID: nobody}}
 }
 
-// What stat shows and what the ACL says change together, in one record each.
+// TestACLAndMode checks that the file mode and the access ACL always change together, in one
+// record.
 func TestACLAndMode(t *testing.T) {
 	fs, log := newFS(t, 1<<20)
 	a, err := fs.Create(&Caller{UID: 1, GID: 2}, meta.Root, "f", Node{Mode: syscall.S_IFREG | 0o2755})
@@ -79,7 +80,7 @@ func TestACLAndMode(t *testing.T) {
 	is(0o600, nil)
 }
 
-// What is made in a directory with a default ACL inherits it instead of the umask.
+// TestACLInheritance checks that a directory's default ACL replaces the umask for new files.
 func TestACLInheritance(t *testing.T) {
 	fs, _ := newFS(t, 1<<20)
 	make := func(parent meta.Ino, name string, mode uint32) Attr {

@@ -8,20 +8,21 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// Modes of Fallocate, as fallocate(2).
+// Mode flags for Fallocate, with the values of fallocate(2).
 const (
 	FallocKeepSize  = 0x01
 	FallocPunchHole = 0x02
 	FallocZeroRange = 0x10
 )
 
-// Whence of Seek, as lseek(2).
+// Whence values for Seek, as in lseek(2).
 const (
 	SeekData = 3
 	SeekHole = 4
 )
 
-// Fallocate changes how a range is stored. A plain allocation writes nothing: it promises the volume's room, after a look whether the disk has it.
+// Fallocate implements fallocate(2). A plain allocation writes no data: it checks that the disk has
+// enough free space and then reserves that space within the volume's size limit.
 func (fs *FS) Fallocate(caller *Caller, ino meta.Ino, mode uint32, off, n uint64) error {
 	for f := (fetcher{fs: fs, io: caller.IO}); ; {
 		err := fs.fallocate(caller, ino, mode, off, n)
@@ -75,7 +76,8 @@ func (fs *FS) fallocate(caller *Caller, ino meta.Ino, mode uint32, off, n uint64
 		}
 	}
 	c := fs.begin(caller)
-	small := off+n <= InlineMax && (in.Flags&meta.FlagInline != 0 || in.Size == 0 && in.Blocks == 0) // is kept whole in the metadata
+	// Small files are stored inline in the metadata and need no reservation.
+	small := off+n <= InlineMax && (in.Flags&meta.FlagInline != 0 || in.Size == 0 && in.Blocks == 0)
 	if mode == FallocKeepSize || mode == 0 && !small {
 		if err := c.allocate(ino, off, n); err != nil {
 			return err
@@ -91,7 +93,8 @@ func (fs *FS) fallocate(caller *Caller, ino meta.Ino, mode uint32, off, n uint64
 	return c.commit(nil)
 }
 
-// takeBack takes back what was promised of a range. It is a record of its own, and can be done again. fs.mu must be held.
+// releaseReservation releases the reserved space in a range of a file. It writes a separate record
+// and is idempotent. fs.mu must be held.
 func (fs *FS) releaseReservation(ino meta.Ino, off, n uint64) error {
 	if _, ok := fs.reservations[ino]; !ok {
 		return nil
@@ -103,8 +106,9 @@ func (fs *FS) releaseReservation(ino meta.Ino, off, n uint64) error {
 	return c.commit(nil)
 }
 
-// allocated marks a file as changed by fallocate, which takes the set-ID bits away from whoever is not root. The kernel, which asks
-// for that in a write or truncate, leaves it to us here, and does not say who has CAP_FSETID.
+// allocated updates the timestamps of a file that fallocate changed, and clears its set-ID bits
+// unless the caller is root. For writes and truncates, the kernel tells us when to clear these
+// bits. For fallocate it does not, nor does it report whether the caller has CAP_FSETID.
 func (c *change) allocated(in *meta.Inode) {
 	in.Mtime, in.Ctime = c.now, c.now
 	if c.caller.losesSetID() {
@@ -112,8 +116,8 @@ func (c *change) allocated(in *meta.Inode) {
 	}
 }
 
-// roomToAllocate asks whether the disk has room for what a plain allocation would get, and for the growth of any other. fs.mu must not
-// be held.
+// checkSpaceToAllocate checks that the disk has free space for the blocks that a plain allocation
+// would add, or for the file growth that any other mode causes. fs.mu must not be held.
 func (fs *FS) checkSpaceToAllocate(ino meta.Ino, mode uint32, off, n uint64) error {
 	fs.mu.RLock()
 	in, err := fs.view.inode(ino)
@@ -130,7 +134,8 @@ func (fs *FS) checkSpaceToAllocate(ino meta.Ino, mode uint32, off, n uint64) err
 		missing, scanErr := fs.view.missing(ino, off, n)
 		fs.mu.RUnlock()
 		if scanErr != nil || missing == 0 && off+n <= in.Size {
-			return scanErr // a file that has all of it, and does not grow, needs nothing
+			// A file that already has all blocks in the range and does not grow needs no space.
+			return scanErr
 		}
 		return fs.cfg.Log.Room(int64(missing * record.BlockSize))
 	case mode&FallocKeepSize == 0:
@@ -139,7 +144,8 @@ func (fs *FS) checkSpaceToAllocate(ino meta.Ino, mode uint32, off, n uint64) err
 	return nil
 }
 
-// missing is how many of the blocks in [off, off+n) a file has not got yet. fs.mu must be held, for reading at least.
+// missing returns the number of blocks in the byte range [off, off+n) that have no data. FS.mu must
+// be held at least for reading.
 func (v *view) missing(ino meta.Ino, off, n uint64) (uint64, error) {
 	first, last := off/record.BlockSize, (off+n-1)/record.BlockSize
 	missing := last - first + 1
@@ -157,9 +163,10 @@ func (v *view) missing(ino meta.Ino, off, n uint64) (uint64, error) {
 	return missing, err
 }
 
-// punch makes [off, end) of a file read as zeros, a bounded number of chunks a record. Only the last record of a request carries its
-// name: a request that is re-sent before that record is there must do all of it again, which punching can. With more, the caller adds a
-// record for the same request.
+// punch makes [off, end) of a file read as zeros, with a bounded number of chunks per record. Only
+// the last record of a request carries the request ID. If the request is re-sent before that record
+// exists, the whole operation is repeated, which is safe because punching is idempotent. If more is
+// true, the caller adds that last record itself.
 func (fs *FS) punch(caller *Caller, ino meta.Ino, off, end uint64, more bool) error {
 	for off < end {
 		in, err := fs.view.inode(ino)
@@ -182,8 +189,9 @@ func (fs *FS) punch(caller *Caller, ino meta.Ino, off, end uint64, more bool) er
 	return nil
 }
 
-// punchRange makes [off, end), which is not behind the end of the file, read as zeros, as far as one record may, and returns how far that
-// is. It looks only at chunks that have content: a hole costs nothing, however large it is.
+// punchRange makes as much of [off, end) read as zeros as fits in one record, and returns the
+// offset that it reached. The range must not extend past EOF. Only chunks with data are visited, so
+// holes of any size cost nothing.
 func (c *change) punchRange(ino meta.Ino, in *meta.Inode, off, end uint64) (uint64, error) {
 	if off >= end {
 		return end, nil
@@ -201,7 +209,8 @@ func (c *change) punchRange(ino meta.Ino, in *meta.Inode, off, end uint64) (uint
 		return 0, err
 	}
 	upTo := end
-	if end == in.Size { // the rest of the last block is zeros already, so that it can go
+	// The rest of the last block is already zero, so the whole block can be freed.
+	if end == in.Size {
 		upTo += -end % record.BlockSize
 	}
 	if len(indexes) > chunksPerRecord {
@@ -218,7 +227,7 @@ func (c *change) punchRange(ino meta.Ino, in *meta.Inode, off, end uint64) (uint
 	return end, nil
 }
 
-// Seek finds the next data or hole at or behind off.
+// Seek returns the offset of the next data or hole at or after off.
 func (fs *FS) Seek(ino meta.Ino, off uint64, whence uint32) (uint64, error) {
 	fs.mu.RLock()
 	defer fs.mu.RUnlock()

@@ -15,9 +15,9 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// keptLog keeps records and applies none, so that all state is overlay.
+// recordingLog collects records and never applies them, so all state stays in the overlay.
 type recordingLog struct {
-	State    // empty
+	State    // the store is always empty
 	appended []*record.Record
 }
 
@@ -34,7 +34,7 @@ func (l *recordingLog) Wait(context.Context, record.Seq) (telemetry.SpanRef, err
 	return telemetry.SpanRef{}, nil
 }
 
-// uniques are the requests that name the records from the n-th on.
+// uniques returns the request IDs of the records from index n on.
 func (l *recordingLog) uniques(n int) []uint64 {
 	var all []uint64
 	for _, r := range l.appended[n:] {
@@ -43,7 +43,8 @@ func (l *recordingLog) uniques(n int) []uint64 {
 	return all
 }
 
-// A request of several records counts as done only with the last of them: before that, a successor must not answer it from the table.
+// TestFallocateIsDoneWithItsLastRecord checks that only the last record of a multi-record request
+// carries the request ID. Otherwise, the next process could treat a half-finished request as done.
 func TestFallocateIsDoneWithItsLastRecord(t *testing.T) {
 	log := &recordingLog{}
 	fs, err := Open(t.Context(), Config{Log: log, State: log, Epoch: 1, Incarnation: 1, Session: 7, NewSession: true, Size: 1 << 40,
@@ -52,7 +53,7 @@ func TestFallocateIsDoneWithItsLastRecord(t *testing.T) {
 	defer fs.Close()
 	a, err := fs.Create(&Caller{Unique: 2}, meta.Root, "file", Node{Mode: syscall.S_IFREG | 0o644})
 	require.NoError(t, err)
-	size := uint64(600 * record.ChunkSize) // more than one record's chunks
+	size := uint64(600 * record.ChunkSize) // more chunks than fit in one record
 	_, err = fs.SetAttr(&Caller{Unique: 4}, a.Ino, SetAttr{Size: &size})
 	require.NoError(t, err)
 	fill := func() {
@@ -85,7 +86,7 @@ func TestFallocateIsDoneWithItsLastRecord(t *testing.T) {
 	}
 }
 
-// Holes cost nothing: what is punched in the largest file, where little is, is one record.
+// TestPunchTheLargestFile checks that punching a sparse file of the maximum size takes one record.
 func TestPunchTheLargestFile(t *testing.T) {
 	fs, log := newFS(t, 1<<30)
 	a, err := fs.Create(&Caller{}, meta.Root, "file", Node{Mode: syscall.S_IFREG | 0o644})
@@ -117,7 +118,8 @@ func TestPunchTheLargestFile(t *testing.T) {
 	require.ErrorIs(t, err, syscall.EFBIG)
 }
 
-// What a file has already needs no room.
+// TestAllocateInAFullVolume checks that allocating blocks that a file already has needs no free
+// space.
 func TestAllocateInAFullVolume(t *testing.T) {
 	fs, _ := newFS(t, 10*record.ChunkSize)
 	a, err := fs.Create(&Caller{}, meta.Root, "file", Node{Mode: syscall.S_IFREG | 0o644})
@@ -135,7 +137,7 @@ func TestAllocateInAFullVolume(t *testing.T) {
 	require.EqualValues(t, 10*record.ChunkSize, in.Size)
 }
 
-// fullDisk has room for so many bytes at once.
+// fullDisk is a log that fails every space check for more than freeBytes.
 type fullDisk struct {
 	*recordingLog
 	freeBytes int64
@@ -148,7 +150,8 @@ func (d *fullDisk) Room(n int64) error {
 	return nil
 }
 
-// A plain allocation asks the disk for what the file lacks, and not for what it has.
+// TestAllocateOnAFullDisk checks that a plain allocation needs disk space only for blocks without
+// data.
 func TestAllocateOnAFullDisk(t *testing.T) {
 	disk := &fullDisk{&recordingLog{}, 1 << 40}
 	fs, err := Open(t.Context(), Config{Log: disk, State: disk, Epoch: 1, Incarnation: 1, Session: 7, NewSession: true, Size: 1 << 40,
@@ -170,7 +173,7 @@ func TestAllocateOnAFullDisk(t *testing.T) {
 	}{
 		{0, 0, all, 0, nil},
 		{0, 100, all - 200, FallocKeepSize, nil},
-		{0, far, record.ChunkSize, 0, nil}, // behind a hole
+		{0, far, record.ChunkSize, 0, nil}, // data that follows a hole
 		{0, far, record.ChunkSize + 1, 0, syscall.ENOSPC},
 		{0, all - 1, 2, 0, syscall.ENOSPC},
 		{record.BlockSize, all - 1, 2, 0, nil},
@@ -188,21 +191,22 @@ func TestAllocateOnAFullDisk(t *testing.T) {
 	}
 }
 
-// What is behind the end of a file in its last block goes with the part before it, where a hole covers both, or all that there is.
+// TestPunchPastTheEnd checks that a file's last, partial block is freed if the punched range covers
+// all of the block up to EOF.
 func TestPunchPastTheEnd(t *testing.T) {
 	const whole = record.BlockSize
 	for _, c := range []struct {
 		size, off, n uint64
-		left         uint64 // blocks
+		left         uint64 // blocks that remain
 	}{
 		{whole + 904, 0, 2 * whole, 0},
 		{whole + 904, whole, whole, 1},
-		{whole + 904, whole, 904, 1}, // up to the end
+		{whole + 904, whole, 904, 1}, // ends exactly at EOF
 		{whole + 904, whole, 1000, 1},
 		{whole + 904, 0, 100 * whole, 0},
 		{whole + 904, whole, 903, 2},
 		{whole + 904, whole + 1, whole, 2},
-		{whole + 904, whole + 904, whole, 2}, // nothing of the file
+		{whole + 904, whole + 904, whole, 2}, // starts at EOF
 		{record.ChunkSize - 10, 0, record.ChunkSize + 5, 0},
 		{record.ChunkSize + 10, record.ChunkSize, whole, record.ChunkBlocks},
 	} {

@@ -6,14 +6,16 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 )
 
-// Attr is an inode with its number.
+// Attr holds an inode's number and attributes.
 type Attr struct {
 	Ino meta.Ino
 	meta.Inode
-	Mapped bool // programs have stored to maps of it: times and blocks are not to be believed for longer than MappedFor
+	// Mapped is set if the file was written through a shared memory mapping. Its times and block
+	// count must then not be cached for longer than MappedFor.
+	Mapped bool
 }
 
-// Attr returns what stat shows.
+// Attr returns the attributes of an inode, as for stat(2).
 func (fs *FS) Attr(ino meta.Ino) (Attr, error) {
 	fs.mu.RLock()
 	defer fs.mu.RUnlock()
@@ -21,19 +23,22 @@ func (fs *FS) Attr(ino meta.Ino) (Attr, error) {
 	return fs.attr(ino, in), err
 }
 
-// SetAttr is what setattr changes; nil fields stay. A zero Time with Now set means the clock's.
+// SetAttr lists the attributes to change. Nil fields are left unchanged. AtimeNow and MtimeNow set
+// the respective time to the current time.
 type SetAttr struct {
-	Mode         *uint32 // permissions
+	Mode         *uint32 // permission bits
 	UID, GID     *uint32
 	Size         *uint64
 	Atime, Mtime *meta.Time
 	Ctime        *meta.Time
 	AtimeNow     bool
 	MtimeNow     bool
-	KillSuidGid  bool // the caller may not keep suid and sgid (a write or truncate without CAP_FSETID, a chown)
+	// KillSuidGid requests that the set-ID bits be cleared. The kernel sets it for a chown, and for
+	// a write or truncate by a caller without CAP_FSETID.
+	KillSuidGid bool
 }
 
-// SetAttr changes attributes. Truncation to a smaller size frees what is behind it.
+// SetAttr changes the attributes of an inode. Shrinking a file frees the data past the new size.
 func (fs *FS) SetAttr(caller *Caller, ino meta.Ino, s SetAttr) (Attr, error) {
 	for f := (fetcher{fs: fs, io: caller.IO}); ; {
 		a, err := fs.setAttr(caller, ino, s)
@@ -77,7 +82,8 @@ func (c *change) applyAttr(ino meta.Ino, in *meta.Inode, s SetAttr) error {
 			return err
 		}
 	}
-	if s.KillSuidGid { // as the owner was
+	// This must come before the ownership change, because it depends on the old group.
+	if s.KillSuidGid {
 		chown := s.UID != nil || s.GID != nil
 		c.killSuidGid(in, chown && (c.caller.UID == 0 || c.caller.UID == Unknown))
 	}
@@ -106,10 +112,15 @@ func (c *change) applyAttr(ino meta.Ino, in *meta.Inode, s SetAttr) error {
 	return nil
 }
 
-// killSuidGid does what the kernel does for its own file systems: to every file but directories; sgid without group execution is not a
-// set-group-ID bit, and stays if the caller is in the group or capable (CAP_FSETID). Of his groups we know the first. The kernel asks for
-// it at a write or a truncate only if he is not capable; at a chown always, and then we take root for capable, and whom it does not name. Of
-// such a caller we do not know the groups either: if the kernel asks although there is no other bit to take, he is in none that counts.
+// killSuidGid clears set-ID bits as the kernel does for local file systems. Directories are exempt.
+// A set-group-ID bit without group execute permission is kept if the caller is in the file's group
+// or has CAP_FSETID (capable).
+//
+// Only the caller's primary group is known here. For a write or truncate, the kernel requests the
+// change only if the caller is not capable. For a chown it always does, and root and Unknown
+// callers are then assumed to be capable. The groups of an Unknown caller are not known at all: if
+// the kernel requests the change although there is no set-user-ID bit to clear, the caller cannot
+// be in the file's group.
 func (c *change) killSuidGid(in *meta.Inode, capable bool) {
 	if in.Mode&syscall.S_IFMT == syscall.S_IFDIR {
 		return

@@ -12,7 +12,8 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 )
 
-// A new owner takes the set-ID bits away from everything but directories.
+// TestChownClearsSetIDBits checks that chown clears the set-ID bits of everything except
+// directories.
 func TestChownClearsSetIDBits(t *testing.T) {
 	log := &recordingLog{}
 	fs, err := Open(t.Context(), Config{Log: log, State: log, Epoch: 1, Incarnation: 1, Session: 7, NewSession: true, Size: 1 << 40,
@@ -22,7 +23,7 @@ func TestChownClearsSetIDBits(t *testing.T) {
 	for _, c := range []struct {
 		name       string
 		mode, want uint32
-		uid, gid   uint32 // of the caller
+		uid, gid   uint32 // IDs of the caller
 	}{
 		{"file", syscall.S_IFREG | 0o6755, 0o755, 0, 0},
 		{"fifo", syscall.S_IFIFO | 0o6755, 0o755, 0, 0},
@@ -44,8 +45,9 @@ func TestChownClearsSetIDBits(t *testing.T) {
 	}
 }
 
-// TestSetIDOfUnnamedCallers: where the kernel does not say who asks, it asks to take set-ID bits before content changes, and only from those
-// who may not keep them.
+// TestSetIDBitsWithUnknownCaller checks that set-ID bits are cleared only on explicit request when
+// the kernel does not identify the caller. The kernel sends that request before a write, and only
+// for callers that may not keep the bits.
 func TestSetIDBitsWithUnknownCaller(t *testing.T) {
 	fs, _ := newFS(t, 1<<20)
 	unnamed := &Caller{UID: Unknown, GID: Unknown}

@@ -9,22 +9,28 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 )
 
-// unseen is where the kernel may have content that no write has brought. What a program stores to a shared map is in pages of the kernel until
-// they are written back, and it can store only where the kernel has a page, which it got by reading. Where the file has blocks nobody asks for
-// more: the kernel's pages are what every reader gets. But a hole that was read may be none any more.
+// cachedHoles tracks the holes of files that the kernel has read into its page cache. An
+// application may since have written to those pages through a shared memory mapping, which this
+// file system only learns at writeback. Such a hole may therefore no longer be a hole, and Seek
+// must trigger writeback first. Ranges that already have blocks need no tracking, because they
+// count as data either way.
 type cachedHoles struct {
-	mu    sync.Mutex
-	below meta.Ino          // a file below it that is not in holes may have any: another process answered the kernel, or holes was full
-	holes map[meta.Ino]span // that were read since the kernel was asked
+	mu sync.Mutex
+	// An inode below this number that has no entry in holes may have any of its holes cached. This
+	// applies after a takeover from another process, or after holes overflowed.
+	below meta.Ino
+	// holes has, per file, the range of holes that were read since the last forced writeback.
+	holes map[meta.Ino]span
 }
 
-// span is [from, to) of a file, in bytes; nothing if both are equal.
+// span is the byte range [from, to) of a file. It is empty if from == to.
 type span struct{ from, to uint64 }
 
-// maxUnseen bounds the files that unseen knows. Where there are more it forgets them, and takes all for read.
+// maxTrackedFiles limits the number of files in each page-tracking map. When cachedHoles exceeds
+// the limit, it clears its map and assumes that all holes are cached.
 const maxTrackedFiles = 4096
 
-// read notes that the kernel was given [from, to), which is in a hole.
+// read records that the kernel has read the hole [from, to).
 func (u *cachedHoles) read(ino meta.Ino, from, to uint64) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -38,7 +44,7 @@ func (u *cachedHoles) read(ino meta.Ino, from, to uint64) {
 	u.put(ino, span{from, to})
 }
 
-// of returns what may be unseen of a file.
+// of returns the range of a file in which holes may be cached.
 func (u *cachedHoles) of(ino meta.Ino) span {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -49,7 +55,8 @@ func (u *cachedHoles) of(ino meta.Ino) span {
 	return s
 }
 
-// seen notes that the kernel is about to be asked for [from, to). What is before it stays unseen, and so does what is behind.
+// seen records that the kernel is about to write back [from, to). The rest of the tracked range
+// remains tracked.
 func (u *cachedHoles) seen(ino meta.Ino, from, to uint64) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -58,7 +65,7 @@ func (u *cachedHoles) seen(ino meta.Ino, from, to uint64) {
 		s = span{0, math.MaxInt64}
 	}
 	switch {
-	case from > s.from && to < s.to: // the rest would be two
+	case from > s.from && to < s.to: // a span cannot be split, so keep all of it
 		return
 	case from <= s.from:
 		s.from = min(max(s.from, to), s.to)
@@ -80,8 +87,9 @@ func (u *cachedHoles) put(ino meta.Ino, s span) {
 	u.holes[ino] = s
 }
 
-// Unseen returns where the kernel may have content that was not written yet and would change the answer of Seek: from and to are equal if nowhere.
-// Whoever asks for it asks the kernel next, since what is named here counts as seen from then on.
+// Unseen returns the byte range in which the kernel may have dirty mapped pages that would change
+// the result of Seek. The range is empty (from == to) if there is none. The caller must make the
+// kernel write the range back, because Unseen stops tracking it.
 func (fs *FS) Unseen(ino meta.Ino, off uint64, whence uint32) (from, to uint64) {
 	s := fs.cachedHoles.of(ino)
 	if s.from == s.to {

@@ -11,7 +11,8 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// Before Seek says what is a hole, the kernel is asked for the holes that it has read, once, and for nothing else.
+// TestCachedHolesAreFlushedBeforeSeek checks that Unseen returns the holes that the kernel has
+// read, only once, and no other ranges.
 func TestCachedHolesAreFlushedBeforeSeek(t *testing.T) {
 	const k = record.BlockSize
 	fs, _ := newFS(t, 1<<30)
@@ -33,17 +34,17 @@ func TestCachedHolesAreFlushedBeforeSeek(t *testing.T) {
 		require.Equal(t, [2]uint64{from, to}, [2]uint64{gotFrom, gotTo})
 	}
 	want(0, SeekData, 0, 0)
-	read(8*k, k) // of content
+	read(8*k, k) // a block with data
 	want(0, SeekData, 0, 0)
 	read(2*k, 10*k)
 	want(0, SeekData, 2*k, 8*k)
 	want(0, SeekData, 0, 0)
 	want(8*k, SeekHole, 9*k, 12*k)
 	want(0, SeekHole, 0, 0)
-	read(2*record.ChunkSize, k)                    // a chunk without content
-	want(9*k, SeekData, 9*k, 2*record.ChunkSize+k) // what is between counts, too
+	read(2*record.ChunkSize, k)                    // a chunk without data
+	want(9*k, SeekData, 9*k, 2*record.ChunkSize+k) // includes the gap between the reads
 
-	// Another process has answered the kernel before, or there are too many files: whatever is a hole may have been read.
+	// After a takeover, or with too many files to track, any hole may have been read.
 	fs.cachedHoles = cachedHoles{below: math.MaxUint64, holes: map[meta.Ino]span{}}
 	want(0, SeekData, 0, 8*k)
 	want(9*k, SeekData, 9*k, math.MaxInt64)

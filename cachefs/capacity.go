@@ -1,6 +1,7 @@
 package cachefs
 
-// Capacity is Statfs without the free space of the disk below: it does no I/O, and leaves Avail 0.
+// Capacity is like Statfs but does not query the free space of the underlying disk. It does no I/O
+// and leaves Avail at 0.
 func (fs *FS) Capacity() Statfs {
 	fs.mu.RLock()
 	defer fs.mu.RUnlock()

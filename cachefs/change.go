@@ -10,7 +10,7 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// errStop ends a scan early.
+// errStop is returned by a scan callback to end the scan early.
 var errStop = errors.New("scan stopped early")
 
 func ignoreStop(err error) error {
@@ -20,26 +20,27 @@ func ignoreStop(err error) error {
 	return err
 }
 
-// change is a record in the making. It lives while fs.mu is held.
+// change is a record under construction, with the in-memory updates to make once the record is
+// appended. It is only valid while fs.mu is held.
 type change struct {
 	fs           *FS
 	caller       *Caller
 	rec          *record.Record
 	counters     meta.Counters
 	now          meta.Time
-	began        int64 // by telemetry's clock
+	began        int64 // start time on the telemetry clock
 	inodes       []inodeChange
 	chunks       []chunkChange
 	names        []nameChange
 	reservations []reservationChange
-	unwritten    int64 // as FS.empty
+	unwritten    int64 // the new value of FS.unwritten
 	plaintext    []plaintext
-	spareSeals   []record.Seal // room for seals of the record
+	spareSeals   []record.Seal // preallocated seals for the record
 }
 
 type nameChange struct {
 	id     nameID
-	dirent meta.Dirent // inode 0: gone
+	dirent meta.Dirent // inode 0 means that the name was removed
 }
 
 type inodeChange struct {
@@ -68,7 +69,7 @@ func (fs *FS) begin(caller *Caller) *change {
 	return &m.change
 }
 
-// keeping is a record with what most of them have, in one piece of memory.
+// recordAlloc holds a record and the slice storage that most records need, in a single allocation.
 type recordAlloc struct {
 	rec   record.Record
 	muts  [3]record.Mutation
@@ -76,7 +77,7 @@ type recordAlloc struct {
 	seals [2]record.Seal
 }
 
-// making is a change with what most of them have, likewise.
+// changeAlloc holds a change and the slice storage that most changes need, in a single allocation.
 type changeAlloc struct {
 	change
 	inodes    [1]inodeChange
@@ -84,7 +85,7 @@ type changeAlloc struct {
 	plaintext [2]plaintext
 }
 
-// seals returns n of them for the record.
+// seals returns storage for n seals of the record.
 func (c *change) seals(n uint32) []record.Seal {
 	if int(n) > len(c.spareSeals) {
 		return make([]record.Seal, n)
@@ -94,7 +95,8 @@ func (c *change) seals(n uint32) []record.Seal {
 	return s
 }
 
-// last is how this change names itself in what it changes.
+// last returns the epoch and sequence number with which this change stamps the chunks that it
+// modifies.
 func (c *change) last() meta.Change {
 	return meta.Change{Epoch: c.rec.Name.Epoch, Seq: c.rec.Name.Seq}
 }
@@ -110,7 +112,7 @@ func (c *change) delete(key []byte) {
 func (c *change) setInode(ino meta.Ino, in meta.Inode) {
 	b := meta.AppendInodeKey(make([]byte, 0, meta.InodeKeySize+104), ino)
 	key := b[:len(b):len(b)]
-	c.set(key, in.Append(b[len(b):])) // behind the key, in the same piece
+	c.set(key, in.Append(b[len(b):])) // the value shares the key's allocation
 	c.inodes = append(c.inodes, inodeChange{ino: ino, node: in})
 }
 
@@ -123,7 +125,7 @@ func (c *change) deleteInode(ino meta.Ino) {
 func (c *change) setChunk(id chunkID, ch meta.Chunk) {
 	b := meta.AppendChunkKey(make([]byte, 0, meta.ChunkKeySize+80), id.ino, id.index)
 	key := b[:len(b):len(b)]
-	c.set(key, ch.Append(b[len(b):])) // likewise
+	c.set(key, ch.Append(b[len(b):])) // the value shares the key's allocation
 	c.chunks = append(c.chunks, chunkChange{id: id, chunk: ch})
 }
 
@@ -132,7 +134,7 @@ func (c *change) deleteChunk(id chunkID) {
 	c.chunks = append(c.chunks, chunkChange{id: id, gone: true})
 }
 
-// newIno gives out an inode number, or ENOSPC at the volume's limit.
+// newIno allocates an inode number. It returns ENOSPC if the volume's inode limit is reached.
 func (c *change) newIno() (meta.Ino, error) {
 	if c.counters.Inodes >= c.fs.cfg.Inodes {
 		return 0, syscall.ENOSPC
@@ -142,7 +144,8 @@ func (c *change) newIno() (meta.Ino, error) {
 	return meta.Ino(c.counters.NextIno - 1), nil
 }
 
-// use counts bytes of content that come and go; ENOSPC if the volume would be larger than its size.
+// use adds delta bytes to the volume's used space. It returns ENOSPC if that would exceed the
+// volume's size, unless the write comes from a memory mapping (Caller.Stored).
 func (c *change) use(delta int64) error {
 	used := uint64(int64(c.counters.Used) + delta)
 	if delta > 0 && used+uint64(c.unwritten)*record.BlockSize > c.fs.cfg.Size && !c.caller.Stored {
@@ -152,7 +155,8 @@ func (c *change) use(delta int64) error {
 	return nil
 }
 
-// commit appends the change to the log and makes it visible. With an error nothing has changed.
+// commit appends the change to the log and makes it visible to reads. If commit fails, nothing has
+// changed.
 func (c *change) commit(response []byte) error {
 	fs := c.fs
 	c.dropFullReservations()

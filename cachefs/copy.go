@@ -8,14 +8,17 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// maxHole is how much of a hole one call of CopyRange copies.
+// maxHole is the largest part of a hole, in bytes, that one call to CopyRange copies.
 const maxHole = chunksPerRecord * record.ChunkSize
 
-// CopyRange copies up to n bytes at off of a file to toOff of another one, or of the same one where the ranges do not overlap, and returns
-// how many: fewer where the source ends, or changes between data and holes, where the destination's chunk ends, and where the volume has
-// no room for more. The bytes are carried; a hole stays one. It is one record, with an answer for whoever asks again.
+// CopyRange copies up to n bytes from offset off of one file to offset toOff of another, and
+// returns the number of bytes copied. The files may be the same if the ranges do not overlap. The
+// copy stops early at the end of the source, at a boundary between data and a hole, at the end of a
+// destination chunk, and when the volume is full. Data is duplicated, not shared, and holes remain
+// holes. Each call writes one record, which also saves the response in case the request is re-sent.
 //
-// The source is read before the destination is locked: who writes to it meanwhile finds his bytes copied or not, as with read and write.
+// The source is read before the destination is locked. A concurrent write to the source may or may
+// not be included, as with read(2) followed by write(2).
 func (fs *FS) CopyRange(caller *Caller, from meta.Ino, off uint64, to meta.Ino, toOff, n uint64) (int, error) {
 	for f := (fetcher{fs: fs, io: caller.IO}); ; {
 		done, err := fs.copyRange(caller, from, off, to, toOff, n)
@@ -55,7 +58,8 @@ func (fs *FS) copyRange(caller *Caller, from meta.Ino, off uint64, to meta.Ino, 
 	return fs.write(caller, to, toOff, buf[:got], caller.losesSetID(), int(asked))
 }
 
-// segment is how many bytes from off on are all data, or all in a hole, before the end of the file: 0 at its end.
+// segment returns the length of the run of data, or of the hole, that starts at off. The length is
+// 0 at EOF.
 func (fs *FS) segment(ino meta.Ino, off uint64) (length uint64, hole bool, err error) {
 	fs.mu.RLock()
 	defer fs.mu.RUnlock()
@@ -77,7 +81,7 @@ func (fs *FS) segment(ino meta.Ino, off uint64) (length uint64, hole bool, err e
 	return end - off, false, err
 }
 
-// copyHole makes n bytes at off read as zeros, and the file so long that it has them.
+// copyHole makes n bytes at off read as zeros, and extends the file if necessary.
 func (fs *FS) copyHole(caller *Caller, ino meta.Ino, off, n uint64) (int, error) {
 	n = min(n, maxHole-off%record.ChunkSize)
 	if err := fs.checkSpaceToGrow(ino, off+n); err != nil {

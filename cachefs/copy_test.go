@@ -23,7 +23,8 @@ func content(t *testing.T, fs *FS, ino meta.Ino) []byte {
 	return b
 }
 
-// Random copies among small, sparse and large files, compared with slices.
+// TestCopyRange makes random copies between small, sparse and large files, and compares the results
+// with in-memory slices.
 func TestCopyRange(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
@@ -85,7 +86,8 @@ func TestCopyRange(t *testing.T) {
 	}
 }
 
-// Holes stay holes, also the largest, and what was there before is gone; a set-user-ID bit goes unless root copies.
+// TestCopyHole checks that copying a hole of any size produces a hole and frees the data that it
+// replaces. It also checks that a copy clears the set-user-ID bit unless the caller is root.
 func TestCopyHole(t *testing.T) {
 	fs, log := newFS(t, 8<<30)
 	create := func(name string) meta.Ino {

@@ -12,33 +12,34 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// Device is the disk of a block volume: all that a loop device needs of it, and all that ublk or NBD would. Any
-// number of calls may be in flight. Who changes it calls FS.Admit first.
+// Device exposes a file as the disk of a block volume. It provides what a loop device needs, which
+// would also suffice for ublk or NBD. It is safe for concurrent use. Callers must call FS.Admit
+// before each change.
 //
-// It differs from a file in what it leaves out: times, set-ID bits, and the first answers of requests. A request
-// that the kernel sends again is done again, which is right for a disk: until it has its answer, the kernel sends
-// no other for those blocks whose order matters.
+// Unlike file operations, Device does not maintain timestamps or set-ID bits, and does not save
+// responses. A re-sent request is executed again. That is safe for a disk, because the kernel does
+// not send an order-dependent request for the same blocks until the first request has completed.
 type Device struct {
 	fs        *FS
 	ino       meta.Ino
 	discarded atomic.Uint64
 	failures  atomic.Uint64
-	fullSince atomic.Pointer[time.Time] // nil: the last write found room
+	fullSince atomic.Pointer[time.Time] // when the disk became full; nil after a successful write
 }
 
-// Device returns a regular file as a disk.
+// Device returns a Device that is backed by the regular file ino.
 func (fs *FS) Device(ino meta.Ino) *Device { return &Device{fs: fs, ino: ino} }
 
-// Ino is the inode of the disk's file.
+// Ino returns the inode number of the backing file.
 func (d *Device) Ino() meta.Ino { return d.ino }
 
-// Read fills dst from off, as far as the disk goes.
+// Read reads into dst starting at off, and stops at the end of the device.
 func (d *Device) Read(span *telemetry.IO, off uint64, dst []byte) (int, error) {
 	n, err := d.fs.Read(&Caller{IO: span}, d.ino, off, dst)
 	return n, d.count(err)
 }
 
-// Failures is how many requests have failed in this process.
+// Failures returns the number of requests that have failed in this process.
 func (d *Device) Failures() uint64 { return d.failures.Load() }
 
 func (d *Device) count(err error) error {
@@ -48,8 +49,9 @@ func (d *Device) count(err error) error {
 	return err
 }
 
-// Write writes up to 1 MiB as one record: all of it or nothing, because a loop device takes a short write for
-// a whole one. It survives the death of this process, and after Flush that of the node. EINVAL behind the end.
+// Write writes up to 1 MiB in a single record. It never writes partially, because a loop device
+// treats a short write as complete. The data survives a crash of this process, and after Flush also
+// the loss of the node. Write returns EINVAL for a range past the end of the device.
 func (d *Device) Write(span *telemetry.IO, off uint64, data []byte) error {
 	for f := (fetcher{fs: d.fs, io: span}); ; {
 		switch err := d.write(span, off, data); {
@@ -57,7 +59,8 @@ func (d *Device) Write(span *telemetry.IO, off uint64, data []byte) error {
 			d.fullSince.Store(nil)
 			return nil
 		case !d.waitForSpace(err):
-			if err := f.fetch(err); err != nil { // only tools such as e2fsck write parts of blocks
+			// Only partial-block writes, from tools such as e2fsck, need to fetch old data.
+			if err := f.fetch(err); err != nil {
 				return d.count(err)
 			}
 		}
@@ -88,7 +91,8 @@ func (d *Device) write(span *telemetry.IO, off uint64, data []byte) error {
 	return c.commit(nil)
 }
 
-// Flush returns when every Write and Discard that has returned is on a majority of disks: one commit.
+// Flush waits until every completed Write and Discard is durable on a quorum of replicas. This
+// takes one commit.
 func (d *Device) Flush(ctx context.Context, span *telemetry.IO) error {
 	for {
 		if err := d.fs.Sync(ctx, &Caller{IO: span}); !d.waitForSpace(err) {
@@ -97,7 +101,7 @@ func (d *Device) Flush(ctx context.Context, span *telemetry.IO) error {
 	}
 }
 
-// Discard makes n bytes from off read as zeros, and gives their space back.
+// Discard makes n bytes at off read as zeros and frees their space.
 func (d *Device) Discard(span *telemetry.IO, off, n uint64) error {
 	for f := (fetcher{fs: d.fs, io: span}); ; {
 		switch err := d.discard(span, off, n); {
@@ -125,14 +129,16 @@ func (d *Device) discard(span *telemetry.IO, off, n uint64) error {
 	return err
 }
 
-// Discarded is how many bytes of content Discard has freed in this process.
+// Discarded returns the number of bytes that Discard has freed in this process.
 func (d *Device) Discarded() uint64 { return d.discarded.Load() }
 
-// roomPatience is how long requests wait while a node's disk is full. The file system above has promised the
-// space to its programs long ago, and stops for good when a write of its journal fails.
+// fullDiskTimeout is how long requests are retried while a node's disk is full. Failing early would
+// be worse: the file system on the device has already told applications that the space exists, and
+// it shuts down permanently when a write to its journal fails.
 const fullDiskTimeout = time.Minute
 
-// awaitRoom tells, after a pause, whether a request that ended with err is to be tried again.
+// waitForSpace reports whether a request that failed with err should be retried. For ENOSPC, it
+// first waits for Config.RetryAfter.
 func (d *Device) waitForSpace(err error) bool {
 	if !errors.Is(err, syscall.ENOSPC) {
 		return false

@@ -14,7 +14,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// crampedLog has no room until a time.
+// temporarilyFullLog is a log that reports ENOSPC until a given time.
 type temporarilyFullLog struct {
 	recordingLog
 	until time.Time
@@ -51,7 +51,7 @@ func TestDeviceIsWritableToItsFullSize(t *testing.T) {
 	clear(want[:3*block])
 	require.NoError(t, d.Write(nil, 0, want[:block]))
 	require.Len(t, log.appended[len(log.appended)-1].Muts, 1, "an overwrite changes its chunk, and no inode")
-	for range 2 { // as when the kernel sends it again
+	for range 2 { // the second discard simulates a re-sent request
 		require.NoError(t, d.Discard(nil, block, 2*block))
 	}
 	require.EqualValues(t, 2*block, d.Discarded())

@@ -6,17 +6,20 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 )
 
-// Cookies of the two entries that every directory has.
+// These are the readdir cookies of the "." and ".." entries.
 const (
 	cookieDot    = 1
 	cookieDotDot = 2
 )
 
-// ReadDir calls visit for the entries behind a cookie (0: from the start) until it returns false. Entries are listed in the order in
-// which they were made, by durable cookies that are never given twice: a name that is there during the whole listing is seen
-// exactly once, whatever comes and goes meanwhile, and also across a change of the process. A rename within the directory keeps the
-// cookie, and one over another name takes that name's, so a listing ends although all that it shows is renamed. visit must not call
-// into fs.
+// ReadDir calls visit for each entry after the given cookie until visit returns false. Cookie 0
+// starts at the beginning. visit must not call methods of fs.
+//
+// Entries are listed in creation order, using durable cookies that are never reused. A name that
+// exists throughout a listing therefore appears exactly once, despite concurrent changes or a
+// restart of the process. A rename within the directory keeps the entry's cookie, and a rename over
+// an existing name takes the cookie of that name. A listing thus ends even if the caller renames
+// every entry that it sees.
 func (fs *FS) ReadDir(ino meta.Ino, after uint64, visit func(meta.CookieEntry) bool) error {
 	fs.mu.RLock()
 	defer fs.mu.RUnlock()
@@ -42,7 +45,8 @@ func (fs *FS) ReadDir(ino meta.Ino, after uint64, visit func(meta.CookieEntry) b
 	})
 }
 
-// ReadDirAttr is ReadDir with the attributes of each entry (readdirplus). Entries whose inode was removed meanwhile have none.
+// ReadDirAttr is like ReadDir but also passes each entry's attributes (READDIRPLUS). The attributes
+// are nil for "." and "..".
 func (fs *FS) ReadDirAttr(ino meta.Ino, after uint64, visit func(meta.CookieEntry, *Attr) bool) error {
 	var errInner error
 	err := fs.ReadDir(ino, after, func(e meta.CookieEntry) bool {

@@ -11,10 +11,11 @@ import (
 	"github.com/remora-storage/remora/cachefs/seal"
 )
 
-// ErrHasFiles is returned by OpenDevice for a volume of files that is not empty.
+// ErrHasFiles is returned by OpenDevice for a non-empty volume that is not a block volume.
 var ErrHasFiles = errors.New("volume contains files and cannot be used as a block volume")
 
-// DiskType is the value of meta.XattrDisk; empty for a volume of files.
+// DiskType returns the file system type of a block volume (meta.XattrDisk), or "" for a file
+// volume.
 func (fs *FS) DiskType() (string, error) {
 	value, err := fs.GetXattr(meta.Root, meta.XattrDisk)
 	if errors.Is(err, syscall.ENODATA) {
@@ -23,7 +24,8 @@ func (fs *FS) DiskType() (string, error) {
 	return string(value), err
 }
 
-// SetDiskType records, durably, that the disk was formatted. The record is behind all that mkfs has written.
+// SetDiskType durably records the file system type of a block volume. In the log, the record
+// follows all writes that mkfs has made.
 func (fs *FS) SetDiskType(ctx context.Context, fsType string) error {
 	if err := fs.SetXattr(&Caller{}, meta.Root, meta.XattrDisk, []byte(fsType), 0); err != nil {
 		return err
@@ -31,7 +33,8 @@ func (fs *FS) SetDiskType(ctx context.Context, fsType string) error {
 	return fs.Sync(ctx, &Caller{})
 }
 
-// OpenDevice returns the volume's disk. An empty volume gets one, unformatted and of no size.
+// OpenDevice returns the disk of a block volume. On an empty volume, it creates an unformatted disk
+// of size 0.
 func (fs *FS) OpenDevice(ctx context.Context) (*Device, error) {
 	fsType, err := fs.DiskType()
 	if err == nil && fsType == "" {
@@ -53,7 +56,8 @@ func (fs *FS) OpenDevice(ctx context.Context) (*Device, error) {
 	return fs.Device(file.Ino), nil
 }
 
-// DropUnformatted makes an empty volume of files of one whose disk was never formatted, and leaves others alone.
+// DropUnformatted turns a block volume that was never formatted back into an empty file volume. It
+// does nothing to other volumes.
 func (fs *FS) DropUnformatted() error {
 	if fsType, err := fs.DiskType(); err != nil || fsType != meta.DiskUnformatted {
 		return err
@@ -64,7 +68,8 @@ func (fs *FS) DropUnformatted() error {
 	return fs.RemoveXattr(&Caller{}, meta.Root, meta.XattrDisk)
 }
 
-// ViewDisk reads the formatted disk of a replica that nobody serves; nil if it has none.
+// ViewDisk returns a reader for the formatted disk of a replica that is not being served. The
+// reader is nil if the replica has no formatted disk.
 func ViewDisk(state State, keys *seal.Keys) (fsType string, disk *io.SectionReader, err error) {
 	value, ok, err := state.Get(meta.XattrKey(meta.Root, meta.XattrDisk))
 	if err != nil || !ok || string(value) == meta.DiskUnformatted {

@@ -1,27 +1,49 @@
-// Package cachefs is the file system of one volume, as its owner runs it: calls become records, records become state.
+// Package cachefs implements the file system of one volume. It turns file system calls into log
+// records and serves reads from the state that those records produce. It does not depend on FUSE,
+// Kubernetes, Raft or S3.
 //
-// # The path of a change
+// # Terms
 //
-//  1. An operation takes FS.mu, looks at the newest state (inode and chunk caches, then the overlay, then the store) and collects
-//     what changes in a change: physical key-value mutations and whole blocks with their seals.
-//  2. commit names the record (epoch, incarnation, seq), with the session and unique of the request and its answer, and gives it to
-//     Log.Append, which writes it to the local journal, not yet synced. If that fails, nothing has changed.
-//  3. The change goes into the overlay, where every read of this owner sees it at once. FS.mu is given back; the kernel is answered.
-//  4. The log syncs, accepts and applies the record to the store, then says so (OnApplied): the overlay drops it.
-//  5. fsync is Log.Wait for the newest record.
+//   - The owner is the one process that may write to the volume. An epoch is the tenure of one
+//     owner.
+//   - A record describes one change to the volume (package record). It is accepted once it is
+//     committed to the replicated log and found to be the next record of the current epoch.
+//   - The journal is the local on-disk log. The store is a replica's applied state (package store).
+//   - The overlay holds, in memory, the records that are in the journal but not yet in the store.
+//   - A file consists of 1 MiB chunks of 4 KiB blocks. A blob is the stored data of one chunk.
+//     Small files are stored inline in the metadata instead.
+//   - A seal is the nonce, authentication tag and checksum of one block.
+//   - A session is one FUSE connection. It can outlive a process: the kernel then re-sends
+//     unanswered requests to the next process, which replies with the response saved in the record.
+//   - An orphan is an inode whose removal or truncation is not finished.
+//   - A reservation is space that fallocate has set aside for a file.
+//
+// # Write path
+//
+//  1. An operation locks FS.mu and reads the newest state through the view: caches, then overlay,
+//     then store. It collects key-value mutations and whole blocks with their seals in a change.
+//  2. change.commit names the record (epoch, incarnation, seq) and adds the session, the request ID
+//     and the response. Log.Append writes the record to the journal without syncing it. If that
+//     fails, nothing has changed.
+//  3. The record enters the overlay, where this owner's reads see it immediately. FS.mu is released
+//     and the kernel gets its response.
+//  4. The log syncs and accepts the record, applies it to the store and calls the OnApplied
+//     callback, which removes the record from the overlay.
+//  5. fsync calls Log.Wait for the newest record.
 //
 // # Invariants
 //
-//   - Nothing that is not accepted reaches the store: this package only ever writes through Log.Append.
-//   - The newest state is overlay over store, key by key and block by block; an overlay entry leaves only when the store has it.
-//   - Bytes of a block behind the end of its file are zero.
-//   - Inode numbers, blob IDs and cookies are never given twice: their counters are in the record that uses them.
+//   - Only accepted records reach the store, because this package writes only through Log.Append.
+//   - The overlay takes precedence over the store, per key and per block. An entry leaves the
+//     overlay only when the store has it.
+//   - The bytes of a block past the end of its file are zero.
+//   - Inode numbers, blob IDs and directory cookies are never reused, because their counters are
+//     updated in the record that uses them.
 //
 // # Locks
 //
-// FS.mu is the only lock here that is held across calls: it is taken before any lock of the store or the log. It is held over
-// Log.Append (a write to the page cache) and Pebble's reads, never over fsync. Blocks are read from the arena without it: a block
-// that changes meanwhile does not fit its seal, and the read looks again.
-//
-// The package knows neither FUSE, Kubernetes, Raft nor S3.
+// FS.mu is the only lock of this package that is held across calls. It is taken before any lock of
+// the store or the log. It is held during Log.Append (a write to the page cache) and during Pebble
+// reads, but never during fsync. Blocks are read from the store without it: a block that changes
+// concurrently fails its checksum, and the read is retried.
 package cachefs

@@ -10,11 +10,12 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// lackError: blocks of a chunk cannot be read from the state, because they are not here, or bad.
+// missingBlocksError reports that blocks of a chunk cannot be read from the local store because
+// they are absent or corrupt.
 type missingBlocksError struct {
 	id           chunkID
 	first, count uint32
-	at           *store.Extent // what does not fit its seals; nil where blocks are absent
+	at           *store.Extent // the blocks that failed their checksum; nil if the blocks are absent
 	cause        error
 }
 
@@ -32,14 +33,18 @@ func (e *missingBlocksError) Error() string {
 
 func (e *missingBlocksError) Unwrap() error { return e.cause }
 
-// Is makes it damage where there is no Source, or the Source knows no copy either.
+// Is makes the error match store.ErrCorrupt. Callers see the error only if there is no Source or
+// the Source cannot provide the blocks either.
 func (e *missingBlocksError) Is(target error) bool { return target == store.ErrCorrupt }
 
-// fetchTries bounds how often an operation begins again for want of the same blocks. What was brought stays, unless the disk is rotten.
+// maxFetchAttempts limits how often an operation is retried for the same missing blocks. Fetched
+// blocks stay readable unless the disk is faulty.
 const maxFetchAttempts = 3
 
-// fetcher is what an operation has fetched. An operation that lacks blocks is run again when the Source has brought them: it has changed
-// nothing by then, or what it may do twice. It lets go of all locks first: what is fetched takes its time, and Apply goes on meanwhile.
+// fetcher fetches the blocks that one operation is missing, and counts the attempts. After a fetch,
+// the operation runs again; up to that point it has made no changes, or only idempotent ones. The
+// operation must release all locks first, because fetching is slow and records must continue to be
+// applied.
 type fetcher struct {
 	fs    *FS
 	io    *telemetry.IO
@@ -51,7 +56,8 @@ type fetchedAt struct {
 	first uint32
 }
 
-// fetch brings what the operation lacked that ended with err. With nil it is to be run again; else it has failed with what is returned.
+// fetch fetches the blocks that err reports as missing. It returns nil if the operation should be
+// retried, and otherwise the operation's final error.
 func (f *fetcher) fetch(err error) error {
 	var missingErr *missingBlocksError
 	if f.fs.cfg.Source == nil || !errors.As(err, &missingErr) {

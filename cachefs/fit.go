@@ -7,12 +7,12 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// fits is how many of the n bytes at off the volume has room for: those before the first block that would be one too many. fs.mu must
-// be held.
+// fits returns how many of the n bytes at off can be written before the first block that would
+// exceed the volume's size. fs.mu must be held.
 func (fs *FS) fits(ino meta.Ino, in *meta.Inode, off uint64, n int) (int, error) {
 	freeBytes := int64(fs.cfg.Size) - int64(fs.used())
 	p := fs.reservations[ino]
-	if in.Flags&meta.FlagInline != 0 { // what is inline moves to block 0
+	if in.Flags&meta.FlagInline != 0 { // inline data will move to block 0
 		freeBytes += int64(in.Size)
 		if off >= record.BlockSize {
 			freeBytes -= record.BlockSize
@@ -34,22 +34,24 @@ func (fs *FS) fits(ino meta.Ino, in *meta.Inode, off uint64, n int) (int, error)
 	return n, nil
 }
 
-// roomToGrow asks for the room that a file needs to get another size, content not included: a small file is kept whole in the metadata,
-// and one that was small gets a block. fs.mu must not be held.
+// checkSpaceToGrow checks that the disk has the space needed to extend a file to size, not counting
+// new data. Growth needs up to one block, because a small file is stored inline and moves to a
+// block when it outgrows that. fs.mu must not be held.
 func (fs *FS) checkSpaceToGrow(ino meta.Ino, size uint64) error {
 	fs.mu.RLock()
 	in, err := fs.view.inode(ino)
 	fs.mu.RUnlock()
 	if err != nil || size <= in.Size {
-		return nil //nolint:nilerr // who changes the file meets the error again
+		return nil //nolint:nilerr // the operation itself will hit the same error
 	}
 	return fs.cfg.Log.Room(int64(min(size-in.Size, record.BlockSize)))
 }
 
-// answerSize is the answer of a write that did less than it was asked for.
+// encodeSizeResponse encodes the saved response of a short write.
 func encodeSizeResponse(n int) []byte { return binary.LittleEndian.AppendUint32(nil, uint32(n)) }
 
-// AnswerSize reads a first answer of Write: how much of the n bytes was written.
+// AnswerSize decodes the saved response of a Write of n bytes, and returns the number of bytes
+// written.
 func AnswerSize(b []byte, n int) int {
 	if len(b) != 4 {
 		return n

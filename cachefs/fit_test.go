@@ -12,7 +12,8 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// A write for which there is not enough room writes what fits, and a request that is sent again is told the same.
+// TestWriteUpToTheLimit checks that a write that exceeds the volume's size is shortened, and that
+// the saved response reports the same length for a re-sent request.
 func TestWriteUpToTheLimit(t *testing.T) {
 	const blocks = 100
 	log := &recordingLog{}
@@ -37,10 +38,10 @@ func TestWriteUpToTheLimit(t *testing.T) {
 		return a.Ino
 	}
 	a, b := create("a"), create("b")
-	write(a, 100, 1000, 1000)                                                     // inline
-	write(a, 5000, 1000, 1000)                                                    // two blocks now
-	write(b, 10*record.BlockSize, 4*record.BlockSize, 4*record.BlockSize)         // in the middle of what is to be written
-	write(b, 5*record.BlockSize-10, 200*record.BlockSize, 97*record.BlockSize+10) // blocks 4 to 101
+	write(a, 100, 1000, 1000)                                                     // stored inline
+	write(a, 5000, 1000, 1000)                                                    // the file now has two blocks
+	write(b, 10*record.BlockSize, 4*record.BlockSize, 4*record.BlockSize)         // inside the range of the next write
+	write(b, 5*record.BlockSize-10, 200*record.BlockSize, 97*record.BlockSize+10) // writes blocks 4 to 101
 	require.Equal(t, uint64(blocks*record.BlockSize), fs.Statfs().Used)
 	write(b, 0, 10, 0)
 	write(b, 10*record.BlockSize, 3*record.BlockSize, 3*record.BlockSize)

@@ -2,11 +2,13 @@ package cachefs
 
 import "github.com/remora-storage/remora/cachefs/record"
 
-// maxTops bounds the blobs whose last written block is remembered: those that are being written from start to end.
+// maxHighWater limits the number of blobs whose highest written block is tracked. Tracking only
+// matters for blobs that are being written sequentially.
 const maxHighWater = 4096
 
-// fresh tells whether no record has ever written to the blob's blocks from first on, or punched it: then a replica may write new content
-// there before the record is durable. It knows only of blobs that this process made.
+// fresh reports whether no record has ever written to the blob at or after block first, or punched
+// the blob. A replica may write data to such blocks before the record is durable. fresh returns
+// false for blobs that this process did not create.
 func (c *change) fresh(blob record.BlobID, first uint32) bool {
 	top, known := c.fs.highWater[blob]
 	known = known || uint64(blob) >= uint64(c.fs.counters.NextBlob)
@@ -19,7 +21,8 @@ func (c *change) fresh(blob record.BlobID, first uint32) bool {
 	return known && first >= top
 }
 
-// refreshTops takes in what the change wrote; blobs from made on are its own.
+// refreshHighWater updates FS.highWater with the change's block operations. Blob IDs from made
+// upward were created by this change.
 func (c *change) refreshHighWater(made uint64) {
 	highWater := c.fs.highWater
 	for i := range c.rec.Ops {
@@ -37,7 +40,7 @@ func (c *change) refreshHighWater(made uint64) {
 	}
 }
 
-// punched tells whether the change does anything else than write to a blob.
+// punched reports whether the change punches or frees the blob.
 func (c *change) punched(blob record.BlobID) bool {
 	for i := range c.rec.Ops {
 		if c.rec.Ops[i].Blob == blob && c.rec.Ops[i].Kind != record.WriteBlocks {
@@ -47,7 +50,7 @@ func (c *change) punched(blob record.BlobID) bool {
 	return false
 }
 
-// forgetAny makes room for one more entry.
+// evictIfFull deletes an arbitrary entry of m if m has reached the limit.
 func evictIfFull[K comparable, V any](m map[K]V, most int) {
 	if len(m) < most {
 		return

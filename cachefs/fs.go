@@ -18,25 +18,28 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// Log is the volume's log as its one writer sees it.
+// Log is the volume's replicated log, as seen by its single writer.
 type Log interface {
-	// Append writes the next record to the local journal and returns before it is synced. Records come in the order of their seq,
-	// one call at a time. The record and what it points to belong to the log from now on and are never changed.
-	// An error means that the record is not in the log and never will be.
-	// span is the request that asked for it.
+	// Append writes the next record to the local journal and returns without syncing it. Calls are
+	// serialized and in seq order. The log takes ownership of the record and everything that it
+	// points to, and the caller must not modify them. After an error, the record is not in the log
+	// and never will be. span identifies the request that produced the record.
 	Append(r *record.Record, span telemetry.SpanRef) error
-	// OnApplied names who is told, in order, which records the state has from now on.
+	// OnApplied registers a callback that receives records, in order, once the State contains them.
 	OnApplied(applied func([]*record.Record))
-	// Admit waits while too much is not accepted or not applied yet. The caller holds no lock.
+	// Admit blocks while too many records are waiting to be accepted or applied. The caller must
+	// not hold any lock.
 	Admit() error
-	// Room is asked before an operation that makes the volume larger by about n bytes: ENOSPC if the disk has no room for it. It waits
-	// while space that was freed is on its way back. The caller holds no lock.
+	// Room is called before an operation that grows the volume by about n bytes. It returns ENOSPC
+	// if the disk does not have that much free space, and blocks while freed space is being
+	// reclaimed. The caller must not hold any lock.
 	Room(n int64) error
-	// Wait returns when every record up to seq is accepted, or an error if that cannot happen any more.
+	// Wait blocks until all records up to seq are accepted. It returns an error if they no longer
+	// can be.
 	Wait(ctx context.Context, seq record.Seq) (telemetry.SpanRef, error)
 }
 
-// State is where accepted records end up: a replica's store.
+// State is the read interface of a replica's store, to which accepted records are applied.
 type State interface {
 	Get(key []byte) ([]byte, bool, error)
 	Scan(lower, upper []byte, visit func(key, value []byte) error) error
@@ -45,76 +48,89 @@ type State interface {
 	Answer(session, unique uint64) ([]byte, bool)
 }
 
-// Source is where content is found that the state lacks: peers, later the bucket.
+// Source provides blocks that are missing from the State, from peers or from the bucket.
 type Source interface {
-	// Fetch brings the state blocks [first, first+n) of a chunk that are absent from it or bad, or an error that says why nobody has
-	// them. It may bring more of the chunk. With nil there is reason to look again. The caller holds no lock.
+	// Fetch stores in the State those of the blocks [first, first+n) of a chunk that are absent or
+	// corrupt. It may fetch more of the chunk. A nil result means that the read should be retried;
+	// an error explains why the blocks are unavailable. The caller must not hold any lock.
 	Fetch(ctx context.Context, ino meta.Ino, chunk uint64, first, n uint32) error
 }
 
-// Limits of the format.
+// Limits of the file system format.
 const (
-	MaxFileSize = 16 << 40 // bytes
-	MaxName     = 255      // bytes
+	MaxFileSize = 16 << 40 // in bytes
+	MaxName     = 255      // in bytes
 	MaxSymlink  = 4095
 	MaxLinks    = 65000
 	MaxXattr    = 64 << 10
-	InlineMax   = 2048 // bytes of a file that are kept in the metadata
+	InlineMax   = 2048 // largest file, in bytes, that is stored inline in the metadata
 )
 
-// Config of a file system.
+// Config configures an FS.
 type Config struct {
 	Log         Log
 	State       State
-	Source      Source     // nil: what the state lacks is damage
-	Keys        *seal.Keys // nil: sealing is off
+	Source      Source     // if nil, missing blocks are reported as corruption
+	Keys        *seal.Keys // nil disables encryption
 	Epoch       record.Epoch
 	Incarnation record.Incarnation
-	Session     uint64           // of the FUSE connection
-	NewSession  bool             // the kernel knows nothing yet: no file of an earlier process is open
-	Size        uint64           // limit of content, bytes
-	Free        func() int64     // about how many bytes more the disks below may take, for statfs; nil: as many as Size allows
-	Inodes      uint64           // limit of files and directories; 0 means one for each 4 KiB of Size
-	Now         func() time.Time // the clock
-	RetryAfter  time.Duration    // until what found no space in the background is tried again; 0 means 1 s
-	Logger      *slog.Logger
+	Session     uint64 // identifies the FUSE connection
+	NewSession  bool   // the mount is new, so no file is still open from a previous process
+	Size        uint64 // limit on file data, in bytes
+	// Free estimates the free bytes on the underlying disks, for statfs. If it is nil, only Size
+	// applies.
+	Free func() int64
+	// Inodes limits the number of files and directories. 0 means one per 4 KiB of Size, but at
+	// least 1024.
+	Inodes uint64
+	Now    func() time.Time // returns the current time
+	// RetryAfter is the delay before work that failed with ENOSPC is retried. 0 means 1 s.
+	RetryAfter time.Duration
+	Logger     *slog.Logger
 }
 
-// Unknown is the UID and the GID of a caller whom the kernel does not name. Where mounts may map IDs (Linux 6.12), it names those who make
-// something, and nobody else. Who may not keep a file's set-ID bits is then its business: before a change of content it asks for an empty
-// SetAttr with KillSuidGid.
+// Unknown is the UID and GID of a caller that the kernel does not identify. On mounts that allow ID
+// mapping (Linux 6.12), the kernel identifies only callers that create an inode. The kernel then
+// decides itself when set-ID bits must be cleared, and sends an otherwise empty SetAttr with
+// KillSuidGid before it changes the file's data.
 const Unknown = 1<<32 - 1
 
-// Caller is who asks for an operation.
+// Caller describes the request on whose behalf an operation runs.
 type Caller struct {
-	Unique   uint64        // of the request, without bit 63; 0 if nobody waits for an answer
-	UID, GID uint32        // or Unknown
-	IO       *telemetry.IO // its span; may be nil
-	Changed  bool          // set when the operation made a record: AnswerWritten is due
-	Demoted  bool          // set when the operation took set-ID bits away: the kernel may not have noticed
-	// Stored: a write of what a program stored to a shared map. The kernel forgets such content when it is refused, and tells nobody or only
-	// whoever calls msync next, so it may pass the volume's limit.
+	Unique   uint64        // FUSE request ID without bit 63; 0 if no response is expected
+	UID, GID uint32        // credentials of the caller, or Unknown
+	IO       *telemetry.IO // trace span of the request; may be nil
+	Changed  bool          // set if a record was written; the caller must then call AnswerWritten
+	Demoted  bool          // set if set-ID bits were cleared, so the kernel's cached mode may be stale
+	// Stored marks the writeback of data that an application wrote through a shared memory mapping.
+	// If such a write fails, the kernel discards the data and reports the error at most to the next
+	// msync. These writes may therefore exceed the volume's size.
 	Stored bool
 }
 
-// losesSetID tells whether set-ID bits go when the caller changes a file in a way of which the kernel does not say whether they do.
+// losesSetID reports whether the caller's changes clear set-ID bits. It is used for operations in
+// which the kernel leaves that decision to the file system.
 func (c *Caller) losesSetID() bool { return c.UID != 0 && c.UID != Unknown }
 
-// FS is the file system of one volume.
+// FS is the file system of one volume. It is safe for concurrent use. The package comment describes
+// the write path and the lock order.
 type FS struct {
 	cfg Config
 
 	mu       sync.RWMutex
-	seq      record.Seq // of the newest record
-	nonces   uint16     // that attempts at the next record have used up
+	seq      record.Seq // sequence number of the newest record
+	nonces   uint16     // nonces consumed by failed attempts to append the next record
 	counters meta.Counters
 	view     view
 	edges    edges
-	// unfinished are files with chunks behind their end: the rest of a truncation found no space on the disk.
-	unfinished   map[meta.Ino]bool
-	highWater    map[record.BlobID]uint32 // of blobs that this process made: behind the last block that was ever written
+	// unfinished holds the files that still have chunks past EOF because the disk filled up during
+	// a truncation.
+	unfinished map[meta.Ino]bool
+	// highWater holds, for blobs that this process created, the block number after the highest
+	// block ever written.
+	highWater    map[record.BlobID]uint32
 	reservations map[meta.Ino]reservation
-	unwritten    int64 // blocks that were promised and have no content
+	unwritten    int64 // total number of reserved blocks that have no data yet
 
 	// Each of the following parts has its own lock.
 	cachedHoles cachedHoles
@@ -124,10 +140,10 @@ type FS struct {
 	delivered   deliveredResponses
 	reaper      *reaper
 
-	fetches context.Context // of calls of the Source: requests have none, and Close ends them
+	fetches context.Context // context for calls to the Source, as requests have none; canceled by Close
 	stop    context.CancelFunc
 
-	held atomic.Pointer[chan struct{}] // see HoldWrites
+	held atomic.Pointer[chan struct{}] // set while HoldWrites blocks new writes
 }
 
 type chunkID struct {
@@ -143,8 +159,9 @@ type nameID struct {
 // ErrNotFormatted is returned by Open for a volume that has no root directory.
 var ErrNotFormatted = errors.New("volume has no file system")
 
-// Open opens the file system whose Owner record has just been accepted and applied. With format, a volume without a root directory
-// gets one. Orphans of other sessions are removed.
+// Open opens the file system. The Owner record of cfg.Epoch must have just been accepted and
+// applied. If format is true, Open creates the root directory of a volume that has none. Orphans
+// left by other sessions are removed.
 func Open(ctx context.Context, cfg Config, format bool) (*FS, error) {
 	if cfg.Inodes == 0 {
 		cfg.Inodes = max(cfg.Size/record.BlockSize, 1024)
@@ -170,7 +187,8 @@ func Open(ctx context.Context, cfg Config, format bool) (*FS, error) {
 			return nil, fmt.Errorf("create root directory: %w", err)
 		}
 	}
-	if !cfg.NewSession { // another process has answered the kernel, of files up to here
+	// A previous process served this mount, so the kernel may have cached any existing file.
+	if !cfg.NewSession {
 		fs.tailPages.inheritedBelow, fs.cachedHoles.below = meta.Ino(fs.counters.NextIno), meta.Ino(fs.counters.NextIno)
 	}
 	if cfg.Source != nil {
@@ -202,14 +220,15 @@ func unopened(cfg Config) *FS {
 	return fs
 }
 
-// FirstBlob is the first blob ID that an owner gives in an epoch, of a volume of several replicas. One of an earlier epoch that was fenced may
-// have given IDs that never counted, and replicas may have its content in their arenas: nobody gives them again.
+// FirstBlob returns the first blob ID that the owner of a replicated volume uses in epoch e. A
+// fenced owner of an earlier epoch may have used IDs in records that were never accepted. Replicas
+// may still have data for those IDs in their arenas, so the IDs must not be reused.
 func FirstBlob(e record.Epoch) uint64 { return uint64(e) << 32 }
 
 func (fs *FS) format(ctx context.Context) error {
 	fs.mu.Lock()
 	now := meta.TimeOf(fs.cfg.Now())
-	// 0777, as an emptyDir that the kubelet makes: the volume replaces one.
+	// The root has mode 0777, like the emptyDir volume that this volume replaces.
 	root := meta.Inode{Mode: syscall.S_IFDIR | 0o777, Nlink: 2, Parent: meta.Root, Atime: now, Mtime: now, Ctime: now, Btime: now}
 	c := fs.begin(&Caller{})
 	c.counters = meta.Counters{NextIno: uint64(meta.Root) + 1, NextBlob: 1, NextCookie: 3, Inodes: 1}
@@ -222,7 +241,8 @@ func (fs *FS) format(ctx context.Context) error {
 	return fs.Sync(ctx, &Caller{})
 }
 
-// Sync returns when everything that was answered before is accepted: fsync(2), of a file as of a directory.
+// Sync waits until the records of all completed operations are accepted. It implements fsync(2) for
+// both files and directories.
 func (fs *FS) Sync(ctx context.Context, c *Caller) error {
 	fs.mu.RLock()
 	seq := fs.seq
@@ -233,7 +253,8 @@ func (fs *FS) Sync(ctx context.Context, c *Caller) error {
 	return err
 }
 
-// Admit waits while the log has more in hand than it may. It is called before an operation that changes something.
+// Admit blocks while writes are held or the log's backlog is too large. It must be called before
+// each operation that modifies the volume.
 func (fs *FS) Admit() error {
 	if held := fs.held.Load(); held != nil {
 		<-*held
@@ -244,16 +265,17 @@ func (fs *FS) Admit() error {
 // throttler is a Log with flow control.
 type throttler interface{ Throttle() (waited bool) }
 
-// Throttle waits while the log paces changes for a replica that lags, and records the wait in the
-// trace. It is called before Admit.
+// Throttle blocks while the log slows down writes for a lagging replica, and records the wait in
+// the trace. It is called before Admit.
 func (fs *FS) Throttle(io *telemetry.IO) {
 	if log, ok := fs.cfg.Log.(throttler); ok && log.Throttle() {
 		io.Throttled()
 	}
 }
 
-// HoldWrites has Admit wait until release is called, once; one hold at a time. Reads, fsync and operations
-// that are admitted already go on.
+// HoldWrites makes Admit block until release is called. release must be called exactly once, and
+// only one hold may be active at a time. Reads, fsync and operations that were already admitted
+// continue.
 func (fs *FS) HoldWrites() (release func()) {
 	held := make(chan struct{})
 	fs.held.Store(&held)
@@ -263,7 +285,7 @@ func (fs *FS) HoldWrites() (release func()) {
 	}
 }
 
-// applied is called by the log when the store has the records: the overlay drops them.
+// applied removes records from the overlay. The log calls it once the store contains them.
 func (fs *FS) applied(records []*record.Record) {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
@@ -274,24 +296,26 @@ func (fs *FS) applied(records []*record.Record) {
 	}
 }
 
-// AnswerWritten is called when the answer of a request has reached the kernel: it will not be re-sent.
+// AnswerWritten records that the response to a request has reached the kernel, so the request will
+// not be re-sent.
 func (fs *FS) AnswerWritten(unique uint64) {
 	fs.delivered.add(unique)
 }
 
-// FirstAnswer is what a re-sent request was answered the first time, if it changed something then.
+// FirstAnswer returns the saved response of a re-sent request, if the request already modified the
+// volume.
 func (fs *FS) FirstAnswer(unique uint64) ([]byte, bool) {
 	return fs.cfg.State.Answer(fs.cfg.Session, unique)
 }
 
-// Statfs is what statfs(2) and status show.
+// Statfs holds the limits and usage that statfs(2) and the volume status report.
 type Statfs struct {
-	Size, Used    uint64 // bytes
-	Avail         uint64 // bytes that may be written: what is left of Size, or of the disks below if that is less
+	Size, Used    uint64 // in bytes
+	Avail         uint64 // writable bytes: the unused part of Size, capped by the disks' free space
 	Inodes, Files uint64
 }
 
-// Statfs returns limits and use. The caller holds no lock.
+// Statfs returns the volume's limits and usage. The caller must not hold any lock.
 func (fs *FS) Statfs() Statfs {
 	free := int64(math.MaxInt64)
 	if fs.cfg.Free != nil {
@@ -304,14 +328,14 @@ func (fs *FS) Statfs() Statfs {
 	return s
 }
 
-// Used is how many bytes of content there are, and were promised. It asks no disk.
+// Used returns the number of bytes that hold data or are reserved. It does no disk I/O.
 func (fs *FS) Used() uint64 {
 	fs.mu.RLock()
 	defer fs.mu.RUnlock()
 	return fs.used()
 }
 
-// Close stops what runs in the background. It makes nothing durable: Sync does.
+// Close stops background work. It does not make changes durable; use Sync for that.
 func (fs *FS) Close() {
 	fs.reaper.closing.Store(true)
 	fs.stop()

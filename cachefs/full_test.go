@@ -14,11 +14,12 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// fullLog is a log on a disk that may be full: it has no room for growth then, and takes so many more records.
+// fullLog simulates a log on a disk that can fill up. While the disk is full, space checks fail and
+// only a limited number of records is accepted.
 type fullLog struct {
 	recordingLog
 	full        bool
-	acceptsMore atomic.Int64 // records, while it is full
+	acceptsMore atomic.Int64 // records that are still accepted while the disk is full
 }
 
 func (l *fullLog) Append(r *record.Record, ref telemetry.SpanRef) error {
@@ -42,7 +43,8 @@ func openFull(t *testing.T, l *fullLog, newSession bool) *FS {
 	return fs
 }
 
-// fill makes the log full, or not, between two of the reaper's tries.
+// fill sets whether the disk is full. It locks fs.mu so that the change falls between two attempts
+// of the reaper.
 func (l *fullLog) fill(fs *FS, full bool, acceptsMore int64) {
 	fs.mu.Lock()
 	l.full = full
@@ -55,7 +57,7 @@ func eventually(t *testing.T, what string, is func() bool) {
 	require.Eventually(t, is, time.Minute, time.Millisecond, what)
 }
 
-// largeFile has one block in each of so many chunks.
+// largeFile creates a file with one block of data in each of the given number of chunks.
 func largeFile(t *testing.T, fs *FS, name string, chunks int) meta.Ino {
 	a, err := fs.Create(&Caller{}, meta.Root, name, Node{Mode: syscall.S_IFREG | 0o644})
 	require.NoError(t, err)
@@ -70,7 +72,8 @@ func largeFile(t *testing.T, fs *FS, name string, chunks int) meta.Ino {
 	return a.Ino
 }
 
-// TestFullGrowth: what makes a volume larger is refused before it changes anything, everything else goes on.
+// TestFullGrowth checks that, on a full disk, operations that grow the volume fail without changing
+// anything, while all other operations succeed.
 func TestFullGrowth(t *testing.T) {
 	log := &fullLog{}
 	fs := openFull(t, log, true)
@@ -132,9 +135,10 @@ func TestFullGrowth(t *testing.T) {
 	require.NoError(t, made("new", syscall.S_IFREG))
 }
 
-// TestOrphanWaitsForSpace: an unlinked file that cannot be removed because the journal is full is removed when it is not any more.
+// TestOrphanWaitsForSpace checks that the removal of an unlinked file is retried until the journal
+// has free space again.
 func TestOrphanWaitsForSpace(t *testing.T) {
-	for _, acceptsMore := range []int64{0, 1, 2} { // of the three records
+	for _, acceptsMore := range []int64{0, 1, 2} { // the removal needs three records
 		log := &fullLog{}
 		fs := openFull(t, log, true)
 		ino := largeFile(t, fs, "file", 2*chunksPerRecord+1)
@@ -151,8 +155,9 @@ func TestOrphanWaitsForSpace(t *testing.T) {
 	}
 }
 
-// TestTruncateWaitsForSpace: a truncation whose follow-up records find no space is answered with success, since the size is what it
-// should be. What was behind the end never shows again, and its space comes back.
+// TestTruncateWaitsForSpace checks that a truncate succeeds once the new size is recorded, even if
+// the records that free the data hit a full disk. The truncated data never reappears, and its space
+// is freed later.
 func TestTruncateWaitsForSpace(t *testing.T) {
 	const n = 2*chunksPerRecord + 1
 	for _, unlinked := range []bool{false, true} {
@@ -162,7 +167,7 @@ func TestTruncateWaitsForSpace(t *testing.T) {
 		if unlinked {
 			require.NoError(t, fs.Unlink(&Caller{}, meta.Root, "file"))
 		}
-		log.fill(fs, true, 1) // the first record and no other
+		log.fill(fs, true, 1) // accept only the first record
 		size := uint64(10)
 		a, err := fs.SetAttr(&Caller{}, ino, SetAttr{Size: &size})
 		require.NoError(t, err)
@@ -190,7 +195,8 @@ func TestTruncateWaitsForSpace(t *testing.T) {
 	}
 }
 
-// TestNextProcessEndsTruncation: of an open file that has no name, too.
+// TestNextProcessFinishesTruncation checks that a new process completes an interrupted truncation,
+// including that of an open, unlinked file.
 func TestNextProcessFinishesTruncation(t *testing.T) {
 	const n = 2*chunksPerRecord + 1
 	for _, unlinked := range []bool{false, true} {
@@ -206,7 +212,7 @@ func TestNextProcessFinishesTruncation(t *testing.T) {
 		require.NoError(t, err)
 		first.reaper.closing.Store(true)
 		state := &overlayState{fs: first}
-		first.mu.Lock() // the process dies
+		first.mu.Lock() // freeze the first FS to simulate a crash
 		log.full = false
 		next, err := Open(t.Context(), Config{Log: log, State: state, Epoch: 2, Incarnation: 2, Session: 7, Size: 1 << 40,
 			Now: time.Now, Logger: slog.New(slog.DiscardHandler)}, false)
@@ -221,7 +227,8 @@ func TestNextProcessFinishesTruncation(t *testing.T) {
 	}
 }
 
-// overlayState is what another process has left: its overlay.
+// overlayState exposes the overlay of one FS as the State of another, to simulate what a crashed
+// process left behind.
 type overlayState struct {
 	State
 	fs *FS

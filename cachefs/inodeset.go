@@ -6,15 +6,15 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 )
 
-// inodeSet is a set of inodes. Their numbers are given out one after the other, so it keeps a bit for each in runs of them: a set of a million
-// files takes 150 KiB.
+// inodeSet is a set of inode numbers. Because the numbers are allocated sequentially, it stores
+// them as bitmaps of consecutive ranges. A million inodes take 150 KiB.
 type inodeSet struct {
 	mu   sync.RWMutex
 	runs map[meta.Ino]*inodeRun
 }
 
 type inodeRun struct {
-	n    int // in the set
+	n    int // number of bits that are set
 	bits [runLength / 64]uint64
 }
 
@@ -27,7 +27,7 @@ func (s *inodeSet) has(ino meta.Ino) bool {
 	return r != nil && r.bits[ino%runLength/64]&(1<<(ino%64)) != 0
 }
 
-// set puts an inode in, or takes it out, and tells whether that changed anything.
+// set adds or removes an inode, and reports whether the set changed.
 func (s *inodeSet) set(ino meta.Ino, in bool) (changed bool) {
 	if s.has(ino) == in {
 		return false

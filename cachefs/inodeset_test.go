@@ -14,7 +14,8 @@ func TestInodeSet(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	model := map[meta.Ino]bool{}
 	for range 100_000 {
-		ino := meta.Ino(random.Uint64N(3))<<16 | meta.Ino(random.Uint64N(300)) // many are a power of two apart
+		// Many of these inode numbers differ by a power of two, to provoke collisions.
+		ino := meta.Ino(random.Uint64N(3))<<16 | meta.Ino(random.Uint64N(300))
 		in := random.IntN(2) == 0
 		require.Equal(t, model[ino], s.has(ino))
 		require.Equal(t, model[ino] != in, s.set(ino, in))

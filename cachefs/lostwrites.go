@@ -8,7 +8,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 )
 
-// lost are files that lack what a program stored to a map of them.
+// lostWrites is the set of files that have lost data written through a memory mapping.
 type lostWrites struct {
 	mu    sync.Mutex
 	files map[meta.Ino]bool
@@ -29,8 +29,8 @@ func (l *lostWrites) has(ino meta.Ino) bool {
 	return l.files[ino]
 }
 
-// lose notes that what a program stored to a map of a file could not be written. The kernel will not bring it again, so no later fsync of the
-// file may succeed.
+// recordLostWrite records that the writeback of a memory-mapped page failed. The kernel does not
+// retry it, so every later fsync of the file must fail.
 func (fs *FS) recordLostWrite(ino meta.Ino, off uint64, n int, err error) {
 	if fs.lostWrites.add(ino) {
 		fs.cfg.Logger.Error("write to a memory-mapped file was lost; fsync and msync of the file will now fail",
@@ -38,7 +38,8 @@ func (fs *FS) recordLostWrite(ino meta.Ino, off uint64, n int, err error) {
 	}
 }
 
-// Whole is an error if what a program stored to a map of the file was lost.
+// MappedWriteError returns an error that wraps EIO if the file has lost data that was written
+// through a memory mapping.
 func (fs *FS) MappedWriteError(ino meta.Ino) error {
 	if fs.lostWrites.has(ino) {
 		return fmt.Errorf("inode %d lost data that was written through a memory mapping: %w", ino, syscall.EIO)

@@ -12,8 +12,9 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// What programs stored to memory maps is written although the volume is full, and as a whole. Where the disk has no room for it, it is lost, and
-// the file says so for ever: the kernel brings it only once.
+// TestMappedWritesOnAFullVolume checks that the writeback of memory-mapped pages succeeds in full
+// even if it exceeds the volume's size. If the disk itself is full, the data is lost and the file
+// reports an error from then on, because the kernel does not retry.
 func TestMappedWritesOnAFullVolume(t *testing.T) {
 	disk := &fullDisk{&recordingLog{}, 1 << 40}
 	fs, err := Open(t.Context(), Config{Log: disk, State: disk, Epoch: 1, Incarnation: 1, Session: 7, NewSession: true, Size: 10 * record.BlockSize,

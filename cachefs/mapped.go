@@ -9,9 +9,11 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// mapped are the files to which programs have stored through shared maps. Their times and blocks are old until the kernel writes back what was
-// stored last, so who looks at them has it asked. That makes it drop the pages from its cache, and is only worth it for few: those from the first one
-// on that was ever stored to. Databases begin with what changes whenever anything does.
+// mappedFiles tracks the files that applications have written through shared memory mappings. The
+// times and block count of such a file are stale until the kernel writes back its dirty pages, so a
+// stat first triggers writeback. That also evicts the pages from the page cache, so it is limited
+// to a few pages, starting at the lowest page ever written. Databases keep a header there that
+// changes with every update.
 type mappedFiles struct {
 	some  atomic.Bool
 	mu    sync.Mutex
@@ -19,17 +21,18 @@ type mappedFiles struct {
 }
 
 type mappedFile struct {
-	first uint64 // page, in bytes
+	first uint64 // byte offset of the lowest page that was written
 	asked time.Time
 }
 
 const (
 	mappedBytes = 4 * record.BlockSize
-	// MappedFor is how long the attributes of a file that programs have mapped may be believed, and the least time between two questions.
+	// MappedFor is how long the attributes of a memory-mapped file may be cached. It is also the
+	// minimum interval between two forced writebacks of the file.
 	MappedFor = time.Second / 2
 )
 
-// stored notes that the kernel has written back what begins at off.
+// stored records that the kernel has written back mapped pages starting at off.
 func (m *mappedFiles) stored(ino meta.Ino, off uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -58,8 +61,9 @@ func (m *mappedFiles) has(ino meta.Ino) bool {
 	return ok
 }
 
-// Mapped returns the part of a file that the kernel is to be asked for before somebody is told how old the file is: from and to are equal if none.
-// It is not named again for a moment.
+// Mapped returns the byte range of a memory-mapped file that the kernel must write back before the
+// file's timestamps are reported. The range is empty (from == to) if there is none. A file's range
+// is returned at most once per MappedFor.
 func (fs *FS) Mapped(ino meta.Ino) (from, to uint64) {
 	return fs.mappedFiles.due(ino, fs.cfg.Now)
 }

@@ -12,7 +12,8 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// Only files to which programs have stored through maps are asked for, from the first page on that was stored to, and now and then.
+// TestMappedFilesAreFlushedPeriodically checks that Mapped returns a range only for files that were
+// written through a mapping, starting at the lowest written page, and at most once per MappedFor.
 func TestMappedFilesAreFlushedPeriodically(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fs, _ := newFS(t, 1<<30)
@@ -38,7 +39,7 @@ func TestMappedFilesAreFlushedPeriodically(t *testing.T) {
 		asked(3*record.BlockSize, 7*record.BlockSize)
 		from, to := fs.Mapped(a.Ino)
 		require.Equal(t, from, to)
-		time.Sleep(MappedFor) // of the test's own clock
+		time.Sleep(MappedFor) // advances the fake clock of synctest
 		asked(3*record.BlockSize, 7*record.BlockSize)
 	})
 }

@@ -53,7 +53,7 @@ func (c *metaCache) putDirent(id nameID, d meta.Dirent)   { cachePut(&c.mu, c.na
 func (c *metaCache) deleteInode(ino meta.Ino)             { cacheDelete(&c.mu, c.inodes, ino) }
 func (c *metaCache) deleteChunk(id chunkID)               { cacheDelete(&c.mu, c.chunks, id) }
 
-// remember puts an entry into a bounded cache; some other entry makes room.
+// cachePut inserts an entry into m. If m is full, it first evicts an arbitrary entry.
 func cachePut[K comparable, V any](mu *sync.Mutex, m map[K]V, k K, v V) {
 	mu.Lock()
 	defer mu.Unlock()

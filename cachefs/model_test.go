@@ -21,14 +21,15 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// slowLog is a log with a state in memory that applies records when it is told to, and refuses some.
+// slowLog is an in-memory log and state. It applies records only on request, and can reject an
+// append.
 type slowLog struct {
 	t       *testing.T
 	keys    *seal.Keys
 	pending []*record.Record
 	applied func([]*record.Record)
-	refuse  bool // the next record
-	reads   int  // of blocks
+	refuse  bool // reject the next record
+	reads   int  // number of blocks read
 
 	values map[string][]byte
 	blocks map[blockID]overBlock
@@ -123,7 +124,7 @@ func (l *slowLog) applyOp(o *record.BlockOp) {
 	}
 }
 
-// openSlow opens a file system on a slowLog, sealed or not.
+// openSlow opens a file system on a slowLog, with or without encryption.
 func openSlow(t *testing.T, sealed bool) (*FS, *slowLog) {
 	log := &slowLog{t: t, values: map[string][]byte{}, blocks: map[blockID]overBlock{}}
 	if sealed {
@@ -141,19 +142,19 @@ func openSlow(t *testing.T, sealed bool) (*FS, *slowLog) {
 
 const modelSize = 5 << 18
 
-// modelFile is a file and what must be in it.
+// modelFile pairs a file with its expected contents.
 type modelFile struct {
 	ino  meta.Ino
 	want []byte
 }
 
-// step does something to the file, and to the model if it was done.
+// step performs a random operation on the file, and mirrors it in the model if it succeeds.
 func (f *modelFile) step(fs *FS, r *rand.Rand, noise *rand.ChaCha8) error {
 	size := uint64(len(f.want))
 	off, n := r.Uint64N(modelSize), r.Uint64N([]uint64{100, 5000, 300_000}[r.IntN(3)])
 	switch r.IntN(4) {
 	case 0, 1:
-		off = min(size, modelSize-1) // the end, as of a log
+		off = min(size, modelSize-1) // append, as to a log file
 	case 2:
 		off -= off % record.BlockSize
 		n = record.BlockSize * (1 + r.Uint64N(record.ChunkBlocks))
@@ -166,7 +167,8 @@ func (f *modelFile) step(fs *FS, r *rand.Rand, noise *rand.ChaCha8) error {
 		}
 		clear(f.want[min(off, size):min(off+n, size)])
 	case 1:
-		off %= []uint64{1, 2000, modelSize}[r.IntN(3)] // small files are kept in another way, until they grow
+		// Include small sizes, because small files are stored inline until they grow.
+		off %= []uint64{1, 2000, modelSize}[r.IntN(3)]
 		if _, err := fs.SetAttr(&Caller{}, f.ino, SetAttr{Size: &off}); err != nil {
 			return err
 		}
@@ -181,7 +183,7 @@ func (f *modelFile) step(fs *FS, r *rand.Rand, noise *rand.ChaCha8) error {
 		}
 		f.want = append(f.want, make([]byte, max(size, off+uint64(done))-size)...)
 		copy(f.want[off:], data[:done])
-		clear(data) // whoever reads it now reads something else
+		clear(data) // exposes any later use of the caller's buffer
 	}
 	return nil
 }
@@ -200,7 +202,8 @@ func (f *modelFile) check(t *testing.T, fs *FS) {
 	}
 }
 
-// Files are what was written to them in pieces of any size, whatever the log has applied meanwhile, and whatever it has refused.
+// TestContentIsWhatWasWritten checks file contents after writes of random sizes, while the log
+// applies records at random times and rejects some of them.
 func TestContentIsWhatWasWritten(t *testing.T) {
 	for _, sealed := range []bool{true, false} {
 		seed := rand.Uint64()
@@ -233,7 +236,8 @@ func TestContentIsWhatWasWritten(t *testing.T) {
 	}
 }
 
-// Who appends in small pieces reads nothing, although every piece but the first of a block changes a block that is sealed.
+// TestSmallAppendsReadNothing checks that small appends never read from the store, although most of
+// them modify a block that is already encrypted and applied.
 func TestSmallAppendsReadNothing(t *testing.T) {
 	fs, log := openSlow(t, true)
 	a, err := fs.Create(&Caller{}, meta.Root, "log", Node{Mode: syscall.S_IFREG | 0o644})

@@ -10,7 +10,8 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 )
 
-// Lookup finds a name in a directory and counts a reference of the kernel, which Forget gives back.
+// Lookup finds a name in a directory and counts a kernel reference to the inode. Forget releases
+// the reference.
 func (fs *FS) Lookup(parent meta.Ino, name string) (Attr, error) {
 	if len(name) > MaxName {
 		return Attr{}, syscall.ENAMETOOLONG
@@ -40,13 +41,13 @@ func (fs *FS) Lookup(parent meta.Ino, name string) (Attr, error) {
 	return fs.attr(ino, in), err
 }
 
-// link puts a name into a directory: dir is changed, and set by the caller.
+// link adds a name to a directory. It updates dir, which the caller must then store with setInode.
 func (c *change) link(parent meta.Ino, dir *meta.Inode, name string, ino meta.Ino, mode uint32) {
 	c.linkAt(parent, dir, name, ino, mode, c.counters.NextCookie)
 	c.counters.NextCookie++
 }
 
-// linkAt is link with a place in the listing, which must be free.
+// linkAt is like link but uses the given readdir cookie, which must be unused.
 func (c *change) linkAt(parent meta.Ino, dir *meta.Inode, name string, ino meta.Ino, mode uint32, cookie uint64) {
 	d := meta.Dirent{Ino: ino, Type: uint8(mode >> 12 & 15), Cookie: cookie}
 	c.set(meta.DirentKey(parent, name), d.Append(make([]byte, 0, 17)))
@@ -57,7 +58,7 @@ func (c *change) linkAt(parent meta.Ino, dir *meta.Inode, name string, ino meta.
 	dir.Mtime, dir.Ctime = c.now, c.now
 }
 
-// unlink takes a name out of a directory.
+// unlink removes a name from a directory.
 func (c *change) unlink(parent meta.Ino, dir *meta.Inode, name string, d meta.Dirent) {
 	c.delete(meta.DirentKey(parent, name))
 	c.delete(meta.CookieKey(parent, d.Cookie))
@@ -66,7 +67,8 @@ func (c *change) unlink(parent meta.Ino, dir *meta.Inode, name string, d meta.Di
 	dir.Mtime, dir.Ctime = c.now, c.now
 }
 
-// admitName refuses a new name that is too long, or that the disk has no room for. The caller holds no lock.
+// admitName rejects a new name if it is too long or the disk is full. The caller must not hold any
+// lock.
 func (fs *FS) admitName(name string) error {
 	if len(name) > MaxName {
 		return syscall.ENAMETOOLONG
@@ -74,7 +76,7 @@ func (fs *FS) admitName(name string) error {
 	return fs.cfg.Log.Room(0)
 }
 
-// checkFree is EEXIST if a directory has the name.
+// checkFree returns EEXIST if the directory already contains the name.
 func (v *view) checkFree(parent meta.Ino, name string) error {
 	_, err := v.dirent(parent, name)
 	if errors.Is(err, syscall.ENOENT) {
@@ -83,15 +85,18 @@ func (v *view) checkFree(parent meta.Ino, name string) error {
 	return cmp.Or[error](err, syscall.EEXIST)
 }
 
-// Node is what Create makes.
+// Node describes the inode that Create should create.
 type Node struct {
-	Mode   uint32 // type and permissions
-	Umask  uint32 // taken off the permissions, unless the directory has a default ACL; 0 where the kernel has done that
+	Mode uint32 // file type and permission bits
+	// Umask is removed from the permissions unless the directory has a default ACL. It is 0 if the
+	// kernel has already applied it.
+	Umask  uint32
 	Rdev   uint32
-	Target string // of a symlink
+	Target string // target of a symlink
 }
 
-// Create makes a file, directory, symlink or device, and counts a reference of the kernel. EEXIST if the name is taken.
+// Create creates a file, directory, symlink or special file, and counts a kernel reference to it.
+// It returns EEXIST if the name exists.
 func (fs *FS) Create(caller *Caller, parent meta.Ino, name string, n Node) (Attr, error) {
 	if err := fs.admitName(name); err != nil {
 		return Attr{}, err
@@ -127,8 +132,8 @@ func (fs *FS) Create(caller *Caller, parent meta.Ino, name string, n Node) (Attr
 	return fs.attr(ino, in), nil
 }
 
-// Tmpfile makes a file without a name (O_TMPFILE) in the file system of a directory, and counts a reference of the kernel. It goes when
-// the kernel forgets it, unless Link gives it a name.
+// Tmpfile creates an unnamed file (O_TMPFILE) as if in the directory parent, and counts a kernel
+// reference to it. The file is removed when the kernel forgets it, unless Link gives it a name.
 func (fs *FS) Tmpfile(caller *Caller, parent meta.Ino, n Node) (Attr, error) {
 	if err := fs.cfg.Log.Room(0); err != nil {
 		return Attr{}, err
@@ -154,7 +159,8 @@ func (fs *FS) Tmpfile(caller *Caller, parent meta.Ino, n Node) (Attr, error) {
 	return fs.attr(ino, in), nil
 }
 
-// newInode makes an inode with one link in dir, by the rules of set-group-ID directories and default ACLs.
+// newInode creates an inode with a link count of 1. It applies the set-group-ID bit and the default
+// ACL of the directory dir.
 func (c *change) newInode(parent meta.Ino, dir *meta.Inode, n Node) (meta.Ino, meta.Inode, error) {
 	ino, err := c.newIno()
 	if err != nil {
@@ -182,12 +188,12 @@ func (c *change) newInode(parent meta.Ino, dir *meta.Inode, n Node) (meta.Ino, m
 	return ino, in, nil
 }
 
-// answerIno is the answer of what makes an inode: its number.
+// encodeInoResponse encodes the saved response of an operation that creates or links an inode.
 func encodeInoResponse(ino meta.Ino) []byte {
 	return binary.LittleEndian.AppendUint64(nil, uint64(ino))
 }
 
-// AnswerIno reads a first answer of Create or Link: the inode.
+// AnswerIno decodes the inode number from the saved response of Create or Link.
 func AnswerIno(b []byte) (meta.Ino, bool) {
 	if len(b) != 8 {
 		return 0, false
@@ -195,14 +201,16 @@ func AnswerIno(b []byte) (meta.Ino, bool) {
 	return meta.Ino(binary.LittleEndian.Uint64(b)), true
 }
 
-// Link gives a file another name.
+// Link creates a hard link to a file.
 func (fs *FS) Link(caller *Caller, ino, parent meta.Ino, name string) (Attr, error) {
 	if err := fs.admitName(name); err != nil {
 		return Attr{}, err
 	}
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
-	if err := fs.endTruncate(ino); err != nil { // the mark of a file without a name is the only one, and goes here
+	// An unlinked file has a single orphan marker, which is deleted below. Any pending truncation
+	// depends on that marker and must finish first.
+	if err := fs.endTruncate(ino); err != nil {
 		return Attr{}, err
 	}
 	in, err := fs.view.inode(ino)
@@ -238,12 +246,12 @@ func (fs *FS) Link(caller *Caller, ino, parent meta.Ino, name string) (Attr, err
 	return fs.attr(ino, in), nil
 }
 
-// Unlink removes a name that is not a directory's.
+// Unlink removes a name that does not refer to a directory.
 func (fs *FS) Unlink(caller *Caller, parent meta.Ino, name string) error {
 	return fs.remove(caller, parent, name, false)
 }
 
-// Rmdir removes the name of an empty directory.
+// Rmdir removes an empty directory.
 func (fs *FS) Rmdir(caller *Caller, parent meta.Ino, name string) error {
 	return fs.remove(caller, parent, name, true)
 }
@@ -289,7 +297,8 @@ func removable(in *meta.Inode, wantDir bool) error {
 	return nil
 }
 
-// dropLink takes one link from an inode whose name in dir is gone. The last one leaves an orphan, until the kernel forgets it.
+// dropLink decrements the link count of an inode whose name was removed from dir. With no links
+// left, the inode is an orphan until the kernel forgets it.
 func (c *change) dropLink(ino meta.Ino, in *meta.Inode, dir *meta.Inode) {
 	in.Ctime = c.now
 	if in.Mode&syscall.S_IFMT == syscall.S_IFDIR {

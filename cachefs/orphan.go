@@ -7,27 +7,31 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 )
 
-// Remembered counts a reference that an answer gave (LOOKUP, CREATE, LINK, READDIRPLUS), where nobody can be asked.
+// AddKernelRef counts a reference that a LOOKUP, CREATE, LINK or READDIRPLUS response gave to the
+// kernel. It does nothing after AskKernel has been called.
 func (fs *FS) AddKernelRef(ino meta.Ino) {
 	fs.reaper.addRef(ino)
 }
 
-// Forget gives back n references of the kernel. When none is left, an inode without a name is removed.
+// Forget releases n kernel references. An unlinked inode is removed when no references remain.
 //
-// The kernel's counts are not kept here, since it can be asked (AskKernel): they would be memory for each file that it knows, they
-// would die with a process, and a Forget that was queued before the kernel looked the inode up again is not the last one.
+// After AskKernel, references are not counted and the kernel is queried instead. Counts would cost
+// memory for every cached file and would be lost in a restart. Also, a FORGET that was queued
+// before the kernel looked up the inode again does not release the last reference.
 func (fs *FS) Forget(ino meta.Ino, n uint64) {
 	fs.reaper.dropRefs(ino, n)
 }
 
-// AskKernel says how to ask the kernel whether it knows an inode. It is called before the first request is served. known may wait for
-// requests to be served.
+// AskKernel registers a function that reports whether the kernel still references an inode. It must
+// be called before the first request is served. known may block until other requests are served.
 func (fs *FS) AskKernel(known func(meta.Ino) bool) {
 	fs.reaper.setKnown(known)
 }
 
-// TookOver is AskKernel where the kernel knows inodes that another process told it. Unlinked files that it does not know any more are
-// removed in the background: a FORGET has no answer, so one that the other process had read is lost with it.
+// TookOver is like AskKernel, for a mount that another process served before. It also removes, in
+// the background, the unlinked files that the kernel no longer references. This is needed because
+// FORGET has no response, so a FORGET that the previous process read before it crashed is never
+// re-sent.
 func (fs *FS) TookOver(known func(meta.Ino) bool) {
 	fs.AskKernel(known)
 	fs.reaper.reapInherited()
@@ -46,7 +50,8 @@ func (fs *FS) removeOrphan(ino meta.Ino) error {
 	return err
 }
 
-// beforeGrowth returns the inode of a file that may be about to be larger: with nothing behind its end. fs.mu must be held.
+// beforeGrowth finishes a pending truncation if the file is about to grow to size, so that old data
+// cannot reappear. It returns the updated inode. fs.mu must be held.
 func (fs *FS) beforeGrowth(ino meta.Ino, in meta.Inode, size uint64) (meta.Inode, error) {
 	if size <= in.Size || !fs.unfinished[ino] {
 		return in, nil
@@ -57,7 +62,7 @@ func (fs *FS) beforeGrowth(ino meta.Ino, in meta.Inode, size uint64) (meta.Inode
 	return fs.view.inode(ino)
 }
 
-// endTruncate frees what an unfinished truncation has left behind the end of a file. fs.mu must be held.
+// endTruncate frees the chunks that an unfinished truncation left past EOF. fs.mu must be held.
 func (fs *FS) endTruncate(ino meta.Ino) error {
 	if !fs.unfinished[ino] {
 		return nil
@@ -69,8 +74,9 @@ func (fs *FS) endTruncate(ino meta.Ino) error {
 	return err
 }
 
-// finishOrphans ends what another process began: truncations always, removals only of another session, because files of this one
-// may still be open. What finds no space is ended later.
+// finishOrphans completes the work of a previous process. It always finishes truncations. It
+// removes unlinked files only in a new session, because otherwise they may still be open. Work that
+// fails with ENOSPC is retried later.
 func (fs *FS) finishOrphans() error {
 	kinds, err := fs.orphans()
 	if err != nil {
@@ -103,7 +109,7 @@ func (fs *FS) finishOrphans() error {
 	return nil
 }
 
-// orphans lists what is to be removed or cut.
+// orphans returns the inodes whose removal or truncation is pending.
 func (fs *FS) orphans() (map[meta.Ino]meta.OrphanKind, error) {
 	fs.mu.RLock()
 	defer fs.mu.RUnlock()

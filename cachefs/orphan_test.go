@@ -11,8 +11,9 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 )
 
-// After a take-over, the kernel is asked before an unlinked file is removed: it may have forgotten one that no FORGET came for, and it
-// may know one for which more FORGETs came than this process has counted.
+// TestTookOver checks that, after a takeover, the kernel is queried before an unlinked file is
+// removed. The kernel may have dropped a file whose FORGET was lost, and it may still reference a
+// file although this process has seen more FORGETs than lookups.
 func TestTookOver(t *testing.T) {
 	log := &recordingLog{}
 	fs, err := Open(t.Context(), Config{Log: log, State: log, Epoch: 1, Incarnation: 1, Session: 7, Size: 1 << 30,
@@ -27,7 +28,7 @@ func TestTookOver(t *testing.T) {
 		return a.Ino
 	}
 	open, forgotten := unlinked("open"), unlinked("forgotten")
-	clear(fs.reaper.lookups) // what the other process had counted
+	clear(fs.reaper.lookups) // the previous process's counts are lost
 	asked := make(chan meta.Ino, 10)
 	knows := map[meta.Ino]bool{open: true}
 	fs.TookOver(func(ino meta.Ino) bool {
@@ -36,7 +37,7 @@ func TestTookOver(t *testing.T) {
 	})
 	require.ElementsMatch(t, []meta.Ino{open, forgotten}, []meta.Ino{<-asked, <-asked})
 	fs.AddKernelRef(open)
-	fs.Forget(open, 5) // what was forgotten before it was looked up again
+	fs.Forget(open, 5) // a FORGET from before the latest lookup
 	require.Equal(t, open, <-asked)
 	fs.Close()
 	_, err = fs.Attr(open)

@@ -9,11 +9,12 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// overlay holds what was appended to the log and is not in the store yet: newest value by key, newest content by block.
+// overlay holds the changes that were appended to the log but are not in the store yet: the newest
+// value of each key and the newest data of each block.
 type overlay struct {
 	keys   *btree.BTreeG[overKey]
-	blocks map[blockID]overBlock       // of small writes
-	runs   map[record.BlobID][]overRun // of large ones
+	blocks map[blockID]overBlock       // small writes, indexed per block
+	runs   map[record.BlobID][]overRun // large writes, indexed per operation
 }
 
 type overKey struct {
@@ -29,17 +30,18 @@ type blockID struct {
 }
 
 type overBlock struct {
-	data []byte // record.BlockSize bytes as they are in the record, never changed
+	data []byte // record.BlockSize bytes, shared with the record and immutable
 	seal *record.Seal
 }
 
-// overRun is what a large operation writes. Its blocks are not kept one by one: that would be a twelfth of what such a write costs.
+// overRun is a large write in the overlay. Indexing its blocks individually would take a twelfth of
+// the write's total cost.
 type overRun struct {
 	seq record.Seq
 	op  *record.BlockOp
 }
 
-// runBlocks is how many blocks make a run.
+// runBlocks is the number of blocks from which a write is stored as an overRun.
 const runBlocks = 32
 
 func newOverlay() overlay {
@@ -52,7 +54,7 @@ func (o *overlay) get(key []byte) (value []byte, deleted, ok bool) {
 	return e.value, e.deleted, ok
 }
 
-// add takes in a record that the log has taken.
+// add inserts a record that was appended to the log.
 func (o *overlay) add(r *record.Record) {
 	seq := r.Name.Seq
 	for i := range r.Muts {
@@ -72,7 +74,7 @@ func (o *overlay) add(r *record.Record) {
 	}
 }
 
-// block is the newest content of a block, if it is here.
+// block returns the newest data of a block, if the overlay has any.
 func (o *overlay) block(id blockID) (overBlock, bool) {
 	b, ok := o.blocks[id]
 	for _, r := range o.runs[id.blob] {
@@ -83,10 +85,11 @@ func (o *overlay) block(id blockID) (overBlock, bool) {
 	return b, ok
 }
 
-// older tells which of two writes to a block came first: a record may write to it twice.
+// older reports whether the write with seal a precedes the write with seal b. It also compares N,
+// because one record may write the same block twice.
 func older(a, b *record.Seal) bool { return a.Seq < b.Seq || a.Seq == b.Seq && a.N < b.N }
 
-// drop removes what the store has now, unless something newer has replaced it.
+// drop removes the entries of an applied record, except those that a newer record has replaced.
 func (o *overlay) drop(r *record.Record) {
 	seq := r.Name.Seq
 	for i := range r.Muts {

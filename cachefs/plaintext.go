@@ -9,19 +9,20 @@ import (
 	"github.com/remora-storage/remora/cachefs/seal"
 )
 
-// plain is what blocks of an operation are before they are sealed. Whole blocks are sealed out of the caller's buffer, so that nobody
-// copies them; a block that is written in part is put together in a buffer of its own, an edge.
+// plaintext holds blocks of a write operation before encryption. Whole blocks are encrypted
+// directly from the caller's buffer, which avoids a copy. A partially written block, called an
+// edge, is assembled in a separate buffer.
 type plaintext struct {
-	op    int    // of the record
-	first uint32 // block of the operation
-	data  []byte // whole blocks
-	edge  bool   // one block, and the buffer is ours
+	op    int    // index into the record's operations
+	first uint32 // first block, relative to the operation
+	data  []byte // a whole number of blocks
+	edge  bool   // data is a single block in a buffer from FS.edges
 }
 
-// written is what this change writes to a block, nil if it does not.
+// written returns the data that this change writes to a block, or nil if there is none.
 func (c *change) written(id blockID) []byte {
 	for _, part := range slices.Backward(c.plaintext) {
-		if part.op >= len(c.rec.Ops) { // of the operation that is being put together
+		if part.op >= len(c.rec.Ops) { // this part's operation is still being built
 			continue
 		}
 		o := &c.rec.Ops[part.op]
@@ -32,8 +33,8 @@ func (c *change) written(id blockID) []byte {
 	return nil
 }
 
-// seal seals the blocks that this change writes into the record. A change that the log refused used up its nonces: the next one, which
-// gets the same seq, goes on behind them.
+// seal encrypts the blocks of this change into the record. If the log rejected the previous
+// attempt, that attempt consumed nonces under the same seq, so numbering continues after them.
 func (c *change) seal() error {
 	n := int(c.fs.nonces)
 	c.rec.SealN = uint16(n)
@@ -60,7 +61,7 @@ func (c *change) seal() error {
 
 func (c *change) sealPart(part *plaintext) error {
 	n := len(part.data) / record.BlockSize
-	if n == 1 { // which most have: there is nothing to do at a time
+	if n == 1 { // the common case, with nothing to parallelize
 		return c.sealBlocks(part, 0, 1)
 	}
 	return seal.InParts(n, func(from, to int) error { return c.sealBlocks(part, from, to) })
@@ -72,7 +73,9 @@ func (c *change) sealBlocks(part *plaintext, from, to int) error {
 		at := (int(part.first) + k) * record.BlockSize
 		end := at + record.BlockSize
 		if k+1 < to {
-			end += seal.Spare // the next block is sealed into its place after this one
+			// The next block's space can serve as scratch space, because that block is encrypted
+			// afterward.
+			end += seal.Spare
 		}
 		if err := keys.Block(&o.Seals[int(part.first)+k], o.Data[at:end], part.data[k*record.BlockSize:][:record.BlockSize]); err != nil {
 			return err
@@ -81,14 +84,15 @@ func (c *change) sealBlocks(part *plaintext, from, to int) error {
 	return nil
 }
 
-// maxEdges bounds the blocks that edges keeps, 4 KiB each.
+// maxEdges is the maximum number of 4 KiB blocks in the edges cache.
 const maxEdges = 32
 
-// edges keeps what was written to blocks in part, as it was before it was sealed: whoever appends to a file in small pieces, as databases
-// do to their logs, writes to the same block again and again, and needs what is in it. Guarded by FS.mu, held for writing.
+// edges caches the plaintext of partially written blocks. Small appends, such as those to a
+// database log, modify the same block repeatedly and need its current contents each time. The cache
+// is guarded by FS.mu, held for writing.
 type edges struct {
 	blocks []edge
-	next   int // to be forgotten, when there are too many
+	next   int // index of the entry to evict when the cache is full
 	spare  [][]byte
 }
 
@@ -97,7 +101,7 @@ type edge struct {
 	data []byte
 }
 
-// buffer is room for a block; it may hold anything.
+// buffer returns a block-sized buffer with undefined contents.
 func (e *edges) buffer() []byte {
 	if n := len(e.spare); n > 0 {
 		b := e.spare[n-1]
@@ -116,7 +120,8 @@ func (e *edges) get(id blockID) []byte {
 	return nil
 }
 
-// take takes in a change that the log has taken: its edges are kept, and what it replaces is forgotten.
+// take updates the cache for a change that was appended to the log. It drops the blocks that the
+// change overwrites and keeps the change's partial blocks.
 func (e *edges) take(c *change) {
 	parts := c.plaintext
 	for i := range c.rec.Ops {

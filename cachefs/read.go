@@ -9,7 +9,8 @@ import (
 	"github.com/remora-storage/remora/cachefs/store"
 )
 
-// Read reads into dst from off and returns how much there was before the end of the file. dst beyond that may be overwritten.
+// Read reads into dst starting at off, and returns the number of bytes read before EOF. The rest of
+// dst may be overwritten.
 func (fs *FS) Read(caller *Caller, ino meta.Ino, off uint64, dst []byte) (int, error) {
 	for f := (fetcher{fs: fs, io: caller.IO}); ; {
 		n, err := fs.read(ino, off, dst)
@@ -36,8 +37,9 @@ func (fs *FS) read(ino meta.Ino, off uint64, dst []byte) (int, error) {
 		if missingErr == nil {
 			return n, nil
 		}
-		// The block does not fit the seal that we saw: it has been written meanwhile, and the next look finds another seal or
-		// the overlay; or it is damaged, and the next look finds the same.
+		// A checksum mismatch has two possible causes. If the block was overwritten concurrently,
+		// the retry finds a new seal or finds the block in the overlay. If the block is corrupt,
+		// the retry finds the same seal.
 		at := missingErr.at
 		if !errors.Is(missingErr, store.ErrStale) || seen != nil && at.Blob == seen.Blob && at.First == seen.First && sameSeals(at.Seals, seen.Seals) {
 			return 0, missingErr
@@ -58,15 +60,16 @@ func sameSeals(a, b []record.Seal) bool {
 	return true
 }
 
-// plan is where the bytes of a read come from: copied already, or to be read from the store.
+// plan lists the blocks that a read must still load after FS.mu is released.
 type plan struct {
 	pieces []piece
-	holes  span // from the first hole to the end of the last
+	holes  span // from the start of the first hole to the end of the last hole
 	err    error
 }
 
-// piece is a run of blocks in the store, or one of the overlay, and where they go: into dst at once if they fit, else through a
-// buffer from skip on.
+// piece is a run of blocks in the store, or a single block in the overlay, with its destination.
+// Whole blocks are read directly into dst. A partial block is read into a buffer and copied from
+// offset skip.
 type piece struct {
 	id   chunkID
 	at   store.Extent
@@ -75,7 +78,8 @@ type piece struct {
 	skip int
 }
 
-// planRead copies what the inode has and locates the rest. fs.mu must be held.
+// planRead copies inline data, zeroes holes and locates all other blocks of a read. fs.mu must be
+// held.
 func (fs *FS) planRead(ino meta.Ino, off uint64, dst []byte) (*plan, int, error) {
 	in, err := fs.view.regular(ino)
 	if err != nil || off >= in.Size {
@@ -111,7 +115,7 @@ func (fs *FS) planRead(ino meta.Ino, off uint64, dst []byte) (*plan, int, error)
 	return p, len(dst), p.err
 }
 
-// chunk plans the reading of dst from off in a chunk.
+// chunk plans a read into dst from offset off within one chunk.
 func (p *plan) chunk(fs *FS, id chunkID, ch *meta.Chunk, off uint64, dst []byte) {
 	start := id.index * record.ChunkSize
 	if ch.Blob == 0 {
@@ -135,7 +139,7 @@ func (p *plan) chunk(fs *FS, id chunkID, ch *meta.Chunk, off uint64, dst []byte)
 	}
 }
 
-// hole reads dst, which is at off in the file and in a hole.
+// hole zeroes dst, which corresponds to a hole at file offset off.
 func (p *plan) hole(off uint64, dst []byte) {
 	clear(dst)
 	if p.holes.to == 0 {
@@ -144,7 +148,8 @@ func (p *plan) hole(off uint64, dst []byte) {
 	p.holes.to = off + uint64(len(dst))
 }
 
-// run counts the blocks from first on that come from the store in one piece; a block of the overlay is a piece of its own.
+// run returns the number of consecutive blocks, starting at first, that can be read from the store
+// at once. A block in the overlay forms a run of length 1.
 func (v *view) run(ch *meta.Chunk, first, most uint32) uint32 {
 	n := uint32(0)
 	for n < most && ch.Blocks.Has(first+n) {
@@ -156,7 +161,8 @@ func (v *view) run(ch *meta.Chunk, first, most uint32) uint32 {
 	return n
 }
 
-// blocks plans the reading of a run of blocks, from the overlay if it has the first of them. dst begins skip bytes into it.
+// blocks plans the read of a run of blocks, from the overlay if the first block is there. dst
+// starts skip bytes into the run.
 func (p *plan) blocks(fs *FS, id chunkID, blob record.BlobID, first, count uint32, skip int, dst []byte) {
 	if over, ok := fs.view.over.block(blockID{blob, first}); ok {
 		p.pieces = append(p.pieces, piece{over: &over, dst: dst, skip: skip})
@@ -170,7 +176,8 @@ func (p *plan) blocks(fs *FS, id chunkID, blob record.BlobID, first, count uint3
 	p.pieces = append(p.pieces, piece{id: id, at: e, dst: dst, skip: skip})
 }
 
-// fill reads and opens what was planned, or says what is lacking for that.
+// fill reads and decrypts the planned pieces. It returns an error for the first piece that is
+// unreadable.
 func (p *plan) fill(fs *FS) *missingBlocksError {
 	for i := range p.pieces {
 		pc := &p.pieces[i]

@@ -10,26 +10,27 @@ import (
 	"github.com/remora-storage/remora/cachefs/store"
 )
 
-// Image is a volume as it was at one moment. The methods are those of store.Store.
+// Image is a volume at one point in time. Its methods behave like those of store.Store.
 type Image interface {
 	Get(key []byte) ([]byte, bool, error)
 	Scan(lower, upper []byte, visit func(key, value []byte) error) error
 	ExportTo(w store.Want, old store.Content) (store.Content, error)
 }
 
-// ReadOnly returns the file system of an image, for one goroutine and for the methods that change nothing.
-// It is cheap to make, and is not closed.
+// ReadOnly returns a file system that reads from an image. Only methods that do not modify the
+// volume may be called, and only from one goroutine. It is cheap to create and must not be closed.
 func ReadOnly(im Image, keys *seal.Keys) *FS {
 	fs := unopened(Config{State: &imageState{im, keys, map[record.BlobID]chunkID{}}, Keys: keys, Now: time.Now})
 	fs.reaper.retry.Stop()
 	return fs
 }
 
-// imageState is an Image as a State.
+// imageState adapts an Image to the State interface.
 type imageState struct {
 	Image
-	keys   *seal.Keys
-	chunks map[record.BlobID]chunkID // whose rows were read: an image finds content by its chunk
+	keys *seal.Keys
+	// chunks maps blobs back to the chunks that were read, because an Image looks up data by chunk.
+	chunks map[record.BlobID]chunkID
 }
 
 func (s *imageState) Get(key []byte) ([]byte, bool, error) {

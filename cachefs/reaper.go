@@ -98,7 +98,8 @@ func (r *reaper) reapInherited() {
 	})
 }
 
-// named notes whether an inode has a name. Inodes without one go when the kernel forgets them.
+// setLinked records whether an inode has a name. Inodes without a name are removed when the kernel
+// forgets them.
 func (r *reaper) setLinked(ino meta.Ino, has bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -109,7 +110,8 @@ func (r *reaper) setLinked(ino meta.Ino, has bool) {
 	}
 }
 
-// reaper removes orphans that the kernel has forgotten, until Close. What finds no space on the disk is tried again.
+// run removes the orphans that the kernel has forgotten, until the reaper is closed. It retries
+// work that failed because the disk was full.
 func (r *reaper) run() {
 	var run reapRun
 	for {
@@ -134,7 +136,8 @@ func (r *reaper) run() {
 	}
 }
 
-// later has a file cut, or removed, that could not be now for want of space on the disk: what it frees may be what others wait for.
+// retryLater schedules another attempt to remove or truncate a file after the disk was full. Other
+// writers may be waiting for the space that this would free.
 func (r *reaper) retryLater(ino meta.Ino, remove bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -150,7 +153,7 @@ func (r *reaper) takeDeferred() map[meta.Ino]bool {
 	return deferred
 }
 
-// cutOne ends a truncation.
+// truncateOne finishes an interrupted truncation.
 func (r *reaper) truncateOne(ino meta.Ino) {
 	r.fs.mu.Lock()
 	err := r.fs.endTruncate(ino)
@@ -158,18 +161,19 @@ func (r *reaper) truncateOne(ino meta.Ino) {
 	r.handleResult(ino, false, err)
 }
 
-// reapOne removes an inode that has no name, unless the kernel knows it.
+// reapOne removes an unlinked inode unless the kernel still references it.
 func (r *reaper) reapOne(ino meta.Ino) {
 	r.mu.Lock()
 	known := r.known
 	r.mu.Unlock()
 	if known != nil && known(ino) {
-		return // it will forget it later
+		return // the kernel will send a FORGET later
 	}
 	r.handleResult(ino, true, r.fs.removeOrphan(ino))
 }
 
-// reaping takes the result of what is done in the background.
+// handleResult handles the outcome of a background removal or truncation. It schedules a retry
+// after ENOSPC and logs other errors.
 func (r *reaper) handleResult(ino meta.Ino, remove bool, err error) {
 	switch {
 	case err == nil, errors.Is(err, syscall.ESTALE):
@@ -181,8 +185,9 @@ func (r *reaper) handleResult(ino meta.Ino, remove bool, err error) {
 	}
 }
 
-// While a tree is deleted, the reaper lets orphans gather for reapPause: to wake it for each one costs more
-// than the removal. It does not for a few files, nor where the next write may need their space.
+// While a directory tree is being deleted, the reaper lets orphans accumulate for reapPause,
+// because waking up for each one costs more than the removal. It does not pause before longReapRun
+// orphans have arrived, or when the next write may need their space.
 const (
 	reapPause   = 10 * time.Millisecond
 	longReapRun = 32
@@ -190,7 +195,7 @@ const (
 
 func (s Statfs) halfFree() bool { return s.Avail > s.Size/2 && s.Files < s.Inodes/2 }
 
-// reapRun counts orphans that come in quick succession.
+// reapRun counts orphans that arrive in quick succession.
 type reapRun struct {
 	length int
 	last   time.Time

@@ -7,14 +7,14 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 )
 
-// Flags of Rename, as renameat2(2).
+// Flags for Rename, with the values of renameat2(2).
 const (
 	RenameNoReplace = 1
 	RenameExchange  = 2
 	RenameWhiteout  = 4
 )
 
-// place is one end of a rename.
+// renameEnd is the source or the destination of a rename.
 type renameEnd struct {
 	parent meta.Ino
 	name   string
@@ -42,7 +42,8 @@ func (v *view) renameEnd(parent meta.Ino, name string) (renameEnd, error) {
 
 func (p *renameEnd) isDir() bool { return p.in.Mode&syscall.S_IFMT == syscall.S_IFDIR }
 
-// dirs holds the one or two directories of a rename, so that both ends change the same copy.
+// dirs holds the one or two directories of a rename, so that a rename within one directory modifies
+// a single inode value.
 type dirs map[meta.Ino]*meta.Inode
 
 func (v *view) directories(inos ...meta.Ino) (dirs, error) {
@@ -59,9 +60,10 @@ func (v *view) directories(inos ...meta.Ino) (dirs, error) {
 	return ds, nil
 }
 
-// Rename moves a name over another, or exchanges the two; with RenameWhiteout the old name stays, as a whiteout. A longer name needs room
-// on the disk, and so does a whiteout; others do not, for the sake of those who replace a file by a new one. The kernel has made sure that no
-// directory moves into itself.
+// Rename moves a name, replacing the destination, or exchanges two names. With RenameWhiteout, a
+// whiteout replaces the old name. Only a longer name or a whiteout requires free disk space, so
+// that applications can still replace a file atomically on a full disk. The kernel has already
+// checked that no directory is moved into itself.
 func (fs *FS) Rename(caller *Caller, parent meta.Ino, name string, newParent meta.Ino, newName string, flags uint32) error {
 	if flags&^(RenameNoReplace|RenameExchange|RenameWhiteout) != 0 || flags&RenameExchange != 0 && flags != RenameExchange {
 		return syscall.EINVAL
@@ -93,7 +95,7 @@ func (fs *FS) Rename(caller *Caller, parent meta.Ino, name string, newParent met
 	case flags&RenameNoReplace != 0 && to.exists:
 		return syscall.EEXIST
 	case to.exists && from.d.Ino == to.d.Ino:
-		return nil // two names of one file: POSIX says that nothing happens
+		return nil // POSIX specifies a no-op if both names refer to the same file
 	}
 	c := fs.begin(caller)
 	if flags&RenameExchange != 0 {
@@ -117,9 +119,11 @@ func (c *change) replace(ds dirs, from, to *renameEnd, whiteout bool) error {
 	}
 	c.unlink(from.parent, ds[from.parent], from.name, from.d)
 	switch {
-	case to.exists: // the name was there all the time: whoever lists the directory sees it once
+	// The destination keeps its cookie, so a concurrent listing sees the name exactly once.
+	case to.exists:
 		c.linkAt(to.parent, ds[to.parent], to.name, from.d.Ino, from.in.Mode, to.d.Cookie)
-	case to.parent == from.parent && !whiteout: // at a new place, a listing that renames what it shows would never end
+	// Keep the source's cookie. Otherwise, a listing that renames each entry would never end.
+	case to.parent == from.parent && !whiteout:
 		c.linkAt(to.parent, ds[to.parent], to.name, from.d.Ino, from.in.Mode, from.d.Cookie)
 	default:
 		c.link(to.parent, ds[to.parent], to.name, from.d.Ino, from.in.Mode)
@@ -131,8 +135,9 @@ func (c *change) replace(ds dirs, from, to *renameEnd, whiteout bool) error {
 	return nil
 }
 
-// whiteout puts at the place of a name that has moved away what says to overlayfs that the layers below have no such name: a character device
-// 0:0, which nobody can open. The name was there all the time, so it keeps its place in a listing.
+// whiteout creates an overlayfs whiteout (a character device 0:0) under the old name of a renamed
+// file. A whiteout hides that name in lower layers. The name exists throughout, so it keeps its
+// readdir cookie.
 func (c *change) whiteout(dir *meta.Inode, p *renameEnd) error {
 	ino, in, err := c.newInode(p.parent, dir, Node{Mode: syscall.S_IFCHR})
 	if err != nil {
@@ -152,7 +157,7 @@ func (c *change) exchange(ds dirs, a, b *renameEnd) {
 	c.moved(ds, b, a.parent)
 }
 
-// moved writes the inode of p, whose name is now in another directory.
+// moved updates and stores the inode of p after its name has moved to newParent.
 func (c *change) moved(ds dirs, p *renameEnd, newParent meta.Ino) {
 	p.in.Ctime = c.now
 	if p.isDir() && p.parent != newParent {

@@ -12,7 +12,8 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 )
 
-// listed lists the root one name at a time and calls do after each.
+// listed lists the root directory one entry at a time, calls do after each entry, and returns how
+// often each name appeared.
 func listed(t *testing.T, fs *FS, do func(name string)) map[string]int {
 	t.Helper()
 	seen := map[string]int{}
@@ -32,7 +33,8 @@ func listed(t *testing.T, fs *FS, do func(name string)) map[string]int {
 	return seen
 }
 
-// A listing ends although each name that it shows is renamed and renamed back, and it shows a name that is replaced meanwhile once.
+// TestRenameKeepsDirectoryPosition checks that a listing ends even if every listed entry is renamed
+// and renamed back, and that a name that is replaced during the listing appears once.
 func TestRenameKeepsDirectoryPosition(t *testing.T) {
 	log := &recordingLog{}
 	fs, err := Open(t.Context(), Config{Log: log, State: log, Epoch: 1, Incarnation: 1, Session: 7, Size: 1 << 30,
@@ -66,8 +68,8 @@ func TestRenameKeepsDirectoryPosition(t *testing.T) {
 	}))
 }
 
-// A whiteout takes the place of what was moved away, in the same record: its name is there all the time, and a death in between leaves neither
-// two names nor none.
+// TestRenameLeavesWhiteout checks that the whiteout is created in the same record as the rename.
+// The old name thus exists at all times, and a crash cannot leave the rename half done.
 func TestRenameLeavesWhiteout(t *testing.T) {
 	fs, log := newFS(t, 1<<20)
 	dir, err := fs.Create(&Caller{}, meta.Root, "dir", Node{Mode: syscall.S_IFDIR | 0o755})

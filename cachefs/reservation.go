@@ -13,26 +13,28 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// promise is the space that fallocate has given to a file: nobody else gets it. Blocks get content later, which costs nothing more then, so only
-// what has none counts beside the content.
+// reservation is the space that fallocate has set aside for a file. Writing to a reserved block
+// needs no additional space, so only reserved blocks without data count as used, in addition to the
+// file's data.
 //
-// A record has no place for it that older replicas would take, except one: it is kept as an extended attribute of the root directory that nobody
-// can set or see, one for each file that was promised something. Its value are the runs alone. How many of their blocks are empty is counted when
-// the volume is opened, so that an owner of an older version, which knows nothing of it, breaks nothing but the promise.
+// Older replicas would reject a new kind of key, so each reservation is stored as a hidden extended
+// attribute of the root directory. The value holds only the block ranges. The number of unwritten
+// blocks is recomputed when the volume is opened, so an older owner that ignores reservations can
+// violate them but cannot corrupt the accounting.
 type reservation struct {
-	runs      []run // in order, apart from each other
+	runs      []run // sorted, and neither overlapping nor adjacent
 	unwritten uint64
 }
 
-// run is [from, to) in blocks of a file.
+// run is the range [from, to) of a file's blocks.
 type run struct{ from, to uint64 }
 
 const (
 	reservationPrefix = "remora.promised."
-	maxRuns           = 2048 // of a promise: 32 KiB
+	maxRuns           = 2048 // runs per reservation, which encode to 32 KiB
 )
 
-// isPromise tells whether an extended attribute is a promise.
+// isReservation reports whether name is the hidden extended attribute of a reservation.
 func isReservation(name string) bool { return strings.HasPrefix(name, reservationPrefix) }
 
 func reservationKey(ino meta.Ino) []byte {
@@ -62,18 +64,18 @@ func decodeRuns(b []byte) ([]run, error) {
 	return runs, nil
 }
 
-// has tells whether a block was promised.
+// has reports whether a block is reserved.
 func (p *reservation) has(block uint64) bool {
 	i, _ := slices.BinarySearchFunc(p.runs, block, func(r run, b uint64) int {
 		if r.to <= b {
 			return -1
 		}
-		return 1 // the first that ends behind it
+		return 1 // find the first run that ends after the block
 	})
 	return i < len(p.runs) && p.runs[i].from <= block
 }
 
-// with returns the runs with r, or without it.
+// with returns the reservation's runs with r added if in is true, or with r removed otherwise.
 func (p *reservation) with(r run, in bool) []run {
 	var runs []run
 	for _, o := range p.runs {
@@ -98,13 +100,14 @@ func (p *reservation) with(r run, in bool) []run {
 	return runs
 }
 
-// promised is what a change leaves of a file's promise.
+// reservationChange is a file's reservation as modified by a change.
 type reservationChange struct {
 	ino meta.Ino
 	reservation
 }
 
-// promise returns the newest promise to a file, this change included; nil if there is none. A file without one costs no more than a look.
+// reservation returns a file's newest reservation, including this change's modifications, or nil if
+// there is none. For files without a reservation, it costs one map lookup.
 func (c *change) reservation(ino meta.Ino) *reservation {
 	for i := range c.reservations {
 		if c.reservations[i].ino == ino {
@@ -119,20 +122,21 @@ func (c *change) reservation(ino meta.Ino) *reservation {
 	return &c.reservations[len(c.reservations)-1].reservation
 }
 
-// startPromised says whether a file was promised its first block. Small content goes there then: inline it
-// would need room beside the promise.
+// firstBlockReserved reports whether block 0 of a file is reserved. If so, small files use that
+// block, because inline data would need space in addition to the reservation.
 func (c *change) firstBlockReserved(ino meta.Ino) bool {
 	p := c.reservation(ino)
 	return p != nil && p.has(0)
 }
 
-// spend counts blocks of a promise that get content, or lose it if n is negative.
+// consumeReserved accounts for n reserved blocks that receive data, or that lose their data if n is
+// negative.
 func (c *change) consumeReserved(p *reservation, n int64) {
 	p.unwritten = uint64(int64(p.unwritten) - n)
 	c.unwritten -= n
 }
 
-// setPromise gives a file other runs.
+// setReservation replaces the runs of a file's reservation.
 func (c *change) setReservation(ino meta.Ino, runs []run) error {
 	p := c.reservation(ino)
 	if p == nil {
@@ -156,7 +160,7 @@ func (c *change) setReservation(ino meta.Ino, runs []run) error {
 	return nil
 }
 
-// emptyOf is how many blocks of runs have no content.
+// unwrittenBlocks returns the number of blocks in runs that have no data.
 func (v *view) unwrittenBlocks(ino meta.Ino, runs []run) (unwritten uint64, err error) {
 	for _, r := range runs {
 		n, err := v.missing(ino, r.from*record.BlockSize, (r.to-r.from)*record.BlockSize)
@@ -168,7 +172,7 @@ func (v *view) unwrittenBlocks(ino meta.Ino, runs []run) (unwritten uint64, err 
 	return unwritten, nil
 }
 
-// keepPromises forgets those of which all has content.
+// dropFullReservations deletes the reservations whose blocks have all been written.
 func (c *change) dropFullReservations() {
 	for i := range c.reservations {
 		if p := &c.reservations[i]; p.unwritten == 0 && len(p.runs) > 0 {
@@ -178,7 +182,8 @@ func (c *change) dropFullReservations() {
 	}
 }
 
-// allocate promises a file what it has not got of [off, off+n); ENOSPC if the volume has no room for that.
+// allocate reserves the blocks in the byte range [off, off+n) that have no data. It returns ENOSPC
+// if the volume's size would be exceeded.
 func (c *change) allocate(ino meta.Ino, off, n uint64) error {
 	if missing, err := c.fs.view.missing(ino, off, n); err != nil || missing == 0 {
 		return err
@@ -200,7 +205,8 @@ func (c *change) allocate(ino meta.Ino, off, n uint64) error {
 	return nil
 }
 
-// release takes back what was promised of [off, end) of a file, whole blocks only. Where that would make too many runs of it, the promise stays.
+// release releases the reserved blocks that lie entirely within the byte range [off, end). If that
+// would split the reservation into more than maxRuns runs, the reservation is left unchanged.
 func (c *change) release(ino meta.Ino, off, end uint64) error {
 	p := c.reservation(ino)
 	r := run{(off + record.BlockSize - 1) / record.BlockSize, end / record.BlockSize}
@@ -213,7 +219,7 @@ func (c *change) release(ino meta.Ino, off, end uint64) error {
 	return nil
 }
 
-// refreshPromises makes the change's promises those of the volume.
+// refreshReservations copies the change's reservations into the FS.
 func (c *change) refreshReservations() {
 	for _, p := range c.reservations {
 		if len(p.runs) == 0 {
@@ -225,10 +231,12 @@ func (c *change) refreshReservations() {
 	c.fs.unwritten = c.unwritten
 }
 
-// used is how many bytes of the volume are not free: content, and what was promised. fs.mu must be held, for reading at least.
+// used returns the number of bytes that hold data or are reserved. fs.mu must be held at least for
+// reading.
 func (fs *FS) used() uint64 { return fs.counters.Used + uint64(fs.unwritten)*record.BlockSize }
 
-// attr is an inode as stat shows it: with what was promised. fs.mu must be held, for reading at least.
+// attr returns the attributes that stat reports, with reserved blocks included in the block count.
+// fs.mu must be held at least for reading.
 func (fs *FS) attr(ino meta.Ino, in meta.Inode) Attr {
 	if len(fs.reservations) > 0 {
 		in.Blocks += fs.reservations[ino].unwritten
@@ -236,7 +244,8 @@ func (fs *FS) attr(ino meta.Ino, in meta.Inode) Attr {
 	return Attr{Ino: ino, Inode: in, Mapped: fs.mappedFiles.has(ino)}
 }
 
-// loadPromises reads what was promised, and takes back what was promised to files that an owner of an older version has removed.
+// loadReservations reads all reservations. It deletes the reservations of files that an older
+// version, which ignores reservations, has removed.
 func (fs *FS) loadReservations() error {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()

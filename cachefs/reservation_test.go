@@ -13,7 +13,9 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// What fallocate gives to a file counts as used, is there when others have filled the volume, and comes back with a hole, a truncate or the file.
+// TestReservationsPersist checks that space reserved by fallocate counts as used and remains
+// writable after other files fill the volume. Punching, truncating or removing the file releases
+// it.
 func TestReservationsPersist(t *testing.T) {
 	const k = record.BlockSize
 	fs, log := openSlow(t, false)
@@ -41,8 +43,8 @@ func TestReservationsPersist(t *testing.T) {
 	a, b := create("a"), create("b")
 	require.Equal(t, 10*k, write(a, 95*k, 10*k))
 	require.NoError(t, fs.Fallocate(&Caller{}, a, 0, 0, 100*k))
-	require.NoError(t, fs.Fallocate(&Caller{}, a, FallocKeepSize, 600*k, 100*k-5)) // behind the end
-	require.NoError(t, fs.Fallocate(&Caller{}, a, FallocKeepSize, 650*k, 50*k))    // again
+	require.NoError(t, fs.Fallocate(&Caller{}, a, FallocKeepSize, 600*k, 100*k-5)) // past EOF
+	require.NoError(t, fs.Fallocate(&Caller{}, a, FallocKeepSize, 650*k, 50*k))    // already reserved
 	used(205, 205, a)
 	require.ErrorIs(t, fs.Fallocate(&Caller{}, b, 0, 0, 796*k), syscall.ENOSPC)
 	used(205, 205, a)
@@ -55,7 +57,7 @@ func TestReservationsPersist(t *testing.T) {
 	require.Equal(t, 95*k, write(a, 0, 95*k))
 	used(1000, 205, a)
 
-	// Another owner finds it as it is.
+	// A new owner sees the same reservations.
 	log.apply(len(log.pending))
 	fs, err := Open(t.Context(), Config{Log: log, State: log, Epoch: 2, Incarnation: 2, Session: 8, NewSession: true,
 		Size: 1000 * k, Now: time.Now, Logger: slog.New(slog.DiscardHandler)}, false)
@@ -81,7 +83,8 @@ func TestReservationsPersist(t *testing.T) {
 	require.Empty(t, fs.reservations)
 }
 
-// Runs are what was put into them and not taken out, as few as possible, and read as they were written.
+// TestReservationRuns checks that runs track added and removed blocks, stay merged, and survive
+// encoding and decoding.
 func TestReservationRuns(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
@@ -109,7 +112,8 @@ func TestReservationRuns(t *testing.T) {
 	}
 }
 
-// A log that allocates behind its end can append all of it on a full volume, also while it is small.
+// TestAppendsToAllocatedSpace checks that a file can append to all space that it reserved past EOF
+// on a full volume, even while the file is small enough to be stored inline.
 func TestAppendsToAllocatedSpace(t *testing.T) {
 	const k, line = record.BlockSize, 512
 	fs, _ := newFS(t, 11*k)

@@ -8,19 +8,27 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// tails is about the page that a file ends in. What a program stores behind the end, through a map, is not the file's; but the kernel keeps it in
-// its page, and has it appear when the file becomes longer. So that page must go before the file grows.
+// tailPages tracks which files may have their last, partial page in the kernel's page cache. Bytes
+// that an application writes past EOF through a memory mapping are not part of the file. The kernel
+// keeps them in the page, however, and would expose them when the file grows. The page must
+// therefore be invalidated first.
 type tailPages struct {
-	inKernel       inodeSet // the kernel may have the page that the file ends in; of files below earlier: it has not
-	inheritedBelow meta.Ino // of files below, an earlier process may have told the kernel anything
+	// inKernel holds the files whose last page may be cached. For inodes below inheritedBelow the
+	// meaning is inverted: it holds the files whose last page is known not to be cached.
+	inKernel inodeSet
+	// inheritedBelow is the first inode number created by this process. A previous process may have
+	// sent any page of the older files to the kernel.
+	inheritedBelow meta.Ino
 
-	numExtended atomic.Int32 // files in cut
+	numExtended atomic.Int32 // len(extended), readable without mu
 	mu          sync.Mutex
-	// cut are files that a truncate has made longer: the kernel writes the page back by itself then, with what was behind the old end.
+	// extended holds, for files that a truncate has extended, the range from the old EOF to the end
+	// of its page. The kernel writes that page back on its own, including the bytes past the old
+	// EOF.
 	extended map[meta.Ino]span
 }
 
-// given notes that the kernel has what is in [off, off+n) of a file of that size.
+// noteRead records that the kernel has read [off, off+n) of a file with the given size.
 func (t *tailPages) noteRead(ino meta.Ino, size, off, n uint64) {
 	if t.numExtended.Load() > 0 {
 		t.forget(ino, off, n)
@@ -32,13 +40,14 @@ func (t *tailPages) noteRead(ino meta.Ino, size, off, n uint64) {
 
 func (t *tailPages) known(ino meta.Ino) bool { return t.inKernel.has(ino) == (ino >= t.inheritedBelow) }
 
-// take tells whether the kernel may have the page that the file ends in, which it is about to drop.
+// take reports whether the kernel may have cached the file's last page, and marks the page as not
+// cached. The caller must then invalidate it.
 func (t *tailPages) take(ino meta.Ino) bool { return t.inKernel.set(ino, ino < t.inheritedBelow) }
 
-// gone notes that there is no such file any more.
+// gone records that the file was removed.
 func (t *tailPages) gone(ino meta.Ino) { t.inKernel.set(ino, false) }
 
-// grown notes that a truncate has made a file longer.
+// grown records that a truncate has extended a file from size from to size to.
 func (t *tailPages) grown(ino meta.Ino, from, to uint64) {
 	if from%record.BlockSize == 0 || to <= from || !t.take(ino) {
 		return
@@ -52,7 +61,8 @@ func (t *tailPages) grown(ino meta.Ino, from, to uint64) {
 	t.numExtended.Store(int32(len(t.extended)))
 }
 
-// forget is called when the kernel reads or writes a page: it has none from before the truncate then.
+// forget is called when the kernel reads or writes a range. If the range includes the file's old
+// last page, the kernel no longer holds a version of that page from before the truncate.
 func (t *tailPages) forget(ino meta.Ino, off, n uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -62,7 +72,8 @@ func (t *tailPages) forget(ino meta.Ino, off, n uint64) {
 	}
 }
 
-// clean takes out of what the kernel writes back what was behind the end of the file.
+// clean zeroes the bytes of a written-back page that were past EOF before a truncate extended the
+// file.
 func (t *tailPages) clean(ino meta.Ino, off uint64, data []byte) {
 	if t.numExtended.Load() == 0 {
 		return
@@ -75,8 +86,9 @@ func (t *tailPages) clean(ino meta.Ino, off uint64, data []byte) {
 	}
 }
 
-// Tail returns the page of a file that the kernel must drop before something is written at off, or the file reaches to there: from and to are
-// equal if none. Whoever asks for it tells the kernel next, since it is not named a second time.
+// Tail returns the byte range of the page that the kernel must invalidate before the file is
+// written at off or extended to off. The range is empty (from == to) if there is none. The caller
+// must invalidate the page, because Tail returns it only once.
 func (fs *FS) Tail(ino meta.Ino, off uint64) (from, to uint64) {
 	if !fs.tailPages.known(ino) {
 		return 0, 0

@@ -13,8 +13,9 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// The kernel must drop the page that a file ends in when the file grows over it, if it has it; after a truncate it writes that page back by
-// itself, and what was behind the old end stays out of the file, but nothing that comes later.
+// TestTailPageIsInvalidatedOnGrowth checks that a file's cached last page is invalidated before the
+// file grows past it. After a truncate, the kernel writes that page back on its own. The bytes past
+// the old EOF must then be discarded, but later writes must be kept.
 func TestTailPageIsInvalidatedOnGrowth(t *testing.T) {
 	const k = record.BlockSize
 	fs, _ := newFS(t, 1<<30)
@@ -43,16 +44,16 @@ func TestTailPageIsInvalidatedOnGrowth(t *testing.T) {
 		require.NoError(t, err)
 	}
 	write(&Caller{}, 0, k+100)
-	tail(3*k, 0, 0) // nobody has read it
+	tail(3*k, 0, 0) // the page was never read, so it is not cached
 	read()
-	tail(k+100, 0, 0) // an append
+	tail(k+100, 0, 0) // an append leaves no gap
 	tail(k+101, k, 2*k)
 	tail(k+101, 0, 0)
 
 	for _, c := range []struct {
 		name string
 		next func()
-		want byte // behind the old end
+		want byte // expected value of the bytes past the old EOF
 	}{
 		{"written back by the truncate", func() {}, 0},
 		{"stored after the page was read again", func() { read() }, 7},
@@ -71,9 +72,10 @@ func TestTailPageIsInvalidatedOnGrowth(t *testing.T) {
 	}
 }
 
-// TestTakenOver: a process that takes a mount over cannot know what the kernel has of the files that are there, and must ask. Of files that are made
-// from then on it knows all: to ask for each of them took a second of every SQLite connection in WAL mode, which makes a file of 3 bytes and writes
-// behind its end.
+// TestTailPagesAfterTakeover checks that a process that takes over a mount assumes that existing
+// files are cached by the kernel, but tracks new files exactly. Invalidating pages of new files
+// would add a second to every SQLite connection in WAL mode, which creates a 3-byte file and writes
+// past its end.
 func TestTailPagesAfterTakeover(t *testing.T) {
 	l := &fullLog{}
 	short := func(fs *FS, name string) meta.Ino {
@@ -88,7 +90,7 @@ func TestTailPagesAfterTakeover(t *testing.T) {
 	from, to := first.Tail(there, 4095)
 	require.Equal(t, from, to)
 	first.reaper.closing.Store(true)
-	first.mu.Lock() // the process dies
+	first.mu.Lock() // freeze the first FS to simulate a crash
 	defer func() {
 		first.mu.Unlock()
 		first.Close()
@@ -109,8 +111,9 @@ func TestTailPagesAfterTakeover(t *testing.T) {
 	}
 }
 
-// TestFarApart: what the kernel has of one file says nothing of another one, whatever their numbers are. What is stored behind the end of the second
-// one would appear when it grows.
+// TestTailPagesOfDistantInodes checks that files whose inode numbers differ by a large power of two
+// are tracked separately. If they shared an entry, bytes written past the second file's EOF would
+// appear when that file grows.
 func TestTailPagesOfDistantInodes(t *testing.T) {
 	fs, _ := newFS(t, 1<<30)
 	create := func() meta.Ino {

@@ -8,11 +8,13 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// chunksPerRecord bounds the records of a large truncate or delete.
+// chunksPerRecord is the maximum number of chunks that one record of a truncate or delete frees.
 const chunksPerRecord = 512
 
-// setAttrSize is SetAttr with a size. A truncate that frees many chunks is one record that sets the size and marks the inode, and
-// bounded ones that free; a crash between them is finished by finishOrphans before anybody sees the file.
+// setAttrSize implements SetAttr with a new size. A truncate that frees many chunks writes one
+// record that sets the size and marks the inode as an orphan, followed by bounded records that free
+// the chunks. After a crash in between, finishOrphans completes the truncate before the file is
+// accessible.
 func (fs *FS) setAttrSize(caller *Caller, ino meta.Ino, in meta.Inode, s SetAttr) (Attr, error) {
 	if in.Mode&syscall.S_IFMT == syscall.S_IFDIR {
 		return Attr{}, syscall.EISDIR
@@ -44,7 +46,7 @@ func (fs *FS) setAttrSize(caller *Caller, ino meta.Ino, in meta.Inode, s SetAttr
 		in.Mtime = c.now
 	}
 	c.setInode(ino, in)
-	if more && in.Nlink > 0 { // one without a name is marked, and stays so
+	if more && in.Nlink > 0 { // an unlinked file already has an orphan marker and keeps it
 		c.set(meta.OrphanKey(ino), []byte{byte(meta.OrphanTruncated)})
 	}
 	if err := c.commit(nil); err != nil {
@@ -55,7 +57,9 @@ func (fs *FS) setAttrSize(caller *Caller, ino meta.Ino, in meta.Inode, s SetAttr
 		return fs.attr(ino, in), nil
 	}
 	after, err := fs.freePastEOF(ino, false)
-	if errors.Is(err, syscall.ENOSPC) { // the size is what was asked for; the rest is freed when there is space for that
+	// The size is already correct, so report success. The remaining chunks are freed when the disk
+	// has space again.
+	if errors.Is(err, syscall.ENOSPC) {
 		fs.unfinished[ino] = true
 		fs.reaper.retryLater(ino, false)
 		return fs.attr(ino, in), nil
@@ -63,7 +67,8 @@ func (fs *FS) setAttrSize(caller *Caller, ino meta.Ino, in meta.Inode, s SetAttr
 	return fs.attr(ino, after), err
 }
 
-// resize changes the size of a file and frees the first chunks behind it; more are left if it returns true.
+// resize changes a file's size and frees the first chunks past the new size. more reports whether
+// chunks remain to be freed.
 func (c *change) resize(ino meta.Ino, in *meta.Inode, size uint64) (more bool, err error) {
 	if in.Flags&meta.FlagInline != 0 || in.Size == 0 && in.Blocks == 0 && size <= InlineMax {
 		if size <= InlineMax && (size <= in.Size || !c.firstBlockReserved(ino)) {
@@ -85,7 +90,7 @@ func (c *change) resize(ino meta.Ino, in *meta.Inode, size uint64) (more bool, e
 	return more, nil
 }
 
-// chunks is the number of chunks that a file of size bytes has.
+// chunks returns the number of chunks that a file of the given size spans.
 func chunks(size uint64) uint64 { return (size + record.ChunkSize - 1) / record.ChunkSize }
 
 func (c *change) resizeInline(ino meta.Ino, in *meta.Inode, size uint64) error {
@@ -107,7 +112,8 @@ func (c *change) resizeInline(ino meta.Ino, in *meta.Inode, size uint64) error {
 	return nil
 }
 
-// zeroTail zeroes what is behind size in its block and punches the later blocks of its chunk.
+// zeroTail zeroes the bytes from size to the end of their block, and punches the remaining blocks
+// of that chunk.
 func (c *change) zeroTail(ino meta.Ino, in *meta.Inode, size uint64) error {
 	if size%record.ChunkSize == 0 {
 		return nil
@@ -115,13 +121,14 @@ func (c *change) zeroTail(ino meta.Ino, in *meta.Inode, size uint64) error {
 	return c.punchChunk(chunkID{ino, size / record.ChunkSize}, in, size%record.ChunkSize, record.ChunkSize)
 }
 
-// punchChunk makes [from, to) of a chunk read as zeros: whole blocks become holes, ragged ends are written.
+// punchChunk makes the byte range [from, to) of a chunk read as zeros. Whole blocks become holes,
+// and partial blocks are overwritten with zeros.
 func (c *change) punchChunk(id chunkID, in *meta.Inode, from, to uint64) error {
 	ch, err := c.chunk(id)
 	if err != nil || ch.Blob == 0 {
 		return err
 	}
-	zero := func(a, b uint64) error { // within one block
+	zero := func(a, b uint64) error { // [a, b) must lie within one block
 		if block := uint32(a / record.BlockSize); a == b || !ch.Blocks.Has(block) {
 			return nil
 		}
@@ -144,7 +151,8 @@ func (c *change) punchChunk(id chunkID, in *meta.Inode, from, to uint64) error {
 	return c.punchBlocks(id, &ch, in, uint32(first), uint32(last))
 }
 
-// punchBlocks makes holes of blocks [first, last); a chunk without content loses its blob.
+// punchBlocks turns the blocks [first, last) into holes. If no data remains in the chunk, its blob
+// is freed.
 func (c *change) punchBlocks(id chunkID, ch *meta.Chunk, in *meta.Inode, first, last uint32) error {
 	freed, p := uint64(0), c.reservation(id.ino)
 	for i := first; i < last; i++ {
@@ -174,7 +182,7 @@ func (c *change) punchBlocks(id chunkID, ch *meta.Chunk, in *meta.Inode, first, 
 	return nil
 }
 
-// freeChunks frees the chunks from the given one on, as many as one record may.
+// freeChunks frees a file's chunks starting at index from, up to chunksPerRecord of them.
 func (c *change) freeChunks(ino meta.Ino, in *meta.Inode, from uint64) (more bool, err error) {
 	if in.Blocks == 0 {
 		return false, nil
@@ -196,7 +204,8 @@ func (c *change) freeChunks(ino meta.Ino, in *meta.Inode, from uint64) (more boo
 	return more, err
 }
 
-// freeBehind frees all chunks behind the end of a file, or all of them and the inode too, in bounded records. fs.mu must be held.
+// freePastEOF frees all chunks past the end of a file, in records of bounded size. If remove is
+// true, it frees all chunks and deletes the inode. fs.mu must be held.
 func (fs *FS) freePastEOF(ino meta.Ino, remove bool) (meta.Inode, error) {
 	for {
 		in, err := fs.view.inode(ino)
@@ -234,7 +243,7 @@ func (fs *FS) freePastEOF(ino meta.Ino, remove bool) (meta.Inode, error) {
 	}
 }
 
-// tail tells whether a file has chunks behind its end. fs.mu must be held.
+// hasChunksPastEOF reports whether a file still has chunks past its end. FS.mu must be held.
 func (v *view) hasChunksPastEOF(ino meta.Ino) (found bool, err error) {
 	in, err := v.inode(ino)
 	if err != nil {
@@ -248,7 +257,8 @@ func (v *view) hasChunksPastEOF(ino meta.Ino) (found bool, err error) {
 	return found, err
 }
 
-// removeInode removes what is left of an inode whose chunks are gone.
+// removeInode deletes an inode with its inline data, extended attributes and orphan marker. The
+// inode's chunks must already be freed.
 func (c *change) removeInode(ino meta.Ino, in *meta.Inode) error {
 	if in.Flags&meta.FlagInline != 0 {
 		if err := c.use(-int64(in.Size)); err != nil {

@@ -19,7 +19,7 @@ type view struct {
 	cache metaCache
 }
 
-// get reads the newest value of a key. fs.mu must be held.
+// get returns the newest value of a key. FS.mu must be held.
 func (v *view) get(key []byte) ([]byte, bool, error) {
 	if value, deleted, ok := v.over.get(key); ok {
 		return value, !deleted, nil
@@ -27,7 +27,8 @@ func (v *view) get(key []byte) ([]byte, bool, error) {
 	return v.state.Get(key)
 }
 
-// scan calls visit for the newest state of the keys in [lower, upper), in order, until it returns false. fs.mu must be held.
+// scan calls visit with the newest value of each key in [lower, upper), in order, until visit
+// returns false. FS.mu must be held.
 func (v *view) scan(lower, upper []byte, visit func(key, value []byte) (bool, error)) error {
 	var over []overKey
 	v.over.keys.AscendRange(overKey{key: lower}, overKey{key: upper}, func(e overKey) bool {
@@ -36,7 +37,7 @@ func (v *view) scan(lower, upper []byte, visit func(key, value []byte) (bool, er
 	})
 	i := 0
 	more := true
-	// upTo visits the overlay's keys below key, or all if key is nil.
+	// upTo visits the remaining overlay keys below key, or all of them if key is nil.
 	upTo := func(key []byte) error {
 		for ; more && i < len(over) && (key == nil || bytes.Compare(over[i].key, key) < 0); i++ {
 			if over[i].deleted {
@@ -76,7 +77,8 @@ func (v *view) scan(lower, upper []byte, visit func(key, value []byte) (bool, er
 	return upTo(nil)
 }
 
-// inode reads the newest state of an inode. fs.mu must be held, for reading at least.
+// inode returns the newest state of an inode, or ESTALE if it does not exist. FS.mu must be held at
+// least for reading.
 func (v *view) inode(ino meta.Ino) (meta.Inode, error) {
 	in, ok := v.cache.inode(ino)
 	if ok {
@@ -95,7 +97,8 @@ func (v *view) inode(ino meta.Ino) (meta.Inode, error) {
 	return in, err
 }
 
-// chunk reads the newest state of a chunk; its blob is 0 if the chunk is a hole. fs.mu must be held, for reading at least.
+// chunk returns the newest state of a chunk. The blob ID is 0 if the chunk is a hole. FS.mu must be
+// held at least for reading.
 func (v *view) chunk(id chunkID) (meta.Chunk, error) {
 	c, ok := v.cache.chunk(id)
 	if ok {
@@ -111,8 +114,8 @@ func (v *view) chunk(id chunkID) (meta.Chunk, error) {
 	return c, err
 }
 
-// dirent looks up a name; ENOENT if there is none. The answer is remembered either way: the kernel looks a name up before it asks to
-// create it. fs.mu must be held.
+// dirent looks up a name and returns ENOENT if it does not exist. Negative results are cached too,
+// because the kernel looks up a name before creating it. FS.mu must be held.
 func (v *view) dirent(parent meta.Ino, name string) (meta.Dirent, error) {
 	id := nameID{parent, name}
 	d, ok := v.cache.dirent(id)
@@ -126,7 +129,7 @@ func (v *view) dirent(parent meta.Ino, name string) (meta.Dirent, error) {
 				return meta.Dirent{}, err
 			}
 		}
-		id.name = strings.Clone(name) // it may be a part of the request's buffer
+		id.name = strings.Clone(name) // name may alias the request buffer
 		v.cache.putDirent(id, d)
 	}
 	if d.Ino == 0 {
@@ -135,7 +138,7 @@ func (v *view) dirent(parent meta.Ino, name string) (meta.Dirent, error) {
 	return d, nil
 }
 
-// directory reads an inode that must be a living directory.
+// directory returns an inode that must be a directory and must not have been removed.
 func (v *view) directory(ino meta.Ino) (meta.Inode, error) {
 	in, err := v.inode(ino)
 	switch {
@@ -148,7 +151,7 @@ func (v *view) directory(ino meta.Ino) (meta.Inode, error) {
 	return in, err
 }
 
-// regular reads an inode that must be a regular file.
+// regular returns an inode that must be a regular file.
 func (v *view) regular(ino meta.Ino) (meta.Inode, error) {
 	in, err := v.inode(ino)
 	if err == nil && in.Mode&syscall.S_IFMT != syscall.S_IFREG {
@@ -160,7 +163,7 @@ func (v *view) regular(ino meta.Ino) (meta.Inode, error) {
 	return in, err
 }
 
-// inline reads the content of a small file, or a symlink's target. fs.mu must be held.
+// inline returns the data of a small file or the target of a symlink. FS.mu must be held.
 func (v *view) inline(ino meta.Ino) ([]byte, error) {
 	b, _, err := v.get(meta.InlineKey(ino))
 	return b, err

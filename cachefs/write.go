@@ -8,8 +8,9 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// Write writes data at off, as one record, and returns how much it wrote: less than all where the volume has no room for the rest, or a
-// file cannot be longer. It is done with data when it returns, and may have changed what was stored to a memory map.
+// Write writes data at off in a single record and returns the number of bytes written. The write is
+// short if the volume is full or the file reaches its maximum size. Write does not retain data, but
+// may modify it if caller.Stored is set.
 func (fs *FS) Write(caller *Caller, ino meta.Ino, off uint64, data []byte, killSuidgid bool) (int, error) {
 	if caller.Stored {
 		fs.tailPages.clean(ino, off, data)
@@ -31,7 +32,7 @@ func (fs *FS) Write(caller *Caller, ino meta.Ino, off uint64, data []byte, killS
 	}
 }
 
-// write is Write for a request that asked for so many bytes, of which data are the first.
+// write implements Write. asked is the length of the original request, of which data is a prefix.
 func (fs *FS) write(caller *Caller, ino meta.Ino, off uint64, data []byte, killSuidgid bool, asked int) (int, error) {
 	if off >= MaxFileSize && len(data) > 0 {
 		return 0, syscall.EFBIG
@@ -51,7 +52,9 @@ func (fs *FS) write(caller *Caller, ino meta.Ino, off uint64, data []byte, killS
 	}
 	c := fs.begin(caller)
 	if killSuidgid {
-		c.killSuidGid(&in, caller.GID == Unknown) // the kernel has asked before, and that was about groups, too
+		// For an Unknown caller, the kernel's preceding SetAttr has already handled the group
+		// check.
+		c.killSuidGid(&in, caller.GID == Unknown)
 	}
 	before, response := in, []byte(nil)
 	if len(data) < asked {
@@ -77,7 +80,7 @@ func (fs *FS) write(caller *Caller, ino meta.Ino, off uint64, data []byte, killS
 	return len(data), nil
 }
 
-// write puts data into the file: into its inline content while that is small, into blocks otherwise.
+// write adds data to the change: as inline data while the file is small, and as blocks otherwise.
 func (c *change) write(ino meta.Ino, in *meta.Inode, off uint64, data []byte) error {
 	end := off + uint64(len(data))
 	if end <= InlineMax && (in.Flags&meta.FlagInline != 0 || in.Size == 0 && in.Blocks == 0) && !c.firstBlockReserved(ino) {
@@ -120,7 +123,7 @@ func (c *change) writeInline(ino meta.Ino, in *meta.Inode, off uint64, data []by
 	return nil
 }
 
-// spill moves inline content into blocks, in this change.
+// spill moves a file's inline data into blocks as part of this change.
 func (c *change) spill(ino meta.Ino, in *meta.Inode) error {
 	if in.Flags&meta.FlagInline == 0 {
 		return nil
@@ -137,14 +140,17 @@ func (c *change) spill(ino meta.Ino, in *meta.Inode) error {
 	return c.writeChunk(chunkID{ino, 0}, in, 0, old)
 }
 
-// writeChunk writes data, which does not cross the chunk's end, at off in the chunk.
+// writeChunk writes data at offset off within a chunk. The data must not extend past the chunk's
+// end.
 func (c *change) writeChunk(id chunkID, in *meta.Inode, off uint64, data []byte) error {
 	ch, err := c.chunk(id)
 	if err != nil {
 		return err
 	}
 	if ch.Blob != 0 && len(data) == record.ChunkSize {
-		// A new blob is written once, the old one would be written twice: it must stay whole until the new content is durable.
+		// Overwriting a whole chunk uses a new blob, whose data is written to disk only once. The
+		// old blob would need a second write through the journal, because it must stay intact until
+		// the new data is durable.
 		if err := c.punchBlocks(id, &ch, in, 0, record.ChunkBlocks); err != nil {
 			return err
 		}
@@ -174,7 +180,7 @@ func (c *change) writeChunk(id chunkID, in *meta.Inode, off uint64, data []byte)
 	return c.putBlocks(id, ch, in, first, count)
 }
 
-// chunk is the newest state of a chunk, this change included.
+// chunk returns the newest state of a chunk, including this change's modifications.
 func (c *change) chunk(id chunkID) (meta.Chunk, error) {
 	for i := len(c.chunks) - 1; i >= 0; i-- {
 		if c.chunks[i].id == id {
@@ -184,7 +190,8 @@ func (c *change) chunk(id chunkID) (meta.Chunk, error) {
 	return c.fs.view.chunk(id)
 }
 
-// readBlock reads one block of a chunk as this change leaves it so far; a hole is zeros.
+// readBlock reads one block of a chunk, including this change's writes so far. A hole reads as
+// zeros.
 func (c *change) readBlock(id chunkID, ch *meta.Chunk, block uint32, dst []byte) error {
 	if b := c.written(blockID{ch.Blob, block}); b != nil {
 		copy(dst, b)
@@ -209,7 +216,8 @@ func (c *change) readBlock(id chunkID, ch *meta.Chunk, block uint32, dst []byte)
 	return nil
 }
 
-// putBlocks adds whole blocks to the record and accounts for them. Their content is in c.plain already.
+// putBlocks adds a write of whole blocks to the record and updates the space accounting. The data
+// must already be in c.plaintext.
 func (c *change) putBlocks(id chunkID, ch meta.Chunk, in *meta.Inode, first, count uint32) error {
 	op := record.BlockOp{Kind: record.WriteBlocks, Blob: ch.Blob, First: first, Count: count, Data: make([]byte, count*record.BlockSize)}
 	op.Seals = c.seals(op.Count)

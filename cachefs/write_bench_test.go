@@ -13,7 +13,9 @@ import (
 	"github.com/remora-storage/remora/cachefs/seal"
 )
 
-// What an operation costs here, without the log and the store: go test ./cachefs -run '^$' -bench . -benchmem
+// benchFS opens a file system for measuring operations without the cost of the log and the store:
+//
+//	go test ./cachefs -run '^$' -bench . -benchmem
 func benchFS(b *testing.B) (*FS, meta.Ino) {
 	b.Helper()
 	keys, err := seal.New(make([]byte, seal.KeySize), "tenant")
@@ -31,7 +33,8 @@ func benchFS(b *testing.B) (*FS, meta.Ino) {
 	return fs, a.Ino
 }
 
-// each has do done b.N times, and what was logged forgotten in between, as by an apply loop that is never behind.
+// each calls do once per benchmark iteration, and regularly discards the logged records to bound
+// memory use.
 func each(b *testing.B, fs *FS, do func(i int) error) {
 	log := fs.cfg.Log.(*recordingLog)
 	b.ReportAllocs()

@@ -8,7 +8,8 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 )
 
-// badXattr refuses names that are in no namespace of ours: EOPNOTSUPP, or EINVAL if they are a namespace and nothing else.
+// badXattr validates the name of an extended attribute. It returns EOPNOTSUPP for an unsupported
+// namespace, and EINVAL for a namespace prefix without a name.
 func badXattr(name string) error {
 	for _, space := range []string{"user.", "trusted.", "security."} {
 		if rest, ok := strings.CutPrefix(name, space); ok {
@@ -24,8 +25,9 @@ func badXattr(name string) error {
 	return syscall.EOPNOTSUPP
 }
 
-// xattrSELinux is a label that no kernel of ours sets. Where there is none, GetXattr says that there are none at all: then ls -l, cp -a and
-// others ask once instead of once a file.
+// xattrSELinux is the attribute for SELinux labels, which the kernel does not set on this file
+// system. If a file has no label, GetXattr returns EOPNOTSUPP, so that tools such as ls -l and cp
+// -a ask once instead of once per file.
 const xattrSELinux = "security.selinux"
 
 // GetXattr returns an extended attribute.
@@ -36,12 +38,16 @@ func (fs *FS) GetXattr(ino meta.Ino, name string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if isACL(name) && in.Flags&aclFlag(name) == 0 { // asked for at the first check of every file that is not the caller's own
+	// Fast path: the kernel requests the ACL on the first permission check of every file that the
+	// caller does not own.
+	if isACL(name) && in.Flags&aclFlag(name) == 0 {
 		return nil, syscall.ENODATA
 	}
 	var b []byte
 	ok := false
-	if in.Flags&meta.FlagPlain == 0 && !isReservation(name) { // security.capability is asked for at the first write to every file
+	// Skip the lookup if possible: the kernel requests security.capability on the first write to
+	// every file.
+	if in.Flags&meta.FlagPlain == 0 && !isReservation(name) {
 		b, ok, err = fs.view.get(meta.XattrKey(ino, name))
 	}
 	if err == nil && !ok {
@@ -53,7 +59,7 @@ func (fs *FS) GetXattr(ino meta.Ino, name string) ([]byte, error) {
 	return b, err
 }
 
-// ListXattr returns the names of the extended attributes.
+// ListXattr returns the names of an inode's extended attributes.
 func (fs *FS) ListXattr(ino meta.Ino) ([]string, error) {
 	fs.mu.RLock()
 	defer fs.mu.RUnlock()
@@ -72,17 +78,18 @@ func (fs *FS) ListXattr(ino meta.Ino) ([]string, error) {
 	return names, err
 }
 
-// Flags of SetXattr.
+// Flags for SetXattr.
 const (
 	XattrCreate  = 1
 	XattrReplace = 2
-	// XattrKillSgid: whoever sets the access ACL may not keep the set-group-ID bit. Not a flag of setxattr(2).
+	// XattrKillSgid clears the set-group-ID bit when an access ACL is set. It is not a flag of
+	// setxattr(2).
 	XattrKillSgid = 1 << 31
 )
 
-const maxXattrList = 64 << 10 // XATTR_LIST_MAX of Linux
+const maxXattrList = 64 << 10 // XATTR_LIST_MAX in Linux
 
-// SetXattr sets an extended attribute. An access ACL sets the mode, too.
+// SetXattr sets an extended attribute. Setting an access ACL also updates the mode.
 func (fs *FS) SetXattr(caller *Caller, ino meta.Ino, name string, value []byte, flags uint32) error {
 	if len(name) > MaxName {
 		return syscall.ERANGE
@@ -129,7 +136,8 @@ func (fs *FS) SetXattr(caller *Caller, ino meta.Ino, name string, value []byte, 
 	return c.commit(nil)
 }
 
-// listFits is ENOSPC if the list of the names would be longer than the kernel can hand over with one name more. fs.mu must be held.
+// listFits returns ENOSPC if adding name would make the inode's list of attribute names longer than
+// the kernel can return. FS.mu must be held.
 func (v *view) listFits(ino meta.Ino, name string) error {
 	size := len(name) + 1
 	lower, upper := meta.XattrRange(ino)
@@ -158,7 +166,7 @@ func (fs *FS) RemoveXattr(caller *Caller, ino meta.Ino, name string) error {
 		return err
 	} else if !exists || isReservation(name) {
 		if isACL(name) {
-			return nil // as local file systems answer
+			return nil // local file systems also report success for a missing ACL
 		}
 		return cmp.Or(badXattr(name), error(syscall.ENODATA))
 	}

@@ -11,14 +11,14 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 )
 
-// The list of a file's attributes must fit what the kernel can hand over (64 KiB): one that would not is refused, instead of making all of
-// them unlistable.
+// TestXattrListIsBounded checks that SetXattr rejects an attribute that would push the list of
+// names past the kernel's 64 KiB limit, which would make all attributes unlistable.
 func TestXattrListIsBounded(t *testing.T) {
 	fs, log := newFS(t, 1<<20)
 	a, err := fs.Create(&Caller{}, meta.Root, "f", Node{Mode: syscall.S_IFREG | 0o644})
 	require.NoError(t, err)
 	name := func(i int) string { return fmt.Sprintf("user.%04d", i) + strings.Repeat("x", 255-9) }
-	for i := range 256 { // 256 bytes each
+	for i := range 256 { // each name takes 256 bytes in the list
 		require.NoError(t, fs.SetXattr(&Caller{}, a.Ino, name(i), []byte("v"), 0))
 	}
 	n := len(log.appended)
@@ -32,7 +32,8 @@ func TestXattrListIsBounded(t *testing.T) {
 	require.Len(t, names, 256)
 }
 
-// Whoever asks each file for its SELinux label is told once that there are none; one that was set is there.
+// TestNoSELinux checks that a missing SELinux label is reported as unsupported, and that a label
+// that was set explicitly can be read.
 func TestNoSELinux(t *testing.T) {
 	fs, _ := newFS(t, 1<<20)
 	_, err := fs.GetXattr(meta.Root, "security.selinux")

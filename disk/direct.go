@@ -11,18 +11,23 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// alignment of memory, offset and length that every disk takes for a write past the page cache.
+// alignment is the alignment of buffer address, offset and length that direct I/O needs on common
+// disks.
 const alignment = 4096
 
-// DirectWriter writes to an open file past the page cache (O_DIRECT): for large content that nobody reads soon, the copy into the cache and its pages
-// cost more than the rest of the write. It promises what WriteAt does, and nothing is durable before a sync of the file. The range must not be
-// in use by others meanwhile: a page of it that somebody makes dirty makes the next sync of the file fail. A nil *DirectWriter writes nothing.
+// DirectWriter writes to an open file with O_DIRECT. For large writes that will not be read soon,
+// allocating and filling the page cache costs more than the rest of the write. As with a normal
+// write, nothing is durable until the file is synced.
+//
+// The caller needs exclusive access to the range: if a page in it is dirtied concurrently, the next
+// sync of the file fails. A nil *DirectWriter writes nothing.
 type DirectWriter struct {
 	file  *os.File
-	spare sync.Pool // of aligned buffers
+	spare sync.Pool // reusable aligned buffers
 }
 
-// OpenDirectWriter opens it beside f; nil where f has no descriptor, or its file system cannot.
+// OpenDirectWriter opens a second descriptor for f with O_DIRECT. It returns nil if f has no
+// descriptor or its file system does not support direct I/O.
 func OpenDirectWriter(f File) *DirectWriter {
 	fd := f.Fd()
 	if fd == vfs.InvalidFd {
@@ -35,8 +40,8 @@ func OpenDirectWriter(f File) *DirectWriter {
 	return &DirectWriter{file: file}
 }
 
-// WriteAt writes as much from the beginning of b as can be written past the cache, and returns how much that was: the caller writes the rest as
-// usual. An error is one that WriteAt would have had.
+// WriteAt writes the longest prefix of b that direct I/O allows, and returns its length. The caller
+// must write the rest normally. WriteAt only returns errors that a normal write would also return.
 func (w *DirectWriter) WriteAt(b []byte, off int64) (int, error) {
 	n := len(b) / alignment * alignment
 	if w == nil || n == 0 || off%alignment != 0 {
@@ -54,13 +59,13 @@ func (w *DirectWriter) WriteAt(b []byte, off int64) (int, error) {
 		b = (*buffer)[:copy(*buffer, from)]
 	}
 	n, err := w.file.WriteAt(b, off)
-	if errors.Is(err, unix.EINVAL) { // it must be aligned otherwise
+	if errors.Is(err, unix.EINVAL) { // the device needs a different alignment
 		err = nil
 	}
 	return n / alignment * alignment, err
 }
 
-// Close closes the descriptor; the file stays open.
+// Close closes the O_DIRECT descriptor. The original file stays open.
 func (w *DirectWriter) Close() error {
 	if w == nil {
 		return nil

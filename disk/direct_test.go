@@ -55,7 +55,8 @@ func TestDirectWriter(t *testing.T) {
 	require.ErrorIs(t, err, os.ErrClosed)
 }
 
-// cachedPages is 0, too, where the kernel does not tell, or the file system has nothing but its cache.
+// cachedPages returns the number of pages of f in the page cache. It returns 0 if the kernel lacks
+// cachestat(2) or the file is on tmpfs.
 func cachedPages(t *testing.T, f File) uint64 {
 	var stat unix.Cachestat_t
 	var fs unix.Statfs_t

@@ -1,5 +1,7 @@
-// Package disk is the one seam through which Remora reaches a disk: pebble's vfs.FS, so that the journal, the arena and the
-// metadata store can all run on its crashable in-memory file system or under injected faults, and the few calls that vfs lacks.
+// Package disk is the only interface through which Remora accesses a disk. It is Pebble's vfs.FS,
+// plus the few operations that vfs does not offer. The journal, the arena (a replica's data file)
+// and the metadata store can therefore all run on a crashable in-memory file system, or with
+// injected faults.
 package disk
 
 import (
@@ -10,26 +12,27 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// FS is a file system.
+// FS is the file system interface.
 type FS = vfs.FS
 
 // File is an open file.
 type File = vfs.File
 
-// WriteCategory and OpenOption are arguments of FS.
+// WriteCategory and OpenOption are parameter types of FS methods.
 type (
 	WriteCategory = vfs.DiskWriteCategory
 	OpenOption    = vfs.OpenOption
 )
 
-// OS is the real one.
+// OS is the operating system's file system.
 var OS FS = vfs.Default
 
-// Category marks our writes in pebble's disk statistics.
+// Category is the category of Remora's writes in Pebble's disk statistics.
 const Category = vfs.WriteCategoryUnspecified
 
-// PunchHole gives the blocks of a range back to the disk; the range reads as zeros afterwards. A file that has no descriptor
-// (in memory) or a file system that cannot punch keeps its blocks: that costs space and nothing else.
+// PunchHole releases the disk blocks of a range, which then reads as zeros. It does nothing if the
+// file has no descriptor or the file system cannot punch holes; the only consequence is that the
+// space stays in use.
 func PunchHole(f File, off, n int64) error {
 	if p, ok := f.(interface{ PunchHole(off, n int64) error }); ok {
 		return p.PunchHole(off, n)
@@ -45,7 +48,7 @@ func PunchHole(f File, off, n int64) error {
 	return nil
 }
 
-// SyncDir makes the names in a directory durable.
+// SyncDir makes the entries of a directory durable.
 func SyncDir(fs FS, dir string) error {
 	d, err := fs.OpenDir(dir)
 	if err != nil {

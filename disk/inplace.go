@@ -8,21 +8,25 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Flags of linux/fs.h: FS_NOCOW_FL, and FS_COMPR_FL and FS_NOCOMP_FL, which btrfs has not beside it.
+// These flags come from linux/fs.h: FS_NOCOW_FL, and FS_COMPR_FL and FS_NOCOMP_FL, which btrfs does
+// not allow in combination with FS_NOCOW_FL.
 const (
 	noCopyOnWrite = 0x00800000
 	compression   = 0x00000004 | 0x00000400
 )
 
-// WriteInPlace has btrfs write over the blocks of a file where they are, and not to new ones: what is written over must not need space. It does so
-// for a file that is empty, and for what is made in a directory later; a snapshot or a reflink has the next write of each block copied once.
-// btrfs then keeps no checksums of the file either, so it is for what has its own. Other file systems write in place anyway.
+// WriteInPlace disables copy-on-write on btrfs, so that overwrites need no free space. It takes
+// effect on an empty file, or on the files that are later created in a directory. After a btrfs
+// snapshot or reflink, each block is still copied on its next write. btrfs keeps no checksums for
+// such files, so use WriteInPlace only for data that has its own. On other file systems it does
+// nothing.
 func WriteInPlace(f File) error {
 	flags, btrfs, err := flagsOf(f)
 	if err != nil || !btrfs || flags&noCopyOnWrite != 0 {
 		return err
 	}
-	flags &^= compression // alone, first
+	// The compression flags must be cleared first, in a separate call.
+	flags &^= compression
 	err = unix.IoctlSetPointerInt(int(f.Fd()), unix.FS_IOC_SETFLAGS, int(flags))
 	if err == nil {
 		err = unix.IoctlSetPointerInt(int(f.Fd()), unix.FS_IOC_SETFLAGS, int(flags|noCopyOnWrite))
@@ -33,7 +37,8 @@ func WriteInPlace(f File) error {
 	return nil
 }
 
-// WritesInPlace tells whether it does.
+// WritesInPlace reports whether f is overwritten in place, which is false only on btrfs with
+// copy-on-write enabled.
 func WritesInPlace(f File) (bool, error) {
 	flags, btrfs, err := flagsOf(f)
 	return !btrfs || flags&noCopyOnWrite != 0, err
@@ -54,5 +59,6 @@ func flagsOf(f File) (flags uint32, btrfs bool, err error) {
 	return flags, true, nil
 }
 
-// IsNoSpace tells that the disk, or a quota, has no room: that is no damage, and passes.
+// IsNoSpace reports whether err means that the disk is full or a quota is exceeded. Such errors are
+// temporary and do not indicate corruption.
 func IsNoSpace(err error) bool { return errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) }

@@ -11,13 +11,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ErrLocked: another process has locked the file.
+// ErrLocked means that another process has locked the file.
 var ErrLocked = errors.New("locked by another process")
 
-// LockShared keeps others from locking the file (FS.Lock) until the result is closed, and changes nothing: it needs no right to
-// write, and makes no file. A file that is not there is locked by nobody. ErrLocked if it is locked.
+// LockShared prevents other processes from locking the file with FS.Lock until the result is
+// closed. It needs no write permission and does not create the file; a missing file counts as
+// unlocked. It returns ErrLocked if the file is already locked.
 //
-// A process must not use it on a file that it has locked itself: the kernel would drop that lock.
+// A process must not call it on a file that the same process has locked, because the kernel would
+// release that lock.
 func LockShared(on FS, path string) (io.Closer, error) {
 	if vfs.Root(on) != vfs.Default {
 		return lockMemory(on, path)
@@ -39,8 +41,9 @@ func LockShared(on FS, path string) (io.Closer, error) {
 	return f, nil
 }
 
-// HeldBy names the process that keeps others from locking the file, for a message; empty where that is not known. As LockShared, not for a file
-// that this process has locked itself.
+// HeldBy describes the process that holds a lock on the file, for use in messages. It returns "" if
+// the holder is unknown. Like LockShared, it must not be called on a file that this process has
+// locked.
 func HeldBy(on FS, path string) string {
 	if vfs.Root(on) != vfs.Default {
 		return ""
@@ -54,13 +57,13 @@ func HeldBy(on FS, path string) string {
 	if err := unix.FcntlFlock(f.Fd(), unix.F_GETLK, &held); err != nil || held.Type == unix.F_UNLCK {
 		return ""
 	}
-	if held.Pid <= 0 { // in another pid namespace, or of LockShared
+	if held.Pid <= 0 { // the holder is in another PID namespace, or uses LockShared
 		return "a process in another container, or a read-only process (remora check)"
 	}
 	return fmt.Sprintf("process %d", held.Pid)
 }
 
-// lockMemory is for file systems that no other process sees.
+// lockMemory implements LockShared for in-memory file systems, which other processes cannot see.
 func lockMemory(on FS, path string) (io.Closer, error) {
 	if _, err := on.Stat(path); errors.Is(err, fs.ErrNotExist) {
 		return io.NopCloser(nil), nil

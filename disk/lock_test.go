@@ -29,7 +29,7 @@ func TestLockShared(t *testing.T) {
 	other, err := os.OpenFile(path, os.O_RDWR, 0)
 	require.NoError(t, err)
 	defer other.Close()
-	exclusive := func() error { // as another process would
+	exclusive := func() error { // locks the file as another process would
 		return unix.FcntlFlock(other.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_WRLCK, Whence: io.SeekStart})
 	}
 	require.ErrorIs(t, exclusive(), unix.EAGAIN)
@@ -58,10 +58,10 @@ func TestLockSharedInMemory(t *testing.T) {
 	require.NoError(t, l.Close())
 }
 
-// TestHeldBy: who is kept out can say by whom.
+// TestHeldBy checks that a process that fails to lock a file can identify the lock's holder.
 func TestHeldBy(t *testing.T) {
 	const env = "REMORA_TEST_LOCK"
-	if path := os.Getenv(env); path != "" { // the other process
+	if path := os.Getenv(env); path != "" { // this branch runs in the child process
 		_, err := OS.Lock(path)
 		require.NoError(t, err)
 		_, err = os.Stdout.WriteString("locked\n")
@@ -88,6 +88,6 @@ func TestHeldBy(t *testing.T) {
 	_, err = OS.Lock(path)
 	require.ErrorIs(t, err, unix.EAGAIN, "HeldBy does not release the lock")
 	require.NoError(t, in.Close())
-	_ = cmd.Wait() // its output was not read to the end
+	_ = cmd.Wait() // ignore the error, as the child's output was not read to the end
 	require.Empty(t, HeldBy(OS, path), "the lock was released")
 }

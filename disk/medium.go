@@ -13,30 +13,34 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Medium reads an open file as the disk has it (O_DIRECT). What the page cache holds says nothing about the disk: not whether it has rotted, nor
-// whether it got what a sync that failed should have written. What the cache has and the disk has not yet is written first.
+// Medium reads an open file directly from the disk (O_DIRECT). Reads through the page cache cannot
+// detect on-disk corruption, or data that a failed sync did not write. The kernel writes back dirty
+// pages before a direct read.
 //
-// Some file systems have no such reads (tmpfs, encrypted files, some overlays): there Medium has the kernel forget the range, as far as it does
-// that, and reads as usual. Cached says so.
+// Some file systems do not support direct reads (tmpfs, encrypted files, some overlays). On those,
+// Medium asks the kernel to drop the range from the cache and then reads normally. Cached reports
+// when this is the case.
 type Medium struct {
 	file   File
-	memory inMemory // of tests; nil: a real file
-	fd     int      // for O_DIRECT; -1: there is none
+	memory inMemory // set for in-memory test files; nil for real files
+	fd     int      // the O_DIRECT descriptor, or -1 if there is none
 	spare  *sync.Pool
 	cached atomic.Pointer[string]
 }
 
-// inMemory is a file of a disk that tests have in memory.
+// inMemory is implemented by the files of an in-memory test disk.
 type inMemory interface {
 	ReadMedium(b []byte, off int64) (int, error)
 }
 
 const (
-	mediumBytes = 256 << 10 // of a buffer, and so of a read that is not aligned
-	largestPage = 2 << 20   // that the page cache has: it drops whole ones only, and they are aligned to their size
+	mediumBytes = 256 << 10 // size of the bounce buffer for unaligned reads
+	// largestPage is the largest folio in the page cache. The kernel drops only whole folios, which
+	// are aligned to their size.
+	largestPage = 2 << 20
 )
 
-// OpenMedium opens it beside f, which must stay open for as long.
+// OpenMedium returns a Medium for f. f must stay open until the Medium is closed.
 func OpenMedium(f File) *Medium {
 	return openMedium(f, newSpare())
 }
@@ -70,7 +74,8 @@ func openMedium(f File, spare *sync.Pool) *Medium {
 	return m
 }
 
-// directReads asks what open(2) does not tell: a file system may take O_DIRECT and read through its cache all the same.
+// directReads returns an error if direct reads of fd would use the page cache. open(2) does not
+// reveal this, because a file system may accept O_DIRECT and ignore it.
 func directReads(fd int) error {
 	var fs unix.Statfs_t
 	if err := unix.Fstatfs(fd, &fs); err == nil && (fs.Type == unix.TMPFS_MAGIC || fs.Type == unix.RAMFS_MAGIC) {
@@ -78,7 +83,7 @@ func directReads(fd int) error {
 	}
 	var st unix.Statx_t
 	err := unix.Statx(fd, "", unix.AT_EMPTY_PATH, unix.STATX_DIOALIGN, &st)
-	if err != nil || st.Mask&unix.STATX_DIOALIGN == 0 { // an older kernel, or a file system that does not say
+	if err != nil || st.Mask&unix.STATX_DIOALIGN == 0 { // an older kernel, or a file system that does not report it
 		return nil
 	}
 	if st.Dio_offset_align == 0 || max(st.Dio_offset_align, st.Dio_mem_align) > alignment {
@@ -92,7 +97,8 @@ func (m *Medium) fallBackToCache(why error) {
 	m.cached.CompareAndSwap(nil, &text)
 }
 
-// Cached says why what was read may have come from memory; empty: it came from the disk.
+// Cached returns the reason why reads may have come from the page cache, or "" if they came from
+// the disk.
 func (m *Medium) Cached() string {
 	if why := m.cached.Load(); why != nil {
 		return *why
@@ -100,14 +106,14 @@ func (m *Medium) Cached() string {
 	return ""
 }
 
-// ReadAt is io.ReaderAt's.
+// ReadAt implements io.ReaderAt.
 func (m *Medium) ReadAt(b []byte, off int64) (n int, err error) {
 	if m.memory != nil {
 		return m.memory.ReadMedium(b, off)
 	}
 	for m.fd >= 0 && m.Cached() == "" && n < len(b) {
 		got, err := m.direct(b[n:], off+int64(n))
-		if n += got; errors.Is(err, unix.EINVAL) { // it must be aligned otherwise
+		if n += got; errors.Is(err, unix.EINVAL) { // the device needs a different alignment
 			m.fallBackToCache(err)
 			break
 		}
@@ -120,13 +126,14 @@ func (m *Medium) ReadAt(b []byte, off int64) (n int, err error) {
 	}
 	if fd := m.file.Fd(); fd != vfs.InvalidFd {
 		from := (off + int64(n)) &^ (largestPage - 1)
-		_ = unix.Fadvise(int(fd), from, off+int64(len(b))-from+largestPage, unix.FADV_DONTNEED) // advice: Cached has said what it is worth
+		// This is best effort. Cached already reports that the data may come from memory.
+		_ = unix.Fadvise(int(fd), from, off+int64(len(b))-from+largestPage, unix.FADV_DONTNEED)
 	}
 	got, err := m.file.ReadAt(b[n:], off+int64(n))
 	return n + got, err
 }
 
-// direct reads the beginning of b.
+// direct reads a prefix of b with direct I/O, through a bounce buffer if the read is unaligned.
 func (m *Medium) direct(b []byte, off int64) (int, error) {
 	skip := int(off % alignment)
 	if skip == 0 && len(b) >= alignment && aligned(b) {
@@ -149,7 +156,8 @@ func (m *Medium) direct(b []byte, off int64) (int, error) {
 	return n, nil
 }
 
-// pread returns io.EOF with what is before the end of the file.
+// pread reads from the O_DIRECT descriptor. At the end of the file, it returns io.EOF along with
+// the bytes read.
 func (m *Medium) pread(b []byte, off int64) (int, error) {
 	for {
 		n, err := unix.Pread(m.fd, b, off)
@@ -165,7 +173,7 @@ func (m *Medium) pread(b []byte, off int64) (int, error) {
 	}
 }
 
-// Close closes what OpenMedium opened; the file stays open.
+// Close closes the O_DIRECT descriptor. The original file stays open.
 func (m *Medium) Close() error {
 	if m.fd < 0 {
 		return nil
@@ -178,9 +186,13 @@ func alignedBuffer(n int) []byte {
 	return b[-uintptr(unsafe.Pointer(&b[0]))%alignment:][:n:n]
 }
 
-// Harden makes what was read of a file durable: whoever wrote it may have died of a sync that failed, and then the kernel shows pages that the disk
-// has not got. It syncs and looks. What the disk lacks is written anew, into punched blocks: ext4 (Linux 6.18: tried) may have pages over
-// blocks that it holds for never written, syncs them without an error, and reads zeros after the next mount.
+// Harden ensures that b, which was read from f at off, is durable. The previous writer may have
+// crashed after a failed sync, in which case the page cache has data that the disk does not.
+//
+// Harden syncs the file and compares b with a direct read. If they differ, it punches the range and
+// rewrites it. The punch is needed because ext4 (observed on Linux 6.18) can cache pages for blocks
+// that it still considers unwritten. It syncs such pages without an error, but they read as zeros
+// after the next mount.
 func Harden(f File, b []byte, off int64) error {
 	m := OpenMedium(f)
 	err := m.harden(b, off)

@@ -6,8 +6,9 @@ import (
 	"sync"
 )
 
-// MediumFS is fs whose files, opened for reading, are read as the disk has them: see Medium. said is told of each that cannot be, and why; it may
-// be called by several at once.
+// MediumFS wraps fs so that files opened for reading bypass the page cache (see Medium). onCached
+// is called once for each file for which that is not possible, with the reason. It may be called
+// concurrently.
 func MediumFS(fs FS, onCached func(path, why string)) FS {
 	return &mediumFS{FS: fs, onCached: onCached, spare: newSpare()}
 }
@@ -62,7 +63,7 @@ func (f *mediumFile) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// Prefetch implements File: what it would bring in is not read.
+// Prefetch implements File. It does nothing, because reads do not use the page cache.
 func (f *mediumFile) Prefetch(int64, int64) error { return nil }
 
 // Close implements File.

@@ -23,13 +23,13 @@ var (
 	replicaMagic = [8]byte{'R', 'M', 'R', 'R', 'E', 'P', 'L', '1'}
 )
 
-// ID is a random 64-bit name, never 0: of a replica, or of a volume's group.
+// ID is a random, nonzero 64-bit identifier of a replica or a replica group.
 type ID uint64
 
-// String is 16 hexadecimal digits.
+// String formats the ID as 16 hexadecimal digits.
 func (id ID) String() string { return fmt.Sprintf("%016x", uint64(id)) }
 
-// ParseID reads what String wrote.
+// ParseID parses the output of ID.String.
 func ParseID(s string) (ID, error) {
 	v, err := strconv.ParseUint(s, 16, 64)
 	if err != nil || len(s) != 16 || v == 0 {
@@ -38,16 +38,16 @@ func ParseID(s string) (ID, error) {
 	return ID(v), nil
 }
 
-// MarshalText writes String.
+// MarshalText encodes the ID in the format of String.
 func (id ID) MarshalText() ([]byte, error) { return []byte(id.String()), nil }
 
-// UnmarshalText reads String.
+// UnmarshalText decodes an ID in the format of String.
 func (id *ID) UnmarshalText(b []byte) (err error) {
 	*id, err = ParseID(string(b))
 	return err
 }
 
-// NewID draws an ID from a source of randomness.
+// NewID generates an ID from a source of randomness.
 func NewID(random io.Reader) (ID, error) {
 	for {
 		var b [8]byte
@@ -76,10 +76,11 @@ type Dir struct {
 	lock  io.Closer
 }
 
-// ErrInUse: another process serves the directory.
+// ErrInUse means that another process has locked the disk directory.
 var ErrInUse = errors.New("disk directory is in use by another process")
 
-// Open locks and opens the disk directory at path, and makes it if it is not there or empty. ErrInUse if it is served.
+// Open locks and opens the disk directory at path, and initializes it if it is missing or empty. It
+// returns ErrInUse if another process has locked it.
 func Open(fs disk.FS, path, tenant string, segmentBytes int64, random io.Reader) (*Dir, error) {
 	if err := fs.MkdirAll(path, 0o700); err != nil {
 		return nil, fmt.Errorf("create disk directory: %w", err)
@@ -95,16 +96,19 @@ func Open(fs disk.FS, path, tenant string, segmentBytes int64, random io.Reader)
 	return d, nil
 }
 
-// lockOf locks a disk directory. ErrInUse names who has it, where that can be known.
+// lockOf locks a disk directory. If the directory is in use, the error names the lock's holder when
+// possible.
 func lockOf(fs disk.FS, path string) (io.Closer, error) {
 	file := filepath.Join(path, "lock")
 	lock, err := fs.Lock(file)
 	switch {
 	case err == nil:
 		return lock, nil
-	case errors.As(err, new(*os.PathError)): // the file cannot be opened: nobody knows whether it is locked
+	// The lock file cannot be opened, so it is unknown whether the directory is in use.
+	case errors.As(err, new(*os.PathError)):
 		return nil, fmt.Errorf("lock the disk directory: %w", err)
-	case errors.Is(err, unix.EAGAIN) || errors.Is(err, unix.EACCES): // not by ourselves: HeldBy may look
+	// Another process holds the lock, so calling HeldBy cannot release a lock of this process.
+	case errors.Is(err, unix.EAGAIN) || errors.Is(err, unix.EACCES):
 		if by := disk.HeldBy(fs, file); by != "" {
 			return nil, fmt.Errorf("%w: %s is locked by %s", ErrInUse, path, by)
 		}
@@ -117,16 +121,18 @@ func (d *Dir) open(tenant string, segmentBytes int64, random io.Reader) error {
 	if err != nil {
 		return err
 	}
-	if len(names) > 1 && !d.uninitialized(names) { // more than the lock
+	if len(names) > 1 && !d.uninitialized(names) { // the directory contains more than the lock file
 		if d.block, err = openSuper(d.fs, d.path, diskMagic, &d.super); err != nil {
 			return err
 		}
 		if d.super.Tenant != tenant {
 			return &NotOursError{d.path, fmt.Sprintf("belongs to tenant %q, not %q", d.super.Tenant, tenant), true}
 		}
-		// Who made it may have died before all of it was durable, and what is durable in it must not be lost with it.
+		// The creating process may have crashed before the directory was fully synced. Sync it now,
+		// so that a power cut cannot lose the directory along with the durable data inside it.
 		err = errors.Join(d.block.harden(d.fs), disk.SyncDir(d.fs, filepath.Dir(d.path)))
-		if err == nil && d.block.corrupt { // no checkpoint ever rewrites this superblock
+		// Repair the corrupt copy now, because checkpoints never rewrite this superblock.
+		if err == nil && d.block.corrupt {
 			err = d.block.save(d.super)
 		}
 		return err
@@ -142,7 +148,7 @@ func (d *Dir) open(tenant string, segmentBytes int64, random io.Reader) error {
 	return disk.SyncDir(d.fs, filepath.Dir(d.path))
 }
 
-// unborn tells a directory whose maker died before its superblock was written.
+// uninitialized reports whether the directory's creator crashed before it wrote the superblock.
 func (d *Dir) uninitialized(names []string) bool {
 	for _, n := range names {
 		if n != "lock" && n != "superblock" {
@@ -153,16 +159,16 @@ func (d *Dir) uninitialized(names []string) bool {
 	return err == nil && s.Copies[0].Blank && s.Copies[1].Blank
 }
 
-// Path is where the directory is.
+// Path returns the path of the disk directory.
 func (d *Dir) Path() string { return d.path }
 
-// JournalDir is where the journal is.
+// JournalDir returns the path of the journal's directory.
 func (d *Dir) JournalDir() string { return filepath.Join(d.path, "journal") }
 
-// SegmentBytes is the length of the journal's segments.
+// SegmentBytes returns the size of each journal segment.
 func (d *Dir) SegmentBytes() int64 { return d.super.SegmentBytes }
 
-// DiskID names the directory in its journal.
+// DiskID returns the ID that ties the journal to this disk directory.
 func (d *Dir) DiskID() (id [16]byte) {
 	b, err := hex.DecodeString(d.super.DiskID)
 	if err == nil {
@@ -171,7 +177,7 @@ func (d *Dir) DiskID() (id [16]byte) {
 	return id
 }
 
-// Close gives the directory back.
+// Close closes and unlocks the disk directory.
 func (d *Dir) Close() error {
 	var err error
 	if d.block != nil {
@@ -180,14 +186,14 @@ func (d *Dir) Close() error {
 	return errors.Join(err, d.lock.Close())
 }
 
-// ReplicaInfo is what a replica is a copy of. It never changes.
+// ReplicaInfo identifies a replica and its volume. It never changes.
 type ReplicaInfo struct {
 	Replica   ID     `json:"replica"`
 	Group     ID     `json:"group"`
 	VolumeUID string `json:"volumeUID"`
 	Volume    string `json:"volume"`
-	Witness   bool   `json:"witness,omitempty"` // of a witness: there is a log, and nothing else
-	DiskID    string `json:"diskID"`            // a replica that was copied to another directory is not one
+	Witness   bool   `json:"witness,omitempty"` // a witness has only a log and no store
+	DiskID    string `json:"diskID"`            // detects a replica that was copied to another disk directory
 }
 
 type replicaSuper struct {
@@ -201,20 +207,23 @@ type checkpointJSON struct {
 	Incarnation uint32 `json:"incarnation"`
 	Seq         uint64 `json:"seq"`
 	JournalFrom uint64 `json:"journalFrom"`
-	// Of a replica in a group of several; see GroupState.
+	// The following fields are only set for a replica that has or had peers; see GroupState.
 	Term       uint64      `json:"term,omitempty"`
-	Members    []byte      `json:"members,omitzero"` // none is not the same as never
+	Members    []byte      `json:"members,omitzero"` // an empty value differs from nil
 	Terms      [][2]uint64 `json:"terms,omitempty"`
 	Installing bool        `json:"installing,omitempty"`
 }
 
-// GroupState is what a replica of a group of several keeps with its checkpoint.
+// GroupState is the Raft state that a replica with peers saves with its checkpoint.
 type GroupState struct {
-	Term    uint64 // of the checkpoint's index
-	Members []byte // of the group there, as the consensus package encodes them; nil: the replica has never been in a group of several
-	// Installing: the store is being replaced by a peer's. What it holds is of no use until that is done; blobs may be.
+	Term uint64 // Raft term of the checkpoint's index
+	// Members is the group's membership at the checkpoint, as encoded by package consensus. It is
+	// nil if the replica has never had peers.
+	Members []byte
+	// Installing is set while a state transfer replaces the store. The metadata is unusable until
+	// the transfer completes, but blobs may be reused.
 	Installing bool
-	// Terms are those of the log up to the checkpoint's index: from which index on, and which.
+	// Terms lists the terms of the log up to the checkpoint, as pairs of first index and term.
 	Terms [][2]uint64
 }
 
@@ -225,17 +234,17 @@ type Replica struct {
 	block *superblock
 }
 
-// ReplicaPath is the directory of a replica.
+// ReplicaPath returns the directory of a replica.
 func (d *Dir) ReplicaPath(id ID) string { return filepath.Join(d.path, "replicas", id.String()) }
 
-// ArenaPath is the arena of a replica in a disk directory.
+// ArenaPath returns the path of a replica's arena (its data file) in the disk directory dir.
 func ArenaPath(dir string, id ID) string { return filepath.Join(dir, "replicas", id.String(), "arena") }
 
-// Replicas lists what the directory holds.
+// Replicas lists the readable replicas in the disk directory.
 func (d *Dir) Replicas() ([]ReplicaInfo, error) {
 	parent := filepath.Join(d.path, "replicas")
 	if _, err := d.fs.Stat(parent); err != nil {
-		return nil, nil //nolint:nilerr // no replica was made yet
+		return nil, nil //nolint:nilerr // no replica has been created yet
 	}
 	names, err := d.fs.List(parent)
 	if err != nil {
@@ -249,7 +258,9 @@ func (d *Dir) Replicas() ([]ReplicaInfo, error) {
 		}
 		r, err := d.readReplica(id)
 		if err != nil {
-			continue // a crash while it was made, or damage: whoever needs it by its ID gets the error
+			// The replica is half created or corrupt. OpenReplica reports the error if the replica
+			// is needed.
+			continue
 		}
 		infos = append(infos, r.super.ReplicaInfo)
 		if err := r.Close(); err != nil {
@@ -259,7 +270,8 @@ func (d *Dir) Replicas() ([]ReplicaInfo, error) {
 	return infos, nil
 }
 
-// CheckJournal refuses a directory whose journal is missing although replicas need it: whoever opens it would make an empty one.
+// CheckJournal returns an error if the journal is missing although a replica needs it. Opening the
+// journal would otherwise create an empty one.
 func (d *Dir) CheckJournal() error {
 	names, err := d.fs.List(d.JournalDir())
 	if err == nil && slices.ContainsFunc(names, func(n string) bool { return filepath.Ext(n) == ".seg" }) {
@@ -287,7 +299,7 @@ func (d *Dir) CheckJournal() error {
 	return nil
 }
 
-// CreateReplica makes an empty replica, durable when it returns.
+// CreateReplica creates an empty replica, which is durable when the call returns.
 func (d *Dir) CreateReplica(info ReplicaInfo) (*Replica, error) {
 	info.DiskID = d.super.DiskID
 	path := d.ReplicaPath(info.Replica)
@@ -306,8 +318,9 @@ func (d *Dir) CreateReplica(info ReplicaInfo) (*Replica, error) {
 	return r, nil
 }
 
-// RemoveUnused removes a replica that CreateReplica made and whose ID nobody was told. What looks used stays all the same, with an error: what has a
-// checkpoint, the state of a group, or a file but the superblock and those named.
+// RemoveUnused removes a replica that CreateReplica created but whose ID was never published. As a
+// safeguard, it returns an error if the replica has a checkpoint, Raft state, or any file other
+// than the superblock and the listed files.
 func (d *Dir) RemoveUnused(id ID, files ...string) error {
 	r, err := d.readReplica(id)
 	if err != nil {
@@ -329,14 +342,15 @@ func (d *Dir) RemoveUnused(id ID, files ...string) error {
 	if used {
 		return fmt.Errorf("cannot remove replica %v: it has a checkpoint or Raft state, so it was used", id)
 	}
-	if err := d.fs.RemoveAll(path); err != nil { // a crash in between leaves a directory that Replicas passes over
+	// A crash during the removal leaves a partial directory, which Replicas skips.
+	if err := d.fs.RemoveAll(path); err != nil {
 		return err
 	}
 	return disk.SyncDir(d.fs, filepath.Dir(path))
 }
 
-// OpenReplica opens a replica by its ID. What its superblock says is durable then: who wrote it may have been killed before it was, and what
-// follows relies on it.
+// OpenReplica opens a replica by its ID and makes its superblock durable. The previous process may
+// have crashed before syncing the superblock, and the caller will rely on its contents.
 func (d *Dir) OpenReplica(id ID) (*Replica, error) {
 	r, err := d.readReplica(id)
 	if err != nil {
@@ -348,7 +362,7 @@ func (d *Dir) OpenReplica(id ID) (*Replica, error) {
 	return r, nil
 }
 
-// readReplica is OpenReplica for who only looks.
+// readReplica is like OpenReplica but does not make the superblock durable.
 func (d *Dir) readReplica(id ID) (*Replica, error) {
 	r := &Replica{path: d.ReplicaPath(id)}
 	var err error
@@ -363,29 +377,32 @@ func (d *Dir) readReplica(id ID) (*Replica, error) {
 	return r, nil
 }
 
-// Path is where the replica's store is.
+// Path returns the replica's directory.
 func (r *Replica) Path() string { return r.path }
 
-// Info is what the replica is a copy of.
+// Info returns the identity of the replica and its volume.
 func (r *Replica) Info() ReplicaInfo { return r.super.ReplicaInfo }
 
-// Checkpoint is the position up to which the store is durable.
+// Checkpoint returns the log position up to which the store is durable.
 func (r *Replica) Checkpoint() store.Checkpoint {
 	c := r.super.Checkpoint
 	return store.Checkpoint{Index: record.Index(c.Index), Acceptance: record.Acceptance{
 		Epoch: record.Epoch(c.Epoch), Incarnation: record.Incarnation(c.Incarnation), Last: record.Seq(c.Seq)}}
 }
 
-// JournalFrom is the position in the journal from which on this replica needs it: what is missing behind it is lost.
+// JournalFrom returns the journal position from which this replica needs the journal. A gap after
+// that position means data loss.
 func (r *Replica) JournalFrom() uint64 { return r.super.Checkpoint.JournalFrom }
 
-// SaveCheckpoint makes a checkpoint durable, and from where on the journal is needed to go on from it.
+// SaveCheckpoint durably saves a checkpoint, with the journal position from which replay must
+// start.
 func (r *Replica) SaveCheckpoint(c store.Checkpoint, journalFrom uint64) error {
 	return r.SaveGroupCheckpoint(c, journalFrom, r.GroupState())
 }
 
-// SaveGroupCheckpoint is SaveCheckpoint for a replica in a group of several. After an error the replica is, for whoever asks, as it was: of what
-// may or may not be on the disk then, that needs more of the journal.
+// SaveGroupCheckpoint is like SaveCheckpoint but also saves the Raft state. After an error, the
+// disk may hold either checkpoint. The Replica then keeps reporting the old one, which is safe
+// because it retains more of the journal.
 func (r *Replica) SaveGroupCheckpoint(c store.Checkpoint, journalFrom uint64, g GroupState) error {
 	super := r.super
 	super.Checkpoint = checkpointJSON{uint64(c.Index), uint64(c.Acceptance.Epoch), uint32(c.Acceptance.Incarnation), uint64(c.Acceptance.Last), journalFrom,
@@ -393,15 +410,16 @@ func (r *Replica) SaveGroupCheckpoint(c store.Checkpoint, journalFrom uint64, g 
 	if err := r.block.save(super); err != nil {
 		return err
 	}
-	r.super.Checkpoint = super.Checkpoint // and nothing else: Info is read meanwhile
+	// Assign only the checkpoint, because Info reads the other fields concurrently.
+	r.super.Checkpoint = super.Checkpoint
 	return nil
 }
 
-// GroupState is what SaveGroupCheckpoint saved.
+// GroupState returns the Raft state that SaveGroupCheckpoint saved.
 func (r *Replica) GroupState() GroupState {
 	c := r.super.Checkpoint
 	return GroupState{c.Term, c.Members, c.Installing, c.Terms}
 }
 
-// Close gives the files back.
+// Close closes the replica's superblock.
 func (r *Replica) Close() error { return r.block.close() }

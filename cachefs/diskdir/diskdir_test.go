@@ -13,7 +13,8 @@ import (
 	"github.com/remora-storage/remora/disk"
 )
 
-// TestDeathWhileADirectoryIsMade: whatever is left, the next sidecar makes it whole, and nothing that somebody wrote is made anew.
+// TestCrashDuringDirectoryCreation checks that Open finishes initializing a directory whose creator
+// crashed, but never reinitializes a directory that contains data.
 func TestCrashDuringDirectoryCreation(t *testing.T) {
 	random := func() *bytes.Reader { return bytes.NewReader(bytes.Repeat([]byte{7}, 64)) }
 	for _, size := range []int{0, 1, 4096, 8192} {
@@ -43,7 +44,8 @@ func TestCrashDuringDirectoryCreation(t *testing.T) {
 	require.ErrorAs(t, err, &notOurs, "a directory with a journal is not an empty one")
 }
 
-// TestPowerCutWhileADirectoryIsMade does the same with a disk that forgets.
+// TestPowerCutDuringDirectoryCreation checks that Open finishes initializing a directory after a
+// power cut has lost unsynced writes.
 func TestPowerCutDuringDirectoryCreation(t *testing.T) {
 	for s := range uint64(50) {
 		t.Run(fmt.Sprintf("seed=%d", s), func(t *testing.T) {
@@ -68,7 +70,7 @@ func TestPowerCutDuringDirectoryCreation(t *testing.T) {
 	}
 }
 
-// TestRemoveUnused: only what was made and never used goes, and with it the ID.
+// TestRemoveUnused checks that RemoveUnused removes only replicas that were never used.
 func TestRemoveUnused(t *testing.T) {
 	fs := vfs.NewMem()
 	d, err := Open(fs, "disk-0", "tenant", 1<<20, bytes.NewReader(bytes.Repeat([]byte{7}, 64)))

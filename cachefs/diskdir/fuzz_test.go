@@ -16,7 +16,7 @@ func superFile(t testing.TB, magic [8]byte, v any) []byte {
 	return b
 }
 
-// FuzzSuper: whatever a superblock's two pages hold, it is read or refused.
+// FuzzSuper checks that arbitrary superblock bytes are either decoded or rejected, without a panic.
 func FuzzSuper(f *testing.F) {
 	f.Add(superFile(f, diskMagic, diskSuper{DiskID: "000102030405060708090a0b0c0d0e0f", Tenant: "t", SegmentBytes: 1 << 20}))
 	f.Add(superFile(f, replicaMagic, replicaSuper{ReplicaInfo: ReplicaInfo{Replica: 1, Group: 2, Volume: "v"}}))
@@ -38,7 +38,8 @@ func FuzzSuper(f *testing.F) {
 	})
 }
 
-// TestEveryFlipOfASuperblock: no bit of a copy but those of its padding may change.
+// TestEveryFlipOfASuperblock checks that any bit flip outside the padding invalidates a superblock
+// copy, and that the other copy is then used.
 func TestEveryFlipOfASuperblock(t *testing.T) {
 	b := superFile(t, diskMagic, diskSuper{DiskID: "000102030405060708090a0b0c0d0e0f", Tenant: "t", SegmentBytes: 1 << 20})
 	n := int(b[20]) + superHeader

@@ -12,8 +12,9 @@ import (
 	"github.com/remora-storage/remora/disk/faultfs"
 )
 
-// TestWhatIsReadIsDurable: a process writes the superblock of a replica, and is killed before the disk has it. The next process reads it and
-// relies on it (it gives journal back, say), so a power cut must not bring the older one back.
+// TestOpenMakesSuperblockDurable kills a process after it writes a replica's superblock but before
+// the sync. The next process relies on that superblock, for example to trim the journal, so a later
+// power cut must not restore the older version.
 func TestOpenMakesSuperblockDurable(t *testing.T) {
 	const seed = 11
 	random := func() *bytes.Reader { return bytes.NewReader(bytes.Repeat([]byte{7}, 64)) }
@@ -27,13 +28,13 @@ func TestOpenMakesSuperblockDurable(t *testing.T) {
 	require.NoError(t, r.SaveGroupCheckpoint(store.Checkpoint{Index: 10}, 100, old))
 	fs.Watch(&faultfs.Hooks{Before: func(op *faultfs.Op) error {
 		if op.Kind == faultfs.Sync {
-			return faultfs.ErrPretend // it was killed while this call was under way
+			return faultfs.ErrPretend // simulates a crash before the sync takes effect
 		}
 		return nil
 	}})
 	require.NoError(t, r.SaveGroupCheckpoint(store.Checkpoint{Index: 20}, 200, saved))
 
-	lost := fs.Image(rng, faultfs.LoseAll, nil) // the test itself: nothing but the next process can make it durable
+	lost := fs.Image(rng, faultfs.LoseAll, nil) // precondition: the new superblock is not durable yet
 	require.Equal(t, old, readAgain(t, lost, random()).GroupState())
 
 	killed := fs.Image(rng, faultfs.Killed, nil)
@@ -45,7 +46,9 @@ func TestOpenMakesSuperblockDurable(t *testing.T) {
 	require.Equal(t, next.JournalFrom(), last.JournalFrom())
 }
 
-// TestASaveThatFails leaves what the replica says as it was: the disk may have that, and others give journal back by what it says.
+// TestFailedSaveKeepsOldCheckpoint checks that a replica still reports its old checkpoint after a
+// failed save. The disk may hold only the old checkpoint, and the journal is trimmed according to
+// the reported one.
 func TestFailedSaveKeepsOldCheckpoint(t *testing.T) {
 	rng := rand.New(rand.NewPCG(12, 1))
 	random := bytes.NewReader(bytes.Repeat([]byte{7}, 64))
@@ -67,10 +70,11 @@ func TestFailedSaveKeepsOldCheckpoint(t *testing.T) {
 	require.Equal(t, GroupState{Term: 2}, r.GroupState())
 }
 
-// TestWhatIsReadAfterAFailedSync: after a sync that failed, the system shows what was written to every reader, and takes it for written out, so
-// another sync does nothing. Who reads it must write it again.
+// TestOpenRewritesSuperblockAfterFailedSync checks that Open rewrites the superblock. After a
+// failed sync, the kernel still serves the new data but considers the page clean, so another sync
+// alone would write nothing.
 func TestOpenRewritesSuperblockAfterFailedSync(t *testing.T) {
-	for seed := range uint64(20) { // a failed sync may have written it
+	for seed := range uint64(20) { // try many seeds, as a failed sync may still persist the page
 		rng := rand.New(rand.NewPCG(seed, 1))
 		random := func() *bytes.Reader { return bytes.NewReader(bytes.Repeat([]byte{7}, 64)) }
 		fs := faultfs.New(rng)
@@ -93,7 +97,7 @@ func TestOpenRewritesSuperblockAfterFailedSync(t *testing.T) {
 	}
 }
 
-// readAgain is what a new process finds.
+// readAgain opens the replica as a new process would.
 func readAgain(t *testing.T, fs *faultfs.FS, random *bytes.Reader) *Replica {
 	d, err := Open(fs, "disk-0", "tenant", 1<<20, random)
 	require.NoError(t, err)

@@ -14,25 +14,25 @@ import (
 	"github.com/remora-storage/remora/disk"
 )
 
-// SuperKind is whose superblock a file is.
+// SuperKind is the kind of directory that a superblock describes.
 type SuperKind int
 
 // Kinds of superblocks.
 const (
-	NoSuper      SuperKind = iota // neither copy has a magic
-	DiskSuper                     // of a disk directory
-	ReplicaSuper                  // of a replica
+	NoSuper      SuperKind = iota // neither copy has a known magic number
+	DiskSuper                     // superblock of a disk directory
+	ReplicaSuper                  // superblock of a replica
 )
 
-// SuperCopy is one of the two copies of a superblock, as found.
+// SuperCopy is one of the two copies of a superblock, as read from disk.
 type SuperCopy struct {
-	Offset     int64           `json:"offset"` // in the file
+	Offset     int64           `json:"offset"` // byte offset in the file
 	Generation uint64          `json:"generation"`
 	Body       json.RawMessage `json:"body,omitempty"`
-	Blank      bool            `json:"blank"` // nothing but zeros, or behind the end of the file
-	Err        error           `json:"-"`     // why it does not count
+	Blank      bool            `json:"blank"` // all zeros, or past the end of the file
+	Err        error           `json:"-"`     // why the copy is invalid; nil if it is valid
 
-	// What the first sector shows, whether or not the checksum is valid:
+	// These fields come from the first sector, whether or not the checksum is valid.
 	claimedGeneration uint64
 	severalSectors    bool
 }
@@ -43,21 +43,22 @@ func (c *SuperCopy) IsOtherVersion() bool { return errors.Is(c.Err, errVersion) 
 // sectorSize is the smallest unit that a disk writes atomically.
 const sectorSize = 512
 
-// MayBeTorn reports whether a power cut during a write can explain why c is not valid. That takes a
-// copy of several sectors whose header is that of the generation after other, or still that of the
-// generation before it.
+// MayBeTorn reports whether a power cut during a write could explain why c is invalid. That
+// requires c to span several sectors, and its header to have the generation directly before or
+// after that of the valid copy other.
 func (c *SuperCopy) MayBeTorn(other *SuperCopy) bool {
 	adjacent := c.claimedGeneration == other.Generation+1 || c.claimedGeneration+1 == other.Generation
 	return other.Err == nil && adjacent && c.severalSectors
 }
 
-// Super is a superblock as found, for programs that look at a directory and do not use it.
+// Super holds both copies of a superblock as read from disk, for inspection tools.
 type Super struct {
 	Kind   SuperKind
 	Copies [2]SuperCopy
 }
 
-// InspectSuper reads the superblock of a directory and changes nothing. The error is one of reading.
+// InspectSuper reads a directory's superblock without modifying it. It returns only I/O errors;
+// decoding errors are in the result.
 func InspectSuper(fs disk.FS, dir string) (Super, error) {
 	f, err := fs.Open(filepath.Join(dir, "superblock"))
 	if err != nil {
@@ -71,7 +72,7 @@ func InspectSuper(fs disk.FS, dir string) (Super, error) {
 	return inspectSuper(b), f.Close()
 }
 
-// inspectSuper reads both copies.
+// inspectSuper decodes both copies of a superblock.
 func inspectSuper(b []byte) Super {
 	s := Super{}
 	for i := range 2 {
@@ -91,13 +92,13 @@ func inspectSuper(b []byte) Super {
 		c := SuperCopy{Offset: int64(i) * copySize, Blank: len(bytes.Trim(page, "\x00")) == 0}
 		c.Generation, c.Body, c.Err = decodeSuper(magic, page)
 		c.claimedGeneration = binary.LittleEndian.Uint64(page[12:])
-		c.severalSectors = page[sectorSize-1] != 0 // JSON has no zero byte, and zeros follow it
+		c.severalSectors = page[sectorSize-1] != 0 // JSON contains no zero bytes, and the padding is all zeros
 		s.Copies[i] = c
 	}
 	return s
 }
 
-// newest is the copy that counts.
+// newest returns the valid copy with the highest generation.
 func (s *Super) newest() (*SuperCopy, error) {
 	var best *SuperCopy
 	for i := range s.Copies {
@@ -111,16 +112,16 @@ func (s *Super) newest() (*SuperCopy, error) {
 	return best, nil
 }
 
-// DiskInfo is what the superblock of a disk directory says.
+// DiskInfo is the content of a disk directory's superblock.
 type DiskInfo = diskSuper
 
-// Disk reads the copy that counts as a disk directory's.
+// Disk decodes the newest valid copy as the superblock of a disk directory.
 func (s *Super) Disk() (DiskInfo, error) {
 	var info DiskInfo
 	return info, s.read(DiskSuper, &info)
 }
 
-// ReplicaState is what the superblock of a replica says.
+// ReplicaState is the content of a replica's superblock.
 type ReplicaState struct {
 	ReplicaInfo
 	Checkpoint  store.Checkpoint
@@ -128,7 +129,7 @@ type ReplicaState struct {
 	GroupState  GroupState
 }
 
-// Replica reads the copy that counts as a replica's.
+// Replica decodes the newest valid copy as the superblock of a replica.
 func (s *Super) Replica() (ReplicaState, error) {
 	r := Replica{}
 	err := s.read(ReplicaSuper, &r.super)
@@ -146,7 +147,7 @@ func (s *Super) read(kind SuperKind, v any) error {
 	return json.Unmarshal(c.Body, v)
 }
 
-// Identity is the disk ID as the journal has it.
+// Identity returns the disk ID in the binary form that the journal uses.
 func (d *diskSuper) Identity() ([16]byte, error) {
 	b, err := hex.DecodeString(d.DiskID)
 	if err != nil || len(b) != 16 {

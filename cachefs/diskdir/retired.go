@@ -9,7 +9,7 @@ import (
 
 const retiredFile = "retired"
 
-// Retire notes durably that a replica has left its group. Nothing of it is removed.
+// Retire durably records that a replica has left its replica group. It deletes no data.
 func (d *Dir) Retire(id ID) error {
 	path := d.ReplicaPath(id)
 	if IsRetired(d.fs, path) {
@@ -22,7 +22,7 @@ func (d *Dir) Retire(id ID) error {
 	return errors.Join(f.Close(), disk.SyncDir(d.fs, path))
 }
 
-// IsRetired tells whether the replica in a directory has that mark.
+// IsRetired reports whether Retire was called for the replica at path.
 func IsRetired(fs disk.FS, path string) bool {
 	_, err := fs.Stat(filepath.Join(path, retiredFile))
 	return err == nil

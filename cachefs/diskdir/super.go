@@ -1,6 +1,10 @@
-// Package diskdir is what is on a disk: directories of a tenant with one journal each, replicas in them, and the superblocks that
-// say what is what (FORMAT.md). It promises that a directory has one user at a time, that a replica that CreateReplica returned
-// survives a power cut, and that a directory of another tenant, volume or version is refused and left as it is.
+// Package diskdir manages disk directories. A disk directory belongs to one tenant and contains one
+// journal and any number of replicas. A superblock is the small file that identifies a disk
+// directory or a replica (see FORMAT.md).
+//
+// The package guarantees that only one process uses a disk directory at a time, and that a replica
+// survives a power cut once CreateReplica has returned. A directory of another tenant, volume or
+// format version is rejected and left unchanged.
 package diskdir
 
 import (
@@ -15,23 +19,25 @@ import (
 	"github.com/remora-storage/remora/disk"
 )
 
-// A superblock is kept twice, one copy a page, written in turn: a torn write costs the newer copy and leaves the older.
+// A superblock has two copies of one page each, which are written alternately. A torn write can
+// thus destroy only the newer copy.
 const (
 	copySize     = 4096
 	superHeader  = 32
 	superVersion = 1
 )
 
-// FormatVersion is that of FORMAT.md.
+// FormatVersion is the version of the format that FORMAT.md specifies.
 const FormatVersion = superVersion
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// NotOursError: a superblock is missing, damaged, or of something else.
+// NotOursError reports that a superblock is missing or corrupt, or belongs to another tenant,
+// replica or format version.
 type NotOursError struct {
 	Path   string
 	Reason string
-	Sound  bool // nothing is damaged: it is another tenant's, or another version's
+	Sound  bool // nothing is corrupt: the directory belongs to another tenant or format version
 }
 
 var errVersion = errors.New("use the version that wrote it, or a newer one")
@@ -46,7 +52,7 @@ type superblock struct {
 	path       string
 	magic      [8]byte
 	generation uint64
-	read       []byte // the copy that openSuper took
+	read       []byte // the raw copy that openSuper selected
 	corrupt    bool   // openSuper found the other copy corrupt
 }
 
@@ -69,7 +75,7 @@ func encodeSuper(magic [8]byte, generation uint64, v any) ([]byte, error) {
 	return b, nil
 }
 
-// decodeSuper reads one copy.
+// decodeSuper decodes one copy of a superblock.
 func decodeSuper(magic [8]byte, b []byte) (generation uint64, body []byte, err error) {
 	le := binary.LittleEndian
 	if len(b) < copySize || [8]byte(b[:8]) != magic {
@@ -86,19 +92,19 @@ func decodeSuper(magic [8]byte, b []byte) (generation uint64, body []byte, err e
 	return le.Uint64(b[12:]), b[superHeader : superHeader+n], nil
 }
 
-// superSum is the CRC32C of a superblock without its checksum field.
+// superSum returns the CRC32C of a superblock, excluding its checksum field.
 func superSum(b []byte) uint32 {
 	return crc32.Update(crc32.Checksum(b[:28], castagnoli), castagnoli, b[superHeader:])
 }
 
-// createSuper makes a superblock file, durable with its name when it returns.
+// createSuper creates a superblock file, and syncs both the file and its directory.
 func createSuper(fs disk.FS, dir string, magic [8]byte, v any) (*superblock, error) {
 	s := &superblock{path: filepath.Join(dir, "superblock"), magic: magic}
 	var err error
 	if s.file, err = fs.OpenReadWrite(s.path, disk.Category); err != nil {
 		return nil, err
 	}
-	_ = disk.WriteInPlace(s.file) // or a checkpoint waits for space on a full btrfs
+	_ = disk.WriteInPlace(s.file) // otherwise a checkpoint would need free space on btrfs
 	for range 2 {
 		if err = s.save(v); err != nil {
 			return nil, errors.Join(err, s.close())
@@ -110,7 +116,7 @@ func createSuper(fs disk.FS, dir string, magic [8]byte, v any) (*superblock, err
 	return s, nil
 }
 
-// openSuper reads the newer good copy into v.
+// openSuper opens a superblock and decodes its newest valid copy into v.
 func openSuper(fs disk.FS, dir string, magic [8]byte, v any) (*superblock, error) {
 	s := &superblock{path: filepath.Join(dir, "superblock"), magic: magic}
 	if _, err := fs.Stat(s.path); err != nil {
@@ -145,7 +151,7 @@ func openSuper(fs disk.FS, dir string, magic [8]byte, v any) (*superblock, error
 	return s, nil
 }
 
-// save writes v over the older copy and syncs it.
+// save overwrites the older copy with v and syncs it.
 func (s *superblock) save(v any) error {
 	g := s.generation + 1
 	b, err := encodeSuper(s.magic, g, v)
@@ -156,7 +162,8 @@ func (s *superblock) save(v any) error {
 		return fmt.Errorf("write %s: %w", s.path, err)
 	}
 	if err := s.file.SyncData(); disk.IsNoSpace(err) {
-		return fmt.Errorf("sync %s: %s", s.path, err.Error()) // final, as every failed sync is: who waits for space must not find that in it
+		// Do not wrap ENOSPC. A failed sync is final, and callers would retry if they saw ENOSPC.
+		return fmt.Errorf("sync %s: %s", s.path, err.Error())
 	} else if err != nil {
 		return fmt.Errorf("sync %s: %w", s.path, err)
 	}
@@ -164,8 +171,9 @@ func (s *superblock) save(v any) error {
 	return nil
 }
 
-// harden makes durable what openSuper has read: it writes it again, in its place, and syncs. To sync alone is not enough: if the sync of who wrote
-// it failed, the system takes the page for clean, shows it to every reader, and loses it with the power. Then it looks whether the disk has it.
+// harden makes the copy that openSuper read durable, by rewriting, syncing and verifying it. A sync
+// alone is not enough: if the original writer's sync failed, the kernel serves the page from its
+// cache but considers it clean, and a power cut loses it.
 func (s *superblock) harden(fs disk.FS) error {
 	if _, err := s.file.WriteAt(s.read, int64(s.generation%2)*copySize); err != nil {
 		return fmt.Errorf("write %s: %w", s.path, err)

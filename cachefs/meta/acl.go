@@ -12,27 +12,28 @@ const (
 	XattrDefaultACL = "system.posix_acl_default"
 )
 
-// ACLTag says for whom an entry of an ACL is; the numbers reach the disk (they are those of linux/posix_acl.h).
+// ACLTag specifies to whom an ACL entry applies. The values come from linux/posix_acl.h and are
+// stored on disk.
 type ACLTag uint16
 
 // Tags of ACL entries.
 const (
-	ACLUserObj  ACLTag = 0x01 // the owner
-	ACLUser     ACLTag = 0x02 // a user by ID
+	ACLUserObj  ACLTag = 0x01 // the file's owner
+	ACLUser     ACLTag = 0x02 // the user with the entry's ID
 	ACLGroupObj ACLTag = 0x04 // the file's group
-	ACLGroup    ACLTag = 0x08 // a group by ID
-	ACLMask     ACLTag = 0x10 // the most that named users, named groups and the file's group get
+	ACLGroup    ACLTag = 0x08 // the group with the entry's ID
+	ACLMask     ACLTag = 0x10 // upper limit for named users, named groups and the file's group
 	ACLOther    ACLTag = 0x20
 )
 
-// ACLEntry gives rights to somebody.
+// ACLEntry grants permissions to one user, group or class.
 type ACLEntry struct {
 	Tag  ACLTag
 	Perm uint16 // rwx, 3 bits
-	ID   uint32 // of ACLUser and ACLGroup; the others have 0xffffffff
+	ID   uint32 // the UID or GID for ACLUser and ACLGroup; otherwise 0xffffffff
 }
 
-// ACL is a POSIX access control list: entries in the order of their tags, as the kernel hands them over.
+// ACL is a POSIX access control list. Its entries are sorted by tag, as the kernel provides them.
 type ACL []ACLEntry
 
 const (
@@ -41,7 +42,7 @@ const (
 	aclEntrySize = 8
 )
 
-// Append encodes a as the value of its extended attribute, which is the kernel's format (linux/posix_acl_xattr.h).
+// Append appends the ACL to b in the kernel's extended attribute format (linux/posix_acl_xattr.h).
 func (a ACL) Append(b []byte) []byte {
 	le := binary.LittleEndian
 	b = le.AppendUint32(b, aclVersion)
@@ -53,8 +54,8 @@ func (a ACL) Append(b []byte) []byte {
 	return b
 }
 
-// DecodeACL reads what Append wrote. Every ACL has one entry each for the owner, the group and all others, and a mask if it names
-// somebody.
+// DecodeACL decodes the output of ACL.Append. A valid ACL has exactly one entry each for the owner,
+// the group and others, and has a mask if it names any user or group.
 func DecodeACL(b []byte) (ACL, error) {
 	le := binary.LittleEndian
 	if len(b) < aclHeader || (len(b)-aclHeader)%aclEntrySize != 0 || le.Uint32(b) != aclVersion {
@@ -84,7 +85,7 @@ func DecodeACL(b []byte) (ACL, error) {
 	return a, nil
 }
 
-// String lists the entries as getfacl does, with numbers for names.
+// String formats the entries like getfacl, with numeric IDs instead of names.
 func (a ACL) String() string {
 	names := map[ACLTag]string{ACLUserObj: "user", ACLUser: "user", ACLGroupObj: "group", ACLGroup: "group", ACLMask: "mask", ACLOther: "other"}
 	var all []string
@@ -104,8 +105,8 @@ func (a ACL) String() string {
 	return strings.Join(all, ",")
 }
 
-// Mode returns the permissions that stat shows for a: the group's are those of the mask, if there is one. Unless extended, the mode
-// says all that a says.
+// Mode returns the permission bits that stat reports for the ACL. The group bits come from the
+// mask, if there is one. extended reports whether the ACL holds more information than these bits.
 func (a ACL) Mode() (perm uint32, extended bool) {
 	group := uint32(0)
 	for _, e := range a {
@@ -124,18 +125,20 @@ func (a ACL) Mode() (perm uint32, extended bool) {
 	return perm | group<<3, extended
 }
 
-// Chmod returns a as chmod leaves it: owner, others, and the mask, or the group if there is no mask, get what mode says.
+// Chmod returns the ACL that results from a chmod to mode. It updates the entries for the owner,
+// for others, and for the mask (or the group, if there is no mask).
 func (a ACL) Chmod(mode uint32) ACL {
 	return a.with(func(old, perm uint16) uint16 { return perm }, mode)
 }
 
-// Inherit returns the access ACL of something that is made with mode in a directory whose default ACL is a: nobody gets more than mode
-// gives the class that he is in.
+// Inherit returns the access ACL of a file that is created with mode in a directory whose default
+// ACL is a. No class gets more permissions than mode grants it.
 func (a ACL) Inherit(mode uint32) ACL {
 	return a.with(func(old, perm uint16) uint16 { return old & perm }, mode)
 }
 
-// with changes the entries that stand for a class of mode.
+// with returns a copy of the ACL in which change was applied to the entries that correspond to the
+// mode's owner, group and other bits.
 func (a ACL) with(change func(old, perm uint16) uint16, mode uint32) ACL {
 	b := append(ACL{}, a...)
 	masked := b.mask() != nil

@@ -45,7 +45,8 @@ func TestACLMalformed(t *testing.T) {
 	require.ErrorIs(t, err, ErrMalformed, "version 1")
 }
 
-// TestACLRules: acl(5), "correspondence between ACL entries and file permission bits" and "object creation and default ACLs".
+// TestACLRules checks two sections of acl(5): "Correspondence between ACL entries and file
+// permission bits" and "Object creation and default ACLs".
 func TestACLRules(t *testing.T) {
 	small := ACL{{ACLUserObj, 6, none}, {ACLGroupObj, 4, none}, {ACLOther, 0, none}}
 	masked := ACL{{ACLUserObj, 7, none}, {ACLUser, 7, 5}, {ACLGroupObj, 5, none}, {ACLMask, 7, none}, {ACLOther, 5, none}}
@@ -68,7 +69,8 @@ func TestACLRules(t *testing.T) {
 		require.Equal(t, c.perm, perm, c.name)
 		require.Equal(t, c.extended, extended, c.name)
 	}
-	// Named entries and the masked group stay: the mask alone says what they are worth.
+	// The entries for named users and the file's group are unchanged; only the mask limits their
+	// effect.
 	require.Equal(t, ACL{{ACLUserObj, 6, none}, {ACLUser, 7, 5}, {ACLGroupObj, 5, none}, {ACLMask, 4, none}, {ACLOther, 0, none}}, masked.Chmod(0o640))
 	require.Equal(t, ACL{{ACLUserObj, 6, none}, {ACLUser, 7, 5}, {ACLGroupObj, 5, none}, {ACLMask, 0, none}, {ACLOther, 4, none}}, masked.Inherit(0o606))
 	require.EqualValues(t, 7, masked[3].Perm, "the default ACL itself stays as it is")

@@ -1,5 +1,11 @@
-// Package meta defines the keys and values of a volume's replicated metadata (FORMAT.md, golden files). Keys sort so that
-// everything of one inode, and everything of one directory, is one scan. Keys from 0xf0 on belong to a replica (package store).
+// Package meta defines the keys and values of a volume's replicated metadata. FORMAT.md specifies
+// the encoding, and golden files test it. Keys sort so that the entries of one kind for an inode or
+// directory can be read in a single scan. Keys from 0xf0 upward are local to a replica and belong
+// to package store.
+//
+// A chunk is a 1 MiB range of a file, and a blob is the stored data of a chunk. A cookie is an
+// entry's stable position in a directory listing. An orphan is an inode whose removal or truncation
+// is not finished.
 package meta
 
 import (
@@ -10,23 +16,24 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// Ino is an inode number. Never reused; 1 is the root.
+// Ino is an inode number. Inode numbers are never reused, and the root directory is 1.
 type Ino uint64
 
 // Root is the inode of the volume's root directory.
 const Root Ino = 1
 
-// Key prefixes; the numbers reach the disk and are never reused.
+// Key prefixes, each with the rest of its key and its value. The values are stored on disk and must
+// never be reused.
 const (
-	prefixInode  = 0x01 // ino, 0: Inode; ino, 1: inline content or symlink target
-	prefixDirent = 0x02 // parent, name: Dirent
-	prefixCookie = 0x03 // parent, cookie: CookieEntry
-	prefixChunk  = 0x04 // ino, chunk: Chunk
-	prefixOrphan = 0x06 // ino: OrphanKind
-	prefixXattr  = 0x07 // ino, name: value
-	prefixSystem = 0x08 // 0: Counters
-	prefixSalt   = 0x09 // incarnation: epoch, salt
-	// LocalPrefix starts the keys that are a replica's own and never in a record.
+	prefixInode  = 0x01 // (ino, 0) -> Inode; (ino, 1) -> inline data or symlink target
+	prefixDirent = 0x02 // (parent, name) -> Dirent
+	prefixCookie = 0x03 // (parent, cookie) -> CookieEntry
+	prefixChunk  = 0x04 // (ino, chunk index) -> Chunk
+	prefixOrphan = 0x06 // (ino) -> OrphanKind
+	prefixXattr  = 0x07 // (ino, name) -> value of the extended attribute
+	prefixSystem = 0x08 // (0) -> Counters
+	prefixSalt   = 0x09 // (incarnation) -> epoch and encryption salt
+	// LocalPrefix is the first prefix of the replica-local keys, which never appear in a record.
 	LocalPrefix = 0xf0
 )
 
@@ -37,31 +44,33 @@ func inoKey(prefix byte, ino Ino, extra int) []byte {
 	return b
 }
 
-// InodeKey is the key of the inode itself.
+// InodeKey returns the key of an inode.
 func InodeKey(ino Ino) []byte { return AppendInodeKey(make([]byte, 0, InodeKeySize), ino) }
 
 // InodeKeySize is the length of an InodeKey.
 const InodeKeySize = 10
 
-// AppendInodeKey appends it to b.
+// AppendInodeKey appends the key of an inode to b.
 func AppendInodeKey(b []byte, ino Ino) []byte {
 	return append(binary.BigEndian.AppendUint64(append(b, prefixInode), uint64(ino)), 0)
 }
 
-// InlineKey is the key of a small file's content and of a symlink's target: it sorts behind its inode.
+// InlineKey returns the key of a small file's data or a symlink's target. It sorts directly after
+// the inode's key.
 func InlineKey(ino Ino) []byte { return append(inoKey(prefixInode, ino, 1), 1) }
 
-// DirentKey is the key of a name in a directory.
+// DirentKey returns the key of a name in a directory.
 func DirentKey(parent Ino, name string) []byte {
 	return append(inoKey(prefixDirent, parent, len(name)), name...)
 }
 
-// CookieKey is the key by which readdir finds its place again.
+// CookieKey returns the key of a directory entry in listing order, which lets readdir resume at a
+// cookie.
 func CookieKey(parent Ino, cookie uint64) []byte {
 	return binary.BigEndian.AppendUint64(inoKey(prefixCookie, parent, 8), cookie)
 }
 
-// ChunkKey is the key of a chunk of a file.
+// ChunkKey returns the key of a file's chunk.
 func ChunkKey(ino Ino, chunk uint64) []byte {
 	return AppendChunkKey(make([]byte, 0, ChunkKeySize), ino, chunk)
 }
@@ -69,56 +78,56 @@ func ChunkKey(ino Ino, chunk uint64) []byte {
 // ChunkKeySize is the length of a ChunkKey.
 const ChunkKeySize = 17
 
-// AppendChunkKey appends it to b.
+// AppendChunkKey appends the key of a file's chunk to b.
 func AppendChunkKey(b []byte, ino Ino, chunk uint64) []byte {
 	b = binary.BigEndian.AppendUint64(append(b, prefixChunk), uint64(ino))
 	return binary.BigEndian.AppendUint64(b, chunk)
 }
 
-// ChunkRange spans the chunks of all files.
+// ChunkRange returns the key range of the chunks of all files.
 func ChunkRange() (lower, upper []byte) { return []byte{prefixChunk}, []byte{prefixChunk + 1} }
 
-// ChunkIndex is the chunk number in a chunk's key.
+// ChunkIndex returns the chunk number in a chunk key.
 func ChunkIndex(key []byte) uint64 { return binary.BigEndian.Uint64(key[9:]) }
 
-// OrphanKey marks an inode whose removal or truncation is not finished.
+// OrphanKey returns the key that marks an inode whose removal or truncation is not finished.
 func OrphanKey(ino Ino) []byte { return inoKey(prefixOrphan, ino, 0) }
 
-// OrphanRange spans all orphans.
+// OrphanRange returns the key range of all orphan markers.
 func OrphanRange() (lower, upper []byte) { return []byte{prefixOrphan}, []byte{prefixOrphan + 1} }
 
-// OrphanIno is the inode in an orphan's key.
+// OrphanIno returns the inode number in an orphan key.
 func OrphanIno(key []byte) Ino { return Ino(binary.BigEndian.Uint64(key[1:])) }
 
-// XattrKey is the key of an extended attribute.
+// XattrKey returns the key of an extended attribute.
 func XattrKey(ino Ino, name string) []byte {
 	return append(inoKey(prefixXattr, ino, len(name)), name...)
 }
 
-// XattrRange spans the extended attributes of an inode.
+// XattrRange returns the key range of an inode's extended attributes.
 func XattrRange(ino Ino) (lower, upper []byte) {
 	return inoKey(prefixXattr, ino, 0), inoKey(prefixXattr, ino+1, 0)
 }
 
-// XattrName is the attribute's name in its key.
+// XattrName returns the attribute name in an extended attribute's key.
 func XattrName(key []byte) string { return string(key[9:]) }
 
-// CountersKey is the key of the volume's counters.
+// CountersKey returns the key of the volume's Counters.
 func CountersKey() []byte { return []byte{prefixSystem, 0} }
 
-// SaltKey is the key of what an incarnation seals with.
+// SaltKey returns the key of an incarnation's encryption salt.
 func SaltKey(incarnation uint32) []byte {
 	return binary.BigEndian.AppendUint32([]byte{prefixSalt}, incarnation)
 }
 
-// ErrMalformed is the cause of every error of the decoders.
+// ErrMalformed is wrapped by all decoding errors of this package.
 var ErrMalformed = errors.New("malformed metadata")
 
 func malformed(what string, b []byte) error {
 	return fmt.Errorf("%w: invalid %s of %d bytes", ErrMalformed, what, len(b))
 }
 
-// Describe prints a key for `remora dump`, without the names that users gave.
+// Describe formats a key for `remora dump`. It omits file and attribute names, which are user data.
 func Describe(key []byte) string {
 	names := map[byte]string{prefixInode: "inode", prefixDirent: "dirent", prefixCookie: "cookie", prefixChunk: "chunk",
 		prefixOrphan: "orphan", prefixXattr: "xattr", prefixSystem: "counters", prefixSalt: "salt"}
@@ -143,10 +152,10 @@ func Describe(key []byte) string {
 	return fmt.Sprintf("%s(%d)", name, ino)
 }
 
-// PutEpoch writes the epoch at the start of a salt's value.
+// PutEpoch writes the epoch to the start of a salt entry's value.
 func PutEpoch(b []byte, epoch record.Epoch) { binary.LittleEndian.PutUint64(b, uint64(epoch)) }
 
-// SaltEpoch reads the epoch at the start of a salt's value.
+// SaltEpoch returns the epoch at the start of a salt entry's value.
 func SaltEpoch(b []byte) (record.Epoch, error) {
 	if len(b) < 8 {
 		return 0, malformed("salt", b)

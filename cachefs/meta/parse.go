@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// KeyKind is what a key is of. The numbers do not reach the disk.
+// KeyKind is the type of a metadata key. The values are not stored on disk.
 type KeyKind uint8
 
 // Kinds of keys.
@@ -21,15 +21,15 @@ const (
 	KeySalt
 )
 
-// Key is a replicated key, taken apart.
+// Key is a parsed key of the replicated metadata.
 type Key struct {
 	Kind   KeyKind
-	Ino    Ino    // whose key it is; of a dirent or cookie the directory
-	Number uint64 // of a chunk, a cookie, an incarnation
-	Name   string // of a dirent or an extended attribute
+	Ino    Ino    // the inode; for a dirent or cookie, the parent directory
+	Number uint64 // the chunk index, cookie or incarnation
+	Name   string // the name of a dirent or an extended attribute
 }
 
-// ParseKey takes a key apart that one of the functions of this package made, and refuses all others.
+// ParseKey parses a key that this package produced, and rejects all other keys.
 func ParseKey(b []byte) (Key, error) {
 	k := Key{}
 	if len(b) == 0 {
@@ -60,7 +60,7 @@ func ParseKey(b []byte) (Key, error) {
 	return k.rest(b)
 }
 
-// rest reads what is behind the inode number of a key that has the right length.
+// rest parses the part of a key after the inode number. The key's length must already be validated.
 func (k Key) rest(b []byte) (Key, error) {
 	switch b[0] {
 	case prefixInode:

@@ -21,7 +21,7 @@ var parsed = []struct {
 	{SaltKey(3), Key{Kind: KeySalt, Number: 3}},
 }
 
-// build is the key that k was taken from.
+// build re-encodes a parsed key.
 func (k Key) build() []byte {
 	switch k.Kind {
 	case KeyInode:
@@ -53,7 +53,7 @@ func TestParseKey(t *testing.T) {
 		require.Equal(t, p.want, k)
 		for n := range p.key {
 			if p.want.Name != "" && n >= 10 {
-				break // a shorter name is a name
+				break // a truncated name is still a valid key
 			}
 			_, err := ParseKey(p.key[:n])
 			require.ErrorIs(t, err, ErrMalformed, "%x", p.key[:n])

@@ -5,17 +5,17 @@ import (
 	"syscall"
 )
 
-// Scanner visits the keys in [lower, upper), in order.
+// Scanner calls visit for each key in [lower, upper), in order.
 type Scanner func(lower, upper []byte, visit func(key, value []byte) error) error
 
-// Paths names files for people: each by one of its paths, or as "inode N" if none is found. It reads all
-// directories once.
+// Paths returns one path for each inode, for display, or "inode N" if no path is found. It scans
+// all directories once.
 func Paths(scan Scanner, inodes ...Ino) []string {
 	names := map[Ino]Key{}
 	for _, ino := range inodes {
 		names[ino] = Key{}
 	}
-	// After an error, what was not reached goes by its number.
+	// Ignore scan errors: inodes that were not reached are shown by number.
 	_ = scan([]byte{prefixDirent}, []byte{prefixDirent + 1}, func(key, value []byte) error {
 		d, err := DecodeDirent(value)
 		if _, wanted := names[d.Ino]; err == nil && (wanted || d.Type == syscall.S_IFDIR>>12) {

@@ -9,41 +9,42 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// Time is a file time: seconds and nanoseconds since 1970, before which seconds are negative.
+// Time is a file timestamp in seconds and nanoseconds since the Unix epoch. Sec is negative before
+// 1970.
 type Time struct {
 	Sec  int64
 	Nsec uint32
 }
 
-// TimeOf converts from the standard library.
+// TimeOf converts a time.Time to a Time.
 func TimeOf(t time.Time) Time { return Time{t.Unix(), uint32(t.Nanosecond())} }
 
-// Inode flags; the numbers reach the disk.
+// Inode flags. The values are stored on disk.
 const (
-	FlagInline     = 1 << 0 // content is in InlineKey, not in chunks
-	FlagAccessACL  = 1 << 1 // has the extended attribute XattrAccessACL
-	FlagDefaultACL = 1 << 2 // has the extended attribute XattrDefaultACL
-	FlagPlain      = 1 << 3 // never had an extended attribute: nobody needs to look for one
+	FlagInline     = 1 << 0 // the data is stored under InlineKey instead of in chunks
+	FlagAccessACL  = 1 << 1 // the inode has the extended attribute XattrAccessACL
+	FlagDefaultACL = 1 << 2 // the inode has the extended attribute XattrDefaultACL
+	FlagPlain      = 1 << 3 // the inode never had an extended attribute, so lookups can be skipped
 )
 
-// Inode is what stat shows, and how the content is kept.
+// Inode holds a file's attributes, and flags that describe how its data is stored.
 type Inode struct {
-	Mode   uint32 // type and permissions, as st_mode
+	Mode   uint32 // file type and permissions, as in st_mode
 	UID    uint32
 	GID    uint32
 	Nlink  uint32
 	Rdev   uint32
 	Flags  uint32
-	Size   uint64 // bytes; of a directory: entries
-	Blocks uint64 // of 4 KiB that have content
-	Parent Ino    // of a directory
+	Size   uint64 // size in bytes; for a directory, the number of entries
+	Blocks uint64 // number of 4 KiB blocks that have data
+	Parent Ino    // parent of a directory
 	Atime  Time
 	Mtime  Time
 	Ctime  Time
 	Btime  Time
 }
 
-// FormatVersion is that of FORMAT.md.
+// FormatVersion is the version of the format that FORMAT.md specifies.
 const FormatVersion = inodeVersion
 
 const (
@@ -51,7 +52,7 @@ const (
 	inodeSize    = 100
 )
 
-// Append encodes in.
+// Append appends the encoding of the inode to b.
 func (in *Inode) Append(b []byte) []byte {
 	le := binary.LittleEndian
 	b = append(b, inodeVersion, 0, 0, 0)
@@ -68,7 +69,7 @@ func (in *Inode) Append(b []byte) []byte {
 	return b
 }
 
-// DecodeInode reads what Append wrote.
+// DecodeInode decodes the output of Inode.Append.
 func DecodeInode(b []byte) (Inode, error) {
 	if len(b) != inodeSize || b[0] != inodeVersion {
 		return Inode{}, malformed("inode", b)
@@ -83,23 +84,23 @@ func DecodeInode(b []byte) (Inode, error) {
 	}, nil
 }
 
-// Dirent is what a name leads to.
+// Dirent is the value of a directory entry: the inode that a name refers to.
 type Dirent struct {
 	Ino    Ino
-	Type   uint8 // DT_*, st_mode >> 12
+	Type   uint8 // a DT_* constant, which equals st_mode >> 12
 	Cookie uint64
 }
 
 const direntSize = 17
 
-// Append encodes d.
+// Append appends the encoding of the directory entry to b.
 func (d Dirent) Append(b []byte) []byte {
 	b = binary.LittleEndian.AppendUint64(b, uint64(d.Ino))
 	b = append(b, d.Type)
 	return binary.LittleEndian.AppendUint64(b, d.Cookie)
 }
 
-// DecodeDirent reads what Append wrote.
+// DecodeDirent decodes the output of Dirent.Append.
 func DecodeDirent(b []byte) (Dirent, error) {
 	if len(b) != direntSize {
 		return Dirent{}, malformed("directory entry", b)
@@ -107,7 +108,7 @@ func DecodeDirent(b []byte) (Dirent, error) {
 	return Dirent{Ino(binary.LittleEndian.Uint64(b)), b[8], binary.LittleEndian.Uint64(b[9:])}, nil
 }
 
-// CookieEntry is a directory entry in the order in which readdir lists it.
+// CookieEntry is a directory entry that is indexed by its position in the listing.
 type CookieEntry struct {
 	Cookie uint64
 	Ino    Ino
@@ -115,14 +116,14 @@ type CookieEntry struct {
 	Name   string
 }
 
-// AppendValue encodes all but the cookie, which is in the key.
+// AppendValue appends the encoding of the entry to b, without the cookie, which is part of the key.
 func (e CookieEntry) AppendValue(b []byte) []byte {
 	b = binary.LittleEndian.AppendUint64(b, uint64(e.Ino))
 	b = append(b, e.Type)
 	return append(b, e.Name...)
 }
 
-// DecodeCookieEntry reads a key of CookieKey and its value.
+// DecodeCookieEntry decodes a CookieKey and its value.
 func DecodeCookieEntry(key, b []byte) (CookieEntry, error) {
 	if len(key) != 17 || len(b) < 10 {
 		return CookieEntry{}, malformed("cookie entry", b)
@@ -130,16 +131,16 @@ func DecodeCookieEntry(key, b []byte) (CookieEntry, error) {
 	return CookieEntry{binary.BigEndian.Uint64(key[9:]), Ino(binary.LittleEndian.Uint64(b)), b[8], string(b[9:])}, nil
 }
 
-// Change names the record that last changed something.
+// Change identifies a record by its epoch and sequence number.
 type Change struct {
 	Epoch record.Epoch
 	Seq   record.Seq
 }
 
-// Bitmap has a bit for each block of a chunk.
+// Bitmap is a set of blocks within a chunk, with one bit per block.
 type Bitmap [record.ChunkBlocks / 64]uint64
 
-// Has tells whether bit i is set.
+// Has reports whether bit i is set.
 func (m *Bitmap) Has(i uint32) bool { return m[i/64]&(1<<(i%64)) != 0 }
 
 // Set sets bit i.
@@ -148,10 +149,10 @@ func (m *Bitmap) Set(i uint32) { m[i/64] |= 1 << (i % 64) }
 // Clear clears bit i.
 func (m *Bitmap) Clear(i uint32) { m[i/64] &^= 1 << (i % 64) }
 
-// IsZero tells whether no bit is set.
+// IsZero reports whether no bit is set.
 func (m *Bitmap) IsZero() bool { return *m == Bitmap{} }
 
-// Or is the blocks of either.
+// Or returns the union of m and n.
 func (m Bitmap) Or(n Bitmap) Bitmap {
 	for i := range m {
 		m[i] |= n[i]
@@ -159,7 +160,7 @@ func (m Bitmap) Or(n Bitmap) Bitmap {
 	return m
 }
 
-// And is the blocks of both.
+// And returns the intersection of m and n.
 func (m Bitmap) And(n Bitmap) Bitmap {
 	for i := range m {
 		m[i] &= n[i]
@@ -167,7 +168,7 @@ func (m Bitmap) And(n Bitmap) Bitmap {
 	return m
 }
 
-// Without is the blocks of m that n lacks.
+// Without returns the blocks that are in m but not in n.
 func (m Bitmap) Without(n Bitmap) Bitmap {
 	for i := range m {
 		m[i] &^= n[i]
@@ -175,7 +176,7 @@ func (m Bitmap) Without(n Bitmap) Bitmap {
 	return m
 }
 
-// Count is the number of blocks.
+// Count returns the number of blocks in the set.
 func (m Bitmap) Count() (n int) {
 	for _, w := range m {
 		n += bits.OnesCount64(w)
@@ -183,7 +184,7 @@ func (m Bitmap) Count() (n int) {
 	return n
 }
 
-// Append encodes m.
+// Append appends the 32-byte encoding of the bitmap to b.
 func (m *Bitmap) Append(b []byte) []byte {
 	for _, w := range m {
 		b = binary.LittleEndian.AppendUint64(b, w)
@@ -191,7 +192,7 @@ func (m *Bitmap) Append(b []byte) []byte {
 	return b
 }
 
-// DecodeBitmap reads the first 32 bytes of b, which must hold them.
+// DecodeBitmap decodes the first 32 bytes of b. It panics if b is shorter.
 func DecodeBitmap(b []byte) (m Bitmap) {
 	for i := range m {
 		m[i] = binary.LittleEndian.Uint64(b[8*i:])
@@ -199,7 +200,8 @@ func DecodeBitmap(b []byte) (m Bitmap) {
 	return m
 }
 
-// Chunk tells which blob holds a chunk, and which of its blocks have content; the others are holes.
+// Chunk records which blob holds a chunk's data and which of its blocks have data. The other blocks
+// are holes.
 type Chunk struct {
 	Blob   record.BlobID
 	Birth  Change
@@ -209,7 +211,7 @@ type Chunk struct {
 
 const chunkSize = 8 + 16 + 16 + 32
 
-// Append encodes c.
+// Append appends the encoding of the chunk to b.
 func (c *Chunk) Append(b []byte) []byte {
 	for _, v := range [...]uint64{uint64(c.Blob), uint64(c.Birth.Epoch), uint64(c.Birth.Seq), uint64(c.Last.Epoch), uint64(c.Last.Seq)} {
 		b = binary.LittleEndian.AppendUint64(b, v)
@@ -217,7 +219,7 @@ func (c *Chunk) Append(b []byte) []byte {
 	return c.Blocks.Append(b)
 }
 
-// DecodeChunk reads what Append wrote.
+// DecodeChunk decodes the output of Chunk.Append.
 func DecodeChunk(b []byte) (Chunk, error) {
 	if len(b) != chunkSize {
 		return Chunk{}, malformed("chunk", b)
@@ -231,27 +233,27 @@ func DecodeChunk(b []byte) (Chunk, error) {
 	}, nil
 }
 
-// OrphanKind says what is left to do with an inode; the numbers reach the disk.
+// OrphanKind specifies the work that is pending for an inode. The values are stored on disk.
 type OrphanKind uint8
 
 // Orphan kinds.
 const (
-	OrphanUnlinked  OrphanKind = 1 // no name left: remove it when nobody has it open
-	OrphanTruncated OrphanKind = 2 // chunks behind the end of the file are still to be freed
+	OrphanUnlinked  OrphanKind = 1 // the inode has no name and is removed once it is no longer open
+	OrphanTruncated OrphanKind = 2 // chunks past the end of the file must still be freed
 )
 
-// Counters are the volume's: what is given out next, and how much there is.
+// Counters holds a volume's next unused IDs and its current usage.
 type Counters struct {
 	NextIno    uint64
 	NextBlob   uint64
 	NextCookie uint64
-	Used       uint64 // bytes of blocks and of inline content
+	Used       uint64 // bytes in blocks and inline data
 	Inodes     uint64
 }
 
 const countersSize = 40
 
-// Append encodes c.
+// Append appends the encoding of the counters to b.
 func (c *Counters) Append(b []byte) []byte {
 	for _, v := range [...]uint64{c.NextIno, c.NextBlob, c.NextCookie, c.Used, c.Inodes} {
 		b = binary.LittleEndian.AppendUint64(b, v)
@@ -259,7 +261,7 @@ func (c *Counters) Append(b []byte) []byte {
 	return b
 }
 
-// DecodeCounters reads what Append wrote.
+// DecodeCounters decodes the output of Counters.Append.
 func DecodeCounters(b []byte) (Counters, error) {
 	if len(b) != countersSize {
 		return Counters{}, malformed("counters", b)
@@ -268,7 +270,7 @@ func DecodeCounters(b []byte) (Counters, error) {
 	return Counters{le.Uint64(b), le.Uint64(b[8:]), le.Uint64(b[16:]), le.Uint64(b[24:]), le.Uint64(b[32:])}, nil
 }
 
-// BitmapOf has blocks [first, first+n), as far as a chunk goes.
+// BitmapOf returns the set of blocks [first, first+n), clipped to the size of a chunk.
 func BitmapOf(first, n uint32) (m Bitmap) {
 	for i := first; i < min(first+n, record.ChunkBlocks); i++ {
 		m.Set(i)
@@ -276,7 +278,7 @@ func BitmapOf(first, n uint32) (m Bitmap) {
 	return m
 }
 
-// Runs yields the first block and the length of each run of neighbours.
+// Runs yields the first block and the length of each run of consecutive blocks.
 func (m Bitmap) Runs() iter.Seq2[uint32, uint32] {
 	return func(yield func(first, n uint32) bool) {
 		for first, end := uint32(0), uint32(0); first < record.ChunkBlocks; first = end + 1 {

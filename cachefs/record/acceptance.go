@@ -2,16 +2,18 @@ package record
 
 import "encoding/binary"
 
-// Acceptance decides, in log order and by the same rule on every replica, which records count: an Owner record whose epoch
-// is newer than any before, and a Change of the current epoch and incarnation whose seq is the last one plus one. Everything
-// else is a no-op.
+// Acceptance decides which committed records take effect. Every replica applies the same rule in
+// log order. An Owner record is accepted if its epoch is higher than all earlier epochs. A Change
+// record is accepted if it has the current epoch and incarnation and the next sequence number. All
+// other records are no-ops.
 type Acceptance struct {
 	Epoch       Epoch
 	Incarnation Incarnation
 	Last        Seq
 }
 
-// Step takes the next record of the log and tells whether it is accepted.
+// Step advances the state past the next record in the log, and reports whether that record is
+// accepted.
 func (a *Acceptance) Step(kind Kind, n Name) bool {
 	switch kind {
 	case Owner:
@@ -33,14 +35,14 @@ func (a *Acceptance) Step(kind Kind, n Name) bool {
 // AcceptanceSize is the length of an encoded Acceptance.
 const AcceptanceSize = 20
 
-// Append encodes a.
+// Append appends the encoding of the acceptance state to b.
 func (a Acceptance) Append(b []byte) []byte {
 	b = binary.LittleEndian.AppendUint64(b, uint64(a.Epoch))
 	b = binary.LittleEndian.AppendUint32(b, uint32(a.Incarnation))
 	return binary.LittleEndian.AppendUint64(b, uint64(a.Last))
 }
 
-// DecodeAcceptance reads what Append wrote.
+// DecodeAcceptance decodes the output of Acceptance.Append.
 func DecodeAcceptance(b []byte) (Acceptance, error) {
 	if len(b) != AcceptanceSize {
 		return Acceptance{}, malformed("acceptance state has %d bytes, want %d", len(b), AcceptanceSize)
@@ -52,7 +54,7 @@ func DecodeAcceptance(b []byte) (Acceptance, error) {
 	}, nil
 }
 
-// Includes tells whether a record is of the current owner, and accepted.
+// Includes reports whether the named record belongs to the current owner and has been accepted.
 func (a Acceptance) Includes(n Name) bool {
 	return n.Epoch == a.Epoch && n.Incarnation == a.Incarnation && n.Seq <= a.Last
 }

@@ -11,8 +11,9 @@ const (
 	tagSize    = 16
 )
 
-// AppendMeta encodes everything but the content bytes, which follow it on disk in the order of Ops. With a sealer everything behind
-// the header is sealed; the content is sealed block by block already. An Owner record never is: it has the salt.
+// AppendMeta appends the encoding of the record to b, without the block data, which follows on disk
+// in the order of Ops. With a sealer, everything after the header is encrypted; the block data is
+// already encrypted per block. An Owner record is never encrypted, because it carries the salt.
 func (r *Record) AppendMeta(b []byte, sealer Sealer) ([]byte, error) {
 	start := len(b)
 	sealed := sealer != nil && r.Kind != Owner
@@ -84,13 +85,13 @@ func (r *Record) sectionSizes() (muts, ops int) {
 	return muts, ops
 }
 
-// EncodedSize is the most that AppendMeta's result and the content bytes have together.
+// EncodedSize returns an upper bound on the size of the encoded record, including its block data.
 func (r *Record) EncodedSize() int {
 	muts, ops := r.sectionSizes()
 	return headerSize + tagSize + 8*len(r.Answered) + len(r.Answer) + muts + ops + r.DataBytes()
 }
 
-// Encode returns the whole record in one piece.
+// Encode returns the encoding of the whole record, including its block data.
 func (r *Record) Encode(sealer Sealer) ([]byte, error) {
 	b, err := r.AppendMeta(make([]byte, 0, r.EncodedSize()), sealer)
 	for i := range r.Ops {
@@ -122,7 +123,7 @@ func appendOp(b []byte, o *BlockOp) []byte {
 	return b
 }
 
-// DecodeHeader reads the fixed part alone.
+// DecodeHeader decodes only the fixed-size header of a record.
 func DecodeHeader(b []byte) (Header, error) {
 	le := binary.LittleEndian
 	if len(b) < headerSize {
@@ -152,13 +153,15 @@ func DecodeHeader(b []byte) (Header, error) {
 	return h, nil
 }
 
-// ErrSealed: the record is sealed and there is nothing to open it with.
+// ErrSealed means that a record is encrypted and no Sealer was provided.
 var ErrSealed = errors.New("record is encrypted and no key was provided")
 
-// Decode reads a whole record. The result shares b. A sealed record needs a sealer, and a sealer refuses a Change that is not sealed.
+// Decode decodes a whole record. The result aliases b. An encrypted record requires a sealer, and
+// with a sealer, an unencrypted Change record is rejected.
 func Decode(b []byte, sealer Sealer) (*Record, error) { return DecodePlaced(b, sealer, nil) }
 
-// DecodePlaced is Decode for a record without the content of the operations that absent names: that is in an arena.
+// DecodePlaced is like Decode, for a record that omits the block data of some operations because
+// that data is already in the arena. absent lists the indexes of those operations.
 func DecodePlaced(b []byte, sealer Sealer, absent []int) (*Record, error) {
 	return new(DecodeArena).decode(b, sealer, absent)
 }

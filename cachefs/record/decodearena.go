@@ -2,10 +2,11 @@ package record
 
 import "unsafe"
 
-// DecodeArena is memory for records that are decoded one after the other and live about as long as each other, those of one message: a few pieces
-// for all of them in place of several for each. None of it is given back before nobody has any of the records any more.
+// DecodeArena batches the allocations for decoding records with similar lifetimes, such as the
+// records of one message. It makes a few large allocations instead of several per record. The
+// memory cannot be garbage collected while any of the records is still referenced.
 type DecodeArena struct {
-	more    int // records are expected, at most
+	more    int // upper bound on the number of records still to be decoded
 	records run[Record]
 	muts    run[Mutation]
 	ops     run[BlockOp]
@@ -13,23 +14,26 @@ type DecodeArena struct {
 	bytes   run[byte]
 }
 
-// NewDecodeArena is one for so many records, if they are like the first.
+// NewDecodeArena returns an arena for the given number of records. Allocations are sized on the
+// assumption that later records resemble the first.
 func NewDecodeArena(records int) *DecodeArena { return &DecodeArena{more: records} }
 
-// Decode is Decode into the room.
+// Decode is like the package function Decode but allocates from the arena.
 func (m *DecodeArena) Decode(b []byte, sealer Sealer) (*Record, error) {
 	r, err := m.decode(b, sealer, nil)
 	m.more = max(0, m.more-1)
 	return r, err
 }
 
-// run is a piece of memory of which the beginning is taken.
+// run is the unused remainder of one allocation.
 type run[T any] struct{ left []T }
 
-// runBytes bounds what is taken ahead: a record says itself how much it has, and the others may have nothing.
+// runBytes limits how much is allocated ahead. The estimate comes from one record's own header, and
+// the other records may need none of the memory.
 const runBytes = 32 << 10
 
-// take returns n zero values with no room behind them. Where so many are not left, it makes room for those of the next records, too.
+// take returns a slice of n zero values without spare capacity. If the run is too short, take
+// allocates a new one with space for up to more records.
 func (r *run[T]) take(more, n int) []T {
 	if n > len(r.left) {
 		ahead := min(more, runBytes/(n*int(unsafe.Sizeof(*new(T)))))

@@ -8,7 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Records that are decoded into one arena are those that are decoded alone, and none has room to grow into another one.
+// TestDecodeArena checks that records decoded into one arena equal records decoded separately, and
+// that appending to one record's slices cannot overwrite another record.
 func TestDecodeArena(t *testing.T) {
 	var all [][]byte
 	var want []*Record

@@ -1,8 +1,14 @@
-// Package record defines the unit of a volume's history: one change of a file system, with its name (epoch, incarnation, seq),
-// as a value and as bytes. The byte format is in FORMAT.md and is held by golden files.
+// Package record defines the record, the unit of a volume's log: one change to the file system,
+// identified by its epoch, incarnation and sequence number. FORMAT.md specifies the encoding, and
+// golden files test it.
 //
-// The package promises that Decode accepts exactly what Encode wrote, that it never panics or allocates more than its input
-// justifies, and that Acceptance is the one rule that decides which records count. It does not seal, store or send anything.
+// The owner is the one process that may write to a volume, and an epoch is the tenure of one owner.
+// A blob is the stored data of one 1 MiB chunk of a file. A seal is the nonce, authentication tag
+// and checksum of one 4 KiB block.
+//
+// Decode accepts exactly what Encode produces. It never panics, and its allocations are
+// proportional to its input. Acceptance is the only rule that decides which records take effect.
+// The package does not itself encrypt, store or send anything.
 package record
 
 import (
@@ -12,7 +18,7 @@ import (
 	"hash/crc32"
 )
 
-// Sizes that reach the disk.
+// These sizes, in bytes, are part of the on-disk format.
 const (
 	BlockSize   = 4096
 	ChunkSize   = 1 << 20
@@ -21,31 +27,32 @@ const (
 	headerSize  = 96
 	mutHeader   = 8
 	opHeader    = 16
-	MaxSize     = ChunkSize + 512<<10 // of one encoded record
+	MaxSize     = ChunkSize + 512<<10 // maximum size of an encoded record
 	version     = 1
 )
 
-// FormatVersion is that of FORMAT.md.
+// FormatVersion is the version of the format that FORMAT.md specifies.
 const FormatVersion = version
 
 var magic = [4]byte{'R', 'M', 'R', 'R'}
 
-// Epoch counts the owners of a volume; 0 is no owner.
+// Epoch numbers the successive owners of a volume. 0 means that there has been no owner.
 type Epoch uint64
 
-// Incarnation counts the starts of owner processes of a volume and names the subkey that seals with it.
+// Incarnation numbers the starts of a volume's owner processes. Each incarnation encrypts with its
+// own subkey.
 type Incarnation uint32
 
-// Seq counts the records of an epoch from 1; 0 is the Owner record that opens it.
+// Seq numbers the records of an epoch from 1. The Owner record that starts the epoch has Seq 0.
 type Seq uint64
 
-// Index is a position in the volume's log; 0 is before the first.
+// Index is a position in the volume's log. 0 precedes the first entry.
 type Index uint64
 
-// BlobID names the stored content of a chunk. Never reused.
+// BlobID identifies the stored data of a chunk. IDs are never reused.
 type BlobID uint64
 
-// Name identifies a record. A name is given once.
+// Name uniquely identifies a record.
 type Name struct {
 	Epoch       Epoch
 	Incarnation Incarnation
@@ -54,26 +61,26 @@ type Name struct {
 
 func (n Name) String() string { return fmt.Sprintf("%d/%d/%d", n.Epoch, n.Incarnation, n.Seq) }
 
-// Kind of a record.
+// Kind is the type of a record.
 type Kind uint8
 
-// Kinds; the numbers reach the disk.
+// Record kinds. The values are stored on disk.
 const (
 	Change Kind = 1 // mutations and block operations
-	Owner  Kind = 2 // opens an epoch; its mutations record the incarnation's salt
+	Owner  Kind = 2 // starts an epoch; its mutations store the incarnation's salt
 )
 
-// Header is the fixed part of a record.
+// Header is the fixed-size part of a record.
 type Header struct {
 	Kind    Kind
 	Name    Name
-	Session uint64 // FUSE session that asked for the change; 0 for the owner's own
-	Unique  uint64 // the request, without bit 63; 0 for the owner's own
-	Time    int64  // the owner's clock, unix ns: information only, apply never uses it
-	SealN   uint16 // n of the nonce with which the record is sealed
+	Session uint64 // the FUSE session that requested the change, or 0 if there is none
+	Unique  uint64 // the FUSE request ID without bit 63; 0 for internal changes
+	Time    int64  // the owner's clock in Unix nanoseconds; informational only
+	SealN   uint16 // the counter in the nonce that encrypts the record
 }
 
-// Mutation is one change of a key in the replicated state.
+// Mutation sets or deletes one key of the replicated metadata.
 type Mutation struct {
 	Key    []byte
 	Value  []byte
@@ -83,43 +90,48 @@ type Mutation struct {
 // OpKind is the kind of a block operation.
 type OpKind uint8
 
-// Block operations; the numbers reach the disk.
+// Kinds of block operations. The values are stored on disk.
 const (
-	WriteBlocks OpKind = 1 // len(Seals) blocks from First, contents in Data
-	PunchBlocks OpKind = 2 // Count blocks from First become holes
-	FreeBlob    OpKind = 3 // the blob is gone
+	WriteBlocks OpKind = 1 // writes len(Seals) blocks from Data, starting at First
+	PunchBlocks OpKind = 2 // turns Count blocks into holes, starting at First
+	FreeBlob    OpKind = 3 // frees the whole blob
 )
 
-// BlockOp changes the content of one blob.
+// BlockOp modifies the data of one blob.
 type BlockOp struct {
 	Kind  OpKind
 	Blob  BlobID
-	First uint32 // block in the chunk
+	First uint32 // first block, relative to the chunk
 	Count uint32
-	Seals []Seal // WriteBlocks: one a block
-	Data  []byte // WriteBlocks: Count * BlockSize, as stored; nil where it is in the arena alone (DecodePlaced)
-	// Fresh, of WriteBlocks: nothing was ever written to these blocks of the blob, by any record. Not encoded.
+	Seals []Seal // for WriteBlocks, one seal per block
+	// Data holds Count * BlockSize bytes in stored form, for WriteBlocks. It is nil if the data is
+	// only in the arena (see DecodePlaced).
+	Data []byte
+	// Fresh is set for WriteBlocks if no record has ever written to these blocks of the blob. It is
+	// not encoded.
 	Fresh bool
 }
 
-// Sealer seals and opens the part of a record behind its header (package seal). A nil one is for volumes without a key.
+// Sealer encrypts and decrypts the part of a record after the header (see package seal). It is nil
+// for unencrypted volumes.
 type Sealer interface {
-	// Record seals body in place; the header is authenticated with it.
+	// Record encrypts body in place. The returned tag also authenticates the header.
 	Record(n Name, sealN uint16, header, body []byte) (tag [16]byte, err error)
-	// OpenRecord appends the opened body to dst, which does not overlap the others.
+	// OpenRecord appends the decrypted body to dst, which must not overlap the other arguments.
 	OpenRecord(dst []byte, n Name, sealN uint16, header, body, tag []byte) ([]byte, error)
 }
 
-// Record is one change. Slices are shared, not copied: a record is immutable once it was appended.
+// Record is one change to a volume. Its slices are shared, not copied, so a record must not be
+// modified after it is appended to the log.
 type Record struct {
 	Header
-	Answered []uint64 // requests whose answers were written to the kernel: they need no table entry any more
-	Answer   []byte   // first answer of Unique, given again if the request is re-sent
+	Answered []uint64 // requests whose responses have reached the kernel and need not be saved
+	Answer   []byte   // the response to request Unique, returned again if the request is re-sent
 	Muts     []Mutation
 	Ops      []BlockOp
 }
 
-// DataBytes is the number of content bytes that the record carries.
+// DataBytes returns the size of the block data in the record.
 func (r *Record) DataBytes() int {
 	n := 0
 	for i := range r.Ops {
@@ -128,31 +140,31 @@ func (r *Record) DataBytes() int {
 	return n
 }
 
-// Seal is what the metadata remembers of one stored block: enough to check it, to open it, and to tell where it was born.
-// Until sealing is switched on only CRC and the name of the write are set.
+// Seal holds what is needed to verify and decrypt one stored block, and identifies the write that
+// produced it. On unencrypted volumes, Tag and Flags are zero.
 type Seal struct {
 	Incarnation Incarnation
-	Seq         Seq    // 48 bits on disk
-	N           uint16 // which of the record's sealed units; with Incarnation and Seq the nonce
+	Seq         Seq    // stored in 48 bits
+	N           uint16 // counter within the record; forms the nonce with Incarnation and Seq
 	Tag         [16]byte
 	CRC         uint32 // CRC32C of the stored bytes
-	Origin      BlobID // blob for which the block was sealed; copies keep it
-	Block       uint32 // block number there
+	Origin      BlobID // the blob for which the block was encrypted; preserved when copied
+	Block       uint32 // the block's number within Origin
 	Flags       uint32
 }
 
-// Sealed is the flag of a seal whose block is AES-256-GCM ciphertext with the seal's tag.
+// Sealed is the Seal flag for a block that is encrypted with AES-256-GCM.
 const Sealed = 1
 
-// IsZero tells a block that was never written (a hole).
+// IsZero reports whether the seal belongs to a hole, that is, a block without data.
 func (s *Seal) IsZero() bool { return s.Origin == 0 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Checksum is the CRC32C of stored bytes.
+// Checksum returns the CRC32C of b.
 func Checksum(b []byte) uint32 { return crc32.Checksum(b, castagnoli) }
 
-// AppendSeal encodes s in SealSize bytes.
+// AppendSeal appends the SealSize-byte encoding of s to b.
 func AppendSeal(b []byte, s *Seal) []byte {
 	le := binary.LittleEndian
 	b = le.AppendUint32(b, uint32(s.Incarnation))
@@ -165,7 +177,7 @@ func AppendSeal(b []byte, s *Seal) []byte {
 	return le.AppendUint32(b, s.Flags)
 }
 
-// DecodeSeal reads the first SealSize bytes of b, which must hold them.
+// DecodeSeal decodes the first SealSize bytes of b. It panics if b is shorter.
 func DecodeSeal(b []byte) Seal {
 	le := binary.LittleEndian
 	s := Seal{
@@ -181,7 +193,7 @@ func DecodeSeal(b []byte) Seal {
 	return s
 }
 
-// ErrMalformed is the cause of every error of Decode.
+// ErrMalformed is wrapped by the errors that Decode returns for invalid encodings.
 var ErrMalformed = errors.New("malformed record")
 
 func malformed(format string, args ...any) error {

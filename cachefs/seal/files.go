@@ -2,11 +2,12 @@ package seal
 
 import "crypto/cipher"
 
-// FileSaltSize of a file's salt, bytes.
+// FileSaltSize is the size of an encrypted file's salt, in bytes.
 const FileSaltSize = 32
 
-// File returns what seals the frames of one file: a subkey of the volume's key and the file's salt, which is drawn when the file is
-// made. Nonces are frame numbers: a file is written once, from start to end.
+// File returns the cipher for the frames of one file. Its key is derived from the volume's key and
+// the random salt chosen when the file was created. Frame numbers can serve as nonces because each
+// file is written once, sequentially.
 func (k *Keys) File(salt []byte) (cipher.AEAD, error) {
 	return derive(k.key, salt, "remora/v1/file")
 }

@@ -6,7 +6,8 @@ import (
 	"fmt"
 )
 
-// ParseKeyFile reads the content of a key file: a key as hexadecimal digits, and white space.
+// ParseKeyFile parses a key file, which contains a hexadecimal key and optional surrounding white
+// space.
 func ParseKeyFile(text []byte) ([]byte, error) {
 	key, err := hex.DecodeString(string(bytes.TrimSpace(text)))
 	if err != nil || len(key) != KeySize {

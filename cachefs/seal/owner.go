@@ -8,7 +8,8 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// LearnFrom takes the salt of a new incarnation from its Owner record. Other records change nothing.
+// LearnFrom registers the salt of a new incarnation from its Owner record. It ignores other
+// records.
 func (k *Keys) LearnFrom(r *record.Record) error {
 	if r.Kind != record.Owner || k == nil {
 		return nil

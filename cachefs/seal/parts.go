@@ -6,10 +6,11 @@ import (
 	"sync"
 )
 
-// partBlocks is the least that is worth another goroutine: some 30 microseconds of work.
+// partBlocks is the minimum number of blocks per goroutine, about 30 microseconds of work.
 const partBlocks = 32
 
-// InParts calls work for parts of n blocks, several at a time where there are processors for it.
+// InParts splits n blocks into ranges and calls work for each range, in parallel if there are
+// enough blocks and CPUs.
 func InParts(n int, work func(from, to int) error) error {
 	parts := min(n/partBlocks, runtime.GOMAXPROCS(0), runtime.NumCPU(), 4)
 	if parts < 2 {

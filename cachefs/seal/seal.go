@@ -1,11 +1,16 @@
-// Package seal makes what leaves memory unreadable without the volume's key, and unchangeable without notice: blocks of content,
-// records of the log, and the files of the metadata store (FORMAT.md). A nil *Keys is a volume whose class switches sealing off: it
-// has checksums alone.
+// Package seal encrypts and authenticates a volume's data before it leaves memory: data blocks, log
+// records and the files of the metadata store (see sealfs/FORMAT.md). A block's seal is its nonce,
+// authentication tag and checksum. A nil *Keys represents a volume whose class disables encryption,
+// which has only checksums.
 //
-// A volume has one key. Each incarnation of its owner draws a salt and seals with the subkey HKDF(key, salt); its nonces are
-// incarnation, seq of the record, and a number n in the record. An incarnation is never started twice and names a record once, so no
-// nonce is used twice with one subkey. The additional data of a block name tenant, key, and the blob and block it was sealed for; those
-// of a record are its whole header: what was moved, or is of another volume, does not open.
+// A volume has one key. Each incarnation (one start of the volume's owner) generates a salt and
+// encrypts with the subkey HKDF(key, salt). A nonce consists of the incarnation, the record's
+// sequence number and a counter within the record. Incarnations and sequence numbers are never
+// reused, so no nonce repeats under one subkey.
+//
+// The additional authenticated data of a block is the tenant, the key ID, and the blob and block
+// number. That of a record includes its whole header. Data that was moved, or that belongs to
+// another volume, therefore fails to decrypt.
 package seal
 
 import (
@@ -24,41 +29,44 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// KeySize of a volume's key, bytes.
+// KeySize is the size of a volume's key, in bytes.
 const KeySize = 32
 
-// SaltSize of an incarnation's salt, bytes.
+// SaltSize is the size of an incarnation's salt, in bytes.
 const SaltSize = 32
 
-// ErrDamaged: the checksum does not fit. The bytes are not those that were sealed.
+// ErrCorrupt means that a block does not match the checksum in its seal.
 var ErrCorrupt = errors.New("block checksum mismatch")
 
-// ErrWrongKey: the bytes are those that were sealed, and this key does not open them.
+// ErrWrongKey means that data cannot be decrypted with this key, although no checksum mismatch was
+// found.
 var ErrWrongKey = errors.New("cannot decrypt with this key: the data belongs to another volume or location")
 
-// Keys seals and opens what belongs to one volume. It is safe for concurrent use.
+// Keys encrypts and decrypts the data of one volume. It is safe for concurrent use.
 type Keys struct {
 	key    []byte
 	id     [8]byte
-	suffix []byte // tenant and key ID: the end of all additional data
+	suffix []byte // key ID and tenant, appended to all additional authenticated data
 
-	// Audit is told every nonce before it is used; tests set it before the first use.
+	// Audit, if set, receives every nonce before it is used. Tests must set it before the first
+	// use.
 	Audit func(i record.Incarnation, nonce [12]byte)
 
-	newest atomic.Pointer[subkey] // that was asked for last: nearly always the one that is needed
+	newest atomic.Pointer[subkey] // the most recently used subkey, which is almost always needed next
 
 	mu   sync.RWMutex
 	subs map[record.Incarnation]cipher.AEAD
 	salt func(record.Incarnation) ([]byte, error)
 }
 
-// subkey is what seals and opens what is of an incarnation.
+// subkey is the cipher of one incarnation.
 type subkey struct {
 	of   record.Incarnation
 	aead cipher.AEAD
 }
 
-// New makes the Keys of a volume of a tenant. The salts of incarnations come from Learn or, where that was not called, from salt.
+// New returns the Keys for a tenant's volume. The salts of incarnations come from Learn or from the
+// function passed to SaltsFrom.
 func New(key []byte, tenant string) (*Keys, error) {
 	if len(key) != KeySize {
 		return nil, fmt.Errorf("encryption key has %d bytes, want %d", len(key), KeySize)
@@ -71,7 +79,8 @@ func New(key []byte, tenant string) (*Keys, error) {
 	return k, nil
 }
 
-// ID names the key without telling it: 16 hexadecimal digits, or "" where sealing is off.
+// ID returns a fingerprint of 16 hexadecimal digits that identifies the key without revealing it.
+// It returns "" if encryption is disabled.
 func (k *Keys) ID() string {
 	if k == nil {
 		return ""
@@ -79,7 +88,7 @@ func (k *Keys) ID() string {
 	return hex.EncodeToString(k.id[:])
 }
 
-// Sealer is k as what seals records; nil where sealing is off.
+// Sealer returns k as a record.Sealer, or nil if encryption is disabled.
 func (k *Keys) Sealer() record.Sealer {
 	if k == nil {
 		return nil
@@ -87,7 +96,7 @@ func (k *Keys) Sealer() record.Sealer {
 	return k
 }
 
-// SaltsFrom says where the salt of an incarnation is found that was not learnt.
+// SaltsFrom registers a function that looks up the salts that were not passed to Learn.
 func (k *Keys) SaltsFrom(salt func(record.Incarnation) ([]byte, error)) {
 	if k == nil {
 		return
@@ -97,7 +106,7 @@ func (k *Keys) SaltsFrom(salt func(record.Incarnation) ([]byte, error)) {
 	k.mu.Unlock()
 }
 
-// Learn notes the salt of an incarnation.
+// Learn derives and stores the subkey of an incarnation from its salt.
 func (k *Keys) Learn(i record.Incarnation, salt []byte) error {
 	if k == nil {
 		return nil
@@ -125,7 +134,7 @@ func derive(key, salt []byte, info string) (cipher.AEAD, error) {
 	return cipher.NewGCM(block)
 }
 
-// sub is the subkey of an incarnation.
+// sub returns the subkey of an incarnation, and looks up its salt if necessary.
 func (k *Keys) sub(i record.Incarnation) (cipher.AEAD, error) {
 	if newest := k.newest.Load(); newest != nil && newest.of == i {
 		return newest.aead, nil
@@ -134,7 +143,7 @@ func (k *Keys) sub(i record.Incarnation) (cipher.AEAD, error) {
 	sub, ok := k.subs[i]
 	salt := k.salt
 	if ok {
-		k.newest.Store(&subkey{i, sub}) // under the lock: Learn comes before or after
+		k.newest.Store(&subkey{i, sub}) // hold the lock so that a concurrent Learn is not undone
 	}
 	k.mu.RUnlock()
 	if ok {
@@ -153,7 +162,7 @@ func (k *Keys) sub(i record.Incarnation) (cipher.AEAD, error) {
 	return k.sub(i)
 }
 
-// Knows returns nil if there is a salt of an incarnation: what was sealed under it can be opened.
+// Knows returns nil if the salt of an incarnation is available, so that its data can be decrypted.
 func (k *Keys) Knows(i record.Incarnation) error {
 	if k == nil {
 		return nil
@@ -162,7 +171,8 @@ func (k *Keys) Knows(i record.Incarnation) error {
 	return err
 }
 
-// nonce is incarnation u32, seq u48, n u16.
+// nonce builds a nonce from the incarnation (32 bits), the sequence number (48 bits) and n (16
+// bits).
 func nonce(i record.Incarnation, s record.Seq, n uint16) (b [12]byte) {
 	binary.LittleEndian.PutUint32(b[:], uint32(i))
 	binary.LittleEndian.PutUint64(b[4:], uint64(s))
@@ -170,7 +180,7 @@ func nonce(i record.Incarnation, s record.Seq, n uint16) (b [12]byte) {
 	return b
 }
 
-// blockData is the additional data of a block.
+// blockData appends a block's additional authenticated data to b.
 func (k *Keys) blockData(b []byte, s *record.Seal) []byte {
 	b = binary.LittleEndian.AppendUint64(b, uint64(s.Origin))
 	b = binary.LittleEndian.AppendUint32(b, s.Block)
@@ -179,7 +189,8 @@ func (k *Keys) blockData(b []byte, s *record.Seal) []byte {
 
 const tagSize = 16
 
-// scratch has room for a block and its tag, and for additional data.
+// scratch holds reusable buffers for a block with its tag, a nonce, and additional authenticated
+// data.
 type scratch struct {
 	ad    [256]byte
 	iv    [12]byte
@@ -188,11 +199,12 @@ type scratch struct {
 
 var scratches = sync.Pool{New: func() any { return new(scratch) }}
 
-// Spare is how much more room than for the block it is good to give to Block.
+// Spare is the number of extra bytes in dst that lets Block avoid a memory copy.
 const Spare = tagSize
 
-// Block seals a block into the first bytes of dst and completes its seal, which has everything but tag, checksum and flags. Where dst has
-// Spare bytes more, they are overwritten, and nothing is copied. Block and dst do not overlap.
+// Block encrypts block into the start of dst, and sets the tag, checksum and flags of s. The caller
+// sets the other fields of s. If dst has at least Spare extra bytes, Block overwrites them and
+// avoids a memory copy. block and dst must not overlap.
 func (k *Keys) Block(s *record.Seal, dst, block []byte) error {
 	stored := dst[:len(block)]
 	if k == nil {
@@ -224,13 +236,16 @@ func (k *Keys) Block(s *record.Seal, dst, block []byte) error {
 	return nil
 }
 
-// OpenBlock checks a block against its seal and opens it in place. After an error the block is void.
+// OpenBlock verifies a block against its seal and decrypts it in place. After an error, the block's
+// contents are undefined.
 func (k *Keys) OpenBlock(s *record.Seal, block []byte) error {
 	if record.Checksum(block) != s.CRC {
 		return ErrCorrupt
 	}
 	if (k != nil) != (s.Flags&record.Sealed != 0) {
-		return ErrWrongKey // what a volume with a key writes is sealed: anything else was put here by somebody else
+		// An encrypted volume writes only encrypted blocks, and vice versa, so this block came from
+		// elsewhere.
+		return ErrWrongKey
 	}
 	if k == nil {
 		return nil
@@ -249,7 +264,8 @@ func (k *Keys) OpenBlock(s *record.Seal, block []byte) error {
 	return nil
 }
 
-// Record seals the part of a record behind its header, in place; header is the additional data. The tag goes with it.
+// Record encrypts the body of a record in place, and returns a tag that also authenticates the
+// header.
 func (k *Keys) Record(n record.Name, sealN uint16, header, body []byte) (tag [tagSize]byte, err error) {
 	sub, err := k.sub(n.Incarnation)
 	if err != nil {
@@ -267,7 +283,7 @@ func (k *Keys) Record(n record.Name, sealN uint16, header, body []byte) (tag [ta
 	return tag, nil
 }
 
-// OpenRecord opens what Record sealed, and appends it to dst.
+// OpenRecord decrypts a body that Record encrypted, and appends the plaintext to dst.
 func (k *Keys) OpenRecord(dst []byte, n record.Name, sealN uint16, header, body, tag []byte) ([]byte, error) {
 	if k == nil {
 		return nil, ErrWrongKey

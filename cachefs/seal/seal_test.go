@@ -10,7 +10,8 @@ import (
 	"github.com/remora-storage/remora/cachefs/seal"
 )
 
-// A block is sealed to the same bytes with and without room behind it, and opens; the bytes behind the room stay.
+// TestBlockWithSpareCapacity checks that a block encrypts to the same bytes with and without spare
+// space in dst, that it decrypts again, and that bytes past the spare space are untouched.
 func TestBlockWithSpareCapacity(t *testing.T) {
 	keys, err := seal.New(bytes.Repeat([]byte{1}, seal.KeySize), "tenant")
 	require.NoError(t, err)
@@ -31,7 +32,8 @@ func TestBlockWithSpareCapacity(t *testing.T) {
 	}
 }
 
-// What is sealed for an incarnation opens with the salt that was learnt for it last, whichever incarnation was asked for before.
+// TestLatestSaltIsUsed checks that each incarnation uses the salt most recently passed to Learn,
+// regardless of which subkey is cached.
 func TestLatestSaltIsUsed(t *testing.T) {
 	keys, err := seal.New(bytes.Repeat([]byte{1}, seal.KeySize), "tenant")
 	require.NoError(t, err)

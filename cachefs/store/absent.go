@@ -12,47 +12,51 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// What a replica has of a blob can be less than the blob: a new replica gets the metadata at once and the content later, and content that
-// a returning one had at another change of the blob is dropped (Install). The rules:
+// A replica may hold only part of a blob. A new replica receives the metadata first and the data
+// later, and Install drops a returning replica's data if the blob has changed since. These rules
+// apply:
 //
-//  1. The chunk's row (replicated) says which blocks have content. Residency (local) says which of them are here. A block of the row that
-//     residency lacks is absent.
-//  2. Residency's last change is the row's, always: Apply moves both. So everything that is here is the content at the applied index.
-//  3. Apply writes and punches what the record names, whether the rest of the blob is here or not.
-//  4. Fill puts absent blocks only, and, over a block whose content does not fit its seal, that block again under the same seal.
+//  1. The chunk's replicated row lists the blocks that have data. The local residency lists the
+//     blocks that are present. A block that is in the row but not in the residency is absent.
+//  2. The residency and the row always have the same last change, because Apply updates both. Every
+//     present block therefore holds the data as of the applied index.
+//  3. Apply writes and punches the blocks that a record names, whether or not the rest of the blob
+//     is present.
+//  4. Fill stores only absent blocks, or replaces a corrupt or evicted block with data that has the
+//     same seal.
 
-// Want names content that a store asks of a peer: blocks of a chunk, as they are at the blob's last change, or later.
+// Want is a request to a peer for blocks of a chunk, as of the blob's last change or later.
 type Want struct {
 	Ino    meta.Ino
 	Chunk  uint64
-	Blob   record.BlobID // 0: nothing is wanted
-	Last   meta.Change   // of the blob, in the requester's applied state
+	Blob   record.BlobID // 0 if nothing is requested
+	Last   meta.Change   // the blob's last change in the requester's applied state
 	Blocks meta.Bitmap
 }
 
-// IsZero tells whether nothing is wanted.
+// IsZero reports whether the request is empty.
 func (w *Want) IsZero() bool { return w.Blob == 0 || w.Blocks.IsZero() }
 
-// Bytes is how much content is wanted.
+// Bytes returns the size of the requested blocks.
 func (w *Want) Bytes() int64 { return int64(w.Blocks.Count()) * record.BlockSize }
 
-// counts of a store since it was opened.
+// counts holds a store's counters since it was opened.
 type counts struct{ scrubbed, bad, healed, filled atomic.Int64 }
 
-// Counts is what a store met since it was opened.
+// Counts holds a store's statistics since it was opened.
 type Counts struct {
-	ScrubbedBytes int64 // read and compared by Scrub
-	BadBlocks     int64 // whose content did not fit their seals, each counted once
-	HealedBlocks  int64 // of these, written again with content from a peer
-	FilledBytes   int64 // content that was absent and came from a peer
-	Unhealed      int64 // bad blocks that are not healed, now
-	UnsavedBytes  int64 // filled since the last checkpoint, which makes it durable
-	ResidentBytes int64 // of content in the arena, now
-	EvictedBytes  int64 // that has left it, now
-	CacheProbes   int64 // entries of the blob cache that were examined for eviction
+	ScrubbedBytes int64 // bytes that Scrub has read and verified
+	BadBlocks     int64 // blocks that failed their checksum, each counted once
+	HealedBlocks  int64 // bad blocks that were repaired with fetched data
+	FilledBytes   int64 // absent data that was fetched
+	Unhealed      int64 // bad blocks that are currently unrepaired
+	UnsavedBytes  int64 // bytes filled since the last checkpoint, and thus not durable yet
+	ResidentBytes int64 // bytes of data currently in the arena
+	EvictedBytes  int64 // bytes of data currently evicted from the arena
+	CacheProbes   int64 // blob cache entries examined for eviction
 }
 
-// Counts returns what the store met.
+// Counts returns the store's current statistics.
 func (s *Store) Counts() Counts {
 	c := Counts{ScrubbedBytes: s.counts.scrubbed.Load(), BadBlocks: s.counts.bad.Load(), HealedBlocks: s.counts.healed.Load(),
 		FilledBytes: s.counts.filled.Load(), CacheProbes: s.blobs.probes.Load()}
@@ -67,26 +71,26 @@ func (s *Store) Counts() Counts {
 	return c
 }
 
-// Complete tells whether every block is here. Blocks that are corrupt are here: Scrub finds
-// them.
+// Complete reports whether no block is absent. Corrupt blocks count as present; Scrub finds them.
 func (s *Store) Complete() bool { return !s.incomplete.Load() }
 
-// Cursor is a place between two chunks; nil is before the first.
+// Cursor is a position in an iteration over chunks. A nil Cursor is the start.
 type Cursor []byte
 
-// Missing lists up to n chunks behind a cursor with blocks that are absent, and where to go on; a nil cursor: that was all.
+// Missing returns up to n chunks after the cursor that have absent blocks, and the cursor for the
+// next call. The returned cursor is nil at the end.
 func (s *Store) Missing(ctx context.Context, after Cursor, n int) (wants []Want, next Cursor, err error) {
 	return s.db.pageOfChunks(ctx, after, n, s.blobs.absent)
 }
 
-// Progress is how much content there is and how much of it is absent.
+// Progress describes how much data the volume has and how much of it is absent from this replica.
 type Progress struct {
 	Chunks, Bytes             int64
 	AbsentChunks, AbsentBytes int64
 }
 
-// Progress counts what is absent, in one scan of all chunks. When nothing is, and what was filled is durable, the
-// store is complete from then on.
+// Progress scans all chunks and counts the absent data. If nothing is absent and all filled data is
+// durable, it marks the store as complete.
 func (s *Store) Progress(ctx context.Context) (Progress, error) {
 	p := Progress{}
 	err := s.db.chunks(ctx, nil, func(_ []byte, w Want) error {
@@ -105,8 +109,8 @@ func (s *Store) Progress(ctx context.Context) (Progress, error) {
 	return p, s.complete()
 }
 
-// complete removes the mark of a store in which something is absent. Pebble keeps the order of batches, so that the mark is not gone
-// before what was filled is there.
+// complete removes the store's "incomplete" marker. Pebble persists batches in order, so the
+// removal cannot become durable before the filled blocks do.
 func (s *Store) complete() error {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
@@ -135,7 +139,7 @@ func (s *Store) complete() error {
 
 var errStopScan = errors.New("scan stopped early")
 
-// wantAll is a chunk as its row has it.
+// decodeChunkRow decodes a chunk's row into a Want that covers all of the chunk's blocks.
 func decodeChunkRow(key, value []byte) (Want, error) {
 	k, err := meta.ParseKey(key)
 	if err != nil {
@@ -148,8 +152,10 @@ func decodeChunkRow(key, value []byte) (Want, error) {
 	return Want{Ino: k.Ino, Chunk: k.Number, Blob: row.Blob, Last: row.Last, Blocks: row.Blocks}, nil
 }
 
-// Want is what is to be fetched so that blocks [first, first+count) of a chunk can be read: all that is absent or evicted of it, if one of
-// them is, and those of them that are bad. It is zero when nothing is wrong with them.
+// Want returns the blocks to fetch so that blocks [first, first+n) of a chunk become readable. If
+// any of them is absent or evicted, the result includes all absent and evicted blocks of the chunk.
+// It also includes the corrupt blocks within the range. The result is zero if the range is
+// readable.
 func (s *Store) Want(ino meta.Ino, chunk uint64, first, n uint32) (Want, error) {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
@@ -187,10 +193,13 @@ func (s *Store) Want(ino meta.Ino, chunk uint64, first, n uint32) (Want, error) 
 	return w, nil
 }
 
-// Cached says why a scrub may have seen what memory holds instead of what the disk has; empty: it has not.
+// Cached returns the reason why Scrub may have read from the page cache instead of the disk, or ""
+// if it reads from the disk.
 func (s *Store) Cached() string { return s.arena.medium.Cached() }
 
-// findBad reads blocks, as memory and as the disk has them, and notes and returns those whose content does not fit their seals. applyMu is held: nothing changes meanwhile.
+// findBad reads blocks both through the page cache and directly from the disk. It records and
+// returns the blocks that fail their checksum. applyMu must be held, so that no block changes
+// concurrently.
 func (s *Store) findBad(id record.BlobID, b *blob, blocks meta.Bitmap) (bad meta.Bitmap, err error) {
 	if blocks.IsZero() {
 		return bad, nil
@@ -207,7 +216,7 @@ func (s *Store) findBad(id record.BlobID, b *blob, blocks meta.Bitmap) (bad meta
 		if seal == nil {
 			return bad, fmt.Errorf("%w: blob %d block %d is present but has no checksum", ErrCorrupt, id, i)
 		}
-		// Whatever the disk says, a block that cannot be read is one to be written anew.
+		// An unreadable block counts as corrupt and must be rewritten, regardless of the error.
 		kept := medium(i)
 		if s.arena.read(b.slot, i, buf) != nil || record.Checksum(buf) != seal.CRC || kept == nil || record.Checksum(kept) != seal.CRC {
 			bad.Set(i)
@@ -229,10 +238,10 @@ func (s *Store) findBad(id record.BlobID, b *blob, blocks meta.Bitmap) (bad meta
 	return bad, nil
 }
 
-// before tells whether change a is b or earlier.
+// atOrBefore reports whether change a is the same as or earlier than change b.
 func atOrBefore(a, b meta.Change) bool {
 	return a.Epoch < b.Epoch || a.Epoch == b.Epoch && a.Seq <= b.Seq
 }
 
-// applied is the newest change of an acceptance state.
+// lastChange returns the newest change that an acceptance state includes.
 func lastChange(a record.Acceptance) meta.Change { return meta.Change{Epoch: a.Epoch, Seq: a.Last} }

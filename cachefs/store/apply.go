@@ -11,14 +11,14 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// Entry is a position of the log; Record is nil where the log has no payload.
+// Entry is a log entry. Record is nil if the entry has no payload.
 type Entry struct {
 	Index  record.Index
 	Record *record.Record
-	Placed []Placement // content that the arena has already
+	Placed []Placement // operations whose data is already in the arena
 }
 
-// Placement is the content of an operation that Place wrote.
+// Placement identifies the arena slot to which Place wrote an operation's data.
 type Placement struct {
 	Op   int
 	Slot uint32
@@ -33,8 +33,9 @@ func (e *Entry) slot(op int) (slot uint32, placed bool) {
 	return 0, false
 }
 
-// Apply takes the next committed entries of the log, all durable in this replica's journal. After an error the store has stopped:
-// what the entries changed is undefined until it is opened again and the log replayed.
+// Apply applies the next committed log entries, which must be durable in this replica's journal. An
+// error stops the store, and the effect of the entries is undefined until the store is reopened and
+// the log is replayed.
 func (s *Store) Apply(entries []Entry) error {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
@@ -46,7 +47,8 @@ func (s *Store) Apply(entries []Entry) error {
 	batch := s.db.pebble.NewBatch()
 	defer batch.Close()
 	touched := map[record.BlobID]*blob{}
-	newest := map[string]*newestOf{} // of each key: what the records of one batch set in turn, the store sees once
+	// Only the last mutation of each key in this batch is written to Pebble.
+	newest := map[string]*newestOf{}
 	for _, e := range entries {
 		if e.Index != s.position.Index+1 {
 			return s.fail(fmt.Errorf("apply: log entry %d does not directly follow entry %d", e.Index, s.position.Index))
@@ -67,11 +69,13 @@ func (s *Store) Apply(entries []Entry) error {
 	return nil
 }
 
-// newestOf is what a batch does last to a key. It is changed in place: to put into a map what is there costs a copy of the key.
+// newestOf holds the last mutation of a key within a batch. It is updated in place, because
+// assigning to an existing map entry would copy the key.
 type newestOf struct{ m *record.Mutation }
 
 func mutate(batch *pebble.Batch, newest map[string]*newestOf) error {
-	for _, key := range slices.Sorted(maps.Keys(newest)) { // in order: the same batch at every replica, in every run
+	// Sorting makes the batch identical on every replica and in every run.
+	for _, key := range slices.Sorted(maps.Keys(newest)) {
 		m := newest[key].m
 		var err error
 		if m.Delete {
@@ -122,8 +126,9 @@ func (s *Store) applyOne(newest map[string]*newestOf, e Entry, touched map[recor
 	return nil
 }
 
-// applyOp changes a blob. The arena is written before the seals change, so that a reader that saw the old seal finds either the
-// old block, or one that does not fit its seal and makes it look again.
+// applyOp applies a block operation to a blob. It writes the arena before it updates the seals. A
+// reader that saw the old seal therefore gets either the old block or a checksum mismatch, which
+// makes it retry.
 func (s *Store) applyOp(at record.Index, n record.Name, o *record.BlockOp, touched map[record.BlobID]*blob, slot uint32, placed bool) error {
 	b, err := s.blobs.forChange(s.arena, o, touched)
 	if err != nil || b == nil {
@@ -171,7 +176,8 @@ func (s *Store) applyOp(at record.Index, n record.Name, o *record.BlockOp, touch
 	return nil
 }
 
-// blobForChange finds the blob of o, or gives a new one its slot; nil if there is nothing to change.
+// forChange returns and pins the blob that o modifies, and allocates a slot if the blob is new. It
+// returns nil if there is nothing to modify.
 func (c *blobCache) forChange(a *arena, o *record.BlockOp, touched map[record.BlobID]*blob) (*blob, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -199,7 +205,8 @@ func (c *blobCache) forChange(a *arena, o *record.BlockOp, touched map[record.Bl
 	return b, nil
 }
 
-// redoOp writes blocks again that the arena may have lost, where the store still has them under the record's own seal.
+// redoOp rewrites blocks that the arena may have lost in a crash. It skips blocks whose stored seal
+// is no longer the one in the record.
 func (s *Store) redoOp(o *record.BlockOp, touched map[record.BlobID]*blob) error {
 	if o.Kind != record.WriteBlocks {
 		return nil
@@ -229,7 +236,7 @@ func (s *Store) redoOp(o *record.BlockOp, touched map[record.BlobID]*blob) error
 	return nil
 }
 
-// finish puts residency, seals and position into the batch and commits it.
+// finish adds the residency, seals and position to the batch and commits it.
 func (s *Store) finish(batch *pebble.Batch, touched map[record.BlobID]*blob) error {
 	s.blobs.mu.Lock()
 	defer s.blobs.mu.Unlock()
@@ -278,14 +285,17 @@ func (s *Store) finish(batch *pebble.Batch, touched map[record.BlobID]*blob) err
 		if b.gone {
 			delete(s.blobs.entries, id)
 		}
-		if !b.unsaved() { // it may leave the cache, and then a checkpoint must not save it as it is now
+		// The blob may now be evicted from the cache, so a later checkpoint must not save this
+		// stale object.
+		if !b.unsaved() {
 			delete(s.blobs.filled, id)
 		}
 	}
 	return nil
 }
 
-// EndReplay is called when the log was applied to its end: the store must have come at least as far as it was before.
+// EndReplay must be called once the log has been replayed to its end. It verifies that replay
+// reached the index that the metadata already had, and then makes a checkpoint.
 func (s *Store) EndReplay() (Checkpoint, error) {
 	if at := s.Position().Index; at < s.opened {
 		return Checkpoint{}, s.fail(fmt.Errorf("%w: metadata is at index %d, but the log ends at %d",
@@ -294,8 +304,8 @@ func (s *Store) EndReplay() (Checkpoint, error) {
 	return s.Checkpoint()
 }
 
-// Checkpoint makes everything applied durable and returns the position. The caller makes the position durable and then calls
-// Reclaim.
+// Checkpoint makes all applied entries durable and returns their position. The caller must persist
+// the position and then call Reclaim.
 func (s *Store) Checkpoint() (Checkpoint, error) {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()

@@ -12,35 +12,37 @@ import (
 	"github.com/remora-storage/remora/disk"
 )
 
-// arena is one sparse file of slots of record.ChunkSize bytes, one a blob.
+// arena is a sparse file that is divided into slots of record.ChunkSize bytes, one per blob.
 type arena struct {
 	file     disk.File
-	direct   disk.File          // the same, for whoever does not wait when the disk is full
-	uncached *disk.DirectWriter // the same, past the page cache
-	medium   *disk.Medium       // the same, as the disk has it
+	direct   disk.File          // the same file, but writes fail instead of waiting when the disk is full
+	uncached *disk.DirectWriter // the same file, for writes that bypass the page cache
+	medium   *disk.Medium       // the same file, for reads that bypass the page cache
 	freed    []freed
 
 	// These flags are set by noteFreed and can be read without a lock.
 	reclaimable atomic.Bool // Reclaim would free space after a checkpoint
 	surplus     atomic.Bool // GiveBack has work to do
 
-	cleaning sync.Mutex // held while a slot is punched before its first use: nobody may write to it meanwhile; above mu
+	// cleaning is held while a slot is punched before its first use, to exclude writers. It is
+	// taken before mu.
+	cleaning sync.Mutex
 
-	mu      sync.Mutex      // not held over disk I/O
-	next    uint32          // first slot that was never given out
-	free    []uint32        // to be given out again
-	warm    []uint32        // likewise, to be written whole: their blocks are still allocated
-	old     []uint32        // likewise, if there is no other: they may hold what an earlier process left
-	fresh   bool            // no freed slot is given out before the checkpoint that ends replay
-	unclean map[uint32]bool // those of old, and those that were given out and not written to
-	due     []freed         // punched blocks that are to be given back; guarded by Store.applyMu
+	mu      sync.Mutex      // never held during disk I/O
+	next    uint32          // first slot that has never been allocated
+	free    []uint32        // free slots without disk blocks
+	warm    []uint32        // free slots that still have disk blocks; used for whole-chunk writes
+	old     []uint32        // free slots that may hold a previous process's data; used last
+	fresh   bool            // set until replay ends; freed slots are not reused while it is set
+	unclean map[uint32]bool // slots from old that have not been punched yet
+	due     []freed         // punched ranges to release to the disk; guarded by Store.applyMu
 }
 
-// freed is a slot that the record at an index freed, or blocks that it punched.
+// freed is a slot that a record freed, or a range of blocks that a record punched.
 type freed struct {
 	at    record.Index
 	slot  uint32
-	blob  record.BlobID // of punched blocks; 0: the whole slot is free
+	blob  record.BlobID // the blob of a punched range; 0 if the whole slot was freed
 	first uint32
 	count uint32
 }
@@ -74,11 +76,12 @@ func openArena(fs disk.FS, path string, used []uint32) (*arena, error) {
 	return a, nil
 }
 
-// maxWarm slots keep their blocks while they are free; of what is more, the blocks are given back one by one (Store.GiveBack).
+// maxWarm is the number of free slots that keep their disk blocks. Store.GiveBack releases the
+// blocks of any further slots, one slot at a time.
 const maxWarm = 64
 
-// allocate gives out a slot. One that will be written whole may have blocks already: that is faster than to punch them and to have the
-// file system allocate others.
+// allocate returns an unused slot. If the slot will be written in full, allocate prefers one that
+// still has disk blocks, which is faster than punching them and allocating new ones.
 func (a *arena) allocate(whole bool) uint32 {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -101,7 +104,7 @@ func (a *arena) allocate(whole bool) uint32 {
 	return a.next - 1
 }
 
-// adopt keeps slots that the journal names from being given out.
+// adopt marks slots that the journal refers to as in use.
 func (a *arena) adopt(slots map[uint32]bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -112,33 +115,35 @@ func (a *arena) adopt(slots map[uint32]bool) {
 	}
 }
 
-// release gives a slot back that nothing was written to, or whose holes are punched.
+// release returns to the free list a slot that was never written or has been punched.
 func (a *arena) release(slot uint32) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.free = append(a.free, slot)
 }
 
-// keep makes a slot that is free a warm one.
+// keep adds a freed slot to the warm list, without releasing its disk blocks.
 func (a *arena) keep(slot uint32) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.warm = append(a.warm, slot)
 }
 
-// idle tells how many slots are free and may have blocks, beside warm ones.
+// idle returns the number of free slots that may still have disk blocks, not counting up to warm
+// slots of the warm list.
 func (a *arena) idle(warm int) int {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return max(len(a.warm)-warm, 0) + len(a.old)
 }
 
-// cool takes a slot whose blocks are to be given back, and leaves so many warm ones.
+// takeIdle removes and returns a free slot whose disk blocks should be released. It leaves up to
+// warm slots in the warm list.
 func (a *arena) takeIdle(warm int) (slot uint32, ok bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	switch n, m := len(a.warm), len(a.old); {
-	case n > warm: // the one that has waited longest
+	case n > warm: // take the slot that has been free the longest
 		slot, ok = a.warm[0], true
 		a.warm = a.warm[1:]
 	case m > 0:
@@ -149,21 +154,22 @@ func (a *arena) takeIdle(warm int) (slot uint32, ok bool) {
 	return slot, ok
 }
 
-// endReplay lets freed slots be given out again.
+// endReplay allows freed slots to be reused.
 func (a *arena) endReplay() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.fresh = false
 }
 
-// replaying tells whether endReplay is still to come.
+// replaying reports whether endReplay has not been called yet.
 func (a *arena) replaying() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.fresh
 }
 
-// clean punches a slot that may hold what an earlier process left; see write. Place and Apply may come to a slot at the same time.
+// clean punches a slot that may hold a previous process's data (see write). Place and Apply may
+// call it concurrently for the same slot.
 func (a *arena) clean(f disk.File, slot uint32) error {
 	a.cleaning.Lock()
 	defer a.cleaning.Unlock()
@@ -177,13 +183,15 @@ func (a *arena) clean(f disk.File, slot uint32) error {
 	return disk.PunchHole(f, offset(slot, 0), record.ChunkSize)
 }
 
-// place writes blocks whose content nobody needs, and does not wait for space.
+// place writes to blocks that hold no needed data. It does not wait for free space.
 func (a *arena) place(slot, block uint32, data []byte, cached bool) error {
 	if err := a.clean(a.direct, slot); err != nil {
 		return err
 	}
 	done := 0
-	if len(data) == record.ChunkSize && !cached { // nobody else writes to this slot, or reads it, before the record is applied: see disk.DirectWriter
+	// Direct I/O needs exclusive access (see disk.DirectWriter). Nothing else reads or writes this
+	// slot until the record is applied.
+	if len(data) == record.ChunkSize && !cached {
 		var err error
 		if done, err = a.uncached.WriteAt(data, offset(slot, block)); err != nil {
 			return fmt.Errorf("write arena slot %d: %w", slot, err)
@@ -197,23 +205,31 @@ func (a *arena) place(slot, block uint32, data []byte, cached bool) error {
 	return nil
 }
 
-// placeBytes is what one call writes. The kernel caches it as one folio, and ext4 (Linux 6.18) walks over all blocks of a folio for each
-// 4 KiB that are written into it later: 13 us with folios of 1 MiB, 2 with these.
+// placeBytes is the size of each write call in place. The kernel caches each write as one folio,
+// and ext4 (Linux 6.18) walks all blocks of a folio for every later 4 KiB write to it. That takes
+// 13 us with 1 MiB folios and 2 us with this size.
 const placeBytes = 32 << 10
 
-// take returns what was freed at or below a checkpoint: only then may a slot be given out again.
+// take removes and returns the slots and ranges that were freed at or below a checkpoint. Only
+// those may be reused.
 //
-// For content that the journal names but does not have (placed content, docs/decisions/0009) a slot that is reused earlier does harm: the replay of an
-// older record of the freed blob would write over the new one. Content that the journal has would survive that, as long as the log ends at or above
-// everything that was applied. For let C be the checkpoint, P the index that Pebble has after a crash, D the end of the log that recovery reads, and take a
-// block that is live at D, last written by record j into the slot of blob B:
+// Earlier reuse would be unsafe for placed data, which the journal refers to but does not contain
+// (docs/decisions/0009): replaying an older record of the freed blob would overwrite the new blob.
+// Data that the journal contains would survive, provided that the log extends to every applied
+// index. To see why, let C be the checkpoint, P be Pebble's index after a crash, and D be the end
+// of the recovered log. Consider a block that is live at D and was last written by record j into
+// the slot of blob B:
 //
-//   - j > C: the record is replayed and writes the block, whole. Nothing in the replay writes over it later: the store at P gives each of its blobs a slot of
-//     its own, and a blob that begins behind P gets one that is free then, or that was freed by a record which is replayed before.
-//   - j <= C: the block was durable at C, and B lives at D. So the slot was not freed, and nobody else was given it.
+//   - If j > C, replay rewrites the whole block, and nothing overwrites it later in the replay.
+//     Each blob at P has its own slot, and a blob created after P gets a slot that is free at P or
+//     is freed by an earlier replayed record.
+//   - If j <= C, the block was durable at C. B is live at D, so its slot was never freed or
+//     reassigned.
 //
-// The log ends below what was applied in one case: the last batch was synced, applied, and then rots, which looks like a torn end. A file whose removal is
-// lost is back then, and with its slot reused it would be EIO. This rule keeps it whole (TestRotInTheLastBatch).
+// The log can end below the applied index in one case: the last batch was synced and applied, and
+// was then corrupted on disk, which looks like a torn write. A file that this batch removed then
+// reappears, and reading it would fail with EIO if its slot had been reused. Waiting for the
+// checkpoint keeps that file intact (TestRotInTheLastBatch).
 func (a *arena) take(checkpoint record.Index) (due []freed) {
 	kept := a.freed[:0]
 	for _, f := range a.freed {
@@ -227,7 +243,7 @@ func (a *arena) take(checkpoint record.Index) (due []freed) {
 	return due
 }
 
-// punch gives blocks of a slot back to the disk.
+// punch releases the disk space of a range of blocks in a slot.
 func (a *arena) punch(slot, first, count uint32) error {
 	return disk.PunchHole(a.file, offset(slot, first), int64(count)*record.BlockSize)
 }
@@ -236,10 +252,11 @@ func offset(slot uint32, block uint32) int64 {
 	return int64(slot)*record.ChunkSize + int64(block)*record.BlockSize
 }
 
-// write writes whole blocks. During replay they are punched first. The process before this one may have died of an error of the
-// disk, and then ext4 (Linux 6.18: tried) has pages over blocks that it holds for never written: what is written there again is
-// synced without an error, and reads as zeros after the next mount. A crash in between loses nothing, since the journal has what
-// is replayed.
+// write writes whole blocks. During replay, it punches them first. The previous process may have
+// crashed on a disk error, after which ext4 (observed on Linux 6.18) can cache pages for blocks
+// that it still considers unwritten. Rewriting such pages syncs without an error but reads back as
+// zeros after the next mount. A crash between the punch and the write loses nothing, because the
+// journal has the replayed data.
 func (a *arena) write(slot, block uint32, data []byte) error {
 	if a.replaying() {
 		if err := a.punch(slot, block, uint32(len(data)/record.BlockSize)); err != nil {
@@ -262,7 +279,8 @@ func (a *arena) read(slot, block uint32, dst []byte) error {
 	return fmt.Errorf("read arena slot %d block %d: %w", slot, block, err)
 }
 
-// fromDisk reads a slot as the disk has it, and returns its blocks; nil for one that cannot be read.
+// fromDisk reads a slot, bypassing the page cache. The returned function yields each block, or nil
+// if the block is unreadable.
 func (a *arena) fromDisk(slot uint32) func(block uint32) []byte {
 	all := make([]byte, record.ChunkSize)
 	n, err := a.medium.ReadAt(all, offset(slot, 0))
@@ -274,7 +292,7 @@ func (a *arena) fromDisk(slot uint32) func(block uint32) []byte {
 			return b
 		}
 		if whole {
-			return nil // behind the end
+			return nil // past the end of the file
 		}
 		if _, err := a.medium.ReadAt(b, offset(slot, block)); err != nil {
 			return nil

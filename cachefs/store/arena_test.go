@@ -13,7 +13,8 @@ import (
 	"github.com/remora-storage/remora/disk"
 )
 
-// slowPunch is a disk on which a punch lets a writer pass that does not wait for it.
+// slowPunch is a file system that delays each punch, so that an unsynchronized writer can overtake
+// it.
 type slowPunch struct {
 	disk.FS
 	wrote chan struct{}
@@ -32,7 +33,7 @@ type slowFile struct {
 func (f slowFile) PunchHole(off, n int64) error {
 	select {
 	case <-f.wrote:
-	case <-time.After(20 * time.Millisecond): // nobody passed
+	case <-time.After(20 * time.Millisecond): // no writer overtook the punch
 	}
 	return disk.PunchHole(f.File, off, n)
 }
@@ -46,7 +47,8 @@ func (f slowFile) WriteAt(b []byte, off int64) (int, error) {
 	return n, err
 }
 
-// TestCleanOnce: a slot that an earlier process left is punched before anybody writes to it, and not after, whoever comes first.
+// TestLeftoverSlotIsPunchedOnce checks that a slot left by a previous process is punched before the
+// first write and never after it, whichever of two concurrent writers comes first.
 func TestLeftoverSlotIsPunchedOnce(t *testing.T) {
 	const slots, blocks = 10, 4
 	path := filepath.Join(t.TempDir(), "arena")

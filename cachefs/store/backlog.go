@@ -6,22 +6,27 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// Changes wait here when Pebble's flushes or compactions are behind, and never in Pebble: its write stall ends only when these succeed, so
-// after an error of the disk it would hold the caller, and the caller's locks, for ever.
+// When Pebble's flushes or compactions fall behind, writes wait in this package instead of in
+// Pebble. A Pebble write stall ends only when the background work succeeds, so after a disk error
+// it would block the caller, and the caller's locks, forever.
 const (
-	maxMemTables = 3       // the size of those in memory, in Config.MemTableBytes; up to one more comes between two looks
-	maxSublevels = 24      // of level 0: a read may have to look into each
-	neverStall   = 1 << 20 // for Pebble's own limits of both
-	keyOverhead  = 32      // bytes that a key takes in a memtable beside those in its batch
+	// maxMemTables limits the memtables' total size, in units of Config.MemTableBytes. Up to one
+	// more unit can accumulate between two checks.
+	maxMemTables = 3
+	maxSublevels = 24      // limit on level 0 sublevels, each of which a read may have to search
+	neverStall   = 1 << 20 // effectively disables Pebble's own stall thresholds
+	keyOverhead  = 32      // memtable bytes per key, in addition to the key's size in the batch
 )
 
-// commit gives Pebble a batch. It does not wait: admit does, before.
+// commit commits a batch to Pebble without waiting for the backlog. Callers use admit for
+// backpressure.
 func (db *metaDB) commit(batch *pebble.Batch) error {
 	db.uncheckedBytes.Add(uint64(batch.Len()) + keyOverhead*uint64(batch.Count()))
 	return batch.Commit(pebble.NoSync)
 }
 
-// admit is catchUp, once for every memtable's worth of changes. s.blobs.mu must not be held.
+// admit calls waitForBacklog once for every memtable's worth of writes. blobCache.mu must not be
+// held.
 func (db *metaDB) admit() error {
 	if db.uncheckedBytes.Load() < db.cfg.MemTableBytes {
 		return db.failure()
@@ -29,7 +34,8 @@ func (db *metaDB) admit() error {
 	return db.waitForBacklog()
 }
 
-// catchUp waits while Pebble is behind and works at it, or until the store stops.
+// waitForBacklog blocks while Pebble has too much flush or compaction work in progress, or until
+// the store stops.
 func (db *metaDB) waitForBacklog() error {
 	db.uncheckedBytes.Store(0)
 	for pause := 100 * time.Microsecond; db.failure() == nil && db.backlogged(); pause = min(2*pause, retryInterval) {

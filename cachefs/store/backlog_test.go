@@ -18,13 +18,13 @@ import (
 	"github.com/remora-storage/remora/disk/faultfs"
 )
 
-// TestBacklog: while Pebble's flushes or compactions get nowhere, changes wait and reads go on. Changes go on when the disk does, and get
-// its error when it fails.
+// TestBacklog checks that writes wait and reads continue while Pebble's flushes or compactions are
+// stuck. The writes resume when the disk recovers, or return the disk's error if it fails.
 func TestBacklog(t *testing.T) {
 	const changes = 200
 	for name, c := range map[string]struct {
-		flushes bool  // are held; else compactions
-		diskErr error // of the disk, in the end
+		flushes bool  // block flushes if true, compactions otherwise
+		diskErr error // the result that the disk eventually returns
 	}{
 		"slow flush":        {true, nil},
 		"failed flush":      {true, syscall.EIO},
@@ -79,7 +79,8 @@ func TestBacklog(t *testing.T) {
 	}
 }
 
-// TestSizeOnAFullDisk: whoever is to make room can ask for the size of the metadata while Pebble's MANIFEST waits for that room.
+// TestSizeOnAFullDisk checks that MetadataBytes, which the code that frees space needs, does not
+// block while a write to Pebble's MANIFEST waits for free space.
 func TestSizeOnAFullDisk(t *testing.T) {
 	v, r := withFile(t)
 	r.checkpoint()

@@ -10,7 +10,8 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// Local keys of a blob: where its content is on this disk, and the seals of its blocks, eight to a value.
+// Each blob has replica-local keys for its residency and for the seals of its blocks, in groups of
+// eight per value.
 const (
 	residencyPrefix = meta.LocalPrefix + 1
 	sealPrefix      = meta.LocalPrefix + 2
@@ -19,22 +20,22 @@ const (
 	residencySize   = 8 + 16 + 32
 )
 
-// blob is what this replica knows of a blob's content. Guarded by Store.mu.
+// blob is the in-memory state of a blob on this replica. It is guarded by blobCache.mu.
 type blob struct {
 	residency
-	filled meta.Bitmap                         // blocks that Fill put here since the last checkpoint: Pebble does not know of them
-	seals  [sealGroups]*[sealGroup]record.Seal // nil: not loaded, or no block of the group is here
-	loaded uint32                              // bit a group: seals[i] is what the store has
-	dirty  uint32                              // bit a group: to be put into the batch
-	gone   bool                                // freed
-	pinned bool                                // part of the batch that is being applied
+	filled meta.Bitmap                         // blocks that Fill stored since the last checkpoint; not in Pebble yet
+	seals  [sealGroups]*[sealGroup]record.Seal // nil for a group that is not loaded or has no present block
+	loaded uint32                              // one bit per seal group that has been read from Pebble
+	dirty  uint32                              // one bit per seal group that must be written to Pebble
+	gone   bool                                // the blob was freed
+	pinned bool                                // has unsaved changes, so it must stay in the cache
 
-	evicted  meta.Bitmap // blocks of here that the arena has not
-	returned meta.Bitmap // were evicted, and Fill has put them back since the last checkpoint
-	marked   bool        // Pebble has an Eviction
+	evicted  meta.Bitmap // present blocks whose data was evicted from the arena
+	returned meta.Bitmap // evicted blocks that Fill restored since the last checkpoint
+	marked   bool        // Pebble has an Eviction entry for this blob
 }
 
-// residency is which blocks are here, and of which change.
+// residency records a blob's slot, its last change and which of its blocks are present.
 type residency struct {
 	slot    uint32
 	last    meta.Change
@@ -79,23 +80,24 @@ func (b *blob) seal(block uint32) *record.Seal {
 	return nil
 }
 
-// resident is which blocks can be read here.
+// resident returns the blocks that can be read from the arena.
 func (b *blob) resident() meta.Bitmap { return b.have().Without(b.evicted) }
 
-// unsaved tells that Pebble does not know all that Fill has done.
+// unsaved reports whether Fill has made changes that are not in Pebble yet.
 func (b *blob) unsaved() bool { return !b.filled.IsZero() || !b.returned.IsZero() }
 
-// changed forgets where a block came from, or went: a record has written or punched it.
+// changed clears a block's fill and eviction state after a record has written or punched the block.
 func (b *blob) changed(block uint32) {
 	b.filled.Clear(block)
 	b.evicted.Clear(block)
 	b.returned.Clear(block)
 }
 
-// have is which blocks have their seals here.
+// have returns the blocks whose seals this replica has, including evicted blocks.
 func (b *blob) have() meta.Bitmap { return b.present.Or(b.filled) }
 
-// appendSeals encodes a group of seals for Pebble, without those of blocks that are not durable.
+// appendSeals encodes a group of seals for Pebble. It omits the seals of filled blocks that are not
+// durable yet.
 func (b *blob) appendSeals(buf []byte, group int) []byte {
 	for k := range b.seals[group] {
 		s := &b.seals[group][k]
@@ -133,7 +135,7 @@ func (b *blob) deleteKeys(batch *pebble.Batch, id record.BlobID) error {
 		return err
 	}
 	for g := range sealGroups {
-		// A group whose seals are not loaded may be in the store.
+		// A seal group that is not loaded may still exist in Pebble, so it must be deleted too.
 		if b.loaded&(1<<g) != 0 && b.seals[g] == nil {
 			continue
 		}

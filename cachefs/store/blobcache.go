@@ -42,7 +42,7 @@ type blockCounts struct {
 	evicted atomic.Int64 // blocks that have a seal but were evicted from the arena
 }
 
-// count adds a blob to the account, or with -1 takes it off.
+// count adds a blob's blocks to the totals if sign is 1, or subtracts them if sign is -1.
 func (c *blockCounts) count(b *blob, sign int) {
 	c.sealed.Add(int64(sign * b.have().Count()))
 	if !b.evicted.IsZero() {
@@ -50,8 +50,8 @@ func (c *blockCounts) count(b *blob, sign int) {
 	}
 }
 
-// blob returns what is known of id with the seals of blocks [first, first+count) loaded; nil if nothing of it is here. c.mu must
-// be held for writing.
+// get returns a blob with the seals of blocks [first, first+count) loaded, or nil if this replica
+// has no part of the blob. c.mu must be held for writing.
 func (c *blobCache) get(id record.BlobID, first, count uint32) (*blob, error) {
 	b, ok := c.entries[id]
 	if !ok {
@@ -100,7 +100,8 @@ func (c *blobCache) loadSeals(id record.BlobID, b *blob, group int) error {
 	return err
 }
 
-// loadAllSeals costs one search of Pebble's files in place of one for each group.
+// loadAllSeals loads all seal groups of a blob with one Pebble scan instead of one lookup per
+// group.
 func (c *blobCache) loadAllSeals(id record.BlobID, b *blob) error {
 	err := c.db.scan(sealKey(id, 0), sealKey(id, sealGroups), func(key, value []byte) error {
 		return b.decodeSeals(id, int(key[9]), value)
@@ -115,7 +116,7 @@ func (c *blobCache) loadAllSeals(id record.BlobID, b *blob) error {
 // nearly all cached blobs are pinned, and a full search for each new blob would be quadratic.
 const evictionProbes = 8
 
-// remember adds b to the cache. If the cache is full, it samples a few entries and evicts those
+// add inserts b into the cache. If the cache is full, it samples a few entries and evicts those
 // that are not pinned. Pinned blobs have changes that are not in Pebble yet, so the cache may
 // exceed its limit until the next checkpoint.
 func (c *blobCache) add(id record.BlobID, b *blob) {
@@ -132,7 +133,8 @@ func (c *blobCache) add(id record.BlobID, b *blob) {
 	c.entries[id] = b
 }
 
-// pin keeps a blob in memory, if something of it is here.
+// pin loads a blob with all its seals and keeps it in the cache. It returns nil if this replica has
+// no part of the blob.
 func (c *blobCache) pin(id record.BlobID) (*blob, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -151,7 +153,7 @@ func (c *blobCache) unpin(b *blob) {
 	}
 }
 
-// overwritten forgets that blocks were bad. c.mu is held.
+// overwritten marks the blocks that o writes or punches as no longer corrupt. c.mu must be held.
 func (c *blobCache) overwritten(o *record.BlockOp) {
 	if len(c.bad) == 0 {
 		return
@@ -166,7 +168,7 @@ func (c *blobCache) overwritten(o *record.BlockOp) {
 	c.setBad(o.Blob, m)
 }
 
-// setBad notes which blocks of a blob are bad. c.mu is held.
+// setBad replaces the set of a blob's corrupt blocks. c.mu must be held.
 func (c *blobCache) setBad(id record.BlobID, m meta.Bitmap) {
 	if m.IsZero() {
 		delete(c.bad, id)
@@ -175,7 +177,7 @@ func (c *blobCache) setBad(id record.BlobID, m meta.Bitmap) {
 	c.bad[id] = m
 }
 
-// absent is which of the wanted blocks are not here.
+// absent returns the blocks of w that this replica does not have.
 func (c *blobCache) absent(w *Want) (meta.Bitmap, error) {
 	c.mu.RLock()
 	b, ok := c.entries[w.Blob]
@@ -184,7 +186,7 @@ func (c *blobCache) absent(w *Want) (meta.Bitmap, error) {
 		return w.Blocks.Without(b.have()), nil
 	}
 	c.mu.RUnlock()
-	// Not through the cache: a scan of everything would throw out what is in use.
+	// Bypass the cache, because a full scan would evict the blobs that are in use.
 	v, ok, err := c.db.get(residencyKey(w.Blob))
 	if err != nil || !ok {
 		return w.Blocks, err
@@ -193,7 +195,7 @@ func (c *blobCache) absent(w *Want) (meta.Bitmap, error) {
 	return w.Blocks.Without(r.present), err
 }
 
-// evictedOf leaves the cache of blobs as it is.
+// evictedOf returns a blob's evicted blocks without adding the blob to the cache.
 func (c *blobCache) evictedOf(w *Want) (meta.Bitmap, error) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()

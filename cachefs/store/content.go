@@ -9,23 +9,25 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// Content is blocks of a blob as they are stored, with their seals: what a peer sends for a Want. Its bytes are in FORMAT.md.
+// Content is the response to a Want: blocks of a blob in their stored form, with their seals.
+// FORMAT.md specifies its encoding.
 type Content struct {
 	Ino    meta.Ino
 	Chunk  uint64
 	Blob   record.BlobID
-	Last   meta.Change   // of the blob, in the sender's applied state
-	Blocks meta.Bitmap   // which of the wanted blocks the sender has, and found to be good
-	Seals  []record.Seal // of these, in their order
-	Data   []byte        // likewise
-	// Awaited content is about to be read, so Fill leaves it in the page cache. This does not travel.
+	Last   meta.Change   // the blob's last change in the sender's applied state
+	Blocks meta.Bitmap   // the requested blocks that the sender has and has verified
+	Seals  []record.Seal // one seal per block in Blocks, in block order
+	Data   []byte        // the data of the blocks in Blocks, in block order
+	// Awaited means that a read is waiting for the data, so Fill keeps it in the page cache. The
+	// field is not encoded.
 	Awaited bool
 }
 
-// MaxContent is the most bytes that an encoded Content has.
+// MaxContent is the maximum size of an encoded Content, in bytes.
 const MaxContent = contentHeader + record.ChunkBlocks*(record.SealSize+record.BlockSize)
 
-// WantSize is how many bytes an encoded Want has.
+// WantSize is the size of an encoded Want, in bytes.
 const WantSize = 4 + 8 + 8 + 8 + 16 + 32
 
 const contentHeader = WantSize
@@ -35,10 +37,10 @@ var (
 	contentMagic = [4]byte{'R', 'M', 'C', '1'}
 )
 
-// ErrMalformed is the cause of every error of DecodeWant, DecodeContent and the reader of a snapshot.
+// ErrMalformed is wrapped by the format errors of DecodeWant, DecodeContent and SnapshotReader.
 var ErrMalformed = errors.New("malformed replica data")
 
-// Append encodes w in WantSize bytes.
+// Append appends the WantSize-byte encoding of w to b.
 func (w *Want) Append(b []byte) []byte { return w.append(b, wantMagic) }
 
 func (w *Want) append(b []byte, magic [4]byte) []byte {
@@ -50,7 +52,7 @@ func (w *Want) append(b []byte, magic [4]byte) []byte {
 	return w.Blocks.Append(b)
 }
 
-// DecodeWant reads what Append wrote.
+// DecodeWant decodes the output of Want.Append.
 func DecodeWant(b []byte) (Want, error) {
 	if len(b) != WantSize {
 		return Want{}, fmt.Errorf("%w: block request has invalid length %d", ErrMalformed, len(b))
@@ -70,7 +72,8 @@ func decodeWant(b []byte, magic [4]byte) (Want, error) {
 	}, nil
 }
 
-// Append encodes c. The transport's checksum covers it on its way; its blocks are checked against their seals by Fill.
+// Append appends the encoding of c to b. The encoding has no checksum: the transport protects it in
+// transit, and Fill verifies each block against its seal.
 func (c *Content) Append(b []byte) []byte {
 	w := Want{c.Ino, c.Chunk, c.Blob, c.Last, c.Blocks}
 	b = w.append(b, contentMagic)
@@ -80,7 +83,7 @@ func (c *Content) Append(b []byte) []byte {
 	return append(b, c.Data...)
 }
 
-// DecodeContent reads what Append wrote. Data shares b.
+// DecodeContent decodes the output of Content.Append. The result's Data aliases b.
 func DecodeContent(b []byte) (Content, error) {
 	if len(b) < contentHeader {
 		return Content{}, fmt.Errorf("%w: block response of %d bytes is shorter than its header", ErrMalformed, len(b))
@@ -101,7 +104,8 @@ func DecodeContent(b []byte) (Content, error) {
 	return c, nil
 }
 
-// With returns, in new memory, the blocks of c and those of more content of the same chunk.
+// With returns a newly allocated Content with the blocks of both c and more, which must belong to
+// the same chunk. For blocks in both, c takes precedence.
 func (c Content) With(more Content) Content {
 	all := Content{Ino: c.Ino, Chunk: c.Chunk, Blob: c.Blob, Last: c.Last, Blocks: c.Blocks.Or(more.Blocks)}
 	all.Seals = make([]record.Seal, all.Blocks.Count())

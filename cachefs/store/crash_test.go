@@ -16,7 +16,7 @@ import (
 
 var points = flag.Int("points", 24, "number of crash points in TestCrashWhileFilled")
 
-// wreck is what a crash would have left of a replica's disk, and how far its journal went.
+// crashImage is a replica's disk as a crash would have left it, with the last index in its journal.
 type crashImage struct {
 	fs    *faultfs.FS
 	upTo  record.Index
@@ -24,10 +24,10 @@ type crashImage struct {
 	power bool
 }
 
-// wrecker takes images of a disk: at every sync, and at some other calls.
+// crashRecorder takes a crash image of a disk at every sync, and at a random sample of other calls.
 type crashRecorder struct {
 	fs   *faultfs.FS
-	upTo atomic.Uint64 // what Apply was given: the journal has it
+	upTo atomic.Uint64 // the last index passed to Apply, and thus in the journal
 
 	mu     sync.Mutex
 	rng    *rand.Rand
@@ -56,8 +56,9 @@ func (w *crashRecorder) take(op *faultfs.Op, when string) {
 	w.images = append(w.images, crashImage{w.fs.Image(w.rng, cut, nil), upTo, when + " " + op.Kind.String() + " of " + op.Path + ", " + cut.String(), cut.Power()})
 }
 
-// TestCrashWhileFilled crashes a replica while it installs snapshots, is filled, applies and makes checkpoints. After each crash what is
-// here is right, what is absent can be filled, and then the replica is the same as its peer.
+// TestCrashWhileFilled crashes a replica during state transfers, rebuilds, Apply and checkpoints.
+// After each crash, the present blocks must be correct, the absent blocks must be fetchable, and
+// the rebuilt replica must equal its peer.
 func TestCrashWhileFilled(t *testing.T) {
 	longtest.Skip(t)
 	taken, absent := 0, 0
@@ -94,7 +95,7 @@ func crashWhileFilled(t *testing.T, s uint64, most int) (taken, absent int) {
 		case 0:
 			w.upTo.Store(uint64(v.log.end()))
 			c.apply(v, v.log.end())
-		case 1: // away for a while
+		case 1: // the replica is offline for a while
 			if rng.IntN(2) == 0 {
 				c.checkpoint()
 			}
@@ -105,7 +106,7 @@ func crashWhileFilled(t *testing.T, s uint64, most int) (taken, absent int) {
 			require.NoError(t, c.install(a), "seed %d", s)
 			c.open(v, a.store.Position().Index)
 		default:
-			w.upTo.Store(uint64(v.log.end())) // it may apply so much
+			w.upTo.Store(uint64(v.log.end())) // rebuildStep may apply up to this index
 			rebuildStep(t, rng, v, a, c)
 		}
 	}
@@ -125,7 +126,8 @@ func crashWhileFilled(t *testing.T, s uint64, most int) (taken, absent int) {
 	return taken, absent
 }
 
-// recover starts a replica again as its process does, and brings it up to its peer.
+// recover reopens a replica from a crash image, as a restarted process would, and catches it up
+// with its peer.
 func (k *crashImage) recover(t *testing.T, v *volume, peer *replica) (absent int) {
 	c := &replica{t: t, fs: k.fs, keys: newKeys(t, v.key)}
 	if state, _ := c.super(); state == installing {

@@ -14,30 +14,32 @@ import (
 	"github.com/remora-storage/remora/disk"
 )
 
-// evictions is the store's account of blocks that have left the arena.
+// evictions tracks the evicted blocks whose disk space has not been released yet.
 //
-// An evicted block keeps its slot and its seal. So the digest stays the same, the store stays complete, and
-// only the very bytes that left can come back:
+// An evicted block keeps its slot and its seal. The digest is therefore unchanged, the store
+// remains complete, and only identical data can replace the block. Eviction has these steps:
 //
-//  1. Evict marks blocks. Locate calls them absent from then on.
-//  2. A checkpoint makes the marks durable. After Reclaim, no frame of the journal needs the blocks either.
-//  3. PunchEvicted gives them to the disk. A new process does that again for all marks.
-//  4. A record that writes or punches a block takes its mark off, in the record's batch.
-//  5. Fill puts a block back. Its mark stays in Pebble until a checkpoint has synced the arena.
+//  1. Evict marks the blocks. From then on, Locate reports them as absent.
+//  2. A checkpoint makes the marks durable. After Reclaim, the journal no longer refers to the
+//     blocks either.
+//  3. PunchEvicted releases their disk space. After a restart, it repeats this for all marks.
+//  4. A record that writes or punches a block clears the block's mark in the same batch.
+//  5. Fill restores a block. The mark stays in Pebble until a checkpoint has synced the arena.
 type evictions struct {
-	// Guarded by applyMu.
-	unpunched          map[record.BlobID]int // with the number of checkpoints before the newest mark
-	flushed, reclaimed int                   // checkpoints so far
+	// These fields are guarded by Store.applyMu.
+	unpunched          map[record.BlobID]int // the value of flushed when each blob was last marked
+	flushed, reclaimed int                   // number of checkpoints made and reclaimed so far
 }
 
-// Holding is what a replica has of a chunk. The blocks of its Want are all that have content.
+// Holding describes which blocks of a chunk a replica has. The embedded Want lists all blocks that
+// have data.
 type Holding struct {
 	Want
 	Resident, Evicted, Absent meta.Bitmap
-	Seals                     [record.ChunkBlocks]record.Seal // of those that are not absent
+	Seals                     [record.ChunkBlocks]record.Seal // the seals of all blocks that are not absent
 }
 
-// Holding looks at a chunk; its Blob is 0 if there is none.
+// Holding returns the local state of a chunk. Blob is 0 if the chunk does not exist.
 func (s *Store) Holding(ino meta.Ino, chunk uint64) (*Holding, error) {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
@@ -61,7 +63,7 @@ func (s *Store) Holding(ino meta.Ino, chunk uint64) (*Holding, error) {
 	return h, nil
 }
 
-// Resident is like Missing, for the blocks that are in the arena.
+// Resident is like Missing but lists the blocks that are in the arena.
 func (s *Store) Resident(ctx context.Context, after Cursor, n int) ([]Want, Cursor, error) {
 	return s.db.pageOfChunks(ctx, after, n, func(w *Want) (meta.Bitmap, error) {
 		evicted, err := s.blobs.evictedOf(w)
@@ -73,13 +75,14 @@ func (s *Store) Resident(ctx context.Context, after Cursor, n int) ([]Want, Curs
 	})
 }
 
-// Evicted is like Missing, for the blocks that are evicted.
+// Evicted is like Missing but lists the evicted blocks.
 func (s *Store) Evicted(ctx context.Context, after Cursor, n int) ([]Want, Cursor, error) {
 	return s.db.pageOfChunks(ctx, after, n, s.blobs.evictedOf)
 }
 
-// Evict marks those of a chunk's blocks that are still as h saw them, and returns how many bytes they are.
-// The caller has made sure that they can be had again.
+// Evict marks the given blocks of a chunk as evicted, except blocks that have changed since h was
+// read. It returns the number of bytes marked. The caller must have verified that the blocks can be
+// fetched again.
 func (s *Store) Evict(h *Holding, blocks meta.Bitmap) (int64, error) {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
@@ -116,8 +119,9 @@ func (s *Store) Evict(h *Holding, blocks meta.Bitmap) (int64, error) {
 	return int64(blocks.Count()) * record.BlockSize, nil
 }
 
-// EvictAgain takes back what Fill has returned to a blob since the last checkpoint, if its marks are durable:
-// as a power cut would. So it needs no checkpoint, and as a rule the disk never sees the blocks.
+// EvictAgain evicts the blocks that Fill has restored to a blob since the last checkpoint, provided
+// that the blob's eviction marks are durable. The effect is the same as that of a power cut, so no
+// checkpoint is needed, and the blocks usually never reach the disk.
 func (s *Store) EvictAgain(id record.BlobID) (int64, error) {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
@@ -155,8 +159,9 @@ var (
 	zeroChecksum = record.Checksum(zeroBlock[:])
 )
 
-// holeWouldPass tells that a block has the checksum of zeros, and other content. It must stay: a reader that
-// has located it before it left would take the hole for it.
+// checksumMatchesHole reports whether a block is not all zeros but has the same checksum as a block
+// of zeros. Such a block must not be evicted: a reader that located it before the eviction would
+// accept the hole as valid data.
 func (s *Store) checksumMatchesHole(b *blob, block uint32) bool {
 	if b.seal(block).CRC != zeroChecksum {
 		return false
@@ -165,8 +170,8 @@ func (s *Store) checksumMatchesHole(b *blob, block uint32) bool {
 	return s.arena.read(b.slot, block, buf) != nil || !bytes.Equal(buf, zeroBlock[:])
 }
 
-// PunchEvicted gives the disk the blocks that were evicted before the last checkpoint that is reclaimed.
-// Records are applied between one batch of blobs and the next.
+// PunchEvicted releases the disk space of the blocks that were evicted before the last reclaimed
+// checkpoint. It works in small batches so that Apply can run in between.
 func (s *Store) PunchEvicted(ctx context.Context) error {
 	s.applyMu.Lock()
 	ids := slices.Sorted(maps.Keys(s.evictions.unpunched))
@@ -179,7 +184,8 @@ func (s *Store) PunchEvicted(ctx context.Context) error {
 	return nil
 }
 
-// punchEvicted punches neighbours at once: where the disk discards, the call costs more than its length.
+// punchEvicted punches the evicted blocks of the given blobs. It merges adjacent ranges, because on
+// disks with discard enabled, the number of calls matters more than their length.
 func (s *Store) punchEvicted(ids []record.BlobID) error {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()

@@ -10,13 +10,13 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// evictedPrefix, with the blob, is the key of its Eviction.
+// evictedPrefix, followed by a blob ID, is the key of that blob's Eviction.
 const evictedPrefix = meta.LocalPrefix + 5
 
-// Eviction says which blocks of a blob have left the arena.
+// Eviction lists the blocks of a blob that were evicted from the arena.
 type Eviction struct {
 	Blob   record.BlobID
-	Last   meta.Change // of the blob, when this was written
+	Last   meta.Change // the blob's last change when the entry was written
 	Blocks meta.Bitmap
 }
 
@@ -38,7 +38,7 @@ func decodeEviction(key, value []byte) (Eviction, error) {
 	return Eviction{Blob: keyBlob(key), Last: last, Blocks: meta.DecodeBitmap(value[16:])}, nil
 }
 
-// saveEvicted writes or deletes the blob's Eviction, as needed.
+// saveEvicted writes the blob's Eviction entry, or deletes it if no block is evicted.
 func (b *blob) saveEvicted(to pebble.Writer, id record.BlobID, o *pebble.WriteOptions) error {
 	e, had := Eviction{Last: b.last, Blocks: b.evicted.Or(b.returned)}, b.marked
 	if b.marked = !e.Blocks.IsZero(); b.marked {
@@ -49,8 +49,9 @@ func (b *blob) saveEvicted(to pebble.Writer, id record.BlobID, o *pebble.WriteOp
 	return nil
 }
 
-// loadEvictions counts the evicted blocks when the store is opened. Install, and releases that do not evict,
-// change blobs without a look at their marks: of such blobs, the arena says what is there.
+// loadEvictions counts the evicted blocks when the store is opened. Install, and older releases
+// without eviction, modify blobs without updating their marks. For such blobs, the arena's contents
+// decide which blocks are still evicted.
 func (s *Store) loadEvictions() error {
 	s.evictions.unpunched = map[record.BlobID]int{}
 	s.blobs.mu.Lock()
@@ -76,7 +77,8 @@ func (s *Store) loadEvictions() error {
 	})
 }
 
-// keepHoles takes the marks off the blocks that the arena has, or the blob has not. s.blobs.mu is held.
+// keepHoles clears the eviction marks of blocks that are valid in the arena or no longer belong to
+// the blob. s.blobs.mu must be held.
 func (s *Store) keepHoles(id record.BlobID, b *blob) error {
 	if _, err := s.blobs.get(id, 0, record.ChunkBlocks); err != nil {
 		return err

@@ -10,18 +10,22 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// ErrBehind: this store has not applied what the other has: ask again when it has applied more.
+// ErrBehind means that one replica has not yet applied a change that the other has. The request
+// should be retried later.
 var ErrBehind = errors.New("replica has not applied the requested change yet")
 
-// ErrGone: this store has applied the end of the blob. So will the one that asks.
+// ErrGone means that this replica has applied a record that frees the requested blob. The requester
+// will apply the same record eventually.
 var ErrGone = errors.New("requested blob has been freed")
 
-// Export is what a peer that wants content is sent. Every block is compared with its seal first; those that are not here, or bad, are left
-// out. ErrBehind: the blob here is of an earlier change than the peer's. ErrGone: it is not there any more.
+// Export returns the requested blocks for a peer. It verifies each block's checksum and omits
+// blocks that are absent, evicted or corrupt. It returns ErrBehind if the local blob is older than
+// the requester's, and ErrGone if the blob has been freed.
 func (s *Store) Export(w Want) (Content, error) { return s.exportTo(w, Content{}, s.arena.file) }
 
-// ExportTo is Export for who goes through a volume once: into the memory of content that is needed no more,
-// and whole chunks past the page cache, which saves a copy and leaves the cache to programs.
+// ExportTo is like Export but is meant for a single pass over a volume. It reuses the buffers of
+// old, and reads whole chunks with direct I/O, which saves a memory copy and leaves the page cache
+// to applications.
 func (s *Store) ExportTo(w Want, old Content) (Content, error) {
 	if w.Bytes() == record.ChunkSize {
 		return s.exportTo(w, old, s.arena.medium)
@@ -44,7 +48,8 @@ func (s *Store) exportTo(w Want, old Content, arena io.ReaderAt) (Content, error
 	return s.exportQuiesced(w)
 }
 
-// exportRuns reads the blocks of c, neighbours at once, and tells whether all are what their seals say.
+// exportRuns reads the blocks of c, with one read per run of adjacent blocks. It reports whether
+// all blocks match their checksums.
 func exportRuns(c *Content, arena io.ReaderAt, slot uint32, seals *[record.ChunkBlocks]record.Seal) bool {
 	n := c.Blocks.Count()
 	c.Seals, c.Data = slices.Grow(c.Seals, n), slices.Grow(c.Data, n*record.BlockSize)[:n*record.BlockSize]
@@ -63,7 +68,8 @@ func exportRuns(c *Content, arena io.ReaderAt, slot uint32, seals *[record.Chunk
 	return true
 }
 
-// exportAgain is Export while nothing is applied: what does not fit its seal now is bad, and had not just changed.
+// exportQuiesced repeats an export with Apply blocked, so that a checksum mismatch means corruption
+// and not a concurrent write.
 func (s *Store) exportQuiesced(w Want) (Content, error) {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
@@ -90,7 +96,8 @@ func (s *Store) exportQuiesced(w Want) (Content, error) {
 	return c, nil
 }
 
-// exportable looks up which of the wanted blocks are here, where, and under which seals. applyMu is held.
+// exportable returns which of the requested blocks are in the arena, with their slot and seals.
+// applyMu must be held.
 func (s *Store) exportable(w *Want) (row Want, seals [record.ChunkBlocks]record.Seal, slot uint32, blocks meta.Bitmap, err error) {
 	if err := s.failure(); err != nil {
 		return row, seals, 0, blocks, err
@@ -111,7 +118,8 @@ func (s *Store) exportable(w *Want) (row Want, seals [record.ChunkBlocks]record.
 	}
 	s.blobs.mu.Lock()
 	defer s.blobs.mu.Unlock()
-	if s.blobs.entries[w.Blob] == nil { // an upload or a new peer must not fill the cache with what nobody here uses
+	// An upload or a peer's rebuild must not fill the cache with blobs that are not used locally.
+	if s.blobs.entries[w.Blob] == nil {
 		defer delete(s.blobs.entries, w.Blob)
 	}
 	b, err := s.blobs.get(w.Blob, 0, record.ChunkBlocks)
@@ -132,7 +140,7 @@ func (s *Store) exportable(w *Want) (row Want, seals [record.ChunkBlocks]record.
 	return row, seals, b.slot, blocks, nil
 }
 
-// export adds a block if it is what its seal says.
+// export appends a block to c if the block matches its checksum.
 func (a *arena) export(c *Content, slot, block uint32, seal *record.Seal) bool {
 	n := len(c.Data)
 	c.Data = append(c.Data, make([]byte, record.BlockSize)...)

@@ -10,24 +10,29 @@ import (
 	"github.com/remora-storage/remora/disk"
 )
 
-// ErrForged: content of a peer is not what its seals say, or not of the place that it is sent for. It was refused.
+// ErrForged means that data from a peer was rejected because it does not match its seals or belongs
+// to a different blob or block.
 var ErrForged = errors.New("data from a peer failed its integrity check")
 
-// Filled is what Fill did with the blocks of a Content.
+// Filled reports what Fill did with the blocks of a Content.
 type Filled struct {
-	Blocks int // were absent and are here now
-	Healed int // were bad and are good now
-	Newer  int // are of a record that is not applied here, and were refused: ask again when it is
+	Blocks int // absent or evicted blocks that were stored
+	Healed int // corrupt blocks that were repaired
+	Newer  int // blocks rejected because their record is not applied here yet; retry later
 }
 
-// Fill takes in content of a peer: blocks that are absent, and bad or evicted ones under the seals that they have here. Blocks that are here and
-// good stay as they are. It can be read when Fill returns, and is durable after the next checkpoint: until then Pebble does not hear of it,
-// because the arena, which has it, may lose it in a power cut, and no log would bring it back.
-// ErrBehind: the blob has changed here since the content was sent. ErrForged: the peer is not to be trusted.
+// Fill stores blocks received from a peer. It stores absent blocks, and replaces corrupt or evicted
+// blocks if the seal is unchanged. Intact local blocks are kept. Fill returns ErrBehind if the blob
+// has changed locally since the data was sent, and ErrForged if the data fails verification.
 //
-// Why a block is right: the sender's content is of the blob's last change here or a later one, so it has every change of the block that was
-// applied here. The record that wrote the block is named in its seal, and is not later than the blob's last change here. So no record that
-// is applied there and not here has changed the block.
+// The blocks are readable when Fill returns and durable after the next checkpoint. They are not
+// recorded in Pebble before then, because a power cut could lose them from the arena and the log
+// could not restore them.
+//
+// A stored block is current for two reasons. The sender's data is at or after the blob's last local
+// change, so it includes every locally applied write to the block. And the record named in the
+// block's seal is not after that change, so no record that only the sender has applied has modified
+// the block.
 func (s *Store) Fill(c Content) (Filled, error) {
 	if err := s.verify(&c); err != nil {
 		return Filled{}, err
@@ -35,7 +40,8 @@ func (s *Store) Fill(c Content) (Filled, error) {
 	return s.FillSealed(c)
 }
 
-// FillSealed is Fill for blocks that this process has just sealed with the store's keys: they are not opened.
+// FillSealed is like Fill but skips verification. It is for blocks that this process has just
+// encrypted with the store's keys.
 func (s *Store) FillSealed(c Content) (Filled, error) {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
@@ -47,7 +53,7 @@ func (s *Store) FillSealed(c Content) (Filled, error) {
 	}
 	row, err := s.db.row(c.Ino, c.Chunk)
 	if err != nil || row.Blob != c.Blob || c.Blob == 0 {
-		return Filled{}, err // freed since it was asked for
+		return Filled{}, err // the blob was freed after it was requested
 	}
 	if !atOrBefore(row.Last, c.Last) {
 		return Filled{}, fmt.Errorf("%w: received data is at epoch/seq %d/%d, but the local blob is at %d/%d",
@@ -56,7 +62,7 @@ func (s *Store) FillSealed(c Content) (Filled, error) {
 	return s.fill(&c, &row)
 }
 
-// verify checks and opens every block of content.
+// verify checks the location, checksum and authentication tag of every block in c.
 func (s *Store) verify(c *Content) error {
 	if n := c.Blocks.Count(); len(c.Seals) != n || len(c.Data) != n*record.BlockSize {
 		return fmt.Errorf("%w: block response lists %d blocks but has %d checksums and %d bytes",
@@ -75,7 +81,7 @@ func (s *Store) verify(c *Content) error {
 				if err != nil {
 					return err
 				}
-				continue // later than anything here: fill refuses it
+				continue // the block is from an unknown incarnation, so fill will reject it
 			}
 			copy(buf, c.Data[i*record.BlockSize:])
 			if err := s.cfg.Keys.OpenBlock(sl, buf); err != nil {
@@ -96,7 +102,7 @@ func list(m meta.Bitmap) []uint32 {
 	return l
 }
 
-// fill writes the blocks that are to be taken. applyMu is held.
+// fill selects the blocks of c that should be stored, and stores them. applyMu must be held.
 func (s *Store) fill(c *Content, row *Want) (f Filled, err error) {
 	b, err := s.blobs.pin(c.Blob)
 	if err != nil {
@@ -139,7 +145,8 @@ func (s *Store) fill(c *Content, row *Want) (f Filled, err error) {
 	return f, nil
 }
 
-// fillArena writes blocks into the blob's slot, a new one if it has none, and does not wait for space. Bad ones are punched first: see disk.Harden.
+// fillArena writes blocks to the blob's slot, and allocates a slot if necessary. It does not wait
+// for free space. Corrupt blocks are punched before they are rewritten (see disk.Harden).
 func (s *Store) fillArena(c *Content, row *Want, b *blob, take, bad meta.Bitmap) (*blob, error) {
 	made := b == nil
 	if made {
@@ -171,7 +178,7 @@ func (s *Store) fillArena(c *Content, row *Want, b *blob, take, bad meta.Bitmap)
 				if !isNoSpace(err) {
 					err = s.fail(err)
 				}
-				return nil, err // a slot stays reserved, for whoever comes next
+				return nil, err // a new slot stays reserved for the next writer of this blob
 			}
 		}
 		i += max(n, 1)
@@ -185,7 +192,8 @@ func (s *Store) fillArena(c *Content, row *Want, b *blob, take, bad meta.Bitmap)
 	return b, nil
 }
 
-// fillBlob makes readable what is in the arena.
+// fillBlob updates the blob's in-memory state so that the blocks that fillArena wrote become
+// readable.
 func (s *Store) fillBlob(c *Content, b *blob, take, bad meta.Bitmap) {
 	s.blobs.mu.Lock()
 	defer s.blobs.mu.Unlock()
@@ -214,7 +222,8 @@ func (s *Store) fillBlob(c *Content, b *blob, take, bad meta.Bitmap) {
 	}
 }
 
-// saveFilled tells Pebble of what was filled. The arena was synced since. applyMu is held.
+// saveFilled records the filled blocks in Pebble. The arena must have been synced since they were
+// written, and Store.applyMu must be held.
 func (c *blobCache) saveFilled() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

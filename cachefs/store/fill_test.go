@@ -14,11 +14,11 @@ import (
 	"github.com/remora-storage/remora/cachefs/store"
 )
 
-// peer fetches from another replica, as a sidecar does.
+// peer is a cachefs.Source that fetches blocks from another replica, as a sidecar does.
 type peer struct {
 	to, from *replica
 	fetched  int
-	before   func() // runs first
+	before   func() // called before each fetch
 }
 
 func (p *peer) Fetch(_ context.Context, ino meta.Ino, chunk uint64, first, n uint32) error {
@@ -34,15 +34,16 @@ func (p *peer) Fetch(_ context.Context, ino meta.Ino, chunk uint64, first, n uin
 	return err
 }
 
-// TestRebuild: a new replica gets the metadata, goes on with the log, and gets the content later, from replicas that are behind it or ahead
-// of it. A returning one keeps what has not changed.
+// TestRebuild checks that a new replica can install the metadata, continue to apply the log, and
+// fetch the data later from replicas that are behind or ahead of it. A returning replica keeps its
+// unchanged data.
 func TestRebuild(t *testing.T) {
 	eachSeed(t, func(t *testing.T, rng *rand.Rand) {
 		v, a := newVolume(t, rng)
 		defer v.fs.Close()
 		v.create()
 		v.write(v.inos[0], 0, 100_000)
-		v.inos = nil // nobody changes this one
+		v.inos = nil // exclude this file from the random changes
 		v.steps(60)
 		v.applyAll()
 		c := newReplica(t, rng, v.key)
@@ -60,7 +61,7 @@ func TestRebuild(t *testing.T) {
 		c.apply(v, a.store.Position().Index)
 		c.complete(a)
 
-		// Away for a while.
+		// The replica goes offline and misses some changes.
 		c.checkpoint()
 		require.NoError(t, c.store.Close())
 		v.steps(20)
@@ -79,7 +80,7 @@ func TestRebuild(t *testing.T) {
 	})
 }
 
-// rebuildStep is what happens to a replica that is being filled.
+// rebuildStep performs one random step of a rebuild on replica c: apply, checkpoint or fill.
 func rebuildStep(t *testing.T, rng *rand.Rand, v *volume, a, c *replica) {
 	switch rng.IntN(5) {
 	case 0:
@@ -91,7 +92,7 @@ func rebuildStep(t *testing.T, rng *rand.Rand, v *volume, a, c *replica) {
 		wants, _, err := c.store.Missing(t.Context(), nil, 1+rng.IntN(3))
 		require.NoError(t, err)
 		for _, w := range wants {
-			if rng.IntN(2) == 0 { // some of it
+			if rng.IntN(2) == 0 { // request only some of the blocks
 				w.Blocks[rng.IntN(len(w.Blocks))] = 0
 			}
 			if _, err := c.fill(w, a); err != nil && !errors.Is(err, store.ErrBehind) {
@@ -101,7 +102,8 @@ func rebuildStep(t *testing.T, rng *rand.Rand, v *volume, a, c *replica) {
 	}
 }
 
-// TestOwnerBeforeFill: the file system serves at once on a replica that has the metadata alone, reads and ragged writes included.
+// TestOwnerServesDuringRebuild checks that a replica that has only the metadata can immediately
+// serve the file system, including reads and partial-block writes.
 func TestOwnerServesDuringRebuild(t *testing.T) {
 	fetched := 0
 	eachSeed(t, func(t *testing.T, rng *rand.Rand) {
@@ -133,7 +135,8 @@ func TestOwnerServesDuringRebuild(t *testing.T) {
 	require.NotZero(t, fetched)
 }
 
-// TestHeal: blocks that the disk has changed are found by reads and by scrubs, and healed; the reader never sees them.
+// TestHeal checks that reads and scrubs detect and repair corrupt blocks, and that a read never
+// returns corrupt data.
 func TestHeal(t *testing.T) {
 	eachSeed(t, func(t *testing.T, rng *rand.Rand) {
 		v, a := newVolume(t, rng)
@@ -159,7 +162,7 @@ func TestHeal(t *testing.T) {
 		found := c.scrub(m)
 		require.EqualValues(t, m, c.store.Counts().Unhealed)
 		for _, w := range found {
-			// A peer with bad blocks does not pass them on.
+			// A replica does not export its corrupt blocks.
 			x, err := c.store.Export(w)
 			require.NoError(t, err)
 			require.True(t, x.Blocks.IsZero())
@@ -176,7 +179,8 @@ func TestHeal(t *testing.T) {
 	})
 }
 
-// rot turns bits of some blocks over, and returns how many.
+// corruptBlocks flips a bit in some of the replica's blocks, and returns the number of blocks
+// affected.
 func corruptBlocks(t *testing.T, rng *rand.Rand, r *replica) (n int) {
 	for _, w := range r.all() {
 		for i := range uint32(record.ChunkBlocks) {
@@ -192,7 +196,8 @@ func corruptBlocks(t *testing.T, rng *rand.Rand, r *replica) (n int) {
 	return n
 }
 
-// TestFillRefuses: content that is not what its seals say, of another place, or of another change.
+// TestFillRefuses checks that Fill rejects blocks that fail verification, belong to another
+// location, or are too old or too new.
 func TestFillRefuses(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 3))
 	v, a := newSealed(t, rng)
@@ -220,11 +225,11 @@ func TestFillRefuses(t *testing.T) {
 	x := content()
 	x.Data[5000] ^= 1
 	refused(x, store.ErrForged)
-	x = content() // the checksum fits, the tag does not
+	x = content() // valid checksum, but invalid authentication tag
 	x.Data[5000] ^= 1
 	x.Seals[1].CRC = record.Checksum(x.Data[4096:8192])
 	refused(x, store.ErrForged)
-	x = content() // two blocks change places
+	x = content() // two swapped seals
 	x.Seals[0], x.Seals[1] = x.Seals[1], x.Seals[0]
 	refused(x, store.ErrForged)
 	x = content()
@@ -232,7 +237,7 @@ func TestFillRefuses(t *testing.T) {
 	refused(x, store.ErrMalformed)
 	require.EqualValues(t, 16, c.requirePart(a), "no block was stored")
 
-	// The peer is behind, then ahead.
+	// The peer's data is first older, and then newer, than the local state.
 	old := content()
 	v.write(ino, 8192, 4096)
 	v.applyAll()
@@ -260,7 +265,8 @@ func TestFillRefuses(t *testing.T) {
 	require.Zero(t, f)
 }
 
-// TestInstallFails: a store into which half a snapshot went is refused until a whole one is there.
+// TestInstallFails checks that a store cannot be opened after a partial state transfer, until a
+// complete transfer is installed.
 func TestInstallFails(t *testing.T) {
 	v, a := newVolume(t, rand.New(rand.NewPCG(4, 4)))
 	defer v.fs.Close()
@@ -270,7 +276,7 @@ func TestInstallFails(t *testing.T) {
 	broken := errors.New("peer disconnected")
 	keys := 0
 	err := store.Install(c.config(store.Checkpoint{}), a.store.Position(), func() ([]byte, []byte, error) {
-		if keys++; keys < 15000 { // Pebble has put some of it on the disk by then
+		if keys++; keys < 15000 { // enough keys to make Pebble flush some of them
 			return meta.InodeKey(meta.Ino(keys)), make([]byte, 100), nil
 		}
 		return nil, nil, broken
@@ -287,7 +293,8 @@ func TestInstallFails(t *testing.T) {
 	c.complete(a)
 }
 
-// TestInstallOverDamage: metadata that cannot be opened any more is replaced, and nothing of the content is trusted.
+// TestInstallOverCorruptMetadata checks that Install replaces metadata that cannot be opened, and
+// then treats all data as absent.
 func TestInstallOverCorruptMetadata(t *testing.T) {
 	rng := rand.New(rand.NewPCG(5, 5))
 	v, a := newVolume(t, rng)

@@ -10,8 +10,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestFormatOfMetadata: what Pebble writes is what FORMAT.md says, also with a newer Pebble. A higher number here is a store that earlier
-// releases cannot open: it comes with a migration that starts when no replica of the group runs such a release, or not at all.
+// TestFormatOfMetadata checks that Pebble writes the format that FORMAT.md specifies, even after a
+// Pebble upgrade. Earlier releases cannot open a higher format. Raising it requires a migration
+// that starts only when no replica of the volume runs such a release.
 func TestFormatOfMetadata(t *testing.T) {
 	r := newReplica(t, rand.New(rand.NewPCG(1, 1)), nil)
 	formats := func() []string {

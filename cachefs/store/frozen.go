@@ -12,36 +12,40 @@ import (
 	"time"
 )
 
-// MaxFrozen states are kept at a time.
+// MaxFrozen is the maximum number of frozen states per store.
 const MaxFrozen = 4
 
 var (
-	// ErrTooManyFrozen: there are MaxFrozen already.
+	// ErrTooManyFrozen means that the store already has MaxFrozen frozen states.
 	ErrTooManyFrozen = errors.New("too many snapshots are waiting to be uploaded")
-	// ErrFrozenExists: one has that name.
+	// ErrFrozenExists means that a frozen state with the same name exists.
 	ErrFrozenExists = errors.New("a snapshot with this name is already waiting to be uploaded")
-	// ErrDropped: the frozen state is not there any more.
+	// ErrDropped means that the frozen state has been removed.
 	ErrDropped = errors.New("snapshot was removed from the local disk")
 )
 
-// Label is what a frozen state is for.
+// Label identifies the snapshot for which a state was frozen.
 type Label struct {
 	Name       string          `json:"name"`
 	Time       time.Time       `json:"time"`
-	Expendable bool            `json:"expendable,omitempty"` // it goes first when space is short
-	Note       json.RawMessage `json:"note,omitempty"`       // the caller's own
+	Expendable bool            `json:"expendable,omitempty"` // dropped first when the disk is full
+	Note       json.RawMessage `json:"note,omitempty"`       // opaque data of the caller
 }
 
-// Frozen is the store as it was at one checkpoint, kept while the store goes on:
+// Frozen is a point-in-time image of the store at one checkpoint, which is preserved while the live
+// store keeps changing:
 //
-//  1. Freeze links Pebble's files into a directory of its own. Content stays where it is.
-//  2. Before Apply overwrites or punches a block of that moment, the block is in the state's undo log, and
-//     that is synced. So replay finds the old block in one place or the other.
-//  3. A blob that is freed is not copied. The undo log names its slot, and Reclaim passes that over.
-//  4. Drop removes the directory and gives the slots back.
+//  1. Freeze hard-links Pebble's files into a separate directory. File data is not copied.
+//  2. Before Apply overwrites or punches a block that the image needs, it syncs the old block to
+//     the image's undo log. After a crash, the old block is therefore in either the arena or the
+//     undo log.
+//  3. A freed blob is not copied. The undo log records its slot, and Reclaim does not reuse that
+//     slot.
+//  4. Drop removes the directory and releases the slots.
 //
-// The live state never depends on a frozen one. Whatever goes wrong with that, it is dropped, and Apply goes
-// on. A program that knows nothing of frozen states may run the store: what it overwrites is then lacking.
+// The live store never depends on a frozen state. On any error, the frozen state is dropped and
+// Apply continues. An older binary that ignores frozen states can still run the store; the blocks
+// that it overwrites are then missing from the image.
 type Frozen struct {
 	frozenHeader
 	s    *Store
@@ -54,20 +58,20 @@ type Frozen struct {
 
 	mu    sync.Mutex
 	users int
-	state *FrozenState // nil: not opened
+	state *FrozenState // opened on first use
 }
 
-// frozenStates are those of a store.
+// frozenStates holds the frozen states of a store and the arena slots that they keep in use.
 type frozenStates struct {
-	list       atomic.Pointer[[]*Frozen] // the oldest first; replaced under mu
-	last       int                       // number of a directory; guarded by Store.applyMu
-	unreadable map[string]error          // by directory, as Open found them
+	list       atomic.Pointer[[]*Frozen] // oldest first; replaced while mu is held
+	last       int                       // highest directory number so far; guarded by Store.applyMu
+	unreadable map[string]error          // errors of the states that Open could not load, by directory
 
-	mu     sync.Mutex // above arena.mu
-	parked []uint32   // slots that are free but for a frozen state
+	mu     sync.Mutex // taken before arena.mu
+	parked []uint32   // slots that the live store has freed but a frozen state still needs
 }
 
-// Frozen returns the frozen states, the oldest first. The caller does not change the slice.
+// Frozen returns the frozen states, oldest first. The caller must not modify the slice.
 func (s *Store) Frozen() []*Frozen { return s.frozen.load() }
 
 func (all *frozenStates) load() []*Frozen {
@@ -77,7 +81,8 @@ func (all *frozenStates) load() []*Frozen {
 	return nil
 }
 
-// CanFreeze returns ErrTooManyFrozen, ErrFrozenExists or nil.
+// CanFreeze checks whether a state with this name can be frozen. It returns nil, or an error that
+// wraps ErrTooManyFrozen or ErrFrozenExists.
 func (s *Store) CanFreeze(name string) error {
 	all := s.Frozen()
 	if slices.ContainsFunc(all, func(f *Frozen) bool { return f.Name == name }) {
@@ -90,7 +95,8 @@ func (s *Store) CanFreeze(name string) error {
 	return nil
 }
 
-// Freeze keeps the state, durably. The caller has made a checkpoint durable, and applied nothing since.
+// Freeze durably preserves the current state. The caller must have persisted a checkpoint and
+// applied nothing since.
 func (s *Store) Freeze(l Label) (*Frozen, error) {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
@@ -123,13 +129,14 @@ func (all *frozenStates) add(f *Frozen) {
 	all.list.Store(new(append(slices.Clone(all.load()), f)))
 }
 
-// Dir is its directory.
+// Dir returns the directory of the frozen state.
 func (f *Frozen) Dir() string { return f.dir }
 
-// Done is closed when it is dropped.
+// Done returns a channel that is closed when the frozen state is dropped.
 func (f *Frozen) Done() <-chan struct{} { return f.done }
 
-// Err is nil until then, and afterwards an ErrDropped that says why.
+// Err returns nil while the frozen state exists. After it is dropped, Err returns an error that
+// wraps ErrDropped and the reason.
 func (f *Frozen) Err() error {
 	select {
 	case <-f.done:
@@ -139,10 +146,10 @@ func (f *Frozen) Err() error {
 	}
 }
 
-// Drop removes a state that has served its purpose.
+// Drop removes a frozen state that is no longer needed.
 func (f *Frozen) Drop() { f.drop(ErrDropped) }
 
-// GiveUp removes one that has not, and logs why.
+// Abort removes a frozen state whose snapshot has not been uploaded, and logs the reason.
 func (f *Frozen) Abort(why error) {
 	if f.drop(fmt.Errorf("%w: %w", ErrDropped, why)) {
 		f.s.cfg.Logger.Error(abortedMessage, "snapshot", f.Name, "err", why)
@@ -151,8 +158,9 @@ func (f *Frozen) Abort(why error) {
 
 const abortedMessage = "snapshot aborted before its upload completed; the volume is not affected"
 
-// drop tells the readers, then the disk, and last Apply. It does not need applyMu, whose holder may be
-// waiting for the space.
+// drop removes the frozen state. It first notifies readers, then deletes the header on disk, and
+// finally stops Apply from preserving blocks. It does not take applyMu, because the holder of that
+// lock may be waiting for the space that drop frees.
 func (f *Frozen) drop(cause error) (first bool) {
 	f.ending.Do(func() {
 		first, f.cause = true, cause
@@ -177,7 +185,8 @@ func (f *Frozen) warn(err error) {
 	}
 }
 
-// Use calls read with the state, or returns ErrDropped. Many may at once, and none when the store is closed.
+// Use calls read with the opened state, or returns ErrDropped. It may be called concurrently, but
+// not after the store is closed.
 func (f *Frozen) Use(read func(*FrozenState) error) error {
 	state, err := f.enter()
 	if err != nil {
@@ -199,7 +208,8 @@ func (f *Frozen) enter() (_ *FrozenState, err error) {
 	return f.state, err
 }
 
-// leave has the last user of a dropped state remove its metadata: Pebble takes a missing file for fatal.
+// leave releases one use of the state. Only the last user of a dropped state removes its metadata,
+// because Pebble treats a missing file as fatal.
 func (f *Frozen) leave() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -208,7 +218,7 @@ func (f *Frozen) leave() {
 	}
 }
 
-// closeFrozen gives back the files of all frozen states, and leaves them on the disk.
+// close closes the files of all frozen states without deleting them.
 func (all *frozenStates) close() (err error) {
 	for _, f := range all.load() {
 		err = errors.Join(err, f.undo.close(), f.state.close())

@@ -16,7 +16,7 @@ import (
 	"github.com/remora-storage/remora/disk/faultfs"
 )
 
-// moment is the content that a replica had when it was frozen.
+// frozenContent is the data that a replica had when it was frozen.
 type frozenContent []store.Content
 
 func (r *replica) freeze(name string) (*store.Frozen, frozenContent) {
@@ -32,7 +32,8 @@ func (r *replica) freeze(name string) (*store.Frozen, frozenContent) {
 	return f, m
 }
 
-// lacking requires that a state has no other bytes than the moment, and counts the blocks that it has not.
+// countMissing checks that every block of the frozen state matches m, and returns the number of
+// blocks that the state is missing.
 func (m frozenContent) countMissing(t testing.TB, f *store.Frozen) (blocks int) {
 	require.NoError(t, f.Use(func(st *store.FrozenState) error {
 		for _, was := range m {
@@ -56,7 +57,7 @@ func (r *replica) reopen(v *volume) {
 	v.own(r, nil, false)
 }
 
-// withFile is a volume that is not sealed, with one file of two chunks.
+// withFile returns an unencrypted volume with one file of two chunks.
 func withFile(t *testing.T) (*volume, *replica) {
 	v, r := newVolumeWith(t, rand.New(rand.NewPCG(1, 1)), nil)
 	t.Cleanup(func() { v.fs.Close(); require.NoError(t, r.store.Close()) })
@@ -71,7 +72,8 @@ func (v *volume) fillFile() {
 	v.applyAll()
 }
 
-// TestFrozenStates: four states stay what they were through a random history with restarts.
+// TestFrozenStates checks that four frozen states remain unchanged through random operations and
+// restarts.
 func TestFrozenStates(t *testing.T) {
 	eachSeed(t, func(t *testing.T, rng *rand.Rand) {
 		v, r := newVolume(t, rng)
@@ -97,7 +99,8 @@ func TestFrozenStates(t *testing.T) {
 	})
 }
 
-// TestFreedSlotsStayFrozen: to freeze and to delete copies no content, and the space is back with the last state.
+// TestFreedSlotsStayFrozen checks that freezing and then deleting a file copies no data, and that
+// the space is freed when the last frozen state is dropped.
 func TestFreedSlotsStayFrozen(t *testing.T) {
 	v, r := withFile(t)
 	r.fs.Limit(1 << 30)
@@ -126,7 +129,8 @@ func TestFreedSlotsStayFrozen(t *testing.T) {
 	v.check()
 }
 
-// TestFrozenBlockOfTheSameChecksum: all blocks that end in their own CRC have the same one.
+// TestFrozenBlockOfTheSameChecksum checks that a frozen state does not mistake a new block for an
+// old one with the same checksum. All blocks that end with their own CRC have the same checksum.
 func TestFrozenBlockOfTheSameChecksum(t *testing.T) {
 	v, r := withFile(t)
 	write := func(fill byte) uint32 {
@@ -149,7 +153,8 @@ func TestFrozenBlockOfTheSameChecksum(t *testing.T) {
 	require.Equal(t, 1, was.countMissing(t, f), "only the evicted block is missing")
 }
 
-// TestFrozenStateFailsAlone: what keeps a block from being preserved costs the snapshot, and no write.
+// TestFrozenStateFailsAlone checks that a failure to preserve a block aborts the snapshot but does
+// not fail any write.
 func TestFrozenStateFailsAlone(t *testing.T) {
 	v, r := withFile(t)
 	f, _ := r.freeze("old")
@@ -169,8 +174,9 @@ func TestFrozenStateFailsAlone(t *testing.T) {
 	v.check()
 }
 
-// TestFrozenAfterAnOlderRelease: a program that does not see the directory overwrites blocks and reuses
-// slots. Then blocks are lacking, none is wrong, and dropping the state takes nothing from the volume.
+// TestFrozenAfterAnOlderRelease simulates an older binary that ignores frozen states, overwrites
+// blocks and reuses slots. The frozen state then has missing blocks but no wrong ones, and dropping
+// it does not affect the volume.
 func TestFrozenAfterAnOlderRelease(t *testing.T) {
 	v, r := withFile(t)
 	_, was := r.freeze("old")
@@ -190,8 +196,9 @@ func TestFrozenAfterAnOlderRelease(t *testing.T) {
 	r.scrub(0)
 }
 
-// TestCrashWhileFrozen crashes a replica that is being filled, and freezes states meanwhile. They keep all that
-// was here at their moments, and the replica becomes the same as its peer.
+// TestCrashWhileFrozen crashes a replica that freezes states during a rebuild. Each frozen state
+// must keep all blocks that were present when it was frozen, and the rebuilt replica must equal its
+// peer.
 func TestCrashWhileFrozen(t *testing.T) {
 	taken, states := 0, 0
 	for s := max(*seed, 1); taken < *points/3 && !t.Failed(); s++ {

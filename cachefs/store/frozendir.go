@@ -17,7 +17,7 @@ import (
 	"github.com/remora-storage/remora/disk"
 )
 
-// The files of frozen states (FORMAT.md).
+// These are the file names and the magic number of frozen states (see FORMAT.md).
 const (
 	frozenDir   = "frozen"
 	headerFile  = "header"
@@ -25,12 +25,12 @@ const (
 	headerMagic = "RMF1"
 )
 
-// frozenHeader says what a directory is. The state counts while this file is there.
+// frozenHeader describes a frozen state. The state is valid only while its header file exists.
 type frozenHeader struct {
 	Label
 	Index    record.Index  `json:"index"`
-	Change   meta.Change   `json:"change"`   // the newest that it has
-	LastBlob record.BlobID `json:"lastBlob"` // it has nothing of higher ones in the arena
+	Change   meta.Change   `json:"change"`   // the newest change in the state
+	LastBlob record.BlobID `json:"lastBlob"` // the state has no arena data for higher blob IDs
 }
 
 func (h *frozenHeader) encode() ([]byte, error) {
@@ -46,14 +46,15 @@ func (h *frozenHeader) decode(b []byte) error {
 	return json.Unmarshal(b[4:], h)
 }
 
-// create makes the directory, and the header last.
+// create creates the frozen state's directory. It writes the header last.
 func (f *Frozen) create() error {
 	on, path := f.s.cfg.FS, filepath.Join(f.dir, headerFile)
 	header, err := f.encode()
 	if err != nil {
 		return err
 	}
-	if err := f.s.db.pebble.Checkpoint(filepath.Join(f.dir, "meta")); err != nil { // with the names above it
+	// Pebble's checkpoint also creates and syncs the parent directories.
+	if err := f.s.db.pebble.Checkpoint(filepath.Join(f.dir, "meta")); err != nil {
 		return err
 	}
 	if err := f.undo.open(on, filepath.Join(f.dir, undoFile)); err != nil {
@@ -89,7 +90,7 @@ func ignoreMissing(err error) error {
 	return err
 }
 
-// loadFrozen finds the frozen states, and removes what is left of others.
+// loadFrozen loads the frozen states from disk, and removes incomplete and unreadable ones.
 func (s *Store) loadFrozen() error {
 	dir := filepath.Join(s.cfg.Dir, frozenDir)
 	names, err := s.cfg.FS.List(dir)
@@ -119,7 +120,7 @@ func (s *Store) loadFrozen() error {
 	return disk.SyncDir(s.cfg.FS, dir)
 }
 
-// UnreadableFrozen are the directories of the states that Open has given up, and why.
+// UnreadableFrozen returns the frozen states that Open aborted, as a map from directory to error.
 func (s *Store) UnreadableFrozen() map[string]error { return s.frozen.unreadable }
 
 func (f *Frozen) load() error {
@@ -141,10 +142,10 @@ func (f *Frozen) load() error {
 	if err := f.undo.open(on, filepath.Join(f.dir, undoFile)); err != nil {
 		return err
 	}
-	return disk.SyncDir(on, f.dir) // who made it may have died before that
+	return disk.SyncDir(on, f.dir) // the creating process may have crashed before this sync
 }
 
-// removeFrozen is for a store whose state is about to be replaced.
+// removeFrozen deletes all frozen states of a store that a state transfer is about to replace.
 func removeFrozen(cfg Config) error {
 	dir := filepath.Join(cfg.Dir, frozenDir)
 	names, err := cfg.FS.List(dir)

@@ -9,10 +9,12 @@ import (
 	"github.com/remora-storage/remora/disk"
 )
 
-// Bytes is how much content is on the disk for this state and not for the live one.
+// Bytes returns the size of the data that is kept on disk only for this frozen state and not for
+// the live store.
 func (f *Frozen) Bytes() int64 { return f.undo.fileBytes.Load() + f.undo.slotBytes.Load() }
 
-// FrozenBytes is about that of all states. They share freed blobs, so of those the most that one keeps counts.
+// FrozenBytes estimates the disk space of all frozen states. The states share freed blobs, so only
+// the largest amount that any one state keeps is counted for those.
 func (s *Store) FrozenBytes() int64 {
 	var files, slots int64
 	for _, f := range s.Frozen() {
@@ -21,10 +23,11 @@ func (s *Store) FrozenBytes() int64 {
 	return files + slots
 }
 
-// metadataBytes is the size of its tables that the live state has compacted away.
+// metadataBytes returns the size of the frozen state's Pebble files that the live store has since
+// compacted away.
 func (f *Frozen) metadataBytes() (bytes int64) {
 	on, dir := f.s.cfg.FS, filepath.Join(f.dir, "meta")
-	names, _ := on.List(dir) // it may be dropped just now
+	names, _ := on.List(dir) // the state may be dropped concurrently
 	for _, name := range names {
 		if _, err := on.Stat(filepath.Join(f.s.cfg.Dir, "meta", name)); err == nil {
 			continue
@@ -36,7 +39,8 @@ func (f *Frozen) metadataBytes() (bytes int64) {
 	return bytes
 }
 
-// park takes a free slot if a frozen state has content there.
+// park keeps a freed slot out of use if a frozen state has data in it, and reports whether it did
+// so.
 func (all *frozenStates) park(slot uint32) bool {
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -51,7 +55,8 @@ func (all *frozenStates) parkLocked(slot uint32) bool {
 	return needed
 }
 
-// parkOld is park for the slots that were free at Open, before any of them is given out.
+// parkOld parks the slots that were free at Open and that frozen states need. It runs before any of
+// these slots is reused.
 func (all *frozenStates) parkOld(a *arena) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -62,7 +67,8 @@ func (all *frozenStates) parkOld(a *arena) {
 	}
 }
 
-// unlist forgets a state, and gives the arena the slots that no other one needs.
+// unlist removes f from the list, and returns to the arena the slots that no other frozen state
+// needs.
 func (all *frozenStates) unlist(f *Frozen, a *arena) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -79,11 +85,12 @@ func (all *frozenStates) unlist(f *Frozen, a *arena) {
 	}
 }
 
-// worthYielding is the least that a state must take to be given up for space.
+// minYieldBytes is the minimum size of a frozen state that is worth aborting to free disk space.
 const minYieldBytes = 1 << 20
 
-// YieldFrozen gives up a frozen state for a full disk: the oldest expendable one, else the oldest. False if
-// none takes space worth that.
+// YieldFrozen aborts one frozen state to free space on a full disk. It picks the oldest expendable
+// state, or else the oldest state. It returns false if no state is large enough to be worth
+// aborting.
 func (s *Store) YieldFrozen() bool {
 	large := slices.DeleteFunc(slices.Clone(s.Frozen()),
 		func(f *Frozen) bool { return f.Bytes()+f.metadataBytes() < minYieldBytes })
@@ -92,10 +99,11 @@ func (s *Store) YieldFrozen() bool {
 	}
 	first := max(slices.IndexFunc(large, func(f *Frozen) bool { return f.Expendable }), 0)
 	large[first].Abort(errors.New("the disk is full and writes need the space"))
-	for slot, ok := s.arena.takeIdle(0); ok; slot, ok = s.arena.takeIdle(0) { // not by Apply, which may be stalled
+	// Release the space here, because Apply may be blocked on the full disk.
+	for slot, ok := s.arena.takeIdle(0); ok; slot, ok = s.arena.takeIdle(0) {
 		err := disk.PunchHole(s.arena.direct, offset(slot, 0), record.ChunkSize)
 		if err != nil {
-			s.arena.keep(slot) // GiveBack meets the error again
+			s.arena.keep(slot) // GiveBack will retry and report the error
 			break
 		}
 		s.arena.release(slot)

@@ -15,7 +15,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// metadata is what a Store tells without its arena.
+// metadata is the subset of Store's methods that works without the arena.
 type metadata interface {
 	Position() Checkpoint
 	Get(key []byte) ([]byte, bool, error)
@@ -26,17 +26,20 @@ type metadata interface {
 	Snapshot() (*Snapshot, error)
 }
 
-// FrozenState reads a Frozen. Its methods answer as those of the Store did at that moment.
+// FrozenState reads a frozen state. Its methods return what the Store's methods returned at the
+// time of the freeze.
 type FrozenState struct {
 	metadata
-	then *Store // the same
+	then *Store // the read-only store that implements metadata
 	f    *Frozen
 }
 
 func (f *Frozen) open() (*FrozenState, error) {
 	cfg := f.s.cfg
 	cfg.Dir, cfg.BlobCache, cfg.MemTableBytes = f.dir, 32, 64<<10
-	cfg.Logger = slog.New(slog.DiscardHandler) // its damage is not the replica's, and the reader is told
+	// Corruption here is not corruption of the replica. It is returned to the reader instead of
+	// being logged.
+	cfg.Logger = slog.New(slog.DiscardHandler)
 	then := newStore(newMetaDB(cfg, &retryFS{FS: cfg.FS}, f.s.db.cache))
 	then.blobs.blocks.any.Store(true)
 	dir, options := filepath.Join(f.dir, "meta"), then.db.pebbleOptions()
@@ -65,11 +68,11 @@ func (st *FrozenState) close() error {
 	return st.then.db.pebble.Close()
 }
 
-// ExportTo is Store.ExportTo. It leaves out blocks that are absent or evicted, or were when they changed, and
-// bad ones.
+// ExportTo is like Store.ExportTo. It omits blocks that are corrupt, that are absent or evicted, or
+// that were absent or evicted when they were overwritten.
 //
-// It does not stop Apply. A block that changes while the arena is read is in the undo log before, and that is
-// asked afterwards.
+// It does not block Apply. A block that changes while the arena is being read has already been
+// written to the undo log, which is checked afterward.
 func (st *FrozenState) ExportTo(w Want, old Content) (Content, error) {
 	h, err := st.Holding(w.Ino, w.Chunk)
 	if err != nil {
@@ -92,7 +95,8 @@ func (st *FrozenState) ExportTo(w Want, old Content) (Content, error) {
 	for _, i := range list(inArena.Without(changed).Or(inLog)) {
 		if record.Checksum(blocks[i]) == h.Seals[i].CRC {
 			c.Blocks.Set(i)
-			c.Seals, c.Data = append(c.Seals, h.Seals[i]), append(c.Data, blocks[i]...) // in place, but for gaps
+			// The data is already in place, unless an earlier block was omitted.
+			c.Seals, c.Data = append(c.Seals, h.Seals[i]), append(c.Data, blocks[i]...)
 		}
 	}
 	if w.Blocks = w.Blocks.And(h.Absent); !w.IsZero() {
@@ -101,11 +105,12 @@ func (st *FrozenState) ExportTo(w Want, old Content) (Content, error) {
 	return c, st.f.Err()
 }
 
-// filledSince returns those of some absent blocks that the live state has got, and not changed.
+// filledSince returns the blocks of w that were absent at the freeze, and that the live store has
+// since fetched but not modified.
 func (f *Frozen) filledSince(w Want) (same Content) {
 	c, err := f.s.Export(w)
 	if err != nil {
-		return same // the blob is freed, or the store cannot tell
+		return same // the blob was freed, or the live store cannot provide it
 	}
 	for i, block := range list(c.Blocks) {
 		if newer, err := f.s.db.newer(&c.Seals[i], f.Change); err == nil && !newer {
@@ -117,7 +122,8 @@ func (f *Frozen) filledSince(w Want) (same Content) {
 	return same
 }
 
-// readArena reads those of some blocks that the arena still has. Neighbours have neighbouring memory.
+// readArena reads the wanted blocks that are still unchanged in the arena. The buffers of adjacent
+// blocks in dst must be contiguous.
 func (st *FrozenState) readArena(h *Holding, wanted meta.Bitmap, dst *[record.ChunkBlocks][]byte,
 ) (read meta.Bitmap, _ error) {
 	if wanted.IsZero() {
@@ -133,13 +139,15 @@ func (st *FrozenState) readArena(h *Holding, wanted meta.Bitmap, dst *[record.Ch
 		if n == record.ChunkBlocks {
 			arena = st.f.s.arena.medium
 		}
-		got, _ := arena.ReadAt(dst[first][:n*record.BlockSize], offset(e.slot, first)) // the rest is bad
+		// Blocks that cannot be read count as corrupt.
+		got, _ := arena.ReadAt(dst[first][:n*record.BlockSize], offset(e.slot, first))
 		read = read.Or(meta.BitmapOf(first, uint32(got/record.BlockSize)))
 	}
 	return read, err
 }
 
-// untouched is which of some blocks the live state has left in their slot, as far as it knows.
+// untouched returns the given blocks that, according to its metadata, the live store has left
+// unchanged in the slot.
 func (f *Frozen) untouched(h *Holding, slot uint32, blocks meta.Bitmap) (meta.Bitmap, error) {
 	s := f.s
 	s.blobs.mu.Lock()
@@ -147,7 +155,7 @@ func (f *Frozen) untouched(h *Holding, slot uint32, blocks meta.Bitmap) (meta.Bi
 	if f.undo.blobIn(slot) == h.Blob {
 		return blocks, nil
 	}
-	if s.blobs.entries[h.Blob] == nil { // the cache is for what programs use
+	if s.blobs.entries[h.Blob] == nil { // keep the cache for blobs that applications use
 		defer delete(s.blobs.entries, h.Blob)
 	}
 	b, err := s.blobs.get(h.Blob, 0, 0)
@@ -168,8 +176,8 @@ func (f *Frozen) untouched(h *Holding, slot uint32, blocks meta.Bitmap) (meta.Bi
 	return blocks, nil
 }
 
-// Verify reads the whole state, and counts the blocks that this disk cannot give: cold ones were absent or
-// evicted, and bad ones should be here.
+// Verify reads the whole frozen state and counts the blocks that the local disk cannot provide.
+// Cold blocks were absent or evicted. Bad blocks should be present but are corrupt or missing.
 func (st *FrozenState) Verify(ctx context.Context) (bad, cold int, err error) {
 	if err := st.Scan(nil, nil, func(_, _ []byte) error { return ctx.Err() }); err != nil {
 		return 0, 0, err

@@ -14,32 +14,32 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// Local is a key of the replica itself (from meta.LocalPrefix on), taken apart. One of the pointers or Incomplete is set, or none for the
-// table of answers.
+// Local is a decoded replica-local key (at or above meta.LocalPrefix) with its value. Exactly one
+// field is set, except for the table of saved responses, for which none is.
 type Local struct {
-	Incomplete bool // content may be absent
+	Incomplete bool // the key belongs to a rebuild, so blocks may be absent
 	Applied    *Checkpoint
 	Residency  *Residency
 	Seals      *Seals
 	Eviction   *Eviction
 }
 
-// Residency is which blocks of a blob are here, and where.
+// Residency describes which blocks of a blob are present and in which arena slot.
 type Residency struct {
 	Blob record.BlobID
 	Slot uint32
-	Last meta.Change // the change of the blob that the blocks are of
+	Last meta.Change // the blob's last change that the blocks reflect
 	Here meta.Bitmap
 }
 
-// Seals are the seals of the blocks from First on; holes have none.
+// Seals holds the seals of a group of blocks starting at First. The seal of a hole is zero.
 type Seals struct {
 	Blob  record.BlobID
 	First uint32
 	Seals [sealGroup]record.Seal
 }
 
-// DecodeLocal reads a local key with its value.
+// DecodeLocal decodes a replica-local key and its value.
 func DecodeLocal(key, value []byte) (Local, error) {
 	bad := func(err error) (Local, error) {
 		return Local{}, fmt.Errorf("%w: local key %x with a value of %d bytes: %w", ErrCorrupt, key, len(value), err)
@@ -90,10 +90,11 @@ func DecodeLocal(key, value []byte) (Local, error) {
 
 func keyBlob(key []byte) record.BlobID { return record.BlobID(binary.BigEndian.Uint64(key[1:])) }
 
-// BlockOffset is where a block is in the arena.
+// BlockOffset returns the byte offset of a block in the arena.
 func BlockOffset(slot, block uint32) int64 { return offset(slot, block) }
 
-// VerifyTables reads every block of every live file of the metadata and calls visit for each that is not what was written.
+// VerifyTables verifies the checksums of all live Pebble tables, and calls visit for each corrupt
+// file.
 func (s *Store) VerifyTables(ctx context.Context, visit func(file string, err error)) error {
 	levels, err := s.db.pebble.SSTables()
 	if err != nil {
@@ -125,7 +126,8 @@ func (db *metaDB) verifyTable(ctx context.Context, name string) error {
 	return verifyTable(ctx, filepath.Join(db.cfg.Dir, "meta", name), db.pebbleOptions())
 }
 
-// VerifyTable reads every block of a file of the metadata of a store that may be too damaged to be opened.
+// VerifyTable verifies the checksums of one Pebble table. It works even if the store is too corrupt
+// to open.
 func VerifyTable(ctx context.Context, cfg Config, name string) error {
 	return newMetaDB(cfg, &retryFS{FS: cfg.FS, logger: cfg.Logger}, nil).verifyTable(ctx, name)
 }
@@ -146,7 +148,8 @@ func verifyTable(ctx context.Context, path string, o *pebble.Options) error {
 	return errors.Join(r.ValidateBlockChecksums(), r.Close())
 }
 
-// Offset is where a block that is here is in the arena, for tests and for programs that look at a disk.
+// Offset returns the byte offset of a present block in the arena. It is meant for tests and
+// inspection tools.
 func (s *Store) Offset(id record.BlobID, block uint32) (int64, error) {
 	e, err := s.Locate(id, block, 1)
 	return offset(e.slot, block), err

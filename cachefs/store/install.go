@@ -16,19 +16,27 @@ import (
 	"github.com/remora-storage/remora/disk"
 )
 
-// installBatch is how many bytes of keys go to Pebble at once.
+// installBatch is the size, in bytes, at which Install commits a batch to Pebble.
 const installBatch = 1 << 20
 
-// Install brings the store in cfg.Dir, which nobody has open, to a snapshot of a peer: next returns its keys in order, and io.EOF behind
-// the last. The directory is empty, or has an older state of the same volume. Content stays where it is the content at the snapshot, of which
-// the sender's own gaps tell, too (lacks.go); everything else is absent from then on. It is durable when Install returns; the caller then saves at as the replica's checkpoint, and
-// opens the store with it.
+// Install replaces the metadata of the store in cfg.Dir with a state transfer from a peer. The
+// store must not be open, and must be empty or hold an older state of the same volume. next returns
+// the transferred keys in order, and io.EOF after the last key. The result is durable when Install
+// returns. The caller then saves at as the replica's checkpoint and opens the store with it.
 //
-// cfg.Checkpoint is the replica's last durable one: what is newer than it stays only if it is in no way of the disk's mercy, so nothing
-// newer stays. A caller that wants to keep it applies the log and makes a checkpoint first. A crash in the middle leaves a directory that
-// Open refuses or that is as it was: the caller, which has noted that it installs, does it again, with the same cfg.Checkpoint (and so after ErrDamaged). The slots
-// of content that is dropped are free, and punched after the next Open, when Adopt has taken those that the journal needs: of what else it
-// names, frames must have a durable witness before Install begins.
+// Local data is kept if it is current in the transferred state, which the sender's list of missing
+// blocks can also prove (see missing.go). All other data becomes absent. cfg.Checkpoint must be the
+// replica's last durable checkpoint. Data newer than that may not be durable and is always dropped;
+// to keep it, apply the log and make a checkpoint first.
+//
+// A crash during Install leaves the directory either unchanged or in a state that Open rejects. The
+// caller must record that an installation is in progress, and repeat it with the same
+// cfg.Checkpoint after a crash or ErrCorrupt.
+//
+// The slots of dropped data become free. They are punched after the next Open, once Adopt has
+// claimed the slots that the journal needs. Recovery can then no longer verify other journal frames
+// that refer to those slots, so the journal must prove that these frames are durable before Install
+// begins.
 func Install(cfg Config, at Checkpoint, next func() (key, value []byte, err error)) error {
 	if err := removeFrozen(cfg); err != nil {
 		return fmt.Errorf("install state transfer: %w", err)
@@ -45,7 +53,9 @@ func Install(cfg Config, at Checkpoint, next func() (key, value []byte, err erro
 	if err == nil {
 		err = disk.SyncDir(cfg.FS, cfg.Dir)
 	}
-	if errors.Is(err, ErrCorrupt) { // what there was cannot even be read to decide what stays: the next Install begins with nothing
+	// The old metadata is too corrupt to decide what to keep, so the next Install starts from
+	// scratch.
+	if errors.Is(err, ErrCorrupt) {
 		cfg.Logger.Error("metadata is corrupt; removing it, all data will be fetched again", "err", err)
 		err = errors.Join(err, cfg.FS.RemoveAll(filepath.Join(cfg.Dir, "meta")))
 	}
@@ -55,7 +65,8 @@ func Install(cfg Config, at Checkpoint, next func() (key, value []byte, err erro
 	return nil
 }
 
-// openToInstall opens the metadata. What is damaged, or not there, is made anew: nothing stays.
+// openToInstall opens the metadata. If the metadata is corrupt or missing, it creates an empty
+// database, and no data is kept.
 func openToInstall(cfg Config) (*metaDB, error) {
 	db, err := openMeta(cfg)
 	if err == nil || !errors.Is(err, ErrCorrupt) {
@@ -69,20 +80,21 @@ func openToInstall(cfg Config) (*metaDB, error) {
 	return openMeta(cfg)
 }
 
-// install is one Install.
+// install holds the state of one call to Install.
 //
-// All of it is in Pebble, whose batches survive in their order: the first sets a mark, the last takes it away. In between the replicated
-// keys are replaced; of local keys those stay that keep names.
+// All changes go to Pebble, which persists batches in order. The first batch sets the "installing"
+// marker and the last batch clears it. In between, the replicated keys are replaced, and the local
+// keys of all blobs that are not marked as kept are deleted.
 type install struct {
 	db      *metaDB
 	batch   *pebble.Batch
-	last    []byte // newest key of the stream
-	absent  int64  // bytes
-	kept    int    // blobs
-	saved   int    // of an older change, of which the sender lacks what is here
+	last    []byte // the last key received
+	absent  int64  // bytes of data that will be absent
+	kept    int    // blobs that are kept because they are current
+	saved   int    // outdated blobs that are partly kept because the sender is missing those blocks
 	dropped int
-	empty   bool                        // the store had no content, so no chunk needs a lookup
-	revised map[record.BlobID]residency // of those that are saved, as they are when everything is here
+	empty   bool                        // the store had no data, so no chunk needs a lookup
+	revised map[record.BlobID]residency // final residency of the saved blobs, written by finish
 }
 
 func (in *install) run(at Checkpoint, next func() (key, value []byte, err error)) error {
@@ -93,7 +105,8 @@ func (in *install) run(at Checkpoint, next func() (key, value []byte, err error)
 	if in.empty = found == nil; found != nil && !errors.Is(found, errStopScan) {
 		return found
 	}
-	// Before a key of the stream: a batch knows an order too.
+	// The deletions must precede the transferred keys, because operations within a batch are
+	// ordered.
 	err := errors.Join(in.batch.DeleteRange([]byte{0}, []byte{meta.LocalPrefix}, nil), in.batch.Delete(appliedKey, nil),
 		in.batch.Delete(responsesKey, nil), in.batch.DeleteRange([]byte{keptPrefix}, []byte{missingPrefix + 1}, nil))
 	if err != nil {
@@ -117,14 +130,15 @@ func (in *install) run(at Checkpoint, next func() (key, value []byte, err error)
 	return in.finish(at)
 }
 
-// keptPrefix, with the blob, is of content that stays, until the store is complete; the value says which chunk's it is.
+// keptPrefix, followed by a blob ID, marks a blob whose data Install has kept. The value identifies
+// the blob's chunk. The key is deleted when the store becomes complete.
 const keptPrefix = meta.LocalPrefix + 3
 
 func keptKey(id record.BlobID) []byte {
 	return binary.BigEndian.AppendUint64([]byte{keptPrefix}, uint64(id))
 }
 
-// take takes in a key of the snapshot.
+// take processes one key of the state transfer.
 func (in *install) take(key, value []byte) error {
 	if string(key) <= string(in.last) {
 		return fmt.Errorf("%w: state transfer keys are out of order: %x follows %x", ErrMalformed, key, in.last)
@@ -175,7 +189,8 @@ func (in *install) commit() error {
 	return err
 }
 
-// keep notes that the content of a chunk stays, if it is the chunk's.
+// keep marks a chunk's local data as kept if it is current and durable, and records which of the
+// chunk's blocks are absent.
 func (in *install) keep(w *Want) error {
 	absent := w.Blocks
 	v, ok, err := in.residency(w.Blob)
@@ -212,7 +227,7 @@ func (in *install) residency(id record.BlobID) (value []byte, found bool, _ erro
 	return in.db.get(residencyKey(id))
 }
 
-// drop removes residency and seals of what does not stay.
+// drop deletes the residency and seals of all blobs that are not kept.
 func (in *install) drop() error {
 	if err := in.commit(); err != nil {
 		return err
@@ -239,7 +254,7 @@ func (in *install) drop() error {
 	})
 }
 
-// finish makes the store one that can be opened, and durable.
+// finish writes the new position, clears the "installing" marker and makes the store durable.
 func (in *install) finish(at Checkpoint) error {
 	err := errors.Join(in.commit(), in.batch.Set(appliedKey, encodeApplied(nil, at), nil), in.batch.Set(incompleteKey, nil, nil),
 		in.batch.Delete(installingKey, nil))

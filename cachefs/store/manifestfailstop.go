@@ -11,51 +11,57 @@ import (
 	"github.com/remora-storage/remora/disk"
 )
 
-// listFailed stops the store.
+// manifestFailed stops the store after a failed update of Pebble's manifest.
 func (db *metaDB) manifestFailed(err error) {
 	_ = db.fail(fmt.Errorf("cannot write the metadata manifest; check the disk, then restart the pod "+
 		"(no acknowledged write is lost): %w", err))
 }
 
-// lastStop is the FS below Pebble on which a failed change of its list of files is the last change of all. Pebble ends the process when it
-// cannot write its MANIFEST, the marker that names it, or their directory, because it does not know then what is there, and has
-// changed its own mind already. Here its Fatalf returns instead (see quiet), Pebble goes back with the error, and nothing that it does
-// from then on reaches the disk: the files stay as the failed call left them, which is what the death of the process would leave, and
-// the next Open knows how to read. Reads go on: the version that was not installed is not read, and what it should have flushed is
-// still in memory.
+// manifestFailStop is a file system below Pebble that rejects all further changes once an update of
+// Pebble's manifest has failed.
+//
+// Pebble calls Fatalf if it cannot write its MANIFEST, the marker file that names it, or their
+// directory, because its in-memory state has then diverged from an unknown on-disk state. Here
+// Fatalf returns instead (see pebbleLogger), Pebble propagates the error, and none of its later
+// writes reach the disk. The files stay exactly as a crash would have left them, which the next
+// Open can recover. Reads continue to work: the failed version was never installed, and the
+// unflushed data is still in memory.
 type manifestFailStop struct {
 	disk.FS
-	stop func(error) // called once
+	stop func(error) // called once, on the first failure
 
 	mu     sync.Mutex
 	failed error
 	opened bool
 }
 
-// brake is how long a caller that tries for ever is kept from its next try.
+// failedCreateDelay delays each attempt to create a file after a failure, so that Pebble's endless
+// retries do not spin.
 const failedCreateDelay = 100 * time.Millisecond
 
-// failure is whether Open was done, and the first failed change.
+// failure returns whether Pebble has finished opening, and the first failed manifest update, if
+// any.
 func (l *manifestFailStop) failure() (opened bool, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.opened, l.failed
 }
 
-// open is called when Pebble's Open is done.
+// open records that Pebble has finished opening.
 func (l *manifestFailStop) open() {
 	l.mu.Lock()
 	l.opened = true
 	l.mu.Unlock()
 }
 
-// listed tells whether a name is one that Pebble cannot do without.
+// isManifestFile reports whether name is a Pebble MANIFEST or marker file.
 func isManifestFile(name string) bool {
 	base := filepath.Base(name)
 	return strings.HasPrefix(base, "MANIFEST-") || strings.HasPrefix(base, "marker.")
 }
 
-// change runs a call that changes something.
+// change runs a call that modifies the disk, unless a manifest update has already failed. If last
+// is true, the call is part of a manifest update, and its failure blocks all later changes.
 func (l *manifestFailStop) change(last bool, call func() error) error {
 	if _, err := l.failure(); err != nil {
 		return err
@@ -102,7 +108,8 @@ func (l *manifestFailStop) ReuseForWrite(from, to string, c disk.WriteCategory) 
 	return l.file(to, func() (disk.File, error) { return l.FS.ReuseForWrite(from, to, c) })
 }
 
-// OpenDir is for the sync of names, which the list of files needs, whichever they are.
+// OpenDir opens a directory for syncing. Every directory sync is treated as part of a manifest
+// update.
 func (l *manifestFailStop) OpenDir(name string) (disk.File, error) {
 	f, err := l.FS.OpenDir(name)
 	if err != nil {
@@ -119,7 +126,7 @@ func (l *manifestFailStop) Rename(from, to string) error {
 	return l.change(isManifestFile(to), func() error { return l.FS.Rename(from, to) })
 }
 
-// Remove fails for what is no longer needed only.
+// Remove deletes a file. A failure is not fatal, because Pebble only removes obsolete files.
 func (l *manifestFailStop) Remove(name string) error {
 	return l.change(false, func() error { return l.FS.Remove(name) })
 }

@@ -74,7 +74,7 @@ func (db *metaDB) scan(lower, upper []byte, visit func(key, value []byte) error)
 	return it.Close()
 }
 
-// openMeta opens the metadata alone.
+// openMeta opens only the metadata database, without the arena.
 func openMeta(cfg Config) (*metaDB, error) {
 	if cfg.CacheBytes == 0 {
 		cfg.CacheBytes = 20 << 20
@@ -95,21 +95,24 @@ func openMeta(cfg Config) (*metaDB, error) {
 		return nil, fmt.Errorf("open metadata of %s: %w", cfg.Dir, openError(options, dir, err))
 	}
 	db.last.open()
-	cfg.Keys.SaltsFrom(db.salt) // not before: messages of peers are opened with these keys at any time
+	// Register the salt source only now, because the keys may be used at any time to decrypt peer
+	// messages.
+	cfg.Keys.SaltsFrom(db.salt)
 	return db, nil
 }
 
-// found says what an error of a read means, and stops the store if that is damage and there is a remedy for it.
+// checkReadError classifies an error from a Pebble read. It stops the store if the error is
+// corruption and a peer can replace the state.
 func (db *metaDB) checkReadError(err error) error {
 	if err = markCorruption(err); db.replaceable.Load() && errors.Is(err, ErrCorrupt) {
-		_ = db.fail(fmt.Errorf("metadata: %w", err)) // the reader gets its own
+		_ = db.fail(fmt.Errorf("metadata: %w", err)) // the reader receives the original error
 	}
 	return err
 }
 
-// flush makes durable what Pebble has.
+// flush makes all of Pebble's committed batches durable.
 func (db *metaDB) flush() error {
-	if err := db.waitForBacklog(); err != nil { // a flush adds to level 0, however small it is
+	if err := db.waitForBacklog(); err != nil { // even a small flush adds a file to level 0
 		return err
 	}
 	flushed, err := db.pebble.AsyncFlush()
@@ -118,7 +121,7 @@ func (db *metaDB) flush() error {
 	}
 	select {
 	case <-flushed:
-	case <-db.stopped: // a flush that failed is tried again, for ever
+	case <-db.stopped: // Pebble retries a failed flush forever
 	}
 	return db.failure()
 }
@@ -140,19 +143,23 @@ func (db *metaDB) pebbleOptions() *pebble.Options {
 		L0CompactionThreshold:       4,
 		L0StopWritesThreshold:       neverStall,
 		MaxOpenFiles:                256,
-		ErrorIfNotExists:            db.cfg.Checkpoint.Index > 0, // else Pebble starts anew, and deletes what it does not know
-		Logger:                      pebbleLogger{db.cfg.Logger, last},
+		// Without this check, Pebble would create a new database and delete the files that it does
+		// not know.
+		ErrorIfNotExists: db.cfg.Checkpoint.Index > 0,
+		Logger:           pebbleLogger{db.cfg.Logger, last},
 		EventListener: &pebble.EventListener{
-			// Pebble would try again; after a failed fsync a second one may succeed without having written anything.
+			// Stop the store instead of letting Pebble retry. After a failed fsync, a second fsync
+			// may succeed without having written anything.
 			BackgroundError: func(err error) { db.fail(fmt.Errorf("metadata: %w", err)) },
-			// Without this one Pebble ends the process.
+			// Without this handler, Pebble would terminate the process.
 			DataCorruption: func(i pebble.DataCorruptionInfo) {
 				db.fail(fmt.Errorf("%w: metadata: %s: %w", ErrCorrupt, i.Path, i.Details))
 			},
 		},
 	}
-	// The usual scheduler wakes ten times a second, which is most of what an idle replica costs, to see whether
-	// more compactions may run at once. Here that is always one, and its end starts the next.
+	// The default scheduler wakes ten times per second to check whether more compactions may run
+	// concurrently, which dominates the CPU use of an idle replica. Only one compaction runs at a
+	// time here, and its completion starts the next.
 	o.CompactionConcurrencyRange = func() (lower, upper int) { return 1, 1 }
 	o.Experimental.CompactionScheduler = pebble.NewConcurrencyLimitSchedulerWithNoPeriodicGrantingForTest()
 	o.DisableAutomaticCompactions = db.cfg.Offline
@@ -163,7 +170,7 @@ func (db *metaDB) pebbleOptions() *pebble.Options {
 	return o
 }
 
-// salt is what an incarnation's Owner record left.
+// salt returns the encryption salt that an incarnation's Owner record stored.
 func (db *metaDB) salt(i record.Incarnation) ([]byte, error) {
 	db.saltsMu.RLock()
 	defer db.saltsMu.RUnlock()
@@ -180,7 +187,8 @@ func (db *metaDB) salt(i record.Incarnation) ([]byte, error) {
 	return b[8:], nil
 }
 
-// epochOf is the epoch of an incarnation; ok is false where its Owner record is not applied here.
+// epochOf returns the epoch of an incarnation. ok is false if the incarnation's Owner record has
+// not been applied.
 func (db *metaDB) epochOf(i record.Incarnation) (epoch record.Epoch, ok bool, err error) {
 	if e, ok := db.epochs.Load(i); ok {
 		return e.(record.Epoch), true, nil
@@ -196,13 +204,14 @@ func (db *metaDB) epochOf(i record.Incarnation) (epoch record.Epoch, ok bool, er
 	return epoch, err == nil, err
 }
 
-// newer tells whether a block was written by a record that is later than the blob's last change here.
+// newer reports whether the block with seal sl was written by a record after the change last.
 func (db *metaDB) newer(sl *record.Seal, last meta.Change) (bool, error) {
 	epoch, known, err := db.epochOf(sl.Incarnation)
 	return !known || !atOrBefore(meta.Change{Epoch: epoch, Seq: sl.Seq}, last), err
 }
 
-// row is a chunk in the applied state; Blob is 0 if there is none. applyMu must be held, or the row may be of any applied index.
+// row returns a chunk's row in the applied state. Blob is 0 if the chunk does not exist. Unless
+// Store.applyMu is held, the row may be from any applied index.
 func (db *metaDB) row(ino meta.Ino, chunk uint64) (Want, error) {
 	key := meta.ChunkKey(ino, chunk)
 	v, ok, err := db.get(key)
@@ -212,7 +221,8 @@ func (db *metaDB) row(ino meta.Ino, chunk uint64) (Want, error) {
 	return decodeChunkRow(key, v)
 }
 
-// chunks visits all chunks behind a cursor, with all their blocks in Want.
+// chunks calls visit for each chunk after the cursor, with a Want that covers all of the chunk's
+// blocks.
 func (db *metaDB) chunks(ctx context.Context, after Cursor, visit func(key []byte, w Want) error) error {
 	lower, upper := meta.ChunkRange()
 	if after != nil {
@@ -230,7 +240,8 @@ func (db *metaDB) chunks(ctx context.Context, after Cursor, visit func(key []byt
 	})
 }
 
-// pageOfChunks is Missing for the blocks that a function selects of each chunk.
+// pageOfChunks returns up to n chunks after the cursor, each restricted to the blocks that selected
+// returns. It skips chunks with no selected blocks.
 func (db *metaDB) pageOfChunks(ctx context.Context, after Cursor, n int,
 	selected func(*Want) (meta.Bitmap, error),
 ) (wants []Want, next Cursor, err error) {
@@ -251,7 +262,7 @@ func (db *metaDB) pageOfChunks(ctx context.Context, after Cursor, n int,
 	return wants, next, err
 }
 
-// lastBlob is the highest of which something is here.
+// lastBlob returns the highest ID of any blob that has a residency entry.
 func (db *metaDB) lastBlob() (id record.BlobID, _ error) {
 	it, err := db.pebble.NewIter(
 		&pebble.IterOptions{LowerBound: []byte{residencyPrefix}, UpperBound: []byte{residencyPrefix + 1}})
@@ -267,7 +278,7 @@ func (db *metaDB) lastBlob() (id record.BlobID, _ error) {
 // beginClose unblocks writers that wait for free space, and ends the reads that other goroutines
 // start. It must be called before close.
 func (db *metaDB) beginClose() {
-	db.saltsMu.Lock() // the keys outlive the store, and may ask it
+	db.saltsMu.Lock() // the keys outlive the store and may still request salts
 	db.saltsClosed = true
 	db.saltsMu.Unlock()
 	db.disk.close()

@@ -12,22 +12,28 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// A replica that lacks content can be the one whose state another takes in (Install), because the one with the content is away, or lost. What
-// that other one has of it must not be dropped for being of an older change of the blob: it may be the last copy. So a replica that lacks blocks
-// keeps, for each chunk of which it does, since when: the last change of the blob in the state that it took in then. A block that it still lacks
-// was not changed since, or it would be here. Send tells that with the state, and Install keeps what is of that change of the blob or a later.
+// The sender of a state transfer may itself be missing blocks, because the replica that had them is
+// unavailable or lost. The receiver must then not drop those blocks merely because its blob is
+// outdated: it may be the last replica that has them.
+//
+// A replica therefore records, for each chunk with absent blocks, the blob's last change at the
+// time of its own state transfer. A block that is still absent has not been written since then,
+// because Apply would have made it present. Send includes this information in the stream, and
+// Install keeps such blocks if its blob is at or after that change.
 
-// lackPrefix, with the blob, is of content that was absent when a snapshot was installed: inode, chunk, and since when which blocks.
+// missingPrefix, followed by a blob ID, is the key of the blocks that were absent when a state
+// transfer was installed. The value is an encoded missingBlocks.
 const missingPrefix = meta.LocalPrefix + 4
 
-// lacks is what a replica lacks of a chunk.
+// missingBlocks lists the absent blocks of one chunk.
 type missingBlocks struct {
 	ino   meta.Ino
 	chunk uint64
 	parts []missingSet
 }
 
-// lack is blocks that were not changed since a change of their blob.
+// missingSet is a set of absent blocks that have not been modified since a given change of their
+// blob.
 type missingSet struct {
 	since  meta.Change
 	blocks meta.Bitmap
@@ -65,7 +71,7 @@ func decodeMissing(b []byte) (l missingBlocks, err error) {
 	return l, nil
 }
 
-// within is what is left of l among some blocks.
+// within returns l restricted to the given blocks.
 func (l *missingBlocks) within(blocks meta.Bitmap) missingBlocks {
 	left := missingBlocks{ino: l.ino, chunk: l.chunk}
 	for _, p := range l.parts {
@@ -77,7 +83,8 @@ func (l *missingBlocks) within(blocks meta.Bitmap) missingBlocks {
 	return left
 }
 
-// add says that blocks are not changed since a change, where nothing is said yet.
+// add records that blocks have not been modified since a change. It skips blocks that l already
+// lists.
 func (l *missingBlocks) add(since meta.Change, blocks meta.Bitmap) {
 	for _, p := range l.parts {
 		blocks = blocks.Without(p.blocks)
@@ -87,7 +94,8 @@ func (l *missingBlocks) add(since meta.Change, blocks meta.Bitmap) {
 	}
 }
 
-// Unchanged is which of a blob's absent blocks are known to be as they were at a change of the volume.
+// Unchanged returns the absent blocks of a blob that are known not to have been modified since the
+// change at.
 func (s *Store) Unchanged(id record.BlobID, absent meta.Bitmap, at meta.Change) (same meta.Bitmap, _ error) {
 	value, ok, err := s.Get(missingKey(id))
 	if err != nil || !ok {
@@ -102,7 +110,8 @@ func (s *Store) Unchanged(id record.BlobID, absent meta.Bitmap, at meta.Change) 
 	return same, err
 }
 
-// absences visits what is absent in a snapshot of an incomplete store, and since when, in the order of blobs.
+// absences calls visit, in blob order, with the key and value of each missingBlocks entry,
+// restricted to the blocks that are still absent.
 func (n *Snapshot) absences(visit func(key, value []byte) error) error {
 	return n.scan([]byte{missingPrefix}, []byte{missingPrefix + 1}, func(key, value []byte) error {
 		all, err := decodeMissing(value)
@@ -116,7 +125,7 @@ func (n *Snapshot) absences(visit func(key, value []byte) error) error {
 		}
 		w, err := decodeChunkRow(rowKey, row)
 		if err != nil || w.Blob != id {
-			return err // freed since
+			return err // the blob has since been freed
 		}
 		v, ok, err := n.get(residencyKey(id))
 		if err != nil {
@@ -148,7 +157,8 @@ func (n *Snapshot) get(key []byte) ([]byte, bool, error) {
 	return bytes.Clone(v), true, closer.Close()
 }
 
-// lack takes in what the sender of a snapshot lacks of a chunk: what is here of that, and not older, stays. All rows came before.
+// takeMissing processes the sender's list of missing blocks for one chunk, and keeps the local
+// blocks among them that are recent enough. All chunk rows precede these keys in the stream.
 func (in *install) takeMissing(key, value []byte) error {
 	if len(key) != 9 {
 		return fmt.Errorf("%w: state transfer has invalid key %x", ErrMalformed, key)
@@ -159,7 +169,9 @@ func (in *install) takeMissing(key, value []byte) error {
 	}
 	if in.revised == nil {
 		in.revised = map[record.BlobID]residency{}
-		if err := in.commit(); err != nil { // rows, and what keep has noted, are looked up
+		// Commit first, because the lookups below must see the rows and the entries that keep
+		// wrote.
+		if err := in.commit(); err != nil {
 			return err
 		}
 	}
@@ -185,7 +197,8 @@ func (in *install) takeMissing(key, value []byte) error {
 	return in.reduce(&w, *r, present)
 }
 
-// holds is which blocks of a chunk stay here; r is what is to be changed for it, nil where keep has seen to it.
+// holds returns the local blocks of a chunk that can be kept. r is the residency that must be
+// updated for them, or nil if keep has already kept the blob.
 func (in *install) holds(w *Want, theirs *missingBlocks) (r *residency, present meta.Bitmap, err error) {
 	v, ok, err := in.db.get(residencyKey(w.Blob))
 	if err != nil || !ok {
@@ -210,8 +223,8 @@ func (in *install) holds(w *Want, theirs *missingBlocks) (r *residency, present 
 	return &have, present, nil
 }
 
-// reduce leaves of a blob the blocks that stay. That they are of the new state is said when all of it is here (finish): until then they are what
-// they were, so that an Install that is cut short and done again finds them.
+// reduce drops all blocks of a blob except the kept ones. The blob's last change is only advanced
+// in finish, so that a repeated Install after an interruption evaluates the blocks in the same way.
 func (in *install) reduce(w *Want, r residency, present meta.Bitmap) error {
 	for g := range sealGroups {
 		key := sealKey(w.Blob, g)

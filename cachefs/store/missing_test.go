@@ -16,7 +16,7 @@ import (
 
 var errInterrupted = errors.New("state transfer interrupted")
 
-// installCut begins to install the state of another replica, and gives up somewhere.
+// installInterrupted starts a state transfer from another replica and aborts it near the end.
 func (r *replica) installInterrupted(from *replica, rng *rand.Rand) {
 	snap, err := from.store.Snapshot()
 	require.NoError(r.t, err)
@@ -33,7 +33,7 @@ func (r *replica) installInterrupted(from *replica, rng *rand.Rand) {
 	require.NoError(r.t, err)
 	_, at := r.super()
 	r.save(installing, at)
-	left := keys - rng.IntN(min(keys, 8)) // what the sender lacks comes last
+	left := keys - rng.IntN(min(keys, 8)) // the sender's missing-block entries come last
 	require.ErrorIs(r.t, store.Install(r.config(at), in.Position(), func() (key, value []byte, err error) {
 		if left--; left < 0 {
 			return nil, nil, errInterrupted
@@ -42,7 +42,7 @@ func (r *replica) installInterrupted(from *replica, rng *rand.Rand) {
 	}), errInterrupted)
 }
 
-// fillFrom fills what another replica has of what is absent.
+// fillFrom fetches as many absent blocks as the other replica can provide.
 func (r *replica) fillFrom(from *replica) {
 	for after := store.Cursor(nil); ; {
 		wants, next, err := r.store.Missing(r.t.Context(), after, 3)
@@ -59,8 +59,9 @@ func (r *replica) fillFrom(from *replica) {
 	}
 }
 
-// TestLastCopy: what a replica lacks whose state another takes in stays at that other one, wherever it is not older than what is lacking. The
-// replica that had all of it is lost, and still nothing is.
+// TestInstallKeepsBlocksThatSenderIsMissing checks that the receiver of a state transfer keeps the
+// blocks that the sender is missing, if they are recent enough. No data is lost although the only
+// complete replica is.
 func TestInstallKeepsBlocksThatSenderIsMissing(t *testing.T) {
 	longtest.Skip(t)
 	eachSeed(t, func(t *testing.T, rng *rand.Rand) {
@@ -71,17 +72,17 @@ func TestInstallKeepsBlocksThatSenderIsMissing(t *testing.T) {
 		old := lost.store.Position().Index
 		a, b := newReplica(t, rng, v.key), newReplica(t, rng, v.key)
 		a.open(v, old)
-		require.NoError(t, a.store.Close()) // away
+		require.NoError(t, a.store.Close()) // replica a goes offline
 		v.steps(60)
 		v.applyAll()
 		b.open(v, old+record.Index(rng.IntN(20)))
 		b.apply(v, lost.store.Position().Index)
 		b.checkpoint()
 
-		require.NoError(t, a.install(lost)) // and back, without content
+		require.NoError(t, a.install(lost)) // a returns and receives only the metadata
 		a.open(v, lost.store.Position().Index)
 		require.NotZero(t, a.requirePart(lost))
-		require.NoError(t, b.store.Close()) // away
+		require.NoError(t, b.store.Close()) // replica b goes offline
 		v.steps(60)
 		v.applyAll()
 		a.apply(v, lost.store.Position().Index)
@@ -105,7 +106,8 @@ func TestInstallKeepsBlocksThatSenderIsMissing(t *testing.T) {
 	})
 }
 
-// TestLastCopyIsNotOld: what is older than what is lacking does not stay.
+// TestInstallDropsStaleBlocks checks that the receiver drops its blocks if they are older than the
+// blocks that the sender is missing.
 func TestInstallDropsStaleBlocks(t *testing.T) {
 	eachSeed(t, func(t *testing.T, rng *rand.Rand) {
 		v, lost := newVolume(t, rng)

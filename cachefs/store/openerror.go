@@ -13,7 +13,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/seal/sealfs"
 )
 
-// damage marks errors that mean: what is here is not what was written.
+// markCorruption wraps err in ErrCorrupt if err indicates corrupt or missing metadata files.
 func markCorruption(err error) error {
 	if pebble.IsCorruptionError(err) || errors.Is(err, pebble.ErrDBDoesNotExist) || errors.Is(err, sealfs.ErrCorrupt) {
 		return fmt.Errorf("%w: %w", ErrCorrupt, err)
@@ -21,7 +21,8 @@ func markCorruption(err error) error {
 	return err
 }
 
-// openError is why the metadata of a directory was not opened. A file that is not there is damage; what the system refuses is not.
+// openError classifies an error from opening the metadata in dir. A missing file counts as
+// corruption, but other system call errors do not.
 func openError(o *pebble.Options, dir string, err error) error {
 	if _, peek := pebble.Peek(dir, o.FS); peek != nil && !isErrno(peek) {
 		return fmt.Errorf("%w: use the version of remora that wrote it, or a newer one; nothing was changed", peek)
@@ -37,8 +38,8 @@ func isErrno(err error) bool {
 	return errors.As(err, &errno)
 }
 
-// checkArena refuses a directory whose arena is missing, or ends before a block that was durable at the checkpoint. Blocks that are newer
-// may be missing: replay writes them again.
+// checkArena returns ErrCorrupt if the arena is missing, or ends before a block that was durable at
+// the checkpoint. Newer blocks may be missing, because replay rewrites them.
 func (s *Store) checkArena(need int64, slots int) error {
 	path := filepath.Join(s.cfg.Dir, "arena")
 	info, err := s.cfg.FS.Stat(path)
@@ -49,10 +50,11 @@ func (s *Store) checkArena(need int64, slots int) error {
 		return fmt.Errorf("%w: data file %s has %d bytes, but %d were synced; it was truncated or only partly copied",
 			ErrCorrupt, path, info.Size(), need)
 	}
-	return nil // whoever opens it meets any other error again
+	return nil // openArena will report any other error
 }
 
-// usedSlots lists the slots of all blobs, and finds where the last block ends that was durable at the checkpoint.
+// usedSlots returns the slots of all blobs, and the arena offset at which the last block ends that
+// was durable at the checkpoint.
 func (s *Store) usedSlots() (used []uint32, end int64, err error) {
 	at := s.cfg.Checkpoint.Acceptance
 	lower, upper := []byte{residencyPrefix}, []byte{residencyPrefix + 1}
@@ -71,7 +73,7 @@ func (s *Store) usedSlots() (used []uint32, end int64, err error) {
 	return used, end, err
 }
 
-// end is where the last block that is here ends in the arena.
+// end returns the arena offset at which the blob's last present block ends.
 func (r *residency) end() int64 {
 	for b := uint32(record.ChunkBlocks); b > 0; b-- {
 		if r.present.Has(b - 1) {

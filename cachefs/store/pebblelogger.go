@@ -5,7 +5,7 @@ import (
 	"log/slog"
 )
 
-// quiet passes Pebble's errors on and drops its chatter.
+// pebbleLogger logs Pebble's errors and discards its informational messages.
 type pebbleLogger struct {
 	l    *slog.Logger
 	disk *manifestFailStop
@@ -16,9 +16,10 @@ func (q pebbleLogger) Errorf(format string, args ...any) {
 	q.l.Error("metadata store error", "err", fmt.Sprintf(format, args...))
 }
 
-// Fatalf returns where the disk has failed Pebble: lastStop sees to it that nothing is written from then on. It ends the process while the
-// store is being opened, because Pebble's Open waits for a flush that it tries again for ever, and for anything else, which is a
-// bug: nobody knows what Pebble would do next.
+// Fatalf returns normally if a disk error has failed a manifest update, because manifestFailStop
+// then blocks all further writes. It panics while the store is being opened, because Pebble's Open
+// would retry a flush forever. It also panics for any other cause, which is a bug after which
+// Pebble's behavior is undefined.
 func (q pebbleLogger) Fatalf(format string, args ...any) {
 	open, err := q.disk.failure()
 	if err != nil && open {

@@ -7,10 +7,11 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// Place writes the content of an operation into the arena before its record is in the journal, which then only names the slot: large
-// content is written once. The operation is Fresh, so nothing durable refers to these blocks. The caller syncs the arena
-// before it calls the record durable, and applies it with the placement. An error that is ENOSPC has changed nothing; any other
-// stops the store.
+// Place writes an operation's data to the arena before its record is in the journal. The journal
+// then stores only the slot number, so that large writes reach the disk once. The operation must be
+// Fresh, which guarantees that nothing durable refers to these blocks. The caller must call
+// SyncPlaced before it treats the record as durable, and must pass the placement to Apply. ENOSPC
+// leaves the store unchanged; any other error stops it.
 func (s *Store) Place(o *record.BlockOp) (uint32, error) {
 	slot, err := s.blobs.slotOf(s.arena, o.Blob, o.Count == record.ChunkBlocks)
 	if err == nil {
@@ -22,7 +23,7 @@ func (s *Store) Place(o *record.BlockOp) (uint32, error) {
 	return slot, err
 }
 
-// slotOf returns the slot of a blob, or reserves one for it.
+// slotOf returns a blob's slot, and reserves one if the blob has none.
 func (c *blobCache) slotOf(a *arena, id record.BlobID, whole bool) (uint32, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -41,8 +42,9 @@ func (c *blobCache) slotOf(a *arena, id record.BlobID, whole bool) (uint32, erro
 	return slot, nil
 }
 
-// Adopt takes in what an earlier process placed, before its records are applied: entries of the log, and payloads behind it (index 0).
-// Of what the metadata has already there is nothing to take in.
+// Adopt reserves the slots of the data that a previous process placed. It must be called before
+// those records are applied. entries holds log entries, and records that have no log index yet
+// (index 0). Entries that the metadata already includes are skipped.
 func (s *Store) Adopt(entries []Entry) error {
 	s.blobs.mu.Lock()
 	defer s.blobs.mu.Unlock()
@@ -70,7 +72,7 @@ func (s *Store) Adopt(entries []Entry) error {
 	return nil
 }
 
-// SyncPlaced makes everything durable that Place wrote before the call.
+// SyncPlaced makes the data of all earlier calls to Place durable.
 func (s *Store) SyncPlaced() error {
 	if err := s.failure(); err != nil {
 		return err
@@ -81,7 +83,7 @@ func (s *Store) SyncPlaced() error {
 	return nil
 }
 
-// Placed reads content that Place wrote, and checks that nobody has changed it since.
+// Placed reads the data that Place wrote for o, and verifies its checksums.
 func (s *Store) Placed(slot uint32, o *record.BlockOp) ([]byte, error) {
 	b := make([]byte, int(o.Count)*record.BlockSize)
 	if err := s.arena.read(slot, o.First, b); err != nil {
@@ -95,5 +97,5 @@ func (s *Store) Placed(slot uint32, o *record.BlockOp) ([]byte, error) {
 	return b, nil
 }
 
-// Opened is the index up to which the metadata had applied the log when it was opened.
+// Opened returns the log index that the metadata had applied when the store was opened.
 func (s *Store) Opened() record.Index { return s.opened }

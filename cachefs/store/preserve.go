@@ -7,7 +7,8 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// preserve makes durable what the frozen states would lose by some entries. applyMu is held.
+// preserve saves the blocks that entries will overwrite to the undo logs of the frozen states, and
+// syncs the logs. applyMu must be held.
 func (s *Store) preserve(entries []Entry) {
 	for _, f := range s.Frozen() {
 		p := preserver{f: f, noted: map[record.BlobID]meta.Bitmap{}}
@@ -17,18 +18,18 @@ func (s *Store) preserve(entries []Entry) {
 	}
 }
 
-// preserver does that for one state.
+// preserver collects the undo entries that one batch of log entries causes for one frozen state.
 type preserver struct {
 	f     *Frozen
 	undos []undo
-	noted map[record.BlobID]meta.Bitmap // blocks in undos
+	noted map[record.BlobID]meta.Bitmap // blocks that already have an undo entry
 }
 
 func (p *preserver) run(entries []Entry) error {
 	s := p.f.s
 	acceptance := s.position.Acceptance
 	for _, e := range entries {
-		// What the metadata had at Open was preserved before it got there.
+		// Entries that Pebble already had at Open were preserved before they were first applied.
 		if e.Record == nil || !acceptance.Step(e.Record.Kind, e.Record.Name) || e.Index <= s.opened {
 			continue
 		}
@@ -46,7 +47,8 @@ func (p *preserver) run(entries []Entry) error {
 	return nil
 }
 
-// note lists what an operation destroys. Placed content destroys nothing: it goes where no block ever was.
+// note adds undo entries for the blocks that an operation destroys. Placed data destroys nothing,
+// because it goes to blocks that were never written.
 func (p *preserver) note(o *record.BlockOp) error {
 	s := p.f.s
 	if o.Blob > p.f.LastBlob {
@@ -75,7 +77,8 @@ func (p *preserver) note(o *record.BlockOp) error {
 	return nil
 }
 
-// frozenBlocks are those of an operation whose seals are no newer than the frozen state.
+// frozenBlocks returns the blocks of an operation that have not been written since the state was
+// frozen.
 func (p *preserver) frozenBlocks(b *blob, o *record.BlockOp) (blocks meta.Bitmap, _ error) {
 	for i := o.First; i < o.First+o.Count; i++ {
 		if b.seal(i) == nil {

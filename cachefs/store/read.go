@@ -10,7 +10,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/seal"
 )
 
-// Extent is a run of blocks of a blob, where they are, and what they must be.
+// Extent is a run of blocks in a blob, with their location in the arena and their expected seals.
 type Extent struct {
 	Blob  record.BlobID
 	First uint32
@@ -18,8 +18,8 @@ type Extent struct {
 	slot  uint32
 }
 
-// AbsentError: a block of a blob is not here. Unless it is evicted, or the replica is being filled,
-// that is damage.
+// AbsentError reports that this replica does not have a block. That is corruption unless the block
+// was evicted or the replica is being rebuilt.
 type AbsentError struct {
 	Blob  record.BlobID
 	Block uint32
@@ -29,21 +29,23 @@ func (e *AbsentError) Error() string {
 	return fmt.Sprintf("blob %d block %d is missing from this replica", e.Blob, e.Block)
 }
 
-// Is makes it damage to whoever cannot fetch.
+// Is makes the error match ErrCorrupt, for callers that cannot fetch the block.
 func (e *AbsentError) Is(target error) bool { return target == ErrCorrupt }
 
-// Locate looks up blocks [first, first+count) of a blob. An AbsentError names the first that is not here.
+// Locate looks up the blocks [first, first+count) of a blob. It returns an AbsentError for the
+// first block that is absent or evicted.
 func (s *Store) Locate(id record.BlobID, first, count uint32) (Extent, error) {
 	return s.blobs.locate(id, first, count, false)
 }
 
-// Seals is Locate for who reads no content: evicted blocks count as here.
+// Seals returns the seals of the blocks [first, first+count) of a blob. Unlike Locate, it accepts
+// evicted blocks.
 func (s *Store) Seals(id record.BlobID, first, count uint32) ([]record.Seal, error) {
 	e, err := s.blobs.locate(id, first, count, true)
 	return e.Seals, err
 }
 
-// OnRead names who is told of the blocks of each Read.
+// OnRead registers a callback that receives the blocks of each Read.
 func (s *Store) OnRead(read func(record.BlobID, meta.Bitmap)) { s.onRead.Store(&read) }
 
 func (c *blobCache) locate(id record.BlobID, first, count uint32, evicted bool) (Extent, error) {
@@ -67,7 +69,7 @@ func (c *blobCache) locate(id record.BlobID, first, count uint32, evicted bool) 
 	return e, e.fill(b, evicted)
 }
 
-// has tells whether the seals of the blocks are loaded.
+// has reports whether the seals of the blocks [first, first+count) are loaded.
 func (b *blob) has(first, count uint32) bool {
 	for i := first / sealGroup; i <= (first+count-1)/sealGroup; i++ {
 		if b.loaded&(1<<i) == 0 {
@@ -89,8 +91,9 @@ func (e *Extent) fill(b *blob, evicted bool) error {
 	return nil
 }
 
-// Read reads the blocks of e into dst, which must be as long, checks every one against its seal and opens it. ErrStale: a block is not what
-// the seal says; it has changed meanwhile, or it is damaged. Whoever gets it for the same seals twice knows which.
+// Read reads the blocks of e into dst, which must have exactly their size, and verifies and
+// decrypts them. It returns ErrStale if a block fails its checksum, which means either a concurrent
+// write or corruption. A second ErrStale for the same seals means corruption.
 func (s *Store) Read(e Extent, dst []byte) error {
 	if err := s.arena.read(e.slot, e.First, dst); errors.Is(err, io.EOF) {
 		return fmt.Errorf("%w: the arena ends before slot %d block %d", ErrCorrupt, e.slot, e.First)

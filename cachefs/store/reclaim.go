@@ -4,8 +4,9 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// Reclaim gives slots to new blobs that were freed at or below a checkpoint, which must be durable. Their blocks go back to the disk one by
-// one (GiveBack), or at once, if all are to: where the disk discards what is punched, a punch takes up to tens of milliseconds.
+// Reclaim makes the slots that were freed at or below the durable checkpoint at available for
+// reuse. If all is true, it also releases their disk space immediately. Otherwise GiveBack releases
+// it gradually, because a punch can take tens of milliseconds on disks with discard enabled.
 func (s *Store) Reclaim(at record.Index, all bool) error {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
@@ -29,8 +30,8 @@ func (s *Store) Reclaim(at record.Index, all bool) error {
 	return nil
 }
 
-// GiveBack gives blocks of one slot back to the disk, if there is one that nobody will soon write to again (Surplus). It may be called after
-// the first Reclaim.
+// GiveBack releases the disk space of one freed slot or range that is unlikely to be reused soon
+// (see Surplus). It must not be called before the first Reclaim.
 func (s *Store) GiveBack() error {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
@@ -41,17 +42,18 @@ func (s *Store) GiveBack() error {
 	return nil
 }
 
-// noteFreed notes for others what there is to give back. applyMu is held.
+// noteFreed updates the flags behind Store.Freed and Store.Surplus. Store.applyMu must be held.
 func (a *arena) noteFreed() {
 	due := len(a.due)
 	a.surplus.Store(!a.replaying() && (due > 0 || a.idle(maxWarm) > 0))
 	a.reclaimable.Store(len(a.freed)+due > 0 || a.idle(0) > 0)
 }
 
-// Surplus tells whether GiveBack has something to do.
+// Surplus reports whether GiveBack has disk space to release.
 func (s *Store) Surplus() bool { return s.arena.surplus.Load() }
 
-// giveBackOne takes the next blocks that are to go back to the disk, and leaves so many slots warm. applyMu is held.
+// giveBackOne releases the disk space of the next freed range or slot, but leaves up to warm slots
+// allocated. applyMu must be held.
 func (s *Store) giveBackOne(warm int) (more bool, err error) {
 	if len(s.arena.due) > 0 {
 		f := s.arena.due[0]
@@ -69,7 +71,8 @@ func (a *arena) giveBack(slot uint32) error {
 	return err
 }
 
-// punchAbsent punches the blocks of a punched range that nobody has written since. A blob that is gone has freed its whole slot.
+// punchAbsent releases the blocks of a punched range that have not been rewritten since. It skips
+// freed blobs, whose whole slot is released separately.
 func (s *Store) punchAbsent(f freed) error {
 	s.blobs.mu.Lock()
 	b, err := s.blobs.get(f.blob, 0, 0)

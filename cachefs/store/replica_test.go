@@ -32,7 +32,7 @@ var (
 	seed  = flag.Uint64("seed", 0, "run only the history with this seed")
 )
 
-// eachSeed runs a test for random seeds, and prints them.
+// eachSeed runs a test once per seed, with the seed in the subtest's name.
 func eachSeed(t *testing.T, test func(t *testing.T, rng *rand.Rand)) {
 	for i := range *seeds {
 		s := uint64(i + 1)
@@ -46,7 +46,8 @@ func eachSeed(t *testing.T, test func(t *testing.T, rng *rand.Rand)) {
 	}
 }
 
-// replica is a store on a disk that can be crashed, with what a superblock says of it. Its journal is the volume's list of records.
+// replica is a store with a minimal superblock on a crashable disk. The volume's list of records
+// serves as its journal.
 type replica struct {
 	t     testing.TB
 	fs    *faultfs.FS
@@ -109,7 +110,7 @@ func (r *replica) config(at store.Checkpoint) store.Config {
 
 type seeded struct{ r *rand.Rand }
 
-// lockedReader may be used by Pebble's goroutines at once.
+// lockedReader makes a reader safe for concurrent use by Pebble's goroutines.
 type lockedReader struct {
 	mu sync.Mutex
 	r  io.Reader
@@ -142,7 +143,7 @@ func (r *replica) open(v *volume, upTo record.Index) {
 	require.NoError(r.t, r.store.Reclaim(at.Index, false))
 }
 
-// apply gives the store the log up to an index.
+// apply applies the volume's log to the store, up to the given index.
 func (r *replica) apply(v *volume, upTo record.Index) {
 	var entries []store.Entry
 	for i := r.store.Position().Index + 1; i <= upTo; i++ {
@@ -158,7 +159,7 @@ func (r *replica) checkpoint() {
 	require.NoError(r.t, r.store.Reclaim(at.Index, false))
 }
 
-// install brings the replica, whose store is closed, to the state of another one.
+// install performs a state transfer from another replica. The receiving store must be closed.
 func (r *replica) install(from *replica) error {
 	snap, err := from.store.Snapshot()
 	require.NoError(r.t, err)
@@ -177,7 +178,7 @@ func (r *replica) install(from *replica) error {
 	return nil
 }
 
-// fill asks a peer for one chunk.
+// fill fetches blocks of one chunk from a peer, through the wire encoding.
 func (r *replica) fill(w store.Want, from *replica) (store.Filled, error) {
 	want, err := store.DecodeWant(w.Append(nil))
 	require.NoError(r.t, err)
@@ -190,7 +191,7 @@ func (r *replica) fill(w store.Want, from *replica) (store.Filled, error) {
 	return r.store.Fill(c)
 }
 
-// complete fills all that is absent from a peer.
+// complete fetches all absent blocks from a peer, and checks that both replicas are then equal.
 func (r *replica) complete(from *replica) {
 	for after, wants := store.Cursor(nil), []store.Want{{}}; len(wants) > 0; {
 		var err error
@@ -224,7 +225,7 @@ func (r *replica) digest() store.Digest {
 	return d
 }
 
-// scrub requires so many bad blocks.
+// scrub runs a scrub and requires that it finds exactly want corrupt blocks.
 func (r *replica) scrub(want int) (found []store.Want) {
 	blocks := 0
 	next, err := r.store.Scrub(context.Background(), nil, 0, func(w store.Want) error {
@@ -238,7 +239,8 @@ func (r *replica) scrub(want int) (found []store.Want) {
 	return found
 }
 
-// requirePart requires that what is here is what another replica at the same index has.
+// requirePart requires that every present block matches that of another replica at the same index.
+// It returns the number of absent blocks.
 func (r *replica) requirePart(of *replica) (absent int) {
 	require.Equal(r.t, of.store.Position(), r.store.Position())
 	a, b := make([]byte, record.BlockSize), make([]byte, record.BlockSize)
@@ -265,7 +267,8 @@ func (r *replica) requirePart(of *replica) (absent int) {
 	return absent
 }
 
-// invariants checks what the replica says of itself, after a checkpoint.
+// invariants checks that the replica's local keys are consistent with its chunk rows. It must be
+// called after a checkpoint.
 func (r *replica) invariants() {
 	rows, slots := map[record.BlobID]store.Want{}, map[uint32]bool{}
 	for _, w := range r.all() {
@@ -298,13 +301,13 @@ func (r *replica) invariants() {
 	}))
 }
 
-// all are the chunks of the volume.
+// all returns all chunks of the volume.
 func (r *replica) all() (wants []store.Want) {
 	snap, err := r.store.Snapshot()
 	require.NoError(r.t, err)
 	require.NoError(r.t, snap.Each(func(key, value []byte) error {
 		if k, err := meta.ParseKey(key); err != nil || k.Kind != meta.KeyChunk {
-			return nil //nolint:nilerr // the table of answers
+			return nil //nolint:nilerr // skips the table of saved responses
 		}
 		k, _ := meta.ParseKey(key)
 		ch, err := meta.DecodeChunk(value)
@@ -315,11 +318,11 @@ func (r *replica) all() (wants []store.Want) {
 	return wants
 }
 
-// log is the volume's log: every record is accepted.
+// log is an in-memory volume log that accepts every record.
 type log struct {
 	mu       sync.Mutex
 	records  []*record.Record
-	notified int // of these the file system has been told
+	notified int // number of records reported to the file system as applied
 	applied  func([]*record.Record)
 }
 
@@ -348,7 +351,7 @@ func (l *log) end() record.Index {
 	return record.Index(len(l.records))
 }
 
-// volume is a file system, the log that its owner writes, and a model of its files.
+// volume combines a file system, its log, and a model of the expected file contents.
 type volume struct {
 	t     testing.TB
 	rng   *rand.Rand
@@ -363,7 +366,7 @@ type volume struct {
 	next  int
 }
 
-// newVolume is sealed, mostly.
+// newVolume returns a volume that is encrypted in two out of three cases.
 func newVolume(t testing.TB, rng *rand.Rand) (*volume, *replica) {
 	if rng.IntN(3) == 0 {
 		return newVolumeWith(t, rng, nil)
@@ -385,7 +388,7 @@ func newVolumeWith(t testing.TB, rng *rand.Rand, key []byte) (*volume, *replica)
 	return v, r
 }
 
-// own opens the next epoch, with the file system on a replica.
+// own starts the next epoch and opens the file system on replica r.
 func (v *volume) own(r *replica, source cachefs.Source, format bool) {
 	v.epoch++
 	name := record.Name{Epoch: v.epoch, Incarnation: record.Incarnation(v.epoch) + 10}
@@ -405,7 +408,7 @@ func (v *volume) own(r *replica, source cachefs.Source, format bool) {
 	v.applyAll()
 }
 
-// pump applies the log to the owner's replica.
+// applyAll applies the whole log to the owner's replica and notifies the file system.
 func (v *volume) applyAll() {
 	end := v.log.end()
 	v.owner.apply(v, end)
@@ -424,7 +427,7 @@ func (v *volume) caller() *cachefs.Caller {
 	return &cachefs.Caller{Unique: uint64(v.next)}
 }
 
-// step is a random change.
+// step makes a random change to the volume.
 func (v *volume) step() {
 	rng := v.rng
 	if len(v.inos) == 0 || rng.IntN(12) == 0 {
@@ -470,7 +473,7 @@ func (v *volume) unlink(ino meta.Ino) {
 	require.NoError(v.t, err)
 	require.NoError(v.t, v.fs.Unlink(v.caller(), meta.Root, v.names[ino]))
 	v.fs.Forget(ino, 1)
-	require.Eventually(v.t, func() bool { // it is removed in the background
+	require.Eventually(v.t, func() bool { // the inode is removed in the background
 		_, err := v.fs.Attr(ino)
 		return errors.Is(err, syscall.ESTALE)
 	}, time.Minute, 50*time.Microsecond)
@@ -483,7 +486,7 @@ func (v *volume) unlink(ino meta.Ino) {
 	}
 }
 
-// grow makes the model of a file so long.
+// grow extends the model of a file to at least size bytes.
 func (v *volume) grow(ino meta.Ino, size int) []byte {
 	if b := v.files[ino]; len(b) < size {
 		v.files[ino] = append(b, make([]byte, size-len(b))...)

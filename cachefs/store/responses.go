@@ -9,9 +9,10 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// answers is the table of first answers: for each change of the current session whose answer was not yet known to have reached the
-// kernel, what was answered. A request that is re-sent after the death of its sidecar gets it again. It stays as small
-// as the number of requests in flight, because every record names the requests that were answered since the one before.
+// responseTable holds the saved responses of the current FUSE session: one for each change whose
+// response is not yet known to have reached the kernel. If the sidecar crashes and the kernel
+// re-sends a request, the saved response is returned. The table is no larger than the number of
+// requests in flight, because each record lists the responses delivered since the previous record.
 type responseTable struct {
 	session uint64
 	first   map[uint64][]byte
@@ -60,7 +61,7 @@ func decodeResponses(b []byte) (responseTable, error) {
 	return a, nil
 }
 
-// Answer is the first answer of a request of the given session, if the log has one.
+// Answer returns the saved response to a request of the given session, if there is one.
 func (s *Store) Answer(session, unique uint64) ([]byte, bool) {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()

@@ -10,13 +10,16 @@ import (
 	"github.com/remora-storage/remora/disk"
 )
 
-// patience is how long a call that met a full disk waits before it tries again.
+// retryInterval is the delay between retries of a call that failed because the disk was full.
 const retryInterval = 20 * time.Millisecond
 
-// patient is an FS on which whoever meets a full disk waits for space: what is applied is acknowledged, so there is no way back, and
-// Pebble ends the process when its MANIFEST cannot be written. Nothing is lost by another try, because a write that found no
-// space was refused before it changed anything but the space that it could get. A sync is never tried again: the second one may
-// succeed without the data. What is not about space is passed on. Until Open is done, and after Close, nobody waits.
+// retryFS is a file system that retries calls until a full disk has free space again. Failing is
+// not an option: applied records are already acknowledged, and Pebble treats a failed MANIFEST
+// write as fatal. Retrying is safe, because a write that fails with ENOSPC has changed nothing
+// beyond the bytes that it reports as written.
+//
+// Syncs are never retried, because a second sync may succeed without persisting the data. All other
+// errors are returned unchanged. Retries are enabled only between open and close.
 type retryFS struct {
 	disk.FS
 	logger *slog.Logger
@@ -24,7 +27,7 @@ type retryFS struct {
 
 	waiting atomic.Int32
 	mu      sync.Mutex
-	waits   chan struct{} // closed when nobody waits any more; nil: not yet open
+	waits   chan struct{} // nil before open; closed by close to stop all retries
 }
 
 func (p *retryFS) open() {
@@ -33,7 +36,7 @@ func (p *retryFS) open() {
 	p.mu.Unlock()
 }
 
-// close lets those go who wait.
+// close unblocks writers that are retrying after ENOSPC.
 func (p *retryFS) close() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -42,7 +45,7 @@ func (p *retryFS) close() {
 	}
 }
 
-// closed tells whether close was called. p.mu must be held.
+// closed reports whether close was called. p.mu must be held.
 func (p *retryFS) closed() bool {
 	select {
 	case <-p.waits:
@@ -57,7 +60,7 @@ func (p *retryFS) stalled() bool { return p.waiting.Load() > 0 }
 
 func isNoSpace(err error) bool { return disk.IsNoSpace(err) }
 
-// try calls op until it meets something else than a full disk.
+// try calls op until it returns something other than a disk-full error.
 func (p *retryFS) try(op func() error) error {
 	err := op()
 	if !isNoSpace(err) {
@@ -127,7 +130,7 @@ func (p *retryFS) MkdirAll(dir string, perm fs.FileMode) error {
 
 func (p *retryFS) Unwrap() disk.FS { return p.FS }
 
-// patientFile is a file on a patient FS.
+// retryFile is a file of a retryFS. Its writes wait for free space.
 type retryFile struct {
 	disk.File
 	disk *retryFS
@@ -153,18 +156,19 @@ func (f *retryFile) WriteAt(b []byte, off int64) (int, error) {
 	return done, err
 }
 
-// Unwrap is for disk.Medium.
+// Unwrap returns the underlying file, for disk.Medium.
 func (f *retryFile) Unwrap() disk.File { return f.File }
 
 func (f *retryFile) PunchHole(off, n int64) error {
 	return f.disk.try(func() error { return disk.PunchHole(f.File, off, n) })
 }
 
-// Stalled tells whether what is applied waits for space on the disk.
+// Stalled reports whether a write of the store is waiting for free disk space.
 func (s *Store) Stalled() bool { return s.db.disk.stalled() }
 
-// Freed tells whether Reclaim would give space back after a checkpoint.
+// Freed reports whether a checkpoint followed by Reclaim would free disk space.
 func (s *Store) Freed() bool { return s.arena.reclaimable.Load() }
 
-// Release lets go what waits for space, with an error: the store stops. Close comes after it.
+// Release makes the writes that are waiting for free space fail, which stops the store. Call it
+// before Close.
 func (s *Store) Release() { s.db.disk.close() }

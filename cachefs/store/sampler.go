@@ -7,16 +7,18 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// sampler asks Pebble for its metrics. Pebble answers only between two writes of its MANIFEST, and on a full disk such a write waits for
-// space, which the one who asks may be about to make.
+// sampler reads Pebble's metrics in the background. Pebble cannot report metrics during a MANIFEST
+// write, and on a full disk that write waits for free space, possibly the space that the caller is
+// about to free.
 type sampler struct {
 	mu       sync.Mutex
 	last     pebble.Metrics
-	inFlight chan struct{} // closed when the answer is there; nil: nobody asks
+	inFlight chan struct{} // closed when the current sample is ready; nil if none is in flight
 	closed   bool
 }
 
-// metrics are Pebble's of now or, while something waits for space, the last that it gave.
+// metrics returns Pebble's current metrics, or the last sample while a write is waiting for free
+// space.
 func (db *metaDB) metrics() pebble.Metrics {
 	for sampled := db.sampler.start(db.pebble); sampled != nil && !db.disk.stalled(); {
 		select {
@@ -46,7 +48,7 @@ func (p *sampler) start(db *pebble.DB) (sampled <-chan struct{}) {
 	return p.inFlight
 }
 
-// close returns when nobody asks Pebble any more.
+// close prevents new samples and waits for the one in flight.
 func (p *sampler) close() {
 	p.mu.Lock()
 	p.closed = true
@@ -57,7 +59,7 @@ func (p *sampler) close() {
 	}
 }
 
-// MetadataBytes is the size of the metadata on the disk. It does not wait for space.
+// MetadataBytes returns the size of the metadata on disk. It does not block when the disk is full.
 func (s *Store) MetadataBytes() int64 {
 	m := s.db.metrics()
 	return int64(m.DiskSpaceUsage())

@@ -8,9 +8,12 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// Scrub reads all content that is here, from the disk itself (Cached says where that cannot be), compares every block with its seal, and calls found for each chunk
-// with bad blocks: they can be asked of a peer as they are. It goes on from a cursor (nil: from the start), reads at most rate bytes a
-// second (0: as fast as it can), and returns the cursor at which it ended: nil at the end of the volume. found may end it with an error.
+// Scrub verifies the checksum of every block in the arena, bypassing the page cache if possible
+// (see Cached). For each chunk with corrupt blocks, it calls found with a Want that can be sent to
+// a peer. An error from found ends the scrub.
+//
+// Scrub starts at the cursor from (nil for the beginning) and reads at most rate bytes per second
+// (0 for no limit). It returns the cursor at which it stopped, or nil at the end of the volume.
 func (s *Store) Scrub(ctx context.Context, from Cursor, rate int64, found func(Want) error) (next Cursor, err error) {
 	pace := pacer{rate: rate, start: time.Now()}
 	for next = from; ; {
@@ -30,7 +33,8 @@ func (s *Store) Scrub(ctx context.Context, from Cursor, rate int64, found func(W
 	}
 }
 
-// scrubPage chunks are listed at once: an iterator that is open for long keeps files that Pebble does not need.
+// scrubPage is the number of chunks that Scrub lists at once. A long-lived iterator would keep
+// Pebble from deleting obsolete files.
 const scrubPage = 256
 
 func allBlocks(w *Want) (meta.Bitmap, error) { return w.Blocks, nil }
@@ -49,7 +53,8 @@ func (s *Store) scrub(ctx context.Context, w *Want, pace *pacer, found func(Want
 	return pace.wait(ctx, bytes)
 }
 
-// suspect reads what the disk has of a chunk, and tells whether a block does not fit its seal: it is bad, or has just changed.
+// suspect reads a chunk from the disk and reports whether any block fails its checksum. Such a
+// block is corrupt or was just overwritten.
 func (s *Store) suspect(w *Want) (bytes int64, suspect bool, err error) {
 	s.blobs.mu.Lock()
 	b, err := s.blobs.get(w.Blob, 0, record.ChunkBlocks)
@@ -83,7 +88,8 @@ func (s *Store) suspect(w *Want) (bytes int64, suspect bool, err error) {
 	return int64(len(blocks)) * record.BlockSize, suspect, nil
 }
 
-// scrubAgain looks at a chunk while nothing is applied.
+// confirmCorrupt rechecks a suspect chunk with Apply blocked, and calls found if blocks are
+// corrupt.
 func (s *Store) confirmCorrupt(w *Want, found func(Want) error) error {
 	s.applyMu.Lock()
 	now, bad, err := s.badOf(w)
@@ -95,7 +101,7 @@ func (s *Store) confirmCorrupt(w *Want, found func(Want) error) error {
 	return found(now)
 }
 
-// badOf finds the bad blocks of a chunk. applyMu is held.
+// badOf returns the corrupt blocks of a chunk. applyMu must be held.
 func (s *Store) badOf(w *Want) (now Want, bad meta.Bitmap, err error) {
 	if now, err = s.db.row(w.Ino, w.Chunk); err != nil || now.Blob != w.Blob {
 		return now, bad, err
@@ -114,7 +120,7 @@ func (s *Store) badOf(w *Want) (now Want, bad meta.Bitmap, err error) {
 	return now, bad, err
 }
 
-// pacer holds a reader to a rate.
+// pacer limits a reader to a rate in bytes per second.
 type pacer struct {
 	rate  int64
 	start time.Time

@@ -16,15 +16,16 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// Snapshot is the replicated part of a store at one index: all keys below meta.LocalPrefix, and the table of first answers. It costs the
-// store little while it is open, but files that were compacted since stay.
+// Snapshot is a consistent view of a store's replicated state at one index: all keys below
+// meta.LocalPrefix, and the table of saved responses. It is the source of state transfers and
+// digests. An open Snapshot is cheap, but keeps compaction from discarding the data that it sees.
 type Snapshot struct {
 	s  *Store
 	db *pebble.Snapshot
 	at Checkpoint
 }
 
-// Snapshot returns the state at the applied index. Close gives it back.
+// Snapshot returns a view of the state at the applied index. The caller must close it.
 func (s *Store) Snapshot() (*Snapshot, error) {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
@@ -37,13 +38,14 @@ func (s *Store) Snapshot() (*Snapshot, error) {
 	return &Snapshot{s, s.db.pebble.NewSnapshot(), s.position}, nil
 }
 
-// Position is the index of the snapshot, and the acceptance state there.
+// Position returns the view's log index and the acceptance state at that index.
 func (n *Snapshot) Position() Checkpoint { return n.at }
 
-// Close lets the snapshot go.
+// Close releases the view.
 func (n *Snapshot) Close() error { return n.db.Close() }
 
-// Each calls visit for every key, in order, until it returns an error. Key and value are valid only until visit returns.
+// Each calls visit for every key, in order, until visit returns an error. The key and value are
+// valid only until visit returns.
 func (n *Snapshot) Each(visit func(key, value []byte) error) error {
 	if err := n.scan(nil, []byte{meta.LocalPrefix}, visit); err != nil {
 		return err
@@ -67,7 +69,8 @@ func (n *Snapshot) scan(lower, upper []byte, visit func(key, value []byte) error
 	return it.Close()
 }
 
-// The stream of a snapshot (FORMAT.md): a header with the position, keys with their values, an empty key, and the number of keys.
+// snapshotMagic starts a state transfer stream. The position, the keys with their values, an empty
+// key and the number of keys follow (see FORMAT.md).
 var snapshotMagic = [4]byte{'R', 'M', 'S', '1'}
 
 const (
@@ -75,13 +78,14 @@ const (
 	maxValue = 1 << 20
 )
 
-// Send writes the snapshot as a stream that ReadSnapshot reads. It has no checksum: that is the transport's.
+// Send writes the view as a state transfer stream for ReadSnapshot. The stream relies on the
+// transport for checksums.
 func (n *Snapshot) Send(ctx context.Context, w io.Writer) error {
 	out := bufio.NewWriterSize(w, 256<<10)
 	le := binary.LittleEndian
 	position := encodeApplied(nil, n.at)
 	head := append(append([]byte(nil), snapshotMagic[:]...), byte(len(position)))
-	_, _ = out.Write(append(head, position...)) // a bufio.Writer remembers its error
+	_, _ = out.Write(append(head, position...)) // Flush reports any write error
 	keys := uint64(0)
 	send := func(key, value []byte) error {
 		if keys++; keys%1024 == 0 && ctx.Err() != nil {
@@ -108,7 +112,7 @@ func (n *Snapshot) Send(ctx context.Context, w io.Writer) error {
 	return out.Flush()
 }
 
-// SnapshotReader reads what Send wrote.
+// SnapshotReader decodes the state transfer stream that Snapshot.Send writes.
 type SnapshotReader struct {
 	in   *bufio.Reader
 	at   Checkpoint
@@ -117,7 +121,7 @@ type SnapshotReader struct {
 	done bool
 }
 
-// ReadSnapshot reads the header of a stream.
+// ReadSnapshot reads the header of a state transfer stream and returns a reader for its keys.
 func ReadSnapshot(r io.Reader) (*SnapshotReader, error) {
 	s := &SnapshotReader{in: bufio.NewReaderSize(r, 256<<10)}
 	head := make([]byte, 5)
@@ -138,10 +142,11 @@ func ReadSnapshot(r io.Reader) (*SnapshotReader, error) {
 	return s, nil
 }
 
-// Position is the snapshot's.
+// Position returns the log position of the transferred state.
 func (s *SnapshotReader) Position() Checkpoint { return s.at }
 
-// Next returns the next key and its value, valid until the next call, or io.EOF behind the last, when the stream is known to be whole.
+// Next returns the next key and value, which are valid until the next call. It returns io.EOF after
+// the last key, once it has verified that the stream is complete.
 func (s *SnapshotReader) Next() (key, value []byte, err error) {
 	if s.done {
 		return nil, nil, io.EOF
@@ -184,7 +189,7 @@ func (s *SnapshotReader) end() error {
 func (s *SnapshotReader) read(b []byte) error {
 	_, err := io.ReadFull(s.in, b)
 	if errors.Is(err, io.EOF) {
-		err = io.ErrUnexpectedEOF // only the end of the stream is its end
+		err = io.ErrUnexpectedEOF // io.EOF is reserved for a complete stream
 	}
 	if err != nil {
 		return fmt.Errorf("read state transfer: %w", err)
@@ -192,18 +197,19 @@ func (s *SnapshotReader) read(b []byte) error {
 	return nil
 }
 
-// ErrIncomplete: something is absent here, so that there is no digest.
+// ErrIncomplete means that no digest can be computed because blocks are absent.
 var ErrIncomplete = errors.New("replica is missing data")
 
-// Digest of the logical content: two replicas at the same index have the same, however they came there.
+// Digest is a hash of a replica's logical state. Replicas at the same index have the same digest,
+// regardless of how they reached that index.
 type Digest struct {
 	At  Checkpoint
 	Sum [sha256.Size]byte
 }
 
-// Digest computes the digest of the state at the applied index: of all replicated keys, of the first answers, and of all content as its
-// seals name it. That the arena has what the seals say is Scrub's to find out. ErrIncomplete: a block is absent, or filled and not yet
-// part of a checkpoint.
+// Digest hashes the state at the applied index: all replicated keys, the saved responses, and the
+// seals of all blocks. It does not read the arena; Scrub verifies the data against the seals.
+// Digest returns ErrIncomplete if a block is absent or was filled after the last checkpoint.
 func (s *Store) Digest(ctx context.Context) (Digest, error) {
 	n, err := s.Snapshot()
 	if err != nil {
@@ -213,7 +219,7 @@ func (s *Store) Digest(ctx context.Context) (Digest, error) {
 	return d, errors.Join(err, n.Close())
 }
 
-// Digest is Store.Digest of the snapshot.
+// Digest is like Store.Digest, for the state in this view.
 func (n *Snapshot) Digest(ctx context.Context) (Digest, error) {
 	d := Digest{At: n.at}
 	h := sha256.New()
@@ -253,7 +259,7 @@ func feed(h hash.Hash, key, value []byte) {
 	h.Write(value)
 }
 
-// feedSeals adds the seals of all blocks of a chunk.
+// feedSeals adds the seals of all blocks of a chunk to the hash.
 func feedSeals(h hash.Hash, it *pebble.Iterator, w *Want) error {
 	incomplete := func() error {
 		return errors.Join(it.Error(), fmt.Errorf("%w: blob %d is incomplete", ErrIncomplete, w.Blob))

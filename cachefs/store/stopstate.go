@@ -14,7 +14,7 @@ type stopState struct {
 	failed error
 }
 
-// fail stops the store: the first cause is returned by everything that writes from now on.
+// fail stops the store and returns its first fatal error, which all later writes also return.
 func (s *stopState) fail(err error) error {
 	s.failMu.Lock()
 	defer s.failMu.Unlock()

@@ -1,8 +1,26 @@
-// Package store is one replica's state: Pebble for metadata, a sparse file (the arena) for blobs. It applies accepted records and
-// reads; it decides nothing. Every replica of a volume runs it, whether or not its pod mounts the volume.
+// Package store holds the applied state of one replica: metadata in Pebble, and file data in a
+// sparse file. It applies accepted records and serves reads, but makes no replication decisions.
+// Every replica of a volume has a store, whether or not its pod mounts the volume.
 //
-// The package promises: after Apply, Get and ReadBlocks see the records; after Checkpoint they survive a power cut, and before
-// that whoever opens the store again replays the log from the last checkpoint. It does not keep records: the journal does.
+// After Apply, reads see the records. After Checkpoint, the records survive a power cut. Until
+// then, the caller must replay the log from the last checkpoint when it reopens the store. The
+// store does not keep records; the journal does.
+//
+// # Terms
+//
+//   - A blob is the data of one 1 MiB chunk of a file. The chunk's row is its replicated metadata
+//     entry, which names the blob and the blocks that have data.
+//   - The arena is the sparse data file. Each blob occupies one 1 MiB slot in it.
+//   - A seal is the nonce, authentication tag and checksum of one 4 KiB block.
+//   - A blob's residency is the replica-local entry that lists its slot and the blocks that are
+//     present.
+//   - An absent block has data according to the row, but this replica has not received it yet. Fill
+//     stores such blocks during a rebuild. An evicted block was removed from the arena to free
+//     space and can be fetched from the bucket. A bad block fails its checksum.
+//   - Placed data is written directly to the arena instead of passing through the journal.
+//   - A state transfer replaces a replica's metadata with that of a peer (Snapshot and Install).
+//   - A frozen state is a local point-in-time image of the store, kept until its snapshot is
+//     uploaded.
 package store
 
 import (
@@ -23,66 +41,78 @@ import (
 	"github.com/remora-storage/remora/disk"
 )
 
-// ErrDamaged is the cause of errors that mean: this replica's copy is not what was written.
+// ErrCorrupt is wrapped by all errors that mean that this replica's data differs from what was
+// written.
 var ErrCorrupt = errors.New("replica is corrupt")
 
 const (
-	// FormatVersion is that of Pebble's files here (FORMAT.md). It is no higher than what the release before this one opens, so that a volume can
-	// go back to that one: a newer Pebble does not raise it, a migration does.
+	// FormatVersion is the format of the store's Pebble files (see FORMAT.md). It must not exceed
+	// what the previous release can open, so that a downgrade remains possible. Only a migration
+	// may raise it, never a Pebble upgrade.
 	FormatVersion = pebble.FormatValueSeparation
-	// OldestFormat and NewestFormat are what Pebble opens.
+	// OldestFormat and NewestFormat bound the formats that Pebble can open.
 	OldestFormat = pebble.FormatMinSupported
 	NewestFormat = pebble.FormatNewest
 )
 
-// ErrStale is returned by ReadBlocks when a block changed between the look at its seal and the read: look again.
+// ErrStale is returned by Read if a block fails its checksum, usually because it was overwritten
+// after Locate. The caller should locate the block again and retry.
 var ErrStale = errors.New("block changed while it was read")
 
-// Config of a store.
+// Config configures a Store.
 type Config struct {
 	FS         disk.FS
-	Dir        string // the replica's directory; meta/ and arena are made in it
+	Dir        string // the replica's directory, in which meta/ and arena are created
 	Checkpoint Checkpoint
-	Keys       *seal.Keys // nil: sealing is off
-	Rand       io.Reader  // salts of sealed files; needed with Keys
-	CacheBytes int64      // of Pebble's block cache; 0 means 20 MiB
-	BlobCache  int        // blobs whose seals are in memory; 0 means 1024 (at most 14 KiB each)
-	// MemTableBytes of metadata are kept in memory before Pebble writes them by itself; 0 means 4 MiB.
+	Keys       *seal.Keys // nil disables encryption
+	Rand       io.Reader  // source of salts for encrypted files; required if Keys is set
+	CacheBytes int64      // size of Pebble's block cache; 0 means 20 MiB
+	BlobCache  int        // number of blobs to cache, each up to 14 KiB; 0 means 1024
+	// MemTableBytes is how much metadata Pebble buffers in memory before it flushes; 0 means 4 MiB.
 	MemTableBytes uint64
-	// Offline is for programs that look at a store once: Pebble does not rewrite its files in the background.
+	// Offline disables background compactions, for tools that only inspect a store.
 	Offline bool
-	// Replaceable: a peer has the state, too. Damage of the metadata that a read finds stops the store, so that somebody replaces it.
+	// Replaceable means that a peer also has the state. If a read then finds corrupt metadata, the
+	// store stops so that a state transfer can replace it.
 	Replaceable bool
-	// FailWhenFull makes a full disk stop the store with ENOSPC. By default, changes wait for space.
+	// FailWhenFull makes a full disk stop the store with ENOSPC. By default, writes wait for free
+	// space.
 	FailWhenFull bool
-	// OnFull is called when changes begin to wait for space on the disk; may be nil.
+	// OnFull is called when a write starts to wait for free disk space. It may be nil.
 	OnFull func()
 	Logger *slog.Logger
 }
 
-// Checkpoint is the position up to which the state is durable, with the acceptance state there.
+// Checkpoint is a log position up to which the state is durable, with the acceptance state at that
+// position.
 type Checkpoint struct {
 	Index      record.Index
 	Acceptance record.Acceptance
 }
 
-// Store is one replica's state.
+// Store is the applied state of one replica.
 //
-// How a record gets into it (Apply), and what makes that safe:
-//  1. The record is durable in this replica's journal: Apply's caller has synced it.
-//  2. acceptance decides whether it counts; the same state is in the batch, so it moves with the data.
-//  3. Blocks are written to their slot in the arena, over the old ones: a power cut may tear them, and replay writes them again,
-//     because the journal keeps every record since the last checkpoint.
-//  4. Mutations, seals, residency and the applied index go to Pebble in one batch, without a WAL. Pebble flushes when it likes, so
-//     after a crash it is at some index between the last checkpoint and the last applied one, and never between two records of
-//     a batch.
-//  5. Checkpoint syncs the arena, then flushes Pebble. Its caller makes the index durable, then calls Reclaim.
+// A record reaches the store in these steps:
 //
-// Replay starts at the checkpoint, not at the index that Pebble has: of a record at or below Pebble's index only the blocks are
-// written again, and only those whose seal in the store is still the record's own (the block of an older record would overwrite
-// a newer one). Slots freed at index i are given out again only after a checkpoint at or above i, and none is given out before
-// the checkpoint that ends replay: until then new blobs go behind the end of the arena. Blocks that replay writes are punched first:
-// see arena.write.
+//  1. The caller of Apply has synced the record to this replica's journal.
+//  2. record.Acceptance decides whether the record takes effect. The acceptance state is committed
+//     in the same batch as the data.
+//  3. Blocks are overwritten in place in the arena. A power cut may tear them, but the journal
+//     keeps every record since the last checkpoint, so replay can rewrite them.
+//  4. Mutations, seals, residency and the applied index go to Pebble in one batch, without a WAL.
+//     Pebble flushes at any time, so after a crash it is at some batch boundary between the last
+//     checkpoint and the last applied index.
+//  5. Checkpoint syncs the arena and then flushes Pebble. The caller makes the index durable and
+//     then calls Reclaim.
+//
+// Replay starts at the checkpoint, not at Pebble's index. For a record at or below Pebble's index,
+// replay rewrites only the blocks whose stored seal still matches the record, because an older
+// record must not overwrite newer data. A slot freed at index i is reused only after a checkpoint
+// at or above i. No slot is reused before the checkpoint that ends replay; until then, new blobs
+// extend the arena. Replay punches blocks before it writes them (see arena.write).
+//
+// The lock order is applyMu, blobs.mu, arena.mu. frozen.mu is also taken after applyMu and before
+// arena.mu.
 type Store struct {
 	*stopState // shared with db
 
@@ -112,7 +142,8 @@ var responsesKey = []byte{meta.LocalPrefix, 1}
 var incompleteKey = []byte{meta.LocalPrefix, 2}
 var installingKey = []byte{meta.LocalPrefix, 3}
 
-// Open opens or makes the store in cfg.Dir. The caller then applies the log from cfg.Checkpoint on, and calls EndReplay.
+// Open opens or creates the store in cfg.Dir. The caller must then replay the log from
+// cfg.Checkpoint and call EndReplay.
 func Open(cfg Config) (*Store, error) {
 	db, err := openMeta(cfg)
 	if err != nil {
@@ -122,7 +153,7 @@ func Open(cfg Config) (*Store, error) {
 	if err := s.load(); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
-	s.db.metrics() // so that there are some, should the disk be full
+	s.db.metrics() // take a first sample, in case the disk fills up
 	if !cfg.FailWhenFull {
 		s.db.disk.open()
 	}
@@ -134,7 +165,7 @@ func newStore(db *metaDB) *Store {
 	return &Store{stopState: db.stopState, cfg: db.cfg, db: db, blobs: newBlobCache(db)}
 }
 
-// load reads the position of the store and finds which slots are taken.
+// load reads the store's position and local state, and opens the arena.
 func (s *Store) load() error {
 	s.position = s.cfg.Checkpoint
 	if err := s.loadMarks(); err != nil {
@@ -152,7 +183,7 @@ func (s *Store) load() error {
 	if s.opened < s.cfg.Checkpoint.Index {
 		return fmt.Errorf("%w: metadata is at index %d, behind the checkpoint at %d", ErrCorrupt, s.opened, s.cfg.Checkpoint.Index)
 	}
-	// Replay decides again, from the checkpoint on, what was accepted.
+	// Replay recomputes the acceptance state, starting at the checkpoint.
 	s.position = s.cfg.Checkpoint
 	if b, ok, err = s.Get(responsesKey); err != nil {
 		return err
@@ -177,11 +208,11 @@ func (s *Store) load() error {
 	if err := s.loadFrozen(); err != nil {
 		return err
 	}
-	// The names of meta/ and arena must survive what is in them.
+	// The directory entries of meta/ and arena must be as durable as their contents.
 	return disk.SyncDir(s.cfg.FS, s.cfg.Dir)
 }
 
-// loadMarks reads what Install left.
+// loadMarks reads the "installing" and "incomplete" markers that Install writes.
 func (s *Store) loadMarks() error {
 	_, installing, err := s.Get(installingKey)
 	if err != nil {
@@ -195,17 +226,18 @@ func (s *Store) loadMarks() error {
 	return err
 }
 
-// Position is the last applied record, and the acceptance state there.
+// Position returns the last applied index and the acceptance state at that index.
 func (s *Store) Position() Checkpoint {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
 	return s.position
 }
 
-// Batches counts the calls of Apply. Unlike Position, it does not wait for one that waits for room.
+// Batches returns the number of calls to Apply. Unlike Position, it does not block while Apply
+// waits for free space.
 func (s *Store) Batches() int64 { return s.batches.Load() }
 
-// Dir is the replica's directory.
+// Dir returns the replica's directory.
 func (s *Store) Dir() string { return s.cfg.Dir }
 
 // Get returns a copy of the value of key.
@@ -213,19 +245,19 @@ func (s *Store) Get(key []byte) ([]byte, bool, error) {
 	return s.db.get(key)
 }
 
-// Scan calls visit for the keys in [lower, upper), in order, until it returns an error. Key and value are valid only until visit
-// returns.
+// Scan calls visit for each key in [lower, upper), in order, until visit returns an error. The key
+// and value are valid only until visit returns.
 func (s *Store) Scan(lower, upper []byte, visit func(key, value []byte) error) error {
 	return s.db.scan(lower, upper, visit)
 }
 
-// MayBeReplaced says that from now on a peer has the state, too (Config.Replaceable).
+// MayBeReplaced records that a peer now also has the state (see Config.Replaceable).
 func (s *Store) MayBeReplaced() { s.db.replaceable.Store(true) }
 
-// Stopped tells that the store has stopped after an error: what writes to it is told why.
+// Stopped reports whether the store has stopped after an error. Writes then return that error.
 func (s *Store) Stopped() bool { return s.failure() != nil }
 
-// Close gives the files back. It makes nothing durable: Checkpoint does.
+// Close closes the store's files. It does not make changes durable; use Checkpoint for that.
 func (s *Store) Close() error {
 	s.db.beginClose()
 	err := errors.Join(s.frozen.close(), s.db.close())

@@ -14,17 +14,17 @@ import (
 	"github.com/remora-storage/remora/disk"
 )
 
-// undo is an entry of an undo log (FORMAT.md).
+// undo is an entry in an undo log (see FORMAT.md).
 type undo struct {
 	kind  uint16
-	block uint32 // of undoSlot: how many it has
-	slot  uint32 // of undoEvicted: how many blocks
+	block uint32 // block number; for undoSlot, the number of blocks in the slot
+	slot  uint32 // slot number; for undoEvicted, the number of blocks
 	blob  record.BlobID
 }
 
-// Kinds of entries; the numbers reach the disk.
+// Kinds of undo entries. The values are stored on disk.
 const (
-	undoBlock   = 1 // a block was overwritten or punched, and its content follows
+	undoBlock   = 1 // a block was overwritten or punched; its old data follows
 	undoEvicted = 2 // blocks were overwritten, punched or freed while they were evicted
 	undoSlot    = 3 // a blob was freed
 )
@@ -38,33 +38,35 @@ const (
 	undoMagic    = "RMU1"
 	undoHeadSize = 16
 	undoSize     = 16
-	maxUndos     = 1023 // in a batch
-	// maxUndoBytes bounds a log, because its index takes 4 bytes of memory for each block.
+	maxUndos     = 1023 // maximum number of entries per batch
+	// maxUndoBytes limits the size of an undo log, because its index needs 4 bytes of memory per
+	// block.
 	maxUndoBytes = 32 << 30
 )
 
-// undoLog is a file of batches, each synced before the next. It has one writer.
+// undoLog is a file that preserves the overwritten blocks of a frozen state. It consists of
+// batches, each of which is synced before the next is written. It supports a single writer.
 type undoLog struct {
 	fileBytes, slotBytes atomic.Int64
 
 	end int64
 	buf []byte
 
-	using sync.RWMutex // held for reading over I/O
-	file  disk.File    // nil: closed
+	using sync.RWMutex // held for reading during I/O, to exclude close
+	file  disk.File    // nil once closed
 
-	mu    sync.Mutex // below all others
+	mu    sync.Mutex // last in the lock order
 	blobs map[record.BlobID]changedBlocks
 	slots map[uint32]record.BlobID
 }
 
-// undone is which blocks of a blob have changed since the state was frozen.
+// changedBlocks lists the blocks of a blob that have changed since the state was frozen.
 type changedBlocks struct {
 	blocks meta.Bitmap
-	places []uint32 // page of the file << 8 | block
+	places []uint32 // one per preserved block: page in the undo file << 8 | block number
 }
 
-// evicted are those without content.
+// evicted returns the changed blocks whose old data was not preserved because it had been evicted.
 func (u changedBlocks) evicted() meta.Bitmap {
 	for _, place := range u.places {
 		u.blocks.Clear(place & 0xff)
@@ -76,13 +78,13 @@ func newUndoLog() *undoLog {
 	return &undoLog{blobs: map[record.BlobID]changedBlocks{}, slots: map[uint32]record.BlobID{}}
 }
 
-// undoBatch is the head of a batch.
+// undoBatch is the header of a batch in an undo log.
 type undoBatch struct {
 	undos []undo
-	sum   uint32 // of the content
+	sum   uint32 // checksum of the batch's block data
 }
 
-// undoHeadBytes is the length of the head of so many entries: whole pages.
+// undoHeadBytes returns the size of a batch header with n entries, rounded up to whole pages.
 func undoHeadBytes(n int) int {
 	return (undoHeadSize + n*undoSize + record.BlockSize - 1) / record.BlockSize * record.BlockSize
 }
@@ -97,7 +99,7 @@ func (b *undoBatch) size() int {
 	return size
 }
 
-// put fills head, which has undoHeadBytes.
+// put encodes the batch header into head, whose length must be undoHeadBytes.
 func (b *undoBatch) put(head []byte) {
 	le := binary.LittleEndian
 	clear(head)
@@ -110,7 +112,7 @@ func (b *undoBatch) put(head []byte) {
 	le.PutUint32(head[4:], record.Checksum(to[8:]))
 }
 
-// decodeUndoBatch returns nil for what is none.
+// decodeUndoBatch decodes a batch header. It returns nil if the header is invalid.
 func decodeUndoBatch(head []byte) *undoBatch {
 	le := binary.LittleEndian
 	if len(head) < undoHeadSize || string(head[:4]) != undoMagic {
@@ -131,8 +133,8 @@ func decodeUndoBatch(head []byte) *undoBatch {
 	return b
 }
 
-// open makes the file, or reads its heads. Only the last batch can be torn, and then nothing was overwritten
-// on the strength of it.
+// open creates the undo file, or indexes the batch headers of an existing one. Only the last batch
+// can be torn. In that case its sync never completed, so none of its blocks was overwritten.
 func (l *undoLog) open(on disk.FS, path string) (err error) {
 	file, err := on.OpenReadWrite(path, disk.Category)
 	if err != nil {
@@ -157,7 +159,8 @@ func (l *undoLog) open(on disk.FS, path string) (err error) {
 	}
 }
 
-// adopt takes the last batch if it is whole. Its writer may have died before the sync.
+// adopt indexes the last batch if it is intact, and syncs it, because its writer may have crashed
+// before doing so.
 func (l *undoLog) adopt(last *undoBatch) error {
 	if last == nil {
 		return nil
@@ -174,7 +177,7 @@ func (l *undoLog) adopt(last *undoBatch) error {
 	return l.file.SyncData()
 }
 
-// index takes in the batch at the end.
+// index adds the batch at offset l.end to the in-memory index and advances l.end.
 func (l *undoLog) index(b *undoBatch) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -182,7 +185,7 @@ func (l *undoLog) index(b *undoBatch) {
 	l.end += int64(undoHeadBytes(len(b.undos)))
 	for _, u := range b.undos {
 		if u.kind == undoSlot {
-			if l.slots[u.slot] == 0 { // replay frees it again
+			if l.slots[u.slot] == 0 { // count each slot once, as replay may free it again
 				l.slotBytes.Add(int64(u.block) * record.BlockSize)
 			}
 			l.slots[u.slot] = u.blob
@@ -200,7 +203,8 @@ func (l *undoLog) index(b *undoBatch) {
 	}
 }
 
-// append writes up to maxUndos entries with their blocks, as the arena has them, and syncs.
+// append writes a batch of up to maxUndos entries, with the current arena data of their blocks, and
+// syncs it.
 func (l *undoLog) append(undos []undo, arena disk.File) error {
 	l.using.RLock()
 	defer l.using.RUnlock()
@@ -227,7 +231,8 @@ func (l *undoLog) append(undos []undo, arena disk.File) error {
 	return nil
 }
 
-// readUndone reads neighbours at once, and has the disk look for all of them side by side.
+// readOldBlocks reads the blocks of undo entries from the arena. It merges adjacent blocks, and
+// prefetches all ranges so that the disk can read them in parallel.
 func readOldBlocks(dst []byte, undos []undo, arena disk.File) error {
 	type run struct{ at, bytes int64 }
 	var runs []run
@@ -241,7 +246,7 @@ func readOldBlocks(dst []byte, undos []undo, arena disk.File) error {
 		runs[len(runs)-1].bytes += record.BlockSize
 	}
 	for _, r := range runs {
-		_ = arena.Prefetch(r.at, r.bytes) // a hint
+		_ = arena.Prefetch(r.at, r.bytes) // only a hint, so errors do not matter
 	}
 	for _, r := range runs {
 		if n, err := arena.ReadAt(dst[:r.bytes], r.at); int64(n) < r.bytes {
@@ -258,14 +263,15 @@ func (l *undoLog) of(id record.BlobID) changedBlocks {
 	return l.blobs[id]
 }
 
-// blobIn is the freed blob that a slot is kept for, or 0.
+// blobIn returns the freed blob for which a slot is kept, or 0 if there is none.
 func (l *undoLog) blobIn(slot uint32) record.BlobID {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.slots[slot]
 }
 
-// read reads the blocks of a blob for which dst has memory, and returns those, and all that have changed.
+// read reads the preserved blocks of a blob for which dst has a buffer. It returns the blocks that
+// it read, and all blocks that have changed since the freeze.
 func (l *undoLog) read(id record.BlobID, dst *[record.ChunkBlocks][]byte) (read, changed meta.Bitmap) {
 	l.using.RLock()
 	defer l.using.RUnlock()

@@ -1,4 +1,4 @@
-// Package failstop gives up a disk after its first failed sync.
+// Package failstop marks a disk as failed after its first failed sync.
 package failstop
 
 import (
@@ -12,15 +12,15 @@ import (
 	"github.com/remora-storage/remora/disk"
 )
 
-// FS is a file system on which a failed sync is the last one that matters: every sync that ends after it
-// fails too, whichever file it is of. A disk that could not flush its cache may have lost anything that was
-// in it, of any file, and the kernel calls those pages clean: the next sync of another file succeeds and
-// proves nothing. So neither a checkpoint nor an acknowledgement may come out of one.
+// FS is a file system on which one failed sync makes every later sync fail, for all files. A disk
+// that could not flush its cache may have lost cached data of any file, while the kernel considers
+// those pages clean. A later sync of another file would succeed without proving anything, so no
+// checkpoint or acknowledgment may rely on it.
 type FS struct {
 	disk.FS
 	mu       sync.Mutex
-	ended    *sync.Cond // a sync has ended
-	began    uint64     // syncs so far
+	ended    *sync.Cond // signaled when a sync finishes
+	began    uint64     // number of syncs started
 	inFlight map[uint64]bool
 	failed   error
 }
@@ -32,10 +32,11 @@ func New(fs disk.FS) *FS {
 	return s
 }
 
-// retryPause is how long Pebble, which tries a flush again for ever and at once, is kept from it.
+// retryPause delays Create after a failure, because Pebble retries a failed flush immediately and
+// forever.
 const retryPause = 100 * time.Millisecond
 
-// sync runs one sync, and returns the first failure of any.
+// sync runs one sync call. It returns an error if this or any earlier sync has failed.
 func (s *FS) sync(name string, sync func() error) error {
 	s.mu.Lock()
 	if s.failed != nil {
@@ -52,14 +53,16 @@ func (s *FS) sync(name string, sync func() error) error {
 	delete(s.inFlight, n)
 	s.ended.Broadcast()
 	if err != nil && s.failed == nil {
-		s.failed = fmt.Errorf("disk is marked as failed after a failed sync of %s: %s", name, err.Error()) // what it was concerns that file only
+		// Do not wrap err: its type, such as ENOSPC, applies only to this file.
+		s.failed = fmt.Errorf("disk is marked as failed after a failed sync of %s: %s", name, err.Error())
 		return err
 	}
 	return s.failed
 }
 
-// Settle waits for the syncs that have begun, and returns the first failure of any: one that has failed and
-// was not noticed yet may have cost what a later one seemed to make durable.
+// Settle waits for all syncs in progress and returns the first failure of any sync. A concurrent
+// sync whose failure has not been noticed yet may have lost data that a later sync appeared to make
+// durable.
 func (s *FS) Settle() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -69,7 +72,7 @@ func (s *FS) Settle() error {
 	return s.failed
 }
 
-// older tells whether a sync up to the nth is still running. s.mu is held.
+// older reports whether any of the first n syncs is still running. s.mu must be held.
 func (s *FS) older(n uint64) bool {
 	for k := range s.inFlight {
 		if k <= n {
@@ -79,7 +82,7 @@ func (s *FS) older(n uint64) bool {
 	return false
 }
 
-// Failure is why the disk was given up; nil while it is not.
+// Failure returns the reason why the disk was marked as failed, or nil.
 func (s *FS) Failure() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -93,7 +96,7 @@ func (s *FS) wrap(name string, f disk.File, err error) (disk.File, error) {
 	return &file{File: f, fs: s, name: name}, nil
 }
 
-// Create makes nothing new after a failure.
+// Create creates a file. After a failed sync, it returns an error instead.
 func (s *FS) Create(name string, c vfs.DiskWriteCategory) (disk.File, error) {
 	if err := s.Failure(); err != nil {
 		time.Sleep(retryPause)
@@ -129,7 +132,8 @@ type file struct {
 func (f *file) Sync() error     { return f.fs.sync(f.name, f.File.Sync) }
 func (f *file) SyncData() error { return f.fs.sync(f.name, f.File.SyncData) }
 
-// SyncTo begins to write pages back; where it does more, it says so.
+// SyncTo starts writeback of the first n bytes, and reports whether it performed a full sync. A
+// failure counts as a failed sync.
 func (f *file) SyncTo(n int64) (full bool, err error) {
 	err = f.fs.sync(f.name, func() (err error) {
 		full, err = f.File.SyncTo(n)
@@ -138,7 +142,7 @@ func (f *file) SyncTo(n int64) (full bool, err error) {
 	return full, err
 }
 
-// Unwrap is for disk.Medium.
+// Unwrap returns the underlying file, for disk.Medium.
 func (f *file) Unwrap() disk.File { return f.File }
 
 func (f *file) PunchHole(off, n int64) error { return disk.PunchHole(f.File, off, n) }

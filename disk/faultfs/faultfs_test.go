@@ -40,7 +40,8 @@ func content(t testing.TB, fs *FS, name string) []byte {
 
 func full(b byte, n int) []byte { return bytes.Repeat([]byte{b}, n) }
 
-// TestCuts: what was synced stays, what was not is old or new by sector, and names are apart from content.
+// TestCuts checks that synced data survives a crash, that each unsynced sector is either old or
+// new, and that directory entries persist independently of file data.
 func TestCuts(t *testing.T) {
 	mixed := 0
 	for seed := range uint64(50) {
@@ -111,7 +112,8 @@ func TestTornLast(t *testing.T) {
 	require.Greater(t, len(lengths), 30)
 }
 
-// TestFailedSync: after a failed sync the next one succeeds, and the data is gone with the cache.
+// TestFailedSync checks that the sync after a failed sync succeeds, and that the unwritten data is
+// lost in a power cut.
 func TestFailedSync(t *testing.T) {
 	fs, rng := newFS(1)
 	f := create(t, fs, "d", full('a', 50*pageSize))
@@ -176,7 +178,7 @@ func TestPartAndPretend(t *testing.T) {
 	require.Less(t, len(content(t, fs.Image(rng, LoseAll, nil), "d")), 5000)
 }
 
-// TestPebble: a real user of the seam, crashed at every sync; what was synced is there.
+// TestPebble crashes Pebble at many sync points and checks that all synced keys survive.
 func TestPebble(t *testing.T) {
 	fs, rng := newFS(1)
 	options := func(fs vfs.FS) *pebble.Options {

@@ -24,7 +24,7 @@ type file struct {
 	closed   bool
 }
 
-// undo is what a write replaced.
+// undo records the pages that a write replaced, so that a crash image can tear the write.
 type undo struct {
 	n        *node
 	off      int64
@@ -75,7 +75,7 @@ func (f *file) ReadAt(p []byte, off int64) (int, error) {
 	})
 }
 
-// read reads pages of a file; nil is a hole.
+// read copies file data from the pages that page returns. A nil page is a hole.
 func (n *node) read(p []byte, off int64, page func(i int) *page) (int, error) {
 	if off >= n.size {
 		return 0, io.EOF
@@ -122,7 +122,7 @@ func (f *file) WriteAt(p []byte, off int64) (int, error) {
 	return done, err
 }
 
-// grows tells whether a write needs pages that the file has not got.
+// grows reports whether a write would allocate new pages.
 func (n *node) grows(off int64, length int) bool {
 	for i := off / pageSize; i*pageSize < off+int64(length); i++ {
 		if int(i) >= len(n.now) || n.now[i] == nil {
@@ -132,7 +132,8 @@ func (n *node) grows(off int64, length int) bool {
 	return false
 }
 
-// write writes as much as there is space for. f.mu must be held.
+// write writes as much of p as fits on the disk, and returns the number of bytes written. f.mu must
+// be held.
 func (f *FS) write(n *node, p []byte, off int64, op *Op) int {
 	u := &undo{n: n, off: off, first: int(off / pageSize), size: n.size}
 	done := 0
@@ -170,14 +171,15 @@ func (f *FS) write(n *node, p []byte, off int64, op *Op) int {
 	return done
 }
 
-// writeBack sometimes writes a dirty page before it changes again: a disk may have any version of it.
+// writeBack randomly persists a dirty page before the page is modified again, because a real disk
+// may hold any intermediate version.
 func (f *FS) writeBack(n *node, i int) {
 	if n.dirty[i] && f.rng.IntN(8) == 0 {
 		n.writeOut(i)
 	}
 }
 
-// writeOut makes a page durable as it is now.
+// writeOut makes the current contents of page i durable.
 func (n *node) writeOut(i int) {
 	if i >= len(n.disk) {
 		n.disk = append(n.disk, make([]*page, i+1-len(n.disk))...)
@@ -191,7 +193,7 @@ func (n *node) writeOut(i int) {
 	delete(n.dirty, i)
 }
 
-// PunchHole gives whole pages back and zeroes the ends.
+// PunchHole frees the whole pages in a range. It returns an error if the range is not page-aligned.
 func (f *file) PunchHole(off, length int64) error {
 	return f.fs.do(Op{Kind: Punch, Path: f.name, Off: off, Len: int(length)}, func(*Op) error {
 		first, last := (off+pageSize-1)/pageSize, min((off+length)/pageSize, int64(len(f.n.now)))
@@ -209,8 +211,9 @@ func (f *file) PunchHole(off, length int64) error {
 	})
 }
 
-// ReadMedium reads what the disk has, for disk.Medium: also where a failed sync has not written what memory holds. Of a dirty page, which such a read
-// writes first, it is the same.
+// ReadMedium simulates a direct read for disk.Medium. It returns the on-disk data, which differs
+// from the cached data after a failed sync. For a dirty page it returns the cached data, because a
+// direct read writes such pages back first.
 func (f *file) ReadMedium(p []byte, off int64) (int, error) {
 	if err := f.fs.before(&Op{Kind: Read, Path: f.name, Off: off, Len: len(p)}); err != nil {
 		return 0, err
@@ -236,7 +239,7 @@ func (f *file) Sync() error { return f.sync() }
 
 func (f *file) SyncData() error { return f.sync() }
 
-// SyncTo promises nothing, as vfs allows.
+// SyncTo does nothing, which the vfs interface allows.
 func (f *file) SyncTo(int64) (bool, error) { return false, nil }
 
 func (f *file) sync() error {
@@ -259,7 +262,8 @@ func (f *file) sync() error {
 	})
 }
 
-// syncFailed writes some of the dirty pages and forgets that the others are not written. f.mu must be held.
+// syncFailed simulates a failed sync: it persists a random subset of the dirty pages and marks all
+// of them as clean. f.mu must be held.
 func (f *FS) syncFailed(n *node) {
 	if n.isDir() {
 		return
@@ -286,7 +290,7 @@ func (f *file) Prefetch(int64, int64) error { return nil }
 
 func (f *file) Fd() uintptr { return vfs.InvalidFd }
 
-// info is a FileInfo.
+// info implements vfs.FileInfo.
 type info struct {
 	name string
 	size int64

@@ -1,11 +1,17 @@
-// Package faultfs is a disk in memory that fails as real ones do. It knows what was synced and what was not, per 512-byte sector and
-// per name, so an Image of it can be what a power cut, or the death of the process, would have left at that very moment; its calls can
-// be counted, refused with any error, torn, or answered without being done; it can be full; and its bits can rot.
+// Package faultfs is an in-memory disk that fails like a real one. It tracks which 512-byte sectors
+// and directory entries have been synced, so Image can produce the state that a power cut or a
+// process crash would leave at any point. Tests can also count calls, fail them with any error,
+// tear writes, skip calls while reporting success, fill the disk and flip bits.
 //
-// It promises nearly the worst that POSIX allows: nothing is durable before a sync of its file (content, size) or directory (names),
-// what is not synced reaches the disk in any order or not at all (but changes of the names in one directory keep their order, as on
-// every file system with a journal: Pebble's markers need that), and what a failed sync did not write is forgotten: the pages read as
-// written, a later sync succeeds, and a power cut shows that they are not there.
+// It gives nearly the weakest guarantees that POSIX allows:
+//
+//   - File data and size are durable only after a sync of the file, and directory entries only
+//     after a sync of the directory.
+//   - Unsynced changes reach the disk in any order, or not at all. The exception is that changes
+//     within one directory keep their order, as on every journaling file system. Pebble's marker
+//     files depend on that.
+//   - Pages that a failed sync did not write are marked as clean. They still read as written and a
+//     later sync succeeds, but a power cut loses them.
 package faultfs
 
 import (
@@ -22,40 +28,41 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// FS is a disk in memory. The zero value is not one: New makes it.
+// FS is an in-memory disk. The zero value is not usable; call New.
 type FS struct {
 	hooks atomic.Pointer[Hooks]
 	calls atomic.Int64
 	syncs atomic.Int64
 
-	copies atomic.Bool // see CopyOnWrite
+	copies atomic.Bool // set by CopyOnWrite
 
 	mu    sync.RWMutex
-	rng   *rand.Rand // what the disk writes back by itself, and what a failed sync wrote
+	rng   *rand.Rand // selects the pages that background writeback or a failed sync persists
 	root  *node
-	last  *undo // the newest write
-	names int64 // changes of names so far
-	used  int64 // pages
-	limit int64 // pages; 0 means none
+	last  *undo // the most recent write
+	names int64 // number of directory changes so far
+	used  int64 // allocated pages
+	limit int64 // capacity in pages; 0 means unlimited
 	locks map[string]bool
 }
 
-// New makes an empty disk.
+// New returns an empty disk.
 func New(rng *rand.Rand) *FS {
 	return &FS{root: newDir(), rng: rng, locks: map[string]bool{}}
 }
 
-// node is a file or a directory: as it is, and as the disk has it.
+// node is a file or directory, with both its cached and its durable state.
 type node struct {
 	links, refs int
 
-	// Of a file. Pages are never changed, only replaced, so images share them.
+	// now and disk hold a file's cached and durable pages. Pages are immutable, so images can share
+	// them.
 	now, disk        []*page
 	size, diskSize   int64
 	dirty            map[int]bool // pages that a sync would write
 	sizeDirty        bool
-	names, diskNames map[string]*node // of a directory; nil: a file
-	pending          []nameChange     // of a directory, since its last sync
+	names, diskNames map[string]*node // cached and durable directory entries; nil for a file
+	pending          []nameChange     // directory changes since the last sync
 }
 
 type page [pageSize]byte
@@ -65,12 +72,12 @@ const (
 	sectorSize = 512
 )
 
-// nameChange is one change of the names of a directory.
+// nameChange is one change to the entries of a directory.
 type nameChange struct {
-	at   int64 // among all of the disk
+	at   int64 // sequence number among all directory changes on the disk
 	name string
-	to   *node  // nil: removed
-	from string // the old name, in the same directory, of a rename
+	to   *node  // nil if the name was removed
+	from string // the old name, for a rename within the directory
 }
 
 func newDir() *node { return &node{names: map[string]*node{}, diskNames: map[string]*node{}} }
@@ -81,7 +88,7 @@ func (n *node) isDir() bool { return n.names != nil }
 
 func clean(name string) string { return strings.Trim(path.Clean("/"+name), "/") }
 
-// find returns the node of a path, or nil. f.mu must be held.
+// find returns the node at a path, or nil. f.mu must be held.
 func (f *FS) find(name string) *node {
 	n := f.root
 	for _, part := range strings.Split(clean(name), "/") {
@@ -95,7 +102,7 @@ func (f *FS) find(name string) *node {
 	return n
 }
 
-// parent returns the directory of a path and the last part of it. f.mu must be held.
+// parent returns the parent directory and the last element of a path. f.mu must be held.
 func (f *FS) parent(name string) (*node, string, error) {
 	dir, base := path.Split(clean(name))
 	n := f.find(dir)
@@ -107,7 +114,7 @@ func (f *FS) parent(name string) (*node, string, error) {
 
 func pathError(op, name string, err error) error { return &os.PathError{Op: op, Path: name, Err: err} }
 
-// put changes a name. f.mu must be held.
+// put changes a directory entry, and records the change as not yet synced. f.mu must be held.
 func (f *FS) put(dir *node, name string, to *node, from string) {
 	f.names++
 	dir.pending = append(dir.pending, nameChange{at: f.names, name: name, to: to, from: from})
@@ -125,7 +132,7 @@ func change(names map[string]*node, c nameChange) {
 	}
 }
 
-// unlink takes one name away from what a name change is about to replace. f.mu must be held.
+// unlink decrements the link count of a node whose name was removed or replaced. f.mu must be held.
 func (f *FS) unlink(n *node) {
 	if n == nil {
 		return
@@ -140,7 +147,7 @@ func (f *FS) free(n *node) {
 	}
 	f.used -= n.pages()
 	n.now, n.size, n.sizeDirty = nil, 0, false
-	clear(n.dirty) // the disk has what was synced, until the removal of the name is
+	clear(n.dirty) // the synced pages stay on disk until the removal is synced
 }
 
 func (n *node) pages() (k int64) {
@@ -152,7 +159,7 @@ func (n *node) pages() (k int64) {
 	return k
 }
 
-// Create makes an empty file, in place of any that has the name.
+// Create creates an empty file, replacing any existing file with that name.
 func (f *FS) Create(name string, _ vfs.DiskWriteCategory) (vfs.File, error) {
 	var file *file
 	err := f.do(Op{Kind: Create, Path: name, Grows: true}, func(*Op) error {
@@ -204,7 +211,7 @@ func (f *FS) Open(name string, _ ...vfs.OpenOption) (vfs.File, error) {
 	return asFile(f.openExisting(name, false))
 }
 
-// OpenReadWrite opens a file, and makes it if it is not there.
+// OpenReadWrite opens a file for reading and writing, and creates it if necessary.
 func (f *FS) OpenReadWrite(name string, c vfs.DiskWriteCategory, _ ...vfs.OpenOption) (vfs.File, error) {
 	file, err := f.openExisting(name, true)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -213,10 +220,10 @@ func (f *FS) OpenReadWrite(name string, c vfs.DiskWriteCategory, _ ...vfs.OpenOp
 	return asFile(file, err)
 }
 
-// OpenDir opens a directory to sync it.
+// OpenDir opens a directory so that it can be synced.
 func (f *FS) OpenDir(name string) (vfs.File, error) { return asFile(f.openExisting(name, false)) }
 
-// MkdirAll makes a directory and those above it.
+// MkdirAll creates a directory and any missing parents.
 func (f *FS) MkdirAll(name string, _ os.FileMode) error {
 	return f.do(Op{Kind: Mkdir, Path: name, Grows: true}, func(*Op) error {
 		n := f.root

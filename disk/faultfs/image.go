@@ -7,18 +7,21 @@ import (
 	"slices"
 )
 
-// Cut is how a disk is left.
+// Cut is a kind of crash that Image simulates.
 type Cut uint8
 
-// The ways to be left. All but the first two are power cuts, which leave what was synced and of the rest:
+// The first two kinds are process crashes. The others are power cuts, which keep all synced changes
+// and differ in which unsynced changes survive.
 const (
-	Killed        Cut = iota // the process died: everything is there, and what was not synced still is not
-	KilledWriting            // the process died inside a write, of which a part was done
-	LoseAll                  // nothing
-	KeepAll                  // everything
-	TornLast                 // everything but the last write, of which a part
-	SomeSectors              // any sectors, and of each directory a first part of the changes of its names
-	SomeBlocks               // any blocks of 4 KiB, and a first part of all changes of names, as a journaling file system does
+	Killed        Cut = iota // all changes remain, and unsynced changes stay unsynced
+	KilledWriting            // like Killed, but the process dies partway through a write
+	LoseAll                  // no unsynced change survives
+	KeepAll                  // all unsynced changes survive
+	TornLast                 // all unsynced changes survive, but the last write is torn
+	SomeSectors              // random sectors survive, and a prefix of each directory's changes
+	// With SomeBlocks, random 4 KiB blocks survive, and a prefix of all directory changes, as on a
+	// journaling file system.
+	SomeBlocks
 	Cuts
 )
 
@@ -26,10 +29,11 @@ var cutNames = [Cuts]string{"killed", "killed-writing", "lose-all", "keep-all", 
 
 func (c Cut) String() string { return cutNames[c] }
 
-// Power tells whether the cut is a power cut.
+// Power reports whether the cut is a power cut.
 func (c Cut) Power() bool { return c > KilledWriting }
 
-// Image is another disk with what a crash at this moment leaves of this one. op is the call that KilledWriting tears.
+// Image returns a new disk with the state that a crash at this point would leave. op is the write
+// that KilledWriting tears.
 func (f *FS) Image(rng *rand.Rand, cut Cut, op *Op) *FS {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -50,7 +54,7 @@ func (f *FS) Image(rng *rand.Rand, cut Cut, op *Op) *FS {
 	return img
 }
 
-// count finds the links and the pages of what has a name.
+// count recomputes the link counts and the used pages of everything below dir.
 func (f *FS) count(dir *node) {
 	for _, n := range dir.names {
 		if n.links++; n.isDir() {
@@ -61,15 +65,15 @@ func (f *FS) count(dir *node) {
 	}
 }
 
-// copier makes an image.
+// copier builds a crash image.
 type copier struct {
 	fs    *FS
 	rng   *rand.Rand
 	cut   Cut
-	keep  int   // percent
-	until int64 // changes of names
+	keep  int   // percentage of unsynced sectors or blocks that survive
+	until int64 // the last directory change that survives with SomeBlocks
 	tear  *undo
-	torn  int64 // where the write ends
+	torn  int64 // file offset at which the torn write ends
 	done  map[*node]*node
 }
 
@@ -106,7 +110,7 @@ func (c *copier) fill(to, from map[string]*node) {
 	}
 }
 
-// names are those of a directory after a power cut.
+// names returns the entries that a directory has after a power cut.
 func (c *copier) names(n *node) map[string]*node {
 	names := maps.Clone(n.diskNames)
 	first := n.pending
@@ -161,7 +165,7 @@ func (n *node) pageAt(i int) *page {
 	return nil
 }
 
-// some takes a random part of what is dirty.
+// some copies a random subset of a file's dirty sectors or blocks into the image.
 func (c *copier) some(n, to *node) {
 	atom := sectorSize
 	if c.cut == SomeBlocks {
@@ -180,7 +184,7 @@ func (c *copier) some(n, to *node) {
 	}
 }
 
-// put copies [from, to) of a page; a page that is nil is a hole.
+// put copies the bytes [from, to) of page p into page i of n. A nil page is a hole.
 func (c *copier) put(n *node, i int, p *page, from, to int) {
 	if i >= len(n.now) {
 		n.now = append(n.now, make([]*page, i+1-len(n.now))...)
@@ -200,7 +204,7 @@ func (c *copier) put(n *node, i int, p *page, from, to int) {
 	n.now[i] = fresh
 }
 
-// undo takes the end of the torn write back, where nothing has changed or synced it since.
+// undo reverts the end of the torn write, in the pages that have not been modified or synced since.
 func (c *copier) undo(n, to *node) {
 	u := c.tear
 	if u == nil || u.n != n {
@@ -225,7 +229,7 @@ func (c *copier) undo(n, to *node) {
 	}
 }
 
-// String tells what was not synced.
+// String lists all files with their unsynced state, for debugging.
 func (f *FS) String() string {
 	f.mu.RLock()
 	defer f.mu.RUnlock()

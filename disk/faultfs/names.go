@@ -14,7 +14,7 @@ import (
 	"github.com/remora-storage/remora/disk"
 )
 
-// Link gives a file a second name.
+// Link creates a hard link.
 func (f *FS) Link(from, to string) error {
 	return f.do(Op{Kind: Rename, Path: to, Grows: true}, func(*Op) error {
 		n := f.find(from)
@@ -48,7 +48,7 @@ func (f *FS) Remove(name string) error {
 	})
 }
 
-// RemoveAll removes what is there.
+// RemoveAll removes a path and everything below it. A missing path is not an error.
 func (f *FS) RemoveAll(name string) error {
 	f.mu.RLock()
 	n := f.find(name)
@@ -68,7 +68,7 @@ func (f *FS) RemoveAll(name string) error {
 	return f.Remove(name)
 }
 
-// Rename renames, over what has the new name.
+// Rename renames a file or directory, replacing the destination if it exists.
 func (f *FS) Rename(from, to string) error {
 	return f.do(Op{Kind: Rename, Path: to, Grows: f.copies.Load()}, func(op *Op) error {
 		if op.Grows && f.limit > 0 && f.used >= f.limit {
@@ -102,7 +102,7 @@ func (f *FS) ReuseForWrite(from, to string, _ vfs.DiskWriteCategory) (vfs.File, 
 	return asFile(f.openExisting(to, true))
 }
 
-// Lock keeps others out. The lock is gone in an image.
+// Lock takes an exclusive lock on a file. Crash images do not inherit locks.
 func (f *FS) Lock(name string) (io.Closer, error) {
 	f.mu.Lock()
 	taken := f.locks[name]

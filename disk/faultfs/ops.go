@@ -11,10 +11,10 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Kind of a call.
+// Kind is the type of a file system call.
 type Kind uint8
 
-// The kinds of calls that hooks see.
+// These are the kinds of calls that hooks observe.
 const (
 	Create Kind = iota
 	Mkdir
@@ -22,8 +22,8 @@ const (
 	Read
 	Write
 	Punch
-	Sync    // of a file
-	SyncDir // of a directory
+	Sync    // sync of a file
+	SyncDir // sync of a directory
 	Rename
 	Remove
 	kinds
@@ -33,43 +33,45 @@ var kindNames = [kinds]string{"create", "mkdir", "open", "read", "write", "punch
 
 func (k Kind) String() string { return kindNames[k] }
 
-// Op is one call of the disk.
+// Op describes one file system call.
 type Op struct {
 	Kind  Kind
 	Path  string
 	Off   int64
 	Len   int
-	Call  int64 // which of all calls this is, from 1
-	Sync  int64 // which of all syncs this is, from 1; of others, how many there were
-	Grows bool  // it needs space that is not allocated yet
-	Part  int   // of a Write: how many bytes to do before the error; Len if there is none
+	Call  int64 // position among all calls, starting at 1
+	Sync  int64 // number of syncs so far, including this call if it is a sync
+	Grows bool  // the call needs to allocate disk space
+	Part  int   // for a failing Write, the bytes to write before the error; defaults to Len
 
 	file *file
 	undo *undo
 }
 
-// Base is the last part of the path.
+// Base returns the last element of the path.
 func (o *Op) Base() string { return path.Base(o.Path) }
 
-// Hooks watch the calls of a disk and may fail them. They are called without a lock, from every goroutine that uses the disk.
+// Hooks observe the calls to a disk and can fail them. They run without any lock held, on every
+// goroutine that uses the disk.
 type Hooks struct {
-	// Before may return the call's error: nothing is done then, but the first Part bytes of a write, and what a failed sync does.
-	// ErrPretend answers success and does nothing.
+	// Before runs before each call and may fail it by returning an error. A failed call has no
+	// effect, except that a write stores its first Part bytes and a sync persists a random subset
+	// of pages. ErrPretend skips the call and reports success.
 	Before func(*Op) error
-	// After is called when the call is done and not yet answered.
+	// After runs when a call that modifies the disk has succeeded, before that call returns.
 	After func(*Op)
 }
 
-// ErrPretend is for Hooks.Before.
+// ErrPretend can be returned by Hooks.Before to skip a call and report success.
 var ErrPretend = errors.New("report success without performing the call")
 
-// Watch sets the hooks; nil: none.
+// Watch installs hooks, or removes them if h is nil.
 func (f *FS) Watch(h *Hooks) { f.hooks.Store(h) }
 
-// Calls and syncs so far.
+// Calls returns the number of calls and of syncs so far.
 func (f *FS) Calls() (calls, syncs int64) { return f.calls.Load(), f.syncs.Load() }
 
-// before counts a call and asks the hook.
+// before counts a call and runs the Before hook.
 func (f *FS) before(op *Op) error {
 	op.Call = f.calls.Add(1)
 	if op.Kind == Sync || op.Kind == SyncDir {
@@ -90,7 +92,7 @@ func (f *FS) before(op *Op) error {
 	return h.Before(op)
 }
 
-// do runs a call that changes the disk, with the hooks around it.
+// do runs a call that modifies the disk, between the Before and After hooks.
 func (f *FS) do(op Op, run func(*Op) error) error {
 	err := f.before(&op)
 	if errors.Is(err, ErrPretend) {
@@ -117,24 +119,25 @@ func (f *FS) do(op Op, run func(*Op) error) error {
 	return err
 }
 
-// Limit makes the disk full at so many bytes; 0: never.
+// Limit sets the disk's capacity in bytes. 0 means unlimited.
 func (f *FS) Limit(bytes int64) {
 	f.mu.Lock()
 	f.limit = bytes / pageSize
 	f.mu.Unlock()
 }
 
-// CopyOnWrite makes the disk like a btrfs: when it is full, it refuses to write over what is there, and to rename. It removes and punches.
+// CopyOnWrite makes the disk behave like btrfs: when it is full, overwrites and renames fail too,
+// while removals and punches still work.
 func (f *FS) CopyOnWrite() { f.copies.Store(true) }
 
-// Used is how many bytes are allocated.
+// Used returns the number of allocated bytes.
 func (f *FS) Used() int64 {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	return f.used * pageSize
 }
 
-// GetDiskUsage tells limit and use, if there is a limit.
+// GetDiskUsage returns the disk's capacity and usage, or vfs.ErrUnsupported if no limit is set.
 func (f *FS) GetDiskUsage(string) (vfs.DiskUsage, error) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
@@ -145,7 +148,7 @@ func (f *FS) GetDiskUsage(string) (vfs.DiskUsage, error) {
 		UsedBytes: uint64(f.used) * pageSize}, nil
 }
 
-// Flip turns one bit of a file over, on the disk and in the cache.
+// Flip inverts one bit of a file, both on disk and in the cache.
 func (f *FS) Flip(name string, off int64, bit uint) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -189,7 +192,7 @@ func (f *FS) List(dir string) ([]string, error) {
 	return slices.Sorted(maps.Keys(n.names)), nil
 }
 
-// Stat describes a file.
+// Stat returns information about a file.
 func (f *FS) Stat(name string) (vfs.FileInfo, error) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
@@ -200,14 +203,14 @@ func (f *FS) Stat(name string) (vfs.FileInfo, error) {
 	return info{path.Base(name), n.size, n.isDir()}, nil
 }
 
-// PathBase is path.Base.
+// PathBase calls path.Base.
 func (f *FS) PathBase(p string) string { return path.Base(p) }
 
-// PathJoin is path.Join.
+// PathJoin calls path.Join.
 func (f *FS) PathJoin(elem ...string) string { return path.Join(elem...) }
 
-// PathDir is path.Dir.
+// PathDir calls path.Dir.
 func (f *FS) PathDir(p string) string { return path.Dir(p) }
 
-// Unwrap is nil: nothing is below.
+// Unwrap returns nil, because FS does not wrap another file system.
 func (f *FS) Unwrap() vfs.FS { return nil }

@@ -8,7 +8,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Sealed tells whether a file on the FS below is a sealed one, by its first bytes.
+// Sealed reports whether a file on the underlying file system is encrypted, based on its magic
+// number.
 func Sealed(fs vfs.FS, name string) (bool, error) {
 	f, err := fs.Open(name)
 	if err != nil {
@@ -23,18 +24,20 @@ func Sealed(fs vfs.FS, name string) (bool, error) {
 	return b == magic, err
 }
 
-// maxLost bounds how many frames may be missing before one that Torn still finds.
+// maxLost is the maximum number of consecutive corrupt frames after which Torn can still find a
+// valid frame.
 const maxLost = 64
 
-// Torn looks at a sealed file whose end a power cut may tear. It returns where its last good frame ends, and whether a frame behind that
-// opens: then the file was changed after it was written, and is not torn.
+// Torn examines an encrypted file whose end may have been torn by a power cut. It returns the end
+// of the last valid frame, and whether a later frame is also valid. A later valid frame means that
+// the file is corrupt rather than torn.
 func (f *FS) Torn(name string) (end int64, changed bool, err error) {
 	file, err := f.FS.Open(name)
 	if err != nil {
 		return 0, false, err
 	}
 	defer file.Close()
-	r, err := f.reader(file, name) // of a MANIFEST: ends before its first bad frame
+	r, err := f.reader(file, name) // for a MANIFEST, the reader stops at the first invalid frame
 	if err != nil {
 		return 0, false, err
 	}
@@ -53,7 +56,8 @@ func (f *FS) Torn(name string) (end int64, changed bool, err error) {
 	return end, r.hasLaterFrame(rest), nil
 }
 
-// opensBehind tells whether a later frame than the first missing one starts anywhere in b.
+// hasLaterFrame reports whether b contains, at any offset, a valid frame that follows the first
+// invalid one.
 func (r *reader) hasLaterFrame(b []byte) bool {
 	for at := 1; at+frameHeader+tagSize < len(b); at++ {
 		n := int(binary.LittleEndian.Uint32(b[at:]))

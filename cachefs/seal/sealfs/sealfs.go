@@ -1,6 +1,9 @@
-// Package sealfs seals the files of the metadata store: a vfs.FS whose files are frames of AES-256-GCM, written from start to end
-// (FORMAT.md). Whoever has the disk and not the key learns names of files and sizes. A frame that does not open reads as an error, and
-// as the end of the file in a MANIFEST, whose unsynced end a power cut may tear.
+// Package sealfs encrypts the files of the metadata store. It is a vfs.FS whose files are sequences
+// of AES-256-GCM frames, written sequentially (see FORMAT.md). Without the key, the disk reveals
+// only file names and sizes.
+//
+// A frame that fails to decrypt causes a read error. In a MANIFEST it is treated as the end of the
+// file instead, because a power cut may tear the unsynced end of that file.
 package sealfs
 
 import (
@@ -22,33 +25,35 @@ const (
 	headerSize  = 48
 	frameHeader = 4
 	tagSize     = 16
-	// frameBytes of content fill a frame; a sync ends one early. Pebble reads blocks of about that size, at random.
+	// frameBytes is the plaintext size of a full frame. A sync ends a frame early. The size roughly
+	// matches Pebble's random reads.
 	frameBytes = 4 << 10
-	maxFrame   = 16 << 10 // what is accepted; files of version 1 may have such frames
+	maxFrame   = 16 << 10 // largest frame accepted on read, as version 1 files may have this size
 )
 
-// FormatVersion is that of FORMAT.md.
+// FormatVersion is the version of the format that FORMAT.md specifies.
 const FormatVersion = 1
 
 var magic = [8]byte{'R', 'M', 'R', 'F', 'I', 'L', 'E', '1'}
 
-// ErrDamaged: a frame does not open with the volume's key.
+// ErrCorrupt means that a file has an invalid header or a frame that cannot be decrypted with the
+// volume's key.
 var ErrCorrupt = errors.New("encrypted file is corrupt or belongs to another volume")
 
-// FS seals files on an FS below.
+// FS encrypts the files of an underlying file system.
 type FS struct {
 	vfs.FS
 	keys   *seal.Keys
 	random io.Reader
 }
 
-// New seals what is written through it with the keys of a volume.
+// New returns a file system that encrypts files with a volume's keys.
 func New(below vfs.FS, keys *seal.Keys, random io.Reader) *FS { return &FS{below, keys, random} }
 
-// Unwrap is the FS below.
+// Unwrap returns the underlying file system.
 func (f *FS) Unwrap() vfs.FS { return f.FS }
 
-// Create makes a file and writes its header.
+// Create creates a file and writes its header.
 func (f *FS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	file, err := f.FS.Create(name, category)
 	if err != nil {
@@ -70,7 +75,8 @@ func (f *FS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, erro
 	return &writer{File: file, aead: aead}, nil
 }
 
-// ReuseForWrite makes a new file: what is sealed is never written over.
+// ReuseForWrite removes the old file and creates a new one, because encrypted files are never
+// overwritten.
 func (f *FS) ReuseForWrite(old, name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	if err := f.FS.Remove(old); err != nil {
 		return nil, err
@@ -78,7 +84,7 @@ func (f *FS) ReuseForWrite(old, name string, category vfs.DiskWriteCategory) (vf
 	return f.Create(name, category)
 }
 
-// OpenReadWrite is refused: files are written from start to end.
+// OpenReadWrite always fails, because encrypted files only support sequential writes.
 func (f *FS) OpenReadWrite(name string, _ vfs.DiskWriteCategory, _ ...vfs.OpenOption) (vfs.File, error) {
 	return nil, fmt.Errorf("open %s for reading and writing: encrypted files only support sequential writes", name)
 }
@@ -96,7 +102,7 @@ func (f *FS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	return r, nil
 }
 
-// Stat tells the size of the content.
+// Stat returns information about a file, with the size of its plaintext.
 func (f *FS) Stat(name string) (vfs.FileInfo, error) {
 	info, err := f.FS.Stat(name)
 	if err != nil || info.IsDir() {
@@ -110,14 +116,15 @@ func (f *FS) Stat(name string) (vfs.FileInfo, error) {
 	return file.Stat()
 }
 
-// frame is where a frame of a file is.
+// frame is the location of one frame in a file.
 type frame struct {
-	at    int64 // of its header, in the file below
-	start int64 // of its content
+	at    int64 // offset of the frame header in the underlying file
+	start int64 // offset of the frame's data in the plaintext
 	size  int
 }
 
-// reader reads a sealed file. Its methods may be called from several goroutines, as a vfs.File's; Read from one.
+// reader reads an encrypted file. As with any vfs.File, all methods except Read are safe for
+// concurrent use.
 type reader struct {
 	vfs.File
 	aead   cipher.AEAD
@@ -126,7 +133,7 @@ type reader struct {
 	pos    int64
 }
 
-// reader finds the frames of a file; one that is cut off ends it.
+// reader indexes the frames of a file. A truncated frame ends the file.
 func (f *FS) reader(file vfs.File, name string) (*reader, error) {
 	info, err := file.Stat()
 	if err != nil {
@@ -135,15 +142,17 @@ func (f *FS) reader(file vfs.File, name string) (*reader, error) {
 	head := make([]byte, headerSize)
 	if n, err := file.ReadAt(head, 0); n < headerSize {
 		if info.Size() == 0 || errors.Is(err, io.EOF) {
-			return &reader{File: file}, nil // made, and not written before a power cut
+			return &reader{File: file}, nil // a power cut occurred before the header was written
 		}
 		return nil, err
 	}
 	if [headerSize]byte(head) == [headerSize]byte{} && strings.HasSuffix(name, ".log") {
-		// The store keeps no WAL, but Pebble makes its file, and never syncs it: a power cut may leave the size and not the header.
+		// The store disables the WAL, but Pebble still creates the WAL file and never syncs it. A
+		// power cut may persist its size without its header.
 		return &reader{File: file}, nil
 	}
-	if [8]byte(head[:8]) != magic || binary.LittleEndian.Uint64(head[8:]) != FormatVersion { // and zeros
+	// Comparing 8 bytes also checks that the reserved bytes after the version are zero.
+	if [8]byte(head[:8]) != magic || binary.LittleEndian.Uint64(head[8:]) != FormatVersion {
 		return nil, fmt.Errorf("%w: invalid header %x", ErrCorrupt, head[:16])
 	}
 	r := &reader{File: file}
@@ -176,7 +185,7 @@ func (r *reader) index(size int64) error {
 	return nil
 }
 
-// cutAtDamage ends the file before its first frame that does not open.
+// truncateAtCorruption makes the reader end before the first frame that cannot be decrypted.
 func (r *reader) truncateAtCorruption() {
 	for i := range r.frames {
 		if _, err := r.open(i); err != nil {
@@ -186,7 +195,7 @@ func (r *reader) truncateAtCorruption() {
 	}
 }
 
-// open returns the content of a frame.
+// open reads and decrypts frame i.
 func (r *reader) open(i int) ([]byte, error) {
 	fr := r.frames[i]
 	b := make([]byte, frameHeader+fr.size+tagSize)
@@ -206,7 +215,7 @@ func frameNonce(i int) (b [12]byte) {
 	return b
 }
 
-// ReadAt reads content.
+// ReadAt reads plaintext at offset off.
 func (r *reader) ReadAt(p []byte, off int64) (int, error) {
 	done := 0
 	for done < len(p) {
@@ -223,7 +232,8 @@ func (r *reader) ReadAt(p []byte, off int64) (int, error) {
 	return done, nil
 }
 
-// find is the frame with the byte at off; -1 behind the end.
+// find returns the index of the frame that contains plaintext offset off, or -1 if off is out of
+// range.
 func (r *reader) find(off int64) int {
 	if off < 0 || off >= r.size {
 		return -1
@@ -249,26 +259,26 @@ func (r *reader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Stat tells the size of the content.
+// Stat returns information about the file, with the size of its plaintext.
 func (r *reader) Stat() (vfs.FileInfo, error) {
 	info, err := r.File.Stat()
 	return sized{info, r.size}, err
 }
 
-// Fd is not given out: what is behind it is sealed.
+// Fd returns vfs.InvalidFd, because direct access would bypass decryption.
 func (r *reader) Fd() uintptr { return vfs.InvalidFd }
 
-// Prefetch does nothing: offsets of content are not those of the file.
+// Prefetch does nothing, because plaintext offsets differ from file offsets.
 func (r *reader) Prefetch(int64, int64) error { return nil }
 
-// Write is refused.
+// Write always fails, because the file is open for reading only.
 func (r *reader) Write([]byte) (int, error) { return 0, fs.ErrPermission }
 
-// sized is a FileInfo with another size.
+// sized is a FileInfo that reports the plaintext size.
 type sized struct {
 	vfs.FileInfo
 	size int64
 }
 
-// Size of the content.
+// Size returns the size of the plaintext.
 func (s sized) Size() int64 { return s.size }

@@ -63,7 +63,8 @@ func TestReadBack(t *testing.T) {
 	require.NotContains(t, string(disk), string(bytes.Repeat([]byte{2}, 32)), "content is on the disk in the clear")
 }
 
-// TestEveryFlipIsFound: whatever byte of a file changes, it does not read as something else.
+// TestEveryFlipIsFound checks that corrupting any byte of a file causes an error or a short read,
+// and never wrong data.
 func TestEveryFlipIsFound(t *testing.T) {
 	mem := vfs.NewMem()
 	fs := New(mem, keys(t, 1), rand.Reader)
@@ -74,7 +75,7 @@ func TestEveryFlipIsFound(t *testing.T) {
 	require.NoError(t, err)
 	for i := range disk {
 		if i >= 9 && i < 16 {
-			continue // not used
+			continue // reserved header bytes
 		}
 		b := []byte{disk[i] ^ 0x40}
 		_, err := raw.WriteAt(b, int64(i))
@@ -97,8 +98,8 @@ func TestEveryFlipIsFound(t *testing.T) {
 	require.ErrorIs(t, err, ErrCorrupt)
 }
 
-// TestUnsyncedLog: Pebble makes a file for the WAL that the store does not use, and never syncs it. A power cut may leave its size
-// without its content.
+// TestUnsyncedLog checks that a zeroed WAL file reads as empty. Pebble creates that file although
+// the WAL is disabled, and never syncs it, so a power cut may persist its size without its data.
 func TestUnsyncedLog(t *testing.T) {
 	mem := vfs.NewMem()
 	for _, name := range []string{"000002.log", "000003.sst"} {
@@ -117,7 +118,7 @@ func TestUnsyncedLog(t *testing.T) {
 	require.ErrorIs(t, err, ErrCorrupt)
 }
 
-// TestPebble runs the store that it is for.
+// TestPebble writes, compacts and reopens a Pebble database on an encrypted file system.
 func TestPebble(t *testing.T) {
 	mem := vfs.NewMem()
 	fs := New(mem, keys(t, 1), rand.Reader)

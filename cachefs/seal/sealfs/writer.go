@@ -8,13 +8,14 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// writer collects content into frames. Calls come one at a time, as for a vfs.File's Write and Sync.
+// writer buffers plaintext and writes it as encrypted frames. As with any vfs.File, Write and Sync
+// must not be called concurrently.
 type writer struct {
 	vfs.File
 	aead   cipher.AEAD
 	frames int
 	size   int64
-	buf    []byte // content of the next frame
+	buf    []byte // plaintext of the next frame
 	out    []byte
 }
 
@@ -33,7 +34,7 @@ func (w *writer) Write(p []byte) (int, error) {
 	return n, nil
 }
 
-// flush writes the next frame, if there is anything to write.
+// flush encrypts and writes the buffered plaintext, if there is any.
 func (w *writer) flush() error {
 	if len(w.buf) == 0 {
 		return nil
@@ -61,7 +62,7 @@ func (w *writer) SyncData() error {
 	return w.File.SyncData()
 }
 
-// SyncTo does nothing: it is a hint.
+// SyncTo does nothing, which is allowed because it is only a hint.
 func (w *writer) SyncTo(int64) (bool, error) { return false, nil }
 
 func (w *writer) Close() error {
@@ -72,20 +73,20 @@ func (w *writer) Close() error {
 	return err
 }
 
-// Stat tells the size of the content.
+// Stat returns information about the file, with the size of its plaintext.
 func (w *writer) Stat() (vfs.FileInfo, error) {
 	info, err := w.File.Stat()
 	return sized{info, w.size}, err
 }
 
-// Fd is not given out: what is behind it is sealed.
+// Fd returns vfs.InvalidFd, because direct access would bypass encryption.
 func (w *writer) Fd() uintptr { return vfs.InvalidFd }
 
-// Preallocate does nothing: it is a hint.
+// Preallocate does nothing, which is allowed because it is only a hint.
 func (w *writer) Preallocate(int64, int64) error { return nil }
 
-// ReadAt is refused: a file is read when it is written.
+// ReadAt always fails, because a file cannot be read while it is open for writing.
 func (w *writer) ReadAt([]byte, int64) (int, error) { return 0, fs.ErrPermission }
 
-// WriteAt is refused: files are written from start to end.
+// WriteAt always fails, because encrypted files only support sequential writes.
 func (w *writer) WriteAt([]byte, int64) (int, error) { return 0, fs.ErrPermission }
