@@ -78,7 +78,7 @@ func (s *Store) SyncPlaced() error {
 		return err
 	}
 	if err := s.arena.sync(); err != nil {
-		return s.fail(errors.Join(errors.New("sync data written directly to the arena"), err))
+		return s.fail(errors.Join(errors.New("sync placed content"), err))
 	}
 	return nil
 }
