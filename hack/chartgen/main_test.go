@@ -231,10 +231,10 @@ func TestBadValues(t *testing.T) {
 		given map[string]any
 		want  string
 	}{
-		{map[string]any{"mode": "privileged", "kubeletDir": "/var/lib/k0s/kubelet"}, `kubeletDir "/var/lib/k0s/kubelet" is for the node plugin`},
+		{map[string]any{"mode": "privileged", "kubeletDir": "/var/lib/k0s/kubelet"}, `kubeletDir "/var/lib/k0s/kubelet" only applies to the node plugin`},
 		{map[string]any{"mode": "privileged", "evictionHard": "nodefs.available<5%"}, "evictionHard"},
-		{map[string]any{"certificate": "secret"}, `certificate "secret" needs caBundle`},
-		{map[string]any{"caBundle": "QUJD"}, `certificate is "self-signed", which brings its own`},
+		{map[string]any{"certificate": "secret"}, `certificate "secret" requires caBundle`},
+		{map[string]any{"caBundle": "QUJD"}, `certificate is "self-signed", which provides its own CA`},
 		{map[string]any{"webhookPort": 8080}, "webhookPort and webhookMetricsPort are both 8080"},
 		{map[string]any{"webhookMetricsPort": 8081}, "8081"},
 	} {
@@ -254,11 +254,11 @@ func TestCABundle(t *testing.T) {
 	for bundle, want := range map[string]string{
 		encode(certificate): "",
 		encode(append([]byte("Certificate:\n    Data:\n"), append(certificate, certificate...)...)): "", // as openssl x509 -text writes it
-		string(certificate):                 "not base64 in one line",
-		encode(certificate) + "\n":          "not base64 in one line",
-		encode(der):                         "no PEM certificate",
-		"Zm9v":                              "no PEM certificate",
-		"Zm9":                               "no PEM certificate",
+		string(certificate):                 "not a single line of base64",
+		encode(certificate) + "\n":          "not a single line of base64",
+		encode(der):                         "does not decode to a PEM certificate",
+		"Zm9v":                              "does not decode to a PEM certificate",
+		"Zm9":                               "does not decode to a PEM certificate",
 		encode(append(certificate, key...)): "private key",
 		encode(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der[:100]})): "x509",
 	} {

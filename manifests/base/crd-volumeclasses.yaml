@@ -20,30 +20,30 @@ spec:
     schema:
       openAPIV3Schema:
         type: object
-        description: An administrator's named settings of volumes. A pod names it with the annotation VOLUME.remora.dev/class.
+        description: A VolumeClass is a named set of volume settings, defined by an administrator. A pod selects a class with the annotation VOLUME.remora.dev/class.
         required: [spec]
         properties:
           spec:
             type: object
             properties:
-              replicas: {type: integer, minimum: 1, maximum: 7, description: Synchronous copies. Default 1.}
-              witness: {type: boolean, description: 'Beside two copies, a witness on a third node: it keeps the log and no content.'}
-              durability: {type: string, enum: [fsync, write], description: What an answered write has survived. Default fsync.}
-              sealing: {type: string, enum: ["on", "off"], description: Blocks are encrypted and authenticated. Default on.}
-              minSize: {x-kubernetes-int-or-string: true, description: The least size that a pod may ask for.}
-              maxSize: {x-kubernetes-int-or-string: true, description: The largest size that a pod may ask for.}
-              defaultSize: {x-kubernetes-int-or-string: true, description: The size where a pod gives none. Without it the pod must.}
-              engine: {type: string, enum: [replicated, local], description: 'What serves the volumes: the sidecar (default), or a directory of the node.'}
-              reclaim: {type: string, enum: [Retain, Delete], description: What becomes of a volume whose workload is gone. Default Retain.}
-              keepFor: {type: string, pattern: '^([0-9]{1,5}[hms])+$', description: 'How long Delete waits, and how long a deletion can be undone. Default 24h.'}
-              failover: {type: string, enum: [auto, never], description: Whether the pods of a lost node are moved. Default auto.}
-              nodeSelector: {type: object, additionalProperties: {type: string}, description: Labels of the nodes that get the other copies.}
+              replicas: {type: integer, minimum: 1, maximum: 7, description: Number of synchronous replicas. Defaults to 1.}
+              witness: {type: boolean, description: 'Adds a witness on a third node to a volume with two replicas. The witness votes and stores the Raft log, but no file content.'}
+              durability: {type: string, enum: [fsync, write], description: 'When a write becomes durable on a quorum of disks: when fsync returns (fsync), or when the write returns (write). Defaults to fsync.'}
+              sealing: {type: string, enum: ["on", "off"], description: Whether blocks are encrypted and authenticated. Defaults to on.}
+              minSize: {x-kubernetes-int-or-string: true, description: Minimum volume size that a pod may request.}
+              maxSize: {x-kubernetes-int-or-string: true, description: Maximum volume size that a pod may request.}
+              defaultSize: {x-kubernetes-int-or-string: true, description: 'Volume size for pods that do not specify one. If unset, pods must specify a size.'}
+              engine: {type: string, enum: [replicated, local], description: 'How volumes are served: by the sidecar (replicated), or from a directory on the node (local). Defaults to replicated.'}
+              reclaim: {type: string, enum: [Retain, Delete], description: Whether a volume is retained or deleted after its workload is deleted. Defaults to Retain.}
+              keepFor: {type: string, pattern: '^([0-9]{1,5}[hms])+$', description: 'How long the reclaim policy Delete waits before it deletes a volume, and how long a deletion can be undone. Defaults to 24h.'}
+              failover: {type: string, enum: [auto, never], description: Whether pods on a lost node are moved to another node. Defaults to auto.}
+              nodeSelector: {type: object, additionalProperties: {type: string}, description: Selects the nodes for all replicas except the one on the pod's node.}
               sidecar:
                 type: object
                 properties:
                   resources:
                     type: object
-                    description: Of the sidecar. Without it, requests of 50m CPU and 64Mi memory.
+                    description: Resource requests and limits of the sidecar container. Defaults to requests of 50m CPU and 64Mi memory.
                     properties:
                       requests: &quantities
                         type: object
@@ -51,27 +51,27 @@ spec:
                           cpu: {x-kubernetes-int-or-string: true}
                           memory: {x-kubernetes-int-or-string: true}
                       limits: *quantities
-              evictAbove: {x-kubernetes-int-or-string: true, description: How much content each copy keeps on its disk. Dev mode only. Default all.}
+              evictAbove: {x-kubernetes-int-or-string: true, description: Amount of content that each replica keeps on its disk before it evicts content to the bucket. Dev mode only. Defaults to no limit.}
               bucket:
                 type: object
-                description: Where snapshots go.
+                description: The S3 bucket that stores snapshots.
                 required: [url, secret]
                 properties:
-                  url: {type: string, description: 'https://HOST/BUCKET, http://HOST:PORT/BUCKET/PREFIX or s3://BUCKET.'}
-                  secret: {type: string, description: "A Secret in Remora's namespace, with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY."}
-                  recoveryKey: {type: string, description: The public key that remora key new prints. Needed unless sealing is off.}
-              ship: {type: string, description: 'How often the log goes to the bucket, from 1s to 1h. Default never.'}
-              shipKeep: {type: string, description: 'How far back any moment can be restored, from 1m to 720h. Default 24h.'}
+                  url: {type: string, description: 'URL of the bucket: https://HOST/BUCKET, http://HOST:PORT/BUCKET/PREFIX or s3://BUCKET.'}
+                  secret: {type: string, description: "Name of a Secret in Remora's namespace that has the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY."}
+                  recoveryKey: {type: string, description: 'Public recovery key, as printed by "remora key new". Required unless sealing is off.'}
+              ship: {type: string, description: 'Interval at which the log is uploaded to the bucket, from 1s to 1h. If unset, the log is not uploaded.'}
+              shipKeep: {type: string, description: 'How far back a point-in-time restore can reach, from 1m to 720h. Defaults to 24h.'}
               snapshots:
                 type: object
                 properties:
-                  keep: {type: integer, minimum: 1, description: How many snapshots of a volume stay. Default all.}
+                  keep: {type: integer, minimum: 1, description: Number of most recent snapshots to retain for each volume. Defaults to all.}
               trace:
                 type: object
                 properties:
-                  default: {type: string, description: 'auto, every, slow, slow:TIME, off or ratio:R. Default every.'}
+                  default: {type: string, description: 'Tracing mode for pods that do not specify one: auto, every, slow, slow:TIME, off or ratio:R. Defaults to every.'}
                   allowed:
-                    description: What a pod may choose. Without it, all.
+                    description: Tracing modes that a pod may choose. Defaults to all modes.
                     type: array
                     items: {type: string, enum: [auto, every, slow, "off", ratio]}
-                  directoryNames: {type: boolean, description: Metrics name directories by their paths.}
+                  directoryNames: {type: boolean, description: Whether metrics label directories by path instead of by inode number.}

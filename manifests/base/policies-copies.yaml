@@ -10,8 +10,8 @@ spec:
   validations:
   - expression: "!has(oldObject.status) || has(object.status) && object.status == oldObject.status"
     message: >-
-      the status of a Volume follows its log, and a wrong one can lose data; allowed: spec.size, spec.replicas, spec.reclaim, spec.keepFor;
-      for the rest see kubectl remora --help
+      the status of a Volume is managed by Remora, and an incorrect status can cause data loss; allowed: spec.size,
+      spec.replicas, spec.reclaim, spec.keepFor; for other changes, see kubectl remora --help
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
@@ -29,7 +29,7 @@ spec:
   - {name: a-node-plugin, expression: "request.userInfo.username == 'system:serviceaccount:remora-system:remora-node'"}
   validations:
   - expression: "object.metadata.name == 'node.' + request.userInfo.extra['authentication.kubernetes.io/node-name'][0]"
-    message: a node plugin writes the entry of its own node, and no other
+    message: a node plugin may only write the address book entry (ConfigMap node.NAME) of its own node
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
@@ -51,9 +51,9 @@ spec:
   - expression: >-
       request.kind.kind != 'Pod' || request.namespace == 'remora-system' ||
       has(oldObject.metadata.annotations) && 'remora.dev/status' in oldObject.metadata.annotations
-    message: the controller touches injected pods and Remora's own, and no others
+    message: the controller may only update or delete injected pods and Remora's own pods
   - expression: "request.kind.kind == 'Pod' || (request.kind.kind == 'Namespace' ? object.metadata.name : request.namespace) == 'remora-keys'"
-    message: the controller makes the namespace remora-keys and binds roles there, and nowhere else
+    message: the controller may only create the namespace remora-keys, and RoleBindings in that namespace
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -15,14 +15,14 @@ spec:
   validations:
   - expression: "'remora.dev/status' in object.metadata.annotations"
     message: >-
-      the pod asks for Remora volumes and was not injected; allowed: pods that the webhook has seen; fix: look whether the
-      MutatingWebhookConfiguration remora and the Deployment remora-webhook are there
+      the pod asks for Remora volumes and was not injected; allowed: pods that the Remora webhook has processed; fix: check that the
+      MutatingWebhookConfiguration remora and the Deployment remora-webhook exist
   - expression: >-
       !('remora.dev/status' in object.metadata.annotations) || !object.metadata.annotations['remora.dev/status'].contains('"containers":["remora"]') ||
       (has(object.spec.initContainers) && object.spec.initContainers.exists(c, c.name == 'remora' && has(c.restartPolicy) && c.restartPolicy == 'Always'))
     message: >-
-      another mutating webhook took the sidecar remora or its restartPolicy Always away: the pod would wait for ever; fix: exclude init
-      containers called remora there (kubectl get mutatingwebhookconfigurations)
+      another mutating webhook removed the sidecar "remora" or its restartPolicy Always, so the pod would never start;
+      fix: configure that webhook to skip init containers named remora (kubectl get mutatingwebhookconfigurations)
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
@@ -76,11 +76,11 @@ spec:
   - {name: labelled, expression: "has(object.metadata.labels) && object.metadata.labels.exists(k, k.startsWith('remora.dev/'))"}
   validations:
   - expression: "!('remora.dev/injection' in object.metadata.labels) || object.metadata.labels['remora.dev/injection'] in ['enabled', 'disabled']"
-    message: "this value of the label remora.dev/injection opts in to nothing; fix: kubectl label namespace NAME --overwrite remora.dev/injection=enabled"
+    message: "the label remora.dev/injection has an unknown value, so injection is not enabled; fix: kubectl label namespace NAME --overwrite remora.dev/injection=enabled"
   - expression: "!('remora.dev/privileged' in object.metadata.labels) || object.metadata.labels['remora.dev/privileged'] == 'allowed'"
-    message: "this value of the label remora.dev/privileged allows nothing; fix: kubectl label namespace NAME --overwrite remora.dev/privileged=allowed"
+    message: "the label remora.dev/privileged has an unknown value, so privileged sidecars are not allowed; fix: kubectl label namespace NAME --overwrite remora.dev/privileged=allowed"
   - expression: "object.metadata.labels.all(k, !k.startsWith('remora.dev/') || k in ['remora.dev/injection', 'remora.dev/privileged', 'remora.dev/revision'])"
-    message: "a label of remora.dev that means nothing at a namespace; allowed: remora.dev/injection=enabled, remora.dev/privileged=allowed, remora.dev/revision"
+    message: "unknown remora.dev label on a namespace; allowed: remora.dev/injection=enabled, remora.dev/privileged=allowed, remora.dev/revision"
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

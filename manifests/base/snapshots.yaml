@@ -28,7 +28,7 @@ spec:
       !has(object.spec.hooks) || oldObject != null && object.spec == oldObject.spec ||
       authorizer.group('').resource('pods').subresource('exec').namespace(request.namespace).check('create').allowed()
     reason: Forbidden
-    message: hooks run commands in pods, and you may not exec into the pods of this namespace; leave spec.hooks out, or ask somebody who may
+    message: hooks run commands in pods, and you may not exec into the pods of this namespace; remove spec.hooks, or ask an administrator for the pods/exec permission
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -1,6 +1,6 @@
 apiVersion: v2
 name: remora
-description: Storage for Kubernetes that travels with the pod
+description: Replicated storage for Kubernetes, served by a sidecar in each pod
 type: application
 version: 0.1.0
 appVersion: 0.1.0

@@ -10,7 +10,7 @@ tests:
     eval_time: 2m
     exp_alerts:
     - exp_labels: {severity: critical, volume: bad}
-      exp_annotations: {summary: "A request to volume bad has no answer. Look at its copies and the node's disk."}
+      exp_annotations: {summary: "A request to volume bad is stuck. Check the volume's replicas and the node's disk."}
 - interval: 1m
   input_series:
   - {series: 'up{pod="bad",job="remora-sidecar"}', values: 1 0 0 0}
@@ -20,7 +20,7 @@ tests:
     eval_time: 3m
     exp_alerts:
     - exp_labels: {severity: warning, pod: bad, job: remora-sidecar}
-      exp_annotations: {summary: "The sidecar of pod bad gives no metrics. Read its log; check NetworkPolicies for port 9440."}
+      exp_annotations: {summary: "The sidecar of pod bad cannot be scraped. Check the sidecar's log, and the NetworkPolicies for port 9440."}
 - interval: 1m
   input_series:
   - {series: 'remora_replica_leads{namespace="bad",volume="v",replica="a"}', values: 1 0 0}
@@ -32,7 +32,7 @@ tests:
     eval_time: 2m
     exp_alerts:
     - exp_labels: {severity: critical, namespace: bad, volume: v}
-      exp_annotations: {summary: "Changes of volume v wait. A majority of its copies is away."}
+      exp_annotations: {summary: "Volume v has no leader, so writes are blocked. A majority of its replicas is unavailable."}
 - interval: 2m
   input_series:
   - {series: 'remora_fuse_request_duration_seconds_bucket{volume="bad",op="fsync",le="0.004096"}', values: 0+100x740 74000x20}
@@ -50,7 +50,7 @@ tests:
     eval_time: 25h
     exp_alerts:
     - exp_labels: {severity: warning, volume: bad}
-      exp_annotations: {summary: "fsync on volume bad is ten times slower than yesterday. It waits for peer."}
+      exp_annotations: {summary: "fsync on volume bad is ten times slower than yesterday. The main cause of waiting is peer."}
 - interval: 1m
   input_series:
   - {series: 'remora_volume_copies{volume="bad"}', values: 2x6}
@@ -66,7 +66,7 @@ tests:
     eval_time: 6m
     exp_alerts:
     - exp_labels: {severity: warning, volume: bad}
-      exp_annotations: {summary: "Volume bad lacks a copy, and may stop at the next failure."}
+      exp_annotations: {summary: "Volume bad is missing a replica and may lose quorum at the next failure."}
 - interval: 1m
   input_series:
   - {series: 'remora_volume_size_bytes{volume="bad"}', values: 10000x30}
@@ -78,7 +78,7 @@ tests:
     eval_time: 30m
     exp_alerts:
     - exp_labels: {severity: warning, volume: bad}
-      exp_annotations: {summary: "At this rate volume bad is full within a day."}
+      exp_annotations: {summary: "At the current growth rate, volume bad will be full within a day."}
 - interval: 1m
   input_series:
   - {series: 'remora_transport_certificate_expiry_timestamp_seconds{pod="bad"}', values: 700x5}
@@ -88,7 +88,7 @@ tests:
     eval_time: 5m
     exp_alerts:
     - exp_labels: {severity: critical, pod: bad}
-      exp_annotations: {summary: "The certificate of pod bad is not renewed. Without one it loses the other copies."}
+      exp_annotations: {summary: "The certificate of pod bad has not been renewed. Once it expires, the pod cannot connect to other replicas."}
 - interval: 1m
   input_series:
   - {series: 'remora_trace_spans_dropped_total{pod="bad",reason="rejected"}', values: 0+9x15}
@@ -98,7 +98,7 @@ tests:
     eval_time: 15m
     exp_alerts:
     - exp_labels: {severity: info, pod: bad, reason: rejected}
-      exp_annotations: {summary: "Pod bad loses spans (rejected). Its log says why."}
+      exp_annotations: {summary: "Pod bad is dropping trace spans (rejected). Check its log for the cause."}
 - interval: 5m
   input_series:
   - {series: 'remora_controller_schedule_last_success_timestamp_seconds{tenant="shop",schedule="bad"}', values: 0x330}
@@ -108,7 +108,7 @@ tests:
     eval_time: 27h
     exp_alerts:
     - exp_labels: {severity: warning, tenant: shop, schedule: bad}
-      exp_annotations: {summary: "Schedule bad has stored no snapshot for a day. kubectl remora snapshot list -n shop says why."}
+      exp_annotations: {summary: "Schedule bad has not stored a snapshot for more than a day. For the cause, run kubectl remora snapshot list -n shop."}
 - interval: 1m
   input_series:
   - {series: 'remora_controller_bucket_up{class="bad"}', values: 0x30}
@@ -118,7 +118,7 @@ tests:
     eval_time: 25m
     exp_alerts:
     - exp_labels: {severity: warning, class: bad}
-      exp_annotations: {summary: "Nothing reaches the bucket of class bad. kubectl remora doctor says why."}
+      exp_annotations: {summary: "The bucket of class bad is unusable. For the cause, run kubectl remora doctor."}
 - interval: 1m
   input_series:
   - {series: 'remora_bucket_log_lag_seconds{volume="bad"}', values: 0+60x30}
@@ -128,7 +128,7 @@ tests:
     eval_time: 25m
     exp_alerts:
     - exp_labels: {severity: warning, volume: bad}
-      exp_annotations: {summary: "The log of volume bad does not reach the bucket, so newer work would go with its nodes."}
+      exp_annotations: {summary: "The log of volume bad is not being uploaded to the bucket. Recent writes would be lost if all of the volume's nodes failed."}
 - interval: 1m
   input_series:
   - {series: 'remora_volume_filesystem_used_bytes{volume="good"}', values: 79x3}
@@ -184,4 +184,4 @@ tests:
     eval_time: 6h
     exp_alerts:
     - exp_labels: {severity: warning, volume: bad}
-      exp_annotations: {summary: "At this rate volume bad is full within a day."}
+      exp_annotations: {summary: "At the current growth rate, volume bad will be full within a day."}

@@ -11,19 +11,19 @@ spec:
       for: 10s
       labels: {severity: critical}
       annotations:
-        summary: A request to volume {{ $labels.volume }} has no answer. Look at its copies and the node's disk.
+        summary: A request to volume {{ $labels.volume }} is stuck. Check the volume's replicas and the node's disk.
     - alert: RemoraSidecarSilent
       expr: up{job="remora-sidecar"} == 0
       for: 2m
       labels: {severity: warning}
       annotations:
-        summary: The sidecar of pod {{ $labels.pod }} gives no metrics. Read its log; check NetworkPolicies for port 9440.
+        summary: The sidecar of pod {{ $labels.pod }} cannot be scraped. Check the sidecar's log, and the NetworkPolicies for port 9440.
     - alert: RemoraVolumeHasNoLeader
       expr: sum by (namespace, volume) (remora_replica_leads) == 0
       for: 30s # replicas are scraped at different times
       labels: {severity: critical}
       annotations:
-        summary: Changes of volume {{ $labels.volume }} wait. A majority of its copies is away.
+        summary: Volume {{ $labels.volume }} has no leader, so writes are blocked. A majority of its replicas is unavailable.
     - alert: RemoraVolumeSlow
       expr: |
         histogram_quantile(0.99, sum by (namespace, volume, le) (rate(remora_fuse_request_duration_seconds_bucket{op="fsync"}[5m])))
@@ -36,7 +36,7 @@ spec:
         summary: >-
           fsync on volume {{ $labels.volume }} is ten times slower than yesterday.
           {{- range printf `topk(1, sum by (waited_for) (rate(remora_fuse_wait_seconds_total{op="fsync",namespace=%q,volume=%q}[5m])))`
-          $labels.namespace $labels.volume | query }} It waits for {{ .Labels.waited_for }}.{{ end }}
+          $labels.namespace $labels.volume | query }} The main cause of waiting is {{ .Labels.waited_for }}.{{ end }}
     - alert: RemoraCopyMissing
       # A group has 3 or 5 replicas, also where one is a witness or has lost its disk.
       expr: |
@@ -45,7 +45,7 @@ spec:
       for: 5m
       labels: {severity: warning}
       annotations:
-        summary: Volume {{ $labels.volume }} lacks a copy, and may stop at the next failure.
+        summary: Volume {{ $labels.volume }} is missing a replica and may lose quorum at the next failure.
     - alert: RemoraVolumeFullSoon
       # The second half is for sidecars that predate the file system's metrics.
       expr: |
@@ -56,7 +56,7 @@ spec:
       for: 15m
       labels: {severity: warning}
       annotations:
-        summary: At this rate volume {{ $labels.volume }} is full within a day.
+        summary: At the current growth rate, volume {{ $labels.volume }} will be full within a day.
     - alert: RemoraVolumeFillingUp
       expr: remora_volume_filesystem_used_bytes / remora_volume_filesystem_size_bytes >= 0.80
       for: 1m
@@ -86,28 +86,28 @@ spec:
       for: 1m
       labels: {severity: critical}
       annotations:
-        summary: The certificate of pod {{ $labels.pod }} is not renewed. Without one it loses the other copies.
+        summary: The certificate of pod {{ $labels.pod }} has not been renewed. Once it expires, the pod cannot connect to other replicas.
     - alert: RemoraSnapshotsOld
       expr: time() - remora_controller_schedule_last_success_timestamp_seconds > 26 * 3600
       for: 10m
       labels: {severity: warning}
       annotations:
-        summary: Schedule {{ $labels.schedule }} has stored no snapshot for a day. kubectl remora snapshot list -n {{ $labels.tenant }} says why.
+        summary: Schedule {{ $labels.schedule }} has not stored a snapshot for more than a day. For the cause, run kubectl remora snapshot list -n {{ $labels.tenant }}.
     - alert: RemoraBucketUnusable
       expr: remora_controller_bucket_up == 0
       for: 10m
       labels: {severity: warning}
       annotations:
-        summary: Nothing reaches the bucket of class {{ $labels.class }}. kubectl remora doctor says why.
+        summary: The bucket of class {{ $labels.class }} is unusable. For the cause, run kubectl remora doctor.
     - alert: RemoraLogNotShipped
       expr: remora_bucket_log_lag_seconds > 600
       for: 10m
       labels: {severity: warning}
       annotations:
-        summary: The log of volume {{ $labels.volume }} does not reach the bucket, so newer work would go with its nodes.
+        summary: The log of volume {{ $labels.volume }} is not being uploaded to the bucket. Recent writes would be lost if all of the volume's nodes failed.
     - alert: RemoraSpansLost
       expr: rate(remora_trace_spans_dropped_total[5m]) > 0
       for: 10m
       labels: {severity: info}
       annotations:
-        summary: Pod {{ $labels.pod }} loses spans ({{ $labels.reason }}). Its log says why.
+        summary: Pod {{ $labels.pod }} is dropping trace spans ({{ $labels.reason }}). Check its log for the cause.
