@@ -1,6 +1,8 @@
 #!/bin/bash
-# node-init.sh STATE NODE ADDRESS PODS CGROUP: pid 1 of a node, in namespaces of its own (node.go). It makes the node's mounts,
-# then runs containerd, kubelet and kube-proxy. When it is killed, the node is.
+# Usage: node-init.sh STATE NODE ADDRESS PODS CGROUP
+#
+# This script is PID 1 of a test node and runs in the node's namespaces (node.go). It sets up the
+# node's mounts, then starts containerd, the kubelet and kube-proxy. Killing it kills the node.
 set -eu
 trap 'echo "node-init.sh: line $LINENO: status $?"' ERR
 state=$1 name=$2 address=$3 pods=$4 cgroup=$5
@@ -9,10 +11,12 @@ hostname "$name"
 
 # --- mounts ---------------------------------------------------------------------------------------------------------------
 
-# This namespace has a copy of every mount of the machine. A copy of somebody's FUSE mount or loop device would pin it.
-awk '$2 !~ /^\/($|proc|sys|dev|run)/ {print $2}' /proc/mounts | tac | while read -r m; do umount -l "$(printf '%b' "$m")" || true; done # it may be gone
+# A new mount namespace inherits all mounts of the host. Unmount them, because they would pin the
+# FUSE mounts and loop devices of other processes.
+awk '$2 !~ /^\/($|proc|sys|dev|run)/ {print $2}' /proc/mounts | tac | while read -r m; do umount -l "$(printf '%b' "$m")" || true; done # the mount may already be gone
 mount -t proc proc /proc
-# The machine's own v1 hierarchies, in a /sys of this network namespace. `unified` is left out: kubelet would take it for v2.
+# Mount the host's cgroup v1 hierarchies in a /sys that belongs to this network namespace. Omit
+# "unified", which would make the kubelet assume cgroup v2.
 mount -t sysfs sysfs /sys
 mount -t tmpfs -o mode=755 tmpfs /sys/fs/cgroup
 for c in cpu cpuacct cpuset memory devices freezer blkio pids; do
@@ -22,7 +26,7 @@ mkdir /sys/fs/cgroup/systemd && mount -t cgroup -o none,name=systemd cgroup /sys
 mount -t tmpfs -o mode=755 tmpfs /run
 mkdir -p /run/lock /run/netns /run/xtables
 [[ -L /var/run ]] || mount --bind /run /var/run
-# The standard paths, each node with its own folder behind them.
+# Bind-mount per-node directories at the standard paths.
 bind() { mkdir -p "$2" && mount --bind "$mine/$1" "$2"; }
 bind kubelet /var/lib/kubelet
 bind containerd /var/lib/containerd
@@ -31,16 +35,19 @@ bind cni-config /etc/cni/net.d
 bind pods /var/log/pods
 bind containers /var/log/containers
 bind remora /var/lib/remora
-# kubelet insists on these, and they are the whole machine's: it is shown the values that it wants.
+# The kubelet requires these sysctl values, but the settings are host-wide. Bind-mount files with
+# the expected values over them instead of changing the host.
 mkdir /run/shown
 for s in vm/overcommit_memory=1 vm/panic_on_oom=0 kernel/panic=10 kernel/panic_on_oops=1 kernel/keys/root_maxkeys=1000000 \
 	kernel/keys/root_maxbytes=25000000; do
 	f=/run/shown/${s//\//_}
 	echo "${s#*=}" >"$f" && mount --bind "$f" "/proc/sys/${s%=*}"
 done
-mount --make-rshared / # for Bidirectional mounts of pods; towards the machine it stays private
+# Pods with Bidirectional mount propagation need this. Mounts still do not propagate to the host.
+mount --make-rshared /
 : >/run/resolv.conf
-mount --bind /run/resolv.conf "$(readlink -f /etc/resolv.conf)" # an image that is not there is not asked for outside
+# Disable DNS, so that a missing image is never pulled from an external registry.
+mount --bind /run/resolv.conf "$(readlink -f /etc/resolv.conf)"
 
 # --- containerd -----------------------------------------------------------------------------------------------------------
 
@@ -50,7 +57,8 @@ cat >/etc/cni/net.d/10-remora.conflist <<END
   "ipam": {"type": "host-local", "ranges": [[{"subnet": "$pods"}]], "routes": [{"dst": "0.0.0.0/0"}]}},
  {"type": "portmap", "capabilities": {"portMappings": true}}]}
 END
-# restrict_oom_score_adj: without CAP_SYS_RESOURCE a pod's sandbox cannot have the negative score that it is given.
+# restrict_oom_score_adj is set because, without CAP_SYS_RESOURCE, a pod sandbox cannot be given its
+# negative OOM score adjustment.
 cat >/run/containerd.toml <<END
 version = 2
 root = "/var/lib/containerd"
@@ -94,7 +102,7 @@ authorization: {mode: Webhook}
 tlsCertFile: $pki/kubelet-$name.crt
 tlsPrivateKeyFile: $pki/kubelet-$name.key
 resolvConf: /run/resolv.conf
-clusterDNS: [10.252.0.10] # there is none; without an address every pod gets a warning
+clusterDNS: [10.252.0.10] # no DNS server runs, but without an address every pod gets a warning
 clusterDomain: cluster.local
 containerRuntimeEndpoint: unix:///run/containerd/containerd.sock
 cgroupDriver: cgroupfs
@@ -109,14 +117,15 @@ nodeStatusUpdateFrequency: 4s
 nodeLeaseDurationSeconds: 8
 syncFrequency: 10s
 volumeStatsAggPeriod: 10s
-# The disk is the machine's: that others fill it is no reason to evict pods. 100: no image is ever removed (there is no registry to get it back from).
+# The nodes share the host's disk, so unrelated disk usage must not evict pods. A threshold of 100
+# disables image garbage collection, because there is no registry to pull images from again.
 evictionHard: {memory.available: 100Mi, nodefs.available: 50Mi, imagefs.available: 50Mi, nodefs.inodesFree: 0.1%}
 imageGCHighThresholdPercent: 100
 imageGCLowThresholdPercent: 99
 END
 "$state/bin/kubelet" --config=/run/kubelet.yaml --kubeconfig="$pki/kubelet-$name.kubeconfig" --hostname-override="$name" \
 	--node-ip="$address" --root-dir=/var/lib/kubelet --v=2 >>"$state/log/$name-kubelet.log" 2>&1 &
-# Zeros: it sets none of the machine's conntrack limits.
+# The zero values keep kube-proxy from changing the host's conntrack settings.
 cat >/run/kube-proxy.yaml <<END
 apiVersion: kubeproxy.config.k8s.io/v1alpha1
 kind: KubeProxyConfiguration
@@ -130,7 +139,7 @@ conntrack: {maxPerCore: 0, min: 0, tcpEstablishedTimeout: 0s, tcpCloseWaitTimeou
 END
 "$state/bin/kube-proxy" --config=/run/kube-proxy.yaml --v=1 >>"$state/log/$name-kube-proxy.log" 2>&1 &
 
-while :; do # reap, and stay: pid 1 is the node
-	wait -n || echo "a process of $name ended: $?"
+while :; do # reap children forever, because the node dies if PID 1 exits
+	wait -n || echo "a process of node $name exited with status $?"
 	sleep 1
 done

@@ -1,4 +1,5 @@
-# The controller: places copies, moves the pods of lost nodes, holds drains back (docs/cluster.md). One of the two acts.
+# The controller places replicas, moves pods off lost nodes, and delays node drains until they are
+# safe (docs/cluster.md). Of the two controller pods, only the elected leader is active.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -15,7 +16,8 @@ spec:
       serviceAccountName: remora-controller
       priorityClassName: system-cluster-critical
       nodeSelector: {kubernetes.io/os: linux}
-      # Never both on one node while there is another: nobody would be left to see that node die.
+      # Keep the two pods on different nodes if more than one node exists. Otherwise, no controller
+      # would be left to detect the failure of their node.
       topologySpreadConstraints:
       - maxSkew: 1
         topologyKey: kubernetes.io/hostname
@@ -36,7 +38,7 @@ spec:
         resources: {requests: {cpu: 50m, memory: 64Mi}}
         securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
 ---
-# Without a controller, no drain would ever end.
+# Keep one controller running. Without a controller, a node drain would never finish.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata: {name: remora-controller, namespace: remora-system, labels: {app.kubernetes.io/component: copies}}
@@ -45,7 +47,9 @@ spec:
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector: {matchLabels: {app.kubernetes.io/name: remora-controller}}
 ---
-# No guard is evicted before the controller has said that its node can be spared. The guards go with this object.
+# Guard pods block the drain of a node. This budget prevents the eviction of a guard until the
+# controller has labeled it remora.dev/may-go, meaning that the node can be spared. Deleting this
+# budget also deletes the guards.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata: {name: remora-guard, namespace: remora-system, labels: {app.kubernetes.io/component: copies}}

@@ -1,4 +1,5 @@
-# The shape of api/v1alpha1/volumeclass.go; webhook/spec checks what a schema cannot say.
+# This schema mirrors api/v1alpha1/volumeclass.go. Package webhook/spec checks the rules that a
+# schema cannot express.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:

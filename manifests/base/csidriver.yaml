@@ -3,10 +3,13 @@ kind: CSIDriver
 metadata:
   name: remora.dev
   labels:
-    # Pods that are held to Pod Security "restricted" may use it (OpenShift asks for this label).
+    # OpenShift requires this label to let pods under the "restricted" Pod Security level use the
+    # driver.
     security.openshift.io/csi-ephemeral-volume-profile: restricted
 spec:
   attachRequired: false
-  podInfoOnMount: true # the plugin learns from kubelet, not from the pod, whose volume it mounts
+  # The node plugin gets the identity of the pod from the kubelet, not from the pod itself.
+  podInfoOnMount: true
   volumeLifecycleModes: [Ephemeral]
-  fsGroupPolicy: None # kubelet would chown through a mount that nobody serves yet; the sidecar does what fsGroup means
+  # The sidecar applies fsGroup. The kubelet would run chown on a mount that is not served yet.
+  fsGroupPolicy: None

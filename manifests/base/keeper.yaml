@@ -1,4 +1,5 @@
-# The keeper: serves the copies on its node whose pods run elsewhere (docs/cluster.md). It has no rights and no token.
+# The keeper serves the replicas on its node whose pods run on other nodes (docs/cluster.md). It has
+# no API permissions and no service account token.
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: remora-keeper, namespace: remora-system, labels: {app.kubernetes.io/component: copies}}
@@ -12,7 +13,7 @@ metadata:
   labels: {app.kubernetes.io/name: remora-keeper, app.kubernetes.io/part-of: remora, app.kubernetes.io/component: copies}
 spec:
   selector: {matchLabels: {app.kubernetes.io/name: remora-keeper}}
-  # The new one is there, and waits for the lock, before the old one asks for leave.
+  # The new keeper starts and waits for the lock before the old keeper requests a shutdown permit.
   updateStrategy: {type: RollingUpdate, rollingUpdate: {maxUnavailable: 0, maxSurge: 1}}
   template:
     metadata:
@@ -22,8 +23,9 @@ spec:
       priorityClassName: system-node-critical
       nodeSelector: {kubernetes.io/os: linux}
       tolerations: [{operator: Exists}]
-      terminationGracePeriodSeconds: 330 # --leave-wait, and time to close
-      # The node plugin lets this group into the tenants' folders. With SELinux, each directory has its last pod's label.
+      terminationGracePeriodSeconds: 330 # --leave-wait plus time to shut down
+      # The node plugin gives this group access to the tenants' directories. The type spc_t is
+      # needed with SELinux, where each directory has the label of the last pod that used it.
       securityContext: {runAsNonRoot: true, runAsUser: 65534, runAsGroup: 59442, seccompProfile: {type: RuntimeDefault}, seLinuxOptions: {type: spc_t}}
       containers:
       - name: keeper

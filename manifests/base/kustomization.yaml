@@ -1,4 +1,5 @@
-# Everything but the webhook's certificate, which an overlay brings: ../overlays/cert-manager or ../overlays/self-signed.
+# The base contains everything except the webhook's certificate, which comes from an overlay:
+# ../overlays/cert-manager or ../overlays/self-signed.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

@@ -3,5 +3,6 @@ kind: Namespace
 metadata:
   name: remora-system
   labels:
-    # The node plugin mounts, so it is privileged. Nothing else here is, and no pod of a tenant has to be.
+    # The node plugin is privileged because it mounts file systems. No other container in this
+    # namespace is privileged, and tenants' pods do not need to be.
     pod-security.kubernetes.io/enforce: privileged

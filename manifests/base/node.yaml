@@ -1,4 +1,5 @@
-# The node plugin: mounts, keeps the mounts' descriptors, and hands out directories of the node's disk (docs/node.md).
+# The node plugin mounts volumes, keeps the FUSE file descriptors of the mounts open, and assigns
+# disk directories on the node to pods (docs/node.md).
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -20,7 +21,8 @@ spec:
       containers:
       - name: node
         image: remora-storage/remora:0.1.0
-        # --eviction-hard is the kubelet's, where that does not say it itself (docs/node.md, "What stays free").
+        # Set --eviction-hard to the kubelet's eviction thresholds if the kubelet does not report
+        # them (docs/node.md).
         args: [node, --kubelet-dir=/var/lib/kubelet, --root=/var/lib/remora, --node=$(NODE_NAME), --namespace=$(POD_NAMESPACE), "--listen=:9441", --kubelet=$(HOST_IP),
           --eviction-hard=]
         env:
@@ -33,9 +35,11 @@ spec:
         livenessProbe: {httpGet: {path: /healthz, port: http}, periodSeconds: 10, failureThreshold: 6}
         readinessProbe: {httpGet: {path: /readyz, port: http}, periodSeconds: 2}
         resources: {requests: {cpu: 20m, memory: 48Mi}}
-        # mount(2) at kubelet's target paths, which must be seen outside; /dev/fuse; quotas of the disk.
+        # Privileges are needed to open /dev/fuse, to set disk quotas, and to call mount(2) on the
+        # kubelet's target paths with propagation to the host.
         securityContext: {privileged: true, runAsUser: 0, runAsGroup: 0, readOnlyRootFilesystem: true}
-        # Where the kubelet's folder is another, ../components/k0s and microk8s show what changes.
+        # If the kubelet uses a different root directory, see ../components/k0s or
+        # ../components/microk8s for the paths to change.
         volumeMounts:
         - {name: pods, mountPath: /var/lib/kubelet/pods, mountPropagation: Bidirectional}
         - {name: plugin, mountPath: /var/lib/kubelet/plugins/remora.dev}

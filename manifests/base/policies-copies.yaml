@@ -1,4 +1,4 @@
-# People change the spec of a Volume, and nothing else.
+# Users other than service accounts may change the spec of a Volume, but not its status.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata: {name: volume-status.remora.dev, labels: {app.kubernetes.io/component: copies}}
@@ -18,7 +18,8 @@ kind: ValidatingAdmissionPolicyBinding
 metadata: {name: volume-status.remora.dev, labels: {app.kubernetes.io/component: copies}}
 spec: {policyName: volume-status.remora.dev, validationActions: [Deny]}
 ---
-# A node vouches for itself alone. The API server notes a pod's node in its token.
+# A node plugin may only write its own node's entry in the address book. The node name comes from
+# the plugin's service account token, where the API server records it.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata: {name: address-book.remora.dev, labels: {app.kubernetes.io/component: copies}}

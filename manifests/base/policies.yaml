@@ -1,4 +1,5 @@
-# What the API server itself watches over, also when no webhook is there, or somebody's comes after ours.
+# The API server enforces these policies itself, even if the Remora webhook is missing or another
+# mutating webhook runs after it.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata: {name: injected.remora.dev}
@@ -36,7 +37,8 @@ spec:
       - {key: remora.dev/injection, operator: In, values: [enabled]}
       - {key: kubernetes.io/metadata.name, operator: NotIn, values: [kube-system, kube-public, kube-node-lease, remora-system]}
 ---
-# Annotations in a namespace that did not opt in do nothing. Nobody is stopped, but whoever applies them is told.
+# Remora annotations have no effect in a namespace that has not opted in. This policy returns a
+# warning and rejects nothing.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata: {name: not-opted-in.remora.dev}
@@ -64,7 +66,8 @@ spec:
     namespaceSelector:
       matchExpressions: [{key: remora.dev/injection, operator: NotIn, values: [enabled]}]
 ---
-# A mistyped label opts in to nothing, and the pods' error would not say so: `volumeMounts[0].name: Not found`.
+# This policy warns about mistyped namespace labels. Such a label does not enable injection, and the
+# resulting pod error ("volumeMounts[0].name: Not found") does not point to the cause.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata: {name: labels.remora.dev}

@@ -1,4 +1,5 @@
-# GKE allows pods of system priority outside kube-system only where a quota does. It limits nothing.
+# GKE allows pods with a system priority class outside kube-system only if a ResourceQuota covers
+# them. The limit is high enough to have no effect.
 apiVersion: v1
 kind: ResourceQuota
 metadata: {name: remora-priority, namespace: remora-system}

@@ -1,4 +1,5 @@
-# What the controller may do. policies-copies.yaml narrows what RBAC cannot: which pods, which namespace.
+# Permissions of the controller. policies-copies.yaml adds the restrictions that RBAC cannot
+# express: which pods the controller may change, and which namespace it may create.
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: remora-controller, namespace: remora-system, labels: {app.kubernetes.io/component: copies}}
@@ -14,14 +15,15 @@ rules:
 - {apiGroups: [remora.dev], resources: [snapshots/status, snapshotschedules/status], verbs: [update]}
 - {apiGroups: [""], resources: [nodes], verbs: [list, watch]}
 - {apiGroups: [coordination.k8s.io], resources: [leases], verbs: [list, watch]}
-# Failover, and the images of sidecars.
+# To fail pods over and to update sidecar images.
 - {apiGroups: [""], resources: [pods], verbs: [get, list, watch, patch, delete]}
 - {apiGroups: [""], resources: [events], verbs: [create]}
-# Whether a volume's workload is gone, and whether Remora is being removed.
+# To detect that a volume's workload was deleted, or that Remora is being uninstalled.
 - {apiGroups: [apps], resources: [statefulsets, deployments, daemonsets], verbs: [get]}
 - {apiGroups: [batch], resources: [jobs, cronjobs], verbs: [get]}
 - {apiGroups: [apiextensions.k8s.io], resources: [customresourcedefinitions], resourceNames: [volumes.remora.dev], verbs: [get]}
-# The namespace remora-keys is in no manifest, so that it outlives them.
+# The controller creates the namespace remora-keys. It is not part of any manifest, so that it
+# survives an uninstall.
 - {apiGroups: [""], resources: [namespaces], verbs: [create]}
 - {apiGroups: [rbac.authorization.k8s.io], resources: [rolebindings], verbs: [create]}
 - {apiGroups: [rbac.authorization.k8s.io], resources: [clusterroles], resourceNames: [remora-keys-reader, remora-keys-writer], verbs: [bind]}
@@ -48,7 +50,8 @@ metadata: {name: remora-controller, namespace: remora-system, labels: {app.kuber
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: remora-controller}
 subjects: [{kind: ServiceAccount, name: remora-controller, namespace: remora-system}]
 ---
-# Bound in remora-keys alone: to the node plugin, and to the controller.
+# These two roles are bound only in the namespace remora-keys: the reader role to the node plugin,
+# and the writer role to the controller.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata: {name: remora-keys-reader, labels: {app.kubernetes.io/component: copies}}

@@ -1,5 +1,6 @@
-# What the node plugin may do. A node that is taken over has these rights: it can read the keys of all sealed volumes, and
-# change Volume objects. It cannot create, change or delete pods, and it cannot read secrets of any other namespace.
+# Permissions of the node plugin. An attacker who compromises a node gains them, and can read the
+# keys of all encrypted volumes and change Volume objects. The attacker cannot create, change or
+# delete pods, or read Secrets outside Remora's namespaces.
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: remora-node, namespace: remora-system}
@@ -8,20 +9,24 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata: {name: remora-node}
 rules:
-# Whether the pod that kubelet names exists, runs on this node and was injected, in a namespace that opted in.
+# To verify that the pod named by the kubelet exists, runs on this node, was injected, and is in an
+# opted-in namespace.
 - {apiGroups: [""], resources: [pods, namespaces], verbs: [get]}
-# Which workload a pod belongs to, and how many pods that has: it names the volume.
+# To find a pod's workload and its pod count, which determine the name of the volume.
 - {apiGroups: [""], resources: [replicationcontrollers], verbs: [get]}
 - {apiGroups: [apps], resources: [replicasets, deployments], verbs: [get]}
 - {apiGroups: [batch], resources: [jobs], verbs: [get]}
-# The same of any other controller (Argo Rollouts, Kruise, a DeploymentConfig): a scale is a number of pods, and nothing else.
+# To read the pod count of any other workload type (Argo Rollouts, Kruise, DeploymentConfig). The
+# scale subresource exposes little else.
 - {apiGroups: ["*"], resources: ["*/scale"], verbs: [get]}
-# The volumes' members and owners. Never delete: a volume outlives its pods.
+# To record the members and the owner of each volume. The verb delete is omitted, because a volume
+# outlives its pods.
 - {apiGroups: [remora.dev], resources: [volumes], verbs: [get, list, watch, create, update]}
 - {apiGroups: [remora.dev], resources: [volumeclasses], verbs: [get]}
-# Why a pod waits.
+# To report why a pod is waiting to start.
 - {apiGroups: [""], resources: [events], verbs: [create]}
-# When the kubelet evicts pods: asked of the node's own kubelet, and no way to its other answers (Kubernetes 1.33).
+# To read the eviction thresholds from the node's own kubelet. This subresource (Kubernetes 1.33)
+# grants no access to the rest of the kubelet API.
 - {apiGroups: [""], resources: [nodes/configz], verbs: [get]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -30,13 +35,14 @@ metadata: {name: remora-node}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: remora-node}
 subjects: [{kind: ServiceAccount, name: remora-node, namespace: remora-system}]
 ---
-# The keys of sealed volumes are Secrets of this namespace, where no tenant can look.
+# The keys of encrypted volumes are Secrets in this namespace, which tenants cannot read.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata: {name: remora-node, namespace: remora-system}
 rules:
 - {apiGroups: [""], resources: [secrets], verbs: [get, create]}
-# The address book. A policy lets it write its own entry only.
+# The address book has one ConfigMap per node. An admission policy restricts each node plugin to its
+# own entry.
 - {apiGroups: [""], resources: [configmaps], verbs: [list, watch, create, update]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1

@@ -1,5 +1,6 @@
-# What OpenShift lets Remora's own pods be; anywhere else these roles do not exist, and the bindings mean nothing. Pods of tenants need none: their
-# sidecars run as a user of the namespace.
+# These bindings grant OpenShift security context constraints to Remora's own pods. On other
+# distributions the roles do not exist and the bindings have no effect. Tenants' pods need no
+# binding, because their sidecars run with a user ID from the namespace's range.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata: {name: remora-node-openshift, namespace: remora-system}

@@ -1,5 +1,5 @@
-# Who may look into a namespace may look at its volumes. Only administrators may change them: whoever could write a Volume
-# object could name another as the owner of its data.
+# Users who can view a namespace can view its volumes. Only administrators may change volumes,
+# because write access to a Volume object would let a user give its data a different owner.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -9,7 +9,7 @@ metadata:
 rules:
 - {apiGroups: [remora.dev], resources: [volumes, snapshots, snapshotschedules], verbs: [get, list, watch]}
 ---
-# Everybody may see which classes there are.
+# All authenticated users may read VolumeClasses.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata: {name: remora-classes}

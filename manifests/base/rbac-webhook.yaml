@@ -1,4 +1,5 @@
-# What the webhook may do: look, and say in events what it did. It reads no secrets and changes nothing that exists.
+# Permissions of the webhook: it reads objects and records events. It cannot read Secrets or change
+# any other object.
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: remora-webhook, namespace: remora-system}
@@ -7,18 +8,19 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata: {name: remora-webhook}
 rules:
-# Classes say what a pod may ask for; volumes say on which node its data is.
+# VolumeClasses limit what a pod may request. Volumes record which nodes hold the pod's data.
 - {apiGroups: [remora.dev], resources: [volumeclasses, volumes], verbs: [get, list, watch]}
-# How large a claim is in whose place a volume comes.
+# To read the size of a claim that a volume replaces.
 - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [get]}
-# Which numbered volume a new pod of a workload will find free.
+# To predict which of a workload's numbered volumes will be free for a new pod.
 - {apiGroups: [""], resources: [pods], verbs: [get]}
 - {apiGroups: [""], resources: [replicationcontrollers], verbs: [get]}
 - {apiGroups: [apps], resources: [replicasets, deployments], verbs: [get]}
 - {apiGroups: [batch], resources: [jobs], verbs: [get]}
-# The same of any other controller (Argo Rollouts, Kruise, a DeploymentConfig): a scale is a number of pods, and nothing else.
+# To read the pod count of any other workload type (Argo Rollouts, Kruise, DeploymentConfig). The
+# scale subresource exposes little else.
 - {apiGroups: ["*"], resources: ["*/scale"], verbs: [get]}
-# "injected", "skipped because".
+# To record that a pod was injected, or why it was skipped.
 - {apiGroups: [events.k8s.io], resources: [events], verbs: [create, patch]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1

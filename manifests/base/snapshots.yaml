@@ -1,4 +1,4 @@
-# Who may do what with snapshots (docs/cluster-snapshots.md).
+# Roles and the admission policy for snapshots (docs/cluster-snapshots.md).
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -7,14 +7,17 @@ metadata:
 rules:
 - {apiGroups: [remora.dev], resources: [snapshots, snapshotschedules], verbs: [get, list, watch, create, update, patch, delete]}
 ---
-# Bound nowhere by the installation: a namespace that wants hooks binds it to the controller.
+# The installation does not bind this role. To enable snapshot hooks in a namespace, bind the role
+# to the controller there.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata: {name: remora-hooks, labels: {app.kubernetes.io/component: copies}}
 rules:
 - {apiGroups: [""], resources: [pods/exec], verbs: [get, create]}
 ---
-# Any change of a spec with hooks counts: another selector runs them in other pods. The controller copies them from schedules.
+# Only users who may exec into pods may create or change a spec that has hooks. Every change to such
+# a spec is checked, because a different selector would run the hooks in different pods. The
+# controller is exempt, because it copies hooks from SnapshotSchedules to Snapshots.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata: {name: hooks.remora.dev, labels: {app.kubernetes.io/component: copies}}

@@ -1,40 +1,53 @@
-# Remora's image: of the node plugin, the webhook, and the sidecars that it injects.
+# The image for all Remora components, including the injected sidecars.
 image: remora-storage/remora:0.1.0
-# Secrets of this namespace for the image's registry: [{name: registry}]. The sidecars' pods need one of their own namespace.
+# Image pull secrets in the release namespace, such as [{name: registry}]. Pods with sidecars need a
+# pull secret in their own namespace.
 imagePullSecrets: []
-# Who makes the mounts: "node" (the node plugin, a DaemonSet) or "privileged" (each sidecar, where an administrator allows it: docs/privileged.md).
+# The component that mounts volumes: "node" for the node plugin (a DaemonSet), or "privileged" for
+# each pod's sidecar, in namespaces where an administrator allows it (docs/privileged.md).
 mode: node
-# Where the webhook's certificate comes from: "self-signed" (the webhook makes it), "cert-manager" (which must be installed), or "secret": your own, in the
-# Secret remora-webhook-tls (tls.crt, tls.key; for the name remora-webhook.NAMESPACE.svc), with the authority that signed it below.
+# The source of the webhook's certificate:
+#   self-signed   The webhook generates it.
+#   cert-manager  cert-manager issues it, and must already be installed.
+#   secret        You provide it in the Secret remora-webhook-tls (tls.crt and tls.key, valid for
+#                 remora-webhook.NAMESPACE.svc), and set caBundle.
 certificate: self-signed
-# For certificate "secret": the authority's certificate, PEM in base64: base64 -w0 ca.crt
+# The CA certificate for certificate "secret", as base64-encoded PEM: base64 -w0 ca.crt
 caBundle: ""
-# The nodes' folder for volumes: on their fast disk. It must not change while there are volumes.
+# The directory on each node that stores volume data. Put it on a fast disk. Do not change it while
+# volumes exist.
 dataDir: /var/lib/remora
-# The kubelet's folder (its --root-dir). k0s: /var/lib/k0s/kubelet; MicroK8s: /var/snap/microk8s/common/var/lib/kubelet.
+# The kubelet's root directory (--root-dir). k0s uses /var/lib/k0s/kubelet, and MicroK8s uses
+# /var/snap/microk8s/common/var/lib/kubelet.
 kubeletDir: /var/lib/kubelet
-# When the kubelet evicts pods, as its flag --eviction-hard says it; volumes leave that much free. Empty: the kubelet is asked.
+# The kubelet's eviction thresholds, in the syntax of its --eviction-hard flag. Volumes leave that
+# much disk space free. If empty, the node plugin reads the thresholds from the kubelet.
 evictionHard: ""
-# false: nodes refuse mode block, in which their kernel reads a disk that a tenant's sidecar serves. For tenants that you do not trust.
+# Whether nodes allow volumes in block mode. Set it to false for untrusted tenants: in block mode,
+# the node's kernel parses a disk that the tenant's sidecar serves.
 blockVolumes: true
-# Port of the webhook's pods. Where a firewall stands between control plane and nodes, as in private clusters of GKE, take one that it lets through: 10250.
+# The port of the webhook pods. If a firewall separates the control plane from the nodes, as in
+# private GKE clusters, choose a port that it allows, such as 10250.
 webhookPort: 9443
-# Ports of /metrics: of the webhook's pods, and of the node plugin's.
+# The ports on which the webhook and the node plugin serve /metrics.
 webhookMetricsPort: 8080
 nodeMetricsPort: 9441
-# Where sidecars send their traces (OTLP), such as http://collector.observability:4318. Empty: nowhere.
+# The OTLP endpoint to which sidecars export traces, such as http://collector.observability:4318. If
+# empty, traces are not exported.
 otlpEndpoint: ""
-# Resources and tolerations of the webhook's pods, and of the node plugin's. A node on which the plugin does not run has no volumes.
+# Resources and tolerations of the webhook and the node plugin. Volumes are only available on nodes
+# that run the node plugin.
 webhookResources: {requests: {cpu: 20m, memory: 48Mi}}
 webhookTolerations: []
 nodeResources: {requests: {cpu: 20m, memory: 48Mi}}
 nodeTolerations: [{operator: Exists}]
-# Keepers have the plugin's tolerations, and the controller the webhook's.
+# Resources of the keepers. Keepers use nodeTolerations, and the controller uses webhookTolerations.
 keeperResources: {requests: {cpu: 100m, memory: 128Mi}}
-# More flags of the controller (docs/cluster.md): [--lost-after=40s]
+# Additional flags for the controller (docs/cluster.md), such as [--lost-after=40s].
 controllerArgs: []
-# More flags of the webhook (docs/privileged.md): [--kubelet-dir=/var/lib/kubelet]
+# Additional flags for the webhook (docs/privileged.md), such as [--kubelet-dir=/var/lib/kubelet].
 webhookArgs: []
-# VolumeClasses by their names, with what their spec may say (docs/annotations.md). "default" is that of volumes which name none:
+# VolumeClasses to create, as a map from name to spec (docs/annotations.md). The class "default"
+# applies to volumes that do not specify a class. For example:
 #   default: {defaultSize: 10Gi, maxSize: 100Gi}
 classes: {}

@@ -1,4 +1,5 @@
-# For promtool test rules. In each case "bad" fires the alert, and the others do not.
+# Test cases for "promtool test rules". In each case, the series labeled "bad" fires the alert and
+# the series labeled "good" does not.
 rule_files: [rules.json]
 tests:
 - interval: 1m

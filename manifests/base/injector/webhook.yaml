@@ -1,5 +1,5 @@
-# The admission webhook (docs/webhook.md). Two of them, on different nodes if there are: in namespaces that opted in, no annotated
-# pod starts without one.
+# The admission webhook (docs/webhook.md). It runs as two pods, on different nodes if possible,
+# because annotated pods in opted-in namespaces cannot be created while the webhook is down.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

@@ -1,8 +1,11 @@
-# What reaches the webhook: in namespaces with the label remora.dev/injection=enabled, pods and workloads that mention Remora. The
-# conditions (Kubernetes 1.30) leave all others alone, so a pod without annotations, or with one that says no, starts even while
-# the webhook is down; a pod that asks for volumes waits for it (Fail), because without them it would write into the void.
-# A revision other than the default has its own configurations, and takes what carries the label remora.dev/revision
-# (../../overlays/canary).
+# The webhook receives the pods and workloads that mention Remora in namespaces labeled
+# remora.dev/injection=enabled. The match conditions (Kubernetes 1.30) exclude all others, so a pod
+# that has no Remora annotations or that opts out can start while the webhook is down. A pod that
+# requests volumes is rejected until the webhook is back (failurePolicy Fail), because its data
+# would be lost if it ran without its volumes.
+#
+# A non-default revision has its own webhook configurations and handles the objects that have the
+# label remora.dev/revision (../../overlays/canary).
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingWebhookConfiguration
 metadata: {name: remora}
@@ -21,8 +24,9 @@ webhooks:
     - {key: remora.dev/inject, operator: NotIn, values: ["false"]}
     - {key: remora.dev/revision, operator: DoesNotExist}
   matchConditions:
-  # Keys in another case are none of ours, but somebody means them: they are refused, not ignored. A status is an earlier injection,
-  # which an opt-out takes away.
+  # Keys are matched case-insensitively, so that a key with wrong capitalization is rejected instead
+  # of ignored. A remora.dev/status annotation comes from an earlier injection, which the webhook
+  # removes if the pod opts out.
   - name: asks
     expression: >-
       has(object.metadata.annotations) && object.metadata.annotations.exists(k, k.lowerAscii().contains('remora.dev/')) &&
@@ -32,10 +36,18 @@ webhooks:
   reinvocationPolicy: IfNeeded
   sideEffects: None
   timeoutSeconds: 5
-# The API server wants a volume for every mount of a template; a missing one becomes an emptyDir, which the pods' injection replaces. Without the
-# webhook such a template would be refused anyway (volumeMounts[0].name: Not found), so Fail costs nobody anything, and says whose webhook is away.
-# And a StatefulSet is made without the claims in whose place Remora volumes come: afterwards they could not go. A template whose volume takes the place
-# of another claim gets that one's size, so that its pods do not need the claim any more.
+# This webhook changes the pod templates of workloads in three ways:
+#
+# - The API server requires a volume for every volume mount. The webhook adds an emptyDir for each
+#   missing volume, and pod injection replaces the emptyDir later.
+# - A StatefulSet is created without the claim templates that Remora volumes replace, because claim
+#   templates cannot be removed later.
+# - If a volume replaces an existing claim, the claim's size is written into the template, so that
+#   the pods no longer need the claim.
+#
+# Without the webhook, a template with a missing volume would be rejected anyway
+# ("volumeMounts[0].name: Not found"). So failurePolicy Fail costs nothing, and its error names the
+# webhook that is unavailable.
 - name: workloads.remora.dev
   admissionReviewVersions: [v1]
   clientConfig: {service: {namespace: remora-system, name: remora-webhook, path: /mutate-workloads}}
@@ -65,9 +77,11 @@ webhooks:
   failurePolicy: Fail
   sideEffects: None
   timeoutSeconds: 5
-# A class or schedule that is wrong would stop its pods at their next start, or its snapshots. Nothing is changed: it stands here to be
-# asked before the schema, whose errors say neither what is allowed nor the fix. Updates of a Volume, and of a claim that a Volume
-# replaces, are refused if they would have no effect.
+# An invalid VolumeClass would block its pods at their next start, and an invalid SnapshotSchedule
+# would stop taking snapshots. This webhook only validates. It is registered as a mutating webhook
+# so that it runs before schema validation, whose errors give neither the allowed values nor a fix.
+# It also rejects updates that would have no effect, to a Volume or to a claim that a Volume
+# replaces.
 - name: objects.remora.dev
   admissionReviewVersions: [v1]
   clientConfig: {service: {namespace: remora-system, name: remora-webhook, path: /validate-objects}}
@@ -95,7 +109,8 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingWebhookConfiguration
 metadata: {name: remora}
 webhooks:
-# No label for inject=false: whoever says no to injection and brings a sidecar or a volume of the driver all the same is looked at.
+# This webhook does not exclude pods labeled remora.dev/inject=false. A pod that opts out but
+# declares its own sidecar or a volume of the Remora CSI driver must still be validated.
 - name: pods.remora.dev
   admissionReviewVersions: [v1]
   clientConfig: {service: {namespace: remora-system, name: remora-webhook, path: /validate-pods}}
@@ -117,8 +132,9 @@ webhooks:
       !(has(object.metadata.labels) && 'remora.dev/inject' in object.metadata.labels && object.metadata.labels['remora.dev/inject'] == 'false')) ||
       (has(object.spec.volumes) && object.spec.volumes.exists(v, has(v.csi) && v.csi.driver == 'remora.dev')) ||
       (has(object.spec.initContainers) && object.spec.initContainers.exists(c, c.name == 'remora'))
-  # Of a running pod only what is looked at: the sidecar's image, our annotations, ephemeral containers. Controllers write finalizers, labels and owners
-  # into pods, and a Job never ends if it cannot.
+  # Updates are validated only if they change the sidecar's image, Remora's annotations or the
+  # ephemeral containers. Controllers must be able to update finalizers, labels and owner references
+  # while the webhook is down, or a Job would never complete.
   - name: changes
     expression: >-
       request.operation != 'UPDATE' || (has(request.subResource) && request.subResource == 'ephemeralcontainers') ||
@@ -131,7 +147,8 @@ webhooks:
   failurePolicy: Fail
   sideEffects: NoneOnDryRun
   timeoutSeconds: 5
-# Only to say in an event why a pod was left alone; nobody waits for that.
+# This webhook only records an event that explains why a pod was not injected. It never blocks the
+# pod.
 - name: skipped.pods.remora.dev
   admissionReviewVersions: [v1]
   clientConfig: {service: {namespace: remora-system, name: remora-webhook, path: /validate-pods}}
@@ -147,8 +164,9 @@ webhooks:
   failurePolicy: Ignore
   sideEffects: NoneOnDryRun
   timeoutSeconds: 1
-# Advice for who applies a workload. The pods are refused for the same reasons, so nothing gets through while the webhook is away;
-# and controllers that update workloads must not wait for it.
+# This webhook gives early feedback to the user who applies a workload. Its failures are ignored,
+# because controllers that update workloads must not be blocked by it. That is safe: the pods are
+# subject to the same checks, so nothing invalid runs while the webhook is unavailable.
 - name: workloads.remora.dev
   admissionReviewVersions: [v1]
   clientConfig: {service: {namespace: remora-system, name: remora-webhook, path: /validate-workloads}}

@@ -1,4 +1,4 @@
-# k0s has the kubelet's folder elsewhere. Lay it over any overlay of node mode:
+# k0s uses a different kubelet root directory. Add this component to any overlay for node mode:
 #   components: [../../components/k0s]
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component

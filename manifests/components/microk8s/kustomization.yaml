@@ -1,4 +1,4 @@
-# MicroK8s has the kubelet's folder elsewhere. Lay it over any overlay of node mode:
+# MicroK8s uses a different kubelet root directory. Add this component to any overlay for node mode:
 #   components: [../../components/microk8s]
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component

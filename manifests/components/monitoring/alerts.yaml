@@ -1,4 +1,4 @@
-# Without the Prometheus Operator: what stands below spec is a rule file.
+# Without the Prometheus Operator, use the content of spec as a Prometheus rule file.
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata: {name: remora, namespace: remora-system}
@@ -32,13 +32,13 @@ spec:
       for: 5m
       labels: {severity: warning}
       annotations:
-        # The cause is no label: a change of it would begin the five minutes again.
+        # The cause is not a label, because a change of label would restart the five-minute timer.
         summary: >-
           fsync on volume {{ $labels.volume }} is ten times slower than yesterday.
           {{- range printf `topk(1, sum by (waited_for) (rate(remora_fuse_wait_seconds_total{op="fsync",namespace=%q,volume=%q}[5m])))`
           $labels.namespace $labels.volume | query }} The main cause of waiting is {{ .Labels.waited_for }}.{{ end }}
     - alert: RemoraCopyMissing
-      # A group has 3 or 5 replicas, also where one is a witness or has lost its disk.
+      # A replica group has 3 or 5 members, including any witness and any member that lost its disk.
       expr: |
         sum by (namespace, volume) (remora_replica_in_sync)
         < 3 + 2 * (max by (namespace, volume) (remora_volume_copies) > bool 3)
@@ -47,7 +47,8 @@ spec:
       annotations:
         summary: Volume {{ $labels.volume }} is missing a replica and may lose quorum at the next failure.
     - alert: RemoraVolumeFullSoon
-      # The second half is for sidecars that predate the file system's metrics.
+      # The second half of the expression covers older sidecars that do not export the
+      # remora_volume_filesystem metrics.
       expr: |
         (predict_linear(remora_volume_filesystem_used_bytes[6h], 86400) > remora_volume_filesystem_size_bytes
         and remora_volume_filesystem_used_bytes > remora_volume_filesystem_size_bytes / 2)

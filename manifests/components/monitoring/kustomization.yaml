@@ -1,4 +1,5 @@
-# Scraping and alerts for the Prometheus Operator, and a dashboard for Grafana (docs/metrics.md). Lay it over any overlay:
+# Scrape configuration and alerts for the Prometheus Operator, and a Grafana dashboard
+# (docs/metrics.md). Add this component to any overlay:
 #   components: [../../components/monitoring]
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component

@@ -1,4 +1,5 @@
-# A sidecar adds no label and no port to its pod, so it is found by the pod's annotation and its own name.
+# Injection adds no label or port to a pod, so sidecars are discovered by the pod's
+# remora.dev/status annotation and by the container name.
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata: {name: remora-sidecars, namespace: remora-system}
@@ -12,7 +13,7 @@ spec:
     - action: keep
       sourceLabels: [__meta_kubernetes_pod_annotationpresent_remora_dev_status, __meta_kubernetes_pod_container_name]
       regex: true;remora
-    # With hostNetwork it does not listen.
+    # Skip pods with hostNetwork, whose sidecars do not listen on the metrics port.
     - {action: dropequal, sourceLabels: [__meta_kubernetes_pod_ip], targetLabel: __meta_kubernetes_pod_host_ip}
     - {sourceLabels: [__meta_kubernetes_pod_ip], regex: '([^:]+)', replacement: '$1:9440', targetLabel: __address__}
     - {sourceLabels: [__meta_kubernetes_pod_ip], regex: '(.*:.*)', replacement: '[$1]:9440', targetLabel: __address__}
@@ -28,5 +29,6 @@ spec:
   podMetricsEndpoints:
   - port: metrics
   - port: http
-    # The copies that a keeper serves belong beside their pod's.
+    # Label the replicas that a keeper serves with their tenant's namespace, so that they are
+    # grouped with the replica in the pod.
     metricRelabelings: [{sourceLabels: [tenant], regex: (.+), targetLabel: namespace}]

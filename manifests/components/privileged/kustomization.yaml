@@ -1,5 +1,6 @@
-# Privileged mode, for clusters in which the node plugin may not be installed (docs/privileged.md): the sidecars mount by themselves, in
-# namespaces that the administrator allows it. Lay it over any overlay:
+# Privileged mode is for clusters that do not permit the node plugin (docs/privileged.md). Sidecars
+# mount their own volumes, in namespaces where an administrator allows it. Add this component to any
+# overlay:
 #   components: [../../components/privileged]
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component

@@ -1,24 +1,28 @@
-# What a privileged sidecar asks the API server for its own pod, with the pod's own account. The administrator gives it to a namespace:
+# Permissions that a privileged sidecar needs. The sidecar uses its pod's service account. An
+# administrator grants the role per namespace:
 #   kubectl -n NAMESPACE create rolebinding remora-pod --clusterrole=remora-pod --group=system:serviceaccounts:NAMESPACE
-# In a namespace that has it every pod can change Volume objects of that namespace, and of no other.
+# Every pod in that namespace can then change the Volume objects of that namespace, but no others.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata: {name: remora-pod}
 rules:
-# Whether the pod is what the injector made, and its namespace (a RoleBinding gives no other) has opted in.
+# To verify that the pod is as the injector created it, and that its namespace has opted in. A
+# RoleBinding grants no access to other namespaces.
 - {apiGroups: [""], resources: [pods, namespaces], verbs: [get]}
-# Which workload the pod belongs to, and how many pods that has: it names the volume.
+# To find the pod's workload and its pod count, which determine the name of the volume.
 - {apiGroups: [""], resources: [replicationcontrollers], verbs: [get]}
 - {apiGroups: [apps], resources: [replicasets, deployments], verbs: [get]}
 - {apiGroups: [batch], resources: [jobs], verbs: [get]}
-# The same of any other controller (Argo Rollouts, Kruise, a DeploymentConfig): a scale is a number of pods, and nothing else.
+# To read the pod count of any other workload type (Argo Rollouts, Kruise, DeploymentConfig). The
+# scale subresource exposes little else.
 - {apiGroups: ["*"], resources: ["*/scale"], verbs: [get]}
-# The volumes' members and owners. Never delete: a volume outlives its pods.
+# To record the members and the owner of each volume. The verb delete is omitted, because a volume
+# outlives its pods.
 - {apiGroups: [remora.dev], resources: [volumes], verbs: [get, list, create, update]}
-# Why a pod waits.
+# To report why a pod is waiting to start.
 - {apiGroups: [""], resources: [events], verbs: [create]}
 ---
-# Whether a namespace's administrator has allowed privileged sidecars.
+# The webhook reads namespaces to check whether an administrator has allowed privileged sidecars.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata: {name: remora-webhook-privileged}

@@ -1,5 +1,6 @@
-# A second injector, for trying another version out: it has the namespaces and the pods with the label remora.dev/revision=canary, and the
-# first one, which must be installed, leaves them alone (docs/webhook.md). Its certificate is its own (self-signed).
+# A second injector, for testing another version (docs/webhook.md). It handles the namespaces and
+# pods labeled remora.dev/revision=canary. The default injector must be installed too, and ignores
+# them. The canary has its own self-signed certificate.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
@@ -15,7 +16,8 @@ patches:
     - {op: add, path: /spec/template/spec/containers/0/args/-, value: --service=remora-webhook-canary}
     - {op: add, path: /spec/template/spec/containers/0/args/-, value: --secret=remora-webhook-canary-tls}
     - {op: add, path: /spec/template/spec/containers/0/args/-, value: --configuration=remora-canary}
-# Each webhook twice: for all of a labelled namespace, and for labelled pods of any namespace that opted in.
+# Each webhook is registered twice: for everything in a labeled namespace, and for labeled pods in
+# any opted-in namespace.
 - target: {kind: MutatingWebhookConfiguration}
   patch: |
     - {op: remove, path: /webhooks/2} # classes and schedules are checked by the default revision

@@ -13,7 +13,8 @@ metadata: {name: remora-webhook-self-signed}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: remora-webhook-self-signed}
 subjects: [{kind: ServiceAccount, name: remora-webhook, namespace: remora-system}]
 ---
-# A create cannot be bound to a name. The keys of volumes are in this namespace too: the webhook may read its own Secret only.
+# RBAC cannot restrict create by resource name. Read access is limited to the webhook's own Secret,
+# because this namespace also holds volume keys.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata: {name: remora-webhook-self-signed, namespace: remora-system}

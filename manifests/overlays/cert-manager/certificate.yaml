@@ -3,7 +3,8 @@ kind: Issuer
 metadata: {name: remora-webhook-root, namespace: remora-system}
 spec: {selfSigned: {}}
 ---
-# An authority of its own, which lives longer than what it signs: renewing the certificate changes nothing for the API server.
+# A dedicated CA that outlives the certificates it signs, so that renewing the webhook's certificate
+# does not change the API server's CA bundle.
 apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata: {name: remora-webhook-ca, namespace: remora-system}

@@ -1,4 +1,5 @@
-# cert-manager issues the webhook's certificate, renews it, and writes its authority into the configurations.
+# cert-manager issues and renews the webhook's certificate, and injects the CA certificate into the
+# webhook configurations.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

@@ -1,4 +1,4 @@
-# Privileged mode with the webhook's own certificate, for trying it out.
+# Privileged mode with a self-signed webhook certificate, for evaluation.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

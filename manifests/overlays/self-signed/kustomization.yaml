@@ -1,5 +1,6 @@
-# For trying out: the webhook makes its own authority and certificate, keeps them in a Secret, and writes the authority into its
-# configurations. For that it may write these objects, and nothing else.
+# For evaluation. The webhook generates its own CA and certificate, stores them in a Secret, and
+# writes the CA certificate into its webhook configurations. rbac.yaml grants the write access that
+# this requires.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
