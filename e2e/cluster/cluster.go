@@ -56,7 +56,7 @@ type cluster struct{ dir string }
 
 func open() (cluster, error) {
 	if os.Geteuid() != 0 {
-		return cluster{}, errors.New("namespaces, mounts and cgroups need root: run it as root, or use a cluster of your own with KUBECONFIG")
+		return cluster{}, errors.New("the test cluster needs root privileges; run as root, or set KUBECONFIG to an existing cluster")
 	}
 	cache, err := binaries.Cache()
 	return cluster{dir: filepath.Join(cache, "state")}, err
@@ -151,7 +151,7 @@ func (c cluster) kill(name string, polite bool) error {
 		_ = syscall.Kill(pid, syscall.SIGKILL)
 	}
 	if err := until(context.Background(), 20*time.Second, func() bool { return !c.alive(name) }); err != nil {
-		return fmt.Errorf("%s (pid %d) does not end: %w", name, pid, err)
+		return fmt.Errorf("%s (pid %d) did not exit: %w", name, pid, err)
 	}
 	return os.RemoveAll(c.path("run", name+".pid"))
 }
@@ -163,7 +163,7 @@ func until(ctx context.Context, limit time.Duration, ok func() bool) error {
 	for !ok() {
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("waited %s: %w", limit, ctx.Err())
+			return fmt.Errorf("condition not met within %s: %w", limit, ctx.Err())
 		case <-time.After(300 * time.Millisecond):
 		}
 	}

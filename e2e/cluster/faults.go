@@ -43,7 +43,7 @@ func descendants(pid int) (all []int) {
 // worst that an administrator can do.
 func (c cluster) copyEtcd(ctx context.Context, from, to string) error {
 	if _, err := os.Stat(c.path(from)); err != nil {
-		return fmt.Errorf("%w; `cluster etcd-save` makes a backup", err)
+		return fmt.Errorf("%w; create a backup with `cluster etcd-save`", err)
 	}
 	for _, name := range []string{"kube-scheduler", "kube-controller-manager", "kube-apiserver", "etcd"} {
 		if err := c.kill(name, false); err != nil {

@@ -28,7 +28,7 @@ func (c cluster) pauseImage(ctx context.Context) error {
 	cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w -buildid=", "-o", program, "./e2e/cluster/pause")
 	cmd.Dir, cmd.Env = root, append(os.Environ(), "CGO_ENABLED=0")
 	if said, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("pause: %w\n%s", err, said)
+		return fmt.Errorf("build the pause binary: %w\n%s", err, said)
 	}
 	return image.WriteFile(tar, image.Image{Name: "remora.test/pause:1", Platforms: []image.Platform{{
 		Architecture: runtime.GOARCH,

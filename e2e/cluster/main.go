@@ -28,7 +28,7 @@ const commands = "up, down, load, node-up, node-kill, node-cut, node-freeze, nod
 
 func run(ctx context.Context, args []string) error {
 	if len(args) == 0 {
-		return errors.New("a command is missing; one of " + commands)
+		return errors.New("missing command; allowed: " + commands)
 	}
 	c, err := open()
 	if err != nil {
@@ -55,12 +55,12 @@ func run(ctx context.Context, args []string) error {
 		return nil
 	}
 	if len(args) == 0 {
-		return fmt.Errorf("%s: a node is missing; one of %s", command, strings.Join(names(), ", "))
+		return fmt.Errorf("%s: missing node name; allowed: %s", command, strings.Join(names(), ", "))
 	}
 	n, ok := nodeOf(args[0])
 	switch {
 	case !ok:
-		return fmt.Errorf("%q is not a node; one of %s", args[0], strings.Join(names(), ", "))
+		return fmt.Errorf("unknown node %q; allowed: %s", args[0], strings.Join(names(), ", "))
 	case command == "node-up":
 		return c.nodeUp(ctx, n)
 	case command == "node-kill":
@@ -75,5 +75,5 @@ func run(ctx context.Context, args []string) error {
 	case command == "exec":
 		return c.exec(n, args[1:])
 	}
-	return fmt.Errorf("unknown command %q; one of %s", command, commands)
+	return fmt.Errorf("unknown command %q; allowed: %s", command, commands)
 }

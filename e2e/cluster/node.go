@@ -103,7 +103,7 @@ func (c cluster) nodeKill(ctx context.Context, n node) error {
 		return err
 	}
 	if err := until(ctx, 30*time.Second, func() bool { return len(n.processes()) == 0 }); err != nil {
-		return fmt.Errorf("%s: processes %v are left: %w", n, n.processes(), err)
+		return fmt.Errorf("%s: processes %v are still running: %w", n, n.processes(), err)
 	}
 	// The next kubelet's cadvisor would spend 3 s on each dead cgroup and let no pod start meanwhile.
 	return n.removePodCgroups()
@@ -137,7 +137,7 @@ func (n node) removePodCgroups() error {
 			// A cgroup whose last process has just been reaped is busy for a moment.
 			_ = until(context.Background(), 5*time.Second, func() bool { return !errors.Is(syscall.Rmdir(d), syscall.EBUSY) })
 			if _, err := os.Stat(d); err == nil {
-				errs = append(errs, fmt.Errorf("cgroup %s is left", d))
+				errs = append(errs, fmt.Errorf("cannot remove cgroup %s", d))
 			}
 		}
 	}
@@ -148,7 +148,7 @@ func (n node) removeCgroups() error {
 	err := n.removePodCgroups()
 	for _, h := range hierarchies() {
 		if e := syscall.Rmdir(filepath.Join("/sys/fs/cgroup", h, n.netns())); e != nil && !errors.Is(e, syscall.ENOENT) {
-			err = errors.Join(err, fmt.Errorf("cgroup %s of %s: %w", h, n, e))
+			err = errors.Join(err, fmt.Errorf("remove cgroup %s of node %s: %w", h, n, e))
 		}
 	}
 	return err

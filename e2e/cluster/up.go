@@ -15,7 +15,8 @@ import (
 // up starts what is not running: the control plane, then the nodes side by side.
 func (c cluster) up(ctx context.Context) error {
 	if _, err := os.Stat("/sys/fs/cgroup/memory"); err != nil {
-		return errors.New("this machine has cgroup v2 only, and node-init.sh was written and tried for v1 (hybrid); use a cluster of your own with KUBECONFIG")
+		return errors.New("the test cluster requires cgroup v1 (hybrid mode), but this machine only has cgroup v2; " +
+			"set KUBECONFIG to an existing cluster")
 	}
 	bin, err := binaries.Dir(ctx, os.Stderr, binaries.APIServer, binaries.Kube)
 	if err != nil {

@@ -13,11 +13,11 @@ type class struct {
 func classes() []class {
 	return []class{
 		{"owner", nobody, nobody, 6},
-		{"owner, not of its group", nobody, nobody.with(65533), 6},
+		{"owner outside the file's group", nobody, nobody.with(65533), 6},
 		{"group", other.with(65532), nobody.with(65532), 3},
 		{"supplementary group", other.in(65531, 65532), nobody.with(65532), 3},
 		{"others", other, nobody, 0},
-		{"others in groups", other.in(65531), nobody, 0},
+		{"others with supplementary groups", other.in(65531), nobody, 0},
 	}
 }
 

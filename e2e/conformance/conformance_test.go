@@ -48,7 +48,7 @@ func met(t *testing.T, rep Report, err error) {
 func mounted(t *testing.T, size string, mkfs []string) (dir string) {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		t.Skip("needs root: only root can mount, and act as several users")
+		t.Skip("needs root: the test mounts file systems and switches users")
 	}
 	base := t.TempDir()
 	image, dir := filepath.Join(base, "image"), filepath.Join(base, "mount")
@@ -71,8 +71,8 @@ func program(t *testing.T, name string, args ...string) {
 // TestJudgement: what counts as a failure.
 func TestJudgement(t *testing.T) {
 	s := &suite{explanations: []*explanation{
-		{check: re("a/b"), expectation: re("x = .*"), reason: "it is so"},
-		{check: re("a/c"), expectation: re(".*"), reason: "nobody needs it"},
+		{check: re("a/b"), expectation: re("x = .*"), reason: "example reason"},
+		{check: re("a/c"), expectation: re(".*"), reason: "unused"},
 	}}
 	judge := func(name string, err error, want ...error) {
 		c := &check{suite: s, name: name}
@@ -95,7 +95,7 @@ func TestJudgement(t *testing.T) {
 		{"a", "x = EPERM", "got success"},
 		{"a", "x = EPERM", "got EACCES"},
 		{"a", "x = EPERM", "got other"},
-		{"a/b", "x = EPERM", "is met, but explained.go says: it is so"},
+		{"a/b", "x = EPERM", "passed, but explained.go lists it as a known deviation: example reason"},
 		{"explained.go", "^(?:a/c)$ ^(?:.*)$", "matches no expectation"},
 	}}, s.report)
 }
@@ -103,7 +103,7 @@ func TestJudgement(t *testing.T) {
 // TestUsers: the thread of a run has the IDs that it should, and the others keep theirs.
 func TestUsers(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("needs root: only root can act as several users")
+		t.Skip("needs root: the test switches users")
 	}
 	s := &suite{}
 	c := &check{suite: s}

@@ -45,7 +45,7 @@ func createMode(c *check) {
 			}
 		})
 	}
-	c.part("open for what the mode forbids", func(c *check) { // the mode counts from the next open on
+	c.part("create with a mode that denies access", func(c *check) { // the mode counts from the next open on
 		for _, flags := range []int{unix.O_RDONLY, unix.O_WRONLY, unix.O_RDWR} {
 			c.must(unix.Chmod(".", 0o777))
 			c.as(nobody).open("new", unix.O_CREAT|flags, 0)
@@ -140,7 +140,7 @@ func createExists(c *check) {
 		c.open("taken", unix.O_CREAT|unix.O_EXCL|unix.O_RDWR, 0o644, unix.EEXIST)
 		c.remove(k, "taken")
 	})
-	c.part("names that are always there", func(c *check) {
+	c.part("names that always exist", func(c *check) {
 		c.must(unix.Mkdir("dir", 0o755))
 		for _, p := range []string{".", "..", "dir/.", "dir/..", "/"} {
 			c.mkdir(p, 0o755, unix.EEXIST)

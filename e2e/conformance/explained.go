@@ -24,22 +24,24 @@ type explanation struct {
 // that it matches must fail.
 func explanations() []explanation {
 	return []explanation{
-		{check: re(`times/success/lchown of nothing/.*`), expectation: re(`lstat from/file ctime stays`),
-			reason: "Linux marks ctime in every chown; POSIX lets it be when both IDs are -1"},
+		{check: re(`times/success/lchown without change/.*`), expectation: re(`lstat from/file ctime is unchanged`),
+			reason: "Linux updates ctime on every chown; POSIX allows it to stay unchanged if both IDs are -1"},
 		{check: re(`chown/set-id/dir`), expectation: re(`lstat file mode 0555`),
-			reason: "Linux takes the set-ID bits from files alone: on a directory they mean something else"},
+			reason: "Linux does not clear the set-ID bits of a directory, where they have a different meaning"},
 		{check: re(`unlink/types/dir`), expectation: re(`unlink dir = EPERM`),
-			reason: "unlink(2) of a directory is EISDIR on Linux"},
+			reason: "unlink(2) of a directory returns EISDIR on Linux"},
 		{fs: "xfs", check: re(`create/device/largest numbers/.*`), expectation: re(`.*`),
-			reason: "XFS keeps 14 bits of a major and 18 of a minor device number"},
+			reason: "XFS stores only 14 bits of the major and 18 bits of the minor device number"},
 		{fs: "xfs", check: re(`symlink/target/4095 bytes`), expectation: re(`.*`),
-			reason: "XFS keeps targets of up to 1023 bytes"},
-		{fs: FSRemora, check: re(`times/success/read(link)?/.*`), expectation: re(`lstat from/file atime is marked`),
-			reason: "reading never sets atime (docs/semantics.md)"},
+			reason: "XFS limits symlink targets to 1023 bytes"},
+		{fs: FSRemora, check: re(`times/success/read(link)?/.*`), expectation: re(`lstat from/file atime is updated`),
+			reason: "Remora does not update atime on reads (docs/semantics.md)"},
 		{fs: FSRemora, callers: "named", check: re(`chmod/set-id/.* 6767 by 65533:65533,65534`), expectation: re(`f?l?stat.* mode 2767`),
-			reason: "a set-group-ID bit without execution by the group means nothing; FUSE tells only the first of the caller's groups"},
+			reason: "set-group-ID has no effect without group execute permission; " +
+				"FUSE passes only the caller's primary group"},
 		{fs: FSRemora, callers: "unnamed", check: re(`chmod/set-id/.* 6767 by 65533:65533`), expectation: re(`f?l?stat.* mode 0767`),
-			reason: "a set-group-ID bit without execution by the group means nothing; FUSE tells that a set-ID bit must go, and not which"},
+			reason: "set-group-ID has no effect without group execute permission; " +
+				"FUSE requests that set-ID bits be cleared, but does not specify which"},
 	}
 }
 

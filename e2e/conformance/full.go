@@ -17,7 +17,7 @@ func fullInodes(c *check) {
 	for ; err == nil && n < 100_000; n++ {
 		err = makeFile(regular, "dir/"+strconv.Itoa(n))
 	}
-	c.returned(err, "the last file of a full file system", []error{unix.ENOSPC})
+	c.returned(err, "create a file on a full file system", []error{unix.ENOSPC})
 	was := c.remember(".")["."]
 	for _, m := range makers() {
 		c.call(m.name, func() error { return m.make("new", 0o644) }, []error{unix.ENOSPC})
@@ -36,7 +36,7 @@ func fullInodes(c *check) {
 		c.unlink("dir/0")
 		c.returned(soon(func() error { return m.make("new", 0o644) }), m.name+" after an unlink", nil)
 		c.remove(m.kind, "new")
-		c.returned(soon(func() error { return makeFile(regular, "dir/0") }), "the last file again", nil)
+		c.returned(soon(func() error { return makeFile(regular, "dir/0") }), "reuse the last free inode", nil)
 	}
 }
 

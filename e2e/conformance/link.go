@@ -133,6 +133,6 @@ func symlinkTarget(c *check) {
 		if k == nothing {
 			want = unix.ENOENT
 		}
-		c.returned(err, "readlink of no symlink", []error{want})
+		c.returned(err, "readlink of a non-symlink", []error{want})
 	})
 }

@@ -50,7 +50,7 @@ func (v *view) cached(fd int, path string, flags int) *view {
 	is.Ino, is.Mode, is.Uid, is.Gid, is.Size = s.Ino, uint32(s.Mode), s.Uid, s.Gid, int64(s.Size)
 	is.Rdev, is.Atim, is.Mtim, is.Ctim = unix.Mkdev(s.Rdev_major, s.Rdev_minor), at(s.Atime), at(s.Mtime), at(s.Ctime)
 	ok := is == v.st && uint64(s.Nlink) == uint64(v.st.Nlink)
-	v.c.result(ok, v.what+" is not outdated", fmt.Sprintf("%+v, and is %+v with %d links", v.st, is, s.Nlink))
+	v.c.result(ok, v.what+" is not stale", fmt.Sprintf("cached %+v, actual %+v with %d links", v.st, is, s.Nlink))
 	return v
 }
 
@@ -103,7 +103,7 @@ func (v *view) is(w *view) *view {
 
 // isNot compares inode numbers.
 func (v *view) isNot(w *view) *view {
-	return v.expect("is not the inode of "+w.what, v.st.Ino != w.st.Ino, "it is")
+	return v.expect("is not the inode of "+w.what, v.st.Ino != w.st.Ino, "got the same inode")
 }
 
 func (v *view) atime(t unix.Timespec) *view { return v.time("atime", v.st.Atim, t) }
@@ -152,9 +152,9 @@ func (v *view) marks(then *view, which string) *view {
 	}{{"a", "atime", then.st.Atim, v.st.Atim}, {"m", "mtime", then.st.Mtim, v.st.Mtim}, {"c", "ctime", then.st.Ctim, v.st.Ctim}} {
 		got := fmt.Sprintf("was %s, is %s", ofTime(t.was), ofTime(t.is))
 		if strings.Contains(which, t.letter) {
-			v.expect(t.name+" is marked", t.was.Nano() < t.is.Nano(), got)
+			v.expect(t.name+" is updated", t.was.Nano() < t.is.Nano(), got)
 		} else {
-			v.expect(t.name+" stays", t.was == t.is, got)
+			v.expect(t.name+" is unchanged", t.was == t.is, got)
 		}
 	}
 	return v

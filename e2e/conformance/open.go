@@ -26,7 +26,7 @@ func openFlagsOf(c *check) {
 		}
 		c.open("dir", unix.O_CREAT|unix.O_EXCL, 0o644, unix.EEXIST)
 	})
-	c.part("no directory", func(c *check) {
+	c.part("not a directory", func(c *check) {
 		for _, k := range notDirs {
 			c.make(k, "file")
 			want := []error{unix.ENOTDIR}
@@ -57,7 +57,7 @@ func openFlagsOf(c *check) {
 		c.at("new").kind(regular).mode(0o640)
 		c.at("way").kind(symlink)
 	})
-	c.part("both ways at once", func(c *check) {
+	c.part("O_WRONLY and O_RDWR together", func(c *check) {
 		c.make(regular, "file")
 		c.call("open with access mode 3", func() error {
 			fd, err := unix.Open("file", unix.O_ACCMODE|unix.O_CLOEXEC, 0)
@@ -105,7 +105,7 @@ func openSpecial(c *check) {
 				c.returned(err, "read from an empty fifo", []error{unix.EAGAIN})
 			})
 			n, err := unix.Read(reader, make([]byte, 9))
-			c.result(err == nil && n == 0, "the end of a fifo", fmt.Sprintf("%d bytes, %v", n, err))
+			c.result(err == nil && n == 0, "EOF on a fifo", fmt.Sprintf("%d bytes, %v", n, err))
 		})
 		c.at("fifo").kind(fifo).size(0)
 	})
@@ -182,23 +182,23 @@ func openUnlinked(c *check) {
 		c.openFile(fd).kind(regular).nlink(0).size(6)
 		b := make([]byte, 9)
 		n, err := unix.Pread(fd, b, 0)
-		c.result(err == nil && string(b[:max(n, 0)]) == "Hello!", "pread of a file without a name", fmt.Sprintf("%d bytes, %v", n, err))
+		c.result(err == nil && string(b[:max(n, 0)]) == "Hello!", "pread of an unlinked file", fmt.Sprintf("%d bytes, %v", n, err))
 		_, err = unix.Pwrite(fd, []byte("more"), 6)
-		c.returned(err, "pwrite to a file without a name", nil)
-		c.returned(unix.Fchmod(fd, 0o600), "fchmod of a file without a name", nil)
-		c.returned(unix.Fchown(fd, 1, 2), "fchown of a file without a name", nil)
+		c.returned(err, "pwrite to an unlinked file", nil)
+		c.returned(unix.Fchmod(fd, 0o600), "fchmod of an unlinked file", nil)
+		c.returned(unix.Fchown(fd, 1, 2), "fchown of an unlinked file", nil)
 		c.openFile(fd).size(10).mode(0o600).owner(1, 2)
 		c.make(regular, "file")
 		c.at("file").isNot(c.openFile(fd))
-		c.returned(unix.Linkat(fd, "", unix.AT_FDCWD, "new", unix.AT_EMPTY_PATH), "link of a file without a name", []error{unix.ENOENT})
+		c.returned(unix.Linkat(fd, "", unix.AT_FDCWD, "new", unix.AT_EMPTY_PATH), "link of an unlinked file", []error{unix.ENOENT})
 	})
 	c.make(dir, "dir")
 	c.opened("dir", unix.O_RDONLY, 0, func(fd int) {
 		c.rmdir("dir")
 		c.openFile(fd).kind(dir).nlink(0)
-		c.returned(unix.Mkdirat(fd, "new", 0o755), "mkdir in a directory that is gone", []error{unix.ENOENT})
+		c.returned(unix.Mkdirat(fd, "new", 0o755), "mkdir in a removed directory", []error{unix.ENOENT})
 		_, err := unix.Openat(fd, "new", unix.O_CREAT|unix.O_RDWR|unix.O_CLOEXEC, 0o644)
-		c.returned(err, "create in a directory that is gone", []error{unix.ENOENT})
+		c.returned(err, "create in a removed directory", []error{unix.ENOENT})
 	})
 }
 

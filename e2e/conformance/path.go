@@ -67,7 +67,7 @@ func pathLongName(c *check) {
 	c.must(unix.Statfs(".", &st))
 	c.result(st.Namelen == 255, "statfs: longest name 255", fmt.Sprintf("got %d", st.Namelen))
 	pathLong(c, longest, longest+"x")
-	c.part("on the way", func(c *check) {
+	c.part("intermediate component", func(c *check) {
 		c.mkdir(longest, 0o755)
 		c.place(root, regular, "partner")
 		for _, call := range calls() {
@@ -76,7 +76,7 @@ func pathLongName(c *check) {
 		c.make(regular, longest+"/test")
 		c.at(longest + "/test").kind(regular)
 	})
-	c.part("content of a symlink", func(c *check) { // it becomes a name only when it is followed
+	c.part("symlink target", func(c *check) { // it becomes a name only when it is followed
 		c.symlink(longest+"x", "way")
 		c.at("way").kind(symlink).size(256)
 		c.open("way", unix.O_RDONLY, 0, unix.ENAMETOOLONG)
@@ -118,7 +118,7 @@ func pathLong(c *check, longest, longer string) {
 			call.at(c.actor, longer, unix.ENAMETOOLONG)
 			switch {
 			case call.on == nothing:
-				c.result(unix.Access(longest, unix.F_OK) == nil || unix.Lstat(longest, new(unix.Stat_t)) == nil, "the name is there", "it is not")
+				c.result(unix.Access(longest, unix.F_OK) == nil || unix.Lstat(longest, new(unix.Stat_t)) == nil, "the name exists", "not found")
 			case call.is(enters):
 				c.gone(longest)
 			default:

@@ -31,7 +31,7 @@ func renameTypes(c *check) {
 		c.unlink("n0")
 		c.at("n2").nlink(1)
 	})
-	c.part("symlink stays one", func(c *check) {
+	c.part("symlink is not followed", func(c *check) {
 		c.make(regular, "file")
 		c.symlink("file", "way")
 		file, way := c.at("file"), c.at("way")
@@ -168,7 +168,7 @@ func renameDirectories(c *check) {
 		c.rename("to/empty", "to/dir")
 		c.at("to").nlink(3)
 	})
-	c.part("foreign directory", func(c *check) {
+	c.part("directory of another user", func(c *check) {
 		c.must(unix.Mkdir("from", 0o777))
 		c.must(unix.Mkdir("to", 0o777))
 		c.mkdir("from/dir", 0o700)

@@ -68,7 +68,7 @@ func (c *check) contentIs(path string, want []byte, size int64) {
 		ok = ok && got == w
 	}
 	what := fmt.Sprintf("content of %d bytes, then zeroes up to %d", min(int64(len(want)), size), size)
-	c.result(ok, what, fmt.Sprintf("%d bytes, or others", n))
+	c.result(ok, what, fmt.Sprintf("read %d bytes with wrong length or content", n))
 }
 
 // truncateErrors: who may, of what, and how far.
@@ -129,7 +129,7 @@ func truncateOpen(c *check) {
 	})
 	c.opened("file", unix.O_WRONLY, 0, func(fd int) {
 		c.unlink("file")
-		c.returned(unix.Ftruncate(fd, 5), "ftruncate of a file without a name", nil)
+		c.returned(unix.Ftruncate(fd, 5), "ftruncate of an unlinked file", nil)
 		c.openFile(fd).size(5).nlink(0)
 	})
 }
@@ -158,10 +158,10 @@ func fallocateSize(c *check) {
 	c.part("errors", func(c *check) {
 		c.make(regular, "file")
 		c.opened("file", unix.O_RDWR, 0, func(fd int) {
-			c.returned(unix.Fallocate(fd, 0, 0, 0), "fallocate of nothing", []error{unix.EINVAL})
+			c.returned(unix.Fallocate(fd, 0, 0, 0), "fallocate with length 0", []error{unix.EINVAL})
 			c.returned(unix.Fallocate(fd, 0, -1, 10), "fallocate at -1", []error{unix.EINVAL})
-			c.returned(unix.Fallocate(fd, 0, 10, -1), "fallocate of -1", []error{unix.EINVAL})
-			c.returned(unix.Fallocate(fd, 0, 1<<62, 1<<62), "fallocate beyond all", []error{unix.EFBIG})
+			c.returned(unix.Fallocate(fd, 0, 10, -1), "fallocate with length -1", []error{unix.EINVAL})
+			c.returned(unix.Fallocate(fd, 0, 1<<62, 1<<62), "fallocate beyond the maximum file size", []error{unix.EFBIG})
 			c.openFile(fd).size(0)
 		})
 		c.make(fifo, "fifo")

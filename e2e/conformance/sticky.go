@@ -22,7 +22,7 @@ func ownerships() []ownership {
 }
 
 func (o ownership) String() string {
-	return "dir of " + o.dir.String() + ", file of " + o.file.String()
+	return "dir owned by " + o.dir.String() + ", file owned by " + o.file.String()
 }
 
 // want is what a call returns that takes the name away.
@@ -59,7 +59,7 @@ func stickyRemove(c *check) {
 				c.gone("sticky/file")
 			})
 		}
-		c.part("without the bit", func(c *check) {
+		c.part("without the sticky bit", func(c *check) {
 			c.stickyDir("dir", root, 0o777)
 			c.makeFor(root, k, "dir/file")
 			c.as(nobody).remove(k, "dir/file")

@@ -54,10 +54,10 @@ func lockThread() { runtime.LockOSThread() }
 
 func run(o Options) (rep Report, err error) {
 	if os.Geteuid() != 0 {
-		return Report{}, errors.New("only root can act as several users")
+		return Report{}, errors.New("the conformance suite must run as root to switch users")
 	}
 	if err := unix.Unshare(unix.CLONE_FS); err != nil { // umask and working directory of this thread
-		return Report{}, fmt.Errorf("a thread with a umask of its own: %w", err)
+		return Report{}, fmt.Errorf("unshare the thread's umask and working directory: %w", err)
 	}
 	unix.Umask(0)
 	dir, err := filepath.Abs(o.Dir)
@@ -158,7 +158,7 @@ func (c *check) result(ok bool, expectation, got string) {
 	case ok && e == nil:
 		return
 	case ok:
-		got = "is met, but explained.go says: " + e.reason
+		got = "passed, but explained.go lists it as a known deviation: " + e.reason
 	case e != nil:
 		s.report.Explained++
 		return

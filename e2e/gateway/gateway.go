@@ -84,7 +84,7 @@ func (g *Gateway) chooseAddress() error {
 	if err != nil {
 		return err
 	}
-	g.reserved = os.NewFile(uintptr(fd), "port of the bucket")
+	g.reserved = os.NewFile(uintptr(fd), "reserved gateway port")
 	if err := syscall.SetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1); err != nil {
 		return err
 	}
@@ -119,7 +119,7 @@ func (g *Gateway) readCredentials() error {
 		return err
 	}
 	if _, err := fmt.Sscanf(string(text), form, &g.access, &g.secret); err != nil {
-		return fmt.Errorf("%s cannot be read any more (%w): remove it, and new credentials are made", g.Credentials, err)
+		return fmt.Errorf("parse %s: %w; remove the file to generate new credentials", g.Credentials, err)
 	}
 	return nil
 }
@@ -183,7 +183,7 @@ func (g *Gateway) answers(ctx context.Context, path string) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-g.ended:
-			return errors.New("it ended")
+			return errors.New("process exited before it was ready")
 		case <-time.After(10 * time.Millisecond):
 		}
 	}

@@ -34,13 +34,13 @@ type check struct {
 
 func (d *dev) checks() []check {
 	return []check{
-		{"a volume is mounted, and written to", "", d.start},
-		{"a killed sidecar is a pause", "", killSidecars},
-		{"memory maps: content and times", "", all(worker("map-tail", volume+"/map-tail"), worker("map-times", volume+"/map-times"))},
-		{"files without a name (O_TMPFILE)", "6.1", makeUnnamed},
-		{"containers in the pod (overlayfs above the volume)", "", worker("overlay", volume+"/overlay", "1")},
-		{"mounts of the node plugin", "", run(disk+"/host.test", "-test.run", "^(TestShow|TestFlags|TestPathsStayBelow)$", "-test.timeout", "5m")},
-		{"mounts that map IDs (hostUsers: false)", "6.12", worker("idmapped", volume+"/idmapped", disk+"/mapped")},
+		{"mounting and writing to a volume", "", d.start},
+		{"I/O resumes after the sidecar is killed", "", killSidecars},
+		{"mmap: content and timestamps", "", all(worker("map-tail", volume+"/map-tail"), worker("map-times", volume+"/map-times"))},
+		{"unnamed files (O_TMPFILE)", "6.1", makeUnnamed},
+		{"nested containers (overlayfs on the volume)", "", worker("overlay", volume+"/overlay", "1")},
+		{"node plugin mounts", "", run(disk+"/host.test", "-test.run", "^(TestShow|TestFlags|TestPathsStayBelow)$", "-test.timeout", "5m")},
+		{"ID-mapped mounts (hostUsers: false)", "6.12", worker("idmapped", volume+"/idmapped", disk+"/mapped")},
 	}
 }
 

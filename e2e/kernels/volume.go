@@ -65,7 +65,7 @@ func until(what string, true func() bool) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("waited %v for %s", patience, what)
+	return fmt.Errorf("timed out after %v waiting for %s", patience, what)
 }
 
 const kills = 20
@@ -78,7 +78,7 @@ func killSidecars() (string, error) {
 	go func() { done <- w.write() }()
 	for n := range kills {
 		before := w.synced.Load()
-		if err := until(fmt.Sprintf("synced lines after death %d", n), func() bool { return w.synced.Load() > before+2 }); err != nil {
+		if err := until(fmt.Sprintf("synced lines after kill %d", n), func() bool { return w.synced.Load() > before+2 }); err != nil {
 			return "", err
 		}
 		pid, err := sidecar()
@@ -88,7 +88,7 @@ func killSidecars() (string, error) {
 		if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
 			return "", err
 		}
-		if err := until("another sidecar", func() bool { next, err := sidecar(); return err == nil && next != pid }); err != nil {
+		if err := until("a new sidecar process", func() bool { next, err := sidecar(); return err == nil && next != pid }); err != nil {
 			return "", err
 		}
 	}
@@ -96,7 +96,7 @@ func killSidecars() (string, error) {
 	if err := errors.Join(<-done, w.check()); err != nil {
 		return "", err
 	}
-	return fmt.Sprintf(": %d deaths, %d lines, none lost, no error", kills, w.synced.Load()), nil
+	return fmt.Sprintf(": %d kills, %d lines written, none lost, no errors", kills, w.synced.Load()), nil
 }
 
 // sidecar finds its process.
@@ -112,7 +112,7 @@ func sidecar() (int, error) {
 		}
 		return strconv.Atoi(filepath.Base(filepath.Dir(path)))
 	}
-	return 0, errors.New("there is no sidecar")
+	return 0, errors.New("no sidecar process found")
 }
 
 // writer writes numbered lines to a file that stays open.
@@ -173,7 +173,7 @@ func (w *writer) check() error {
 		}
 	}
 	if len(w.errors) > 0 {
-		return fmt.Errorf("%d of %d lines lost, %d errors, the first: %w", lost, w.synced.Load(), len(w.errors), w.errors[0])
+		return fmt.Errorf("%d of %d lines lost, %d errors, first error: %w", lost, w.synced.Load(), len(w.errors), w.errors[0])
 	}
 	if lost > 0 {
 		return fmt.Errorf("%d of %d lines lost", lost, w.synced.Load())

@@ -37,7 +37,7 @@ func TestOneMachine(t *testing.T) {
 	page, err := os.ReadFile("../../README.md")
 	require.NoError(t, err)
 	found := section.FindSubmatch(page)
-	require.NotNil(t, found, "README.md has no section `On one machine` any more")
+	require.NotNil(t, found, "README.md has no section `On one machine`")
 	lines := command.FindAllStringSubmatch(string(found[1]), -1)
 	require.Greater(t, len(lines), 5, "the section has no commands")
 	require.Equal(t, "make dev", lines[0][1])
@@ -103,9 +103,9 @@ func (u *user) start(t *testing.T, mount string) {
 		select {
 		case <-time.After(20 * time.Millisecond):
 		case <-gone:
-			require.FailNow(t, "make dev has ended", "%v\n%s", u.exit, u.out)
+			require.FailNow(t, "make dev exited unexpectedly", "%v\n%s", u.exit, u.out)
 		case <-deadline:
-			require.FailNow(t, "make dev does not say that a volume is at "+mount, u.out.String())
+			require.FailNow(t, "timed out waiting for make dev to report a volume at "+mount, u.out.String())
 		}
 	}
 }
@@ -119,7 +119,7 @@ func (u *user) types(t *testing.T, line string) string {
 	c.Dir, c.WaitDelay = u.dir, time.Second // a program that waits for a mount cannot be waited for
 	out, err := c.CombinedOutput()
 	t.Logf("%s\n%s", line, out)
-	require.NoError(t, err, "%s\n%s\nmake dev wrote:\n%s", line, out, u.out)
+	require.NoError(t, err, "%s\n%s\noutput of make dev:\n%s", line, out, u.out)
 	return string(out)
 }
 
@@ -130,7 +130,7 @@ func (u *user) stop(t *testing.T) {
 	select {
 	case <-u.gone:
 	case <-time.After(supervisor.StopLimit):
-		require.FailNow(t, "make dev does not end on Ctrl-C", u.out.String())
+		require.FailNow(t, "make dev did not exit on Ctrl-C", u.out.String())
 	}
 	mounts, err := supervisor.Mounts(u.dir)
 	require.NoError(t, err)
@@ -151,7 +151,7 @@ func (u *user) leave(t *testing.T) {
 		select {
 		case <-u.gone:
 		case <-time.After(supervisor.StopLimit):
-			t.Error("make dev does not end on Ctrl-C")
+			t.Error("make dev did not exit on Ctrl-C")
 			_ = syscall.Kill(-u.dev.Process.Pid, syscall.SIGKILL)
 		}
 	}

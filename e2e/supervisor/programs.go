@@ -46,7 +46,7 @@ func Main(m *testing.M, name, source string, p *Programs, workers Workers) (code
 func (w Workers) do(role string, args []string) int {
 	do, ok := w[role]
 	if !ok {
-		fmt.Fprintf(os.Stderr, "no worker %q\n", role)
+		fmt.Fprintf(os.Stderr, "unknown worker %q\n", role)
 		return 2
 	}
 	if err := do(args); err != nil {
@@ -62,11 +62,11 @@ func (p *Programs) run(m *testing.M, name, source string) (code int, err error) 
 	}
 	defer func() {
 		if mounts, mountErr := Mounts(p.Base); mountErr != nil || len(mounts) > 0 {
-			err = errors.Join(fmt.Errorf("mounts are left, so %s stays: %v", p.Base, mounts), mountErr)
+			err = errors.Join(fmt.Errorf("not removing %s because it still contains mounts: %v", p.Base, mounts), mountErr)
 		} else if code == 0 {
 			err = os.RemoveAll(p.Base)
 		} else {
-			fmt.Fprintf(os.Stderr, "%s: what the tests left is in %s\n", name, p.Base)
+			fmt.Fprintf(os.Stderr, "%s: test files are kept in %s\n", name, p.Base)
 		}
 	}()
 	if err := os.Chmod(p.Base, 0o755); err != nil {

@@ -87,9 +87,9 @@ func (s *Supervisor) Again(t *testing.T) {
 		select {
 		case <-time.After(10 * time.Millisecond):
 		case <-gone:
-			require.FailNow(t, "remora dev ended before its volumes were mounted", "%v\n%s", s.exit, s.Out)
+			require.FailNow(t, "remora dev exited before its volumes were mounted", "%v\n%s", s.exit, s.Out)
 		case <-deadline:
-			require.FailNow(t, "remora dev does not serve", s.Out.String())
+			require.FailNow(t, "timed out waiting for remora dev to mount its volumes", s.Out.String())
 		}
 	}
 }
@@ -97,7 +97,7 @@ func (s *Supervisor) Again(t *testing.T) {
 // Stop is Ctrl-C: it must end cleanly, and leave no mount.
 func (s *Supervisor) Stop(t *testing.T) {
 	t.Helper()
-	require.True(t, s.End(syscall.SIGINT), "remora dev does not end:\n%s", s.Out)
+	require.True(t, s.End(syscall.SIGINT), "remora dev did not exit:\n%s", s.Out)
 	require.NoError(t, s.exit, s.Out.String())
 	mounts, err := Mounts(s.Dir)
 	require.NoError(t, err)
@@ -120,7 +120,7 @@ func (s *Supervisor) cleanUp(t *testing.T) {
 		return
 	}
 	if !s.End(syscall.SIGINT) {
-		t.Error("remora dev does not end on SIGINT")
+		t.Error("remora dev did not exit on SIGINT")
 		s.End(syscall.SIGKILL)
 	}
 	if err := AbortMounts(s.Dir); err != nil {
@@ -128,7 +128,7 @@ func (s *Supervisor) cleanUp(t *testing.T) {
 	}
 	if t.Failed() {
 		text := s.Out.String()
-		t.Logf("remora dev wrote:\n%s", text[max(0, len(text)-8000):])
+		t.Logf("output of remora dev:\n%s", text[max(0, len(text)-8000):])
 	}
 }
 

@@ -69,11 +69,11 @@ func TestDeferredTestsMustPassLater(t *testing.T) {
 	require.NoError(t, all(short, long))
 	require.NoError(t, all(long, short))
 	require.ErrorIs(t, all(short, long, broken), errIncomplete)
-	require.ErrorIs(t, all(short, broken, long), errIncomplete, "a pass in another stage is no retry")
+	require.ErrorIs(t, all(short, broken, long), errIncomplete, "a pass in another stage must not hide a failure")
 
 	var out strings.Builder
 	require.NoError(t, run(&out, []string{"all", writeRun(t, "TestA fail", "TestA pass")}, true))
-	require.Contains(t, out.String(), "passed only on a retry, so it has a bug: a.TestA")
+	require.Contains(t, out.String(), "flaky test, passed only on a retry: a.TestA")
 }
 
 func TestFindLongTests(t *testing.T) {

@@ -124,7 +124,7 @@ func (r *results) summarize(out io.Writer) {
 		fmt.Fprintf(out, "skipped: %s: %s\n", name, r.tests[name].lastOutput)
 	}
 	if n := len(r.with(deferred)); n > 0 {
-		fmt.Fprintf(out, "%d long tests are left to make test-long\n", n)
+		fmt.Fprintf(out, "%d long tests deferred to make test-long\n", n)
 	}
 }
 
@@ -169,7 +169,7 @@ func (r *results) checkRun(strict bool) error {
 func (r *results) checkAll(out io.Writer) error {
 	for _, name := range r.with(passed) {
 		if r.tests[name].retried {
-			fmt.Fprintln(out, "passed only on a retry, so it has a bug:", name)
+			fmt.Fprintln(out, "flaky test, passed only on a retry:", name)
 		}
 	}
 	fmt.Fprintf(out, "%d passed, %d failed\n", len(r.with(passed)), len(r.with(failed, unfinished, skipped, deferred)))

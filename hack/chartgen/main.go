@@ -20,11 +20,11 @@ import (
 )
 
 func main() {
-	kubectl := flag.String("kubectl", "kubectl", "the program")
-	check := flag.Bool("check", false, "write nothing; fail if something would change")
+	kubectl := flag.String("kubectl", "kubectl", "path of the kubectl binary")
+	check := flag.Bool("check", false, "fail if the generated files are out of date, instead of writing them")
 	flag.Parse()
 	if err := run(*kubectl, *check); err != nil {
-		fmt.Fprintln(os.Stderr, "generate:", err)
+		fmt.Fprintln(os.Stderr, "chartgen:", err)
 		os.Exit(1)
 	}
 }
@@ -73,7 +73,7 @@ func file(name, want string, check bool) error {
 		return nil
 	}
 	if check {
-		return fmt.Errorf("%s is not what manifests/overlays make: run go run ./hack/chartgen", name)
+		return fmt.Errorf("%s is out of date with manifests/overlays; run go run ./hack/chartgen", name)
 	}
 	return os.WriteFile(name, []byte(want), 0o644)
 }

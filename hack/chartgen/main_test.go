@@ -107,7 +107,7 @@ func TestChart(t *testing.T) {
 		"apiVersion: cert-manager.io/v1\nkind: Issuer\nmetadata:\n  name: i\n"
 	crds, templates := chart(own, managed, modes{})
 	require.Contains(t, crds, "name: volumes")
-	require.Equal(t, 1, strings.Count(templates, "--last"), "what both have is there once")
+	require.Equal(t, 1, strings.Count(templates, "--last"), "a line common to both overlays must appear once")
 	for certificate, stream := range map[string]string{
 		"self-signed": own, "cert-manager": managed,
 		"secret": strings.NewReplacer("  annotations: {cert-manager.io/x: y}\n", "", "apiVersion: cert-manager.io/v1\nkind: Issuer\nmetadata:\n  name: i\n", "").Replace(managed),
@@ -276,7 +276,7 @@ func TestCABundle(t *testing.T) {
 // TestMovedPlaces: a value whose place the overlays no longer have is an error, and not a value without effect.
 func TestMovedPlaces(t *testing.T) {
 	_, err := values("image: remora-storage/remora:0.1.0\n")
-	require.ErrorContains(t, err, "1 times, and 5 were expected")
+	require.ErrorContains(t, err, "1 times, expected 5")
 }
 
 // TestKubeletsFolder: the components for distributions that have it elsewhere change what the chart's value does: every place.

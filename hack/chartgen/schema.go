@@ -50,7 +50,7 @@ func schema() (string, error) {
 		return "", fmt.Errorf("%s: %w", classesFile, err)
 	}
 	if len(crd.Spec.Versions) != 1 || len(crd.Spec.Versions[0].Schema.OpenAPIV3Schema.Properties.Spec) == 0 || values.Properties["classes"] == nil {
-		return "", errors.New("the schema of VolumeClass, or that of the value classes, is not where it was")
+		return "", errors.New("cannot find the spec schema in the VolumeClass CRD, or the classes property in values.schema.json")
 	}
 	values.Properties["classes"]["additionalProperties"] = closed(crd.Spec.Versions[0].Schema.OpenAPIV3Schema.Properties.Spec)
 	var out bytes.Buffer

@@ -53,7 +53,8 @@ func before(text, value string, times int) place { return place{text, value + te
 func values(templates string) (string, error) {
 	for _, p := range places() {
 		if n := strings.Count(templates, p.text); n != p.times && p.times > 0 {
-			return "", fmt.Errorf("the overlays have %q %d times, and %d were expected: change places in hack/chartgen/values.go, and manifests/chart/values.yaml", p.text, n, p.times)
+			return "", fmt.Errorf("the overlays contain %q %d times, expected %d; "+
+				"update the substitutions in hack/chartgen/values.go, and manifests/chart/values.yaml", p.text, n, p.times)
 		}
 		templates = strings.ReplaceAll(templates, p.text, p.value)
 	}

@@ -100,7 +100,7 @@ func describe(c prometheus.Collector, kinds map[string]string, all map[string]me
 	for d := range ch {
 		m := description.FindStringSubmatch(d.String())
 		if m == nil {
-			return fmt.Errorf("%s: the library writes descriptions in another way now; correct the expression", d)
+			return fmt.Errorf("%s: unrecognized format of prometheus.Desc.String; update the regular expression", d)
 		}
 		name := m[1]
 		if !strings.HasPrefix(name, "remora_") {
@@ -161,11 +161,11 @@ func fill(page string, all map[string]metric) (string, error) {
 	})
 	var errs []error
 	for _, name := range slices.Sorted(maps.Keys(left)) {
-		errs = append(errs, fmt.Errorf("%s is in no table: write the beginning of its name behind one of the marks `<!-- metrics: `", name))
+		errs = append(errs, fmt.Errorf("%s is not in any table; add a prefix of its name to a `<!-- metrics: ` marker", name))
 	}
 	for _, name := range byHand {
 		if _, ok := all[name]; !ok {
-			errs = append(errs, fmt.Errorf("%s: no program has this metric", name))
+			errs = append(errs, fmt.Errorf("%s: no binary exports this metric", name))
 		}
 	}
 	return text, errors.Join(errs...)

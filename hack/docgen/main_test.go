@@ -16,7 +16,7 @@ func TestMetricsPage(t *testing.T) {
 	require.Equal(t, metric{"histogram", "volume, op", "Time from reading a FUSE request to answering it."}, all["remora_fuse_request_duration_seconds"])
 	text, err := fill(string(page), all)
 	require.NoError(t, err)
-	require.Equal(t, text, string(page), "the page is another one than the code makes: run go generate ./hack/docgen")
+	require.Equal(t, text, string(page), "docs/metrics.md is out of date; run go generate ./hack/docgen")
 }
 
 func TestFill(t *testing.T) {
@@ -38,6 +38,6 @@ func TestFill(t *testing.T) {
 
 	all["remora_new"] = metric{"gauge", "", "New."}
 	_, err = fill(page+"remora_gone > 0\n", all)
-	require.ErrorContains(t, err, "remora_new is in no table: write the beginning of its name")
-	require.ErrorContains(t, err, "remora_gone: no program has this metric")
+	require.ErrorContains(t, err, "remora_new is not in any table; add a prefix of its name")
+	require.ErrorContains(t, err, "remora_gone: no binary exports this metric")
 }

@@ -69,7 +69,7 @@ func requireExported(t *testing.T, expr string) {
 	for _, name := range named.FindAllString(expr, -1) {
 		base := regexp.MustCompile(`_(bucket|count|sum)$`).ReplaceAllString(name, "")
 		m, ok := all[base]
-		require.True(t, ok && (m.kind == "histogram") == (base != name), "no program has the series %s", name)
+		require.True(t, ok && (m.kind == "histogram") == (base != name), "no binary exports the series %s", name)
 		labels = append(labels, strings.Split(m.labels, ", ")...)
 		if name == base+"_bucket" {
 			labels = append(labels, "le")
@@ -84,7 +84,7 @@ func requireExported(t *testing.T, expr string) {
 func promtool(t *testing.T, files map[string][]byte, args ...string) {
 	t.Helper()
 	_, err := exec.LookPath("promtool")
-	require.NoError(t, err, "hack/scripts/need test installs it")
+	require.NoError(t, err, "promtool is missing; install it with hack/scripts/need test")
 	cmd := exec.CommandContext(t.Context(), "promtool", args...)
 	cmd.Dir = t.TempDir()
 	for name, content := range files {

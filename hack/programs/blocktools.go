@@ -21,7 +21,7 @@ const PackageStatusDir = "/var/lib/dpkg/status.d"
 // blockTools are the programs that package block runs, from Debian's packages, with the libraries that they load.
 func blockTools(arch string) ([]image.File, error) {
 	if _, err := exec.LookPath("apt-get"); err != nil {
-		fmt.Fprintln(os.Stderr, "image: without apt-get it gets no mkfs and fsck; for block volumes, build it on Debian")
+		fmt.Fprintln(os.Stderr, "image: apt-get not found, omitting mkfs and fsck; build on Debian to support block volumes")
 		return nil, nil
 	}
 	var said bytes.Buffer
@@ -67,7 +67,7 @@ func (p packages) take(path string) error {
 		}
 		return err
 	}
-	return fmt.Errorf("no package in %s has %s; add it in hack/scripts/block-tools", p.dir, filepath.Base(path))
+	return fmt.Errorf("no package in %s contains %s; add its package to hack/scripts/block-tools", p.dir, filepath.Base(path))
 }
 
 // credit adds a package's licence, and its version where scanners of images look for it.

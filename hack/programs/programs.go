@@ -24,9 +24,9 @@ func ParseArchitectures(text string) ([]string, error) {
 	for i, a := range archs {
 		switch {
 		case !slices.Contains(built, a):
-			return nil, fmt.Errorf("architecture %q is not built; allowed: %s; fix: ARCH=%s", a, strings.Join(built, ", "), strings.Join(built, ","))
+			return nil, fmt.Errorf("architecture %q is not supported; allowed: %s; fix: ARCH=%s", a, strings.Join(built, ", "), strings.Join(built, ","))
 		case slices.Contains(archs[:i], a):
-			return nil, fmt.Errorf("architecture %q is named twice in %q; fix: name it once", a, text)
+			return nil, fmt.Errorf("architecture %q is listed twice in %q; fix: remove the duplicate", a, text)
 		}
 	}
 	return archs, nil

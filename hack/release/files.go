@@ -63,7 +63,7 @@ func (r release) chart(dir string) error {
 		}
 	}
 	if found != 2 {
-		return fmt.Errorf("manifests/chart/Chart.yaml names version and appVersion %s %d times, and not twice", written, found)
+		return fmt.Errorf("manifests/chart/Chart.yaml must set version and appVersion to %s; found %d of 2", written, found)
 	}
 	return r.tarball(filepath.Join(dir, r.name(".tgz")), files)
 }
@@ -101,7 +101,7 @@ func (r release) tree(from, to string) ([]file, error) {
 		return err
 	})
 	if err == nil && images == 0 && from != "manifests/components" && from != "manifests/overlays" {
-		err = fmt.Errorf("%s names no image remora-storage/remora:%s, so it would install another version", from, written)
+		err = fmt.Errorf("%s does not reference the image remora-storage/remora:%s, so it would install the wrong version", from, written)
 	}
 	return files, err
 }

@@ -21,9 +21,9 @@ import (
 const sums = "SHA256SUMS"
 
 func main() {
-	version := flag.String("version", "", "the version: v1.2.3, or v1.2.3-rc.1")
-	archs := flag.String("arch", "amd64,arm64", "architectures, as Go names them")
-	out := flag.String("o", "bin/release", "folder that is made; an earlier release in it is replaced")
+	version := flag.String("version", "", "version to release, such as v1.2.3 or v1.2.3-rc.1")
+	archs := flag.String("arch", "amd64,arm64", "comma-separated architectures (GOARCH values)")
+	out := flag.String("o", "bin/release", "output directory; an earlier release in it is replaced")
 	flag.Parse()
 	if err := run(*version, *archs, *out); err != nil {
 		fmt.Fprintln(os.Stderr, "release:", err)
@@ -44,7 +44,8 @@ func run(version, architectures, out string) error {
 		return err
 	}
 	if len(r.changes) > 0 {
-		fmt.Fprintf(os.Stderr, "release: the tree has changes that are in no commit (%s), so this is %s, which nobody can make again; commit them first for one to publish\n",
+		fmt.Fprintf(os.Stderr, "release: the tree has uncommitted changes (%s), so version %s is not reproducible; "+
+			"commit them before publishing a release\n",
 			strings.Join(r.changes, ", "), r.version)
 	}
 	if err := os.MkdirAll(filepath.Dir(out), 0o755); err != nil {
@@ -65,7 +66,7 @@ func run(version, architectures, out string) error {
 		return err
 	}
 	list, err := os.ReadFile(filepath.Join(out, sums))
-	fmt.Printf("%s of %s in %s:\n%s", r.version, r.commit, out, list)
+	fmt.Printf("built %s from commit %s in %s:\n%s", r.version, r.commit, out, list)
 	return err
 }
 
@@ -79,7 +80,7 @@ func replaceable(out string) error {
 		return err
 	}
 	if _, err := os.Stat(filepath.Join(out, sums)); err != nil {
-		return fmt.Errorf("-o %s holds something, and no release (%s); fix: name a folder that is not there", out, sums)
+		return fmt.Errorf("-o %s is not empty and is not an earlier release (no %s); fix: choose a new directory", out, sums)
 	}
 	return nil
 }

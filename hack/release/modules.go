@@ -33,7 +33,7 @@ func linked(built string, archs []string) (map[string]string, error) {
 			}
 			for _, m := range info.Deps {
 				if m.Replace != nil {
-					return nil, fmt.Errorf("%s is replaced in go.mod: nobody could install it as published", m.Path)
+					return nil, fmt.Errorf("%s has a replace directive in go.mod, which breaks go install of the published module", m.Path)
 				}
 				modules[m.Path] = m.Version
 			}
@@ -57,11 +57,11 @@ func licenses(modules map[string]string) ([]file, error) {
 	paths := slices.DeleteFunc(slices.Sorted(maps.Keys(modules)), func(path string) bool { return path == library })
 	listed, err := exec.Command("go", append([]string{"list", "-m", "-f", "{{.Path}} {{.Dir}}"}, paths...)...).Output()
 	if err != nil {
-		return nil, fmt.Errorf("folders of the modules: %w", err)
+		return nil, fmt.Errorf("list module directories: %w", err)
 	}
 	goroot, err := exec.Command("go", "env", "GOROOT").Output()
 	if err != nil {
-		return nil, fmt.Errorf("folder of Go: %w", err)
+		return nil, fmt.Errorf("find GOROOT: %w", err)
 	}
 	var all bytes.Buffer
 	for line := range strings.Lines(library + " " + string(goroot) + string(listed)) {
@@ -94,7 +94,7 @@ func licenseOf(dir string) ([]byte, error) {
 		}
 	}
 	if len(text) == 0 {
-		return nil, fmt.Errorf("%s has no file LICENSE, COPYING or NOTICE", dir)
+		return nil, fmt.Errorf("%s has no LICENSE, COPYING or NOTICE file", dir)
 	}
 	return text, nil
 }

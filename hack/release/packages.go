@@ -22,7 +22,7 @@ func debianPackages(platforms []image.Platform) ([]component, error) {
 			}
 			control, err := mail.ReadMessage(strings.NewReader(string(f.Data) + "\n")) // the same syntax
 			if err != nil {
-				return nil, fmt.Errorf("%s of the image: %w", f.Path, err)
+				return nil, fmt.Errorf("parse %s in the image: %w", f.Path, err)
 			}
 			name, version := control.Header.Get("Package"), control.Header.Get("Version")
 			purl := fmt.Sprintf("pkg:deb/debian/%s@%s?arch=%s", url.QueryEscape(name), url.QueryEscape(version),

@@ -47,17 +47,17 @@ func TestVersions(t *testing.T) {
 	}
 	for _, version := range []string{"", "0.2.0", "v0.2", "v01.2.3", "v1.2.3-", "v1.2.3-01", "v1.2.3+build", "latest", "v1.2.3 "} {
 		_, err := look(dir, version)
-		require.ErrorContains(t, err, "is not semantic; allowed: vMAJOR.MINOR.PATCH", version)
+		require.ErrorContains(t, err, "is not a semantic version; allowed: vMAJOR.MINOR.PATCH", version)
 	}
 	_, err := look(t.TempDir(), "v0.2.0")
-	require.ErrorContains(t, err, "run it in a clone")
+	require.ErrorContains(t, err, "run in a Git clone")
 
 	git("tag", "v0.2.0")
 	_, err = look(dir, "v0.2.0")
 	require.NoError(t, err)
 	git("commit", "-q", "--allow-empty", "-m", "second")
 	_, err = look(dir, "v0.2.0")
-	require.ErrorContains(t, err, "version v0.2.0 is commit ")
+	require.ErrorContains(t, err, "version v0.2.0 is already tagged at commit ")
 }
 
 // TestDirtyTree: what nobody can make again says so in its version, its file names and its image; a file that was never added counts, too.
@@ -78,10 +78,10 @@ func TestRefusedBeforeWork(t *testing.T) {
 	out := t.TempDir()
 	precious := filepath.Join(out, "precious")
 	require.NoError(t, os.WriteFile(precious, nil, 0o644))
-	require.EqualError(t, run("v0.2.0", "amd64,riscv64", out), `architecture "riscv64" is not built; allowed: amd64, arm64; fix: ARCH=amd64,arm64`)
-	require.ErrorContains(t, run("v0.2.0", "amd64,amd64", out), "named twice")
-	require.ErrorContains(t, run("0.2.0", "amd64", out), "is not semantic")
-	require.ErrorContains(t, replaceable(out), "holds something, and no release")
+	require.EqualError(t, run("v0.2.0", "amd64,riscv64", out), `architecture "riscv64" is not supported; allowed: amd64, arm64; fix: ARCH=amd64,arm64`)
+	require.ErrorContains(t, run("v0.2.0", "amd64,amd64", out), "listed twice")
+	require.ErrorContains(t, run("0.2.0", "amd64", out), "is not a semantic version")
+	require.ErrorContains(t, replaceable(out), "is not empty and is not an earlier release")
 	require.FileExists(t, precious)
 	require.NoError(t, replaceable(filepath.Join(out, "new")))
 	require.NoError(t, os.WriteFile(filepath.Join(out, sums), nil, 0o644))

@@ -26,20 +26,22 @@ var semantic = regexp.MustCompile(`^v(0|[1-9]\d*)\.(0|[1-9]\d*)\.(0|[1-9]\d*)(-(
 func look(root, version string) (release, error) {
 	r := release{root: root, version: version}
 	if !semantic.MatchString(version) {
-		return r, fmt.Errorf("version %q is not semantic; allowed: vMAJOR.MINOR.PATCH, and -PRERELEASE behind it; fix: make release VERSION=v0.2.0", version)
+		return r, fmt.Errorf("version %q is not a semantic version; allowed: vMAJOR.MINOR.PATCH[-PRERELEASE]; "+
+			"fix: make release VERSION=v0.2.0", version)
 	}
 	head, err := r.git("log", "-1", "--format=%H %ct")
 	if err != nil {
-		return r, fmt.Errorf("a release names its commit, and this folder has none; fix: run it in a clone: %w", err)
+		return r, fmt.Errorf("cannot determine the commit to release; fix: run in a Git clone: %w", err)
 	}
 	commit, seconds, _ := strings.Cut(strings.TrimSpace(head), " ")
 	at, err := strconv.ParseInt(seconds, 10, 64)
 	if err != nil {
-		return r, fmt.Errorf("time of commit %s: %w", commit, err)
+		return r, fmt.Errorf("parse time of commit %s: %w", commit, err)
 	}
 	r.commit, r.time = commit, time.Unix(at, 0).UTC()
 	if tagged, err := r.git("rev-parse", "--quiet", "--verify", "refs/tags/"+version+"^{commit}"); err == nil && strings.TrimSpace(tagged) != commit {
-		return r, fmt.Errorf("version %s is commit %s by its tag, and this is %s; fix: git checkout %s, or take the next version", version, strings.TrimSpace(tagged), commit, version)
+		return r, fmt.Errorf("version %s is already tagged at commit %s, but HEAD is %s; "+
+			"fix: git checkout %s, or choose a new version", version, strings.TrimSpace(tagged), commit, version)
 	}
 	state, err := r.git("status", "--porcelain")
 	if err != nil {

@@ -129,9 +129,9 @@ func ready(ctx context.Context, cfg Config, ca *pki.CA, processes ...*process) e
 		case <-ctx.Done():
 			return fmt.Errorf("kube-apiserver at %s: not ready: %w", cfg.URL(), ctx.Err())
 		case <-processes[0].done:
-			return fmt.Errorf("%s ended", processes[0].name)
+			return fmt.Errorf("%s exited during startup", processes[0].name)
 		case <-processes[1].done:
-			return fmt.Errorf("%s ended", processes[1].name)
+			return fmt.Errorf("%s exited during startup", processes[1].name)
 		case <-tick.C:
 		}
 		req, err := http.NewRequestWithContext(ctx, http.MethodGet, cfg.URL()+"/readyz", nil)
@@ -211,7 +211,7 @@ func (p *process) tail() string {
 		return err.Error()
 	}
 	lines := bytes.Split(bytes.TrimSpace(text), []byte("\n"))
-	return fmt.Sprintf("%s said:\n%s\n", p.name, bytes.Join(lines[max(0, len(lines)-15):], []byte("\n")))
+	return fmt.Sprintf("last log lines of %s:\n%s\n", p.name, bytes.Join(lines[max(0, len(lines)-15):], []byte("\n")))
 }
 
 func freePorts(n int) (ports []int, err error) {

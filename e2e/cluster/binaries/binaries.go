@@ -70,7 +70,7 @@ func Cache() (string, error) {
 	}
 	dir, err := os.UserCacheDir()
 	if err != nil {
-		return "", fmt.Errorf("cache: %w; set REMORA_CLUSTER_CACHE to a folder", err)
+		return "", fmt.Errorf("find cache directory: %w; set REMORA_CLUSTER_CACHE to a directory", err)
 	}
 	return filepath.Join(dir, "remora-cluster"), nil
 }
@@ -121,7 +121,7 @@ func CertManager(ctx context.Context, progress io.Writer) (program, definitions 
 	cmd.Dir, cmd.Env = sources, append(os.Environ(), "GOWORK=off")
 	module, err := cmd.Output()
 	if err != nil {
-		return "", "", fmt.Errorf("the module of cert-manager: %w", err)
+		return "", "", fmt.Errorf("locate the cert-manager module: %w", err)
 	}
 	return filepath.Join(dir, string(certManager)), filepath.Join(strings.TrimSpace(string(module)), "deploy", "crds"), nil
 }
@@ -209,7 +209,7 @@ func ensure(ctx context.Context, progress io.Writer, sources, dir string, p Prog
 	if _, err := os.Stat(program); err == nil {
 		return nil
 	}
-	_, _ = fmt.Fprintf(progress, "building %s into %s: minutes, once\n", p, dir)
+	_, _ = fmt.Fprintf(progress, "building %s into %s; this takes minutes, and the result is cached\n", p, dir)
 	if err := build(ctx, sources, program+".new", p); err != nil {
 		return err
 	}

@@ -55,7 +55,7 @@ func run(dir string, command []string) error {
 	go func() {
 		err := serve(ctx, g)
 		if err != nil && ctx.Err() == nil {
-			fmt.Fprintf(os.Stderr, "with-bucket: there is no bucket: %v\n", err)
+			fmt.Fprintf(os.Stderr, "with-bucket: cannot start the S3 gateway: %v\n", err)
 		}
 		served <- err == nil
 	}()

@@ -29,7 +29,7 @@ func TestRun(t *testing.T) {
 		text, err := os.ReadFile(told)
 		require.NoError(t, err)
 		words := strings.Fields(string(text))
-		require.Len(t, words, 2, "the command's URL and file of credentials, and nothing of another bucket")
+		require.Len(t, words, 2, "the command must get the URL and the credentials file, but no inherited AWS_ variables")
 		far, err := s3.New(s3.Config{URL: words[0], CredentialsFile: words[1]})
 		require.NoError(t, err)
 		b := bucket.New(far, bucket.Config{Patience: 15 * time.Minute}) // its program may have to be built

@@ -16,10 +16,10 @@ import (
 )
 
 func main() {
-	name := flag.String("name", "remora:dev", "name and tag of the image; several with commas between")
-	archs := flag.String("arch", "amd64,arm64", "architectures, as Go names them")
-	out := flag.String("o", "bin/remora-image.tar", "the archive that is written")
-	ldflags := flag.String("ldflags", "", "more flags for the linker, such as the stamp of `remora version`")
+	name := flag.String("name", "remora:dev", "comma-separated image names with tags")
+	archs := flag.String("arch", "amd64,arm64", "comma-separated architectures (GOARCH values)")
+	out := flag.String("o", "bin/remora-image.tar", "path of the output archive")
+	ldflags := flag.String("ldflags", "", "additional linker flags, such as the commit printed by `remora version`")
 	flag.Parse()
 	if err := build(*name, *archs, *ldflags, *out); err != nil {
 		fmt.Fprintln(os.Stderr, "image:", err)

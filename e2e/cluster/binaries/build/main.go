@@ -26,7 +26,8 @@ func main() {
 		case binaries.APIServer, binaries.Kube:
 			programs = append(programs, p)
 		default:
-			fmt.Fprintf(os.Stderr, "build: %q is not a program; allowed: %s, %s, or %s or jaeger alone\n", a, binaries.APIServer, binaries.Kube, binaries.VersityGW)
+			fmt.Fprintf(os.Stderr, "build: unknown binary %q; allowed: %s and %s, or only %s, or only jaeger\n",
+				a, binaries.APIServer, binaries.Kube, binaries.VersityGW)
 			os.Exit(2)
 		}
 	}
