@@ -34,7 +34,7 @@ func names() []string { return []string{"n1", "n2", "n3", "n4"} }
 
 func nodes() []node { return []node{1, 2, 3, 4} }
 
-func usualNodes() []node { return nodes()[:3] }
+func defaultNodes() []node { return nodes()[:3] }
 
 func nodeOf(name string) (node, bool) {
 	for _, n := range nodes() {
@@ -83,10 +83,10 @@ func (c cluster) kubectl(ctx context.Context, args ...string) (string, error) {
 // output runs a program and returns what it printed; the error has what it complained about.
 func output(ctx context.Context, program string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, program, args...)
-	var out, complaints bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &complaints
+	var out, stderr bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &out, &stderr
 	if err := cmd.Run(); err != nil {
-		return "", fmt.Errorf("%s %s: %w: %s", filepath.Base(program), strings.Join(args, " "), err, bytes.TrimSpace(complaints.Bytes()))
+		return "", fmt.Errorf("%s %s: %w: %s", filepath.Base(program), strings.Join(args, " "), err, bytes.TrimSpace(stderr.Bytes()))
 	}
 	return out.String(), nil
 }
@@ -107,7 +107,7 @@ func (c cluster) daemon(name, program string, args ...string) error {
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
-	id := fmt.Sprintf("%d %s\n", cmd.Process.Pid, born(cmd.Process.Pid))
+	id := fmt.Sprintf("%d %s\n", cmd.Process.Pid, startTime(cmd.Process.Pid))
 	return errors.Join(os.WriteFile(c.path("run", name+".pid"), []byte(id), 0o644), cmd.Process.Release())
 }
 
@@ -118,8 +118,8 @@ func (c cluster) pid(name string) int {
 		return 0
 	}
 	var pid int
-	var birth string
-	if _, err := fmt.Sscan(string(text), &pid, &birth); err != nil || birth == "" || born(pid) != birth {
+	var recordedStart string
+	if _, err := fmt.Sscan(string(text), &pid, &recordedStart); err != nil || recordedStart == "" || startTime(pid) != recordedStart {
 		return 0
 	}
 	return pid
@@ -128,7 +128,7 @@ func (c cluster) pid(name string) int {
 func (c cluster) alive(name string) bool { return c.pid(name) != 0 }
 
 // born is field 22 of /proc/PID/stat; empty for a process that is gone or a zombie.
-func born(pid int) string {
+func startTime(pid int) string {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return ""
@@ -141,9 +141,9 @@ func born(pid int) string {
 }
 
 // kill ends a daemon, politely first, and forgets its pid.
-func (c cluster) kill(name string, polite bool) error {
+func (c cluster) kill(name string, graceful bool) error {
 	pid := c.pid(name)
-	if pid != 0 && polite {
+	if pid != 0 && graceful {
 		_ = syscall.Kill(pid, syscall.SIGTERM)
 		_ = until(context.Background(), 10*time.Second, func() bool { return !c.alive(name) })
 	}

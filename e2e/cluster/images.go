@@ -27,8 +27,8 @@ func (c cluster) pauseImage(ctx context.Context) error {
 	program := c.path("images", "pause")
 	cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w -buildid=", "-o", program, "./e2e/cluster/pause")
 	cmd.Dir, cmd.Env = root, append(os.Environ(), "CGO_ENABLED=0")
-	if said, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("build the pause binary: %w\n%s", err, said)
+	if combined, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("build the pause binary: %w\n%s", err, combined)
 	}
 	return image.WriteFile(tar, image.Image{Name: "remora.test/pause:1", Platforms: []image.Platform{{
 		Architecture: runtime.GOARCH,
@@ -40,7 +40,7 @@ func (c cluster) pauseImage(ctx context.Context) error {
 // load imports archives of images into every node that is up. A tag that is there already moves to the new image.
 func (c cluster) load(ctx context.Context, archives []string) error {
 	results := make(chan error)
-	up := slices.DeleteFunc(nodes(), func(n node) bool { return !c.alive(n.String()) && !slices.Contains(usualNodes(), n) })
+	up := slices.DeleteFunc(nodes(), func(n node) bool { return !c.alive(n.String()) && !slices.Contains(defaultNodes(), n) })
 	for _, n := range up {
 		go func() {
 			for _, a := range archives {
@@ -72,8 +72,8 @@ func (c cluster) importInto(ctx context.Context, n node, archive string) error {
 	}
 	cmd := exec.CommandContext(ctx, line[0], line[1:]...)
 	cmd.Stdin = f
-	if said, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("%w: %s", err, said)
+	if combined, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("%w: %s", err, combined)
 	}
 	return nil
 }

@@ -66,11 +66,11 @@ func run(ctx context.Context, args []string) error {
 	case command == "node-kill":
 		return c.nodeKill(ctx, n)
 	case command == "node-cut":
-		return each(ctx, "ip", "link set "+n.link()+" nomaster")
+		return runEach(ctx, "ip", "link set "+n.link()+" nomaster")
 	case command == "node-freeze":
 		return c.signal(n, syscall.SIGSTOP, func(name string) bool { return len(args) == 1 || name == args[1] })
 	case command == "node-mend":
-		return errors.Join(each(ctx, "ip", "link set "+n.link()+" master "+bridge),
+		return errors.Join(runEach(ctx, "ip", "link set "+n.link()+" master "+bridge),
 			c.signal(n, syscall.SIGCONT, func(name string) bool { return len(args) == 1 || name != args[1] }))
 	case command == "exec":
 		return c.exec(n, args[1:])

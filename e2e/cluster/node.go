@@ -68,10 +68,10 @@ func (n node) network(ctx context.Context) error {
 			lines = append(lines, in+"route add "+m.pods()+" via "+m.address())
 		}
 	}
-	if err := each(ctx, "ip", lines...); err != nil {
+	if err := runEach(ctx, "ip", lines...); err != nil {
 		return err
 	}
-	return each(ctx, "nsenter", "--net=/run/netns/"+n.netns()+" sysctl -qw net.ipv4.ip_forward=1")
+	return runEach(ctx, "nsenter", "--net=/run/netns/"+n.netns()+" sysctl -qw net.ipv4.ip_forward=1")
 }
 
 func (n node) cgroups() error {

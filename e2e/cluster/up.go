@@ -32,15 +32,15 @@ func (c cluster) up(ctx context.Context) error {
 		return err
 	}
 	started := time.Now()
-	say := func(what string) { fmt.Printf("%s: %.1f s\n", what, time.Since(started).Seconds()) }
+	logStep := func(what string) { fmt.Printf("%s: %.1f s\n", what, time.Since(started).Seconds()) }
 	if err := c.control(ctx); err != nil {
 		return fmt.Errorf("control plane: %w; logs are in %s", err, c.path("log"))
 	}
-	say("control plane ready")
+	logStep("control plane ready")
 	if err := c.pauseImage(ctx); err != nil {
 		return err
 	}
-	for _, n := range usualNodes() {
+	for _, n := range defaultNodes() {
 		if err := c.nodeUp(ctx, n); err != nil {
 			return fmt.Errorf("%s: %w", n, err)
 		}
@@ -48,7 +48,7 @@ func (c cluster) up(ctx context.Context) error {
 	if err := c.nodesReady(ctx); err != nil {
 		return fmt.Errorf("nodes: %w; logs are in %s", err, c.path("log"))
 	}
-	say("3 nodes ready")
+	logStep("3 nodes ready")
 	fmt.Printf("export KUBECONFIG=%s\n", c.kubeconfig())
 	return nil
 }
@@ -56,7 +56,7 @@ func (c cluster) up(ctx context.Context) error {
 // control starts the control plane.
 func (c cluster) control(ctx context.Context) error {
 	if _, err := output(ctx, "ip", "link", "show", bridge); err != nil {
-		if err := each(ctx, "ip", "link add "+bridge+" type bridge", "addr add "+hostAddress+"/24 dev "+bridge, "link set "+bridge+" up"); err != nil {
+		if err := runEach(ctx, "ip", "link add "+bridge+" type bridge", "addr add "+hostAddress+"/24 dev "+bridge, "link set "+bridge+" up"); err != nil {
 			return err
 		}
 	}
@@ -124,7 +124,7 @@ func (c cluster) nodesReady(ctx context.Context) error {
 	err := until(ctx, 3*time.Minute, func() bool {
 		out, err := c.kubectl(ctx, "get", "nodes", `-o=jsonpath={range .items[*]}{.metadata.name}={.status.conditions[?(@.type=="Ready")].status} {end}`)
 		last = fmt.Sprint(out, err)
-		return strings.Count(out, "=True") >= len(usualNodes())
+		return strings.Count(out, "=True") >= len(defaultNodes())
 	})
 	if err != nil {
 		return fmt.Errorf("%w (%s)", err, last)
@@ -143,13 +143,13 @@ func (c cluster) down(ctx context.Context) error {
 	}
 	for _, n := range nodes() {
 		if _, err := os.Stat("/run/netns/" + n.netns()); err == nil {
-			errs = append(errs, each(ctx, "ip", "netns del "+n.netns()))
+			errs = append(errs, runEach(ctx, "ip", "netns del "+n.netns()))
 		}
 		_, _ = output(ctx, "ip", "link", "del", n.link()) // went with the namespace, unless up stopped half-way
 		errs = append(errs, n.removeCgroups())
 	}
 	if _, err := output(ctx, "ip", "link", "show", bridge); err == nil {
-		errs = append(errs, each(ctx, "ip", "link del "+bridge))
+		errs = append(errs, runEach(ctx, "ip", "link del "+bridge))
 	}
 	if err := errors.Join(errs...); err != nil {
 		return err // the data stays for a look
@@ -161,7 +161,7 @@ func (c cluster) down(ctx context.Context) error {
 }
 
 // each runs a program with several lines of arguments.
-func each(ctx context.Context, program string, lines ...string) error {
+func runEach(ctx context.Context, program string, lines ...string) error {
 	for _, l := range lines {
 		if _, err := output(ctx, program, strings.Fields(l)...); err != nil {
 			return err

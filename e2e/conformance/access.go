@@ -52,7 +52,7 @@ func accessDirectory(c *check) {
 				if call.is(privilege) {
 					allowed = []error{unix.EPERM}
 				}
-				if noWrite = allowed; call.is(enters) {
+				if noWrite = allowed; call.is(writesParent) {
 					noWrite = []error{unix.EACCES}
 				}
 				user := c.as(cl.user)
@@ -126,7 +126,7 @@ func openWant(k kind, flags, need, bits int) []error {
 }
 
 // accessForeign: what only the owner may do, others may not, whatever the mode allows them; what changes content needs the write bit.
-func accessForeign(c *check) {
+func accessNonOwner(c *check) {
 	then := unix.Timespec{Sec: 1_000_000_000}
 	c.each(notSymlink, func(c *check, k kind) {
 		for _, owner := range []user{root, nobody} {

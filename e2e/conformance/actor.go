@@ -148,7 +148,7 @@ func (a actor) truncate(path string, size int64, want ...error) {
 }
 
 func (a actor) utimens(path string, atime, mtime unix.Timespec, flags int, want ...error) {
-	what := fmt.Sprintf("utimensat %s %s %s flags %#x", short(path), ofTime(atime), ofTime(mtime), flags)
+	what := fmt.Sprintf("utimensat %s %s %s flags %#x", short(path), formatTime(atime), formatTime(mtime), flags)
 	a.call(what, func() error { return unix.UtimesNanoAt(unix.AT_FDCWD, path, []unix.Timespec{atime, mtime}, flags) }, want)
 }
 
@@ -192,7 +192,7 @@ func openFlags(flags int) string {
 	return s
 }
 
-func ofTime(t unix.Timespec) string {
+func formatTime(t unix.Timespec) string {
 	switch t.Nsec {
 	case unix.UTIME_NOW:
 		return "now"

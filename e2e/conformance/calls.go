@@ -16,13 +16,13 @@ type call struct {
 type traits uint
 
 const (
-	follows   traits = 1 << iota // a symlink at the end of the path
-	enters                       // writes the directory of the path
-	readsOnly                    // changes nothing
-	exclusive                    // fails with EEXIST if the name is taken
-	privilege                    // is for root alone
-	partner                      // needs a file "partner" in the working directory
-	replaces                     // makes the name "new" in the working directory
+	follows      traits = 1 << iota // a symlink at the end of the path
+	writesParent                    // writes the directory of the path
+	readsOnly                       // changes nothing
+	exclusive                       // fails with EEXIST if the name is taken
+	privilege                       // is for root alone
+	partner                         // needs a file "partner" in the working directory
+	createsNew                      // makes the name "new" in the working directory
 )
 
 func (c call) is(t traits) bool { return c.has&t == t }
@@ -42,7 +42,7 @@ func (c call) prepare(k *check, u user, path string) {
 
 // calls is the table.
 func calls() []call {
-	return append(append(lookingCalls(), changingCalls()...), namingCalls()...)
+	return append(append(readCalls(), modifyCalls()...), namespaceCalls()...)
 }
 
 func opens(flags int, mode uint32) func(user, string) error {
@@ -55,7 +55,7 @@ func opens(flags int, mode uint32) func(user, string) error {
 	}
 }
 
-func lookingCalls() []call {
+func readCalls() []call {
 	return []call{
 		{"stat", func(_ user, p string) error { return unix.Stat(p, new(unix.Stat_t)) }, regular, follows | readsOnly},
 		{"lstat", func(_ user, p string) error { return unix.Lstat(p, new(unix.Stat_t)) }, regular, readsOnly},
@@ -71,7 +71,7 @@ func lookingCalls() []call {
 	}
 }
 
-func changingCalls() []call {
+func modifyCalls() []call {
 	now := []unix.Timespec{{Nsec: unix.UTIME_NOW}, {Nsec: unix.UTIME_NOW}}
 	return []call{
 		{"chmod", func(_ user, p string) error { return unix.Chmod(p, 0o600) }, regular, follows},
@@ -89,28 +89,28 @@ func changingCalls() []call {
 	}
 }
 
-func namingCalls() []call {
+func namespaceCalls() []call {
 	makes := func(k kind, dev uint64) func(user, string) error {
 		return func(_ user, p string) error { return unix.Mknod(p, uint32(k)|0o644, int(dev)) }
 	}
 	return []call{
-		{"open O_CREAT", opens(unix.O_CREAT|unix.O_RDONLY, 0o644), nothing, follows | enters},
-		{"open O_CREAT|O_EXCL", opens(unix.O_CREAT|unix.O_EXCL|unix.O_WRONLY, 0o644), nothing, enters | exclusive},
-		{"mkdir", func(_ user, p string) error { return unix.Mkdir(p, 0o755) }, nothing, enters | exclusive},
-		{"mkfifo", func(_ user, p string) error { return unix.Mkfifo(p, 0o644) }, nothing, enters | exclusive},
-		{"mknod regular", makes(regular, 0), nothing, enters | exclusive},
-		{"mknod fifo", makes(fifo, 0), nothing, enters | exclusive},
-		{"mknod socket", makes(socket, 0), nothing, enters | exclusive},
-		{"mknod block", makes(block, device), nothing, enters | exclusive | privilege},
-		{"mknod char", makes(char, device), nothing, enters | exclusive | privilege},
-		{"symlink", func(_ user, p string) error { return unix.Symlink("test", p) }, nothing, enters | exclusive},
-		{"link to", func(_ user, p string) error { return unix.Link("partner", p) }, nothing, enters | exclusive | partner},
-		{"link from", func(_ user, p string) error { return unix.Link(p, "new") }, regular, replaces},
-		{"rename to", func(_ user, p string) error { return unix.Rename("partner", p) }, nothing, enters | partner},
-		{"rename from", func(_ user, p string) error { return unix.Rename(p, "new") }, regular, enters | replaces},
-		{"rename dir from", func(_ user, p string) error { return unix.Rename(p, "new") }, dir, enters | replaces},
-		{"unlink", func(_ user, p string) error { return unix.Unlink(p) }, regular, enters},
-		{"unlink symlink", func(_ user, p string) error { return unix.Unlink(p) }, symlink, enters},
-		{"rmdir", func(_ user, p string) error { return unix.Rmdir(p) }, dir, enters},
+		{"open O_CREAT", opens(unix.O_CREAT|unix.O_RDONLY, 0o644), nothing, follows | writesParent},
+		{"open O_CREAT|O_EXCL", opens(unix.O_CREAT|unix.O_EXCL|unix.O_WRONLY, 0o644), nothing, writesParent | exclusive},
+		{"mkdir", func(_ user, p string) error { return unix.Mkdir(p, 0o755) }, nothing, writesParent | exclusive},
+		{"mkfifo", func(_ user, p string) error { return unix.Mkfifo(p, 0o644) }, nothing, writesParent | exclusive},
+		{"mknod regular", makes(regular, 0), nothing, writesParent | exclusive},
+		{"mknod fifo", makes(fifo, 0), nothing, writesParent | exclusive},
+		{"mknod socket", makes(socket, 0), nothing, writesParent | exclusive},
+		{"mknod block", makes(block, device), nothing, writesParent | exclusive | privilege},
+		{"mknod char", makes(char, device), nothing, writesParent | exclusive | privilege},
+		{"symlink", func(_ user, p string) error { return unix.Symlink("test", p) }, nothing, writesParent | exclusive},
+		{"link to", func(_ user, p string) error { return unix.Link("partner", p) }, nothing, writesParent | exclusive | partner},
+		{"link from", func(_ user, p string) error { return unix.Link(p, "new") }, regular, createsNew},
+		{"rename to", func(_ user, p string) error { return unix.Rename("partner", p) }, nothing, writesParent | partner},
+		{"rename from", func(_ user, p string) error { return unix.Rename(p, "new") }, regular, writesParent | createsNew},
+		{"rename dir from", func(_ user, p string) error { return unix.Rename(p, "new") }, dir, writesParent | createsNew},
+		{"unlink", func(_ user, p string) error { return unix.Unlink(p) }, regular, writesParent},
+		{"unlink symlink", func(_ user, p string) error { return unix.Unlink(p) }, symlink, writesParent},
+		{"rmdir", func(_ user, p string) error { return unix.Rmdir(p) }, dir, writesParent},
 	}
 }

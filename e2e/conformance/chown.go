@@ -72,7 +72,7 @@ func chownGroup(c *check) {
 }
 
 // chownNothing: with -1 for both IDs anybody may call it, and nothing changes.
-func chownNothing(c *check) {
+func chownNoChange(c *check) {
 	c.each(kinds, func(c *check, k kind) {
 		c.make(k, "file")
 		for _, a := range []actor{c.actor, c.as(nobody), c.as(other.in(65530))} {
@@ -91,7 +91,7 @@ func chownNothing(c *check) {
 }
 
 // chownForeign: EPERM for whoever is not the owner, and for an owner who gives the file away.
-func chownForeign(c *check) {
+func chownDenied(c *check) {
 	c.each(kinds, func(c *check, k kind) {
 		c.makeFor(nobody, k, "file")
 		c.as(root).symlink("file", "way")

@@ -24,18 +24,18 @@ func TestRuler(t *testing.T) {
 	} {
 		t.Run(fs.name, func(t *testing.T) {
 			rep, err := Run(Options{Dir: mounted(t, fs.size, fs.mkfs), FileSystem: fs.name, Slow: fs.name == "ext4"})
-			met(t, rep, err)
+			requireNoFailures(t, rep, err)
 			require.Greater(t, rep.Expectations, 19_000)
 		})
 	}
 	t.Run("full ext4", func(t *testing.T) {
 		rep, err := Run(Options{Dir: mounted(t, "4M", []string{"mkfs.ext4", "-q", "-F", "-N", "64"}), Small: true})
-		met(t, rep, err)
+		requireNoFailures(t, rep, err)
 		require.Greater(t, rep.Expectations, 60)
 	})
 }
 
-func met(t *testing.T, rep Report, err error) {
+func requireNoFailures(t *testing.T, rep Report, err error) {
 	t.Helper()
 	require.NoError(t, err)
 	for _, f := range rep.Failures {
@@ -69,7 +69,7 @@ func program(t *testing.T, name string, args ...string) {
 }
 
 // TestJudgement: what counts as a failure.
-func TestJudgement(t *testing.T) {
+func TestFailureClassification(t *testing.T) {
 	s := &suite{explanations: []*explanation{
 		{check: re("a/b"), expectation: re("x = .*"), reason: "example reason"},
 		{check: re("a/c"), expectation: re(".*"), reason: "unused"},
@@ -122,7 +122,7 @@ func TestUsers(t *testing.T) {
 		back = unix.Geteuid()
 	}()
 	<-done
-	require.NoError(t, c.broken)
+	require.NoError(t, c.setupErr)
 	require.Equal(t, []int{65534, 65531, 0}, []int{uid, gid, back})
 	require.ElementsMatch(t, []int{65530, 7}, groups)
 	require.Zero(t, unix.Geteuid())

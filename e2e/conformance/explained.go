@@ -48,7 +48,7 @@ func explanations() []explanation {
 func re(s string) *regexp.Regexp { return regexp.MustCompile("^(?:" + s + ")$") }
 
 // ofFileSystem returns the explanations that count for it.
-func ofFileSystem(fs string) []*explanation {
+func explanationsFor(fs string) []*explanation {
 	var all []*explanation
 	for _, e := range explanations() {
 		if (e.fs == "" || e.fs == fs) && (e.callers == "" || e.callers == callers()) {

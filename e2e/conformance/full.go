@@ -34,14 +34,14 @@ func fullInodes(c *check) {
 	c.at("kept").mode(0o600).nlink(2)
 	for _, m := range makers() {
 		c.unlink("dir/0")
-		c.returned(soon(func() error { return m.make("new", 0o644) }), m.name+" after an unlink", nil)
+		c.returned(retryENOSPC(func() error { return m.make("new", 0o644) }), m.name+" after an unlink", nil)
 		c.remove(m.kind, "new")
-		c.returned(soon(func() error { return makeFile(regular, "dir/0") }), "reuse the last free inode", nil)
+		c.returned(retryENOSPC(func() error { return makeFile(regular, "dir/0") }), "reuse the last free inode", nil)
 	}
 }
 
 // soon tries until there is room: Remora gives an inode back when the kernel has forgotten it.
-func soon(f func() error) error {
+func retryENOSPC(f func() error) error {
 	err := f()
 	for deadline := time.Now().Add(10 * time.Second); errors.Is(err, unix.ENOSPC) && time.Now().Before(deadline); err = f() {
 		time.Sleep(time.Millisecond)

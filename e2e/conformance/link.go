@@ -84,7 +84,7 @@ func linkErrors(c *check) {
 }
 
 // linkMost: EMLINK beyond 65,000 names.
-func linkMost(c *check) {
+func linkLimit(c *check) {
 	const most = 65000
 	c.make(regular, "file")
 	for n := 1; n < most; n++ {

@@ -13,7 +13,7 @@ import (
 )
 
 // openFlagsOf: flags that do not fit what is there.
-func openFlagsOf(c *check) {
+func openFlagErrors(c *check) {
 	const never = unix.O_RDONLY
 	c.part("directory", func(c *check) {
 		c.make(dir, "dir")
@@ -203,7 +203,7 @@ func openUnlinked(c *check) {
 }
 
 // openFar: files have offsets of 64 bits.
-func openFar(c *check) {
+func openLargeOffsets(c *check) {
 	for _, far := range []int64{1<<31 + 1, 1<<32 - 1, 1<<32 + 1, 1 << 40, 15 << 40} {
 		c.opened("file", unix.O_CREAT|unix.O_RDWR, 0o755, func(fd int) {
 			_, err := unix.Pwrite(fd, []byte("a"), far)

@@ -119,7 +119,7 @@ func pathLong(c *check, longest, longer string) {
 			switch {
 			case call.on == nothing:
 				c.result(unix.Access(longest, unix.F_OK) == nil || unix.Lstat(longest, new(unix.Stat_t)) == nil, "the name exists", "not found")
-			case call.is(enters):
+			case call.is(writesParent):
 				c.gone(longest)
 			default:
 				c.at(longest).kind(call.on)

@@ -65,7 +65,7 @@ func run(o Options) (rep Report, err error) {
 		return Report{}, err
 	}
 	defer func() { err = errors.Join(err, unix.Chdir("/")) }() // until the thread ends, which nobody waits for, it would keep the mount busy
-	s := &suite{options: o, dir: dir, explanations: ofFileSystem(o.FileSystem)}
+	s := &suite{options: o, dir: dir, explanations: explanationsFor(o.FileSystem)}
 	all := checks()
 	if o.Small {
 		all = fullChecks()
@@ -113,16 +113,16 @@ func (s *suite) check(name string, run func(c *check)) error {
 	if err := unix.Chdir(s.dir); err != nil {
 		return err
 	}
-	return errors.Join(c.broken, os.RemoveAll(dir))
+	return errors.Join(c.setupErr, os.RemoveAll(dir))
 }
 
 // check is a check that runs. Its own actor is root.
 type check struct {
 	actor
-	suite  *suite
-	name   string
-	dir    string // absolute; relative names are in it
-	broken error  // why it could not do its work
+	suite    *suite
+	name     string
+	dir      string // absolute; relative names are in it
+	setupErr error  // why it could not do its work
 }
 
 // as lets another user act.
@@ -143,9 +143,9 @@ func (c *check) each(kinds []kind, run func(c *check, k kind)) {
 
 // must is for preparations: without them the check means nothing.
 func (c *check) must(err error) {
-	if err != nil && c.broken == nil {
+	if err != nil && c.setupErr == nil {
 		_, file, line, _ := runtime.Caller(1)
-		c.broken = fmt.Errorf("%s:%d: %w", filepath.Base(file), line, err)
+		c.setupErr = fmt.Errorf("%s:%d: %w", filepath.Base(file), line, err)
 	}
 }
 

@@ -38,7 +38,7 @@ func utimensSet(c *check) {
 		c.utimens("file", timeNow, timeNow, nofollow)
 		v := c.at("file")
 		v.expect("atime equals mtime", v.st.Atim == v.st.Mtim, fmt.Sprint(v.st.Atim, v.st.Mtim))
-		v.expect("mtime is close to the current time", v.st.Mtim.Sec-was.st.Ctim.Sec < 300, ofTime(v.st.Mtim))
+		v.expect("mtime is close to the current time", v.st.Mtim.Sec-was.st.Ctim.Sec < 300, formatTime(v.st.Mtim))
 		c.utimens("file", unix.Timespec{Nsec: 1_000_000_000}, m, nofollow, unix.EINVAL)
 		c.utimens("file", a, unix.Timespec{Nsec: -1}, nofollow, unix.EINVAL)
 	})
@@ -53,7 +53,7 @@ func utimensSet(c *check) {
 		c.utimens("way", at(5), at(6), 0)
 		c.at("file").atime(at(5)).mtime(at(6))
 		v := c.at("way").mtime(at(4))
-		v.expect("atime differs from the target's", v.st.Atim != at(5), ofTime(v.st.Atim))
+		v.expect("atime differs from the target's", v.st.Atim != at(5), formatTime(v.st.Atim))
 	})
 	c.part("open file", func(c *check) {
 		c.make(regular, "file")

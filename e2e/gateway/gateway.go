@@ -39,8 +39,8 @@ type Gateway struct {
 	reserved       *os.File // a socket with that address
 	access, secret string
 	cmd            *exec.Cmd
-	ended          chan struct{} // closed when the process has ended
-	said           bytes.Buffer  // read when it has ended
+	exited         chan struct{} // closed when the process has ended
+	stderr         bytes.Buffer  // read when it has ended
 }
 
 // Start serves a bucket, and returns when it answers.
@@ -138,14 +138,14 @@ func (g *Gateway) Serve(ctx context.Context, program string) error {
 	}
 	g.cmd = exec.Command(program, append(args, filepath.Join(g.cfg.Dir, "objects"))...)
 	g.cmd.Env = []string{"ROOT_ACCESS_KEY_ID=" + g.access, "ROOT_SECRET_ACCESS_KEY=" + g.secret}
-	g.cmd.Stdout, g.cmd.Stderr = io.Discard, &g.said
+	g.cmd.Stdout, g.cmd.Stderr = io.Discard, &g.stderr
 	g.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL} // Ctrl-C is for who uses it: they may still write
-	g.ended = make(chan struct{})
+	g.exited = make(chan struct{})
 	started := make(chan error)
 	go func() {
 		runtime.LockOSThread() // the kernel ends it with the thread that started it
 		defer runtime.UnlockOSThread()
-		defer close(g.ended)
+		defer close(g.exited)
 		err := g.cmd.Start()
 		started <- err
 		if err == nil {
@@ -155,15 +155,15 @@ func (g *Gateway) Serve(ctx context.Context, program string) error {
 	if err := <-started; err != nil {
 		return err
 	}
-	if err := g.answers(ctx, healthy); err != nil {
+	if err := g.waitHealthy(ctx, healthy); err != nil {
 		g.Close()
-		return fmt.Errorf("versitygw at %s: %w: %s", g.address, err, bytes.TrimSpace(g.said.Bytes()))
+		return fmt.Errorf("versitygw at %s: %w: %s", g.address, err, bytes.TrimSpace(g.stderr.Bytes()))
 	}
 	return nil
 }
 
 // answers waits until this process, and no other, answers at the address: only this one knows the path.
-func (g *Gateway) answers(ctx context.Context, path string) error {
+func (g *Gateway) waitHealthy(ctx context.Context, path string) error {
 	client := http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{
 		DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, // the certificate is for its users
 	}}
@@ -182,7 +182,7 @@ func (g *Gateway) answers(ctx context.Context, path string) error {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-g.ended:
+		case <-g.exited:
 			return errors.New("process exited before it was ready")
 		case <-time.After(10 * time.Millisecond):
 		}
@@ -193,9 +193,9 @@ func (g *Gateway) answers(ctx context.Context, path string) error {
 func (g *Gateway) Close() {
 	_ = g.cmd.Process.Signal(syscall.SIGTERM) // fails if it has ended
 	select {
-	case <-g.ended:
+	case <-g.exited:
 	case <-time.After(10 * time.Second):
 		_ = g.cmd.Process.Kill()
-		<-g.ended
+		<-g.exited
 	}
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // The port is taken from New on, and free for a program that names it.
-func TestPortIsKept(t *testing.T) {
+func TestPortIsReserved(t *testing.T) {
 	g, err := New(Config{Dir: t.TempDir(), Bucket: "volumes"})
 	require.NoError(t, err)
 	defer g.reserved.Close()

@@ -23,7 +23,7 @@ const (
 )
 
 // patience bounds each check. An emulated processor on a busy machine is slow.
-const patience = 10 * time.Minute
+const checkTimeout = 10 * time.Minute
 
 // check is a line of the table. What try returns is said behind "yes".
 type check struct {
@@ -122,15 +122,15 @@ func report() error {
 	var d dev
 	for _, c := range d.checks() {
 		detail, err := c.try()
-		answer := "yes" + detail
+		result := "yes" + detail
 		if err != nil {
 			fmt.Printf("kernels: %s: %v\n", c.name, err)
-			answer = "FAILED: " + lastLine(err)
+			result = "FAILED: " + lastLine(err)
 			if c.since != "" && older(release, c.since) {
-				answer = "no: needs Linux " + c.since
+				result = "no: needs Linux " + c.since
 			}
 		}
-		if _, err := fmt.Fprintf(port, "%s|%s\n", c.name, answer); err != nil {
+		if _, err := fmt.Fprintf(port, "%s|%s\n", c.name, result); err != nil {
 			return err
 		}
 	}

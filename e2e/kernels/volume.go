@@ -60,12 +60,12 @@ func (d *dev) stop() error {
 }
 
 func until(what string, true func() bool) error {
-	for end := time.Now().Add(patience); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
+	for end := time.Now().Add(checkTimeout); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
 		if true() {
 			return nil
 		}
 	}
-	return fmt.Errorf("timed out after %v waiting for %s", patience, what)
+	return fmt.Errorf("timed out after %v waiting for %s", checkTimeout, what)
 }
 
 const kills = 20
@@ -220,7 +220,7 @@ func all(tries ...func() (string, error)) func() (string, error) {
 
 func run(name string, args ...string) func() (string, error) {
 	return func() (string, error) {
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		ctx, cancel := context.WithTimeout(context.Background(), checkTimeout)
 		defer cancel()
 		cmd := exec.CommandContext(ctx, name, args...)
 		out, err := cmd.CombinedOutput()

@@ -46,11 +46,11 @@ func TestOneMachine(t *testing.T) {
 	require.NotNil(t, where, "the comment of `make dev` does not say where the volume is mounted: %s", lines[0][2])
 
 	u := &user{dir: clone(t)}
-	t.Cleanup(func() { u.leave(t) })
+	t.Cleanup(func() { u.cleanUp(t) })
 	u.start(t, where[1])
 	clones := ""
 	for _, line := range lines[2:] {
-		out := u.types(t, strings.Replace(line[1], "PID", u.pid, 1))
+		out := u.run(t, strings.Replace(line[1], "PID", u.pid, 1))
 		if strings.Contains(line[1], "status") {
 			row := pidOfPod.FindStringSubmatch(out)
 			require.NotNil(t, row, "README.md says that this prints %s", line[2])
@@ -63,7 +63,7 @@ func TestOneMachine(t *testing.T) {
 	require.NotEmpty(t, clones)
 	u.stop(t)
 	u.start(t, where[1]) // "and everything is there"
-	u.types(t, clones)
+	u.run(t, clones)
 	u.stop(t)
 }
 
@@ -111,7 +111,7 @@ func (u *user) start(t *testing.T, mount string) {
 }
 
 // types runs a line in the second terminal.
-func (u *user) types(t *testing.T, line string) string {
+func (u *user) run(t *testing.T, line string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
@@ -138,7 +138,7 @@ func (u *user) stop(t *testing.T) {
 }
 
 // leave ends what a failed test left.
-func (u *user) leave(t *testing.T) {
+func (u *user) cleanUp(t *testing.T) {
 	if u.dev == nil {
 		return
 	}

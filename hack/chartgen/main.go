@@ -31,20 +31,20 @@ func main() {
 
 func run(kubectl string, check bool) error {
 	build := func(overlay string) (string, error) {
-		var complaints bytes.Buffer
+		var stderr bytes.Buffer
 		cmd := exec.Command(kubectl, "kustomize", filepath.Join("manifests", "overlays", overlay))
-		cmd.Stderr = &complaints
+		cmd.Stderr = &stderr
 		out, err := cmd.Output()
 		if err != nil {
-			return "", fmt.Errorf("kustomize %s: %w: %s", overlay, err, complaints.Bytes())
+			return "", fmt.Errorf("kustomize %s: %w: %s", overlay, err, stderr.Bytes())
 		}
 		return string(out), nil
 	}
-	own, err := build("self-signed")
+	selfSignedYAML, err := build("self-signed")
 	if err != nil {
 		return err
 	}
-	managed, err := build("cert-manager")
+	certManagerYAML, err := build("cert-manager")
 	if err != nil {
 		return err
 	}
@@ -52,11 +52,11 @@ func run(kubectl string, check bool) error {
 	if err != nil {
 		return err
 	}
-	modes, err := compareModes(own, privileged)
+	modes, err := compareModes(selfSignedYAML, privileged)
 	if err != nil {
 		return err
 	}
-	crds, templates := chart(own, managed, modes)
+	crds, templates := chart(selfSignedYAML, certManagerYAML, modes)
 	if templates, err = values(templates); err != nil {
 		return err
 	}
@@ -126,8 +126,8 @@ func withSecret(lines string) string {
 
 // chart returns the CRDs, which Helm installs first and as they are, and the templates of everything else but the namespace, which is
 // Helm's business.
-func chart(own, managed string, m modes) (crds, templates string) {
-	a, b := objects(own), objects(managed)
+func chart(selfSignedYAML, certManagerYAML string, m modes) (crds, templates string) {
+	a, b := objects(selfSignedYAML), objects(certManagerYAML)
 	var c, t strings.Builder
 	for _, o := range m.privilegedOnly {
 		t.WriteString(when(`eq .Values.mode "privileged"`, "---\n"+o.text))

@@ -92,7 +92,7 @@ func render(t *testing.T, text string, given map[string]any) map[string]map[stri
 }
 
 // the returns a template of the chart.
-func the(t *testing.T, name string) string {
+func readTemplate(t *testing.T, name string) string {
 	text, err := os.ReadFile("../../manifests/chart/templates/" + name)
 	require.NoError(t, err)
 	return string(text)
@@ -102,15 +102,15 @@ func the(t *testing.T, name string) string {
 func TestChart(t *testing.T) {
 	const both = "kind: Namespace\nmetadata:\n  name: remora-system\n---\nkind: CustomResourceDefinition\nmetadata:\n  name: volumes\n---\n" +
 		"kind: Role\nmetadata:\n  name: r\n  namespace: remora-system\n---\n"
-	own := both + "kind: Deployment\nmetadata:\n  name: w\nspec:\n  args:\n  - --self-signed\n  - --last\n---\nkind: Role\nmetadata:\n  name: own\n"
-	managed := both + "kind: Deployment\nmetadata:\n  annotations: {cert-manager.io/x: y}\n  name: w\nspec:\n  args:\n  - --tls-dir=/tls\n  - --last\n  volumes: [tls]\n---\n" +
+	selfSignedYAML := both + "kind: Deployment\nmetadata:\n  name: w\nspec:\n  args:\n  - --self-signed\n  - --last\n---\nkind: Role\nmetadata:\n  name: own\n"
+	certManagerYAML := both + "kind: Deployment\nmetadata:\n  annotations: {cert-manager.io/x: y}\n  name: w\nspec:\n  args:\n  - --tls-dir=/tls\n  - --last\n  volumes: [tls]\n---\n" +
 		"apiVersion: cert-manager.io/v1\nkind: Issuer\nmetadata:\n  name: i\n"
-	crds, templates := chart(own, managed, modes{})
+	crds, templates := chart(selfSignedYAML, certManagerYAML, modes{})
 	require.Contains(t, crds, "name: volumes")
 	require.Equal(t, 1, strings.Count(templates, "--last"), "a line common to both overlays must appear once")
 	for certificate, stream := range map[string]string{
-		"self-signed": own, "cert-manager": managed,
-		"secret": strings.NewReplacer("  annotations: {cert-manager.io/x: y}\n", "", "apiVersion: cert-manager.io/v1\nkind: Issuer\nmetadata:\n  name: i\n", "").Replace(managed),
+		"self-signed": selfSignedYAML, "cert-manager": certManagerYAML,
+		"secret": strings.NewReplacer("  annotations: {cert-manager.io/x: y}\n", "", "apiVersion: cert-manager.io/v1\nkind: Issuer\nmetadata:\n  name: i\n", "").Replace(certManagerYAML),
 	} {
 		given := map[string]any{"certificate": certificate}
 		want := render(t, stream, given)
@@ -125,28 +125,28 @@ func TestChart(t *testing.T) {
 
 // TestChartRenders: the chart that is here is YAML with any certificate and mode. `make e2e` checks that it is what the overlays make.
 func TestChartRenders(t *testing.T) {
-	text := the(t, "remora.yaml")
-	selfSigned, managed := render(t, text, nil), render(t, text, map[string]any{"certificate": "cert-manager"})
+	text := readTemplate(t, "remora.yaml")
+	selfSigned, certManagerYAML := render(t, text, nil), render(t, text, map[string]any{"certificate": "cert-manager"})
 	require.Contains(t, selfSigned, "DaemonSet remora-system/remora-node")
 	require.Contains(t, selfSigned, "ClusterRole /remora-webhook-self-signed")
-	require.NotContains(t, managed, "ClusterRole /remora-webhook-self-signed")
-	require.Contains(t, managed, "Certificate remora-system/remora-webhook")
+	require.NotContains(t, certManagerYAML, "ClusterRole /remora-webhook-self-signed")
+	require.Contains(t, certManagerYAML, "Certificate remora-system/remora-webhook")
 
 	privileged := render(t, text, map[string]any{"certificate": "cert-manager", "mode": "privileged", "dataDir": "/srv/fast"})
 	require.NotContains(t, privileged, "DaemonSet remora-system/remora-node")
 	require.NotContains(t, privileged, "CSIDriver /remora.dev")
 	require.Contains(t, privileged, "ClusterRole /remora-pod")
-	require.NotContains(t, managed, "ClusterRole /remora-pod")
+	require.NotContains(t, certManagerYAML, "ClusterRole /remora-pod")
 	require.Contains(t, fmt.Sprint(privileged["Deployment remora-system/remora-webhook"]), "--mode=privileged")
 	require.Contains(t, fmt.Sprint(privileged["Deployment remora-system/remora-webhook"]), "--root=/srv/fast")
-	require.Contains(t, fmt.Sprint(managed["Deployment remora-system/remora-webhook"]), "--mode=node")
+	require.Contains(t, fmt.Sprint(certManagerYAML["Deployment remora-system/remora-webhook"]), "--mode=node")
 }
 
 // TestDefaults: with the values that it has, the chart installs what the overlays install.
 func TestDefaults(t *testing.T) {
-	text := the(t, "remora.yaml")
+	text := readTemplate(t, "remora.yaml")
 	overlays := text
-	for _, p := range slices.Backward(places()) {
+	for _, p := range slices.Backward(substitutions()) {
 		require.Contains(t, overlays, p.value)
 		overlays = strings.ReplaceAll(overlays, p.value, p.text)
 	}
@@ -162,8 +162,8 @@ func TestValues(t *testing.T) {
 		"blockVolumes": false, "dataDir": "/srv/fast", "evictionHard": "nodefs.available<5%", "webhookPort": 10250, "webhookMetricsPort": 9090, "nodeMetricsPort": 9091, "otlpEndpoint": "http://collector:4318",
 		"webhookResources": map[string]any{"limits": map[string]any{"memory": "1Gi"}}, "webhookTolerations": []any{map[string]any{"key": "a"}},
 		"nodeResources": map[string]any{"limits": map[string]any{"memory": "2Gi"}}, "nodeTolerations": []any{map[string]any{"key": "b"}}}
-	require.Empty(t, problems(t, given))
-	all := render(t, the(t, "remora.yaml"), given)
+	require.Empty(t, schemaErrors(t, given))
+	all := render(t, readTemplate(t, "remora.yaml"), given)
 	webhook, node := fmt.Sprint(all["Deployment remora-system/remora-webhook"]), fmt.Sprint(all["DaemonSet remora-system/remora-node"])
 	for _, want := range []string{"--image=registry.example:5000/remora:1 ", "image:registry.example:5000/remora:1 ", "imagePullSecrets:[map[name:pull]]", "--listen=:10250", "containerPort:10250 name:webhook",
 		"--metrics=:9090", "containerPort:9090 name:metrics", "--otlp-endpoint=http://collector:4318", "resources:map[limits:map[memory:1Gi]]", "tolerations:[map[key:a]]", "--tls-dir=/tls", "secretName:remora-webhook-tls"} {
@@ -181,32 +181,32 @@ func TestValues(t *testing.T) {
 	}
 	require.NotContains(t, fmt.Sprint(all), "cert-manager.io")
 
-	classes := render(t, the(t, "classes.yaml"), map[string]any{"classes": map[string]any{"default": map[string]any{"defaultSize": "10Gi"}, "fast": map[string]any{"engine": "local"}}})
+	classes := render(t, readTemplate(t, "classes.yaml"), map[string]any{"classes": map[string]any{"default": map[string]any{"defaultSize": "10Gi"}, "fast": map[string]any{"engine": "local"}}})
 	require.Len(t, classes, 2)
 	require.Equal(t, map[string]any{"defaultSize": "10Gi"}, classes["VolumeClass /default"]["spec"])
-	require.Empty(t, render(t, the(t, "classes.yaml"), nil))
-	notes, err := execute(the(t, "NOTES.txt"), valuesWith(t, nil))
+	require.Empty(t, render(t, readTemplate(t, "classes.yaml"), nil))
+	notes, err := execute(readTemplate(t, "NOTES.txt"), valuesWith(t, nil))
 	require.NoError(t, err)
 	require.Contains(t, notes, "kubectl -n remora-system rollout status daemonset/remora-node")
 }
 
 // problems returns what the schema says about values, as Helm asks it.
-func problems(t *testing.T, given map[string]any) string {
+func schemaErrors(t *testing.T, given map[string]any) string {
 	text, err := os.ReadFile("../../manifests/chart/values.schema.json")
 	require.NoError(t, err)
 	var s spec.Schema
 	require.NoError(t, json.Unmarshal(text, &s))
-	var said []string
+	var messages []string
 	for _, err := range validate.NewSchemaValidator(&s, nil, "", strfmt.Default).Validate(valuesWith(t, given)).Errors {
-		said = append(said, err.Error())
+		messages = append(messages, err.Error())
 	}
-	return strings.Join(said, "\n")
+	return strings.Join(messages, "\n")
 }
 
 // TestBadValues: a value that does not exist, has the wrong form, or contradicts another is refused by its name.
 func TestBadValues(t *testing.T) {
-	require.Empty(t, problems(t, nil))
-	_, err := execute(the(t, "checks.yaml"), valuesWith(t, nil))
+	require.Empty(t, schemaErrors(t, nil))
+	_, err := execute(readTemplate(t, "checks.yaml"), valuesWith(t, nil))
 	require.NoError(t, err)
 	for _, c := range []struct {
 		given map[string]any
@@ -225,7 +225,7 @@ func TestBadValues(t *testing.T) {
 		{map[string]any{"classes": map[string]any{"default": map[string]any{"size": "1Gi"}}}, "size"},
 		{map[string]any{"classes": map[string]any{"default": map[string]any{"replicas": "three"}}}, "replicas"},
 	} {
-		require.Contains(t, problems(t, c.given), c.want)
+		require.Contains(t, schemaErrors(t, c.given), c.want)
 	}
 	for _, c := range []struct {
 		given map[string]any
@@ -238,8 +238,8 @@ func TestBadValues(t *testing.T) {
 		{map[string]any{"webhookPort": 8080}, "webhookPort and webhookMetricsPort are both 8080"},
 		{map[string]any{"webhookMetricsPort": 8081}, "8081"},
 	} {
-		require.Empty(t, problems(t, c.given))
-		_, err := execute(the(t, "checks.yaml"), valuesWith(t, c.given))
+		require.Empty(t, schemaErrors(t, c.given))
+		_, err := execute(readTemplate(t, "checks.yaml"), valuesWith(t, c.given))
 		require.ErrorContains(t, err, c.want)
 	}
 }
@@ -263,8 +263,8 @@ func TestCABundle(t *testing.T) {
 		encode(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der[:100]})): "x509",
 	} {
 		given := map[string]any{"certificate": "secret", "caBundle": bundle}
-		require.Empty(t, problems(t, given))
-		_, err := execute(the(t, "checks.yaml"), valuesWith(t, given))
+		require.Empty(t, schemaErrors(t, given))
+		_, err := execute(readTemplate(t, "checks.yaml"), valuesWith(t, given))
 		if want == "" {
 			require.NoError(t, err)
 		} else {
@@ -274,14 +274,14 @@ func TestCABundle(t *testing.T) {
 }
 
 // TestMovedPlaces: a value whose place the overlays no longer have is an error, and not a value without effect.
-func TestMovedPlaces(t *testing.T) {
+func TestStaleSubstitutionFails(t *testing.T) {
 	_, err := values("image: remora-storage/remora:0.1.0\n")
 	require.ErrorContains(t, err, "1 times, expected 5")
 }
 
 // TestKubeletsFolder: the components for distributions that have it elsewhere change what the chart's value does: every place.
-func TestKubeletsFolder(t *testing.T) {
-	text := the(t, "remora.yaml")
+func TestKubeletDirComponents(t *testing.T) {
+	text := readTemplate(t, "remora.yaml")
 	const id = "DaemonSet remora-system/remora-node"
 	usual, err := json.Marshal(render(t, text, nil)[id])
 	require.NoError(t, err)

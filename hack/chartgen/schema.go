@@ -31,7 +31,7 @@ func schema() (string, error) {
 	if err := json.Unmarshal(written, &values); err != nil {
 		return "", fmt.Errorf("%s: %w", schemaFile, err)
 	}
-	definition, err := os.ReadFile(classesFile)
+	crdYAML, err := os.ReadFile(classesFile)
 	if err != nil {
 		return "", err
 	}
@@ -46,13 +46,13 @@ func schema() (string, error) {
 			}
 		}
 	}
-	if err := yaml.Unmarshal(definition, &crd); err != nil {
+	if err := yaml.Unmarshal(crdYAML, &crd); err != nil {
 		return "", fmt.Errorf("%s: %w", classesFile, err)
 	}
 	if len(crd.Spec.Versions) != 1 || len(crd.Spec.Versions[0].Schema.OpenAPIV3Schema.Properties.Spec) == 0 || values.Properties["classes"] == nil {
 		return "", errors.New("cannot find the spec schema in the VolumeClass CRD, or the classes property in values.schema.json")
 	}
-	values.Properties["classes"]["additionalProperties"] = closed(crd.Spec.Versions[0].Schema.OpenAPIV3Schema.Properties.Spec)
+	values.Properties["classes"]["additionalProperties"] = strictSchema(crd.Spec.Versions[0].Schema.OpenAPIV3Schema.Properties.Spec)
 	var out bytes.Buffer
 	e := json.NewEncoder(&out)
 	e.SetEscapeHTML(false)
@@ -62,14 +62,14 @@ func schema() (string, error) {
 }
 
 // closed says a Kubernetes schema in JSON schema's words, and refuses properties that it does not name: the API server would drop them in silence.
-func closed(s node) node {
+func strictSchema(s node) node {
 	if s["x-kubernetes-int-or-string"] == true {
 		s["type"] = []string{"integer", "string"}
 		delete(s, "x-kubernetes-int-or-string")
 	}
 	if properties, ok := s["properties"].(node); ok {
 		for _, p := range properties {
-			closed(p.(node))
+			strictSchema(p.(node))
 		}
 		s["additionalProperties"] = false
 	}

@@ -6,19 +6,19 @@ import (
 )
 
 // place is where the overlays have what is a value of the chart.
-type place struct {
+type substitution struct {
 	text, value string
 	times       int // how often the overlays have it: another number means that they changed, and the chart with them
 }
 
 // places has every value of the chart but certificate, mode and classes. What it puts in is in the overlays' words where values.yaml says nothing else.
-func places() []place {
+func substitutions() []substitution {
 	const resources = "        resources:\n          requests:\n            cpu: 20m\n            memory: 48Mi\n"
 	webhook := func(text string) string {
 		return text + "        securityContext:\n          allowPrivilegeEscalation: false\n"
 	}
 	node := func(text string) string { return text + "        securityContext:\n          privileged: true\n" }
-	return []place{
+	return []substitution{
 		{"remora-system", "{{ .Release.Namespace }}", 0},
 		{"remora-storage/remora:0.1.0", "{{ .Values.image }}", 5},
 		{"--mode=node", "--mode={{ .Values.mode }}", 1},
@@ -47,11 +47,13 @@ func places() []place {
 }
 
 // before is a place in front of text that stays.
-func before(text, value string, times int) place { return place{text, value + text, times} }
+func before(text, value string, times int) substitution {
+	return substitution{text, value + text, times}
+}
 
 // values puts the chart's values in the place of what the overlays have.
 func values(templates string) (string, error) {
-	for _, p := range places() {
+	for _, p := range substitutions() {
 		if n := strings.Count(templates, p.text); n != p.times && p.times > 0 {
 			return "", fmt.Errorf("the overlays contain %q %d times, expected %d; "+
 				"update the substitutions in hack/chartgen/values.go, and manifests/chart/values.yaml", p.text, n, p.times)

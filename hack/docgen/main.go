@@ -48,7 +48,7 @@ func run(args []string) error {
 	if err != nil {
 		return err
 	}
-	text, err := fill(string(page), all)
+	text, err := renderTables(string(page), all)
 	if err != nil {
 		return fmt.Errorf("%s: %w", args[0], err)
 	}
@@ -135,10 +135,10 @@ var (
 )
 
 // fill writes the page's tables. Each has the metrics whose names begin with one of the words that its first line gives.
-func fill(page string, all map[string]metric) (string, error) {
-	byHand := named.FindAllString(table.ReplaceAllString(page, ""), -1)
-	for i, name := range byHand {
-		byHand[i] = strings.TrimSuffix(strings.TrimSuffix(name, "_bucket"), "_count") // of a histogram
+func renderTables(page string, all map[string]metric) (string, error) {
+	mentioned := named.FindAllString(table.ReplaceAllString(page, ""), -1)
+	for i, name := range mentioned {
+		mentioned[i] = strings.TrimSuffix(strings.TrimSuffix(name, "_bucket"), "_count") // of a histogram
 	}
 	left := maps.Clone(all)
 	text := table.ReplaceAllStringFunc(page, func(old string) string {
@@ -150,7 +150,7 @@ func fill(page string, all map[string]metric) (string, error) {
 					continue
 				}
 				m := left[name]
-				if slices.Contains(byHand, name) {
+				if slices.Contains(mentioned, name) {
 					m.help += " [Alert](#alerts)."
 				}
 				rows = append(rows, fmt.Sprintf("| `%s` | %s | %s | %s |", name, m.kind, m.labels, strings.ReplaceAll(m.help, "|", `\|`)))
@@ -163,7 +163,7 @@ func fill(page string, all map[string]metric) (string, error) {
 	for _, name := range slices.Sorted(maps.Keys(left)) {
 		errs = append(errs, fmt.Errorf("%s is not in any table; add a prefix of its name to a `<!-- metrics: ` marker", name))
 	}
-	for _, name := range byHand {
+	for _, name := range mentioned {
 		if _, ok := all[name]; !ok {
 			errs = append(errs, fmt.Errorf("%s: no binary exports this metric", name))
 		}

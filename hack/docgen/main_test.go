@@ -14,12 +14,12 @@ func TestMetricsPage(t *testing.T) {
 	all, err := registered()
 	require.NoError(t, err)
 	require.Equal(t, metric{"histogram", "volume, op", "Time from reading a FUSE request to answering it."}, all["remora_fuse_request_duration_seconds"])
-	text, err := fill(string(page), all)
+	text, err := renderTables(string(page), all)
 	require.NoError(t, err)
 	require.Equal(t, text, string(page), "docs/metrics.md is out of date; run go generate ./hack/docgen")
 }
 
-func TestFill(t *testing.T) {
+func TestRenderTables(t *testing.T) {
 	all := map[string]metric{
 		"remora_a_total":           {"counter", "volume", "As."},
 		"remora_b_seconds":         {"histogram", "", "One|two."},
@@ -28,7 +28,7 @@ func TestFill(t *testing.T) {
 	}
 	const page = "rate(remora_b_seconds_count[5m]), remora_unserved_mounts\n<!-- metrics: remora_b remora_a -->\nold\n<!-- end -->\n" +
 		"<!-- metrics: remora_un -->\n<!-- end -->\n"
-	text, err := fill(page, all)
+	text, err := renderTables(page, all)
 	require.NoError(t, err)
 	const head = "| metric | type | labels | meaning |\n|---|---|---|---|\n"
 	require.Equal(t, "rate(remora_b_seconds_count[5m]), remora_unserved_mounts\n<!-- metrics: remora_b remora_a -->\n"+head+
@@ -37,7 +37,7 @@ func TestFill(t *testing.T) {
 		"| `remora_unserved_mounts` | gauge |  | Mounts. [Alert](#alerts). |\n| `remora_unserved_mounts_b` | gauge |  | Others. |\n<!-- end -->\n", text)
 
 	all["remora_new"] = metric{"gauge", "", "New."}
-	_, err = fill(page+"remora_gone > 0\n", all)
+	_, err = renderTables(page+"remora_gone > 0\n", all)
 	require.ErrorContains(t, err, "remora_new is not in any table; add a prefix of its name")
 	require.ErrorContains(t, err, "remora_gone: no binary exports this metric")
 }

@@ -24,16 +24,16 @@ func blockTools(arch string) ([]image.File, error) {
 		fmt.Fprintln(os.Stderr, "image: apt-get not found, omitting mkfs and fsck; build on Debian to support block volumes")
 		return nil, nil
 	}
-	var said bytes.Buffer
+	var output bytes.Buffer
 	cmd := exec.Command("hack/scripts/block-tools", arch)
-	cmd.Stderr = &said
+	cmd.Stderr = &output
 	dir, err := cmd.Output()
 	if err != nil {
-		return nil, fmt.Errorf("get e2fsprogs and xfsprogs for %s: %w\n%s", arch, err, &said)
+		return nil, fmt.Errorf("get e2fsprogs and xfsprogs for %s: %w\n%s", arch, err, &output)
 	}
 	p := packages{dir: strings.TrimSpace(string(dir)), files: map[string]image.File{}}
 	for _, tool := range []string{"mke2fs", "e2fsck", "resize2fs", "mkfs.xfs", "xfs_repair"} {
-		if err := p.take("/sbin/" + tool); err != nil {
+		if err := p.addFile("/sbin/" + tool); err != nil {
 			return nil, err
 		}
 	}
@@ -49,21 +49,21 @@ type packages struct {
 }
 
 // take puts the program or library of that name at path, with all that it needs.
-func (p packages) take(path string) error {
+func (p packages) addFile(path string) error {
 	if _, ok := p.files[path]; ok {
 		return nil
 	}
-	for _, folder := range []string{"sbin", "usr/sbin", "lib/*-linux-gnu", "usr/lib/*-linux-gnu"} {
-		found, _ := filepath.Glob(filepath.Join(p.dir, "*", folder, filepath.Base(path)))
+	for _, subdir := range []string{"sbin", "usr/sbin", "lib/*-linux-gnu", "usr/lib/*-linux-gnu"} {
+		found, _ := filepath.Glob(filepath.Join(p.dir, "*", subdir, filepath.Base(path)))
 		if len(found) == 0 {
 			continue
 		}
 		p.files[path] = image.File{Path: path, Mode: 0o755, From: found[0]}
 		name, _, _ := strings.Cut(strings.TrimPrefix(found[0], p.dir+"/"), "/")
-		p.credit(name)
-		needs, err := needed(found[0])
+		p.addPackageInfo(name)
+		needs, err := dependencies(found[0])
 		for i := 0; i < len(needs) && err == nil; i++ {
-			err = p.take(needs[i])
+			err = p.addFile(needs[i])
 		}
 		return err
 	}
@@ -71,9 +71,9 @@ func (p packages) take(path string) error {
 }
 
 // credit adds a package's licence, and its version where scanners of images look for it.
-func (p packages) credit(name string) {
-	licence := "/usr/share/doc/" + name + "/copyright"
-	for path, from := range map[string]string{licence: licence, PackageStatusDir + "/" + name: "control"} {
+func (p packages) addPackageInfo(name string) {
+	license := "/usr/share/doc/" + name + "/copyright"
+	for path, from := range map[string]string{license: license, PackageStatusDir + "/" + name: "control"} {
 		if data, err := os.ReadFile(filepath.Join(p.dir, name, from)); err == nil {
 			p.files[path] = image.File{Path: path, Mode: 0o644, Data: data}
 		}
@@ -81,7 +81,7 @@ func (p packages) credit(name string) {
 }
 
 // needed are the paths of the loader and the libraries of an ELF file.
-func needed(file string) ([]string, error) {
+func dependencies(file string) ([]string, error) {
 	f, err := elf.Open(file)
 	if err != nil {
 		return nil, err

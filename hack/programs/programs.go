@@ -42,22 +42,22 @@ func Build(dir, arch, ldflags string) error {
 	cmd := exec.Command("go", args...)
 	cmd.Env = append(slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "GOEXPERIMENT=") }),
 		"CGO_ENABLED=0", "GOOS=linux", "GOARCH="+arch, "GOAMD64=v1", "GOARM64=v8.0", "GOFIPS140=off", "GOFLAGS=-mod=readonly", "GOWORK=off")
-	said, err := cmd.CombinedOutput()
+	output, err := cmd.CombinedOutput()
 	if err != nil {
-		return fmt.Errorf("build for %s: %w\n%s", arch, err, said)
+		return fmt.Errorf("build for %s: %w\n%s", arch, err, output)
 	}
 	return nil
 }
 
 // Platform is Remora's image for one architecture: the programs in dir, the authorities that TLS trusts, the tools of block volumes, more, and nothing else.
 func Platform(dir, arch string, more ...image.File) (image.Platform, error) {
-	authorities, err := image.Authorities()
+	caCerts, err := image.CACertificates()
 	if err != nil {
 		return image.Platform{}, err
 	}
 	files := []image.File{
 		// Where programs look for the authorities of TLS: a receiver of traces may be anywhere.
-		{Path: "/etc/ssl/certs/ca-certificates.crt", Mode: 0o644, Data: authorities},
+		{Path: "/etc/ssl/certs/ca-certificates.crt", Mode: 0o644, Data: caCerts},
 		// Where an injected pod mounts its node's disk directories. The program cannot be called /remora because of it.
 		{Path: "/remora/disks", Mode: fs.ModeDir | 0o755},
 		{Path: "/tmp", Mode: fs.ModeDir | fs.ModeSticky | 0o777},

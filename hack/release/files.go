@@ -14,9 +14,9 @@ import (
 
 // file is one of an archive.
 type file struct {
-	name    string // its path in the archive
-	data    []byte
-	program bool
+	name       string // its path in the archive
+	data       []byte
+	executable bool
 }
 
 // tarball writes files in their order, of root and with the commit's time.
@@ -33,7 +33,7 @@ func (r release) write(w io.Writer, files []file) error {
 	t := tar.NewWriter(z)
 	for _, f := range files {
 		h := &tar.Header{Name: f.name, Mode: 0o644, Size: int64(len(f.data)), ModTime: r.time, Typeflag: tar.TypeReg, Format: tar.FormatPAX}
-		if f.program {
+		if f.executable {
 			h.Mode = 0o755
 		}
 		if err := t.WriteHeader(h); err != nil {
@@ -47,7 +47,7 @@ func (r release) write(w io.Writer, files []file) error {
 }
 
 // written is the version that the files of the tree name: what a checkout between releases installs.
-const written = "0.1.0"
+const treeVersion = "0.1.0"
 
 // chart writes the Helm chart as `helm package` would, with this version and its image.
 func (r release) chart(dir string) error {
@@ -58,12 +58,12 @@ func (r release) chart(dir string) error {
 	found := 0
 	for i, f := range files {
 		if f.name == "remora/Chart.yaml" {
-			text := strings.ReplaceAll(string(f.data), "ersion: "+written+"\n", "ersion: "+r.number()+"\n")
+			text := strings.ReplaceAll(string(f.data), "ersion: "+treeVersion+"\n", "ersion: "+r.number()+"\n")
 			files[i].data, found = []byte(text), strings.Count(text, "ersion: "+r.number()+"\n")
 		}
 	}
 	if found != 2 {
-		return fmt.Errorf("manifests/chart/Chart.yaml must set version and appVersion to %s; found %d of 2", written, found)
+		return fmt.Errorf("manifests/chart/Chart.yaml must set version and appVersion to %s; found %d of 2", treeVersion, found)
 	}
 	return r.tarball(filepath.Join(dir, r.name(".tgz")), files)
 }
@@ -95,13 +95,13 @@ func (r release) tree(from, to string) ([]file, error) {
 			return err
 		}
 		const image = "remora-storage/remora:"
-		images += strings.Count(string(data), image+written)
+		images += strings.Count(string(data), image+treeVersion)
 		below, err := filepath.Rel(top, path)
-		files = append(files, file{name: to + "/" + filepath.ToSlash(below), data: []byte(strings.ReplaceAll(string(data), image+written, image+r.tag()))})
+		files = append(files, file{name: to + "/" + filepath.ToSlash(below), data: []byte(strings.ReplaceAll(string(data), image+treeVersion, image+r.tag()))})
 		return err
 	})
 	if err == nil && images == 0 && from != "manifests/components" && from != "manifests/overlays" {
-		err = fmt.Errorf("%s does not reference the image remora-storage/remora:%s, so it would install the wrong version", from, written)
+		err = fmt.Errorf("%s does not reference the image remora-storage/remora:%s, so it would install the wrong version", from, treeVersion)
 	}
 	return files, err
 }

@@ -36,7 +36,7 @@ func run(version, architectures, out string) error {
 	if err != nil {
 		return err
 	}
-	r, err := look(".", version)
+	r, err := newRelease(".", version)
 	if err != nil {
 		return err
 	}
@@ -127,7 +127,7 @@ func (r release) make(dir string, archs []string) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(r.chart(dir), r.manifests(dir), r.bill(dir, modules, packages...)); err != nil {
+	if err := errors.Join(r.chart(dir), r.manifests(dir), r.writeSBOM(dir, modules, packages...)); err != nil {
 		return err
 	}
 	return checksums(dir)
@@ -145,7 +145,7 @@ func (r release) archive(dir, built, arch string, texts []file) error {
 		if err != nil {
 			return err
 		}
-		files = append(files, file{name: top + "/" + n, data: data, program: true})
+		files = append(files, file{name: top + "/" + n, data: data, executable: true})
 	}
 	return r.tarball(filepath.Join(dir, top+".tar.gz"), files)
 }

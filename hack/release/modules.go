@@ -132,7 +132,7 @@ func module(kind, path, version string) component {
 }
 
 // bill writes the list of all modules and packages (SBOM), for whoever looks for known vulnerabilities.
-func (r release) bill(dir string, modules map[string]string, packages ...component) error {
+func (r release) writeSBOM(dir string, modules map[string]string, packages ...component) error {
 	b := bom{Format: "CycloneDX", SpecVersion: "1.6", Version: 1}
 	b.Metadata.Timestamp = r.time.Format("2006-01-02T15:04:05Z")
 	b.Metadata.Component = module("application", "github.com/remora-storage/remora", r.version)

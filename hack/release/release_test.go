@@ -39,24 +39,24 @@ func clone(t *testing.T) (dir string, git func(args ...string)) {
 func TestVersions(t *testing.T) {
 	dir, git := clone(t)
 	for _, version := range []string{"v0.2.0", "v1.0.0-rc.1", "v10.20.30-x-y.7"} {
-		r, err := look(dir, version)
+		r, err := newRelease(dir, version)
 		require.NoError(t, err)
 		require.Equal(t, version, r.version)
 		require.Len(t, r.commit, 40)
 		require.Equal(t, r.ldflags(), "-X github.com/remora-storage/remora/version.release="+version+" -X github.com/remora-storage/remora/version.stamp="+r.commit)
 	}
 	for _, version := range []string{"", "0.2.0", "v0.2", "v01.2.3", "v1.2.3-", "v1.2.3-01", "v1.2.3+build", "latest", "v1.2.3 "} {
-		_, err := look(dir, version)
+		_, err := newRelease(dir, version)
 		require.ErrorContains(t, err, "is not a semantic version; allowed: vMAJOR.MINOR.PATCH", version)
 	}
-	_, err := look(t.TempDir(), "v0.2.0")
+	_, err := newRelease(t.TempDir(), "v0.2.0")
 	require.ErrorContains(t, err, "run in a Git clone")
 
 	git("tag", "v0.2.0")
-	_, err = look(dir, "v0.2.0")
+	_, err = newRelease(dir, "v0.2.0")
 	require.NoError(t, err)
 	git("commit", "-q", "--allow-empty", "-m", "second")
-	_, err = look(dir, "v0.2.0")
+	_, err = newRelease(dir, "v0.2.0")
 	require.ErrorContains(t, err, "version v0.2.0 is already tagged at commit ")
 }
 
@@ -64,7 +64,7 @@ func TestVersions(t *testing.T) {
 func TestDirtyTree(t *testing.T) {
 	dir, _ := clone(t)
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "new.go"), nil, 0o644))
-	r, err := look(dir, "v0.2.0")
+	r, err := newRelease(dir, "v0.2.0")
 	require.NoError(t, err)
 	require.Equal(t, []string{"new.go"}, r.changes)
 	require.Equal(t, "v0.2.0+dirty", r.version)
@@ -74,7 +74,7 @@ func TestDirtyTree(t *testing.T) {
 }
 
 // TestRefusedBeforeWork: a name that is wrong costs no build, and nothing of the folder.
-func TestRefusedBeforeWork(t *testing.T) {
+func TestInvalidArgumentsFailEarly(t *testing.T) {
 	out := t.TempDir()
 	precious := filepath.Join(out, "precious")
 	require.NoError(t, os.WriteFile(precious, nil, 0o644))
@@ -88,7 +88,7 @@ func TestRefusedBeforeWork(t *testing.T) {
 	require.NoError(t, replaceable(out))
 }
 
-func made() release {
+func testRelease() release {
 	return release{root: "../..", version: "v7.8.9", commit: strings.Repeat("a", 40), time: time.Unix(1_800_000_000, 0).UTC()}
 }
 
@@ -115,8 +115,8 @@ func unpacked(t *testing.T, name string) map[string]string {
 func TestChartAndManifests(t *testing.T) {
 	a, b := t.TempDir(), t.TempDir()
 	for _, dir := range []string{a, b} {
-		require.NoError(t, made().chart(dir))
-		require.NoError(t, made().manifests(dir))
+		require.NoError(t, testRelease().chart(dir))
+		require.NoError(t, testRelease().manifests(dir))
 		require.NoError(t, checksums(dir))
 	}
 	one, err := os.ReadFile(filepath.Join(a, sums))
@@ -137,16 +137,16 @@ func TestChartAndManifests(t *testing.T) {
 	require.Contains(t, manifests["remora-7.8.9-manifests/base/injector/webhook.yaml"], "--image=remora-storage/remora:7.8.9,")
 	for _, files := range []map[string]string{chart, manifests} {
 		for name, text := range files {
-			require.NotContains(t, text, "remora:"+written, name)
+			require.NotContains(t, text, "remora:"+treeVersion, name)
 			require.NotEqual(t, ".go", filepath.Ext(name))
 		}
 	}
 }
 
 // TestBill: the list has the form of CycloneDX: references that exist, package URLs, and no time but the commit's.
-func TestBill(t *testing.T) {
+func TestSBOM(t *testing.T) {
 	dir := t.TempDir()
-	require.NoError(t, made().bill(dir, map[string]string{library: "1.26.0", "example.org/b": "v1.0.0", "example.org/a": "v2.0.0+incompatible"}))
+	require.NoError(t, testRelease().writeSBOM(dir, map[string]string{library: "1.26.0", "example.org/b": "v1.0.0", "example.org/a": "v2.0.0+incompatible"}))
 	text, err := os.ReadFile(filepath.Join(dir, "remora-7.8.9.cdx.json"))
 	require.NoError(t, err)
 	var b bom

@@ -23,7 +23,7 @@ type release struct {
 var semantic = regexp.MustCompile(`^v(0|[1-9]\d*)\.(0|[1-9]\d*)\.(0|[1-9]\d*)(-(0|[1-9]\d*|\d*[a-zA-Z-][0-9a-zA-Z-]*)(\.(0|[1-9]\d*|\d*[a-zA-Z-][0-9a-zA-Z-]*))*)?$`)
 
 // look checks the version and reads the state of the sources in root.
-func look(root, version string) (release, error) {
+func newRelease(root, version string) (release, error) {
 	r := release{root: root, version: version}
 	if !semantic.MatchString(version) {
 		return r, fmt.Errorf("version %q is not a semantic version; allowed: vMAJOR.MINOR.PATCH[-PRERELEASE]; "+

@@ -52,7 +52,7 @@ func TestStop(t *testing.T) {
 }
 
 // TestStartSaysWhy: a server that does not start says what it said.
-func TestStartSaysWhy(t *testing.T) {
+func TestStartErrorIncludesLog(t *testing.T) {
 	_, _, err := Run(t.Context(), t.TempDir(), "--no-such-flag")
 	require.ErrorContains(t, err, "unknown flag: --no-such-flag")
 }

@@ -100,7 +100,7 @@ func Dir(ctx context.Context, progress io.Writer, programs ...Program) (string, 
 }
 
 // CertManager returns the program of e2e/cluster/certmanager, built if it is not there yet, and the folder of its definitions.
-func CertManager(ctx context.Context, progress io.Writer) (program, definitions string, err error) {
+func CertManager(ctx context.Context, progress io.Writer) (program, crds string, err error) {
 	cache, err := Cache()
 	if err != nil {
 		return "", "", err
@@ -233,10 +233,10 @@ func build(ctx context.Context, sources, out string, p Program) error {
 	cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-buildvcs=false", "-ldflags", flags, "-o", out, p.source())
 	cmd.Dir = sources
 	cmd.Env = append(os.Environ(), "GOWORK=off")
-	var said bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &said, &said
+	var output bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &output, &output
 	if err := cmd.Run(); err != nil {
-		return fmt.Errorf("%w\n%s", err, said.Bytes())
+		return fmt.Errorf("%w\n%s", err, output.Bytes())
 	}
 	return nil
 }

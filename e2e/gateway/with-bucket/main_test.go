@@ -19,20 +19,20 @@ func TestRun(t *testing.T) {
 	t.Setenv("AWS_ACCESS_KEY_ID", "of another bucket")
 	dir := filepath.Join(t.TempDir(), "bucket")
 	for round := range 2 {
-		told, end := filepath.Join(t.TempDir(), "told"), filepath.Join(t.TempDir(), "end")
+		envFile, end := filepath.Join(t.TempDir(), "told"), filepath.Join(t.TempDir(), "end")
 		ended := make(chan error)
 		go func() {
 			ended <- run(dir, []string{"sh", "-c", `echo "$0 $AWS_SHARED_CREDENTIALS_FILE $AWS_ACCESS_KEY_ID" >$1.new; mv $1.new $1; while [ ! -e $2 ]; do sleep .05; done; exit 3`,
-				"BUCKET", told, end})
+				"BUCKET", envFile, end})
 		}()
-		require.Eventually(t, func() bool { return exists(told) }, time.Minute, 10*time.Millisecond)
-		text, err := os.ReadFile(told)
+		require.Eventually(t, func() bool { return exists(envFile) }, time.Minute, 10*time.Millisecond)
+		text, err := os.ReadFile(envFile)
 		require.NoError(t, err)
 		words := strings.Fields(string(text))
 		require.Len(t, words, 2, "the command must get the URL and the credentials file, but no inherited AWS_ variables")
-		far, err := s3.New(s3.Config{URL: words[0], CredentialsFile: words[1]})
+		client, err := s3.New(s3.Config{URL: words[0], CredentialsFile: words[1]})
 		require.NoError(t, err)
-		b := bucket.New(far, bucket.Config{Patience: 15 * time.Minute}) // its program may have to be built
+		b := bucket.New(client, bucket.Config{Patience: 15 * time.Minute}) // its program may have to be built
 		if round == 0 {
 			_, err := b.PutNew(t.Context(), "key", bucket.Bytes([]byte("content")))
 			require.NoError(t, err)

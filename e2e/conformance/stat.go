@@ -110,7 +110,7 @@ func (v *view) atime(t unix.Timespec) *view { return v.time("atime", v.st.Atim, 
 func (v *view) mtime(t unix.Timespec) *view { return v.time("mtime", v.st.Mtim, t) }
 
 func (v *view) time(which string, is, want unix.Timespec) *view {
-	return v.expect(which+" "+ofTime(want), is == want, "got "+ofTime(is))
+	return v.expect(which+" "+formatTime(want), is == want, "got "+formatTime(is))
 }
 
 // gone expects that the name is free.
@@ -138,7 +138,7 @@ func (c *check) tick() {
 		c.must(unix.ClockGettime(id, &t))
 		return t.Nano()
 	}
-	for now := clock(unix.CLOCK_REALTIME); clock(unix.CLOCK_REALTIME_COARSE) <= now && c.broken == nil; {
+	for now := clock(unix.CLOCK_REALTIME); clock(unix.CLOCK_REALTIME_COARSE) <= now && c.setupErr == nil; {
 		time.Sleep(200 * time.Microsecond)
 	}
 }
@@ -150,7 +150,7 @@ func (v *view) marks(then *view, which string) *view {
 		letter, name string
 		was, is      unix.Timespec
 	}{{"a", "atime", then.st.Atim, v.st.Atim}, {"m", "mtime", then.st.Mtim, v.st.Mtim}, {"c", "ctime", then.st.Ctim, v.st.Ctim}} {
-		got := fmt.Sprintf("was %s, is %s", ofTime(t.was), ofTime(t.is))
+		got := fmt.Sprintf("was %s, is %s", formatTime(t.was), formatTime(t.is))
 		if strings.Contains(which, t.letter) {
 			v.expect(t.name+" is updated", t.was.Nano() < t.is.Nano(), got)
 		} else {
@@ -166,7 +166,7 @@ func (v *view) fresh(then *view) *view {
 		name string
 		is   unix.Timespec
 	}{{"atime", v.st.Atim}, {"mtime", v.st.Mtim}, {"ctime", v.st.Ctim}} {
-		v.expect(t.name+" is new", then.st.Ctim.Nano() < t.is.Nano(), fmt.Sprintf("was %s, is %s", ofTime(then.st.Ctim), ofTime(t.is)))
+		v.expect(t.name+" is new", then.st.Ctim.Nano() < t.is.Nano(), fmt.Sprintf("was %s, is %s", formatTime(then.st.Ctim), formatTime(t.is)))
 	}
 	return v
 }

@@ -9,8 +9,8 @@ import (
 )
 
 // TestAuthorities: a program in the image finds the public authorities, among them that of most receivers of traces.
-func TestAuthorities(t *testing.T) {
-	text, err := Authorities()
+func TestCACertificates(t *testing.T) {
+	text, err := CACertificates()
 	require.NoError(t, err)
 	var names []string
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
