@@ -17,17 +17,18 @@ import (
 	"github.com/remora-storage/remora/e2e/cluster/binaries"
 )
 
-// The addresses. The machine's own namespaces hold all of them, and nothing forwards packets out of it.
+// Network addresses of the cluster. They exist only in network namespaces on this host, and no
+// packets are forwarded outside the host.
 const (
 	bridge       = "remora0"
-	hostAddress  = "10.250.0.1" // on the bridge; the control plane listens here
+	hostAddress  = "10.250.0.1" // on the bridge; the control plane listens on this address
 	services     = "10.252.0.0/16"
 	firstService = "10.252.0.1"
 	podRange     = "10.251.0.0/16"
 	port         = 6443
 )
 
-// node is one of the three that `up` starts, or the spare one.
+// node is the number of a node. `cluster up` starts nodes 1 to 3, and node 4 is a spare.
 type node int
 
 func names() []string { return []string{"n1", "n2", "n3", "n4"} }
@@ -48,10 +49,10 @@ func nodeOf(name string) (node, bool) {
 func (n node) String() string  { return "n" + strconv.Itoa(int(n)) }
 func (n node) address() string { return fmt.Sprintf("10.250.0.1%d", n) }
 func (n node) pods() string    { return fmt.Sprintf("10.251.%d.0/24", n) }
-func (n node) netns() string   { return "remora-" + n.String() } // also the name of its cgroup
+func (n node) netns() string   { return "remora-" + n.String() } // also the name of the node's cgroup
 func (n node) link() string    { return "remora-" + n.String() }
 
-// cluster is where the cluster's state is.
+// cluster is the test cluster whose state is stored in dir.
 type cluster struct{ dir string }
 
 func open() (cluster, error) {
@@ -71,16 +72,17 @@ func (c cluster) kubeconfig() string { return c.path("pki", "admin.kubeconfig") 
 func (c cluster) apiserver() apiserver.Config {
 	return apiserver.Config{Dir: c.dir, Host: hostAddress, Port: port, EtcdPort: 23790, EtcdPeerPort: 23800,
 		Services: services, FirstService: firstService, Nodes: true,
-		// A lost node is noticed after ten seconds and its pods are given up after ten more, so that tests need not wait minutes.
+		// Pods tolerate a lost node for only ten seconds, after the ten seconds that detection
+		// takes, so that tests do not wait for minutes.
 		Args: []string{"--default-not-ready-toleration-seconds=10", "--default-unreachable-toleration-seconds=10"}}
 }
 
-// kubectl runs kubectl as the administrator.
+// kubectl runs kubectl as the cluster administrator.
 func (c cluster) kubectl(ctx context.Context, args ...string) (string, error) {
 	return output(ctx, c.path("bin", "kubectl"), append([]string{"--kubeconfig=" + c.kubeconfig()}, args...)...)
 }
 
-// output runs a program and returns what it printed; the error has what it complained about.
+// output runs a command and returns its standard output. The error includes its standard error.
 func output(ctx context.Context, program string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, program, args...)
 	var out, stderr bytes.Buffer
@@ -91,7 +93,8 @@ func output(ctx context.Context, program string, args ...string) (string, error)
 	return out.String(), nil
 }
 
-// daemon starts a program that outlives this one, and notes its pid under a name.
+// daemon starts a process that outlives this command, and records its PID in a file with the given
+// name. It does nothing if the daemon is already running.
 func (c cluster) daemon(name, program string, args ...string) error {
 	if c.alive(name) {
 		return nil
@@ -111,7 +114,8 @@ func (c cluster) daemon(name, program string, args ...string) error {
 	return errors.Join(os.WriteFile(c.path("run", name+".pid"), []byte(id), 0o644), cmd.Process.Release())
 }
 
-// pid returns the pid of a daemon, 0 if it is not running. The time of its birth tells it from another that has its pid now.
+// pid returns the PID of a daemon, or 0 if the daemon is not running. It compares the recorded
+// start time to detect that the PID was reused.
 func (c cluster) pid(name string) int {
 	text, err := os.ReadFile(c.path("run", name+".pid"))
 	if err != nil {
@@ -127,7 +131,8 @@ func (c cluster) pid(name string) int {
 
 func (c cluster) alive(name string) bool { return c.pid(name) != 0 }
 
-// born is field 22 of /proc/PID/stat; empty for a process that is gone or a zombie.
+// startTime returns the start time of a process (field 22 of /proc/PID/stat). It returns "" if the
+// process has exited or is a zombie.
 func startTime(pid int) string {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
@@ -140,7 +145,8 @@ func startTime(pid int) string {
 	return fields[19]
 }
 
-// kill ends a daemon, politely first, and forgets its pid.
+// kill stops a daemon and removes its PID file. If graceful is set, kill sends SIGTERM and waits
+// before it sends SIGKILL.
 func (c cluster) kill(name string, graceful bool) error {
 	pid := c.pid(name)
 	if pid != 0 && graceful {
@@ -156,7 +162,7 @@ func (c cluster) kill(name string, graceful bool) error {
 	return os.RemoveAll(c.path("run", name+".pid"))
 }
 
-// until polls a condition that no event tells of.
+// until polls ok until it returns true or the limit expires.
 func until(ctx context.Context, limit time.Duration, ok func() bool) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

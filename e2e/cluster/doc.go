@@ -1,30 +1,38 @@
-// Command cluster runs a real Kubernetes of three nodes on one Debian machine, for development and e2e tests:
+// Command cluster runs a three-node Kubernetes cluster on one Debian machine, for development and
+// end-to-end tests:
 //
-//	cluster up                      build what is missing, start; a cluster that is up stays
-//	cluster down                    stop, and leave no process, namespace, link, mount or cgroup; node data goes, programs stay
+//	cluster up                      build missing binaries and start whatever is not running
+//	cluster down                    stop and remove everything except the cached binaries
 //	cluster load TAR...             import images into every node
-//	cluster node-up|node-kill NODE  power on and off; off is SIGKILL to everything of the node at once
-//	cluster node-cut NODE           its network drops everything
-//	cluster node-freeze NODE [NAME] its processes stand still, or those of one name
-//	cluster node-mend NODE [NAME]   ends both, but for the processes of one name
-//	cluster api-down|api-up         the API server
-//	cluster etcd-save|etcd-restore  a backup of etcd, and the way back to it
-//	cluster exec NODE PROGRAM...    run a program in a node's namespaces
+//	cluster node-up|node-kill NODE  power a node on, or off (SIGKILL to all of its processes)
+//	cluster node-cut NODE           disconnect a node from the network
+//	cluster node-freeze NODE [NAME] suspend a node's processes, or only those named NAME
+//	cluster node-mend NODE [NAME]   undo node-cut and node-freeze, except for processes named NAME
+//	cluster api-down|api-up         stop or start the API server
+//	cluster etcd-save|etcd-restore  back up or restore etcd
+//	cluster exec NODE PROGRAM...    run a command in a node's namespaces
 //	cluster env                     print KUBECONFIG and PATH for a shell
 //
-// A node is a tree of processes below one that has a pid, mount, network, UTS and IPC namespace of its own (node-init.sh):
-// containerd and runc of Debian, a kubelet, kube-proxy. The control plane runs beside the nodes. All traffic stays on a bridge
-// of this machine. docs/test-cluster.md is for its users.
+// A node is a process tree with its own PID, mount, network, UTS and IPC namespaces (node-init.sh).
+// It runs Debian's containerd and runc, a kubelet and kube-proxy. The control plane runs on the
+// host, outside the nodes. All traffic stays on a local bridge. See docs/test-cluster.md for usage.
 //
-// What looks needless here, and is not:
+// The following workarounds may look unnecessary, but are required:
 //
-//   - A machine with cgroup v1 has to stay one: the kubelet has failCgroupV1 false and cgroupRoot /remora-nX, and a node no unified mount.
-//   - Without CAP_SYS_RESOURCE runc cannot give a sandbox its negative oom_score_adj: containerd has restrict_oom_score_adj.
-//   - The kubelet wants sysctls of the whole machine: it is shown files with the values that it wants, bound over them.
-//   - A new mount namespace gets a copy of the mount table, which pins other people's FUSE mounts: they are unmounted first.
-//   - When a node has died, its pods' cgroups are removed, or the next kubelet spends 3 s on each.
-//   - The API server is outside the pods' network: --enable-aggregator-routing has it call webhooks at their pods.
-//   - All of Kubernetes but the API server is one program with many names: one link, not five.
-//   - The kubelet's collection of images is off: containerd 1.6 does not pin the pause image, which a nearly full disk had it remove.
-//   - bash reads a script as it goes: node-init.sh must not be written again while a node runs.
+//   - A cgroup v1 host must stay on v1. The kubelet runs with failCgroupV1 set to false and
+//     cgroupRoot /remora-nX, and nodes do not mount the unified hierarchy.
+//   - Without CAP_SYS_RESOURCE, runc cannot give a sandbox its negative oom_score_adj, so
+//     containerd runs with restrict_oom_score_adj.
+//   - The kubelet requires certain values of host-wide sysctls. Files with those values are
+//     bind-mounted over the sysctls.
+//   - A new mount namespace inherits the host's mounts, which pins the FUSE mounts of other
+//     processes. A node unmounts them first.
+//   - The pod cgroups of a killed node are removed. Otherwise, the next kubelet spends 3 s on each.
+//   - The API server is outside the pod network, so it calls webhooks at their pod IPs
+//     (--enable-aggregator-routing).
+//   - All Kubernetes components except the API server are one multi-call binary, which is linked
+//     once instead of five times.
+//   - The kubelet's image garbage collection is disabled. containerd 1.6 does not pin the pause
+//     image, so the kubelet would remove it when the disk is nearly full.
+//   - bash reads a script incrementally, so node-init.sh must not be rewritten while its node runs.
 package main

@@ -11,7 +11,7 @@ import (
 	"syscall"
 )
 
-// signal sends one to the processes of a node; to those whose name it chooses.
+// signal sends s to each process of a node whose name is accepted by chosen.
 func (c cluster) signal(n node, s syscall.Signal, chosen func(name string) bool) error {
 	root := c.pid(n.String())
 	if root == 0 {
@@ -20,7 +20,7 @@ func (c cluster) signal(n node, s syscall.Signal, chosen func(name string) bool)
 	for _, pid := range descendants(root) {
 		name, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid))
 		if chosen(strings.TrimSpace(string(name))) {
-			_ = syscall.Kill(pid, s) // it may have ended
+			_ = syscall.Kill(pid, s) // the process may have exited
 		}
 	}
 	return nil
@@ -39,8 +39,8 @@ func descendants(pid int) (all []int) {
 	return all
 }
 
-// copyEtcd copies etcd's data while the control plane is stopped. Revisions are not raised, which is the
-// worst that an administrator can do.
+// copyEtcd stops the control plane, copies etcd's data directory and restarts the control plane. It
+// does not bump the etcd revision, which simulates the worst case of a restore.
 func (c cluster) copyEtcd(ctx context.Context, from, to string) error {
 	if _, err := os.Stat(c.path(from)); err != nil {
 		return fmt.Errorf("%w; create a backup with `cluster etcd-save`", err)

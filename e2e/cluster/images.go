@@ -14,7 +14,8 @@ import (
 	"github.com/remora-storage/remora/hack/image"
 )
 
-// pauseImage makes the image of every pod's sandbox, once; nodes import what lies in images/ when they start.
+// pauseImage builds the pod sandbox image unless it exists. Nodes import all archives in images/
+// when they start.
 func (c cluster) pauseImage(ctx context.Context) error {
 	tar := c.path("images", "pause.tar")
 	if _, err := os.Stat(tar); err == nil {
@@ -37,7 +38,8 @@ func (c cluster) pauseImage(ctx context.Context) error {
 	}}})
 }
 
-// load imports archives of images into every node that is up. A tag that is there already moves to the new image.
+// load imports image archives into the default nodes, and into the spare node if it is running. An
+// existing tag is moved to the new image.
 func (c cluster) load(ctx context.Context, archives []string) error {
 	results := make(chan error)
 	up := slices.DeleteFunc(nodes(), func(n node) bool { return !c.alive(n.String()) && !slices.Contains(defaultNodes(), n) })
@@ -59,7 +61,8 @@ func (c cluster) load(ctx context.Context, archives []string) error {
 	return errors.Join(errs...)
 }
 
-// importInto hands an archive to a node by standard input: a node sees the machine's files, but not those below its own mounts.
+// importInto imports an image archive into a node. It passes the archive on standard input, because
+// the node's own mounts may hide the host's file.
 func (c cluster) importInto(ctx context.Context, n node, archive string) error {
 	f, err := os.Open(filepath.Clean(archive))
 	if err != nil {

@@ -11,7 +11,9 @@ import (
 )
 
 func main() {
-	for fd := 3; fd < 256; fd++ { // a lock that the caller holds, as flock(1) does, must not be held by the nodes for as long as they live
+	// Do not pass inherited descriptors on to the daemons. They would keep a caller's lock, such as
+	// one from flock(1), for as long as they run.
+	for fd := 3; fd < 256; fd++ {
 		syscall.CloseOnExec(fd)
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)

@@ -18,12 +18,12 @@ import (
 //go:embed node-init.sh
 var nodeInit []byte
 
-// hierarchies are the cgroup v1 hierarchies in which a node has a folder of its own.
+// hierarchies returns the cgroup v1 hierarchies in which each node has its own cgroup.
 func hierarchies() []string {
 	return []string{"cpu", "cpuacct", "cpuset", "memory", "devices", "freezer", "blkio", "pids", "systemd"}
 }
 
-// nodeUp powers a node on: its network first, then its pid 1.
+// nodeUp powers a node on. It sets up the node's network and then starts its PID 1.
 func (c cluster) nodeUp(ctx context.Context, n node) error {
 	if c.alive(n.String()) {
 		return nil
@@ -39,7 +39,8 @@ func (c cluster) nodeUp(ctx context.Context, n node) error {
 			return err
 		}
 	}
-	// One for each node: bash reads a script as it goes, and would take one that is being written again for one that ends.
+	// Each node gets its own script file. bash reads a script incrementally, so rewriting a shared
+	// file could make a running node see a premature end of file.
 	script := c.path("nodes", n.String(), "node-init.sh")
 	if err := os.WriteFile(script, nodeInit, 0o755); err != nil {
 		return err
@@ -49,7 +50,8 @@ func (c cluster) nodeUp(ctx context.Context, n node) error {
 		"/bin/bash", script, c.dir, n.String(), n.address(), n.pods(), n.netns())
 }
 
-// network gives a node a namespace with one link to the bridge, and routes to the pods of the others.
+// network creates a node's network namespace, with a link to the bridge and routes to the pods of
+// the other nodes.
 func (n node) network(ctx context.Context) error {
 	if _, err := os.Stat("/run/netns/" + n.netns()); err == nil {
 		return nil
@@ -83,7 +85,8 @@ func (n node) cgroups() error {
 		if h != "cpuset" {
 			continue
 		}
-		for _, f := range []string{"cpuset.cpus", "cpuset.mems"} { // a new folder has none, and takes no process
+		// A new cpuset has no CPUs or memory nodes, and accepts no process until they are set.
+		for _, f := range []string{"cpuset.cpus", "cpuset.mems"} {
 			text, err := os.ReadFile(filepath.Join("/sys/fs/cgroup/cpuset", f))
 			if err != nil {
 				return err
@@ -96,8 +99,9 @@ func (n node) cgroups() error {
 	return nil
 }
 
-// nodeKill takes the power away: SIGKILL to unshare is SIGKILL to its child, which is pid 1 of the node; every process of the
-// node dies with it, and its mounts vanish. The page cache is the machine's and stays.
+// nodeKill simulates a power failure. Killing unshare kills its child, which is PID 1 of the node,
+// so all of the node's processes die and its mounts disappear. The page cache belongs to the host
+// and survives.
 func (c cluster) nodeKill(ctx context.Context, n node) error {
 	if err := c.kill(n.String(), false); err != nil {
 		return err
@@ -105,11 +109,12 @@ func (c cluster) nodeKill(ctx context.Context, n node) error {
 	if err := until(ctx, 30*time.Second, func() bool { return len(n.processes()) == 0 }); err != nil {
 		return fmt.Errorf("%s: processes %v are still running: %w", n, n.processes(), err)
 	}
-	// The next kubelet's cadvisor would spend 3 s on each dead cgroup and let no pod start meanwhile.
+	// Otherwise, cAdvisor in the next kubelet spends 3 s on each stale cgroup, and no pod starts in
+	// the meantime.
 	return n.removePodCgroups()
 }
 
-// processes are the pids in the cgroups of a node's pods.
+// processes returns the PIDs in the cgroups of a node's pods.
 func (n node) processes() (pids []string) {
 	_ = filepath.WalkDir(filepath.Join("/sys/fs/cgroup/pids", n.netns()), func(path string, d fs.DirEntry, err error) error {
 		if err == nil && d.Name() == "cgroup.procs" {
@@ -134,7 +139,7 @@ func (n node) removePodCgroups() error {
 		})
 		slices.Reverse(dirs) // children first
 		for _, d := range dirs {
-			// A cgroup whose last process has just been reaped is busy for a moment.
+			// A cgroup is briefly busy after its last process has been reaped.
 			_ = until(context.Background(), 5*time.Second, func() bool { return !errors.Is(syscall.Rmdir(d), syscall.EBUSY) })
 			if _, err := os.Stat(d); err == nil {
 				errs = append(errs, fmt.Errorf("cannot remove cgroup %s", d))
@@ -154,7 +159,7 @@ func (n node) removeCgroups() error {
 	return err
 }
 
-// inside is the command line that runs a program in a node's namespaces.
+// inside returns the command line that runs args in a node's namespaces.
 func (c cluster) inside(n node, args ...string) ([]string, error) {
 	pid := c.pid(n.String())
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/children", pid, pid))

@@ -12,7 +12,8 @@ import (
 	"github.com/remora-storage/remora/e2e/cluster/binaries"
 )
 
-// up starts what is not running: the control plane, then the nodes side by side.
+// up starts the components that are not running: first the control plane, then the nodes, which
+// boot in parallel.
 func (c cluster) up(ctx context.Context) error {
 	if _, err := os.Stat("/sys/fs/cgroup/memory"); err != nil {
 		return errors.New("the test cluster requires cgroup v1 (hybrid mode), but this machine only has cgroup v2; " +
@@ -92,7 +93,7 @@ func (c cluster) control(ctx context.Context) error {
 	return c.daemon("kube-scheduler", c.path("bin", "kube-scheduler"), append(as("kube-scheduler"), "--secure-port=10359")...)
 }
 
-// keys makes all keys of the cluster, once in its life.
+// keys generates the cluster's keys, certificates and kubeconfigs, unless they exist.
 func (c cluster) keys() error {
 	if _, err := os.Stat(c.path("pki", "complete")); err == nil {
 		return nil
@@ -132,7 +133,8 @@ func (c cluster) nodesReady(ctx context.Context) error {
 	return nil
 }
 
-// down stops everything: nodes as by a power cut, the control plane in order. Data goes, programs and images stay.
+// down kills the nodes as in a power failure, shuts the control plane down gracefully, and deletes
+// the cluster's data. It keeps the binaries and images.
 func (c cluster) down(ctx context.Context) error {
 	var errs []error
 	for _, n := range nodes() {
@@ -145,14 +147,15 @@ func (c cluster) down(ctx context.Context) error {
 		if _, err := os.Stat("/run/netns/" + n.netns()); err == nil {
 			errs = append(errs, runEach(ctx, "ip", "netns del "+n.netns()))
 		}
-		_, _ = output(ctx, "ip", "link", "del", n.link()) // went with the namespace, unless up stopped half-way
+		// Deleting the namespace also deletes the link, unless `cluster up` was interrupted.
+		_, _ = output(ctx, "ip", "link", "del", n.link())
 		errs = append(errs, n.removeCgroups())
 	}
 	if _, err := output(ctx, "ip", "link", "show", bridge); err == nil {
 		errs = append(errs, runEach(ctx, "ip", "link del "+bridge))
 	}
 	if err := errors.Join(errs...); err != nil {
-		return err // the data stays for a look
+		return err // keep the data for debugging
 	}
 	for _, d := range []string{"nodes", "etcd", "etcd-saved", "pki", "run", "log"} {
 		errs = append(errs, os.RemoveAll(c.path(d)))
@@ -160,7 +163,7 @@ func (c cluster) down(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// each runs a program with several lines of arguments.
+// runEach runs a command once for each line of arguments, and stops at the first error.
 func runEach(ctx context.Context, program string, lines ...string) error {
 	for _, l := range lines {
 		if _, err := output(ctx, program, strings.Fields(l)...); err != nil {

@@ -2,12 +2,13 @@ package conformance
 
 import "golang.org/x/sys/unix"
 
-// class is how a user meets a file or directory: as its owner, by a group, or as none of these.
+// class is a permission class: the relation of a user to a file, as its owner, as a member of its
+// group, or as neither.
 type class struct {
 	name  string
 	user  user
-	file  user   // who owns the file
-	shift uint32 // of the three bits that count
+	file  user   // owner of the file
+	shift uint32 // position of the class's rwx bits in the mode
 }
 
 func classes() []class {
@@ -21,16 +22,17 @@ func classes() []class {
 	}
 }
 
-// mode gives the class the bits and all others the opposite ones.
+// mode returns a mode that grants bits to this class and all permissions to the other classes.
 func (cl class) mode(bits uint32) uint32 {
 	return 0o777&^(7<<cl.shift) | bits<<cl.shift
 }
 
-// only gives the class the bits and nobody else any.
+// only returns a mode that grants bits to this class and nothing to the other classes.
 func (cl class) only(bits uint32) uint32 { return bits << cl.shift }
 
-// accessDirectory: who may not search a directory gets EACCES from every call in it; who may not write it, from those that change its
-// names. What others may does not count.
+// accessDirectory checks directory permissions. Without search permission, every call on an entry
+// fails with EACCES. Without write permission, calls that add or remove entries do. The permissions
+// of other classes are irrelevant.
 func accessDirectory(c *check) {
 	const w, x = 2, 1
 	for _, cl := range classes() {
@@ -68,7 +70,7 @@ func accessDirectory(c *check) {
 	}
 }
 
-// clear removes what a call has left, of any type.
+// clear removes the file or empty directory at path, if it exists.
 func clear(path string) error {
 	err := unix.Unlink(path)
 	if err == unix.EISDIR {
@@ -80,7 +82,8 @@ func clear(path string) error {
 	return err
 }
 
-// accessFile: the nine bits of a file's mode decide how it may be opened, for each class alone.
+// accessFile checks that the rwx bits of the caller's class alone determine how a file may be
+// opened.
 func accessFile(c *check) {
 	const r, w = 4, 2
 	flags := []struct{ flags, need int }{{unix.O_RDONLY, r}, {unix.O_WRONLY, w}, {unix.O_RDWR, r | w}, {unix.O_RDONLY | unix.O_TRUNC, r | w}}
@@ -110,7 +113,8 @@ func accessFile(c *check) {
 	}
 }
 
-// openWant is what open returns for a file that grants bits. O_NONBLOCK is set: without a reader a fifo has none to write to.
+// openWant returns the expected errors of open for a file that grants bits. It assumes O_NONBLOCK,
+// with which opening a FIFO for writing fails if there is no reader.
 func openWant(k kind, flags, need, bits int) []error {
 	switch {
 	case k == dir && flags != unix.O_RDONLY:
@@ -125,7 +129,8 @@ func openWant(k kind, flags, need, bits int) []error {
 	return nil
 }
 
-// accessForeign: what only the owner may do, others may not, whatever the mode allows them; what changes content needs the write bit.
+// accessNonOwner checks that owner-only operations fail for other users regardless of the mode, and
+// that changing the content requires write permission.
 func accessNonOwner(c *check) {
 	then := unix.Timespec{Sec: 1_000_000_000}
 	c.each(notSymlink, func(c *check, k kind) {
@@ -149,7 +154,8 @@ func accessNonOwner(c *check) {
 	})
 }
 
-// truncateWant: only a regular file can be truncated by its name; the type of a directory is looked at before its mode.
+// truncateWant returns the expected errors of truncate(2): err for a regular file, and a type error
+// for all other files. The type is checked before the permissions.
 func truncateWant(k kind, err ...error) []error {
 	switch k {
 	case regular:

@@ -8,20 +8,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// user is whom the kernel takes a caller for.
+// user holds the credentials with which a system call is made.
 type user struct {
 	uid, gid uint32
-	groups   string // supplementary ones, one character each; see (user).list
+	groups   string // supplementary group IDs, one rune each; see user.list
 }
 
-// The users of the checks. None of them needs to be in /etc/passwd.
+// The users that the checks act as. They do not need to exist in /etc/passwd.
 var (
 	root   = user{}
 	nobody = user{uid: 65534, gid: 65534}
 	other  = user{uid: 65533, gid: 65533}
 )
 
-// in returns the user as a member of more groups.
+// in returns the user with additional supplementary groups.
 func (u user) in(groups ...uint32) user {
 	for _, g := range groups {
 		u.groups += string(rune(g))
@@ -29,7 +29,7 @@ func (u user) in(groups ...uint32) user {
 	return u
 }
 
-// with returns the user with another first group.
+// with returns the user with a different primary group.
 func (u user) with(gid uint32) user { u.gid = gid; return u }
 
 func (u user) list() []uint32 {
@@ -48,9 +48,11 @@ func (u user) String() string {
 	return s
 }
 
-// become changes the effective IDs of this thread alone; the real and saved ones stay root's, for the way back. The kernel checks
-// permissions with the effective ones, and takes the effective capabilities away while the user ID is not 0. (The functions of
-// package syscall would change all threads.)
+// become changes the effective IDs of the current thread only. The real and saved IDs stay root's,
+// so that the thread can switch back. The kernel checks permissions against the effective IDs, and
+// clears the effective capabilities while the effective user ID is not 0.
+//
+// It uses raw system calls, because the wrappers in package syscall change all threads.
 func (s *suite) become(u user) {
 	if s.user == u {
 		return
@@ -72,14 +74,14 @@ func (s *suite) become(u user) {
 	s.user = u
 }
 
-// actor makes calls as a user. Each method is one call and one expectation: without want the call must succeed, otherwise it must
-// return one of want.
+// actor makes system calls as a user. Each call method makes one call and records one expectation:
+// the call must return one of the errors in want, or succeed if want is empty.
 type actor struct {
 	check *check
 	user  user
 }
 
-// do makes calls as the user, without any expectation.
+// do runs f as the actor's user, without recording an expectation.
 func (a actor) do(f func() error) error {
 	s := a.check.suite
 	s.become(a.user)
@@ -88,7 +90,8 @@ func (a actor) do(f func() error) error {
 	return err
 }
 
-// call is an expectation of what f returns.
+// call runs f as the actor's user and expects one of the errors in want, or success if want is
+// empty.
 func (a actor) call(what string, f func() error, want []error) {
 	if a.user != root {
 		what += " as " + a.user.String()
@@ -96,7 +99,7 @@ func (a actor) call(what string, f func() error, want []error) {
 	a.check.returned(a.do(f), what, want)
 }
 
-// umask sets the mask of modes for the calls in f.
+// umask runs f with the given umask.
 func (a actor) umask(mask int, f func()) {
 	unix.Umask(mask)
 	f()
@@ -157,7 +160,8 @@ func (a actor) open(path string, flags int, mode uint32, want ...error) {
 	a.opened(path, flags, mode, func(int) {}, want...)
 }
 
-// opened opens a file and gives the descriptor to use, which acts for itself.
+// opened opens a file as the actor's user, passes the descriptor to use, and closes it. The
+// function use runs as root.
 func (a actor) opened(path string, flags int, mode uint32, use func(fd int), want ...error) {
 	fd := -1
 	a.call(fmt.Sprintf("open %s %s %04o", short(path), openFlags(flags), mode), func() (err error) {
@@ -170,7 +174,7 @@ func (a actor) opened(path string, flags int, mode uint32, use func(fd int), wan
 	}
 }
 
-// short keeps what people read short.
+// short abbreviates a long path for use in messages.
 func short(path string) string {
 	if len(path) > 40 {
 		return fmt.Sprintf("<%d bytes>", len(path))

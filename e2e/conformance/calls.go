@@ -4,35 +4,37 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// call is a system call with one path under test: a row of the table that the errors of paths and permissions are checked with.
+// call is a system call with one path argument under test. The checks for path and permission
+// errors iterate over a table of calls.
 type call struct {
 	name string
 	do   func(u user, path string) error
-	on   kind // what must be at the path; nothing: the call makes the name
+	on   kind // type of file required at the path; nothing if the call creates it
 	has  traits
 }
 
-// traits say what a call does with its path.
+// traits is a set of flags that describe how a call uses its path.
 type traits uint
 
 const (
-	follows      traits = 1 << iota // a symlink at the end of the path
-	writesParent                    // writes the directory of the path
-	readsOnly                       // changes nothing
-	exclusive                       // fails with EEXIST if the name is taken
-	privilege                       // is for root alone
-	partner                         // needs a file "partner" in the working directory
-	createsNew                      // makes the name "new" in the working directory
+	follows      traits = 1 << iota // follows a symlink in the last path component
+	writesParent                    // modifies the parent directory
+	readsOnly                       // modifies nothing
+	exclusive                       // fails with EEXIST if the path exists
+	privilege                       // requires root
+	partner                         // needs a file named "partner" in the working directory
+	createsNew                      // creates the name "new" in the working directory
 )
 
 func (c call) is(t traits) bool { return c.has&t == t }
 
-// at makes the call as a user; without want it must succeed.
+// at makes the call on path as the actor. It expects one of the errors in want, or success if want
+// is empty.
 func (c call) at(a actor, path string, want ...error) {
 	a.call(c.name+" "+short(path), func() error { return c.do(a.user, path) }, want)
 }
 
-// prepare makes what the call needs, for the user.
+// prepare creates the files that the call needs, owned by u.
 func (c call) prepare(k *check, u user, path string) {
 	k.place(u, c.on, path)
 	if c.is(partner) {
@@ -40,7 +42,7 @@ func (c call) prepare(k *check, u user, path string) {
 	}
 }
 
-// calls is the table.
+// calls returns the table of all calls under test.
 func calls() []call {
 	return append(append(readCalls(), modifyCalls()...), namespaceCalls()...)
 }

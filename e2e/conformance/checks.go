@@ -1,13 +1,13 @@
 package conformance
 
-// namedCheck is an entry of the list. A name is GROUP/WHAT.
+// namedCheck is a check and its name, which has the form GROUP/CASE.
 type namedCheck struct {
 	name string
 	run  func(c *check)
 	slow bool
 }
 
-// checks is the list, in the order of the run.
+// checks returns the checks in the order in which they run.
 func checks() []namedCheck {
 	return []namedCheck{
 		{name: "path/not a directory", run: pathNotDirectory},
@@ -68,7 +68,7 @@ func checks() []namedCheck {
 	}
 }
 
-// fullChecks is the list for a small file system, which they fill.
+// fullChecks returns the checks that exhaust a small file system.
 func fullChecks() []namedCheck {
 	return []namedCheck{{name: "full/inodes", run: fullInodes}}
 }

@@ -6,7 +6,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// chmodMode: all twelve bits are taken, through symlinks, too, and nothing else changes.
+// chmodMode checks that chmod sets all twelve mode bits, follows symlinks, and changes nothing
+// else.
 func chmodMode(c *check) {
 	c.each(notSymlink, func(c *check, k kind) {
 		c.makeFor(nobody, k, "file")
@@ -33,7 +34,7 @@ func chmodMode(c *check) {
 	})
 }
 
-// chmodOwner: the owner may, by any way to the file, and nobody else but root.
+// chmodOwner checks that only the owner and root may chmod a file, directly or through a symlink.
 func chmodOwner(c *check) {
 	c.each(notSymlink, func(c *check, k kind) {
 		c.must(unix.Chmod(".", 0o777))
@@ -58,7 +59,7 @@ func chmodOwner(c *check) {
 	})
 }
 
-// chmodSticky: on Linux the sticky bit may be set on any file by its owner.
+// chmodSticky checks that the owner may set the sticky bit on any type of file, as Linux allows.
 func chmodSticky(c *check) {
 	c.each(notSymlink, func(c *check, k kind) {
 		c.makeFor(nobody, k, "file")
@@ -72,8 +73,8 @@ func chmodSticky(c *check) {
 	})
 }
 
-// chmodSetID: the set-group-ID bit goes when a user sets it on a file of a group that is not the user's; and both bits go when
-// somebody without privileges writes or truncates the file.
+// chmodSetID checks when set-ID bits are cleared. chmod drops the set-group-ID bit if the user is
+// not in the file's group. A write or truncate by an unprivileged user clears both bits.
 func chmodSetID(c *check) {
 	c.each(notSymlink, func(c *check, k kind) {
 		c.makeFor(nobody, k, "file")
@@ -113,7 +114,9 @@ func chmodSetID(c *check) {
 					}, nil)
 					a.call(ch.name, func() error { return ch.do(fd) }, nil)
 					want := t.want
-					if t.want == 0o2767 && !inGroup(u, 65534) { // without execution by the group the bit is no set-ID bit, but outsiders lose it
+					// Without group execute permission, the bit does not mean set-group-ID. It is
+					// still cleared if the writer is not in the file's group.
+					if t.want == 0o2767 && !inGroup(u, 65534) {
 						want = 0o767
 					}
 					c.openFile(fd).mode(want)

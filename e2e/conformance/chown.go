@@ -4,7 +4,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// chownRoot: root gives a file to anybody; chown follows symlinks and lchown does not.
+// chownRoot checks that root may set any owner, and that chown follows symlinks while lchown does
+// not.
 func chownRoot(c *check) {
 	c.each(kinds, func(c *check, k kind) {
 		c.make(k, "file")
@@ -33,7 +34,7 @@ func chownRoot(c *check) {
 	})
 }
 
-// chownGroup: the owner may give a file to each group that the owner is in.
+// chownGroup checks that the owner may change a file's group to any of the owner's groups.
 func chownGroup(c *check) {
 	member := nobody.with(65532).in(65531)
 	c.each(kinds, func(c *check, k kind) {
@@ -71,7 +72,8 @@ func chownGroup(c *check) {
 	})
 }
 
-// chownNothing: with -1 for both IDs anybody may call it, and nothing changes.
+// chownNoChange checks that any user may call chown with -1 for both IDs, and that the call changes
+// nothing.
 func chownNoChange(c *check) {
 	c.each(kinds, func(c *check, k kind) {
 		c.make(k, "file")
@@ -90,7 +92,8 @@ func chownNoChange(c *check) {
 	})
 }
 
-// chownForeign: EPERM for whoever is not the owner, and for an owner who gives the file away.
+// chownDenied checks that chown fails with EPERM if the caller is not the owner, or if the owner
+// tries to transfer the file to another user or to a group that the owner is not in.
 func chownDenied(c *check) {
 	c.each(kinds, func(c *check, k kind) {
 		c.makeFor(nobody, k, "file")
@@ -113,7 +116,8 @@ func chownDenied(c *check) {
 	})
 }
 
-// chownSetID: a chown takes the set-user-ID and set-group-ID bits away; when root does it, or nothing changes, they may stay.
+// chownSetID checks that chown clears the set-user-ID and set-group-ID bits. The bits may be kept
+// if the caller is root or if the IDs do not change.
 func chownSetID(c *check) {
 	owner := nobody.with(65533)
 	member := owner.in(65532)
@@ -151,7 +155,8 @@ func chownSetID(c *check) {
 		bits()
 		c.as(member).lchown("file", -1, -1)
 		c.at("file").mode(0o6555, 0o555).owner(65534, 65533)
-		c.chmod("file", 0o2745) // not executable by the group: no set-group-ID bit, but one of mandatory locking
+		// Without group execute permission, the bit means mandatory locking, not set-group-ID.
+		c.chmod("file", 0o2745)
 		c.as(member).chown("file", -1, 65532)
 		c.at("file").mode(0o2745, 0o745)
 	})

@@ -13,7 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestRuler runs the suite on file systems that are right by definition: what they fail, the suite or the table has wrong.
+// TestRuler calibrates the suite by running it on reference file systems, ext4 and XFS. A failure
+// here is a bug in the suite or in its table of explanations.
 func TestRuler(t *testing.T) {
 	for _, fs := range []struct {
 		name, size string
@@ -44,7 +45,7 @@ func requireNoFailures(t *testing.T, rep Report, err error) {
 	t.Logf("%d expectations, %d explained, %d failed", rep.Expectations, rep.Explained, len(rep.Failures))
 }
 
-// mounted makes a file system in a file and mounts it, for as long as the test takes.
+// mounted creates a file system in an image file and mounts it until the test ends.
 func mounted(t *testing.T, size string, mkfs []string) (dir string) {
 	t.Helper()
 	if os.Geteuid() != 0 {
@@ -68,7 +69,7 @@ func program(t *testing.T, name string, args ...string) {
 	require.NoError(t, err, "%s: %s", name, out)
 }
 
-// TestJudgement: what counts as a failure.
+// TestFailureClassification checks which results are reported as failures.
 func TestFailureClassification(t *testing.T) {
 	s := &suite{explanations: []*explanation{
 		{check: re("a/b"), expectation: re("x = .*"), reason: "example reason"},
@@ -87,8 +88,8 @@ func TestFailureClassification(t *testing.T) {
 	judge("a", nil, unix.EPERM)
 	judge("a", unix.EACCES, unix.EPERM)
 	judge("a", errors.New("other"), unix.EPERM)
-	judge("a/b", unix.EACCES, unix.EPERM) // explained
-	judge("a/b", unix.EPERM, unix.EPERM)  // explained, and met
+	judge("a/b", unix.EACCES, unix.EPERM) // fails, but has an explanation
+	judge("a/b", unix.EPERM, unix.EPERM)  // passes although it has an explanation
 	s.unusedExplanations()
 	require.Equal(t, Report{Expectations: 9, Explained: 1, Failures: []Failure{
 		{"a", "x", "got EPERM"},
@@ -100,7 +101,8 @@ func TestFailureClassification(t *testing.T) {
 	}}, s.report)
 }
 
-// TestUsers: the thread of a run has the IDs that it should, and the others keep theirs.
+// TestUsers checks that switching users changes the IDs of the suite's thread and of no other
+// thread.
 func TestUsers(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root: the test switches users")

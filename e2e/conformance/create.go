@@ -6,7 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// maker makes a new file of a type with a mode.
+// maker is a system call that creates a file of one type with a given mode.
 type maker struct {
 	name string
 	kind kind
@@ -30,7 +30,7 @@ func makers() []maker {
 	}
 }
 
-// createMode: the mode of a new file is the one of the call without the bits of the umask.
+// createMode checks that a new file has the requested mode with the umask bits cleared.
 func createMode(c *check) {
 	for _, m := range makers() {
 		c.part(m.name, func(c *check) {
@@ -45,7 +45,8 @@ func createMode(c *check) {
 			}
 		})
 	}
-	c.part("create with a mode that denies access", func(c *check) { // the mode counts from the next open on
+	// The mode restricts only later opens, not the open that creates the file.
+	c.part("create with a mode that denies access", func(c *check) {
 		for _, flags := range []int{unix.O_RDONLY, unix.O_WRONLY, unix.O_RDWR} {
 			c.must(unix.Chmod(".", 0o777))
 			c.as(nobody).open("new", unix.O_CREAT|flags, 0)
@@ -63,7 +64,8 @@ func nlinkOf(k kind) uint64 {
 	return 1
 }
 
-// createOwner: a new file belongs to its maker, and to the maker's group or, in a set-group-ID directory, to the directory's.
+// createOwner checks that a new file belongs to its creator and to the creator's group. In a
+// set-group-ID directory, the file gets the directory's group instead.
 func createOwner(c *check) {
 	all := append(makers(), maker{"symlink", symlink, func(p string, _ uint32) error { return unix.Symlink("test", p) }},
 		maker{"bind", socket, func(p string, _ uint32) error { return bindSocket(p) }})
@@ -93,7 +95,8 @@ func createOwner(c *check) {
 	}
 }
 
-// createTimes: all times of a new file are new, and its directory's mtime and ctime.
+// createTimes checks that creating a file sets all its timestamps, and updates the mtime and ctime
+// of its directory.
 func createTimes(c *check) {
 	for _, m := range makers() {
 		c.part(m.name, func(c *check) {
@@ -124,7 +127,8 @@ func createTimes(c *check) {
 	})
 }
 
-// createExists: EEXIST for a name that is taken by a file of any type; the file stays as it is.
+// createExists checks that exclusive creation fails with EEXIST if the name exists with any file
+// type, and leaves the existing file unchanged.
 func createExists(c *check) {
 	c.each(kinds, func(c *check, k kind) {
 		c.make(k, "taken")
@@ -150,7 +154,8 @@ func createExists(c *check) {
 	})
 }
 
-// createDevice: device numbers are kept, and are 0 elsewhere; only root makes devices.
+// createDevice checks that device numbers are stored for devices and are 0 for other files, and
+// that only root may create devices.
 func createDevice(c *check) {
 	for _, k := range []kind{block, char} {
 		c.part(k.String(), func(c *check) {

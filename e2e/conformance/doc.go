@@ -1,16 +1,25 @@
-// Package conformance checks what POSIX and Linux promise about the calls that name, make, change and remove files, on any file system:
-// it takes a directory and returns what was not as expected. It covers what pjdfstest covers, in our own words: chmod, chown,
-// ftruncate, link, mkdir, mkfifo, mknod, open, posix_fallocate, rename, rmdir, symlink, truncate, unlink, utimensat, for all types of
-// files and for several users. It does not look at content beyond a few bytes, at locks, maps, attributes or what a crash leaves.
+// Package conformance checks any file system against the POSIX and Linux semantics of the system
+// calls that create, change, rename and remove files. It takes a directory and returns the
+// deviations that it finds.
 //
-// The path of one expectation:
+// It is an independent implementation of the coverage of pjdfstest: chmod, chown, ftruncate, link,
+// mkdir, mkfifo, mknod, open, posix_fallocate, rename, rmdir, symlink, truncate, unlink and
+// utimensat, for all file types and several users. It does not cover file content beyond a few
+// bytes, locks, mmap, extended attributes or crash consistency.
 //
-//  1. Run takes a thread of its own, with its own umask and working directory, and never gives it back.
-//  2. Each check (the list in checks.go) runs in an empty directory, which is its working directory.
-//  3. A check acts as root or, by as, as another user: the thread changes its effective IDs (actor.go) and makes the call.
-//  4. What the call returned, and what lstat shows afterwards (look.go), is compared; each comparison is one expectation.
-//  5. What is not as expected is looked up in the one table of explanations (explained.go). An explanation that explains nothing, or
-//     an explained expectation that is met, is a failure, too.
+// A check is a function that tests one topic. An expectation is a single comparison within a check.
+// An explanation documents a known deviation. A run works as follows:
 //
-// calls.go has the table of calls that most errors are checked with: a row says what must be at the path, and what it may change.
+//  1. Run locks a dedicated thread, with its own umask and working directory. The thread exits
+//     afterwards.
+//  2. Each check (listed in checks.go) runs in an empty working directory.
+//  3. A check acts as root or, through check.as, as another user. The thread changes its effective
+//     IDs (actor.go) and makes the call.
+//  4. The check compares the call's result, and the file's attributes afterwards (stat.go), with
+//     the expected values.
+//  5. A failed expectation is looked up in the table of explanations (explained.go). An explanation
+//     that matches no expectation, or matches one that passed, is also a failure.
+//
+// Most errors are checked against the table of calls in calls.go. Each row specifies what must
+// exist at the path and what the call may change.
 package conformance

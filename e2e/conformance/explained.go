@@ -7,21 +7,23 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// FSRemora is the file system with explanations of its own.
+// FSRemora is the value of Options.FileSystem that selects the explanations for Remora volumes.
 const FSRemora = "remora"
 
-// explanation is why expectations are not met.
+// explanation documents a known deviation: the reason why the matching expectations fail.
 type explanation struct {
-	fs          string         // "" is every file system on Linux
-	callers     string         // "named" or "unnamed": only on kernels where FUSE servers are told who asks, or not; "" is all
-	check       *regexp.Regexp // names of checks
+	fs string // file system that it applies to; "" for all Linux file systems
+	// callers restricts the explanation to kernels on which the function callers returns this
+	// value. Empty means all kernels.
+	callers     string
+	check       *regexp.Regexp // matches the names of checks
 	expectation *regexp.Regexp
 	reason      string
-	used        bool // it matched something in this run
+	used        bool // matched an expectation in this run
 }
 
-// explanations is the one table of what is not as POSIX, or as pjdfstest, has it. Each must explain something in a whole run, and all
-// that it matches must fail.
+// explanations returns all known deviations from POSIX or pjdfstest. In a full run, each
+// explanation must match at least one expectation, and all expectations that it matches must fail.
 func explanations() []explanation {
 	return []explanation{
 		{check: re(`times/success/lchown without change/.*`), expectation: re(`lstat from/file ctime is unchanged`),
@@ -47,7 +49,7 @@ func explanations() []explanation {
 
 func re(s string) *regexp.Regexp { return regexp.MustCompile("^(?:" + s + ")$") }
 
-// ofFileSystem returns the explanations that count for it.
+// explanationsFor returns the explanations that apply to a file system on the running kernel.
 func explanationsFor(fs string) []*explanation {
 	var all []*explanation
 	for _, e := range explanations() {
@@ -58,11 +60,12 @@ func explanationsFor(fs string) []*explanation {
 	return all
 }
 
-// callers is "unnamed" from Linux 6.12 on, where mounts may map user IDs.
+// callers returns "named" if FUSE requests identify the calling user, and "unnamed" from Linux 6.12
+// on, where support for ID-mapped mounts removes that information.
 func callers() string {
 	var name unix.Utsname
 	var major, minor int
-	_ = unix.Uname(&name) // nothing to fail
+	_ = unix.Uname(&name) // cannot fail with a valid pointer
 	_, _ = fmt.Sscanf(unix.ByteSliceToString(name.Release[:]), "%d.%d", &major, &minor)
 	if major > 6 || major == 6 && minor >= 12 {
 		return "unnamed"
@@ -70,7 +73,8 @@ func callers() string {
 	return "named"
 }
 
-// explanation returns the first one of an expectation, or nil.
+// explanation returns the first explanation that matches an expectation and marks it as used, or
+// returns nil.
 func (s *suite) explanation(check, expectation string) *explanation {
 	for _, e := range s.explanations {
 		if e.check.MatchString(check) && e.expectation.MatchString(expectation) {
@@ -81,7 +85,7 @@ func (s *suite) explanation(check, expectation string) *explanation {
 	return nil
 }
 
-// unusedExplanations makes failures of explanations that match nothing.
+// unusedExplanations reports a failure for each explanation that matched no expectation.
 func (s *suite) unusedExplanations() {
 	for _, e := range s.explanations {
 		if !e.used {

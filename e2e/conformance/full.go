@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// fullInodes: ENOSPC from every call that makes a file, when no inode is left; nothing is half made, and everything that needs no
-// inode goes on.
+// fullInodes checks a file system without free inodes. Every call that creates a file must fail
+// with ENOSPC and leave no partial file, and calls that need no new inode must still work.
 func fullInodes(c *check) {
 	c.must(unix.Mkdir("dir", 0o777))
 	c.place(root, regular, "kept")
@@ -40,7 +40,8 @@ func fullInodes(c *check) {
 	}
 }
 
-// soon tries until there is room: Remora gives an inode back when the kernel has forgotten it.
+// retryENOSPC retries f for up to ten seconds while it fails with ENOSPC. Remora frees an inode
+// only after the kernel has sent FORGET for it.
 func retryENOSPC(f func() error) error {
 	err := f()
 	for deadline := time.Now().Add(10 * time.Second); errors.Is(err, unix.ENOSPC) && time.Now().Before(deadline); err = f() {

@@ -7,10 +7,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// kind is a type of file.
+// kind is a file type.
 type kind uint32
 
-// The types; nothing stands for a name that is free.
+// File types. The value nothing means that no file exists at the path.
 const (
 	nothing  kind = 0
 	regular  kind = unix.S_IFREG
@@ -30,7 +30,7 @@ var (
 	linkable   = []kind{regular, fifo, block, char, socket}
 )
 
-// device is the number of the devices that are made; nobody opens them.
+// device is the device number of the device nodes that checks create. They are never opened.
 var device = unix.Mkdev(1, 2)
 
 func (k kind) String() string {
@@ -55,7 +55,7 @@ func (k kind) String() string {
 	return fmt.Sprintf("type %o", uint32(k))
 }
 
-// mode is the one that place gives a file.
+// mode returns the mode with which makeFile creates a file of this type.
 func (k kind) mode() uint32 {
 	switch k {
 	case dir:
@@ -66,7 +66,7 @@ func (k kind) mode() uint32 {
 	return 0o644
 }
 
-// makeFile makes a file of the type, by the call that programs use for it.
+// makeFile creates a file of type k, with the system call that applications normally use.
 func makeFile(k kind, path string) error {
 	switch k {
 	case nothing:
@@ -89,7 +89,8 @@ func makeFile(k kind, path string) error {
 	return unix.Mknod(path, uint32(k)|0o644, 0)
 }
 
-// bindSocket makes a socket in the file system. bind(2) takes its mode from the umask alone.
+// bindSocket creates a Unix socket file. It sets the mode afterwards, because bind(2) derives the
+// mode from the umask alone.
 func bindSocket(path string) error {
 	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -102,12 +103,12 @@ func bindSocket(path string) error {
 	return err
 }
 
-// make makes a file as root; that it can be made is an expectation.
+// make creates a file as root, and expects that to succeed.
 func (c *check) make(k kind, path string) {
 	c.returned(makeFile(k, path), fmt.Sprintf("make %v %s", k, short(path)), nil)
 }
 
-// makeFor makes a file and gives it to a user.
+// makeFor creates a file and makes u its owner.
 func (c *check) makeFor(u user, k kind, path string) {
 	if k == nothing {
 		return
@@ -116,7 +117,7 @@ func (c *check) makeFor(u user, k kind, path string) {
 	c.lchown(path, int(u.uid), int(u.gid))
 }
 
-// place makes a file for a user as a preparation: it is no expectation.
+// place creates a file owned by u as a setup step, without recording an expectation.
 func (c *check) place(u user, k kind, path string) {
 	err := makeFile(k, path)
 	if err == nil && k != nothing {
@@ -125,7 +126,7 @@ func (c *check) place(u user, k kind, path string) {
 	c.must(err)
 }
 
-// remove removes a file of the type.
+// remove removes a file with rmdir or unlink, depending on its type.
 func (a actor) remove(k kind, path string, want ...error) {
 	if k == dir {
 		a.rmdir(path, want...)

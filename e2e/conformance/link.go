@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// linkCount: all names of a file show the same file, and how many they are.
+// linkCount checks that all hard links of a file show the same inode and the correct link count.
 func linkCount(c *check) {
 	c.each(append([]kind{symlink}, linkable...), func(c *check, k kind) {
 		names := []string{"n0", "n1", "n2"}
@@ -36,7 +36,7 @@ func linkCount(c *check) {
 	})
 }
 
-// linkErrors are those that the table of calls does not have.
+// linkErrors checks the errors of link that the table of calls does not cover.
 func linkErrors(c *check) {
 	c.part("missing", func(c *check) {
 		c.make(regular, "file")
@@ -71,7 +71,8 @@ func linkErrors(c *check) {
 		c.as(nobody).unlink("dir/new")
 		c.at("file").nlink(1)
 	})
-	c.part("symlink", func(c *check) { // link(2) of Linux takes the symlink itself
+	// On Linux, link(2) does not follow a symlink.
+	c.part("symlink", func(c *check) {
 		c.make(regular, "file")
 		c.symlink("file", "way")
 		c.link("way", "new")
@@ -83,7 +84,7 @@ func linkErrors(c *check) {
 	})
 }
 
-// linkMost: EMLINK beyond 65,000 names.
+// linkLimit checks that link fails with EMLINK beyond 65,000 links.
 func linkLimit(c *check) {
 	const most = 65000
 	c.make(regular, "file")
@@ -101,7 +102,8 @@ func linkLimit(c *check) {
 	c.at("new").nlink(most)
 }
 
-// symlinkTarget: a symlink holds its target as it was given, and lstat shows its length.
+// symlinkTarget checks that a symlink stores its target verbatim, and that lstat reports the
+// target's length.
 func symlinkTarget(c *check) {
 	c.make(regular, "file")
 	c.symlink("file", "way")

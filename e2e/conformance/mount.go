@@ -7,7 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// clone is the directory of the check as a mount of its own, which no name leads to: it goes with its descriptor.
+// clone returns a descriptor for a detached bind mount of the working directory. Closing the
+// descriptor removes the mount.
 func (c *check) clone(readOnly bool) (fd int) {
 	fd, err := unix.OpenTree(unix.AT_FDCWD, ".", unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC)
 	if err == nil && readOnly {
@@ -17,7 +18,8 @@ func (c *check) clone(readOnly bool) (fd int) {
 	return fd
 }
 
-// mountReadOnly: EROFS from every call that changes something, and from no other.
+// mountReadOnly checks that on a read-only mount, calls fail with EROFS if and only if they modify
+// something.
 func mountReadOnly(c *check) {
 	for _, call := range calls() {
 		c.part(call.name, func(c *check) {
@@ -39,10 +41,11 @@ func mountReadOnly(c *check) {
 				c.at("file").kind(call.on).mode(call.on.mode())
 			}
 			c.gone("new")
-			call.at(c.actor, "file") // where it may be written the same call succeeds
+			call.at(c.actor, "file") // the same call succeeds on the writable mount
 		})
 	}
-	c.part("exists", func(c *check) { // what needs no change is no error
+	// Calls that turn out to need no modification do not fail with EROFS.
+	c.part("exists", func(c *check) {
 		c.make(regular, "file")
 		c.make(dir, "dir")
 		fd := c.clone(true)
@@ -57,7 +60,8 @@ func mountReadOnly(c *check) {
 	})
 }
 
-// mountOtherDevice: EXDEV for a link or rename to another file system, or to another mount of this one.
+// mountOtherDevice checks that link and rename fail with EXDEV across file systems, and across
+// mounts of the same file system.
 func mountOtherDevice(c *check) {
 	c.each(kinds, func(c *check, k kind) {
 		c.make(k, "file")
@@ -85,7 +89,7 @@ func mountOtherDevice(c *check) {
 	})
 }
 
-// withTmpfs mounts another file system at a directory.
+// withTmpfs runs use while a tmpfs is mounted on the directory at.
 func (c *check) withTmpfs(at string, use func()) {
 	if err := unix.Mount("tmpfs", at, "tmpfs", 0, "size=1m"); err != nil {
 		c.must(fmt.Errorf("mount a tmpfs: %w", err))
@@ -97,7 +101,7 @@ func (c *check) withTmpfs(at string, use func()) {
 	}
 }
 
-// mountBusy: EBUSY when something is mounted on what is to go.
+// mountBusy checks that removing, renaming or replacing a mount point fails with EBUSY.
 func mountBusy(c *check) {
 	c.make(dir, "dir")
 	c.make(dir, "empty")

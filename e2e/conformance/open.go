@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// openFlagsOf: flags that do not fit what is there.
+// openFlagErrors checks open with flags that conflict with the type of the file.
 func openFlagErrors(c *check) {
 	const never = unix.O_RDONLY
 	c.part("directory", func(c *check) {
@@ -69,7 +69,7 @@ func openFlagErrors(c *check) {
 	})
 }
 
-// openTruncate: O_TRUNC needs the permission to write, whatever else the file is opened for.
+// openTruncate checks that O_TRUNC requires write permission, regardless of the access mode.
 func openTruncate(c *check) {
 	c.makeFor(nobody, regular, "file")
 	c.must(appendByte("file"))
@@ -89,7 +89,7 @@ func openTruncate(c *check) {
 	c.at("file").size(0)
 }
 
-// openSpecial: fifos without a peer, sockets, devices.
+// openSpecial checks open on FIFOs with and without a peer, on sockets and on devices.
 func openSpecial(c *check) {
 	c.part("fifo", func(c *check) {
 		c.make(fifo, "fifo")
@@ -115,7 +115,8 @@ func openSpecial(c *check) {
 			c.open("socket", flags, 0, unix.ENXIO)
 		}
 	})
-	c.part("device", func(c *check) { // of a driver that is not there; on a mount without devices none opens
+	// No driver has this device number. On a nodev mount, opening any device fails with EACCES.
+	c.part("device", func(c *check) {
 		for _, k := range []kind{block, char} {
 			c.mknod("device", uint32(k)|0o666, unix.Mkdev(239, 77))
 			c.open("device", unix.O_RDONLY, 0, unix.ENXIO, unix.ENODEV, unix.EACCES)
@@ -124,13 +125,14 @@ func openSpecial(c *check) {
 	})
 }
 
-// openRunning: ETXTBSY for who wants to change a program that runs, and for running what is being written.
+// openRunning checks for ETXTBSY when writing to a running executable, and when executing a file
+// that is open for writing.
 func openRunning(c *check) {
 	c.must(copyProgram("/bin/sleep", "program"))
 	ctx, cancel := context.WithCancel(context.Background())
 	cmd := exec.CommandContext(ctx, c.dir+"/program", "60")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	c.must(cmd.Start()) // returns when the program runs
+	c.must(cmd.Start()) // returns after exec has succeeded
 	c.truncate("program", 123, unix.ETXTBSY)
 	for _, flags := range []int{unix.O_WRONLY, unix.O_RDWR, unix.O_RDONLY | unix.O_TRUNC} {
 		c.open("program", flags, 0, unix.ETXTBSY)
@@ -170,7 +172,7 @@ func copyProgram(from, to string) (err error) {
 	return errors.Join(err, out.Close())
 }
 
-// openUnlinked: a file that is open lives on without a name.
+// openUnlinked checks that an open file remains usable after it is unlinked.
 func openUnlinked(c *check) {
 	c.make(regular, "file")
 	c.opened("file", unix.O_RDWR, 0, func(fd int) {
@@ -202,7 +204,7 @@ func openUnlinked(c *check) {
 	})
 }
 
-// openFar: files have offsets of 64 bits.
+// openLargeOffsets checks that files support 64-bit offsets.
 func openLargeOffsets(c *check) {
 	for _, far := range []int64{1<<31 + 1, 1<<32 - 1, 1<<32 + 1, 1 << 40, 15 << 40} {
 		c.opened("file", unix.O_CREAT|unix.O_RDWR, 0o755, func(fd int) {

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// pathNotDirectory: ENOTDIR when a name on the way is not a directory.
+// pathNotDirectory checks for ENOTDIR when an intermediate path component is not a directory.
 func pathNotDirectory(c *check) {
 	c.each(notSymlink, func(c *check, k kind) {
 		if k == dir {
@@ -40,7 +40,7 @@ func pathNotDirectory(c *check) {
 	})
 }
 
-// pathMissing: ENOENT when a name on the way, or at the end, is not there, or leads nowhere.
+// pathMissing checks for ENOENT when a path component is missing or is a dangling symlink.
 func pathMissing(c *check) {
 	c.must(unix.Mkdir("dir", 0o777))
 	c.must(unix.Symlink("dir/nowhere", "dangling"))
@@ -60,7 +60,7 @@ func pathMissing(c *check) {
 	}
 }
 
-// pathLongName: a name may have 255 bytes.
+// pathLongName checks that a file name may be up to 255 bytes long.
 func pathLongName(c *check) {
 	longest := strings.Repeat("n", 255)
 	var st unix.Statfs_t
@@ -76,7 +76,8 @@ func pathLongName(c *check) {
 		c.make(regular, longest+"/test")
 		c.at(longest + "/test").kind(regular)
 	})
-	c.part("symlink target", func(c *check) { // it becomes a name only when it is followed
+	// The name limit applies to a symlink's target only when the symlink is followed.
+	c.part("symlink target", func(c *check) {
 		c.symlink(longest+"x", "way")
 		c.at("way").kind(symlink).size(256)
 		c.open("way", unix.O_RDONLY, 0, unix.ENAMETOOLONG)
@@ -85,12 +86,12 @@ func pathLongName(c *check) {
 	})
 }
 
-// pathLongPath: a path may have 4095 bytes and its NUL.
+// pathLongPath checks that a path may be up to 4095 bytes long, excluding the terminating NUL.
 func pathLongPath(c *check) {
 	pathLong(c, "", "")
 }
 
-// deepPath makes the directories of a relative path of exactly 4095 bytes.
+// deepPath returns a relative path of exactly 4095 bytes, and creates its parent directories.
 func deepPath(c *check) string {
 	const most = unix.PathMax - 1
 	path := ""
@@ -101,7 +102,8 @@ func deepPath(c *check) string {
 	return path + strings.Repeat("f", most-len(path))
 }
 
-// pathLong: with the longest path that is allowed every call does its work; with one byte more none does.
+// pathLong checks that every call succeeds with the longest allowed path, and fails with a path
+// that is one byte longer.
 func pathLong(c *check, longest, longer string) {
 	for _, call := range calls() {
 		c.part(call.name, func(c *check) {
@@ -128,7 +130,7 @@ func pathLong(c *check, longest, longer string) {
 	}
 }
 
-// pathLoop: ELOOP for symlinks that lead to each other, and for more than 40 on the way.
+// pathLoop checks for ELOOP on a symlink cycle, and on a chain of more than 40 symlinks.
 func pathLoop(c *check) {
 	c.symlink("a", "b")
 	c.symlink("b", "a")
@@ -154,7 +156,8 @@ func pathLoop(c *check) {
 	c.at("0").mode(0o600)
 }
 
-// pathTrailingSlash: a slash at the end asks for a directory. Linux looks at it before it looks at the type of a new name.
+// pathTrailingSlash checks that a path with a trailing slash must refer to a directory. Linux
+// checks the slash before the type of the file to create.
 func pathTrailingSlash(c *check) {
 	made := map[string][]error{"open O_CREAT": {unix.EISDIR}, "open O_CREAT|O_EXCL": {unix.EISDIR, unix.EEXIST, unix.EINVAL},
 		"mkdir": nil, "rename to": {unix.ENOTDIR}}
@@ -181,7 +184,7 @@ func pathTrailingSlash(c *check) {
 	}
 }
 
-// pathBadAddress: EFAULT for a path that is not in the address space.
+// pathBadAddress checks for EFAULT when the path pointer is invalid.
 func pathBadAddress(c *check) {
 	c.make(regular, "file")
 	file := unsafe.Pointer(unsafe.StringData("file\x00"))

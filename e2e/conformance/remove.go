@@ -4,7 +4,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// unlinkTypes: unlink removes names of everything but directories.
+// unlinkTypes checks that unlink removes every type of file except directories.
 func unlinkTypes(c *check) {
 	c.each(notDirs, func(c *check, k kind) {
 		c.make(k, "file")
@@ -32,7 +32,7 @@ func unlinkTypes(c *check) {
 	})
 }
 
-// rmdirTypes: rmdir removes empty directories.
+// rmdirTypes checks that rmdir removes only empty directories.
 func rmdirTypes(c *check) {
 	c.each(kinds, func(c *check, k kind) {
 		c.make(dir, "dir")

@@ -4,7 +4,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// renameTypes: a rename moves one name of a file and nothing else.
+// renameTypes checks that rename moves one link of a file and changes nothing else.
 func renameTypes(c *check) {
 	c.each(kinds, func(c *check, k kind) {
 		c.make(k, "n0")
@@ -24,7 +24,7 @@ func renameTypes(c *check) {
 		for _, name := range []string{"n0", "n2"} {
 			c.at(name).kind(k).nlink(2).is(was)
 		}
-		c.rename("n0", "n2") // two names of one file: nothing happens
+		c.rename("n0", "n2") // renaming between two links of the same file is a no-op
 		for _, name := range []string{"n0", "n2"} {
 			c.at(name).kind(k).nlink(2).is(was)
 		}
@@ -40,13 +40,13 @@ func renameTypes(c *check) {
 		c.at("new").kind(symlink).is(way)
 		c.through("new").kind(regular).is(file)
 		c.make(regular, "over")
-		c.rename("over", "new") // the symlink goes, not what it leads to
+		c.rename("over", "new") // replaces the symlink, not its target
 		c.at("new").kind(regular).isNot(file)
 		c.at("file").is(file)
 	})
 }
 
-// renameOver: which types replace which, and what is left.
+// renameOver checks which file types may replace which, and the resulting state.
 func renameOver(c *check) {
 	for _, from := range kinds {
 		for _, to := range kinds {
@@ -80,7 +80,7 @@ func renameOver(c *check) {
 	})
 }
 
-// renameErrors are those that the table of calls does not have.
+// renameErrors checks the errors of rename that the table of calls does not cover.
 func renameErrors(c *check) {
 	c.each(kinds, func(c *check, k kind) {
 		c.make(dir, "from")
@@ -145,8 +145,8 @@ func renameErrors(c *check) {
 	})
 }
 
-// renameDirectories: a directory that moves takes what is in it along, and its ".." with it; who moves it must be allowed to write it
-// only where its parent changes.
+// renameDirectories checks that a renamed directory keeps its entries and that its ".." is updated.
+// Write permission on the directory itself is required only if its parent changes.
 func renameDirectories(c *check) {
 	c.part("parents", func(c *check) {
 		c.make(dir, "from")
@@ -180,7 +180,8 @@ func renameDirectories(c *check) {
 		c.as(nobody).rename("from/file", "to/file")
 		c.at("to/file").kind(regular).of(root)
 	})
-	c.part("two directories", func(c *check) { // both must be writable and searchable
+	// Both parent directories must be writable and searchable.
+	c.part("two directories", func(c *check) {
 		for _, t := range []struct {
 			from, to uint32
 			want     []error

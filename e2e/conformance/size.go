@@ -6,7 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// resizes are the ways to change a file's size.
+// resizes returns the system calls that change the size of a file.
 func resizes() []struct {
 	name string
 	do   func(path string, size int64) error
@@ -27,7 +27,8 @@ func resizes() []struct {
 	}{{"truncate", unix.Truncate}, {"ftruncate O_RDWR", open(unix.O_RDWR)}, {"ftruncate O_WRONLY", open(unix.O_WRONLY)}}
 }
 
-// truncateSize: the size becomes what was asked for, zeroes come, and what is left stays.
+// truncateSize checks that truncation sets the size, preserves the remaining content, and extends
+// the file with zeros.
 func truncateSize(c *check) {
 	for _, r := range resizes() {
 		c.part(r.name, func(c *check) {
@@ -51,7 +52,8 @@ func truncateSize(c *check) {
 	}
 }
 
-// contentIs reads the beginning of a file: it has what is given, and zeroes up to its size.
+// contentIs expects that a file contains want, followed by zeros up to size. It reads only the
+// first 32 KiB.
 func (c *check) contentIs(path string, want []byte, size int64) {
 	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	c.must(err)
@@ -71,7 +73,7 @@ func (c *check) contentIs(path string, want []byte, size int64) {
 	c.result(ok, what, fmt.Sprintf("read %d bytes with wrong length or content", n))
 }
 
-// truncateErrors: who may, of what, and how far.
+// truncateErrors checks the errors for missing permissions, wrong file types and invalid sizes.
 func truncateErrors(c *check) {
 	for _, r := range resizes() {
 		c.part(r.name, func(c *check) {
@@ -110,7 +112,8 @@ func truncateErrors(c *check) {
 	})
 }
 
-// truncateOpen: how a file was opened counts, and not the mode that it was given then.
+// truncateOpen checks that ftruncate depends on the access mode of the descriptor, not on the mode
+// of the file.
 func truncateOpen(c *check) {
 	c.must(unix.Chmod(".", 0o777))
 	for _, u := range []user{root, nobody} {
@@ -134,7 +137,8 @@ func truncateOpen(c *check) {
 	})
 }
 
-// fallocateSize: posix_fallocate makes a file as long as needed and never shorter, and keeps what is in it.
+// fallocateSize checks that fallocate extends a file as needed, never shrinks it, and preserves its
+// content.
 func fallocateSize(c *check) {
 	for _, t := range []struct {
 		begin       int

@@ -9,7 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// view is what lstat or stat shows. Its methods are expectations; all of them fail if there is nothing to see.
+// view is the result of a stat call. Each of its comparison methods records an expectation, which
+// fails if the stat call failed.
 type view struct {
 	c    *check
 	what string
@@ -17,28 +18,29 @@ type view struct {
 	err  error
 }
 
-// at looks at a name itself.
+// at returns the result of lstat on path.
 func (c *check) at(path string) *view {
 	v := &view{c: c, what: "lstat " + short(path)}
 	v.err = unix.Lstat(path, &v.st)
 	return v.cached(unix.AT_FDCWD, path, unix.AT_SYMLINK_NOFOLLOW)
 }
 
-// through looks at what a name leads to.
+// through returns the result of stat on path, which follows symlinks.
 func (c *check) through(path string) *view {
 	v := &view{c: c, what: "stat " + short(path)}
 	v.err = unix.Stat(path, &v.st)
 	return v.cached(unix.AT_FDCWD, path, 0)
 }
 
-// openFile looks at an open file.
+// openFile returns the result of fstat on fd.
 func (c *check) openFile(fd int) *view {
 	v := &view{c: c, what: "fstat"}
 	v.err = unix.Fstat(fd, &v.st)
 	return v.cached(fd, "", unix.AT_EMPTY_PATH)
 }
 
-// cached expects that what the kernel showed, and may have had in its cache, is what the file system itself says.
+// cached expects that the attributes in v, which may come from the kernel's cache, match those that
+// the file system itself reports.
 func (v *view) cached(fd int, path string, flags int) *view {
 	if v.err != nil {
 		return v
@@ -46,7 +48,8 @@ func (v *view) cached(fd int, path string, flags int) *view {
 	var s unix.Statx_t
 	v.c.must(unix.Statx(fd, path, flags|unix.AT_STATX_FORCE_SYNC, unix.STATX_BASIC_STATS, &s))
 	at := func(t unix.StatxTimestamp) unix.Timespec { return unix.Timespec{Sec: t.Sec, Nsec: int64(t.Nsec)} }
-	is := v.st // with what only write-back changes: blocks
+	// Keep the block count from v, because it changes only on writeback.
+	is := v.st
 	is.Ino, is.Mode, is.Uid, is.Gid, is.Size = s.Ino, uint32(s.Mode), s.Uid, s.Gid, int64(s.Size)
 	is.Rdev, is.Atim, is.Mtim, is.Ctim = unix.Mkdev(s.Rdev_major, s.Rdev_minor), at(s.Atime), at(s.Mtime), at(s.Ctime)
 	ok := is == v.st && uint64(s.Nlink) == uint64(v.st.Nlink)
@@ -67,7 +70,7 @@ func (v *view) kind(k kind) *view {
 	return v.expect("is a "+k.String(), is == k, "is a "+is.String())
 }
 
-// mode is any of those given.
+// mode expects the file's mode to be one of want.
 func (v *view) mode(want ...uint32) *view {
 	var ok bool
 	var names []string
@@ -96,12 +99,12 @@ func (v *view) device(dev uint64) *view {
 	return v.expect(fmt.Sprintf("device %#x", dev), v.st.Rdev == dev, fmt.Sprintf("got %#x", v.st.Rdev))
 }
 
-// is compares inode numbers.
+// is expects v and w to have the same inode number.
 func (v *view) is(w *view) *view {
 	return v.expect("is the inode of "+w.what, w.err == nil && v.st.Ino == w.st.Ino, fmt.Sprintf("got %d, not %d", v.st.Ino, w.st.Ino))
 }
 
-// isNot compares inode numbers.
+// isNot expects v and w to have different inode numbers.
 func (v *view) isNot(w *view) *view {
 	return v.expect("is not the inode of "+w.what, v.st.Ino != w.st.Ino, "got the same inode")
 }
@@ -113,13 +116,14 @@ func (v *view) time(which string, is, want unix.Timespec) *view {
 	return v.expect(which+" "+formatTime(want), is == want, "got "+formatTime(is))
 }
 
-// gone expects that the name is free.
+// gone expects that path does not exist.
 func (c *check) gone(path string) {
 	var st unix.Stat_t
 	c.returned(unix.Lstat(path, &st), "lstat "+short(path), []error{unix.ENOENT})
 }
 
-// remember looks at files and returns when the clock of the slowest file system has moved on, so that a later change shows.
+// remember returns the attributes of the paths. It then waits for the coarsest file system clock
+// to advance, so that a later change gets a different timestamp.
 func (c *check) remember(paths ...string) map[string]*view {
 	seen := map[string]*view{}
 	for _, p := range paths {
@@ -130,8 +134,8 @@ func (c *check) remember(paths ...string) map[string]*view {
 	return seen
 }
 
-// tick waits until the kernel's coarse clock is past the time of the call. Where the kernel has no finer ones, ext4 takes its times
-// from it, and it lags behind the fine clock by up to two ticks.
+// tick waits until the kernel's coarse clock has passed the current time. On kernels without
+// fine-grained timestamps, ext4 uses the coarse clock, which lags by up to two ticks.
 func (c *check) tick() {
 	clock := func(id int32) int64 {
 		var t unix.Timespec
@@ -143,8 +147,8 @@ func (c *check) tick() {
 	}
 }
 
-// marks expects that of the three times of a file just those in which have changed since then, and that they have grown: "mc" is
-// modification and status change, "" none of them.
+// marks expects that the timestamps listed in which have increased since the view then, and that
+// the others are unchanged. For example, "mc" lists mtime and ctime, and "" lists none.
 func (v *view) marks(then *view, which string) *view {
 	for _, t := range []struct {
 		letter, name string
@@ -160,7 +164,8 @@ func (v *view) marks(then *view, which string) *view {
 	return v
 }
 
-// fresh expects that all three times of a new file are later than the ctime of its directory before it was made.
+// fresh expects that all three timestamps of a new file are later than the ctime in then, which is
+// a view of the directory before the file was created.
 func (v *view) fresh(then *view) *view {
 	for _, t := range []struct {
 		name string
@@ -171,7 +176,7 @@ func (v *view) fresh(then *view) *view {
 	return v
 }
 
-// appendByte writes a byte at the end of a file.
+// appendByte appends one byte to a file.
 func appendByte(path string) error {
 	fd, err := unix.Open(path, unix.O_WRONLY|unix.O_APPEND|unix.O_CLOEXEC, 0)
 	if err != nil {

@@ -4,8 +4,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ownership is who owns a sticky directory and the file in it, and whether "nobody" may take the file's name away: the owner of
-// either may.
+// ownership is a combination of owners for a sticky directory and a file in it. The field allowed
+// is true if the user "nobody" may remove the file, which requires owning the file or the
+// directory.
 type ownership struct {
 	dir, file user
 	allowed   bool
@@ -25,7 +26,7 @@ func (o ownership) String() string {
 	return "dir owned by " + o.dir.String() + ", file owned by " + o.file.String()
 }
 
-// want is what a call returns that takes the name away.
+// want returns the expected errors of a call by the user "nobody" that removes or renames the file.
 func (o ownership) want() []error {
 	if o.allowed {
 		return nil
@@ -33,14 +34,14 @@ func (o ownership) want() []error {
 	return []error{unix.EPERM, unix.EACCES}
 }
 
-// stickyDir makes a directory that everybody may write, with the sticky bit or without.
+// stickyDir creates a directory with the given owner and mode, which may include the sticky bit.
 func (c *check) stickyDir(name string, owner user, mode uint32) {
 	c.must(unix.Mkdir(name, 0o755))
 	c.must(unix.Chmod(name, mode))
 	c.must(unix.Lchown(name, int(owner.uid), int(owner.gid)))
 }
 
-// stickyRemove: unlink and rmdir in a sticky directory.
+// stickyRemove checks unlink and rmdir in a sticky directory.
 func stickyRemove(c *check) {
 	c.each(kinds, func(c *check, k kind) {
 		for _, o := range ownerships() {
@@ -54,8 +55,9 @@ func stickyRemove(c *check) {
 					return
 				}
 				c.at("sticky/file").kind(k).of(o.file)
-				c.as(nobody.in(o.file.gid, o.dir.gid)).remove(k, "sticky/file", o.want()...) // groups do not count
-				c.remove(k, "sticky/file")                                                   // root may
+				// Group membership grants no permission in a sticky directory.
+				c.as(nobody.in(o.file.gid, o.dir.gid)).remove(k, "sticky/file", o.want()...)
+				c.remove(k, "sticky/file") // root is exempt
 				c.gone("sticky/file")
 			})
 		}
@@ -67,7 +69,8 @@ func stickyRemove(c *check) {
 	})
 }
 
-// stickyRenameOut: a rename out of a sticky directory, onto nothing and onto files of each type.
+// stickyRenameOut checks renames out of a sticky directory, to a new name and over each type of
+// file.
 func stickyRenameOut(c *check) {
 	for _, from := range notDirs {
 		for _, o := range ownerships() {
@@ -99,7 +102,8 @@ func stickyRenameOut(c *check) {
 	}
 }
 
-// stickyRenameOver: a rename onto a file in a sticky directory takes that file's name away.
+// stickyRenameOver checks that renaming over a file in a sticky directory requires the same
+// permission as removing that file.
 func stickyRenameOver(c *check) {
 	for _, from := range notDirs {
 		for _, o := range ownerships() {
@@ -128,7 +132,8 @@ func stickyRenameOver(c *check) {
 	}
 }
 
-// stickyDirectories: the same for directories; moving one to another parent needs the permission to write it, too.
+// stickyDirectories checks renames of directories into and out of a sticky directory. Moving a
+// directory to a different parent also requires write permission on that directory.
 func stickyDirectories(c *check) {
 	for _, o := range ownerships() {
 		c.part("out, "+o.String(), func(c *check) {

@@ -14,20 +14,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Options say where and what to check.
+// Options configures a run.
 type Options struct {
-	Dir        string // an empty directory of the file system, root's, that every user may enter
-	FileSystem string // whose explanations count beside Linux's: FSRemora, or another name, which has none
-	Only       string // the checks whose names begin so; all if empty
-	Slow       bool   // also those that take seconds: 65,000 links
-	Small      bool   // the file system is empty and small: check what a full one answers, and nothing else
+	Dir        string // empty directory on the file system under test, owned by root, searchable by all
+	FileSystem string // selects explanations in addition to Linux's, such as FSRemora or "xfs"
+	Only       string // if set, run only the checks whose names have this prefix
+	Slow       bool   // also run checks that take seconds, such as creating 65,000 links
+	Small      bool   // the file system is small and empty; run only the checks that exhaust it
 }
 
-// Report is what a run found.
+// Report is the result of a run.
 type Report struct {
-	Expectations int       // comparisons made
-	Explained    int       // of them: not as POSIX wants, for a reason in the table
-	Failures     []Failure // unexplained ones, explained ones that were met, and explanations that explain nothing
+	Expectations int       // number of comparisons made
+	Explained    int       // number of failed comparisons that have an explanation
+	Failures     []Failure // unexplained failures, and explanations that are wrong or unused
 }
 
 // Failure is one expectation that was not met.
@@ -35,7 +35,8 @@ type Failure struct{ Check, Expectation, Got string }
 
 func (f Failure) String() string { return f.Check + ": " + f.Expectation + ": " + f.Got }
 
-// Run makes the checks. It needs root. The error says why they could not be made; what the file system did wrong is in the report.
+// Run runs the checks, which requires root. It returns an error if a check could not be run.
+// Deviations of the file system are in the report.
 func Run(o Options) (Report, error) {
 	var rep Report
 	var err error
@@ -49,14 +50,16 @@ func Run(o Options) (Report, error) {
 	return rep, err
 }
 
-// lockThread gives the goroutine a thread that it never gives back: the thread ends with it, and its IDs and its umask do.
+// lockThread locks the goroutine to its thread permanently. The thread then exits with the
+// goroutine, so its IDs and umask cannot leak to other goroutines.
 func lockThread() { runtime.LockOSThread() }
 
 func run(o Options) (rep Report, err error) {
 	if os.Geteuid() != 0 {
 		return Report{}, errors.New("the conformance suite must run as root to switch users")
 	}
-	if err := unix.Unshare(unix.CLONE_FS); err != nil { // umask and working directory of this thread
+	// Give this thread its own umask and working directory.
+	if err := unix.Unshare(unix.CLONE_FS); err != nil {
 		return Report{}, fmt.Errorf("unshare the thread's umask and working directory: %w", err)
 	}
 	unix.Umask(0)
@@ -64,7 +67,9 @@ func run(o Options) (rep Report, err error) {
 	if err != nil {
 		return Report{}, err
 	}
-	defer func() { err = errors.Join(err, unix.Chdir("/")) }() // until the thread ends, which nobody waits for, it would keep the mount busy
+	// The thread exits asynchronously, and until then its working directory would keep the mount
+	// busy.
+	defer func() { err = errors.Join(err, unix.Chdir("/")) }()
 	s := &suite{options: o, dir: dir, explanations: explanationsFor(o.FileSystem)}
 	all := checks()
 	if o.Small {
@@ -84,13 +89,13 @@ func run(o Options) (rep Report, err error) {
 	return s.report, nil
 }
 
-// suite is a run. All of it belongs to one thread.
+// suite is the state of one run. It is used by a single thread.
 type suite struct {
 	options Options
 	dir     string
-	user    user // whose effective IDs the thread has
+	user    user // current effective IDs of the thread
 	report  Report
-	serial  int // numbers the directories
+	serial  int // counter that names the checks' directories
 
 	explanations []*explanation
 }
@@ -116,32 +121,32 @@ func (s *suite) check(name string, run func(c *check)) error {
 	return errors.Join(c.setupErr, os.RemoveAll(dir))
 }
 
-// check is a check that runs. Its own actor is root.
+// check is the state of a running check. Its embedded actor is root.
 type check struct {
 	actor
 	suite    *suite
 	name     string
-	dir      string // absolute; relative names are in it
-	setupErr error  // why it could not do its work
+	dir      string // absolute path of the check's working directory
+	setupErr error  // first error from a setup step
 }
 
-// as lets another user act.
+// as returns an actor that makes calls as u.
 func (c *check) as(u user) actor { return actor{check: c, user: u} }
 
-// part runs a part of the check in an empty directory of its own.
+// part runs a subcheck in its own empty directory.
 func (c *check) part(name string, run func(c *check)) {
 	err := c.suite.check(c.name+"/"+name, run)
 	c.must(errors.Join(err, unix.Chdir(c.dir)))
 }
 
-// each runs a part of the check for each type of file.
+// each runs a subcheck for each of the given file types.
 func (c *check) each(kinds []kind, run func(c *check, k kind)) {
 	for _, k := range kinds {
 		c.part(k.String(), func(c *check) { run(c, k) })
 	}
 }
 
-// must is for preparations: without them the check means nothing.
+// must records the error of a setup step. A setup error invalidates the check and aborts the run.
 func (c *check) must(err error) {
 	if err != nil && c.setupErr == nil {
 		_, file, line, _ := runtime.Caller(1)
@@ -149,7 +154,8 @@ func (c *check) must(err error) {
 	}
 }
 
-// result counts an expectation. got is for people.
+// result records the outcome of an expectation. The text got describes the actual result in the
+// failure report.
 func (c *check) result(ok bool, expectation, got string) {
 	s := c.suite
 	s.report.Expectations++
@@ -166,7 +172,7 @@ func (c *check) result(ok bool, expectation, got string) {
 	s.report.Failures = append(s.report.Failures, Failure{Check: c.name, Expectation: expectation, Got: got})
 }
 
-// returned counts what a call returned: nil is success, otherwise any of want is right.
+// returned expects err to match one of want, or to be nil if want is empty.
 func (c *check) returned(err error, what string, want []error) {
 	if len(want) == 0 {
 		c.result(err == nil, what, got(err))

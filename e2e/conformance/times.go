@@ -6,13 +6,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// effect is a call that succeeds and which times it marks: those of the file, of the directory "from" that it is in, and of the
-// directory "to" that it goes to. It may leave the file under another name.
+// effect is a successful call and the timestamps that it must update: those of the file, of its
+// directory "from", and of the destination directory "to". The letters a, m and c stand for atime,
+// mtime and ctime.
 type effect struct {
 	name           string
 	do             func() error
 	file, from, to string
-	left           string // where the file is then; empty: "from/file"
+	left           string // path of the file after the call; empty means "from/file"
 	kinds          []kind
 }
 
@@ -79,7 +80,7 @@ func effects() []effect {
 	}
 }
 
-// timesSuccess: a call that succeeds marks just the times that it should.
+// timesSuccess checks that a successful call updates exactly the expected timestamps.
 func timesSuccess(c *check) {
 	for _, e := range effects() {
 		for _, k := range e.kinds {
@@ -106,7 +107,8 @@ func timesSuccess(c *check) {
 	c.each(linkable, timesOfOverwriting)
 }
 
-// timesOfRemoval: removing a name marks its directory, and the ctime of a file that has another name.
+// timesOfRemoval checks that removing a name updates the directory's mtime and ctime, and the
+// file's ctime if the file has another link.
 func timesOfRemoval(c *check, k kind) {
 	c.must(unix.Mkdir("from", 0o755))
 	c.place(root, k, "from/file")
@@ -123,7 +125,7 @@ func timesOfRemoval(c *check, k kind) {
 	}
 }
 
-// timesOfOverwriting: a file that loses a name to a rename is marked.
+// timesOfOverwriting checks that a file's ctime is updated when a rename replaces one of its links.
 func timesOfOverwriting(c *check, k kind) {
 	c.place(root, k, "from")
 	c.place(root, k, "to")
@@ -135,7 +137,7 @@ func timesOfOverwriting(c *check, k kind) {
 	c.at(".").marks(was["."], "mc")
 }
 
-// timesFailure: a call that fails marks nothing.
+// timesFailure checks that a failed call updates no timestamps.
 func timesFailure(c *check) {
 	c.each(kinds, func(c *check, k kind) {
 		c.make(k, "file")

@@ -11,7 +11,8 @@ var (
 	timeOmit = unix.Timespec{Nsec: unix.UTIME_OMIT}
 )
 
-// utimensSet: times become what was asked for, to the nanosecond, before 1970 and after 2106; the other one stays, and ctime is new.
+// utimensSet checks that utimensat sets timestamps with nanosecond precision, including times
+// before 1970 and after 2106. An omitted timestamp is unchanged, and ctime is updated.
 func utimensSet(c *check) {
 	const nofollow = unix.AT_SYMLINK_NOFOLLOW
 	c.each(kinds, func(c *check, k kind) {
@@ -65,7 +66,8 @@ func utimensSet(c *check) {
 	})
 }
 
-// utimensPermission: the owner may set any times; who may write may set them to now.
+// utimensPermission checks that the owner may set any timestamps, and that other users with write
+// permission may only set both to the current time.
 func utimensPermission(c *check) {
 	a, m := unix.Timespec{Sec: 1900000000}, unix.Timespec{Sec: 1950000000}
 	sets := [][2]unix.Timespec{{timeOmit, m}, {a, timeOmit}, {a, m}, {timeNow, timeOmit}, {timeOmit, timeNow}, {a, timeNow}}

@@ -1,5 +1,5 @@
-// Package gateway runs an S3 bucket on this machine, for tests and `make dev`: versitygw, as a program of its own. e2e/cluster/binaries
-// builds it.
+// Package gateway runs a local S3 server with one bucket, for tests and `make dev`. The server is
+// versitygw, which runs as a child process and is built by e2e/cluster/binaries.
 package gateway
 
 import (
@@ -20,30 +20,30 @@ import (
 	"time"
 )
 
-// Config says what is served.
+// Config configures a Gateway.
 type Config struct {
-	Dir    string // made if missing
-	Bucket string // its name
+	Dir    string // data directory, created if missing
+	Bucket string // name of the bucket
 
-	Certificate, Key string // files; with them it speaks TLS
-	Versions         string // folder for what is replaced in buckets that keep it; "" is none
+	Certificate, Key string // paths of PEM files; if set, the server uses TLS
+	Versions         string // directory for old object versions; "" disables versioning
 }
 
-// Gateway is a bucket that is served between Serve and Close.
+// Gateway is a local S3 server. It accepts requests between Serve and Close.
 type Gateway struct {
-	URL         string // of the bucket
-	Credentials string // file with the credentials that it accepts, in the form of ~/.aws/credentials
+	URL         string // URL of the bucket
+	Credentials string // path of the credentials file, in the format of ~/.aws/credentials
 
 	cfg            Config
 	address        string
-	reserved       *os.File // a socket with that address
+	reserved       *os.File // bound socket that reserves address until Serve
 	access, secret string
 	cmd            *exec.Cmd
-	exited         chan struct{} // closed when the process has ended
-	stderr         bytes.Buffer  // read when it has ended
+	exited         chan struct{} // closed when the process has exited
+	stderr         bytes.Buffer  // read only after the process has exited
 }
 
-// Start serves a bucket, and returns when it answers.
+// Start calls New and Serve. It returns when the server accepts requests.
 func Start(ctx context.Context, cfg Config, program string) (*Gateway, error) {
 	g, err := New(cfg)
 	if err != nil {
@@ -55,9 +55,11 @@ func Start(ctx context.Context, cfg Config, program string) (*Gateway, error) {
 	return g, nil
 }
 
-// New makes the bucket, if it is not there. Its URL and its credentials are those of the last time, unless the port is taken.
+// New creates the bucket if it does not exist. The credentials are reused from the previous run in
+// the same directory, and so is the URL unless its port is in use.
 func New(cfg Config) (*Gateway, error) {
-	if err := os.MkdirAll(filepath.Dir(filepath.Clean(cfg.Dir)), 0o755); err != nil { // mounts may be there, too
+	// The parent directory must be accessible to all users, because it may also contain mounts.
+	if err := os.MkdirAll(filepath.Dir(filepath.Clean(cfg.Dir)), 0o755); err != nil {
 		return nil, err
 	}
 	for _, dir := range []string{filepath.Join(cfg.Dir, "objects", cfg.Bucket), filepath.Join(cfg.Dir, "attributes")} {
@@ -77,8 +79,9 @@ func New(cfg Config) (*Gateway, error) {
 	return g, g.readCredentials()
 }
 
-// chooseAddress finds a port of this machine that nobody has, and keeps it until Serve, which may come after
-// minutes. The socket does not listen: so the program may, and the kernel gives the port to nobody else.
+// chooseAddress finds a free local port and reserves it until Serve, which may be called minutes
+// later. The socket is bound but does not listen, so the server can bind the same port while the
+// kernel does not assign it to other sockets.
 func (g *Gateway) chooseAddress() error {
 	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -91,7 +94,8 @@ func (g *Gateway) chooseAddress() error {
 	file := filepath.Join(g.cfg.Dir, "address")
 	address := &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}
 	if last, err := os.ReadFile(file); err == nil {
-		_, _ = fmt.Sscanf(string(last), "127.0.0.1:%d", &address.Port) // else any
+		// Reuse the previous port. If parsing fails, the port stays 0 and the kernel chooses one.
+		_, _ = fmt.Sscanf(string(last), "127.0.0.1:%d", &address.Port)
 	}
 	if syscall.Bind(fd, address) != nil {
 		address.Port = 0
@@ -107,7 +111,7 @@ func (g *Gateway) chooseAddress() error {
 	return os.WriteFile(file, []byte(g.address), 0o600)
 }
 
-// readCredentials makes them with the first start.
+// readCredentials reads the credentials file, and generates the file on the first run.
 func (g *Gateway) readCredentials() error {
 	const form = "[default]\naws_access_key_id = %s\naws_secret_access_key = %s\n"
 	text, err := os.ReadFile(g.Credentials)
@@ -124,7 +128,8 @@ func (g *Gateway) readCredentials() error {
 	return nil
 }
 
-// Serve starts the program, which binaries.Bucket returns, and returns when it answers. It ends with this process, or by Close.
+// Serve starts the versitygw binary, whose path binaries.Bucket returns, and waits until it accepts
+// requests. The server runs until Close is called or this process exits.
 func (g *Gateway) Serve(ctx context.Context, program string) error {
 	defer g.reserved.Close()
 	healthy := "/" + rand.Text()
@@ -132,18 +137,21 @@ func (g *Gateway) Serve(ctx context.Context, program string) error {
 	if g.cfg.Certificate != "" {
 		args = append(args, "--cert", g.cfg.Certificate, "--key", g.cfg.Key)
 	}
-	args = append(args, "posix", "--sidecar", filepath.Join(g.cfg.Dir, "attributes")) // not every file system has extended attributes
+	// Store attributes in a directory, because not every file system supports extended attributes.
+	args = append(args, "posix", "--sidecar", filepath.Join(g.cfg.Dir, "attributes"))
 	if g.cfg.Versions != "" {
 		args = append(args, "--versioning-dir", g.cfg.Versions)
 	}
 	g.cmd = exec.Command(program, append(args, filepath.Join(g.cfg.Dir, "objects"))...)
 	g.cmd.Env = []string{"ROOT_ACCESS_KEY_ID=" + g.access, "ROOT_SECRET_ACCESS_KEY=" + g.secret}
 	g.cmd.Stdout, g.cmd.Stderr = io.Discard, &g.stderr
-	g.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL} // Ctrl-C is for who uses it: they may still write
+	// Use a separate process group, so that Ctrl-C does not stop the server while its clients are
+	// still writing.
+	g.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	g.exited = make(chan struct{})
 	started := make(chan error)
 	go func() {
-		runtime.LockOSThread() // the kernel ends it with the thread that started it
+		runtime.LockOSThread() // Pdeathsig kills the server when this thread exits
 		defer runtime.UnlockOSThread()
 		defer close(g.exited)
 		err := g.cmd.Start()
@@ -162,10 +170,13 @@ func (g *Gateway) Serve(ctx context.Context, program string) error {
 	return nil
 }
 
-// answers waits until this process, and no other, answers at the address: only this one knows the path.
+// waitHealthy polls the health endpoint until it succeeds. The path is random, so a different
+// server on the same address cannot be mistaken for this one.
 func (g *Gateway) waitHealthy(ctx context.Context, path string) error {
 	client := http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{
-		DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, // the certificate is for its users
+		// The health check skips verification, because the certificate is meant for the bucket's
+		// clients.
+		DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true},
 	}}
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(g.URL, "/"+g.cfg.Bucket)+path, nil)
 	if err != nil {
@@ -189,9 +200,9 @@ func (g *Gateway) waitHealthy(ctx context.Context, path string) error {
 	}
 }
 
-// Close ends the gateway.
+// Close stops the server and waits for it to exit.
 func (g *Gateway) Close() {
-	_ = g.cmd.Process.Signal(syscall.SIGTERM) // fails if it has ended
+	_ = g.cmd.Process.Signal(syscall.SIGTERM) // fails if the process has already exited
 	select {
 	case <-g.exited:
 	case <-time.After(10 * time.Second):

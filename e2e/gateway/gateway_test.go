@@ -9,7 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The port is taken from New on, and free for a program that names it.
+// TestPortIsReserved checks that after New, the port is unavailable to outgoing connections but a
+// server can still listen on it.
 func TestPortIsReserved(t *testing.T) {
 	g, err := New(Config{Dir: t.TempDir(), Bucket: "volumes"})
 	require.NoError(t, err)

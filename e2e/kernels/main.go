@@ -1,6 +1,7 @@
-// Command kernels is the first process of a machine that `make kernels` starts with another kernel (hack/scripts/kernels). It loads the modules
-// that it finds, mounts the disk with the programs, tries what docs/requirements.md says of kernels, writes a line for each to the second
-// serial port, and switches the machine off.
+// Command kernels is the init process of the VMs that `make kernels` boots (hack/scripts/kernels).
+// It loads the kernel modules, mounts the disk with the binaries, and checks the kernel features
+// listed in docs/requirements.md. It writes one line per check to the second serial port and then
+// powers the VM off.
 package main
 
 import (
@@ -17,18 +18,19 @@ import (
 
 const (
 	results = "/dev/ttyS1"
-	disk    = "/disk" // programs, and the disk of the node
+	disk    = "/disk" // holds the binaries and the node's data
 	dir     = disk + "/dev"
 	volume  = dir + "/pods/db-0/data"
 )
 
-// patience bounds each check. An emulated processor on a busy machine is slow.
+// checkTimeout limits each check. It is long because an emulated CPU on a busy host is slow.
 const checkTimeout = 10 * time.Minute
 
-// check is a line of the table. What try returns is said behind "yes".
+// check is one row of the result table. On success, the string that try returns is printed after
+// "yes".
 type check struct {
 	name  string
-	since string // the first kernel that has it; "" where every one must
+	since string // first kernel version with the feature; "" if all versions must support it
 	try   func() (string, error)
 }
 
@@ -51,7 +53,7 @@ func main() {
 	}
 	unix.Sync()
 	fmt.Println("kernels: power off:", unix.Reboot(unix.LINUX_REBOOT_CMD_POWER_OFF))
-	select {} // a kernel whose first process ends panics
+	select {} // the kernel panics if init exits
 }
 
 func prepare() error {
@@ -59,7 +61,7 @@ func prepare() error {
 	for _, m := range []struct{ fs, at string }{{"proc", "/proc"}, {"sysfs", "/sys"}, {"devtmpfs", "/dev"}, {"tmpfs", "/tmp"}} {
 		errs = append(errs, os.MkdirAll(m.at, 0o755), unix.Mount(m.fs, m.at, m.fs, 0, ""))
 	}
-	modules, err := filepath.Glob("/modules/*") // their names sort in the order in which they need each other
+	modules, err := filepath.Glob("/modules/*") // the file names sort in dependency order
 	errs = append(errs, err)
 	for _, path := range modules {
 		errs = append(errs, load(path))
@@ -80,7 +82,7 @@ func load(path string) error {
 	return nil
 }
 
-// mountDisk waits for the disk, which the kernel finds in its own time.
+// mountDisk mounts the disk. It retries because the kernel detects the device asynchronously.
 func mountDisk() error {
 	var err error
 	for range 300 {
@@ -92,7 +94,7 @@ func mountDisk() error {
 	return os.NewSyscallError("mount /dev/vda", err)
 }
 
-// loopback switches the interface lo on.
+// loopback brings up the loopback interface.
 func loopback() error {
 	s, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -107,7 +109,7 @@ func loopback() error {
 	return unix.IoctlIfreq(s, unix.SIOCSIFFLAGS, lo)
 }
 
-// report makes the checks and writes a line for each: name, answer.
+// report runs the checks and writes one line for each, in the format "name|result".
 func report() error {
 	port, err := os.OpenFile(results, os.O_WRONLY, 0)
 	if err != nil {
@@ -145,7 +147,8 @@ func lastLine(err error) string {
 func older(release, than string) bool {
 	number := func(s string) []int {
 		var major, minor int
-		_, _ = fmt.Sscanf(s, "%d.%d", &major, &minor) // of the kernel, and ours
+		// Both inputs are well-formed: they come from uname and from the list of checks.
+		_, _ = fmt.Sscanf(s, "%d.%d", &major, &minor)
 		return []int{major, minor}
 	}
 	return slices.Compare(number(release), number(than)) < 0

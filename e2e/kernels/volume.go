@@ -30,7 +30,7 @@ spec:
       - {name: app, image: app, volumeMounts: [{name: data, mountPath: /data}]}
 `
 
-// dev is the `remora dev` of this machine.
+// dev is the `remora dev` process in the VM.
 type dev struct{ cmd *exec.Cmd }
 
 func (d *dev) start() (string, error) {
@@ -70,8 +70,8 @@ func until(what string, true func() bool) error {
 
 const kills = 20
 
-// killSidecars kills the sidecar again and again under a program that has a file open, and syncs each line that it writes there. Each time it
-// must go on.
+// killSidecars repeatedly kills the sidecar while a writer appends and syncs lines to an open file.
+// The writer must continue after each kill, without errors or lost lines.
 func killSidecars() (string, error) {
 	w := &writer{path: volume + "/lines"}
 	done := make(chan error, 1)
@@ -99,7 +99,7 @@ func killSidecars() (string, error) {
 	return fmt.Sprintf(": %d kills, %d lines written, none lost, no errors", kills, w.synced.Load()), nil
 }
 
-// sidecar finds its process.
+// sidecar returns the PID of the sidecar.
 func sidecar() (int, error) {
 	all, err := filepath.Glob("/proc/[0-9]*/cmdline")
 	if err != nil {
@@ -107,7 +107,8 @@ func sidecar() (int, error) {
 	}
 	for _, path := range all {
 		line, err := os.ReadFile(path)
-		if err != nil || !bytes.Contains(line, []byte("\x00sidecar\x00")) { // it may have ended
+		// Reading fails if the process has exited.
+		if err != nil || !bytes.Contains(line, []byte("\x00sidecar\x00")) {
 			continue
 		}
 		return strconv.Atoi(filepath.Base(filepath.Dir(path)))
@@ -130,7 +131,9 @@ func (w *writer) write() error {
 	}
 	for n := int64(0); !w.stop.Load(); {
 		var err error
-		if f == nil { // without O_CREATE: while nothing is mounted, it would be another file
+		// Reopen without O_CREATE, which would create a different file while the volume is not
+		// mounted.
+		if f == nil {
 			f, err = os.OpenFile(w.path, os.O_WRONLY|os.O_APPEND, 0)
 		}
 		if err == nil {
@@ -145,7 +148,7 @@ func (w *writer) write() error {
 		}
 		w.errors = append(w.errors, err)
 		if f != nil {
-			_ = f.Close() // a program that goes on opens its files again
+			_ = f.Close() // reopen the file after an error, as a resilient application would
 			f = nil
 		}
 		time.Sleep(10 * time.Millisecond)
@@ -156,7 +159,7 @@ func (w *writer) write() error {
 	return f.Close()
 }
 
-// check looks whether every synced line is there, once and in order, and whether there were errors.
+// check returns an error if a synced line is missing from the file or if any operation failed.
 func (w *writer) check() error {
 	b, err := os.ReadFile(w.path)
 	if err != nil {
@@ -189,7 +192,7 @@ func makeUnnamed() (string, error) {
 	return "", f.Close()
 }
 
-// worker is one of e2e's, on the volume.
+// worker returns a check that runs a worker of the e2e test binary on the volume.
 func worker(role, path string, args ...string) func() (string, error) {
 	return func() (string, error) {
 		if err := os.MkdirAll(path, 0o755); err != nil {
@@ -206,7 +209,7 @@ func worker(role, path string, args ...string) func() (string, error) {
 	}
 }
 
-// all tries one after another.
+// all returns a check that runs the given checks in order and stops at the first error.
 func all(tries ...func() (string, error)) func() (string, error) {
 	return func() (string, error) {
 		for _, try := range tries {

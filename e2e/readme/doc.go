@@ -1,3 +1,3 @@
-// Package readme types what README.md tells a new user to type on one machine, in a copy of this tree. Its test has the build tag
-// readme, because `make check` runs it and `make test` does not.
+// Package readme runs the single-machine commands from README.md in a clone of this repository. Its
+// test has the build tag "readme", so that `make check` runs it and `make test` does not.
 package readme

@@ -19,7 +19,7 @@ import (
 	"github.com/remora-storage/remora/e2e/supervisor"
 )
 
-// limit is how long one command may take: the first one builds the programs.
+// limit is the timeout for one command. It is long because the first command builds the binaries.
 const limit = 5 * time.Minute
 
 var (
@@ -27,11 +27,14 @@ var (
 	command = regexp.MustCompile(`(?m)^    (.*?)(?:  +# (.*))?$`)
 	mounted = regexp.MustCompile(`mounted at ([^\s:]+)[.:]`)
 
-	pidOfPod = regexp.MustCompile(`(?m)^db-0 +\S+ +(\d+) +data-db-0 .*/3\b`) // of three copies; the last may still be made
+	// pidOfPod matches the status row of a volume with three replicas. The last replica may not be
+	// ready yet.
+	pidOfPod = regexp.MustCompile(`(?m)^db-0 +\S+ +(\d+) +data-db-0 .*/3\b`)
 )
 
-// TestOneMachine starts the first command of the section, types the lines of its second terminal, which all must succeed, and starts
-// again. `make test`, which the section names too, is left to whoever runs it.
+// TestOneMachine starts `make dev`, runs the README's commands for the second terminal, and
+// restarts `make dev`. All commands must succeed. The test skips `make test`, which the same
+// section also lists.
 func TestOneMachine(t *testing.T) {
 	supervisor.Need(t)
 	page, err := os.ReadFile("../../README.md")
@@ -43,7 +46,7 @@ func TestOneMachine(t *testing.T) {
 	require.Equal(t, "make dev", lines[0][1])
 	require.Equal(t, "make test", lines[1][1])
 	where := mounted.FindStringSubmatch(lines[0][2])
-	require.NotNil(t, where, "the comment of `make dev` does not say where the volume is mounted: %s", lines[0][2])
+	require.NotNil(t, where, "the comment of `make dev` in README.md does not give the mount path: %s", lines[0][2])
 
 	u := &user{dir: clone(t)}
 	t.Cleanup(func() { u.cleanUp(t) })
@@ -53,7 +56,7 @@ func TestOneMachine(t *testing.T) {
 		out := u.run(t, strings.Replace(line[1], "PID", u.pid, 1))
 		if strings.Contains(line[1], "status") {
 			row := pidOfPod.FindStringSubmatch(out)
-			require.NotNil(t, row, "README.md says that this prints %s", line[2])
+			require.NotNil(t, row, "unexpected status output; README.md documents: %s", line[2])
 			u.pid = row[1]
 		}
 		if strings.HasSuffix(line[1], "fsck") {
@@ -62,12 +65,13 @@ func TestOneMachine(t *testing.T) {
 	}
 	require.NotEmpty(t, clones)
 	u.stop(t)
-	u.start(t, where[1]) // "and everything is there"
+	u.start(t, where[1]) // the README states that the data survives a restart
 	u.run(t, clones)
 	u.stop(t)
 }
 
-// clone is a copy of this tree with its history, and with changes that are in no commit yet.
+// clone clones this repository, including its history and uncommitted changes, and returns the
+// directory.
 func clone(t *testing.T) string {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "remora")
@@ -78,17 +82,18 @@ func clone(t *testing.T) string {
 	return dir
 }
 
-// user is somebody with two terminals.
+// user simulates a user with two terminals: the first runs `make dev`, and the second runs the
+// other commands.
 type user struct {
 	dir  string
-	pid  string // of the sidecar, when `remora status` has told it
+	pid  string // PID of the sidecar, from the last `remora status`
 	dev  *exec.Cmd
 	out  *supervisor.Output
-	gone chan struct{} // closed when dev has ended; exit is set then
+	gone chan struct{} // closed after dev has exited and exit is set
 	exit error
 }
 
-// start types `make dev` and waits until it says that the volume is mounted where the README says.
+// start runs `make dev` and waits until its output mentions the mount path from the README.
 func (u *user) start(t *testing.T, mount string) {
 	t.Helper()
 	t.Log("make dev")
@@ -97,7 +102,7 @@ func (u *user) start(t *testing.T, mount string) {
 	dev.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	require.NoError(t, dev.Start())
 	u.dev, u.out, u.gone = dev, out, gone
-	go func() { u.exit = dev.Wait(); close(gone) }() // stop and leave wait for it
+	go func() { u.exit = dev.Wait(); close(gone) }() // stop and cleanUp wait for this goroutine
 	deadline := time.After(limit)
 	for !strings.Contains(u.out.String(), mount) {
 		select {
@@ -110,20 +115,21 @@ func (u *user) start(t *testing.T, mount string) {
 	}
 }
 
-// types runs a line in the second terminal.
+// run runs a command line in the second terminal and returns its output.
 func (u *user) run(t *testing.T, line string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
 	c := exec.CommandContext(ctx, "bash", "-c", line)
-	c.Dir, c.WaitDelay = u.dir, time.Second // a program that waits for a mount cannot be waited for
+	// WaitDelay is needed because a process that is blocked on a hung mount may never exit.
+	c.Dir, c.WaitDelay = u.dir, time.Second
 	out, err := c.CombinedOutput()
 	t.Logf("%s\n%s", line, out)
 	require.NoError(t, err, "%s\n%s\noutput of make dev:\n%s", line, out, u.out)
 	return string(out)
 }
 
-// stop is Ctrl-C in the first terminal: the shell's whole group gets it.
+// stop simulates Ctrl-C in the first terminal by sending SIGINT to the whole process group.
 func (u *user) stop(t *testing.T) {
 	t.Helper()
 	require.NoError(t, syscall.Kill(-u.dev.Process.Pid, syscall.SIGINT))
@@ -137,7 +143,7 @@ func (u *user) stop(t *testing.T) {
 	require.Empty(t, mounts)
 }
 
-// leave ends what a failed test left.
+// cleanUp removes the processes and mounts that a failed test left behind.
 func (u *user) cleanUp(t *testing.T) {
 	if u.dev == nil {
 		return

@@ -13,13 +13,14 @@ import (
 
 // Mount is a FUSE mount.
 type Mount struct {
-	Connection uint64 // minor number of the mount's device
+	Connection uint64 // FUSE connection ID, which is the minor number of the mount's device
 	Dir        string
 }
 
-// Mounts are the FUSE mounts below dir, from the mount table: it touches no mount.
+// Mounts returns the FUSE mounts under dir. It reads only the mount table, so it does not block on
+// a hung mount.
 func Mounts(dir string) ([]Mount, error) {
-	table, err := os.ReadFile("/proc/self/mountinfo") // proc_pid_mountinfo(5)
+	table, err := os.ReadFile("/proc/self/mountinfo") // see proc_pid_mountinfo(5)
 	if err != nil {
 		return nil, err
 	}
@@ -42,14 +43,16 @@ func Mounts(dir string) ([]Mount, error) {
 
 const fusectl = "/sys/fs/fuse/connections"
 
-// AbortMounts ends the FUSE connections below dir, so that everything that waits on them goes on with ENOTCONN, and unmounts them.
+// AbortMounts aborts the FUSE connections under dir and unmounts them. Blocked system calls fail
+// with ENOTCONN.
 func AbortMounts(dir string) error {
 	mounts, err := Mounts(dir)
 	if err != nil || len(mounts) == 0 {
 		return err
 	}
 	if entries, err := os.ReadDir(fusectl); err == nil && len(entries) == 0 {
-		_ = unix.Mount("fusectl", fusectl, "fusectl", 0, "") // the write below says what is wrong
+		// If mounting fails, the write below reports the error.
+		_ = unix.Mount("fusectl", fusectl, "fusectl", 0, "")
 	}
 	var errs []error
 	for _, m := range mounts {
@@ -60,8 +63,10 @@ func AbortMounts(dir string) error {
 		if err := unix.Unmount(m.Dir, unix.MNT_DETACH); err != nil && !errors.Is(err, unix.EINVAL) {
 			errs = append(errs, fmt.Errorf("umount %s: %w", m.Dir, err))
 		}
-		if name, ok := strings.CutSuffix(filepath.Base(m.Dir), ".disk"); ok { // of a block volume
-			for range 2 { // its file system, if that is mounted, and what is below it
+		// A mount with the suffix .disk backs a block volume.
+		if name, ok := strings.CutSuffix(filepath.Base(m.Dir), ".disk"); ok {
+			// Unmount the block volume's file system, if it is mounted, and the mount under it.
+			for range 2 {
 				_ = unix.Unmount(filepath.Join(filepath.Dir(m.Dir), strings.TrimPrefix(name, ".")), unix.MNT_DETACH)
 			}
 		}

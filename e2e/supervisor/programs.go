@@ -1,6 +1,9 @@
-// Package supervisor is what the tests of the binary share: it builds the binary, starts `remora dev` with a manifest, waits for the
-// mounts, and ends it in a way that leaves neither processes nor mounts. It knows the binary only, and touches no mount: only workers do,
-// which are processes of their own.
+// Package supervisor is the harness for tests of the remora binary. It builds the binary, starts
+// `remora dev` (the supervisor) with a manifest, waits for the mounts, and cleans up all processes
+// and mounts afterwards.
+//
+// The package treats the binary as a black box and never accesses a mount. Only workers do: a
+// worker is a child process of the test binary, so a hung mount cannot block the test itself.
 package supervisor
 
 import (
@@ -18,19 +21,22 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Programs are what tests start, and where they do.
+// Programs holds the binaries that tests run, and the directory for their files.
 type Programs struct {
-	Remora string   // the binary under test
-	Self   string   // the test binary, where every user may execute it: `go test` may remove its own
-	Base   string   // a directory for all files of the run, open to every user
-	Env    []string // added to the environment of Remora; unlike t.Setenv, it works in parallel tests
+	Remora string   // path of the binary under test
+	Self   string   // world-executable copy of the test binary; `go test` may remove the original
+	Base   string   // directory for all files of the run, accessible to all users
+	Env    []string // additional environment for Remora; unlike t.Setenv, safe in parallel tests
 }
 
-// Workers are what a test binary does as a process of its own, by name.
+// Workers maps names to functions that the test binary runs in a child process.
 type Workers map[string]func(args []string) error
 
-// Main is TestMain of a package: it builds the binary from source, fills in p and runs the tests; or, called as "worker NAME ARGS...", it
-// is that worker. What a worker prints is its result; an error goes to standard error and makes its exit code 1.
+// Main implements TestMain. It builds the binary from source, initializes p and runs the tests.
+//
+// If the test binary is invoked as "worker NAME ARGS...", Main runs that worker instead. A worker
+// prints its result to standard output. An error is printed to standard error and sets the exit
+// code to 1.
 func Main(m *testing.M, name, source string, p *Programs, workers Workers) (code int) {
 	if len(os.Args) > 2 && os.Args[1] == "worker" {
 		return workers.do(os.Args[2], os.Args[3:])
@@ -80,7 +86,8 @@ func (p *Programs) run(m *testing.M, name, source string) (code int, err error) 
 	if err := copyProgram(p.Self, exe); err != nil {
 		return 1, err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute) // a build from nothing on a busy machine took more than five
+	// A build with a cold cache can take more than five minutes on a busy machine.
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
 	defer cancel()
 	build := exec.CommandContext(ctx, "go", "build", "-trimpath", "-o", p.Remora, source)
 	build.Env = append(os.Environ(), "CGO_ENABLED=0")
@@ -104,7 +111,8 @@ func copyProgram(to, from string) error {
 	return errors.Join(err, out.Close())
 }
 
-// TempDir is like t.TempDir, but every user may enter it, and it stays when the test fails, or something is still mounted in it.
+// TempDir is like t.TempDir, but the directory is accessible to all users. It is kept if the test
+// fails or if it still contains a mount.
 func (p *Programs) TempDir(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp(p.Base, strings.ReplaceAll(t.Name(), "/", "-")+"-")
@@ -118,7 +126,7 @@ func (p *Programs) TempDir(t *testing.T) string {
 	return dir
 }
 
-// Need skips a test where nothing can be mounted.
+// Need skips the test unless it runs as root and can open /dev/fuse.
 func Need(t *testing.T) {
 	t.Helper()
 	if os.Geteuid() != 0 {

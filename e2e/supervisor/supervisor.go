@@ -15,47 +15,48 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Limits. Nothing needs a tenth of it on an idle machine.
+// Timeouts for starting and stopping `remora dev`. An idle machine needs less than a tenth of them.
 const (
 	StartLimit = 3 * time.Minute
 	StopLimit  = 3 * time.Minute
 )
 
-// Output collects what a process writes.
+// Output collects the output of a process. It is safe for concurrent use.
 type Output struct {
 	mu sync.Mutex
 	b  bytes.Buffer
 }
 
-// Write is io.Writer's.
+// Write implements io.Writer.
 func (o *Output) Write(p []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.b.Write(p)
 }
 
-// String is all of it so far.
+// String returns the output collected so far.
 func (o *Output) String() string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.b.String()
 }
 
-// Supervisor is a `remora dev` of its own.
+// Supervisor is a `remora dev` process that belongs to one test.
 type Supervisor struct {
-	Dir  string // its --dir
+	Dir  string // value of --dir
 	Args []string
-	Out  *Output // of all its runs
+	Out  *Output // output of all runs, including restarts
 
 	remora string
 	env    []string
-	ready  string // its --ready-file
+	ready  string // value of --ready-file
 	cmd    *exec.Cmd
-	gone   chan struct{} // closed when it has ended; exit is set then
+	gone   chan struct{} // closed after the process has exited and exit is set
 	exit   error
 }
 
-// Start runs `remora dev` on dir with a manifest and waits until its volumes are mounted. It ends with the test.
+// Start runs `remora dev` in dir with a manifest, and waits until the volumes are mounted. The
+// process is stopped when the test ends.
 func (p *Programs) Start(t *testing.T, dir, manifest string, args ...string) *Supervisor {
 	t.Helper()
 	file := dir + ".yaml"
@@ -67,10 +68,11 @@ func (p *Programs) Start(t *testing.T, dir, manifest string, args ...string) *Su
 	return s
 }
 
-// Again starts the supervisor after it has ended, and waits for the mounts.
+// Again restarts the supervisor after it has exited, and waits until the volumes are mounted.
 func (s *Supervisor) Again(t *testing.T) {
 	t.Helper()
-	if err := os.Remove(s.ready); err != nil { // of a supervisor that was killed
+	// A killed supervisor leaves its ready file behind.
+	if err := os.Remove(s.ready); err != nil {
 		require.ErrorIs(t, err, os.ErrNotExist)
 	}
 	cmd, gone := exec.Command(s.remora, s.Args...), make(chan struct{})
@@ -78,7 +80,7 @@ func (s *Supervisor) Again(t *testing.T) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGINT}
 	require.NoError(t, cmd.Start())
 	s.cmd, s.gone = cmd, gone
-	go func() { s.exit = cmd.Wait(); close(gone) }() // cleanUp waits for it
+	go func() { s.exit = cmd.Wait(); close(gone) }() // cleanUp waits for this goroutine
 	deadline := time.After(StartLimit)
 	for {
 		if _, err := os.Stat(s.ready); err == nil {
@@ -94,7 +96,8 @@ func (s *Supervisor) Again(t *testing.T) {
 	}
 }
 
-// Stop is Ctrl-C: it must end cleanly, and leave no mount.
+// Stop sends SIGINT, like Ctrl-C. It fails the test unless the supervisor exits cleanly and leaves
+// no mounts.
 func (s *Supervisor) Stop(t *testing.T) {
 	t.Helper()
 	require.True(t, s.End(syscall.SIGINT), "remora dev did not exit:\n%s", s.Out)
@@ -104,9 +107,9 @@ func (s *Supervisor) Stop(t *testing.T) {
 	require.Empty(t, mounts)
 }
 
-// End sends the signal and waits; false if the supervisor is still there.
+// End sends a signal to the supervisor, and reports whether it exited within StopLimit.
 func (s *Supervisor) End(signal syscall.Signal) bool {
-	_ = s.cmd.Process.Signal(signal) // it may have ended
+	_ = s.cmd.Process.Signal(signal) // the process may have exited
 	select {
 	case <-s.gone:
 		return true
@@ -132,10 +135,11 @@ func (s *Supervisor) cleanUp(t *testing.T) {
 	}
 }
 
-// Mount is where the volume "data" of a pod is.
+// Mount returns the mount point of a pod's volume "data".
 func (s *Supervisor) Mount(pod string) string { return filepath.Join(s.Dir, "pods", pod, "data") }
 
-// Command runs remora, and returns what it wrote to its standard output, and, if it failed, to its standard error behind that.
+// Command runs remora with args and returns its standard output. If the command fails, its standard
+// error is appended.
 func (s *Supervisor) Command(limit time.Duration, args ...string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
@@ -149,10 +153,10 @@ func (s *Supervisor) Command(limit time.Duration, args ...string) ([]byte, error
 	return out, err
 }
 
-// Status is what `remora status` says of all pods, in part.
+// Status is the part of the `remora status` output that tests use.
 type Status struct{ Pods []Pod }
 
-// Pod is what it says of one.
+// Pod is the status of one pod.
 type Pod struct {
 	Name, Node string
 	PID        *int
@@ -163,7 +167,7 @@ type Pod struct {
 	}
 }
 
-// StatusJSON asks `remora status`.
+// StatusJSON returns the JSON output of `remora status`.
 func (s *Supervisor) StatusJSON(t *testing.T) []byte {
 	t.Helper()
 	out, err := s.Command(time.Minute, "status", "--dir", s.Dir, "-o", "json")
@@ -171,7 +175,7 @@ func (s *Supervisor) StatusJSON(t *testing.T) []byte {
 	return out
 }
 
-// Status asks `remora status`.
+// Status returns the parsed output of `remora status`.
 func (s *Supervisor) Status(t *testing.T) Status {
 	t.Helper()
 	var st Status

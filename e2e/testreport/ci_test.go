@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// runCI runs a copy of .ci/run in which make is a shell script, and returns the targets that were
-// started.
+// runCI runs .ci/run in a temporary directory, with make replaced by a shell script. It returns the
+// make targets that were started.
 func runCI(t *testing.T, makeScript string, env ...string) (targets []string, output string, err error) {
 	root := t.TempDir()
 	ci, err := os.ReadFile("../../.ci/run")

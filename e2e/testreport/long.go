@@ -15,7 +15,8 @@ import (
 func findLongTests(tree fs.FS) (packages, tests []string, err error) {
 	err = fs.WalkDir(tree, ".", func(name string, entry fs.DirEntry, err error) error {
 		if err == nil && entry.IsDir() && name != "." && strings.HasPrefix(entry.Name(), ".") {
-			return fs.SkipDir // .remora-dev has mounts, which may hang
+			// Skip hidden directories, because .remora-dev contains mounts that may hang.
+			return fs.SkipDir
 		}
 		if err != nil || !strings.HasSuffix(name, "_test.go") {
 			return err

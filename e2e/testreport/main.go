@@ -1,12 +1,12 @@
-// Command testreport makes sure that a test run has left nothing out.
+// Command testreport verifies that a test run is complete.
 //
 //	testreport run FILE        summarizes one run, given as the output of go test -json
 //	testreport all FILE...     fails unless every test that -short deferred has passed in some run
 //	testreport long packages   lists the packages with tests that call longtest.Skip
 //	testreport long pattern    prints the -run pattern that selects those tests
 //
-// A test that started and did not finish is a failure. With CI=true, so is a skipped test, unless
-// package longtest deferred it: CI has root, FUSE and every program that the tests need.
+// A test that started but did not finish is a failure. With CI=true, so is a skipped test, unless
+// package longtest deferred it: CI has root, FUSE and every tool that the tests need.
 package main
 
 import (

@@ -29,14 +29,14 @@ const (
 type result struct {
 	outcome    outcome
 	seconds    float64
-	lastOutput string // of a skipped test, the reason
-	retried    bool   // it failed, and ran again
+	lastOutput string // for a skipped test, the skip reason
+	retried    bool   // the test failed and was run again
 }
 
-// results are those of one or more runs, by "package.Test".
+// results holds the results of one or more runs. Tests are keyed by "package.Test".
 type results struct {
 	tests    map[string]*result
-	packages map[string]float64 // seconds
+	packages map[string]float64 // elapsed seconds per package
 }
 
 // event is one line of `go test -json`; see `go doc test2json`.
@@ -68,7 +68,8 @@ func (r *results) read(from io.Reader) error {
 		}
 		one.add(e)
 	}
-	for name, test := range one.tests { // the order of the files must not matter
+	// Merge the results so that the order of the files does not matter.
+	for name, test := range one.tests {
 		if before := r.tests[name]; before == nil || before.outcome == deferred ||
 			before.outcome == passed && test.outcome != deferred {
 			r.tests[name] = test
@@ -142,7 +143,8 @@ func slowest(seconds map[string]float64, n int) string {
 // errIncomplete means that tests which had to pass did not.
 var errIncomplete = errors.New("not all tests have passed")
 
-// require returns errIncomplete, with their names, if any tests have one of the outcomes.
+// require returns errIncomplete if no test ran or if any test has one of the given outcomes. The
+// error names those tests.
 func (r *results) require(none ...outcome) error {
 	names := r.with(none...)
 	if len(r.tests) == 0 {
@@ -165,7 +167,7 @@ func (r *results) checkRun(strict bool) error {
 	return r.require(failed, unfinished)
 }
 
-// checkAll checks all runs of CI together, and lists the tests that needed a retry.
+// checkAll checks the combined results of all CI runs, and lists the tests that needed a retry.
 func (r *results) checkAll(out io.Writer) error {
 	for _, name := range r.with(passed) {
 		if r.tests[name].retried {

@@ -1,9 +1,12 @@
-// Command generate writes the Helm chart from what kustomize makes of manifests/overlays, so that every object is written by hand once:
+// Command chartgen generates the Helm chart from the kustomize output of manifests/overlays, so
+// that each object is maintained in only one place:
 //
-//	go run ./hack/chartgen -kubectl kubectl         # writes crds, templates/remora.yaml, and the classes in values.schema.json
-//	go run ./hack/chartgen -kubectl kubectl -check  # fails if they are not what it would write
+//	go run ./hack/chartgen -kubectl kubectl         # write the generated files
+//	go run ./hack/chartgen -kubectl kubectl -check  # fail if they are out of date
 //
-// It uses `kubectl kustomize`, which needs no cluster. Install into a namespace with the label pod-security.kubernetes.io/enforce=privileged.
+// It generates crds/remora.yaml, templates/remora.yaml and the classes property of
+// values.schema.json. It runs `kubectl kustomize`, which needs no cluster. The chart must be
+// installed in a namespace labeled pod-security.kubernetes.io/enforce=privileged.
 package main
 
 import (
@@ -78,13 +81,15 @@ func file(name, want string, check bool) error {
 	return os.WriteFile(name, []byte(want), 0o644)
 }
 
-// modes is what differs in privileged mode: objects of the one mode only, by ID, and those that come with the other.
+// modes holds the objects that exist in only one of node mode and privileged mode. The keys of
+// nodeOnly are object IDs.
 type modes struct {
 	nodeOnly       map[string]bool
 	privilegedOnly []object
 }
 
-// compareModes refuses differences that are not a whole object, or the webhook's --mode: the chart could not have them.
+// compareModes finds the objects that exist in only one mode. It returns an error if a common
+// object differs in more than the webhook's --mode flag, because the chart cannot express that.
 func compareModes(node, privileged string) (modes, error) {
 	m := modes{nodeOnly: map[string]bool{}}
 	a, b := objects(node), objects(privileged)
@@ -104,19 +109,21 @@ func compareModes(node, privileged string) (modes, error) {
 	return m, nil
 }
 
-// What the value certificate decides: the webhook makes its certificate, or a Secret is mounted, which cert-manager or the administrator made.
+// Template conditions on the chart value "certificate". The webhook either generates its
+// certificate, or mounts a Secret created by cert-manager or by the administrator.
 const (
 	selfSigned  = `eq .Values.certificate "self-signed"`
 	mounted     = `ne .Values.certificate "self-signed"`
 	certManager = `eq .Values.certificate "cert-manager"`
 )
 
-// when makes lines that are there under a condition.
+// when wraps lines in a template "if" with the given condition.
 func when(condition, lines string) string {
 	return "{{- if " + condition + " }}\n" + lines + "{{- end }}\n"
 }
 
-// withSecret is when what the overlay cert-manager has more is there.
+// withSecret wraps lines that only the cert-manager overlay has. Lines that refer to cert-manager
+// are rendered only with cert-manager, and other lines whenever a Secret is mounted.
 func withSecret(lines string) string {
 	if strings.Contains(lines, "cert-manager.io/") {
 		return when(certManager, lines)
@@ -124,8 +131,8 @@ func withSecret(lines string) string {
 	return when(mounted, lines)
 }
 
-// chart returns the CRDs, which Helm installs first and as they are, and the templates of everything else but the namespace, which is
-// Helm's business.
+// chart returns the CRDs, which Helm installs first and without templating, and the templates of
+// all other objects. It omits the Namespace, which Helm manages.
 func chart(selfSignedYAML, certManagerYAML string, m modes) (crds, templates string) {
 	a, b := objects(selfSignedYAML), objects(certManagerYAML)
 	var c, t strings.Builder
@@ -155,10 +162,10 @@ func chart(selfSignedYAML, certManagerYAML string, m modes) (crds, templates str
 	return note + c.String(), note + t.String()
 }
 
-// merge writes the lines that two texts have in common once, and the others under the conditions of the overlays self-signed (a) and
-// cert-manager (b).
+// merge combines the lines of an object from the self-signed overlay (a) and the cert-manager
+// overlay (b). It writes common lines once, and wraps the others in their overlay's condition.
 func merge(a, b []string) string {
-	// common[i][j] is how many lines a[i:] and b[j:] have in common.
+	// common[i][j] is the length of the longest common subsequence of a[i:] and b[j:].
 	common := make([][]int, len(a)+1)
 	for i := range common {
 		common[i] = make([]int, len(b)+1)
@@ -196,7 +203,8 @@ func merge(a, b []string) string {
 	return out.String()
 }
 
-// object is one document: its kind and name, and its text with a newline at its end.
+// object is one YAML document. The id has the form "Kind namespace/name", and the text ends with a
+// newline.
 type object struct{ id, text string }
 
 func objects(stream string) (all []object) {

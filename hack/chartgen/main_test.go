@@ -27,7 +27,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// valuesWith returns the chart's own values but for those that are given.
+// valuesWith returns the chart's default values, overridden by the given values.
 func valuesWith(t *testing.T, given map[string]any) map[string]any {
 	defaults, err := os.ReadFile("../../manifests/chart/values.yaml")
 	require.NoError(t, err)
@@ -37,7 +37,8 @@ func valuesWith(t *testing.T, given map[string]any) map[string]any {
 	return values
 }
 
-// execute does what Helm does with one template. Those of the chart use a few of Helm's functions.
+// execute renders one template as Helm would. It implements only the Helm functions that the chart
+// uses.
 func execute(text string, values map[string]any) (string, error) {
 	var refused error
 	parsed, err := template.New("chart").Option("missingkey=error").Funcs(template.FuncMap{
@@ -45,7 +46,8 @@ func execute(text string, values map[string]any) (string, error) {
 		"int":    func(v any) (int, error) { return strconv.Atoi(fmt.Sprint(v)) },
 		"fail":   func(why string) (string, error) { refused = errors.New(why); return "", refused },
 		"b64enc": func(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) },
-		"b64dec": func(s string) string { // Helm's gives the error in place of the text
+		// Like Helm's b64dec, this function returns the error text if the input is invalid.
+		"b64dec": func(s string) string {
 			b, err := base64.StdEncoding.DecodeString(s)
 			if err != nil {
 				return err.Error()
@@ -75,7 +77,7 @@ func execute(text string, values map[string]any) (string, error) {
 	return out.String(), cmp.Or(refused, err)
 }
 
-// render returns the objects that a template makes of these values.
+// render renders a template with the given values and returns the objects by ID.
 func render(t *testing.T, text string, given map[string]any) map[string]map[string]any {
 	t.Helper()
 	out, err := execute(text, valuesWith(t, given))
@@ -91,14 +93,14 @@ func render(t *testing.T, text string, given map[string]any) map[string]map[stri
 	return all
 }
 
-// the returns a template of the chart.
+// readTemplate returns the content of a file in the chart's templates directory.
 func readTemplate(t *testing.T, name string) string {
 	text, err := os.ReadFile("../../manifests/chart/templates/" + name)
 	require.NoError(t, err)
 	return string(text)
 }
 
-// TestChart: rendered again, the chart is what the overlays were.
+// TestChart checks that rendering a generated chart reproduces the overlays.
 func TestChart(t *testing.T) {
 	const both = "kind: Namespace\nmetadata:\n  name: remora-system\n---\nkind: CustomResourceDefinition\nmetadata:\n  name: volumes\n---\n" +
 		"kind: Role\nmetadata:\n  name: r\n  namespace: remora-system\n---\n"
@@ -123,7 +125,8 @@ func TestChart(t *testing.T) {
 	}
 }
 
-// TestChartRenders: the chart that is here is YAML with any certificate and mode. `make e2e` checks that it is what the overlays make.
+// TestChartRenders checks that the committed chart renders to valid YAML for different certificate
+// sources and modes. `make e2e` checks that the chart is up to date with the overlays.
 func TestChartRenders(t *testing.T) {
 	text := readTemplate(t, "remora.yaml")
 	selfSigned, certManagerYAML := render(t, text, nil), render(t, text, map[string]any{"certificate": "cert-manager"})
@@ -142,7 +145,8 @@ func TestChartRenders(t *testing.T) {
 	require.Contains(t, fmt.Sprint(certManagerYAML["Deployment remora-system/remora-webhook"]), "--mode=node")
 }
 
-// TestDefaults: with the values that it has, the chart installs what the overlays install.
+// TestDefaults checks that, with its default values, the chart installs the same objects as the
+// overlays.
 func TestDefaults(t *testing.T) {
 	text := readTemplate(t, "remora.yaml")
 	overlays := text
@@ -156,7 +160,8 @@ func TestDefaults(t *testing.T) {
 	}
 }
 
-// TestValues: each value reaches its place, and a certificate of the administrator's own is mounted and trusted.
+// TestValues checks that each value appears in the rendered objects, and that a user-provided
+// certificate is mounted and trusted.
 func TestValues(t *testing.T) {
 	given := map[string]any{"certificate": "secret", "caBundle": "QUJD", "image": "registry.example:5000/remora:1", "imagePullSecrets": []any{map[string]any{"name": "pull"}},
 		"blockVolumes": false, "dataDir": "/srv/fast", "evictionHard": "nodefs.available<5%", "webhookPort": 10250, "webhookMetricsPort": 9090, "nodeMetricsPort": 9091, "otlpEndpoint": "http://collector:4318",
@@ -190,7 +195,7 @@ func TestValues(t *testing.T) {
 	require.Contains(t, notes, "kubectl -n remora-system rollout status daemonset/remora-node")
 }
 
-// problems returns what the schema says about values, as Helm asks it.
+// schemaErrors validates values against values.schema.json, as Helm does, and returns the errors.
 func schemaErrors(t *testing.T, given map[string]any) string {
 	text, err := os.ReadFile("../../manifests/chart/values.schema.json")
 	require.NoError(t, err)
@@ -203,7 +208,8 @@ func schemaErrors(t *testing.T, given map[string]any) string {
 	return strings.Join(messages, "\n")
 }
 
-// TestBadValues: a value that does not exist, has the wrong form, or contradicts another is refused by its name.
+// TestBadValues checks that an unknown, malformed or conflicting value is rejected with an error
+// that names the value.
 func TestBadValues(t *testing.T) {
 	require.Empty(t, schemaErrors(t, nil))
 	_, err := execute(readTemplate(t, "checks.yaml"), valuesWith(t, nil))
@@ -244,7 +250,8 @@ func TestBadValues(t *testing.T) {
 	}
 }
 
-// TestCABundle: a caBundle is refused unless it is PEM certificates in base64, and what is said tells what it is instead.
+// TestCABundle checks that caBundle must be base64-encoded PEM certificates, and that the error
+// describes what is wrong with any other input.
 func TestCABundle(t *testing.T) {
 	server := httptest.NewTLSServer(nil)
 	defer server.Close()
@@ -253,7 +260,8 @@ func TestCABundle(t *testing.T) {
 	key := pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: []byte("secret")})
 	for bundle, want := range map[string]string{
 		encode(certificate): "",
-		encode(append([]byte("Certificate:\n    Data:\n"), append(certificate, certificate...)...)): "", // as openssl x509 -text writes it
+		// The output of openssl x509 -text has a description before the certificate.
+		encode(append([]byte("Certificate:\n    Data:\n"), append(certificate, certificate...)...)): "",
 		string(certificate):                 "not a single line of base64",
 		encode(certificate) + "\n":          "not a single line of base64",
 		encode(der):                         "does not decode to a PEM certificate",
@@ -273,13 +281,15 @@ func TestCABundle(t *testing.T) {
 	}
 }
 
-// TestMovedPlaces: a value whose place the overlays no longer have is an error, and not a value without effect.
+// TestStaleSubstitutionFails checks that generation fails if the overlays no longer contain the
+// text that a value replaces. Otherwise, the value would silently have no effect.
 func TestStaleSubstitutionFails(t *testing.T) {
 	_, err := values("image: remora-storage/remora:0.1.0\n")
 	require.ErrorContains(t, err, "1 times, expected 5")
 }
 
-// TestKubeletsFolder: the components for distributions that have it elsewhere change what the chart's value does: every place.
+// TestKubeletDirComponents checks that the k0s and microk8s components change the kubelet directory
+// everywhere that the chart value kubeletDir does.
 func TestKubeletDirComponents(t *testing.T) {
 	text := readTemplate(t, "remora.yaml")
 	const id = "DaemonSet remora-system/remora-node"
@@ -304,14 +314,16 @@ func TestKubeletDirComponents(t *testing.T) {
 	}
 }
 
-// TestModes: what differs in privileged mode is whole objects and the webhook's argument, or it is refused.
+// TestModes checks that privileged mode may only add or remove whole objects and change the
+// webhook's --mode flag. Any other difference is an error.
 func TestModes(t *testing.T) {
 	const node = "kind: Deployment\nmetadata:\n  name: w\nspec: [--mode=node]\n---\nkind: DaemonSet\nmetadata:\n  name: n\n"
 	const privileged = "kind: Deployment\nmetadata:\n  name: w\nspec: [--mode=privileged]\n---\nkind: Role\nmetadata:\n  name: r\n"
 	m, err := compareModes(node, privileged)
 	require.NoError(t, err)
 	_, templates := chart(node, node, m)
-	templates = strings.ReplaceAll(templates, "--mode=node", "--mode={{ .Values.mode }}") // as values does
+	// Apply the substitution that the function values would make.
+	templates = strings.ReplaceAll(templates, "--mode=node", "--mode={{ .Values.mode }}")
 	for mode, stream := range map[string]string{"node": node, "privileged": privileged} {
 		require.Equal(t, render(t, stream, map[string]any{"mode": mode}), render(t, templates, map[string]any{"mode": mode}))
 	}

@@ -12,10 +12,11 @@ import (
 
 const schemaFile, classesFile = "manifests/chart/values.schema.json", "manifests/base/crd-volumeclasses.yaml"
 
-// node is a part of a JSON schema.
+// node is an object in a JSON schema.
 type node = map[string]any
 
-// schema returns the schema of the chart's values as it is written by hand, with the classes as the definition of VolumeClass has them.
+// schema returns the content of values.schema.json, with the schema of the "classes" value
+// regenerated from the VolumeClass CRD. The rest of the file is maintained manually.
 func schema() (string, error) {
 	written, err := os.ReadFile(schemaFile)
 	if err != nil {
@@ -61,7 +62,8 @@ func schema() (string, error) {
 	return out.String(), err
 }
 
-// closed says a Kubernetes schema in JSON schema's words, and refuses properties that it does not name: the API server would drop them in silence.
+// strictSchema converts a Kubernetes OpenAPI schema to JSON Schema. The result rejects unknown
+// properties, which the API server would silently drop.
 func strictSchema(s node) node {
 	if s["x-kubernetes-int-or-string"] == true {
 		s["type"] = []string{"integer", "string"}

@@ -5,13 +5,16 @@ import (
 	"strings"
 )
 
-// place is where the overlays have what is a value of the chart.
+// substitution replaces text in the overlays with a template expression for a chart value.
 type substitution struct {
 	text, value string
-	times       int // how often the overlays have it: another number means that they changed, and the chart with them
+	// times is the expected number of occurrences of text, or 0 for any number. A mismatch means
+	// that the overlays changed and the substitution needs an update.
+	times int
 }
 
-// places has every value of the chart but certificate, mode and classes. What it puts in is in the overlays' words where values.yaml says nothing else.
+// substitutions returns the substitutions for all chart values except certificate and classes. With
+// the defaults in values.yaml, each one renders to the text that it replaced.
 func substitutions() []substitution {
 	const resources = "        resources:\n          requests:\n            cpu: 20m\n            memory: 48Mi\n"
 	webhook := func(text string) string {
@@ -46,12 +49,12 @@ func substitutions() []substitution {
 	}
 }
 
-// before is a place in front of text that stays.
+// before returns a substitution that inserts value before text.
 func before(text, value string, times int) substitution {
 	return substitution{text, value + text, times}
 }
 
-// values puts the chart's values in the place of what the overlays have.
+// values applies all substitutions to the templates.
 func values(templates string) (string, error) {
 	for _, p := range substitutions() {
 		if n := strings.Count(templates, p.text); n != p.times && p.times > 0 {

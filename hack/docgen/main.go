@@ -1,5 +1,6 @@
-// Command generate writes the tables of docs/metrics.md from what the programs register with Prometheus. `make check` runs it, by
-// go generate, and fails where that changes the page.
+// Command docgen generates the tables in docs/metrics.md from the metrics that Remora's binaries
+// register with Prometheus. `make check` runs it through go generate, and fails if the page
+// changes.
 package main
 
 import (
@@ -55,17 +56,18 @@ func run(args []string) error {
 	return os.WriteFile(args[0], []byte(text), 0o644)
 }
 
-// metric is a row of a table.
+// metric is one row in a table of metrics.
 type metric struct{ kind, labels, help string }
 
-// registered are all metrics of Remora's programs, by name.
+// registered returns the metrics of all Remora binaries, by name.
 func registered() (map[string]metric, error) {
 	r, err := telemetry.New(telemetry.Config{Service: "docs", Registry: prometheus.NewRegistry(), Build: version.Read().Labels(),
 		Nodes: func(string) map[uint64]string { return map[uint64]string{1: "node-1"} }})
 	if err != nil {
 		return nil, err
 	}
-	v := r.Volume("data", telemetry.Sampling{}) // histograms are there when something was counted
+	// Record one sample, because a histogram is only gathered once it has data.
+	v := r.Volume("data", telemetry.Sampling{})
 	v.Begin(telemetry.OpRead, 1, 1).End(0)
 	v.Part(v.Commit(0, 1, 1, 1, 1, 1, nil), telemetry.Part{Peer: 1})
 
@@ -89,10 +91,10 @@ func registered() (map[string]metric, error) {
 	return all, nil
 }
 
-// description is what Desc.String makes: a Desc cannot be read in another way.
+// description parses the output of Desc.String, which is the only way to read a prometheus.Desc.
 var description = regexp.MustCompile(`^Desc\{fqName: "(\w+)", help: ("(?:[^"\\]|\\.)*"), unit: "[^"]*", constLabels: \{(.*)\}, variableLabels: \{(.*)\}\}$`)
 
-// describe adds the metrics of a collector to all, but for Go's own and the process's.
+// describe adds a collector's metrics to all. It skips the Go runtime and process metrics.
 func describe(c prometheus.Collector, kinds map[string]string, all map[string]metric) error {
 	ch := make(chan *prometheus.Desc, 1000)
 	c.Describe(ch)
@@ -116,7 +118,8 @@ func describe(c prometheus.Collector, kinds map[string]string, all map[string]me
 	return nil
 }
 
-// kind is a metric's type. One that has no value in a program that does nothing is named by Prometheus' rules, which tell the type.
+// kind returns the type of a metric. For a metric that has no samples in an idle process, kind
+// infers the type from the Prometheus naming conventions.
 func kind(name string, known map[string]string) string {
 	switch {
 	case known[name] != "":
@@ -134,11 +137,13 @@ var (
 	named = regexp.MustCompile(`remora_\w*[a-z]`)
 )
 
-// fill writes the page's tables. Each has the metrics whose names begin with one of the words that its first line gives.
+// renderTables regenerates the tables in the page. Each table lists the metrics whose names start
+// with one of the prefixes in the table's `<!-- metrics: ... -->` marker.
 func renderTables(page string, all map[string]metric) (string, error) {
 	mentioned := named.FindAllString(table.ReplaceAllString(page, ""), -1)
 	for i, name := range mentioned {
-		mentioned[i] = strings.TrimSuffix(strings.TrimSuffix(name, "_bucket"), "_count") // of a histogram
+		// Map the series of a histogram to the metric name.
+		mentioned[i] = strings.TrimSuffix(strings.TrimSuffix(name, "_bucket"), "_count")
 	}
 	left := maps.Clone(all)
 	text := table.ReplaceAllStringFunc(page, func(old string) string {

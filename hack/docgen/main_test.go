@@ -7,7 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestMetricsPage: docs/metrics.md has the metrics that the programs register, as they describe them.
+// TestMetricsPage checks that docs/metrics.md lists the registered metrics with their current help
+// texts.
 func TestMetricsPage(t *testing.T) {
 	page, err := os.ReadFile("../../docs/metrics.md")
 	require.NoError(t, err)

@@ -14,7 +14,8 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// The alerts and the dashboard are tested here, because this package knows every metric of the programs.
+// monitoring is the directory of the alerts and the dashboard. They are tested in this package
+// because it knows all registered metrics.
 const monitoring = "../../manifests/components/monitoring/"
 
 func TestAlerts(t *testing.T) {
@@ -57,15 +58,15 @@ func TestDashboard(t *testing.T) {
 	promtool(t, map[string][]byte{"rules.yaml": rules}, "check", "rules", "rules.yaml")
 }
 
-// labelUse finds the labels by which an expression selects or groups.
+// labelUse matches the labels that a PromQL expression selects or groups by.
 var labelUse = regexp.MustCompile(`[{,](\w+)=|by \(([^)]*)\)`)
 
-// requireExported: the programs have the metrics that an expression names, and those have its labels.
+// requireExported fails the test unless all metrics and labels in a PromQL expression are exported.
 func requireExported(t *testing.T, expr string) {
 	t.Helper()
 	all, err := registered()
 	require.NoError(t, err)
-	labels := []string{"namespace", "pod", "job"} // Prometheus adds them
+	labels := []string{"namespace", "pod", "job"} // added by Prometheus
 	for _, name := range named.FindAllString(expr, -1) {
 		base := regexp.MustCompile(`_(bucket|count|sum)$`).ReplaceAllString(name, "")
 		m, ok := all[base]
@@ -80,7 +81,7 @@ func requireExported(t *testing.T, expr string) {
 	}
 }
 
-// promtool runs in a folder with these files.
+// promtool runs promtool with args in a temporary directory that contains the given files.
 func promtool(t *testing.T, files map[string][]byte, args ...string) {
 	t.Helper()
 	_, err := exec.LookPath("promtool")

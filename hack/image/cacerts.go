@@ -7,9 +7,11 @@ import (
 	"golang.org/x/crypto/x509roots/fallback/bundle"
 )
 
-// Authorities are the certificates of Mozilla's list, in PEM form, as the Go project keeps it in a module: go.mod says which edition, so
-// that equal sources make equal images. An authority that Mozilla trusts for older certificates only is there too: a file cannot say
-// so, and those certificates are good.
+// CACertificates returns Mozilla's root CA certificates in PEM format. They come from a Go module
+// whose version is pinned in go.mod, which keeps images reproducible.
+//
+// The result includes CAs that Mozilla trusts only for certificates issued before a certain date. A
+// PEM file cannot express that constraint, and those older certificates are still valid.
 func CACertificates() ([]byte, error) {
 	var b bytes.Buffer
 	for root := range bundle.Roots() {

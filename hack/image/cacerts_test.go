@@ -8,7 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestAuthorities: a program in the image finds the public authorities, among them that of most receivers of traces.
+// TestCACertificates checks that the bundle contains the public root CAs, including the Let's
+// Encrypt root that many trace collectors use.
 func TestCACertificates(t *testing.T) {
 	text, err := CACertificates()
 	require.NoError(t, err)

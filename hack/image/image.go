@@ -1,6 +1,9 @@
-// Package image writes container images without Docker: one tar in the layout of the OCI image specification, which containerd
-// (`ctr -n k8s.io images import`), skopeo, crane and Docker 25 and newer read. Equal input makes equal bytes: entries are
-// sorted, there is no time and no owner but root in them, and layers are not compressed, so no compressor's version shows.
+// Package image writes container images without Docker. The output is a tar archive in the OCI
+// image layout, which containerd (`ctr -n k8s.io images import`), skopeo, crane and Docker 25 or
+// later can read.
+//
+// The output is reproducible: entries are sorted, have no timestamps and are owned by root. Layers
+// are not compressed, so the bytes do not depend on the version of a compressor.
 package image
 
 import (
@@ -19,29 +22,30 @@ import (
 	"time"
 )
 
-// Image is one image for one or more architectures.
+// Image is a container image for one or more architectures.
 type Image struct {
-	// Name with tag, as a pod names it.
+	// Name is the image name with its tag, as written in a pod spec.
 	Name      string
 	Platforms []Platform
 }
 
-// Platform is the image of one architecture of Linux.
+// Platform is the Linux image for one architecture.
 type Platform struct {
-	Architecture string // as Go names it
+	Architecture string // GOARCH value
 	Files        []File
 	Entrypoint   []string
 	User         string // "UID:GID"; empty means root
 	Env          []string
 }
 
-// File is a file, a folder or a symbolic link of an image. Missing parents are made, mode 0755.
+// File is a file, directory or symbolic link in an image. Missing parent directories are created
+// with mode 0755.
 type File struct {
-	Path string      // absolute
-	Mode fs.FileMode // permission bits, and fs.ModeDir, fs.ModeSymlink, fs.ModeSticky
-	From string      // its content is that of this file of the machine; or
-	Data []byte      // this
-	Link string      // where a symbolic link points
+	Path string      // absolute path in the image
+	Mode fs.FileMode // permission bits, plus fs.ModeDir, fs.ModeSymlink or fs.ModeSticky
+	From string      // if set, the local file that provides the content
+	Data []byte      // content, if From is empty
+	Link string      // target of a symbolic link
 }
 
 const (
@@ -51,7 +55,7 @@ const (
 	typeLayer    = "application/vnd.oci.image.layer.v1.tar"
 )
 
-// descriptor points at a blob; see the OCI image specification, "descriptor.md".
+// descriptor refers to a blob. See "descriptor.md" in the OCI image specification.
 type descriptor struct {
 	MediaType   string            `json:"mediaType"`
 	Digest      string            `json:"digest"`
@@ -65,7 +69,7 @@ type platform struct {
 	OS           string `json:"os"`
 }
 
-// list is a manifest or an index; the fields of the other are left out.
+// list is an OCI manifest or an OCI index. Fields that do not apply are omitted from the JSON.
 type list struct {
 	SchemaVersion int          `json:"schemaVersion"`
 	MediaType     string       `json:"mediaType"`
@@ -74,7 +78,7 @@ type list struct {
 	Manifests     []descriptor `json:"manifests,omitempty"`
 }
 
-// Write writes images as one archive.
+// Write writes the images to w as one archive.
 func Write(w io.Writer, images ...Image) error {
 	blobs := blobs{}
 	top := list{SchemaVersion: 2, MediaType: typeIndex}
@@ -88,7 +92,8 @@ func Write(w io.Writer, images ...Image) error {
 			index.Manifests = append(index.Manifests, d)
 		}
 		d := blobs.json(typeIndex, index)
-		// containerd takes the name from the first, others from the second.
+		// containerd reads the image name from the first annotation, and other tools from the
+		// second.
 		d.Annotations = map[string]string{"io.containerd.image.name": Canonical(i.Name), "org.opencontainers.image.ref.name": i.Name}
 		top.Manifests = append(top.Manifests, d)
 	}
@@ -99,7 +104,8 @@ func Write(w io.Writer, images ...Image) error {
 	return archive(w, files)
 }
 
-// Canonical is a name as containerd keeps it and kubelet asks for it: "remora:dev" in a pod means "docker.io/library/remora:dev".
+// Canonical returns the fully qualified image name that containerd stores and the kubelet requests.
+// For example, "remora:dev" becomes "docker.io/library/remora:dev".
 func Canonical(name string) string {
 	host, _, found := strings.Cut(name, "/")
 	switch {
@@ -111,7 +117,7 @@ func Canonical(name string) string {
 	return name
 }
 
-// blobs are the contents of an archive by their sum.
+// blobs maps the SHA-256 digest of each blob in an archive to its content.
 type blobs map[string][]byte
 
 func (b blobs) add(mediaType string, data []byte) descriptor {
@@ -141,12 +147,12 @@ func (b blobs) platform(p Platform) (descriptor, error) {
 func marshal(v any) []byte {
 	text, err := json.Marshal(v)
 	if err != nil {
-		panic(err) // only of types of this file
+		panic(err) // unreachable: v is always a type from this file
 	}
 	return text
 }
 
-// archive writes files and their parents, sorted.
+// archive writes a tar archive of the files and their parent directories, sorted by path.
 func archive(w io.Writer, files []File) error {
 	all := map[string]File{}
 	for _, f := range files {
@@ -198,7 +204,7 @@ func entry(t *tar.Writer, name string, f File) error {
 	}
 }
 
-// WriteFile is Write into a file, which is replaced at the end and never seen half-written.
+// WriteFile is like Write, but atomically replaces the named file.
 func WriteFile(name string, images ...Image) error {
 	f, err := os.Create(name + ".new")
 	if err != nil {

@@ -36,7 +36,8 @@ func example(t *testing.T, reverse bool) Image {
 	return Image{Name: "example.test/remora:1", Platforms: []Platform{one, two}}
 }
 
-// TestReproducible: neither order, nor times, nor modes of the machine's files show.
+// TestReproducible checks that the archive does not depend on the order of the files, or on the
+// timestamps and modes of local files.
 func TestReproducible(t *testing.T) {
 	var a, b bytes.Buffer
 	require.NoError(t, Write(&a, example(t, false)))
@@ -44,7 +45,8 @@ func TestReproducible(t *testing.T) {
 	require.Equal(t, sha256.Sum256(a.Bytes()), sha256.Sum256(b.Bytes()))
 }
 
-// TestLayout: every descriptor from index.json down names a blob of its size and sum, and the layer has what was put in.
+// TestLayout checks that every descriptor reachable from index.json refers to a blob with the right
+// size and digest, and that the layer contains the input files.
 func TestLayout(t *testing.T) {
 	var out bytes.Buffer
 	require.NoError(t, Write(&out, example(t, false)))
@@ -89,7 +91,7 @@ func TestRefusesRelativePaths(t *testing.T) {
 	require.ErrorContains(t, err, `path "remora" is not absolute`)
 }
 
-// untar returns files by name; of a symbolic link, where it points.
+// untar returns the content of each file by name. For a symbolic link, it returns the target.
 func untar(t *testing.T, data []byte) map[string][]byte {
 	files := map[string][]byte{}
 	r := tar.NewReader(bytes.NewReader(data))

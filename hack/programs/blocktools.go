@@ -15,10 +15,12 @@ import (
 	"github.com/remora-storage/remora/hack/image"
 )
 
-// PackageStatusDir of the image has the control file of each Debian package in it.
+// PackageStatusDir is the directory in the image that holds the control file of each included
+// Debian package.
 const PackageStatusDir = "/var/lib/dpkg/status.d"
 
-// blockTools are the programs that package block runs, from Debian's packages, with the libraries that they load.
+// blockTools returns the file system tools that package block runs, and their shared libraries. The
+// files come from Debian packages.
 func blockTools(arch string) ([]image.File, error) {
 	if _, err := exec.LookPath("apt-get"); err != nil {
 		fmt.Fprintln(os.Stderr, "image: apt-get not found, omitting mkfs and fsck; build on Debian to support block volumes")
@@ -37,18 +39,20 @@ func blockTools(arch string) ([]image.File, error) {
 			return nil, err
 		}
 	}
-	// By which the tools see that a device is not mounted.
+	// The tools read /etc/mtab to verify that a device is not mounted.
 	mtab := image.File{Path: "/etc/mtab", Mode: os.ModeSymlink | 0o777, Link: "/proc/self/mounts"}
 	return append(slices.Collect(maps.Values(p.files)), mtab), nil
 }
 
-// packages is a folder with one for each unpacked package, and what the image takes of them.
+// packages collects files for the image. The directory dir has one subdirectory per unpacked Debian
+// package.
 type packages struct {
 	dir   string
 	files map[string]image.File
 }
 
-// take puts the program or library of that name at path, with all that it needs.
+// addFile finds the binary or library with the base name of path in the unpacked packages, and adds
+// it to the image at path. It also adds the file's dependencies.
 func (p packages) addFile(path string) error {
 	if _, ok := p.files[path]; ok {
 		return nil
@@ -70,7 +74,8 @@ func (p packages) addFile(path string) error {
 	return fmt.Errorf("no package in %s contains %s; add its package to hack/scripts/block-tools", p.dir, filepath.Base(path))
 }
 
-// credit adds a package's licence, and its version where scanners of images look for it.
+// addPackageInfo adds a package's license, and its control file at the path where image scanners
+// look for package versions.
 func (p packages) addPackageInfo(name string) {
 	license := "/usr/share/doc/" + name + "/copyright"
 	for path, from := range map[string]string{license: license, PackageStatusDir + "/" + name: "control"} {
@@ -80,7 +85,8 @@ func (p packages) addPackageInfo(name string) {
 	}
 }
 
-// needed are the paths of the loader and the libraries of an ELF file.
+// dependencies returns the paths of the shared libraries and the dynamic loader that an ELF file
+// needs.
 func dependencies(file string) ([]string, error) {
 	f, err := elf.Open(file)
 	if err != nil {

@@ -1,5 +1,6 @@
-// Package programs builds Remora's static programs and the files of its image. The same sources and the same Go make the same bytes, from any
-// folder, whatever flags the environment has for go build.
+// Package programs builds Remora's static binaries and assembles the files of its image. Builds are
+// reproducible: the same sources and Go version produce the same bytes, regardless of the working
+// directory and of build flags in the environment.
 package programs
 
 import (
@@ -14,10 +15,11 @@ import (
 	"github.com/remora-storage/remora/hack/image"
 )
 
-// Names returns the programs, as they are called below cmd.
+// Names returns the names of the binaries, which are also their directories under cmd.
 func Names() []string { return []string{"remora", "remora-cluster", "remora-init"} }
 
-// ParseArchitectures reads names with commas between: those that Remora is built for, each once.
+// ParseArchitectures parses a comma-separated list of architectures. It rejects unsupported
+// architectures and duplicates.
 func ParseArchitectures(text string) ([]string, error) {
 	built := []string{"amd64", "arm64"}
 	archs := strings.Split(text, ",")
@@ -32,8 +34,9 @@ func ParseArchitectures(text string) ([]string, error) {
 	return archs, nil
 }
 
-// Build puts the programs into dir, under their own names. Ldflags are more flags for the linker, such as what `remora version` says; nothing
-// else of version control, of this machine or of its environment is in a program.
+// Build compiles the binaries into dir. The ldflags are additional linker flags, such as the
+// version for `remora version`. No other information about version control, the machine or the
+// environment is embedded.
 func Build(dir, arch, ldflags string) error {
 	args := []string{"build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w -buildid= " + ldflags, "-o", dir + string(filepath.Separator)}
 	for _, n := range Names() {
@@ -49,16 +52,19 @@ func Build(dir, arch, ldflags string) error {
 	return nil
 }
 
-// Platform is Remora's image for one architecture: the programs in dir, the authorities that TLS trusts, the tools of block volumes, more, and nothing else.
+// Platform returns the Remora image for one architecture. It contains the binaries in dir, the root
+// CA certificates, the tools for block volumes, and the files in more.
 func Platform(dir, arch string, more ...image.File) (image.Platform, error) {
 	caCerts, err := image.CACertificates()
 	if err != nil {
 		return image.Platform{}, err
 	}
 	files := []image.File{
-		// Where programs look for the authorities of TLS: a receiver of traces may be anywhere.
+		// The root CAs are needed to verify TLS servers outside the cluster, such as trace
+		// collectors.
 		{Path: "/etc/ssl/certs/ca-certificates.crt", Mode: 0o644, Data: caCerts},
-		// Where an injected pod mounts its node's disk directories. The program cannot be called /remora because of it.
+		// Injected pods mount their node's disk directories here. Because /remora is a directory,
+		// the binary cannot be installed at that path.
 		{Path: "/remora/disks", Mode: fs.ModeDir | 0o755},
 		{Path: "/tmp", Mode: fs.ModeDir | fs.ModeSticky | 0o777},
 		{Path: "/etc/passwd", Mode: 0o644, Data: []byte("root:x:0:0:root:/:/\nnobody:x:65534:65534:nobody:/:/\n")},

@@ -12,14 +12,15 @@ import (
 	"strings"
 )
 
-// file is one of an archive.
+// file is an entry in a release archive.
 type file struct {
-	name       string // its path in the archive
+	name       string // path in the archive
 	data       []byte
 	executable bool
 }
 
-// tarball writes files in their order, of root and with the commit's time.
+// tarball writes a .tar.gz archive of the files, in the given order. Entries are owned by root and
+// have the commit's timestamp.
 func (r release) tarball(name string, files []file) error {
 	f, err := os.Create(name)
 	if err != nil {
@@ -46,10 +47,11 @@ func (r release) write(w io.Writer, files []file) error {
 	return errors.Join(t.Close(), z.Close())
 }
 
-// written is the version that the files of the tree name: what a checkout between releases installs.
+// treeVersion is the version written in the chart and the manifests in the repository. A release
+// replaces it with the release version.
 const treeVersion = "0.1.0"
 
-// chart writes the Helm chart as `helm package` would, with this version and its image.
+// chart packages the Helm chart as `helm package` would, with the release's version and image.
 func (r release) chart(dir string) error {
 	files, err := r.tree("manifests/chart", "remora")
 	if err != nil {
@@ -68,7 +70,7 @@ func (r release) chart(dir string) error {
 	return r.tarball(filepath.Join(dir, r.name(".tgz")), files)
 }
 
-// manifests writes what `kubectl apply -k` takes.
+// manifests writes an archive of the kustomize manifests, for `kubectl apply -k`.
 func (r release) manifests(dir string) error {
 	var all []file
 	for _, part := range []string{"base", "components", "overlays"} {
@@ -81,8 +83,8 @@ func (r release) manifests(dir string) error {
 	return r.tarball(filepath.Join(dir, r.name("-manifests.tar.gz")), all)
 }
 
-// tree reads a folder of the sources, without its programs in Go, and names this version's image in place of the tree's. Below it, files are called
-// as before.
+// tree reads the source directory from, skipping Go files, and replaces the image tag with the
+// release's tag. The returned files keep their relative paths, under the directory to.
 func (r release) tree(from, to string) ([]file, error) {
 	var files []file
 	top, images := filepath.Join(r.root, from), 0

@@ -1,5 +1,6 @@
-// Command release makes what people install of a version: static programs, the image, the Helm chart, the manifests, a list of what is in
-// them, and their checksums. The same commit and the same Go make the same bytes, in any folder:
+// Command release builds the artifacts of a release: static binaries, the image, the Helm chart,
+// the manifests, an SBOM and checksums. The same commit and Go version produce the same bytes in
+// any directory:
 //
 //	go run ./hack/release -version v1.2.3 -arch amd64,arm64 -o bin/release
 package main
@@ -70,7 +71,8 @@ func run(version, architectures, out string) error {
 	return err
 }
 
-// replaceable refuses a folder that holds something else than a release.
+// replaceable returns an error unless the directory out is missing, is empty or holds an earlier
+// release.
 func replaceable(out string) error {
 	entries, err := os.ReadDir(out)
 	if errors.Is(err, fs.ErrNotExist) || err == nil && len(entries) == 0 {
@@ -87,7 +89,8 @@ func replaceable(out string) error {
 
 // make writes all files of the release into dir.
 func (r release) make(dir string, archs []string) error {
-	built, err := os.MkdirTemp(filepath.Dir(dir), "release-") // where make clean finds what a killed release leaves
+	// Build next to the output, so that `make clean` removes the leftovers of an interrupted run.
+	built, err := os.MkdirTemp(filepath.Dir(dir), "release-")
 	if err != nil {
 		return err
 	}
@@ -133,7 +136,7 @@ func (r release) make(dir string, archs []string) error {
 	return checksums(dir)
 }
 
-// archive writes the programs of one architecture.
+// archive writes the archive of the binaries and licenses for one architecture.
 func (r release) archive(dir, built, arch string, texts []file) error {
 	top := r.name("-linux-" + arch)
 	files := make([]file, 0, len(texts)+3)
@@ -150,9 +153,9 @@ func (r release) archive(dir, built, arch string, texts []file) error {
 	return r.tarball(filepath.Join(dir, top+".tar.gz"), files)
 }
 
-// checksums lists every file of dir, as sha256sum does and checks it.
+// checksums writes SHA256SUMS for all files in dir, in the format of sha256sum.
 func checksums(dir string) error {
-	entries, err := os.ReadDir(dir) // sorted
+	entries, err := os.ReadDir(dir) // sorted by name
 	if err != nil {
 		return err
 	}

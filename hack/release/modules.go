@@ -16,13 +16,14 @@ import (
 	"github.com/remora-storage/remora/hack/programs"
 )
 
-// roots is the module of the authorities in the image, which no program links.
+// roots is the module that provides the image's root CA certificates. No binary links it.
 const roots = "golang.org/x/crypto/x509roots/fallback"
 
-// library is Go's own, by the name that databases of vulnerabilities have for it.
+// library is the name of the Go standard library in vulnerability databases.
 const library = "std"
 
-// linked returns the versions of all modules in the programs and in the image, as the programs themselves say.
+// linked returns the version of each module in the image, by module path. It reads the build
+// information embedded in the binaries.
 func linked(built string, archs []string) (map[string]string, error) {
 	modules := map[string]string{}
 	for _, arch := range archs {
@@ -48,7 +49,8 @@ func linked(built string, archs []string) (map[string]string, error) {
 	return modules, nil
 }
 
-// licenses returns Remora's own license, and one text with those of everything that is in its programs: most of them ask for that.
+// licenses returns Remora's LICENSE file, and a NOTICES file with the licenses of all linked
+// modules. Most of those licenses require that their text is included.
 func licenses(modules map[string]string) ([]file, error) {
 	own, err := os.ReadFile("LICENSE")
 	if err != nil {
@@ -77,7 +79,7 @@ func licenses(modules map[string]string) ([]file, error) {
 
 var licenseFile = regexp.MustCompile(`(?i)^(licen[sc]e|copying|notice|patents)([.-].*)?$`)
 
-// licenseOf joins the license files at the top of a module.
+// licenseOf concatenates the license files in a module's root directory.
 func licenseOf(dir string) ([]byte, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -99,7 +101,7 @@ func licenseOf(dir string) ([]byte, error) {
 	return text, nil
 }
 
-// component and bom are of CycloneDX 1.6, https://cyclonedx.org/docs/1.6/json.
+// component is a component of a CycloneDX 1.6 SBOM. See https://cyclonedx.org/docs/1.6/json.
 type component struct {
 	Ref     string `json:"bom-ref"`
 	Type    string `json:"type"`
@@ -126,12 +128,13 @@ type dependency struct {
 }
 
 func module(kind, path, version string) component {
-	// In a package URL a + of a version is written %2B.
+	// A package URL encodes the "+" in a version as %2B.
 	purl := "pkg:golang/" + path + "@" + strings.ReplaceAll(version, "+", "%2B")
 	return component{Ref: purl, Type: kind, Name: path, Version: version, PURL: purl}
 }
 
-// bill writes the list of all modules and packages (SBOM), for whoever looks for known vulnerabilities.
+// writeSBOM writes the software bill of materials, which lists all Go modules and Debian packages
+// for vulnerability scanners.
 func (r release) writeSBOM(dir string, modules map[string]string, packages ...component) error {
 	b := bom{Format: "CycloneDX", SpecVersion: "1.6", Version: 1}
 	b.Metadata.Timestamp = r.time.Format("2006-01-02T15:04:05Z")

@@ -12,7 +12,7 @@ import (
 	"github.com/remora-storage/remora/hack/programs"
 )
 
-// debianPackages lists the packages of which the image has files.
+// debianPackages returns the Debian packages that contribute files to the image.
 func debianPackages(platforms []image.Platform) ([]component, error) {
 	var all []component
 	for _, p := range platforms {
@@ -20,7 +20,8 @@ func debianPackages(platforms []image.Platform) ([]component, error) {
 			if path.Dir(f.Path) != programs.PackageStatusDir {
 				continue
 			}
-			control, err := mail.ReadMessage(strings.NewReader(string(f.Data) + "\n")) // the same syntax
+			// A Debian control file has the same syntax as a mail header.
+			control, err := mail.ReadMessage(strings.NewReader(string(f.Data) + "\n"))
 			if err != nil {
 				return nil, fmt.Errorf("parse %s in the image: %w", f.Path, err)
 			}

@@ -19,7 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// clone makes a repository with one commit.
+// clone creates a Git repository with one commit.
 func clone(t *testing.T) (dir string, git func(args ...string)) {
 	dir = t.TempDir()
 	git = func(args ...string) {
@@ -35,7 +35,8 @@ func clone(t *testing.T) (dir string, git func(args ...string)) {
 	return dir, git
 }
 
-// TestVersions: a release has a semantic version, which belongs to one commit.
+// TestVersions checks that a release needs a semantic version, and that a version tagged at another
+// commit is rejected.
 func TestVersions(t *testing.T) {
 	dir, git := clone(t)
 	for _, version := range []string{"v0.2.0", "v1.0.0-rc.1", "v10.20.30-x-y.7"} {
@@ -60,7 +61,8 @@ func TestVersions(t *testing.T) {
 	require.ErrorContains(t, err, "version v0.2.0 is already tagged at commit ")
 }
 
-// TestDirtyTree: what nobody can make again says so in its version, its file names and its image; a file that was never added counts, too.
+// TestDirtyTree checks that a release from a tree with uncommitted changes is marked as dirty in
+// its version, file names and image tag. Untracked files count as changes.
 func TestDirtyTree(t *testing.T) {
 	dir, _ := clone(t)
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "new.go"), nil, 0o644))
@@ -73,7 +75,8 @@ func TestDirtyTree(t *testing.T) {
 	require.Contains(t, r.ldflags(), r.commit+"-dirty")
 }
 
-// TestRefusedBeforeWork: a name that is wrong costs no build, and nothing of the folder.
+// TestInvalidArgumentsFailEarly checks that invalid arguments are rejected before anything is built
+// or the output directory is changed.
 func TestInvalidArgumentsFailEarly(t *testing.T) {
 	out := t.TempDir()
 	precious := filepath.Join(out, "precious")
@@ -92,7 +95,7 @@ func testRelease() release {
 	return release{root: "../..", version: "v7.8.9", commit: strings.Repeat("a", 40), time: time.Unix(1_800_000_000, 0).UTC()}
 }
 
-// unpacked returns the content of a .tar.gz by its names.
+// unpacked returns the content of each file in a .tar.gz archive, by name.
 func unpacked(t *testing.T, name string) map[string]string {
 	data, err := os.ReadFile(name)
 	require.NoError(t, err)
@@ -111,7 +114,8 @@ func unpacked(t *testing.T, name string) map[string]string {
 	}
 }
 
-// TestChartAndManifests: both are of the release's version and name its image, and the same commit makes the same bytes.
+// TestChartAndManifests checks that the chart and the manifests refer to the release's version and
+// image, and that both archives are reproducible.
 func TestChartAndManifests(t *testing.T) {
 	a, b := t.TempDir(), t.TempDir()
 	for _, dir := range []string{a, b} {
@@ -143,7 +147,8 @@ func TestChartAndManifests(t *testing.T) {
 	}
 }
 
-// TestBill: the list has the form of CycloneDX: references that exist, package URLs, and no time but the commit's.
+// TestSBOM checks that the SBOM follows CycloneDX: references resolve, components have package
+// URLs, and the timestamp is the commit's.
 func TestSBOM(t *testing.T) {
 	dir := t.TempDir()
 	require.NoError(t, testRelease().writeSBOM(dir, map[string]string{library: "1.26.0", "example.org/b": "v1.0.0", "example.org/a": "v2.0.0+incompatible"}))

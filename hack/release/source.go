@@ -10,19 +10,20 @@ import (
 	"time"
 )
 
-// release is what is released: a version, and where its sources are from.
+// release describes the version being released and the state of its sources.
 type release struct {
-	root    string // folder of the sources
-	version string // v1.2.3; with +dirty behind it where the tree had changes
+	root    string // root directory of the sources
+	version string // such as v1.2.3, with the suffix +dirty if the tree has changes
 	commit  string
-	time    time.Time // of the commit: the only time in any file
-	changes []string  // paths that differ from the commit, the first few
+	time    time.Time // commit time, the only timestamp in the artifacts
+	changes []string  // the first few paths with uncommitted changes
 }
 
-// semantic is the grammar of semver.org behind a v, without build metadata: the tree's state stands there.
+// semantic matches a semver.org version with the prefix "v". Build metadata is not allowed, because
+// it is reserved for the +dirty suffix.
 var semantic = regexp.MustCompile(`^v(0|[1-9]\d*)\.(0|[1-9]\d*)\.(0|[1-9]\d*)(-(0|[1-9]\d*|\d*[a-zA-Z-][0-9a-zA-Z-]*)(\.(0|[1-9]\d*|\d*[a-zA-Z-][0-9a-zA-Z-]*))*)?$`)
 
-// look checks the version and reads the state of the sources in root.
+// newRelease validates the version and reads the Git state of the sources in root.
 func newRelease(root, version string) (release, error) {
 	r := release{root: root, version: version}
 	if !semantic.MatchString(version) {
@@ -61,7 +62,7 @@ func newRelease(root, version string) (release, error) {
 }
 
 func (r release) git(args ...string) (string, error) {
-	// The clone may belong to another user than the one who releases.
+	// safe.directory is set because the clone may belong to a different user.
 	out, err := exec.Command("git", append([]string{"-c", "safe.directory=*", "-C", r.root}, args...)...).Output()
 	var failed *exec.ExitError
 	if errors.As(err, &failed) {
@@ -70,15 +71,15 @@ func (r release) git(args ...string) (string, error) {
 	return string(out), err
 }
 
-// number is the version without the v, as Helm writes it.
+// number returns the version without the prefix "v", as Helm expects it.
 func (r release) number() string { return strings.TrimPrefix(r.version, "v") }
 
-// tag is the version as a tag of an image can be: it has no +.
+// tag returns the version as an image tag, which cannot contain "+".
 func (r release) tag() string { return strings.ReplaceAll(r.number(), "+", "_") }
 
 func (r release) name(rest string) string { return "remora-" + r.number() + rest }
 
-// ldflags are what `remora version` says.
+// ldflags returns the linker flags that set the version and commit for `remora version`.
 func (r release) ldflags() string {
 	const variables = "-X github.com/remora-storage/remora/version."
 	stamp := r.commit

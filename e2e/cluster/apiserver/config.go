@@ -1,5 +1,5 @@
-// Package apiserver runs Kubernetes' real API server with an etcd of its own: the whole control plane of `make cluster` starts
-// from it, and tests of admission have one for themselves (Start).
+// Package apiserver runs a real Kubernetes API server with its own etcd. `make cluster` uses Config
+// for its control plane, and admission tests use Start to get a private server.
 package apiserver
 
 import (
@@ -10,31 +10,34 @@ import (
 	"github.com/remora-storage/remora/e2e/cluster/pki"
 )
 
-// Config is an API server and its etcd.
+// Config configures an API server and its etcd.
 type Config struct {
-	// Dir holds keys (pki/), etcd's data (etcd/) and logs.
+	// Dir holds the keys (pki/), etcd's data (etcd/) and the logs.
 	Dir string
-	// Host is the address that the API server listens at, Port its port.
+	// Host and Port are the listen address of the API server.
 	Host string
 	Port int
-	// EtcdPort and EtcdPeerPort are etcd's, at 127.0.0.1.
+	// EtcdPort and EtcdPeerPort are the ports on which etcd listens at 127.0.0.1.
 	EtcdPort, EtcdPeerPort int
-	// Services is the range of cluster addresses; FirstService the API server's own, the first of it.
+	// Services is the CIDR range of Service IPs. FirstService is the first IP in that range, which
+	// belongs to the API server.
 	Services, FirstService string
-	// Nodes says that there are kubelets and a controller manager: node authorization, service accounts. Without them a pod is
-	// only stored, and a namespace has no service account that a pod could name.
+	// Nodes is set if the cluster has kubelets and a controller manager. It enables node
+	// authorization and service account admission. Without it, pods are stored but never run, and
+	// namespaces have no default service account.
 	Nodes bool
-	// Args are more arguments of kube-apiserver.
+	// Args are additional arguments for kube-apiserver.
 	Args []string
 }
 
-// PKI is the folder of keys and certificates. admin.kubeconfig in it may do everything.
+// PKI returns the directory of the keys and certificates. The file admin.kubeconfig in that
+// directory has full permissions.
 func (c Config) PKI() string { return filepath.Join(c.Dir, "pki") }
 
-// URL is where the API server answers.
+// URL returns the base URL of the API server.
 func (c Config) URL() string { return fmt.Sprintf("https://%s:%d", c.Host, c.Port) }
 
-// Keys makes all keys and certificates of the control plane, and returns the authority that signed them.
+// Keys generates the keys and certificates of the control plane, and returns the cluster CA.
 func (c Config) Keys() (*pki.CA, error) {
 	dir := c.PKI()
 	if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -66,7 +69,8 @@ func (c Config) Keys() (*pki.CA, error) {
 	return ca, ca.Kubeconfig(filepath.Join(dir, "admin.kubeconfig"), c.URL(), "admin", "system:masters")
 }
 
-// EtcdArgs are etcd's arguments. It does not sync: what this cluster holds is worth nothing after a power cut.
+// EtcdArgs returns the arguments for etcd. They disable fsync, because test data need not survive a
+// power failure.
 func (c Config) EtcdArgs() []string {
 	client, peer := fmt.Sprintf("http://127.0.0.1:%d", c.EtcdPort), fmt.Sprintf("http://127.0.0.1:%d", c.EtcdPeerPort)
 	return []string{"--name=remora", "--data-dir=" + filepath.Join(c.Dir, "etcd"), "--unsafe-no-fsync", "--log-level=warn",
@@ -74,7 +78,7 @@ func (c Config) EtcdArgs() []string {
 		"--listen-peer-urls=" + peer, "--initial-advertise-peer-urls=" + peer, "--initial-cluster=remora=" + peer}
 }
 
-// ServerArgs are kube-apiserver's arguments.
+// ServerArgs returns the arguments for kube-apiserver.
 func (c Config) ServerArgs() []string {
 	p := func(name string) string { return filepath.Join(c.PKI(), name) }
 	args := []string{
@@ -97,6 +101,7 @@ func (c Config) ServerArgs() []string {
 		"--requestheader-extra-headers-prefix=X-Remote-Extra-", "--requestheader-group-headers=X-Remote-Group",
 		"--requestheader-username-headers=X-Remote-User",
 		"--proxy-client-cert-file="+p("front-client.crt"), "--proxy-client-key-file="+p("front-client.key"),
-		// The API server runs outside the pods' network: it calls webhooks at their pods, not at the address of their Service.
+		// The API server runs outside the pod network, so it must call webhooks at their pod IPs
+		// instead of their Service IP.
 		"--enable-aggregator-routing=true"), c.Args...)
 }

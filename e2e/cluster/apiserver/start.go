@@ -23,26 +23,29 @@ import (
 	"github.com/remora-storage/remora/e2e/cluster/pki"
 )
 
-// Server is an API server that a test has for itself: no kubelet, no controllers, no service accounts. Pod Security and all
-// other admission is as in a cluster. A namespace that is deleted stays Terminating: nobody finalizes it.
+// Server is a private API server for one test. It has no kubelets, controllers or service accounts.
+// Pod Security and the other admission plugins work as in a full cluster. A deleted namespace stays
+// Terminating, because no controller finalizes it.
 type Server struct {
 	URL string
-	// Kubeconfig is the path of one that may do everything.
+	// Kubeconfig is the path of a kubeconfig with full permissions.
 	Kubeconfig string
-	// CA is the certificate that the server's is signed by, PEM.
+	// CA is the PEM certificate of the CA that signed the server's certificate.
 	CA []byte
-	// Kubectl is the path of the program if it was built already ("" otherwise: it takes minutes to build).
+	// Kubectl is the path of kubectl, or "" if it is not in the cache. Start does not build it,
+	// because that takes minutes.
 	Kubectl string
 
 	dir string
 	ca  *pki.CA
 }
 
-// startTimeout bounds one try; the server itself takes 5 seconds on a machine that does nothing else.
+// startTimeout limits one attempt to start the server. Startup takes 5 seconds on an idle machine.
 const startTimeout = 3 * time.Minute
 
-// Start builds (once, minutes: `make test` does it beforehand) and starts etcd and kube-apiserver on free ports of 127.0.0.1,
-// and stops them when the test is over. args are more arguments of kube-apiserver.
+// Start starts etcd and kube-apiserver on free ports of 127.0.0.1, and stops them when the test
+// ends. It builds them first if they are not cached, which takes minutes; `make test-long` builds
+// them in advance. The args are additional arguments for kube-apiserver.
 func Start(tb testing.TB, args ...string) *Server {
 	tb.Helper()
 	s, stop, err := Run(tb.Context(), tb.TempDir(), args...)
@@ -53,13 +56,14 @@ func Start(tb testing.TB, args ...string) *Server {
 	return s
 }
 
-// Run is Start outside a test, say in TestMain: the folder is the caller's, and so is calling stop.
+// Run is like Start, for use outside a test, such as in TestMain. The caller owns dir and must call
+// stop.
 func Run(ctx context.Context, dir string, args ...string) (s *Server, stop func(), err error) {
 	bin, err := binaries.Dir(ctx, os.Stderr, binaries.APIServer)
 	if err != nil {
 		return nil, nil, err
 	}
-	// A port that was free a moment ago may be taken now: try again with others.
+	// Another process may take a free port before the server binds it. Retry with different ports.
 	for try := range 5 {
 		s, stop, err = run(ctx, bin, filepath.Join(dir, fmt.Sprint("apiserver-", try)), args)
 		if err == nil || !strings.Contains(err.Error(), "address already in use") {
@@ -69,13 +73,15 @@ func Run(ctx context.Context, dir string, args ...string) (s *Server, stop func(
 	return s, stop, err
 }
 
-// KubeconfigFor writes a kubeconfig of a user of these groups, and returns its path. What the user may do is RBAC's business.
+// KubeconfigFor writes a kubeconfig for a user in the given groups, and returns its path. RBAC
+// determines the user's permissions.
 func (s *Server) KubeconfigFor(user string, groups ...string) (string, error) {
 	path := filepath.Join(s.dir, strings.NewReplacer("/", "_", ":", "_").Replace(user)+".kubeconfig")
 	return path, s.ca.Kubeconfig(path, s.URL, user, groups...)
 }
 
-// Certificate issues a certificate of the server's authority, say for a webhook at 127.0.0.1.
+// Certificate issues a certificate signed by the server's CA, for example for a webhook on
+// 127.0.0.1.
 func (s *Server) Certificate(hosts ...string) (cert, key []byte, err error) {
 	return s.ca.Issue("remora-test", nil, hosts...)
 }
@@ -114,8 +120,8 @@ func run(ctx context.Context, bin, dir string, args []string) (*Server, func(), 
 	return s, stop, nil
 }
 
-// ready waits until the server says that it is. The ports of a server that died may be another's by now, so it asks with the
-// certificates of this one.
+// ready waits until the server's /readyz succeeds. It uses this server's certificates, because
+// another server may have taken over the port if this one exited.
 func ready(ctx context.Context, cfg Config, ca *pki.CA, processes ...*process) error {
 	client, err := clientOf(ca)
 	if err != nil {
@@ -166,15 +172,15 @@ func clientOf(ca *pki.CA) (*http.Client, error) {
 	}}, nil
 }
 
-// process is a child that dies with this one.
+// process is a child process that is killed when its parent exits.
 type process struct {
 	name, log string
 	cmd       *exec.Cmd
 	done      chan struct{}
 }
 
-// spawn starts a program. Its goroutine keeps its thread until the child is dead, because the kernel sends the child its death
-// signal when that thread ends.
+// spawn starts a child process. The goroutine stays locked to its thread until the child exits,
+// because the kernel sends the parent-death signal when that thread exits.
 func spawn(program, log string, args []string) (*process, error) {
 	out, err := os.Create(log)
 	if err != nil {
@@ -198,13 +204,13 @@ func spawn(program, log string, args []string) (*process, error) {
 	return p, <-started
 }
 
-// stop kills the process: nothing that it holds is worth a clean end.
+// stop kills the process and waits for it. Test data does not need a clean shutdown.
 func (p *process) stop() {
 	_ = p.cmd.Process.Kill()
 	<-p.done
 }
 
-// tail is the end of its log.
+// tail returns the last lines of the process's log.
 func (p *process) tail() string {
 	text, err := os.ReadFile(p.log)
 	if err != nil {
@@ -220,7 +226,8 @@ func freePorts(n int) (ports []int, err error) {
 		if err != nil {
 			return nil, err
 		}
-		defer func() { _ = l.Close() }() // all at once at the end: no port is given twice
+		// Keep all listeners open until the function returns, so that no port is chosen twice.
+		defer func() { _ = l.Close() }()
 		ports = append(ports, l.Addr().(*net.TCPAddr).Port)
 	}
 	return ports, nil

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestStart: it is the real one: it stores objects, and its admission refuses what Pod Security forbids.
+// TestStart checks that the server stores objects and enforces Pod Security admission.
 func TestStart(t *testing.T) {
 	s := Start(t)
 	post := func(path, body string) (int, string) {
@@ -40,7 +40,7 @@ func TestStart(t *testing.T) {
 	require.Contains(t, text, "violates PodSecurity")
 }
 
-// TestStop: nothing is left of a server that was stopped.
+// TestStop checks that a stopped server refuses connections.
 func TestStop(t *testing.T) {
 	s, stop, err := Run(t.Context(), t.TempDir())
 	require.NoError(t, err)
@@ -51,7 +51,7 @@ func TestStop(t *testing.T) {
 	require.ErrorContains(t, err, "refused")
 }
 
-// TestStartSaysWhy: a server that does not start says what it said.
+// TestStartErrorIncludesLog checks that the error from a failed start includes the server's log.
 func TestStartErrorIncludesLog(t *testing.T) {
 	_, _, err := Run(t.Context(), t.TempDir(), "--no-such-flag")
 	require.ErrorContains(t, err, "unknown flag: --no-such-flag")

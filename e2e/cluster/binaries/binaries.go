@@ -1,8 +1,10 @@
-// Package binaries builds the programs of Kubernetes and etcd from their Go modules, and keeps them outside the tree. No
-// registry and no download page is asked: the modules come the way all Go modules come. Two programs are linked, each of them
-// answers to several names: kube-apiserver (and etcd), and kube (everything else).
+// Package binaries builds Kubernetes, etcd and other test dependencies from their Go modules, and
+// caches the binaries outside the repository. It downloads nothing but Go modules. Kubernetes is
+// linked as two multi-call binaries: kube-apiserver, which includes etcd, and kube, which includes
+// all other components.
 //
-// What is built is named after a sum of its sources, so a changed go.mod builds anew and two clones share one cache.
+// Cache directories are named after a hash of the sources, so a change to go.mod triggers a rebuild
+// and several clones can share one cache.
 package binaries
 
 import (
@@ -19,25 +21,25 @@ import (
 	"syscall"
 )
 
-// Version of Kubernetes, as e2e/cluster/kube/go.mod names it.
+// Version is the Kubernetes version. It must match e2e/cluster/kube/go.mod.
 const Version = "v1.36.3"
 
-// Program is one that is linked.
+// Program is the name of a binary that this package builds.
 type Program string
 
-// The programs.
+// Binaries that this package builds.
 const (
-	APIServer Program = "kube-apiserver" // and etcd
+	APIServer Program = "kube-apiserver" // also runs as etcd
 	Kube      Program = "kube"           // kube-controller-manager, kube-scheduler, kubelet, kube-proxy, kubectl
-	// certManager is cert-manager's controllers and CA injector, of a module of their own (CertManager).
+	// certManager contains cert-manager's controllers and CA injector. See CertManager.
 	certManager Program = "certmanager"
-	// VersityGW is an S3 bucket, of a module of its own (Bucket).
+	// VersityGW is an S3 server. See Bucket.
 	VersityGW Program = "versitygw"
-	// Jaeger receives spans and answers queries, of a module of its own (TraceStore).
+	// Jaeger stores traces and serves queries. See TraceStore.
 	Jaeger Program = "jaeger"
 )
 
-// names are what a program is called by.
+// names returns the additional names of a multi-call binary, which are created as symlinks.
 func (p Program) names() []string {
 	switch p {
 	case APIServer:
@@ -62,8 +64,8 @@ func (p Program) source() string {
 	return "./rest"
 }
 
-// Cache is the folder in which programs, images and the state of a cluster are kept: $REMORA_CLUSTER_CACHE, or remora-cluster
-// in the user's cache folder.
+// Cache returns the directory for binaries, images and cluster state. It is $REMORA_CLUSTER_CACHE,
+// or else remora-cluster in the user's cache directory.
 func Cache() (string, error) {
 	if dir := os.Getenv("REMORA_CLUSTER_CACHE"); dir != "" {
 		return filepath.Abs(dir)
@@ -75,8 +77,9 @@ func Cache() (string, error) {
 	return filepath.Join(dir, "remora-cluster"), nil
 }
 
-// Dir returns the folder in which the programs lie under all their names; those that are not there yet are built, which takes
-// minutes and is told to progress. Several processes may call it at once.
+// Dir returns the directory that contains the given binaries and their symlinks. It builds missing
+// binaries, which takes minutes, and reports that to progress. Several processes may call Dir
+// concurrently.
 func Dir(ctx context.Context, progress io.Writer, programs ...Program) (string, error) {
 	cache, err := Cache()
 	if err != nil {
@@ -99,7 +102,8 @@ func Dir(ctx context.Context, progress io.Writer, programs ...Program) (string, 
 	return dir, nil
 }
 
-// CertManager returns the program of e2e/cluster/certmanager, built if it is not there yet, and the folder of its definitions.
+// CertManager returns the path of the binary from e2e/cluster/certmanager and the directory of
+// cert-manager's CRDs. It builds the binary if needed.
 func CertManager(ctx context.Context, progress io.Writer) (program, crds string, err error) {
 	cache, err := Cache()
 	if err != nil {
@@ -126,17 +130,19 @@ func CertManager(ctx context.Context, progress io.Writer) (program, crds string,
 	return filepath.Join(dir, string(certManager)), filepath.Join(strings.TrimSpace(string(module)), "deploy", "crds"), nil
 }
 
-// Bucket returns the program versitygw of the module e2e/gateway/versitygw, built if it is not there yet.
+// Bucket returns the path of versitygw, and builds it from the module e2e/gateway/versitygw if
+// needed.
 func Bucket(ctx context.Context, progress io.Writer) (program string, err error) {
 	return tool(ctx, progress, VersityGW, "e2e/gateway/versitygw")
 }
 
-// TraceStore returns Jaeger, of the module e2e/jaeger, likewise.
+// TraceStore returns the path of Jaeger, and builds it from the module e2e/jaeger if needed.
 func TraceStore(ctx context.Context, progress io.Writer) (program string, err error) {
 	return tool(ctx, progress, Jaeger, "e2e/jaeger")
 }
 
-// tool returns a program of a module that has nothing but go.mod and go.sum.
+// tool returns the path of a binary from a module that consists only of go.mod and go.sum. It
+// builds the binary if needed.
 func tool(ctx context.Context, progress io.Writer, p Program, module string) (string, error) {
 	cache, err := Cache()
 	if err != nil {
@@ -157,7 +163,7 @@ func tool(ctx context.Context, progress io.Writer, p Program, module string) (st
 	return filepath.Join(dir, string(p)), nil
 }
 
-// Root is the folder of this project's go.mod, seen from the working directory.
+// Root returns the root directory of the Go module that contains the working directory.
 func Root(ctx context.Context) (string, error) {
 	out, err := exec.CommandContext(ctx, "go", "env", "GOMOD").Output()
 	mod := strings.TrimSpace(string(out))
@@ -167,7 +173,7 @@ func Root(ctx context.Context) (string, error) {
 	return filepath.Dir(mod), nil
 }
 
-// dirOf makes the folder for what is built from these sources.
+// dirOf creates and returns the cache directory for binaries built from the given source files.
 func dirOf(cache, sources string, files ...string) (string, error) {
 	sum, err := sumOf(sources, files)
 	if err != nil {
@@ -177,7 +183,7 @@ func dirOf(cache, sources string, files ...string) (string, error) {
 	return dir, os.MkdirAll(dir, 0o755)
 }
 
-// sumOf names the sources and the toolchain that a program is built from.
+// sumOf returns a short hash of the source files, the Go version and the architecture.
 func sumOf(sources string, files []string) (string, error) {
 	h := sha256.New()
 	_, _ = fmt.Fprintln(h, Version, runtime.Version(), runtime.GOARCH)
@@ -192,7 +198,8 @@ func sumOf(sources string, files []string) (string, error) {
 	return fmt.Sprintf("%x", h.Sum(nil)[:6]), nil
 }
 
-// ensure builds a program that is not there. Whoever comes second waits for the lock and finds it.
+// ensure builds a binary unless it exists. Concurrent callers wait for a file lock and then use the
+// first caller's result.
 func ensure(ctx context.Context, progress io.Writer, sources, dir string, p Program) error {
 	program := filepath.Join(dir, string(p))
 	if _, err := os.Stat(program); err == nil {
@@ -222,7 +229,8 @@ func ensure(ctx context.Context, progress io.Writer, sources, dir string, p Prog
 	return os.Rename(program+".new", program)
 }
 
-// build links a program. Without the stamps it would call itself v0.0.0-master+$Format:%H$, and kubectl could not read that.
+// build compiles a binary. It sets the version variables, because kubectl cannot parse the default
+// version, v0.0.0-master+$Format:%H$.
 func build(ctx context.Context, sources, out string, p Program) error {
 	version := strings.Split(strings.TrimPrefix(Version, "v"), ".")
 	flags := "-s -w"

@@ -1,4 +1,5 @@
-// Command pause is the process that holds a pod's namespaces: it waits, and reaps what is left to it.
+// Command pause holds a pod's namespaces open. It waits for a termination signal and reaps orphaned
+// processes.
 package main
 
 import (

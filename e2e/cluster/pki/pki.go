@@ -1,5 +1,5 @@
-// Package pki makes the keys, certificates and kubeconfigs of a cluster for tests. Its certificates are good for a year and
-// its keys lie on the disk in the clear: nothing of it is for a cluster that anybody depends on.
+// Package pki generates the keys, certificates and kubeconfigs of a test cluster. Certificates are
+// valid for one year and keys are stored unencrypted, so it is not suitable for production.
 package pki
 
 import (
@@ -21,15 +21,15 @@ import (
 
 const lifetime = 365 * 24 * time.Hour
 
-// CA signs certificates.
+// CA is a certificate authority.
 type CA struct {
-	// PEM is its certificate.
+	// PEM is the CA's certificate.
 	PEM  []byte
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
 }
 
-// New makes a certificate authority, and writes it to DIR/name.crt and .key.
+// New creates a CA, and writes it to name.crt and name.key in dir.
 func New(dir, name string) (*CA, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -55,7 +55,8 @@ func New(dir, name string) (*CA, error) {
 	return ca, write(dir, map[string][]byte{name + ".crt": ca.PEM, name + ".key": keyPEM})
 }
 
-// Issue makes a certificate for a client and a server: common name, groups (organisations), host names and addresses.
+// Issue creates a certificate for client and server authentication. The name is the common name,
+// groups are the organizations, and hosts are DNS names or IP addresses.
 func (c *CA) Issue(name string, groups []string, hosts ...string) (cert, key []byte, err error) {
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -77,7 +78,7 @@ func (c *CA) Issue(name string, groups []string, hosts ...string) (cert, key []b
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), key, err
 }
 
-// IssueTo is Issue into DIR/file.crt and DIR/file.key.
+// IssueTo is like Issue, but writes the result to file.crt and file.key in dir.
 func (c *CA) IssueTo(dir, file, name string, groups []string, hosts ...string) error {
 	cert, key, err := c.Issue(name, groups, hosts...)
 	if err != nil {
@@ -86,7 +87,7 @@ func (c *CA) IssueTo(dir, file, name string, groups []string, hosts ...string) e
 	return write(dir, map[string][]byte{file + ".crt": cert, file + ".key": key})
 }
 
-// Kubeconfig writes a kubeconfig of a user of these groups to path.
+// Kubeconfig writes a kubeconfig for the named user in the given groups to path.
 func (c *CA) Kubeconfig(path, server, name string, groups ...string) error {
 	cert, key, err := c.Issue(name, groups)
 	if err != nil {
@@ -104,7 +105,8 @@ current-context: remora
 	return os.WriteFile(path, out.Bytes(), 0o600)
 }
 
-// ServiceAccountKey writes the pair that signs service accounts' tokens to DIR/sa.key and DIR/sa.pub.
+// ServiceAccountKey generates the key pair that signs service account tokens, and writes it to
+// sa.key and sa.pub in dir.
 func ServiceAccountKey(dir string) error {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -126,7 +128,7 @@ func template(name string, groups []string) *x509.Certificate {
 	return &x509.Certificate{
 		SerialNumber: serial,
 		Subject:      pkix.Name{CommonName: name, Organization: groups},
-		NotBefore:    time.Now().Add(-time.Hour), // clocks of nodes differ
+		NotBefore:    time.Now().Add(-time.Hour), // allow for clock skew between nodes
 		NotAfter:     time.Now().Add(lifetime),
 		KeyUsage:     x509.KeyUsageDigitalSignature | x509.KeyUsageKeyEncipherment,
 		ExtKeyUsage:  []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth},

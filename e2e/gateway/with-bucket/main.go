@@ -1,10 +1,11 @@
-// Command with-bucket runs a command beside an S3 bucket of its own:
+// Command with-bucket runs a command together with a local S3 bucket:
 //
 //	with-bucket DIR COMMAND ARGUMENT...
 //
-// The bucket's content and credentials are in DIR. An argument that is the word BUCKET becomes its URL, and AWS' variables name the
-// credentials. The command starts at once; the bucket answers as soon as it can, which is after minutes if its program must be built
-// first. It ends after the command.
+// DIR holds the bucket's objects and credentials. An argument equal to "BUCKET" is replaced with
+// the bucket's URL, and AWS_SHARED_CREDENTIALS_FILE points to the credentials. The command starts
+// immediately, while the bucket may take minutes to become available if the server must be built
+// first. The server stops after the command exits.
 package main
 
 import (
@@ -32,7 +33,7 @@ func main() {
 	}
 	err := run(os.Args[1], os.Args[2:])
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.Exited() {
-		os.Exit(exit.ExitCode()) // the command has said why
+		os.Exit(exit.ExitCode()) // the command has already printed its error
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "with-bucket:", err)
@@ -67,7 +68,8 @@ func run(dir string, command []string) error {
 	return err
 }
 
-// serve builds the program if it is not there, with what the command leaves of the processors.
+// serve builds the server if needed and starts it. The build runs at low priority, so that it does
+// not slow down the command.
 func serve(ctx context.Context, g *gateway.Gateway) error {
 	type built struct {
 		program string
@@ -75,7 +77,9 @@ func serve(ctx context.Context, g *gateway.Gateway) error {
 	}
 	done := make(chan built)
 	go func() {
-		runtime.LockOSThread() // and not unlocked: the thread ends with this function, and its priority with it
+		// The thread is never unlocked, so it exits with this goroutine and its low priority does
+		// not affect other goroutines.
+		runtime.LockOSThread()
 		_ = unix.Setpriority(unix.PRIO_PROCESS, unix.Gettid(), 10)
 		program, err := binaries.Bucket(ctx, os.Stderr)
 		done <- built{program, err}
@@ -87,7 +91,7 @@ func serve(ctx context.Context, g *gateway.Gateway) error {
 	return g.Serve(ctx, b.program)
 }
 
-// wait runs the command, and sends it the signals that come here.
+// wait runs the command and forwards signals to it until it exits.
 func wait(g *gateway.Gateway, command []string) error {
 	args := make([]string, len(command)-1)
 	for i, a := range command[1:] {
@@ -98,11 +102,11 @@ func wait(g *gateway.Gateway, command []string) error {
 	cmd := exec.Command(command[0], args...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
 	for _, v := range os.Environ() {
-		if !strings.HasPrefix(v, "AWS_") { // for other buckets
+		if !strings.HasPrefix(v, "AWS_") { // drop settings meant for other buckets
 			cmd.Env = append(cmd.Env, v)
 		}
 	}
-	runtime.LockOSThread() // the kernel tells it when this thread ends, however that happens
+	runtime.LockOSThread() // Pdeathsig signals the command when this thread exits
 	defer runtime.UnlockOSThread()
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
 	cmd.Env = append(cmd.Env, "AWS_SHARED_CREDENTIALS_FILE="+g.Credentials)
@@ -119,7 +123,7 @@ func wait(g *gateway.Gateway, command []string) error {
 	for {
 		select {
 		case s := <-signals:
-			_ = cmd.Process.Signal(s) // fails if it has ended
+			_ = cmd.Process.Signal(s) // fails if the command has already exited
 		case err := <-ended:
 			return err
 		}

@@ -14,7 +14,8 @@ import (
 	"github.com/remora-storage/remora/tiering/bucket/s3"
 )
 
-// TestRun uses the bucket while a command runs beside it, twice: it is the same bucket.
+// TestRun checks that the bucket is usable while the command runs, and that its objects persist
+// across runs.
 func TestRun(t *testing.T) {
 	t.Setenv("AWS_ACCESS_KEY_ID", "of another bucket")
 	dir := filepath.Join(t.TempDir(), "bucket")
@@ -32,7 +33,8 @@ func TestRun(t *testing.T) {
 		require.Len(t, words, 2, "the command must get the URL and the credentials file, but no inherited AWS_ variables")
 		client, err := s3.New(s3.Config{URL: words[0], CredentialsFile: words[1]})
 		require.NoError(t, err)
-		b := bucket.New(client, bucket.Config{Patience: 15 * time.Minute}) // its program may have to be built
+		// The timeout is long because the server may have to be built first.
+		b := bucket.New(client, bucket.Config{Patience: 15 * time.Minute})
 		if round == 0 {
 			_, err := b.PutNew(t.Context(), "key", bucket.Bytes([]byte("content")))
 			require.NoError(t, err)

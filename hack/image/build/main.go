@@ -1,5 +1,5 @@
-// Command build makes Remora's image: the static programs (remora, and remora-init that runs it) for every
-// architecture, the authorities that TLS trusts, mkfs and fsck for block volumes, and nothing else.
+// Command build builds the Remora image for each architecture. The image contains only the static
+// binaries, the root CA certificates, and mkfs and fsck for block volumes.
 //
 //	go run ./hack/image/build -name remora:dev -arch amd64,arm64 -o bin/remora-image.tar
 package main

@@ -1,5 +1,6 @@
-// Command build makes the programs of Kubernetes that its arguments name, if they are not in the cache yet, and prints their
-// folder. Its argument can also be versitygw, a bucket, or jaeger: then it prints the program's path.
+// Command build builds the named Kubernetes binaries unless they are cached, and prints their
+// directory. With the single argument versitygw or jaeger, it builds that binary and prints its
+// path.
 package main
 
 import (
