@@ -215,7 +215,7 @@ func (s *supervisor) recordNodeFailure(ctx context.Context, node, by string, now
 				o.OwnerNode = by
 			}
 			// A volume's only replica cannot be replaced.
-			if (now || moves) && o.Copies() > 1 {
+			if (now || moves) && o.DesiredReplicas() > 1 {
 				transition.Replace(o, node, by, !keep)
 			} else {
 				transition.SetLost(o, node, !keep)
@@ -322,7 +322,7 @@ func (s *supervisor) awaitReadyOrLost(ctx context.Context, p *pod, ready chan er
 // majorityLost returns the message for a volume that has lost its quorum, including how to recover
 // it.
 func majorityLost(o *v1alpha1.Volume, dir layout) string {
-	if o.Copies() == 1 {
+	if o.DesiredReplicas() == 1 {
 		return fmt.Sprintf("volume %s has lost its only replica", title(o.Namespace, o.Name))
 	}
 	return fmt.Sprintf("volume %s has lost the majority of its disks (%s); bring one back with remora dev "+

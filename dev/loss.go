@@ -82,7 +82,7 @@ func (s *supervisor) awaitStuck(ctx context.Context, o *v1alpha1.Volume) bool {
 
 // stuck reports whether all surviving replicas of a volume respond and none of them knows a leader.
 func stuck(o *v1alpha1.Volume, hosted map[string]status.Hosted) bool {
-	if o.Phase != v1alpha1.VolumeReady || !o.Several() {
+	if o.Phase != v1alpha1.VolumeReady || !o.UsesReplicaGroup() {
 		return false
 	}
 	for i := range o.Members {

@@ -39,7 +39,7 @@ func (s *supervisor) resize(ctx context.Context, volume string, n int) (Resized,
 	if err != nil {
 		return Resized{}, err
 	}
-	r := Resized{Volume: volume, Replicas: n, Before: o.Copies()}
+	r := Resized{Volume: volume, Replicas: n, Before: o.DesiredReplicas()}
 	if n != 1 && n != 3 && n != 5 {
 		return r, fmt.Errorf("%d replicas: allowed: 1, 3, 5: an even count tolerates no more failures than one replica fewer", n)
 	}
@@ -67,7 +67,7 @@ func (s *supervisor) resize(ctx context.Context, volume string, n int) (Resized,
 		if err := transition.CheckResize(now); err != nil {
 			return err
 		}
-		if now.Copies() != r.Before || !slices.Equal(now.Nodes, o.Nodes) {
+		if now.DesiredReplicas() != r.Before || !slices.Equal(now.Nodes, o.Nodes) {
 			return fmt.Errorf("volume %s was modified concurrently; check `remora status` and retry", volume)
 		}
 		if n < r.Before {

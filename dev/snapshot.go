@@ -169,7 +169,7 @@ func (l layout) homes(ctx context.Context) map[string]string {
 		// The sidecar reports an unreadable Volume object.
 		list, _ := authority.Files{Dir: dir}.List(ctx)
 		for _, o := range list {
-			if !o.Several() && len(o.Members) == 1 && o.Phase == v1alpha1.VolumeReady {
+			if !o.UsesReplicaGroup() && len(o.Members) == 1 && o.Phase == v1alpha1.VolumeReady {
 				homes[o.Namespace+"/"+o.Name] = o.Members[0].Node
 			}
 		}

@@ -109,7 +109,7 @@ func (s *supervisor) choose(ctx context.Context, first string, n int) ([]string,
 func (s *supervisor) bringReplica(ctx context.Context, p *podSpec, name string) error {
 	nodes := s.nodes()
 	_, err := authority.Modify(ctx, s.volumeStore(p.namespace), name, func(o *v1alpha1.Volume) error {
-		if !o.Several() || o.OwnerNode == p.node && slices.Contains(o.Nodes, p.node) {
+		if !o.UsesReplicaGroup() || o.OwnerNode == p.node && slices.Contains(o.Nodes, p.node) {
 			return authority.ErrUnchanged
 		}
 		transition.BringTo(o, p.node, func(node string) bool { return !slices.Contains(nodes, node) })
@@ -127,7 +127,7 @@ func (s *supervisor) certify(ctx context.Context, title string, at place, pod st
 
 func volumesAt(list []v1alpha1.Volume, at place) (names []string) {
 	for _, o := range list {
-		if o.Namespace == at.namespace && o.Several() && (slices.Contains(o.Nodes, at.node) || transition.HasMember(&o, at.node)) {
+		if o.Namespace == at.namespace && o.UsesReplicaGroup() && (slices.Contains(o.Nodes, at.node) || transition.HasMember(&o, at.node)) {
 			names = append(names, o.Name)
 		}
 	}
@@ -161,7 +161,7 @@ func (s *supervisor) reconcileOnce(ctx context.Context) {
 	nodes := s.nodes()
 	places := map[place]bool{}
 	for _, o := range all {
-		if !o.Several() {
+		if !o.UsesReplicaGroup() {
 			continue
 		}
 		for _, node := range nodes {
@@ -274,7 +274,7 @@ func (s *supervisor) forgetOwners(ctx context.Context) error {
 	}
 	var errs []error
 	for _, o := range s.objects(ctx) {
-		if !o.Several() || o.OwnerNode == "" || run[o.Namespace+"/"+o.Name] {
+		if !o.UsesReplicaGroup() || o.OwnerNode == "" || run[o.Namespace+"/"+o.Name] {
 			continue
 		}
 		_, err := authority.Modify(ctx, s.volumeStore(o.Namespace), o.Name, func(o *v1alpha1.Volume) error { o.OwnerNode = ""; return nil })

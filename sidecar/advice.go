@@ -35,7 +35,7 @@ func (v *volume) withCheckAdvice(err error) error {
 	var damaged *journal.DamageError
 	var mismatch *journal.MismatchError
 	var foreign *diskdir.NotOursError
-	if !errors.Is(err, store.ErrDamaged) && !errors.As(err, &damaged) &&
+	if !errors.Is(err, store.ErrCorrupt) && !errors.As(err, &damaged) &&
 		!errors.As(err, &mismatch) && !errors.As(err, &foreign) {
 		return err
 	}

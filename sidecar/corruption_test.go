@@ -320,7 +320,7 @@ func TestForeignArena(t *testing.T) {
 	require.NoError(t, os.WriteFile(filepath.Join(dir, replica, "arena"), other[otherReplica+"/arena"], 0o600))
 	v, end, err := p.serve(time.Now)
 	require.NoError(t, err)
-	require.ErrorIs(t, p.get(v, "old", oldSize, 1), store.ErrDamaged)
+	require.ErrorIs(t, p.get(v, "old", oldSize, 1), store.ErrCorrupt)
 	require.NoError(t, p.get(v, "new", newSize, 4), "data in the journal is replayed into the arena")
 	end()
 }

@@ -154,7 +154,7 @@ func (v *volume) status() status.Volume {
 	if v.state == status.Damaged {
 		replicaState = status.Damaged
 	}
-	if o, _ := v.s.host.Object(object.Name); o.Several() || object.Several() {
+	if o, _ := v.s.host.Object(object.Name); o.UsesReplicaGroup() || object.UsesReplicaGroup() {
 		if o.MajorityLost() {
 			st.State = status.MajorityLost
 		}

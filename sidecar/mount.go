@@ -71,7 +71,7 @@ func (v *volume) remountIfStale(ctx context.Context) error {
 // servedByOtherReplica reports whether an owner that used a different replica has served the
 // current FUSE session. Replicas of older releases have no session file, and are assumed to match.
 func (v *volume) servedByOtherReplica() (bool, error) {
-	if o := v.claim.Object(); !o.Several() {
+	if o := v.claim.Object(); !o.UsesReplicaGroup() {
 		return false, nil
 	}
 	have, err := disks.ReadSession(v.s.cfg.fs, v.hosted.Path())

@@ -26,7 +26,7 @@ func bootstrap(v *v1alpha1.Volume) {
 		return
 	}
 	for i := range v.Members {
-		v.Members[i].Role, v.Members[i].Filled = v1alpha1.RoleVoter, v.Several()
+		v.Members[i].Role, v.Members[i].Filled = v1alpha1.RoleVoter, v.UsesReplicaGroup()
 	}
 	v.Phase = v1alpha1.VolumeBootstrapping
 }
@@ -105,5 +105,5 @@ func Describe(v *v1alpha1.Volume) string {
 // WantedOn reports whether a node should have a member. A new single-replica volume accepts any
 // node, because its replica is created wherever the owner runs.
 func WantedOn(v *v1alpha1.Volume, node string) bool {
-	return slices.Contains(v.Nodes, node) || !v.Several() && v.Phase == v1alpha1.VolumePending
+	return slices.Contains(v.Nodes, node) || !v.UsesReplicaGroup() && v.Phase == v1alpha1.VolumePending
 }

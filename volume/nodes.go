@@ -78,7 +78,7 @@ func hasVoter(v *v1alpha1.Volume, node string) bool {
 
 // Nodes returns the desired nodes of the volume's members.
 func Nodes(v *v1alpha1.Volume) []string {
-	if !v.Several() && len(v.Members) > 0 {
+	if !v.UsesReplicaGroup() && len(v.Members) > 0 {
 		return []string{v.Members[0].Node}
 	}
 	return slices.Clone(v.Nodes)
@@ -88,8 +88,8 @@ func Nodes(v *v1alpha1.Volume) []string {
 // restricted. It returns "" if pods can run on any node.
 func Bound(v *v1alpha1.Volume) string {
 	for _, m := range v.Members {
-		only := v.Have() == 1 && m.Votes() && !m.Lost && !m.Witness
-		if !v.Several() || only {
+		only := v.LiveReplicas() == 1 && m.Votes() && !m.Lost && !m.Witness
+		if !v.UsesReplicaGroup() || only {
 			return m.Node
 		}
 	}
@@ -109,7 +109,7 @@ func CheckResize(v *v1alpha1.Volume) error {
 
 // Grow adds replicas on more nodes. They are rebuilt while the volume is in use.
 func Grow(v *v1alpha1.Volume, more []string) {
-	if !v.Several() {
+	if !v.UsesReplicaGroup() {
 		v.OwnerNode = v.Members[0].Node
 	}
 	v.Nodes = append(Nodes(v), more...)

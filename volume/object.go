@@ -48,7 +48,7 @@ func Store(o *v1alpha1.VolumeObject, v v1alpha1.Volume, now time.Time) {
 	v.Generation = o.Status.Generation + 1
 	o.Set(v)
 	Label(o)
-	if v.Several() {
+	if v.UsesReplicaGroup() {
 		Protect(o)
 	}
 }

@@ -23,7 +23,7 @@ func AdvanceEpoch(v *v1alpha1.Volume, n uint64) {
 // node that stores, or will store, the replica.
 func Claim(v *v1alpha1.Volume, by Owner, disk string, unavailable []string) {
 	switch {
-	case !v.Several():
+	case !v.UsesReplicaGroup():
 	case v.Phase != v1alpha1.VolumePending:
 		BringTo(v, by.Node, func(node string) bool { return slices.Contains(unavailable, node) })
 	// Placement restarts on the new node: no data exists yet, and the owner must be a member

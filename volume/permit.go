@@ -41,7 +41,7 @@ func Permit(was, now v1alpha1.Volume, by Server) error {
 		}
 		allowed.Phase = now.Phase
 	}
-	if was.Several() {
+	if was.UsesReplicaGroup() {
 		allowed.ConfIndex = max(was.ConfIndex, now.ConfIndex)
 	}
 	if m := was.Member(was.Survivor); m != nil && m.Node == by.Node && now.Survivor == "" {
@@ -90,7 +90,7 @@ func permitOwner(allowed, was, now *v1alpha1.Volume, by Server) {
 
 func permitMembers(was, now *v1alpha1.Volume, by Server) error {
 	begins := was.Phase == v1alpha1.VolumePending && now.Phase == v1alpha1.VolumeBootstrapping
-	announced := was.Several() && now.ConfIndex > was.ConfIndex
+	announced := was.UsesReplicaGroup() && now.ConfIndex > was.ConfIndex
 	for _, m := range was.Members {
 		if now.Member(m.Replica) == nil && !announced && (m.Node != by.Node || m.Votes()) {
 			return fmt.Errorf("replica %s can only be removed by a Raft membership change", m.Replica)
@@ -101,12 +101,12 @@ func permitMembers(was, now *v1alpha1.Volume, by Server) error {
 			Replica: m.Replica, Node: by.Node, Disk: by.Disk, Role: v1alpha1.RoleLearner, Witness: was.Witness == by.Node}
 		if before := was.Member(m.Replica); before != nil {
 			allowed = *before
-		} else if !WantedOn(was, by.Node) || !begins && !was.Several() {
+		} else if !WantedOn(was, by.Node) || !begins && !was.UsesReplicaGroup() {
 			return fmt.Errorf("no new replica is assigned to node %s", by.Node)
 		}
-		switch own := allowed.Node == by.Node && was.Several(); {
+		switch own := allowed.Node == by.Node && was.UsesReplicaGroup(); {
 		case begins:
-			allowed.Role, allowed.Filled = v1alpha1.RoleVoter, was.Several()
+			allowed.Role, allowed.Filled = v1alpha1.RoleVoter, was.UsesReplicaGroup()
 		case announced && (m.Role == v1alpha1.RoleVoter || m.Role == v1alpha1.RoleLearner):
 			allowed.Role = m.Role
 		case own && allowed.Votes() && m.Role == v1alpha1.RoleLeaving:

@@ -54,7 +54,7 @@ func TestPermit(t *testing.T) {
 		keeper, owner bool
 	}{
 		"join":                         {join(id("n7"), "n1", "disk-0"), true, true},
-		"mark its own replica lost":    {func(v *V) { v.GiveUp(id("n1")) }, true, true},
+		"mark its own replica lost":    {func(v *V) { v.MarkLost(id("n1")) }, true, true},
 		"announce":                     {func(v *V) { volume.Announce(v, 9, []string{id("n1")}, nil) }, true, true},
 		"an epoch":                     {func(v *V) { volume.NextEpoch(v, 0) }, false, true},
 		"an epoch above the log's":     {func(v *V) { volume.NextEpoch(v, 700) }, false, true},
@@ -65,7 +65,7 @@ func TestPermit(t *testing.T) {
 		"join on another node":         {change: join(id("n7"), "n2", "disk-0")},
 		"join twice":                   {change: func(v *V) { v.Members = append(v.Members, v.Members[0]) }},
 		"join as a path":               {change: join("../x", "n1", "disk-0")},
-		"mark another replica lost":    {change: func(v *V) { v.GiveUp(id("n2")) }},
+		"mark another replica lost":    {change: func(v *V) { v.MarkLost(id("n2")) }},
 		"drop a voter without the log": {change: func(v *V) { v.Members = v.Members[:2] }},
 		"move a member":                {change: func(v *V) { v.ConfIndex++; v.Members[1].Disk = "disk-1" }},
 		"another node":                 {change: func(v *V) { v.Nodes[2] = "n4" }},

@@ -84,15 +84,15 @@ type Member struct {
 	Witness bool   `json:"witness,omitempty"` // the member votes, but stores no content
 }
 
-// Copies returns the desired number of replicas.
-func (v *Volume) Copies() int { return max(v.Replicas, 1) }
+// DesiredReplicas returns the desired number of replicas.
+func (v *Volume) DesiredReplicas() int { return max(v.Replicas, 1) }
 
 // Voters returns the desired number of voting members: the replicas plus the witness, if any.
 func (v *Volume) Voters() int {
 	if v.Witness != "" {
-		return v.Copies() + 1
+		return v.DesiredReplicas() + 1
 	}
-	return v.Copies()
+	return v.DesiredReplicas()
 }
 
 // CheckWitness validates an update from was to v. A witness requires two replicas, and cannot be
@@ -100,8 +100,8 @@ func (v *Volume) Voters() int {
 func (v *Volume) CheckWitness(was *Volume) error {
 	const fix = "create a volume of another class, and copy the files"
 	switch {
-	case v.Witness != "" && v.Copies() != 2:
-		return fmt.Errorf("volume %s: %d replicas and a witness: a witness requires exactly 2 replicas; %s", v.Name, v.Copies(), fix)
+	case v.Witness != "" && v.DesiredReplicas() != 2:
+		return fmt.Errorf("volume %s: %d replicas and a witness: a witness requires exactly 2 replicas; %s", v.Name, v.DesiredReplicas(), fix)
 	case was.Generation > 0 && was.Witness == "" && v.Witness != "":
 		return fmt.Errorf("volume %s: cannot add a witness after creation; %s", v.Name, fix)
 	case was.Witness != "" && v.Witness == "":
@@ -110,8 +110,8 @@ func (v *Volume) CheckWitness(was *Volume) error {
 	return nil
 }
 
-// Have returns the number of voters that store content and whose disks are not lost.
-func (v *Volume) Have() (n int) {
+// LiveReplicas returns the number of voters that store content and whose disks are not lost.
+func (v *Volume) LiveReplicas() (n int) {
 	for i := range v.Members {
 		if m := &v.Members[i]; m.Votes() && !m.Lost && !m.Witness {
 			n++
@@ -120,9 +120,9 @@ func (v *Volume) Have() (n int) {
 	return n
 }
 
-// Several reports whether the volume uses the multi-replica protocol. It continues to do so after
+// UsesReplicaGroup reports whether the volume uses the multi-replica protocol. It continues to do so after
 // shrinking to one replica, because that replica's past votes still matter.
-func (v *Volume) Several() bool { return v.Replicas > 1 || v.Grouped }
+func (v *Volume) UsesReplicaGroup() bool { return v.Replicas > 1 || v.Grouped }
 
 // Member returns the member with the given replica ID, or nil.
 func (v *Volume) Member(replica string) *Member {
@@ -164,9 +164,9 @@ func (v *Volume) CanSpare(replica string) bool {
 	return !c.MajorityLost() && slices.ContainsFunc(c.Members, func(m Member) bool { return m.Role == RoleVoter && !m.Lost && !m.Witness })
 }
 
-// GiveUp marks a member's disk as permanently lost. A voter remains a member until it has been
+// MarkLost marks a member's disk as permanently lost. A voter remains a member until it has been
 // replaced; a learner is removed immediately.
-func (v *Volume) GiveUp(replica string) {
+func (v *Volume) MarkLost(replica string) {
 	m := v.Member(replica)
 	switch {
 	case m == nil:

@@ -33,19 +33,19 @@ func TestCloneSharesNothing(t *testing.T) {
 	require.Equal(t, Volume{Nodes: []string{"a"}, Members: []Member{{Replica: "x"}}}, v)
 	require.Equal(t, "x", v.Member("x").Replica)
 	require.Nil(t, v.Member("y"))
-	require.Equal(t, 1, v.Copies())
+	require.Equal(t, 1, v.DesiredReplicas())
 }
 
 func TestWitnessIsNotADataReplica(t *testing.T) {
 	v := Volume{Phase: VolumeReady, Replicas: 2, Witness: "c", Members: []Member{{Replica: "1", Role: RoleVoter}, {Replica: "2", Role: RoleVoter},
 		{Replica: "3", Role: RoleVoter, Witness: true}}}
 	require.Equal(t, 3, v.Voters())
-	require.Equal(t, 2, v.Have())
+	require.Equal(t, 2, v.LiveReplicas())
 	for _, id := range []string{"1", "2", "3"} {
 		require.True(t, v.CanSpare(id), id)
 	}
-	v.GiveUp("2")
-	require.Equal(t, 1, v.Have())
+	v.MarkLost("2")
+	require.Equal(t, 1, v.LiveReplicas())
 	require.False(t, v.MajorityLost())
 	require.False(t, v.CanSpare("1"), "the witness stores no content")
 	require.False(t, v.CanSpare("3"), "a majority would be lost")

@@ -246,10 +246,10 @@ func (ad *admitter) check(ctx context.Context, o *v1alpha1.VolumeObject, v spec.
 		return refuse("VolumeDeleted", codes.FailedPrecondition, "the only replica of Volume %s was deleted on "+
 			"request, with all its data; to start with an empty volume of the same name: "+
 			"kubectl delete volumes.remora.dev %[1]s", o.Name)
-	case o != nil && new(o.Volume()).Several() && ad.copies == nil:
+	case o != nil && new(o.Volume()).UsesReplicaGroup() && ad.copies == nil:
 		return refuse("VolumeRefused", codes.FailedPrecondition, "Volume %s has replicas on other nodes, which "+
 			"requires node mode and the keeper DaemonSet; apply the manifests of this version", o.Name)
-	case o != nil && new(o.Volume()).Several() && ad.copies.Missing(o):
+	case o != nil && new(o.Volume()).UsesReplicaGroup() && ad.copies.Missing(o):
 		return refuse("DiskMissing", codes.FailedPrecondition, "the replica of Volume %s is missing from this "+
 			"node's disk: remount the data disk at %s; otherwise the replica is rebuilt, "+
 			"provided that the other replicas have a quorum", o.Name, ad.cfg.Root)

@@ -44,7 +44,7 @@ func (n *node) openCopies() (err error) {
 }
 
 // handlerFor returns the handler for the requests of a pod's sidecar.
-func (n *node) handlerFor(p *pod) authority.Desk {
+func (n *node) handlerFor(p *pod) authority.Handler {
 	direct := &podAPI{n: n, p: p}
 	if n.copies == nil {
 		return direct

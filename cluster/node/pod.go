@@ -131,7 +131,7 @@ func (n *node) serve(p *pod) error {
 			if err := limit.Wait(ctx); err != nil {
 				return nil, err
 			}
-			return authority.Answer(ctx, d, op, line)
+			return authority.Dispatch(ctx, d, op, line)
 		},
 	})
 	// Add the mounts before serving. A sidecar that offers a descriptor for an unknown mount is

@@ -72,7 +72,7 @@ These standard OpenTelemetry variables configure trace export (docs/tracing.md):
 			}
 			cfg.Telemetry.Build, cfg.Telemetry.WatchStalls = version.Read().Labels(), true
 			if os.Getenv("GOGC") == "" {
-				defer heap.Keep()()
+				defer heap.Tune()()
 			}
 			if os.Getenv("GOMAXPROCS") == "" && len(volumes) > 0 {
 				session.AddSpareProcessors()

@@ -118,7 +118,7 @@ func (g *Group) replay() error {
 	from, start, end := g.replica.JournalFrom(), g.disk.journal.Start(), g.disk.journal.End()
 	if from != 0 && (from < start || from > end) {
 		return fmt.Errorf("%w: the replica needs the journal from position %d, but the journal covers only %d to %d",
-			store.ErrDamaged, from, start, end)
+			store.ErrCorrupt, from, start, end)
 	}
 	return g.apply.Replay(g.disk.attach(g))
 }

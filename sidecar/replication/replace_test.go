@@ -153,7 +153,7 @@ func TestCorruptOnlyReplica(t *testing.T) {
 	require.NotZero(t, n.rotMeta(""))
 	for range 2 {
 		err := n.tryStart(nil)
-		require.ErrorIs(t, err, store.ErrDamaged)
+		require.ErrorIs(t, err, store.ErrCorrupt)
 		require.NotErrorIs(t, err, local.ErrReplace)
 	}
 }
@@ -186,7 +186,7 @@ func TestCorruptLastReplica(t *testing.T) {
 		}
 		c.mu.Unlock()
 		err := n.tryStart(nil)
-		require.ErrorIs(t, err, store.ErrDamaged)
+		require.ErrorIs(t, err, store.ErrCorrupt)
 		require.NotErrorIs(t, err, local.ErrReplace)
 	}
 }

@@ -48,7 +48,7 @@ func (s *sim) look() {
 			s.restart(n)
 		// The only other replica with the content is leaving, so the corrupt replica cannot be
 		// replaced yet.
-		case l.ended.Load() && n.damaged.Load() && errors.Is(l.err, store.ErrDamaged):
+		case l.ended.Load() && n.damaged.Load() && errors.Is(l.err, store.ErrCorrupt):
 			s.note("node %d: did not start: %v", n.id, l.err)
 			s.crashNow(l, faultfs.Killed)
 			s.restart(n)

@@ -89,7 +89,7 @@ func (w *worker) firstEntry(run func() (cachefs.Attr, error)) (cachefs.Attr, err
 	}
 	a, err := w.fs.Attr(ino)
 	if err == nil {
-		w.fs.Remembered(ino)
+		w.fs.AddKernelRef(ino)
 	}
 	return a, err
 }
@@ -198,7 +198,7 @@ func (w *worker) ReadDirPlus(_ <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEn
 		if entry != nil && a != nil {
 			w.found(a, in.NodeId)
 			fillEntry(a, entry)
-			w.fs.Remembered(a.Ino)
+			w.fs.AddKernelRef(a.Ino)
 		}
 		return entry != nil
 	}))

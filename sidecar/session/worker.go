@@ -178,7 +178,7 @@ func (w *worker) prepare(opcode uint32, node uint64) (status fuse.Status, done b
 		return fuse.ENOSYS, true
 	case syncs(opcode):
 		if opcode == opFsync {
-			if err := w.fs.Whole(meta.Ino(node)); err != nil {
+			if err := w.fs.MappedWriteError(meta.Ino(node)); err != nil {
 				return w.status(err), true
 			}
 		}

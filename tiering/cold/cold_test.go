@@ -72,7 +72,7 @@ func TestEvictionFreesTheDisk(t *testing.T) {
 	after, err := s.Digest(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, digest, after)
-	_, err = s.Scrub(t.Context(), nil, 0, func(store.Want) error { return store.ErrDamaged })
+	_, err = s.Scrub(t.Context(), nil, 0, func(store.Want) error { return store.ErrCorrupt })
 	require.NoError(t, err)
 	require.Zero(t, v.misses(kept))
 	require.ErrorContains(t, v.client().Delete(t.Context(), 1, false), "has cold data that exists only in this snapshot")

@@ -171,7 +171,7 @@ func (c *Config) create(ctx context.Context, s *restore.Snapshot, pending Pendin
 		place.Origin = &pack.Origin{Bucket: c.Lazy.Bucket, Volume: s.Volume(), Number: s.Number,
 			Tenant: c.Lazy.Tenant, Key: c.Lazy.Key, Pin: place.UID}
 	}
-	diskName, id, err := snapshot.Found(ctx, s, place)
+	diskName, id, err := snapshot.CreateReplica(ctx, s, place)
 	if err != nil {
 		return nil, err
 	}

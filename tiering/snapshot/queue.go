@@ -276,7 +276,7 @@ func (q *Queue) Cancel(name string) error {
 	return q.withStore(context.Background(), func(_ context.Context, s *store.Store) error {
 		for _, f := range s.Frozen() {
 			if f.Name == name {
-				f.GiveUp(errors.New("the snapshot was deleted"))
+				f.Abort(errors.New("the snapshot was deleted"))
 				q.refresh(s)
 				return nil
 			}

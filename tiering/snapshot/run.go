@@ -85,7 +85,7 @@ func (q *Queue) Guard(ctx context.Context) {
 		freesSpace := q.cfg.Cold != nil && q.cfg.Cold.Evicts() // completing this upload lets eviction free space
 		switch {
 		case scheduled >= 0 && s.FrozenBytes() > SharePercent*percent:
-			all[scheduled].GiveUp(fmt.Errorf("snapshots waiting for upload use more than %d %% of the disk",
+			all[scheduled].Abort(fmt.Errorf("snapshots waiting for upload use more than %d %% of the disk",
 				SharePercent))
 		case s.Stalled() || !freesSpace && !s.Freed() && q.cfg.Replica.DiskRoom() < min(minFreeBytes, percent):
 			s.YieldFrozen()

@@ -112,13 +112,13 @@ func (q *Queue) sentBefore(ctx context.Context, f *store.Frozen) (none pack.Snap
 // failed records a failed upload and aborts the snapshot if a retry cannot help. If the bucket
 // caused the failure, the error is also reported on all other queued snapshots.
 func (q *Queue) failed(j *job, err error) {
-	if j.lostAttempts++; !errors.Is(err, errLost) && !errors.Is(err, store.ErrDamaged) {
+	if j.lostAttempts++; !errors.Is(err, errLost) && !errors.Is(err, store.ErrCorrupt) {
 		j.lostAttempts = 0
 	}
 	refused := errors.Is(err, upload.ErrNotOwner) || errors.Is(err, catalogue.ErrSuperseded) ||
 		errors.Is(err, upload.ErrOvertaken)
 	if !j.request.Automatic && (refused || j.lostAttempts >= maxLostAttempts) {
-		j.frozen.GiveUp(err)
+		j.frozen.Abort(err)
 	}
 	affectsAll := j.lostAttempts == 0 && j.frozen.Err() == nil && !j.request.Automatic
 	q.mu.Lock()

@@ -34,11 +34,11 @@ func (u *Upload) changes(ctx context.Context, after []byte) (wants []store.Want,
 		}
 		k, err := meta.ParseKey(key)
 		if err != nil {
-			return fmt.Errorf("%w: %w", store.ErrDamaged, err)
+			return fmt.Errorf("%w: %w", store.ErrCorrupt, err)
 		}
 		row, err := meta.DecodeChunk(value)
 		if err != nil {
-			return fmt.Errorf("%w: %s: %w", store.ErrDamaged, meta.Describe(key), err)
+			return fmt.Errorf("%w: %s: %w", store.ErrCorrupt, meta.Describe(key), err)
 		}
 		w := store.Want{Ino: k.Ino, Chunk: k.Number, Blob: row.Blob, Last: row.Last}
 		if later(row.Last, u.since) {
@@ -134,7 +134,7 @@ func (u *Upload) addAll(ctx context.Context, wants []store.Want) (err error) {
 func (u *Upload) add(ctx context.Context, c *store.Content) (err error) {
 	for i := range c.Seals {
 		if err := u.cfg.Keys.OpenBlock(&c.Seals[i], c.Data[i*record.BlockSize:(i+1)*record.BlockSize]); err != nil {
-			return fmt.Errorf("%w: blob %d: %w", store.ErrDamaged, c.Blob, err)
+			return fmt.Errorf("%w: blob %d: %w", store.ErrCorrupt, c.Blob, err)
 		}
 	}
 	if u.pack == nil {

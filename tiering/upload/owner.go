@@ -36,7 +36,7 @@ func (u *Upload) owner(i record.Incarnation) (_ pack.Owner, err error) {
 func (u *Upload) writer(i record.Incarnation) (pack.Owner, error) {
 	o, err := u.owner(i)
 	if err == nil && o.Salt == nil {
-		err = fmt.Errorf("%w: incarnation %d wrote to the volume but has no salt", store.ErrDamaged, i)
+		err = fmt.Errorf("%w: incarnation %d wrote to the volume but has no salt", store.ErrCorrupt, i)
 	}
 	return o, err
 }

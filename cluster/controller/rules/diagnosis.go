@@ -97,7 +97,7 @@ func (s *State) Diagnose(o *v1alpha1.VolumeObject, m v1alpha1.Member) Diagnosis 
 	case r.State != "":
 		return found(CauseFailed, "has stopped with an error",
 			"read the error in the ReplicaFailed event: kubectl -n %s describe volumes.remora.dev %s", o.Namespace, o.Name)
-	case !new(o.Volume()).Several():
+	case !new(o.Volume()).UsesReplicaGroup():
 		return Diagnosis{Node: m.Node} // a single-replica volume is not served while it has no pod
 	case m.Node == o.Status.OwnerNode && s.Owner(o) != nil:
 		return found(CauseNoSidecar, "is not served by the sidecar of pod "+o.Status.OwnerPod,

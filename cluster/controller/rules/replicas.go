@@ -100,7 +100,7 @@ func memberOn(v *v1alpha1.Volume, node string) v1alpha1.Member {
 }
 
 func (p *pass) reconcileReplicas(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
-	if v.Phase == v1alpha1.VolumePending && v.Several() {
+	if v.Phase == v1alpha1.VolumePending && v.UsesReplicaGroup() {
 		return p.place(o, v)
 	}
 	if v.Phase != v1alpha1.VolumeReady {
@@ -182,7 +182,7 @@ func (p *pass) acceptLoss(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
 // followOwner adds a replica on the owner's node if that node has none. This happens when an etcd
 // restore brings a pod back to a node whose replica has since been replaced.
 func (p *pass) followOwner(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
-	if !v.Several() || p.owner(o) == nil || slices.Contains(v.Nodes, v.OwnerNode) || p.Nodes[v.OwnerNode].Report == nil {
+	if !v.UsesReplicaGroup() || p.owner(o) == nil || slices.Contains(v.Nodes, v.OwnerNode) || p.Nodes[v.OwnerNode].Report == nil {
 		return Event{}
 	}
 	volume.BringTo(v, v.OwnerNode, func(node string) bool { return p.suspect[node] })
@@ -199,7 +199,7 @@ func (p *pass) rebuildMissing(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Even
 	for _, m := range v.Members {
 		if p.Replica(o, m).State == status.Missing && p.lasted(joinTimeout, fact{"missing", o.ID(), m.Replica}) &&
 			p.Majority(o, m.Node) && v.CanSpare(m.Replica) {
-			v.GiveUp(m.Replica)
+			v.MarkLost(m.Replica)
 			return warning("CopyLost",
 				"the replica is missing from the disk of node %s; rebuilding it from the other replicas", m.Node)
 		}
@@ -269,7 +269,7 @@ func (p *pass) busy(node string) bool { return p.rebuilds[node] >= maxRebuilds }
 
 // resize adds or removes replicas to match spec.replicas.
 func (p *pass) resize(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
-	have, want := v.Copies(), o.Spec.Replicas
+	have, want := v.DesiredReplicas(), o.Spec.Replicas
 	if want == 0 || want == have || v.Witness != "" || p.cannotResize(o) != "" {
 		return Event{}
 	}
@@ -285,7 +285,7 @@ func (p *pass) resize(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
 		volume.Grow(v, more)
 	}
 	return normal("Resized",
-		"scaling from %d to %d replicas, on nodes %s", have, v.Copies(), strings.Join(v.Nodes, ", "))
+		"scaling from %d to %d replicas, on nodes %s", have, v.DesiredReplicas(), strings.Join(v.Nodes, ", "))
 }
 
 // cannotResize returns why a volume's replica count cannot change even if nodes are available, or
@@ -295,7 +295,7 @@ func (p *pass) cannotResize(o *v1alpha1.VolumeObject) string {
 	switch err := volume.CheckResize(&v); {
 	case err != nil:
 		return err.Error()
-	case v.Several():
+	case v.UsesReplicaGroup():
 		return ""
 	case strings.HasPrefix(v.Members[0].Disk, "local-"):
 		return "engine local supports only one replica; copy the files to a volume of the class replicated"

@@ -29,7 +29,7 @@ func (p *pass) rollSidecars(volumes map[string][]*v1alpha1.VolumeObject) {
 	if r := p.rolling; r != nil && p.pods[r.pod] != nil && sidecarStatus(p.pods[r.pod]).RestartCount == r.restarts {
 		return
 	}
-	unsettled := func(o *v1alpha1.VolumeObject) bool { return new(o.Volume()).Several() && !p.Settled(o) }
+	unsettled := func(o *v1alpha1.VolumeObject) bool { return new(o.Volume()).UsesReplicaGroup() && !p.Settled(o) }
 	var next *corev1.Pod
 	for _, pod := range p.Pods {
 		i := slices.IndexFunc(pod.Spec.InitContainers, func(c corev1.Container) bool { return c.Name == webhook.ContainerName })

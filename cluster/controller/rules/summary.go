@@ -37,11 +37,11 @@ const (
 
 // Copies returns a volume's in-sync and desired replica counts, such as "2/3".
 func (s *State) Copies(o *v1alpha1.VolumeObject) string {
-	return fmt.Sprintf("%d/%d", s.replicasInSync(o), cmp.Or(o.Spec.Replicas, new(o.Volume()).Copies()))
+	return fmt.Sprintf("%d/%d", s.replicasInSync(o), cmp.Or(o.Spec.Replicas, new(o.Volume()).DesiredReplicas()))
 }
 
 func (s *State) replicasInSync(o *v1alpha1.VolumeObject) (n int) {
-	replicated := new(o.Volume()).Several()
+	replicated := new(o.Volume()).UsesReplicaGroup()
 	for _, m := range o.Status.Members {
 		// A single-replica volume is not served while it has no pod, and its replica cannot fall
 		// behind.
@@ -148,7 +148,7 @@ func (s *State) Conditions(o *v1alpha1.VolumeObject) []metav1.Condition {
 }
 
 func (s *State) readyCondition(o *v1alpha1.VolumeObject) metav1.Condition {
-	if s.Majority(o) || !new(o.Volume()).Several() && s.replicasInSync(o) == 1 {
+	if s.Majority(o) || !new(o.Volume()).UsesReplicaGroup() && s.replicasInSync(o) == 1 {
 		return holds(v1alpha1.ConditionReady, "Majority")
 	}
 	return s.noQuorum(o)
@@ -184,13 +184,13 @@ func (p *pass) copiesCondition(o *v1alpha1.VolumeObject) metav1.Condition {
 	switch want := o.Spec.Replicas; {
 	case len(lines) > 0:
 		return fails(kind, reason, "%s", strings.Join(lines, "; "))
-	case want <= v.Copies():
+	case want <= v.DesiredReplicas():
 		return holds(kind, ReasonInSync)
 	case p.cannotResize(o) != "":
-		return fails(kind, ReasonCannot, "%d of %d replicas: %s", v.Copies(), want, p.cannotResize(o))
+		return fails(kind, ReasonCannot, "%d of %d replicas: %s", v.DesiredReplicas(), want, p.cannotResize(o))
 	default:
 		return fails(kind, ReasonTooFew, "%d of %d replicas; more are added in pairs when nodes are available (%s)",
-			v.Copies(), want, p.otherNodes(o))
+			v.DesiredReplicas(), want, p.otherNodes(o))
 	}
 }
 

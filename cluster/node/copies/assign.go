@@ -95,7 +95,7 @@ func (s *Service) assign() {
 	ofPods := s.dirsOfPods(pods, records)
 	missing, byDir := map[string]bool{}, map[Dir][]*v1alpha1.VolumeObject{}
 	for i, r := range records {
-		if v := r.Object.Volume(); !v.Several() {
+		if v := r.Object.Volume(); !v.UsesReplicaGroup() {
 			// Keepers never serve single-replica volumes. A directory of engine local contains no
 			// replica to check for.
 			if v.Phase == v1alpha1.VolumeReady && !strings.HasPrefix(s.diskOf(r), "local-") {
@@ -194,7 +194,7 @@ func (s *Service) ensureDisk(r *ledger.Record, all []ledger.Record, ofPods map[D
 	used := slices.Collect(maps.Values(s.replicasHere(r.Object)))
 	for _, other := range all {
 		its := Dir{other.Object.Namespace, s.diskOf(other)}
-		if volume.Slot(other.Object) != volume.Slot(r.Object) || !new(other.Object.Volume()).Several() {
+		if volume.Slot(other.Object) != volume.Slot(r.Object) || !new(other.Object.Volume()).UsesReplicaGroup() {
 			continue
 		}
 		if its.Name != "" && !ofPods[its] && !slices.Contains(used, its.Name) {

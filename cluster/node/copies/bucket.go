@@ -19,7 +19,7 @@ import (
 	"github.com/remora-storage/remora/volume/health"
 )
 
-// RelayAccess implements authority.BucketDesk.
+// RelayAccess implements authority.BucketHandler.
 func (h *Handler) RelayAccess() (identity.Access, error) {
 	self := h.self
 	self.Tenant = cmp.Or(self.Tenant, relay.Service)
@@ -49,7 +49,7 @@ func (s *Service) secret(ctx context.Context, namespace, name string) (map[strin
 	return secret.Data, err
 }
 
-// Bucket implements authority.BucketDesk. The plugin passes the credentials to the keeper without
+// Bucket implements authority.BucketHandler. The plugin passes the credentials to the keeper without
 // storing them.
 func (h *Handler) Bucket(ctx context.Context, name string) (b authority.Bucket, _ error) {
 	if h.self.Tenant != "" || len(validation.IsDNS1123Subdomain(name)) > 0 {
@@ -77,7 +77,7 @@ func (h *Handler) Bucket(ctx context.Context, name string) (b authority.Bucket, 
 	return b, err
 }
 
-// SourceKey implements authority.BucketDesk. A tenant cannot get another tenant's key, because both
+// SourceKey implements authority.BucketHandler. A tenant cannot get another tenant's key, because both
 // the key's Secret and the wrapped key are bound to the tenant.
 func (h *Handler) SourceKey(ctx context.Context, name string, source authority.Source) ([]byte, error) {
 	r, by, err := h.read(ctx, name)
@@ -101,7 +101,7 @@ func (h *Handler) SourceKey(ctx context.Context, name string, source authority.S
 	return key, nil
 }
 
-// Restored implements authority.BucketDesk.
+// Restored implements authority.BucketHandler.
 func (h *Handler) Restored(name string, o authority.Outcome) {
 	if h.pod == nil {
 		return

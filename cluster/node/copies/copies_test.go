@@ -111,7 +111,7 @@ func TestAnEmptyDiskIsNoReplica(t *testing.T) {
 	clear(w.disks)
 	require.Empty(t, w.kept())
 	require.Equal(t, status.Missing, w.s.Health().Replicas["uid-db-0/"+here].State)
-	w.Change(func(v *v1alpha1.Volume) { v.GiveUp(here) })
+	w.Change(func(v *v1alpha1.Volume) { v.MarkLost(here) })
 	require.Equal(t, []string{"disk-7"}, w.kept())
 }
 

@@ -20,7 +20,7 @@ import (
 )
 
 // Handler serves the requests of one process: a pod's sidecar, or a tenant's keeper. It implements
-// authority.GroupDesk.
+// authority.ReplicaHandler.
 type Handler struct {
 	s           *Service
 	self        identity.Identity

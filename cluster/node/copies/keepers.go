@@ -112,7 +112,7 @@ func (s *Service) handleKeeper(ctx context.Context, conn net.Conn, secret []byte
 	if !hmac.Equal([]byte(from.Token), []byte(authority.KeeperToken(secret, from.Tenant))) {
 		return fmt.Errorf("%w: invalid keeper token for tenant %q", authority.ErrRefused, from.Tenant)
 	}
-	answer, err := authority.Answer(ctx, s.keeperHandler(from.Keeper), from.Op, line)
+	answer, err := authority.Dispatch(ctx, s.keeperHandler(from.Keeper), from.Op, line)
 	if err != nil {
 		return err
 	}

@@ -41,7 +41,7 @@ func (h *Handler) requests() (all []authority.Request) {
 	return all
 }
 
-// Respond implements authority.BucketDesk. The random request ID authenticates the response,
+// Respond implements authority.BucketHandler. The random request ID authenticates the response,
 // because only the addressed pod knows it.
 func (h *Handler) Respond(response authority.Response) {
 	if r, waits := h.s.takeRequest(response.ID); waits {

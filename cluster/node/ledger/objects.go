@@ -96,7 +96,7 @@ func (l *Ledger) vanished(o *v1alpha1.VolumeObject, displaced bool) error {
 	return l.UpdateRecord(o, func(r *Record) error {
 		switch {
 		case r.Object == nil || r.Object.UID != o.UID: // the object has already been recreated
-		case volume.Protected(o) || new(o.Volume()).Several():
+		case volume.Protected(o) || new(o.Volume()).UsesReplicaGroup():
 			r.Gone, r.Retired = true, r.Retired || displaced
 		default:
 			*r = Record{}

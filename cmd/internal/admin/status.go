@@ -102,7 +102,7 @@ func statusOf(o *v1alpha1.VolumeObject, s *rules.State) VolumeStatus {
 		if usage := s.Usage(o); usage.Bytes > 0 {
 			v.Used, v.UsedInodes = rules.Percentages(usage)
 		}
-		v.idle = !new(o.Volume()).Several() && len(s.Diagnoses(o)) == 0 && (v.Pod == "" || rules.EngineLocal(o))
+		v.idle = !new(o.Volume()).UsesReplicaGroup() && len(s.Diagnoses(o)) == 0 && (v.Pod == "" || rules.EngineLocal(o))
 	} else if st.Summary.Size != "" { // older releases write no summary
 		v.Pod, v.Node = st.Summary.Pod, st.Summary.Node
 	}

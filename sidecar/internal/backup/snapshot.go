@@ -64,7 +64,7 @@ func (v *Volume) freeze(ctx context.Context, r snapshot.Request, h *writeHold) (
 	}
 	o := v.claim.Object()
 	r.Class, r.Size = o.Class, o.Size
-	m := snapshot.Moment{Sync: func(ctx context.Context) error { return v.mount.FS().Sync(ctx, &cachefs.Caller{}) }}
+	m := snapshot.FreezeHooks{Sync: func(ctx context.Context) error { return v.mount.FS().Sync(ctx, &cachefs.Caller{}) }}
 	if h != nil {
 		defer h.release()
 		m.Fixed = h.end

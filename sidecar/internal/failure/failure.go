@@ -30,7 +30,7 @@ func State(err error) string {
 		return status.Damaged
 	case errors.Is(err, local.ErrReplace):
 		return status.Failed // the next start repairs the replica by state transfer
-	case errors.Is(err, store.ErrDamaged) || errors.As(err, &damage) || errors.As(err, &foreign):
+	case errors.Is(err, store.ErrCorrupt) || errors.As(err, &damage) || errors.As(err, &foreign):
 		return status.Damaged
 	}
 	return status.Failed

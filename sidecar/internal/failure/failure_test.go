@@ -18,6 +18,6 @@ func TestCorruptExcludesIntactData(t *testing.T) {
 	require.False(t, Corrupt(&diskdir.NotOursError{Sound: true}))
 	require.True(t, Corrupt(&diskdir.NotOursError{}))
 	require.False(t, Corrupt(&journal.MismatchError{}))
-	require.False(t, Corrupt(fmt.Errorf("%w: %w", local.ErrReplace, store.ErrDamaged)))
+	require.False(t, Corrupt(fmt.Errorf("%w: %w", local.ErrReplace, store.ErrCorrupt)))
 	require.False(t, Corrupt(nil))
 }

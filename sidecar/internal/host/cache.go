@@ -107,7 +107,7 @@ func (c *volumeCache) refresh(ctx context.Context) error {
 		c.all = all
 	}
 	for _, o := range all {
-		if o.Several() || c.cfg.Owns(o.Name) {
+		if o.UsesReplicaGroup() || c.cfg.Owns(o.Name) {
 			c.putLocked(o)
 		}
 	}
@@ -151,7 +151,7 @@ func (c *volumeCache) isUnreserved(disk string) bool {
 	defer c.mu.Unlock()
 	for i := range c.all {
 		o := &c.all[i]
-		if c.cfg.Owns(o.Name) || o.Several() && (o.OwnerNode != c.cfg.Node || c.cfg.Keeper) {
+		if c.cfg.Owns(o.Name) || o.UsesReplicaGroup() && (o.OwnerNode != c.cfg.Node || c.cfg.Keeper) {
 			continue
 		}
 		if slices.ContainsFunc(o.Members, func(m v1alpha1.Member) bool { return m.Node == c.cfg.Node && m.Disk == disk && !m.Lost }) {

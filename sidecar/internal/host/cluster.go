@@ -49,9 +49,9 @@ func (h *Host) applyViewToReplica(r *Replica) {
 	switch {
 	case o.Survivor == r.id.String() && !r.survivor:
 		h.reopen(r, fmt.Errorf("volume %s continues with only this replica after accept-loss", r.volume))
-	case h.cfg.Owns(r.volume) && o.Several() && assigned.Name == "":
+	case h.cfg.Owns(r.volume) && o.UsesReplicaGroup() && assigned.Name == "":
 		h.fail(fmt.Errorf("another pod has taken over volume %s", r.volume))
-	case h.cfg.Owns(r.volume) && o.Several() && o.Member(r.id.String()) == nil:
+	case h.cfg.Owns(r.volume) && o.UsesReplicaGroup() && o.Member(r.id.String()) == nil:
 		h.fail(fmt.Errorf("replica %s was removed from volume %s and will be replaced by a new replica", r.id, r.volume))
 	default:
 		h.verifyOnce(r, assigned.Verify)

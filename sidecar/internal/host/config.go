@@ -69,7 +69,7 @@ type watcher interface {
 // concerns reports whether a replicated volume has or needs a member on this node.
 func (c *Config) concerns(o *v1alpha1.Volume) bool {
 	here := func(m v1alpha1.Member) bool { return m.Node == c.Node }
-	return o.Several() && (slices.Contains(o.Nodes, c.Node) || slices.ContainsFunc(o.Members, here))
+	return o.UsesReplicaGroup() && (slices.Contains(o.Nodes, c.Node) || slices.ContainsFunc(o.Members, here))
 }
 
 // witnessHere reports whether the volume's witness belongs on this node.

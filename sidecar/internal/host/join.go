@@ -65,7 +65,7 @@ func (j *joiner) join(ctx context.Context, volume string, also func(*v1alpha1.Vo
 		return o, err
 	}
 	member := v1alpha1.Member{Replica: id.String(), Node: j.cfg.Node, Disk: disk.Name}
-	if o.Several() && j.cfg.Cluster == nil {
+	if o.UsesReplicaGroup() && j.cfg.Cluster == nil {
 		member.Pod = j.cfg.Pod
 	}
 	was := o.Phase
@@ -97,7 +97,7 @@ func (j *joiner) newReplica(disk *disks.Directory, o *v1alpha1.Volume, witness b
 	}
 	for _, info := range infos {
 		_, empty := j.unjoined.Load(info.Replica)
-		empty = empty || o.Phase == v1alpha1.VolumePending && o.Several()
+		empty = empty || o.Phase == v1alpha1.VolumePending && o.UsesReplicaGroup()
 		if empty && info.VolumeUID == o.UID && info.Group.String() == o.Group && o.Member(info.Replica.String()) == nil && info.Witness == witness {
 			return info.Replica, nil
 		}
@@ -155,9 +155,9 @@ func (h *Host) JoinOwn(ctx context.Context, volume, keyID string) (*Replica, err
 	if err != nil {
 		return nil, err
 	}
-	if first.Several() && !h.cfg.Networked {
+	if first.UsesReplicaGroup() && !h.cfg.Networked {
 		return nil, fmt.Errorf("the volume has %d replicas, but this sidecar has no certificate "+
-			"to connect to peers (--identity)", first.Copies())
+			"to connect to peers (--identity)", first.DesiredReplicas())
 	}
 	h.volumes.put(first)
 	for logged := false; ; logged = true {
@@ -196,7 +196,7 @@ func (h *Host) ensureOwn(ctx context.Context, o *v1alpha1.Volume, keyID string) 
 	if o.MajorityLost() {
 		return nil, &failure.MajorityLostError{Volume: *o}
 	}
-	if node := transition.Bound(o); !o.Several() && node != "" && node != h.cfg.Node {
+	if node := transition.Bound(o); !o.UsesReplicaGroup() && node != "" && node != h.cfg.Node {
 		return nil, fmt.Errorf("the volume's only replica %s is on node %s, but the pod is on %s; "+
 			"run the pod on the replica's node",
 			o.Members[0].Replica, node, h.cfg.Node)
@@ -227,7 +227,7 @@ func decideKey(o *v1alpha1.Volume, keyID string) error {
 // or returns nil. In dev mode it skips a member of a replicated volume whose directory another
 // sidecar has locked.
 func (h *Host) localMember(ctx context.Context, o *v1alpha1.Volume) (*v1alpha1.Member, error) {
-	if o.Several() {
+	if o.UsesReplicaGroup() {
 		h.claimDisks(o)
 	}
 	for _, m := range slices.Backward(o.Members) {
@@ -243,7 +243,7 @@ func (h *Host) localMember(ctx context.Context, o *v1alpha1.Volume) (*v1alpha1.M
 				return nil, markErr
 			}
 		}
-		if !errors.Is(err, diskdir.ErrInUse) || !o.Several() || h.cfg.Cluster != nil {
+		if !errors.Is(err, diskdir.ErrInUse) || !o.UsesReplicaGroup() || h.cfg.Cluster != nil {
 			return nil, fmt.Errorf("cannot open replica %s of an existing volume: %w; "+
 				"refusing to replace it with an empty one", m.Replica, err)
 		}

@@ -77,7 +77,7 @@ func (rep *Reporter) Collect(ch chan<- prometheus.Metric) {
 			continue
 		}
 		if o, ok := rep.volumes.get(r.volume); ok {
-			copies[r.volume] = o.Have()
+			copies[r.volume] = o.LiveReplicas()
 		}
 		if r.witness {
 			ch <- prometheus.MustNewConstMetric(replicaKept, prometheus.GaugeValue, float64(g.Member().Kept), r.volume, r.id.String())

@@ -66,7 +66,7 @@ func (op *opener) openGroup(ctx context.Context, r *Replica, what opening) (host
 	peers := op.peersOf(ctx, r.volume, what.replica)
 	peers.Force = what.object.Survivor == r.id.String()
 	peers.Witness, peers.KeepBytes = r.witness, op.cfg.WitnessBytes
-	if o := &what.object; !o.Several() || o.Phase == v1alpha1.VolumeBootstrapping && o.Member(r.id.String()).Votes() {
+	if o := &what.object; !o.UsesReplicaGroup() || o.Phase == v1alpha1.VolumeBootstrapping && o.Member(r.id.String()).Votes() {
 		for _, m := range o.Members {
 			if !m.Votes() {
 				continue // a learner is not an initial member
@@ -181,7 +181,7 @@ func (op *opener) peersOf(ctx context.Context, volume string, replica *diskdir.R
 			return o.Voters()
 		},
 		Changed: func(index uint64, voters, learners []uint64, leads bool) {
-			if o, _ := op.volumes.get(volume); !leads || !o.Several() {
+			if o, _ := op.volumes.get(volume); !leads || !o.UsesReplicaGroup() {
 				op.trigger()
 				return
 			}

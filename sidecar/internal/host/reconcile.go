@@ -281,7 +281,7 @@ func (h *Host) forgetRemoved() {
 		for _, info := range infos {
 			o, known := h.volumes.get(info.Volume)
 			_, unjoined := h.joiner.unjoined.Load(info.Replica)
-			left := known && !unjoined && o.Several() && o.UID == info.VolumeUID && o.Phase == v1alpha1.VolumeReady && o.Member(info.Replica.String()) == nil
+			left := known && !unjoined && o.UsesReplicaGroup() && o.UID == info.VolumeUID && o.Phase == v1alpha1.VolumeReady && o.Member(info.Replica.String()) == nil
 			if (left || h.hasLeft(info)) && !h.replicas.has(info.Replica) {
 				if err := d.Disk.Forget(info); err != nil {
 					h.cfg.Logger.Warn("cannot mark a removed replica as no longer needing the journal, retrying",

@@ -124,7 +124,7 @@ func (h *Host) markLost(ctx context.Context, o *v1alpha1.Volume, replica string,
 		if m := o.Member(replica); m == nil || m.Lost || m.Node != h.cfg.Node || !o.CanSpare(replica) {
 			return authority.ErrUnchanged
 		}
-		o.GiveUp(replica)
+		o.MarkLost(replica)
 		return nil
 	})
 	if err != nil {

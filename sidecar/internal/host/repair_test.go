@@ -63,7 +63,7 @@ func TestCorruptReplicaIsKeptIfNeededForQuorum(t *testing.T) {
 			}
 		}
 	})
-	d.stop(b, fmt.Errorf("test: %w", store.ErrDamaged))
+	d.stop(b, fmt.Errorf("test: %w", store.ErrCorrupt))
 	for range 50 {
 		b.poll(b.ctx)
 	}
@@ -98,7 +98,7 @@ func TestStoppedReplicaRestartsProcess(t *testing.T) {
 	d.await("all replicas to be served", func() bool { return b.hostedNow("data-db-0") != nil && c.hostedNow("data-db-0") != nil }, owner, b, c)
 	d.stop(owner, errors.New("the disk has failed"))
 	d.await("the owner's fatal error", func() bool { return len(owner.ended) == 1 }, owner)
-	d.stop(b, fmt.Errorf("%w: %w", local.ErrReplace, store.ErrDamaged))
+	d.stop(b, fmt.Errorf("%w: %w", local.ErrReplace, store.ErrCorrupt))
 	b.poll(b.ctx)
 	require.Empty(t, b.ended, "a keeper does not exit immediately")
 	b.hostedNow("data-db-0").stopped = time.Now().Add(-time.Hour)

@@ -45,7 +45,7 @@ func (rep *Reporter) Ready() error {
 func (rep *Reporter) withPeers() []*Replica {
 	return slices.DeleteFunc(rep.replicas.list(), func(r *Replica) bool {
 		o, _ := rep.volumes.get(r.volume)
-		return !o.Several()
+		return !o.UsesReplicaGroup()
 	})
 }
 
@@ -110,7 +110,7 @@ func (rep *Reporter) Members(volume string) []status.Replica {
 // missing returns a placeholder for each replica that a volume should have but that does not exist,
 // because the replacement for a lost replica has not been created yet.
 func missing(o *v1alpha1.Volume) (list []status.Replica) {
-	if !o.Several() || o.Phase != v1alpha1.VolumeReady {
+	if !o.UsesReplicaGroup() || o.Phase != v1alpha1.VolumeReady {
 		return nil
 	}
 	copies := 0
@@ -119,7 +119,7 @@ func missing(o *v1alpha1.Volume) (list []status.Replica) {
 			copies++
 		}
 	}
-	for ; copies < o.Copies(); copies++ {
+	for ; copies < o.DesiredReplicas(); copies++ {
 		list = append(list, status.Replica{Role: v1alpha1.RoleLearner, State: status.Missing})
 	}
 	return list

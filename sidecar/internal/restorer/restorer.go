@@ -187,7 +187,7 @@ func (v *Volume) RestoreOnce(ctx context.Context, keys *seal.Keys) error {
 }
 
 func (v *Volume) restore(ctx context.Context, keys *seal.Keys) (*restore.Snapshot, error) {
-	if o := v.claim.Object(); o.Several() {
+	if o := v.claim.Object(); o.UsesReplicaGroup() {
 		return nil, errors.New("the Volume was created empty and has never been mounted; " +
 			"delete the Volume and the pod to restore it")
 	}
@@ -247,7 +247,7 @@ func (v *Volume) createReplica(ctx context.Context, s *restore.Snapshot, keys *s
 	if v.spec.Bucket.AcceptDataLoss {
 		place.AcceptDataLoss = func(loss *restore.DataLossError) { v.reportDataLoss(ctx, loss) }
 	}
-	id, err := snapshot.FoundIn(ctx, s, d.Dir, place, v.spec.FSType)
+	id, err := snapshot.CreateReplicaIn(ctx, s, d.Dir, place, v.spec.FSType)
 	// Advance the epoch to at least that of the snapshot, in steps that the node plugin permits.
 	for err == nil && (v.claim.Object().Epoch < uint64(s.Position.Epoch) ||
 		v.claim.Object().Incarnation < uint32(s.Position.Incarnation)) {

@@ -102,7 +102,7 @@ func (r *replicaCheck) keyIsWrong() bool {
 		if err == nil {
 			return false
 		}
-		if errors.Is(err, sealfs.ErrDamaged) {
+		if errors.Is(err, sealfs.ErrCorrupt) {
 			unopened++
 		}
 	}

@@ -253,7 +253,7 @@ func (r *replicaCheck) open(ctx context.Context) error {
 		r.find(r.path, "key", "", "the key decrypts no metadata file, so it is probably the key of another volume named %s: "+
 			"pass the directory with this volume's key to --keys", r.state.Volume)
 		return r.overlay.close()
-	case !errors.Is(err, store.ErrDamaged): // a newer format, or an error of the operating system
+	case !errors.Is(err, store.ErrCorrupt): // a newer format, or an error of the operating system
 		r.findWith(noAdvice, meta, "metadata", "", "not checked: %v", err)
 		return r.overlay.close()
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/members"
 )
 
-// A replica with corrupt metadata (store.ErrDamaged) still has its journal, which holds its votes,
+// A replica with corrupt metadata (store.ErrCorrupt) still has its journal, which holds its votes,
 // the entries it acknowledged and the writes its owner acknowledged. The replica therefore stays a
 // member, and a state transfer replaces its state (package catchup). If the journal or the
 // superblock is corrupt, the replica must be replaced by a new one with a different ID, which
@@ -25,7 +25,7 @@ var ErrReplace = errors.New("a peer's state takes the place of the damaged one a
 // and a peer that stays in the group has the state. It returns err, which also wraps ErrReplace if
 // the replica was marked. The caller must not use the store or save a checkpoint afterward.
 func (r *Replica) MarkIfDamaged(err error) error {
-	if r.IsWitness() || !errors.Is(err, store.ErrDamaged) || r.FS.Failure() != nil {
+	if r.IsWitness() || !errors.Is(err, store.ErrCorrupt) || r.FS.Failure() != nil {
 		return err
 	}
 	state := r.Dir.GroupState()

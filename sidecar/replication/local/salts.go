@@ -121,7 +121,7 @@ func (r *Replica) loadSalts() error {
 	if body < len(saltMagic) || string(b[:len(saltMagic)]) != saltMagic ||
 		(body-len(saltMagic))%saltBytes != 0 ||
 		crc32.Checksum(b[:body], castagnoli) != binary.LittleEndian.Uint32(b[body:]) {
-		return fmt.Errorf("%w: %s: invalid salts file of %d bytes", store.ErrDamaged, r.saltFile(), len(b))
+		return fmt.Errorf("%w: %s: invalid salts file of %d bytes", store.ErrCorrupt, r.saltFile(), len(b))
 	}
 	for b = b[len(saltMagic):body]; len(b) > 0; b = b[saltBytes:] {
 		incarnation := record.Incarnation(binary.LittleEndian.Uint32(b))

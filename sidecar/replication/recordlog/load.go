@@ -92,7 +92,7 @@ func coreConfig(r *local.Replica, from store.Checkpoint, h *recovery.History) (c
 	switch {
 	case state.Members != nil:
 		if err := cfg.Members.Unmarshal(state.Members); err != nil {
-			return cfg, fmt.Errorf("%w: members in the superblock: %w", store.ErrDamaged, err)
+			return cfg, fmt.Errorf("%w: members in the superblock: %w", store.ErrCorrupt, err)
 		}
 	case from.Index > 0 || h.Last > 0 || slices.Equal(r.Peers.Founders, []uint64{r.ID}):
 		cfg.Alone = !cfg.Witness // a replica that is alone has committed its whole log

@@ -150,7 +150,7 @@ func (s *sender) readUnopened(it *Item) ([]byte, error) {
 	p, _, err := journal.PayloadOf(f)
 	if n := it.Record.Name; err == nil && (record.Epoch(p.Epoch) != n.Epoch || record.Seq(p.Seq) != n.Seq) {
 		err = fmt.Errorf("%w: the journal frame at %d contains the wrong record, %d/%d",
-			store.ErrDamaged, it.lsn, p.Epoch, p.Seq)
+			store.ErrCorrupt, it.lsn, p.Epoch, p.Seq)
 	}
 	return p.Record, err
 }

@@ -23,7 +23,7 @@ type Entry struct {
 
 // Log returns the log after a checkpoint, given its commit index. acked holds the records that
 // continue the committed sequence without a gap; a crashed owner had acknowledged them to the
-// application. Errors wrap store.ErrDamaged.
+// application. Errors wrap store.ErrCorrupt.
 func (h *History) Log(from store.Checkpoint, commit record.Index, keys *seal.Keys) (
 	log, acked []Entry, err error,
 ) {
@@ -44,7 +44,7 @@ func (h *History) Log(from store.Checkpoint, commit record.Index, keys *seal.Key
 			acked = append(acked, e)
 		}
 		if err != nil {
-			return nil, nil, fmt.Errorf("%w: payload at %d: %w", store.ErrDamaged, p.lsn, err)
+			return nil, nil, fmt.Errorf("%w: payload at %d: %w", store.ErrCorrupt, p.lsn, err)
 		}
 	}
 	return log, acked, nil
@@ -71,13 +71,13 @@ func (h *History) entries(after record.Index, decode func(*payload) (Entry, erro
 		b, ok := h.bindings[i]
 		if !ok {
 			return nil, fmt.Errorf("%w: the journal has no binding for log index %d, although the log continues to index %d",
-				store.ErrDamaged, i, h.Last)
+				store.ErrCorrupt, i, h.Last)
 		}
 		e := Entry{LSN: b.lsn, Raft: b.entry}
 		if b.entry == nil {
 			var err error
 			if e, err = h.read(b.name, decode); err != nil {
-				return nil, fmt.Errorf("%w: index %d: %w", store.ErrDamaged, i, err)
+				return nil, fmt.Errorf("%w: index %d: %w", store.ErrCorrupt, i, err)
 			}
 		}
 		e.Index, e.Term = i, b.term

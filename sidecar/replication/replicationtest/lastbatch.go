@@ -108,7 +108,7 @@ func (b *batches) rot(fs *faultfs.FS) {
 	switch {
 	case err == nil:
 		b.found.kind(b.classify(at, got, unreadable), 1)
-	case strings.Contains(err.Error(), store.ErrDamaged.Error()), strings.Contains(err.Error(), cachefs.ErrNotFormatted.Error()):
+	case strings.Contains(err.Error(), store.ErrCorrupt.Error()), strings.Contains(err.Error(), cachefs.ErrNotFormatted.Error()):
 		b.found.kind("refused", 1)
 	default:
 		b.violation(at, summarize(err))

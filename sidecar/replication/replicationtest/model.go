@@ -162,7 +162,7 @@ func describeFS(t testing.TB, fs *cachefs.FS) (string, map[string]bool) {
 		switch a.Mode & syscall.S_IFMT {
 		case syscall.S_IFREG:
 			if data, err = readAll(fs, ino, a.Size); err != nil {
-				require.ErrorIs(t, err, store.ErrDamaged, path)
+				require.ErrorIs(t, err, store.ErrCorrupt, path)
 				unreadable[path] = true
 			}
 		case syscall.S_IFLNK:
