@@ -32,11 +32,11 @@ func TestPlantedBugs(t *testing.T) {
 			{core + "commit.go", "\tlsn, err := d.Sync()\n", "\tlsn, err := d.journal.End(), error(nil)\n\tgo d.Sync()\n"}}},
 		{"recovery starts from the store's index, not from the checkpoint", points, []edit{
 			{core + "recordlog/load.go", "\tfrom := l.replica.Dir.Checkpoint()\n", "\tfrom := l.replica.Store().Position()\n"},
-			{store + "store.go", "\ts.position = s.cfg.Checkpoint\n\tif b, ok, err = s.Get(answersKey)", "\ts.position.Index = s.opened\n\tif b, ok, err = s.Get(answersKey)"}}},
+			{store + "store.go", "\ts.position = s.cfg.Checkpoint\n\tif b, ok, err = s.Get(responsesKey)", "\ts.position.Index = s.opened\n\tif b, ok, err = s.Get(responsesKey)"}}},
 		{"a corrupt acknowledged record is truncated like a torn tail", points, []edit{
 			{journal + "syncmark.go", "\tif w.syncMark <= at {\n", "\tif true {\n"}}},
 		{"the checkpoint is saved before the metadata is flushed", points, []edit{
-			{store + "apply.go", "\tcase <-flushed:\n", "\tcase <-flushed:\n\tdefault:\n"}}},
+			{store + "metadb.go", "\tcase <-flushed:\n", "\tcase <-flushed:\n\tdefault:\n"}}},
 		{"a checkpoint releases journal segments with unapplied records", points, []edit{
 			{core + "apply/checkpoint.go", "\tneeded := a.log.Retention.NeededFrom()\n", "\tneeded := a.cfg.JournalEnd()\n"}}},
 		{"a freed slot is reused before the checkpoint", rot, []edit{

@@ -23,7 +23,7 @@ func TestPlantedBugs(t *testing.T) {
 		{"T1 overwritten data is not preserved",
 			store + " -run TestFrozenStates", store + "apply.go", "s.preserve(entries)", ""},
 		{"T1 a restart frees the slots of frozen states", store + " -run TestFreedSlotsStayFrozen", store + "reclaim.go",
-			"s.parkOld()", ""},
+			"s.frozen.parkOld(s.arena)", ""},
 		{"T1 a matching checksum alone is trusted", store + " -run TestFrozenBlockOfTheSameChecksum",
 			store + "frozenstate.go", "inArena.Without(changed)", "inArena.Or(inArena.And(changed))"},
 		{"T1 the undo log is not synced", "../../sidecar/replication -run TestCrashPointsOfSnapshots -points 10000",
