@@ -11,11 +11,28 @@ import (
 	"github.com/remora-storage/remora/internal/longtest"
 )
 
-// moved are Go types that have another name since 422d8e9. Their JSON must be the same.
+// moved maps released Go package and type names to the current ones. Their routes and JSON must not
+// change.
 var moved = strings.NewReplacer(
+	// This was never a variable: the list took a placeholder of the test gateway for one.
+	"environment AWS_BUCKET = read\n", "",
+	"http controller ", "http cluster/controller ",
+	"http keeper ", "http cluster/keeper ",
+	"http node", "http cluster/node",
+	"json admin.", "json cmd/internal/admin.",
 	"json dev.placement ", "json dev.podPlacement ",
-	"sidecar/replication.Verdict", "sidecar/replication/catchup.Verdict",
-	"sidecar/replication.scrubbed", "sidecar/replication/catchup.scrubAnswer",
+	"json doctor.", "json cmd/internal/doctor.",
+	"json manifests/", "json hack/",
+	"json node", "json cluster/node",
+	"json sidecar/authority.deskAnswer ", "json sidecar/authority.pluginResponse ",
+	"json sidecar/authority.deskRequest ", "json sidecar/authority.pluginRequest ",
+	"json sidecar/replication.Verdict ", "json sidecar/replication/catchup.Verdict ",
+	"json sidecar/replication.scrubbed ", "json sidecar/replication/catchup.scrubAnswer ",
+	"json sidecar/replication/diskdir.", "json cachefs/diskdir.",
+	"json sidecar/session/holder.answer ", "json sidecar/session/holder.response ",
+	"json sidecar/session/holder.diskAnswer ", "json sidecar/session/holder.diskResponse ",
+	"json telemetry/top.", "json cmd/internal/top.",
+	"json tiering/bucket/relay.answer ", "json tiering/bucket/relay.response ",
 )
 
 // threeCopies is the one meaning that is another on purpose: in node mode, a new volume that names no class
@@ -42,7 +59,7 @@ func TestReleased(t *testing.T) {
 		kinds  []string
 	}{
 		{"422d8e9", func(list string) string { return threeCopies(moved.Replace(list)) }, first},
-		{"05cf93a", strings.Clone, append(first, "class", "column", "go", "key", "reason", "flag kubectl-remora")},
+		{"05cf93a", moved.Replace, append(first, "class", "column", "go", "key", "reason", "flag kubectl-remora")},
 	} {
 		t.Run(release.commit, func(t *testing.T) {
 			b, err := os.ReadFile("released/" + release.commit + ".txt")
