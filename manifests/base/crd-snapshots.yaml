@@ -33,8 +33,8 @@ spec:
     schema:
       openAPIV3Schema:
         description: |-
-          Snapshot is one moment of one or more volumes, in the bucket of their class. Its data stays there when the
-          object is deleted; kubectl remora snapshot delete deletes both.
+          Snapshot is a point-in-time backup of one or more volumes, stored in the bucket of their class.
+          Deleting the object keeps the data; kubectl remora snapshot delete deletes both.
         properties:
           apiVersion:
             description: |-
@@ -54,54 +54,62 @@ spec:
           metadata:
             type: object
           spec:
-            description: SnapshotSpec says of which volumes, and what runs around
-              that moment.
+            description: SnapshotSpec selects the volumes of a snapshot and the hooks
+              that run around it.
             properties:
               hooks:
-                description: Hooks need the right to exec into the pods of the namespace.
+                description: |-
+                  Hooks run commands before and after the snapshot. They require permission to exec into the
+                  pods of the namespace.
                 properties:
                   after:
-                    description: After the moment, also if it was not taken. They
-                      do not wait for the upload.
+                    description: |-
+                      After lists commands that run after the snapshot, even if it failed. They do not wait for the
+                      upload.
                     items:
-                      description: Hook is one command.
+                      description: Hook is a command that runs in a container.
                       properties:
                         command:
-                          description: Command is a program and its arguments, without
-                            a shell.
+                          description: Command is an executable and its arguments.
+                            It does not run in a shell.
                           items:
                             type: string
                           minItems: 1
                           type: array
                         container:
-                          description: 'Container in which it runs. Pods without it
-                            are passed over. Default: the first of each pod.'
+                          description: |-
+                            Container names the container that runs the command. Pods without this container are skipped.
+                            Default: the first container of each pod.
                           type: string
                         timeout:
-                          description: 'Timeout is from 1s to 1h. Default: 30s.'
+                          description: 'Timeout limits the command''s run time, from
+                            1s to 1h. Default: 30s.'
                           type: string
                       required:
                       - command
                       type: object
                     type: array
                   before:
-                    description: Before the moment. If one fails, there is no snapshot.
+                    description: Before lists commands that run before the snapshot.
+                      If one fails, no snapshot is taken.
                     items:
-                      description: Hook is one command.
+                      description: Hook is a command that runs in a container.
                       properties:
                         command:
-                          description: Command is a program and its arguments, without
-                            a shell.
+                          description: Command is an executable and its arguments.
+                            It does not run in a shell.
                           items:
                             type: string
                           minItems: 1
                           type: array
                         container:
-                          description: 'Container in which it runs. Pods without it
-                            are passed over. Default: the first of each pod.'
+                          description: |-
+                            Container names the container that runs the command. Pods without this container are skipped.
+                            Default: the first container of each pod.
                           type: string
                         timeout:
-                          description: 'Timeout is from 1s to 1h. Default: 30s.'
+                          description: 'Timeout limits the command''s run time, from
+                            1s to 1h. Default: 30s.'
                           type: string
                       required:
                       - command
@@ -109,8 +117,8 @@ spec:
                     type: array
                 type: object
               selector:
-                description: Selector chooses pods of the namespace. Without it, volumes
-                  must be given.
+                description: Selector selects pods in the namespace. If it is omitted,
+                  volumes is required.
                 properties:
                   matchExpressions:
                     description: matchExpressions is a list of label selector requirements.
@@ -156,33 +164,37 @@ spec:
                 type: object
                 x-kubernetes-map-type: atomic
               volumes:
-                description: 'Volumes of these pods, as data-db-0, or as data for
-                  that of each pod. Default: all.'
+                description: |-
+                  Volumes lists volumes of the selected pods, either by Volume name (data-db-0) or by the name
+                  in each pod (data). Default: all.
                 items:
                   type: string
                 type: array
             type: object
             x-kubernetes-validations:
-            - message: 'a Snapshot is taken once: make another'
+            - message: 'the spec of a Snapshot is immutable: create another Snapshot'
               rule: self == oldSelf
           status:
-            description: SnapshotStatus is written by the controller.
+            description: SnapshotStatus is the observed state of a Snapshot, written
+              by the controller.
             properties:
               class:
-                description: Class names the bucket.
+                description: Class names the VolumeClass whose bucket stores the snapshot.
                 type: string
               consistency:
-                description: Consistency is Application if there were hooks before
-                  the moment and all hooks succeeded, else Crash.
+                description: |-
+                  Consistency is Application if there were before hooks and all hooks succeeded, otherwise
+                  Crash.
                 type: string
               message:
-                description: Message says what it waits for, or what went wrong.
+                description: Message explains what the snapshot is waiting for, or
+                  why it failed.
                 type: string
               phase:
                 description: Phase is Pending, Taking, Uploading, Stored or Failed.
                 type: string
               time:
-                description: Time is the moment.
+                description: Time is the point in time that the snapshot captures.
                 format: date-time
                 type: string
               volumes:
@@ -190,7 +202,7 @@ spec:
                   description: SnapshotVolume is one volume's part of a Snapshot.
                   properties:
                     bytes:
-                      description: Bytes of content.
+                      description: Bytes is the size of the volume's content.
                       format: int64
                       type: integer
                     id:
@@ -198,7 +210,8 @@ spec:
                     name:
                       type: string
                     number:
-                      description: Number is the N of NAME@N, once it is stored.
+                      description: Number is the N in NAME@N. It is set once the snapshot
+                        is stored.
                       format: int64
                       type: integer
                     time:
@@ -252,8 +265,9 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: SnapshotSchedule makes Snapshots, and deletes old ones. They
-          stay when it is deleted.
+        description: |-
+          SnapshotSchedule creates Snapshots periodically and deletes expired ones. Deleting the schedule
+          keeps its Snapshots.
         properties:
           apiVersion:
             description: |-
@@ -273,53 +287,62 @@ spec:
           metadata:
             type: object
           spec:
-            description: SnapshotScheduleSpec says when, of what, and which stay.
+            description: SnapshotScheduleSpec defines when snapshots are taken, of
+              which volumes, and which are retained.
             properties:
               hooks:
-                description: Hooks need the right to exec into the pods of the namespace.
+                description: |-
+                  Hooks run commands before and after the snapshot. They require permission to exec into the
+                  pods of the namespace.
                 properties:
                   after:
-                    description: After the moment, also if it was not taken. They
-                      do not wait for the upload.
+                    description: |-
+                      After lists commands that run after the snapshot, even if it failed. They do not wait for the
+                      upload.
                     items:
-                      description: Hook is one command.
+                      description: Hook is a command that runs in a container.
                       properties:
                         command:
-                          description: Command is a program and its arguments, without
-                            a shell.
+                          description: Command is an executable and its arguments.
+                            It does not run in a shell.
                           items:
                             type: string
                           minItems: 1
                           type: array
                         container:
-                          description: 'Container in which it runs. Pods without it
-                            are passed over. Default: the first of each pod.'
+                          description: |-
+                            Container names the container that runs the command. Pods without this container are skipped.
+                            Default: the first container of each pod.
                           type: string
                         timeout:
-                          description: 'Timeout is from 1s to 1h. Default: 30s.'
+                          description: 'Timeout limits the command''s run time, from
+                            1s to 1h. Default: 30s.'
                           type: string
                       required:
                       - command
                       type: object
                     type: array
                   before:
-                    description: Before the moment. If one fails, there is no snapshot.
+                    description: Before lists commands that run before the snapshot.
+                      If one fails, no snapshot is taken.
                     items:
-                      description: Hook is one command.
+                      description: Hook is a command that runs in a container.
                       properties:
                         command:
-                          description: Command is a program and its arguments, without
-                            a shell.
+                          description: Command is an executable and its arguments.
+                            It does not run in a shell.
                           items:
                             type: string
                           minItems: 1
                           type: array
                         container:
-                          description: 'Container in which it runs. Pods without it
-                            are passed over. Default: the first of each pod.'
+                          description: |-
+                            Container names the container that runs the command. Pods without this container are skipped.
+                            Default: the first container of each pod.
                           type: string
                         timeout:
-                          description: 'Timeout is from 1s to 1h. Default: 30s.'
+                          description: 'Timeout limits the command''s run time, from
+                            1s to 1h. Default: 30s.'
                           type: string
                       required:
                       - command
@@ -328,8 +351,8 @@ spec:
                 type: object
               keep:
                 description: |-
-                  Keep says which snapshots stay: the last ones, and the newest of each of so many hours, days, weeks and
-                  months that have one.
+                  Keep is the retention policy. It retains the last N snapshots, and the newest snapshot in each of
+                  the last N hours, days, weeks and months that have one.
                 minProperties: 1
                 properties:
                   daily:
@@ -359,12 +382,12 @@ spec:
                     type: integer
                 type: object
               schedule:
-                description: 'Schedule is written as a CronJob''s: "0 3 * * *", "@hourly",
+                description: 'Schedule uses CronJob syntax: "0 3 * * *", "@hourly",
                   "@every 10m".'
                 type: string
               selector:
-                description: Selector chooses pods of the namespace. Without it, volumes
-                  must be given.
+                description: Selector selects pods in the namespace. If it is omitted,
+                  volumes is required.
                 properties:
                   matchExpressions:
                     description: matchExpressions is a list of label selector requirements.
@@ -410,15 +433,18 @@ spec:
                 type: object
                 x-kubernetes-map-type: atomic
               suspend:
-                description: Suspend makes no more snapshots, and deletes none.
+                description: Suspend stops the schedule from creating and deleting
+                  snapshots.
                 type: boolean
               timeZone:
-                description: 'TimeZone of the schedule, and of the days that keep
-                  counts: "Europe/Berlin". Default: UTC.'
+                description: |-
+                  TimeZone applies to the schedule and to the periods in keep, such as "Europe/Berlin".
+                  Default: UTC.
                 type: string
               volumes:
-                description: 'Volumes of these pods, as data-db-0, or as data for
-                  that of each pod. Default: all.'
+                description: |-
+                  Volumes lists volumes of the selected pods, either by Volume name (data-db-0) or by the name
+                  in each pod (data). Default: all.
                 items:
                   type: string
                 type: array
@@ -427,7 +453,8 @@ spec:
             - schedule
             type: object
           status:
-            description: SnapshotScheduleStatus is written by the controller.
+            description: SnapshotScheduleStatus is the observed state of a schedule,
+              written by the controller.
             properties:
               lastScheduleTime:
                 format: date-time
@@ -436,8 +463,9 @@ spec:
                 format: date-time
                 type: string
               message:
-                description: Message says why it makes no snapshots, or what has kept
-                  them from the bucket since the last one that is there.
+                description: |-
+                  Message explains why the schedule creates no snapshots, or why none has reached the bucket
+                  since the last successful one.
                 type: string
             type: object
         required:

@@ -56,8 +56,8 @@ spec:
     schema:
       openAPIV3Schema:
         description: |-
-          Volume says where the copies of a pod's volume are, and which pod has it. People change its spec alone. It
-          has no status subresource: one write is one decision.
+          Volume records where the replicas of a pod's volume are, and which pod owns it. Users edit only
+          the spec. There is no status subresource, so that every change is one atomic update.
         properties:
           apiVersion:
             description: |-
@@ -77,13 +77,14 @@ spec:
           metadata:
             type: object
           spec:
-            description: VolumeObjectSpec is what was asked for.
+            description: VolumeObjectSpec is the desired state of a volume.
             properties:
               class:
                 type: string
               keepFor:
-                description: 'KeepFor is how long Delete waits, and how long a deletion
-                  can be undone. Default: the class''s, or 24h.'
+                description: |-
+                  KeepFor is how long reclaim policy Delete waits, and how long a deletion can be undone.
+                  Default: the value of the class, or 24h.
                 maxLength: 24
                 type: string
                 x-kubernetes-validations:
@@ -102,28 +103,30 @@ spec:
                     example 200Mi'
                   rule: self.matches('^[1-9][0-9]{0,5}[MG]i$')
               reclaim:
-                description: 'Reclaim says what becomes of the volume when its workload
-                  is gone. Default: the class''s, or Retain.'
+                description: |-
+                  Reclaim determines what happens to the volume after its workload is deleted. Default: the
+                  value of the class, or Retain.
                 enum:
                 - Retain
                 - Delete
                 type: string
               replicas:
                 description: |-
-                  Replicas is how many copies are wanted; it can be changed while the volume is in use. Without it, the
-                  volume keeps what it has.
+                  Replicas is the desired number of replicas. It can be changed while the volume is in use. If
+                  it is omitted, the volume keeps its current number.
                 type: integer
               size:
-                description: Size is in bytes.
+                description: Size is the capacity in bytes.
                 format: int64
                 minimum: 1
                 type: integer
                 x-kubernetes-validations:
-                - message: 'a volume cannot shrink: make a smaller one, and copy the
-                    files'
+                - message: 'a volume cannot shrink: create a smaller volume, and copy
+                    the files'
                   rule: self >= oldSelf
               witness:
-                description: Witness is a voter without content, beside two copies.
+                description: Witness adds a voter that stores no content to a volume
+                  with two replicas.
                 type: boolean
             required:
             - class
@@ -131,30 +134,31 @@ spec:
             type: object
             x-kubernetes-preserve-unknown-fields: true
             x-kubernetes-validations:
-            - message: 'replicas: allowed are 1, 3 and 5, since an even number survives
-                no more losses than one less; a volume that was made with a witness
-                has 2'
+            - message: 'replicas: allowed are 1, 3 and 5, because an even number tolerates
+                no more failures than the odd number below it; a volume that was created
+                with a witness has 2'
               rule: 'has(self.witness) && self.witness ? has(self.replicas) && self.replicas
                 == 2 : !has(self.replicas) || self.replicas in [1, 3, 5]'
-            - message: 'a witness comes and goes with the volume alone: make a volume
-                of another class, and copy the files'
+            - message: 'a witness cannot be added or removed after creation: create
+                a volume of another class, and copy the files'
               rule: (has(self.witness) && self.witness) == (has(oldSelf.witness) &&
                 oldSelf.witness)
           status:
-            description: VolumeObjectStatus is what is true of a volume whoever serves
-              it. The fields are Volume's.
+            description: 'VolumeObjectStatus is the shared state of a volume: its
+              members, epoch and owner.'
             properties:
               acceptedLosses:
-                description: AcceptedLosses counts how often the volume went on with
-                  one copy. ConfIndex begins anew each time.
+                description: |-
+                  AcceptedLosses counts how often an administrator accepted data loss and the volume continued
+                  from one replica. ConfIndex restarts each time.
                 type: integer
               assignedDisk:
                 type: string
               assignedNode:
                 type: string
               avoid:
-                description: Avoid are nodes on which the next pod could not get the
-                  volume.
+                description: Avoid lists nodes on which the next pod would be unable
+                  to mount the volume.
                 items:
                   type: string
                 type: array
@@ -223,8 +227,8 @@ spec:
                 format: int64
                 type: integer
               copies:
-                description: 'Copies is how many are in sync, of how many that are
-                  wanted: "3/3".'
+                description: Copies is the number of in-sync replicas and the desired
+                  number, such as "3/3".
                 type: string
               epoch:
                 format: int64
@@ -233,22 +237,23 @@ spec:
                 format: int64
                 type: integer
               format:
-                description: Format is the newest that all members read. Nobody writes
-                  a newer one.
+                description: Format is the newest format version that all members
+                  can read. No member writes a newer one.
                 type: integer
               fsType:
                 type: string
               garbage:
-                description: Garbage are replicas that are no members any more, and
-                  still on a disk.
+                description: Garbage lists replicas that are no longer members but
+                  are still on a disk.
                 items:
-                  description: Garbage is a replica that has left its group.
+                  description: Garbage is a replica that was removed from its replica
+                    group and awaits deletion.
                   properties:
                     disk:
                       type: string
                     due:
-                      description: Due is the controller's word that the node may
-                        delete it.
+                      description: Due is set by the controller when the node may
+                        delete the replica.
                       type: boolean
                     node:
                       type: string
@@ -272,12 +277,13 @@ spec:
               grouped:
                 type: boolean
               id:
-                description: ID is what replicas and the key know the volume by. It
-                  stays when the object is restored from a backup.
+                description: |-
+                  ID identifies the volume to its replicas and its encryption key. It is preserved when the
+                  object is restored from a backup.
                 maxLength: 64
                 type: string
                 x-kubernetes-validations:
-                - message: the id is the volume's for good
+                - message: the volume ID is immutable
                   rule: self == oldSelf
               incarnation:
                 format: int64
@@ -317,8 +323,8 @@ spec:
                 - replica
                 x-kubernetes-list-type: map
               namespaceUID:
-                description: NamespaceUID tells the volume's namespace from a later
-                  one of the same name.
+                description: NamespaceUID distinguishes the volume's namespace from
+                  a later namespace with the same name.
                 type: string
               nodes:
                 items:
@@ -331,7 +337,7 @@ spec:
               ownerUID:
                 type: string
               phase:
-                description: Phase is how far the life of a volume has come.
+                description: Phase is the lifecycle phase of a volume.
                 type: string
               replicas:
                 type: integer
@@ -364,26 +370,28 @@ spec:
                 type: string
               used:
                 description: |-
-                  Used is how much of its size the volume has filled, in whole percent. It is at most a minute
-                  old while a pod uses the volume.
+                  Used is the percentage of the volume's size that is in use. It is at most a minute old while
+                  a pod uses the volume.
                 type: string
               usedInodes:
-                description: UsedInodes is the same for its inodes.
+                description: UsedInodes is the percentage of the volume's inodes that
+                  is in use.
                 type: string
               witness:
                 type: string
               workload:
-                description: Workload is KIND/NAME of what makes the volume's pods;
-                  empty for kinds that are not Kubernetes' own.
+                description: |-
+                  Workload is the KIND/NAME of the workload that creates the volume's pods. It is empty for
+                  kinds that are not built into Kubernetes.
                 type: string
             type: object
             x-kubernetes-preserve-unknown-fields: true
             x-kubernetes-validations:
-            - message: 'a volume that was Ready never begins again: empty disks would
-                pass for its content'
+            - message: 'a Ready volume cannot return to an earlier phase: empty replicas
+                would be mistaken for its content'
               rule: '!has(oldSelf.phase) || oldSelf.phase != ''Ready'' || has(self.phase)
                 && self.phase in [''Ready'', ''Deleted'']'
-            - message: 'the epoch never goes back: it would be given twice'
+            - message: 'the epoch cannot decrease: two owners would get the same epoch'
               rule: '!has(oldSelf.epoch) || has(self.epoch) && self.epoch >= oldSelf.epoch'
         required:
         - spec

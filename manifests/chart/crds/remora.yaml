@@ -34,8 +34,8 @@ spec:
     schema:
       openAPIV3Schema:
         description: |-
-          Snapshot is one moment of one or more volumes, in the bucket of their class. Its data stays there when the
-          object is deleted; kubectl remora snapshot delete deletes both.
+          Snapshot is a point-in-time backup of one or more volumes, stored in the bucket of their class.
+          Deleting the object keeps the data; kubectl remora snapshot delete deletes both.
         properties:
           apiVersion:
             description: |-
@@ -55,54 +55,62 @@ spec:
           metadata:
             type: object
           spec:
-            description: SnapshotSpec says of which volumes, and what runs around
-              that moment.
+            description: SnapshotSpec selects the volumes of a snapshot and the hooks
+              that run around it.
             properties:
               hooks:
-                description: Hooks need the right to exec into the pods of the namespace.
+                description: |-
+                  Hooks run commands before and after the snapshot. They require permission to exec into the
+                  pods of the namespace.
                 properties:
                   after:
-                    description: After the moment, also if it was not taken. They
-                      do not wait for the upload.
+                    description: |-
+                      After lists commands that run after the snapshot, even if it failed. They do not wait for the
+                      upload.
                     items:
-                      description: Hook is one command.
+                      description: Hook is a command that runs in a container.
                       properties:
                         command:
-                          description: Command is a program and its arguments, without
-                            a shell.
+                          description: Command is an executable and its arguments.
+                            It does not run in a shell.
                           items:
                             type: string
                           minItems: 1
                           type: array
                         container:
-                          description: 'Container in which it runs. Pods without it
-                            are passed over. Default: the first of each pod.'
+                          description: |-
+                            Container names the container that runs the command. Pods without this container are skipped.
+                            Default: the first container of each pod.
                           type: string
                         timeout:
-                          description: 'Timeout is from 1s to 1h. Default: 30s.'
+                          description: 'Timeout limits the command''s run time, from
+                            1s to 1h. Default: 30s.'
                           type: string
                       required:
                       - command
                       type: object
                     type: array
                   before:
-                    description: Before the moment. If one fails, there is no snapshot.
+                    description: Before lists commands that run before the snapshot.
+                      If one fails, no snapshot is taken.
                     items:
-                      description: Hook is one command.
+                      description: Hook is a command that runs in a container.
                       properties:
                         command:
-                          description: Command is a program and its arguments, without
-                            a shell.
+                          description: Command is an executable and its arguments.
+                            It does not run in a shell.
                           items:
                             type: string
                           minItems: 1
                           type: array
                         container:
-                          description: 'Container in which it runs. Pods without it
-                            are passed over. Default: the first of each pod.'
+                          description: |-
+                            Container names the container that runs the command. Pods without this container are skipped.
+                            Default: the first container of each pod.
                           type: string
                         timeout:
-                          description: 'Timeout is from 1s to 1h. Default: 30s.'
+                          description: 'Timeout limits the command''s run time, from
+                            1s to 1h. Default: 30s.'
                           type: string
                       required:
                       - command
@@ -110,8 +118,8 @@ spec:
                     type: array
                 type: object
               selector:
-                description: Selector chooses pods of the namespace. Without it, volumes
-                  must be given.
+                description: Selector selects pods in the namespace. If it is omitted,
+                  volumes is required.
                 properties:
                   matchExpressions:
                     description: matchExpressions is a list of label selector requirements.
@@ -157,33 +165,37 @@ spec:
                 type: object
                 x-kubernetes-map-type: atomic
               volumes:
-                description: 'Volumes of these pods, as data-db-0, or as data for
-                  that of each pod. Default: all.'
+                description: |-
+                  Volumes lists volumes of the selected pods, either by Volume name (data-db-0) or by the name
+                  in each pod (data). Default: all.
                 items:
                   type: string
                 type: array
             type: object
             x-kubernetes-validations:
-            - message: 'a Snapshot is taken once: make another'
+            - message: 'the spec of a Snapshot is immutable: create another Snapshot'
               rule: self == oldSelf
           status:
-            description: SnapshotStatus is written by the controller.
+            description: SnapshotStatus is the observed state of a Snapshot, written
+              by the controller.
             properties:
               class:
-                description: Class names the bucket.
+                description: Class names the VolumeClass whose bucket stores the snapshot.
                 type: string
               consistency:
-                description: Consistency is Application if there were hooks before
-                  the moment and all hooks succeeded, else Crash.
+                description: |-
+                  Consistency is Application if there were before hooks and all hooks succeeded, otherwise
+                  Crash.
                 type: string
               message:
-                description: Message says what it waits for, or what went wrong.
+                description: Message explains what the snapshot is waiting for, or
+                  why it failed.
                 type: string
               phase:
                 description: Phase is Pending, Taking, Uploading, Stored or Failed.
                 type: string
               time:
-                description: Time is the moment.
+                description: Time is the point in time that the snapshot captures.
                 format: date-time
                 type: string
               volumes:
@@ -191,7 +203,7 @@ spec:
                   description: SnapshotVolume is one volume's part of a Snapshot.
                   properties:
                     bytes:
-                      description: Bytes of content.
+                      description: Bytes is the size of the volume's content.
                       format: int64
                       type: integer
                     id:
@@ -199,7 +211,8 @@ spec:
                     name:
                       type: string
                     number:
-                      description: Number is the N of NAME@N, once it is stored.
+                      description: Number is the N in NAME@N. It is set once the snapshot
+                        is stored.
                       format: int64
                       type: integer
                     time:
@@ -253,8 +266,9 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: SnapshotSchedule makes Snapshots, and deletes old ones. They
-          stay when it is deleted.
+        description: |-
+          SnapshotSchedule creates Snapshots periodically and deletes expired ones. Deleting the schedule
+          keeps its Snapshots.
         properties:
           apiVersion:
             description: |-
@@ -274,53 +288,62 @@ spec:
           metadata:
             type: object
           spec:
-            description: SnapshotScheduleSpec says when, of what, and which stay.
+            description: SnapshotScheduleSpec defines when snapshots are taken, of
+              which volumes, and which are retained.
             properties:
               hooks:
-                description: Hooks need the right to exec into the pods of the namespace.
+                description: |-
+                  Hooks run commands before and after the snapshot. They require permission to exec into the
+                  pods of the namespace.
                 properties:
                   after:
-                    description: After the moment, also if it was not taken. They
-                      do not wait for the upload.
+                    description: |-
+                      After lists commands that run after the snapshot, even if it failed. They do not wait for the
+                      upload.
                     items:
-                      description: Hook is one command.
+                      description: Hook is a command that runs in a container.
                       properties:
                         command:
-                          description: Command is a program and its arguments, without
-                            a shell.
+                          description: Command is an executable and its arguments.
+                            It does not run in a shell.
                           items:
                             type: string
                           minItems: 1
                           type: array
                         container:
-                          description: 'Container in which it runs. Pods without it
-                            are passed over. Default: the first of each pod.'
+                          description: |-
+                            Container names the container that runs the command. Pods without this container are skipped.
+                            Default: the first container of each pod.
                           type: string
                         timeout:
-                          description: 'Timeout is from 1s to 1h. Default: 30s.'
+                          description: 'Timeout limits the command''s run time, from
+                            1s to 1h. Default: 30s.'
                           type: string
                       required:
                       - command
                       type: object
                     type: array
                   before:
-                    description: Before the moment. If one fails, there is no snapshot.
+                    description: Before lists commands that run before the snapshot.
+                      If one fails, no snapshot is taken.
                     items:
-                      description: Hook is one command.
+                      description: Hook is a command that runs in a container.
                       properties:
                         command:
-                          description: Command is a program and its arguments, without
-                            a shell.
+                          description: Command is an executable and its arguments.
+                            It does not run in a shell.
                           items:
                             type: string
                           minItems: 1
                           type: array
                         container:
-                          description: 'Container in which it runs. Pods without it
-                            are passed over. Default: the first of each pod.'
+                          description: |-
+                            Container names the container that runs the command. Pods without this container are skipped.
+                            Default: the first container of each pod.
                           type: string
                         timeout:
-                          description: 'Timeout is from 1s to 1h. Default: 30s.'
+                          description: 'Timeout limits the command''s run time, from
+                            1s to 1h. Default: 30s.'
                           type: string
                       required:
                       - command
@@ -329,8 +352,8 @@ spec:
                 type: object
               keep:
                 description: |-
-                  Keep says which snapshots stay: the last ones, and the newest of each of so many hours, days, weeks and
-                  months that have one.
+                  Keep is the retention policy. It retains the last N snapshots, and the newest snapshot in each of
+                  the last N hours, days, weeks and months that have one.
                 minProperties: 1
                 properties:
                   daily:
@@ -360,12 +383,12 @@ spec:
                     type: integer
                 type: object
               schedule:
-                description: 'Schedule is written as a CronJob''s: "0 3 * * *", "@hourly",
+                description: 'Schedule uses CronJob syntax: "0 3 * * *", "@hourly",
                   "@every 10m".'
                 type: string
               selector:
-                description: Selector chooses pods of the namespace. Without it, volumes
-                  must be given.
+                description: Selector selects pods in the namespace. If it is omitted,
+                  volumes is required.
                 properties:
                   matchExpressions:
                     description: matchExpressions is a list of label selector requirements.
@@ -411,15 +434,18 @@ spec:
                 type: object
                 x-kubernetes-map-type: atomic
               suspend:
-                description: Suspend makes no more snapshots, and deletes none.
+                description: Suspend stops the schedule from creating and deleting
+                  snapshots.
                 type: boolean
               timeZone:
-                description: 'TimeZone of the schedule, and of the days that keep
-                  counts: "Europe/Berlin". Default: UTC.'
+                description: |-
+                  TimeZone applies to the schedule and to the periods in keep, such as "Europe/Berlin".
+                  Default: UTC.
                 type: string
               volumes:
-                description: 'Volumes of these pods, as data-db-0, or as data for
-                  that of each pod. Default: all.'
+                description: |-
+                  Volumes lists volumes of the selected pods, either by Volume name (data-db-0) or by the name
+                  in each pod (data). Default: all.
                 items:
                   type: string
                 type: array
@@ -428,7 +454,8 @@ spec:
             - schedule
             type: object
           status:
-            description: SnapshotScheduleStatus is written by the controller.
+            description: SnapshotScheduleStatus is the observed state of a schedule,
+              written by the controller.
             properties:
               lastScheduleTime:
                 format: date-time
@@ -437,8 +464,9 @@ spec:
                 format: date-time
                 type: string
               message:
-                description: Message says why it makes no snapshots, or what has kept
-                  them from the bucket since the last one that is there.
+                description: |-
+                  Message explains why the schedule creates no snapshots, or why none has reached the bucket
+                  since the last successful one.
                 type: string
             type: object
         required:
@@ -483,103 +511,110 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: An administrator's named settings of volumes. A pod names it
-          with the annotation VOLUME.remora.dev/class.
+        description: A VolumeClass is a named set of volume settings, defined by an
+          administrator. A pod selects a class with the annotation VOLUME.remora.dev/class.
         properties:
           spec:
             properties:
               bucket:
-                description: Where snapshots go.
+                description: The S3 bucket that stores snapshots.
                 properties:
                   recoveryKey:
-                    description: The public key that remora key new prints. Needed
-                      unless sealing is off.
+                    description: Public recovery key, as printed by "remora key new".
+                      Required unless sealing is off.
                     type: string
                   secret:
-                    description: A Secret in Remora's namespace, with AWS_ACCESS_KEY_ID
-                      and AWS_SECRET_ACCESS_KEY.
+                    description: Name of a Secret in Remora's namespace that has the
+                      keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
                     type: string
                   url:
-                    description: https://HOST/BUCKET, http://HOST:PORT/BUCKET/PREFIX
-                      or s3://BUCKET.
+                    description: 'URL of the bucket: https://HOST/BUCKET, http://HOST:PORT/BUCKET/PREFIX
+                      or s3://BUCKET.'
                     type: string
                 required:
                 - url
                 - secret
                 type: object
               defaultSize:
-                description: The size where a pod gives none. Without it the pod must.
+                description: Volume size for pods that do not specify one. If unset,
+                  pods must specify a size.
                 x-kubernetes-int-or-string: true
               durability:
-                description: What an answered write has survived. Default fsync.
+                description: 'When a write becomes durable on a quorum of disks: when
+                  fsync returns (fsync), or when the write returns (write). Defaults
+                  to fsync.'
                 enum:
                 - fsync
                 - write
                 type: string
               engine:
-                description: 'What serves the volumes: the sidecar (default), or a
-                  directory of the node.'
+                description: 'How volumes are served: by the sidecar (replicated),
+                  or from a directory on the node (local). Defaults to replicated.'
                 enum:
                 - replicated
                 - local
                 type: string
               evictAbove:
-                description: How much content each copy keeps on its disk. Dev mode
-                  only. Default all.
+                description: Amount of content that each replica keeps on its disk
+                  before it evicts content to the bucket. Dev mode only. Defaults
+                  to no limit.
                 x-kubernetes-int-or-string: true
               failover:
-                description: Whether the pods of a lost node are moved. Default auto.
+                description: Whether pods on a lost node are moved to another node.
+                  Defaults to auto.
                 enum:
                 - auto
                 - never
                 type: string
               keepFor:
-                description: How long Delete waits, and how long a deletion can be
-                  undone. Default 24h.
+                description: How long the reclaim policy Delete waits before it deletes
+                  a volume, and how long a deletion can be undone. Defaults to 24h.
                 pattern: ^([0-9]{1,5}[hms])+$
                 type: string
               maxSize:
-                description: The largest size that a pod may ask for.
+                description: Maximum volume size that a pod may request.
                 x-kubernetes-int-or-string: true
               minSize:
-                description: The least size that a pod may ask for.
+                description: Minimum volume size that a pod may request.
                 x-kubernetes-int-or-string: true
               nodeSelector:
                 additionalProperties:
                   type: string
-                description: Labels of the nodes that get the other copies.
+                description: Selects the nodes for all replicas except the one on
+                  the pod's node.
                 type: object
               reclaim:
-                description: What becomes of a volume whose workload is gone. Default
-                  Retain.
+                description: Whether a volume is retained or deleted after its workload
+                  is deleted. Defaults to Retain.
                 enum:
                 - Retain
                 - Delete
                 type: string
               replicas:
-                description: Synchronous copies. Default 1.
+                description: Number of synchronous replicas. Defaults to 1.
                 maximum: 7
                 minimum: 1
                 type: integer
               sealing:
-                description: Blocks are encrypted and authenticated. Default on.
+                description: Whether blocks are encrypted and authenticated. Defaults
+                  to on.
                 enum:
                 - "on"
                 - "off"
                 type: string
               ship:
-                description: How often the log goes to the bucket, from 1s to 1h.
-                  Default never.
+                description: Interval at which the log is uploaded to the bucket,
+                  from 1s to 1h. If unset, the log is not uploaded.
                 type: string
               shipKeep:
-                description: How far back any moment can be restored, from 1m to 720h.
-                  Default 24h.
+                description: How far back a point-in-time restore can reach, from
+                  1m to 720h. Defaults to 24h.
                 type: string
               sidecar:
                 properties:
                   resources:
-                    description: Of the sidecar. Without it, requests of 50m CPU and
-                      64Mi memory.
+                    description: Resource requests and limits of the sidecar container.
+                      Defaults to requests of 50m CPU and 64Mi memory.
                     properties:
                       limits:
                         properties:
@@ -600,14 +635,16 @@ spec:
               snapshots:
                 properties:
                   keep:
-                    description: How many snapshots of a volume stay. Default all.
+                    description: Number of most recent snapshots to retain for each
+                      volume. Defaults to all.
                     minimum: 1
                     type: integer
                 type: object
               trace:
                 properties:
                   allowed:
-                    description: What a pod may choose. Without it, all.
+                    description: Tracing modes that a pod may choose. Defaults to
+                      all modes.
                     items:
                       enum:
                       - auto
@@ -618,16 +655,17 @@ spec:
                       type: string
                     type: array
                   default:
-                    description: auto, every, slow, slow:TIME, off or ratio:R. Default
-                      every.
+                    description: 'Tracing mode for pods that do not specify one: auto,
+                      every, slow, slow:TIME, off or ratio:R. Defaults to every.'
                     type: string
                   directoryNames:
-                    description: Metrics name directories by their paths.
+                    description: Whether metrics label directories by path instead
+                      of by inode number.
                     type: boolean
                 type: object
               witness:
-                description: 'Beside two copies, a witness on a third node: it keeps
-                  the log and no content.'
+                description: Adds a witness on a third node to a volume with two replicas.
+                  The witness votes and stores the Raft log, but no file content.
                 type: boolean
             type: object
         required:
@@ -693,8 +731,8 @@ spec:
     schema:
       openAPIV3Schema:
         description: |-
-          Volume says where the copies of a pod's volume are, and which pod has it. People change its spec alone. It
-          has no status subresource: one write is one decision.
+          Volume records where the replicas of a pod's volume are, and which pod owns it. Users edit only
+          the spec. There is no status subresource, so that every change is one atomic update.
         properties:
           apiVersion:
             description: |-
@@ -714,13 +752,14 @@ spec:
           metadata:
             type: object
           spec:
-            description: VolumeObjectSpec is what was asked for.
+            description: VolumeObjectSpec is the desired state of a volume.
             properties:
               class:
                 type: string
               keepFor:
-                description: 'KeepFor is how long Delete waits, and how long a deletion
-                  can be undone. Default: the class''s, or 24h.'
+                description: |-
+                  KeepFor is how long reclaim policy Delete waits, and how long a deletion can be undone.
+                  Default: the value of the class, or 24h.
                 maxLength: 24
                 type: string
                 x-kubernetes-validations:
@@ -739,28 +778,30 @@ spec:
                     example 200Mi'
                   rule: self.matches('^[1-9][0-9]{0,5}[MG]i$')
               reclaim:
-                description: 'Reclaim says what becomes of the volume when its workload
-                  is gone. Default: the class''s, or Retain.'
+                description: |-
+                  Reclaim determines what happens to the volume after its workload is deleted. Default: the
+                  value of the class, or Retain.
                 enum:
                 - Retain
                 - Delete
                 type: string
               replicas:
                 description: |-
-                  Replicas is how many copies are wanted; it can be changed while the volume is in use. Without it, the
-                  volume keeps what it has.
+                  Replicas is the desired number of replicas. It can be changed while the volume is in use. If
+                  it is omitted, the volume keeps its current number.
                 type: integer
               size:
-                description: Size is in bytes.
+                description: Size is the capacity in bytes.
                 format: int64
                 minimum: 1
                 type: integer
                 x-kubernetes-validations:
-                - message: 'a volume cannot shrink: make a smaller one, and copy the
-                    files'
+                - message: 'a volume cannot shrink: create a smaller volume, and copy
+                    the files'
                   rule: self >= oldSelf
               witness:
-                description: Witness is a voter without content, beside two copies.
+                description: Witness adds a voter that stores no content to a volume
+                  with two replicas.
                 type: boolean
             required:
             - class
@@ -768,30 +809,31 @@ spec:
             type: object
             x-kubernetes-preserve-unknown-fields: true
             x-kubernetes-validations:
-            - message: 'replicas: allowed are 1, 3 and 5, since an even number survives
-                no more losses than one less; a volume that was made with a witness
-                has 2'
+            - message: 'replicas: allowed are 1, 3 and 5, because an even number tolerates
+                no more failures than the odd number below it; a volume that was created
+                with a witness has 2'
               rule: 'has(self.witness) && self.witness ? has(self.replicas) && self.replicas
                 == 2 : !has(self.replicas) || self.replicas in [1, 3, 5]'
-            - message: 'a witness comes and goes with the volume alone: make a volume
-                of another class, and copy the files'
+            - message: 'a witness cannot be added or removed after creation: create
+                a volume of another class, and copy the files'
               rule: (has(self.witness) && self.witness) == (has(oldSelf.witness) &&
                 oldSelf.witness)
           status:
-            description: VolumeObjectStatus is what is true of a volume whoever serves
-              it. The fields are Volume's.
+            description: 'VolumeObjectStatus is the shared state of a volume: its
+              members, epoch and owner.'
             properties:
               acceptedLosses:
-                description: AcceptedLosses counts how often the volume went on with
-                  one copy. ConfIndex begins anew each time.
+                description: |-
+                  AcceptedLosses counts how often an administrator accepted data loss and the volume continued
+                  from one replica. ConfIndex restarts each time.
                 type: integer
               assignedDisk:
                 type: string
               assignedNode:
                 type: string
               avoid:
-                description: Avoid are nodes on which the next pod could not get the
-                  volume.
+                description: Avoid lists nodes on which the next pod would be unable
+                  to mount the volume.
                 items:
                   type: string
                 type: array
@@ -860,8 +902,8 @@ spec:
                 format: int64
                 type: integer
               copies:
-                description: 'Copies is how many are in sync, of how many that are
-                  wanted: "3/3".'
+                description: Copies is the number of in-sync replicas and the desired
+                  number, such as "3/3".
                 type: string
               epoch:
                 format: int64
@@ -870,22 +912,23 @@ spec:
                 format: int64
                 type: integer
               format:
-                description: Format is the newest that all members read. Nobody writes
-                  a newer one.
+                description: Format is the newest format version that all members
+                  can read. No member writes a newer one.
                 type: integer
               fsType:
                 type: string
               garbage:
-                description: Garbage are replicas that are no members any more, and
-                  still on a disk.
+                description: Garbage lists replicas that are no longer members but
+                  are still on a disk.
                 items:
-                  description: Garbage is a replica that has left its group.
+                  description: Garbage is a replica that was removed from its replica
+                    group and awaits deletion.
                   properties:
                     disk:
                       type: string
                     due:
-                      description: Due is the controller's word that the node may
-                        delete it.
+                      description: Due is set by the controller when the node may
+                        delete the replica.
                       type: boolean
                     node:
                       type: string
@@ -909,12 +952,13 @@ spec:
               grouped:
                 type: boolean
               id:
-                description: ID is what replicas and the key know the volume by. It
-                  stays when the object is restored from a backup.
+                description: |-
+                  ID identifies the volume to its replicas and its encryption key. It is preserved when the
+                  object is restored from a backup.
                 maxLength: 64
                 type: string
                 x-kubernetes-validations:
-                - message: the id is the volume's for good
+                - message: the volume ID is immutable
                   rule: self == oldSelf
               incarnation:
                 format: int64
@@ -954,8 +998,8 @@ spec:
                 - replica
                 x-kubernetes-list-type: map
               namespaceUID:
-                description: NamespaceUID tells the volume's namespace from a later
-                  one of the same name.
+                description: NamespaceUID distinguishes the volume's namespace from
+                  a later namespace with the same name.
                 type: string
               nodes:
                 items:
@@ -968,7 +1012,7 @@ spec:
               ownerUID:
                 type: string
               phase:
-                description: Phase is how far the life of a volume has come.
+                description: Phase is the lifecycle phase of a volume.
                 type: string
               replicas:
                 type: integer
@@ -1001,26 +1045,28 @@ spec:
                 type: string
               used:
                 description: |-
-                  Used is how much of its size the volume has filled, in whole percent. It is at most a minute
-                  old while a pod uses the volume.
+                  Used is the percentage of the volume's size that is in use. It is at most a minute old while
+                  a pod uses the volume.
                 type: string
               usedInodes:
-                description: UsedInodes is the same for its inodes.
+                description: UsedInodes is the percentage of the volume's inodes that
+                  is in use.
                 type: string
               witness:
                 type: string
               workload:
-                description: Workload is KIND/NAME of what makes the volume's pods;
-                  empty for kinds that are not Kubernetes' own.
+                description: |-
+                  Workload is the KIND/NAME of the workload that creates the volume's pods. It is empty for
+                  kinds that are not built into Kubernetes.
                 type: string
             type: object
             x-kubernetes-preserve-unknown-fields: true
             x-kubernetes-validations:
-            - message: 'a volume that was Ready never begins again: empty disks would
-                pass for its content'
+            - message: 'a Ready volume cannot return to an earlier phase: empty replicas
+                would be mistaken for its content'
               rule: '!has(oldSelf.phase) || oldSelf.phase != ''Ready'' || has(self.phase)
                 && self.phase in [''Ready'', ''Deleted'']'
-            - message: 'the epoch never goes back: it would be given twice'
+            - message: 'the epoch cannot decrease: two owners would get the same epoch'
               rule: '!has(oldSelf.epoch) || has(self.epoch) && self.epoch >= oldSelf.epoch'
         required:
         - spec

@@ -1091,7 +1091,8 @@ spec:
       - configmaps
   validations:
   - expression: object.metadata.name == 'node.' + request.userInfo.extra['authentication.kubernetes.io/node-name'][0]
-    message: a node plugin writes the entry of its own node, and no other
+    message: a node plugin may only write the address book entry (ConfigMap node.NAME)
+      of its own node
 {{- end }}
 {{- if eq .Values.mode "node" }}
 ---
@@ -1135,11 +1136,12 @@ spec:
   validations:
   - expression: request.kind.kind != 'Pod' || request.namespace == '{{ .Release.Namespace }}'
       || has(oldObject.metadata.annotations) && 'remora.dev/status' in oldObject.metadata.annotations
-    message: the controller touches injected pods and Remora's own, and no others
+    message: the controller may only update or delete injected pods and Remora's own
+      pods
   - expression: 'request.kind.kind == ''Pod'' || (request.kind.kind == ''Namespace''
       ? object.metadata.name : request.namespace) == ''remora-keys'''
-    message: the controller makes the namespace remora-keys and binds roles there,
-      and nowhere else
+    message: the controller may only create the namespace remora-keys, and RoleBindings
+      in that namespace
 {{- end }}
 {{- if eq .Values.mode "node" }}
 ---
@@ -1169,7 +1171,7 @@ spec:
   - expression: '!has(object.spec.hooks) || oldObject != null && object.spec == oldObject.spec
       || authorizer.group('''').resource(''pods'').subresource(''exec'').namespace(request.namespace).check(''create'').allowed()'
     message: hooks run commands in pods, and you may not exec into the pods of this
-      namespace; leave spec.hooks out, or ask somebody who may
+      namespace; remove spec.hooks, or ask an administrator for the pods/exec permission
     reason: Forbidden
 {{- end }}
 ---
@@ -1199,14 +1201,14 @@ spec:
   validations:
   - expression: '''remora.dev/status'' in object.metadata.annotations'
     message: 'the pod asks for Remora volumes and was not injected; allowed: pods
-      that the webhook has seen; fix: look whether the MutatingWebhookConfiguration
-      remora and the Deployment remora-webhook are there'
+      that the Remora webhook has processed; fix: check that the MutatingWebhookConfiguration
+      remora and the Deployment remora-webhook exist'
   - expression: '!(''remora.dev/status'' in object.metadata.annotations) || !object.metadata.annotations[''remora.dev/status''].contains(''"containers":["remora"]'')
       || (has(object.spec.initContainers) && object.spec.initContainers.exists(c,
       c.name == ''remora'' && has(c.restartPolicy) && c.restartPolicy == ''Always''))'
-    message: 'another mutating webhook took the sidecar remora or its restartPolicy
-      Always away: the pod would wait for ever; fix: exclude init containers called
-      remora there (kubectl get mutatingwebhookconfigurations)'
+    message: 'another mutating webhook removed the sidecar "remora" or its restartPolicy
+      Always, so the pod would never start; fix: configure that webhook to skip init
+      containers named remora (kubectl get mutatingwebhookconfigurations)'
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
@@ -1232,15 +1234,15 @@ spec:
   validations:
   - expression: '!(''remora.dev/injection'' in object.metadata.labels) || object.metadata.labels[''remora.dev/injection'']
       in [''enabled'', ''disabled'']'
-    message: 'this value of the label remora.dev/injection opts in to nothing; fix:
-      kubectl label namespace NAME --overwrite remora.dev/injection=enabled'
+    message: 'the label remora.dev/injection has an unknown value, so injection is
+      not enabled; fix: kubectl label namespace NAME --overwrite remora.dev/injection=enabled'
   - expression: '!(''remora.dev/privileged'' in object.metadata.labels) || object.metadata.labels[''remora.dev/privileged'']
       == ''allowed'''
-    message: 'this value of the label remora.dev/privileged allows nothing; fix: kubectl
-      label namespace NAME --overwrite remora.dev/privileged=allowed'
+    message: 'the label remora.dev/privileged has an unknown value, so privileged
+      sidecars are not allowed; fix: kubectl label namespace NAME --overwrite remora.dev/privileged=allowed'
   - expression: object.metadata.labels.all(k, !k.startsWith('remora.dev/') || k in
       ['remora.dev/injection', 'remora.dev/privileged', 'remora.dev/revision'])
-    message: 'a label of remora.dev that means nothing at a namespace; allowed: remora.dev/injection=enabled,
+    message: 'unknown remora.dev label on a namespace; allowed: remora.dev/injection=enabled,
       remora.dev/privileged=allowed, remora.dev/revision'
 ---
 apiVersion: admissionregistration.k8s.io/v1
@@ -1314,9 +1316,9 @@ spec:
   validations:
   - expression: '!has(oldObject.status) || has(object.status) && object.status ==
       oldObject.status'
-    message: 'the status of a Volume follows its log, and a wrong one can lose data;
-      allowed: spec.size, spec.replicas, spec.reclaim, spec.keepFor; for the rest
-      see kubectl remora --help'
+    message: 'the status of a Volume is managed by Remora, and an incorrect status
+      can cause data loss; allowed: spec.size, spec.replicas, spec.reclaim, spec.keepFor;
+      for other changes, see kubectl remora --help'
 {{- end }}
 {{- if eq .Values.mode "node" }}
 ---
