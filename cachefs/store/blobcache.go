@@ -103,7 +103,7 @@ func (c *blobCache) loadSeals(id record.BlobID, b *blob, group int) error {
 // loadAllSeals loads all seal groups of a blob with one Pebble scan instead of one lookup per
 // group.
 func (c *blobCache) loadAllSeals(id record.BlobID, b *blob) error {
-	err := c.db.scan(sealKey(id, 0), sealKey(id, sealGroups), func(key, value []byte) error {
+	err := c.db.scanFew(sealKey(id, 0), sealKey(id, sealGroups), func(key, value []byte) error {
 		return b.decodeSeals(id, int(key[9]), value)
 	})
 	if err == nil {

@@ -58,6 +58,7 @@ func (f *Frozen) open() (*FrozenState, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("metadata of %s: %w", f.dir, err), then.db.pebble.Close())
 	}
+	then.db.cursors = newCursors(then.db.pebble)
 	return &FrozenState{then, then, f}, nil
 }
 
@@ -65,7 +66,7 @@ func (st *FrozenState) close() error {
 	if st == nil {
 		return nil
 	}
-	return st.then.db.pebble.Close()
+	return errors.Join(st.then.db.cursors.close(), st.then.db.pebble.Close())
 }
 
 // ExportTo is like Store.ExportTo. It omits blocks that are corrupt, that are absent or evicted, or

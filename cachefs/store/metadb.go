@@ -28,6 +28,8 @@ type metaDB struct {
 	last   *manifestFailStop // the file system directly below Pebble
 	cache  *pebble.Cache
 	pebble *pebble.DB
+	// cursors serves point lookups if the database is a frozen state. Otherwise it is nil.
+	cursors *cursors
 
 	replaceable    atomic.Bool   // set by Config.Replaceable or Store.MayBeReplaced
 	uncheckedBytes atomic.Uint64 // bytes committed since the last check of Pebble's backlog
@@ -46,6 +48,13 @@ func newMetaDB(cfg Config, on *retryFS, cache *pebble.Cache) *metaDB {
 
 // get implements Store.Get.
 func (db *metaDB) get(key []byte) ([]byte, bool, error) {
+	if db.cursors != nil {
+		value, ok, err := db.cursors.get(key)
+		if err != nil {
+			return nil, false, fmt.Errorf("read metadata: %w", db.checkReadError(err))
+		}
+		return value, ok, nil
+	}
 	v, closer, err := db.pebble.Get(key)
 	if errors.Is(err, pebble.ErrNotFound) {
 		return nil, false, nil
@@ -72,6 +81,17 @@ func (db *metaDB) scan(lower, upper []byte, visit func(key, value []byte) error)
 		return errors.Join(fmt.Errorf("scan metadata: %w", db.checkReadError(err)), it.Close())
 	}
 	return it.Close()
+}
+
+// scanFew is like scan, for a range of a few keys. visit must not read the database.
+func (db *metaDB) scanFew(lower, upper []byte, visit func(key, value []byte) error) error {
+	if db.cursors == nil {
+		return db.scan(lower, upper, visit)
+	}
+	if err := db.cursors.scan(lower, upper, visit); err != nil {
+		return fmt.Errorf("scan metadata: %w", db.checkReadError(err))
+	}
+	return nil
 }
 
 // openMeta opens only the metadata database, without the arena.
