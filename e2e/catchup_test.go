@@ -65,7 +65,7 @@ func (i *instance) stateTransfers() (n int) {
 	logs, _ := filepath.Glob(filepath.Join(i.dir, "logs", "*"))
 	for _, name := range logs {
 		text, _ := os.ReadFile(name) // directories have none
-		n += strings.Count(string(text), "caught up with the group by a copy of its state")
+		n += strings.Count(string(text), "state transfer complete")
 	}
 	return n
 }

@@ -133,7 +133,7 @@ func (b *bench) populateVolume(ctx context.Context, cfg failoverConfig, mount st
 	return err
 }
 
-var afterStart = regexp.MustCompile(`is mounted again, (\S+) after its start there`)
+var afterStart = regexp.MustCompile(`is mounted again, (\S+) after it started on the new node`)
 
 // failNode fails the pod's node and waits until the volume has three in-sync replicas again.
 func (b *bench) failNode(ctx context.Context, cfg failoverConfig) (r failoverResult, err error) {
@@ -174,7 +174,7 @@ func (b *bench) failNode(ctx context.Context, cfg failoverConfig) (r failoverRes
 	return r, err
 }
 
-var caughtUp = regexp.MustCompile(`caught up with the group by a copy of its state .*bytes=(\d+) took=(\S+)`)
+var caughtUp = regexp.MustCompile(`state transfer complete .*bytes=(\d+) took=(\S+)`)
 
 // largestStateTransfer returns the size and duration of the largest state transfer that the
 // supervisor logged after byte offset since.

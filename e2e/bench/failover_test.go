@@ -23,9 +23,9 @@ func TestFailoverFlags(t *testing.T) {
 // TestParseRemoraOutput checks the parsing of the remora output lines that `bench failover` takes
 // its figures from. If those lines change, the patterns in failover.go must change too.
 func TestParseRemoraOutput(t *testing.T) {
-	require.Equal(t, "747ms", string(afterStart.FindSubmatch([]byte("node node-0 failed, node node-3 takes its place\npod db-0 is mounted again, 747ms after its start there\n"))[1]))
+	require.Equal(t, "747ms", string(afterStart.FindSubmatch([]byte("node node-0 failed, node node-3 takes its place\npod db-0 is mounted again, 747ms after it started on the new node\n"))[1]))
 	line := func(bytes, took string) string {
-		return "db-0 | 2026-11-22T07:00:24Z INFO  caught up with the group by a copy of its state from=001eb6b957a09224 index=6 bytes=" + bytes + " took=" + took + "\n"
+		return "db-0 | 2026-11-22T07:00:24Z INFO  state transfer complete from=001eb6b957a09224 index=6 bytes=" + bytes + " took=" + took + "\n"
 	}
 	log := filepath.Join(t.TempDir(), "log")
 	old := line("999999", "9s")

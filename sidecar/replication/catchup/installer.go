@@ -168,7 +168,7 @@ func (in *Installer) transferState(ctx context.Context, leader uint64) error {
 		case <-in.Log.Restore.Requests():
 		default:
 		}
-		in.Replica.Logger.Info("state transfer complete: caught up with the group by a copy of its state",
+		in.Replica.Logger.Info("state transfer complete",
 			"from", local.Name(leader), "index", state.Index, "bytes", response.bytes, "took", time.Since(start))
 	}
 	return err

@@ -80,7 +80,7 @@ func (j *Journal) resume(w *walk) error {
 		return err
 	}
 	if j.cur == nil && len(w.uncoveredPlaced()) > 0 {
-		return fmt.Errorf("%w: what was written last needs a new segment before it can be replayed: free %d bytes on the disk, and start again",
+		return fmt.Errorf("%w: recovery needs a new journal segment: free %d bytes on the disk and restart",
 			ErrNoSpace, j.o.SegmentBytes)
 	}
 	return nil
@@ -176,7 +176,7 @@ func (j *Journal) discard(files []*segmentFile) error {
 		return err
 	}
 	if err := blank(f, s, j.o.SegmentBytes); err != nil {
-		return fmt.Errorf("journal: blank %s: %w", s.name, err)
+		return fmt.Errorf("journal: zero segment %s: %w", s.name, err)
 	}
 	return nil
 }

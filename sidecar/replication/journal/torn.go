@@ -34,7 +34,7 @@ func (j *Journal) zeroTorn() error {
 	// No concurrent write is possible, because ensureSpace blocks appends while j.torn is set.
 	err = zeroRange(s.file, int64(from-s.base), int64(to-s.base))
 	if isNoSpace(err) {
-		return fmt.Errorf("%w: void the end of %s: %w", ErrNoSpace, s.name, err)
+		return fmt.Errorf("%w: erase the torn tail of %s: %w", ErrNoSpace, s.name, err)
 	}
 	if err == nil {
 		err = s.file.SyncData()
