@@ -39,6 +39,7 @@ type Group struct {
 	warned  atomic.Pointer[time.Time] // time of the last full-disk warning
 
 	progress    progressMeter
+	inSync      syncTracker
 	trimming    atomic.Bool  // trimRetained is running
 	untilSample atomic.Int64 // bytes that peers may send before the disk is sampled again
 }

@@ -32,7 +32,9 @@ type progressSample struct {
 // sampleProgress records one progress sample. The group's clock calls it periodically.
 func (g *Group) sampleProgress() {
 	status, position := g.log.Status(), g.log.Position()
-	if !status.Known || uint64(position.Applied) >= status.Settled && !g.Unfilled() {
+	caughtUp := status.Known && uint64(position.Applied) >= status.Settled
+	g.inSync.observe(time.Now(), status.Known, caughtUp)
+	if !status.Known || caughtUp && !g.Unfilled() {
 		g.progress.reset()
 		return
 	}

@@ -74,6 +74,9 @@ func (p *shutdownPermit) checkAvailable(st memberStatus) error {
 	if state := stateOfReplica(st); state != status.InSync {
 		return fmt.Errorf("the replica is %s", state)
 	}
+	if st.Lagging {
+		return errors.New("the replica is lagging behind the leader")
+	}
 	return nil
 }
 

@@ -32,6 +32,9 @@ func TestOneShutdownPermitAtATime(t *testing.T) {
 	first.permit.leaving.Store(false) // simulate a restart of the first keeper
 	states[ids[1]] = memberStatus{Filled: true}
 	require.ErrorContains(t, second.permit.acquire(ask), "the replica on n2: the replica is Syncing")
+	states[ids[1]] = memberStatus{Lagging: true}
+	require.Equal(t, "InSync", stateOfReplica(states[ids[1]]))
+	require.ErrorContains(t, second.permit.acquire(ask), "lagging")
 	states[ids[1]] = states[ids[0]]
 	require.NoError(t, second.permit.acquire(ask))
 }

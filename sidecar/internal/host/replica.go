@@ -59,7 +59,11 @@ type memberStatus struct {
 	Behind             uint64 // records up to the leader's last reported commit index that are not applied
 	// CaughtUp is set if the replica has applied everything that the leader had committed a second
 	// ago, or at the leader's first report.
-	CaughtUp       bool
+	CaughtUp bool
+	// Lagging is set if the replica is not CaughtUp, but has all content and was caught up a few
+	// seconds ago. It still counts as in sync, except for a shutdown permit.
+	Lagging bool
+
 	WentAlone      bool // the survivor has become the only member; see replication.Group.WentAlone
 	Last, LastTerm uint64
 	Filled         bool  // all blocks are present and verified
@@ -181,6 +185,7 @@ func (g *peerGroup) Member() memberStatus {
 		m.Kept = st.Witness.Bytes
 	}
 	m.Filled, m.Unfilled, m.WentAlone = g.Filled(), g.Unfilled(), g.WentAlone()
+	m.Lagging = !m.CaughtUp && m.Leader != 0 && !m.Unfilled && g.RecentlyCaughtUp()
 	m.Missing = g.FillStatus().AbsentBytes
 	room, known := g.RoomHere()
 	if p, ok := g.Progress(); ok {

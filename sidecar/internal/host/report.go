@@ -83,7 +83,7 @@ func stateOfReplica(st memberStatus) string {
 		return status.Offline
 	case st.Replacing:
 		return status.Rebuilding
-	case st.CaughtUp && st.Filled:
+	case st.CaughtUp && st.Filled, st.Lagging:
 		return status.InSync
 	}
 	return status.Syncing

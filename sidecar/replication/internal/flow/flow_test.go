@@ -21,6 +21,21 @@ type model struct {
 	written, applied uint64
 	history          []uint64 // the value of written at each tick
 	limit            Limit
+
+	// The follower pauses for pauseTicks after every checkpointRecords, if that is not 0.
+	checkpointRecords, checkpointedAt uint64
+	pauseTicks, pausedFor             int
+}
+
+// apply advances the follower by up to n records.
+func (m *model) apply(n uint64) {
+	if m.checkpointRecords > 0 && m.applied-m.checkpointedAt >= m.checkpointRecords {
+		if m.pausedFor++; m.pausedFor <= m.pauseTicks {
+			return
+		}
+		m.checkpointedAt, m.pausedFor = m.applied, 0
+	}
+	m.applied = min(m.applied+n, m.written)
 }
 
 func newModel(seed uint64) *model { return &model{rng: rand.New(rand.NewPCG(seed, 0))} }
@@ -43,11 +58,11 @@ func (m *model) run(seconds int, owner, follower float64) (o outcome) {
 			o.limitedTicks++
 		}
 		// The follower cannot have this tick's records yet.
-		m.applied = min(m.applied+rate(follower), m.written)
+		m.apply(rate(follower))
 		m.written += n
 		m.history = append(m.history, m.written)
 		lag := 0
-		for lag < min(len(m.history), 2*ticksPerSecond) && m.history[len(m.history)-1-lag] > m.applied {
+		for lag < min(len(m.history), 10*ticksPerSecond) && m.history[len(m.history)-1-lag] > m.applied {
 			lag++
 		}
 		o.maxLag = max(o.maxLag, lag)
@@ -74,6 +89,20 @@ func TestASlowerFollowerStaysInSync(t *testing.T) {
 		require.Less(t, o.maxLag, ticksPerSecond/2)
 		require.Greater(t, o.share, 0.67)
 	})
+}
+
+// TestAFollowerWithSlowCheckpointsStaysInSync has a follower that applies at three times the
+// owner's rate between checkpoints, and at 70 % of it on average.
+func TestAFollowerWithSlowCheckpointsStaysInSync(t *testing.T) {
+	for _, pause := range []int{10, 25, 40} {
+		eachSeed(t, func(m *model) {
+			m.run(10, 1, 3)
+			m.pauseTicks, m.checkpointRecords = pause, uint64(float64(pause)*fullRate/(1/0.7-1/3.0))
+			o := m.run(600, 1, 3)
+			require.Less(t, o.maxLag, pause+ticksPerSecond, "pause of %d ticks", pause)
+			require.Greater(t, o.share, 0.5)
+		})
+	}
 }
 
 func TestAVerySlowFollowerIsIgnoredWithinTwoSeconds(t *testing.T) {
