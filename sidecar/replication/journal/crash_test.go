@@ -250,9 +250,9 @@ func (w *crashWorld) append() {
 	} else if w.next == nil {
 		w.frames = w.frames[:last]
 		w.refused++
-		// A "void the end" error means that an earlier torn frame blocked the write, so this frame
+		// A "erase the torn tail" error means that an earlier torn frame blocked the write, so this frame
 		// never reached the disk.
-		if w.j.torn != 0 && !strings.Contains(err.Error(), "void the end") {
+		if w.j.torn != 0 && !strings.Contains(err.Error(), "erase the torn tail") {
 			w.ghost, w.ghostAt = &f, last
 		}
 	}
