@@ -3,7 +3,8 @@
 //
 // For each follower, the Controller measures two things: its lag, which is the age of the oldest
 // committed record that it has not applied, and its drain rate, at which it applies records while
-// it has a backlog. The free rate is the rate at which the owner wrote while it was not limited.
+// it has a backlog. Each checkpoint pauses a follower, so the drain rate is averaged over several
+// seconds. The free rate is the rate at which the owner wrote while it was not limited.
 //
 //  1. A follower with little lag imposes no limit.
 //  2. Otherwise the limit is its drain rate times a factor that falls as the lag grows. The factor
@@ -11,7 +12,8 @@
 //     up.
 //  3. The limit is never less than half of the free rate.
 //  4. A follower that drains more slowly than that could not be kept in sync anyway. It is ignored
-//     until it speeds up, so that a dead, frozen or very slow follower does not slow the owner.
+//     until it speeds up, and so is a follower that has paused for more than slowTicks. A dead,
+//     frozen or very slow follower therefore does not slow the owner.
 package flow
 
 import (
@@ -32,15 +34,19 @@ const (
 	minBacklog = 256 << 10
 
 	// These are fractions of the free rate. A follower is ignored after draining below ignoreBelow
-	// for slowTicks, and is considered again once it drains above resumeAbove.
+	// for slowTicks, and is considered again once it drains above resumeAbove. Both apply to the
+	// lower of its recent and its long-term drain rate.
 	minShare    = 0.5
 	ignoreBelow = 0.45
 	resumeAbove = 0.55
-	slowTicks   = 16
+	slowTicks   = 28
+	// A pause of more than outageTicks is an outage, which says nothing about the drain rate.
+	outageTicks = 100
 
-	drainTicks = 8  // averaging window of a drain rate
-	freeTicks  = 20 // averaging window of the free rate
-	maxMarks   = 4096
+	recentTicks = 4   // averaging window of the recent drain rate
+	drainTicks  = 160 // averaging window of the long-term drain rate
+	freeTicks   = 20  // averaging window of the free rate
+	maxMarks    = 4096
 )
 
 // Position is a place in the log: an index, and the total size of the records up to it.
@@ -77,8 +83,22 @@ type follower struct {
 	bytes      int64 // bytes applied as of the last tick
 	hadBacklog bool
 	drain      average
+	recent     average
+	pausedFor  int
 	slowFor    int
 	ignored    bool
+}
+
+// measure records the bytes that a follower with a backlog has applied in one tick.
+func (f *follower) measure(bytes int64) {
+	if f.pausedFor++; bytes > 0 {
+		if f.pausedFor > outageTicks {
+			f.drain = average{}
+		}
+		f.pausedFor = 0
+	}
+	f.drain.add(bytes, drainTicks)
+	f.recent.add(bytes, recentTicks)
 }
 
 // average is an exponentially weighted moving average. Until its window is full, it is a plain
@@ -183,14 +203,14 @@ func (c *Controller) rateFor(progress Follower, committed Position) float64 {
 	}
 	backlog := committed.Bytes - bytes
 	if f.hadBacklog {
-		f.drain.add(max(bytes-f.bytes, 0), drainTicks)
+		f.measure(max(bytes-f.bytes, 0))
 	}
 	f.bytes, f.hadBacklog = bytes, backlog >= minBacklog
 	if lag <= startLag || !f.hadBacklog {
 		f.slowFor, f.ignored = 0, false
 		return 0
 	}
-	switch share := f.drain.value / c.free.value; {
+	switch share := min(f.drain.value, f.recent.value) / c.free.value; {
 	case share < ignoreBelow:
 		f.slowFor++
 		f.ignored = f.ignored || f.slowFor >= slowTicks
