@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// needKernel skips a test of what older kernels do not have (docs/requirements.md).
+// needKernel skips a test of what older kernels do not have (docs/install.md).
 func needKernel(t *testing.T, major, minor int) {
 	t.Helper()
 	var name unix.Utsname

@@ -26,7 +26,7 @@ func controllerCommand() *cobra.Command {
 		Use:   "controller",
 		Short: "Run the controller, which places replicas and moves pods off lost nodes",
 		Long: `Run the controller. It places replicas on nodes, moves pods off lost nodes, replaces replicas that
-stay unavailable, blocks unsafe drains and cleans up deleted volumes (docs/cluster.md). It is not in
+stay unavailable, blocks unsafe drains and cleans up deleted volumes (docs/replication.md). It is not in
 the I/O path. The Deployment remora-controller runs this command.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -20,7 +20,7 @@ func snapshotCommand() *cobra.Command {
 func snapshotCreateCommand() *cobra.Command {
 	c := &cobra.Command{Use: "create NAME", Short: "Snapshot one or more volumes at the same point in time",
 		Long: `Snapshot one or more volumes at the same point in time, and upload the snapshots to the bucket of
-the volumes' class (docs/cluster-snapshots.md).
+the volumes' class (docs/snapshots.md).
 
 To restore the snapshot to a new volume, annotate the pod with VOLUME.remora.dev/from: "@NAME".`,
 		Example: "  kubectl remora snapshot create monday -n shop -l app=db --before 'psql -c CHECKPOINT'"}

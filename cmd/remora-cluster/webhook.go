@@ -73,7 +73,7 @@ Paths: ` + strings.Join([]string{admission.PathMutatePods, admission.PathValidat
 	f := c.Flags()
 	f.StringVar(&mode, "mode", string(webhook.Node), "component that creates the mounts: "+string(webhook.Node)+
 		" (the node plugin) or "+string(webhook.Privileged)+" (each sidecar, in namespaces labeled "+
-		webhook.LabelPrivileged+"="+webhook.PrivilegedAllowed+"; see docs/privileged.md)")
+		webhook.LabelPrivileged+"="+webhook.PrivilegedAllowed+"; see docs/node.md#privileged-mode)")
 	f.StringVar(&cfg.Inject.Root, "root", webhook.DefaultRoot,
 		"in privileged mode, the directory on each node that holds the disk directories")
 	f.StringVar(&cfg.Inject.KubeletDir, "kubelet-dir", "", "in privileged mode, the kubelet's root directory; lets containers "+

@@ -26,7 +26,7 @@ func keeperCommand() *cobra.Command {
 		Use:   "keeper",
 		Short: "Run the keeper, which serves a node's replicas of pods on other nodes",
 		Long: `Run the keeper, which serves the replicas on this node whose pods run elsewhere. It starts one
-process per namespace (docs/cluster.md). The DaemonSet remora-keeper runs this command.
+process per namespace (docs/replication.md). The DaemonSet remora-keeper runs this command.
 
 On SIGTERM, the keeper delays its shutdown until all volumes in use keep quorum without it.`,
 		Args: noArgs,

@@ -1,6 +1,6 @@
 // Command kernels is the init process of the VMs that `make kernels` boots (hack/scripts/kernels).
 // It loads the kernel modules, mounts the disk with the binaries, and checks the kernel features
-// listed in docs/requirements.md. It writes one line per check to the second serial port and then
+// listed in docs/install.md. It writes one line per check to the second serial port and then
 // powers the VM off.
 package main
 

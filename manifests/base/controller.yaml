@@ -1,5 +1,5 @@
 # The controller places replicas, moves pods off lost nodes, and delays node drains until they are
-# safe (docs/cluster.md). Of the two controller pods, only the elected leader is active.
+# safe (docs/replication.md). Of the two controller pods, only the elected leader is active.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

@@ -1,4 +1,4 @@
-# The keeper serves the replicas on its node whose pods run on other nodes (docs/cluster.md). It has
+# The keeper serves the replicas on its node whose pods run on other nodes (docs/replication.md). It has
 # no API permissions and no service account token.
 apiVersion: v1
 kind: ServiceAccount

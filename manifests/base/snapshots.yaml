@@ -1,4 +1,4 @@
-# Roles and the admission policy for snapshots (docs/cluster-snapshots.md).
+# Roles and the admission policy for snapshots (docs/snapshots.md).
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

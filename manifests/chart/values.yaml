@@ -4,7 +4,7 @@ image: remora-storage/remora:0.1.0
 # pull secret in their own namespace.
 imagePullSecrets: []
 # The component that mounts volumes: "node" for the node plugin (a DaemonSet), or "privileged" for
-# each pod's sidecar, in namespaces where an administrator allows it (docs/privileged.md).
+# each pod's sidecar, in namespaces where an administrator allows it (docs/node.md#privileged-mode).
 mode: node
 # The source of the webhook's certificate:
 #   self-signed   The webhook generates it.
@@ -43,9 +43,9 @@ nodeResources: {requests: {cpu: 20m, memory: 48Mi}}
 nodeTolerations: [{operator: Exists}]
 # Resources of the keepers. Keepers use nodeTolerations, and the controller uses webhookTolerations.
 keeperResources: {requests: {cpu: 100m, memory: 128Mi}}
-# Additional flags for the controller (docs/cluster.md), such as [--lost-after=40s].
+# Additional flags for the controller (docs/replication.md), such as [--lost-after=40s].
 controllerArgs: []
-# Additional flags for the webhook (docs/privileged.md), such as [--kubelet-dir=/var/lib/kubelet].
+# Additional flags for the webhook (docs/node.md#privileged-mode), such as [--kubelet-dir=/var/lib/kubelet].
 webhookArgs: []
 # VolumeClasses to create, as a map from name to spec (docs/annotations.md). The class "default"
 # applies to volumes that do not specify a class. For example:

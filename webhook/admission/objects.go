@@ -34,7 +34,7 @@ func validateObject(_ context.Context, req admission.Request) (admission.Respons
 func classWarnings(class spec.Class) (all []string) {
 	if class.Ship > 0 && class.Bucket.URL == "" {
 		all = append(all, "spec.ship: nothing is shipped, because the class has no bucket; "+
-			"fix: add spec.bucket (docs/cluster-snapshots.md)")
+			"fix: add spec.bucket (docs/snapshots.md)")
 	}
 	if class.KeepSnapshots > 0 {
 		all = append(all, "spec.snapshots.keep: has no effect in a cluster; fix: set keep in a SnapshotSchedule")

@@ -37,7 +37,7 @@ func Machine(dir string) []Finding {
 func (m machine) kernel() Finding {
 	release := strings.TrimSpace(m.read("proc/sys/kernel/osrelease"))
 	if err := host.Kernel(); errors.Is(err, host.ErrOldKernel) {
-		return Finding{Stops, "kernel", err.Error(), "boot a newer kernel; see docs/requirements.md"}
+		return Finding{Stops, "kernel", err.Error(), "boot a newer kernel; see docs/install.md"}
 	}
 	return Finding{Level: Fine, About: "kernel", Text: "Linux " + release}
 }

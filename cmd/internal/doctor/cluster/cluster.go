@@ -87,7 +87,7 @@ func (p *checker) version(ctx context.Context) bool {
 		p.report(doctor.Stops, "Kubernetes", v.GitVersion+" has no native sidecars", fmt.Sprintf("upgrade the cluster to 1.%d or newer", fullySupported))
 	case err == nil && v.Major == "1" && minor < fullySupported:
 		p.report(doctor.Warns, "Kubernetes", v.GitVersion+" does not support all of the manifests",
-			"see docs/requirements.md for what to omit; or upgrade to 1."+strconv.Itoa(fullySupported))
+			"see docs/install.md for what to omit; or upgrade to 1."+strconv.Itoa(fullySupported))
 	default:
 		p.report(doctor.Fine, "Kubernetes", v.GitVersion, "")
 	}
