@@ -36,7 +36,7 @@ func TestACL(t *testing.T) {
 	i.program("", nil, "rm", "-r", mount+"/acl").run(time.Minute)
 	require.Equal(t, want, run(mount), "by the next sidecar")
 	i.stop()
-	i.again()
+	i.startAgain()
 	require.Equal(t, before, list(), "mounted anew")
 	i.stop()
 	i.program("", nil, programs.Remora, "check", i.dir).run(time.Minute)

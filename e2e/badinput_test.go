@@ -32,7 +32,7 @@ func TestBadManifests(t *testing.T) {
 	i.stop()
 	for _, c := range []struct {
 		name, manifest string
-		says           []string
+		wantText       []string
 	}{
 		{"unknown annotation", bad("data.remora.dev/size: 4Gi", "data.remora.dev/size: 4Gi\n        data.remora.dev/sice: 4Gi"),
 			[]string{"StatefulSet", "db", "data.remora.dev/sice", "size"}},
@@ -48,8 +48,8 @@ func TestBadManifests(t *testing.T) {
 	} {
 		manifest := filepath.Join(tempDir(t), "bad.yaml")
 		require.NoError(t, os.WriteFile(manifest, []byte(c.manifest), 0o644))
-		text := i.refused("dev", "-f", manifest, "--dir", i.dir)
-		for _, want := range append(c.says, "bad.yaml") {
+		text := i.runExpectingFailure("dev", "-f", manifest, "--dir", i.dir)
+		for _, want := range append(c.wantText, "bad.yaml") {
 			if want == "bad.yaml" && strings.HasPrefix(c.name, "smaller") {
 				continue // the manifest alone is right; DIR says otherwise
 			}
@@ -57,7 +57,7 @@ func TestBadManifests(t *testing.T) {
 		}
 		require.Contains(t, text, "fix:", c.name)
 	}
-	i.again()
+	i.startAgain()
 	require.Equal(t, "precious\n", i.program("", nil, "cat", file).run(time.Minute))
 }
 
@@ -69,19 +69,19 @@ func TestBadCommands(t *testing.T) {
 	i.program("", nil, "sh", "-c", `echo precious >"$0"`, file).run(time.Minute)
 	pid := i.served("db-0", 0)
 
-	aside := tempDir(t)
-	plain := filepath.Join(aside, "plain")
+	scratch := tempDir(t)
+	plain := filepath.Join(scratch, "plain")
 	require.NoError(t, os.WriteFile(plain, []byte("mine\n"), 0o644))
-	readOnly := filepath.Join(aside, "ro")
+	readOnly := filepath.Join(scratch, "ro")
 	require.NoError(t, os.Mkdir(readOnly, 0o755))
 	require.NoError(t, unix.Mount(readOnly, readOnly, "", unix.MS_BIND, ""))
 	t.Cleanup(func() { require.NoError(t, unix.Unmount(readOnly, unix.MNT_DETACH)) })
 	require.NoError(t, unix.Mount("", readOnly, "", unix.MS_BIND|unix.MS_REMOUNT|unix.MS_RDONLY, ""))
-	empty := filepath.Join(aside, "empty")
+	empty := filepath.Join(scratch, "empty")
 	require.NoError(t, os.Mkdir(empty, 0o755))
 
 	for _, c := range []struct {
-		args, says []string
+		args, wantText []string
 	}{
 		{[]string{"dev", "--dir", i.dir}, []string{"--dir", i.dir, "in use", "stop"}},
 		{[]string{"dev", "--dir", plain}, []string{"--dir", plain, "directory", "choose another"}},
@@ -97,8 +97,8 @@ func TestBadCommands(t *testing.T) {
 		{[]string{"dev", "restart-pod", "--dir", i.dir}, []string{"restart-pod", "name"}},
 		{[]string{"inject"}, []string{"-f FILE"}},
 	} {
-		text := i.refused(c.args...)
-		for _, want := range c.says {
+		text := i.runExpectingFailure(c.args...)
+		for _, want := range c.wantText {
 			require.Contains(t, text, want, strings.Join(c.args, " "))
 		}
 	}
@@ -123,10 +123,10 @@ func TestBadMountPoints(t *testing.T) {
 	i.stop()
 	elsewhere := tempDir(t)
 	for _, c := range []struct {
-		name    string
-		make    func() error
-		says    []string
-		restore func() error
+		name     string
+		make     func() error
+		wantText []string
+		restore  func() error
 	}{
 		{"a file", func() error { return errors.Join(os.Remove(point), os.WriteFile(point, []byte("mine"), 0o600)) },
 			[]string{point, "must be a directory", "fix: move it away"}, func() error { return os.Remove(point) }},
@@ -138,18 +138,18 @@ func TestBadMountPoints(t *testing.T) {
 			[]string{pod, "not a directory"}, func() error { return os.Remove(pod) }},
 	} {
 		require.NoError(t, c.make(), c.name)
-		text := i.refused(i.args...)
-		for _, want := range append(c.says, "pod db-0") {
+		text := i.runExpectingFailure(i.args...)
+		for _, want := range append(c.wantText, "pod db-0") {
 			require.Contains(t, text, want, c.name)
 		}
 		require.NoError(t, c.restore(), c.name)
 	}
-	i.again()
+	i.startAgain()
 	require.Equal(t, "precious\n", i.program("", nil, "cat", point+"/file").run(time.Minute))
 }
 
 // refused runs the binary, which must end by itself, soon, with exit code 1, and returns what it said.
-func (i *instance) refused(args ...string) string {
+func (i *instance) runExpectingFailure(args ...string) string {
 	i.t.Helper()
 	c := i.program("", nil, programs.Remora, args...).start()
 	err := c.wait(20 * time.Second)

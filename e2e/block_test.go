@@ -47,7 +47,7 @@ func (i *instance) onDisk(script string) *child {
 	return i.program("", env, "sh", "-ec", `PATH=$PATH:/usr/sbin; cd "$0"; `+script, i.mount("db-0"))
 }
 
-func (i *instance) says(script string) string {
+func (i *instance) shellOutput(script string) string {
 	i.t.Helper()
 	return strings.TrimSpace(i.onDisk(script).run(time.Minute))
 }
@@ -56,7 +56,7 @@ func (i *instance) setManifest(manifest string) {
 	require.NoError(i.t, os.WriteFile(i.dir+".yaml", []byte(manifest), 0o644))
 }
 
-func (i *instance) logs(text string) {
+func (i *instance) waitForLog(text string) {
 	i.t.Helper()
 	require.Eventually(i.t, func() bool { return strings.Contains(i.out.String(), text) },
 		startLimit, 10*time.Millisecond, text)
@@ -75,31 +75,31 @@ func TestBlockVolume(t *testing.T) {
 	longtest.Skip(t)
 	eachFS(t, func(t *testing.T, fs string) {
 		i := startBlock(t, fs, replicated(1))
-		require.Equal(t, fs+" 777 1 4096", i.says(`loop=/sys/dev/block/$(mountpoint -d .)
+		require.Equal(t, fs+" 777 1 4096", i.shellOutput(`loop=/sys/dev/block/$(mountpoint -d .)
 			echo $(findmnt -no FSTYPE "$0" | tail -1; stat -c %a .; cat $loop/loop/dio $loop/queue/logical_block_size)`))
 		l := i.ledger("db-0")
-		l.acknowledged(20)
+		l.waitForAcks(20)
 		i.killSidecar("db-0")
-		l.acknowledged(20)
+		l.waitForAcks(20)
 		i.dev("fail-node", i.pod("db-0").Node).run(2 * time.Minute)
 		l.check()
 
 		i.inSync("db-0")
 		l = i.ledger("db-0")
-		l.acknowledged(20)
+		l.waitForAcks(20)
 		require.True(t, i.end(syscall.SIGKILL))
 		_ = l.wait(time.Minute)
-		i.again()
+		i.startAgain()
 		l.check()
 
-		i.says("echo not synced >late")
+		i.shellOutput("echo not synced >late")
 		user := i.onDisk("echo here; read never").dialog() // keeps the mount busy
 		user.expect("here")
 		i.stop()
 		user.kill()
 		i.checkClean()
-		i.again()
-		require.Equal(t, "not synced", i.says("cat late"))
+		i.startAgain()
+		require.Equal(t, "not synced", i.shellOutput("cat late"))
 		i.stop()
 		left, err := os.ReadFile("/proc/self/mountinfo")
 		require.NoError(t, err)
@@ -113,10 +113,10 @@ func TestBlockStopBesideOtherPods(t *testing.T) {
 	others := strings.ReplaceAll(statefulSet(2, "64Mi"), ": db", ": web")
 	i := startBlock(t, "ext4", replicated(1)+"\n---\n"+others)
 	i.inSync("db-0")
-	want := i.says("head -c 32M /dev/urandom >late; md5sum late")
+	want := i.shellOutput("head -c 32M /dev/urandom >late; md5sum late")
 	i.stop()
-	i.again()
-	require.Equal(t, want, i.says("md5sum late"))
+	i.startAgain()
+	require.Equal(t, want, i.shellOutput("md5sum late"))
 }
 
 // TestBlockSpace: a full file system is ENOSPC and no error of the disk; trims give space back; it grows.
@@ -124,7 +124,7 @@ func TestBlockSpace(t *testing.T) {
 	longtest.Skip(t)
 	eachFS(t, func(t *testing.T, fs string) {
 		i := startBlock(t, fs, statefulSet(1, "300Mi"))
-		require.Contains(t, i.says("echo kept >file; ! cat /dev/zero >large; sync -f ."), "No space left on device")
+		require.Contains(t, i.shellOutput("echo kept >file; ! cat /dev/zero >large; sync -f ."), "No space left on device")
 		require.Greater(t, i.pod("db-0").Volumes[0].Used, uint64(200<<20))
 		var st struct {
 			Pods []struct {
@@ -132,27 +132,27 @@ func TestBlockSpace(t *testing.T) {
 			}
 		}
 		require.Eventually(t, func() bool { // XFS frees in the background
-			i.says("rm -f large; sync -f .; fstrim .")
+			i.shellOutput("rm -f large; sync -f .; fstrim .")
 			return json.Unmarshal(i.statusJSON(), &st) == nil && st.Pods[0].Volumes[0].Block.Discarded > 200<<20
 		}, time.Minute, 10*time.Millisecond)
 		require.Less(t, i.pod("db-0").Volumes[0].Used, uint64(20<<20))
-		require.Regexp(t, `data-db-0 +`+fs+` +300Mi +\S+ +2\d\d`, i.says(programs.Remora+" status --dir "+i.dir))
+		require.Regexp(t, `data-db-0 +`+fs+` +300Mi +\S+ +2\d\d`, i.shellOutput(programs.Remora+" status --dir "+i.dir))
 
-		inodes := number(t, i.says("stat -f -c %c ."), "")
+		inodes := number(t, i.shellOutput("stat -f -c %c ."), "")
 		l := i.ledger("db-0")
-		l.acknowledged(5)
+		l.waitForAcks(5)
 		i.setManifest(withFS(statefulSet(1, "2Gi"), fs))
 		i.upgrade().run(time.Minute)
 		i.served("db-0", 0)
-		l.acknowledged(5)
+		l.waitForAcks(5)
 		l.check()
-		if fs == "ext4" && number(t, i.says("stat -f -c %c ."), "") == inodes {
-			i.logs("the kernel wants CAP_SYS_RESOURCE")
+		if fs == "ext4" && number(t, i.shellOutput("stat -f -c %c ."), "") == inodes {
+			i.waitForLog("the kernel wants CAP_SYS_RESOURCE")
 			i.dev("restart-pod", "db-0").run(time.Minute)
 		}
-		require.Greater(t, number(t, i.says("stat -f -c %b ."), "")*4096, 1900<<20)
-		require.Greater(t, number(t, i.says("stat -f -c %c ."), ""), 4*inodes)
-		require.Equal(t, "kept", i.says("cat file"))
+		require.Greater(t, number(t, i.shellOutput("stat -f -c %b ."), "")*4096, 1900<<20)
+		require.Greater(t, number(t, i.shellOutput("stat -f -c %c ."), ""), 4*inodes)
+		require.Equal(t, "kept", i.shellOutput("cat file"))
 		i.stop()
 		i.checkClean()
 	})
@@ -170,16 +170,16 @@ func TestBlockSnapshot(t *testing.T) {
 		i := startBlock(t, fs, statefulSet(1, "300Mi"), bucket)
 		l := i.ledger("db-0")
 		for _, text := range []string{"first", "later"} {
-			i.says("echo " + text + " | dd of=file conv=notrunc")
+			i.shellOutput("echo " + text + " | dd of=file conv=notrunc")
 			i.program("", nil, programs.Remora, "snapshot", "create", "data-db-0", "--dir", i.dir).run(time.Minute)
-			l.acknowledged(5)
+			l.waitForAcks(5)
 		}
 		l.check()
 		other := filepath.Join(tempDir(t), "other")
 		i.program("", os.Environ(), programs.Remora, "restore", "data-db-0", "--to", "data-db-0", "--dir", other,
 			"--key", filepath.Join(i.dir, "keys/default/data-db-0.key"), bucket).run(time.Minute)
 		there := start(t, other, withFS(statefulSet(1, "300Mi"), fs), bucket)
-		require.Equal(t, "later", there.says("cat file"))
+		require.Equal(t, "later", there.shellOutput("cat file"))
 		there.stop()
 		there.checkClean()
 	})
@@ -191,12 +191,12 @@ func TestBlockHangBudget(t *testing.T) {
 	eachFS(t, func(t *testing.T, fs string) {
 		i := startBlock(t, fs, statefulSet(1, "300Mi"), "--hang-budget=8s")
 		l := i.ledger("db-0")
-		l.acknowledged(5)
+		l.waitForAcks(5)
 		pid, keys := i.served("db-0", 0), filepath.Join(i.dir, "keys/default/data-db-0.key")
 		require.NoError(t, os.Rename(keys, keys+".away"))
 		require.NoError(t, syscall.Kill(pid, syscall.SIGKILL))
 		l.ok(time.Minute)
-		i.logs("its connection is aborted")
+		i.waitForLog("its connection is aborted")
 		require.Error(t, i.onDisk("echo lost >file").start().wait(time.Minute))
 		require.NoError(t, os.Rename(keys+".away", keys))
 		i.served("db-0", pid)

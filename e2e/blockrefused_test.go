@@ -16,7 +16,7 @@ import (
 
 // refuses starts the supervisor again, after a script in a mount namespace of its own if there is one, and waits
 // until it has said the text. stop ends it.
-func (i *instance) refuses(script, text string) (stop func()) {
+func (i *instance) startUntilLogged(script, text string) (stop func()) {
 	i.t.Helper()
 	command := append([]string{programs.Remora}, i.args...)
 	if script != "" {
@@ -41,75 +41,75 @@ func (i *instance) refuses(script, text string) (stop func()) {
 }
 
 // TestBlockModeStays: a volume with data is never converted, also when its Volume object does not say what it is.
-func TestBlockModeStays(t *testing.T) {
+func TestBlockModeCannotChange(t *testing.T) {
 	longtest.Skip(t)
 	files := statefulSet(1, "300Mi")
 	i := startBlock(t, "", files)
-	i.says("echo mine >disk")
+	i.shellOutput("echo mine >disk")
 	i.stop()
 	i.setManifest(withFS(files, "ext4"))
-	i.refuses("", "data-db-0 has files, and is never converted")()
+	i.startUntilLogged("", "data-db-0 has files, and is never converted")()
 	i.setManifest(files)
-	i.again()
-	require.Equal(t, "mine", i.says("cat disk"))
+	i.startAgain()
+	require.Equal(t, "mine", i.shellOutput("cat disk"))
 	i.stop()
 
 	i = startBlock(t, "ext4", files)
-	i.says("echo mine >file")
+	i.shellOutput("echo mine >file")
 	i.stop()
 	path := filepath.Join(i.dir, "volumes/default/data-db-0.json")
 	object, err := os.ReadFile(path)
 	require.NoError(t, err)
 	require.Contains(t, string(object), `"ext4"`)
-	for _, says := range []string{`"ext4"`, `""`} {
-		require.NoError(t, os.WriteFile(path, []byte(strings.Replace(string(object), `"ext4"`, says, 1)), 0o600))
+	for _, wantText := range []string{`"ext4"`, `""`} {
+		require.NoError(t, os.WriteFile(path, []byte(strings.Replace(string(object), `"ext4"`, wantText, 1)), 0o600))
 		for _, fs := range []string{"", "xfs"} {
 			i.setManifest(withFS(files, fs))
-			i.refuses("", "data-db-0 has a disk with ext4, and is never converted")()
+			i.startUntilLogged("", "data-db-0 has a disk with ext4, and is never converted")()
 		}
 	}
 	i.setManifest(withFS(files, "ext4"))
-	i.again()
-	require.Equal(t, "mine", i.says("cat file"))
+	i.startAgain()
+	require.Equal(t, "mine", i.shellOutput("cat file"))
 }
 
 // TestBlockNodeLacks: each lack is named with its fix, and the volume can still become one of files.
-func TestBlockNodeLacks(t *testing.T) {
+func TestBlockMissingPrerequisites(t *testing.T) {
 	longtest.Skip(t)
 	files := statefulSet(1, "300Mi")
 	i := startBlock(t, "", files)
 	i.stop()
 	i.setManifest(withFS(files, "xfs"))
-	i.refuses("mount --bind /dev/null /dev/loop-control", "this node gives no loop device")()
-	i.refuses("mount --bind /dev/null /sbin/mkfs.xfs", "mkfs.xfs is missing; fix: apt-get install xfsprogs")()
+	i.startUntilLogged("mount --bind /dev/null /dev/loop-control", "this node gives no loop device")()
+	i.startUntilLogged("mount --bind /dev/null /sbin/mkfs.xfs", "mkfs.xfs is missing; fix: apt-get install xfsprogs")()
 	// The pod's next volume does not wait for it.
 	i.setManifest(strings.NewReplacer(
 		"volumes: data", "volumes: data,b\n        b.remora.dev/size: 16Mi\n        b.remora.dev/mode: block",
 		"/data}", "/data}, {name: b, mountPath: /b}").Replace(withFS(files, "xfs")))
-	i.refuses("mount --bind /dev/null /sbin/mkfs.xfs", "the disk is mounted volume=b-db-0")()
+	i.startUntilLogged("mount --bind /dev/null /sbin/mkfs.xfs", "the disk is mounted volume=b-db-0")()
 	i.setManifest(files)
-	i.again()
-	require.Empty(t, i.says("ls -A"))
+	i.startAgain()
+	require.Empty(t, i.shellOutput("ls -A"))
 }
 
 // TestBlockDamagedSuperblock: it is not made anew, `remora check` finds it, and the repair gives the files back.
-func TestBlockDamagedSuperblock(t *testing.T) {
+func TestBlockCorruptSuperblock(t *testing.T) {
 	longtest.Skip(t)
 	eachFS(t, func(t *testing.T, fs string) {
 		i := startBlock(t, fs, statefulSet(1, "300Mi"))
-		i.says(`echo mine >file; cd /; umount "$0"
+		i.shellOutput(`echo mine >file; cd /; umount "$0"
 			flock $DISK dd if=/dev/zero of=$DISK bs=2k count=1 conv=notrunc,fsync`)
 		i.stop()
 		out, err := i.supervised.Command(time.Minute, "check", i.dir)
 		require.Error(t, err)
 		require.Contains(t, string(out), fmt.Sprintf("file system: %s: damaged", fs))
 
-		stop := i.refuses("", "is damaged, and is neither mounted nor made anew")
+		stop := i.startUntilLogged("", "is damaged, and is neither mounted nor made anew")
 		require.Equal(t, "Damaged", i.pod("db-0").Volumes[0].State)
-		require.Contains(t, i.says("! touch file"), "Read-only file system")
-		i.says(map[string]string{"ext4": "e2fsck -fy $DISK || [ $? = 1 ]", "xfs": "xfs_repair -f $DISK"}[fs])
+		require.Contains(t, i.shellOutput("! touch file"), "Read-only file system")
+		i.shellOutput(map[string]string{"ext4": "e2fsck -fy $DISK || [ $? = 1 ]", "xfs": "xfs_repair -f $DISK"}[fs])
 		i.dev("restart-pod", "db-0").run(time.Minute)
-		require.Equal(t, "mine", i.says("cat file"))
+		require.Equal(t, "mine", i.shellOutput("cat file"))
 		stop()
 		i.checkClean()
 	})

@@ -88,7 +88,7 @@ func TestCheckAdvice(t *testing.T) {
 		i.flipBit("node-0"+replica+"superblock", 40)
 		i.flipBit("node-0/default/disk-0/journal/*.seg", -100)
 		require.Len(t, i.findings("Start the volume"), 3)
-		i.again()
+		i.startAgain()
 		require.Equal(t, sum, i.inVolume(readFile))
 		i.stop()
 		i.requireIntact()
@@ -103,7 +103,7 @@ func TestCheckAdvice(t *testing.T) {
 				i.flipBit("node-1"+replica+file, 100)
 			}
 			i.findings("`remora verify VOLUME --scrub`")
-			i.again()
+			i.startAgain()
 			i.inSync("db-0")
 			i.verifyReplicas("data-db-0")
 			require.Equal(t, sum, i.inVolume(readFile))
@@ -121,13 +121,13 @@ func TestCheckAdvice(t *testing.T) {
 	run("only-replica", func(t *testing.T) {
 		b := newLocalBucket(t)
 		i, sum := stoppedWithFile(t, statefulSet(1, "1Gi"), b.flag)
-		i.again()
+		i.startAgain()
 		i.mustRun("snapshot", "create", "data-db-0", "--name", "backup", "--dir", i.dir)
 		i.stop()
 
 		i.flipBit("node-0"+replica+"arena", 100)
 		inode := regexp.MustCompile(`inode (\d+)`).FindStringSubmatch(i.findings("find MOUNT -inum INODE")[0].Means)[1]
-		i.again()
+		i.startAgain()
 		require.Equal(t, "./file\n", i.inVolume("find . -inum "+inode))
 		require.Equal(t, sum, i.inVolume("cp .snapshots/backup/file file; "+readFile))
 		i.stop()
@@ -141,7 +141,7 @@ func TestCheckAdvice(t *testing.T) {
 	run("frozen-state", func(t *testing.T) {
 		b := newLocalBucket(t)
 		i, _ := stoppedWithFile(t, statefulSet(1, "1Gi"), b.flag)
-		i.again()
+		i.startAgain()
 		b.unavailable.Store(true)
 		i.mustRun("snapshot", "create", "data-db-0", "--name", "corrupt", "--no-wait", "--dir", i.dir)
 		sum := i.inVolume(fmt.Sprintf(overwriteFile, 1))
@@ -149,7 +149,7 @@ func TestCheckAdvice(t *testing.T) {
 		i.flipBit("node-0"+replica+"frozen/*/undo", 5000)
 		i.findings("take a new snapshot")
 		b.unavailable.Store(false)
-		i.again()
+		i.startAgain()
 		i.mustRun("snapshot", "create", "data-db-0", "--name", "new", "--dir", i.dir)
 		require.Equal(t, sum, i.inVolume("cksum <.snapshots/new/file"))
 		i.stop()

@@ -38,7 +38,7 @@ func withClass(spec string) string {
 }
 
 // printed is what a command prints, with its error. A --dir among the arguments counts.
-func (i *instance) printed(args ...string) string {
+func (i *instance) commandOutput(args ...string) string {
 	if !strings.Contains(fmt.Sprint(args), "--dir") {
 		args = append(args, "--dir", i.dir)
 	}
@@ -51,7 +51,7 @@ func (i *instance) inVolume(script string) string {
 }
 
 // content is how many bytes the volume has, and how many of them only in the bucket.
-func (i *instance) content() (used, inBucket int64) {
+func (i *instance) contentBytes() (used, inBucket int64) {
 	var all struct {
 		Pods []struct {
 			Volumes []struct{ Used, InBucket int64 }
@@ -67,7 +67,7 @@ func (i *instance) content() (used, inBucket int64) {
 }
 
 // disksHaveAtMost waits until no arena takes more.
-func (i *instance) disksHaveAtMost(mebibytes int) {
+func (i *instance) waitForArenaSize(mebibytes int) {
 	i.t.Helper()
 	require.Eventually(i.t, func() bool {
 		script := "du -m " + i.dir + "/nodes/*/*/*/replicas/*/arena | cut -f1 | sort -n | tail -n 1"
@@ -79,8 +79,8 @@ func (i *instance) disksHaveAtMost(mebibytes int) {
 // restoreLazily makes data-db-0 in a new directory, from the bucket and the key alone.
 func (i *instance) restoreLazily(bucket string) string {
 	dir, key := filepath.Join(tempDir(i.t), "other"), filepath.Join(i.dir, "keys", "default", "data-db-0.key")
-	said := i.printed("restore", "data-db-0", "--to", "data-db-0", "--lazy", "--dir", dir, "--key", key, bucket)
-	require.Contains(i.t, said, "still in the bucket")
+	output := i.commandOutput("restore", "data-db-0", "--to", "data-db-0", "--lazy", "--dir", dir, "--key", key, bucket)
+	require.Contains(i.t, output, "still in the bucket")
 	return dir
 }
 
@@ -94,38 +94,38 @@ func TestColdData(t *testing.T) {
 	i.inSync("db-0")
 	const read = "dd if=file bs=1M iflag=direct status=none | cksum"
 	sum := i.inVolume("head -c 80M /dev/urandom | tee file | cksum; sync file")
-	i.disksHaveAtMost(17)
-	require.Contains(t, i.printed("snapshot", "list", "data-db-0"), "stored,automatic,pinned")
-	require.Contains(t, i.printed("status"), "Mi in the bucket")
+	i.waitForArenaSize(17)
+	require.Contains(t, i.commandOutput("snapshot", "list", "data-db-0"), "stored,automatic,pinned")
+	require.Contains(t, i.commandOutput("status"), "Mi in the bucket")
 	i.killSidecar("db-0")
 	require.Equal(t, sum, i.inVolume(read))
 
 	i.dev("fail-node", i.pod("db-0").Node).run(2 * time.Minute)
 	i.inSync("db-0")
 	require.Equal(t, sum, i.inVolume(read))
-	require.Contains(t, i.printed("verify", "data-db-0", "--scrub"), "<nil>")
-	require.Contains(t, i.printed("snapshot", "create", "data-db-0"), "80.0 MiB")
-	i.disksHaveAtMost(17)
+	require.Contains(t, i.commandOutput("verify", "data-db-0", "--scrub"), "<nil>")
+	require.Contains(t, i.commandOutput("snapshot", "create", "data-db-0"), "80.0 MiB")
+	i.waitForArenaSize(17)
 	i.stop()
 	out, err := i.supervised.Command(2*time.Minute, "check", i.dir)
 	require.NoError(t, err, "%s", out)
 
 	i = start(t, i.restoreLazily(bucket), manifest, bucket)
 	require.Equal(t, sum, i.inVolume(read))
-	i.disksHaveAtMost(17)
+	i.waitForArenaSize(17)
 	i.stop()
 	i = start(t, i.dir, withClass("{}"), bucket)
-	i.needsNoBucket()
+	i.waitUntilAllLocal()
 	i.stop()
 	i = start(t, i.dir, withClass("{}"))
 	require.Equal(t, sum, i.inVolume(read))
 	i.stop()
 }
 
-func (i *instance) needsNoBucket() {
+func (i *instance) waitUntilAllLocal() {
 	require.Eventually(i.t, func() bool {
 		origins, _ := filepath.Glob(i.dir + "/nodes/*/*/*/replicas/*/origin")
-		_, inBucket := i.content()
+		_, inBucket := i.contentBytes()
 		return inBucket == 0 && len(origins) == 0
 	}, 2*time.Minute, 200*time.Millisecond, "%s", i.out)
 }
@@ -144,29 +144,29 @@ func TestLazyRestore(t *testing.T) {
 	pg.program("pgbench", "-i", "-q", "-s", strconv.Itoa(*lazyScale)).run(5 * time.Minute)
 	pg.query("CHECKPOINT")
 	pg.program("pgbench", "-n", "-t", "20").run(time.Minute)
-	require.Contains(t, i.printed("snapshot", "create", "data-db-0"), "data-db-0@1")
+	require.Contains(t, i.commandOutput("snapshot", "create", "data-db-0"), "data-db-0@1")
 	pg.stop()
 	dir := i.restoreLazily(bucket)
-	require.Contains(t, i.printed("snapshot", "delete", "data-db-0@1"), "still fetches content")
+	require.Contains(t, i.commandOutput("snapshot", "delete", "data-db-0@1"), "still fetches content")
 
 	there := start(t, dir, withClass("{}"), bucket)
 	there.inVolume("rm pg/postmaster.pid")
 	pg = newPostgres(there)
 	pg.start()
 	require.Equal(t, 20, pg.rows())
-	used, inBucket := there.content()
+	used, inBucket := there.contentBytes()
 	t.Logf("after the first query, %d of %d MiB are here", (used-inBucket)>>20, used>>20)
 	pg.program("pg_amcheck", "--all", "--heapallindexed", "--parent-check").run(5 * time.Minute)
 	pg.stop()
-	there.needsNoBucket()
-	require.Contains(t, i.printed("snapshot", "delete", "data-db-0@1"), "is deleted")
+	there.waitUntilAllLocal()
+	require.Contains(t, i.commandOutput("snapshot", "delete", "data-db-0@1"), "is deleted")
 	pg.program("pg_checksums", "--check", "-D", pg.data).run(2 * time.Minute)
-	require.Contains(t, i.printed("snapshot", "create", "data-db-0"), "data-db-0@2")
+	require.Contains(t, i.commandOutput("snapshot", "create", "data-db-0"), "data-db-0@2")
 	there.stop()
 	i.stop()
 
 	small := strings.Replace(withClass("{maxSize: 1Gi}"), "20Gi", "1Gi", 1)
 	i = start(t, i.dir, strings.Replace(small, "name: db", "name: small", 1), bucket)
-	require.Contains(t, i.printed("restore", "data-db-0", "--to", "data-copy-0"), "raise maxSize of the class")
+	require.Contains(t, i.commandOutput("restore", "data-db-0", "--to", "data-copy-0"), "raise maxSize of the class")
 	i.stop()
 }

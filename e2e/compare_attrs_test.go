@@ -57,7 +57,7 @@ func (c *comparer) times() {
 		time.Sleep(12 * time.Millisecond) // ext4's clock moves each 4 ms
 		err := all[name](path)
 		f, d := stat()
-		c.say(name, err, "file", f.Mtim != f0.Mtim, f.Ctim != f0.Ctim, "directory", d.Mtim != d0.Mtim, d.Ctim != d0.Ctim, "nlink", f.Nlink, d.Nlink)
+		c.report(name, err, "file", f.Mtim != f0.Mtim, f.Ctim != f0.Ctim, "directory", d.Mtim != d0.Mtim, d.Ctim != d0.Ctim, "nlink", f.Nlink, d.Nlink)
 		mustDo(unix.Close(fd))
 		mustDo(os.RemoveAll(c.in("d")))
 		_ = os.Remove(c.in("spare"))
@@ -69,7 +69,7 @@ func (c *comparer) times() {
 		err := unix.UtimesNanoAt(unix.AT_FDCWD, path, []unix.Timespec{{Sec: at, Nsec: 999_999_999}, {Sec: at + 1, Nsec: 1}}, 0)
 		var st unix.Stat_t
 		mustDo(unix.Stat(path, &st))
-		c.say(fmt.Sprintf("time %d", at), err, st.Atim, st.Mtim)
+		c.report(fmt.Sprintf("time %d", at), err, st.Atim, st.Mtim)
 	}
 }
 
@@ -77,12 +77,12 @@ func (c *comparer) xattrs() {
 	path := c.in("f")
 	mustDo(os.WriteFile(path, nil, 0o644))
 	set := func(name string, n, flags int) {
-		c.say(fmt.Sprintf("set %.20s (%d) %d %d", name, len(name), n, flags), unix.Setxattr(path, name, pattern(n), flags))
+		c.report(fmt.Sprintf("set %.20s (%d) %d %d", name, len(name), n, flags), unix.Setxattr(path, name, pattern(n), flags))
 	}
 	get := func(name string, n int) {
 		b := make([]byte, n)
 		k, err := unix.Getxattr(path, name, b)
-		c.say(fmt.Sprintf("get %.20s %d", name, n), k, err, b[:max(min(k, n), 0)])
+		c.report(fmt.Sprintf("get %.20s %d", name, n), k, err, b[:max(min(k, n), 0)])
 	}
 	list := func() {
 		b := make([]byte, 1<<16)
@@ -92,7 +92,7 @@ func (c *comparer) xattrs() {
 		for i := range names {
 			names[i] = fmt.Sprintf("%.20s", names[i])
 		}
-		c.say("list", n, err, names)
+		c.report("list", n, err, names)
 	}
 	for _, name := range []string{"user.a", "trusted.a", "security.a", "system.a", "other.a", "a", "", "user.", "user", "trusted.", "security.",
 		"user." + strings.Repeat("x", 250), "user." + strings.Repeat("x", 251), "user.\xff", "user.a.b", "USER.a"} {
@@ -103,27 +103,27 @@ func (c *comparer) xattrs() {
 		get(name, 10)
 		get(name, 4)
 		get(name, 0)
-		c.say("remove", unix.Removexattr(path, name), unix.Removexattr(path, name))
+		c.report("remove", unix.Removexattr(path, name), unix.Removexattr(path, name))
 		set(name, 1, unix.XATTR_REPLACE)
 		set(name, 0, unix.XATTR_CREATE)
 		get(name, 1)
 	}
 	list()
-	c.say("short list", errOf(unix.Listxattr(path, make([]byte, 3))))
+	c.report("short list", errOf(unix.Listxattr(path, make([]byte, 3))))
 	set("user.big", 1<<16+1, 0)
 	set("user.a", 1, 3)
 	set("user.a", 1, 4)
 	mustDo(os.Symlink("f", c.in("link")))
 	mustDo(unix.Mkfifo(c.in("fifo"), 0o600))
 	for _, n := range []string{"link", "fifo"} {
-		c.say("special "+n, unix.Lsetxattr(c.in(n), "user.a", nil, 0), unix.Lsetxattr(c.in(n), "trusted.a", []byte("1"), 0))
+		c.report("special "+n, unix.Lsetxattr(c.in(n), "user.a", nil, 0), unix.Lsetxattr(c.in(n), "trusted.a", []byte("1"), 0))
 		k, err := unix.Lgetxattr(c.in(n), "user.a", nil)
-		c.say("  get", k, err)
+		c.report("  get", k, err)
 		k, err = unix.Llistxattr(c.in(n), make([]byte, 100))
-		c.say("  list", k, err)
+		c.report("  list", k, err)
 	}
-	c.say("of a directory", unix.Setxattr(c.dir, "user.d", []byte("1"), 0), unix.Removexattr(c.dir, "user.d"))
+	c.report("of a directory", unix.Setxattr(c.dir, "user.d", []byte("1"), 0), unix.Removexattr(c.dir, "user.d"))
 	mustDo(os.Link(path, c.in("hard")))
 	k, err := unix.Getxattr(c.in("hard"), "user.a", make([]byte, 10))
-	c.say("through a link", k, err)
+	c.report("through a link", k, err)
 }

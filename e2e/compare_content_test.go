@@ -33,19 +33,19 @@ func (c *comparer) allocate() {
 		for _, size := range []int{3 * mib, 100} {
 			fd := c.file("f", pattern(size))
 			err := unix.Fallocate(fd, a.mode, a.off, a.n)
-			c.say(fmt.Sprintf("fallocate %#x %d %d of %d", a.mode, a.off, a.n, size), err, sizeAndSum(fd))
+			c.report(fmt.Sprintf("fallocate %#x %d %d of %d", a.mode, a.off, a.n, size), err, sizeAndSum(fd))
 			if err == nil { // what is behind the end must not come back
 				mustDo(unix.Ftruncate(fd, 8*mib))
-				c.say("  longer", sizeAndSum(fd))
+				c.report("  longer", sizeAndSum(fd))
 			}
 			mustDo(unix.Close(fd))
 		}
 	}
 	ro := must(unix.Open(c.in("f"), unix.O_RDONLY, 0))
-	c.say("read-only", unix.Fallocate(ro, 0, 0, 1), unix.Fallocate(ro, punch|keep, 0, 1))
-	c.say("of a directory", unix.Fallocate(must(unix.Open(c.dir, unix.O_RDONLY, 0)), 0, 0, 1))
+	c.report("read-only", unix.Fallocate(ro, 0, 0, 1), unix.Fallocate(ro, punch|keep, 0, 1))
+	c.report("of a directory", unix.Fallocate(must(unix.Open(c.dir, unix.O_RDONLY, 0)), 0, 0, 1))
 	appending := must(unix.Open(c.in("f"), unix.O_WRONLY|unix.O_APPEND, 0))
-	c.say("appending", unix.Fallocate(appending, 0, 0, 1), unix.Fallocate(appending, punch|keep, 0, 1))
+	c.report("appending", unix.Fallocate(appending, 0, 0, 1), unix.Fallocate(appending, punch|keep, 0, 1))
 }
 
 func (c *comparer) copies() {
@@ -74,13 +74,13 @@ func (c *comparer) copies() {
 		dst := c.file("dst", pattern(a.size))
 		n, err := all(src, dst, a.off, a.toOff, a.n)
 		// Holes of the source may become zeros elsewhere: compare the content alone.
-		c.say(fmt.Sprintf("copy %d at %d to %d of %d", a.n, a.off, a.toOff, a.size), n, err, sizeAndSum(dst))
+		c.report(fmt.Sprintf("copy %d at %d to %d of %d", a.n, a.off, a.toOff, a.size), n, err, sizeAndSum(dst))
 		mustDo(unix.Close(dst))
 	}
 	n, err := all(src, src, 0, 20*mib, 10*mib)
-	c.say("within a file", n, err, sizeAndSum(src))
+	c.report("within a file", n, err, sizeAndSum(src))
 	n, err = all(src, src, 0, 10, 20)
-	c.say("overlapping", n, err)
+	c.report("overlapping", n, err)
 	ro, wo := must(unix.Open(c.in("dst"), unix.O_RDONLY, 0)), must(unix.Open(c.in("dst"), unix.O_WRONLY, 0))
 	appending := must(unix.Open(c.in("dst"), unix.O_RDWR|unix.O_APPEND, 0))
 	dir := must(unix.Open(c.dir, unix.O_RDONLY, 0))
@@ -92,23 +92,23 @@ func (c *comparer) copies() {
 	}{{"to read-only", src, ro}, {"from write-only", wo, src}, {"to appending", src, appending}, {"to a directory", src, dir},
 		{"from a directory", dir, src}, {"from a fifo", fifo, src}} {
 		n, err := all(p.from, p.to, 0, 0, 10)
-		c.say(p.what, n, err)
+		c.report(p.what, n, err)
 	}
 	off := int64(0)
 	_, err = unix.CopyFileRange(src, &off, wo, nil, 10, 1)
-	c.say("flags", err)
+	c.report("flags", err)
 	off, toOff := int64(-1), int64(0)
 	_, err = unix.CopyFileRange(src, &off, wo, &toOff, 10, 0)
-	c.say("negative", err)
+	c.report("negative", err)
 	must(unix.Seek(wo, 3, 0))
 	must(unix.Seek(src, 7, 0))
 	n, err = unix.CopyFileRange(src, nil, wo, nil, 10, 0)
-	c.say("positions", n, err, must(unix.Seek(src, 0, 1)), must(unix.Seek(wo, 0, 1)))
+	c.report("positions", n, err, must(unix.Seek(src, 0, 1)), must(unix.Seek(wo, 0, 1)))
 }
 
 func (c *comparer) limits() {
 	fd := c.file("f", []byte("content"))
-	try := func(what string, n any, err error) { c.say(what, n, err, state(fd)) }
+	try := func(what string, n any, err error) { c.report(what, n, err, state(fd)) }
 	for _, size := range []int64{-1, 1 << 62, 1<<63 - 1, 1 << 45, 1 << 43, 0} {
 		try(fmt.Sprintf("ftruncate %d", size), nil, unix.Ftruncate(fd, size))
 		try(fmt.Sprintf("truncate %d", size), nil, unix.Truncate(c.in("f"), size))
@@ -122,9 +122,9 @@ func (c *comparer) limits() {
 	mustDo(unix.Ftruncate(fd, 1<<43+1))
 	for _, off := range []int64{0, 10, 4096, 1 << 43, 1<<43 + 1, -1, 1<<43 + 2} {
 		n, err := unix.Seek(fd, off, unix.SEEK_DATA)
-		c.say(fmt.Sprintf("data from %d", off), n, err)
+		c.report(fmt.Sprintf("data from %d", off), n, err)
 		n, err = unix.Seek(fd, off, unix.SEEK_HOLE)
-		c.say(fmt.Sprintf("hole from %d", off), n, err)
+		c.report(fmt.Sprintf("hole from %d", off), n, err)
 	}
 	n, err := unix.Pwrite(fd, nil, 100)
 	try("write nothing", n, err)
@@ -132,17 +132,17 @@ func (c *comparer) limits() {
 	n, err = unix.Pread(direct, make([]byte, 0), 0)
 	try("read nothing", n, err)
 	for _, call := range []uint{0x1234, 0x80041272, 0xc0ffee} {
-		c.say(fmt.Sprintf("ioctl %#x", call), unix.IoctlSetInt(fd, call, 0))
+		c.report(fmt.Sprintf("ioctl %#x", call), unix.IoctlSetInt(fd, call, 0))
 	}
 	d := must(unix.Open(c.dir, unix.O_RDONLY, 0))
-	c.say("ioctl of a directory", unix.IoctlSetInt(d, 0x1234, 0))
-	c.say("whence", errOf(unix.Seek(fd, 0, 17)))
-	c.say("read a directory", errOf(unix.Read(d, make([]byte, 10))))
-	c.say("write read-only", errOf(unix.Write(must(unix.Open(c.in("f"), unix.O_RDONLY, 0)), []byte("x"))))
-	c.say("truncate read-only", unix.Ftruncate(must(unix.Open(c.in("f"), unix.O_RDONLY, 0)), 0))
-	c.say("truncate a directory", unix.Truncate(c.dir, 0))
+	c.report("ioctl of a directory", unix.IoctlSetInt(d, 0x1234, 0))
+	c.report("whence", errOf(unix.Seek(fd, 0, 17)))
+	c.report("read a directory", errOf(unix.Read(d, make([]byte, 10))))
+	c.report("write read-only", errOf(unix.Write(must(unix.Open(c.in("f"), unix.O_RDONLY, 0)), []byte("x"))))
+	c.report("truncate read-only", unix.Ftruncate(must(unix.Open(c.in("f"), unix.O_RDONLY, 0)), 0))
+	c.report("truncate a directory", unix.Truncate(c.dir, 0))
 	mustDo(unix.Mkfifo(c.in("fifo"), 0o600))
-	c.say("truncate a fifo", unix.Truncate(c.in("fifo"), 0))
+	c.report("truncate a fifo", unix.Truncate(c.in("fifo"), 0))
 }
 
 func errOf(_ any, err error) error { return err }

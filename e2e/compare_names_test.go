@@ -31,26 +31,26 @@ func (c *comparer) names() {
 	for _, n := range names {
 		path, short := c.dir+"/"+n, fmt.Sprintf("%.20q (%d)", n, len(n))
 		var st unix.Stat_t
-		c.say("stat "+short, unix.Lstat(path, &st))
-		c.say("create "+short, errOf(unix.Open(path, unix.O_CREAT|unix.O_EXCL|unix.O_WRONLY, 0o644)), c.entries("")[:0])
-		c.say("mkdir "+short, unix.Mkdir(path, 0o755))
-		c.say("symlink "+short, unix.Symlink("x", path))
-		c.say("link "+short, unix.Link(c.in("plain"), path))
-		c.say("rename "+short, unix.Rename(path, path+"r"), unix.Rename(path+"r", path))
-		c.say("unlink "+short, unix.Unlink(path))
-		c.say("rmdir "+short, unix.Rmdir(path))
+		c.report("stat "+short, unix.Lstat(path, &st))
+		c.report("create "+short, errOf(unix.Open(path, unix.O_CREAT|unix.O_EXCL|unix.O_WRONLY, 0o644)), c.entries("")[:0])
+		c.report("mkdir "+short, unix.Mkdir(path, 0o755))
+		c.report("symlink "+short, unix.Symlink("x", path))
+		c.report("link "+short, unix.Link(c.in("plain"), path))
+		c.report("rename "+short, unix.Rename(path, path+"r"), unix.Rename(path+"r", path))
+		c.report("unlink "+short, unix.Unlink(path))
+		c.report("rmdir "+short, unix.Rmdir(path))
 		if _, err := os.Lstat(c.in("plain")); err != nil {
 			mustDo(os.WriteFile(c.in("plain"), nil, 0o644))
 		}
 	}
-	c.say("all", c.entries(""))
+	c.report("all", c.entries(""))
 	for _, n := range []int{0, 1, 4094, 4095, 4096} {
 		target := strings.Repeat("t", n)
-		c.say(fmt.Sprintf("target of %d", n), unix.Symlink(target, c.in(fmt.Sprintf("s%d", n))))
+		c.report(fmt.Sprintf("target of %d", n), unix.Symlink(target, c.in(fmt.Sprintf("s%d", n))))
 		got, err := os.Readlink(c.in(fmt.Sprintf("s%d", n)))
 		var st unix.Stat_t
 		errStat := unix.Lstat(c.in(fmt.Sprintf("s%d", n)), &st)
-		c.say("  reads", got == target, err, errStat, st.Size, fmt.Sprintf("%o", st.Mode))
+		c.report("  reads", got == target, err, errStat, st.Size, fmt.Sprintf("%o", st.Mode))
 	}
 	mustDo(unix.Symlink("loop", c.in("loop")))
 	mustDo(unix.Symlink("plain", c.in("link")))
@@ -61,22 +61,22 @@ func (c *comparer) names() {
 	}{{"loop", 0}, {"link", unix.O_NOFOLLOW}, {"link", 0}, {"link", unix.O_CREAT | unix.O_EXCL}, {"plain", unix.O_DIRECTORY}, {"d", unix.O_WRONLY},
 		{"d", unix.O_CREAT}, {"d", unix.O_DIRECTORY | unix.O_CREAT}, {"d", unix.O_TRUNC}, {"plain", unix.O_CREAT | unix.O_EXCL}, {"none", 0},
 		{"d", unix.O_PATH}, {"loop", unix.O_PATH | unix.O_NOFOLLOW}, {"plain", unix.O_PATH | unix.O_DIRECTORY}, {"none/x", unix.O_CREAT}} {
-		c.say(fmt.Sprintf("open %s %#x", o.name, o.flags), errOf(unix.Open(c.in(o.name), o.flags, 0o644)))
+		c.report(fmt.Sprintf("open %s %#x", o.name, o.flags), errOf(unix.Open(c.in(o.name), o.flags, 0o644)))
 	}
-	c.say("link a directory", unix.Link(c.in("d"), c.in("d2")))
-	c.say("link a symlink", unix.Link(c.in("loop"), c.in("loop2")))
-	c.say("rmdir not empty", unix.Mkdir(c.in("d/sub"), 0o755), unix.Rmdir(c.in("d")))
-	c.say("rmdir dot", unix.Rmdir(c.in("d/.")), unix.Rmdir(c.in("d/..")), unix.Rmdir(c.in("d/sub/..")))
-	c.say("device", unix.Mknod(c.in("null"), unix.S_IFCHR|0o666, 0x103), unix.Mknod(c.in("block"), unix.S_IFBLK|0o600, 0x700))
-	c.say("socket", unix.Mknod(c.in("socket"), unix.S_IFSOCK|0o666, 0), unix.Mknod(c.in("file"), 0o666, 0), unix.Mknod(c.in("x"), unix.S_IFDIR, 0))
-	c.say("open a socket", errOf(unix.Open(c.in("socket"), unix.O_RDWR, 0)))
+	c.report("link a directory", unix.Link(c.in("d"), c.in("d2")))
+	c.report("link a symlink", unix.Link(c.in("loop"), c.in("loop2")))
+	c.report("rmdir not empty", unix.Mkdir(c.in("d/sub"), 0o755), unix.Rmdir(c.in("d")))
+	c.report("rmdir dot", unix.Rmdir(c.in("d/.")), unix.Rmdir(c.in("d/..")), unix.Rmdir(c.in("d/sub/..")))
+	c.report("device", unix.Mknod(c.in("null"), unix.S_IFCHR|0o666, 0x103), unix.Mknod(c.in("block"), unix.S_IFBLK|0o600, 0x700))
+	c.report("socket", unix.Mknod(c.in("socket"), unix.S_IFSOCK|0o666, 0), unix.Mknod(c.in("file"), 0o666, 0), unix.Mknod(c.in("x"), unix.S_IFDIR, 0))
+	c.report("open a socket", errOf(unix.Open(c.in("socket"), unix.O_RDWR, 0)))
 	gone := must(unix.Open(c.in("d/sub"), unix.O_RDONLY|unix.O_DIRECTORY, 0))
 	mustDo(unix.Rmdir(c.in("d/sub")))
-	c.say("in a removed directory", errOf(unix.Openat(gone, "x", unix.O_CREAT|unix.O_WRONLY, 0o644)), unix.Mkdirat(gone, "x", 0o755),
+	c.report("in a removed directory", errOf(unix.Openat(gone, "x", unix.O_CREAT|unix.O_WRONLY, 0o644)), unix.Mkdirat(gone, "x", 0o755),
 		unix.Linkat(unix.AT_FDCWD, c.in("plain"), gone, "x", 0), unix.Renameat(unix.AT_FDCWD, c.in("plain"), gone, "x"))
 	var st unix.Stat_t
-	c.say("removed directory", unix.Fstat(gone, &st), st.Nlink, errOf(unix.ReadDirent(gone, make([]byte, 4096))))
-	c.say("all", c.entries(""))
+	c.report("removed directory", unix.Fstat(gone, &st), st.Nlink, errOf(unix.ReadDirent(gone, make([]byte, 4096))))
+	c.report("all", c.entries(""))
 }
 
 func (c *comparer) renames() {
@@ -98,14 +98,14 @@ func (c *comparer) renames() {
 				err := unix.Renameat2(unix.AT_FDCWD, in(from), unix.AT_FDCWD, in(to), flags)
 				var st unix.Stat_t
 				mustDo(unix.Stat(in("."), &st))
-				c.say(fmt.Sprintf("rename %s %s %d", from, to, flags), err, st.Nlink, c.entries(dir))
+				c.report(fmt.Sprintf("rename %s %s %d", from, to, flags), err, st.Nlink, c.entries(dir))
 				mustDo(os.RemoveAll(c.in(dir)))
 			}
 		}
 	}
 	mustDo(os.MkdirAll(c.in("a/b/c"), 0o755))
-	c.say("into itself", unix.Rename(c.in("a"), c.in("a/b/c/d")), unix.Renameat2(unix.AT_FDCWD, c.in("a"), unix.AT_FDCWD, c.in("a/b"), unix.RENAME_EXCHANGE))
-	c.say("up", unix.Rename(c.in("a/b/c"), c.in("c")), c.entries("."), c.entries("a"))
+	c.report("into itself", unix.Rename(c.in("a"), c.in("a/b/c/d")), unix.Renameat2(unix.AT_FDCWD, c.in("a"), unix.AT_FDCWD, c.in("a/b"), unix.RENAME_EXCHANGE))
+	c.report("up", unix.Rename(c.in("a/b/c"), c.in("c")), c.entries("."), c.entries("a"))
 }
 
 func (c *comparer) unnamed() {
@@ -114,19 +114,19 @@ func (c *comparer) unnamed() {
 	must(unix.Write(fd, []byte("content")))
 	var st unix.Stat_t
 	mustDo(unix.Fstat(fd, &st))
-	c.say("unnamed", st.Nlink, fmt.Sprintf("%o", st.Mode), st.Size)
+	c.report("unnamed", st.Nlink, fmt.Sprintf("%o", st.Mode), st.Size)
 	link := func(fd int, name string) error {
 		return unix.Linkat(unix.AT_FDCWD, fmt.Sprintf("/proc/self/fd/%d", fd), unix.AT_FDCWD, c.in(name), unix.AT_SYMLINK_FOLLOW)
 	}
-	c.say("linked", link(fd, "name"), link(fd, "name"), link(fd, "second"), unix.Linkat(fd, "", unix.AT_FDCWD, c.in("third"), unix.AT_EMPTY_PATH))
-	c.say("all", c.entries("."), state(fd))
+	c.report("linked", link(fd, "name"), link(fd, "name"), link(fd, "second"), unix.Linkat(fd, "", unix.AT_FDCWD, c.in("third"), unix.AT_EMPTY_PATH))
+	c.report("all", c.entries("."), state(fd))
 	exclusive := must(open(unix.O_WRONLY | unix.O_EXCL))
-	c.say("exclusive", link(exclusive, "no"))
-	c.say("read-only", errOf(open(unix.O_RDONLY)))
-	c.say("of a file", errOf(unix.Open(c.in("name"), unix.O_TMPFILE|unix.O_RDWR, 0o600)))
+	c.report("exclusive", link(exclusive, "no"))
+	c.report("read-only", errOf(open(unix.O_RDONLY)))
+	c.report("of a file", errOf(unix.Open(c.in("name"), unix.O_TMPFILE|unix.O_RDWR, 0o600)))
 	for _, n := range []string{"name", "second", "third"} {
 		mustDo(unix.Unlink(c.in(n)))
 	}
-	c.say("unlinked", link(fd, "again"), state(fd)) // had a name once: not any more
-	c.say("all", c.entries("."))
+	c.report("unlinked", link(fd, "again"), state(fd)) // had a name once: not any more
+	c.report("all", c.entries("."))
 }

@@ -92,7 +92,7 @@ func mapAndChange(fd int) error {
 // doChange takes CHANGE PATH, does it and prints what the file is then; run by some user.
 func doChange(args []string) error {
 	err := changes[args[0]](args[1])
-	(&comparer{}).say(args[0], err)
+	(&comparer{}).report(args[0], err)
 	return nil
 }
 
@@ -121,7 +121,7 @@ func (c *comparer) privileges() {
 				var st unix.Stat_t
 				mustDo(unix.Stat(path, &st))
 				left, _ := unix.Getxattr(path, "security.capability", make([]byte, 100))
-				c.say(fmt.Sprintf("%o %d:%d %v", t.mode, t.uid, t.gid, withCap), strings.TrimSpace(string(out)), err, fmt.Sprintf("%o", st.Mode), left)
+				c.report(fmt.Sprintf("%o %d:%d %v", t.mode, t.uid, t.gid, withCap), strings.TrimSpace(string(out)), err, fmt.Sprintf("%o", st.Mode), left)
 				mustDo(os.Remove(path))
 				_ = os.Remove(path + ".link")
 			}
@@ -176,7 +176,7 @@ func (c *comparer) setuid() {
 		mustDo(unix.Chmod(path, 0o4777))
 		before := run(1003, path, "-u")
 		done := run(1002, "/proc/self/exe", "worker", "compare-harmless", change, path)
-		c.say(change, before, done, run(1003, path, "-u"))
+		c.report(change, before, done, run(1003, path, "-u"))
 		mustDo(os.Remove(path))
 	}
 }

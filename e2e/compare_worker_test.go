@@ -50,7 +50,7 @@ func compare(args []string) error {
 func (c *comparer) in(name string) string { return filepath.Join(c.dir, name) }
 
 // say prints a line: what was done, and what came of it; of an error the errno alone.
-func (c *comparer) say(what string, results ...any) {
+func (c *comparer) report(what string, results ...any) {
 	var b strings.Builder
 	for _, r := range results {
 		if err, ok := r.(error); ok {

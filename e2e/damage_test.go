@@ -15,13 +15,13 @@ import (
 
 // TestDamagedReplicasHeal flips bits in what the three replicas of a volume keep, one after another, kills the process that serves it, and
 // waits until there are three copies again. No fsync fails, nothing that was acknowledged is lost, and nobody has to do anything.
-func TestDamagedReplicasHeal(t *testing.T) {
+func TestCorruptReplicasRecover(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	i := threeCopies(t)
+	i := startThreeReplicas(t)
 	i.inSync("db-0")
 	l := i.ledger("db-0")
-	l.acknowledged(100)
+	l.waitForAcks(100)
 
 	// A follower's metadata: it stays the replica that it is.
 	i.crash("keeper-node-1") // what it has is in files then
@@ -29,10 +29,10 @@ func TestDamagedReplicasHeal(t *testing.T) {
 	id := i.replicaOn("db-0", "node-1")
 	i.flip(filepath.Join("node-1", "default", "disk-0", "replicas", id, "meta", "*"), 0)
 	i.crash("keeper-node-1")
-	i.logged("keeper-node-1", "the state of this replica is damaged")
+	i.waitForPodLog("keeper-node-1", "the state of this replica is damaged")
 	i.inSync("db-0")
 	require.Equal(t, id, i.replicaOn("db-0", "node-1"))
-	l.acknowledged(20)
+	l.waitForAcks(20)
 
 	// A follower's journal, and then a superblock: another replica takes its place.
 	for _, what := range []string{"journal/*.seg", "replicas/" + id + "/superblock"} {
@@ -45,19 +45,19 @@ func TestDamagedReplicasHeal(t *testing.T) {
 		}
 		old := i.replicaOn("db-0", "node-1")
 		i.crash("keeper-node-1")
-		i.anotherOn("db-0", "node-1", old)
-		l.acknowledged(20)
+		i.waitForReplacement("db-0", "node-1", old)
+		l.waitForAcks(20)
 		i.inSync("db-0")
 	}
 
 	// The owner's metadata: programs go on.
 	id = i.replicaOn("db-0", "node-0")
 	i.crash("db-0")
-	l.acknowledged(20)
+	l.waitForAcks(20)
 	i.flip(filepath.Join("node-0", "default", "disk-0", "replicas", id, "meta", "*"), 0)
 	i.crash("db-0")
-	i.logged("db-0", "the state of this replica is damaged")
-	l.acknowledged(20)
+	i.waitForPodLog("db-0", "the state of this replica is damaged")
+	l.waitForAcks(20)
 	i.inSync("db-0")
 	require.Equal(t, id, i.replicaOn("db-0", "node-0"))
 
@@ -65,7 +65,7 @@ func TestDamagedReplicasHeal(t *testing.T) {
 	i.flip(filepath.Join("node-0", "default", "disk-0", "journal", "*.seg"), 8192)
 	i.crash("db-0")
 	_ = l.wait(2 * startLimit)
-	i.anotherOn("db-0", "node-0", id)
+	i.waitForReplacement("db-0", "node-0", id)
 	i.inSync("db-0")
 	i.served("db-0", 0)
 	l.check()
@@ -128,7 +128,7 @@ func (i *instance) replicaOn(pod, node string) string {
 }
 
 // anotherOn waits until a node has another replica, and the volume has forgotten the old one.
-func (i *instance) anotherOn(pod, node, old string) {
+func (i *instance) waitForReplacement(pod, node, old string) {
 	i.t.Helper()
 	require.Eventually(i.t, func() bool {
 		another := false
@@ -145,7 +145,7 @@ func (i *instance) anotherOn(pod, node, old string) {
 }
 
 // logged waits until a process has said something.
-func (i *instance) logged(pod, text string) {
+func (i *instance) waitForPodLog(pod, text string) {
 	i.t.Helper()
 	require.Eventually(i.t, func() bool {
 		b, err := os.ReadFile(filepath.Join(i.dir, "logs", pod+".log"))

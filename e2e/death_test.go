@@ -14,7 +14,7 @@ import (
 
 // TestDeath kills sidecars in the middle of what programs do: listing 5,000 entries, working through handles of what has no name any
 // more, large writes, syncs, maps, an overlayfs above the volume. Each of them knows what must come of it.
-func TestDeath(t *testing.T) {
+func TestSidecarKilledDuringWorkloads(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	i := startOne(t)
@@ -29,9 +29,9 @@ func TestDeath(t *testing.T) {
 	kills, r := 0, rand.New(rand.NewPCG(seed, 0))
 	for pid := i.served("db-0", 0); running(all); kills++ {
 		time.Sleep(time.Duration(r.IntN(100)+kills/2) * time.Millisecond) // of work between two deaths: more and more, for busy machines
-		said := len(servedAgain.FindAllString(i.out.String(), -1))
+		before := len(servedAgain.FindAllString(i.out.String(), -1))
 		require.NoError(t, syscall.Kill(pid, syscall.SIGKILL))
-		restarts := i.restarts(said + 1)
+		restarts := i.restarts(before + 1)
 		pid = restarts[len(restarts)-1].pid
 		require.Less(t, kills, 500, "some worker does not end")
 	}

@@ -152,7 +152,7 @@ func useHandle(dir, file, gone, n int) error {
 }
 
 // writeMuch writes 48 MiB in one call, so that many requests are in flight.
-func writeMuch(dir string, round int) error {
+func largeWrites(dir string, round int) error {
 	f, err := os.OpenFile(filepath.Join(dir, "big"), os.O_CREATE|os.O_EXCL|os.O_RDWR, 0o644)
 	if err != nil {
 		return err
@@ -172,7 +172,7 @@ func writeMuch(dir string, round int) error {
 }
 
 // syncMuch has a sync in flight nearly all the time.
-func syncMuch(dir string, _ int) error {
+func repeatedSyncs(dir string, _ int) error {
 	d, err := os.Open(dir)
 	if err != nil {
 		return err
@@ -195,7 +195,7 @@ func syncMuch(dir string, _ int) error {
 }
 
 // mapMuch writes a shared map and has it written back.
-func mapMuch(dir string, _ int) error {
+func repeatedMapWrites(dir string, _ int) error {
 	f, err := os.OpenFile(filepath.Join(dir, "mapped"), os.O_CREATE|os.O_EXCL|os.O_RDWR, 0o644)
 	if err != nil {
 		return err

@@ -65,7 +65,7 @@ func TestManyOpenFiles(t *testing.T) {
 		t.Logf("%s: %d files after %v, sidecar %d MiB", step, *openFiles, time.Since(began).Round(time.Millisecond), i.residentMiB("db-0"))
 		i.killSidecar("db-0")
 		for _, c := range workers {
-			c.tell("go on")
+			c.send("go on")
 		}
 	}
 	for _, c := range workers {
@@ -87,7 +87,7 @@ func TestLargeDirectory(t *testing.T) {
 		c.expectWithin(step, 10*time.Minute)
 		t.Logf("%s: sidecar %d MiB", step, i.residentMiB("db-0"))
 		i.killSidecar("db-0")
-		c.tell("go on")
+		c.send("go on")
 	}
 	c.ok(30 * time.Minute)
 	t.Log(strings.TrimSpace(c.out.String()))

@@ -41,7 +41,7 @@ func manyOpen(args []string) error {
 		}
 	}
 	for round, step := range []string{"open", "unlinked"} {
-		if err := say(step); err != nil {
+		if err := pauseAt(step); err != nil {
 			return err
 		}
 		for k, fd := range fds {
@@ -89,7 +89,7 @@ func largeDirectory(args []string) error {
 		}
 	}
 	took("make")
-	if err := say("made"); err != nil {
+	if err := pauseAt("made"); err != nil {
 		return err
 	}
 	d, err := os.Open(args[0])
@@ -104,7 +104,7 @@ func largeDirectory(args []string) error {
 	if err != nil {
 		return err
 	}
-	if err := say("half listed"); err != nil {
+	if err := pauseAt("half listed"); err != nil {
 		return err
 	}
 	began = time.Now()

@@ -21,10 +21,10 @@ import (
 )
 
 // switchedBucket is memoryBucket with a switch that has it answer 503, and a count of those answers.
-func switchedBucket(t *testing.T) (flag string, away *atomic.Bool, refused *atomic.Int64) {
-	objects, away, refused := faulty.New(), &atomic.Bool{}, &atomic.Int64{}
+func switchableBucket(t *testing.T) (flag string, unavailable *atomic.Bool, refused *atomic.Int64) {
+	objects, unavailable, refused := faulty.New(), &atomic.Bool{}, &atomic.Int64{}
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if away.Load() {
+		if unavailable.Load() {
 			refused.Add(1)
 			w.WriteHeader(http.StatusServiceUnavailable)
 			return
@@ -34,17 +34,17 @@ func switchedBucket(t *testing.T) (flag string, away *atomic.Bool, refused *atom
 	t.Cleanup(server.Close)
 	t.Setenv("AWS_ACCESS_KEY_ID", "access")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
-	return "--bucket=" + server.URL + "/volumes", away, refused
+	return "--bucket=" + server.URL + "/volumes", unavailable, refused
 }
 
 func (i *instance) takeSnapshot(name string) string {
-	return i.printed("snapshot", "create", "data-db-0", "--name", name, "--no-wait")
+	return i.commandOutput("snapshot", "create", "data-db-0", "--name", name, "--no-wait")
 }
 
 // awaitStored returns the list of snapshots when it has so many that are stored.
 func (i *instance) awaitStored(n int) (list string) {
 	require.Eventually(i.t, func() bool {
-		list = i.printed("snapshot", "list", "data-db-0")
+		list = i.commandOutput("snapshot", "list", "data-db-0")
 		return strings.Count(list, "stored") == n
 	}, 2*time.Minute, 200*time.Millisecond, "%s", i.out)
 	return list
@@ -55,10 +55,10 @@ func (i *instance) awaitStored(n int) (list string) {
 func TestSnapshotsWaitForTheBucket(t *testing.T) {
 	longtest.Skip(t)
 	needRoot(t)
-	bucket, away, _ := switchedBucket(t)
+	bucket, unavailable, _ := switchableBucket(t)
 	i := start(t, filepath.Join(tempDir(t), "dev"), withClass("{replicas: 3}"), bucket)
 	i.inSync("db-0")
-	away.Store(true)
+	unavailable.Store(true)
 	require.Contains(t, i.takeSnapshot("12"), "neither only digits nor latest")
 	sums := map[string]string{}
 	for _, name := range []string{"a", "b", "c", "d"} {
@@ -66,7 +66,7 @@ func TestSnapshotsWaitForTheBucket(t *testing.T) {
 		require.Contains(t, i.takeSnapshot(name), "data-db-0@"+name+" is taken")
 	}
 	require.Contains(t, i.takeSnapshot("e"), "(4 are allowed): try again when a is stored")
-	require.Contains(t, i.printed("snapshot", "delete", "data-db-0@b"), "is deleted")
+	require.Contains(t, i.commandOutput("snapshot", "delete", "data-db-0@b"), "is deleted")
 	delete(sums, "b")
 	require.Contains(t, i.takeSnapshot("a"), "take another name")
 	compare := func() {
@@ -79,7 +79,7 @@ func TestSnapshotsWaitForTheBucket(t *testing.T) {
 	i.inVolume("head -c 4M /dev/urandom >other; sync other")
 	compare()
 	i.dev("restart-pod", "db-0").run(2 * time.Minute)
-	away.Store(false)
+	unavailable.Store(false)
 	require.Regexp(t, `(?s) a\n.* c\n.* d\n`, i.awaitStored(3))
 	compare()
 	i.stop()
@@ -89,7 +89,7 @@ func TestSnapshotsWaitForTheBucket(t *testing.T) {
 func TestSnapshotDirectory(t *testing.T) {
 	longtest.Skip(t)
 	needRoot(t)
-	bucket, away, refused := switchedBucket(t)
+	bucket, unavailable, refused := switchableBucket(t)
 	i := start(t, filepath.Join(tempDir(t), "dev"), withClass("{replicas: 1}"), bucket)
 	i.inVolume("until [ ! -e .snapshots ]; do :; done; echo mine >.snapshots")
 	const archive = "tar -c --sort=name dir | cksum"
@@ -105,12 +105,12 @@ func TestSnapshotDirectory(t *testing.T) {
 		for n in $(seq 12); do dd if=file of=/dev/null bs=4k skip=$n count=1 iflag=direct status=none & all="$all $!"; done
 		for pid in $all; do wait $pid; done`).dialog()
 	readers.expect("in")
-	away.Store(true)
-	readers.tell("go")
+	unavailable.Store(true)
+	readers.send("go")
 	require.Eventually(t, func() bool { return refused.Load() > 2 }, time.Minute, time.Millisecond)
 	i.inVolume("echo new >new; sync new")
 	i.killSidecar("db-0")
-	away.Store(false)
+	unavailable.Store(false)
 	readers.ok(time.Minute)
 
 	require.Equal(t, sum, i.inVolume("cp -a .snapshots/1/dir .; "+archive))
@@ -147,10 +147,10 @@ func TestHeldWrites(t *testing.T) {
 		r, err := client.Post("http://sidecar/snapshots"+path+"&volume=data-db-0", "", nil)
 		require.NoError(t, err)
 		defer r.Body.Close()
-		var answer struct{ Hold, Error string }
-		require.NoError(t, json.NewDecoder(r.Body).Decode(&answer))
-		require.Equal(t, code, r.StatusCode, answer.Error)
-		return answer.Hold
+		var response struct{ Hold, Error string }
+		require.NoError(t, json.NewDecoder(r.Body).Decode(&response))
+		require.Equal(t, code, r.StatusCode, response.Error)
+		return response.Hold
 	}
 	post("/hold?limit=1h", http.StatusBadRequest)
 	began, hold := time.Now(), post("/hold?limit=300ms", http.StatusOK)
@@ -170,12 +170,12 @@ func TestHeldWrites(t *testing.T) {
 
 // TestReleasedOpensFrozen: the release serves a replica that has a frozen state. What it overwrites costs that
 // snapshot, and nothing wrong is stored.
-func TestReleasedOpensFrozen(t *testing.T) {
+func TestReleaseOpensReplicaWithFrozenState(t *testing.T) {
 	longtest.Skip(t)
 	program, manifest := releasedProgram(t), withClass("{replicas: 1}")
-	bucket, away, _ := switchedBucket(t)
+	bucket, unavailable, _ := switchableBucket(t)
 	i := start(t, filepath.Join(tempDir(t), "dev"), manifest, bucket)
-	away.Store(true)
+	unavailable.Store(true)
 	const write = "dd if=/dev/urandom of=file bs=1M conv=notrunc,fsync status=none count="
 	i.inVolume(write + "3; cp file gone")
 	require.Contains(t, i.takeSnapshot("old"), "is taken")
@@ -185,7 +185,7 @@ func TestReleasedOpensFrozen(t *testing.T) {
 	require.Equal(t, sum, i.inVolume("cksum file"))
 	sum = i.inVolume(write + "6; cksum file")
 	i.end(syscall.SIGTERM)
-	away.Store(false)
+	unavailable.Store(false)
 	i = start(t, i.dir, manifest, bucket)
 	i.takeSnapshot("new")
 	require.NotContains(t, i.awaitStored(1), "old")

@@ -20,16 +20,16 @@ import (
 )
 
 var (
-	latencyGiB    = flag.Int64("snapshot-gib", 1, "of content in TestTieringSnapshotLatency")
-	latencyRounds = flag.Int("snapshot-rounds", 4, "snapshots in it")
-	latencyCopies = flag.Int("snapshot-copies", 1, "of its volume")
-	latencyHotGiB = flag.Int64("snapshot-hot-gib", 0, "its evictAbove, for a disk that is too small; 0: none")
+	latencyGiB      = flag.Int64("snapshot-gib", 1, "of content in TestTieringSnapshotLatency")
+	latencyRounds   = flag.Int("snapshot-rounds", 4, "snapshots in it")
+	latencyReplicas = flag.Int("snapshot-copies", 1, "of its volume")
+	latencyHotGiB   = flag.Int64("snapshot-hot-gib", 0, "its evictAbove, for a disk that is too small; 0: none")
 )
 
 // TestTieringSnapshotLatency compares writes in the 5 s around a snapshot with those of the 5 s before. The
 // first snapshot sends everything. The content compresses to a sixteenth, so that the bucket fits beside it.
 func TestTieringSnapshotLatency(t *testing.T) {
-	class := fmt.Sprint("replicas: ", *latencyCopies)
+	class := fmt.Sprint("replicas: ", *latencyReplicas)
 	if *latencyHotGiB > 0 {
 		class += fmt.Sprintf(", evictAbove: %dGi", *latencyHotGiB)
 	}
@@ -66,7 +66,7 @@ func TestTieringSnapshotLatency(t *testing.T) {
 		go func() { beside <- pacedWrites(t, plain, 1) }()
 		t.Logf("%d GiB, snapshot %d: %s; a plain file meanwhile: %s; the command took %d ms", *latencyGiB, n,
 			pacedWrites(t, f, *latencyGiB<<10), <-beside, (<-took).Milliseconds())
-		for !strings.Contains(i.printed("snapshot", "show", "data-db-0@"+name), "stored") {
+		for !strings.Contains(i.commandOutput("snapshot", "show", "data-db-0@"+name), "stored") {
 			time.Sleep(time.Second)
 		}
 	}
@@ -77,7 +77,7 @@ func TestTieringSnapshotLatency(t *testing.T) {
 // awaitEviction waits until the volume has at most so many bytes on its disk; with 0, not at all.
 func (i *instance) awaitEviction(bytes int64) {
 	for ; bytes > 0; time.Sleep(500 * time.Millisecond) {
-		if used, inBucket := i.content(); used-inBucket <= bytes {
+		if used, inBucket := i.contentBytes(); used-inBucket <= bytes {
 			return
 		}
 	}

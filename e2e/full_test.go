@@ -34,7 +34,7 @@ func TestFullVolume(t *testing.T) {
 	i.killSidecar("db-0")
 	require.Equal(t, sum, i.program("", nil, "sh", "-c", `cksum <"$0"/again`, i.mount("db-0")).run(time.Minute))
 	i.stop()
-	i.again()
+	i.startAgain()
 	require.Equal(t, sum, i.program("", nil, "sh", "-c", `cksum <"$0"/again`, i.mount("db-0")).run(time.Minute))
 	require.Equal(t, uint64(32<<20), i.pod("db-0").Volumes[0].Size)
 }

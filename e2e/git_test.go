@@ -24,29 +24,29 @@ func TestGit(t *testing.T) {
 	for _, account := range []string{"", "nobody"} {
 		dir := filepath.Join(i.mount("db-0"), "of-"+account)
 		i.program("", nil, "mkdir", "-m", "0755", dir).run(time.Minute)
-		aside := tempDir(t)
+		scratch := tempDir(t)
 		if account != "" {
 			uid, gid := idsOf(t, account)
 			i.program("", nil, "chown", account, dir).run(time.Minute)
-			require.NoError(t, os.Chown(aside, int(uid), int(gid)))
+			require.NoError(t, os.Chown(scratch, int(uid), int(gid)))
 		}
-		useGit(t, i, account, aside, dir)
+		useGit(t, i, account, scratch, dir)
 	}
 }
 
-func useGit(t *testing.T, i *instance, account, aside, dir string) {
+func useGit(t *testing.T, i *instance, account, scratch, dir string) {
 	t.Helper()
 	start := func(dir string, args ...string) *child {
 		t.Helper()
 		args = append([]string{"-C", dir, "-c", "user.name=t", "-c", "user.email=t@example.com", "-c", "gc.autoDetach=false"}, args...)
-		return i.program(account, []string{"HOME=" + aside, "GIT_CONFIG_NOSYSTEM=1"}, "git", args...).start()
+		return i.program(account, []string{"HOME=" + scratch, "GIT_CONFIG_NOSYSTEM=1"}, "git", args...).start()
 	}
 	git := func(dir string, args ...string) string {
 		t.Helper()
 		return start(dir, args...).ok(2 * time.Minute)
 	}
-	source, clone := filepath.Join(aside, "source"), filepath.Join(dir, "clone")
-	git(aside, "init", "-q", "source")
+	source, clone := filepath.Join(scratch, "source"), filepath.Join(dir, "clone")
+	git(scratch, "init", "-q", "source")
 	for commit := range 3 {
 		script := fmt.Sprintf(`cd '%s' && for n in $(seq 100); do mkdir -p d$((n %% 10)) && seq $((n * %d)) >d$((n %% 10))/f$n.%d; done`, source, commit+7, commit)
 		i.program(account, nil, "sh", "-c", script).run(time.Minute)

@@ -36,12 +36,12 @@ func TestGoBuild(t *testing.T) {
 	goTool, err := exec.LookPath("go")
 	require.NoError(t, err)
 	i := startOne(t)
-	dir, aside := i.mount("db-0"), tempDir(t)
+	dir, scratch := i.mount("db-0"), tempDir(t)
 	for name, text := range module {
-		require.NoError(t, os.MkdirAll(filepath.Dir(filepath.Join(aside, name)), 0o755))
-		require.NoError(t, os.WriteFile(filepath.Join(aside, name), []byte(text), 0o644))
+		require.NoError(t, os.MkdirAll(filepath.Dir(filepath.Join(scratch, name)), 0o755))
+		require.NoError(t, os.WriteFile(filepath.Join(scratch, name), []byte(text), 0o644))
 	}
-	i.program("", nil, "cp", "-r", aside, filepath.Join(dir, "mod")).run(time.Minute)
+	i.program("", nil, "cp", "-r", scratch, filepath.Join(dir, "mod")).run(time.Minute)
 	env := []string{"GOFLAGS=-mod=mod -buildvcs=false", "GOPROXY=off", "GOTOOLCHAIN=local", "GOWORK=off", "CGO_ENABLED=0",
 		"GOCACHE=" + filepath.Join(dir, "cache"), "GOPATH=" + filepath.Join(dir, "gopath"), "GOTMPDIR=" + dir}
 	build := func() *child {
@@ -60,7 +60,7 @@ func TestGoBuild(t *testing.T) {
 	}
 	run()
 	i.stop()
-	i.again()
+	i.startAgain()
 	run()
 	build().run(time.Minute) // the cache is good
 	run()

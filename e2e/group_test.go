@@ -35,7 +35,7 @@ func groupBucket(t *testing.T) string {
 }
 
 // answers runs remora on the instance's directory, and returns all that it said.
-func (i *instance) answers(args ...string) string {
+func (i *instance) remoraOutput(args ...string) string {
 	out, err := i.supervised.Command(2*time.Minute, append(args, "--dir", i.dir)...)
 	return fmt.Sprint(string(out), err)
 }
@@ -62,36 +62,36 @@ func TestGroupsAgree(t *testing.T) {
 	i.delayRequests("db-1", 30*time.Millisecond) // many commits, if writes were not held
 	var held []time.Duration
 	for n := range *groupRounds {
-		said := i.answers("snapshot", "group", "create", fmt.Sprint("g", n), "--volume=data")
-		require.Contains(t, said, "at most ")
-		d, err := time.ParseDuration(regexp.MustCompile(`at most (\S+)`).FindStringSubmatch(said)[1])
+		output := i.remoraOutput("snapshot", "group", "create", fmt.Sprint("g", n), "--volume=data")
+		require.Contains(t, output, "at most ")
+		d, err := time.ParseDuration(regexp.MustCompile(`at most (\S+)`).FindStringSubmatch(output)[1])
 		require.NoError(t, err)
 		held = append(held, d)
 	}
 	talk.kill()
 	i.stop()
 
-	moments := map[int]bool{}
+	points := map[int]bool{}
 	for first := 0; first < *groupRounds; first += 5 {
 		pod, end := fmt.Sprint("copy", first), min(first+5, *groupRounds)
-		i = start(t, i.dir, copiesOfGroups(pod, first, end), withBucket)
+		i = start(t, i.dir, podRestoringGroups(pod, first, end), withBucket)
 		for n := first; n < end; n++ {
 			var highest [2]int
 			for db := range highest {
-				said := query(filepath.Join(i.dir, "pods", pod, fmt.Sprintf("g%d-%d", n, db)),
+				output := query(filepath.Join(i.dir, "pods", pod, fmt.Sprintf("g%d-%d", n, db)),
 					"pragma integrity_check; select max(n), count(*) = (max(n) + 1) / 2 from t")
-				_, err := fmt.Sscanf(said, "ok\n%d|1", &highest[db])
-				require.NoError(t, err, said)
+				_, err := fmt.Sscanf(output, "ok\n%d|1", &highest[db])
+				require.NoError(t, err, output)
 			}
 			require.InDelta(t, highest[0], highest[1], 1, "group %d", n)
-			moments[highest[0]] = true
+			points[highest[0]] = true
 		}
 		i.stop()
 	}
-	require.Greater(t, len(moments), *groupRounds/2, "the databases were at work")
+	require.Greater(t, len(points), *groupRounds/2, "the databases were at work")
 	slices.Sort(held)
 	t.Logf("%d groups agree, at %d moments of %d commits; writes waited for at most %v in the median, and %v",
-		len(held), len(moments), slices.Max(slices.Collect(maps.Keys(moments))), held[len(held)/2], slices.Max(held))
+		len(held), len(points), slices.Max(slices.Collect(maps.Keys(points))), held[len(held)/2], slices.Max(held))
 }
 
 // delayRequests makes those to a pod's sidecar arrive late, as on a distant node.
@@ -112,7 +112,7 @@ func (i *instance) delayRequests(pod string, by time.Duration) {
 }
 
 // copiesOfGroups is a pod with the volumes gN-0 and gN-1 for each of some groups.
-func copiesOfGroups(pod string, first, end int) string {
+func podRestoringGroups(pod string, first, end int) string {
 	var names, annotations, mounts []string
 	for n := first; n < end; n++ {
 		for db := range 2 {
@@ -164,26 +164,26 @@ spec:
 	refuses := func(manifest, why string) {
 		file := filepath.Join(tempDir(t), "refused.yaml")
 		require.NoError(t, os.WriteFile(file, []byte(manifest), 0o600))
-		require.Contains(t, i.answers("dev", withBucket, "-f", file), why)
+		require.Contains(t, i.remoraOutput("dev", withBucket, "-f", file), why)
 	}
 	refuses(scheduled, "add --allow-hooks")
 	i = start(t, i.dir, scheduled, withBucket, "--allow-hooks")
 	create := func(args ...string) string {
-		return i.answers(append([]string{"snapshot", "group", "create", "monday", "--volume=data"}, args...)...)
+		return i.remoraOutput(append([]string{"snapshot", "group", "create", "monday", "--volume=data"}, args...)...)
 	}
 	require.Contains(t, create("--before=sleep 600", "--hook-timeout=1s"), "has not ended within its timeout of 1s")
 	require.Contains(t, create("--before=echo no >&2; false", "--after=touch data/after"), `exit status 1; it said "no"`)
 	require.FileExists(t, filepath.Join(i.mount("db-1"), "after"))
 	require.Contains(t, create("--before=echo $POD_NAME >data/name", "--after=rm data/name"), "consistency: Application")
 	require.Contains(t, create(), "a snapshot of this name already")
-	require.Contains(t, i.answers("snapshot", "create", "data-db-0"), "sent", "the class's keep passes over groups")
-	require.Contains(t, i.answers("snapshot", "create", "data-db-0", "--name=monday"), "a part of a group")
-	require.Contains(t, i.answers("snapshot", "group", "create", "hangup", "--volume=data-db-0",
+	require.Contains(t, i.remoraOutput("snapshot", "create", "data-db-0"), "sent", "the class's keep passes over groups")
+	require.Contains(t, i.remoraOutput("snapshot", "create", "data-db-0", "--name=monday"), "a part of a group")
+	require.Contains(t, i.remoraOutput("snapshot", "group", "create", "hangup", "--volume=data-db-0",
 		"--before=kill -HUP $PPID; sleep 5", "--after=touch data/hangup"), "hangup")
 	require.FileExists(t, filepath.Join(i.mount("db-0"), "hangup"))
 	seen := map[string]bool{}
 	require.Eventually(t, func() bool {
-		names := regexp.MustCompile(`often-\S+`).FindAllString(i.answers("snapshot", "group", "list"), -1)
+		names := regexp.MustCompile(`often-\S+`).FindAllString(i.remoraOutput("snapshot", "group", "list"), -1)
 		for _, name := range names {
 			seen[name] = true
 		}
@@ -197,7 +197,7 @@ spec:
 	lost := i.dir
 	i.dir = filepath.Join(tempDir(t), "other")
 	refuses(from("@monday"), "get it with remora key recover")
-	require.Contains(t, i.answers("key", "recover", key, withBucket), "keys/default/data-db-1@")
+	require.Contains(t, i.remoraOutput("key", "recover", key, withBucket), "keys/default/data-db-1@")
 	refuses(from("@sunday"), "has no group sunday")
 	refuses(strings.Replace(from("@monday"), "name: db}", "name: db, namespace: bank}", 1), "in its own namespace only")
 	there := start(t, i.dir, from("@monday"), withBucket)
@@ -209,20 +209,20 @@ spec:
 		require.NoFileExists(t, filepath.Join(there.mount(pod), "locked"), "hooks of two snapshots take turns")
 	}
 	require.NoError(t, os.Remove(filepath.Join(there.mount("db-0"), "name")))
-	require.Contains(t, there.answers("snapshot", "group", "delete", "monday"), "monday is deleted")
+	require.Contains(t, there.remoraOutput("snapshot", "group", "delete", "monday"), "monday is deleted")
 	there.stop()
-	there.again()
+	there.startAgain()
 	require.NoFileExists(t, filepath.Join(there.mount("db-0"), "name"), "a volume is restored once")
 	there.stop()
 }
 
 // TestFromAnotherMode: the refused snapshot leaves no volume, so a corrected manifest counts.
-func TestFromAnotherMode(t *testing.T) {
+func TestRestoreWithWrongMode(t *testing.T) {
 	longtest.Skip(t)
 	withBucket := groupBucket(t)
 	i := start(t, filepath.Join(tempDir(t), "dev"), withFS(statefulSet(1, "1Gi"), "ext4"), withBucket)
 	require.NoError(t, os.WriteFile(filepath.Join(i.mount("db-0"), "file"), nil, 0o600))
-	require.Contains(t, i.answers("snapshot", "group", "create", "monday", "--volume=data"), "data-db-0@1")
+	require.Contains(t, i.remoraOutput("snapshot", "group", "create", "monday", "--volume=data"), "data-db-0@1")
 	i.stop()
 	manifest := strings.NewReplacer("name: db}", "name: copy}",
 		"annotations:", "annotations:\n        data.remora.dev/from: data-db-0@monday").Replace(statefulSet(1, "1Gi"))
@@ -234,7 +234,7 @@ func TestFromAnotherMode(t *testing.T) {
 
 // TestFromHalfDone: a pod never starts on two different moments, whether its restore has failed at the second
 // volume, or that one was deleted later.
-func TestFromHalfDone(t *testing.T) {
+func TestPartialGroupRestore(t *testing.T) {
 	longtest.Skip(t)
 	var lost atomic.Value // the packs below this prefix are not found
 	objects := faulty.New()
@@ -246,7 +246,7 @@ func TestFromHalfDone(t *testing.T) {
 	}))
 	i := start(t, filepath.Join(tempDir(t), "dev"), statefulSet(2, "1Gi"), withBucket)
 	for _, name := range []string{"g0", "g1"} {
-		require.Contains(t, i.answers("snapshot", "group", "create", name, "--volume=data"), "data-db-1@")
+		require.Contains(t, i.remoraOutput("snapshot", "group", "create", name, "--volume=data"), "data-db-1@")
 	}
 	i.stop()
 	fileOf := func(volume string) string { return filepath.Join(i.dir, "volumes", "default", volume+".json") }
@@ -256,7 +256,7 @@ func TestFromHalfDone(t *testing.T) {
 		}
 		return o
 	}
-	both := copiesOfGroups("copy", 0, 1)
+	both := podRestoringGroups("copy", 0, 1)
 	tooSmall := strings.Replace(both, "g0-1.remora.dev/size: 1Gi", "g0-1.remora.dev/size: 100Mi", 1)
 	i.sidecarFails("copy", tooSmall, withBucket, "is of a larger volume")
 	require.Empty(t, objectOf("g0-0-copy").Members, "nothing is restored unless all can be")

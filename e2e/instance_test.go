@@ -79,7 +79,7 @@ func start(t *testing.T, dir, manifest string, args ...string) *instance {
 }
 
 // again starts the supervisor after it has ended, and waits for the mounts.
-func (i *instance) again() {
+func (i *instance) startAgain() {
 	i.t.Helper()
 	i.supervised.Again(i.t)
 }

@@ -29,7 +29,7 @@ func TestTwoInstances(t *testing.T) {
 	a.stop()
 	require.Equal(t, pid, b.served("db-0", 0))
 	require.Equal(t, "of b\n", read(b))
-	a.again()
+	a.startAgain()
 	require.Equal(t, "of a\n", read(a))
 }
 
@@ -77,7 +77,7 @@ func TestReplicasOfAWorkload(t *testing.T) {
 		i.killSidecar(first)
 		require.Equal(t, other, i.served(second, 0), "%s: the death of one sidecar disturbed the other", c.name)
 		i.stop()
-		i.again()
+		i.startAgain()
 		check()
 		for _, pod := range []string{first, second} {
 			require.Equal(t, "of "+pod+"\n", i.program("", nil, "cat", i.mount(pod)+"/file").run(time.Minute), c.name)

@@ -18,7 +18,7 @@ func TestMappedHoles(t *testing.T) {
 			i := start(t, filepath.Join(tempDir(t), "dev"), statefulSet(1, "4Gi"), "--sidecar-arg=--no-resend="+noResend)
 			c := i.worker("", "map-holes", i.mount("db-0")).dialog()
 			c.expect("mapped")
-			c.tell("go on")
+			c.send("go on")
 			for range 3 {
 				time.Sleep(200 * time.Millisecond) // of work between two deaths
 				i.killSidecar("db-0")

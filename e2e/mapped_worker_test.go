@@ -14,7 +14,7 @@ import (
 // mapHoles stores to maps of sparse files and looks for the data with SEEK_DATA, all files at once, for as long as sidecars die.
 func mapHoles(args []string) error {
 	const files = 12 // more than the sidecar has workers
-	if err := say("mapped"); err != nil {
+	if err := pauseAt("mapped"); err != nil {
 		return err
 	}
 	errs := make([]error, files)

@@ -38,7 +38,7 @@ spec: {replicas: 1, trace: {default: "off", allowed: [every], directoryNames: tr
 
 	i.killSidecar(shop) // the kernel does not tell the next one where the file is
 	scrape := func(pod string) string { return metricsText(t, filepath.Join(i.dir, "run", pod, "sidecar.sock")) }
-	shows(t, `directory="/orders/<b>\\xff",op="write"`, func() string {
+	pollUntilContains(t, `directory="/orders/<b>\\xff",op="write"`, func() string {
 		in(shop, `echo >>"orders/$(printf '<b>\377')/file"`)
 		return scrape(shop)
 	})
@@ -51,7 +51,7 @@ spec: {replicas: 1, trace: {default: "off", allowed: [every], directoryNames: tr
 		return string(b)
 	}
 	require.Empty(t, spans())
-	for line, answer := range map[string]string{
+	for line, response := range map[string]string{
 		"data-cart-0 every":          "data-cart-0: every (off again when its sidecar restarts)",
 		"data-cart-0 auto":           `is not allowed by class "named"; allowed: off, every`,
 		"data-cart-0 ratio:2":        "above 0 and at most 1",
@@ -60,21 +60,21 @@ spec: {replicas: 1, trace: {default: "off", allowed: [every], directoryNames: tr
 		"data-loans-0 -n bank":       "data-loans-0: every\n",
 		"data-loans-0 -n none every": "write one of: shop, bank",
 	} {
-		shows(t, answer, i.asker("trace rule "+line))
+		pollUntilContains(t, response, i.commandFunc("trace rule "+line))
 	}
 	in(shop, "sync orders/*/file")
-	require.NotRegexp(t, "loans|orders", shows(t, "fuse.fsync", spans))
+	require.NotRegexp(t, "loans|orders", pollUntilContains(t, "fuse.fsync", spans))
 
-	require.NotContains(t, shows(t, "data-cart-0", i.asker("top --once --interval 100ms")), "loans")
+	require.NotContains(t, pollUntilContains(t, "data-cart-0", i.commandFunc("top --once --interval 100ms")), "loans")
 	in(bank, "sync debtors")
-	require.NotRegexp(t, "cart|debtors", shows(t, "data-loans-0", i.asker("trace --once --slow 0 -n bank")))
-	page := regexp.MustCompile(`Page of volumes: (\S+)`).FindStringSubmatch(shows(t, "Ctrl-C stops", i.out.String))[1]
-	require.NotContains(t, shows(t, "data-cart-0", func() string { return download(t, page) }), "loans")
+	require.NotRegexp(t, "cart|debtors", pollUntilContains(t, "data-loans-0", i.commandFunc("trace --once --slow 0 -n bank")))
+	page := regexp.MustCompile(`Page of volumes: (\S+)`).FindStringSubmatch(pollUntilContains(t, "Ctrl-C stops", i.out.String))[1]
+	require.NotContains(t, pollUntilContains(t, "data-cart-0", func() string { return download(t, page) }), "loans")
 	require.Contains(t, download(t, page+"?volume=data-loans-0"), "no pod of namespace shop serves")
 }
 
 // asker returns what runs a command of remora and gives its output and its error.
-func (i *instance) asker(line string) func() string {
+func (i *instance) commandFunc(line string) func() string {
 	return func() string {
 		out, err := i.supervised.Command(time.Minute, append(strings.Fields(line), "--dir", i.dir)...)
 		return fmt.Sprint(string(out), err)
@@ -82,23 +82,23 @@ func (i *instance) asker(line string) func() string {
 }
 
 // shows asks until the answer has a text, and returns that answer.
-func shows(t *testing.T, text string, ask func() string) string {
+func pollUntilContains(t *testing.T, text string, ask func() string) string {
 	t.Helper()
 	for began, tick := time.Now(), time.Tick(100*time.Millisecond); ; <-tick {
-		answer := ask()
-		if strings.Contains(answer, text) {
-			return answer
+		response := ask()
+		if strings.Contains(response, text) {
+			return response
 		}
-		require.Less(t, time.Since(began), time.Minute, "no %q in:\n%s", text, answer)
+		require.Less(t, time.Since(began), time.Minute, "no %q in:\n%s", text, response)
 	}
 }
 
 func download(t *testing.T, url string) string {
 	t.Helper()
-	answer, err := (&http.Client{Timeout: time.Minute}).Get(url)
+	response, err := (&http.Client{Timeout: time.Minute}).Get(url)
 	require.NoError(t, err)
-	defer answer.Body.Close()
-	b, err := io.ReadAll(answer.Body)
+	defer response.Body.Close()
+	b, err := io.ReadAll(response.Body)
 	require.NoError(t, err)
 	return string(b)
 }

@@ -21,7 +21,7 @@ import (
 // EEXIST, a second unlink ENOENT, a second rename of a name that is used again would destroy it.
 func TestRequestsHappenOnce(t *testing.T) {
 	t.Parallel()
-	happenOnce(t, startOne(t))
+	requireExactlyOnce(t, startOne(t))
 }
 
 // TestKernelWithoutResend: before Linux 6.9 the kernel sends nothing again. The next sidecar finds in the file that the holder keeps what was
@@ -33,14 +33,14 @@ func TestKernelWithoutResend(t *testing.T) {
 	i := start(t, filepath.Join(tempDir(t), "dev"), statefulSet(1, "4Gi"), "--sidecar-arg=--no-resend")
 	c := i.worker("", "unlinked", i.mount("db-0")+"/file").dialog()
 	c.expect("unlinked")
-	happenOnce(t, i, func() {
+	requireExactlyOnce(t, i, func() {
 		for range 3 {
 			t.Log(strings.TrimSpace(i.upgrade("db-0").run(time.Minute)))
 		}
-		c.tell("go on")
+		c.send("go on")
 		c.expect("used")
 		i.killSidecar("db-0")
-		c.tell("go on")
+		c.send("go on")
 		c.ok(time.Minute)
 		require.NotContains(t, i.out.String(), "mounted anew")
 		require.NotContains(t, i.out.String(), "mounting anew")
@@ -70,7 +70,7 @@ func TestWaitingFsyncs(t *testing.T) {
 				}
 			}
 			require.Len(t, keepers, 2)
-			c.tell("go on")
+			c.send("go on")
 			for range 20 {
 				i.program("", nil, "sh", "-c", "! stat $0/nothing 2>/dev/null && ls $0/sub && dd if=$0/sub/file iflag=direct status=none", mount).run(time.Minute)
 			}
@@ -91,7 +91,7 @@ func TestWaitingFsyncs(t *testing.T) {
 }
 
 // happenOnce kills the sidecar while processes change names, and write, read and sync files, and then does more to it meanwhile.
-func happenOnce(t *testing.T, i *instance, more ...func()) {
+func requireExactlyOnce(t *testing.T, i *instance, more ...func()) {
 	const processes, kills = 8, 20
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
@@ -123,10 +123,10 @@ func happenOnce(t *testing.T, i *instance, more ...func()) {
 	var want []string
 	calls, counted := 0, 0
 	for _, c := range all {
-		said := lines(c.ok(time.Minute))
+		output := lines(c.ok(time.Minute))
 		calls += number(t, c.out.String(), "calls ")
 		counted += number(t, c.out.String(), "counted ")
-		want = append(want, said[:len(said)-2]...)
+		want = append(want, output[:len(output)-2]...)
 	}
 	slices.Sort(want)
 	t.Logf("%d kills, %d calls, %d files at the end", kills, calls, len(want))
@@ -137,7 +137,7 @@ func happenOnce(t *testing.T, i *instance, more ...func()) {
 	}
 	compare("as the kernel has it")
 	i.stop()
-	i.again()
+	i.startAgain()
 	compare("after a new start")
 }
 

@@ -271,7 +271,7 @@ func waitInFsyncs(args []string) error {
 		defer f.Close()
 		files[n] = f
 	}
-	if err := say("written"); err != nil {
+	if err := pauseAt("written"); err != nil {
 		return err
 	}
 	errs := make([]error, len(files))

@@ -89,7 +89,7 @@ func TestOutOfMemory(t *testing.T) {
 		g.squeeze(n + 1)
 		require.True(t, g.limit(much))
 		i.restarts(first + n + 1)
-		s.alive()
+		s.requireWorkersRunning()
 	}
 	restarts := i.restarts(1)
 	s.finish()

@@ -22,25 +22,25 @@ func TestUnlinkedFile(t *testing.T) {
 	c := i.worker("", "unlinked", filepath.Join(i.mount("db-0"), "file")).dialog()
 	c.expect("unlinked")
 	i.killSidecar("db-0")
-	c.tell("go on")
+	c.send("go on")
 	c.expect("used")
 	require.Greater(t, i.pod("db-0").Volumes[0].Used, uint64(9<<20))
 	i.killSidecar("db-0")
-	c.tell("go on")
+	c.send("go on")
 	c.ok(time.Minute)
 	require.Eventually(t, func() bool { return i.pod("db-0").Volumes[0].Used < 1<<20 }, time.Minute, 20*time.Millisecond,
 		"the space of an unlinked file does not come back")
 }
 
 // TestUnlinkedFileOfADeadSession: what was open and unlinked when the mount itself went away is removed by the next one.
-func TestUnlinkedFileOfADeadSession(t *testing.T) {
+func TestUnlinkedFileAfterRemount(t *testing.T) {
 	t.Parallel()
 	i := startOne(t)
 	c := i.worker("", "unlinked", filepath.Join(i.mount("db-0"), "file")).dialog()
 	c.expect("unlinked")
 	require.True(t, i.end(syscall.SIGKILL))
 	c.kill()
-	i.again()
+	i.startAgain()
 	require.Eventually(t, func() bool { return i.pod("db-0").Volumes[0].Used < 1<<20 }, time.Minute, 20*time.Millisecond,
 		"the space of an unlinked file does not come back")
 	require.Equal(t, "another file", i.program("", nil, "cat", filepath.Join(i.mount("db-0"), "file")).run(time.Minute))
@@ -54,7 +54,7 @@ func TestListing(t *testing.T) {
 	for _, step := range []string{"begun", "half"} {
 		c.expect(step)
 		i.killSidecar("db-0")
-		c.tell("go on")
+		c.send("go on")
 	}
 	c.ok(time.Minute)
 }
@@ -67,14 +67,14 @@ func TestMemoryMap(t *testing.T) {
 	c := i.worker("", "map", file).dialog()
 	c.expect("dirty")
 	i.killSidecar("db-0")
-	c.tell("go on")
+	c.send("go on")
 	c.expect("synced")
 	sum := func() string { return strings.Fields(i.program("", nil, "sha256sum", file).run(time.Minute))[0] }
 	want := sum()
-	c.tell("go on")
+	c.send("go on")
 	require.Contains(t, c.ok(time.Minute), want) // what the map has
 	i.stop()
-	i.again()
+	i.startAgain()
 	require.Equal(t, want, sum())
 }
 
@@ -119,7 +119,7 @@ func TestLocks(t *testing.T) {
 	i.killSidecar("db-0")
 	require.Equal(t, "busy busy\n", i.worker("", "flock", "try", file).run(time.Minute))
 	require.NoError(t, os.WriteFile(released, nil, 0o644)) // the waiter looks for it once it has the lock
-	holder.tell("release")
+	holder.send("release")
 	holder.ok(time.Minute)
 	waiter.ok(time.Minute)
 	require.Equal(t, "free free\n", i.worker("", "flock", "try", file).run(time.Minute))

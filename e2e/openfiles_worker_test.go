@@ -30,7 +30,7 @@ func useUnlinked(args []string) error {
 	if err := os.WriteFile(args[0], []byte("another file"), 0o600); err != nil {
 		return err
 	}
-	if err := say("unlinked"); err != nil {
+	if err := pauseAt("unlinked"); err != nil {
 		return err
 	}
 	copy(b[5<<20:], "changed")
@@ -43,7 +43,7 @@ func useUnlinked(args []string) error {
 	if err := sameContent(f, b); err != nil {
 		return err
 	}
-	if err := say("used"); err != nil {
+	if err := pauseAt("used"); err != nil {
 		return err
 	}
 	if err := sameContent(f, b); err != nil {
@@ -105,7 +105,7 @@ func listWhileItChanges(args []string) error {
 			}
 		}
 		if name != "" {
-			if err := say(name); err != nil {
+			if err := pauseAt(name); err != nil {
 				return err
 			}
 		}
@@ -155,7 +155,7 @@ func writeByMap(args []string) error {
 	for n := 0; n < size; n += 1000 {
 		m[n] = byte(n / 1000)
 	}
-	if err := say("dirty"); err != nil {
+	if err := pauseAt("dirty"); err != nil {
 		return err
 	}
 	for n := 500; n < size; n += 1000 {
@@ -164,7 +164,7 @@ func writeByMap(args []string) error {
 	if err := unix.Msync(m, unix.MS_SYNC); err != nil {
 		return err
 	}
-	if err := say("synced"); err != nil {
+	if err := pauseAt("synced"); err != nil {
 		return err
 	}
 	fmt.Fprintf(os.Stderr, "%x\n", sha256.Sum256(m)) // standard output is the dialog's
@@ -222,5 +222,5 @@ func holdLock(args []string) error {
 		_, err := os.Stat(args[2])
 		return err
 	}
-	return say("locked")
+	return pauseAt("locked")
 }

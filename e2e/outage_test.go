@@ -25,12 +25,12 @@ func TestBucketOutage(t *testing.T) {
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
 	i := start(t, filepath.Join(tempDir(t), "dev"), withClass("{evictAbove: 16Mi}"), "--bucket="+server.URL+"/volumes")
 	i.inVolume("mkdir old; head -c 20M /dev/urandom >old/file; sync old/file")
-	require.Eventually(t, func() bool { _, n := i.content(); return n > 0 }, time.Minute, 100*time.Millisecond)
+	require.Eventually(t, func() bool { _, n := i.contentBytes(); return n > 0 }, time.Minute, 100*time.Millisecond)
 	for _, failing := range []float64{1, 0} {
 		objects.Fail(faulty.Faults{Passing: failing, Stall: time.Millisecond})
 		i.inVolume("date >new; sync new")
 		require.Eventually(t, func() bool {
-			return strings.Contains(i.printed("status"), "data-db-0: requests to the bucket fail") == (failing > 0)
+			return strings.Contains(i.commandOutput("status"), "data-db-0: requests to the bucket fail") == (failing > 0)
 		}, time.Minute, 200*time.Millisecond)
 	}
 	for _, key := range objects.Keys() {
@@ -38,21 +38,21 @@ func TestBucketOutage(t *testing.T) {
 			require.NoError(t, objects.Delete(t.Context(), key))
 		}
 	}
-	require.Contains(t, i.printed("bucket", "verify", "data-db-0"), `the bucket lacks content of "/old/file"`)
-	require.Contains(t, i.printed("snapshot", "create", "data-db-0", "--full", "--name=stuck"),
+	require.Contains(t, i.commandOutput("bucket", "verify", "data-db-0"), `the bucket lacks content of "/old/file"`)
+	require.Contains(t, i.commandOutput("snapshot", "create", "data-db-0", "--full", "--name=stuck"),
 		`"/old/file" in the volume`)
-	i.printed("snapshot", "delete", "data-db-0@stuck")
+	i.commandOutput("snapshot", "delete", "data-db-0@stuck")
 	i.inVolume(": >old/file")
-	require.Contains(t, i.printed("snapshot", "create", "data-db-0", "--full"), "MiB sent")
+	require.Contains(t, i.commandOutput("snapshot", "create", "data-db-0", "--full"), "MiB sent")
 	require.Eventually(t, func() bool { // the replica moves its pin, and the corrupt snapshot goes
-		return !strings.Contains(i.printed("bucket", "verify", "data-db-0"), "DAMAGED")
+		return !strings.Contains(i.commandOutput("bucket", "verify", "data-db-0"), "DAMAGED")
 	}, 2*time.Minute, 200*time.Millisecond)
 	i.stop()
 }
 
 // TestColdDataOutOfReach: with a wrong prefix or a lost catalogue, verify gives advice that deletes
 // nothing, and all files are readable after following it.
-func TestColdDataOutOfReach(t *testing.T) {
+func TestColdDataUnreachable(t *testing.T) {
 	longtest.Skip(t)
 	needRoot(t)
 	objects := faulty.New()
@@ -66,11 +66,11 @@ func TestColdDataOutOfReach(t *testing.T) {
 	}
 	i := startWith("prod")
 	i.inVolume("head -c 20M /dev/urandom >file; md5sum file >sum; sync file sum")
-	require.Eventually(t, func() bool { _, n := i.content(); return n > 0 }, time.Minute, 100*time.Millisecond)
+	require.Eventually(t, func() bool { _, n := i.contentBytes(); return n > 0 }, time.Minute, 100*time.Millisecond)
 	i.stop()
 
 	i = startWith("prdo")
-	advice := i.printed("bucket", "verify", "data-db-0")
+	advice := i.commandOutput("bucket", "verify", "data-db-0")
 	require.Contains(t, advice, "check the URL and its prefix")
 	require.NotContains(t, advice, "delete")
 	i.stop()
@@ -81,11 +81,11 @@ func TestColdDataOutOfReach(t *testing.T) {
 		}
 	}
 	i = startWith("prod")
-	advice = i.printed("bucket", "verify", "data-db-0")
+	advice = i.commandOutput("bucket", "verify", "data-db-0")
 	require.Contains(t, advice, "remora bucket repair")
 	require.NotContains(t, advice, "delete")
-	require.Contains(t, i.printed("bucket", "repair", "data-db-0"), "repaired")
-	require.Contains(t, i.printed("bucket", "verify", "data-db-0"), "of cold data: ok")
+	require.Contains(t, i.commandOutput("bucket", "repair", "data-db-0"), "repaired")
+	require.Contains(t, i.commandOutput("bucket", "verify", "data-db-0"), "of cold data: ok")
 	i.inVolume("md5sum -c sum")
 	i.stop()
 }

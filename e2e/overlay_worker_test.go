@@ -50,7 +50,7 @@ func overlayIn(dir string) error {
 		os.Chmod(in("all/new"), 0o600),
 		os.RemoveAll(in("all/full")), os.Mkdir(in("all/full"), 0o755), write(in("all/full/new"), "5"),
 		os.Rename(in("all/moved"), in("all/there")),
-		looksLike(in("all")), unix.Unmount(in("all"), 0))
+		checkOverlayContent(in("all")), unix.Unmount(in("all"), 0))
 	if err != nil {
 		return err
 	}
@@ -61,7 +61,7 @@ func overlayIn(dir string) error {
 	opaque := make([]byte, 8)
 	n, errOpaque := unix.Getxattr(in("upper/full"), "trusted.overlay.opaque", opaque)
 	err = errors.Join(err, errOpaque, check(string(opaque[:max(n, 0)]) == "y", "a replaced directory is not opaque"),
-		mount(), looksLike(in("all")), unix.Unmount(in("all"), 0))
+		mount(), checkOverlayContent(in("all")), unix.Unmount(in("all"), 0))
 	for _, name := range []string{"lower", "upper", "work", "all"} {
 		err = errors.Join(err, os.RemoveAll(in(name)))
 	}
@@ -71,7 +71,7 @@ func overlayIn(dir string) error {
 // directories with their number of links, which overlayfs counts in its own way.
 var directories = regexp.MustCompile(`/\d+`)
 
-func looksLike(all string) error {
+func checkOverlayContent(all string) error {
 	var got string
 	for _, d := range []string{"", "full", "there"} {
 		text, err := contentOf(filepath.Join(all, d))

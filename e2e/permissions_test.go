@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-const ofRoot = `set -e
+const rootFilesScript = `set -e
 umask 022
 echo secret >secret; chmod 0600 secret
 echo shared >shared
@@ -27,7 +27,7 @@ func TestPermissions(t *testing.T) {
 	t.Parallel()
 	i := startOne(t)
 	dir := i.mount("db-0")
-	i.program("", nil, "sh", "-c", `cd "$0" && `+ofRoot, dir).run(time.Minute)
+	i.program("", nil, "sh", "-c", `cd "$0" && `+rootFilesScript, dir).run(time.Minute)
 	i.worker("nobody", "permissions", dir).run(time.Minute)
 	i.worker("", "sgid", dir).run(time.Minute)
 	i.killSidecar("db-0")

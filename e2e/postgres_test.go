@@ -19,12 +19,12 @@ import (
 
 // postgres is a server of Debian's PostgreSQL, with its data on a mount and all else beside it.
 type postgres struct {
-	t      *testing.T
-	i      *instance
-	bin    string // directory of its programs
-	data   string
-	aside  string // socket and logs, not on the mount
-	server *child
+	t       *testing.T
+	i       *instance
+	bin     string // directory of its programs
+	data    string
+	scratch string // socket and logs, not on the mount
+	server  *child
 }
 
 func newPostgres(i *instance) *postgres {
@@ -35,22 +35,22 @@ func newPostgres(i *instance) *postgres {
 	if len(found) == 0 {
 		t.Skip("needs PostgreSQL: apt-get install postgresql postgresql-contrib")
 	}
-	pg := &postgres{t: t, i: i, bin: filepath.Dir(slices.Max(found)), data: filepath.Join(i.mount("db-0"), "pg"), aside: tempDir(t)}
+	pg := &postgres{t: t, i: i, bin: filepath.Dir(slices.Max(found)), data: filepath.Join(i.mount("db-0"), "pg"), scratch: tempDir(t)}
 	uid, gid := idsOf(t, "postgres")
-	require.NoError(t, os.Chown(pg.aside, int(uid), int(gid)))
+	require.NoError(t, os.Chown(pg.scratch, int(uid), int(gid)))
 	return pg
 }
 
 // program prepares one of PostgreSQL's programs.
 func (pg *postgres) program(name string, args ...string) *child {
-	c := pg.i.program("postgres", []string{"PGHOST=" + pg.aside, "PGDATABASE=postgres", "PGUSER=postgres"}, filepath.Join(pg.bin, name), args...)
-	c.cmd.Dir = pg.aside
+	c := pg.i.program("postgres", []string{"PGHOST=" + pg.scratch, "PGDATABASE=postgres", "PGUSER=postgres"}, filepath.Join(pg.bin, name), args...)
+	c.cmd.Dir = pg.scratch
 	return c
 }
 
 func (pg *postgres) start() {
 	pg.t.Helper()
-	pg.server = pg.program("postgres", "-D", pg.data, "-c", "listen_addresses=", "-c", "unix_socket_directories="+pg.aside).start()
+	pg.server = pg.program("postgres", "-D", pg.data, "-c", "listen_addresses=", "-c", "unix_socket_directories="+pg.scratch).start()
 	for deadline := time.Now().Add(startLimit); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
 		if pg.program("pg_isready", "-q").start().wait(10*time.Second) == nil {
 			return
@@ -112,7 +112,7 @@ func TestPostgres(t *testing.T) {
 	pg.program("pg_checksums", "--check", "-D", pg.data).run(2 * time.Minute)
 
 	i.stop()
-	i.again()
+	i.startAgain()
 	pg.start()
 	require.Equal(t, strconv.Itoa(done), pg.query("SELECT count(*) FROM pgbench_history"))
 	pg.stop()
@@ -132,7 +132,7 @@ func number(t *testing.T, report, text string) int {
 // longest is the longest transaction of pgbench's log: "client transaction microseconds script second microsecond".
 func (pg *postgres) longest() time.Duration {
 	pg.t.Helper()
-	logs, err := filepath.Glob(filepath.Join(pg.aside, "tx.*"))
+	logs, err := filepath.Glob(filepath.Join(pg.scratch, "tx.*"))
 	require.NoError(pg.t, err)
 	require.NotEmpty(pg.t, logs)
 	var all []time.Duration

@@ -22,13 +22,13 @@ func TestRaisedVolumeSize(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			i := start(t, filepath.Join(tempDir(t), "dev"), manifest)
-			i.says("echo kept >file")
+			i.shellOutput("echo kept >file")
 			i.stop()
 			_, err := authority.Modify(t.Context(), authority.Files{Dir: filepath.Join(i.dir, "volumes", "default")}, "data-db-0",
 				func(v *v1alpha1.Volume) error { v.Size = 300 << 20; return nil })
 			require.NoError(t, err)
-			i.again()
-			mebibytes, err := strconv.Atoi(strings.Fields(i.says("grep -q kept file && df --output=size -m ."))[1])
+			i.startAgain()
+			mebibytes, err := strconv.Atoi(strings.Fields(i.shellOutput("grep -q kept file && df --output=size -m ."))[1])
 			require.NoError(t, err)
 			require.Greater(t, mebibytes, 250)
 		})

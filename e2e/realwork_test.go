@@ -38,7 +38,7 @@ func TestGitOfATree(t *testing.T) {
 	began := time.Now()
 	collecting.ok(30 * time.Minute)
 	t.Logf("%-48s %.1f s", "git gc, its sidecar killed", time.Since(began).Seconds())
-	w.forget()
+	w.dropCaches()
 	git("git fsck, cold", `git fsck --full --strict --no-progress 2>&1 | grep -v -E '^(dangling|notice|warning)' || true; git rev-parse main less`)
 	w.sh(20*time.Minute, w.plain, `rm -rf clone; git clone -q "$1"/tree clone && diff -r --no-dereference -x .git tree clone`, w.mount)
 }
@@ -54,7 +54,7 @@ func TestRsync(t *testing.T) {
 		began := time.Now()
 		w.sh(20*time.Minute, w.plain, `rsync -aHX --delete "$1" "$2"`, step.from, step.to)
 		t.Logf("%-48s %.1f s", step.title, time.Since(began).Seconds())
-		w.forget()
+		w.dropCaches()
 		began = time.Now()
 		require.Empty(t, w.sh(20*time.Minute, w.plain, `rsync -aHXcni --delete "$1" "$2"`, step.from, step.to))
 		t.Logf("%-48s %.1f s", "  compare checksums, cold", time.Since(began).Seconds())

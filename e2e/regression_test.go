@@ -20,12 +20,12 @@ var postgresSource = flag.String("postgres", "", "tarball of PostgreSQL's source
 func TestPostgresRegression(t *testing.T) {
 	w := newRealWork(t)
 	uid, gid := idsOf(t, "postgres")
-	aside := tempDir(t)
-	require.NoError(t, os.Chown(aside, int(uid), int(gid)))
+	scratch := tempDir(t)
+	require.NoError(t, os.Chown(scratch, int(uid), int(gid)))
 	w.sh(10*time.Minute, w.mount, `mkdir pg; tar -C pg --strip-components=1 -xf "$1"; chown -R postgres: pg`, *postgresSource)
 	source := filepath.Join(w.mount, "pg")
 	program := func(script string) *child {
-		return w.i.program("postgres", []string{"PGHOST=" + aside, "PGUSER=postgres", "PGDATABASE=postgres", "HOME=" + aside,
+		return w.i.program("postgres", []string{"PGHOST=" + scratch, "PGUSER=postgres", "PGDATABASE=postgres", "HOME=" + scratch,
 			"PATH=" + source + "/inst/bin:" + os.Getenv("PATH")}, "sh", "-euc", `cd "$0"; `+script, source)
 	}
 	step := func(title string, limit time.Duration, script string) string {
@@ -45,18 +45,18 @@ func TestPostgresRegression(t *testing.T) {
 	regression := program(`make -s -C src/test/regress installcheck-parallel || { cat src/test/regress/regression.diffs; exit 1; }`).start()
 	killed := w.i.killEvery(10*time.Second, regression)
 	out := regression.ok(60 * time.Minute)
-	t.Logf("%-48s %.1f s, %d kills: %s", "make installcheck-parallel", time.Since(began).Seconds(), <-killed, verdict(t, out))
+	t.Logf("%-48s %.1f s, %d kills: %s", "make installcheck-parallel", time.Since(began).Seconds(), <-killed, regressSummary(t, out))
 
 	out = step("isolation: make installcheck", 60*time.Minute,
 		`make -s -C src/test/isolation installcheck || { cat src/test/isolation/output_iso/regression.diffs; exit 1; }`)
-	t.Logf("  %s", verdict(t, out))
+	t.Logf("  %s", regressSummary(t, out))
 	step("pg_amcheck", 10*time.Minute, `pg_amcheck --all --install-missing --heapallindexed --parent-check --rootdescend`)
 	step("pg_ctl stop", time.Minute, `pg_ctl -w -D data -m fast stop`)
 	step("pg_checksums", 5*time.Minute, `pg_checksums -D data --check`)
 }
 
 // verdict is what pg_regress says at its end.
-func verdict(t *testing.T, out string) string {
+func regressSummary(t *testing.T, out string) string {
 	t.Helper()
 	for line := range strings.Lines(out) {
 		if strings.Contains(line, "tests passed") {

@@ -93,12 +93,12 @@ func startProgram(t *testing.T, program, dir, manifest string, args ...string) *
 }
 
 // withCopies is a pod with a volume "data" of one copy, and a volume "copies" of three.
-var withCopies = strings.NewReplacer(
+var twoVolumeManifest = strings.NewReplacer(
 	"remora.dev/volumes: data", "remora.dev/volumes: data, copies\n        copies.remora.dev/size: 1Gi\n        copies.remora.dev/class: replicated",
 	"mountPath: /data}", "mountPath: /data}, {name: copies, mountPath: /copies}").Replace(statefulSet(1, "1Gi"))
 
 // everything makes one of each kind of file in a new directory of both volumes, and returns all that can be seen of both volumes.
-func (i *instance) everything(dir string) string {
+func (i *instance) populateVolumes(dir string) string {
 	i.t.Helper()
 	for n, mount := range i.bothMounts() {
 		i.program("", nil, "mkdir", filepath.Join(mount, dir)).run(time.Minute)
@@ -116,15 +116,17 @@ func (i *instance) bothMounts() []string {
 }
 
 // fewBlocks is an inventory without the blocks of files that have one or none: the first release says 0 of a file that is all hole, and today's 1.
-func fewBlocks(inventory string) string { return someBlocks.ReplaceAllString(inventory, " ") }
+func withoutSmallBlockCounts(inventory string) string {
+	return smallBlockCount.ReplaceAllString(inventory, " ")
+}
 
-var someBlocks = regexp.MustCompile(` blocks=[01] `)
+var smallBlockCount = regexp.MustCompile(` blocks=[01] `)
 
 func (i *instance) inventory() string {
 	i.t.Helper()
 	all := ""
 	for _, mount := range i.bothMounts() {
-		all += fewBlocks(i.worker("", "inventory", mount).run(time.Minute))
+		all += withoutSmallBlockCounts(i.worker("", "inventory", mount).run(time.Minute))
 	}
 	return all
 }
@@ -139,34 +141,34 @@ func TestReleasedDataOpens(t *testing.T) {
 
 func releasedDataOpens(t *testing.T, old string) {
 	dir := filepath.Join(tempDir(t), "dev")
-	i := startProgram(t, old, dir, withCopies)
-	want := i.everything("released")
+	i := startProgram(t, old, dir, twoVolumeManifest)
+	want := i.populateVolumes("released")
 	require.True(t, i.end(syscall.SIGKILL)) // and all its sidecars
 	i.requireIntact()
 
-	i = startProgram(t, programs.Remora, dir, withCopies)
+	i = startProgram(t, programs.Remora, dir, twoVolumeManifest)
 	require.Equal(t, want, i.inventory(), "today's program, after the death of the released one")
 	i.verifyReplicas("copies-db-0")
-	want = i.everything("today")
+	want = i.populateVolumes("today")
 	require.True(t, i.end(syscall.SIGKILL))
 
-	i = startProgram(t, old, dir, withCopies)
+	i = startProgram(t, old, dir, twoVolumeManifest)
 	require.Equal(t, want, i.inventory(), "the released program, after the death of today's")
 	i.stop()
 	i.program("", nil, programs.Remora, "check", dir).run(time.Minute)
-	i = startProgram(t, programs.Remora, dir, withCopies)
+	i = startProgram(t, programs.Remora, dir, twoVolumeManifest)
 	require.Equal(t, want, i.inventory(), "today's program, after the released one has ended")
 }
 
 // TestReleasedReplicasBesideTodays: the processes of a volume with three copies are exchanged one after another, by today's program and by the
 // released one, while programs write, sync, and have files open. Each version leads, follows, and fills a new copy from the other's.
-func TestReleasedReplicasBesideTodays(t *testing.T) {
+func TestMixedVersionReplicas(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	eachRelease(t, releasedReplicasBesideTodays)
+	eachRelease(t, mixedVersionReplicas)
 }
 
-func releasedReplicasBesideTodays(t *testing.T, old string) {
+func mixedVersionReplicas(t *testing.T, old string) {
 	dir := tempDir(t)
 	for _, c := range []struct {
 		name, from, to string
@@ -179,34 +181,34 @@ func releasedReplicasBesideTodays(t *testing.T, old string) {
 			tree := filepath.Join(i.mount("db-0"), "tree")
 			i.program("", nil, "mkdir", tree).run(time.Minute)
 			i.worker("", "tree", tree, "1").run(time.Minute)
-			want := fewBlocks(i.worker("", "inventory", tree).run(time.Minute))
+			want := withoutSmallBlockCounts(i.worker("", "inventory", tree).run(time.Minute))
 			open := i.worker("", "unlinked", i.mount("db-0")+"/file").dialog()
 			open.expect("unlinked")
 			l := i.ledger("db-0")
-			exchange := func(pod string) {
+			upgradePod := func(pod string) {
 				t.Helper()
-				l.acknowledged(20)
+				l.waitForAcks(20)
 				i.upgrade(pod, "--binary", c.to).run(time.Minute)
-				l.acknowledged(20)
+				l.waitForAcks(20)
 				i.inSync("db-0")
 			}
 			if c.ownerFirst {
-				exchange("db-0")
+				upgradePod("db-0")
 			}
-			exchange("keeper-node-1")
+			upgradePod("keeper-node-1")
 			i.dev("fail-node", "node-2").run(2 * time.Minute) // another copy is filled, by a group of both
-			l.acknowledged(20)
+			l.waitForAcks(20)
 			i.inSync("db-0")
 			if !c.ownerFirst {
-				exchange("db-0")
+				upgradePod("db-0")
 			}
 			i.killSidecar("db-0")
-			l.acknowledged(20)
-			open.tell("go on")
+			l.waitForAcks(20)
+			open.send("go on")
 			open.expect("used")
-			open.tell("go on")
+			open.send("go on")
 			open.ok(time.Minute)
-			require.Equal(t, want, fewBlocks(i.worker("", "inventory", tree).run(time.Minute)))
+			require.Equal(t, want, withoutSmallBlockCounts(i.worker("", "inventory", tree).run(time.Minute)))
 			l.check()
 			i.stop()
 			i.program("", nil, programs.Remora, "check", i.dir).run(time.Minute)

@@ -30,12 +30,12 @@ var (
 func TestPostgresThreeCopies(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	harm, scale := 12*time.Second, "10"
+	faultTime, scale := 12*time.Second, "10"
 	if os.Getenv("CI") == "true" {
-		harm, scale = 8*time.Second, "2"
+		faultTime, scale = 8*time.Second, "2"
 	}
 	if *minutes > 0 {
-		harm, scale = time.Duration(*minutes*float64(time.Minute)), "50"
+		faultTime, scale = time.Duration(*minutes*float64(time.Minute)), "50"
 	}
 	needRoot(t)
 	i := start(t, filepath.Join(tempDir(t), "dev"), strings.Replace(replicated(1), "size: 1Gi", "size: 8Gi", 1))
@@ -45,9 +45,9 @@ func TestPostgresThreeCopies(t *testing.T) {
 	pg.program("pgbench", "-i", "-q", "-s", scale).run(20 * time.Minute)
 	pg.query("CREATE EXTENSION amcheck; CREATE TABLE acknowledged (n int PRIMARY KEY)")
 
-	bench := pg.program("pgbench", "-n", "-c", "4", "-j", "2", "-T", strconv.Itoa(int(harm.Seconds())), "--log", "--log-prefix=tx", "--max-tries=1").start()
+	bench := pg.program("pgbench", "-n", "-c", "4", "-j", "2", "-T", strconv.Itoa(int(faultTime.Seconds())), "--log", "--log-prefix=tx", "--max-tries=1").start()
 	acks := pg.acknowledge(0)
-	did := i.harm(harm-2*time.Second, bench)
+	did := i.injectFaults(faultTime-2*time.Second, bench)
 	report := bench.ok(5 * time.Minute)
 	require.Contains(t, report, "number of failed transactions: 0 (0.000%)")
 	done := number(t, report, "number of transactions actually processed: ")
@@ -95,7 +95,7 @@ func (pg *postgres) acknowledge(from int) *acknowledgements {
 	return &acknowledgements{c, pg}
 }
 
-func (a *acknowledgements) said() (numbers []string) {
+func (a *acknowledgements) committed() (numbers []string) {
 	for _, line := range strings.SplitAfter(a.out.String(), "\n") {
 		if n, ok := strings.CutSuffix(line, "\n"); ok {
 			if _, err := strconv.Atoi(n); err == nil { // psql may have said why it ended
@@ -109,24 +109,24 @@ func (a *acknowledgements) said() (numbers []string) {
 // more waits for n more of them.
 func (a *acknowledgements) more(n int) {
 	a.t.Helper()
-	want := len(a.said()) + n
-	require.Eventually(a.t, func() bool { return len(a.said()) >= want }, startLimit, 20*time.Millisecond, a.out.String())
+	want := len(a.committed()) + n
+	require.Eventually(a.t, func() bool { return len(a.committed()) >= want }, startLimit, 20*time.Millisecond, a.out.String())
 }
 
 // check ends the client and looks for what it was told.
 func (a *acknowledgements) check() {
 	a.t.Helper()
 	a.kill()
-	said := a.said()
-	require.NotEmpty(a.t, said)
-	first, last := said[0], said[len(said)-1]
+	acked := a.committed()
+	require.NotEmpty(a.t, acked)
+	first, last := acked[0], acked[len(acked)-1]
 	have := a.pg.query(fmt.Sprintf("SELECT count(*) FROM acknowledged WHERE n BETWEEN %s AND %s", first, last))
-	require.Equal(a.t, strconv.Itoa(len(said)), have, "transactions %s to %s were acknowledged", first, last)
-	a.t.Logf("%d transactions were acknowledged to a client, all are there", len(said))
+	require.Equal(a.t, strconv.Itoa(len(acked)), have, "transactions %s to %s were acknowledged", first, last)
+	a.t.Logf("%d transactions were acknowledged to a client, all are there", len(acked))
 }
 
 // harm does this and that to the processes of the volume's replicas, and counts it. It stops early when the program ends.
-func (i *instance) harm(limit time.Duration, while *child) map[string]int {
+func (i *instance) injectFaults(limit time.Duration, while *child) map[string]int {
 	seed := *faultSeed
 	if seed == 0 {
 		seed = rand.Uint64()
@@ -147,9 +147,9 @@ func (i *instance) harm(limit time.Duration, while *child) map[string]int {
 			i.signal(k, syscall.SIGCONT)
 		}},
 		{"peer cut off", func(k podStatus) {
-			mend := i.cut(k.Name)
+			undo := i.blockTraffic(k.Name)
 			time.Sleep(time.Duration(200+random.IntN(4000)) * time.Millisecond) // the fault itself
-			mend()
+			undo()
 		}},
 	}
 	for end := time.Now().Add(limit); time.Now().Before(end); {
@@ -178,7 +178,7 @@ func (i *instance) signal(p podStatus, s syscall.Signal) {
 
 // cut drops what goes to the address where a pod's replica of data-db-0 is served. What it sends itself still arrives. Where there is no
 // nft, nothing happens.
-func (i *instance) cut(pod string) (mend func()) {
+func (i *instance) blockTraffic(pod string) (undo func()) {
 	i.t.Helper()
 	b, err := os.ReadFile(filepath.Join(i.dir, "volumes", "default", "data-db-0.json"))
 	require.NoError(i.t, err)
@@ -193,14 +193,14 @@ func (i *instance) cut(pod string) (mend func()) {
 		}
 		table := fmt.Sprintf("remora_e2e_%d_%s", os.Getpid(), port)
 		rules := fmt.Sprintf("table ip %[1]s\ndelete table ip %[1]s\ntable ip %[1]s {\n chain c { type filter hook output priority 0; ip daddr 127.0.0.1 tcp dport %[2]s drop; }\n}\n", table, port)
-		mend = func() { _ = exec.Command("nft", "delete", "table", "ip", table).Run() }
-		i.t.Cleanup(mend)
+		undo = func() { _ = exec.Command("nft", "delete", "table", "ip", table).Run() }
+		i.t.Cleanup(undo)
 		nft := exec.Command("nft", "-f", "-")
 		nft.Stdin = strings.NewReader(rules)
 		if out, err := nft.CombinedOutput(); err != nil {
 			i.t.Logf("cannot cut anybody off: %v: %s", err, out)
 		}
-		return mend
+		return undo
 	}
 	return func() {}
 }

@@ -20,7 +20,7 @@ func replicated(replicas int) string {
 }
 
 // threeCopies starts one pod whose volume has three copies.
-func threeCopies(t *testing.T) *instance {
+func startThreeReplicas(t *testing.T) *instance {
 	t.Helper()
 	needRoot(t)
 	return start(t, filepath.Join(tempDir(t), "dev"), replicated(1))
@@ -65,7 +65,7 @@ func (i *instance) ledger(pod string) *ledger {
 }
 
 // acknowledged waits until it has said n more lines than before.
-func (l *ledger) acknowledged(n int) {
+func (l *ledger) waitForAcks(n int) {
 	l.t.Helper()
 	want := strings.Count(l.out.String(), "\n") + n
 	require.Eventually(l.t, func() bool { return strings.Count(l.out.String(), "\n") >= want }, startLimit, 5*time.Millisecond, "%s", l.i.out)
@@ -75,16 +75,16 @@ func (l *ledger) acknowledged(n int) {
 func (l *ledger) check() {
 	l.t.Helper()
 	l.kill()
-	said := lines(l.out.String())
+	acked := lines(l.out.String())
 	b := []byte(l.i.program("", nil, "cat", l.file).run(time.Minute))
 	have := lines(string(b))
 	for n, line := range have {
 		require.Equal(l.t, fmt.Sprint("line ", n), line, "of %d lines", len(have))
 	}
-	require.NotEmpty(l.t, said)
+	require.NotEmpty(l.t, acked)
 	var last int
-	_, err := fmt.Sscanf(said[len(said)-1], "line %d", &last)
-	require.NoError(l.t, err, said[len(said)-1])
+	_, err := fmt.Sscanf(acked[len(acked)-1], "line %d", &last)
+	require.NoError(l.t, err, acked[len(acked)-1])
 	require.Greater(l.t, len(have), last, "line %d was acknowledged", last)
 	l.t.Logf("%d lines were acknowledged, %d are there", last+1, len(have))
 }
@@ -92,9 +92,9 @@ func (l *ledger) check() {
 // TestNodesFail: whatever node goes, what was acknowledged is there, and the volume has three copies again soon.
 func TestNodesFail(t *testing.T) {
 	t.Parallel()
-	i := threeCopies(t)
+	i := startThreeReplicas(t)
 	l := i.ledger("db-0")
-	l.acknowledged(50)
+	l.waitForAcks(50)
 	node := i.pod("db-0").Node
 	require.Contains(t, i.dev("fail-node", node).run(2*time.Minute), "pod db-0 is mounted again")
 	require.NotEqual(t, node, i.pod("db-0").Node)
@@ -102,28 +102,28 @@ func TestNodesFail(t *testing.T) {
 	l.check()
 
 	l = i.ledger("db-0")
-	l.acknowledged(50)
+	l.waitForAcks(50)
 	i.inSync("db-0")
 	i.dev("fail-node", "node-1").run(2 * time.Minute) // where a keeper runs: the program goes on
-	l.acknowledged(50)
+	l.waitForAcks(50)
 	i.inSync("db-0")
-	l.acknowledged(50)
+	l.waitForAcks(50)
 
 	// Everything dies at once.
 	require.True(t, i.end(syscall.SIGKILL))
 	_ = l.wait(time.Minute)
-	i.again()
+	i.startAgain()
 	l.check()
 	i.inSync("db-0")
 
 	// Scaled to zero and back.
 	i.stop()
 	require.NoError(t, os.WriteFile(i.dir+".yaml", []byte(replicated(0)), 0o644))
-	i.again()
+	i.startAgain()
 	require.Eventually(t, func() bool { return len(i.status().Pods) == 3 }, startLimit, 20*time.Millisecond, "keepers: %s", i.out) // one after another
 	i.stop()
 	require.NoError(t, os.WriteFile(i.dir+".yaml", []byte(replicated(1)), 0o644))
-	i.again()
+	i.startAgain()
 	l.check()
 	i.inSync("db-0")
 }
@@ -131,11 +131,11 @@ func TestNodesFail(t *testing.T) {
 // TestTwoOfThreeDisksLost: the volume says so and waits for a word.
 func TestTwoOfThreeDisksLost(t *testing.T) {
 	t.Parallel()
-	i := threeCopies(t)
+	i := startThreeReplicas(t)
 	l := i.ledger("db-0")
-	l.acknowledged(20)
+	l.waitForAcks(20)
 	i.dev("fail-node", "node-1", "--replace-after", "1h").run(time.Minute)
-	l.acknowledged(20)
+	l.waitForAcks(20)
 	second := i.dev("fail-node", "node-2", "--replace-after", "1h").start()
 	require.Error(t, second.wait(time.Minute))
 	require.Contains(t, second.out.String(), "has lost the majority of its disks")
@@ -153,24 +153,24 @@ func TestTwoOfThreeDisksLost(t *testing.T) {
 }
 
 // TestADiskComesBack: in time, as the replica that it was; too late, as nothing that does any harm.
-func TestADiskComesBack(t *testing.T) {
+func TestFailedNodeReturns(t *testing.T) {
 	t.Parallel()
-	i := threeCopies(t)
+	i := startThreeReplicas(t)
 	l := i.ledger("db-0")
-	l.acknowledged(20)
+	l.waitForAcks(20)
 	i.inSync("db-0")
 	i.dev("fail-node", "node-1", "--keep-disk", "--replace-after", "1h").run(time.Minute)
-	l.acknowledged(20)
+	l.waitForAcks(20)
 	i.dev("return-node", "node-1").run(time.Minute)
 	i.inSync("db-0")
 	require.Contains(t, i.nodesOf("db-0"), "node-1")
 
 	i.dev("fail-node", "node-2", "--keep-disk").run(time.Minute)
-	l.acknowledged(20)
+	l.waitForAcks(20)
 	i.inSync("db-0")
 	require.NotContains(t, i.nodesOf("db-0"), "node-2")
 	i.dev("return-node", "node-2").run(time.Minute)
-	l.acknowledged(20)
+	l.waitForAcks(20)
 	i.inSync("db-0")
 	require.NotContains(t, i.nodesOf("db-0"), "node-2")
 	l.check()
@@ -184,13 +184,13 @@ func (i *instance) nodesOf(pod string) (nodes []string) {
 }
 
 // TestEndsWithoutAMajority: a sidecar that is to end while programs wait for a majority ends soon, and the next process answers them.
-func TestEndsWithoutAMajority(t *testing.T) {
+func TestShutdownWithoutQuorum(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	i := threeCopies(t)
+	i := startThreeReplicas(t)
 	i.inSync("db-0")
 	l := i.ledger("db-0")
-	l.acknowledged(50)
+	l.waitForAcks(50)
 	for _, p := range i.status().Pods {
 		if len(p.Volumes) == 0 {
 			i.signal(p, syscall.SIGSTOP)
@@ -204,19 +204,19 @@ func TestEndsWithoutAMajority(t *testing.T) {
 	pid := i.served("db-0", 0)
 	require.NoError(t, syscall.Kill(pid, syscall.SIGTERM))
 	require.Eventually(t, func() bool { return syscall.Kill(pid, 0) != nil }, startLimit, 10*time.Millisecond)
-	i.logged("db-0", "requests are left to the next process")
+	i.waitForPodLog("db-0", "requests are left to the next process")
 	for _, p := range i.status().Pods {
 		if len(p.Volumes) == 0 && p.PID != nil {
 			i.signal(p, syscall.SIGCONT)
 		}
 	}
-	l.acknowledged(50) // no error on the way
+	l.waitForAcks(50) // no error on the way
 	l.check()
 	i.inSync("db-0")
 }
 
 // TestSidecarAtRest: a sidecar with three volumes of three copies, and a keeper of them, stay small.
-func TestSidecarAtRest(t *testing.T) {
+func TestIdleMemoryUse(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	needRoot(t)

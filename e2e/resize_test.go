@@ -21,12 +21,12 @@ func TestGrowsAndShrinks(t *testing.T) {
 	needRoot(t)
 	i := start(t, filepath.Join(tempDir(t), "dev"), statefulSet(1, "1Gi"))
 	l := i.ledger("db-0")
-	l.acknowledged(50)
+	l.waitForAcks(50)
 	require.Contains(t, i.dev("replicas", "data-db-0", "3").run(time.Minute), "gets 3 replicas, and had 1")
 	i.crash("db-0") // in the middle
-	l.acknowledged(50)
+	l.waitForAcks(50)
 	i.voters("db-0", 3)
-	l.acknowledged(50)
+	l.waitForAcks(50)
 	for _, c := range []struct{ args, what string }{
 		{"2", "allowed: 1, 3, 5"}, {"3", "has 3 replicas already"}, {"7", "allowed: 1, 3, 5"}, {"many", "allowed: 1, 3, 5"},
 	} {
@@ -38,18 +38,18 @@ func TestGrowsAndShrinks(t *testing.T) {
 	i.dev("fail-node", i.pod("db-0").Node).run(2 * time.Minute) // what the new copies are for
 	l.check()
 	l = i.ledger("db-0")
-	l.acknowledged(50)
+	l.waitForAcks(50)
 	i.voters("db-0", 3)
 
 	i.dev("replicas", "data-db-0", "1").run(time.Minute)
 	i.voters("db-0", 1)
 	require.Equal(t, i.pod("db-0").Node, i.nodesOf("db-0")[0])
-	l.acknowledged(50)
+	l.waitForAcks(50)
 	i.crash("db-0")
-	l.acknowledged(50)
+	l.waitForAcks(50)
 	i.stop()
 	_ = l.wait(time.Minute)
-	i.again()
+	i.startAgain()
 	l.check()
 	require.Len(t, i.nodesOf("db-0"), 1)
 	i.dev("replicas", "data-db-0", "3").run(time.Minute)

@@ -38,7 +38,7 @@ func TestStopAndStart(t *testing.T) {
 	i.killSidecar("db-0")
 	same("the death of the sidecar")
 	i.stop()
-	i.again()
+	i.startAgain()
 	same("Ctrl-C")
 	require.Greater(t, i.pod("db-0").Volumes[0].Epoch, epoch+1) // each owner has its own
 	require.Contains(t, i.program("", nil, programs.Remora, "dev", "restart-pod", "db-0", "--dir", i.dir).run(time.Minute), "pod db-0 restarted")
@@ -59,7 +59,7 @@ func TestSupervisorKilled(t *testing.T) {
 	made := lines(writer.ok(time.Minute))
 	require.Eventually(t, func() bool { return syscall.Kill(sidecar, 0) != nil }, time.Minute, 10*time.Millisecond, "the sidecar lives on")
 
-	i.again()
+	i.startAgain()
 	mounts, err := supervisor.Mounts(i.dir)
 	require.NoError(t, err)
 	require.Len(t, mounts, 1)

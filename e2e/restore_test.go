@@ -45,7 +45,7 @@ func newRestoreFixture(t *testing.T) *restoreFixture {
 	_, _ = rand.Read(large)
 	require.NoError(t, os.WriteFile(filepath.Join(f.mount("db-0"), "large"), large, 0o644))
 	require.NoError(t, os.WriteFile(filepath.Join(f.mount("db-0"), "small"), f.small, 0o644))
-	require.Contains(t, f.answers("snapshot", "create", "data-db-0"), "data-db-0@1")
+	require.Contains(t, f.remoraOutput("snapshot", "create", "data-db-0"), "data-db-0@1")
 	f.stop()
 	return f
 }
@@ -63,7 +63,7 @@ func (f *restoreFixture) workload(name string, annotations ...string) string {
 func (f *restoreFixture) refusal(manifest string) string {
 	file := filepath.Join(tempDir(f.t), "refused.yaml")
 	require.NoError(f.t, os.WriteFile(file, []byte(manifest), 0o600))
-	out := f.answers("dev", f.bucket, "-f", file)
+	out := f.remoraOutput("dev", f.bucket, "-f", file)
 	require.Contains(f.t, out, "its restore is not finished")
 	return out
 }
@@ -100,9 +100,9 @@ func TestUnfinishedRestoreBlocksItsPod(t *testing.T) {
 	f := newRestoreFixture(t)
 	f.packLost.Store(true)
 	for _, to := range []string{"data-resumed-0", "data-aborted-0"} {
-		require.Contains(t, f.answers("restore", "data-db-0", "--to", to, f.bucket), `"/large" bytes 0-`)
+		require.Contains(t, f.remoraOutput("restore", "data-db-0", "--to", to, f.bucket), `"/large" bytes 0-`)
 	}
-	require.Contains(t, f.answers("restore", "data-db-0", "--to", "data-lossy-0", f.bucket, "--accept-data-loss"),
+	require.Contains(t, f.remoraOutput("restore", "data-db-0", "--to", "data-lossy-0", f.bucket, "--accept-data-loss"),
 		"exit status 3")
 	f.requireFiles("lossy", nil, "large.remora-damaged", "small", "REMORA-DATA-LOSS.txt")
 	f.packLost.Store(false)
@@ -137,17 +137,17 @@ func TestPointInTimeWithLostPack(t *testing.T) {
 	longtest.Skip(t)
 	f := newRestoreFixture(t)
 	i := start(t, f.dir, withClass("{replicas: 1, ship: 1s}"), f.bucket)
-	i.shippedUntil(time.Time{})
+	i.waitForShippedLog(time.Time{})
 	file, err := os.OpenFile(filepath.Join(i.mount("db-0"), "large"), os.O_WRONLY|os.O_SYNC, 0)
 	require.NoError(t, err)
 	written := time.Now()
 	_, err = file.Write(f.small[:8192])
 	require.NoError(t, errors.Join(err, file.Close()))
-	i.shippedUntil(written)
+	i.waitForShippedLog(written)
 	i.stop()
 
 	f.packLost.Store(true)
-	failed := f.answers("restore", "data-db-0", "--to", "data-copy-0", f.bucket)
+	failed := f.remoraOutput("restore", "data-db-0", "--to", "data-copy-0", f.bucket)
 	require.Contains(t, failed, `"/large" bytes 8192-`)
 	require.Contains(t, failed, "remora restore data-db-0 --at ")
 	command := regexp.MustCompile("listed ranges, run `remora ([^`]*)`").FindStringSubmatch(failed)
@@ -196,7 +196,7 @@ func TestSidecarGetsBucketSettings(t *testing.T) {
 	}
 	i := start(t, filepath.Join(dir, "dev"), statefulSet(1, "1Gi"), "--bucket="+server.URL+"/volumes")
 	t.Chdir("/")
-	require.Contains(t, i.answers("snapshot", "create", "data-db-0"), "data-db-0@1")
-	require.Contains(t, i.answers("bucket", "verify", "data-db-0"), "data-db-0@1: ok")
+	require.Contains(t, i.remoraOutput("snapshot", "create", "data-db-0"), "data-db-0@1")
+	require.Contains(t, i.remoraOutput("bucket", "verify", "data-db-0"), "data-db-0@1: ok")
 	i.stop()
 }

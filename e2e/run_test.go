@@ -97,7 +97,7 @@ func (c *child) kill() {
 	default:
 	}
 	_ = syscall.Kill(-c.cmd.Process.Pid, syscall.SIGKILL) // it may have ended just now
-	for _, pid := range c.heirs() {
+	for _, pid := range c.descendants() {
 		_ = syscall.Kill(pid, syscall.SIGKILL)
 	}
 	select {
@@ -114,7 +114,7 @@ func (c *child) kill() {
 
 // heirs have inherited the program's standard error. Those of PostgreSQL leave its process group, and a
 // checkpointer whose mount is gone tries again for ever.
-func (c *child) heirs() (pids []int) {
+func (c *child) descendants() (pids []int) {
 	processes, _ := os.ReadDir("/proc")
 	for _, p := range processes {
 		pid, err := strconv.Atoi(p.Name())
@@ -126,7 +126,7 @@ func (c *child) heirs() (pids []int) {
 }
 
 // busy is how many times longer than its limit a program may take: limits are for a machine that does nothing else, and find what hangs.
-const busy = 5
+const timeoutFactor = 5
 
 // wait returns how the program ended; long after the limit it is killed and the test fails.
 func (c *child) wait(limit time.Duration) error {
@@ -134,9 +134,9 @@ func (c *child) wait(limit time.Duration) error {
 	select {
 	case <-c.done:
 		return c.err
-	case <-time.After(busy * limit):
+	case <-time.After(timeoutFactor * limit):
 		c.kill()
-		require.FailNow(c.t, "a program does not end", "%s, after %v\n%s", c.name, busy*limit, c.out.String())
+		require.FailNow(c.t, "a program does not end", "%s, after %v\n%s", c.name, timeoutFactor*limit, c.out.String())
 		return nil
 	}
 }
@@ -185,22 +185,22 @@ func (c *child) expect(line string) {
 // expectWithin is expect for what takes longer.
 func (c *child) expectWithin(line string, limit time.Duration) {
 	c.t.Helper()
-	said := make(chan string, 1)
+	output := make(chan string, 1)
 	go func() {
 		s, _ := c.stdout.ReadString('\n') // an end without the line is found below
-		said <- s
+		output <- s
 	}()
 	select {
-	case s := <-said:
+	case s := <-output:
 		require.Equal(c.t, line+"\n", s, "%s\n%s", c.name, c.out.String())
-	case <-time.After(busy * limit):
+	case <-time.After(timeoutFactor * limit):
 		c.kill()
 		require.FailNow(c.t, "a worker does not answer", "%s: waiting for %q\n%s", c.name, line, c.out.String())
 	}
 }
 
 // tell sends the worker a line.
-func (c *child) tell(line string) {
+func (c *child) send(line string) {
 	c.t.Helper()
 	_, err := c.stdin.Write([]byte(line + "\n"))
 	require.NoError(c.t, err, c.name)

@@ -17,13 +17,13 @@ import (
 )
 
 var (
-	shipFor     = flag.Duration("ship-for", 8*time.Second, "how long pgbench runs in TestAllNodesLost")
-	shipMoments = flag.Int("ship-moments", 1, "of which it restores so many seconds, evenly spread")
-	shipLoss    = flag.Duration("ship-loss", time.Minute, "and how much work it may lose: 10s on a quiet machine")
+	shipFor    = flag.Duration("ship-for", 8*time.Second, "how long pgbench runs in TestAllNodesLost")
+	shipPoints = flag.Int("ship-moments", 1, "of which it restores so many seconds, evenly spread")
+	shipLoss   = flag.Duration("ship-loss", time.Minute, "and how much work it may lose: 10s on a quiet machine")
 )
 
 // shippedUntil waits until the log is in the bucket up to a moment.
-func (i *instance) shippedUntil(t time.Time) {
+func (i *instance) waitForShippedLog(t time.Time) {
 	require.Eventually(i.t, func() bool {
 		var all struct {
 			Pods []struct {
@@ -46,15 +46,15 @@ func (i *instance) shippedUntil(t time.Time) {
 }
 
 // restored runs the volume in a new directory, from the bucket and the key alone.
-func (i *instance) restored(bucket, class string, flags ...string) *instance {
+func (i *instance) startRestored(bucket, class string, flags ...string) *instance {
 	dir, key := filepath.Join(tempDir(i.t), "other"), filepath.Join(i.dir, "keys", "default", "data-db-0.key")
 	args := []string{"restore", "data-db-0", "--to", "data-db-0", "--dir", dir, "--key", key, bucket}
-	require.Contains(i.t, i.printed(append(args, flags...)...), "with its log up to")
+	require.Contains(i.t, i.commandOutput(append(args, flags...)...), "with its log up to")
 	return start(i.t, dir, withClass(class), bucket)
 }
 
 // prefix starts PostgreSQL on a restored volume, finds it sound, and returns when its last tick began.
-func (i *instance) prefix() time.Time {
+func (i *instance) verifyRestoredDatabase() time.Time {
 	i.inVolume("rm pg/postmaster.pid")
 	pg := newPostgres(i)
 	pg.start()
@@ -83,20 +83,20 @@ func TestAllNodesLost(t *testing.T) {
 	pg.program("pgbench", "-i", "-q").run(5 * time.Minute)
 	pg.query("CREATE EXTENSION amcheck; CREATE TABLE ticks (n serial, at timestamptz DEFAULT now())")
 	bench := pg.program("pgbench", "-n", "-c", "2", "-R", "200", "-T", "36000").start()
-	i.shippedUntil(time.Now())
+	i.waitForShippedLog(time.Now())
 	var ticks [][2]time.Time // before and after each
 	pace := time.Tick(time.Second)
-	for end := time.Now().Add(*shipFor); time.Now().Before(end) || len(ticks) <= *shipMoments; <-pace {
+	for end := time.Now().Add(*shipFor); time.Now().Before(end) || len(ticks) <= *shipPoints; <-pace {
 		before := time.Now()
 		pg.query("INSERT INTO ticks DEFAULT VALUES")
 		ticks = append(ticks, [2]time.Time{before, time.Now()})
 	}
-	var moments [][2]time.Time
-	for n := range *shipMoments {
-		moments = append(moments, ticks[n*len(ticks) / *shipMoments])
+	var points [][2]time.Time
+	for n := range *shipPoints {
+		points = append(points, ticks[n*len(ticks) / *shipPoints])
 	}
-	i.shippedUntil(moments[len(moments)-1][1])
-	list := i.printed("snapshot", "list", "data-db-0")
+	i.waitForShippedLog(points[len(points)-1][1])
+	list := i.commandOutput("snapshot", "list", "data-db-0")
 	windows := regexp.MustCompile(`(?m)^  (\S+) to `).FindAllStringSubmatch(list, -1)
 	since, err := time.Parse(time.RFC3339, windows[len(windows)-1][1])
 	require.NoError(t, err)
@@ -110,14 +110,14 @@ func TestAllNodesLost(t *testing.T) {
 	bench.kill()
 	pg.server.kill()
 
-	lost := killed.Sub(i.restored(bucket, "{}").prefix())
+	lost := killed.Sub(i.startRestored(bucket, "{}").verifyRestoredDatabase())
 	t.Logf("the last tick that came back began %v before the kill", lost)
 	require.Less(t, lost, *shipLoss)
-	for n, tick := range moments {
+	for n, tick := range points {
 		began := time.Now()
-		there := i.restored(bucket, "{}", "--at", tick[1].Format(time.RFC3339Nano), fmt.Sprint("--lazy=", n%2 == 0))
+		there := i.startRestored(bucket, "{}", "--at", tick[1].Format(time.RFC3339Nano), fmt.Sprint("--lazy=", n%2 == 0))
 		t.Logf("second %.0f is back after %v", tick[0].Sub(ticks[0][0]).Seconds(), time.Since(began))
-		require.WithinRange(t, there.prefix(), tick[0], tick[1])
+		require.WithinRange(t, there.verifyRestoredDatabase(), tick[0], tick[1])
 	}
 }
 
@@ -128,35 +128,35 @@ func TestShippedLog(t *testing.T) {
 	needRoot(t)
 	bucket := memoryBucket(t)
 	i := start(t, filepath.Join(tempDir(t), "dev"), withClass("{ship: 1s, evictAbove: 16Mi}"), bucket)
-	i.shippedUntil(time.Time{})
+	i.waitForShippedLog(time.Time{})
 	sum, before := i.inVolume("head -c 20M /dev/urandom | tee file | cksum; sync file"), time.Now()
-	i.disksHaveAtMost(17)
+	i.waitForArenaSize(17)
 	require.Regexp(t, `(?s)the log behind it, \S+ to \S+: ok\n.*of cold data: ok\n<nil>`,
-		i.printed("bucket", "verify", "data-db-0"))
+		i.commandOutput("bucket", "verify", "data-db-0"))
 	i.inVolume("rm file")
-	i.shippedUntil(before)
-	require.Contains(t, i.printed("status"), "data-db-0: the log is shipped up to ")
+	i.waitForShippedLog(before)
+	require.Contains(t, i.commandOutput("status"), "data-db-0: the log is shipped up to ")
 	i.killSidecar("db-0")
 	killed := time.Now()
 	i.inVolume("touch .; sync .")
-	i.shippedUntil(killed)
-	require.Regexp(t, `restore --at:(\n  \S+ to \S+){2}`, i.printed("snapshot", "list", "data-db-0"))
-	require.Contains(t, i.printed("restore", "data-db-0", "--to", "x-0", "--at", "-1h"), "the first is 2")
-	require.Contains(t, i.printed("restore", "data-db-0@1", "--to", "x-0", "--at", "-1h"), "leave out one of them")
-	require.Contains(t, i.printed("restore", "data-db-0", "--to", "x-0", "--at", ""), "want a time as")
+	i.waitForShippedLog(killed)
+	require.Regexp(t, `restore --at:(\n  \S+ to \S+){2}`, i.commandOutput("snapshot", "list", "data-db-0"))
+	require.Contains(t, i.commandOutput("restore", "data-db-0", "--to", "x-0", "--at", "-1h"), "the first is 2")
+	require.Contains(t, i.commandOutput("restore", "data-db-0@1", "--to", "x-0", "--at", "-1h"), "leave out one of them")
+	require.Contains(t, i.commandOutput("restore", "data-db-0", "--to", "x-0", "--at", ""), "want a time as")
 	written := time.Now()
 	i.inVolume("echo last >words")
-	i.shippedUntil(written)
+	i.waitForShippedLog(written)
 	i.stop()
 
-	there := i.restored(bucket, "{}", "--at", before.Format(time.RFC3339Nano))
+	there := i.startRestored(bucket, "{}", "--at", before.Format(time.RFC3339Nano))
 	there.dev("replicas", "data-db-0", "3").run(2 * time.Minute)
 	there.inSync("db-0")
 	require.Equal(t, sum, there.inVolume("cksum <file"))
 	there.stop()
 	out, err := there.supervised.Command(2*time.Minute, "check", there.dir)
 	require.NoError(t, err, "%s", out)
-	there = i.restored(bucket, "{}")
+	there = i.startRestored(bucket, "{}")
 	require.Equal(t, "last\n", there.inVolume("cat *"))
 	there.stop()
 }

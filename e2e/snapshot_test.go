@@ -57,12 +57,12 @@ func TestSnapshot(t *testing.T) {
 	i.stop()
 
 	there := start(t, other, statefulSet(1, "4Gi"), bucket)
-	newPostgres(there).startsWith(committed[1], last)
+	newPostgres(there).requireRestoredRows(committed[1], last)
 	there.stop()
 	here := start(t, i.dir, strings.Replace(statefulSet(1, "4Gi"), "name: db", "name: copy", 1), bucket)
 	copied := newPostgres(here)
 	copied.data = filepath.Join(here.mount("copy-0"), "pg")
-	copied.startsWith(committed[0], last)
+	copied.requireRestoredRows(committed[0], last)
 	here.stop()
 }
 
@@ -106,8 +106,8 @@ spec: {replicas: 3, snapshots: {keep: 1}}
 	go func() { first <- remora("snapshot", "create", "data-db-0") }()
 	select {
 	case <-reached:
-	case said := <-first:
-		t.Fatal(said)
+	case output := <-first:
+		t.Fatal(output)
 	}
 	i.killSidecar("db-0")
 	<-first
@@ -134,7 +134,7 @@ func (pg *postgres) rows() int {
 }
 
 // startsWith starts PostgreSQL on a copy, and finds nothing wrong with it.
-func (pg *postgres) startsWith(least, most int) {
+func (pg *postgres) requireRestoredRows(least, most int) {
 	pg.t.Helper()
 	pg.i.program("", nil, "rm", filepath.Join(pg.data, "postmaster.pid")).run(time.Minute) // of the original, which was running
 	pg.start()

@@ -84,7 +84,7 @@ func (s *storm) runBench() {
 }
 
 // alive fails if a worker has ended: a call failed that must not.
-func (s *storm) alive() {
+func (s *storm) requireWorkersRunning() {
 	s.t.Helper()
 	for _, c := range append(append([]*child{s.probe}, s.namers...), s.others...) {
 		select {
@@ -100,7 +100,7 @@ func (s *storm) alive() {
 func (s *storm) finish() {
 	t := s.t
 	t.Helper()
-	s.alive()
+	s.requireWorkersRunning()
 	require.NoError(t, os.WriteFile(s.stop, nil, 0o644))
 	for _, c := range s.others {
 		t.Log(strings.TrimSpace(c.ok(time.Minute)))
@@ -108,10 +108,10 @@ func (s *storm) finish() {
 	var want []string
 	calls, counted := 0, 0
 	for _, c := range s.namers {
-		said := lines(c.ok(time.Minute))
+		output := lines(c.ok(time.Minute))
 		calls += number(t, c.out.String(), "calls ")
 		counted += number(t, c.out.String(), "counted ")
-		want = append(want, said[:len(said)-2]...)
+		want = append(want, output[:len(output)-2]...)
 	}
 	slices.Sort(want)
 	s.probe.ok(time.Minute)
@@ -130,7 +130,7 @@ func (s *storm) finish() {
 	time.Sleep(300 * time.Millisecond) // what was closed last is forgotten by now
 	used := s.i.pod("db-0").Volumes[0].Used
 	s.i.stop()
-	s.i.again()
+	s.i.startAgain()
 	if *blockFS == "" { // a disk gets more blocks by the unmount
 		require.Equal(t, used, s.i.pod("db-0").Volumes[0].Used, "files that nobody had open and that had no name took space until the mount ended")
 	}
@@ -153,22 +153,22 @@ func (i *instance) restarts(n int) []restart {
 
 // restart is a time in which nobody served.
 type restart struct {
-	pid   int           // of who served then
-	until time.Time     // when it served
-	away  time.Duration // since the one before was gone
-	dying time.Duration // since that one was killed: a process ends only when its system calls do, such as an fdatasync
+	pid       int           // of who served then
+	until     time.Time     // when it served
+	downtime  time.Duration // since the one before was gone
+	exitDelay time.Duration // since that one was killed: a process ends only when its system calls do, such as an fdatasync
 }
 
 // from is when nobody served any more.
-func (r restart) from() time.Time { return r.until.Add(-r.away - r.dying) }
+func (r restart) from() time.Time { return r.until.Add(-r.downtime - r.exitDelay) }
 
 // sinceKilled adds when the sidecars were killed, in order.
-func sinceKilled(restarts []restart, kills []time.Time) []restart {
+func withKillTimes(restarts []restart, kills []time.Time) []restart {
 	for n := range restarts {
 		r := &restarts[n]
 		for _, k := range kills {
-			if gone := r.until.Add(-r.away); k.Before(gone) {
-				r.dying = gone.Sub(k)
+			if gone := r.until.Add(-r.downtime); k.Before(gone) {
+				r.exitDelay = gone.Sub(k)
 			}
 		}
 	}
@@ -185,9 +185,9 @@ func parseRestarts(t *testing.T, all [][]string) []restart {
 		require.NoError(t, err)
 		pid, err := strconv.Atoi(m[2])
 		require.NoError(t, err)
-		away, err := time.ParseDuration(m[3])
+		downtime, err := time.ParseDuration(m[3])
 		require.NoError(t, err)
-		found = append(found, restart{pid: pid, until: until, away: away})
+		found = append(found, restart{pid: pid, until: until, downtime: downtime})
 	}
 	return found
 }
@@ -196,39 +196,39 @@ func parseRestarts(t *testing.T, all [][]string) []restart {
 // the call was waiting already, and how long it took when somebody served again), and, to compare, without any restart.
 func (s *storm) pauses(restarts []restart) string {
 	s.t.Helper()
-	var longest, beyond, before, after, without, away, dying time.Duration
+	var longest, beyond, before, after, without, downtime, exitDelay time.Duration
 	for _, r := range restarts {
-		away, dying = max(away, r.away+r.dying), max(dying, r.dying)
+		downtime, exitDelay = max(downtime, r.downtime+r.exitDelay), max(exitDelay, r.exitDelay)
 	}
 	for _, line := range lines(s.probe.out.String()) {
 		var from, took int64
 		if n, _ := fmt.Sscanf(line, "pause %d %d", &from, &took); n != 2 {
 			continue
 		}
-		began, took2, explained := time.Unix(0, from), time.Duration(took), time.Duration(0)
+		began, duration, explained := time.Unix(0, from), time.Duration(took), time.Duration(0)
 		for _, r := range restarts {
-			if r.until.After(began) && r.from().Before(began.Add(took2)) {
-				explained += r.away + r.dying
+			if r.until.After(began) && r.from().Before(began.Add(duration)) {
+				explained += r.downtime + r.exitDelay
 			}
 		}
 		if explained == 0 {
-			without = max(without, took2)
+			without = max(without, duration)
 			continue
 		}
-		longest, beyond = max(longest, took2), max(beyond, took2-explained)
+		longest, beyond = max(longest, duration), max(beyond, duration-explained)
 		for _, r := range restarts {
-			if end := began.Add(took2); r.until.After(began) && r.from().Before(end) {
+			if end := began.Add(duration); r.until.After(began) && r.from().Before(end) {
 				before, after = max(before, r.from().Sub(began)), max(after, end.Sub(r.until))
 			}
 		}
-		if took2-explained > 300*time.Millisecond {
-			s.t.Logf("at %s a call took %v, %v beyond the restart", began.UTC().Format("15:04:05.000"), took2, took2-explained)
+		if duration-explained > 300*time.Millisecond {
+			s.t.Logf("at %s a call took %v, %v beyond the restart", began.UTC().Format("15:04:05.000"), duration, duration-explained)
 		}
 	}
 	ms := func(d time.Duration) time.Duration { return d.Round(time.Millisecond) }
 	out := s.probe.out.String()
 	return fmt.Sprintf("%d restarts: longest pause %v, longest restart %v (longest end of a killed process %v), longest pause beyond its restart %v (longest before one %v, after one %v); calls without a restart: "+
-		"median %v, 99%% of all below %v, longest %v", len(restarts), ms(longest), ms(away), ms(dying), ms(beyond), ms(before), ms(after),
+		"median %v, 99%% of all below %v, longest %v", len(restarts), ms(longest), ms(downtime), ms(exitDelay), ms(beyond), ms(before), ms(after),
 		time.Duration(number(s.t, out, "median ")).Round(time.Microsecond), ms(time.Duration(number(s.t, out, "p99 "))), ms(without))
 }
 
@@ -243,7 +243,7 @@ func TestStorm(t *testing.T) {
 	pid, early, killed := i.served("db-0", 0), 0, []time.Time{}
 	for kills := 0; kills < *stormKills; kills++ {
 		time.Sleep(time.Duration(r.IntN(200)) * time.Millisecond) // of work between two deaths
-		said := len(servedAgain.FindAllString(i.out.String(), -1))
+		before := len(servedAgain.FindAllString(i.out.String(), -1))
 		killed = append(killed, time.Now())
 		require.NoError(t, syscall.Kill(pid, syscall.SIGKILL))
 		if r.IntN(5) == 0 && kills+1 < *stormKills {
@@ -252,14 +252,14 @@ func TestStorm(t *testing.T) {
 				early++
 			}
 		}
-		all := i.restarts(said + 1)
+		all := i.restarts(before + 1)
 		if pid = all[len(all)-1].pid; syscall.Kill(pid, 0) != nil {
 			pid = i.served("db-0", 0) // the early one had just begun to serve
 		}
-		s.alive()
+		s.requireWorkersRunning()
 	}
 	restarts := i.restarts(1)
 	s.finish()
-	t.Logf("%d kills, %d of them before the sidecar served, %s", *stormKills, early, s.pauses(sinceKilled(restarts, killed)))
+	t.Logf("%d kills, %d of them before the sidecar served, %s", *stormKills, early, s.pauses(withKillTimes(restarts, killed)))
 	require.NotContains(t, i.out.String(), "aborted")
 }

@@ -27,7 +27,7 @@ import (
 )
 
 // strangers knocks at the port of a running sidecar, with the authority's own key where that helps.
-type strangers struct {
+type peerProber struct {
 	*instance
 	root *x509.Certificate
 	key  crypto.Signer
@@ -37,9 +37,9 @@ type strangers struct {
 	to          uint64
 }
 
-func (i *instance) strangers() *strangers {
+func (i *instance) newPeerProber() *peerProber {
 	i.t.Helper()
-	s := &strangers{instance: i}
+	s := &peerProber{instance: i}
 	text, err := os.ReadFile(filepath.Join(i.dir, "ca", "ca.pem"))
 	require.NoError(i.t, err)
 	pair, err := tls.X509KeyPair(text, text)
@@ -70,7 +70,7 @@ func (i *instance) strangers() *strangers {
 }
 
 // certificate is signed by the authority of this `remora dev`, or by itself.
-func (s *strangers) certificate(byItself bool, ends time.Duration, uris ...string) ([]byte, tls.Certificate) {
+func (s *peerProber) certificate(selfSigned bool, ends time.Duration, uris ...string) ([]byte, tls.Certificate) {
 	s.t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	require.NoError(s.t, err)
@@ -84,7 +84,7 @@ func (s *strangers) certificate(byItself bool, ends time.Duration, uris ...strin
 		leaf.URIs = append(leaf.URIs, u)
 	}
 	parent, signer := s.root, s.key
-	if byItself {
+	if selfSigned {
 		parent, signer = leaf, key
 	}
 	der, err := x509.CreateCertificate(rand.Reader, leaf, parent, key.Public(), signer)
@@ -114,7 +114,7 @@ func frame(kind byte, group, from, to uint64, length int, body []byte) []byte {
 }
 
 // knock sends bytes, and waits until the other end closes.
-func (s *strangers) knock(config *tls.Config, bytes []byte) {
+func (s *peerProber) sendAndAwaitClose(config *tls.Config, bytes []byte) {
 	s.t.Helper()
 	c, err := net.DialTimeout("tcp", s.addr, startLimit)
 	require.NoError(s.t, err)
@@ -137,26 +137,26 @@ func (s *strangers) knock(config *tls.Config, bytes []byte) {
 }
 
 // count is the value of a metric of db-0's sidecar, all its series.
-func (s *strangers) count(metric string) float64 {
+func (s *peerProber) count(metric string) float64 {
 	s.t.Helper()
 	return metrics(s.t, filepath.Join(s.dir, "run", "db-0", "sidecar.sock"))["remora_transport_"+metric]
 }
 
-func (s *strangers) eventually(what string, ok func() bool) {
+func (s *peerProber) eventually(what string, ok func() bool) {
 	s.t.Helper()
 	require.Eventually(s.t, ok, startLimit, 20*time.Millisecond, "%s\n%s", what, s.out)
 }
 
 // TestStrangers: whoever knocks at a sidecar's port, a write is acknowledged as before; each is counted, and the log is not filled.
-func TestStrangers(t *testing.T) {
-	i := threeCopies(t)
+func TestUnauthorizedPeers(t *testing.T) {
+	i := startThreeReplicas(t)
 	i.inSync("db-0")
-	s := i.strangers()
+	s := i.newPeerProber()
 	l := i.ledger("db-0")
-	l.acknowledged(5)
+	l.waitForAcks(5)
 
-	with := func(byItself bool, ends time.Duration, uris ...string) *tls.Config {
-		_, pair := s.certificate(byItself, ends, uris...)
+	with := func(selfSigned bool, ends time.Duration, uris ...string) *tls.Config {
+		_, pair := s.certificate(selfSigned, ends, uris...)
 		return &tls.Config{Certificates: []tls.Certificate{pair}, InsecureSkipVerify: true, NextProtos: []string{"remora-frames/1"}}
 	}
 	good := frame(1, s.group, s.from, s.to, 5, []byte("hello"))
@@ -187,11 +187,11 @@ func TestStrangers(t *testing.T) {
 	} {
 		before := s.count(c.metric)
 		for range 3 {
-			s.knock(c.config, c.bytes)
+			s.sendAndAwaitClose(c.config, c.bytes)
 		}
 		s.eventually(c.name+" is counted", func() bool { return s.count(c.metric) >= before+3 })
 	}
-	l.acknowledged(5)
+	l.waitForAcks(5)
 	i.inSync("db-0")
 	l.check()
 	log, err := os.ReadFile(filepath.Join(i.dir, "logs", "db-0.log"))
@@ -202,11 +202,11 @@ func TestStrangers(t *testing.T) {
 
 // TestCertificatesRotate: an owner's certificate is replaced while it writes; then one ends, and the owner is alone until it has the next.
 func TestCertificatesRotate(t *testing.T) {
-	i := threeCopies(t)
+	i := startThreeReplicas(t)
 	i.inSync("db-0")
-	s := i.strangers()
+	s := i.newPeerProber()
 	l := i.ledger("db-0")
-	l.acknowledged(5)
+	l.waitForAcks(5)
 	renew := func(ends time.Duration) {
 		text, _ := s.certificate(false, ends, "remora://default/pod/db-0", "remora://default/volume/data-db-0")
 		path := filepath.Join(i.dir, "run", "db-0", "identity", "identity.pem")
@@ -217,7 +217,7 @@ func TestCertificatesRotate(t *testing.T) {
 		before := s.count("dials_total")
 		renew(time.Hour)
 		s.eventually("new connections", func() bool { return s.count("dials_total") > before })
-		l.acknowledged(5)
+		l.waitForAcks(5)
 	}
 	ended := func() bool { return s.count("certificate_expiry_timestamp_seconds") == 0 }
 	for life := 3 * time.Second; !ended(); life *= 2 { // one that ends before it is read is not used: a busy machine needs a longer one
@@ -230,7 +230,7 @@ func TestCertificatesRotate(t *testing.T) {
 	before := s.count("dropped_frames_total")
 	s.eventually("nothing can be sent", func() bool { return s.count("dropped_frames_total") > before })
 	renew(time.Hour)
-	l.acknowledged(5)
+	l.waitForAcks(5)
 	i.inSync("db-0")
 	l.check()
 }

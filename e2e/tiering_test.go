@@ -146,7 +146,7 @@ func besideMinio(t *testing.T, host string, link *slowLink) {
 	i := start(t, filepath.Join(tempDir(t), "dev"), withClass("{}"), bucket)
 	i.inVolume(fmt.Sprint("dd if=/dev/urandom of=file bs=1M conv=fsync count=", size))
 	compare(fmt.Sprint("upload of ", size, " MiB"), 1,
-		func(int) { require.Contains(t, i.printed("snapshot", "create", "data-db-0"), "@1") },
+		func(int) { require.Contains(t, i.commandOutput("snapshot", "create", "data-db-0"), "@1") },
 		func(int) {
 			for n := range size / 16 {
 				_, err := bare.PutObject(t.Context(), "volumes", fmt.Sprint(n), bytes.NewReader(object), 16<<20, "", "",
@@ -156,7 +156,7 @@ func besideMinio(t *testing.T, host string, link *slowLink) {
 		})
 	i.stop()
 	i = start(t, i.dir, withClass("{evictAbove: 192Mi}"), bucket)
-	i.disksHaveAtMost(170)
+	i.waitForArenaSize(170)
 	fd, err := unix.Open(filepath.Join(i.mount("db-0"), "file"), unix.O_DIRECT|unix.O_CLOEXEC, 0)
 	require.NoError(t, err)
 	compare(fmt.Sprint("cold 4 KiB, median of ", samples), samples,
@@ -181,7 +181,7 @@ func TestTieringMount(t *testing.T) {
 	bucket := "--bucket=" + startGateway(t).String()
 	i := start(t, filepath.Join(tempDir(t), "dev"), withClass("{}"), bucket)
 	i.inVolume(`perl -e '$b = "\0" x 2**20; for (1 .. 10240) { open F, ">$_" or die; syswrite F, $b or die }'`)
-	require.Contains(t, i.printed("snapshot", "create", "data-db-0"), "10240.0 MiB")
+	require.Contains(t, i.commandOutput("snapshot", "create", "data-db-0"), "10240.0 MiB")
 	i.stop()
 	begin := time.Now()
 	dir := i.restoreLazily(bucket)

@@ -17,7 +17,7 @@ import (
 func frozenPeers(t *testing.T, i *instance) {
 	ledger, pods := i.ledger("db-0"), i.status().Pods
 	defer ledger.kill()
-	ledger.acknowledged(3)
+	ledger.waitForAcks(3)
 	signal := func(s syscall.Signal) {
 		for _, p := range pods {
 			if p.Name != "db-0" && p.PID != nil {
@@ -29,7 +29,7 @@ func frozenPeers(t *testing.T, i *instance) {
 	defer signal(syscall.SIGCONT)
 	hung := i.hangingFsync()
 	signal(syscall.SIGCONT)
-	ledger.acknowledged(3)
+	ledger.waitForAcks(3)
 
 	var slow struct{ SpanID, WaitedFor string }
 	causes := []string{"peer", "election", "peer_disk"} // a peer may have been stopped in a sync
@@ -37,7 +37,7 @@ func frozenPeers(t *testing.T, i *instance) {
 		return json.Unmarshal([]byte(line), &slow) == nil && slices.Contains(causes, slow.WaitedFor)
 	}
 	for began := time.Now(); ; {
-		out := i.once("trace", "--slow", (hung / 2).String())
+		out := i.runOnceJSON("trace", "--slow", (hung / 2).String())
 		if slices.ContainsFunc(lines(out), blamed) {
 			break
 		}
@@ -76,7 +76,7 @@ func (i *instance) hangingFsync() time.Duration {
 				}
 			}
 		}
-		out := i.once("top", "--interval", "100ms")
+		out := i.runOnceJSON("top", "--interval", "100ms")
 		require.NoError(i.t, json.Unmarshal([]byte(out), &report), out)
 		for _, v := range report.Volumes {
 			if v.InFlight.OldestOp == "fsync" && v.InFlight.OldestNanos >= time.Second {
@@ -87,7 +87,7 @@ func (i *instance) hangingFsync() time.Duration {
 	}
 }
 
-func (i *instance) once(args ...string) string {
+func (i *instance) runOnceJSON(args ...string) string {
 	args = append(args, "--once", "-o", "json", "--dir", i.dir)
 	return strings.TrimSpace(i.program("", nil, programs.Remora, args...).run(time.Minute))
 }

@@ -100,7 +100,7 @@ func TestSpansOfOneWrite(t *testing.T) {
 	require.Equal(t, "group_commit", commit.Name)
 	require.GreaterOrEqual(t, commit.number(t, "remora.commit.last_seq"), write.number(t, "remora.seq"))
 
-	balance(t, i)
+	requireSpanCountsBalance(t, i)
 	joinsTrace(t, i)
 }
 
@@ -108,7 +108,7 @@ func TestSpansOfOneWrite(t *testing.T) {
 func joinsTrace(t *testing.T, i *instance) {
 	const trace, parent = "11112222333344445555666677778888", "aaaabbbbccccdddd"
 	file := filepath.Join(i.mount("db-0"), "file")
-	said := i.worker("", "traceparent", file, "00-"+trace+"-"+parent+"-01").run(time.Minute)
+	output := i.worker("", "traceparent", file, "00-"+trace+"-"+parent+"-01").run(time.Minute)
 	var spans []span
 	require.Eventually(t, func() bool {
 		spans = readSpans(t, filepath.Join(i.dir, "traces", "db-0.jsonl"))
@@ -119,7 +119,7 @@ func joinsTrace(t *testing.T, i *instance) {
 		if s.TraceID == trace && strings.HasPrefix(s.Name, "fuse.") {
 			require.NotContains(t, []string{"fuse.unlink", "fuse.setxattr"}, s.Name)
 			require.Equal(t, parent, s.ParentSpanID)
-			require.Equal(t, strings.TrimSpace(said), s.attribute("remora.caller.pid"))
+			require.Equal(t, strings.TrimSpace(output), s.attribute("remora.caller.pid"))
 		}
 	}
 }
@@ -143,7 +143,7 @@ func syncInTrace(args []string) error {
 // it did with its time.
 func TestSpansOfReplicas(t *testing.T) {
 	t.Parallel()
-	i := threeCopies(t)
+	i := startThreeReplicas(t)
 	// The last of the three answers when the commit is over: it needs two, of which one is here. So both others are not in one commit for sure.
 	peers := map[string]bool{}
 	for attempt := 0; len(peers) < 2 && attempt < 100; attempt++ {
@@ -171,13 +171,13 @@ func TestSpansOfReplicas(t *testing.T) {
 		}
 	}
 	require.Len(t, peers, 2)
-	balance(t, i)
-	documented(t, i)
+	requireSpanCountsBalance(t, i)
+	requireMetricsDocumented(t, i)
 	frozenPeers(t, i)
 }
 
 // documented finds every metric of a sidecar that has replicas of others in docs/metrics.md, with its type and its labels.
-func documented(t *testing.T, i *instance) {
+func requireMetricsDocumented(t *testing.T, i *instance) {
 	t.Helper()
 	page, err := os.ReadFile("../docs/metrics.md")
 	require.NoError(t, err)
@@ -241,7 +241,7 @@ func find(spans []span, ok func(span) bool) *span {
 }
 
 // balance waits until the queue is empty: then created = exported + sampled out + dropped, and the file has what was exported.
-func balance(t *testing.T, i *instance) {
+func requireSpanCountsBalance(t *testing.T, i *instance) {
 	t.Helper()
 	const prefix = "remora_trace_spans_"
 	var m map[string]float64
@@ -264,10 +264,10 @@ func metricsText(t *testing.T, socket string) string {
 	}}}
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://sidecar/metrics", nil)
 	require.NoError(t, err)
-	answer, err := client.Do(r)
+	response, err := client.Do(r)
 	require.NoError(t, err)
-	defer func() { _ = answer.Body.Close() }()
-	text, err := io.ReadAll(answer.Body)
+	defer func() { _ = response.Body.Close() }()
+	text, err := io.ReadAll(response.Body)
 	require.NoError(t, err)
 	return string(text)
 }

@@ -28,9 +28,9 @@ var (
 )
 
 // tiered starts a volume of three copies with the files "hot", and "cold", most of which is in the bucket only.
-func tiered(t *testing.T, args ...string) (i *instance, toBucket *way) {
+func tiered(t *testing.T, args ...string) (i *instance, toBucket *delayedLink) {
 	needRoot(t)
-	objects, toBucket := faulty.New(), &way{}
+	objects, toBucket := faulty.New(), &delayedLink{}
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		time.Sleep(time.Duration(toBucket.delay.Load())) // the fault itself
 		objects.ServeHTTP(w, r)
@@ -46,12 +46,12 @@ spec: {replicas: 3, evictAbove: 16Mi}
 `, append(args, "--bucket="+server.URL+"/volumes")...)
 	i.inSync("db-0")
 	i.onVolume("head -c 48M /dev/urandom >cold; head -c 64K /dev/urandom | tee hot0 hot1 hot2 >hot; sync hot")
-	i.evicted()
+	i.waitForEviction()
 	return i, toBucket
 }
 
 // evicted waits until most of the file "cold" is in the bucket only.
-func (i *instance) evicted() {
+func (i *instance) waitForEviction() {
 	require.Eventually(i.t, func() bool {
 		return sumsBy(metricsText(i.t, i.socket()), "remora_bucket_content_bytes", "state")["evicted"] > 28<<20
 	}, 5*time.Minute, 200*time.Millisecond)
@@ -62,14 +62,14 @@ type fault struct {
 	cause      string
 	peers      int // that have it, at most
 	load, file string
-	inject     func(node string) (mend func())
+	inject     func(node string) (undo func())
 }
 
 // TestTracesTellCausesApart injects seven causes in random order. Spans, metrics and top must each name the cause,
 // the peers that have it, and nothing else. Where one peer has it, programs feel nothing.
 func TestTracesTellCausesApart(t *testing.T) {
 	i, toBucket := tiered(t)
-	ways := map[string]*way{"node-1": i.wayTo("node-1"), "node-2": i.wayTo("node-2")}
+	links := map[string]*delayedLink{"node-1": i.proxyTo("node-1"), "node-2": i.proxyTo("node-2")}
 	i.killSidecar("db-0") // the next one takes these ways
 	pids := map[string]int{}
 	for _, p := range i.status().Pods {
@@ -78,9 +78,9 @@ func TestTracesTellCausesApart(t *testing.T) {
 	faults := []fault{
 		{"disk", 0, "write", "hot", func(node string) func() { return i.slowDisk(pids[node]) }},
 		{"peer_disk", 2, "write", "hot", func(node string) func() { return i.slowDisk(pids[node]) }},
-		{"peer", 2, "write", "hot", func(node string) func() { return ways[node].slow() }},
+		{"peer", 2, "write", "hot", func(node string) func() { return links[node].slow() }},
 		{"peer_silent", 1, "write", "hot", func(node string) func() { return i.freeze(pids[node]) }},
-		{"bucket", 0, "read", "cold", func(string) func() { i.evicted(); return toBucket.slow() }},
+		{"bucket", 0, "read", "cold", func(string) func() { i.waitForEviction(); return toBucket.slow() }},
 		{"full", 0, "append", "filler", func(string) func() { return i.fillUp() }},
 		{"cpu", 0, "write", "hot", func(node string) func() { return i.busyCPU(pids[node]) }},
 	}
@@ -105,7 +105,7 @@ func TestTracesTellCausesApart(t *testing.T) {
 	t.Logf("right of %d: %v", *causeRounds*len(faults), right)
 }
 
-func (i *instance) fillUp() (mend func()) {
+func (i *instance) fillUp() (undo func()) {
 	i.onVolume(`fallocate -l $(($(stat -f -c '%f * %S' .))) filler`)
 	return func() { i.onVolume("rm filler") }
 }
@@ -113,7 +113,7 @@ func (i *instance) fillUp() (mend func()) {
 // diagnose returns what each source makes of a fault.
 func (i *instance) diagnose(f fault, nodes []string) (diagnoses map[string]string, top string) {
 	t, file := i.t, filepath.Join(i.dir, "traces", "db-0.jsonl")
-	i.recovered()
+	i.waitUntilHealthy()
 	require.NoError(t, os.Truncate(file, 0))
 	for _, node := range nodes {
 		defer f.inject(node)()
@@ -127,7 +127,7 @@ func (i *instance) diagnose(f fault, nodes []string) (diagnoses map[string]strin
 	i.load(f.load, f.file, 2*faultDelay, pause).result()
 	defer i.load(f.load, f.file, time.Minute, pause).kill()
 	from, before := time.Now(), metricsText(t, i.socket())
-	top = i.once("top", "--interval", "1200ms")
+	top = i.runOnceJSON("top", "--interval", "1200ms")
 	after, to := metricsText(t, i.socket()), time.Now()
 	var spans []span
 	require.Eventually(t, func() bool {
@@ -142,11 +142,11 @@ func (i *instance) diagnose(f fault, nodes []string) (diagnoses map[string]strin
 }
 
 // recovered waits until the owner leads, both peers answer, and nothing is slow.
-func (i *instance) recovered() {
+func (i *instance) waitUntilHealthy() {
 	require.Eventually(i.t, func() bool {
 		before := metricsText(i.t, i.socket())
 		i.load("write", "hot", 100*time.Millisecond, 10*time.Millisecond).result()
 		e := fromMetrics(before, metricsText(i.t, i.socket()))
-		return len(e.answers) == 2 && e.diagnosis(0.2) == ""
+		return len(e.responses) == 2 && e.diagnosis(0.2) == ""
 	}, time.Minute, time.Millisecond)
 }

@@ -36,7 +36,7 @@ func TestTracesCost(t *testing.T) {
 			measure()
 			for range *costRounds {
 				for _, n := range rand.Perm(len(rules)) {
-					shows(t, ": "+rules[n], i.asker("trace rule data-db-0 "+rules[n]))
+					pollUntilContains(t, ": "+rules[n], i.commandFunc("trace rule data-db-0 "+rules[n]))
 					rates[rules[n]] = append(rates[rules[n]], measure())
 				}
 			}

@@ -21,12 +21,12 @@ type evidence struct {
 	noSpace bool
 	waited  map[string]float64 // by cause
 	// By node:
-	answers, replicate, sync map[string]float64
+	responses, replicate, sync map[string]float64
 }
 
 func newEvidence() evidence {
 	type sums = map[string]float64
-	return evidence{waited: sums{}, answers: sums{}, replicate: sums{}, sync: sums{}}
+	return evidence{waited: sums{}, responses: sums{}, replicate: sums{}, sync: sums{}}
 }
 
 // diagnosis is a cause, and the nodes of the peers that have it.
@@ -41,9 +41,9 @@ func (e evidence) diagnosis(seconds float64) string {
 		}
 	}
 	for _, node := range peerNodes {
-		switch slow := 0.075 * e.answers[node]; {
+		switch slow := 0.075 * e.responses[node]; {
 		case e.waited["cpu"] > seconds/3: // which has measured the peers
-		case e.answers[node] == 0 && len(e.answers) > 0:
+		case e.responses[node] == 0 && len(e.responses) > 0:
 			d.add("peer_silent", node)
 		case e.sync[node] > slow:
 			d.add("peer_disk", node)
@@ -81,7 +81,7 @@ func fromTraces(t *testing.T, spans []span, from, to time.Time) evidence {
 			e.noSpace = e.noSpace || s.attribute("error.type") == "ENOSPC"
 		case s.Name == "replicate" && s.attribute("remora.peer.needed") == "": // of a group commit: not cut short
 			nodeOf[s.SpanID] = node
-			e.answers[node]++
+			e.responses[node]++
 			e.replicate[node] += took
 		}
 	}
@@ -111,7 +111,7 @@ func fromMetrics(before, after string) evidence {
 	return evidence{
 		noSpace:   increase("remora_fuse_request_errors_total", "errno")["ENOSPC"] > 0,
 		waited:    increase("remora_fuse_wait_seconds_total", "waited_for"),
-		answers:   increase("remora_replicate_duration_seconds_count", "node"),
+		responses: increase("remora_replicate_duration_seconds_count", "node"),
 		replicate: increase("remora_replicate_duration_seconds_sum", "node"),
 		sync:      increase("remora_replicate_peer_sync_seconds_sum", "node"),
 	}

@@ -22,23 +22,23 @@ import (
 const faultDelay = 150 * time.Millisecond
 
 // slowDisk delays every sync of a process.
-func (i *instance) slowDisk(pid int) (mend func()) {
+func (i *instance) slowDisk(pid int) (undo func()) {
 	c := i.program("", nil, "strace", "-f", "-o", "/dev/null", "-p", strconv.Itoa(pid), "-e", "trace=fsync,fdatasync",
 		"-e", fmt.Sprint("inject=fsync,fdatasync:delay_enter=", faultDelay.Microseconds())).start()
-	shows(i.t, "attached", c.out.String)
+	pollUntilContains(i.t, "attached", c.out.String)
 	return func() {
 		require.NoError(i.t, c.cmd.Process.Signal(syscall.SIGINT))
 		_ = c.wait(time.Minute) // it ends by that signal
 	}
 }
 
-func (i *instance) freeze(pid int) (mend func()) {
+func (i *instance) freeze(pid int) (undo func()) {
 	require.NoError(i.t, syscall.Kill(pid, syscall.SIGSTOP))
 	return func() { require.NoError(i.t, syscall.Kill(pid, syscall.SIGCONT)) }
 }
 
 // busyCPU has a process share a twentieth of a processor with one that spins.
-func (i *instance) busyCPU(pid int) (mend func()) {
+func (i *instance) busyCPU(pid int) (undo func()) {
 	root, file, limit := "/sys/fs/cgroup/cpu", "cpu.cfs_quota_us", "5000"
 	if _, err := os.Stat(root); err != nil {
 		root, file = "/sys/fs/cgroup", "cpu.max"
@@ -60,15 +60,15 @@ func (i *instance) busyCPU(pid int) (mend func()) {
 }
 
 // way is something between two processes that can be slow.
-type way struct{ delay atomic.Int64 }
+type delayedLink struct{ delay atomic.Int64 }
 
-func (w *way) slow() (mend func()) {
+func (w *delayedLink) slow() (undo func()) {
 	w.delay.Store(int64(faultDelay))
 	return func() { w.delay.Store(0) }
 }
 
 // wayTo leads new connections to the replica on a node through a proxy.
-func (i *instance) wayTo(node string) *way {
+func (i *instance) proxyTo(node string) *delayedLink {
 	b, err := os.ReadFile(filepath.Join(i.dir, "volumes", "default", "data-db-0.json"))
 	require.NoError(i.t, err)
 	var object struct {
@@ -89,7 +89,7 @@ func (i *instance) wayTo(node string) *way {
 	}
 	`, table, port, l.Addr())).run(time.Minute)
 	i.t.Cleanup(func() { l.Close(); _ = exec.Command("nft", "delete", "table", "ip", table).Run() })
-	w := &way{}
+	w := &delayedLink{}
 	go func() {
 		for from, err := l.Accept(); err == nil; from, err = l.Accept() {
 			go w.carry(from, "127.0.0.1:"+port)
@@ -98,7 +98,7 @@ func (i *instance) wayTo(node string) *way {
 	return w
 }
 
-func (w *way) carry(from net.Conn, address string) {
+func (w *delayedLink) carry(from net.Conn, address string) {
 	defer from.Close()
 	to, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)}}).Dial("tcp", address)
 	if err != nil {
@@ -106,10 +106,10 @@ func (w *way) carry(from net.Conn, address string) {
 	}
 	defer to.Close()
 	go func() { _, _ = io.Copy(from, to); from.Close() }()
-	underWay := make(chan func(), 4096)
-	defer close(underWay)
+	inFlight := make(chan func(), 4096)
+	defer close(inFlight)
 	go func() {
-		for deliver := range underWay {
+		for deliver := range inFlight {
 			deliver()
 		}
 	}()
@@ -120,6 +120,6 @@ func (w *way) carry(from net.Conn, address string) {
 			return
 		}
 		due := time.Now().Add(time.Duration(w.delay.Load()))
-		underWay <- func() { time.Sleep(time.Until(due)); _, _ = to.Write(b[:n]) }
+		inFlight <- func() { time.Sleep(time.Until(due)); _, _ = to.Write(b[:n]) }
 	}
 }

@@ -32,7 +32,7 @@ func TestTracesInJaeger(t *testing.T) {
 		since := time.Now()
 		toBucket.slow()
 		i.load("read", "cold", time.Second, 0).result()
-		read := shows(t, "bucket.get", func() string { return slowestIn(t, pages, "fuse.read", since) })
+		read := pollUntilContains(t, "bucket.get", func() string { return slowestIn(t, pages, "fuse.read", since) })
 		t.Log("\n" + read)
 		require.Regexp(t, `(?s)waited_for=bucket.*\n  fetch .*\n    bucket.get `, read)
 	})
@@ -46,13 +46,13 @@ func TestTracesInJaeger(t *testing.T) {
 
 // slowFsyncIn gives both peers slow disks, and finds that in Jaeger.
 func slowFsyncIn(i *instance, port string) {
-	i.recovered()
+	i.waitUntilHealthy()
 	t, since := i.t, time.Now()
 	for _, node := range peerNodes {
 		defer i.slowDisk(*i.pod("keeper-" + node).PID)()
 	}
 	i.load("write", "hot", time.Second, 2*faultDelay).result()
-	fsync := shows(t, "needed=true", func() string { return slowestIn(t, port, "fuse.fsync", since) })
+	fsync := pollUntilContains(t, "needed=true", func() string { return slowestIn(t, port, "fuse.fsync", since) })
 	t.Log("\n" + fsync)
 	for _, line := range []string{
 		`^fuse.fsync .* waited_for=peer_disk .*pod.name=db-0`, `\n  commit `, `\n    journal `,
@@ -91,10 +91,10 @@ type jaegerTag struct {
 func slowestIn(t *testing.T, port, operation string, since time.Time) (text string) {
 	query := url.Values{"service": {"remora-sidecar"}, "operation": {operation}, "minDuration": {"100ms"},
 		"start": {fmt.Sprint(since.UnixMicro())}}
-	var answer struct{ Data []jaegerTrace }
-	require.NoError(t, json.Unmarshal([]byte(download(t, "http://127.0.0.1:"+port+"/api/traces?"+query.Encode())), &answer))
+	var response struct{ Data []jaegerTrace }
+	require.NoError(t, json.Unmarshal([]byte(download(t, "http://127.0.0.1:"+port+"/api/traces?"+query.Encode())), &response))
 	var longest int64
-	for _, trace := range answer.Data {
+	for _, trace := range response.Data {
 		slices.SortFunc(trace.Spans, func(a, b jaegerSpan) int {
 			return cmp.Or(cmp.Compare(a.StartTime, b.StartTime), cmp.Compare(a.Duration, b.Duration))
 		})

@@ -23,10 +23,10 @@ var outageTime = flag.Duration("outage", 10*time.Minute, "of TestTracesOutage; t
 // collector misbehaves in one way until it is mended.
 type collector struct {
 	*instance
-	how            string
-	server         *httptest.Server
-	mended, newest atomic.Bool
-	p50, p99, mib  []float64 // of each tenth of the outage
+	how              string
+	server           *httptest.Server
+	repaired, newest atomic.Bool
+	p50, p99, mib    []float64 // of each tenth of the outage
 }
 
 func (c *collector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -35,7 +35,7 @@ func (c *collector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		c.newest.Store(true)
 	}
 	switch {
-	case c.mended.Load():
+	case c.repaired.Load():
 	case c.how == "hanging":
 		<-r.Context().Done()
 	case c.how == "slow":
@@ -81,7 +81,7 @@ func TestTracesOutage(t *testing.T) {
 
 func (c *collector) check(t *testing.T, healthy *collector) {
 	c.onVolume("ln -s file newest")
-	if c.mended.Store(true); c.how == "dead" {
+	if c.repaired.Store(true); c.how == "dead" {
 		again := &http.Server{Addr: c.server.Listener.Addr().String(), Handler: c}
 		go again.ListenAndServe()
 		defer again.Close()

@@ -36,7 +36,7 @@ type sysCall struct {
 
 // killBeforeAnswer takes PID OPCODE of a sidecar. It kills the process when it is about to write that a request of that kind has
 // succeeded: the answer is never written.
-func killBeforeAnswer(args []string) error {
+func killBeforeResponse(args []string) error {
 	pid, err := strconv.Atoi(args[0])
 	if err != nil {
 		return err
@@ -50,18 +50,18 @@ func killBeforeAnswer(args []string) error {
 	if err := errors.Join(t.findFuse(), t.attach()); err != nil {
 		return err
 	}
-	said := make(chan error, 1)
+	paused := make(chan error, 1)
 	go func() { // the sidecar must go on meanwhile
 		<-t.attached
-		said <- say("attached")
+		paused <- pauseAt("attached")
 	}()
 	for {
-		tid, answered, err := t.next()
+		tid, respondedOpcode, err := t.next()
 		if err != nil {
 			return err
 		}
-		if answered == uint32(opcode) {
-			return errors.Join(unix.Kill(pid, unix.SIGKILL), <-said)
+		if respondedOpcode == uint32(opcode) {
+			return errors.Join(unix.Kill(pid, unix.SIGKILL), <-paused)
 		}
 		if err := t.resume(tid, 0); err != nil {
 			return err
@@ -146,7 +146,7 @@ func (t *tracer) resume(tid int, signal unix.Signal) error {
 }
 
 // next waits until a thread is at a system call. It returns the kind of request that the thread is about to answer with success, or 0.
-func (t *tracer) next() (tid int, answered uint32, err error) {
+func (t *tracer) next() (tid int, respondedOpcode uint32, err error) {
 	for {
 		var ws unix.WaitStatus
 		tid, err := unix.Wait4(-1, &ws, unix.WALL, nil)
@@ -161,8 +161,8 @@ func (t *tracer) next() (tid int, answered uint32, err error) {
 			continue
 		}
 		if ws.StopSignal() == unix.SIGTRAP|0x80 {
-			answered, err := t.at(tid)
-			return tid, answered, err
+			respondedOpcode, err := t.at(tid)
+			return tid, respondedOpcode, err
 		}
 		signal := ws.StopSignal()
 		if uint32(ws)>>16 != 0 { // a stop of ptrace's own
@@ -176,7 +176,7 @@ func (t *tracer) next() (tid int, answered uint32, err error) {
 }
 
 // at looks at the system call that a thread enters or leaves.
-func (t *tracer) at(tid int) (answered uint32, err error) {
+func (t *tracer) at(tid int) (respondedOpcode uint32, err error) {
 	var c sysCall
 	if err := ptrace(unix.PTRACE_GET_SYSCALL_INFO, tid, unsafe.Sizeof(c), uintptr(unsafe.Pointer(&c))); err != nil {
 		return 0, err

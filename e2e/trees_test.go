@@ -61,7 +61,7 @@ func (w *realWork) both(title string, limit time.Duration, script string, args .
 }
 
 // forget makes the kernel ask for everything again.
-func (w *realWork) forget() {
+func (w *realWork) dropCaches() {
 	w.t.Helper()
 	require.NoError(w.t, os.WriteFile("/proc/sys/vm/drop_caches", []byte("3"), 0))
 }
@@ -84,16 +84,16 @@ func TestTrees(t *testing.T) {
 	t.Parallel()
 	w := newRealWork(t)
 	w.tree()
-	w.forget()
+	w.dropCaches()
 	count := w.both("find -type f | wc -l, cold", 5*time.Minute, `find tree -type f | wc -l`)
 	t.Logf("%s files", strings.TrimSpace(count))
 	// Directories' times are left out: tar does not set those of directories that are not in the tarball themselves.
 	w.both("find: names, modes, links, sizes, times", 5*time.Minute, `{ find tree ! -type d -printf '%p %M %n %s %T@ %l\n'
 		find tree -type d -printf '%p %M %n\n'; } | LC_ALL=C sort | sha256sum`)
 	w.both("du --apparent-size of files", 5*time.Minute, `find tree -type f -printf '%s\n' | awk '{n += $1} END {print n}'`)
-	w.forget()
+	w.dropCaches()
 	w.both("sha256sum of every file, cold", 15*time.Minute, `find tree -type f -print0 | LC_ALL=C sort -z | xargs -0 sha256sum | sha256sum`)
-	w.forget()
+	w.dropCaches()
 	began := time.Now()
 	w.sh(20*time.Minute, w.plain, `diff -r --no-dereference tree "$1"/tree`, w.mount)
 	t.Logf("%-48s %.1f s", "diff -r of volume and directory, cold", time.Since(began).Seconds())
@@ -105,7 +105,7 @@ func TestTrees(t *testing.T) {
 	w.both("rm -rf", 20*time.Minute, `rm -rf copy; ls`)
 	began = time.Now()
 	w.i.stop()
-	w.i.again()
+	w.i.startAgain()
 	t.Logf("%-48s %.1f s", "stop, start", time.Since(began).Seconds())
 	w.sh(20*time.Minute, w.plain, `diff -r --no-dereference tree "$1"/tree`, w.mount)
 	w.both("rm -rf", 20*time.Minute, `rm -rf tree; ls -A | grep -v lost+found || true`)

@@ -12,7 +12,7 @@ import (
 // TestUnanswered kills the sidecar at the one moment that counts: it has made a change, and is about to write the answer. The kernel
 // sends the request again, and the next sidecar must give the first answer and change nothing. TestRequestsHappenOnce and TestStorm
 // meet that moment by chance; here a tracer waits for it, for each kind of request.
-func TestUnanswered(t *testing.T) {
+func TestKilledBeforeResponse(t *testing.T) {
 	t.Parallel()
 	i := startOne(t)
 	pid := i.served("db-0", 0)
@@ -25,11 +25,11 @@ func TestUnanswered(t *testing.T) {
 			caller.expect("prepared")
 			tracer := i.worker("", "silence", strconv.Itoa(pid), strconv.Itoa(int(c.opcode))).dialog()
 			tracer.expect("attached")
-			tracer.tell("go on")
-			said := len(servedAgain.FindAllString(i.out.String(), -1))
-			caller.tell("call")
+			tracer.send("go on")
+			before := len(servedAgain.FindAllString(i.out.String(), -1))
+			caller.send("call")
 			tracer.ok(time.Minute)
-			restarts := i.restarts(said + 1)
+			restarts := i.restarts(before + 1)
 			pid = restarts[len(restarts)-1].pid
 			err := caller.wait(time.Minute)
 			require.NoError(t, err, caller.out.String())

@@ -90,7 +90,7 @@ func makeUnansweredCall(args []string) error {
 	if err := errors.Join(os.Mkdir(args[0], 0o755), os.Chdir(args[0]), c.prepare()); err != nil {
 		return err
 	}
-	if err := say("prepared"); err != nil {
+	if err := pauseAt("prepared"); err != nil {
 		return err
 	}
 	if err := c.call(); err != nil {

@@ -39,10 +39,10 @@ func TestUpgrade(t *testing.T) {
 	before := i.served("db-0", 0)
 
 	marker := filepath.Join(tempDir(t), "marker")
-	said := i.upgrade("--binary", wrapped(t, "[ $2 = --help ] || echo started >>"+marker, "")).run(time.Minute)
-	require.Regexp(t, `^pod db-0 upgraded: a pause of \d`, said)
-	t.Log(strings.TrimSpace(said))
-	unlinked.tell("go on")
+	output := i.upgrade("--binary", wrapped(t, "[ $2 = --help ] || echo started >>"+marker, "")).run(time.Minute)
+	require.Regexp(t, `^pod db-0 upgraded: a pause of \d`, output)
+	t.Log(strings.TrimSpace(output))
+	unlinked.send("go on")
 	unlinked.expect("used")
 	pid := i.served("db-0", before)
 	require.NoError(t, syscall.Kill(pid, syscall.SIGKILL))
@@ -55,7 +55,7 @@ func TestUpgrade(t *testing.T) {
 		t.Log(strings.TrimSpace(i.upgrade("db-0").run(time.Minute)))
 	}
 	require.NotContains(t, i.out.String(), "did not end cleanly")
-	unlinked.tell("go on")
+	unlinked.send("go on")
 	unlinked.ok(time.Minute)
 	require.NoError(t, os.WriteFile(stop, nil, 0o644))
 	random.ok(time.Minute)
@@ -73,10 +73,10 @@ func TestUpgradeToAnotherProtocol(t *testing.T) {
 	require.Contains(t, u.out.String(), "the FUSE connection was negotiated by another version of the program")
 	require.Contains(t, u.out.String(), "the old one is back and serves")
 	t.Log(strings.TrimSpace(u.out.String()))
-	c.tell("go on")
+	c.send("go on")
 	c.expect("used")
 	i.killSidecar("db-0")
-	c.tell("go on")
+	c.send("go on")
 	c.ok(time.Minute)
 }
 
@@ -101,9 +101,9 @@ func TestGrowth(t *testing.T) {
 	size("5Gi")
 	i.upgrade("db-0").run(time.Minute)
 	df(5)
-	c.tell("go on")
+	c.send("go on")
 	c.expect("used")
-	c.tell("go on")
+	c.send("go on")
 	c.ok(time.Minute)
 
 	size("6Gi")
@@ -113,7 +113,7 @@ func TestGrowth(t *testing.T) {
 	restart().run(time.Minute)
 	df(6)
 	pid := i.served("db-0", 0)
-	for _, bad := range []struct{ manifest, says string }{
+	for _, bad := range []struct{ manifest, wantText string }{
 		{statefulSet(1, "2Gi"), "a volume cannot shrink; allowed: 6Gi or more"},
 		{"nonsense: [", "not YAML"},
 		{strings.ReplaceAll(statefulSet(1, "6Gi"), "{name: db}", "{name: web}"), "pod db-0 is not in the manifests any more"},
@@ -121,14 +121,14 @@ func TestGrowth(t *testing.T) {
 		require.NoError(t, os.WriteFile(manifest, []byte(bad.manifest), 0o644))
 		for _, c := range []*child{restart().start(), i.upgrade().start()} {
 			require.Error(t, c.wait(time.Minute), c.name)
-			require.Contains(t, c.out.String(), bad.says, c.name)
+			require.Contains(t, c.out.String(), bad.wantText, c.name)
 		}
-		require.Equal(t, pid, i.served("db-0", 0), bad.says)
+		require.Equal(t, pid, i.served("db-0", 0), bad.wantText)
 	}
 	df(6)
 	i.stop()
 	size("7Gi")
-	i.again()
+	i.startAgain()
 	df(7)
 	require.Equal(t, "another file", i.program("", nil, "cat", mount+"/file").run(time.Minute))
 }
@@ -142,23 +142,23 @@ func TestHangBudget(t *testing.T) {
 	mount := i.mount("db-0")
 	i.program("", nil, "sh", "-c", `echo answered >"$0"/file`, mount).run(time.Minute)
 	volumes := filepath.Join(i.dir, "nodes", "node-0", "default")
-	aside := volumes + ".aside"
+	scratch := volumes + ".aside"
 	pid := i.served("db-0", 0)
-	require.NoError(t, os.Rename(volumes, aside)) // no sidecar can start
+	require.NoError(t, os.Rename(volumes, scratch)) // no sidecar can start
 	require.NoError(t, syscall.Kill(pid, syscall.SIGKILL))
 	c := i.program("", nil, "cat", mount+"/file2").start()
 	require.Error(t, c.wait(time.Minute))
 	require.Regexp(t, "Software caused connection abort|Transport endpoint is not connected", c.out.String())
 	require.Eventually(t, func() bool { return strings.Contains(i.out.String(), "longer than the hang budget") }, time.Minute, 10*time.Millisecond)
 	require.NoError(t, os.RemoveAll(volumes)) // what the sidecars that could not start have made
-	require.NoError(t, os.Rename(aside, volumes))
+	require.NoError(t, os.Rename(scratch, volumes))
 	i.served("db-0", pid)
 	require.Equal(t, "answered\n", i.program("", nil, "cat", mount+"/file").run(time.Minute))
 	require.Equal(t, 1, strings.Count(i.out.String(), "longer than the hang budget"))
 }
 
 // TestDamageIsNoLoop: a sidecar that finds damage says so and stays; another start would find the same.
-func TestDamageIsNoLoop(t *testing.T) {
+func TestCorruptionCausesNoCrashLoop(t *testing.T) {
 	t.Parallel()
 	i := startOne(t)
 	mount := i.mount("db-0")
@@ -186,16 +186,16 @@ func TestDamageIsNoLoop(t *testing.T) {
 	}
 	require.True(t, flipped, "no journal to damage: %v", segments)
 	require.NoError(t, syscall.Kill(pid, syscall.SIGKILL))
-	var damaged int
+	var corruptPID int
 	require.Eventually(t, func() bool {
 		p := i.pod("db-0")
 		if p.PID == nil || *p.PID == pid || p.Volumes[0].State != "Damaged" {
 			return false
 		}
-		damaged = *p.PID
+		corruptPID = *p.PID
 		return true
 	}, time.Minute, 20*time.Millisecond, "%s", i.out)
 	time.Sleep(2 * time.Second) // for a loop to show itself
-	require.Equal(t, &damaged, i.pod("db-0").PID)
+	require.Equal(t, &corruptPID, i.pod("db-0").PID)
 	require.Regexp(t, `volume is not mounted .*state=Damaged`, i.out.String())
 }

@@ -16,16 +16,16 @@ import (
 )
 
 // witnessed starts one pod whose volume has two copies and a witness.
-func witnessed(t *testing.T, args ...string) *instance {
+func startWitnessed(t *testing.T, args ...string) *instance {
 	t.Helper()
 	needRoot(t)
 	i := start(t, filepath.Join(tempDir(t), "dev"), strings.Replace(statefulSet(1, "1Gi"), "class: default", "class: witnessed", 1), args...)
-	i.twoAndWitness()
+	i.waitForTwoAndWitness()
 	return i
 }
 
 // twoAndWitness waits until the volume is whole.
-func (i *instance) twoAndWitness() {
+func (i *instance) waitForTwoAndWitness() {
 	i.t.Helper()
 	require.Eventually(i.t, func() bool {
 		copies, witnesses, all := 0, 0, i.pod("db-0").Volumes[0].Replicas
@@ -63,26 +63,26 @@ func (i *instance) keepers() (witness, other podStatus) {
 func TestWitnessed(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	i := witnessed(t)
+	i := startWitnessed(t)
 	l := i.ledger("db-0")
-	l.acknowledged(50)
+	l.waitForAcks(50)
 	witness, _ := i.keepers()
-	i.knowsNothing(witness.Node)
+	i.requireNoDataOrKey(witness.Node)
 	i.dev("fail-node", witness.Node).run(2 * time.Minute)
-	l.acknowledged(50)
-	i.twoAndWitness()
+	l.waitForAcks(50)
+	i.waitForTwoAndWitness()
 	_, other := i.keepers()
 	i.dev("fail-node", other.Node).run(2 * time.Minute)
-	l.acknowledged(50)
-	i.twoAndWitness()
+	l.waitForAcks(50)
+	i.waitForTwoAndWitness()
 
 	_, other = i.keepers()
 	i.signal(other, syscall.SIGSTOP)
-	l.acknowledged(200)
+	l.waitForAcks(200)
 	large := filepath.Join(i.mount("db-0"), "large")
 	i.program("", nil, "dd", "if=/dev/urandom", "of="+large, "bs=1M", "count=40", "conv=fsync").run(2 * time.Minute)
 	sum := i.program("", nil, "sha256sum", large).run(time.Minute)
-	l.acknowledged(50)
+	l.waitForAcks(50)
 	node := i.pod("db-0").Node
 	failing := i.dev("fail-node", node).start()
 	require.Eventually(t, func() bool {
@@ -93,7 +93,7 @@ func TestWitnessed(t *testing.T) {
 	require.Contains(t, failing.ok(2*time.Minute), "pod db-0 is mounted again")
 	l.check()
 	require.Equal(t, sum, i.program("", nil, "sha256sum", large).run(time.Minute))
-	i.twoAndWitness()
+	i.waitForTwoAndWitness()
 	require.Contains(t, i.program("", nil, programs.Remora, "verify", "data-db-0", "--scrub", "--dir", i.dir).run(time.Minute), "2 replicas: the replicas are the same")
 
 	bad := i.dev("replicas", "data-db-0", "3").start()
@@ -101,12 +101,12 @@ func TestWitnessed(t *testing.T) {
 	require.Contains(t, bad.out.String(), "two copies and a witness")
 	i.stop()
 	i.program("", nil, programs.Remora, "check", i.dir).run(time.Minute)
-	i.again()
-	i.twoAndWitness()
+	i.startAgain()
+	i.waitForTwoAndWitness()
 }
 
 // knowsNothing looks through a node's disks: there is no content, no metadata and no key.
-func (i *instance) knowsNothing(node string) {
+func (i *instance) requireNoDataOrKey(node string) {
 	i.t.Helper()
 	key, err := os.ReadFile(filepath.Join(i.dir, "keys", "default", "data-db-0.key"))
 	require.NoError(i.t, err)
@@ -129,22 +129,22 @@ func (i *instance) knowsNothing(node string) {
 }
 
 // TestOneCopy: a copy that is away for too long is given up, and status says so; the next one makes two again.
-func TestOneCopy(t *testing.T) {
+func TestWitnessDropsUnavailableReplica(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	i := witnessed(t, "--sidecar-arg=--witness-bytes=1048576")
+	i := startWitnessed(t, "--sidecar-arg=--witness-bytes=1048576")
 	l := i.ledger("db-0")
-	l.acknowledged(20)
+	l.waitForAcks(20)
 	_, other := i.keepers()
 	i.dev("fail-node", other.Node, "--keep-disk", "--replace-after", "1h").run(time.Minute)
 	i.program("", nil, "dd", "if=/dev/urandom", "of="+filepath.Join(i.mount("db-0"), "large"), "bs=1M", "count=20", "conv=fsync").run(2 * time.Minute)
 	table := func() string { return i.program("", nil, programs.Remora, "status", "--dir", i.dir).run(time.Minute) }
 	require.Eventually(t, func() bool { return strings.Contains(table(), "1/2 (1 Missing) + witness (learner, InSync), one copy") }, 2*startLimit, 50*time.Millisecond, "%s", i.out)
-	l.acknowledged(50)
+	l.waitForAcks(50)
 	i.dev("return-node", other.Node).run(time.Minute) // what it had is of no use any more
-	i.twoAndWitness()
-	l.acknowledged(50)
+	i.waitForTwoAndWitness()
+	l.waitForAcks(50)
 	i.dev("fail-node", i.pod("db-0").Node).run(2 * time.Minute)
 	l.check()
-	i.twoAndWitness()
+	i.waitForTwoAndWitness()
 }

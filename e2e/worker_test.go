@@ -15,7 +15,7 @@ import (
 func workers() supervisor.Workers {
 	return supervisor.Workers{
 		"append":           appendRecords,
-		"big-writes":       rounds(writeMuch),
+		"big-writes":       rounds(largeWrites),
 		"call":             makeUnansweredCall,
 		"check-1g":         checkGib,
 		"compare":          compare,
@@ -44,17 +44,17 @@ func workers() supervisor.Workers {
 		"map-tail":         mapTail,
 		"map-times":        mapTimes,
 		"map-full":         mapFull,
-		"maps":             rounds(mapMuch),
+		"maps":             rounds(repeatedMapWrites),
 		"names":            changeNames,
 		"overlay":          rounds(useOverlay),
 		"permissions":      tryPermissions,
 		"probe":            probe,
 		"random":           randomIO,
 		"sgid":             trySetGroupID,
-		"silence":          killBeforeAnswer,
+		"silence":          killBeforeResponse,
 		"stream":           streamFiles,
 		"stream-some":      streamSome,
-		"syncs":            rounds(syncMuch),
+		"syncs":            rounds(repeatedSyncs),
 		"traceparent":      syncInTrace,
 		"tree":             makeTree,
 		"unlinked":         useUnlinked,
@@ -66,7 +66,7 @@ func workers() supervisor.Workers {
 var stdin = bufio.NewReader(os.Stdin)
 
 // say tells the test how far the worker is, and waits for the word to go on.
-func say(line string) error {
+func pauseAt(line string) error {
 	fmt.Println(line)
 	if _, err := stdin.ReadString('\n'); err != nil {
 		return fmt.Errorf("waiting after %q: %w", line, err)

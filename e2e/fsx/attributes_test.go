@@ -39,14 +39,14 @@ func sameContent(fd int, n *node) error {
 }
 
 func (t *tree) write() error {
-	s, ok := t.there((*node).regular)
+	s, ok := t.existing((*node).regular)
 	if !ok {
 		return nil
 	}
 	t.did("write", s.path)
 	fd, err := unix.Open(s.path, unix.O_RDWR|unix.O_CLOEXEC, 0)
 	if err != nil {
-		return answer(err, nil, s)
+		return checkResult(err, nil, s)
 	}
 	if err := t.writeTo(fd, s.node); err != nil {
 		return err
@@ -60,14 +60,14 @@ func (t *tree) write() error {
 }
 
 func (t *tree) truncate() error {
-	s, ok := t.there((*node).regular)
+	s, ok := t.existing((*node).regular)
 	if !ok {
 		return nil
 	}
 	t.did("truncate", s.path)
 	size := t.r.IntN(15000)
 	if err := unix.Truncate(s.path, int64(size)); err != nil {
-		return answer(err, nil, s)
+		return checkResult(err, nil, s)
 	}
 	n := s.node
 	n.Data = append(n.Data[:min(size, len(n.Data))], make([]byte, max(0, size-len(n.Data)))...)
@@ -76,7 +76,7 @@ func (t *tree) truncate() error {
 }
 
 func (t *tree) chmod() error {
-	s, ok := t.there(func(n *node) bool { return n.Mode&unix.S_IFMT != unix.S_IFLNK })
+	s, ok := t.existing(func(n *node) bool { return n.Mode&unix.S_IFMT != unix.S_IFLNK })
 	if !ok {
 		return nil
 	}
@@ -86,12 +86,12 @@ func (t *tree) chmod() error {
 		mode &^= unix.S_ISGID
 	}
 	s.node.Mode = s.node.Mode&unix.S_IFMT | mode
-	return answer(unix.Chmod(s.path, mode), nil, s)
+	return checkResult(unix.Chmod(s.path, mode), nil, s)
 }
 
 // chown takes the set-ID bits of what is not a directory away, also when root does it.
 func (t *tree) chown() error {
-	s, ok := t.there(anyNode)
+	s, ok := t.existing(anyNode)
 	if !ok {
 		return nil
 	}
@@ -104,35 +104,35 @@ func (t *tree) chown() error {
 			n.Mode &^= unix.S_ISGID
 		}
 	}
-	return answer(unix.Lchown(s.path, int(n.UID), int(n.GID)), nil, s)
+	return checkResult(unix.Lchown(s.path, int(n.UID), int(n.GID)), nil, s)
 }
 
 func (t *tree) utimes() error {
-	s, ok := t.there(anyNode)
+	s, ok := t.existing(anyNode)
 	if !ok {
 		return nil
 	}
 	t.did("utimes", s.path)
 	s.node.Mtime = 1 + t.r.Int64N(1<<61)
 	at := unix.NsecToTimespec(s.node.Mtime)
-	return answer(unix.UtimesNanoAt(unix.AT_FDCWD, s.path, []unix.Timespec{at, at}, unix.AT_SYMLINK_NOFOLLOW), nil, s)
+	return checkResult(unix.UtimesNanoAt(unix.AT_FDCWD, s.path, []unix.Timespec{at, at}, unix.AT_SYMLINK_NOFOLLOW), nil, s)
 }
 
 // xattr sets or removes an extended attribute; it must be there, must not be there, or may.
 func (t *tree) xattr() error {
-	s, ok := t.there(func(n *node) bool { return n.regular() || n.dir() })
+	s, ok := t.existing(func(n *node) bool { return n.regular() || n.dir() })
 	if !ok {
 		return nil
 	}
 	name := []string{"user.a", "user.b", "user.long" + string(bytes.Repeat([]byte("x"), 200)), "trusted.c"}[t.r.IntN(4)]
 	flags := []int{0, 0, unix.XATTR_CREATE, unix.XATTR_REPLACE, -1}[t.r.IntN(5)]
 	value := t.bytes(t.r.IntN(900))
-	_, there := s.node.Xattrs[name]
+	_, existing := s.node.Xattrs[name]
 	var want error
 	switch {
-	case flags == unix.XATTR_CREATE && there:
+	case flags == unix.XATTR_CREATE && existing:
 		want = unix.EEXIST
-	case flags != 0 && flags != unix.XATTR_CREATE && !there:
+	case flags != 0 && flags != unix.XATTR_CREATE && !existing:
 		want = unix.ENODATA
 	}
 	if flags < 0 {
@@ -140,11 +140,11 @@ func (t *tree) xattr() error {
 		if want == nil {
 			delete(s.node.Xattrs, name)
 		}
-		return answer(unix.Removexattr(s.path, name), want, s)
+		return checkResult(unix.Removexattr(s.path, name), want, s)
 	}
 	t.did("setxattr", s.path)
 	if want == nil {
 		s.node.Xattrs[name] = value
 	}
-	return answer(unix.Setxattr(s.path, name, value, flags), want, s)
+	return checkResult(unix.Setxattr(s.path, name, value, flags), want, s)
 }

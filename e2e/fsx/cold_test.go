@@ -39,7 +39,7 @@ func TestColdFiles(t *testing.T) {
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
 	class := "---\n{apiVersion: remora.dev/v1alpha1, kind: VolumeClass, metadata: {name: default}, " +
 		"spec: {evictAbove: 16Mi}}\n"
-	dev := programs.Start(t, filepath.Join(tempDir(t), "dev"), fmt.Sprintf(manifest, sealed)+class,
+	dev := programs.Start(t, filepath.Join(tempDir(t), "dev"), fmt.Sprintf(manifest, encrypted)+class,
 		"--bucket="+server.URL+"/volumes")
 	i := &instance{t: t, dir: dev.Dir, mount: dev.Mount("db-0"), out: dev.Out, supervised: dev}
 	run(t, "sh", "-ec", "cd "+i.mount+"; touch kept; setfattr -n user.remora.keep kept; "+
@@ -47,10 +47,10 @@ func TestColdFiles(t *testing.T) {
 	objects.Fail(faulty.Faults{Seed: rand.Uint64(), Passing: .01, Lost: .01, Late: .01, Stall: time.Millisecond})
 	k, done := newKiller(i, rand.Uint64()), 0
 	for end := time.Now().Add(*coldTime); done == 0 || time.Now().Before(end); done += *seeds * *ops {
-		batches(t, batch{dir: i.mount, place: "volume", does: "exercise", looks: "verify"}, func(b *batch, _ int) {
+		batches(t, batch{dir: i.mount, place: "volume", workRole: "exercise", verifyRole: "verify"}, func(b *batch, _ int) {
 			all := b.exercise()
 			for turn := 0; slices.ContainsFunc(all, (*worker).runs) && (turn == 0 || time.Now().Before(end)); turn++ {
-				i.pushOut(all)
+				i.forceEviction(all)
 				if k.left > 0 && k.r.IntN(4) == 0 {
 					k.kill()
 				}
@@ -76,7 +76,7 @@ func (w *worker) runs() bool {
 
 // pushOut lets workers work for a moment. Then they stand still, while other content takes the place of
 // their files on the disk, and the kernel forgets what it may.
-func (i *instance) pushOut(all []*worker) {
+func (i *instance) forceEviction(all []*worker) {
 	signal := func(after time.Duration, s syscall.Signal) {
 		time.Sleep(after) // it only sets the pace
 		for _, w := range all {

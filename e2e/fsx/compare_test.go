@@ -22,7 +22,7 @@ func (m *mismatch) Error() string {
 }
 
 // different compares what was read at off with what should be there.
-func different(f *openFile, where string, off int64, got, want []byte) error {
+func diffBytes(f *openFile, where string, off int64, got, want []byte) error {
 	if bytes.Equal(got, want) {
 		return nil
 	}
@@ -37,7 +37,7 @@ func different(f *openFile, where string, off int64, got, want []byte) error {
 	m := &mismatch{where: where, file: f.path, off: off + int64(n),
 		text: fmt.Sprintf("other bytes up to %#x: got %x, want %x", off+int64(last)+1, got[n], want[n])}
 	if at := max(0, (off+int64(n))/8*8-off); at+8 <= int64(len(got)) { // the whole word around it
-		m.text += fmt.Sprintf("\n  got  %s\n  want %s", writer(got[at:at+8]), writer(want[at:at+8]))
+		m.text += fmt.Sprintf("\n  got  %s\n  want %s", describeWord(got[at:at+8]), describeWord(want[at:at+8]))
 	}
 	return m
 }
@@ -59,7 +59,7 @@ func (e *exerciser) same(f *openFile, fd int, off, n int64, where string) error 
 	if count != len(want) {
 		return &mismatch{where: where, file: f.path, off: off, text: fmt.Sprintf("read %d bytes of %d, want %d", count, n, len(want))}
 	}
-	return different(f, where, off, got[:count], want)
+	return diffBytes(f, where, off, got[:count], want)
 }
 
 // seek asks for the next data or hole, which must fit what the model has.

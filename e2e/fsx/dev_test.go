@@ -37,8 +37,8 @@ spec:
 
 // More annotations of the volume.
 const (
-	sealed   = ", data.remora.dev/class: default"
-	unsealed = ", data.remora.dev/class: unsealed"
+	encrypted   = ", data.remora.dev/class: default"
+	unencrypted = ", data.remora.dev/class: unsealed"
 )
 
 // instance is a `remora dev` of its own, with one volume.
@@ -109,7 +109,7 @@ var servedAgain = regexp.MustCompile(`msg="served again" .*pid=(\d+) `)
 // kill kills the sidecar with SIGKILL, once or before the next one serves once more, and returns the process that serves then.
 func (i *instance) kill(pid int, again bool) int {
 	i.t.Helper()
-	said := len(servedAgain.FindAllString(i.out.String(), -1))
+	before := len(servedAgain.FindAllString(i.out.String(), -1))
 	require.NoError(i.t, syscall.Kill(pid, syscall.SIGKILL))
 	if again {
 		if next := i.status().PID; next != nil && *next != pid {
@@ -118,7 +118,7 @@ func (i *instance) kill(pid int, again bool) int {
 	}
 	for deadline := time.Now().Add(startLimit); time.Now().Before(deadline); time.Sleep(2 * time.Millisecond) {
 		all := servedAgain.FindAllStringSubmatch(i.out.String(), -1)
-		if len(all) <= said {
+		if len(all) <= before {
 			continue
 		}
 		if next, err := strconv.Atoi(all[len(all)-1][1]); err == nil && syscall.Kill(next, 0) == nil {

@@ -13,18 +13,18 @@ import (
 )
 
 // abilities of a file system that not all have. An exerciser tries each once, and leaves out what is not there.
-type abilities struct {
+type capabilities struct {
 	Collapse, Insert bool
-	DirectRagged     bool // O_DIRECT at any offset and of any length
+	DirectUnaligned  bool // O_DIRECT at any offset and of any length
 }
 
-func (a abilities) String() string {
+func (a capabilities) String() string {
 	var missing []string
 	for _, one := range []struct {
-		name  string
-		there bool
-	}{{"collapse", a.Collapse}, {"insert", a.Insert}, {"ragged O_DIRECT", a.DirectRagged}} {
-		if !one.there {
+		name     string
+		existing bool
+	}{{"collapse", a.Collapse}, {"insert", a.Insert}, {"ragged O_DIRECT", a.DirectUnaligned}} {
+		if !one.existing {
 			missing = append(missing, one.name)
 		}
 	}
@@ -48,7 +48,7 @@ type exerciser struct {
 	files   [2]*openFile
 	plan    *planner
 	r       *rand.Rand // of what does not change the operations: what is compared, and when
-	can     abilities
+	can     capabilities
 	exact   bool // st_blocks is known: the files are on a volume
 	log     []operation
 	buffer  []byte // aligned for O_DIRECT
@@ -103,7 +103,7 @@ func newExerciser(dir string, seed uint64) (*exerciser, error) {
 	if e.buffer, err = unix.Mmap(-1, 0, 2<<20, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS); err != nil {
 		return nil, err
 	}
-	if e.can, err = e.files[0].abilities(e.buffer); err != nil {
+	if e.can, err = e.files[0].capabilities(e.buffer); err != nil {
 		return nil, err
 	}
 	e.want = make([]byte, len(e.buffer))
@@ -112,7 +112,7 @@ func newExerciser(dir string, seed uint64) (*exerciser, error) {
 }
 
 // abilities tries what not every file system has, on the empty file, and leaves it empty.
-func (f *openFile) abilities(aligned []byte) (can abilities, err error) {
+func (f *openFile) capabilities(aligned []byte) (can capabilities, err error) {
 	if _, err = unix.Pwrite(f.buffered, aligned[:4*pageSize], 0); err != nil {
 		return can, err
 	}
@@ -125,8 +125,8 @@ func (f *openFile) abilities(aligned []byte) (can abilities, err error) {
 	var errs [3]error
 	can.Collapse, errs[0] = try(unix.Fallocate(f.buffered, unix.FALLOC_FL_COLLAPSE_RANGE, pageSize, pageSize))
 	can.Insert, errs[1] = try(unix.Fallocate(f.buffered, unix.FALLOC_FL_INSERT_RANGE, pageSize, pageSize))
-	_, ragged := unix.Pwrite(f.direct, aligned[:100], 3)
-	can.DirectRagged, errs[2] = try(ragged)
+	_, unaligned := unix.Pwrite(f.direct, aligned[:100], 3)
+	can.DirectUnaligned, errs[2] = try(unaligned)
 	return can, errors.Join(errors.Join(errs[:]...), unix.Ftruncate(f.buffered, 0))
 }
 
@@ -202,7 +202,7 @@ func fill(b []byte, off int64, n, file int) {
 }
 
 // writer reads from eight bytes what fill put there.
-func writer(b []byte) string {
+func describeWord(b []byte) string {
 	if isZero(b) {
 		return "zeros"
 	}

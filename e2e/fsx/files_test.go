@@ -26,14 +26,14 @@ func first(t *testing.T) uint64 {
 
 // batch is seeds whose files are worked on at the same time.
 type batch struct {
-	t      *testing.T
-	dir    string // where the files are
-	states string // where the models are
-	place  string // "volume" or "ruler"
-	does   string // the worker: "exercise" or "drive"
-	looks  string // the worker that compares: "verify" or "verifylanes"
-	seeds  []uint64
-	said   map[string]int // what profiles and abilities the workers had
+	t          *testing.T
+	dir        string // where the files are
+	states     string // where the models are
+	place      string // "volume" or "ruler"
+	workRole   string // the worker: "exercise" or "drive"
+	verifyRole string // the worker that compares: "verify" or "verifylanes"
+	seeds      []uint64
+	summary    map[string]int // what profiles and abilities the workers had
 }
 
 func (b *batch) path(seed uint64) string { return filepath.Join(b.dir, strconv.FormatUint(seed, 10)) }
@@ -45,7 +45,7 @@ func (b *batch) state(seed uint64) string {
 func (b *batch) exercise() (all []*worker) {
 	for _, seed := range b.seeds {
 		run(b.t, "mkdir", "-p", b.path(seed))
-		all = append(all, startWorker(b.t, b.does, b.path(seed), b.state(seed), strconv.FormatUint(seed, 10), strconv.Itoa(*ops), b.place))
+		all = append(all, startWorker(b.t, b.workRole, b.path(seed), b.state(seed), strconv.FormatUint(seed, 10), strconv.Itoa(*ops), b.place))
 	}
 	return all
 }
@@ -53,12 +53,12 @@ func (b *batch) exercise() (all []*worker) {
 // finish notes what the workers said, and removes the files after a last look at them.
 func (b *batch) finish(all []*worker) {
 	for n, w := range all {
-		said, _, _ := strings.Cut(w.out.String(), ";")
-		b.said[said]++
+		summary, _, _ := strings.Cut(w.out.String(), ";")
+		b.summary[summary]++
 		if b.place == "volume" { // Linux does not pass collapse and insert on to FUSE servers
-			require.NotContains(b.t, said, "O_DIRECT")
+			require.NotContains(b.t, summary, "O_DIRECT")
 		}
-		run(b.t, programs.Self, "worker", b.looks, b.path(b.seeds[n]), b.state(b.seeds[n]))
+		run(b.t, programs.Self, "worker", b.verifyRole, b.path(b.seeds[n]), b.state(b.seeds[n]))
 		run(b.t, "rm", "-r", b.path(b.seeds[n]))
 	}
 }
@@ -70,7 +70,7 @@ func repeatFiles(test string, seed uint64) string {
 // batches calls do for all seeds, some at a time.
 func batches(t *testing.T, b batch, do func(b *batch, n int)) {
 	t.Helper()
-	b.t, b.states, b.said = t, tempDir(t), map[string]int{}
+	b.t, b.states, b.summary = t, tempDir(t), map[string]int{}
 	from := first(t)
 	for n := 0; n*(*jobs) < *seeds; n++ {
 		b.seeds = nil
@@ -79,17 +79,17 @@ func batches(t *testing.T, b batch, do func(b *batch, n int)) {
 		}
 		do(&b, n)
 	}
-	for said, times := range b.said {
-		t.Logf("%d seeds: %s", times, said)
+	for summary, times := range b.summary {
+		t.Logf("%d seeds: %s", times, summary)
 	}
 }
 
 // ruler works on files of a plain directory: what is found there is wrong in the tests.
-func ruler(t *testing.T, does, looks string) {
+func ruler(t *testing.T, workRole, verifyRole string) {
 	t.Helper()
 	t.Parallel()
 	k := newKiller(nil, 0)
-	batches(t, batch{dir: tempDir(t), place: "ruler", does: does, looks: looks}, func(b *batch, _ int) {
+	batches(t, batch{dir: tempDir(t), place: "ruler", workRole: workRole, verifyRole: verifyRole}, func(b *batch, _ int) {
 		all := b.exercise()
 		k.wait(t, all, false, func(n int) string { return repeatFiles(t.Name(), b.seeds[n]) })
 		b.finish(all)
@@ -97,18 +97,18 @@ func ruler(t *testing.T, does, looks string) {
 }
 
 // volume works on files of a volume, and kills the sidecar under every second batch.
-func volume(t *testing.T, annotations, does, looks string) {
+func volume(t *testing.T, annotations, workRole, verifyRole string) {
 	t.Helper()
 	t.Parallel()
 	i := startDev(t, annotations)
 	used := i.status().Used
 	k := newKiller(i, rand.Uint64())
-	batches(t, batch{dir: i.mount, place: "volume", does: does, looks: looks}, func(b *batch, n int) {
+	batches(t, batch{dir: i.mount, place: "volume", workRole: workRole, verifyRole: verifyRole}, func(b *batch, n int) {
 		all := b.exercise()
 		k.wait(t, all, n%2 == 1 || *seeds <= *jobs, func(n int) string { return repeatFiles(t.Name(), b.seeds[n]) })
 		k.remount()
 		b.finish(all)
-		i.empty(used)
+		i.waitUntilEmpty(used)
 		if n%5 == 4 {
 			t.Logf("%d seeds done", (n+1)**jobs)
 		}
@@ -121,14 +121,14 @@ func volume(t *testing.T, annotations, does, looks string) {
 // TestFiles works on files, each with one process.
 func TestFiles(t *testing.T) {
 	longtest.Skip(t)
-	volume(t, sealed, "exercise", "verify")
+	volume(t, encrypted, "exercise", "verify")
 }
 
 // TestFilesRuler is TestFiles on a plain directory.
 func TestFilesRuler(t *testing.T) { ruler(t, "exercise", "verify") }
 
 // TestLanes works on files, each with four threads at the same time, of a volume that is not sealed.
-func TestLanes(t *testing.T) { volume(t, unsealed, "drive", "verifylanes") }
+func TestLanes(t *testing.T) { volume(t, unencrypted, "drive", "verifylanes") }
 
 // TestLanesRuler is TestLanes on a plain directory.
 func TestLanesRuler(t *testing.T) { ruler(t, "drive", "verifylanes") }

@@ -14,9 +14,9 @@ import (
 )
 
 // crowd is a directory with many entries, which is listed while it changes.
-const crowd = "crowd"
+const largeDir = "crowd"
 
-const crowdSize = 300
+const largeDirSize = 300
 
 func sortedNames(n *node) []string { return slices.Sorted(maps.Keys(n.Kids)) }
 
@@ -38,7 +38,7 @@ func growTree(args []string) error {
 		if err := errors.Join(err, same(t.root, t.top)); err != nil {
 			return fmt.Errorf("before the first operation: %w", err)
 		}
-	} else if err := t.fillCrowd(); err != nil {
+	} else if err := t.createLargeDir(); err != nil {
 		return t.report(err)
 	}
 	for range ops {
@@ -63,7 +63,7 @@ func growTree(args []string) error {
 
 // step does one operation, more often one that makes while the tree is small.
 func (t *tree) step() error {
-	if t.count < fewNodes+crowdSize && t.r.IntN(3) == 0 || t.r.IntN(8) == 0 && t.count < manyNodes+crowdSize {
+	if t.count < fewNodes+largeDirSize && t.r.IntN(3) == 0 || t.r.IntN(8) == 0 && t.count < manyNodes+largeDirSize {
 		makers := []func() error{t.create, t.create, t.mkdir, t.mkdir, t.symlink, t.mknod, t.link, t.link}
 		return makers[t.r.IntN(len(makers))]()
 	}
@@ -73,7 +73,7 @@ func (t *tree) step() error {
 	if n == len(all) {
 		if n = t.r.IntN(40); n == 0 {
 			return t.list()
-		} else if n < 3 || t.count > manyNodes+crowdSize {
+		} else if n < 3 || t.count > manyNodes+largeDirSize {
 			return t.removeTree()
 		}
 		return nil
@@ -86,10 +86,10 @@ func (t *tree) report(err error) error {
 }
 
 // look compares one name with the model, there or not.
-func (t *tree) look() error {
+func (t *tree) checkName() error {
 	s := t.spot()
 	if s.node == nil {
-		return answer(unix.Lstat(s.path, new(unix.Stat_t)), unix.ENOENT, s)
+		return checkResult(unix.Lstat(s.path, new(unix.Stat_t)), unix.ENOENT, s)
 	}
 	if s.node.dir() {
 		return sameAttributes(s.path, s.node, map[int]uint64{})
@@ -98,13 +98,13 @@ func (t *tree) look() error {
 }
 
 // removed looks at a name in a directory that is gone, and at one below a file.
-func (t *tree) removed() error {
-	s, ok := t.there((*node).regular)
+func (t *tree) createBelowFile() error {
+	s, ok := t.existing((*node).regular)
 	if !ok {
 		return nil
 	}
 	_, err := unix.Open(s.path+"/below", unix.O_CREAT|unix.O_RDWR, 0o644)
-	return answer(err, unix.ENOTDIR, s)
+	return checkResult(err, unix.ENOTDIR, s)
 }
 
 // adopt makes one node again of those that were one before they were saved.
@@ -127,14 +127,14 @@ func (t *tree) adopt(dir *node, known map[int]*node) {
 	}
 }
 
-func (t *tree) fillCrowd() error {
-	t.did("mkdir", crowd)
-	s := t.in(t.top, t.root, crowd)
+func (t *tree) createLargeDir() error {
+	t.did("mkdir", largeDir)
+	s := t.in(t.top, t.root, largeDir)
 	if err := unix.Mkdir(s.path, 0o755); err != nil {
 		return err
 	}
 	dir := t.make(s, unix.S_IFDIR|0o755)
-	for n := range crowdSize {
+	for n := range largeDirSize {
 		s := t.in(dir, s.path, "c"+strconv.Itoa(n))
 		if err := unix.Mknod(s.path, unix.S_IFREG|0o600, 0); err != nil {
 			return err
@@ -146,7 +146,7 @@ func (t *tree) fillCrowd() error {
 
 // list lists the crowd in small steps while entries come, go and change their names. What is there all the time comes exactly once.
 func (t *tree) list() error {
-	dir, at := t.top.Kids[crowd], filepath.Join(t.root, crowd)
+	dir, at := t.top.Kids[largeDir], filepath.Join(t.root, largeDir)
 	t.did("list", at)
 	fd, err := unix.Open(at, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -171,7 +171,7 @@ func (t *tree) list() error {
 			seen[name]++
 		}
 		if t.r.IntN(3) == 0 {
-			if err := t.stir(dir, at, stay, ever); err != nil {
+			if err := t.mutateLargeDir(dir, at, stay, ever); err != nil {
 				return err
 			}
 		}
@@ -190,14 +190,14 @@ func (t *tree) list() error {
 }
 
 // stir makes, removes or renames an entry of the crowd.
-func (t *tree) stir(dir *node, at string, stay map[string]*node, ever map[string]bool) error {
-	a := t.in(dir, at, "c"+strconv.Itoa(t.r.IntN(crowdSize+100)))
-	b := t.in(dir, at, "c"+strconv.Itoa(t.r.IntN(crowdSize+100)))
+func (t *tree) mutateLargeDir(dir *node, at string, stay map[string]*node, ever map[string]bool) error {
+	a := t.in(dir, at, "c"+strconv.Itoa(t.r.IntN(largeDirSize+100)))
+	b := t.in(dir, at, "c"+strconv.Itoa(t.r.IntN(largeDirSize+100)))
 	delete(stay, a.name)
 	ever[a.name] = true
 	if a.node == nil {
 		if err := unix.Mknod(a.path, unix.S_IFREG|0o600, 0); err != nil {
-			return answer(err, nil, a)
+			return checkResult(err, nil, a)
 		}
 		t.make(a, unix.S_IFREG|0o600)
 		return nil
@@ -205,14 +205,14 @@ func (t *tree) stir(dir *node, at string, stay map[string]*node, ever map[string
 	if b.node != nil || t.r.IntN(2) == 0 {
 		err := unix.Unlink(a.path)
 		t.remove(a)
-		return answer(err, nil, a)
+		return checkResult(err, nil, a)
 	}
 	delete(stay, b.name)
 	ever[b.name] = true
 	delete(dir.Kids, a.name)
 	dir.Kids[b.name] = a.node
 	dir.Mtime = 0
-	return answer(unix.Rename(a.path, b.path), nil, a)
+	return checkResult(unix.Rename(a.path, b.path), nil, a)
 }
 
 // sameTree takes DIR STATE and compares the tree in DIR with what growTree saved.

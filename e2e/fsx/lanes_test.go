@@ -77,8 +77,8 @@ func newLane(dir string, seed uint64, n int) (*lane, error) {
 	if err != nil {
 		return nil, err
 	}
-	_, ragged := unix.Pwrite(l.f.direct, buffer[:100], l.from+3) // of zeros
-	l.e.can.DirectRagged = ragged == nil
+	_, unaligned := unix.Pwrite(l.f.direct, buffer[:100], l.from+3) // of zeros
+	l.e.can.DirectUnaligned = unaligned == nil
 	return l, nil
 }
 
@@ -107,7 +107,7 @@ func (l *lane) next(n int) operation {
 		all = []kind{opDirectRead, opDirectRead, opDirectWrite, opDirectWrite, opPunch, opZeroKeep, opDataSync}
 	}
 	o.kind = all[l.r.IntN(len(all))]
-	if (o.kind == opDirectRead || o.kind == opDirectWrite) && !l.e.can.DirectRagged {
+	if (o.kind == opDirectRead || o.kind == opDirectWrite) && !l.e.can.DirectUnaligned {
 		o.off = (o.off + pageSize - 1) / pageSize * pageSize
 		o.length = max(0, min(o.length, l.from+laneSize-o.off)) / pageSize * pageSize
 	}
@@ -135,7 +135,7 @@ func (l *lane) same(off, n int64, where string) error {
 	if !l.direct {
 		return l.e.same(l.f, l.f.buffered, off, n, where)
 	}
-	if l.e.can.DirectRagged {
+	if l.e.can.DirectUnaligned {
 		return l.e.same(l.f, l.f.direct, off, n, where)
 	}
 	return nil

@@ -10,7 +10,7 @@ import (
 )
 
 // answer compares what a call said with what it must say; both may be nil.
-func answer(got, want error, s spot) error {
+func checkResult(got, want error, s spot) error {
 	if errors.Is(got, want) {
 		return nil
 	}
@@ -18,7 +18,7 @@ func answer(got, want error, s spot) error {
 }
 
 // free is what a call that makes a name must answer; it may be used again by renames.
-func free(s spot) error {
+func expectedCreateError(s spot) error {
 	if s.node != nil {
 		return unix.EEXIST
 	}
@@ -30,7 +30,7 @@ func (t *tree) create() error {
 	mode := uint32(t.r.IntN(0o1000))
 	t.did("create", s.path)
 	fd, err := unix.Open(s.path, unix.O_CREAT|unix.O_EXCL|unix.O_RDWR|unix.O_CLOEXEC, mode)
-	if wrong := answer(err, free(s), s); wrong != nil || err != nil {
+	if wrong := checkResult(err, expectedCreateError(s), s); wrong != nil || err != nil {
 		return wrong
 	}
 	n := t.make(s, unix.S_IFREG|mode)
@@ -53,7 +53,7 @@ func (t *tree) mkdir() error {
 	mode := []uint32{0o755, 0o700, 0o1777, 0o750}[t.r.IntN(4)]
 	t.did("mkdir", s.path)
 	err := unix.Mkdir(s.path, mode)
-	if wrong := answer(err, free(s), s); wrong != nil || err != nil {
+	if wrong := checkResult(err, expectedCreateError(s), s); wrong != nil || err != nil {
 		return wrong
 	}
 	t.make(s, unix.S_IFDIR|mode)
@@ -68,7 +68,7 @@ func (t *tree) symlink() error {
 	}
 	t.did("symlink", s.path)
 	err := unix.Symlink(target, s.path)
-	if wrong := answer(err, free(s), s); wrong != nil || err != nil {
+	if wrong := checkResult(err, expectedCreateError(s), s); wrong != nil || err != nil {
 		return wrong
 	}
 	t.make(s, unix.S_IFLNK|0o777).Data = []byte(target)
@@ -80,7 +80,7 @@ func (t *tree) mknod() error {
 	mode := []uint32{unix.S_IFIFO, unix.S_IFSOCK, unix.S_IFREG}[t.r.IntN(3)] | 0o640
 	t.did("mknod", s.path)
 	err := unix.Mknod(s.path, mode, 0)
-	if wrong := answer(err, free(s), s); wrong != nil || err != nil {
+	if wrong := checkResult(err, expectedCreateError(s), s); wrong != nil || err != nil {
 		return wrong
 	}
 	t.make(s, mode)
@@ -88,18 +88,18 @@ func (t *tree) mknod() error {
 }
 
 func (t *tree) link() error {
-	from, ok := t.there(anyNode)
+	from, ok := t.existing(anyNode)
 	if !ok {
 		return nil
 	}
 	to := t.spot()
 	t.did("link", from.path, to.path)
-	want := free(to)
+	want := expectedCreateError(to)
 	if want == nil && from.node.dir() {
 		want = unix.EPERM
 	}
 	err := unix.Link(from.path, to.path)
-	if wrong := answer(err, want, to); wrong != nil || err != nil {
+	if wrong := checkResult(err, want, to); wrong != nil || err != nil {
 		return wrong
 	}
 	from.node.Links++
@@ -118,7 +118,7 @@ func (t *tree) unlink() error {
 		want = unix.EISDIR
 	}
 	err := unix.Unlink(s.path)
-	if wrong := answer(err, want, s); wrong != nil || err != nil {
+	if wrong := checkResult(err, want, s); wrong != nil || err != nil {
 		return wrong
 	}
 	t.remove(s)
@@ -138,7 +138,7 @@ func (t *tree) rmdir() error {
 		want = unix.ENOTEMPTY
 	}
 	err := unix.Rmdir(s.path)
-	if wrong := answer(err, want, s); wrong != nil || err != nil {
+	if wrong := checkResult(err, want, s); wrong != nil || err != nil {
 		return wrong
 	}
 	t.remove(s)
@@ -147,7 +147,7 @@ func (t *tree) rmdir() error {
 
 // removeTree removes a directory with all that is in it, name by name.
 func (t *tree) removeTree() error {
-	s, ok := t.there((*node).dir)
+	s, ok := t.existing((*node).dir)
 	if !ok {
 		return nil
 	}
@@ -161,7 +161,7 @@ func (t *tree) removeAll(s spot) error {
 		if err == nil {
 			t.remove(s)
 		}
-		return answer(err, nil, s)
+		return checkResult(err, nil, s)
 	}
 	for _, name := range sortedNames(s.node) {
 		if err := t.removeAll(t.in(s.node, s.path, name)); err != nil {
@@ -172,20 +172,20 @@ func (t *tree) removeAll(s spot) error {
 	if err == nil {
 		t.remove(s)
 	}
-	return answer(err, nil, s)
+	return checkResult(err, nil, s)
 }
 
 // rename renames to what is free or not, exchanges, or insists on a free name.
 func (t *tree) rename() error {
 	from, to := t.spot(), t.spot()
-	if s, ok := t.there(anyNode); ok && t.r.IntN(4) > 0 {
+	if s, ok := t.existing(anyNode); ok && t.r.IntN(4) > 0 {
 		from = s
 	}
 	flags := []uint{0, 0, unix.RENAME_NOREPLACE, unix.RENAME_EXCHANGE}[t.r.IntN(4)]
 	t.did(fmt.Sprint("rename-", flags), from.path, to.path)
-	want := renameAnswer(from, to, flags)
+	want := expectedRenameError(from, to, flags)
 	err := unix.Renameat2(unix.AT_FDCWD, from.path, unix.AT_FDCWD, to.path, flags)
-	if wrong := answer(err, want, from); wrong != nil {
+	if wrong := checkResult(err, want, from); wrong != nil {
 		return fmt.Errorf("rename to %q: %w", to.path, wrong)
 	}
 	if err != nil || from.node == to.node {
@@ -206,7 +206,7 @@ func (t *tree) rename() error {
 }
 
 // renameAnswer is what Linux says, in the order in which it looks (do_renameat2 and vfs_rename in fs/namei.c).
-func renameAnswer(from, to spot, flags uint) error {
+func expectedRenameError(from, to spot, flags uint) error {
 	exchange := flags == unix.RENAME_EXCHANGE
 	switch {
 	case from.node == nil:
@@ -236,7 +236,7 @@ func renameAnswer(from, to spot, flags uint) error {
 
 // unlinkOpen opens a file and takes its name away. It stays open, and its content with it.
 func (t *tree) unlinkOpen() error {
-	s, ok := t.there(func(n *node) bool { return n.regular() })
+	s, ok := t.existing(func(n *node) bool { return n.regular() })
 	if !ok || len(t.open) >= 10 {
 		return nil
 	}
@@ -246,10 +246,10 @@ func (t *tree) unlinkOpen() error {
 		return err
 	}
 	if err := unix.Unlink(s.path); err != nil {
-		return answer(err, nil, s)
+		return checkResult(err, nil, s)
 	}
 	t.remove(s)
-	t.open = append(t.open, &nameless{fd, s.node})
+	t.open = append(t.open, &unlinkedFile{fd, s.node})
 	return nil
 }
 

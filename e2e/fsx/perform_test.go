@@ -105,7 +105,7 @@ func (e *exerciser) mapped(f *openFile, o operation) error {
 	in := m[o.off-from:][:o.length]
 	if o.kind == opMapRead {
 		f.model.read(o.off, e.want[:o.length])
-		err = different(f, "map", o.off, in, e.want[:o.length])
+		err = diffBytes(f, "map", o.off, in, e.want[:o.length])
 		return errors.Join(err, wrap("munmap", unix.Munmap(m)))
 	}
 	b := e.buffer[:o.length]

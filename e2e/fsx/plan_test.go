@@ -87,14 +87,14 @@ var profiles = []profile{
 type planner struct {
 	r       *rand.Rand
 	p       profile
-	can     abilities
+	can     capabilities
 	files   [2]*content
 	total   int // of all weights
 	count   int
 	weights [kinds]int
 }
 
-func newPlanner(seed uint64, can abilities, files [2]*content) *planner {
+func newPlanner(seed uint64, can capabilities, files [2]*content) *planner {
 	p := &planner{r: rand.New(rand.NewPCG(seed, 1)), p: profiles[seed%uint64(len(profiles))], can: can, files: files, weights: weights}
 	if !can.Collapse {
 		p.weights[opCollapse] = 0
@@ -130,7 +130,7 @@ func (p *planner) next() operation {
 			o.off = maxSize
 		}
 	case opDirectRead, opDirectWrite:
-		if !p.can.DirectRagged || p.r.IntN(4) > 0 {
+		if !p.can.DirectUnaligned || p.r.IntN(4) > 0 {
 			o.align()
 		}
 	case opCollapse, opInsert:

@@ -92,7 +92,7 @@ func TestNamesRuler(t *testing.T) {
 func TestNames(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	i := startDev(t, sealed)
+	i := startDev(t, encrypted)
 	used := i.status().Used
 	k := newKiller(i, rand.Uint64())
 	eachRound(t, i.mount, func(r *round, all []*worker, n int) {
@@ -105,7 +105,7 @@ func TestNames(t *testing.T) {
 		k.remount()
 		r.compare()
 	})
-	i.empty(used)
+	i.waitUntilEmpty(used)
 	i.check()
 	t.Logf("%d operations of %d processes, %v", *rounds**names*processes, processes, k)
 	require.True(t, *kills == 0 || k.done > 0, "the sidecar was not killed once")

@@ -31,7 +31,7 @@ func startWorker(t *testing.T, role string, args ...string) *worker {
 	t.Helper()
 	w := &worker{t: t, name: role + " " + strings.Join(args, " "), done: make(chan struct{})}
 	w.cmd = exec.Command(programs.Self, append([]string{"worker", role}, args...)...)
-	w.cmd.Dir, w.cmd.Stdout, w.cmd.Stderr, w.cmd.Env = programs.Base, &w.out, &w.out, quick()
+	w.cmd.Dir, w.cmd.Stdout, w.cmd.Stderr, w.cmd.Env = programs.Base, &w.out, &w.out, workerEnv()
 	w.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	require.NoError(t, w.cmd.Start())
 	go func() { w.err = w.cmd.Wait(); close(w.done) }() // ended by the cleanup
@@ -40,7 +40,7 @@ func startWorker(t *testing.T, role string, args ...string) *worker {
 }
 
 // quick is an environment in which a program with the race detector ends at once, not after a second.
-func quick() []string { return append(os.Environ(), "GORACE=atexit_sleep_ms=0") }
+func workerEnv() []string { return append(os.Environ(), "GORACE=atexit_sleep_ms=0") }
 
 // end kills the worker. What waits on the mount cannot be killed before the mount is aborted.
 func (w *worker) end() {
@@ -58,12 +58,12 @@ func (w *worker) end() {
 
 // killer kills the sidecar under the workers. Without an instance it only waits.
 type killer struct {
-	i    *instance
-	r    *rand.Rand
-	pid  int // of who serves
-	left int // how often it may
-	done int // deaths
-	ups  int // upgrades: a death that is asked for
+	i        *instance
+	r        *rand.Rand
+	pid      int // of who serves
+	left     int // how often it may
+	done     int // deaths
+	upgrades int // upgrades: a death that is asked for
 }
 
 func newKiller(i *instance, seed uint64) *killer {
@@ -96,7 +96,7 @@ func (k *killer) wait(t *testing.T, all []*worker, kill bool, repeat func(n int)
 }
 
 func (k *killer) String() string {
-	return fmt.Sprintf("%d kills of the sidecar, %d upgrades", k.done, k.ups)
+	return fmt.Sprintf("%d kills of the sidecar, %d upgrades", k.done, k.upgrades)
 }
 
 // kill kills the sidecar, or has it replaced by `remora dev upgrade`.
@@ -105,7 +105,7 @@ func (k *killer) kill() {
 	if k.done > 0 && k.r.IntN(8) == 0 {
 		out, err := k.i.command(startLimit, "dev", "upgrade", "--dir", k.i.dir)
 		require.NoError(k.i.t, err, "upgrade: %s", out)
-		k.pid, k.ups = 0, k.ups+1
+		k.pid, k.upgrades = 0, k.upgrades+1
 		return
 	}
 	if k.pid == 0 {
@@ -125,7 +125,7 @@ func (k *killer) remount() {
 }
 
 // empty waits until the volume uses no more than it did when it was empty.
-func (i *instance) empty(used uint64) {
+func (i *instance) waitUntilEmpty(used uint64) {
 	i.t.Helper()
 	var now uint64
 	for deadline := time.Now().Add(startLimit); time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
@@ -142,7 +142,7 @@ func run(t *testing.T, name string, args ...string) {
 	ctx, cancel := context.WithTimeout(t.Context(), *workTime)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, name, args...)
-	cmd.Dir, cmd.WaitDelay, cmd.Env = programs.Base, time.Minute, quick()
+	cmd.Dir, cmd.WaitDelay, cmd.Env = programs.Base, time.Minute, workerEnv()
 	out, err := cmd.CombinedOutput()
 	require.NoError(t, err, "%s %v: %s", name, args, out)
 }

@@ -55,13 +55,13 @@ type tree struct {
 	r     *rand.Rand
 	next  int // ID of the next node
 	count int // nodes that have a name
-	open  []*nameless
+	open  []*unlinkedFile
 	calls map[string]int
 	last  []string // what was done, the newest last
 }
 
 // nameless is a file that is open and has no name any more.
-type nameless struct {
+type unlinkedFile struct {
 	fd   int
 	node *node
 }
@@ -86,7 +86,7 @@ func (t *tree) spot() spot {
 	for t.r.IntN(3) > 0 { // down
 		var dirs []string
 		for _, name := range slices.Sorted(maps.Keys(dir.Kids)) {
-			if dir.Kids[name].dir() && name != crowd {
+			if dir.Kids[name].dir() && name != largeDir {
 				dirs = append(dirs, name)
 			}
 		}
@@ -104,9 +104,9 @@ func (t *tree) in(dir *node, at, name string) spot {
 }
 
 // there draws a name that is there, of a node that pleases; ok is false if it finds none soon.
-func (t *tree) there(pleases func(*node) bool) (spot, bool) {
+func (t *tree) existing(accept func(*node) bool) (spot, bool) {
 	for range 20 {
-		if s := t.spot(); s.node != nil && pleases(s.node) {
+		if s := t.spot(); s.node != nil && accept(s.node) {
 			return s, true
 		}
 	}

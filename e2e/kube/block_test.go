@@ -23,13 +23,13 @@ func TestBlockVolume(t *testing.T) {
 			s := newSpace(t)
 			manifest := strings.Replace(statefulSet("db", 1, writerContainer("data"), shell("sh", "data", script)),
 				"terminationGracePeriodSeconds: 5", "terminationGracePeriodSeconds: 60", 1)
-			says := func(script string) string { return s.kubectl("exec", "db-0", "-c", "sh", "--", "sh", "-ec", script) }
+			inShell := func(script string) string { return s.kubectl("exec", "db-0", "-c", "sh", "--", "sh", "-ec", script) }
 			s.apply(withFS(manifest, fs, "1Gi"))
 			p := s.ready("db-0")
-			s.resumes("db-0")
-			require.Contains(t, says("cat /proc/mounts"), " /data "+fs+" rw,")
-			require.Contains(t, says("stat -c '%a %g' /data"), "2777 1000")
-			s.killAndReturn("db-0")
+			s.waitForResume("db-0")
+			require.Contains(t, inShell("cat /proc/mounts"), " /data "+fs+" rw,")
+			require.Contains(t, inShell("stat -c '%a %g' /data"), "2777 1000")
+			s.restartSidecar("db-0")
 
 			system := &space{t: t, k: s.k, name: "remora-system"}
 			plugin := system.ready(system.pluginOn(p.Spec.NodeName))
@@ -37,15 +37,15 @@ func TestBlockVolume(t *testing.T) {
 			s.until("the plugin's return", func() bool {
 				return strings.Contains(s.logs("db-0", "remora"), "the node plugin is back")
 			})
-			s.killAndReturn("db-0")
+			s.restartSidecar("db-0")
 			require.Zero(t, restarts(s.ready("db-0"), "writer"), "the writer saw an error")
 
 			s.apply(withFS(manifest, fs, "2Gi"))
 			s.until("the next pod", func() bool { next := s.pod("db-0"); return next != nil && next.UID != p.UID })
 			s.ready("db-0")
-			require.Positive(t, s.resumes("db-0"))
-			require.Contains(t, says("cat /data/last"), "farewell")
-			says("[ $(stat -f -c %b /data) -gt 450000 ]")
+			require.Positive(t, s.waitForResume("db-0"))
+			require.Contains(t, inShell("cat /data/last"), "farewell")
+			inShell("[ $(stat -f -c %b /data) -gt 450000 ]")
 
 			s.apply(manifest)
 			s.until("the refusal of another mode", func() bool {

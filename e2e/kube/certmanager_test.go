@@ -34,26 +34,26 @@ func TestCertManager(t *testing.T) {
 	s := newSpace(t)
 	system := &space{t: t, k: s.k, name: "remora-system"}
 	s.k.startCertManager(t)
-	t.Cleanup(func() { system.exchange("self-signed") })
-	system.exchange("cert-manager")
+	t.Cleanup(func() { system.switchOverlay("self-signed") })
+	system.switchOverlay("cert-manager")
 	system.kubectl("wait", "--for=condition=Ready", "certificate/remora-webhook", "--timeout=240s")
 
-	authority, err := base64.StdEncoding.DecodeString(system.kubectl("get", "secret", "remora-webhook-tls", "-o", `jsonpath={.data.ca\.crt}`))
+	caCert, err := base64.StdEncoding.DecodeString(system.kubectl("get", "secret", "remora-webhook-tls", "-o", `jsonpath={.data.ca\.crt}`))
 	require.NoError(t, err)
-	require.NotEmpty(t, authority)
+	require.NotEmpty(t, caCert)
 	for _, kind := range []string{"mutatingwebhookconfiguration", "validatingwebhookconfiguration"} {
 		s.until("the authority in every webhook of the "+kind, func() bool {
 			out := system.kubectl("get", kind, "remora", "-o", `jsonpath={range .webhooks[*]}{.clientConfig.caBundle}{"\n"}{end}`)
 			return len(strings.Fields(out)) > 1 && !slices.ContainsFunc(strings.Fields(out), func(bundle string) bool {
 				have, err := base64.StdEncoding.DecodeString(bundle)
-				return err != nil || !bytes.Contains(have, authority) // earlier authorities stay in the bundle
+				return err != nil || !bytes.Contains(have, caCert) // earlier authorities stay in the bundle
 			})
 		})
 	}
 	s.until("an admission", func() bool { return s.tryApply(barePod("p", annotated("data"), "", writerContainer("data"))) == nil })
 	require.NotEmpty(t, s.ready("p").Spec.InitContainers)
 
-	admitted, stop := s.admitAlways()
+	admitted, stop := s.admitContinuously()
 	before := system.serials()
 	require.Len(t, before, 2)
 	system.renew("remora-webhook")
@@ -73,7 +73,7 @@ func TestCertManager(t *testing.T) {
 
 // exchange installs another overlay over the one that is there. The webhook is away for that while: one server may not believe another's
 // certificate.
-func (s *space) exchange(overlay string) {
+func (s *space) switchOverlay(overlay string) {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
 	defer cancel()
 	kubectl := func(args ...string) {
@@ -94,11 +94,11 @@ func (k *kube) startCertManager(t *testing.T) {
 		t.Log("cert-manager is there already")
 		return
 	}
-	program, definitions, err := binaries.CertManager(t.Context(), os.Stderr)
+	program, crds, err := binaries.CertManager(t.Context(), os.Stderr)
 	require.NoError(t, err)
 	apply := []string{"apply", "--server-side", "--force-conflicts"}
 	for _, name := range []string{"certificates", "certificaterequests", "issuers", "clusterissuers"} {
-		apply = append(apply, "-f", filepath.Join(definitions, "cert-manager.io_"+name+".yaml"))
+		apply = append(apply, "-f", filepath.Join(crds, "cert-manager.io_"+name+".yaml"))
 	}
 	_, err = k.run(t.Context(), "", apply...)
 	require.NoError(t, err)
@@ -125,7 +125,7 @@ func (k *kube) startCertManager(t *testing.T) {
 }
 
 // admitAlways has 20 pods a second admitted until stop is called, which fails the test if one was not.
-func (s *space) admitAlways() (admitted func() int64, stop func()) {
+func (s *space) admitContinuously() (admitted func() int64, stop func()) {
 	proxy := s.proxy()
 	ctx, cancel := context.WithCancel(s.t.Context())
 	done := make(chan error, 1)

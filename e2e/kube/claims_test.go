@@ -18,7 +18,7 @@ import (
 const claimTemplates = `, volumeClaimTemplates: [{metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], storageClassName: "", resources: {requests: {storage: 1Gi}}}}]`
 
 // moving is a StatefulSet with a writer on one of its volumes. claims is claimTemplates or nothing; before are init containers.
-func moving(name string, replicas int, annotations, volume, claims, before string) string {
+func migratingStatefulSet(name string, replicas int, annotations, volume, claims, before string) string {
 	return fmt.Sprintf(`{apiVersion: apps/v1, kind: StatefulSet, metadata: {name: %[1]s}, spec: {serviceName: %[1]s, replicas: %[2]d, selector: {matchLabels: {app: %[1]s}},
 template: {metadata: {labels: {app: %[1]s}, annotations: {%[3]s}}, spec: {terminationGracePeriodSeconds: 5, %[4]s, initContainers: [%[5]s], containers: [%[6]s]}}%[7]s}}`,
 		name, replicas, annotations, podSecurity, before, writerContainer(volume), claims)
@@ -29,7 +29,7 @@ template: {metadata: {labels: {app: %[1]s}, annotations: {%[3]s}}, spec: {termin
 func TestClaims(t *testing.T) {
 	s := newSpace(t)
 	s.persistentVolume("data-db-0")
-	s.apply(moving("db", 1, "", "data", claimTemplates, ""))
+	s.apply(migratingStatefulSet("db", 1, "", "data", claimTemplates, ""))
 	s.ready("db-0")
 	s.until("records", func() bool { return s.resumed("db-0") == 0 })
 	s.kubectl("delete", "pod", "db-0") // so that the second writer has found records of the first
@@ -37,12 +37,12 @@ func TestClaims(t *testing.T) {
 	had := s.resumed("db-0")
 
 	if !*offline {
-		require.ErrorContains(t, s.tryApply(moving("db", 1, "remora.dev/volumes: data, data.remora.dev/replaces: claim", "data", claimTemplates, "")), "--cascade=orphan")
+		require.ErrorContains(t, s.tryApply(migratingStatefulSet("db", 1, "remora.dev/volumes: data, data.remora.dev/replaces: claim", "data", claimTemplates, "")), "--cascade=orphan")
 	}
 	const store = "remora.dev/volumes: store, store.remora.dev/size: 1Gi"
-	takeAlong := fmt.Sprintf(`{name: take-along, image: %s, command: [sh, -c, %q], %s, volumeMounts: [{name: data, mountPath: /old, readOnly: true}, {name: store, mountPath: /new}]}`,
-		toolsImage, s.takeAlong(), restricted)
-	s.apply(moving("db", 1, store, "store", claimTemplates, takeAlong))
+	migration := fmt.Sprintf(`{name: take-along, image: %s, command: [sh, -c, %q], %s, volumeMounts: [{name: data, mountPath: /old, readOnly: true}, {name: store, mountPath: /new}]}`,
+		toolsImage, s.migration(), restricted)
+	s.apply(migratingStatefulSet("db", 1, store, "store", claimTemplates, migration))
 	s.until("the pod that moved", func() bool { p := s.pod("db-0"); return p != nil && p.Annotations["remora.dev/volumes"] == "store" })
 	s.ready("db-0")
 	s.until("its writer", func() bool { return s.resumed("db-0") >= 0 })
@@ -57,7 +57,7 @@ func TestClaims(t *testing.T) {
 	had = moved
 
 	s.kubectl("delete", "statefulset", "db", "--cascade=orphan")
-	s.apply(moving("db", 1, store, "store", "", ""))
+	s.apply(migratingStatefulSet("db", 1, store, "store", "", ""))
 	s.until("the pod without a claim", func() bool {
 		p := s.pod("db-0")
 		return p != nil && !slices.ContainsFunc(p.Spec.InitContainers, func(c corev1.Container) bool { return c.Name == "take-along" })
@@ -67,7 +67,7 @@ func TestClaims(t *testing.T) {
 	require.GreaterOrEqual(t, s.resumed("db-0"), had)
 	s.kubectl("get", "pvc", "data-db-0")
 
-	fresh := moving("fresh", 2, "remora.dev/volumes: data, data.remora.dev/replaces: claim", "data", claimTemplates, "")
+	fresh := migratingStatefulSet("fresh", 2, "remora.dev/volumes: data, data.remora.dev/replaces: claim", "data", claimTemplates, "")
 	s.apply(fresh)
 	s.ready("fresh-1") // which the controller makes only if it is content with fresh-0
 	s.apply(fresh)
@@ -86,14 +86,14 @@ func TestClaims(t *testing.T) {
 // persistentVolume makes a folder of a node what a claim of this name gets: the cluster may have no StorageClass.
 func (s *space) persistentVolume(claim string) {
 	s.t.Helper()
-	hands, err := s.k.hands(s.t.Context())
+	agents, err := s.k.nodeAgents(s.t.Context())
 	require.NoError(s.t, err)
 	var node string
-	for node = range hands {
+	for node = range agents {
 		break
 	}
 	path := "/run/" + s.name
-	_, err = s.k.on(s.t.Context(), node, "mkdir -p /proc/1/root"+path+"; chmod 777 /proc/1/root"+path)
+	_, err = s.k.execOnNode(s.t.Context(), node, "mkdir -p /proc/1/root"+path+"; chmod 777 /proc/1/root"+path)
 	require.NoError(s.t, err)
 	s.apply(fmt.Sprintf(`{apiVersion: v1, kind: PersistentVolume, metadata: {name: %s}, spec: {capacity: {storage: 1Gi}, accessModes: [ReadWriteOnce], storageClassName: "",
 claimRef: {namespace: %s, name: %s}, hostPath: {path: %s}, nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [%s]}]}]}}}}`,
@@ -101,12 +101,12 @@ claimRef: {namespace: %s, name: %s}, hostPath: {path: %s}, nodeAffinity: {requir
 	s.t.Cleanup(func() {
 		ctx := context.WithoutCancel(s.t.Context())
 		_, _ = s.k.run(ctx, "", "delete", "persistentvolume", s.name, "--wait=false")
-		_, _ = s.k.on(ctx, node, "rm -rf /proc/1/root"+path)
+		_, _ = s.k.execOnNode(ctx, node, "rm -rf /proc/1/root"+path)
 	})
 }
 
 // takeAlong is the script of examples/claims.yaml.
-func (s *space) takeAlong() string {
+func (s *space) migration() string {
 	data, err := os.ReadFile(filepath.Join(s.k.root, "examples", "claims.yaml"))
 	require.NoError(s.t, err)
 	var set struct {

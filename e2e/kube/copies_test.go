@@ -44,26 +44,26 @@ func newFaultySpace(t *testing.T) *space {
 		}
 		_, err := s.k.run(ctx, "", append([]string{"uncordon"}, allNodes...)...)
 		require.NoError(t, err)
-		_, err = s.k.run(ctx, "", "-n", handsNamespace, "rollout", "status", "daemonset/hands", "--timeout=240s")
+		_, err = s.k.run(ctx, "", "-n", agentNamespace, "rollout", "status", "daemonset/hands", "--timeout=240s")
 		require.NoError(t, err)
 	})
-	s.wholeCluster()
+	s.waitForHealthyCluster()
 	return s
 }
 
 // wholeCluster waits until all nodes take pods and copies, and no one of them has both controllers.
-func (s *space) wholeCluster() {
+func (s *space) waitForHealthyCluster() {
 	s.t.Helper()
 	s.until("Remora's own pods", func() bool {
 		var nodes corev1.NodeList
 		tainted := func(n corev1.Node) bool { return len(n.Spec.Taints) > 0 }
 		return s.k.objects.List(s.t.Context(), &nodes) == nil && !slices.ContainsFunc(nodes.Items, tainted) &&
-			len(s.own("node")) == 3 && len(s.own("keeper")) == 3 && len(s.own("controller")) == 2 && len(s.own("webhook")) > 0
+			len(s.readyPods("node")) == 3 && len(s.readyPods("keeper")) == 3 && len(s.readyPods("controller")) == 2 && len(s.readyPods("webhook")) > 0
 	})
 }
 
 // own are the ready pods of a part of Remora, by node.
-func (s *space) own(part string) map[string]*corev1.Pod {
+func (s *space) readyPods(part string) map[string]*corev1.Pod {
 	var list corev1.PodList
 	_ = s.k.objects.List(s.t.Context(), &list, client.InNamespace("remora-system"),
 		client.MatchingLabels{"app.kubernetes.io/name": "remora-" + part}) // none, while the API server is away
@@ -76,7 +76,7 @@ func (s *space) own(part string) map[string]*corev1.Pod {
 	return pods
 }
 
-func (s *space) harm(args ...string) {
+func (s *space) clusterCommand(args ...string) {
 	s.t.Helper()
 	require.NoError(s.t, s.k.cluster(s.t.Context(), args...))
 }
@@ -123,7 +123,7 @@ func (s *space) inSync(name string, n int) (took time.Duration) {
 }
 
 // same wants three copies with one digest.
-func (s *space) same(name string) (inSyncAfter time.Duration) {
+func (s *space) requireSameReplicas(name string) (inSyncAfter time.Duration) {
 	s.t.Helper()
 	inSyncAfter = s.inSync(name, 3)
 	require.Contains(s.t, s.mustRemora("verify", name, "--timeout=4m"), "all copies are the same")
@@ -138,13 +138,13 @@ func (s *space) eventsOf(namespace, reason string) []corev1.Event {
 
 // patient keeps Kubernetes from evicting pods itself, which this cluster does after 10 s and others after 5
 // minutes.
-func patient(manifest string) string {
+func tolerateNodeLoss(manifest string) string {
 	return strings.Replace(manifest, "terminationGracePeriodSeconds",
 		"tolerations: [{operator: Exists, effect: NoExecute}], terminationGracePeriodSeconds", 1)
 }
 
 func database(replicas int) string {
-	return patient(statefulSet("db", replicas, writerContainer("data", "-pause", "20ms")))
+	return tolerateNodeLoss(statefulSet("db", replicas, writerContainer("data", "-pause", "20ms")))
 }
 
 // startDatabase returns db-0 when it writes to three copies.
@@ -153,7 +153,7 @@ func (s *space) startDatabase() *corev1.Pod {
 	s.apply(database(1))
 	p := s.ready("db-0")
 	s.inSync("data-db-0", 3)
-	s.writes(p)
+	s.waitForWrites(p)
 	return p
 }
 
@@ -182,7 +182,7 @@ func progress(log string) (records int, longest string) {
 }
 
 // writes waits until a pod's writer gets on, without ever having seen an error.
-func (s *space) writes(p *corev1.Pod) (longest string) {
+func (s *space) waitForWrites(p *corev1.Pod) (longest string) {
 	s.t.Helper()
 	before, _ := progress(s.logOnNode(p, "writer"))
 	s.until("the writer of "+p.Name, func() bool {
@@ -231,7 +231,7 @@ func TestAPIWrites(t *testing.T) {
 	before := s.object("data-db-0")
 	costs := func(what string, decisions uint64) {
 		t.Helper()
-		s.writes(s.ready("db-0"))
+		s.waitForWrites(s.ready("db-0"))
 		s.inSync("data-db-0", 3)
 		now := s.object("data-db-0")
 		t.Logf("FIGURE %s: %d decisions, %d writes in all", what, now.Status.Generation-before.Status.Generation, now.Generation-before.Generation)
@@ -243,30 +243,30 @@ func TestAPIWrites(t *testing.T) {
 	s.kubectl("delete", "pod", "db-0")
 	p = s.podAfter(p)
 	costs("pod restarted", 1)
-	s.killAndReturn("db-0")
+	s.restartSidecar("db-0")
 	costs("sidecar killed", 0)
-	s.kill(s.own("keeper")[otherThan(p.Spec.NodeName)[0]], "keeper")
+	s.kill(s.readyPods("keeper")[otherThan(p.Spec.NodeName)[0]], "keeper")
 	costs("keeper killed", 0)
 }
 
 // TestScaleCopies: the pods of a StatefulSet come and go, and the copies of a volume in use.
-func TestScaleCopies(t *testing.T) {
+func TestScaleReplicas(t *testing.T) {
 	s := newFaultySpace(t)
 	s.apply(database(3))
 	for _, n := range []int{3, 5, 1, 0, 3} {
 		s.kubectl("scale", "statefulset/db", fmt.Sprint("--replicas=", n))
 		s.until("the others' end", func() bool { return s.pod(fmt.Sprint("db-", n)) == nil })
 		for i := range n {
-			s.writes(s.ready(fmt.Sprint("db-", i)))
+			s.waitForWrites(s.ready(fmt.Sprint("db-", i)))
 		}
 		t.Logf("FIGURE scaled to %d: 3/3 after %v", n, s.inSync("data-db-2", 3))
 	}
 	p := s.ready("db-0")
 	s.kubectl("rollout", "restart", "statefulset/db")
 	p = s.podAfter(p)
-	require.Positive(t, s.resumes("db-0"))
+	require.Positive(t, s.waitForResume("db-0"))
 	for i := range 5 {
-		s.same(fmt.Sprint("data-db-", i))
+		s.requireSameReplicas(fmt.Sprint("data-db-", i))
 	}
 
 	s.kubectl("scale", "statefulset/db", "--replicas=1")
@@ -278,14 +278,14 @@ func TestScaleCopies(t *testing.T) {
 		require.NoDirExists(t, s.nodePath(m.Node, "remora", s.name, m.Disk))
 	}
 	require.NoError(t, s.setSpec("data-db-0", `{"replicas":3}`))
-	t.Logf("FIGURE one copy to three: 3/3 after %v; longest call %s", s.same("data-db-0"), s.writes(p))
+	t.Logf("FIGURE one copy to three: 3/3 after %v; longest call %s", s.requireSameReplicas("data-db-0"), s.waitForWrites(p))
 }
 
 // TestMoreCopies: a volume that was made with one copy gets three while it is in use; what cannot be is
 // refused, or said.
 func TestMoreCopies(t *testing.T) {
 	s := newFaultySpace(t)
-	s.apply(oneCopy(database(1)))
+	s.apply(oneReplica(database(1)))
 	p := s.ready("db-0")
 	s.inSync("data-db-0", 1)
 	require.ErrorContains(t, s.setSpec("data-db-0", `{"replicas":2}`), "allowed are 1, 3 and 5")
@@ -296,12 +296,12 @@ func TestMoreCopies(t *testing.T) {
 	s.until("as many copies as nodes", func() bool { return s.object("data-db-0").Status.Copies == "3/5" })
 	require.Contains(t, s.mustRemora("status"), "3 of 5 copies")
 	require.NoError(t, s.setSpec("data-db-0", `{"replicas":3}`))
-	s.same("data-db-0")
-	t.Log("FIGURE longest call:", s.writes(p))
+	s.requireSameReplicas("data-db-0")
+	t.Log("FIGURE longest call:", s.waitForWrites(p))
 }
 
 // oneCopy gives a manifest's volume the class that has one.
-func oneCopy(manifest string) string { return withClass(manifest, "default") }
+func oneReplica(manifest string) string { return withClass(manifest, "default") }
 
 func withClass(manifest, class string) string {
 	return strings.Replace(manifest, "data.remora.dev/size", "data.remora.dev/class: "+class+", data.remora.dev/size", 1)
@@ -329,12 +329,12 @@ func TestSharedDirectory(t *testing.T) {
 			return err != nil
 		})
 	}
-	s.same("kept-p")
+	s.requireSameReplicas("kept-p")
 	s.kubectl("delete", "pod", "p")
 	s.mustRemora("undelete", "deleted-p")
 	s.apply(all)
 	p := s.ready("p")
-	s.same("deleted-p")
+	s.requireSameReplicas("deleted-p")
 	require.Contains(t, s.logOnNode(p, "a"), "F kept")
 	require.Contains(t, s.logOnNode(p, "b"), "F deleted")
 }

@@ -15,9 +15,9 @@ import (
 // TestDeletion: pods are deleted in every way while they write; none stays, no mount of them is left, no folder of them in
 // kubelet's, and their neighbour on the same node notices nothing.
 func TestDeletion(t *testing.T) {
-	neighbour := newSpace(t)
-	neighbour.apply(statefulSet("db", 1, writerContainer("data")))
-	node := neighbour.ready("db-0").Spec.NodeName
+	neighbor := newSpace(t)
+	neighbor.apply(statefulSet("db", 1, writerContainer("data")))
+	node := neighbor.ready("db-0").Spec.NodeName
 	pinned := fmt.Sprintf("nodeSelector: {kubernetes.io/hostname: %s},", node)
 
 	ways := map[string]func(s *space, p *corev1.Pod){
@@ -47,18 +47,18 @@ func TestDeletion(t *testing.T) {
 		manifest := strings.Replace(barePod(pod, annotated("data"), pinned, writerContainer("data"), lingers), "terminationGracePeriodSeconds: 5", "terminationGracePeriodSeconds: 600", 1)
 		s.apply(manifest)
 		p := s.ready(pod)
-		s.resumes(pod)
+		s.waitForResume(pod)
 		remove(s, p)
 		s.until(name+": nothing is left", func() bool {
 			left := s.k.mounts(t.Context(), []string{string(p.UID)})
-			out, err := s.k.on(t.Context(), node, fmt.Sprintf("ls -d /proc/1/root/var/lib/kubelet/pods/%s 2>/dev/null || true", p.UID))
+			out, err := s.k.execOnNode(t.Context(), node, fmt.Sprintf("ls -d /proc/1/root/var/lib/kubelet/pods/%s 2>/dev/null || true", p.UID))
 			return err == nil && len(left) == 0 && out == ""
 		})
 		s.apply(manifest) // and what was written is there for the next pod of the name
 		s.ready(pod)
-		require.Positive(t, s.resumes(pod), name)
+		require.Positive(t, s.waitForResume(pod), name)
 	}
-	require.Zero(t, restarts(neighbour.ready("db-0"), "writer"), "the neighbour saw an error")
+	require.Zero(t, restarts(neighbor.ready("db-0"), "writer"), "the neighbour saw an error")
 }
 
 // TestSubPath: kubelet looks at the mounts of subPaths before it takes them away, when the sidecar has ended already; nobody has to abort them, be
@@ -72,7 +72,7 @@ func TestSubPath(t *testing.T) {
 	s.apply(`{apiVersion: batch/v1, kind: Job, metadata: {name: once}, spec: {template: {metadata: {` + annotated("data") + `}, spec: {restartPolicy: Never, ` + podSecurity +
 		`, volumes: [{name: data, emptyDir: {}}], containers: [` + below(writerContainer("data", "-records", `"100"`)) + `]}}}}`)
 	uids := map[string]string{"p": string(s.ready("p").UID)}
-	s.resumes("p")
+	s.waitForResume("p")
 	s.kubectl("delete", "pod", "p", "--timeout=240s")
 	s.kubectl("wait", "--for=condition=complete", "job/once", "--timeout=240s")
 	job := s.podOf("job-name=once")
@@ -90,7 +90,7 @@ func TestNamespace(t *testing.T) {
 	s.apply(statefulSet("db", 2, writerContainer("data")))
 	for _, name := range []string{"db-0", "db-1"} {
 		s.ready(name)
-		s.resumes(name)
+		s.waitForResume(name)
 	}
 	s.killContainer(s.ready("db-1"), "remora")
 	// gone does it, and looks.
@@ -102,9 +102,9 @@ func TestNodeRestart(t *testing.T) {
 	if !s.k.own {
 		t.Skip("taking the power from a node needs the cluster of `make cluster`")
 	}
-	s.apply(oneCopy(statefulSet("db", 1, writerContainer("data"))))
+	s.apply(oneReplica(statefulSet("db", 1, writerContainer("data"))))
 	p := s.ready("db-0")
-	s.resumes("db-0")
+	s.waitForResume("db-0")
 	s.until("some records", func() bool { return strings.Contains(s.logs("db-0", "writer"), "at ") })
 	require.NoError(t, s.k.cluster(t.Context(), "node-kill", p.Spec.NodeName))
 	down := time.Now()
@@ -123,7 +123,7 @@ func TestNodeRestart(t *testing.T) {
 	require.Equal(t, p.Spec.NodeName, q.Spec.NodeName)
 	s.until("the writer", func() bool { return s.resumed("db-0") > 0 })
 	t.Logf("missed after %.1f s; ready %.1f s after the node's power came back", missed.Seconds(), time.Since(up).Seconds())
-	s.until("hands", func() bool { pods, err := s.k.hands(t.Context()); return err == nil && len(pods) == 3 })
+	s.until("hands", func() bool { pods, err := s.k.nodeAgents(t.Context()); return err == nil && len(pods) == 3 })
 }
 
 // TestWebhookDown: without a webhook, pods that do not mention Remora start, those that do are refused with a reason, and running ones
@@ -147,7 +147,7 @@ func TestWebhookDown(t *testing.T) {
 	s.ready("plain")
 	err := s.tryApply(barePod("wants", annotated("data"), "", writerContainer("data")))
 	require.ErrorContains(t, err, "pods.remora.dev")
-	s.killAndReturn("db-0")
+	s.restartSidecar("db-0")
 	back()
 	s.until("the pod is taken", func() bool {
 		return s.tryApply(barePod("wants", annotated("data"), "", writerContainer("data"))) == nil
@@ -158,14 +158,14 @@ func TestWebhookDown(t *testing.T) {
 
 // TestDamaged: a replica whose superblocks are gone is not served, the application does not start, log and event say why; and the pod can be
 // deleted.
-func TestDamaged(t *testing.T) {
+func TestCorruptReplica(t *testing.T) {
 	s := newSpace(t)
-	pod := barePod("p", oneCopy(annotated("data")), "", writerContainer("data"))
+	pod := barePod("p", oneReplica(annotated("data")), "", writerContainer("data"))
 	s.apply(pod)
 	node := s.ready("p").Spec.NodeName
-	s.resumes("p")
+	s.waitForResume("p")
 	s.kubectl("delete", "pod", "p", "--timeout=240s")
-	_, err := s.k.on(t.Context(), node, fmt.Sprintf("for f in /proc/1/root/var/lib/remora/%s/disk-0/replicas/*/superblock; do dd if=/dev/urandom of=$f bs=4096 count=2 conv=notrunc 2>/dev/null; done", s.name))
+	_, err := s.k.execOnNode(t.Context(), node, fmt.Sprintf("for f in /proc/1/root/var/lib/remora/%s/disk-0/replicas/*/superblock; do dd if=/dev/urandom of=$f bs=4096 count=2 conv=notrunc 2>/dev/null; done", s.name))
 	require.NoError(t, err)
 	s.apply(pod)
 	s.until("an event", func() bool {
@@ -187,22 +187,22 @@ func TestDamaged(t *testing.T) {
 // the Volume is deleted, and then has an empty one.
 func TestDeleteReplica(t *testing.T) {
 	s := newSpace(t)
-	pod := barePod("p", oneCopy(annotated("data")), "", writerContainer("data"))
+	pod := barePod("p", oneReplica(annotated("data")), "", writerContainer("data"))
 	s.apply(pod)
 	node := s.ready("p").Spec.NodeName
-	s.resumes("p")
+	s.waitForResume("p")
 	replica := s.kubectl("get", "volumes.remora.dev", "data-p", "-o", "jsonpath={.status.members[0].replica}")
 	s.kubectl("label", "volumes.remora.dev", "data-p", "remora.dev/delete-replica="+replica)
-	s.reason("data-p", "ReplicaNotDeleted") // its pod lives
+	s.waitForEventOn("data-p", "ReplicaNotDeleted") // its pod lives
 	require.Zero(t, restarts(s.ready("p"), "writer"))
 	s.kubectl("delete", "pod", "p", "--timeout=240s")
-	s.reason("data-p", "ReplicaDeleted")
-	out, err := s.k.on(t.Context(), node, fmt.Sprintf("ls /proc/1/root/var/lib/remora/%s", s.name))
+	s.waitForEventOn("data-p", "ReplicaDeleted")
+	out, err := s.k.execOnNode(t.Context(), node, fmt.Sprintf("ls /proc/1/root/var/lib/remora/%s", s.name))
 	require.NoError(t, err)
 	require.Empty(t, strings.TrimSpace(out))
 	s.apply(pod)
-	s.reason("p", "VolumeDeleted")
+	s.waitForEventOn("p", "VolumeDeleted")
 	s.kubectl("delete", "volumes.remora.dev", "data-p")
 	s.ready("p")
-	require.Zero(t, s.resumes("p"))
+	require.Zero(t, s.waitForResume("p"))
 }

@@ -26,12 +26,12 @@ func TestDegradedDisk(t *testing.T) {
 	s.inNode(node, fmt.Sprintf("mount -o loop,errors=remount-ro %s %s && rm %[1]s", image, root))
 	defer func() { // the node restarts with its own disk
 		s.inNode(node, "fsfreeze -u "+root+" 2>/dev/null; true")
-		s.harm("node-kill", node)
-		s.harm("node-up", node)
+		s.clusterCommand("node-kill", node)
+		s.clusterCommand("node-up", node)
 	}()
 	s.kubectl("-n", "remora-system", "delete", "pod", "--field-selector", "spec.nodeName="+node,
 		"-l", "app.kubernetes.io/name in (remora-node,remora-keeper)")
-	s.wholeCluster()
+	s.waitForHealthyCluster()
 	s.apply(strings.Replace(database(1), "tolerations:", "nodeSelector: {kubernetes.io/hostname: n2}, tolerations:", 1))
 	p := s.ready("db-0")
 	s.inSync("data-db-0", 3)
@@ -42,17 +42,17 @@ func TestDegradedDisk(t *testing.T) {
 			c := apimeta.FindStatusCondition(s.object("data-db-0").Status.Conditions, v1alpha1.ConditionCopies)
 			return c != nil && strings.Contains(c.Message, node) && strings.Contains(c.Message, cause)
 		})
-		t.Logf("FIGURE a disk that %s: longest call %s", cause, s.writes(p))
+		t.Logf("FIGURE a disk that %s: longest call %s", cause, s.waitForWrites(p))
 	}
 	s.inNode(node, "! cat /dev/zero >"+root+"/ballast")
 	writesContinue("has a full disk")
 	s.inNode(node, "rm "+root+"/ballast")
-	s.same("data-db-0")
+	s.requireSameReplicas("data-db-0")
 
 	s.inNode(node, "fsfreeze -f "+root)
 	writesContinue("is very slow or hung")
 	s.inNode(node, "fsfreeze -u "+root)
-	s.same("data-db-0")
+	s.requireSameReplicas("data-db-0")
 
 	s.inNode(node, `echo test >/sys/fs/ext4/$(basename "$(findmnt -no SOURCE `+root+` | tail -n 1)")/trigger_fs_error`)
 	writesContinue("is read-only")

@@ -18,8 +18,8 @@ func TestDoctor(t *testing.T) {
 	program := filepath.Join(t.TempDir(), "remora-cluster")
 	build := exec.CommandContext(t.Context(), "go", "build", "-o", program, "./cmd/remora-cluster")
 	build.Dir = s.k.root
-	said, err := build.CombinedOutput()
-	require.NoError(t, err, string(said))
+	output, err := build.CombinedOutput()
+	require.NoError(t, err, string(output))
 	doctor := func() (string, error) {
 		var out bytes.Buffer
 		c := exec.CommandContext(t.Context(), program, "doctor", "--kubeconfig", s.k.config)

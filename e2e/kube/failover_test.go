@@ -40,19 +40,19 @@ func TestNodeLost(t *testing.T) {
 			var mounts []time.Duration
 			for range *rounds {
 				before, lost := s.object("data-db-0").Status, p.Spec.NodeName
-				s.harm("node-kill", lost)
-				told, _ := progress(s.logOnNode(p, "writer"))
+				s.clusterCommand("node-kill", lost)
+				acknowledged, _ := progress(s.logOnNode(p, "writer"))
 				p = s.podAfter(p)
-				require.GreaterOrEqual(t, s.resumes("db-0"), told)
+				require.GreaterOrEqual(t, s.waitForResume("db-0"), acknowledged)
 				mounts = append(mounts, s.mountTime(p))
 				after := s.object("data-db-0").Status
 				require.Equal(t, before.Members, after.Members, "nothing was copied")
 				require.Equal(t, before.Generation+1, after.Generation, "one decision")
-				s.harm("node-up", lost)
-				s.wholeCluster()
+				s.clusterCommand("node-up", lost)
+				s.waitForHealthyCluster()
 				s.inSync("data-db-0", 3)
 			}
-			s.same("data-db-0")
+			s.requireSameReplicas("data-db-0")
 			require.Len(t, s.eventsOf(s.name, "PodFailedOver"), *rounds)
 			t.Log("FIGURE start of the sidecar's container to mounted:", quantiles(mounts))
 		})
@@ -74,7 +74,7 @@ func (s *space) mountTime(p *corev1.Pod) time.Duration {
 // pgbench.
 func TestPostgresNodeLost(t *testing.T) {
 	s := newFaultySpace(t)
-	s.apply(patient(statefulSet("pg", 1, strings.Replace(shell("server", "data", `set -e
+	s.apply(tolerateNodeLoss(statefulSet("pg", 1, strings.Replace(shell("server", "data", `set -e
 [ -e /data/pg ] || { initdb -D /data/pg -A trust --no-locale -k >/dev/null; echo 'host all all all trust' >>/data/pg/pg_hba.conf; }
 exec postgres -D /data/pg -k /tmp -h '*' -c dynamic_shared_memory_type=mmap`), toolsImage, postgresImage, 1))))
 	p := s.ready("pg-0")
@@ -95,47 +95,47 @@ exec postgres -D /data/pg -k /tmp -h '*' -c dynamic_shared_memory_type=mmap`), t
 	s.until("PostgreSQL", commits)
 	run("pgbench", "-i", "-q")
 	run("psql", "-c", "create extension amcheck")
-	times, told := map[bool][]time.Duration{}, 0
+	times, acknowledged := map[bool][]time.Duration{}, 0
 	for range *rounds {
 		s.inSync("data-pg-0", 3)
 		ctx, stop := context.WithCancel(t.Context())
-		bench, teller := tool(ctx, "pgbench", "-n", "-c4", "-T600"), tool(ctx, "psql", "-qAt")
-		teller.Stdin = strings.NewReader(strings.Repeat("insert into told default values returning n;\n", 100_000))
-		answers, err := teller.StdoutPipe()
-		require.NoError(t, errors.Join(err, bench.Start(), teller.Start()))
+		bench, inserter := tool(ctx, "pgbench", "-n", "-c4", "-T600"), tool(ctx, "psql", "-qAt")
+		inserter.Stdin = strings.NewReader(strings.Repeat("insert into told default values returning n;\n", 100_000))
+		responses, err := inserter.StdoutPipe()
+		require.NoError(t, errors.Join(err, bench.Start(), inserter.Start()))
 		lost, led := p.Spec.NodeName, s.leaderNode() == p.Spec.NodeName
 		var numbers []string
 		var cut time.Time
-		for lines := bufio.NewScanner(answers); lines.Scan(); {
+		for lines := bufio.NewScanner(responses); lines.Scan(); {
 			if numbers = append(numbers, lines.Text()); len(numbers) == 200 {
 				cut = time.Now()
-				s.harm("node-kill", lost)
+				s.clusterCommand("node-kill", lost)
 				stop()
 			}
 		}
 		stop()
-		_, _ = bench.Wait(), teller.Wait() // killed
+		_, _ = bench.Wait(), inserter.Wait() // killed
 		require.NotZero(t, cut, "the client has ended early")
 		p = s.podAfter(p)
 		s.until("a commit elsewhere", commits)
-		times[led], told = append(times[led], time.Since(cut)), told+len(numbers)
+		times[led], acknowledged = append(times[led], time.Since(cut)), acknowledged+len(numbers)
 		t.Logf("%s to %s in %v; it had the controller's leader: %v", lost, p.Spec.NodeName, time.Since(cut).Round(time.Millisecond), led)
-		s.harm("node-up", lost)
+		s.clusterCommand("node-up", lost)
 		require.Equal(t, strconv.Itoa(len(numbers)), run("psql", "-Atc", "select count(*) from told where n in ("+strings.Join(numbers, ",")+")"))
 		require.Equal(t, "t", run("psql", "-Atc", "select (select sum(abalance) from pgbench_accounts) = (select coalesce(sum(delta), 0) from pgbench_history)"))
 		require.Empty(t, run("pg_amcheck", "--heapallindexed", "--schema=public"))
-		s.wholeCluster()
+		s.waitForHealthyCluster()
 	}
-	s.same("data-pg-0")
+	s.requireSameReplicas("data-pg-0")
 	t.Logf("FIGURE %d commits told, all there; power cut to a commit elsewhere: %s; with the controller's leader: %s",
-		told, quantiles(times[false]), quantiles(times[true]))
+		acknowledged, quantiles(times[false]), quantiles(times[true]))
 }
 
 // leaderNode has the controller that acts.
 func (s *space) leaderNode() string {
 	var lease coordinationv1.Lease
 	require.NoError(s.t, s.k.objects.Get(s.t.Context(), client.ObjectKey{Namespace: "remora-system", Name: "remora-controller"}, &lease))
-	for node, p := range s.own("controller") {
+	for node, p := range s.readyPods("controller") {
 		if p.Name == *lease.Spec.HolderIdentity {
 			return node
 		}
@@ -144,15 +144,15 @@ func (s *space) leaderNode() string {
 }
 
 // TestZombie: a pod goes on writing on a node that is cut off, which comes back after the failover.
-func TestZombie(t *testing.T) { testOldOwner(t, "node-cut") }
+func TestPartitionedOwner(t *testing.T) { testOldOwner(t, "node-cut") }
 
 // TestFrozen: the same of a node that stood still, and has not noticed anything.
-func TestFrozen(t *testing.T) { testOldOwner(t, "node-freeze") }
+func TestFrozenOwner(t *testing.T) { testOldOwner(t, "node-freeze") }
 
 // testOldOwner has each pod append its name to one file, whatever it is answered, and deaf to SIGTERM.
 func testOldOwner(t *testing.T, fault string) {
 	s := newFaultySpace(t)
-	s.apply(patient(statefulSet("db", 1, shell("app", "data", `me=$(cat /proc/sys/kernel/random/uuid); i=0
+	s.apply(tolerateNodeLoss(statefulSet("db", 1, shell("app", "data", `me=$(cat /proc/sys/kernel/random/uuid); i=0
 while :; do i=$((i+1)); echo $me-$i >>/data/lines && sync /data/lines && echo told $me-$i || echo failed; sleep 0.1; done`))))
 	p := s.ready("db-0")
 	for range *rounds {
@@ -161,49 +161,49 @@ while :; do i=$((i+1)); echo $me-$i >>/data/lines && sync /data/lines && echo to
 		log, err := os.Open(s.logPath(old, "app")) // it goes with the pod
 		require.NoError(t, err)
 		defer log.Close()
-		s.harm(fault, old.Spec.NodeName)
+		s.clusterCommand(fault, old.Spec.NodeName)
 		p = s.podAfter(old)
 		s.until("the new owner's write", func() bool { return strings.Contains(s.logOnNode(p, "app"), "told") })
-		s.harm("node-freeze", old.Spec.NodeName, "kubelet") // or that may kill the pod before it has tried
-		s.harm("node-mend", old.Spec.NodeName, "kubelet")
-		var said bytes.Buffer
+		s.clusterCommand("node-freeze", old.Spec.NodeName, "kubelet") // or that may kill the pod before it has tried
+		s.clusterCommand("node-mend", old.Spec.NodeName, "kubelet")
+		var output bytes.Buffer
 		s.until("an error in the old pod", func() bool {
-			_, err := said.ReadFrom(log)
-			return err == nil && strings.Contains(said.String(), "failed")
+			_, err := output.ReadFrom(log)
+			return err == nil && strings.Contains(output.String(), "failed")
 		})
-		s.harm("node-mend", old.Spec.NodeName)
-		s.wholeCluster()
-		_, err = said.ReadFrom(log)
+		s.clusterCommand("node-mend", old.Spec.NodeName)
+		s.waitForHealthyCluster()
+		_, err = output.ReadFrom(log)
 		require.NoError(t, err)
 		lines := strings.Fields(s.kubectl("exec", "db-0", "-c", "app", "--", "cat", "/data/lines"))
-		told := regexp.MustCompile(`told ((\S+)-\d+)`)
-		successor := told.FindStringSubmatch(s.logOnNode(p, "app"))
+		acknowledged := regexp.MustCompile(`told ((\S+)-\d+)`)
+		successor := acknowledged.FindStringSubmatch(s.logOnNode(p, "app"))
 		takeover := slices.Index(lines, successor[1])
 		require.Positive(t, takeover)
-		for _, m := range told.FindAllStringSubmatch(said.String(), -1) {
+		for _, m := range acknowledged.FindAllStringSubmatch(output.String(), -1) {
 			require.Contains(t, lines[:takeover], m[1], "what the old pod was told")
 		}
 		for i, line := range lines[takeover:] {
 			require.Equal(t, fmt.Sprint(successor[2], "-", i+1), line, "nothing of the old pod came afterwards")
 		}
 	}
-	s.same("data-db-0")
+	s.requireSameReplicas("data-db-0")
 	require.NotEmpty(t, s.eventsOf(s.name, "VolumeFenced"))
 }
 
 // TestLeasesStill: kubelets stand still while pods work. Of one, the keepers know better; of all, nobody
 // believes it.
-func TestLeasesStill(t *testing.T) {
+func TestStalledKubelets(t *testing.T) {
 	s := newFaultySpace(t)
 	p := s.startDatabase()
 	before := len(s.eventsOf("remora-system", "FailoverSuspended"))
-	s.harm("node-freeze", p.Spec.NodeName, "kubelet")
+	s.clusterCommand("node-freeze", p.Spec.NodeName, "kubelet")
 	time.Sleep(*outage)
 	for _, node := range allNodes {
-		s.harm("node-freeze", node, "kubelet")
+		s.clusterCommand("node-freeze", node, "kubelet")
 	}
 	time.Sleep(2 * lostAfter)
-	s.writes(p)
+	s.waitForWrites(p)
 	require.Equal(t, p.UID, s.pod("db-0").UID)
 	require.Empty(t, s.eventsOf(s.name, "PodFailedOver"))
 	require.Len(t, s.eventsOf("remora-system", "FailoverSuspended"), before+1)
@@ -217,32 +217,32 @@ func TestDiskLost(t *testing.T) {
 	others, before := otherThan(p.Spec.NodeName), s.object("data-db-0").Status
 	reboot := func(wipe bool, nodes ...string) {
 		for _, node := range nodes {
-			s.harm("node-kill", node)
+			s.clusterCommand("node-kill", node)
 			s.kubectl("delete", "node", node)
 			if wipe {
 				require.NoError(t, os.RemoveAll(s.nodePath(node, "remora")))
 			}
 		}
 		for _, node := range nodes {
-			s.harm("node-up", node)
+			s.clusterCommand("node-up", node)
 		}
 	}
 	reboot(false, others[0])
-	s.same("data-db-0")
+	s.requireSameReplicas("data-db-0")
 	require.Equal(t, before.Members, s.object("data-db-0").Status.Members)
 
 	reboot(true, others[0])
 	s.until("the event", func() bool { return len(s.eventsOf(s.name, "CopyLost")) > 0 })
-	s.same("data-db-0")
-	t.Logf("FIGURE a new copy: %d decisions; longest call %s", s.object("data-db-0").Status.Generation-before.Generation, s.writes(p))
+	s.requireSameReplicas("data-db-0")
+	t.Logf("FIGURE a new copy: %d decisions; longest call %s", s.object("data-db-0").Status.Generation-before.Generation, s.waitForWrites(p))
 	_, err := s.remora("accept-loss", "data-db-0", "--accept-data-loss")
 	require.ErrorContains(t, err, "no loss to accept")
 
 	reboot(true, others...)
 	s.until("the doctor's advice", func() bool { out, _ := s.remora("doctor"); return strings.Contains(out, "most-copies-are-gone") })
 	s.mustRemora("accept-loss", "data-db-0", "--accept-data-loss")
-	s.writes(p)
-	s.same("data-db-0")
+	s.waitForWrites(p)
+	s.requireSameReplicas("data-db-0")
 }
 
 // TestWitness: the pod of two copies and a witness loses its node, and later has to run where the witness is.
@@ -255,19 +255,19 @@ func TestWitness(t *testing.T) {
 			out := s.mustRemora("status")
 			return strings.Count(out, "InSync") == 3 && len(s.object("data-db-0").Status.Members) == 3 && !strings.Contains(out, "leaving")
 		})
-		s.writes(p)
+		s.waitForWrites(p)
 	}
 	whole()
 	lost := p.Spec.NodeName
-	s.harm("node-kill", lost)
+	s.clusterCommand("node-kill", lost)
 	p = s.podAfter(p)
-	require.Positive(t, s.resumes("db-0"))
-	s.harm("node-up", lost)
+	require.Positive(t, s.waitForResume("db-0"))
+	s.clusterCommand("node-up", lost)
 	whole()
 	s.kubectl(append([]string{"cordon"}, otherThan(s.object("data-db-0").Status.Witness)...)...)
 	s.kubectl("delete", "pod", "db-0")
 	p = s.podAfter(p)
-	require.Positive(t, s.resumes("db-0"))
+	require.Positive(t, s.waitForResume("db-0"))
 	whole()
 	s.mustRemora("verify", "data-db-0")
 }

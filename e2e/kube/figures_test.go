@@ -133,13 +133,13 @@ func (s *space) admitAtRate(what string, create func(i int) error) (p50, p99 flo
 	var all sync.WaitGroup
 	tick := time.NewTicker(time.Second / 50)
 	defer tick.Stop()
-	places := make(chan struct{}, 20) // a machine that is too slow is asked less often, rather than by ever more at a time
+	slots := make(chan struct{}, 20) // a machine that is too slow is asked less often, rather than by ever more at a time
 	began := time.Now()
 	for i := range 1000 {
 		<-tick.C
-		places <- struct{}{}
+		slots <- struct{}{}
 		all.Go(func() {
-			defer func() { <-places }()
+			defer func() { <-slots }()
 			began := time.Now()
 			if err := create(i + 1); err != nil {
 				s.t.Error(err)
@@ -274,7 +274,7 @@ func (s *space) memory(namespace, part, container string) (lines []string) {
 		}
 	}
 	for node, containers := range ids {
-		out, err := s.k.on(s.t.Context(), node, fmt.Sprintf(`
+		out, err := s.k.execOnNode(s.t.Context(), node, fmt.Sprintf(`
 			for d in $(grep -lE '%s' /proc/[0-9]*/cgroup 2>/dev/null); do d=${d%%/cgroup}
 			echo $(tr '\0' ' ' <$d/cmdline | cut -d' ' -f1) $(awk '/^Pss:/ {print $2}' $d/smaps_rollup) $(sed 's/.*) //' $d/stat | cut -d' ' -f12,13); done`, strings.Join(containers, "|")))
 		require.NoError(s.t, err)
@@ -296,12 +296,12 @@ func (s *space) memory(namespace, part, container string) (lines []string) {
 }
 
 // TestCrowd starts many pods with a volume on one node and says what everything of Remora there costs, at rest.
-func TestCrowd(t *testing.T) {
+func TestManyPodsOnOneNode(t *testing.T) {
 	s := newSpace(t)
 	// A node of two cores has no room for a hundred times the default request of 50m.
 	s.class("e2e-crowd", "{sidecar: {resources: {requests: {cpu: 5m, memory: 16Mi}}}}")
 	started := time.Now()
-	s.apply(strings.Replace(strings.Replace(strings.Replace(oneCopy(statefulSet("many", *crowd, shell("app", "data", "echo x >/data/x; exec sleep 100000"))), "serviceName: many,",
+	s.apply(strings.Replace(strings.Replace(strings.Replace(oneReplica(statefulSet("many", *crowd, shell("app", "data", "echo x >/data/x; exec sleep 100000"))), "serviceName: many,",
 		"serviceName: many, podManagementPolicy: Parallel,", 1), "data.remora.dev/size: 8Gi", "data.remora.dev/size: 8Gi, data.remora.dev/class: e2e-crowd", 1), "terminationGracePeriodSeconds: 5,", "terminationGracePeriodSeconds: 1, nodeSelector: {kubernetes.io/hostname: "+s.someNode()+"},", 1))
 	deadline := time.Now().Add(8 * time.Minute)
 	for ready := ""; ready != strconv.Itoa(*crowd); ready = s.kubectl("get", "statefulset", "many", "-o", "jsonpath={.status.readyReplicas}") {

@@ -11,10 +11,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-const handsNamespace = "remora-e2e"
+const agentNamespace = "remora-e2e"
 
 // startHands puts a privileged pod on every node, in which tests see the node's processes and mounts.
-func (k *kube) startHands(ctx context.Context) error {
+func (k *kube) startNodeAgents(ctx context.Context) error {
 	_, err := k.run(ctx, fmt.Sprintf(`
 apiVersion: v1
 kind: Namespace
@@ -33,17 +33,17 @@ spec:
       tolerations: [{operator: Exists}]
       containers:
       - {name: hands, image: %[2]s, args: [wait], imagePullPolicy: IfNotPresent, securityContext: {privileged: true}}
-`, handsNamespace, toolsImage), "apply", "-f", "-")
+`, agentNamespace, toolsImage), "apply", "-f", "-")
 	if err != nil {
 		return err
 	}
-	_, err = k.run(ctx, "", "-n", handsNamespace, "rollout", "status", "daemonset/hands", "--timeout=240s")
+	_, err = k.run(ctx, "", "-n", agentNamespace, "rollout", "status", "daemonset/hands", "--timeout=240s")
 	return err
 }
 
 // hands are the names of the pods by node.
-func (k *kube) hands(ctx context.Context) (map[string]string, error) {
-	out, err := k.run(ctx, "", "-n", handsNamespace, "get", "pods", "--field-selector=status.phase=Running",
+func (k *kube) nodeAgents(ctx context.Context) (map[string]string, error) {
+	out, err := k.run(ctx, "", "-n", agentNamespace, "get", "pods", "--field-selector=status.phase=Running",
 		"-o", `jsonpath={range .items[*]}{.spec.nodeName} {.metadata.name}{"\n"}{end}`)
 	pods := map[string]string{}
 	for _, line := range strings.Split(strings.TrimSpace(out), "\n") {
@@ -56,14 +56,14 @@ func (k *kube) hands(ctx context.Context) (map[string]string, error) {
 
 // on runs a shell script with busybox on a node, among its processes. An exec that ends at once can lose what it printed (containerd
 // 1.6), so the last line says that nothing is missing; a script must bear to run again.
-func (k *kube) on(ctx context.Context, node, script string) (string, error) {
+func (k *kube) execOnNode(ctx context.Context, node, script string) (string, error) {
 	const end = "nothing is missing"
-	pods, err := k.hands(ctx)
+	pods, err := k.nodeAgents(ctx)
 	if err != nil {
 		return "", err
 	}
 	for range 10 {
-		out, err := k.run(ctx, "", "-n", handsNamespace, "exec", pods[node], "--", "sh", "-c", script+"\necho "+end)
+		out, err := k.run(ctx, "", "-n", agentNamespace, "exec", pods[node], "--", "sh", "-c", script+"\necho "+end)
 		if text, found := strings.CutSuffix(strings.TrimSpace(out), end); found || err != nil {
 			return text, err
 		}
@@ -74,12 +74,12 @@ func (k *kube) on(ctx context.Context, node, script string) (string, error) {
 // mounts are the entries of nodes' mount tables that name one of these pods, by node.
 func (k *kube) mounts(ctx context.Context, uids []string) map[string]string {
 	found := map[string]string{}
-	pods, err := k.hands(ctx)
+	pods, err := k.nodeAgents(ctx)
 	if err != nil {
 		return map[string]string{"?": err.Error()}
 	}
 	for node := range pods {
-		out, err := k.on(ctx, node, "cat /proc/1/mountinfo")
+		out, err := k.execOnNode(ctx, node, "cat /proc/1/mountinfo")
 		if err != nil {
 			found[node] = err.Error()
 		}
@@ -102,7 +102,7 @@ func (s *space) processes(p *corev1.Pod, container string) []string {
 	if id == "" {
 		return nil
 	}
-	out, err := s.k.on(s.t.Context(), p.Spec.NodeName, fmt.Sprintf(
+	out, err := s.k.execOnNode(s.t.Context(), p.Spec.NodeName, fmt.Sprintf(
 		`first() { [ "$(awk '/^NSpid/ {print $NF}' /proc/$1/status)" = 1 ]; }
 for d in /proc/[0-9]*; do
 	p=${d#/proc/}; grep -q %[1]s $d/cgroup 2>/dev/null || continue
@@ -138,7 +138,7 @@ func (s *space) killContainer(p *corev1.Pod, container string) {
 func (s *space) signal(p *corev1.Pod, process string) {
 	s.t.Helper()
 	pid, _, _ := strings.Cut(process, " ")
-	_, err := s.k.on(s.t.Context(), p.Spec.NodeName, "kill -9 "+pid)
+	_, err := s.k.execOnNode(s.t.Context(), p.Spec.NodeName, "kill -9 "+pid)
 	require.NoError(s.t, err)
 }
 

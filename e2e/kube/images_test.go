@@ -26,8 +26,8 @@ func buildImages(ctx context.Context, root, archive string) error {
 	tools := filepath.Join(filepath.Dir(archive), "e2e-tools")
 	build := exec.CommandContext(ctx, "go", "build", "-trimpath", "-buildvcs=false", "-o", tools, "./e2e/kube/tools")
 	build.Dir, build.Env = root, append(os.Environ(), "CGO_ENABLED=0")
-	if said, err := build.CombinedOutput(); err != nil {
-		return fmt.Errorf("%w\n%s", err, said)
+	if output, err := build.CombinedOutput(); err != nil {
+		return fmt.Errorf("%w\n%s", err, output)
 	}
 	base := []image.File{
 		{Path: "/bin/tools", Mode: 0o755, From: tools},

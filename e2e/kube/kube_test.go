@@ -37,10 +37,10 @@ func (k *kube) run(ctx context.Context, stdin string, args ...string) (string, e
 		stdin = "---\n" + stdin // before 1.33 kubectl takes YAML that begins like JSON for JSON
 	}
 	cmd.Stdin = strings.NewReader(stdin)
-	var out, complaints bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &complaints
+	var out, stderr bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &out, &stderr
 	if err := cmd.Run(); err != nil {
-		return out.String(), fmt.Errorf("kubectl %s: %w: %s", strings.Join(args, " "), err, strings.TrimSpace(complaints.String()))
+		return out.String(), fmt.Errorf("kubectl %s: %w: %s", strings.Join(args, " "), err, strings.TrimSpace(stderr.String()))
 	}
 	return out.String(), nil
 }
@@ -87,7 +87,7 @@ func newSpace(t *testing.T) *space {
 	return s
 }
 
-func (s *space) gone() {
+func (s *space) deleteNamespace() {
 	if s.t.Failed() {
 		s.t.Log(s.k.state(s.t.Context(), s.name), "\nnode plugin and webhook:\n", s.k.state(s.t.Context(), "remora-system"))
 		if *keep {
@@ -182,10 +182,10 @@ func condition(p *corev1.Pod, c corev1.PodConditionType) bool {
 // until waits long for something that the cluster does on its own: the machine may be busy with other things.
 func (s *space) until(what string, ok func() bool) {
 	s.t.Helper()
-	deadline := time.Now().Add(*patience)
+	deadline := time.Now().Add(*waitTimeout)
 	for !ok() {
 		if time.Now().After(deadline) {
-			require.FailNow(s.t, fmt.Sprintf("waited %v for %s", *patience, what))
+			require.FailNow(s.t, fmt.Sprintf("waited %v for %s", *waitTimeout, what))
 		}
 		time.Sleep(200 * time.Millisecond)
 	}

@@ -20,17 +20,17 @@ import (
 )
 
 var (
-	kills      = flag.Int("kills", 20, "how often a sidecar is killed under load")
-	pods       = flag.Int("pods", 50, "pods whose start is measured")
-	crowd      = flag.Int("crowd", 100, "pods on one node")
-	rounds     = flag.Int("rounds", 2, "how often a node is lost, cut off or frozen")
-	outage     = flag.Duration("outage", 20*time.Second, "for how long the API server is away, and Leases stand still")
-	full       = flag.Bool("full", false, "volumes of 2 GiB and of a million files, and 200 of them at rest")
-	patience   = flag.Duration("patience", 5*time.Minute, "how long the cluster may take for one thing")
-	keep       = flag.Bool("keep", false, "leave Remora installed, and the namespaces of tests that failed")
-	installed  = flag.Bool("installed", false, "Remora is installed: leave it as it is")
-	offline    = flag.Bool("offline", false, "there is no webhook: inject with bin/remora inject")
-	remoraName = flag.String("image", "remora:dev", "Remora's image")
+	kills       = flag.Int("kills", 20, "how often a sidecar is killed under load")
+	pods        = flag.Int("pods", 50, "pods whose start is measured")
+	crowd       = flag.Int("crowd", 100, "pods on one node")
+	rounds      = flag.Int("rounds", 2, "how often a node is lost, cut off or frozen")
+	outage      = flag.Duration("outage", 20*time.Second, "for how long the API server is away, and Leases stand still")
+	full        = flag.Bool("full", false, "volumes of 2 GiB and of a million files, and 200 of them at rest")
+	waitTimeout = flag.Duration("patience", 5*time.Minute, "how long the cluster may take for one thing")
+	keep        = flag.Bool("keep", false, "leave Remora installed, and the namespaces of tests that failed")
+	installed   = flag.Bool("installed", false, "Remora is installed: leave it as it is")
+	offline     = flag.Bool("offline", false, "there is no webhook: inject with bin/remora inject")
+	remoraName  = flag.String("image", "remora:dev", "Remora's image")
 )
 
 // here is the cluster under test, set by TestMain before any test.
@@ -98,7 +98,7 @@ func setUp(ctx context.Context) (*kube, error) {
 			}
 		}
 	}
-	return k, k.startHands(ctx)
+	return k, k.startNodeAgents(ctx)
 }
 
 // install applies an overlay of manifests with the image under test, and waits until all of it is ready.
@@ -169,15 +169,15 @@ func (k *kube) tearDown(ctx context.Context) error {
 			return err
 		}
 	}
-	_, err := k.run(ctx, "", "delete", "namespace", handsNamespace, "--ignore-not-found", "--timeout=240s")
+	_, err := k.run(ctx, "", "delete", "namespace", agentNamespace, "--ignore-not-found", "--timeout=240s")
 	return err
 }
 
 // cluster runs bin/cluster, which knows nodes of this machine only.
 func (k *kube) cluster(ctx context.Context, args ...string) error {
 	cmd := exec.CommandContext(ctx, filepath.Join(k.root, "bin", "cluster"), args...)
-	if said, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("bin/cluster %s: %w: %s", strings.Join(args, " "), err, said)
+	if output, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("bin/cluster %s: %w: %s", strings.Join(args, " "), err, output)
 	}
 	return nil
 }

@@ -30,7 +30,7 @@ func TestDrains(t *testing.T) {
 	s := newFaultySpace(t)
 	p := s.startDatabase()
 	s.apply(`{apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: db}, spec: {maxUnavailable: 1, selector: {matchLabels: {app: db}}}}`)
-	s.until("the guards", func() bool { return len(s.own("guard")) == 3 })
+	s.until("the guards", func() bool { return len(s.readyPods("guard")) == 3 })
 	both := []string{p.Spec.NodeName, otherThan(p.Spec.NodeName)[0]}
 	require.Contains(t, s.mustRemora("drain-check", both[0]), "can be drained")
 	drained := make(chan string, 2)
@@ -45,19 +45,19 @@ func TestDrains(t *testing.T) {
 	first := <-drained
 	require.Contains(t, both, first)
 	second := both[1-slices.Index(both, first)]
-	s.harm("node-kill", first)
+	s.clusterCommand("node-kill", first)
 	p = s.podAfter(p)
-	require.Positive(t, s.resumes("db-0"))
+	require.Positive(t, s.waitForResume("db-0"))
 	out, err := s.remora("drain-check", second)
 	require.Error(t, err)
 	require.Contains(t, out, first+" is drained")
-	s.harm("node-up", first)
+	s.clusterCommand("node-up", first)
 	s.inSync("data-db-0", 3)
-	require.Contains(t, s.own("guard"), second, "two copies would be away")
+	require.Contains(t, s.readyPods("guard"), second, "two copies would be away")
 	s.kubectl("uncordon", first)
 	require.Equal(t, second, <-drained)
 	s.kubectl("uncordon", second)
-	t.Logf("FIGURE 3/3 after %v; longest call %s", s.same("data-db-0"), s.writes(p))
+	t.Logf("FIGURE 3/3 after %v; longest call %s", s.requireSameReplicas("data-db-0"), s.waitForWrites(p))
 
 	s.mustRemora("evacuate", first)
 	defer s.mustRemora("evacuate", first, "--cancel")
@@ -78,16 +78,16 @@ func TestKeeperRollout(t *testing.T) {
 	s := newFaultySpace(t)
 	p := s.startDatabase()
 	for _, image := range []string{*remoraName + "-next", *remoraName} {
-		old := s.own("keeper")
+		old := s.readyPods("keeper")
 		s.system("set", "image", "daemonset/remora-keeper", "keeper="+image)
 		for _, keeper := range old {
 			s.until("the end of "+keeper.Name, func() bool {
 				return apierrors.IsNotFound(s.k.objects.Get(t.Context(), client.ObjectKeyFromObject(keeper), &corev1.Pod{}))
 			})
 		}
-		s.same("data-db-0")
+		s.requireSameReplicas("data-db-0")
 	}
-	t.Log("FIGURE longest call:", s.writes(p))
+	t.Log("FIGURE longest call:", s.waitForWrites(p))
 }
 
 // TestSidecarRollout: the controller gives running pods another sidecar, and the old one back.
@@ -101,10 +101,10 @@ func TestSidecarRollout(t *testing.T) {
 		for _, p := range pods {
 			s.until("the sidecar of "+p.Name, func() bool { return restarts(s.pod(p.Name), "remora") > i })
 			require.Equal(t, image, s.ready(p.Name).Spec.InitContainers[0].Image)
-			t.Logf("FIGURE %s to %s: longest call %s", p.Name, image, s.writes(p))
+			t.Logf("FIGURE %s to %s: longest call %s", p.Name, image, s.waitForWrites(p))
 		}
 	}
-	s.same("data-db-1")
+	s.requireSameReplicas("data-db-1")
 }
 
 // TestManyVolumes measures what volumes at rest cost. It asserts that none is written, and nothing about
@@ -177,33 +177,33 @@ func TestSpareNode(t *testing.T) {
 	s.kubectl("exec", "db-0", "-c", "writer", "--", "tools", "fill", "/data", "50", "1000")
 	sum := func() string { return s.kubectl("exec", "db-0", "-c", "writer", "--", "md5sum", "/data/content") }
 	want, emptied := sum(), otherThan(p.Spec.NodeName)[0]
-	s.harm("node-up", "n4")
+	s.clusterCommand("node-up", "n4")
 	remove := sync.OnceFunc(func() {
-		s.harm("node-kill", "n4")
+		s.clusterCommand("node-kill", "n4")
 		s.kubectl("delete", "node", "n4")
 	})
 	defer remove()
 	bin := filepath.Join(s.k.root, "bin")
 	s.until("its runtime", func() bool { _, err := s.try("get", "node", "n4"); return err == nil })
-	s.harm("load", filepath.Join(bin, "remora-image.tar"), filepath.Join(bin, "e2e-images.tar"))
+	s.clusterCommand("load", filepath.Join(bin, "remora-image.tar"), filepath.Join(bin, "e2e-images.tar"))
 
 	before := s.object("data-db-0").Status.Generation
-	_, err := s.remora("evacuate", emptied, "--wait", patience.String())
+	_, err := s.remora("evacuate", emptied, "--wait", waitTimeout.String())
 	decisions := s.object("data-db-0").Status.Generation - before
 	s.mustRemora("evacuate", emptied, "--cancel")
 	require.NoError(t, err)
-	s.same("data-db-0")
-	t.Logf("FIGURE a copy on another node: %d decisions; longest call %s", decisions, s.writes(p))
+	s.requireSameReplicas("data-db-0")
+	t.Logf("FIGURE a copy on another node: %d decisions; longest call %s", decisions, s.waitForWrites(p))
 
 	s.kubectl("patch", "statefulset", "db", "-p",
 		`{"spec":{"template":{"spec":{"nodeSelector":{"kubernetes.io/hostname":"`+emptied+`"}}}}}`)
 	p = s.podAfter(p)
-	require.Positive(t, s.resumes("db-0"))
+	require.Positive(t, s.waitForResume("db-0"))
 	require.Equal(t, want, sum())
-	t.Logf("FIGURE on a node without a copy: mounted in %v, 3/3 after %v", s.mountTime(p), s.same("data-db-0"))
+	t.Logf("FIGURE on a node without a copy: mounted in %v, 3/3 after %v", s.mountTime(p), s.requireSameReplicas("data-db-0"))
 
 	remove()
 	s.until("the exchange", func() bool { return !volume.HasMember(new(s.object("data-db-0").Volume()), "n4") })
-	s.same("data-db-0")
-	s.writes(p)
+	s.requireSameReplicas("data-db-0")
+	s.waitForWrites(p)
 }

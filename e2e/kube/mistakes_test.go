@@ -19,15 +19,15 @@ func TestWrongBucket(t *testing.T) {
 	b.secret = "mistyped"
 	s.backedClass(b, "")
 	s.applyBacked(database(1), s.name, "")
-	doctorSays := func(text string) {
+	waitForDoctor := func(text string) {
 		s.until("doctor: "+text, func() bool { return strings.Contains(fmt.Sprint(s.remora("doctor")), text) })
 	}
-	doctorSays("in the Secret remora-system/" + s.name)
+	waitForDoctor("in the Secret remora-system/" + s.name)
 	s.ready("db-0")
 	require.Contains(t, s.mustRemora("status"), "nothing reaches the bucket of its class")
 	s.until("the event", func() bool { return strings.Contains(s.kubectl("describe", "volumeclass", s.name), "BucketUnusable") })
 	s.kubectl("-n", "remora-system", "patch", "secret", s.name, "-p", `{"stringData": {"AWS_SECRET_ACCESS_KEY": "`+right+`"}}`)
-	doctorSays("its bucket can be used")
+	waitForDoctor("its bucket can be used")
 	require.NotContains(t, s.mustRemora("status"), "nothing reaches")
 
 	// A snapshot that fails for its name does not hide the one that has it.
@@ -66,13 +66,13 @@ func TestFromOfTwoVolumes(t *testing.T) {
 		s.mustRemora("snapshot", "create", day, "-l", "app=db")
 	}
 	apply("copy", "monday", "mondya")
-	s.told("RestoreFailed", "has no wal-db-0@mondya")
+	s.waitForEvent("RestoreFailed", "has no wal-db-0@mondya")
 	apply("copy", "tuesday", "tuesday")
 	s.kubectl("delete", "pod", "copy-0")
-	s.told("VolumeRestored", "wal-db-0@tuesday")
+	s.waitForEvent("VolumeRestored", "wal-db-0@tuesday")
 	s.ready("copy-0")
 	require.Equal(t, "tuesday\ntuesday\n", s.inPod("copy-0", "cat /data/day /wal/day"))
 	require.Empty(t, s.eventsOf(s.name, "RestoreSkipped"))
 	apply("copy", "monday", "monday")
-	s.told("RestoreSkipped", `keeps what came from "data-db-0@tuesday"`)
+	s.waitForEvent("RestoreSkipped", `keeps what came from "data-db-0@tuesday"`)
 }

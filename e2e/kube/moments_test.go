@@ -12,50 +12,50 @@ import (
 )
 
 // shipped waits until kubectl remora status says that the bucket has a pod's log up to a moment.
-func (s *space) shipped(pod string, moment time.Time) {
+func (s *space) waitForShippedLog(pod string, pointInTime time.Time) {
 	s.t.Helper()
 	s.until("the log of "+pod, func() bool {
-		said := regexp.MustCompile(`shipped up to (\S+)`).FindStringSubmatch(s.mustRemora("status", "data-"+pod))
-		return said != nil && said[1] > moment.UTC().Format(time.RFC3339)
+		output := regexp.MustCompile(`shipped up to (\S+)`).FindStringSubmatch(s.mustRemora("status", "data-"+pod))
+		return output != nil && output[1] > pointInTime.UTC().Format(time.RFC3339)
 	})
 }
 
 // TestAnyMomentComesBack: without any snapshot that somebody has asked for, a second workload begins at a moment
 // of the first, and a deleted namespace comes back with the last words of each pod.
-func TestAnyMomentComesBack(t *testing.T) {
+func TestPointInTimeRestore(t *testing.T) {
 	b, s, pods := newBackup(t), newSpace(t), []string{"db-0", "db-1"}
 	s.backedClass(b, "ship: 1s, keepFor: 1s,")
 	s.applyBacked(database(2), s.name, "")
 	for _, pod := range pods {
 		s.ready(pod)
-		s.shipped(pod, time.Time{})
+		s.waitForShippedLog(pod, time.Time{})
 		s.inPod(pod, "echo early "+pod+" >/data/file; sync /data/file")
 	}
 	early := time.Now().Format(time.RFC3339Nano)
 	for _, pod := range pods {
 		s.inPod(pod, "echo late "+pod+" >/data/file; sync /data/file")
-		s.shipped(pod, time.Now())
+		s.waitForShippedLog(pod, time.Now())
 	}
 	second := regexp.MustCompile(`\bdb\b`).ReplaceAllString(database(1), "copy")
 	s.applyBacked(second, s.name, "data-db-1@2001-01-01T00:00:00Z")
-	s.told("RestoreFailed", "does not have that moment: the first is 2")
+	s.waitForEvent("RestoreFailed", "does not have that moment: the first is 2")
 	require.Contains(t, s.mustRemora("status", "data-copy-0"), "its restore has failed")
 	s.applyBacked(second, s.name, "data-db-1@"+early)
 	s.kubectl("delete", "pod", "copy-0", "--ignore-not-found")
 	s.ready("copy-0")
 	require.Equal(t, "early db-1\n", s.inPod("copy-0", "cat /data/file"))
 
-	s.gone()
+	s.deleteNamespace()
 	s.until("the nodes to delete the volumes", func() bool { return !strings.Contains(s.mustRemora("undelete"), s.name) })
-	s.makeAnew()
+	s.createNamespace()
 	s.applyBacked(database(2), s.name, "@latest")
 	for _, pod := range pods {
 		s.ready(pod)
 		require.Equal(t, "late "+pod+"\n", s.inPod(pod, "cat /data/file"))
-		s.same("data-" + pod)
+		s.requireSameReplicas("data-" + pod)
 	}
-	s.killAndReturn("db-0")
-	s.shipped("db-0", time.Now())
+	s.restartSidecar("db-0")
+	s.waitForShippedLog("db-0", time.Now())
 	require.Zero(t, restarts(s.ready("db-0"), "writer"))
 }
 
@@ -73,7 +73,7 @@ func TestSlowRestore(t *testing.T) {
 	b.packDelay.Store(int64(delay))
 	began := time.Now()
 	s.applyBacked(regexp.MustCompile(`\bdb\b`).ReplaceAllString(database(1), "copy"), s.name, "data-db-0@latest")
-	s.told("Unhealthy", "volume data-copy-0 is Restoring")
+	s.waitForEvent("Unhealthy", "volume data-copy-0 is Restoring")
 	require.Contains(t, s.kubectl("logs", "copy-0", "-c", "remora"), "restoring")
 	time.Sleep(*outage - time.Since(began))
 	require.Empty(t, s.eventsOf(s.name, "VolumeRestored"), "it is slow enough")

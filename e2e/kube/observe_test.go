@@ -42,10 +42,10 @@ func TestObserve(t *testing.T) {
 	line, err := bufio.NewReader(out).ReadString('\n')
 	require.NoError(t, err)
 	_, address, _ := strings.Cut(strings.TrimSpace(line), ": ")
-	answer, err := http.Get(address + "?volume=data-db-0")
+	response, err := http.Get(address + "?volume=data-db-0")
 	require.NoError(t, err)
-	defer answer.Body.Close()
-	page, err := io.ReadAll(answer.Body)
+	defer response.Body.Close()
+	page, err := io.ReadAll(response.Body)
 	require.NoError(t, err)
 	require.Contains(t, string(page), "trace rule slow:7ms")
 

@@ -123,7 +123,7 @@ func (s *space) startSubPathWriters() *corev1.Pod {
 func TestSubPathsAfterARemount(t *testing.T) {
 	s := newFaultySpace(t)
 	p := s.startSubPathWriters()
-	plugin := s.own("node")[p.Spec.NodeName]
+	plugin := s.readyPods("node")[p.Spec.NodeName]
 	s.inNode(p.Spec.NodeName, fmt.Sprintf("for c in %s %s; do ctr -n k8s.io tasks kill -s KILL $c; done",
 		containerID(plugin, "node"), containerID(p, "remora")))
 	s.awaitRestartedWriters("p")
@@ -175,6 +175,6 @@ func TestUnmountedDisks(t *testing.T) {
 	for _, node := range others {
 		s.follow(advice, `kubectl -n remora-system delete pods -l '[^']*' --field-selector spec.nodeName=`+node)
 	}
-	s.writes(p)
-	s.same("data-db-0")
+	s.waitForWrites(p)
+	s.requireSameReplicas("data-db-0")
 }

@@ -57,22 +57,22 @@ func TestOwners(t *testing.T) {
 	web.revision("6d4cf56db6", 1)
 	first := s.podOf("app=web")
 	s.ready(first)
-	require.Zero(t, s.resumes(first))
+	require.Zero(t, s.waitForResume(first))
 	web.revision("6d4cf56db6", 0)
 	web.revision("7f9c8d5b4c", 1)
 	second := s.podOf("app=web", first)
 	s.ready(second)
-	require.Positive(t, s.resumes(second), "the next revision begins with an empty volume")
+	require.Positive(t, s.waitForResume(second), "the next revision begins with an empty volume")
 	require.Equal(t, "data-web-0", s.kubectl("get", "volumes.remora.dev", "-o", "jsonpath={.items[*].metadata.name}"))
 
 	s.apply(`{apiVersion: v1, kind: ReplicationController, metadata: {name: old}, spec: {replicas: 1, selector: {app: old}, template: ` + podTemplate("{app: old}", writerContainer("data")) + `}}`)
 	first = s.podOf("app=old")
 	s.ready(first)
-	require.Zero(t, s.resumes(first))
+	require.Zero(t, s.waitForResume(first))
 	s.kubectl("delete", "pod", first)
 	second = s.podOf("app=old", first)
 	s.ready(second)
-	require.Positive(t, s.resumes(second))
+	require.Positive(t, s.waitForResume(second))
 
 	if *offline {
 		return // the node plugin would say it, in an event
@@ -89,7 +89,7 @@ func TestGuaranteed(t *testing.T) {
 	s.apply(barePod("p", annotated("data"), "", strings.Replace(writerContainer("data"), "args:", "resources: {limits: {cpu: 200m, memory: 128Mi}}, args:", 1)))
 	p := s.ready("p")
 	require.Equal(t, corev1.PodQOSGuaranteed, p.Status.QOSClass)
-	s.killAndReturn("p")
+	s.restartSidecar("p")
 	require.Zero(t, restarts(s.ready("p"), "writer"), "with these limits the sidecar serves, and comes back")
 }
 
@@ -105,28 +105,28 @@ func TestStrictMesh(t *testing.T) {
 	)
 	s.apply(barePod("before", annotated("data"), "", writerContainer("data")))
 	p := s.ready("before")
-	answer := func() string {
-		said, err := s.k.on(t.Context(), p.Spec.NodeName, fmt.Sprintf(ask, p.Status.PodIP))
+	response := func() string {
+		output, err := s.k.execOnNode(t.Context(), p.Spec.NodeName, fmt.Sprintf(ask, p.Status.PodIP))
 		require.NoError(t, err)
-		return said
+		return output
 	}
-	require.Contains(t, answer(), "200 OK", "otherwise closing the way proves nothing")
-	nodes, err := s.k.hands(t.Context())
+	require.Contains(t, response(), "200 OK", "otherwise closing the way proves nothing")
+	nodes, err := s.k.nodeAgents(t.Context())
 	require.NoError(t, err)
 	for node := range nodes {
 		t.Cleanup(func() {
 			ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 			defer cancel()
-			_, err := s.k.on(ctx, node, fmt.Sprintf(rule, "del")+" 2>/dev/null; true")
+			_, err := s.k.execOnNode(ctx, node, fmt.Sprintf(rule, "del")+" 2>/dev/null; true")
 			require.NoError(t, err)
 		})
-		_, err := s.k.on(t.Context(), node, fmt.Sprintf(rule, "del")+" 2>/dev/null; "+fmt.Sprintf(rule, "add")+" || exit 1")
+		_, err := s.k.execOnNode(t.Context(), node, fmt.Sprintf(rule, "del")+" 2>/dev/null; "+fmt.Sprintf(rule, "add")+" || exit 1")
 		require.NoError(t, err)
 	}
-	require.Contains(t, answer(), "refused")
+	require.Contains(t, response(), "refused")
 	s.apply(barePod("p", annotated("data"), "", writerContainer("data")))
 	s.ready("p")
-	s.resumes("p")
+	s.waitForResume("p")
 }
 
 // TestHostNetwork: two pods that have the node's network run on one node, each with a volume. Their sidecars take no port of the node, and are killed and
@@ -140,11 +140,11 @@ func TestHostNetwork(t *testing.T) {
 	}
 	for _, name := range []string{"a", "b"} {
 		s.ready(name)
-		s.resumes(name)
-		s.killAndReturn(name)
+		s.waitForResume(name)
+		s.restartSidecar(name)
 		require.Zero(t, restarts(s.ready(name), "writer"), "the writer of %s saw an error", name)
 	}
-	ports, err := s.k.on(t.Context(), node, "cat /proc/1/net/tcp /proc/1/net/tcp6")
+	ports, err := s.k.execOnNode(t.Context(), node, "cat /proc/1/net/tcp /proc/1/net/tcp6")
 	require.NoError(t, err)
 	require.Contains(t, ports, ":280A ", "the kubelet's port 10250: the table is the node's")
 	require.NotContains(t, ports, ":24E0 ", "port 9440")

@@ -21,7 +21,7 @@ import (
 
 // TestAPIServerAway: plugins, keepers and the sidecar are killed meanwhile, and the application sees no
 // error.
-func TestAPIServerAway(t *testing.T) {
+func TestAPIServerOutage(t *testing.T) {
 	s := newFaultySpace(t)
 	p := s.startDatabase()
 	type victim struct{ node, pid string }
@@ -29,12 +29,12 @@ func TestAPIServerAway(t *testing.T) {
 		return victim{p.Spec.NodeName, strings.Fields(which(s.processes(p, container)))[0]}
 	}
 	first, last := func(all []string) string { return all[0] }, func(all []string) string { return all[len(all)-1] }
-	sidecar, plugins := find(p, "remora", last), s.own("node")
+	sidecar, plugins := find(p, "remora", last), s.readyPods("node")
 	var before, after []victim
 	for _, node := range allNodes {
-		before, after = append(before, find(plugins[node], "node", first)), append(after, find(s.own("keeper")[node], "keeper", first))
+		before, after = append(before, find(plugins[node], "node", first)), append(after, find(s.readyPods("keeper")[node], "keeper", first))
 	}
-	s.harm("api-down")
+	s.clusterCommand("api-down")
 	back := time.After(*outage)
 	for _, v := range before {
 		s.inNode(v.node, "kill -9 "+v.pid)
@@ -42,12 +42,12 @@ func TestAPIServerAway(t *testing.T) {
 	s.until("the next plugin", func() bool { return strings.Contains(s.logOnNode(p, "remora"), "holds the mount again") })
 	for _, v := range append(after, sidecar) {
 		s.inNode(v.node, "kill -9 "+v.pid)
-		s.writes(p)
+		s.waitForWrites(p)
 	}
 	<-back
-	t.Logf("FIGURE API server away for %v: no error, longest call %s", *outage, s.writes(p))
-	s.harm("api-up")
-	s.same("data-db-0")
+	t.Logf("FIGURE API server away for %v: no error, longest call %s", *outage, s.waitForWrites(p))
+	s.clusterCommand("api-up")
+	s.requireSameReplicas("data-db-0")
 	require.Equal(t, p.UID, s.pod("db-0").UID)
 }
 
@@ -55,22 +55,22 @@ func TestAPIServerAway(t *testing.T) {
 func TestEtcdRestored(t *testing.T) {
 	s := newFaultySpace(t)
 	old := s.startDatabase()
-	s.harm("etcd-save")
+	s.clusterCommand("etcd-save")
 	s.apply(barePod("later", annotated("data"), "", shell("app", "data", "exec tools wait")))
 	s.inSync("data-later", 3)
 	s.kubectl("delete", "pod", "later")
-	s.harm("node-kill", old.Spec.NodeName)
+	s.clusterCommand("node-kill", old.Spec.NodeName)
 	p := s.podAfter(old)
-	s.harm("node-up", old.Spec.NodeName)
-	s.wholeCluster()
+	s.clusterCommand("node-up", old.Spec.NodeName)
+	s.waitForHealthyCluster()
 	for _, n := range []int{1, 3} {
 		require.NoError(t, s.setSpec("data-db-0", fmt.Sprintf(`{"replicas":%d}`, n)))
 		s.inSync("data-db-0", n)
 	}
 	want, later := s.object("data-db-0").Status, s.object("data-later")
-	told, _ := progress(s.logOnNode(p, "writer"))
+	acknowledged, _ := progress(s.logOnNode(p, "writer"))
 
-	s.harm("etcd-restore")
+	s.clusterCommand("etcd-restore")
 	restored := time.Now()
 	s.until("the objects", func() bool {
 		st := s.object("data-db-0").Status
@@ -78,18 +78,18 @@ func TestEtcdRestored(t *testing.T) {
 	})
 	t.Log("FIGURE the objects are right after", time.Since(restored).Round(time.Millisecond))
 	for _, node := range allNodes { // Kubernetes wants its kubelets restarted after a restore
-		s.harm("node-kill", node)
-		s.harm("node-up", node)
+		s.clusterCommand("node-kill", node)
+		s.clusterCommand("node-up", node)
 	}
-	s.until("the writer", func() bool { return s.resumed("db-0") >= told })
+	s.until("the writer", func() bool { return s.resumed("db-0") >= acknowledged })
 	t.Log("FIGURE the pod of the backup has everything after", time.Since(restored).Round(time.Millisecond))
-	s.same("data-db-0")
-	s.same("data-later")
+	s.requireSameReplicas("data-db-0")
+	s.requireSameReplicas("data-later")
 }
 
 // TestUndo: a volume is deleted, then its namespace, then Remora; each time it comes back. At last it goes
 // for good.
-func TestUndo(t *testing.T) {
+func TestUndelete(t *testing.T) {
 	s := newFaultySpace(t)
 	s.startDatabase()
 	first := s.object("data-db-0")
@@ -98,12 +98,12 @@ func TestUndo(t *testing.T) {
 		t.Helper()
 		s.until("the object", func() bool { return s.object("data-db-0").ID() == first.ID() })
 		s.until("the webhook", func() bool { return s.tryApply(database(1)) == nil })
-		require.Positive(t, s.resumes("db-0"))
-		s.same("data-db-0")
+		require.Positive(t, s.waitForResume("db-0"))
+		s.requireSameReplicas("data-db-0")
 	}
 	s.kubectl("delete", "volumes.remora.dev", "data-db-0", "--wait=false")
 	s.until("the event", func() bool { return len(s.eventsOf(s.name, "DeletionWaits")) > 0 })
-	s.writes(s.ready("db-0"))
+	s.waitForWrites(s.ready("db-0"))
 	stop()
 	s.until("its end", func() bool { return s.object("data-db-0").UID == "" })
 	require.Contains(t, s.mustRemora("undelete"), first.ID())

@@ -39,8 +39,8 @@ func TestClosedEgress(t *testing.T) {
 	out, _ := s.remora("doctor")
 	require.Contains(t, out, advice)
 	open()
-	s.writes(p)
-	s.same("data-db-0")
+	s.waitForWrites(p)
+	s.requireSameReplicas("data-db-0")
 }
 
 // TestMesh does to a pod what a mesh's rules do while its proxy is not there: nothing comes in, and nothing
@@ -54,24 +54,24 @@ func TestMesh(t *testing.T) {
 chain in { type filter hook input priority 0; iifname "eth0" tcp flags syn / syn,ack drop; }
 chain out { type filter hook output priority 0; oifname "eth0" tcp dport != { %s } drop; }
 }'`, strings.Fields(s.processes(p, "remora")[0])[0], ports))
-	s.killAndReturn("db-0")
-	s.writes(p)
-	s.same("data-db-0")
+	s.restartSidecar("db-0")
+	s.waitForWrites(p)
+	s.requireSameReplicas("data-db-0")
 }
 
 // TestStrangers: who has a valid certificate of the cluster and knows a volume's names is refused by its
 // keeper, and counted.
-func TestStrangers(t *testing.T) {
+func TestUnauthorizedPeers(t *testing.T) {
 	s := newFaultySpace(t)
 	p := s.startDatabase()
 	o, home, others := s.object("data-db-0"), p.Spec.NodeName, otherThan(p.Spec.NodeName)
-	keeperIP := s.own("keeper")[others[0]].Status.PodIP
+	keeperIP := s.readyPods("keeper")[others[0]].Status.PodIP
 	ids := map[string]uint64{}
 	ids["group"], _ = strconv.ParseUint(o.Status.Group, 16, 64)
 	for _, m := range o.Status.Members {
 		ids[m.Node], _ = strconv.ParseUint(m.Replica, 16, 64)
 	}
-	authorityOf := func(node string) *identity.CA {
+	caOf := func(node string) *identity.CA {
 		ca, err := identity.OpenNodeCA(s.nodePath(node, "remora", ".node", "authority", node), node, nil)
 		require.NoError(t, err)
 		return ca
@@ -82,12 +82,12 @@ func TestStrangers(t *testing.T) {
 		require.NoError(t, err)
 		text, err := issued.PEM()
 		var credentials identity.Handed
-		require.NoError(t, errors.Join(err, credentials.Set(text, authorityOf(others[0]).Roots())))
-		way, err := transport.Open(t.Context(), transport.Config{TLS: credentials.TLS, Handler: trusting{},
+		require.NoError(t, errors.Join(err, credentials.Set(text, caOf(others[0]).Roots())))
+		conn, err := transport.Open(t.Context(), transport.Config{TLS: credentials.TLS, Handler: allowAll{},
 			Self: identity.Identity{Tenant: s.name, Pod: id.Pod}, Logger: slog.New(slog.DiscardHandler)})
 		require.NoError(t, err)
-		defer way.Close()
-		_, err = way.Bulk(t.Context(), keeperIP+":9442", transport.Request{Kind: 2, Group: ids["group"], From: ids[home], To: ids[others[0]]})
+		defer conn.Close()
+		_, err = conn.Bulk(t.Context(), keeperIP+":9442", transport.Request{Kind: 2, Group: ids["group"], From: ids[home], To: ids[others[0]]})
 		return err
 	}
 	refused := func(reason string) string {
@@ -101,28 +101,28 @@ func TestStrangers(t *testing.T) {
 	as := func(tenant, pod string) identity.Identity {
 		return identity.Identity{Tenant: tenant, Pod: pod, Volumes: []string{o.Name}}
 	}
-	require.NoError(t, ask(authorityOf(home), as(s.name, "db-0")), "the owner itself; else the rest proves nothing")
-	selfMade, err := identity.OpenNodeCA(t.TempDir(), home, nil)
+	require.NoError(t, ask(caOf(home), as(s.name, "db-0")), "the owner itself; else the rest proves nothing")
+	untrustedCA, err := identity.OpenNodeCA(t.TempDir(), home, nil)
 	require.NoError(t, err)
 	for who, c := range map[string]struct {
 		ca     *identity.CA
 		id     identity.Identity
 		reason string
 	}{
-		"another tenant":              {authorityOf(home), as("other", "db-0"), "tenant"},
-		"another pod":                 {authorityOf(home), as(s.name, "web-0"), "not_a_member"},
-		"the owner's name, elsewhere": {authorityOf(others[1]), as(s.name, "db-0"), "not_a_member"},
-		"another node's keeper":       {authorityOf(others[1]), identity.Identity{Tenant: s.name, Pod: "keeper", Keeper: true}, "not_a_member"},
-		"an authority of its own":     {selfMade, as(s.name, "db-0"), "unknown_authority"},
+		"another tenant":              {caOf(home), as("other", "db-0"), "tenant"},
+		"another pod":                 {caOf(home), as(s.name, "web-0"), "not_a_member"},
+		"the owner's name, elsewhere": {caOf(others[1]), as(s.name, "db-0"), "not_a_member"},
+		"another node's keeper":       {caOf(others[1]), identity.Identity{Tenant: s.name, Pod: "keeper", Keeper: true}, "not_a_member"},
+		"an authority of its own":     {untrustedCA, as(s.name, "db-0"), "unknown_authority"},
 	} {
 		before := refused(c.reason)
 		require.Error(t, ask(c.ca, c.id), who)
 		s.until("the count of "+who, func() bool { return refused(c.reason) != before })
 	}
-	s.writes(p)
-	s.same("data-db-0")
+	s.waitForWrites(p)
+	s.requireSameReplicas("data-db-0")
 }
 
-type trusting struct{ transport.Handler }
+type allowAll struct{ transport.Handler }
 
-func (trusting) Authorize(transport.Identity, uint64, uint64, uint64) error { return nil }
+func (allowAll) Authorize(transport.Identity, uint64, uint64, uint64) error { return nil }

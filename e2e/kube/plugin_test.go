@@ -16,7 +16,7 @@ func TestPlugin(t *testing.T) {
 	s := newSpace(t)
 	s.apply(statefulSet("db", 1, writerContainer("data")))
 	p := s.ready("db-0")
-	s.resumes("db-0")
+	s.waitForResume("db-0")
 	system := &space{t: t, k: s.k, name: "remora-system"}
 	// Earlier tests have killed these pods, and the kubelet waits twice as long after each death.
 	system.kubectl("rollout", "restart", "daemonset/remora-node")
@@ -28,14 +28,14 @@ func TestPlugin(t *testing.T) {
 		system.kill(node, "node")
 		s.until("the plugin's restart", func() bool { return restarts(system.pod(plugin), "node") > before })
 		system.ready(plugin)
-		s.killAndReturn("db-0")
+		s.restartSidecar("db-0")
 	}
 	for _, image := range []string{*remoraName + "-next", *remoraName} { // upgraded, and back
 		_, err := s.k.run(t.Context(), "", "-n", "remora-system", "set", "image", "daemonset/remora-node", "node="+image)
 		require.NoError(t, err)
 		_, err = s.k.run(t.Context(), "", "-n", "remora-system", "rollout", "status", "daemonset/remora-node", "--timeout=240s")
 		require.NoError(t, err)
-		s.killAndReturn("db-0")
+		s.restartSidecar("db-0")
 	}
 	require.Zero(t, restarts(s.ready("db-0"), "writer"))
 	t.Log(tail(s.logs("db-0", "writer"), 1))
@@ -57,7 +57,7 @@ func TestImage(t *testing.T) {
 	s.apply(statefulSet("db", 1, writerContainer("data")))
 	p := s.ready("db-0")
 	require.Equal(t, "remora", p.Spec.InitContainers[0].Name)
-	s.resumes("db-0")
+	s.waitForResume("db-0")
 	for _, image := range []string{*remoraName + "-next", *remoraName} {
 		before := restarts(s.pod("db-0"), "remora")
 		s.kubectl("patch", "pod", "db-0", "--type=json", "-p", fmt.Sprintf(`[{"op":"replace","path":"/spec/initContainers/0/image","value":%q}]`, image))
@@ -82,7 +82,7 @@ func TestOOM(t *testing.T) {
 		p := s.ready("db-0")
 		before := s.processes(p, "remora")
 		pid, _, _ := strings.Cut(before[len(before)-1], " ")
-		_, err := s.k.on(t.Context(), p.Spec.NodeName, fmt.Sprintf(`
+		_, err := s.k.execOnNode(t.Context(), p.Spec.NodeName, fmt.Sprintf(`
 			path=$(sed -n 's/^[0-9]*:memory://p; s/^0:://p' /proc/%[1]s/cgroup | head -n 1)
 			for top in /proc/1/root/sys/fs/cgroup/memory /proc/1/root/sys/fs/cgroup; do [ -e $top$path/cgroup.procs ] && break; done
 			echo 1000 >/proc/%[1]s/oom_score_adj

@@ -29,7 +29,7 @@ while :; do pgbench -c 4 -T 5 bench 2>&1 | grep -E 'tps|failed|abort|error'; psq
 	s.ready("pg-0")
 	s.until("pgbench", func() bool { out, _ := s.try("logs", "pg-0", "-c", "bench"); return len(out) > 0 })
 	for range min(*kills, 5) {
-		s.killAndReturn("pg-0")
+		s.restartSidecar("pg-0")
 	}
 	s.until("a round after the last kill", func() bool { return len(s.kubectl("logs", "pg-0", "-c", "bench", "--since=6s")) > 0 })
 	p := s.ready("pg-0")
@@ -40,7 +40,7 @@ while :; do pgbench -c 4 -T 5 bench 2>&1 | grep -E 'tps|failed|abort|error'; psq
 }
 
 // killAndReturn kills a pod's sidecar and waits until the next one serves.
-func (s *space) killAndReturn(name string) {
+func (s *space) restartSidecar(name string) {
 	s.t.Helper()
 	p := s.ready(name)
 	before := s.processes(p, "remora")
@@ -61,7 +61,7 @@ func (s *space) served(name string) {
 }
 
 // killContainerAndReturn kills all of a pod's sidecar at once, and waits until kubelet has started it again.
-func (s *space) killContainerAndReturn(name string) {
+func (s *space) restartSidecarContainer(name string) {
 	s.t.Helper()
 	p := s.ready(name)
 	before := restarts(p, "remora")

@@ -48,7 +48,7 @@ func TestPrivileged(t *testing.T) {
 	out, err := s.try("set", "image", "pod/db-0", "remora="+*remoraName+"-next")
 	require.ErrorContains(t, err, "would end the mounts of a running pod", out)
 	for i := range *kills {
-		s.killProgram(s.ready("db-0"), []string{"sidecar", "hold"}[i%2])
+		s.killProcess(s.ready("db-0"), []string{"sidecar", "hold"}[i%2])
 		p := s.ready("db-0")
 		for _, c := range []string{"remora", "writer", "sqlite", "below"} {
 			require.Zero(t, restarts(p, c), "kill %d: container %s was started again", i, c)
@@ -110,9 +110,9 @@ func (s *space) sibling(suffix, labels string) *space {
 }
 
 // killProgram kills one of the programs of a privileged sidecar from the node, and waits until another one is there and the volume answers.
-func (s *space) killProgram(p *corev1.Pod, command string) {
+func (s *space) killProcess(p *corev1.Pod, command string) {
 	s.t.Helper()
-	pid := func() string { return s.ofProgram(p, command, "echo ${d#/proc/}") }
+	pid := func() string { return s.onProcess(p, command, "echo ${d#/proc/}") }
 	before := pid()
 	_, err := strconv.Atoi(before)
 	require.NoError(s.t, err, "one process of %s", command)
@@ -126,9 +126,9 @@ func (s *space) killProgram(p *corev1.Pod, command string) {
 }
 
 // ofProgram runs a script on the pod's node for the process that runs this command of remora in the pod's sidecar; $d is its folder in /proc.
-func (s *space) ofProgram(p *corev1.Pod, command, script string) string {
+func (s *space) onProcess(p *corev1.Pod, command, script string) string {
 	s.t.Helper()
-	out, err := s.k.on(s.t.Context(), p.Spec.NodeName, fmt.Sprintf(
+	out, err := s.k.execOnNode(s.t.Context(), p.Spec.NodeName, fmt.Sprintf(
 		`for d in /proc/[0-9]*; do if grep -q %s $d/cgroup 2>/dev/null && tr '\0' ' ' <$d/cmdline 2>/dev/null | grep -q '^[^ ]*remora %s '; then %s; fi; done`,
 		containerID(p, "remora"), command, script))
 	require.NoError(s.t, err)
@@ -137,7 +137,7 @@ func (s *space) ofProgram(p *corev1.Pod, command, script string) string {
 
 func (s *space) uidOf(p *corev1.Pod, command string) string {
 	s.t.Helper()
-	return s.ofProgram(p, command, "grep ^Uid: $d/status | cut -f3")
+	return s.onProcess(p, command, "grep ^Uid: $d/status | cut -f3")
 }
 
 // installPrivileged installs the second injector of manifests/overlays/canary, in privileged mode, until the test is over.

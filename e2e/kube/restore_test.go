@@ -60,19 +60,19 @@ func TestRestoreWithLostPack(t *testing.T) {
 		apply(name, from)
 	}
 	for _, name := range []string{"lossy", "empty"} {
-		s.told("RestoreFailed", "Volume data-"+name+": ")
+		s.waitForEvent("RestoreFailed", "Volume data-"+name+": ")
 	}
-	s.told("RestoreFailed", `affected: "/large" bytes 0-`)
+	s.waitForEvent("RestoreFailed", `affected: "/large" bytes 0-`)
 	s.kubectl("delete", "pod", "lossy", "empty")
 
 	apply("lossy", from+` data.remora.dev/accept-data-loss: "true",`)
 	apply("empty", "")
-	s.told("RestoreFailed", "delete the workload and the Volume data-empty")
+	s.waitForEvent("RestoreFailed", "delete the workload and the Volume data-empty")
 	s.kubectl("delete", "pod", "empty")
 	s.kubectl("delete", "volumes.remora.dev", "data-empty")
 	apply("empty", "")
 
-	s.told("RestoredWithDataLoss", `"/large" bytes 0-`)
+	s.waitForEvent("RestoredWithDataLoss", `"/large" bytes 0-`)
 	s.ready("lossy")
 	require.Equal(t, "REMORA-DATA-LOSS.txt\nlarge.remora-damaged\nsmall\n",
 		s.inPod("lossy", "seq 5000 | cmp - /data/small; LC_ALL=C ls /data"))

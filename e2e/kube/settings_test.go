@@ -42,7 +42,7 @@ containers: [{name: app, image: %[2]s, args: [wait], %[3]s, volumeMounts: [{name
 		require.Greater(t, mebibytes, 250, v)
 		run(v, "umask 077; echo secret >private; sync")
 	}
-	s.killAndReturn("p")
+	s.restartSidecar("p")
 	for _, v := range volumes {
 		require.Equal(t, "600", run(v, "stat -c %a private"), v)
 	}
@@ -70,7 +70,7 @@ func TestClaimIsNotShared(t *testing.T) {
 
 	s.ready(s.podOf("app=web"))
 	s.kubectl("scale", "deployment", "web", "--replicas=2")
-	s.told("VolumeRefused", "already replaced by Volume data-web-0")
+	s.waitForEvent("VolumeRefused", "already replaced by Volume data-web-0")
 	_, err := s.try("get", "volumes.remora.dev", "data-web-1")
 	require.ErrorContains(t, err, "not found")
 }

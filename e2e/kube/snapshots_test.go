@@ -31,7 +31,7 @@ import (
 // backup is a bucket on this machine that checks signatures, and a recovery key.
 type backup struct {
 	url, access, secret, public, keyFile string
-	away                                 atomic.Bool
+	unavailable                          atomic.Bool
 	full                                 atomic.Bool  // PUTs are refused until a pack is deleted
 	packDelay                            atomic.Int64 // a time.Duration, before each download of content
 }
@@ -62,7 +62,7 @@ func newBackup(t *testing.T) *backup {
 		if r.Method == http.MethodDelete && strings.Contains(r.URL.Path, "/pack/") {
 			b.full.Store(false)
 		}
-		if b.away.Load() {
+		if b.unavailable.Load() {
 			w.WriteHeader(http.StatusServiceUnavailable)
 		} else if r.Method == http.MethodPut && b.full.Load() {
 			w.WriteHeader(http.StatusInsufficientStorage)
@@ -79,14 +79,14 @@ func newBackup(t *testing.T) *backup {
 }
 
 // ownSecret makes one in Remora's namespace, for the time of the test.
-func (s *space) ownSecret(name string, args ...string) {
+func (s *space) systemSecret(name string, args ...string) {
 	s.t.Cleanup(func() { _, _ = s.k.run(context.Background(), "", "-n", "remora-system", "delete", "secret", name) })
 	s.kubectl(append([]string{"-n", "remora-system", "create", "secret", "generic", name}, args...)...)
 }
 
 // backedClass makes a class with the bucket, called as the namespace.
 func (s *space) backedClass(b *backup, more string) {
-	s.ownSecret(s.name, "--from-literal=AWS_ACCESS_KEY_ID="+b.access, "--from-literal=AWS_SECRET_ACCESS_KEY="+b.secret)
+	s.systemSecret(s.name, "--from-literal=AWS_ACCESS_KEY_ID="+b.access, "--from-literal=AWS_SECRET_ACCESS_KEY="+b.secret)
 	s.class(s.name, fmt.Sprintf(`{replicas: 3, %s bucket: {url: %q, secret: %s, recoveryKey: %s}}`,
 		more, b.url, s.name, b.public))
 }
@@ -99,7 +99,7 @@ func (s *space) applyBacked(manifest, class, from string) {
 	s.until("the class", func() bool { return s.tryApply(manifest) == nil })
 }
 
-func (s *space) makeAnew() {
+func (s *space) createNamespace() {
 	s.apply(fmt.Sprintf(`{apiVersion: v1, kind: Namespace, metadata: {name: %s, labels: {remora.dev/injection: enabled}}}`, s.name))
 }
 
@@ -113,7 +113,7 @@ func (s *space) inPod(pod, script string) string {
 }
 
 // told waits for an event with a text.
-func (s *space) told(reason, text string) {
+func (s *space) waitForEvent(reason, text string) {
 	s.t.Helper()
 	s.until("event "+reason+": "+text, func() bool {
 		return slices.ContainsFunc(s.eventsOf(s.name, reason), func(e corev1.Event) bool { return strings.Contains(e.Message, text) })
@@ -132,7 +132,7 @@ func (s *space) snapshotIn(name string, phase v1alpha1.SnapshotPhase) v1alpha1.S
 
 // TestNamespaceComesBack: a namespace is deleted with its volumes, and both pods of a StatefulSet come back by
 // one annotation. Another namespace gets nothing.
-func TestNamespaceComesBack(t *testing.T) {
+func TestNamespaceRestore(t *testing.T) {
 	b, s := newBackup(t), newSpace(t)
 	s.backedClass(b, "keepFor: 1s,")
 	s.applyBacked(database(2), s.name, "")
@@ -140,7 +140,7 @@ func TestNamespaceComesBack(t *testing.T) {
 	for _, pod := range []string{"db-0", "db-1"} {
 		p := s.ready(pod)
 		sums[pod] = s.inPod(pod, "head -c 20000000 /dev/urandom >/data/file; md5sum /data/file")
-		s.writes(p)
+		s.waitForWrites(p)
 		written[pod], _ = progress(s.logOnNode(p, "writer"))
 	}
 	require.NotContains(t, s.kubectl("get", "pods,secrets,configmaps", "-o", "yaml"), b.secret)
@@ -150,26 +150,26 @@ func TestNamespaceComesBack(t *testing.T) {
 	require.Equal(t, sums["db-0"], s.inPod("db-0", "md5sum /data/file; echo later >/data/file"))
 
 	other := &space{t: t, k: s.k, name: s.name + "-other"}
-	other.makeAnew()
+	other.createNamespace()
 	t.Cleanup(other.gone)
 	other.applyBacked(database(1), s.name, "data-db-0@1")
-	other.told("RestoreFailed", "in its own namespace only")
+	other.waitForEvent("RestoreFailed", "in its own namespace only")
 	require.Equal(t, v1alpha1.VolumePending, other.object("data-db-0").Status.Phase)
 	other.kubectl("delete", "statefulset", "db")
 
-	s.gone()
+	s.deleteNamespace()
 	s.until("the nodes to delete the volumes", func() bool { return !strings.Contains(s.mustRemora("undelete"), "data-db") })
-	s.makeAnew()
+	s.createNamespace()
 	began := time.Now()
 	s.applyBacked(database(2), s.name, "@monday")
 	s.ready("db-1")
 	t.Logf("FIGURE two pods are back after %v", time.Since(began).Round(time.Second))
 	for pod, sum := range sums {
 		require.Equal(t, sum, s.inPod(pod, "md5sum /data/file"))
-		require.GreaterOrEqual(t, s.resumes(pod), written[pod])
-		s.same("data-" + pod)
+		require.GreaterOrEqual(t, s.waitForResume(pod), written[pod])
+		s.requireSameReplicas("data-" + pod)
 	}
-	s.told("VolumeRestored", "restored from @monday")
+	s.waitForEvent("VolumeRestored", "restored from @monday")
 	s.snapshotIn("monday", v1alpha1.SnapshotStored)
 	s.mustRemora("snapshot", "create", "tuesday", "-l", "app=db")
 	s.mustRemora("snapshot", "delete", "monday")
@@ -198,17 +198,17 @@ func TestSnapshotSchedule(t *testing.T) {
 	require.Contains(t, create("hangs", "--before=sleep 600", "--hook-timeout=2s"), "within its timeout of 2s")
 	require.Contains(t, create("doubtful", "--before=true", "--after=false"), "consistency: Crash")
 
-	b.away.Store(true)
+	b.unavailable.Store(true)
 	create("patient", "--wait=0", "--before=echo then >/data/file")
 	s.snapshotIn("patient", v1alpha1.SnapshotUploading)
 	s.inPod("db-0", "echo now >/data/file")
 	create("orphan", "--wait=0", "--before=sleep 600", "--hook-timeout=10m", "--after=touch /data/after")
 	s.snapshotIn("orphan", v1alpha1.SnapshotTaking)
-	s.killContainer(s.own("controller")[s.leaderNode()], "controller")
-	s.killAndReturn("db-0")
+	s.killContainer(s.readyPods("controller")[s.leaderNode()], "controller")
+	s.restartSidecar("db-0")
 	require.Contains(t, s.snapshotIn("orphan", v1alpha1.SnapshotFailed).Message, "interrupted")
 	s.inPod("db-0", "rm /data/after")
-	b.away.Store(false)
+	b.unavailable.Store(false)
 	require.Equal(t, "Application", s.snapshotIn("patient", v1alpha1.SnapshotStored).Consistency)
 	require.Equal(t, "then\n", s.inPod("db-0", "cat /data/.snapshots/patient/file"))
 
@@ -226,7 +226,7 @@ func TestSnapshotSchedule(t *testing.T) {
 	never := fmt.Sprintf(often, "0 0 30 2 *", "{last: 2}")
 	require.ErrorContains(t, s.tryApply(never), "names a day that never comes")
 	s.apply(strings.Replace(never, "name: often", "name: unchecked, labels: {remora.dev/revision: other}", 1))
-	s.told("ScheduleFailed", "names a day that never comes")
+	s.waitForEvent("ScheduleFailed", "names a day that never comes")
 	t.Log("\n" + s.mustRemora("snapshot", "list") + s.kubectl("get", "snapshotschedules"))
 	require.Zero(t, restarts(s.ready("db-0"), "writer"))
 }
@@ -254,32 +254,32 @@ exec postgres -D /data/pg -k /tmp -c listen_addresses=`, restricted)
 	query("db-0", "delete from orders where n > 10")
 	query("db-0", "select pg_sleep(10)") // what a shipped log may lack
 
-	s.harm("down")
-	s.harm("up")
+	s.clusterCommand("down")
+	s.clusterCommand("up")
 	k, err := setUp(t.Context())
 	require.NoError(t, err)
 	*here = *k
 	require.NoError(t, k.install(t.Context(), "self-signed"))
 	require.NotContains(t, s.kubectl("get", "secrets", "-A"), "volume-")
 
-	s.makeAnew()
+	s.createNamespace()
 	s.backedClass(b, "ship: 1s,")
 	s.applyBacked(statefulSet("db", 1, server), s.name, from)
-	s.told("RestoreFailed", "kubectl create secret generic remora-recovery")
-	s.ownSecret("remora-recovery", "--from-file="+b.keyFile)
+	s.waitForEvent("RestoreFailed", "kubectl create secret generic remora-recovery")
+	s.systemSecret("remora-recovery", "--from-file="+b.keyFile)
 	s.applyBacked(statefulSet("newest", 1, server), s.name, old+"@latest")
 	require.Equal(t, "1000\n", query("db-0", "select count(*) from orders"))
 	require.Equal(t, "10\n", query("newest-0", "select count(*) from orders"))
-	s.same("data-db-0")
+	s.requireSameReplicas("data-db-0")
 	require.Equal(t, "Application", s.snapshotIn("monday", v1alpha1.SnapshotStored).Consistency)
 
 	// The recovery key is put away again, and the new volume's own moments come back without it.
 	s.kubectl("-n", "remora-system", "delete", "secret", "remora-recovery")
-	s.shipped("db-0", time.Time{})
+	s.waitForShippedLog("db-0", time.Time{})
 	query("db-0", "delete from orders where n > 500")
 	before := time.Now()
 	query("db-0", "delete from orders")
-	s.shipped("db-0", before)
+	s.waitForShippedLog("db-0", before)
 	s.applyBacked(statefulSet("undone", 1, server), s.name, "data-db-0@"+before.Format(time.RFC3339Nano))
 	require.Equal(t, "500\n", query("undone-0", "select count(*) from orders"))
 }

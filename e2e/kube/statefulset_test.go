@@ -17,12 +17,12 @@ func TestStatefulSet(t *testing.T) {
 	s.apply(statefulSet("db", 1, writerContainer("data"), shell("sqlite", "data", sqliteScript)))
 	s.ready("db-0")
 	for i := range *kills {
-		s.killAndReturn("db-0")
+		s.restartSidecar("db-0")
 		p := s.ready("db-0")
 		require.Zero(t, restarts(p, "writer"), "kill %d: the writer saw an error", i)
 		require.Zero(t, restarts(p, "sqlite"), "kill %d: SQLite saw an error", i)
 	}
-	s.killContainerAndReturn("db-0") // once, at which kubelet does not hesitate yet
+	s.restartSidecarContainer("db-0") // once, at which kubelet does not hesitate yet
 	t.Logf("%d kills; the writer: %s", *kills, tail(s.logs("db-0", "writer"), 1))
 
 	uid := s.pod("db-0").UID
@@ -42,14 +42,14 @@ func TestReadiness(t *testing.T) {
 	p := s.ready("p")
 	all := s.processes(p, "remora")
 	pid, _, _ := strings.Cut(all[len(all)-1], " ")
-	_, err := s.k.on(t.Context(), p.Spec.NodeName, "kill -STOP "+pid)
+	_, err := s.k.execOnNode(t.Context(), p.Spec.NodeName, "kill -STOP "+pid)
 	require.NoError(t, err)
 	s.until("the pod is not ready", func() bool { p := s.pod("p"); return p != nil && !condition(p, corev1.PodReady) })
 	s.until("the event", func() bool {
 		out, err := s.try("get", "events", "--field-selector=involvedObject.name=p,reason=Unhealthy", "-o", "jsonpath={.items[*].message}")
 		return err == nil && strings.Contains(out, "Readiness probe failed")
 	})
-	_, err = s.k.on(t.Context(), p.Spec.NodeName, "kill -CONT "+pid)
+	_, err = s.k.execOnNode(t.Context(), p.Spec.NodeName, "kill -CONT "+pid)
 	require.NoError(t, err)
 	require.Zero(t, restarts(s.ready("p"), "writer"), "the writer saw an error")
 }

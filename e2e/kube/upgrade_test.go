@@ -49,17 +49,17 @@ func TestUpgradeFromReleased(t *testing.T) {
 		require.Zero(t, restarts(p, "writer"), "%s: the writer saw an error", after)
 		require.Zero(t, restarts(p, "sqlite"), "%s: SQLite saw an error", after)
 	}
-	s.resumes("db-0")
+	s.waitForResume("db-0")
 
 	require.NoError(t, s.k.install(t.Context(), "self-signed"))
 	undisturbed("webhook and node plugin are upgraded")
-	s.killAndReturn("db-0")
+	s.restartSidecar("db-0")
 	undisturbed("the old sidecar is killed beside the new plugin")
 	before := restarts(s.pod("db-0"), "remora")
 	s.kubectl("patch", "pod", "db-0", "--type=json", "-p", fmt.Sprintf(`[{"op": "replace", "path": "/spec/initContainers/0/image", "value": %q}]`, *remoraName))
 	s.until("today's sidecar", func() bool { return restarts(s.pod("db-0"), "remora") > before })
 	undisturbed("the sidecar is exchanged")
-	s.killAndReturn("db-0")
+	s.restartSidecar("db-0")
 	undisturbed("the new sidecar is killed")
 	s.successor("db-0", *remoraName)
 
@@ -75,7 +75,7 @@ func (s *space) successor(name, image string) {
 	s.kubectl("delete", "pod", name)
 	s.until("the next pod", func() bool { p := s.pod(name); return p != nil && p.UID != uid })
 	require.Equal(s.t, image, s.ready(name).Spec.InitContainers[0].Image)
-	require.Positive(s.t, s.resumes(name))
+	require.Positive(s.t, s.waitForResume(name))
 }
 
 // loadReleased takes the released sources from this repository's history into bin/e2e-released/tree, and gives the nodes their image.

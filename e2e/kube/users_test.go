@@ -21,17 +21,17 @@ import (
 // pods again, it goes on.
 func TestDrain(t *testing.T) {
 	s := newSpace(t)
-	s.apply(oneCopy(statefulSet("db", 1, writerContainer("data"))))
+	s.apply(oneReplica(statefulSet("db", 1, writerContainer("data"))))
 	p := s.ready("db-0")
-	s.resumes("db-0")
+	s.waitForResume("db-0")
 	s.drain(p.Spec.NodeName, "app=db")
-	s.reason("db-0", "FailedScheduling")
+	s.waitForEventOn("db-0", "FailedScheduling")
 	waits := s.pod("db-0")
 	require.NotEqual(t, p.UID, waits.UID)
 	require.Empty(t, waits.Spec.NodeName, "there is no data on the other nodes")
 	s.uncordon(p.Spec.NodeName)
 	require.Equal(t, p.Spec.NodeName, s.ready("db-0").Spec.NodeName)
-	require.Positive(t, s.resumes("db-0"))
+	require.Positive(t, s.waitForResume("db-0"))
 }
 
 // drain drains a node of the pods of a label, as an administrator does; uncordon, also at the test's end, takes that back.
@@ -65,13 +65,13 @@ func TestRollout(t *testing.T) {
 	}
 	others(names...)
 	for _, name := range names {
-		require.Zero(t, s.resumes(name))
+		require.Zero(t, s.waitForResume(name))
 	}
 	s.kubectl("rollout", "restart", "statefulset/db")
 	s.kubectl("rollout", "status", "statefulset/db", "--timeout=240s")
 	others(names...)
 	for _, name := range names {
-		require.Positive(t, s.resumes(name), name)
+		require.Positive(t, s.waitForResume(name), name)
 	}
 	s.kubectl("scale", "statefulset/db", "--replicas=0")
 	s.kubectl("wait", "--for=delete", "pod/db-0", "pod/db-1", "--timeout=240s")
@@ -79,11 +79,11 @@ func TestRollout(t *testing.T) {
 	s.kubectl("scale", "statefulset/db", "--replicas=2")
 	others(names...)
 	for _, name := range names {
-		require.Positive(t, s.resumes(name), name)
+		require.Positive(t, s.waitForResume(name), name)
 	}
 	s.kubectl("delete", "pod", "db-0", "--force", "--grace-period=0")
 	others("db-0")
-	require.Positive(t, s.resumes("db-0"))
+	require.Positive(t, s.waitForResume("db-0"))
 	require.Zero(t, restarts(s.ready("db-1"), "writer"))
 }
 
@@ -100,7 +100,7 @@ func TestScale(t *testing.T) {
 	s.kubectl("scale", "deployment/web", "--replicas=2")
 	second := s.podOf("app=web", first)
 	s.ready(second)
-	require.Zero(t, s.resumes(second), "a volume of its own")
+	require.Zero(t, s.waitForResume(second), "a volume of its own")
 	owners := func() []string {
 		all := strings.Fields(s.kubectl("get", "volumes.remora.dev", "-o", "jsonpath={.items[*].status.ownerPod}"))
 		slices.Sort(all)
@@ -118,7 +118,7 @@ func TestScale(t *testing.T) {
 	s.kubectl("scale", "deployment/web", "--replicas=2")
 	third := s.podOf("app=web", stays)
 	s.ready(third)
-	require.Positive(t, s.resumes(third), "the volume of the one that went")
+	require.Positive(t, s.waitForResume(third), "the volume of the one that went")
 	want = []string{stays, third}
 	slices.Sort(want)
 	require.Equal(t, want, owners())
@@ -143,18 +143,18 @@ func TestDaemonSet(t *testing.T) {
 	}
 	before := pods()
 	for _, p := range before {
-		require.Zero(t, s.resumes(p.Name))
+		require.Zero(t, s.waitForResume(p.Name))
 		require.Equal(t, p.Name, s.kubectl("get", "volumes.remora.dev", "data-log-"+p.Spec.NodeName, "-o", "jsonpath={.status.ownerPod}"))
 	}
 	s.kubectl("delete", "pods", "-l", "app=log", "--timeout=240s")
 	for _, p := range pods() {
-		require.Positive(t, s.resumes(p.Name), p.Spec.NodeName)
+		require.Positive(t, s.waitForResume(p.Name), p.Spec.NodeName)
 	}
 }
 
 // TestElsewhere: a pod on a node that does not have its data waits with a reason, never starts on an empty volume, and can be deleted; one without
 // such a wish is brought to the data. So also with engine local, where there is no sidecar.
-func TestElsewhere(t *testing.T) {
+func TestPodOnWrongNode(t *testing.T) {
 	s := newSpace(t)
 	s.class("e2e-local", "{engine: local}")
 	nodes := strings.Fields(s.kubectl("get", "nodes", "-o", "jsonpath={.items[*].metadata.name}"))
@@ -163,17 +163,17 @@ func TestElsewhere(t *testing.T) {
 	}
 	for name, class := range map[string]string{"replicated": "default", "local": "e2e-local"} {
 		pod := func(more string) string {
-			return strings.Replace(barePod(name, oneCopy(annotated("data")), more, writerContainer("data")), "size: 8Gi", "size: 8Gi, data.remora.dev/class: "+class, 1)
+			return strings.Replace(barePod(name, oneReplica(annotated("data")), more, writerContainer("data")), "size: 8Gi", "size: 8Gi, data.remora.dev/class: "+class, 1)
 		}
 		s.apply(pod(""))
 		p := s.ready(name)
 		require.Equal(t, class == "default", len(p.Spec.InitContainers) == 1, "a sidecar")
-		require.Zero(t, s.resumes(name))
+		require.Zero(t, s.waitForResume(name))
 		s.kubectl("delete", "pod", name, "--timeout=240s")
 
 		other := nodes[(slices.Index(nodes, p.Spec.NodeName)+1)%len(nodes)]
 		s.apply(pod("nodeName: " + other + ","))
-		s.reason(name, "VolumeElsewhere")
+		s.waitForEventOn(name, "VolumeElsewhere")
 		q := s.pod(name)
 		require.Equal(t, other, q.Spec.NodeName)
 		require.Equal(t, corev1.PodPending, q.Status.Phase)
@@ -182,7 +182,7 @@ func TestElsewhere(t *testing.T) {
 
 		s.apply(pod(""))
 		require.Equal(t, p.Spec.NodeName, s.ready(name).Spec.NodeName)
-		require.Positive(t, s.resumes(name))
+		require.Positive(t, s.waitForResume(name))
 	}
 }
 
@@ -199,7 +199,7 @@ func (s *space) class(name, spec string) {
 }
 
 // reason waits for an event on an object.
-func (s *space) reason(of, reason string) {
+func (s *space) waitForEventOn(of, reason string) {
 	s.t.Helper()
 	s.until("event "+reason+" on "+of, func() bool {
 		out, err := s.try("get", "events", "--field-selector=involvedObject.name="+of+",reason="+reason, "-o", "name")
@@ -233,12 +233,12 @@ func TestKubectl(t *testing.T) {
 	_, err = debug("doctor", "data", "wc -c </seen/copied; echo seen >/seen/by-the-doctor")
 	require.NoError(t, err)
 	s.until("the doctor", func() bool {
-		said, _ := s.try("logs", "p", "-c", "doctor")
-		return strings.TrimSpace(said) == fmt.Sprint(len(content))
+		output, _ := s.try("logs", "p", "-c", "doctor")
+		return strings.TrimSpace(output) == fmt.Sprint(len(content))
 	})
 	s.until("what the doctor wrote", func() bool {
-		said, _ := s.try("exec", "p", "-c", "writer", "--", "cat", "/data/by-the-doctor")
-		return said == "seen\n"
+		output, _ := s.try("exec", "p", "-c", "writer", "--", "cat", "/data/by-the-doctor")
+		return output == "seen\n"
 	})
 	require.Zero(t, restarts(s.ready("p"), "writer"))
 }
@@ -257,7 +257,7 @@ func TestWebhookReplaced(t *testing.T) {
 		return strings.Fields(system.kubectl("get", "pods", "-l", label, "-o", "jsonpath={.items[*].metadata.name}"))
 	}
 	before := servers()
-	admitted, stop := s.admitAlways()
+	admitted, stop := s.admitContinuously()
 	for _, node := range strings.Fields(s.kubectl("get", "nodes", "-o", "jsonpath={.items[*].metadata.name}")) {
 		s.drain(node, label)
 		system.kubectl("rollout", "status", "deployment/remora-webhook", "--timeout=240s")
@@ -276,5 +276,5 @@ func TestWebhookReplaced(t *testing.T) {
 	}
 	s.apply(statefulSet("db", 1, writerContainer("data")))
 	s.ready("db-0")
-	s.resumes("db-0")
+	s.waitForResume("db-0")
 }

@@ -86,7 +86,7 @@ func (s *space) resumed(pod string) int {
 }
 
 // resumes waits until a pod's writer says how many records it found.
-func (s *space) resumes(pod string) (n int) {
+func (s *space) waitForResume(pod string) (n int) {
 	s.t.Helper()
 	s.until("the writer of "+pod, func() bool { n = s.resumed(pod); return n >= 0 })
 	return n
@@ -124,11 +124,11 @@ func TestDeployment(t *testing.T) {
 		template: ` + podTemplate("{app: web}", writerContainer("data")) + `}}`)
 	first := s.podOf("app=web")
 	s.ready(first)
-	require.Zero(t, s.resumes(first))
+	require.Zero(t, s.waitForResume(first))
 	s.kubectl("rollout", "restart", "deployment/web")
 	second := s.podOf("app=web", first)
 	s.ready(second)
-	require.Positive(t, s.resumes(second))
+	require.Positive(t, s.waitForResume(second))
 }
 
 // TestJob: it completes, although its sidecar would run for ever; and so do two runs of a CronJob, the second with the data of the first.
@@ -154,7 +154,7 @@ func TestBarePod(t *testing.T) {
 		writerContainer("data"), shell("other", "logs", "cat /data/mark; echo first > /data/mark; sleep 100000"))
 	s.apply(pod)
 	s.ready("p")
-	require.Zero(t, s.resumes("p"))
+	require.Zero(t, s.waitForResume("p"))
 	require.Equal(t, "prepared\n", s.kubectl("exec", "p", "-c", "writer", "--", "cat", "/data/prepared"))
 	require.Equal(t, "1000", strings.TrimSpace(s.kubectl("exec", "p", "-c", "writer", "--", "stat", "-c", "%g", "/data")), "fsGroup")
 	s.until("the mark", func() bool {
@@ -164,7 +164,7 @@ func TestBarePod(t *testing.T) {
 	s.kubectl("delete", "pod", "p")
 	s.apply(pod)
 	s.ready("p")
-	require.Positive(t, s.resumes("p"))
+	require.Positive(t, s.waitForResume("p"))
 	s.until("the mark", func() bool { return strings.HasPrefix(s.logs("p", "other"), "first\n") })
 	require.Equal(t, "prepared\nprepared\n", s.kubectl("exec", "p", "-c", "writer", "--", "cat", "/data/prepared"))
 }

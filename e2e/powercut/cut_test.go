@@ -156,7 +156,7 @@ func (c *cutter) cut(t testing.TB, rng *rand.Rand, image string, at int64) {
 	c.tally.images++
 	c.tally.durable += c.done
 	chance := []float64{0, 0.1, 0.5, 0.5, 0.9, 1}[rng.IntN(6)]
-	for _, e := range c.inSomeOrder(rng, at) {
+	for _, e := range c.unflushedInRandomOrder(rng, at) {
 		switch {
 		case e.kind == kindFlush:
 		case e.kind == kindRevert:
@@ -176,23 +176,23 @@ func (c *cutter) cut(t testing.TB, rng *rand.Rand, image string, at int64) {
 
 // inSomeOrder returns the writes up to at that no flush covers, as a disk may have done them: each at some moment between its
 // request and its answer.
-func (c *cutter) inSomeOrder(rng *rand.Rand, at int64) []entry {
+func (c *cutter) unflushedInRandomOrder(rng *rand.Rand, at int64) []entry {
 	type timed struct {
-		e      entry
-		moment int64
+		e        entry
+		landedAt int64
 	}
 	var es []timed
 	for _, e := range c.log.entries[c.done:] {
 		if e.end > at {
 			break
 		}
-		moment := e.end
+		landedAt := e.end
 		if e.kind == kindWrite {
-			moment = e.began + 1 + rng.Int64N(max(e.end-e.began, 1))
+			landedAt = e.began + 1 + rng.Int64N(max(e.end-e.began, 1))
 		}
-		es = append(es, timed{e, moment})
+		es = append(es, timed{e, landedAt})
 	}
-	slices.SortStableFunc(es, func(a, b timed) int { return int(min(max(a.moment-b.moment, -1), 1)) })
+	slices.SortStableFunc(es, func(a, b timed) int { return int(min(max(a.landedAt-b.landedAt, -1), 1)) })
 	out := make([]entry, len(es))
 	for i := range es {
 		out[i] = es[i].e

@@ -17,11 +17,11 @@ import (
 
 // recorder is a disk that is served by a child process.
 type recorder struct {
-	dir    string
-	cmd    *exec.Cmd
-	orders io.WriteCloser
-	lines  *json.Decoder
-	ended  chan error
+	dir      string
+	cmd      *exec.Cmd
+	commands io.WriteCloser
+	lines    *json.Decoder
+	ended    chan error
 }
 
 // startRecorder serves dir/disk.img.
@@ -31,7 +31,7 @@ func startRecorder(t testing.TB, dir string) *recorder {
 	r.cmd.Env = append(os.Environ(), roleEnv+"=disk", baseEnv+"="+dir)
 	r.cmd.Stderr = os.Stderr
 	var err error
-	r.orders, err = r.cmd.StdinPipe()
+	r.commands, err = r.cmd.StdinPipe()
 	require.NoError(t, err)
 	out, err := r.cmd.StdoutPipe()
 	require.NoError(t, err)
@@ -44,16 +44,16 @@ func startRecorder(t testing.TB, dir string) *recorder {
 }
 
 func (r *recorder) report() (diskReport, error) {
-	var answer diskReport
-	err := r.lines.Decode(&answer)
-	return answer, err
+	var response diskReport
+	err := r.lines.Decode(&response)
+	return response, err
 }
 
-func (r *recorder) tell(t testing.TB, o diskOrder) diskReport {
-	require.NoError(t, json.NewEncoder(r.orders).Encode(o))
-	answer, err := r.report()
+func (r *recorder) send(t testing.TB, o diskCommand) diskReport {
+	require.NoError(t, json.NewEncoder(r.commands).Encode(o))
+	response, err := r.report()
 	require.NoError(t, err)
-	return answer
+	return response
 }
 
 // file is the disk, for a loop device.
@@ -69,7 +69,7 @@ func (r *recorder) stop() error {
 	}
 	cmd := r.cmd
 	r.cmd = nil
-	err := r.orders.Close()
+	err := r.commands.Close()
 	killer := time.AfterFunc(limit, func() { _ = cmd.Process.Kill() })
 	defer killer.Stop()
 	err = errors.Join(err, cmd.Wait())

@@ -71,11 +71,11 @@ func (l *lab) diskError(t *testing.T, o *outcomes, restart bool) {
 			}
 			time.Sleep(time.Millisecond) // another process has no other way to tell
 		}
-		d.tell(t, diskOrder{Fault: &f})
+		d.send(t, diskCommand{Fault: &f})
 	}()
 	end := j.run(t)
 	<-armed
-	fired := d.tell(t, diskOrder{Fault: &fault{}}).Fired
+	fired := d.send(t, diskCommand{Fault: &fault{}}).Fired
 	t.Logf("%+v: failed %d operations; the worker ended with %d: %s", f, fired, end.code, firstLines(end.output))
 	o.count(t, end, fired)
 	last := j
@@ -88,7 +88,7 @@ func (l *lab) diskError(t *testing.T, o *outcomes, restart bool) {
 	_ = m.unmount() // the file system may have given up; what is on the disk is what counts
 	require.NoError(t, d.stop())
 	o.remounted++
-	require.True(t, l.look(t, filepath.Join(dir, "disk.img"), last.Notes), "the file system is broken")
+	require.True(t, l.verifyImage(t, filepath.Join(dir, "disk.img"), last.Notes), "the file system is broken")
 }
 
 // firstLines is what a worker says first, without the places.
@@ -162,7 +162,7 @@ func (l *lab) cutNow(t *testing.T, d *recorder, j job) {
 	image := filepath.Join(d.dir, "image.img")
 	for range 2 {
 		c.cut(t, l.rng, image, replicationtest.End)
-		l.look(t, image, j.Notes) // a torn XFS may be gone
+		l.verifyImage(t, image, j.Notes) // a torn XFS may be gone
 	}
 	c.close(t)
 }

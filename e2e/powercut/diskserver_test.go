@@ -47,7 +47,7 @@ type fault struct {
 }
 
 // diskOrder is a line to the server, and diskReport its answer: how many operations failed so far.
-type diskOrder struct {
+type diskCommand struct {
 	Fault *fault `json:"fault,omitempty"`
 }
 
@@ -67,7 +67,7 @@ func diskMain() int {
 	return 0
 }
 
-func serveDisk(dir string, orders io.Reader, reports *json.Encoder) error {
+func serveDisk(dir string, commands io.Reader, reports *json.Encoder) error {
 	d, err := openDiskServer(dir)
 	if err != nil {
 		return err
@@ -84,14 +84,14 @@ func serveDisk(dir string, orders io.Reader, reports *json.Encoder) error {
 	if err := reports.Encode(diskReport{}); err != nil {
 		return err
 	}
-	for lines := json.NewDecoder(orders); ; {
-		var o diskOrder
+	for lines := json.NewDecoder(commands); ; {
+		var o diskCommand
 		if err := lines.Decode(&o); errors.Is(err, io.EOF) {
 			break
 		} else if err != nil {
 			return err
 		}
-		if err := reports.Encode(d.obey(o)); err != nil {
+		if err := reports.Encode(d.handle(o)); err != nil {
 			return err
 		}
 	}
@@ -121,7 +121,7 @@ func openDiskServer(dir string) (*diskServer, error) {
 	return d, os.MkdirAll(filepath.Join(dir, "fuse"), 0o700)
 }
 
-func (d *diskServer) obey(o diskOrder) diskReport {
+func (d *diskServer) handle(o diskCommand) diskReport {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if o.Fault != nil {

@@ -36,7 +36,7 @@ func TestFullBtrfs(t *testing.T) {
 			h.Stop()
 			require.NoError(t, os.CopyFS(older, os.DirFS(root))) // a copy knows nothing of the flag
 			require.NoError(t, os.RemoveAll(root))
-			require.NotEmpty(t, copied(t, filepath.Join(older, "disk-0")))
+			require.NotEmpty(t, copyOnWriteSegments(t, filepath.Join(older, "disk-0")))
 			h.Move(disk.OS, older)
 			h.Same()
 		}
@@ -57,8 +57,8 @@ func TestFullBtrfs(t *testing.T) {
 	vol := h.Volume()
 	a, err := vol.Create(&cachefs.Caller{}, meta.Root, "file", cachefs.Node{Mode: syscall.S_IFREG | 0o644})
 	require.NoError(t, err)
-	for k := uint64(0); len(copied(t, h.DiskDir())) > 0; k++ {
-		require.Less(t, k, uint64(1000), "still copied on write: %v", copied(t, h.DiskDir()))
+	for k := uint64(0); len(copyOnWriteSegments(t, h.DiskDir())) > 0; k++ {
+		require.Less(t, k, uint64(1000), "still copied on write: %v", copyOnWriteSegments(t, h.DiskDir()))
 		_, err := vol.Write(&cachefs.Caller{}, a.Ino, 0, make([]byte, 32<<10), false) // over what is there: that is in the journal whole
 		require.NoError(t, err)
 		require.NoError(t, h.Sync())
@@ -134,7 +134,7 @@ func fill(t *testing.T, dir string) (files int) {
 }
 
 // copied lists the segments of the journal in a disk directory that are copied on write.
-func copied(t *testing.T, dir string) (names []string) {
+func copyOnWriteSegments(t *testing.T, dir string) (names []string) {
 	all, err := filepath.Glob(filepath.Join(dir, "journal", "*.seg"))
 	require.NoError(t, err)
 	require.NotEmpty(t, all)

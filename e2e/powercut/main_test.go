@@ -40,7 +40,7 @@ func TestMain(m *testing.M) {
 	case "worker":
 		os.Exit(workerMain())
 	case "tests":
-		if err := settle(os.Getenv(baseEnv)); err != nil {
+		if err := prepareNamespace(os.Getenv(baseEnv)); err != nil {
 			fmt.Fprintln(os.Stderr, "powercut: mount namespace:", err)
 			os.Exit(1)
 		}
@@ -102,7 +102,7 @@ func inNamespace() (code int, err error) {
 
 // settle makes the new namespace private, lets go of the mounts of other people (a mount that is held here would not end there),
 // and puts a disk in memory at base.
-func settle(base string) error {
+func prepareNamespace(base string) error {
 	if err := os.Setenv("PATH", os.Getenv("PATH")+":/usr/sbin:/sbin"); err != nil { // of mkfs
 		return err
 	}

@@ -15,14 +15,14 @@ import (
 
 // TestPastExt4 and TestPastXFS cut the power right after the sync of what was written past the page cache, as whole chunks are: all of it is there.
 // Slots are new, punched, and used again while what was in them is still on its way to the disk.
-func TestPastExt4(t *testing.T) { past(t, ext4) }
+func TestDirectWritesExt4(t *testing.T) { directWrites(t, ext4) }
 
-func TestPastXFS(t *testing.T) {
+func TestDirectWritesXFS(t *testing.T) {
 	longtest.Skip(t)
-	past(t, xfs)
+	directWrites(t, xfs)
 }
 
-func past(t *testing.T, fs fileSystem) {
+func directWrites(t *testing.T, fs fileSystem) {
 	const slots, writes = 3, 12
 	l := newLab(t, fs)
 	l.tally.runs++

@@ -34,7 +34,7 @@ func powerCuts(t *testing.T, fs fileSystem, n int) {
 	start := time.Now()
 	for generation := 0; l.tally.images < n; generation++ {
 		if generation%4 == 0 {
-			l.first = disk0{image: l.empty} // an empty disk again
+			l.first = initialDisk{image: l.empty} // an empty disk again
 		}
 		count := min(5+n/6, 20, n-l.tally.images)
 		if !t.Run(fmt.Sprintf("run=%d", generation), func(t *testing.T) { l.run(t, count) }) {
@@ -53,13 +53,13 @@ type lab struct {
 	seed  uint64
 	rng   *rand.Rand
 	dir   string
-	empty string // an image with an empty file system
-	first disk0  // what the next run begins with
+	empty string      // an image with an empty file system
+	first initialDisk // what the next run begins with
 	tally tally
 }
 
 // disk0 is the disk that a run begins with, and the history that it is from.
-type disk0 struct {
+type initialDisk struct {
 	image string
 	notes string // "" if there is no volume yet
 	at    int64
@@ -78,7 +78,7 @@ func newLab(t *testing.T, fs fileSystem) *lab {
 	require.NoError(t, os.MkdirAll(l.dir, 0o700))
 	l.empty = filepath.Join(l.dir, "empty.img")
 	fs.make(t, l.empty)
-	l.first = disk0{image: l.empty}
+	l.first = initialDisk{image: l.empty}
 	t.Cleanup(func() {
 		if !t.Failed() {
 			require.Empty(t, loopDevices(l.dir), "loop devices are left")
@@ -108,11 +108,11 @@ func (l *lab) run(t *testing.T, count int) {
 		image := filepath.Join(dir, "image.img")
 		c.cut(t, l.rng, image, at)
 		if i == next {
-			l.first = disk0{image: filepath.Join(l.dir, fmt.Sprintf("first-%d.img", l.tally.runs%2)), notes: j.Notes, at: at}
+			l.first = initialDisk{image: filepath.Join(l.dir, fmt.Sprintf("first-%d.img", l.tally.runs%2)), notes: j.Notes, at: at}
 			copyFile(t, l.first.image, image)
 		}
 		if !l.check(t, image, notes, at) && i == next {
-			l.first = disk0{image: l.empty}
+			l.first = initialDisk{image: l.empty}
 		}
 	}
 }
@@ -127,7 +127,7 @@ func (l *lab) directory(t *testing.T) string {
 }
 
 // record runs a history on a recorded disk.
-func (l *lab) record(t *testing.T, dir string, first disk0) job {
+func (l *lab) record(t *testing.T, dir string, first initialDisk) job {
 	copyFile(t, filepath.Join(dir, "disk.img"), first.image)
 	d := startRecorder(t, dir)
 	m, err := l.fs.mount(d.file(), filepath.Join(dir, "mnt"), true)

@@ -46,7 +46,7 @@ func (l *lab) rewrite(t *testing.T, punch bool) bool {
 		require.NoError(t, err)
 		return f.Sync()
 	}
-	d.tell(t, diskOrder{Fault: &fault{Count: 1}})
+	d.send(t, diskCommand{Fault: &fault{Count: 1}})
 	require.Error(t, write(false))
 	require.NoError(t, write(punch))
 	require.NoError(t, m.unmount())

@@ -28,9 +28,9 @@ import (
 
 // TestRotExt4 and TestRotXFS change bytes on the disk below a file system that has them in its page cache, in large pages. A scrub and a check see
 // what the disk has, and a scrub's finding is healed on the disk.
-func TestRotExt4(t *testing.T) { rot(t, ext4) }
+func TestBitRotExt4(t *testing.T) { rot(t, ext4) }
 
-func TestRotXFS(t *testing.T) { rot(t, xfs) }
+func TestBitRotXFS(t *testing.T) { rot(t, xfs) }
 
 func rot(t *testing.T, fs fileSystem) {
 	l := newLab(t, fs)
@@ -69,7 +69,7 @@ func rot(t *testing.T, fs fileSystem) {
 		return found
 	}
 	require.Empty(t, scrub())
-	rotten(t, image, filepath.Join(h.ReplicaDir(), "arena"), record.ChunkSize+5*record.BlockSize)
+	flipDiskBit(t, image, filepath.Join(h.ReplicaDir(), "arena"), record.ChunkSize+5*record.BlockSize)
 	found := scrub()
 	require.Len(t, found, 1, "the scrub has not seen what the disk has")
 	require.EqualValues(t, record.BlockSize, found[0].Bytes())
@@ -92,16 +92,16 @@ func rot(t *testing.T, fs fileSystem) {
 	require.Empty(t, look().Findings)
 	require.Empty(t, look().Notes)
 	for _, file := range []string{filepath.Join(h.ReplicaDir(), "arena"), filepath.Join(h.DiskDir(), "superblock")} {
-		rotten(t, image, file, 0)
+		flipDiskBit(t, image, file, 0)
 		r := look()
 		require.Len(t, r.Findings, 1, file)
 		require.Equal(t, file, r.Findings[0].Path)
-		rotten(t, image, file, 0) // and back
+		flipDiskBit(t, image, file, 0) // and back
 	}
 }
 
 // rotten turns a bit over in a block of a file that the page cache has, on the disk below it, and back when it is called again.
-func rotten(t *testing.T, image *os.File, path string, at int64) {
+func flipDiskBit(t *testing.T, image *os.File, path string, at int64) {
 	t.Helper()
 	f, err := os.Open(path)
 	require.NoError(t, err)

@@ -61,7 +61,7 @@ func (l *lab) shutDown(t *testing.T) bool {
 		requireFatal(t, end)
 	}
 	require.NoError(t, m.unmount())
-	require.True(t, l.look(t, image, j.Notes), "the file system is broken")
+	require.True(t, l.verifyImage(t, image, j.Notes), "the file system is broken")
 	return end.code != endDone
 }
 
@@ -86,7 +86,7 @@ func shutDownAfter(dir, notes string, after time.Duration) error {
 }
 
 // look mounts a disk and compares it with the end of a history; false if the file system is not there any more.
-func (l *lab) look(t *testing.T, image, notesFile string) bool {
+func (l *lab) verifyImage(t *testing.T, image, notesFile string) bool {
 	notes, err := replicationtest.ReadNotes(notesFile)
 	require.NoError(t, err)
 	m, err := l.fs.mount(image, filepath.Join(filepath.Dir(image), "check"), false)

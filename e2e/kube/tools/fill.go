@@ -19,15 +19,15 @@ func fill(args []string) error {
 	if _, err := fmt.Sscan(strings.Join(args, " "), &dir, &mib, &files); err != nil {
 		return fmt.Errorf("want DIR MIB FILES: %w", err)
 	}
-	const perFolder = 1000
+	const perDirectory = 1000
 	for i := range files {
-		folder := filepath.Join(dir, strconv.Itoa(i/perFolder))
-		if i%perFolder == 0 {
-			if err := os.Mkdir(folder, 0o700); err != nil {
+		subdir := filepath.Join(dir, strconv.Itoa(i/perDirectory))
+		if i%perDirectory == 0 {
+			if err := os.Mkdir(subdir, 0o700); err != nil {
 				return err
 			}
 		}
-		if err := syscall.Mknod(filepath.Join(folder, strconv.Itoa(i)), syscall.S_IFREG|0o600, 0); err != nil {
+		if err := syscall.Mknod(filepath.Join(subdir, strconv.Itoa(i)), syscall.S_IFREG|0o600, 0); err != nil {
 			return err
 		}
 	}

@@ -39,7 +39,7 @@ func writer(args []string) error {
 		return err
 	}
 	fmt.Printf("resumed at %d, seed %d\n", w.next, w.seed)
-	first, said := w.next, time.Now()
+	first, lastReport := w.next, time.Now()
 	for *records == 0 || w.next-first < *records {
 		select {
 		case <-stop:
@@ -51,9 +51,9 @@ func writer(args []string) error {
 			return err
 		}
 		time.Sleep(*pause)
-		if time.Since(said) > time.Second {
+		if time.Since(lastReport) > time.Second {
 			fmt.Printf("at %d, longest %s\n", w.next, w.longest.Round(time.Millisecond))
-			said = time.Now()
+			lastReport = time.Now()
 		}
 	}
 	fmt.Printf("done at %d, longest %s\n", w.next, w.longest.Round(time.Millisecond))
