@@ -14,7 +14,8 @@ import (
 //go:embed testdata/acl.sh
 var aclScript string
 
-// TestACL: setfacl, getfacl, chmod, umask, inheritance and what users then may do are as on ext4, also for the next sidecar.
+// TestACL checks that setfacl, getfacl, chmod, umask, ACL inheritance and the resulting access
+// rights behave as on ext4, also after a sidecar restart.
 func TestACL(t *testing.T) {
 	t.Parallel()
 	i := startOne(t)
@@ -42,7 +43,7 @@ func TestACL(t *testing.T) {
 	i.program("", nil, programs.Remora, "check", i.dir).run(time.Minute)
 }
 
-// ext4 mounts a new ext4 file system, to compare with.
+// ext4 mounts a new ext4 file system as a reference and returns its mount point.
 func ext4(t *testing.T) string {
 	t.Helper()
 	needRoot(t)
@@ -58,6 +59,6 @@ func ext4(t *testing.T) string {
 	command("mkfs.ext4", "-q", "-m", "0", img)
 	command("mount", "-o", "loop", img, mount)
 	t.Cleanup(func() { command("umount", mount) })
-	require.NoError(t, os.Chmod(mount, 0o777)) // as the root of a volume
+	require.NoError(t, os.Chmod(mount, 0o777)) // same mode as the root of a volume
 	return mount
 }

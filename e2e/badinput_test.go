@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// bad makes a manifest of the good one by replacing a part.
+// bad returns an invalid manifest, made by replacing one part of a valid manifest.
 func bad(old, replacement string) string {
 	good := statefulSet(1, "4Gi")
 	if !strings.Contains(good, old) {
@@ -22,8 +22,9 @@ func bad(old, replacement string) string {
 	return strings.Replace(good, old, replacement, 1)
 }
 
-// TestBadManifests: each is refused at once with a message that says what, where, what is allowed and how to mend it, and the data
-// of DIR stays as it is.
+// TestBadManifests checks that each invalid manifest is rejected immediately, with a message that
+// names the bad value, its location, the allowed values and the fix. The existing data in the dev
+// directory must not change.
 func TestBadManifests(t *testing.T) {
 	t.Parallel()
 	i := startOne(t)
@@ -51,7 +52,9 @@ func TestBadManifests(t *testing.T) {
 		text := i.runExpectingFailure("dev", "-f", manifest, "--dir", i.dir)
 		for _, want := range append(c.wantText, "bad.yaml") {
 			if want == "bad.yaml" && strings.HasPrefix(c.name, "smaller") {
-				continue // the manifest alone is right; DIR says otherwise
+				// The manifest itself is valid and only conflicts with the existing volume, so the
+				// error need not name the file.
+				continue
 			}
 			require.Contains(t, text, want, c.name)
 		}
@@ -61,7 +64,8 @@ func TestBadManifests(t *testing.T) {
 	require.Equal(t, "precious\n", i.program("", nil, "cat", file).run(time.Minute))
 }
 
-// TestBadCommands: commands on a DIR that is served, and on directories that cannot be.
+// TestBadCommands checks the errors of commands that have bad arguments, a dev directory that is
+// already in use, or a directory that is unusable.
 func TestBadCommands(t *testing.T) {
 	t.Parallel()
 	i := startOne(t)
@@ -113,8 +117,9 @@ func TestBadCommands(t *testing.T) {
 	require.Equal(t, "precious\n", i.program("", nil, "cat", file).run(time.Minute))
 }
 
-// TestBadMountPoints: where a volume is to be mounted, something else is. Each is refused with the path and the fix, nothing is lost, and
-// with the fix it starts. A missing directory is made.
+// TestBadMountPoints puts something else at the path where a volume must be mounted. Each start
+// must fail with an error that names the path and the fix, and must lose no data. After the fix,
+// the start succeeds and creates any missing directory.
 func TestBadMountPoints(t *testing.T) {
 	t.Parallel()
 	i := startOne(t)
@@ -148,7 +153,8 @@ func TestBadMountPoints(t *testing.T) {
 	require.Equal(t, "precious\n", i.program("", nil, "cat", point+"/file").run(time.Minute))
 }
 
-// refused runs the binary, which must end by itself, soon, with exit code 1, and returns what it said.
+// runExpectingFailure runs remora, requires it to exit promptly with code 1, and returns its
+// output.
 func (i *instance) runExpectingFailure(args ...string) string {
 	i.t.Helper()
 	c := i.program("", nil, programs.Remora, args...).start()

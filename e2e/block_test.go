@@ -19,7 +19,8 @@ import (
 
 var blockFS = flag.String("fs", "", "ext4 or xfs: the volumes of tests such as TestStorm are block volumes")
 
-// withFS makes the volume of a statefulSet a block volume, unless fs is empty.
+// withFS turns the volume of a statefulSet manifest into a block volume with the file system fs. An
+// empty fs leaves the manifest unchanged.
 func withFS(manifest, fs string) string {
 	if fs == "" {
 		return manifest
@@ -41,7 +42,8 @@ func startBlock(t *testing.T, fs, manifest string, args ...string) *instance {
 	return start(t, filepath.Join(tempDir(t), "dev"), withFS(manifest, fs), args...)
 }
 
-// onDisk prepares a script in the mount of db-0. $DISK is the disk's file.
+// onDisk prepares a shell script that runs in the mount of db-0. In the script, $DISK is the path
+// of the block volume's disk image.
 func (i *instance) onDisk(script string) *child {
 	env := []string{"DISK=" + filepath.Join(i.dir, "pods/db-0/.data.disk/disk")}
 	return i.program("", env, "sh", "-ec", `PATH=$PATH:/usr/sbin; cd "$0"; `+script, i.mount("db-0"))
@@ -62,15 +64,16 @@ func (i *instance) waitForLog(text string) {
 		startLimit, 10*time.Millisecond, text)
 }
 
-// checkClean runs `remora check`, with e2fsck or xfs_repair, on an instance that has ended.
+// checkClean runs `remora check`, which includes e2fsck or xfs_repair, on a stopped instance and
+// requires a clean file system.
 func (i *instance) checkClean() {
 	i.t.Helper()
 	out := i.program("", nil, programs.Remora, "check", "-v", i.dir).run(5 * time.Minute)
 	require.Contains(i.t, out, "clean after the replay of its journal")
 }
 
-// TestBlockVolume: a killed sidecar, a lost node and a killed supervisor lose nothing that was synced, and a stop
-// loses nothing at all.
+// TestBlockVolume checks that synced data survives a killed sidecar, a lost node and a killed
+// supervisor, and that a clean shutdown also preserves unsynced data.
 func TestBlockVolume(t *testing.T) {
 	longtest.Skip(t)
 	eachFS(t, func(t *testing.T, fs string) {
@@ -107,7 +110,8 @@ func TestBlockVolume(t *testing.T) {
 	})
 }
 
-// TestBlockStopBesideOtherPods: sidecars that have the copies of a disk stay until it is written back.
+// TestBlockStopBesideOtherPods checks that, on shutdown, the sidecars that host replicas of a block
+// volume keep running until its dirty pages are written back.
 func TestBlockStopBesideOtherPods(t *testing.T) {
 	longtest.Skip(t)
 	others := strings.ReplaceAll(statefulSet(2, "64Mi"), ": db", ": web")
@@ -119,7 +123,8 @@ func TestBlockStopBesideOtherPods(t *testing.T) {
 	require.Equal(t, want, i.shellOutput("md5sum late"))
 }
 
-// TestBlockSpace: a full file system is ENOSPC and no error of the disk; trims give space back; it grows.
+// TestBlockSpace checks that a full file system returns ENOSPC rather than an I/O error, that
+// fstrim releases space, and that the volume can grow.
 func TestBlockSpace(t *testing.T) {
 	longtest.Skip(t)
 	eachFS(t, func(t *testing.T, fs string) {
@@ -131,7 +136,7 @@ func TestBlockSpace(t *testing.T) {
 				Volumes []struct{ Block struct{ Discarded int } }
 			}
 		}
-		require.Eventually(t, func() bool { // XFS frees in the background
+		require.Eventually(t, func() bool { // XFS frees blocks asynchronously
 			i.shellOutput("rm -f large; sync -f .; fstrim .")
 			return json.Unmarshal(i.statusJSON(), &st) == nil && st.Pods[0].Volumes[0].Block.Discarded > 200<<20
 		}, time.Minute, 10*time.Millisecond)
@@ -158,7 +163,8 @@ func TestBlockSpace(t *testing.T) {
 	})
 }
 
-// TestBlockSnapshot: it has what was not synced, programs go on, and its copy is mounted beside the origin.
+// TestBlockSnapshot checks that a snapshot of a block volume includes unsynced data, that the
+// application keeps running, and that the restored volume can be mounted alongside the original.
 func TestBlockSnapshot(t *testing.T) {
 	longtest.Skip(t)
 	t.Setenv("AWS_ACCESS_KEY_ID", "access")
@@ -185,7 +191,8 @@ func TestBlockSnapshot(t *testing.T) {
 	})
 }
 
-// TestBlockHangBudget: when no sidecar comes, programs get errors, and the next mount has what was synced.
+// TestBlockHangBudget checks that applications get I/O errors if no sidecar starts within the hang
+// budget, and that the next mount has all synced data.
 func TestBlockHangBudget(t *testing.T) {
 	longtest.Skip(t)
 	eachFS(t, func(t *testing.T, fs string) {

@@ -14,19 +14,21 @@ import (
 	"github.com/remora-storage/remora/internal/longtest"
 )
 
-// refuses starts the supervisor again, after a script in a mount namespace of its own if there is one, and waits
-// until it has said the text. stop ends it.
+// startUntilLogged starts the supervisor again and waits until its output contains text. If script
+// is not empty, the script runs first, and both run in a private mount namespace. The returned
+// function stops the supervisor.
 func (i *instance) startUntilLogged(script, text string) (stop func()) {
 	i.t.Helper()
 	command := append([]string{programs.Remora}, i.args...)
 	if script != "" {
-		// The copies of other tests' mounts would keep those busy.
+		// The new namespace inherits the mounts of other tests and would keep them busy, so unmount
+		// them first.
 		const drop = `findmnt -rno TARGET | grep /pods/ | tac | xargs -r umount -cl || true; `
 		command = append([]string{"unshare", "-m", "sh", "-ec", drop + script + `; exec "$@"`, "sh"}, command...)
 	}
 	c := i.program("", nil, command[0], command[1:]...).start()
 	stop = func() {
-		_ = c.cmd.Process.Signal(syscall.SIGINT) // it may have ended by itself
+		_ = c.cmd.Process.Signal(syscall.SIGINT) // the process may have exited already
 		_ = c.wait(time.Minute)
 	}
 	i.t.Cleanup(stop)
@@ -40,7 +42,8 @@ func (i *instance) startUntilLogged(script, text string) (stop func()) {
 	return stop
 }
 
-// TestBlockModeStays: a volume with data is never converted, also when its Volume object does not say what it is.
+// TestBlockModeCannotChange checks that a volume with data is never converted to another mode or
+// file system, even if its Volume object does not record the mode.
 func TestBlockModeCannotChange(t *testing.T) {
 	longtest.Skip(t)
 	files := statefulSet(1, "300Mi")
@@ -73,7 +76,8 @@ func TestBlockModeCannotChange(t *testing.T) {
 	require.Equal(t, "mine", i.shellOutput("cat file"))
 }
 
-// TestBlockNodeLacks: each lack is named with its fix, and the volume can still become one of files.
+// TestBlockMissingPrerequisites checks that a missing loop device or mkfs tool is reported with its
+// fix, and that the volume can still be created in file mode afterwards.
 func TestBlockMissingPrerequisites(t *testing.T) {
 	longtest.Skip(t)
 	files := statefulSet(1, "300Mi")
@@ -82,7 +86,7 @@ func TestBlockMissingPrerequisites(t *testing.T) {
 	i.setManifest(withFS(files, "xfs"))
 	i.startUntilLogged("mount --bind /dev/null /dev/loop-control", "this node gives no loop device")()
 	i.startUntilLogged("mount --bind /dev/null /sbin/mkfs.xfs", "mkfs.xfs is missing; fix: apt-get install xfsprogs")()
-	// The pod's next volume does not wait for it.
+	// A volume that cannot be formatted must not block the pod's next volume.
 	i.setManifest(strings.NewReplacer(
 		"volumes: data", "volumes: data,b\n        b.remora.dev/size: 16Mi\n        b.remora.dev/mode: block",
 		"/data}", "/data}, {name: b, mountPath: /b}").Replace(withFS(files, "xfs")))
@@ -92,7 +96,8 @@ func TestBlockMissingPrerequisites(t *testing.T) {
 	require.Empty(t, i.shellOutput("ls -A"))
 }
 
-// TestBlockDamagedSuperblock: it is not made anew, `remora check` finds it, and the repair gives the files back.
+// TestBlockCorruptSuperblock checks that a file system with a corrupt superblock is not
+// reformatted, that `remora check` reports it, and that e2fsck or xfs_repair recovers the files.
 func TestBlockCorruptSuperblock(t *testing.T) {
 	longtest.Skip(t)
 	eachFS(t, func(t *testing.T, fs string) {

@@ -23,8 +23,8 @@ var (
 	dirtyTime   = flag.Duration("dirty", 3*time.Second, "how long TestBlockDirtyMemory keeps the memory full")
 )
 
-// TestBlockPostgres kills sidecars and loses nodes under pgbench: every commit that a client was told of is
-// there, and the file system is clean.
+// TestBlockPostgres kills sidecars and fails nodes while pgbench runs. Every commit that was
+// acknowledged to a client must survive, and the file system must be clean.
 func TestBlockPostgres(t *testing.T) {
 	longtest.Skip(t)
 	eachFS(t, func(t *testing.T, fs string) {
@@ -47,7 +47,9 @@ func TestBlockPostgres(t *testing.T) {
 				require.NotRegexp(t, "error|aborted", load.out.String())
 			} else {
 				i.dev("fail-node", i.pod("db-0").Node).run(2 * time.Minute)
-				_ = pg.server.cmd.Process.Signal(syscall.SIGQUIT) // it may have ended; so it waits for its children
+				// SIGQUIT makes the server wait for its child processes. The server may have exited
+				// already.
+				_ = pg.server.cmd.Process.Signal(syscall.SIGQUIT)
 				_ = pg.server.wait(time.Minute)
 				pg.start()
 			}
@@ -64,8 +66,9 @@ func TestBlockPostgres(t *testing.T) {
 	})
 }
 
-// TestBlockDirtyMemory writes twice as much as a cgroup has memory, again and again. In "container" the limit is
-// the program's own. In "pod" it shares the limit with the sidecar, which needs memory to write those pages back.
+// TestBlockDirtyMemory repeatedly writes twice as much data as a cgroup's memory limit. In the
+// "container" case, only the application is in the cgroup. In the "pod" case, the application
+// shares the limit with the sidecar, which needs memory to write back the dirty pages.
 func TestBlockDirtyMemory(t *testing.T) {
 	longtest.Skip(t)
 	const limit = 256 << 20
@@ -104,7 +107,7 @@ func kernelStacks(pid int) string {
 	var all strings.Builder
 	files, _ := filepath.Glob(filepath.Join("/proc", strconv.Itoa(pid), "task/*/stack"))
 	for _, file := range files {
-		stack, _ := os.ReadFile(file) // the thread may have ended
+		stack, _ := os.ReadFile(file) // the thread may have exited
 		fmt.Fprintf(&all, "%s\n", stack)
 	}
 	return all.String()

@@ -18,8 +18,8 @@ import (
 // finding is one entry of `remora check -o json`.
 type finding struct{ Path, What, Means, Advice string }
 
-// findings runs `remora check` on a stopped instance. It must fail, and each finding's advice must
-// contain a text.
+// findings runs `remora check` on a stopped instance and returns its findings. The check must fail,
+// and the advice of each finding must contain the given text.
 func (i *instance) findings(advice string) []finding {
 	i.t.Helper()
 	out, err := i.supervised.Command(time.Minute, "check", "-o", "json", i.dir)
@@ -167,7 +167,8 @@ func TestCheckAdvice(t *testing.T) {
 	})
 }
 
-// printedByCheck is the output of a `remora check` that fails.
+// printedByCheck runs `remora check`, requires it to fail without reporting corruption, and returns
+// its output.
 func (i *instance) printedByCheck() string {
 	i.t.Helper()
 	out, err := i.supervised.Command(time.Minute, "check", i.dir)

@@ -20,10 +20,11 @@ import (
 
 var lazyScale = flag.Int("lazy-scale", 1, "of pgbench in TestLazyRestore")
 
-// memoryBucket returns the flag for a bucket that ends with the test.
+// memoryBucket starts an in-memory bucket for the duration of the test and returns its --bucket
+// flag.
 func memoryBucket(t *testing.T) string { return bucketOf(t, faulty.New()) }
 
-// bucketOf serves a bucket, and returns the flag that names it.
+// bucketOf serves objects as a bucket for the duration of the test and returns its --bucket flag.
 func bucketOf(t *testing.T, objects http.Handler) string {
 	server := httptest.NewServer(objects)
 	t.Cleanup(server.Close)
@@ -37,7 +38,8 @@ func withClass(spec string) string {
 		"---\napiVersion: remora.dev/v1alpha1\nkind: VolumeClass\nmetadata: {name: default}\nspec: " + spec + "\n"
 }
 
-// printed is what a command prints, with its error. A --dir among the arguments counts.
+// commandOutput runs a remora command and returns its output followed by its error. It adds the
+// instance's --dir unless args already contain that flag.
 func (i *instance) commandOutput(args ...string) string {
 	if !strings.Contains(fmt.Sprint(args), "--dir") {
 		args = append(args, "--dir", i.dir)
@@ -50,7 +52,8 @@ func (i *instance) inVolume(script string) string {
 	return i.program("", nil, "sh", "-ec", "cd "+i.mount("db-0")+"; "+script).run(5 * time.Minute)
 }
 
-// content is how many bytes the volume has, and how many of them only in the bucket.
+// contentBytes returns the bytes that the volume uses, and how many of those bytes exist only in
+// the bucket.
 func (i *instance) contentBytes() (used, inBucket int64) {
 	var all struct {
 		Pods []struct {
@@ -66,7 +69,7 @@ func (i *instance) contentBytes() (used, inBucket int64) {
 	return 0, 0
 }
 
-// disksHaveAtMost waits until no arena takes more.
+// waitForArenaSize waits until no replica's arena uses more than the given disk space.
 func (i *instance) waitForArenaSize(mebibytes int) {
 	i.t.Helper()
 	require.Eventually(i.t, func() bool {
@@ -76,7 +79,8 @@ func (i *instance) waitForArenaSize(mebibytes int) {
 	}, 2*time.Minute, 200*time.Millisecond, "%s", i.out)
 }
 
-// restoreLazily makes data-db-0 in a new directory, from the bucket and the key alone.
+// restoreLazily restores data-db-0 with --lazy into a new dev directory, using only the bucket and
+// the volume key. It returns the new directory.
 func (i *instance) restoreLazily(bucket string) string {
 	dir, key := filepath.Join(tempDir(i.t), "other"), filepath.Join(i.dir, "keys", "default", "data-db-0.key")
 	output := i.commandOutput("restore", "data-db-0", "--to", "data-db-0", "--lazy", "--dir", dir, "--key", key, bucket)
@@ -84,8 +88,9 @@ func (i *instance) restoreLazily(bucket string) string {
 	return dir
 }
 
-// TestColdData: three copies of a volume five times their room survive a kill, the loss of a node and of all
-// nodes; and without the limit everything comes back.
+// TestColdData uses a three-replica volume that holds five times its local limit (evictAbove). The
+// data must survive a killed sidecar, the loss of one node and the loss of all nodes. When the
+// limit is removed, all data must be downloaded to the local disk again.
 func TestColdData(t *testing.T) {
 	longtest.Skip(t)
 	needRoot(t)
@@ -130,7 +135,7 @@ func (i *instance) waitUntilAllLocal() {
 	}, 2*time.Minute, 200*time.Millisecond, "%s", i.out)
 }
 
-// TestLazyRestore starts PostgreSQL on a volume whose content is still in the bucket.
+// TestLazyRestore starts PostgreSQL on a restored volume whose content is still in the bucket.
 func TestLazyRestore(t *testing.T) {
 	longtest.Skip(t)
 	needRoot(t)

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// times: which calls change the times of a file, and of its directory.
+// times reports which system calls change the timestamps of a file and of its directory.
 func (c *comparer) times() {
 	all := map[string]func(path string) error{
 		"unlink":      func(p string) error { return unix.Unlink(p) },
@@ -40,7 +40,7 @@ func (c *comparer) times() {
 	for name, do := range changes {
 		all[name] = do
 	}
-	delete(all, "read") // atime
+	delete(all, "read") // only ext4 updates atime on reads
 	for _, name := range slices.Sorted(keysOf(all)) {
 		mustDo(os.Mkdir(c.in("d"), 0o755))
 		path := c.in("d/f")
@@ -54,7 +54,7 @@ func (c *comparer) times() {
 			return f, d
 		}
 		f0, d0 := stat()
-		time.Sleep(12 * time.Millisecond) // ext4's clock moves each 4 ms
+		time.Sleep(12 * time.Millisecond) // ext4 timestamps advance in steps of 4 ms
 		err := all[name](path)
 		f, d := stat()
 		c.report(name, err, "file", f.Mtim != f0.Mtim, f.Ctim != f0.Ctim, "directory", d.Mtim != d0.Mtim, d.Ctim != d0.Ctim, "nlink", f.Nlink, d.Nlink)

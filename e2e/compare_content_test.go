@@ -7,7 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// sizeAndSum is state without the segments, which depend on where blocks begin: zeros that were allocated are data here and a hole there.
+// sizeAndSum returns a file's size and checksum, but not its data segments. The segments differ
+// between file systems: allocated zeros may count as data on one and as a hole on the other.
 func sizeAndSum(fd int) string { return strings.Split(state(fd), " data")[0] }
 
 func (c *comparer) allocate() {
@@ -34,7 +35,8 @@ func (c *comparer) allocate() {
 			fd := c.file("f", pattern(size))
 			err := unix.Fallocate(fd, a.mode, a.off, a.n)
 			c.report(fmt.Sprintf("fallocate %#x %d %d of %d", a.mode, a.off, a.n, size), err, sizeAndSum(fd))
-			if err == nil { // what is behind the end must not come back
+			// Extend the file to check that no stale data appears past the old end.
+			if err == nil {
 				mustDo(unix.Ftruncate(fd, 8*mib))
 				c.report("  longer", sizeAndSum(fd))
 			}
@@ -73,7 +75,7 @@ func (c *comparer) copies() {
 	} {
 		dst := c.file("dst", pattern(a.size))
 		n, err := all(src, dst, a.off, a.toOff, a.n)
-		// Holes of the source may become zeros elsewhere: compare the content alone.
+		// A file system may copy holes as zeros, so compare only the content.
 		c.report(fmt.Sprintf("copy %d at %d to %d of %d", a.n, a.off, a.toOff, a.size), n, err, sizeAndSum(dst))
 		mustDo(unix.Close(dst))
 	}

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// entries lists the directory with types and link counts.
+// entries lists a directory with the mode and link count of each entry.
 func (c *comparer) entries(name string) string {
 	var b strings.Builder
 	for _, e := range must(os.ReadDir(c.in(name))) {
@@ -127,6 +127,7 @@ func (c *comparer) unnamed() {
 	for _, n := range []string{"name", "second", "third"} {
 		mustDo(unix.Unlink(c.in(n)))
 	}
-	c.report("unlinked", link(fd, "again"), state(fd)) // had a name once: not any more
+	// The file has lost its last name, so it can no longer be linked.
+	c.report("unlinked", link(fd, "again"), state(fd))
 	c.report("all", c.entries("."))
 }

@@ -12,11 +12,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// capability is the value of a security.capability that allows cap_net_bind_service.
+// capability is a value of the security.capability attribute that grants cap_net_bind_service.
 const capability = "\x01\x00\x00\x02\x00\x04\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00"
 
-// changes are what may take suid, sgid and capabilities away, and what must not. Not among them: chown(-1, -1), which Linux does not pass
-// on to FUSE servers.
+// changes lists operations that may clear a file's suid and sgid bits and capabilities, and
+// operations that must not. It omits chown(-1, -1), which Linux does not forward to FUSE servers.
 var changes = map[string]func(path string) error{
 	"write": func(p string) error {
 		return onFile(p, 0, func(fd int) error { return errOf(unix.Write(fd, []byte("x"))) })
@@ -89,14 +89,16 @@ func mapAndChange(fd int) error {
 	return unix.Msync(b, unix.MS_SYNC)
 }
 
-// doChange takes CHANGE PATH, does it and prints what the file is then; run by some user.
+// doChange is a worker with the arguments CHANGE PATH. It applies one entry of changes to the file
+// and prints the result. The caller chooses the user that it runs as.
 func doChange(args []string) error {
 	err := changes[args[0]](args[1])
 	(&comparer{}).report(args[0], err)
 	return nil
 }
 
-// privileges: what each change leaves of a file's suid and sgid bits and its capabilities.
+// privileges reports the suid bit, sgid bit and capabilities that a file has after each operation
+// in changes.
 func (c *comparer) privileges() {
 	cases := []struct {
 		mode     uint32
@@ -105,7 +107,9 @@ func (c *comparer) privileges() {
 	for _, change := range slices.Sorted(keysOf(changes)) {
 		for _, t := range cases {
 			for _, withCap := range []bool{false, true} {
-				if withCap && t.uid == 0 { // loses the bits together with the capabilities from Linux 6.12 on
+				// Skip root: since Linux 6.12, the file loses its suid and sgid bits along with its
+				// capabilities.
+				if withCap && t.uid == 0 {
 					continue
 				}
 				path := c.in("f")
@@ -139,7 +143,8 @@ func keysOf[V any](m map[string]V) func(func(string) bool) {
 	}
 }
 
-// harmless are changes that leave a program as it was, but for bytes behind its end.
+// harmless lists modifications that keep an executable runnable, because they only rewrite
+// identical bytes or add bytes at its end.
 var harmless = map[string]func(path string) error{
 	"append": changes["append"],
 	"write the same": func(p string) error {
@@ -160,7 +165,8 @@ var harmless = map[string]func(path string) error{
 	},
 }
 
-// setuid: who a set-user-ID program runs as after somebody else has changed it, before anybody has looked at its mode again.
+// setuid reports which user a set-user-ID executable runs as after another user has modified the
+// file. No stat call refreshes the cached mode in between.
 func (c *comparer) setuid() {
 	id := must(os.ReadFile("/usr/bin/id"))
 	run := func(uid uint32, program string, args ...string) string {

@@ -10,8 +10,9 @@ import (
 	"github.com/remora-storage/remora/internal/longtest"
 )
 
-// TestLikeExt4: some hundred calls have the same results on a volume as on ext4: errors, modes, times, content and holes. What is meant to
-// differ is in docs/semantics.md, and not among them.
+// TestLikeExt4 checks that several hundred system calls have the same results on a volume as on
+// ext4: errors, modes, timestamps, content and holes. The intended differences, listed in
+// docs/semantics.md, are not compared.
 func TestLikeExt4(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()

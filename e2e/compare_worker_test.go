@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// comparer does calls in a directory and prints what they do.
+// comparer makes system calls in a directory and prints their results.
 type comparer struct{ dir string }
 
 var comparisons = []struct {
@@ -31,7 +31,8 @@ var comparisons = []struct {
 	{"xattrs", (*comparer).xattrs},
 }
 
-// compare takes PART DIR.
+// compare is a worker with the arguments PART DIR. It creates DIR and runs the comparison named
+// PART there.
 func compare(args []string) error {
 	unix.Umask(0o022)
 	if err := os.Mkdir(args[1], 0o755); err != nil {
@@ -46,10 +47,11 @@ func compare(args []string) error {
 	return fmt.Errorf("no comparison %q", args[0])
 }
 
-// in is the path of a name.
+// in returns the path of name in the comparer's directory.
 func (c *comparer) in(name string) string { return filepath.Join(c.dir, name) }
 
-// say prints a line: what was done, and what came of it; of an error the errno alone.
+// report prints one line with an operation and its results. It prints only the errno name of an
+// error.
 func (c *comparer) report(what string, results ...any) {
 	var b strings.Builder
 	for _, r := range results {
@@ -64,7 +66,8 @@ func (c *comparer) report(what string, results ...any) {
 	fmt.Println(what + ":" + b.String())
 }
 
-// must is for what prepares a comparison.
+// must returns v, or panics if err is not nil. It is for setup steps, whose results are not
+// compared.
 func must[T any](v T, err error) T {
 	if err != nil {
 		panic(err)
@@ -78,13 +81,13 @@ func mustDo(err error) {
 	}
 }
 
-// file makes a file and opens it.
+// file creates a file with the given content and returns an open descriptor.
 func (c *comparer) file(name string, content []byte) int {
 	mustDo(os.WriteFile(c.in(name), content, 0o644))
 	return must(unix.Open(c.in(name), unix.O_RDWR, 0))
 }
 
-// pattern is content without zeros.
+// pattern returns n bytes of test data without any zero byte.
 func pattern(n int) []byte {
 	b := make([]byte, n)
 	for i := range b {
@@ -93,7 +96,7 @@ func pattern(n int) []byte {
 	return b
 }
 
-// state is a file's size, content and data segments.
+// state describes a file's size, content checksum and data segments.
 func state(fd int) string {
 	var st unix.Stat_t
 	mustDo(unix.Fstat(fd, &st))

@@ -26,7 +26,8 @@ func TestConformance(t *testing.T) {
 	t.Log("full:", lastLine(conformanceWorker(i, "-small").run(5*time.Minute)))
 }
 
-// TestConformanceDeath does the same while sidecars are killed: nothing that the kernel asked may be lost or be done twice.
+// TestConformanceDeath runs the conformance checks while sidecars are killed. No FUSE request may
+// be lost or executed twice.
 func TestConformanceDeath(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -36,7 +37,7 @@ func TestConformanceDeath(t *testing.T) {
 	c := conformanceWorker(i).start()
 	kills, r := 0, rand.New(rand.NewPCG(seed, 0))
 	for pid := i.served("db-0", 0); running([]*child{c}); kills++ {
-		time.Sleep(time.Duration(r.IntN(200)) * time.Millisecond) // of checks between two deaths
+		time.Sleep(time.Duration(r.IntN(200)) * time.Millisecond) // let the checks run between kills
 		before := len(servedAgain.FindAllString(i.out.String(), -1))
 		require.NoError(t, syscall.Kill(pid, syscall.SIGKILL))
 		restarts := i.restarts(before + 1)
@@ -47,7 +48,8 @@ func TestConformanceDeath(t *testing.T) {
 	require.Greater(t, kills, 2)
 }
 
-// conformer makes the checks in a directory of the volume.
+// conformanceWorker prepares a worker that runs the conformance checks in a new directory of the
+// volume.
 func conformanceWorker(i *instance, flags ...string) *child {
 	dir := filepath.Join(i.mount("db-0"), "conformance")
 	i.program("", nil, "mkdir", "-m", "0755", dir).run(time.Minute)

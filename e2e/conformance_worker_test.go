@@ -8,7 +8,8 @@ import (
 	"github.com/remora-storage/remora/e2e/conformance"
 )
 
-// conform takes DIR and the flags of the suite, and prints what was found.
+// conform is a worker with the arguments DIR [FLAGS]. It runs the conformance suite in DIR and
+// prints the failures and a summary.
 func conform(args []string) error {
 	o := conformance.Options{Dir: args[0], FileSystem: conformance.FSRemora}
 	flags := flag.NewFlagSet("conformance", flag.ContinueOnError)

@@ -13,8 +13,10 @@ import (
 	"github.com/remora-storage/remora/internal/longtest"
 )
 
-// TestDamagedReplicasHeal flips bits in what the three replicas of a volume keep, one after another, kills the process that serves it, and
-// waits until there are three copies again. No fsync fails, nothing that was acknowledged is lost, and nobody has to do anything.
+// TestCorruptReplicasRecover corrupts the files of a volume's replicas in several ways. Each time,
+// it kills the process that serves the replica and waits until three replicas are in sync again.
+// Recovery must be automatic and must lose no acknowledged write. No fsync may fail, except when
+// the owner's journal is corrupt.
 func TestCorruptReplicasRecover(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -23,8 +25,8 @@ func TestCorruptReplicasRecover(t *testing.T) {
 	l := i.ledger("db-0")
 	l.waitForAcks(100)
 
-	// A follower's metadata: it stays the replica that it is.
-	i.crash("keeper-node-1") // what it has is in files then
+	// Corrupt a follower's metadata. The replica is rebuilt and keeps its ID.
+	i.crash("keeper-node-1") // the restart flushes its state to files
 	i.inSync("db-0")
 	id := i.replicaOn("db-0", "node-1")
 	i.flip(filepath.Join("node-1", "default", "disk-0", "replicas", id, "meta", "*"), 0)
@@ -34,7 +36,8 @@ func TestCorruptReplicasRecover(t *testing.T) {
 	require.Equal(t, id, i.replicaOn("db-0", "node-1"))
 	l.waitForAcks(20)
 
-	// A follower's journal, and then a superblock: another replica takes its place.
+	// Corrupt a follower's journal, then its superblock. Each time, a new replica replaces the
+	// follower.
 	for _, what := range []string{"journal/*.seg", "replicas/" + id + "/superblock"} {
 		from := int64(8192)
 		if strings.HasSuffix(what, "superblock") {
@@ -50,7 +53,7 @@ func TestCorruptReplicasRecover(t *testing.T) {
 		i.inSync("db-0")
 	}
 
-	// The owner's metadata: programs go on.
+	// Corrupt the owner's metadata. The application keeps running.
 	id = i.replicaOn("db-0", "node-0")
 	i.crash("db-0")
 	l.waitForAcks(20)
@@ -61,7 +64,8 @@ func TestCorruptReplicasRecover(t *testing.T) {
 	i.inSync("db-0")
 	require.Equal(t, id, i.replicaOn("db-0", "node-0"))
 
-	// The owner's journal: what it had answered and nobody else has is gone, so programs must start again.
+	// Corrupt the owner's journal. Unsynced writes that no other replica has are lost, so the
+	// application must restart.
 	i.flip(filepath.Join("node-0", "default", "disk-0", "journal", "*.seg"), 8192)
 	i.crash("db-0")
 	_ = l.wait(2 * startLimit)
@@ -71,7 +75,7 @@ func TestCorruptReplicasRecover(t *testing.T) {
 	l.check()
 }
 
-// crash kills the sidecar of a pod, or of a keeper.
+// crash kills the sidecar of a pod or keeper, and waits until a new process has started.
 func (i *instance) crash(pod string) {
 	i.t.Helper()
 	var pid int
@@ -82,7 +86,7 @@ func (i *instance) crash(pod string) {
 		return pid != 0
 	}, startLimit, 10*time.Millisecond)
 	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
-		require.ErrorIs(i.t, err, syscall.ESRCH) // it has just ended by itself
+		require.ErrorIs(i.t, err, syscall.ESRCH) // the process has just exited
 	}
 	require.Eventually(i.t, func() bool {
 		p := i.pod(pod).PID
@@ -90,7 +94,8 @@ func (i *instance) crash(pod string) {
 	}, startLimit, 10*time.Millisecond, "%s", i.out)
 }
 
-// flip flips a bit in every 512th byte, from an offset on, of the first 128 KiB of files below the nodes' directory.
+// flip corrupts the files below the nodes' directory that match pattern. It flips one bit in every
+// 512th byte, from the offset from up to 128 KiB.
 func (i *instance) flip(pattern string, from int64) {
 	i.t.Helper()
 	files, err := filepath.Glob(filepath.Join(i.dir, "nodes", pattern))
@@ -99,7 +104,7 @@ func (i *instance) flip(pattern string, from int64) {
 	for _, name := range files {
 		f, err := os.OpenFile(name, os.O_RDWR, 0)
 		if os.IsNotExist(err) {
-			continue // it is being used
+			continue // the running process has deleted the file
 		}
 		require.NoError(i.t, err)
 		var b [1]byte
@@ -115,7 +120,7 @@ func (i *instance) flip(pattern string, from int64) {
 	}
 }
 
-// replicaOn is the ID of the replica on a node.
+// replicaOn returns the ID of the volume's replica on a node.
 func (i *instance) replicaOn(pod, node string) string {
 	i.t.Helper()
 	for _, r := range i.pod(pod).Volumes[0].Replicas {
@@ -127,7 +132,8 @@ func (i *instance) replicaOn(pod, node string) string {
 	return ""
 }
 
-// anotherOn waits until a node has another replica, and the volume has forgotten the old one.
+// waitForReplacement waits until the node has a new replica and the volume no longer lists the old
+// replica.
 func (i *instance) waitForReplacement(pod, node, old string) {
 	i.t.Helper()
 	require.Eventually(i.t, func() bool {
@@ -144,7 +150,7 @@ func (i *instance) waitForReplacement(pod, node, old string) {
 	}, 2*startLimit, 20*time.Millisecond, "%s", i.out)
 }
 
-// logged waits until a process has said something.
+// waitForPodLog waits until the log of a pod's sidecar contains text.
 func (i *instance) waitForPodLog(pod, text string) {
 	i.t.Helper()
 	require.Eventually(i.t, func() bool {

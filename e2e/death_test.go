@@ -12,8 +12,9 @@ import (
 	"github.com/remora-storage/remora/internal/longtest"
 )
 
-// TestDeath kills sidecars in the middle of what programs do: listing 5,000 entries, working through handles of what has no name any
-// more, large writes, syncs, maps, an overlayfs above the volume. Each of them knows what must come of it.
+// TestSidecarKilledDuringWorkloads kills sidecars while several workloads run: a listing of 5,000
+// entries, I/O through descriptors of deleted or renamed files, large writes, syncs, memory maps,
+// and an overlayfs on the volume. Each workload verifies its own results.
 func TestSidecarKilledDuringWorkloads(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -28,7 +29,9 @@ func TestSidecarKilledDuringWorkloads(t *testing.T) {
 	}
 	kills, r := 0, rand.New(rand.NewPCG(seed, 0))
 	for pid := i.served("db-0", 0); running(all); kills++ {
-		time.Sleep(time.Duration(r.IntN(100)+kills/2) * time.Millisecond) // of work between two deaths: more and more, for busy machines
+		// Let the workloads run between kills. The interval grows so that they also finish on a
+		// busy machine.
+		time.Sleep(time.Duration(r.IntN(100)+kills/2) * time.Millisecond)
 		before := len(servedAgain.FindAllString(i.out.String(), -1))
 		require.NoError(t, syscall.Kill(pid, syscall.SIGKILL))
 		restarts := i.restarts(before + 1)
@@ -41,7 +44,8 @@ func TestSidecarKilledDuringWorkloads(t *testing.T) {
 		"the space of what was deleted does not come back")
 }
 
-// running is true while one of the programs runs; each that has ended must have succeeded.
+// running reports whether any of the processes is still running. It fails the test if a process has
+// exited with an error.
 func running(all []*child) bool {
 	running := false
 	for _, c := range all {

@@ -13,7 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// rounds makes a worker of what takes a directory and the number of a round. It takes DIR ROUNDS, and leaves DIR empty.
+// rounds returns a worker with the arguments DIR ROUNDS, which calls do once per round. Each round
+// must leave DIR empty.
 func rounds(do func(dir string, round int) error) func(args []string) error {
 	return func(args []string) error {
 		most, err := strconv.Atoi(args[1])
@@ -31,7 +32,8 @@ func rounds(do func(dir string, round int) error) func(args []string) error {
 
 const manyEntries = 5000
 
-// getDents lists a directory of 5,000 entries, some at a time: each must come exactly once.
+// getDents lists a directory of 5,000 entries in small batches and checks that each entry appears
+// exactly once.
 func getDents(dir string, _ int) error {
 	name := func(n int) string { return fmt.Sprintf("%s/entry-%d", dir, n) }
 	for n := range manyEntries {
@@ -43,7 +45,7 @@ func getDents(dir string, _ int) error {
 		if err := listAll(dir); err != nil {
 			return err
 		}
-		// The kernel may keep what it has read as long as the directory does not change.
+		// Change the directory, because the kernel may cache the listing of an unchanged directory.
 		if err := errors.Join(os.Remove(name(17)), os.Symlink("x", name(17))); err != nil {
 			return err
 		}
@@ -83,7 +85,8 @@ func listAll(dir string) error {
 	return errors.Join(check(len(seen) == manyEntries, "%d entries", len(seen)), unix.Close(fd))
 }
 
-// useHandles works through handles of directories and files: of a directory that is gone, of a file whose name changes, by O_APPEND.
+// useHandles works through open descriptors: of a directory, of a deleted directory, and of an
+// O_APPEND file that is repeatedly renamed.
 func useHandles(dir string, _ int) error {
 	d, err := os.Open(dir)
 	if err != nil {
@@ -151,7 +154,7 @@ func useHandle(dir, file, gone, n int) error {
 		unix.Unlinkat(dir, "d", unix.AT_REMOVEDIR), wantErr(unix.Unlinkat(dir, "d", unix.AT_REMOVEDIR), syscall.ENOENT, "rmdir again"))
 }
 
-// writeMuch writes 48 MiB in one call, so that many requests are in flight.
+// largeWrites writes 48 MiB per call, so that many FUSE requests are in flight.
 func largeWrites(dir string, round int) error {
 	f, err := os.OpenFile(filepath.Join(dir, "big"), os.O_CREATE|os.O_EXCL|os.O_RDWR, 0o644)
 	if err != nil {
@@ -171,7 +174,7 @@ func largeWrites(dir string, round int) error {
 	return errors.Join(f.Sync(), os.Remove(f.Name()), f.Close())
 }
 
-// syncMuch has a sync in flight nearly all the time.
+// repeatedSyncs keeps a sync in flight almost all the time.
 func repeatedSyncs(dir string, _ int) error {
 	d, err := os.Open(dir)
 	if err != nil {
@@ -194,7 +197,7 @@ func repeatedSyncs(dir string, _ int) error {
 	return errors.Join(r.verify(0, len(r.want)), os.Remove(f.Name()), f.Close(), d.Close())
 }
 
-// mapMuch writes a shared map and has it written back.
+// repeatedMapWrites repeatedly writes to a shared memory map, calls msync and verifies the file.
 func repeatedMapWrites(dir string, _ int) error {
 	f, err := os.OpenFile(filepath.Join(dir, "mapped"), os.O_CREATE|os.O_EXCL|os.O_RDWR, 0o644)
 	if err != nil {

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// TestDifferences: what docs/semantics.md says that a volume does in another way than ext4.
+// TestDifferences checks the differences between a volume and ext4 that docs/semantics.md lists.
 func TestDifferences(t *testing.T) {
 	t.Parallel()
 	i := startOne(t)

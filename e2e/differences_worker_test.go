@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// differences takes DIR.
+// differences is a worker with the argument DIR. It checks each documented difference from ext4.
 func differences(args []string) error {
 	c := &comparer{args[0]}
 	mustDo(os.Mkdir(c.dir, 0o755))
@@ -36,7 +36,8 @@ func differences(args []string) error {
 	)
 }
 
-// largest: a file of 16 TiB, whose last write is cut off there.
+// largest checks the maximum file size of 16 TiB: a write that crosses the limit is shortened, and
+// a write beyond it fails.
 func (c *comparer) largest(fd int) error {
 	n, err := unix.Pwrite(fd, []byte("four"), 16<<40-2)
 	if err != nil || n != 2 {
@@ -48,7 +49,8 @@ func (c *comparer) largest(fd int) error {
 	return errors.Join(wantErr(err, syscall.EFBIG, "write behind 16 TiB"), errRead, check(string(b[:n]) == "\x00fo", "at the end: %q", b[:n]))
 }
 
-// segments: data and holes are told by 4 KiB, exactly.
+// segments checks that SEEK_DATA and SEEK_HOLE report data and holes with a granularity of exactly
+// 4 KiB.
 func (c *comparer) segments() error {
 	fd := c.file("sparse", nil)
 	mustDo(unix.Ftruncate(fd, 1<<40))
@@ -68,7 +70,7 @@ func (c *comparer) segments() error {
 	return errors.Join(err, check(strings.HasSuffix(got, all), "after a hole: %s, want %s", got, all))
 }
 
-// atime: reading leaves it.
+// atime checks that reading a file does not update its access time.
 func (c *comparer) atime() error {
 	mustDo(os.Chtimes(c.in("f"), time.Unix(5, 0), time.Unix(6, 0)))
 	must(unix.Pread(c.file("f2", []byte("x")), make([]byte, 1), 0))
@@ -79,7 +81,8 @@ func (c *comparer) atime() error {
 	return check(st.Atim.Sec == 5 && st.Mtim.Sec == 6, "times after reading: %v", st.Atim)
 }
 
-// manyXattrs: a value of 64 KiB, and as many names as can be listed.
+// manyXattrs checks the limits of extended attributes: 64 KiB per value, and as many names as
+// listxattr can return.
 func (c *comparer) manyXattrs() error {
 	set := func(name string, n int) error { return unix.Setxattr(c.in("f"), name, pattern(n), 0) }
 	err := errors.Join(set("user.largest", 64<<10), wantErr(set("user.larger", 64<<10+1), syscall.E2BIG, "a value of more than 64 KiB"))
@@ -92,7 +95,7 @@ func (c *comparer) manyXattrs() error {
 	return errors.Join(err, errors.New("there is no end of names"))
 }
 
-// size: statfs tells the volume's.
+// size checks that statfs reports the size and inode limit of the volume.
 func (c *comparer) size() error {
 	var st unix.Statfs_t
 	mustDo(unix.Statfs(c.dir, &st))

@@ -17,16 +17,16 @@ import (
 	"github.com/remora-storage/remora/internal/longtest"
 )
 
-// What `make extremes` makes 100,000 and 1,000,000.
+// `make extremes` raises these flags to 100,000 open files and 1,000,000 directory entries.
 var (
 	openFiles  = flag.Int("open-files", 2000, "files that TestManyOpenFiles has open at once")
 	dirEntries = flag.Int("entries", 20_000, "entries of the directory of TestLargeDirectory")
 )
 
-// residentMiB is the memory that the pod's sidecar uses.
+// residentMiB returns the resident memory of a pod's sidecar, in MiB.
 func (i *instance) residentMiB(pod string) int { return i.residentOf(i.served(pod, 0)) }
 
-// residentOf is the memory that a process uses, in MiB.
+// residentOf returns the resident memory of a process, in MiB.
 func (i *instance) residentOf(pid int) int {
 	i.t.Helper()
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
@@ -42,8 +42,8 @@ func (i *instance) residentOf(pid int) int {
 	return 0
 }
 
-// TestManyOpenFiles: so many files are open at once, and then without names, while sidecars die. They belong to several processes where one
-// may not have so many.
+// TestManyOpenFiles keeps many files open and kills the sidecar, both before and after the files
+// are unlinked. It spreads the files over several processes if RLIMIT_NOFILE is too low for one.
 func TestManyOpenFiles(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -75,7 +75,8 @@ func TestManyOpenFiles(t *testing.T) {
 		"the space of files that nobody has open any more does not come back")
 }
 
-// TestLargeDirectory: a directory of so many entries is listed whole, from any place, and while it changes.
+// TestLargeDirectory lists a large directory completely while the directory changes and the sidecar
+// is killed. It also seeks back to an earlier offset.
 func TestLargeDirectory(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -93,8 +94,9 @@ func TestLargeDirectory(t *testing.T) {
 	t.Log(strings.TrimSpace(c.out.String()))
 }
 
-// TestKilledInAWrite: a process is killed in the middle of a write(2) of 1 GiB. What the file has then is the first part of it, also when
-// the sidecar dies at the same time, and the volume has the space that this takes.
+// TestKilledInAWrite kills a process during a write(2) of 1 GiB. The file must contain a prefix of
+// the data, even if the sidecar is killed at the same time. The volume's used space must match the
+// file size.
 func TestKilledInAWrite(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -107,7 +109,8 @@ func TestKilledInAWrite(t *testing.T) {
 	}
 	for _, sidecarToo := range []bool{false, true} {
 		c := i.worker("", "write-1g", file).start()
-		// The kernel shows the new size at the end of the call alone.
+		// Poll the volume's used space, because the kernel updates the file size only when the
+		// write returns.
 		require.Eventually(t, func() bool { return i.pod("db-0").Volumes[0].Used > 20<<20 }, time.Minute, time.Millisecond)
 		pid := i.served("db-0", 0)
 		require.NoError(t, c.cmd.Process.Kill())

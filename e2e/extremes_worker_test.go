@@ -15,7 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// manyOpen takes DIR N: it opens N new files, and uses each before and after it has lost its name.
+// manyOpen is a worker with the arguments DIR N. It opens N new files and uses each file before and
+// after unlinking it.
 func manyOpen(args []string) error {
 	n, err := strconv.Atoi(args[1])
 	if err != nil {
@@ -65,14 +66,16 @@ func manyOpen(args []string) error {
 	return os.RemoveAll(args[0])
 }
 
-// largeDirectory takes DIR N.
+// largeDirectory is the worker of TestLargeDirectory, with the arguments DIR N. It creates, lists
+// and removes a directory of N entries.
 func largeDirectory(args []string) error {
 	n, err := strconv.Atoi(args[1])
 	if err != nil {
 		return err
 	}
 	began := time.Now()
-	took := func(what string) { // goes to standard error: standard output is the dialog
+	// took logs to standard error, because standard output carries the dialog with the test.
+	took := func(what string) {
 		fmt.Fprintf(os.Stderr, "%s: %v\n", what, time.Since(began).Round(time.Millisecond))
 		began = time.Now()
 	}
@@ -142,14 +145,14 @@ func largeDirectory(args []string) error {
 	return d.Close()
 }
 
-// listing reads a directory with getdents and numbers its entries.
+// listing reads a directory with getdents and counts how often each entry appears.
 type listing struct {
 	fd   int
 	seen []uint8
-	buf  []byte // entries that were read and not visited
+	buf  []byte // entries that were read but not yet visited
 }
 
-// some visits k entries, or all that are left.
+// some visits the next k entries, or fewer if the directory ends.
 func (l *listing) some(k int) error {
 	for ; k > 0; k-- {
 		name, _, err := l.next()
@@ -171,7 +174,7 @@ func (l *listing) some(k int) error {
 	return nil
 }
 
-// next takes the next entry, and the place behind it.
+// next returns the next entry and the directory offset that follows it.
 func (l *listing) next() (name string, place int64, err error) {
 	if len(l.buf) == 0 {
 		b := make([]byte, 1<<15)
@@ -184,7 +187,7 @@ func (l *listing) next() (name string, place int64, err error) {
 		}
 		l.buf = b[:n]
 	}
-	// struct linux_dirent64: ino u64, off s64, length u16, type u8, name
+	// The layout of struct linux_dirent64 is: ino u64, off s64, length u16, type u8, name.
 	length := int(l.buf[16]) | int(l.buf[17])<<8
 	for k := range 8 {
 		place |= int64(l.buf[8+k]) << (8 * k)
@@ -194,7 +197,8 @@ func (l *listing) next() (name string, place int64, err error) {
 	return string(raw[:bytes.IndexByte(raw, 0)]), place, nil
 }
 
-// place is where the listing is (telldir), and which entry comes next there.
+// place visits one entry, then returns the directory offset (like telldir) and the name of the
+// entry at that offset.
 func (l *listing) place() (int64, string, error) {
 	name, place, err := l.next()
 	if err != nil {
@@ -209,7 +213,7 @@ func (l *listing) place() (int64, string, error) {
 	return place, next, err
 }
 
-// at goes to a place (seekdir) and says what comes there.
+// at seeks to a directory offset (like seekdir) and returns the name of the entry there.
 func (l *listing) at(place int64) (string, error) {
 	seek := func() error {
 		l.buf = nil
@@ -222,7 +226,8 @@ func (l *listing) at(place int64) (string, error) {
 	return name, errors.Join(err, seek())
 }
 
-// goBack goes to a place of long ago: unless the entry that came there was removed, it still does.
+// goBack seeks to an earlier directory offset and checks that the same entry is still there, unless
+// that entry was removed.
 func (l *listing) goBack(place int64, want string) error {
 	name, err := l.at(place)
 	if err != nil {
@@ -234,10 +239,10 @@ func (l *listing) goBack(place int64, want string) error {
 	return nil
 }
 
-// gibPart is repeated 256 times in 1 GiB.
+// gibPart returns the 4 MiB of test data that writeGib repeats 256 times.
 func gibPart() []byte { return bytes.Repeat(pattern(1<<20-1), 5)[:4<<20] }
 
-// writeGib takes FILE and writes 1 GiB to it in one call.
+// writeGib is a worker with the argument FILE. It writes 1 GiB in one system call.
 func writeGib(args []string) error {
 	fd, err := unix.Open(args[0], unix.O_CREAT|unix.O_EXCL|unix.O_WRONLY, 0o644)
 	if err != nil {
@@ -252,7 +257,8 @@ func writeGib(args []string) error {
 	return errors.Join(err, fmt.Errorf("writev wrote all %d bytes before it was killed", n))
 }
 
-// checkGib takes FILE and looks whether it begins as writeGib writes it.
+// checkGib is a worker with the argument FILE. It checks that the file is a nonempty, incomplete
+// prefix of the data that writeGib writes.
 func checkGib(args []string) error {
 	f, err := os.Open(args[0])
 	if err != nil {

@@ -20,7 +20,8 @@ import (
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
 )
 
-// switchedBucket is memoryBucket with a switch that has it answer 503, and a count of those answers.
+// switchableBucket is like memoryBucket, but the bucket responds with status 503 while unavailable
+// is set. The counter refused counts those responses.
 func switchableBucket(t *testing.T) (flag string, unavailable *atomic.Bool, refused *atomic.Int64) {
 	objects, unavailable, refused := faulty.New(), &atomic.Bool{}, &atomic.Int64{}
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -41,7 +42,8 @@ func (i *instance) takeSnapshot(name string) string {
 	return i.commandOutput("snapshot", "create", "data-db-0", "--name", name, "--no-wait")
 }
 
-// awaitStored returns the list of snapshots when it has so many that are stored.
+// awaitStored waits until exactly n snapshots are stored in the bucket, and returns the snapshot
+// list.
 func (i *instance) awaitStored(n int) (list string) {
 	require.Eventually(i.t, func() bool {
 		list = i.commandOutput("snapshot", "list", "data-db-0")
@@ -50,8 +52,9 @@ func (i *instance) awaitStored(n int) (list string) {
 	return list
 }
 
-// TestSnapshotsWaitForTheBucket: with the bucket away four snapshots are taken, and the fifth is refused. They
-// survive kill -9 and a restart of the pod, and are stored as they were taken.
+// TestSnapshotsWaitForTheBucket checks that four snapshots can be taken during a bucket outage, and
+// that the fifth is rejected. The pending snapshots must survive a SIGKILL and a pod restart, and
+// must be uploaded with their original content.
 func TestSnapshotsWaitForTheBucket(t *testing.T) {
 	longtest.Skip(t)
 	needRoot(t)
@@ -85,7 +88,8 @@ func TestSnapshotsWaitForTheBucket(t *testing.T) {
 	i.stop()
 }
 
-// TestSnapshotDirectory: a deleted file comes back with cp, from the volume and from the bucket alone.
+// TestSnapshotDirectory recovers deleted files with cp from the volume's .snapshots directory, and
+// reads them through `remora bucket mount` without the volume.
 func TestSnapshotDirectory(t *testing.T) {
 	longtest.Skip(t)
 	needRoot(t)
@@ -99,7 +103,8 @@ func TestSnapshotDirectory(t *testing.T) {
 	i.awaitStored(1)
 	require.Equal(t, "mine\nfirst\n", i.inVolume("cat .snapshots; rm -r .snapshots dir; ls -A; ls .snapshots"))
 
-	// More readers than the sidecar has workers wait for the bucket, and the volume does not.
+	// The volume must stay responsive while more readers wait for the bucket than the sidecar has
+	// workers.
 	i.inVolume("ls -l .snapshots/first/dir")
 	readers := i.program("", nil, "sh", "-ec", "cd "+i.mount("db-0")+`/.snapshots/first/dir; echo in; read go
 		for n in $(seq 12); do dd if=file of=/dev/null bs=4k skip=$n count=1 iflag=direct status=none & all="$all $!"; done
@@ -134,7 +139,8 @@ func TestSnapshotDirectory(t *testing.T) {
 	require.NoError(t, os.Remove(dir), "it is unmounted")
 }
 
-// TestHeldWrites: a write that begins under a hold is not in its snapshot, and a hold that has run out gives none.
+// TestHeldWrites tests holds, which pause a volume's writes for a snapshot. A write that starts
+// during a hold must not be in the snapshot, and an expired hold must not produce a snapshot.
 func TestHeldWrites(t *testing.T) {
 	longtest.Skip(t)
 	needRoot(t)
@@ -168,8 +174,9 @@ func TestHeldWrites(t *testing.T) {
 	i.stop()
 }
 
-// TestReleasedOpensFrozen: the release serves a replica that has a frozen state. What it overwrites costs that
-// snapshot, and nothing wrong is stored.
+// TestReleaseOpensReplicaWithFrozenState checks that the first release can serve a replica that has
+// a frozen state (a snapshot awaiting upload). The old binary overwrites blocks of that snapshot,
+// so the current binary must drop the snapshot rather than upload wrong data.
 func TestReleaseOpensReplicaWithFrozenState(t *testing.T) {
 	longtest.Skip(t)
 	program, manifest := releasedProgram(t), withClass("{replicas: 1}")

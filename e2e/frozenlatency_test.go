@@ -26,8 +26,9 @@ var (
 	latencyHotGiB   = flag.Int64("snapshot-hot-gib", 0, "its evictAbove, for a disk that is too small; 0: none")
 )
 
-// TestTieringSnapshotLatency compares writes in the 5 s around a snapshot with those of the 5 s before. The
-// first snapshot sends everything. The content compresses to a sixteenth, so that the bucket fits beside it.
+// TestTieringSnapshotLatency compares write latency in the 5 s around a snapshot with latency in
+// the preceding 5 s. The first snapshot uploads the whole volume. The content compresses to one
+// sixteenth, so that the bucket fits on the same disk.
 func TestTieringSnapshotLatency(t *testing.T) {
 	class := fmt.Sprint("replicas: ", *latencyReplicas)
 	if *latencyHotGiB > 0 {
@@ -50,7 +51,8 @@ func TestTieringSnapshotLatency(t *testing.T) {
 		require.NoError(t, f.Sync())
 		i.awaitEviction(*latencyHotGiB << 30)
 	}
-	plain, err := os.Create(filepath.Join(tempDir(t), "plain")) // tells what the disk itself does
+	// Writes to a plain file measure the latency of the disk itself.
+	plain, err := os.Create(filepath.Join(tempDir(t), "plain"))
 	require.NoError(t, err)
 	defer plain.Close()
 	_, err = plain.Write(chunk)
@@ -74,7 +76,8 @@ func TestTieringSnapshotLatency(t *testing.T) {
 	i.stop()
 }
 
-// awaitEviction waits until the volume has at most so many bytes on its disk; with 0, not at all.
+// awaitEviction waits until the volume keeps at most the given number of bytes on its local disk.
+// If bytes is 0, it returns immediately.
 func (i *instance) awaitEviction(bytes int64) {
 	for ; bytes > 0; time.Sleep(500 * time.Millisecond) {
 		if used, inBucket := i.contentBytes(); used-inBucket <= bytes {
@@ -85,8 +88,10 @@ func (i *instance) awaitEviction(bytes int64) {
 
 const writesPerSecond = 200
 
-// pacedWrites overwrites 8 KiB at random places, each with an fdatasync, one after the other: the kernel syncs
-// a file on FUSE that way. A stall is one slow write, so the longest and their number are told, too.
+// pacedWrites overwrites 8 KiB at random offsets, each followed by fdatasync, and returns a latency
+// summary. The writes are sequential because the kernel serializes the syncs of a FUSE file. A
+// stall therefore shows as a single slow write, so the summary includes the maximum latency and the
+// number of writes.
 func pacedWrites(t *testing.T, f *os.File, mebibytes int64) string {
 	page, pace := make([]byte, 8192), time.Tick(time.Second/writesPerSecond)
 	_, _ = rand.Read(page)

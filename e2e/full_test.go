@@ -13,7 +13,8 @@ import (
 	"github.com/remora-storage/remora/internal/longtest"
 )
 
-// fill writes until there is no room, and goes on to write where there was content before.
+// fill is a script that fills the volume, checks that existing data can still be overwritten, then
+// frees space and writes again.
 const fill = `cd "$0"
 yes 0123456789 | head -c 3000000 >kept; sync kept; sum=$(cksum <kept)
 errors=$(dd if=/dev/zero of=big bs=64k 2>&1) && { echo "the volume is never full"; exit 1; }
@@ -25,7 +26,8 @@ mkdir dir && mv kept dir/kept && mv dir/kept kept && rm big
 for n in $(seq 300); do [ "$(stat -f -c %f .)" -gt 7000 ] && break; sleep 0.1; done # the kernel forgets files when it likes
 yes abcdefghij | head -c 20000000 >again && sync again && cksum <again`
 
-// TestFullVolume: ENOSPC harms nothing that is there, and room comes back.
+// TestFullVolume checks that ENOSPC does not affect existing data, and that deleting a file frees
+// its space.
 func TestFullVolume(t *testing.T) {
 	t.Parallel()
 	needRoot(t)
@@ -39,7 +41,8 @@ func TestFullVolume(t *testing.T) {
 	require.Equal(t, uint64(32<<20), i.pod("db-0").Volumes[0].Size)
 }
 
-// fillPeers fills what is behind a volume while the volume itself has room: twice, for what was freed must be usable.
+// fillPeers is a script that fills the disks of the peers while the volume is still below its size
+// limit. It does so twice, to check that freed space is reusable.
 const fillPeers = `cd "$0"
 yes 0123456789 | head -c 3000000 >kept; sync kept; sum=$(cksum <kept)
 for round in 1 2; do
@@ -65,8 +68,8 @@ func mountSmallDisk(t *testing.T, dir, node string) string {
 	return at
 }
 
-// TestOneDiskIsFull: another program fills the disk of a node without the pod to the last byte.
-// Writes continue, status names the node, and the replica there recovers when the space is back.
+// TestOneDiskIsFull lets another process completely fill the disk of a follower's node. Writes must
+// continue, `remora status` must name the node, and the replica must recover when space is freed.
 func TestOneDiskIsFull(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -87,7 +90,8 @@ func TestOneDiskIsFull(t *testing.T) {
 	i.program("", nil, programs.Remora, "verify", "data-db-0", "--dir", dir).run(time.Minute)
 }
 
-// TestPeersDisksAreFull: an application gets ENOSPC when no quorum has space for what it writes, and never blocks.
+// TestPeersDisksAreFull checks that an application gets ENOSPC, rather than blocking, when no
+// quorum of replicas has space for its writes.
 func TestPeersDisksAreFull(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()

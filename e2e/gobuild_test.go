@@ -12,7 +12,8 @@ import (
 	"github.com/remora-storage/remora/internal/longtest"
 )
 
-// module is a program of two packages that needs nothing but a little of the standard library.
+// module holds the files of a small Go module with two packages. It depends only on the standard
+// library.
 var module = map[string]string{
 	"go.mod":       "module example.com/hello\n\ngo 1.21\n",
 	"part/part.go": "package part\n\nfunc Double(n int) int { return 2 * n }\n",
@@ -29,7 +30,8 @@ func main() { os.Stdout.WriteString(strconv.Itoa(part.Double(21)) + "\n") }
 `,
 }
 
-// TestGoBuild builds a module on the mount, with the build cache there too, and runs the program, which the kernel maps into memory.
+// TestGoBuild builds a Go module with both the sources and the build cache on the mount. It then
+// runs the binary, which makes the kernel map the file into memory.
 func TestGoBuild(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -50,7 +52,7 @@ func TestGoBuild(t *testing.T) {
 	began := time.Now()
 	first := build()
 	first.start()
-	time.Sleep(time.Second) // of the build, before the death of its storage
+	time.Sleep(time.Second) // let the build run before killing the sidecar
 	i.killSidecar("db-0")
 	first.ok(5 * time.Minute)
 	t.Logf("go build with an empty cache: %v", time.Since(began).Round(time.Millisecond))
@@ -62,6 +64,6 @@ func TestGoBuild(t *testing.T) {
 	i.stop()
 	i.startAgain()
 	run()
-	build().run(time.Minute) // the cache is good
+	build().run(time.Minute) // the build cache must still be valid
 	run()
 }

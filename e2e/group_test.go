@@ -28,20 +28,23 @@ import (
 
 var groupRounds = flag.Int("groups", 10, "group snapshots that TestGroupsAgree restores")
 
-// groupBucket is the flag for one in memory.
+// groupBucket skips the test unless it can mount volumes, and returns the --bucket flag of an
+// in-memory bucket.
 func groupBucket(t *testing.T) string {
 	needRoot(t)
 	return memoryBucket(t)
 }
 
-// answers runs remora on the instance's directory, and returns all that it said.
+// remoraOutput runs a remora command on the instance's dev directory and returns its output
+// followed by its error.
 func (i *instance) remoraOutput(args ...string) string {
 	out, err := i.supervised.Command(2*time.Minute, append(args, "--dir", i.dir)...)
 	return fmt.Sprint(string(out), err)
 }
 
-// TestGroupsAgree: two databases in two pods count in turns; each commits a number, and then sends the other
-// the next. At every moment their highest numbers differ by one, and so they must in every group snapshot.
+// TestGroupsAgree checks that group snapshots are consistent across volumes. Two databases in two
+// pods count alternately: each commits a number, then sends the next number to the other. Their
+// highest numbers always differ by one, so they must also do so in every group snapshot.
 func TestGroupsAgree(t *testing.T) {
 	longtest.Skip(t)
 	withBucket := groupBucket(t)
@@ -59,7 +62,8 @@ func TestGroupsAgree(t *testing.T) {
 		filepath.Join(tempDir(t), "pipe"), i.mount("db-0"), i.mount("db-1")).start()
 	require.Eventually(t, func() bool { return query(i.mount("db-1"), "select 1 from t limit 1") != "" },
 		time.Minute, 10*time.Millisecond)
-	i.delayRequests("db-1", 30*time.Millisecond) // many commits, if writes were not held
+	// Many commits would fit into this delay if the snapshot did not pause writes.
+	i.delayRequests("db-1", 30*time.Millisecond)
 	var held []time.Duration
 	for n := range *groupRounds {
 		output := i.remoraOutput("snapshot", "group", "create", fmt.Sprint("g", n), "--volume=data")
@@ -94,7 +98,7 @@ func TestGroupsAgree(t *testing.T) {
 		len(held), len(points), slices.Max(slices.Collect(maps.Keys(points))), held[len(held)/2], slices.Max(held))
 }
 
-// delayRequests makes those to a pod's sidecar arrive late, as on a distant node.
+// delayRequests delays the API requests to a pod's sidecar, to simulate a distant node.
 func (i *instance) delayRequests(pod string, by time.Duration) {
 	socket, moved := filepath.Join(i.dir, "run", pod, "sidecar.sock"), filepath.Join(i.dir, "moved.sock")
 	require.NoError(i.t, os.Rename(socket, moved))
@@ -111,7 +115,8 @@ func (i *instance) delayRequests(pod string, by time.Duration) {
 	i.t.Cleanup(func() { _ = server.Close() })
 }
 
-// copiesOfGroups is a pod with the volumes gN-0 and gN-1 for each of some groups.
+// podRestoringGroups returns the manifest of a pod that restores the group snapshots gN, for N from
+// first up to but excluding end. Each group is restored into the volumes gN-0 and gN-1.
 func podRestoringGroups(pod string, first, end int) string {
 	var names, annotations, mounts []string
 	for n := first; n < end; n++ {
@@ -130,8 +135,9 @@ spec: {containers: [{name: app, image: app, volumeMounts: [%s]}]}
 `, pod, strings.Join(names, ","), strings.Join(annotations, ", "), strings.Join(mounts, ", "))
 }
 
-// TestScheduleAndRecovery: a schedule with hooks keeps what it was asked to, and a machine with the bucket and
-// the recovery key alone has the pods back by one annotation.
+// TestScheduleAndRecovery checks that a SnapshotSchedule runs its hooks and applies its retention
+// policy. A new machine that has only the bucket and the recovery key must then be able to restore
+// the pods with one annotation.
 func TestScheduleAndRecovery(t *testing.T) {
 	longtest.Skip(t)
 	withBucket, key := groupBucket(t), filepath.Join(tempDir(t), "recovery.key")
@@ -216,7 +222,8 @@ spec:
 	there.stop()
 }
 
-// TestFromAnotherMode: the refused snapshot leaves no volume, so a corrected manifest counts.
+// TestRestoreWithWrongMode restores a block snapshot into a file-mode volume. The rejected restore
+// must create no volume, so that a corrected manifest works.
 func TestRestoreWithWrongMode(t *testing.T) {
 	longtest.Skip(t)
 	withBucket := groupBucket(t)
@@ -232,15 +239,17 @@ func TestRestoreWithWrongMode(t *testing.T) {
 	i.stop()
 }
 
-// TestFromHalfDone: a pod never starts on two different moments, whether its restore has failed at the second
-// volume, or that one was deleted later.
+// TestPartialGroupRestore checks that a pod never starts with volumes from two different points in
+// time. It covers a restore that fails at the second volume, and a second volume that is deleted
+// later.
 func TestPartialGroupRestore(t *testing.T) {
 	longtest.Skip(t)
-	var lost atomic.Value // the packs below this prefix are not found
+	var lost atomic.Value // packs with this key prefix appear to be missing
 	objects := faulty.New()
 	withBucket := bucketOf(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if prefix, _ := lost.Load().(string); prefix != "" && strings.Contains(r.URL.Path, prefix) {
-			r.URL.Path += "-lost" // a real 404 of S3; a bare one would count as an outage
+			// Produce a proper S3 404 response. A bare 404 would be treated as an outage.
+			r.URL.Path += "-lost"
 		}
 		objects.ServeHTTP(w, r)
 	}))
@@ -282,7 +291,8 @@ func TestPartialGroupRestore(t *testing.T) {
 	require.Equal(t, "data-db-1@g0", objectOf("g0-1-copy").RestoredFrom)
 }
 
-// sidecarFails runs remora dev on the directory until a pod's log has a text.
+// sidecarFails runs `remora dev` on the instance's dev directory until the pod's log contains text,
+// then stops it.
 func (i *instance) sidecarFails(pod, manifest, flag, text string) {
 	refused := i.program("", os.Environ(), programs.Remora, "dev", flag, "-f", "-", "--dir", i.dir)
 	refused.input(manifest).start()
@@ -291,5 +301,5 @@ func (i *instance) sidecarFails(pod, manifest, flag, text string) {
 		return strings.Contains(string(log), text)
 	}, time.Minute, 50*time.Millisecond, text)
 	require.NoError(i.t, refused.cmd.Process.Signal(os.Interrupt))
-	_ = refused.wait(time.Minute) // it may tell of the sidecar that has failed
+	_ = refused.wait(time.Minute) // the exit status may report the failed sidecar
 }

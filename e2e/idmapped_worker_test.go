@@ -12,11 +12,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// shifted is how far the IDs of a pod with hostUsers: false are from those that its files have.
+// shifted is the offset between the user IDs stored in a volume and the host IDs of a pod with
+// hostUsers: false.
 const shifted = 100_000
 
-// useIDMapped takes a directory of a volume and an empty one that is not, where it shows the volume as pods with hostUsers: false see it. Owners
-// must be right on both sides, whichever makes or changes a file.
+// useIDMapped is a worker with two arguments: a directory in a volume, and an empty directory
+// outside the volume. It creates an ID-mapped mount of the first directory on the second, as for a
+// pod with hostUsers: false. File owners must be correct in both views, whichever view creates or
+// changes a file.
 func useIDMapped(args []string) error {
 	plain, mapped := args[0], args[1]
 	tree, err := mapIDs(plain)
@@ -26,7 +29,7 @@ func useIDMapped(args []string) error {
 	if err := unix.MoveMount(tree, "", unix.AT_FDCWD, mapped, unix.MOVE_MOUNT_F_EMPTY_PATH); err != nil {
 		return os.NewSyscallError("move_mount", err)
 	}
-	runtime.LockOSThread() // file system IDs are a thread's
+	runtime.LockOSThread() // fsuid and fsgid are per thread
 	err = errors.Join(
 		os.Chmod(plain, 0o777),
 		write(filepath.Join(plain, "root"), ""), owned(plain, "root", 0, 0), owned(mapped, "root", shifted, shifted),
@@ -42,10 +45,10 @@ func useIDMapped(args []string) error {
 	return errors.Join(err, os.NewSyscallError("umount", unix.Unmount(mapped, unix.MNT_DETACH)))
 }
 
-// mapIDs returns a mount of dir, which is nowhere yet, that shows IDs from 0 on as those from shifted on.
+// mapIDs returns a detached mount of dir that adds shifted to every user and group ID.
 func mapIDs(dir string) (int, error) {
 	ids := []syscall.SysProcIDMap{{HostID: shifted, Size: 65536}}
-	holder := exec.Command("cat") // has the user namespace until its input ends
+	holder := exec.Command("cat") // keeps the user namespace alive until its stdin is closed
 	holder.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWUSER, UidMappings: ids, GidMappings: ids}
 	stdin, err := holder.StdinPipe()
 	if err != nil {
@@ -68,7 +71,7 @@ func mapIDs(dir string) (int, error) {
 	return tree, os.NewSyscallError("mount_setattr", err)
 }
 
-// asUser does something with the file system IDs of a user.
+// asUser calls do with the thread's fsuid and fsgid set to id.
 func asUser(id int, do func() error) error {
 	if err := errors.Join(unix.Setfsgid(id), unix.Setfsuid(id)); err != nil {
 		return err

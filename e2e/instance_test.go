@@ -15,34 +15,35 @@ import (
 
 const startLimit = supervisor.StartLimit
 
-// instance is a `remora dev` of its own.
+// instance is a `remora dev` process that belongs to one test.
 type instance struct {
 	t          *testing.T
-	dir        string // its --dir
+	dir        string // the dev directory (--dir)
 	args       []string
 	out        *supervisor.Output
 	supervised *supervisor.Supervisor
 }
 
-// What it says of itself.
+// These types hold the output of `remora status`.
 type (
 	status    = supervisor.Status
 	podStatus = supervisor.Pod
 )
 
-// needRoot skips a test where nothing can be mounted.
+// needRoot skips the test if this process cannot mount FUSE file systems.
 func needRoot(t *testing.T) {
 	t.Helper()
 	supervisor.Need(t)
 }
 
-// tempDir is like t.TempDir, but every user may enter it, and it stays when the test fails.
+// tempDir is like t.TempDir, but the directory is accessible to all users and is kept if the test
+// fails.
 func tempDir(t *testing.T) string {
 	t.Helper()
 	return programs.TempDir(t)
 }
 
-// statefulSet is a manifest of a StatefulSet "db" with a volume "data".
+// statefulSet returns the manifest of a StatefulSet "db" with a volume "data".
 func statefulSet(replicas int, size string) string {
 	return withFS(fmt.Sprintf(`
 apiVersion: apps/v1
@@ -64,36 +65,37 @@ spec:
 
 var noResend = flag.Bool("no-resend", false, "volumes of one pod are served as on a kernel before 6.9, which sends no request again")
 
-// startOne starts a StatefulSet of one pod in a directory of its own.
+// startOne starts a StatefulSet with one pod in a new dev directory.
 func startOne(t *testing.T) *instance {
 	t.Helper()
 	needRoot(t)
 	return start(t, filepath.Join(tempDir(t), "dev"), statefulSet(1, "4Gi"), fmt.Sprintf("--sidecar-arg=--no-resend=%t", *noResend))
 }
 
-// start runs `remora dev` on dir and waits until its volumes are mounted. It ends with the test.
+// start runs `remora dev` on dir and waits until its volumes are mounted. The process is stopped
+// when the test ends.
 func start(t *testing.T, dir, manifest string, args ...string) *instance {
 	t.Helper()
 	dev := programs.Start(t, dir, manifest, args...)
 	return &instance{t: t, dir: dir, args: dev.Args, out: dev.Out, supervised: dev}
 }
 
-// again starts the supervisor after it has ended, and waits for the mounts.
+// startAgain restarts the supervisor after it has exited, and waits until the volumes are mounted.
 func (i *instance) startAgain() {
 	i.t.Helper()
 	i.supervised.Again(i.t)
 }
 
-// stop is Ctrl-C: it must end cleanly.
+// stop interrupts the supervisor, like Ctrl-C, and requires a clean exit.
 func (i *instance) stop() {
 	i.t.Helper()
 	i.supervised.Stop(i.t)
 }
 
-// end sends the signal and waits; false if the supervisor is still there.
+// end sends a signal to the supervisor and reports whether the supervisor exited in time.
 func (i *instance) end(signal syscall.Signal) bool { return i.supervised.End(signal) }
 
-// mount is where the volume "data" of a pod is.
+// mount returns the mount point of a pod's volume "data".
 func (i *instance) mount(pod string) string { return i.supervised.Mount(pod) }
 
 func (i *instance) status() status {
@@ -117,7 +119,8 @@ func (i *instance) pod(name string) podStatus {
 	return podStatus{}
 }
 
-// served waits until a sidecar other than not serves the pod, and returns its process.
+// served waits until the pod's volume is mounted by a sidecar whose PID differs from not, and
+// returns that sidecar's PID.
 func (i *instance) served(pod string, not int) int {
 	i.t.Helper()
 	for deadline := time.Now().Add(startLimit); time.Now().Before(deadline); {
@@ -131,7 +134,7 @@ func (i *instance) served(pod string, not int) int {
 	return 0
 }
 
-// killSidecar kills the pod's sidecar with SIGKILL, and returns when the next one serves.
+// killSidecar kills the pod's sidecar with SIGKILL and waits until a new sidecar serves the volume.
 func (i *instance) killSidecar(pod string) {
 	i.t.Helper()
 	pid := i.served(pod, 0)

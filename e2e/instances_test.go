@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestTwoInstances: two supervisors on one machine do not disturb each other.
+// TestTwoInstances checks that two supervisors on one machine do not interfere with each other.
 func TestTwoInstances(t *testing.T) {
 	t.Parallel()
 	a, b := startOne(t), startOne(t)
@@ -33,7 +33,8 @@ func TestTwoInstances(t *testing.T) {
 	require.Equal(t, "of a\n", read(a))
 }
 
-// TestReplicasOfAWorkload: each pod has its own Volume, on a node of its own or, with --nodes 1, all on one.
+// TestReplicasOfAWorkload checks that each pod of a workload gets its own Volume. Each pod runs on
+// its own node, unless --nodes 1 is set.
 func TestReplicasOfAWorkload(t *testing.T) {
 	t.Parallel()
 	needRoot(t)
@@ -86,13 +87,14 @@ func TestReplicasOfAWorkload(t *testing.T) {
 	}
 }
 
-// TestStatus: its keys are a contract, and it comes, whatever the sidecar does.
+// TestStatus checks that the JSON keys of `remora status` are stable, and that the command responds
+// while the sidecar is running, stopped or dead.
 func TestStatus(t *testing.T) {
 	t.Parallel()
 	i := startOne(t)
 	ask := func(when string) status {
 		t.Helper()
-		out := i.statusJSON() // which has a limit
+		out := i.statusJSON() // has a timeout
 		var report map[string]any
 		require.NoError(t, json.Unmarshal(out, &report))
 		checkKeys(t, report, when)
@@ -112,14 +114,14 @@ func TestStatus(t *testing.T) {
 	require.Eventually(t, func() bool { return ask("running again").Pods[0].Volumes[0].State == "Mounted" }, time.Minute, 10*time.Millisecond)
 
 	require.NoError(t, syscall.Kill(pid, syscall.SIGKILL))
-	for range 20 { // some of them before the next sidecar is there
+	for range 20 { // some of these calls precede the sidecar's restart
 		ask("dead")
 	}
 	i.served("db-0", pid)
 	ask("served again")
 }
 
-// checkKeys compares the keys of a report with the contract; all are always there, and the lists are never null.
+// checkKeys checks that a status report has exactly the expected keys and that no list is null.
 func checkKeys(t *testing.T, report map[string]any, when string) {
 	t.Helper()
 	keys := func(m map[string]any, want ...string) {

@@ -10,7 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// needKernel skips a test of what older kernels do not have (docs/install.md).
+// needKernel skips the test if the kernel is older than the given version (see
+// docs/install.md).
 func needKernel(t *testing.T, major, minor int) {
 	t.Helper()
 	var name unix.Utsname
@@ -29,8 +30,8 @@ func atLeast(t *testing.T, release string, major, minor int) bool {
 	return x > major || x == major && y >= minor
 }
 
-// TestIDMapped: pods with hostUsers: false have their volumes as mounts that map IDs. It works on, and on the plain mount, when a sidecar has
-// taken over.
+// TestIDMapped checks ID-mapped mounts, which pods with hostUsers: false use. Both the ID-mapped
+// mount and the plain mount must also work after a sidecar restart.
 func TestIDMapped(t *testing.T) {
 	t.Parallel()
 	needKernel(t, 6, 12)

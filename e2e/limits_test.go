@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// TestLimits: a volume takes exactly as many bytes and files as it may, says so in statfs, and has room again as soon as something is
-// deleted.
+// TestLimits checks that a volume accepts exactly its limit of bytes and inodes, reports that limit
+// in statfs, and frees space as soon as a file is deleted.
 func TestLimits(t *testing.T) {
 	t.Parallel()
 	needRoot(t)

@@ -12,14 +12,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// free returns the free bytes and inodes of a volume that must have the given size.
+// free returns the free bytes, free inodes and total size that statfs reports for dir.
 func free(dir string) (bytes, inodes, size uint64, err error) {
 	var st unix.Statfs_t
 	err = unix.Statfs(dir, &st)
 	return st.Bavail * uint64(st.Bsize), st.Ffree, st.Blocks * uint64(st.Bsize), err
 }
 
-// fillBytes takes DIR SIZE of an empty volume.
+// fillBytes is a worker with the arguments DIR SIZE. It checks that the empty volume at DIR accepts
+// exactly SIZE bytes.
 func fillBytes(args []string) error {
 	dir := args[0]
 	size, err := strconv.ParseInt(args[1], 10, 64)
@@ -49,7 +50,8 @@ func fillAndDelete(path string, size int64, step int) error {
 	}
 	for err == nil {
 		var n int
-		n, err = unix.Pwrite(int(f.Fd()), b, written) // os.File would not tell how much a write that fails has written
+		// Use Pwrite, because os.File would not report the byte count of a partial write.
+		n, err = unix.Pwrite(int(f.Fd()), b, written)
 		written += int64(max(n, 0))
 	}
 	if err := wantErr(err, syscall.ENOSPC, "write"); err != nil {
@@ -63,7 +65,7 @@ func fillAndDelete(path string, size int64, step int) error {
 	if have, _, _, err := free(dir); err != nil || have != 0 {
 		return fmt.Errorf("free %d of a full volume, %w", have, err)
 	}
-	_, err = f.WriteAt(b, 0) // what is there can be written again
+	_, err = f.WriteAt(b, 0) // existing data can still be overwritten
 	err = errors.Join(err, f.Sync(), os.Remove(path))
 	if err != nil {
 		return err
@@ -80,7 +82,8 @@ func fillAndDelete(path string, size int64, step int) error {
 	})
 }
 
-// eventually is for what the kernel tells the sidecar without waiting.
+// eventually retries ok for up to one second. It covers changes that the kernel reports to the
+// sidecar asynchronously.
 func eventually(ok func() error) error {
 	var err error
 	for deadline := time.Now().Add(time.Second); time.Now().Before(deadline); time.Sleep(time.Millisecond) {
@@ -91,7 +94,8 @@ func eventually(ok func() error) error {
 	return err
 }
 
-// fillInodes takes DIR INODES of an empty volume.
+// fillInodes is a worker with the arguments DIR INODES. It checks that the empty volume at DIR has
+// exactly INODES inodes.
 func fillInodes(args []string) error {
 	dir := args[0]
 	all, err := strconv.Atoi(args[1])
@@ -99,7 +103,7 @@ func fillInodes(args []string) error {
 		return err
 	}
 	_, have, _, err := free(dir)
-	if err != nil || have != uint64(all-1) { // one is the root
+	if err != nil || have != uint64(all-1) { // the root directory uses one inode
 		return fmt.Errorf("%d free inodes, want %d, %w", have, all-1, err)
 	}
 	path := func(n int) string { return filepath.Join(dir, strconv.Itoa(n)) }
@@ -114,7 +118,7 @@ func fillInodes(args []string) error {
 	if err := os.WriteFile(path(0), []byte("there is room for bytes"), 0o644); err != nil {
 		return err
 	}
-	if err := os.Link(path(0), path(all)); err != nil { // needs no inode
+	if err := os.Link(path(0), path(all)); err != nil { // a hard link needs no inode
 		return err
 	}
 	if err := errors.Join(os.Remove(path(1)), eventually(func() error { return os.WriteFile(path(1), nil, 0o644) })); err != nil {

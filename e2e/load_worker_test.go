@@ -11,8 +11,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// makeLoad does one KIND of call on a FILE for a TIME, with a PAUSE after each. It prints calls a second, and the
-// p50 and p99 of their microseconds.
+// makeLoad is a worker with the arguments KIND FILE DURATION PAUSE. It repeats one kind of
+// operation on the file and pauses after each. It prints the operations per second, and the p50 and
+// p99 latency in microseconds.
 func makeLoad(args []string) error {
 	lasts, err1 := time.ParseDuration(args[2])
 	pause, err2 := time.ParseDuration(args[3])
@@ -35,7 +36,8 @@ func makeLoad(args []string) error {
 	return nil
 }
 
-// loadCall works with 4 KiB at a time, past the page cache.
+// loadCall returns a function that performs one operation of the given kind. Reads and writes
+// transfer 4 KiB and bypass the page cache.
 func loadCall(kind, file string) (func() error, error) {
 	const size = 4096
 	var st unix.Stat_t

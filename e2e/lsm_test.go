@@ -10,7 +10,8 @@ import (
 	"github.com/remora-storage/remora/internal/longtest"
 )
 
-// TestLSM: a log-structured merge tree (Pebble) with its files on the volume, against a model, while sidecars are killed.
+// TestLSM runs a log-structured merge tree (Pebble) on the volume while sidecars are killed, and
+// compares it with an in-memory model.
 func TestLSM(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()

@@ -15,17 +15,19 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// lsm is a Pebble and a map that must hold the same.
+// lsm is a Pebble database and an in-memory model that must hold the same data.
 type lsm struct {
 	dir   string
 	db    *pebble.DB
 	model map[string][]byte
 	rand  *rand.Rand
-	count map[string]int // of steps, by name
+	count map[string]int // number of steps, by step name
 }
 
-// runLSM does so many random steps on a Pebble in a directory that it makes: batches, synced and not, deletions of ranges, flushes,
-// compactions, snapshots, checkpoints by hard links, and reopening. Everything is compared at each reopening and at the end.
+// runLSM is a worker with the arguments DIR SEED STEPS. It creates a Pebble database in DIR and
+// runs random steps: synced and unsynced batches, reads, range deletions, flushes, compactions,
+// checkpoints (which use hard links) and reopening. It compares the whole database with the model
+// after each reopening and at the end.
 func runLSM(args []string) error {
 	seed, err := strconv.ParseUint(args[1], 10, 64)
 	if err != nil {
@@ -51,7 +53,7 @@ func runLSM(args []string) error {
 	return l.db.Close()
 }
 
-// open with small tables, so that there are many files and compactions.
+// open opens the database with small tables, to cause many files and compactions.
 func (l *lsm) open() (err error) {
 	l.db, err = pebble.Open(l.dir, &pebble.Options{
 		MemTableSize: 256 << 10, L0CompactionThreshold: 2, LBaseMaxBytes: 1 << 20, MaxManifestFileSize: 16 << 10,
@@ -63,7 +65,7 @@ func (l *lsm) open() (err error) {
 func (l *lsm) step() error {
 	steps := []struct {
 		name string
-		per  int // of 100
+		per  int // probability in percent
 		do   func() error
 	}{
 		{"batch", 68, l.batch}, {"get", 15, l.get}, {"scan", 6, l.scan}, {"delete range", 3, l.deleteRange}, {"flush", 3, func() error { return l.db.Flush() }},
@@ -137,7 +139,7 @@ func (l *lsm) deleteRange() error {
 
 func (l *lsm) scan() error { return same(l.db, l.model) }
 
-// same compares everything.
+// same checks that the database holds exactly the keys and values of the model.
 func same(db *pebble.DB, model map[string][]byte) error {
 	it, err := db.NewIter(nil)
 	if err != nil {
@@ -160,7 +162,7 @@ func same(db *pebble.DB, model map[string][]byte) error {
 	return nil
 }
 
-// checkpoint makes one, opens it, and removes it.
+// checkpoint creates a Pebble checkpoint, compares it with the model, and removes it.
 func (l *lsm) checkpoint() error {
 	dir := l.dir + ".checkpoint"
 	if err := l.db.Checkpoint(dir, pebble.WithFlushedWAL()); err != nil {

@@ -6,9 +6,10 @@ import (
 	"time"
 )
 
-// TestMappedHoles: what programs have stored to shared maps of sparse files is data for who looks for holes, as cp and tar -S do, before it is
-// written back; also while more files are looked at than there are workers, and while sidecars die and are exchanged over it, on a kernel that
-// sends requests again and on an older one.
+// TestMappedHoles checks that SEEK_DATA and SEEK_HOLE, which cp and tar -S use, report dirty pages
+// of a shared memory map as data before writeback. The test uses more files than the sidecar has
+// workers, and kills and upgrades the sidecar meanwhile. It runs with and without the kernel's
+// support for resending FUSE requests.
 func TestMappedHoles(t *testing.T) {
 	t.Parallel()
 	needRoot(t)
@@ -20,7 +21,7 @@ func TestMappedHoles(t *testing.T) {
 			c.expect("mapped")
 			c.send("go on")
 			for range 3 {
-				time.Sleep(200 * time.Millisecond) // of work between two deaths
+				time.Sleep(200 * time.Millisecond) // let the worker run between kills
 				i.killSidecar("db-0")
 				time.Sleep(100 * time.Millisecond)
 				i.upgrade("db-0").run(time.Minute)
@@ -30,14 +31,15 @@ func TestMappedHoles(t *testing.T) {
 	}
 }
 
-// TestMappedTail: what a program stores to its map behind the end of a file is not in the file when it becomes longer, however it does.
+// TestMappedTail checks that bytes stored in a memory map past the end of a file do not appear in
+// the file when it is extended, by whatever system call.
 func TestMappedTail(t *testing.T) {
 	t.Parallel()
 	i := startOne(t)
 	i.worker("", "map-tail", i.mount("db-0")).run(time.Minute)
 }
 
-// TestMappedFull: a full volume takes what programs store to memory maps.
+// TestMappedFull checks that a full volume still accepts writes through memory maps.
 func TestMappedFull(t *testing.T) {
 	t.Parallel()
 	needRoot(t)
@@ -45,7 +47,8 @@ func TestMappedFull(t *testing.T) {
 	i.worker("", "map-full", i.mount("db-0")).run(time.Minute)
 }
 
-// TestMappedTimes: who looks at a file that a program has mapped sees soon that something was stored, and not only when Linux writes it back.
+// TestMappedTimes checks that stat shows a new mtime soon after a write through a memory map,
+// without waiting for the kernel's writeback.
 func TestMappedTimes(t *testing.T) {
 	t.Parallel()
 	i := startOne(t)

@@ -11,9 +11,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// mapHoles stores to maps of sparse files and looks for the data with SEEK_DATA, all files at once, for as long as sidecars die.
+// mapHoles is a worker that writes to memory maps of several sparse files concurrently, and checks
+// that SEEK_DATA and SEEK_HOLE find the data. It runs for at least a second, while the test kills
+// sidecars.
 func mapHoles(args []string) error {
-	const files = 12 // more than the sidecar has workers
+	const files = 12 // more than the sidecar's worker count
 	if err := pauseAt("mapped"); err != nil {
 		return err
 	}
@@ -57,12 +59,13 @@ func storeAndSeek(path string, until time.Time) error {
 		if err != nil || hole != int64(at+8192) {
 			return fmt.Errorf("%s: after data of 8192 bytes at %d the next hole is at %d (%w)", path, at, hole, err)
 		}
-		time.Sleep(20 * time.Millisecond) // so that sidecars die in between
+		time.Sleep(20 * time.Millisecond) // leave time for the test to kill sidecars
 	}
 	return nil
 }
 
-// mapTail stores behind the end of files and makes them longer.
+// mapTail is a worker that writes to memory maps past the end of files, then extends the files in
+// different ways.
 func mapTail(args []string) error {
 	const end, size, whole = 3000, 20000, 4096
 	other, err := os.Create(filepath.Join(args[0], "other"))
@@ -117,14 +120,14 @@ func growOver(path string, end int, grow func(*os.File) error) error {
 	if err := sameStart(path, 0, want); err != nil {
 		return fmt.Errorf("read: %w", err)
 	}
-	m[end+200], want[end+200] = 1, 1 // is the file's now
+	m[end+200], want[end+200] = 1, 1 // this offset is now inside the file
 	if err := unix.Msync(m, unix.MS_SYNC); err != nil {
 		return err
 	}
 	return sameStart(path, unix.O_DIRECT, want)
 }
 
-// sameStart compares how a file begins.
+// sameStart checks that a file starts with the bytes in want.
 func sameStart(path string, flags int, want []byte) error {
 	fd, err := unix.Open(path, unix.O_RDONLY|flags, 0)
 	if err != nil {
@@ -147,7 +150,7 @@ func sameStart(path string, flags int, want []byte) error {
 	return nil
 }
 
-// mapFull fills the volume and then stores to a map of a file of holes.
+// mapFull is a worker that fills the volume and then writes to a memory map of a sparse file.
 func mapFull(args []string) error {
 	const size = 4 << 20
 	f, err := os.Create(filepath.Join(args[0], "mapped"))
@@ -187,7 +190,7 @@ func mapFull(args []string) error {
 	return nil
 }
 
-// sameAt looks into a page of a file, past the kernel's cache.
+// sameAt checks one byte of a file, bypassing the page cache.
 func sameAt(path string, at int64, want byte) error {
 	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_DIRECT, 0)
 	if err != nil {
@@ -201,7 +204,8 @@ func sameAt(path string, at int64, want byte) error {
 	return check(b[0] == want, "%s: byte %d is %d, want %d", path, at, b[0], want)
 }
 
-// mapTimes stores to a map and looks at the file's time for less long than Linux would wait with the write-back.
+// mapTimes is a worker that writes to a memory map and expects the file's mtime to change before
+// the kernel's periodic writeback starts.
 func mapTimes(args []string) error {
 	path := filepath.Join(args[0], "database")
 	if err := os.WriteFile(path, make([]byte, 1<<20), 0o600); err != nil {
@@ -226,7 +230,8 @@ func mapTimes(args []string) error {
 		return err
 	}
 	m[200] = 1
-	// Looks are counted: a slow machine needs no more of them, and a minute would outlast Linux's own write-back.
+	// Limit the number of polls instead of the time. A slow machine needs no more polls, and a
+	// one-minute timeout would include the kernel's own writeback.
 	tick := time.Tick(50 * time.Millisecond)
 	for range 100 {
 		<-tick

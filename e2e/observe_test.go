@@ -14,8 +14,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestTwoTenantsObserved: the class of the shop allows names of directories and few rules; that of the bank is
-// the default. Neither sees anything of the other.
+// TestTwoTenantsObserved checks that neither of two tenants sees the other in metrics, traces, top
+// or the web page. The class of the tenant "shop" allows directory names and only a few trace
+// rules. The tenant "bank" uses the default class.
 func TestTwoTenantsObserved(t *testing.T) {
 	t.Parallel()
 	needRoot(t)
@@ -36,7 +37,8 @@ spec: {replicas: 1, trace: {default: "off", allowed: [every], directoryNames: tr
 	in(shop, `mkdir -p "orders/$(printf '<b>\377')"; cd orders/*; echo >file`)
 	in(bank, "mkdir debtors; echo >debtors/file")
 
-	i.killSidecar(shop) // the kernel does not tell the next one where the file is
+	// The kernel does not give the new sidecar the file's parent directory.
+	i.killSidecar(shop)
 	scrape := func(pod string) string { return metricsText(t, filepath.Join(i.dir, "run", pod, "sidecar.sock")) }
 	pollUntilContains(t, `directory="/orders/<b>\\xff",op="write"`, func() string {
 		in(shop, `echo >>"orders/$(printf '<b>\377')/file"`)
@@ -73,7 +75,8 @@ spec: {replicas: 1, trace: {default: "off", allowed: [every], directoryNames: tr
 	require.Contains(t, download(t, page+"?volume=data-loans-0"), "no pod of namespace shop serves")
 }
 
-// asker returns what runs a command of remora and gives its output and its error.
+// commandFunc returns a function that runs a remora command line and returns its output followed by
+// its error.
 func (i *instance) commandFunc(line string) func() string {
 	return func() string {
 		out, err := i.supervised.Command(time.Minute, append(strings.Fields(line), "--dir", i.dir)...)
@@ -81,7 +84,7 @@ func (i *instance) commandFunc(line string) func() string {
 	}
 }
 
-// shows asks until the answer has a text, and returns that answer.
+// pollUntilContains calls ask until its result contains text, and returns that result.
 func pollUntilContains(t *testing.T, text string, ask func() string) string {
 	t.Helper()
 	for began, tick := time.Now(), time.Tick(100*time.Millisecond); ; <-tick {

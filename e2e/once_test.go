@@ -17,15 +17,17 @@ import (
 	"github.com/remora-storage/remora/internal/longtest"
 )
 
-// TestRequestsHappenOnce: what the kernel sends again after the death of a sidecar has its effect once. A second mkdir would be
-// EEXIST, a second unlink ENOENT, a second rename of a name that is used again would destroy it.
+// TestRequestsHappenOnce checks that a FUSE request takes effect exactly once when the kernel
+// resends it after a sidecar crash. A repeated mkdir would return EEXIST, a repeated unlink would
+// return ENOENT, and a repeated rename could destroy a file that has reused the name.
 func TestRequestsHappenOnce(t *testing.T) {
 	t.Parallel()
 	requireExactlyOnce(t, startOne(t))
 }
 
-// TestKernelWithoutResend: before Linux 6.9 the kernel sends nothing again. The next sidecar finds in the file that the holder keeps what was
-// read and not answered, after a kill as after an upgrade, and no program notices.
+// TestKernelWithoutResend simulates Linux before 6.9, which does not resend FUSE requests. After a
+// kill or an upgrade, the new sidecar must recover the pending requests from the file that the
+// holder keeps, so that applications see no error.
 func TestKernelWithoutResend(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -47,8 +49,9 @@ func TestKernelWithoutResend(t *testing.T) {
 	})
 }
 
-// TestWaitingFsyncs: while copies are away any number of fsyncs wait for them, and hold up nobody who looks or reads. They are answered when the
-// copies are back, also by the next sidecar.
+// TestWaitingFsyncs checks that many fsyncs can wait for unavailable replicas without blocking
+// lookups and reads. The fsyncs must complete when the replicas return, even if the sidecar was
+// restarted meanwhile.
 func TestWaitingFsyncs(t *testing.T) {
 	t.Parallel()
 	needRoot(t)
@@ -90,7 +93,9 @@ func TestWaitingFsyncs(t *testing.T) {
 	}
 }
 
-// happenOnce kills the sidecar while processes change names, and write, read and sync files, and then does more to it meanwhile.
+// requireExactlyOnce repeatedly kills the sidecar while workers change directory entries and write,
+// read and sync files. It calls the functions in more while the workers still run, and finally
+// compares the volume with the workers' models.
 func requireExactlyOnce(t *testing.T, i *instance, more ...func()) {
 	const processes, kills = 8, 20
 	seed := rand.Uint64()
@@ -105,7 +110,7 @@ func requireExactlyOnce(t *testing.T, i *instance, more ...func()) {
 	random := i.worker("", "random", i.mount("db-0"), stop, strconv.FormatUint(seed, 10)).start()
 	r := rand.New(rand.NewPCG(seed, 1))
 	for range kills {
-		time.Sleep(time.Duration(r.IntN(80)) * time.Millisecond) // of work between two deaths
+		time.Sleep(time.Duration(r.IntN(80)) * time.Millisecond) // let the workers run between kills
 		i.killSidecar("db-0")
 		for _, c := range append([]*child{random}, all...) {
 			select {
@@ -143,7 +148,8 @@ func requireExactlyOnce(t *testing.T, i *instance, more ...func()) {
 
 var described = regexp.MustCompile(`^("/[ab]/.*" ino=\d+ )mode=\d+ (nlink=\d+ ).*?(?:ctime=\S+) ?(\S*)`)
 
-// names makes of the lines of describe what the workers of changeNames say about their files.
+// names converts the output of the describe worker into the format in which changeNames prints its
+// files.
 func names(text string) []string {
 	var all []string
 	for _, line := range lines(text) {

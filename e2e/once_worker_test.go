@@ -16,11 +16,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// namer changes names in two directories that other namers change, too, each only names of its own, and knows what must be there.
+// namer creates, renames and removes entries in two directories that it shares with other namers.
+// Each namer uses only its own names and keeps a model of the expected entries.
 type namer struct {
 	dir, id string
 	r       *rand.Rand
-	inodes  map[string]*inode // by path below dir
+	inodes  map[string]*inode // keyed by path relative to dir
 	calls   int
 	made    int
 }
@@ -28,13 +29,15 @@ type namer struct {
 type inode struct {
 	ino     uint64
 	dir     bool
-	content string // of a file; target of a symlink
+	content string // file content, or symlink target
 	links   int
 	symlink bool
 	attr    bool
 }
 
-// changeNames takes DIR STOP ID SEED and works until the file STOP is there. It prints its files, calls, and its share of the counter.
+// changeNames is a worker with the arguments DIR STOP ID SEED. It runs a namer until the file STOP
+// exists. It then prints its expected files, its number of calls, and how often it incremented the
+// shared counter.
 func changeNames(args []string) error {
 	seed, err := strconv.ParseUint(args[3], 10, 64)
 	if err != nil {
@@ -78,7 +81,7 @@ func (n *namer) name() string {
 	return []string{"a/", "b/"}[n.r.IntN(2)] + "p" + n.id + "-" + strconv.Itoa(n.r.IntN(8))
 }
 
-// step makes one call, of which it knows how it must end.
+// step makes one random system call and checks the result against the model.
 func (n *namer) step() error {
 	n.calls++
 	from, to := n.name(), n.name()
@@ -86,7 +89,7 @@ func (n *namer) step() error {
 	return steps[n.r.IntN(len(steps))](from, to)
 }
 
-// end compares how a call ended with how it must end.
+// end returns an error unless a call's result err matches want.
 func (n *namer) end(err, want error, call string, names ...string) error {
 	if errors.Is(err, want) {
 		return nil
@@ -94,7 +97,7 @@ func (n *namer) end(err, want error, call string, names ...string) error {
 	return fmt.Errorf("call %d: %s %s: got %v, want %v", n.calls, call, strings.Join(names, " "), err, want)
 }
 
-// free is what a call that makes a name must return.
+// free returns the expected result of a call that creates name: EEXIST or nil.
 func (n *namer) free(name string) error {
 	if n.inodes[name] != nil {
 		return syscall.EEXIST
@@ -102,7 +105,7 @@ func (n *namer) free(name string) error {
 	return nil
 }
 
-// add takes in what a call made.
+// add records a newly created entry in the model.
 func (n *namer) add(name string, in *inode) error {
 	var st unix.Stat_t
 	if err := unix.Lstat(n.path(name), &st); err != nil {
@@ -203,7 +206,8 @@ func (n *namer) rename(from, to string) error {
 	return nil
 }
 
-// exchange swaps two names. Happening twice, it would not have happened.
+// exchange swaps two names with RENAME_EXCHANGE. If the request were executed twice, the swap would
+// be undone.
 func (n *namer) exchange(from, to string) error {
 	a, b := n.inodes[from], n.inodes[to]
 	if a == nil || b == nil {
@@ -227,7 +231,7 @@ func (n *namer) xattr(name, _ string) error {
 	return n.end(unix.Setxattr(n.path(name), "user.a", []byte("1"), unix.XATTR_CREATE), nil, "setxattr", name)
 }
 
-// count adds one to a number in a file, under a lock that is the existence of another file.
+// count increments the counter in a shared file, protected by a lock file.
 func (n *namer) count() error {
 	lock, file := n.path("lock"), n.path("count")
 	for deadline := time.Now().Add(time.Minute); ; {
@@ -241,7 +245,7 @@ func (n *namer) count() error {
 		if !errors.Is(err, syscall.EEXIST) || time.Now().After(deadline) {
 			return fmt.Errorf("take the lock: %w", err)
 		}
-		time.Sleep(time.Millisecond) // another has it
+		time.Sleep(time.Millisecond) // another process holds the lock
 	}
 	b, err := os.ReadFile(file)
 	if err != nil {
@@ -260,9 +264,9 @@ func (n *namer) count() error {
 	return nil
 }
 
-// waitInFsyncs takes DIR, writes to many files there, and syncs all at once.
+// waitInFsyncs is a worker with the argument DIR. It writes and syncs many files concurrently.
 func waitInFsyncs(args []string) error {
-	var files [40]*os.File // many more than the sidecar has workers
+	var files [40]*os.File // far more than the sidecar's worker count
 	for n := range files {
 		f, err := os.Create(filepath.Join(args[0], fmt.Sprint("waits", n)))
 		if err != nil {

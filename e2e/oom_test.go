@@ -17,7 +17,7 @@ import (
 	"github.com/remora-storage/remora/internal/longtest"
 )
 
-// cgroup is a memory cgroup (v1) that the test made.
+// cgroup is a memory cgroup (v1) that the test created.
 type cgroup struct {
 	t   *testing.T
 	dir string
@@ -45,7 +45,7 @@ func makeCgroup(t *testing.T, root string) *cgroup {
 	}
 	t.Cleanup(func() {
 		require.Eventually(t, func() bool {
-			err := unix.Rmdir(g.dir) // processes that have just ended are still in it
+			err := unix.Rmdir(g.dir) // fails while exiting processes are still in the cgroup
 			return err == nil || errors.Is(err, syscall.ENOENT)
 		}, time.Minute, 20*time.Millisecond)
 	})
@@ -59,20 +59,22 @@ func (g *cgroup) read(name string) string {
 	return strings.TrimSpace(string(b))
 }
 
-// limit sets the limit; false if the kernel cannot make the processes that small.
+// limit sets the memory limit to n bytes. It returns false if the kernel cannot reclaim enough
+// memory.
 func (g *cgroup) limit(n int) bool {
 	err := os.WriteFile(filepath.Join(g.dir, "memory.limit_in_bytes"), []byte(strconv.Itoa(n)), 0)
 	return err == nil
 }
 
-// kills is how many processes the kernel has killed in it.
+// kills returns the number of OOM kills in the cgroup.
 func (g *cgroup) kills() int {
 	g.t.Helper()
 	return number(g.t, g.read("memory.oom_control")+"\n", "oom_kill ")
 }
 
-// TestOutOfMemory lets the kernel kill the sidecar again and again because it uses more memory than its cgroup may, under the load of
-// TestStorm: no application gets an error, and nothing that was answered is lost.
+// TestOutOfMemory repeatedly gets the sidecar OOM-killed by lowering its cgroup's memory limit,
+// under the load of TestStorm. No application may get an error, and no acknowledged write may be
+// lost.
 func TestOutOfMemory(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -85,7 +87,7 @@ func TestOutOfMemory(t *testing.T) {
 	s := startStorm(t, i)
 	first := len(servedAgain.FindAllString(i.out.String(), -1))
 	for n := range kills {
-		time.Sleep(200 * time.Millisecond) // of work between two deaths
+		time.Sleep(200 * time.Millisecond) // let the load run between kills
 		g.squeeze(n + 1)
 		require.True(t, g.limit(much))
 		i.restarts(first + n + 1)
@@ -96,7 +98,7 @@ func TestOutOfMemory(t *testing.T) {
 	t.Logf("%d kills by the kernel, %s", kills, s.pauses(restarts))
 }
 
-// squeeze lowers the limit below what the sidecar needs until the kernel has killed n of them.
+// squeeze keeps lowering the memory limit until the cgroup has had n OOM kills in total.
 func (g *cgroup) squeeze(n int) {
 	g.t.Helper()
 	for deadline := time.Now().Add(startLimit); time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
@@ -105,7 +107,7 @@ func (g *cgroup) squeeze(n int) {
 		}
 		used, err := strconv.Atoi(g.read("memory.usage_in_bytes"))
 		require.NoError(g.t, err)
-		g.limit(used - 1<<20) // what the kernel can take back, it does
+		g.limit(used - 1<<20) // the kernel first reclaims what it can
 	}
 	require.FailNow(g.t, "the sidecar uses no memory", g.read("memory.stat"))
 }

@@ -15,7 +15,8 @@ import (
 	"github.com/remora-storage/remora/internal/longtest"
 )
 
-// TestUnlinkedFile: a file that is open and has no name any more lives through the death of a sidecar, and its space comes back.
+// TestUnlinkedFile checks that an open, unlinked file survives a sidecar crash, and that its space
+// is freed when it is closed.
 func TestUnlinkedFile(t *testing.T) {
 	t.Parallel()
 	i := startOne(t)
@@ -32,7 +33,8 @@ func TestUnlinkedFile(t *testing.T) {
 		"the space of an unlinked file does not come back")
 }
 
-// TestUnlinkedFileOfADeadSession: what was open and unlinked when the mount itself went away is removed by the next one.
+// TestUnlinkedFileAfterRemount checks that a file that was open and unlinked when its mount ended
+// is deleted on the next mount.
 func TestUnlinkedFileAfterRemount(t *testing.T) {
 	t.Parallel()
 	i := startOne(t)
@@ -46,7 +48,7 @@ func TestUnlinkedFileAfterRemount(t *testing.T) {
 	require.Equal(t, "another file", i.program("", nil, "cat", filepath.Join(i.mount("db-0"), "file")).run(time.Minute))
 }
 
-// TestListing: a directory that changes while it is listed, and while the sidecar dies in between.
+// TestListing lists a directory while the directory changes and the sidecar is killed.
 func TestListing(t *testing.T) {
 	t.Parallel()
 	i := startOne(t)
@@ -59,7 +61,8 @@ func TestListing(t *testing.T) {
 	c.ok(time.Minute)
 }
 
-// TestMemoryMap: what was written to a shared map before and after the death of a sidecar is in the file.
+// TestMemoryMap checks that writes to a shared memory map, before and after a sidecar crash, reach
+// the file.
 func TestMemoryMap(t *testing.T) {
 	t.Parallel()
 	i := startOne(t)
@@ -72,13 +75,14 @@ func TestMemoryMap(t *testing.T) {
 	sum := func() string { return strings.Fields(i.program("", nil, "sha256sum", file).run(time.Minute))[0] }
 	want := sum()
 	c.send("go on")
-	require.Contains(t, c.ok(time.Minute), want) // what the map has
+	require.Contains(t, c.ok(time.Minute), want) // the worker prints the checksum of its memory map
 	i.stop()
 	i.startAgain()
 	require.Equal(t, want, sum())
 }
 
-// TestAppend: records that processes append without locks are whole, complete and in order.
+// TestAppend checks that records that several processes append without locking are intact, complete
+// and in order.
 func TestAppend(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -91,7 +95,7 @@ func TestAppend(t *testing.T) {
 	}
 	for range 3 {
 		i.killSidecar("db-0")
-		time.Sleep(100 * time.Millisecond) // of work between two deaths
+		time.Sleep(100 * time.Millisecond) // let the workers run between kills
 	}
 	for _, c := range all {
 		c.ok(2 * time.Minute)
@@ -107,7 +111,8 @@ func TestAppend(t *testing.T) {
 	require.Equal(t, [processes]int{records, records, records, records}, next)
 }
 
-// TestLocks: flock and fcntl locks are the kernel's, so no death of a sidecar gives them to another process.
+// TestLocks checks that flock and fcntl locks survive a sidecar crash, because the kernel manages
+// them.
 func TestLocks(t *testing.T) {
 	t.Parallel()
 	i := startOne(t)
@@ -118,7 +123,8 @@ func TestLocks(t *testing.T) {
 	require.Equal(t, "busy busy\n", i.worker("", "flock", "try", file).run(time.Minute))
 	i.killSidecar("db-0")
 	require.Equal(t, "busy busy\n", i.worker("", "flock", "try", file).run(time.Minute))
-	require.NoError(t, os.WriteFile(released, nil, 0o644)) // the waiter looks for it once it has the lock
+	// The waiter checks that this file exists once it has acquired the lock.
+	require.NoError(t, os.WriteFile(released, nil, 0o644))
 	holder.send("release")
 	holder.ok(time.Minute)
 	waiter.ok(time.Minute)

@@ -14,7 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// useUnlinked keeps a file of 10 MiB open that has no name.
+// useUnlinked is a worker that keeps an unlinked file of 10 MiB open, and writes and verifies it
+// between pauses.
 func useUnlinked(args []string) error {
 	f, err := os.OpenFile(args[0], os.O_CREATE|os.O_EXCL|os.O_RDWR, 0o600)
 	if err != nil {
@@ -63,8 +64,9 @@ func sameContent(f *os.File, want []byte) error {
 	return errors.Join(err, check(bytes.Equal(got, want), "the content differs (%d bytes, want %d)", len(got), len(want)))
 }
 
-// listWhileItChanges lists a directory in three parts, changes it in between, and checks what POSIX promises: an entry that is there
-// all the time comes exactly once.
+// listWhileItChanges is a worker that lists a directory in three parts and changes the directory in
+// between. It checks the POSIX guarantee that an entry that exists throughout the listing appears
+// exactly once.
 func listWhileItChanges(args []string) error {
 	dir := args[0]
 	if err := os.Mkdir(dir, 0o755); err != nil {
@@ -89,7 +91,7 @@ func listWhileItChanges(args []string) error {
 	for part, name := range []string{"begun", "half", ""} {
 		most := 1000
 		if name == "" {
-			most = -1 // all the rest
+			most = -1 // all remaining entries
 		}
 		if err := listPart(d, seen, most); err != nil {
 			return err
@@ -138,7 +140,8 @@ func listPart(d *os.File, seen map[string]int, most int) error {
 	return err
 }
 
-// writeByMap writes to a shared map before and after the pause, and prints the SHA-256 of what it has.
+// writeByMap is a worker that writes to a shared memory map before and after a pause, then prints
+// the SHA-256 of the map.
 func writeByMap(args []string) error {
 	f, err := os.OpenFile(args[0], os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
@@ -167,11 +170,12 @@ func writeByMap(args []string) error {
 	if err := pauseAt("synced"); err != nil {
 		return err
 	}
-	fmt.Fprintf(os.Stderr, "%x\n", sha256.Sum256(m)) // standard output is the dialog's
+	fmt.Fprintf(os.Stderr, "%x\n", sha256.Sum256(m)) // stdout carries the dialog with the test
 	return errors.Join(sameContent(f, m), unix.Munmap(m), f.Close())
 }
 
-// appendRecords appends the records of one process.
+// appendRecords is a worker with the arguments FILE PROCESS RECORDS. It appends numbered records to
+// the file.
 func appendRecords(args []string) error {
 	f, err := os.OpenFile(args[0], os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
 	if err != nil {
@@ -197,7 +201,8 @@ func appended(process, n int) string {
 	return fmt.Sprintf("%d %d %s\n", process, n, strings.Repeat("x", n%250))
 }
 
-// holdLock takes a flock and an fcntl lock: "hold FILE", "wait FILE RELEASED", "try FILE".
+// holdLock is a worker that takes both a flock and an fcntl lock. Its arguments are "hold FILE",
+// "wait FILE RELEASED" or "try FILE".
 func holdLock(args []string) error {
 	f, err := os.OpenFile(args[1], os.O_CREATE|os.O_RDWR, 0o644)
 	if err != nil {

@@ -13,8 +13,9 @@ import (
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
 )
 
-// TestBucketOutage: status says that the bucket fails, and when that is over. Of a lost pack, verify and a
-// snapshot name the file, and their advice helps.
+// TestBucketOutage checks that `remora status` reports a bucket outage only while it lasts. After
+// packs are lost, `bucket verify` and `snapshot create` must name the affected file, and their
+// advice must resolve the problem.
 func TestBucketOutage(t *testing.T) {
 	longtest.Skip(t)
 	needRoot(t)
@@ -44,14 +45,15 @@ func TestBucketOutage(t *testing.T) {
 	i.commandOutput("snapshot", "delete", "data-db-0@stuck")
 	i.inVolume(": >old/file")
 	require.Contains(t, i.commandOutput("snapshot", "create", "data-db-0", "--full"), "MiB sent")
-	require.Eventually(t, func() bool { // the replica moves its pin, and the corrupt snapshot goes
+	// The replica moves its pin to the new snapshot, and the corrupt snapshot is then deleted.
+	require.Eventually(t, func() bool {
 		return !strings.Contains(i.commandOutput("bucket", "verify", "data-db-0"), "DAMAGED")
 	}, 2*time.Minute, 200*time.Millisecond)
 	i.stop()
 }
 
-// TestColdDataOutOfReach: with a wrong prefix or a lost catalogue, verify gives advice that deletes
-// nothing, and all files are readable after following it.
+// TestColdDataUnreachable checks that, with a wrong bucket prefix or a lost catalog, `bucket
+// verify` never advises deleting data. All files must be readable after following its advice.
 func TestColdDataUnreachable(t *testing.T) {
 	longtest.Skip(t)
 	needRoot(t)

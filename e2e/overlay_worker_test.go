@@ -11,12 +11,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// useOverlay has the upper layer of an overlayfs in dir, as container engines do, with a lower one that has files: what it removes, renames and
-// replaces must be so in the overlay, now and at the next mount.
+// useOverlay mounts an overlayfs with its layers in dir, as container engines do. It removes,
+// renames and replaces files of the lower layer, and checks the merged view before and after a
+// remount.
 func useOverlay(dir string, _ int) error {
 	done := make(chan error)
 	go func() {
-		runtime.LockOSThread() // and no unlocking: the thread ends, and the mount with its namespace
+		// The thread is never unlocked, so it exits with the goroutine. That also destroys its
+		// mount namespace.
+		runtime.LockOSThread()
 		err := errors.Join(unix.Unshare(unix.CLONE_FS|unix.CLONE_NEWNS), unix.Mount("", "/", "", unix.MS_REC|unix.MS_SLAVE, ""))
 		if err == nil {
 			err = overlayIn(dir)
@@ -68,7 +71,8 @@ func overlayIn(dir string) error {
 	return err
 }
 
-// directories with their number of links, which overlayfs counts in its own way.
+// directories matches the link count of a directory, which is ignored because overlayfs computes it
+// differently.
 var directories = regexp.MustCompile(`/\d+`)
 
 func checkOverlayContent(all string) error {

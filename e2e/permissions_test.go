@@ -22,7 +22,7 @@ mkdir sticky; chmod 1777 sticky; echo x >sticky/file; chmod 0666 sticky/file
 mkdir open; chmod 0777 open
 `
 
-// TestPermissions: what an unprivileged user may and may not do beside root's files.
+// TestPermissions checks which operations an unprivileged user may perform on files owned by root.
 func TestPermissions(t *testing.T) {
 	t.Parallel()
 	i := startOne(t)
@@ -36,7 +36,8 @@ func TestPermissions(t *testing.T) {
 	i.worker("", "sgid", dir).run(time.Minute)
 }
 
-// tryPermissions is run by an unprivileged user.
+// tryPermissions is a worker that runs as an unprivileged user and checks the result of each
+// operation on root's files.
 func tryPermissions(args []string) error {
 	in := func(name string) string { return filepath.Join(args[0], name) }
 	open := func(name string, flags int) error {
@@ -74,7 +75,7 @@ func tryPermissions(args []string) error {
 	)
 }
 
-// tryOwn: what the owner of a file may do, and what takes its suid bit away.
+// tryOwn checks what the owner of a file may do, and which operations clear the suid bit.
 func tryOwn(file string) error {
 	f, err := os.OpenFile(file, os.O_CREATE|os.O_RDWR|os.O_EXCL, 0o640)
 	if err != nil {
@@ -98,7 +99,8 @@ func tryOwn(file string) error {
 	)
 }
 
-// trySetGroupID is run by root: set-group-ID directories hand their group on, and chown takes suid and sgid away.
+// trySetGroupID is a worker that runs as root. It checks that new entries inherit the group of a
+// set-group-ID directory, and that chown clears the suid and sgid bits.
 func trySetGroupID(args []string) error {
 	dir := filepath.Join(args[0], "group")
 	const group = 12345

@@ -9,13 +9,14 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestPosix runs go-fuse's checks of POSIX on a mount.
+// TestPosix runs go-fuse's POSIX tests on a mount.
 func TestPosix(t *testing.T) {
 	i := startOne(t)
 	for name, check := range posixtest.All {
 		if name == "FcntlFlockLocksFile" {
-			// It wants fcntl and flock locks to exclude each other, as a FUSE server does that is sent both. Ours stay in the kernel,
-			// where they are independent, as on ext4: the check fails on a plain directory, too.
+			// This test expects fcntl and flock locks to exclude each other, as in a FUSE server
+			// that handles both. Remora leaves locks to the kernel, where the two kinds are
+			// independent, as on ext4. The test also fails on a plain directory.
 			continue
 		}
 		t.Run(name, func(t *testing.T) {

@@ -17,13 +17,13 @@ import (
 	"github.com/remora-storage/remora/internal/longtest"
 )
 
-// postgres is a server of Debian's PostgreSQL, with its data on a mount and all else beside it.
+// postgres is a server from Debian's PostgreSQL package. Only its data directory is on the mount.
 type postgres struct {
 	t       *testing.T
 	i       *instance
-	bin     string // directory of its programs
+	bin     string // directory of the PostgreSQL binaries
 	data    string
-	scratch string // socket and logs, not on the mount
+	scratch string // directory for the socket and logs, outside the mount
 	server  *child
 }
 
@@ -41,7 +41,7 @@ func newPostgres(i *instance) *postgres {
 	return pg
 }
 
-// program prepares one of PostgreSQL's programs.
+// program prepares a PostgreSQL command, such as psql or pgbench.
 func (pg *postgres) program(name string, args ...string) *child {
 	c := pg.i.program("postgres", []string{"PGHOST=" + pg.scratch, "PGDATABASE=postgres", "PGUSER=postgres"}, filepath.Join(pg.bin, name), args...)
 	c.cmd.Dir = pg.scratch
@@ -64,7 +64,7 @@ func (pg *postgres) start() {
 	require.FailNow(pg.t, "postgres is not ready", pg.server.out.String())
 }
 
-// stop is PostgreSQL's fast shutdown.
+// stop performs a fast shutdown of PostgreSQL.
 func (pg *postgres) stop() {
 	pg.t.Helper()
 	require.NoError(pg.t, pg.server.cmd.Process.Signal(syscall.SIGINT))
@@ -76,7 +76,8 @@ func (pg *postgres) query(sql string) string {
 	return strings.TrimSpace(pg.program("psql", "-X", "-q", "-A", "-t", "-v", "ON_ERROR_STOP=1", "-c", sql).run(time.Minute))
 }
 
-// TestPostgres runs pgbench while sidecars are killed: no transaction fails, and all that pgbench counted are there.
+// TestPostgres runs pgbench while sidecars are killed. No transaction may fail, and the database
+// must contain every transaction that pgbench counted.
 func TestPostgres(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -96,7 +97,7 @@ func TestPostgres(t *testing.T) {
 	bench.start()
 	kills := 0
 	for began = time.Now(); time.Since(began) < time.Duration(seconds)*time.Second-2*time.Second; kills++ {
-		time.Sleep(time.Second) // of work between two deaths
+		time.Sleep(time.Second) // let pgbench run between kills
 		i.killSidecar("db-0")
 	}
 	report := bench.ok(2 * time.Minute)
@@ -118,7 +119,7 @@ func TestPostgres(t *testing.T) {
 	pg.stop()
 }
 
-// number returns the number that follows the text.
+// number returns the integer that follows text in report.
 func number(t *testing.T, report, text string) int {
 	t.Helper()
 	_, after, ok := strings.Cut(report, text)
@@ -129,7 +130,8 @@ func number(t *testing.T, report, text string) int {
 	return n
 }
 
-// longest is the longest transaction of pgbench's log: "client transaction microseconds script second microsecond".
+// longest returns the highest transaction latency in pgbench's logs, whose lines have the format
+// "client transaction microseconds script second microsecond".
 func (pg *postgres) longest() time.Duration {
 	pg.t.Helper()
 	logs, err := filepath.Glob(filepath.Join(pg.scratch, "tx.*"))

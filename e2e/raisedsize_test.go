@@ -13,7 +13,8 @@ import (
 	"github.com/remora-storage/remora/sidecar/authority"
 )
 
-// TestRaisedVolumeSize: the next pod gets the size of its Volume, although the manifest has less.
+// TestRaisedVolumeSize checks that a new pod gets the size in its Volume object, even though the
+// manifest requests less.
 func TestRaisedVolumeSize(t *testing.T) {
 	longtest.Skip(t)
 	needRoot(t)

@@ -10,9 +10,10 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// These take minutes each and need packages that `make test` does not: `make realwork` brings them.
+// The tests in this file take minutes each and need extra packages, which `make realwork` installs.
 
-// TestGitOfATree keeps a source tree in Git: all of it is added, removed, brought back, packed and checked.
+// TestGitOfATree runs Git on a large source tree: it adds, removes, restores, merges, packs and
+// verifies the files.
 func TestGitOfATree(t *testing.T) {
 	w := newRealWork(t)
 	w.tree()
@@ -43,7 +44,8 @@ func TestGitOfATree(t *testing.T) {
 	w.sh(20*time.Minute, w.plain, `rm -rf clone; git clone -q "$1"/tree clone && diff -r --no-dereference -x .git tree clone`, w.mount)
 }
 
-// TestRsync copies a tree from the disk to the volume and back, changes it on the way, and compares checksums.
+// TestRsync copies a tree from the local disk to the volume and back, modifies it, and compares
+// checksums.
 func TestRsync(t *testing.T) {
 	w := newRealWork(t)
 	w.tree()
@@ -68,7 +70,8 @@ func TestRsync(t *testing.T) {
 	require.Empty(t, w.sh(20*time.Minute, w.plain, `rsync -aHXcni --delete "$1" "$2"`, w.mount+"/synced/", w.mount+"/tree/"))
 }
 
-// TestLinuxBuild builds a small kernel on both sides, the sidecar killed on the way: the kernels must be the same, byte by byte.
+// TestLinuxBuild builds a small Linux kernel on the volume, while the sidecar is killed, and in a
+// plain directory. The two kernels must be identical.
 func TestLinuxBuild(t *testing.T) {
 	w := newRealWork(t)
 	w.tree()

@@ -15,8 +15,9 @@ import (
 
 var postgresSource = flag.String("postgres", "", "tarball of PostgreSQL's source")
 
-// TestPostgresRegression builds PostgreSQL on the volume, starts a server that has its data there, with fsync, and runs PostgreSQL's
-// own regression and isolation tests against it; the sidecar is killed under the former. Indexes, heaps and checksums are checked after.
+// TestPostgresRegression builds PostgreSQL on the volume, starts a server with its data there and
+// fsync enabled, and runs PostgreSQL's regression and isolation tests. The sidecar is killed during
+// the regression tests. Indexes, heaps and checksums are verified at the end.
 func TestPostgresRegression(t *testing.T) {
 	w := newRealWork(t)
 	uid, gid := idsOf(t, "postgres")
@@ -55,7 +56,7 @@ func TestPostgresRegression(t *testing.T) {
 	step("pg_checksums", 5*time.Minute, `pg_checksums -D data --check`)
 }
 
-// verdict is what pg_regress says at its end.
+// regressSummary returns the final summary line of pg_regress.
 func regressSummary(t *testing.T, out string) string {
 	t.Helper()
 	for line := range strings.Lines(out) {

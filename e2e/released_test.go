@@ -18,8 +18,8 @@ import (
 	"github.com/remora-storage/remora/internal/longtest"
 )
 
-// release is a commit that counts as released: what its binary stored must open in every later one,
-// and its replicas must work beside later ones.
+// release is a released commit. Every later binary must open the data that the release stored, and
+// must replicate with it.
 type release struct {
 	commit string
 	build  func() (binary string, err error) // builds once for all tests
@@ -36,11 +36,11 @@ func newRelease(commit string) release {
 	return release{commit, sync.OnceValues(func() (string, error) { return buildCommit(commit) })}
 }
 
-// buildCommit builds the binary of a commit from this repository's own history.
+// buildCommit builds the remora binary of a commit in this repository's history.
 func buildCommit(commit string) (program string, err error) {
 	dir := filepath.Join(programs.Base, "released-"+commit[:7])
 	archive, program := dir+".tar", filepath.Join(dir, "remora")
-	// The tests may run as another user than the one that owns the clone.
+	// Set safe.directory, because the tests may run as a user who does not own the clone.
 	git := func(args ...string) error {
 		return command("", "git", append([]string{"-c", "safe.directory=*"}, args...)...)
 	}
@@ -69,7 +69,7 @@ func (r release) binary(t *testing.T) string {
 	return program
 }
 
-// releasedProgram is the binary of the first release.
+// releasedProgram returns the path of the first release's binary.
 func releasedProgram(t *testing.T) string { return firstRelease.binary(t) }
 
 // eachRelease runs a test with the binary of each release, in parallel.
@@ -82,8 +82,8 @@ func eachRelease(t *testing.T, test func(t *testing.T, old string)) {
 	}
 }
 
-// startProgram is start with another program than the one under test, sidecars included. It has the
-// credentials of a localBucket.
+// startProgram is like start, but runs the given binary as the supervisor and its sidecars. It
+// passes the credentials of a localBucket.
 func startProgram(t *testing.T, program, dir, manifest string, args ...string) *instance {
 	t.Helper()
 	p := programs
@@ -92,21 +92,24 @@ func startProgram(t *testing.T, program, dir, manifest string, args ...string) *
 	return &instance{t: t, dir: dir, args: dev.Args, out: dev.Out, supervised: dev}
 }
 
-// withCopies is a pod with a volume "data" of one copy, and a volume "copies" of three.
+// twoVolumeManifest is a pod with two volumes: "data" has one replica, and "copies" has three.
 var twoVolumeManifest = strings.NewReplacer(
 	"remora.dev/volumes: data", "remora.dev/volumes: data, copies\n        copies.remora.dev/size: 1Gi\n        copies.remora.dev/class: replicated",
 	"mountPath: /data}", "mountPath: /data}, {name: copies, mountPath: /copies}").Replace(statefulSet(1, "1Gi"))
 
-// everything makes one of each kind of file in a new directory of both volumes, and returns all that can be seen of both volumes.
+// populateVolumes creates every kind of file in a new directory of both volumes, and returns the
+// inventory of both volumes.
 func (i *instance) populateVolumes(dir string) string {
 	i.t.Helper()
 	for n, mount := range i.bothMounts() {
 		i.program("", nil, "mkdir", filepath.Join(mount, dir)).run(time.Minute)
 		i.worker("", "tree", filepath.Join(mount, dir), fmt.Sprint(n+1)).run(time.Minute)
 		i.worker("", "kinds", filepath.Join(mount, dir)).run(time.Minute)
-		i.worker("", "unlinked", filepath.Join(mount, dir, "unlinked")).dialog().expect("unlinked") // open, and without a name, until the end
+		// This worker keeps an unlinked file open until the test ends.
+		i.worker("", "unlinked", filepath.Join(mount, dir, "unlinked")).dialog().expect("unlinked")
 		i.program("", nil, "sync", "-f", mount).run(time.Minute)
-		i.worker("", "stream-some", filepath.Join(mount, dir)).run(time.Minute) // not synced: only the journals have it
+		// These files are not synced, so they exist only in the journals.
+		i.worker("", "stream-some", filepath.Join(mount, dir)).run(time.Minute)
 	}
 	return i.inventory()
 }
@@ -115,7 +118,8 @@ func (i *instance) bothMounts() []string {
 	return []string{i.mount("db-0"), filepath.Join(filepath.Dir(i.mount("db-0")), "copies")}
 }
 
-// fewBlocks is an inventory without the blocks of files that have one or none: the first release says 0 of a file that is all hole, and today's 1.
+// withoutSmallBlockCounts removes block counts of 0 and 1 from an inventory. For a fully sparse
+// file, the first release reports 0 blocks and the current version reports 1.
 func withoutSmallBlockCounts(inventory string) string {
 	return smallBlockCount.ReplaceAllString(inventory, " ")
 }
@@ -131,8 +135,9 @@ func (i *instance) inventory() string {
 	return all
 }
 
-// TestReleasedDataOpens: what the released program stored is there in today's, every byte and attribute, after both were killed in the middle:
-// so their journals are read, too. And the way back: what today's program stored opens with the released one.
+// TestReleasedDataOpens checks that the current binary reads every byte and attribute that a
+// released binary stored, and the reverse. Each binary is killed while running, so that the other
+// must also replay its journals.
 func TestReleasedDataOpens(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -143,7 +148,7 @@ func releasedDataOpens(t *testing.T, old string) {
 	dir := filepath.Join(tempDir(t), "dev")
 	i := startProgram(t, old, dir, twoVolumeManifest)
 	want := i.populateVolumes("released")
-	require.True(t, i.end(syscall.SIGKILL)) // and all its sidecars
+	require.True(t, i.end(syscall.SIGKILL)) // also kills the sidecars
 	i.requireIntact()
 
 	i = startProgram(t, programs.Remora, dir, twoVolumeManifest)
@@ -160,8 +165,9 @@ func releasedDataOpens(t *testing.T, old string) {
 	require.Equal(t, want, i.inventory(), "today's program, after the released one has ended")
 }
 
-// TestReleasedReplicasBesideTodays: the processes of a volume with three copies are exchanged one after another, by today's program and by the
-// released one, while programs write, sync, and have files open. Each version leads, follows, and fills a new copy from the other's.
+// TestMixedVersionReplicas upgrades and downgrades the processes of a three-replica volume one at a
+// time, while applications write, sync and hold files open. Each version acts as leader and as
+// follower, and rebuilds a new replica from the other version.
 func TestMixedVersionReplicas(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -196,7 +202,8 @@ func mixedVersionReplicas(t *testing.T, old string) {
 				upgradePod("db-0")
 			}
 			upgradePod("keeper-node-1")
-			i.dev("fail-node", "node-2").run(2 * time.Minute) // another copy is filled, by a group of both
+			// The mixed-version replica group now rebuilds a new replica.
+			i.dev("fail-node", "node-2").run(2 * time.Minute)
 			l.waitForAcks(20)
 			i.inSync("db-0")
 			if !c.ownerFirst {

@@ -14,7 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// makeKinds makes what makeTree does not: special files, access lists, files of several chunks with holes, overwritten and cloned content.
+// makeKinds is a worker that creates the kinds of files that makeTree omits: special files, ACLs,
+// and a file of several chunks with holes and with overwritten and copied ranges.
 func makeKinds(args []string) error {
 	in := func(name string) string { return filepath.Join(args[0], name) }
 	acl := accessList()
@@ -36,7 +37,8 @@ func makeKinds(args []string) error {
 	return errors.Join(err, makeLarge(in("large")))
 }
 
-// accessList is an ACL as setxattr(2) takes it: user::rwx user:1000:r-x group::r-- mask::r-x other::---.
+// accessList returns this ACL in the format of setxattr(2): user::rwx user:1000:r-x group::r--
+// mask::r-x other::---.
 func accessList() []byte {
 	b := binary.LittleEndian.AppendUint32(nil, 2)
 	for _, e := range [][3]uint32{{1, 7, ^uint32(0)}, {2, 5, 1000}, {4, 4, ^uint32(0)}, {16, 5, ^uint32(0)}, {32, 0, ^uint32(0)}} {
@@ -47,7 +49,8 @@ func accessList() []byte {
 	return b
 }
 
-// makeLarge writes 40 MiB, more than one checkpoint's worth, changes some of it, punches holes, and copies a range far behind the end.
+// makeLarge writes 40 MiB, enough to trigger a checkpoint. It then copies a range to far past the
+// end of the file, overwrites some bytes and punches holes.
 func makeLarge(path string) error {
 	f, err := os.Create(path)
 	if err != nil {
@@ -71,7 +74,7 @@ func makeLarge(path string) error {
 	return errors.Join(err, f.Close())
 }
 
-// streamSome is streamFiles with an end.
+// streamSome is like streamFiles, but stops after 40 files.
 func streamSome(args []string) error {
 	for n := range 40 {
 		if err := os.WriteFile(filepath.Join(args[0], fmt.Sprint("s", n)), streamed(n), 0o644); err != nil {
@@ -81,7 +84,8 @@ func streamSome(args []string) error {
 	return nil
 }
 
-// inventory is describe with devices, extended attributes of all kinds of files, and where files have data.
+// inventory is like describe, but also prints device numbers, the extended attributes of all file
+// types, and the data ranges of files.
 func inventory(args []string) error {
 	return filepath.WalkDir(args[0], func(path string, _ fs.DirEntry, err error) error {
 		if err != nil {
@@ -131,7 +135,7 @@ func allXattrs(path string) (string, error) {
 	return strings.Join(all, " "), nil
 }
 
-// data tells where a file has data, and what it is.
+// data returns the checksum and the offsets of a file's data ranges.
 func data(path string) (string, error) {
 	f, err := os.Open(path)
 	if err != nil {

@@ -21,7 +21,7 @@ import (
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
 )
 
-// localBucket is a bucket in memory for a parallel test, which cannot set environment variables.
+// localBucket is an in-memory bucket for parallel tests, which cannot set environment variables.
 type localBucket struct {
 	flag        string
 	unavailable atomic.Bool // every request gets status 503
@@ -62,8 +62,8 @@ func (i *instance) verifyReplicas(volume string) (report string) {
 	return report
 }
 
-// requireIntact runs today's `remora check -v` on an instance that has ended, and returns the output.
-// It waits for the sidecars of a killed supervisor to exit.
+// requireIntact runs the current binary's `remora check -v` on a stopped instance, and returns the
+// output. It first waits for the sidecars of a killed supervisor to exit.
 func (i *instance) requireIntact() string {
 	i.t.Helper()
 	for deadline := time.Now().Add(startLimit); ; time.Sleep(10 * time.Millisecond) {
@@ -76,7 +76,7 @@ func (i *instance) requireIntact() string {
 	}
 }
 
-// endings are the ways in which the released binary ends.
+// endings lists the ways in which a test terminates the released binary.
 var endings = map[string]func(*instance){
 	"stopped": (*instance).stop,
 	"killed":  func(i *instance) { require.True(i.t, i.end(syscall.SIGKILL)) },
@@ -88,12 +88,12 @@ func smallWithClass(spec string) string { return strings.Replace(withClass(spec)
 const (
 	// overwriteFile changes the first blocks of a file in place, syncs, and prints its checksum.
 	overwriteFile = "dd if=/dev/urandom of=file bs=64k conv=notrunc,fsync status=none count=%d; sync .; cksum <file"
-	// readFile prints that checksum without help from the page cache.
+	// readFile prints the checksum of the same file, bypassing the page cache.
 	readFile = "dd if=file bs=1M iflag=direct status=none | cksum"
 )
 
-// requireRestores restores data-db-0 into a new directory, from the bucket and the key alone, and
-// compares the checksum of its file.
+// requireRestores restores data-db-0 into a new dev directory, using only the bucket and the volume
+// key, and checks that the checksum of its file is want.
 func (i *instance) requireRestores(b *localBucket, fs, want string, source ...string) {
 	i.t.Helper()
 	dir := i.restoreElsewhere(b, source...)
@@ -109,12 +109,14 @@ func (i *instance) restoreElsewhere(b *localBucket, source ...string) (dir strin
 	return dir
 }
 
-// TestReleasedVolumesAndSnapshots: the released binary leaves a file or block volume, and two
-// snapshots. Today's binary checks, mounts and verifies the volume, and restores both snapshots.
+// TestReleasedVolumesAndSnapshots creates a file or block volume and two snapshots with the
+// released binary. The current binary then checks, mounts and verifies the volume, and restores
+// both snapshots.
 //
-// With one replica, the second snapshot is left as a frozen state, which today's binary must upload.
-// With three it is not: a replica that is behind after a restart gets a peer's state, and drops its
-// frozen states. TestReleasedBucket has file volumes with three replicas.
+// With one replica, the second snapshot is left as a frozen state, which the current binary must
+// upload. That case is omitted with three replicas, because a replica that lags after a restart
+// receives a state transfer and drops its frozen states. TestReleasedBucket covers file volumes
+// with three replicas.
 func TestReleasedVolumesAndSnapshots(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -162,9 +164,9 @@ func releasedVolume(t *testing.T, fs string, replicas int, end func(*instance)) 
 	i.requireRestores(b, fs, second, "data-db-0@second")
 }
 
-// TestReleasedBucket: the released binary leaves evicted data, a shipped log, a group snapshot, a
-// volume key wrapped by a recovery key, and a lazy restore. Today's binary uses each of them, also
-// after it has added a snapshot and collected garbage in that bucket.
+// TestReleasedBucket lets the released binary create evicted data, a shipped log, a group snapshot,
+// a volume key wrapped by a recovery key, and a lazy restore. The current binary must be able to
+// use all of them, even after it has added a snapshot and collected garbage in the same bucket.
 func TestReleasedBucket(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -220,8 +222,9 @@ func releasedBucket(t *testing.T, end func(*instance)) {
 	there.stop()
 }
 
-// TestReleasedReplicasShareABucket: in a group of released and today's replicas, the followers evict
-// what the owner of the other version has uploaded, and read it back after the owner's node is lost.
+// TestReleasedReplicasShareABucket uses a mixed-version replica group. The followers must evict
+// data that an owner of the other version has uploaded, and read it back after the owner's node is
+// lost.
 func TestReleasedReplicasShareABucket(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()

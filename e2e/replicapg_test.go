@@ -25,8 +25,9 @@ var (
 	faultSeed = flag.Uint64("fault-seed", 0, "of what TestPostgresThreeCopies does; 0: a random one")
 )
 
-// TestPostgresThreeCopies runs pgbench on a volume of three copies while its replicas' processes are killed, paused, cut off and restarted:
-// no transaction fails. Then the node goes, under load: PostgreSQL recovers on another one, with everything that it acknowledged.
+// TestPostgresThreeCopies runs pgbench on a three-replica volume while the replicas' processes are
+// killed, paused, partitioned and restarted. No transaction may fail. Then the pod's node fails
+// under load, and PostgreSQL must recover on another node with every acknowledged commit.
 func TestPostgresThreeCopies(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -57,7 +58,7 @@ func TestPostgresThreeCopies(t *testing.T) {
 	pg.amcheck()
 	i.inSync("db-0")
 
-	// The node goes under load.
+	// Fail the pod's node under load.
 	load := pg.program("pgbench", "-n", "-c", "4", "-j", "2", "-T", "600").start()
 	acks = pg.acknowledge(1_000_000)
 	acks.more(50)
@@ -79,7 +80,8 @@ func (pg *postgres) amcheck() {
 	pg.program("pg_amcheck", "--all", "--heapallindexed", "--parent-check").run(20 * time.Minute)
 }
 
-// acknowledgements are numbers that a client inserts one by one, each a transaction; it prints what was acknowledged.
+// acknowledgements is a psql client that inserts consecutive numbers, one per transaction, and
+// prints each number after its commit.
 type acknowledgements struct {
 	*child
 	pg *postgres
@@ -98,7 +100,7 @@ func (pg *postgres) acknowledge(from int) *acknowledgements {
 func (a *acknowledgements) committed() (numbers []string) {
 	for _, line := range strings.SplitAfter(a.out.String(), "\n") {
 		if n, ok := strings.CutSuffix(line, "\n"); ok {
-			if _, err := strconv.Atoi(n); err == nil { // psql may have said why it ended
+			if _, err := strconv.Atoi(n); err == nil { // skip any error message from psql
 				numbers = append(numbers, n)
 			}
 		}
@@ -106,14 +108,14 @@ func (a *acknowledgements) committed() (numbers []string) {
 	return numbers
 }
 
-// more waits for n more of them.
+// more waits for n more acknowledged commits.
 func (a *acknowledgements) more(n int) {
 	a.t.Helper()
 	want := len(a.committed()) + n
 	require.Eventually(a.t, func() bool { return len(a.committed()) >= want }, startLimit, 20*time.Millisecond, a.out.String())
 }
 
-// check ends the client and looks for what it was told.
+// check stops the client and verifies that every acknowledged number is in the database.
 func (a *acknowledgements) check() {
 	a.t.Helper()
 	a.kill()
@@ -125,7 +127,8 @@ func (a *acknowledgements) check() {
 	a.t.Logf("%d transactions were acknowledged to a client, all are there", len(acked))
 }
 
-// harm does this and that to the processes of the volume's replicas, and counts it. It stops early when the program ends.
+// injectFaults applies random faults to the processes of the volume's replicas, until limit has
+// passed or the process while has exited. It returns the number of faults of each kind.
 func (i *instance) injectFaults(limit time.Duration, while *child) map[string]int {
 	seed := *faultSeed
 	if seed == 0 {
@@ -143,12 +146,12 @@ func (i *instance) injectFaults(limit time.Duration, while *child) map[string]in
 		{"peer stopped", func(k podStatus) { i.signal(k, syscall.SIGTERM) }},
 		{"peer paused", func(k podStatus) {
 			i.signal(k, syscall.SIGSTOP)
-			time.Sleep(time.Duration(200+random.IntN(2000)) * time.Millisecond) // the fault itself
+			time.Sleep(time.Duration(200+random.IntN(2000)) * time.Millisecond) // duration of the fault
 			i.signal(k, syscall.SIGCONT)
 		}},
 		{"peer cut off", func(k podStatus) {
 			undo := i.blockTraffic(k.Name)
-			time.Sleep(time.Duration(200+random.IntN(4000)) * time.Millisecond) // the fault itself
+			time.Sleep(time.Duration(200+random.IntN(4000)) * time.Millisecond) // duration of the fault
 			undo()
 		}},
 	}
@@ -156,12 +159,12 @@ func (i *instance) injectFaults(limit time.Duration, while *child) map[string]in
 		select {
 		case <-while.done:
 			return did
-		case <-time.After(200 * time.Millisecond): // of work between two faults
+		case <-time.After(200 * time.Millisecond): // let the load run between faults
 		}
 		f := faults[random.IntN(len(faults))]
 		keeper := i.pod(fmt.Sprint("keeper-node-", 1+random.IntN(2)))
 		if keeper.PID == nil {
-			continue // it is just starting
+			continue // the keeper is restarting
 		}
 		f.do(keeper)
 		did[f.name]++
@@ -173,11 +176,12 @@ func (i *instance) injectFaults(limit time.Duration, while *child) map[string]in
 }
 
 func (i *instance) signal(p podStatus, s syscall.Signal) {
-	_ = syscall.Kill(*p.PID, s) // it may have ended
+	_ = syscall.Kill(*p.PID, s) // the process may have exited
 }
 
-// cut drops what goes to the address where a pod's replica of data-db-0 is served. What it sends itself still arrives. Where there is no
-// nft, nothing happens.
+// blockTraffic drops packets to the port on which a pod serves its replica of data-db-0.
+// Connections that the pod opens still work. If nft is unavailable, blockTraffic only logs that
+// fact.
 func (i *instance) blockTraffic(pod string) (undo func()) {
 	i.t.Helper()
 	b, err := os.ReadFile(filepath.Join(i.dir, "volumes", "default", "data-db-0.json"))

@@ -14,19 +14,20 @@ import (
 	"github.com/remora-storage/remora/internal/longtest"
 )
 
-// replicated is statefulSet with three copies of each volume.
+// replicated is like statefulSet, but each volume has three replicas. The argument is the number of
+// pods.
 func replicated(replicas int) string {
 	return strings.Replace(statefulSet(replicas, "1Gi"), "class: default", "class: replicated", 1)
 }
 
-// threeCopies starts one pod whose volume has three copies.
+// startThreeReplicas starts one pod whose volume has three replicas.
 func startThreeReplicas(t *testing.T) *instance {
 	t.Helper()
 	needRoot(t)
 	return start(t, filepath.Join(tempDir(t), "dev"), replicated(1))
 }
 
-// inSync waits until the pod's volume has exactly its three copies, all in sync.
+// inSync waits until the pod's volume has exactly three replicas, all in sync.
 func (i *instance) inSync(pod string) {
 	i.t.Helper()
 	var replicas []string
@@ -46,12 +47,13 @@ func (i *instance) inSync(pod string) {
 	require.FailNow(i.t, "not three copies in sync", "%v\n%s", replicas, i.out)
 }
 
-// dev runs a command of `remora dev` on the instance.
+// dev prepares a subcommand of `remora dev` for the instance.
 func (i *instance) dev(args ...string) *child {
 	return i.program("", nil, programs.Remora, append(append([]string{"dev"}, args...), "--dir", i.dir)...)
 }
 
-// ledger is a program that writes numbered lines with an fsync each, and says each one that was acknowledged.
+// ledger is a worker process that appends numbered lines to a file. It calls fsync after each line
+// and then prints the line.
 type ledger struct {
 	*child
 	i    *instance
@@ -64,14 +66,15 @@ func (i *instance) ledger(pod string) *ledger {
 	return &ledger{i.worker("", "ledger", file).start(), i, file}
 }
 
-// acknowledged waits until it has said n more lines than before.
+// waitForAcks waits until the ledger has synced n more lines.
 func (l *ledger) waitForAcks(n int) {
 	l.t.Helper()
 	want := strings.Count(l.out.String(), "\n") + n
 	require.Eventually(l.t, func() bool { return strings.Count(l.out.String(), "\n") >= want }, startLimit, 5*time.Millisecond, "%s", l.i.out)
 }
 
-// check ends the program and looks whether the file is a prefix of what it wrote that has every line that was acknowledged.
+// check stops the ledger and verifies that its file holds consecutive lines, including every
+// acknowledged line.
 func (l *ledger) check() {
 	l.t.Helper()
 	l.kill()
@@ -89,7 +92,8 @@ func (l *ledger) check() {
 	l.t.Logf("%d lines were acknowledged, %d are there", last+1, len(have))
 }
 
-// TestNodesFail: whatever node goes, what was acknowledged is there, and the volume has three copies again soon.
+// TestNodesFail checks that acknowledged writes survive the loss of any one node, and that the
+// volume soon has three replicas again.
 func TestNodesFail(t *testing.T) {
 	t.Parallel()
 	i := startThreeReplicas(t)
@@ -104,23 +108,25 @@ func TestNodesFail(t *testing.T) {
 	l = i.ledger("db-0")
 	l.waitForAcks(50)
 	i.inSync("db-0")
-	i.dev("fail-node", "node-1").run(2 * time.Minute) // where a keeper runs: the program goes on
+	// Only a keeper runs on this node, so the application keeps running.
+	i.dev("fail-node", "node-1").run(2 * time.Minute)
 	l.waitForAcks(50)
 	i.inSync("db-0")
 	l.waitForAcks(50)
 
-	// Everything dies at once.
+	// Kill all processes at once.
 	require.True(t, i.end(syscall.SIGKILL))
 	_ = l.wait(time.Minute)
 	i.startAgain()
 	l.check()
 	i.inSync("db-0")
 
-	// Scaled to zero and back.
+	// Scale to zero and back.
 	i.stop()
 	require.NoError(t, os.WriteFile(i.dir+".yaml", []byte(replicated(0)), 0o644))
 	i.startAgain()
-	require.Eventually(t, func() bool { return len(i.status().Pods) == 3 }, startLimit, 20*time.Millisecond, "keepers: %s", i.out) // one after another
+	// The keepers start one at a time.
+	require.Eventually(t, func() bool { return len(i.status().Pods) == 3 }, startLimit, 20*time.Millisecond, "keepers: %s", i.out)
 	i.stop()
 	require.NoError(t, os.WriteFile(i.dir+".yaml", []byte(replicated(1)), 0o644))
 	i.startAgain()
@@ -128,7 +134,8 @@ func TestNodesFail(t *testing.T) {
 	i.inSync("db-0")
 }
 
-// TestTwoOfThreeDisksLost: the volume says so and waits for a word.
+// TestTwoOfThreeDisksLost checks that a volume that has lost two of three disks reports
+// MajorityLost and waits until an operator runs accept-loss.
 func TestTwoOfThreeDisksLost(t *testing.T) {
 	t.Parallel()
 	i := startThreeReplicas(t)
@@ -152,7 +159,8 @@ func TestTwoOfThreeDisksLost(t *testing.T) {
 	require.Contains(t, again.out.String(), "nothing to accept")
 }
 
-// TestADiskComesBack: in time, as the replica that it was; too late, as nothing that does any harm.
+// TestFailedNodeReturns checks that a node that returns in time keeps its replica, and that a node
+// that returns after its replica was replaced has no effect on the volume.
 func TestFailedNodeReturns(t *testing.T) {
 	t.Parallel()
 	i := startThreeReplicas(t)
@@ -183,7 +191,8 @@ func (i *instance) nodesOf(pod string) (nodes []string) {
 	return nodes
 }
 
-// TestEndsWithoutAMajority: a sidecar that is to end while programs wait for a majority ends soon, and the next process answers them.
+// TestShutdownWithoutQuorum checks that a sidecar exits promptly on SIGTERM while requests wait for
+// a quorum, and that the next sidecar completes those requests.
 func TestShutdownWithoutQuorum(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -210,12 +219,13 @@ func TestShutdownWithoutQuorum(t *testing.T) {
 			i.signal(p, syscall.SIGCONT)
 		}
 	}
-	l.waitForAcks(50) // no error on the way
+	l.waitForAcks(50) // the ledger must not have seen an error
 	l.check()
 	i.inSync("db-0")
 }
 
-// TestSidecarAtRest: a sidecar with three volumes of three copies, and a keeper of them, stay small.
+// TestIdleMemoryUse checks that an idle sidecar with three volumes of three replicas each, and
+// their keepers, use at most 64 MiB per process.
 func TestIdleMemoryUse(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()

@@ -6,7 +6,9 @@ import (
 	"os"
 )
 
-// keepLedger goes on with the numbered lines of a file, and says each one after its fsync. It ends with an error when the volume goes away.
+// keepLedger is a worker that appends numbered lines to a file and prints each line after its
+// fsync. It exits successfully at the first write or sync error, which is expected when the volume
+// is unmounted.
 func keepLedger(args []string) error {
 	f, err := os.OpenFile(args[0], os.O_CREATE|os.O_RDWR|os.O_APPEND, 0o644)
 	if err != nil {

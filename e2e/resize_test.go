@@ -13,8 +13,9 @@ import (
 	"github.com/remora-storage/remora/internal/longtest"
 )
 
-// TestGrowsAndShrinks gives a volume of one copy three, and then one again, while a program writes: no call of its fails, and no line that was
-// acknowledged is missing. In between its sidecars are killed, and its node is lost.
+// TestGrowsAndShrinks scales a volume from one replica to three and back while an application
+// writes. Scaling must not fail any call or lose any acknowledged line. The test also kills
+// sidecars and fails the pod's node.
 func TestGrowsAndShrinks(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -23,7 +24,7 @@ func TestGrowsAndShrinks(t *testing.T) {
 	l := i.ledger("db-0")
 	l.waitForAcks(50)
 	require.Contains(t, i.dev("replicas", "data-db-0", "3").run(time.Minute), "gets 3 replicas, and had 1")
-	i.crash("db-0") // in the middle
+	i.crash("db-0") // while the replicas are being added
 	l.waitForAcks(50)
 	i.voters("db-0", 3)
 	l.waitForAcks(50)
@@ -35,7 +36,8 @@ func TestGrowsAndShrinks(t *testing.T) {
 		require.Contains(t, bad.out.String(), c.what)
 	}
 
-	i.dev("fail-node", i.pod("db-0").Node).run(2 * time.Minute) // what the new copies are for
+	// The new replicas must let the volume survive the loss of its original node.
+	i.dev("fail-node", i.pod("db-0").Node).run(2 * time.Minute)
 	l.check()
 	l = i.ledger("db-0")
 	l.waitForAcks(50)
@@ -58,8 +60,9 @@ func TestGrowsAndShrinks(t *testing.T) {
 
 var resizes = flag.Int("resizes", 2, "how often TestGrowsWithoutARestart goes to three copies and back")
 
-// TestGrowsWithoutARestart: under pgbench a volume gets three equal copies and has one again, and the sidecar
-// that serves it stays the same process. What the copies leave on their nodes is no damage.
+// TestGrowsWithoutARestart scales a volume to three identical replicas and back to one under
+// pgbench, and checks that the sidecar is not restarted. `remora check` must not report the files
+// of removed replicas as corruption.
 func TestGrowsWithoutARestart(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -92,7 +95,7 @@ func TestGrowsWithoutARestart(t *testing.T) {
 	pg.amcheck()
 	pg.stop()
 
-	// The journals go on without those who have left.
+	// Advance the journals past the last records of the removed replicas.
 	resize(3)
 	require.Eventually(t, func() bool {
 		marks, _ := filepath.Glob(filepath.Join(i.dir, "nodes/*/*/*/replicas/*/retired"))
@@ -104,7 +107,7 @@ func TestGrowsWithoutARestart(t *testing.T) {
 	require.Contains(t, remora("check", "-v", i.dir), "it has left its volume's group")
 }
 
-// voters waits until the pod's volume has n replicas, all of them voters that are in sync.
+// voters waits until the pod's volume has exactly n replicas, all of them in-sync voters.
 func (i *instance) voters(pod string, n int) {
 	i.t.Helper()
 	require.Eventually(i.t, func() bool {

@@ -17,7 +17,8 @@ import (
 	"github.com/remora-storage/remora/internal/longtest"
 )
 
-// TestStopAndStart: after Ctrl-C and a new start everything is there, to the last attribute.
+// TestStopAndStart checks that all files and attributes are unchanged after a sidecar crash, after
+// Ctrl-C and a new start, and after a pod restart.
 func TestStopAndStart(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -40,12 +41,13 @@ func TestStopAndStart(t *testing.T) {
 	i.stop()
 	i.startAgain()
 	same("Ctrl-C")
-	require.Greater(t, i.pod("db-0").Volumes[0].Epoch, epoch+1) // each owner has its own
+	require.Greater(t, i.pod("db-0").Volumes[0].Epoch, epoch+1) // each new owner gets a new epoch
 	require.Contains(t, i.program("", nil, programs.Remora, "dev", "restart-pod", "db-0", "--dir", i.dir).run(time.Minute), "pod db-0 restarted")
 	same("restart-pod")
 }
 
-// TestSupervisorKilled: after SIGKILL of the supervisor, which takes the sidecar with it, what was answered is there, fsync or not.
+// TestSupervisorKilled sends SIGKILL to the supervisor, which also kills the sidecar. Every
+// completed write must survive, with or without fsync.
 func TestSupervisorKilled(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()

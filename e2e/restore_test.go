@@ -26,9 +26,9 @@ import (
 // holds only content of the file "large"; the file "small" is in a later pack.
 type restoreFixture struct {
 	*instance
-	bucket   string // the flag
+	bucket   string // the --bucket flag
 	small    []byte
-	packLost atomic.Bool // the first pack is not found
+	packLost atomic.Bool // if set, the first pack appears to be missing
 }
 
 func newRestoreFixture(t *testing.T) *restoreFixture {
@@ -50,7 +50,7 @@ func newRestoreFixture(t *testing.T) *restoreFixture {
 	return f
 }
 
-// workload returns a manifest with the pod NAME-0, and more annotations of its volume.
+// workload returns the manifest of a pod NAME-0 whose volume has the given extra annotations.
 func (f *restoreFixture) workload(name string, annotations ...string) string {
 	more := "annotations:"
 	for _, a := range annotations {
@@ -68,7 +68,7 @@ func (f *restoreFixture) refusal(manifest string) string {
 	return out
 }
 
-// follow runs the command that a message recommends after some words.
+// follow runs the remora command that message recommends after the words in after.
 func (f *restoreFixture) follow(message, after string) {
 	m := regexp.MustCompile(after + "[^`]*`remora ([^`]*)`").FindStringSubmatch(message)
 	require.NotNil(f.t, m, message)
@@ -112,7 +112,8 @@ func TestUnfinishedRestoreBlocksItsPod(t *testing.T) {
 	f.requireFiles("aborted", nil)
 }
 
-// TestUnfinishedFromBlocksItsPod removes the annotation from after its restore has failed.
+// TestUnfinishedFromBlocksItsPod checks that removing the "from" annotation after a failed restore
+// does not let the pod start with an empty volume.
 func TestUnfinishedFromBlocksItsPod(t *testing.T) {
 	longtest.Skip(t)
 	f := newRestoreFixture(t)
@@ -131,8 +132,9 @@ func TestUnfinishedFromBlocksItsPod(t *testing.T) {
 	require.Empty(t, staged)
 }
 
-// TestPointInTimeWithLostPack restores a base that has lost a pack, and the log after it. What the
-// log has overwritten is not lost, and the printed command restores the same point in time.
+// TestPointInTimeWithLostPack restores a base snapshot that has lost a pack, plus the log shipped
+// after it. Ranges that the log overwrote must not be reported as lost, and the recommended command
+// must restore the same point in time.
 func TestPointInTimeWithLostPack(t *testing.T) {
 	longtest.Skip(t)
 	f := newRestoreFixture(t)
@@ -160,7 +162,8 @@ func TestPointInTimeWithLostPack(t *testing.T) {
 	i.stop()
 }
 
-// TestBucketMountLogsNothing reads a file in requests of the largest size.
+// TestBucketMountLogsNothing checks that `remora bucket mount` logs no warning when a file is read
+// with the largest request size.
 func TestBucketMountLogsNothing(t *testing.T) {
 	longtest.Skip(t)
 	f, dir := newRestoreFixture(t), tempDir(t)
@@ -177,8 +180,9 @@ func TestBucketMountLogsNothing(t *testing.T) {
 	require.Empty(t, string(logged))
 }
 
-// TestSidecarGetsBucketSettings finds the credentials through HOME and a profile, and the CA
-// through a relative path. Neither means the same in the sidecar's own environment.
+// TestSidecarGetsBucketSettings configures the bucket credentials through HOME and a profile, and
+// the CA through a relative path. The supervisor must resolve both, because the sidecar runs in a
+// different environment.
 func TestSidecarGetsBucketSettings(t *testing.T) {
 	longtest.Skip(t)
 	needRoot(t)

@@ -18,22 +18,22 @@ import (
 	"github.com/remora-storage/remora/e2e/supervisor"
 )
 
-// child is a program that a test started, in a process group of its own.
+// child is a process that a test started, in its own process group.
 type child struct {
 	t    *testing.T
 	i    *instance
 	cmd  *exec.Cmd
 	name string
-	out  supervisor.Output // what it wrote to its standard output and standard error, unless dialog has the former
+	out  supervisor.Output // stdout and stderr, or only stderr in a dialog
 	done chan struct{}
-	err  error  // how it ended, once done is closed
-	pipe string // of its standard error, as /proc names it
+	err  error  // exit result, valid once done is closed
+	pipe string // the stderr pipe, as named in /proc
 
-	stdin  io.WriteCloser // of a dialog
+	stdin  io.WriteCloser // set by dialog
 	stdout *bufio.Reader
 }
 
-// as runs a program under another user: "" is root.
+// as returns the attributes that run a process as the given user. An empty account means root.
 func as(t *testing.T, account string) *syscall.SysProcAttr {
 	t.Helper()
 	attr := &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
@@ -61,12 +61,14 @@ func idsOf(t *testing.T, account string) (uid, gid uint32) {
 	return 0, 0
 }
 
-// program prepares a program. It runs as account, with env added to a small environment; its working directory is not on the mount.
+// program prepares a child process that runs as account, with env added to a minimal environment.
+// Its working directory is outside the mount.
 func (i *instance) program(account string, env []string, name string, args ...string) *child {
 	cmd := exec.Command(name, args...)
 	cmd.Dir = programs.Base
 	cmd.Env = append([]string{"PATH=" + os.Getenv("PATH"), "LANG=C.UTF-8", "LC_ALL=C.UTF-8", "HOME=" + programs.Base,
-		"GORACE=atexit_sleep_ms=0", // a worker with the race detector would sleep for a second before it ends
+		// Without this, a worker built with the race detector sleeps for a second before it exits.
+		"GORACE=atexit_sleep_ms=0",
 	}, env...)
 	cmd.SysProcAttr, cmd.WaitDelay = as(i.t, account), time.Minute
 	c := &child{t: i.t, i: i, cmd: cmd, name: name + " " + strings.Join(args, " "), done: make(chan struct{})}
@@ -74,29 +76,30 @@ func (i *instance) program(account string, env []string, name string, args ...st
 	return c
 }
 
-// worker prepares this test binary in the role of a worker.
+// worker prepares a child process that runs this test binary as the named worker.
 func (i *instance) worker(account, role string, args ...string) *child {
 	return i.program(account, nil, programs.Self, append([]string{"worker", role}, args...)...)
 }
 
-// start starts the program. It ends with the test at the latest.
+// start starts the process. The process is killed when the test ends, if it is still running.
 func (c *child) start() *child {
 	c.t.Helper()
 	require.NoError(c.t, c.cmd.Start(), c.name)
-	c.pipe, _ = os.Readlink(fmt.Sprintf("/proc/%d/fd/2", c.cmd.Process.Pid)) // it may have ended
-	go func() { c.err = c.cmd.Wait(); close(c.done) }()                      // ended by the cleanup
+	c.pipe, _ = os.Readlink(fmt.Sprintf("/proc/%d/fd/2", c.cmd.Process.Pid)) // the process may have exited
+	go func() { c.err = c.cmd.Wait(); close(c.done) }()                      // the cleanup ends this goroutine
 	c.t.Cleanup(func() { c.kill() })
 	return c
 }
 
-// kill ends the program and its children. What waits on the mount cannot be killed before the mount is aborted.
+// kill kills the process and its descendants. A process that is blocked on the mount cannot be
+// killed until the mount is aborted, so kill aborts the mounts after a minute.
 func (c *child) kill() {
 	select {
 	case <-c.done:
 		return
 	default:
 	}
-	_ = syscall.Kill(-c.cmd.Process.Pid, syscall.SIGKILL) // it may have ended just now
+	_ = syscall.Kill(-c.cmd.Process.Pid, syscall.SIGKILL) // the process may have just exited
 	for _, pid := range c.descendants() {
 		_ = syscall.Kill(pid, syscall.SIGKILL)
 	}
@@ -112,8 +115,9 @@ func (c *child) kill() {
 	<-c.done
 }
 
-// heirs have inherited the program's standard error. Those of PostgreSQL leave its process group, and a
-// checkpointer whose mount is gone tries again for ever.
+// descendants returns the processes that inherited the child's standard error. Killing the process
+// group is not enough: PostgreSQL's processes leave the group, and a checkpointer whose mount is
+// gone retries forever.
 func (c *child) descendants() (pids []int) {
 	processes, _ := os.ReadDir("/proc")
 	for _, p := range processes {
@@ -125,10 +129,12 @@ func (c *child) descendants() (pids []int) {
 	return pids
 }
 
-// busy is how many times longer than its limit a program may take: limits are for a machine that does nothing else, and find what hangs.
+// timeoutFactor multiplies the time limit of every child process. The limits assume an idle machine
+// and are meant only to detect hangs.
 const timeoutFactor = 5
 
-// wait returns how the program ended; long after the limit it is killed and the test fails.
+// wait waits for the process and returns its exit result. After timeoutFactor times limit, it kills
+// the process and fails the test.
 func (c *child) wait(limit time.Duration) error {
 	c.t.Helper()
 	select {
@@ -141,7 +147,7 @@ func (c *child) wait(limit time.Duration) error {
 	}
 }
 
-// ok waits for the program, which must succeed, and returns what it wrote.
+// ok waits for the process, requires success, and returns the output.
 func (c *child) ok(limit time.Duration) string {
 	c.t.Helper()
 	err := c.wait(limit)
@@ -149,19 +155,19 @@ func (c *child) ok(limit time.Duration) string {
 	return c.out.String()
 }
 
-// run starts the program and waits for its success.
+// run starts the process, requires success, and returns the output.
 func (c *child) run(limit time.Duration) string {
 	c.t.Helper()
 	return c.start().ok(limit)
 }
 
-// input gives the program its standard input.
+// input sets the standard input of the process.
 func (c *child) input(text string) *child {
 	c.cmd.Stdin = strings.NewReader(text)
 	return c
 }
 
-// dialog starts a worker that says lines and waits for lines.
+// dialog starts a worker that the test synchronizes with by exchanging lines (see expect and send).
 func (c *child) dialog() *child {
 	c.t.Helper()
 	var err error
@@ -176,18 +182,18 @@ func (c *child) dialog() *child {
 	return c
 }
 
-// expect waits until the worker says the line.
+// expect waits for the worker's next line of output and requires it to equal line.
 func (c *child) expect(line string) {
 	c.t.Helper()
 	c.expectWithin(line, time.Minute)
 }
 
-// expectWithin is expect for what takes longer.
+// expectWithin is like expect, with a custom time limit.
 func (c *child) expectWithin(line string, limit time.Duration) {
 	c.t.Helper()
 	output := make(chan string, 1)
 	go func() {
-		s, _ := c.stdout.ReadString('\n') // an end without the line is found below
+		s, _ := c.stdout.ReadString('\n') // the comparison below detects an early EOF
 		output <- s
 	}()
 	select {
@@ -199,14 +205,14 @@ func (c *child) expectWithin(line string, limit time.Duration) {
 	}
 }
 
-// tell sends the worker a line.
+// send writes a line to the worker's standard input.
 func (c *child) send(line string) {
 	c.t.Helper()
 	_, err := c.stdin.Write([]byte(line + "\n"))
 	require.NoError(c.t, err, c.name)
 }
 
-// lines splits text.
+// lines splits text into lines.
 func lines(text string) []string {
 	var all []string
 	for s := bufio.NewScanner(bytes.NewBufferString(text)); s.Scan(); {

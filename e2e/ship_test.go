@@ -22,7 +22,7 @@ var (
 	shipLoss   = flag.Duration("ship-loss", time.Minute, "and how much work it may lose: 10s on a quiet machine")
 )
 
-// shippedUntil waits until the log is in the bucket up to a moment.
+// waitForShippedLog waits until the volume's log is in the bucket, without a gap, up to time t.
 func (i *instance) waitForShippedLog(t time.Time) {
 	require.Eventually(i.t, func() bool {
 		var all struct {
@@ -45,7 +45,8 @@ func (i *instance) waitForShippedLog(t time.Time) {
 	}, 3*time.Minute, 250*time.Millisecond, "%s", i.out)
 }
 
-// restored runs the volume in a new directory, from the bucket and the key alone.
+// startRestored restores the volume into a new dev directory, using only the bucket and the volume
+// key, and starts an instance there.
 func (i *instance) startRestored(bucket, class string, flags ...string) *instance {
 	dir, key := filepath.Join(tempDir(i.t), "other"), filepath.Join(i.dir, "keys", "default", "data-db-0.key")
 	args := []string{"restore", "data-db-0", "--to", "data-db-0", "--dir", dir, "--key", key, bucket}
@@ -53,7 +54,8 @@ func (i *instance) startRestored(bucket, class string, flags ...string) *instanc
 	return start(i.t, dir, withClass(class), bucket)
 }
 
-// prefix starts PostgreSQL on a restored volume, finds it sound, and returns when its last tick began.
+// verifyRestoredDatabase starts PostgreSQL on a restored volume and checks its consistency. It
+// returns the start time of the last transaction in the table "ticks".
 func (i *instance) verifyRestoredDatabase() time.Time {
 	i.inVolume("rm pg/postmaster.pid")
 	pg := newPostgres(i)
@@ -69,8 +71,9 @@ func (i *instance) verifyRestoredDatabase() time.Time {
 	return time.UnixMicro(micros)
 }
 
-// TestAllNodesLost kills the processes of three copies at once, under pgbench. The bucket has a prefix of what
-// was committed, but for the last seconds; and an earlier moment has exactly the commits before it.
+// TestAllNodesLost kills the processes of all three replicas at once under pgbench. A restore from
+// the bucket must contain all commits except those of the last few seconds. A point-in-time restore
+// must contain exactly the commits before that time.
 func TestAllNodesLost(t *testing.T) {
 	longtest.Skip(t)
 	needRoot(t)
@@ -84,7 +87,7 @@ func TestAllNodesLost(t *testing.T) {
 	pg.query("CREATE EXTENSION amcheck; CREATE TABLE ticks (n serial, at timestamptz DEFAULT now())")
 	bench := pg.program("pgbench", "-n", "-c", "2", "-R", "200", "-T", "36000").start()
 	i.waitForShippedLog(time.Now())
-	var ticks [][2]time.Time // before and after each
+	var ticks [][2]time.Time // the times before and after each insert
 	pace := time.Tick(time.Second)
 	for end := time.Now().Add(*shipFor); time.Now().Before(end) || len(ticks) <= *shipPoints; <-pace {
 		before := time.Now()
@@ -121,8 +124,9 @@ func TestAllNodesLost(t *testing.T) {
 	}
 }
 
-// TestShippedLog: what people see of it, with cold data, across a kill and a stop. The restored volume gets
-// more copies.
+// TestShippedLog checks how status, verify, list and restore present the shipped log, on a volume
+// with evicted data and across a kill and a shutdown. It also scales the restored volume to three
+// replicas.
 func TestShippedLog(t *testing.T) {
 	longtest.Skip(t)
 	needRoot(t)

@@ -16,8 +16,9 @@ import (
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
 )
 
-// TestSnapshot stores snapshots of a database at work, and starts PostgreSQL on copies of it: on the same machine, and on one that has only the bucket
-// and the key. All that was committed when a snapshot began is in it.
+// TestSnapshot takes snapshots of a busy database and starts PostgreSQL on restored volumes: one in
+// the same dev directory, and one restored from only the bucket and the key. Each snapshot must
+// contain every transaction that was committed before the snapshot began.
 func TestSnapshot(t *testing.T) {
 	longtest.Skip(t)
 	needRoot(t)
@@ -33,7 +34,7 @@ func TestSnapshot(t *testing.T) {
 	pg.query("CREATE EXTENSION amcheck")
 	pg.program("pgbench", "-i", "-q", "-s", "2").run(3 * time.Minute)
 	bench := pg.program("pgbench", "-n", "-c", "2", "-t", "1000000", "--max-tries=1").start()
-	var committed []int // before each snapshot
+	var committed []int // committed transactions before each snapshot
 	for n := range 2 {
 		require.Eventually(t, func() bool { return pg.rows() > 100*(n+1) }, time.Minute, 10*time.Millisecond)
 		committed = append(committed, pg.rows())
@@ -66,8 +67,8 @@ func TestSnapshot(t *testing.T) {
 	here.stop()
 }
 
-// TestSnapshotAfterFailover: of three copies, the upload goes on after kill -9, a new node sends only what
-// has changed, and the class keeps one snapshot.
+// TestSnapshotAfterFailover uses a three-replica volume. An upload must resume after SIGKILL, a new
+// owner must upload only changed data, and the class's retention policy must keep one snapshot.
 func TestSnapshotAfterFailover(t *testing.T) {
 	longtest.Skip(t)
 	needRoot(t)
@@ -126,17 +127,19 @@ spec: {replicas: 3, snapshots: {keep: 1}}
 	i.stop()
 }
 
-// rows are the transactions of pgbench that are committed.
+// rows returns the number of committed pgbench transactions.
 func (pg *postgres) rows() int {
 	n, err := strconv.Atoi(pg.query("SELECT count(*) FROM pgbench_history"))
 	require.NoError(pg.t, err)
 	return n
 }
 
-// startsWith starts PostgreSQL on a copy, and finds nothing wrong with it.
+// requireRestoredRows starts PostgreSQL on a restored volume, checks that the number of
+// transactions is between least and most, and verifies indexes and checksums.
 func (pg *postgres) requireRestoredRows(least, most int) {
 	pg.t.Helper()
-	pg.i.program("", nil, "rm", filepath.Join(pg.data, "postmaster.pid")).run(time.Minute) // of the original, which was running
+	// Remove the PID file of the original server, which was running during the snapshot.
+	pg.i.program("", nil, "rm", filepath.Join(pg.data, "postmaster.pid")).run(time.Minute)
 	pg.start()
 	rows := pg.rows()
 	require.GreaterOrEqual(pg.t, rows, least)

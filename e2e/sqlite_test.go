@@ -11,7 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestSQLite has several processes write to one database in WAL mode, whose index is a shared memory map, while sidecars are killed.
+// TestSQLite kills sidecars while several processes write to one SQLite database in WAL mode, which
+// keeps its index in a shared memory map.
 func TestSQLite(t *testing.T) {
 	t.Parallel()
 	if _, err := exec.LookPath("sqlite3"); err != nil {
@@ -33,7 +34,7 @@ func TestSQLite(t *testing.T) {
 		all = append(all, sqlite(script.String()).start())
 	}
 	for range 4 {
-		time.Sleep(200 * time.Millisecond) // of work between two deaths
+		time.Sleep(200 * time.Millisecond) // let the writers run between kills
 		i.killSidecar("db-0")
 	}
 	for _, c := range all {

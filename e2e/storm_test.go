@@ -21,22 +21,22 @@ import (
 
 var stormKills = flag.Int("kills", 20, "how often TestStorm kills the sidecar; `make storm KILLS=N`")
 
-// storm is everything at once on one volume: pgbench, random file I/O, processes that change names, and a probe that looks how long
-// the longest pause is.
+// storm is a mixed load on one volume: pgbench, random file I/O, workers that change directory
+// entries, and a probe that measures I/O stalls.
 type storm struct {
 	t      *testing.T
 	i      *instance
 	seed   uint64
-	stop   string // a file: its being there ends the workers
-	names  string // directory of the processes that change names
+	stop   string // the workers exit once this file exists
+	names  string // directory in which the namers work
 	namers []*child
 	others []*child
 	probe  *child
 	pg     *postgres
-	bench  chan int // how many transactions were done
+	bench  chan int // receives the number of completed transactions
 }
 
-// startStorm starts the load. It goes on until finish.
+// startStorm starts the load, which runs until finish is called.
 func startStorm(t *testing.T, i *instance) *storm {
 	t.Helper()
 	s := &storm{t: t, i: i, seed: rand.Uint64(), stop: filepath.Join(tempDir(t), "stop"), bench: make(chan int, 1)}
@@ -56,11 +56,11 @@ func startStorm(t *testing.T, i *instance) *storm {
 		s.others = append(s.others, i.worker("", "random", mount+"/r"+strconv.Itoa(n), s.stop, strconv.FormatUint(s.seed+uint64(n), 10)).start())
 	}
 	s.probe = i.worker("", "probe", filepath.Join(mount, "probe"), s.stop).start()
-	go s.runBench() // ends with the file stop
+	go s.runBench() // returns once the stop file exists
 	return s
 }
 
-// runBench runs pgbench again and again until the file stop is there.
+// runBench runs pgbench repeatedly until the stop file exists.
 func (s *storm) runBench() {
 	done := 0
 	defer func() { s.bench <- done }()
@@ -83,7 +83,8 @@ func (s *storm) runBench() {
 	}
 }
 
-// alive fails if a worker has ended: a call failed that must not.
+// requireWorkersRunning fails the test if a worker has exited, which means that one of its calls
+// failed unexpectedly.
 func (s *storm) requireWorkersRunning() {
 	s.t.Helper()
 	for _, c := range append(append([]*child{s.probe}, s.namers...), s.others...) {
@@ -96,7 +97,8 @@ func (s *storm) requireWorkersRunning() {
 	require.False(s.t, s.t.Failed())
 }
 
-// finish stops the load and compares everything with what the processes know.
+// finish stops the load and compares the volume with the workers' models, before and after a
+// remount.
 func (s *storm) finish() {
 	t := s.t
 	t.Helper()
@@ -127,11 +129,11 @@ func (s *storm) finish() {
 	s.pg.query("CREATE EXTENSION IF NOT EXISTS amcheck")
 	s.pg.program("pg_amcheck", "--all", "--heapallindexed", "--parent-check").run(2 * time.Minute)
 	s.pg.stop()
-	time.Sleep(300 * time.Millisecond) // what was closed last is forgotten by now
+	time.Sleep(300 * time.Millisecond) // let the kernel release the last closed files
 	used := s.i.pod("db-0").Volumes[0].Used
 	s.i.stop()
 	s.i.startAgain()
-	if *blockFS == "" { // a disk gets more blocks by the unmount
+	if *blockFS == "" { // unmounting a block volume allocates more blocks
 		require.Equal(t, used, s.i.pod("db-0").Volumes[0].Used, "files that nobody had open and that had no name took space until the mount ended")
 	}
 	s.pg.start()
@@ -139,7 +141,8 @@ func (s *storm) finish() {
 	s.pg.stop()
 }
 
-// restarts waits until the supervisor has said n times that the volume is served again, and returns what it said.
+// restarts waits until the supervisor has logged at least n sidecar restarts, and returns all of
+// them.
 func (i *instance) restarts(n int) []restart {
 	i.t.Helper()
 	for deadline := time.Now().Add(startLimit); time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
@@ -151,18 +154,21 @@ func (i *instance) restarts(n int) []restart {
 	return nil
 }
 
-// restart is a time in which nobody served.
+// restart is an interval in which no sidecar served the volume.
 type restart struct {
-	pid       int           // of who served then
-	until     time.Time     // when it served
-	downtime  time.Duration // since the one before was gone
-	exitDelay time.Duration // since that one was killed: a process ends only when its system calls do, such as an fdatasync
+	pid      int           // PID of the new sidecar
+	until    time.Time     // when the new sidecar began to serve
+	downtime time.Duration // from the old sidecar's exit to until
+	// exitDelay is the time from the kill to the old sidecar's exit. A killed process exits only
+	// after its current system calls, such as fdatasync, return.
+	exitDelay time.Duration
 }
 
-// from is when nobody served any more.
+// from returns the time at which the old sidecar stopped serving.
 func (r restart) from() time.Time { return r.until.Add(-r.downtime - r.exitDelay) }
 
-// sinceKilled adds when the sidecars were killed, in order.
+// withKillTimes sets the exitDelay of each restart from the kill times, which must be in ascending
+// order.
 func withKillTimes(restarts []restart, kills []time.Time) []restart {
 	for n := range restarts {
 		r := &restarts[n]
@@ -192,8 +198,11 @@ func parseRestarts(t *testing.T, all [][]string) []restart {
 	return found
 }
 
-// pauses says how long the probe waited at worst: over a restart, how much of that the restart does not explain (how long before it began
-// the call was waiting already, and how long it took when somebody served again), and, to compare, without any restart.
+// pauses summarizes the stalls that the probe measured:
+//   - the longest stall that overlapped a restart;
+//   - the part of a stall that the restart does not explain, split into the wait before and after
+//     the restart;
+//   - for comparison, the longest stall without a restart.
 func (s *storm) pauses(restarts []restart) string {
 	s.t.Helper()
 	var longest, beyond, before, after, without, downtime, exitDelay time.Duration
@@ -232,8 +241,9 @@ func (s *storm) pauses(restarts []restart) string {
 		time.Duration(number(s.t, out, "median ")).Round(time.Microsecond), ms(time.Duration(number(s.t, out, "p99 "))), ms(without))
 }
 
-// TestStorm kills the sidecar again and again under everything at once: no application gets an error, and nothing that was answered
-// is lost. Now and then the next one is killed, too, before it serves.
+// TestStorm repeatedly kills the sidecar under a mixed load. No application may get an error, and
+// no acknowledged write may be lost. Sometimes the test also kills the new sidecar before it starts
+// serving.
 func TestStorm(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -242,7 +252,7 @@ func TestStorm(t *testing.T) {
 	r := rand.New(rand.NewPCG(s.seed, 99))
 	pid, early, killed := i.served("db-0", 0), 0, []time.Time{}
 	for kills := 0; kills < *stormKills; kills++ {
-		time.Sleep(time.Duration(r.IntN(200)) * time.Millisecond) // of work between two deaths
+		time.Sleep(time.Duration(r.IntN(200)) * time.Millisecond) // let the load run between kills
 		before := len(servedAgain.FindAllString(i.out.String(), -1))
 		killed = append(killed, time.Now())
 		require.NoError(t, syscall.Kill(pid, syscall.SIGKILL))
@@ -254,7 +264,7 @@ func TestStorm(t *testing.T) {
 		}
 		all := i.restarts(before + 1)
 		if pid = all[len(all)-1].pid; syscall.Kill(pid, 0) != nil {
-			pid = i.served("db-0", 0) // the early one had just begun to serve
+			pid = i.served("db-0", 0) // the second kill hit a sidecar that had just begun to serve
 		}
 		s.requireWorkersRunning()
 	}

@@ -14,16 +14,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// randomFile is a file of which a process knows every byte.
+// randomFile is an open file together with its expected content.
 type randomFile struct {
 	f    *os.File
 	want []byte
 }
 
-const randomSize = 6 << 20 // of a random file, at most
+const randomSize = 6 << 20 // maximum size of a randomFile
 
-// randomIO takes DIR STOP SEED, and writes, reads, cuts and syncs files of its own at random until the file STOP is there. Whatever it
-// reads must be what it wrote last.
+// randomIO is a worker with the arguments DIR STOP SEED. It randomly writes, reads, truncates and
+// syncs its own files until the file STOP exists. Every read must return the most recently written
+// data.
 func randomIO(args []string) error {
 	seed, err := strconv.ParseUint(args[2], 10, 64)
 	if err != nil {
@@ -36,7 +37,8 @@ func randomIO(args []string) error {
 		if err != nil {
 			return err
 		}
-		if n < 2 { // these have no name: their content is there as long as they are open
+		// Unlink two of the files. Their content must remain readable while they are open.
+		if n < 2 {
 			if err := os.Remove(f.Name()); err != nil {
 				return err
 			}
@@ -79,7 +81,7 @@ func (f *randomFile) step(r *rand.Rand) error {
 	off := r.IntN(randomSize)
 	size := min(1+r.IntN(64<<10), randomSize-off)
 	if r.IntN(8) == 0 {
-		size = min(3<<20, randomSize-off) // several requests of the kernel
+		size = min(3<<20, randomSize-off) // large enough to need several FUSE requests
 	}
 	switch r.IntN(10) {
 	case 0, 1, 2, 3, 4:
@@ -108,7 +110,7 @@ func (f *randomFile) step(r *rand.Rand) error {
 	return nil
 }
 
-// fillRandom makes content that differs from one write to the next.
+// fillRandom fills b with pseudorandom bytes that differ between calls.
 func fillRandom(b []byte, r *rand.Rand) {
 	x := r.Uint64()
 	for n := range b {
@@ -119,7 +121,7 @@ func fillRandom(b []byte, r *rand.Rand) {
 	}
 }
 
-// grow makes the file that is wanted at least as long; what is new is zero.
+// grow extends the expected content with zeros to at least size bytes.
 func (f *randomFile) grow(size int) {
 	if old := len(f.want); size > old {
 		f.want = slices.Grow(f.want, size-old)[:size]
@@ -127,7 +129,8 @@ func (f *randomFile) grow(size int) {
 	}
 }
 
-// verify reads a range from the sidecar, not from the page cache.
+// verify reads a range from the sidecar, bypassing the page cache, and compares it with the
+// expected content.
 func (f *randomFile) verify(from, to int) error {
 	if err := unix.Fadvise(int(f.f.Fd()), 0, 0, unix.FADV_DONTNEED); err != nil {
 		return fmt.Errorf("fadvise: %w", err)
@@ -169,7 +172,8 @@ func (f *randomFile) writeByMap(r *rand.Rand) error {
 	return errors.Join(unix.Msync(m, unix.MS_SYNC), unix.Munmap(m))
 }
 
-// shortLived is a file that is open, has no name, and goes away: its space must come back.
+// shortLived writes, unlinks, verifies and closes a file. The test later checks that the file's
+// space was freed.
 func shortLived(dir string, r *rand.Rand) error {
 	f, err := os.OpenFile(filepath.Join(dir, "short-lived"), os.O_CREATE|os.O_EXCL|os.O_RDWR, 0o600)
 	if err != nil {
@@ -181,8 +185,9 @@ func shortLived(dir string, r *rand.Rand) error {
 	return errors.Join(err, os.Remove(f.Name()), sameContent(f, b), f.Close())
 }
 
-// probe takes FILE STOP and writes a few bytes again and again. It prints each call that took long: when it began (Unix time, ns) and
-// how long it took (ns).
+// probe is a worker with the arguments FILE STOP. It repeatedly writes a few bytes until the file
+// STOP exists. For each write that takes more than 20 ms, it prints the Unix start time and the
+// duration, both in nanoseconds.
 func probe(args []string) error {
 	f, err := os.OpenFile(args[0], os.O_CREATE|os.O_RDWR, 0o644)
 	if err != nil {

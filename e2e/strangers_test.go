@@ -26,14 +26,15 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// strangers knocks at the port of a running sidecar, with the authority's own key where that helps.
+// peerProber connects to the replication port of a running sidecar as an unauthorized peer. It can
+// sign certificates with the key of the instance's CA.
 type peerProber struct {
 	*instance
 	root *x509.Certificate
 	key  crypto.Signer
 
-	addr        string // of the process that serves db-0's own replica
-	group, from uint64 // and a frame that a member would send it
+	addr        string // address of the process that serves db-0's own replica
+	group, from uint64 // group, from and to are the IDs in a valid frame
 	to          uint64
 }
 
@@ -69,7 +70,8 @@ func (i *instance) newPeerProber() *peerProber {
 	return s
 }
 
-// certificate is signed by the authority of this `remora dev`, or by itself.
+// certificate returns a certificate and its key, both as PEM and parsed. The certificate is
+// self-signed or signed by the instance's CA, and expires after ends.
 func (s *peerProber) certificate(selfSigned bool, ends time.Duration, uris ...string) ([]byte, tls.Certificate) {
 	s.t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -98,7 +100,7 @@ func (s *peerProber) certificate(selfSigned bool, ends time.Duration, uris ...st
 	return text, pair
 }
 
-// frame is one as sidecar/replication/transport/FORMAT.md has it.
+// frame encodes a frame as specified in sidecar/replication/transport/FORMAT.md.
 func frame(kind byte, group, from, to uint64, length int, body []byte) []byte {
 	le, table := binary.LittleEndian, crc32.MakeTable(crc32.Castagnoli)
 	b := make([]byte, 48)
@@ -113,7 +115,8 @@ func frame(kind byte, group, from, to uint64, length int, body []byte) []byte {
 	return append(b, body...)
 }
 
-// knock sends bytes, and waits until the other end closes.
+// sendAndAwaitClose sends bytes to the sidecar, over TLS if config is not nil, and waits until the
+// sidecar closes the connection.
 func (s *peerProber) sendAndAwaitClose(config *tls.Config, bytes []byte) {
 	s.t.Helper()
 	c, err := net.DialTimeout("tcp", s.addr, startLimit)
@@ -122,11 +125,11 @@ func (s *peerProber) sendAndAwaitClose(config *tls.Config, bytes []byte) {
 	require.NoError(s.t, c.SetDeadline(time.Now().Add(startLimit)))
 	if config != nil {
 		secure := tls.Client(c, config)
-		if secure.Handshake() != nil { // refused already
+		if secure.Handshake() != nil { // the sidecar rejected the handshake
 			return
 		}
 		defer secure.Close()
-		_, _ = secure.Write(bytes) // it may be closed already
+		_, _ = secure.Write(bytes) // the sidecar may have closed the connection
 		_ = secure.CloseWrite()
 		_, err = io.Copy(io.Discard, secure)
 	} else {
@@ -136,7 +139,7 @@ func (s *peerProber) sendAndAwaitClose(config *tls.Config, bytes []byte) {
 	require.False(s.t, errors.Is(err, os.ErrDeadlineExceeded), "it was not closed")
 }
 
-// count is the value of a metric of db-0's sidecar, all its series.
+// count returns the sum of all series of a transport metric of db-0's sidecar.
 func (s *peerProber) count(metric string) float64 {
 	s.t.Helper()
 	return metrics(s.t, filepath.Join(s.dir, "run", "db-0", "sidecar.sock"))["remora_transport_"+metric]
@@ -147,7 +150,8 @@ func (s *peerProber) eventually(what string, ok func() bool) {
 	require.Eventually(s.t, ok, startLimit, 20*time.Millisecond, "%s\n%s", what, s.out)
 }
 
-// TestStrangers: whoever knocks at a sidecar's port, a write is acknowledged as before; each is counted, and the log is not filled.
+// TestUnauthorizedPeers checks that invalid connections to a sidecar's replication port do not
+// disturb writes. Each connection must be counted in a metric, and logging must be rate-limited.
 func TestUnauthorizedPeers(t *testing.T) {
 	i := startThreeReplicas(t)
 	i.inSync("db-0")
@@ -162,7 +166,7 @@ func TestUnauthorizedPeers(t *testing.T) {
 	good := frame(1, s.group, s.from, s.to, 5, []byte("hello"))
 	noise := make([]byte, 4096)
 	_, _ = rand.Read(noise)
-	noise[0] = 'x' // neither TLS nor a frame
+	noise[0] = 'x' // not the first byte of a TLS record or of a frame
 	member := []string{"remora://default/pod/db-0", "remora://default/volume/data-db-0"}
 	other := []string{"remora://default/pod/web-0", "remora://default/volume/data-web-0"}
 	huge := frame(1, s.group, s.from, s.to, 32<<20, nil)
@@ -200,7 +204,8 @@ func TestUnauthorizedPeers(t *testing.T) {
 	require.Less(t, strings.Count(string(log), "reason="), 3*12, "not a line for each")
 }
 
-// TestCertificatesRotate: an owner's certificate is replaced while it writes; then one ends, and the owner is alone until it has the next.
+// TestCertificatesRotate replaces the owner's certificate during writes. It then lets a certificate
+// expire, which must isolate the owner until it gets a new certificate.
 func TestCertificatesRotate(t *testing.T) {
 	i := startThreeReplicas(t)
 	i.inSync("db-0")
@@ -220,7 +225,9 @@ func TestCertificatesRotate(t *testing.T) {
 		l.waitForAcks(5)
 	}
 	ended := func() bool { return s.count("certificate_expiry_timestamp_seconds") == 0 }
-	for life := 3 * time.Second; !ended(); life *= 2 { // one that ends before it is read is not used: a busy machine needs a longer one
+	// The sidecar ignores a certificate that expires before it is loaded, so retry with longer
+	// lifetimes on a busy machine.
+	for life := 3 * time.Second; !ended(); life *= 2 {
 		require.Less(t, life, startLimit)
 		renew(life)
 		for deadline := time.Now().Add(life + 5*time.Second); !ended() && time.Now().Before(deadline); {

@@ -30,7 +30,7 @@ import (
 	"github.com/remora-storage/remora/e2e/gateway"
 )
 
-// These tests measure, for `make bench-tiering`.
+// The tests in this file are benchmarks, which `make bench-tiering` runs.
 
 func startGateway(t *testing.T) *url.URL {
 	needRoot(t)
@@ -45,7 +45,8 @@ func startGateway(t *testing.T) *url.URL {
 	return u
 }
 
-// slowLink is 1 Gbit/s and 10 ms on the way to a bucket. It counts requests.
+// slowLink simulates a link to the bucket with 1 Gbit/s of bandwidth and 10 ms of latency. It also
+// counts requests.
 type slowLink struct {
 	puts, gets, lists atomic.Int64
 
@@ -105,7 +106,8 @@ func medianTime(n int, work func(i int)) time.Duration {
 	return took[n/2].Round(10 * time.Microsecond)
 }
 
-// TestTieringBesideMinio moves bytes that do not compress, with the same requests at a time.
+// TestTieringBesideMinio compares Remora's transfer speed with that of plain minio-go, using
+// incompressible data and the same number of concurrent requests.
 func TestTieringBesideMinio(t *testing.T) {
 	t.Run("loopback", func(t *testing.T) { besideMinio(t, startGateway(t).Host, nil) })
 	t.Run("1Gbit", func(t *testing.T) {
@@ -115,12 +117,12 @@ func TestTieringBesideMinio(t *testing.T) {
 }
 
 func besideMinio(t *testing.T, host string, link *slowLink) {
-	const size, cold, samples = 512, 320, 19 // MiB, MiB, reads
+	const size, cold, samples = 512, 320, 19 // size and cold are in MiB; samples counts reads
 	bare, err := minio.NewCore(host, &minio.Options{Creds: credentials.NewFileAWSCredentials("", ""), Region: "us-east-1"})
 	require.NoError(t, err)
 	get := func(at, n int64) error {
 		var o minio.GetObjectOptions
-		_ = o.SetRange(at%(16<<20), at%(16<<20)+n-1) // it is one
+		_ = o.SetRange(at%(16<<20), at%(16<<20)+n-1) // the range is always valid
 		body, _, _, err := bare.GetObject(t.Context(), "volumes", fmt.Sprint(at>>24), o)
 		if err == nil {
 			defer body.Close()
@@ -176,7 +178,8 @@ func besideMinio(t *testing.T, host string, link *slowLink) {
 	i.stop()
 }
 
-// TestTieringMount restores 10 GiB in 10,240 files, of zeros, which are stored like any content.
+// TestTieringMount measures a lazy restore of 10 GiB in 10,240 files. The files contain zeros,
+// which are stored like any other content.
 func TestTieringMount(t *testing.T) {
 	bucket := "--bucket=" + startGateway(t).String()
 	i := start(t, filepath.Join(tempDir(t), "dev"), withClass("{}"), bucket)

@@ -12,8 +12,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// frozenPeers stops both peers under a program that syncs. top shows the fsync while it hangs; afterwards trace,
-// the exported spans and the metrics blame the peers, or the election that their silence has caused.
+// frozenPeers stops both peers with SIGSTOP while an application syncs. `remora top` must show the
+// blocked fsync. Afterwards, `remora trace`, the exported spans and the metrics must attribute the
+// wait to the peers or to the resulting election.
 func frozenPeers(t *testing.T, i *instance) {
 	ledger, pods := i.ledger("db-0"), i.status().Pods
 	defer ledger.kill()
@@ -32,7 +33,7 @@ func frozenPeers(t *testing.T, i *instance) {
 	ledger.waitForAcks(3)
 
 	var slow struct{ SpanID, WaitedFor string }
-	causes := []string{"peer", "election", "peer_disk"} // a peer may have been stopped in a sync
+	causes := []string{"peer", "election", "peer_disk"} // a peer may be stopped mid-sync
 	blamed := func(line string) bool {
 		return json.Unmarshal([]byte(line), &slow) == nil && slices.Contains(causes, slow.WaitedFor)
 	}
@@ -65,7 +66,8 @@ func frozenPeers(t *testing.T, i *instance) {
 	}
 }
 
-// hangingFsync asks top until an fsync has waited for a second, and returns for how long.
+// hangingFsync polls `remora top` until an fsync has been blocked for a second, and returns how
+// long the fsync has waited.
 func (i *instance) hangingFsync() time.Duration {
 	for began := time.Now(); ; {
 		var report struct {

@@ -21,7 +21,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// span is what the test reads of a span in OTLP's JSON.
+// span holds the fields of an OTLP JSON span that the tests use.
 type span struct {
 	TraceID      string
 	SpanID       string
@@ -66,7 +66,8 @@ func (s span) nanoseconds(t *testing.T, which string) int64 {
 	return n
 }
 
-// TestSpansOfOneWrite writes 4 KiB and calls fsync, and finds both, with their children, in the traces.
+// TestSpansOfOneWrite writes 4 KiB, calls fsync, and checks that the traces contain both spans and
+// their children.
 func TestSpansOfOneWrite(t *testing.T) {
 	t.Parallel()
 	i := startOne(t)
@@ -104,7 +105,8 @@ func TestSpansOfOneWrite(t *testing.T) {
 	joinsTrace(t, i)
 }
 
-// joinsTrace finds an fsync below the span that its thread has named, and nothing of what it did afterwards.
+// joinsTrace checks that an fsync becomes a child of the span that its thread set with
+// remora.traceparent. Calls after the thread clears that attribute must not join the trace.
 func joinsTrace(t *testing.T, i *instance) {
 	const trace, parent = "11112222333344445555666677778888", "aaaabbbbccccdddd"
 	file := filepath.Join(i.mount("db-0"), "file")
@@ -124,7 +126,8 @@ func joinsTrace(t *testing.T, i *instance) {
 	}
 }
 
-// syncInTrace prints its thread, syncs a file under a traceparent, and removes it under none.
+// syncInTrace is a worker with the arguments FILE TRACEPARENT. It prints its thread ID, syncs the
+// file with the traceparent set, then clears the traceparent and removes the file.
 func syncInTrace(args []string) error {
 	runtime.LockOSThread()
 	fmt.Println(unix.Gettid())
@@ -139,12 +142,13 @@ func syncInTrace(args []string) error {
 	return errors.Join(set(args[1]), f.Sync(), set(""), f.Close(), os.Remove(args[0]))
 }
 
-// TestSpansOfReplicas finds, below the group commit of a write to a volume with three copies, the sync here, and each other replica with what
-// it did with its time.
+// TestSpansOfReplicas checks that the commit spans of a three-replica volume have a child span for
+// each peer, with the peer's queue and journal times.
 func TestSpansOfReplicas(t *testing.T) {
 	t.Parallel()
 	i := startThreeReplicas(t)
-	// The last of the three answers when the commit is over: it needs two, of which one is here. So both others are not in one commit for sure.
+	// A commit needs only the local replica and one peer, so the slower peer may respond after the
+	// commit has ended. Repeat the write until both peers have been seen.
 	peers := map[string]bool{}
 	for attempt := 0; len(peers) < 2 && attempt < 100; attempt++ {
 		i.worker("", "writesync", filepath.Join(i.mount("db-0"), "file"+strconv.Itoa(attempt))).run(time.Minute)
@@ -176,12 +180,13 @@ func TestSpansOfReplicas(t *testing.T) {
 	frozenPeers(t, i)
 }
 
-// documented finds every metric of a sidecar that has replicas of others in docs/metrics.md, with its type and its labels.
+// requireMetricsDocumented checks that docs/metrics.md lists every metric of a sidecar with a
+// replicated volume, with the correct type and labels.
 func requireMetricsDocumented(t *testing.T, i *instance) {
 	t.Helper()
 	page, err := os.ReadFile("../docs/metrics.md")
 	require.NoError(t, err)
-	rows := map[string][]string{} // type and labels
+	rows := map[string][]string{} // type and labels, by metric name
 	for _, m := range regexp.MustCompile("(?m)^\\| `(\\w+)` \\| (\\w+) \\| ([^|]*) \\|").FindAllStringSubmatch(string(page), -1) {
 		rows[m[1]] = m[2:]
 	}
@@ -240,7 +245,8 @@ func find(spans []span, ok func(span) bool) *span {
 	return nil
 }
 
-// balance waits until the queue is empty: then created = exported + sampled out + dropped, and the file has what was exported.
+// requireSpanCountsBalance waits until the span queue is empty. It then checks that created =
+// exported + sampled out + dropped, and that the trace file contains every exported span.
 func requireSpanCountsBalance(t *testing.T, i *instance) {
 	t.Helper()
 	const prefix = "remora_trace_spans_"
@@ -254,7 +260,7 @@ func requireSpanCountsBalance(t *testing.T, i *instance) {
 	require.Len(t, readSpans(t, filepath.Join(i.dir, "traces", "db-0.jsonl")), int(m[prefix+"exported_total"]))
 }
 
-// metricsText reads Prometheus' text from a unix socket.
+// metricsText fetches metrics in the Prometheus text format from a Unix socket.
 func metricsText(t *testing.T, socket string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -272,7 +278,7 @@ func metricsText(t *testing.T, socket string) string {
 	return string(text)
 }
 
-// metrics adds up the series of each name.
+// metrics returns the sum of all series of each metric, by metric name.
 func metrics(t *testing.T, socket string) map[string]float64 {
 	t.Helper()
 	sums := map[string]float64{}
@@ -290,7 +296,8 @@ func metrics(t *testing.T, socket string) map[string]float64 {
 	return sums
 }
 
-// writeAndSync writes 4 KiB at 8 KiB, calls fsync, and prints the inode.
+// writeAndSync is a worker that writes 4 KiB at offset 8 KiB, calls fsync, and prints the inode
+// number.
 func writeAndSync(args []string) error {
 	f, err := os.Create(args[0])
 	if err != nil {

@@ -27,12 +27,13 @@ var (
 	causeSeed   = flag.Uint64("cause-seed", 0, "of their order; 0: any")
 )
 
-// tiered starts a volume of three copies with the files "hot", and "cold", most of which is in the bucket only.
+// tiered starts a three-replica volume with a small file "hot" and a file "cold" that is mostly
+// evicted to the bucket. The result toBucket controls the bucket's latency.
 func tiered(t *testing.T, args ...string) (i *instance, toBucket *delayedLink) {
 	needRoot(t)
 	objects, toBucket := faulty.New(), &delayedLink{}
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		time.Sleep(time.Duration(toBucket.delay.Load())) // the fault itself
+		time.Sleep(time.Duration(toBucket.delay.Load())) // injected latency
 		objects.ServeHTTP(w, r)
 	}))
 	t.Cleanup(server.Close)
@@ -50,27 +51,28 @@ spec: {replicas: 3, evictAbove: 16Mi}
 	return i, toBucket
 }
 
-// evicted waits until most of the file "cold" is in the bucket only.
+// waitForEviction waits until most of the file "cold" exists only in the bucket.
 func (i *instance) waitForEviction() {
 	require.Eventually(i.t, func() bool {
 		return sumsBy(metricsText(i.t, i.socket()), "remora_bucket_content_bytes", "state")["evicted"] > 28<<20
 	}, 5*time.Minute, 200*time.Millisecond)
 }
 
-// fault is something that makes a volume slow under a load.
+// fault is an injectable cause of slow I/O, together with the load that reveals it.
 type fault struct {
 	cause      string
-	peers      int // that have it, at most
+	peers      int // maximum number of affected peers
 	load, file string
 	inject     func(node string) (undo func())
 }
 
-// TestTracesTellCausesApart injects seven causes in random order. Spans, metrics and top must each name the cause,
-// the peers that have it, and nothing else. Where one peer has it, programs feel nothing.
+// TestTracesTellCausesApart injects seven causes of slow I/O in random order. Spans, metrics and
+// `remora top` must each name exactly the cause and the affected peers. This includes faults on a
+// single peer, which applications do not notice.
 func TestTracesTellCausesApart(t *testing.T) {
 	i, toBucket := tiered(t)
 	links := map[string]*delayedLink{"node-1": i.proxyTo("node-1"), "node-2": i.proxyTo("node-2")}
-	i.killSidecar("db-0") // the next one takes these ways
+	i.killSidecar("db-0") // the new sidecar connects through the proxies
 	pids := map[string]int{}
 	for _, p := range i.status().Pods {
 		pids[p.Node] = *p.PID
@@ -110,7 +112,8 @@ func (i *instance) fillUp() (undo func()) {
 	return func() { i.onVolume("rm filler") }
 }
 
-// diagnose returns what each source makes of a fault.
+// diagnose injects a fault on the given nodes. It returns the diagnosis derived from each source
+// (traces, metrics and top), and the raw output of top.
 func (i *instance) diagnose(f fault, nodes []string) (diagnoses map[string]string, top string) {
 	t, file := i.t, filepath.Join(i.dir, "traces", "db-0.jsonl")
 	i.waitUntilHealthy()
@@ -119,7 +122,8 @@ func (i *instance) diagnose(f fault, nodes []string) (diagnoses map[string]strin
 		defer f.inject(node)()
 	}
 	const pause = 20 * time.Millisecond
-	if f.cause == "cpu" { // a stall between two requests is in no span: keep some in flight
+	// Keep requests in flight, because a stall between two requests appears in no span.
+	if f.cause == "cpu" {
 		for n := range 3 {
 			defer i.load(f.load, fmt.Sprint(f.file, n), time.Minute, 0).kill()
 		}
@@ -141,7 +145,8 @@ func (i *instance) diagnose(f fault, nodes []string) (diagnoses map[string]strin
 	}, top
 }
 
-// recovered waits until the owner leads, both peers answer, and nothing is slow.
+// waitUntilHealthy waits until writes succeed, both peers respond, and the metrics show nothing
+// slow.
 func (i *instance) waitUntilHealthy() {
 	require.Eventually(i.t, func() bool {
 		before := metricsText(i.t, i.socket())

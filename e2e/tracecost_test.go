@@ -20,8 +20,8 @@ import (
 
 var costRounds = flag.Int("cost-rounds", 30, "how often TestTracesCost measures each workload under each rule")
 
-// TestTracesCost measures one volume of three copies under each rule in turn. Spans go over HTTP to a receiver
-// that throws them away.
+// TestTracesCost measures the throughput of a three-replica volume under each trace rule. Spans are
+// exported over HTTP to a receiver that discards them.
 func TestTracesCost(t *testing.T) {
 	needRoot(t)
 	receiver := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
@@ -50,7 +50,8 @@ func TestTracesCost(t *testing.T) {
 	}
 }
 
-// workload prepares one, and returns what measures its rate.
+// workload sets up the given kind of workload and returns a function that measures its operations
+// per second.
 func (i *instance) workload(kind string) func() float64 {
 	if kind != "pgbench" {
 		i.onVolume("head -c 32M /dev/urandom >file; sync file")
@@ -77,7 +78,7 @@ func (i *instance) onVolume(script string) string {
 	return i.program("", nil, "sh", "-ec", "cd "+i.mount("db-0")+"; "+script).run(time.Minute)
 }
 
-// load is a running makeLoad.
+// load is a running makeLoad worker.
 type load struct {
 	*child
 	lasts time.Duration

@@ -16,11 +16,12 @@ import (
 
 var peerNodes = []string{"node-1", "node-2"}
 
-// evidence is what one source says of some seconds. Times are in seconds.
+// evidence holds what one source (traces or metrics) reports about a time window. All durations are
+// in seconds.
 type evidence struct {
 	noSpace bool
-	waited  map[string]float64 // by cause
-	// By node:
+	waited  map[string]float64 // wait time by cause
+	// These maps hold the response count, replication time and sync time of each peer, by node.
 	responses, replicate, sync map[string]float64
 }
 
@@ -29,7 +30,8 @@ func newEvidence() evidence {
 	return evidence{waited: sums{}, responses: sums{}, replicate: sums{}, sync: sums{}}
 }
 
-// diagnosis is a cause, and the nodes of the peers that have it.
+// diagnosis returns the causes of slowness in a window of the given length, followed by the nodes
+// of the affected peers.
 func (e evidence) diagnosis(seconds float64) string {
 	if e.noSpace {
 		return "full"
@@ -42,7 +44,8 @@ func (e evidence) diagnosis(seconds float64) string {
 	}
 	for _, node := range peerNodes {
 		switch slow := 0.075 * e.responses[node]; {
-		case e.waited["cpu"] > seconds/3: // which has measured the peers
+		// A CPU-starved owner cannot measure its peers reliably, so do not blame them.
+		case e.waited["cpu"] > seconds/3:
 		case e.responses[node] == 0 && len(e.responses) > 0:
 			d.add("peer_silent", node)
 		case e.sync[node] > slow:
@@ -54,7 +57,7 @@ func (e evidence) diagnosis(seconds float64) string {
 	return d.String()
 }
 
-// verdict has all that a source blames: one cause too many makes it wrong.
+// verdict lists every cause and node that a source blames. Any extra entry makes the verdict wrong.
 type verdict struct{ causes, nodes []string }
 
 func (v *verdict) add(cause, node string) {
@@ -79,7 +82,8 @@ func fromTraces(t *testing.T, spans []span, from, to time.Time) evidence {
 		case strings.HasPrefix(s.Name, "fuse."):
 			e.waited[s.attribute("remora.waited_for")] += took
 			e.noSpace = e.noSpace || s.attribute("error.type") == "ENOSPC"
-		case s.Name == "replicate" && s.attribute("remora.peer.needed") == "": // of a group commit: not cut short
+		// Count only the spans of group commits, which cover the peer's full response time.
+		case s.Name == "replicate" && s.attribute("remora.peer.needed") == "":
 			nodeOf[s.SpanID] = node
 			e.responses[node]++
 			e.replicate[node] += took
@@ -88,7 +92,7 @@ func fromTraces(t *testing.T, spans []span, from, to time.Time) evidence {
 	return e
 }
 
-// sumsBy adds up the series of a metric by the values of a label.
+// sumsBy sums the series of a metric, grouped by the value of a label.
 func sumsBy(text, name, label string) map[string]float64 {
 	sums, series := map[string]float64{}, regexp.MustCompile(`\n`+name+`\{.*`+label+`="([^"]+)".*\} (\S+)`)
 	for _, m := range series.FindAllStringSubmatch(text, -1) {
@@ -117,7 +121,7 @@ func fromMetrics(before, after string) evidence {
 	}
 }
 
-// fromTop needs no judgement: top names the causes itself.
+// fromTop returns the causes in the JSON output of `remora top`, which makes its own diagnosis.
 func fromTop(t *testing.T, output string) string {
 	var report struct {
 		Volumes []struct {

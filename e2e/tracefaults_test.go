@@ -18,17 +18,17 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// faultDelay is what a slow disk, way or bucket adds.
+// faultDelay is the latency that a slow disk, network link or bucket adds.
 const faultDelay = 150 * time.Millisecond
 
-// slowDisk delays every sync of a process.
+// slowDisk delays every fsync and fdatasync of a process.
 func (i *instance) slowDisk(pid int) (undo func()) {
 	c := i.program("", nil, "strace", "-f", "-o", "/dev/null", "-p", strconv.Itoa(pid), "-e", "trace=fsync,fdatasync",
 		"-e", fmt.Sprint("inject=fsync,fdatasync:delay_enter=", faultDelay.Microseconds())).start()
 	pollUntilContains(i.t, "attached", c.out.String)
 	return func() {
 		require.NoError(i.t, c.cmd.Process.Signal(syscall.SIGINT))
-		_ = c.wait(time.Minute) // it ends by that signal
+		_ = c.wait(time.Minute) // SIGINT makes strace exit with an error
 	}
 }
 
@@ -37,7 +37,7 @@ func (i *instance) freeze(pid int) (undo func()) {
 	return func() { require.NoError(i.t, syscall.Kill(pid, syscall.SIGCONT)) }
 }
 
-// busyCPU has a process share a twentieth of a processor with one that spins.
+// busyCPU limits a process to 5% of a CPU, which it must share with a busy loop.
 func (i *instance) busyCPU(pid int) (undo func()) {
 	root, file, limit := "/sys/fs/cgroup/cpu", "cpu.cfs_quota_us", "5000"
 	if _, err := os.Stat(root); err != nil {
@@ -59,7 +59,7 @@ func (i *instance) busyCPU(pid int) (undo func()) {
 	}
 }
 
-// way is something between two processes that can be slow.
+// delayedLink is a connection between two processes with an adjustable latency.
 type delayedLink struct{ delay atomic.Int64 }
 
 func (w *delayedLink) slow() (undo func()) {
@@ -67,7 +67,7 @@ func (w *delayedLink) slow() (undo func()) {
 	return func() { w.delay.Store(0) }
 }
 
-// wayTo leads new connections to the replica on a node through a proxy.
+// proxyTo redirects new connections to the replica on a node through a proxy that can add latency.
 func (i *instance) proxyTo(node string) *delayedLink {
 	b, err := os.ReadFile(filepath.Join(i.dir, "volumes", "default", "data-db-0.json"))
 	require.NoError(i.t, err)

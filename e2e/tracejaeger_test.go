@@ -18,7 +18,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestTracesInJaeger asks a real Jaeger for the slowest fsync and the slowest read, as its search page does.
+// TestTracesInJaeger queries a real Jaeger for the slowest fsync and the slowest read, using the
+// API of its search page.
 func TestTracesInJaeger(t *testing.T) {
 	pages, otlp := freePort(t), freePort(t)
 	script, err := filepath.Abs("../hack/scripts/with-jaeger")
@@ -44,7 +45,8 @@ func TestTracesInJaeger(t *testing.T) {
 	})
 }
 
-// slowFsyncIn gives both peers slow disks, and finds that in Jaeger.
+// slowFsyncIn slows down the disks of both peers and checks that the fsync trace in Jaeger shows
+// the cause.
 func slowFsyncIn(i *instance, port string) {
 	i.waitUntilHealthy()
 	t, since := i.t, time.Now()
@@ -87,7 +89,8 @@ type jaegerTag struct {
 	Value any
 }
 
-// slowestIn is the slowest trace of an operation as text, a line for each span; empty if none is slow.
+// slowestIn returns the slowest trace of an operation as text, with one line per span. The result
+// is empty if no trace took at least 100 ms.
 func slowestIn(t *testing.T, port, operation string, since time.Time) (text string) {
 	query := url.Values{"service": {"remora-sidecar"}, "operation": {operation}, "minDuration": {"100ms"},
 		"start": {fmt.Sprint(since.UnixMicro())}}

@@ -20,13 +20,13 @@ import (
 
 var outageTime = flag.Duration("outage", 10*time.Minute, "of TestTracesOutage; the queue needs 6 minutes to show its bound")
 
-// collector misbehaves in one way until it is mended.
+// collector is an OTLP receiver that misbehaves in one way until repaired is set.
 type collector struct {
 	*instance
 	how              string
 	server           *httptest.Server
 	repaired, newest atomic.Bool
-	p50, p99, mib    []float64 // of each tenth of the outage
+	p50, p99, mib    []float64 // one sample per tenth of the outage
 }
 
 func (c *collector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -39,7 +39,7 @@ func (c *collector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case c.how == "hanging":
 		<-r.Context().Done()
 	case c.how == "slow":
-		time.Sleep(9 * time.Second) // the fault itself
+		time.Sleep(9 * time.Second) // injected latency
 	case c.how == "refusing":
 		w.WriteHeader(http.StatusUnauthorized)
 	case c.how == "garbage":
@@ -50,7 +50,9 @@ func (c *collector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// TestTracesOutage gives six volumes the same steady load at the same time. One has a healthy collector.
+// TestTracesOutage checks that a failing trace collector increases neither latency nor memory use.
+// Six volumes get the same steady load concurrently, and one of them has a healthy collector as the
+// baseline.
 func TestTracesOutage(t *testing.T) {
 	needRoot(t)
 	var all []*collector

@@ -13,29 +13,31 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// tracer stops a sidecar at every system call, by ptrace(2), and sees the requests that it reads and the answers that it writes.
+// tracer uses ptrace(2) to stop a sidecar at every system call and observe its FUSE requests and
+// responses.
 type tracer struct {
 	pid      int
-	fuse     uint64            // its descriptor of /dev/fuse
-	calls    map[int]sysCall   // that the threads are in
-	opcode   map[uint64]uint32 // of requests by unique
-	stopping map[int]bool      // threads that were told to stop, and have not done so yet
-	attached chan struct{}     // closed when there are no such any more
+	fuse     uint64            // the sidecar's descriptor for /dev/fuse
+	calls    map[int]sysCall   // current system call, by thread ID
+	opcode   map[uint64]uint32 // FUSE opcode, by the request's unique ID
+	stopping map[int]bool      // threads that were interrupted but have not stopped yet
+	attached chan struct{}     // closed once stopping is empty
 }
 
-// sysCall is struct ptrace_syscall_info at the entry of a call.
+// sysCall mirrors struct ptrace_syscall_info at the entry of a system call.
 type sysCall struct {
-	op     uint8 // 1 entry, 2 exit
+	op     uint8 // 1 at entry, 2 at exit
 	_      [3]uint8
 	_      uint32
 	_, _   uint64
-	nr     uint64 // at the exit: what the call returns
+	nr     uint64 // system call number at entry, return value at exit
 	args   [6]uint64
 	unused [2]uint64
 }
 
-// killBeforeAnswer takes PID OPCODE of a sidecar. It kills the process when it is about to write that a request of that kind has
-// succeeded: the answer is never written.
+// killBeforeResponse is a worker with the arguments PID OPCODE. It kills the sidecar just before
+// the sidecar writes a successful response to a request with that opcode, so the kernel never
+// receives the response.
 func killBeforeResponse(args []string) error {
 	pid, err := strconv.Atoi(args[0])
 	if err != nil {
@@ -45,13 +47,14 @@ func killBeforeResponse(args []string) error {
 	if err != nil {
 		return err
 	}
-	runtime.LockOSThread() // a tracer is a thread
+	runtime.LockOSThread() // all ptrace calls must come from one thread
 	t := &tracer{pid: pid, calls: map[int]sysCall{}, opcode: map[uint64]uint32{}, stopping: map[int]bool{}, attached: make(chan struct{})}
 	if err := errors.Join(t.findFuse(), t.attach()); err != nil {
 		return err
 	}
 	paused := make(chan error, 1)
-	go func() { // the sidecar must go on meanwhile
+	// Pause in a goroutine, because the loop below must keep resuming the sidecar.
+	go func() {
 		<-t.attached
 		paused <- pauseAt("attached")
 	}()
@@ -90,7 +93,7 @@ func ptrace(request, tid int, addr, data uintptr) error {
 	return nil
 }
 
-// attach seizes all threads; those that come later are seized by the kernel.
+// attach seizes all existing threads of the sidecar. The kernel attaches new threads automatically.
 func (t *tracer) attach() error {
 	seized := map[int]bool{}
 	for again := true; again; {
@@ -110,7 +113,7 @@ func (t *tracer) attach() error {
 			seized[tid], again = true, true
 			err = ptrace(unix.PTRACE_SEIZE, tid, 0, unix.PTRACE_O_TRACESYSGOOD|unix.PTRACE_O_TRACECLONE)
 			if errors.Is(err, unix.EPERM) || errors.Is(err, unix.ESRCH) {
-				continue // seized by the kernel, or gone
+				continue // the thread is already traced or has exited
 			}
 			if err == nil {
 				err = ptrace(unix.PTRACE_INTERRUPT, tid, 0, 0)
@@ -124,8 +127,8 @@ func (t *tracer) attach() error {
 	return nil
 }
 
-// stopped notes that a thread has stopped for the first time, or ended. Before that it may still return from a read that nobody has seen it
-// enter, with the request that the test waits for.
+// stopped records that a thread has stopped for the first time or has exited. Until then, the
+// thread could return from an untraced read with the very request that the test waits for.
 func (t *tracer) stopped(tid int) {
 	if !t.stopping[tid] {
 		return
@@ -136,16 +139,17 @@ func (t *tracer) stopped(tid int) {
 	}
 }
 
-// resume lets a thread run to its next system call.
+// resume lets a thread run until its next system call entry or exit.
 func (t *tracer) resume(tid int, signal unix.Signal) error {
 	err := ptrace(unix.PTRACE_SYSCALL, tid, 0, uintptr(signal))
 	if errors.Is(err, unix.ESRCH) {
-		err = nil // gone
+		err = nil // the thread has exited
 	}
 	return err
 }
 
-// next waits until a thread is at a system call. It returns the kind of request that the thread is about to answer with success, or 0.
+// next waits until a thread stops at a system call. If the thread is about to write a successful
+// FUSE response, next returns the request's opcode, and otherwise 0.
 func (t *tracer) next() (tid int, respondedOpcode uint32, err error) {
 	for {
 		var ws unix.WaitStatus
@@ -165,7 +169,7 @@ func (t *tracer) next() (tid int, respondedOpcode uint32, err error) {
 			return tid, respondedOpcode, err
 		}
 		signal := ws.StopSignal()
-		if uint32(ws)>>16 != 0 { // a stop of ptrace's own
+		if uint32(ws)>>16 != 0 { // a ptrace event rather than a signal
 			signal = 0
 			t.stopped(tid)
 		}
@@ -175,7 +179,8 @@ func (t *tracer) next() (tid int, respondedOpcode uint32, err error) {
 	}
 }
 
-// at looks at the system call that a thread enters or leaves.
+// at inspects the system call that a thread is entering or leaving. It records the opcode of each
+// FUSE request, and returns that opcode when the thread is about to write a successful response.
 func (t *tracer) at(tid int) (respondedOpcode uint32, err error) {
 	var c sysCall
 	if err := ptrace(unix.PTRACE_GET_SYSCALL_INFO, tid, unsafe.Sizeof(c), uintptr(unsafe.Pointer(&c))); err != nil {
@@ -206,7 +211,7 @@ func (t *tracer) at(tid int) (respondedOpcode uint32, err error) {
 	return 0, nil
 }
 
-// memory reads 16 bytes of the process.
+// memory reads 16 bytes from the traced process's memory.
 func (t *tracer) memory(at uint64) (b [16]byte, err error) {
 	local := []unix.Iovec{{Base: &b[0]}}
 	local[0].SetLen(len(b))

@@ -16,7 +16,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// makeTree makes files of many sizes, with holes and without, symlinks, hard links, extended attributes, modes, owners and times.
+// makeTree is a worker with the arguments DIR SEED. It creates sparse and dense files of many
+// sizes, with symlinks, hard links, extended attributes, and random modes, owners and timestamps.
 func makeTree(args []string) error {
 	root := args[0]
 	seed, err := strconv.ParseUint(args[1], 10, 64)
@@ -61,7 +62,7 @@ func makeFile(r *rand.Rand, file string, n int) (err error) {
 	if _, err := f.WriteAt(b, int64(r.IntN(3)*5_000_000)); err != nil {
 		return err
 	}
-	if n%5 == 0 && len(b) > 0 { // a file that was longer once
+	if n%5 == 0 && len(b) > 0 { // truncate every fifth file
 		info, err := f.Stat()
 		if err != nil {
 			return err
@@ -93,11 +94,12 @@ func decorate(r *rand.Rand, file string) error {
 	if err := unix.Chmod(file, r.Uint32()&0o7777); err != nil {
 		return err
 	}
-	// Before 1970, and beyond what 32 bits hold.
+	// The range includes timestamps before 1970 and beyond the 32-bit limit.
 	return os.Chtimes(file, time.Unix(r.Int64N(1<<33)-1<<32, r.Int64N(1e9)), time.Unix(r.Int64N(1<<33)-1<<32, r.Int64N(1e9)))
 }
 
-// describe prints a line for each file below a directory: all that stat(2) shows, extended attributes and content.
+// describe is a worker that prints one line per file below a directory, with its stat(2) fields and
+// the checksums of its content and extended attributes.
 func describe(args []string) error {
 	return filepath.WalkDir(args[0], func(path string, _ fs.DirEntry, err error) error {
 		if err != nil {
@@ -156,11 +158,12 @@ func xattrs(path string) (string, error) {
 	return strings.Join(all, " "), nil
 }
 
-// streamFiles makes numbered files, without fsync, and prints each number once close(2) has returned, until the mount is gone.
+// streamFiles is a worker that creates numbered files without fsync until the mount is gone. It
+// prints each number once close(2) has returned.
 func streamFiles(args []string) error {
 	for n := 0; ; n++ {
 		if err := os.WriteFile(filepath.Join(args[0], fmt.Sprint("s", n)), streamed(n), 0o644); err != nil {
-			return nil // this is how it ends
+			return nil // the mount is gone, as expected
 		}
 		fmt.Println(n)
 	}

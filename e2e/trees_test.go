@@ -16,13 +16,14 @@ import (
 	"github.com/remora-storage/remora/internal/longtest"
 )
 
-// What people do with a file system: `make realwork`, docs/testing.md. `make test` has a small part of it.
+// These flags scale the real-world workloads. `make realwork` runs them at full size (see
+// docs/testing.md), and `make test` runs a small subset.
 var (
 	linuxSource = flag.String("linux", "", "tarball of Linux's source, the tree of TestTrees; without it, a part of Go's own")
 	lsmSteps    = flag.Int("lsm", 200, "steps of TestLSM")
 )
 
-// realWork does the same on a volume and on a directory beside it.
+// realWork runs the same commands on a volume and in a plain directory.
 type realWork struct {
 	t     *testing.T
 	i     *instance
@@ -37,7 +38,8 @@ func newRealWork(t *testing.T) *realWork {
 	return &realWork{t: t, i: i, mount: i.mount("db-0"), plain: tempDir(t)}
 }
 
-// sh runs a script in a directory and returns what it wrote. $0 is the directory; args are $1 and so on.
+// sh runs a shell script in dir and returns its output. In the script, $0 is dir, and args are $1
+// and so on.
 func (w *realWork) sh(limit time.Duration, dir, script string, args ...string) string {
 	w.t.Helper()
 	return w.script(dir, script, args...).run(limit)
@@ -47,7 +49,8 @@ func (w *realWork) script(dir, script string, args ...string) *child {
 	return w.i.program("", nil, "sh", append([]string{"-euc", `cd "$0"; ` + script, dir}, args...)...)
 }
 
-// both runs a script on the plain directory and on the volume, and says how long each has taken. What it writes must be the same.
+// both runs a script in the plain directory and on the volume, logs both durations, and requires
+// identical output.
 func (w *realWork) both(title string, limit time.Duration, script string, args ...string) string {
 	w.t.Helper()
 	began := time.Now()
@@ -60,13 +63,15 @@ func (w *realWork) both(title string, limit time.Duration, script string, args .
 	return got
 }
 
-// forget makes the kernel ask for everything again.
+// dropCaches drops the kernel's page, dentry and inode caches, so that later reads reach the
+// sidecar.
 func (w *realWork) dropCaches() {
 	w.t.Helper()
 	require.NoError(w.t, os.WriteFile("/proc/sys/vm/drop_caches", []byte("3"), 0))
 }
 
-// tree unpacks a source tree as "tree" on both sides: Linux's, or without the flag a part of Go's own.
+// tree unpacks a source tree as "tree" on the volume and in the plain directory. The source is the
+// tarball given by -linux, or else part of Go's standard library.
 func (w *realWork) tree() {
 	w.t.Helper()
 	tarball := *linuxSource
@@ -87,7 +92,8 @@ func TestTrees(t *testing.T) {
 	w.dropCaches()
 	count := w.both("find -type f | wc -l, cold", 5*time.Minute, `find tree -type f | wc -l`)
 	t.Logf("%s files", strings.TrimSpace(count))
-	// Directories' times are left out: tar does not set those of directories that are not in the tarball themselves.
+	// Ignore the timestamps of directories, because tar does not set them for directories without
+	// their own tarball entry.
 	w.both("find: names, modes, links, sizes, times", 5*time.Minute, `{ find tree ! -type d -printf '%p %M %n %s %T@ %l\n'
 		find tree -type d -printf '%p %M %n\n'; } | LC_ALL=C sort | sha256sum`)
 	w.both("du --apparent-size of files", 5*time.Minute, `find tree -type f -printf '%s\n' | awk '{n += $1} END {print n}'`)
@@ -111,7 +117,8 @@ func TestTrees(t *testing.T) {
 	w.both("rm -rf", 20*time.Minute, `rm -rf tree; ls -A | grep -v lost+found || true`)
 }
 
-// killEvery kills the pod's sidecar every so often, until the program has ended; how often is sent then.
+// killEvery kills the sidecar at the given interval until the process c exits. The returned channel
+// then receives the number of kills.
 func (i *instance) killEvery(pause time.Duration, c *child) <-chan int {
 	killed := make(chan int, 1)
 	go func() {
@@ -131,7 +138,8 @@ func (i *instance) killEvery(pause time.Duration, c *child) <-chan int {
 	return killed
 }
 
-// pid is the process of the first sidecar, 0 while there is none. It fails no test, so any goroutine may ask.
+// pid returns the PID of the first pod's sidecar, or 0 if there is none. It never fails the test,
+// so any goroutine may call it.
 func (i *instance) pid() int {
 	var st status
 	out, err := exec.Command(programs.Remora, "status", "--dir", i.dir, "-o", "json").Output()

@@ -9,9 +9,10 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestUnanswered kills the sidecar at the one moment that counts: it has made a change, and is about to write the answer. The kernel
-// sends the request again, and the next sidecar must give the first answer and change nothing. TestRequestsHappenOnce and TestStorm
-// meet that moment by chance; here a tracer waits for it, for each kind of request.
+// TestKilledBeforeResponse kills the sidecar after it has applied a change but before it writes the
+// FUSE response. The kernel resends the request, and the new sidecar must return the original
+// result without applying the change again. TestRequestsHappenOnce and TestStorm hit this window by
+// chance. This test hits it deterministically with ptrace, for each type of request.
 func TestKilledBeforeResponse(t *testing.T) {
 	t.Parallel()
 	i := startOne(t)

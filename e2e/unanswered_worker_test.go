@@ -11,16 +11,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// unansweredCall is a call whose request would fail, or do harm, if it were done twice.
+// unansweredCall is a system call whose FUSE request is not idempotent: a second execution would
+// fail or change the result.
 type unansweredCall struct {
 	name    string
-	opcode  uint32 // of linux/fuse.h
+	opcode  uint32 // FUSE opcode, from linux/fuse.h
 	prepare func() error
 	call    func() error
-	want    string // of tell, afterwards
+	want    string // expected result of contentOf after the call
 }
 
-// unansweredCalls work on the names a and b in the working directory.
+// unansweredCalls returns the test cases. They use the names a and b in the working directory.
 func unansweredCalls() []unansweredCall {
 	both := func() error { return errors.Join(write("a", "A"), write("b", "B")) }
 	one := func() error { return write("a", "A") }
@@ -80,7 +81,8 @@ func openWrite(name string, flags int, text string) error {
 	})
 }
 
-// makeUnansweredCall takes DIR and the call's number: it prepares DIR, waits for the word, makes the call and looks what came of it.
+// makeUnansweredCall is a worker with the arguments DIR INDEX. It prepares DIR, pauses until the
+// test resumes it, makes the call with that index and checks the result.
 func makeUnansweredCall(args []string) error {
 	n, err := strconv.Atoi(args[1])
 	if err != nil {
@@ -100,7 +102,8 @@ func makeUnansweredCall(args []string) error {
 	return errors.Join(err, check(is == c.want, "%s: there is %q, want %q", c.name, is, c.want))
 }
 
-// contentOf tells a directory's names, link counts, and what is in its files.
+// contentOf describes a directory: the names and link counts of its entries, and the content of its
+// files.
 func contentOf(dir string) (string, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {

@@ -13,12 +13,13 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// upgrade runs `remora dev upgrade`.
+// upgrade prepares a `remora dev upgrade` command.
 func (i *instance) upgrade(args ...string) *child {
 	return i.program("", nil, programs.Remora, append([]string{"dev", "upgrade", "--dir", i.dir}, args...)...)
 }
 
-// wrapped is a binary that does what the script says and then goes on as remora, with more arguments.
+// wrapped writes a shell wrapper that runs script and then executes remora with args appended. It
+// returns the wrapper's path.
 func wrapped(t *testing.T, script, args string) string {
 	t.Helper()
 	path := filepath.Join(tempDir(t), "remora")
@@ -26,7 +27,8 @@ func wrapped(t *testing.T, script, args string) string {
 	return path
 }
 
-// TestUpgrade exchanges the binary while programs work and have unlinked files open: they notice nothing.
+// TestUpgrade replaces the sidecar binary while applications do I/O and hold unlinked files open.
+// The applications must see no error.
 func TestUpgrade(t *testing.T) {
 	t.Parallel()
 	i := startOne(t)
@@ -61,8 +63,8 @@ func TestUpgrade(t *testing.T) {
 	random.ok(time.Minute)
 }
 
-// TestUpgradeToAnotherProtocol: a binary that would have negotiated another connection cannot take this one over. It says so, and the
-// old one goes on.
+// TestUpgradeToAnotherProtocol checks that a binary that needs different FUSE connection parameters
+// refuses to take over a mount. The upgrade must report the reason and roll back to the old binary.
 func TestUpgradeToAnotherProtocol(t *testing.T) {
 	t.Parallel()
 	i := startOne(t)
@@ -80,8 +82,8 @@ func TestUpgradeToAnotherProtocol(t *testing.T) {
 	c.ok(time.Minute)
 }
 
-// TestGrowth: a larger size takes effect with a new start, with restart-pod, and with upgrade while programs have files open. A smaller
-// one is refused, and nothing is lost.
+// TestGrowth checks that a larger size takes effect after a new start, after restart-pod, and after
+// an upgrade while files are open. A smaller size must be rejected without data loss.
 func TestGrowth(t *testing.T) {
 	t.Parallel()
 	i := startOne(t)
@@ -133,8 +135,8 @@ func TestGrowth(t *testing.T) {
 	require.Equal(t, "another file", i.program("", nil, "cat", mount+"/file").run(time.Minute))
 }
 
-// TestHangBudget: programs do not wait for ever for a sidecar that does not come back. Once it does, the volume is mounted anew, with
-// everything that was answered.
+// TestHangBudget checks that applications get an error instead of waiting forever when no sidecar
+// can start. Once a sidecar starts, the volume must be remounted with all acknowledged writes.
 func TestHangBudget(t *testing.T) {
 	t.Parallel()
 	needRoot(t)
@@ -144,26 +146,29 @@ func TestHangBudget(t *testing.T) {
 	volumes := filepath.Join(i.dir, "nodes", "node-0", "default")
 	scratch := volumes + ".aside"
 	pid := i.served("db-0", 0)
-	require.NoError(t, os.Rename(volumes, scratch)) // no sidecar can start
+	require.NoError(t, os.Rename(volumes, scratch)) // prevents any sidecar from starting
 	require.NoError(t, syscall.Kill(pid, syscall.SIGKILL))
 	c := i.program("", nil, "cat", mount+"/file2").start()
 	require.Error(t, c.wait(time.Minute))
 	require.Regexp(t, "Software caused connection abort|Transport endpoint is not connected", c.out.String())
 	require.Eventually(t, func() bool { return strings.Contains(i.out.String(), "longer than the hang budget") }, time.Minute, 10*time.Millisecond)
-	require.NoError(t, os.RemoveAll(volumes)) // what the sidecars that could not start have made
+	require.NoError(t, os.RemoveAll(volumes)) // remove what the failed sidecars created
 	require.NoError(t, os.Rename(scratch, volumes))
 	i.served("db-0", pid)
 	require.Equal(t, "answered\n", i.program("", nil, "cat", mount+"/file").run(time.Minute))
 	require.Equal(t, 1, strings.Count(i.out.String(), "longer than the hang budget"))
 }
 
-// TestDamageIsNoLoop: a sidecar that finds damage says so and stays; another start would find the same.
+// TestCorruptionCausesNoCrashLoop checks that a sidecar that finds corruption reports it and keeps
+// running, because a restart would only find the same corruption.
 func TestCorruptionCausesNoCrashLoop(t *testing.T) {
 	t.Parallel()
 	i := startOne(t)
 	mount := i.mount("db-0")
 	i.program("", nil, "sh", "-c", `head -c 2000000 /dev/urandom >"$0"/file; sync "$0"/file`, mount).run(time.Minute)
-	// Rot in the last batch of a journal looks like a torn end (docs/semantics.md), and on a busy machine all of this is one.
+	// Add a second journal batch. Corruption in the last batch is indistinguishable from a torn
+	// write (see docs/semantics.md), and on a busy machine the whole first file can be a single
+	// batch.
 	i.program("", nil, "sh", "-c", `echo more >"$0"/more; sync "$0"/more`, mount).run(time.Minute)
 	pid := i.served("db-0", 0)
 	require.NoError(t, syscall.Kill(pid, syscall.SIGSTOP))
@@ -175,7 +180,7 @@ func TestCorruptionCausesNoCrashLoop(t *testing.T) {
 		f, err := os.OpenFile(s, os.O_RDWR, 0)
 		require.NoError(t, err)
 		b := make([]byte, 1)
-		const at = 300 << 10 // in the middle of what was synced
+		const at = 300 << 10 // in the middle of the synced data
 		if _, err := f.ReadAt(b, at); err == nil {
 			b[0] ^= 0x10
 			_, err = f.WriteAt(b, at)
@@ -195,7 +200,7 @@ func TestCorruptionCausesNoCrashLoop(t *testing.T) {
 		corruptPID = *p.PID
 		return true
 	}, time.Minute, 20*time.Millisecond, "%s", i.out)
-	time.Sleep(2 * time.Second) // for a loop to show itself
+	time.Sleep(2 * time.Second) // long enough to reveal a crash loop
 	require.Equal(t, &corruptPID, i.pod("db-0").PID)
 	require.Regexp(t, `volume is not mounted .*state=Damaged`, i.out.String())
 }

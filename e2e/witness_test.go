@@ -15,7 +15,7 @@ import (
 	"github.com/remora-storage/remora/internal/longtest"
 )
 
-// witnessed starts one pod whose volume has two copies and a witness.
+// startWitnessed starts one pod whose volume has two data replicas and a witness.
 func startWitnessed(t *testing.T, args ...string) *instance {
 	t.Helper()
 	needRoot(t)
@@ -24,7 +24,8 @@ func startWitnessed(t *testing.T, args ...string) *instance {
 	return i
 }
 
-// twoAndWitness waits until the volume is whole.
+// waitForTwoAndWitness waits until the volume has exactly two data replicas and a witness, all in
+// sync.
 func (i *instance) waitForTwoAndWitness() {
 	i.t.Helper()
 	require.Eventually(i.t, func() bool {
@@ -42,7 +43,8 @@ func (i *instance) waitForTwoAndWitness() {
 	}, 2*startLimit, 20*time.Millisecond, "%s", i.out)
 }
 
-// keepers returns the nodes of the witness and of the copy that is not the pod's, with the processes that serve them.
+// keepers returns the status of the keepers that serve the witness and the data replica that is not
+// on the pod's node.
 func (i *instance) keepers() (witness, other podStatus) {
 	i.t.Helper()
 	for _, r := range i.pod("db-0").Volumes[0].Replicas {
@@ -58,8 +60,9 @@ func (i *instance) keepers() (witness, other podStatus) {
 	return witness, other
 }
 
-// TestWitnessed: whichever of the three nodes is lost, programs go on, and everything that was acknowledged is there; also when one copy was
-// away, and the other one is lost before it is back: the witness brings it up to date.
+// TestWitnessed checks that the volume stays available and keeps all acknowledged writes when any
+// one of its three nodes is lost. It also loses one data replica while the other is lagging. The
+// witness must then bring the lagging replica up to date.
 func TestWitnessed(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -105,7 +108,8 @@ func TestWitnessed(t *testing.T) {
 	i.waitForTwoAndWitness()
 }
 
-// knowsNothing looks through a node's disks: there is no content, no metadata and no key.
+// requireNoDataOrKey checks that a node's disks hold no arena, no plaintext file names or content,
+// and no volume key.
 func (i *instance) requireNoDataOrKey(node string) {
 	i.t.Helper()
 	key, err := os.ReadFile(filepath.Join(i.dir, "keys", "default", "data-db-0.key"))
@@ -128,7 +132,9 @@ func (i *instance) requireNoDataOrKey(node string) {
 	require.Positive(i.t, read)
 }
 
-// TestOneCopy: a copy that is away for too long is given up, and status says so; the next one makes two again.
+// TestWitnessDropsUnavailableReplica checks that a data replica that lags beyond the witness's log
+// limit is dropped, and that `remora status` reports this. A new replica must then restore
+// redundancy.
 func TestWitnessDropsUnavailableReplica(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -141,7 +147,7 @@ func TestWitnessDropsUnavailableReplica(t *testing.T) {
 	table := func() string { return i.program("", nil, programs.Remora, "status", "--dir", i.dir).run(time.Minute) }
 	require.Eventually(t, func() bool { return strings.Contains(table(), "1/2 (1 Missing) + witness (learner, InSync), one copy") }, 2*startLimit, 50*time.Millisecond, "%s", i.out)
 	l.waitForAcks(50)
-	i.dev("return-node", other.Node).run(time.Minute) // what it had is of no use any more
+	i.dev("return-node", other.Node).run(time.Minute) // its old replica is now too stale to use
 	i.waitForTwoAndWitness()
 	l.waitForAcks(50)
 	i.dev("fail-node", i.pod("db-0").Node).run(2 * time.Minute)

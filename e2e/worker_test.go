@@ -11,7 +11,8 @@ import (
 	"github.com/remora-storage/remora/e2e/supervisor"
 )
 
-// workers work on the mount, and the tests do not.
+// workers returns the workers by name. A worker runs as a child process and accesses the mount on
+// behalf of a test.
 func workers() supervisor.Workers {
 	return supervisor.Workers{
 		"append":           appendRecords,
@@ -65,7 +66,8 @@ func workers() supervisor.Workers {
 
 var stdin = bufio.NewReader(os.Stdin)
 
-// say tells the test how far the worker is, and waits for the word to go on.
+// pauseAt prints line to report the worker's progress, and waits until the test sends a line to
+// resume.
 func pauseAt(line string) error {
 	fmt.Println(line)
 	if _, err := stdin.ReadString('\n'); err != nil {
@@ -74,7 +76,7 @@ func pauseAt(line string) error {
 	return nil
 }
 
-// check returns an error with the text unless ok.
+// check returns nil if ok is true, and the formatted error otherwise.
 func check(ok bool, format string, args ...any) error {
 	if ok {
 		return nil
@@ -82,7 +84,7 @@ func check(ok bool, format string, args ...any) error {
 	return fmt.Errorf(format, args...)
 }
 
-// wantErr returns an error unless err is the wanted one.
+// wantErr returns an error unless err matches want.
 func wantErr(err, want error, what string) error {
 	if errors.Is(err, want) {
 		return nil

@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// writeTo writes something somewhere in an open file.
+// writeTo writes random data at a random offset of an open file, and updates the model n.
 func (t *tree) writeTo(fd int, n *node) error {
 	off, b := t.r.IntN(12000), t.bytes(1+t.r.IntN(5000))
 	written, err := unix.Pwrite(fd, b, int64(off))
@@ -82,14 +82,16 @@ func (t *tree) chmod() error {
 	}
 	t.did("chmod", s.path)
 	mode := t.r.Uint32() & 0o7777
-	if s.node.dir() { // what is made in a set-group-ID directory has its group: another test's
+	// The model does not cover group inheritance in set-group-ID directories. Another test does.
+	if s.node.dir() {
 		mode &^= unix.S_ISGID
 	}
 	s.node.Mode = s.node.Mode&unix.S_IFMT | mode
 	return checkResult(unix.Chmod(s.path, mode), nil, s)
 }
 
-// chown takes the set-ID bits of what is not a directory away, also when root does it.
+// chown gives a random entry a random owner. For non-directories this clears the set-ID bits, even
+// when root does it.
 func (t *tree) chown() error {
 	s, ok := t.existing(anyNode)
 	if !ok {
@@ -118,7 +120,7 @@ func (t *tree) utimes() error {
 	return checkResult(unix.UtimesNanoAt(unix.AT_FDCWD, s.path, []unix.Timespec{at, at}, unix.AT_SYMLINK_NOFOLLOW), nil, s)
 }
 
-// xattr sets or removes an extended attribute; it must be there, must not be there, or may.
+// xattr removes an extended attribute, or sets one with XATTR_CREATE, XATTR_REPLACE or no flag.
 func (t *tree) xattr() error {
 	s, ok := t.existing(func(n *node) bool { return n.regular() || n.dir() })
 	if !ok {

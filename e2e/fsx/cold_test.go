@@ -21,8 +21,9 @@ import (
 
 var coldTime = flag.Duration("cold-time", 0, "TestColdFiles begins batches for so long")
 
-// TestColdFiles is TestFiles on a volume five times its room, with a bucket that fails in passing. A file
-// that must stay takes all that room, so the files that are worked on leave as soon as they can.
+// TestColdFiles is like TestFiles, on a volume that holds five times its local limit (evictAbove)
+// and whose bucket has transient failures. A file marked with user.remora.keep uses up the whole
+// limit, so the files under test are evicted as early as possible.
 func TestColdFiles(t *testing.T) {
 	longtest.Skip(t)
 	supervisor.Need(t)
@@ -74,13 +75,13 @@ func (w *worker) runs() bool {
 	}
 }
 
-// pushOut lets workers work for a moment. Then they stand still, while other content takes the place of
-// their files on the disk, and the kernel forgets what it may.
+// forceEviction lets the workers run briefly, then pauses them. Meanwhile, it drops their files
+// from the page cache and reads other content, which displaces their files from the local disk.
 func (i *instance) forceEviction(all []*worker) {
 	signal := func(after time.Duration, s syscall.Signal) {
-		time.Sleep(after) // it only sets the pace
+		time.Sleep(after) // only paces the test
 		for _, w := range all {
-			_ = w.cmd.Process.Signal(s) // it may have ended
+			_ = w.cmd.Process.Signal(s) // the worker may have exited
 		}
 	}
 	signal(300*time.Millisecond, syscall.SIGSTOP)

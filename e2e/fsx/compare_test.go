@@ -21,7 +21,7 @@ func (m *mismatch) Error() string {
 	return fmt.Sprintf("%s: %s at %#x: %s", m.where, m.file, m.off, m.text)
 }
 
-// different compares what was read at off with what should be there.
+// diffBytes returns a mismatch if the bytes that were read at off differ from the expected bytes.
 func diffBytes(f *openFile, where string, off int64, got, want []byte) error {
 	if bytes.Equal(got, want) {
 		return nil
@@ -36,7 +36,8 @@ func diffBytes(f *openFile, where string, off int64, got, want []byte) error {
 	}
 	m := &mismatch{where: where, file: f.path, off: off + int64(n),
 		text: fmt.Sprintf("other bytes up to %#x: got %x, want %x", off+int64(last)+1, got[n], want[n])}
-	if at := max(0, (off+int64(n))/8*8-off); at+8 <= int64(len(got)) { // the whole word around it
+	// decode the 8-byte word that contains the first difference
+	if at := max(0, (off+int64(n))/8*8-off); at+8 <= int64(len(got)) {
 		m.text += fmt.Sprintf("\n  got  %s\n  want %s", describeWord(got[at:at+8]), describeWord(want[at:at+8]))
 	}
 	return m
@@ -52,7 +53,9 @@ func (e *exerciser) same(f *openFile, fd int, off, n int64, where string) error 
 		if err != nil {
 			return fmt.Errorf("%s: %w", where, err)
 		}
-		if count += k; k == 0 || count%512 != 0 { // the end, or ragged: O_DIRECT goes on at sectors only
+		// Stop at the end of the file or after an unaligned read, because O_DIRECT can only
+		// continue at a sector boundary.
+		if count += k; k == 0 || count%512 != 0 {
 			break
 		}
 	}
@@ -62,9 +65,9 @@ func (e *exerciser) same(f *openFile, fd int, off, n int64, where string) error 
 	return diffBytes(f, where, off, got[:count], want)
 }
 
-// seek asks for the next data or hole, which must fit what the model has.
+// seek checks that the results of SEEK_DATA and SEEK_HOLE are consistent with the model.
 func (e *exerciser) seek(f *openFile, o operation) error {
-	if err := f.unmap(); err != nil { // the sidecar does not know what is dirty in memory
+	if err := f.unmap(); err != nil { // the sidecar cannot see dirty mapped pages
 		return err
 	}
 	m := f.model
@@ -94,7 +97,8 @@ func (e *exerciser) seek(f *openFile, o operation) error {
 	return nil
 }
 
-// next is where the next byte from off on is that is not zero; the size if there is none.
+// next returns the offset of the first nonzero byte at or after off. If there is none, it returns
+// the larger of off and the file size.
 func (c *content) next(off int64) int64 {
 	for _, number := range c.numbers() {
 		if at := number * pageSize; at+pageSize > off {
@@ -107,14 +111,16 @@ func (c *content) next(off int64) int64 {
 	return max(off, c.Size)
 }
 
-// compare reads the whole file from the sidecar, by its data and its holes, and looks at its size and blocks.
+// compare checks the size, block count, data and holes of file n against the model, bypassing the
+// page cache.
 func (e *exerciser) compare(n int) error {
 	f := e.files[n]
 	if err := errors.Join(f.unmap(), f.drop()); err != nil {
 		return err
 	}
-	// What the volume says, not what the kernel remembers: an fstat that was under way while dirty pages of a map were written back can
-	// leave older times and st_blocks there. The size is the kernel's own, and compared after every call.
+	// Fetch the attributes from the volume instead of the kernel's cache. An fstat that races with
+	// the writeback of mapped pages can leave stale timestamps and st_blocks in that cache. The
+	// kernel maintains the size itself, and step compares the size after every operation.
 	var st unix.Statx_t
 	if err := unix.Statx(f.buffered, "", unix.AT_EMPTY_PATH|unix.AT_STATX_FORCE_SYNC, unix.STATX_BASIC_STATS, &st); err != nil {
 		return fmt.Errorf("statx: %w", err)
@@ -123,7 +129,8 @@ func (e *exerciser) compare(n int) error {
 	if int64(st.Size) != m.Size {
 		return &mismatch{"compare", f.path, 0, fmt.Sprintf("the size is %#x, want %#x", st.Size, m.Size)}
 	}
-	// A page of zeros may be a hole or not. The first 2 KiB may be counted by the byte, and become a block as a whole.
+	// A page of zeros may or may not be a hole. The first 2 KiB of a file may be counted in bytes,
+	// or as a whole block.
 	least, most := m.written(), int64(len(m.Pages))+1+f.allocated
 	if blocks := int64(st.Blocks) * 512; e.exact && (blocks > most*pageSize || blocks < (least-1)*pageSize || blocks < least*pageSize && m.Size > 2048) {
 		return &mismatch{"compare", f.path, 0, fmt.Sprintf("st_blocks is %d, want %d to %d", st.Blocks, least*8, most*8)}
@@ -152,7 +159,8 @@ func (e *exerciser) compare(n int) error {
 	return nil
 }
 
-// sameParts compares a hole and the data behind it. Of a large hole only the ends are read.
+// sameParts compares a hole and the data that follows it with the model. It reads only the two ends
+// of a large hole.
 func (e *exerciser) sameParts(f *openFile, hole, data, end int64) error {
 	const most = 1 << 20
 	if data-hole > 4*most {
@@ -169,7 +177,8 @@ func (e *exerciser) sameParts(f *openFile, hole, data, end int64) error {
 	return nil
 }
 
-// report adds to an error what led to it: the last operations, and those before that touched the place of a mismatch.
+// report adds context to an error: the most recent operations and, for a mismatch, the earlier
+// operations that affected its offset.
 func (e *exerciser) report(err error) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "after %d operations (%s, %s): %v\n", len(e.log), e.plan.p.name, e.can, err)
@@ -207,7 +216,8 @@ func (e *exerciser) touches(o operation, m *mismatch) bool {
 	return hit(o.file, o.off, o.length)
 }
 
-// verify takes DIR STATE and compares the files in DIR with what exercise saved.
+// verify is a worker with the arguments DIR STATE. It compares the files in DIR with the models
+// that exercise saved in STATE.
 func verify(args []string) error {
 	e, err := newVerifier(args[0], args[1])
 	if err != nil {

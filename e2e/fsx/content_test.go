@@ -10,16 +10,17 @@ import (
 
 const pageSize = 4096
 
-// content is what a file should hold: its size, and the pages in which something was written. All other bytes are zero. A page that is
-// not there takes no space.
+// content is the model of a file: its size and the pages that were written. All other bytes are
+// zero and use no space.
 type content struct {
 	Size  int64
-	Pages map[int64][]byte // by number
+	Pages map[int64][]byte // keyed by page number
 }
 
 func newContent() *content { return &content{Pages: map[int64][]byte{}} }
 
-// each calls do for the part of every page that [off, end) touches; page is nil where none is there.
+// each calls do for the part of each page that overlaps [off, end). The page is nil if it was never
+// written.
 func (c *content) each(off, end int64, do func(number, from, to int64, page []byte)) {
 	for off < end {
 		number, from := off/pageSize, off%pageSize
@@ -29,7 +30,8 @@ func (c *content) each(off, end int64, do func(number, from, to int64, page []by
 	}
 }
 
-// read fills dst with what is at off, and returns how much there is before the end of the file.
+// read fills dst with the content at off, and returns the number of bytes before the end of the
+// file.
 func (c *content) read(off int64, dst []byte) int {
 	dst = dst[:max(0, min(int64(len(dst)), c.Size-off))]
 	clear(dst)
@@ -54,9 +56,9 @@ func (c *content) write(off int64, data []byte) {
 	}
 }
 
-// zero makes [off, end) zeros: whole pages go, of others a part is cleared.
+// zero clears the range [off, end). It drops fully covered pages and zeroes parts of the others.
 func (c *content) zero(off, end int64) {
-	if (end-off)/pageSize > int64(len(c.Pages)) { // of a sparse file
+	if (end-off)/pageSize > int64(len(c.Pages)) { // for a sparse range, visit only the existing pages
 		for number := range c.Pages {
 			if at := number * pageSize; at < end && at+pageSize > off {
 				c.zeroPage(number, max(off, at)-at, min(end, at+pageSize)-at)
@@ -78,7 +80,7 @@ func (c *content) zeroPage(number, from, to int64) {
 func (c *content) truncate(size int64) {
 	if size < c.Size {
 		c.zero(size, (c.Size+pageSize-1)/pageSize*pageSize)
-		for number := range c.Pages { // a page of which only zeros were left
+		for number := range c.Pages { // drop all pages past the new end
 			if number*pageSize >= size {
 				delete(c.Pages, number)
 			}
@@ -87,20 +89,20 @@ func (c *content) truncate(size int64) {
 	c.Size = size
 }
 
-// collapse removes [off, off+n), which are whole pages.
+// collapse removes the page-aligned range [off, off+n) and shifts the following content down.
 func (c *content) collapse(off, n int64) {
 	c.zero(off, off+n)
 	c.move(off+n, -n)
 	c.Size -= n
 }
 
-// insert makes room of n bytes, whole pages, at off.
+// insert inserts a hole of n bytes at off. Both values must be page-aligned.
 func (c *content) insert(off, n int64) {
 	c.move(off, n)
 	c.Size += n
 }
 
-// move moves the pages from off on by n bytes.
+// move shifts all pages at or after off by n bytes.
 func (c *content) move(off, n int64) {
 	moved := map[int64][]byte{}
 	for number, page := range c.Pages {
@@ -112,10 +114,10 @@ func (c *content) move(off, n int64) {
 	maps.Copy(c.Pages, moved)
 }
 
-// numbers of the pages that are there, in order.
+// numbers returns the numbers of the existing pages in ascending order.
 func (c *content) numbers() []int64 { return slices.Sorted(maps.Keys(c.Pages)) }
 
-// written is the number of pages that hold something else than zeros.
+// written returns the number of pages that contain a nonzero byte.
 func (c *content) written() (n int64) {
 	for _, page := range c.Pages {
 		if !isZero(page) {
@@ -127,7 +129,7 @@ func (c *content) written() (n int64) {
 
 func isZero(b []byte) bool { return !slices.ContainsFunc(b, func(x byte) bool { return x != 0 }) }
 
-// save writes a model to a file that is not on the volume.
+// save writes a model to a file outside the volume.
 func save(file string, model any) error {
 	f, err := os.Create(file)
 	if err != nil {
@@ -136,7 +138,7 @@ func save(file string, model any) error {
 	return errors.Join(gob.NewEncoder(f).Encode(model), f.Close())
 }
 
-// load reads what save wrote.
+// load reads a model that save wrote.
 func load(file string, model any) error {
 	f, err := os.Open(file)
 	if err != nil {

@@ -35,22 +35,23 @@ spec:
       - {name: app, image: app, volumeMounts: [{name: data, mountPath: /data}]}
 `
 
-// More annotations of the volume.
+// These annotations select the volume's class when inserted into manifest.
 const (
 	encrypted   = ", data.remora.dev/class: default"
 	unencrypted = ", data.remora.dev/class: unsealed"
 )
 
-// instance is a `remora dev` of its own, with one volume.
+// instance is a `remora dev` process with one volume, which belongs to one test.
 type instance struct {
 	t          *testing.T
 	dir        string
-	mount      string // of its volume
+	mount      string // mount point of the volume
 	out        *supervisor.Output
 	supervised *supervisor.Supervisor
 }
 
-// startDev starts `remora dev` and waits until its volume is mounted. It ends with the test.
+// startDev starts `remora dev` and waits until its volume is mounted. The process is stopped when
+// the test ends.
 func startDev(t *testing.T, annotations string) *instance {
 	t.Helper()
 	supervisor.Need(t)
@@ -58,30 +59,30 @@ func startDev(t *testing.T, annotations string) *instance {
 	return &instance{t: t, dir: dev.Dir, mount: dev.Mount("db-0"), out: dev.Out, supervised: dev}
 }
 
-// tempDir is like t.TempDir, but it stays when the test fails.
+// tempDir is like t.TempDir, but the directory is kept if the test fails.
 func tempDir(t *testing.T) string {
 	t.Helper()
 	return programs.TempDir(t)
 }
 
-// start starts the supervisor after it has ended, and waits for the mount.
+// start restarts `remora dev` after it has exited, and waits until the volume is mounted.
 func (i *instance) start() {
 	i.t.Helper()
 	i.supervised.Again(i.t)
 }
 
-// stop is Ctrl-C: it must end cleanly.
+// stop interrupts `remora dev`, like Ctrl-C, and requires a clean exit.
 func (i *instance) stop() {
 	i.t.Helper()
 	i.supervised.Stop(i.t)
 }
 
-// command runs remora and returns what it wrote.
+// command runs a remora command and returns its output.
 func (i *instance) command(limit time.Duration, args ...string) ([]byte, error) {
 	return i.supervised.Command(limit, args...)
 }
 
-// check stops the volume and has every byte of it verified.
+// check stops `remora dev` and verifies all data of the volume with `remora check`.
 func (i *instance) check() {
 	i.t.Helper()
 	i.stop()
@@ -90,7 +91,7 @@ func (i *instance) check() {
 	require.Contains(i.t, string(out), "checked 1 replica: 0 findings")
 }
 
-// status is what `remora status` says of the volume, in part.
+// status holds the sidecar's PID and the volume's used bytes, as reported by `remora status`.
 type status struct {
 	PID  *int
 	Used uint64
@@ -106,14 +107,15 @@ func (i *instance) status() status {
 
 var servedAgain = regexp.MustCompile(`msg="served again" .*pid=(\d+) `)
 
-// kill kills the sidecar with SIGKILL, once or before the next one serves once more, and returns the process that serves then.
+// kill sends SIGKILL to the sidecar, and returns the PID of the sidecar that serves the volume
+// next. If again is set, kill also tries to kill the replacement while it starts.
 func (i *instance) kill(pid int, again bool) int {
 	i.t.Helper()
 	before := len(servedAgain.FindAllString(i.out.String(), -1))
 	require.NoError(i.t, syscall.Kill(pid, syscall.SIGKILL))
 	if again {
 		if next := i.status().PID; next != nil && *next != pid {
-			_ = syscall.Kill(*next, syscall.SIGKILL) // it may have ended
+			_ = syscall.Kill(*next, syscall.SIGKILL) // the process may have exited
 		}
 	}
 	for deadline := time.Now().Add(startLimit); time.Now().Before(deadline); time.Sleep(2 * time.Millisecond) {

@@ -1,17 +1,24 @@
-// Package fsx does random work on a volume, knows what must come of every call, and looks whether it did: one process on one file with
-// every call that touches content (as Apple's fsx does), and eight processes that change names, attributes and trees (as fsstress does).
+// Package fsx runs random file system operations on a volume and checks every result against an
+// in-memory model. The file tests exercise every system call that affects file content, like
+// Apple's fsx. The name tests run eight processes that change directory trees and attributes, like
+// fsstress.
 //
-// The path of a run:
+// A run has these steps:
+//  1. The test starts its own `remora dev` (dev_test.go). For each seed, it runs this test binary
+//     as a child process, called a worker (main_test.go).
+//  2. A file worker picks an operation (plan_test.go) and applies it to the file (perform_test.go)
+//     and to the model (content_test.go). It runs cheap checks after every operation, and a full
+//     comparison occasionally and at the end (compare_test.go). It saves the model outside the
+//     volume.
+//  3. A name worker does the same with a directory tree (tree_test.go, names_test.go). Its model
+//     predicts the result of each call, including errors. All eight workers also change one shared
+//     directory, and each counts the entries that it created and removed there (shared_test.go).
+//  4. Meanwhile, the test may kill the sidecar with SIGKILL. No worker may see an error.
+//  5. The volume is stopped, checked with `remora check`, remounted and compared with the saved
+//     models.
+//  6. All files are deleted, and the used space must return to that of the empty volume.
 //
-//  1. A test starts a `remora dev` of its own (dev_test.go) and, for each seed, this test binary as a worker (main_test.go).
-//  2. A worker of files draws an operation (plan_test.go), does it (perform_*_test.go), does the same to its model (content_test.go),
-//     and compares what is cheap; now and then, and at its end, everything (compare_test.go). It saves the model outside the volume.
-//  3. A worker of names does the same with a tree (tree_test.go, names_*_test.go): the model says what each call must answer, errors
-//     included. In a directory that all eight share it counts what it made and removed there (shared_test.go).
-//  4. Meanwhile the test kills the sidecar with SIGKILL, if it was asked to. No worker may notice.
-//  5. The volume is stopped, checked by `remora check`, mounted again and compared with the saved models.
-//  6. Everything is deleted; the space that the volume uses must be what it was when it was empty.
-//
-// Invariants: a seed repeats its operations, whatever the sidecar does; the same workers on a plain directory (the ruler) find nothing,
-// so what they find on a volume is the volume's.
+// A seed always produces the same operations, regardless of what the sidecar does. The "ruler"
+// tests run the same workers in a plain directory and must pass there, so a failure on a volume
+// points to a bug in the volume rather than in the model.
 package fsx

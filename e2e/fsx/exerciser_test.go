@@ -12,10 +12,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// abilities of a file system that not all have. An exerciser tries each once, and leaves out what is not there.
+// capabilities lists optional file system features. An exerciser probes each feature once and skips
+// the operations that are unsupported.
 type capabilities struct {
 	Collapse, Insert bool
-	DirectUnaligned  bool // O_DIRECT at any offset and of any length
+	DirectUnaligned  bool // O_DIRECT works with any offset and length
 }
 
 func (a capabilities) String() string {
@@ -34,30 +35,30 @@ func (a capabilities) String() string {
 	return "no " + strings.Join(missing, ", no ")
 }
 
-// openFile is a file under test: its descriptors and what it should hold.
+// openFile is a file under test, with its descriptors and its model.
 type openFile struct {
 	path                     string
 	buffered, direct, append int
-	held                     []byte // a shared map that stays, some of it perhaps not yet written back
+	held                     []byte // a long-lived shared memory map, which may have dirty pages
 	model                    *content
-	allocated                int64 // pages, at most
+	allocated                int64 // upper bound on the pages reserved by fallocate
 }
 
-// exerciser works on two files.
+// exerciser runs random operations on two files and checks them against their models.
 type exerciser struct {
 	files   [2]*openFile
 	plan    *planner
-	r       *rand.Rand // of what does not change the operations: what is compared, and when
+	r       *rand.Rand // decides what to compare and when; never affects the operations
 	can     capabilities
-	exact   bool // st_blocks is known: the files are on a volume
+	exact   bool // the files are on a volume, so st_blocks is predictable
 	log     []operation
 	buffer  []byte // aligned for O_DIRECT
 	want    []byte
 	counted [kinds]int
 }
 
-// exercise takes DIR STATE SEED OPS PLACE, does so many operations on files in DIR, and saves what they hold to STATE. PLACE is
-// "volume", or "ruler" for a plain directory.
+// exercise is a worker with the arguments DIR STATE SEED OPS PLACE. It runs OPS operations on files
+// in DIR and saves their models to STATE. PLACE is "volume", or "ruler" for a plain directory.
 func exercise(args []string) error {
 	seed, err := strconv.ParseUint(args[2], 10, 64)
 	if err != nil {
@@ -111,7 +112,8 @@ func newExerciser(dir string, seed uint64) (*exerciser, error) {
 	return e, nil
 }
 
-// abilities tries what not every file system has, on the empty file, and leaves it empty.
+// capabilities probes the optional features of the file system. The file must be empty, and is left
+// empty.
 func (f *openFile) capabilities(aligned []byte) (can capabilities, err error) {
 	if _, err = unix.Pwrite(f.buffered, aligned[:4*pageSize], 0); err != nil {
 		return can, err
@@ -147,7 +149,7 @@ func (f *openFile) close() error {
 	return errors.Join(unix.Close(f.buffered), unix.Close(f.direct), unix.Close(f.append))
 }
 
-// unmap ends the map that stays.
+// unmap syncs and removes the long-lived memory map, if there is one.
 func (f *openFile) unmap() error {
 	if f.held == nil {
 		return nil
@@ -157,7 +159,8 @@ func (f *openFile) unmap() error {
 	return errors.Join(unix.Msync(held, unix.MS_SYNC), unix.Munmap(held))
 }
 
-// step does the next operation, and compares what is cheap.
+// step performs the next operation and checks the file size. Sometimes it also reads back the
+// affected range.
 func (e *exerciser) step() error {
 	o := e.plan.next()
 	e.log = append(e.log, o)
@@ -180,7 +183,8 @@ func (e *exerciser) step() error {
 	if o.kind == opCopy || e.r.IntN(5) > 0 {
 		return nil
 	}
-	// What was just done, with a little before and behind it, as the sidecar has it.
+	// Read back the affected range plus a margin on both sides. Half of these reads bypass the page
+	// cache.
 	from := max(0, o.off-5000)
 	if e.r.IntN(2) == 0 {
 		if err := f.drop(); err != nil {
@@ -190,9 +194,9 @@ func (e *exerciser) step() error {
 	return e.same(f, f.buffered, from, min(o.length+10000, int64(len(e.buffer))), "read back after "+o.kind.String())
 }
 
-// fill makes content that says which operation wrote it, and where.
+// fill fills b with data that encodes the operation number n, the file and the offset.
 func fill(b []byte, off int64, n, file int) {
-	const mask = 0x5aa5c33c96699669 // so that few bytes are zero
+	const mask = 0x5aa5c33c96699669 // makes zero bytes rare
 	var word [8]byte
 	for i := 0; i < len(b); {
 		at := off + int64(i)
@@ -201,7 +205,7 @@ func fill(b []byte, off int64, n, file int) {
 	}
 }
 
-// writer reads from eight bytes what fill put there.
+// describeWord decodes eight bytes that fill wrote, for error messages.
 func describeWord(b []byte) string {
 	if isZero(b) {
 		return "zeros"

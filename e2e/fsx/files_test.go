@@ -13,7 +13,7 @@ import (
 	"github.com/remora-storage/remora/internal/longtest"
 )
 
-// first is the first seed of a test.
+// first returns and logs the first seed of a test: the value of -seed, or else a random value.
 func first(t *testing.T) uint64 {
 	t.Helper()
 	seed := *firstArg
@@ -24,16 +24,16 @@ func first(t *testing.T) uint64 {
 	return seed
 }
 
-// batch is seeds whose files are worked on at the same time.
+// batch is a set of seeds whose workers run concurrently.
 type batch struct {
 	t          *testing.T
-	dir        string // where the files are
-	states     string // where the models are
-	place      string // "volume" or "ruler"
-	workRole   string // the worker: "exercise" or "drive"
-	verifyRole string // the worker that compares: "verify" or "verifylanes"
+	dir        string // directory of the files under test
+	states     string // directory of the saved models
+	place      string // "volume", or "ruler" for a plain directory
+	workRole   string // worker that runs the operations: "exercise" or "drive"
+	verifyRole string // worker that verifies the result: "verify" or "verifylanes"
 	seeds      []uint64
-	summary    map[string]int // what profiles and abilities the workers had
+	summary    map[string]int // number of seeds, by profile and capabilities
 }
 
 func (b *batch) path(seed uint64) string { return filepath.Join(b.dir, strconv.FormatUint(seed, 10)) }
@@ -50,12 +50,14 @@ func (b *batch) exercise() (all []*worker) {
 	return all
 }
 
-// finish notes what the workers said, and removes the files after a last look at them.
+// finish records each worker's summary, verifies its files one last time, and removes them.
 func (b *batch) finish(all []*worker) {
 	for n, w := range all {
 		summary, _, _ := strings.Cut(w.out.String(), ";")
 		b.summary[summary]++
-		if b.place == "volume" { // Linux does not pass collapse and insert on to FUSE servers
+		// A volume must support unaligned O_DIRECT. It cannot support collapse and insert, which
+		// Linux does not forward to FUSE servers.
+		if b.place == "volume" {
 			require.NotContains(b.t, summary, "O_DIRECT")
 		}
 		run(b.t, programs.Self, "worker", b.verifyRole, b.path(b.seeds[n]), b.state(b.seeds[n]))
@@ -67,7 +69,7 @@ func repeatFiles(test string, seed uint64) string {
 	return fmt.Sprintf("go test ./e2e/fsx -run '^%s$' -count=1 -v -args -seed=%d -seeds=1 -ops=%d -kills=%d", test, seed, *ops, *kills)
 }
 
-// batches calls do for all seeds, some at a time.
+// batches splits the seeds into batches of at most -jobs seeds, and calls do for each batch.
 func batches(t *testing.T, b batch, do func(b *batch, n int)) {
 	t.Helper()
 	b.t, b.states, b.summary = t, tempDir(t), map[string]int{}
@@ -84,7 +86,7 @@ func batches(t *testing.T, b batch, do func(b *batch, n int)) {
 	}
 }
 
-// ruler works on files of a plain directory: what is found there is wrong in the tests.
+// ruler runs the workers in a plain directory. A failure there indicates a bug in the tests.
 func ruler(t *testing.T, workRole, verifyRole string) {
 	t.Helper()
 	t.Parallel()
@@ -96,7 +98,7 @@ func ruler(t *testing.T, workRole, verifyRole string) {
 	})
 }
 
-// volume works on files of a volume, and kills the sidecar under every second batch.
+// volume runs the workers on a volume, and kills the sidecar during every second batch.
 func volume(t *testing.T, annotations, workRole, verifyRole string) {
 	t.Helper()
 	t.Parallel()
@@ -118,7 +120,7 @@ func volume(t *testing.T, annotations, workRole, verifyRole string) {
 	require.True(t, *kills == 0 || k.done > 0, "the sidecar was not killed once")
 }
 
-// TestFiles works on files, each with one process.
+// TestFiles runs random operations on files, with one process per pair of files.
 func TestFiles(t *testing.T) {
 	longtest.Skip(t)
 	volume(t, encrypted, "exercise", "verify")
@@ -127,7 +129,7 @@ func TestFiles(t *testing.T) {
 // TestFilesRuler is TestFiles on a plain directory.
 func TestFilesRuler(t *testing.T) { ruler(t, "exercise", "verify") }
 
-// TestLanes works on files, each with four threads at the same time, of a volume that is not sealed.
+// TestLanes runs random operations with four concurrent threads per file, on an unencrypted volume.
 func TestLanes(t *testing.T) { volume(t, unencrypted, "drive", "verifylanes") }
 
 // TestLanesRuler is TestLanes on a plain directory.

@@ -13,15 +13,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// crowd is a directory with many entries, which is listed while it changes.
+// largeDir is the name of a directory with many entries, which is listed while it changes.
 const largeDir = "crowd"
 
 const largeDirSize = 300
 
 func sortedNames(n *node) []string { return slices.Sorted(maps.Keys(n.Kids)) }
 
-// growTree takes DIR STATE SEED OPS SHARED TALLY, does so many operations on a tree in DIR and in the directory SHARED, which others
-// change, too, and saves the tree to STATE and what it did in SHARED to TALLY. If they are there already, it goes on from there.
+// growTree is a worker with the arguments DIR STATE SEED OPS SHARED TALLY. It runs OPS operations
+// both on its own tree in DIR and in the directory SHARED, which other workers change too. It saves
+// the tree's model to STATE and its changes in SHARED to TALLY. If those files exist, it continues
+// from them.
 func growTree(args []string) error {
 	seed, err := strconv.ParseUint(args[2], 10, 64)
 	if err != nil {
@@ -61,7 +63,8 @@ func growTree(args []string) error {
 	return errors.Join(save(args[1], t.top), save(args[5], s.Tally))
 }
 
-// step does one operation, more often one that makes while the tree is small.
+// step performs one random operation. While the tree is small, it favors operations that create
+// entries.
 func (t *tree) step() error {
 	if t.count < fewNodes+largeDirSize && t.r.IntN(3) == 0 || t.r.IntN(8) == 0 && t.count < manyNodes+largeDirSize {
 		makers := []func() error{t.create, t.create, t.mkdir, t.mkdir, t.symlink, t.mknod, t.link, t.link}
@@ -85,7 +88,7 @@ func (t *tree) report(err error) error {
 	return fmt.Errorf("%w\nthe last operations:\n  %s", err, strings.Join(t.last[max(0, len(t.last)-40):], "\n  "))
 }
 
-// look compares one name with the model, there or not.
+// checkName compares a random name, which may not exist, with the model.
 func (t *tree) checkName() error {
 	s := t.spot()
 	if s.node == nil {
@@ -97,7 +100,7 @@ func (t *tree) checkName() error {
 	return sameNode(s.path, s.node, map[int]uint64{})
 }
 
-// removed looks at a name in a directory that is gone, and at one below a file.
+// createBelowFile checks that creating a file below a regular file fails with ENOTDIR.
 func (t *tree) createBelowFile() error {
 	s, ok := t.existing((*node).regular)
 	if !ok {
@@ -107,7 +110,8 @@ func (t *tree) createBelowFile() error {
 	return checkResult(err, unix.ENOTDIR, s)
 }
 
-// adopt makes one node again of those that were one before they were saved.
+// adopt restores a loaded model. It merges the nodes of hard links, which gob saved as separate
+// values.
 func (t *tree) adopt(dir *node, known map[int]*node) {
 	for name, kid := range dir.Kids {
 		if one := known[kid.ID]; one != nil {
@@ -117,7 +121,7 @@ func (t *tree) adopt(dir *node, known map[int]*node) {
 		known[kid.ID] = kid
 		t.next = max(t.next, kid.ID+1)
 		t.count++
-		if kid.Xattrs == nil { // gob leaves out what is empty
+		if kid.Xattrs == nil { // gob omits empty maps
 			kid.Xattrs = map[string][]byte{}
 		}
 		if kid.dir() && kid.Kids == nil {
@@ -144,7 +148,8 @@ func (t *tree) createLargeDir() error {
 	return nil
 }
 
-// list lists the crowd in small steps while entries come, go and change their names. What is there all the time comes exactly once.
+// list reads the large directory in small batches while entries are created, removed and renamed.
+// An entry that exists throughout the listing must appear exactly once.
 func (t *tree) list() error {
 	dir, at := t.top.Kids[largeDir], filepath.Join(t.root, largeDir)
 	t.did("list", at)
@@ -152,7 +157,7 @@ func (t *tree) list() error {
 	if err != nil {
 		return err
 	}
-	stay := maps.Clone(dir.Kids) // what is neither removed nor renamed meanwhile
+	stay := maps.Clone(dir.Kids) // entries that are not removed or renamed during the listing
 	seen, ever := map[string]int{}, map[string]bool{}
 	for name := range stay {
 		ever[name] = true
@@ -189,7 +194,7 @@ func (t *tree) list() error {
 	return unix.Close(fd)
 }
 
-// stir makes, removes or renames an entry of the crowd.
+// mutateLargeDir creates, removes or renames one entry of the large directory.
 func (t *tree) mutateLargeDir(dir *node, at string, stay map[string]*node, ever map[string]bool) error {
 	a := t.in(dir, at, "c"+strconv.Itoa(t.r.IntN(largeDirSize+100)))
 	b := t.in(dir, at, "c"+strconv.Itoa(t.r.IntN(largeDirSize+100)))
@@ -215,7 +220,8 @@ func (t *tree) mutateLargeDir(dir *node, at string, stay map[string]*node, ever 
 	return checkResult(unix.Rename(a.path, b.path), nil, a)
 }
 
-// sameTree takes DIR STATE and compares the tree in DIR with what growTree saved.
+// sameTree is a worker with the arguments DIR STATE. It compares the tree in DIR with the model
+// that growTree saved.
 func sameTree(args []string) error {
 	var top node
 	if err := load(args[1], &top); err != nil {
@@ -224,7 +230,7 @@ func sameTree(args []string) error {
 	return same(args[0], &top)
 }
 
-// removeIn takes DIR and removes everything in it.
+// removeIn is a worker with the argument DIR. It removes everything in DIR.
 func removeIn(args []string) error {
 	entries, err := os.ReadDir(args[0])
 	if err != nil {

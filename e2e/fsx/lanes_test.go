@@ -10,26 +10,29 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Lanes are parts of one file, each with a thread of its own: reads, writes and holes of one file at the same time. A lane's borders lie
-// within blocks, so that two lanes write parts of one block.
+// A lane is a range of a file that one thread owns. Lanes test concurrent reads, writes and hole
+// punching in one file. Lane boundaries are not block-aligned, so adjacent lanes write to parts of
+// the same block.
 const (
 	lanes    = 4
 	laneSize = 300_007
 )
 
-// lane is what one thread knows: the content of its part.
+// lane is the state of one thread, including the model of its range of the file.
 type lane struct {
-	f      *openFile // descriptors of its own
-	n      int
-	direct bool // O_DIRECT only; else everything else. The kernel does not promise that the two agree while both are under way
+	f *openFile // each lane has its own descriptors
+	n int
+	// direct makes the lane use only O_DIRECT. Other lanes never use it, because the kernel does
+	// not keep concurrent direct and buffered I/O coherent.
+	direct bool
 	from   int64
 	r      *rand.Rand
-	e      *exerciser // buffers
+	e      *exerciser // provides the I/O buffers
 	last   []operation
 }
 
-// drive takes DIR STATE SEED OPS PLACE, as exercise does. The lanes of one file share its descriptors' page cache, those of the other
-// pass it by.
+// drive is a worker with the same arguments as exercise. It runs concurrent lanes on two files. The
+// lanes of one file use the page cache, and the lanes of the other file bypass it.
 func drive(args []string) error {
 	seed, err := strconv.ParseUint(args[2], 10, 64)
 	if err != nil {
@@ -77,7 +80,7 @@ func newLane(dir string, seed uint64, n int) (*lane, error) {
 	if err != nil {
 		return nil, err
 	}
-	_, unaligned := unix.Pwrite(l.f.direct, buffer[:100], l.from+3) // of zeros
+	_, unaligned := unix.Pwrite(l.f.direct, buffer[:100], l.from+3) // probe with a write of zeros
 	l.e.can.DirectUnaligned = unaligned == nil
 	return l, nil
 }
@@ -93,11 +96,11 @@ func (l *lane) drive(ops int) error {
 	return errors.Join(l.compare(), l.f.close())
 }
 
-// next draws an operation within the lane.
+// next picks a random operation within the lane.
 func (l *lane) next(n int) operation {
 	o := operation{n: n, size: l.f.model.Size, file: l.n / lanes}
 	o.off = l.from + l.r.Int64N(laneSize)
-	if l.r.IntN(5) == 0 { // near a border, where the neighbour's bytes are in the same block
+	if l.r.IntN(5) == 0 { // near the boundary, in a block shared with the adjacent lane
 		o.off = l.from + l.r.Int64N(pageSize)
 	}
 	long := []int64{100, 2 * pageSize, 130 << 10}[l.r.IntN(3)]
@@ -119,7 +122,7 @@ func (l *lane) perform(o operation) error {
 		return nil
 	}
 	if o.kind == opMapRead || o.kind == opMapWrite {
-		o.n *= 4 // each map ends with its operation: msync comes before
+		o.n *= 4 // a multiple of 4 makes mapped call msync and munmap immediately
 	}
 	if err := l.e.performOn(l.f, o); err != nil {
 		return err
@@ -130,7 +133,7 @@ func (l *lane) perform(o operation) error {
 	return l.same(o.off, o.length, "read back after "+o.kind.String())
 }
 
-// same reads within the lane.
+// same reads a range of the lane and compares it with the model.
 func (l *lane) same(off, n int64, where string) error {
 	if !l.direct {
 		return l.e.same(l.f, l.f.buffered, off, n, where)
@@ -141,7 +144,7 @@ func (l *lane) same(off, n int64, where string) error {
 	return nil
 }
 
-// compare compares the whole lane, in pieces.
+// compare compares the whole lane with the model, piece by piece.
 func (l *lane) compare() error {
 	const most = 1 << 17
 	if !l.direct {
@@ -157,7 +160,8 @@ func (l *lane) compare() error {
 	return nil
 }
 
-// verifyLanes takes DIR STATE and compares the files in DIR with what drive saved.
+// verifyLanes is a worker with the arguments DIR STATE. It compares the files in DIR with the
+// models that drive saved.
 func verifyLanes(args []string) error {
 	var models [2 * lanes]*content
 	if err := load(args[1], &models); err != nil {

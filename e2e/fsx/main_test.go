@@ -22,10 +22,11 @@ var (
 	firstArg = flag.Uint64("seed", 0, "the first seed; 0 draws one")
 )
 
-// programs are what the tests start. TestMain sets them once.
+// programs holds the paths of the binaries that the tests run. TestMain sets it once.
 var programs supervisor.Programs
 
-// workers are what this binary does as a process of its own: only they touch a mount.
+// workers returns the workers by name. A worker runs as a child process, so that the test process
+// never accesses a mount.
 func workers() supervisor.Workers {
 	all := supervisor.Workers{
 		"exercise":    exercise,
@@ -47,7 +48,8 @@ func workers() supervisor.Workers {
 	return all
 }
 
-// TestMain builds the binary, or plays a worker: "worker NAME ARGS...".
+// TestMain builds the remora binary and runs the tests. With the arguments "worker NAME ARGS...",
+// it runs that worker instead.
 func TestMain(m *testing.M) {
 	os.Exit(supervisor.Main(m, "fsx", "../../cmd/remora", &programs, workers()))
 }

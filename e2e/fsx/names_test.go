@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// answer compares what a call said with what it must say; both may be nil.
+// checkResult returns an error unless the result of a call matches want. Either value may be nil.
 func checkResult(got, want error, s spot) error {
 	if errors.Is(got, want) {
 		return nil
@@ -17,7 +17,8 @@ func checkResult(got, want error, s spot) error {
 	return fmt.Errorf("%q said %v, want %v", s.path, got, want)
 }
 
-// free is what a call that makes a name must answer; it may be used again by renames.
+// expectedCreateError returns the expected result of a call that creates the entry s: EEXIST or
+// nil.
 func expectedCreateError(s spot) error {
 	if s.node != nil {
 		return unix.EEXIST
@@ -145,7 +146,7 @@ func (t *tree) rmdir() error {
 	return nil
 }
 
-// removeTree removes a directory with all that is in it, name by name.
+// removeTree removes a random directory recursively, one entry at a time.
 func (t *tree) removeTree() error {
 	s, ok := t.existing((*node).dir)
 	if !ok {
@@ -175,7 +176,8 @@ func (t *tree) removeAll(s spot) error {
 	return checkResult(err, nil, s)
 }
 
-// rename renames to what is free or not, exchanges, or insists on a free name.
+// rename renames a random entry, with no flag, RENAME_NOREPLACE or RENAME_EXCHANGE. The target may
+// or may not exist.
 func (t *tree) rename() error {
 	from, to := t.spot(), t.spot()
 	if s, ok := t.existing(anyNode); ok && t.r.IntN(4) > 0 {
@@ -205,7 +207,8 @@ func (t *tree) rename() error {
 	return nil
 }
 
-// renameAnswer is what Linux says, in the order in which it looks (do_renameat2 and vfs_rename in fs/namei.c).
+// expectedRenameError returns the result of a rename on Linux. The cases follow the order of the
+// kernel's checks (do_renameat2 and vfs_rename in fs/namei.c).
 func expectedRenameError(from, to spot, flags uint) error {
 	exchange := flags == unix.RENAME_EXCHANGE
 	switch {
@@ -215,7 +218,7 @@ func expectedRenameError(from, to spot, flags uint) error {
 		return unix.EEXIST
 	case exchange && to.node == nil:
 		return unix.ENOENT
-	case from.node.dir() && above(from.node, to.parent): // into itself
+	case from.node.dir() && above(from.node, to.parent): // moving a directory into itself
 		return unix.EINVAL
 	case to.node != nil && to.node.dir() && above(to.node, from.parent):
 		if exchange {
@@ -234,7 +237,8 @@ func expectedRenameError(from, to spot, flags uint) error {
 	return nil
 }
 
-// unlinkOpen opens a file and takes its name away. It stays open, and its content with it.
+// unlinkOpen opens a random file and unlinks it. The file stays open, so its content must remain
+// readable.
 func (t *tree) unlinkOpen() error {
 	s, ok := t.existing(func(n *node) bool { return n.regular() })
 	if !ok || len(t.open) >= 10 {
@@ -253,7 +257,8 @@ func (t *tree) unlinkOpen() error {
 	return nil
 }
 
-// useOpen writes to a file without a name and compares it; half of the time it closes it then.
+// useOpen writes to an open, unlinked file and compares it with the model. Half of the time, it
+// then closes the file.
 func (t *tree) useOpen() error {
 	if len(t.open) == 0 {
 		return nil

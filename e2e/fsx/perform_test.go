@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// perform does an operation to a file and to its model.
+// perform applies an operation to a file and to its model.
 func (e *exerciser) perform(o operation) error {
 	switch f := e.files[o.file]; o.kind {
 	case opOpenTruncate:
@@ -25,7 +25,8 @@ func (e *exerciser) perform(o operation) error {
 	}
 }
 
-// performOn does an operation that others may do to the same file at the same time.
+// performOn applies an operation to f. Unlike perform, it is safe to use while other lanes work on
+// the same file.
 func (e *exerciser) performOn(f *openFile, o operation) error {
 	switch o.kind {
 	case opRead:
@@ -68,7 +69,8 @@ func wrap(what string, err error) error {
 	return nil
 }
 
-// drop gives back the file's clean pages, so that the next read asks the sidecar.
+// drop evicts the file's clean pages from the page cache, so that the next read reaches the
+// sidecar.
 func (f *openFile) drop() error {
 	return wrap("fadvise", unix.Fadvise(f.buffered, 0, 0, unix.FADV_DONTNEED))
 }
@@ -93,8 +95,9 @@ func (e *exerciser) write(f *openFile, o operation) error {
 	return nil
 }
 
-// mapped reads or writes through a shared map. Half of the written ones stay, with pages that the kernel writes back when it likes. On a volume it
-// also writes behind the end of the file, which must never be seen.
+// mapped reads or writes through a shared memory map. After half of the writes the map is kept, so
+// the kernel writes its pages back at an arbitrary time. On a volume, mapped also writes past the
+// end of the file, and those bytes must never become visible.
 func (e *exerciser) mapped(f *openFile, o operation) error {
 	from := o.off / pageSize * pageSize
 	whole := (o.off + o.length + pageSize - 1) / pageSize * pageSize
@@ -130,7 +133,9 @@ func (e *exerciser) mapped(f *openFile, o operation) error {
 
 func (e *exerciser) allocate(f *openFile, o operation) error {
 	end, mode, m := o.off+o.length, uint32(0), f.model
-	within := max(o.off, min(end, m.Size)) // a page of which only the part before the end is in the range may stay
+	// Clamp the range to the file size. The last page may stay allocated if only its part before
+	// the end of the file is cleared.
+	within := max(o.off, min(end, m.Size))
 	switch o.kind {
 	case opAllocate:
 		f.allocated += o.length/pageSize + 2
@@ -159,7 +164,7 @@ func (e *exerciser) allocate(f *openFile, o operation) error {
 	return wrap("fallocate", unix.Fallocate(f.buffered, mode, o.off, o.length))
 }
 
-// copy has the kernel copy a range, in as many calls as it takes.
+// copy copies a range with copy_file_range, repeating the call after partial copies.
 func (e *exerciser) copy(from, to *openFile, o operation) error {
 	b := e.want[:o.length]
 	b = b[:from.model.read(o.off, b)]

@@ -5,7 +5,7 @@ import (
 	"math/rand/v2"
 )
 
-// kind of an operation on a file.
+// kind is the type of a file operation.
 type kind int
 
 const (
@@ -40,20 +40,20 @@ var kindNames = [kinds]string{"read", "write", "direct-read", "direct-write", "a
 
 func (k kind) String() string { return kindNames[k] }
 
-// weights say how often a kind comes.
+// weights holds the relative frequency of each kind of operation.
 var weights = [kinds]int{opRead: 14, opWrite: 16, opDirectRead: 6, opDirectWrite: 6, opAppend: 4, opTruncate: 7, opOpenTruncate: 1, opMapRead: 5,
 	opMapWrite: 7, opAllocate: 2, opAllocateKeep: 1, opPunch: 6, opZero: 3, opZeroKeep: 2, opCollapse: 3, opInsert: 3, opCopy: 6, opSync: 2,
 	opDataSync: 1, opReopen: 1, opDrop: 4, opSeek: 4, opCompare: 1}
 
-// operation is one of them, with everything that it needs.
+// operation is one file operation with all its parameters.
 type operation struct {
-	n           int // counted from 1
+	n           int // sequence number, starting at 1
 	kind        kind
-	file        int   // 0 or 1
-	off, length int64 // where, and how many bytes; of a truncate, off is the size
-	to          int   // of a copy: the file
-	at          int64 // of a copy: where in it
-	size        int64 // of the file before
+	file        int   // index of the file: 0 or 1
+	off, length int64 // byte range; for a truncate, off is the new size
+	to          int   // destination file of a copy
+	at          int64 // destination offset of a copy
+	size        int64 // file size before the operation
 }
 
 func (o operation) String() string {
@@ -64,18 +64,19 @@ func (o operation) String() string {
 	return s
 }
 
-// profile is a sort of file.
+// profile describes the offsets and lengths of the operations on a file.
 type profile struct {
 	name   string
-	window int64   // operations fall within so many bytes
-	bases  []int64 // from one of these on
-	long   int64   // the longest of them
+	window int64   // operations start at most this many bytes after a base
+	bases  []int64 // start offsets of the windows
+	long   int64   // maximum length of an operation
 }
 
-const maxSize = 1<<44 - pageSize // of a file on ext4 with blocks of 4 KiB
+const maxSize = 1<<44 - pageSize // maximum file size on ext4 with 4 KiB blocks
 
-// profiles: up to a few blocks (a volume keeps the first 2 KiB elsewhere), within a chunk, over some chunks, and far apart.
-// The last place is not at the very end of what a file can be: ext4 refuses an insert there if something is allocated behind the end.
+// profiles cover files of a few blocks (a volume stores the first 2 KiB separately), of one chunk,
+// of several chunks, and with widely separated ranges. The last base stays below the maximum file
+// size, because ext4 rejects an insert there if space is allocated past the end of the file.
 var profiles = []profile{
 	{"small", 20 << 10, []int64{0}, 5 << 10},
 	{"medium", 300 << 10, []int64{0}, 100 << 10},
@@ -83,13 +84,13 @@ var profiles = []profile{
 	{"sparse", 400 << 10, []int64{0, 1<<31 - 1<<16, 1<<32 - 1<<16, 1<<40 + 1<<20 - 1<<16, maxSize - 1<<30}, 130 << 10},
 }
 
-// planner draws operations. What it draws depends on the seed and on the models only.
+// planner generates random operations. The sequence depends only on the seed and the models.
 type planner struct {
 	r       *rand.Rand
 	p       profile
 	can     capabilities
 	files   [2]*content
-	total   int // of all weights
+	total   int // sum of all weights
 	count   int
 	weights [kinds]int
 }
@@ -102,7 +103,7 @@ func newPlanner(seed uint64, can capabilities, files [2]*content) *planner {
 	if !can.Insert {
 		p.weights[opInsert] = 0
 	}
-	if p.p.long < 1<<20 { // cheap here
+	if p.p.long < 1<<20 { // full comparisons are cheap for small files
 		p.weights[opCompare] *= 4
 	}
 	for _, w := range p.weights {
@@ -123,7 +124,7 @@ func (p *planner) next() operation {
 	switch o.kind {
 	case opTruncate:
 		o.length = 0
-		if p.r.IntN(3) == 0 && o.size > 0 { // near the end
+		if p.r.IntN(3) == 0 && o.size > 0 { // truncate near the end of the file
 			o.off = max(0, o.size-p.r.Int64N(2*pageSize))
 		}
 		if p.p.name == "sparse" && p.r.IntN(20) == 0 {
@@ -141,7 +142,7 @@ func (p *planner) next() operation {
 	case opCopy:
 		o.to, o.at = p.r.IntN(2), p.offset()
 		p.copy(&o)
-	case opMapRead, opMapWrite: // of what is there
+	case opMapRead, opMapWrite: // map only existing content
 		if o.size == 0 {
 			o.kind = opRead
 			break
@@ -151,12 +152,12 @@ func (p *planner) next() operation {
 		}
 		o.length = min(o.length, o.size-o.off)
 	case opPunch:
-		if p.p.name == "sparse" && p.r.IntN(8) == 0 { // terabytes
+		if p.p.name == "sparse" && p.r.IntN(8) == 0 { // punch a hole of up to several terabytes
 			o.length = 1 + p.r.Int64N(maxSize-o.off)
 		}
 	case opRead, opWrite, opAllocate, opAllocateKeep, opZero, opZeroKeep, opSeek:
 	default:
-		o.off, o.length = 0, 0 // of the whole file
+		o.off, o.length = 0, 0 // these operations affect the whole file
 	}
 	if o.length == 0 && (o.kind == opCollapse || o.kind == opInsert || o.kind == opCopy) {
 		o = operation{n: o.n, kind: opCompare, file: o.file, size: o.size}
@@ -175,7 +176,7 @@ func (p *planner) kind() kind {
 	panic("weights")
 }
 
-// offset is anywhere in the window, often at or near the start of a block or a chunk.
+// offset returns a random offset in a window, often at or near the start of a block or chunk.
 func (p *planner) offset() int64 {
 	off := p.r.Int64N(p.p.window)
 	base := p.p.bases[p.r.IntN(len(p.p.bases))]
@@ -209,16 +210,17 @@ func (p *planner) length() int64 {
 	return n
 }
 
-// align makes whole pages of the range.
+// align rounds the operation's range to whole pages.
 func (o *operation) align() {
 	o.off = o.off / pageSize * pageSize
 	o.length = max(pageSize, o.length/pageSize*pageSize)
 	o.length = min(o.length, maxSize-o.off)
 }
 
-// shift makes a collapse end before the end of the file, an insert begin before it, and the file not grow without bound.
+// shift adjusts a collapse to end before the end of the file, and an insert to start before it. It
+// sets the length to 0 if the operation is impossible or would grow the file too much.
 func (p *planner) shift(o *operation) {
-	last := (o.size - 1) / pageSize * pageSize // the last page's offset
+	last := (o.size - 1) / pageSize * pageSize // offset of the last page
 	if o.size == 0 || last <= 0 {
 		o.length = 0
 		return
@@ -233,13 +235,15 @@ func (p *planner) shift(o *operation) {
 	}
 }
 
-// copy makes a copy one that copies something, and not onto itself.
+// copy adjusts a copy so that its source is inside the file and does not overlap its destination.
 func (p *planner) copy(o *operation) {
 	o.length = max(0, min(o.length, maxSize-o.at))
 	if o.off >= o.size {
 		o.off = max(0, o.size-1-p.r.Int64N(p.p.window))
 	}
-	o.length = min(o.length, o.size-o.off) // a second call would find more, were the end of the file what is copied to
+	// Stop at the current end of the file. If the copy extends its own source, a second call would
+	// otherwise find more data.
+	o.length = min(o.length, o.size-o.off)
 	if o.to == o.file && o.off < o.at+o.length && o.at < o.off+o.length {
 		o.length = max(o.at-o.off, o.off-o.at)
 	}

@@ -14,13 +14,14 @@ import (
 
 const processes = 8
 
-// round is one of TestNames: eight processes, each with a tree of its own, and one directory for all.
+// round is one round of TestNames. Each of eight processes works on its own tree and on one shared
+// directory.
 type round struct {
 	t      *testing.T
-	dir    string // where the trees are
-	states string // where the models are
+	dir    string // directory of the trees
+	states string // directory of the saved models
 	seed   uint64
-	age    uint64 // rounds since the trees were new
+	age    uint64 // number of rounds since the trees were created
 }
 
 func (r *round) tree(n int) string  { return filepath.Join(r.dir, "tree"+strconv.Itoa(n)) }
@@ -41,7 +42,7 @@ func (r *round) start() (all []*worker) {
 	return all
 }
 
-// compare compares everything with the models.
+// compare compares all trees and the shared directory with their models.
 func (r *round) compare() {
 	r.t.Helper()
 	tallies := []string{"worker", "sameshared", r.shared()}
@@ -52,13 +53,13 @@ func (r *round) compare() {
 	run(r.t, programs.Self, tallies...)
 }
 
-// repeat is the command for the rounds in which the trees lived.
+// repeat returns the command that reproduces all rounds since the current trees were created.
 func (r *round) repeat(int) string {
 	return fmt.Sprintf("go test ./e2e/fsx -run '^%s$' -count=1 -v -args -seed=%d -rounds=%d -names=%d -kills=%d", r.t.Name(), r.seed-r.age*processes,
 		r.age+1, *names, *kills)
 }
 
-// eachRound runs the rounds. A tree lives for three of them.
+// eachRound runs all rounds. The trees are recreated every three rounds.
 func eachRound(t *testing.T, dir string, do func(r *round, all []*worker, n int)) {
 	t.Helper()
 	r := &round{t: t, dir: dir, seed: first(t)}
@@ -77,7 +78,7 @@ func eachRound(t *testing.T, dir string, do func(r *round, all []*worker, n int)
 	run(t, programs.Self, "worker", "removein", dir)
 }
 
-// TestNamesRuler works on names of a plain directory: what is found there is wrong in the tests.
+// TestNamesRuler is TestNames in a plain directory. A failure there indicates a bug in the tests.
 func TestNamesRuler(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -88,7 +89,8 @@ func TestNamesRuler(t *testing.T) {
 	})
 }
 
-// TestNames works on names of a volume, and kills the sidecar in every second round.
+// TestNames runs random directory and attribute operations on a volume, and kills the sidecar in
+// every second round.
 func TestNames(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -98,7 +100,7 @@ func TestNames(t *testing.T) {
 	eachRound(t, i.mount, func(r *round, all []*worker, n int) {
 		k.wait(t, all, n%2 == 1 || *rounds == 1, r.repeat)
 		r.compare()
-		if k.left < *kills { // once more, from a sidecar that has just started
+		if k.left < *kills { // compare again with a newly started sidecar
 			k.kill()
 			r.compare()
 		}

@@ -16,17 +16,17 @@ import (
 	"github.com/remora-storage/remora/e2e/supervisor"
 )
 
-// worker is this binary as a process of its own.
+// worker is this test binary, running as a child process.
 type worker struct {
 	t    *testing.T
 	name string
 	cmd  *exec.Cmd
 	out  supervisor.Output
 	done chan struct{}
-	err  error // how it ended, once done is closed
+	err  error // exit result, valid once done is closed
 }
 
-// startWorker starts one. It ends with the test.
+// startWorker starts the named worker. The worker is killed when the test ends.
 func startWorker(t *testing.T, role string, args ...string) *worker {
 	t.Helper()
 	w := &worker{t: t, name: role + " " + strings.Join(args, " "), done: make(chan struct{})}
@@ -34,17 +34,19 @@ func startWorker(t *testing.T, role string, args ...string) *worker {
 	w.cmd.Dir, w.cmd.Stdout, w.cmd.Stderr, w.cmd.Env = programs.Base, &w.out, &w.out, workerEnv()
 	w.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	require.NoError(t, w.cmd.Start())
-	go func() { w.err = w.cmd.Wait(); close(w.done) }() // ended by the cleanup
+	go func() { w.err = w.cmd.Wait(); close(w.done) }() // the cleanup ends this goroutine
 	t.Cleanup(w.end)
 	return w
 }
 
-// quick is an environment in which a program with the race detector ends at once, not after a second.
+// workerEnv returns an environment in which a binary built with the race detector exits without its
+// usual one-second delay.
 func workerEnv() []string { return append(os.Environ(), "GORACE=atexit_sleep_ms=0") }
 
-// end kills the worker. What waits on the mount cannot be killed before the mount is aborted.
+// end kills the worker. A process that is blocked on the mount cannot be killed until the mount is
+// aborted, so end aborts the mounts after a minute.
 func (w *worker) end() {
-	_ = syscall.Kill(-w.cmd.Process.Pid, syscall.SIGKILL) // it may have ended
+	_ = syscall.Kill(-w.cmd.Process.Pid, syscall.SIGKILL) // the worker may have exited
 	select {
 	case <-w.done:
 	case <-time.After(time.Minute):
@@ -56,30 +58,31 @@ func (w *worker) end() {
 	}
 }
 
-// killer kills the sidecar under the workers. Without an instance it only waits.
+// killer kills the sidecar while workers run. If it has no instance, it only waits for the workers.
 type killer struct {
 	i        *instance
 	r        *rand.Rand
-	pid      int // of who serves
-	left     int // how often it may
-	done     int // deaths
-	upgrades int // upgrades: a death that is asked for
+	pid      int // PID of the serving sidecar, or 0 if unknown
+	left     int // remaining number of kills and upgrades
+	done     int // number of kills so far
+	upgrades int // number of upgrades (graceful restarts) so far
 }
 
 func newKiller(i *instance, seed uint64) *killer {
 	return &killer{i: i, r: rand.New(rand.NewPCG(seed, 3)), left: *kills}
 }
 
-// wait waits for workers, which must succeed; while they run it kills the sidecar if it should. repeat is the command that does the same
-// as worker n once more.
+// wait waits for the workers and requires success. If kill is set, it kills the sidecar at random
+// intervals meanwhile. The function repeat returns the command that reproduces the run of worker n.
 func (k *killer) wait(t *testing.T, all []*worker, kill bool, repeat func(n int) string) {
 	t.Helper()
-	limit, pause := time.After(*workTime), 20 // the first death is soon, however fast the workers are
+	limit, pause := time.After(*workTime), 20 // kill early at first, before fast workers can finish
 	for n, w := range all {
 		for running := true; running; {
 			var next <-chan time.Time
 			if kill && k.left > 0 {
-				next = time.After(time.Duration(k.r.IntN(pause)) * time.Millisecond) // of work between two deaths
+				// Let the workers run between kills.
+				next = time.After(time.Duration(k.r.IntN(pause)) * time.Millisecond)
 			}
 			select {
 			case <-w.done:
@@ -99,7 +102,7 @@ func (k *killer) String() string {
 	return fmt.Sprintf("%d kills of the sidecar, %d upgrades", k.done, k.upgrades)
 }
 
-// kill kills the sidecar, or has it replaced by `remora dev upgrade`.
+// kill kills the sidecar, or occasionally replaces it with `remora dev upgrade`.
 func (k *killer) kill() {
 	k.left--
 	if k.done > 0 && k.r.IntN(8) == 0 {
@@ -117,14 +120,15 @@ func (k *killer) kill() {
 	k.pid = k.i.kill(k.pid, k.r.IntN(5) == 0)
 }
 
-// remount stops the volume, has it checked and starts it again.
+// remount stops the volume, runs `remora check`, and mounts the volume again.
 func (k *killer) remount() {
 	k.i.check()
 	k.i.start()
 	k.pid = 0
 }
 
-// empty waits until the volume uses no more than it did when it was empty.
+// waitUntilEmpty waits until the volume's used space returns to used, the value of the empty
+// volume.
 func (i *instance) waitUntilEmpty(used uint64) {
 	i.t.Helper()
 	var now uint64
@@ -136,7 +140,7 @@ func (i *instance) waitUntilEmpty(used uint64) {
 	require.FailNow(i.t, "the space of what was deleted does not come back", "%d bytes used, %d when it was empty", now, used)
 }
 
-// run runs a program, which must succeed.
+// run runs a command and requires success.
 func run(t *testing.T, name string, args ...string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), *workTime)

@@ -9,13 +9,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// same compares a directory, and everything below it, with the model.
+// same compares a directory tree with the model.
 func same(root string, top *node) error {
 	return sameDir(root, top, map[int]uint64{})
 }
 
-// sameDir compares what is in a directory. inodes has the inode number of each node that was seen: names of one file share it, others
-// do not.
+// sameDir compares the entries of a directory with the model. The map inodes records the inode
+// number of each visited node, to check that all hard links of a file have the same number.
 func sameDir(dir string, n *node, inodes map[int]uint64) error {
 	entries, err := readDir(dir)
 	if err != nil {
@@ -47,10 +47,11 @@ func sameDir(dir string, n *node, inodes map[int]uint64) error {
 type entry struct {
 	name string
 	ino  uint64
-	kind byte // DT_REG, ...
+	kind byte // file type, such as DT_REG
 }
 
-// readDir lists a directory as it comes, duplicates included. unix.ParseDirent leaves out inode and type.
+// readDir lists a directory in the kernel's order, including any duplicates. It parses the entries
+// itself, because unix.ParseDirent omits the inode number and type.
 func readDir(dir string) (all []entry, err error) {
 	fd, err := unix.Open(dir, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -65,7 +66,7 @@ func readDir(dir string) (all []entry, err error) {
 		if n == 0 {
 			return all, unix.Close(fd)
 		}
-		for b := buf[:n]; len(b) > 0; { // struct linux_dirent64, getdents(2)
+		for b := buf[:n]; len(b) > 0; { // struct linux_dirent64, see getdents(2)
 			size := int(b[16]) | int(b[17])<<8
 			e := entry{name: unix.ByteSliceToString(b[19:size]), kind: b[18]}
 			for k := range 8 {
@@ -79,7 +80,7 @@ func readDir(dir string) (all []entry, err error) {
 	}
 }
 
-// sameNode compares a file of any type, and what is below it.
+// sameNode compares a file of any type with the model, recursively for a directory.
 func sameNode(path string, n *node, inodes map[int]uint64) error {
 	if err := sameAttributes(path, n, inodes); err != nil {
 		return err

@@ -11,23 +11,25 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Names in the shared directory. Each call there makes or takes away a name, or fails because another process was first.
+// These constants define the names in the shared directory. Each call there creates or removes an
+// entry, or fails because it lost a race with another process.
 const (
 	sharedNames = 24
-	sharedLinks = "linked"  // a file of which all processes make links
-	sharedFile  = "current" // a file that is replaced again and again, always as a whole
+	sharedLinks = "linked"  // a file to which all processes create hard links
+	sharedFile  = "current" // a file that is repeatedly replaced by an atomic rename
 )
 
-// sharer works in a directory that other sharers change at the same time. Nobody knows what is there; but whoever made or took away a
-// name knows that it did, so that over all processes the sum for each name is what is there at the end.
+// sharer works in a directory that other sharers change concurrently. No sharer can predict the
+// directory's content, but each knows which of its own calls succeeded. For each name, the sum of
+// all sharers' tallies must therefore match whether the name exists at the end.
 type sharer struct {
 	dir   string
 	r     *rand.Rand
 	id    uint64
 	n     int
-	Tally map[string]int // how often a name was made, less how often it was taken away
+	Tally map[string]int // creations minus removals, by name
 	done  int
-	late  int // another process was first
+	late  int // calls that lost a race with another process
 }
 
 func newSharer(dir string, seed uint64) *sharer {
@@ -40,7 +42,7 @@ func (s *sharer) name() string { return "n" + strconv.Itoa(s.r.IntN(sharedNames)
 
 func (s *sharer) path(name string) string { return filepath.Join(s.dir, name) }
 
-// step does one call.
+// step makes one random system call in the shared directory.
 func (s *sharer) step() error {
 	if s.dir == "" {
 		return nil
@@ -69,14 +71,15 @@ func (s *sharer) step() error {
 			return nil
 		}
 		return s.tally(unix.Renameat2(unix.AT_FDCWD, s.path(a), unix.AT_FDCWD, s.path(b), unix.RENAME_NOREPLACE), b, a)
-	case 8: // nothing comes or goes
+	case 8: // an exchange changes no tally
 		return s.tally(unix.Renameat2(unix.AT_FDCWD, s.path(a), unix.AT_FDCWD, s.path(b), unix.RENAME_EXCHANGE), "", "")
 	default:
 		return s.current()
 	}
 }
 
-// tally notes a name that was made and one that was taken away, if the call succeeded.
+// tally records that a successful call created the name made and removed the name gone. Errors that
+// a race can cause are ignored.
 func (s *sharer) tally(err error, made, gone string) error {
 	s.done++
 	if err != nil {
@@ -97,7 +100,7 @@ func (s *sharer) tally(err error, made, gone string) error {
 	return nil
 }
 
-// current replaces the current file, or reads it: it is always there, and always whole.
+// current replaces or reads the file sharedFile, which must always exist and be complete.
 func (s *sharer) current() error {
 	path := s.path(sharedFile)
 	if s.r.IntN(2) == 0 {
@@ -124,7 +127,8 @@ func (s *sharer) current() error {
 	return nil
 }
 
-// wholeFile: all bytes of the current file say how long it is.
+// wholeFile checks that sharedFile is complete: every byte must equal the low byte of the file's
+// length.
 func (s *sharer) wholeFile(path string) error {
 	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -138,7 +142,8 @@ func (s *sharer) wholeFile(path string) error {
 	return unix.Close(fd)
 }
 
-// makeShared takes DIR and makes what is there from the start.
+// makeShared is a worker with the argument DIR. It creates the initial files of the shared
+// directory.
 func makeShared(args []string) error {
 	for _, name := range []string{sharedFile, sharedLinks} {
 		if err := unix.Mknod(filepath.Join(args[0], name), unix.S_IFREG|0o644, 0); err != nil {
@@ -148,7 +153,8 @@ func makeShared(args []string) error {
 	return nil
 }
 
-// sameShared takes DIR TALLY... and compares what is in DIR with what all processes did.
+// sameShared is a worker with the arguments DIR TALLY.... It compares the entries of DIR with the
+// tallies of all processes.
 func sameShared(args []string) error {
 	want := map[string]int{sharedFile: 1, sharedLinks: 1}
 	for _, file := range args[1:] {

@@ -11,22 +11,22 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// node is a file of any type in the model of a tree. Two names of a file are one node.
+// node is a file of any type in the model of a tree. Hard links to a file share one node.
 type node struct {
-	ID       int               // tells hard links from equal files, also when the model was saved
-	Mode     uint32            // type and permissions
-	UID, GID uint32            //
-	Links    int               // names of what is not a directory
-	Data     []byte            // of a file; target of a symlink
-	Xattrs   map[string][]byte //
-	Mtime    int64             // ns, if utimensat has set it and nothing has changed it since; else 0
-	Kids     map[string]*node  // of a directory
+	ID       int               // identifies hard links, also in a saved model
+	Mode     uint32            // file type and permission bits
+	UID, GID uint32            // owner and group
+	Links    int               // link count of a non-directory
+	Data     []byte            // file content, or symlink target
+	Xattrs   map[string][]byte // extended attributes, by name
+	Mtime    int64             // nanoseconds set by utimensat; 0 if unset or changed since
+	Kids     map[string]*node  // entries of a directory
 }
 
 func (n *node) dir() bool     { return n.Mode&unix.S_IFMT == unix.S_IFDIR }
 func (n *node) regular() bool { return n.Mode&unix.S_IFMT == unix.S_IFREG }
 
-// nlink is what stat(2) says.
+// nlink returns the link count that stat(2) must report.
 func (n *node) nlink() int {
 	if !n.dir() {
 		return n.Links
@@ -40,38 +40,39 @@ func (n *node) nlink() int {
 	return links
 }
 
-// spot is a name in a directory of the model, and what it leads to; nil if nothing.
+// spot is a name in a directory of the model. Its node is nil if the name does not exist.
 type spot struct {
 	parent *node
 	name   string
-	path   string // for system calls
+	path   string // full path, for system calls
 	node   *node
 }
 
-// tree is a directory of which one process knows everything.
+// tree is a directory tree that only one process changes, together with its model.
 type tree struct {
-	root  string // its path
+	root  string // path of the top directory
 	top   *node
 	r     *rand.Rand
 	next  int // ID of the next node
-	count int // nodes that have a name
+	count int // number of nodes that have at least one name
 	open  []*unlinkedFile
 	calls map[string]int
-	last  []string // what was done, the newest last
+	last  []string // recent operations, oldest first
 }
 
-// nameless is a file that is open and has no name any more.
+// unlinkedFile is a file that is still open after being unlinked.
 type unlinkedFile struct {
 	fd   int
 	node *node
 }
 
 const (
-	fewNodes  = 60  // below this, trees grow
-	manyNodes = 160 // above, they shrink
+	fewNodes  = 60  // trees with fewer nodes tend to grow
+	manyNodes = 160 // trees with more nodes tend to shrink
 )
 
-// pool of names: few, so that they are often there already; some that are unusual.
+// pool holds the entry names. It is small, so that names often collide, and includes some unusual
+// names.
 var pool = append([]string{"with space", "new\nline", "not\xff\xfeUTF-8", strings.Repeat("n", 255), "…ü日本", ".hidden", "*"},
 	strings.Split("abcdefgh", "")...)
 
@@ -80,10 +81,10 @@ func newTree(root string, seed uint64) *tree {
 		top: &node{Mode: unix.S_IFDIR | 0o755, Kids: map[string]*node{}}}
 }
 
-// spot draws a name, there or not, in any directory.
+// spot picks a random name in a random directory. The name may not exist.
 func (t *tree) spot() spot {
 	dir, at := t.top, t.root
-	for t.r.IntN(3) > 0 { // down
+	for t.r.IntN(3) > 0 { // descend into a subdirectory
 		var dirs []string
 		for _, name := range slices.Sorted(maps.Keys(dir.Kids)) {
 			if dir.Kids[name].dir() && name != largeDir {
@@ -103,7 +104,8 @@ func (t *tree) in(dir *node, at, name string) spot {
 	return spot{parent: dir, name: name, path: at + "/" + name, node: dir.Kids[name]}
 }
 
-// there draws a name that is there, of a node that pleases; ok is false if it finds none soon.
+// existing picks a random existing entry whose node satisfies accept. It returns false if 20
+// attempts find none.
 func (t *tree) existing(accept func(*node) bool) (spot, bool) {
 	for range 20 {
 		if s := t.spot(); s.node != nil && accept(s.node) {
@@ -115,7 +117,7 @@ func (t *tree) existing(accept func(*node) bool) (spot, bool) {
 
 func anyNode(*node) bool { return true }
 
-// make enters a new node under a name that is free.
+// make adds a new node to the model under the unused name s.
 func (t *tree) make(s spot, mode uint32) *node {
 	n := &node{ID: t.next, Mode: mode, Links: 1, Xattrs: map[string][]byte{}}
 	if n.dir() {
@@ -127,13 +129,13 @@ func (t *tree) make(s spot, mode uint32) *node {
 	return n
 }
 
-// enter gives a node a name.
+// enter links a node into the model under the name s.
 func (t *tree) enter(s spot, n *node) {
 	s.parent.Kids[s.name] = n
 	s.parent.Mtime = 0
 }
 
-// remove takes a name away.
+// remove removes the name s from the model.
 func (t *tree) remove(s spot) {
 	delete(s.parent.Kids, s.name)
 	s.parent.Mtime = 0
@@ -142,7 +144,7 @@ func (t *tree) remove(s spot) {
 	}
 }
 
-// above is true if dir is n or lies below it.
+// above reports whether n is dir or an ancestor of dir.
 func above(n, dir *node) bool {
 	if n == dir {
 		return true
@@ -155,7 +157,7 @@ func above(n, dir *node) bool {
 	return false
 }
 
-// did notes a call for the report.
+// did records an operation for the failure report.
 func (t *tree) did(call string, paths ...string) {
 	t.calls[call]++
 	for i, p := range paths {

@@ -14,8 +14,9 @@ func withFS(manifest, fs, size string) string {
 		"data.remora.dev/mode: block, data.remora.dev/fs: "+fs+", data.remora.dev/size: "+size, 1)
 }
 
-// TestBlockVolume: a writer on ext4 and on XFS sees no error while sidecar and node plugin are killed. The next
-// pod finds a larger disk with everything on it, also what was written last and never synced.
+// TestBlockVolume checks that a writer on ext4 and on XFS sees no error while the sidecar and the
+// node plugin are killed. The next pod must find a larger disk with all the data, including the
+// last unsynced write.
 func TestBlockVolume(t *testing.T) {
 	const script = "trap 'echo farewell >/data/last; exit 0' TERM; while :; do sleep 0.2; done"
 	for _, fs := range []string{"ext4", "xfs"} {

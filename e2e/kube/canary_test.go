@@ -14,8 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestCanary: a second injector with another image beside the first one has the pods of a labelled namespace, and labelled pods, and no
-// others.
+// TestCanary installs a second injector with a different image. The canary injector must handle
+// labeled pods and the pods of a labeled namespace, and no other pods.
 func TestCanary(t *testing.T) {
 	if *installed || *offline {
 		t.Skip("installs a second injector, which -installed and -offline do not")
@@ -35,14 +35,16 @@ func TestCanary(t *testing.T) {
 		{stable, "plain", "", *remoraName}, {stable, "labelled", "labels: {remora.dev/revision: canary}, ", canary}, {other, "all", "", canary},
 	} {
 		pod := barePod(c.name, c.label+annotated("data"), "", writerContainer("data"))
-		c.s.until("admission of "+c.name, func() bool { return c.s.tryApply(pod) == nil }) // the API server hears of configurations a little later
+		// Retry, because the API server picks up webhook configurations with a delay.
+		c.s.until("admission of "+c.name, func() bool { return c.s.tryApply(pod) == nil })
 		p := c.s.ready(c.name)
 		require.Equal(t, c.image, p.Spec.InitContainers[0].Image, c.name)
 		require.Equal(t, c.image == canary, strings.Contains(p.Annotations["remora.dev/status"], `"injector":"canary"`), c.name)
 	}
 }
 
-// installCanary installs manifests/overlays/canary with the next image, until the test is over.
+// installCanary installs manifests/overlays/canary with the "-next" image for the duration of the
+// test.
 func (s *space) installCanary() {
 	s.t.Helper()
 	dir := filepath.Join(s.k.root, "bin", "e2e-canary")
@@ -70,7 +72,8 @@ patches:
 	require.NoError(s.t, err)
 }
 
-// TestQuota: the sidecar counts in a namespace's quota with what it requests; where the quota bounds limits, it has a LimitRange's.
+// TestQuota checks that the sidecar's resource requests count toward the namespace's quota. If the
+// quota also restricts limits, the sidecar must get its limits from a LimitRange.
 func TestQuota(t *testing.T) {
 	s := newSpace(t)
 	s.apply(`{apiVersion: v1, kind: ResourceQuota, metadata: {name: quota}, spec: {hard: {requests.cpu: 200m, requests.memory: 200Mi, limits.memory: 2Gi}}}`)

@@ -25,8 +25,9 @@ import (
 	"github.com/remora-storage/remora/e2e/cluster/binaries"
 )
 
-// TestCertManager: the overlay cert-manager is installed in the place of the self-signed one. cert-manager issues the certificate and injects
-// its authority; then the certificate is renewed, and the webhook rolled out, while pods are admitted all the time: none is refused.
+// TestCertManager replaces the self-signed overlay with the cert-manager overlay. cert-manager must
+// issue the webhook certificate and inject its CA. The test then renews the certificate and
+// restarts the webhook during continuous pod admissions, none of which may fail.
 func TestCertManager(t *testing.T) {
 	if *installed || *offline {
 		t.Skip("exchanges the webhook's installation, which -installed and -offline leave as it is")
@@ -46,7 +47,7 @@ func TestCertManager(t *testing.T) {
 			out := system.kubectl("get", kind, "remora", "-o", `jsonpath={range .webhooks[*]}{.clientConfig.caBundle}{"\n"}{end}`)
 			return len(strings.Fields(out)) > 1 && !slices.ContainsFunc(strings.Fields(out), func(bundle string) bool {
 				have, err := base64.StdEncoding.DecodeString(bundle)
-				return err != nil || !bytes.Contains(have, caCert) // earlier authorities stay in the bundle
+				return err != nil || !bytes.Contains(have, caCert) // previous CAs remain in the bundle
 			})
 		})
 	}
@@ -63,7 +64,8 @@ func TestCertManager(t *testing.T) {
 	})
 	renewed := admitted()
 	s.until("admissions afterwards", func() bool { return admitted() > renewed+50 })
-	system.kubectl("rollout", "restart", "deployment/remora-webhook") // servers that never had another certificate
+	// Also test servers that start with the renewed certificate.
+	system.kubectl("rollout", "restart", "deployment/remora-webhook")
 	system.kubectl("rollout", "status", "deployment/remora-webhook", "--timeout=240s")
 	rolled := admitted()
 	s.until("admissions afterwards", func() bool { return admitted() > rolled+50 })
@@ -71,8 +73,8 @@ func TestCertManager(t *testing.T) {
 	stop()
 }
 
-// exchange installs another overlay over the one that is there. The webhook is away for that while: one server may not believe another's
-// certificate.
+// switchOverlay replaces the installed overlay. It deletes the webhook first, because servers of
+// different overlays may not trust each other's certificates.
 func (s *space) switchOverlay(overlay string) {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
 	defer cancel()
@@ -80,7 +82,7 @@ func (s *space) switchOverlay(overlay string) {
 		_, err := s.k.run(ctx, "", append([]string{"-n", s.name}, args...)...)
 		require.NoError(s.t, err)
 	}
-	if overlay == "self-signed" { // else cert-manager would write its Secret again
+	if overlay == "self-signed" { // otherwise cert-manager would recreate its Secret
 		kubectl("delete", "certificates.cert-manager.io,issuers.cert-manager.io", "--all", "--timeout=240s")
 	}
 	kubectl("delete", "deployment", "remora-webhook", "--cascade=foreground", "--timeout=240s")
@@ -88,7 +90,8 @@ func (s *space) switchOverlay(overlay string) {
 	require.NoError(s.t, s.k.install(ctx, overlay))
 }
 
-// startCertManager brings cert-manager's definitions and controllers, unless the cluster has them, until the test is over.
+// startCertManager installs cert-manager's CRDs and runs its controllers for the duration of the
+// test, unless an external cluster already has them.
 func (k *kube) startCertManager(t *testing.T) {
 	if _, err := k.run(t.Context(), "", "get", "crd", "certificates.cert-manager.io"); err == nil && !k.own {
 		t.Log("cert-manager is there already")
@@ -124,7 +127,8 @@ func (k *kube) startCertManager(t *testing.T) {
 	})
 }
 
-// admitAlways has 20 pods a second admitted until stop is called, which fails the test if one was not.
+// admitContinuously requests 20 dry-run pod admissions per second until stop is called. The stop
+// function fails the test if any admission failed.
 func (s *space) admitContinuously() (admitted func() int64, stop func()) {
 	proxy := s.proxy()
 	ctx, cancel := context.WithCancel(s.t.Context())
@@ -154,7 +158,7 @@ func (s *space) admitContinuously() (admitted func() int64, stop func()) {
 	}
 }
 
-// renew asks cert-manager for another certificate now, as `cmctl renew` does.
+// renew makes cert-manager reissue a certificate immediately, like `cmctl renew`.
 func (s *space) renew(certificate string) {
 	s.t.Helper()
 	condition := fmt.Sprintf(`[{"op":"add","path":"/status/conditions/-","value":{"type":"Issuing","status":"True","reason":"ManuallyTriggered","message":"a test","lastTransitionTime":%q}}]`,
@@ -162,7 +166,8 @@ func (s *space) renew(certificate string) {
 	s.kubectl("patch", "certificate", certificate, "--subresource=status", "--type=json", "-p", condition)
 }
 
-// serials are those of the certificates that the webhook's servers show now.
+// serials returns the serial numbers of the certificates that the webhook servers currently
+// present.
 func (s *space) serials() (all []string) {
 	s.t.Helper()
 	out := s.kubectl("get", "pods", "-l", "app.kubernetes.io/name=remora-webhook", "--field-selector=status.phase=Running", "-o", "jsonpath={.items[*].metadata.name}")
@@ -196,7 +201,8 @@ func (s *space) serial(pod string) (string, error) {
 		return "", err
 	}
 	go func() { _, _ = io.Copy(io.Discard, r) }()
-	// The name is checked in every admission; here the certificate itself is what is looked at.
+	// Skip verification, because only the serial number matters here. Every admission already
+	// verifies the host name.
 	d := tls.Dialer{Config: &tls.Config{InsecureSkipVerify: true}}
 	conn, err := d.DialContext(ctx, "tcp", regexp.MustCompile(`127\.0\.0\.1:\d+`).FindString(line))
 	if err != nil {

@@ -17,22 +17,25 @@ import (
 
 const claimTemplates = `, volumeClaimTemplates: [{metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], storageClassName: "", resources: {requests: {storage: 1Gi}}}}]`
 
-// moving is a StatefulSet with a writer on one of its volumes. claims is claimTemplates or nothing; before are init containers.
+// migratingStatefulSet returns a StatefulSet that runs a writer on the given volume. The argument
+// claims is claimTemplates or empty, and before holds the init containers.
 func migratingStatefulSet(name string, replicas int, annotations, volume, claims, before string) string {
 	return fmt.Sprintf(`{apiVersion: apps/v1, kind: StatefulSet, metadata: {name: %[1]s}, spec: {serviceName: %[1]s, replicas: %[2]d, selector: {matchLabels: {app: %[1]s}},
 template: {metadata: {labels: {app: %[1]s}, annotations: {%[3]s}}, spec: {terminationGracePeriodSeconds: 5, %[4]s, initContainers: [%[5]s], containers: [%[6]s]}}%[7]s}}`,
 		name, replicas, annotations, podSecurity, before, writerContainer(volume), claims)
 }
 
-// TestClaims: a StatefulSet whose claims hold data moves to Remora as docs/claims.md says, and its writer finds all that it had synced; then the claims
-// go, and the data stays. Another one has a Remora volume in the place of claims that nobody could bind, and so has a pod, of its claim's size.
+// TestClaims migrates a StatefulSet from PersistentVolumeClaims to Remora as described in
+// docs/claims.md. Its writer must find all synced records, also after the claim templates are
+// removed. The test then replaces unbindable claims with Remora volumes, in a second StatefulSet
+// and in a bare pod. The bare pod's volume must get the size of its claim.
 func TestClaims(t *testing.T) {
 	s := newSpace(t)
 	s.persistentVolume("data-db-0")
 	s.apply(migratingStatefulSet("db", 1, "", "data", claimTemplates, ""))
 	s.ready("db-0")
 	s.until("records", func() bool { return s.resumed("db-0") == 0 })
-	s.kubectl("delete", "pod", "db-0") // so that the second writer has found records of the first
+	s.kubectl("delete", "pod", "db-0") // the second writer reports the first writer's records
 	s.until("records in the claim", func() bool { return s.resumed("db-0") > 0 })
 	had := s.resumed("db-0")
 
@@ -49,7 +52,8 @@ func TestClaims(t *testing.T) {
 	moved := s.resumed("db-0")
 	require.GreaterOrEqual(t, moved, had, "the writer does not find what was in the claim")
 
-	s.kubectl("delete", "volumes.remora.dev", "store-db-0", "--wait=false") // to begin anew: the claim is as it was
+	// Repeat the migration. The claim still holds the original data.
+	s.kubectl("delete", "volumes.remora.dev", "store-db-0", "--wait=false")
 	s.kubectl("delete", "pod", "db-0")
 	s.ready("db-0")
 	s.until("its writer", func() bool { return s.resumed("db-0") >= 0 })
@@ -69,21 +73,22 @@ func TestClaims(t *testing.T) {
 
 	fresh := migratingStatefulSet("fresh", 2, "remora.dev/volumes: data, data.remora.dev/replaces: claim", "data", claimTemplates, "")
 	s.apply(fresh)
-	s.ready("fresh-1") // which the controller makes only if it is content with fresh-0
+	s.ready("fresh-1") // the StatefulSet controller creates fresh-1 only after accepting fresh-0
 	s.apply(fresh)
 	require.Equal(t, "1Gi", s.pod("fresh-1").Annotations["data.remora.dev/size"])
 	_, err := s.try("get", "pvc", "data-fresh-0")
 	require.ErrorContains(t, err, "not found")
 
 	if *offline {
-		return // `remora inject` does not know the claims of the cluster
+		return // `remora inject` cannot look up the cluster's claims
 	}
 	s.apply(`{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: pages}, spec: {accessModes: [ReadWriteOnce], storageClassName: "", resources: {requests: {storage: 2Gi}}}}`)
 	s.apply(barePod("wiki", "annotations: {remora.dev/volumes: data, data.remora.dev/replaces: claim}", "volumes: [{name: data, persistentVolumeClaim: {claimName: pages}}],", writerContainer("data")))
 	require.Equal(t, "2Gi", s.ready("wiki").Annotations["data.remora.dev/size"], "the claim's size")
 }
 
-// persistentVolume makes a folder of a node what a claim of this name gets: the cluster may have no StorageClass.
+// persistentVolume creates a hostPath PersistentVolume for the named claim, because the cluster may
+// have no StorageClass.
 func (s *space) persistentVolume(claim string) {
 	s.t.Helper()
 	agents, err := s.k.nodeAgents(s.t.Context())
@@ -105,7 +110,8 @@ claimRef: {namespace: %s, name: %s}, hostPath: {path: %s}, nodeAffinity: {requir
 	})
 }
 
-// takeAlong is the script of examples/claims.yaml.
+// migration returns the script of the init container in examples/claims.yaml, which copies a
+// claim's data.
 func (s *space) migration() string {
 	data, err := os.ReadFile(filepath.Join(s.k.root, "examples", "claims.yaml"))
 	require.NoError(s.t, err)

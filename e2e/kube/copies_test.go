@@ -24,12 +24,14 @@ import (
 	"github.com/remora-storage/remora/cluster/controller/rules"
 )
 
-// lostAfter is the controller's in these tests. The nodes of `make cluster` renew their Leases every 2 s.
+// lostAfter is the controller's --lost-after in these tests. The nodes of `make cluster` renew
+// their Leases every 2 s.
 const lostAfter = 8 * time.Second
 
 var allNodes = []string{"n1", "n2", "n3"}
 
-// newFaultySpace is for tests that harm nodes. Afterwards the cluster is whole again.
+// newFaultySpace is like newSpace, for tests that inject node faults. It restores all nodes and the
+// API server when the test ends.
 func newFaultySpace(t *testing.T) *space {
 	if !here.own {
 		t.Skip("harms nodes, which it does to those of this machine only")
@@ -51,7 +53,8 @@ func newFaultySpace(t *testing.T) *space {
 	return s
 }
 
-// wholeCluster waits until all nodes take pods and copies, and no one of them has both controllers.
+// waitForHealthyCluster waits until no node is tainted, all of Remora's pods are ready, and the two
+// controllers run on different nodes.
 func (s *space) waitForHealthyCluster() {
 	s.t.Helper()
 	s.until("Remora's own pods", func() bool {
@@ -62,11 +65,12 @@ func (s *space) waitForHealthyCluster() {
 	})
 }
 
-// own are the ready pods of a part of Remora, by node.
+// readyPods returns the ready pods of a Remora component, by node.
 func (s *space) readyPods(part string) map[string]*corev1.Pod {
 	var list corev1.PodList
 	_ = s.k.objects.List(s.t.Context(), &list, client.InNamespace("remora-system"),
-		client.MatchingLabels{"app.kubernetes.io/name": "remora-" + part}) // none, while the API server is away
+		// the list stays empty during an API server outage
+		client.MatchingLabels{"app.kubernetes.io/name": "remora-" + part})
 	pods := map[string]*corev1.Pod{}
 	for _, p := range list.Items {
 		if rules.Ready(&p) {
@@ -81,7 +85,7 @@ func (s *space) clusterCommand(args ...string) {
 	require.NoError(s.t, s.k.cluster(s.t.Context(), args...))
 }
 
-// inNode runs a script among a node's processes, without the API server.
+// inNode runs a shell script in a node's namespaces, without using the API server.
 func (s *space) inNode(node, script string) string {
 	s.t.Helper()
 	out, err := exec.Command(filepath.Join(s.k.root, "bin", "cluster"), "exec", node, "sh", "-c", script).CombinedOutput()
@@ -101,14 +105,15 @@ func (s *space) mustRemora(args ...string) string {
 	return out
 }
 
-// object returns a Volume; an empty one if there is none.
+// object returns the named Volume, or an empty object if the Volume cannot be read.
 func (s *space) object(name string) *v1alpha1.VolumeObject {
 	o := &v1alpha1.VolumeObject{}
 	_ = s.k.objects.Get(s.t.Context(), client.ObjectKey{Namespace: s.name, Name: name}, o)
 	return o
 }
 
-// inSync waits until object and nodes say that a volume has n copies in sync, and no other member.
+// inSync waits until both the Volume object and the nodes report exactly n members, all in sync. It
+// returns the time waited.
 func (s *space) inSync(name string, n int) (took time.Duration) {
 	s.t.Helper()
 	began := time.Now()
@@ -122,7 +127,7 @@ func (s *space) inSync(name string, n int) (took time.Duration) {
 	return time.Since(began).Round(100 * time.Millisecond)
 }
 
-// same wants three copies with one digest.
+// requireSameReplicas waits for three in-sync replicas and checks that their digests match.
 func (s *space) requireSameReplicas(name string) (inSyncAfter time.Duration) {
 	s.t.Helper()
 	inSyncAfter = s.inSync(name, 3)
@@ -136,8 +141,8 @@ func (s *space) eventsOf(namespace, reason string) []corev1.Event {
 	return list.Items
 }
 
-// patient keeps Kubernetes from evicting pods itself, which this cluster does after 10 s and others after 5
-// minutes.
+// tolerateNodeLoss adds a toleration that stops Kubernetes from evicting the pods of a failed node.
+// The test cluster would evict them after 10 s, and other clusters after 5 minutes.
 func tolerateNodeLoss(manifest string) string {
 	return strings.Replace(manifest, "terminationGracePeriodSeconds",
 		"tolerations: [{operator: Exists, effect: NoExecute}], terminationGracePeriodSeconds", 1)
@@ -147,7 +152,7 @@ func database(replicas int) string {
 	return tolerateNodeLoss(statefulSet("db", replicas, writerContainer("data", "-pause", "20ms")))
 }
 
-// startDatabase returns db-0 when it writes to three copies.
+// startDatabase starts the pod db-0 and returns it once it is writing to three in-sync replicas.
 func (s *space) startDatabase() *corev1.Pod {
 	s.t.Helper()
 	s.apply(database(1))
@@ -157,10 +162,10 @@ func (s *space) startDatabase() *corev1.Pod {
 	return p
 }
 
-// logOnNode is what a container of a pod has printed in its first life. It is read without kubelet and API
-// server.
+// logOnNode returns the log of a container's first run. It reads the node's log file directly, so
+// it needs neither the kubelet nor the API server.
 func (s *space) logOnNode(p *corev1.Pod, container string) string {
-	text, _ := os.ReadFile(s.logPath(p, container)) // nothing yet
+	text, _ := os.ReadFile(s.logPath(p, container)) // the file may not exist yet
 	return string(text)
 }
 
@@ -172,7 +177,8 @@ func (s *space) nodePath(node string, names ...string) string {
 	return filepath.Join(append([]string{filepath.Dir(s.k.config), "..", "nodes", node}, names...)...)
 }
 
-// progress is the writer's last word in a log: how many records were acknowledged, and its longest call.
+// progress parses the last progress line in a writer's log. It returns the number of acknowledged
+// records and the highest latency.
 func progress(log string) (records int, longest string) {
 	for _, m := range regexp.MustCompile(`at (\d+), longest (\S+)`).FindAllStringSubmatch(log, -1) {
 		records, _ = strconv.Atoi(m[1])
@@ -181,7 +187,8 @@ func progress(log string) (records int, longest string) {
 	return records, longest
 }
 
-// writes waits until a pod's writer gets on, without ever having seen an error.
+// waitForWrites waits until a pod's writer makes progress, and fails the test if the writer has
+// ever logged an error. It returns the writer's highest latency.
 func (s *space) waitForWrites(p *corev1.Pod) (longest string) {
 	s.t.Helper()
 	before, _ := progress(s.logOnNode(p, "writer"))
@@ -194,11 +201,12 @@ func (s *space) waitForWrites(p *corev1.Pod) (longest string) {
 	return longest
 }
 
-// podAfter waits for the pod that comes after one.
+// podAfter waits until the pod that replaces old is running, and returns the new pod.
 func (s *space) podAfter(old *corev1.Pod) *corev1.Pod {
 	s.t.Helper()
 	var p *corev1.Pod
-	// Running, not Ready: in its first 30 s a kubelet puts the sidecar's probe off by up to as long.
+	// Wait for Running rather than Ready. In its first 30 s, a kubelet can delay the sidecar's
+	// readiness probe by up to 30 s.
 	s.until("the pod after "+old.Name, func() bool {
 		p = s.pod(old.Name)
 		return p != nil && p.UID != old.UID && p.Status.Phase == corev1.PodRunning && p.Status.PodIP != ""
@@ -224,8 +232,9 @@ func (s *space) setSpec(volume, spec string) error {
 	return err
 }
 
-// TestAPIWrites: what a volume costs the API server. status.generation counts decisions; metadata.generation
-// also what the controller writes for people.
+// TestAPIWrites measures how often a Volume object is written. status.generation counts state
+// transitions ("decisions"). metadata.generation also counts the controller's updates of
+// informational fields.
 func TestAPIWrites(t *testing.T) {
 	s := newFaultySpace(t)
 	before := s.object("data-db-0")
@@ -249,7 +258,8 @@ func TestAPIWrites(t *testing.T) {
 	costs("keeper killed", 0)
 }
 
-// TestScaleCopies: the pods of a StatefulSet come and go, and the copies of a volume in use.
+// TestScaleReplicas scales the pods of a StatefulSet up and down, and then the replicas of a volume
+// that is in use.
 func TestScaleReplicas(t *testing.T) {
 	s := newFaultySpace(t)
 	s.apply(database(3))
@@ -281,8 +291,8 @@ func TestScaleReplicas(t *testing.T) {
 	t.Logf("FIGURE one copy to three: 3/3 after %v; longest call %s", s.requireSameReplicas("data-db-0"), s.waitForWrites(p))
 }
 
-// TestMoreCopies: a volume that was made with one copy gets three while it is in use; what cannot be is
-// refused, or said.
+// TestMoreCopies scales a volume from one replica to three while it is in use. Invalid changes must
+// be rejected, and a replica count that the cluster cannot satisfy must appear in the status.
 func TestMoreCopies(t *testing.T) {
 	s := newFaultySpace(t)
 	s.apply(oneReplica(database(1)))
@@ -300,15 +310,16 @@ func TestMoreCopies(t *testing.T) {
 	t.Log("FIGURE longest call:", s.waitForWrites(p))
 }
 
-// oneCopy gives a manifest's volume the class that has one.
+// oneReplica gives a manifest's volume the class "default", which has one replica.
 func oneReplica(manifest string) string { return withClass(manifest, "default") }
 
 func withClass(manifest, class string) string {
 	return strings.Replace(manifest, "data.remora.dev/size", "data.remora.dev/class: "+class+", data.remora.dev/size", 1)
 }
 
-// TestSharedDirectory: a pod goes on without two of its three volumes, of which one is deleted. Neither keeps a
-// journal from getting shorter, and both come back.
+// TestSharedDirectory restarts a pod without two of its three volumes, one of which is deleted. The
+// unused volumes must not prevent truncation of the shared journal, and both must be usable again
+// later.
 func TestSharedDirectory(t *testing.T) {
 	s := newFaultySpace(t)
 	all := barePod("p", annotated("data", "kept", "deleted"), "", shell("app", "data", "exec tools wait"),

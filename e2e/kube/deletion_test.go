@@ -12,8 +12,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// TestDeletion: pods are deleted in every way while they write; none stays, no mount of them is left, no folder of them in
-// kubelet's, and their neighbour on the same node notices nothing.
+// TestDeletion deletes pods in several ways while they write. No pod, mount or kubelet pod
+// directory may be left behind, and another pod on the same node must see no error.
 func TestDeletion(t *testing.T) {
 	neighbor := newSpace(t)
 	neighbor.apply(statefulSet("db", 1, writerContainer("data")))
@@ -40,7 +40,7 @@ func TestDeletion(t *testing.T) {
 		},
 	}
 	s := newSpace(t)
-	// There is a while of being deleted, which lasts for as long as a test wants.
+	// This container keeps its pod terminating for as long as the file /tmp/stay exists.
 	lingers := shell("lingers", "data", `trap "sleep 2; while [ -e /tmp/stay ]; do sleep 0.1; done; date >/data/last; exit 0" TERM; while :; do sleep 0.2; done`)
 	for name, remove := range ways {
 		pod := "p-" + strings.ReplaceAll(name, " ", "-")
@@ -54,15 +54,16 @@ func TestDeletion(t *testing.T) {
 			out, err := s.k.execOnNode(t.Context(), node, fmt.Sprintf("ls -d /proc/1/root/var/lib/kubelet/pods/%s 2>/dev/null || true", p.UID))
 			return err == nil && len(left) == 0 && out == ""
 		})
-		s.apply(manifest) // and what was written is there for the next pod of the name
+		s.apply(manifest) // the next pod with this name must find the data
 		s.ready(pod)
 		require.Positive(t, s.waitForResume(pod), name)
 	}
 	require.Zero(t, restarts(neighbor.ready("db-0"), "writer"), "the neighbour saw an error")
 }
 
-// TestSubPath: kubelet looks at the mounts of subPaths before it takes them away, when the sidecar has ended already; nobody has to abort them, be
-// the pod deleted or a Job's that completes.
+// TestSubPath checks that subPath mounts are removed without aborting the FUSE connection, both for
+// a deleted pod and for a completed Job. The kubelet inspects these mounts before unmounting them,
+// when the sidecar has already exited.
 func TestSubPath(t *testing.T) {
 	s := newSpace(t)
 	below := func(text string) string {
@@ -84,7 +85,7 @@ func TestSubPath(t *testing.T) {
 	}
 }
 
-// TestNamespace: a namespace with pods that write is deleted as a whole, with a dead sidecar in it.
+// TestNamespace deletes a whole namespace while its pods write and one sidecar is dead.
 func TestNamespace(t *testing.T) {
 	s := newSpace(t)
 	s.apply(statefulSet("db", 2, writerContainer("data")))
@@ -93,10 +94,11 @@ func TestNamespace(t *testing.T) {
 		s.waitForResume(name)
 	}
 	s.killContainer(s.ready("db-1"), "remora")
-	// gone does it, and looks.
+	// The cleanup, deleteNamespace, deletes the namespace and checks for leftover mounts.
 }
 
-// TestNodeRestart: a node loses its power while a pod writes, and comes back; so does the pod, on that node, with its data.
+// TestNodeRestart cuts the power of a node while a pod writes. After the node restarts, the pod
+// must run there again with its data.
 func TestNodeRestart(t *testing.T) {
 	s := newSpace(t)
 	if !s.k.own {
@@ -126,8 +128,9 @@ func TestNodeRestart(t *testing.T) {
 	s.until("hands", func() bool { pods, err := s.k.nodeAgents(t.Context()); return err == nil && len(pods) == 3 })
 }
 
-// TestWebhookDown: without a webhook, pods that do not mention Remora start, those that do are refused with a reason, and running ones
-// go on; when it is back, so is everything.
+// TestWebhookDown checks that, during a webhook outage, pods without Remora volumes start, pods
+// with Remora volumes are rejected with a reason, and running pods are unaffected. Admission must
+// work again after the outage.
 func TestWebhookDown(t *testing.T) {
 	s := newSpace(t)
 	system := &space{t: t, k: s.k, name: "remora-system"}
@@ -156,8 +159,9 @@ func TestWebhookDown(t *testing.T) {
 	require.Zero(t, restarts(s.ready("db-0"), "writer"))
 }
 
-// TestDamaged: a replica whose superblocks are gone is not served, the application does not start, log and event say why; and the pod can be
-// deleted.
+// TestCorruptReplica corrupts both superblocks of a volume's only replica. The volume must not be
+// mounted, the application must not start, the log and an event must report the failure, and the
+// pod must still be deletable.
 func TestCorruptReplica(t *testing.T) {
 	s := newSpace(t)
 	pod := barePod("p", oneReplica(annotated("data")), "", writerContainer("data"))
@@ -183,8 +187,9 @@ func TestCorruptReplica(t *testing.T) {
 	s.kubectl("delete", "pod", "p", "--timeout=240s")
 }
 
-// TestDeleteReplica: the directory of a volume goes by an order that names its replica; a pod that wants the volume waits with a reason until
-// the Volume is deleted, and then has an empty one.
+// TestDeleteReplica deletes a replica's directory with the remora.dev/delete-replica label. A pod
+// that needs the volume must then wait, with an event, until the Volume is deleted. The pod then
+// gets an empty volume.
 func TestDeleteReplica(t *testing.T) {
 	s := newSpace(t)
 	pod := barePod("p", oneReplica(annotated("data")), "", writerContainer("data"))
@@ -193,7 +198,7 @@ func TestDeleteReplica(t *testing.T) {
 	s.waitForResume("p")
 	replica := s.kubectl("get", "volumes.remora.dev", "data-p", "-o", "jsonpath={.status.members[0].replica}")
 	s.kubectl("label", "volumes.remora.dev", "data-p", "remora.dev/delete-replica="+replica)
-	s.waitForEventOn("data-p", "ReplicaNotDeleted") // its pod lives
+	s.waitForEventOn("data-p", "ReplicaNotDeleted") // the volume's pod is still running
 	require.Zero(t, restarts(s.ready("p"), "writer"))
 	s.kubectl("delete", "pod", "p", "--timeout=240s")
 	s.waitForEventOn("data-p", "ReplicaDeleted")

@@ -15,8 +15,8 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 )
 
-// TestDegradedDisk: the disk of a node without the pod becomes full, then hangs, then turns
-// read-only. Each time the application keeps writing, and the Volume names the node and the cause.
+// TestDegradedDisk makes the disk of a follower's node full, then hung, then read-only. Each time,
+// the application must keep writing, and the Volume's condition must name the node and the cause.
 func TestDegradedDisk(t *testing.T) {
 	s := newFaultySpace(t)
 	const node, root = "n1", "/var/lib/remora"
@@ -24,7 +24,7 @@ func TestDegradedDisk(t *testing.T) {
 	out, err := exec.Command("sh", "-c", `truncate -s 600M "$0" && mkfs.ext4 -qF -m 0 "$0"`, image).CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	s.inNode(node, fmt.Sprintf("mount -o loop,errors=remount-ro %s %s && rm %[1]s", image, root))
-	defer func() { // the node restarts with its own disk
+	defer func() { // restart the node with its original disk
 		s.inNode(node, "fsfreeze -u "+root+" 2>/dev/null; true")
 		s.clusterCommand("node-kill", node)
 		s.clusterCommand("node-up", node)

@@ -1,6 +1,10 @@
-// Package kube tests Remora in a real Kubernetes, from outside: kubectl, and a privileged pod on every node ("hands") that kills
-// processes and reads mount tables. `make e2e` runs it on the cluster of `make cluster`; with KUBECONFIG set it runs on that
-// cluster, whose nodes need the images (docs/testing.md#the-test-cluster).
+// Package kube tests Remora as a black box in a real Kubernetes cluster. The tests use kubectl and
+// a node agent: a privileged pod on every node (the DaemonSet "hands") that kills processes and
+// reads mount tables. Each test runs in its own namespace, represented by the type space.
+//
+// `make e2e` runs the tests on the cluster of `make cluster`. If KUBECONFIG is set, they run on
+// that cluster, whose nodes must already have the images (see
+// docs/testing.md#the-test-cluster).
 //
 //	go test -tags kube ./e2e/kube -v -run TestStatefulSet
 package kube

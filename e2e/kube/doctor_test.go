@@ -11,8 +11,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestDoctor: `remora doctor` finds nothing wrong with a cluster that has Remora, then a namespace without the label whose pod asks for a volume, and
-// names the command that mends it.
+// TestDoctor checks that `remora doctor` reports no problem on a healthy installation. When a pod
+// requests a volume in a namespace without the injection label, doctor must report the namespace
+// and print the command that fixes it.
 func TestDoctor(t *testing.T) {
 	s := newSpace(t)
 	program := filepath.Join(t.TempDir(), "remora-cluster")

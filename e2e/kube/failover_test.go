@@ -25,8 +25,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// TestNodeLost: the node of a pod is switched off, and the next pod has everything that was acknowledged,
-// from a copy that was there.
+// TestNodeLost powers off a pod's node. The replacement pod must find all acknowledged writes in an
+// existing replica, without a rebuild.
 func TestNodeLost(t *testing.T) {
 	contents := [][2]string{{"10", "0"}}
 	if *full {
@@ -59,7 +59,8 @@ func TestNodeLost(t *testing.T) {
 	}
 }
 
-// mountTime is from when the runtime made the sidecar's log to the line that says that it serves.
+// mountTime returns the time from the creation of the sidecar's log file to the log line that
+// reports all volumes as served.
 func (s *space) mountTime(p *corev1.Pod) time.Duration {
 	var st unix.Statx_t
 	require.NoError(s.t, unix.Statx(unix.AT_FDCWD, s.logPath(p, "remora"), 0, unix.STATX_BTIME, &st))
@@ -70,8 +71,8 @@ func (s *space) mountTime(p *corev1.Pod) time.Duration {
 	return served.Sub(time.Unix(st.Btime.Sec, int64(st.Btime.Nsec)))
 }
 
-// TestPostgresNodeLost: a client outside of the cluster notes every commit that it was told of, beside
-// pgbench.
+// TestPostgresNodeLost powers off PostgreSQL's node under pgbench. A client outside the cluster
+// records every acknowledged commit, and all of those commits must survive the failover.
 func TestPostgresNodeLost(t *testing.T) {
 	s := newFaultySpace(t)
 	s.apply(tolerateNodeLoss(statefulSet("pg", 1, strings.Replace(shell("server", "data", `set -e
@@ -114,7 +115,7 @@ exec postgres -D /data/pg -k /tmp -h '*' -c dynamic_shared_memory_type=mmap`), t
 			}
 		}
 		stop()
-		_, _ = bench.Wait(), inserter.Wait() // killed
+		_, _ = bench.Wait(), inserter.Wait() // both processes were killed
 		require.NotZero(t, cut, "the client has ended early")
 		p = s.podAfter(p)
 		s.until("a commit elsewhere", commits)
@@ -131,7 +132,7 @@ exec postgres -D /data/pg -k /tmp -h '*' -c dynamic_shared_memory_type=mmap`), t
 		acknowledged, quantiles(times[false]), quantiles(times[true]))
 }
 
-// leaderNode has the controller that acts.
+// leaderNode returns the node of the controller that holds the leader Lease.
 func (s *space) leaderNode() string {
 	var lease coordinationv1.Lease
 	require.NoError(s.t, s.k.objects.Get(s.t.Context(), client.ObjectKey{Namespace: "remora-system", Name: "remora-controller"}, &lease))
@@ -143,13 +144,17 @@ func (s *space) leaderNode() string {
 	return ""
 }
 
-// TestZombie: a pod goes on writing on a node that is cut off, which comes back after the failover.
+// TestPartitionedOwner lets a pod keep writing on a partitioned node, which rejoins the cluster
+// after the failover.
 func TestPartitionedOwner(t *testing.T) { testOldOwner(t, "node-cut") }
 
-// TestFrozen: the same of a node that stood still, and has not noticed anything.
+// TestFrozenOwner is like TestPartitionedOwner, but freezes the node, so that the old owner resumes
+// unaware of the failover.
 func TestFrozenOwner(t *testing.T) { testOldOwner(t, "node-freeze") }
 
-// testOldOwner has each pod append its name to one file, whatever it is answered, and deaf to SIGTERM.
+// testOldOwner checks that the old owner is fenced after a failover. Each pod appends lines with
+// its own ID to one file, and ignores both errors and SIGTERM. All acknowledged lines of the old
+// pod must precede the first line of the new pod.
 func testOldOwner(t *testing.T, fault string) {
 	s := newFaultySpace(t)
 	s.apply(tolerateNodeLoss(statefulSet("db", 1, shell("app", "data", `me=$(cat /proc/sys/kernel/random/uuid); i=0
@@ -158,13 +163,14 @@ while :; do i=$((i+1)); echo $me-$i >>/data/lines && sync /data/lines && echo to
 	for range *rounds {
 		s.inSync("data-db-0", 3)
 		old := p
-		log, err := os.Open(s.logPath(old, "app")) // it goes with the pod
+		log, err := os.Open(s.logPath(old, "app")) // open the log now, because it is deleted with the pod
 		require.NoError(t, err)
 		defer log.Close()
 		s.clusterCommand(fault, old.Spec.NodeName)
 		p = s.podAfter(old)
 		s.until("the new owner's write", func() bool { return strings.Contains(s.logOnNode(p, "app"), "told") })
-		s.clusterCommand("node-freeze", old.Spec.NodeName, "kubelet") // or that may kill the pod before it has tried
+		// Keep the kubelet frozen, or it may kill the old pod before that pod attempts a write.
+		s.clusterCommand("node-freeze", old.Spec.NodeName, "kubelet")
 		s.clusterCommand("node-mend", old.Spec.NodeName, "kubelet")
 		var output bytes.Buffer
 		s.until("an error in the old pod", func() bool {
@@ -191,8 +197,9 @@ while :; do i=$((i+1)); echo $me-$i >>/data/lines && sync /data/lines && echo to
 	require.NotEmpty(t, s.eventsOf(s.name, "VolumeFenced"))
 }
 
-// TestLeasesStill: kubelets stand still while pods work. Of one, the keepers know better; of all, nobody
-// believes it.
+// TestStalledKubelets freezes kubelets while pods keep running, and checks that no failover
+// happens. With one frozen kubelet, the keepers still see the owner. With all kubelets frozen, the
+// controller suspends failover.
 func TestStalledKubelets(t *testing.T) {
 	s := newFaultySpace(t)
 	p := s.startDatabase()
@@ -209,8 +216,8 @@ func TestStalledKubelets(t *testing.T) {
 	require.Len(t, s.eventsOf("remora-system", "FailoverSuspended"), before+1)
 }
 
-// TestDiskLost: a node comes back as a new Node object, with its disk and then without; then two at once lose
-// theirs.
+// TestDiskLost recreates a node as a new Node object, first with its disk and then with an empty
+// disk. Finally, two nodes lose their disks at once.
 func TestDiskLost(t *testing.T) {
 	s := newFaultySpace(t)
 	p := s.startDatabase()
@@ -245,7 +252,8 @@ func TestDiskLost(t *testing.T) {
 	s.requireSameReplicas("data-db-0")
 }
 
-// TestWitness: the pod of two copies and a witness loses its node, and later has to run where the witness is.
+// TestWitness uses a volume with two data replicas and a witness. The pod first loses its node, and
+// is later forced onto the witness's node.
 func TestWitness(t *testing.T) {
 	s := newFaultySpace(t)
 	s.apply(withClass(database(1), "witnessed"))

@@ -24,8 +24,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// TestStartTime measures from the moment at which a pod is created to the event that says that it is ready, with a volume and with an emptyDir,
-// one pod after the other and turn by turn. It asserts nothing about time.
+// TestStartTime measures the time from pod creation to readiness, with a Remora volume and with an
+// emptyDir. It starts one pod at a time and interleaves the two kinds. It makes no assertion about
+// the times.
 func TestStartTime(t *testing.T) {
 	s := newSpace(t)
 	ready := s.watchReady()
@@ -56,7 +57,8 @@ func TestStartTime(t *testing.T) {
 		*pods, e50.Milliseconds(), e99.Milliseconds(), v50.Milliseconds(), v99.Milliseconds(), (v50 - e50).Milliseconds(), (v99 - e99).Milliseconds())
 }
 
-// watchReady watches the namespace's pods, and returns a function that waits for a pod to be ready and says when the event came.
+// watchReady watches the namespace's pods. The returned function waits until a pod is ready and
+// returns the time at which the watch reported that.
 func (s *space) watchReady() func(name string) time.Time {
 	ctx, cancel := context.WithCancel(context.Background())
 	cmd := exec.CommandContext(ctx, s.k.kubectl, "-n", s.name, "get", "pods", "--watch", "-o", "json")
@@ -100,8 +102,9 @@ func (s *space) watchReady() func(name string) time.Time {
 	}
 }
 
-// TestAdmission asks the API server to admit 50 pods a second, without making them: plain pods, and then annotated ones. It compares what a client
-// sees of the two, and the API server's own histogram of the webhook's calls, and the handlers' own, before and after.
+// TestAdmission measures admission latency with 50 dry-run pod creations per second, first for
+// plain pods and then for annotated pods. It reports the latency seen by the client, by the API
+// server's webhook histogram, and by the webhook's own histogram.
 func TestAdmission(t *testing.T) {
 	s := newSpace(t)
 	proxy := s.proxy()
@@ -126,14 +129,16 @@ func TestAdmission(t *testing.T) {
 	}
 }
 
-// admitAtRate admits 1,000 pods, 50 a second, and returns the quantiles of the whole requests, as the client sees them, in milliseconds.
+// admitAtRate admits 1,000 pods at 50 per second, and returns the client-side latency quantiles in
+// milliseconds.
 func (s *space) admitAtRate(what string, create func(i int) error) (p50, p99 float64) {
 	var mu sync.Mutex
 	var times []time.Duration
 	var all sync.WaitGroup
 	tick := time.NewTicker(time.Second / 50)
 	defer tick.Stop()
-	slots := make(chan struct{}, 20) // a machine that is too slow is asked less often, rather than by ever more at a time
+	// Limit concurrency, so that a slow machine gets a lower rate instead of a growing backlog.
+	slots := make(chan struct{}, 20)
 	began := time.Now()
 	for i := range 1000 {
 		<-tick.C
@@ -157,12 +162,12 @@ func (s *space) admitAtRate(what string, create func(i int) error) (p50, p99 flo
 	return p50, p99
 }
 
-// admit asks the API server, by way of `kubectl proxy`, to admit a pod with a volume, without making it.
+// admit requests the dry-run creation of a pod with a Remora volume, through `kubectl proxy`.
 func (s *space) admit(proxy string, i int) error {
 	return s.create(proxy, fmt.Sprintf(`"name":"p-%d","annotations":{"remora.dev/volumes":"data","data.remora.dev/size":"1Gi"}`, i), "", `"name":"remora"`)
 }
 
-// admitPlain does so with a pod that has an emptyDir.
+// admitPlain is like admit, for a pod with an emptyDir.
 func (s *space) admitPlain(proxy string, i int) error {
 	return s.create(proxy, fmt.Sprintf(`"name":"e-%d"`, i), `"volumes":[{"name":"data","emptyDir":{}}],`, `"emptyDir"`)
 }
@@ -198,10 +203,11 @@ func (s *space) proxy() string {
 	return "http://" + address
 }
 
-// histogram is a cumulative histogram: upper bounds in seconds, and how many calls were at most that long.
+// histogram is a cumulative histogram. It maps an upper bound in seconds to the number of calls
+// that took at most that long.
 type histogram map[float64]float64
 
-// histograms are the API server's, of the calls of our webhooks.
+// histograms returns the API server's latency histograms for calls to Remora's webhooks.
 func (s *space) histograms() map[string]histogram {
 	all := map[string]histogram{}
 	s.addHistograms(all, s.kubectl("get", "--raw", "/metrics"),
@@ -209,7 +215,8 @@ func (s *space) histograms() map[string]histogram {
 	return all
 }
 
-// handlers are the webhooks' own histograms, of all servers together: what a handler takes, without the way to it.
+// handlers returns the webhooks' own latency histograms, summed over all servers. They cover only
+// the handler and exclude the network.
 func (s *space) handlers() map[string]histogram {
 	all := map[string]histogram{}
 	pods, err := s.k.run(s.t.Context(), "", "-n", "remora-system", "get", "pods", "-l", "app.kubernetes.io/name=remora-webhook", "-o", "jsonpath={.items[*].metadata.name}")
@@ -221,7 +228,8 @@ func (s *space) handlers() map[string]histogram {
 	return all
 }
 
-// addHistograms adds those of a text in Prometheus' form; the pattern's groups are two parts of a name, le, and the count.
+// addHistograms parses histograms in the Prometheus text format and adds them to all. The four
+// groups of pattern must match two parts of the histogram's name, the le label and the count.
 func (s *space) addHistograms(all map[string]histogram, text, pattern string) {
 	s.t.Helper()
 	for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(text, -1) {
@@ -237,7 +245,8 @@ func (s *space) addHistograms(all map[string]histogram, text, pattern string) {
 	}
 }
 
-// minus says how many calls there were since another histogram, and which part of them was answered within which time; "" if there were none.
+// minus describes the calls since the earlier histogram before: their number, and the percentage
+// within each latency bound. It returns "" if there were no calls.
 func (h histogram) minus(before histogram) string {
 	var bounds []float64
 	calls := 0.0
@@ -259,7 +268,8 @@ func (h histogram) minus(before histogram) string {
 	return text
 }
 
-// memory says what the processes of containers of pods whose name has this part hold: the proportional set size, and CPU time.
+// memory describes the proportional set size and CPU time of the processes in the named container,
+// for all pods whose name contains part.
 func (s *space) memory(namespace, part, container string) (lines []string) {
 	s.t.Helper()
 	out, err := s.k.run(s.t.Context(), "", "-n", namespace, "get", "pods", "-o", "json")
@@ -295,10 +305,12 @@ func (s *space) memory(namespace, part, container string) (lines []string) {
 	return lines
 }
 
-// TestCrowd starts many pods with a volume on one node and says what everything of Remora there costs, at rest.
+// TestManyPodsOnOneNode starts many pods with a volume on one node, and reports the idle memory and
+// CPU use of the sidecars and node plugins.
 func TestManyPodsOnOneNode(t *testing.T) {
 	s := newSpace(t)
-	// A node of two cores has no room for a hundred times the default request of 50m.
+	// Lower the CPU request, because 100 sidecars with the default of 50m do not fit on a two-core
+	// node.
 	s.class("e2e-crowd", "{sidecar: {resources: {requests: {cpu: 5m, memory: 16Mi}}}}")
 	started := time.Now()
 	s.apply(strings.Replace(strings.Replace(strings.Replace(oneReplica(statefulSet("many", *crowd, shell("app", "data", "echo x >/data/x; exec sleep 100000"))), "serviceName: many,",

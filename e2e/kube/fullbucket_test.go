@@ -12,8 +12,8 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 )
 
-// TestFullBucket: the bucket refuses every PUT until a pack is deleted. Deleting a Snapshot frees
-// space, and so does lowering the keep of a schedule.
+// TestFullBucket uses a bucket that rejects every PUT until a pack is deleted. Deleting a Snapshot
+// must free space, and so must lowering the retention (keep) of a schedule.
 func TestFullBucket(t *testing.T) {
 	b, s := newBackup(t), newSpace(t)
 	s.backedClass(b, "")

@@ -13,7 +13,8 @@ import (
 
 const agentNamespace = "remora-e2e"
 
-// startHands puts a privileged pod on every node, in which tests see the node's processes and mounts.
+// startNodeAgents runs a privileged pod on every node, through which the tests access the node's
+// processes and mounts.
 func (k *kube) startNodeAgents(ctx context.Context) error {
 	_, err := k.run(ctx, fmt.Sprintf(`
 apiVersion: v1
@@ -41,7 +42,7 @@ spec:
 	return err
 }
 
-// hands are the names of the pods by node.
+// nodeAgents returns the names of the running agent pods, by node.
 func (k *kube) nodeAgents(ctx context.Context) (map[string]string, error) {
 	out, err := k.run(ctx, "", "-n", agentNamespace, "get", "pods", "--field-selector=status.phase=Running",
 		"-o", `jsonpath={range .items[*]}{.spec.nodeName} {.metadata.name}{"\n"}{end}`)
@@ -54,8 +55,9 @@ func (k *kube) nodeAgents(ctx context.Context) (map[string]string, error) {
 	return pods, err
 }
 
-// on runs a shell script with busybox on a node, among its processes. An exec that ends at once can lose what it printed (containerd
-// 1.6), so the last line says that nothing is missing; a script must bear to run again.
+// execOnNode runs a busybox shell script in the agent pod of a node. With containerd 1.6, a
+// short-lived exec can lose its output, so execOnNode appends an end marker and retries if the
+// marker is missing. The script must therefore be idempotent.
 func (k *kube) execOnNode(ctx context.Context, node, script string) (string, error) {
 	const end = "nothing is missing"
 	pods, err := k.nodeAgents(ctx)
@@ -71,7 +73,7 @@ func (k *kube) execOnNode(ctx context.Context, node, script string) (string, err
 	return "", fmt.Errorf("exec on %s loses its output", node)
 }
 
-// mounts are the entries of nodes' mount tables that name one of these pods, by node.
+// mounts returns the mount table entries that contain one of the given pod UIDs, by node.
 func (k *kube) mounts(ctx context.Context, uids []string) map[string]string {
 	found := map[string]string{}
 	pods, err := k.nodeAgents(ctx)
@@ -94,8 +96,9 @@ func (k *kube) mounts(ctx context.Context, uids []string) map[string]string {
 	return found
 }
 
-// processes are the pids of a container on its node, its pid 1 and that one's children, each with the time of its birth; none while it is not
-// running. What these start is none of them, and neither is what comes in from outside, as kubelet's probes do.
+// processes returns the container's init process and that process's direct children, oldest first.
+// Each entry holds the PID on the node and the start time. Deeper descendants and exec processes,
+// such as kubelet probes, are excluded. The result is empty if the container is not running.
 func (s *space) processes(p *corev1.Pod, container string) []string {
 	s.t.Helper()
 	id := containerID(p, container)
@@ -119,7 +122,7 @@ done | sort -k 2n,2 -k 1n,1`, id))
 	return all
 }
 
-// kill sends SIGKILL, from the node, to the process that serves: the youngest of the container.
+// kill sends SIGKILL to the container's youngest process, which is the one that serves requests.
 func (s *space) kill(p *corev1.Pod, container string) {
 	s.t.Helper()
 	all := s.processes(p, container)
@@ -127,7 +130,8 @@ func (s *space) kill(p *corev1.Pod, container string) {
 	s.signal(p, all[len(all)-1])
 }
 
-// killContainer sends it to pid 1, which takes the container down; kubelet starts another.
+// killContainer sends SIGKILL to the container's init process, which makes the kubelet restart the
+// container.
 func (s *space) killContainer(p *corev1.Pod, container string) {
 	s.t.Helper()
 	all := s.processes(p, container)

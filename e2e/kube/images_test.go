@@ -15,13 +15,14 @@ import (
 	"github.com/remora-storage/remora/hack/image"
 )
 
-// The images of the tests. The last one has the machine's own PostgreSQL, so there is nothing to download.
+// These are the images that the tests run. postgresImage is built from this machine's PostgreSQL,
+// so nothing is downloaded.
 const (
 	toolsImage    = "remora.test/tools:1"
 	postgresImage = "remora.test/postgres:1"
 )
 
-// buildImages writes an archive with the images of the tests.
+// buildImages writes an archive that contains the test images.
 func buildImages(ctx context.Context, root, archive string) error {
 	tools := filepath.Join(filepath.Dir(archive), "e2e-tools")
 	build := exec.CommandContext(ctx, "go", "build", "-trimpath", "-buildvcs=false", "-o", tools, "./e2e/kube/tools")
@@ -65,7 +66,8 @@ func buildImages(ctx context.Context, root, archive string) error {
 	return image.WriteFile(archive, one(toolsImage, sqlite...), one(postgresImage, append(sqlite, postgres...)...))
 }
 
-// withLibraries are programs of this machine and the shared libraries that they need, under the same paths.
+// withLibraries returns the given local binaries and their shared libraries as image files with the
+// same paths.
 func withLibraries(ctx context.Context, programs ...string) ([]image.File, error) {
 	var files []image.File
 	for _, p := range programs {
@@ -83,8 +85,9 @@ func withLibraries(ctx context.Context, programs ...string) ([]image.File, error
 	return files, nil
 }
 
-// postgresFiles are the newest PostgreSQL of this machine. Its server finds its files relative to its own path, and /pg/bin is on
-// the image's PATH.
+// postgresFiles returns the files of this machine's newest PostgreSQL. They keep their paths,
+// because the server finds its files relative to its binary. The symlink /pg/bin is on the image's
+// PATH.
 func postgresFiles(ctx context.Context) ([]image.File, error) {
 	found, err := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")
 	if err != nil || len(found) == 0 {
@@ -103,7 +106,7 @@ func postgresFiles(ctx context.Context) ([]image.File, error) {
 				return err
 			}
 			if path, err = filepath.EvalSymlinks(path); err != nil {
-				return nil // points out of the package, at something that is not installed
+				return nil // a dangling symlink to a package that is not installed
 			}
 			files = append(files, image.File{Path: path, Mode: 0o644, From: path})
 			return nil

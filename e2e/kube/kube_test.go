@@ -22,19 +22,19 @@ import (
 	"github.com/remora-storage/remora/cluster/controller"
 )
 
-// kube is a cluster, as its administrator sees it through kubectl.
+// kube gives administrator access to the cluster under test.
 type kube struct {
 	root, config, kubectl string
-	objects               client.Client // for what is asked often
-	own                   bool          // the cluster is bin/cluster's, and its nodes can lose their power
+	objects               client.Client // faster than kubectl, for polling
+	own                   bool          // bin/cluster runs the cluster, so tests can power off nodes
 }
 
-// run runs kubectl with this standard input, and returns what it printed.
+// run runs kubectl with the given standard input and returns its standard output.
 func (k *kube) run(ctx context.Context, stdin string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, k.kubectl, args...)
 	cmd.Env = append(os.Environ(), "KUBECONFIG="+k.config, "PATH="+filepath.Join(k.root, "bin")+":"+os.Getenv("PATH"))
 	if strings.HasPrefix(stdin, "{") {
-		stdin = "---\n" + stdin // before 1.33 kubectl takes YAML that begins like JSON for JSON
+		stdin = "---\n" + stdin // before 1.33, kubectl parses YAML that starts with "{" as JSON
 	}
 	cmd.Stdin = strings.NewReader(stdin)
 	var out, stderr bytes.Buffer
@@ -45,7 +45,8 @@ func (k *kube) run(ctx context.Context, stdin string, args ...string) (string, e
 	return out.String(), nil
 }
 
-// state is what a person would look at first, for messages of failure.
+// state returns the pods, Volumes, recent events and recent logs of a namespace, for failure
+// messages.
 func (k *kube) state(ctx context.Context, namespace string) string {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 30*time.Second)
 	defer cancel()
@@ -67,19 +68,21 @@ func tail(text string, n int) string {
 	return strings.Join(lines[max(0, len(lines)-n):], "\n")
 }
 
-// space is a namespace of one test.
+// space is the Kubernetes namespace of one test.
 type space struct {
 	t    *testing.T
 	k    *kube
 	name string
 }
 
-// newSpace makes a namespace that opted in, and in which Pod Security "restricted" is enforced. When the test is over it goes, and
-// that it does, with no mount of its pods left on any node, is part of every test.
+// newSpace creates a namespace that enables injection and enforces the Pod Security level
+// "restricted". When the test ends, the namespace is deleted. The test fails if the deletion hangs
+// or leaves a mount on any node.
 func newSpace(t *testing.T) *space {
 	t.Helper()
 	name := strings.ToLower(strings.NewReplacer("/", "-", "_", "-").Replace(strings.TrimPrefix(t.Name(), "Test")))
-	s := &space{t: t, k: here, name: "e2e-" + name + "-" + strconv.FormatInt(time.Now().Unix()%1e6, 36)} // a kept one may be there
+	// The time suffix avoids a collision with a namespace that -keep left behind.
+	s := &space{t: t, k: here, name: "e2e-" + name + "-" + strconv.FormatInt(time.Now().Unix()%1e6, 36)}
 	s.apply(fmt.Sprintf(`{apiVersion: v1, kind: Namespace, metadata: {name: %s, labels: {remora.dev/injection: enabled,
 		pod-security.kubernetes.io/enforce: restricted}}}`, s.name))
 	s.until("service account", func() bool { _, err := s.try("get", "serviceaccount", "default"); return err == nil })
@@ -107,7 +110,7 @@ func (s *space) deleteNamespace() {
 	}
 }
 
-// uids are those of all pods of the namespace.
+// uids returns the UIDs of all pods in the namespace.
 func (s *space) uids(ctx context.Context) []string {
 	out, _ := s.k.run(ctx, "", "-n", s.name, "get", "pods", "-o", "jsonpath={.items[*].metadata.uid}")
 	return strings.Fields(out)
@@ -118,7 +121,7 @@ func (s *space) try(args ...string) (string, error) {
 	return s.k.run(s.t.Context(), "", append([]string{"-n", s.name}, args...)...)
 }
 
-// kubectl is try that must succeed.
+// kubectl is like try, but fails the test on an error.
 func (s *space) kubectl(args ...string) string {
 	s.t.Helper()
 	out, err := s.try(args...)
@@ -126,7 +129,7 @@ func (s *space) kubectl(args ...string) string {
 	return out
 }
 
-// apply applies a manifest of any objects.
+// apply applies a manifest and fails the test on an error.
 func (s *space) apply(manifest string) {
 	s.t.Helper()
 	require.NoError(s.t, s.tryApply(manifest))
@@ -150,7 +153,7 @@ func (s *space) tryApply(manifest string) error {
 	return err
 }
 
-// pod returns a pod, or nil.
+// pod returns the named pod, or nil if the pod cannot be read.
 func (s *space) pod(name string) *corev1.Pod {
 	var p corev1.Pod
 	if s.k.objects.Get(s.t.Context(), client.ObjectKey{Namespace: s.name, Name: name}, &p) != nil {
@@ -159,7 +162,7 @@ func (s *space) pod(name string) *corev1.Pod {
 	return &p
 }
 
-// ready waits until a pod is, and returns it.
+// ready waits until a pod is ready, and returns the pod.
 func (s *space) ready(name string) *corev1.Pod {
 	s.t.Helper()
 	var p *corev1.Pod
@@ -179,7 +182,8 @@ func condition(p *corev1.Pod, c corev1.PodConditionType) bool {
 	return false
 }
 
-// until waits long for something that the cluster does on its own: the machine may be busy with other things.
+// until polls until ok returns true, and fails the test after the timeout set by -patience. The
+// default timeout is long because the machine may be busy.
 func (s *space) until(what string, ok func() bool) {
 	s.t.Helper()
 	deadline := time.Now().Add(*waitTimeout)
@@ -191,13 +195,13 @@ func (s *space) until(what string, ok func() bool) {
 	}
 }
 
-// logs are what a container printed; of its last but one life with previous.
+// logs returns the log of a container's current run.
 func (s *space) logs(pod, container string) string {
 	s.t.Helper()
 	return s.kubectl("logs", pod, "-c", container)
 }
 
-// restarts of a pod's container.
+// restarts returns the restart count of a pod's container, or -1 if the container has no status.
 func restarts(p *corev1.Pod, container string) int {
 	for _, c := range append(append([]corev1.ContainerStatus{}, p.Status.InitContainerStatuses...), p.Status.ContainerStatuses...) {
 		if c.Name == container {

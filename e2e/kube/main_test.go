@@ -33,7 +33,7 @@ var (
 	remoraName  = flag.String("image", "remora:dev", "Remora's image")
 )
 
-// here is the cluster under test, set by TestMain before any test.
+// here is the cluster under test. TestMain sets it before any test runs.
 var here *kube
 
 func TestMain(m *testing.M) {
@@ -59,7 +59,8 @@ func TestMain(m *testing.M) {
 	os.Exit(status)
 }
 
-// setUp finds the cluster, gives its nodes the images if they are of this machine, and installs Remora and the hands.
+// setUp connects to the cluster, loads the images if the nodes are local, and installs Remora and
+// the node agents.
 func setUp(ctx context.Context) (*kube, error) {
 	root, err := binaries.Root(ctx)
 	if err != nil {
@@ -92,7 +93,9 @@ func setUp(ctx context.Context) (*kube, error) {
 		if err := k.install(ctx, "self-signed"); err != nil {
 			return nil, fmt.Errorf("install: %w\n%s", err, k.state(ctx, "remora-system"))
 		}
-		if none == nil { // a run with -keep left it, or one that was broken off: its processes are of the image that had the name then
+		// Remora was left installed by -keep or by an interrupted run. Restart its pods, which may
+		// run an older image with the same tag.
+		if none == nil {
 			if err := k.restart(ctx); err != nil {
 				return nil, err
 			}
@@ -101,12 +104,14 @@ func setUp(ctx context.Context) (*kube, error) {
 	return k, k.startNodeAgents(ctx)
 }
 
-// install applies an overlay of manifests with the image under test, and waits until all of it is ready.
+// install applies an overlay from manifests/overlays with the image under test, and waits for the
+// rollout.
 func (k *kube) install(ctx context.Context, overlay string) error {
 	return k.installFrom(ctx, filepath.Join("bin", "e2e-kustomize"), filepath.Join("..", "..", "manifests", "overlays", overlay), *remoraName)
 }
 
-// installFrom is install with an image, and an overlay that is named as seen from dir, where the kustomization is written.
+// installFrom is like install, with a custom image. It writes the kustomization to dir, and the
+// overlay path is relative to dir.
 func (k *kube) installFrom(ctx context.Context, dir, overlay, image string) error {
 	dir = filepath.Join(k.root, dir)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
@@ -131,14 +136,15 @@ patches:
 	if err := os.WriteFile(filepath.Join(dir, "kustomization.yaml"), []byte(text), 0o644); err != nil {
 		return err
 	}
-	// The CA bundle in the configurations is the webhook's own business: server-side apply leaves it alone.
+	// Server-side apply preserves the CA bundle, which the webhook writes into its own
+	// configurations.
 	if _, err := k.run(ctx, "", "apply", "--server-side", "--force-conflicts", "-k", dir); err != nil {
 		return err
 	}
 	return k.rolledOut(ctx)
 }
 
-// restart exchanges Remora's processes.
+// restart restarts all of Remora's DaemonSets and Deployments.
 func (k *kube) restart(ctx context.Context) error {
 	if _, err := k.run(ctx, "", "-n", "remora-system", "rollout", "restart", "daemonset,deployment"); err != nil {
 		return err
@@ -146,7 +152,7 @@ func (k *kube) restart(ctx context.Context) error {
 	return k.rolledOut(ctx)
 }
 
-// rolledOut waits until they are as they were applied last.
+// rolledOut waits until all of Remora's DaemonSets and Deployments have finished their rollouts.
 func (k *kube) rolledOut(ctx context.Context) error {
 	all, err := k.run(ctx, "", "-n", "remora-system", "get", "daemonset,deployment", "-o", "name")
 	if err != nil {
@@ -173,7 +179,7 @@ func (k *kube) tearDown(ctx context.Context) error {
 	return err
 }
 
-// cluster runs bin/cluster, which knows nodes of this machine only.
+// cluster runs bin/cluster, which controls only the nodes of the local test cluster.
 func (k *kube) cluster(ctx context.Context, args ...string) error {
 	cmd := exec.CommandContext(ctx, filepath.Join(k.root, "bin", "cluster"), args...)
 	if output, err := cmd.CombinedOutput(); err != nil {

@@ -24,8 +24,8 @@ import (
 	"github.com/remora-storage/remora/volume"
 )
 
-// TestDrains: of two nodes that are drained at once, one waits for the other's return. The application has a
-// budget of its own.
+// TestDrains drains two nodes concurrently, and checks that one drain waits until the other node is
+// back in service. The application has its own PodDisruptionBudget.
 func TestDrains(t *testing.T) {
 	s := newFaultySpace(t)
 	p := s.startDatabase()
@@ -73,7 +73,7 @@ func (s *space) system(args ...string) {
 	require.NoError(s.t, err)
 }
 
-// TestKeeperRollout: the keepers get another image under load, and the old one back.
+// TestKeeperRollout rolls the keepers to a new image and back under load.
 func TestKeeperRollout(t *testing.T) {
 	s := newFaultySpace(t)
 	p := s.startDatabase()
@@ -90,7 +90,8 @@ func TestKeeperRollout(t *testing.T) {
 	t.Log("FIGURE longest call:", s.waitForWrites(p))
 }
 
-// TestSidecarRollout: the controller gives running pods another sidecar, and the old one back.
+// TestSidecarRollout lets the controller change the sidecar image of running pods, and then change
+// it back.
 func TestSidecarRollout(t *testing.T) {
 	s := newFaultySpace(t)
 	s.apply(database(2))
@@ -107,8 +108,8 @@ func TestSidecarRollout(t *testing.T) {
 	s.requireSameReplicas("data-db-1")
 }
 
-// TestManyVolumes measures what volumes at rest cost. It asserts that none is written, and nothing about
-// time.
+// TestManyVolumes measures the CPU, memory and API requests of idle volumes. It only asserts that
+// no Volume object is written.
 func TestManyVolumes(t *testing.T) {
 	s := newFaultySpace(t)
 	count, span := 2, 10*time.Second
@@ -125,7 +126,7 @@ func TestManyVolumes(t *testing.T) {
 		s.ready(fmt.Sprint("p", i))
 	}
 	s.until("all copies", func() bool { return strings.Count(s.kubectl("get", "volumes.remora.dev"), "3/3") == count*len(names) })
-	time.Sleep(10 * time.Second) // groups rest after 5
+	time.Sleep(10 * time.Second) // replica groups quiesce after 5 s
 	versions := func() string { return s.kubectl("get", "volumes.remora.dev", "-o=jsonpath={..resourceVersion}") }
 	written, requests, before := versions(), s.requestsOfRemora(), s.usage()
 	time.Sleep(span)
@@ -139,9 +140,11 @@ func TestManyVolumes(t *testing.T) {
 	require.Equal(t, written, versions())
 }
 
-type usage struct{ processes, ticks, resident, shared int } // pages of 4 KiB
+// usage is the resource use of a set of processes. CPU time is in clock ticks, and memory is in
+// pages of 4 KiB.
+type usage struct{ processes, ticks, resident, shared int }
 
-// usage is that of Remora's processes on all nodes, by their command.
+// usage returns the resource use of Remora's processes on all nodes, by subcommand.
 func (s *space) usage() map[string]usage {
 	all := map[string]usage{}
 	for _, node := range allNodes {
@@ -159,7 +162,8 @@ echo $kind $(cut -d' ' -f14,15 $d/stat) $(cut -d' ' -f2,3 $d/statm);; esac; done
 	return all
 }
 
-// requestsOfRemora counts those of service accounts outside of kube-system: the cluster has no others.
+// requestsOfRemora returns the number of API requests made by service accounts outside kube-system.
+// In the test cluster, only Remora uses such accounts.
 func (s *space) requestsOfRemora() float64 {
 	m := regexp.MustCompile(`flowcontrol_dispatched_requests_total\{flow_schema="service-accounts".*\} (\S+)`).
 		FindStringSubmatch(s.kubectl("get", "--raw=/metrics"))
@@ -169,8 +173,8 @@ func (s *space) requestsOfRemora() float64 {
 	return n
 }
 
-// TestSpareNode: a copy moves to a new node under load; then the pod starts on a node without a copy; then the
-// new node goes for good.
+// TestSpareNode moves a replica to a new node under load. It then starts the pod on a node without
+// a replica, and finally removes the new node permanently.
 func TestSpareNode(t *testing.T) {
 	s := newFaultySpace(t)
 	p := s.startDatabase()

@@ -12,7 +12,8 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 )
 
-// TestWrongBucket: doctor, status and an event of the class tell of a wrong Secret before any snapshot is due.
+// TestWrongBucket checks that doctor, status and an event on the VolumeClass report wrong bucket
+// credentials before any snapshot is taken.
 func TestWrongBucket(t *testing.T) {
 	b, s := newBackup(t), newSpace(t)
 	right := b.secret
@@ -30,7 +31,8 @@ func TestWrongBucket(t *testing.T) {
 	waitForDoctor("its bucket can be used")
 	require.NotContains(t, s.mustRemora("status"), "nothing reaches")
 
-	// A snapshot that fails for its name does not hide the one that has it.
+	// A Snapshot that fails because its name is taken must not hide the stored snapshot with that
+	// name.
 	s.mustRemora("snapshot", "create", "monday", "-l", "app=db")
 	s.kubectl("delete", "snapshots.remora.dev", "monday")
 	require.Contains(t, fmt.Sprint(s.remora("snapshot", "create", "monday", "-l", "app=db")), "of this name already")
@@ -38,8 +40,8 @@ func TestWrongBucket(t *testing.T) {
 	s.snapshotIn("monday", v1alpha1.SnapshotStored)
 }
 
-// TestFromOfTwoVolumes: a mistake in one annotation restores neither volume, and a later change is not passed
-// over in silence.
+// TestFromOfTwoVolumes checks that a typo in one "from" annotation prevents the restore of both
+// volumes. Changing the annotations after a restore must produce a RestoreSkipped event.
 func TestFromOfTwoVolumes(t *testing.T) {
 	b, s := newBackup(t), newSpace(t)
 	s.backedClass(b, "")

@@ -11,7 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// shipped waits until kubectl remora status says that the bucket has a pod's log up to a moment.
+// waitForShippedLog waits until `kubectl remora status` reports that the log of a pod's volume is
+// in the bucket up to the given time.
 func (s *space) waitForShippedLog(pod string, pointInTime time.Time) {
 	s.t.Helper()
 	s.until("the log of "+pod, func() bool {
@@ -20,8 +21,9 @@ func (s *space) waitForShippedLog(pod string, pointInTime time.Time) {
 	})
 }
 
-// TestAnyMomentComesBack: without any snapshot that somebody has asked for, a second workload begins at a moment
-// of the first, and a deleted namespace comes back with the last words of each pod.
+// TestPointInTimeRestore restores from the shipped log, without any user-requested snapshot. A
+// second workload starts from an earlier point in time of the first workload. A deleted namespace
+// is then restored with the latest writes of each pod.
 func TestPointInTimeRestore(t *testing.T) {
 	b, s, pods := newBackup(t), newSpace(t), []string{"db-0", "db-1"}
 	s.backedClass(b, "ship: 1s, keepFor: 1s,")
@@ -59,14 +61,15 @@ func TestPointInTimeRestore(t *testing.T) {
 	require.Zero(t, restarts(s.ready("db-0"), "writer"))
 }
 
-// TestSlowRestore: the sidecar of a restore that takes as long as -outage is not restarted, and shows its log.
+// TestSlowRestore checks that a sidecar is not restarted during a restore that lasts as long as
+// -outage, and that its log is readable meanwhile.
 func TestSlowRestore(t *testing.T) {
 	const delay = 8 * time.Second
 	b, s := newBackup(t), newSpace(t)
 	s.backedClass(b, "")
 	s.applyBacked(database(1), s.name, "")
 	s.ready("db-0")
-	for n := range 4 + *outage/delay { // a pack each
+	for n := range 4 + *outage/delay { // each snapshot adds one pack
 		s.inPod("db-0", "head -c 100000 /dev/urandom >>/data/file")
 		s.mustRemora("snapshot", "create", "after-"+(n*delay).String(), "-l", "app=db")
 	}

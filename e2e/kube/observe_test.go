@@ -14,7 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestObserve: top, trace and ui reach a sidecar by a port-forward, and the pod network does not.
+// TestObserve checks that top, trace and ui reach a sidecar through a port-forward, and that traces
+// are not served on the pod network.
 func TestObserve(t *testing.T) {
 	s := newSpace(t)
 	s.apply(statefulSet("db", 1, writerContainer("data")))
@@ -38,7 +39,7 @@ func TestObserve(t *testing.T) {
 	out, err := ui.StdoutPipe()
 	require.NoError(t, err)
 	require.NoError(t, ui.Start())
-	t.Cleanup(func() { _ = ui.Wait() }) // killed with the test's context
+	t.Cleanup(func() { _ = ui.Wait() }) // the test's context kills the process
 	line, err := bufio.NewReader(out).ReadString('\n')
 	require.NoError(t, err)
 	_, address, _ := strings.Cut(strings.TrimSpace(line), ": ")

@@ -40,7 +40,7 @@ func (s *space) follow(advice, pattern string) {
 	require.NoError(s.t, err)
 }
 
-// filesAndBlock are the annotations of a pod with a volume of each mode.
+// filesAndBlock holds the annotations of a pod with one file volume and one block volume.
 const filesAndBlock = "annotations: {remora.dev/volumes: 'files, disk', files.remora.dev/size: 32Mi, " +
 	"disk.remora.dev/size: 32Mi, disk.remora.dev/mode: block}"
 
@@ -85,7 +85,8 @@ func TestFullVolume(t *testing.T) {
 	require.Equal(t, "64Mi", s.columns("files-p")["SIZE"])
 }
 
-// subPathWriters are containers that exit at their first I/O error, each with another kind of mount.
+// subPathWriters returns writer containers that exit at their first I/O error. Each container uses
+// a different kind of volume mount.
 func subPathWriters() (containers []string) {
 	for name, mount := range map[string]string{
 		"whole": "name: files", "part": "name: files, subPath: a/b", "expr": "name: files, subPathExpr: $(PART)",
@@ -129,7 +130,8 @@ func TestSubPathsAfterARemount(t *testing.T) {
 	s.awaitRestartedWriters("p")
 }
 
-// TestSubPathsInPrivilegedMode kills the sidecar's container, which has the same effect there.
+// TestSubPathsInPrivilegedMode kills the sidecar's container, which ends the FUSE connections in
+// privileged mode.
 func TestSubPathsInPrivilegedMode(t *testing.T) {
 	if *installed || *offline {
 		t.Skip("installs a second injector, which -installed and -offline do not")

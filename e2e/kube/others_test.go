@@ -13,16 +13,17 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// What clusters have beside Kubernetes' own workloads and defaults: controllers of others, limits everywhere, a service mesh.
+// The tests in this file cover common additions to a cluster: third-party workload controllers,
+// resource limits, service meshes and host networking.
 
-// release is a controller of a kind that Remora does not know: it has a scale and owns ReplicaSets, one for each revision, as an Argo Rollout does. The test
-// plays its part.
+// release is a workload of a custom kind that Remora does not know. Like an Argo Rollout, it has a
+// scale subresource and owns one ReplicaSet per revision. The test acts as its controller.
 type release struct {
 	*space
 	name, uid string
 }
 
-// release makes the kind and one object of it.
+// release creates the Release CRD and one Release object.
 func (s *space) release(name string) release {
 	s.t.Helper()
 	const kind = "releases.e2e.remora.test"
@@ -41,7 +42,7 @@ schema: {openAPIV3Schema: {type: object, properties: {spec: {type: object, prope
 	return release{s, name, s.kubectl("get", kind, name, "-o", "jsonpath={.metadata.uid}")}
 }
 
-// revision is the ReplicaSet of a revision, with so many pods.
+// revision applies the ReplicaSet of one revision, with the given number of pods.
 func (r release) revision(hash string, replicas int) {
 	r.t.Helper()
 	labels := fmt.Sprintf("{app: %s, release-hash: %s}", r.name, hash)
@@ -49,8 +50,9 @@ func (r release) revision(hash string, replicas int) {
 spec: {replicas: %[4]d, selector: {matchLabels: %[5]s}, template: %[6]s}}`, r.name, hash, r.uid, replicas, labels, podTemplate(labels, writerContainer("data"))))
 }
 
-// TestOwners: a pod finds what the one before it wrote, whoever makes the two: the next revision of a controller that Remora does not know, and a
-// ReplicationController. Where nobody could tell whose volumes a pod takes, it is refused and does not begin with empty ones.
+// TestOwners checks that a replacement pod gets its predecessor's volume, both across revisions of
+// an unknown controller and under a ReplicationController. If the owner gives a pod no stable
+// identity, the pod must be rejected rather than started with empty volumes.
 func TestOwners(t *testing.T) {
 	s := newSpace(t)
 	web := s.release("web")
@@ -75,7 +77,7 @@ func TestOwners(t *testing.T) {
 	require.Positive(t, s.waitForResume(second))
 
 	if *offline {
-		return // the node plugin would say it, in an event
+		return // without a webhook, the node plugin reports this in an event
 	}
 	s.kubectl("create", "configmap", "maker")
 	by := fmt.Sprintf("generateName: x-, ownerReferences: [{apiVersion: v1, kind: ConfigMap, name: maker, uid: %s, controller: true}]", s.kubectl("get", "configmap", "maker", "-o", "jsonpath={.metadata.uid}"))
@@ -83,7 +85,8 @@ func TestOwners(t *testing.T) {
 	require.ErrorContains(t, err, `metadata.ownerReferences: "ConfigMap/maker": gives each pod a new name`)
 }
 
-// TestGuaranteed: a pod whose containers may use what they request and no more stays in the class Guaranteed, which the kernel's OOM killer and kubelet's evictions take last.
+// TestGuaranteed checks that injection keeps a pod in the QoS class Guaranteed, which the OOM
+// killer and kubelet evictions choose last.
 func TestGuaranteed(t *testing.T) {
 	s := newSpace(t)
 	s.apply(barePod("p", annotated("data"), "", strings.Replace(writerContainer("data"), "args:", "resources: {limits: {cpu: 200m, memory: 128Mi}}, args:", 1)))
@@ -93,7 +96,8 @@ func TestGuaranteed(t *testing.T) {
 	require.Zero(t, restarts(s.ready("p"), "writer"), "with these limits the sidecar serves, and comes back")
 }
 
-// TestStrictMesh: where kubelet reaches no sidecar over the network, as in a mesh that wants mutual TLS of everybody, a pod gets ready all the same.
+// TestStrictMesh checks that a pod becomes ready even if the kubelet cannot reach the sidecar over
+// the network, as in a service mesh with strict mutual TLS.
 func TestStrictMesh(t *testing.T) {
 	if !here.own {
 		t.Skip("changes the routing of the nodes, which it does on those of this machine only")
@@ -129,11 +133,12 @@ func TestStrictMesh(t *testing.T) {
 	s.waitForResume("p")
 }
 
-// TestHostNetwork: two pods that have the node's network run on one node, each with a volume. Their sidecars take no port of the node, and are killed and
-// come back as any others.
+// TestHostNetwork runs two hostNetwork pods with volumes on one node. Their sidecars must not
+// listen on a node port, and must recover from a kill like any other sidecar.
 func TestHostNetwork(t *testing.T) {
 	s := newSpace(t)
-	s.kubectl("label", "namespace", s.name, "--overwrite", "pod-security.kubernetes.io/enforce=privileged") // other levels refuse such pods
+	// The other Pod Security levels reject hostNetwork pods.
+	s.kubectl("label", "namespace", s.name, "--overwrite", "pod-security.kubernetes.io/enforce=privileged")
 	node := s.someNode()
 	for _, name := range []string{"a", "b"} {
 		s.apply(barePod(name, annotated("data"), "hostNetwork: true, nodeSelector: {kubernetes.io/hostname: "+node+"},", writerContainer("data")))

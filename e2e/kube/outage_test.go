@@ -19,8 +19,8 @@ import (
 	"github.com/remora-storage/remora/volume"
 )
 
-// TestAPIServerAway: plugins, keepers and the sidecar are killed meanwhile, and the application sees no
-// error.
+// TestAPIServerOutage kills the node plugins, the keepers and the sidecar while the API server is
+// down. The application must see no error.
 func TestAPIServerOutage(t *testing.T) {
 	s := newFaultySpace(t)
 	p := s.startDatabase()
@@ -51,7 +51,8 @@ func TestAPIServerOutage(t *testing.T) {
 	require.Equal(t, p.UID, s.pod("db-0").UID)
 }
 
-// TestEtcdRestored: the backup is from before a failover, an exchange of members, and a volume.
+// TestEtcdRestored restores an etcd backup that predates a failover, a membership change and the
+// creation of a volume. The Volume objects must be brought up to date again.
 func TestEtcdRestored(t *testing.T) {
 	s := newFaultySpace(t)
 	old := s.startDatabase()
@@ -77,7 +78,7 @@ func TestEtcdRestored(t *testing.T) {
 		return st.Epoch >= want.Epoch && slices.Equal(st.Members, want.Members) && s.object("data-later").ID() == later.ID()
 	})
 	t.Log("FIGURE the objects are right after", time.Since(restored).Round(time.Millisecond))
-	for _, node := range allNodes { // Kubernetes wants its kubelets restarted after a restore
+	for _, node := range allNodes { // Kubernetes requires a kubelet restart after an etcd restore
 		s.clusterCommand("node-kill", node)
 		s.clusterCommand("node-up", node)
 	}
@@ -87,8 +88,8 @@ func TestEtcdRestored(t *testing.T) {
 	s.requireSameReplicas("data-later")
 }
 
-// TestUndo: a volume is deleted, then its namespace, then Remora; each time it comes back. At last it goes
-// for good.
+// TestUndelete recovers a volume after deleting the Volume, after deleting its namespace, and after
+// uninstalling Remora. Finally, it deletes the volume permanently.
 func TestUndelete(t *testing.T) {
 	s := newFaultySpace(t)
 	s.startDatabase()

@@ -22,7 +22,8 @@ import (
 	"github.com/remora-storage/remora/volume/health"
 )
 
-// TestClosedEgress: packets from the pod to the keepers are dropped, as by a NetworkPolicy.
+// TestClosedEgress drops packets from the pod to the keepers, as a NetworkPolicy would. An event
+// and doctor must both recommend a valid egress rule.
 func TestClosedEgress(t *testing.T) {
 	s := newFaultySpace(t)
 	p := s.startDatabase()
@@ -43,8 +44,9 @@ func TestClosedEgress(t *testing.T) {
 	s.requireSameReplicas("data-db-0")
 }
 
-// TestMesh does to a pod what a mesh's rules do while its proxy is not there: nothing comes in, and nothing
-// goes out but to the ports that its annotation excludes.
+// TestMesh applies the firewall rules of a service mesh whose proxy is down. They block all inbound
+// connections, and all outbound connections except to the ports that the pod's annotations exclude.
+// Replication must keep working.
 func TestMesh(t *testing.T) {
 	s := newFaultySpace(t)
 	p := s.startDatabase()
@@ -59,8 +61,8 @@ chain out { type filter hook output priority 0; oifname "eth0" tcp dport != { %s
 	s.requireSameReplicas("data-db-0")
 }
 
-// TestStrangers: who has a valid certificate of the cluster and knows a volume's names is refused by its
-// keeper, and counted.
+// TestUnauthorizedPeers checks that a keeper rejects and counts peers that are not members of a
+// volume, even if they have a valid cluster certificate and know the volume's IDs.
 func TestUnauthorizedPeers(t *testing.T) {
 	s := newFaultySpace(t)
 	p := s.startDatabase()
@@ -76,7 +78,7 @@ func TestUnauthorizedPeers(t *testing.T) {
 		require.NoError(t, err)
 		return ca
 	}
-	// ask speaks as the owner's replica, and asks whether the keeper's is in sync.
+	// ask impersonates the owner's replica and asks whether the keeper's replica is in sync.
 	ask := func(ca *identity.CA, id identity.Identity) error {
 		issued, err := ca.Issue(id, time.Hour)
 		require.NoError(t, err)

@@ -8,7 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestPlainPods: in a namespace that opted in, a pod that does not mention Remora is as it was; so is one that says no.
+// TestPlainPods checks that, in a namespace with injection enabled, the webhook changes neither a
+// pod without Remora annotations nor a pod that opts out.
 func TestPlainPods(t *testing.T) {
 	s := newSpace(t)
 	s.apply(`{apiVersion: v1, kind: Pod, metadata: {name: plain}, spec: {` + podSecurity + `, containers: [` + shell("app", "data", sqliteScript) + `],

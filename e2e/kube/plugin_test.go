@@ -10,15 +10,17 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestPlugin: the node plugin is killed, restarted and upgraded (image and back) while a pod writes; then the sidecar is killed too, and finds the
-// descriptors at a plugin that did not make them.
+// TestPlugin kills, upgrades and downgrades the node plugin while a pod writes. After each step it
+// also kills the sidecar, which must then get its FUSE descriptors from a plugin process that did
+// not create them.
 func TestPlugin(t *testing.T) {
 	s := newSpace(t)
 	s.apply(statefulSet("db", 1, writerContainer("data")))
 	p := s.ready("db-0")
 	s.waitForResume("db-0")
 	system := &space{t: t, k: s.k, name: "remora-system"}
-	// Earlier tests have killed these pods, and the kubelet waits twice as long after each death.
+	// Recreate the plugin pods to reset the kubelet's restart backoff, which earlier tests have
+	// increased.
 	system.kubectl("rollout", "restart", "daemonset/remora-node")
 	system.kubectl("rollout", "status", "daemonset/remora-node", "--timeout=240s")
 	for range 3 {
@@ -30,7 +32,7 @@ func TestPlugin(t *testing.T) {
 		system.ready(plugin)
 		s.restartSidecar("db-0")
 	}
-	for _, image := range []string{*remoraName + "-next", *remoraName} { // upgraded, and back
+	for _, image := range []string{*remoraName + "-next", *remoraName} { // upgrade, then downgrade
 		_, err := s.k.run(t.Context(), "", "-n", "remora-system", "set", "image", "daemonset/remora-node", "node="+image)
 		require.NoError(t, err)
 		_, err = s.k.run(t.Context(), "", "-n", "remora-system", "rollout", "status", "daemonset/remora-node", "--timeout=240s")
@@ -51,7 +53,8 @@ func (s *space) pluginOn(node string) (name string) {
 	return name
 }
 
-// TestImage: a sidecar's image is changed in a running pod; the process is another, and the application does not notice.
+// TestImage changes the sidecar's image in a running pod. The sidecar must restart, and the
+// application must see no error.
 func TestImage(t *testing.T) {
 	s := newSpace(t)
 	s.apply(statefulSet("db", 1, writerContainer("data")))
@@ -71,8 +74,8 @@ func TestImage(t *testing.T) {
 	t.Log(tail(s.logs("db-0", "writer"), 1))
 }
 
-// TestOOM: the kernel's OOM killer takes the sidecar, because something else in its cgroup eats all of its
-// memory; that goes next.
+// TestOOM gets the sidecar OOM-killed by running a memory hog in its cgroup. The OOM killer kills
+// the hog next. The application must see no error.
 func TestOOM(t *testing.T) {
 	s := newSpace(t)
 	s.class("e2e-limited", "{sidecar: {resources: {requests: {cpu: 50m, memory: 256Mi}, limits: {memory: 256Mi}}}}")
@@ -93,7 +96,7 @@ func TestOOM(t *testing.T) {
 			return len(now) > 0 && now[len(now)-1] != before[len(before)-1]
 		})
 		s.served("db-0")
-		previous, _ := s.try("logs", "db-0", "-c", "remora", "--previous") // if the container went as well
+		previous, _ := s.try("logs", "db-0", "-c", "remora", "--previous") // in case the whole container restarted
 		require.Contains(t, previous+s.logs("db-0", "remora"), "died: killed")
 	}
 	require.Zero(t, restarts(s.pod("db-0"), "writer"))

@@ -9,7 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestPostgres: a StatefulSet of PostgreSQL with pgbench beside it; the sidecar is killed under load, and no transaction fails.
+// TestPostgres runs PostgreSQL and pgbench in a StatefulSet and kills the sidecar under load.
+// Neither container may restart, and the server must not panic.
 func TestPostgres(t *testing.T) {
 	s := newSpace(t)
 	container := func(name, script string) string {
@@ -39,7 +40,7 @@ while :; do pgbench -c 4 -T 5 bench 2>&1 | grep -E 'tps|failed|abort|error'; psq
 	t.Log(tail(s.logs("pg-0", "bench"), 6))
 }
 
-// killAndReturn kills a pod's sidecar and waits until the next one serves.
+// restartSidecar kills a pod's sidecar process and waits until a new process serves the volume.
 func (s *space) restartSidecar(name string) {
 	s.t.Helper()
 	p := s.ready(name)
@@ -53,14 +54,15 @@ func (s *space) restartSidecar(name string) {
 	s.served(name)
 }
 
-// served waits until the volume answers, which is when a sidecar serves it.
+// served waits until a sidecar serves the pod's volume, by calling stat on the mount.
 func (s *space) served(name string) {
 	s.t.Helper()
 	_, err := s.try("exec", name, "-c", s.pod(name).Spec.Containers[0].Name, "--", "stat", "/data")
 	require.NoError(s.t, err)
 }
 
-// killContainerAndReturn kills all of a pod's sidecar at once, and waits until kubelet has started it again.
+// restartSidecarContainer kills a pod's whole sidecar container and waits until the kubelet has
+// restarted it.
 func (s *space) restartSidecarContainer(name string) {
 	s.t.Helper()
 	p := s.ready(name)

@@ -16,9 +16,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// TestPrivileged: a second injector gives privileged sidecars, to the namespaces that an administrator allows it. A writer and SQLite see no
-// error while either process of the sidecar is killed; the pod's end leaves no mount, and its successor finds its data. What is refused
-// says why.
+// TestPrivileged installs a second injector in privileged mode, which serves only namespaces that
+// an administrator has allowed. Rejections must state their reason. A writer and SQLite must see no
+// error when either process of the sidecar container is killed. A deleted pod must leave no mount,
+// and its successor must find the data.
 func TestPrivileged(t *testing.T) {
 	if *installed || *offline {
 		t.Skip("installs a second injector, which -installed and -offline do not")
@@ -27,7 +28,8 @@ func TestPrivileged(t *testing.T) {
 	stable.installPrivileged()
 	pod := barePod("p", annotated("data"), "", writerContainer("data"))
 	refused := stable.sibling("r", "pod-security.kubernetes.io/enforce: privileged")
-	refused.until("a refusal that tells of the label", func() bool { // the API server hears of configurations a little later
+	// Retry, because the API server picks up webhook configurations with a delay.
+	refused.until("a refusal that tells of the label", func() bool {
 		err := refused.tryApply(pod)
 		return err != nil && strings.Contains(err.Error(), "kubectl label namespace "+refused.name+" remora.dev/privileged=allowed")
 	})
@@ -65,13 +67,15 @@ func TestPrivileged(t *testing.T) {
 	require.Equal(t, first.Spec.NodeName, p.Spec.NodeName, "its Volume is there")
 	s.noMounts(first, "after the pod's end")
 
-	// The container as a whole: its connection ends, and with it the pod's life; the data stays.
+	// Kill the whole container. That ends the FUSE connection, so the pod must be replaced, but the
+	// data survives.
 	s.killContainer(p, "remora")
 	s.until("the container's end is seen", func() bool { p := s.pod("db-0"); return p != nil && restarts(p, "remora") > 0 })
 	next := s.replaced("db-0", func() { s.kubectl("delete", "pod", "db-0") })
 	s.noMounts(p, "after the end of a pod whose sidecar's container had been killed")
 
-	// Killed and deleted at once: what it leaves stays until another one looks, and nothing is stuck.
+	// Kill the container and force-delete the pod at once. The stale mounts remain until another
+	// sidecar cleans them up, and nothing may hang.
 	s.replaced("db-0", func() {
 		s.killContainer(next, "remora")
 		s.kubectl("delete", "pod", "db-0", "--force", "--grace-period=0")
@@ -79,7 +83,8 @@ func TestPrivileged(t *testing.T) {
 	s.noMounts(next, "after a pod that was killed and deleted by force")
 }
 
-// replaced does something that ends a pod, and returns the next one when its writer has found what the first one's wrote.
+// replaced calls end to terminate a pod, and returns the replacement pod once its writer has found
+// the earlier records.
 func (s *space) replaced(name string, end func()) *corev1.Pod {
 	s.t.Helper()
 	uid := s.pod(name).UID
@@ -91,7 +96,7 @@ func (s *space) replaced(name string, end func()) *corev1.Pod {
 	return p
 }
 
-// noMounts waits until no node's mount table names the pod.
+// noMounts waits until no node has a mount of the pod.
 func (s *space) noMounts(p *corev1.Pod, when string) {
 	s.t.Helper()
 	start := time.Now()
@@ -99,7 +104,8 @@ func (s *space) noMounts(p *corev1.Pod, when string) {
 	s.t.Logf("no mount is left %s, %s later", when, time.Since(start).Round(100*time.Millisecond))
 }
 
-// sibling is another namespace of the same test, of the second injector, with these labels.
+// sibling creates another namespace for the same test, with the given labels. The canary injector
+// handles that namespace.
 func (s *space) sibling(suffix, labels string) *space {
 	s.t.Helper()
 	other := &space{t: s.t, k: s.k, name: s.name + "-" + suffix}
@@ -109,7 +115,8 @@ func (s *space) sibling(suffix, labels string) *space {
 	return other
 }
 
-// killProgram kills one of the programs of a privileged sidecar from the node, and waits until another one is there and the volume answers.
+// killProcess kills the process that runs a remora subcommand in a privileged sidecar container. It
+// waits until a new process has started and the volume responds.
 func (s *space) killProcess(p *corev1.Pod, command string) {
 	s.t.Helper()
 	pid := func() string { return s.onProcess(p, command, "echo ${d#/proc/}") }
@@ -125,7 +132,8 @@ func (s *space) killProcess(p *corev1.Pod, command string) {
 	s.served(p.Name)
 }
 
-// ofProgram runs a script on the pod's node for the process that runs this command of remora in the pod's sidecar; $d is its folder in /proc.
+// onProcess runs a script on the pod's node for the sidecar container's process that runs the given
+// remora subcommand. In the script, $d is the process's directory in /proc.
 func (s *space) onProcess(p *corev1.Pod, command, script string) string {
 	s.t.Helper()
 	out, err := s.k.execOnNode(s.t.Context(), p.Spec.NodeName, fmt.Sprintf(
@@ -140,7 +148,8 @@ func (s *space) uidOf(p *corev1.Pod, command string) string {
 	return s.onProcess(p, command, "grep ^Uid: $d/status | cut -f3")
 }
 
-// installPrivileged installs the second injector of manifests/overlays/canary, in privileged mode, until the test is over.
+// installPrivileged installs the injector of manifests/overlays/canary in privileged mode for the
+// duration of the test.
 func (s *space) installPrivileged(flags ...string) {
 	s.t.Helper()
 	var more strings.Builder

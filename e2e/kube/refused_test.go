@@ -10,7 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestRefused: what a tenant may not have is refused at once, with a message that names the key.
+// TestRefused checks that invalid or forbidden volume settings are rejected at admission, with a
+// message that names the annotation.
 func TestRefused(t *testing.T) {
 	s := newSpace(t)
 	pod := func(annotations string) string {
@@ -40,7 +41,8 @@ func TestRefused(t *testing.T) {
 	}
 }
 
-// TestNotOptedIn: in a namespace without the label nothing is injected, and the driver gives a pod nothing whatever it says.
+// TestNotOptedIn checks that, in a namespace without the injection label, no sidecar is injected
+// and the CSI driver refuses to mount a volume that a pod declares directly.
 func TestNotOptedIn(t *testing.T) {
 	s := newSpace(t)
 	_, err := s.k.run(t.Context(), "", "label", "namespace", s.name, "remora.dev/injection-")

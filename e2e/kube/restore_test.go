@@ -14,8 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// hideFirstPack puts a proxy before the bucket. While the result is set, the proxy hides the first
-// pack of every volume.
+// hideFirstPack puts a proxy in front of the bucket. While the returned flag is set, the proxy
+// reports the first pack of every volume as missing.
 func (b *backup) hideFirstPack(t *testing.T) *atomic.Bool {
 	behind, err := url.Parse(strings.TrimSuffix(b.url, "/volumes"))
 	require.NoError(t, err)

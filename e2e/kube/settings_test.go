@@ -11,8 +11,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestSizeAndFSGroup: the next pod gets a Volume's raised size and may write what another user has
-// left, in both modes. A restart of the sidecar does not apply fsGroup again.
+// TestSizeAndFSGroup checks, in file and block mode, that a new pod gets a Volume's increased size
+// and, through fsGroup, can write the files of a previous user. A sidecar restart must not apply
+// fsGroup again.
 func TestSizeAndFSGroup(t *testing.T) {
 	s := newSpace(t)
 	volumes := []string{"data", "disk"}
@@ -48,8 +49,9 @@ containers: [{name: app, image: %[2]s, args: [wait], %[3]s, volumeMounts: [{name
 	}
 }
 
-// TestClaimIsNotShared: neither a pod that follows a deleted Job nor a second replica gets an empty
-// volume for a claim that is in use.
+// TestClaimIsNotShared checks that a claim that Remora has already replaced does not yield a
+// second, empty volume. It covers a pod that follows a deleted Job, and the second pod of a
+// Deployment.
 func TestClaimIsNotShared(t *testing.T) {
 	s := newSpace(t)
 	const annotations = "annotations: {remora.dev/volumes: data, data.remora.dev/replaces: claim, data.remora.dev/size: 100Mi}"

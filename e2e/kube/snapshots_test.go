@@ -28,12 +28,12 @@ import (
 	"github.com/remora-storage/remora/e2e/gateway"
 )
 
-// backup is a bucket on this machine that checks signatures, and a recovery key.
+// backup is a local S3 bucket that verifies request signatures, together with a recovery key.
 type backup struct {
 	url, access, secret, public, keyFile string
 	unavailable                          atomic.Bool
 	full                                 atomic.Bool  // PUTs are refused until a pack is deleted
-	packDelay                            atomic.Int64 // a time.Duration, before each download of content
+	packDelay                            atomic.Int64 // a time.Duration that delays each pack download
 }
 
 func newBackup(t *testing.T) *backup {
@@ -78,20 +78,22 @@ func newBackup(t *testing.T) *backup {
 	return b
 }
 
-// ownSecret makes one in Remora's namespace, for the time of the test.
+// systemSecret creates a Secret in remora-system for the duration of the test.
 func (s *space) systemSecret(name string, args ...string) {
 	s.t.Cleanup(func() { _, _ = s.k.run(context.Background(), "", "-n", "remora-system", "delete", "secret", name) })
 	s.kubectl(append([]string{"-n", "remora-system", "create", "secret", "generic", name}, args...)...)
 }
 
-// backedClass makes a class with the bucket, called as the namespace.
+// backedClass creates a VolumeClass that uses the bucket and has the same name as the test's
+// namespace.
 func (s *space) backedClass(b *backup, more string) {
 	s.systemSecret(s.name, "--from-literal=AWS_ACCESS_KEY_ID="+b.access, "--from-literal=AWS_SECRET_ACCESS_KEY="+b.secret)
 	s.class(s.name, fmt.Sprintf(`{replicas: 3, %s bucket: {url: %q, secret: %s, recoveryKey: %s}}`,
 		more, b.url, s.name, b.public))
 }
 
-// applyBacked applies a workload of a class, once the webhook knows that.
+// applyBacked applies a workload with the given class and optional "from" annotation. It retries
+// until the webhook knows the class.
 func (s *space) applyBacked(manifest, class, from string) {
 	if manifest = withClass(manifest, class); from != "" {
 		manifest = strings.Replace(manifest, "annotations: {", "annotations: {data.remora.dev/from: '"+from+"', ", 1)
@@ -112,7 +114,7 @@ func (s *space) inPod(pod, script string) string {
 	return s.kubectl("exec", pod, "--", "sh", "-ec", script)
 }
 
-// told waits for an event with a text.
+// waitForEvent waits for an event with the given reason whose message contains text.
 func (s *space) waitForEvent(reason, text string) {
 	s.t.Helper()
 	s.until("event "+reason+": "+text, func() bool {
@@ -120,7 +122,7 @@ func (s *space) waitForEvent(reason, text string) {
 	})
 }
 
-// snapshotIn waits for a phase.
+// snapshotIn waits until a Snapshot reaches the given phase, and returns its status.
 func (s *space) snapshotIn(name string, phase v1alpha1.SnapshotPhase) v1alpha1.SnapshotStatus {
 	s.t.Helper()
 	var o v1alpha1.Snapshot
@@ -130,8 +132,8 @@ func (s *space) snapshotIn(name string, phase v1alpha1.SnapshotPhase) v1alpha1.S
 	return o.Status
 }
 
-// TestNamespaceComesBack: a namespace is deleted with its volumes, and both pods of a StatefulSet come back by
-// one annotation. Another namespace gets nothing.
+// TestNamespaceRestore deletes a namespace with its volumes, and restores both pods of a
+// StatefulSet with one annotation. Another namespace must not be able to restore the snapshots.
 func TestNamespaceRestore(t *testing.T) {
 	b, s := newBackup(t), newSpace(t)
 	s.backedClass(b, "keepFor: 1s,")
@@ -182,7 +184,8 @@ func TestNamespaceRestore(t *testing.T) {
 	require.Equal(t, "new\n", s.inPod("db-0", "cat /data/file"), "a volume is restored once")
 }
 
-// TestSnapshotSchedule: hooks, keep, and a controller that dies between the hooks and during an upload.
+// TestSnapshotSchedule tests hooks and retention. It also kills the controller while one snapshot
+// is running its hooks and another is uploading.
 func TestSnapshotSchedule(t *testing.T) {
 	b, s := newBackup(t), newSpace(t)
 	s.backedClass(b, "")
@@ -231,8 +234,9 @@ func TestSnapshotSchedule(t *testing.T) {
 	require.Zero(t, restarts(s.ready("db-0"), "writer"))
 }
 
-// TestAnotherCluster throws the whole cluster away, with etcd and all disks. A new one has PostgreSQL back from
-// the bucket and the recovery key: as of a snapshot, and as of the shipped log.
+// TestAnotherCluster destroys the whole cluster, including etcd and all disks. A new cluster
+// restores PostgreSQL from only the bucket and the recovery key, both from a snapshot and from the
+// shipped log.
 func TestAnotherCluster(t *testing.T) {
 	b, s := newBackup(t), newSpace(t)
 	server := fmt.Sprintf(`{name: server, image: %s, command: [sh, -ec, %q], %s, volumeMounts: [{name: data, mountPath: /data}],
@@ -252,7 +256,7 @@ exec postgres -D /data/pg -k /tmp -c listen_addresses=`, restricted)
 	stored := s.snapshotIn("monday", v1alpha1.SnapshotStored).Volumes[0]
 	old, from := stored.ID, fmt.Sprint("data-db-0@", stored.Number)
 	query("db-0", "delete from orders where n > 10")
-	query("db-0", "select pg_sleep(10)") // what a shipped log may lack
+	query("db-0", "select pg_sleep(10)") // wait out the maximum lag of log shipping
 
 	s.clusterCommand("down")
 	s.clusterCommand("up")
@@ -273,7 +277,8 @@ exec postgres -D /data/pg -k /tmp -c listen_addresses=`, restricted)
 	s.requireSameReplicas("data-db-0")
 	require.Equal(t, "Application", s.snapshotIn("monday", v1alpha1.SnapshotStored).Consistency)
 
-	// The recovery key is put away again, and the new volume's own moments come back without it.
+	// Point-in-time restores of the new volume must work after the recovery key is removed from the
+	// cluster.
 	s.kubectl("-n", "remora-system", "delete", "secret", "remora-recovery")
 	s.waitForShippedLog("db-0", time.Time{})
 	query("db-0", "delete from orders where n > 500")

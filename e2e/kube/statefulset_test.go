@@ -10,8 +10,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// TestStatefulSet: a writer and SQLite in one pod, under Pod Security "restricted"; the sidecar is killed again and again, and neither
-// sees an error. Then the pod is deleted, and its successor finds everything.
+// TestStatefulSet runs a writer and SQLite in one pod under the Pod Security level "restricted".
+// Neither may see an error while the sidecar is killed repeatedly. After the pod is deleted, its
+// successor must find all the data.
 func TestStatefulSet(t *testing.T) {
 	s := newSpace(t)
 	s.apply(statefulSet("db", 1, writerContainer("data"), shell("sqlite", "data", sqliteScript)))
@@ -22,7 +23,7 @@ func TestStatefulSet(t *testing.T) {
 		require.Zero(t, restarts(p, "writer"), "kill %d: the writer saw an error", i)
 		require.Zero(t, restarts(p, "sqlite"), "kill %d: SQLite saw an error", i)
 	}
-	s.restartSidecarContainer("db-0") // once, at which kubelet does not hesitate yet
+	s.restartSidecarContainer("db-0") // only once, to avoid the kubelet's restart backoff
 	t.Logf("%d kills; the writer: %s", *kills, tail(s.logs("db-0", "writer"), 1))
 
 	uid := s.pod("db-0").UID
@@ -34,8 +35,9 @@ func TestStatefulSet(t *testing.T) {
 	require.Contains(t, s.logs("db-0", "sqlite"), "check: ok")
 }
 
-// TestReadiness: a pod whose volume nobody serves for half a minute is not ready, and its events say so; when it is served again, the pod is
-// ready, and its program saw no error.
+// TestReadiness checks that a pod becomes unready, with an event, when its volume is not served for
+// half a minute. Once the sidecar resumes, the pod must become ready again, and its application
+// must have seen no error.
 func TestReadiness(t *testing.T) {
 	s := newSpace(t)
 	s.apply(barePod("p", annotated("data"), "", writerContainer("data")))

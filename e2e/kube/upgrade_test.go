@@ -21,8 +21,9 @@ import (
 var released = flag.String("released", "422d8e985fabaddabd2e92e9b972e4e5045a221f",
 	"the commit that TestUpgradeFromReleased starts from")
 
-// TestUpgradeFromReleased does what docs/upgrade.md says, from the released version to today's and back, with a volume in use: the programs see no error,
-// and every pod finds what the one before it stored.
+// TestUpgradeFromReleased follows docs/upgrade.md from the released version to the current version
+// and back, with a volume in use. The applications must see no error, and each pod must find its
+// predecessor's data.
 func TestUpgradeFromReleased(t *testing.T) {
 	if *installed || *offline || !here.own {
 		t.Skip("exchanges the installation and gives images to nodes, which is for a cluster of this machine")
@@ -68,7 +69,8 @@ func TestUpgradeFromReleased(t *testing.T) {
 	s.successor("db-0", image)
 }
 
-// successor deletes a pod, and the next one has a sidecar of this image and finds the volume's content.
+// successor deletes a pod, and checks that the replacement pod has the given sidecar image and
+// finds the volume's data.
 func (s *space) successor(name, image string) {
 	s.t.Helper()
 	uid := s.pod(name).UID
@@ -78,7 +80,8 @@ func (s *space) successor(name, image string) {
 	require.Positive(s.t, s.waitForResume(name))
 }
 
-// loadReleased takes the released sources from this repository's history into bin/e2e-released/tree, and gives the nodes their image.
+// loadReleased extracts the released commit into bin/e2e-released/tree, builds its image and loads
+// the image on the nodes.
 func (s *space) loadReleased(image string) {
 	s.t.Helper()
 	dir := filepath.Join(s.k.root, "bin", "e2e-released")

@@ -17,8 +17,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// TestDrain: a node is drained while a pod writes there. Its successor waits for the node that has the data, and says so; when the node takes
-// pods again, it goes on.
+// TestDrain drains the node that holds a volume's only replica while a pod writes. The replacement
+// pod must stay pending, with an event, and must start once the node is uncordoned.
 func TestDrain(t *testing.T) {
 	s := newSpace(t)
 	s.apply(oneReplica(statefulSet("db", 1, writerContainer("data"))))
@@ -34,7 +34,8 @@ func TestDrain(t *testing.T) {
 	require.Positive(t, s.waitForResume("db-0"))
 }
 
-// drain drains a node of the pods of a label, as an administrator does; uncordon, also at the test's end, takes that back.
+// drain runs `kubectl drain` for the pods on a node that match label. The node is uncordoned when
+// the test ends.
 func (s *space) drain(node, label string) {
 	s.t.Helper()
 	s.t.Cleanup(func() { s.uncordon(node) })
@@ -49,14 +50,14 @@ func (s *space) uncordon(node string) {
 	require.NoError(s.t, err)
 }
 
-// TestRollout: a StatefulSet is rolled out anew, scaled to nothing and back, and a pod that runs is deleted by force, so that its successor comes
-// while it still writes: each time the pods find what was synced, and so does the last.
+// TestRollout restarts a StatefulSet, scales it to zero and back, and force-deletes a pod, so that
+// the successor starts while the old pod still writes. Each new pod must find all synced records.
 func TestRollout(t *testing.T) {
 	s := newSpace(t)
 	s.apply(statefulSet("db", 2, writerContainer("data")))
 	names := []string{"db-0", "db-1"}
 	uids := map[string]string{}
-	others := func(pods ...string) { // than before
+	others := func(pods ...string) { // waits until each pod has a new UID
 		t.Helper()
 		for _, name := range pods {
 			s.until("another "+name, func() bool { p := s.pod(name); return p != nil && string(p.UID) != uids[name] })
@@ -87,8 +88,9 @@ func TestRollout(t *testing.T) {
 	require.Zero(t, restarts(s.ready("db-1"), "writer"))
 }
 
-// TestScale: a Deployment whose rollouts would need two owners is refused with advice; scaled to two, each pod has a volume of its own; and who comes
-// after one has gone gets that one's.
+// TestScale checks that a Deployment is rejected, with advice, if its rolling updates would give a
+// volume two owners. When scaled to two, each pod must get its own volume. A new pod must reuse the
+// volume of a removed pod.
 func TestScale(t *testing.T) {
 	s := newSpace(t)
 	web := `{apiVersion: apps/v1, kind: Deployment, metadata: {name: web}, spec: {replicas: 1,%s selector: {matchLabels: {app: web}}, template: ` +
@@ -125,7 +127,8 @@ func TestScale(t *testing.T) {
 	require.Zero(t, restarts(s.ready(stays), "writer"))
 }
 
-// TestDaemonSet: a pod on every node, each with a volume of that node, which its successor finds.
+// TestDaemonSet checks that each pod of a DaemonSet gets a volume for its node, which the next pod
+// on that node reuses.
 func TestDaemonSet(t *testing.T) {
 	s := newSpace(t)
 	s.apply(`{apiVersion: apps/v1, kind: DaemonSet, metadata: {name: log}, spec: {selector: {matchLabels: {app: log}}, template: ` +
@@ -152,8 +155,10 @@ func TestDaemonSet(t *testing.T) {
 	}
 }
 
-// TestElsewhere: a pod on a node that does not have its data waits with a reason, never starts on an empty volume, and can be deleted; one without
-// such a wish is brought to the data. So also with engine local, where there is no sidecar.
+// TestPodOnWrongNode pins a pod to a node that does not have its data. The pod must wait with an
+// event, must never start with an empty volume, and must be deletable. An unpinned pod must be
+// scheduled to the node with the data. The test also covers the engine "local", which has no
+// sidecar.
 func TestPodOnWrongNode(t *testing.T) {
 	s := newSpace(t)
 	s.class("e2e-local", "{engine: local}")
@@ -186,7 +191,7 @@ func TestPodOnWrongNode(t *testing.T) {
 	}
 }
 
-// class makes a VolumeClass until the test is over.
+// class creates a VolumeClass for the duration of the test.
 func (s *space) class(name, spec string) {
 	s.t.Helper()
 	s.t.Cleanup(func() {
@@ -198,7 +203,7 @@ func (s *space) class(name, spec string) {
 	require.NoError(s.t, err)
 }
 
-// reason waits for an event on an object.
+// waitForEventOn waits for an event with the given reason on the named object.
 func (s *space) waitForEventOn(of, reason string) {
 	s.t.Helper()
 	s.until("event "+reason+" on "+of, func() bool {
@@ -207,8 +212,8 @@ func (s *space) waitForEventOn(of, reason string) {
 	})
 }
 
-// TestKubectl: files are copied into a volume and out of it; a debugging container in the running pod has the volume, and not what is the
-// sidecar's.
+// TestKubectl checks that `kubectl cp` copies files into and out of a volume. A `kubectl debug`
+// container must be able to mount the volume, but not the sidecar's private volumes.
 func TestKubectl(t *testing.T) {
 	s := newSpace(t)
 	s.apply(barePod("p", annotated("data"), "", writerContainer("data")))
@@ -243,9 +248,10 @@ func TestKubectl(t *testing.T) {
 	require.Zero(t, restarts(s.ready("p"), "writer"))
 }
 
-// TestWebhookReplaced: every node is drained of the webhook's servers, one after the other, while pods are admitted all the time: their
-// PodDisruptionBudget leaves one that answers, and none is refused. Then both are killed at once, and a workload that is applied in that
-// moment comes up all the same: its controller tries again.
+// TestWebhookReplaced drains the webhook servers from each node in turn during continuous pod
+// admissions. The PodDisruptionBudget must keep one server available, so that no admission fails.
+// The test then kills both servers and applies a workload, which must still start because its
+// controller retries.
 func TestWebhookReplaced(t *testing.T) {
 	if *installed || *offline {
 		t.Skip("drains the webhook, which -installed leaves as it is")

@@ -13,15 +13,16 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// restricted is the security context that Pod Security "restricted" wants of a container; podSecurity that of a pod.
-// With the policy Always, PostgreSQL would refuse its group-writable data directory in the next pod.
+// restricted and podSecurity are the container and pod security contexts that the Pod Security
+// level "restricted" requires. The fsGroupChangePolicy is OnRootMismatch, because Always would make
+// PostgreSQL's data directory group-writable in the next pod, and PostgreSQL rejects that.
 const (
 	restricted  = "securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}"
 	podSecurity = "securityContext: {runAsNonRoot: true, runAsUser: 1000, runAsGroup: 1000, fsGroup: 1000, " +
 		"fsGroupChangePolicy: OnRootMismatch, seccompProfile: {type: RuntimeDefault}}"
 )
 
-// writerContainer runs the writer on the volume.
+// writerContainer returns a container that runs `tools writer` on the given volume.
 func writerContainer(volume string, args ...string) string {
 	return fmt.Sprintf(`{name: writer, image: %s, args: [writer, /data%s], %s, volumeMounts: [{name: %s, mountPath: /data}]}`,
 		toolsImage, prefixed(args), restricted, volume)
@@ -39,15 +40,15 @@ func prefixed(args []string) string {
 	return ", " + strings.Join(args, ", ")
 }
 
-// sqliteScript inserts numbered rows, each its own transaction, until it is told to end, and fails at the first error. When it starts, the
-// database that it finds must be whole.
+// sqliteScript inserts numbered rows, one per transaction, until it receives SIGTERM, and fails at
+// the first error. At startup, it runs an integrity check on any existing database.
 const sqliteScript = `set -e
 if [ -e /data/db ]; then r=$(sqlite3 /data/db 'pragma integrity_check'); echo "check: $r"; [ "$r" = ok ]; fi
 sqlite3 /data/db 'pragma journal_mode=wal; create table if not exists t (n integer primary key, x blob)'
 trap 'echo stopped; exit 0' TERM
 while :; do sqlite3 -bail /data/db 'pragma synchronous=full; insert into t (x) values (randomblob(500)); select max(n) from t' >/tmp/n; done`
 
-// annotated are the annotations of a pod with these volumes.
+// annotated returns the annotations of a pod with the given Remora volumes.
 func annotated(volumes ...string) string {
 	text := "annotations: {remora.dev/volumes: '" + strings.Join(volumes, ", ") + "'"
 	for _, v := range volumes {
@@ -56,8 +57,9 @@ func annotated(volumes ...string) string {
 	return text + "}"
 }
 
-// podTemplate is a pod's metadata and spec with one volume, data. The API server refuses a template that mounts a volume which it does not
-// declare, before any webhook is asked; injection replaces the emptyDir.
+// podTemplate returns the metadata and spec of a pod with one volume, "data". The template declares
+// an emptyDir, which injection replaces, because the API server rejects a mount of an undeclared
+// volume before it calls any webhook.
 func podTemplate(labels string, containers ...string) string {
 	return fmt.Sprintf(`{metadata: {labels: %s, %s},
   spec: {terminationGracePeriodSeconds: 5, %s, volumes: [{name: data, emptyDir: {}}], containers: [%s]}}`, labels, annotated("data"), podSecurity, strings.Join(containers, ",\n"))
@@ -68,13 +70,15 @@ func statefulSet(name string, replicas int, containers ...string) string {
 selector: {matchLabels: {app: %[1]s}}, template: %[3]s}}`, name, replicas, podTemplate("{app: "+name+"}", containers...))
 }
 
-// barePod is a pod without a controller. more are fields of its spec, each with a comma behind it.
+// barePod returns a pod without a controller. The argument more holds extra spec fields, each
+// followed by a comma.
 func barePod(name, annotations, more string, containers ...string) string {
 	return fmt.Sprintf(`{apiVersion: v1, kind: Pod, metadata: {name: %s, %s}, spec: {terminationGracePeriodSeconds: 5, %s, %s containers: [%s]}}`,
 		name, annotations, podSecurity, more, strings.Join(containers, ",\n"))
 }
 
-// resumed is how many records a pod's writer found when it started; -1 while it has not said.
+// resumed returns the number of records that a pod's writer found at startup, or -1 if the writer
+// has not logged that yet.
 func (s *space) resumed(pod string) int {
 	out, err := s.try("logs", pod, "-c", "writer")
 	if err != nil {
@@ -85,14 +89,16 @@ func (s *space) resumed(pod string) int {
 	return n
 }
 
-// resumes waits until a pod's writer says how many records it found.
+// waitForResume waits until a pod's writer has started, and returns the number of records that it
+// found.
 func (s *space) waitForResume(pod string) (n int) {
 	s.t.Helper()
 	s.until("the writer of "+pod, func() bool { n = s.resumed(pod); return n >= 0 })
 	return n
 }
 
-// podOf waits for the one pod of a label that is not one of these and is not going, and returns its name.
+// podOf waits for a pod that matches label, is not terminating and is not listed in not. It returns
+// the pod's name.
 func (s *space) podOf(label string, not ...string) (name string) {
 	s.t.Helper()
 	s.until("a pod of "+label, func() bool {
@@ -117,7 +123,8 @@ func (s *space) podOf(label string, not ...string) (name string) {
 	return name
 }
 
-// TestDeployment: a rollout with Recreate gives the new pod the old one's volume.
+// TestDeployment checks that a rollout with the strategy Recreate gives the new pod the old pod's
+// volume.
 func TestDeployment(t *testing.T) {
 	s := newSpace(t)
 	s.apply(`{apiVersion: apps/v1, kind: Deployment, metadata: {name: web}, spec: {replicas: 1, strategy: {type: Recreate}, selector: {matchLabels: {app: web}},
@@ -131,7 +138,8 @@ func TestDeployment(t *testing.T) {
 	require.Positive(t, s.waitForResume(second))
 }
 
-// TestJob: it completes, although its sidecar would run for ever; and so do two runs of a CronJob, the second with the data of the first.
+// TestJob checks that a Job completes even though its sidecar never exits by itself. The second run
+// of a CronJob must find the data of the first run.
 func TestJob(t *testing.T) {
 	s := newSpace(t)
 	spec := `{template: {metadata: {` + annotated("data") + `}, spec: {restartPolicy: Never, ` + podSecurity + `, volumes: [{name: data, emptyDir: {}}], containers: [` +
@@ -147,7 +155,8 @@ func TestJob(t *testing.T) {
 	}
 }
 
-// TestBarePod: it is deleted and made again, and finds its data; two volumes; its own init container uses one.
+// TestBarePod checks that a pod with two volumes finds its data after it is deleted and recreated,
+// and that its init container can use a volume.
 func TestBarePod(t *testing.T) {
 	s := newSpace(t)
 	pod := barePod("p", annotated("data", "logs"), "initContainers: ["+shell("prepare", "data", "echo prepared >> /data/prepared")+"],",

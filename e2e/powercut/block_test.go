@@ -22,8 +22,9 @@ const blockPod = `{apiVersion: v1, kind: Pod, metadata: {name: p, annotations: {
   data.remora.dev/size: 300Mi, data.remora.dev/class: default, data.remora.dev/mode: block, data.remora.dev/fs: %s}},
   spec: {containers: [{name: app, image: app, volumeMounts: [{name: data, mountPath: /data}]}]}}`
 
-// mailScript is a mail store: it delivers files of up to 400 KiB by rename, overwrites a counter in place, and
-// leaves other files unsynced, deleted and trimmed. After each delivery it says the length of the disk's log.
+// mailScript simulates a mail store. It delivers files of up to 400 KiB by rename and overwrites a
+// counter in place. It also writes unsynced files, which it later deletes and trims. After each
+// delivery, it prints the current length of the disk log.
 const mailScript = `cd "$0"
 for n in $(seq 40); do
 	yes $n | head -c $((n * n * 250)) | tee junk-$((n % 3)) >new
@@ -33,8 +34,8 @@ for n in $(seq 40); do
 	[ $((n % 9)) != 0 ] || { rm junk-*; sync .; fstrim .; }
 done`
 
-// TestPowerCutsBlock runs `remora dev` with a block volume on the recorded disk. After each cut the volume's own
-// file system must be clean, and have every delivery that was acknowledged.
+// TestPowerCutsBlock runs `remora dev` with a block volume on the recorded disk. After each power
+// cut, the file system inside the volume must be clean and contain every acknowledged delivery.
 func TestPowerCutsBlock(t *testing.T) {
 	longtest.Skip(t)
 	programs := &supervisor.Programs{Remora: filepath.Join(t.TempDir(), "remora")}
@@ -87,7 +88,7 @@ func (l *lab) runBlock(t *testing.T, programs *supervisor.Programs, fs string, c
 	}
 	slices.Sort(points)
 	for n, at := range points {
-		image := fmt.Sprint(image, n) // the loop device of the last one may still be going
+		image := fmt.Sprint(image, n) // use a new name: the previous loop device may still exist
 		c.cut(t, l.rng, image, at)
 		m, err := l.fs.mount(image, nodes, false)
 		require.NoError(t, os.Remove(image))

@@ -12,22 +12,22 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Entries of a disk's log.
+// These constants define the entry types and sizes of the disk log.
 const (
 	kindWrite  = 1
 	kindFlush  = 2
-	kindRevert = 3 // the disk has lost a write that it had taken, or has it after all
+	kindRevert = 3 // undoes or reapplies an unflushed write when a failed flush loses data
 
 	headerBytes = 32
 	sector      = 512
 )
 
-// entry is one entry of the log.
+// entry is one entry of the disk log.
 type entry struct {
 	kind  uint32
-	off   int64 // on the disk; of a flush, the position in the log that it covers
-	began int64 // the log's end when the request came
-	end   int64 // the log's end with this entry
+	off   int64 // disk offset of a write, or the log position that a flush covers
+	began int64 // length of the log when the request arrived
+	end   int64 // length of the log including this entry
 	data  []byte
 }
 
@@ -41,7 +41,7 @@ func (e entry) header(n int) []byte {
 	return b
 }
 
-// diskLog is all that was asked of a disk.
+// diskLog is the recorded sequence of a disk's writes and flushes.
 type diskLog struct {
 	entries []entry
 	mapped  []byte
@@ -79,8 +79,8 @@ func (l *diskLog) close() error {
 	return unix.Munmap(l.mapped)
 }
 
-// point is the end of a random entry that ends behind position from and not behind to; every other time, of one that comes just
-// before a flush, when most is in doubt.
+// point returns the end of a random entry in the log range (from, to]. Half of the time it picks an
+// entry just before a flush, when the most data is unflushed.
 func (l *diskLog) point(rng *rand.Rand, from, to int64) int64 {
 	var all, late []int64
 	for i, e := range l.entries {
@@ -101,15 +101,17 @@ func (l *diskLog) point(rng *rand.Rand, from, to int64) int64 {
 	return all[rng.IntN(len(all))]
 }
 
-// cutter makes images of a disk after power cuts at ascending positions.
+// cutter creates the disk images that power cuts would leave. The cuts must be at ascending log
+// positions.
 type cutter struct {
 	log     *diskLog
-	durable *os.File // the disk with what is covered by flushes
-	done    int      // entries that are in it
+	durable *os.File // disk image with all flushed writes
+	done    int      // number of log entries applied to durable
 	tally   *tally
 }
 
-// newCutter takes the disk as it was when the log began.
+// newCutter returns a cutter for log. The file durable must hold the disk's content at the start of
+// the log.
 func newCutter(t testing.TB, log *diskLog, durable string, tally *tally) *cutter {
 	f, err := os.OpenFile(durable, os.O_RDWR, 0)
 	require.NoError(t, err)
@@ -118,11 +120,13 @@ func newCutter(t testing.TB, log *diskLog, durable string, tally *tally) *cutter
 
 func (c *cutter) close(t testing.TB) { require.NoError(t, c.durable.Close()) }
 
-// tally counts what was tried.
+// tally holds the statistics of a test's power cuts.
 type tally struct {
-	images, runs                 int
-	broken                       int // images without a file system; images does not count them
-	durable, kept, dropped, torn int // writes behind an image: flushed, there by chance, not there, there in parts
+	images, runs int
+	broken       int // unmountable images, which are not counted in images
+	// These fields count the writes that were flushed, unflushed but kept, dropped, and partly
+	// kept.
+	durable, kept, dropped, torn int
 }
 
 func (s tally) String() string {
@@ -130,7 +134,8 @@ func (s tally) String() string {
 		s.images, s.runs, s.broken, s.durable, s.kept, s.torn, s.dropped)
 }
 
-// covered is the position up to which flushes that ended before at have made writes durable.
+// covered returns the log position up to which writes are durable, given the flushes that completed
+// by position at.
 func (l *diskLog) covered(at int64) (covered int64) {
 	for _, e := range l.entries {
 		if e.end > at {
@@ -143,7 +148,7 @@ func (l *diskLog) covered(at int64) (covered int64) {
 	return covered
 }
 
-// cut writes into image what a power cut at a position leaves of the disk.
+// cut writes to the file image one possible state of the disk after a power cut at log position at.
 func (c *cutter) cut(t testing.TB, rng *rand.Rand, image string, at int64) {
 	covered := c.log.covered(at)
 	for ; c.done < len(c.log.entries) && c.log.entries[c.done].end <= covered; c.done++ {
@@ -174,8 +179,9 @@ func (c *cutter) cut(t testing.TB, rng *rand.Rand, image string, at int64) {
 	}
 }
 
-// inSomeOrder returns the writes up to at that no flush covers, as a disk may have done them: each at some moment between its
-// request and its answer.
+// unflushedInRandomOrder returns the unflushed log entries up to position at, in an order that a
+// real disk could produce. Each write takes effect at a random time between its request and its
+// completion.
 func (c *cutter) unflushedInRandomOrder(rng *rand.Rand, at int64) []entry {
 	type timed struct {
 		e        entry
@@ -208,7 +214,7 @@ func (c *cutter) apply(t testing.TB, f *os.File, e entry) {
 	require.NoError(t, err)
 }
 
-// tear does a part of a write: its first sectors, its last, or any.
+// tear applies only some sectors of a write: a prefix, a suffix or a random subset.
 func (c *cutter) tear(t testing.TB, rng *rand.Rand, f *os.File, e entry) {
 	n := len(e.data) / sector
 	how, edge := rng.IntN(3), rng.IntN(n)

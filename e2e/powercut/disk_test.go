@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// recorder is a disk that is served by a child process.
+// recorder controls the child process that serves a simulated disk and records its writes.
 type recorder struct {
 	dir      string
 	cmd      *exec.Cmd
@@ -24,7 +24,7 @@ type recorder struct {
 	ended    chan error
 }
 
-// startRecorder serves dir/disk.img.
+// startRecorder starts a disk server for dir/disk.img.
 func startRecorder(t testing.TB, dir string) *recorder {
 	r := &recorder{dir: dir, ended: make(chan error, 1)}
 	r.cmd = exec.Command("/proc/self/exe")
@@ -56,13 +56,13 @@ func (r *recorder) send(t testing.TB, o diskCommand) diskReport {
 	return response
 }
 
-// file is the disk, for a loop device.
+// file returns the path of the simulated disk, to be attached to a loop device.
 func (r *recorder) file() string { return filepath.Join(r.dir, "fuse", "disk.img") }
 
-// logFile is what was asked of the disk; its length is a position.
+// logFile returns the path of the disk log. The file's length is the current log position.
 func (r *recorder) logFile() string { return filepath.Join(r.dir, "log") }
 
-// stop ends the disk. Whoever still uses it gets errors.
+// stop stops the disk server. Any further I/O to the disk fails.
 func (r *recorder) stop() error {
 	if r.cmd == nil {
 		return nil
@@ -73,7 +73,7 @@ func (r *recorder) stop() error {
 	killer := time.AfterFunc(limit, func() { _ = cmd.Process.Kill() })
 	defer killer.Stop()
 	err = errors.Join(err, cmd.Wait())
-	// Its mount goes with it, or is dead now.
+	// The server has either removed its FUSE mount or left a dead mount behind.
 	if uerr := unix.Unmount(filepath.Join(r.dir, "fuse"), unix.MNT_DETACH); uerr != nil && !errors.Is(uerr, unix.EINVAL) {
 		err = errors.Join(err, fmt.Errorf("unmount the disk: %w", uerr))
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
 )
 
-// TestDiskErrorsExt4 and TestDiskErrorsXFS let writes and flushes of the disk fail at random moments; a flush that fails may have
-// lost what it should have made durable, and the page cache still has it.
+// TestDiskErrorsExt4 and TestDiskErrorsXFS make disk writes and flushes fail at random times. A
+// failed flush may lose data that the page cache still holds.
 func TestDiskErrorsExt4(t *testing.T) {
 	longtest.Skip(t)
 	diskErrors(t, ext4, *faults)
@@ -25,13 +25,13 @@ func TestDiskErrorsXFS(t *testing.T) {
 	diskErrors(t, xfs, *faults)
 }
 
-// exitPanic is how a process ends that Go's runtime ends.
+// exitPanic is the exit code of a Go process that panics.
 const exitPanic = 2
 
-// outcomes counts how histories with a disk error went.
+// outcomes counts the results of the histories with a disk error.
 type outcomes struct {
-	fired, stopped, panicked, unnoticed int // of the first process
-	refused, restarted                  int // of the next one on the same mount
+	fired, stopped, panicked, unnoticed int // results of the first process
+	refused, restarted                  int // results of the second process on the same mount
 	remounted                           int
 }
 
@@ -46,13 +46,14 @@ func diskErrors(t *testing.T, fs fileSystem, n int) {
 		fs.name, l.seed, n, o.fired, o.stopped, o.panicked, o.unnoticed, o.restarted, o.refused, o.remounted)
 }
 
-// diskError is one round.
-//
-//  1. A history runs, and the disk fails once. The worker itself sees to it that no fsync is acknowledged after the failure.
-//  2. With restart, the next process opens the volume on the same mount, whose page cache has what the disk has not. What it
-//     serves is a state of the history with all that was acknowledged; from then on it counts as durable. Then that process is
-//     killed, and the power is cut.
-//  3. The disk is mounted again, and everything acknowledged is there.
+// diskError runs one round with a disk error:
+//  1. A worker runs a history, and the disk fails once. The worker itself checks that no fsync
+//     succeeds after a failed fsync.
+//  2. If restart is set, a second process opens the volume on the same mount, whose page cache may
+//     hold data that the disk has lost. That process must serve a state of the history that
+//     includes all acknowledged writes, and this state counts as durable from then on. The process
+//     is then killed and the power is cut.
+//  3. The disk is remounted and must contain all acknowledged writes.
 func (l *lab) diskError(t *testing.T, o *outcomes, restart bool) {
 	l.tally.runs++
 	dir := l.directory(t)
@@ -69,7 +70,7 @@ func (l *lab) diskError(t *testing.T, o *outcomes, restart bool) {
 			if n, err := replicationtest.ReadNotes(j.Notes); err == nil && n.Started() >= 0 {
 				break
 			}
-			time.Sleep(time.Millisecond) // another process has no other way to tell
+			time.Sleep(time.Millisecond) // the notes file is the worker's only progress signal
 		}
 		d.send(t, diskCommand{Fault: &f})
 	}()
@@ -85,13 +86,14 @@ func (l *lab) diskError(t *testing.T, o *outcomes, restart bool) {
 	if restart && last.Notes != j.Notes {
 		l.cutNow(t, d, last)
 	}
-	_ = m.unmount() // the file system may have given up; what is on the disk is what counts
+	_ = m.unmount() // the file system may have shut down; only the disk content matters
 	require.NoError(t, d.stop())
 	o.remounted++
 	require.True(t, l.verifyImage(t, filepath.Join(dir, "disk.img"), last.Notes), "the file system is broken")
 }
 
-// firstLines is what a worker says first, without the places.
+// firstLines returns the first four nonempty lines of a worker's output, omitting lines with source
+// locations.
 func firstLines(s string) string {
 	var lines []string
 	for line := range strings.Lines(s) {
@@ -123,20 +125,21 @@ func (o *outcomes) count(t *testing.T, end ended, fired int) {
 	}
 }
 
-// requireFatal: Pebble knows no other answer to an error of its manifest than the end of the process.
+// requireFatal checks that a worker's panic came from the metadata store. Pebble treats an I/O
+// error on its manifest as fatal.
 func requireFatal(t *testing.T, end ended) {
 	require.Contains(t, end.output, "panic: metadata store: ")
 }
 
-// restart opens the volume in a new process on the same mount. It returns that process's job, or the one before if the file system
-// refuses.
+// restart opens the volume in a new process on the same mount and returns that process's job. If a
+// file system error prevents the start, it returns the previous job.
 func (l *lab) restart(t *testing.T, o *outcomes, before job) job {
 	notes, err := replicationtest.ReadNotes(before.Notes)
 	require.NoError(t, err)
 	j := before
 	j.Earlier, j.At, j.Notes = before.Notes, replicationtest.End, before.Notes+"-2"
 	j.Seed, j.Steps, j.Kill = l.rng.Uint64(), l.rng.IntN(30), true
-	j.Expect = notes.Answered() // the process died, and no more: the page cache has everything
+	j.Expect = notes.Answered() // only the process died, so the page cache has every write
 	end := j.run(t)
 	switch end.code {
 	case endKilled:
@@ -152,7 +155,7 @@ func (l *lab) restart(t *testing.T, o *outcomes, before job) job {
 	}
 }
 
-// cutNow cuts the power, and checks.
+// cutNow simulates two power cuts at the current end of the disk log and verifies the images.
 func (l *lab) cutNow(t *testing.T, d *recorder, j job) {
 	log := readLog(t, d.logFile())
 	defer func() { require.NoError(t, log.close()) }()
@@ -162,7 +165,7 @@ func (l *lab) cutNow(t *testing.T, d *recorder, j job) {
 	image := filepath.Join(d.dir, "image.img")
 	for range 2 {
 		c.cut(t, l.rng, image, replicationtest.End)
-		l.verifyImage(t, image, j.Notes) // a torn XFS may be gone
+		l.verifyImage(t, image, j.Notes) // a torn write may make XFS unmountable, which is tolerated
 	}
 	c.close(t)
 }

@@ -15,7 +15,8 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 )
 
-// A diskServer serves DIR/disk.img as DIR/fuse/disk.img, over FUSE, and writes what it is asked into DIR/log.
+// diskServer serves DIR/disk.img over FUSE as DIR/fuse/disk.img, and records every write and flush
+// in DIR/log.
 type diskServer struct {
 	fuse.RawFileSystem
 	size uint64
@@ -23,41 +24,43 @@ type diskServer struct {
 	mu       sync.Mutex
 	data     *os.File
 	log      *os.File
-	end      int64 // of the log
+	end      int64 // length of the log
 	rng      *rand.Rand
 	volatile []undo // writes since the last flush
 	fault    fault
 	fired    int
-	bad      bool // data was lost
+	bad      bool // a failed flush has lost data
 }
 
-// undo is what a write has replaced.
+// undo holds the old and new data of an unflushed write.
 type undo struct {
 	off      int64
 	old, new []byte
 }
 
-// fault is an error to come. The disk is well again after it, but where data was lost: there all flushes fail until the next order,
-// so that everybody who may have trusted the disk, the file system's own threads too, is told before it looks well.
+// fault describes a disk error to inject. The disk recovers after the error, unless data was lost.
+// In that case, all flushes fail until the next command, so that every user of the disk, including
+// the file system's own threads, sees an error before the disk appears healthy.
 type fault struct {
-	Flush bool `json:"flush"` // the next flushes or the next writes
-	After int  `json:"after"` // that many go well
-	Count int  `json:"count"` // that many fail
-	Lose  bool `json:"lose"`  // a flush that fails has lost some of what it should have made durable
+	Flush bool `json:"flush"` // fail flushes instead of writes
+	After int  `json:"after"` // number of operations that succeed first
+	Count int  `json:"count"` // number of operations that then fail
+	Lose  bool `json:"lose"`  // a failed flush loses some unflushed writes
 }
 
-// diskOrder is a line to the server, and diskReport its answer: how many operations failed so far.
+// diskCommand is one JSON line sent to the disk server, which responds with a diskReport.
 type diskCommand struct {
 	Fault *fault `json:"fault,omitempty"`
 }
 
 type diskReport struct {
-	Fired int `json:"fired"` // operations that failed
+	Fired int `json:"fired"` // number of operations that have failed so far
 }
 
 const diskNode = 2
 
-// diskMain is the disk's process: it obeys orders from standard input and ends with it.
+// diskMain is the main function of the disk server process. It executes commands from standard
+// input until EOF.
 func diskMain() int {
 	dir := os.Getenv(baseEnv)
 	if err := serveDisk(dir, os.Stdin, json.NewEncoder(os.Stdout)); err != nil {
@@ -95,7 +98,7 @@ func serveDisk(dir string, commands io.Reader, reports *json.Encoder) error {
 			return err
 		}
 	}
-	for range 10 { // the loop device lets go of the file a moment after it is gone
+	for range 10 { // the loop device releases the file asynchronously
 		if err = server.Unmount(); err == nil {
 			return nil
 		}
@@ -130,7 +133,7 @@ func (d *diskServer) handle(o diskCommand) diskReport {
 	return diskReport{Fired: d.fired}
 }
 
-// fails counts an operation against the fault to come.
+// fails reports whether the current write or flush must fail, and advances the fault's counters.
 func (d *diskServer) fails(flush bool) bool {
 	if flush && d.bad {
 		d.fired++
@@ -148,7 +151,7 @@ func (d *diskServer) fails(flush bool) bool {
 	return true
 }
 
-// Write is a write of the disk: it is in the log before it is answered.
+// Write handles a disk write. It records the write in the log before responding.
 func (d *diskServer) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (uint32, fuse.Status) {
 	began := d.position()
 	d.mu.Lock()
@@ -163,12 +166,12 @@ func (d *diskServer) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (ui
 	return uint32(len(data)), fuse.OK
 }
 
-// Fsync is a flush: it covers what was written before it came.
+// Fsync handles a disk flush. The flush covers the writes that were logged before it arrived.
 func (d *diskServer) Fsync(<-chan struct{}, *fuse.FsyncIn) fuse.Status {
 	covers := d.position()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.rng.IntN(2) == 0 { // disks take their time, and writes go on meanwhile
+	if d.rng.IntN(2) == 0 { // simulate a slow flush, during which writes continue
 		d.mu.Unlock()
 		time.Sleep(time.Duration(rand.IntN(4000)) * time.Microsecond)
 		d.mu.Lock()
@@ -216,7 +219,8 @@ func (d *diskServer) append(e entry, data []byte) error {
 	return err
 }
 
-// lose takes all writes back that were not flushed, and then does some of them again.
+// lose simulates the loss of a random subset of the unflushed writes. It reverts all of them, then
+// reapplies the writes that survive.
 func (d *diskServer) lose() error {
 	var kept, lost []undo
 	for _, u := range d.volatile {
@@ -243,7 +247,7 @@ func (d *diskServer) lose() error {
 	return nil
 }
 
-// Read reads what was written, flushed or not.
+// Read returns the current data of the disk, including unflushed writes.
 func (d *diskServer) Read(_ <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.ReadResult, fuse.Status) {
 	n, err := d.data.ReadAt(buf, int64(in.Offset))
 	if err != nil && !errors.Is(err, io.EOF) {
@@ -253,7 +257,7 @@ func (d *diskServer) Read(_ <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.
 	return fuse.ReadResultData(buf[:n]), fuse.OK
 }
 
-// Lookup finds the one file.
+// Lookup resolves disk.img, the only file.
 func (d *diskServer) Lookup(_ <-chan struct{}, in *fuse.InHeader, name string, out *fuse.EntryOut) fuse.Status {
 	if in.NodeId != fuse.FUSE_ROOT_ID || name != "disk.img" {
 		return fuse.ENOENT
@@ -265,7 +269,7 @@ func (d *diskServer) Lookup(_ <-chan struct{}, in *fuse.InHeader, name string, o
 	return fuse.OK
 }
 
-// GetAttr describes the root and the file.
+// GetAttr returns the attributes of the root directory or of disk.img.
 func (d *diskServer) GetAttr(_ <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
 	d.attr(in.NodeId, &out.Attr)
 	out.SetTimeout(time.Hour)
@@ -279,7 +283,7 @@ func (d *diskServer) attr(node uint64, a *fuse.Attr) {
 	}
 }
 
-// Open opens the file; nothing of it is cached.
+// Open opens disk.img with the page cache disabled.
 func (d *diskServer) Open(_ <-chan struct{}, _ *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
 	out.OpenFlags = fuse.FOPEN_DIRECT_IO
 	return fuse.OK

@@ -1,26 +1,30 @@
-// Package powercut cuts the power of real file systems, in the middle of a volume's life, and looks at what is left. Its tests
-// promise nothing about real disks' firmware; they show what ext4 and XFS, on a disk that keeps its promises and no more, leave of
-// a volume.
+// Package powercut simulates power cuts below real file systems while a volume is in use, and
+// checks what survives. The tests do not cover the firmware of real disks. They show how a volume
+// behaves on ext4 and XFS when the disk guarantees only that flushed writes are durable.
 //
 // # The disk
 //
-// A child process (diskserver_test.go) serves one file over FUSE, a loop device makes a disk of it, and a file system is mounted
-// on that. The server writes down everything that it is asked to write and each flush, in order: the log. It can fail writes and
-// flushes, and forget what was not flushed.
+// A child process (diskserver_test.go) serves one file over FUSE. A loop device turns that file
+// into a disk, on which a file system is mounted. The server records every write and flush, in
+// order, in the disk log. A position is a byte offset in that log. The server can also fail writes
+// and flushes, and lose unflushed writes.
 //
 // # One run
 //
-//  1. A worker process runs a random history (package replicationtest) in a directory of the file system, and notes each state
-//     before it begins and each fsync that returned, with the length of the disk's log at that moment.
-//  2. A cut takes a position in the log. What a flush before it covers is on the disk. Of every later write the dice decide: it is
-//     there, or not, or some of its 512-byte sectors are; writes that were in flight together may land in either order.
-//  3. The image that this makes is mounted, and must pass `remora check`. A volume is opened from it,
-//     and it must have a state of the history, not older than what was acknowledged at the position,
-//     and not younger than what had begun. It then goes on: more steps, and an fsync.
-//  4. Now and then an image is the disk of the next run, so that recovery itself is cut.
+//  1. A worker process runs a history, which is a random sequence of volume operations (see package
+//     replicationtest), on the file system. In a notes file, it records each state before the
+//     operation starts and each completed fsync, together with the current position.
+//  2. A power cut picks a position. All writes that an earlier flush covers are on the disk. Each
+//     other write is randomly kept, dropped, or torn at 512-byte sectors. Concurrent writes may
+//     land in either order.
+//  3. The resulting image is mounted and must pass `remora check`. Its volume must be in a state of
+//     the history that includes everything acknowledged at that position, and nothing that had not
+//     started. The volume must then accept more operations and an fsync.
+//  4. Some images become the initial disk of the next run, so that power cuts also hit recovery.
 //
-// rot_test.go changes bytes below a file system, and full_test.go has others fill it, both without that server.
+// Two files do not use the disk server: rot_test.go corrupts bytes below a file system, and
+// full_test.go fills a file system with unrelated files.
 //
-// Everything happens in a mount namespace of its own, on loop devices that go with their mounts: whatever ends the tests, the
-// kernel cleans up.
+// All tests run in a private mount namespace, on loop devices that detach when they are unmounted.
+// The kernel therefore cleans up however the tests end.
 package powercut

@@ -15,17 +15,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// fileSystem is one that volumes live on.
+// fileSystem describes a file system that stores a node's replicas.
 type fileSystem struct {
 	name    string
-	size    int64 // of the disk
+	size    int64 // disk size in bytes
 	mkfs    []string
-	options string // of mount(2); images of one disk are mounted beside each other
+	options string // options for mount(2); must allow mounting several images of one disk
 }
 
-// broken: the file system did not survive a torn write of a 4 KiB block of its own: the mount says that a checksum is wrong, and
-// its own repair program is needed. On ext4 that is the superblock ("Found ext4 filesystem with invalid superblock checksum"); on
-// XFS a directory whose first sector, with the log's position, is newer than the rest: it is not replayed, and does not verify.
+// broken reports whether a mount failed with a checksum error, because a torn write hit one of the
+// file system's own 4 KiB blocks. Only the file system's repair tool can fix that.
+//
+// On ext4, the block is the superblock ("Found ext4 filesystem with invalid superblock checksum").
+// On XFS, it is a directory block whose first sector, which holds the log position, is newer than
+// the rest. XFS then skips replay for the block, and the block fails verification.
 func broken(err error) bool { return errors.Is(err, unix.EBADMSG) }
 
 var (
@@ -36,10 +39,10 @@ var (
 	btrfs = fileSystem{name: "btrfs", size: 400 << 20, mkfs: []string{"mkfs.btrfs", "-q", "-f", "-K"}}
 )
 
-// limit bounds every program.
+// limit is the timeout of every child process.
 const limit = time.Minute
 
-// make puts an empty file system into a new file.
+// make creates an image file that contains an empty file system.
 func (fs fileSystem) make(t testing.TB, file string) {
 	require.NoError(t, os.WriteFile(file, nil, 0o600))
 	require.NoError(t, os.Truncate(file, fs.size))
@@ -49,10 +52,11 @@ func (fs fileSystem) make(t testing.TB, file string) {
 	require.NoError(t, err, "%s: %s", fs.mkfs[0], out)
 }
 
-// mounted is a file system on a loop device.
+// mounted is a file system that is mounted from a loop device.
 type mounted struct{ dir string }
 
-// mount mounts the disk in a file at a new directory. direct: the loop device passes each request on at once.
+// mount creates dir and mounts the disk image file on it. If direct is set, the loop device uses
+// direct I/O, so every request reaches the file immediately.
 func (fs fileSystem) mount(file, dir string, direct bool) (*mounted, error) {
 	loop, err := attach(file, direct)
 	if err != nil {
@@ -67,14 +71,15 @@ func (fs fileSystem) mount(file, dir string, direct bool) (*mounted, error) {
 	return &mounted{dir: dir}, loop.Close()
 }
 
-// unmount returns when the loop device is gone, too.
+// unmount unmounts the file system, which also detaches its loop device, and removes the mount
+// point.
 func (m *mounted) unmount() error {
 	var err error
 	for range 200 {
 		if err = unix.Unmount(m.dir, unix.UMOUNT_NOFOLLOW); !errors.Is(err, unix.EBUSY) {
 			break
 		}
-		time.Sleep(10 * time.Millisecond) // a process that was killed is still giving its files back
+		time.Sleep(10 * time.Millisecond) // a killed process may still be closing its files
 	}
 	if err != nil {
 		return fmt.Errorf("unmount %s: %w", m.dir, err)
@@ -82,7 +87,7 @@ func (m *mounted) unmount() error {
 	return os.Remove(m.dir)
 }
 
-// attach makes a loop device of a file. The device goes with its last user.
+// attach attaches a file to a free loop device. The device detaches when its last user closes it.
 func attach(file string, direct bool) (*os.File, error) {
 	f, err := os.OpenFile(file, os.O_RDWR, 0)
 	if err != nil {
@@ -98,7 +103,7 @@ func attach(file string, direct bool) (*os.File, error) {
 	if direct {
 		config.Info.Flags |= unix.LO_FLAGS_DIRECT_IO
 	}
-	for range 100 { // somebody else may be faster
+	for range 100 { // retry if another process takes the free device first
 		n, err := unix.IoctlRetInt(int(control.Fd()), unix.LOOP_CTL_GET_FREE)
 		if err != nil {
 			return nil, err
@@ -131,7 +136,7 @@ func checkDirect(loop *os.File, direct bool) error {
 	return nil
 }
 
-// loopDevices lists the loop devices whose files are below dir.
+// loopDevices lists the loop devices whose backing files are below dir.
 func loopDevices(dir string) (left []string) {
 	files, _ := filepath.Glob("/sys/block/loop*/loop/backing_file")
 	for _, f := range files {
@@ -142,7 +147,7 @@ func loopDevices(dir string) (left []string) {
 	return left
 }
 
-// copyFile copies a file and leaves out its holes.
+// copyFile copies a file and preserves its holes.
 func copyFile(t testing.TB, to, from string) {
 	in, err := os.Open(from)
 	require.NoError(t, err)

@@ -19,9 +19,10 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
 )
 
-// TestFullBtrfs has others fill the btrfs below a volume, its metadata included: then it refuses to write over what is there, unless that is
-// written in place, and to rename. Programs are refused, nothing is lost, and all goes on when there is space again. The second half is with what
-// an older version has made, whose journal is copied on write.
+// TestFullBtrfs fills the data and metadata space of the btrfs below a volume with unrelated files.
+// btrfs then rejects renames and any overwrite that needs copy-on-write. Volume operations must
+// fail cleanly, lose nothing, and succeed again once space is freed. The second half repeats this
+// with a copy-on-write journal, as older versions created it.
 func TestFullBtrfs(t *testing.T) {
 	longtest.Skip(t)
 	l := newLab(t, btrfs)
@@ -34,7 +35,7 @@ func TestFullBtrfs(t *testing.T) {
 	for _, name := range []string{"new", "older"} {
 		if name == "older" {
 			h.Stop()
-			require.NoError(t, os.CopyFS(older, os.DirFS(root))) // a copy knows nothing of the flag
+			require.NoError(t, os.CopyFS(older, os.DirFS(root))) // copying drops the no-copy-on-write flag
 			require.NoError(t, os.RemoveAll(root))
 			require.NotEmpty(t, copyOnWriteSegments(t, filepath.Join(older, "disk-0")))
 			h.Move(disk.OS, older)
@@ -59,20 +60,22 @@ func TestFullBtrfs(t *testing.T) {
 	require.NoError(t, err)
 	for k := uint64(0); len(copyOnWriteSegments(t, h.DiskDir())) > 0; k++ {
 		require.Less(t, k, uint64(1000), "still copied on write: %v", copyOnWriteSegments(t, h.DiskDir()))
-		_, err := vol.Write(&cachefs.Caller{}, a.Ino, 0, make([]byte, 32<<10), false) // over what is there: that is in the journal whole
+		// Overwrite existing data, because an overwrite goes through the journal in full.
+		_, err := vol.Write(&cachefs.Caller{}, a.Ino, 0, make([]byte, 32<<10), false)
 		require.NoError(t, err)
 		require.NoError(t, h.Sync())
 	}
 }
 
-// TestWriteInPlace: what is made in a directory is written in place, also below one that compresses; what is there already stays as it is.
+// TestWriteInPlace checks that disk.WriteInPlace disables copy-on-write for new files in a
+// directory, even below a directory with compression enabled. Existing files must not change.
 func TestWriteInPlace(t *testing.T) {
 	l := newLab(t, btrfs)
 	m := l.mountBtrfs(t)
 	defer func() { require.NoError(t, m.unmount()) }()
 	dir, err := os.Open(m.dir)
 	require.NoError(t, err)
-	const compress = 0x4 // FS_COMPR_FL of linux/fs.h
+	const compress = 0x4 // FS_COMPR_FL in linux/fs.h
 	require.NoError(t, unix.IoctlSetPointerInt(int(dir.Fd()), unix.FS_IOC_SETFLAGS, compress))
 	require.NoError(t, errors.Join(dir.Close(), os.Mkdir(filepath.Join(m.dir, "d"), 0o700)))
 	inPlace := func(name string) bool {
@@ -113,7 +116,8 @@ func work(t *testing.T, h *replicationtest.History, n int) (refused int) {
 	return refused
 }
 
-// fill takes all space of a file system, for content and for metadata.
+// fill uses up all data and metadata space of a file system, and returns the number of small files
+// that it created.
 func fill(t *testing.T, dir string) (files int) {
 	require.NoError(t, os.Mkdir(dir, 0o700))
 	f, err := os.Create(filepath.Join(dir, "large"))
@@ -133,7 +137,7 @@ func fill(t *testing.T, dir string) (files int) {
 	}
 }
 
-// copied lists the segments of the journal in a disk directory that are copied on write.
+// copyOnWriteSegments lists the journal segments in a disk directory that use copy-on-write.
 func copyOnWriteSegments(t *testing.T, dir string) (names []string) {
 	all, err := filepath.Glob(filepath.Join(dir, "journal", "*.seg"))
 	require.NoError(t, err)
@@ -141,7 +145,7 @@ func copyOnWriteSegments(t *testing.T, dir string) (names []string) {
 	for _, name := range all {
 		f, err := disk.OS.Open(name)
 		if errors.Is(err, os.ErrNotExist) {
-			continue // the journal has let go of it meanwhile
+			continue // the journal has just deleted this segment
 		}
 		require.NoError(t, err)
 		in, err := disk.WritesInPlace(f)

@@ -26,13 +26,14 @@ var (
 	keep      = flag.String("keep", "", "a directory for the notes and images of violations")
 )
 
-// One program plays all roles; the environment says which.
+// These environment variables select the role of this test binary (tests, disk server or worker)
+// and pass the role's argument.
 const (
 	roleEnv = "REMORA_POWERCUT_ROLE"
 	baseEnv = "REMORA_POWERCUT_BASE"
 )
 
-// TestMain runs the tests in a mount namespace of their own.
+// TestMain runs the tests in a private mount namespace, or runs the role that roleEnv selects.
 func TestMain(m *testing.M) {
 	switch os.Getenv(roleEnv) {
 	case "disk":
@@ -47,7 +48,7 @@ func TestMain(m *testing.M) {
 		os.Exit(m.Run())
 	}
 	if unusable() != "" {
-		os.Exit(m.Run()) // every test says why it is skipped
+		os.Exit(m.Run()) // each test skips itself and logs the reason
 	}
 	code, err := inNamespace()
 	if err != nil {
@@ -57,7 +58,7 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// unusable is why this machine cannot run the tests.
+// unusable returns the reason why this machine cannot run the tests, or "" if it can.
 func unusable() string {
 	if os.Geteuid() != 0 {
 		return "needs root: it mounts file systems on loop devices"
@@ -72,18 +73,20 @@ func unusable() string {
 	return ""
 }
 
-// inNamespace runs this program again as the tests, and returns its exit code.
+// inNamespace runs this binary again in a new mount namespace to execute the tests, and returns its
+// exit code.
 func inNamespace() (code int, err error) {
 	base, err := os.MkdirTemp("", "remora-powercut-")
 	if err != nil {
 		return 1, err
 	}
-	defer func() { err = errors.Join(err, os.Remove(base)) }() // a tmpfs was mounted on it, in the other namespace only
+	// The tmpfs on base existed only in the child's namespace, so the directory is empty here.
+	defer func() { err = errors.Join(err, os.Remove(base)) }()
 	exe, err := os.Executable()
 	if err != nil {
 		return 1, err
 	}
-	runtime.LockOSThread() // Pdeathsig is the death of this thread
+	runtime.LockOSThread() // Pdeathsig fires when this thread exits
 	defer runtime.UnlockOSThread()
 	cmd := exec.Command(exe, os.Args[1:]...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
@@ -100,10 +103,11 @@ func inNamespace() (code int, err error) {
 	return 0, err
 }
 
-// settle makes the new namespace private, lets go of the mounts of other people (a mount that is held here would not end there),
-// and puts a disk in memory at base.
+// prepareNamespace makes the new mount namespace private and mounts a tmpfs at base. It also
+// detaches inherited mounts, because this namespace would otherwise keep them alive after their
+// owners unmount them.
 func prepareNamespace(base string) error {
-	if err := os.Setenv("PATH", os.Getenv("PATH")+":/usr/sbin:/sbin"); err != nil { // of mkfs
+	if err := os.Setenv("PATH", os.Getenv("PATH")+":/usr/sbin:/sbin"); err != nil { // for mkfs
 		return err
 	}
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
@@ -122,15 +126,15 @@ func prepareNamespace(base string) error {
 			foreign = append(foreign, point)
 		}
 	}
-	slices.Reverse(foreign) // what is mounted on top goes first
+	slices.Reverse(foreign) // unmount nested mounts first
 	for _, point := range foreign {
-		// A directory of the machine's own that lies on another disk may be busy: it may stay.
+		// Ignore errors: a host directory on another disk may be busy, and may stay mounted.
 		_ = unix.Unmount(point, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW)
 	}
 	return unix.Mount("powercut", base, "tmpfs", 0, "size=80%,mode=700")
 }
 
-// mountLine is where a line of mountinfo mounts what kind of file system (proc(5)).
+// mountLine returns the mount point and file system type in a line of mountinfo (see proc(5)).
 func mountLine(line string) (point, kind string) {
 	f := strings.Fields(line)
 	i := slices.Index(f, "-")

@@ -13,8 +13,10 @@ import (
 	"github.com/remora-storage/remora/internal/longtest"
 )
 
-// TestPastExt4 and TestPastXFS cut the power right after the sync of what was written past the page cache, as whole chunks are: all of it is there.
-// Slots are new, punched, and used again while what was in them is still on its way to the disk.
+// TestDirectWritesExt4 and TestDirectWritesXFS cut the power right after the sync of a direct I/O
+// write, the method used for whole chunks. All synced data must survive. The writes go to arena
+// slots that are new, that were hole-punched, that have dirty cached pages, and that have clean
+// cached pages.
 func TestDirectWritesExt4(t *testing.T) { directWrites(t, ext4) }
 
 func TestDirectWritesXFS(t *testing.T) {
@@ -42,10 +44,10 @@ func directWrites(t *testing.T, fs fileSystem) {
 		case 1:
 			require.NoError(t, disk.PunchHole(f, at, record.ChunkSize))
 		case 2:
-			_, err := f.WriteAt(chunk(25), at) // through the cache, and not synced
+			_, err := f.WriteAt(chunk(25), at) // leave dirty pages in the page cache
 			require.NoError(t, err)
 		case 3:
-			_, err := f.ReadAt(make([]byte, record.ChunkSize), at) // in the cache
+			_, err := f.ReadAt(make([]byte, record.ChunkSize), at) // load the slot into the page cache
 			require.NoError(t, err)
 		}
 		n, err := p.WriteAt(chunk(k), at)

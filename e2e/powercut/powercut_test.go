@@ -18,7 +18,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
 )
 
-// TestPowerCutsExt4 and TestPowerCutsXFS cut the power of a volume's disk at random moments.
+// TestPowerCutsExt4 and TestPowerCutsXFS cut the power of a volume's disk at random points.
 func TestPowerCutsExt4(t *testing.T) {
 	longtest.Skip(t)
 	powerCuts(t, ext4, *images)
@@ -34,7 +34,7 @@ func powerCuts(t *testing.T, fs fileSystem, n int) {
 	start := time.Now()
 	for generation := 0; l.tally.images < n; generation++ {
 		if generation%4 == 0 {
-			l.first = initialDisk{image: l.empty} // an empty disk again
+			l.first = initialDisk{image: l.empty} // start over with an empty disk
 		}
 		count := min(5+n/6, 20, n-l.tally.images)
 		if !t.Run(fmt.Sprintf("run=%d", generation), func(t *testing.T) { l.run(t, count) }) {
@@ -47,21 +47,22 @@ func powerCuts(t *testing.T, fs fileSystem, n int) {
 	t.Logf("%s: seed %d: %v; %.1f images/s; 0 violations", fs.name, l.seed, l.tally, float64(l.tally.images)/spent.Seconds())
 }
 
-// lab is what the runs of a test share.
+// lab holds the state that all runs of a test share.
 type lab struct {
 	fs    fileSystem
 	seed  uint64
 	rng   *rand.Rand
 	dir   string
-	empty string      // an image with an empty file system
-	first initialDisk // what the next run begins with
+	empty string      // path of an image with an empty file system
+	first initialDisk // initial disk of the next run
 	tally tally
 }
 
-// disk0 is the disk that a run begins with, and the history that it is from.
+// initialDisk is the disk image that a run starts from, with the history and log position that
+// produced the image.
 type initialDisk struct {
 	image string
-	notes string // "" if there is no volume yet
+	notes string // path of the history's notes; "" if the disk has no volume yet
 	at    int64
 }
 
@@ -88,7 +89,7 @@ func newLab(t *testing.T, fs fileSystem) *lab {
 	return l
 }
 
-// run runs one history and cuts the power count times.
+// run records one history, then simulates count power cuts in it and checks each image.
 func (l *lab) run(t *testing.T, count int) {
 	dir := l.directory(t)
 	first := l.first
@@ -117,7 +118,7 @@ func (l *lab) run(t *testing.T, count int) {
 	}
 }
 
-// directory is a new one for a run; that of the run before the last one goes.
+// directory creates the directory for a new run, and deletes the directory from two runs earlier.
 func (l *lab) directory(t *testing.T) string {
 	name := func(k int) string { return filepath.Join(l.dir, fmt.Sprintf("run-%d", k)) }
 	require.NoError(t, os.RemoveAll(name(l.tally.runs-2)))
@@ -126,7 +127,7 @@ func (l *lab) directory(t *testing.T) string {
 	return dir
 }
 
-// record runs a history on a recorded disk.
+// record runs a history on a disk that logs its writes and flushes.
 func (l *lab) record(t *testing.T, dir string, first initialDisk) job {
 	copyFile(t, filepath.Join(dir, "disk.img"), first.image)
 	d := startRecorder(t, dir)
@@ -145,7 +146,8 @@ func (l *lab) record(t *testing.T, dir string, first initialDisk) job {
 	return j
 }
 
-// points are positions in ascending order; many of them are in the recovery that a run begins with.
+// points returns count random log positions in ascending order. If the run starts from an earlier
+// power cut, a third of the positions fall within its recovery.
 func (l *lab) points(log *diskLog, notes *replicationtest.Notes, count int) []int64 {
 	started := notes.Started()
 	var at []int64
@@ -160,7 +162,8 @@ func (l *lab) points(log *diskLog, notes *replicationtest.Notes, count int) []in
 	return at
 }
 
-// check looks at what an image has; false if the file system is not there any more.
+// check mounts an image and verifies its volume against the history at log position at. It returns
+// false if a torn write has made the file system unmountable.
 func (l *lab) check(t *testing.T, image string, notes *replicationtest.Notes, at int64) bool {
 	dir := filepath.Join(filepath.Dir(image), "check")
 	m, err := l.fs.mount(image, dir, false)
@@ -172,7 +175,7 @@ func (l *lab) check(t *testing.T, image string, notes *replicationtest.Notes, at
 	require.NoError(t, err, "power cut at %d: the file system cannot be mounted", at)
 	good := false
 	defer func() {
-		if !good { // the volume has files open
+		if !good { // detach lazily, because the volume still has open files
 			_ = unix.Unmount(dir, unix.MNT_DETACH)
 			l.keep(t, image, at)
 		}
@@ -191,7 +194,8 @@ func (l *lab) check(t *testing.T, image string, notes *replicationtest.Notes, at
 	return true
 }
 
-// keep saves what is needed to look at a violation.
+// keep logs the position and seed of a failed check. If -keep is set, it also saves the image and
+// the notes.
 func (l *lab) keep(t *testing.T, image string, at int64) {
 	t.Logf("power cut at %d of the log; seed %d", at, l.seed)
 	if *keep == "" {

@@ -10,9 +10,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestRewriteExt4 and TestRewriteXFS ask the kernel what a process gets that writes again what the one before it could not: the
-// file is sparse, the disk fails one write and is well again. On ext4 of Linux 6.18 the second fsync succeeds, and the blocks read
-// as zeros after the next mount; so replay punches the blocks first, and that must help everywhere.
+// TestRewriteExt4 and TestRewriteXFS check what happens when data is rewritten after a failed
+// fsync. The file is sparse, and the disk fails one write and then recovers. On ext4 in Linux 6.18,
+// the second fsync succeeds, but the blocks read as zeros after a remount. Journal replay therefore
+// punches a hole before rewriting, and that must work on both file systems.
 func TestRewriteExt4(t *testing.T) { rewrite(t, ext4) }
 
 func TestRewriteXFS(t *testing.T) { rewrite(t, xfs) }
@@ -23,7 +24,8 @@ func rewrite(t *testing.T, fs fileSystem) {
 	require.True(t, l.rewrite(t, true), "punched and written again: not there after the next mount")
 }
 
-// rewrite returns whether the file has the data in the end.
+// rewrite repeats a failed write, optionally after punching a hole, and reports whether the data
+// survives a remount.
 func (l *lab) rewrite(t *testing.T, punch bool) bool {
 	l.tally.runs++
 	dir := l.directory(t)

@@ -26,8 +26,9 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
 )
 
-// TestRotExt4 and TestRotXFS change bytes on the disk below a file system that has them in its page cache, in large pages. A scrub and a check see
-// what the disk has, and a scrub's finding is healed on the disk.
+// TestBitRotExt4 and TestBitRotXFS corrupt bytes on the disk while the page cache holds the intact
+// data in large pages. A scrub and `remora check` must both detect the corruption, and the repair
+// after a scrub must reach the disk.
 func TestBitRotExt4(t *testing.T) { rot(t, ext4) }
 
 func TestBitRotXFS(t *testing.T) { rot(t, xfs) }
@@ -42,7 +43,9 @@ func rot(t *testing.T, fs fileSystem) {
 	h := replicationtest.NewHistory(t, l.rng, disk.OS, root)
 	a, err := h.Volume().Create(&cachefs.Caller{}, meta.Root, "file", cachefs.Node{Mode: syscall.S_IFREG | 0o644})
 	require.NoError(t, err)
-	for k := range uint64(6) { // half a chunk each: some histories keep all content in their journal, whose files are small
+	// Write half a chunk at a time, because some histories keep all content in their journal, whose
+	// segments are small.
+	for k := range uint64(6) {
 		content := make([]byte, record.ChunkSize/2)
 		_, _ = rand.Read(content)
 		n, err := h.Volume().Write(&cachefs.Caller{}, a.Ino, k*record.ChunkSize/2, content, false)
@@ -96,11 +99,12 @@ func rot(t *testing.T, fs fileSystem) {
 		r := look()
 		require.Len(t, r.Findings, 1, file)
 		require.Equal(t, file, r.Findings[0].Path)
-		flipDiskBit(t, image, file, 0) // and back
+		flipDiskBit(t, image, file, 0) // undo the corruption
 	}
 }
 
-// rotten turns a bit over in a block of a file that the page cache has, on the disk below it, and back when it is called again.
+// flipDiskBit flips one bit of a file's block directly in the disk image, while the page cache
+// keeps the original data. A second call restores the bit.
 func flipDiskBit(t *testing.T, image *os.File, path string, at int64) {
 	t.Helper()
 	f, err := os.Open(path)
@@ -124,10 +128,10 @@ func flipDiskBit(t *testing.T, image *os.File, path string, at int64) {
 	require.True(t, bytes.Equal(before, after), "the page cache does not have %s", path)
 }
 
-const fibmap = 1 // FIBMAP of linux/fs.h: which block of the disk has a block of a file
+const fibmap = 1 // FIBMAP in linux/fs.h, which maps a file block to a disk block
 
-// inLargePages reads a file into pages of the cache that are as large as they can be, and so larger than a slot of the arena: the kernel forgets
-// whole ones only.
+// inLargePages reads a file into the largest possible page cache pages, and returns the content.
+// Such pages are larger than an arena slot, and the kernel can only evict a page as a whole.
 func inLargePages(t *testing.T, f *os.File) []byte {
 	t.Helper()
 	info, err := f.Stat()
@@ -136,13 +140,14 @@ func inLargePages(t *testing.T, f *os.File) []byte {
 	require.NoError(t, unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED))
 	m, err := unix.Mmap(int(f.Fd()), 0, int(info.Size()), unix.PROT_READ, unix.MAP_SHARED)
 	require.NoError(t, err)
-	_ = unix.Madvise(m, unix.MADV_HUGEPAGE) // a kernel without them has small ones
+	_ = unix.Madvise(m, unix.MADV_HUGEPAGE) // a kernel without huge pages uses small pages
 	b := bytes.Clone(m)
 	require.NoError(t, unix.Munmap(m))
 	return b
 }
 
-// openStore opens the state of a replica that nobody serves, in its place or in a copy.
+// openStore opens the store of a stopped replica. The directory is the replica's own or a file copy
+// of it.
 func openStore(t *testing.T, h *replicationtest.History, dir string) *store.Store {
 	t.Helper()
 	super, err := diskdir.InspectSuper(disk.OS, dir)

@@ -16,13 +16,13 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
 )
 
-// TestShutdownExt4 and TestShutdownXFS let the kernel itself forget: FS_IOC_SHUTDOWN without a flush of the journal, at a random
-// moment of a history.
+// TestShutdownExt4 and TestShutdownXFS make the kernel discard unflushed data at a random point of
+// a history, using FS_IOC_SHUTDOWN without a journal flush.
 func TestShutdownExt4(t *testing.T) { shutDown(t, ext4, *shutdowns) }
 
 func TestShutdownXFS(t *testing.T) { shutDown(t, xfs, *shutdowns) }
 
-// From linux/fs.h: _IOR('X', 125, __u32) and FS_SHUTDOWN_FLAGS_NOLOGFLUSH.
+// These values are _IOR('X', 125, __u32) and FS_SHUTDOWN_FLAGS_NOLOGFLUSH in linux/fs.h.
 const (
 	fsShutdown   = 0x8004587d
 	noJournaling = 2
@@ -41,8 +41,8 @@ func shutDown(t *testing.T, fs fileSystem, n int) {
 	t.Logf("%s: seed %d: %d shutdowns, %d of them while the history ran; 0 violations", fs.name, l.seed, n, caught)
 }
 
-// shutDown is one round: a history, its end, and what the file system has when it is mounted again. It returns whether the history
-// was still running.
+// shutDown runs one round: it starts a history, shuts the file system down, remounts it and
+// verifies the volume. It reports whether the shutdown interrupted the history.
 func (l *lab) shutDown(t *testing.T) bool {
 	l.tally.runs++
 	dir := l.directory(t)
@@ -65,13 +65,14 @@ func (l *lab) shutDown(t *testing.T) bool {
 	return end.code != endDone
 }
 
-// shutDownAfter shuts the file system down some time after a volume is there.
+// shutDownAfter waits until the worker has created its volume, sleeps for the given time, and shuts
+// the file system down.
 func shutDownAfter(dir, notes string, after time.Duration) error {
 	for {
 		if n, err := replicationtest.ReadNotes(notes); err == nil && n.Started() >= 0 {
 			break
 		}
-		time.Sleep(time.Millisecond) // another process has no other way to tell
+		time.Sleep(time.Millisecond) // the notes file is the worker's only progress signal
 	}
 	time.Sleep(after)
 	f, err := os.Open(dir)
@@ -85,7 +86,8 @@ func shutDownAfter(dir, notes string, after time.Duration) error {
 	return err
 }
 
-// look mounts a disk and compares it with the end of a history; false if the file system is not there any more.
+// verifyImage mounts a disk image and verifies its volume against the end of a history. It returns
+// false if a torn write has made the file system unmountable.
 func (l *lab) verifyImage(t *testing.T, image, notesFile string) bool {
 	notes, err := replicationtest.ReadNotes(notesFile)
 	require.NoError(t, err)

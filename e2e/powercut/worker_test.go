@@ -22,43 +22,43 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
 )
 
-// job is what a worker does: it runs a history, as the process of a sidecar that may die.
+// job configures a worker process, which runs a history in the role of a sidecar that may crash.
 type job struct {
 	Root     string `json:"root"`
-	Notes    string `json:"notes"`    // to be written
-	Position string `json:"position"` // file whose length is the position of a note; "" if there is none
+	Notes    string `json:"notes"`    // path of the notes file to write
+	Position string `json:"position"` // file whose length is the current log position; may be ""
 	Seed     uint64 `json:"seed"`
 	Steps    int    `json:"steps"`
-	Kill     bool   `json:"kill"` // at the end; else it stops in order
+	Kill     bool   `json:"kill"` // end with SIGKILL instead of a clean shutdown
 
-	Earlier string `json:"earlier"` // notes of the history that goes on; "" begins one
-	At      int64  `json:"at"`      // the position in them that this is
-	Expect  int    `json:"expect"`  // this state must be there
+	Earlier string `json:"earlier"` // notes of the history to continue; "" starts a new history
+	At      int64  `json:"at"`      // log position from which that history continues
+	Expect  int    `json:"expect"`  // number of the state that must have survived
 }
 
-// How a worker ends.
+// These are the exit codes of a worker.
 const (
 	endDone      = 0
 	endNoStart   = 3 // the volume could not be opened
 	endViolation = 4
-	endFailed    = 5 // a step failed
+	endFailed    = 5 // an operation of the history failed
 	endKilled    = -1
 )
 
-// ended is how a worker has ended.
+// ended holds the exit code and output of a worker.
 type ended struct {
 	code   int
 	output string
 }
 
-// run runs a job in a process of its own.
+// run runs the job in a child process and waits for that process to exit.
 func (j job) run(t testing.TB) ended {
 	config, err := json.Marshal(j)
 	require.NoError(t, err)
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "/proc/self/exe")
-	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) } // it prints where it hangs
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) } // SIGQUIT prints the stacks
 	cmd.WaitDelay = 10 * time.Second
 	cmd.Env = append(os.Environ(), roleEnv+"=worker", baseEnv+"="+string(config))
 	var out bytes.Buffer
@@ -71,7 +71,7 @@ func (j job) run(t testing.TB) ended {
 	return ended{cmd.ProcessState.ExitCode(), out.String()}
 }
 
-// workerT is the test of a worker, whose failure is an exit code.
+// workerT implements testing.TB for a worker process. A failure exits the process with code.
 type workerT struct {
 	testing.TB
 	code int
@@ -84,7 +84,7 @@ func (w *workerT) Helper()                           {}
 func (w *workerT) Name() string                      { return "worker" }
 func (w *workerT) Context() context.Context          { return context.Background() }
 
-// workerMain is the worker's process.
+// workerMain is the main function of a worker process.
 func workerMain() int {
 	t := &workerT{code: endNoStart}
 	var j job
@@ -140,8 +140,9 @@ func (j job) steps(h *replicationtest.History, rng *rand.Rand) int {
 	return endDone
 }
 
-// afterFailure sees what a volume still acknowledges after a step has failed: nothing if that was an fsync, and else nothing that is
-// not durable; the notes say what must be.
+// afterFailure retries fsync after a failed operation. If an earlier fsync failed, no later fsync
+// may succeed. Otherwise, a successful fsync is recorded in the notes, so that its data must
+// survive.
 func (j job) afterFailure(h *replicationtest.History) int {
 	for range 3 {
 		if err := h.Sync(); err != nil {
@@ -156,7 +157,8 @@ func (j job) afterFailure(h *replicationtest.History) int {
 	return endFailed
 }
 
-// writeBack makes the kernel write some files' pages to the disk now, as it does when memory is short: unflushed, in any order.
+// writeBack starts the writeback of randomly chosen files, as the kernel does under memory
+// pressure. The writes are unordered and not flushed.
 func writeBack(rng *rand.Rand, root string) {
 	_ = filepath.WalkDir(root, func(path string, e fs.DirEntry, err error) error {
 		if err != nil || !e.Type().IsRegular() || rng.IntN(2) == 0 {

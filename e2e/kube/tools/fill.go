@@ -12,7 +12,8 @@ import (
 	"syscall"
 )
 
-// fill writes MIB of random bytes and makes FILES empty files below DIR.
+// fill takes the arguments DIR MIB FILES. It creates FILES empty files below DIR, and one file with
+// MIB mebibytes of random data.
 func fill(args []string) error {
 	var dir string
 	var mib, files int

@@ -1,4 +1,4 @@
-// Command tools is what the pods of e2e/kube run.
+// Command tools provides the workloads that the pods of e2e/kube run.
 package main
 
 import (

@@ -16,12 +16,15 @@ import (
 	"time"
 )
 
-// recordSize is the length of one record of the writer's log: a number, a checksum, and bytes made from the number.
+// recordSize is the size of one record in the writer's log. A record holds its number, a checksum,
+// and bytes derived from the number.
 const recordSize = 4096
 
-// writer appends numbered records to DIR/log and syncs each, reads others back, and makes, renames and removes small files; it
-// ends with an error at the first thing that is not as it was. When it starts, everything that an earlier writer said it had
-// synced (DIR/synced) must be there. Once in a second it says how far it is and how long the longest call took.
+// writer appends numbered records to DIR/log and syncs each record. It also reads random records
+// back and replaces a small file by rename. It returns an error at the first failure or mismatch.
+//
+// At startup, the log must contain every record that an earlier writer counted in DIR/synced. Once
+// per second, writer prints its record count and its highest latency.
 func writer(args []string) error {
 	flags := flag.NewFlagSet("writer", flag.ContinueOnError)
 	records := flags.Uint64("records", 0, "end after so many records; 0: at SIGTERM")
@@ -69,7 +72,8 @@ type work struct {
 	longest time.Duration
 }
 
-// open checks what is there: records without a gap, at least as many as were said to be synced.
+// open opens the log and checks that its records are intact, consecutive and at least as many as
+// DIR/synced states.
 func (w *work) open() (err error) {
 	w.random = rand.New(rand.NewPCG(w.seed, 0))
 	if w.log, err = os.OpenFile(filepath.Join(w.dir, "log"), os.O_CREATE|os.O_RDWR, 0o600); err != nil {
@@ -120,7 +124,7 @@ func (w *work) step() error {
 	if err := check(have, n); err != nil {
 		return err
 	}
-	// A file by its name: made, renamed over another, read.
+	// Exercise directory operations: create a file, rename it over another file, and read it back.
 	temporary, final := filepath.Join(w.dir, "synced.new"), filepath.Join(w.dir, "synced")
 	text := []byte(fmt.Sprintln(w.next))
 	if err := os.WriteFile(temporary, text, 0o600); err != nil {
@@ -152,7 +156,7 @@ func check(have []byte, n uint64) error {
 	return nil
 }
 
-// wait does nothing until it is told to end.
+// wait blocks until the process receives SIGTERM or SIGINT.
 func wait([]string) error {
 	stop := make(chan os.Signal, 1)
 	signal.Notify(stop, syscall.SIGTERM, syscall.SIGINT)
