@@ -33,12 +33,12 @@ func TestACL(t *testing.T) {
 	}
 	before := list()
 	i.killSidecar("db-0")
-	require.Equal(t, before, list(), "after the death of the sidecar")
+	require.Equal(t, before, list(), "after a sidecar crash")
 	i.program("", nil, "rm", "-r", mount+"/acl").run(time.Minute)
-	require.Equal(t, want, run(mount), "by the next sidecar")
+	require.Equal(t, want, run(mount), "with the restarted sidecar")
 	i.stop()
 	i.startAgain()
-	require.Equal(t, before, list(), "mounted anew")
+	require.Equal(t, before, list(), "after a remount")
 	i.stop()
 	i.program("", nil, programs.Remora, "check", i.dir).run(time.Minute)
 }

@@ -45,7 +45,7 @@ func TestBadManifests(t *testing.T) {
 			[]string{"/data", "tmp"}},
 		{"not a DNS label", bad("remora.dev/volumes: data", "remora.dev/volumes: Data_1"), []string{"remora.dev/volumes", "Data_1", "DNS"}},
 		{"not YAML", "kind: [StatefulSet\n", []string{"manifest", "not YAML", "line 1"}},
-		{"smaller than it is", statefulSet(1, "1Gi"), []string{"data-db-0", "data.remora.dev/size", "4Gi", "shrink"}},
+		{"smaller than the existing volume", statefulSet(1, "1Gi"), []string{"data-db-0", "data.remora.dev/size", "4Gi", "shrink"}},
 	} {
 		manifest := filepath.Join(tempDir(t), "bad.yaml")
 		require.NoError(t, os.WriteFile(manifest, []byte(c.manifest), 0o644))
@@ -113,7 +113,7 @@ func TestBadCommands(t *testing.T) {
 	mine, err := os.ReadFile(plain)
 	require.NoError(t, err)
 	require.Equal(t, "mine\n", string(mine))
-	require.Equal(t, pid, i.served("db-0", 0), "the sidecar was disturbed")
+	require.Equal(t, pid, i.served("db-0", 0), "a rejected command restarted the sidecar")
 	require.Equal(t, "precious\n", i.program("", nil, "cat", file).run(time.Minute))
 }
 

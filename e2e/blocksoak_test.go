@@ -91,12 +91,12 @@ func TestBlockDirtyMemory(t *testing.T) {
 				case <-time.After(time.Minute):
 					stacks := kernelStacks(pid)
 					require.NoError(t, supervisor.AbortMounts(i.dir))
-					require.FailNow(t, "writing has stopped", stacks)
+					require.FailNow(t, "writes are stalled", stacks)
 				}
 			}
 			require.Equal(t, pid, i.served("db-0", 0))
 			require.NotEqual(t, "0", g.read("memory.failcnt"), "the limit was never reached")
-			t.Logf("%d MiB written; the limit was met %s times", passes*2*limit>>20, g.read("memory.failcnt"))
+			t.Logf("%d MiB written; the memory limit was reached %s times", passes*2*limit>>20, g.read("memory.failcnt"))
 			i.stop()
 			i.checkClean()
 		})

@@ -20,7 +20,7 @@ var comparisons = []struct {
 	do   func(*comparer)
 }{
 	{"allocate", (*comparer).allocate},
-	{"copies", (*comparer).copies},
+	{"copy-file-range", (*comparer).copies},
 	{"limits", (*comparer).limits},
 	{"names", (*comparer).names},
 	{"privileges", (*comparer).privileges},

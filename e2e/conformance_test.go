@@ -42,7 +42,7 @@ func TestConformanceDeath(t *testing.T) {
 		require.NoError(t, syscall.Kill(pid, syscall.SIGKILL))
 		restarts := i.restarts(before + 1)
 		pid = restarts[len(restarts)-1].pid
-		require.Less(t, kills, 500, "the checks do not end")
+		require.Less(t, kills, 500, "the conformance checks did not finish")
 	}
 	t.Logf("%d kills; %s", kills, lastLine(c.out.String()))
 	require.Greater(t, kills, 2)

@@ -128,7 +128,7 @@ func (i *instance) replicaOn(pod, node string) string {
 			return r.ID
 		}
 	}
-	require.FailNow(i.t, "no replica there", node)
+	require.FailNow(i.t, "the node has no replica", node)
 	return ""
 }
 

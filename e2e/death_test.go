@@ -36,12 +36,12 @@ func TestSidecarKilledDuringWorkloads(t *testing.T) {
 		require.NoError(t, syscall.Kill(pid, syscall.SIGKILL))
 		restarts := i.restarts(before + 1)
 		pid = restarts[len(restarts)-1].pid
-		require.Less(t, kills, 500, "some worker does not end")
+		require.Less(t, kills, 500, "a worker did not finish")
 	}
 	t.Logf("%d kills", kills)
 	require.Greater(t, kills, 10)
 	require.Eventually(t, func() bool { return i.pod("db-0").Volumes[0].Used < 1<<16 }, time.Minute, 20*time.Millisecond,
-		"the space of what was deleted does not come back")
+		"the space of deleted files was not freed")
 }
 
 // running reports whether any of the processes is still running. It fails the test if a process has

@@ -79,7 +79,7 @@ func listAll(dir string) error {
 	}
 	for n := range manyEntries {
 		if times := seen[fmt.Sprintf("entry-%d", n)]; times != 1 {
-			return fmt.Errorf("entry-%d came %d times", n, times)
+			return fmt.Errorf("entry-%d was listed %d times", n, times)
 		}
 	}
 	return errors.Join(check(len(seen) == manyEntries, "%d entries", len(seen)), unix.Close(fd))
@@ -111,17 +111,17 @@ func useHandles(dir string, _ int) error {
 	var want []byte
 	for n := range 400 {
 		if err := useHandle(at, fd, int(sub.Fd()), n); err != nil {
-			return fmt.Errorf("turn %d: %w", n, err)
+			return fmt.Errorf("iteration %d: %w", n, err)
 		}
 		want = append(want, strconv.Itoa(n)...)
 		var st unix.Stat_t
 		if err := unix.Fstat(fd, &st); err != nil || st.Size != int64(len(want)) {
-			return fmt.Errorf("turn %d: %d bytes after an append, want %d, %w", n, st.Size, len(want), err)
+			return fmt.Errorf("iteration %d: %d bytes after an append, want %d, %w", n, st.Size, len(want), err)
 		}
 	}
 	got := make([]byte, len(want))
 	if _, err := unix.Pread(fd, got, 0); err != nil || !bytes.Equal(got, want) {
-		return fmt.Errorf("what was appended is not there, %w", err)
+		return fmt.Errorf("the appended data is missing: %w", err)
 	}
 	return errors.Join(unix.Close(fd), sub.Close(), unix.Unlinkat(at, "400", 0), d.Close())
 }
@@ -147,7 +147,7 @@ func useHandle(dir, file, gone, n int) error {
 		return fmt.Errorf("removexattr: %w", err)
 	}
 	_, err = unix.Openat(gone, "file", unix.O_CREAT|unix.O_WRONLY, 0o644)
-	if err := wantErr(err, syscall.ENOENT, "create in a directory that is gone"); err != nil {
+	if err := wantErr(err, syscall.ENOENT, "create in a deleted directory"); err != nil {
 		return err
 	}
 	return errors.Join(unix.Mkdirat(dir, "d", 0o755), wantErr(unix.Mkdirat(dir, "d", 0o755), syscall.EEXIST, "mkdir again"),

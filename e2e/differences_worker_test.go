@@ -46,7 +46,7 @@ func (c *comparer) largest(fd int) error {
 	_, err = unix.Pwrite(fd, []byte("x"), 16<<40)
 	b := make([]byte, 10)
 	n, errRead := unix.Pread(fd, b, 16<<40-3)
-	return errors.Join(wantErr(err, syscall.EFBIG, "write behind 16 TiB"), errRead, check(string(b[:n]) == "\x00fo", "at the end: %q", b[:n]))
+	return errors.Join(wantErr(err, syscall.EFBIG, "write beyond 16 TiB"), errRead, check(string(b[:n]) == "\x00fo", "wrong content at the end of the file: %q", b[:n]))
 }
 
 // segments checks that SEEK_DATA and SEEK_HOLE report data and holes with a granularity of exactly
@@ -88,11 +88,11 @@ func (c *comparer) manyXattrs() error {
 	err := errors.Join(set("user.largest", 64<<10), wantErr(set("user.larger", 64<<10+1), syscall.E2BIG, "a value of more than 64 KiB"))
 	for n := range 256 {
 		if e := set(fmt.Sprintf("user.%0250d", n), 0); e != nil {
-			return errors.Join(err, wantErr(e, syscall.ENOSPC, "one name too many"), check(n > 240, "only %d names", n),
+			return errors.Join(err, wantErr(e, syscall.ENOSPC, "one extended attribute too many"), check(n > 240, "only %d extended attributes were accepted", n),
 				errOf(unix.Listxattr(c.in("f"), make([]byte, 64<<10))))
 		}
 	}
-	return errors.Join(err, errors.New("there is no end of names"))
+	return errors.Join(err, errors.New("the number of extended attributes is not limited"))
 }
 
 // size checks that statfs reports the size and inode limit of the volume.

@@ -72,7 +72,7 @@ func TestManyOpenFiles(t *testing.T) {
 		c.ok(10 * time.Minute)
 	}
 	require.Eventually(t, func() bool { return i.pod("db-0").Volumes[0].Used == 0 }, 5*time.Minute, 20*time.Millisecond,
-		"the space of files that nobody has open any more does not come back")
+		"the space of closed, unlinked files was not freed")
 }
 
 // TestLargeDirectory lists a large directory completely while the directory changes and the sidecar

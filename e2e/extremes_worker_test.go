@@ -234,7 +234,7 @@ func (l *listing) goBack(place int64, want string) error {
 		return err
 	}
 	if n, _ := strconv.Atoi(want); n%10 != 0 && name != want {
-		return fmt.Errorf("at place %d there was %s and is %s now", place, want, name)
+		return fmt.Errorf("the entry at directory offset %d changed from %s to %s", place, want, name)
 	}
 	return nil
 }
@@ -268,12 +268,12 @@ func checkGib(args []string) error {
 	for total := 0; ; {
 		n, err := io.ReadFull(f, buf)
 		if !bytes.Equal(buf[:n], part[:n]) {
-			return fmt.Errorf("other content behind %d", total)
+			return fmt.Errorf("wrong content after offset %d", total)
 		}
 		total += n
 		switch {
 		case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-			fmt.Printf("%d bytes were written before the end\n", total)
+			fmt.Printf("%d bytes were written before the kill\n", total)
 			return check(total > 0 && total < 1<<30, "the file has %d bytes", total)
 		case err != nil:
 			return err

@@ -136,7 +136,7 @@ func TestSnapshotDirectory(t *testing.T) {
 	require.Equal(t, sum, i.program("", nil, "sh", "-ec", "cd "+dir+"/first; "+archive).run(time.Minute))
 	require.NoError(t, mount.cmd.Process.Signal(syscall.SIGHUP))
 	mount.ok(time.Minute)
-	require.NoError(t, os.Remove(dir), "it is unmounted")
+	require.NoError(t, os.Remove(dir), "the directory must be unmounted")
 }
 
 // TestHeldWrites tests holds, which pause a volume's writes for a snapshot. A write that starts

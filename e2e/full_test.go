@@ -17,13 +17,13 @@ import (
 // frees space and writes again.
 const fill = `cd "$0"
 yes 0123456789 | head -c 3000000 >kept; sync kept; sum=$(cksum <kept)
-errors=$(dd if=/dev/zero of=big bs=64k 2>&1) && { echo "the volume is never full"; exit 1; }
+errors=$(dd if=/dev/zero of=big bs=64k 2>&1) && { echo "the volume never became full"; exit 1; }
 case "$errors" in *'No space left on device'*) ;; *) echo "$errors"; exit 1;; esac
 [ "$(cksum <kept)" = "$sum" ] || { echo "a file has changed"; exit 1; }
-dd if=/dev/zero of=kept bs=64k count=40 conv=notrunc,fsync 2>/dev/null || { echo "what is there cannot be overwritten"; exit 1; }
-[ "$(stat -f -c %f .)" -lt 16 ] || { echo "statfs shows room"; exit 1; }
+dd if=/dev/zero of=kept bs=64k count=40 conv=notrunc,fsync 2>/dev/null || { echo "existing data cannot be overwritten"; exit 1; }
+[ "$(stat -f -c %f .)" -lt 16 ] || { echo "statfs reports free space"; exit 1; }
 mkdir dir && mv kept dir/kept && mv dir/kept kept && rm big
-for n in $(seq 300); do [ "$(stat -f -c %f .)" -gt 7000 ] && break; sleep 0.1; done # the kernel forgets files when it likes
+for n in $(seq 300); do [ "$(stat -f -c %f .)" -gt 7000 ] && break; sleep 0.1; done # the kernel releases deleted files asynchronously
 yes abcdefghij | head -c 20000000 >again && sync again && cksum <again`
 
 // TestFullVolume checks that ENOSPC does not affect existing data, and that deleting a file frees
@@ -46,15 +46,15 @@ func TestFullVolume(t *testing.T) {
 const fillPeers = `cd "$0"
 yes 0123456789 | head -c 3000000 >kept; sync kept; sum=$(cksum <kept)
 for round in 1 2; do
-	errors=$(dd if=/dev/zero of=big bs=1M count=2000 conv=fsync 2>&1) && { echo "round $round: the disks are never full"; exit 1; }
+	errors=$(dd if=/dev/zero of=big bs=1M count=2000 conv=fsync 2>&1) && { echo "round $round: the disks never became full"; exit 1; }
 	case "$errors" in *'No space left on device'*) ;; *) echo "round $round: $errors"; exit 1;; esac
 	[ "$(cksum <kept)" = "$sum" ] || { echo "a file has changed"; exit 1; }
-	dd if=/dev/zero of=small bs=1M count=20 2>/dev/null && { echo "round $round: there is room"; exit 1; }
+	dd if=/dev/zero of=small bs=1M count=20 2>/dev/null && { echo "round $round: a write succeeded on full disks"; exit 1; }
 	for n in $(seq 300); do [ "$(stat -f -c %a .)" -lt 5120 ] && break; sleep 0.1; done
-	[ "$(stat -f -c %a .)" -lt 5120 ] || { echo "round $round: statfs shows room"; exit 1; }
+	[ "$(stat -f -c %a .)" -lt 5120 ] || { echo "round $round: statfs reports free space"; exit 1; }
 	rm big small
 	for n in $(seq 300); do dd if=/dev/zero of=again bs=1M count=50 conv=fsync 2>/dev/null && break; sleep 0.1; done
-	[ "$(stat -c %s again)" = 52428800 ] || { echo "round $round: what was freed cannot be used"; exit 1; }
+	[ "$(stat -c %s again)" = 52428800 ] || { echo "round $round: freed space cannot be reused"; exit 1; }
 	rm again
 done
 cksum <kept`

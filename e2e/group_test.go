@@ -92,9 +92,9 @@ func TestGroupsAgree(t *testing.T) {
 		}
 		i.stop()
 	}
-	require.Greater(t, len(points), *groupRounds/2, "the databases were at work")
+	require.Greater(t, len(points), *groupRounds/2, "the databases must commit between snapshots")
 	slices.Sort(held)
-	t.Logf("%d groups agree, at %d moments of %d commits; writes waited for at most %v in the median, and %v",
+	t.Logf("%d consistent groups, at %d distinct points in %d commits; write pause: median %v, maximum %v",
 		len(held), len(points), slices.Max(slices.Collect(maps.Keys(points))), held[len(held)/2], slices.Max(held))
 }
 
@@ -145,7 +145,7 @@ func TestScheduleAndRecovery(t *testing.T) {
 	public, err := i.supervised.Command(time.Minute, "key", "new", key)
 	require.NoError(t, err)
 	_, err = i.supervised.Command(time.Minute, "key", "new", key)
-	require.Error(t, err, "a key is never replaced")
+	require.Error(t, err, "an existing key must not be overwritten")
 	i.stop()
 	manifest := statefulSet(2, "1Gi") + `---
 apiVersion: remora.dev/v1alpha1
@@ -182,7 +182,7 @@ spec:
 	require.FileExists(t, filepath.Join(i.mount("db-1"), "after"))
 	require.Contains(t, create("--before=echo $POD_NAME >data/name", "--after=rm data/name"), "consistency: Application")
 	require.Contains(t, create(), "a snapshot of this name already")
-	require.Contains(t, i.remoraOutput("snapshot", "create", "data-db-0"), "sent", "the class's keep passes over groups")
+	require.Contains(t, i.remoraOutput("snapshot", "create", "data-db-0"), "sent", "the class's retention must ignore group snapshots")
 	require.Contains(t, i.remoraOutput("snapshot", "create", "data-db-0", "--name=monday"), "a part of a group")
 	require.Contains(t, i.remoraOutput("snapshot", "group", "create", "hangup", "--volume=data-db-0",
 		"--before=kill -HUP $PPID; sleep 5", "--after=touch data/hangup"), "hangup")
@@ -212,13 +212,13 @@ spec:
 		name, err := os.ReadFile(filepath.Join(there.mount(pod), "name"))
 		require.NoError(t, err)
 		require.Equal(t, pod+"\n", string(name))
-		require.NoFileExists(t, filepath.Join(there.mount(pod), "locked"), "hooks of two snapshots take turns")
+		require.NoFileExists(t, filepath.Join(there.mount(pod), "locked"), "hooks of two snapshots must not overlap")
 	}
 	require.NoError(t, os.Remove(filepath.Join(there.mount("db-0"), "name")))
 	require.Contains(t, there.remoraOutput("snapshot", "group", "delete", "monday"), "monday is deleted")
 	there.stop()
 	there.startAgain()
-	require.NoFileExists(t, filepath.Join(there.mount("db-0"), "name"), "a volume is restored once")
+	require.NoFileExists(t, filepath.Join(there.mount("db-0"), "name"), "a volume must be restored only once")
 	there.stop()
 }
 
@@ -268,7 +268,7 @@ func TestPartialGroupRestore(t *testing.T) {
 	both := podRestoringGroups("copy", 0, 1)
 	tooSmall := strings.Replace(both, "g0-1.remora.dev/size: 1Gi", "g0-1.remora.dev/size: 100Mi", 1)
 	i.sidecarFails("copy", tooSmall, withBucket, "is of a larger volume")
-	require.Empty(t, objectOf("g0-0-copy").Members, "nothing is restored unless all can be")
+	require.Empty(t, objectOf("g0-0-copy").Members, "no volume may be restored unless all can be")
 
 	lost.Store(objectOf("data-db-1").UID + "/pack/")
 	i.sidecarFails("copy", both, withBucket, "there is no such object")

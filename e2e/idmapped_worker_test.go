@@ -40,7 +40,7 @@ func useIDMapped(args []string) error {
 		asUser(shifted+5, func() error {
 			return unix.Renameat2(unix.AT_FDCWD, filepath.Join(mapped, "dir"), unix.AT_FDCWD, filepath.Join(mapped, "moved"), unix.RENAME_WHITEOUT)
 		}), owned(plain, "dir", 5, 5), owned(plain, "moved", 5, 5),
-		wantErr(asUser(5, func() error { return write(filepath.Join(mapped, "nobody"), "") }), syscall.EOVERFLOW, "a user whom the mount does not know"),
+		wantErr(asUser(5, func() error { return write(filepath.Join(mapped, "nobody"), "") }), syscall.EOVERFLOW, "create as a user outside the ID mapping"),
 	)
 	return errors.Join(err, os.NewSyscallError("umount", unix.Unmount(mapped, unix.MNT_DETACH)))
 }

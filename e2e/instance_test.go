@@ -130,7 +130,7 @@ func (i *instance) served(pod string, not int) int {
 		}
 		time.Sleep(5 * time.Millisecond)
 	}
-	require.FailNow(i.t, "no sidecar serves", "%s\n%s", pod, i.out)
+	require.FailNow(i.t, "no sidecar serves the pod's volume", "%s\n%s", pod, i.out)
 	return 0
 }
 

@@ -76,7 +76,7 @@ func TestReplicasOfAWorkload(t *testing.T) {
 		write(second)
 		other := i.served(second, 0)
 		i.killSidecar(first)
-		require.Equal(t, other, i.served(second, 0), "%s: the death of one sidecar disturbed the other", c.name)
+		require.Equal(t, other, i.served(second, 0), "%s: killing one sidecar restarted the other", c.name)
 		i.stop()
 		i.startAgain()
 		check()

@@ -29,7 +29,7 @@ func fillBytes(args []string) error {
 	}
 	have, _, all, err := free(dir)
 	if err != nil || have != uint64(size) || all != uint64(size) {
-		return fmt.Errorf("free %d of %d, want %d of %d, %w", have, all, size, size, err)
+		return fmt.Errorf("free bytes: %d of %d, want %d of %d, %w", have, all, size, size, err)
 	}
 	for _, step := range []int{1 << 20, 700_001, 3 << 20} {
 		if err := fillAndDelete(filepath.Join(dir, "file"), size, step); err != nil {
@@ -63,7 +63,7 @@ func fillAndDelete(path string, size int64, step int) error {
 	}
 	dir := filepath.Dir(path)
 	if have, _, _, err := free(dir); err != nil || have != 0 {
-		return fmt.Errorf("free %d of a full volume, %w", have, err)
+		return fmt.Errorf("a full volume reports %d free bytes: %w", have, err)
 	}
 	_, err = f.WriteAt(b, 0) // existing data can still be overwritten
 	err = errors.Join(err, f.Sync(), os.Remove(path))
@@ -71,14 +71,14 @@ func fillAndDelete(path string, size int64, step int) error {
 		return err
 	}
 	if have, _, _, err := free(dir); err != nil || have != 0 {
-		return fmt.Errorf("free %d while the file is open, %w", have, err)
+		return fmt.Errorf("%d bytes are free while the unlinked file is open: %w", have, err)
 	}
 	if err := f.Close(); err != nil {
 		return err
 	}
 	return eventually(func() error {
 		have, _, _, err := free(dir)
-		return errors.Join(err, check(have == uint64(size), "free %d after the file was deleted, want %d", have, size))
+		return errors.Join(err, check(have == uint64(size), "%d bytes are free after the file was deleted, want %d", have, size))
 	})
 }
 

@@ -120,7 +120,7 @@ func (l *lsm) get() error {
 		return fmt.Errorf("%s: %w", key, err)
 	}
 	if !there || !bytes.Equal(got, want) {
-		return errors.Join(fmt.Errorf("%s: %d bytes, want %d (there: %v)", key, len(got), len(want), there), closer.Close())
+		return errors.Join(fmt.Errorf("%s: %d bytes, want %d (in the model: %v)", key, len(got), len(want), there), closer.Close())
 	}
 	return closer.Close()
 }
@@ -149,7 +149,7 @@ func same(db *pebble.DB, model map[string][]byte) error {
 	n := 0
 	for ok := it.First(); ok; ok = it.Next() {
 		if n >= len(keys) || string(it.Key()) != keys[n] || !bytes.Equal(it.Value(), model[keys[n]]) {
-			return errors.Join(fmt.Errorf("key %d is %q, of %d", n, it.Key(), len(keys)), it.Close())
+			return errors.Join(fmt.Errorf("entry %d (key %q) does not match the model of %d keys", n, it.Key(), len(keys)), it.Close())
 		}
 		n++
 	}

@@ -79,7 +79,7 @@ func TestWaitingFsyncs(t *testing.T) {
 			}
 			select {
 			case <-c.done:
-				require.FailNow(t, "synced without copies", c.out.String())
+				require.FailNow(t, "fsync completed without a quorum", c.out.String())
 			default:
 			}
 			pid := i.served("db-0", 0)
@@ -115,7 +115,7 @@ func requireExactlyOnce(t *testing.T, i *instance, more ...func()) {
 		for _, c := range append([]*child{random}, all...) {
 			select {
 			case <-c.done:
-				require.FailNow(t, "a call failed that must not", "seed %d: %v\n%s", seed, c.err, c.out.String())
+				require.FailNow(t, "a worker's system call failed unexpectedly", "seed %d: %v\n%s", seed, c.err, c.out.String())
 			default:
 			}
 		}
@@ -140,10 +140,10 @@ func requireExactlyOnce(t *testing.T, i *instance, more ...func()) {
 		require.Equal(t, want, names(i.worker("", "describe", dir).run(time.Minute)), "seed %d, %s", seed, when)
 		require.Equal(t, strconv.Itoa(counted)+"\n", i.program("", nil, "cat", dir+"/count").run(time.Minute), when)
 	}
-	compare("as the kernel has it")
+	compare("before the remount")
 	i.stop()
 	i.startAgain()
-	compare("after a new start")
+	compare("after the remount")
 }
 
 var described = regexp.MustCompile(`^("/[ab]/.*" ino=\d+ )mode=\d+ (nlink=\d+ ).*?(?:ctime=\S+) ?(\S*)`)

@@ -109,7 +109,7 @@ func (n *namer) free(name string) error {
 func (n *namer) add(name string, in *inode) error {
 	var st unix.Stat_t
 	if err := unix.Lstat(n.path(name), &st); err != nil {
-		return fmt.Errorf("call %d: made %s, and then: %w", n.calls, name, err)
+		return fmt.Errorf("call %d: lstat %s after creating it: %w", n.calls, name, err)
 	}
 	in.ino, in.links = st.Ino, 1
 	n.inodes[name] = in
@@ -259,7 +259,7 @@ func (n *namer) count() error {
 		return err
 	}
 	if err := unix.Unlink(lock); err != nil {
-		return fmt.Errorf("give the lock back: %w", err)
+		return fmt.Errorf("release the lock: %w", err)
 	}
 	return nil
 }

@@ -109,5 +109,5 @@ func (g *cgroup) squeeze(n int) {
 		require.NoError(g.t, err)
 		g.limit(used - 1<<20) // the kernel first reclaims what it can
 	}
-	require.FailNow(g.t, "the sidecar uses no memory", g.read("memory.stat"))
+	require.FailNow(g.t, "lowering the memory limit caused no OOM kill", g.read("memory.stat"))
 }

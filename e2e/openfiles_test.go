@@ -30,7 +30,7 @@ func TestUnlinkedFile(t *testing.T) {
 	c.send("go on")
 	c.ok(time.Minute)
 	require.Eventually(t, func() bool { return i.pod("db-0").Volumes[0].Used < 1<<20 }, time.Minute, 20*time.Millisecond,
-		"the space of an unlinked file does not come back")
+		"the space of an unlinked file was not freed")
 }
 
 // TestUnlinkedFileAfterRemount checks that a file that was open and unlinked when its mount ended
@@ -44,7 +44,7 @@ func TestUnlinkedFileAfterRemount(t *testing.T) {
 	c.kill()
 	i.startAgain()
 	require.Eventually(t, func() bool { return i.pod("db-0").Volumes[0].Used < 1<<20 }, time.Minute, 20*time.Millisecond,
-		"the space of an unlinked file does not come back")
+		"the space of an unlinked file was not freed")
 	require.Equal(t, "another file", i.program("", nil, "cat", filepath.Join(i.mount("db-0"), "file")).run(time.Minute))
 }
 

@@ -89,8 +89,8 @@ func tryOwn(file string) error {
 	write := func() error { _, err := f.WriteString("x"); return err }
 	return errors.Join(
 		mode(0o640),
-		wantErr(os.Chown(file, 0, -1), syscall.EPERM, "give a file away"),
-		wantErr(os.Chown(file, -1, 0), syscall.EPERM, "give a file to a foreign group"),
+		wantErr(os.Chown(file, 0, -1), syscall.EPERM, "chown to another user"),
+		wantErr(os.Chown(file, -1, 0), syscall.EPERM, "chown to a group of which the user is not a member"),
 		unix.Fchmod(int(f.Fd()), 0o6755), mode(0o6755),
 		write(), mode(0o755),
 		unix.Fchmod(int(f.Fd()), 0o4755), f.Truncate(0), mode(0o755),

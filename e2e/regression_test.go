@@ -64,6 +64,6 @@ func regressSummary(t *testing.T, out string) string {
 			return strings.Trim(line, " \n")
 		}
 	}
-	require.FailNow(t, "no verdict", out)
+	require.FailNow(t, "pg_regress printed no summary", out)
 	return ""
 }

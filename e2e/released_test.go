@@ -45,8 +45,8 @@ func buildCommit(commit string) (program string, err error) {
 		return command("", "git", append([]string{"-c", "safe.directory=*"}, args...)...)
 	}
 	if err := git("cat-file", "-e", commit+"^{commit}"); err != nil {
-		return "", fmt.Errorf("the history of this clone does not have commit %s, whose program the test builds; run `git fetch --unshallow origin` "+
-			"(or `git fetch origin %s`) in it, and the test again: %w", commit, commit, err)
+		return "", fmt.Errorf("this clone lacks commit %s, which the test builds; run `git fetch --unshallow origin` "+
+			"(or `git fetch origin %s`) and rerun the test: %w", commit, commit, err)
 	}
 	return program, errors.Join(os.Mkdir(dir, 0o755), git("-C", "..", "archive", "-o", archive, commit), command(dir, "tar", "-xf", archive),
 		command(dir, "env", "CGO_ENABLED=0", "go", "build", "-trimpath", "-buildvcs=false", "-o", program, "./cmd/remora"))
@@ -152,17 +152,17 @@ func releasedDataOpens(t *testing.T, old string) {
 	i.requireIntact()
 
 	i = startProgram(t, programs.Remora, dir, twoVolumeManifest)
-	require.Equal(t, want, i.inventory(), "today's program, after the death of the released one")
+	require.Equal(t, want, i.inventory(), "current binary, after the released binary was killed")
 	i.verifyReplicas("copies-db-0")
 	want = i.populateVolumes("today")
 	require.True(t, i.end(syscall.SIGKILL))
 
 	i = startProgram(t, old, dir, twoVolumeManifest)
-	require.Equal(t, want, i.inventory(), "the released program, after the death of today's")
+	require.Equal(t, want, i.inventory(), "released binary, after the current binary was killed")
 	i.stop()
 	i.program("", nil, programs.Remora, "check", dir).run(time.Minute)
 	i = startProgram(t, programs.Remora, dir, twoVolumeManifest)
-	require.Equal(t, want, i.inventory(), "today's program, after the released one has ended")
+	require.Equal(t, want, i.inventory(), "current binary, after the released binary was stopped")
 }
 
 // TestMixedVersionReplicas upgrades and downgrades the processes of a three-replica volume one at a

@@ -124,7 +124,7 @@ func (a *acknowledgements) check() {
 	first, last := acked[0], acked[len(acked)-1]
 	have := a.pg.query(fmt.Sprintf("SELECT count(*) FROM acknowledged WHERE n BETWEEN %s AND %s", first, last))
 	require.Equal(a.t, strconv.Itoa(len(acked)), have, "transactions %s to %s were acknowledged", first, last)
-	a.t.Logf("%d transactions were acknowledged to a client, all are there", len(acked))
+	a.t.Logf("%d transactions were acknowledged to a client, and none was lost", len(acked))
 }
 
 // injectFaults applies random faults to the processes of the volume's replicas, until limit has
@@ -149,7 +149,7 @@ func (i *instance) injectFaults(limit time.Duration, while *child) map[string]in
 			time.Sleep(time.Duration(200+random.IntN(2000)) * time.Millisecond) // duration of the fault
 			i.signal(k, syscall.SIGCONT)
 		}},
-		{"peer cut off", func(k podStatus) {
+		{"peer partitioned", func(k podStatus) {
 			undo := i.blockTraffic(k.Name)
 			time.Sleep(time.Duration(200+random.IntN(4000)) * time.Millisecond) // duration of the fault
 			undo()
@@ -202,7 +202,7 @@ func (i *instance) blockTraffic(pod string) (undo func()) {
 		nft := exec.Command("nft", "-f", "-")
 		nft.Stdin = strings.NewReader(rules)
 		if out, err := nft.CombinedOutput(); err != nil {
-			i.t.Logf("cannot cut anybody off: %v: %s", err, out)
+			i.t.Logf("cannot block traffic with nft: %v: %s", err, out)
 		}
 		return undo
 	}

@@ -44,7 +44,7 @@ func (i *instance) inSync(pod string) {
 			return
 		}
 	}
-	require.FailNow(i.t, "not three copies in sync", "%v\n%s", replicas, i.out)
+	require.FailNow(i.t, "the volume does not have three in-sync replicas", "%v\n%s", replicas, i.out)
 }
 
 // dev prepares a subcommand of `remora dev` for the instance.
@@ -89,7 +89,7 @@ func (l *ledger) check() {
 	_, err := fmt.Sscanf(acked[len(acked)-1], "line %d", &last)
 	require.NoError(l.t, err, acked[len(acked)-1])
 	require.Greater(l.t, len(have), last, "line %d was acknowledged", last)
-	l.t.Logf("%d lines were acknowledged, %d are there", last+1, len(have))
+	l.t.Logf("%d lines were acknowledged, %d are in the file", last+1, len(have))
 }
 
 // TestNodesFail checks that acknowledged writes survive the loss of any one node, and that the
@@ -237,7 +237,7 @@ func TestIdleMemoryUse(t *testing.T) {
 	i.inSync("db-0")
 	for _, p := range i.status().Pods {
 		require.NotNil(t, p.PID, p.Name)
-		require.Eventually(t, func() bool { return i.residentOf(*p.PID) <= 64 }, startLimit, 200*time.Millisecond, "%s is not small", p.Name)
+		require.Eventually(t, func() bool { return i.residentOf(*p.PID) <= 64 }, startLimit, 200*time.Millisecond, "%s uses more than 64 MiB", p.Name)
 		t.Logf("%s: %d MiB", p.Name, i.residentOf(*p.PID))
 	}
 }

@@ -79,19 +79,19 @@ func TestGrowsWithoutARestart(t *testing.T) {
 	resize := func(n int) {
 		i.dev("replicas", "data-db-0", strconv.Itoa(n)).run(time.Minute)
 		i.voters("db-0", n)
-		require.Equal(t, before, *i.pod("db-0").PID, "the sidecar was started anew for %d copies", n)
+		require.Equal(t, before, *i.pod("db-0").PID, "scaling to %d replicas restarted the sidecar", n)
 	}
 	for range *resizes {
 		resize(3)
 		require.Contains(t, remora("verify", "data-db-0", "--dir", i.dir), "3 replicas: the replicas are the same")
 		resize(1)
 	}
-	require.NoError(t, bench.cmd.Process.Signal(syscall.SIGALRM), "by which pgbench learns that its time is over")
+	require.NoError(t, bench.cmd.Process.Signal(syscall.SIGALRM), "SIGALRM makes pgbench finish")
 	report := bench.ok(5 * time.Minute)
 	require.Contains(t, report, "number of failed transactions: 0 (0.000%)")
 	done := number(t, report, "number of transactions actually processed: ")
 	require.Equal(t, strconv.Itoa(done), pg.query("SELECT count(*) FROM pgbench_history"))
-	t.Logf("%d times to three copies and back: %d transactions, longest pause %v", *resizes, done, pg.longest())
+	t.Logf("scaled to three replicas and back %d times: %d transactions, longest pause %v", *resizes, done, pg.longest())
 	pg.amcheck()
 	pg.stop()
 

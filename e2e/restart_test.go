@@ -37,7 +37,7 @@ func TestStopAndStart(t *testing.T) {
 	same("nothing")
 	epoch := i.pod("db-0").Volumes[0].Epoch
 	i.killSidecar("db-0")
-	same("the death of the sidecar")
+	same("a sidecar crash")
 	i.stop()
 	i.startAgain()
 	same("Ctrl-C")
@@ -59,7 +59,7 @@ func TestSupervisorKilled(t *testing.T) {
 	sidecar := i.served("db-0", 0)
 	require.True(t, i.end(syscall.SIGKILL))
 	made := lines(writer.ok(time.Minute))
-	require.Eventually(t, func() bool { return syscall.Kill(sidecar, 0) != nil }, time.Minute, 10*time.Millisecond, "the sidecar lives on")
+	require.Eventually(t, func() bool { return syscall.Kill(sidecar, 0) != nil }, time.Minute, 10*time.Millisecond, "the sidecar outlived its supervisor")
 
 	i.startAgain()
 	mounts, err := supervisor.Mounts(i.dir)
@@ -72,7 +72,7 @@ func TestSupervisorKilled(t *testing.T) {
 	}
 	for n := range made {
 		sum := fmt.Sprintf(" %x ", sha256.Sum256(streamed(n)))
-		require.Contains(t, found[fmt.Sprintf("%q", "/s"+made[n])], sum, "file s%d of %d was closed, and is not there", n, len(made))
+		require.Contains(t, found[fmt.Sprintf("%q", "/s"+made[n])], sum, "file s%d of %d was closed before the kill but is missing or incomplete", n, len(made))
 	}
 	t.Logf("%d files were closed before the kill", len(made))
 	i.stop()

@@ -142,7 +142,7 @@ func (c *child) wait(limit time.Duration) error {
 		return c.err
 	case <-time.After(timeoutFactor * limit):
 		c.kill()
-		require.FailNow(c.t, "a program does not end", "%s, after %v\n%s", c.name, timeoutFactor*limit, c.out.String())
+		require.FailNow(c.t, "timed out waiting for a process to exit", "%s, after %v\n%s", c.name, timeoutFactor*limit, c.out.String())
 		return nil
 	}
 }
@@ -201,7 +201,7 @@ func (c *child) expectWithin(line string, limit time.Duration) {
 		require.Equal(c.t, line+"\n", s, "%s\n%s", c.name, c.out.String())
 	case <-time.After(timeoutFactor * limit):
 		c.kill()
-		require.FailNow(c.t, "a worker does not answer", "%s: waiting for %q\n%s", c.name, line, c.out.String())
+		require.FailNow(c.t, "timed out waiting for a worker's output", "%s: waiting for %q\n%s", c.name, line, c.out.String())
 	}
 }
 

@@ -103,7 +103,7 @@ func TestAllNodesLost(t *testing.T) {
 	windows := regexp.MustCompile(`(?m)^  (\S+) to `).FindAllStringSubmatch(list, -1)
 	since, err := time.Parse(time.RFC3339, windows[len(windows)-1][1])
 	require.NoError(t, err)
-	require.Less(t, since, ticks[0][0], "the log has no gap: %s", list)
+	require.Less(t, since, ticks[0][0], "the shipped log must have no gap: %s", list)
 	t.Log(list)
 	pods, killed := i.status().Pods, time.Now()
 	for _, p := range pods {
@@ -114,12 +114,12 @@ func TestAllNodesLost(t *testing.T) {
 	pg.server.kill()
 
 	lost := killed.Sub(i.startRestored(bucket, "{}").verifyRestoredDatabase())
-	t.Logf("the last tick that came back began %v before the kill", lost)
+	t.Logf("the last restored transaction began %v before the kill", lost)
 	require.Less(t, lost, *shipLoss)
 	for n, tick := range points {
 		began := time.Now()
 		there := i.startRestored(bucket, "{}", "--at", tick[1].Format(time.RFC3339Nano), fmt.Sprint("--lazy=", n%2 == 0))
-		t.Logf("second %.0f is back after %v", tick[0].Sub(ticks[0][0]).Seconds(), time.Since(began))
+		t.Logf("restoring to second %.0f took %v", tick[0].Sub(ticks[0][0]).Seconds(), time.Since(began))
 		require.WithinRange(t, there.verifyRestoredDatabase(), tick[0], tick[1])
 	}
 }

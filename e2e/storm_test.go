@@ -125,7 +125,7 @@ func (s *storm) finish() {
 		require.Equal(t, strconv.Itoa(counted)+"\n", s.i.program("", nil, "cat", s.names+"/count").run(time.Minute), when)
 		require.Equal(t, strconv.Itoa(done), s.pg.query("SELECT count(*) FROM pgbench_history"), when)
 	}
-	same("as the kernel has it")
+	same("before the remount")
 	s.pg.query("CREATE EXTENSION IF NOT EXISTS amcheck")
 	s.pg.program("pg_amcheck", "--all", "--heapallindexed", "--parent-check").run(2 * time.Minute)
 	s.pg.stop()
@@ -134,10 +134,10 @@ func (s *storm) finish() {
 	s.i.stop()
 	s.i.startAgain()
 	if *blockFS == "" { // unmounting a block volume allocates more blocks
-		require.Equal(t, used, s.i.pod("db-0").Volumes[0].Used, "files that nobody had open and that had no name took space until the mount ended")
+		require.Equal(t, used, s.i.pod("db-0").Volumes[0].Used, "closed, unlinked files used space until the unmount")
 	}
 	s.pg.start()
-	same("after a new start")
+	same("after the remount")
 	s.pg.stop()
 }
 
@@ -150,7 +150,7 @@ func (i *instance) restarts(n int) []restart {
 			return parseRestarts(i.t, all)
 		}
 	}
-	require.FailNow(i.t, "the volume is not served again", i.out.String())
+	require.FailNow(i.t, "timed out waiting for the sidecar to restart", i.out.String())
 	return nil
 }
 
@@ -236,7 +236,7 @@ func (s *storm) pauses(restarts []restart) string {
 	}
 	ms := func(d time.Duration) time.Duration { return d.Round(time.Millisecond) }
 	out := s.probe.out.String()
-	return fmt.Sprintf("%d restarts: longest pause %v, longest restart %v (longest end of a killed process %v), longest pause beyond its restart %v (longest before one %v, after one %v); calls without a restart: "+
+	return fmt.Sprintf("%d restarts: longest pause %v, longest restart %v (slowest exit of a killed process %v), longest pause beyond its restart %v (longest before one %v, after one %v); calls without a restart: "+
 		"median %v, 99%% of all below %v, longest %v", len(restarts), ms(longest), ms(downtime), ms(exitDelay), ms(beyond), ms(before), ms(after),
 		time.Duration(number(s.t, out, "median ")).Round(time.Microsecond), ms(time.Duration(number(s.t, out, "p99 "))), ms(without))
 }

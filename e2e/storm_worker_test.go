@@ -143,7 +143,7 @@ func (f *randomFile) verify(from, to int) error {
 		return fmt.Errorf("read of %d at %d: %w", len(b), from, err)
 	}
 	if !bytes.Equal(b, f.want[from:to]) {
-		return fmt.Errorf("%s has other bytes at %d than were written", f.f.Name(), from+firstDifference(b, f.want[from:to]))
+		return fmt.Errorf("%s differs from the written data at offset %d", f.f.Name(), from+firstDifference(b, f.want[from:to]))
 	}
 	return nil
 }

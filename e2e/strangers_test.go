@@ -136,7 +136,7 @@ func (s *peerProber) sendAndAwaitClose(config *tls.Config, bytes []byte) {
 		_, _ = c.Write(bytes)
 		_, err = io.Copy(io.Discard, c)
 	}
-	require.False(s.t, errors.Is(err, os.ErrDeadlineExceeded), "it was not closed")
+	require.False(s.t, errors.Is(err, os.ErrDeadlineExceeded), "the sidecar did not close the connection")
 }
 
 // count returns the sum of all series of a transport metric of db-0's sidecar.
@@ -180,11 +180,11 @@ func TestUnauthorizedPeers(t *testing.T) {
 		{"HTTP", nil, []byte("GET / HTTP/1.1\r\nHost: remora\r\n\r\n"), "refused_total"},
 		{"a frame without TLS", nil, good, "refused_total"},
 		{"no certificate", &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"remora-frames/1"}}, good, "refused_total"},
-		{"another authority", with(true, time.Hour, member...), good, "refused_total"},
+		{"another CA", with(true, time.Hour, member...), good, "refused_total"},
 		{"expired", with(false, -time.Minute, member...), good, "refused_total"},
 		{"another tenant", with(false, time.Hour, "remora://bank/pod/db-0", "remora://bank/volume/data-db-0"), good, "refused_total"},
 		{"another volume's member", with(false, time.Hour, other...), good, "refused_total"},
-		{"the volume's, and not who serves the member", with(false, time.Hour, member...), huge, "refused_total"},
+		{"the volume's certificate with another member's ID", with(false, time.Hour, member...), huge, "refused_total"},
 		{"a frame too long", with(false, time.Hour, member...), frame(1, s.group, s.from, s.to, 32<<20+1, nil), "garbage_total"},
 		{"a truncated frame", with(false, time.Hour, member...), good[:20], "garbage_total"},
 		{"noise from a member", with(false, time.Hour, member...), noise, "garbage_total"},
@@ -201,7 +201,7 @@ func TestUnauthorizedPeers(t *testing.T) {
 	log, err := os.ReadFile(filepath.Join(i.dir, "logs", "db-0.log"))
 	require.NoError(t, err)
 	require.Contains(t, string(log), "connection refused")
-	require.Less(t, strings.Count(string(log), "reason="), 3*12, "not a line for each")
+	require.Less(t, strings.Count(string(log), "reason="), 3*12, "rejections must not be logged once per connection")
 }
 
 // TestCertificatesRotate replaces the owner's certificate during writes. It then lets a certificate
@@ -235,7 +235,7 @@ func TestCertificatesRotate(t *testing.T) {
 		}
 	}
 	before := s.count("dropped_frames_total")
-	s.eventually("nothing can be sent", func() bool { return s.count("dropped_frames_total") > before })
+	s.eventually("frames are dropped without a valid certificate", func() bool { return s.count("dropped_frames_total") > before })
 	renew(time.Hour)
 	l.waitForAcks(5)
 	i.inSync("db-0")

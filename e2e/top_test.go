@@ -53,7 +53,7 @@ func frozenPeers(t *testing.T, i *instance) {
 		}
 		return commit != nil && find(spans, func(s span) bool { return s.ParentSpanID == commit.SpanID }) != nil &&
 			find(spans, func(s span) bool { return s.Name == "journal" && waits[s.ParentSpanID] }) != nil
-	}, time.Minute, 100*time.Millisecond, "the slow fsync has no parts, or none has the sync here")
+	}, time.Minute, 100*time.Millisecond, "the slow fsync lacks child spans, or no commit span has a local journal span")
 
 	text := metricsText(t, filepath.Join(i.dir, "run", "db-0", "sidecar.sock"))
 	for _, series := range []string{

@@ -97,7 +97,7 @@ func TestSpansOfOneWrite(t *testing.T) {
 	require.NotEmpty(t, fsync.attribute("remora.waited_for"))
 	require.Len(t, fsync.Links, 1)
 	commit := find(spans, func(s span) bool { return s.TraceID == fsync.Links[0].TraceID && s.SpanID == fsync.Links[0].SpanID })
-	require.NotNil(t, commit, "the link of fuse.fsync leads nowhere")
+	require.NotNil(t, commit, "fuse.fsync links to a span that does not exist")
 	require.Equal(t, "group_commit", commit.Name)
 	require.GreaterOrEqual(t, commit.number(t, "remora.commit.last_seq"), write.number(t, "remora.seq"))
 

@@ -98,13 +98,13 @@ func TestTracesTellCausesApart(t *testing.T) {
 			}
 			diagnoses, top := i.diagnose(f, nodes)
 			for source, got := range diagnoses {
-				if assert.True(t, got == want, "%s: %q, and it was %q\n%s", source, got, want, top) {
+				if assert.True(t, got == want, "%s diagnosed %q, want %q\n%s", source, got, want, top) {
 					right[source]++
 				}
 			}
 		}
 	}
-	t.Logf("right of %d: %v", *causeRounds*len(faults), right)
+	t.Logf("correct diagnoses out of %d: %v", *causeRounds*len(faults), right)
 }
 
 func (i *instance) fillUp() (undo func()) {

@@ -93,7 +93,7 @@ func (c *collector) check(t *testing.T, healthy *collector) {
 	require.Eventually(t, func() bool {
 		m = metrics(t, c.socket())
 		return c.newest.Load() && m[spans+"created_total"] == m[spans+"exported_total"]+m[spans+"dropped_total"]
-	}, 2*time.Minute, time.Second, "%s: the newest span is lost, or others are not counted", c.how)
+	}, 2*time.Minute, time.Second, "%s: the newest span was not exported, or the span counts do not add up", c.how)
 	warnings := regexp.MustCompile(`WARN.*span export.*`).FindAllString(c.out.String(), -1)
 	t.Logf("%s: p50 %.0f us, p99 %.0f us, MiB %.0f, %.0f of %.0f spans dropped, log %s", c.how, median(c.p50),
 		median(c.p99), c.mib, m[spans+"dropped_total"], m[spans+"created_total"], warnings)

@@ -158,7 +158,7 @@ func (t *tracer) next() (tid int, respondedOpcode uint32, err error) {
 			continue
 		}
 		if err != nil {
-			return 0, 0, fmt.Errorf("the sidecar ended without the answer: %w", err)
+			return 0, 0, fmt.Errorf("the sidecar exited before the expected response: %w", err)
 		}
 		if !ws.Stopped() {
 			t.stopped(tid)

@@ -99,7 +99,7 @@ func makeUnansweredCall(args []string) error {
 		return fmt.Errorf("%s: %w", c.name, err)
 	}
 	is, err := contentOf(".")
-	return errors.Join(err, check(is == c.want, "%s: there is %q, want %q", c.name, is, c.want))
+	return errors.Join(err, check(is == c.want, "%s: the directory contains %q, want %q", c.name, is, c.want))
 }
 
 // contentOf describes a directory: the names and link counts of its entries, and the content of its

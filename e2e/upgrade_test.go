@@ -189,7 +189,7 @@ func TestCorruptionCausesNoCrashLoop(t *testing.T) {
 		}
 		require.NoError(t, f.Close())
 	}
-	require.True(t, flipped, "no journal to damage: %v", segments)
+	require.True(t, flipped, "no journal segment to corrupt: %v", segments)
 	require.NoError(t, syscall.Kill(pid, syscall.SIGKILL))
 	var corruptPID int
 	require.Eventually(t, func() bool {

@@ -29,11 +29,11 @@ func sameContent(fd int, n *node) error {
 		return fmt.Errorf("read: %w", err)
 	}
 	if !bytes.Equal(got[:k], n.Data) {
-		return fmt.Errorf("%d bytes of content, want %d, or other ones", k, len(n.Data))
+		return fmt.Errorf("content mismatch: got %d bytes, want %d", k, len(n.Data))
 	}
 	var st unix.Stat_t
 	if err := unix.Fstat(fd, &st); err != nil || int(st.Nlink) != n.nlink() {
-		return fmt.Errorf("%d names, want %d, %w", st.Nlink, n.nlink(), err)
+		return fmt.Errorf("link count is %d, want %d: %w", st.Nlink, n.nlink(), err)
 	}
 	return nil
 }

@@ -35,7 +35,7 @@ func diffBytes(f *openFile, where string, off int64, got, want []byte) error {
 		last--
 	}
 	m := &mismatch{where: where, file: f.path, off: off + int64(n),
-		text: fmt.Sprintf("other bytes up to %#x: got %x, want %x", off+int64(last)+1, got[n], want[n])}
+		text: fmt.Sprintf("content differs up to %#x: got %x, want %x", off+int64(last)+1, got[n], want[n])}
 	// decode the 8-byte word that contains the first difference
 	if at := max(0, (off+int64(n))/8*8-off); at+8 <= int64(len(got)) {
 		m.text += fmt.Sprintf("\n  got  %s\n  want %s", describeWord(got[at:at+8]), describeWord(want[at:at+8]))
@@ -190,7 +190,7 @@ func (e *exerciser) report(err error) error {
 				lines = append(lines, o)
 			}
 		}
-		fmt.Fprintln(&b, "operations that touched the place, or moved it, the last of them:")
+		fmt.Fprintln(&b, "operations that recently wrote or moved this range:")
 		for _, o := range lines[max(0, len(lines)-30):] {
 			fmt.Fprintln(&b, "  ", o)
 		}
@@ -225,7 +225,7 @@ func verify(args []string) error {
 	}
 	for n, f := range e.files {
 		if err := errors.Join(e.compare(n), f.close()); err != nil {
-			return fmt.Errorf("after a new start: %w", err)
+			return fmt.Errorf("after a remount: %w", err)
 		}
 	}
 	return nil

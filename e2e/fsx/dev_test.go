@@ -127,6 +127,6 @@ func (i *instance) kill(pid int, again bool) int {
 			return next
 		}
 	}
-	require.FailNow(i.t, "the volume is not served again", i.out.String())
+	require.FailNow(i.t, "timed out waiting for the sidecar to restart", i.out.String())
 	return 0
 }

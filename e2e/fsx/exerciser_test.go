@@ -24,7 +24,7 @@ func (a capabilities) String() string {
 	for _, one := range []struct {
 		name     string
 		existing bool
-	}{{"collapse", a.Collapse}, {"insert", a.Insert}, {"ragged O_DIRECT", a.DirectUnaligned}} {
+	}{{"collapse", a.Collapse}, {"insert", a.Insert}, {"unaligned O_DIRECT", a.DirectUnaligned}} {
 		if !one.existing {
 			missing = append(missing, one.name)
 		}
@@ -211,7 +211,7 @@ func describeWord(b []byte) string {
 		return "zeros"
 	}
 	w := binary.LittleEndian.Uint64(b) ^ 0x5aa5c33c96699669
-	return fmt.Sprintf("% x: of operation %d on file %d for %#x (or a mix)", b, w>>41, w>>40&1, (w&(1<<40-1))<<3)
+	return fmt.Sprintf("% x: written by operation %d to file %d at %#x (or a mix of writes)", b, w>>41, w>>40&1, (w&(1<<40-1))<<3)
 }
 
 func (e *exerciser) counts() string {

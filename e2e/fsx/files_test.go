@@ -117,7 +117,7 @@ func volume(t *testing.T, annotations, workRole, verifyRole string) {
 	})
 	i.check()
 	t.Logf("%d operations on %d seeds, %v", *seeds**ops, *seeds, k)
-	require.True(t, *kills == 0 || k.done > 0, "the sidecar was not killed once")
+	require.True(t, *kills == 0 || k.done > 0, "the sidecar was never killed")
 }
 
 // TestFiles runs random operations on files, with one process per pair of files.

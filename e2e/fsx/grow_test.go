@@ -53,7 +53,7 @@ func growTree(args []string) error {
 	}
 	for _, o := range t.open {
 		if err := errors.Join(sameContent(o.fd, o.node), unix.Close(o.fd)); err != nil {
-			return t.report(fmt.Errorf("a file without a name: %w", err))
+			return t.report(fmt.Errorf("unlinked file: %w", err))
 		}
 	}
 	if err := same(t.root, t.top); err != nil {
@@ -183,12 +183,12 @@ func (t *tree) list() error {
 	}
 	for name := range stay {
 		if seen[name] != 1 {
-			return fmt.Errorf("a listing of %s: %q, which was there all the time, came %d times", at, name, seen[name])
+			return fmt.Errorf("listing %s: the unchanged entry %q appeared %d times", at, name, seen[name])
 		}
 	}
 	for name := range seen {
 		if !ever[name] {
-			return fmt.Errorf("a listing of %s: %q came, which was never there", at, name)
+			return fmt.Errorf("listing %s: got the entry %q, which never existed", at, name)
 		}
 	}
 	return unix.Close(fd)

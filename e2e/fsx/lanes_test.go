@@ -174,7 +174,7 @@ func verifyLanes(args []string) error {
 			return err
 		}
 		if err := errors.Join(l.compare(), l.f.close()); err != nil {
-			return fmt.Errorf("after a new start: lane %d: %w", n, err)
+			return fmt.Errorf("after a remount: lane %d: %w", n, err)
 		}
 	}
 	return nil

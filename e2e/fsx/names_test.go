@@ -14,7 +14,7 @@ func checkResult(got, want error, s spot) error {
 	if errors.Is(got, want) {
 		return nil
 	}
-	return fmt.Errorf("%q said %v, want %v", s.path, got, want)
+	return fmt.Errorf("%q: got %v, want %v", s.path, got, want)
 }
 
 // expectedCreateError returns the expected result of a call that creates the entry s: EEXIST or
@@ -270,7 +270,7 @@ func (t *tree) useOpen() error {
 		return err
 	}
 	if err := sameContent(o.fd, o.node); err != nil {
-		return fmt.Errorf("a file without a name: %w", err)
+		return fmt.Errorf("unlinked file: %w", err)
 	}
 	if t.r.IntN(2) == 0 {
 		return nil

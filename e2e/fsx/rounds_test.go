@@ -110,5 +110,5 @@ func TestNames(t *testing.T) {
 	i.waitUntilEmpty(used)
 	i.check()
 	t.Logf("%d operations of %d processes, %v", *rounds**names*processes, processes, k)
-	require.True(t, *kills == 0 || k.done > 0, "the sidecar was not killed once")
+	require.True(t, *kills == 0 || k.done > 0, "the sidecar was never killed")
 }

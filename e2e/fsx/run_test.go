@@ -91,7 +91,7 @@ func (k *killer) wait(t *testing.T, all []*worker, kill bool, repeat func(n int)
 				k.kill()
 				pause = 250
 			case <-limit:
-				require.FailNow(t, "a worker does not end", "%s\n%s", w.name, w.out.String())
+				require.FailNow(t, "timed out waiting for a worker to exit", "%s\n%s", w.name, w.out.String())
 			}
 		}
 		require.NoError(t, w.err, "%s\n%s\nrepeat with: %s", w.name, w.out.String(), repeat(n))
@@ -137,7 +137,7 @@ func (i *instance) waitUntilEmpty(used uint64) {
 			return
 		}
 	}
-	require.FailNow(i.t, "the space of what was deleted does not come back", "%d bytes used, %d when it was empty", now, used)
+	require.FailNow(i.t, "the space of deleted files was not freed", "%d bytes used, %d when it was empty", now, used)
 }
 
 // run runs a command and requires success.

@@ -92,7 +92,7 @@ func sameNode(path string, n *node, inodes map[int]uint64) error {
 		b := make([]byte, 5000)
 		k, err := unix.Readlink(path, b)
 		if err != nil || !bytes.Equal(b[:k], n.Data) {
-			return fmt.Errorf("%q: a target of %d bytes, want %d, or another: %w", path, k, len(n.Data), err)
+			return fmt.Errorf("%q: symlink target mismatch: got %d bytes, want %d: %w", path, k, len(n.Data), err)
 		}
 	case unix.S_IFREG:
 		fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
@@ -116,7 +116,7 @@ func sameAttributes(path string, n *node, inodes map[int]uint64) error {
 		return fmt.Errorf("lstat %q: %w", path, err)
 	}
 	if ino, seen := inodes[n.ID]; seen && ino != st.Ino {
-		return fmt.Errorf("%q: inode %d, but another name of it has %d", path, st.Ino, ino)
+		return fmt.Errorf("%q: inode %d, but another hard link has %d", path, st.Ino, ino)
 	}
 	inodes[n.ID] = st.Ino
 	got := fmt.Sprintf("mode %o, owner %d:%d, %d links", st.Mode, st.Uid, st.Gid, st.Nlink)
@@ -151,7 +151,7 @@ func sameXattrs(path string, n *node) error {
 	for name, value := range n.Xattrs {
 		k, err := unix.Getxattr(path, name, b)
 		if err != nil || !bytes.Equal(b[:k], value) {
-			return fmt.Errorf("%q: attribute %q has %d bytes, want %d, or others: %w", path, name, k, len(value), err)
+			return fmt.Errorf("%q: attribute %q mismatch: got %d bytes, want %d: %w", path, name, k, len(value), err)
 		}
 	}
 	return nil

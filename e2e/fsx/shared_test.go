@@ -36,7 +36,7 @@ func newSharer(dir string, seed uint64) *sharer {
 	return &sharer{dir: dir, r: rand.New(rand.NewPCG(seed, 5)), id: seed, Tally: map[string]int{}}
 }
 
-func (s *sharer) String() string { return fmt.Sprintf("%d calls, %d too late", s.done, s.late) }
+func (s *sharer) String() string { return fmt.Sprintf("%d calls, %d lost a race", s.done, s.late) }
 
 func (s *sharer) name() string { return "n" + strconv.Itoa(s.r.IntN(sharedNames)) }
 
@@ -122,7 +122,7 @@ func (s *sharer) current() error {
 		return err
 	}
 	if err := unix.Rename(mine, path); err != nil {
-		return fmt.Errorf("rename over the current file: %w", err)
+		return fmt.Errorf("rename over the shared file: %w", err)
 	}
 	return nil
 }
@@ -132,12 +132,12 @@ func (s *sharer) current() error {
 func (s *sharer) wholeFile(path string) error {
 	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
-		return fmt.Errorf("the current file, which is always there: %w", err)
+		return fmt.Errorf("open the shared file, which must always exist: %w", err)
 	}
 	b := make([]byte, 10000)
 	n, err := unix.Pread(fd, b, 0)
 	if err != nil || slices.ContainsFunc(b[:n], func(x byte) bool { return x != byte(n) }) {
-		return fmt.Errorf("the current file has %d bytes and is not whole: %w", n, err)
+		return fmt.Errorf("the shared file is incomplete (%d bytes): %w", n, err)
 	}
 	return unix.Close(fd)
 }
@@ -183,7 +183,7 @@ func sameShared(args []string) error {
 	}
 	for name, n := range want {
 		if n != 0 {
-			return fmt.Errorf("%q: %d more than is there (made less taken away)", name, n)
+			return fmt.Errorf("%q: creations minus removals differ from the directory by %d", name, n)
 		}
 	}
 	if links != int(linked.Nlink) {

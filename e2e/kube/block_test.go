@@ -49,7 +49,7 @@ func TestBlockVolume(t *testing.T) {
 			inShell("[ $(stat -f -c %b /data) -gt 450000 ]")
 
 			s.apply(manifest)
-			s.until("the refusal of another mode", func() bool {
+			s.until("the event that rejects a mode change", func() bool {
 				out, err := s.try("get", "events", "--field-selector=reason=VolumeRefused")
 				return err == nil && strings.Contains(out, "is never converted")
 			})

@@ -85,12 +85,12 @@ func TestQuota(t *testing.T) {
 		return strings.Replace(barePod(name, annotated("data"), "", writerContainer("data")), "name: writer,",
 			"name: writer, resources: {requests: {cpu: 20m, memory: 32Mi}, limits: {memory: 64Mi}},", 1)
 	}
-	require.ErrorContains(t, s.tryApply(app("p")), "limits.memory for: remora", "the API server names the container that has none")
+	require.ErrorContains(t, s.tryApply(app("p")), "limits.memory for: remora", "the error must name the container without a memory limit")
 	s.apply(`{apiVersion: v1, kind: LimitRange, metadata: {name: defaults}, spec: {limits: [{type: Container, default: {memory: 256Mi}}]}}`)
 	s.until("the LimitRange's defaults", func() bool { return s.tryApply(app("p")) == nil })
 	p := s.ready("p")
 	require.Equal(t, "256Mi", p.Spec.InitContainers[0].Resources.Limits.Memory().String())
-	s.until("what is used", func() bool {
+	s.until("the quota's usage", func() bool {
 		out, err := s.try("get", "resourcequota", "quota", "-o", "jsonpath={.status.used.requests\\.cpu} {.status.used.requests\\.memory} {.status.used.limits\\.memory}")
 		return err == nil && out == "70m 96Mi 320Mi"
 	})

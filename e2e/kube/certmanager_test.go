@@ -30,7 +30,7 @@ import (
 // restarts the webhook during continuous pod admissions, none of which may fail.
 func TestCertManager(t *testing.T) {
 	if *installed || *offline {
-		t.Skip("exchanges the webhook's installation, which -installed and -offline leave as it is")
+		t.Skip("reinstalls the webhook, which -installed and -offline do not allow")
 	}
 	s := newSpace(t)
 	system := &space{t: t, k: s.k, name: "remora-system"}
@@ -43,7 +43,7 @@ func TestCertManager(t *testing.T) {
 	require.NoError(t, err)
 	require.NotEmpty(t, caCert)
 	for _, kind := range []string{"mutatingwebhookconfiguration", "validatingwebhookconfiguration"} {
-		s.until("the authority in every webhook of the "+kind, func() bool {
+		s.until("the CA in every webhook of the "+kind, func() bool {
 			out := system.kubectl("get", kind, "remora", "-o", `jsonpath={range .webhooks[*]}{.clientConfig.caBundle}{"\n"}{end}`)
 			return len(strings.Fields(out)) > 1 && !slices.ContainsFunc(strings.Fields(out), func(bundle string) bool {
 				have, err := base64.StdEncoding.DecodeString(bundle)
@@ -94,7 +94,7 @@ func (s *space) switchOverlay(overlay string) {
 // test, unless an external cluster already has them.
 func (k *kube) startCertManager(t *testing.T) {
 	if _, err := k.run(t.Context(), "", "get", "crd", "certificates.cert-manager.io"); err == nil && !k.own {
-		t.Log("cert-manager is there already")
+		t.Log("cert-manager is already installed")
 		return
 	}
 	program, crds, err := binaries.CertManager(t.Context(), os.Stderr)

@@ -46,18 +46,18 @@ func TestClaims(t *testing.T) {
 	migration := fmt.Sprintf(`{name: take-along, image: %s, command: [sh, -c, %q], %s, volumeMounts: [{name: data, mountPath: /old, readOnly: true}, {name: store, mountPath: /new}]}`,
 		toolsImage, s.migration(), restricted)
 	s.apply(migratingStatefulSet("db", 1, store, "store", claimTemplates, migration))
-	s.until("the pod that moved", func() bool { p := s.pod("db-0"); return p != nil && p.Annotations["remora.dev/volumes"] == "store" })
+	s.until("the migrated pod", func() bool { p := s.pod("db-0"); return p != nil && p.Annotations["remora.dev/volumes"] == "store" })
 	s.ready("db-0")
-	s.until("its writer", func() bool { return s.resumed("db-0") >= 0 })
+	s.until("the writer to start", func() bool { return s.resumed("db-0") >= 0 })
 	moved := s.resumed("db-0")
-	require.GreaterOrEqual(t, moved, had, "the writer does not find what was in the claim")
+	require.GreaterOrEqual(t, moved, had, "the writer did not find the claim's records")
 
 	// Repeat the migration. The claim still holds the original data.
 	s.kubectl("delete", "volumes.remora.dev", "store-db-0", "--wait=false")
 	s.kubectl("delete", "pod", "db-0")
 	s.ready("db-0")
-	s.until("its writer", func() bool { return s.resumed("db-0") >= 0 })
-	require.Equal(t, moved, s.resumed("db-0"), "another copy of the same claim")
+	s.until("the writer to start", func() bool { return s.resumed("db-0") >= 0 })
+	require.Equal(t, moved, s.resumed("db-0"), "a second migration must copy the same records")
 	had = moved
 
 	s.kubectl("delete", "statefulset", "db", "--cascade=orphan")
@@ -67,7 +67,7 @@ func TestClaims(t *testing.T) {
 		return p != nil && !slices.ContainsFunc(p.Spec.InitContainers, func(c corev1.Container) bool { return c.Name == "take-along" })
 	})
 	s.ready("db-0")
-	s.until("its writer", func() bool { return s.resumed("db-0") >= 0 })
+	s.until("the writer to start", func() bool { return s.resumed("db-0") >= 0 })
 	require.GreaterOrEqual(t, s.resumed("db-0"), had)
 	s.kubectl("get", "pvc", "data-db-0")
 

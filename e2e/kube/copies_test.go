@@ -34,7 +34,7 @@ var allNodes = []string{"n1", "n2", "n3"}
 // API server when the test ends.
 func newFaultySpace(t *testing.T) *space {
 	if !here.own {
-		t.Skip("harms nodes, which it does to those of this machine only")
+		t.Skip("injects node faults, which needs the cluster of `make cluster`")
 	}
 	s := newSpace(t)
 	t.Cleanup(func() {
@@ -117,7 +117,7 @@ func (s *space) object(name string) *v1alpha1.VolumeObject {
 func (s *space) inSync(name string, n int) (took time.Duration) {
 	s.t.Helper()
 	began := time.Now()
-	s.until(fmt.Sprintf("%d copies of %s", n, name), func() bool {
+	s.until(fmt.Sprintf("%d in-sync replicas of %s", n, name), func() bool {
 		if st := s.object(name).Status; st.Copies != fmt.Sprintf("%d/%[1]d", n) || len(st.Members) != n {
 			return false
 		}
@@ -265,7 +265,7 @@ func TestScaleReplicas(t *testing.T) {
 	s.apply(database(3))
 	for _, n := range []int{3, 5, 1, 0, 3} {
 		s.kubectl("scale", "statefulset/db", fmt.Sprint("--replicas=", n))
-		s.until("the others' end", func() bool { return s.pod(fmt.Sprint("db-", n)) == nil })
+		s.until("the surplus pods to be deleted", func() bool { return s.pod(fmt.Sprint("db-", n)) == nil })
 		for i := range n {
 			s.waitForWrites(s.ready(fmt.Sprint("db-", i)))
 		}
@@ -283,12 +283,12 @@ func TestScaleReplicas(t *testing.T) {
 	left := slices.DeleteFunc(s.object("data-db-0").Status.Members, func(m v1alpha1.Member) bool { return m.Node == p.Spec.NodeName })
 	require.NoError(t, s.setSpec("data-db-0", `{"replicas":1}`))
 	s.inSync("data-db-0", 1)
-	s.until("the garbage's end", func() bool { return len(s.object("data-db-0").Status.Garbage) == 0 })
+	s.until("the removed replicas to be deleted", func() bool { return len(s.object("data-db-0").Status.Garbage) == 0 })
 	for _, m := range left {
 		require.NoDirExists(t, s.nodePath(m.Node, "remora", s.name, m.Disk))
 	}
 	require.NoError(t, s.setSpec("data-db-0", `{"replicas":3}`))
-	t.Logf("FIGURE one copy to three: 3/3 after %v; longest call %s", s.requireSameReplicas("data-db-0"), s.waitForWrites(p))
+	t.Logf("FIGURE one replica to three: 3/3 after %v; longest call %s", s.requireSameReplicas("data-db-0"), s.waitForWrites(p))
 }
 
 // TestMoreCopies scales a volume from one replica to three while it is in use. Invalid changes must
@@ -303,7 +303,7 @@ func TestMoreCopies(t *testing.T) {
 	require.ErrorContains(t, s.setSpec("data-db-0", `{"keepFor":"7d"}`), "168h")
 	require.ErrorContains(t, s.setSpec("data-db-0", `{},"status":{"ownerPod":"x"}`), "follows its log")
 	require.NoError(t, s.setSpec("data-db-0", `{"replicas":5}`))
-	s.until("as many copies as nodes", func() bool { return s.object("data-db-0").Status.Copies == "3/5" })
+	s.until("one replica on each node", func() bool { return s.object("data-db-0").Status.Copies == "3/5" })
 	require.Contains(t, s.mustRemora("status"), "3 of 5 copies")
 	require.NoError(t, s.setSpec("data-db-0", `{"replicas":3}`))
 	s.requireSameReplicas("data-db-0")

@@ -49,7 +49,7 @@ func TestDeletion(t *testing.T) {
 		p := s.ready(pod)
 		s.waitForResume(pod)
 		remove(s, p)
-		s.until(name+": nothing is left", func() bool {
+		s.until(name+": the pod's mounts and directory to be removed", func() bool {
 			left := s.k.mounts(t.Context(), []string{string(p.UID)})
 			out, err := s.k.execOnNode(t.Context(), node, fmt.Sprintf("ls -d /proc/1/root/var/lib/kubelet/pods/%s 2>/dev/null || true", p.UID))
 			return err == nil && len(left) == 0 && out == ""
@@ -58,7 +58,7 @@ func TestDeletion(t *testing.T) {
 		s.ready(pod)
 		require.Positive(t, s.waitForResume(pod), name)
 	}
-	require.Zero(t, restarts(neighbor.ready("db-0"), "writer"), "the neighbour saw an error")
+	require.Zero(t, restarts(neighbor.ready("db-0"), "writer"), "another pod on the node saw an error")
 }
 
 // TestSubPath checks that subPath mounts are removed without aborting the FUSE connection, both for
@@ -102,7 +102,7 @@ func TestNamespace(t *testing.T) {
 func TestNodeRestart(t *testing.T) {
 	s := newSpace(t)
 	if !s.k.own {
-		t.Skip("taking the power from a node needs the cluster of `make cluster`")
+		t.Skip("powering off a node needs the cluster of `make cluster`")
 	}
 	s.apply(oneReplica(statefulSet("db", 1, writerContainer("data"))))
 	p := s.ready("db-0")
@@ -110,12 +110,12 @@ func TestNodeRestart(t *testing.T) {
 	s.until("some records", func() bool { return strings.Contains(s.logs("db-0", "writer"), "at ") })
 	require.NoError(t, s.k.cluster(t.Context(), "node-kill", p.Spec.NodeName))
 	down := time.Now()
-	s.until("the node is missed", func() bool { return !condition(s.pod("db-0"), corev1.PodReady) })
+	s.until("the pod to become unready", func() bool { return !condition(s.pod("db-0"), corev1.PodReady) })
 	missed := time.Since(down)
 	require.NoError(t, s.k.cluster(t.Context(), "node-up", p.Spec.NodeName))
 	up := time.Now()
 	var q *corev1.Pod
-	s.until("the pod comes back", func() bool {
+	s.until("the pod to be ready again", func() bool {
 		q = s.pod("db-0")
 		if q == nil || q.DeletionTimestamp != nil || !condition(q, corev1.PodReady) {
 			return false
@@ -124,8 +124,8 @@ func TestNodeRestart(t *testing.T) {
 	})
 	require.Equal(t, p.Spec.NodeName, q.Spec.NodeName)
 	s.until("the writer", func() bool { return s.resumed("db-0") > 0 })
-	t.Logf("missed after %.1f s; ready %.1f s after the node's power came back", missed.Seconds(), time.Since(up).Seconds())
-	s.until("hands", func() bool { pods, err := s.k.nodeAgents(t.Context()); return err == nil && len(pods) == 3 })
+	t.Logf("unready after %.1f s; ready %.1f s after the node was powered on", missed.Seconds(), time.Since(up).Seconds())
+	s.until("the node agents", func() bool { pods, err := s.k.nodeAgents(t.Context()); return err == nil && len(pods) == 3 })
 }
 
 // TestWebhookDown checks that, during a webhook outage, pods without Remora volumes start, pods
@@ -152,7 +152,7 @@ func TestWebhookDown(t *testing.T) {
 	require.ErrorContains(t, err, "pods.remora.dev")
 	s.restartSidecar("db-0")
 	back()
-	s.until("the pod is taken", func() bool {
+	s.until("the pod to be admitted", func() bool {
 		return s.tryApply(barePod("wants", annotated("data"), "", writerContainer("data"))) == nil
 	})
 	s.ready("wants")
@@ -172,7 +172,7 @@ func TestCorruptReplica(t *testing.T) {
 	_, err := s.k.execOnNode(t.Context(), node, fmt.Sprintf("for f in /proc/1/root/var/lib/remora/%s/disk-0/replicas/*/superblock; do dd if=/dev/urandom of=$f bs=4096 count=2 conv=notrunc 2>/dev/null; done", s.name))
 	require.NoError(t, err)
 	s.apply(pod)
-	s.until("an event", func() bool {
+	s.until("the FailedPostStartHook event", func() bool {
 		out, err := s.try("get", "events", "--field-selector=involvedObject.name=p", "-o", "jsonpath={.items[*].reason}")
 		return err == nil && strings.Contains(out, "FailedPostStartHook")
 	})

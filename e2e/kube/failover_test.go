@@ -46,8 +46,8 @@ func TestNodeLost(t *testing.T) {
 				require.GreaterOrEqual(t, s.waitForResume("db-0"), acknowledged)
 				mounts = append(mounts, s.mountTime(p))
 				after := s.object("data-db-0").Status
-				require.Equal(t, before.Members, after.Members, "nothing was copied")
-				require.Equal(t, before.Generation+1, after.Generation, "one decision")
+				require.Equal(t, before.Members, after.Members, "a failover must not change the members")
+				require.Equal(t, before.Generation+1, after.Generation, "a failover must take one state transition")
 				s.clusterCommand("node-up", lost)
 				s.waitForHealthyCluster()
 				s.inSync("data-db-0", 3)
@@ -116,11 +116,11 @@ exec postgres -D /data/pg -k /tmp -h '*' -c dynamic_shared_memory_type=mmap`), t
 		}
 		stop()
 		_, _ = bench.Wait(), inserter.Wait() // both processes were killed
-		require.NotZero(t, cut, "the client has ended early")
+		require.NotZero(t, cut, "the client exited before the node was killed")
 		p = s.podAfter(p)
-		s.until("a commit elsewhere", commits)
+		s.until("a commit on the new node", commits)
 		times[led], acknowledged = append(times[led], time.Since(cut)), acknowledged+len(numbers)
-		t.Logf("%s to %s in %v; it had the controller's leader: %v", lost, p.Spec.NodeName, time.Since(cut).Round(time.Millisecond), led)
+		t.Logf("%s to %s in %v; the lost node ran the leading controller: %v", lost, p.Spec.NodeName, time.Since(cut).Round(time.Millisecond), led)
 		s.clusterCommand("node-up", lost)
 		require.Equal(t, strconv.Itoa(len(numbers)), run("psql", "-Atc", "select count(*) from told where n in ("+strings.Join(numbers, ",")+")"))
 		require.Equal(t, "t", run("psql", "-Atc", "select (select sum(abalance) from pgbench_accounts) = (select coalesce(sum(delta), 0) from pgbench_history)"))
@@ -128,7 +128,7 @@ exec postgres -D /data/pg -k /tmp -h '*' -c dynamic_shared_memory_type=mmap`), t
 		s.waitForHealthyCluster()
 	}
 	s.requireSameReplicas("data-pg-0")
-	t.Logf("FIGURE %d commits told, all there; power cut to a commit elsewhere: %s; with the controller's leader: %s",
+	t.Logf("FIGURE %d commits acknowledged, none lost; power cut to first commit: %s; on the leading controller's node: %s",
 		acknowledged, quantiles(times[false]), quantiles(times[true]))
 }
 
@@ -187,10 +187,10 @@ while :; do i=$((i+1)); echo $me-$i >>/data/lines && sync /data/lines && echo to
 		takeover := slices.Index(lines, successor[1])
 		require.Positive(t, takeover)
 		for _, m := range acknowledged.FindAllStringSubmatch(output.String(), -1) {
-			require.Contains(t, lines[:takeover], m[1], "what the old pod was told")
+			require.Contains(t, lines[:takeover], m[1], "an acknowledged write of the old pod is missing")
 		}
 		for i, line := range lines[takeover:] {
-			require.Equal(t, fmt.Sprint(successor[2], "-", i+1), line, "nothing of the old pod came afterwards")
+			require.Equal(t, fmt.Sprint(successor[2], "-", i+1), line, "the old pod must not write after the takeover")
 		}
 	}
 	s.requireSameReplicas("data-db-0")
@@ -239,9 +239,9 @@ func TestDiskLost(t *testing.T) {
 	require.Equal(t, before.Members, s.object("data-db-0").Status.Members)
 
 	reboot(true, others[0])
-	s.until("the event", func() bool { return len(s.eventsOf(s.name, "CopyLost")) > 0 })
+	s.until("the CopyLost event", func() bool { return len(s.eventsOf(s.name, "CopyLost")) > 0 })
 	s.requireSameReplicas("data-db-0")
-	t.Logf("FIGURE a new copy: %d decisions; longest call %s", s.object("data-db-0").Status.Generation-before.Generation, s.waitForWrites(p))
+	t.Logf("FIGURE a new replica: %d decisions; longest call %s", s.object("data-db-0").Status.Generation-before.Generation, s.waitForWrites(p))
 	_, err := s.remora("accept-loss", "data-db-0", "--accept-data-loss")
 	require.ErrorContains(t, err, "no loss to accept")
 
@@ -259,7 +259,7 @@ func TestWitness(t *testing.T) {
 	s.apply(withClass(database(1), "witnessed"))
 	p := s.ready("db-0")
 	whole := func() {
-		s.until("two copies and the witness", func() bool {
+		s.until("two replicas and the witness", func() bool {
 			out := s.mustRemora("status")
 			return strings.Count(out, "InSync") == 3 && len(s.object("data-db-0").Status.Members) == 3 && !strings.Contains(out, "leaving")
 		})

@@ -116,12 +116,12 @@ func TestAdmission(t *testing.T) {
 	t.Logf("FIGURE admission, added by the webhook: p50 %.1f ms, p99 %.1f ms", with50-plain50, with99-plain99)
 	for name, h := range s.histograms() {
 		if text := h.minus(before[name]); text != "" {
-			t.Logf("FIGURE admission, %s: %s (buckets of the API server, its own time for the call included)", name, text)
+			t.Logf("FIGURE admission, %s: %s (API server's histogram, including its own overhead)", name, text)
 		}
 	}
 	for name, h := range s.handlers() {
 		if text := h.minus(beforeOwn[name]); text != "" {
-			t.Logf("FIGURE admission, %s of both webhooks: %s (buckets of their own, remora_admission_duration_seconds: the handler alone)", name, text)
+			t.Logf("FIGURE admission, %s of both webhooks: %s (remora_admission_duration_seconds, handler time only)", name, text)
 		}
 	}
 	for _, line := range s.memory("remora-system", "webhook", "webhook") {
@@ -157,7 +157,7 @@ func (s *space) admitAtRate(what string, create func(i int) error) (p50, p99 flo
 	all.Wait()
 	slices.Sort(times)
 	p50, p99 = float64(times[len(times)/2].Microseconds())/1000, float64(times[len(times)*99/100].Microseconds())/1000
-	s.t.Logf("FIGURE admission, pods %s, %.1f a second of 50, the whole request of `kubectl create --dry-run=server`: p50 %.1f ms, p99 %.1f ms", what,
+	s.t.Logf("FIGURE admission, pods %s, %.1f per second (target 50), latency of `kubectl create --dry-run=server`: p50 %.1f ms, p99 %.1f ms", what,
 		1000/time.Since(began).Seconds(), p50, p99)
 	return p50, p99
 }

@@ -41,7 +41,7 @@ func TestFullBucket(t *testing.T) {
 	s.apply(fmt.Sprintf(schedule, 1))
 	create("third", scheduled)
 	s.snapshotIn("third", v1alpha1.SnapshotStored)
-	s.until("only the newest is kept", func() bool {
+	s.until("the older snapshots to be deleted", func() bool {
 		return strings.TrimSpace(s.kubectl("get", "snapshots.remora.dev", "-o", "name")) == "snapshot.remora.dev/third"
 	})
 	s.inPod("db-0", "cmp /data/file /data/.snapshots/third/file")

@@ -70,7 +70,7 @@ func (k *kube) execOnNode(ctx context.Context, node, script string) (string, err
 			return text, err
 		}
 	}
-	return "", fmt.Errorf("exec on %s loses its output", node)
+	return "", fmt.Errorf("exec on %s repeatedly lost its output", node)
 }
 
 // mounts returns the mount table entries that contain one of the given pod UIDs, by node.

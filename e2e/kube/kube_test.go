@@ -189,7 +189,7 @@ func (s *space) until(what string, ok func() bool) {
 	deadline := time.Now().Add(*waitTimeout)
 	for !ok() {
 		if time.Now().After(deadline) {
-			require.FailNow(s.t, fmt.Sprintf("waited %v for %s", *waitTimeout, what))
+			require.FailNow(s.t, fmt.Sprintf("timed out after %v waiting for %s", *waitTimeout, what))
 		}
 		time.Sleep(200 * time.Millisecond)
 	}

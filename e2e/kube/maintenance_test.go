@@ -53,7 +53,7 @@ func TestDrains(t *testing.T) {
 	require.Contains(t, out, first+" is drained")
 	s.clusterCommand("node-up", first)
 	s.inSync("data-db-0", 3)
-	require.Contains(t, s.readyPods("guard"), second, "two copies would be away")
+	require.Contains(t, s.readyPods("guard"), second, "the second drain must wait, or two replicas would be unavailable")
 	s.kubectl("uncordon", first)
 	require.Equal(t, second, <-drained)
 	s.kubectl("uncordon", second)
@@ -61,7 +61,7 @@ func TestDrains(t *testing.T) {
 
 	s.mustRemora("evacuate", first)
 	defer s.mustRemora("evacuate", first, "--cancel")
-	s.until("the condition", func() bool {
+	s.until("the condition that reports the pending evacuation", func() bool {
 		c := apimeta.FindStatusCondition(s.object("data-db-0").Status.Conditions, v1alpha1.ConditionCopies)
 		return strings.Contains(c.Message, "waits for a node")
 	})
@@ -81,7 +81,7 @@ func TestKeeperRollout(t *testing.T) {
 		old := s.readyPods("keeper")
 		s.system("set", "image", "daemonset/remora-keeper", "keeper="+image)
 		for _, keeper := range old {
-			s.until("the end of "+keeper.Name, func() bool {
+			s.until("the deletion of "+keeper.Name, func() bool {
 				return apierrors.IsNotFound(s.k.objects.Get(t.Context(), client.ObjectKeyFromObject(keeper), &corev1.Pod{}))
 			})
 		}
@@ -125,7 +125,7 @@ func TestManyVolumes(t *testing.T) {
 		s.apply(barePod(fmt.Sprint("p", i), annotated(names...), "", app))
 		s.ready(fmt.Sprint("p", i))
 	}
-	s.until("all copies", func() bool { return strings.Count(s.kubectl("get", "volumes.remora.dev"), "3/3") == count*len(names) })
+	s.until("all replicas", func() bool { return strings.Count(s.kubectl("get", "volumes.remora.dev"), "3/3") == count*len(names) })
 	time.Sleep(10 * time.Second) // replica groups quiesce after 5 s
 	versions := func() string { return s.kubectl("get", "volumes.remora.dev", "-o=jsonpath={..resourceVersion}") }
 	written, requests, before := versions(), s.requestsOfRemora(), s.usage()
@@ -134,7 +134,7 @@ func TestManyVolumes(t *testing.T) {
 	t.Logf("FIGURE %d volumes: %.0f requests of service accounts a minute", count*len(names), (s.requestsOfRemora()-requests)/span.Minutes())
 	for _, kind := range slices.Sorted(maps.Keys(after)) {
 		u := after[kind]
-		t.Logf("FIGURE %s: %d processes, together %.2f %% of a core; each %d MiB, %d of it its own", kind, u.processes,
+		t.Logf("FIGURE %s: %d processes, together %.2f %% of a core; each %d MiB, of which %d MiB private", kind, u.processes,
 			float64(u.ticks-before[kind].ticks)/span.Seconds(), u.resident/u.processes>>8, (u.resident-u.shared)/u.processes>>8)
 	}
 	require.Equal(t, written, versions())
@@ -188,7 +188,7 @@ func TestSpareNode(t *testing.T) {
 	})
 	defer remove()
 	bin := filepath.Join(s.k.root, "bin")
-	s.until("its runtime", func() bool { _, err := s.try("get", "node", "n4"); return err == nil })
+	s.until("node n4 to register", func() bool { _, err := s.try("get", "node", "n4"); return err == nil })
 	s.clusterCommand("load", filepath.Join(bin, "remora-image.tar"), filepath.Join(bin, "e2e-images.tar"))
 
 	before := s.object("data-db-0").Status.Generation
@@ -197,17 +197,17 @@ func TestSpareNode(t *testing.T) {
 	s.mustRemora("evacuate", emptied, "--cancel")
 	require.NoError(t, err)
 	s.requireSameReplicas("data-db-0")
-	t.Logf("FIGURE a copy on another node: %d decisions; longest call %s", decisions, s.waitForWrites(p))
+	t.Logf("FIGURE moving a replica to another node: %d decisions; longest call %s", decisions, s.waitForWrites(p))
 
 	s.kubectl("patch", "statefulset", "db", "-p",
 		`{"spec":{"template":{"spec":{"nodeSelector":{"kubernetes.io/hostname":"`+emptied+`"}}}}}`)
 	p = s.podAfter(p)
 	require.Positive(t, s.waitForResume("db-0"))
 	require.Equal(t, want, sum())
-	t.Logf("FIGURE on a node without a copy: mounted in %v, 3/3 after %v", s.mountTime(p), s.requireSameReplicas("data-db-0"))
+	t.Logf("FIGURE on a node without a replica: mounted in %v, 3/3 after %v", s.mountTime(p), s.requireSameReplicas("data-db-0"))
 
 	remove()
-	s.until("the exchange", func() bool { return !volume.HasMember(new(s.object("data-db-0").Volume()), "n4") })
+	s.until("the replica on n4 to be replaced", func() bool { return !volume.HasMember(new(s.object("data-db-0").Volume()), "n4") })
 	s.requireSameReplicas("data-db-0")
 	s.waitForWrites(p)
 }

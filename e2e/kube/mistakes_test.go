@@ -26,7 +26,7 @@ func TestWrongBucket(t *testing.T) {
 	waitForDoctor("in the Secret remora-system/" + s.name)
 	s.ready("db-0")
 	require.Contains(t, s.mustRemora("status"), "nothing reaches the bucket of its class")
-	s.until("the event", func() bool { return strings.Contains(s.kubectl("describe", "volumeclass", s.name), "BucketUnusable") })
+	s.until("the BucketUnusable event", func() bool { return strings.Contains(s.kubectl("describe", "volumeclass", s.name), "BucketUnusable") })
 	s.kubectl("-n", "remora-system", "patch", "secret", s.name, "-p", `{"stringData": {"AWS_SECRET_ACCESS_KEY": "`+right+`"}}`)
 	waitForDoctor("its bucket can be used")
 	require.NotContains(t, s.mustRemora("status"), "nothing reaches")
@@ -53,7 +53,7 @@ func TestFromOfTwoVolumes(t *testing.T) {
 				annotations += fmt.Sprintf(", %s.remora.dev/from: '%[1]s-db-0@%s'", volume, from)
 			}
 		}
-		s.until("the class", func() bool {
+		s.until("the webhook to accept the class", func() bool {
 			return s.tryApply(fmt.Sprintf(`{apiVersion: apps/v1, kind: StatefulSet, metadata: {name: %s}, spec: {
 				selector: {matchLabels: {app: %[1]s}}, template: {metadata: {labels: {app: %[1]s}, annotations: {%s}},
 				spec: {terminationGracePeriodSeconds: 2, %s, containers: [{name: app, image: %s, command: [sleep, 1h], %s,

@@ -79,7 +79,7 @@ func TestSlowRestore(t *testing.T) {
 	s.waitForEvent("Unhealthy", "volume data-copy-0 is Restoring")
 	require.Contains(t, s.kubectl("logs", "copy-0", "-c", "remora"), "restoring")
 	time.Sleep(*outage - time.Since(began))
-	require.Empty(t, s.eventsOf(s.name, "VolumeRestored"), "it is slow enough")
+	require.Empty(t, s.eventsOf(s.name, "VolumeRestored"), "the restore must still be running")
 	b.packDelay.Store(0)
 	require.Zero(t, restarts(s.ready("copy-0"), "remora"))
 	require.Equal(t, s.inPod("db-0", "md5sum /data/file"), s.inPod("copy-0", "md5sum /data/file"))

@@ -68,7 +68,7 @@ func TestFullVolume(t *testing.T) {
 	s.until("both events", func() bool {
 		return warned(rules.ReasonAlmostFull, "files-p", "bytes") && warned(rules.ReasonFillingUp, "disk-p", "inodes")
 	})
-	s.until("the columns", func() bool {
+	s.until("the USED and INODES columns", func() bool {
 		return regexp.MustCompile(`^(99|100)% 8[4-9]%$`).MatchString(s.columns("files-p")["USED"] + " " + s.columns("disk-p")["INODES"])
 	})
 	require.Regexp(t, `remora_volume_filesystem_used_inodes\{volume="disk-p"\} \d{4}`,
@@ -81,7 +81,7 @@ func TestFullVolume(t *testing.T) {
 	s.until("no owner", func() bool { row := s.columns("files-p"); return row["OWNER"]+row["NODE"] == "" })
 	s.apply(pod)
 	s.ready("p")
-	s.until("the end of the warnings", func() bool { return !strings.Contains(s.mustRemora("status"), "ENOSPC") })
+	s.until("the ENOSPC warnings to clear", func() bool { return !strings.Contains(s.mustRemora("status"), "ENOSPC") })
 	require.Equal(t, "64Mi", s.columns("files-p")["SIZE"])
 }
 

@@ -93,14 +93,14 @@ func TestGuaranteed(t *testing.T) {
 	p := s.ready("p")
 	require.Equal(t, corev1.PodQOSGuaranteed, p.Status.QOSClass)
 	s.restartSidecar("p")
-	require.Zero(t, restarts(s.ready("p"), "writer"), "with these limits the sidecar serves, and comes back")
+	require.Zero(t, restarts(s.ready("p"), "writer"), "the sidecar must serve and restart within these limits")
 }
 
 // TestStrictMesh checks that a pod becomes ready even if the kubelet cannot reach the sidecar over
 // the network, as in a service mesh with strict mutual TLS.
 func TestStrictMesh(t *testing.T) {
 	if !here.own {
-		t.Skip("changes the routing of the nodes, which it does on those of this machine only")
+		t.Skip("changes node routing, which needs the cluster of `make cluster`")
 	}
 	s := newSpace(t)
 	const (
@@ -114,7 +114,7 @@ func TestStrictMesh(t *testing.T) {
 		require.NoError(t, err)
 		return output
 	}
-	require.Contains(t, response(), "200 OK", "otherwise closing the way proves nothing")
+	require.Contains(t, response(), "200 OK", "the port must be reachable before it is blocked")
 	nodes, err := s.k.nodeAgents(t.Context())
 	require.NoError(t, err)
 	for node := range nodes {
@@ -151,6 +151,6 @@ func TestHostNetwork(t *testing.T) {
 	}
 	ports, err := s.k.execOnNode(t.Context(), node, "cat /proc/1/net/tcp /proc/1/net/tcp6")
 	require.NoError(t, err)
-	require.Contains(t, ports, ":280A ", "the kubelet's port 10250: the table is the node's")
+	require.Contains(t, ports, ":280A ", "the node's socket table must list the kubelet's port 10250")
 	require.NotContains(t, ports, ":24E0 ", "port 9440")
 }

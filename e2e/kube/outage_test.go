@@ -45,7 +45,7 @@ func TestAPIServerOutage(t *testing.T) {
 		s.waitForWrites(p)
 	}
 	<-back
-	t.Logf("FIGURE API server away for %v: no error, longest call %s", *outage, s.waitForWrites(p))
+	t.Logf("FIGURE API server down for %v: no error, longest call %s", *outage, s.waitForWrites(p))
 	s.clusterCommand("api-up")
 	s.requireSameReplicas("data-db-0")
 	require.Equal(t, p.UID, s.pod("db-0").UID)
@@ -73,17 +73,17 @@ func TestEtcdRestored(t *testing.T) {
 
 	s.clusterCommand("etcd-restore")
 	restored := time.Now()
-	s.until("the objects", func() bool {
+	s.until("the Volume objects to be up to date", func() bool {
 		st := s.object("data-db-0").Status
 		return st.Epoch >= want.Epoch && slices.Equal(st.Members, want.Members) && s.object("data-later").ID() == later.ID()
 	})
-	t.Log("FIGURE the objects are right after", time.Since(restored).Round(time.Millisecond))
+	t.Log("FIGURE the Volume objects are up to date after", time.Since(restored).Round(time.Millisecond))
 	for _, node := range allNodes { // Kubernetes requires a kubelet restart after an etcd restore
 		s.clusterCommand("node-kill", node)
 		s.clusterCommand("node-up", node)
 	}
 	s.until("the writer", func() bool { return s.resumed("db-0") >= acknowledged })
-	t.Log("FIGURE the pod of the backup has everything after", time.Since(restored).Round(time.Millisecond))
+	t.Log("FIGURE the restored pod has all records after", time.Since(restored).Round(time.Millisecond))
 	s.requireSameReplicas("data-db-0")
 	s.requireSameReplicas("data-later")
 }
@@ -97,16 +97,16 @@ func TestUndelete(t *testing.T) {
 	stop := func() { s.kubectl("delete", "statefulset", "db", "--cascade=foreground") }
 	back := func() {
 		t.Helper()
-		s.until("the object", func() bool { return s.object("data-db-0").ID() == first.ID() })
+		s.until("the Volume to be restored", func() bool { return s.object("data-db-0").ID() == first.ID() })
 		s.until("the webhook", func() bool { return s.tryApply(database(1)) == nil })
 		require.Positive(t, s.waitForResume("db-0"))
 		s.requireSameReplicas("data-db-0")
 	}
 	s.kubectl("delete", "volumes.remora.dev", "data-db-0", "--wait=false")
-	s.until("the event", func() bool { return len(s.eventsOf(s.name, "DeletionWaits")) > 0 })
+	s.until("the DeletionWaits event", func() bool { return len(s.eventsOf(s.name, "DeletionWaits")) > 0 })
 	s.waitForWrites(s.ready("db-0"))
 	stop()
-	s.until("its end", func() bool { return s.object("data-db-0").UID == "" })
+	s.until("the Volume to be deleted", func() bool { return s.object("data-db-0").UID == "" })
 	require.Contains(t, s.mustRemora("undelete"), first.ID())
 	s.mustRemora("undelete", "data-db-0")
 	back()
@@ -125,13 +125,13 @@ func TestUndelete(t *testing.T) {
 	require.NoError(t, err)
 	remake()
 	require.NoError(t, s.k.install(t.Context(), "self-signed"))
-	require.Empty(t, s.object("data-db-0").UID, "a new namespace of the name may be another tenant's")
+	require.Empty(t, s.object("data-db-0").UID, "a recreated namespace may belong to another tenant")
 	s.mustRemora("adopt", "data-db-0")
 	back()
 
 	require.NoError(t, s.setSpec("data-db-0", `{"reclaim":"Delete","keepFor":"1s"}`))
 	stop()
-	s.until("the key's end", func() bool {
+	s.until("the volume key to be deleted", func() bool {
 		key := client.ObjectKey{Namespace: v1alpha1.KeysNamespace, Name: volume.KeySecret(first.ID())}
 		return apierrors.IsNotFound(s.k.objects.Get(t.Context(), key, &corev1.Secret{}))
 	})

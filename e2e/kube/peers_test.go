@@ -32,7 +32,7 @@ func TestClosedEgress(t *testing.T) {
 	s.inNode(p.Spec.NodeName, fmt.Sprintf(rule, "add"))
 	defer open()
 	closed := time.Now()
-	s.until("the event", func() bool { return len(s.eventsOf(s.name, health.ReasonUnreachable)) > 0 })
+	s.until("the event about unreachable peers", func() bool { return len(s.eventsOf(s.name, health.ReasonUnreachable)) > 0 })
 	t.Log("FIGURE event after", time.Since(closed).Round(time.Millisecond))
 	_, advice, _ := strings.Cut(s.eventsOf(s.name, health.ReasonUnreachable)[0].Message, "add to it: ")
 	require.Contains(t, advice, "port: 9442")
@@ -103,7 +103,7 @@ func TestUnauthorizedPeers(t *testing.T) {
 	as := func(tenant, pod string) identity.Identity {
 		return identity.Identity{Tenant: tenant, Pod: pod, Volumes: []string{o.Name}}
 	}
-	require.NoError(t, ask(caOf(home), as(s.name, "db-0")), "the owner itself; else the rest proves nothing")
+	require.NoError(t, ask(caOf(home), as(s.name, "db-0")), "the real owner must be accepted")
 	untrustedCA, err := identity.OpenNodeCA(t.TempDir(), home, nil)
 	require.NoError(t, err)
 	for who, c := range map[string]struct {
@@ -115,11 +115,11 @@ func TestUnauthorizedPeers(t *testing.T) {
 		"another pod":                 {caOf(home), as(s.name, "web-0"), "not_a_member"},
 		"the owner's name, elsewhere": {caOf(others[1]), as(s.name, "db-0"), "not_a_member"},
 		"another node's keeper":       {caOf(others[1]), identity.Identity{Tenant: s.name, Pod: "keeper", Keeper: true}, "not_a_member"},
-		"an authority of its own":     {untrustedCA, as(s.name, "db-0"), "unknown_authority"},
+		"an untrusted CA":             {untrustedCA, as(s.name, "db-0"), "unknown_authority"},
 	} {
 		before := refused(c.reason)
 		require.Error(t, ask(c.ca, c.id), who)
-		s.until("the count of "+who, func() bool { return refused(c.reason) != before })
+		s.until("the rejection metric for "+who, func() bool { return refused(c.reason) != before })
 	}
 	s.waitForWrites(p)
 	s.requireSameReplicas("data-db-0")

@@ -29,11 +29,11 @@ func TestPrivileged(t *testing.T) {
 	pod := barePod("p", annotated("data"), "", writerContainer("data"))
 	refused := stable.sibling("r", "pod-security.kubernetes.io/enforce: privileged")
 	// Retry, because the API server picks up webhook configurations with a delay.
-	refused.until("a refusal that tells of the label", func() bool {
+	refused.until("a rejection that names the label", func() bool {
 		err := refused.tryApply(pod)
 		return err != nil && strings.Contains(err.Error(), "kubectl label namespace "+refused.name+" remora.dev/privileged=allowed")
 	})
-	require.ErrorContains(t, refused.tryApply(statefulSet("db", 1, writerContainer("data"))), "remora.dev/privileged", "a workload is told when it is applied")
+	require.ErrorContains(t, refused.tryApply(statefulSet("db", 1, writerContainer("data"))), "remora.dev/privileged", "a workload must be rejected when it is applied")
 	strict := stable.sibling("s", "remora.dev/privileged: allowed, pod-security.kubernetes.io/enforce: restricted")
 	require.ErrorContains(t, strict.tryApply(pod), "is a Pod Security level that refuses privileged containers")
 
@@ -43,9 +43,9 @@ func TestPrivileged(t *testing.T) {
 	s.apply(statefulSet("db", 1, writerContainer("data"), shell("sqlite", "data", sqliteScript), below))
 	first := s.ready("db-0")
 	require.Contains(t, first.Annotations["remora.dev/status"], `"mode":"privileged"`)
-	require.Contains(t, s.kubectl("exec", "db-0", "-c", "writer", "--", "cat", "/data/a/b/f"), "hello", "a folder of the volume, which kubelet made")
-	require.NotEmpty(t, s.k.mounts(t.Context(), []string{string(first.UID)}), "otherwise looking for what is left proves nothing")
-	require.Equal(t, "65534", s.uidOf(first, "sidecar"), "what serves is not root")
+	require.Contains(t, s.kubectl("exec", "db-0", "-c", "writer", "--", "cat", "/data/a/b/f"), "hello", "the subPath must be a directory in the volume")
+	require.NotEmpty(t, s.k.mounts(t.Context(), []string{string(first.UID)}), "the running pod's mounts must be visible on the node")
+	require.Equal(t, "65534", s.uidOf(first, "sidecar"), "the sidecar process must not run as root")
 	require.Equal(t, "0", s.uidOf(first, "hold"))
 	out, err := s.try("set", "image", "pod/db-0", "remora="+*remoraName+"-next")
 	require.ErrorContains(t, err, "would end the mounts of a running pod", out)
@@ -58,21 +58,21 @@ func TestPrivileged(t *testing.T) {
 	}
 	t.Logf("%d kills; the writer: %s", *kills, tail(s.logs("db-0", "writer"), 1))
 	s.killContainer(s.ready("db-0"), "below")
-	s.until("a container of the application that is started again", func() bool { return restarts(s.ready("db-0"), "below") > 0 })
+	s.until("the application container to restart", func() bool { return restarts(s.ready("db-0"), "below") > 0 })
 	for _, line := range s.memory(s.name, "db-0", "remora") {
 		t.Log("FIGURE privileged sidecar:", line)
 	}
 	p := s.replaced("db-0", func() { s.kubectl("delete", "pod", "db-0") })
 	require.Contains(t, s.logs("db-0", "sqlite"), "check: ok")
-	require.Equal(t, first.Spec.NodeName, p.Spec.NodeName, "its Volume is there")
-	s.noMounts(first, "after the pod's end")
+	require.Equal(t, first.Spec.NodeName, p.Spec.NodeName, "the new pod must run on its volume's node")
+	s.noMounts(first, "after the pod was deleted")
 
 	// Kill the whole container. That ends the FUSE connection, so the pod must be replaced, but the
 	// data survives.
 	s.killContainer(p, "remora")
-	s.until("the container's end is seen", func() bool { p := s.pod("db-0"); return p != nil && restarts(p, "remora") > 0 })
+	s.until("the sidecar container to restart", func() bool { p := s.pod("db-0"); return p != nil && restarts(p, "remora") > 0 })
 	next := s.replaced("db-0", func() { s.kubectl("delete", "pod", "db-0") })
-	s.noMounts(p, "after the end of a pod whose sidecar's container had been killed")
+	s.noMounts(p, "after deleting a pod whose sidecar container was killed")
 
 	// Kill the container and force-delete the pod at once. The stale mounts remain until another
 	// sidecar cleans them up, and nothing may hang.

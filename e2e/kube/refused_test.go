@@ -18,8 +18,8 @@ func TestRefused(t *testing.T) {
 		return barePod("p", "annotations: {remora.dev/volumes: data"+annotations+"}", "", writerContainer("data"))
 	}
 	for name, c := range map[string]struct{ manifest, want string }{
-		"no size that is one":     {pod(", data.remora.dev/size: much"), "data.remora.dev/size"},
-		"a class that is not":     {pod(", data.remora.dev/size: 1Gi, data.remora.dev/class: gold"), "gold"},
+		"an invalid size":         {pod(", data.remora.dev/size: much"), "data.remora.dev/size"},
+		"an unknown class":        {pod(", data.remora.dev/size: 1Gi, data.remora.dev/class: gold"), "gold"},
 		"an unknown key":          {pod(", data.remora.dev/size: 1Gi, data.remora.dev/colour: red"), "data.remora.dev/colour"},
 		"another image":           {pod(", data.remora.dev/size: 1Gi, remora.dev/image: evil"), "remora.dev/image"},
 		"privileged mode":         {pod(", data.remora.dev/size: 1Gi, remora.dev/mode: privileged"), "remora.dev/mode"},
@@ -29,7 +29,7 @@ func TestRefused(t *testing.T) {
 		require.ErrorContains(t, s.tryApply(c.manifest), c.want, name)
 	}
 	workload := strings.Replace(statefulSet("db", 1, writerContainer("data")), "size: 8Gi", "size: much", 1)
-	require.ErrorContains(t, s.tryApply(workload), "data.remora.dev/size", "a workload is told when it is applied")
+	require.ErrorContains(t, s.tryApply(workload), "data.remora.dev/size", "a workload must be rejected when it is applied")
 	driver := func(labels, attributes string) string {
 		return fmt.Sprintf(`{apiVersion: v1, kind: Pod, metadata: {name: p, labels: {%s}}, spec: {%s, containers: [%s],
 			volumes: [{name: data, csi: {driver: remora.dev, volumeAttributes: {%s}}}]}}`, labels, podSecurity, writerContainer("data"), attributes)
@@ -52,7 +52,7 @@ func TestNotOptedIn(t *testing.T) {
 	require.Empty(t, s.ready("annotated").Spec.InitContainers)
 	s.apply(`{apiVersion: v1, kind: Pod, metadata: {name: helps-itself}, spec: {` + podSecurity + `, containers: [` + writerContainer("data") + `],
 		volumes: [{name: data, csi: {driver: remora.dev, volumeAttributes: {kind: mount, volume: data}}}]}}`)
-	s.until("an event that says why", func() bool {
+	s.until("an event that names the injection label", func() bool {
 		out, err := s.try("get", "events", "--field-selector=involvedObject.name=helps-itself", "-o", "jsonpath={.items[*].message}")
 		return err == nil && strings.Contains(out, "remora.dev/injection")
 	})

@@ -43,7 +43,7 @@ func TestRestoreWithLostPack(t *testing.T) {
 	hidden := b.hideFirstPack(t)
 	s.backedClass(b, "")
 	apply := func(name, annotations string) {
-		s.until("the class", func() bool {
+		s.until("the webhook to accept the class", func() bool {
 			return s.tryApply(`{apiVersion: v1, kind: Pod, metadata: {name: `+name+`, annotations: {`+annotations+`
 				remora.dev/volumes: data, data.remora.dev/size: 1Gi, data.remora.dev/class: `+s.name+`},
 				labels: {app: `+name+`}}, spec: {terminationGracePeriodSeconds: 2, `+podSecurity+`, containers: [{name: app,

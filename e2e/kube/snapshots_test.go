@@ -38,7 +38,7 @@ type backup struct {
 
 func newBackup(t *testing.T) *backup {
 	if !here.own {
-		t.Skip("its bucket is on this machine, which only the pods of make cluster reach")
+		t.Skip("uses a local bucket, which needs the cluster of `make cluster`")
 	}
 	program, err := binaries.Bucket(t.Context(), os.Stderr)
 	require.NoError(t, err)
@@ -98,7 +98,7 @@ func (s *space) applyBacked(manifest, class, from string) {
 	if manifest = withClass(manifest, class); from != "" {
 		manifest = strings.Replace(manifest, "annotations: {", "annotations: {data.remora.dev/from: '"+from+"', ", 1)
 	}
-	s.until("the class", func() bool { return s.tryApply(manifest) == nil })
+	s.until("the webhook to accept the class", func() bool { return s.tryApply(manifest) == nil })
 }
 
 func (s *space) createNamespace() {
@@ -165,7 +165,7 @@ func TestNamespaceRestore(t *testing.T) {
 	began := time.Now()
 	s.applyBacked(database(2), s.name, "@monday")
 	s.ready("db-1")
-	t.Logf("FIGURE two pods are back after %v", time.Since(began).Round(time.Second))
+	t.Logf("FIGURE two pods were restored in %v", time.Since(began).Round(time.Second))
 	for pod, sum := range sums {
 		require.Equal(t, sum, s.inPod(pod, "md5sum /data/file"))
 		require.GreaterOrEqual(t, s.waitForResume(pod), written[pod])
@@ -181,7 +181,7 @@ func TestNamespaceRestore(t *testing.T) {
 	s.kubectl("delete", "pod", "db-0")
 	s.podAfter(old)
 	s.ready("db-0")
-	require.Equal(t, "new\n", s.inPod("db-0", "cat /data/file"), "a volume is restored once")
+	require.Equal(t, "new\n", s.inPod("db-0", "cat /data/file"), "a volume must be restored only once")
 }
 
 // TestSnapshotSchedule tests hooks and retention. It also kills the controller while one snapshot
@@ -220,9 +220,9 @@ func TestSnapshotSchedule(t *testing.T) {
 	require.Contains(t, create("fails"), "which is Failed: take another name")
 	require.ErrorContains(t, s.tryApply(fmt.Sprintf(often, "@daily", "0")), "does not say which snapshots stay")
 	s.apply(fmt.Sprintf(often, "@every 3s", "{last: 2}"))
-	s.until("two are deleted", func() bool { return len(s.eventsOf(s.name, "SnapshotDeleted")) >= 2 })
+	s.until("two snapshots to be deleted", func() bool { return len(s.eventsOf(s.name, "SnapshotDeleted")) >= 2 })
 	s.apply(fmt.Sprintf(often, "0 0 1 1 *", "{last: 2}"))
-	s.until("two are kept", func() bool {
+	s.until("exactly two snapshots to remain", func() bool {
 		return strings.Count(s.mustRemora("snapshot", "list"), "often-") == 2 &&
 			strings.Count(s.inPod("db-0", "ls /data/.snapshots"), "often-") == 2
 	})

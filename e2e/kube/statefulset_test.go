@@ -46,8 +46,8 @@ func TestReadiness(t *testing.T) {
 	pid, _, _ := strings.Cut(all[len(all)-1], " ")
 	_, err := s.k.execOnNode(t.Context(), p.Spec.NodeName, "kill -STOP "+pid)
 	require.NoError(t, err)
-	s.until("the pod is not ready", func() bool { p := s.pod("p"); return p != nil && !condition(p, corev1.PodReady) })
-	s.until("the event", func() bool {
+	s.until("the pod to become unready", func() bool { p := s.pod("p"); return p != nil && !condition(p, corev1.PodReady) })
+	s.until("the readiness probe event", func() bool {
 		out, err := s.try("get", "events", "--field-selector=involvedObject.name=p,reason=Unhealthy", "-o", "jsonpath={.items[*].message}")
 		return err == nil && strings.Contains(out, "Readiness probe failed")
 	})

@@ -26,7 +26,7 @@ var released = flag.String("released", "422d8e985fabaddabd2e92e9b972e4e5045a221f
 // predecessor's data.
 func TestUpgradeFromReleased(t *testing.T) {
 	if *installed || *offline || !here.own {
-		t.Skip("exchanges the installation and gives images to nodes, which is for a cluster of this machine")
+		t.Skip("reinstalls Remora and loads images, which needs the cluster of `make cluster`")
 	}
 	s := newSpace(t)
 	const image = "remora:released"
@@ -58,14 +58,14 @@ func TestUpgradeFromReleased(t *testing.T) {
 	undisturbed("the old sidecar is killed beside the new plugin")
 	before := restarts(s.pod("db-0"), "remora")
 	s.kubectl("patch", "pod", "db-0", "--type=json", "-p", fmt.Sprintf(`[{"op": "replace", "path": "/spec/initContainers/0/image", "value": %q}]`, *remoraName))
-	s.until("today's sidecar", func() bool { return restarts(s.pod("db-0"), "remora") > before })
-	undisturbed("the sidecar is exchanged")
+	s.until("the current version's sidecar", func() bool { return restarts(s.pod("db-0"), "remora") > before })
+	undisturbed("the sidecar is upgraded")
 	s.restartSidecar("db-0")
 	undisturbed("the new sidecar is killed")
 	s.successor("db-0", *remoraName)
 
 	install()
-	undisturbed("webhook and node plugin are the old ones again")
+	undisturbed("webhook and node plugin are downgraded")
 	s.successor("db-0", image)
 }
 

@@ -102,7 +102,7 @@ func TestScale(t *testing.T) {
 	s.kubectl("scale", "deployment/web", "--replicas=2")
 	second := s.podOf("app=web", first)
 	s.ready(second)
-	require.Zero(t, s.waitForResume(second), "a volume of its own")
+	require.Zero(t, s.waitForResume(second), "the second pod must get its own volume")
 	owners := func() []string {
 		all := strings.Fields(s.kubectl("get", "volumes.remora.dev", "-o", "jsonpath={.items[*].status.ownerPod}"))
 		slices.Sort(all)
@@ -120,7 +120,7 @@ func TestScale(t *testing.T) {
 	s.kubectl("scale", "deployment/web", "--replicas=2")
 	third := s.podOf("app=web", stays)
 	s.ready(third)
-	require.Positive(t, s.waitForResume(third), "the volume of the one that went")
+	require.Positive(t, s.waitForResume(third), "the new pod must reuse the removed pod's volume")
 	want = []string{stays, third}
 	slices.Sort(want)
 	require.Equal(t, want, owners())
@@ -172,7 +172,7 @@ func TestPodOnWrongNode(t *testing.T) {
 		}
 		s.apply(pod(""))
 		p := s.ready(name)
-		require.Equal(t, class == "default", len(p.Spec.InitContainers) == 1, "a sidecar")
+		require.Equal(t, class == "default", len(p.Spec.InitContainers) == 1, "the pod must have a sidecar unless the engine is local")
 		require.Zero(t, s.waitForResume(name))
 		s.kubectl("delete", "pod", name, "--timeout=240s")
 
@@ -237,11 +237,11 @@ func TestKubectl(t *testing.T) {
 	require.ErrorContains(t, err, "reserved for the sidecar")
 	_, err = debug("doctor", "data", "wc -c </seen/copied; echo seen >/seen/by-the-doctor")
 	require.NoError(t, err)
-	s.until("the doctor", func() bool {
+	s.until("the debug container's output", func() bool {
 		output, _ := s.try("logs", "p", "-c", "doctor")
 		return strings.TrimSpace(output) == fmt.Sprint(len(content))
 	})
-	s.until("what the doctor wrote", func() bool {
+	s.until("the debug container's file", func() bool {
 		output, _ := s.try("exec", "p", "-c", "writer", "--", "cat", "/data/by-the-doctor")
 		return output == "seen\n"
 	})
@@ -273,7 +273,7 @@ func TestWebhookReplaced(t *testing.T) {
 	s.until("admissions afterwards", func() bool { return admitted() > so+20 })
 	stop()
 	t.Logf("%d pods were admitted while all nodes were drained of the webhook; none was refused", admitted())
-	s.until("the old servers are gone", func() bool {
+	s.until("the old webhook servers to be replaced", func() bool {
 		now := servers()
 		return len(now) == 2 && !slices.ContainsFunc(now, func(name string) bool { return slices.Contains(before, name) })
 	})

@@ -116,7 +116,7 @@ func checkMail(t *testing.T, dev *supervisor.Supervisor, delivered int) {
 		}
 		require.NoError(t, err, "%d were acknowledged", delivered)
 		want := bytes.Repeat(fmt.Appendln(nil, n), n*n*125)[:n*n*250]
-		require.True(t, bytes.Equal(want, have), "mail %d of %d has other content", n, delivered)
+		require.True(t, bytes.Equal(want, have), "mail %d of %d has the wrong content", n, delivered)
 	}
 	if delivered > 0 {
 		counter, err := os.ReadFile(filepath.Join(dev.Mount("p"), "counter"))

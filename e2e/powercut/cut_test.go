@@ -62,7 +62,7 @@ func readLog(t testing.TB, file string) *diskLog {
 	le := binary.LittleEndian
 	for b, at := l.mapped, int64(0); len(b) >= headerBytes; {
 		n := int(le.Uint32(b[4:]))
-		require.LessOrEqual(t, headerBytes+n, len(b), "the log is cut short")
+		require.LessOrEqual(t, headerBytes+n, len(b), "the disk log is truncated")
 		e := entry{kind: le.Uint32(b), off: int64(le.Uint64(b[8:])), began: int64(le.Uint64(b[16:])), data: b[headerBytes : headerBytes+n]}
 		b = b[headerBytes+n:]
 		at += int64(headerBytes + n)

@@ -41,8 +41,8 @@ func diskErrors(t *testing.T, fs fileSystem, n int) {
 	for i := range n {
 		require.True(t, t.Run(fmt.Sprintf("round=%d", i), func(t *testing.T) { l.diskError(t, &o, i%2 == 0) }), "VIOLATION: seed %d", l.seed)
 	}
-	t.Logf("%s: seed %d: %d histories, the error came in %d: replica stopped %d, process ended by the metadata store %d, unnoticed %d; "+
-		"restarts on the same mount: %d went on, %d were refused by the file system; %d mounted again; 0 violations",
+	t.Logf("%s: seed %d: %d histories, error injected in %d: replica stopped %d, process ended by the metadata store %d, unnoticed %d; "+
+		"restarts on the same mount: %d succeeded, %d were refused by the file system; %d mounted again; 0 violations",
 		fs.name, l.seed, n, o.fired, o.stopped, o.panicked, o.unnoticed, o.restarted, o.refused, o.remounted)
 }
 
@@ -114,11 +114,11 @@ func (o *outcomes) count(t *testing.T, end ended, fired int) {
 			o.unnoticed++
 		}
 	case endFailed:
-		require.NotZero(t, fired, "the volume fails on a good disk: %s", end.output)
+		require.NotZero(t, fired, "the volume failed without an injected error: %s", end.output)
 		o.stopped++
 	case exitPanic:
 		requireFatal(t, end)
-		require.NotZero(t, fired, "the process dies on a good disk: %s", end.output)
+		require.NotZero(t, fired, "the process panicked without an injected error: %s", end.output)
 		o.panicked++
 	default:
 		require.Fail(t, "worker", "exit code %d: %s", end.code, end.output)

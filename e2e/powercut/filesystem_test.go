@@ -122,7 +122,7 @@ func attach(file string, direct bool) (*os.File, error) {
 			return nil, err
 		}
 	}
-	return nil, errors.New("every free device was taken by somebody else")
+	return nil, errors.New("other processes took every free loop device")
 }
 
 func checkDirect(loop *os.File, direct bool) error {

@@ -48,9 +48,9 @@ func TestFullBtrfs(t *testing.T) {
 			refused += work(t, h, 40)
 			h.Same()
 			require.NoError(t, h.Err())
-			t.Logf("%s: full with %d files of others, %d operations refused", name, others, refused)
+			t.Logf("%s: full with %d unrelated files, %d operations refused", name, others, refused)
 			require.NoError(t, os.RemoveAll(filepath.Join(m.dir, "others")))
-			replicationtest.Eventually(t, "everything goes on", func() bool { return h.Fits(1<<20) && h.Sync() == nil })
+			replicationtest.Eventually(t, "writes succeed again", func() bool { return h.Fits(1<<20) && h.Sync() == nil })
 			h.Same()
 		}
 		require.Positive(t, refused)

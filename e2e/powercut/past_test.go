@@ -52,12 +52,12 @@ func directWrites(t *testing.T, fs fileSystem) {
 		}
 		n, err := p.WriteAt(chunk(k), at)
 		require.NoError(t, err)
-		require.Equal(t, record.ChunkSize, n, "%s does not write past the page cache", fs.name)
+		require.Equal(t, record.ChunkSize, n, "%s does not support direct I/O writes", fs.name)
 		require.NoError(t, f.SyncData())
 		got := make([]byte, record.ChunkSize)
 		_, err = f.ReadAt(got, at)
 		require.NoError(t, err)
-		require.True(t, bytes.Equal(chunk(k), got), "write %d is not what is read", k)
+		require.True(t, bytes.Equal(chunk(k), got), "write %d reads back differently", k)
 		info, err := os.Stat(d.logFile())
 		require.NoError(t, err)
 		ends = append(ends, info.Size())
@@ -83,7 +83,7 @@ func directWrites(t *testing.T, fs fileSystem) {
 		require.NoError(t, err)
 		for i := max(0, k-slots+1); i <= k; i++ {
 			off := i % slots * record.ChunkSize
-			require.True(t, len(b) >= off+record.ChunkSize && bytes.Equal(chunk(i), b[off:off+record.ChunkSize]), "power cut after write %d: write %d is not there; seed %d", k, i, l.seed)
+			require.True(t, len(b) >= off+record.ChunkSize && bytes.Equal(chunk(i), b[off:off+record.ChunkSize]), "power cut after write %d: write %d was lost; seed %d", k, i, l.seed)
 		}
 	}
 	t.Logf("%s: seed %d: %v", fs.name, l.seed, l.tally)

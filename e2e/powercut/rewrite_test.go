@@ -20,8 +20,8 @@ func TestRewriteXFS(t *testing.T) { rewrite(t, xfs) }
 
 func rewrite(t *testing.T, fs fileSystem) {
 	l := newLab(t, fs)
-	t.Logf("%s: written again: there after the next mount: %v", fs.name, l.rewrite(t, false))
-	require.True(t, l.rewrite(t, true), "punched and written again: not there after the next mount")
+	t.Logf("%s: rewritten data survives a remount without hole punching: %v", fs.name, l.rewrite(t, false))
+	require.True(t, l.rewrite(t, true), "data rewritten after punching a hole was lost by the remount")
 }
 
 // rewrite repeats a failed write, optionally after punching a hole, and reports whether the data

@@ -64,8 +64,8 @@ func rot(t *testing.T, fs fileSystem) {
 	defer func() { require.NoError(t, image.Close()) }()
 
 	s, other := openStore(t, h, h.ReplicaDir()), openStore(t, h, peer)
-	require.Empty(t, s.Cached(), "%s is not read past the page cache", fs.name)
-	require.NotEmpty(t, other.Cached(), "what lies in memory was read from a disk")
+	require.Empty(t, s.Cached(), "reads on %s do not bypass the page cache", fs.name)
+	require.NotEmpty(t, other.Cached(), "a store on tmpfs must report cached reads")
 	scrub := func() (found []store.Want) {
 		_, err := s.Scrub(t.Context(), nil, 0, func(w store.Want) error { found = append(found, w); return nil })
 		require.NoError(t, err)
@@ -74,7 +74,7 @@ func rot(t *testing.T, fs fileSystem) {
 	require.Empty(t, scrub())
 	flipDiskBit(t, image, filepath.Join(h.ReplicaDir(), "arena"), record.ChunkSize+5*record.BlockSize)
 	found := scrub()
-	require.Len(t, found, 1, "the scrub has not seen what the disk has")
+	require.Len(t, found, 1, "the scrub missed the corruption on the disk")
 	require.EqualValues(t, record.BlockSize, found[0].Bytes())
 	good, err := other.Export(found[0])
 	require.NoError(t, err)
@@ -83,7 +83,7 @@ func rot(t *testing.T, fs fileSystem) {
 	require.Equal(t, store.Filled{Healed: 1}, filled)
 	_, err = s.Checkpoint()
 	require.NoError(t, err)
-	require.Empty(t, scrub(), "it was healed in memory, and not on the disk")
+	require.Empty(t, scrub(), "the repair did not reach the disk")
 	require.NoError(t, s.Close())
 	require.NoError(t, other.Close())
 
@@ -118,7 +118,7 @@ func flipDiskBit(t *testing.T, image *os.File, path string, at int64) {
 	b := make([]byte, 1)
 	_, err = image.ReadAt(b, int64(where)*record.BlockSize)
 	require.NoError(t, err)
-	require.Equal(t, before[at]&^1, b[0]&^1, "this is another block")
+	require.Equal(t, before[at]&^1, b[0]&^1, "FIBMAP returned the wrong block")
 	b[0] ^= 1
 	_, err = image.WriteAt(b, int64(where)*record.BlockSize)
 	require.NoError(t, err)

@@ -149,7 +149,7 @@ func (j job) afterFailure(h *replicationtest.History) int {
 			continue
 		}
 		if h.FailedSync() {
-			fmt.Println("VIOLATION: fsync is acknowledged after one that failed")
+			fmt.Println("VIOLATION: fsync succeeded after a failed fsync")
 			return endViolation
 		}
 		h.NoteSynced()
@@ -162,11 +162,11 @@ func (j job) afterFailure(h *replicationtest.History) int {
 func writeBack(rng *rand.Rand, root string) {
 	_ = filepath.WalkDir(root, func(path string, e fs.DirEntry, err error) error {
 		if err != nil || !e.Type().IsRegular() || rng.IntN(2) == 0 {
-			return nil //nolint:nilerr // the file has gone meanwhile
+			return nil //nolint:nilerr // the file was deleted meanwhile
 		}
 		f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 		if err != nil {
-			return nil //nolint:nilerr // the same
+			return nil //nolint:nilerr // the file was deleted meanwhile
 		}
 		_ = unix.SyncFileRange(int(f.Fd()), 0, 0, unix.SYNC_FILE_RANGE_WRITE)
 		return f.Close()

@@ -30,7 +30,7 @@ func writer(args []string) error {
 	records := flags.Uint64("records", 0, "end after so many records; 0: at SIGTERM")
 	pause := flags.Duration("pause", 2*time.Millisecond, "between two records")
 	if len(args) == 0 {
-		return errors.New("the folder is missing")
+		return errors.New("the argument DIR is missing")
 	}
 	if err := flags.Parse(args[1:]); err != nil {
 		return err
@@ -101,7 +101,7 @@ func (w *work) open() (err error) {
 		return fmt.Errorf("synced %q: %w", text, err)
 	}
 	if w.next < synced {
-		return fmt.Errorf("lost: %d records are there, %d were synced", w.next, synced)
+		return fmt.Errorf("data loss: found %d records, but %d were synced", w.next, synced)
 	}
 	return nil
 }
@@ -134,7 +134,7 @@ func (w *work) step() error {
 		return err
 	}
 	if have, err := os.ReadFile(final); err != nil || !bytes.Equal(have, text) {
-		return fmt.Errorf("synced is %q, written was %q: %w", have, text, err)
+		return fmt.Errorf("the file synced contains %q, want %q: %w", have, text, err)
 	}
 	return nil
 }
