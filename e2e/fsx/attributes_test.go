@@ -129,12 +129,12 @@ func (t *tree) xattr() error {
 	name := []string{"user.a", "user.b", "user.long" + string(bytes.Repeat([]byte("x"), 200)), "trusted.c"}[t.r.IntN(4)]
 	flags := []int{0, 0, unix.XATTR_CREATE, unix.XATTR_REPLACE, -1}[t.r.IntN(5)]
 	value := t.bytes(t.r.IntN(900))
-	_, existing := s.node.Xattrs[name]
+	_, exists := s.node.Xattrs[name]
 	var want error
 	switch {
-	case flags == unix.XATTR_CREATE && existing:
+	case flags == unix.XATTR_CREATE && exists:
 		want = unix.EEXIST
-	case flags != 0 && flags != unix.XATTR_CREATE && !existing:
+	case flags != 0 && flags != unix.XATTR_CREATE && !exists:
 		want = unix.ENODATA
 	}
 	if flags < 0 {

@@ -22,10 +22,10 @@ type capabilities struct {
 func (a capabilities) String() string {
 	var missing []string
 	for _, one := range []struct {
-		name     string
-		existing bool
+		name      string
+		supported bool
 	}{{"collapse", a.Collapse}, {"insert", a.Insert}, {"unaligned O_DIRECT", a.DirectUnaligned}} {
-		if !one.existing {
+		if !one.supported {
 			missing = append(missing, one.name)
 		}
 	}
