@@ -182,7 +182,8 @@ spec:
 	require.FileExists(t, filepath.Join(i.mount("db-1"), "after"))
 	require.Contains(t, create("--before=echo $POD_NAME >data/name", "--after=rm data/name"), "consistency: Application")
 	require.Contains(t, create(), "a snapshot of this name already")
-	require.Contains(t, i.remoraOutput("snapshot", "create", "data-db-0"), "sent", "the class's retention must ignore group snapshots")
+	require.Contains(t, i.remoraOutput("snapshot", "create", "data-db-0"), "sent",
+		"the class's retention must ignore group snapshots")
 	require.Contains(t, i.remoraOutput("snapshot", "create", "data-db-0", "--name=monday"), "a part of a group")
 	require.Contains(t, i.remoraOutput("snapshot", "group", "create", "hangup", "--volume=data-db-0",
 		"--before=kill -HUP $PPID; sleep 5", "--after=touch data/hangup"), "hangup")

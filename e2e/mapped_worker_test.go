@@ -52,7 +52,8 @@ func storeAndSeek(path string, until time.Time) error {
 		m[at+100] = 1
 		found, err := unix.Seek(int(f.Fd()), int64(at), unix.SEEK_DATA)
 		if err != nil || found != int64(at) {
-			return fmt.Errorf("%s: the mapped write at %d is reported as a hole: the next data is at %d (%w)", path, at, found, err)
+			return fmt.Errorf("%s: the mapped write at %d is reported as a hole: the next data is at %d (%w)", path, at,
+				found, err)
 		}
 		m[at+4096+100] = 1
 		hole, err := unix.Seek(int(f.Fd()), int64(at), unix.SEEK_HOLE)

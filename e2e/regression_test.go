@@ -46,7 +46,8 @@ func TestPostgresRegression(t *testing.T) {
 	regression := program(`make -s -C src/test/regress installcheck-parallel || { cat src/test/regress/regression.diffs; exit 1; }`).start()
 	killed := w.i.killEvery(10*time.Second, regression)
 	out := regression.ok(60 * time.Minute)
-	t.Logf("%-48s %.1f s, %d kills: %s", "make installcheck-parallel", time.Since(began).Seconds(), <-killed, regressSummary(t, out))
+	t.Logf("%-48s %.1f s, %d kills: %s", "make installcheck-parallel", time.Since(began).Seconds(), <-killed,
+		regressSummary(t, out))
 
 	out = step("isolation: make installcheck", 60*time.Minute,
 		`make -s -C src/test/isolation installcheck || { cat src/test/isolation/output_iso/regression.diffs; exit 1; }`)

@@ -126,7 +126,8 @@ func TestNodesFail(t *testing.T) {
 	require.NoError(t, os.WriteFile(i.dir+".yaml", []byte(replicated(0)), 0o644))
 	i.startAgain()
 	// The keepers start one at a time.
-	require.Eventually(t, func() bool { return len(i.status().Pods) == 3 }, startLimit, 20*time.Millisecond, "keepers: %s", i.out)
+	require.Eventually(t, func() bool { return len(i.status().Pods) == 3 }, startLimit, 20*time.Millisecond,
+		"keepers: %s", i.out)
 	i.stop()
 	require.NoError(t, os.WriteFile(i.dir+".yaml", []byte(replicated(1)), 0o644))
 	i.startAgain()
@@ -237,7 +238,8 @@ func TestIdleMemoryUse(t *testing.T) {
 	i.inSync("db-0")
 	for _, p := range i.status().Pods {
 		require.NotNil(t, p.PID, p.Name)
-		require.Eventually(t, func() bool { return i.residentOf(*p.PID) <= 64 }, startLimit, 200*time.Millisecond, "%s uses more than 64 MiB", p.Name)
+		require.Eventually(t, func() bool { return i.residentOf(*p.PID) <= 64 }, startLimit, 200*time.Millisecond,
+			"%s uses more than 64 MiB", p.Name)
 		t.Logf("%s: %d MiB", p.Name, i.residentOf(*p.PID))
 	}
 }

@@ -59,7 +59,8 @@ func TestSupervisorKilled(t *testing.T) {
 	sidecar := i.served("db-0", 0)
 	require.True(t, i.end(syscall.SIGKILL))
 	made := lines(writer.ok(time.Minute))
-	require.Eventually(t, func() bool { return syscall.Kill(sidecar, 0) != nil }, time.Minute, 10*time.Millisecond, "the sidecar outlived its supervisor")
+	require.Eventually(t, func() bool { return syscall.Kill(sidecar, 0) != nil }, time.Minute, 10*time.Millisecond,
+		"the sidecar outlived its supervisor")
 
 	i.startAgain()
 	mounts, err := supervisor.Mounts(i.dir)
@@ -72,7 +73,8 @@ func TestSupervisorKilled(t *testing.T) {
 	}
 	for n := range made {
 		sum := fmt.Sprintf(" %x ", sha256.Sum256(streamed(n)))
-		require.Contains(t, found[fmt.Sprintf("%q", "/s"+made[n])], sum, "file s%d of %d was closed before the kill but is missing or incomplete", n, len(made))
+		require.Contains(t, found[fmt.Sprintf("%q", "/s"+made[n])], sum,
+			"file s%d of %d was closed before the kill but is missing or incomplete", n, len(made))
 	}
 	t.Logf("%d files were closed before the kill", len(made))
 	i.stop()

@@ -142,7 +142,8 @@ func (c *child) wait(limit time.Duration) error {
 		return c.err
 	case <-time.After(timeoutFactor * limit):
 		c.kill()
-		require.FailNow(c.t, "timed out waiting for a process to exit", "%s, after %v\n%s", c.name, timeoutFactor*limit, c.out.String())
+		require.FailNow(c.t, "timed out waiting for a process to exit",
+			"%s, after %v\n%s", c.name, timeoutFactor*limit, c.out.String())
 		return nil
 	}
 }

@@ -231,7 +231,8 @@ func (s *storm) pauses(restarts []restart) string {
 			}
 		}
 		if duration-explained > 300*time.Millisecond {
-			s.t.Logf("at %s a call took %v, %v beyond the restart", began.UTC().Format("15:04:05.000"), duration, duration-explained)
+			s.t.Logf("at %s a call took %v, %v beyond the restart", began.UTC().Format("15:04:05.000"), duration,
+				duration-explained)
 		}
 	}
 	ms := func(d time.Duration) time.Duration { return d.Round(time.Millisecond) }

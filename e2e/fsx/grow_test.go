@@ -71,7 +71,7 @@ func (t *tree) step() error {
 		return makers[t.r.IntN(len(makers))]()
 	}
 	all := []func() error{t.unlink, t.unlink, t.rmdir, t.rename, t.rename, t.rename, t.rename, t.write, t.truncate, t.chmod, t.chown, t.utimes, t.xattr,
-		t.xattr, t.unlinkOpen, t.useOpen, t.look, t.look, t.removed}
+		t.xattr, t.unlinkOpen, t.useOpen, t.checkName, t.checkName, t.createBelowFile}
 	n := t.r.IntN(len(all) + 1)
 	if n == len(all) {
 		if n = t.r.IntN(40); n == 0 {

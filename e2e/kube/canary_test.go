@@ -24,7 +24,7 @@ func TestCanary(t *testing.T) {
 	stable.installCanary()
 	other := &space{t: t, k: stable.k, name: stable.name + "-c"}
 	other.apply(fmt.Sprintf(`{apiVersion: v1, kind: Namespace, metadata: {name: %s, labels: {remora.dev/injection: enabled, remora.dev/revision: canary}}}`, other.name))
-	t.Cleanup(other.gone)
+	t.Cleanup(other.deleteNamespace)
 	other.until("service account", func() bool { _, err := other.try("get", "serviceaccount", "default"); return err == nil })
 	canary := *remoraName + "-next"
 	for _, c := range []struct {
@@ -85,7 +85,8 @@ func TestQuota(t *testing.T) {
 		return strings.Replace(barePod(name, annotated("data"), "", writerContainer("data")), "name: writer,",
 			"name: writer, resources: {requests: {cpu: 20m, memory: 32Mi}, limits: {memory: 64Mi}},", 1)
 	}
-	require.ErrorContains(t, s.tryApply(app("p")), "limits.memory for: remora", "the error must name the container without a memory limit")
+	require.ErrorContains(t, s.tryApply(app("p")), "limits.memory for: remora",
+		"the error must name the container without a memory limit")
 	s.apply(`{apiVersion: v1, kind: LimitRange, metadata: {name: defaults}, spec: {limits: [{type: Container, default: {memory: 256Mi}}]}}`)
 	s.until("the LimitRange's defaults", func() bool { return s.tryApply(app("p")) == nil })
 	p := s.ready("p")

@@ -40,7 +40,8 @@ func TestClaims(t *testing.T) {
 	had := s.resumed("db-0")
 
 	if !*offline {
-		require.ErrorContains(t, s.tryApply(migratingStatefulSet("db", 1, "remora.dev/volumes: data, data.remora.dev/replaces: claim", "data", claimTemplates, "")), "--cascade=orphan")
+		require.ErrorContains(t,
+			s.tryApply(migratingStatefulSet("db", 1, "remora.dev/volumes: data, data.remora.dev/replaces: claim", "data", claimTemplates, "")), "--cascade=orphan")
 	}
 	const store = "remora.dev/volumes: store, store.remora.dev/size: 1Gi"
 	migration := fmt.Sprintf(`{name: take-along, image: %s, command: [sh, -c, %q], %s, volumeMounts: [{name: data, mountPath: /old, readOnly: true}, {name: store, mountPath: /new}]}`,

@@ -120,7 +120,8 @@ exec postgres -D /data/pg -k /tmp -h '*' -c dynamic_shared_memory_type=mmap`), t
 		p = s.podAfter(p)
 		s.until("a commit on the new node", commits)
 		times[led], acknowledged = append(times[led], time.Since(cut)), acknowledged+len(numbers)
-		t.Logf("%s to %s in %v; the lost node ran the leading controller: %v", lost, p.Spec.NodeName, time.Since(cut).Round(time.Millisecond), led)
+		t.Logf("%s to %s in %v; the lost node ran the leading controller: %v", lost, p.Spec.NodeName,
+			time.Since(cut).Round(time.Millisecond), led)
 		s.clusterCommand("node-up", lost)
 		require.Equal(t, strconv.Itoa(len(numbers)), run("psql", "-Atc", "select count(*) from told where n in ("+strings.Join(numbers, ",")+")"))
 		require.Equal(t, "t", run("psql", "-Atc", "select (select sum(abalance) from pgbench_accounts) = (select coalesce(sum(delta), 0) from pgbench_history)"))
@@ -241,7 +242,8 @@ func TestDiskLost(t *testing.T) {
 	reboot(true, others[0])
 	s.until("the CopyLost event", func() bool { return len(s.eventsOf(s.name, "CopyLost")) > 0 })
 	s.requireSameReplicas("data-db-0")
-	t.Logf("FIGURE a new replica: %d decisions; longest call %s", s.object("data-db-0").Status.Generation-before.Generation, s.waitForWrites(p))
+	t.Logf("FIGURE a new replica: %d decisions; longest call %s", s.object("data-db-0").Status.Generation-before.Generation,
+		s.waitForWrites(p))
 	_, err := s.remora("accept-loss", "data-db-0", "--accept-data-loss")
 	require.ErrorContains(t, err, "no loss to accept")
 

@@ -86,7 +86,7 @@ func newSpace(t *testing.T) *space {
 	s.apply(fmt.Sprintf(`{apiVersion: v1, kind: Namespace, metadata: {name: %s, labels: {remora.dev/injection: enabled,
 		pod-security.kubernetes.io/enforce: restricted}}}`, s.name))
 	s.until("service account", func() bool { _, err := s.try("get", "serviceaccount", "default"); return err == nil })
-	t.Cleanup(s.gone)
+	t.Cleanup(s.deleteNamespace)
 	return s
 }
 

@@ -204,7 +204,8 @@ func TestSpareNode(t *testing.T) {
 	p = s.podAfter(p)
 	require.Positive(t, s.waitForResume("db-0"))
 	require.Equal(t, want, sum())
-	t.Logf("FIGURE on a node without a replica: mounted in %v, 3/3 after %v", s.mountTime(p), s.requireSameReplicas("data-db-0"))
+	t.Logf("FIGURE on a node without a replica: mounted in %v, 3/3 after %v", s.mountTime(p),
+		s.requireSameReplicas("data-db-0"))
 
 	remove()
 	s.until("the replica on n4 to be replaced", func() bool { return !volume.HasMember(new(s.object("data-db-0").Volume()), "n4") })

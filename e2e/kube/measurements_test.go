@@ -121,7 +121,8 @@ func TestAdmission(t *testing.T) {
 	}
 	for name, h := range s.handlers() {
 		if text := h.minus(beforeOwn[name]); text != "" {
-			t.Logf("FIGURE admission, %s of both webhooks: %s (remora_admission_duration_seconds, handler time only)", name, text)
+			t.Logf("FIGURE admission, %s of both webhooks: %s (remora_admission_duration_seconds, handler time only)", name,
+				text)
 		}
 	}
 	for _, line := range s.memory("remora-system", "webhook", "webhook") {

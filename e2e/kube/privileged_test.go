@@ -33,7 +33,8 @@ func TestPrivileged(t *testing.T) {
 		err := refused.tryApply(pod)
 		return err != nil && strings.Contains(err.Error(), "kubectl label namespace "+refused.name+" remora.dev/privileged=allowed")
 	})
-	require.ErrorContains(t, refused.tryApply(statefulSet("db", 1, writerContainer("data"))), "remora.dev/privileged", "a workload must be rejected when it is applied")
+	require.ErrorContains(t, refused.tryApply(statefulSet("db", 1, writerContainer("data"))), "remora.dev/privileged",
+		"a workload must be rejected when it is applied")
 	strict := stable.sibling("s", "remora.dev/privileged: allowed, pod-security.kubernetes.io/enforce: restricted")
 	require.ErrorContains(t, strict.tryApply(pod), "is a Pod Security level that refuses privileged containers")
 
@@ -43,8 +44,10 @@ func TestPrivileged(t *testing.T) {
 	s.apply(statefulSet("db", 1, writerContainer("data"), shell("sqlite", "data", sqliteScript), below))
 	first := s.ready("db-0")
 	require.Contains(t, first.Annotations["remora.dev/status"], `"mode":"privileged"`)
-	require.Contains(t, s.kubectl("exec", "db-0", "-c", "writer", "--", "cat", "/data/a/b/f"), "hello", "the subPath must be a directory in the volume")
-	require.NotEmpty(t, s.k.mounts(t.Context(), []string{string(first.UID)}), "the running pod's mounts must be visible on the node")
+	require.Contains(t, s.kubectl("exec", "db-0", "-c", "writer", "--", "cat", "/data/a/b/f"), "hello",
+		"the subPath must be a directory in the volume")
+	require.NotEmpty(t, s.k.mounts(t.Context(), []string{string(first.UID)}),
+		"the running pod's mounts must be visible on the node")
 	require.Equal(t, "65534", s.uidOf(first, "sidecar"), "the sidecar process must not run as root")
 	require.Equal(t, "0", s.uidOf(first, "hold"))
 	out, err := s.try("set", "image", "pod/db-0", "remora="+*remoraName+"-next")
@@ -110,7 +113,7 @@ func (s *space) sibling(suffix, labels string) *space {
 	s.t.Helper()
 	other := &space{t: s.t, k: s.k, name: s.name + "-" + suffix}
 	other.apply(fmt.Sprintf(`{apiVersion: v1, kind: Namespace, metadata: {name: %s, labels: {remora.dev/injection: enabled, remora.dev/revision: canary, %s}}}`, other.name, labels))
-	s.t.Cleanup(other.gone)
+	s.t.Cleanup(other.deleteNamespace)
 	other.until("service account", func() bool { _, err := other.try("get", "serviceaccount", "default"); return err == nil })
 	return other
 }

@@ -153,7 +153,7 @@ func TestNamespaceRestore(t *testing.T) {
 
 	other := &space{t: t, k: s.k, name: s.name + "-other"}
 	other.createNamespace()
-	t.Cleanup(other.gone)
+	t.Cleanup(other.deleteNamespace)
 	other.applyBacked(database(1), s.name, "data-db-0@1")
 	other.waitForEvent("RestoreFailed", "in its own namespace only")
 	require.Equal(t, v1alpha1.VolumePending, other.object("data-db-0").Status.Phase)

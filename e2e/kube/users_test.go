@@ -172,7 +172,8 @@ func TestPodOnWrongNode(t *testing.T) {
 		}
 		s.apply(pod(""))
 		p := s.ready(name)
-		require.Equal(t, class == "default", len(p.Spec.InitContainers) == 1, "the pod must have a sidecar unless the engine is local")
+		require.Equal(t, class == "default", len(p.Spec.InitContainers) == 1,
+			"the pod must have a sidecar unless the engine is local")
 		require.Zero(t, s.waitForResume(name))
 		s.kubectl("delete", "pod", name, "--timeout=240s")
 

@@ -83,7 +83,8 @@ func directWrites(t *testing.T, fs fileSystem) {
 		require.NoError(t, err)
 		for i := max(0, k-slots+1); i <= k; i++ {
 			off := i % slots * record.ChunkSize
-			require.True(t, len(b) >= off+record.ChunkSize && bytes.Equal(chunk(i), b[off:off+record.ChunkSize]), "power cut after write %d: write %d was lost; seed %d", k, i, l.seed)
+			require.True(t, len(b) >= off+record.ChunkSize && bytes.Equal(chunk(i), b[off:off+record.ChunkSize]),
+				"power cut after write %d: write %d was lost; seed %d", k, i, l.seed)
 		}
 	}
 	t.Logf("%s: seed %d: %v", fs.name, l.seed, l.tally)
