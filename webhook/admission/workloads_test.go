@@ -151,11 +151,6 @@ func TestExamples(t *testing.T) {
 				u.SetNamespace(ns)
 			}
 			err := k.client.Create(t.Context(), u)
-			// These examples are intended for `remora dev`.
-			if copies := map[string]string{"replicated.yaml": "3", "witnessed.yaml": "2"}[filepath.Base(file)]; copies != "" && err != nil {
-				require.ErrorContains(t, err, "keeps "+copies+" copies, which mode node cannot do in this release")
-				continue
-			}
 			require.NoError(t, err, "%s: %s %s", file, u.GetKind(), u.GetName())
 			t.Cleanup(func() { _ = k.client.Delete(background(), u) })
 		}
