@@ -102,7 +102,7 @@ func TestSupervisorKilled(t *testing.T) {
 
 	again := start(t, dir, set("db", "default", 1))
 	again.waitReady()
-	require.Contains(t, again.out.String(), "killed supervisor left behind")
+	require.Contains(t, again.out.String(), "stale FUSE mount left by a killed supervisor")
 	require.NoError(t, again.checkMount("db-0"))
 	require.Len(t, mountsBelow(t, dir), 1)
 }

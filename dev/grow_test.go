@@ -28,8 +28,8 @@ func TestAVolumeDoesNotShrink(t *testing.T) {
 	}
 	require.NoError(t, check(20<<30))
 	require.NoError(t, check(21<<30))
-	require.EqualError(t, check(1536<<20), `pod db-0: data.remora.dev/size: "1536Mi": is less than the Volume data-db-0 has, and a volume cannot shrink; allowed: 20Gi or more; fix: write "20Gi"
-pod db-1: data.remora.dev/size: "1536Mi": is less than the Volume data-db-1 has, and a volume cannot shrink; allowed: 20Gi or more; fix: write "20Gi"`)
+	require.EqualError(t, check(1536<<20), `pod db-0: data.remora.dev/size: "1536Mi": is less than the size of Volume data-db-0, and a volume cannot shrink; allowed: 20Gi or more; fix: use "20Gi"
+pod db-1: data.remora.dev/size: "1536Mi": is less than the size of Volume data-db-1, and a volume cannot shrink; allowed: 20Gi or more; fix: use "20Gi"`)
 
 	for _, name := range []string{"data-db-0", "data-db-1"} {
 		require.NoError(t, authority.Files{Dir: l.volumes("default")}.SetRequestedSize(name, 10<<30))

@@ -241,19 +241,19 @@ func TestBadFilesAreRejectedWithoutChanges(t *testing.T) {
 		state    string
 		wantText []string
 	}{
-		{"journal: a flipped bit in an acknowledged record", flip(segment, 300_000), status.Damaged, []string{filepath.Base(segment), "does not verify", "synced up to", fix}},
+		{"journal: a flipped bit in an acknowledged record", flip(segment, 300_000), status.Damaged, []string{filepath.Base(segment), "checksum mismatch", "synced up to", fix}},
 		{"journal: a segment is truncated", cut(segment, 100_000), status.Damaged, []string{filepath.Base(segment), fix}},
 		{"journal: a segment is empty", cut(segment, 0), status.Damaged, []string{filepath.Base(segment), fix}},
 		{"journal: a segment is missing", remove(segment), status.Damaged, []string{"journal", fix}},
 		{"journal: the directory is missing", remove("disk-0/journal"), status.Damaged, []string{"needs the journal from", fix}},
 		{"journal: a segment of another volume", take(segment, other.find(t, "disk-0/journal/*.seg")), status.Failed,
 			[]string{filepath.Base(segment), "disk ID is", "another disk directory", fix}},
-		{"disk: the superblock is corrupt", flip("disk-0/superblock", 100, 4196), status.Damaged, []string{path("disk-0/superblock"), "damaged", fix}},
+		{"disk: the superblock is corrupt", flip("disk-0/superblock", 100, 4196), status.Damaged, []string{path("disk-0/superblock"), "superblock is corrupt", fix}},
 		{"disk: the superblock is truncated", cut("disk-0/superblock", 100), status.Damaged, []string{path("disk-0/superblock"), "no superblock", fix}},
 		{"disk: the superblock is missing", remove("disk-0/superblock"), status.Failed, []string{path("disk-0"), "refusing to replace it with an empty one"}},
 		{"disk: the superblock of another volume", take("disk-0/superblock", "disk-0/superblock"), status.Failed, []string{"disk ID is", fix}},
 		{"disk: a newer version", newer("disk-0/superblock"), status.Damaged, []string{"version 2", "use the version that wrote it, or a newer one"}},
-		{"replica: the superblock is corrupt", flip(super, 100, 4196), status.Damaged, []string{path(super), "damaged", fix}},
+		{"replica: the superblock is corrupt", flip(super, 100, 4196), status.Damaged, []string{path(super), "superblock is corrupt", fix}},
 		{"replica: the superblock is missing", remove(super), status.Damaged, []string{path(replica), "has no superblock", fix}},
 		{"replica: the superblock of another volume", take(super, otherReplica+"/superblock"), status.Damaged, []string{"is a copy of replica", fix}},
 		{"replica: a newer version", newer(super), status.Damaged, []string{"version 2", "use the version that wrote it, or a newer one"}},
@@ -261,7 +261,7 @@ func TestBadFilesAreRejectedWithoutChanges(t *testing.T) {
 		{"metadata: the MANIFEST is corrupt", flip(manifest, 30), status.Damaged, []string{filepath.Base(manifest), fix}},
 		{"metadata: the MANIFEST is empty", cut(manifest, 0), status.Damaged, []string{filepath.Base(manifest), fix}},
 		{"metadata: the MANIFEST is missing", remove(manifest), status.Damaged, []string{filepath.Base(manifest), fix}},
-		{"metadata: a table is corrupt", flip(sst, 300), status.Damaged, []string{"sealed file is damaged", fix}},
+		{"metadata: a table is corrupt", flip(sst, 300), status.Damaged, []string{"encrypted file is corrupt", fix}},
 		{"metadata: a table is truncated", cut(sst, 300), status.Damaged, []string{filepath.Base(sst), fix}},
 		{"metadata: a table is missing", remove(sst), status.Damaged, []string{"000004", fix}},
 		{"metadata: a table of another volume", take(sst, other.find(t, otherReplica+"/meta/*.sst")), status.Damaged, []string{"metadata", fix}},
@@ -270,7 +270,7 @@ func TestBadFilesAreRejectedWithoutChanges(t *testing.T) {
 			require.NoError(t, os.Rename(path(in("meta/marker.format-version.*")), path(replica+"/meta/marker.format-version.000999.999")))
 		}, status.Failed, []string{path(replica), "version 999", "use the version of remora that wrote it, or a newer one"}},
 		{"arena: the file is missing", remove(replica + "/arena"), status.Damaged, []string{path(replica + "/arena"), "is missing", fix}},
-		{"arena: the file is truncated", cut(replica+"/arena", 4096), status.Damaged, []string{path(replica + "/arena"), "was cut", fix}},
+		{"arena: the file is truncated", cut(replica+"/arena", 4096), status.Damaged, []string{path(replica + "/arena"), "was truncated", fix}},
 	} {
 		img.put(t, dir)
 		c.do()

@@ -176,7 +176,7 @@ func TestForeignOrCorruptSuperblockIsRejected(t *testing.T) {
 	p.served()
 	b[4096+100] ^= 1
 	require.NoError(t, os.WriteFile(replica, b, 0o600))
-	p.refused("superblock is damaged")
+	p.refused("superblock is corrupt")
 }
 
 // startSidecar assembles a sidecar and starts its host.

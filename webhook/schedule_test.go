@@ -62,7 +62,7 @@ func TestSchedulesBucketsAndFrom(t *testing.T) {
 	require.Greater(t, sidecar.StartupProbe.FailureThreshold, int32(10_000))
 
 	for _, c := range [][3]string{
-		{"0 3 * * *", "0 3 30 2 *", "names a day that never comes"},
+		{"0 3 * * *", "0 3 30 2 *", "matches no existing date"},
 		{"{daily: 7}", "0", `spec.keep: "0": is not a mapping of retention rules`},
 		{"{daily: 7}", "{}", "would keep no snapshot"},
 		{"daily: 7", "daily: 0", `spec.keep.daily: "0": is out of range`},

@@ -111,20 +111,20 @@ func TestTheAPIServerRefuses(t *testing.T) {
 	c.create(o)
 	type object = v1alpha1.VolumeObject
 	for why, change := range map[string]func(*object){
-		"cannot shrink":          func(o *object) { o.Spec.Size-- },
-		"allowed are 1, 3 and 5": func(o *object) { o.Spec.Replicas = 2 },
-		"a witness comes":        func(o *object) { o.Spec.Replicas, o.Spec.Witness = 2, true },
-		"epoch never goes back":  func(o *object) { o.Status.Epoch = 0 },
-		"never begins again":     func(o *object) { o.Status.Phase = v1alpha1.VolumePending },
-		"the volume's for good":  func(o *object) { o.Status.ID = "other" },
-		"Duplicate value":        func(o *object) { o.Status.Members[1].Replica = o.Status.Members[0].Replica },
+		"cannot shrink":             func(o *object) { o.Spec.Size-- },
+		"allowed are 1, 3 and 5":    func(o *object) { o.Spec.Replicas = 2 },
+		"a witness cannot be added": func(o *object) { o.Spec.Replicas, o.Spec.Witness = 2, true },
+		"epoch cannot decrease":     func(o *object) { o.Status.Epoch = 0 },
+		"to an earlier phase":       func(o *object) { o.Status.Phase = v1alpha1.VolumePending },
+		"volume ID is immutable":    func(o *object) { o.Status.ID = "other" },
+		"Duplicate value":           func(o *object) { o.Status.Members[1].Replica = o.Status.Members[0].Replica },
 	} {
 		changed := o.DeepCopy()
 		change(changed)
 		require.ErrorContains(t, plugin.Update(ctx, changed), why)
 	}
 	o.Status.OwnerPod = "other"
-	c.refuses("follows its log", func() error { return c.Update(ctx, o.DeepCopy(), client.DryRunAll) })
+	c.refuses("is managed by Remora", func() error { return c.Update(ctx, o.DeepCopy(), client.DryRunAll) })
 	require.NoError(t, plugin.Update(ctx, o))
 
 	c.refuses("of its own node", func() error { return plugin.Create(ctx, entry(health.Contact{Node: "n2"})) })
@@ -134,9 +134,9 @@ func TestTheAPIServerRefuses(t *testing.T) {
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "plain"},
 		Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "app", Image: "app"}}}}
 	c.create(pod)
-	c.refuses("touches injected pods", func() error { return own.Delete(ctx, pod) })
+	c.refuses("may only update or delete injected pods", func() error { return own.Delete(ctx, pod) })
 	require.ErrorContains(t, own.Create(ctx, &rbacv1.RoleBinding{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "keys"},
-		RoleRef: rbacv1.RoleRef{Kind: "ClusterRole", Name: "remora-keys-reader"}}), "and nowhere else")
+		RoleRef: rbacv1.RoleRef{Kind: "ClusterRole", Name: "remora-keys-reader"}}), "and RoleBindings in that namespace")
 
 	// Simulate an outdated CRD that would drop a field.
 	definition := &metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{Name: "volumes.remora.dev"},

@@ -59,7 +59,7 @@ func TestHooksRequireExecPermission(t *testing.T) {
 	hooked.Status.Phase = v1alpha1.SnapshotTaking
 	require.True(t, apierrors.IsForbidden(user.Status().Update(ctx, hooked)), "a user who could change the phase could rerun the hooks")
 	hooked.Spec.Volumes = nil
-	require.ErrorContains(t, c.Update(ctx, hooked), "taken once")
+	require.ErrorContains(t, c.Update(ctx, hooked), "spec of a Snapshot is immutable")
 	bind("remora-hooks")
 	c.until("the role binding takes effect", func() bool { return user.Update(ctx, nightly) == nil })
 }
@@ -104,7 +104,7 @@ func TestSchedulesWithoutNodes(t *testing.T) {
 	require.Len(t, messages, 2)
 	require.Contains(t, messages[""], "the controller was interrupted")
 	require.Contains(t, messages["often"], "volume data-db-0 has no bucket")
-	require.Contains(t, schedules["never"].Status.Message, "names a day that never comes")
+	require.Contains(t, schedules["never"].Status.Message, "matches no existing date")
 	c.until("the schedule reports its failed snapshot", func() bool {
 		often := schedules["often"]
 		return c.Get(ctx, client.ObjectKeyFromObject(often), often) == nil &&

@@ -107,7 +107,7 @@ func TestTwoPodsForADisk(t *testing.T) {
 	require.Empty(t, r.mounts())
 
 	files := r.api.pod("default", "db-0", "n1", []string{"data"}, nil)
-	require.ErrorContains(t, r.publishMount(files, "data"), "has a disk with ext4, and is never converted")
+	require.ErrorContains(t, r.publishMount(files, "data"), "is a block volume with ext4 and cannot be converted")
 }
 
 func TestNoBlockVolumes(t *testing.T) {

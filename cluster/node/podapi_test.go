@@ -116,8 +116,8 @@ func TestInvalidDescriptorOffers(t *testing.T) {
 	require.NoError(t, err)
 	defer null.Close()
 	offer := `{"op":"offer","volume":"data","session":"1","init":"AA==","reply":"AA=="}` + "\n"
-	require.Contains(t, r.send(p, offer, int(null.Fd())), "not of /dev/fuse")
-	require.Contains(t, r.send(p, offer, -1), "comes with a descriptor")
+	require.Contains(t, r.send(p, offer, int(null.Fd())), "does not refer to /dev/fuse")
+	require.Contains(t, r.send(p, offer, -1), "no file descriptor was sent")
 	require.Contains(t, r.send(p, strings.Replace(offer, `"session":"1"`, `"session":"x"`, 1), int(null.Fd())), "is not a number")
 	require.Contains(t, r.send(p, strings.Replace(offer, "data", "logs", 1), int(null.Fd())), "unknown volume")
 	// A rejected client that stays connected must not block the real sidecar.

@@ -80,7 +80,7 @@ func TestRepairWhileTheVolumeRuns(t *testing.T) {
 	b.fails("remora bucket repair "+backedVolume+" --hold 0", "snapshot", "delete", backedVolume+"@1", "--force")
 	b.succeeds("bucket", "repair", backedVolume, "--hold", "0")
 	b.succeeds("snapshot", "delete", backedVolume+"@1")
-	b.fails("it is a part of a group", "snapshot", "delete", backedVolume+"@2")
+	b.fails("it belongs to a snapshot group", "snapshot", "delete", backedVolume+"@2")
 
 	// Ship more segments than the shipper had reserved names for.
 	for range 30 {

@@ -34,7 +34,7 @@ func TestInjectFromStandardInput(t *testing.T) {
 
 	_, report, err = runInject(string(in), "-f", "-", "--mode=privileged")
 	require.NoError(t, err)
-	require.Regexp(t, `^warning: \S+: the only copy of data.*\n$`, report)
+	require.Regexp(t, `^warning: \S+: the only replica of data.*\n$`, report)
 	out, _, err = runInject(string(in), "-f", "-", "--mode=dev", "--image=me/it:2", "--otlp-endpoint=http://o:4318")
 	require.NoError(t, err)
 	require.Contains(t, out, "image: me/it:2\n")
@@ -60,7 +60,7 @@ func TestInjectFlags(t *testing.T) {
 	_, _, err := runInject("")
 	require.ErrorContains(t, err, "use -f FILE")
 	_, _, err = runInject("", "-f", "-", "--mode=nodes")
-	require.EqualError(t, err, `--mode: mode "nodes"; allowed: node, privileged, dev`)
+	require.EqualError(t, err, `--mode: unknown mode "nodes"; allowed: node, privileged, dev`)
 }
 
 func TestInjectWarnsOfAutoscalers(t *testing.T) {

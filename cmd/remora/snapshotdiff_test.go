@@ -64,7 +64,7 @@ func TestSnapshotDiff(t *testing.T) {
 	b.fails("want two snapshots of one volume", "snapshot", "diff", volume+"@1", "other@2")
 	b.fails("diff needs two snapshots", "snapshot", "diff", volume+"@1")
 	require.Contains(t, b.succeeds("snapshot", "show", volume+"@before"), "@1")
-	b.fails("the bucket has none called never", "snapshot", "delete", volume+"@never")
+	b.fails("the bucket has no snapshot named never", "snapshot", "delete", volume+"@never")
 	b.fails("a volume without @N", "bucket", "mount", volume+"@1", t.TempDir())
 	b.fails("want an empty directory", "bucket", "mount", volume, t.TempDir()+"/..")
 }

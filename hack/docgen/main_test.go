@@ -14,7 +14,7 @@ func TestMetricsPage(t *testing.T) {
 	require.NoError(t, err)
 	all, err := registered()
 	require.NoError(t, err)
-	require.Equal(t, metric{"histogram", "volume, op", "Time from reading a FUSE request to answering it."}, all["remora_fuse_request_duration_seconds"])
+	require.Equal(t, metric{"histogram", "volume, op", "Time from reading a FUSE request to sending its response."}, all["remora_fuse_request_duration_seconds"])
 	text, err := renderTables(string(page), all)
 	require.NoError(t, err)
 	require.Equal(t, text, string(page), "docs/metrics.md is out of date; run go generate ./hack/docgen")

@@ -28,7 +28,7 @@ func TestCompareAndSwap(t *testing.T) {
 func TestUpdateKeepsTheWitness(t *testing.T) {
 	f := Files{Dir: t.TempDir()}
 	_, err := f.Update(t.Context(), v1alpha1.Volume{Name: "v", Replicas: 3, Witness: "c"})
-	require.ErrorContains(t, err, "allowed with a witness: 2")
+	require.ErrorContains(t, err, "a witness requires exactly 2 replicas")
 	v, err := f.Update(t.Context(), v1alpha1.Volume{Name: "v", Replicas: 2, Witness: "c"})
 	require.NoError(t, err)
 	for _, change := range []func(*v1alpha1.Volume){

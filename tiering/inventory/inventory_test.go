@@ -36,7 +36,7 @@ func TestGoldenObjects(t *testing.T) {
 		require.NoError(t, err)
 	}
 	keys, err := Recover(ctx, c.Bucket, private)
-	require.ErrorContains(t, err, "does not open the key of volume other")
+	require.ErrorContains(t, err, "cannot decrypt the key of volume other")
 	require.Equal(t, map[pack.Volume]VolumeKey{"id": {1, "shop", "data-db-0", []byte("key")}}, keys)
 	inv, err := c.Read(ctx)
 	require.NoError(t, err)

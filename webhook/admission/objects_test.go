@@ -23,7 +23,7 @@ func TestValidateObject(t *testing.T) {
 		{"VolumeClass", strings.Replace(bucket, "http://", "", 1) + `"}`, "has no scheme"},
 		{"SnapshotSchedule", `"selector": {}, "schedule": "@daily", "keep": 0`, "is not a mapping of retention rules"},
 		{"SnapshotSchedule", schedule + `"@daily"`, ""},
-		{"SnapshotSchedule", schedule + `"0 0 30 2 *"`, "names a day that never comes"},
+		{"SnapshotSchedule", schedule + `"0 0 30 2 *"`, "matches no existing date"},
 	} {
 		r := admitObject(t, c.kind, c.spec)
 		require.Equal(t, c.refusal == "", r.Allowed, r.Result.Message)

@@ -67,7 +67,7 @@ func TestASourceKeyIsForARestoreInItsTenant(t *testing.T) {
 	w.Object.UID, w.Object.Status.ID, w.Object.Status.Phase = "new", "new", v1alpha1.VolumePending
 	w.kept()
 	require.Equal(t, "the key<nil>", ask("shop"))
-	require.Contains(t, ask("bank"), "refused: this cluster has not the key")
+	require.Contains(t, ask("bank"), "refused: this cluster does not have the encryption key")
 }
 
 func TestOnlyControllerCanCallSidecars(t *testing.T) {

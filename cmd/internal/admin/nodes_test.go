@@ -24,6 +24,6 @@ func TestStatusPrefersNodeReports(t *testing.T) {
 	o.Status.Copies = "3/3"
 	v := statusOf(o, &rules.State{})
 	require.Equal(t, "0/3", v.Copies)
-	require.Contains(t, v.Problems[0], "writes wait")
+	require.Contains(t, v.Problems[0], "writes are blocked")
 	require.Empty(t, v.Pod, "it is gone")
 }

@@ -70,11 +70,11 @@ func TestMachine(t *testing.T) {
 
 func TestReport(t *testing.T) {
 	var b bytes.Buffer
-	all := []Finding{{Fine, "kernel", "Linux 6.1", ""}, {Warns, "disk", "is in memory", "take another"}}
+	all := []Finding{{Fine, "kernel", "Linux 6.1", ""}, {Warns, "disk", "is in memory", "use another disk"}}
 	require.NoError(t, Report(&b, "text", all))
-	require.Equal(t, "ok     kernel: Linux 6.1\nwarns  disk: is in memory\n       fix: take another\n", b.String())
+	require.Equal(t, "ok     kernel: Linux 6.1\nwarns  disk: is in memory\n       fix: use another disk\n", b.String())
 	b.Reset()
 	require.ErrorIs(t, Report(&b, "json", append(all, Finding{Level: Stops, About: "fuse"})), ErrStops)
-	require.JSONEq(t, `[{"level":"ok","about":"kernel","text":"Linux 6.1"},{"level":"warns","about":"disk","text":"is in memory","fix":"take another"},{"level":"stops","about":"fuse","text":""}]`, b.String())
+	require.JSONEq(t, `[{"level":"ok","about":"kernel","text":"Linux 6.1"},{"level":"warns","about":"disk","text":"is in memory","fix":"use another disk"},{"level":"stops","about":"fuse","text":""}]`, b.String())
 	require.ErrorContains(t, CheckFormat("yaml"), "allowed: text, json")
 }

@@ -171,7 +171,7 @@ func TestDiskDirectoryInUseIsTakenOverLater(t *testing.T) {
 		second.poll(second.ctx)
 	}
 	require.Empty(t, second.Reporter().Hosted())
-	require.Equal(t, 1, strings.Count(logged.String(), "disk directory is in use by another process"), logged.String())
+	require.Equal(t, 1, strings.Count(logged.String(), "in use by another process; skipping it"), logged.String())
 	require.Contains(t, logged.String(), filepath.Join(d.dir, "b", "disk-0"))
 	d.shutDown(b)
 	d.await("the second keeper to serve the replica", func() bool { return len(second.Reporter().Hosted()) == 1 }, owner, second, c)

@@ -199,7 +199,7 @@ var semantic = []struct {
 		k.set(a[0], a[1])
 	}, "behind the checkpoint"},
 	{"a key of a newer version", func(k keys) { k.set([]byte("\x42what"), nil) }, "unknown prefix"},
-	{"a local key of a newer version", func(k keys) { k.set([]byte("\xfewhat"), nil) }, "not a key of a store"},
+	{"a local key of a newer version", func(k keys) { k.set([]byte("\xfewhat"), nil) }, "unknown key or invalid value"},
 	{"a truncated value", func(k keys) {
 		key, v := k.find(meta.KeyDirent, anyKey)
 		k.set(key, v[:5])

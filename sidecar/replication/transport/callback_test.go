@@ -28,7 +28,7 @@ func onNodes(t *testing.T, ahead time.Duration) (listening, calling *peer) {
 		return newWorldOf(t, own).peer(pod, func(c *Config) { c.TLS, c.Listen = fixed(t, issued), listen })
 	}
 	_, err := identity.ParseRoots(n1.Roots(), "n2")
-	require.ErrorContains(t, err, `it names node "n1"`)
+	require.ErrorContains(t, err, `names another node, "n1"`)
 	listening, calling = on(n2, n1, "n1", "keeper", "127.0.0.1:0"), on(n1, n2, "n2", "db-0", "")
 	calling.KeepInTouch([]string{listening.Addr()})
 	return listening, calling
