@@ -10,6 +10,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // notifier sends writeback notifications to the kernel from a helper process. The sender of a
@@ -110,7 +112,7 @@ func (a *notifier) close() {
 // start starts the helper process. The helper inherits only the FUSE connection, because any other
 // descriptor would stay open or locked after the sidecar dies.
 func (a *notifier) start() error {
-	fd, err := syscall.Dup(a.fd)
+	fd, err := unix.FcntlInt(uintptr(a.fd), unix.F_DUPFD_CLOEXEC, 0)
 	if err != nil {
 		return err
 	}
