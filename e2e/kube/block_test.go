@@ -36,7 +36,7 @@ func TestBlockVolume(t *testing.T) {
 			plugin := system.ready(system.pluginOn(p.Spec.NodeName))
 			system.kill(plugin, "node")
 			s.until("the plugin's return", func() bool {
-				return strings.Contains(s.logs("db-0", "remora"), "the node plugin is back")
+				return strings.Contains(s.logs("db-0", "remora"), "reconnected to the node plugin")
 			})
 			s.restartSidecar("db-0")
 			require.Zero(t, restarts(s.ready("db-0"), "writer"), "the writer saw an error")
@@ -51,7 +51,7 @@ func TestBlockVolume(t *testing.T) {
 			s.apply(manifest)
 			s.until("the event that rejects a mode change", func() bool {
 				out, err := s.try("get", "events", "--field-selector=reason=VolumeRefused")
-				return err == nil && strings.Contains(out, "is never converted")
+				return err == nil && strings.Contains(out, "and cannot be converted")
 			})
 		})
 	}

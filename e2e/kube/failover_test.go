@@ -248,7 +248,10 @@ func TestDiskLost(t *testing.T) {
 	require.ErrorContains(t, err, "no loss to accept")
 
 	reboot(true, others...)
-	s.until("the doctor's advice", func() bool { out, _ := s.remora("doctor"); return strings.Contains(out, "most-copies-are-gone") })
+	s.until("the doctor's advice", func() bool {
+		out, _ := s.remora("doctor")
+		return strings.Contains(out, "recover-from-a-lost-quorum")
+	})
 	s.mustRemora("accept-loss", "data-db-0", "--accept-data-loss")
 	s.waitForWrites(p)
 	s.requireSameReplicas("data-db-0")

@@ -63,7 +63,7 @@ func TestDrains(t *testing.T) {
 	defer s.mustRemora("evacuate", first, "--cancel")
 	s.until("the condition that reports the pending evacuation", func() bool {
 		c := apimeta.FindStatusCondition(s.object("data-db-0").Status.Conditions, v1alpha1.ConditionCopies)
-		return strings.Contains(c.Message, "waits for a node")
+		return strings.Contains(c.Message, "is waiting for a replacement node")
 	})
 }
 

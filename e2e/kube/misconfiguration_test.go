@@ -25,17 +25,18 @@ func TestWrongBucket(t *testing.T) {
 	}
 	waitForDoctor("in the Secret remora-system/" + s.name)
 	s.ready("db-0")
-	require.Contains(t, s.mustRemora("status"), "nothing reaches the bucket of its class")
+	require.Contains(t, s.mustRemora("status"), "the bucket of its class is unusable")
 	s.until("the BucketUnusable event", func() bool { return strings.Contains(s.kubectl("describe", "volumeclass", s.name), "BucketUnusable") })
 	s.kubectl("-n", "remora-system", "patch", "secret", s.name, "-p", `{"stringData": {"AWS_SECRET_ACCESS_KEY": "`+right+`"}}`)
-	waitForDoctor("its bucket can be used")
-	require.NotContains(t, s.mustRemora("status"), "nothing reaches")
+	waitForDoctor("its bucket is usable")
+	require.NotContains(t, s.mustRemora("status"), "is unusable")
 
 	// A Snapshot that fails because its name is taken must not hide the stored snapshot with that
 	// name.
 	s.mustRemora("snapshot", "create", "monday", "-l", "app=db")
 	s.kubectl("delete", "snapshots.remora.dev", "monday")
-	require.Contains(t, fmt.Sprint(s.remora("snapshot", "create", "monday", "-l", "app=db")), "of this name already")
+	require.Contains(t, fmt.Sprint(s.remora("snapshot", "create", "monday", "-l", "app=db")),
+		"a snapshot with this name already exists")
 	require.Contains(t, s.mustRemora("snapshot", "delete", "monday"), "the failed monday is deleted")
 	s.snapshotIn("monday", v1alpha1.SnapshotStored)
 }
@@ -76,5 +77,5 @@ func TestFromOfTwoVolumes(t *testing.T) {
 	require.Equal(t, "tuesday\ntuesday\n", s.inPod("copy-0", "cat /data/day /wal/day"))
 	require.Empty(t, s.eventsOf(s.name, "RestoreSkipped"))
 	apply("copy", "monday", "monday")
-	s.waitForEvent("RestoreSkipped", `keeps what came from "data-db-0@tuesday"`)
+	s.waitForEvent("RestoreSkipped", `keeps the data restored from "data-db-0@tuesday"`)
 }

@@ -51,5 +51,5 @@ func TestObserve(t *testing.T) {
 	require.Contains(t, string(page), "trace rule slow:7ms")
 
 	_, err = s.k.run(t.Context(), "", "get", "--raw", "/api/v1/namespaces/"+s.name+"/pods/db-0:9440/proxy/traces")
-	require.ErrorContains(t, err, "not answered on the pod network")
+	require.ErrorContains(t, err, "not served on the pod network")
 }

@@ -34,7 +34,7 @@ func TestClosedEgress(t *testing.T) {
 	closed := time.Now()
 	s.until("the event about unreachable peers", func() bool { return len(s.eventsOf(s.name, health.ReasonUnreachable)) > 0 })
 	t.Log("FIGURE event after", time.Since(closed).Round(time.Millisecond))
-	_, advice, _ := strings.Cut(s.eventsOf(s.name, health.ReasonUnreachable)[0].Message, "add to it: ")
+	_, advice, _ := strings.Cut(s.eventsOf(s.name, health.ReasonUnreachable)[0].Message, "add this rule: ")
 	require.Contains(t, advice, "port: 9442")
 	s.apply(`{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: advised}, spec: {podSelector: {}, ` + advice + `}}`)
 	out, _ := s.remora("doctor")

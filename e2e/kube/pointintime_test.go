@@ -40,7 +40,7 @@ func TestPointInTimeRestore(t *testing.T) {
 	}
 	second := regexp.MustCompile(`\bdb\b`).ReplaceAllString(database(1), "copy")
 	s.applyBacked(second, s.name, "data-db-1@2001-01-01T00:00:00Z")
-	s.waitForEvent("RestoreFailed", "does not have that moment: the first is 2")
+	s.waitForEvent("RestoreFailed", "cannot restore that point in time: the earliest available time is 2")
 	require.Contains(t, s.mustRemora("status", "data-copy-0"), "its restore has failed")
 	s.applyBacked(second, s.name, "data-db-1@"+early)
 	s.kubectl("delete", "pod", "copy-0", "--ignore-not-found")

@@ -51,7 +51,7 @@ func TestPrivileged(t *testing.T) {
 	require.Equal(t, "65534", s.uidOf(first, "sidecar"), "the sidecar process must not run as root")
 	require.Equal(t, "0", s.uidOf(first, "hold"))
 	out, err := s.try("set", "image", "pod/db-0", "remora="+*remoraName+"-next")
-	require.ErrorContains(t, err, "would end the mounts of a running pod", out)
+	require.ErrorContains(t, err, "would break the mounts of a running pod", out)
 	for i := range *kills {
 		s.killProcess(s.ready("db-0"), []string{"sidecar", "hold"}[i%2])
 		p := s.ready("db-0")

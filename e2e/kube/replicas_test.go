@@ -131,7 +131,7 @@ func (s *space) inSync(name string, n int) (took time.Duration) {
 func (s *space) requireSameReplicas(name string) (inSyncAfter time.Duration) {
 	s.t.Helper()
 	inSyncAfter = s.inSync(name, 3)
-	require.Contains(s.t, s.mustRemora("verify", name, "--timeout=4m"), "all copies are the same")
+	require.Contains(s.t, s.mustRemora("verify", name, "--timeout=4m"), "all replicas are the same")
 	return inSyncAfter
 }
 
@@ -301,10 +301,11 @@ func TestMoreCopies(t *testing.T) {
 	require.ErrorContains(t, s.setSpec("data-db-0", `{"replicas":2}`), "allowed are 1, 3 and 5")
 	require.ErrorContains(t, s.setSpec("data-db-0", `{"size":1}`), "cannot shrink")
 	require.ErrorContains(t, s.setSpec("data-db-0", `{"keepFor":"7d"}`), "168h")
-	require.ErrorContains(t, s.setSpec("data-db-0", `{},"status":{"ownerPod":"x"}`), "follows its log")
+	require.ErrorContains(t, s.setSpec("data-db-0", `{},"status":{"ownerPod":"x"}`),
+		"the status of a Volume is managed by Remora")
 	require.NoError(t, s.setSpec("data-db-0", `{"replicas":5}`))
 	s.until("one replica on each node", func() bool { return s.object("data-db-0").Status.Copies == "3/5" })
-	require.Contains(t, s.mustRemora("status"), "3 of 5 copies")
+	require.Contains(t, s.mustRemora("status"), "3 of 5 replicas")
 	require.NoError(t, s.setSpec("data-db-0", `{"replicas":3}`))
 	s.requireSameReplicas("data-db-0")
 	t.Log("FIGURE longest call:", s.waitForWrites(p))

@@ -155,7 +155,7 @@ func TestNamespaceRestore(t *testing.T) {
 	other.createNamespace()
 	t.Cleanup(other.deleteNamespace)
 	other.applyBacked(database(1), s.name, "data-db-0@1")
-	other.waitForEvent("RestoreFailed", "in its own namespace only")
+	other.waitForEvent("RestoreFailed", "can only be restored in its own namespace")
 	require.Equal(t, v1alpha1.VolumePending, other.object("data-db-0").Status.Phase)
 	other.kubectl("delete", "statefulset", "db")
 
@@ -194,11 +194,11 @@ func TestSnapshotSchedule(t *testing.T) {
 	create := func(name string, args ...string) string {
 		return fmt.Sprint(s.remora(append([]string{"snapshot", "create", name, "--volume=data-db-0"}, args...)...))
 	}
-	require.Contains(t, create("unbound", "--before=true"), "the namespace has not allowed hooks")
+	require.Contains(t, create("unbound", "--before=true"), "hooks are not enabled in this namespace")
 	s.allowHooks()
-	require.Contains(t, create("fails", "--before=echo no; exit 3", "--after=touch /data/after"), `exit code 3; it said "no"`)
+	require.Contains(t, create("fails", "--before=echo no; exit 3", "--after=touch /data/after"), `exit code 3; output: "no"`)
 	s.inPod("db-0", "rm /data/after")
-	require.Contains(t, create("hangs", "--before=sleep 600", "--hook-timeout=2s"), "within its timeout of 2s")
+	require.Contains(t, create("hangs", "--before=sleep 600", "--hook-timeout=2s"), "timed out after 2s")
 	require.Contains(t, create("doubtful", "--before=true", "--after=false"), "consistency: Crash")
 
 	b.unavailable.Store(true)
@@ -217,8 +217,8 @@ func TestSnapshotSchedule(t *testing.T) {
 
 	const often = `{apiVersion: remora.dev/v1alpha1, kind: SnapshotSchedule, metadata: {name: often}, spec: {schedule: %q,
 		keep: %s, selector: {matchLabels: {app: db}}, hooks: {before: [{command: [touch, /data/hook]}]}}}`
-	require.Contains(t, create("fails"), "which is Failed: take another name")
-	require.ErrorContains(t, s.tryApply(fmt.Sprintf(often, "@daily", "0")), "does not say which snapshots stay")
+	require.Contains(t, create("fails"), "already exists and is Failed; choose another name")
+	require.ErrorContains(t, s.tryApply(fmt.Sprintf(often, "@daily", "0")), "is not a mapping of retention rules")
 	s.apply(fmt.Sprintf(often, "@every 3s", "{last: 2}"))
 	s.until("two snapshots to be deleted", func() bool { return len(s.eventsOf(s.name, "SnapshotDeleted")) >= 2 })
 	s.apply(fmt.Sprintf(often, "0 0 1 1 *", "{last: 2}"))
@@ -227,9 +227,9 @@ func TestSnapshotSchedule(t *testing.T) {
 			strings.Count(s.inPod("db-0", "ls /data/.snapshots"), "often-") == 2
 	})
 	never := fmt.Sprintf(often, "0 0 30 2 *", "{last: 2}")
-	require.ErrorContains(t, s.tryApply(never), "names a day that never comes")
+	require.ErrorContains(t, s.tryApply(never), "matches no existing date")
 	s.apply(strings.Replace(never, "name: often", "name: unchecked, labels: {remora.dev/revision: other}", 1))
-	s.waitForEvent("ScheduleFailed", "names a day that never comes")
+	s.waitForEvent("ScheduleFailed", "matches no existing date")
 	t.Log("\n" + s.mustRemora("snapshot", "list") + s.kubectl("get", "snapshotschedules"))
 	require.Zero(t, restarts(s.ready("db-0"), "writer"))
 }
