@@ -88,18 +88,18 @@ func (s *space) loadReleased(image string) {
 	tree, archive := filepath.Join(dir, "tree"), filepath.Join(dir, "image.tar")
 	require.NoError(s.t, os.RemoveAll(tree))
 	require.NoError(s.t, os.MkdirAll(tree, 0o755))
-	for _, c := range []struct {
-		dir  string
-		args []string
-	}{
-		{s.k.root, []string{"git", "-c", "safe.directory=*", "archive", "-o", filepath.Join(dir, "tree.tar"), *released}},
-		{tree, []string{"tar", "-xf", filepath.Join(dir, "tree.tar")}},
-		{tree, []string{"go", "run", "./hack/image/build", "-name", image, "-arch", runtime.GOARCH, "-o", archive}},
-	} {
-		cmd := exec.CommandContext(s.t.Context(), c.args[0], c.args[1:]...)
-		cmd.Dir = c.dir
+	run := func(workDir string, args ...string) {
+		cmd := exec.CommandContext(s.t.Context(), args[0], args[1:]...)
+		cmd.Dir = workDir
 		out, err := cmd.CombinedOutput()
-		require.NoError(s.t, err, "%v: %s; the clone must have the history of that commit: git fetch --unshallow", c.args, out)
+		require.NoError(s.t, err, "%v: %s; the clone must have the history of that commit: git fetch --unshallow", args, out)
 	}
+	run(s.k.root, "git", "-c", "safe.directory=*", "archive", "-o", filepath.Join(dir, "tree.tar"), *released)
+	run(tree, "tar", "-xf", filepath.Join(dir, "tree.tar"))
+	builder := "./hack/image/build"
+	if _, err := os.Stat(filepath.Join(tree, builder)); err != nil {
+		builder = "./manifests/image/build" // the image builder's path in older releases
+	}
+	run(tree, "go", "run", builder, "-name", image, "-arch", runtime.GOARCH, "-o", archive)
 	require.NoError(s.t, s.k.cluster(s.t.Context(), "load", archive))
 }
