@@ -20,17 +20,17 @@ import (
 )
 
 var (
-	kills       = flag.Int("kills", 20, "how often a sidecar is killed under load")
-	pods        = flag.Int("pods", 50, "pods whose start is measured")
-	crowd       = flag.Int("crowd", 100, "pods on one node")
-	rounds      = flag.Int("rounds", 2, "how often a node is lost, cut off or frozen")
-	outage      = flag.Duration("outage", 20*time.Second, "for how long the API server is away, and Leases stand still")
-	full        = flag.Bool("full", false, "volumes of 2 GiB and of a million files, and 200 of them at rest")
-	waitTimeout = flag.Duration("patience", 5*time.Minute, "how long the cluster may take for one thing")
-	keep        = flag.Bool("keep", false, "leave Remora installed, and the namespaces of tests that failed")
-	installed   = flag.Bool("installed", false, "Remora is installed: leave it as it is")
-	offline     = flag.Bool("offline", false, "there is no webhook: inject with bin/remora inject")
-	remoraName  = flag.String("image", "remora:dev", "Remora's image")
+	kills       = flag.Int("kills", 20, "number of times to kill a sidecar under load")
+	pods        = flag.Int("pods", 50, "number of pods to start when measuring startup time")
+	crowd       = flag.Int("crowd", 100, "number of pods that TestManyPodsOnOneNode runs on one node")
+	rounds      = flag.Int("rounds", 2, "number of times to power off, partition or freeze a node")
+	outage      = flag.Duration("outage", 20*time.Second, "duration of an API server outage, kubelet stall or slow restore")
+	full        = flag.Bool("full", false, "run the large cases: a 2 GiB volume, a million files and 200 idle volumes")
+	waitTimeout = flag.Duration("patience", 5*time.Minute, "timeout for each wait on a cluster condition")
+	keep        = flag.Bool("keep", false, "keep Remora installed after the run, and keep the namespaces of failed tests")
+	installed   = flag.Bool("installed", false, "use the existing Remora installation; do not install or uninstall Remora")
+	offline     = flag.Bool("offline", false, "inject sidecars with bin/remora inject instead of the webhook")
+	remoraName  = flag.String("image", "remora:dev", "Remora container image to test")
 )
 
 // here is the cluster under test. TestMain sets it before any test runs.

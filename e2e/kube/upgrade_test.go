@@ -19,7 +19,7 @@ import (
 // released is the commit that the upgrade starts from. The default is the first release, 0.1.0, which
 // is the longest upgrade. e2e/released_test.go lists the later releases.
 var released = flag.String("released", "422d8e985fabaddabd2e92e9b972e4e5045a221f",
-	"the commit that TestUpgradeFromReleased starts from")
+	"Git commit of the release that TestUpgradeFromReleased upgrades from")
 
 // TestUpgradeFromReleased follows docs/upgrade.md from the released version to the current version
 // and back, with a volume in use. The applications must see no error, and each pod must find its

@@ -27,8 +27,8 @@ const recordSize = 4096
 // per second, writer prints its record count and its highest latency.
 func writer(args []string) error {
 	flags := flag.NewFlagSet("writer", flag.ContinueOnError)
-	records := flags.Uint64("records", 0, "end after so many records; 0: at SIGTERM")
-	pause := flags.Duration("pause", 2*time.Millisecond, "between two records")
+	records := flags.Uint64("records", 0, "number of records to write before exiting; 0 writes until SIGTERM")
+	pause := flags.Duration("pause", 2*time.Millisecond, "delay between records")
 	if len(args) == 0 {
 		return errors.New("the argument DIR is missing")
 	}
