@@ -138,7 +138,7 @@ func TestBadMountPoints(t *testing.T) {
 		{"a link", func() error { return os.Symlink(elsewhere, point) },
 			[]string{point, "must be a directory", "fix: move it away"}, func() error { return os.Remove(point) }},
 		{"busy", func() error { return errors.Join(os.Mkdir(point, 0o755), unix.Mount("none", point, "tmpfs", 0, "")) },
-			[]string{point, "something is mounted there", "fix: umount " + point}, func() error { return unix.Unmount(point, 0) }},
+			[]string{point, "something is already mounted there", "fix: umount " + point}, func() error { return unix.Unmount(point, 0) }},
 		{"a pod's directory that is a file", func() error { return errors.Join(os.RemoveAll(pod), os.WriteFile(pod, nil, 0o600)) },
 			[]string{pod, "not a directory"}, func() error { return os.Remove(pod) }},
 	} {

@@ -69,7 +69,7 @@ func (i *instance) waitForLog(text string) {
 func (i *instance) checkClean() {
 	i.t.Helper()
 	out := i.program("", nil, programs.Remora, "check", "-v", i.dir).run(5 * time.Minute)
-	require.Contains(i.t, out, "clean after the replay of its journal")
+	require.Contains(i.t, out, "clean after journal replay")
 }
 
 // TestBlockVolume checks that synced data survives a killed sidecar, a lost node and a killed
@@ -152,7 +152,7 @@ func TestBlockSpace(t *testing.T) {
 		l.waitForAcks(5)
 		l.check()
 		if fs == "ext4" && number(t, i.shellOutput("stat -f -c %c ."), "") == inodes {
-			i.waitForLog("the kernel wants CAP_SYS_RESOURCE")
+			i.waitForLog("online resize of ext4 requires CAP_SYS_RESOURCE")
 			i.dev("restart-pod", "db-0").run(time.Minute)
 		}
 		require.Greater(t, number(t, i.shellOutput("stat -f -c %b ."), "")*4096, 1900<<20)
@@ -203,7 +203,7 @@ func TestBlockHangBudget(t *testing.T) {
 		require.NoError(t, os.Rename(keys, keys+".away"))
 		require.NoError(t, syscall.Kill(pid, syscall.SIGKILL))
 		l.ok(time.Minute)
-		i.waitForLog("its connection is aborted")
+		i.waitForLog("aborted its FUSE connection")
 		require.Error(t, i.onDisk("echo lost >file").start().wait(time.Minute))
 		require.NoError(t, os.Rename(keys+".away", keys))
 		i.served("db-0", pid)

@@ -51,7 +51,7 @@ func TestBlockModeCannotChange(t *testing.T) {
 	i.shellOutput("echo mine >disk")
 	i.stop()
 	i.setManifest(withFS(files, "ext4"))
-	i.startUntilLogged("", "data-db-0 has files, and is never converted")()
+	i.startUntilLogged("", "data-db-0 is a filesystem volume and cannot be converted")()
 	i.setManifest(files)
 	i.startAgain()
 	require.Equal(t, "mine", i.shellOutput("cat disk"))
@@ -68,7 +68,7 @@ func TestBlockModeCannotChange(t *testing.T) {
 		require.NoError(t, os.WriteFile(path, []byte(strings.Replace(string(object), `"ext4"`, wantText, 1)), 0o600))
 		for _, fs := range []string{"", "xfs"} {
 			i.setManifest(withFS(files, fs))
-			i.startUntilLogged("", "data-db-0 has a disk with ext4, and is never converted")()
+			i.startUntilLogged("", "data-db-0 is a block volume with ext4 and cannot be converted")()
 		}
 	}
 	i.setManifest(withFS(files, "ext4"))
@@ -84,13 +84,14 @@ func TestBlockMissingPrerequisites(t *testing.T) {
 	i := startBlock(t, "", files)
 	i.stop()
 	i.setManifest(withFS(files, "xfs"))
-	i.startUntilLogged("mount --bind /dev/null /dev/loop-control", "this node gives no loop device")()
-	i.startUntilLogged("mount --bind /dev/null /sbin/mkfs.xfs", "mkfs.xfs is missing; fix: apt-get install xfsprogs")()
+	i.startUntilLogged("mount --bind /dev/null /dev/loop-control", "cannot get a loop device on this node")()
+	i.startUntilLogged("mount --bind /dev/null /sbin/mkfs.xfs",
+		"mkfs.xfs is not installed; fix: apt-get install xfsprogs")()
 	// A volume that cannot be formatted must not block the pod's next volume.
 	i.setManifest(strings.NewReplacer(
 		"volumes: data", "volumes: data,b\n        b.remora.dev/size: 16Mi\n        b.remora.dev/mode: block",
 		"/data}", "/data}, {name: b, mountPath: /b}").Replace(withFS(files, "xfs")))
-	i.startUntilLogged("mount --bind /dev/null /sbin/mkfs.xfs", "the disk is mounted volume=b-db-0")()
+	i.startUntilLogged("mount --bind /dev/null /sbin/mkfs.xfs", "block volume mounted volume=b-db-0")()
 	i.setManifest(files)
 	i.startAgain()
 	require.Empty(t, i.shellOutput("ls -A"))
@@ -107,9 +108,9 @@ func TestBlockCorruptSuperblock(t *testing.T) {
 		i.stop()
 		out, err := i.supervised.Command(time.Minute, "check", i.dir)
 		require.Error(t, err)
-		require.Contains(t, string(out), fmt.Sprintf("file system: %s: damaged", fs))
+		require.Contains(t, string(out), fmt.Sprintf("file system: %s: corrupt", fs))
 
-		stop := i.startUntilLogged("", "is damaged, and is neither mounted nor made anew")
+		stop := i.startUntilLogged("", "is corrupt and was neither mounted nor reformatted")
 		require.Equal(t, "Damaged", i.pod("db-0").Volumes[0].State)
 		require.Contains(t, i.shellOutput("! touch file"), "Read-only file system")
 		i.shellOutput(map[string]string{"ext4": "e2fsck -fy $DISK || [ $? = 1 ]", "xfs": "xfs_repair -f $DISK"}[fs])

@@ -44,8 +44,9 @@ func TestKernelWithoutResend(t *testing.T) {
 		i.killSidecar("db-0")
 		c.send("go on")
 		c.ok(time.Minute)
-		require.NotContains(t, i.out.String(), "mounted anew")
-		require.NotContains(t, i.out.String(), "mounting anew")
+		require.NotContains(t, i.out.String(), "remounted the volume")
+		require.NotContains(t, i.out.String(), "will remount the volume")
+		require.NotContains(t, i.out.String(), "remounting")
 	})
 }
 

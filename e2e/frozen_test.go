@@ -62,16 +62,16 @@ func TestSnapshotsWaitForTheBucket(t *testing.T) {
 	i := start(t, filepath.Join(tempDir(t), "dev"), withClass("{replicas: 3}"), bucket)
 	i.inSync("db-0")
 	unavailable.Store(true)
-	require.Contains(t, i.takeSnapshot("12"), "neither only digits nor latest")
+	require.Contains(t, i.takeSnapshot("12"), "must not be a number or latest")
 	sums := map[string]string{}
 	for _, name := range []string{"a", "b", "c", "d"} {
 		sums[name] = i.inVolume("dd if=/dev/urandom of=file bs=1M count=2 conv=notrunc status=none; cksum <file")
-		require.Contains(t, i.takeSnapshot(name), "data-db-0@"+name+" is taken")
+		require.Contains(t, i.takeSnapshot(name), "data-db-0@"+name+" was taken")
 	}
-	require.Contains(t, i.takeSnapshot("e"), "(4 are allowed): try again when a is stored")
+	require.Contains(t, i.takeSnapshot("e"), "(the limit is 4); retry when a has been uploaded")
 	require.Contains(t, i.commandOutput("snapshot", "delete", "data-db-0@b"), "is deleted")
 	delete(sums, "b")
-	require.Contains(t, i.takeSnapshot("a"), "take another name")
+	require.Contains(t, i.takeSnapshot("a"), "choose another name")
 	compare := func() {
 		for name, sum := range sums {
 			require.Equal(t, sum, i.inVolume("cksum <.snapshots/"+name+"/file"), name)
@@ -132,7 +132,7 @@ func TestSnapshotDirectory(t *testing.T) {
 	t.Cleanup(func() { _ = syscall.Unmount(dir, syscall.MNT_FORCE|syscall.MNT_DETACH) })
 	mount := i.program("", os.Environ(), programs.Remora, "bucket", "mount", "data-db-0", dir, bucket,
 		"--dir", filepath.Join(dir, "none"), "--key", filepath.Join(i.dir, "keys", "default", "data-db-0.key")).dialog()
-	mount.expect("The snapshots of data-db-0 are in " + dir + ". Ctrl-C ends it.")
+	mount.expect("The snapshots of data-db-0 are in " + dir + ". Press Ctrl-C to unmount.")
 	require.Equal(t, sum, i.program("", nil, "sh", "-ec", "cd "+dir+"/first; "+archive).run(time.Minute))
 	require.NoError(t, mount.cmd.Process.Signal(syscall.SIGHUP))
 	mount.ok(time.Minute)
@@ -185,7 +185,7 @@ func TestReleaseOpensReplicaWithFrozenState(t *testing.T) {
 	unavailable.Store(true)
 	const write = "dd if=/dev/urandom of=file bs=1M conv=notrunc,fsync status=none count="
 	i.inVolume(write + "3; cp file gone")
-	require.Contains(t, i.takeSnapshot("old"), "is taken")
+	require.Contains(t, i.takeSnapshot("old"), "was taken")
 	sum := i.inVolume("rm gone; " + write + "1; cksum file")
 	i.stop()
 	i = startProgram(t, program, i.dir, manifest)

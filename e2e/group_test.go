@@ -177,14 +177,14 @@ spec:
 	create := func(args ...string) string {
 		return i.remoraOutput(append([]string{"snapshot", "group", "create", "monday", "--volume=data"}, args...)...)
 	}
-	require.Contains(t, create("--before=sleep 600", "--hook-timeout=1s"), "has not ended within its timeout of 1s")
-	require.Contains(t, create("--before=echo no >&2; false", "--after=touch data/after"), `exit status 1; it said "no"`)
+	require.Contains(t, create("--before=sleep 600", "--hook-timeout=1s"), "timed out after 1s")
+	require.Contains(t, create("--before=echo no >&2; false", "--after=touch data/after"), `exit status 1; output: "no"`)
 	require.FileExists(t, filepath.Join(i.mount("db-1"), "after"))
 	require.Contains(t, create("--before=echo $POD_NAME >data/name", "--after=rm data/name"), "consistency: Application")
-	require.Contains(t, create(), "a snapshot of this name already")
+	require.Contains(t, create(), "a snapshot with this name already exists")
 	require.Contains(t, i.remoraOutput("snapshot", "create", "data-db-0"), "sent",
 		"the class's retention must ignore group snapshots")
-	require.Contains(t, i.remoraOutput("snapshot", "create", "data-db-0", "--name=monday"), "a part of a group")
+	require.Contains(t, i.remoraOutput("snapshot", "create", "data-db-0", "--name=monday"), "belongs to a snapshot group")
 	require.Contains(t, i.remoraOutput("snapshot", "group", "create", "hangup", "--volume=data-db-0",
 		"--before=kill -HUP $PPID; sleep 5", "--after=touch data/hangup"), "hangup")
 	require.FileExists(t, filepath.Join(i.mount("db-0"), "hangup"))
@@ -203,10 +203,11 @@ spec:
 	}
 	lost := i.dir
 	i.dir = filepath.Join(tempDir(t), "other")
-	refuses(from("@monday"), "get it with remora key recover")
+	refuses(from("@monday"), "recover it with remora key recover")
 	require.Contains(t, i.remoraOutput("key", "recover", key, withBucket), "keys/default/data-db-1@")
 	refuses(from("@sunday"), "has no group sunday")
-	refuses(strings.Replace(from("@monday"), "name: db}", "name: db, namespace: bank}", 1), "in its own namespace only")
+	refuses(strings.Replace(from("@monday"), "name: db}", "name: db, namespace: bank}", 1),
+		"can only be restored in its own namespace")
 	there := start(t, i.dir, from("@monday"), withBucket)
 	i.dir = lost
 	for _, pod := range []string{"db-0", "db-1"} {
@@ -234,7 +235,7 @@ func TestRestoreWithWrongMode(t *testing.T) {
 	i.stop()
 	manifest := strings.NewReplacer("name: db}", "name: copy}",
 		"annotations:", "annotations:\n        data.remora.dev/from: data-db-0@monday").Replace(statefulSet(1, "1Gi"))
-	i.sidecarFails("copy-0", manifest, withBucket, "the snapshot has ext4, and the pod wants files")
+	i.sidecarFails("copy-0", manifest, withBucket, "the snapshot contains ext4, but the pod requests files")
 	i = start(t, i.dir, withFS(manifest, "ext4"), withBucket)
 	require.FileExists(t, filepath.Join(i.mount("copy-0"), "file"))
 	i.stop()
@@ -268,15 +269,15 @@ func TestPartialGroupRestore(t *testing.T) {
 	}
 	both := podRestoringGroups("copy", 0, 1)
 	tooSmall := strings.Replace(both, "g0-1.remora.dev/size: 1Gi", "g0-1.remora.dev/size: 100Mi", 1)
-	i.sidecarFails("copy", tooSmall, withBucket, "is of a larger volume")
+	i.sidecarFails("copy", tooSmall, withBucket, "the snapshot is larger than the volume")
 	require.Empty(t, objectOf("g0-0-copy").Members, "no volume may be restored unless all can be")
 
 	lost.Store(objectOf("data-db-1").UID + "/pack/")
-	i.sidecarFails("copy", both, withBucket, "there is no such object")
+	i.sidecarFails("copy", both, withBucket, "object not found")
 	require.Equal(t, v1alpha1.VolumeBootstrapping, objectOf("g0-0-copy").Phase, "restored, and not yet opened")
 	lost.Store("")
 	later := strings.ReplaceAll(both, "@g0", "@g1")
-	i.sidecarFails("copy", later, withBucket, "it would not fit another volume of the pod")
+	i.sidecarFails("copy", later, withBucket, "would be inconsistent with another volume of the pod")
 	require.Empty(t, objectOf("g0-1-copy").Members)
 	start(t, i.dir, both, withBucket).stop()
 	i = start(t, i.dir, later, withBucket)

@@ -58,9 +58,9 @@ spec: {replicas: 1, trace: {default: "off", allowed: [every], directoryNames: tr
 		"data-cart-0 auto":           `is not allowed by class "named"; allowed: off, every`,
 		"data-cart-0 ratio:2":        "above 0 and at most 1",
 		"data-cart-0 slow:-1s":       "such as slow:250ms",
-		"data-loans-0 off":           `serves a volume "data-loans-0"; it has: data-cart-0`,
+		"data-loans-0 off":           `serves a volume "data-loans-0"; its volumes are: data-cart-0`,
 		"data-loans-0 -n bank":       "data-loans-0: every\n",
-		"data-loans-0 -n none every": "write one of: shop, bank",
+		"data-loans-0 -n none every": "use one of: shop, bank",
 	} {
 		pollUntilContains(t, response, i.commandFunc("trace rule "+line))
 	}
@@ -70,7 +70,7 @@ spec: {replicas: 1, trace: {default: "off", allowed: [every], directoryNames: tr
 	require.NotContains(t, pollUntilContains(t, "data-cart-0", i.commandFunc("top --once --interval 100ms")), "loans")
 	in(bank, "sync debtors")
 	require.NotRegexp(t, "cart|debtors", pollUntilContains(t, "data-loans-0", i.commandFunc("trace --once --slow 0 -n bank")))
-	page := regexp.MustCompile(`Page of volumes: (\S+)`).FindStringSubmatch(pollUntilContains(t, "Ctrl-C stops", i.out.String))[1]
+	page := regexp.MustCompile(`Web UI: (\S+)`).FindStringSubmatch(pollUntilContains(t, "Ctrl-C stops", i.out.String))[1]
 	require.NotContains(t, pollUntilContains(t, "data-cart-0", func() string { return download(t, page) }), "loans")
 	require.Contains(t, download(t, page+"?volume=data-loans-0"), "no pod of namespace shop serves")
 }

@@ -31,7 +31,7 @@ func TestBucketOutage(t *testing.T) {
 		objects.Fail(faulty.Faults{Passing: failing, Stall: time.Millisecond})
 		i.inVolume("date >new; sync new")
 		require.Eventually(t, func() bool {
-			return strings.Contains(i.commandOutput("status"), "data-db-0: requests to the bucket fail") == (failing > 0)
+			return strings.Contains(i.commandOutput("status"), "data-db-0: requests to the bucket have been failing") == (failing > 0)
 		}, time.Minute, 200*time.Millisecond)
 	}
 	for _, key := range objects.Keys() {
@@ -39,7 +39,8 @@ func TestBucketOutage(t *testing.T) {
 			require.NoError(t, objects.Delete(t.Context(), key))
 		}
 	}
-	require.Contains(t, i.commandOutput("bucket", "verify", "data-db-0"), `the bucket lacks content of "/old/file"`)
+	require.Contains(t, i.commandOutput("bucket", "verify", "data-db-0"),
+		`content of "/old/file" is missing from the bucket`)
 	require.Contains(t, i.commandOutput("snapshot", "create", "data-db-0", "--full", "--name=stuck"),
 		`"/old/file" in the volume`)
 	i.commandOutput("snapshot", "delete", "data-db-0@stuck")

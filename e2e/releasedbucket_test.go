@@ -148,12 +148,12 @@ func releasedVolume(t *testing.T, fs string, replicas int, end func(*instance)) 
 	end(i)
 
 	report := i.requireIntact()
-	require.Equal(t, fs != "", strings.Contains(report, "clean after the replay of its journal"), report)
+	require.Equal(t, fs != "", strings.Contains(report, "clean after journal replay"), report)
 	b.unavailable.Store(false)
 	i = startProgram(t, programs.Remora, i.dir, manifest, b.flag)
 	require.Equal(t, live, i.inVolume(readFile))
 	if frozen {
-		require.Contains(t, report, "second: waits for the bucket")
+		require.Contains(t, report, "second: waiting for upload to the bucket")
 		i.awaitStored(2)
 	} else {
 		require.NotRegexp(t, ` [1-9]\d* bad`, i.verifyReplicas("data-db-0"))

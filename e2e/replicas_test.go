@@ -151,13 +151,13 @@ func TestTwoOfThreeDisksLost(t *testing.T) {
 
 	early := i.dev("accept-loss", "data-db-0").start()
 	require.Error(t, early.wait(time.Minute))
-	require.Contains(t, early.out.String(), "needs --accept-data-loss")
+	require.Contains(t, early.out.String(), "requires --accept-data-loss")
 	i.dev("accept-loss", "data-db-0", "--accept-data-loss").run(time.Minute)
 	i.served("db-0", 0)
 	l.check()
 	again := i.dev("accept-loss", "data-db-0", "--accept-data-loss").start()
 	require.Error(t, again.wait(time.Minute))
-	require.Contains(t, again.out.String(), "nothing to accept")
+	require.Contains(t, again.out.String(), "no loss to accept")
 }
 
 // TestFailedNodeReturns checks that a node that returns in time keeps its replica, and that a node
@@ -209,12 +209,12 @@ func TestShutdownWithoutQuorum(t *testing.T) {
 	}
 	require.Eventually(t, func() bool {
 		out := i.program("", nil, programs.Remora, "status", "--dir", i.dir).run(time.Minute)
-		return strings.Contains(out, "no leader: changes wait")
+		return strings.Contains(out, "no leader: writes are blocked")
 	}, startLimit, 50*time.Millisecond)
 	pid := i.served("db-0", 0)
 	require.NoError(t, syscall.Kill(pid, syscall.SIGTERM))
 	require.Eventually(t, func() bool { return syscall.Kill(pid, 0) != nil }, startLimit, 10*time.Millisecond)
-	i.waitForPodLog("db-0", "requests are left to the next process")
+	i.waitForPodLog("db-0", "leaving them to the next sidecar")
 	for _, p := range i.status().Pods {
 		if len(p.Volumes) == 0 && p.PID != nil {
 			i.signal(p, syscall.SIGCONT)

@@ -23,7 +23,7 @@ func TestGrowsAndShrinks(t *testing.T) {
 	i := start(t, filepath.Join(tempDir(t), "dev"), statefulSet(1, "1Gi"))
 	l := i.ledger("db-0")
 	l.waitForAcks(50)
-	require.Contains(t, i.dev("replicas", "data-db-0", "3").run(time.Minute), "gets 3 replicas, and had 1")
+	require.Contains(t, i.dev("replicas", "data-db-0", "3").run(time.Minute), "is changing to 3 replicas (was 1)")
 	i.crash("db-0") // while the replicas are being added
 	l.waitForAcks(50)
 	i.voters("db-0", 3)
@@ -104,7 +104,7 @@ func TestGrowsWithoutARestart(t *testing.T) {
 	file := filepath.Join(filepath.Dir(pg.data), "more")
 	i.program("", nil, "dd", "if=/dev/zero", "of="+file, "bs=64k", "count=640", "conv=fsync").run(5 * time.Minute)
 	i.stop()
-	require.Contains(t, remora("check", "-v", i.dir), "it has left its volume's group")
+	require.Contains(t, remora("check", "-v", i.dir), "removed from its replica group")
 }
 
 // voters waits until the pod's volume has exactly n replicas, all of them in-sync voters.

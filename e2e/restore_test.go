@@ -171,7 +171,7 @@ func TestBucketMountLogsNothing(t *testing.T) {
 	log := filepath.Join(tempDir(t), "stderr")
 	mount := f.program("", os.Environ(), "sh", "-c", `exec "$@" 2>"$0"`, log,
 		programs.Remora, "bucket", "mount", "data-db-0", dir, f.bucket, "--dir", f.dir).dialog()
-	mount.expect("The snapshots of data-db-0 are in " + dir + ". Ctrl-C ends it.")
+	mount.expect("The snapshots of data-db-0 are in " + dir + ". Press Ctrl-C to unmount.")
 	f.program("", nil, "dd", "if="+dir+"/1/large", "of=/dev/null", "bs=4M", "iflag=direct").run(time.Minute)
 	require.NoError(t, mount.cmd.Process.Signal(syscall.SIGTERM))
 	mount.ok(time.Minute)

@@ -135,7 +135,7 @@ func TestShippedLog(t *testing.T) {
 	i.waitForShippedLog(time.Time{})
 	sum, before := i.inVolume("head -c 20M /dev/urandom | tee file | cksum; sync file"), time.Now()
 	i.waitForArenaSize(17)
-	require.Regexp(t, `(?s)the log behind it, \S+ to \S+: ok\n.*of cold data: ok\n<nil>`,
+	require.Regexp(t, `(?s)the log after it, \S+ to \S+: ok\n.*of cold data: ok\n<nil>`,
 		i.commandOutput("bucket", "verify", "data-db-0"))
 	i.inVolume("rm file")
 	i.waitForShippedLog(before)
@@ -144,10 +144,12 @@ func TestShippedLog(t *testing.T) {
 	killed := time.Now()
 	i.inVolume("touch .; sync .")
 	i.waitForShippedLog(killed)
-	require.Regexp(t, `restore --at:(\n  \S+ to \S+){2}`, i.commandOutput("snapshot", "list", "data-db-0"))
-	require.Contains(t, i.commandOutput("restore", "data-db-0", "--to", "x-0", "--at", "-1h"), "the first is 2")
-	require.Contains(t, i.commandOutput("restore", "data-db-0@1", "--to", "x-0", "--at", "-1h"), "leave out one of them")
-	require.Contains(t, i.commandOutput("restore", "data-db-0", "--to", "x-0", "--at", ""), "want a time as")
+	require.Regexp(t, `restore --at can restore any point in time in these ranges:(\n  \S+ to \S+){2}`,
+		i.commandOutput("snapshot", "list", "data-db-0"))
+	require.Contains(t, i.commandOutput("restore", "data-db-0", "--to", "x-0", "--at", "-1h"),
+		"the earliest available time is 2")
+	require.Contains(t, i.commandOutput("restore", "data-db-0@1", "--to", "x-0", "--at", "-1h"), "use only one of them")
+	require.Contains(t, i.commandOutput("restore", "data-db-0", "--to", "x-0", "--at", ""), "want a time such as")
 	written := time.Now()
 	i.inVolume("echo last >words")
 	i.waitForShippedLog(written)

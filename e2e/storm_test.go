@@ -181,7 +181,7 @@ func withKillTimes(restarts []restart, kills []time.Time) []restart {
 	return restarts
 }
 
-var servedAgain = regexp.MustCompile(`time=(\S+) level=INFO msg="served again" .*pid=(\d+) .*away=(\S+)`)
+var servedAgain = regexp.MustCompile(`time=(\S+) level=INFO msg="volumes are served again" .*pid=(\d+) .*away=(\S+)`)
 
 func parseRestarts(t *testing.T, all [][]string) []restart {
 	t.Helper()

@@ -200,7 +200,7 @@ func TestUnauthorizedPeers(t *testing.T) {
 	l.check()
 	log, err := os.ReadFile(filepath.Join(i.dir, "logs", "db-0.log"))
 	require.NoError(t, err)
-	require.Contains(t, string(log), "connection refused")
+	require.Contains(t, string(log), "rejected inbound connection")
 	require.Less(t, strings.Count(string(log), "reason="), 3*12, "rejections must not be logged once per connection")
 }
 

@@ -42,7 +42,7 @@ func TestUpgrade(t *testing.T) {
 
 	marker := filepath.Join(tempDir(t), "marker")
 	output := i.upgrade("--binary", wrapped(t, "[ $2 = --help ] || echo started >>"+marker, "")).run(time.Minute)
-	require.Regexp(t, `^pod db-0 upgraded: a pause of \d`, output)
+	require.Regexp(t, `^pod db-0 upgraded: I/O paused for \d`, output)
 	t.Log(strings.TrimSpace(output))
 	unlinked.send("go on")
 	unlinked.expect("used")
@@ -56,7 +56,7 @@ func TestUpgrade(t *testing.T) {
 	for range 5 {
 		t.Log(strings.TrimSpace(i.upgrade("db-0").run(time.Minute)))
 	}
-	require.NotContains(t, i.out.String(), "did not end cleanly")
+	require.NotContains(t, i.out.String(), "did not exit cleanly")
 	unlinked.send("go on")
 	unlinked.ok(time.Minute)
 	require.NoError(t, os.WriteFile(stop, nil, 0o644))
@@ -72,8 +72,8 @@ func TestUpgradeToAnotherProtocol(t *testing.T) {
 	c.expect("unlinked")
 	u := i.upgrade("--binary", wrapped(t, "", "--no-resend")).start()
 	require.Error(t, u.wait(time.Minute))
-	require.Contains(t, u.out.String(), "the FUSE connection was negotiated by another version of the program")
-	require.Contains(t, u.out.String(), "the old one is back and serves")
+	require.Contains(t, u.out.String(), "the FUSE connection was negotiated by an incompatible version of Remora")
+	require.Contains(t, u.out.String(), "rolled back to the old binary")
 	t.Log(strings.TrimSpace(u.out.String()))
 	c.send("go on")
 	c.expect("used")
@@ -118,7 +118,7 @@ func TestGrowth(t *testing.T) {
 	for _, bad := range []struct{ manifest, wantText string }{
 		{statefulSet(1, "2Gi"), "a volume cannot shrink; allowed: 6Gi or more"},
 		{"nonsense: [", "not YAML"},
-		{strings.ReplaceAll(statefulSet(1, "6Gi"), "{name: db}", "{name: web}"), "pod db-0 is not in the manifests any more"},
+		{strings.ReplaceAll(statefulSet(1, "6Gi"), "{name: db}", "{name: web}"), "pod db-0 is no longer in the manifests"},
 	} {
 		require.NoError(t, os.WriteFile(manifest, []byte(bad.manifest), 0o644))
 		for _, c := range []*child{restart().start(), i.upgrade().start()} {
@@ -151,12 +151,12 @@ func TestHangBudget(t *testing.T) {
 	c := i.program("", nil, "cat", mount+"/file2").start()
 	require.Error(t, c.wait(time.Minute))
 	require.Regexp(t, "Software caused connection abort|Transport endpoint is not connected", c.out.String())
-	require.Eventually(t, func() bool { return strings.Contains(i.out.String(), "longer than the hang budget") }, time.Minute, 10*time.Millisecond)
+	require.Eventually(t, func() bool { return strings.Contains(i.out.String(), "within the hang budget") }, time.Minute, 10*time.Millisecond)
 	require.NoError(t, os.RemoveAll(volumes)) // remove what the failed sidecars created
 	require.NoError(t, os.Rename(scratch, volumes))
 	i.served("db-0", pid)
 	require.Equal(t, "answered\n", i.program("", nil, "cat", mount+"/file").run(time.Minute))
-	require.Equal(t, 1, strings.Count(i.out.String(), "longer than the hang budget"))
+	require.Equal(t, 1, strings.Count(i.out.String(), "within the hang budget"))
 }
 
 // TestCorruptionCausesNoCrashLoop checks that a sidecar that finds corruption reports it and keeps

@@ -101,7 +101,7 @@ func TestWitnessed(t *testing.T) {
 
 	bad := i.dev("replicas", "data-db-0", "3").start()
 	require.Error(t, bad.wait(time.Minute))
-	require.Contains(t, bad.out.String(), "two copies and a witness")
+	require.Contains(t, bad.out.String(), "two replicas and a witness")
 	i.stop()
 	i.program("", nil, programs.Remora, "check", i.dir).run(time.Minute)
 	i.startAgain()
@@ -145,7 +145,9 @@ func TestWitnessDropsUnavailableReplica(t *testing.T) {
 	i.dev("fail-node", other.Node, "--keep-disk", "--replace-after", "1h").run(time.Minute)
 	i.program("", nil, "dd", "if=/dev/urandom", "of="+filepath.Join(i.mount("db-0"), "large"), "bs=1M", "count=20", "conv=fsync").run(2 * time.Minute)
 	table := func() string { return i.program("", nil, programs.Remora, "status", "--dir", i.dir).run(time.Minute) }
-	require.Eventually(t, func() bool { return strings.Contains(table(), "1/2 (1 Missing) + witness (learner, InSync), one copy") }, 2*startLimit, 50*time.Millisecond, "%s", i.out)
+	require.Eventually(t, func() bool {
+		return strings.Contains(table(), "1/2 (1 Missing) + witness (learner, InSync), one replica")
+	}, 2*startLimit, 50*time.Millisecond, "%s", i.out)
 	l.waitForAcks(50)
 	i.dev("return-node", other.Node).run(time.Minute) // its old replica is now too stale to use
 	i.waitForTwoAndWitness()

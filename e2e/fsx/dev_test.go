@@ -105,7 +105,7 @@ func (i *instance) status() status {
 	return status{all.Pods[0].PID, all.Pods[0].Volumes[0].Used}
 }
 
-var servedAgain = regexp.MustCompile(`msg="served again" .*pid=(\d+) `)
+var servedAgain = regexp.MustCompile(`msg="volumes are served again" .*pid=(\d+) `)
 
 // kill sends SIGKILL to the sidecar, and returns the PID of the sidecar that serves the volume
 // next. If again is set, kill also tries to kill the replacement while it starts.

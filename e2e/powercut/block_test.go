@@ -107,7 +107,7 @@ func (l *lab) runBlock(t *testing.T, programs *supervisor.Programs, fs string, c
 func checkMail(t *testing.T, dev *supervisor.Supervisor, delivered int) {
 	out, err := dev.Command(limit, "check", "-v", dev.Dir)
 	require.NoError(t, err, "%s", out)
-	require.Contains(t, string(out), "clean after the replay of its journal")
+	require.Contains(t, string(out), "clean after journal replay")
 	dev.Again(t)
 	for n := 1; ; n++ {
 		have, err := os.ReadFile(filepath.Join(dev.Mount("p"), fmt.Sprint("mail-", n)))
