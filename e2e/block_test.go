@@ -17,7 +17,8 @@ import (
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
 )
 
-var blockFS = flag.String("fs", "", "ext4 or xfs: the volumes of tests such as TestStorm are block volumes")
+var blockFS = flag.String("fs", "",
+	"run tests such as TestStorm on block volumes with this file system: ext4 or xfs")
 
 // withFS turns the volume of a statefulSet manifest into a block volume with the file system fs. An
 // empty fs leaves the manifest unchanged.

@@ -18,9 +18,9 @@ import (
 )
 
 var (
-	blockKills  = flag.Int("block-kills", 3, "how often TestBlockPostgres kills the sidecar")
-	blockLosses = flag.Int("block-losses", 1, "how often TestBlockPostgres loses the pod's node")
-	dirtyTime   = flag.Duration("dirty", 3*time.Second, "how long TestBlockDirtyMemory keeps the memory full")
+	blockKills  = flag.Int("block-kills", 3, "number of sidecar kills in TestBlockPostgres")
+	blockLosses = flag.Int("block-losses", 1, "number of node failures in TestBlockPostgres")
+	dirtyTime   = flag.Duration("dirty", 3*time.Second, "how long TestBlockDirtyMemory writes at the memory limit")
 )
 
 // TestBlockPostgres kills sidecars and fails nodes while pgbench runs. Every commit that was

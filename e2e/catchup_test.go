@@ -20,10 +20,11 @@ import (
 // quiet machine, and are not part of CI.
 
 var (
-	loadFor      = flag.Duration("load-for", time.Minute, "how long each flat-out workload runs")
-	awayFor      = flag.Duration("away-for", time.Minute, "how long a follower is frozen under 20 MiB/s")
-	contentMiB   = flag.Int("content", 1024, "MiB of content in the volume before a follower is frozen or rebuilt")
-	contentFiles = flag.Int("content-files", 1000, "files of 8 KiB in the volume, likewise")
+	loadFor      = flag.Duration("load-for", time.Minute, "duration of each unthrottled workload")
+	awayFor      = flag.Duration("away-for", time.Minute, "how long a follower is paused during writes of 20 MiB/s")
+	contentMiB   = flag.Int("content", 1024, "MiB of data to write before a follower is paused or rebuilt")
+	contentFiles = flag.Int("content-files", 1000,
+		"number of 8 KiB files to write before a follower is paused or rebuilt")
 )
 
 func startLarge(t *testing.T, class string) *instance {

@@ -18,7 +18,7 @@ import (
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
 )
 
-var lazyScale = flag.Int("lazy-scale", 1, "of pgbench in TestLazyRestore")
+var lazyScale = flag.Int("lazy-scale", 1, "pgbench scale factor in TestLazyRestore")
 
 // memoryBucket starts an in-memory bucket for the duration of the test and returns its --bucket
 // flag.

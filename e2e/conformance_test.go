@@ -15,7 +15,8 @@ import (
 	"github.com/remora-storage/remora/internal/longtest"
 )
 
-var manyLinks = flag.Bool("many-links", false, "TestConformance makes 65,000 links of a file, too; `make posix`")
+var manyLinks = flag.Bool("many-links", false,
+	"also create 65,000 hard links to one file in TestConformance (set by make posix)")
 
 // TestConformance runs the checks of e2e/conformance on a volume.
 func TestConformance(t *testing.T) {

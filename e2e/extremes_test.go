@@ -19,8 +19,8 @@ import (
 
 // `make extremes` raises these flags to 100,000 open files and 1,000,000 directory entries.
 var (
-	openFiles  = flag.Int("open-files", 2000, "files that TestManyOpenFiles has open at once")
-	dirEntries = flag.Int("entries", 20_000, "entries of the directory of TestLargeDirectory")
+	openFiles  = flag.Int("open-files", 2000, "number of files that TestManyOpenFiles keeps open")
+	dirEntries = flag.Int("entries", 20_000, "number of directory entries in TestLargeDirectory")
 )
 
 // residentMiB returns the resident memory of a pod's sidecar, in MiB.

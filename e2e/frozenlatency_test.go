@@ -20,10 +20,11 @@ import (
 )
 
 var (
-	latencyGiB      = flag.Int64("snapshot-gib", 1, "of content in TestTieringSnapshotLatency")
-	latencyRounds   = flag.Int("snapshot-rounds", 4, "snapshots in it")
-	latencyReplicas = flag.Int("snapshot-copies", 1, "of its volume")
-	latencyHotGiB   = flag.Int64("snapshot-hot-gib", 0, "its evictAbove, for a disk that is too small; 0: none")
+	latencyGiB      = flag.Int64("snapshot-gib", 1, "GiB of data in TestTieringSnapshotLatency")
+	latencyRounds   = flag.Int("snapshot-rounds", 4, "number of snapshots in TestTieringSnapshotLatency")
+	latencyReplicas = flag.Int("snapshot-copies", 1, "number of replicas in TestTieringSnapshotLatency")
+	latencyHotGiB   = flag.Int64("snapshot-hot-gib", 0,
+		"evictAbove in GiB for TestTieringSnapshotLatency, for small disks; 0 disables eviction")
 )
 
 // TestTieringSnapshotLatency compares write latency in the 5 s around a snapshot with latency in

@@ -26,7 +26,7 @@ import (
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
 )
 
-var groupRounds = flag.Int("groups", 10, "group snapshots that TestGroupsAgree restores")
+var groupRounds = flag.Int("groups", 10, "number of snapshot groups that TestGroupsAgree restores")
 
 // groupBucket skips the test unless it can mount volumes, and returns the --bucket flag of an
 // in-memory bucket.

@@ -63,7 +63,8 @@ spec:
 `, replicas, size), *blockFS)
 }
 
-var noResend = flag.Bool("no-resend", false, "volumes of one pod are served as on a kernel before 6.9, which sends no request again")
+var noResend = flag.Bool("no-resend", false,
+	"in single-pod tests, emulate a kernel before 6.9, which cannot resend FUSE requests")
 
 // startOne starts a StatefulSet with one pod in a new dev directory.
 func startOne(t *testing.T) *instance {

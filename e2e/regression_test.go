@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-var postgresSource = flag.String("postgres", "", "tarball of PostgreSQL's source")
+var postgresSource = flag.String("postgres", "", "path of a PostgreSQL source tarball")
 
 // TestPostgresRegression builds PostgreSQL on the volume, starts a server with its data there and
 // fsync enabled, and runs PostgreSQL's regression and isolation tests. The sidecar is killed during

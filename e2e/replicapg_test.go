@@ -21,8 +21,10 @@ import (
 )
 
 var (
-	minutes   = flag.Float64("minutes", 0, "how long TestPostgresThreeCopies does harm; 0: some seconds")
-	faultSeed = flag.Uint64("fault-seed", 0, "of what TestPostgresThreeCopies does; 0: a random one")
+	minutes = flag.Float64("minutes", 0,
+		"minutes of fault injection in TestPostgresThreeCopies; 0 means a few seconds")
+	faultSeed = flag.Uint64("fault-seed", 0,
+		"random seed for the faults in TestPostgresThreeCopies; 0 picks one at random")
 )
 
 // TestPostgresThreeCopies runs pgbench on a three-replica volume while the replicas' processes are

@@ -58,7 +58,8 @@ func TestGrowsAndShrinks(t *testing.T) {
 	i.voters("db-0", 3)
 }
 
-var resizes = flag.Int("resizes", 2, "how often TestGrowsWithoutARestart goes to three copies and back")
+var resizes = flag.Int("resizes", 2,
+	"number of times that TestGrowsWithoutARestart scales to three replicas and back")
 
 // TestGrowsWithoutARestart scales a volume to three identical replicas and back to one under
 // pgbench, and checks that the sidecar is not restarted. `remora check` must not report the files

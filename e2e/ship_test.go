@@ -18,8 +18,9 @@ import (
 
 var (
 	shipFor    = flag.Duration("ship-for", 8*time.Second, "how long pgbench runs in TestAllNodesLost")
-	shipPoints = flag.Int("ship-moments", 1, "of which it restores so many seconds, evenly spread")
-	shipLoss   = flag.Duration("ship-loss", time.Minute, "and how much work it may lose: 10s on a quiet machine")
+	shipPoints = flag.Int("ship-moments", 1, "number of evenly spaced points in time that TestAllNodesLost restores")
+	shipLoss   = flag.Duration("ship-loss", time.Minute,
+		"maximum data loss that TestAllNodesLost tolerates; use 10s on an idle machine")
 )
 
 // waitForShippedLog waits until the volume's log is in the bucket, without a gap, up to time t.

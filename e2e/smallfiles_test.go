@@ -22,8 +22,8 @@ import (
 )
 
 var (
-	smallFileCount  = flag.Int("small-files", 30_000, "files in the smaller volume of TestSmallFileCPU")
-	smallFileRounds = flag.Int("small-rounds", 1, "rounds of TestSmallFileCPU; it reports the median")
+	smallFileCount  = flag.Int("small-files", 30_000, "number of files in the smaller volume of TestSmallFileCPU")
+	smallFileRounds = flag.Int("small-rounds", 1, "number of rounds in TestSmallFileCPU, which reports the median")
 )
 
 // TestSmallFileCPU measures the CPU time (user and system) of the bucket commands on volumes with n

@@ -19,7 +19,7 @@ import (
 	"github.com/remora-storage/remora/internal/longtest"
 )
 
-var stormKills = flag.Int("kills", 20, "how often TestStorm kills the sidecar; `make storm KILLS=N`")
+var stormKills = flag.Int("kills", 20, "number of sidecar kills in TestStorm (make storm KILLS=N)")
 
 // storm is a mixed load on one volume: pgbench, random file I/O, workers that change directory
 // entries, and a probe that measures I/O stalls.

@@ -23,8 +23,8 @@ import (
 )
 
 var (
-	causeRounds = flag.Int("cause-rounds", 20, "how often TestTracesTellCausesApart injects each cause")
-	causeSeed   = flag.Uint64("cause-seed", 0, "of their order; 0: any")
+	causeRounds = flag.Int("cause-rounds", 20, "number of times that TestTracesTellCausesApart injects each fault")
+	causeSeed   = flag.Uint64("cause-seed", 0, "random seed for the order of the faults; 0 picks one at random")
 )
 
 // tiered starts a three-replica volume with a small file "hot" and a file "cold" that is mostly

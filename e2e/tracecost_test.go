@@ -18,7 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-var costRounds = flag.Int("cost-rounds", 30, "how often TestTracesCost measures each workload under each rule")
+var costRounds = flag.Int("cost-rounds", 30, "number of measurements per workload and trace rule in TestTracesCost")
 
 // TestTracesCost measures the throughput of a three-replica volume under each trace rule. Spans are
 // exported over HTTP to a receiver that discards them.

@@ -18,7 +18,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-var outageTime = flag.Duration("outage", 10*time.Minute, "of TestTracesOutage; the queue needs 6 minutes to show its bound")
+var outageTime = flag.Duration("outage", 10*time.Minute,
+	"duration of the outage in TestTracesOutage; the span queue needs 6 minutes to show its memory limit")
 
 // collector is an OTLP receiver that misbehaves in one way until repaired is set.
 type collector struct {

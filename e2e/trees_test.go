@@ -19,8 +19,9 @@ import (
 // These flags scale the real-world workloads. `make realwork` runs them at full size (see
 // docs/testing.md), and `make test` runs a small subset.
 var (
-	linuxSource = flag.String("linux", "", "tarball of Linux's source, the tree of TestTrees; without it, a part of Go's own")
-	lsmSteps    = flag.Int("lsm", 200, "steps of TestLSM")
+	linuxSource = flag.String("linux", "",
+		"path of a Linux source tarball for TestTrees; the default is part of the Go source")
+	lsmSteps = flag.Int("lsm", 200, "number of steps in TestLSM")
 )
 
 // realWork runs the same commands on a volume and in a plain directory.

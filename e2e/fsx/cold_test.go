@@ -19,7 +19,7 @@ import (
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
 )
 
-var coldTime = flag.Duration("cold-time", 0, "TestColdFiles begins batches for so long")
+var coldTime = flag.Duration("cold-time", 0, "how long TestColdFiles keeps starting new batches")
 
 // TestColdFiles is like TestFiles, on a volume that holds five times its local limit (evictAbove)
 // and whose bucket has transient failures. A file marked with user.remora.keep uses up the whole

@@ -12,14 +12,15 @@ import (
 )
 
 var (
-	seeds    = flag.Int("seeds", 4, "of TestFiles and TestLanes, and of their rulers")
-	ops      = flag.Int("ops", 500, "operations of each seed")
-	names    = flag.Int("names", 400, "operations of each process of TestNames")
-	rounds   = flag.Int("rounds", 1, "rounds of TestNames")
-	kills    = flag.Int("kills", 4, "how often each test kills the sidecar, at most; every second batch or round has none")
-	jobs     = flag.Int("jobs", 4, "processes of TestFiles at a time")
-	workTime = flag.Duration("work-time", 10*time.Minute, "how long a batch or a round may take")
-	firstArg = flag.Uint64("seed", 0, "the first seed; 0 draws one")
+	seeds  = flag.Int("seeds", 4, "number of seeds in TestFiles, TestLanes and their Ruler variants")
+	ops    = flag.Int("ops", 500, "number of operations per seed")
+	names  = flag.Int("names", 400, "number of operations per process in TestNames")
+	rounds = flag.Int("rounds", 1, "number of rounds in TestNames")
+	kills  = flag.Int("kills", 4,
+		"maximum number of sidecar kills per test; every second batch or round has no kills")
+	jobs     = flag.Int("jobs", 4, "number of concurrent processes in TestFiles")
+	workTime = flag.Duration("work-time", 10*time.Minute, "timeout for one batch or round")
+	firstArg = flag.Uint64("seed", 0, "first random seed; 0 picks one at random")
 )
 
 // programs holds the paths of the binaries that the tests run. TestMain sets it once.

@@ -16,7 +16,7 @@ import (
 	"github.com/remora-storage/remora/internal/longtest"
 )
 
-var blockImages = flag.Int("block-images", 4, "power cuts below a block volume, with each file system")
+var blockImages = flag.Int("block-images", 4, "number of power cuts per block volume file system")
 
 const blockPod = `{apiVersion: v1, kind: Pod, metadata: {name: p, annotations: {remora.dev/volumes: data,
   data.remora.dev/size: 300Mi, data.remora.dev/class: default, data.remora.dev/mode: block, data.remora.dev/fs: %s}},

@@ -17,13 +17,13 @@ import (
 )
 
 var (
-	images    = flag.Int("images", 40, "power cuts on ext4")
-	xfsImages = flag.Int("xfs-images", 10, "power cuts on XFS")
-	shutdowns = flag.Int("shutdowns", 4, "shutdowns of each file system")
-	faults    = flag.Int("faults", 4, "histories with a disk error, on each file system")
-	steps     = flag.Int("steps", 80, "of a history, at most")
-	seed      = flag.Uint64("seed", 0, "of everything random; 0 draws one")
-	keep      = flag.String("keep", "", "a directory for the notes and images of violations")
+	images    = flag.Int("images", 40, "number of power cuts on ext4")
+	xfsImages = flag.Int("xfs-images", 10, "number of power cuts on XFS")
+	shutdowns = flag.Int("shutdowns", 4, "number of forced shutdowns per file system")
+	faults    = flag.Int("faults", 4, "number of runs with an injected disk error per file system")
+	steps     = flag.Int("steps", 80, "maximum number of random operations per run, in addition to a fixed 20")
+	seed      = flag.Uint64("seed", 0, "random seed; 0 picks one at random")
+	keep      = flag.String("keep", "", "directory in which to save the notes and disk images of failed checks")
 )
 
 // These environment variables select the role of this test binary (tests, disk server or worker)
