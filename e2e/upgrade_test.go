@@ -151,12 +151,12 @@ func TestHangBudget(t *testing.T) {
 	c := i.program("", nil, "cat", mount+"/file2").start()
 	require.Error(t, c.wait(time.Minute))
 	require.Regexp(t, "Software caused connection abort|Transport endpoint is not connected", c.out.String())
-	require.Eventually(t, func() bool { return strings.Contains(i.out.String(), "within the hang budget") }, time.Minute, 10*time.Millisecond)
+	require.Eventually(t, func() bool { return strings.Contains(i.out.String(), hangBudgetLog) }, time.Minute, 10*time.Millisecond)
 	require.NoError(t, os.RemoveAll(volumes)) // remove what the failed sidecars created
 	require.NoError(t, os.Rename(scratch, volumes))
 	i.served("db-0", pid)
 	require.Equal(t, "answered\n", i.program("", nil, "cat", mount+"/file").run(time.Minute))
-	require.Equal(t, 1, strings.Count(i.out.String(), "within the hang budget"))
+	require.Equal(t, 1, strings.Count(i.out.String(), hangBudgetLog))
 }
 
 // TestCorruptionCausesNoCrashLoop checks that a sidecar that finds corruption reports it and keeps
@@ -204,3 +204,6 @@ func TestCorruptionCausesNoCrashLoop(t *testing.T) {
 	require.Equal(t, &corruptPID, i.pod("db-0").PID)
 	require.Regexp(t, `volume is not mounted .*state=Damaged`, i.out.String())
 }
+
+// hangBudgetLog is logged by remora dev when it aborts a mount that no sidecar serves.
+const hangBudgetLog = "no sidecar served the volume within the hang budget"
