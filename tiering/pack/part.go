@@ -22,7 +22,7 @@ type Part struct {
 	// Data is the plaintext of the blocks. It is nil for parts in an Index.
 	Data []byte
 
-	names []byte // encoded seals of a part in an Index; a third of the size of Seals
+	names []byte // in an Index: the blocks' seals, in a compact encoding
 	first int    // position of the part's first block within the pack
 }
 
