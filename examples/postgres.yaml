@@ -44,5 +44,5 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 5
           volumeMounts:
-            - name: data
+            - name: data # the webhook adds the matching entry under volumes
               mountPath: /data
