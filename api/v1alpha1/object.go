@@ -27,6 +27,7 @@ type VolumeObject struct {
 // +kubebuilder:validation:XValidation:rule="has(self.witness) && self.witness ? has(self.replicas) && self.replicas == 2 : !has(self.replicas) || self.replicas in [1, 3, 5]",message="replicas: allowed are 1, 3 and 5, because an even number tolerates no more failures than the odd number below it; a volume that was created with a witness has 2"
 // +kubebuilder:validation:XValidation:rule="(has(self.witness) && self.witness) == (has(oldSelf.witness) && oldSelf.witness)",message="a witness cannot be added or removed after creation: create a volume of another class, and copy the files"
 type VolumeObjectSpec struct {
+	// Class is the name of the volume's VolumeClass.
 	Class string `json:"class"`
 	// Size is the capacity in bytes.
 	// +kubebuilder:validation:Minimum=1

@@ -178,8 +178,8 @@ func (p *pass) copiesCondition(o *v1alpha1.VolumeObject) metav1.Condition {
 		} else if due {
 			why += ", and is waiting for a replacement node (" + p.otherNodes(o) + ")"
 		}
-		// Keep this wording: kubectl remora doctor searches the message for "copy on NODE ".
-		lines = append(lines, "the copy on "+node+" "+why)
+		// Keep this wording: kubectl remora doctor searches the message for "replica on NODE ".
+		lines = append(lines, "the replica on "+node+" "+why)
 	}
 	switch want := o.Spec.Replicas; {
 	case len(lines) > 0:

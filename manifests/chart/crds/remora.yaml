@@ -755,6 +755,7 @@ spec:
             description: VolumeObjectSpec is the desired state of a volume.
             properties:
               class:
+                description: Class is the name of the volume's VolumeClass.
                 type: string
               keepFor:
                 description: |-

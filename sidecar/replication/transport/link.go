@@ -95,7 +95,7 @@ func (l *link) failed(ctx context.Context, err error) {
 	n := l.q.drop(time.Now().Add(pause))
 	l.t.count.dropped[dropUnreachable].Add(uint64(n))
 	l.t.lines.warn("dial:"+l.addr, "peer is unreachable, dropping queued frames",
-		"peer", l.addr, "again", pause, "err", err)
+		"peer", l.addr, "retry_in", pause, "err", err)
 }
 
 func (l *link) lost(ctx context.Context, err error) {
