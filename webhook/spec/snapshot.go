@@ -67,7 +67,7 @@ func HookTimeout(h v1alpha1.Hook) time.Duration {
 }
 
 // KeepExample is the suggested fix for an invalid spec.keep.
-const KeepExample = "use, for example, keep: {hourly: 24, daily: 7, weekly: 4}"
+const KeepExample = "write for example keep: {hourly: 24, daily: 7, weekly: 4}"
 
 // NewSchedule validates a SnapshotSchedule. The schedule must not be used if there are problems.
 func NewSchedule(o *v1alpha1.SnapshotSchedule) (*schedule.Schedule, []Problem) {
