@@ -50,6 +50,7 @@ func TestFullBtrfs(t *testing.T) {
 			require.NoError(t, h.Err())
 			t.Logf("%s: full with %d unrelated files, %d operations refused", name, others, refused)
 			require.NoError(t, os.RemoveAll(filepath.Join(m.dir, "others")))
+			restartAfterFailedSync(t, h)
 			replicationtest.Eventually(t, "writes succeed again", func() bool { return h.Fits(1<<20) && h.Sync() == nil })
 			h.Same()
 		}
@@ -64,6 +65,24 @@ func TestFullBtrfs(t *testing.T) {
 		_, err := vol.Write(&cachefs.Caller{}, a.Ino, 0, make([]byte, 32<<10), false)
 		require.NoError(t, err)
 		require.NoError(t, h.Sync())
+	}
+}
+
+// restartAfterFailedSync restarts the replica if an fsync has failed with ENOSPC. While space is
+// being freed, btrfs may accept a write and then fail its fsync. A failed fsync is never retried, so
+// the replica stops. It must recover everything that it had acknowledged as synced.
+func restartAfterFailedSync(t *testing.T, h *replicationtest.History) {
+	dir, err := os.Open(h.Root())
+	require.NoError(t, err)
+	require.NoError(t, errors.Join(unix.Syncfs(int(dir.Fd())), dir.Close()))
+	_ = h.Group().Checkpoint(t.Context()) // waits for background work; h.Err reports a failure
+	if err := h.Err(); err != nil {
+		require.ErrorContains(t, err, "sync ")
+		require.ErrorContains(t, err, unix.ENOSPC.Error())
+		t.Logf("restarting the replica after: %v", err)
+		h.Stop()
+		h.Recover(disk.OS, h.Root())
+		h.Check(false)
 	}
 }
 
