@@ -60,7 +60,7 @@ func podOf(id uint64) string { return fmt.Sprintf("db-%d", id) }
 // listen starts the transport. Call open afterward, once the peers' addresses are known.
 func (m *member) listen(ctx context.Context) error {
 	if os.Getenv("GOGC") == "" {
-		tuneHeap.Do(func() { heap.Keep() }) // use the sidecar's GC settings
+		tuneHeap.Do(func() { heap.Tune() }) // use the sidecar's GC settings
 	}
 	if m.Identity == "" {
 		return nil
