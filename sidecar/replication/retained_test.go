@@ -100,7 +100,7 @@ func TestRetainedLogIsDropped(t *testing.T) {
 func TestOneStateTransferUnderLoad(t *testing.T) {
 	c, requests := newRetainingTrio(t, 64<<20)
 	owner := c.nodes[1]
-	c.lose(3)
+	// Node 3 keeps running during the transfer. Otherwise the leader would retain the log for it.
 	began := make(chan struct{})
 	c.holdState, c.stateBegan = make(chan struct{}), sync.OnceFunc(func() { close(began) })
 	c.replace(3, 4)
@@ -109,6 +109,7 @@ func TestOneStateTransferUnderLoad(t *testing.T) {
 	owner.files("during", 40, 200_000)
 	close(c.holdState)
 	learner.await("the rebuild", learner.group.Filled)
+	c.lose(3)
 	c.agree()
 	require.EqualValues(t, 1, requests[wire.BulkState].Load())
 }
