@@ -53,6 +53,9 @@ func ready(address string, limit time.Duration) error {
 	}
 	for deadline := time.Now().Add(limit); ; time.Sleep(readyPause) {
 		response, err := getReadyz(family, to)
+		if errors.Is(err, syscall.EINTR) {
+			continue // a signal interrupts calls on a socket with a timeout; that is not a result
+		}
 		if err == nil && strings.HasPrefix(response, "HTTP/1.") && strings.HasPrefix(strings.TrimLeft(response[len("HTTP/1."):], "01"), " 200 ") {
 			return nil
 		}
