@@ -94,7 +94,7 @@ func TestASlowerFollowerStaysInSync(t *testing.T) {
 // TestAFollowerWithSlowCheckpointsStaysInSync has a follower that applies at three times the
 // owner's rate between checkpoints, and at 70 % of it on average.
 func TestAFollowerWithSlowCheckpointsStaysInSync(t *testing.T) {
-	for _, pause := range []int{10, 25, 40} {
+	for _, pause := range []int{10, 25, 40, 60} {
 		eachSeed(t, func(m *model) {
 			m.run(10, 1, 3)
 			m.pauseTicks, m.checkpointRecords = pause, uint64(float64(pause)*fullRate/(1/0.7-1/3.0))
