@@ -57,8 +57,8 @@ func (c *cursors) scan(lower, upper []byte, visit func(key, value []byte) error)
 	return it.Close() // returns the iterator's error
 }
 
-// get returns a copy of the value of a key. It differs from scan in never calling Next, after
-// which Pebble would start the next seek from scratch.
+// get returns a copy of the value of a key. It stops the scan at the first match, because a call
+// of Next would make Pebble start the following seek from scratch.
 func (c *cursors) get(key []byte) (value []byte, ok bool, err error) {
 	err = c.scan(key, append(key[:len(key):len(key)], 0), func(_, v []byte) error {
 		value, ok = bytes.Clone(v), true

@@ -7,7 +7,7 @@
 //	cluster node-up|node-kill NODE  power a node on, or off (SIGKILL to all of its processes)
 //	cluster node-cut NODE           disconnect a node from the network
 //	cluster node-freeze NODE [NAME] suspend a node's processes, or only those named NAME
-//	cluster node-mend NODE [NAME]   undo node-cut and node-freeze, except for processes named NAME
+//	cluster node-resume NODE [NAME] undo node-cut and node-freeze, except for processes named NAME
 //	cluster api-down|api-up         stop or start the API server
 //	cluster etcd-save|etcd-restore  back up or restore etcd
 //	cluster exec NODE PROGRAM...    run a command in a node's namespaces

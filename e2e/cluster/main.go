@@ -25,7 +25,7 @@ func main() {
 	}
 }
 
-const commands = "up, down, load, node-up, node-kill, node-cut, node-freeze, node-mend, api-down, api-up, " +
+const commands = "up, down, load, node-up, node-kill, node-cut, node-freeze, node-resume, api-down, api-up, " +
 	"etcd-save, etcd-restore, exec, env"
 
 func run(ctx context.Context, args []string) error {
@@ -71,7 +71,7 @@ func run(ctx context.Context, args []string) error {
 		return runEach(ctx, "ip", "link set "+n.link()+" nomaster")
 	case command == "node-freeze":
 		return c.signal(n, syscall.SIGSTOP, func(name string) bool { return len(args) == 1 || name == args[1] })
-	case command == "node-mend":
+	case command == "node-resume" || command == "node-mend": // node-mend is a deprecated alias
 		return errors.Join(runEach(ctx, "ip", "link set "+n.link()+" master "+bridge),
 			c.signal(n, syscall.SIGCONT, func(name string) bool { return len(args) == 1 || name != args[1] }))
 	case command == "exec":

@@ -172,13 +172,13 @@ while :; do i=$((i+1)); echo $me-$i >>/data/lines && sync /data/lines && echo to
 		s.until("the new owner's write", func() bool { return strings.Contains(s.logOnNode(p, "app"), "told") })
 		// Keep the kubelet frozen, or it may kill the old pod before that pod attempts a write.
 		s.clusterCommand("node-freeze", old.Spec.NodeName, "kubelet")
-		s.clusterCommand("node-mend", old.Spec.NodeName, "kubelet")
+		s.clusterCommand("node-resume", old.Spec.NodeName, "kubelet")
 		var output bytes.Buffer
 		s.until("an error in the old pod", func() bool {
 			_, err := output.ReadFrom(log)
 			return err == nil && strings.Contains(output.String(), "failed")
 		})
-		s.clusterCommand("node-mend", old.Spec.NodeName)
+		s.clusterCommand("node-resume", old.Spec.NodeName)
 		s.waitForHealthyCluster()
 		_, err = output.ReadFrom(log)
 		require.NoError(t, err)

@@ -42,7 +42,7 @@ func newFaultySpace(t *testing.T) *space {
 		defer cancel()
 		require.NoError(t, s.k.cluster(ctx, "api-up"))
 		for _, node := range allNodes {
-			require.NoError(t, errors.Join(s.k.cluster(ctx, "node-up", node), s.k.cluster(ctx, "node-mend", node)))
+			require.NoError(t, errors.Join(s.k.cluster(ctx, "node-up", node), s.k.cluster(ctx, "node-resume", node)))
 		}
 		_, err := s.k.run(ctx, "", append([]string{"uncordon"}, allNodes...)...)
 		require.NoError(t, err)
