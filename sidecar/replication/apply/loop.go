@@ -46,8 +46,9 @@ type Loop struct {
 	log     *recordlog.Log
 	delay   *time.Timer // calls Flush
 
-	applying sync.Mutex
-	batches  int // number of batches applied so far
+	applying  sync.Mutex
+	batches   int // number of batches applied so far
+	writeback writeback
 
 	mu        sync.Mutex
 	work      *sync.Cond // signaled when Run has work
@@ -165,6 +166,9 @@ func (a *Loop) applyBatch(items []recordlog.Item) error {
 	a.notifyReader(items)
 	a.log.Applied(items[len(items)-1].Index, items)
 	a.log.Retained.Flush()
+	if a.writeback.applied(unplacedBytes(items)) && !a.log.OnlyMember() {
+		a.replica.Store().StartWriteback()
+	}
 	clear(items) // let the garbage collector free the records
 	if a.SinceCheckpoint() >= a.cfg.CheckpointBytes {
 		if err := a.Checkpoint(); err != nil {
