@@ -45,8 +45,11 @@ const (
 
 	recentTicks = 4   // averaging window of the recent drain rate
 	drainTicks  = 160 // averaging window of the long-term drain rate
-	freeTicks   = 20  // averaging window of the free rate
-	maxMarks    = 4096
+	freeTicks   = 160 // averaging window of the free rate
+	// A gap of up to gapTicks between two commits is part of the workload, and lowers the free
+	// rate. A longer gap means that the owner was idle.
+	gapTicks = 20
+	maxMarks = 4096
 )
 
 // Position is a place in the log: an index, and the total size of the records up to it.
@@ -71,6 +74,7 @@ type Controller struct {
 	marks     []mark // the committed position at each tick in which it changed
 	free      average
 	limit     Limit
+	limitedAt int // the last tick that returned a limit
 	followers map[uint64]*follower
 }
 
@@ -118,7 +122,7 @@ func (a *average) add(sample int64, window int) {
 func (c *Controller) Tick(committed Position, followers []Follower) Limit {
 	c.tick++
 	c.record(committed)
-	wasLimited, oldest := c.limit != Limit{}, committed.Index
+	oldest := committed.Index
 	c.limit = Limit{}
 	for _, f := range followers {
 		oldest = min(oldest, f.Applied)
@@ -132,8 +136,8 @@ func (c *Controller) Tick(committed Position, followers []Follower) Limit {
 			delete(c.followers, id)
 		}
 	}
-	if wasLimited && c.limit == (Limit{}) {
-		c.free.samples = min(c.free.samples, freeTicks/2) // the workload may have changed meanwhile
+	if c.limit != (Limit{}) {
+		c.limitedAt = c.tick
 	}
 	c.forget(oldest)
 	return c.limit
@@ -146,6 +150,11 @@ func (c *Controller) record(committed Position) {
 		return
 	}
 	if n > 0 && c.limit == (Limit{}) {
+		if gap := c.tick - max(c.marks[n-1].tick, c.limitedAt+1) - 1; gap <= gapTicks {
+			for range gap {
+				c.free.add(0, freeTicks)
+			}
+		}
 		c.free.add(committed.Bytes-c.marks[n-1].Bytes, freeTicks)
 	}
 	c.marks = append(c.marks, mark{committed, c.tick})

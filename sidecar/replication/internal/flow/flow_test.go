@@ -134,3 +134,23 @@ func TestAModerateWriterIsNotSlowedByACatchUp(t *testing.T) {
 		require.Zero(t, m.run(10, 0.2, 1).limitedTicks)
 	})
 }
+
+// An owner that syncs large batches commits in only some ticks. If the other ticks were ignored,
+// the free rate would be too high, and half of it more than the follower can sustain.
+func TestTheFreeRateOfABurstyOwnerIsItsAverage(t *testing.T) {
+	var c Controller
+	var at Position
+	commit := func(idleTicks int) {
+		for range idleTicks {
+			c.Tick(at, nil)
+		}
+		at = Position{at.Index + 1, at.Bytes + 4<<20}
+		c.Tick(at, nil)
+	}
+	for range 200 {
+		commit(3)
+	}
+	require.InEpsilon(t, 1<<20, c.free.value, 0.02)
+	commit(60 * ticksPerSecond)
+	require.InEpsilon(t, 1<<20, c.free.value, 0.05, "an idle minute does not lower the rate")
+}
