@@ -7,18 +7,23 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
 // These measure how replicas keep up and catch up under load (make bench-catchup). They need a
 // quiet machine, and are not part of CI.
 
-var loadFor = flag.Duration("load-for", time.Minute, "duration of each unthrottled workload")
+var (
+	loadFor     = flag.Duration("load-for", time.Minute, "duration of each unthrottled workload")
+	faultRounds = flag.Int("fault-rounds", 5, "rounds of TestCatchUpDoesNotStallWrites")
+)
 
 func startLarge(t *testing.T, class string) *instance {
 	needRoot(t)
@@ -104,35 +109,62 @@ func TestCatchUpFlatOut(t *testing.T) {
 			writer.stop()
 			i.timeUntilInSync()
 			i.verify()
+			t.Logf("FIGURE %d state transfers", i.stateTransfers())
 			require.Zero(t, i.stateTransfers())
 			require.Zero(t, degraded+limited)
 		})
 	}
 }
 
+// failFollowerNode kills the processes of a node that has a follower, and does not replace it.
+func (i *instance) failFollowerNode() {
+	i.dev("fail-node", "node-2", "--keep-disk", "--replace-after", "1h").run(time.Minute)
+}
+
+// syncLatency returns the p99 of writes with fsync on a new volume, from 2 s after a fault. prepare
+// runs before the writer starts.
+func syncLatency(t *testing.T, prepare, fault func(*instance)) time.Duration {
+	i := startLarge(t, "replicated")
+	i.inSync("db-0")
+	prepare(i)
+	writer := i.startWriter(workload{block: 256 << 10, syncEvery: 1, pick: rand.Int64N})
+	time.Sleep(2 * time.Second)
+	fault(i)
+	time.Sleep(2 * time.Second)
+	writer.reset()
+	time.Sleep(5 * time.Second)
+	result := writer.result()
+	writer.stop()
+	t.Log(result)
+	return result.p99
+}
+
 func TestCatchUpDoesNotStallWrites(t *testing.T) {
-	faults := map[string]func(t *testing.T, i *instance, pid int){
-		"frozen": func(t *testing.T, _ *instance, pid int) { freezeProcess(t, pid) },
-		"at 1%":  func(t *testing.T, i *instance, pid int) { limitWrites(t, pid, i.dir, 1<<20) },
+	nothing := func(*instance) {}
+	cases := []struct {
+		name           string
+		prepare, fault func(*instance)
+		p99            []time.Duration
+	}{
+		// A restarted leader retains no log for a replica that it has never reached.
+		{name: "two healthy replicas", fault: nothing, prepare: func(i *instance) {
+			i.failFollowerNode()
+			i.dev("restart-pod", "db-0").run(time.Minute)
+		}},
+		{name: "frozen", prepare: nothing, fault: func(i *instance) { freezeProcess(i.t, i.followerPID()) }},
+		{name: "killed", prepare: nothing, fault: (*instance).failFollowerNode},
+		{name: "at 1%", prepare: nothing, fault: func(i *instance) { limitWrites(i.t, i.followerPID(), i.dir, 1<<20) }},
 	}
-	for name, fault := range faults {
-		t.Run(name, func(t *testing.T) {
-			i := startLarge(t, "replicated")
-			i.inSync("db-0")
-			writer := i.startWriter(workload{block: 256 << 10, syncEvery: 1, pick: rand.Int64N})
-			time.Sleep(5 * time.Second)
-			writer.reset()
-			time.Sleep(15 * time.Second)
-			healthy := writer.result()
-			fault(t, i, i.followerPID())
-			time.Sleep(2 * time.Second)
-			writer.reset()
-			time.Sleep(15 * time.Second)
-			faulty := writer.result()
-			writer.stop()
-			t.Logf("FIGURE healthy: %v; one follower %s: %v", healthy, name, faulty)
-			require.Less(t, faulty.p99, 2*healthy.p99)
-		})
+	for range *faultRounds {
+		for n := range cases {
+			c := &cases[n]
+			require.True(t, t.Run(c.name, func(t *testing.T) { c.p99 = append(c.p99, syncLatency(t, c.prepare, c.fault)) }))
+		}
+	}
+	median := func(all []time.Duration) time.Duration { return slices.Sorted(slices.Values(all))[len(all)/2] }
+	for _, c := range cases {
+		t.Logf("FIGURE %s: median p99 %v of %v", c.name, median(c.p99), c.p99)
+		assert.Less(t, median(c.p99), 2*median(cases[0].p99), c.name)
 	}
 }
 
