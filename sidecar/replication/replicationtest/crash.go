@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -88,6 +89,7 @@ type crashes struct {
 
 // Run runs the exploration and returns its result.
 func (c Crashes) Run(t testing.TB) *Found {
+	defer debug.SetGCPercent(debug.SetGCPercent(400)) // each recovery leaves megabytes of garbage
 	if c.Generations == 0 {
 		c.Generations = 4
 	}

@@ -1,7 +1,9 @@
 package replicationtest
 
 import (
+	"bytes"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"maps"
 	"slices"
@@ -14,7 +16,6 @@ import (
 
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
-	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
 )
 
@@ -114,10 +115,16 @@ func (m *model) without(unreadable map[string]bool) string {
 
 // content describes the content of a file by its size and checksum.
 func content(data []byte, unreadable bool) string {
+	return summary(uint64(len(data)), crc32.Checksum(data, castagnoli), unreadable)
+}
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+func summary(size uint64, sum uint32, unreadable bool) string {
 	if unreadable {
-		return fmt.Sprintf("size=%d EIO", len(data))
+		return fmt.Sprintf("size=%d EIO", size)
 	}
-	return fmt.Sprintf("size=%d sum=%08x", len(data), record.Checksum(data))
+	return fmt.Sprintf("size=%d sum=%08x", size, sum)
 }
 
 func describe(b *strings.Builder, path string, mode uint32, links int, content, target string, xattrs map[string]string) {
@@ -152,16 +159,17 @@ func DescribeFS(t testing.TB, fs *cachefs.FS) string {
 // describeFS is like DescribeFS, but tolerates files with corrupt content and returns their paths.
 func describeFS(t testing.TB, fs *cachefs.FS) (string, map[string]bool) {
 	lines, unreadable := map[string]string{}, map[string]bool{}
+	buf := make([]byte, readSize)
 	var walk func(path string, ino meta.Ino)
 	walk = func(path string, ino meta.Ino) {
 		a, err := fs.Attr(ino)
 		require.NoError(t, err, path)
 		var b strings.Builder
-		var data []byte
+		sum := crc32.New(castagnoli)
 		var target []byte
 		switch a.Mode & syscall.S_IFMT {
 		case syscall.S_IFREG:
-			if data, err = readAll(fs, ino, a.Size); err != nil {
+			if err = copyFile(sum, fs, ino, a.Size, buf); err != nil {
 				require.ErrorIs(t, err, store.ErrCorrupt, path)
 				unreadable[path] = true
 			}
@@ -177,7 +185,7 @@ func describeFS(t testing.TB, fs *cachefs.FS) (string, map[string]bool) {
 			require.NoError(t, err)
 			xattrs[name] = string(v)
 		}
-		describe(&b, path, a.Mode, int(a.Nlink), content(data, unreadable[path]), string(target), xattrs)
+		describe(&b, path, a.Mode, int(a.Nlink), summary(a.Size, sum.Sum32(), unreadable[path]), string(target), xattrs)
 		lines[path] = b.String()
 		if a.Mode&syscall.S_IFMT != syscall.S_IFDIR {
 			return
@@ -221,18 +229,34 @@ func list(t testing.TB, fs *cachefs.FS, ino meta.Ino) []meta.CookieEntry {
 	}
 }
 
+// readSize is not a multiple of the block size, so that most reads are unaligned.
+const readSize = 100_000
+
 // readAll reads a whole file. On error, it returns zeros of the file's size.
 func readAll(fs *cachefs.FS, ino meta.Ino, size uint64) ([]byte, error) {
-	b := make([]byte, size)
+	b := bytes.NewBuffer(make([]byte, 0, size))
+	if err := copyFile(b, fs, ino, size, make([]byte, min(size, readSize))); err != nil {
+		return make([]byte, size), err
+	}
+	return b.Bytes(), nil
+}
+
+// copyFile writes the content of a file to w, reading it through buf.
+func copyFile(w io.Writer, fs *cachefs.FS, ino meta.Ino, size uint64, buf []byte) error {
 	for off := uint64(0); off < size; {
-		n, err := fs.Read(&cachefs.Caller{}, ino, off, b[off:min(size, off+100_000)])
+		part := buf[:min(size-off, uint64(len(buf)))]
+		clear(part)
+		n, err := fs.Read(&cachefs.Caller{}, ino, off, part)
 		if err == nil && n == 0 {
 			err = io.ErrUnexpectedEOF
 		}
+		if err == nil {
+			_, err = w.Write(part[:n])
+		}
 		if err != nil {
-			return make([]byte, size), err
+			return err
 		}
 		off += uint64(n)
 	}
-	return b, nil
+	return nil
 }
