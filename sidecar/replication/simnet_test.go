@@ -83,7 +83,7 @@ func (s *sim) deliver(from, to uint64, kind uint8, body []byte) {
 		return
 	}
 	s.note("%d>%d kind %d, %d bytes, %08x", from, to, kind, len(body), crc32.ChecksumIEEE(body))
-	s.asideFrame(n.life, kind, from, bytes.Clone(body))
+	s.asideFrame(n.life, kind, from, body)
 	defer n.life.caught()
 	if err := n.life.group.Receive(kind, from, bytes.Clone(body)); err != nil {
 		s.worked("messages refused", 1)

@@ -2,6 +2,7 @@ package replication
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"maps"
@@ -292,9 +293,7 @@ func (o *simOracle) check(st *simState) error {
 func simContent(stamp uint64) []byte {
 	b := make([]byte, record.BlockSize)
 	for i := 0; i < len(b); i += 8 {
-		for k := range 8 {
-			b[i+k] = byte(stamp >> (8 * k))
-		}
+		binary.LittleEndian.PutUint64(b[i:], stamp)
 		stamp += 0x9e3779b97f4a7c15
 	}
 	return b

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"bytes"
 	"fmt"
 	"time"
 
@@ -21,7 +22,7 @@ func (s *sim) asideFrame(l *simLife, kind uint8, from uint64, body []byte) {
 	if s.trace == nil {
 		return
 	}
-	m, items, err := wire.Decoder{Self: l.group.replica.ID, Keys: l.keys, Witness: l.n.witness}.Decode(kind, from, body)
+	m, items, err := wire.Decoder{Self: l.group.replica.ID, Keys: l.keys, Witness: l.n.witness}.Decode(kind, from, bytes.Clone(body))
 	switch {
 	case err != nil:
 		s.aside("%v", err)

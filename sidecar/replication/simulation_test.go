@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"container/heap"
 	"crypto/rand"
 	"flag"
@@ -12,6 +13,7 @@ import (
 	mrand "math/rand/v2"
 	"os"
 	"runtime"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -43,35 +45,74 @@ var (
 //
 // The story of a run is its trace of events. The same seed must always produce the same story.
 func TestSimulation(t *testing.T) {
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // goroutines run in the order in which they are woken
-	start, total := time.Now(), &simTotal{faults: map[string]int{}, work: map[string]int{}}
-	if *simSeed != 0 {
+	start, total := time.Now(), newSimTotal()
+	jobs := cmp.Or(*simJobs, runtime.GOMAXPROCS(0))
+	switch {
+	case *simSeed != 0:
+		tuneRuntime(t)
 		total.run(t, *simSeed, true)
-	} else {
-		for seed := *simFirst; seed < *simFirst+uint64(*simSeeds); seed++ {
-			if seed == *simSkip {
-				continue
-			}
-			total.run(t, seed, false)
-			if *simStop && len(total.violations) > 0 {
-				break
-			}
-			if total.seeds%250 == 0 {
-				total.print(start)
-			}
-		}
+	case jobs > 1 && *simSeeds > simBatch && !*simStop:
+		total.runInChildren(t, jobs, start)
+	default:
+		total.runHere(t, start)
+	}
+	if *simReport != "" {
+		total.save(t, *simReport)
+		return
 	}
 	total.print(start)
-	require.Empty(t, total.violations)
+	require.Empty(t, total.Violations)
+}
+
+// tuneRuntime configures the Go runtime for simulations, until the test ends.
+func tuneRuntime(t *testing.T) {
+	procs := runtime.GOMAXPROCS(1) // goroutines run in the order in which they are woken
+	gc := debug.SetGCPercent(400)  // the heap is small, and nearly all of it is short-lived
+	t.Cleanup(func() {
+		runtime.GOMAXPROCS(procs)
+		debug.SetGCPercent(gc)
+	})
 }
 
 // simTotal accumulates the statistics of many simulations.
 type simTotal struct {
-	seeds        int
-	simulated    time.Duration
-	events       int
-	faults, work map[string]int
-	violations   []string
+	Seeds        int
+	Simulated    time.Duration
+	Events       int
+	Faults, Work map[string]int
+	Violations   []string
+}
+
+func newSimTotal() *simTotal { return &simTotal{Faults: map[string]int{}, Work: map[string]int{}} }
+
+func (total *simTotal) add(more simTotal) {
+	total.Seeds += more.Seeds
+	total.Simulated += more.Simulated
+	total.Events += more.Events
+	for k, n := range more.Faults {
+		total.Faults[k] += n
+	}
+	for k, n := range more.Work {
+		total.Work[k] += n
+	}
+	total.Violations = append(total.Violations, more.Violations...)
+}
+
+// runHere simulates all seeds in this process.
+func (total *simTotal) runHere(t *testing.T, start time.Time) {
+	tuneRuntime(t)
+	for seed := *simFirst; seed < *simFirst+uint64(*simSeeds); seed++ {
+		if seed == *simSkip {
+			continue
+		}
+		total.run(t, seed, false)
+		if *simStop && len(total.Violations) > 0 {
+			break
+		}
+		if total.Seeds%250 == 0 {
+			total.print(start)
+		}
+	}
 }
 
 func (total *simTotal) run(t *testing.T, seed uint64, trace bool) {
@@ -90,17 +131,9 @@ func (total *simTotal) runAs(t *testing.T, seed uint64, trace, all bool) {
 		require.Equal(t, s.story.Sum64(), again.story.Sum64(),
 			"seed %d is not deterministic: %s", seed, firstDifference(s.lines, again.lines))
 	}
-	total.seeds++
-	total.simulated += s.lasted
-	total.events += s.count
-	for k, n := range s.faults {
-		total.faults[k] += n
-	}
-	for k, n := range s.work {
-		total.work[k] += n
-	}
+	total.add(simTotal{Seeds: 1, Simulated: s.lasted, Events: s.count, Faults: s.faults, Work: s.work})
 	for _, v := range s.violations {
-		total.violations = append(total.violations, fmt.Sprintf("seed %d: %s", seed, v))
+		total.Violations = append(total.Violations, fmt.Sprintf("seed %d: %s", seed, v))
 	}
 	if len(s.violations) > 0 || trace || *simStories {
 		fmt.Printf("seed %d: %d violations, story %016x, faults %s\n", seed, len(s.violations), s.story.Sum64(), countsOf(s.faults))
@@ -119,9 +152,9 @@ func firstDifference(a, b []string) string {
 
 func (total *simTotal) print(start time.Time) {
 	real := time.Since(start)
-	fmt.Printf("seeds %d from %d: %.0f simulated s in %.1f s (x%.0f, %.1f seeds/s), %d events\n  faults: %s\n  work: %s\nviolations: %d\n", total.seeds, *simFirst,
-		total.simulated.Seconds(), real.Seconds(), total.simulated.Seconds()/real.Seconds(), float64(total.seeds)/real.Seconds(), total.events,
-		countsOf(total.faults), countsOf(total.work), len(total.violations))
+	fmt.Printf("seeds %d from %d: %.0f simulated s in %.1f s (x%.0f, %.1f seeds/s), %d events\n  faults: %s\n  work: %s\nviolations: %d\n", total.Seeds, *simFirst,
+		total.Simulated.Seconds(), real.Seconds(), total.Simulated.Seconds()/real.Seconds(), float64(total.Seeds)/real.Seconds(), total.Events,
+		countsOf(total.Faults), countsOf(total.Work), len(total.Violations))
 }
 
 func countsOf(m map[string]int) string {
@@ -372,15 +405,15 @@ func mix(parts ...uint64) uint64 {
 // so a seed may no longer exercise that bug. `make test-all` runs this test.
 func TestSimulationRegressions(t *testing.T) {
 	longtest.Skip(t)
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
-	total := &simTotal{faults: map[string]int{}, work: map[string]int{}}
+	tuneRuntime(t)
+	total := newSimTotal()
 	for _, seed := range simRegressionSeeds {
 		total.runAs(t, seed, false, false)
 	}
 	for _, seed := range simLaterRegressionSeeds {
 		total.run(t, seed, false)
 	}
-	require.Empty(t, total.violations)
+	require.Empty(t, total.Violations)
 }
 
 // simRegressionSeeds found bugs without the features that simPlan.drawLater selects.
