@@ -62,6 +62,8 @@ type trio struct {
 	// closed.
 	holdState  chan struct{}
 	stateBegan func()
+	holdLog    bool // hold the transfers of the retained log in the same way
+	verbose    bool // also collect informational log messages
 	// intercept may delay or fail a bulk request; nil lets all pass.
 	intercept func(ctx context.Context, peer uint64, request []byte) error
 }
@@ -137,7 +139,11 @@ func (n *node) start(founders []uint64) {
 // tryStart starts the node, and returns the error if its replica cannot be opened.
 func (n *node) tryStart(founders []uint64) error {
 	t := n.trio.t
-	log := slog.New(slog.NewTextHandler(testWriter{t, n.id, &n.logs}, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	level := slog.LevelWarn
+	if n.trio.verbose {
+		level = slog.LevelInfo
+	}
+	log := slog.New(slog.NewTextHandler(testWriter{t, n.id, &n.logs}, &slog.HandlerOptions{Level: level}))
 	dir, err := diskdir.Open(n.fs, "disk-0", "tenant", 4<<20, rand.Reader)
 	require.NoError(t, err)
 	n.dir = dir
@@ -278,7 +284,7 @@ func (n *node) fetch(ctx context.Context, from uint64, request []byte) (io.ReadC
 		}
 		_ = w.CloseWithError(g.Bulk(ctx, request, w))
 	}()
-	if request[0] == wire.BulkState && c.holdState != nil {
+	if (request[0] == wire.BulkState || request[0] == wire.BulkRetained && c.holdLog) && c.holdState != nil {
 		return &heldReader{ReadCloser: r, began: c.stateBegan, hold: c.holdState}, nil
 	}
 	return r, nil
@@ -428,10 +434,18 @@ type logBuffer struct {
 	b  bytes.Buffer
 }
 
-func (s *logBuffer) has(text string) bool {
+func (s *logBuffer) has(text string) bool { return s.count(text) > 0 }
+
+func (s *logBuffer) count(text string) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return bytes.Contains(s.b.Bytes(), []byte(text))
+	return bytes.Count(s.b.Bytes(), []byte(text))
+}
+
+func (s *logBuffer) reset() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.b.Reset()
 }
 
 func (w testWriter) Write(b []byte) (int, error) {

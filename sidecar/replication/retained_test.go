@@ -21,7 +21,7 @@ import (
 // requests by kind.
 func newRetainingTrio(t *testing.T, retain int64) (c *trio, requests *[256]atomic.Int64) {
 	c, requests = newSlowTrio(t, 100*time.Millisecond), new([256]atomic.Int64)
-	c.log, c.retain = 256<<10, retain
+	c.log, c.retain, c.verbose = 256<<10, retain, true
 	c.intercept = func(_ context.Context, _ uint64, request []byte) error {
 		requests[request[0]].Add(1)
 		return nil
@@ -36,6 +36,9 @@ func newRetainingTrio(t *testing.T, retain int64) (c *trio, requests *[256]atomi
 	c.nodes[1].file("before", 2<<20)
 	c.makeLeader(1)
 	c.agree()
+	for _, n := range c.nodes {
+		n.logs.reset() // on a busy machine, a follower may already have fallen behind once
+	}
 	return c, requests
 }
 
@@ -86,11 +89,10 @@ func TestRetainedLogIsDropped(t *testing.T) {
 			test.shorten(owner)
 			owner.file("last", 3<<20)
 			owner.await("the retained log is freed", func() bool { return owner.group.RetainedBytes() == 0 })
-			require.True(t, owner.logs.has("dropped the log retained for a follower"))
+			require.True(t, owner.logs.has(logDropped))
 
 			follower.start(nil)
-			follower.await("the rebuild", func() bool { return follower.group.Status().Replaced && follower.group.Filled() })
-			c.agree()
+			requireStateTransfer(t, c, follower)
 		})
 	}
 }
