@@ -8,6 +8,15 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
+// TestPlantedInDrills also uses these bugs.
+var (
+	logOnlyInMemory   = edit{"sidecar/replication/recordlog/applied.go", "\tl.Retained.evict(base, term, entries)\n", "\t_ = term\n"}
+	neverThrottled    = edit{"sidecar/replication/recordlog/owner.go", "\tl.Throttle.charge(it.Size())\n", ""}
+	keptContentIsRead = edit{"sidecar/replication/catchup/filler.go", "\tif err := f.fillAbsent(ctx, s); err != nil {\n",
+		"\t_, _ = f.Scrub(ctx, 0)\n\tif err := f.fillAbsent(ctx, s); err != nil {\n"}
+	roundTripPerChunk = edit{"sidecar/replication/catchup/rebuild.go", "batchChunks = 256", "batchChunks = 1"}
+)
+
 // TestPlantedInCatchUp disables one catch-up mechanism at a time, and checks that the named test
 // fails.
 func TestPlantedInCatchUp(t *testing.T) {
@@ -16,19 +25,14 @@ func TestPlantedInCatchUp(t *testing.T) {
 		name, test string
 		edit       edit
 	}{
-		{"the log is kept only in memory", "TestCatchUpFromTheRetainedLog",
-			edit{core + "recordlog/applied.go", "\tl.Retained.evict(base, term, entries)\n", "\t_ = term\n"}},
+		{"the log is kept only in memory", "TestCatchUpFromTheRetainedLog", logOnlyInMemory},
 		{"no log is retained during a state transfer", "TestOneStateTransferUnderLoad",
 			edit{core + "recordlog/retained.go", "match < start && holding {", "match < start && holding && false {"}},
-		{"the owner is never throttled", "TestFlowControl",
-			edit{core + "recordlog/owner.go", "\tl.Throttle.charge(it.Size())\n", ""}},
+		{"the owner is never throttled", "TestFlowControl", neverThrottled},
 		{"the owner waits for a very slow follower", "TestFlowControl",
 			edit{core + "internal/flow/flow.go", "\tif f.ignored {\n", "\tif false {\n"}},
-		{"kept content is read before a replica is in sync", "TestKeptContentIsNotReadFirst",
-			edit{core + "catchup/filler.go", "\tif err := f.fillAbsent(ctx, s); err != nil {\n",
-				"\t_, _ = f.Scrub(ctx, 0)\n\tif err := f.fillAbsent(ctx, s); err != nil {\n"}},
-		{"a rebuild takes a round trip for each chunk", "TestRebuildIsBatched",
-			edit{core + "catchup/rebuild.go", "batchChunks = 256", "batchChunks = 1"}},
+		{"kept content is read before a replica is in sync", "TestKeptContentIsNotReadFirst", keptContentIsRead},
+		{"a rebuild takes a round trip for each chunk", "TestRebuildIsBatched", roundTripPerChunk},
 		{"a follower is sent its whole backlog", "TestASlowFollowerIsNotFlooded",
 			edit{core + "recordlog/window.go", "LogBytes * 3 / 4", "LogBytes * 100"}},
 	} {

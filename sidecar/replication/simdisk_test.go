@@ -2,6 +2,7 @@ package replication
 
 import (
 	"errors"
+	"strings"
 	"syscall"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/disk/faultfs"
 )
 
 // This file simulates faults of running disks (-sim-disks): bit rot in content, which scrubs must
@@ -146,6 +148,30 @@ func (s *sim) space(n *simNode) {
 		l.disk.RequestCommit(true)
 	}
 }
+
+// exitsOnFullDisk reports whether op may fail to extend the manifest of a metadata store that is
+// being opened. The store then panics on purpose, which ends the process. A test cannot recover
+// from a panic in one of Pebble's goroutines, so the process crashes just before the call instead.
+func (l *simProcess) exitsOnFullDisk(op *faultfs.Op) bool {
+	if !op.Grows || !strings.HasPrefix(op.Base(), "MANIFEST-") && !strings.HasPrefix(op.Base(), "marker.") {
+		return false
+	}
+	if usage, err := l.fs.GetDiskUsage(""); err != nil || usage.AvailBytes > uint64(op.Len)+record.BlockSize {
+		return false
+	}
+	l.s.mu.Lock()
+	life := l.n.life
+	l.s.mu.Unlock()
+	if life == nil || life.opened.Load() && !life.group.replica.ReplacingState() {
+		return false
+	}
+	l.s.worked("exits while opening on a full disk", 1)
+	return true
+}
+
+// liftLimit lets the remaining goroutines of a dead process finish. The node's next process gets a
+// copy of the disk, which keeps the limit.
+func (l *simProcess) liftLimit() { l.fs.Limit(0) }
 
 // isFull reports whether err means that the disk is full.
 func isFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }

@@ -1,12 +1,10 @@
 package replication
 
 import (
-	"fmt"
 	mrand "math/rand/v2"
 	"slices"
 	"time"
 
-	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/disk/faultfs"
 )
@@ -30,6 +28,7 @@ type simPlan struct {
 	// resize the group (without a witness), lose quorum, corrupt metadata, return old disks
 	changes                     bool
 	beside                      bool // a single-member neighbor group shares each node's disk
+	slow, drill                 bool // slow followers; a drill after the faults
 	kinds                       []string
 	key                         []byte
 	checkpointBytes, placeBytes int64
@@ -77,6 +76,7 @@ func (p *simPlan) drawLater(seed uint64) {
 		p.keepBytes = int64(4+mix(seed, 13)%60) << 10
 	}
 	p.retainBytes = []int64{-1, -1, 0, 48 << 10}[mix(seed, 31)%4] // without a retained log, state transfers happen
+	p.slow, p.drill = mix(seed, 32)%3 == 0, mix(seed, 33)%4 == 0
 	p.beside = mix(seed, 10)%4 == 0
 	if mix(seed, 11)%10 == 0 {
 		p.disks = max(p.disks, 1)
@@ -220,115 +220,4 @@ func (s *sim) partition(kind string, id uint64) {
 			l.cut = false
 		}
 	})
-}
-
-// simRecoveryTimeout is how long a group may take to become healthy after the last fault.
-const simRecoveryTimeout = 2 * time.Minute
-
-// heal ends all faults, and checks that the group then acknowledges new writes and converges.
-func (s *sim) heal() {
-	s.note("all faults are over")
-	s.mu.Lock()
-	s.healing = true
-	for _, l := range s.links {
-		l.cut = false
-	}
-	s.mu.Unlock()
-	for _, n := range s.nodes {
-		n.freeze(0)
-		n.slow.Store(0)
-		s.space(n)
-		s.comeBack(n)
-		if l := n.life; l != nil {
-			l.mu.Lock()
-			l.crashAt, l.failIn = 0, 0
-			l.mu.Unlock()
-		}
-	}
-	s.plan.restart, s.plan.fsync, s.plan.applyLag = 10*time.Millisecond, 0.3, 5*time.Millisecond
-	began, from := time.Now(), s.ackedUpTo()
-	var wait func()
-	wait = func() {
-		why := s.whyUnhealthy(from)
-		switch {
-		case why == "":
-			s.worked("groups healthy at the end", 1)
-			s.ended = true
-		case time.Since(began) > simRecoveryTimeout:
-			s.violate("the group is still unhealthy %v after the last fault: %s", simRecoveryTimeout, why)
-			s.asideAll()
-		default:
-			s.after(100*time.Millisecond, wait)
-		}
-	}
-	wait()
-}
-
-// ackedUpTo returns the last record that fsync has acknowledged.
-func (s *sim) ackedUpTo() record.Name {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	newest := record.Name{}
-	for e, seq := range s.oracle.acked {
-		if record.Epoch(e) > newest.Epoch {
-			newest = record.Name{Epoch: record.Epoch(e), Seq: seq}
-		}
-	}
-	return newest
-}
-
-// whyUnhealthy returns why the group is not yet healthy at the end of a run, or "" if it is.
-func (s *sim) whyUnhealthy(from record.Name) string {
-	s.mu.Lock()
-	// During a quorum loss, newly acknowledged writes may still be lost, so the owner must keep
-	// writing.
-	losing := s.object.pending || s.object.survivor != 0
-	s.mu.Unlock()
-	if losing {
-		return "recovery from quorum loss is incomplete"
-	}
-	now := s.ackedUpTo()
-	if now.Epoch == from.Epoch && now.Seq <= from.Seq {
-		return "no write was acknowledged since the faults ended"
-	}
-	s.plan.writeEvery = time.Hour // stop writing, so that the replicas can converge
-	s.mu.Lock()
-	last := s.oracle.next - 1
-	s.mu.Unlock()
-	if why := s.whyUnsettled(); why != "" {
-		return why
-	}
-	for _, n := range s.nodes {
-		l := n.life
-		if n.gone {
-			continue
-		}
-		if l == nil || !l.opened.Load() {
-			return "a node is not running"
-		}
-		if l.applying.Load() {
-			return "a node is still applying"
-		}
-		if l.beside != nil && l.beside.opened.Load() {
-			s.verify(l.beside)
-		}
-		if at := l.group.Status(); at.Applied != last {
-			return fmt.Sprintf("node %d has applied %d of %d", n.id, at.Applied, last)
-		}
-		if n.witness {
-			continue
-		}
-		if l.group.replica.ReplacingState() || !l.group.Store().Complete() {
-			return "a replica is not fully rebuilt"
-		}
-		if n.rotten {
-			return "corrupt content is not repaired"
-		}
-	}
-	for _, n := range s.nodes {
-		if !n.gone {
-			s.verify(n.life)
-		}
-	}
-	return ""
 }

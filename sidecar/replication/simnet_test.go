@@ -9,13 +9,16 @@ import (
 	mrand "math/rand/v2"
 	"testing/iotest"
 	"time"
+
+	"github.com/remora-storage/remora/sidecar/replication/wire"
 )
 
 // simLink is a one-way network link between two nodes.
 type simLink struct {
 	cut         bool
 	sent, asked uint64
-	last        time.Time
+	last        time.Time // arrival of the last message
+	busy        time.Time // when a slow link will have sent its backlog
 }
 
 // link returns the link between two nodes, and creates it if necessary. The caller holds s.mu.
@@ -35,6 +38,7 @@ func (l *simLife) send(to uint64, kind uint8, parts ...[]byte) {
 	}
 	body := bytes.Join(parts, nil)
 	s, from := l.s, l.n.id
+	transfer := s.node(to).transferTime(len(body))
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	link := s.link(from, to)
@@ -45,6 +49,12 @@ func (l *simLife) send(to uint64, kind uint8, parts ...[]byte) {
 		s.faults["message cut off"]++
 		return
 	}
+	queued := max(time.Until(link.busy), 0)
+	if queued > simMaxQueue && !s.healing {
+		s.faults["message dropped by a full queue"]++
+		return
+	}
+	link.busy = time.Now().Add(queued + transfer)
 	copies := 1
 	if !s.healing && rng.Float64() < s.plan.loss {
 		s.faults["message lost"]++
@@ -60,7 +70,7 @@ func (l *simLife) send(to uint64, kind uint8, parts ...[]byte) {
 			s.faults["message delayed"]++
 			delay *= time.Duration(2 + rng.IntN(100))
 		}
-		at := time.Now().Add(delay)
+		at := link.busy.Add(delay)
 		if (!late && c == 0 || !s.plan.reorder) && at.Before(link.last) {
 			at = link.last.Add(1)
 		}
@@ -94,6 +104,12 @@ func (s *sim) deliver(from, to uint64, kind uint8, body []byte) {
 // fetch sends a bulk request to a peer.
 func (l *simLife) fetch(ctx context.Context, from uint64, request []byte) (io.ReadCloser, error) {
 	s := l.s
+	switch cost := l.n.cost.Load(); request[0] {
+	case wire.BulkState:
+		cost.stateRequests.Add(1)
+	case wire.BulkContent, wire.BulkContents:
+		cost.contentRequests.Add(1)
+	}
 	response, err := s.ask(l.n.id, from, request)
 	switch {
 	case l.dead.Load():
@@ -127,7 +143,11 @@ func (s *sim) ask(by, of uint64, request []byte) (io.Reader, error) {
 	if err := life.group.Bulk(life.group.ctx, request, &response); err != nil {
 		return nil, err
 	}
-	time.Sleep(s.plan.latency/2 + time.Duration(rng.Int64N(int64(s.plan.latency))))
+	transfer := min(s.node(by).transferTime(response.Len()), simMaxQueue)
+	if request[0] == wire.BulkState {
+		transfer += time.Duration(s.stateDelay.Load())
+	}
+	time.Sleep(transfer + s.plan.latency/2 + time.Duration(rng.Int64N(int64(s.plan.latency))))
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if life.dead.Load() || back.cut || !s.healing && rng.Float64() < s.plan.loss {

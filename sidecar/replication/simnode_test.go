@@ -44,6 +44,10 @@ type simNode struct {
 	slow      atomic.Int64
 	frozen    atomic.Int64 // time until which the node is frozen, in Unix nanoseconds
 	damaged   atomic.Bool  // the metadata is corrupt and has not been replaced yet
+
+	linkRate   atomic.Int64  // bytes per second that each link delivers to the node; 0 means unlimited
+	applyPause time.Duration // additional delay before each batch is applied
+	cost       atomic.Pointer[simCost]
 }
 
 // simPart is the state of a node's replica that outlives its processes.
@@ -78,6 +82,7 @@ type simLife struct {
 type simProcess struct {
 	n    *simNode
 	s    *sim
+	fs   *faultfs.FS
 	disk *Disk
 	done chan struct{} // closed when the process dies
 	wg   sync.WaitGroup
@@ -86,6 +91,7 @@ type simProcess struct {
 	ended, closing       atomic.Bool
 	committing, applying atomic.Bool
 	commitDue            bool
+	countReads           atomic.Bool  // arena reads come from catching up, not from recovery or the oracle
 	err                  error        // error from opening or closing
 	syncing              atomic.Int32 // number of slow syncs in progress
 
@@ -127,10 +133,14 @@ func (s *sim) setup() {
 	if s.plan.disks > 0 {
 		s.disks()
 	}
+	if s.plan.slow {
+		s.slowSoon(mrand.New(mrand.NewPCG(s.seed, 2)))
+	}
 }
 
 func (s *sim) addNode(id uint64) *simNode {
 	n := &simNode{s: s, id: id, clock: 0.8 + 0.4*s.rng.Float64(), fs: faultfs.New(mrand.New(mrand.NewPCG(s.seed, id<<8)))}
+	n.cost.Store(&simCost{})
 	random := &simReader{r: mrand.New(mrand.NewPCG(s.seed, id<<8|1))}
 	dir, err := diskdir.Open(n.fs, "disk-0", "tenant", simSegment, random)
 	require.NoError(s.t, err)
@@ -154,7 +164,7 @@ func (s *sim) startNode(n *simNode) {
 		return
 	}
 	n.lives++
-	p := &simProcess{n: n, s: s, done: make(chan struct{}), rng: mrand.New(mrand.NewPCG(s.seed, n.id<<32|uint64(n.lives)))}
+	p := &simProcess{n: n, s: s, fs: n.fs, done: make(chan struct{}), rng: mrand.New(mrand.NewPCG(s.seed, n.id<<32|uint64(n.lives)))}
 	l := &simLife{simProcess: p, part: n.part}
 	s.mu.Lock()
 	n.life = l
@@ -169,6 +179,7 @@ func (s *sim) startNode(n *simNode) {
 			l.ended.Store(true)
 			return
 		}
+		l.countReads.Store(true)
 		l.opened.Store(true)
 	})
 	// Start processes one at a time, because the scheduler could reorder them on a loaded machine.
@@ -326,12 +337,19 @@ func (l *simProcess) before(op *faultfs.Op) error {
 		// the scheduler.
 		return faultfs.ErrPretend
 	}
+	if op.Kind == faultfs.Read && l.countReads.Load() && op.Base() == "arena" {
+		l.n.cost.Load().arenaBytes.Add(int64(op.Len))
+	}
 	if op.Kind == faultfs.Read || op.Kind == faultfs.Open || l.dead.Load() {
 		return nil
 	}
+	exits := meta && l.s.plan.disks > 1 && l.exitsOnFullDisk(op)
 	l.mu.Lock()
 	l.ops++
-	if l.crashAt == l.ops && !l.after {
+	if exits {
+		l.crashCut = faultfs.Killed
+	}
+	if l.crashAt == l.ops && !l.after || exits {
 		l.crash(op)
 	}
 	fails := false
@@ -403,6 +421,7 @@ func (l *simProcess) afterCall(op *faultfs.Op) {
 func (l *simProcess) crash(op *faultfs.Op) {
 	l.image = l.n.fs.Image(l.rng, l.crashCut, op)
 	l.dead.Store(true)
+	l.liftLimit()
 	l.s.mu.Lock()
 	l.s.faults["crash at a call: "+l.crashCut.String()]++
 	l.s.mu.Unlock()
@@ -432,6 +451,7 @@ func (s *sim) reap(l *simLife) {
 	l.n.life = nil
 	s.mu.Unlock()
 	l.n.freeze(0)
+	l.liftLimit()
 	close(l.done)
 	s.wg.Go(func() {
 		if l.opened.Load() {
@@ -528,6 +548,11 @@ func (s *sim) ticks(n *simNode) {
 
 func (s *sim) tick(n *simNode) {
 	if l := n.life; l != nil && !l.alone && l.opened.Load() && !l.closing.Load() && n.thaws() <= 0 {
+		// Without enough space for the retained log, a follower may never catch up under writes.
+		// That is a fault, so it ends with the others.
+		if peers := &l.group.replica.Peers; s.healing && peers.RetainBytes != 0 {
+			peers.RetainBytes = 0
+		}
 		if l.group.log.Rest.Resting() {
 			s.worked("ticks while quiesced", 1)
 			if l.rested++; l.rested%quiesceFactor != 0 {

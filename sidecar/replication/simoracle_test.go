@@ -302,6 +302,7 @@ func simContent(stamp uint64) []byte {
 // stateOf reads the replica's replicated state, which must be equal on all replicas at the same
 // index.
 func (l *simLife) stateOf() (*simState, error) {
+	defer l.countReads.Store(l.countReads.Swap(false))
 	pos := l.group.Store().Position()
 	st := &simState{index: pos.Index, acceptance: pos.Acceptance, keys: map[string]string{}, blocks: map[simBlock][]byte{}}
 	var chunks []meta.Chunk

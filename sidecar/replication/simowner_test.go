@@ -137,8 +137,15 @@ func (o *simOwner) do(work func()) {
 	}
 }
 
-// write appends a record.
+// write appends a random record, unless flow control holds the owner back.
 func (o *simOwner) write(seed uint64) {
+	if !o.throttled() {
+		o.writeWith(seed, (*simChange).operations)
+	}
+}
+
+// writeWith appends a record with the changes that fill makes.
+func (o *simOwner) writeWith(seed uint64, fill func(*simChange)) {
 	s, g := o.l.s, o.l.group
 	if o.err = g.Admit(); o.err != nil {
 		o.ended.Store(true)
@@ -146,7 +153,7 @@ func (o *simOwner) write(seed uint64) {
 	}
 	c := &simChange{o: o, rng: mrand.New(mrand.NewPCG(seed, 3)), name: o.name, counters: o.counters, chunks: map[string]*meta.Chunk{}}
 	c.name.Seq++
-	r := c.make()
+	r := c.make(fill)
 	if o.err = c.seal(r); o.err != nil {
 		s.violate("node %d: seal: %v", o.l.n.id, o.err)
 		return
@@ -224,16 +231,20 @@ func (c *simChange) set(key, value []byte) {
 	c.muts = append(c.muts, record.Mutation{Key: key, Value: value})
 }
 
-func (c *simChange) make() *record.Record {
+func (c *simChange) make(fill func(*simChange)) *record.Record {
 	c.made = map[record.BlobID]bool{}
-	for range 1 + c.rng.IntN(2) {
-		c.operation()
-	}
+	fill(c)
 	if c.counters != c.o.counters {
 		c.set(meta.CountersKey(), c.counters.Append(nil))
 	}
 	return &record.Record{Header: record.Header{Kind: record.Change, Name: c.name, Session: uint64(c.name.Epoch), Unique: uint64(c.name.Seq)}, Muts: c.muts, Ops: c.ops,
 		Answered: []uint64{uint64(c.name.Seq) - 1}}
+}
+
+func (c *simChange) operations() {
+	for range 1 + c.rng.IntN(2) {
+		c.operation()
+	}
 }
 
 func (c *simChange) operation() {
@@ -328,7 +339,7 @@ func (s *sim) owners() {
 		if s.chance(0.1) {
 			s.takeOver()
 		}
-	case o.opened.Load():
+	case o.opened.Load() && !s.drillWrites:
 		seed, sync := s.rng.Uint64(), s.chance(s.plan.fsync)
 		burst := 1
 		if s.chance(0.05) {

@@ -69,16 +69,39 @@ func TestPlantedInGroups(t *testing.T) {
 		{"a learner becomes a voter before its rebuild is complete", []edit{
 			{core + "catchup/filler.go", " && !f.Log.Restore.Incomplete()\n", " && !r.ReplacingState()\n"}}},
 	} {
+		t.Run(bug.name, func(t *testing.T) { requireSimulationFinds(t, bug.edits) })
+	}
+}
+
+// TestPlantedInDrills reverts each mechanism that makes catching up cheap. The simulation's drills
+// must report the resulting cost.
+func TestPlantedInDrills(t *testing.T) {
+	for _, bug := range []struct {
+		name, violation string
+		edit            edit
+	}{
+		{"the log is kept only in memory", "state transfer|converge under writes", logOnlyInMemory},
+		{"the owner is never throttled", "for flow control", neverThrottled},
+		{"kept content is read before a replica is in sync", "bytes of its content", keptContentIsRead},
+		{"a rebuild takes a round trip for each chunk", "requests to rebuild", roundTripPerChunk},
+	} {
 		t.Run(bug.name, func(t *testing.T) {
-			out := runPlanted(t, ".", "TestSimulation", bug.edits, "-sim", "1000", "-sim-stop")
-			require.Contains(t, out, "violations: ", "the test with the planted bug did not build or did not finish")
-			first := regexp.MustCompile(`seed (\d+): VIOLATION [^\n]*`).FindString(out)
-			if len(bug.edits) == 0 {
-				require.Empty(t, first, "the simulation fails without a planted bug, so the other results prove nothing")
-				return
-			}
-			require.NotEmpty(t, first, "the planted bug was not found")
-			t.Logf("found: %s", first)
+			require.Regexp(t, bug.violation, requireSimulationFinds(t, []edit{bug.edit}))
 		})
 	}
+}
+
+// requireSimulationFinds returns the first violation with the edits applied. Without edits, there
+// must be none.
+func requireSimulationFinds(t *testing.T, edits []edit) string {
+	out := runPlanted(t, ".", "TestSimulation", edits, "-sim", "1000", "-sim-stop")
+	require.Contains(t, out, "violations: ", "the test with the planted bug did not build or did not finish")
+	first := regexp.MustCompile(`seed (\d+): VIOLATION [^\n]*`).FindString(out)
+	if len(edits) == 0 {
+		require.Empty(t, first, "the simulation fails without a planted bug, so the other results prove nothing")
+		return ""
+	}
+	require.NotEmpty(t, first, "the planted bug was not found")
+	t.Logf("found: %s", first)
+	return first
 }

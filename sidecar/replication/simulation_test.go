@@ -17,6 +17,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -207,6 +208,9 @@ type sim struct {
 	object  simObject
 
 	incarnations uint32
+
+	drillWrites bool         // a drill writes instead of the random workload
+	stateDelay  atomic.Int64 // additional duration of each state transfer
 }
 
 // simulate runs one seed. If all is false, it omits the features that simPlan.drawLater selects, so

@@ -127,7 +127,7 @@ func (s *sim) lookAt(l *simLife) {
 	}
 	if (queue > 0 || checkpoint) && !l.applyDue.Load() && !g.replica.ReplacingState() {
 		l.applyDue.Store(true)
-		s.after(s.between(0, s.plan.applyLag), func() { l.apply() })
+		s.after(s.between(0, s.plan.applyLag)+l.n.applyPause, func() { l.apply() })
 	}
 }
 
@@ -188,9 +188,15 @@ func (l *simLife) catchUp() {
 	l.s.note("node %d is to be caught up", l.n.id)
 	l.applying.Store(true)
 	l.run(func() {
-		if err := l.group.installer.Attempt(l.group.ctx); err == nil {
+		cost := l.n.cost.Load()
+		requests := cost.stateRequests.Load()
+		switch err := l.group.installer.Attempt(l.group.ctx); {
+		case err == nil && cost.stateRequests.Load() == requests:
+			l.s.worked("catch-ups without a state transfer", 1)
+		case err == nil:
+			cost.stateTransfers.Add(1)
 			l.s.worked("state transfers", 1)
-		} else {
+		default:
 			l.s.worked("state transfers that failed", 1)
 			l.s.aside("node %d is not caught up: %v", l.n.id, err)
 			time.Sleep(catchup.InstallPause)
