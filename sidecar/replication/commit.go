@@ -26,7 +26,7 @@ func (d *Disk) commitOnce(groups []*Group) {
 	start := telemetry.Now()
 	lsn, err := d.Sync()
 	end := telemetry.Now()
-	d.slow.Store(end-start > slowSync)
+	d.syncSpeed.observe(start, end)
 	if d.cfg.OnSync != nil {
 		d.cfg.OnSync(time.Duration(end - start))
 	}
@@ -119,10 +119,6 @@ func (d *Disk) endLocked() {
 	}
 }
 
-// slowSync is the sync duration, in nanoseconds, above which Commit leaves syncs to the background
-// goroutine, so that the transport can keep reading frames.
-const slowSync = int64(2 * time.Millisecond)
-
 // Commit syncs and acknowledges the frames that were passed to Group.Deliver. It runs in the
 // calling goroutine, unless the disk is slow: then the background goroutine commits, because
 // heartbeats from a peer must not queue behind a disk sync.
@@ -130,7 +126,7 @@ func (d *Disk) Commit() {
 	if !d.commitOwed.Swap(false) {
 		return
 	}
-	if d.slow.Load() {
+	if d.syncSpeed.slow.Load() {
 		d.RequestCommit(true)
 		return
 	}

@@ -72,8 +72,8 @@ type Disk struct {
 	closed     map[recovery.Key]journal.LSN // first journal position that each closed replica needs
 	taken      map[recovery.Key]bool        // replicas opened so far; their history cannot be read twice
 
-	commitOwed atomic.Bool   // frames were delivered since the last call of Commit
-	slow       atomic.Bool   // the last sync took longer than slowSync
+	commitOwed atomic.Bool // frames were delivered since the last call of Commit
+	syncSpeed  syncSpeed
 	armed      atomic.Bool   // a background commit is scheduled
 	kick       chan struct{} // schedules a background commit
 	now        chan struct{} // starts the scheduled commit without delay
