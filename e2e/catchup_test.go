@@ -121,12 +121,8 @@ func (i *instance) failFollowerNode() {
 	i.dev("fail-node", "node-2", "--keep-disk", "--replace-after", "1h").run(time.Minute)
 }
 
-// syncLatency returns the p99 of writes with fsync on a new volume, from 2 s after a fault. prepare
-// runs before the writer starts.
-func syncLatency(t *testing.T, prepare, fault func(*instance)) time.Duration {
-	i := startLarge(t, "replicated")
-	i.inSync("db-0")
-	prepare(i)
+// syncLatency returns the p99 of writes with fsync, from 2 s after a fault.
+func (i *instance) syncLatency(fault func(*instance)) time.Duration {
 	writer := i.startWriter(workload{block: 256 << 10, syncEvery: 1, pick: rand.Int64N})
 	time.Sleep(2 * time.Second)
 	fault(i)
@@ -135,36 +131,48 @@ func syncLatency(t *testing.T, prepare, fault func(*instance)) time.Duration {
 	time.Sleep(5 * time.Second)
 	result := writer.result()
 	writer.stop()
-	t.Log(result)
+	i.t.Log(result)
 	return result.p99
 }
 
+// startTwoReplicas returns a volume for whose third replica the leader does no work: that replica
+// is down, and has missed more than the leader retains.
+func startTwoReplicas(t *testing.T) *instance {
+	i := startLarge(t, "replicated")
+	i.inSync("db-0")
+	i.failFollowerNode()
+	writer := i.startWriter(flatOut["sequential"])
+	require.Eventually(t, func() bool { return writer.result().bytes > 4500<<20 }, 10*time.Minute, time.Second)
+	writer.stop()
+	return i
+}
+
 func TestCatchUpDoesNotStallWrites(t *testing.T) {
-	nothing := func(*instance) {}
 	cases := []struct {
-		name           string
-		prepare, fault func(*instance)
-		p99            []time.Duration
+		name  string
+		fault func(*instance)
+		p99   []time.Duration
 	}{
-		// A restarted leader retains no log for a replica that it has never reached.
-		{name: "two healthy replicas", fault: nothing, prepare: func(i *instance) {
-			i.failFollowerNode()
-			i.dev("restart-pod", "db-0").run(time.Minute)
-		}},
-		{name: "frozen", prepare: nothing, fault: func(i *instance) { freezeProcess(i.t, i.followerPID()) }},
-		{name: "killed", prepare: nothing, fault: (*instance).failFollowerNode},
-		{name: "at 1%", prepare: nothing, fault: func(i *instance) { limitWrites(i.t, i.followerPID(), i.dir, 1<<20) }},
+		{name: "two healthy replicas", fault: func(*instance) {}},
+		{name: "frozen", fault: func(i *instance) { freezeProcess(i.t, i.followerPID()) }},
+		{name: "killed", fault: (*instance).failFollowerNode},
+		{name: "at 1%", fault: func(i *instance) { limitWrites(i.t, i.followerPID(), i.dir, 1<<20) }},
 	}
+	two, baseline := startTwoReplicas(t), &cases[0]
 	for range *faultRounds {
-		for n := range cases {
-			c := &cases[n]
-			require.True(t, t.Run(c.name, func(t *testing.T) { c.p99 = append(c.p99, syncLatency(t, c.prepare, c.fault)) }))
+		baseline.p99 = append(baseline.p99, two.syncLatency(baseline.fault))
+		for n := 1; n < len(cases); n++ {
+			require.True(t, t.Run(cases[n].name, func(t *testing.T) {
+				i := startLarge(t, "replicated")
+				i.inSync("db-0")
+				cases[n].p99 = append(cases[n].p99, i.syncLatency(cases[n].fault))
+			}))
 		}
 	}
 	median := func(all []time.Duration) time.Duration { return slices.Sorted(slices.Values(all))[len(all)/2] }
 	for _, c := range cases {
 		t.Logf("FIGURE %s: median p99 %v of %v", c.name, median(c.p99), c.p99)
-		assert.Less(t, median(c.p99), 2*median(cases[0].p99), c.name)
+		assert.Less(t, median(c.p99), 2*median(baseline.p99), c.name)
 	}
 }
 
