@@ -9,11 +9,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -75,33 +72,14 @@ func (s *space) mountTime(p *corev1.Pod) time.Duration {
 // records every acknowledged commit, and all of those commits must survive the failover.
 func TestPostgresNodeLost(t *testing.T) {
 	s := newFaultySpace(t)
-	s.apply(tolerateNodeLoss(statefulSet("pg", 1, strings.Replace(shell("server", "data", `set -e
-[ -e /data/pg ] || { initdb -D /data/pg -A trust --no-locale -k >/dev/null; echo 'host all all all trust' >>/data/pg/pg_hba.conf; }
-exec postgres -D /data/pg -k /tmp -h '*' -c dynamic_shared_memory_type=mmap`), toolsImage, postgresImage, 1))))
+	s.apply(tolerateNodeLoss(statefulSet("pg", 1, postgresServer())))
 	p := s.ready("pg-0")
-	tool := func(ctx context.Context, program string, args ...string) *exec.Cmd {
-		found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/" + program)
-		cmd := exec.CommandContext(ctx, found[len(found)-1], args...)
-		cmd.Env = []string{"PGHOST=" + p.Status.PodIP, "PGUSER=app", "PGDATABASE=postgres", "PGCONNECT_TIMEOUT=2"}
-		return cmd
-	}
-	run := func(program string, args ...string) string {
-		out, err := tool(t.Context(), program, args...).CombinedOutput()
-		require.NoError(t, err, "%s", out)
-		return strings.TrimSpace(string(out))
-	}
-	commits := func() bool {
-		return tool(t.Context(), "psql", "-c", "create table if not exists told (n serial primary key); insert into told default values").Run() == nil
-	}
-	s.until("PostgreSQL", commits)
-	run("pgbench", "-i", "-q")
-	run("psql", "-c", "create extension amcheck")
+	s.initPostgres(p)
 	times, acknowledged := map[bool][]time.Duration{}, 0
 	for range *rounds {
 		s.inSync("data-pg-0", 3)
 		ctx, stop := context.WithCancel(t.Context())
-		bench, inserter := tool(ctx, "pgbench", "-n", "-c4", "-T600"), tool(ctx, "psql", "-qAt")
-		inserter.Stdin = strings.NewReader(strings.Repeat("insert into told default values returning n;\n", 100_000))
+		bench, inserter := postgresClient(ctx, p, "pgbench", "-n", "-c4", "-T600"), insertRows(ctx, p)
 		responses, err := inserter.StdoutPipe()
 		require.NoError(t, errors.Join(err, bench.Start(), inserter.Start()))
 		lost, led := p.Spec.NodeName, s.leaderNode() == p.Spec.NodeName
@@ -118,14 +96,12 @@ exec postgres -D /data/pg -k /tmp -h '*' -c dynamic_shared_memory_type=mmap`), t
 		_, _ = bench.Wait(), inserter.Wait() // both processes were killed
 		require.NotZero(t, cut, "the client exited before the node was killed")
 		p = s.podAfter(p)
-		s.until("a commit on the new node", commits)
+		s.until("a commit on the new node", func() bool { return s.commits(p) })
 		times[led], acknowledged = append(times[led], time.Since(cut)), acknowledged+len(numbers)
 		t.Logf("%s to %s in %v; the lost node ran the leading controller: %v", lost, p.Spec.NodeName,
 			time.Since(cut).Round(time.Millisecond), led)
 		s.clusterCommand("node-up", lost)
-		require.Equal(t, strconv.Itoa(len(numbers)), run("psql", "-Atc", "select count(*) from told where n in ("+strings.Join(numbers, ",")+")"))
-		require.Equal(t, "t", run("psql", "-Atc", "select (select sum(abalance) from pgbench_accounts) = (select coalesce(sum(delta), 0) from pgbench_history)"))
-		require.Empty(t, run("pg_amcheck", "--heapallindexed", "--schema=public"))
+		s.requireCommits(p, numbers)
 		s.waitForHealthyCluster()
 	}
 	s.requireSameReplicas("data-pg-0")
