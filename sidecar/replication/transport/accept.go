@@ -200,7 +200,8 @@ const maxRefused = 100
 // skip discards the body of an unauthorized frame without inspecting it.
 func (t *Transport) skip(c *conn, r *frameReader, why error) error {
 	t.count.refused.add("not_a_member")
-	t.lines.warn("refused:not_a_member", "discarding frame from unauthorized peer", "reason", "not_a_member",
+	t.lines.warn("refused:not_a_member", "discarding frame from a peer that is not a current member; "+
+		"this is expected briefly when a pod moves or the membership changes", "reason", "not_a_member",
 		"pod", c.peer.String(), "from", c.RemoteAddr().String(), "err", why)
 	_, err := io.CopyN(io.Discard, r.r, int64(r.left))
 	return truncated(err)
