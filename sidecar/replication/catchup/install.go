@@ -34,6 +34,9 @@ func (in *Installer) replaceState(rows *store.SnapshotReader, state consensus.St
 		if err := in.markInstalling(); err != nil {
 			return false, in.Log.Fail(err)
 		}
+		if hasAllRecords(r.Store().Position(), rows.Position()) {
+			return true, in.skipTo(state)
+		}
 	}
 	salts, err := in.installRows(rows)
 	if err != nil {
