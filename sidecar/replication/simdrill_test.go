@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"flag"
 	"fmt"
 	"slices"
 	"sync/atomic"
@@ -12,6 +13,8 @@ import (
 
 // Among random faults, almost any cost of catching up can be justified. A drill therefore injects
 // a single fault into a group that has just recovered, and checks what catching up costs.
+
+var simDrills = flag.Bool("sim-drills", false, "run a drill in every group that allows one")
 
 // simCost counts what a node has done to catch up.
 type simCost struct {
@@ -174,21 +177,37 @@ func (d *simDrill) returnFromOutage(dropped bool) {
 	n.cost.Store(cost)
 	d.stateDelay.Store(int64(500 * time.Millisecond)) // long enough for the owner to overflow a small log
 	d.comeBack(n)
-	d.converge(func() {
-		transfers, requests, read := cost.stateTransfers.Load(), cost.contentRequests.Load(), cost.arenaBytes.Load()
-		switch {
-		case d.disturbed():
-			d.worked("drills that were disturbed", 1)
-		case transfers > 0 && !dropped:
-			d.violate("node %d needed a state transfer after a short outage", n.id)
-		case transfers > 1:
-			d.violate("node %d needed %d state transfers under writes", n.id, transfers)
-		case requests > drillFiles/2:
-			d.violate("node %d made %d requests to rebuild %d small files", n.id, requests, drillFiles)
-		case read >= drillFiles/2*record.BlockSize:
-			d.violate("node %d read %d bytes of its content before it was complete", n.id, read)
+	converged := false
+	var watch func()
+	watch = func() { // a group that exceeds a bound may never converge
+		if !converged {
+			d.checkCost(cost, dropped)
+			d.after(100*time.Millisecond, watch)
 		}
-		d.worked(fmt.Sprintf("drills with an outage and %d state transfers", transfers), 1)
+	}
+	watch()
+	d.converge(func() {
+		converged = true
+		if d.checkCost(cost, dropped); d.disturbed() {
+			d.worked("drills that were disturbed", 1)
+		}
+		d.worked(fmt.Sprintf("drills with an outage and %d state transfers", cost.stateTransfers.Load()), 1)
 		d.done()
 	})
+}
+
+func (d *simDrill) checkCost(cost *simCost, dropped bool) {
+	id := d.follower.id
+	transfers, requests, read := cost.stateTransfers.Load(), cost.contentRequests.Load(), cost.arenaBytes.Load()
+	switch {
+	case d.disturbed():
+	case transfers > 0 && !dropped:
+		d.violate("node %d needed a state transfer after a short outage", id)
+	case transfers > 1:
+		d.violate("node %d needed %d state transfers under writes", id, transfers)
+	case requests > drillFiles/2:
+		d.violate("node %d made %d requests to rebuild %d small files", id, requests, drillFiles)
+	case read >= drillFiles/2*record.BlockSize:
+		d.violate("node %d read %d bytes of its content before it was complete", id, read)
+	}
 }

@@ -76,7 +76,7 @@ func (p *simPlan) drawLater(seed uint64) {
 		p.keepBytes = int64(4+mix(seed, 13)%60) << 10
 	}
 	p.retainBytes = []int64{-1, -1, 0, 48 << 10}[mix(seed, 31)%4] // without a retained log, state transfers happen
-	p.slow, p.drill = mix(seed, 32)%3 == 0, mix(seed, 33)%4 == 0
+	p.slow, p.drill = mix(seed, 32)%3 == 0, mix(seed, 33)%4 == 0 || *simDrills
 	p.beside = mix(seed, 10)%4 == 0
 	if mix(seed, 11)%10 == 0 {
 		p.disks = max(p.disks, 1)

@@ -69,12 +69,12 @@ func TestPlantedInGroups(t *testing.T) {
 		{"a learner becomes a voter before its rebuild is complete", []edit{
 			{core + "catchup/filler.go", " && !f.Log.Restore.Incomplete()\n", " && !r.ReplacingState()\n"}}},
 	} {
-		t.Run(bug.name, func(t *testing.T) { requireSimulationFinds(t, bug.edits) })
+		t.Run(bug.name, func(t *testing.T) { requireSimulationFinds(t, bug.edits, "-sim", "1000") })
 	}
 }
 
 // TestPlantedInDrills reverts each mechanism that makes catching up cheap. The simulation's drills
-// must report the resulting cost.
+// must report the resulting cost within 50 seeds.
 func TestPlantedInDrills(t *testing.T) {
 	for _, bug := range []struct {
 		name, violation string
@@ -86,15 +86,15 @@ func TestPlantedInDrills(t *testing.T) {
 		{"a rebuild takes a round trip for each chunk", "requests to rebuild", roundTripPerChunk},
 	} {
 		t.Run(bug.name, func(t *testing.T) {
-			require.Regexp(t, bug.violation, requireSimulationFinds(t, []edit{bug.edit}))
+			require.Regexp(t, bug.violation, requireSimulationFinds(t, []edit{bug.edit}, "-sim", "50", "-sim-drills"))
 		})
 	}
 }
 
 // requireSimulationFinds returns the first violation with the edits applied. Without edits, there
 // must be none.
-func requireSimulationFinds(t *testing.T, edits []edit) string {
-	out := runPlanted(t, ".", "TestSimulation", edits, "-sim", "1000", "-sim-stop")
+func requireSimulationFinds(t *testing.T, edits []edit, args ...string) string {
+	out := runPlanted(t, ".", "TestSimulation", edits, append(args, "-sim-stop")...)
 	require.Contains(t, out, "violations: ", "the test with the planted bug did not build or did not finish")
 	first := regexp.MustCompile(`seed (\d+): VIOLATION [^\n]*`).FindString(out)
 	if len(edits) == 0 {
