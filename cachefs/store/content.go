@@ -52,6 +52,11 @@ func (w *Want) append(b []byte, magic [4]byte) []byte {
 	return w.Blocks.Append(b)
 }
 
+// ContentSize returns the encoded size of a Content with all blocks of w.
+func (w *Want) ContentSize() int {
+	return contentHeader + w.Blocks.Count()*(record.SealSize+record.BlockSize)
+}
+
 // DecodeWant decodes the output of Want.Append.
 func DecodeWant(b []byte) (Want, error) {
 	if len(b) != WantSize {

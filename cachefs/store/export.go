@@ -35,14 +35,46 @@ func (s *Store) ExportTo(w Want, old Content) (Content, error) {
 
 func (s *Store) exportTo(w Want, old Content, arena io.ReaderAt) (Content, error) {
 	s.applyMu.Lock()
-	row, seals, slot, blocks, err := s.exportable(&w)
+	c, slot, err := s.exportable(&w, old.Seals)
 	s.applyMu.Unlock()
 	if err != nil {
 		return Content{}, err
 	}
-	c := Content{Ino: w.Ino, Chunk: w.Chunk, Blob: w.Blob, Last: row.Last, Blocks: blocks}
-	c.Seals, c.Data = old.Seals[:0], old.Data[:0]
-	if blocks.IsZero() || exportRuns(&c, arena, slot, &seals) {
+	return s.readExport(w, c, slot, old.Data, arena)
+}
+
+// ExportAll is like Export for each Want, but waits for Apply only once, so that a rebuild
+// progresses under write load. It calls visit with each result, in order, until visit returns an
+// error. The Content is valid only until visit returns.
+func (s *Store) ExportAll(wants []Want, visit func(Want, Content, error) error) error {
+	type located struct {
+		c    Content
+		slot uint32
+		err  error
+	}
+	all := make([]located, len(wants))
+	s.applyMu.Lock()
+	for i := range all {
+		all[i].c, all[i].slot, all[i].err = s.exportable(&wants[i], nil)
+	}
+	s.applyMu.Unlock()
+	var buf []byte
+	for i, l := range all {
+		if l.err == nil {
+			l.c, l.err = s.readExport(wants[i], l.c, l.slot, buf, s.arena.file)
+			buf = l.c.Data
+		}
+		if err := visit(wants[i], l.c, l.err); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// readExport adds the data to a result of exportable, in buf if it fits.
+func (s *Store) readExport(w Want, c Content, slot uint32, buf []byte, arena io.ReaderAt) (Content, error) {
+	size := len(c.Seals) * record.BlockSize
+	if c.Data = slices.Grow(buf[:0], size)[:size]; exportRuns(&c, arena, slot) {
 		return c, nil
 	}
 	return s.exportQuiesced(w)
@@ -50,15 +82,14 @@ func (s *Store) exportTo(w Want, old Content, arena io.ReaderAt) (Content, error
 
 // exportRuns reads the blocks of c, with one read per run of adjacent blocks. It reports whether
 // all blocks match their checksums.
-func exportRuns(c *Content, arena io.ReaderAt, slot uint32, seals *[record.ChunkBlocks]record.Seal) bool {
-	n := c.Blocks.Count()
-	c.Seals, c.Data = slices.Grow(c.Seals, n), slices.Grow(c.Data, n*record.BlockSize)[:n*record.BlockSize]
+func exportRuns(c *Content, arena io.ReaderAt, slot uint32) bool {
+	rest := c.Data
 	for first, n := range c.Blocks.Runs() {
-		run := c.Data[len(c.Seals)*record.BlockSize:][:n*record.BlockSize]
+		run := rest[:n*record.BlockSize]
 		if got, _ := arena.ReadAt(run, offset(slot, first)); got < len(run) {
 			return false
 		}
-		c.Seals = append(c.Seals, seals[first:first+n]...)
+		rest = rest[len(run):]
 	}
 	for i := range c.Seals {
 		if record.Checksum(c.Data[i*record.BlockSize:][:record.BlockSize]) != c.Seals[i].CRC {
@@ -73,7 +104,7 @@ func exportRuns(c *Content, arena io.ReaderAt, slot uint32, seals *[record.Chunk
 func (s *Store) exportQuiesced(w Want) (Content, error) {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
-	row, seals, slot, blocks, err := s.exportable(&w)
+	all, slot, err := s.exportable(&w, nil)
 	if err != nil {
 		return Content{}, err
 	}
@@ -83,61 +114,66 @@ func (s *Store) exportQuiesced(w Want) (Content, error) {
 	if err != nil || b == nil {
 		return Content{}, err
 	}
-	bad, err := s.findBad(w.Blob, b, blocks)
+	bad, err := s.findBad(w.Blob, b, all.Blocks)
 	if err != nil {
 		return Content{}, err
 	}
-	c := Content{Ino: w.Ino, Chunk: w.Chunk, Blob: w.Blob, Last: row.Last}
-	for i := range uint32(record.ChunkBlocks) {
-		if blocks.Has(i) && !bad.Has(i) {
-			s.arena.export(&c, slot, i, &seals[i])
+	c := Content{Ino: w.Ino, Chunk: w.Chunk, Blob: w.Blob, Last: all.Last}
+	for i, block := range list(all.Blocks) {
+		if !bad.Has(block) {
+			s.arena.export(&c, slot, block, &all.Seals[i])
 		}
 	}
 	return c, nil
 }
 
-// exportable returns which of the requested blocks are in the arena, with their slot and seals.
-// applyMu must be held.
-func (s *Store) exportable(w *Want) (row Want, seals [record.ChunkBlocks]record.Seal, slot uint32, blocks meta.Bitmap, err error) {
+// exportable returns the requested blocks that are in the arena, without their data, and their
+// slot. It reuses the buffer seals. applyMu must be held.
+func (s *Store) exportable(w *Want, seals []record.Seal) (c Content, slot uint32, err error) {
 	if err := s.failure(); err != nil {
-		return row, seals, 0, blocks, err
+		return c, 0, err
 	}
 	if s.arena.replaying() {
-		return row, seals, 0, blocks, fmt.Errorf("%w: the log is being replayed", ErrBehind)
+		return c, 0, fmt.Errorf("%w: the log is being replayed", ErrBehind)
 	}
-	row, err = s.db.row(w.Ino, w.Chunk)
+	row, err := s.db.row(w.Ino, w.Chunk)
 	at := lastChange(s.position.Acceptance)
 	switch {
 	case err != nil:
-		return row, seals, 0, blocks, err
+		return c, 0, err
 	case row.Blob != w.Blob && atOrBefore(w.Last, at):
-		return row, seals, 0, blocks, ErrGone
+		return c, 0, ErrGone
 	case row.Blob != w.Blob || !atOrBefore(w.Last, row.Last):
-		return row, seals, 0, blocks, fmt.Errorf("%w: requested epoch/seq %d/%d, local data is at %d/%d",
+		return c, 0, fmt.Errorf("%w: requested epoch/seq %d/%d, local data is at %d/%d",
 			ErrBehind, w.Last.Epoch, w.Last.Seq, row.Last.Epoch, row.Last.Seq)
 	}
+	c = Content{Ino: w.Ino, Chunk: w.Chunk, Blob: w.Blob, Last: row.Last, Seals: seals[:0]}
 	s.blobs.mu.Lock()
 	defer s.blobs.mu.Unlock()
 	// An upload or a peer's rebuild must not fill the cache with blobs that are not used locally.
 	if s.blobs.entries[w.Blob] == nil {
 		defer delete(s.blobs.entries, w.Blob)
 	}
-	b, err := s.blobs.get(w.Blob, 0, record.ChunkBlocks)
-	if err != nil || b == nil {
-		return row, seals, 0, blocks, err
+	count := uint32(record.ChunkBlocks)
+	if w.Blocks.Without(meta.BitmapOf(0, sealGroup)) == (meta.Bitmap{}) {
+		count = sealGroup // for a small file, one lookup is cheaper than a scan
 	}
-	blocks = row.Blocks.And(b.resident()).And(w.Blocks)
-	for i := range uint32(record.ChunkBlocks) {
-		if blocks.Has(i) {
+	b, err := s.blobs.get(w.Blob, 0, count)
+	if err != nil || b == nil {
+		return c, 0, err
+	}
+	c.Blocks = row.Blocks.And(b.resident()).And(w.Blocks)
+	c.Seals = slices.Grow(c.Seals, c.Blocks.Count())
+	for first, n := range c.Blocks.Runs() {
+		for i := first; i < first+n; i++ {
 			seal := b.seal(i)
 			if seal == nil {
-				return row, seals, 0, blocks, fmt.Errorf("%w: blob %d block %d is present but has no checksum",
-					ErrCorrupt, w.Blob, i)
+				return c, 0, fmt.Errorf("%w: blob %d block %d is present but has no checksum", ErrCorrupt, w.Blob, i)
 			}
-			seals[i] = *seal
+			c.Seals = append(c.Seals, *seal)
 		}
 	}
-	return row, seals, b.slot, blocks, nil
+	return c, b.slot, nil
 }
 
 // export appends a block to c if the block matches its checksum.

@@ -45,6 +45,37 @@ func (s *Store) Fill(c Content) (Filled, error) {
 func (s *Store) FillSealed(c Content) (Filled, error) {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
+	return s.fillIfCurrent(&c, nil)
+}
+
+// Fetched is a peer's response to a Want. FillAll sets Filled and Err.
+type Fetched struct {
+	Want    Want // as returned by Missing of the same Store
+	Content Content
+	Filled  Filled
+	Err     error
+}
+
+// FillAll is like Fill for each element, with two differences that let a rebuild finish under write
+// load. It waits for Apply only once. And it accepts a blob that has changed locally since it was
+// requested: Apply makes every block that it writes present, so the blocks that are still absent
+// have not changed.
+func (s *Store) FillAll(batch []Fetched) {
+	for i := range batch {
+		batch[i].Err = s.verify(&batch[i].Content)
+	}
+	s.applyMu.Lock()
+	defer s.applyMu.Unlock()
+	for i := range batch {
+		if f := &batch[i]; f.Err == nil {
+			f.Filled, f.Err = s.fillIfCurrent(&f.Content, &f.Want)
+		}
+	}
+}
+
+// fillIfCurrent stores verified blocks, unless they are older than the local blob and than the
+// request, which may be nil. applyMu must be held.
+func (s *Store) fillIfCurrent(c *Content, request *Want) (Filled, error) {
 	if err := s.failure(); err != nil {
 		return Filled{}, err
 	}
@@ -55,11 +86,12 @@ func (s *Store) FillSealed(c Content) (Filled, error) {
 	if err != nil || row.Blob != c.Blob || c.Blob == 0 {
 		return Filled{}, err // the blob was freed after it was requested
 	}
-	if !atOrBefore(row.Last, c.Last) {
+	asRequested := request != nil && request.Blob == c.Blob && atOrBefore(request.Last, c.Last)
+	if !asRequested && !atOrBefore(row.Last, c.Last) {
 		return Filled{}, fmt.Errorf("%w: received data is at epoch/seq %d/%d, but the local blob is at %d/%d",
 			ErrBehind, c.Last.Epoch, c.Last.Seq, row.Last.Epoch, row.Last.Seq)
 	}
-	return s.fill(&c, &row)
+	return s.fill(c, &row)
 }
 
 // verify checks the location, checksum and authentication tag of every block in c.

@@ -162,6 +162,12 @@ func (f *Filler) storeContent(s *store.Store, peer uint64, b []byte) error {
 		return err
 	}
 	filled, err := s.Fill(c)
+	return f.fillOutcome(peer, &c, filled, err)
+}
+
+// fillOutcome interprets the result of storing a peer's content. It returns nil if asking again
+// would not help.
+func (f *Filler) fillOutcome(peer uint64, c *store.Content, filled store.Filled, err error) error {
 	switch {
 	case errors.Is(err, store.ErrBehind):
 		return nil // the chunk has changed; the caller checks the store again

@@ -1,8 +1,8 @@
 package catchup
 
 import (
-	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -33,7 +33,8 @@ type rebuild struct {
 	*Filler
 	store   *store.Store
 	started time.Time
-	bytes   int64 // size of the last admitted batch
+	bytes   int64     // size of the last admitted batch
+	buffers sync.Pool // of *bytes.Buffer, for responses
 
 	mu         sync.Mutex
 	turn       int
@@ -46,6 +47,7 @@ func (f *Filler) fillAbsent(ctx context.Context, s *store.Store) error {
 		return err
 	}
 	r := &rebuild{Filler: f, store: s, started: time.Now(), useless: map[uint64]bool{}}
+	r.buffers.New = func() any { return new(bytes.Buffer) }
 	workers, workCtx := errgroup.WithContext(ctx)
 	workers.SetLimit(batchWorkers)
 	err := r.eachBatch(workCtx, func(batch []store.Want) error {
@@ -108,17 +110,24 @@ func (r *rebuild) admit(ctx context.Context, size int64) error {
 	return ctx.Err()
 }
 
-// nextPeer returns the next usable peer in round-robin order, or 0 if there is none.
+// nextPeer returns the next usable peer in round-robin order, or 0 if there is none. If all peers
+// have failed, each batch is still offered to the leader. Otherwise one timeout would reduce the
+// rest of the pass to one chunk per request.
 func (r *rebuild) nextPeer(tried []uint64) uint64 {
 	peers := r.peers()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	peers = slices.DeleteFunc(peers, func(id uint64) bool { return r.useless[id] || slices.Contains(tried, id) })
-	if len(peers) == 0 {
-		return 0
+	usable := slices.DeleteFunc(slices.Clone(peers), func(id uint64) bool {
+		return r.useless[id] || slices.Contains(tried, id)
+	})
+	switch {
+	case len(usable) > 0:
+		r.turn++
+		return usable[r.turn%len(usable)]
+	case len(tried) == 0 && len(peers) > 0:
+		return peers[0]
 	}
-	r.turn++
-	return peers[r.turn%len(peers)]
+	return 0
 }
 
 // fillBatch requests a batch from the peers. Chunks that no peer provides are then requested one by
@@ -131,11 +140,9 @@ func (r *rebuild) fillBatch(ctx context.Context, wants []store.Want) error {
 			break
 		}
 		left, err := r.fillFrom(ctx, peer, wants)
-		if err != nil || len(left) == len(wants) {
-			r.mu.Lock()
-			r.useless[peer] = true
-			r.mu.Unlock()
-		}
+		r.mu.Lock()
+		r.useless[peer] = err != nil || len(left) == len(wants)
+		r.mu.Unlock()
 		tried, wants = append(tried, peer), left
 	}
 	for _, want := range wants {
@@ -154,47 +161,75 @@ func (r *rebuild) fillBatch(ctx context.Context, wants []store.Want) error {
 
 // fillFrom requests a batch from one peer, and returns the chunks that another peer may have.
 func (r *rebuild) fillFrom(ctx context.Context, peer uint64, wants []store.Want) (left []store.Want, err error) {
-	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
-	defer cancel()
-	request := wire.Request(wire.BulkContents)
-	for i := range wants {
-		request = wants[i].Append(request)
-	}
-	response, err := r.Replica.Peers.Fetch(ctx, peer, request)
-	if err != nil {
-		return wants, err
-	}
-	defer response.Close()
-	var body bytes.Buffer
-	reader := bufio.NewReader(response)
+	body := r.buffers.Get().(*bytes.Buffer)
+	defer r.buffers.Put(body)
+	err = r.requestBatch(ctx, peer, wants, body)
+	// The parts that arrived before an error are stored too.
+	batch := make([]store.Fetched, 0, len(wants))
 	for i, want := range wants {
-		if err := readSized(reader, &body); err != nil {
-			return append(left, wants[i:]...), err
+		part, ok := nextPart(body)
+		if !ok {
+			left = append(left, wants[i:]...)
+			err = cmp.Or(err, fmt.Errorf("%w: batch response ends after %d of %d chunks", wire.ErrMessage, i, len(wants)))
+			break
 		}
-		switch err := r.storeContent(r.store, peer, body.Bytes()); {
-		case errors.Is(err, errNoValidContent) || body.Bytes()[0] == wire.ContentBehind:
+		if part[0] == wire.ContentGone {
+			continue
+		}
+		if c, invalid := store.DecodeContent(part[1:]); part[0] == wire.ContentHere && invalid == nil {
+			batch = append(batch, store.Fetched{Want: want, Content: c})
+		} else {
 			left = append(left, want)
-		case err != nil && !errors.Is(err, errRetryLater):
-			return append(left, wants[i:]...), err
 		}
 	}
-	_, err = io.Copy(io.Discard, reader) // reaching the end lets the transport reuse the connection
+	if len(batch) > 0 {
+		r.store.FillAll(batch)
+	}
+	for i := range batch {
+		f := &batch[i]
+		if err := r.fillOutcome(peer, &f.Content, f.Filled, f.Err); err != nil && !errors.Is(err, errRetryLater) {
+			left = append(left, f.Want)
+		}
+	}
 	return left, err
 }
 
-// readSized replaces the content of body with the next part of a response to BulkContents.
-func readSized(r io.Reader, body *bytes.Buffer) error {
-	var size uint32
-	if err := binary.Read(r, binary.LittleEndian, &size); err != nil {
-		return err
-	}
-	if size == 0 || size > store.MaxContent+1 {
-		return fmt.Errorf("%w: invalid content size of %d bytes in a batch response", wire.ErrMessage, size)
+// requestBatch replaces the content of body with a peer's response to BulkContents. Reading all of
+// it first keeps the link busy, and the timeout from expiring, while the store takes a checkpoint.
+func (r *rebuild) requestBatch(ctx context.Context, peer uint64, wants []store.Want, body *bytes.Buffer) error {
+	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
+	defer cancel()
+	request, size := wire.Request(wire.BulkContents), 0
+	for i := range wants {
+		request = wants[i].Append(request)
+		size += partHeader + wants[i].ContentSize()
 	}
 	body.Reset()
-	body.Grow(int(size) + bytes.MinRead)
-	_, err := io.CopyN(body, r, int64(size))
+	response, err := r.Replica.Peers.Fetch(ctx, peer, request)
+	if err != nil {
+		return err
+	}
+	defer response.Close()
+	body.Grow(size + bytes.MinRead)
+	// The limit lets the reader reach the end, so that the transport can reuse the connection.
+	_, err = body.ReadFrom(io.LimitReader(response, int64(size)+1))
 	return err
+}
+
+// partHeader is the size of the length and the status that start each part of a batch response.
+const partHeader = 4 + 1
+
+// nextPart removes the next part from a response to BulkContents. It returns false if no complete
+// part is left.
+func nextPart(body *bytes.Buffer) (part []byte, ok bool) {
+	if body.Len() < partHeader {
+		return nil, false
+	}
+	size := binary.LittleEndian.Uint32(body.Next(4))
+	if size == 0 || int64(size) > int64(body.Len()) {
+		return nil, false
+	}
+	return body.Next(int(size)), true
 }
 
 // sendContents responds to BulkContents.
@@ -202,14 +237,28 @@ func (s *Server) sendContents(ctx context.Context, request []byte, w io.Writer) 
 	if len(request)%store.WantSize != 0 {
 		return fmt.Errorf("%w: invalid batch request size of %d bytes", wire.ErrMessage, len(request))
 	}
+	var wants []store.Want
+	for encoded := range slices.Chunk(request, store.WantSize) {
+		want, err := store.DecodeWant(encoded)
+		if err != nil {
+			return err
+		}
+		wants = append(wants, want)
+	}
 	var buf []byte
-	for want := range slices.Chunk(request, store.WantSize) {
-		var err error
-		if buf, err = s.appendContent(ctx, append(buf[:0], 0, 0, 0, 0), want); err != nil {
+	send := func(want store.Want, c store.Content, err error) error {
+		if err == nil {
+			c, err = s.Verifier.Filler.withEvicted(ctx, want, c)
+		}
+		if buf, err = appendContent(append(buf[:0], 0, 0, 0, 0), &c, err); err != nil {
 			return err
 		}
 		binary.LittleEndian.PutUint32(buf, uint32(len(buf)-4))
-		if _, err := w.Write(buf); err != nil {
+		_, err = w.Write(buf)
+		return err
+	}
+	for batch := range slices.Chunk(wants, batchChunks) { // bounds how long Apply is blocked
+		if err := s.Replica.Store().ExportAll(batch, send); err != nil {
 			return err
 		}
 	}

@@ -105,20 +105,23 @@ func (s *Server) stateNow(ctx context.Context) (*store.Snapshot, consensus.State
 }
 
 func (s *Server) sendContent(ctx context.Context, request []byte, w io.Writer) error {
-	response, err := s.appendContent(ctx, nil, request)
+	want, err := store.DecodeWant(request)
+	if err != nil {
+		return err
+	}
+	c, err := s.Replica.Store().Export(want)
+	if err == nil {
+		c, err = s.Verifier.Filler.withEvicted(ctx, want, c)
+	}
+	response, err := appendContent(nil, &c, err)
 	if err == nil {
 		_, err = w.Write(response)
 	}
 	return err
 }
 
-// appendContent appends the response to one encoded Want.
-func (s *Server) appendContent(ctx context.Context, b, request []byte) ([]byte, error) {
-	want, err := store.DecodeWant(request)
-	if err != nil {
-		return nil, err
-	}
-	c, err := s.Verifier.Filler.export(ctx, want)
+// appendContent appends the response to one Want, given the result of its export.
+func appendContent(b []byte, c *store.Content, err error) ([]byte, error) {
 	switch {
 	case errors.Is(err, store.ErrBehind):
 		return append(b, wire.ContentBehind), nil

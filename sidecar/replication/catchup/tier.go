@@ -57,12 +57,11 @@ func (f *Filler) heal(ctx context.Context, s *store.Store, want store.Want) erro
 	return nil
 }
 
-// export is like store.Export, but first fetches evicted blocks from the tier. A peer can thus be
-// rebuilt even if it has no access to the bucket.
-func (f *Filler) export(ctx context.Context, want store.Want) (store.Content, error) {
-	c, err := f.Replica.Store().Export(want)
-	if err != nil || c.Blocks == want.Blocks || f.Tier() == nil {
-		return c, err
+// withEvicted completes c, the export of want, with evicted blocks that it fetches from the tier. A
+// peer can thus be rebuilt even if it has no access to the bucket.
+func (f *Filler) withEvicted(ctx context.Context, want store.Want, c store.Content) (store.Content, error) {
+	if c.Blocks == want.Blocks || f.Tier() == nil {
+		return c, nil
 	}
 	// Limit the wait for an unavailable bucket, so that the requester has time to try up to four
 	// peers.
