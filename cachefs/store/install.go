@@ -91,7 +91,7 @@ type install struct {
 	last    []byte // the last key received
 	absent  int64  // bytes of data that will be absent
 	kept    int    // blobs that are kept because they are current
-	saved   int    // outdated blobs that are partly kept because the sender is missing those blocks
+	saved   int    // outdated blobs that are partly kept (see missing.go and unchanged.go)
 	dropped int
 	empty   bool                        // the store had no data, so no chunk needs a lookup
 	revised map[record.BlobID]residency // final residency of the saved blobs, written by finish

@@ -81,6 +81,12 @@ const (
 // Send writes the view as a state transfer stream for ReadSnapshot. The stream relies on the
 // transport for checksums.
 func (n *Snapshot) Send(ctx context.Context, w io.Writer) error {
+	return n.SendSince(ctx, w, meta.Change{})
+}
+
+// SendSince is like Send, for a receiver whose state includes the change since. The stream lets it
+// keep the unchanged blocks of changed chunks. A wrong value of since only makes it keep fewer.
+func (n *Snapshot) SendSince(ctx context.Context, w io.Writer, since meta.Change) error {
 	out := bufio.NewWriterSize(w, 256<<10)
 	le := binary.LittleEndian
 	position := encodeApplied(nil, n.at)
@@ -99,11 +105,20 @@ func (n *Snapshot) Send(ctx context.Context, w io.Writer) error {
 		_, err := out.Write(value)
 		return err
 	}
-	err := n.Each(send)
-	if _, incomplete, e := n.get(incompleteKey); err == nil && incomplete {
-		err = n.absences(send)
-	} else {
+	changed := changedChunks{since: since}
+	err := n.Each(func(key, value []byte) error {
+		if err := changed.note(key, value); err != nil {
+			return err
+		}
+		return send(key, value)
+	})
+	switch _, incomplete, e := n.get(incompleteKey); {
+	case err != nil || e != nil:
 		err = errors.Join(err, e)
+	case incomplete:
+		err = n.absences(send)
+	default:
+		err = n.unchanged(ctx, &changed, send)
 	}
 	if err != nil {
 		return err

@@ -1,6 +1,7 @@
 package replication_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"sync/atomic"
@@ -8,6 +9,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/cachefs"
+	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/sidecar/replication/wire"
 )
 
@@ -34,4 +37,26 @@ func TestRebuildStaysBatchedAfterErrors(t *testing.T) {
 	learner := c.add(4, nil)
 	learner.await("the rebuild", learner.group.Filled)
 	require.LessOrEqual(t, requests[wire.BulkContent].Load()-before, int64(8), "at most the two failed batches")
+}
+
+// TestOnlyChangedBlocksAreRebuilt checks that a follower that needs a state transfer does not fetch
+// a whole chunk for one changed block.
+func TestOnlyChangedBlocksAreRebuilt(t *testing.T) {
+	c, _ := newRetainingTrio(t, -1)
+	owner, follower := c.nodes[1], c.nodes[3]
+	follower.await("the rebuild", follower.group.Filled)
+	follower.stop()
+	a, err := owner.fs1.Lookup(meta.Root, "before")
+	require.NoError(t, err)
+	for range 300 { // more than the log holds
+		for chunk := range uint64(2) {
+			_, err := owner.fs1.Write(&cachefs.Caller{}, a.Ino, chunk<<20, bytes.Repeat([]byte{1}, 4096), false)
+			require.NoError(t, err)
+		}
+	}
+	owner.file("last", 0)
+	follower.start(nil)
+	follower.await("the rebuild", func() bool { return follower.group.Status().Replaced && follower.group.Filled() })
+	require.EqualValues(t, 2*4096, follower.group.FillStatus().FilledBytes)
+	c.agree()
 }

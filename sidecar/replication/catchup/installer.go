@@ -139,7 +139,7 @@ func (in *Installer) catchUp(ctx context.Context) error {
 // transferState fetches and installs the leader's state.
 func (in *Installer) transferState(ctx context.Context, leader uint64) error {
 	start := time.Now()
-	r, err := in.Replica.Peers.Fetch(ctx, leader, wire.Request(wire.BulkState))
+	r, err := in.Replica.Peers.Fetch(ctx, leader, in.stateRequest())
 	if err != nil {
 		return fmt.Errorf("request state transfer from replica %016x: %w", leader, err)
 	}
@@ -172,6 +172,17 @@ func (in *Installer) transferState(ctx context.Context, leader uint64) error {
 			"from", local.Name(leader), "index", state.Index, "bytes", response.bytes, "took", time.Since(start))
 	}
 	return err
+}
+
+// stateRequest returns the request for a state transfer. It names the last change in the local
+// store, so that the leader can list the blocks that have not changed since.
+func (in *Installer) stateRequest() []byte {
+	s := in.Replica.Store()
+	if s == nil || s.Stopped() || in.Replica.Stalled() { // Position would wait for a stalled store
+		return wire.Request(wire.BulkState)
+	}
+	applied := s.Position().Acceptance
+	return wire.Request(wire.BulkState, uint64(applied.Epoch), uint64(applied.Last))
 }
 
 func (in *Installer) checkMember(leader uint64, state consensus.State) error {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/sidecar/replication/consensus"
@@ -43,7 +44,7 @@ func (s *Server) Serve(ctx context.Context, request []byte, w io.Writer) error {
 	switch request[0] {
 	case wire.BulkState:
 		defer s.Log.Restore.Serve()()
-		return s.sendState(ctx, w)
+		return s.sendState(ctx, request, w)
 	case wire.BulkContent:
 		return s.sendContent(ctx, request[1:], w)
 	case wire.BulkContents:
@@ -63,7 +64,13 @@ func (s *Server) Serve(ctx context.Context, request []byte, w io.Writer) error {
 		wire.ErrMessage, request[0])
 }
 
-func (s *Server) sendState(ctx context.Context, w io.Writer) (err error) {
+func (s *Server) sendState(ctx context.Context, request []byte, w io.Writer) (err error) {
+	var epoch, seq uint64
+	if len(request) > 1 {
+		if err := wire.ScanRequest(request, &epoch, &seq); err != nil {
+			return err
+		}
+	}
 	snapshot, state, err := s.stateNow(ctx)
 	if err != nil {
 		return err
@@ -77,7 +84,7 @@ func (s *Server) sendState(ctx context.Context, w io.Writer) (err error) {
 	if _, err := w.Write(head); err != nil {
 		return err
 	}
-	return snapshot.Send(ctx, w)
+	return snapshot.SendSince(ctx, w, meta.Change{Epoch: record.Epoch(epoch), Seq: record.Seq(seq)})
 }
 
 // stateNow returns a store snapshot and the Raft state at its index. The index is at least the
