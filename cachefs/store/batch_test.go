@@ -75,3 +75,24 @@ func TestFillAllRefuses(t *testing.T) {
 	require.ErrorIs(t, batch[1].Err, store.ErrBehind)
 	require.Equal(t, 16, c.requirePart(a))
 }
+
+// TestSaveFilled checks that saved blocks no longer count as unsaved, and are part of the digest.
+// TestCrashWhileFilled covers power failures.
+func TestSaveFilled(t *testing.T) {
+	eachSeed(t, func(t *testing.T, rng *rand.Rand) {
+		v, a := newVolume(t, rng)
+		defer v.fs.Close()
+		v.steps(40)
+		v.create()
+		v.write(v.inos[0], 0, 100_000)
+		v.applyAll()
+		c := newReplica(t, rng, v.key)
+		require.NoError(t, c.install(a))
+		c.open(v, a.store.Position().Index)
+		c.store.FillAll(c.fetchAll(a))
+		require.NotZero(t, c.store.Counts().UnsavedBytes)
+		require.NoError(t, c.store.SaveFilled())
+		require.Zero(t, c.store.Counts().UnsavedBytes)
+		require.Equal(t, a.digest(), c.digest())
+	})
+}

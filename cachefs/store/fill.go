@@ -26,7 +26,7 @@ type Filled struct {
 // has changed locally since the data was sent, and ErrForged if the data fails verification.
 //
 // The blocks are readable when Fill returns and durable after the next checkpoint. They are not
-// recorded in Pebble before then, because a power cut could lose them from the arena and the log
+// recorded in Pebble before the arena is synced, because a power cut could lose them and the log
 // could not restore them.
 //
 // A stored block is current for two reasons. The sender's data is at or after the blob's last local
@@ -252,6 +252,28 @@ func (s *Store) fillBlob(c *Content, b *blob, take, bad meta.Bitmap) {
 	if healed > 0 {
 		s.cfg.Logger.Info("repaired corrupt blocks with fetched data", "blob", uint64(c.Blob), "blocks", healed)
 	}
+}
+
+// SaveFilled releases the memory that filled blocks use: it syncs the arena and records the blocks
+// in Pebble. It is cheaper than a checkpoint because it does not flush Pebble, so the blocks are
+// not durable yet.
+func (s *Store) SaveFilled() error {
+	if err := s.SyncPlaced(); err != nil { // writes most of the data without blocking Apply
+		return err
+	}
+	s.applyMu.Lock()
+	defer s.applyMu.Unlock()
+	if err := s.db.admit(); err != nil {
+		return err
+	}
+	err := s.arena.sync()
+	if err == nil {
+		err = s.blobs.saveFilled()
+	}
+	if err != nil {
+		return s.fail(fmt.Errorf("save fetched blocks: %w", err))
+	}
+	return nil
 }
 
 // saveFilled records the filled blocks in Pebble. The arena must have been synced since they were

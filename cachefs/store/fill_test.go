@@ -80,14 +80,16 @@ func TestRebuild(t *testing.T) {
 	})
 }
 
-// rebuildStep performs one random step of a rebuild on replica c: apply, checkpoint or fill.
+// rebuildStep performs one random step of a rebuild on replica c: apply, checkpoint, save or fill.
 func rebuildStep(t *testing.T, rng *rand.Rand, v *volume, a, c *replica) {
-	switch rng.IntN(5) {
+	switch rng.IntN(6) {
 	case 0:
 		from, to := c.store.Position().Index, v.log.end()
 		c.apply(v, from+record.Index(rng.IntN(int(to-from)+1)))
 	case 1:
 		c.checkpoint()
+	case 2:
+		require.NoError(t, c.store.SaveFilled())
 	default:
 		wants, _, err := c.store.Missing(t.Context(), nil, 1+rng.IntN(3))
 		require.NoError(t, err)

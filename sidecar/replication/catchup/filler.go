@@ -44,8 +44,8 @@ type FillStatus struct {
 const (
 	// FillPause is the delay between two rebuild attempts.
 	FillPause = 100 * time.Millisecond
-	// fillUnsaved is the number of rebuilt bytes after which a checkpoint is requested. The seals
-	// of those blocks stay in memory until the checkpoint.
+	// fillUnsaved is the number of rebuilt bytes after which they are saved. The seals of those
+	// blocks stay in memory until then.
 	fillUnsaved = 32 << 20
 )
 

@@ -101,11 +101,10 @@ func (r *rebuild) admit(ctx context.Context, size int64) error {
 		sleep(ctx, wait)
 	}
 	r.started, r.bytes = time.Now(), size
-	switch unsaved := r.store.Counts().UnsavedBytes; {
-	case unsaved >= 3*fillUnsaved:
-		return r.Apply.AwaitCheckpoint(ctx)
-	case unsaved >= fillUnsaved:
-		r.Apply.RequestCheckpoint()
+	// A checkpoint would also release the memory, but under write load it can be far off, and each
+	// one makes Pebble compact the seals again.
+	if ctx.Err() == nil && r.store.Counts().UnsavedBytes >= fillUnsaved {
+		return r.store.SaveFilled()
 	}
 	return ctx.Err()
 }
