@@ -108,21 +108,25 @@ func later(a, b meta.Change) bool {
 	return a.Epoch > b.Epoch || a.Epoch == b.Epoch && a.Seq > b.Seq
 }
 
-// addAll adds the wanted blocks to packs. It reads the next chunk from disk while it compresses the
+// addAll adds the wanted blocks to packs. It reads the next batch from disk while it compresses the
 // current one.
 func (u *Upload) addAll(ctx context.Context, wants []store.Want) (err error) {
-	for i := 0; i <= len(wants) && err == nil; i++ {
+	current, next := &u.read[0], &u.read[1]
+	current.contents = current.contents[:0]
+	for err == nil && len(wants)+len(current.contents) > 0 {
+		n := batchLength(wants)
 		var reading errgroup.Group
-		if next := &u.read[i%2]; i < len(wants) {
-			reading.Go(func() (err error) {
-				*next, err = u.export(wants[i], *next)
-				return err
-			})
-		}
-		if i > 0 {
-			err = u.add(ctx, &u.read[(i+1)%2])
+		reading.Go(func() error {
+			if p, ok := u.cfg.Store.(prefetcher); ok {
+				p.Prefetch(wants[:n])
+			}
+			return next.read(wants[:n], u.export)
+		})
+		for i := 0; i < len(current.contents) && err == nil; i++ {
+			err = u.add(ctx, &current.contents[i])
 		}
 		err = cmp.Or(err, reading.Wait())
+		current, next, wants = next, current, wants[n:]
 		if u.cfg.Throttle != nil {
 			u.cfg.Throttle()
 		}

@@ -20,6 +20,9 @@ type Source interface {
 	Snapshot() (*store.Snapshot, error)
 }
 
+// prefetcher is a Source that can start several reads at once; see store.FrozenState.Prefetch.
+type prefetcher interface{ Prefetch([]store.Want) }
+
 // ErrMissingBlocks means that blocks to upload are missing from the store or corrupt.
 var ErrMissingBlocks = errors.New("this replica has missing or corrupt blocks")
 

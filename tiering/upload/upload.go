@@ -44,7 +44,7 @@ type Config struct {
 	Rand                   io.Reader // source of salts
 	Now                    func() time.Time
 	Logger                 *slog.Logger
-	Throttle               func() // called after each chunk and may sleep; nil means full speed
+	Throttle               func() // called after at most 1 MiB and may sleep; nil means full speed
 
 	PackBlocks int    // block count at which a pack is full; 0 means the format's limit
 	Names      uint32 // number of pack names to reserve at a time; 0 means 64
@@ -73,7 +73,7 @@ type Upload struct {
 	reserved uint32               // pack numbers below this one are reserved
 	pack     *pendingPack         // pack being written, or nil
 	sender   sender
-	read     [2]store.Content // reusable read buffers
+	read     [2]batch // reusable read buffers
 	owners   map[record.Incarnation]pack.Owner
 }
 
