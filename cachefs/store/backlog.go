@@ -22,6 +22,9 @@ const (
 // backpressure.
 func (db *metaDB) commit(batch *pebble.Batch) error {
 	db.uncheckedBytes.Add(uint64(batch.Len()) + keyOverhead*uint64(batch.Count()))
+	if c := db.cursors.Load(); c != nil {
+		return c.commit(batch)
+	}
 	return batch.Commit(pebble.NoSync)
 }
 

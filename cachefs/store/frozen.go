@@ -51,6 +51,9 @@ type Frozen struct {
 	s    *Store
 	dir  string
 	undo *undoLog
+	// undoComplete means that the store has been open since the freeze, so the undo log lists every
+	// block that a record has changed. Otherwise, an older binary may have run the store.
+	undoComplete bool
 
 	ending sync.Once
 	cause  error // set before done is closed
@@ -106,6 +109,7 @@ func (s *Store) Freeze(l Label) (*Frozen, error) {
 	s.frozen.last++
 	f := s.newFrozen(s.frozen.last)
 	f.frozenHeader = frozenHeader{Label: l, Index: s.position.Index, Change: lastChange(s.position.Acceptance)}
+	f.undoComplete = f.Index >= s.opened // preserve skips the entries up to s.opened
 	var err error
 	if f.LastBlob, err = s.db.lastBlob(); err == nil {
 		err = f.create()

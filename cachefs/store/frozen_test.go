@@ -239,3 +239,25 @@ func TestCrashWhileFrozen(t *testing.T) {
 	}
 	t.Logf("%d crash points, %d frozen states compared after them", taken, states)
 }
+
+// TestFrozenExportLeavesTheLiveStoreAlone checks that a state that was frozen since the store was
+// opened is exported without loading any blob of the live store.
+func TestFrozenExportLeavesTheLiveStoreAlone(t *testing.T) {
+	v, r := withFile(t)
+	for i := range 20 { // more blobs than the cache holds
+		v.create()
+		v.write(v.inos[i+1], 0, 3000)
+		v.applyAll()
+	}
+	f, was := r.freeze("old")
+	v.write(v.inos[1], 0, 3000)
+	v.truncate(v.inos[2], 0)
+	v.applyAll()
+	for _, ino := range v.inos[10:] { // fills the cache, so that loading another blob evicts one
+		_, err := r.store.Holding(ino, 0)
+		require.NoError(t, err)
+	}
+	before := r.store.Counts().CacheProbes
+	require.Zero(t, was.countMissing(t, f))
+	require.Equal(t, before, r.store.Counts().CacheProbes)
+}

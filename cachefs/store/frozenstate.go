@@ -41,7 +41,6 @@ func (f *Frozen) open() (*FrozenState, error) {
 	// being logged.
 	cfg.Logger = slog.New(slog.DiscardHandler)
 	then := newStore(newMetaDB(cfg, &retryFS{FS: cfg.FS}, f.s.db.cache))
-	then.blobs.blocks.any.Store(true)
 	dir, options := filepath.Join(f.dir, "meta"), then.db.pebbleOptions()
 	options.ReadOnly, options.ErrorIfNotExists, options.DisableTableStats = true, true, true
 	var err error
@@ -55,18 +54,32 @@ func (f *Frozen) open() (*FrozenState, error) {
 	if err == nil && then.position.Index != f.Index {
 		err = fmt.Errorf("%w: snapshot metadata is at index %d, want %d", ErrCorrupt, then.position.Index, f.Index)
 	}
+	if err == nil {
+		err = then.blobs.checkForEvictions()
+	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("metadata of %s: %w", f.dir, err), then.db.pebble.Close())
 	}
-	then.db.cursors = newCursors(then.db.pebble)
+	then.db.readOnly = true
+	then.db.cursors.Store(newCursors(then.db.pebble))
 	return &FrozenState{then, then, f}, nil
+}
+
+// checkForEvictions sets c.blocks.any if Pebble has an eviction mark.
+func (c *blobCache) checkForEvictions() error {
+	err := c.db.scan([]byte{evictedPrefix}, []byte{evictedPrefix + 1}, func(_, _ []byte) error { return errStopScan })
+	if errors.Is(err, errStopScan) {
+		c.blocks.any.Store(true)
+		return nil
+	}
+	return err
 }
 
 func (st *FrozenState) close() error {
 	if st == nil {
 		return nil
 	}
-	return errors.Join(st.then.db.cursors.close(), st.then.db.pebble.Close())
+	return errors.Join(st.then.db.cursors.Load().close(), st.then.db.pebble.Close())
 }
 
 // ExportTo is like Store.ExportTo. It omits blocks that are corrupt, that are absent or evicted, or
@@ -75,35 +88,77 @@ func (st *FrozenState) close() error {
 // It does not block Apply. A block that changes while the arena is being read has already been
 // written to the undo log, which is checked afterward.
 func (st *FrozenState) ExportTo(w Want, old Content) (Content, error) {
-	h, err := st.Holding(w.Ino, w.Chunk)
+	h, err := st.chunk(w.Ino, w.Chunk)
 	if err != nil {
 		return Content{}, err
 	} else if h.Blob != w.Blob {
 		return Content{}, ErrGone
 	}
-	wanted := w.Blocks.And(h.Blocks).Without(h.Absent)
+	absent := h.Blocks.Without(h.blob.have())
+	wanted := w.Blocks.And(h.Blocks).Without(absent)
 	c := Content{Ino: w.Ino, Chunk: w.Chunk, Blob: w.Blob, Last: h.Last, Seals: old.Seals[:0]}
 	c.Data = slices.Grow(old.Data[:0], wanted.Count()*record.BlockSize)
 	var blocks [record.ChunkBlocks][]byte
 	for i, block := range list(wanted) {
 		blocks[block] = c.Data[i*record.BlockSize : (i+1)*record.BlockSize]
 	}
-	inArena, err := st.readArena(h, wanted, &blocks)
+	inArena, err := st.readArena(&h, wanted, &blocks)
 	if err != nil {
 		return Content{}, err
 	}
 	inLog, changed := st.f.undo.read(w.Blob, &blocks)
 	for _, i := range list(inArena.Without(changed).Or(inLog)) {
-		if record.Checksum(blocks[i]) == h.Seals[i].CRC {
+		if seal := h.blob.seal(i); seal != nil && record.Checksum(blocks[i]) == seal.CRC {
 			c.Blocks.Set(i)
 			// The data is already in place, unless an earlier block was omitted.
-			c.Seals, c.Data = append(c.Seals, h.Seals[i]), append(c.Data, blocks[i]...)
+			c.Seals, c.Data = append(c.Seals, *seal), append(c.Data, blocks[i]...)
 		}
 	}
-	if w.Blocks = w.Blocks.And(h.Absent); !w.IsZero() {
+	if w.Blocks = w.Blocks.And(absent); !w.IsZero() {
 		c = c.With(st.f.filledSince(w))
 	}
 	return c, st.f.Err()
+}
+
+// Prefetch starts reading the wanted blocks from the disk, and does not wait for them. Small chunks
+// are too far apart in the arena for the kernel's readahead, and waiting for each read separately
+// takes several times as much CPU time. Prefetch is only a hint, so ExportTo reports any error.
+func (st *FrozenState) Prefetch(wants []Want) {
+	for _, w := range wants {
+		if w.Bytes() == record.ChunkSize {
+			continue // readArena bypasses the page cache
+		}
+		value, ok, err := st.Get(residencyKey(w.Blob))
+		if err != nil || !ok {
+			continue
+		}
+		r, err := decodeResidency(value)
+		if err != nil {
+			continue
+		}
+		for first, n := range w.Blocks.Runs() {
+			_ = st.f.s.arena.file.Prefetch(offset(r.slot, first), int64(n)*record.BlockSize)
+		}
+	}
+}
+
+// frozenChunk is a chunk's row and blob at the time of the freeze. Unlike a Holding, it does not
+// copy the seals. The blob has all its seals loaded, so it never changes and needs no lock.
+type frozenChunk struct {
+	Want
+	blob *blob // empty if the replica had no part of the blob
+}
+
+func (st *FrozenState) chunk(ino meta.Ino, chunk uint64) (h frozenChunk, err error) {
+	if h.Want, err = st.then.db.row(ino, chunk); err != nil {
+		return h, err
+	}
+	st.then.blobs.mu.Lock()
+	defer st.then.blobs.mu.Unlock()
+	if h.blob, err = st.then.blobs.get(h.Blob, 0, record.ChunkBlocks); h.blob == nil {
+		h.blob = &blob{}
+	}
+	return h, err
 }
 
 // filledSince returns the blocks of w that were absent at the freeze, and that the live store has
@@ -125,32 +180,32 @@ func (f *Frozen) filledSince(w Want) (same Content) {
 
 // readArena reads the wanted blocks that are still unchanged in the arena. The buffers of adjacent
 // blocks in dst must be contiguous.
-func (st *FrozenState) readArena(h *Holding, wanted meta.Bitmap, dst *[record.ChunkBlocks][]byte,
+func (st *FrozenState) readArena(h *frozenChunk, wanted meta.Bitmap, dst *[record.ChunkBlocks][]byte,
 ) (read meta.Bitmap, _ error) {
 	if wanted.IsZero() {
 		return read, nil
 	}
-	e, err := st.then.blobs.locate(h.Blob, list(wanted)[0], 1, true)
-	if err != nil {
-		return read, err
-	}
-	blocks, err := st.f.untouched(h, e.slot, wanted)
+	blocks, err := st.f.untouched(h, wanted)
 	for first, n := range blocks.Runs() {
 		arena := io.ReaderAt(st.f.s.arena.file)
 		if n == record.ChunkBlocks {
 			arena = st.f.s.arena.medium
 		}
 		// Blocks that cannot be read count as corrupt.
-		got, _ := arena.ReadAt(dst[first][:n*record.BlockSize], offset(e.slot, first))
+		got, _ := arena.ReadAt(dst[first][:n*record.BlockSize], offset(h.blob.slot, first))
 		read = read.Or(meta.BitmapOf(first, uint32(got/record.BlockSize)))
 	}
 	return read, err
 }
 
-// untouched returns the given blocks that, according to its metadata, the live store has left
-// unchanged in the slot.
-func (f *Frozen) untouched(h *Holding, slot uint32, blocks meta.Bitmap) (meta.Bitmap, error) {
-	s := f.s
+// untouched returns the given blocks that the live store has left in the slot. The result may
+// include blocks that the undo log lists as changed, so the caller must check the log afterward.
+func (f *Frozen) untouched(h *frozenChunk, blocks meta.Bitmap) (meta.Bitmap, error) {
+	s, slot := f.s, h.blob.slot
+	// Only eviction and older binaries remove blocks from the arena without an undo entry.
+	if f.undoComplete && !s.blobs.blocks.any.Load() {
+		return blocks, nil
+	}
 	s.blobs.mu.Lock()
 	defer s.blobs.mu.Unlock()
 	if f.undo.blobIn(slot) == h.Blob {
@@ -170,7 +225,7 @@ func (f *Frozen) untouched(h *Holding, slot uint32, blocks meta.Bitmap) (meta.Bi
 		return meta.Bitmap{}, err
 	}
 	for _, i := range list(blocks) {
-		if now := b.seal(i); now == nil || *now != h.Seals[i] {
+		if now, then := b.seal(i), h.blob.seal(i); now == nil || then == nil || *now != *then {
 			blocks.Clear(i)
 		}
 	}

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -28,8 +29,10 @@ type metaDB struct {
 	last   *manifestFailStop // the file system directly below Pebble
 	cache  *pebble.Cache
 	pebble *pebble.DB
-	// cursors serves point lookups if the database is a frozen state. Otherwise it is nil.
-	cursors *cursors
+	// cursors serves point lookups in a frozen state and during Store.ReadInOrder. Otherwise it is
+	// nil.
+	cursors  atomic.Pointer[cursors]
+	readOnly bool // set for a frozen state
 
 	replaceable    atomic.Bool   // set by Config.Replaceable or Store.MayBeReplaced
 	uncheckedBytes atomic.Uint64 // bytes committed since the last check of Pebble's backlog
@@ -48,8 +51,8 @@ func newMetaDB(cfg Config, on *retryFS, cache *pebble.Cache) *metaDB {
 
 // get implements Store.Get.
 func (db *metaDB) get(key []byte) ([]byte, bool, error) {
-	if db.cursors != nil {
-		value, ok, err := db.cursors.get(key)
+	if c := db.cursorsFor(key); c != nil {
+		value, ok, err := c.get(key)
 		if err != nil {
 			return nil, false, fmt.Errorf("read metadata: %w", db.checkReadError(err))
 		}
@@ -85,10 +88,11 @@ func (db *metaDB) scan(lower, upper []byte, visit func(key, value []byte) error)
 
 // scanFew is like scan, for a range of a few keys. visit must not read the database.
 func (db *metaDB) scanFew(lower, upper []byte, visit func(key, value []byte) error) error {
-	if db.cursors == nil {
+	c := db.cursorsFor(lower)
+	if c == nil {
 		return db.scan(lower, upper, visit)
 	}
-	if err := db.cursors.scan(lower, upper, visit); err != nil {
+	if err := c.scan(lower, upper, visit); err != nil {
 		return fmt.Errorf("scan metadata: %w", db.checkReadError(err))
 	}
 	return nil
@@ -183,11 +187,27 @@ func (db *metaDB) pebbleOptions() *pebble.Options {
 	o.CompactionConcurrencyRange = func() (lower, upper int) { return 1, 1 }
 	o.Experimental.CompactionScheduler = pebble.NewConcurrencyLimitSchedulerWithNoPeriodicGrantingForTest()
 	o.DisableAutomaticCompactions = db.cfg.Offline
+	if db.cfg.Bulk {
+		o.Experimental.SpanPolicyFunc = splitByPrefix
+	}
 	for i := range o.Levels {
 		o.Levels[i].FilterPolicy = bloom.FilterPolicy(10)
 		o.Levels[i].FilterType = pebble.TableFilter
 	}
 	return o
+}
+
+// splitByPrefix keeps chunk rows, residencies, seals and lists of missing blocks in separate tables.
+// A bulk load advances through several of these key ranges at once. A table that mixed them would
+// overlap all earlier tables, and Pebble would rewrite those again and again.
+func splitByPrefix(first []byte) (_ pebble.SpanPolicy, end []byte, _ error) {
+	_, afterChunks := meta.ChunkRange()
+	for _, prefix := range []byte{afterChunks[0], residencyPrefix, sealPrefix, sealPrefix + 1} {
+		if end = []byte{prefix}; bytes.Compare(first, end) < 0 {
+			return pebble.SpanPolicy{}, end, nil
+		}
+	}
+	return pebble.SpanPolicy{}, nil, nil
 }
 
 // salt returns the encryption salt that an incarnation's Owner record stored.

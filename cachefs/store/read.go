@@ -45,6 +45,18 @@ func (s *Store) Seals(id record.BlobID, first, count uint32) ([]record.Seal, err
 	return e.Seals, err
 }
 
+// Absent returns the blocks of a chunk that this replica has not received yet. Blob is 0 if the
+// chunk does not exist. Unlike Holding, it loads no seals.
+func (s *Store) Absent(ino meta.Ino, chunk uint64) (Want, error) {
+	s.applyMu.Lock()
+	defer s.applyMu.Unlock()
+	w, err := s.db.row(ino, chunk)
+	if err == nil && w.Blob != 0 {
+		w.Blocks, err = s.blobs.absent(&w)
+	}
+	return w, err
+}
+
 // OnRead registers a callback that receives the blocks of each Read.
 func (s *Store) OnRead(read func(record.BlobID, meta.Bitmap)) { s.onRead.Store(&read) }
 

@@ -70,6 +70,9 @@ type Config struct {
 	BlobCache  int        // number of blobs to cache, each up to 14 KiB; 0 means 1024
 	// MemTableBytes is how much metadata Pebble buffers in memory before it flushes; 0 means 4 MiB.
 	MemTableBytes uint64
+	// Bulk tunes Pebble for a store that is loaded in key order, as by a restore. It makes each
+	// checkpoint write more files, so it does not suit a store that serves a volume.
+	Bulk bool
 	// Offline disables background compactions, for tools that only inspect a store.
 	Offline bool
 	// Replaceable means that a peer also has the state. If a read then finds corrupt metadata, the

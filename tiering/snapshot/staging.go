@@ -106,7 +106,7 @@ func (p *Place) completeWithout(ctx context.Context, s *restore.Snapshot, to *st
 func (p *Place) openStaged(ctx context.Context, s *restore.Snapshot) (*store.Store, error) {
 	dir := p.Staging()
 	cfg := store.Config{FS: p.FS, Dir: dir, Keys: p.Keys, Rand: p.Rand, Logger: p.Logger,
-		CacheBytes: p.CacheBytes, FailWhenFull: true}
+		CacheBytes: p.CacheBytes, FailWhenFull: true, Bulk: true}
 	what := fmt.Sprintf("%s@%d %+v %s\n", s.Volume(), s.Number, s.Position, p.Keys.ID())
 	if p.read(filepath.Join(dir, installedFile)) != what {
 		needs := int64(0)
