@@ -29,6 +29,10 @@ const unsaved = 128 << 20
 // a *DataLossError. Everything else is then durable, and a later Fill retries only the absent
 // blocks.
 func (s *Snapshot) Fill(ctx context.Context, to *store.Store, keys *seal.Keys, save func() error) error {
+	return to.ReadInOrder(func() error { return s.fill(ctx, to, keys, save) })
+}
+
+func (s *Snapshot) fill(ctx context.Context, to *store.Store, keys *seal.Keys, save func() error) error {
 	s.SaltsFrom(to)
 	packs, err := s.needed(ctx, to)
 	if err != nil {
@@ -98,7 +102,7 @@ func (s *Snapshot) alreadyFilled(ctx context.Context, info pack.Info, to *store.
 		return false, err
 	}
 	for _, p := range index.Parts {
-		if h, err := to.Holding(p.Ino, p.Chunk); err != nil || h.Blob == p.Blob && h.Absent.And(p.Blocks).Count() > 0 {
+		if w, err := to.Absent(p.Ino, p.Chunk); err != nil || w.Blob == p.Blob && w.Blocks.And(p.Blocks).Count() > 0 {
 			return false, err
 		}
 	}
@@ -228,11 +232,11 @@ func (f *filler) take(info *pack.Info, whole []byte) (damage packDamage, err err
 func (f *filler) wanted(index *pack.Index) ([]store.Want, error) {
 	wants := make([]store.Want, len(index.Parts))
 	for i, p := range index.Parts {
-		if h, err := f.to.Holding(p.Ino, p.Chunk); err != nil {
+		if w, err := f.to.Absent(p.Ino, p.Chunk); err != nil {
 			return nil, err
-		} else if h.Blob == p.Blob {
-			wants[i] = h.Want
-			if wants[i].Blocks, err = f.lost.current(f.to, &p, h.Absent.And(p.Blocks)); err != nil {
+		} else if w.Blob == p.Blob {
+			wants[i] = w
+			if wants[i].Blocks, err = f.lost.current(f.to, &p, w.Blocks.And(p.Blocks)); err != nil {
 				return nil, err
 			}
 		}
@@ -270,6 +274,9 @@ func (f *filler) writeAll(from *pack.Info, queue <-chan store.Content) (err erro
 }
 
 func (f *filler) write(from *pack.Info, c store.Content) error {
+	if err := f.to.Preallocate(&c); err != nil {
+		return err
+	}
 	filled, err := f.to.FillSealed(c)
 	if err == nil && filled.Blocks != len(c.Seals) {
 		err = fmt.Errorf("%w: pack %v has blocks of blob %d that are newer than the snapshot",
