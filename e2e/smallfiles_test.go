@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"crypto/rand"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -26,6 +27,8 @@ var (
 	smallFileRounds = flag.Int("small-rounds", 1, "number of rounds in TestSmallFileCPU, which reports the median")
 )
 
+var smallFileOperations = []string{"snapshot", "snapshot of 1%", "restore", "restore --lazy", "verify", "diff", "gc"}
+
 // TestSmallFileCPU measures the CPU time (user and system) of the bucket commands on volumes with n
 // and 10n files of 3,000 bytes. Snapshots include the sidecar's time. The S3 server is not counted.
 //
@@ -37,7 +40,7 @@ func TestSmallFileCPU(t *testing.T) {
 	w := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
 	defer w.Flush()
 	fmt.Fprintf(w, "CPU seconds\t%d files\t%d files\tratio\n", n, 10*n)
-	for _, operation := range []string{"snapshot", "snapshot of 1%", "restore", "restore --lazy", "verify", "diff", "gc"} {
+	for _, operation := range smallFileOperations {
 		a, b := medianSeconds(small[operation]), medianSeconds(large[operation])
 		fmt.Fprintf(w, "%s\t%.2f\t%.2f\t%.1f\n", operation, a, b, b/a)
 		if b > 13*a {
@@ -52,7 +55,7 @@ func medianSeconds(times []time.Duration) float64 {
 
 func measureSmallFiles(t *testing.T, n int) map[string][]time.Duration {
 	i := start(t, filepath.Join(tempDir(t), "dev"), withClass("{replicas: 1}"), memoryBucket(t))
-	defer os.RemoveAll(i.dir)
+	defer removeVolumes(t, i.dir)
 	defer i.stop()
 	sidecar, times := i.served("db-0", 0), map[string][]time.Duration{}
 	run := func(operation string, args ...string) {
@@ -66,7 +69,9 @@ func measureSmallFiles(t *testing.T, n int) map[string][]time.Duration {
 		}
 		times[operation] = append(times[operation], used)
 	}
+	began := time.Now()
 	writeSmallFiles(t, i.mount("db-0"), n, 1)
+	t.Logf("%d files written in %v", n, time.Since(began).Round(time.Second))
 	for round := range *smallFileRounds {
 		full, next := fmt.Sprint("data-db-0@", 2*round+1), fmt.Sprint("data-db-0@", 2*round+2)
 		run("snapshot", "snapshot", "create", "data-db-0", "--full")
@@ -80,8 +85,27 @@ func measureSmallFiles(t *testing.T, n int) map[string][]time.Duration {
 		run("", "snapshot", "delete", full, "--force")
 		run("", "snapshot", "delete", next, "--force")
 		run("gc", "bucket", "gc", "data-db-0", "--now")
+		var used []string
+		for _, operation := range smallFileOperations {
+			used = append(used, fmt.Sprintf("%s %.2f", operation, times[operation][round].Seconds()))
+		}
+		t.Logf("%d files, round %d, CPU seconds: %s", n, round+1, strings.Join(used, ", "))
 	}
 	return times
+}
+
+// removeVolumes removes a dev directory, with all its arenas at once. An arena has one extent per
+// small file, and the file system may wait for the disk to discard each extent.
+func removeVolumes(t *testing.T, dir string) {
+	began := time.Now()
+	arenas, err := filepath.Glob(filepath.Join(dir, "nodes/*/*/*/replicas/*/arena"))
+	require.NoError(t, err)
+	var removals errgroup.Group
+	for _, arena := range arenas {
+		removals.Go(func() error { return os.Remove(arena) })
+	}
+	require.NoError(t, errors.Join(removals.Wait(), os.RemoveAll(dir)))
+	t.Logf("%d arenas removed in %v", len(arenas), time.Since(began).Round(time.Second))
 }
 
 // writeSmallFiles writes every step-th of n files, 1,000 to a directory.
