@@ -108,7 +108,15 @@ func (a *Loop) SinceCheckpoint() int64 {
 	return int64(end) - int64(a.checkpointedAt)
 }
 
-// RequestCheckpoint schedules a checkpoint for when the apply queue is empty.
+// requestIsOverdue reports whether a requested checkpoint must not wait for the queue to empty,
+// which may never happen under write load. applied is the last entry that was applied.
+func (a *Loop) requestIsOverdue(applied record.Index) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.checkpointWanted && applied >= a.wantedAfter && len(a.queue) > 0
+}
+
+// RequestCheckpoint schedules a checkpoint for when the entries that are queued now are applied.
 func (a *Loop) RequestCheckpoint() { a.request(false) }
 
 // RequestSpace schedules a checkpoint that immediately returns all freed space to the disk.
@@ -118,6 +126,9 @@ func (a *Loop) RequestSpace() { a.request(true) }
 func (a *Loop) request(space bool) (before int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	if n := len(a.queue); n > 0 && !a.checkpointWanted {
+		a.wantedAfter = a.queue[n-1].Index
+	}
 	a.checkpointWanted, a.spaceWanted = true, a.spaceWanted || space
 	a.work.Signal()
 	return a.checkpoints

@@ -60,11 +60,12 @@ type Loop struct {
 	onApplied func([]*record.Record)
 
 	checkpointWanted bool
-	spaceWanted      bool        // the requested checkpoint must return all freed space to the disk
-	checkpoints      int         // number of checkpoints completed so far
-	checkpointing    bool        // a checkpoint is in progress
-	checkpointedAt   journal.LSN // end of the journal at the last checkpoint
-	giveBackPaused   bool        // releasing slots is paused; see giveBackOne
+	wantedAfter      record.Index // the last entry that was queued when the checkpoint was requested
+	spaceWanted      bool         // the requested checkpoint must return all freed space to the disk
+	checkpoints      int          // number of checkpoints completed so far
+	checkpointing    bool         // a checkpoint is in progress
+	checkpointedAt   journal.LSN  // end of the journal at the last checkpoint
+	giveBackPaused   bool         // releasing slots is paused; see giveBackOne
 
 	snapshots  []snapshotRequest
 	applyingTo record.Index // last index that was applied or is being applied
@@ -164,13 +165,14 @@ func (a *Loop) applyBatch(items []recordlog.Item) error {
 		return err
 	}
 	a.notifyReader(items)
-	a.log.Applied(items[len(items)-1].Index, items)
+	last := items[len(items)-1].Index
+	a.log.Applied(last, items)
 	a.log.Retained.Flush()
 	if a.writeback.applied(unplacedBytes(items)) && !a.log.OnlyMember() {
 		a.replica.Store().StartWriteback()
 	}
 	clear(items) // let the garbage collector free the records
-	if a.SinceCheckpoint() >= a.cfg.CheckpointBytes {
+	if a.SinceCheckpoint() >= a.cfg.CheckpointBytes || a.requestIsOverdue(last) {
 		if err := a.Checkpoint(); err != nil {
 			return err
 		}
