@@ -181,3 +181,24 @@ func TestKeptContentIsNotReadFirst(t *testing.T) {
 		follower.await("the scrub", func() bool { return follower.group.FillStatus().ScrubbedBytes >= kept })
 	})
 }
+
+// TestAStateTransferRetainsNothingForADeadMember checks that the log which is held for the
+// recipient of a state transfer is freed once that recipient is in sync, although another member is
+// down.
+func TestAStateTransferRetainsNothingForADeadMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := newRetainingTrio(t, 4<<20)
+		owner := c.nodes[1]
+		c.nodes[3].crash()
+		owner.files("missed", 40, 200_000)
+		time.Sleep(time.Minute)
+		require.Zero(t, owner.group.RetainedBytes())
+
+		c.replace(3, 4)
+		learner := c.add(4, nil)
+		learner.await("the rebuild", learner.group.Filled)
+		owner.files("later", 10, 200_000)
+		time.Sleep(5 * time.Second)
+		require.Zero(t, owner.group.RetainedBytes())
+	})
+}

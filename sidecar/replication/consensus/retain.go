@@ -59,6 +59,12 @@ func (c *Core) Restore(at State) error {
 // is unsuitable, because each quorum check resets it for all peers.
 const presentTicks = 4 * ElectionTicks
 
+// SilentTicks returns the number of ticks since the last message from a peer, or since the Core was
+// created if there was none.
+func (c *Core) SilentTicks(peer uint64) int {
+	return int(c.ticks + presentTicks - max(c.presentUntil[peer], presentTicks))
+}
+
 // Compact discards the log up to an applied index, except for entries that a follower still needs.
 // For unavailable followers it keeps no more than most entries. An available follower that lags or
 // is receiving a state transfer pins the entries it needs, until the driver calls Forget.

@@ -71,6 +71,8 @@ const (
 	// holdTicks is how long the log is retained after a state transfer, so that the recipient can
 	// request it.
 	holdTicks = 1200
+	// A follower that has been silent for holdSilentTicks is down, and is not that recipient.
+	holdSilentTicks = 400
 	// spoolSegmentFactor times PeersConfig.LogBytes is the size of a segment of the spool.
 	spoolSegmentFactor = 2
 )
@@ -112,7 +114,7 @@ func (r *Retained) neededAfter(base uint64) (index uint64) {
 			// termStart.
 			match = r.termStart
 		}
-		if match < start && holding {
+		if match < start && holding && l.core.SilentTicks(id) < holdSilentTicks {
 			match = max(r.hold, start)
 		}
 		if match >= start && match < min(index, l.core.Base()) && !l.replica.Wanted().IsWitness(id) {
