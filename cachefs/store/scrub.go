@@ -70,7 +70,7 @@ func (s *Store) suspect(w *Want) (bytes int64, suspect bool, err error) {
 		}
 	}
 	s.blobs.mu.Unlock()
-	buf := make([]byte, record.ChunkSize)
+	buf := make([]byte, len(blocks)*record.BlockSize)
 	for i := 0; i < len(blocks); {
 		n := 1
 		for i+n < len(blocks) && blocks[i+n] == blocks[i]+uint32(n) {
