@@ -203,6 +203,9 @@ func (s *Store) fillArena(c *Content, row *Want, b *blob, take, bad meta.Bitmap)
 			if punch {
 				err = disk.PunchHole(s.arena.direct, offset(b.slot, blocks[i]), int64(n)*record.BlockSize)
 			}
+			if err == nil && made && take == row.Blocks && take.Count() < record.ChunkBlocks {
+				err = s.arena.preallocate(b.slot, blocks[i], uint32(n))
+			}
 			if err == nil {
 				err = s.arena.place(b.slot, blocks[i], c.Data[i*record.BlockSize:(i+n)*record.BlockSize], c.Awaited)
 			}

@@ -274,9 +274,6 @@ func (f *filler) writeAll(from *pack.Info, queue <-chan store.Content) (err erro
 }
 
 func (f *filler) write(from *pack.Info, c store.Content) error {
-	if err := f.to.Preallocate(&c); err != nil {
-		return err
-	}
 	filled, err := f.to.FillSealed(c)
 	if err == nil && filled.Blocks != len(c.Seals) {
 		err = fmt.Errorf("%w: pack %v has blocks of blob %d that are newer than the snapshot",
