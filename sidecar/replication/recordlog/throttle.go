@@ -54,10 +54,12 @@ func (t *Throttle) tick() {
 		return
 	}
 	t.followers = t.followers[:0]
+	learners := l.core.Members().Learners
 	l.core.EachFollower(func(id, match uint64) {
 		if match > 0 && !slices.Contains(l.Room.plan.excluded, id) {
 			// An older version does not report what it has applied.
-			t.followers = append(t.followers, flow.Follower{ID: id, Applied: cmp.Or(t.applied[id], match)})
+			t.followers = append(t.followers, flow.Follower{ID: id, Applied: cmp.Or(t.applied[id], match),
+				Learner: slices.Contains(learners, id)})
 		}
 	})
 	t.set(t.controller.Tick(flow.Position{Index: uint64(l.committed), Bytes: t.committed}, t.followers))

@@ -14,6 +14,16 @@
 //  4. A follower that drains more slowly than that could not be kept in sync anyway. It is ignored
 //     until it speeds up, and so is a follower that has paused for more than slowTicks. A dead,
 //     frozen or very slow follower therefore does not slow the owner.
+//
+// Rules 3 and 4 alone could leave a follower behind forever. They have three exceptions:
+//
+//   - A follower that is more than farLag behind must gain on the owner, so the limit is at most
+//     gainFactor times its drain rate, even if that is somewhat less than half of the free rate.
+//   - A learner also fetches content, which lowers its drain rate for a while. The owner is kept at
+//     half of its rate for a slow learner, which is ignored only below learnerShare of the usual
+//     thresholds.
+//   - If all followers are learners, the owner's rate will fall to that of the fastest one as soon
+//     as they vote. For learners that are far behind, that rate takes the place of the free rate.
 package flow
 
 import (
@@ -29,6 +39,8 @@ const (
 	// The factor falls by factorStep with each tick of lag, down to minFactor.
 	factorStep = 0.1
 	minFactor  = 0.6
+	farLag     = 60
+	gainFactor = 0.75
 	// minBacklog is the backlog, in bytes, below which lag is attributed to latency rather than to
 	// low throughput.
 	minBacklog = 256 << 10
@@ -36,10 +48,11 @@ const (
 	// These are fractions of the free rate. A follower is ignored after draining below ignoreBelow
 	// for slowTicks, and is considered again once it drains above resumeAbove. Both apply to the
 	// lower of its recent and its long-term drain rate.
-	minShare    = 0.5
-	ignoreBelow = 0.45
-	resumeAbove = 0.55
-	slowTicks   = 28
+	minShare     = 0.5
+	ignoreBelow  = 0.45
+	resumeAbove  = 0.55
+	slowTicks    = 28
+	learnerShare = 0.2
 	// A pause of more than outageTicks is an outage, which says nothing about the drain rate.
 	outageTicks = 100
 
@@ -48,8 +61,9 @@ const (
 	freeTicks   = 160 // averaging window of the free rate
 	// A gap of up to gapTicks between two commits is part of the workload, and lowers the free
 	// rate. A longer gap means that the owner was idle.
-	gapTicks = 20
-	maxMarks = 4096
+	gapTicks   = 20
+	probeTicks = 20
+	maxMarks   = 4096
 )
 
 // Position is a place in the log: an index, and the total size of the records up to it.
@@ -59,7 +73,10 @@ type Position struct {
 }
 
 // Follower is the index up to which a follower has applied the log.
-type Follower struct{ ID, Applied uint64 }
+type Follower struct {
+	ID, Applied uint64
+	Learner     bool
+}
 
 // Limit is the decision for the next tick. The zero value means no limit.
 type Limit struct {
@@ -70,51 +87,18 @@ type Limit struct {
 // Controller computes the owner's rate limit. Its zero value is ready to use. It is not safe for
 // concurrent use.
 type Controller struct {
-	tick      int
-	marks     []mark // the committed position at each tick in which it changed
-	free      average
-	limit     Limit
-	limitedAt int // the last tick that returned a limit
-	followers map[uint64]*follower
+	tick       int
+	marks      []mark // the committed position at each tick in which it changed
+	free       average
+	limit      Limit
+	limitedAt  int // the last tick that returned a limit
+	probeUntil int // before this tick there is no limit, so that the free rate is measured again
+	followers  map[uint64]*follower
 }
 
 type mark struct {
 	Position
 	tick int
-}
-
-type follower struct {
-	bytes      int64 // bytes applied as of the last tick
-	hadBacklog bool
-	drain      average
-	recent     average
-	pausedFor  int
-	slowFor    int
-	ignored    bool
-}
-
-// measure records the bytes that a follower with a backlog has applied in one tick.
-func (f *follower) measure(bytes int64) {
-	if f.pausedFor++; bytes > 0 {
-		if f.pausedFor > outageTicks {
-			f.drain = average{}
-		}
-		f.pausedFor = 0
-	}
-	f.drain.add(bytes, drainTicks)
-	f.recent.add(bytes, recentTicks)
-}
-
-// average is an exponentially weighted moving average. Until its window is full, it is a plain
-// mean.
-type average struct {
-	value   float64
-	samples int
-}
-
-func (a *average) add(sample int64, window int) {
-	a.samples = min(a.samples+1, window)
-	a.value += (float64(sample) - a.value) / float64(a.samples)
 }
 
 // Tick takes the committed position and the followers that the owner should wait for, and returns
@@ -124,9 +108,10 @@ func (c *Controller) Tick(committed Position, followers []Follower) Limit {
 	c.record(committed)
 	oldest := committed.Index
 	c.limit = Limit{}
+	afterPromotion := c.rateAfterPromotion(followers)
 	for _, f := range followers {
 		oldest = min(oldest, f.Applied)
-		rate := int64(c.rateFor(f, committed))
+		rate := int64(c.rateFor(f, committed, afterPromotion))
 		if rate > 0 && (c.limit == Limit{} || rate < c.limit.BytesPerTick) {
 			c.limit = Limit{rate, f.ID}
 		}
@@ -135,6 +120,9 @@ func (c *Controller) Tick(committed Position, followers []Follower) Limit {
 		if !slices.ContainsFunc(followers, func(f Follower) bool { return f.ID == id }) {
 			delete(c.followers, id)
 		}
+	}
+	if c.tick < c.probeUntil {
+		c.limit = Limit{}
 	}
 	if c.limit != (Limit{}) {
 		c.limitedAt = c.tick
@@ -198,9 +186,22 @@ func (c *Controller) Backlog(index uint64) int64 {
 	return c.marks[len(c.marks)-1].Bytes - bytes
 }
 
+// rateAfterPromotion estimates the owner's free rate once all learners vote.
+func (c *Controller) rateAfterPromotion(followers []Follower) float64 {
+	fastest := 0.0
+	for _, progress := range followers {
+		f := c.followers[progress.ID]
+		if !progress.Learner || f == nil || !f.hadBacklog {
+			return c.free.value
+		}
+		fastest = max(fastest, f.drain.value)
+	}
+	return min(fastest, c.free.value)
+}
+
 // rateFor updates the measurements of a follower, and returns the rate that it allows; 0 means no
 // limit.
-func (c *Controller) rateFor(progress Follower, committed Position) float64 {
+func (c *Controller) rateFor(progress Follower, committed Position, afterPromotion float64) float64 {
 	bytes, lag := c.locate(progress.Applied)
 	f := c.followers[progress.ID]
 	if f == nil {
@@ -210,25 +211,35 @@ func (c *Controller) rateFor(progress Follower, committed Position) float64 {
 		f = &follower{}
 		c.followers[progress.ID] = f
 	}
+	if f.learner && !progress.Learner { // the new voter may slow the quorum
+		c.free, c.probeUntil = average{}, c.tick+probeTicks
+	}
+	f.learner = progress.Learner
 	backlog := committed.Bytes - bytes
 	if f.hadBacklog {
 		f.measure(max(bytes-f.bytes, 0))
 	}
 	f.bytes, f.hadBacklog = bytes, backlog >= minBacklog
 	if lag <= startLag || !f.hadBacklog {
-		f.slowFor, f.ignored = 0, false
+		f.slowFor, f.ignored, f.farBehind = 0, false, f.farBehind && f.learner
 		return 0
 	}
-	switch share := min(f.drain.value, f.recent.value) / c.free.value; {
-	case share < ignoreBelow:
-		f.slowFor++
-		f.ignored = f.ignored || f.slowFor >= slowTicks
-	case share > resumeAbove:
-		f.slowFor, f.ignored = 0, false
-	}
+	f.farBehind = f.farBehind || lag > farLag
+	f.judge(c.free.value)
 	if f.ignored {
 		return 0
 	}
-	factor := max(1+factorStep*float64(targetLag-lag), minFactor)
-	return math.Ceil(max(factor*f.drain.value, minShare*c.free.value))
+	factor, least := max(1+factorStep*float64(targetLag-lag), minFactor), minShare*c.free.value
+	if f.farBehind {
+		least = leastFarBehind(f.drain.value, max(afterPromotion, learnerShare*ignoreBelow*c.free.value))
+	}
+	return math.Ceil(max(factor*f.drain.value, least))
+}
+
+// leastFarBehind returns the lowest limit that a follower which is far behind may impose.
+func leastFarBehind(drain, free float64) float64 {
+	if drain < ignoreBelow*free {
+		return minShare * free // the follower could not stay in sync at this rate anyway
+	}
+	return min(minShare*free, gainFactor*drain)
 }

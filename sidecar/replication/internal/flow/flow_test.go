@@ -21,6 +21,8 @@ type model struct {
 	written, applied uint64
 	history          []uint64 // the value of written at each tick
 	limit            Limit
+	learner          bool // the follower is a learner
+	withVoter        bool // a second follower votes, and never lags
 
 	// The follower pauses for pauseTicks after every checkpointRecords, if that is not 0.
 	checkpointRecords, checkpointedAt uint64
@@ -36,6 +38,14 @@ func (m *model) apply(n uint64) {
 		m.checkpointedAt, m.pausedFor = m.applied, 0
 	}
 	m.applied = min(m.applied+n, m.written)
+}
+
+func (m *model) followers() []Follower {
+	all := []Follower{{ID: 2, Applied: m.applied, Learner: m.learner}}
+	if m.withVoter {
+		all = append(all, Follower{ID: 3, Applied: m.written})
+	}
+	return all
 }
 
 func newModel(seed uint64) *model { return &model{rng: rand.New(rand.NewPCG(seed, 0))} }
@@ -66,7 +76,7 @@ func (m *model) run(seconds int, owner, follower float64) (o outcome) {
 			lag++
 		}
 		o.maxLag = max(o.maxLag, lag)
-		m.limit = m.Tick(Position{m.written, int64(m.written) * recordBytes}, []Follower{{2, m.applied}})
+		m.limit = m.Tick(Position{m.written, int64(m.written) * recordBytes}, m.followers())
 	}
 	o.share = float64(m.written-before) / fullRate / float64(ticks)
 	return o
@@ -153,4 +163,57 @@ func TestTheFreeRateOfABurstyOwnerIsItsAverage(t *testing.T) {
 	require.InEpsilon(t, 1<<20, c.free.value, 0.02)
 	commit(60 * ticksPerSecond)
 	require.InEpsilon(t, 1<<20, c.free.value, 0.05, "an idle minute does not lower the rate")
+}
+
+func TestAFollowerAtHalfOfTheRateCatchesUp(t *testing.T) {
+	eachSeed(t, func(m *model) {
+		m.run(10, 1, 2)
+		m.run(10, 1, 0)
+		m.run(5, 1, 0.8) // enough to be considered again
+		require.Greater(t, m.run(180, 1, 0.5).share, 0.35)
+		require.Less(t, m.run(10, 1, 0.5).maxLag, 4*ticksPerSecond)
+	})
+}
+
+// A single replica on a local disk can be much faster than the network to its new peers.
+func TestTheFirstLearnerCatchesUpWithAFasterOwner(t *testing.T) {
+	for _, share := range []float64{0.15, 0.3} {
+		eachSeed(t, func(m *model) {
+			m.learner = true
+			m.run(10, 1, 2)
+			require.Greater(t, m.run(120, 1, share).share, share/2)
+			require.Less(t, m.run(10, 1, share).maxLag, ticksPerSecond)
+		})
+	}
+}
+
+func TestASlowLearnerGetsHalfUnlessItIsVerySlow(t *testing.T) {
+	for share, want := range map[float64]float64{0: 1, 0.01: 1, 0.3: 0.5} {
+		eachSeed(t, func(m *model) {
+			m.learner, m.withVoter = true, share > 0.1
+			m.run(10, 1, 2)
+			require.Greater(t, m.run(2, 1, share).share, 0.45)
+			require.InDelta(t, want, m.run(120, 1, share).share, 0.05)
+		})
+	}
+}
+
+// Once the first learner votes, the quorum limits the owner. The second learner must then gain on
+// that rate, and not on the rate of a single replica.
+func TestTheFreeRateIsMeasuredAgainAfterAPromotion(t *testing.T) {
+	var c Controller
+	var at Position
+	run := func(ticks int, rate uint64, first Follower, behind uint64) (limit Limit) {
+		for range ticks {
+			at = Position{at.Index + rate, int64(at.Index+rate) * recordBytes}
+			first.Applied = at.Index
+			limit = c.Tick(at, []Follower{first, {ID: 3, Applied: at.Index - behind, Learner: true}})
+		}
+		return limit
+	}
+	run(200, 1000, Follower{ID: 2, Learner: true}, 0)
+	run(200, 300, Follower{ID: 2, Learner: true}, 100_000)
+	limit := run(800, 300, Follower{ID: 2}, 100_000)
+	require.Positive(t, limit.BytesPerTick)
+	require.Less(t, limit.BytesPerTick, int64(200*recordBytes))
 }

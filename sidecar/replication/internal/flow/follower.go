@@ -1,0 +1,52 @@
+package flow
+
+// follower holds the measurements of one follower.
+type follower struct {
+	bytes      int64 // bytes applied as of the last tick
+	hadBacklog bool
+	drain      average
+	recent     average
+	pausedFor  int
+	slowFor    int
+	ignored    bool
+	learner    bool
+	farBehind  bool // has been more than farLag behind, and has not caught up as a voter since
+}
+
+// measure records the bytes that a follower with a backlog has applied in one tick.
+func (f *follower) measure(bytes int64) {
+	if f.pausedFor++; bytes > 0 {
+		if f.pausedFor > outageTicks {
+			f.drain = average{}
+		}
+		f.pausedFor = 0
+	}
+	f.drain.add(bytes, drainTicks)
+	f.recent.add(bytes, recentTicks)
+}
+
+// judge decides whether a lagging follower is too slow to wait for, given the owner's free rate.
+func (f *follower) judge(free float64) {
+	share := min(f.drain.value, f.recent.value) / max(free, 1)
+	if f.learner {
+		share /= learnerShare
+	}
+	if share < ignoreBelow {
+		f.slowFor++
+		f.ignored = f.ignored || f.slowFor >= slowTicks
+	} else {
+		f.slowFor, f.ignored = 0, f.ignored && share <= resumeAbove
+	}
+}
+
+// average is an exponentially weighted moving average. Until its window is full, it is a plain
+// mean.
+type average struct {
+	value   float64
+	samples int
+}
+
+func (a *average) add(sample int64, window int) {
+	a.samples = min(a.samples+1, window)
+	a.value += (float64(sample) - a.value) / float64(a.samples)
+}
