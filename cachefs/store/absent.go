@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"sync/atomic"
 
-	"github.com/cockroachdb/pebble/v2"
-
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
 )
@@ -81,60 +79,6 @@ type Cursor []byte
 // next call. The returned cursor is nil at the end.
 func (s *Store) Missing(ctx context.Context, after Cursor, n int) (wants []Want, next Cursor, err error) {
 	return s.db.pageOfChunks(ctx, after, n, s.blobs.absent)
-}
-
-// Progress describes how much data the volume has and how much of it is absent from this replica.
-type Progress struct {
-	Chunks, Bytes             int64
-	AbsentChunks, AbsentBytes int64
-}
-
-// Progress scans all chunks and counts the absent data. If nothing is absent and all filled data is
-// durable, it marks the store as complete.
-func (s *Store) Progress(ctx context.Context) (Progress, error) {
-	p := Progress{}
-	err := s.db.chunks(ctx, nil, func(_ []byte, w Want) error {
-		absent, err := s.blobs.absent(&w)
-		p.Chunks++
-		p.Bytes += w.Bytes()
-		if n := absent.Count(); n > 0 {
-			p.AbsentChunks++
-			p.AbsentBytes += int64(n) * record.BlockSize
-		}
-		return err
-	})
-	if err != nil || p.AbsentChunks > 0 || s.Complete() {
-		return p, err
-	}
-	return p, s.complete()
-}
-
-// complete removes the store's "incomplete" marker. Pebble persists batches in order, so the
-// removal cannot become durable before the filled blocks do.
-func (s *Store) complete() error {
-	s.applyMu.Lock()
-	defer s.applyMu.Unlock()
-	if err := s.failure(); err != nil {
-		return err
-	}
-	s.blobs.mu.RLock()
-	unsaved := false
-	for _, b := range s.blobs.filled {
-		unsaved = unsaved || !b.filled.IsZero()
-	}
-	s.blobs.mu.RUnlock()
-	if unsaved {
-		return nil
-	}
-	err := s.db.pebble.DeleteRange([]byte{keptPrefix}, []byte{missingPrefix + 1}, pebble.NoSync)
-	if err == nil {
-		err = s.db.pebble.Delete(incompleteKey, pebble.NoSync)
-	}
-	if err != nil {
-		return s.fail(fmt.Errorf("mark the replica as complete: %w", err))
-	}
-	s.incomplete.Store(false)
-	return nil
 }
 
 var errStopScan = errors.New("scan stopped early")

@@ -50,6 +50,11 @@ func (s *Store) Seals(id record.BlobID, first, count uint32) ([]record.Seal, err
 func (s *Store) Absent(ino meta.Ino, chunk uint64) (Want, error) {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
+	return s.absentNow(ino, chunk)
+}
+
+// absentNow implements Absent. applyMu must be held.
+func (s *Store) absentNow(ino meta.Ino, chunk uint64) (Want, error) {
 	w, err := s.db.row(ino, chunk)
 	if err == nil && w.Blob != 0 {
 		w.Blocks, err = s.blobs.absent(&w)
