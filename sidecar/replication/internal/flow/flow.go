@@ -39,6 +39,7 @@ const (
 	// The factor falls by factorStep with each tick of lag, down to minFactor.
 	factorStep = 0.1
 	minFactor  = 0.6
+	// A follower that lags by more than farLag limits the owner to gainFactor times its drain rate.
 	farLag     = 60
 	gainFactor = 0.75
 	// minBacklog is the backlog, in bytes, below which lag is attributed to latency rather than to
@@ -61,7 +62,8 @@ const (
 	freeTicks   = 160 // averaging window of the free rate
 	// A gap of up to gapTicks between two commits is part of the workload, and lowers the free
 	// rate. A longer gap means that the owner was idle.
-	gapTicks   = 20
+	gapTicks = 20
+	// After a promotion, the free rate is measured again for probeTicks.
 	probeTicks = 20
 	maxMarks   = 4096
 )
