@@ -216,7 +216,7 @@ bench-tiering: ## compare time and bytes of PostgreSQL snapshots with restic, an
 	go test -tags tiering ./e2e -run '^Test(Tiering|LazyRestore)' -v -count=1 -timeout 30m -args -lazy-scale=$(or $(SCALE),45)
 
 bench-catchup: ## benchmark replica catch-up under full write load: slow and frozen followers, rebuilds; needs an idle machine (RUN=, ARGS='-load-for=10m -fs=ext4')
-	@hack/scripts/need test
+	@hack/scripts/need bench-catchup
 	go test -tags catchup ./e2e -count=1 -v -timeout 6h $(or $(RUN),-run '^TestCatchUp') -args $(ARGS)
 
 bench-small-files: ## measure the CPU time of the bucket commands at 30,000 and 300,000 small files (ARGS='-small-files 10000 -small-rounds 5')
