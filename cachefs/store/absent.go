@@ -149,11 +149,9 @@ func (s *Store) findBad(id record.BlobID, b *blob, blocks meta.Bitmap) (bad meta
 		return bad, nil
 	}
 	buf := make([]byte, record.BlockSize)
-	medium := s.arena.fromDisk(b.slot)
-	for i := range uint32(record.ChunkBlocks) {
-		if !blocks.Has(i) {
-			continue
-		}
+	numbers := list(blocks)
+	medium := s.arena.fromDisk(b.slot, numbers[0], numbers[len(numbers)-1])
+	for _, i := range numbers {
 		s.blobs.mu.RLock()
 		seal := b.seal(i)
 		s.blobs.mu.RUnlock()

@@ -279,14 +279,14 @@ func (a *arena) read(slot, block uint32, dst []byte) error {
 	return fmt.Errorf("read arena slot %d block %d: %w", slot, block, err)
 }
 
-// fromDisk reads a slot, bypassing the page cache. The returned function yields each block, or nil
-// if the block is unreadable.
-func (a *arena) fromDisk(slot uint32) func(block uint32) []byte {
-	all := make([]byte, record.ChunkSize)
-	n, err := a.medium.ReadAt(all, offset(slot, 0))
+// fromDisk reads the blocks first to last of a slot, bypassing the page cache. The returned function
+// yields each of those blocks, or nil if the block is unreadable.
+func (a *arena) fromDisk(slot, first, last uint32) func(block uint32) []byte {
+	all := make([]byte, (last-first+1)*record.BlockSize)
+	n, err := a.medium.ReadAt(all, offset(slot, first))
 	whole := err == nil || errors.Is(err, io.EOF)
 	return func(block uint32) []byte {
-		at := int(block) * record.BlockSize
+		at := int(block-first) * record.BlockSize
 		b := all[at : at+record.BlockSize]
 		if at+record.BlockSize <= n {
 			return b
