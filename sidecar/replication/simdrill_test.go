@@ -127,7 +127,9 @@ func (d *simDrill) outage(dropped bool) {
 	d.note("drill: node %d is down; the retained log is dropped: %v", n.id, dropped)
 	d.writeFiles(drillFiles/2, func() { // content that the follower keeps
 		n.away = true
-		d.crashNow(n.life, simCut(d.rng))
+		if n.life != nil { // an earlier fault may have taken effect only now
+			d.crashNow(n.life, simCut(d.rng))
+		}
 		d.writeFiles(drillFiles, func() {
 			if dropped && !d.disturbed() {
 				d.writer.l.group.log.Retained.Drop()
