@@ -165,13 +165,13 @@ func (s *Store) applyOp(at record.Index, n record.Name, o *record.BlockOp, touch
 			}
 		}
 		s.blobs.overwritten(o)
-		s.arena.freed = append(s.arena.freed, freed{at: at, slot: b.slot, blob: o.Blob, first: o.First, count: o.Count})
+		s.arena.addFreed(freed{at: at, slot: b.slot, blob: o.Blob, first: o.First, count: o.Count})
 	case record.FreeBlob:
 		b.gone = true
 		none := meta.Bitmap{}
 		b.present, b.filled, b.evicted, b.returned = none, none, none, none
 		delete(s.blobs.bad, o.Blob)
-		s.arena.freed = append(s.arena.freed, freed{at: at, slot: b.slot, count: record.ChunkBlocks})
+		s.arena.addFreed(freed{at: at, slot: b.slot, count: record.ChunkBlocks})
 	}
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/disk"
 )
@@ -19,6 +20,7 @@ type arena struct {
 	uncached *disk.DirectWriter // the same file, for writes that bypass the page cache
 	medium   *disk.Medium       // the same file, for reads that bypass the page cache
 	freed    []freed
+	punched  map[record.BlobID]meta.Bitmap // the blocks of the ranges in freed
 
 	// These flags are set by noteFreed and can be read without a lock.
 	reclaimable atomic.Bool // Reclaim would free space after a checkpoint
@@ -56,7 +58,8 @@ func openArena(fs disk.FS, path string, used []uint32) (*arena, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open arena: %w", err), f.Close())
 	}
-	a := &arena{file: f, direct: f, fresh: true, unclean: map[uint32]bool{}}
+	a := &arena{file: f, direct: f, fresh: true, unclean: map[uint32]bool{},
+		punched: map[record.BlobID]meta.Bitmap{}}
 	if p, ok := f.(*retryFile); ok {
 		a.direct = p.File
 	}
@@ -231,16 +234,25 @@ const placeBytes = 32 << 10
 // reappears, and reading it would fail with EIO if its slot had been reused. Waiting for the
 // checkpoint keeps that file intact (TestRotInTheLastBatch).
 func (a *arena) take(checkpoint record.Index) (due []freed) {
-	kept := a.freed[:0]
-	for _, f := range a.freed {
+	all := a.freed
+	a.freed = a.freed[:0]
+	clear(a.punched)
+	for _, f := range all {
 		if f.at <= checkpoint {
 			due = append(due, f)
 		} else {
-			kept = append(kept, f)
+			a.addFreed(f)
 		}
 	}
-	a.freed = kept
 	return due
+}
+
+// addFreed queues a slot or a range until a checkpoint covers the record that freed it.
+func (a *arena) addFreed(f freed) {
+	a.freed = append(a.freed, f)
+	if f.blob != 0 {
+		a.punched[f.blob] = a.punched[f.blob].Or(meta.BitmapOf(f.first, f.count))
+	}
 }
 
 // punch releases the disk space of a range of blocks in a slot.

@@ -72,7 +72,8 @@ func (a *arena) giveBack(slot uint32) error {
 }
 
 // punchAbsent releases the blocks of a punched range that have not been rewritten since. It skips
-// freed blobs, whose whole slot is released separately.
+// freed blobs, whose whole slot is released separately. It also skips blocks that were punched
+// again after the checkpoint, because the checkpoint may still refer to them.
 func (s *Store) punchAbsent(f freed) error {
 	s.blobs.mu.Lock()
 	b, err := s.blobs.get(f.blob, 0, 0)
@@ -80,9 +81,10 @@ func (s *Store) punchAbsent(f freed) error {
 	if err != nil || b == nil || b.gone {
 		return err
 	}
+	keep := b.present.Or(s.arena.punched[f.blob])
 	for i := f.first; i < f.first+f.count; {
 		n := uint32(0)
-		for i+n < f.first+f.count && !b.present.Has(i+n) {
+		for i+n < f.first+f.count && !keep.Has(i+n) {
 			n++
 		}
 		if n > 0 {
