@@ -202,3 +202,27 @@ func TestAStateTransferRetainsNothingForADeadMember(t *testing.T) {
 		require.Zero(t, owner.group.RetainedBytes())
 	})
 }
+
+// TestRetainedLogSurvivesAReelection checks that a leader that loses its quorum for a while, and is
+// then elected again, still has the log for a follower that is down.
+func TestRetainedLogSurvivesAReelection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, requests := newRetainingTrio(t, 64<<20)
+		owner, other, follower := c.nodes[1], c.nodes[2], c.nodes[3]
+		follower.crash()
+		owner.files("missed", 20, 200_000)
+		other.stop()
+		owner.unsynced("pending", 1000) // only the owner has the longest log, and can be elected
+		owner.await("stepping down", func() bool { return owner.group.Status().Group.Leader == 0 })
+		time.Sleep(5 * time.Second)
+
+		other.start(nil)
+		owner.await("the election", func() bool { return owner.group.Status().Group.Leader == 1 })
+		owner.files("later", 10, 200_000)
+		time.Sleep(2 * time.Minute)
+		follower.start(nil)
+		c.agree()
+		require.Zero(t, requests[wire.BulkState].Load())
+		owner.await("the retained log is freed", func() bool { return owner.group.RetainedBytes() == 0 })
+	})
+}

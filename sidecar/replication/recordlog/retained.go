@@ -33,8 +33,9 @@ type Retained struct {
 	queue     []evicted
 	after     uint64 // if active, the spool and the queue hold the entries after this index
 	active    bool
+	keepUntil int // the tick at which the log is dropped unless this replica leads
 	term      uint64
-	termStart uint64 // start of the in-memory log when this replica became the leader
+	termStart uint64 // start of the available log when this replica became the leader
 	// The recipient of a state transfer needs the entries after hold, until the tick holdUntil.
 	hold      uint64
 	holdUntil int
@@ -73,6 +74,8 @@ const (
 	holdTicks = 1200
 	// A follower that has been silent for holdSilentTicks is down, and is not that recipient.
 	holdSilentTicks = 400
+	// reelectionTicks is how long a former leader keeps the log while it knows of no successor.
+	reelectionTicks = 200
 	// spoolSegmentFactor times PeersConfig.LogBytes is the size of a segment of the spool.
 	spoolSegmentFactor = 2
 )
@@ -97,15 +100,27 @@ func (r *Retained) holdForTransfer() {
 func (r *Retained) neededAfter(base uint64) (index uint64) {
 	l := r.log
 	index = ^uint64(0)
-	if !l.core.Leads() || l.replica.IsWitness() {
-		return index
-	}
-	if _, term := l.core.Leader(); term != r.term {
-		r.term, r.termStart = term, base
-	}
 	start := base
 	if r.active {
 		start = r.after
+	}
+	leader, term := l.core.Leader()
+	if l.core.Leads() {
+		r.keepUntil = l.ticks + reelectionTicks
+	} else if leader != 0 {
+		r.keepUntil = 0
+	}
+	switch {
+	case l.ticks >= r.keepUntil || l.replica.IsWitness():
+		return index
+	case !l.core.Leads():
+		// A leader steps down if a stalled disk silences its quorum, and is usually elected again.
+		return start
+	case term != r.term:
+		r.term, r.termStart = term, start
+		if r.active { // learners have no known position yet
+			r.hold, r.holdUntil = start, l.ticks+holdTicks
+		}
 	}
 	holding := l.Restore.serving > 0 || l.ticks < r.holdUntil
 	l.core.EachFollower(func(id, match uint64) {
