@@ -27,7 +27,7 @@ func TestPlantedInCatchUp(t *testing.T) {
 	}{
 		{"the log is kept only in memory", "TestCatchUpFromTheRetainedLog", logOnlyInMemory},
 		{"no log is retained during a state transfer", "TestOneStateTransferUnderLoad",
-			edit{core + "recordlog/retained.go", "match < start && holding {", "match < start && holding && false {"}},
+			edit{core + "recordlog/retained.go", "match < start && holding &&", "match < start && holding && false &&"}},
 		{"the owner is never throttled", "TestFlowControl", neverThrottled},
 		{"the owner waits for a very slow follower", "TestFlowControl",
 			edit{core + "internal/flow/flow.go", "\tif f.ignored {\n", "\tif false {\n"}},
