@@ -205,7 +205,9 @@ func (i *instance) measureBusy(name string, newReplicas int, cause func(), write
 func (i *instance) requestThree() { i.dev("replicas", "data-db-0", "3").run(time.Minute) }
 
 func (i *instance) growToThree() {
-	i.requestThree()
+	if len(i.followerNodes()) == 0 {
+		i.requestThree()
+	}
 	i.timeUntilInSync()
 }
 
