@@ -20,7 +20,8 @@ func (a *Loop) Checkpoint() error {
 	a.mu.Lock()
 	a.checkpointing = true
 	a.mu.Unlock()
-	needed, start := a.log.Retention.NeededFrom(), time.Now()
+	start := time.Now()
+	needed := a.log.Retention.NeededFrom()
 	at, err := a.replica.Store().Checkpoint()
 	if err != nil {
 		return err
