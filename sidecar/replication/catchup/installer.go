@@ -32,6 +32,9 @@ import (
 type Installer struct {
 	Config
 	Filler *Filler
+
+	// fallbackLogged keeps the retries of one state transfer from logging the fallback again.
+	fallbackLogged bool
 }
 
 // InstallPause is the delay between two attempts to catch up.
@@ -168,6 +171,7 @@ func (in *Installer) transferState(ctx context.Context, leader uint64) error {
 		case <-in.Log.Restore.Requests():
 		default:
 		}
+		in.fallbackLogged = false
 		in.Replica.Logger.Info("state transfer complete",
 			"from", local.Name(leader), "index", state.Index, "bytes", response.bytes, "took", time.Since(start))
 	}

@@ -22,6 +22,7 @@ func (in *Installer) replayRetained(ctx context.Context, leader uint64) (done bo
 	entries, bytes, err := in.fetchRetained(ctx, leader, status.Commit, status.Last)
 	switch {
 	case err == nil && entries > 0:
+		in.fallbackLogged = false
 		in.Replica.Logger.Info("caught up from the leader's retained log", "peer", local.Name(leader),
 			"index", status.Commit, "entries", entries, "bytes", bytes, "took", time.Since(start))
 		return true, nil
@@ -30,7 +31,8 @@ func (in *Installer) replayRetained(ctx context.Context, leader uint64) (done bo
 	case entries > 0 || errors.Is(err, errNoSpace) || in.Log.Status().Leader != leader || ctx.Err() != nil:
 		return false, err
 	}
-	if status.Last > 0 {
+	if status.Last > 0 && !in.fallbackLogged {
+		in.fallbackLogged = true
 		in.Replica.Logger.Info("cannot catch up from the leader's log; falling back to a state transfer",
 			"peer", local.Name(leader), "index", status.Commit, "err", err)
 	}
