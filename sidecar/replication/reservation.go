@@ -23,6 +23,7 @@ const (
 // Room waits for that first. The caller must hold no lock.
 func (g *Group) Room(n int64) error {
 	for {
+		retained := g.RetainedBytes() > 0 // the clock may free it before dropRetained does
 		ok, err := g.disk.takeSpace(n + overhead)
 		if err != nil {
 			return err
@@ -30,7 +31,7 @@ func (g *Group) Room(n int64) error {
 		if ok && !g.replica.Stalled() {
 			break
 		}
-		if !g.disk.dropRetained() && !g.reclaim() && !g.evict(n+overhead) && !g.disk.yieldFrozen() {
+		if !g.disk.dropRetained() && !retained && !g.reclaim() && !g.evict(n+overhead) && !g.disk.yieldFrozen() {
 			g.warnFull(wire.Room{Replica: g.replica.ID})
 			return syscall.ENOSPC
 		}
