@@ -78,21 +78,28 @@ func TestRetainedLogIsDropped(t *testing.T) {
 		retain  int64
 		shorten func(*node)
 	}{
-		"limit":      {2 << 20, func(*node) {}},
-		"short disk": {64 << 20, func(n *node) { n.limitDisk(1 << 20) }},
+		"limit": {2 << 20, func(*node) {}},
+		"short disk": {64 << 20, func(n *node) {
+			time.Sleep(time.Second) // lets the store finish its writes, which must not find the disk full
+			require.Greater(n.trio.t, n.group.RetainedBytes(), int64(6<<20))
+			n.limitDisk(1 << 20)
+		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c, _ := newRetainingTrio(t, test.retain)
-			owner, follower := c.nodes[1], c.nodes[3]
-			follower.crash()
-			owner.files("missed", 40, 200_000)
-			test.shorten(owner)
-			owner.file("last", 3<<20)
-			owner.await("the retained log is freed", func() bool { return owner.group.RetainedBytes() == 0 })
-			require.True(t, owner.logs.has(logDropped))
+			synctest.Test(t, func(t *testing.T) {
+				c, _ := newRetainingTrio(t, test.retain)
+				owner, follower := c.nodes[1], c.nodes[3]
+				follower.crash()
+				owner.files("missed", 40, 200_000)
+				test.shorten(owner)
+				owner.file("last", 3<<20)
+				owner.await("the retained log is dropped", func() bool {
+					return owner.logs.has(logDropped) && owner.group.RetainedBytes() == 0
+				})
 
-			follower.start(nil)
-			requireStateTransfer(t, c, follower)
+				follower.start(nil)
+				requireStateTransfer(t, c, follower)
+			})
 		})
 	}
 }
