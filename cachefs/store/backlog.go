@@ -49,6 +49,7 @@ func (db *metaDB) waitForBacklog() error {
 
 func (db *metaDB) backlogged() bool {
 	m := db.metrics()
+	db.compactions.observe(&m)
 	return m.Flush.NumInProgress > 0 && m.MemTable.Size > maxMemTables*db.cfg.MemTableBytes ||
 		m.Compact.NumInProgress > 0 && m.Levels[0].Sublevels >= maxSublevels
 }

@@ -37,6 +37,7 @@ type metaDB struct {
 	replaceable    atomic.Bool   // set by Config.Replaceable or Store.MayBeReplaced
 	uncheckedBytes atomic.Uint64 // bytes committed since the last check of Pebble's backlog
 	sampler        sampler
+	compactions    *compactionScheduler
 	epochs         sync.Map // caches epochOf: record.Incarnation to record.Epoch
 
 	saltsMu     sync.RWMutex
@@ -46,7 +47,7 @@ type metaDB struct {
 // newMetaDB returns a metaDB whose Pebble database is not open yet.
 func newMetaDB(cfg Config, on *retryFS, cache *pebble.Cache) *metaDB {
 	stop := &stopState{logger: cfg.Logger, stopped: make(chan struct{})}
-	return &metaDB{stopState: stop, cfg: cfg, disk: on, cache: cache}
+	return &metaDB{stopState: stop, cfg: cfg, disk: on, cache: cache, compactions: newCompactionScheduler()}
 }
 
 // get implements Store.Get.
@@ -181,11 +182,8 @@ func (db *metaDB) pebbleOptions() *pebble.Options {
 			},
 		},
 	}
-	// The default scheduler wakes ten times per second to check whether more compactions may run
-	// concurrently, which dominates the CPU use of an idle replica. Only one compaction runs at a
-	// time here, and its completion starts the next.
 	o.CompactionConcurrencyRange = func() (lower, upper int) { return 1, 1 }
-	o.Experimental.CompactionScheduler = pebble.NewConcurrencyLimitSchedulerWithNoPeriodicGrantingForTest()
+	o.Experimental.CompactionScheduler = db.compactions
 	o.DisableAutomaticCompactions = db.cfg.Offline
 	if db.cfg.Bulk {
 		o.Experimental.SpanPolicyFunc = splitByPrefix

@@ -19,6 +19,10 @@ func (in *Installer) replayRetained(ctx context.Context, leader uint64) (done bo
 	if len(status.Voters) == 0 || in.Replica.ReplacingState() || in.Log.Room.Status().Low {
 		return false, nil
 	}
+	// A rebuild does several lookups for each chunk, which deferred compactions would slow.
+	if s := in.Replica.Store(); s != nil && s.Complete() {
+		defer s.DeferCompactions()()
+	}
 	entries, bytes, err := in.fetchRetained(ctx, leader, status.Commit, status.Last)
 	switch {
 	case err == nil && entries > 0:
