@@ -2,11 +2,14 @@ package replication_test
 
 import (
 	"fmt"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/disk/faultfs"
 	"github.com/remora-storage/remora/sidecar/replication/members"
 )
 
@@ -80,4 +83,45 @@ func TestLeaderIgnoresStaleCatchUpRequest(t *testing.T) {
 	s := n.group.Status().Group
 	require.True(t, s.Leads)
 	require.Equal(t, term, s.Term, "the leader stepped down")
+}
+
+// TestUnappliedRecordsAreNotSentAgain blocks the store of a follower, which then drops the records
+// that exceed its table. The leader must wait for the follower instead of sending them repeatedly.
+func TestUnappliedRecordsAreNotSentAgain(t *testing.T) {
+	const files, fileBytes = 60, 100_000
+	c := newSlowTrio(t, 100*time.Millisecond, 1, 2, 3)
+	owner, follower := c.nodes[1], c.nodes[3]
+	owner.own(true)
+	c.makeLeader(1)
+	c.agree()
+	owner.group.BoundTable(2 << 20)
+	follower.group.BoundTable(2 << 20)
+	blocked := make(chan struct{})
+	unblock := sync.OnceFunc(func() { close(blocked) })
+	defer unblock()
+	follower.fs.(*faultfs.FS).Watch(&faultfs.Hooks{Before: func(op *faultfs.Op) error {
+		if op.Kind == faultfs.Write && op.Base() == "arena" {
+			<-blocked
+		}
+		return nil
+	}})
+	var bytes, responses atomic.Int64
+	c.mu.Lock()
+	c.tap = func(f sentFrame) {
+		if f.from == 1 && f.to == 3 {
+			bytes.Add(int64(len(f.body)))
+		} else if f.from == 3 {
+			responses.Add(1)
+		}
+	}
+	c.mu.Unlock()
+	for i := range files {
+		owner.file(fmt.Sprint("file-", i), fileBytes)
+	}
+	responses.Store(0)
+	owner.await("several heartbeats", func() bool { return responses.Load() >= 40 })
+	require.Less(t, bytes.Load(), int64(files*fileBytes*3/2))
+
+	unblock()
+	c.agree()
 }

@@ -60,7 +60,7 @@ func (s *sender) sendRaft(to uint64, m *pb.Message) {
 func (s *sender) sendFrames(m *pb.Message, w *window) bool {
 	defer s.encoder.Reset()
 	w.sent = m.Index
-	for m != nil && (len(m.Entries) == 0 || w.bytes < s.windowBytes()) {
+	for m != nil && (len(m.Entries) == 0 || s.hasCapacity(m.To, w)) {
 		first, rest, err := s.encoder.Raft(m, s)
 		if err != nil {
 			s.handleMissing(err)

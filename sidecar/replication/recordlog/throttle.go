@@ -45,6 +45,16 @@ func (t *Throttle) observe(m *pb.Message) {
 	}
 }
 
+// unapplied estimates the size of the committed records up to an index that a follower has not
+// applied. It is 0 for a witness, and for an older version, which does not report what it applied.
+func (t *Throttle) unapplied(follower, index uint64) int64 {
+	applied := t.applied[follower]
+	if applied == 0 || applied >= index || t.log.replica.Wanted().IsWitness(follower) {
+		return 0
+	}
+	return t.controller.Backlog(applied) - t.controller.Backlog(index)
+}
+
 func (t *Throttle) tick() {
 	l := t.log
 	if !l.core.Leads() || l.core.Alone() {

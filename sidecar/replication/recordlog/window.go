@@ -32,6 +32,13 @@ const windowEntries = 512
 // windowBytes returns the size of a window, which is smaller than the transport's queue.
 func (s *sender) windowBytes() int64 { return s.log.replica.Peers.LogBytes * 3 / 4 }
 
+// hasCapacity reports whether more entries may be sent to a follower. Besides the window, it
+// considers the records that the follower has acknowledged but not applied. A follower drops what
+// exceeds its table, so one that applies slowly would receive the same entries many times.
+func (s *sender) hasCapacity(peer uint64, w *window) bool {
+	return w.bytes < s.windowBytes() && s.log.Throttle.unapplied(peer, w.sent) < s.log.table.limit*7/8
+}
+
 func (s *sender) windowOf(peer, term uint64) *window {
 	w := s.windows[peer]
 	if w == nil || w.term != term {
@@ -64,7 +71,7 @@ func (s *sender) sendAppend(m *pb.Message) {
 
 // drain sends pending entries while the window has space, and reports whether it sent any.
 func (s *sender) drain(peer uint64, w *window) (sent bool) {
-	for w.sent < w.wanted && w.bytes < s.windowBytes() {
+	for w.sent < w.wanted && s.hasCapacity(peer, w) {
 		if !s.sendFromLog(peer, w, min(w.wanted-w.sent, windowEntries)) {
 			break
 		}
