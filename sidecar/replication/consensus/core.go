@@ -141,7 +141,7 @@ func (c *Core) Step(m Message) error {
 		if m.Raft.Type == pb.MsgAppResp {
 			c.delayed.observeAck(c, m.Raft)
 		}
-		return c.raw.Step(*m.Raft)
+		return c.raw.Step(c.trimCommitted(*m.Raft))
 	case m.Propose != nil:
 		c.delayed.owners[m.From] = c.ticks
 		// Ready processes the proposal once the leader's whole log is known.

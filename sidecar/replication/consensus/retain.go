@@ -145,3 +145,17 @@ func (c *Core) AppendAfter(to, index, n, term uint64) (m *pb.Message, ok bool) {
 
 // BaseTerm returns the term of the entry at Base.
 func (c *Core) BaseTerm() uint64 { return c.log.term }
+
+// trimCommitted removes from an append the entries that this replica has already committed, for
+// example from a retained log. Raft would ignore the whole message, and then reject each append
+// that the leader has sent after it.
+func (c *Core) trimCommitted(m pb.Message) pb.Message {
+	if m.Type != pb.MsgApp || len(m.Entries) < 2 {
+		return m
+	}
+	if commit := c.raw.BasicStatus().Commit; m.Index < commit && commit-m.Index < uint64(len(m.Entries)) {
+		n := commit - m.Index
+		m.Index, m.LogTerm, m.Entries = commit, m.Entries[n-1].Term, m.Entries[n:]
+	}
+	return m
+}

@@ -42,3 +42,29 @@ func TestLogIsRetainedDuringStateTransfer(t *testing.T) {
 	write(2*presentTicks, absent)
 	require.Greater(t, leader.Base(), copied, "the log must not be retained for an unavailable peer")
 }
+
+// TestAppendThatOverlapsTheCommitIndex checks that a follower stores the new entries of an append
+// that starts with entries that it has already committed.
+func TestAppendThatOverlapsTheCommitIndex(t *testing.T) {
+	c := leading(t)
+	leader, follower := c.cores[1], c.cores[3]
+	start := leader.log.last()
+	c.append(0, 3)
+	c.settle()
+	leader.Tick()
+	c.ready(1)
+	c.settle()
+	require.Greater(t, follower.Hard().Commit, start)
+
+	c.lost = func(m Message) bool { return m.To == 3 }
+	c.append(3, 3)
+	c.settle()
+	require.Less(t, follower.log.last(), leader.log.last())
+
+	overlapping, ok := leader.AppendAfter(3, start, 100, leader.term)
+	require.True(t, ok)
+	require.NoError(t, follower.Step(Message{From: 1, To: 3, Raft: overlapping}))
+	c.ready(3)
+	c.settle()
+	require.Equal(t, leader.log.last(), follower.log.last())
+}
