@@ -39,11 +39,15 @@ func TestCatchUpRecovery(t *testing.T) {
 		i.growToThree()
 		baseline = i.measureAbsence(fmt.Sprintf("%d MiB and 1000 files", *contentMiB/10))
 	})
-	shared := startUnlimited(t)
-	shared.populate(*contentMiB, *contentFiles, smallFileBytes)
-	t.Run("rebuild", func(t *testing.T) { shared.within(t).measureRebuilds() })
-	t.Run("absence-large", func(t *testing.T) {
+	shared, populate := startUnlimited(t), new(sync.Once)
+	large := func(t *testing.T) *instance {
 		i := shared.within(t)
+		populate.Do(func() { i.populate(*contentMiB, *contentFiles, smallFileBytes) })
+		return i
+	}
+	t.Run("rebuild", func(t *testing.T) { large(t).measureRebuilds() })
+	t.Run("absence-large", func(t *testing.T) {
+		i := large(t)
 		i.growToThree()
 		i.writeFiles(*contentFiles, *awayFiles, smallFileBytes)
 		i.timeUntilInSync()
@@ -55,7 +59,9 @@ func TestCatchUpRecovery(t *testing.T) {
 			assert.LessOrEqual(t, ratio, 1.3)
 		}
 	})
-	shared.verify()
+	if len(shared.followerNodes()) > 0 {
+		shared.verify()
+	}
 }
 
 // startUnlimited starts a volume with one replica, whose rebuilds have no effective rate limit.
