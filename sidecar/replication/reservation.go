@@ -28,7 +28,7 @@ func (g *Group) Room(n int64) error {
 		if err != nil {
 			return err
 		}
-		if ok && !g.replica.Stalled() {
+		if ok && g.awaitStore() {
 			break
 		}
 		if !g.disk.dropRetained() && !retained && !g.reclaim() && !g.evict(n+overhead) && !g.disk.yieldFrozen() {
@@ -42,6 +42,17 @@ func (g *Group) Room(n int64) error {
 	}
 	g.warnFull(least)
 	return fmt.Errorf("%w: replica %016x has only %d bytes of free space", syscall.ENOSPC, least.Replica, least.Bytes)
+}
+
+// awaitStore reports whether the store can write. It is called when the disk has free space. If
+// that space was just freed, for example by dropping a retained log, a stalled store resumes at its
+// next retry, so awaitStore waits briefly for that.
+func (g *Group) awaitStore() bool {
+	const polls, pause = 25, 10 * time.Millisecond
+	for n := 0; n < polls && g.replica.Stalled() && g.hasClock(); n++ {
+		time.Sleep(pause)
+	}
+	return !g.replica.Stalled()
 }
 
 // Free returns approximately how many bytes Room could reserve now. The caller must hold no lock.

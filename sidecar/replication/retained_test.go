@@ -5,12 +5,14 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/disk/faultfs"
 	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/sidecar/replication/members"
 	"github.com/remora-storage/remora/sidecar/replication/wire"
@@ -102,6 +104,27 @@ func TestRetainedLogIsDropped(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestReservationAfterSpaceIsFreed checks that a write does not fail between the moment at which a
+// full disk has space again and the stalled store's next retry.
+func TestReservationAfterSpaceIsFreed(t *testing.T) {
+	c, _ := newRetainingTrio(t, 64<<20)
+	owner := c.nodes[1]
+	fs := owner.fs.(*faultfs.FS)
+	fs.Watch(&faultfs.Hooks{Before: func(op *faultfs.Op) error {
+		if op.Kind == faultfs.Write && op.Base() == "arena" {
+			return syscall.ENOSPC
+		}
+		return nil
+	}})
+	defer fs.Watch(nil)
+	owner.unsynced("stalled", 20_000)
+	owner.await("the store stalls", owner.group.Store().Stalled)
+	require.ErrorIs(t, owner.group.Room(1), syscall.ENOSPC)
+
+	fs.Watch(nil)
+	require.NoError(t, owner.group.Room(1))
 }
 
 // TestOneStateTransferUnderLoad checks that one state transfer is enough, even if far more data is
