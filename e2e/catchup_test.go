@@ -35,7 +35,9 @@ func startLarge(t *testing.T, class string) *instance {
 func (i *instance) watchRedundancy(d time.Duration) (degraded, samples int) {
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(500 * time.Millisecond) {
 		if samples++; !i.hasThreeInSync() {
-			degraded++
+			if degraded++; degraded%10 == 1 {
+				i.t.Logf("sample %d is not 3/3 (%d so far)", samples, degraded)
+			}
 		}
 	}
 	return degraded, samples
@@ -90,30 +92,37 @@ var flatOut = map[string]workload{
 }
 
 func TestCatchUpFlatOut(t *testing.T) {
-	for name, w := range flatOut {
-		t.Run(name, func(t *testing.T) {
-			i := startLarge(t, "replicated")
-			i.inSync("db-0")
-			pid, writer := i.followerPID(), i.startWriter(w)
-			i.watchRedundancy(5 * time.Second)
-			writer.reset()
-			before := processIO(t, pid, "write_bytes")
-			degraded, samples := i.watchRedundancy(*loadFor)
-			t.Logf("FIGURE healthy: %v; %d of %d samples not 3/3", writer.result(), degraded, samples)
-
-			diskRate := float64(processIO(t, pid, "write_bytes")-before) / loadFor.Seconds()
-			limitWrites(t, pid, i.dir, int64(0.7*diskRate))
-			writer.reset()
-			limited, samples := i.watchRedundancy(*loadFor)
-			t.Logf("FIGURE one disk at 70%%: %v; %d of %d samples not 3/3", writer.result(), limited, samples)
-			writer.stop()
-			i.timeUntilInSync()
-			i.verify()
-			t.Logf("FIGURE %d state transfers", i.stateTransfers())
-			require.Zero(t, i.stateTransfers())
-			require.Zero(t, degraded+limited)
-		})
+	for name, load := range flatOut {
+		t.Run(name+"-healthy", func(t *testing.T) { requireRedundantUnder(t, load, false) })
+		t.Run(name+"-slow-disk", func(t *testing.T) { requireRedundantUnder(t, load, true) })
 	}
+}
+
+// requireRedundantUnder checks that a volume keeps three replicas in sync under a workload. With
+// slowDisk, one follower may write only 70 % of what it wrote without a limit.
+func requireRedundantUnder(t *testing.T, load workload, slowDisk bool) {
+	i := startLarge(t, "replicated")
+	i.inSync("db-0")
+	pid, writer := i.followerPID(), i.startWriter(load)
+	if slowDisk {
+		const calibration = 20 * time.Second
+		time.Sleep(calibration / 2)
+		writer.reset()
+		before := processIO(t, pid, "write_bytes")
+		time.Sleep(calibration)
+		t.Logf("FIGURE before the limit: %v", writer.result())
+		diskRate := float64(processIO(t, pid, "write_bytes")-before) / calibration.Seconds()
+		limitWrites(t, pid, i.dir, int64(0.7*diskRate))
+		writer.reset()
+	}
+	degraded, samples := i.watchRedundancy(*loadFor)
+	result := writer.result()
+	writer.stop()
+	t.Logf("FIGURE %v; %d of %d samples not 3/3; %d state transfers", result, degraded, samples, i.stateTransfers())
+	i.timeUntilInSync()
+	i.verify()
+	require.Zero(t, i.stateTransfers())
+	require.Zero(t, degraded)
 }
 
 // failFollowerNode kills the processes of a node that has a follower, and does not replace it.
