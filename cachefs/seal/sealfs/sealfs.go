@@ -15,6 +15,7 @@ import (
 	"io/fs"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -131,6 +132,15 @@ type reader struct {
 	frames []frame
 	size   int64
 	pos    int64
+	// recent is the frame that was read last. Pebble's compressed blocks are often much smaller
+	// than a frame, so a scan would otherwise read and decrypt each frame many times.
+	recent atomic.Pointer[decrypted]
+}
+
+// decrypted is the plaintext of a frame. It is never modified.
+type decrypted struct {
+	index int
+	plain []byte
 }
 
 // reader indexes the frames of a file. A truncated frame ends the file.
@@ -223,11 +233,16 @@ func (r *reader) ReadAt(p []byte, off int64) (int, error) {
 		if i < 0 {
 			return done, io.EOF
 		}
-		plain, err := r.open(i)
-		if err != nil {
-			return done, err
+		d := r.recent.Load()
+		if d == nil || d.index != i {
+			plain, err := r.open(i)
+			if err != nil {
+				return done, err
+			}
+			d = &decrypted{i, plain}
+			r.recent.Store(d)
 		}
-		done += copy(p[done:], plain[off+int64(done)-r.frames[i].start:])
+		done += copy(p[done:], d.plain[off+int64(done)-r.frames[i].start:])
 	}
 	return done, nil
 }

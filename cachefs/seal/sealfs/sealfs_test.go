@@ -63,6 +63,34 @@ func TestReadBack(t *testing.T) {
 	require.NotContains(t, string(disk), string(bytes.Repeat([]byte{2}, 32)), "content is on the disk in the clear")
 }
 
+// countingFile counts the bytes that are read from a file.
+type countingFile struct {
+	vfs.File
+	bytes int
+}
+
+func (f *countingFile) ReadAt(p []byte, off int64) (int, error) {
+	f.bytes += len(p)
+	return f.File.ReadAt(p, off)
+}
+
+func TestSmallReadsReadEachFrameOnce(t *testing.T) {
+	fs := New(vfs.NewMem(), keys(t, 1), rand.Reader)
+	want := write(t, fs, "f", 30_000, 70_000)
+	raw, err := fs.FS.Open("f")
+	require.NoError(t, err)
+	counted := &countingFile{File: raw}
+	r, err := fs.reader(counted, "f")
+	require.NoError(t, err)
+	got := make([]byte, len(want))
+	for off := 0; off < len(want); off += 500 {
+		_, err := r.ReadAt(got[off:off+500], int64(off))
+		require.NoError(t, err)
+	}
+	require.Equal(t, want, got)
+	require.Less(t, counted.bytes, len(want)*11/10)
+}
+
 // TestEveryFlipIsFound checks that corrupting any byte of a file causes an error or a short read,
 // and never wrong data.
 func TestEveryFlipIsFound(t *testing.T) {
