@@ -10,11 +10,11 @@ import (
 // below maxSublevels, so that writes need not wait for them.
 const deferredSublevels = 16
 
-// DeferCompactions makes the store compact its metadata less often until resume is called. It is
-// meant for replaying a long log. Otherwise every second checkpoint starts a compaction that
-// rewrites much of the metadata, and the cost of the replay grows with the size of the volume.
-// Lookups are slower in the meantime.
-func (s *Store) DeferCompactions() (resume func()) {
+// DeferMaintenance reduces the store's background work until resume is called, so that the cost of
+// replaying a long log does not grow with the size of the volume. Scrubs with a rate limit pause.
+// The metadata is compacted after many checkpoints instead of after every second one, which makes
+// lookups slower in the meantime.
+func (s *Store) DeferMaintenance() (resume func()) {
 	c := s.db.compactions
 	c.deferrals.Add(1)
 	return func() {

@@ -15,9 +15,9 @@ import (
 	"github.com/remora-storage/remora/disk/faultfs"
 )
 
-// TestDeferCompactions overwrites one key between checkpoints, and counts the tables that
+// TestDeferredCompactions overwrites one key between checkpoints, and counts the tables that
 // compactions write.
-func TestDeferCompactions(t *testing.T) {
+func TestDeferredCompactions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newReplica(t, rand.New(rand.NewPCG(1, 1)), nil)
 		s, err := store.Open(r.config(store.Checkpoint{}))
@@ -45,7 +45,7 @@ func TestDeferCompactions(t *testing.T) {
 		}
 		require.GreaterOrEqual(t, compactionsDuring(12), int64(4))
 
-		resume := s.DeferCompactions()
+		resume := s.DeferMaintenance()
 		require.Zero(t, compactionsDuring(12))
 		overdue := compactionsDuring(28)
 		require.Positive(t, overdue, "level 0 grows without bound")

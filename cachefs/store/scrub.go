@@ -37,6 +37,9 @@ func (s *Store) Scrub(ctx context.Context, from Cursor, rate int64, found func(W
 // Pebble from deleting obsolete files.
 const scrubPage = 256
 
+// scrubPause is how often a scrub that DeferMaintenance has paused checks whether it may continue.
+const scrubPause = 100 * time.Millisecond
+
 func allBlocks(w *Want) (meta.Bitmap, error) { return w.Blocks, nil }
 
 func (s *Store) scrub(ctx context.Context, w *Want, pace *pacer, found func(Want) error) error {
@@ -50,6 +53,9 @@ func (s *Store) scrub(ctx context.Context, w *Want, pace *pacer, found func(Want
 		}
 	}
 	s.counts.scrubbed.Add(bytes)
+	for pace.rate > 0 && s.db.compactions.deferrals.Load() > 0 && ctx.Err() == nil {
+		time.Sleep(scrubPause)
+	}
 	return pace.wait(ctx, bytes)
 }
 
@@ -120,7 +126,8 @@ func (s *Store) badOf(w *Want) (now Want, bad meta.Bitmap, err error) {
 	return now, bad, err
 }
 
-// pacer limits a reader to a rate in bytes per second.
+// pacer limits a reader to a rate in bytes per second. A reader that was held up for more than a
+// second does not make up for the lost time.
 type pacer struct {
 	rate  int64
 	start time.Time
@@ -134,6 +141,9 @@ func (p *pacer) wait(ctx context.Context, bytes int64) error {
 	}
 	due := p.start.Add(time.Duration(float64(p.bytes) / float64(p.rate) * float64(time.Second)))
 	left := time.Until(due)
+	if left < -time.Second {
+		p.start, p.bytes = time.Now(), 0
+	}
 	if left <= 0 {
 		return ctx.Err()
 	}

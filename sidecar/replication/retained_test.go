@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/remora-storage/remora/disk/faultfs"
 	"github.com/remora-storage/remora/internal/longtest"
@@ -209,6 +210,39 @@ func TestKeptContentIsNotReadFirst(t *testing.T) {
 		follower.await("the rebuild", func() bool { return follower.group.Status().Replaced && follower.group.Filled() })
 		require.Less(t, follower.group.FillStatus().ScrubbedBytes, int64(kept/4))
 		follower.await("the scrub", func() bool { return follower.group.FillStatus().ScrubbedBytes >= kept })
+	})
+}
+
+// TestScrubPausesWhileCatchingUp checks that a scrub reads nothing while the replica replays the
+// retained log, and then continues at its normal rate.
+func TestScrubPausesWhileCatchingUp(t *testing.T) {
+	const rate = 200_000 // one of the files per second
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := newRetainingTrio(t, 64<<20)
+		owner, follower := c.nodes[1], c.nodes[3]
+		for i := range 20 {
+			owner.file(fmt.Sprint("kept-", i), rate)
+			c.agree()
+		}
+		follower.stop()
+		owner.files("missed", 20, 200_000)
+		began := make(chan struct{})
+		c.holdLog, c.holdState, c.stateBegan = true, make(chan struct{}), sync.OnceFunc(func() { close(began) })
+		follower.start(nil)
+		<-began
+
+		var scrub errgroup.Group
+		scrub.Go(func() error { _, err := follower.group.Scrub(t.Context(), rate); return err })
+		scrubbed := func() int64 { return follower.group.FillStatus().ScrubbedBytes }
+		time.Sleep(20 * time.Second)
+		paused := scrubbed()
+		close(c.holdState)
+		time.Sleep(3 * time.Second)
+		resumed := scrubbed()
+		require.NoError(t, scrub.Wait())
+		require.LessOrEqual(t, paused, int64(1<<20), "more than the first chunk was read")
+		require.Greater(t, resumed, paused)
+		require.LessOrEqual(t, resumed, int64(2<<20), "the scrub made up for the pause")
 	})
 }
 

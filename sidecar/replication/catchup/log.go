@@ -21,7 +21,7 @@ func (in *Installer) replayRetained(ctx context.Context, leader uint64) (done bo
 	}
 	// A rebuild does several lookups for each chunk, which deferred compactions would slow.
 	if s := in.Replica.Store(); s != nil && s.Complete() {
-		defer s.DeferCompactions()()
+		defer s.DeferMaintenance()()
 	}
 	entries, bytes, err := in.fetchRetained(ctx, leader, status.Commit, status.Last)
 	switch {
