@@ -81,6 +81,22 @@ func (s *Store) Missing(ctx context.Context, after Cursor, n int) (wants []Want,
 	return s.db.pageOfChunks(ctx, after, n, s.blobs.absent)
 }
 
+// StillMissing removes from a result of Missing the blocks that have arrived since. It reuses the
+// slice.
+func (s *Store) StillMissing(wants []Want) ([]Want, error) {
+	left := wants[:0]
+	for _, w := range wants {
+		var err error
+		if w.Blocks, err = s.blobs.absent(&w); err != nil {
+			return nil, err
+		}
+		if !w.Blocks.IsZero() {
+			left = append(left, w)
+		}
+	}
+	return left, nil
+}
+
 var errStopScan = errors.New("scan stopped early")
 
 // decodeChunkRow decodes a chunk's row into a Want that covers all of the chunk's blocks.

@@ -4,8 +4,11 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -59,4 +62,47 @@ func TestOnlyChangedBlocksAreRebuilt(t *testing.T) {
 	follower.await("the rebuild", func() bool { return follower.group.Status().Replaced && follower.group.Filled() })
 	require.EqualValues(t, 2*4096, follower.group.FillStatus().FilledBytes)
 	c.agree()
+}
+
+// startSlowRebuild adds a learner whose rate limit allows one of the small files per second.
+func startSlowRebuild(t *testing.T) (learner *node) {
+	c, _ := newRetainingTrio(t, 64<<20)
+	c.nodes[1].files("small", slowRebuildFiles, slowRebuildRate)
+	c.agree()
+	c.lose(3)
+	c.replace(3, 4)
+	c.fillRate = slowRebuildRate
+	learner = c.add(4, nil)
+	learner.await("the first content", func() bool { return learner.group.FillStatus().FilledBytes > 0 })
+	return learner
+}
+
+const (
+	slowRebuildFiles = 20
+	slowRebuildRate  = 256 << 10
+)
+
+func TestRebuildSkipsContentThatWasRead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		learner := startSlowRebuild(t)
+		learner.own(false)
+		learner.check("before", 2<<20)
+		for i := range slowRebuildFiles {
+			learner.check(fmt.Sprint("small-", i), slowRebuildRate)
+		}
+		start := time.Now()
+		learner.await("the rebuild", learner.group.Filled)
+		require.Less(t, time.Since(start), slowRebuildFiles/2*time.Second) // in simulated time
+	})
+}
+
+func TestRebuildKeepsItsProgressAfterACrash(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		learner := startSlowRebuild(t)
+		time.Sleep(15 * time.Second)
+		require.False(t, learner.group.Filled())
+		learner.crash()
+		learner.start(nil)
+		require.Greater(t, learner.group.FillStatus().ResidentBytes, int64(2<<20))
+	})
 }

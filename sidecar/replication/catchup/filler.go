@@ -102,7 +102,11 @@ func (f *Filler) Attempt(ctx context.Context) error {
 		return err
 	}
 	err = f.countAbsent(ctx, s)
-	if s.Complete() && keptContent {
+	if !s.Complete() {
+		return err
+	}
+	f.Replica.Logger.Info("rebuild complete; the replica has all content", "bytes", s.Counts().FilledBytes)
+	if keptContent {
 		signal(f.scrubWanted)
 	}
 	return err

@@ -25,6 +25,10 @@ const (
 	// batchWorkers is the number of batches in flight. Spread over two peers, they leave half of
 	// each peer's bulk connections for application reads.
 	batchWorkers = 4
+	// A list of missing chunks is checked again after staleAfter, because reads also fetch content.
+	staleAfter = time.Second
+	// checkpointEvery bounds the progress that a crash loses on a volume without writes.
+	checkpointEvery = 10 * time.Second
 )
 
 // rebuild is one pass over the missing content of a store. It requests batches from all peers in
@@ -34,6 +38,7 @@ type rebuild struct {
 	store   *store.Store
 	started time.Time
 	bytes   int64     // size of the last admitted batch
+	saved   time.Time // when a checkpoint was last requested
 	buffers sync.Pool // of *bytes.Buffer, for responses
 
 	mu         sync.Mutex
@@ -46,7 +51,7 @@ func (f *Filler) fillAbsent(ctx context.Context, s *store.Store) error {
 	if err := f.countAbsent(ctx, s); err != nil {
 		return err
 	}
-	r := &rebuild{Filler: f, store: s, started: time.Now(), useless: map[uint64]bool{}}
+	r := &rebuild{Filler: f, store: s, started: time.Now(), saved: time.Now(), useless: map[uint64]bool{}}
 	r.buffers.New = func() any { return new(bytes.Buffer) }
 	workers, workCtx := errgroup.WithContext(ctx)
 	workers.SetLimit(batchWorkers)
@@ -71,24 +76,35 @@ func (r *rebuild) eachBatch(ctx context.Context, fill func([]store.Want) error) 
 		if err != nil {
 			return err
 		}
-		for len(wants) > 0 {
-			n, size := 0, int64(0)
-			// At a low rate, a full batch would be a burst of several seconds' worth.
-			for limit := min(batchBytes, r.Replica.RebuildRate()/4+1); n < len(wants) && size < limit; n++ {
-				size += wants[n].Bytes()
-			}
-			if err := r.admit(ctx, size); err != nil {
-				return err
-			}
-			if err := fill(wants[:n:n]); err != nil {
-				return err
-			}
-			wants = wants[n:]
+		if err := r.splitPage(ctx, wants, fill); err != nil {
+			return err
 		}
 		if after = next; after == nil {
 			return nil
 		}
 	}
+}
+
+// splitPage calls fill for each batch of one result of store.Missing.
+func (r *rebuild) splitPage(ctx context.Context, wants []store.Want, fill func([]store.Want) error) (err error) {
+	for listed := time.Now(); len(wants) > 0 && err == nil; {
+		n, size := 0, int64(0)
+		// At a low rate, a full batch would be a burst of several seconds' worth.
+		for limit := min(batchBytes, r.Replica.RebuildRate()/4+1); n < len(wants) && size < limit; n++ {
+			size += wants[n].Bytes()
+		}
+		if err := r.admit(ctx, size); err != nil {
+			return err
+		}
+		if err := fill(wants[:n:n]); err != nil {
+			return err
+		}
+		if wants = wants[n:]; time.Since(listed) > staleAfter {
+			wants, err = r.store.StillMissing(wants)
+			listed = time.Now()
+		}
+	}
+	return err
 }
 
 // admit waits until a batch of the given size may be requested.
@@ -101,8 +117,12 @@ func (r *rebuild) admit(ctx context.Context, size int64) error {
 		sleep(ctx, wait)
 	}
 	r.started, r.bytes = time.Now(), size
-	// A checkpoint would also release the memory, but under write load it can be far off, and each
-	// one makes Pebble compact the seals again.
+	if time.Since(r.saved) >= checkpointEvery {
+		r.saved = time.Now()
+		r.Apply.RequestCheckpoint()
+	}
+	// A checkpoint also releases the memory, but one for every few batches would make Pebble compact
+	// the seals again and again.
 	if ctx.Err() == nil && r.store.Counts().UnsavedBytes >= fillUnsaved {
 		return r.store.SaveFilled()
 	}
