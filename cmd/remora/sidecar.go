@@ -98,7 +98,7 @@ These standard OpenTelemetry variables configure trace export (docs/tracing.md):
 		"TLS certificate for connections to other nodes: file:DIR; without it, only single-replica volumes are served")
 	f.BoolVar(&cfg.Keeper, "keeper", false,
 		"run as a keeper: mount nothing, and serve only this node's replicas of other pods' volumes")
-	f.Func("rebuild-rate", "`RATE` in bytes per second at which a replica is rebuilt, unless its Volume sets spec.rebuildRate (default 200Mi)",
+	f.Func("rebuild-rate", "`RATE` per second, in whole Mi or Gi, at which a replica is rebuilt, unless its Volume sets spec.rebuildRate (default 200Mi)",
 		func(s string) (err error) {
 			cfg.RebuildRate, err = v1alpha1.ParseRate(s)
 			return err
