@@ -98,7 +98,7 @@ func (f *Filler) Attempt(ctx context.Context) error {
 	if err := f.fillAbsent(ctx, s); err != nil {
 		return err
 	}
-	if err := f.Apply.AwaitCheckpoint(ctx); err != nil { // rebuilt content counts only once it is durable
+	if err := f.Apply.AwaitNewCheckpoint(ctx); err != nil { // rebuilt content counts only once it is durable
 		return err
 	}
 	err = f.countAbsent(ctx, s)
