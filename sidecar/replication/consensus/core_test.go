@@ -387,3 +387,17 @@ func TestForceCampaign(t *testing.T) {
 		})
 	}
 }
+
+// TestRespondingPeersAreActiveAtEveryTick covers the tick at which Raft clears its activity flags.
+func TestRespondingPeersAreActiveAtEveryTick(t *testing.T) {
+	c := leading(t)
+	c.lost = func(m Message) bool { return m.From == 3 }
+	leader := c.cores[1]
+	for range 3 * ElectionTicks {
+		leader.Tick()
+		require.True(t, leader.Status().Peers[2].Active)
+		c.ready(1)
+		c.settle()
+	}
+	require.False(t, leader.Status().Peers[3].Active)
+}

@@ -34,6 +34,9 @@ type Peer struct {
 	Lagging bool // the peer needs compacted entries, and thus a state transfer
 }
 
+// activeTicks is how long a peer counts as active after its last message, regardless of Raft's flag.
+const activeTicks = 3
+
 // Status returns this replica's view of the group.
 func (c *Core) Status() Status {
 	newest := c.members[len(c.members)-1]
@@ -48,7 +51,10 @@ func (c *Core) Status() Status {
 	} else if c.leads {
 		s.Peers = map[uint64]Peer{}
 		c.raw.WithProgress(func(id uint64, _ raft.ProgressType, p raftProgress) {
-			s.Peers[id] = Peer{Match: p.Match, Active: p.RecentActive || id == c.id, Lagging: p.State == tracker.StateSnapshot}
+			// Raft clears RecentActive every ElectionTicks. A caller with the same period could
+			// otherwise find every peer inactive each time.
+			active := p.RecentActive || id == c.id || c.presentUntil[id] > 0 && c.SilentTicks(id) <= activeTicks
+			s.Peers[id] = Peer{Match: p.Match, Active: active, Lagging: p.State == tracker.StateSnapshot}
 		})
 	}
 	return s

@@ -5,8 +5,8 @@ import (
 )
 
 // Successor returns a step that transfers leadership to the most up-to-date voter that may accepts,
-// excluding witnesses. It returns Wait if there is no such voter. Raft resets its activity flags
-// every ten ticks, so a voter that has the whole log is eligible even if it appears inactive.
+// excluding witnesses. It returns Wait if there is no such voter. A voter that has the whole log is
+// eligible even if it has not responded recently.
 func Successor(v *View, may func(id uint64) bool) Step {
 	var step Step
 	for _, id := range slices.Concat(v.Voters, v.Outgoing) {
