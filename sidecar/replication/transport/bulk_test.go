@@ -282,3 +282,22 @@ func TestBulkRefusesWhatItCannotSend(t *testing.T) {
 	long := clip(strings.Repeat("ä", maxText))
 	require.LessOrEqual(t, len(long), maxText-8)
 }
+
+// TestBulkOutlastsTheHandshakeTimeout checks that the write deadline of the handshake does not apply
+// to the first response on a connection.
+func TestBulkOutlastsTheHandshakeTimeout(t *testing.T) {
+	const deadAfter = time.Second
+	w := newWorld(t)
+	a, b := w.peer("db-0"), w.peer("db-1", func(c *Config) { c.DeadAfter, c.BulkStall = deadAfter, time.Hour })
+	b.bulk = func(_ context.Context, _ Request, w io.Writer) error {
+		time.Sleep(deadAfter * 3 / 2)
+		_, err := io.WriteString(w, "late")
+		return err
+	}
+	r, err := a.Transport.Bulk(t.Context(), b.Addr(), Request{1, 7, 1, 2, nil})
+	require.NoError(t, err)
+	defer r.Close()
+	response, err := io.ReadAll(r)
+	require.NoError(t, err)
+	require.Equal(t, "late", string(response))
+}

@@ -140,7 +140,7 @@ func (t *Transport) handshake(ctx context.Context, nc net.Conn, server bool, pro
 // setTimeout sets the write timeout. It also sets TCP_USER_TIMEOUT, so that the kernel closes the
 // connection if sent data stays unacknowledged for that long.
 func (c *conn) setTimeout(d time.Duration) {
-	c.timeout = d
+	c.timeout, c.wrote = d, time.Time{} // the next write replaces the old deadline
 	tcp, ok := c.sock.Conn.(*net.TCPConn)
 	if !ok {
 		return
