@@ -105,8 +105,9 @@ func requireRedundantUnder(t *testing.T, load workload, slowDisk bool) {
 	i.inSync("db-0")
 	pid, writer := i.followerPID(), i.startWriter(load)
 	if slowDisk {
+		// The first writes to a sparse file are slower than overwrites, and would lower the limit.
 		const calibration = 20 * time.Second
-		time.Sleep(calibration / 2)
+		require.Eventually(t, func() bool { return writer.result().bytes > 2*hotBytes }, 10*time.Minute, time.Second)
 		writer.reset()
 		before := processIO(t, pid, "write_bytes")
 		time.Sleep(calibration)
