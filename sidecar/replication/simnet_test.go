@@ -38,7 +38,8 @@ func (l *simLife) send(to uint64, kind uint8, parts ...[]byte) {
 	}
 	body := bytes.Join(parts, nil)
 	s, from := l.s, l.n.id
-	transfer := s.node(to).transferTime(len(body))
+	// Without the limit, one large frame could block the link long after the faults have ended.
+	transfer := min(s.node(to).transferTime(len(body)), simMaxQueue)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	link := s.link(from, to)
