@@ -60,6 +60,8 @@ const (
 	recentTicks = 4   // averaging window of the recent drain rate
 	drainTicks  = 160 // averaging window of the long-term drain rate
 	freeTicks   = 160 // averaging window of the free rate
+	// Once a follower has lagged for episodeTicks, its drain rate during that time counts, too.
+	episodeTicks = 16
 	// A gap of up to gapTicks between two commits is part of the workload, and lowers the free
 	// rate. A longer gap means that the owner was idle.
 	gapTicks = 20
@@ -224,6 +226,7 @@ func (c *Controller) rateFor(progress Follower, committed Position, afterPromoti
 	f.bytes, f.hadBacklog = bytes, backlog >= minBacklog
 	if lag <= startLag || !f.hadBacklog {
 		f.slowFor, f.ignored, f.farBehind = 0, false, f.farBehind && f.learner
+		f.episode = average{}
 		return 0
 	}
 	f.farBehind = f.farBehind || lag > farLag
@@ -235,7 +238,7 @@ func (c *Controller) rateFor(progress Follower, committed Position, afterPromoti
 	if f.farBehind {
 		least = leastFarBehind(f.drain.value, max(afterPromotion, learnerShare*ignoreBelow*c.free.value))
 	}
-	return math.Ceil(max(factor*f.drain.value, least))
+	return math.Ceil(max(factor*f.sustainable(), least))
 }
 
 // leastFarBehind returns the lowest limit that a follower which is far behind may impose.

@@ -115,6 +115,15 @@ func TestAFollowerWithSlowCheckpointsStaysInSync(t *testing.T) {
 	}
 }
 
+// The follower's long-term drain rate is that of a disk that was much faster than the owner.
+func TestAFollowerThatBecomesSlowerIsNoticedQuickly(t *testing.T) {
+	eachSeed(t, func(m *model) {
+		m.run(10, 1, 5)
+		m.Controller.followers[2].drain = average{value: 5 * fullRate * recordBytes, samples: drainTicks}
+		require.Less(t, m.run(60, 1, 0.7).maxLag, ticksPerSecond)
+	})
+}
+
 func TestAVerySlowFollowerIsIgnoredWithinTwoSeconds(t *testing.T) {
 	for _, share := range []float64{0, 0.01, 0.3} {
 		eachSeed(t, func(m *model) {

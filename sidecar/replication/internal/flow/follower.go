@@ -6,6 +6,7 @@ type follower struct {
 	hadBacklog bool
 	drain      average
 	recent     average
+	episode    average // the drain rate since the follower last had little lag
 	pausedFor  int
 	slowFor    int
 	ignored    bool
@@ -17,12 +18,22 @@ type follower struct {
 func (f *follower) measure(bytes int64) {
 	if f.pausedFor++; bytes > 0 {
 		if f.pausedFor > outageTicks {
-			f.drain = average{}
+			f.drain, f.episode = average{}, average{}
 		}
 		f.pausedFor = 0
 	}
 	f.drain.add(bytes, drainTicks)
 	f.recent.add(bytes, recentTicks)
+	f.episode.add(bytes, drainTicks)
+}
+
+// sustainable returns the rate that a lagging follower is expected to keep up with. If its disk has
+// just become slower, the long-term average is too high for several seconds.
+func (f *follower) sustainable() float64 {
+	if f.episode.samples < episodeTicks {
+		return f.drain.value
+	}
+	return min(f.drain.value, f.episode.value)
 }
 
 // judge decides whether a lagging follower is too slow to wait for, given the owner's free rate.
