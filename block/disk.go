@@ -32,11 +32,18 @@ type Disk struct {
 // mounted there. Nothing may be mounted at target yet. The FUSE mount must be at
 // BackingDir(target).
 func Open(target, volume string, log *slog.Logger) (*Disk, error) {
-	const flags = unix.MS_RDONLY | unix.MS_NODEV | unix.MS_NOSUID | unix.MS_NOEXEC
-	if err := unix.Mount(placeholder, target, "tmpfs", flags, "size=4k,mode=0"); err != nil {
-		return nil, fmt.Errorf("mount a read-only placeholder at %s: %w", target, err)
+	if err := mountPlaceholder(target); err != nil {
+		return nil, err
 	}
 	return newDisk(target, volume, log), nil
+}
+
+func mountPlaceholder(target string) error {
+	const flags = unix.MS_RDONLY | unix.MS_NODEV | unix.MS_NOSUID | unix.MS_NOEXEC
+	if err := unix.Mount(placeholder, target, "tmpfs", flags, "size=4k,mode=0"); err != nil {
+		return fmt.Errorf("mount a read-only placeholder at %s: %w", target, err)
+	}
+	return nil
 }
 
 // Adopt takes over the mounts that a previous holder left at target. It thaws the file system,

@@ -164,7 +164,7 @@ var ErrNotFormatted = errors.New("volume has no file system")
 // left by other sessions are removed.
 func Open(ctx context.Context, cfg Config, format bool) (*FS, error) {
 	if cfg.Inodes == 0 {
-		cfg.Inodes = max(cfg.Size/record.BlockSize, 1024)
+		cfg.Inodes = defaultInodes(cfg.Size)
 	}
 	if cfg.RetryAfter == 0 {
 		cfg.RetryAfter = time.Second

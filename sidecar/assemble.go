@@ -50,7 +50,7 @@ type sidecar struct {
 func newSidecar(cfg Config) (_ *sidecar, err error) {
 	s := &sidecar{cfg: cfg, auth: authority.Files{Dir: strings.TrimPrefix(cfg.Authority, "file:")}}
 	if cfg.inCluster() {
-		s.cluster = clusterview.New(s.plugin())
+		s.cluster = clusterview.New(s.cfg.plugin())
 		s.auth = s.cluster
 	}
 	cfg.Telemetry.Nodes = func(volume string) map[uint64]string { return s.reporter.NodesOf(volume) }
@@ -121,7 +121,7 @@ func (s *sidecar) pluginIf(use bool) *authority.Node {
 	if !use {
 		return nil
 	}
-	return new(s.plugin())
+	return new(s.cfg.plugin())
 }
 
 // disableUnsupported turns off the class settings that cannot work through the keeper's bucket

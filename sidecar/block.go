@@ -100,8 +100,10 @@ func (v *volume) mountDisk(ctx context.Context) error {
 	for {
 		err := v.formatOnce(ctx)
 		if err == nil {
-			before := v.device.Load().Failures()
-			err = v.RunDiskOp(ctx, block.Mount)
+			before, size := v.device.Load().Failures(), v.claim.Object().Size
+			if err = v.RunDiskOp(ctx, block.Mount); err == nil || block.Is(err, block.NoDirtyLimit) {
+				v.growth.size.Store(size)
+			}
 			err = unlessUnreadable(err, v.device.Load().Failures()-before)
 		}
 		switch {
@@ -148,9 +150,14 @@ func (v *volume) formatOnce(ctx context.Context) error {
 func (v *volume) RunDiskOp(ctx context.Context, op block.Op) (err error) {
 	o := v.claim.Object()
 	r := block.Request{Op: op, FSType: v.spec.FSType, Size: o.Size}
-	if op == block.Mount {
+	switch op {
+	case block.Mount:
 		rule := v.pendingFSGroup()
 		r.FSGroup, r.FSGroupPolicy = rule.GID, rule.Policy
+	case block.Freeze:
+		v.growth.setFrozen(true)
+	case block.Thaw:
+		defer v.growth.setFrozen(false)
 	}
 	r.Dirty = block.DirtyLimit(os.DirFS("/")) / int64(len(v.s.volumes))
 	end := v.s.blocks.begin(o.Name, op)

@@ -36,6 +36,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/disk"
 	"github.com/remora-storage/remora/internal/fsgroup"
+	"github.com/remora-storage/remora/sidecar/authority"
 	"github.com/remora-storage/remora/telemetry"
 	"github.com/remora-storage/remora/tiering/bucket/s3"
 	"github.com/remora-storage/remora/webhook/spec"
@@ -57,7 +58,8 @@ type Config struct {
 	Namespace string        // namespace of the pod, which is also the tenant
 	PodUID    string        // UID of the pod
 	Node      string        // name of the node
-	Volumes   []spec.Volume // the pod's volumes; at least one, but none for a keeper
+	Volumes   []spec.Volume // the pod's annotated volumes; none for a keeper
+	Claims    bool          // also serve the pod's claims, which the node plugin lists; for ModeNode
 	Keeper    bool          // serve only replicas of other pods' volumes
 	// Identity is the file:DIR of the certificate for connections to other nodes. In dev mode, a
 	// sidecar without it can serve only single-replica volumes.
@@ -95,7 +97,9 @@ type Config struct {
 
 	// names maps the pod's volume names to the Volume objects that the node plugin has chosen. A
 	// volume without an entry uses the name <volume>-<pod>.
-	names map[string]string
+	names   map[string]string
+	claims  []authority.Claim
+	standby []string // names of the claims' Volumes that another pod's sidecar serves
 
 	fs   disk.FS
 	rand io.Reader
@@ -123,7 +127,9 @@ func (c Config) withDefaults() (Config, error) {
 	case c.Keeper && c.Mode == ModeDev && c.Identity == "":
 		errs = append(errs, errors.New("--keeper requires --identity=file:DIR: "+
 			"a keeper needs a certificate to connect to other sidecars"))
-	case !c.Keeper && len(c.Volumes) == 0:
+	case c.Claims && (c.Keeper || c.Mode != ModeNode):
+		errs = append(errs, fmt.Errorf("--claims with --mode %q; allowed: node, without --keeper", c.Mode))
+	case !c.Keeper && !c.Claims && len(c.Volumes) == 0:
 		errs = append(errs, errors.New("--volume is missing: at least one volume is required"))
 	}
 	where := "file:DIR"
@@ -197,9 +203,10 @@ func (c *Config) relayed() bool {
 	return c.Mode == ModeNode && (c.Keeper || slices.ContainsFunc(c.Volumes, hasBucket))
 }
 
-// owns reports whether the named Volume belongs to this pod.
+// owns reports whether the named Volume belongs to this pod, or will after a takeover.
 func (c *Config) owns(volume string) bool {
-	return slices.ContainsFunc(c.Volumes, func(v spec.Volume) bool { return c.volumeName(v) == volume })
+	return slices.Contains(c.standby, volume) ||
+		slices.ContainsFunc(c.Volumes, func(v spec.Volume) bool { return c.volumeName(v) == volume })
 }
 
 // keyDir returns the directory of the key files in dev mode.

@@ -26,8 +26,8 @@ const fsGroupFile = "fsgroup"
 // pendingFSGroup returns the pod's rule, or the zero Rule if it has been applied already.
 func (v *volume) pendingFSGroup() fsgroup.Rule {
 	rule := fsgroup.Rule{GID: v.s.cfg.FSGroup, Policy: v.s.cfg.FSGroupPolicy}
-	if rule == (fsgroup.Rule{}) {
-		return rule
+	if rule == (fsgroup.Rule{}) || v.skipsFSGroup() {
+		return fsgroup.Rule{}
 	}
 	f, err := v.s.cfg.fs.Open(filepath.Join(v.hosted.Path(), fsGroupFile))
 	if err != nil {

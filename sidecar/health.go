@@ -27,7 +27,7 @@ func (s *sidecar) health() health.Process {
 		st, usage, log := v.status(), v.usage(), v.backup.LogHealth()
 		for i := range p.Replicas {
 			if r := &p.Replicas[i]; r.Volume == st.Volume {
-				r.Used, r.Usage, r.Log = st.Used, usage, log
+				r.Used, r.Usage, r.Log, r.Size = st.Used, usage, log, v.growth.size.Load()
 			}
 		}
 	}

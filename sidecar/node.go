@@ -10,12 +10,12 @@ import (
 )
 
 // plugin returns a client for the node plugin.
-func (s *sidecar) plugin() authority.Node {
-	plugin := authority.Node{Socket: s.socket(s.cfg.Authority), Waiting: func(err error) {
-		s.cfg.Logger.Warn("waiting for the node plugin or the API server", "err", err)
+func (c *Config) plugin() authority.Node {
+	plugin := authority.Node{Socket: strings.TrimPrefix(c.Authority, "unix:"), Waiting: func(err error) {
+		c.Logger.Warn("waiting for the node plugin or the API server", "err", err)
 	}}
-	if s.cfg.Keeper {
-		plugin.Keeper = authority.Keeper{Tenant: s.cfg.Namespace, Token: s.cfg.Token}
+	if c.Keeper {
+		plugin.Keeper = authority.Keeper{Tenant: c.Namespace, Token: c.Token}
 	}
 	return plugin
 }
@@ -29,7 +29,7 @@ func (s *sidecar) resolveNames(ctx context.Context) error {
 	if !s.cfg.inCluster() {
 		return nil
 	}
-	pod, err := s.plugin().Pod(ctx)
+	pod, err := s.cfg.plugin().Pod(ctx)
 	if err != nil {
 		return fmt.Errorf("get the pod's volumes from the node plugin: %w", err)
 	}
@@ -74,7 +74,7 @@ func (s *sidecar) watchNode(ctx context.Context) {
 func (s *sidecar) refreshNode(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	plugin := s.plugin()
+	plugin := s.cfg.plugin()
 	plugin.Waiting = nil
 	if pod, err := plugin.Pod(ctx); err == nil {
 		s.applyPodInfo(pod)

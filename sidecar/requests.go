@@ -40,7 +40,7 @@ func (s *sidecar) respond(ctx context.Context, with http.Handler, r authority.Re
 	if err == nil {
 		w := &response{ID: r.ID, Code: http.StatusOK}
 		with.ServeHTTP(w, req)
-		err = s.plugin().Respond(ctx, authority.Response(*w))
+		err = s.cfg.plugin().Respond(ctx, authority.Response(*w))
 	}
 	if err != nil {
 		s.cfg.Logger.Warn("cannot respond to a snapshot request from the controller", "err", err)

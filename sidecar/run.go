@@ -19,10 +19,16 @@ type MajorityLostError failure.MajorityLostError
 func (e *MajorityLostError) Error() string { return (*failure.MajorityLostError)(e).Error() }
 
 // Run serves the pod's volumes until ctx is canceled, the holder of a mount exits or all volumes
-// are unmounted.
+// are unmounted. It may return ErrRestart.
 func Run(ctx context.Context, cfg Config) error {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
+		return err
+	}
+	if err := cfg.addClaims(ctx); err != nil {
+		if ctx.Err() != nil {
+			return nil
+		}
 		return err
 	}
 	s, err := newSidecar(cfg)
@@ -39,6 +45,8 @@ func Run(ctx context.Context, cfg Config) error {
 	err = s.serve(ctx)
 	if closeErr := s.close(); err == nil {
 		err = closeErr
+	} else if closeErr != nil && errors.Is(err, ErrRestart) {
+		cfg.Logger.Warn("cannot close the volumes cleanly before a restart", "err", closeErr)
 	}
 	stopHTTP()
 	return errors.Join(err, s.closeTrace())
@@ -58,8 +66,11 @@ func (s *sidecar) serve(ctx context.Context) error {
 		var background sync.WaitGroup
 		background.Go(func() { s.watchNode(ctx) })
 		background.Go(func() { s.reportHealth(ctx) })
-		if s.cfg.relayed() {
+		if s.cfg.relayed() || s.cfg.Claims {
 			background.Go(func() { s.serveRequests(ctx) })
+		}
+		if len(s.cfg.standby) > 0 {
+			background.Go(func() { cancel(s.awaitTakeover(ctx)) })
 		}
 		defer background.Wait()
 		defer cancel(nil)
@@ -74,7 +85,7 @@ func (s *sidecar) serve(ctx context.Context) error {
 		case <-done:
 		}
 	}()
-	if s.cfg.Keeper {
+	if len(s.volumes) == 0 { // a keeper, or a sidecar without claims to serve
 		<-ctx.Done()
 		return failureCause(ctx)
 	}
@@ -110,6 +121,7 @@ func (s *sidecar) serve(ctx context.Context) error {
 	for _, v := range s.volumes {
 		registering.Go(func() { v.backup.Register(ctx) })
 		registering.Go(func() { v.measureDisk(ctx) })
+		registering.Go(func() { v.followSize(ctx) })
 		ended.Go(func() {
 			if err := v.bringUpDisk(ctx); err != nil {
 				cancel(err)

@@ -50,6 +50,7 @@ type volume struct {
 	client  *holder.Client
 	session *session.Session
 	trace   *telemetry.VolumeRecorder
+	growth  growth
 
 	mu    sync.Mutex
 	state string // a volume state of package status
@@ -97,6 +98,7 @@ func (v *volume) open(ctx context.Context) error {
 	v.backup.StartShipping(ctx)
 	v.trace.SetTree(v.session, v.spec.DirectoryNames())
 	if v.spec.FSType == "" { // a block volume becomes Mounted in bringUpDisk
+		v.growth.size.Store(int64(v.fs.Capacity().Size))
 		v.setState(status.Mounted)
 	}
 	return nil

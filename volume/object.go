@@ -2,6 +2,7 @@ package volume
 
 import (
 	"cmp"
+	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
 	"maps"
@@ -34,6 +35,26 @@ func Concerned(o *v1alpha1.VolumeObject) []string {
 	}
 	slices.Sort(nodes)
 	return slices.DeleteFunc(slices.Compact(nodes), func(node string) bool { return node == "" })
+}
+
+// NewObject returns the object for a new volume, without an owner. replicas is the desired number;
+// two replicas always have a witness.
+func NewObject(namespace, name, class string, size int64, replicas int) *v1alpha1.VolumeObject {
+	o := &v1alpha1.VolumeObject{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}}
+	o.Set(v1alpha1.Volume{Class: class, Size: size, Group: NewID()})
+	if replicas > 1 {
+		o.Spec.Replicas, o.Spec.Witness = replicas, replicas == 2
+	}
+	return o
+}
+
+// NewID returns a random, nonzero ID for a replica or a replica group, as 16 hexadecimal digits.
+func NewID() string {
+	var b [8]byte
+	for b == [8]byte{} {
+		_, _ = rand.Read(b[:]) // never fails (crypto/rand)
+	}
+	return hex.EncodeToString(b[:])
 }
 
 // Store writes v into the object as its next generation. Removed members are recorded as garbage.
@@ -119,8 +140,12 @@ func Restore(o, seen *v1alpha1.VolumeObject, now time.Time) {
 	Store(o, v, now)
 }
 
-// Slot returns a key that is the same for all volumes of one pod.
+// Slot returns a key that is the same for the volumes that may share a disk directory: the annotated
+// volumes of one pod. The volume of a claim shares none, because any pod may use it next.
 func Slot(o *v1alpha1.VolumeObject) string {
+	if o.Spec.Claim != "" {
+		return o.Namespace + "/claim/" + o.Name
+	}
 	return o.Namespace + "/" + cmp.Or(o.Labels[v1alpha1.LabelSlot], o.Status.OwnerPod)
 }
 

@@ -26,7 +26,10 @@ func Check(t corev1.PodTemplateSpec, claims []string, s spec.Spec, m Mode) []spe
 		c.mounts()
 		c.platform()
 		c.replicas()
+	} else if len(s.Provisioned) > 0 {
+		c.platform()
 	}
+	c.claimReplicas()
 	return c.problems
 }
 
@@ -49,6 +52,18 @@ func (c *checker) replicas() {
 			c.bad(v.Name+"."+spec.Domain+"/"+spec.AttrClass, v.Class,
 				fmt.Sprintf("has %d replicas, but a pod with %s supports only one", v.Replicas, why),
 				"a class whose spec.replicas is 1", "use "+spec.Quote(spec.DefaultClass)+", or stop using "+why)
+		}
+	}
+}
+
+// claimReplicas is like replicas, for the pod's claims.
+func (c *checker) claimReplicas() {
+	for _, p := range c.spec.Provisioned {
+		if why := singleReplicaReason(c.mode, c.pod); p.Replicas > 1 && why != "" {
+			c.bad("spec.volumes", p.Volume,
+				fmt.Sprintf("is a claim with %d replicas, but a pod with %s supports only one", p.Replicas, why),
+				"claims with one replica",
+				"use a StorageClass with the parameter class: "+spec.DefaultClass+", or stop using "+why)
 		}
 	}
 }
@@ -279,7 +294,7 @@ func (c *checker) platform() {
 		c.bad("spec.hostUsers", "false", "prevents a privileged sidecar from mounting volumes", "true",
 			"remove hostUsers, or use the node plugin (--mode=node)")
 	}
-	if c.mode == Dev || len(c.spec.Served()) == 0 || c.pod.HostNetwork {
+	if c.mode == Dev || !c.spec.NeedsSidecar() || c.pod.HostNetwork {
 		return
 	}
 	eachContainer(c.pod, func(list string, k *container) {

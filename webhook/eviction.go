@@ -35,7 +35,8 @@ func singleReplicaVolumes(s spec.Spec, m Mode) (names []string) {
 func blockNodeScaleDown(t *corev1.PodTemplateSpec, s spec.Spec, m Mode, old status) (added []string) {
 	// A volume of any class may have only one replica, for example if it was created earlier or the
 	// cluster has few nodes.
-	needed := len(s.Volumes) > 0 && m != Dev
+	needed := m != Dev && (len(s.Volumes) > 0 ||
+		slices.ContainsFunc(s.Provisioned, func(p spec.Provisioned) bool { return p.Class != "" }))
 	for _, w := range keepNodeAnnotations() {
 		value, there := t.Annotations[w.key]
 		if there && (value != w.value || !slices.Contains(old.Annotations, w.key)) {

@@ -45,6 +45,8 @@ type Options struct {
 	// or nil if the claim does not exist. If Claim is nil, only the claims in the files are
 	// checked.
 	Claim func(name string) *corev1.PersistentVolumeClaim
+	// Provisioned lists the claims of the only object, a Pod, that need a sidecar in mode Node.
+	Provisioned []spec.Provisioned
 	// OnFinding receives the Findings, so that the caller can decide which of them reject an
 	// object. If OnFinding is nil, warnings become Notes and other Findings become errors.
 	OnFinding func(Finding)
@@ -265,7 +267,7 @@ func (in *injector) document(f File, d *document) (changed bool) {
 		return false
 	}
 	for _, o := range objects(d.root) {
-		if !mentions(o.node) {
+		if !mentions(o.node) && len(in.options.Provisioned) == 0 {
 			continue
 		}
 		k, ok := kindOf(o)

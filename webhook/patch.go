@@ -23,6 +23,8 @@ type status struct {
 	Containers []string `json:"containers"`
 	// Volumes lists the Remora volumes.
 	Volumes []string `json:"volumes"`
+	// Provisioned lists the claims for which the sidecar was added.
+	Provisioned []spec.Provisioned `json:"provisioned,omitempty"`
 	// Added lists the pod volumes that the injector added, including the sidecar's own volumes.
 	Added []string `json:"added"`
 	// Replaced holds the original sources of replaced pod volumes, and Claims holds the removed
@@ -72,22 +74,24 @@ func Patch(t corev1.PodTemplateSpec, s spec.Spec, m Mode, cfg Config, live Live)
 	out.Spec.InitContainers = slices.DeleteFunc(out.Spec.InitContainers, func(c corev1.Container) bool { return c.Name == ContainerName })
 	added := placeVolumes(&out.Spec, s, m, cfg, old)
 	redirectMounts(&out.Spec, s, m, old)
-	if len(s.Volumes) == 0 {
+	if s.Empty() {
 		live.Nodes, live.Preference = nil, Preference{}
+	} else if out.Annotations == nil {
+		out.Annotations = map[string]string{}
 	}
 	unprefer(&out.Spec, old.Preference)
 	pin(&out.Spec, live.Nodes, old.Nodes)
 	prefer(&out.Spec, live.Preference)
 	delete(out.Annotations, spec.KeyStatus)
 	held := append(blockNodeScaleDown(&out, s, m, old), bypassServiceMesh(&out, s, m, old)...)
-	if len(s.Volumes) == 0 {
+	if s.Empty() {
 		return out
 	}
 	now := status{
 		Revision: Revision, Mode: m, Containers: []string{}, Added: added, Nodes: live.Nodes, Annotations: held, Injector: cfg.Revision,
-		Replaced: replaced(t.Spec, s, old), Claims: live.Claims, Preference: live.Preference,
+		Replaced: replaced(t.Spec, s, old), Claims: live.Claims, Preference: live.Preference, Provisioned: s.Provisioned,
 	}
-	if len(s.Served()) > 0 {
+	if s.NeedsSidecar() {
 		c := sidecar(s, m, cfg, &out.Spec)
 		granted.keep(&c)
 		out.Spec.InitContainers = append([]corev1.Container{c}, out.Spec.InitContainers...)
@@ -109,7 +113,7 @@ func Patch(t corev1.PodTemplateSpec, s spec.Spec, m Mode, cfg Config, live Live)
 // they are the same as in the previous injection.
 func placeVolumes(p *corev1.PodSpec, s spec.Spec, m Mode, cfg Config, old status) (added []string) {
 	var want []corev1.Volume
-	if len(s.Served()) > 0 {
+	if s.NeedsSidecar() {
 		want = ownVolumes(m, cfg, p)
 	}
 	for _, v := range s.Volumes {

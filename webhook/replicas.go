@@ -44,6 +44,14 @@ type Preference struct {
 // VolumesOf returns the names of an injected pod's Remora volumes, from its status annotation.
 func VolumesOf(annotations map[string]string) []string { return readStatus(annotations).Volumes }
 
+// ProvisionedOf returns the claims for which a pod was injected, from its status annotation.
+func ProvisionedOf(annotations map[string]string) []spec.Provisioned {
+	return readStatus(annotations).Provisioned
+}
+
+// PinnedTo returns the nodes to which the injector restricted a pod, from its status annotation.
+func PinnedTo(annotations map[string]string) []string { return readStatus(annotations).Nodes }
+
 // AvoidedBy returns the nodes that the injector excluded for a pod, from its status annotation.
 func AvoidedBy(annotations map[string]string) []string { return readStatus(annotations).Avoided }
 
@@ -122,7 +130,8 @@ func removeOnce[T any](list, ours []T) []T {
 // longer needed, and returns the keys of the annotations that contain an injected port.
 func bypassServiceMesh(t *corev1.PodTemplateSpec, s spec.Spec, m Mode, old status) (added []string) {
 	port := strconv.Itoa(v1alpha1.PeerPort)
-	needed := m == Node && slices.ContainsFunc(s.Volumes, func(v spec.Volume) bool { return v.Replicas > 1 })
+	needed := m == Node && (len(s.Provisioned) > 0 ||
+		slices.ContainsFunc(s.Volumes, func(v spec.Volume) bool { return v.Replicas > 1 }))
 	for _, key := range []string{"config.linkerd.io/skip-outbound-ports", "traffic.sidecar.istio.io/excludeOutboundPorts"} {
 		ports := strings.FieldsFunc(t.Annotations[key], func(r rune) bool { return r == ',' || r == ' ' })
 		switch ours, has := slices.Contains(old.Annotations, key), slices.Contains(ports, port); {

@@ -67,6 +67,9 @@ func sidecar(s spec.Spec, m Mode, cfg Config, pod *corev1.PodSpec) corev1.Contai
 	for _, v := range s.Served() {
 		c.Args = append(c.Args, "--volume="+v.Flag())
 	}
+	if len(s.Provisioned) > 0 {
+		c.Args = append(c.Args, spec.FlagClaims)
+	}
 	if policies := spec.FormatTracePolicies(s.Served()); policies != "" {
 		c.Env = append(c.Env, corev1.EnvVar{Name: spec.TracePolicyVariable, Value: policies})
 	}
@@ -89,7 +92,8 @@ func sidecar(s spec.Spec, m Mode, cfg Config, pod *corev1.PodSpec) corev1.Contai
 	switch m {
 	case Node:
 		node(&c, cfg, pod)
-		if slices.ContainsFunc(s.Served(), func(v spec.Volume) bool { return v.Bucket.From != "" }) {
+		if slices.ContainsFunc(s.Served(), func(v spec.Volume) bool { return v.Bucket.From != "" }) ||
+			slices.ContainsFunc(s.Provisioned, func(p spec.Provisioned) bool { return p.Restores }) {
 			awaitRestore(&c, pod)
 		}
 		if spec.UserNamespace(pod) {
@@ -161,6 +165,9 @@ func idMappedMounts(s spec.Spec) []corev1.VolumeMount {
 	mounts[0].ReadOnly = true
 	for _, v := range s.Served() {
 		mounts = append(mounts, mount(spec.DiskSubPath(v.Name)))
+	}
+	for _, p := range s.Provisioned {
+		mounts = append(mounts, mount(spec.DiskSubPath(p.Volume)))
 	}
 	return mounts
 }

@@ -18,7 +18,7 @@ import (
 func Verify(t corev1.PodTemplateSpec, s spec.Spec, m Mode, cfg Config) []spec.Problem {
 	problems := Check(t, nil, s, m)
 	v := verifier{checker: checker{pod: &t.Spec, spec: s, mode: m}}
-	if len(s.Served()) > 0 {
+	if s.NeedsSidecar() {
 		v.sidecar(sidecar(s, m, cfg, &t.Spec), cfg)
 		v.order()
 	}
@@ -173,7 +173,8 @@ func (v *verifier) order() {
 			return
 		}
 		for _, m := range c.VolumeMounts {
-			if _, ours := v.spec.Find(m.Name); ours {
+			provisioned := slices.ContainsFunc(v.spec.Provisioned, func(p spec.Provisioned) bool { return p.Volume == m.Name })
+			if _, ours := v.spec.Find(m.Name); ours || provisioned {
 				v.bad("spec.initContainers["+c.Name+"]", m.Name,
 					"is mounted by an init container that runs before the sidecar and would wait for the volume forever",
 					"the remora container before the containers that use its volumes", otherWebhook)
@@ -185,7 +186,7 @@ func (v *verifier) order() {
 // podVolumes compares the pod's volumes with those that the injector produces.
 func (v *verifier) podVolumes(cfg Config) {
 	var want []corev1.Volume
-	if len(v.spec.Served()) > 0 {
+	if v.spec.NeedsSidecar() {
 		want = ownVolumes(v.mode, cfg, v.pod)
 	}
 	for _, volume := range v.spec.Volumes {

@@ -34,7 +34,7 @@ func (w *work) run() {
 	annotations, unquoted := w.annotations(get(node, "metadata", "annotations"))
 	_, injected := annotations[spec.KeyStatus]
 	optedOut := text(node, "metadata", "labels", spec.KeyInject) == "false"
-	if (!spec.Wanted(annotations) || optedOut) && !injected {
+	if (!spec.Wanted(annotations) || optedOut) && !injected && len(w.options.Provisioned) == 0 {
 		// An unquoted false is not a valid opt-out, because Kubernetes rejects non-string
 		// annotations.
 		w.problems = append(w.problems, unquoted...)
@@ -48,6 +48,7 @@ func (w *work) run() {
 		w.addClaimSizeHints(node, problems)
 		problems = append(problems, checkFrom(s, w.options.Mode)...)
 	}
+	s = s.WithProvisioned(w.options.Provisioned, w.classes)
 	for _, p := range unquoted {
 		if !slices.ContainsFunc(problems, func(other spec.Problem) bool { return other.Key == p.Key }) {
 			// Suggest quoting only if the value has no other problem, because quoting alone would
@@ -73,7 +74,7 @@ func (w *work) run() {
 		return
 	}
 	live := Live{Keep: w.options.Place != nil && w.object.kind == "Pod"}
-	if w.options.Place != nil && w.object.kind == "Pod" && len(s.Volumes) > 0 {
+	if w.options.Place != nil && w.object.kind == "Pod" && !s.Empty() {
 		live.Nodes, w.problems = w.options.Place(done)
 		if len(w.problems) > 0 {
 			return

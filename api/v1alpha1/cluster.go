@@ -72,6 +72,9 @@ type ClusterStatus struct {
 	AcceptedLosses int `json:"acceptedLosses,omitempty"`
 	// Garbage lists replicas that are no longer members but are still on a disk.
 	Garbage []Garbage `json:"garbage,omitempty"`
+	// Guests lists the other pods on the owner's node that share the owner's mount of a claim. It
+	// may include pods that have ended.
+	Guests []Guest `json:"guests,omitempty"`
 
 	// Format is the newest format version that all members can read. No member writes a newer one.
 	Format int `json:"format,omitempty"`
@@ -90,6 +93,12 @@ type ClusterStatus struct {
 	// +listType=map
 	// +listMapKey=type
 	Conditions []metav1.Condition `json:"conditions,omitempty"`
+}
+
+// Guest is a pod that uses a volume which another pod's sidecar serves.
+type Guest struct {
+	Pod string `json:"pod"`
+	UID string `json:"uid"`
 }
 
 // Garbage is a replica that was removed from its replica group and awaits deletion.

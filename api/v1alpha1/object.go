@@ -26,6 +26,7 @@ type VolumeObject struct {
 // VolumeObjectSpec is the desired state of a volume.
 // +kubebuilder:validation:XValidation:rule="has(self.witness) && self.witness ? has(self.replicas) && self.replicas == 2 : !has(self.replicas) || self.replicas in [1, 3, 5]",message="replicas: allowed are 1, 3 and 5, because an even number tolerates no more failures than the odd number below it; a volume that was created with a witness has 2"
 // +kubebuilder:validation:XValidation:rule="(has(self.witness) && self.witness) == (has(oldSelf.witness) && oldSelf.witness)",message="a witness cannot be added or removed after creation: create a volume of another class, and copy the files"
+// +kubebuilder:validation:XValidation:rule="!has(oldSelf.claim) || has(self.claim)",message="the Volume belongs to a PersistentVolumeClaim, and spec.claim cannot be removed; if a Remora component sent this update, upgrade it"
 type VolumeObjectSpec struct {
 	// Class is the name of the volume's VolumeClass.
 	Class string `json:"class"`
@@ -52,6 +53,19 @@ type VolumeObjectSpec struct {
 	// +kubebuilder:validation:MaxLength=8
 	// +kubebuilder:validation:XValidation:rule="self.matches('^[1-9][0-9]{0,5}[MG]i$')",message="rebuildRate: allowed is a whole number of Mi or Gi per second, at least 1Mi, because a rebuild must finish: write for example 200Mi"
 	RebuildRate Rate `json:"rebuildRate,omitempty"`
+	// Claim is the PersistentVolumeClaim that the volume belongs to or last belonged to. Pods can
+	// then use the volume only through that claim, and the PersistentVolume's reclaim policy applies
+	// instead of Reclaim.
+	// +kubebuilder:validation:MaxLength=253
+	Claim string `json:"claim,omitempty"`
+	// FS is the file system with which a claim's volume is formatted in block mode. It is empty in
+	// filesystem mode.
+	// +kubebuilder:validation:Enum=ext4;xfs
+	FS string `json:"fs,omitempty"`
+	// From is the snapshot or point in time from which a claim's volume is restored at its first
+	// mount.
+	// +kubebuilder:validation:MaxLength=1024
+	From string `json:"from,omitempty"`
 }
 
 // ID returns the volume's permanent ID, which is the UID of its first Volume object.

@@ -105,6 +105,8 @@ func (c *controller) request(ctx context.Context, a rules.Action) error {
 	case rules.Update:
 		// Validate strictly, because an outdated CRD would silently drop new fields.
 		return c.live.Update(ctx, o, client.FieldValidation(metav1.FieldValidationStrict))
+	case rules.UpdateStatus:
+		return c.live.Status().Update(ctx, o)
 	case rules.Patch:
 		return c.live.Patch(ctx, o, client.RawPatch(types.StrategicMergePatchType, []byte(a.Patch)))
 	case rules.Delete:
@@ -123,6 +125,9 @@ func (c *controller) record(ctx context.Context, a rules.Action) error {
 	about, err := reference.GetReference(c.live.Scheme(), a.Object)
 	if err != nil {
 		return err
+	}
+	if pv, ok := a.Object.(*corev1.PersistentVolume); ok && pv.Spec.ClaimRef != nil {
+		about = pv.Spec.ClaimRef // users see their claims, but not PersistentVolumes
 	}
 	now := metav1.Now()
 	// kubectl describe looks in the default namespace for the events of cluster-scoped objects.

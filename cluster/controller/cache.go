@@ -1,7 +1,6 @@
 package controller
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +9,7 @@ import (
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	policyv1 "k8s.io/api/policy/v1"
+	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	kruntime "k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/kubernetes/scheme"
@@ -19,6 +19,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/controller/claims"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
@@ -32,7 +33,7 @@ func NewClient(cfg *rest.Config) (client.Client, error) {
 }
 
 // startCache starts an informer cache and waits for it to sync. It signals changed whenever a
-// Volume is added or updated.
+// Volume, claim or PersistentVolume is added or updated.
 func (c *controller) startCache(ctx context.Context, running *sync.WaitGroup, changed chan<- struct{}) (client.Reader, error) {
 	in := func(namespaces ...string) cache.ByObject {
 		by := cache.ByObject{Namespaces: map[string]cache.Config{}}
@@ -48,13 +49,10 @@ func (c *controller) startCache(ctx context.Context, running *sync.WaitGroup, ch
 			&corev1.ConfigMap{}:             in(c.cfg.Namespace, v1alpha1.KeysNamespace),
 			&corev1.Secret{}:                in(v1alpha1.KeysNamespace),
 			&policyv1.PodDisruptionBudget{}: in(c.cfg.Namespace),
+			&storagev1.CSIStorageCapacity{}: in(c.cfg.Namespace),
 		}})
 	if err != nil {
 		return nil, err
-	}
-	volumes, err := cached.GetInformer(ctx, &v1alpha1.VolumeObject{})
-	if err != nil {
-		return nil, fmt.Errorf("watch Volumes (apply the manifests of this version): %w", err)
 	}
 	wake := func(any) {
 		select {
@@ -62,11 +60,19 @@ func (c *controller) startCache(ctx context.Context, running *sync.WaitGroup, ch
 		default:
 		}
 	}
-	_, err = volumes.AddEventHandler(toolscache.ResourceEventHandlerFuncs{
-		AddFunc: wake, UpdateFunc: func(_, o any) { wake(o) }})
+	for _, kind := range []client.Object{&v1alpha1.VolumeObject{}, &corev1.PersistentVolumeClaim{}, &corev1.PersistentVolume{}} {
+		informer, err := cached.GetInformer(ctx, kind)
+		if err == nil {
+			_, err = informer.AddEventHandler(toolscache.ResourceEventHandlerFuncs{
+				AddFunc: wake, UpdateFunc: func(_, o any) { wake(o) }})
+		}
+		if err != nil {
+			return nil, fmt.Errorf("watch Volumes and claims (apply the manifests of this version): %w", err)
+		}
+	}
 	running.Go(func() { _ = cached.Start(ctx) }) // Start fails only if it is called twice
 	cached.WaitForCacheSync(ctx)
-	return cached, cmp.Or(err, ctx.Err())
+	return cached, ctx.Err()
 }
 
 // slim strips a cached object down to what the rules read. This saves memory, because most pods in
@@ -74,7 +80,7 @@ func (c *controller) startCache(ctx context.Context, running *sync.WaitGroup, ch
 func (c *controller) slim(object any) (any, error) {
 	switch o := object.(type) {
 	case *corev1.Pod:
-		if o.Namespace != c.cfg.Namespace && o.Annotations[spec.KeyStatus] == "" {
+		if o.Namespace != c.cfg.Namespace && o.Annotations[spec.KeyStatus] == "" && !claims.MayLackSidecar(o) {
 			*o = corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: o.Namespace, Name: o.Name, ResourceVersion: o.ResourceVersion}}
 		} else {
 			metav1.SetMetaDataLabel(&o.ObjectMeta, labelRead, "")

@@ -1,6 +1,6 @@
 // Package controller implements `remora controller`. In each pass it reads the cluster's state
-// (observe.go) and the nodes' health reports (reports.go), lets package rules decide on actions,
-// and performs them (act.go).
+// (observe.go) and the nodes' health reports (reports.go), lets packages rules and claims decide
+// on actions, and performs them (act.go).
 //
 // Both controller pods observe the cluster, so that after a takeover the standby already knows how
 // long a node has been unresponsive. Only the holder of the leader election Lease acts. After an
@@ -25,6 +25,7 @@ import (
 	"k8s.io/client-go/tools/leaderelection/resourcelock"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
+	"github.com/remora-storage/remora/cluster/controller/claims"
 	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/cluster/controller/snapshots"
 	"github.com/remora-storage/remora/telemetry"
@@ -145,7 +146,11 @@ func (c *controller) session(ctx context.Context) error {
 		if err != nil {
 			return cmp.Or(context.Cause(ctx), err)
 		}
-		actions := decider.Decide(state)
+		withClaims, err := observeClaims(ctx, cached, state)
+		if err != nil {
+			return cmp.Or(context.Cause(ctx), err)
+		}
+		actions := append(decider.Decide(state), claims.Decide(withClaims)...)
 		c.metrics.observe(state, leads.Load())
 		elapsed := time.Since(began)
 		if leads.Load() && reports.asked() {

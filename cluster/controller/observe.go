@@ -19,6 +19,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/controller/claims"
 	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/health"
@@ -50,6 +51,8 @@ func Read(ctx context.Context, from client.Reader, namespace string, pods ...cli
 			s.OwnPods = append(s.OwnPods, pod)
 		case pod.Annotations[spec.KeyStatus] != "" && phase != corev1.PodSucceeded && phase != corev1.PodFailed:
 			s.Pods = append(s.Pods, pod)
+		case claims.MayLackSidecar(pod):
+			s.Uninjected = append(s.Uninjected, pod)
 		}
 	}
 	return s, nil
@@ -112,11 +115,8 @@ func (c *controller) observe(ctx context.Context, cached client.Reader, r *repor
 // readClasses returns the part of each VolumeClass that the rules use. It reads unstructured
 // objects, because a class's sizes may be numbers or strings.
 func readClasses(ctx context.Context, from client.Reader) (map[string]v1alpha1.VolumeClassSpec, error) {
-	var list unstructured.UnstructuredList
-	list.SetAPIVersion(v1alpha1.APIVersion)
-	list.SetKind(v1alpha1.KindVolumeClass + "List")
-	classes := map[string]v1alpha1.VolumeClassSpec{}
-	err := from.List(ctx, &list)
+	list, classes := classList(), map[string]v1alpha1.VolumeClassSpec{}
+	err := from.List(ctx, list)
 	for _, item := range list.Items {
 		var class v1alpha1.VolumeClassSpec
 		fields, _ := item.Object["spec"].(map[string]any)
@@ -124,6 +124,13 @@ func readClasses(ctx context.Context, from client.Reader) (map[string]v1alpha1.V
 		classes[item.GetName()] = class
 	}
 	return classes, err
+}
+
+func classList() *unstructured.UnstructuredList {
+	list := &unstructured.UnstructuredList{}
+	list.SetAPIVersion(v1alpha1.APIVersion)
+	list.SetKind(v1alpha1.KindVolumeClass + "List")
+	return list
 }
 
 // metadata reads the metadata of any object directly from the API server.
@@ -140,7 +147,7 @@ func (c *controller) uninstalling(ctx context.Context, s *rules.State) (bool, er
 	// Check less often for a deleted Volume that is waiting for its pod, which can take weeks.
 	matters := func(o *v1alpha1.VolumeObject) bool {
 		return o.DeletionTimestamp != nil && volume.Protected(o) &&
-			(!hasPod(s, o) || time.Since(c.uninstallCheckedAt) > lookupEvery)
+			(!s.InUse(o) || time.Since(c.uninstallCheckedAt) > lookupEvery)
 	}
 	if !slices.ContainsFunc(s.Volumes, matters) {
 		return false, nil
@@ -163,7 +170,7 @@ func (c *controller) findOrphans(ctx context.Context, s *rules.State, looked map
 	for _, o := range s.Volumes {
 		kind, name, _ := strings.Cut(o.Status.Workload, "/")
 		if s.Reclaim(o) != v1alpha1.ReclaimDelete || versions[kind] == "" || !looked[o.UID].IsZero() ||
-			hasPod(s, o) || len(s.Orphans) >= workers {
+			s.InUse(o) || len(s.Orphans) >= workers {
 			continue
 		}
 		looked[o.UID] = s.Now
@@ -171,8 +178,4 @@ func (c *controller) findOrphans(ctx context.Context, s *rules.State, looked map
 			s.Orphans[o.UID] = err != nil
 		}
 	}
-}
-
-func hasPod(s *rules.State, o *v1alpha1.VolumeObject) bool {
-	return slices.ContainsFunc(s.Pods, func(pod *corev1.Pod) bool { return string(pod.UID) == o.Status.OwnerUID })
 }

@@ -40,7 +40,8 @@ type admitted struct {
 	Block bool   `json:"block,omitempty"` // uses block mode
 	// Replica is true if the Volume already has a replica in Disk. The directory must then exist,
 	// and is never created.
-	Replica bool `json:"replica"`
+	Replica bool          `json:"replica"`
+	Claim   admittedClaim `json:"claim,omitzero"` // zero for an annotated volume
 }
 
 // admission describes the volumes that a pod has been granted. It is immutable.
@@ -145,6 +146,7 @@ type admitter struct {
 	cfg    *Config
 	events *eventRecorder
 	disks  *diskDirs
+	pods   *podTable
 	copies *copies.Service // nil without Config.Cluster
 	quit   chan struct{}   // closed at shutdown, to end waits for a terminating pod
 }
@@ -208,7 +210,7 @@ func injected(pod *corev1.Pod, mode string) ([]spec.Volume, error) {
 		v.Bucket = spec.BucketUsesOf(pod)[v.Name]
 		volumes = append(volumes, v)
 	}
-	if len(volumes) == 0 {
+	if len(volumes) == 0 && !servesClaims(pod) {
 		return nil, fmt.Errorf("init container %s has no --volume argument", sidecarName)
 	}
 	return volumes, nil
@@ -237,7 +239,7 @@ func wanted(pod *corev1.Pod) ([]spec.Volume, error) {
 	}
 	if !served {
 		if len(volumes) == 0 {
-			return nil, errors.New("has no volumes that use the CSI driver " + Driver)
+			return nil, errors.New("has no sidecar and no volumes that use the CSI driver " + Driver)
 		}
 		return volumes, nil
 	}
@@ -281,15 +283,39 @@ func (ad *admitter) admit(ctx context.Context, id podID) (*admission, error) {
 	if err := ad.checkIDMap(pod, volumes); err != nil {
 		return nil, err
 	}
+	claims, err := ad.boundClaims(ctx, pod)
+	if err != nil {
+		return nil, err
+	}
+	by := claimant{podID: id, namespaceUID: string(namespace.UID)}
+	a, err := ad.admitAnnotated(ctx, by, pod, volumes)
+	if err != nil {
+		return nil, err
+	}
+	for _, c := range claims {
+		v, err := ad.admitClaim(ctx, by, pod, c)
+		if err != nil {
+			return nil, err
+		}
+		a.Volumes = append(a.Volumes, v)
+	}
+	if !ad.cfg.privileged {
+		a.User, a.UserNamespace, a.FSGroup = userOf(pod), spec.UserNamespace(&pod.Spec), fsGroupOf(pod)
+	}
+	return a, nil
+}
+
+// admitAnnotated claims the volumes that the pod's annotations request.
+func (ad *admitter) admitAnnotated(ctx context.Context, by claimant, pod *corev1.Pod, volumes []spec.Volume) (*admission, error) {
+	if len(volumes) == 0 {
+		return &admission{}, nil
+	}
 	slots, workload, err := ad.slots(ctx, pod, volumes)
 	if err != nil {
 		return nil, err
 	}
-	a, err := ad.claim(ctx, claimant{id, workload, string(namespace.UID), spec.ReplacedClaims(&pod.ObjectMeta)}, slots, volumes)
-	if err == nil && !ad.cfg.privileged {
-		a.User, a.UserNamespace, a.FSGroup = userOf(pod), spec.UserNamespace(&pod.Spec), fsGroupOf(pod)
-	}
-	return a, err
+	by.workload, by.replacedClaims = workload, spec.ReplacedClaims(&pod.ObjectMeta)
+	return ad.claim(ctx, by, slots, volumes)
 }
 
 // predecessorTimeout is how long a publish call waits for the volume's previous pod to terminate.

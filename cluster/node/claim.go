@@ -2,8 +2,6 @@ package node
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"strconv"
@@ -122,13 +120,21 @@ func (ad *admitter) readSlot(ctx context.Context, id podID, name string, want []
 					"(a Deployment needs strategy Recreate)", o.Name, o.Status.OwnerPod)}
 		}
 		if node := volume.Bound(new(o.Volume())); node != "" && node != ad.cfg.Node {
-			s.elsewhere = refuse("VolumeElsewhere", codes.FailedPrecondition,
-				"the only replica of Volume %s is on node %s, but the pod was scheduled on %s; "+
-					"once the replica's node is available, delete the pod so that it is rescheduled",
-				o.Name, node, ad.cfg.Node)
+			s.elsewhere = ad.elsewhere(o, node)
+		}
+		if o.Spec.Claim != "" && o.Status.OwnerUID != id.UID {
+			return nil, refuse("VolumeRefused", codes.FailedPrecondition, "Volume %s belongs to claim %s; fix: mount "+
+				"that claim instead of listing %s in %s", o.Name, o.Spec.Claim, v.Name, spec.KeyVolumes)
 		}
 	}
 	return s, nil
+}
+
+func (ad *admitter) elsewhere(o *v1alpha1.VolumeObject, node string) error {
+	return refuse("VolumeElsewhere", codes.FailedPrecondition,
+		"the only replica of Volume %s is on node %s, but the pod was scheduled on %s; "+
+			"once the replica's node is available, delete the pod so that it is rescheduled",
+		o.Name, node, ad.cfg.Node)
 }
 
 // liveOwner returns the pod, other than id, that owns the Volume and may still use it. It returns
@@ -137,14 +143,19 @@ func liveOwner(ctx context.Context, api Objects, id podID, o *v1alpha1.VolumeObj
 	if o.Status.OwnerUID == "" || o.Status.OwnerUID == id.UID {
 		return nil, nil
 	}
-	pod, err := api.Pod(ctx, id.Namespace, o.Status.OwnerPod)
+	return livePod(ctx, api, podID{id.Namespace, o.Status.OwnerPod, o.Status.OwnerUID})
+}
+
+// livePod returns a pod, or nil if it has ended or no longer exists.
+func livePod(ctx context.Context, api Objects, id podID) (*corev1.Pod, error) {
+	pod, err := api.Pod(ctx, id.Namespace, id.Name)
 	if errors.Is(err, kube.ErrNotFound) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, unavailable("read pod "+o.Status.OwnerPod, err)
+		return nil, unavailable("read pod "+id.Name, err)
 	}
-	if string(pod.UID) != o.Status.OwnerUID || pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed {
+	if string(pod.UID) != id.UID || pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed {
 		return nil, nil
 	}
 	return pod, nil
@@ -200,36 +211,23 @@ func (ad *admitter) claimSlot(ctx context.Context, id claimant, s *slot, want []
 
 func isLocal(v spec.Volume) bool { return v.Engine == v1alpha1.EngineLocal }
 
-// random returns a nonzero random ID of 16 hexadecimal digits.
-func random() string {
-	var b [8]byte
-	for b == [8]byte{} {
-		_, _ = rand.Read(b[:]) // never fails (crypto/rand)
-	}
-	return hex.EncodeToString(b[:])
-}
-
 // newObject builds the object for a new Volume. A Volume of engine local is only a directory, so it
 // starts out Ready.
 func (ad *admitter) newObject(namespace, slot string, v spec.Volume, disk string) *v1alpha1.VolumeObject {
-	o := &v1alpha1.VolumeObject{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: v.Name + "-" + slot}}
+	o := volume.NewObject(namespace, v.Name+"-"+slot, v.Class, v.Size, v.Replicas)
 	for key, value := range map[string]string{spec.Domain + "/volume": v.Name, v1alpha1.LabelSlot: slot} {
 		if len(validation.IsValidLabelValue(value)) == 0 {
 			metav1.SetMetaDataLabel(&o.ObjectMeta, key, value)
 		}
 	}
-	o.Set(v1alpha1.Volume{Class: v.Class, Size: v.Size, Group: random()})
-	if v.Replicas > 1 {
-		o.Spec.Replicas, o.Spec.Witness = v.Replicas, v.Replicas == 2 // a class with two replicas always has a witness
-		// Otherwise the volume gets its replicas later: after the manifests are upgraded, or after
-		// its restore.
-		if ad.copies != nil && v.Bucket.From == "" {
-			o.Status.Replicas = v.Replicas
-		}
+	// Otherwise the volume gets its replicas later: after the manifests are upgraded, or after its
+	// restore.
+	if ad.copies != nil && v.Bucket.From == "" {
+		o.Status.Replicas = o.Spec.Replicas
 	}
 	if isLocal(v) {
 		o.Status.Phase = v1alpha1.VolumeReady
-		o.Status.Members = []v1alpha1.Member{{Replica: random(), Node: ad.cfg.Node, Disk: disk, Role: v1alpha1.RoleVoter}}
+		o.Status.Members = []v1alpha1.Member{{Replica: volume.NewID(), Node: ad.cfg.Node, Disk: disk, Role: v1alpha1.RoleVoter}}
 	}
 	return o
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// Driver is the CSI driver's name.
+// Driver is the name of the CSI driver for inline volumes. PersistentVolumes use pvc.Driver.
 const Driver = "remora.dev"
 
 // SidecarUID is the UID that injected sidecars run as unless their pod sets another. This user owns
@@ -159,10 +159,15 @@ func (c *Config) tick() time.Duration { return min(time.Second, c.HangBudget/5, 
 
 // The following methods return the paths of the plugin's files below the kubelet's directory.
 func (c *Config) pluginDir() string    { return filepath.Join(c.KubeletDir, "plugins", Driver) }
-func (c *Config) csiSocket() string    { return filepath.Join(c.pluginDir(), "csi.sock") }
 func (c *Config) evictionFile() string { return filepath.Join(c.pluginDir(), "eviction.json") }
-func (c *Config) registrySocket() string {
-	return filepath.Join(c.KubeletDir, "plugins_registry", Driver+"-reg.sock")
+func (c *Config) csiSocket(driver string) string {
+	if driver == Driver {
+		return filepath.Join(c.pluginDir(), "csi.sock")
+	}
+	return filepath.Join(c.pluginDir(), "pvc.sock")
+}
+func (c *Config) registrySocket(driver string) string {
+	return filepath.Join(c.KubeletDir, "plugins_registry", driver+"-reg.sock")
 }
 func (c *Config) stateFile(uid string) string {
 	return filepath.Join(c.pluginDir(), "state", uid+".json")

@@ -57,7 +57,7 @@ func (p *pod) replicationPod() copies.Pod {
 	replicationPod := copies.Pod{Namespace: p.id.Namespace, Name: p.id.Name, UID: p.id.UID, Volumes: map[string]copies.PodVolume{}}
 	if a := p.admission.Load(); a != nil {
 		for _, v := range a.Volumes {
-			replicationPod.Volumes[v.Name] = copies.PodVolume{Disk: v.Disk, Size: v.Size}
+			replicationPod.Volumes[v.Name] = copies.PodVolume{Disk: v.Disk, Size: v.Size, Guest: v.Claim.Standby}
 		}
 	}
 	return replicationPod
@@ -122,6 +122,18 @@ func (n disksOf) HandToKeeper(d copies.Dir, bytes int64) error {
 		defer dir.Close()
 		n.disks.limit(podID{Namespace: d.Namespace}, dir, d.Name, withOverhead(bytes))
 		return errors.Join(tenant.GrantGroup(copies.KeeperGID), tenant.Sync(), chownUnlocked(dir, SidecarUID))
+	})
+}
+
+func (n disksOf) Limit(d copies.Dir, bytes int64) error {
+	return n.inTenant(d, func(tenant *host.Dir) error {
+		dir, err := tenant.Open(d.Name)
+		if err != nil {
+			return err
+		}
+		defer dir.Close()
+		n.disks.limit(podID{Namespace: d.Namespace}, dir, d.Name, withOverhead(bytes))
+		return nil
 	})
 }
 

@@ -1,8 +1,8 @@
-// Package node implements the node plugin, a CSI driver for inline ephemeral volumes. The plugin
-// creates the FUSE mounts for the pods on one node, and keeps their descriptors open across sidecar
-// restarts. It gives each pod its disk directories, which hold the data of its replicas, and a
-// private socket from which the sidecar gets its descriptors, Volume objects and keys. It is the
-// only privileged part of Remora.
+// Package node implements the node plugin, which is the CSI driver of both inline volumes and
+// PersistentVolumes. The plugin creates the FUSE mounts for the pods on one node, and keeps their
+// descriptors open across sidecar restarts. It gives each pod its disk directories, which hold the
+// data of its replicas, and a private socket from which the sidecar gets its descriptors, Volume
+// objects and keys. It is the only privileged part of Remora.
 //
 // A tenant is a namespace. A mount is served while a sidecar handles its FUSE requests; I/O on an
 // unserved mount blocks. In privileged mode, Hold does the plugin's work for a single pod.
@@ -27,6 +27,9 @@
 //  4. The kubelet unpublishes each volume. The plugin detaches and aborts the mount without
 //     accessing it. The pod's socket is removed with its last volume. Disk directories outlive
 //     pods.
+//
+// The Volume of a claim exists before its first pod. The plugin finds it through the claim and its
+// PersistentVolume (pvc.go), and pods on one node may share it (guests.go).
 //
 // # Plugin restarts
 //

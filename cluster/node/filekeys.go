@@ -10,6 +10,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/node/host"
 	"github.com/remora-storage/remora/cluster/node/kube"
+	"github.com/remora-storage/remora/volume"
 )
 
 // FileKeys stores keys on the node in ROOT/.keys/<namespace>/<Volume UID>, readable only by root.
@@ -78,7 +79,7 @@ func (k FileKeys) Make(_ context.Context, v v1alpha1.Volume, key []byte) ([]byte
 		return nil, err
 	}
 	defer dir.Close()
-	fresh := "." + name + "." + random()
+	fresh := "." + name + "." + volume.NewID()
 	f, err := dir.OpenFile(fresh, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return nil, err

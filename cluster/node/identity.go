@@ -10,12 +10,13 @@ import (
 type identityServer struct {
 	csi.UnimplementedIdentityServer
 
-	cfg *Config
+	cfg    *Config
+	driver string
 }
 
 // GetPluginInfo returns the driver's name and version.
 func (s *identityServer) GetPluginInfo(context.Context, *csi.GetPluginInfoRequest) (*csi.GetPluginInfoResponse, error) {
-	return &csi.GetPluginInfoResponse{Name: Driver, VendorVersion: s.cfg.Version}, nil
+	return &csi.GetPluginInfoResponse{Name: s.driver, VendorVersion: s.cfg.Version}, nil
 }
 
 // GetPluginCapabilities reports that the driver has no controller service.

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,9 +44,11 @@ type pod struct {
 
 	live    sync.Mutex
 	serving map[string]*serving // same keys as mounts
+	shares  map[string]share    // by name in the pod spec; changed only while mu is also held
 	asking  bool                // pollTermination is running
 	ending  bool                // the pod is terminating
 	ended   bool                // all of the pod's containers have exited
+	noHeir  bool                // no guest can take over the remaining mounts
 	dirty   bool                // serving has changes that are not in the state file yet
 }
 
@@ -67,14 +70,18 @@ type serving struct {
 }
 
 func newPod(id podID) *pod {
-	return &pod{id: id, mounts: map[string]*mounted{}, locals: map[string]string{}, serving: map[string]*serving{}}
+	return &pod{id: id, mounts: map[string]*mounted{}, locals: map[string]string{}, serving: map[string]*serving{},
+		shares: map[string]share{}}
 }
+
+// empty reports whether the pod has no published volumes. The caller holds p.mu.
+func (p *pod) empty() bool { return len(p.mounts)+len(p.locals)+len(p.shares) == 0 && p.disks == "" }
 
 // release unlocks a pod. If the pod has no published volumes, release also stops its socket and
 // removes it from the table.
 func (n *node) release(p *pod) {
 	defer p.mu.Unlock()
-	if p.gone || len(p.mounts) > 0 || p.disks != "" || len(p.locals) > 0 {
+	if p.gone || !p.empty() {
 		return
 	}
 	if p.stop != nil {
@@ -119,8 +126,8 @@ func (n *node) serve(p *pod) error {
 	server := holder.NewServer(holder.Config{
 		Log:        n.cfg.Logger.With("namespace", p.id.Namespace, "pod", p.id.Name),
 		Notify:     func(e holder.Event) { n.notify(p, e) },
-		Ending:     func(ctx context.Context) bool { return limit.Allow() && n.podIsDone(ctx, p) },
-		DiskSize:   p.diskSize,
+		Ending:     func(ctx context.Context) bool { return limit.Allow() && !n.pods.hasGuests(p) && n.podIsDone(ctx, p) },
+		DiskSize:   func(volume string) int64 { return n.diskSize(p, volume) },
 		DiskFailed: func(volume string, err *block.Error) { n.diskFailed(p, volume, err) },
 		Other: func(ctx context.Context, op string, line []byte) (any, error) {
 			n.metrics.asked.WithLabelValues(knownOp(op)).Inc()
@@ -162,10 +169,15 @@ func (p *pod) add(volume string, m *mounted, served bool) {
 
 // remove unregisters and closes a mount. The caller holds p.mu.
 func (p *pod) remove(volume string) error {
-	m := p.mounts[volume]
-	if m == nil {
+	if p.mounts[volume] == nil {
 		return nil
 	}
+	return p.withdraw(volume).mount.Close()
+}
+
+// withdraw unregisters a mount and leaves it open. The caller holds p.mu.
+func (p *pod) withdraw(volume string) *mounted {
+	m := p.mounts[volume]
 	if p.server != nil {
 		p.server.Remove(volume)
 	}
@@ -173,7 +185,7 @@ func (p *pod) remove(volume string) error {
 	delete(p.serving, volume)
 	p.live.Unlock()
 	delete(p.mounts, volume)
-	return m.mount.Close()
+	return m
 }
 
 // fence aborts other pods' mounts of a Volume that now belongs to p. A force-deleted pod may keep
@@ -187,6 +199,9 @@ func (n *node) fence(p *pod, name string) {
 }
 
 func (n *node) fencePod(other *pod, name string, by podID) {
+	if v, _ := other.admission.Load().byName(name); v.Claim.Standby {
+		return // the mount is being handed over
+	}
 	other.live.Lock()
 	for volume, s := range other.serving {
 		if s.name != name || s.aborted {
@@ -209,7 +224,8 @@ func (n *node) notify(p *pod, e holder.Event) {
 	// Do this on every attach, not only after a remount, because the plugin may crash between the
 	// two.
 	if e.Kind == holder.Attached {
-		n.releaseSubPaths(p.id, e.Volume, e.Target)
+		v, _ := p.admission.Load().byVolume(e.Volume)
+		n.releaseSubPaths(p.id, cmp.Or(v.Claim.PV, e.Volume), e.Target)
 	}
 	p.live.Lock()
 	defer p.live.Unlock()
@@ -231,6 +247,10 @@ func (n *node) notify(p *pod, e holder.Event) {
 		if s.now {
 			s.now, s.since = false, time.Now()
 			log.Warn("sidecar exited; application I/O blocks until it restarts", "budget", n.cfg.HangBudget)
+			select {
+			case n.sidecarExited <- struct{}{}:
+			default:
+			}
 		}
 	case holder.Remade:
 		if !s.served {
@@ -238,8 +258,9 @@ func (n *node) notify(p *pod, e holder.Event) {
 		}
 		n.metrics.remade.Inc()
 		s.served, s.since = false, time.Now() // no application is blocked on the new mount
-		n.events.podEvent(p.id, true, "VolumeMountedAnew", fmt.Sprintf("volume %s (Volume %s) was remounted because "+
-			"its FUSE connection had closed. Containers that started before the remount get "+
-			"\"transport endpoint is not connected\" until they are restarted", e.Volume, s.name))
+		n.events.podEvent(p.id, true, "VolumeMountedAnew", fmt.Sprintf(remountedMessage, e.Volume, s.name))
 	}
 }
+
+const remountedMessage = "volume %s (Volume %s) was remounted because its FUSE connection had closed. " +
+	`Containers that started before the remount get "transport endpoint is not connected" until they are restarted`

@@ -40,10 +40,12 @@ func (d *podAPI) Pod(context.Context) (authority.Pod, error) {
 		return authority.Pod{}, refused("this pod has no volumes")
 	}
 	names := map[string]string{}
-	for _, v := range a.Volumes {
-		names[v.Volume] = v.Name
-	}
 	p := authority.Pod{Names: names, KeepFree: d.n.space.keepFree()}
+	for _, v := range a.Volumes {
+		if names[v.Volume] = v.Name; v.Claim.PV != "" {
+			p.Claims = append(p.Claims, v.Claim.Claim)
+		}
+	}
 	for _, l := range d.n.limitations() {
 		p.Lacks = append(p.Lacks, l.text)
 	}
@@ -84,7 +86,7 @@ func (d *podAPI) Update(ctx context.Context, now v1alpha1.Volume) (v1alpha1.Volu
 		return now, err
 	}
 	was := o.Volume()
-	if was.Generation != now.Generation {
+	if was.Generation != now.Generation || now.Size < was.Size { // editing spec.size keeps the generation
 		return now, fmt.Errorf("%w: %s is at generation %d, not %d", authority.ErrConflict, now.Name, was.Generation, now.Generation)
 	}
 	by := volume.Server{Node: d.n.cfg.Node, Disk: v.Disk, Owner: true, Size: v.Size}

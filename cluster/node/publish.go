@@ -21,6 +21,11 @@ func (n *node) NodePublishVolume(ctx context.Context, r *csi.NodePublishVolumeRe
 	if err != nil {
 		return nil, err
 	}
+	return n.publishAndReport(ctx, q)
+}
+
+// publishAndReport mounts a volume, and records a refusal as an event.
+func (n *node) publishAndReport(ctx context.Context, q request) (*csi.NodePublishVolumeResponse, error) {
 	p := n.pods.lockPod(q.pod)
 	defer n.release(p)
 	if err := n.publish(ctx, p, q); err != nil {
@@ -60,14 +65,23 @@ func (n *node) publish(ctx context.Context, p *pod, q request) error {
 	if err := n.serve(p); err != nil {
 		return status.Errorf(codes.Internal, "listen on the pod's sidecar socket: %v", err)
 	}
-	if q.kind == KindDisks {
+	switch q.kind {
+	case KindDisks:
 		return n.publishDisks(p, q, a, mountPoint)
+	case kindClaim:
+		return n.publishClaim(ctx, p, q)
+	}
+	if v, _ := a.byVolume(q.target.volume); v.Claim.PV != "" {
+		return refuse("NotInjected", codes.PermissionDenied, "volume %q is a claim, not an inline volume", v.Volume)
 	}
 	return n.publishMount(p, q, a)
 }
 
 // published reports whether the volume is already published at the requested target path.
 func (p *pod) published(q request) (bool, error) {
+	if q.kind == kindClaim {
+		return p.volumeAt(q.target.path) != "", nil
+	}
 	at := p.locals[q.target.volume]
 	if m := p.mounts[q.target.volume]; m != nil {
 		at = m.target
@@ -79,6 +93,22 @@ func (p *pod) published(q request) (bool, error) {
 		return false, status.Errorf(codes.AlreadyExists, "volume %q of the pod is already published at %s", q.target.volume, at)
 	}
 	return at != "", nil
+}
+
+// volumeAt returns the name of the pod volume that has a mount or a share at path, or "". The caller
+// holds p.mu.
+func (p *pod) volumeAt(path string) string {
+	for volume, m := range p.mounts {
+		if m.target == path {
+			return volume
+		}
+	}
+	for volume, s := range p.shares {
+		if s.Target == path {
+			return volume
+		}
+	}
+	return ""
 }
 
 // prepareTarget removes any mounts at the target path, creates the directory if needed, and opens
@@ -110,9 +140,12 @@ func (n *node) prepareTarget(t target) (*host.Dir, error) {
 	return d, nil
 }
 
-// clear removes every mount at a path and aborts Remora's FUSE connections among them. It never
-// accesses the mounts, which could block.
+// clear removes every mount at a path and aborts Remora's FUSE connections among them, unless
+// another pod uses the connection. It never accesses the mounts, which could block.
 func (n *node) clear(path string) error {
+	if connection, err := holder.ConnectionAt(path); err == nil && n.pods.holds(connection) {
+		return holder.Unshare(path)
+	}
 	for { // each iteration removes one mount
 		m, err := holder.Adopt(path, holder.MountOptions{})
 		if errors.Is(err, os.ErrNotExist) || errors.Is(err, holder.ErrNotMounted) {
@@ -183,12 +216,18 @@ func (n *node) publishDisks(p *pod, q request, a *admission, mountPoint *host.Di
 
 // NodeUnpublishVolume unmounts one volume of a pod, whatever state it is in. It never accesses the
 // mount, and removes only what the plugin created for the mount: disk directories outlive pods.
-func (n *node) NodeUnpublishVolume(_ context.Context, r *csi.NodeUnpublishVolumeRequest) (*csi.NodeUnpublishVolumeResponse, error) {
+func (n *node) NodeUnpublishVolume(ctx context.Context, r *csi.NodeUnpublishVolumeRequest) (*csi.NodeUnpublishVolumeResponse, error) {
 	t, err := n.cfg.parseTarget(r.GetTargetPath())
 	if err != nil {
 		return nil, err
 	}
 	if p := n.pods.knownPod(t.uid); p != nil {
+		if volume := p.volumeAt(t.path); p.mounts[volume] != nil {
+			if err := n.handOver(ctx, p, volume); err != nil {
+				n.release(p)
+				return nil, status.Errorf(codes.Unavailable, "hand the volume over to another pod: %v", err)
+			}
+		}
 		err = n.forget(p, t)
 		n.release(p)
 	}
@@ -202,8 +241,12 @@ func (n *node) NodeUnpublishVolume(_ context.Context, r *csi.NodeUnpublishVolume
 // forget closes and unregisters whatever the pod has at the target path. The caller holds p.mu.
 func (n *node) forget(p *pod, t target) error {
 	var err error
-	if m := p.mounts[t.volume]; m != nil && m.target == t.path {
-		err = n.endMount(p, t.volume)
+	if volume := p.volumeAt(t.path); p.mounts[volume] != nil {
+		err = n.endMount(p, volume)
+	} else if volume != "" {
+		if err = holder.Unshare(t.path); err == nil {
+			p.setShare(volume, share{})
+		}
 	}
 	if p.locals[t.volume] == t.path {
 		delete(p.locals, t.volume)

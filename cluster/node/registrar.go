@@ -18,15 +18,20 @@ type registrar struct {
 	registration.UnimplementedRegistrationServer
 
 	cfg        *Config
+	driver     string
 	registered atomic.Bool           // drives /readyz; Hold sets it once its pod has its volumes
 	succeeded  atomic.Bool           // a registration has succeeded since the last rejection
 	refused    atomic.Pointer[error] // the kubelet's last rejection
 	rejected   chan struct{}         // signaled after each rejection
 }
 
+func newRegistrar(cfg *Config, driver string) *registrar {
+	return &registrar{cfg: cfg, driver: driver, rejected: make(chan struct{}, 1)}
+}
+
 // GetInfo returns the driver's name and socket to the kubelet.
 func (r *registrar) GetInfo(context.Context, *registration.InfoRequest) (*registration.PluginInfo, error) {
-	return &registration.PluginInfo{Type: registration.CSIPlugin, Name: Driver, Endpoint: r.cfg.csiSocket(), SupportedVersions: []string{"1.0.0"}}, nil
+	return &registration.PluginInfo{Type: registration.CSIPlugin, Name: r.driver, Endpoint: r.cfg.csiSocket(r.driver), SupportedVersions: []string{"1.0.0"}}, nil
 }
 
 // NotifyRegistrationStatus receives the result of the registration. After a rejection, the kubelet
@@ -35,7 +40,7 @@ func (r *registrar) NotifyRegistrationStatus(_ context.Context, s *registration.
 	r.registered.Store(s.GetPluginRegistered())
 	if s.GetPluginRegistered() {
 		r.succeeded.Store(true)
-		r.cfg.Logger.Info("the kubelet has registered the driver")
+		r.cfg.Logger.Info("the kubelet has registered the driver", "driver", r.driver)
 		return &registration.RegistrationStatusResponse{}, nil
 	}
 	why := errors.New(s.GetError())
@@ -77,7 +82,7 @@ func (r *registrar) run(ctx context.Context) error {
 
 // serveOnce serves one registration socket until the kubelet rejects the driver or ctx is canceled.
 func (r *registrar) serveOnce(ctx context.Context) error {
-	l, err := holder.Listen(r.cfg.registrySocket())
+	l, err := holder.Listen(r.cfg.registrySocket(r.driver))
 	if err != nil {
 		return err
 	}

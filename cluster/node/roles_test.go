@@ -78,6 +78,9 @@ func TestMain(m *testing.M) {
 			cfg.Logger = log
 			err = sidecar.Run(ctx, cfg)
 		}
+		if errors.Is(err, sidecar.ErrRestart) {
+			err = syscall.Exec("/proc/self/exe", os.Args, os.Environ())
+		}
 	case roleProgram:
 		err = program(os.Args[1])
 	}

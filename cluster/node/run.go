@@ -21,6 +21,7 @@ import (
 	"github.com/remora-storage/remora/cluster/node/copies"
 	"github.com/remora-storage/remora/cluster/node/kube"
 	"github.com/remora-storage/remora/sidecar/session/holder"
+	"github.com/remora-storage/remora/volume/pvc"
 )
 
 // node is a running node plugin. It implements the CSI Node service, manages the pods' mounts and
@@ -33,6 +34,8 @@ type node struct {
 	kubeletPods string          // Held.KubeletPods, in privileged mode
 	background  sync.WaitGroup
 	failed      chan error
+	// sidecarExited wakes watch, so that a handover begins at once.
+	sidecarExited chan struct{}
 
 	metrics   *metrics
 	events    *eventRecorder
@@ -46,15 +49,15 @@ type node struct {
 }
 
 func newNode(ctx context.Context, cfg Config) *node {
-	n := &node{cfg: cfg, ctx: ctx, failed: make(chan error, 4)}
+	n := &node{cfg: cfg, ctx: ctx, failed: make(chan error, 4), sidecarExited: make(chan struct{}, 1)}
 	n.pods = &podTable{byUID: map[string]*pod{}}
 	n.space = &spaceMonitor{cfg: &n.cfg}
 	n.metrics = newMetrics(n.pods, n.space)
 	n.events = &eventRecorder{cfg: &n.cfg, metrics: n.metrics, queue: make(chan kube.Event, maxEvents)}
 	n.disks = &diskDirs{cfg: &n.cfg, metrics: n.metrics, spare: map[spareKey][]string{}, made: map[string]bool{}}
-	n.admitter = &admitter{cfg: &n.cfg, events: n.events, disks: n.disks, quit: make(chan struct{})}
+	n.admitter = &admitter{cfg: &n.cfg, events: n.events, disks: n.disks, pods: n.pods, quit: make(chan struct{})}
 	n.deleter = &replicaDeleter{cfg: &n.cfg, events: n.events, disks: n.disks, pods: n.pods}
-	n.registrar = &registrar{cfg: &n.cfg, rejected: make(chan struct{}, 1)}
+	n.registrar = newRegistrar(&n.cfg, Driver)
 	return n
 }
 
@@ -64,7 +67,7 @@ func Run(ctx context.Context, cfg Config) error {
 	if err != nil {
 		return err
 	}
-	for _, dir := range []string{filepath.Join(cfg.pluginDir(), "state"), filepath.Join(cfg.pluginDir(), "pods"), filepath.Dir(cfg.registrySocket())} {
+	for _, dir := range []string{filepath.Join(cfg.pluginDir(), "state"), filepath.Join(cfg.pluginDir(), "pods"), filepath.Dir(cfg.registrySocket(Driver))} {
 		if err := os.MkdirAll(dir, 0o711); err != nil {
 			return fmt.Errorf("create the plugin directory (check that the kubelet's directory is mounted): %w", err)
 		}
@@ -112,39 +115,48 @@ func (n *node) serveKubelet(ctx context.Context) error {
 		return err
 	}
 	defer stopHTTP()
-	driver := grpc.NewServer(grpc.UnaryInterceptor(n.observe))
-	csi.RegisterIdentityServer(driver, &identityServer{cfg: &n.cfg})
-	csi.RegisterNodeServer(driver, n)
-	l, err := holder.Listen(n.cfg.csiSocket())
+	var served sync.WaitGroup
+	defer served.Wait()
+	serving, stop := context.WithCancel(ctx)
+	defer stop()
+	defer close(n.admitter.quit)
+	if err := errors.Join(n.serveDriver(serving, &served, n.registrar, n),
+		n.serveDriver(serving, &served, newRegistrar(&n.cfg, pvc.Driver), claimsDriver{n})); err != nil {
+		return err
+	}
+	n.cfg.Logger.Info("node plugin started", "node", n.cfg.Node, "socket", n.cfg.csiSocket(Driver), "root", n.cfg.Root)
+	select {
+	case <-ctx.Done():
+		return nil
+	case err = <-n.failed:
+		return err
+	}
+}
+
+// serveDriver serves and registers one CSI driver in the background, until ctx is canceled.
+func (n *node) serveDriver(ctx context.Context, served *sync.WaitGroup, r *registrar, service csi.NodeServer) error {
+	server := grpc.NewServer(grpc.UnaryInterceptor(n.observe))
+	csi.RegisterIdentityServer(server, &identityServer{cfg: &n.cfg, driver: r.driver})
+	csi.RegisterNodeServer(server, service)
+	l, err := holder.Listen(n.cfg.csiSocket(r.driver))
 	if err != nil {
 		return err
 	}
-	var served sync.WaitGroup
-	defer served.Wait()
 	served.Go(func() {
-		if err := driver.Serve(l); err != nil {
+		if err := server.Serve(l); err != nil && ctx.Err() == nil {
 			n.fail(err)
 		}
 	})
-	registering, stopRegistering := context.WithCancel(ctx)
 	// Register only now, because the kubelet calls the driver as soon as it sees the registration
 	// socket.
 	served.Go(func() {
-		if err := n.registrar.run(registering); err != nil {
+		if err := r.run(ctx); err != nil {
 			n.fail(err)
 		}
+		<-ctx.Done()
+		server.GracefulStop() // the API server's request timeouts bound the calls in progress
 	})
-	n.cfg.Logger.Info("node plugin started", "node", n.cfg.Node, "socket", n.cfg.csiSocket(), "root", n.cfg.Root)
-	select {
-	case <-ctx.Done():
-		err = nil
-	case err = <-n.failed:
-	}
-	stopRegistering()
-	close(n.admitter.quit)
-	// Wait for calls in progress. The API server's request timeouts bound each of them.
-	driver.GracefulStop()
-	return err
+	return nil
 }
 
 func (n *node) fail(err error) {

@@ -21,6 +21,7 @@ type state struct {
 	Mounts    map[string]mountState `json:"mounts,omitempty"`
 	Disks     string                `json:"disks,omitempty"`
 	Locals    map[string]string     `json:"locals,omitempty"`
+	Shares    map[string]share      `json:"shares,omitempty"`
 }
 
 type mountState struct {
@@ -31,7 +32,8 @@ type mountState struct {
 
 // save writes the pod's state file. The caller holds p.mu.
 func (n *node) save(p *pod) error {
-	s := state{Pod: p.id, Admission: p.admission.Load(), Mounts: map[string]mountState{}, Disks: p.disks, Locals: p.locals}
+	s := state{Pod: p.id, Admission: p.admission.Load(), Mounts: map[string]mountState{}, Disks: p.disks, Locals: p.locals,
+		Shares: p.shares}
 	p.live.Lock()
 	for volume, m := range p.mounts {
 		s.Mounts[volume] = mountState{Target: m.target, Name: m.name, Served: p.serving[volume].served}
@@ -110,7 +112,12 @@ func (n *node) recoverPod(file string) error {
 			p.locals[volume] = target
 		}
 	}
-	if len(p.mounts) == 0 && p.disks == "" && len(p.locals) == 0 {
+	for volume, shared := range s.Shares {
+		if connection, _ := holder.ConnectionAt(shared.Target); connection != 0 { // 0 after an error
+			p.setShare(volume, share{shared.Target, connection})
+		}
+	}
+	if p.empty() {
 		return nil // the node rebooted, and the kubelet will publish the volumes again
 	}
 	n.cfg.Logger.Info("recovered a pod's mounts", "namespace", s.Pod.Namespace, "pod", s.Pod.Name, "mounts", len(p.mounts))

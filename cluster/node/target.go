@@ -8,6 +8,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/remora-storage/remora/volume/pvc"
 )
 
 // Kind is the type of a pod's inline CSI volume.
@@ -18,6 +20,7 @@ const (
 	KindMount Kind = "mount" // a volume that the sidecar serves
 	KindDisks Kind = "disks" // the sidecar's disk directories and socket
 	KindLocal Kind = "local" // a directory of the node's disk
+	kindClaim Kind = "claim" // not an inline volume, but a PersistentVolume
 )
 
 // disksVolume is the only pod volume that may be of kind disks.
@@ -38,7 +41,8 @@ const (
 )
 
 // target is a parsed CSI target path:
-// <kubelet>/pods/<uid>/volumes/kubernetes.io~csi/<volume>/mount.
+// <kubelet>/pods/<uid>/volumes/kubernetes.io~csi/<volume>/mount. For a claim, <volume> is the name
+// of the PersistentVolume.
 type target struct {
 	path   string
 	parent string // relative to the kubelet's directory
@@ -66,7 +70,7 @@ func (c *Config) parseTarget(path string) (target, error) {
 	if !podUID.MatchString(parts[1]) {
 		return bad("contains an invalid pod UID")
 	}
-	if len(validation.IsDNS1123Label(parts[4])) > 0 {
+	if len(validation.IsDNS1123Subdomain(parts[4])) > 0 {
 		return bad("contains an invalid volume name")
 	}
 	return target{path: path, parent: strings.Join(parts[:5], "/"), uid: parts[1], volume: parts[4]}, nil
@@ -84,33 +88,47 @@ type request struct {
 	size   string
 }
 
-// parsePublish validates a request as far as is possible without the API server.
+// parsePublish validates a request for an inline volume as far as is possible without the API
+// server.
 func (c *Config) parsePublish(r *csi.NodePublishVolumeRequest) (request, error) {
+	q, err := c.parseRequest(r, Driver)
+	a := r.GetVolumeContext()
+	switch {
+	case err != nil:
+		return q, err
+	case a[infoEphemeral] != "true":
+		return q, status.Errorf(codes.InvalidArgument, "driver %s supports only inline volumes (csi: in a pod spec), "+
+			"not PersistentVolumes, which use driver %s", Driver, pvc.Driver)
+	case r.GetReadonly():
+		return q, status.Errorf(codes.InvalidArgument,
+			"volume %q: readOnly is not supported on the volume; set it in the container's volumeMounts", q.target.volume)
+	}
+	q.kind, q.class, q.size = Kind(a[attrKind]), a[attrClass], a[attrSize]
+	return q, q.checkAttributes(a)
+}
+
+// parseRequest validates the parts of a request that both drivers have in common.
+func (c *Config) parseRequest(r *csi.NodePublishVolumeRequest, driver string) (request, error) {
 	t, err := c.parseTarget(r.GetTargetPath())
 	if err != nil {
 		return request{}, err
 	}
 	a := r.GetVolumeContext()
-	q := request{target: t, kind: Kind(a[attrKind]), class: a[attrClass], size: a[attrSize],
-		pod: podID{Namespace: a[infoNamespace], Name: a[infoName], UID: a[infoUID]}}
+	q := request{target: t, pod: podID{Namespace: a[infoNamespace], Name: a[infoName], UID: a[infoUID]}}
 	bad := func(format string, args ...any) (request, error) {
 		return request{}, status.Errorf(codes.InvalidArgument, format, args...)
 	}
 	switch {
-	case a[infoEphemeral] != "true":
-		return bad("driver %s supports only inline volumes (csi: in a pod spec), not PersistentVolumes", Driver)
 	case q.pod.Name == "" || q.pod.Namespace == "" || q.pod.UID == "":
-		return bad("the request has no pod information: CSIDriver %s needs podInfoOnMount: true", Driver)
+		return bad("the request has no pod information: CSIDriver %s needs podInfoOnMount: true", driver)
 	case len(validation.IsDNS1123Label(q.pod.Namespace)) > 0 || len(validation.IsDNS1123Subdomain(q.pod.Name)) > 0:
 		return bad("invalid pod name %q or namespace %q", q.pod.Name, q.pod.Namespace)
 	case q.pod.UID != t.uid:
 		return bad("target path %q belongs to pod %s, not to %s", t.path, t.uid, q.pod.UID)
 	case r.GetVolumeCapability().GetBlock() != nil:
-		return bad("volumes of driver %s are file systems, not block devices", Driver)
-	case r.GetReadonly():
-		return bad("volume %q: readOnly is not supported on the volume; set it in the container's volumeMounts", t.volume)
+		return bad("volumes of driver %s are file systems, not block devices", driver)
 	}
-	return q, q.checkAttributes(a)
+	return q, nil
 }
 
 // checkAttributes rejects inconsistent volume attributes. The pod's author controls the attributes,

@@ -21,15 +21,19 @@ func (n *node) watch(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
+		case <-n.sidecarExited:
 		}
 		for _, p := range n.pods.allPods() {
 			n.watchPod(ctx, p)
+			n.refreshShares(p)
 		}
 	}
 }
 
 func (n *node) watchPod(ctx context.Context, p *pod) {
+	shared := n.pods.hasGuests(p) // such a pod's mounts outlive it
 	p.live.Lock()
+	shared = shared && !p.noHeir
 	dirty := p.dirty
 	ask := false
 	for volume, s := range p.serving {
@@ -38,11 +42,11 @@ func (n *node) watchPod(ctx context.Context, p *pod) {
 		}
 		waited := time.Since(s.since)
 		budget := n.cfg.HangBudget
-		if p.ending {
+		if p.ending && !shared {
 			budget = min(budget, n.cfg.EndBudget)
 		}
 		switch {
-		case p.ended:
+		case p.ended && !shared:
 			n.closeExited(p, s)
 		case waited > budget:
 			n.abort(p, volume, s, waited)
@@ -102,8 +106,11 @@ func (n *node) pollTermination(ctx context.Context, p *pod) {
 	pod, err := n.cfg.API.Pod(ctx, p.id.Namespace, p.id.Name)
 	ending, ended := terminationState(pod, err, p.id.UID)
 	pause := n.cfg.EndBudget / 5 // limits the rate of API server requests
-	if ending {
+	if ending || n.pods.hasGuests(p) {
 		pause = min(pause, 200*time.Millisecond)
+	}
+	if ending || err == nil && finished(pod) {
+		n.handOverUnserved(ctx, p)
 	}
 	if !ended {
 		select {

@@ -1,10 +1,14 @@
 package main
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
+	"os/signal"
 	"strings"
+	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -23,6 +27,17 @@ import (
 // text.
 func variables() string {
 	return "  " + strings.Join(telemetry.Variables(), "\n  ")
+}
+
+// restart replaces this process with a new one that has the same arguments, unless ctx is canceled.
+// Exiting instead would leave the restart to the kubelet, which is slower and counts it as a crash.
+func restart(ctx context.Context) error {
+	signal.Reset(syscall.SIGINT, syscall.SIGTERM) // a later signal must not be lost in the exec
+	self, err := os.Executable()
+	if err != nil || ctx.Err() != nil {
+		return err
+	}
+	return os.NewSyscallError("exec", syscall.Exec(self, os.Args, os.Environ()))
 }
 
 // sidecarCommand returns the command that the injected sidecar container runs.
@@ -74,19 +89,23 @@ These standard OpenTelemetry variables configure trace export (docs/tracing.md):
 			if os.Getenv("GOGC") == "" {
 				defer heap.Tune()()
 			}
-			if os.Getenv("GOMAXPROCS") == "" && len(volumes) > 0 {
+			if os.Getenv("GOMAXPROCS") == "" && (len(volumes) > 0 || cfg.Claims) {
 				session.AddSpareProcessors()
 			}
 			if err := configureTenantKeeper(&cfg); err != nil {
 				return err
 			}
-			return sidecar.Run(cmd.Context(), cfg)
+			if err := sidecar.Run(cmd.Context(), cfg); !errors.Is(err, sidecar.ErrRestart) {
+				return err
+			}
+			return restart(cmd.Context())
 		},
 	}
 	f := c.Flags()
 	f.StringVar(&cfg.Mode, "mode", "dev", "component that creates the mounts: dev, node (the node plugin) or privileged (remora hold)")
 	f.StringArrayVar(&volumes, "volume", nil,
 		"volume to serve: name=NAME,size=BYTES,class=CLASS,replicas=N,sealing=on|off,trace=TRACE[,fs=ext4|xfs] (repeatable)")
+	f.BoolVar(&cfg.Claims, "claims", false, "also serve the pod's PersistentVolumeClaims of Remora's StorageClasses (node mode)")
 	f.Uint32Var(&cfg.FSGroup, "fs-group", 0, "the pod's fsGroup, applied to every file in its volumes; "+
 		spec.FSGroupPolicyVariable+" holds its fsGroupChangePolicy")
 	f.StringVar(&cfg.Disks, "disks", "", "directory that holds the tenant's disk directories on this node")

@@ -44,6 +44,9 @@ spec:
     - jsonPath: .status.usedInodes
       name: Inodes
       type: string
+    - jsonPath: .spec.claim
+      name: Claim
+      type: string
     - jsonPath: .status.summary.nodes
       name: Nodes
       priority: 1
@@ -79,8 +82,29 @@ spec:
           spec:
             description: VolumeObjectSpec is the desired state of a volume.
             properties:
+              claim:
+                description: |-
+                  Claim is the PersistentVolumeClaim that the volume belongs to or last belonged to. Pods can
+                  then use the volume only through that claim, and the PersistentVolume's reclaim policy applies
+                  instead of Reclaim.
+                maxLength: 253
+                type: string
               class:
                 description: Class is the name of the volume's VolumeClass.
+                type: string
+              from:
+                description: |-
+                  From is the snapshot or point in time from which a claim's volume is restored at its first
+                  mount.
+                maxLength: 1024
+                type: string
+              fs:
+                description: |-
+                  FS is the file system with which a claim's volume is formatted in block mode. It is empty in
+                  filesystem mode.
+                enum:
+                - ext4
+                - xfs
                 type: string
               keepFor:
                 description: |-
@@ -144,6 +168,10 @@ spec:
                 a volume of another class, and copy the files'
               rule: (has(self.witness) && self.witness) == (has(oldSelf.witness) &&
                 oldSelf.witness)
+            - message: the Volume belongs to a PersistentVolumeClaim, and spec.claim
+                cannot be removed; if a Remora component sent this update, upgrade
+                it
+              rule: '!has(oldSelf.claim) || has(self.claim)'
           status:
             description: 'VolumeObjectStatus is the shared state of a volume: its
               members, epoch and owner.'
@@ -277,6 +305,23 @@ spec:
                 type: string
               grouped:
                 type: boolean
+              guests:
+                description: |-
+                  Guests lists the other pods on the owner's node that share the owner's mount of a claim. It
+                  may include pods that have ended.
+                items:
+                  description: Guest is a pod that uses a volume which another pod's
+                    sidecar serves.
+                  properties:
+                    pod:
+                      type: string
+                    uid:
+                      type: string
+                  required:
+                  - pod
+                  - uid
+                  type: object
+                type: array
               id:
                 description: |-
                   ID identifies the volume to its replicas and its encryption key. It is preserved when the

@@ -9,6 +9,7 @@ resources:
 - crd-volumes.yaml
 - crd-snapshots.yaml
 - csidriver.yaml
+- claims.yaml
 - rbac-node.yaml
 - rbac-controller.yaml
 - rbac-webhook.yaml

@@ -45,15 +45,24 @@ spec:
     resourceRules:
     - {apiGroups: [""], apiVersions: [v1], operations: [UPDATE, DELETE], resources: [pods]}
     - {apiGroups: [""], apiVersions: [v1], operations: [CREATE], resources: [namespaces]}
+    - {apiGroups: [""], apiVersions: [v1], operations: [CREATE, UPDATE, DELETE], resources: [persistentvolumes]}
     - {apiGroups: [rbac.authorization.k8s.io], apiVersions: [v1], operations: [CREATE], resources: [rolebindings]}
   matchConditions:
   - {name: the-controller, expression: "request.userInfo.username == 'system:serviceaccount:remora-system:remora-controller'"}
   validations:
   - expression: >-
       request.kind.kind != 'Pod' || request.namespace == 'remora-system' ||
-      has(oldObject.metadata.annotations) && 'remora.dev/status' in oldObject.metadata.annotations
-    message: the controller may only update or delete injected pods and Remora's own pods
-  - expression: "request.kind.kind == 'Pod' || (request.kind.kind == 'Namespace' ? object.metadata.name : request.namespace) == 'remora-keys'"
+      has(oldObject.metadata.annotations) && 'remora.dev/status' in oldObject.metadata.annotations ||
+      request.operation == 'DELETE' && oldObject.status.phase == 'Pending' && has(oldObject.metadata.ownerReferences) &&
+      has(oldObject.spec.volumes) && oldObject.spec.volumes.exists(v, has(v.persistentVolumeClaim) || has(v.ephemeral))
+    message: >-
+      the controller may only update or delete injected pods and Remora's own pods, and delete the pending pods of a
+      workload with claims
+  - expression: >-
+      request.kind.kind != 'PersistentVolume' ||
+      [request.operation == 'CREATE' ? object : oldObject].all(pv, has(pv.spec.csi) && pv.spec.csi.driver == 'csi.remora.dev')
+    message: the controller may only write PersistentVolumes of the driver csi.remora.dev
+  - expression: "request.kind.kind in ['Pod', 'PersistentVolume'] || (request.kind.kind == 'Namespace' ? object.metadata.name : request.namespace) == 'remora-keys'"
     message: the controller may only create the namespace remora-keys, and RoleBindings in that namespace
 ---
 apiVersion: admissionregistration.k8s.io/v1

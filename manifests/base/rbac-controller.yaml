@@ -1,5 +1,6 @@
 # Permissions of the controller. policies-copies.yaml adds the restrictions that RBAC cannot
-# express: which pods the controller may change, and which namespace it may create.
+# express: which pods and PersistentVolumes the controller may change, and which
+# namespace it may create.
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: remora-controller, namespace: remora-system, labels: {app.kubernetes.io/component: copies}}
@@ -8,13 +9,18 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata: {name: remora-controller, labels: {app.kubernetes.io/component: copies}}
 rules:
-- {apiGroups: [remora.dev], resources: [volumes], verbs: [list, watch, update, delete]}
+- {apiGroups: [remora.dev], resources: [volumes], verbs: [list, watch, create, update, delete]}
 - {apiGroups: [remora.dev], resources: [volumeclasses], verbs: [list, watch]}
 - {apiGroups: [remora.dev], resources: [snapshots], verbs: [get, list, watch, create, delete]}
 - {apiGroups: [remora.dev], resources: [snapshotschedules], verbs: [list, watch]}
 - {apiGroups: [remora.dev], resources: [snapshots/status, snapshotschedules/status], verbs: [update]}
 - {apiGroups: [""], resources: [nodes], verbs: [list, watch]}
 - {apiGroups: [coordination.k8s.io], resources: [leases], verbs: [list, watch]}
+# To provision, expand and reclaim the volumes of claims.
+- {apiGroups: [""], resources: [persistentvolumeclaims, namespaces], verbs: [list, watch]}
+- {apiGroups: [""], resources: [persistentvolumeclaims/status], verbs: [update]}
+- {apiGroups: [""], resources: [persistentvolumes], verbs: [list, watch, create, update, delete]}
+- {apiGroups: [storage.k8s.io], resources: [storageclasses], verbs: [list, watch]}
 # To fail pods over and to update sidecar images.
 - {apiGroups: [""], resources: [pods], verbs: [get, list, watch, patch, delete]}
 - {apiGroups: [""], resources: [events], verbs: [create]}
@@ -43,6 +49,7 @@ rules:
 - {apiGroups: [""], resources: [secrets], verbs: [get, delete]}
 - {apiGroups: [""], resources: [pods], verbs: [create]}
 - {apiGroups: [policy], resources: [poddisruptionbudgets], verbs: [list, watch, create, update]}
+- {apiGroups: [storage.k8s.io], resources: [csistoragecapacities], verbs: [list, watch, create, update, delete]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

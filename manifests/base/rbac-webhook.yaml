@@ -10,8 +10,10 @@ metadata: {name: remora-webhook}
 rules:
 # VolumeClasses limit what a pod may request. Volumes record which nodes hold the pod's data.
 - {apiGroups: [remora.dev], resources: [volumeclasses, volumes], verbs: [get, list, watch]}
-# To read the size of a claim that a volume replaces.
-- {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [get]}
+# To find out whether Remora serves a pod's claims, and to read the size of a claim that a volume
+# replaces.
+- {apiGroups: [""], resources: [persistentvolumeclaims, persistentvolumes], verbs: [get]}
+- {apiGroups: [storage.k8s.io], resources: [storageclasses], verbs: [get, list]}
 # To predict which of a workload's numbered volumes will be free for a new pod.
 - {apiGroups: [""], resources: [pods], verbs: [get]}
 - {apiGroups: [""], resources: [replicationcontrollers], verbs: [get]}

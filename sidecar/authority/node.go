@@ -19,6 +19,7 @@ type Pod struct {
 	Names    map[string]string // names of the Volume objects, by the pod's volume names
 	KeepFree int64             // bytes that volumes must leave free, or the node evicts pods
 	Lacks    []string          // one sentence for each feature that the node lacks, with the fix
+	Claims   []Claim           // Names includes them
 }
 
 // Handler is the node plugin's side of the protocol for one pod. It gives access only to that pod's
@@ -75,6 +76,7 @@ type pluginResponse struct {
 	// Node plugins newer than 0.1.0 send KeepFree and Lacks together with Names.
 	KeepFree int64            `json:"keepFree,omitempty"`
 	Lacks    []string         `json:"lacks,omitempty"`
+	Claims   []Claim          `json:"claims,omitempty"`
 	Object   *v1alpha1.Volume `json:"object,omitempty"`
 	Key      []byte           `json:"key,omitempty"`
 	View     View             `json:"view,omitzero"`
@@ -110,7 +112,7 @@ func Dispatch(ctx context.Context, d Handler, op string, line []byte) (any, erro
 	case opNames:
 		var p Pod
 		p, err = d.Pod(ctx)
-		a.Names, a.KeepFree, a.Lacks = p.Names, p.KeepFree, p.Lacks
+		a.Names, a.KeepFree, a.Lacks, a.Claims = p.Names, p.KeepFree, p.Lacks, p.Claims
 	case opGet:
 		v, err = d.Get(ctx, r.Volume)
 		a.Object = &v
@@ -163,7 +165,7 @@ const (
 // Pod returns the information that the sidecar needs at startup.
 func (n Node) Pod(ctx context.Context) (Pod, error) {
 	a, err := n.callWithRetry(ctx, pluginRequest{Op: opNames})
-	return Pod{Names: a.Names, KeepFree: max(a.KeepFree, 0), Lacks: a.Lacks}, err
+	return Pod{Names: a.Names, KeepFree: max(a.KeepFree, 0), Lacks: a.Lacks, Claims: a.Claims}, err
 }
 
 // Get reads a volume. It returns ErrNotFound if the volume does not exist.

@@ -32,6 +32,8 @@ type Replica struct {
 	Log     *Log     `json:"log,omitempty"` // set by the owner if the class enables log shipping
 	// Usage is reported with the owner's replica while the volume is mounted.
 	Usage Usage `json:"usage,omitzero"`
+	// Size is the volume size, in bytes, to which the owner has grown the mounted file system.
+	Size int64 `json:"size,omitempty"`
 }
 
 // Log is the progress of log shipping. It is report.Log without the messages, which may contain

@@ -220,7 +220,7 @@ func TestUpdatesThatWouldBeIgnoredAreRefused(t *testing.T) {
 		object                 client.Object
 		spec, refusal, warning string
 	}{
-		{o, `"size":2147483648`, "", "grows when its next pod starts"},
+		{o, `"size":2147483648`, "", ""},
 		{o, `"size":2147483649`, "exceeds the maximum of class bounded", ""},
 		{o, `"size":1`, "cannot shrink", ""},
 		{o, `"sise":2147483648`, "spec.sise: is not a field of a Volume", ""},

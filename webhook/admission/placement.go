@@ -10,6 +10,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -29,53 +30,109 @@ type placement struct {
 	live    client.Reader // uncached reader for other objects, which are rarely needed
 	owners  spec.Owners
 
-	found []*v1alpha1.VolumeObject // candidate Volumes from the last call of nodes
+	claims podClaims
+
+	found  []*v1alpha1.VolumeObject // candidate Volumes from the last call of nodes
+	beside string                   // node of a pod that uses one of the claims, from the same call
+}
+
+// restriction is the set of nodes on which one pod volume can be mounted.
+type restriction struct {
+	volume string
+	nodes  []string // empty means any node
 }
 
 // nodes returns the nodes on which the pod may run, or none if it may run anywhere. The pod's
 // namespace must be set.
 func (p *placement) nodes(ctx context.Context, pod *corev1.Pod, s spec.Spec) (nodes []string, problems []spec.Problem, err error) {
-	if p.found = nil; pod.Spec.NodeName != "" {
+	if p.found, p.beside = nil, ""; pod.Spec.NodeName != "" {
 		return nil, nil, nil
+	}
+	annotated, err := p.annotated(ctx, pod, s)
+	if problem, ok := errors.AsType[spec.Problem](err); ok {
+		return nil, []spec.Problem{problem}, nil
+	} else if err != nil {
+		return nil, nil, err
+	}
+	claimed, err := p.claimed(ctx, pod)
+	if err != nil {
+		return nil, nil, err
+	}
+	nodes, problems = intersect(append(annotated, claimed...))
+	// The controller replaces a pod whose pin has become outdated. No other pod may be pinned.
+	if len(nodes)+len(problems)+len(s.Volumes) == 0 && p.beside != "" && metav1.GetControllerOf(pod) != nil {
+		nodes = []string{p.beside}
+	}
+	return nodes, problems, nil
+}
+
+// annotated returns the restrictions of the volumes that the pod's annotations request.
+func (p *placement) annotated(ctx context.Context, pod *corev1.Pod, s spec.Spec) (all []restriction, _ error) {
+	if len(s.Volumes) == 0 {
+		return nil, nil
 	}
 	names := make([]string, len(s.Volumes))
 	for i, v := range s.Volumes {
 		names[i] = v.Name
 	}
 	slot, err := p.owners.Slot(ctx, pod, names)
-	var problem spec.Problem
-	switch {
-	case errors.As(err, &problem):
-		return nil, []spec.Problem{problem}, nil
-	case errors.Is(err, spec.ErrOwnerGone), err == nil && slot.Workload == "":
-		return nil, nil, nil
-	case err != nil:
-		return nil, nil, err
+	if errors.Is(err, spec.ErrOwnerGone) || err == nil && slot.Workload == "" {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
 	}
-	first := "" // the first volume that restricted the nodes
 	for _, v := range s.Volumes {
 		on, err := p.volume(ctx, pod, slot, v)
 		if err != nil {
-			return nil, nil, err
+			return nil, err
 		}
-		slices.Sort(on)
-		on = slices.Compact(on)
+		all = append(all, restriction{v.Name, on})
+	}
+	return all, nil
+}
+
+// claimed returns the restrictions of the pod's claims, and looks for a pod that uses one of them.
+func (p *placement) claimed(ctx context.Context, pod *corev1.Pod) (all []restriction, _ error) {
+	for _, c := range p.claims {
+		if c.volume == nil {
+			continue
+		}
+		p.found = append(p.found, c.volume)
+		all = append(all, restriction{c.Volume, nodesOf(c.volume, v1alpha1.EngineReplicated)})
+		st := &c.volume.Status
+		if c.exclusive || slices.Contains(st.Avoid, st.OwnerNode) {
+			continue
+		}
+		if gone, err := p.gone(ctx, pod.Namespace, c.volume); err != nil {
+			return nil, err
+		} else if !gone {
+			p.beside = st.OwnerNode
+		}
+	}
+	return all, nil
+}
+
+// intersect returns the nodes that satisfy all restrictions, or none if there is no restriction.
+func intersect(all []restriction) (nodes []string, _ []spec.Problem) {
+	first := "" // the first volume that restricted the nodes
+	for _, r := range all {
+		on := slices.Compact(slices.Sorted(slices.Values(r.nodes)))
 		switch {
 		case len(on) == 0:
 			continue
 		case len(nodes) == 0:
-			nodes, first = on, v.Name
+			nodes, first = on, r.volume
 			continue
 		}
 		both := slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return !slices.Contains(on, n) })
 		if len(both) == 0 {
-			return nil, []spec.Problem{{Key: spec.KeyVolumes, Value: v.Name, HasValue: true,
+			return nil, []spec.Problem{{Key: spec.KeyVolumes, Value: r.volume, HasValue: true,
 				What:    "is on node " + list(on) + ", but " + first + " is on node " + list(nodes) + ": no node has both",
-				Allowed: "volumes on one node", Fix: "use the volumes in separate pods, or remove one of them from the list"}}, nil
+				Allowed: "volumes on one node", Fix: "use the volumes in separate pods, or remove one of them from the list"}}
 		}
 		nodes = both
 	}
-	return nodes, nil, nil
+	return nodes, nil
 }
 
 func list(names []string) (text string) {
@@ -187,6 +244,9 @@ func (p *placement) preference() webhook.Preference {
 				preferred.Insert(m.Node)
 			}
 		}
+	}
+	if p.beside != "" {
+		preferred = sets.New(p.beside)
 	}
 	return webhook.Preference{Preferred: sets.List(preferred.Difference(avoided)), Avoided: sets.List(avoided)}
 }

@@ -41,8 +41,13 @@ func (h *pods) mutate(ctx context.Context, req admission.Request) (admission.Res
 	if err := json.Unmarshal(req.Object.Raw, &object); err != nil {
 		return admission.Errored(http.StatusBadRequest, err), failed
 	}
+	provisioned, err := h.provisionedClaims(ctx, req)
+	if err != nil {
+		return admission.Errored(http.StatusInternalServerError, fmt.Errorf("remora: look up the pod's claims: %w", err)), failed
+	}
 	var lookup error
 	places := h.places
+	places.claims = provisioned
 	place := func(w webhook.Workload) (nodes []string, problems []spec.Problem) {
 		pod := &corev1.Pod{ObjectMeta: object.Metadata, Spec: w.Template.Spec}
 		pod.Namespace = req.Namespace
@@ -51,7 +56,7 @@ func (h *pods) mutate(ctx context.Context, req admission.Request) (admission.Res
 	}
 	claimReader := &claims{live: h.places.live, namespace: req.Namespace}
 	options := webhook.Options{Mode: h.mode, Config: h.config, Place: place, Prefer: places.preference,
-		SizeOfClaim: claimReader.size(ctx), OnFinding: ignoreFinding}
+		SizeOfClaim: claimReader.size(ctx), OnFinding: ignoreFinding, Provisioned: provisioned.list()}
 	var found findings
 	if !madeByWorkload(&object.Metadata) {
 		options.Claim, options.OnFinding = claimReader.get(ctx), found.add
@@ -71,6 +76,8 @@ func (h *pods) mutate(ctx context.Context, req admission.Request) (admission.Res
 	switch {
 	case err != nil || lookup != nil || claimReader.err != nil:
 		return admission.Errored(http.StatusInternalServerError, fmt.Errorf("remora: look up the pod's classes, volumes and claims: %w", cmp.Or(err, lookup, claimReader.err))), failed
+	case len(problems) > 0 && provisioned.onlyUncertain() && !spec.Wanted(object.Metadata.Annotations):
+		return admission.Allowed(""), unchanged // the claims may all belong to other drivers
 	case len(problems) > 0:
 		return refuse(problems), refused
 	case string(now) == string(req.Object.Raw):
@@ -133,7 +140,13 @@ func ignoredAnnotationWarnings(old, now map[string]string) (warnings []string) {
 
 // verify checks that a new pod matches what its annotations request.
 func (h *pods) verify(ctx context.Context, req admission.Request, pod *corev1.Pod, t corev1.PodTemplateSpec, good spec.Classes, bad map[string][]spec.Problem) (admission.Response, outcome) {
-	if !spec.Wanted(pod.Annotations) || pod.Labels[spec.KeyInject] == "false" {
+	// The claims come from the status annotation, because they may have changed since the injection.
+	// The node plugin decides which claims the pod gets.
+	var provisioned []spec.Provisioned
+	if h.mode == webhook.Node {
+		provisioned = webhook.ProvisionedOf(pod.Annotations)
+	}
+	if !spec.Wanted(pod.Annotations) && len(provisioned) == 0 || skipped(pod) != "" {
 		if problems := webhook.VerifyPlain(t, h.mode); len(problems) > 0 {
 			return refuse(problems), refused
 		}
@@ -157,6 +170,7 @@ func (h *pods) verify(ctx context.Context, req admission.Request, pod *corev1.Po
 	if problems = append(problems, lostBackups(pod.Annotations, s, bad)...); len(problems) > 0 {
 		return refuse(explain(problems, bad)), refused
 	}
+	s = s.WithProvisioned(provisioned, known)
 	problems, err := h.permits.problems(ctx, req.Namespace)
 	if err != nil {
 		return admission.Errored(http.StatusInternalServerError, fmt.Errorf("remora: %w", err)), failed
@@ -165,7 +179,11 @@ func (h *pods) verify(ctx context.Context, req admission.Request, pod *corev1.Po
 		return refuse(problems), refused
 	}
 	h.event(req, pod, "Injected", "Inject", "%s", injectedMessage(s))
-	return admission.Allowed("").WithWarnings(append(webhook.Warnings(t, s, h.mode), generateNameWarnings(pod)...)...), injected
+	warnings := webhook.Warnings(t, s, h.mode)
+	if len(s.Volumes) > 0 {
+		warnings = append(warnings, generateNameWarnings(pod)...)
+	}
+	return admission.Allowed("").WithWarnings(warnings...), injected
 }
 
 // generateNameWarnings warns about a pod that has a generated name and no owner, because no later
@@ -195,6 +213,13 @@ func injectedMessage(s spec.Spec) string {
 	volumes := make([]string, len(s.Volumes))
 	for i, v := range s.Volumes {
 		volumes[i] = fmt.Sprintf("%s (class %s, %d bytes)", v.Name, v.Class, v.Size)
+	}
+	for _, p := range s.Provisioned {
+		if p.Class == "" {
+			volumes = append(volumes, p.Volume+" (a claim whose driver is not known yet)")
+		} else {
+			volumes = append(volumes, fmt.Sprintf("%s (a claim of class %s)", p.Volume, p.Class))
+		}
 	}
 	return fmt.Sprintf("injected with %s", strings.Join(volumes, ", "))
 }

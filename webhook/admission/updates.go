@@ -18,6 +18,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/webhook/admission"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/volume/pvc"
 	"github.com/remora-storage/remora/webhook"
 	"github.com/remora-storage/remora/webhook/spec"
 )
@@ -25,7 +26,10 @@ import (
 // updates checks changes of VolumeClasses, Volumes and replaced claims against the Volumes that
 // exist. It refuses a change that would be ignored or would stop pods, and warns of a change that
 // takes effect later or only in part.
-type updates struct{ classes *classes }
+type updates struct {
+	classes *classes
+	mode    webhook.Mode
+}
 
 // updateCheck collects the problems and warnings of one update.
 type updateCheck struct {
@@ -162,13 +166,20 @@ func (h updates) volume(ctx context.Context, req admission.Request, r *updateChe
 		if errors.As(spec.CheckGrowth(&now, class), &problem) {
 			r.problems = append(r.problems, problem)
 		}
-		r.warn("spec.size: the volume grows when its next pod starts; fix: restart the workload")
+		if now.Spec.Claim != "" {
+			r.warn("spec.size: claim %s keeps reporting its old capacity; fix: raise the claim's request too", now.Spec.Claim)
+		} else if h.mode != webhook.Node || class.Engine == v1alpha1.EngineLocal {
+			r.warn("spec.size: the volume grows when its next pod starts; fix: restart the workload")
+		}
 	}
 	if now.Spec.Replicas > max(old.Spec.Replicas, 1) && found && class.Engine == v1alpha1.EngineLocal {
 		r.refuse("spec.replicas", strconv.Itoa(now.Spec.Replicas), "is not supported by engine local", "1",
 			"create a volume of class "+spec.ReplicatedClass+", and copy the files")
 	}
-	if now.Spec.Reclaim == v1alpha1.ReclaimDelete && old.Spec.Reclaim != now.Spec.Reclaim && old.Status.Workload == "" {
+	if now.Spec.Claim != "" && now.Spec.Reclaim != old.Spec.Reclaim {
+		r.refuse("spec.reclaim", string(now.Spec.Reclaim), "does not apply to the Volume of a claim", "",
+			"set persistentVolumeReclaimPolicy of the PersistentVolume instead")
+	} else if now.Spec.Reclaim == v1alpha1.ReclaimDelete && old.Spec.Reclaim != now.Spec.Reclaim && old.Status.Workload == "" {
 		r.refuse("spec.reclaim", string(now.Spec.Reclaim), "would never apply, because the Volume has no status.workload to watch",
 			string(v1alpha1.ReclaimRetain), "delete the Volume yourself when it is no longer needed")
 	}
@@ -194,7 +205,23 @@ func refuseUnknownFields(req admission.Request, r *updateCheck) {
 	}
 }
 
-// claim refuses changes of a replaced claim, which would not reach the Volume.
+// expansion refuses a request for more storage than the claim's Volume can have.
+func (h updates) expansion(ctx context.Context, o *v1alpha1.VolumeObject, old, now *corev1.PersistentVolumeClaim, r *updateCheck) error {
+	good, _, err := h.classes.all(ctx)
+	size := now.Spec.Resources.Requests.Storage()
+	if err != nil || size.Cmp(*old.Spec.Resources.Requests.Storage()) <= 0 {
+		return err
+	}
+	known := spec.BuiltIn()
+	maps.Copy(known, good)
+	if problem, ok := errors.AsType[spec.Problem](spec.CheckExpansion(o, *size, known)); ok {
+		r.problems = append(r.problems, problem)
+	}
+	return nil
+}
+
+// claim checks the expansion of a provisioned claim. It refuses changes of a replaced claim, which
+// would not reach the Volume.
 func (h updates) claim(ctx context.Context, req admission.Request, r *updateCheck) error {
 	var old, now corev1.PersistentVolumeClaim
 	if err := errors.Join(json.Unmarshal(req.OldObject.Raw, &old), json.Unmarshal(req.Object.Raw, &now)); err != nil {
@@ -203,6 +230,9 @@ func (h updates) claim(ctx context.Context, req admission.Request, r *updateChec
 	volumes, err := listVolumes(ctx, h.classes.cached, req.Namespace)
 	for i := range volumes {
 		o := &volumes[i]
+		if o.Spec.Claim == req.Name && o.Labels[pvc.LabelUID] == string(now.UID) {
+			return h.expansion(ctx, o, &old, &now, r)
+		}
 		if o.Annotations[spec.AnnotationReplacesClaim] != req.Name || o.DeletionTimestamp != nil {
 			continue
 		}

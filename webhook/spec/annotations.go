@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
@@ -45,7 +44,6 @@ func Parse(annotations map[string]string, classes Classes, defaultClass string) 
 	for _, name := range p.names {
 		p.volume(name)
 	}
-	p.spec.resources = largest(p.resources)
 	slices.SortStableFunc(p.problems, func(a, b Problem) int { return strings.Compare(a.Key, b.Key) })
 	return p.spec, p.problems
 }
@@ -57,7 +55,6 @@ type parser struct {
 	// names holds the valid volume names in KeyVolumes. listed also includes the invalid ones.
 	names, listed []string
 	spec          Spec
-	resources     []corev1.ResourceRequirements
 	problems      []Problem
 }
 
@@ -233,7 +230,7 @@ func (p *parser) volume(name string) {
 	v.Size = p.size(key(AttrSize), class, known)
 	v.Trace, v.TracePolicy = p.trace(key(AttrTrace), class), class.TracePolicy
 	if v.Engine == v1alpha1.EngineReplicated {
-		p.resources = append(p.resources, class.Resources)
+		p.spec.classResources = append(p.spec.classResources, class.Resources)
 	}
 	p.mode(&v)
 	p.bucket(&v, class)

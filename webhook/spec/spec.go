@@ -59,8 +59,10 @@ const (
 type Spec struct {
 	// Volumes are in the order of remora.dev/volumes; names are unique.
 	Volumes []Volume
-	// resources are the sidecar's resources, merged from the classes of the volumes.
-	resources corev1.ResourceRequirements
+	// Provisioned lists the pod's claims. Parse leaves it empty; see WithProvisioned.
+	Provisioned []Provisioned
+	// classResources are the sidecar resources that the class of each volume sets.
+	classResources []corev1.ResourceRequirements
 }
 
 // Served returns the volumes that the sidecar serves, which are all except those of the local
@@ -72,7 +74,9 @@ func (s Spec) Served() []Volume {
 // Resources returns the sidecar's resources: the largest requests among the classes of the served
 // volumes, and the largest limit for each resource that all of those classes limit. The result is
 // empty if no class sets resources.
-func (s Spec) Resources() corev1.ResourceRequirements { return *s.resources.DeepCopy() }
+func (s Spec) Resources() corev1.ResourceRequirements {
+	return *new(largest(s.classResources)).DeepCopy()
+}
 
 // Find returns the volume with the given name.
 func (s Spec) Find(name string) (Volume, bool) {
@@ -124,6 +128,9 @@ type Volume struct {
 	TracePolicy *TracePolicy
 	// Replaces is the type of the pod volume that this volume replaces, or empty.
 	Replaces string
+	// Claim is the name of the PersistentVolumeClaim that the volume is provisioned for, or empty.
+	// It is not in Flag.
+	Claim string
 }
 
 // Mode is how a volume is presented to the pod.

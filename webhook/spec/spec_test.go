@@ -75,11 +75,12 @@ func TestParse(t *testing.T) {
 		"logs.remora.dev/class": "small", "remora.dev/status": "x", "other/key": "y", "notremora.dev/z": "z",
 	}, classes, DefaultClass)
 	require.Empty(t, problems)
-	require.Equal(t, Spec{Volumes: []Volume{
+	require.Equal(t, []Volume{
 		{Name: "data", Size: 2 << 30, Class: "default", Replicas: 1, Sealing: v1alpha1.SealingOn, Engine: v1alpha1.EngineReplicated, Mode: ModeFilesystem, Access: ReadWriteOnce, Trace: Trace{Kind: TraceSlow}},
 		{Name: "logs", Size: 1 << 30, Class: "small", Replicas: 1, Sealing: v1alpha1.SealingOn, Engine: v1alpha1.EngineReplicated, Mode: ModeFilesystem, Access: ReadWriteOnce, Trace: Trace{Kind: TraceRatio, Ratio: 0.5},
 			TracePolicy: &TracePolicy{Default: "ratio:0.5", Allowed: []string{}}},
-	}}, s)
+	}, s.Volumes)
+	require.Zero(t, s.Resources())
 	_, problems = Parse(map[string]string{"remora.dev/volumes": "logs", "logs.remora.dev/class": "small", "logs.remora.dev/trace": "slow"}, classes, DefaultClass)
 	require.Len(t, problems, 1)
 	require.Equal(t, `logs.remora.dev/trace: "slow": is not allowed by class "small"; allowed: ratio:0.5; fix: use "ratio:0.5"`, problems[0].String())

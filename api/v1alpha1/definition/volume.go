@@ -24,6 +24,7 @@ import (
 // +kubebuilder:printcolumn:name=Copies,type=string,JSONPath=.status.copies
 // +kubebuilder:printcolumn:name=Used,type=string,JSONPath=.status.used
 // +kubebuilder:printcolumn:name=Inodes,type=string,JSONPath=.status.usedInodes
+// +kubebuilder:printcolumn:name=Claim,type=string,JSONPath=.spec.claim
 // +kubebuilder:printcolumn:name=Nodes,type=string,JSONPath=.status.summary.nodes,priority=1
 // +kubebuilder:printcolumn:name=Phase,type=string,JSONPath=.status.phase,priority=1
 type Volume struct {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/volume"
+	"github.com/remora-storage/remora/volume/pvc"
 )
 
 // updateOrphaned maintains the Orphaned condition, which records since when the workload of a
@@ -53,7 +54,7 @@ func (p *pass) reconcileDeletion(o *v1alpha1.VolumeObject) bool {
 	// reinstall.
 	case p.Uninstalling:
 		p.do(Update, released, Event{})
-	case p.owner(o) != nil:
+	case p.InUse(o):
 		p.do(Notify, o, warning("DeletionWaits",
 			"the volume is in use by pod %s and will be deleted after that pod", o.Status.OwnerPod))
 		return false
@@ -68,7 +69,7 @@ func (p *pass) reconcileDeletion(o *v1alpha1.VolumeObject) bool {
 }
 
 // reconcileTombstones approves the purge of deleted volumes whose retention has expired, and then
-// deletes their keys.
+// deletes their keys. The data is kept for as long as a PersistentVolume names the volume.
 func (p *pass) reconcileTombstones() {
 	tombstones, uses := map[*corev1.ConfigMap]volume.Tombstone{}, map[string]int{}
 	for _, m := range p.Tombstones {
@@ -94,7 +95,7 @@ func (p *pass) reconcileTombstones() {
 				p.do(Delete, m, Event{})
 			}
 		case !t.Purge:
-			if t.Purge = p.Now.After(t.Until); t.Purge {
+			if t.Purge = p.Now.After(t.Until) && !p.Named[pvc.HandleOf(t.Volume).String()]; t.Purge {
 				p.do(Update, t.ConfigMap(m.ResourceVersion), Event{})
 			} else {
 				p.warnSuccessor(t)

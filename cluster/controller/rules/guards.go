@@ -136,7 +136,7 @@ func (p *pass) allowOne(guards []*corev1.Pod, owner *policyv1.PodDisruptionBudge
 	keep := intstr.FromInt(max(len(ready)-1, 0))
 	budget, verb := p.Budgets[mayGoBudget].DeepCopy(), Update
 	if budget == nil {
-		budget, verb = &policyv1.PodDisruptionBudget{ObjectMeta: ownedBy(owner, mayGoBudget)}, Create
+		budget, verb = &policyv1.PodDisruptionBudget{ObjectMeta: OwnedBy(owner, mayGoBudget, guardLabels())}, Create
 	} else if reflect.DeepEqual(budget.Spec.MinAvailable, &keep) {
 		return false
 	}
@@ -146,18 +146,21 @@ func (p *pass) allowOne(guards []*corev1.Pod, owner *policyv1.PodDisruptionBudge
 	return true
 }
 
-// ownedBy returns metadata that makes the budget the object's controller, so that uninstalling
+// OwnedBy returns metadata that makes the budget the object's controller, so that uninstalling
 // Remora deletes the object. A drain also refuses to evict pods that have no controller.
-func ownedBy(budget *policyv1.PodDisruptionBudget, name string) metav1.ObjectMeta {
-	return metav1.ObjectMeta{Namespace: budget.Namespace, Name: name,
-		Labels: map[string]string{labelName: Guard, "app.kubernetes.io/part-of": "remora"},
+func OwnedBy(budget *policyv1.PodDisruptionBudget, name string, labels map[string]string) metav1.ObjectMeta {
+	return metav1.ObjectMeta{Namespace: budget.Namespace, Name: name, Labels: labels,
 		OwnerReferences: []metav1.OwnerReference{
 			{APIVersion: "policy/v1", Kind: "PodDisruptionBudget", Name: budget.Name, UID: budget.UID, Controller: new(true)}}}
 }
 
+func guardLabels() map[string]string {
+	return map[string]string{labelName: Guard, "app.kubernetes.io/part-of": "remora"}
+}
+
 func (p *pass) newGuard(node string, owner *policyv1.PodDisruptionBudget) *corev1.Pod {
 	own := p.Self.Spec.DeepCopy()
-	return &corev1.Pod{ObjectMeta: ownedBy(owner, Guard+"-"+node), Spec: corev1.PodSpec{
+	return &corev1.Pod{ObjectMeta: OwnedBy(owner, Guard+"-"+node, guardLabels()), Spec: corev1.PodSpec{
 		NodeName: node, Tolerations: []corev1.Toleration{{Operator: corev1.TolerationOpExists}},
 		PriorityClassName: own.PriorityClassName, ImagePullSecrets: own.ImagePullSecrets,
 		ServiceAccountName: own.ServiceAccountName, AutomountServiceAccountToken: new(false),

@@ -84,8 +84,8 @@ func (p *pass) forgetContacts() {
 	}
 }
 
-// minFreeSpace is the free space that a new replica needs in addition to its data.
-const minFreeSpace = 256 << 20
+// MinFreeSpace is the free space that a new replica needs in addition to its data.
+const MinFreeSpace = 256 << 20
 
 // ineligible returns why a node cannot take a new replica of a volume, or "" if it can.
 func (p *pass) ineligible(name string, o *v1alpha1.VolumeObject) string {
@@ -107,7 +107,7 @@ func (p *pass) ineligible(name string, o *v1alpha1.VolumeObject) string {
 		return noKeeper
 	case n.diskFault() != "":
 		return "with a disk that is " + n.diskFault().Describe()
-	case n.Report.Free < minFreeSpace+o.Spec.Size/100*usedPercent(o):
+	case n.Report.Free < MinFreeSpace+o.Spec.Size/100*usedPercent(o):
 		return "without enough free space"
 	}
 	return ""
@@ -123,13 +123,21 @@ func (n Node) diskFault() health.DiskFault {
 
 const noKeeper = "without a responding keeper"
 
+// siblings returns a key that is the same for the volumes that should be on the same nodes.
+func siblings(o *v1alpha1.VolumeObject) string {
+	if o.Spec.Claim != "" && o.Status.OwnerUID != "" {
+		return o.Status.OwnerUID
+	}
+	return volume.Slot(o)
+}
+
 // choose returns up to n nodes for new replicas, excluding the nodes in have and not.
 func (p *pass) choose(o *v1alpha1.VolumeObject, have []string, n int, not ...string) []string {
 	var nodes []placement.Node
 	for _, name := range slices.Sorted(maps.Keys(p.Nodes)) {
 		nodes = append(nodes, placement.Node{
 			Name: name, Zone: p.Nodes[name].Object.Labels[corev1.LabelTopologyZone], Load: p.load[name],
-			Sibling: slices.Contains(p.slots[volume.Slot(o)], name),
+			Sibling: slices.Contains(p.slots[siblings(o)], name),
 			Closed:  slices.Contains(not, name) || p.ineligible(name, o) != ""})
 	}
 	return placement.Choose(nodes, have, n)

@@ -11,8 +11,8 @@ import (
 	"github.com/remora-storage/remora/internal/planted"
 )
 
-// TestPlantedBugs breaks each invariant of replication in a cluster, and checks that the
-// invariant's test fails.
+// TestPlantedBugs breaks each invariant of replication and of claims in a cluster, and checks
+// that the invariant's test fails.
 func TestPlantedBugs(t *testing.T) {
 	root, err := filepath.Abs("../../..")
 	require.NoError(t, err)
@@ -30,6 +30,20 @@ func TestPlantedBugs(t *testing.T) {
 			"sidecar/internal/clusterview/clusterview.go", "p.Node != m.Node", "false"},
 		{"data deleted by directory name", "TestGarbageIsDeletedByReplicaID", "cluster/node/copies/sweep.go", "!slices.Contains(ids, id)", "ids == nil"},
 		{"data deleted with the object", "TestOnlyATombstoneDeletes", "cluster/node/copies/sweep.go", " && tombstones[i].Purge", ""},
+		{"a claim gets a Volume with another ID", "TestAClaimGetsOnlyItsOwnVolume", "cluster/node/pvc.go", " || o.ID() != c.handle.ID", ""},
+		{"a claim gets another namespace's Volume", "TestAClaimGetsOnlyItsOwnVolume", "cluster/node/pvc.go",
+			"pvc.HandleIn(pv, pod.Namespace)", "pvc.ParseHandle(pv.Spec.CSI.VolumeHandle)"},
+		{"a bound claim is provisioned again", "TestABoundClaimNeverGetsANewVolume", "cluster/controller/claims/claims.go",
+			`c.Spec.VolumeName == "" && `, ""},
+		{"a missing claim deletes data", "TestOnlyAReleasedPVDeletesData", "cluster/controller/claims/reclaim.go",
+			"pv.Status.Phase == corev1.VolumeReleased", "true"},
+		{"a missing workload deletes a claim's data", "TestAClaimOutlivesItsWorkload", "cluster/controller/rules/state.go",
+			`o.Spec.Claim != ""`, "false"},
+		{"a guest starts on an unserved mount", "TestAGuestOfAnOwnerThatNeverStarted", "cluster/node/share.go", " && s.now", ""},
+		{"another node takes a volume from a guest", "TestAClaimInUseIsRefused", "cluster/node/guests.go",
+			"len(users) == 0", "owner == nil"},
+		{"a claim reports a size too early", "TestAClaimGrowsOnlyAfterItsFileSystem", "cluster/controller/claims/expand.go",
+			"!p.InUse(o)", "true"},
 	} {
 		t.Run(bug.name, func(t *testing.T) {
 			out := planted.Run(t, root, []planted.Edit{{File: bug.file, Old: bug.old, New: bug.new}},

@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/webhook"
 	"github.com/remora-storage/remora/webhook/spec"
 )
@@ -36,10 +37,12 @@ func (p *pass) reconcilePods() {
 	}
 	for _, pod := range p.Pods {
 		own := slices.DeleteFunc(volumes[nameOf(pod)], func(o *v1alpha1.VolumeObject) bool { return !usesVolume(pod, o) })
+		claimed, _ := p.ClaimsOf(pod)
+		own = append(own, claimed...)
 		volumes[nameOf(pod)] = own
 		switch node := pod.Spec.NodeName; {
 		case node == "":
-			p.retryUnscheduled(pod)
+			p.retryUnscheduled(pod, claimed)
 		case p.lost[node]:
 			p.failOver(pod, own)
 		case pod.DeletionTimestamp == nil:
@@ -59,24 +62,25 @@ func Ready(pod *corev1.Pod) bool {
 // usesVolume reports whether the pod uses the Volume, which may instead belong to an earlier pod of
 // the same name.
 func usesVolume(pod *corev1.Pod, o *v1alpha1.VolumeObject) bool {
-	return slices.Contains(webhook.VolumesOf(pod.Annotations), o.Labels[spec.Domain+"/volume"])
+	return (o.Spec.Claim == "" || o.Status.OwnerUID == string(pod.UID)) &&
+		slices.Contains(webhook.VolumesOf(pod.Annotations), o.Labels[spec.Domain+"/volume"])
 }
 
 func begun(o *v1alpha1.VolumeObject) bool { return o.Status.Phase != v1alpha1.VolumePending }
 
 // immovable returns why a pod must not be deleted to move it to another node, or "" if it may be.
 func (p *pass) immovable(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) string {
-	claimed := func(v corev1.Volume) bool { return v.PersistentVolumeClaim != nil || v.Ephemeral != nil }
+	claimed, otherClaims := p.ClaimsOf(pod)
 	switch controller := metav1.GetControllerOf(pod); {
 	case controller == nil || controller.Kind == "DaemonSet":
 		return "no controller would recreate it on another node"
-	case slices.ContainsFunc(pod.Spec.Volumes, claimed):
-		return "it has a PersistentVolumeClaim, which Remora cannot fence"
+	case otherClaims:
+		return "it has a PersistentVolumeClaim of another driver, which Remora cannot fence"
 	case !p.deleted[nameOf(pod)].IsZero():
 		return fmt.Sprintf("a pod with the same name was moved less than %v ago", p.FailoverEvery)
 	case pod.Status.Phase == corev1.PodPending && !slices.ContainsFunc(volumes, begun):
 		return "" // the pod has no data yet
-	case len(volumes) == 0 || len(volumes) != len(webhook.VolumesOf(pod.Annotations)):
+	case len(volumes) == 0 || len(volumes) != len(webhook.VolumesOf(pod.Annotations))+len(claimed):
 		return "not all of its volumes are set up"
 	}
 	for _, o := range volumes {
@@ -131,6 +135,9 @@ func (p *pass) manualFailover(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject)
 func (p *pass) moveBlockedPod(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) {
 	node := pod.Spec.NodeName
 	for _, o := range volumes {
+		if owner := p.owner(o); o.Spec.Claim != "" && owner != nil && owner != pod && !IsGuest(o, pod) {
+			continue // the pod is waiting for the owner, not for its node
+		}
 		v := o.Volume()
 		m := memberOn(&v, node)
 		why := p.failing(o, m)
@@ -152,9 +159,15 @@ func (p *pass) moveBlockedPod(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject)
 	}
 }
 
-// retryUnscheduled deletes an unschedulable pod that avoids a node which has recovered. The pod's
-// node affinity is immutable, so only a new pod can use that node.
-func (p *pass) retryUnscheduled(pod *corev1.Pod) {
+// retryUnscheduled deletes an unschedulable pod that avoids a node which has recovered, or that is
+// pinned to a node for a reason that no longer holds. The pod's node affinity is immutable, so only
+// a new pod can use other nodes.
+func (p *pass) retryUnscheduled(pod *corev1.Pod, claimed []*v1alpha1.VolumeObject) {
+	if p.pinOutdated(pod, claimed) && p.lasted(joinTimeout, fact{what: "pinned", of: string(pod.UID)}) {
+		p.do(Delete, pod, normal("PodMoved", "deleted the unschedulable pod because the pod that it had to share "+
+			"node %s with has ended", webhook.PinnedTo(pod.Annotations)[0]))
+		return
+	}
 	for _, node := range webhook.AvoidedBy(pod.Annotations) {
 		avoided := func(o *v1alpha1.VolumeObject) bool {
 			return o.Namespace == pod.Namespace && slices.Contains(o.Status.Avoid, node)
@@ -166,6 +179,18 @@ func (p *pass) retryUnscheduled(pod *corev1.Pod) {
 			return
 		}
 	}
+}
+
+// pinOutdated reports whether a pod was pinned to a node only in order to share claims with a pod
+// that is no longer there.
+func (p *pass) pinOutdated(pod *corev1.Pod, claimed []*v1alpha1.VolumeObject) bool {
+	pinned := webhook.PinnedTo(pod.Annotations)
+	if len(pinned) != 1 || len(claimed) == 0 || len(webhook.VolumesOf(pod.Annotations)) > 0 || metav1.GetControllerOf(pod) == nil {
+		return false
+	}
+	return !slices.ContainsFunc(claimed, func(o *v1alpha1.VolumeObject) bool {
+		return volume.Bound(new(o.Volume())) == pinned[0] || o.Status.OwnerNode == pinned[0] && p.InUse(o)
+	})
 }
 
 // spreadControllers deletes one controller pod if drains have left both on the same node, because

@@ -42,14 +42,11 @@ func TestFailoverNeedsTwoSignals(t *testing.T) {
 
 func TestPodsThatAreNotFailedOver(t *testing.T) {
 	for name, change := range map[string]func(*world){
-		"no controller":  func(w *world) { w.Pods[0].OwnerReferences = nil },
-		"DaemonSet pod":  func(w *world) { w.Pods[0].OwnerReferences[0].Kind = "DaemonSet" },
-		"no quorum":      func(w *world) { w.reports["n2"] = replica(status.Syncing) },
-		"another volume": func(w *world) { w.Pods[0].Annotations[spec.KeyStatus] = `{"volumes":["data","logs"]}` },
-		"a claim": func(w *world) {
-			w.Pods[0].Spec.Volumes = []corev1.Volume{{}}
-			w.Pods[0].Spec.Volumes[0].PersistentVolumeClaim = &corev1.PersistentVolumeClaimVolumeSource{}
-		},
+		"no controller":   func(w *world) { w.Pods[0].OwnerReferences = nil },
+		"DaemonSet pod":   func(w *world) { w.Pods[0].OwnerReferences[0].Kind = "DaemonSet" },
+		"no quorum":       func(w *world) { w.reports["n2"] = replica(status.Syncing) },
+		"another volume":  func(w *world) { w.Pods[0].Annotations[spec.KeyStatus] = `{"volumes":["data","logs"]}` },
+		"a foreign claim": func(w *world) { mountClaim(w.Pods[0]) },
 		"failover: never": func(w *world) {
 			w.Classes = map[string]v1alpha1.VolumeClassSpec{"replicated": {ClusterPolicy: v1alpha1.ClusterPolicy{Failover: "never"}}}
 		},

@@ -72,7 +72,7 @@ func (p *pass) reconcileVolumes() {
 
 // account adds a volume to the load of each of its nodes, except those in counted.
 func (p *pass) account(o *v1alpha1.VolumeObject, counted []string) {
-	v, slot := o.Volume(), volume.Slot(o)
+	v, slot := o.Volume(), siblings(o)
 	for _, node := range volume.Nodes(&v) {
 		if slices.Contains(counted, node) {
 			continue
@@ -118,6 +118,9 @@ func (p *pass) reconcileReplicas(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) E
 
 // place chooses the nodes for a new volume, and replaces nodes that do not join in time.
 func (p *pass) place(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
+	if v.OwnerNode == "" { // the volume of a claim waits for its first pod
+		return Event{}
+	}
 	want := max(o.Spec.Replicas, 1)
 	if o.Spec.Witness {
 		want++

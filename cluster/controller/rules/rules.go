@@ -58,14 +58,15 @@ type Verb string
 
 // The possible verbs.
 const (
-	Notify      Verb = "tell" // only record the event
-	Create      Verb = "create"
-	Update      Verb = "update"
-	Patch       Verb = "patch" // a strategic merge patch
-	Delete      Verb = "delete"
-	ForceDelete Verb = "force_delete"
-	KeepKey     Verb = "keep_key" // back up a Volume's key to a namespace that survives an uninstall
-	DropKey     Verb = "drop_key" // delete the key of a tombstone's volume, then the tombstone
+	Notify       Verb = "tell" // only record the event
+	Create       Verb = "create"
+	Update       Verb = "update"
+	UpdateStatus Verb = "update_status"
+	Patch        Verb = "patch" // a strategic merge patch
+	Delete       Verb = "delete"
+	ForceDelete  Verb = "force_delete"
+	KeepKey      Verb = "keep_key" // back up a Volume's key to a namespace that survives an uninstall
+	DropKey      Verb = "drop_key" // delete the key of a tombstone's volume, then the tombstone
 )
 
 // Object is a Kubernetes object.

@@ -15,6 +15,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/health"
+	"github.com/remora-storage/remora/volume/pvc"
 )
 
 // State is the observed state of a cluster at one point in time.
@@ -27,6 +28,13 @@ type State struct {
 	OwnPods []*corev1.Pod   // pods in Remora's own namespace
 	Self    *corev1.Pod     // the controller's pod, whose image the guards use; nil outside a cluster
 	Budgets map[string]*policyv1.PodDisruptionBudget
+
+	// Uninjected lists the pending pods that have claims, but no sidecar.
+	Uninjected []*corev1.Pod
+	// Bound holds the Volumes of claims, by the claim's namespace/name. Named holds the volume handles
+	// of all PersistentVolumes.
+	Bound map[string]*v1alpha1.VolumeObject
+	Named map[string]bool
 
 	Contacts   []*corev1.ConfigMap
 	Tombstones []*corev1.ConfigMap
@@ -105,12 +113,40 @@ func (s *State) Survivor(o *v1alpha1.VolumeObject) (best v1alpha1.Member, _ erro
 	return best, nil
 }
 
+// InUse reports whether the owner or a guest of a volume exists and has not ended.
+func (s *State) InUse(o *v1alpha1.VolumeObject) bool {
+	return slices.ContainsFunc(s.Pods, func(pod *corev1.Pod) bool {
+		return string(pod.UID) == o.Status.OwnerUID || IsGuest(o, pod)
+	})
+}
+
+// IsGuest reports whether a pod shares a volume that another pod's sidecar serves.
+func IsGuest(o *v1alpha1.VolumeObject, pod *corev1.Pod) bool {
+	return slices.Contains(o.Status.Guests, v1alpha1.Guest{Pod: pod.Name, UID: string(pod.UID)})
+}
+
+// ClaimsOf returns the Volumes of a pod's claims, and whether the pod has other claims as well.
+func (s *State) ClaimsOf(pod *corev1.Pod) (volumes []*v1alpha1.VolumeObject, others bool) {
+	for _, use := range pvc.Uses(pod) {
+		if o := s.Bound[pod.Namespace+"/"+use.Claim]; o != nil {
+			volumes = append(volumes, o)
+		} else {
+			others = true
+		}
+	}
+	return volumes, others
+}
+
 func working(r health.Replica) bool {
 	return r.State == status.InSync || r.State == status.Syncing || r.State == status.Rebuilding
 }
 
-// Reclaim returns the policy that applies to a volume when its workload is deleted.
+// Reclaim returns the policy that applies to a volume when its workload is deleted. The volume of a
+// claim outlives every workload.
 func (s *State) Reclaim(o *v1alpha1.VolumeObject) v1alpha1.Reclaim {
+	if o.Spec.Claim != "" {
+		return v1alpha1.ReclaimRetain
+	}
 	return cmp.Or(o.Spec.Reclaim, s.Classes[o.Spec.Class].Reclaim, v1alpha1.ReclaimRetain)
 }
 

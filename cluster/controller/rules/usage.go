@@ -96,8 +96,8 @@ func spaceCondition(o *v1alpha1.VolumeObject, u health.Usage) metav1.Condition {
 		}
 		if len(full) > 0 {
 			return fails(v1alpha1.ConditionFreeSpace, level.reason, "usage of the volume's %s has reached %d%%; at 100%% "+
-				"writes fail with ENOSPC. Remove files that are not needed, or increase the size, for example to %s, "+
-				"and restart the pod", strings.Join(full, " and "), level.percent, v1alpha1.FormatSize(LargerSize(o)))
+				"writes fail with ENOSPC. Remove files that are not needed, or increase the size, for example to %s",
+				strings.Join(full, " and "), level.percent, v1alpha1.FormatSize(LargerSize(o)))
 		}
 	}
 	return holds(v1alpha1.ConditionFreeSpace, ReasonEnoughSpace)

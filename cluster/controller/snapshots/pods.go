@@ -27,6 +27,7 @@ import (
 	"github.com/remora-storage/remora/tiering/inventory"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/volume/health"
+	"github.com/remora-storage/remora/volume/pvc"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
@@ -37,6 +38,7 @@ type pods struct {
 	classes   map[string]v1alpha1.VolumeClassSpec
 	byName    map[string]*corev1.Pod
 	volumes   []*v1alpha1.VolumeObject
+	bound     map[string]*v1alpha1.VolumeObject // see rules.State.Bound
 }
 
 // transientError is an error that may resolve itself when pods start.
@@ -48,7 +50,7 @@ func notRunning(format string, args ...any) error {
 
 func (r *runner) podsOf(namespace string) *pods {
 	s := r.State()
-	p := &pods{runner: r, namespace: namespace, classes: s.Classes, byName: map[string]*corev1.Pod{}}
+	p := &pods{runner: r, namespace: namespace, classes: s.Classes, bound: s.Bound, byName: map[string]*corev1.Pod{}}
 	for _, pod := range s.Pods {
 		if pod.Namespace == namespace {
 			p.byName[pod.Name] = pod
@@ -69,8 +71,8 @@ func (p *pods) describe(pod *corev1.Pod) group.Pod {
 		d.Containers = append(d.Containers, c.Name)
 	}
 	uses := spec.BucketUsesOf(pod)
-	for name := range strings.SplitSeq(pod.Annotations[spec.KeyVolumes], ",") {
-		v := group.Volume{InPod: strings.TrimSpace(name)}
+	for _, name := range strings.Fields(strings.ReplaceAll(pod.Annotations[spec.KeyVolumes], ",", " ")) {
+		v := group.Volume{InPod: name}
 		v.Name, v.RecoveryKey = v.InPod+"-"+pod.Name, p.classes[uses[v.InPod].Class].Bucket.RecoveryKey
 		for _, o := range p.volumes {
 			if o.Status.OwnerUID == string(pod.UID) && o.Status.Phase == v1alpha1.VolumeReady &&
@@ -80,7 +82,36 @@ func (p *pods) describe(pod *corev1.Pod) group.Pod {
 		}
 		d.Volumes = append(d.Volumes, v)
 	}
+	for _, use := range pvc.Uses(pod) {
+		o := p.bound[pod.Namespace+"/"+use.Claim]
+		if o == nil || o.Status.OwnerUID != string(pod.UID) && p.hasOwner(o) {
+			continue // a shared claim is part of its owner's pod
+		}
+		v := group.Volume{InPod: use.Volume, RecoveryKey: p.classes[o.Spec.Class].Bucket.RecoveryKey}
+		if v.Name = use.Claim; o.Status.OwnerUID == string(pod.UID) && o.Status.Phase == v1alpha1.VolumeReady {
+			v.ID, v.KeyID = pack.Volume(o.ID()), o.Status.KeyID
+		}
+		d.Volumes = append(d.Volumes, v)
+	}
 	return d
+}
+
+func (p *pods) hasOwner(o *v1alpha1.VolumeObject) bool {
+	owner := p.byName[o.Status.OwnerPod]
+	return owner != nil && string(owner.UID) == o.Status.OwnerUID
+}
+
+// classOf returns the class that names the bucket of a pod's volume, or "".
+func (p *pods) classOf(pod *corev1.Pod, v group.Volume) string {
+	if use, annotated := spec.BucketUsesOf(pod)[v.InPod]; annotated {
+		return use.Class
+	}
+	for _, use := range pvc.Uses(pod) {
+		if o := p.bound[pod.Namespace+"/"+use.Claim]; o != nil && use.Volume == v.InPod {
+			return o.Spec.Class
+		}
+	}
+	return ""
 }
 
 // ownerOf returns the current or last owner pod of a member's volume. The result lists only that
@@ -106,7 +137,9 @@ func (p *pods) ownerOf(m inventory.Member, class string) (d group.Pod) {
 // choose returns the pods and volumes that a Snapshot selects, and a class that names their bucket.
 func (p *pods) choose(ctx context.Context, s v1alpha1.SnapshotSpec) (chosen []group.Pod, class string, err error) {
 	for _, name := range slices.Sorted(maps.Keys(p.byName)) {
-		chosen = append(chosen, p.describe(p.byName[name]))
+		if d := p.describe(p.byName[name]); len(d.Volumes) > 0 {
+			chosen = append(chosen, d)
+		}
 	}
 	if chosen, err = group.Select(s, chosen); err != nil {
 		return nil, "", transientError{err}
@@ -114,7 +147,7 @@ func (p *pods) choose(ctx context.Context, s v1alpha1.SnapshotSpec) (chosen []gr
 	for _, d := range chosen {
 		pod := p.byName[d.Name]
 		for _, v := range d.Volumes {
-			own := spec.BucketUsesOf(pod)[v.InPod].Class
+			own := p.classOf(pod, v)
 			switch class = cmp.Or(class, own); {
 			case p.classes[own].Bucket.URL == "":
 				return nil, "", fmt.Errorf("volume %s has no bucket: give its class a spec.bucket and then restart "+
@@ -141,6 +174,12 @@ func (p *pods) checkWorkloads(ctx context.Context, s v1alpha1.SnapshotSpec) erro
 	for _, o := range p.volumes {
 		workload := o.Status.Workload
 		if pod := p.byName[o.Status.OwnerPod]; pod != nil {
+			// The Volume of a claim records no workload, so a missing pod shows only in the count.
+			if by := metav1.GetControllerOf(pod); o.Spec.Claim != "" && by != nil && by.APIVersion == "apps/v1" {
+				workload = by.Kind + "/" + by.Name
+				incomplete[workload] = incomplete[workload] || len(s.Volumes) == 0 ||
+					slices.ContainsFunc(p.describe(pod).Volumes, func(v group.Volume) bool { return slices.Contains(s.Volumes, v.InPod) })
+			}
 			if have[workload] == nil {
 				have[workload] = map[string]bool{}
 			}
@@ -149,6 +188,7 @@ func (p *pods) checkWorkloads(ctx context.Context, s v1alpha1.SnapshotSpec) erro
 			incomplete[workload] = true // a pod is missing, or the workload was scaled down
 		}
 	}
+	maps.DeleteFunc(incomplete, func(_ string, check bool) bool { return !check })
 	for workload := range incomplete {
 		want, template, err := p.readWorkload(ctx, workload)
 		if client.IgnoreNotFound(err) != nil {

@@ -120,6 +120,7 @@ func (s *Service) assign() {
 		}
 	}
 	kept := s.giveToKeepers(byDir)
+	s.raiseQuotas(pods)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.kept, s.missing = kept, missing
@@ -133,6 +134,9 @@ func (s *Service) dirsOfPods(pods []Pod, records []ledger.Record) map[Dir]bool {
 	dirs := map[Dir]bool{}
 	for _, p := range pods {
 		for name, given := range p.Volumes {
+			if given.Guest {
+				continue
+			}
 			if r, known := s.ledger.Find(p.Namespace, name); known && r.Object.Status.OwnerUID != p.UID {
 				s.cfg.Pods.Fence(p.UID, r.Object)
 				continue
@@ -231,4 +235,33 @@ func (s *Service) giveToKeepers(byDir map[Dir][]*v1alpha1.VolumeObject) map[stri
 	}
 	s.prepared = prepared
 	return kept
+}
+
+// raiseQuotas raises the quotas of directories whose volumes have grown since their pod's admission.
+func (s *Service) raiseQuotas(pods []Pod) {
+	grown := map[Dir]int64{}
+	for _, p := range pods {
+		admitted, now := map[Dir]int64{}, map[Dir]int64{}
+		for name, given := range p.Volumes {
+			dir, size := Dir{p.Namespace, given.Disk}, given.Size
+			if r, known := s.ledger.Find(p.Namespace, name); known && !strings.HasPrefix(dir.Name, "local-") {
+				size = max(size, r.Object.Spec.Size)
+			}
+			admitted[dir] += given.Size
+			now[dir] += size
+		}
+		for dir, bytes := range now {
+			if bytes == admitted[dir] {
+				continue
+			}
+			if s.grown[dir] != bytes {
+				if err := s.cfg.Disks.Limit(dir, bytes); err != nil {
+					s.cfg.Logger.Error("cannot raise the quota of a disk directory", "namespace", dir.Namespace, "disk", dir.Name, "err", err)
+					continue
+				}
+			}
+			grown[dir] = bytes
+		}
+	}
+	s.grown = grown
 }

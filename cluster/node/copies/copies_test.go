@@ -32,6 +32,7 @@ type world struct {
 	s          *Service
 	pods       []Pod
 	fenced     []string
+	limits     []int64
 	disks      map[string][]string
 	tombstones []corev1.ConfigMap
 	namespace  corev1.Namespace
@@ -42,6 +43,7 @@ func (w *world) Fence(pod string, _ *v1alpha1.VolumeObject) { w.fenced = append(
 func (w *world) Create(string) (string, error)              { return "disk-7", nil }
 func (w *world) Replicas(d Dir) ([]string, error)           { return w.disks[d.Name], nil }
 func (w *world) HandToKeeper(Dir, int64) error              { return nil }
+func (w *world) Limit(_ Dir, bytes int64) error             { w.limits = append(w.limits, bytes); return nil }
 func (w *world) Remove(d Dir) error                         { delete(w.disks, d.Name); return nil }
 
 func (w *world) Namespace(context.Context, string) (*corev1.Namespace, error) {
@@ -199,4 +201,16 @@ func TestMissingKeyBlocksEmptyReplacement(t *testing.T) {
 	w.namespace.Annotations = map[string]string{v1alpha1.AnnotationAbandon: "uid-db-0"}
 	require.NoError(t, w.s.Revive(t.Context(), "shop", "data-db-0"))
 	require.Nil(t, w.Object)
+}
+
+func TestAPodsQuotaFollowsItsVolume(t *testing.T) {
+	w := newWorld(t)
+	w.pods = []Pod{{Namespace: "shop", UID: "db-0", Volumes: map[string]PodVolume{"data-db-0": {Disk: "disk-0", Size: 1 << 30}}},
+		{Namespace: "shop", UID: "guest", Volumes: map[string]PodVolume{"data-db-0": {Disk: "disk-0", Size: 2 << 30, Guest: true}}}}
+	w.kept()
+	w.Change(func(v *v1alpha1.Volume) { v.Size = 2 << 30 })
+	w.kept()
+	w.kept()
+	require.Equal(t, []int64{2 << 30}, w.limits)
+	require.Empty(t, w.fenced)
 }

@@ -51,6 +51,21 @@ func (h *Handler) Report(p health.Process) {
 	s.reports[h] = report{p, time.Now()}
 }
 
+// Usage returns how full a tenant's volume is according to its sidecar on this node, or the zero
+// Usage if no sidecar reports it.
+func (s *Service) Usage(namespace, id string) health.Usage {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for h, r := range s.reports {
+		for _, replica := range r.Replicas {
+			if h.self.Tenant == namespace && replica.Volume == id && replica.Usage.Bytes > 0 && time.Since(r.at) <= health.Expiry {
+				return replica.Usage
+			}
+		}
+	}
+	return health.Usage{}
+}
+
 // Health returns the node's health report.
 func (s *Service) Health() health.Node {
 	n := health.Node{Replicas: map[string]health.Replica{}, Silent: map[string]time.Duration{}}

@@ -69,6 +69,8 @@ type Pod struct {
 type PodVolume struct {
 	Disk string
 	Size int64
+	// Guest means that another pod owns the volume, and this pod only shares its mount.
+	Guest bool
 }
 
 // Dir is a disk directory of a tenant.
@@ -83,6 +85,8 @@ type Disks interface {
 	// HandToKeeper gives the keeper access to a directory, with a quota for volumes of the given
 	// total size.
 	HandToKeeper(d Dir, bytes int64) error
+	// Limit sets the quota of a directory for volumes of the given total size.
+	Limit(d Dir, bytes int64) error
 	// Remove deletes a directory, unless a process holds its lock.
 	Remove(Dir) error
 }
@@ -121,9 +125,9 @@ type Service struct {
 	probe  diskProbe
 	// These channels wake the assign, sweep and publish loops.
 	reassign, resweep, republish chan struct{}
-	// prepared holds the volume bytes for which each directory was handed to the keeper. Only
-	// assign uses it.
-	prepared map[Dir]int64
+	// prepared holds the volume bytes for which each directory was handed to the keeper, and grown
+	// those for which the quota of a pod's directory was raised. Only assign uses them.
+	prepared, grown map[Dir]int64
 
 	mu       sync.Mutex
 	changed  chan struct{} // closed and replaced whenever a view may have changed

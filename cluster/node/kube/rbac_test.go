@@ -151,7 +151,8 @@ func TestRBACMatchesRequests(t *testing.T) {
 	// The webhook makes the same owner lookups, and the requests listed here through
 	// controller-runtime.
 	require.NoError(t, resolveOwners(t.Context(), c))
-	webhook := append(slices.Collect(maps.Keys(asked)), "get pods", "get persistentvolumeclaims", "create events.events.k8s.io", "patch events.events.k8s.io")
+	webhook := append(slices.Collect(maps.Keys(asked)), "get pods", "get persistentvolumeclaims", "get persistentvolumes",
+		"get storageclasses.storage.k8s.io", "list storageclasses.storage.k8s.io", "create events.events.k8s.io", "patch events.events.k8s.io")
 	for _, verb := range []string{"get", "list", "watch"} {
 		webhook = append(webhook, verb+" volumes.remora.dev", verb+" volumeclasses.remora.dev")
 	}
@@ -183,13 +184,18 @@ func TestRBACMatchesRequests(t *testing.T) {
 		require.Contains(t, calls, name, "add the client's new method to this test")
 		require.NoError(t, calls[name](), name)
 	}
+	for _, path := range []string{"/api/v1/namespaces/shop/persistentvolumeclaims/data", "/api/v1/persistentvolumes/pvc-1"} {
+		_, err := c.Read(ctx, path, &metav1.PartialObjectMetadata{})
+		require.NoError(t, err)
+	}
 	_, err = keys.Make(ctx, v1alpha1.Volume{Namespace: "shop", UID: "u"}, []byte("key"))
 	require.Error(t, err, "the server has no keys")
 	require.Equal(t, slices.Sorted(maps.Keys(asked)), granted(t, "base/rbac-node.yaml", "remora-node"))
 
-	// A privileged sidecar never queries the kubelet, has no peers, and stores its keys on the
+	// A privileged sidecar never queries the kubelet, has no peers or claims, and stores its keys on the
 	// node. All users can already read VolumeClasses.
 	for _, not := range []string{"get nodes/configz", "get secrets", "create secrets", "get volumeclasses.remora.dev",
+		"get persistentvolumeclaims", "get persistentvolumes",
 		"watch volumes.remora.dev", "list configmaps", "watch configmaps", "create configmaps", "update configmaps"} {
 		require.Contains(t, asked, not)
 		delete(asked, not)

@@ -74,7 +74,7 @@ func (l *Ledger) grant(o *v1alpha1.VolumeObject, used uint64) {
 func (l *Ledger) Update(ctx context.Context, r Record, now v1alpha1.Volume, by volume.Server) (v1alpha1.Volume, error) {
 	was, stored := r.Volume(by.Owner), r.Volume(false)
 	conflict := fmt.Errorf("%w: %s", authority.ErrConflict, was.Name)
-	if was.Generation != now.Generation {
+	if was.Generation != now.Generation || now.Size < was.Size { // editing spec.size keeps the generation
 		return now, conflict
 	}
 	if err := volume.Permit(was, now, by); err != nil {

@@ -1,8 +1,8 @@
-# The webhook receives the pods and workloads that mention Remora in namespaces labeled
-# remora.dev/injection=enabled. The match conditions (Kubernetes 1.30) exclude all others, so a pod
-# that has no Remora annotations or that opts out can start while the webhook is down. A pod that
-# requests volumes is rejected until the webhook is back (failurePolicy Fail), because its data
-# would be lost if it ran without its volumes.
+# In namespaces labeled remora.dev/injection=enabled, the webhook receives the pods and workloads
+# that mention Remora, and the pods with claims. The match conditions (Kubernetes 1.30) exclude all
+# others, so a pod that has neither, or that opts out, can start while the webhook is down. A pod
+# that may need volumes is rejected until the webhook is back (failurePolicy Fail), because a sidecar
+# cannot be added later.
 #
 # A non-default revision has its own webhook configurations and handles the objects that have the
 # label remora.dev/revision (../../overlays/canary).
@@ -26,12 +26,13 @@ webhooks:
   matchConditions:
   # Keys are matched case-insensitively, so that a key with wrong capitalization is rejected instead
   # of ignored. A remora.dev/status annotation comes from an earlier injection, which the webhook
-  # removes if the pod opts out.
+  # removes if the pod opts out. A condition cannot see the StorageClass of a claim.
   - name: asks
     expression: >-
-      has(object.metadata.annotations) && object.metadata.annotations.exists(k, k.lowerAscii().contains('remora.dev/')) &&
-      ('remora.dev/status' in object.metadata.annotations || !('remora.dev/inject' in object.metadata.annotations) ||
-      object.metadata.annotations['remora.dev/inject'] != 'false')
+      (has(object.metadata.annotations) && object.metadata.annotations.exists(k, k.lowerAscii().contains('remora.dev/')) ||
+      has(object.spec.volumes) && object.spec.volumes.exists(v, has(v.persistentVolumeClaim) || has(v.ephemeral))) &&
+      (!has(object.metadata.annotations) || 'remora.dev/status' in object.metadata.annotations ||
+      !('remora.dev/inject' in object.metadata.annotations) || object.metadata.annotations['remora.dev/inject'] != 'false')
   failurePolicy: Fail
   reinvocationPolicy: IfNeeded
   sideEffects: None

@@ -101,6 +101,19 @@ spec:
       - system-cluster-critical
 {{- if eq .Values.mode "node" }}
 ---
+allowVolumeExpansion: true
+apiVersion: storage.k8s.io/v1
+kind: StorageClass
+metadata:
+  labels:
+    app.kubernetes.io/component: copies
+  name: remora
+provisioner: csi.remora.dev
+reclaimPolicy: Delete
+volumeBindingMode: WaitForFirstConsumer
+{{- end }}
+{{- if eq .Values.mode "node" }}
+---
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -182,6 +195,16 @@ rules:
   - watch
   - create
   - update
+- apiGroups:
+  - storage.k8s.io
+  resources:
+  - csistoragecapacities
+  verbs:
+  - list
+  - watch
+  - create
+  - update
+  - delete
 {{- end }}
 {{- if eq .Values.mode "node" }}
 ---
@@ -262,6 +285,7 @@ rules:
   verbs:
   - list
   - watch
+  - create
   - update
   - delete
 - apiGroups:
@@ -306,6 +330,37 @@ rules:
   - coordination.k8s.io
   resources:
   - leases
+  verbs:
+  - list
+  - watch
+- apiGroups:
+  - ""
+  resources:
+  - persistentvolumeclaims
+  - namespaces
+  verbs:
+  - list
+  - watch
+- apiGroups:
+  - ""
+  resources:
+  - persistentvolumeclaims/status
+  verbs:
+  - update
+- apiGroups:
+  - ""
+  resources:
+  - persistentvolumes
+  verbs:
+  - list
+  - watch
+  - create
+  - update
+  - delete
+- apiGroups:
+  - storage.k8s.io
+  resources:
+  - storageclasses
   verbs:
   - list
   - watch
@@ -472,6 +527,13 @@ rules:
 - apiGroups:
   - ""
   resources:
+  - persistentvolumeclaims
+  - persistentvolumes
+  verbs:
+  - get
+- apiGroups:
+  - ""
+  resources:
   - replicationcontrollers
   verbs:
   - get
@@ -560,8 +622,16 @@ rules:
   - ""
   resources:
   - persistentvolumeclaims
+  - persistentvolumes
   verbs:
   - get
+- apiGroups:
+  - storage.k8s.io
+  resources:
+  - storageclasses
+  verbs:
+  - get
+  - list
 - apiGroups:
   - ""
   resources:
@@ -1126,6 +1196,16 @@ spec:
       resources:
       - namespaces
     - apiGroups:
+      - ""
+      apiVersions:
+      - v1
+      operations:
+      - CREATE
+      - UPDATE
+      - DELETE
+      resources:
+      - persistentvolumes
+    - apiGroups:
       - rbac.authorization.k8s.io
       apiVersions:
       - v1
@@ -1136,10 +1216,17 @@ spec:
   validations:
   - expression: request.kind.kind != 'Pod' || request.namespace == '{{ .Release.Namespace }}'
       || has(oldObject.metadata.annotations) && 'remora.dev/status' in oldObject.metadata.annotations
+      || request.operation == 'DELETE' && oldObject.status.phase == 'Pending' && has(oldObject.metadata.ownerReferences)
+      && has(oldObject.spec.volumes) && oldObject.spec.volumes.exists(v, has(v.persistentVolumeClaim)
+      || has(v.ephemeral))
     message: the controller may only update or delete injected pods and Remora's own
-      pods
-  - expression: 'request.kind.kind == ''Pod'' || (request.kind.kind == ''Namespace''
-      ? object.metadata.name : request.namespace) == ''remora-keys'''
+      pods, and delete the pending pods of a workload with claims
+  - expression: 'request.kind.kind != ''PersistentVolume'' || [request.operation ==
+      ''CREATE'' ? object : oldObject].all(pv, has(pv.spec.csi) && pv.spec.csi.driver
+      == ''csi.remora.dev'')'
+    message: the controller may only write PersistentVolumes of the driver csi.remora.dev
+  - expression: 'request.kind.kind in [''Pod'', ''PersistentVolume''] || (request.kind.kind
+      == ''Namespace'' ? object.metadata.name : request.namespace) == ''remora-keys'''
     message: the controller may only create the namespace remora-keys, and RoleBindings
       in that namespace
 {{- end }}
@@ -1641,6 +1728,22 @@ apiVersion: storage.k8s.io/v1
 kind: CSIDriver
 metadata:
   labels:
+    app.kubernetes.io/component: copies
+  name: csi.remora.dev
+spec:
+  attachRequired: false
+  fsGroupPolicy: None
+  podInfoOnMount: true
+  storageCapacity: true
+  volumeLifecycleModes:
+  - Persistent
+{{- end }}
+{{- if eq .Values.mode "node" }}
+---
+apiVersion: storage.k8s.io/v1
+kind: CSIDriver
+metadata:
+  labels:
     security.openshift.io/csi-ephemeral-volume-profile: restricted
   name: remora.dev
 spec:
@@ -1672,9 +1775,11 @@ webhooks:
       path: /mutate-pods
   failurePolicy: Fail
   matchConditions:
-  - expression: has(object.metadata.annotations) && object.metadata.annotations.exists(k,
-      k.lowerAscii().contains('remora.dev/')) && ('remora.dev/status' in object.metadata.annotations
-      || !('remora.dev/inject' in object.metadata.annotations) || object.metadata.annotations['remora.dev/inject']
+  - expression: (has(object.metadata.annotations) && object.metadata.annotations.exists(k,
+      k.lowerAscii().contains('remora.dev/')) || has(object.spec.volumes) && object.spec.volumes.exists(v,
+      has(v.persistentVolumeClaim) || has(v.ephemeral))) && (!has(object.metadata.annotations)
+      || 'remora.dev/status' in object.metadata.annotations || !('remora.dev/inject'
+      in object.metadata.annotations) || object.metadata.annotations['remora.dev/inject']
       != 'false')
     name: asks
   name: pods.remora.dev

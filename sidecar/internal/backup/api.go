@@ -53,7 +53,7 @@ type Call struct {
 }
 
 func (s *Service) callSnapshots(r *http.Request, serve func(Call) (any, error)) (any, error) {
-	v := s.ownVolume(r.FormValue("volume"))
+	v := s.requestedVolume(r.FormValue("volume"))
 	if v == nil {
 		return nil, fmt.Errorf("volume %s %w", r.FormValue("volume"), errUnknownVolume)
 	}

@@ -10,6 +10,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -140,6 +141,16 @@ func (s *Service) ownVolume(name string) *Volume {
 		}
 	}
 	return nil
+}
+
+// requestedVolume is like ownVolume, but also accepts the name of a PersistentVolumeClaim.
+func (s *Service) requestedVolume(name string) *Volume {
+	for _, v := range s.volumes {
+		if v.spec.Claim == name && name != "" {
+			return cmp.Or(s.ownVolume(name), v)
+		}
+	}
+	return s.ownVolume(name)
 }
 
 // ReleaseHolds ends all write holds. Call it before closing the volumes.

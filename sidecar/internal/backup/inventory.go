@@ -46,6 +46,7 @@ func (v *Volume) Register(ctx context.Context) {
 		return
 	}
 	own, c := InventoryEntry(v.claim.Object()), v.Inventory()
+	own.Name = v.claim.BucketName()
 	for wait := time.Second; ; wait = min(2*wait, time.Minute) {
 		err := c.Register(ctx, own, use.RecoveryKey)
 		if err == nil || clock.Sleep(ctx, wait) != nil {

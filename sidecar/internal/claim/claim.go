@@ -76,6 +76,17 @@ func (c *Claim) SetName(name string) {
 	c.object.Name = name
 }
 
+// RaiseSize records in the cached object that the volume has grown.
+func (c *Claim) RaiseSize(size int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.object.Size = max(c.object.Size, size)
+}
+
+// BucketName returns the name under which the volume's snapshots are listed. For a
+// PersistentVolumeClaim that is the claim's name, which is the same in a new cluster.
+func (c *Claim) BucketName() string { return cmp.Or(c.cfg.Spec.Claim, c.Name()) }
+
 // Prepare reads or creates the Volume object. It rejects a spec that would shrink the volume.
 func (c *Claim) Prepare(ctx context.Context) error {
 	if err := c.ensureObject(ctx); err != nil {

@@ -36,7 +36,7 @@ func (v *Volume) restoreAdvice(err error, loss *restore.DataLossError) string {
 	switch {
 	case loss != nil:
 		return fmt.Sprintf("; put the objects back into the bucket, or name another snapshot; to restore "+
-			`everything else, set %s.%s/%s: "true"`, v.spec.Name, spec.Domain, spec.AttrAcceptDataLoss)
+			`everything else, set %s: "true"`, v.spec.Setting(spec.AttrAcceptDataLoss))
 	case errors.Is(err, restore.ErrMetadataLost):
 		return "; put the object back into the bucket, or name another snapshot"
 	case disk.IsNoSpace(err):
@@ -88,5 +88,5 @@ func (v *Volume) howToStartOver() string {
 
 // annotation returns the volume's "from" annotation with its value, for messages.
 func (v *Volume) annotation() string {
-	return fmt.Sprintf("%s.%s/%s %q", v.spec.Name, spec.Domain, spec.AttrFrom, v.spec.Bucket.From)
+	return fmt.Sprintf("%s %q", v.spec.Setting(spec.AttrFrom), v.spec.Bucket.From)
 }

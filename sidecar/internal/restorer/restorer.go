@@ -222,10 +222,10 @@ func (v *Volume) findSource(ctx context.Context) (*restore.Snapshot, error) {
 			known = append(known, backup.InventoryEntry(o))
 		}
 	}
-	s, err := resolve.From(ctx, v.backup.Inventory(), v.claim.Name(), from, known...)
+	s, err := resolve.From(ctx, v.backup.Inventory(), v.claim.BucketName(), from, known...)
 	if err == nil && s.Size > v.spec.Size {
-		return nil, fmt.Errorf("the snapshot is larger than the volume: set %s.%s/size to at least %dMi",
-			v.spec.Name, spec.Domain, (s.Size+1<<20-1)>>20)
+		return nil, fmt.Errorf("the snapshot is larger than the volume: set %s to at least %dMi",
+			v.spec.Setting(spec.AttrSize), (s.Size+1<<20-1)>>20)
 	}
 	return s, err
 }

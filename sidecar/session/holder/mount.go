@@ -174,7 +174,11 @@ func newSessionID() uint64 {
 }
 
 // Target returns the resolved path of the mount point.
-func (m *Mount) Target() string { return m.target }
+func (m *Mount) Target() string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.target
+}
 
 // Hidden returns the number of entries that the target directory had when it was mounted over. They
 // were written while nothing was mounted and are now hidden by the mount.

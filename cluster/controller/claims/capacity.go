@@ -1,0 +1,77 @@
+package claims
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/webhook/spec"
+)
+
+// labelDriver marks the CSIStorageCapacity objects that the controller manages.
+const labelDriver = "csi.storage.k8s.io/drivername"
+
+// publishCapacity maintains a CSIStorageCapacity for each node and StorageClass. Volumes are thin, so
+// a node with any usable space accepts claims of every size: the objects keep pods off full nodes,
+// and reserve nothing.
+func (p *pass) publishCapacity() {
+	owner := p.Budgets[rules.Guard]
+	if owner == nil {
+		return
+	}
+	have := map[string]*storagev1.CSIStorageCapacity{}
+	for _, c := range p.Capacities {
+		if metav1.IsControlledBy(c, owner) {
+			have[c.Name] = c
+		}
+	}
+	for _, node := range slices.Sorted(maps.Keys(p.Nodes)) {
+		for _, sc := range p.StorageClasses {
+			name := fmt.Sprintf("remora-%.10x", sha256.Sum256([]byte(node+"/"+sc.Name)))
+			old := have[name]
+			delete(have, name)
+			if p.Nodes[node].Report == nil { // keep the object while a node plugin restarts
+				continue
+			}
+			now := capacityOf(p.Nodes[node], sc.Name)
+			now.ObjectMeta = rules.OwnedBy(owner, name, map[string]string{labelDriver: sc.Provisioner})
+			p.updateCapacity(old, now)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(have)) {
+		p.write(rules.Delete, have[name])
+	}
+}
+
+func capacityOf(n rules.Node, class string) *storagev1.CSIStorageCapacity {
+	free, largest := n.Report.Free>>20<<20, int64(spec.MaxSize)
+	if free < rules.MinFreeSpace || n.Report.Disk != "" {
+		free, largest = 0, 0
+	}
+	return &storagev1.CSIStorageCapacity{StorageClassName: class,
+		NodeTopology: &metav1.LabelSelector{MatchLabels: map[string]string{corev1.LabelHostname: n.Object.Labels[corev1.LabelHostname]}},
+		Capacity:     resource.NewQuantity(free, resource.BinarySI), MaximumVolumeSize: resource.NewQuantity(largest, resource.BinarySI)}
+}
+
+// updateCapacity writes a capacity only if it has changed by more than a fifth.
+func (p *pass) updateCapacity(old, now *storagev1.CSIStorageCapacity) {
+	switch {
+	case old == nil:
+		p.write(rules.Create, now)
+	case old.Capacity == nil || !reflect.DeepEqual(old.NodeTopology, now.NodeTopology): // the topology is immutable
+		p.write(rules.Delete, old)
+	default:
+		if was, is := old.Capacity.Value(), now.Capacity.Value(); max(was-is, is-was) > was/5 {
+			now.ObjectMeta = *old.ObjectMeta.DeepCopy()
+			p.write(rules.Update, now)
+		}
+	}
+}

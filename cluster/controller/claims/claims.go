@@ -1,0 +1,138 @@
+// Package claims decides what the controller does for PersistentVolumeClaims. Like package rules, it
+// has no I/O and no clock. It also has no memory: each call takes at most one step for each claim
+// and PersistentVolume (PV), and derives that step from the objects alone, so the controller may stop
+// after any write.
+//
+//	provision.go  a new claim gets a Volume, and then a PV
+//	bound.go      a Volume is assigned to the claim that its PV is bound to
+//	expand.go     a claim's request grows its Volume
+//	reclaim.go    a released PV deletes its Volume, and then itself
+//	capacity.go   the scheduler learns which nodes have space
+//	pods.go       pods that have a claim but no sidecar are replaced
+package claims
+
+import (
+	"fmt"
+
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/volume/pvc"
+	"github.com/remora-storage/remora/webhook/spec"
+)
+
+// State is the observed state of a cluster, including the objects that relate to claims.
+type State struct {
+	*rules.State
+	Claims         []*corev1.PersistentVolumeClaim // of all drivers
+	PVs            []*corev1.PersistentVolume      // of pvc.Driver
+	StorageClasses []*storagev1.StorageClass       // of pvc.Driver
+	Capacities     []*storagev1.CSIStorageCapacity // in Remora's namespace
+	Namespaces     map[string]*corev1.Namespace
+	VolumeClasses  spec.Classes // the valid ones, including the built-in classes
+	DefaultClass   string       // the VolumeClass of a StorageClass that names none
+}
+
+// pass holds the state of one call of Decide.
+type pass struct {
+	*State
+	volumes map[string]*v1alpha1.VolumeObject        // by namespace/name
+	claims  map[string]*corev1.PersistentVolumeClaim // by namespace/name
+	pvs     map[string]*corev1.PersistentVolume
+	naming  map[string][]*corev1.PersistentVolume // by volume handle
+	actions []rules.Action
+}
+
+func newPass(s *State) *pass {
+	p := &pass{State: s, volumes: map[string]*v1alpha1.VolumeObject{}, pvs: map[string]*corev1.PersistentVolume{},
+		claims: map[string]*corev1.PersistentVolumeClaim{}, naming: map[string][]*corev1.PersistentVolume{}}
+	for _, o := range s.Volumes {
+		p.volumes[o.Namespace+"/"+o.Name] = o
+	}
+	for _, c := range s.Claims {
+		p.claims[c.Namespace+"/"+c.Name] = c
+	}
+	for _, pv := range s.PVs {
+		p.pvs[pv.Name] = pv
+		p.naming[pv.Spec.CSI.VolumeHandle] = append(p.naming[pv.Spec.CSI.VolumeHandle], pv)
+	}
+	return p
+}
+
+// Link fills in the fields of rules.State that depend on claims and PVs.
+func (s *State) Link() {
+	p := newPass(s)
+	s.Bound, s.Named = map[string]*v1alpha1.VolumeObject{}, map[string]bool{}
+	for _, pv := range s.PVs {
+		s.Named[pv.Spec.CSI.VolumeHandle] = true
+		if c := p.claimOf(pv); c != nil {
+			if o := p.volumeOf(pv); o != nil {
+				s.Bound[c.Namespace+"/"+c.Name] = o
+			}
+		}
+	}
+}
+
+// Decide returns the actions to take now. It does not modify the State, on which Link must have been
+// called.
+func Decide(s *State) []rules.Action {
+	p := newPass(s)
+	for _, c := range s.Claims {
+		if c.Spec.VolumeName == "" && c.DeletionTimestamp == nil {
+			p.provision(c)
+		}
+	}
+	for _, pv := range s.PVs {
+		if c := p.claimOf(pv); c != nil {
+			p.reconcileBound(pv, c)
+		} else {
+			p.reclaim(pv)
+		}
+	}
+	p.deleteAbandoned()
+	p.replaceUninjected()
+	p.publishCapacity()
+	return p.actions
+}
+
+// claimOf returns the existing claim for which a PV is reserved, or nil.
+func (p *pass) claimOf(pv *corev1.PersistentVolume) *corev1.PersistentVolumeClaim {
+	if ref := pv.Spec.ClaimRef; ref != nil {
+		if c := p.claims[ref.Namespace+"/"+ref.Name]; c != nil && c.UID == ref.UID {
+			return c
+		}
+	}
+	return nil
+}
+
+// volumeOf returns the Volume that a PV with a claimRef names, or nil if there is none in the claim's
+// namespace.
+func (p *pass) volumeOf(pv *corev1.PersistentVolume) *v1alpha1.VolumeObject {
+	h, err := pvc.HandleIn(pv, pv.Spec.ClaimRef.Namespace)
+	if o := p.volumes[h.Namespace+"/"+h.Name]; err == nil && o != nil && o.ID() == h.ID {
+		return o
+	}
+	return nil
+}
+
+func (p *pass) optedIn(namespace string) bool {
+	ns := p.Namespaces[namespace]
+	return ns != nil && ns.Labels[spec.Domain+"/injection"] == "enabled"
+}
+
+func (p *pass) do(verb rules.Verb, o rules.Object, reason, format string, args ...any) {
+	p.actions = append(p.actions, rules.Action{Verb: verb, Object: o,
+		Event: rules.Event{Reason: reason, Message: fmt.Sprintf(format, args...)}})
+}
+
+// write makes a change that needs no event.
+func (p *pass) write(verb rules.Verb, o rules.Object) {
+	p.actions = append(p.actions, rules.Action{Verb: verb, Object: o})
+}
+
+func (p *pass) warn(o rules.Object, reason, format string, args ...any) {
+	p.do(rules.Notify, o, reason, format, args...)
+	p.actions[len(p.actions)-1].Warning = true
+}

@@ -1,0 +1,131 @@
+package claims
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/volume"
+	"github.com/remora-storage/remora/volume/pvc"
+	"github.com/remora-storage/remora/webhook/spec"
+)
+
+// annotationProvisioner is set by Kubernetes once no existing PV matches a claim and, with
+// WaitForFirstConsumer, a pod needs the claim.
+const annotationProvisioner = "volume.kubernetes.io/storage-provisioner"
+
+func nameFor(c *corev1.PersistentVolumeClaim) string { return "pvc-" + string(c.UID) }
+
+// provision takes the next step for an unbound claim. It reports problems even before the claim has
+// a pod.
+func (p *pass) provision(c *corev1.PersistentVolumeClaim) {
+	i := slices.IndexFunc(p.StorageClasses, func(sc *storagev1.StorageClass) bool { return sc.Name == pvc.ClassOf(&c.Spec) })
+	if i < 0 || p.pvs[nameFor(c)] != nil || p.Namespaces[c.Namespace] == nil || hasPopulator(c) {
+		return
+	}
+	sc := p.StorageClasses[i]
+	settings := spec.ClaimSettings{Parameters: sc.Parameters, Annotations: c.Annotations,
+		Size: spec.RequestedBytes(*c.Spec.Resources.Requests.Storage())}
+	v, problems := settings.Volume("claim", p.VolumeClasses, p.DefaultClass)
+	problems = append(unsupported(c, sc), problems...)
+	switch o := p.volumes[c.Namespace+"/"+nameFor(c)]; {
+	case len(problems) > 0:
+		for _, problem := range problems {
+			p.warn(c, "ProvisioningFailed", "StorageClass %s: %v", sc.Name, problem)
+		}
+	case !p.optedIn(c.Namespace):
+		p.warn(c, "NotOptedIn", "namespace %s has not opted in, so its pods would get no sidecar to serve the "+
+			"claim; fix: kubectl label namespace %[1]s %s/injection=enabled", c.Namespace, spec.Domain)
+	case c.Annotations[annotationProvisioner] != pvc.Driver:
+	case o == nil:
+		p.write(rules.Create, p.newVolume(c, v, sc.Parameters[spec.ParameterKeepFor]))
+	case o.DeletionTimestamp == nil && o.Labels[pvc.LabelUID] == string(c.UID):
+		policy := *cmp.Or(sc.ReclaimPolicy, new(corev1.PersistentVolumeReclaimDelete))
+		p.do(rules.Create, pvc.NewPersistentVolume(o.Name, o, c, policy), "ProvisioningSucceeded",
+			"created Volume %s of class %s for claim %s/%s", o.Name, o.Spec.Class, c.Namespace, c.Name)
+	}
+}
+
+// hasPopulator reports whether another controller fills the claim. Such a controller creates a
+// temporary claim, and then binds its PV to this one.
+func hasPopulator(c *corev1.PersistentVolumeClaim) bool {
+	return c.Spec.DataSourceRef != nil && c.Spec.DataSource == nil && c.Spec.DataSourceRef.Namespace == nil
+}
+
+// unsupported returns the Kubernetes fields of a claim and its StorageClass that Remora cannot honor.
+func unsupported(c *corev1.PersistentVolumeClaim, sc *storagev1.StorageClass) (problems []spec.Problem) {
+	bad := func(key, value, allowed, fix string) {
+		problems = append(problems, spec.Problem{Key: key, Value: value, HasValue: value != "",
+			What: "is not supported", Allowed: allowed, Fix: fix})
+	}
+	const recreate = "recreate the claim "
+	if len(sc.MountOptions) > 0 {
+		bad("mountOptions", strings.Join(sc.MountOptions, ","), "none", "recreate the StorageClass without mountOptions")
+	}
+	if len(sc.AllowedTopologies) > 0 {
+		bad("allowedTopologies", "", "none", "recreate the StorageClass without it, and set nodeSelector in a VolumeClass")
+	}
+	for _, mode := range c.Spec.AccessModes {
+		if mode != corev1.ReadWriteOnce && mode != corev1.ReadWriteOncePod {
+			bad("spec.accessModes", string(mode), "ReadWriteOnce, ReadWriteOncePod",
+				recreate+"with ReadWriteOnce, which pods on one node can share")
+		}
+	}
+	if mode := c.Spec.VolumeMode; mode != nil && *mode != corev1.PersistentVolumeFilesystem {
+		bad("spec.volumeMode", string(*mode), "Filesystem",
+			recreate+"without volumeMode; for ext4 or XFS, use a StorageClass with the parameter mode: block")
+	}
+	if c.Spec.Selector != nil {
+		bad("spec.selector", metav1.FormatLabelSelector(c.Spec.Selector), "no selector",
+			recreate+"without it; to use an existing Volume, run kubectl remora claim")
+	}
+	if ref := c.Spec.DataSourceRef; ref != nil {
+		bad("spec.dataSource", fmt.Sprintf("%s/%s", ref.Kind, ref.Name), "no data source",
+			recreate+"with the annotation "+spec.Domain+"/"+spec.AttrFrom+", which restores a Remora snapshot")
+	}
+	if name := c.Spec.VolumeAttributesClassName; name != nil && *name != "" {
+		bad("spec.volumeAttributesClassName", *name, "none", recreate+"without it")
+	}
+	return problems
+}
+
+// newVolume returns the Volume for a claim. It has no nodes until its first pod mounts it.
+func (p *pass) newVolume(c *corev1.PersistentVolumeClaim, v spec.Volume, keepFor string) *v1alpha1.VolumeObject {
+	o := volume.NewObject(c.Namespace, nameFor(c), v.Class, v.Size, v.Replicas)
+	o.Spec.FS, o.Spec.From, o.Spec.KeepFor = v.FSType, v.Bucket.From, keepFor
+	if owner := metav1.GetControllerOf(c); keepFor == "" && owner != nil && owner.APIVersion == "v1" && owner.Kind == "Pod" {
+		o.Spec.KeepFor = "0s" // a generic ephemeral volume
+	}
+	if o.Spec.From == "" { // a restored volume gets its other replicas after the restore
+		o.Status.Replicas = o.Spec.Replicas
+	}
+	p.assign(o, c)
+	return o
+}
+
+// abandonedAfter is how long the Volume of a deleted claim waits for a PV that the cache may not show
+// yet.
+const abandonedAfter = time.Minute
+
+// deleteAbandoned deletes the Volumes of claims that were deleted, or bound elsewhere, before they
+// got their PV. It never deletes a Volume that a pod has used.
+func (p *pass) deleteAbandoned() {
+	for _, o := range p.Volumes {
+		unused := o.Spec.Claim != "" && o.Status.Phase == v1alpha1.VolumePending && o.Status.OwnerUID == ""
+		if !unused || o.DeletionTimestamp != nil || len(p.naming[pvc.HandleOf(o).String()]) > 0 ||
+			p.Now.Sub(o.CreationTimestamp.Time) < abandonedAfter {
+			continue
+		}
+		if c := p.claims[o.Namespace+"/"+o.Spec.Claim]; c == nil || nameFor(c) != o.Name || cmp.Or(c.Spec.VolumeName, o.Name) != o.Name {
+			p.write(rules.Delete, o)
+		}
+	}
+}

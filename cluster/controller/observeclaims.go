@@ -1,0 +1,56 @@
+package controller
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"github.com/remora-storage/remora/cluster/controller/claims"
+	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/volume/pvc"
+	"github.com/remora-storage/remora/webhook"
+	"github.com/remora-storage/remora/webhook/spec"
+)
+
+// observeClaims adds the objects that relate to PersistentVolumeClaims to a State.
+func observeClaims(ctx context.Context, from client.Reader, s *rules.State) (*claims.State, error) {
+	var (
+		all        corev1.PersistentVolumeClaimList
+		pvs        corev1.PersistentVolumeList
+		classes    storagev1.StorageClassList
+		capacities storagev1.CSIStorageCapacityList
+		namespaces corev1.NamespaceList
+		own        = classList()
+	)
+	if err := cmp.Or(from.List(ctx, &all), from.List(ctx, &pvs), from.List(ctx, &classes), from.List(ctx, &capacities),
+		from.List(ctx, &namespaces), from.List(ctx, own)); err != nil {
+		return nil, err
+	}
+	cs := &claims.State{State: s, Claims: sorted(all.Items), Capacities: sorted(capacities.Items),
+		Namespaces: map[string]*corev1.Namespace{}, VolumeClasses: spec.BuiltIn(),
+		PVs: slices.DeleteFunc(sorted(pvs.Items), func(pv *corev1.PersistentVolume) bool { return !pvc.Ours(pv) }),
+		StorageClasses: slices.DeleteFunc(sorted(classes.Items),
+			func(sc *storagev1.StorageClass) bool { return sc.Provisioner != pvc.Driver })}
+	for _, ns := range sorted(namespaces.Items) {
+		cs.Namespaces[ns.Name] = ns
+	}
+	hasDefault := false
+	for _, item := range own.Items {
+		data, err := item.MarshalJSON()
+		if err != nil {
+			return nil, err
+		}
+		hasDefault = hasDefault || item.GetName() == spec.DefaultClass
+		delete(cs.VolumeClasses, item.GetName())
+		if class, problems := webhook.ParseClass(data); len(problems) == 0 {
+			cs.VolumeClasses[item.GetName()] = class
+		}
+	}
+	cs.DefaultClass = webhook.UnnamedClass(webhook.Node, &corev1.PodSpec{}, hasDefault)
+	cs.Link()
+	return cs, nil
+}

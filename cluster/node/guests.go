@@ -1,0 +1,119 @@
+package node
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/volume"
+	"github.com/remora-storage/remora/volume/pvc"
+)
+
+// Pods on one node may share a ReadWriteOnce claim. The first is the owner, whose sidecar serves the
+// volume. The others are guests, which get a bind mount of the owner's mount (share.go). When the
+// owner ends, a guest takes its place (handover.go).
+
+// join decides whether a pod becomes a guest of a claim's Volume or its owner, or must wait. It
+// removes the guests that have ended from o.
+func (ad *admitter) join(ctx context.Context, id podID, c boundClaim, o *v1alpha1.VolumeObject) (guest bool, _ error) {
+	if o.Status.OwnerUID == id.UID {
+		return false, nil
+	}
+	owner, err := liveOwner(ctx, ad.cfg.API, id, o)
+	if err != nil {
+		return false, err
+	}
+	users, err := ad.pruneGuests(ctx, id, o)
+	if err != nil {
+		return false, err
+	}
+	if owner != nil {
+		users = append(users, owner)
+	}
+	if len(users) == 0 {
+		return false, nil
+	}
+	busy := &refusal{reason: "VolumeBusy",
+		terminating: !slices.ContainsFunc(users, func(p *corev1.Pod) bool { return p.DeletionTimestamp == nil })}
+	why, holder := "", ad.pods.holderOf(id.Namespace, o.Name)
+	switch {
+	case o.Status.OwnerNode != ad.cfg.Node:
+		why = "only pods on that node can share it, so this pod starts after they are deleted"
+	case busy.terminating || pvc.Exclusive(&c.object.Spec):
+		why = "this pod starts after the other is deleted"
+	case owner == nil: // a guest that has the volume mounted is about to take over
+		return holder != nil && len(ad.pods.guestsOf(id.Namespace, o.Name)) > 0, nil
+	case holder == nil:
+		why = "this pod starts after the other has mounted it as a claim"
+	default:
+		return true, nil
+	}
+	busy.err = status.Errorf(codes.FailedPrecondition, "claim %s is in use by pod %s on node %s; %s",
+		c.Claim, users[len(users)-1].Name, o.Status.OwnerNode, why)
+	return false, busy
+}
+
+// pruneGuests removes from o the given pod and the guests that have ended, and returns the others.
+func (ad *admitter) pruneGuests(ctx context.Context, id podID, o *v1alpha1.VolumeObject) (live []*corev1.Pod, _ error) {
+	var kept []v1alpha1.Guest
+	for _, g := range o.Status.Guests {
+		if g.UID == id.UID {
+			continue
+		}
+		if pod, err := livePod(ctx, ad.cfg.API, podID{o.Namespace, g.Pod, g.UID}); err != nil {
+			return nil, err
+		} else if pod != nil {
+			kept, live = append(kept, g), append(live, pod)
+		}
+	}
+	o.Status.Guests = kept
+	return live, nil
+}
+
+// recordGuest adds a pod to the guests of a Volume, which keeps other nodes from taking the Volume.
+func (ad *admitter) recordGuest(ctx context.Context, id podID, o *v1alpha1.VolumeObject) error {
+	o.Status.Guests = append(o.Status.Guests, v1alpha1.Guest{Pod: id.Name, UID: id.UID})
+	volume.Store(o, o.Volume(), time.Now())
+	_, err := ad.cfg.API.UpdateVolume(ctx, o)
+	return err
+}
+
+// holderOf returns the pod that has been granted a claim's Volume as its owner, or nil. Several pods
+// qualify while an earlier owner awaits its unpublish call; the latest one counts.
+func (t *podTable) holderOf(namespace, name string) (latest *pod) {
+	var since time.Time
+	for _, p := range t.allPods() {
+		v, ok := p.admission.Load().byName(name)
+		if ok && p.id.Namespace == namespace && v.Claim.PV != "" && !v.Claim.Standby && !v.Claim.Since.Before(since) {
+			latest, since = p, v.Claim.Since
+		}
+	}
+	return latest
+}
+
+// guestsOf returns the pods that have a bind mount of a Volume and could take it over, in the order
+// of their admission.
+func (t *podTable) guestsOf(namespace, name string) (guests []*pod) {
+	since := map[*pod]time.Time{}
+	for _, p := range t.allPods() {
+		v, ok := p.admission.Load().byName(name)
+		if ok && p.id.Namespace == namespace && v.Claim.Standby && !v.Claim.Retired && p.shareOf(v.Volume).Target != "" {
+			guests, since[p] = append(guests, p), v.Claim.Since
+		}
+	}
+	slices.SortFunc(guests, func(a, b *pod) int { return since[a].Compare(since[b]) })
+	return guests
+}
+
+// hasGuests reports whether other pods use one of the volumes that p serves.
+func (t *podTable) hasGuests(p *pod) bool {
+	_, found := p.admission.Load().find(func(v admitted) bool {
+		return v.Claim.PV != "" && t.holderOf(p.id.Namespace, v.Name) == p && len(t.guestsOf(p.id.Namespace, v.Name)) > 0
+	})
+	return found
+}

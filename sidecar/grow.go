@@ -1,0 +1,71 @@
+package sidecar
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/remora-storage/remora/block"
+	"github.com/remora-storage/remora/sidecar/internal/clock"
+	"github.com/remora-storage/remora/sidecar/status"
+)
+
+const (
+	growInterval = 500 * time.Millisecond // between checks of the cached Volume object
+	growRetry    = time.Minute
+)
+
+// growth is the state of a volume's online expansion.
+type growth struct {
+	size atomic.Int64 // the size that applications can use; 0 while it is unknown
+
+	mu     sync.Mutex // held while a disk grows
+	frozen bool       // a snapshot has frozen the disk, and growing would thaw it
+}
+
+func (g *growth) setFrozen(frozen bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.frozen = frozen
+}
+
+// followSize grows the volume whenever its Volume object gets a larger size, until ctx is canceled.
+func (v *volume) followSize(ctx context.Context) {
+	if v.s.cluster == nil {
+		return
+	}
+	log := v.s.cfg.Logger.With("volume", v.claim.Name())
+	for wait := growInterval; clock.Sleep(ctx, wait) == nil; {
+		wait = growInterval
+		size := v.s.cluster.Assigned(v.claim.Name()).Size
+		if size <= v.growth.size.Load() {
+			continue
+		}
+		if grown, err := v.grow(ctx, size); err != nil && ctx.Err() == nil {
+			log.Warn("cannot grow the volume, retrying", "size", size, "retry", growRetry, "err", err)
+			wait = growRetry
+		} else if grown {
+			v.growth.size.Store(size)
+			log.Info("volume has grown", "size", size)
+		}
+	}
+}
+
+// grow returns false if a disk is not mounted yet or is frozen.
+func (v *volume) grow(ctx context.Context, size int64) (grown bool, _ error) {
+	v.fs.Grow(uint64(size))
+	v.claim.RaiseSize(size)
+	if v.spec.FSType == "" {
+		return true, nil
+	}
+	v.growth.mu.Lock()
+	defer v.growth.mu.Unlock()
+	if v.growth.frozen || v.status().State != status.Mounted {
+		return false, nil
+	}
+	if err := v.RunDiskOp(ctx, block.Mount); err != nil && !block.Is(err, block.NoDirtyLimit) {
+		return false, err
+	}
+	return true, nil
+}

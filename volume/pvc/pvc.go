@@ -1,0 +1,108 @@
+// Package pvc relates Volumes to PersistentVolumeClaims. A claim is bound to a PersistentVolume
+// (PV), whose handle names a Volume. The webhook, the node plugin and the controller all follow that
+// chain with this package. It does no I/O.
+package pvc
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+)
+
+const (
+	// Driver is the CSI driver of Remora's PVs, and the provisioner of its StorageClasses. Inline
+	// volumes have another driver name, because the lifecycle modes of a CSIDriver are immutable.
+	Driver = "csi." + v1alpha1.Group
+	// Finalizer keeps a PV until its reclaim policy has been applied.
+	Finalizer = Driver + "/reclaim"
+	// LabelUID, on a Volume, is the UID of the claim that spec.claim names.
+	LabelUID = v1alpha1.Group + "/claim-uid"
+
+	annotationProvisionedBy = "pv.kubernetes.io/provisioned-by"
+)
+
+// Handle identifies the Volume of a PV. The ID distinguishes the Volume from a later one with the
+// same name.
+type Handle struct{ Namespace, Name, ID string }
+
+// HandleOf returns the handle of a stored Volume.
+func HandleOf(o *v1alpha1.VolumeObject) Handle { return Handle{o.Namespace, o.Name, o.ID()} }
+
+// String returns NAMESPACE/NAME/ID.
+func (h Handle) String() string { return h.Namespace + "/" + h.Name + "/" + h.ID }
+
+// ParseHandle is the inverse of Handle.String.
+func ParseHandle(text string) (Handle, error) {
+	parts := strings.Split(text, "/")
+	if len(parts) != 3 || len(validation.IsDNS1123Label(parts[0])) > 0 ||
+		len(validation.IsDNS1123Subdomain(parts[1])) > 0 || parts[2] == "" {
+		return Handle{}, fmt.Errorf("invalid volumeHandle %q; allowed: NAMESPACE/NAME/ID of a Volume; "+
+			"fix: let kubectl remora claim write the PersistentVolume", text)
+	}
+	return Handle{parts[0], parts[1], parts[2]}, nil
+}
+
+// Ours reports whether a PV uses Driver.
+func Ours(pv *corev1.PersistentVolume) bool {
+	return pv.Spec.CSI != nil && pv.Spec.CSI.Driver == Driver
+}
+
+// HandleIn returns the handle of one of Remora's PVs, for use by a claim in the given namespace.
+// Administrators can write PVs by hand, so the handle may name another tenant's Volume.
+func HandleIn(pv *corev1.PersistentVolume, namespace string) (Handle, error) {
+	h, err := ParseHandle(pv.Spec.CSI.VolumeHandle)
+	if err == nil && h.Namespace != namespace {
+		err = fmt.Errorf("volumeHandle %q names a Volume of namespace %s; allowed: Volumes of the claim's "+
+			"namespace, %s; fix: create the claim in namespace %[2]s, or copy the files", h, h.Namespace, namespace)
+	}
+	if err != nil {
+		return Handle{}, fmt.Errorf("PersistentVolume %s: %w", pv.Name, err)
+	}
+	return h, nil
+}
+
+// NewPersistentVolume returns a PV for a stored Volume, reserved for a claim. The PV has no node
+// affinity, which is immutable whereas replicas move.
+func NewPersistentVolume(name string, o *v1alpha1.VolumeObject, claim *corev1.PersistentVolumeClaim,
+	policy corev1.PersistentVolumeReclaimPolicy,
+) *corev1.PersistentVolume {
+	return &corev1.PersistentVolume{
+		ObjectMeta: metav1.ObjectMeta{Name: name, Finalizers: []string{Finalizer},
+			Annotations: map[string]string{annotationProvisionedBy: Driver}},
+		Spec: corev1.PersistentVolumeSpec{
+			Capacity:                      Storage(o.Spec.Size),
+			AccessModes:                   claim.Spec.AccessModes,
+			StorageClassName:              ClassOf(&claim.Spec),
+			PersistentVolumeReclaimPolicy: policy,
+			ClaimRef: &corev1.ObjectReference{APIVersion: "v1", Kind: "PersistentVolumeClaim",
+				Namespace: claim.Namespace, Name: claim.Name, UID: claim.UID},
+			PersistentVolumeSource: corev1.PersistentVolumeSource{
+				CSI: &corev1.CSIPersistentVolumeSource{Driver: Driver, VolumeHandle: HandleOf(o).String()}},
+		},
+	}
+}
+
+// Storage returns a resource list with the given number of bytes of storage.
+func Storage(bytes int64) corev1.ResourceList {
+	return corev1.ResourceList{corev1.ResourceStorage: resource.MustParse(v1alpha1.FormatSize(bytes))}
+}
+
+// ClassOf returns the name of a claim's StorageClass, or "" if it has none.
+func ClassOf(claim *corev1.PersistentVolumeClaimSpec) string {
+	if claim.StorageClassName == nil {
+		return ""
+	}
+	return *claim.StorageClassName
+}
+
+// Exclusive reports whether only one pod at a time may use a claim.
+func Exclusive(claim *corev1.PersistentVolumeClaimSpec) bool {
+	return slices.Contains(claim.AccessModes, corev1.ReadWriteOncePod)
+}
