@@ -15,7 +15,7 @@ import (
 // adminCommands returns the `kubectl remora` commands that manage volumes, replicas and snapshots.
 func adminCommands() []*cobra.Command {
 	return []*cobra.Command{statusCommand(), verifyCommand(), drainCheckCommand(), evacuateCommand(),
-		undeleteCommand(), adoptCommand(), acceptLossCommand(), snapshotCommand()}
+		claimCommand(), undeleteCommand(), adoptCommand(), acceptLossCommand(), snapshotCommand()}
 }
 
 // kubectlFlags adds kubectl's --kubeconfig, --context and --namespace flags to c.
@@ -97,6 +97,20 @@ func evacuateCommand() *cobra.Command {
 	wait := c.Flags().Duration("wait", 0, "how long to wait for the node to have no replicas; fail if any remain")
 	return inCluster(c, func(ctx context.Context, in *admin.Cluster, args []string) error {
 		return in.Evacuate(ctx, args[0], *cancel, *wait)
+	})
+}
+
+func claimCommand() *cobra.Command {
+	c := &cobra.Command{Use: "claim VOLUME [CLAIM]", Args: cobra.RangeArgs(1, 2),
+		Short: "Bind an existing Volume to a new PersistentVolumeClaim, without copying data",
+		Long: `Bind an existing Volume to a new PersistentVolumeClaim, without copying data (docs/storageclass.md). The
+Volume may be annotated, retained or undeleted. CLAIM defaults to the Volume's last claim, or else to
+its name, which is the name that a StatefulSet's volumeClaimTemplate uses. A running pod keeps the
+volume; later pods must mount the claim.`,
+		Example: "  kubectl remora claim -n shop data-db-0"}
+	class := c.Flags().String("storage-class", "remora", "StorageClass of the claim; the Volume keeps its own settings")
+	return inCluster(c, func(ctx context.Context, in *admin.Cluster, args []string) error {
+		return in.Claim(ctx, args[0], append(args, "")[1], *class)
 	})
 }
 

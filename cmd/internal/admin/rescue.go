@@ -76,13 +76,15 @@ func (c *Cluster) checkVacant(ctx context.Context, name string) (*corev1.Namespa
 	return &namespace, client.IgnoreNotFound(err)
 }
 
-// Undelete recovers a deleted volume, identified by its name or ID.
+// Undelete recovers a deleted volume, identified by its name, its ID or the name of its claim.
 func (c *Cluster) Undelete(ctx context.Context, which string) error {
 	all, versions, err := c.tombstones(ctx)
 	if err != nil {
 		return err
 	}
-	all = slices.DeleteFunc(all, func(t volume.Tombstone) bool { return t.Volume.Name != which && t.Volume.ID() != which })
+	all = slices.DeleteFunc(all, func(t volume.Tombstone) bool {
+		return !slices.Contains([]string{t.Volume.Name, t.Volume.ID(), cmp.Or(t.Volume.Spec.Claim, t.Volume.Name)}, which)
+	})
 	if len(all) == 0 {
 		return fmt.Errorf("no recoverable deleted volume %s/%s; kubectl remora undelete -A lists the recoverable volumes",
 			c.Namespace, which)
@@ -107,6 +109,10 @@ func (c *Cluster) Undelete(ctx context.Context, which string) error {
 	o.Status.NamespaceUID, o.Spec.Reclaim = string(namespace.UID), v1alpha1.ReclaimRetain
 	if err := c.objects.Create(ctx, o); err != nil {
 		return err
+	}
+	if o.Spec.Claim != "" {
+		c.printLine("%s/%s is recovered; if its claim was deleted too, run: kubectl remora claim -n %[1]s %[2]s", o.Namespace, o.Name)
+		return nil
 	}
 	c.printLine("%s/%s is recovered, with reclaim set to Retain; you can start its workload", o.Namespace, o.Name)
 	return nil
@@ -143,10 +149,11 @@ func (c *Cluster) Adopt(ctx context.Context, name string) error {
 // AcceptLoss recovers a volume that has lost quorum from one surviving replica. Unless confirmed is
 // set, it only returns an error that explains the consequences.
 func (c *Cluster) AcceptLoss(ctx context.Context, name string, confirmed bool) error {
-	o, err := c.volume(ctx, name)
+	o, err := c.volumeOrClaim(ctx, name)
 	if err != nil {
 		return err
 	}
+	name = o.Name
 	s, err := c.state(ctx)
 	if err != nil {
 		return err

@@ -25,6 +25,7 @@ import (
 type VolumeStatus struct {
 	Namespace  string           `json:"namespace"`
 	Name       string           `json:"name"`
+	Claim      string           `json:"claim,omitempty"`
 	Pod        string           `json:"pod"`
 	Node       string           `json:"node"`
 	Size       int64            `json:"size"`
@@ -53,7 +54,7 @@ func (c *Cluster) Status(ctx context.Context, names []string, asJSON bool) error
 		return err
 	}
 	for _, name := range names {
-		if !slices.ContainsFunc(list.Items, func(o v1alpha1.VolumeObject) bool { return o.Name == name }) {
+		if !slices.ContainsFunc(list.Items, func(o v1alpha1.VolumeObject) bool { return o.Name == name || o.Spec.Claim == name }) {
 			return fmt.Errorf("no Volume %q in namespace %q; kubectl remora status -A lists all volumes", name, c.Namespace)
 		}
 	}
@@ -65,7 +66,7 @@ func (c *Cluster) Status(ctx context.Context, names []string, asJSON bool) error
 	}
 	all, buckets := []VolumeStatus{}, c.bucketProblems(ctx)
 	for _, o := range list.Items {
-		if len(names) > 0 && !slices.Contains(names, o.Name) {
+		if len(names) > 0 && !slices.Contains(names, o.Name) && !slices.Contains(names, o.Spec.Claim) {
 			continue
 		}
 		v := statusOf(&o, s)
@@ -87,8 +88,8 @@ func (c *Cluster) Status(ctx context.Context, names []string, asJSON bool) error
 
 func statusOf(o *v1alpha1.VolumeObject, s *rules.State) VolumeStatus {
 	st := &o.Status
-	v := VolumeStatus{Namespace: o.Namespace, Name: o.Name, Pod: st.OwnerPod, Node: st.AssignedNode, Size: o.Spec.Size,
-		Used: st.Used, UsedInodes: st.UsedInodes, Copies: st.Copies, Replicas: []status.Replica{}, Problems: []string{}}
+	v := VolumeStatus{Namespace: o.Namespace, Name: o.Name, Claim: o.Spec.Claim, Pod: st.OwnerPod, Node: st.AssignedNode,
+		Size: o.Spec.Size, Used: st.Used, UsedInodes: st.UsedInodes, Copies: st.Copies, Replicas: []status.Replica{}, Problems: []string{}}
 	conditions := st.Conditions
 	if s != nil {
 		conditions = s.Conditions(o)
@@ -146,7 +147,14 @@ func (c *Cluster) printStatus(all []VolumeStatus) error {
 		return nil
 	}
 	table := tabwriter.NewWriter(c.Out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "NAMESPACE\tVOLUME\tSIZE\tUSED\tPOD\tNODE\tCOPIES\tREPLICAS")
+	hasClaims := slices.ContainsFunc(all, func(v VolumeStatus) bool { return v.Claim != "" })
+	withClaim := func(volume, claim string) string {
+		if hasClaims {
+			return volume + "\t" + cmp.Or(claim, "-")
+		}
+		return volume
+	}
+	fmt.Fprintln(table, "NAMESPACE\t"+withClaim("VOLUME", "CLAIM")+"\tSIZE\tUSED\tPOD\tNODE\tCOPIES\tREPLICAS")
 	var notes []string
 	for _, v := range all {
 		var replicas []string
@@ -168,7 +176,7 @@ func (c *Cluster) printStatus(all []VolumeStatus) error {
 			}
 			replicas = append(replicas, text)
 		}
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", v.Namespace, v.Name, v1alpha1.FormatSize(v.Size),
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", v.Namespace, withClaim(v.Name, v.Claim), v1alpha1.FormatSize(v.Size),
 			cmp.Or(v.Used, "-"), cmp.Or(v.Pod, "-"), cmp.Or(v.Node, "-"), cmp.Or(v.Copies, "-"), strings.Join(replicas, ", "))
 		if v.Log != nil && v.Log.Until > 0 {
 			at := func(seconds int64) string { return time.Unix(seconds, 0).UTC().Format(time.RFC3339) }

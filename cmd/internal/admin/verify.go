@@ -16,7 +16,7 @@ import (
 
 // Verify compares a volume's replicas while it is in use, and returns an error if they differ.
 func (c *Cluster) Verify(ctx context.Context, name string, scrub bool, limit time.Duration) error {
-	o, err := c.volume(ctx, name)
+	o, err := c.volumeOrClaim(ctx, name)
 	if err != nil {
 		return err
 	}

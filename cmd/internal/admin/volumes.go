@@ -17,6 +17,9 @@ import (
 // volume reports a volume's conditions that need attention, and risks of its placement.
 func (e *examination) volume(o *v1alpha1.VolumeObject) {
 	about, before := "volume "+o.Namespace+"/"+o.Name, len(e.findings)
+	if o.Spec.Claim != "" {
+		about += " (claim " + o.Spec.Claim + ")"
+	}
 	for _, c := range e.Conditions(o) {
 		level := doctor.Warns
 		if c.Type == v1alpha1.ConditionReady && !e.Unconfirmed(o) {
@@ -51,8 +54,7 @@ func (e *examination) fix(o *v1alpha1.VolumeObject, c metav1.Condition) string {
 	case v1alpha1.ConditionReady:
 		return cmp.Or(e.QuorumFix(o), events)
 	case v1alpha1.ConditionFreeSpace:
-		return fmt.Sprintf(`to increase the size, if the class allows that: %s'{"spec":{"size":%d}}', then restart the pod`,
-			patch, rules.LargerSize(o))
+		return "to increase the size, if the class allows that: " + growSizeCommand(o, patch)
 	case v1alpha1.ConditionOrphaned:
 		return "to keep the data: " + patch + `'{"spec":{"reclaim":"Retain"}}'`
 	case v1alpha1.ConditionOwnerHeard:
@@ -77,6 +79,14 @@ func (e *examination) fix(o *v1alpha1.VolumeObject, c metav1.Condition) string {
 		return e.degradedFix(o, named)
 	}
 	return events
+}
+
+func growSizeCommand(o *v1alpha1.VolumeObject, patchVolume string) string {
+	if o.Spec.Claim == "" {
+		return fmt.Sprintf(`%s'{"spec":{"size":%d}}'`, patchVolume, rules.LargerSize(o))
+	}
+	return fmt.Sprintf(`kubectl -n %s patch pvc %s -p '{"spec":{"resources":{"requests":{"storage":%q}}}}'`,
+		o.Namespace, o.Spec.Claim, v1alpha1.FormatSize(rules.LargerSize(o)))
 }
 
 func (e *examination) degradedFix(o *v1alpha1.VolumeObject, named []string) string {

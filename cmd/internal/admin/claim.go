@@ -1,0 +1,162 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/volume"
+	"github.com/remora-storage/remora/volume/pvc"
+)
+
+// Claim binds an existing Volume to a new PersistentVolumeClaim, without copying data. An empty name
+// means the Volume's last claim, or else the Volume's own name. An interrupted call can be repeated.
+func (c *Cluster) Claim(ctx context.Context, volumeName, name, storageClass string) error {
+	o, err := c.volume(ctx, volumeName)
+	if err != nil {
+		return err
+	}
+	name = cmp.Or(name, o.Spec.Claim, o.Name)
+	if err := c.checkClaimable(ctx, o, storageClass); err != nil {
+		return fmt.Errorf("%w; nothing was changed", err)
+	}
+	pv, err := c.freePV(ctx, o, name)
+	if err != nil {
+		return err
+	}
+	claim := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: c.Namespace, Name: name},
+		Spec: corev1.PersistentVolumeClaimSpec{StorageClassName: &storageClass, VolumeName: cmp.Or(pv.Name, "remora-"+o.ID()),
+			AccessModes: []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce},
+			Resources:   corev1.VolumeResourceRequirements{Requests: pvc.Storage(o.Spec.Size)}}}
+	if err := c.createClaim(ctx, claim); err != nil {
+		return err
+	}
+	bound := pvc.NewPersistentVolume(claim.Spec.VolumeName, o, claim, corev1.PersistentVolumeReclaimRetain)
+	if pv.Name == "" {
+		err = c.objects.Create(ctx, bound)
+	} else {
+		pv.Spec = bound.Spec
+		err = c.objects.Update(ctx, pv)
+	}
+	if err != nil {
+		return fmt.Errorf("write PersistentVolume %s: %w", bound.Name, err)
+	}
+	if err := c.awaitBound(ctx, o, claim); err != nil {
+		return err
+	}
+	c.printLine("claim %s/%s is bound to Volume %s, with reclaim policy Retain; new pods must mount the claim "+
+		"instead of using annotations", c.Namespace, name, o.Name)
+	return c.printSiblings(ctx, o)
+}
+
+func (c *Cluster) checkClaimable(ctx context.Context, o *v1alpha1.VolumeObject, storageClass string) error {
+	var sc storagev1.StorageClass
+	switch err := c.objects.Get(ctx, client.ObjectKey{Name: storageClass}, &sc); {
+	case client.IgnoreNotFound(err) != nil:
+		return err
+	case sc.Provisioner != pvc.Driver:
+		return fmt.Errorf("invalid --storage-class %q; allowed: a StorageClass with the provisioner %s; "+
+			"fix: choose one from kubectl get storageclasses", storageClass, pvc.Driver)
+	case o.DeletionTimestamp != nil || o.Status.Phase == v1alpha1.VolumeDeleted:
+		return fmt.Errorf("volume %s is deleted", o.Name)
+	case rules.EngineLocal(o):
+		return fmt.Errorf("volume %s has engine local, which does not support claims; fix: copy its files to a new claim", o.Name)
+	case o.Status.Phase != v1alpha1.VolumeReady && o.Spec.Claim == "":
+		return fmt.Errorf("volume %s has no data yet; fix: create an ordinary claim instead", o.Name)
+	}
+	return nil
+}
+
+// freePV returns the PersistentVolume that already names a Volume, or an empty one. It fails if that
+// PersistentVolume is in use by another claim than the named one, or is being deleted.
+func (c *Cluster) freePV(ctx context.Context, o *v1alpha1.VolumeObject, claim string) (*corev1.PersistentVolume, error) {
+	var all corev1.PersistentVolumeList
+	if err := c.objects.List(ctx, &all); err != nil {
+		return nil, err
+	}
+	i := slices.IndexFunc(all.Items, func(pv corev1.PersistentVolume) bool {
+		return pvc.Ours(&pv) && pv.Spec.CSI.VolumeHandle == pvc.HandleOf(o).String()
+	})
+	if i < 0 {
+		return &corev1.PersistentVolume{}, nil
+	}
+	switch pv := &all.Items[i]; {
+	case pv.Status.Phase == corev1.VolumeBound && pv.Spec.ClaimRef != nil && pv.Spec.ClaimRef.Name != claim:
+		return nil, fmt.Errorf("volume %s belongs to claim %s; fix: use that claim, or set the reclaim policy of "+
+			"PersistentVolume %s to Retain and delete the claim first", o.Name, pv.Spec.ClaimRef.Name, pv.Name)
+	case pv.DeletionTimestamp != nil || pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete:
+		return nil, fmt.Errorf("volume %s has PersistentVolume %s, which is being deleted or has the reclaim policy "+
+			"Delete; nothing was changed", o.Name, pv.Name)
+	default:
+		return pv, nil
+	}
+}
+
+// createClaim creates a claim, or reads it if an earlier call has created it.
+func (c *Cluster) createClaim(ctx context.Context, claim *corev1.PersistentVolumeClaim) error {
+	pv := claim.Spec.VolumeName
+	err := c.objects.Create(ctx, claim)
+	if !apierrors.IsAlreadyExists(err) {
+		return err
+	}
+	*claim = corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: claim.Namespace, Name: claim.Name}}
+	if err = c.objects.Get(ctx, client.ObjectKeyFromObject(claim), claim); err == nil && claim.Spec.VolumeName != pv {
+		return fmt.Errorf("claim %s already exists; fix: give another name as the second argument, or delete the "+
+			"claim if you do not need its data; nothing was changed", claim.Name)
+	}
+	return err
+}
+
+func (c *Cluster) awaitBound(ctx context.Context, o *v1alpha1.VolumeObject, claim *corev1.PersistentVolumeClaim) error {
+	done, err := await(ctx, requestTimeout, func() (bool, error) {
+		err := cmp.Or(c.objects.Get(ctx, client.ObjectKeyFromObject(claim), claim), c.objects.Get(ctx, client.ObjectKeyFromObject(o), o))
+		return claim.Status.Phase == corev1.ClaimBound && o.Labels[pvc.LabelUID] == string(claim.UID), err
+	})
+	if err == nil && !done {
+		return fmt.Errorf("the claim was created, but is not bound after %v; see kubectl -n %s describe pvc %s",
+			requestTimeout, claim.Namespace, claim.Name)
+	}
+	return err
+}
+
+// printSiblings names the annotated volumes that share a Volume's disk directories.
+func (c *Cluster) printSiblings(ctx context.Context, o *v1alpha1.VolumeObject) error {
+	var all v1alpha1.VolumeObjectList
+	err := c.objects.List(ctx, &all, client.InNamespace(c.Namespace))
+	annotated := o.DeepCopy()
+	annotated.Spec.Claim = ""
+	var names []string
+	for _, other := range all.Items {
+		if other.Spec.Claim == "" && !rules.EngineLocal(&other) && volume.Slot(&other) == volume.Slot(annotated) {
+			names = append(names, other.Name)
+		}
+	}
+	if len(names) > 0 {
+		c.printLine("The volume shares its disk directories with %s, so keep using them in one pod.", strings.Join(names, ", "))
+	}
+	return err
+}
+
+// volumeOrClaim returns the Volume with the given name, or else the Volume of the claim with that
+// name.
+func (c *Cluster) volumeOrClaim(ctx context.Context, name string) (*v1alpha1.VolumeObject, error) {
+	o, err := c.volume(ctx, name)
+	var claim corev1.PersistentVolumeClaim
+	var all v1alpha1.VolumeObjectList
+	if apierrors.IsNotFound(err) && c.objects.Get(ctx, client.ObjectKey{Namespace: c.Namespace, Name: name}, &claim) == nil &&
+		c.objects.List(ctx, &all, client.InNamespace(c.Namespace), client.MatchingLabels{pvc.LabelUID: string(claim.UID)}) == nil &&
+		len(all.Items) == 1 {
+		return &all.Items[0], nil
+	}
+	return o, err
+}
