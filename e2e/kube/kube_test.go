@@ -90,6 +90,14 @@ func newSpace(t *testing.T) *space {
 	return s
 }
 
+// deleteAfterTest deletes a cluster-scoped object when the test ends.
+func (s *space) deleteAfterTest(kind, name string) {
+	s.t.Cleanup(func() {
+		_, err := s.k.run(context.WithoutCancel(s.t.Context()), "", "delete", kind, name, "--wait=false", "--ignore-not-found")
+		require.NoError(s.t, err)
+	})
+}
+
 func (s *space) deleteNamespace() {
 	if s.t.Failed() {
 		s.t.Log(s.k.state(s.t.Context(), s.name), "\nnode plugin and webhook:\n", s.k.state(s.t.Context(), "remora-system"))

@@ -24,9 +24,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// TestStartTime measures the time from pod creation to readiness, with a Remora volume and with an
-// emptyDir. It starts one pod at a time and interleaves the two kinds. It makes no assertion about
-// the times.
+// TestStartTime measures the time from pod creation to readiness, with an annotated volume, a new
+// claim and an emptyDir. It starts one pod at a time and interleaves the kinds. It makes no assertion
+// about the times.
 func TestStartTime(t *testing.T) {
 	s := newSpace(t)
 	ready := s.watchReady()
@@ -38,6 +38,8 @@ func TestStartTime(t *testing.T) {
 				volumes: [{name: data, emptyDir: {}}], containers: [` + app + `]}}`,
 			"volume": `{apiVersion: v1, kind: Pod, metadata: {name: v-%[1]d, ` + annotated("data") + `}, spec: {terminationGracePeriodSeconds: 0, ` + podSecurity + `,
 				containers: [` + app + `]}}`,
+			"claim": claim("c-%[1]d", "remora", "8Gi") + "\n---\n" + `{apiVersion: v1, kind: Pod, metadata: {name: c-%[1]d},
+				spec: {terminationGracePeriodSeconds: 0, ` + podSecurity + `, ` + usesClaim("c-%[1]d") + ` containers: [` + app + `]}}`,
 		} {
 			name := kind[:1] + "-" + strconv.Itoa(i)
 			started := time.Now()
@@ -53,6 +55,8 @@ func TestStartTime(t *testing.T) {
 	}
 	e50, e99 := report("emptyDir")
 	v50, v99 := report("volume")
+	c50, c99 := report("claim")
+	t.Logf("FIGURE pod start with a new claim: p50 %d ms p99 %d ms", c50.Milliseconds(), c99.Milliseconds())
 	t.Logf("FIGURE pod start, %d pods each, from kubectl apply to Ready: emptyDir p50 %d ms p99 %d ms; volume p50 %d ms p99 %d ms; added p50 %d ms p99 %d ms",
 		*pods, e50.Milliseconds(), e99.Milliseconds(), v50.Milliseconds(), v99.Milliseconds(), (v50 - e50).Milliseconds(), (v99 - e99).Milliseconds())
 }
