@@ -10,8 +10,10 @@ import (
 
 	"go.yaml.in/yaml/v3"
 	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/volume/pvc"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
@@ -69,12 +71,14 @@ type Result struct {
 // input data is not modified, but the Result may share memory with it.
 func Inject(files []File, o Options) (Result, error) {
 	in := injector{options: o, classes: spec.BuiltIn(), result: Result{Files: slices.Clone(files)}, claimObjects: map[string]*yaml.Node{}, usersOfClaim: map[string][]object{}}
+	in.storageClasses = map[string]storagev1.StorageClass{shippedStorageClass: {Provisioner: pvc.Driver}}
 	_, in.hasDefault = o.Classes[spec.DefaultClass]
 	maps.Copy(in.classes, o.Classes)
 	docs := make([][]*document, len(files))
 	for i, f := range files {
 		docs[i] = in.read(f)
 		in.readClaims(docs[i])
+		in.readStorageClasses(docs[i])
 	}
 	in.readClasses(files, docs)
 	for i, f := range files {
@@ -147,9 +151,10 @@ type injector struct {
 	claimObjects map[string]*yaml.Node
 	// usersOfClaim holds the input objects whose pods mount each PersistentVolumeClaim, keyed by
 	// the claim's namespace/name.
-	usersOfClaim map[string][]object
-	result       Result
-	errors       Errors
+	usersOfClaim   map[string][]object
+	storageClasses map[string]storagev1.StorageClass
+	result         Result
+	errors         Errors
 }
 
 func (in *injector) bad(f File, d *document, object string, ps ...spec.Problem) {
@@ -267,10 +272,15 @@ func (in *injector) document(f File, d *document) (changed bool) {
 		return false
 	}
 	for _, o := range objects(d.root) {
+		k, ok := kindOf(o)
+		if ok && in.options.Mode == Dev && d.err == nil {
+			w := work{injector: in, object: o, kind: k}
+			w.annotateClaims()
+			in.bad(f, d, o.name(), w.problems...)
+		}
 		if !mentions(o.node) && len(in.options.Provisioned) == 0 {
 			continue
 		}
-		k, ok := kindOf(o)
 		if !ok {
 			in.checkNonWorkload(f, d, o)
 			continue

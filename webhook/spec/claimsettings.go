@@ -53,6 +53,17 @@ func (s ClaimSettings) Volume(name string, classes Classes, defaultClass string)
 	return v, problems
 }
 
+// PodAnnotations validates the settings, and returns the annotations that replace the claim in the
+// named pod volume with an equal Remora volume.
+func (s ClaimSettings) PodAnnotations(name string, classes Classes, defaultClass string) (map[string]string, []Problem) {
+	v, problems := s.Volume(name, classes, defaultClass)
+	annotations, _ := s.asAnnotations(name)
+	annotations[volumeKey(name, AttrSize)] = formatSize(v.Size)
+	annotations[volumeKey(name, AttrClass)] = v.Class
+	annotations[volumeKey(name, AttrReplaces)] = SourceClaim
+	return annotations, problems
+}
+
 // asAnnotations converts the settings, except for the size, to the annotations of a pod volume.
 func (s ClaimSettings) asAnnotations(volume string) (annotations map[string]string, problems []Problem) {
 	annotations = map[string]string{KeyVolumes: volume}
