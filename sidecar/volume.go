@@ -78,6 +78,7 @@ func (v *volume) open(ctx context.Context) error {
 		return err
 	}
 	v.trace = v.s.trace.Volume(v.claim.Name(), sampling)
+	v.trace.SetClaim(v.spec.Claim)
 	v.setState(status.Recovering)
 	if err := v.openLog(ctx); err != nil {
 		v.setState(failure.State(err))

@@ -10,6 +10,7 @@ import (
 // shows the difference between two samples.
 type Activity struct {
 	Volume    string                   `json:"volume"`
+	Claim     string                   `json:"claim,omitempty"`
 	Uptime    time.Duration            `json:"uptimeNanos"`
 	InFlight  InFlight                 `json:"inFlight"`
 	Ops       map[string]Buckets       `json:"ops"`
@@ -48,6 +49,9 @@ func (v *VolumeRecorder) activity() Activity {
 		Errors: map[string]uint64{}, WaitedFor: map[string]time.Duration{}, Peers: map[string]PeerActivity{},
 		Rule: v.sampling.Load().String(), Stalled: v.r.stalls.stalled(), Directories: directories,
 		History: v.recentSteps(),
+	}
+	if claim := v.claim.Load(); claim != nil {
+		a.Claim = *claim
 	}
 	for op := range numOps {
 		m := &v.ops[op]

@@ -15,6 +15,7 @@ type VolumeRecorder struct {
 	began     int64
 	index     uint32
 	sampling  atomic.Pointer[Sampling]
+	claim     atomic.Pointer[string]
 	ops       [numOps]opMetrics
 	commits   commitMetrics
 	pool      ioPool
@@ -50,6 +51,13 @@ func (r *Recorder) Volume(name string, sampling Sampling) *VolumeRecorder {
 	v.SetSampling(sampling)
 	r.volumes = append(r.volumes, v)
 	return v
+}
+
+// SetClaim records the name of the volume's PersistentVolumeClaim, which Activity then reports.
+func (v *VolumeRecorder) SetClaim(name string) {
+	if v != nil {
+		v.claim.Store(&name)
+	}
 }
 
 // SetSampling changes the sampling rule for all requests that end afterwards.

@@ -11,6 +11,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/webhook/spec"
 )
+
 // injected returns the volumes that the webhook wrote into the sidecar's arguments, which are
 // immutable.
 func injected(pod *corev1.Pod, mode string) ([]spec.Volume, error) {

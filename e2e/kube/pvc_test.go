@@ -108,6 +108,7 @@ func TestClaimedStatefulSet(t *testing.T) {
 	s.inSync(volume, 3)
 	s.waitForWrites(p)
 	require.Contains(t, s.mustRemora("status", "data-db-0"), volume+"  data-db-0")
+	require.Contains(t, s.mustRemora("top", "--once"), volume+" (claim data-db-0, pod db-0)")
 	require.Equal(t, "1000\n", s.kubectl("exec", "db-0", "-c", "writer", "--", "stat", "-c", "%g", "/data"), "fsGroup")
 
 	s.expand("data-db-0", "2Gi")

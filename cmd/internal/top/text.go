@@ -34,7 +34,11 @@ func (r Report) String() string {
 }
 
 func (v Volume) write(b *strings.Builder) {
-	fmt.Fprintf(b, "%s (pod %s)  %s\n", v.Volume, v.Pod, v.summary())
+	user := "pod " + v.Pod
+	if v.Claim != "" {
+		user = "claim " + v.Claim + ", " + user
+	}
+	fmt.Fprintf(b, "%s (%s)  %s\n", v.Volume, user, v.summary())
 	for _, f := range v.Findings {
 		fmt.Fprintf(b, "  ! %s\n", f.Text)
 	}

@@ -37,6 +37,7 @@ type Report struct {
 type Volume struct {
 	Pod       string             `json:"pod"`
 	Volume    string             `json:"volume"`
+	Claim     string             `json:"claim,omitempty"`
 	WaitedFor map[string]float64 `json:"waitedFor"` // each cause's share of the time of completed requests
 	Errors    map[string]uint64  `json:"errors"`    // number of failed requests per errno
 	InFlight  telemetry.InFlight `json:"inFlight"`
@@ -116,8 +117,9 @@ func (t *Top) Sample(ctx context.Context) (Report, error) {
 
 func between(pod string, before, now telemetry.Activity) Volume {
 	v := Volume{
-		Pod: pod, Volume: now.Volume, InFlight: now.InFlight, WaitedFor: shares(before.WaitedFor, now.WaitedFor),
-		Errors: map[string]uint64{}, Ops: []Op{}, Peers: []Peer{}, Directories: directories(before, now),
+		Pod: pod, Volume: now.Volume, Claim: now.Claim, InFlight: now.InFlight,
+		WaitedFor: shares(before.WaitedFor, now.WaitedFor),
+		Errors:    map[string]uint64{}, Ops: []Op{}, Peers: []Peer{}, Directories: directories(before, now),
 		Stalled: now.Stalled - before.Stalled, Rule: now.Rule, History: now.History,
 	}
 	var slowTime time.Duration

@@ -98,6 +98,8 @@ slowest of the last 30s:
 
 	p.start(t).fsync(1, time.Second)
 	require.Contains(t, sample(), "\n  fsync            1.0/s", "a new sidecar counts from 0")
+	p.v.SetClaim("files")
+	require.Contains(t, sample(), "data-db-0 (claim files, pod db-0)")
 }
 
 func TestFollower(t *testing.T) {
