@@ -135,7 +135,8 @@ func (s *supervisor) place(ctx context.Context) error {
 	}
 	if len(groups) == 0 {
 		return errors.New("nothing to run: no workload in the manifests has Remora volumes; " +
-			"annotate its pod template with remora.dev/volumes: NAME and NAME.remora.dev/size: 1Gi")
+			"annotate its pod template with remora.dev/volumes: NAME and NAME.remora.dev/size: 1Gi, " +
+			"or set storageClassName: remora in its claim")
 	}
 	if err := checkSizes(ctx, groups, s.layout); err != nil {
 		return err
