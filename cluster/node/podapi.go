@@ -86,7 +86,10 @@ func (d *podAPI) Update(ctx context.Context, now v1alpha1.Volume) (v1alpha1.Volu
 		return now, err
 	}
 	was := o.Volume()
-	if was.Generation != now.Generation || now.Size < was.Size { // editing spec.size keeps the generation
+	if now.Size < was.Size { // editing spec.size keeps the generation
+		return now, fmt.Errorf("%w: %s has %d bytes, not %d", authority.ErrConflict, now.Name, was.Size, now.Size)
+	}
+	if was.Generation != now.Generation {
 		return now, fmt.Errorf("%w: %s is at generation %d, not %d", authority.ErrConflict, now.Name, was.Generation, now.Generation)
 	}
 	by := volume.Server{Node: d.n.cfg.Node, Disk: v.Disk, Owner: true, Size: v.Size}

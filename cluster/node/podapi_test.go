@@ -65,7 +65,6 @@ func TestPodAPI(t *testing.T) {
 		"another owner":            born(func(n *v1alpha1.Volume) { n.OwnerUID = string(victim.UID) }),
 		"another assigned disk":    born(func(n *v1alpha1.Volume) { n.AssignedDisk = "disk-1" }),
 		"larger than was admitted": born(func(n *v1alpha1.Volume) { n.Size = 1 << 40 }),
-		"smaller":                  born(func(n *v1alpha1.Volume) { n.Size = 1 << 20 }),
 		"skipped epochs":           born(func(n *v1alpha1.Volume) { n.Epoch = 100 }),
 		"ready at once":            born(func(n *v1alpha1.Volume) { n.Phase = v1alpha1.VolumeReady }),
 		"more replicas":            born(func(n *v1alpha1.Volume) { n.Replicas = 3 }),
@@ -73,6 +72,8 @@ func TestPodAPI(t *testing.T) {
 		_, err = api.Update(ctx, now)
 		require.ErrorIs(t, err, authority.ErrRefused, what)
 	}
+	_, err = api.Update(ctx, born(func(n *v1alpha1.Volume) { n.Size = 1 << 20 }))
+	require.ErrorIs(t, err, authority.ErrConflict, "a sidecar that has missed an expansion must read the Volume again")
 	key, err := api.Key(ctx, "data-db-0")
 	require.NoError(t, err)
 	again, err := api.Key(ctx, "data-db-0")
