@@ -13,6 +13,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/node/host"
 	"github.com/remora-storage/remora/cluster/node/kube"
+	"github.com/remora-storage/remora/volume/pvc"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
@@ -167,7 +168,11 @@ func (c *Config) csiSocket(driver string) string {
 	return filepath.Join(c.pluginDir(), "pvc.sock")
 }
 func (c *Config) registrySocket(driver string) string {
-	return filepath.Join(c.KubeletDir, "plugins_registry", driver+"-reg.sock")
+	name := Driver + "-reg.sock"
+	if driver != Driver {
+		name = pvc.Driver + "-reg.sock"
+	}
+	return filepath.Join(c.KubeletDir, "plugins_registry", name)
 }
 func (c *Config) stateFile(uid string) string {
 	return filepath.Join(c.pluginDir(), "state", uid+".json")
