@@ -26,6 +26,7 @@ type pkg struct {
 	files  []*ast.File
 	types  map[string]typeOf
 	values map[string]ast.Expr        // package-level constants and variables
+	fileOf map[ast.Expr]*ast.File     // the file of each value, whose imports apply to it
 	funcs  map[string][]*ast.FuncType // functions, methods and named closures, by name
 	bodies map[string][]*ast.BlockStmt
 	text   map[string]bool // types with a custom marshaler, assumed to be JSON strings
@@ -76,7 +77,8 @@ func read(root string) (*source, error) {
 func (s *source) add(dir string, f *ast.File) {
 	p := s.packages[dir]
 	if p == nil {
-		p = &pkg{dir: dir, types: map[string]typeOf{}, values: map[string]ast.Expr{}, funcs: map[string][]*ast.FuncType{}, bodies: map[string][]*ast.BlockStmt{}, text: map[string]bool{}}
+		p = &pkg{dir: dir, types: map[string]typeOf{}, values: map[string]ast.Expr{}, fileOf: map[ast.Expr]*ast.File{},
+			funcs: map[string][]*ast.FuncType{}, bodies: map[string][]*ast.BlockStmt{}, text: map[string]bool{}}
 		s.packages[dir] = p
 	}
 	p.files = append(p.files, f)
@@ -90,7 +92,7 @@ func (s *source) add(dir string, f *ast.File) {
 				case *ast.ValueSpec:
 					for i, name := range spec.Names {
 						if i < len(spec.Values) {
-							p.values[name.Name] = spec.Values[i]
+							p.values[name.Name], p.fileOf[spec.Values[i]] = spec.Values[i], f
 						}
 					}
 				}
@@ -178,12 +180,13 @@ func (s *source) eval(p *pkg, f *ast.File, e ast.Expr, in env) ([]string, bool) 
 			return nil, true
 		}
 		if v, ok := p.values[e.Name]; ok {
-			return s.eval(p, f, v, nil)
+			return s.eval(p, p.fileOf[v], v, nil)
 		}
 	case *ast.SelectorExpr:
 		if id, ok := e.X.(*ast.Ident); ok {
 			if other, _ := s.imported(f, id.Name); other != nil && other.values[e.Sel.Name] != nil {
-				return s.eval(other, f, other.values[e.Sel.Name], nil)
+				v := other.values[e.Sel.Name]
+				return s.eval(other, other.fileOf[v], v, nil)
 			}
 		}
 	case *ast.CompositeLit: // a []string literal
