@@ -27,6 +27,7 @@ type diskServer struct {
 	end      int64 // length of the log
 	rng      *rand.Rand
 	volatile []undo // writes since the last flush
+	metadata metadataFilter
 	fault    fault
 	fired    int
 	bad      bool // a failed flush has lost data
@@ -36,6 +37,7 @@ type diskServer struct {
 type undo struct {
 	off      int64
 	old, new []byte
+	metadata bool // see metadataFilter
 }
 
 // fault describes a disk error to inject. The disk recovers after the error, unless data was lost.
@@ -201,6 +203,7 @@ func (d *diskServer) position() int64 {
 
 func (d *diskServer) write(kind uint32, began, off int64, data []byte) error {
 	u := undo{off: off, old: make([]byte, len(data)), new: slices.Clone(data)}
+	u.metadata = kind == kindWrite && d.metadata.inPlace(off, data)
 	if _, err := d.data.ReadAt(u.old, off); err != nil {
 		return err
 	}
@@ -224,7 +227,7 @@ func (d *diskServer) append(e entry, data []byte) error {
 func (d *diskServer) lose() error {
 	var kept, lost []undo
 	for _, u := range d.volatile {
-		if d.rng.IntN(2) == 0 {
+		if u.metadata || d.rng.IntN(2) == 0 {
 			kept = append(kept, u)
 		} else {
 			lost = append(lost, u)
