@@ -48,6 +48,8 @@ func TestSchedulesBucketsAndFrom(t *testing.T) {
 		text := strings.Replace(strings.Replace(withSchedule, old, new, 1), "PUBLIC", public.String(), 1)
 		return webhook.Inject([]webhook.File{{Name: "f", Data: []byte(text)}}, webhook.Options{Mode: webhook.Node})
 	}
+	_, err = inject("s3://", "gs://")
+	require.NoError(t, err)
 	result, err := inject("", "")
 	require.NoError(t, err)
 	read, err := json.Marshal(result.Schedules[0].Spec)

@@ -59,7 +59,7 @@ spec:
                 description: The S3 bucket that stores snapshots.
                 required: [url, secret]
                 properties:
-                  url: {type: string, description: 'URL of the bucket: https://HOST/BUCKET, http://HOST:PORT/BUCKET/PREFIX or s3://BUCKET.'}
+                  url: {type: string, description: 'URL of the bucket: https://HOST/BUCKET, http://HOST:PORT/BUCKET/PREFIX, s3://BUCKET or gs://BUCKET.'}
                   secret: {type: string, description: "Name of a Secret in Remora's namespace that has the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY."}
                   recoveryKey: {type: string, description: 'Public recovery key, as printed by "remora key new". Required unless sealing is off.'}
               ship: {type: string, description: 'Interval at which the log is uploaded to the bucket, from 1s to 1h. If unset, the log is not uploaded.'}

@@ -86,13 +86,13 @@ func (c *Class) setBucket(b v1alpha1.BucketSpec) (ps []Problem) {
 	if c.Engine == v1alpha1.EngineLocal {
 		bad("", "is set, but the local engine does not support buckets", "no bucket", "remove it")
 	}
-	const forms = "https://HOST/BUCKET, http://HOST:PORT/BUCKET/PREFIX or s3://BUCKET"
+	const forms = "https://HOST/BUCKET, http://HOST:PORT/BUCKET/PREFIX, s3://BUCKET or gs://BUCKET"
 	switch u, err := url.Parse(b.URL); {
 	case b.URL == "" && b.Secret == "": // dev mode needs neither a URL nor a Secret
 	case b.URL != "" && !strings.Contains(b.URL, "://"):
 		bad(".url", "has no scheme", forms, "prefix the URL with https:// or http://")
-	case err != nil || u.Host == "" || !slices.Contains([]string{"http", "https", "s3"}, u.Scheme) ||
-		u.Scheme != "s3" && strings.Trim(u.Path, "/") == "":
+	case err != nil || u.Host == "" || !slices.Contains([]string{"http", "https", "s3", "gs"}, u.Scheme) ||
+		u.Scheme != "s3" && u.Scheme != "gs" && strings.Trim(u.Path, "/") == "":
 		bad(".url", "is not a valid bucket URL", forms, "use one of the allowed forms")
 	case u.User != nil:
 		bad(".url", "contains credentials, but all users can read a VolumeClass", forms, "move them to the Secret")

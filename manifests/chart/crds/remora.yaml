@@ -528,8 +528,8 @@ spec:
                       keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
                     type: string
                   url:
-                    description: 'URL of the bucket: https://HOST/BUCKET, http://HOST:PORT/BUCKET/PREFIX
-                      or s3://BUCKET.'
+                    description: 'URL of the bucket: https://HOST/BUCKET, http://HOST:PORT/BUCKET/PREFIX,
+                      s3://BUCKET or gs://BUCKET.'
                     type: string
                 required:
                 - url

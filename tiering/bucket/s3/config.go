@@ -18,8 +18,8 @@ import (
 // Config identifies a bucket and how to connect to it. FromEnvironment builds a Config from the
 // standard AWS environment variables.
 type Config struct {
-	// URL is http(s)://HOST[:PORT]/BUCKET[/PREFIX], or s3://BUCKET[/PREFIX] for Amazon S3. It
-	// accepts these query parameters:
+	// URL is http(s)://HOST[:PORT]/BUCKET[/PREFIX], or s3://BUCKET[/PREFIX] for Amazon S3, or
+	// gs://BUCKET[/PREFIX] for Google Cloud Storage. It accepts these query parameters:
 	//
 	//   - region=REGION sets the signing region. By default, Amazon's region is taken from the host
 	//     name; most other servers accept any region.
@@ -77,13 +77,14 @@ func (c Config) withDefaults() Config {
 // location is a parsed bucket URL.
 type location struct {
 	secure         bool
+	google         bool   // the server is Google Cloud Storage
 	host           string // includes the port
 	bucket, prefix string
 	region         string
 	lookup         minio.BucketLookupType
 }
 
-const forms = "use https://HOST/BUCKET, http://HOST:PORT/BUCKET/PREFIX or s3://BUCKET"
+const forms = "use https://HOST/BUCKET, http://HOST:PORT/BUCKET/PREFIX, s3://BUCKET or gs://BUCKET"
 
 func parse(text string) (location, error) {
 	u, err := url.Parse(text)
@@ -104,6 +105,8 @@ func parse(text string) (location, error) {
 	case "http", "https":
 	case "s3":
 		p.host, full = "s3.amazonaws.com", strings.Trim(u.Host+u.Path, "/")
+	case "gs":
+		p.host, full = "storage.googleapis.com", strings.Trim(u.Host+u.Path, "/")
 	case "":
 		return bad("the URL has no scheme")
 	default:
@@ -130,6 +133,7 @@ func parse(text string) (location, error) {
 		}
 	}
 	server := url.URL{Scheme: "https", Host: p.host}
+	p.google = strings.HasSuffix(server.Hostname(), ".googleapis.com")
 	if p.region = cmp.Or(p.region, s3utils.GetRegionFromURL(server), defaultRegion); u.Scheme == "s3" && p.region != defaultRegion {
 		p.host = "s3." + p.region + ".amazonaws.com"
 	}

@@ -16,6 +16,7 @@ import (
 	"path"
 	"strconv"
 	"strings"
+	"sync/atomic"
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
@@ -29,6 +30,7 @@ type Endpoint struct {
 	location location
 	client   minio.Core
 	creds    *credentials.Credentials
+	unquoted atomic.Bool // the server needs If-Match without quotes; see etag.go
 }
 
 // New returns an endpoint for the configured bucket. It sends no request; use Bucket.Check to
@@ -43,7 +45,16 @@ func New(cfg Config) (*Endpoint, error) {
 	if err != nil {
 		return nil, err
 	}
+	return newEndpoint(cfg, p, transport)
+}
+
+func newEndpoint(cfg Config, p location, transport http.RoundTripper) (*Endpoint, error) {
 	e := &Endpoint{cfg: cfg, location: p, creds: credentials.New(cfg.provider())}
+	if p.google {
+		transport = googleTransport{e, transport}
+	} else {
+		transport = unquoter{e, transport}
+	}
 	client, err := minio.NewCore(p.host, &minio.Options{
 		Creds: e.creds, Secure: p.secure, Transport: proxyFilter{transport}, Region: p.region, BucketLookup: p.lookup,
 		MaxRetries:      1,    // package bucket decides what is safe to retry
@@ -52,6 +63,8 @@ func New(cfg Config) (*Endpoint, error) {
 	if err != nil {
 		return nil, p.bad(err.Error())
 	}
+	// By default, minio-go rewrites Amazon's hosts to dual-stack, which VPC endpoints do not serve.
+	client.SetS3EnableDualstack(strings.Contains(p.host, ".dualstack."))
 	client.SetAppInfo("remora", "1")
 	e.client = *client
 	return e, nil
@@ -62,6 +75,20 @@ func (e *Endpoint) String() string { return e.location.String() }
 
 // Put implements bucket.Endpoint.
 func (e *Endpoint) Put(ctx context.Context, key string, body bucket.Body, c bucket.Condition) (bucket.ETag, error) {
+	unquoted := e.unquoted.Load()
+	tag, err := e.put(ctx, key, body, c, unquoted)
+	if errors.Is(err, bucket.ErrChanged) {
+		return e.recheckConflict(ctx, key, body, c, unquoted)
+	}
+	return tag, err
+}
+
+// put makes a single PUT request.
+func (e *Endpoint) put(ctx context.Context, key string, body bucket.Body, c bucket.Condition, unquoted bool,
+) (bucket.ETag, error) {
+	if unquoted && c.Same != "" {
+		ctx = context.WithValue(ctx, unquoteKey{}, true)
+	}
 	opts := minio.PutObjectOptions{
 		UserMetadata:         map[string]string{checksumHeader: encodeSum(body.CRC32C)},
 		DisableContentSha256: true, // the signature already covers the CRC32C header
@@ -91,15 +118,12 @@ func (e *Endpoint) Get(ctx context.Context, key string, p []byte, offset int64, 
 	if err := opts.SetRange(offset, offset+int64(len(p))-1); err != nil {
 		return 0, bucket.Info{}, err
 	}
-	if same != "" {
-		if err := opts.SetMatchETag(string(same)); err != nil {
-			return 0, bucket.Info{}, err
-		}
-	}
 	body, object, header, err := e.client.GetObject(ctx, e.location.bucket, e.object(key), opts)
 	if response, ok := errors.AsType[minio.ErrorResponse](err); ok && response.StatusCode == http.StatusRequestedRangeNotSatisfiable {
 		info, err := e.Head(ctx, key) // the object ends before the offset
-		if err == nil && info.Size > offset {
+		if err == nil && same != "" && info.ETag != same {
+			return 0, bucket.Info{}, bucket.ErrChanged
+		} else if err == nil && info.Size > offset {
 			err = fmt.Errorf("%w: the object was replaced during the read", bucket.ErrUnavailable)
 		}
 		return 0, info, err
@@ -109,6 +133,9 @@ func (e *Endpoint) Get(ctx context.Context, key string, p []byte, offset int64, 
 	}
 	defer func() { _ = body.Close() }()
 	info := describe(object)
+	if same != "" && info.ETag != same { // compared here, because servers disagree on the form of If-Match
+		return 0, bucket.Info{}, bucket.ErrChanged
+	}
 	if whole, ok := sizeOf(header.Get("Content-Range")); ok {
 		info.Size = whole
 	} else if offset > 0 { // the server ignored the Range header and sent the whole object

@@ -55,6 +55,12 @@ func (e *Endpoint) responseError(r minio.ErrorResponse, c bucket.Condition) erro
 	case "InvalidAccessKeyId", "InvalidToken", "XAdminUserNotFound":
 		e.creds.Expire()
 		return fmt.Errorf("%w: the server does not recognize the access key; %s", bucket.ErrDenied, e.cfg.CredentialsFix)
+	case "RequestTimeout": // has status 400
+		return fmt.Errorf("%w (%s)", bucket.ErrUnavailable, detail)
+	case "InvalidObjectState":
+		return fmt.Errorf("%w: the object is archived (%s), usually by a lifecycle rule; remove the rule, restore "+
+			"the archived objects under %v (aws s3api restore-object), and copy them to a storage class with "+
+			"immediate access", bucket.ErrDenied, detail, e.location)
 	case "RequestTimeTooSkewed":
 		return fmt.Errorf("%w: the clock of this machine is wrong (%s); correct it", bucket.ErrDenied, detail)
 	case "AuthorizationHeaderMalformed", "PermanentRedirect", "InvalidRegion", "IllegalLocationConstraintException", "301 Moved Permanently":
@@ -63,7 +69,7 @@ func (e *Endpoint) responseError(r minio.ErrorResponse, c bucket.Condition) erro
 			fix = "add ?region=" + r.Region + " to the URL"
 		}
 		return fmt.Errorf("%w: the bucket is not in region %s; %s", bucket.ErrAddress, e.location.region, fix)
-	case "BadDigest", "InvalidDigest", "XAmzContentChecksumMismatch", "IncompleteBody", "XAmzContentSHA256Mismatch":
+	case "BadDigest", "CrcMismatch", "InvalidDigest", "XAmzContentChecksumMismatch", "IncompleteBody", "XAmzContentSHA256Mismatch":
 		return fmt.Errorf("%w (%s)", bucket.ErrDamaged, detail)
 	case "SlowDown", "SlowDownWrite", "SlowDownRead", "Throttling", "ThrottlingException", "RequestLimitExceeded", "TooManyRequests":
 		return fmt.Errorf("%w (%s)", bucket.ErrSlowDown, detail)

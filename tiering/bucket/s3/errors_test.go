@@ -75,7 +75,7 @@ func TestCheck(t *testing.T) {
 		{"unreachable", func(c *s3.Config) { c.URL = unreachableURL }, bucket.ErrUnavailable, "connection refused"},
 		{"password in the URL", func(c *s3.Config) { c.URL = "https://remora:hush@localhost/volumes" }, nil, "the URL must not contain credentials"},
 		{"no scheme", func(c *s3.Config) { c.URL = "localhost/volumes" }, nil, "has no scheme; use https://HOST/BUCKET"},
-		{"scheme", func(c *s3.Config) { c.URL = "gs://volumes" }, nil, "has an unknown scheme; use https://HOST/BUCKET"},
+		{"scheme", func(c *s3.Config) { c.URL = "ftp://volumes" }, nil, "has an unknown scheme; use https://HOST/BUCKET"},
 		{"only a host", func(c *s3.Config) { c.URL = "https://localhost" }, nil,
 			"has no bucket name; use https://HOST/BUCKET"},
 		{"name", func(c *s3.Config) { c.URL = "https://localhost/v" }, nil, `"v" is not a valid bucket name`},
