@@ -18,7 +18,7 @@ var (
 	classFields = []string{"apiVersion", "kind", "metadata", "spec"}
 	specFields  = []string{"replicas", "witness", "durability", "sealing", "engine", "minSize", "maxSize", "defaultSize", "sidecar", "trace", "snapshots",
 		"reclaim", "keepFor", "nodeSelector", "failover", "evictAbove", "evictAfter", "ship", "shipKeep", "bucket"}
-	bucketFields   = []string{"url", "secret", "recoveryKey"}
+	bucketFields   = []string{"url", "secret", "identity", "recoveryKey"}
 	snapshotFields = []string{"keep"}
 	sidecarFields  = []string{"resources"}
 	resourceFields = []string{"requests", "limits"}
@@ -76,7 +76,8 @@ func readClass(root *yaml.Node) (spec.Class, []spec.Problem) {
 	bucket := r.mapping("spec.bucket", s)
 	r.fields("spec.bucket.", bucket, bucketFields)
 	v.Bucket = v1alpha1.BucketSpec{URL: r.text("spec.bucket.url", bucket), Secret: r.text("spec.bucket.secret", bucket),
-		RecoveryKey: r.text("spec.bucket.recoveryKey", bucket)}
+		RecoveryKey: r.text("spec.bucket.recoveryKey", bucket),
+		Identity:    v1alpha1.BucketIdentity(r.text("spec.bucket.identity", bucket))}
 	c, problems := spec.NewClass(text(root, "metadata", "name"), v)
 	return c, append(r.problems, problems...)
 }

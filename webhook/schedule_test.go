@@ -50,6 +50,8 @@ func TestSchedulesBucketsAndFrom(t *testing.T) {
 	}
 	_, err = inject("s3://", "gs://")
 	require.NoError(t, err)
+	_, err = inject("secret: credentials", "identity: aws")
+	require.NoError(t, err)
 	result, err := inject("", "")
 	require.NoError(t, err)
 	read, err := json.Marshal(result.Schedules[0].Spec)
@@ -80,6 +82,9 @@ func TestSchedulesBucketsAndFrom(t *testing.T) {
 		{"s3://volumes", "volumes", "has no scheme"},
 		{"s3://volumes", "https://host", "is not a valid bucket URL"},
 		{"s3://", "s3://user:" + private + "@", "contains credentials"},
+		{"secret: credentials", "identity: irsa", "is not a known identity"},
+		{"secret: credentials", "identity: gcp", "does not match the URL"},
+		{"s3://volumes", "s3://volumes?identity=aws", "use spec.bucket.identity"},
 		{"secret: credentials,", "", "spec.bucket.secret: is missing"},
 		{", recoveryKey: PUBLIC", "", "could not be decrypted if the cluster is lost"},
 		{"PUBLIC", private, "is the private key"},

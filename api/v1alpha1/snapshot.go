@@ -31,7 +31,18 @@ type BucketSpec struct {
 	Secret string `json:"secret,omitempty"`
 	// RecoveryKey is a public key. Volume keys are encrypted with it and stored in the bucket.
 	RecoveryKey string `json:"recoveryKey,omitempty"`
+	// Identity makes the keepers use their cloud identity instead of keys. Secret is then optional.
+	Identity BucketIdentity `json:"identity,omitempty"`
 }
+
+// BucketIdentity names the cloud that issues temporary bucket credentials to the keepers.
+type BucketIdentity string
+
+// Bucket identities.
+const (
+	BucketIdentityAWS BucketIdentity = "aws" // IRSA, EKS Pod Identity or the EC2 instance role
+	BucketIdentityGCP BucketIdentity = "gcp" // GKE workload identity
+)
 
 // Snapshot is a point-in-time backup of one or more volumes.
 type Snapshot struct {

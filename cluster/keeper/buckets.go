@@ -1,6 +1,7 @@
 package keeper
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,7 +37,7 @@ type classBucket struct {
 	config authority.Bucket
 	read   time.Time
 	end    bucket.Endpoint // nil until the bucket has passed its check
-	full   bucket.Endpoint // the last endpoint that failed its check only because the bucket is full
+	full   listingEndpoint // the last endpoint that failed its check only because the bucket is full
 }
 
 // unknownBucket is a bucket.ErrNoBucket that is caused by the cluster's configuration. The bucket
@@ -62,7 +63,8 @@ func (b *buckets) open(ctx context.Context, class string) (bucket.Endpoint, erro
 			b.byClass.Delete(class)
 			return nil, fmt.Errorf("%w: read class %s: %w", bucket.ErrUnavailable, class, err)
 		case err != nil: // keep the cached configuration while the API server is unavailable
-		case config.URL != c.config.URL || config.Secret != c.config.Secret || !maps.Equal(config.Variables, c.config.Variables):
+		case config.URL != c.config.URL || config.Secret != c.config.Secret || config.Identity != c.config.Identity ||
+			!maps.Equal(config.Variables, c.config.Variables):
 			c.config, c.end, c.full = config, nil, nil
 		}
 		c.read = time.Now()
@@ -81,8 +83,8 @@ func (b *buckets) check(ctx context.Context, class string, c *classBucket) (_ bu
 		end, err = b.connect(class, c.config)
 	}
 	if err == nil {
-		// Do not retry here, because the relay's client retries.
-		err = bucket.New(end, bucket.Config{Patience: time.Nanosecond}).Check(ctx)
+		// Retry only throttled writes here, because the relay's client retries.
+		err = bucket.New(throttleRetrier{end}, bucket.Config{Patience: time.Nanosecond}).Check(ctx)
 	}
 	switch {
 	case errors.Is(err, bucket.ErrNoRoom):
@@ -106,8 +108,14 @@ func (f fullBucket) Put(context.Context, string, bucket.Body, bucket.Condition) 
 	return "", f.err
 }
 
-func (b *buckets) connect(class string, from authority.Bucket) (bucket.Endpoint, error) {
-	cfg := s3.FromEnvironment(func(name string) string { return from.Variables[name] }, from.URL)
+func (b *buckets) connect(class string, from authority.Bucket) (listingEndpoint, error) {
+	cfg := s3.FromEnvironment(func(name string) string {
+		if from.Identity != "" && name == "AWS_REGION" && from.Variables["AWS_DEFAULT_REGION"] == "" {
+			return cmp.Or(from.Variables[name], os.Getenv(name)) // EKS sets the cluster's region
+		}
+		return from.Variables[name]
+	}, from.URL)
+	cfg.Identity = s3.Identity(from.Identity)
 	cfg.CredentialsFix = "correct AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY in the Secret " + from.Secret
 	// The Secret's value holds the certificates themselves, not a path.
 	if pem := cfg.CAFile; pem != "" {

@@ -1,6 +1,9 @@
 package keeper
 
 import (
+	"slices"
+	"strings"
+
 	"github.com/landlock-lsm/go-landlock/landlock"
 )
 
@@ -17,4 +20,18 @@ func Confine(dirs ...string) error {
 		return nil
 	}
 	return landlock.V2.RestrictPaths(rules...)
+}
+
+// tenantEnvironment returns the variables of the keeper that a tenant's process may inherit. It is
+// an allowlist, because cloud identities, proxies and keeperEnv add credentials under many names.
+func tenantEnvironment(environ []string) []string {
+	return slices.DeleteFunc(slices.Clone(environ), func(variable string) bool {
+		switch name, _, _ := strings.Cut(variable, "="); name {
+		case "GOGC", "GOMAXPROCS", "GOMEMLIMIT", "GODEBUG", "GOTRACEBACK", "GORACE", "GOCOVERDIR",
+			"PATH", "TMPDIR", "TZ", "POD_IP", "SSL_CERT_FILE", "SSL_CERT_DIR":
+			return false
+		default:
+			return !strings.HasPrefix(name, "OTEL_") && !strings.HasPrefix(name, "REMORA_")
+		}
+	})
 }

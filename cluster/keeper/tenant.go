@@ -77,7 +77,8 @@ func (t *tenant) runOnce(ctx context.Context) error {
 	cmd := exec.CommandContext(ctx, cfg.Command[0], slices.Concat(cfg.Command[1:], []string{"--mode=node", "--keeper",
 		"--disks=" + filepath.Join(cfg.Root, t.name), "--authority=" + plugin, "--keys=" + plugin,
 		"--listen=unix:" + t.socket()})...)
-	cmd.Env = slices.Concat(cfg.Env, []string{"POD_NAME=keeper", "POD_UID=keeper-" + cfg.Node, "POD_NAMESPACE=" + t.name,
+	cmd.Env = slices.Concat(tenantEnvironment(cfg.Env), []string{"POD_NAME=keeper", "POD_UID=keeper-" + cfg.Node,
+		"POD_NAMESPACE=" + t.name,
 		"NODE_NAME=" + cfg.Node, TokenVariable + "=" + authority.KeeperToken(t.k.secret, t.name)})
 	cmd.Stderr, cmd.ExtraFiles, cmd.WaitDelay = os.Stderr, []*os.File{theirs}, stopTimeout
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }

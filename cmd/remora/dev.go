@@ -72,7 +72,8 @@ Ctrl-C unmounts the volumes and exits. The data stays in DIR and is used again a
 		"file:PATH (default: from OTEL_EXPORTER_OTLP_ENDPOINT and related variables, see docs/tracing.md; "+
 		"otherwise DIR/traces/<pod>.jsonl)")
 	f.StringVar(&bucketURL, "bucket", "", "`URL` of the S3 bucket: https://HOST/BUCKET, "+
-		"http://HOST:PORT/BUCKET/PREFIX or s3://BUCKET; credentials come from the AWS_* variables (docs/bucket.md)")
+		"http://HOST:PORT/BUCKET/PREFIX, s3://BUCKET or gs://BUCKET; credentials come from the AWS_* variables, "+
+		"or from the cloud if the URL ends in ?identity=aws or ?identity=gcp (docs/bucket.md)")
 	f.BoolVar(&cfg.AllowHooks, "allow-hooks", false, "allow SnapshotSchedule hooks to run on this machine as root")
 	f.DurationVar(&cfg.HangBudget, "hang-budget", 30*time.Second, "abort a mount that no sidecar has served for "+
 		"`DURATION`, so that applications get errors instead of hanging; 0 disables this")

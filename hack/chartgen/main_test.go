@@ -195,6 +195,15 @@ func TestValues(t *testing.T) {
 	require.Contains(t, notes, "kubectl -n remora-system rollout status daemonset/remora-node")
 }
 
+func TestKeeperValues(t *testing.T) {
+	given := map[string]any{"keeperServiceAccountAnnotations": map[string]any{"role": "r"},
+		"keeperEnv": []any{map[string]any{"name": "A", "value": "b"}}, "keeperProxy": map[string]any{"NO_PROXY": "a,b"}}
+	require.Empty(t, schemaErrors(t, given))
+	all := render(t, readTemplate(t, "remora.yaml"), given)
+	require.Contains(t, fmt.Sprint(all["ServiceAccount remora-system/remora-keeper"]), "annotations:map[role:r]")
+	require.Contains(t, fmt.Sprint(all["DaemonSet remora-system/remora-keeper"]), "map[name:NO_PROXY value:a,b] map[name:A value:b]]")
+}
+
 // schemaErrors validates values against values.schema.json, as Helm does, and returns the errors.
 func schemaErrors(t *testing.T, given map[string]any) string {
 	text, err := os.ReadFile("../../manifests/chart/values.schema.json")

@@ -41,6 +41,9 @@ func substitutions() []substitution {
 		before("      topologySpreadConstraints:\n", "{{- with .Values.webhookTolerations }}\n      tolerations: {{ toJson . }}\n{{- end }}\n", 2),
 		before("      nodeSelector:\n", "{{- with .Values.imagePullSecrets }}\n      imagePullSecrets: {{ toJson . }}\n{{- end }}\n", 4),
 		{"resources:\n          requests:\n            cpu: 100m\n            memory: 128Mi\n", "resources: {{ toJson .Values.keeperResources }}\n", 1},
+		before("  labels:\n    app.kubernetes.io/component: copies\n  name: remora-keeper\n",
+			"{{- with .Values.keeperServiceAccountAnnotations }}\n  annotations: {{ toJson . }}\n{{- end }}\n", 1),
+		before("        image: {{ .Values.image }}\n        name: keeper\n", keeperEnv, 1),
 		before("        - --listen=:9446\n", "{{- range .Values.controllerArgs }}\n        - {{ toJson . }}\n{{- end }}\n", 1),
 		before("        - --health=:8081\n", when(`eq .Values.mode "privileged"`, "        - --root={{ .Values.dataDir }}\n")+
 			"{{- with .Values.otlpEndpoint }}\n        - --otlp-endpoint={{ . }}\n{{- end }}\n"+
@@ -48,6 +51,15 @@ func substitutions() []substitution {
 		before("    service:\n      name: remora-webhook\n", when(`eq .Values.certificate "secret"`, "    caBundle: {{ .Values.caBundle }}\n"), 6),
 	}
 }
+
+// keeperEnv continues the list of the keeper's environment variables.
+const keeperEnv = `{{- range $name, $value := .Values.keeperProxy }}
+        - {name: {{ $name }}, value: {{ toJson $value }}}
+{{- end }}
+{{- range .Values.keeperEnv }}
+        - {{ toJson . }}
+{{- end }}
+`
 
 // before returns a substitution that inserts value before text.
 func before(text, value string, times int) substitution {

@@ -57,10 +57,13 @@ spec:
               bucket:
                 type: object
                 description: The S3 bucket that stores snapshots.
-                required: [url, secret]
+                required: [url]
+                x-kubernetes-validations:
+                - {rule: has(self.secret) || has(self.identity), message: 'set secret, or identity for a cloud identity'}
                 properties:
                   url: {type: string, description: 'URL of the bucket: https://HOST/BUCKET, http://HOST:PORT/BUCKET/PREFIX, s3://BUCKET or gs://BUCKET.'}
                   secret: {type: string, description: "Name of a Secret in Remora's namespace that has the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY."}
+                  identity: {type: string, enum: [aws, gcp], description: 'Cloud identity of the keepers to use instead of keys. Makes secret optional.'}
                   recoveryKey: {type: string, description: 'Public recovery key, as printed by "remora key new". Required unless sealing is off.'}
               ship: {type: string, description: 'Interval at which the log is uploaded to the bucket, from 1s to 1h. If unset, the log is not uploaded.'}
               shipKeep: {type: string, description: 'How far back a point-in-time restore can reach, from 1m to 720h. Defaults to 24h.'}

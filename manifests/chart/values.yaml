@@ -43,6 +43,13 @@ nodeResources: {requests: {cpu: 20m, memory: 48Mi}}
 nodeTolerations: [{operator: Exists}]
 # Resources of the keepers. Keepers use nodeTolerations, and the controller uses webhookTolerations.
 keeperResources: {requests: {cpu: 100m, memory: 128Mi}}
+# Annotations of the keepers' service account, for a cloud identity (docs/bucket.md#cloud-identities),
+# such as {eks.amazonaws.com/role-arn: "arn:aws:iam::111122223333:role/remora"}.
+keeperServiceAccountAnnotations: {}
+# Additional environment variables of the keepers, such as [{name: AWS_REGION, value: eu-west-1}].
+keeperEnv: []
+# The proxy through which keepers reach buckets. The keys are HTTPS_PROXY, HTTP_PROXY and NO_PROXY.
+keeperProxy: {}
 # Additional flags for the controller (docs/replication.md), such as [--lost-after=40s].
 controllerArgs: []
 # Additional flags for the webhook (docs/node.md#privileged-mode), such as [--kubelet-dir=/var/lib/kubelet].

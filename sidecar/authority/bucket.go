@@ -27,6 +27,8 @@ type Bucket struct {
 	URL       string            `json:"url"`
 	Secret    string            `json:"secret"`    // NAMESPACE/NAME of the Secret, for messages
 	Variables map[string]string `json:"variables"` // AWS_* environment variables
+	// Identity is the class's bucket.identity. If it is set, Secret may be empty.
+	Identity string `json:"identity,omitempty"`
 }
 
 // Source identifies the volume that another volume is restored from.

@@ -88,7 +88,7 @@ func (c *Class) setBucket(b v1alpha1.BucketSpec) (ps []Problem) {
 	}
 	const forms = "https://HOST/BUCKET, http://HOST:PORT/BUCKET/PREFIX, s3://BUCKET or gs://BUCKET"
 	switch u, err := url.Parse(b.URL); {
-	case b.URL == "" && b.Secret == "": // dev mode needs neither a URL nor a Secret
+	case b.URL == "" && b.Secret == "" && b.Identity == "": // dev mode needs neither a URL nor a Secret
 	case b.URL != "" && !strings.Contains(b.URL, "://"):
 		bad(".url", "has no scheme", forms, "prefix the URL with https:// or http://")
 	case err != nil || u.Host == "" || !slices.Contains([]string{"http", "https", "s3", "gs"}, u.Scheme) ||
@@ -96,9 +96,17 @@ func (c *Class) setBucket(b v1alpha1.BucketSpec) (ps []Problem) {
 		bad(".url", "is not a valid bucket URL", forms, "use one of the allowed forms")
 	case u.User != nil:
 		bad(".url", "contains credentials, but all users can read a VolumeClass", forms, "move them to the Secret")
+	case u.Query().Has("identity"):
+		bad(".url", "has the parameter identity", forms, "use spec.bucket.identity")
+	case b.Identity != "" && b.Identity != v1alpha1.BucketIdentityAWS && b.Identity != v1alpha1.BucketIdentityGCP:
+		bad(".identity", "is not a known identity", "aws, gcp", "use aws on EKS or EC2, and gcp on GKE")
+	case b.Identity != "" && (b.Identity == v1alpha1.BucketIdentityGCP) !=
+		(u.Scheme == "gs" || strings.HasSuffix(u.Hostname(), ".googleapis.com")):
+		bad(".identity", "does not match the URL", "gcp for gs:// URLs, aws for others", "correct one of them")
+	case b.Identity != "" && b.Secret == "":
 	case len(validation.IsDNS1123Subdomain(b.Secret)) > 0:
 		bad(".secret", "is missing or is not a valid name", "the name of a Secret in Remora's namespace",
-			"create a Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
+			"create a Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or set spec.bucket.identity")
 	}
 	const public = "the public key that `remora key new` prints"
 	switch _, err := recoverykey.ParsePublic(b.RecoveryKey); {

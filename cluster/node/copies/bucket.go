@@ -60,17 +60,25 @@ func (h *Handler) Bucket(ctx context.Context, name string) (b authority.Bucket, 
 		return b, err
 	}
 	named := class.Spec.Bucket
+	if named.URL != "" && named.Identity != "" && named.Secret == "" {
+		return authority.Bucket{URL: named.URL, Identity: string(named.Identity)}, nil
+	}
 	if named.URL == "" || len(validation.IsDNS1123Subdomain(named.Secret)) > 0 {
 		return b, refused("VolumeClass %s does not exist or has no valid spec.bucket", name)
 	}
 	data, err := h.s.secret(ctx, h.s.cfg.Namespace, named.Secret)
-	b = authority.Bucket{URL: named.URL, Secret: h.s.cfg.Namespace + "/" + named.Secret, Variables: map[string]string{}}
+	b = authority.Bucket{URL: named.URL, Secret: h.s.cfg.Namespace + "/" + named.Secret, Variables: map[string]string{},
+		Identity: string(named.Identity)}
 	for key, value := range data {
 		if strings.HasPrefix(key, "AWS_") {
 			b.Variables[key] = strings.TrimSpace(string(value))
 		}
 	}
-	if err == nil && (b.Variables["AWS_ACCESS_KEY_ID"] == "" || b.Variables["AWS_SECRET_ACCESS_KEY"] == "") {
+	noKeys := b.Variables["AWS_ACCESS_KEY_ID"] == "" || b.Variables["AWS_SECRET_ACCESS_KEY"] == ""
+	if err == nil && named.Identity != "" && data == nil {
+		err = refused("class %s names the Secret %s, which is missing or empty; create it, or remove spec.bucket.secret",
+			name, b.Secret)
+	} else if err == nil && named.Identity == "" && noKeys {
 		err = refused("class %s needs the Secret %s in namespace %s, with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
 			name, named.Secret, h.s.cfg.Namespace)
 	}

@@ -50,6 +50,16 @@ func TestCredentialsGoToTheKeeperAlone(t *testing.T) {
 	}
 }
 
+func TestIdentityNeedsNoSecret(t *testing.T) {
+	w := newWorld(t)
+	var class v1alpha1.VolumeClass
+	class.Spec.Bucket = v1alpha1.BucketSpec{URL: "gs://volumes", Identity: v1alpha1.BucketIdentityGCP}
+	w.has(map[string]any{"backed": class})
+	b, err := w.s.keeperHandler(authority.Keeper{}).Bucket(t.Context(), "backed")
+	require.NoError(t, err)
+	require.Equal(t, authority.Bucket{URL: "gs://volumes", Identity: "gcp"}, b)
+}
+
 func TestASourceKeyIsForARestoreInItsTenant(t *testing.T) {
 	w := newWorld(t)
 	public, file, err := recoverykey.Generate()

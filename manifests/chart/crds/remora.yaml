@@ -519,6 +519,13 @@ spec:
               bucket:
                 description: The S3 bucket that stores snapshots.
                 properties:
+                  identity:
+                    description: Cloud identity of the keepers to use instead of keys.
+                      Makes secret optional.
+                    enum:
+                    - aws
+                    - gcp
+                    type: string
                   recoveryKey:
                     description: Public recovery key, as printed by "remora key new".
                       Required unless sealing is off.
@@ -533,8 +540,10 @@ spec:
                     type: string
                 required:
                 - url
-                - secret
                 type: object
+                x-kubernetes-validations:
+                - message: set secret, or identity for a cloud identity
+                  rule: has(self.secret) || has(self.identity)
               defaultSize:
                 description: Volume size for pods that do not specify one. If unset,
                   pods must specify a size.

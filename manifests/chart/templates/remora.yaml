@@ -128,6 +128,9 @@ apiVersion: v1
 automountServiceAccountToken: false
 kind: ServiceAccount
 metadata:
+{{- with .Values.keeperServiceAccountAnnotations }}
+  annotations: {{ toJson . }}
+{{- end }}
   labels:
     app.kubernetes.io/component: copies
   name: remora-keeper
@@ -1541,6 +1544,12 @@ spec:
           valueFrom:
             fieldRef:
               fieldPath: status.podIP
+{{- range $name, $value := .Values.keeperProxy }}
+        - {name: {{ $name }}, value: {{ toJson $value }}}
+{{- end }}
+{{- range .Values.keeperEnv }}
+        - {{ toJson . }}
+{{- end }}
         image: {{ .Values.image }}
         name: keeper
         ports:

@@ -24,7 +24,10 @@ type Config struct {
 	//   - region=REGION sets the signing region. By default, Amazon's region is taken from the host
 	//     name; most other servers accept any region.
 	//   - lookup=dns addresses the bucket as BUCKET.HOST, which is automatic for Amazon S3.
+	//   - identity=aws or identity=gcp has the effect of Identity.
 	URL string
+
+	Identity Identity // replaces the keys and CredentialsFile; if empty, no metadata server is contacted
 
 	AccessKey, SecretKey, SessionToken string // if empty, CredentialsFile is used
 
@@ -81,6 +84,7 @@ type location struct {
 	host           string // includes the port
 	bucket, prefix string
 	region         string
+	identity       Identity
 	lookup         minio.BucketLookupType
 }
 
@@ -121,6 +125,8 @@ func parse(text string) (location, error) {
 	}
 	for name, values := range u.Query() {
 		switch {
+		case name == "identity":
+			p.identity = Identity(values[0])
 		case name == "region":
 			p.region = values[0]
 		case name == "lookup" && values[0] == "dns":
@@ -128,7 +134,8 @@ func parse(text string) (location, error) {
 		case name == "lookup" && values[0] == "path":
 			p.lookup = minio.BucketLookupPath
 		default:
-			return bad(fmt.Sprintf("unknown parameter %q (allowed: region=REGION, lookup=dns, lookup=path)",
+			return bad(fmt.Sprintf("unknown parameter %q (allowed: region=REGION, lookup=dns, lookup=path, "+
+				"identity=aws, identity=gcp)",
 				name+"="+values[0]))
 		}
 	}

@@ -36,7 +36,7 @@ func (h handlerTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 func mocked(t *testing.T, url string, h http.HandlerFunc) *Endpoint {
 	p, err := parse(url)
 	require.NoError(t, err)
-	end, err := newEndpoint(Config{AccessKey: "a", SecretKey: "b"}.withDefaults(), p, handlerTransport(h))
+	end, err := newEndpoint(Config{AccessKey: "a", SecretKey: "b"}.withDefaults(), p, handlerTransport(h), nil)
 	require.NoError(t, err)
 	return end
 }
@@ -93,7 +93,8 @@ func google() http.HandlerFunc {
 		mu.Lock()
 		defer mu.Unlock()
 		if headers := fmt.Sprint(r.Header); strings.Contains(headers, "X-Amz-") || strings.Contains(headers, "If-Match") ||
-			!strings.Contains(headers, "GOOG4-HMAC-SHA256 Credential=a/") || r.URL.Host != "volumes.storage.googleapis.com" {
+			!strings.Contains(headers, "GOOG4-HMAC-SHA256 Credential=a/") && !strings.Contains(headers, "Bearer ") ||
+			r.URL.Host != "volumes.storage.googleapis.com" {
 			reject(w, http.StatusBadRequest, "ExcessHeaderValues")
 			return
 		}

@@ -6,6 +6,7 @@
 package s3
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"encoding/binary"
@@ -45,11 +46,27 @@ func New(cfg Config) (*Endpoint, error) {
 	if err != nil {
 		return nil, err
 	}
-	return newEndpoint(cfg, p, transport)
+	if cfg.Identity = cmp.Or(cfg.Identity, p.identity); cfg.Identity == "" {
+		return newEndpoint(cfg, p, transport, nil)
+	}
+	issuer, err := newIdentityTransport(cfg, p)
+	if err != nil {
+		return nil, err
+	}
+	return newEndpoint(cfg, p, transport, issuer)
 }
 
-func newEndpoint(cfg Config, p location, transport http.RoundTripper) (*Endpoint, error) {
-	e := &Endpoint{cfg: cfg, location: p, creds: credentials.New(cfg.provider())}
+// newEndpoint sends bucket requests through transport, and requests for credentials through issuer.
+func newEndpoint(cfg Config, p location, transport, issuer http.RoundTripper) (*Endpoint, error) {
+	if err := cfg.Identity.validate(p); err != nil {
+		return nil, err
+	}
+	provider := cfg.provider()
+	if cfg.Identity != "" {
+		cloud := newCloudCredentials(cfg.Identity, p, issuer)
+		provider, cfg.CredentialsFix = cloud, "if this persists, check the credentials from "+cloud.source
+	}
+	e := &Endpoint{cfg: cfg, location: p, creds: credentials.New(provider)}
 	if p.google {
 		transport = googleTransport{e, transport}
 	} else {

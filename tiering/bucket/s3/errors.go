@@ -24,6 +24,9 @@ func (e *Endpoint) explain(ctx context.Context, err error, c bucket.Condition) e
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
+	if identity, ok := errors.AsType[*identityError](err); ok {
+		return identity.error
+	}
 	if response, ok := errors.AsType[minio.ErrorResponse](err); ok && response.StatusCode != 0 {
 		return e.responseError(response, c)
 	}
@@ -86,6 +89,12 @@ func (e *Endpoint) responseError(r minio.ErrorResponse, c bucket.Condition) erro
 		return fmt.Errorf("%w (%s)", bucket.ErrConditions, detail)
 	case http.StatusForbidden, http.StatusUnauthorized:
 		e.creds.Expire()
+		if r.StatusCode == http.StatusUnauthorized && e.cfg.Identity == IdentityGCP {
+			return fmt.Errorf("%w (%s); %s", bucket.ErrExpired, detail, e.cfg.CredentialsFix)
+		} else if e.location.google {
+			return fmt.Errorf("%w (%s); grant roles/storage.objectUser on the bucket %s", bucket.ErrDenied, detail,
+				e.location.bucket)
+		}
 		return fmt.Errorf("%w (%s); the bucket policy must allow PutObject, GetObject and DeleteObject under %v",
 			bucket.ErrDenied, detail, e.location)
 	case http.StatusTooManyRequests:

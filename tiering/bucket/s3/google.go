@@ -33,7 +33,11 @@ func (g googleTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 		return &http.Response{StatusCode: http.StatusPreconditionFailed, Header: http.Header{}, Request: req,
 			Body: io.NopCloser(strings.NewReader(""))}, nil
 	}
-	signGoogle(req, v.AccessKeyID, v.SecretAccessKey, time.Now())
+	if g.end.cfg.Identity == IdentityGCP {
+		req.Header.Set("Authorization", "Bearer "+v.SessionToken)
+	} else {
+		signGoogle(req, v.AccessKeyID, v.SecretAccessKey, time.Now())
+	}
 	res, err := g.next.RoundTrip(req)
 	if err != nil {
 		return nil, err
