@@ -1,5 +1,6 @@
 // Package bucket provides the S3 operations that Remora needs: create an object, replace an object
-// conditionally, get a range, head, and delete. Only command-line tools use LIST.
+// conditionally, get a range, head, and delete. Only command-line tools use LIST, except on a
+// server without conditional PUT, where package emulated builds the conditions from listings.
 //
 // An Endpoint makes single requests. Package s3 has the real implementation, and package faulty an
 // in-memory one with fault injection. Bucket wraps an Endpoint and handles failures and lost

@@ -23,6 +23,13 @@ type Endpoint interface {
 	Delete(ctx context.Context, key string) error
 }
 
+// Overwriter is implemented by endpoints that can send a PUT without a condition. Only package
+// emulated uses it, for servers that reject conditions.
+type Overwriter interface {
+	// Overwrite is like Endpoint.Put, but stores the body whether or not the object exists.
+	Overwrite(ctx context.Context, key string, body Body) (ETag, error)
+}
+
 // ETag identifies a version of an object. No object has the empty ETag.
 type ETag string
 

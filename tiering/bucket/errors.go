@@ -27,7 +27,8 @@ var (
 var ErrCorrupt error = &specificError{ErrDamaged, "the stored object is corrupt: it does not match the server's checksum"}
 
 // ErrStaleKey is a kind of ErrChanged for a server that refuses to create an object that it reports
-// as missing. Only an unconditional PUT clears that state, and Remora never sends one.
+// as missing. Only an unconditional PUT clears that state, and Remora sends none to a
+// server that supports conditions.
 var ErrStaleKey error = &specificError{ErrChanged, "the server reports the object as missing but refuses to " +
 	"create it, as after its file was removed from the server's disk; if this repeats, upload any text under " +
 	"this key with an S3 client (echo x | aws s3 cp - s3://BUCKET/PREFIX/KEY), then run remora bucket repair"}

@@ -6,8 +6,8 @@ import (
 	"fmt"
 )
 
-// Lister is implemented by endpoints that can list objects. Only command-line tools list; a
-// sidecar's endpoint does not implement Lister.
+// Lister is implemented by endpoints that can list objects. Only command-line tools and package
+// emulated list; a sidecar's endpoint does not implement Lister.
 type Lister interface {
 	// List returns one page of the objects under the prefix folder. token is "" for the first page,
 	// and otherwise the next value of the previous call. next is "" after the last page.

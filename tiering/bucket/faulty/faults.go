@@ -36,6 +36,8 @@ type Faults struct {
 	Quota int64
 
 	NoIfNoneMatch, NoIfMatch bool // ignore the condition, like a server that does not support it
+	RejectConditions         bool // fail every Put with ErrConditions, so that only Overwrite works
+	StaleList                bool // omit the most recently created object from listings
 }
 
 // Fail sets the faults for subsequent requests. The zero Faults disables fault injection.
@@ -60,7 +62,7 @@ type latePut struct {
 	key       string
 	content   []byte
 	sum       uint32
-	condition bucket.Condition
+	condition *bucket.Condition // nil for Overwrite
 }
 
 // request counts a request, executes the delayed Puts that are due, and returns the error to inject

@@ -37,6 +37,15 @@ func New() *Endpoint { return &Endpoint{objects: map[string]object{}, past: map[
 
 // Put implements bucket.Endpoint.
 func (e *Endpoint) Put(ctx context.Context, key string, body bucket.Body, c bucket.Condition) (bucket.ETag, error) {
+	return e.write(ctx, key, body, &c)
+}
+
+// Overwrite implements bucket.Overwriter.
+func (e *Endpoint) Overwrite(ctx context.Context, key string, body bucket.Body) (bucket.ETag, error) {
+	return e.write(ctx, key, body, nil)
+}
+
+func (e *Endpoint) write(ctx context.Context, key string, body bucket.Body, c *bucket.Condition) (bucket.ETag, error) {
 	content := make([]byte, body.Size)
 	if n, err := body.Content.ReadAt(content, 0); int64(n) < body.Size {
 		return "", fmt.Errorf("read request body of %d bytes: %w", body.Size, err)
@@ -45,6 +54,9 @@ func (e *Endpoint) Put(ctx context.Context, key string, body bucket.Body, c buck
 		return "", err
 	}
 	defer e.mu.Unlock()
+	if e.faults.RejectConditions && c != nil {
+		return "", bucket.ErrConditions
+	}
 	if e.faults.Quota > 0 && e.size() >= e.faults.Quota {
 		return "", bucket.ErrNoRoom
 	}
@@ -62,13 +74,13 @@ func (e *Endpoint) Put(ctx context.Context, key string, body bucket.Body, c buck
 	return tag, err
 }
 
-func (e *Endpoint) put(key string, content []byte, sum uint32, c bucket.Condition) (bucket.ETag, error) {
+func (e *Endpoint) put(key string, content []byte, sum uint32, c *bucket.Condition) (bucket.ETag, error) {
 	if bucket.Sum(content) != sum {
 		return "", bucket.ErrDamaged
 	}
 	old, exists := e.objects[key]
 	switch {
-	case c.Same == "" && e.faults.NoIfNoneMatch || c.Same != "" && e.faults.NoIfMatch:
+	case c == nil, c.Same == "" && e.faults.NoIfNoneMatch || c.Same != "" && e.faults.NoIfMatch:
 	case c.Same == "" && exists:
 		return "", bucket.ErrExists
 	case c.Same != "" && !exists:
@@ -148,7 +160,7 @@ func (e *Endpoint) List(ctx context.Context, folder, token string) ([]bucket.Obj
 	defer e.mu.Unlock()
 	var objects []bucket.Object
 	for _, key := range slices.Sorted(maps.Keys(e.objects)) {
-		if key <= token || !strings.HasPrefix(key, folder+"/") {
+		if key <= token || !strings.HasPrefix(key, folder+"/") || e.faults.StaleList && key == e.keys[len(e.keys)-1] {
 			continue
 		}
 		if objects = append(objects, bucket.Object{Key: key, Size: e.objects[key].info.Size}); len(objects) == 2 {

@@ -54,7 +54,11 @@ func (e *Endpoint) servePut(w http.ResponseWriter, r *http.Request, key string) 
 	}
 	body := bucket.Bytes(content)
 	body.CRC32C = binary.BigEndian.Uint32(sum)
-	tag, err := e.Put(r.Context(), key, body, bucket.Condition{Same: unquote(r.Header.Get("If-Match"))})
+	var c *bucket.Condition
+	if r.Header.Get("If-Match") != "" || r.Header.Get("If-None-Match") != "" {
+		c = &bucket.Condition{Same: unquote(r.Header.Get("If-Match"))}
+	}
+	tag, err := e.write(r.Context(), key, body, c)
 	if respond(w, err) {
 		w.Header().Set("ETag", strconv.Quote(string(tag)))
 	}
@@ -127,6 +131,8 @@ func respond(w http.ResponseWriter, err error) bool {
 		refuse(w, http.StatusInsufficientStorage, "InsufficientStorage")
 	case errors.Is(err, bucket.ErrSlowDown):
 		refuse(w, http.StatusServiceUnavailable, "SlowDown")
+	case errors.Is(err, bucket.ErrConditions):
+		refuse(w, http.StatusNotImplemented, "NotImplemented")
 	case errors.Is(err, errServer):
 		refuse(w, http.StatusInternalServerError, "InternalError")
 	default:
