@@ -23,8 +23,18 @@ import (
 )
 
 // Run runs the full suite. It creates objects under a unique prefix and deletes them afterwards.
-func Run(t *testing.T, end bucket.Endpoint) {
+func Run(t *testing.T, end bucket.Endpoint) { Deviations{}.Run(t, end) }
+
+// Deviations are the ways in which a usable server may depart from the contract of an Endpoint.
+type Deviations struct {
+	IgnoresChecksum  bool // a PUT with a wrong CRC32C is stored
+	CreatesOnIfMatch bool // a PUT with If-Match creates a missing object
+}
+
+// Run is like the function Run, but tolerates the deviations.
+func (d Deviations) Run(t *testing.T, end bucket.Endpoint) {
 	s := newSuite(end)
+	s.tolerated = d
 	for _, check := range append(s.guarantees(), []check{
 		{"single requests honor conditions", s.request},
 		{"a wrong checksum is rejected", s.rejectsCorruption},
@@ -51,6 +61,8 @@ type suite struct {
 	end    bucket.Endpoint
 	b      *bucket.Bucket
 	prefix string
+
+	tolerated Deviations
 }
 
 func newSuite(end bucket.Endpoint) suite {
@@ -125,24 +137,38 @@ func (s suite) neverReplaces(t *testing.T) {
 	roundTrip(t, s, key, want, tag)
 }
 
+// refusedPut sends a PUT that is expected to fail. It repeats the request if the connection breaks,
+// because MinIO may reset a connection on which it has refused a PUT.
+func (s suite) refusedPut(t *testing.T, key string, body bucket.Body, c bucket.Condition) (err error) {
+	for range 5 {
+		if _, err = s.end.Put(t.Context(), key, body, c); !errors.Is(err, bucket.ErrUnavailable) {
+			break
+		}
+	}
+	return err
+}
+
 func (s suite) request(t *testing.T) {
 	key, body := s.key(t, "request"), bucket.Bytes(content(100))
 	tag, err := s.end.Put(t.Context(), key, body, bucket.Condition{})
 	require.NoError(t, err)
-	_, err = s.end.Put(t.Context(), key, body, bucket.Condition{})
-	require.ErrorIs(t, err, bucket.ErrExists, "an Endpoint does not recognize a repeated request")
-	_, err = s.end.Put(t.Context(), key, body, bucket.Condition{Same: tag[1:] + "0"})
-	require.ErrorIs(t, err, bucket.ErrChanged)
 	_, _, err = s.end.Get(t.Context(), key, make([]byte, 10), 0, tag)
 	require.NoError(t, err)
 	_, _, err = s.end.Get(t.Context(), key, make([]byte, 10), 0, tag[1:]+"0")
+	require.ErrorIs(t, err, bucket.ErrChanged)
+	err = s.refusedPut(t, key, body, bucket.Condition{})
+	require.ErrorIs(t, err, bucket.ErrExists, "an Endpoint does not recognize a repeated request")
+	err = s.refusedPut(t, key, body, bucket.Condition{Same: tag[1:] + "0"})
 	require.ErrorIs(t, err, bucket.ErrChanged)
 }
 
 func (s suite) rejectsCorruption(t *testing.T) {
 	key, body := s.key(t, "damaged"), bucket.Bytes(content(1000))
 	body.CRC32C++
-	_, err := s.end.Put(t.Context(), key, body, bucket.Condition{})
+	err := s.refusedPut(t, key, body, bucket.Condition{})
+	if err == nil && s.tolerated.IgnoresChecksum {
+		return
+	}
 	require.ErrorIs(t, err, bucket.ErrDamaged)
 	_, err = s.b.Head(t.Context(), key)
 	require.ErrorIs(t, err, bucket.ErrNotFound)
@@ -196,7 +222,10 @@ func (s suite) missing(t *testing.T) {
 	_, _, err = s.b.Get(t.Context(), key, make([]byte, 10), 0)
 	require.ErrorIs(t, err, bucket.ErrNotFound)
 	_, err = s.b.Replace(t.Context(), key, "0123456789abcdef0123456789abcdef", []byte("x"))
-	require.ErrorIs(t, err, bucket.ErrNotFound)
+	// Amazon S3 responds with status 404, and SeaweedFS with 412.
+	if !errors.Is(err, bucket.ErrChanged) && (err != nil || !s.tolerated.CreatesOnIfMatch) {
+		require.ErrorIs(t, err, bucket.ErrNotFound)
+	}
 	require.NoError(t, s.b.Delete(t.Context(), key))
 }
 
