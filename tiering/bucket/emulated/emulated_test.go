@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
@@ -16,6 +17,7 @@ import (
 	"github.com/remora-storage/remora/tiering/bucket/buckettest"
 	"github.com/remora-storage/remora/tiering/bucket/emulated"
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
+	"github.com/remora-storage/remora/tiering/bucket/s3"
 	"github.com/remora-storage/remora/tiering/bucketrepair"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/inventory"
@@ -56,6 +58,19 @@ func TestConformance(t *testing.T) {
 	for name, faults := range stores {
 		t.Run(name, func(t *testing.T) { buckettest.Run(t, emulated.New(newStore(faults))) })
 	}
+}
+
+func TestAnS3ServerThatRejectsConditions(t *testing.T) {
+	server := httptest.NewServer(newStore(faulty.Faults{RejectConditions: true}))
+	t.Cleanup(server.Close)
+	store, err := s3.New(s3.Config{URL: server.URL + "/volumes", AccessKey: "a", SecretKey: "b"})
+	require.NoError(t, err)
+	b := open(store)
+	require.NoError(t, b.Check(t.Context()))
+	tag := replace(t, b, "key", "", "a")
+	replace(t, b, "key", tag, "b")
+	_, err = b.Replace(t.Context(), "key", tag, []byte("c"))
+	require.ErrorIs(t, err, bucket.ErrChanged)
 }
 
 func TestRequestsFail(t *testing.T) {

@@ -100,6 +100,14 @@ func (e *Endpoint) Put(ctx context.Context, key string, body bucket.Body, c buck
 	return tag, err
 }
 
+// anyVersion makes put send no condition. No server can return it as an ETag.
+const anyVersion = "\x00"
+
+// Overwrite implements bucket.Overwriter.
+func (e *Endpoint) Overwrite(ctx context.Context, key string, body bucket.Body) (bucket.ETag, error) {
+	return e.put(ctx, key, body, bucket.Condition{Same: anyVersion}, false)
+}
+
 // put makes a single PUT request.
 func (e *Endpoint) put(ctx context.Context, key string, body bucket.Body, c bucket.Condition, unquoted bool,
 ) (bucket.ETag, error) {
@@ -112,7 +120,7 @@ func (e *Endpoint) put(ctx context.Context, key string, body bucket.Body, c buck
 	}
 	if c.Same == "" {
 		opts.SetMatchETagExcept("*")
-	} else {
+	} else if c.Same != anyVersion {
 		opts.SetMatchETag(string(c.Same))
 	}
 	content := io.NewSectionReader(body.Content, 0, body.Size)
