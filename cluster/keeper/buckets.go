@@ -15,6 +15,7 @@ import (
 
 	"github.com/remora-storage/remora/sidecar/authority"
 	"github.com/remora-storage/remora/tiering/bucket"
+	"github.com/remora-storage/remora/tiering/bucket/emulated"
 	"github.com/remora-storage/remora/tiering/bucket/s3"
 )
 
@@ -124,5 +125,9 @@ func (b *buckets) connect(class string, from authority.Bucket) (listingEndpoint,
 			return nil, err
 		}
 	}
-	return s3.New(cfg)
+	end, err := s3.New(cfg)
+	if err != nil {
+		return nil, err
+	}
+	return emulated.New(end), nil
 }

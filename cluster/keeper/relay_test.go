@@ -115,7 +115,7 @@ func TestFullBucketAllowsReadsAndDeletes(t *testing.T) {
 func TestATenantReachesItsOwnPrefixAlone(t *testing.T) {
 	r, ctx := newRelayRig(t), t.Context()
 	shop, bank := r.of(r.ca, "shop", "backed"), r.of(r.ca, "bank", "backed")
-	r.objects.Fail(faulty.Faults{NoIfMatch: true})
+	r.objects.Fail(faulty.Faults{NoIfMatch: true, StaleList: true})
 	require.ErrorIs(t, shop.Delete(ctx, "v/1"), bucket.ErrConditions)
 	r.objects.Fail(faulty.Faults{})
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/remora-storage/remora/dev"
 	"github.com/remora-storage/remora/tiering/bucket"
+	"github.com/remora-storage/remora/tiering/bucket/emulated"
 	"github.com/remora-storage/remora/tiering/bucket/s3"
 )
 
@@ -22,8 +23,9 @@ func devBucket(url string) (*dev.Bucket, error) {
 	if err != nil {
 		return nil, fmt.Errorf("--bucket: %w", err)
 	}
+	store := emulated.New(end)
 	// Disable retries, because the supervisor repeats the check itself.
-	b := bucket.New(end, bucket.Config{Patience: time.Nanosecond})
+	b := bucket.New(store, bucket.Config{Patience: time.Nanosecond})
 	access := dev.BucketAccess{URL: url}
 	if access.Variables, err = bucketEnvironment(os.Environ()); err != nil {
 		return nil, fmt.Errorf("--bucket: %w", err)
@@ -32,5 +34,5 @@ func devBucket(url string) (*dev.Bucket, error) {
 		err = b.Check(ctx)
 		return bucket.Temporary(err) || errors.Is(err, context.DeadlineExceeded), err
 	}
-	return &dev.Bucket{URL: end.String(), Access: access, Check: check, Objects: bucket.New(end, bucket.Config{})}, nil
+	return &dev.Bucket{URL: end.String(), Access: access, Check: check, Objects: bucket.New(store, bucket.Config{})}, nil
 }

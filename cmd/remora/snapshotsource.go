@@ -14,6 +14,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/dev"
 	"github.com/remora-storage/remora/tiering/bucket"
+	"github.com/remora-storage/remora/tiering/bucket/emulated"
 	"github.com/remora-storage/remora/tiering/bucket/s3"
 	"github.com/remora-storage/remora/tiering/bucketrepair"
 	"github.com/remora-storage/remora/tiering/catalogue"
@@ -211,5 +212,5 @@ func (o *sourceFlags) open(ctx context.Context) (*bucket.Bucket, error) {
 		return nil, fmt.Errorf("--bucket: %w", err)
 	}
 	o.url = end.String()
-	return bucket.New(end, bucket.Config{}), nil
+	return bucket.New(emulated.New(end), bucket.Config{}), nil
 }

@@ -28,6 +28,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/internal/clusterview"
 	"github.com/remora-storage/remora/telemetry"
 	"github.com/remora-storage/remora/tiering/bucket"
+	"github.com/remora-storage/remora/tiering/bucket/emulated"
 	"github.com/remora-storage/remora/tiering/bucket/observed"
 	"github.com/remora-storage/remora/tiering/bucket/relay"
 	"github.com/remora-storage/remora/tiering/bucket/s3"
@@ -106,7 +107,7 @@ func (s *Service) openBucket() {
 		s.cfg.Logger.Error("invalid bucket configuration; serving volumes with snapshots disabled", "err", s.unavailable)
 		return
 	}
-	s.useBucket(end, end.String())
+	s.useBucket(emulated.New(end), end.String())
 }
 
 func (s *Service) useBucket(end bucket.Endpoint, name string) {
