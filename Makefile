@@ -82,7 +82,7 @@ BUILT := ./cluster/controller ./webhook/admission ./e2e/cluster/apiserver ./tier
 # pods that are rejected or not injected.
 SHORT := TestStatefulSet|TestDeployment|TestJob|TestBarePod|TestRefused|TestNotOptedIn|TestPlainPods|TestNodeLost|TestMoreCopies|TestObserve|TestClaimedStatefulSet|TestSharedClaim
 
-.PHONY: help build dev image release cluster cluster-down e2e e2e-short test test-all test-long test-nightly test-report check bench bench-commit bench-tiering bench-catchup bench-small-files failover extremes posix storm fsx replication crash planted sim powercut block realwork admission kernels fuzz clean
+.PHONY: help build dev image release cluster cluster-down e2e e2e-short conformance stores test test-all test-long test-nightly test-report check bench bench-commit bench-tiering bench-catchup bench-small-files failover extremes posix storm fsx replication crash planted sim powercut block realwork admission kernels fuzz clean
 
 help: ## list the targets
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z0-9-]+):.*## /make \1|/' | column -t -s '|' 2>/dev/null || \
@@ -174,6 +174,13 @@ e2e-short: ## run the CI subset of make e2e on a new local cluster, then remove 
 	@go build -o bin/cluster ./e2e/cluster
 	@unset KUBECONFIG; trap 'bin/cluster down' EXIT; bin/cluster down; bin/cluster up; $(MAKE) e2e RUN='-run "^($(SHORT))"' ARGS='-kills=3 -rounds=1'
 
+conformance: ## run Kubernetes' external storage suite in the cluster of make cluster; the first run builds the suite, which takes minutes (ARGS='-suite-focus=subPath')
+	@$(MAKE) e2e RUN='-run ^TestExternalStorage'
+
+stores: ## test real object stores from PATH: MinIO, SeaweedFS, Garage, rclone, Ceph RGW and versitygw (RUN='-run TestStores/garage')
+	@hack/scripts/need dev
+	go test -tags stores ./e2e -count=1 -v -timeout 1h $(or $(RUN),-run '^TestStores$$')
+
 bench: ## benchmark a volume against a plain directory on the same disk, and against an unencrypted volume (BENCH='-only w1 -rounds 5')
 	@hack/scripts/need bench
 	@$(MAKE) build
@@ -186,7 +193,7 @@ crash: ## crash random workloads at POINTS crash points on a simulated disk (SEE
 	go test ./cachefs/store -run '^TestCrashWhileFrozen$$' -count=1 -timeout 24h -points $(POINTS) $(if $(SEED),-seed $(SEED))
 
 planted: ## inject known bugs into the code, one at a time, and verify that the tests detect each
-	go test -tags planted ./cluster/controller/rules ./tiering/catalogue ./tiering/snapshot ./sidecar/replication -run '^TestPlanted' -v -count=1 -timeout 2h
+	go test -tags planted ./cluster/controller/rules ./tiering/bucket/emulated ./tiering/catalogue ./tiering/snapshot ./sidecar/replication -run '^TestPlanted' -v -count=1 -timeout 2h
 
 sim: ## simulate SEEDS replica groups with all fault types, starting at seed FROM (SEED= replays one seed and prints its events; TWICE=1 checks determinism)
 	@[[ '$(SEEDS)' =~ ^[1-9][0-9]*$$ && '$(FROM)$(SEED)' =~ ^[0-9]+$$ ]] || \
