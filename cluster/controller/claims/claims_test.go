@@ -158,6 +158,7 @@ func TestAClaimGrowsOnlyAfterItsFileSystem(t *testing.T) {
 	report(2 << 30)
 	require.Equal(t, []string{"update_status claim", "update PV"}, w.settle())
 	require.Equal(t, "2Gi", w.PVs[0].Spec.Capacity.Storage().String())
+	require.Equal(t, "2Gi", w.Claims[0].Status.AllocatedResources.Storage().String())
 	require.Empty(t, w.Claims[0].Status.Conditions)
 
 	w.Pods, w.Claims[0].Spec.Resources.Requests = nil, storage("3G")

@@ -42,6 +42,7 @@ func (p *pass) expand(o *v1alpha1.VolumeObject, pv *corev1.PersistentVolume, c *
 	case p.hasGrown(o):
 		c = c.DeepCopy()
 		c.Status.Capacity, c.Status.Conditions = pvc.Storage(o.Spec.Size), slices.DeleteFunc(c.Status.Conditions, isResizing)
+		c.Status.AllocatedResources = c.Status.Capacity
 		p.do(rules.UpdateStatus, c, "VolumeResizeSuccessful", "the volume has grown to %s", v1alpha1.FormatSize(o.Spec.Size))
 	}
 }
