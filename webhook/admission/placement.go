@@ -103,10 +103,14 @@ func (p *placement) claimed(ctx context.Context, pod *corev1.Pod) (all []restric
 		if c.exclusive || slices.Contains(st.Avoid, st.OwnerNode) {
 			continue
 		}
-		if gone, err := p.gone(ctx, pod.Namespace, c.volume); err != nil {
-			return nil, err
-		} else if !gone {
-			p.beside = st.OwnerNode
+		// A guest keeps the volume on the owner's node, also while the owner terminates.
+		for _, user := range append([]v1alpha1.Guest{ownerOf(c.volume)}, st.Guests...) {
+			if gone, err := p.gone(ctx, pod.Namespace, user); err != nil {
+				return nil, err
+			} else if !gone {
+				p.beside = st.OwnerNode
+				break
+			}
 		}
 	}
 	return all, nil
@@ -184,7 +188,7 @@ func (p *placement) volume(ctx context.Context, pod *corev1.Pod, slot spec.Slot,
 func (p *placement) choose(ctx context.Context, namespace string, slots map[int]*v1alpha1.VolumeObject, engine v1alpha1.Engine, replicas int) (nodes []string, err error) {
 	var free []*v1alpha1.VolumeObject
 	for _, v := range slots {
-		if gone, err := p.gone(ctx, namespace, v); err != nil {
+		if gone, err := p.gone(ctx, namespace, ownerOf(v)); err != nil {
 			return nil, err
 		} else if gone {
 			free = append(free, v)
@@ -203,20 +207,23 @@ func (p *placement) choose(ctx context.Context, namespace string, slots map[int]
 	return nodes, nil
 }
 
-// gone reports whether the pod that owned a volume has been deleted, is terminating or has
-// finished.
-func (p *placement) gone(ctx context.Context, namespace string, v *v1alpha1.VolumeObject) (bool, error) {
-	if v.Status.OwnerPod == "" {
+func ownerOf(v *v1alpha1.VolumeObject) v1alpha1.Guest {
+	return v1alpha1.Guest{Pod: v.Status.OwnerPod, UID: v.Status.OwnerUID}
+}
+
+// gone reports whether a pod that used a volume has been deleted, is terminating or has finished.
+func (p *placement) gone(ctx context.Context, namespace string, user v1alpha1.Guest) (bool, error) {
+	if user.Pod == "" {
 		return true, nil
 	}
-	owner := &corev1.Pod{}
-	if err := p.live.Get(ctx, client.ObjectKey{Namespace: namespace, Name: v.Status.OwnerPod}, owner); apierrors.IsNotFound(err) {
+	pod := &corev1.Pod{}
+	if err := p.live.Get(ctx, client.ObjectKey{Namespace: namespace, Name: user.Pod}, pod); apierrors.IsNotFound(err) {
 		return true, nil
 	} else if err != nil {
 		return false, err
 	}
-	ended := owner.Status.Phase == corev1.PodSucceeded || owner.Status.Phase == corev1.PodFailed
-	return owner.UID != types.UID(v.Status.OwnerUID) || owner.DeletionTimestamp != nil || ended, nil
+	ended := pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed
+	return pod.UID != types.UID(user.UID) || pod.DeletionTimestamp != nil || ended, nil
 }
 
 // nodesOf returns the node that holds a volume's only replica, if any. A volume without a replica

@@ -70,10 +70,13 @@ func TestAPodJoinsTheOwnerOfItsClaim(t *testing.T) {
 	k := realCluster(t)
 	ns, ctx := k.namespace(t), t.Context()
 	claim, owner := k.claimOf(t, ns, "web", pvc.Driver), podWithClaim(ns, "owner", "web")
+	guest := podWithClaim(ns, "guest", "web")
 	require.NoError(t, k.client.Create(ctx, owner))
+	require.NoError(t, k.client.Create(ctx, guest))
 	o := &v1alpha1.VolumeObject{ObjectMeta: metav1.ObjectMeta{Namespace: ns, Name: "pvc-1"},
 		Spec:   v1alpha1.VolumeObjectSpec{Class: "replicated", Size: 1 << 30, Claim: "web"},
 		Status: v1alpha1.VolumeObjectStatus{Replicas: 3, OwnerPod: owner.Name, OwnerUID: string(owner.UID), OwnerNode: "n2"}}
+	o.Status.Guests = []v1alpha1.Guest{{Pod: guest.Name, UID: string(guest.UID)}}
 	require.NoError(t, k.client.Create(ctx, o))
 	require.NoError(t, k.client.Create(ctx, pvc.NewPersistentVolume(ns, o, claim, corev1.PersistentVolumeReclaimRetain)))
 	claim.Spec.VolumeName = ns
@@ -85,6 +88,8 @@ func TestAPodJoinsTheOwnerOfItsClaim(t *testing.T) {
 	}
 	k.pinned(t, next, "n2")
 	require.NoError(t, k.client.Delete(ctx, owner))
+	k.pinned(t, next, "n2") // the guest is about to take over
+	require.NoError(t, k.client.Delete(ctx, guest))
 	k.pinned(t, next)
 
 	onHost := next()
