@@ -1,7 +1,9 @@
 package node
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
@@ -20,7 +22,8 @@ import (
 
 // join decides whether a pod becomes a guest of a claim's Volume or its owner, or must wait. It
 // removes the guests that have ended from o.
-func (ad *admitter) join(ctx context.Context, id podID, c boundClaim, o *v1alpha1.VolumeObject) (guest bool, _ error) {
+func (ad *admitter) join(ctx context.Context, id podID, pod *corev1.Pod, c boundClaim, o *v1alpha1.VolumeObject,
+) (guest bool, _ error) {
 	if o.Status.OwnerUID == id.UID {
 		return false, nil
 	}
@@ -43,7 +46,8 @@ func (ad *admitter) join(ctx context.Context, id podID, c boundClaim, o *v1alpha
 	why, holder := "", ad.pods.holderOf(id.Namespace, o.Name)
 	switch {
 	case o.Status.OwnerNode != ad.cfg.Node:
-		why = "only pods on that node can share it, so this pod starts after they are deleted"
+		why = "only pods on that node can share it, so this pod starts after they are deleted; " +
+			"if this pod has a controller, delete this pod to have it recreated on that node"
 	case busy.terminating || pvc.Exclusive(&c.object.Spec):
 		why = "this pod starts after the other is deleted"
 	case owner == nil: // a guest that has the volume mounted is about to take over
@@ -51,11 +55,24 @@ func (ad *admitter) join(ctx context.Context, id podID, c boundClaim, o *v1alpha
 	case holder == nil:
 		why = "this pod starts after the other has mounted it as a claim"
 	default:
+		ad.warnOfFSGroup(id, c.Claim, pod, owner)
 		return true, nil
 	}
 	busy.err = status.Errorf(codes.FailedPrecondition, "claim %s is in use by pod %s on node %s; %s",
 		c.Claim, users[len(users)-1].Name, o.Status.OwnerNode, why)
 	return false, busy
+}
+
+// warnOfFSGroup reports that a guest's fsGroup differs from the owner's. It is not applied, because
+// changing the files would take access away from the pods that are using them.
+func (ad *admitter) warnOfFSGroup(id podID, claim string, guest, owner *corev1.Pod) {
+	groupOf := func(p *corev1.Pod) *int64 {
+		return cmp.Or(p.Spec.SecurityContext, &corev1.PodSecurityContext{}).FSGroup
+	}
+	if want, has := groupOf(guest), groupOf(owner); want != nil && (has == nil || *has != *want) {
+		ad.events.podEvent(id, true, "FSGroupNotApplied", fmt.Sprintf("fsGroup %d is not applied to claim %s, because pod %s "+
+			"is using the claim; to apply it, stop all pods of the claim, and start this one first", *want, claim, owner.Name))
+	}
 }
 
 // pruneGuests removes from o the given pod and the guests that have ended, and returns the others.

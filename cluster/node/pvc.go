@@ -111,7 +111,7 @@ func (ad *admitter) tryAdmitClaim(ctx context.Context, id claimant, pod *corev1.
 	if err != nil {
 		return admitted{}, err
 	}
-	guest, err := ad.join(ctx, id.podID, c, o)
+	guest, err := ad.join(ctx, id.podID, pod, c, o)
 	if err != nil {
 		return admitted{}, err
 	}
