@@ -54,8 +54,8 @@ func (c *Cluster) Claim(ctx context.Context, volumeName, name, storageClass stri
 	if err := c.awaitBound(ctx, o, claim); err != nil {
 		return err
 	}
-	c.printLine("claim %s/%s is bound to Volume %s, with reclaim policy Retain; new pods must mount the claim "+
-		"instead of using annotations", c.Namespace, name, o.Name)
+	c.printLine("claim %s/%s is bound to Volume %s, with reclaim policy Retain; new pods must mount "+
+		"this claim to use the Volume", c.Namespace, name, o.Name)
 	return c.printSiblings(ctx, o)
 }
 

@@ -232,6 +232,7 @@ func (p *checker) namespaces(ctx context.Context) {
 	if _, err := p.read(ctx, "/api/v1/pods", &pods); err != nil {
 		p.reportUnreadable("pods", err)
 	}
+	waiting := p.pendingClaims(ctx)
 	var in []string
 	for _, s := range spaces.Items {
 		// A terminating namespace accepts no pods, and its existing pods are being deleted.
@@ -241,6 +242,9 @@ func (p *checker) namespaces(ctx context.Context) {
 		opted := s.Labels[optIn] == "enabled"
 		if opted {
 			in = append(in, s.Name)
+		} else if claims := waiting[s.Name]; len(claims) > 0 {
+			p.report(doctor.Stops, "namespace "+s.Name, "claims are Pending, because the namespace lacks the label: "+
+				strings.Join(claims, ", "), fmt.Sprintf("kubectl label namespace %s %s=enabled --overwrite", s.Name, optIn))
 		}
 		names := notInjected(pods.Items, s.Name)
 		switch {
