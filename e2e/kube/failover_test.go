@@ -3,10 +3,7 @@
 package kube
 
 import (
-	"bufio"
 	"bytes"
-	"context"
-	"errors"
 	"fmt"
 	"os"
 	"regexp"
@@ -78,23 +75,8 @@ func TestPostgresNodeLost(t *testing.T) {
 	times, acknowledged := map[bool][]time.Duration{}, 0
 	for range *rounds {
 		s.inSync("data-pg-0", 3)
-		ctx, stop := context.WithCancel(t.Context())
-		bench, inserter := postgresClient(ctx, p, "pgbench", "-n", "-c4", "-T600"), insertRows(ctx, p)
-		responses, err := inserter.StdoutPipe()
-		require.NoError(t, errors.Join(err, bench.Start(), inserter.Start()))
 		lost, led := p.Spec.NodeName, s.leaderNode() == p.Spec.NodeName
-		var numbers []string
-		var cut time.Time
-		for lines := bufio.NewScanner(responses); lines.Scan(); {
-			if numbers = append(numbers, lines.Text()); len(numbers) == 200 {
-				cut = time.Now()
-				s.clusterCommand("node-kill", lost)
-				stop()
-			}
-		}
-		stop()
-		_, _ = bench.Wait(), inserter.Wait() // both processes were killed
-		require.NotZero(t, cut, "the client exited before the node was killed")
+		numbers, cut := s.killNodeUnderLoad(p)
 		p = s.podAfter(p)
 		s.until("a commit on the new node", func() bool { return s.commits(p) })
 		times[led], acknowledged = append(times[led], time.Since(cut)), acknowledged+len(numbers)

@@ -4,13 +4,17 @@ package kube
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/hack/image"
 )
@@ -30,27 +34,13 @@ func buildImages(ctx context.Context, root, archive string) error {
 	if output, err := build.CombinedOutput(); err != nil {
 		return fmt.Errorf("%w\n%s", err, output)
 	}
-	base := []image.File{
-		{Path: "/bin/tools", Mode: 0o755, From: tools},
-		{Path: "/tmp", Mode: fs.ModeDir | fs.ModeSticky | 0o777},
-		{Path: "/run", Mode: fs.ModeDir | fs.ModeSticky | 0o777},
-		{Path: "/etc/passwd", Mode: 0o644, Data: []byte("root:x:0:0:root:/:/bin/sh\napp:x:1000:1000:app:/tmp:/bin/sh\n")},
-		{Path: "/etc/group", Mode: 0o644, Data: []byte("root:x:0:\napp:x:1000:\n")},
-	}
-	busybox, err := exec.LookPath("busybox")
+	base, err := busyboxFiles(ctx)
 	if err != nil {
 		return err
 	}
-	base = append(base, image.File{Path: "/bin/busybox", Mode: 0o755, From: busybox})
-	applets, err := exec.CommandContext(ctx, busybox, "--list").Output()
-	if err != nil {
-		return err
-	}
-	for _, a := range strings.Fields(string(applets)) {
-		if a != "busybox" {
-			base = append(base, image.File{Path: "/bin/" + a, Mode: fs.ModeSymlink | 0o777, Link: "busybox"})
-		}
-	}
+	base = append(base, image.File{Path: "/bin/tools", Mode: 0o755, From: tools},
+		image.File{Path: "/etc/passwd", Mode: 0o644, Data: []byte("root:x:0:0:root:/:/bin/sh\napp:x:1000:1000:app:/tmp:/bin/sh\n")},
+		image.File{Path: "/etc/group", Mode: 0o644, Data: []byte("root:x:0:\napp:x:1000:\n")})
 	sqlite, err := withLibraries(ctx, "/usr/bin/sqlite3")
 	if err != nil {
 		return err
@@ -59,11 +49,42 @@ func buildImages(ctx context.Context, root, archive string) error {
 	if err != nil {
 		return err
 	}
-	one := func(name string, files ...image.File) image.Image {
-		return image.Image{Name: name, Platforms: []image.Platform{{Architecture: runtime.GOARCH, Files: append(files, base...),
-			Entrypoint: []string{"/bin/tools"}, Env: []string{"PATH=/bin:/usr/bin:/pg/bin"}}}}
+	return image.WriteFile(archive, localImage(toolsImage, "/bin/tools", slices.Concat(sqlite, base)...),
+		localImage(postgresImage, "/bin/tools", slices.Concat(sqlite, postgres, base)...))
+}
+
+// localImage returns an image for this machine's architecture. The entrypoint may be empty.
+func localImage(name, entrypoint string, files ...image.File) image.Image {
+	return image.Image{Name: name, Platforms: []image.Platform{{Architecture: runtime.GOARCH, Files: files,
+		Entrypoint: strings.Fields(entrypoint), Env: []string{"PATH=/bin:/usr/bin:/pg/bin"}}}}
+}
+
+// loadImages imports images into the nodes of the local cluster.
+func (s *space) loadImages(images ...image.Image) {
+	s.t.Helper()
+	archive := filepath.Join(s.t.TempDir(), "images.tar")
+	require.NoError(s.t, image.WriteFile(archive, images...))
+	s.clusterCommand("load", archive)
+}
+
+// busyboxFiles returns this machine's busybox with all its commands, and the temporary directories.
+func busyboxFiles(ctx context.Context) ([]image.File, error) {
+	busybox, err := exec.LookPath("busybox")
+	if err != nil {
+		return nil, err
 	}
-	return image.WriteFile(archive, one(toolsImage, sqlite...), one(postgresImage, append(sqlite, postgres...)...))
+	files := []image.File{
+		{Path: "/bin/busybox", Mode: 0o755, From: busybox},
+		{Path: "/tmp", Mode: fs.ModeDir | fs.ModeSticky | 0o777},
+		{Path: "/run", Mode: fs.ModeDir | fs.ModeSticky | 0o777},
+	}
+	applets, err := exec.CommandContext(ctx, busybox, "--list").Output()
+	for _, a := range strings.Fields(string(applets)) {
+		if a != "busybox" {
+			files = append(files, image.File{Path: "/bin/" + a, Mode: fs.ModeSymlink | 0o777, Link: "busybox"})
+		}
+	}
+	return files, err
 }
 
 // withLibraries returns the given local binaries and their shared libraries as image files with the
@@ -85,17 +106,29 @@ func withLibraries(ctx context.Context, programs ...string) ([]image.File, error
 	return files, nil
 }
 
-// postgresFiles returns the files of this machine's newest PostgreSQL. They keep their paths,
-// because the server finds its files relative to its binary. The symlink /pg/bin is on the image's
-// PATH.
-func postgresFiles(ctx context.Context) ([]image.File, error) {
-	found, err := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")
-	if err != nil || len(found) == 0 {
-		return nil, fmt.Errorf("no /usr/lib/postgresql/*/bin/initdb: run hack/scripts/need cluster (%w)", err)
+// postgresDirectory returns the directory of this machine's newest PostgreSQL binaries, or "".
+func postgresDirectory() string {
+	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb") // the pattern is valid
+	if len(found) == 0 {
+		return ""
 	}
-	bin := filepath.Dir(found[len(found)-1])
+	return filepath.Dir(found[len(found)-1])
+}
+
+// postgresFiles returns the files of this machine's newest PostgreSQL, with the given additional
+// binaries. They keep their paths, because the server finds its files relative to its binary. The
+// symlink /pg/bin is on the image's PATH.
+func postgresFiles(ctx context.Context, more ...string) ([]image.File, error) {
+	bin := postgresDirectory()
+	if bin == "" {
+		return nil, errors.New("no /usr/lib/postgresql/*/bin/initdb: run hack/scripts/need cluster")
+	}
 	version := filepath.Base(filepath.Dir(bin))
-	files, err := withLibraries(ctx, filepath.Join(bin, "postgres"), filepath.Join(bin, "initdb"), filepath.Join(bin, "psql"), filepath.Join(bin, "pgbench"))
+	var programs []string
+	for _, name := range append(more, "postgres", "initdb", "psql", "pgbench") {
+		programs = append(programs, filepath.Join(bin, name))
+	}
+	files, err := withLibraries(ctx, programs...)
 	if err != nil {
 		return nil, err
 	}

@@ -31,6 +31,11 @@ func TestStartTime(t *testing.T) {
 	s := newSpace(t)
 	ready := s.watchReady()
 	app := shell("app", "data", "touch /data/x && exec sleep 100000")
+	claimed := func(name, class string) string {
+		return claim(name, class, "8Gi") + "\n---\n" + `{apiVersion: v1, kind: Pod, metadata: {name: ` + name + `},
+			spec: {terminationGracePeriodSeconds: 0, ` + podSecurity + `, ` + usesClaim(name) + ` containers: [` + app + `]}}`
+	}
+	immediate := s.storageClass("immediate", "volumeBindingMode: Immediate")
 	times := map[string][]time.Duration{}
 	for i := range *pods {
 		for kind, manifest := range map[string]string{
@@ -38,8 +43,8 @@ func TestStartTime(t *testing.T) {
 				volumes: [{name: data, emptyDir: {}}], containers: [` + app + `]}}`,
 			"volume": `{apiVersion: v1, kind: Pod, metadata: {name: v-%[1]d, ` + annotated("data") + `}, spec: {terminationGracePeriodSeconds: 0, ` + podSecurity + `,
 				containers: [` + app + `]}}`,
-			"claim": claim("c-%[1]d", "remora", "8Gi") + "\n---\n" + `{apiVersion: v1, kind: Pod, metadata: {name: c-%[1]d},
-				spec: {terminationGracePeriodSeconds: 0, ` + podSecurity + `, ` + usesClaim("c-%[1]d") + ` containers: [` + app + `]}}`,
+			"claim":     claimed("c-%[1]d", "remora"),
+			"immediate": claimed("i-%[1]d", immediate),
 		} {
 			name := kind[:1] + "-" + strconv.Itoa(i)
 			started := time.Now()
@@ -55,8 +60,10 @@ func TestStartTime(t *testing.T) {
 	}
 	e50, e99 := report("emptyDir")
 	v50, v99 := report("volume")
-	c50, c99 := report("claim")
-	t.Logf("FIGURE pod start with a new claim: p50 %d ms p99 %d ms", c50.Milliseconds(), c99.Milliseconds())
+	for _, kind := range []string{"claim", "immediate"} {
+		p50, p99 := report(kind)
+		t.Logf("FIGURE pod start, %s: p50 %d ms p99 %d ms", kind, p50.Milliseconds(), p99.Milliseconds())
+	}
 	t.Logf("FIGURE pod start, %d pods each, from kubectl apply to Ready: emptyDir p50 %d ms p99 %d ms; volume p50 %d ms p99 %d ms; added p50 %d ms p99 %d ms",
 		*pods, e50.Milliseconds(), e99.Milliseconds(), v50.Milliseconds(), v99.Milliseconds(), (v50 - e50).Milliseconds(), (v99 - e99).Milliseconds())
 }

@@ -3,11 +3,14 @@
 package kube
 
 import (
+	"bufio"
 	"context"
+	"errors"
 	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
@@ -26,8 +29,7 @@ exec postgres -D /data/pg -k /tmp -h '*' -c dynamic_shared_memory_type=mmap`), t
 
 // postgresClient returns a command that runs a client program against the server in a pod.
 func postgresClient(ctx context.Context, p *corev1.Pod, program string, args ...string) *exec.Cmd {
-	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/" + program)
-	cmd := exec.CommandContext(ctx, found[len(found)-1], args...)
+	cmd := exec.CommandContext(ctx, filepath.Join(postgresDirectory(), program), args...)
 	cmd.Env = []string{"PGHOST=" + p.Status.PodIP, "PGUSER=app", "PGDATABASE=postgres", "PGCONNECT_TIMEOUT=2"}
 	return cmd
 }
@@ -60,6 +62,28 @@ func insertRows(ctx context.Context, p *corev1.Pod) *exec.Cmd {
 	cmd := postgresClient(ctx, p, "psql", "-qAt")
 	cmd.Stdin = strings.NewReader(strings.Repeat("insert into acknowledged default values returning n;\n", 100_000))
 	return cmd
+}
+
+// killNodeUnderLoad powers off the server's node under pgbench. It returns the rows that the server
+// had acknowledged, and the time of the power cut.
+func (s *space) killNodeUnderLoad(p *corev1.Pod) (numbers []string, cut time.Time) {
+	s.t.Helper()
+	ctx, stop := context.WithCancel(s.t.Context())
+	defer stop()
+	bench, inserter := postgresClient(ctx, p, "pgbench", "-n", "-c4", "-T600"), insertRows(ctx, p)
+	responses, err := inserter.StdoutPipe()
+	require.NoError(s.t, errors.Join(err, bench.Start(), inserter.Start()))
+	for lines := bufio.NewScanner(responses); lines.Scan(); {
+		if numbers = append(numbers, lines.Text()); len(numbers) == 200 {
+			cut = time.Now()
+			s.clusterCommand("node-kill", p.Spec.NodeName)
+			stop()
+		}
+	}
+	stop()
+	_, _ = bench.Wait(), inserter.Wait() // both processes were killed
+	require.NotZero(s.t, cut, "the client exited before the node was killed")
+	return numbers, cut
 }
 
 // requireCommits checks that the rows that insertRows printed exist, that pgbench's balances add

@@ -4,6 +4,8 @@ package kube
 
 import (
 	"fmt"
+	"regexp"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -74,4 +76,29 @@ func (s *space) restartSidecarContainer(name string) {
 	})
 	s.ready(name)
 	s.served(name)
+}
+
+// TestClaimThroughput runs pgbench on a claim and on an annotated volume, in alternating rounds. Both
+// pods run on one node, with three replicas.
+func TestClaimThroughput(t *testing.T) {
+	s := newSpace(t)
+	node := " nodeSelector: {kubernetes.io/hostname: " + s.someNode() + "},"
+	s.apply(claim("pg", "remora", "8Gi"))
+	s.apply(barePod("claim", "", usesClaim("pg")+node, postgresServer()))
+	s.apply(barePod("annotated", annotated("data"), node, postgresServer()))
+	names, rates := []string{"claim", "annotated"}, map[string][]string{}
+	for _, name := range names {
+		s.initPostgres(s.ready(name))
+	}
+	s.inSync(s.bound("pg"), 3)
+	s.inSync("data-annotated", 3)
+	for range 6 {
+		for _, name := range names {
+			rate := regexp.MustCompile(`tps = (\d+)`).FindStringSubmatch(s.postgres(s.pod(name), "pgbench", "-n", "-c4", "-T6"))
+			require.NotNil(t, rate, "pgbench reported no rate")
+			rates[name] = append(rates[name], rate[1])
+		}
+		slices.Reverse(names)
+	}
+	t.Log("FIGURE transactions per second in each round:", rates)
 }

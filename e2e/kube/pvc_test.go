@@ -4,6 +4,7 @@ package kube
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -201,6 +202,9 @@ func TestClaimsOutlivePods(t *testing.T) {
 	}
 	s.apply(barePod("late", "", usesClaim("a")+" nodeSelector: {kubernetes.io/hostname: n3},", shell("app", "data", "exec tools wait")))
 	s.awaitEvent("late", "VolumeBusy", "in use by pod a on node n1")
+	other := barePod("other", "", usesClaim("b")+" nodeSelector: {kubernetes.io/hostname: n2},", shell("app", "data", "exec tools wait"))
+	s.apply(strings.Replace(other, "fsGroup: 1000", "fsGroup: 2000", 1))
+	s.awaitEvent("other", "FSGroupNotApplied", "fsGroup 2000 is not applied to claim b")
 
 	s.waitForWrites(s.ready("scratch"))
 	volume := s.bound("scratch-data")
@@ -269,6 +273,10 @@ csi: {driver: csi.remora.dev, volumeHandle: default/data-db-0/id}}}`)
 	s.apply(claimedStatefulSet("db", "remora", "1Gi", writerContainer("data", "-pause", "20ms")))
 	s.awaitEvent("data-db-0", "NotOptedIn", "kubectl label namespace "+s.name)
 	s.until("the pod without a sidecar", func() bool { return s.pod("db-0") != nil })
+	s.until("doctor to report the claim", func() bool {
+		out, _ := s.remora("doctor")
+		return regexp.MustCompile(`claims are Pending.*data-db-0`).MatchString(out)
+	})
 	s.kubectl("label", "namespace", s.name, "remora.dev/injection=enabled")
 	s.waitForWrites(s.ready("db-0"))
 	_, err := s.try("patch", "pvc", "data-db-0", "-p", `{"spec":{"resources":{"requests":{"storage":"7Ei"}}}}`)

@@ -37,6 +37,12 @@ const (
 	VersityGW Program = "versitygw"
 	// Jaeger stores traces and serves queries. See TraceStore.
 	Jaeger Program = "jaeger"
+	// StorageSuite runs Kubernetes' external storage tests, and Agnhost runs in their pods. See
+	// Conformance.
+	StorageSuite Program = "storagesuite"
+	Agnhost      Program = "agnhost"
+	// CNPG is the CloudNativePG operator. See Operator.
+	CNPG Program = "cnpg"
 )
 
 // names returns the additional names of a multi-call binary, which are created as symlinks.
@@ -44,18 +50,25 @@ func (p Program) names() []string {
 	switch p {
 	case APIServer:
 		return []string{"etcd"}
-	case certManager, VersityGW, Jaeger:
-		return nil
+	case Kube:
+		return []string{"kube-controller-manager", "kube-scheduler", "kubelet", "kube-proxy", "kubectl"}
 	}
-	return []string{"kube-controller-manager", "kube-scheduler", "kubelet", "kube-proxy", "kubectl"}
+	return nil
 }
+
+// static reports whether the binary is linked without the C library, so that it runs in any image.
+func (p Program) static() bool { return p == StorageSuite || p == Agnhost || p == CNPG }
 
 func (p Program) source() string {
 	switch p {
 	case APIServer:
 		return "./apiserver"
-	case certManager:
+	case certManager, StorageSuite:
 		return "."
+	case Agnhost:
+		return "k8s.io/kubernetes/test/images/agnhost"
+	case CNPG:
+		return cnpgModule + "/cmd/manager"
 	case VersityGW:
 		return "github.com/versity/versitygw/cmd/versitygw"
 	case Jaeger:
@@ -100,67 +113,6 @@ func Dir(ctx context.Context, progress io.Writer, programs ...Program) (string, 
 		}
 	}
 	return dir, nil
-}
-
-// CertManager returns the path of the binary from e2e/cluster/certmanager and the directory of
-// cert-manager's CRDs. It builds the binary if needed.
-func CertManager(ctx context.Context, progress io.Writer) (program, crds string, err error) {
-	cache, err := Cache()
-	if err != nil {
-		return "", "", err
-	}
-	root, err := Root(ctx)
-	if err != nil {
-		return "", "", err
-	}
-	sources := filepath.Join(root, "e2e", "cluster", "certmanager")
-	dir, err := dirOf(cache, sources, "go.mod", "go.sum", "main.go")
-	if err != nil {
-		return "", "", err
-	}
-	if err := ensure(ctx, progress, sources, dir, certManager); err != nil {
-		return "", "", fmt.Errorf("build cert-manager: %w", err)
-	}
-	cmd := exec.CommandContext(ctx, "go", "list", "-m", "-f", "{{.Dir}}", "github.com/cert-manager/cert-manager")
-	cmd.Dir, cmd.Env = sources, append(os.Environ(), "GOWORK=off")
-	module, err := cmd.Output()
-	if err != nil {
-		return "", "", fmt.Errorf("locate the cert-manager module: %w", err)
-	}
-	return filepath.Join(dir, string(certManager)), filepath.Join(strings.TrimSpace(string(module)), "deploy", "crds"), nil
-}
-
-// Bucket returns the path of versitygw, and builds it from the module e2e/gateway/versitygw if
-// needed.
-func Bucket(ctx context.Context, progress io.Writer) (program string, err error) {
-	return tool(ctx, progress, VersityGW, "e2e/gateway/versitygw")
-}
-
-// TraceStore returns the path of Jaeger, and builds it from the module e2e/jaeger if needed.
-func TraceStore(ctx context.Context, progress io.Writer) (program string, err error) {
-	return tool(ctx, progress, Jaeger, "e2e/jaeger")
-}
-
-// tool returns the path of a binary from a module that consists only of go.mod and go.sum. It
-// builds the binary if needed.
-func tool(ctx context.Context, progress io.Writer, p Program, module string) (string, error) {
-	cache, err := Cache()
-	if err != nil {
-		return "", err
-	}
-	root, err := Root(ctx)
-	if err != nil {
-		return "", err
-	}
-	sources := filepath.Join(root, module)
-	dir, err := dirOf(cache, sources, "go.mod", "go.sum")
-	if err != nil {
-		return "", err
-	}
-	if err := ensure(ctx, progress, sources, dir, p); err != nil {
-		return "", fmt.Errorf("build %s: %w", p, err)
-	}
-	return filepath.Join(dir, string(p)), nil
 }
 
 // Root returns the root directory of the Go module that contains the working directory.
@@ -241,6 +193,9 @@ func build(ctx context.Context, sources, out string, p Program) error {
 	cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-buildvcs=false", "-ldflags", flags, "-o", out, p.source())
 	cmd.Dir = sources
 	cmd.Env = append(os.Environ(), "GOWORK=off")
+	if p.static() {
+		cmd.Env = append(cmd.Env, "CGO_ENABLED=0")
+	}
 	var output bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &output, &output
 	if err := cmd.Run(); err != nil {

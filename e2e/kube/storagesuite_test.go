@@ -1,0 +1,162 @@
+//go:build kube
+
+package kube
+
+import (
+	"context"
+	"encoding/json"
+	"flag"
+	"maps"
+	"os"
+	"os/exec"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/e2e/cluster/binaries"
+	"github.com/remora-storage/remora/hack/image"
+)
+
+var suiteFocus = flag.String("suite-focus", "", "regular expression that selects cases of the external storage suite; empty runs all")
+
+// driverCases matches the storage cases. The suite's binary also links tests of the kubelet.
+const driverCases = `External Storage .*`
+
+// suiteShards select parts of the suite that run concurrently, because the cases mostly wait. One
+// more shard runs all remaining cases.
+var suiteShards = []string{
+	`\] subPath should support `, `\] (multiVolume|fsgroupchangepolicy) `, `\] read-write-once-pod `, `\] (volume-expand|volumes|volumeIO) `, `\] ephemeral `,
+}
+
+// suiteCase is the result of one case in Ginkgo's JSON report.
+type suiteCase struct {
+	ContainerHierarchyTexts []string
+	LeafNodeText, State     string
+	Failure                 struct{ Message string }
+}
+
+func (c suiteCase) name() string {
+	return strings.Join(append(slices.Clone(c.ContainerHierarchyTexts), c.LeafNodeText), " ")
+}
+
+// storageSuite runs Kubernetes' external storage suite.
+type storageSuite struct {
+	*space
+	program string
+	env     []string
+}
+
+// newStorageSuite builds the suite, loads stand-ins for its images, and opts its namespaces in.
+func newStorageSuite(t *testing.T) storageSuite {
+	program, agnhost, err := binaries.Conformance(t.Context(), os.Stderr)
+	require.NoError(t, err)
+	registries := filepath.Join(t.TempDir(), "registries.yaml")
+	require.NoError(t, os.WriteFile(registries, []byte("{promoterE2eRegistry: remora.test, gcRegistry: remora.test}"), 0o644))
+	s := storageSuite{newFaultySpace(t), program, append(os.Environ(), "KUBE_TEST_REPO_LIST="+registries)}
+
+	files, err := busyboxFiles(t.Context())
+	require.NoError(t, err)
+	bash, err := withLibraries(t.Context(), "/bin/bash")
+	require.NoError(t, err)
+	files = slices.Concat(files, bash, []image.File{{Path: "/agnhost", Mode: 0o755, From: agnhost}})
+	list := exec.CommandContext(t.Context(), program, "-list-images")
+	list.Env = s.env
+	names, err := list.Output()
+	require.NoError(t, err)
+	var images []image.Image
+	for _, name := range strings.Fields(string(names)) {
+		switch repository, _, _ := strings.Cut(path.Base(name), ":"); repository {
+		case "agnhost":
+			images = append(images, localImage(name, "/agnhost", files...))
+		case "busybox", "nginx", "glibc-dns-testing": // the storage cases use only their shells
+			images = append(images, localImage(name, "", files...))
+		case "pause":
+			pause := localImage(name, "/agnhost", files...)
+			pause.Platforms[0].Entrypoint = []string{"/agnhost", "pause"}
+			images = append(images, pause)
+		}
+	}
+	s.loadImages(images...)
+
+	s.kubectl("apply", "-f", "testdata/opt-in.yaml")
+	s.deleteAfterTest("mutatingadmissionpolicy,mutatingadmissionpolicybinding", "e2e-opt-in")
+	s.until("the policy to label namespaces", func() bool {
+		out, _ := s.k.run(t.Context(), `{apiVersion: v1, kind: Namespace, metadata: {name: probe, labels: {e2e-framework: x}}}`,
+			"create", "--dry-run=server", "-o", "yaml", "-f", "-")
+		return strings.Contains(out, "remora.dev/injection")
+	})
+	return s
+}
+
+// run runs the cases that the Ginkgo flags select, and returns their results. The suite's output goes
+// to bin/NAME.log.
+func (s storageSuite) run(ctx context.Context, name string, flags ...string) ([]suiteCase, error) {
+	report := filepath.Join(s.k.root, "bin", name+".json")
+	log, err := os.Create(filepath.Join(s.k.root, "bin", name+".log"))
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = log.Close() }()
+	_ = os.Remove(report) // the result of an earlier run, if any
+	cmd := exec.CommandContext(ctx, s.program, append(flags, "-kubeconfig="+s.k.config, "-kubectl-path="+s.k.kubectl,
+		"-storage.testdriver=testdata/driver.yaml", "-ginkgo.json-report="+report, "-ginkgo.no-color", "-ginkgo.v", "-ginkgo.timeout=2h")...)
+	cmd.Env, cmd.Stdout, cmd.Stderr = s.env, log, log
+	_ = cmd.Run() // the report says which cases failed
+	text, err := os.ReadFile(report)
+	if err != nil {
+		return nil, err
+	}
+	var suites [1]struct{ SpecReports []suiteCase }
+	err = json.Unmarshal(text, &suites)
+	// A case that another shard runs is skipped without a reason.
+	return slices.DeleteFunc(suites[0].SpecReports, func(c suiteCase) bool {
+		return c.LeafNodeText == "" || c.State == "skipped" && c.Failure.Message == ""
+	}), err
+}
+
+// TestExternalStorage runs Kubernetes' external storage suite with the capabilities in
+// testdata/driver.yaml. It logs the cases that passed, and why the suite skipped the others.
+func TestExternalStorage(t *testing.T) {
+	s := newStorageSuite(t)
+	shards := [][]string{{"-ginkgo.focus=" + driverCases, "-ginkgo.skip=" + strings.Join(suiteShards, "|")}}
+	for _, focus := range suiteShards {
+		shards = append(shards, []string{"-ginkgo.focus=" + driverCases + focus})
+	}
+	if *suiteFocus != "" {
+		shards = [][]string{{"-ginkgo.focus=" + driverCases + "(" + *suiteFocus + ")"}}
+	}
+	results, errs := make([][]suiteCase, len(shards)), make([]error, len(shards))
+	var running sync.WaitGroup
+	for i, flags := range shards {
+		running.Go(func() { results[i], errs[i] = s.run(t.Context(), "storagesuite-"+string(rune('a'+i)), flags...) })
+	}
+	running.Wait()
+	for _, err := range errs {
+		require.NoError(t, err)
+	}
+
+	passed, skipped := 0, map[string]int{}
+	pattern := regexp.MustCompile(`^.*\[Testpattern: `)
+	for _, c := range slices.Concat(results...) {
+		switch name := pattern.ReplaceAllString(c.name(), "["); c.State {
+		case "passed":
+			passed++
+			t.Log("passed:", name)
+		case "skipped":
+			skipped[c.Failure.Message]++
+		default:
+			t.Errorf("%s: %s: %s; see bin/storagesuite-*.log", c.State, name, c.Failure.Message)
+		}
+	}
+	for _, reason := range slices.Sorted(maps.Keys(skipped)) {
+		t.Logf("skipped %d: %s", skipped[reason], reason)
+	}
+	t.Logf("FIGURE %d cases passed", passed)
+	require.Positive(t, passed)
+}
