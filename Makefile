@@ -175,7 +175,7 @@ e2e-short: ## run the CI subset of make e2e on a new local cluster, then remove 
 	@unset KUBECONFIG; trap 'bin/cluster down' EXIT; bin/cluster down; bin/cluster up; $(MAKE) e2e RUN='-run "^($(SHORT))"' ARGS='-kills=3 -rounds=1'
 
 conformance: ## run Kubernetes' external storage suite in the cluster of make cluster; the first run builds the suite, which takes minutes (ARGS='-suite-focus=subPath')
-	@$(MAKE) e2e RUN='-run ^TestExternalStorage'
+	@$(MAKE) e2e RUN='-run "^Test(ExternalStorage|ExclusiveClaim)"'
 
 stores: ## test real object stores from PATH: MinIO, SeaweedFS, Garage, rclone, Ceph RGW and versitygw (RUN='-run TestStores/garage')
 	@hack/scripts/need dev

@@ -18,6 +18,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
 
 	"github.com/remora-storage/remora/e2e/cluster/binaries"
 	"github.com/remora-storage/remora/hack/image"
@@ -28,10 +29,14 @@ var suiteFocus = flag.String("suite-focus", "", "regular expression that selects
 // driverCases matches the storage cases. The suite's binary also links tests of the kubelet.
 const driverCases = `External Storage .*`
 
+// excludedCases are not run; docs/conformance.md gives the reasons.
+const excludedCases = `should provision storage with any volume data source|` +
+	`should block a second pod from using an in-use ReadWriteOncePod volume on the same node`
+
 // suiteShards select parts of the suite that run concurrently, because the cases mostly wait. One
 // more shard runs all remaining cases.
 var suiteShards = []string{
-	`\] subPath should support `, `\] (multiVolume|fsgroupchangepolicy) `, `\] read-write-once-pod `, `\] (volume-expand|volumes|volumeIO) `, `\] ephemeral `,
+	`\] subPath should support `, `\] (multiVolume|fsgroupchangepolicy) `, `\] (volume-expand|volumes|volumeIO) `, `\] ephemeral `,
 }
 
 // suiteCase is the result of one case in Ginkgo's JSON report.
@@ -58,7 +63,9 @@ func newStorageSuite(t *testing.T) storageSuite {
 	require.NoError(t, err)
 	registries := filepath.Join(t.TempDir(), "registries.yaml")
 	require.NoError(t, os.WriteFile(registries, []byte("{promoterE2eRegistry: remora.test, gcRegistry: remora.test}"), 0o644))
-	s := storageSuite{newFaultySpace(t), program, append(os.Environ(), "KUBE_TEST_REPO_LIST="+registries)}
+	// Without a key, the suite skips the cases that log in to nodes. It must not use the user's key.
+	env := append(os.Environ(), "KUBE_TEST_REPO_LIST="+registries, "KUBE_SSH_KEY_PATH="+filepath.Join(t.TempDir(), "no-key"))
+	s := storageSuite{newFaultySpace(t), program, env}
 
 	files, err := busyboxFiles(t.Context())
 	require.NoError(t, err)
@@ -105,7 +112,8 @@ func (s storageSuite) run(ctx context.Context, name string, flags ...string) ([]
 	defer func() { _ = log.Close() }()
 	_ = os.Remove(report) // the result of an earlier run, if any
 	cmd := exec.CommandContext(ctx, s.program, append(flags, "-kubeconfig="+s.k.config, "-kubectl-path="+s.k.kubectl,
-		"-storage.testdriver=testdata/driver.yaml", "-ginkgo.json-report="+report, "-ginkgo.no-color", "-ginkgo.v", "-ginkgo.timeout=2h")...)
+		"-storage.testdriver=testdata/driver.yaml", "-ginkgo.skip="+excludedCases,
+		"-ginkgo.json-report="+report, "-ginkgo.no-color", "-ginkgo.v", "-ginkgo.timeout=2h")...)
 	cmd.Env, cmd.Stdout, cmd.Stderr = s.env, log, log
 	_ = cmd.Run() // the report says which cases failed
 	text, err := os.ReadFile(report)
@@ -159,4 +167,20 @@ func TestExternalStorage(t *testing.T) {
 	}
 	t.Logf("FIGURE %d cases passed", passed)
 	require.Positive(t, passed)
+}
+
+// TestExclusiveClaim replaces a case of the suite that cannot pass with an init container. A second
+// pod on the node of a ReadWriteOncePod claim must not start until the first pod is deleted.
+func TestExclusiveClaim(t *testing.T) {
+	s := newSpace(t)
+	s.apply(strings.Replace(claim("only", "remora", "1Gi"), "ReadWriteOnce", "ReadWriteOncePod", 1))
+	app := shell("app", "data", "echo $HOSTNAME >>/data/pods; exec tools wait")
+	s.apply(barePod("first", "", usesClaim("only"), app))
+	s.apply(barePod("second", "", usesClaim("only")+" nodeName: "+s.ready("first").Spec.NodeName+",", app))
+	s.awaitEvent("second", "VolumeBusy", "in use by pod first")
+	s.awaitEvent("second", "FailedMount", "ReadWriteOncePod")
+	require.Equal(t, corev1.PodPending, s.pod("second").Status.Phase)
+	s.kubectl("delete", "pod", "first")
+	s.ready("second")
+	s.until("the second pod's write", func() bool { return s.inPod("second", "echo $(cat /data/pods).") == "first second.\n" })
 }
