@@ -47,13 +47,13 @@ func (e *rateLimited) Delete(ctx context.Context, key string) error {
 }
 
 func TestCheckRespectsTheWriteRateOfAKey(t *testing.T) {
-	for _, patience := range []time.Duration{time.Nanosecond, time.Minute} {
+	for _, budget := range []time.Duration{time.Nanosecond, time.Minute} {
 		for interval, limit := range map[time.Duration]time.Duration{0: 0, time.Second: 2500 * time.Millisecond} {
 			synctest.Test(t, func(t *testing.T) {
 				objects, start := faulty.New(), time.Now()
 				end := &rateLimited{Endpoint: objects, interval: interval, last: map[string]time.Time{},
 					puts: map[string]int{}}
-				require.NoError(t, bucket.New(end, bucket.Config{Patience: patience}).Check(t.Context()))
+				require.NoError(t, bucket.New(end, bucket.Config{Patience: budget}).Check(t.Context()))
 				require.LessOrEqual(t, time.Since(start), limit)
 				require.LessOrEqual(t, end.throttled, 2, "once for the rewrites, and once for the deletes")
 				for key, n := range end.puts {

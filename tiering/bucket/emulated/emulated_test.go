@@ -256,9 +256,9 @@ func (c *counted) Delete(ctx context.Context, key string) error {
 }
 
 // List returns everything in one page, as a real server does for a directory of this size.
-func (c *counted) List(ctx context.Context, folder, _ string) (all []bucket.Object, _ string, _ error) {
+func (c *counted) List(ctx context.Context, prefix, _ string) (all []bucket.Object, _ string, _ error) {
 	c.requests++
-	err := bucket.New(c.Store, bucket.Config{}).List(ctx, folder, func(o bucket.Object) { all = append(all, o) })
+	err := bucket.New(c.Store, bucket.Config{}).List(ctx, prefix, func(o bucket.Object) { all = append(all, o) })
 	return all, "", err
 }
 

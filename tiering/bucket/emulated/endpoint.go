@@ -125,8 +125,8 @@ func (e *Endpoint) Delete(ctx context.Context, key string) error {
 }
 
 // List implements bucket.Lister. It shows each register as one object.
-func (e *Endpoint) List(ctx context.Context, folder, token string) ([]bucket.Object, string, error) {
-	stored, next, err := e.store.List(ctx, folder, token)
+func (e *Endpoint) List(ctx context.Context, prefix, token string) ([]bucket.Object, string, error) {
+	stored, next, err := e.store.List(ctx, prefix, token)
 	if err != nil {
 		return nil, "", err
 	}

@@ -220,10 +220,10 @@ func (w *world) Head(_ context.Context, key string) (bucket.Info, error) {
 }
 
 // List takes time. It omits most objects that are created or deleted meanwhile.
-func (w *world) List(_ context.Context, folder, _ string) (objects []bucket.Object, _ string, _ error) {
+func (w *world) List(_ context.Context, prefix, _ string) (objects []bucket.Object, _ string, _ error) {
 	if w.running == nil { // nothing can change meanwhile
 		for key, content := range w.objects {
-			if strings.HasPrefix(key, folder+"/") {
+			if strings.HasPrefix(key, prefix+"/") {
 				objects = append(objects, bucket.Object{Key: key, Size: int64(len(content))})
 			}
 		}
@@ -237,7 +237,7 @@ func (w *world) List(_ context.Context, folder, _ string) (objects []bucket.Obje
 		}
 		views[i] = map[string]int64{}
 		for key, content := range w.objects {
-			if strings.HasPrefix(key, folder+"/") {
+			if strings.HasPrefix(key, prefix+"/") {
 				views[i][key] = int64(len(content))
 			}
 		}
