@@ -17,7 +17,7 @@ import (
 var (
 	classFields = []string{"apiVersion", "kind", "metadata", "spec"}
 	specFields  = []string{"replicas", "witness", "durability", "sealing", "engine", "minSize", "maxSize", "defaultSize", "sidecar", "trace", "snapshots",
-		"reclaim", "keepFor", "nodeSelector", "failover", "evictAbove", "ship", "shipKeep", "bucket"}
+		"reclaim", "keepFor", "nodeSelector", "failover", "evictAbove", "evictAfter", "ship", "shipKeep", "bucket"}
 	bucketFields   = []string{"url", "secret", "identity", "recoveryKey"}
 	snapshotFields = []string{"keep"}
 	sidecarFields  = []string{"resources"}
@@ -59,6 +59,7 @@ func readClass(root *yaml.Node) (spec.Class, []spec.Problem) {
 		DefaultSize: r.text("spec.defaultSize", s),
 		Trace:       v1alpha1.TracePolicy{Default: r.text("spec.trace.default", trace), Allowed: r.texts("spec.trace.allowed", trace)},
 		EvictAbove:  r.text("spec.evictAbove", s),
+		EvictAfter:  r.text("spec.evictAfter", s),
 		Ship:        r.text("spec.ship", s),
 		ShipKeep:    r.text("spec.shipKeep", s),
 		Snapshots:   v1alpha1.SnapshotPolicy{Keep: keep},

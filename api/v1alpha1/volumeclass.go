@@ -53,6 +53,9 @@ type VolumeClassSpec struct {
 	// EvictAbove is how much content each replica keeps on its disk. Colder content is evicted to
 	// the bucket. Empty means no limit.
 	EvictAbove string `json:"evictAbove,omitempty"`
+	// EvictAfter is how long content stays on a replica's disk after it was last read or written,
+	// such as "72h". Empty means no limit.
+	EvictAfter string `json:"evictAfter,omitempty"`
 	// Ship is the interval at which the log is uploaded to the bucket, such as "5s". Empty means
 	// never.
 	Ship string `json:"ship,omitempty"`

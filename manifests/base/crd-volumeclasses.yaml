@@ -52,7 +52,8 @@ spec:
                           cpu: {x-kubernetes-int-or-string: true}
                           memory: {x-kubernetes-int-or-string: true}
                       limits: *quantities
-              evictAbove: {x-kubernetes-int-or-string: true, description: Amount of content that each replica keeps on its disk before it evicts content to the bucket. Dev mode only. Defaults to no limit.}
+              evictAbove: {x-kubernetes-int-or-string: true, description: Amount of content that each replica keeps on its disk before it evicts content to the bucket. Defaults to no limit.}
+              evictAfter: {type: string, description: 'How long content stays on the disks after it was last read or written, 1m or more. Defaults to no limit.'}
               bucket:
                 type: object
                 description: The S3 bucket that stores snapshots.

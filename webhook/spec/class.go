@@ -49,6 +49,8 @@ type Class struct {
 	// EvictAbove is the number of bytes of data that each replica keeps on its disk. Zero means no
 	// limit.
 	EvictAbove int64
+	// EvictAfter is how long data stays on a replica's disk after its last use. Zero means no limit.
+	EvictAfter time.Duration
 	// Ship is the interval at which the log is uploaded to the bucket, and zero disables log
 	// shipping. ShipKeep is the retention of the shipped log, and zero means one day.
 	Ship, ShipKeep time.Duration
@@ -112,6 +114,7 @@ func NewClass(name string, s v1alpha1.VolumeClassSpec) (Class, []Problem) {
 	ps = append(ps, c.setTrace(s.Trace)...)
 	ps = append(ps, c.setKeep(s.Snapshots.Keep)...)
 	ps = append(ps, c.setEvictAbove(s.EvictAbove)...)
+	ps = append(ps, c.setEvictAfter(s.EvictAfter)...)
 	ps = append(ps, c.setShip(s)...)
 	ps = append(ps, c.setBucket(s.Bucket)...)
 	return c, ps
@@ -130,26 +133,6 @@ func (c *Class) setKeep(keep *int) []Problem {
 	}
 	c.KeepSnapshots = *keep
 	return nil
-}
-
-func (c *Class) setEvictAbove(text string) []Problem {
-	if text == "" {
-		return nil
-	}
-	p := Problem{Key: "spec.evictAbove", Value: text, HasValue: true, Allowed: "a size of 16Mi or more",
-		Fix: `use, for example, "10Gi", or omit the field to keep all data on disk`}
-	switch n, bad := ParseSize(text); {
-	case c.Engine == v1alpha1.EngineLocal:
-		p.What, p.Allowed, p.Fix = "is set, but the local engine does not support buckets", "no evictAbove", "remove it"
-	case bad != nil:
-		p.What = bad.What
-	case n < 16<<20:
-		p.What = "is too small to hold an application's working set"
-	default:
-		c.EvictAbove = n
-		return nil
-	}
-	return []Problem{p}
 }
 
 // checkReplicas accepts 1, 3 or 5 replicas. An even number tolerates no more failures than the odd

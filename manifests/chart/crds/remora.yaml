@@ -565,9 +565,12 @@ spec:
                 type: string
               evictAbove:
                 description: Amount of content that each replica keeps on its disk
-                  before it evicts content to the bucket. Dev mode only. Defaults
-                  to no limit.
+                  before it evicts content to the bucket. Defaults to no limit.
                 x-kubernetes-int-or-string: true
+              evictAfter:
+                description: How long content stays on the disks after it was last
+                  read or written, 1m or more. Defaults to no limit.
+                type: string
               failover:
                 description: Whether pods on a lost node are moved to another node.
                   Defaults to auto.

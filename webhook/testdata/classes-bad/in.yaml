@@ -75,3 +75,13 @@ apiVersion: remora.dev/v1alpha1
 kind: VolumeClass
 metadata: {name: evicts-local}
 spec: {engine: local, evictAbove: 1Gi}
+---
+apiVersion: remora.dev/v1alpha1
+kind: VolumeClass
+metadata: {name: evicts-in-days}
+spec: {evictAfter: 3d}
+---
+apiVersion: remora.dev/v1alpha1
+kind: VolumeClass
+metadata: {name: evicts-at-once}
+spec: {evictAfter: 5s}
