@@ -153,3 +153,7 @@ func (t *Tier) prefetch(ctx context.Context, s *store.Store, id chunkID) error {
 		return t.download(ctx, s, id, h.Blocks, false)
 	})
 }
+
+func (a *readAhead) init() {
+	a.queue, a.passed = make(chan chunkID, 4*aheadChunks), make(chan passedChunk, 4*aheadChunks)
+}

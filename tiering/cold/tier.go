@@ -1,6 +1,7 @@
 package cold
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -39,6 +40,8 @@ type Config struct {
 	// Limit returns the maximum number of data bytes to keep on disk. 0 disables eviction and
 	// brings evicted data back.
 	Limit func() int64
+	// Timeout is how long a read of cold data waits for the bucket. 0 means FetchTimeout.
+	Timeout time.Duration
 	// Members returns the IDs of the volume's replicas; see catalogue.Move.
 	Members func(context.Context) ([]string, error)
 	// PeersRoom returns the free space, in bytes, of the fullest disk among the other replicas.
@@ -81,11 +84,11 @@ type Tier struct {
 // Open returns a Tier without contacting the bucket. Unless Run is called, data is fetched only on
 // demand and only Round evicts.
 func Open(cfg Config) (*Tier, error) {
-	t := &Tier{cfg: cfg, ahead: readAhead{queue: make(chan chunkID, 4*aheadChunks)}}
-	t.ahead.passed = make(chan passedChunk, 4*aheadChunks)
+	t := &Tier{cfg: cfg}
+	t.ahead.init()
 	t.wake, t.next = make(chan struct{}, 1), &outcome{done: make(chan struct{})}
 	t.warned = map[string]time.Time{}
-	t.timeout, t.yield = FetchTimeout, fillYield
+	t.timeout, t.yield = cmp.Or(cfg.Timeout, FetchTimeout), fillYield
 	t.demanded.Store(time.Now().UnixNano())
 	o, err := readOrigin(&cfg)
 	t.origin.Store(o)
