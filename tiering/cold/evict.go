@@ -79,7 +79,7 @@ func (t *Tier) Round(ctx context.Context) (res Result, err error) {
 // updateTracking enables read tracking while the volume has a limit. The caller must hold
 // t.rounding.
 func (t *Tier) updateTracking() {
-	limited := t.cfg.Limit() > 0
+	limited := t.evicts()
 	if t.usage.enable(limited); limited {
 		t.watch(t.cfg.Replica.Store())
 	}

@@ -104,7 +104,7 @@ type peerWatch struct {
 
 func (w *peerWatch) needSnapshot(t *Tier) bool {
 	s := t.cfg.Replica.Store()
-	if s == nil || t.cfg.Limit() == 0 {
+	if s == nil || !t.evicts() {
 		return false
 	}
 	space := t.cfg.PeersRoom()
@@ -126,7 +126,7 @@ func (t *Tier) idle(ctx context.Context) bool {
 	t.updateTracking()
 	t.rounding.Unlock()
 	pause := checkEvery
-	if t.cfg.Limit() == 0 {
+	if !t.evicts() {
 		pause = retryEvery
 	}
 	select {
@@ -146,7 +146,7 @@ func (t *Tier) runRound(ctx context.Context) Result {
 	t.next = &outcome{done: make(chan struct{})}
 	t.mu.Unlock()
 	defer close(o.done)
-	if t.cfg.Limit() == 0 && t.origin.Load() == nil {
+	if !t.evicts() && t.origin.Load() == nil {
 		// The round only releases a leftover pin. Errors are ignored, because this volume does not
 		// depend on the bucket.
 		_, _ = t.Round(ctx)
@@ -207,7 +207,7 @@ func (t *Tier) throttle(ctx context.Context) {
 func (t *Tier) MakeRoom(ctx context.Context, bytes int64) bool {
 	ctx, cancel := context.WithTimeout(ctx, t.timeout)
 	defer cancel()
-	for t.cfg.Limit() > 0 && t.running.Load() && !t.failing.Load() {
+	for t.evicts() && t.running.Load() && !t.failing.Load() {
 		uploading := t.uploading.Load() // an upload's temporary pack files use disk space
 		switch res := t.awaitRound(ctx); {
 		case t.cfg.Replica.DiskRoom() >= bytes:

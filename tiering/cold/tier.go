@@ -37,12 +37,16 @@ type Config struct {
 	Catalogue *catalogue.Client // the volume's catalog, with the store's keys
 	FS        disk.FS
 	Dir       string // directory of the replica
-	// Limit returns the maximum number of data bytes to keep on disk. 0 disables eviction and
-	// brings evicted data back.
+	// Limit returns the maximum number of data bytes to keep on disk. 0 means no size limit. With
+	// neither a size limit nor an age limit, eviction is disabled and evicted data is brought back.
 	Limit func() int64
+	// After returns how long data may go without being read or written before it is evicted. A nil
+	// function or a result of 0 means no age limit.
+	After func() time.Duration
 	// Timeout is how long a read of cold data waits for the bucket. 0 means FetchTimeout.
 	Timeout time.Duration
-	// Members returns the IDs of the volume's replicas; see catalogue.Move.
+	// Members returns the IDs of the volume's replicas; see catalogue.Move. It may be nil, in which
+	// case the replica moves only its own pin.
 	Members func(context.Context) ([]string, error)
 	// PeersRoom returns the free space, in bytes, of the fullest disk among the other replicas.
 	PeersRoom func() int64
@@ -94,6 +98,17 @@ func Open(cfg Config) (*Tier, error) {
 	t.origin.Store(o)
 	return t, err
 }
+
+// after returns the age limit, or 0 if there is none.
+func (t *Tier) after() time.Duration {
+	if t.cfg.After == nil {
+		return 0
+	}
+	return t.cfg.After()
+}
+
+// evicts reports whether the volume has a size limit or an age limit.
+func (t *Tier) evicts() bool { return t.cfg.Limit() > 0 || t.after() > 0 }
 
 // Status reports how many bytes of a replica are resident, evicted and absent, and how many fetches
 // from the bucket were made and failed.
