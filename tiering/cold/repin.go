@@ -51,8 +51,12 @@ func checkCovered(ctx context.Context, s *store.Store, from *restore.Snapshot, w
 	return nil
 }
 
-// pinnedByOthers returns the other replicas that have a pin.
+// pinnedByOthers returns the other replicas that have a pin. Without Config.Members it returns
+// none, because this replica then never drops their pins.
 func (t *Tier) pinnedByOthers(c *pack.Catalogue) (replicas []string) {
+	if t.cfg.Members == nil {
+		return nil
+	}
 	for _, s := range c.Snapshots {
 		for _, p := range s.Pins {
 			if p.Replica != "" && p.Replica != t.cfg.ID {

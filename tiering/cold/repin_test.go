@@ -83,3 +83,18 @@ func TestPinOfRemovedReplicaIsDropped(t *testing.T) {
 	v.round()
 	require.NoError(t, v.client().Delete(t.Context(), 1, false))
 }
+
+// TestOtherPinsStayWithoutMembers checks that a replica without a member list moves only its own
+// pin.
+func TestOtherPinsStayWithoutMembers(t *testing.T) {
+	v := threePacks(t)
+	v.members = nil
+	v.stop()
+	v.start().snapshot()
+	require.NoError(t, v.client().MovePin(t.Context(), catalogue.Move{Replica: "unknown", To: 1}))
+	v.create(block)
+	v.snapshot()
+	v.limit.Store(block)
+	require.Positive(t, v.round().Evicted)
+	require.ErrorIs(t, v.client().Delete(t.Context(), 1, false), catalogue.ErrPinned)
+}

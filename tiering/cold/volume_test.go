@@ -50,6 +50,7 @@ type volume struct {
 	packs   int          // blocks per pack
 	queued  bool         // whether a queue owns the frozen states that survive a crash
 	files   files
+	members func(context.Context) ([]string, error) // see cold.Config.Members
 
 	mu  sync.Mutex
 	log map[record.Index]store.Entry // records for the follower; nil without a follower
@@ -63,6 +64,7 @@ type volume struct {
 
 func (w *world) newVolume(id pack.Volume, sealed bool) *volume {
 	v := &volume{world: w, id: id, fs: w.newDisk(), path: "disks/disk-0", files: files{}}
+	v.members = func(context.Context) ([]string, error) { return []string{"owner", "follower"}, nil }
 	if sealed {
 		v.key = w.bytes(seal.KeySize)
 	}
@@ -81,7 +83,7 @@ func (v *volume) openTier(id string, r cold.Replica, fs *faultfs.FS, keys *seal.
 		Dir: r.Store().Dir(), Limit: v.limit.Load, Logger: quiet,
 		PeersRoom: func() int64 { return 1<<40 - v.peerHas.Load() },
 		PeersHot:  func(ctx context.Context) []store.Want { hot, _ := v.tier.Hot(ctx); return hot },
-		Members:   func(context.Context) ([]string, error) { return []string{"owner", "follower"}, nil },
+		Members:   v.members,
 		Upload:    func(ctx context.Context) (bool, error) { _, err := v.upload(ctx, true, false); return true, err },
 		Observe:   func(ctx context.Context, _ string, work func(context.Context) error) error { return work(ctx) }})
 	require.NoError(v.t, err)
