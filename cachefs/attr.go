@@ -40,7 +40,7 @@ type SetAttr struct {
 
 // SetAttr changes the attributes of an inode. Shrinking a file frees the data past the new size.
 func (fs *FS) SetAttr(caller *Caller, ino meta.Ino, s SetAttr) (Attr, error) {
-	for f := (fetcher{fs: fs, io: caller.IO}); ; {
+	for f := (fetcher{fs: fs, caller: caller}); ; {
 		a, err := fs.setAttr(caller, ino, s)
 		if err != nil {
 			if err = f.fetch(err); err == nil {

@@ -20,7 +20,7 @@ const maxHole = chunksPerRecord * record.ChunkSize
 // The source is read before the destination is locked. A concurrent write to the source may or may
 // not be included, as with read(2) followed by write(2).
 func (fs *FS) CopyRange(caller *Caller, from meta.Ino, off uint64, to meta.Ino, toOff, n uint64) (int, error) {
-	for f := (fetcher{fs: fs, io: caller.IO}); ; {
+	for f := (fetcher{fs: fs, caller: caller}); ; {
 		done, err := fs.copyRange(caller, from, off, to, toOff, n)
 		if err != nil {
 			if err = f.fetch(err); err == nil {

@@ -35,7 +35,12 @@ func (d *Device) Ino() meta.Ino { return d.ino }
 
 // Read reads into dst starting at off, and stops at the end of the device.
 func (d *Device) Read(span *telemetry.IO, off uint64, dst []byte) (int, error) {
-	n, err := d.fs.Read(&Caller{IO: span}, d.ino, off, dst)
+	return d.ReadFor(&Caller{IO: span}, off, dst)
+}
+
+// ReadFor is like Read, and uses the IO and Misses of caller.
+func (d *Device) ReadFor(caller *Caller, off uint64, dst []byte) (int, error) {
+	n, err := d.fs.Read(caller, d.ino, off, dst)
 	return n, d.count(err)
 }
 
@@ -43,7 +48,7 @@ func (d *Device) Read(span *telemetry.IO, off uint64, dst []byte) (int, error) {
 func (d *Device) Failures() uint64 { return d.failures.Load() }
 
 func (d *Device) count(err error) error {
-	if err != nil {
+	if err != nil && !errors.Is(err, ErrFetchNeeded) {
 		d.failures.Add(1)
 	}
 	return err
@@ -53,8 +58,13 @@ func (d *Device) count(err error) error {
 // treats a short write as complete. The data survives a crash of this process, and after Flush also
 // the loss of the node. Write returns EINVAL for a range past the end of the device.
 func (d *Device) Write(span *telemetry.IO, off uint64, data []byte) error {
-	for f := (fetcher{fs: d.fs, io: span}); ; {
-		switch err := d.write(span, off, data); {
+	return d.WriteFor(&Caller{IO: span}, off, data)
+}
+
+// WriteFor is like Write, and uses the IO and Misses of caller.
+func (d *Device) WriteFor(caller *Caller, off uint64, data []byte) error {
+	for f := (fetcher{fs: d.fs, caller: caller}); ; {
+		switch err := d.write(caller.IO, off, data); {
 		case err == nil:
 			d.fullSince.Store(nil)
 			return nil
@@ -103,8 +113,13 @@ func (d *Device) Flush(ctx context.Context, span *telemetry.IO) error {
 
 // Discard makes n bytes at off read as zeros and frees their space.
 func (d *Device) Discard(span *telemetry.IO, off, n uint64) error {
-	for f := (fetcher{fs: d.fs, io: span}); ; {
-		switch err := d.discard(span, off, n); {
+	return d.DiscardFor(&Caller{IO: span}, off, n)
+}
+
+// DiscardFor is like Discard, and uses the IO and Misses of caller.
+func (d *Device) DiscardFor(caller *Caller, off, n uint64) error {
+	for f := (fetcher{fs: d.fs, caller: caller}); ; {
+		switch err := d.discard(caller.IO, off, n); {
 		case err == nil:
 			return nil
 		case !d.waitForSpace(err):

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"syscall"
 
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
@@ -41,14 +42,16 @@ func (e *missingBlocksError) Is(target error) bool { return target == store.ErrC
 // blocks stay readable unless the disk is faulty.
 const maxFetchAttempts = 3
 
-// fetcher fetches the blocks that one operation is missing, and counts the attempts. After a fetch,
-// the operation runs again; up to that point it has made no changes, or only idempotent ones. The
-// operation must release all locks first, because fetching is slow and records must continue to be
-// applied.
-type fetcher struct {
-	fs    *FS
-	io    *telemetry.IO
-	tries map[fetchedAt]int
+// ErrFetchNeeded is returned to a Caller that has Misses, by an operation that needs blocks that are
+// not on the local disk. The caller must call FS.Fetch and then repeat the operation.
+var ErrFetchNeeded = errors.New("the operation needs blocks from a peer or the bucket")
+
+// Misses tracks the blocks that one request has found missing, across repetitions of its operation.
+// The zero value is ready for a new request.
+type Misses struct {
+	pending *missingBlocksError // the blocks to fetch next
+	failure error               // why the last fetch failed
+	tries   map[fetchedAt]int
 }
 
 type fetchedAt struct {
@@ -56,25 +59,73 @@ type fetchedAt struct {
 	first uint32
 }
 
-// fetch fetches the blocks that err reports as missing. It returns nil if the operation should be
-// retried, and otherwise the operation's final error.
-func (f *fetcher) fetch(err error) error {
-	var missingErr *missingBlocksError
-	if f.fs.cfg.Source == nil || !errors.As(err, &missingErr) {
-		return err
-	}
-	at := fetchedAt{missingErr.id, missingErr.first}
-	if f.tries == nil {
-		f.tries = map[fetchedAt]int{}
-	}
-	if f.tries[at]++; f.tries[at] > maxFetchAttempts {
-		return err
-	}
-	why := f.io.Fetch(f.fs.fetches, int(missingErr.count)*record.BlockSize, func(ctx context.Context) error {
-		return f.fs.cfg.Source.Fetch(ctx, missingErr.id.ino, missingErr.id.index, missingErr.first, missingErr.count)
+// Pending reports whether the operation has returned ErrFetchNeeded since the last FS.Fetch.
+func (m *Misses) Pending() bool { return m.pending != nil }
+
+// Fetch waits for the blocks that made an operation return ErrFetchNeeded. It holds no lock, and
+// returns early if ctx is canceled or the FS is closed. If the fetch fails, the repeated operation
+// returns the cause.
+func (fs *FS) Fetch(ctx context.Context, caller *Caller) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(fs.fetches, cancel)()
+	fs.fetchPending(ctx, caller.IO, caller.Misses)
+}
+
+func (fs *FS) fetchPending(ctx context.Context, io *telemetry.IO, m *Misses) {
+	blocks := m.pending
+	m.pending = nil
+	m.failure = io.Fetch(ctx, int(blocks.count)*record.BlockSize, func(ctx context.Context) error {
+		return fs.cfg.Source.Fetch(ctx, blocks.id.ino, blocks.id.index, blocks.first, blocks.count)
 	})
-	if why != nil {
-		return errors.Join(err, fmt.Errorf("cannot fetch the blocks from a peer or the bucket: %w", why))
+}
+
+// fetcher fetches the blocks that one operation is missing, and counts the attempts. After a fetch,
+// the operation runs again; up to that point it has made no changes, or only idempotent ones. The
+// operation must release all locks first, because fetching is slow and records must continue to be
+// applied.
+type fetcher struct {
+	fs     *FS
+	caller *Caller
+	own    Misses // used if the caller has no Misses
+}
+
+// fetch fetches the blocks that err reports as missing, or leaves that to a caller that has Misses.
+// It returns nil if the operation should be retried, and otherwise the operation's error.
+func (f *fetcher) fetch(err error) error {
+	blocks, ok := errors.AsType[*missingBlocksError](err)
+	if f.fs.cfg.Source == nil || !ok {
+		return err
+	}
+	m := f.caller.Misses
+	if m == nil {
+		m = &f.own
+	}
+	if m.failure != nil {
+		return fetchError(err, m.failure)
+	}
+	at := fetchedAt{blocks.id, blocks.first}
+	if m.tries == nil {
+		m.tries = map[fetchedAt]int{}
+	}
+	if m.tries[at]++; m.tries[at] > maxFetchAttempts {
+		return err
+	}
+	if m.pending = blocks; f.caller.Misses != nil {
+		return ErrFetchNeeded
+	}
+	if f.fs.fetchPending(f.fs.fetches, f.caller.IO, m); m.failure != nil {
+		return fetchError(err, m.failure)
 	}
 	return nil
+}
+
+// fetchError returns the error of an operation whose fetch failed. Its first errno is ENOSPC or EIO,
+// so that an errno from the network, such as ECONNREFUSED, does not reach the application.
+func fetchError(missing, cause error) error {
+	errno := syscall.EIO
+	if errors.Is(cause, syscall.ENOSPC) {
+		errno = syscall.ENOSPC
+	}
+	return fmt.Errorf("%w: %w; cannot fetch the blocks from a peer or the bucket: %w", errno, missing, cause)
 }

@@ -106,6 +106,9 @@ type Caller struct {
 	// If such a write fails, the kernel discards the data and reports the error at most to the next
 	// msync. These writes may therefore exceed the volume's size.
 	Stored bool
+	// Misses, if not nil, makes an operation return ErrFetchNeeded instead of waiting for a peer or
+	// the bucket.
+	Misses *Misses
 }
 
 // losesSetID reports whether the caller's changes clear set-ID bits. It is used for operations in

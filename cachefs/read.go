@@ -12,7 +12,7 @@ import (
 // Read reads into dst starting at off, and returns the number of bytes read before EOF. The rest of
 // dst may be overwritten.
 func (fs *FS) Read(caller *Caller, ino meta.Ino, off uint64, dst []byte) (int, error) {
-	for f := (fetcher{fs: fs, io: caller.IO}); ; {
+	for f := (fetcher{fs: fs, caller: caller}); ; {
 		n, err := fs.read(ino, off, dst)
 		caller.IO.ReadDisk()
 		if err != nil {

@@ -18,13 +18,13 @@ func (fs *FS) Write(caller *Caller, ino meta.Ino, off uint64, data []byte, killS
 	} else if fs.tailPages.numExtended.Load() > 0 {
 		fs.tailPages.forget(ino, off, uint64(len(data)))
 	}
-	for f := (fetcher{fs: fs, io: caller.IO}); ; {
+	for f := (fetcher{fs: fs, caller: caller}); ; {
 		n, err := fs.write(caller, ino, off, data, killSuidgid, len(data))
 		if err != nil {
 			if err = f.fetch(err); err == nil {
 				continue
 			}
-			if caller.Stored {
+			if caller.Stored && !errors.Is(err, ErrFetchNeeded) {
 				fs.recordLostWrite(ino, off, len(data), err)
 			}
 		}
