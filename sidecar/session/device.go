@@ -37,7 +37,7 @@ func (w deviceWorker) Read(cancel <-chan struct{}, in *fuse.ReadIn, buf []byte) 
 		return w.worker.Read(cancel, in, buf)
 	}
 	w.caller.IO.SetRange(int64(in.Offset), int(in.Size))
-	n, err := w.device.Read(w.caller.IO, in.Offset, buf)
+	n, err := w.device.ReadFor(&w.caller, in.Offset, buf)
 	if err != nil {
 		return nil, w.status(err)
 	}
@@ -49,7 +49,7 @@ func (w deviceWorker) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byt
 		return w.worker.Write(cancel, in, data)
 	}
 	w.caller.IO.SetRange(int64(in.Offset), len(data))
-	return uint32(len(data)), w.status(w.device.Write(w.caller.IO, in.Offset, data))
+	return uint32(len(data)), w.status(w.device.WriteFor(&w.caller, in.Offset, data))
 }
 
 // Fallocate serves the loop device's discard and write-zeroes operations.
@@ -58,5 +58,5 @@ func (w deviceWorker) Fallocate(cancel <-chan struct{}, in *fuse.FallocateIn) fu
 		return w.worker.Fallocate(cancel, in)
 	}
 	w.caller.IO.SetRange(int64(in.Offset), int(in.Length))
-	return w.status(w.device.Discard(w.caller.IO, in.Offset, in.Length))
+	return w.status(w.device.DiscardFor(&w.caller, in.Offset, in.Length))
 }

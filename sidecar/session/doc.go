@@ -14,7 +14,9 @@
 //  2. An fsync waits until the log has committed all records, and a change waits until the log
 //     admits it. If that takes long, another worker takes over the buffers.
 //  3. ProtocolServer.HandleRequest calls the worker's method for the operation (rawfs_*.go), which
-//     calls cachefs and fills in the reply.
+//     calls cachefs and fills in the reply. If blocks are only on a peer or in the bucket, cachefs
+//     returns without waiting. The worker waits for them as in step 2, and repeats this step
+//     (fetch.go).
 //  4. The worker writes the reply to the descriptor. If the request created a record, the worker
 //     then calls cachefs.FS.AnswerWritten.
 //
@@ -33,6 +35,5 @@
 // in every process.
 //
 // Each worker has its own ProtocolServer, so that its RawFileSystem knows the current request
-// without a lookup. INTERRUPT gets ENOSYS, after which the kernel stops sending it; no operation
-// here waits for anything but storage.
+// without a lookup. INTERRUPT affects only requests that wait for a fetch.
 package session

@@ -13,16 +13,39 @@ import (
 
 // These are the offsets of the connection's limits in the INIT reply (fuse_init_out).
 const (
-	replyMaxWrite = outHeader + 20 // u32
-	replyMaxPages = outHeader + 28 // u16
-	replyTimeout  = outHeader + 40 // u16, seconds
-	replySize     = outHeader + 64
+	replyMaxBackground = outHeader + 16 // u16
+	replyCongestion    = outHeader + 18 // u16
+	replyMaxWrite      = outHeader + 20 // u32
+	replyMaxPages      = outHeader + 28 // u16
+	replyTimeout       = outHeader + 40 // u16, seconds
+	replySize          = outHeader + 64
 )
 
 // maxTimeoutSeconds is the longest FUSE request timeout, about 18 hours. It is requested if the
 // node has a default timeout, after which the kernel would abort the connection. Requests must be
 // able to wait while the sidecar or quorum is unavailable, and the holder decides for how long.
 const maxTimeoutSeconds = 1<<16 - 1
+
+// maxBackground limits the kernel's asynchronous requests: buffered reads, writeback, and all I/O of
+// a loop device. Reads that wait for the bucket count toward it, and at the limit, buffered reads of
+// local data wait too. storedBackground is the value in the stored INIT reply, which an older
+// version must find equal to its own in order to take over.
+const (
+	maxBackground    = 512
+	storedBackground = 64
+)
+
+// withMaxBackground returns the INIT reply for the kernel, with maxBackground as its limit. The
+// kernel stops reading ahead at three quarters of the limit.
+func withMaxBackground(reply []byte) []byte {
+	if len(reply) < replyMaxWrite {
+		return reply
+	}
+	reply = bytes.Clone(reply)
+	binary.LittleEndian.PutUint16(reply[replyMaxBackground:], maxBackground)
+	binary.LittleEndian.PutUint16(reply[replyCongestion:], maxBackground*3/4)
+	return reply
+}
 
 // limit reads one of the node's fs.fuse sysctls. It returns 0 if the sysctl does not exist.
 func (s *Session) limit(name string) int {

@@ -7,7 +7,7 @@ import (
 )
 
 // maxWorkers limits the number of requests that are served concurrently, not counting those that
-// wait for the log.
+// wait for the log or for a fetch.
 const maxWorkers = 8
 
 // stuckAfter is how long all workers may be busy without progress before the pool tries to add a
@@ -26,10 +26,11 @@ const (
 // workers afterwards.
 //
 // An fsync, or a change that the log has not admitted yet, blocks for as long as quorum is lost,
-// and there may be hundreds of such requests. They must not occupy the pool. When all workers are
-// busy, a request that has waited through two checks is copied aside, and its worker's large
-// buffers go to a new worker (see lend). The old worker exits after it has replied. An fsync that
-// completes quickly incurs none of this cost.
+// and a request for cold data for as long as the bucket is unavailable. There may be hundreds of
+// such requests, and they must not occupy the pool. When all workers are busy, a request that has
+// waited through two checks is copied aside, and its worker's large buffers go to a new worker (see
+// lend). The old worker exits after it has replied. A request that completes quickly incurs none of
+// this cost.
 type pool struct {
 	base    int32        // number of workers that are never parked
 	waiting atomic.Int32 // number of workers waiting for a request
@@ -119,12 +120,12 @@ func (s *Session) join(w *worker, l *leftover) (err error) {
 	return nil
 }
 
-// lend gives the buffers of a worker that has waited for the log through two checks to a new
-// worker. It returns false if there is no such worker. pool.mu must be held.
+// lend gives the buffers of a worker that has waited through two checks to a new worker. It
+// returns false if there is no such worker. pool.mu must be held.
 func (s *Session) lend() bool {
 	for n, w := range s.pool.all {
 		if !w.bufMu.TryLock() {
-			continue // the worker is not waiting for the log
+			continue // the worker is not waiting for the log or a fetch
 		}
 		lent := w.long && w.looked == w.waits && s.lendFrom(n, w)
 		w.bufMu.Unlock()
@@ -223,9 +224,9 @@ func (s *Session) checkStuck() {
 	}
 }
 
-// mark records which workers are waiting for the log and which of them were in the same wait at the
-// previous check. It reports whether the pool has reached maxWorkers, and whether some workers are
-// newly waiting and so may lend their buffers at the next check.
+// mark records which workers are waiting for the log or a fetch, and which of them were in the same
+// wait at the previous check. It reports whether the pool has reached maxWorkers, and whether some
+// workers are newly waiting and so may lend their buffers at the next check.
 func (s *Session) mark() (full, some bool) {
 	c := &s.pool
 	c.mu.Lock()

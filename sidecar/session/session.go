@@ -9,6 +9,7 @@ import (
 	"log"
 	"log/slog"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -82,6 +83,9 @@ type Config struct {
 	Snapshots Snapshots       // may be nil
 	Trace     *telemetry.VolumeRecorder
 	Logger    *slog.Logger
+	// InterruptAfter is how long a request waits for a fetch before a signal can end it with EINTR.
+	// 0 means 10 s.
+	InterruptAfter time.Duration
 }
 
 // Session serves one FUSE connection.
@@ -99,10 +103,13 @@ type Session struct {
 
 	snapshotReads chan struct{} // semaphore that limits concurrent reads below .snapshots
 
+	replies    replyBuffers
+	interrupts interrupts
+
 	pool     pool
 	notifier notifier
 	stopping atomic.Bool
-	inFlight sync.RWMutex // held for reading while a request is served
+	inFlight sync.RWMutex // held for reading while a request is served, except during its fetches
 	done     chan struct{}
 	doneOnce sync.Once
 	err      error
@@ -132,8 +139,9 @@ var ErrOtherFlags = errors.New("the FUSE connection was negotiated by an incompa
 func Start(cfg Config, fs *cachefs.FS) (*Session, error) {
 	s := &Session{cfg: cfg, fs: fs, init: cfg.Init, done: make(chan struct{}), notifier: notifier{command: cfg.Ask, fd: cfg.FD}}
 	s.snapshotReads = make(chan struct{}, snapshotReads)
+	s.replies.slots = make(chan struct{}, maxWorkers)
 	s.opts = fuse.MountOptions{
-		MaxWrite: maxRequest, MaxReadAhead: maxRequest, MaxBackground: 64, ExplicitDataCacheControl: true,
+		MaxWrite: maxRequest, MaxReadAhead: maxRequest, MaxBackground: storedBackground, ExplicitDataCacheControl: true,
 		ExtraCapabilities: capabilities, EnableSymlinkCaching: true,
 		Logger: log.New(logWriter{cfg.Logger}, "", 0),
 	}
@@ -158,8 +166,8 @@ func Start(cfg Config, fs *cachefs.FS) (*Session, error) {
 }
 
 // begin starts the first workers, which serve any leftover requests before they read new ones.
-// Leftover requests that may have been waiting for the log or for writeback run outside the pool,
-// because there can be any number of them.
+// Leftover requests that may have been waiting for the log, a fetch or writeback run outside the
+// pool, because there can be any number of them.
 func (s *Session) begin(first *worker) error {
 	s.pool.mu.Lock()
 	defer s.pool.mu.Unlock()
@@ -187,7 +195,7 @@ func (s *Session) begin(first *worker) error {
 // resume starts w on a request that a previous process had read. pool.mu must be held.
 func (s *Session) resume(w *worker, l leftover) (err error) {
 	w.size, w.leftover = l.size, true
-	if !syncs(l.opcode) && !changes(l.opcode) && l.opcode != opGetattr && l.opcode != opLseek {
+	if !syncs(l.opcode) && !changes(l.opcode) && !slices.Contains([]uint32{opGetattr, opLseek, opRead}, l.opcode) {
 		return s.join(w, &l)
 	}
 	if w.in, err = s.requests.load(l); err == nil {
@@ -226,7 +234,7 @@ func (s *Session) negotiate() (*worker, error) {
 		return nil, fmt.Errorf("store FUSE INIT with the holder: %w", err)
 	}
 	s.fs.AskKernel(s.known)
-	if err := s.write(withIDMap(s.init, reply)); err != nil {
+	if err := s.write(withMaxBackground(withIDMap(s.init, reply))); err != nil {
 		return nil, fmt.Errorf("reply to FUSE INIT: %w", err)
 	}
 	return w, s.cfg.Connection.Ready()
@@ -337,8 +345,8 @@ func replyFlags(reply []byte) uint64 {
 	return uint64(le.Uint32(reply[outHeader+12:])) | uint64(le.Uint32(reply[outHeader+32:]))<<32
 }
 
-// Stop waits for the requests in flight and leaves all later requests to a successor. The
-// descriptor stays open.
+// Stop waits for the requests in flight. It leaves all later requests, and those that wait for a
+// fetch, to a successor. The descriptor stays open.
 func (s *Session) Stop() {
 	s.notifier.close()
 	s.stopping.Store(true)

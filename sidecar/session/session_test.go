@@ -84,8 +84,9 @@ func connectTo(t *testing.T, v volume) (*kernel, session.Config, *cachefs.FS) {
 	require.NoError(t, err)
 	k := &kernel{t: t, fd: fds[0]}
 	require.NoError(t, unix.SetsockoptTimeval(k.fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &unix.Timeval{Sec: 10}))
-	fs, err := cachefs.Open(t.Context(), cachefs.Config{Log: v, State: v, Epoch: 1, Incarnation: 1, Session: 1, NewSession: true,
-		Size: 1 << 30, Now: time.Now, Logger: slog.New(slog.DiscardHandler)}, true)
+	source, _ := v.(cachefs.Source)
+	fs, err := cachefs.Open(t.Context(), cachefs.Config{Log: v, State: v, Source: source, Epoch: 1, Incarnation: 1,
+		Session: 1, NewSession: true, Size: 1 << 30, Now: time.Now, Logger: slog.New(slog.DiscardHandler)}, true)
 	require.NoError(t, err)
 	return k, session.Config{FD: fds[1], Connection: &holder{}, Volume: "v", Logger: slog.New(slog.DiscardHandler)}, fs
 }
@@ -200,6 +201,7 @@ func TestSuccessorAdoptsFlags(t *testing.T) {
 			// versions could not take over.
 			require.EqualValues(t, idMap, binary.LittleEndian.Uint32(reply[32:])&idMap)
 			binary.LittleEndian.PutUint32(reply[32:], binary.LittleEndian.Uint32(reply[32:])&^idMap)
+			copy(reply[16:20], h.reply[32:]) // see TestMaxBackground
 			require.True(t, bytes.HasSuffix(h.reply, reply))
 			_, mode := k.mkdir("first")
 			require.Equal(t, c.mode, mode&0o7777)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"sync"
 	"syscall"
+	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 
@@ -22,21 +23,23 @@ type worker struct {
 	fs                 *cachefs.FS
 	server             *fuse.ProtocolServer
 	caller             cachefs.Caller
+	misses             cachefs.Misses
 	resent             bool // a previous process had already read the request
 	late               bool // the request has already been deferred
 	err                error
 	wake               chan struct{} // unparks the worker
 
-	// bufMu guards the fields below. The worker holds it except while waiting for the log, when the
-	// pool may take the buffers (pool.go).
+	// bufMu guards the fields below. The worker holds it except while waiting for the log or for
+	// a fetch, when the pool may take the buffers (pool.go).
 	bufMu    sync.Mutex
 	in       buffer
 	out      []byte
-	size     int  // length of the request in the buffer
-	leftover bool // the buffer holds a request from a previous process
-	aside    bool // the worker is outside the pool and exits after this request
-	// waits counts the worker's waits for the log, and looked is its value at the pool's last
-	// check. long is set if that check found the same wait as the check before; see mark.
+	size     int     // length of the request in the buffer
+	leftover bool    // the buffer holds a request from a previous process
+	aside    bool    // the worker is outside the pool and exits after this request
+	borrowed *[]byte // the buffer from Session.replies that out refers to, or nil
+	// waits counts the worker's waits, and looked is its value at the pool's last check. long is
+	// set if that check found the same wait as the check before; see mark.
 	waits, looked uint64
 	long          bool
 }
@@ -99,8 +102,8 @@ func (w *worker) serveOne(err error) bool {
 		err = w.serve()
 		s.inFlight.RUnlock()
 	}
-	if err == nil {
-		return true
+	if err == nil || errors.Is(err, errLeftToSuccessor) {
+		return err == nil
 	}
 	if errors.Is(err, syscall.ENODEV) { // unmounted or aborted
 		err = s.lost()
@@ -133,28 +136,23 @@ func (w *worker) serve() error {
 	w.resent = w.resent || unique&resendBit != 0
 	w.err = nil
 	w.caller = cachefs.Caller{Unique: unique &^ resendBit, UID: le.Uint32(in[24:]), GID: le.Uint32(in[28:])}
+	w.misses, w.caller.Misses = cachefs.Misses{}, &w.misses
 	w.caller.IO = w.s.cfg.Trace.Begin(opOf(opcode), w.caller.Unique, node)
 	w.caller.IO.SetCaller(le.Uint32(in[32:]))
-	n := 0
-	status, done := w.prepare(opcode, node)
-	if !done {
-		n, status = w.server.HandleRequest([][]byte{w.in.b[:w.size]}, [][]byte{w.out})
+	defer w.returnReplyBuffer()
+	n, err := w.execute(opcode, node, unique)
+	if err != nil {
+		w.caller.IO.End(int32(syscall.EINTR))
+		return err
 	}
-	if done || !status.Ok() {
-		// Always send a reply, or the application would hang forever.
-		n = outHeader
-		le.PutUint32(w.out, outHeader)
-		le.PutUint32(w.out[4:], uint32(-int32(status)))
-		le.PutUint64(w.out[8:], unique)
-	}
-	if n == 0 { // FORGET has no reply
+	if n == 0 { // FORGET and INTERRUPT have no reply
 		w.s.requests.complete(&w.in)
 		w.caller.IO.End(0)
 		return nil
 	}
 	errno := -int32(le.Uint32(w.out[4:]))
 	w.report(opcode, node, errno)
-	err := w.s.write(w.out[:n])
+	err = w.s.write(w.out[:n])
 	if err == nil {
 		// Clear the slot first. Once cachefs has forgotten the saved reply, a successor would
 		// execute the change again.
@@ -170,12 +168,50 @@ func (w *worker) serve() error {
 	return err
 }
 
+// execute runs the request, repeatedly if it needs fetches, and returns the length of the reply in
+// w.out. The only error is errLeftToSuccessor.
+func (w *worker) execute(opcode uint32, node, unique uint64) (int, error) {
+	if opcode == opInterrupt {
+		w.s.interrupts.add(unique &^ (resendBit | interruptBit))
+		return 0, nil
+	}
+	if status, done := w.prepare(opcode, node); done {
+		return w.replyStatus(unique, status), nil
+	}
+	for firstMiss := (time.Time{}); ; {
+		if w.aside && opcode == opRead {
+			w.borrowReplyBuffer()
+		}
+		n, status := w.server.HandleRequest([][]byte{w.in.b[:w.size]}, [][]byte{w.out})
+		if !status.Ok() { // always send a reply, or the application would hang forever
+			return w.replyStatus(unique, status), nil
+		} else if !w.misses.Pending() {
+			return n, nil
+		}
+		if w.err = nil; firstMiss.IsZero() {
+			firstMiss = time.Now()
+		}
+		if interrupted := w.fetch(firstMiss); w.s.stopping.Load() {
+			return 0, errLeftToSuccessor
+		} else if interrupted {
+			return w.replyStatus(unique, fuse.EINTR), nil
+		}
+	}
+}
+
+// replyStatus puts a reply without a body into w.out and returns its length.
+func (w *worker) replyStatus(unique uint64, status fuse.Status) int {
+	le := binary.LittleEndian
+	le.PutUint32(w.out, outHeader)
+	le.PutUint32(w.out[4:], uint32(-int32(status)))
+	le.PutUint64(w.out[8:], unique)
+	return outHeader
+}
+
 // prepare blocks until the request may be executed. It returns done if the request is already
 // finished and only the status must be sent.
 func (w *worker) prepare(opcode uint32, node uint64) (status fuse.Status, done bool) {
 	switch {
-	case opcode == opInterrupt:
-		return fuse.ENOSYS, true
 	case syncs(opcode):
 		if opcode == opFsync {
 			if err := w.fs.MappedWriteError(meta.Ino(node)); err != nil {
