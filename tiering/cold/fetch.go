@@ -6,11 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"sync"
 	"time"
 
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/restore"
@@ -22,6 +22,12 @@ const (
 	// attempts is how often a fetch is tried when the data is corrupt or no longer in the expected
 	// snapshot.
 	attempts = 4
+	// maxDownloads limits the concurrent downloads of a replica, each of which holds a buffer of
+	// one chunk. Any number of readers can wait.
+	maxDownloads = 24
+	// outagePause is the delay before a reader's download restarts, after the bucket client has
+	// used up its own retry budget.
+	outagePause = 100 * time.Millisecond
 )
 
 // errNotInBucket means that the snapshots that were searched have a different version of the
@@ -36,20 +42,42 @@ func (t *Tier) Fetch(ctx context.Context, ino meta.Ino, chunk uint64, first, n u
 	if blocks := meta.BitmapOf(first, n); err != nil || t.cold(h).And(blocks).Count() == 0 {
 		return err == nil && t.ahead.overtook(h.Blob, blocks.And(h.Resident)), err
 	}
+	blob := h.Blob // h is large, and must not stay in memory during the wait
 	t.watch(s)
 	t.fetches.Add(1)
 	t.demanded.Store(time.Now().UnixNano())
 	t.throttle(ctx)
 	ctx, cancel := context.WithTimeout(ctx, t.timeout)
 	defer cancel()
-	t.usage.touch(h.Blob)
-	if err = t.download(ctx, s, id, t.ahead.missed(id, first, n, t.cfg.Limit()), false); err != nil {
+	t.usage.touch(blob)
+	if err = t.await(ctx, s, id, t.ahead.missed(id, first, n, t.cfg.Limit())); err != nil {
 		t.failures.Add(1)
-		t.ahead.unmark(h.Blob) // blocks that a peer supplies instead must not be dropped
+		t.ahead.unmark(blob) // blocks that a peer supplies instead must not be dropped
 	}
-	t.usage.touch(h.Blob)
+	t.usage.touch(blob)
 	return true, err
 }
+
+// await downloads blocks for a reader, and retries temporary errors until ctx ends. It also retries
+// once if access is denied, because the endpoint then reloads its credentials.
+func (t *Tier) await(ctx context.Context, s *store.Store, id chunkID, blocks meta.Bitmap) error {
+	for denied := false; ; {
+		err := t.download(ctx, s, id, blocks, false)
+		switch {
+		case errors.Is(err, bucket.ErrDenied) && !denied:
+			denied = true
+		case isOutage(err) && sleep(ctx, outagePause):
+		case errors.Is(err, context.DeadlineExceeded) && !isOutage(err):
+			// The reader may have been queued behind other downloads, which know the cause.
+			return errors.Join(err, t.cfg.Catalogue.Bucket.Outage().Err)
+		default:
+			return err
+		}
+	}
+}
+
+// isOutage reports whether err means that the bucket may return the data later.
+func isOutage(err error) bool { return bucket.Temporary(err) && !isLost(err) }
 
 // Heal replaces blocks that are corrupt on disk, if a snapshot has them. The caller must hold the
 // store (see Replica.Hold).
@@ -107,10 +135,14 @@ type fetch struct {
 
 func (f *fetch) run(ctx context.Context, refresh bool) error {
 	errOrigin := f.fromOrigin(ctx)
-	if err := f.fromOwn(ctx, refresh); !f.left.IsZero() {
+	switch err := f.fromOwn(ctx, refresh); {
+	case f.left.IsZero():
+		return nil
+	case isOutage(errOrigin):
+		return errOrigin
+	default:
 		return cmp.Or(err, errOrigin, errNotInBucket)
 	}
-	return nil
 }
 
 func (f *fetch) fromOrigin(ctx context.Context) error {
@@ -153,6 +185,9 @@ func (f *fetch) fromOwn(ctx context.Context, refresh bool) error {
 		if from, err = f.t.snapshot(ctx, n); err == nil {
 			f.t.reading.Store(from)
 			err = f.from(ctx, from, meta.Bitmap{})
+		}
+		if isOutage(err) {
+			break // the next snapshot may lack the blocks, which would look like a loss
 		}
 	}
 	return err
@@ -218,26 +253,4 @@ func (t *Tier) snapshot(ctx context.Context, n pack.Number) (*restore.Snapshot, 
 		return last.Sibling(m), nil
 	}
 	return restore.New(t.cfg.Catalogue, m), nil
-}
-
-type chunkID struct {
-	ino   meta.Ino
-	chunk uint64
-}
-
-// chunkLocks prevents concurrent fetches of the same chunk.
-type chunkLocks struct{ held sync.Map } // chunkID to a channel that is closed on unlock
-
-func (l *chunkLocks) lock(ctx context.Context, id chunkID) (unlock func(), err error) {
-	for mine := make(chan struct{}); ; {
-		other, taken := l.held.LoadOrStore(id, mine)
-		if !taken {
-			return func() { l.held.Delete(id); close(mine) }, nil
-		}
-		select {
-		case <-other.(chan struct{}):
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		}
-	}
 }
