@@ -125,4 +125,9 @@ func TestWriteWaitsForSlowNotifierHelper(t *testing.T) {
 	time.AfterFunc(pastTheLimit, func() { _ = os.WriteFile(dir+"/gate", []byte("\n"), 0) })
 	require.NoError(t, k.expectReplies(1))
 	require.True(t, exists(dir, "started"), "the write completed without waiting for the helper")
+	// The helper reopens its file after each response, which must not race with the cleanup.
+	require.Eventually(t, func() bool {
+		info, err := os.Stat(dir + "/question")
+		return err == nil && info.Size() == 0
+	}, time.Minute, time.Millisecond)
 }
