@@ -22,6 +22,7 @@ import (
 //     is present.
 //  4. Fill stores only absent blocks, or replaces a corrupt or evicted block with data that has the
 //     same seal.
+//  5. EvictAbsent turns absent blocks into evicted blocks, with seals from a peer.
 
 // Want is a request to a peer for blocks of a chunk, as of the blob's last change or later.
 type Want struct {
@@ -46,7 +47,7 @@ type Counts struct {
 	ScrubbedBytes int64 // bytes that Scrub has read and verified
 	BadBlocks     int64 // blocks that failed their checksum, each counted once
 	HealedBlocks  int64 // bad blocks that were repaired with fetched data
-	FilledBytes   int64 // absent data that was fetched
+	FilledBytes   int64 // absent data that was fetched, or recorded as evicted
 	Unhealed      int64 // bad blocks that are currently unrepaired
 	UnsavedBytes  int64 // bytes filled since the last checkpoint, and thus not durable yet
 	ResidentBytes int64 // bytes of data currently in the arena

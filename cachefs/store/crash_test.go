@@ -138,6 +138,7 @@ func (k *crashImage) recover(t *testing.T, v *volume, peer *replica) (absent int
 	c.invariants()
 	c.scrub(0)
 	c.apply(v, peer.store.Position().Index)
+	c.recall(peer)
 	absent = c.requirePart(peer)
 	c.complete(peer)
 	require.NoError(t, c.store.Close())

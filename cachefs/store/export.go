@@ -130,6 +130,12 @@ func (s *Store) exportQuiesced(w Want) (Content, error) {
 // exportable returns the requested blocks that are in the arena, without their data, and their
 // slot. It reuses the buffer seals. applyMu must be held.
 func (s *Store) exportable(w *Want, seals []record.Seal) (c Content, slot uint32, err error) {
+	return s.exportSeals(w, seals, (*blob).resident)
+}
+
+// exportSeals is like exportable for the requested blocks that pick returns.
+func (s *Store) exportSeals(w *Want, seals []record.Seal, pick func(*blob) meta.Bitmap,
+) (c Content, slot uint32, err error) {
 	if err := s.failure(); err != nil {
 		return c, 0, err
 	}
@@ -162,7 +168,7 @@ func (s *Store) exportable(w *Want, seals []record.Seal) (c Content, slot uint32
 	if err != nil || b == nil {
 		return c, 0, err
 	}
-	c.Blocks = row.Blocks.And(b.resident()).And(w.Blocks)
+	c.Blocks = row.Blocks.And(pick(b)).And(w.Blocks)
 	c.Seals = slices.Grow(c.Seals, c.Blocks.Count())
 	for first, n := range c.Blocks.Runs() {
 		for i := first; i < first+n; i++ {

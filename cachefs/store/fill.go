@@ -182,14 +182,7 @@ func (s *Store) fill(c *Content, row *Want) (f Filled, err error) {
 func (s *Store) fillArena(c *Content, row *Want, b *blob, take, bad meta.Bitmap) (*blob, error) {
 	made := b == nil
 	if made {
-		s.blobs.mu.Lock()
-		slot, reserved := s.blobs.reserved[c.Blob]
-		if !reserved {
-			slot = s.arena.allocate(take.Count() == record.ChunkBlocks)
-			s.blobs.reserved[c.Blob] = slot
-		}
-		s.blobs.mu.Unlock()
-		b = &blob{residency: residency{slot: slot, last: row.Last}, loaded: ^uint32(0), pinned: true}
+		b = s.newBlob(row, take.Count() == record.ChunkBlocks)
 	}
 	blocks := list(c.Blocks)
 	for i := 0; i < len(blocks); {
@@ -225,6 +218,19 @@ func (s *Store) fillArena(c *Content, row *Want, b *blob, take, bad meta.Bitmap)
 		s.blobs.mu.Unlock()
 	}
 	return b, nil
+}
+
+// newBlob reserves a slot for a chunk of which this replica has no part, and returns an empty blob
+// that is not in the cache yet. whole means that the slot will be written in full.
+func (s *Store) newBlob(row *Want, whole bool) *blob {
+	s.blobs.mu.Lock()
+	defer s.blobs.mu.Unlock()
+	slot, reserved := s.blobs.reserved[row.Blob]
+	if !reserved {
+		slot = s.arena.allocate(whole)
+		s.blobs.reserved[row.Blob] = slot
+	}
+	return &blob{residency: residency{slot: slot, last: row.Last}, loaded: ^uint32(0), pinned: true}
 }
 
 // fillBlob updates the blob's in-memory state so that the blocks that fillArena wrote become

@@ -89,6 +89,19 @@ func FuzzDecodeContent(f *testing.F) {
 	})
 }
 
+func FuzzDecodeSealList(f *testing.F) {
+	l := SealList{Want{Ino: 1, Chunk: 2, Blob: 3, Blocks: meta.Bitmap{4}},
+		[]record.Seal{{Incarnation: 1, Seq: 2, Origin: 3, Block: 2}}}
+	f.Add(l.Append(nil))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		if l, rest, err := decodeSealList(b); err == nil {
+			require.Equal(t, b, append(l.Append(nil), rest...))
+		} else {
+			require.ErrorIs(t, err, ErrMalformed)
+		}
+	})
+}
+
 func FuzzReadSnapshot(f *testing.F) {
 	position := encodeApplied(nil, Checkpoint{9, record.Acceptance{Epoch: 1, Incarnation: 2, Last: 3}})
 	b := append(append(append([]byte(nil), snapshotMagic[:]...), byte(len(position))), position...)
