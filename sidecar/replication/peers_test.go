@@ -66,6 +66,8 @@ type trio struct {
 	verbose    bool // also collect informational log messages
 	// intercept may delay or fail a bulk request; nil lets all pass.
 	intercept func(ctx context.Context, peer uint64, request []byte) error
+	// opened, if set, is called when a node has opened its replica, before it receives any message.
+	opened func(*node, *replication.Group)
 }
 
 // node is one replica of a trio.
@@ -166,6 +168,9 @@ func (n *node) tryStart(founders []uint64) error {
 	if err != nil {
 		require.NoError(t, errors.Join(r.Close(), n.disk.Close()))
 		return err
+	}
+	if n.trio.opened != nil {
+		n.trio.opened(n, g)
 	}
 	n.trio.mu.Lock()
 	n.group, n.inbox, n.dead = g, inbox, false

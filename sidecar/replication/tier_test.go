@@ -24,6 +24,7 @@ type lostTier struct {
 }
 
 func (lostTier) Run(context.Context)                         {}
+func (lostTier) Evicts() bool                                { return false }
 func (l lostTier) Hot(context.Context) ([]store.Want, error) { return l.hot, nil }
 
 func (l lostTier) Fetch(ctx context.Context, _ meta.Ino, _ uint64, _, _ uint32) (bool, error) {

@@ -18,6 +18,9 @@
 //  4. Take a checkpoint, and then free the blocks' disk space.
 //  5. If selected blocks are not in any snapshot yet, the owner uploads an automatic snapshot.
 //
+// A replica that is being rebuilt does not download the blocks that its peers have evicted. It
+// performs steps 1 and 3 with seals from those peers instead; see EvictAbsent.
+//
 // The key invariant is that every block that is evicted, or would be after a power failure, is in a
 // snapshot that this replica has pinned. No store lock is held during a bucket request, so local
 // I/O never waits for the bucket.

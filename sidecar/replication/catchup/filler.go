@@ -91,7 +91,8 @@ func (f *Filler) Attempt(ctx context.Context) error {
 	if s.Complete() {
 		return nil
 	}
-	keptContent := s.Counts().ResidentBytes > s.Counts().FilledBytes
+	before := s.Counts()
+	keptContent := before.ResidentBytes+before.EvictedBytes > before.FilledBytes
 	if free, err := f.FreeSpace(); err == nil && free <= 0 && f.Status().AbsentBytes > 0 {
 		return errNoSpace // avoid scanning the metadata again while the disk is full
 	}

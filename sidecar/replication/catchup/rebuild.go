@@ -32,7 +32,8 @@ const (
 )
 
 // rebuild is one pass over the missing content of a store. It requests batches from all peers in
-// turn. Chunks that change during the pass are left to the log and to the next pass.
+// turn. Chunks that change during the pass are left to the log and to the next pass. A replica that
+// evicts does not request the blocks that its peers have evicted (see skipCold).
 type rebuild struct {
 	*Filler
 	store   *store.Store
@@ -87,7 +88,11 @@ func (r *rebuild) eachBatch(ctx context.Context, fill func([]store.Want) error) 
 
 // splitPage calls fill for each batch of one result of store.Missing.
 func (r *rebuild) splitPage(ctx context.Context, wants []store.Want, fill func([]store.Want) error) (err error) {
+	var cold coldPage
 	for listed := time.Now(); len(wants) > 0 && err == nil; {
+		if wants, err = r.skipCold(ctx, &cold, wants); err != nil || len(wants) == 0 {
+			return err
+		}
 		n, size := 0, int64(0)
 		// At a low rate, a full batch would be a burst of several seconds' worth.
 		for limit := min(batchBytes, r.Replica.RebuildRate()/4+1); n < len(wants) && size < limit; n++ {
@@ -129,24 +134,32 @@ func (r *rebuild) admit(ctx context.Context, size int64) error {
 	return ctx.Err()
 }
 
-// nextPeer returns the next usable peer in round-robin order, or 0 if there is none. If all peers
-// have failed, each batch is still offered to the leader. Otherwise one timeout would reduce the
-// rest of the pass to one chunk per request.
-func (r *rebuild) nextPeer(tried []uint64) uint64 {
+// usablePeers returns the peers to which a request may be sent, except those already tried. If all
+// peers have failed, each request is still offered to the leader. Otherwise one timeout would
+// reduce the rest of the pass to one chunk per request.
+func (r *rebuild) usablePeers(tried []uint64) []uint64 {
 	peers := r.peers()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	usable := slices.DeleteFunc(slices.Clone(peers), func(id uint64) bool {
 		return r.useless[id] || slices.Contains(tried, id)
 	})
-	switch {
-	case len(usable) > 0:
-		r.turn++
-		return usable[r.turn%len(usable)]
-	case len(tried) == 0 && len(peers) > 0:
-		return peers[0]
+	if len(usable) == 0 && len(tried) == 0 && len(peers) > 0 {
+		return peers[:1]
 	}
-	return 0
+	return usable
+}
+
+// nextPeer returns the next usable peer in round-robin order, or 0 if there is none.
+func (r *rebuild) nextPeer(tried []uint64) uint64 {
+	usable := r.usablePeers(tried)
+	if len(usable) == 0 {
+		return 0
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.turn++
+	return usable[r.turn%len(usable)]
 }
 
 // fillBatch requests a batch from the peers. Chunks that no peer provides are then requested one by
@@ -253,16 +266,9 @@ func nextPart(body *bytes.Buffer) (part []byte, ok bool) {
 
 // sendContents responds to BulkContents.
 func (s *Server) sendContents(ctx context.Context, request []byte, w io.Writer) error {
-	if len(request)%store.WantSize != 0 {
-		return fmt.Errorf("%w: invalid batch request size of %d bytes", wire.ErrMessage, len(request))
-	}
-	var wants []store.Want
-	for encoded := range slices.Chunk(request, store.WantSize) {
-		want, err := store.DecodeWant(encoded)
-		if err != nil {
-			return err
-		}
-		wants = append(wants, want)
+	wants, err := decodeWants(request)
+	if err != nil {
+		return err
 	}
 	var buf []byte
 	send := func(want store.Want, c store.Content, err error) error {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
@@ -49,6 +50,8 @@ func (s *Server) Serve(ctx context.Context, request []byte, w io.Writer) error {
 		return s.sendContent(ctx, request[1:], w)
 	case wire.BulkContents:
 		return s.sendContents(ctx, request[1:], w)
+	case wire.BulkEvicted:
+		return s.sendEvicted(ctx, request[1:], w)
 	case wire.BulkRetained:
 		return s.sendRetained(ctx, request, w)
 	case wire.BulkDigest:
@@ -186,4 +189,19 @@ func (s *Server) sendLog(ctx context.Context, request []byte, w io.Writer) error
 		after += uint64(n)
 	}
 	return ctx.Err()
+}
+
+// decodeWants decodes the arguments of a request for many chunks.
+func decodeWants(request []byte) (wants []store.Want, _ error) {
+	if len(request)%store.WantSize != 0 {
+		return nil, fmt.Errorf("%w: invalid batch request size of %d bytes", wire.ErrMessage, len(request))
+	}
+	for encoded := range slices.Chunk(request, store.WantSize) {
+		want, err := store.DecodeWant(encoded)
+		if err != nil {
+			return nil, err
+		}
+		wants = append(wants, want)
+	}
+	return wants, nil
 }

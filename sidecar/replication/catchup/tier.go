@@ -16,6 +16,11 @@ type Tier interface {
 	Fetch(ctx context.Context, ino meta.Ino, chunk uint64, first, n uint32) (bool, error)
 	// Heal downloads replacements for corrupt blocks. The caller must hold the store.
 	Heal(ctx context.Context, want store.Want) error
+	// Evicts reports whether the replica may keep content only in the tier.
+	Evicts() bool
+	// EvictAbsent records the listed blocks as evicted, if they are absent and the tier can protect
+	// them from deletion. It may modify lists. The caller must hold the store.
+	EvictAbsent(ctx context.Context, lists []store.SealList) error
 	// MakeRoom waits until enough content is evicted from a full disk for bytes to fit. It returns
 	// false if that is not possible.
 	MakeRoom(ctx context.Context, bytes int64) bool
@@ -58,7 +63,7 @@ func (f *Filler) heal(ctx context.Context, s *store.Store, want store.Want) erro
 }
 
 // withEvicted completes c, the export of want, with evicted blocks that it fetches from the tier. A
-// peer can thus be rebuilt even if it has no access to the bucket.
+// peer can thus be rebuilt even if it does not evict or has no access to the bucket.
 func (f *Filler) withEvicted(ctx context.Context, want store.Want, c store.Content) (store.Content, error) {
 	if c.Blocks == want.Blocks || f.Tier() == nil {
 		return c, nil

@@ -26,6 +26,7 @@ const (
 	BulkFootprint = 8  // the disk space that the replica uses
 	BulkRetained  = 9  // the log that a leader has retained
 	BulkContents  = 10 // blocks of many chunks
+	BulkEvicted   = 11 // the seals of the evicted blocks of many chunks
 )
 
 // Status codes in the first byte of the response to BulkContent.
