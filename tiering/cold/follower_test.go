@@ -1,6 +1,7 @@
 package cold_test
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 
@@ -15,6 +16,7 @@ import (
 // follower is a second replica that applies the owner's log under the test's control.
 type follower struct {
 	of    *volume
+	id    string // "" means "follower"
 	fs    *faultfs.FS
 	at    store.Checkpoint
 	most  record.Index // highest index ever applied
@@ -49,7 +51,7 @@ func (f *follower) start() {
 	require.NoError(f.of.t, err)
 	f.apply(f.store.Opened())
 	require.NoError(f.of.t, f.Checkpoint(f.of.t.Context()))
-	f.tier = f.of.openTier("follower", f, f.fs, cfg.Keys)
+	f.tier = f.of.openTier(cmp.Or(f.id, "follower"), f, f.fs, cfg.Keys)
 }
 
 func (f *follower) apply(upTo record.Index) {

@@ -50,7 +50,8 @@ type volume struct {
 	packs   int          // blocks per pack
 	queued  bool         // whether a queue owns the frozen states that survive a crash
 	files   files
-	members func(context.Context) ([]string, error) // see cold.Config.Members
+	// members returns the member list that a replica sees. If it is nil, so is Config.Members.
+	members func(replica string) []string
 
 	mu  sync.Mutex
 	log map[record.Index]store.Entry // records for the follower; nil without a follower
@@ -64,7 +65,7 @@ type volume struct {
 
 func (w *world) newVolume(id pack.Volume, sealed bool) *volume {
 	v := &volume{world: w, id: id, fs: w.newDisk(), path: "disks/disk-0", files: files{}}
-	v.members = func(context.Context) ([]string, error) { return []string{"owner", "follower"}, nil }
+	v.members = func(string) []string { return []string{"owner", "follower"} }
 	if sealed {
 		v.key = w.bytes(seal.KeySize)
 	}
@@ -79,11 +80,15 @@ func (v *volume) catalogue(keys *seal.Keys) *catalogue.Client {
 func (v *volume) client() *catalogue.Client { return v.catalogue(v.keys(v.key)) }
 
 func (v *volume) openTier(id string, r cold.Replica, fs *faultfs.FS, keys *seal.Keys) *cold.Tier {
+	var members func(context.Context) ([]string, error)
+	if v.members != nil {
+		members = func(context.Context) ([]string, error) { return v.members(id), nil }
+	}
 	t, err := cold.Open(cold.Config{Replica: r, ID: id, Catalogue: v.catalogue(keys), FS: fs,
 		Dir: r.Store().Dir(), Limit: v.limit.Load, Logger: quiet,
 		PeersRoom: func() int64 { return 1<<40 - v.peerHas.Load() },
 		PeersHot:  func(ctx context.Context) []store.Want { hot, _ := v.tier.Hot(ctx); return hot },
-		Members:   v.members,
+		Members:   members,
 		Upload:    func(ctx context.Context) (bool, error) { _, err := v.upload(ctx, true, false); return true, err },
 		Observe:   func(ctx context.Context, _ string, work func(context.Context) error) error { return work(ctx) }})
 	require.NoError(v.t, err)
