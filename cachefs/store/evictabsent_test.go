@@ -58,6 +58,8 @@ func TestCrashWhileEvictingAbsent(t *testing.T) {
 		v, a := newVolume(t, rng)
 		defer v.fs.Close()
 		v.steps(25)
+		v.create()
+		v.write(v.inos[len(v.inos)-1], 0, 1<<20) // the random steps may have left no data
 		v.applyAll()
 		tiered, c := newReplica(t, rng, v.key), newReplica(t, rng, v.key)
 		tiered.open(v, v.log.end())
@@ -75,9 +77,11 @@ func TestCrashWhileEvictingAbsent(t *testing.T) {
 				wants[i].Blocks = wants[i].Blocks.Without(meta.BitmapOf(rng.Uint32N(192), rng.Uint32N(64)))
 			}
 			lists := c.sealLists(wants, tiered)
-			v.step()
-			w.upTo.Store(uint64(v.log.end()))
-			rebuildStep(t, rng, v, a, c) // the lists may be outdated now
+			if evicted > 0 { // make the lists outdated, but do not fill everything first
+				v.step()
+				w.upTo.Store(uint64(v.log.end()))
+				rebuildStep(t, rng, v, a, c)
+			}
 			n, err := c.store.EvictAbsent(lists)
 			require.NoError(t, err)
 			if evicted += n; rng.IntN(2) == 0 {
