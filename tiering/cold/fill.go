@@ -28,7 +28,7 @@ func (t *Tier) restoring(s *store.Store) bool { return t.origin.Load() != nil &&
 
 // recalling reports whether blocks are evicted although the volume no longer has a limit.
 func (t *Tier) recalling(s *store.Store) bool {
-	return s.Counts().EvictedBytes > 0 && t.cfg.Limit() == 0
+	return s.Counts().EvictedBytes > 0 && !t.evicts()
 }
 
 // Fill makes one background pass that downloads the absent blocks of a lazy restore, or the evicted

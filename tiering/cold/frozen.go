@@ -13,7 +13,7 @@ import (
 )
 
 // Evicts reports whether eviction is enabled for the volume.
-func (t *Tier) Evicts() bool { return t.cfg.Limit() > 0 }
+func (t *Tier) Evicts() bool { return t.evicts() }
 
 // InOrigin returns the subset of the absent blocks that the origin snapshot contains. It makes no
 // request: until the origin has been opened, it is assumed to contain all of them. The caller must
