@@ -12,7 +12,8 @@
 //
 //  1. Read the catalog, and move the pin to the newest snapshot if that contains all evicted
 //     blocks.
-//  2. Sort the chunks, coldest first, and select enough of them to get below the limit.
+//  2. Select the chunks that exceed the age limit (see lastUse and sweep). If the replica exceeds
+//     its size limit, also sort the chunks, coldest first, and select enough to get below it.
 //  3. Evict each selected block whose seal matches an entry in a pack index, after confirming that
 //     the pack exists.
 //  4. Take a checkpoint, and then free the blocks' disk space.

@@ -1,8 +1,10 @@
 package cold
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"math"
 	"time"
 
 	"github.com/remora-storage/remora/cachefs/meta"
@@ -24,13 +26,13 @@ type Result struct {
 	Unsent  bool  // some cold data could not be evicted because no snapshot has it yet
 }
 
-// limit returns the configured limit on resident bytes, capped at 85% of the disk space available
-// to this replica. 0 means no limit.
+// limit returns the limit on resident bytes: the size limit, if any, capped at 85% of the disk space
+// available to this replica. It returns 0 if the volume does not evict.
 func (t *Tier) limit(resident int64) int64 {
-	limit := t.cfg.Limit()
-	if limit == 0 {
+	if !t.evicts() {
 		return 0
 	}
+	limit := cmp.Or(t.cfg.Limit(), math.MaxInt64)
 	return min(limit, max(minLimit, (resident+t.cfg.Replica.DiskRoom())/100*85))
 }
 
@@ -48,12 +50,13 @@ func (t *Tier) excess() int64 {
 func (t *Tier) Round(ctx context.Context) (res Result, err error) {
 	t.rounding.Lock()
 	defer t.rounding.Unlock()
+	t.updateTracking(ctx)
+	idle := t.findIdle(ctx)
 	err = t.withStore(ctx, func(ctx context.Context, s *store.Store) error {
-		t.updateTracking()
 		t.downloaded.Store(0)
 		evicting := t.excess() > 0
 		t.pinning.Lock()
-		err := t.repin(ctx, s, evicting)
+		err := t.repin(ctx, s, evicting || idle || t.sweep.unsent)
 		t.pinning.Unlock()
 		if err != nil {
 			return err
@@ -62,7 +65,10 @@ func (t *Tier) Round(ctx context.Context) (res Result, err error) {
 			t.warn(ctx, "cannot check the pin on the restored snapshot, retrying", o.repin(ctx, t.cfg.Name))
 		}
 		r := &round{t: t, s: s, from: t.pinned, checked: map[pack.ID]bool{}}
-		if evicting || t.usage.needsPruning() {
+		if idle {
+			err = r.evictIdle(ctx)
+		}
+		if err == nil && (evicting || t.usage.needsPruning()) {
 			err = r.evictColdest(ctx)
 		}
 		if res = r.Result; res.Evicted > 0 {
@@ -73,15 +79,23 @@ func (t *Tier) Round(ctx context.Context) (res Result, err error) {
 		defer t.pinning.Unlock()
 		return errors.Join(err, t.leaveOrigin(ctx, s))
 	})
+	if err != nil && idle {
+		t.sweep.abort()
+	}
 	return res, err
 }
 
 // updateTracking enables read tracking while the volume has a limit. The caller must hold
 // t.rounding.
-func (t *Tier) updateTracking() {
-	limited := t.evicts()
-	if t.usage.enable(limited); limited {
+func (t *Tier) updateTracking(ctx context.Context) {
+	t.usage.enable(t.evicts())
+	if t.cfg.Limit() == 0 && t.usage.needsPruning() && t.excess() == 0 {
+		t.usage.trim()
+	}
+	t.trackAge(ctx)
+	if t.Tiered() {
 		t.watch(t.cfg.Replica.Store())
+		t.Hits() // takes a sample
 	}
 }
 
@@ -93,7 +107,8 @@ type round struct {
 	checked map[pack.ID]bool
 }
 
-func (r *round) evictColdest(ctx context.Context) (err error) {
+// prepare must precede the calls to evict.
+func (r *round) prepare(ctx context.Context) (err error) {
 	t := r.t
 	// Without a snapshot of its own, a lazily restored volume evicts to its origin. This lets a
 	// volume that is larger than the disk be restored.
@@ -103,9 +118,16 @@ func (r *round) evictColdest(ctx context.Context) (err error) {
 		}
 	}
 	if !r.s.Complete() { // downloaded blocks can be evicted only once their seals are durable
-		if err := t.cfg.Replica.Checkpoint(ctx); err != nil {
-			return err
-		}
+		return t.cfg.Replica.Checkpoint(ctx)
+	}
+	return nil
+}
+
+// evictColdest evicts chunks until the replica is below its limit.
+func (r *round) evictColdest(ctx context.Context) error {
+	t := r.t
+	if err := r.prepare(ctx); err != nil {
+		return err
 	}
 	resident, err := r.resident(ctx)
 	if err != nil {
@@ -120,11 +142,11 @@ func (r *round) evictColdest(ctx context.Context) (err error) {
 		if excess <= 0 {
 			break
 		}
-		evicted, err := r.evict(ctx, c.Want)
+		evicted, complete, err := r.evict(ctx, c.Want, func(w store.Want) bool { return t.usage.usedSinceOrder(w.Blob) })
 		if err != nil {
 			return err
 		}
-		r.Evicted += evicted
+		r.Evicted, r.Unsent = r.Evicted+evicted, r.Unsent || !complete
 		t.usage.evicted(c.Blob, evicted, limit)
 		if !full {
 			evicted = c.Bytes()
@@ -136,12 +158,9 @@ func (r *round) evictColdest(ctx context.Context) (err error) {
 
 // resident lists the chunks on disk, except those of files with KeepAttribute.
 func (r *round) resident(ctx context.Context) (all []store.Want, _ error) {
-	ino, keep := meta.Ino(0), false
-	err := lister(r.s.Resident).each(ctx, func(w store.Want) (err error) {
-		if w.Ino != ino {
-			ino = w.Ino
-			_, keep, err = r.s.Get(meta.XattrKey(ino, KeepAttribute))
-		}
+	kept := keepMarks{s: r.s}
+	err := lister(r.s.Resident).each(ctx, func(w store.Want) error {
+		keep, err := kept.has(w.Ino)
 		if !keep {
 			all = append(all, w)
 		}
@@ -150,33 +169,48 @@ func (r *round) resident(ctx context.Context) (all []store.Want, _ error) {
 	return all, err
 }
 
-// evict evicts the blocks of a chunk that the pinned snapshot contains, and returns their size.
-func (r *round) evict(ctx context.Context, w store.Want) (int64, error) {
+// keepMarks looks up KeepAttribute, once for consecutive chunks of a file.
+type keepMarks struct {
+	s    *store.Store
+	ino  meta.Ino
+	keep bool
+}
+
+func (k *keepMarks) has(ino meta.Ino) (_ bool, err error) {
+	if ino != k.ino {
+		k.ino = ino
+		_, k.keep, err = k.s.Get(meta.XattrKey(ino, KeepAttribute))
+	}
+	return k.keep, err
+}
+
+// evict evicts the blocks of a chunk that the pinned snapshot contains, unless inUse returns true
+// for the chunk's current state. It returns their size, and false if the snapshot lacks some blocks.
+func (r *round) evict(ctx context.Context, w store.Want, inUse func(store.Want) bool,
+) (evicted int64, complete bool, _ error) {
 	if r.from == nil {
-		r.Unsent = true
-		return 0, nil
+		return 0, false, nil
 	}
 	pieces, err := r.from.Locate(ctx, w)
 	if err != nil {
-		return 0, err
+		return 0, false, err
 	}
 	h, err := r.s.Holding(w.Ino, w.Chunk)
 	if err != nil || h.Blob != w.Blob {
-		return 0, err
+		return 0, true, err
 	}
 	var stored meta.Bitmap
 	for _, p := range pieces {
 		if !r.checked[p.Pack.ID] {
 			if err := r.from.Check(ctx, p.Pack); err != nil {
-				return 0, err
+				return 0, false, err
 			}
 			r.checked[p.Pack.ID] = true
 		}
 		stored = stored.Or(same(&p, h, r.from == r.t.pinned))
 	}
-	r.Unsent = r.Unsent || w.Blocks.Without(stored).Count() > 0
-	if r.t.usage.usedSinceOrder(w.Blob) {
-		return 0, nil
+	if !inUse(h.Want) {
+		evicted, err = r.s.Evict(h, stored)
 	}
-	return r.s.Evict(h, stored)
+	return evicted, w.Blocks.Without(stored).Count() == 0, err
 }

@@ -16,6 +16,12 @@ var (
 	failuresDesc = prometheus.NewDesc("remora_bucket_fetch_failures_total",
 		"Number of failed fetches from the bucket. The application gets EIO unless another replica has the data.",
 		[]string{"volume"}, nil)
+	readsDesc = prometheus.NewDesc("remora_bucket_reads_total",
+		"Number of reads of file data, for a volume that evicts or is being restored lazily.",
+		[]string{"volume"}, nil)
+	hitRatioDesc = prometheus.NewDesc("remora_bucket_read_hit_ratio",
+		"Share of the reads in the last 5 minutes that did not wait for the bucket. Absent if there were no reads.",
+		[]string{"volume"}, nil)
 )
 
 // Tiers holds the running tiers of a process by volume name. It implements prometheus.Collector.
@@ -40,6 +46,8 @@ func (*Tiers) Describe(to chan<- *prometheus.Desc) {
 	to <- contentDesc
 	to <- fetchesDesc
 	to <- failuresDesc
+	to <- readsDesc
+	to <- hitRatioDesc
 }
 
 // Collect implements prometheus.Collector.
@@ -51,5 +59,10 @@ func (ts *Tiers) Collect(to chan<- prometheus.Metric) {
 		}
 		to <- prometheus.MustNewConstMetric(fetchesDesc, prometheus.CounterValue, float64(st.Fetches), volume)
 		to <- prometheus.MustNewConstMetric(failuresDesc, prometheus.CounterValue, float64(st.Failures), volume)
+		hits := t.(*Tier).Hits()
+		to <- prometheus.MustNewConstMetric(readsDesc, prometheus.CounterValue, float64(hits.Total.All), volume)
+		if rate, ok := hits.Recent.HitRate(); ok {
+			to <- prometheus.MustNewConstMetric(hitRatioDesc, prometheus.GaugeValue, rate, volume)
+		}
 	}
 }

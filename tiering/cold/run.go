@@ -57,6 +57,7 @@ func (t *Tier) Run(ctx context.Context) {
 	if t.ended != nil {
 		defer t.ended()
 	}
+	defer t.stopTrackingAge()
 	var work sync.WaitGroup
 	defer work.Wait()
 	for range aheadChunks {
@@ -82,7 +83,10 @@ func (t *Tier) Run(ctx context.Context) {
 		}
 		since := time.Since(last)
 		needsUpkeep := !t.unpinned.Load() || t.origin.Load() != nil || t.usage.needsPruning()
-		if !t.roundRequested.Swap(false) && (since < backoff || t.excess() == 0) && (since < repinEvery || !needsUpkeep) {
+		t.rounding.Lock()
+		due := t.findIdle(ctx) || since >= backoff && t.excess() > 0 || since >= repinEvery && needsUpkeep
+		t.rounding.Unlock()
+		if !t.roundRequested.Swap(false) && !due {
 			continue
 		}
 		res := t.runRound(ctx)
@@ -123,7 +127,7 @@ func (w *peerWatch) needSnapshot(t *Tier) bool {
 // returns false if ctx is canceled.
 func (t *Tier) idle(ctx context.Context) bool {
 	t.rounding.Lock()
-	t.updateTracking()
+	t.updateTracking(ctx)
 	t.rounding.Unlock()
 	pause := checkEvery
 	if !t.evicts() {
@@ -169,6 +173,8 @@ func (t *Tier) upload(ctx context.Context) {
 		t.warn(ctx, "snapshot for eviction failed, keeping cold data on disk and retrying", err)
 		sleep(ctx, retryEvery)
 	} else if stored {
+		t.sweep.uploaded.Store(new(time.Now()))
+		t.sweep.hurry.Store(true)
 		t.awaitRound(ctx) // a round that has not seen this snapshot would request another
 	}
 }

@@ -56,7 +56,8 @@ type Config struct {
 	// Upload takes and uploads an automatic snapshot. It returns false if the volume's owner is on
 	// another node.
 	Upload func(context.Context) (bool, error)
-	// Observe wraps the operations evict, fill, warm and readahead with tracing and metrics.
+	// Observe wraps the operations evict, fill, warm, prefetch and readahead with tracing and
+	// metrics.
 	Observe func(ctx context.Context, operation string, work func(context.Context) error) error
 	Logger  *slog.Logger
 }
@@ -68,12 +69,17 @@ type Tier struct {
 	reading atomic.Pointer[restore.Snapshot] // snapshot of this volume that fetches try first
 	watched atomic.Pointer[store.Store]      // store whose reads are being tracked
 	usage   usage
+	lastUse lastUse
+	sweep   sweep
+	hot     hotList
+	hits    hitWindow
 	ahead   readAhead
 	chunks  chunkLocks
 
 	timeout, yield time.Duration
 
 	absent, fetches, failures atomic.Int64
+	reads                     atomic.Int64
 	downloaded                atomic.Int64 // bytes downloaded since the last round
 	demanded                  atomic.Int64 // when a reader last waited for the bucket, in Unix nanoseconds
 
@@ -149,7 +155,9 @@ func (t *Tier) watch(s *store.Store) {
 		return
 	}
 	s.OnRead(func(id record.BlobID, blocks meta.Bitmap) {
+		t.reads.Add(1)
 		t.usage.read(id, blocks)
+		t.lastUse.read(id)
 		t.ahead.read(id, blocks)
 	})
 }

@@ -2,6 +2,7 @@ package cold
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -14,6 +15,7 @@ import (
 const (
 	maxRereads = 3
 	coolsIn    = time.Hour // idle time after which a chunk's reread count is decremented
+	trimTo     = 64 << 10  // entries that trim keeps
 )
 
 // protectedBytes returns how many of the most recently used bytes are exempt from eviction, which
@@ -83,6 +85,17 @@ func (u *usage) read(id record.BlobID, blocks meta.Bitmap) {
 		e.read, e.rereads = meta.Bitmap{}, min(e.rereads+1, maxRereads)
 	}
 	e.read = e.read.Or(blocks)
+}
+
+// promote ranks a blob above all others, as if it had just been read many times.
+func (u *usage) promote(id record.BlobID) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.blobs != nil {
+		u.clock++
+		e := u.of(id)
+		e.clock, e.rereads, e.forget = u.clock, maxRereads, 0
+	}
 }
 
 func (u *usage) reread(id record.BlobID) bool {
@@ -155,6 +168,23 @@ func (u *usage) needsPruning() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return len(u.blobs) > 2*u.kept+4096
+}
+
+// trim discards all but the trimTo most recently used entries. It replaces pruning for a volume
+// without a size limit, which may have too many chunks on disk to keep an entry for each.
+func (u *usage) trim() {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if len(u.blobs) > trimTo {
+		clocks := make([]int64, 0, len(u.blobs))
+		for _, e := range u.blobs {
+			clocks = append(clocks, e.clock)
+		}
+		slices.Sort(clocks)
+		newestDropped := clocks[len(clocks)-trimTo-1]
+		maps.DeleteFunc(u.blobs, func(_ record.BlobID, e *use) bool { return e.clock <= newestDropped })
+	}
+	u.kept = len(u.blobs)
 }
 
 type candidate struct {
