@@ -15,8 +15,8 @@ import (
 	"github.com/remora-storage/remora/sidecar/status"
 )
 
-// writeBucket writes each volume's bucket outages, upload errors and log shipping status, one per
-// line.
+// writeBucket writes each volume's tiering figures, bucket outages, upload errors and log shipping
+// status, one per line.
 func writeBucket(w io.Writer, r status.Report) {
 	space := "\n"
 	for _, p := range r.Pods {
@@ -31,6 +31,9 @@ func writeBucket(w io.Writer, r status.Report) {
 
 func bucketNotes(v *status.Volume) (notes []string) {
 	local := func(t time.Time) string { return t.Local().Format(time.DateTime) }
+	if v.Tiering != nil {
+		notes = append(notes, v.Tiering.String())
+	}
 	if o := v.BucketOutage; o != nil {
 		notes = append(notes, fmt.Sprintf("requests to the bucket have been failing since %s: %s", local(o.Since), o.Error))
 	}

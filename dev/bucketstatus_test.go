@@ -24,6 +24,13 @@ data-db-0: the shipped log has a GAP: too much
 `)
 }
 
+func TestNotesShowTiering(t *testing.T) {
+	v := &status.Volume{Tiering: &status.Tiering{LocalBytes: 3 << 19, ColdBytes: 5 << 30, WindowSeconds: 300}}
+	require.Equal(t, []string{"1.5 MiB local, 5.0 GiB cold; no reads in the last 5 minutes"}, bucketNotes(v))
+	v.Tiering.HitRate, v.Tiering.Reads = new(0.0), 7
+	require.Equal(t, []string{"1.5 MiB local, 5.0 GiB cold; hit rate 0% of 7 reads in the last 5 minutes"}, bucketNotes(v))
+}
+
 func TestNotesNameWhyASnapshotWaits(t *testing.T) {
 	require.Equal(t, []string{"a snapshot is waiting, because its upload fails: no catalogue"},
 		bucketNotes(&status.Volume{SnapshotError: "no catalogue"}))

@@ -132,6 +132,9 @@ func (s *supervisor) getFromSidecar(ctx context.Context, pod, path string, to io
 	return call(ctx, s.layout.sidecar(pod), http.MethodGet, path, to)
 }
 
+// errNoRoute means that the server does not know the path of a request.
+var errNoRoute = errors.New("404 Not Found")
+
 // call sends one HTTP request over a Unix socket and copies the response body to the writer to.
 func call(ctx context.Context, socket, method, path string, to io.Writer) error {
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) { return holder.Dial(ctx, socket) }
@@ -151,6 +154,9 @@ func call(ctx context.Context, socket, method, path string, to io.Writer) error 
 	}
 	var f failure
 	if json.NewDecoder(a.Body).Decode(&f) != nil || f.Error == "" {
+		if a.StatusCode == http.StatusNotFound {
+			return errNoRoute
+		}
 		f.Error = a.Status
 	}
 	return errors.New(f.Error)

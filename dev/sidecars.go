@@ -2,8 +2,11 @@ package dev
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"slices"
@@ -82,6 +85,39 @@ func (s Sidecars) Get(ctx context.Context, pod, path string) ([]byte, error) {
 // Put sends a PUT request to a pod's sidecar and returns the response body.
 func (s Sidecars) Put(ctx context.Context, pod, path string) ([]byte, error) {
 	return s.do(ctx, http.MethodPut, pod, path)
+}
+
+// Stream sends a POST request to a pod's sidecar, and copies the response body to w as it arrives.
+// It has no timeout.
+func (s Sidecars) Stream(ctx context.Context, pod, path string, w io.Writer) error {
+	err := call(ctx, layout(s.Dir).sidecar(pod), http.MethodPost, path, w)
+	if errors.Is(err, errNoRoute) {
+		return errors.New("the pod's sidecar is older than this command; restart remora dev with this release")
+	}
+	return err
+}
+
+// FindVolume returns the pod that uses a volume of the `remora dev` on dir, and the name of the
+// Volume object. title is the volume's name as `remora status` prints it.
+func FindVolume(ctx context.Context, dir, title string) (pod, volume string, _ error) {
+	report, err := Status(ctx, dir)
+	if err != nil {
+		return "", "", err
+	}
+	var known []string
+	for _, p := range report.Pods {
+		for _, v := range p.Volumes {
+			if known = append(known, tenant(&p)+v.Volume); tenant(&p)+v.Volume != title {
+				continue
+			}
+			if v.State != status.Mounted {
+				return "", "", fmt.Errorf("volume %s is %s; retry when remora status shows it as Mounted", title, v.State)
+			}
+			return p.Name, v.Volume, nil
+		}
+	}
+	return "", "", fmt.Errorf("no pod of this remora dev uses a volume %q; volumes in use: %s",
+		title, cmp.Or(strings.Join(known, ", "), "none"))
 }
 
 func (s Sidecars) do(ctx context.Context, method, pod, path string) ([]byte, error) {

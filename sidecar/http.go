@@ -36,6 +36,7 @@ func (s *sidecar) listen() (stop func(), err error) {
 	mux.HandleFunc("GET /status", s.status)
 	mux.Handle("GET /metrics", s.trace.Handler())
 	s.observe(mux)
+	mux.HandleFunc("POST /warm", localOnly(s.warm))
 	if l.Addr().Network() == "unix" { // only the socket's owner can reach these endpoints
 		mux.HandleFunc("GET /verify", s.reporter.ServeVerify)
 		mux.HandleFunc("GET /verify-cold", s.volumeHandler((*volume).verifyCold))
@@ -133,6 +134,19 @@ func (s *sidecar) status(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Content-Type", "application/json")
 	_ = json.NewEncoder(w).Encode(p) // the client may have disconnected
+}
+
+// warm serves POST /warm?volume=NAME[&path=PATH]; see status.Warming.
+func (s *sidecar) warm(w http.ResponseWriter, r *http.Request) {
+	name := r.FormValue("volume")
+	for _, v := range s.volumes {
+		if st := v.status(); st.Volume == name && st.State == status.Mounted {
+			v.backup.ServeWarm(w, r)
+			return
+		}
+	}
+	_ = json.NewEncoder(w).Encode(status.Warming{ // the client may have disconnected
+		Error: "the volume is not mounted in pod " + s.cfg.Pod + "; retry when the pod is ready"})
 }
 
 func (v *volume) status() status.Volume {

@@ -16,6 +16,7 @@ func userCommands() []*cobra.Command {
 		ui,
 		doctorCommand(),
 		verifyCommand(),
+		warmCommand(),
 		snapshotCommand(),
 		restoreCommand(),
 		bucketCommand(),

@@ -25,7 +25,7 @@ func TestHelpGroupsCommands(t *testing.T) {
 		return names
 	}
 	require.Equal(t, strings.Fields("bucket check dev doctor dump help inject key restore snapshot status top trace "+
-		"ui verify version"), listedUnder(commandgroup.UserTitle))
+		"ui verify version warm"), listedUnder(commandgroup.UserTitle))
 	require.Equal(t, strings.Fields("controller hold keeper node sidecar webhook"),
 		listedUnder(commandgroup.ComponentTitle))
 	require.NotContains(t, out.String(), "Additional Commands:", "every command must belong to a group")

@@ -81,6 +81,8 @@ type Volume struct {
 	Replicas       []Replica `json:"replicas"`       // one entry for each desired replica
 	// InBucket is how many bytes of Used are only in the bucket, not on the disk of the pod's node.
 	InBucket uint64 `json:"inBucket,omitempty"`
+	// Tiering is set if the volume evicts, or is being restored lazily.
+	Tiering *Tiering `json:"tiering,omitempty"`
 	// BucketOutage is set while requests to the bucket are failing.
 	BucketOutage *Outage `json:"bucketOutage,omitempty"`
 	// SnapshotError is the upload error of the oldest pending snapshot.

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"strconv"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -35,8 +36,9 @@ type Cluster struct {
 
 	REST *rest.Config
 
-	objects client.Client
-	pods    kubernetes.Interface
+	objects  client.Client
+	pods     kubernetes.Interface
+	forwards *sync.Map // namespace to *portforward.Sidecars
 }
 
 // Connect creates a client for the cluster. It sends no requests.
@@ -48,7 +50,7 @@ func Connect(cfg *rest.Config, namespace string, out io.Writer) (*Cluster, error
 		return nil, err
 	}
 	pods, err := kubernetes.NewForConfig(cfg)
-	return &Cluster{Namespace: namespace, Out: out, REST: cfg, objects: objects, pods: pods}, err
+	return &Cluster{Namespace: namespace, Out: out, REST: cfg, objects: objects, pods: pods, forwards: &sync.Map{}}, err
 }
 
 func (c *Cluster) printLine(format string, args ...any) { fmt.Fprintf(c.Out, format+"\n", args...) }

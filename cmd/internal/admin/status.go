@@ -36,8 +36,12 @@ type VolumeStatus struct {
 	Replicas   []status.Replica `json:"replicas"`
 	Problems   []string         `json:"problems"`
 	Log        *health.Log      `json:"log,omitempty"`
+	// Tiering is set if the volume evicts or is being restored lazily, and its sidecar responded.
+	Tiering *status.Tiering `json:"tiering,omitempty"`
 
-	idle bool // the volume's only replica currently needs no serving process
+	tiered     bool  // the volume may have cold data
+	tieringErr error // why the sidecar's tiering figures are missing
+	idle       bool  // the volume's only replica currently needs no serving process
 }
 
 // stateUnknown is the state of a replica whose node is up and whose node plugin does not respond.
@@ -64,7 +68,7 @@ func (c *Cluster) Status(ctx context.Context, names []string, asJSON bool) error
 	} else if err != nil {
 		return err
 	}
-	all, buckets := []VolumeStatus{}, c.bucketProblems(ctx)
+	all, buckets, evicting := []VolumeStatus{}, c.bucketProblems(ctx), c.evictingClasses(ctx)
 	for _, o := range list.Items {
 		if len(names) > 0 && !slices.Contains(names, o.Name) && !slices.Contains(names, o.Spec.Claim) {
 			continue
@@ -76,8 +80,10 @@ func (c *Cluster) Status(ctx context.Context, names []string, asJSON bool) error
 		if problem := c.restoreProblem(ctx, &o); problem != "" {
 			v.Problems = append(v.Problems, problem)
 		}
+		v.tiered = o.Status.RestoredFrom != "" || o.Status.EvictAbove > 0 || evicting[o.Spec.Class]
 		all = append(all, v)
 	}
+	c.addTiering(ctx, all)
 	if asJSON {
 		e := json.NewEncoder(c.Out)
 		e.SetIndent("", "  ")
@@ -178,6 +184,12 @@ func (c *Cluster) printStatus(all []VolumeStatus) error {
 		}
 		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", v.Namespace, withClaim(v.Name, v.Claim), v1alpha1.FormatSize(v.Size),
 			cmp.Or(v.Used, "-"), cmp.Or(v.Pod, "-"), cmp.Or(v.Node, "-"), cmp.Or(v.Copies, "-"), strings.Join(replicas, ", "))
+		if v.Tiering != nil {
+			notes = append(notes, v.Namespace+"/"+v.Name+": "+v.Tiering.String())
+		} else if v.tieringErr != nil {
+			notes = append(notes, fmt.Sprintf("%s/%s: cannot read local and cold bytes from pod %s: %v",
+				v.Namespace, v.Name, v.Pod, v.tieringErr))
+		}
 		if v.Log != nil && v.Log.Until > 0 {
 			at := func(seconds int64) string { return time.Unix(seconds, 0).UTC().Format(time.RFC3339) }
 			notes = append(notes, fmt.Sprintf("%s/%s: the log is shipped up to %s (no gap since %s)", v.Namespace, v.Name,

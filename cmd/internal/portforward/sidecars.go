@@ -29,6 +29,9 @@ const (
 	maxResponseBytes = 64 << 20
 )
 
+// ErrHostNetwork is the error for a pod whose sidecar cannot be reached by a port-forward.
+var ErrHostNetwork = errors.New("the pod has hostNetwork: true, so its sidecar has no port; its spans are still exported")
+
 // Sidecars is a client for the sidecars of one namespace. It is safe for concurrent use, and reuses
 // port-forward connections.
 type Sidecars struct {
@@ -123,16 +126,38 @@ func (s *Sidecars) Put(ctx context.Context, pod, path string) ([]byte, error) {
 	return s.do(ctx, http.MethodPut, pod, path)
 }
 
+// Stream sends a POST request to a pod's sidecar, and copies the response body to w as it arrives.
+// It has no timeout.
+func (s *Sidecars) Stream(ctx context.Context, pod, path string, w io.Writer) error {
+	body, err := s.open(ctx, http.MethodPost, pod, path)
+	if err != nil {
+		return err
+	}
+	defer body.Close()
+	_, err = io.Copy(w, body)
+	return err
+}
+
 func (s *Sidecars) do(ctx context.Context, method, name, path string) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	body, err := s.open(ctx, method, name, path)
+	if err != nil {
+		return nil, err
+	}
+	defer body.Close()
+	return io.ReadAll(io.LimitReader(body, maxResponseBytes))
+}
+
+// open sends a request and returns the body of a successful response.
+func (s *Sidecars) open(ctx context.Context, method, name, path string) (io.ReadCloser, error) {
 	pods, err := s.list(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if slices.ContainsFunc(pods, func(p pod) bool { return p.name == name && p.hostNetwork }) {
-		return nil, errors.New("the pod has hostNetwork: true, so its sidecar has no port; its spans are still exported")
+		return nil, ErrHostNetwork
 	}
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
 	q, err := http.NewRequestWithContext(ctx, method, "http://"+url.PathEscape(name)+path, nil)
 	if err != nil {
 		return nil, err
@@ -140,13 +165,13 @@ func (s *Sidecars) do(ctx context.Context, method, name, path string) ([]byte, e
 	response, err := s.transport.RoundTrip(q)
 	if err != nil {
 		return nil, err
+	} else if response.StatusCode == http.StatusOK {
+		return response.Body, nil
 	}
 	defer response.Body.Close()
-	b, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
+	b, _ := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes)) // the status alone is also useful
 	var failure struct{ Error string }
 	switch {
-	case response.StatusCode == http.StatusOK:
-		return b, err
 	case json.Unmarshal(b, &failure) == nil:
 		return nil, errors.New(failure.Error)
 	case response.StatusCode == http.StatusNotFound:

@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"math/bits"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/telemetry"
 )
 
@@ -140,10 +140,4 @@ func Short(d time.Duration) string {
 }
 
 // Bytes formats a size in binary units.
-func Bytes(n uint64) string {
-	if n < 1024 {
-		return fmt.Sprint(n, " B")
-	}
-	power := (bits.Len64(n) - 1) / 10
-	return fmt.Sprintf("%.1f %ciB", float64(n)/float64(uint64(1)<<(10*power)), "KMGTPE"[power-1])
-}
+func Bytes(n uint64) string { return status.FormatBytes(n) }

@@ -44,6 +44,10 @@ func (p *pod) Status(context.Context) (status.Report, error) {
 			v.InBucket = 5 << 20
 			v.Replicas = append(v.Replicas, status.Replica{ID: "1", Node: markup, Role: status.Voter})
 		}
+		if name == "data-0" {
+			v.Tiering = &status.Tiering{LocalBytes: 1 << 30, ColdBytes: 3 << 30, HitRate: new(0.9999), Reads: 10000,
+				WindowSeconds: 300}
+		}
 		owner.Volumes = append(owner.Volumes, v)
 	}
 	keeper := status.Pod{Hosted: []status.Hosted{{ID: "1", State: status.Syncing, Last: 289}}}
@@ -128,7 +132,13 @@ func TestPage(t *testing.T) {
 	require.Equal(t, 2, strings.Count(one, "<rect"))
 	require.NotContains(t, get(t, s.URL+"?volume="+long, 200, "long"), "300ms", "a request of another volume")
 
+	tiered := get(t, s.URL+"?volume=data-0", 200, "tiered")
+	require.Contains(t, tiered, "1.0 GiB local, 3.0 GiB only in the bucket")
+	require.Contains(t, tiered, "Hit rate, 5 minutes</h2><b>99.9%</b>")
+	require.NotContains(t, one, "Hit rate")
+
 	all := get(t, s.URL, 200, "all")
+	require.Contains(t, all, "1.0 GiB local, 3.0 GiB cold, 99.9% hits")
 	require.Equal(t, 200, strings.Count(all, `<a class="row"`))
 	require.Less(t, strings.Index(all, "<strong>&lt;img"), strings.Index(all, "<strong>www"), "volumes with warnings must come first")
 	require.Contains(t, all, "pod db-1 is not responding: connection refused")

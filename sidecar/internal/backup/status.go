@@ -4,13 +4,14 @@ import (
 	"context"
 
 	"github.com/remora-storage/remora/sidecar/status"
+	"github.com/remora-storage/remora/tiering/cold"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/volume/health"
 )
 
-// WithBucketStatus adds the state of log shipping, upload errors and any bucket outage to a
-// volume's status. It probes the bucket only if the volume depends on the bucket continuously, or
-// to detect the end of an outage.
+// WithBucketStatus adds the state of tiering and log shipping, upload errors and any bucket outage
+// to a volume's status. It probes the bucket only if the volume depends on the bucket continuously,
+// or to detect the end of an outage.
 func (v *Volume) WithBucketStatus(ctx context.Context, st status.Volume) status.Volume {
 	id, err := pack.ParseVolume(v.claim.Object().UID)
 	st.Log = v.ShipStatus()
@@ -23,11 +24,26 @@ func (v *Volume) WithBucketStatus(ctx context.Context, st status.Volume) status.
 			st.SnapshotError = waiting[0].Error
 		}
 	}
-	if v.spec.EvictAbove > 0 || st.Log != nil || st.InBucket > 0 || b.Outage().Err != nil {
+	if st.Tiering = v.tiering(); st.Tiering != nil || st.Log != nil || b.Outage().Err != nil {
 		b.Probe(ctx, id.Catalogue())
 	}
 	if o := b.Outage(); o.Err != nil {
 		st.BucketOutage = &status.Outage{Since: o.Since, Error: o.Err.Error()}
+	}
+	return st
+}
+
+// tiering returns nil unless the volume evicts or has data that is only in the bucket.
+func (v *Volume) tiering() *status.Tiering {
+	t := v.s.tiers.Get(v.claim.Name())
+	if t == nil || !t.Tiered() {
+		return nil
+	}
+	content, reads := t.Status(), t.Hits().Recent
+	st := &status.Tiering{LocalBytes: uint64(content.Resident), ColdBytes: uint64(content.Evicted + content.Absent),
+		Reads: uint64(reads.All), WindowSeconds: int(cold.HitWindow.Seconds())}
+	if rate, ok := reads.HitRate(); ok {
+		st.HitRate = &rate
 	}
 	return st
 }

@@ -1,0 +1,117 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cmd/internal/portforward"
+	"github.com/remora-storage/remora/cmd/internal/warm"
+	"github.com/remora-storage/remora/sidecar/status"
+)
+
+const (
+	tieringTimeout  = 5 * time.Second // for the figures of all volumes
+	tieringRequests = 16              // concurrent port-forwards
+)
+
+// evictingClasses returns the names of the classes that evict, or nil if the user may not list
+// classes.
+func (c *Cluster) evictingClasses(ctx context.Context) map[string]bool {
+	var list unstructured.UnstructuredList
+	list.SetAPIVersion(v1alpha1.Group + "/" + v1alpha1.Version)
+	list.SetKind(v1alpha1.KindVolumeClass + "List")
+	if c.objects.List(ctx, &list) != nil {
+		return nil
+	}
+	evicting := map[string]bool{}
+	for _, class := range list.Items {
+		spec, _ := class.Object["spec"].(map[string]any)
+		evicting[class.GetName()] = spec["evictAbove"] != nil || spec["evictAfter"] != nil
+	}
+	return evicting
+}
+
+// sidecars returns the client for the sidecars of a namespace. Clients are reused, so that repeated
+// calls of Status share their port-forward connections.
+func (c *Cluster) sidecars(namespace string) (*portforward.Sidecars, error) {
+	if s, ok := c.forwards.Load(namespace); ok {
+		return s.(*portforward.Sidecars), nil
+	}
+	config := *c.REST
+	config.Timeout = 0 // a port-forward may last longer than any request
+	s, err := portforward.New(&config, namespace)
+	if err == nil {
+		c.forwards.Store(namespace, s)
+	}
+	return s, err
+}
+
+// addTiering reads the tiering figures from the sidecars of the volumes that may have cold data.
+func (c *Cluster) addTiering(ctx context.Context, all []VolumeStatus) {
+	ctx, cancel := context.WithTimeout(ctx, tieringTimeout)
+	defer cancel()
+	var requests errgroup.Group
+	requests.SetLimit(tieringRequests)
+	for i := range all {
+		v := &all[i]
+		if !v.tiered || v.Pod == "" {
+			continue
+		}
+		s, err := c.sidecars(v.Namespace)
+		if v.tieringErr = err; err == nil {
+			requests.Go(func() error {
+				v.Tiering, v.tieringErr = readTiering(ctx, s, v.Pod, v.Name)
+				return nil
+			})
+		}
+	}
+	_ = requests.Wait() // each volume has its own error
+}
+
+func readTiering(ctx context.Context, s *portforward.Sidecars, pod, volume string) (*status.Tiering, error) {
+	var report status.Pod
+	b, err := s.Get(ctx, pod, "/status")
+	if err == nil {
+		err = json.Unmarshal(b, &report)
+	}
+	for _, v := range report.Volumes {
+		if v.Volume == volume {
+			return v.Tiering, err
+		}
+	}
+	return nil, err
+}
+
+// Warm downloads the cold data of a volume or claim, or of a path in it, to the node of its pod.
+func (c *Cluster) Warm(ctx context.Context, name, path string) error {
+	o, err := c.volumeOrClaim(ctx, name)
+	if err != nil {
+		return err
+	}
+	s, err := c.sidecars(o.Namespace)
+	if err != nil {
+		return err
+	}
+	running, err := s.Pods(ctx)
+	if err != nil {
+		return err
+	}
+	if !slices.Contains(running, o.Status.OwnerPod) {
+		return fmt.Errorf("no running pod uses volume %s, and only a pod's sidecar can warm it; "+
+			"start a pod that mounts the volume, and retry", name)
+	}
+	err = warm.Run(ctx, s, warm.Request{Pod: o.Status.OwnerPod, Volume: o.Name, Path: path}, c.Out)
+	if errors.Is(err, portforward.ErrHostNetwork) {
+		return fmt.Errorf("warm %s: pod %s has hostNetwork: true, so its sidecar has no port; "+
+			"read the files in the pod instead", name, o.Status.OwnerPod)
+	}
+	return err
+}
