@@ -45,6 +45,7 @@ type volume struct {
 	replica diskdir.ID
 	epoch   record.Epoch
 	limit   atomic.Int64
+	after   atomic.Int64 // age limit in nanoseconds
 	peerHas atomic.Int64 // bytes used on another replica's 1 TiB disk
 	runs    bool         // whether the tier's background loop runs
 	packs   int          // blocks per pack
@@ -86,6 +87,7 @@ func (v *volume) openTier(id string, r cold.Replica, fs *faultfs.FS, keys *seal.
 	}
 	t, err := cold.Open(cold.Config{Replica: r, ID: id, Catalogue: v.catalogue(keys), FS: fs,
 		Dir: r.Store().Dir(), Limit: v.limit.Load, Logger: quiet,
+		After:     func() time.Duration { return time.Duration(v.after.Load()) },
 		PeersRoom: func() int64 { return 1<<40 - v.peerHas.Load() },
 		PeersHot:  func(ctx context.Context) []store.Want { hot, _ := v.tier.Hot(ctx); return hot },
 		Members:   members,
