@@ -39,8 +39,10 @@ func newRetainingTrio(t *testing.T, retain int64) (c *trio, requests *[256]atomi
 	c.nodes[1].file("before", 2<<20)
 	c.makeLeader(1)
 	c.agree()
+	// On a busy machine, a follower may already have fallen behind once.
+	c.nodes[1].await("the retained log is empty", func() bool { return c.nodes[1].group.RetainedBytes() == 0 })
 	for _, n := range c.nodes {
-		n.logs.reset() // on a busy machine, a follower may already have fallen behind once
+		n.logs.reset()
 	}
 	return c, requests
 }
