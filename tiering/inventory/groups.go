@@ -160,8 +160,12 @@ func deleteMember(ctx context.Context, source *catalogue.Client, g *Group, n pac
 	if err := source.DeleteMember(ctx, n, g.Name); err != nil && !errors.Is(err, catalogue.ErrNoSnapshot) {
 		return err
 	}
-	// Collect garbage immediately after the last snapshot, because nothing sweeps a deleted volume
-	// again.
+	return sweep(ctx, source)
+}
+
+// sweep collects a volume's garbage. After the last snapshot it does so immediately, because nothing
+// sweeps a deleted volume again.
+func sweep(ctx context.Context, source *catalogue.Client) error {
 	left, err := source.Catalogue(ctx)
 	_, err = source.Sweep(ctx, catalogue.SweepOptions{Now: err == nil && len(left.Snapshots) == 0})
 	return err
@@ -255,7 +259,12 @@ func (c *Client) Prune(ctx context.Context, name string, s *schedule.Schedule, e
 			expired = append(expired, name)
 		}
 	}
-	for _, name := range expired {
+	return c.deleteAll(ctx, expired)
+}
+
+// deleteAll deletes the named groups, and continues after errors.
+func (c *Client) deleteAll(ctx context.Context, names []string) (deleted []string, failed error) {
+	for _, name := range names {
 		if err := c.Delete(ctx, name); err == nil {
 			deleted = append(deleted, name)
 		} else if !errors.Is(err, catalogue.ErrNoSnapshot) {
