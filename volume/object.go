@@ -136,6 +136,10 @@ func Restore(o, seen *v1alpha1.VolumeObject, now time.Time) {
 	}
 	v.Epoch, v.Incarnation = max(live.Epoch, seen.Status.Epoch), max(live.Incarnation, seen.Status.Incarnation)
 	v.Size = max(live.Size, seen.Spec.Size)
+	if seen.Status.Cold.Bound() && !o.Status.Cold.Bound() { // the replicas may have evicted data since
+		o.Status.Cold = seen.DeepCopy().Status.Cold
+		v.EvictAbove, v.EvictAfter = seen.Status.EvictAbove, seen.Volume().EvictAfter
+	}
 	o.Status.Generation = max(o.Status.Generation, seen.Status.Generation)
 	Store(o, v, now)
 }

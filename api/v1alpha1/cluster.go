@@ -75,6 +75,8 @@ type ClusterStatus struct {
 	// Guests lists the other pods on the owner's node that share the owner's mount of a claim. It
 	// may include pods that have ended.
 	Guests []Guest `json:"guests,omitempty"`
+	// Cold names the bucket that holds the volume's cold data.
+	Cold ColdStatus `json:"cold,omitzero"`
 
 	// Format is the newest format version that all members can read. No member writes a newer one.
 	Format int `json:"format,omitempty"`

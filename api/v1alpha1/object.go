@@ -2,6 +2,7 @@ package v1alpha1
 
 import (
 	"cmp"
+	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -108,6 +109,8 @@ type VolumeObjectStatus struct {
 	FSType       string `json:"fsType,omitempty"`
 	EvictAbove   int64  `json:"evictAbove,omitempty"`
 	RestoredFrom string `json:"restoredFrom,omitempty"`
+	// EvictAfterSeconds is evictAfter of the class, once it applies to the volume.
+	EvictAfterSeconds int64 `json:"evictAfterSeconds,omitempty"`
 }
 
 // Volume converts the object to the form that sidecars use.
@@ -119,6 +122,7 @@ func (o *VolumeObject) Volume() Volume {
 		Incarnation: o.Status.Incarnation, OwnerPod: o.Status.OwnerPod, OwnerUID: o.Status.OwnerUID, OwnerNode: o.Status.OwnerNode,
 		AssignedNode: o.Status.AssignedNode, AssignedDisk: o.Status.AssignedDisk, FSType: o.Status.FSType,
 		EvictAbove: o.Status.EvictAbove, RestoredFrom: o.Status.RestoredFrom,
+		EvictAfter: time.Duration(o.Status.EvictAfterSeconds) * time.Second,
 	}
 }
 
@@ -136,6 +140,6 @@ func (o *VolumeObject) Set(v Volume) {
 		Replicas: v.Replicas, Grouped: v.Grouped, Nodes: v.Nodes, Witness: v.Witness, ConfIndex: v.ConfIndex, Survivor: v.Survivor,
 		Incarnation: v.Incarnation, OwnerPod: v.OwnerPod, OwnerUID: v.OwnerUID, OwnerNode: v.OwnerNode,
 		AssignedNode: v.AssignedNode, AssignedDisk: v.AssignedDisk, FSType: v.FSType, EvictAbove: v.EvictAbove,
-		RestoredFrom: v.RestoredFrom,
+		RestoredFrom: v.RestoredFrom, EvictAfterSeconds: int64(v.EvictAfter / time.Second),
 	}
 }

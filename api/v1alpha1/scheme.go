@@ -35,6 +35,7 @@ func (o *VolumeObject) DeepCopyInto(to *VolumeObject) {
 	to.Status.Nodes = slices.Clone(o.Status.Nodes)
 	to.Status.Members = slices.Clone(o.Status.Members)
 	to.Status.Garbage = slices.Clone(o.Status.Garbage)
+	to.Status.Cold.Unpin = slices.Clone(o.Status.Cold.Unpin)
 	to.Status.Guests = slices.Clone(o.Status.Guests)
 	to.Status.Avoid = slices.Clone(o.Status.Avoid)
 	to.Status.Conditions = slices.Clone(o.Status.Conditions)

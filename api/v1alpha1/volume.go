@@ -3,6 +3,7 @@ package v1alpha1
 import (
 	"fmt"
 	"slices"
+	"time"
 )
 
 // Phase is the lifecycle phase of a volume.
@@ -66,6 +67,8 @@ type Volume struct {
 	FSType string `json:"fsType,omitempty"`
 	// EvictAbove is how many bytes of content each replica keeps on its disk. 0 means no limit.
 	EvictAbove int64 `json:"evictAbove,omitempty"`
+	// EvictAfter is how long unused content stays on a replica's disk. 0 means no limit.
+	EvictAfter time.Duration `json:"evictAfter,omitempty"`
 	// RestoredFrom is the value of the "from" annotation at creation, or empty. While the volume is
 	// Pending, a value means that a restore has begun and the volume must not start empty.
 	RestoredFrom string `json:"restoredFrom,omitempty"`

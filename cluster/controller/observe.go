@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -121,6 +122,14 @@ func readClasses(ctx context.Context, from client.Reader) (map[string]v1alpha1.V
 		var class v1alpha1.VolumeClassSpec
 		fields, _ := item.Object["spec"].(map[string]any)
 		err = errors.Join(err, kruntime.DefaultUnstructuredConverter.FromUnstructured(fields, &class.ClusterPolicy))
+		// A value of the wrong type is left out. The webhook refuses the pods of such a class.
+		class.EvictAfter, _ = fields["evictAfter"].(string)
+		if size, set := fields["evictAbove"]; set {
+			class.EvictAbove = fmt.Sprint(size)
+		}
+		if keep, set, _ := unstructured.NestedInt64(fields, "snapshots", "keep"); set {
+			class.Snapshots.Keep = new(int(keep))
+		}
 		classes[item.GetName()] = class
 	}
 	return classes, err

@@ -34,6 +34,8 @@ type Replica struct {
 	Usage Usage `json:"usage,omitzero"`
 	// Size is the volume size, in bytes, to which the owner has grown the mounted file system.
 	Size int64 `json:"size,omitempty"`
+	// Recalled means that the replica evicts nothing, and has no data that is only in the bucket.
+	Recalled bool `json:"recalled,omitempty"`
 }
 
 // Log is the progress of log shipping. It is report.Log without the messages, which may contain

@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
@@ -32,6 +33,8 @@ type BucketUse struct {
 	From        string `json:"from,omitempty"` // the value of AttrFrom
 	// AcceptDataLoss is the value of AttrAcceptDataLoss.
 	AcceptDataLoss bool `json:"acceptDataLoss,omitempty"`
+	// EvictAfter is how long unused data stays on disk. Zero means no limit.
+	EvictAfter time.Duration `json:"evictAfter,omitempty"`
 }
 
 // FormatBucketUses returns the value of BucketVariable, or "" if no volume has bucket settings.
@@ -125,7 +128,7 @@ func (c *Class) setBucket(b v1alpha1.BucketSpec) (ps []Problem) {
 func (p *parser) bucket(v *Volume, class Class) {
 	key := volumeKey(v.Name, AttrFrom)
 	text, given := p.annotations[key]
-	v.Bucket = BucketUse{RecoveryKey: class.Bucket.RecoveryKey, From: text}
+	v.Bucket = BucketUse{RecoveryKey: class.Bucket.RecoveryKey, From: text, EvictAfter: class.EvictAfter}
 	if class.Bucket.URL != "" {
 		v.Bucket.Class = class.Name
 	}

@@ -1,7 +1,10 @@
 package spec
 
 import (
+	"strings"
 	"time"
+
+	"k8s.io/apimachinery/pkg/api/resource"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 )
@@ -48,4 +51,36 @@ func (c *Class) setEvictAfter(text string) []Problem {
 		return nil
 	}
 	return []Problem{p}
+}
+
+// Eviction holds the limits beyond which a replica evicts data. Zero means no limit.
+type Eviction struct {
+	Above int64         // bytes of content
+	After time.Duration // time since the last read or write, in whole seconds
+}
+
+// EvictionOf returns the limits of a class. An invalid value counts as no limit.
+func EvictionOf(s v1alpha1.VolumeClassSpec) Eviction {
+	c := Class{Engine: s.Engine}
+	c.setEvictAbove(s.EvictAbove)
+	c.setEvictAfter(s.EvictAfter)
+	return Eviction{c.EvictAbove, c.EvictAfter.Truncate(time.Second)}
+}
+
+// Eviction returns the limits that the volume's class had when the pod was created.
+func (v Volume) Eviction() Eviction { return Eviction{v.EvictAbove, v.Bucket.EvictAfter} }
+
+// Enabled reports whether either limit is set.
+func (e Eviction) Enabled() bool { return e != Eviction{} }
+
+// String returns the limits that are set, as in "evictAbove 10Gi, evictAfter 24h0m0s".
+func (e Eviction) String() string {
+	var set []string
+	if e.Above > 0 {
+		set = append(set, "evictAbove "+resource.NewQuantity(e.Above, resource.BinarySI).String())
+	}
+	if e.After > 0 {
+		set = append(set, "evictAfter "+e.After.String())
+	}
+	return strings.Join(set, ", ")
 }

@@ -85,10 +85,6 @@ func (p *pass) reconcileTombstones() {
 		uses[o.ID()]++
 	}
 	for m, t := range tombstones {
-		keeps := func(node string) bool {
-			n := p.Nodes[node]
-			return n.Object != nil && (n.Report == nil || slices.Contains(n.Report.Volumes, t.Volume.ID()))
-		}
 		switch i := slices.IndexFunc(p.Volumes, t.Of); {
 		case i >= 0:
 			if p.Volumes[i].UID != t.Volume.UID { // the volume was undeleted
@@ -100,7 +96,7 @@ func (p *pass) reconcileTombstones() {
 			} else {
 				p.warnSuccessor(t)
 			}
-		case slices.ContainsFunc(volume.Concerned(t.Volume), keeps):
+		case p.onAnyNode(t), p.AwaitsColdPurge(t):
 		// Keep the key if another volume or a snapshot may need it.
 		case uses[t.Volume.ID()] > 1, p.Classes[t.Volume.Spec.Class].Bucket.URL != "":
 			p.do(Delete, m, Event{})
@@ -108,6 +104,19 @@ func (p *pass) reconcileTombstones() {
 			p.do(DropKey, m, Event{})
 		}
 	}
+}
+
+// onAnyNode reports whether a node may still have a replica of a deleted volume.
+func (s *State) onAnyNode(t volume.Tombstone) bool {
+	return slices.ContainsFunc(volume.Concerned(t.Volume), func(node string) bool {
+		n := s.Nodes[node]
+		return n.Object != nil && (n.Report == nil || slices.Contains(n.Report.Volumes, t.Volume.ID()))
+	})
+}
+
+// AwaitsColdPurge reports whether only the cold data of a deleted volume is left to delete.
+func (s *State) AwaitsColdPurge(t volume.Tombstone) bool {
+	return t.Purge && s.ColdBucketKnown(t.Volume) && !slices.ContainsFunc(s.Volumes, t.Of) && !s.onAnyNode(t)
 }
 
 // warnSuccessor warns on a new volume that has the same name as a deleted volume whose data is

@@ -107,7 +107,7 @@ func (p *pass) ineligible(name string, o *v1alpha1.VolumeObject) string {
 		return noKeeper
 	case n.diskFault() != "":
 		return "with a disk that is " + n.diskFault().Describe()
-	case n.Report.Free < MinFreeSpace+o.Spec.Size/100*usedPercent(o):
+	case n.Report.Free < MinFreeSpace+onDisk(o, o.Spec.Size/100*usedPercent(o)):
 		return "without enough free space"
 	}
 	return ""

@@ -53,7 +53,8 @@ func (p *pass) reconcileVolumes() {
 		v := o.Volume()
 		v = v.Clone()
 		event := p.reconcileReplicas(o, &v)
-		if p.condemnGarbage(o) || !volume.Equal(v, was.Volume()) {
+		rebound, coldEvent := p.reconcileCold(o, &v)
+		if p.condemnGarbage(o) || rebound || !volume.Equal(v, was.Volume()) {
 			volume.Store(o, v, p.Now)
 			p.account(o, was.Status.Nodes)
 		}
@@ -67,6 +68,9 @@ func (p *pass) reconcileVolumes() {
 		} else if event.Reason != "" {
 			p.do(Notify, o, event)
 		}
+		if coldEvent.Reason != "" {
+			p.do(Notify, o, coldEvent)
+		}
 	}
 }
 
@@ -77,7 +81,7 @@ func (p *pass) account(o *v1alpha1.VolumeObject, counted []string) {
 		if slices.Contains(counted, node) {
 			continue
 		}
-		p.load[node] += v.Size
+		p.load[node] += onDisk(o, v.Size)
 		p.slots[slot] = append(p.slots[slot], node)
 		// Do not count the pod's own replica or a failing one as a rebuild, because they could
 		// block other rebuilds forever.
@@ -321,7 +325,10 @@ func (p *pass) condemnGarbage(o *v1alpha1.VolumeObject) bool {
 	}
 	var kept []v1alpha1.Garbage
 	for _, g := range o.Status.Garbage {
-		g.Due = g.Due || p.Now.Sub(g.Since.Time) >= p.GarbageAfter
+		if !g.Due && p.Now.Sub(g.Since.Time) >= p.GarbageAfter {
+			g.Due = true
+			requestUnpin(o, g.Replica)
+		}
 		if !g.Due || p.Nodes[g.Node].Object != nil {
 			kept = append(kept, g)
 		}

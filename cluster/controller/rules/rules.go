@@ -12,6 +12,7 @@
 //
 //	nodes.go     detection of lost nodes, from two failure signals
 //	replicas.go  placement, replacement, scaling, accept-loss and garbage
+//	cold.go      eviction limits, and the bucket that holds cold data
 //	summary.go   the status that `kubectl get volumes` shows
 //	pods.go      failover, and rescheduling of blocked pods
 //	rollout.go   sidecar upgrades

@@ -144,3 +144,21 @@ func (r *runner) prune(ctx context.Context, stored *v1alpha1.Snapshot) error {
 	}
 	return r.mirror(ctx, at)
 }
+
+// pruneByClass applies snapshots.keep of the class after a Snapshot without a schedule is stored.
+func (r *runner) pruneByClass(ctx context.Context, stored *v1alpha1.Snapshot) error {
+	keep := r.State().Classes[stored.Status.Class].Snapshots.Keep
+	if keep == nil || *keep < 1 {
+		return nil
+	}
+	at := location{stored.Namespace, stored.Status.Class}
+	deleted, err := r.inventory(at).PruneUnscheduled(ctx, *keep)
+	if err != nil {
+		r.warn(ctx, stored, "PruneFailed", fmt.Errorf("cannot prune snapshots, retrying after the next snapshot: %w", err))
+	}
+	for _, name := range deleted {
+		r.Record(ctx, stored, rules.Event{Reason: "SnapshotDeleted",
+			Message: name + " was pruned according to snapshots.keep of class " + at.class})
+	}
+	return r.mirror(ctx, at)
+}

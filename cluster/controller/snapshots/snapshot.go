@@ -166,6 +166,9 @@ func (r *runner) store(ctx context.Context, o *v1alpha1.Snapshot, g *group.Snaps
 	}
 	r.Record(ctx, o, rules.Event{Reason: "SnapshotStored",
 		Message: "the snapshot is stored in the bucket of class " + o.Status.Class})
+	if o.Labels[v1alpha1.LabelSchedule] == "" {
+		return r.pruneByClass(ctx, o)
+	}
 	return r.prune(ctx, o)
 }
 

@@ -149,6 +149,7 @@ func (r *runner) pass(ctx context.Context, s *rules.State) error {
 			r.start(ctx, at, func(ctx context.Context) error { return r.mirror(ctx, at) })
 		}
 	}
+	r.releaseCold(ctx, s, wanted)
 	wanted[health.BucketChecks] = true
 	r.start(ctx, health.BucketChecks, func(ctx context.Context) error { return r.checkBuckets(ctx, s) })
 	r.forgetAllBut(wanted)

@@ -878,6 +878,24 @@ spec:
                 items:
                   type: string
                 type: array
+              cold:
+                description: Cold names the bucket that holds the volume's cold data.
+                properties:
+                  bucket:
+                    description: Bucket is the URL of the bucket. It is empty if the
+                      volume does not depend on a bucket.
+                    type: string
+                  class:
+                    description: Class is the VolumeClass that provides the bucket's
+                      credentials and the eviction limits.
+                    type: string
+                  unpin:
+                    description: Unpin lists removed replicas whose pins the controller
+                      has yet to drop from the bucket.
+                    items:
+                      type: string
+                    type: array
+                type: object
               conditions:
                 description: Conditions are Ready, Copies, Room, FreeSpace, OwnerHeard
                   and Orphaned.
@@ -950,6 +968,11 @@ spec:
                 format: int64
                 type: integer
               evictAbove:
+                format: int64
+                type: integer
+              evictAfterSeconds:
+                description: EvictAfterSeconds is evictAfter of the class, once it
+                  applies to the volume.
                 format: int64
                 type: integer
               format:

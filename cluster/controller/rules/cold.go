@@ -1,0 +1,107 @@
+package rules
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/volume"
+	"github.com/remora-storage/remora/webhook/spec"
+)
+
+// Reasons of the events about cold data.
+const (
+	ReasonEvictionEnabled  = "EvictionEnabled"
+	ReasonEvictionDisabled = "EvictionDisabled"
+	ReasonEvictionBlocked  = "EvictionBlocked"
+	ReasonBucketChanged    = "ColdBucketChanged"
+	ReasonRecalled         = "ColdDataRecalled"
+)
+
+// reconcileCold makes a volume follow the eviction limits of its class. It keeps this order:
+//
+//  1. The volume is bound to the class's bucket. Lazy restores wait for this step.
+//  2. The limits are set, once every member can read evicted data.
+//  3. When the class drops its limits, the replicas download their cold data.
+//  4. The binding is cleared when no replica depends on the bucket.
+//
+// It reports whether it changed the binding.
+func (p *pass) reconcileCold(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) (changed bool, _ Event) {
+	cold := &o.Status.Cold
+	name := cmp.Or(cold.Class, o.Spec.Class)
+	class := p.Classes[name]
+	limits := spec.EvictionOf(class)
+	switch {
+	case cold.Bound() && class.Bucket.URL != cold.Bucket:
+		// The limits stay, because the volume's data may not fit on the disks.
+		return false, warning(ReasonBucketChanged, "the volume's cold data is in the bucket %s, but VolumeClass %s "+
+			"was deleted or names another bucket, so cold reads can fail; restore spec.bucket of the class",
+			cold.Bucket, name)
+	case !cold.Bound() && !limits.Enabled() || v.Phase == v1alpha1.VolumeDeleted:
+		return false, Event{}
+	case class.Bucket.URL == "":
+		return false, warning(ReasonEvictionBlocked, "all data stays on disk, because VolumeClass %s sets evictAbove "+
+			"or evictAfter but has no bucket; add spec.bucket to the class, and restart the workload", name)
+	case !cold.Bound():
+		cold.Class, cold.Bucket, changed = name, class.Bucket.URL, true
+		volume.Protect(o) // so that deleting the volume also deletes its cold data
+	}
+	switch was := (spec.Eviction{Above: v.EvictAbove, After: v.EvictAfter}); {
+	case was == limits && !limits.Enabled() && p.recalled(o):
+		*cold = v1alpha1.ColdStatus{}
+		return true, normal(ReasonRecalled, "all data is on the disks again, and the volume no longer depends on the bucket")
+	case was == limits || v.Phase != v1alpha1.VolumeReady:
+		return changed, Event{}
+	case !limits.Enabled():
+		v.EvictAbove, v.EvictAfter = 0, 0
+		return changed, normal(ReasonEvictionDisabled, "the replicas are downloading their cold data from the bucket")
+	case !was.Enabled() && p.formatOfAll(o) < v1alpha1.FormatCold:
+		return changed, p.whyNoEviction(o)
+	}
+	v.EvictAbove, v.EvictAfter = limits.Above, limits.After
+	return changed, normal(ReasonEvictionEnabled, "cold data is evicted to the bucket of class %s (%s)", name, limits)
+}
+
+// whyNoEviction warns of a member that runs a release without eviction. A member that reports
+// nothing is covered by the volume's conditions.
+func (p *pass) whyNoEviction(o *v1alpha1.VolumeObject) Event {
+	for _, m := range o.Status.Members {
+		if r := p.Replica(o, m); working(r) && r.Format < v1alpha1.FormatCold {
+			return warning(ReasonEvictionBlocked, "all data stays on disk, because the replica on node %s is served "+
+				"by an older release; finish the upgrade, and restart the workload", m.Node)
+		}
+	}
+	return Event{}
+}
+
+// recalled reports whether no replica of a volume, current or removed, needs the bucket any more.
+func (p *pass) recalled(o *v1alpha1.VolumeObject) bool {
+	return len(o.Status.Garbage)+len(o.Status.Cold.Unpin) == 0 && p.Settled(o) &&
+		!slices.ContainsFunc(o.Status.Members, func(m v1alpha1.Member) bool {
+			r := p.Replica(o, m)
+			return r.Format < v1alpha1.FormatCold || !m.Witness && !r.Recalled
+		})
+}
+
+// requestUnpin queues the removal of a replica's pin. Only garbage that is due qualifies: that
+// decision is final, whereas a list of members may be stale.
+func requestUnpin(o *v1alpha1.VolumeObject, replica string) {
+	if cold := &o.Status.Cold; cold.Bound() && !slices.Contains(cold.Unpin, replica) {
+		cold.Unpin = append(cold.Unpin, replica)
+	}
+}
+
+// ColdBucketKnown reports whether a volume is bound to a bucket that its class still names.
+func (s *State) ColdBucketKnown(o *v1alpha1.VolumeObject) bool {
+	cold := o.Status.Cold
+	return cold.Bound() && s.Classes[cold.Class].Bucket.URL == cold.Bucket
+}
+
+// onDisk returns how much of a volume's content, given in bytes, each replica keeps on its disk.
+// The seals of evicted blocks stay, and take 1.2% of their size.
+func onDisk(o *v1alpha1.VolumeObject, content int64) int64 {
+	if limit := o.Status.EvictAbove; limit > 0 && limit < content {
+		return limit + (content-limit)/80
+	}
+	return content
+}
