@@ -3,6 +3,7 @@ package admission
 import (
 	"context"
 
+	admissionv1 "k8s.io/api/admission/v1"
 	"sigs.k8s.io/controller-runtime/pkg/webhook/admission"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
@@ -18,7 +19,7 @@ func validateObject(_ context.Context, req admission.Request) (admission.Respons
 	switch {
 	// generateName has not been applied yet, so validation is left to the schema and the
 	// controller.
-	case req.Name == "":
+	case req.Name == "", req.Operation == admissionv1.Delete:
 	case req.Kind.Kind == v1alpha1.KindVolumeClass:
 		class, problems = webhook.ParseClass(req.Object.Raw)
 	case req.Kind.Kind == v1alpha1.KindSnapshotSchedule:
@@ -36,11 +37,13 @@ func classWarnings(class spec.Class) (all []string) {
 		all = append(all, "spec.ship: nothing is shipped, because the class has no bucket; "+
 			"fix: add spec.bucket (docs/snapshots.md)")
 	}
-	if class.KeepSnapshots > 0 {
-		all = append(all, "spec.snapshots.keep: has no effect in a cluster; fix: set keep in a SnapshotSchedule")
+	if class.KeepSnapshots > 0 && class.Bucket.URL == "" {
+		all = append(all, "spec.snapshots.keep: no snapshots can be taken, because the class has no bucket; "+
+			"fix: add spec.bucket (docs/snapshots.md)")
 	}
-	if class.EvictAbove > 0 {
-		all = append(all, "spec.evictAbove: has no effect in a cluster, where all data stays on disk; fix: remove it")
+	if (class.EvictAbove > 0 || class.EvictAfter > 0) && class.Bucket.URL == "" {
+		all = append(all, "spec.evictAbove, spec.evictAfter: all data stays on disk, because the class has no bucket; "+
+			"fix: add spec.bucket (docs/cold-data.md)")
 	}
 	return all
 }

@@ -17,7 +17,7 @@ func TestValidateObject(t *testing.T) {
 	bucket := `"bucket": {"url": "http://127.0.0.1/b", "secret": "s", "recoveryKey": "` + public.String()
 	const schedule = `"selector": {}, "keep": {"last": 1}, "schedule": `
 	for _, c := range []struct{ kind, spec, refusal string }{
-		{"VolumeClass", bucket + `"}, "ship": "5s"`, ""},
+		{"VolumeClass", bucket + `"}, "ship": "5s", "evictAbove": "1Gi", "snapshots": {"keep": 3}`, ""},
 		{"VolumeClass", bucket + `"}, "ship": "0s"`, `spec.ship: "0s": is out of range`},
 		{"VolumeClass", bucket + `0"}`, "is mistyped"},
 		{"VolumeClass", strings.Replace(bucket, "http://", "", 1) + `"}`, "has no scheme"},
@@ -30,7 +30,7 @@ func TestValidateObject(t *testing.T) {
 		require.Contains(t, r.Result.Message, c.refusal)
 		require.Empty(t, r.Warnings)
 	}
-	for _, ignored := range []string{`"ship": "5s"`, `"snapshots": {"keep": 3}`, `"evictAbove": "1Gi"`} {
+	for _, ignored := range []string{`"ship": "5s"`, `"snapshots": {"keep": 3}`, `"evictAbove": "1Gi"`, `"evictAfter": "1h"`} {
 		r := admitObject(t, "VolumeClass", ignored)
 		require.True(t, r.Allowed, ignored)
 		require.Len(t, r.Warnings, 1, ignored)

@@ -47,14 +47,16 @@ func (r *updateCheck) warn(format string, args ...any) {
 
 func (h updates) validate(ctx context.Context, req admission.Request) (admission.Response, outcome) {
 	response, result := validateObject(ctx, req)
-	if !response.Allowed || req.Operation != admissionv1.Update {
+	if !response.Allowed || req.Operation != admissionv1.Update && req.Operation != admissionv1.Delete {
 		return response, result
 	}
 	var r updateCheck
 	var err error
 	switch req.Kind.Kind {
 	case v1alpha1.KindVolumeClass:
-		err = h.class(ctx, req, &r)
+		if err = h.keepColdBucket(ctx, req, &r); err == nil && req.Operation == admissionv1.Update {
+			err = h.class(ctx, req, &r)
+		}
 	case v1alpha1.KindVolume:
 		err = h.volume(ctx, req, &r)
 	case "PersistentVolumeClaim":
@@ -149,6 +151,9 @@ func (h updates) volume(ctx context.Context, req admission.Request, r *updateChe
 	class, found := known[now.Spec.Class]
 	switch field := mismatch(class, &old); {
 	case now.Spec.Class == old.Spec.Class:
+	case old.Status.Cold.Bound():
+		r.refuse("spec.class", now.Spec.Class, "cannot change while the volume has cold data in the bucket of its class",
+			old.Spec.Class, "create a volume of the new class, and restore a snapshot into it")
 	case !found:
 		r.refuse("spec.class", now.Spec.Class, "is not a usable VolumeClass", strings.Join(known.Names(), ", "), "choose one of these")
 	case field != "":

@@ -82,13 +82,14 @@ webhooks:
 # would stop taking snapshots. This webhook only validates. It is registered as a mutating webhook
 # so that it runs before schema validation, whose errors give neither the allowed values nor a fix.
 # It also rejects updates that would have no effect, to a Volume or to a claim that a Volume
-# replaces.
+# replaces, and keeps a VolumeClass whose bucket holds cold data.
 - name: objects.remora.dev
   admissionReviewVersions: [v1]
   clientConfig: {service: {namespace: remora-system, name: remora-webhook, path: /validate-objects}}
   rules:
   - {apiGroups: [remora.dev], apiVersions: [v1alpha1], operations: [CREATE, UPDATE], resources: [volumeclasses, snapshotschedules]}
   - {apiGroups: [remora.dev], apiVersions: [v1alpha1], operations: [UPDATE], resources: [volumes]}
+  - {apiGroups: [remora.dev], apiVersions: [v1alpha1], operations: [DELETE], resources: [volumeclasses]}
   - {apiGroups: [""], apiVersions: [v1], operations: [UPDATE], resources: [persistentvolumeclaims]}
   objectSelector:
     matchExpressions: [{key: remora.dev/revision, operator: DoesNotExist}]

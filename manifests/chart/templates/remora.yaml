@@ -1946,6 +1946,14 @@ webhooks:
     resources:
     - volumes
   - apiGroups:
+    - remora.dev
+    apiVersions:
+    - v1alpha1
+    operations:
+    - DELETE
+    resources:
+    - volumeclasses
+  - apiGroups:
     - ""
     apiVersions:
     - v1
