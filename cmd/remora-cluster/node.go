@@ -82,7 +82,7 @@ docs/node.md for the other requirements.`,
 		"HOST:PORT at which the controller queries replica health; empty limits volumes to one replica "+
 			"(default POD_IP of the environment, port 9444)")
 	f.StringVar(&cluster.KeyCache, "key-cache", "/run/remora",
-		"in-memory directory that caches volume keys for API server outages")
+		"in-memory directory that caches volume keys and bucket settings for API server outages")
 	f.StringVar(&namespace, "namespace", "remora-system", "namespace of the Secrets that hold the volume keys")
 	f.StringVar(&kubeconfig, "kubeconfig", "", "path to a kubeconfig file; empty uses the in-cluster configuration")
 	f.StringVar(&logFormat, "log-format", "json", "log format: text or json")

@@ -43,7 +43,9 @@ type Outcome struct {
 	Failed  bool `json:"failed,omitempty"`
 	Skipped bool `json:"skipped,omitempty"` // the volume already existed with other data
 	// DataLoss is set if the volume was restored without some of its data.
-	DataLoss bool   `json:"dataLoss,omitempty"`
+	DataLoss bool `json:"dataLoss,omitempty"`
+	// ColdRead is set, together with Failed, if the failure is a read of cold data and not a restore.
+	ColdRead bool   `json:"coldRead,omitempty"`
 	Message  string `json:"message"`
 }
 

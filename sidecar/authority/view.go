@@ -36,6 +36,8 @@ type Assigned struct {
 	Verify string `json:"verify,omitempty"` // value of v1alpha1.AnnotationVerify
 
 	RebuildRate v1alpha1.Rate `json:"rebuildRate,omitempty"` // from the Volume's spec
+
+	Cold v1alpha1.ColdStatus `json:"cold,omitzero"` // from the Volume's status
 }
 
 // ReplicaHandler is a Handler that also supports volumes with replicas on other nodes.

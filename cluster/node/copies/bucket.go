@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
@@ -49,42 +48,6 @@ func (s *Service) secret(ctx context.Context, namespace, name string) (map[strin
 	return secret.Data, err
 }
 
-// Bucket implements authority.BucketHandler. The plugin passes the credentials to the keeper without
-// storing them.
-func (h *Handler) Bucket(ctx context.Context, name string) (b authority.Bucket, _ error) {
-	if h.self.Tenant != "" || len(validation.IsDNS1123Subdomain(name)) > 0 {
-		return b, refused("this process may not read the bucket configuration of class %q", name)
-	}
-	var class struct{ Spec v1alpha1.ClusterPolicy }
-	if _, err := h.s.cfg.Read(ctx, "/apis/"+v1alpha1.APIVersion+"/volumeclasses/"+name, &class); err != nil {
-		return b, err
-	}
-	named := class.Spec.Bucket
-	if named.URL != "" && named.Identity != "" && named.Secret == "" {
-		return authority.Bucket{URL: named.URL, Identity: string(named.Identity)}, nil
-	}
-	if named.URL == "" || len(validation.IsDNS1123Subdomain(named.Secret)) > 0 {
-		return b, refused("VolumeClass %s does not exist or has no valid spec.bucket", name)
-	}
-	data, err := h.s.secret(ctx, h.s.cfg.Namespace, named.Secret)
-	b = authority.Bucket{URL: named.URL, Secret: h.s.cfg.Namespace + "/" + named.Secret, Variables: map[string]string{},
-		Identity: string(named.Identity)}
-	for key, value := range data {
-		if strings.HasPrefix(key, "AWS_") {
-			b.Variables[key] = strings.TrimSpace(string(value))
-		}
-	}
-	noKeys := b.Variables["AWS_ACCESS_KEY_ID"] == "" || b.Variables["AWS_SECRET_ACCESS_KEY"] == ""
-	if err == nil && named.Identity != "" && data == nil {
-		err = refused("class %s names the Secret %s, which is missing or empty; create it, or remove spec.bucket.secret",
-			name, b.Secret)
-	} else if err == nil && named.Identity == "" && noKeys {
-		err = refused("class %s needs the Secret %s in namespace %s, with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
-			name, named.Secret, h.s.cfg.Namespace)
-	}
-	return b, err
-}
-
 // SourceKey implements authority.BucketHandler. A tenant cannot get another tenant's key, because both
 // the key's Secret and the wrapped key are bound to the tenant.
 func (h *Handler) SourceKey(ctx context.Context, name string, source authority.Source) ([]byte, error) {
@@ -116,7 +79,9 @@ func (h *Handler) Restored(name string, o authority.Outcome) {
 	}
 	e := kube.Event{Namespace: h.pod.Namespace, Pod: h.pod.Name, UID: h.pod.UID,
 		Warning: o.Failed || o.Skipped || o.DataLoss, Reason: "VolumeRestored", Message: "Volume " + name + ": " + o.Message}
-	if o.Failed {
+	if o.ColdRead {
+		e.Reason = "ColdReadFailed"
+	} else if o.Failed {
 		e.Reason = health.ReasonRestoreFailed
 	} else if o.Skipped {
 		e.Reason = "RestoreSkipped"

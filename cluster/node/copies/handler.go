@@ -151,7 +151,8 @@ func (h *Handler) view(ctx context.Context) (view authority.View, err error) {
 		}
 		v := r.Volume(by.Owner)
 		view.Volumes = append(view.Volumes, authority.Assigned{Volume: v, Disk: by.Disk,
-			Verify: r.Object.Annotations[v1alpha1.AnnotationVerify], RebuildRate: r.Object.Spec.RebuildRate})
+			Verify: r.Object.Annotations[v1alpha1.AnnotationVerify], RebuildRate: r.Object.Spec.RebuildRate,
+			Cold: r.Object.Status.Cold})
 		for _, node := range volume.Concerned(r.Object) {
 			if node != s.cfg.Node && (volume.HasMember(&v, node) || slices.Contains(v.Nodes, node)) {
 				view.Keepers[node] = contacts[node].Keeper

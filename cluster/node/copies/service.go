@@ -96,6 +96,7 @@ type Config struct {
 	Node      string
 	Root      string // the data directory, which holds the disk directories
 	Namespace string // the namespace in which Remora is installed
+	CacheDir  string // in-memory directory for the settings of buckets
 	Pod       string // name of the plugin's pod
 	Address   string // HOST:PORT at which the controller fetches the report
 	API       API
@@ -123,6 +124,8 @@ type Service struct {
 	ledger *ledger.Ledger
 	ca     *identity.CA
 	probe  diskProbe
+	// bucketCache guards the bucket settings in Config.CacheDir.
+	bucketCache sync.Mutex
 	// These channels wake the assign, sweep and publish loops.
 	reassign, resweep, republish chan struct{}
 	// prepared holds the volume bytes for which each directory was handed to the keeper, and grown
