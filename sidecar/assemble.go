@@ -124,15 +124,15 @@ func (s *sidecar) pluginIf(use bool) *authority.Node {
 	return new(s.cfg.plugin())
 }
 
-// disableUnsupported turns off the class settings that cannot work through the keeper's bucket
-// relay: eviction of cold data, and log shipping for a class without a bucket.
+// disableUnsupported turns off the class settings that cannot work in a cluster if the class has no
+// bucket: eviction of cold data, and log shipping.
 func (s *sidecar) disableUnsupported() {
 	s.cfg.Volumes = slices.Clone(s.cfg.Volumes)
 	for i := range s.cfg.Volumes {
 		v := &s.cfg.Volumes[i]
-		if v.EvictAbove > 0 {
-			s.cfg.Logger.Warn("ignoring evictAbove of the class: tiering is not supported in a cluster", "volume", v.Name)
-			v.EvictAbove = 0
+		if v.Eviction().Enabled() && v.Bucket.Class == "" {
+			s.cfg.Logger.Warn("eviction is disabled: the class sets evictAbove or evictAfter but has no bucket", "volume", v.Name)
+			v.EvictAbove, v.Bucket.EvictAfter = 0, 0
 		}
 		if v.Ship > 0 && v.Bucket.Class == "" {
 			s.cfg.Logger.Warn("log shipping is disabled: the class sets ship but has no bucket", "volume", v.Name)

@@ -23,6 +23,9 @@ func (s *sidecar) reportHealth(ctx context.Context) {
 // pod's own volumes.
 func (s *sidecar) health() health.Process {
 	p := s.reporter.Health()
+	for i := range p.Replicas {
+		p.Replicas[i].Recalled = s.backup.Recalled(p.Replicas[i].Volume)
+	}
 	for _, v := range s.volumes {
 		st, usage, log := v.status(), v.usage(), v.backup.LogHealth()
 		for i := range p.Replicas {

@@ -35,6 +35,7 @@ import (
 	"github.com/remora-storage/remora/tiering/cold"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/snapshot"
+	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
@@ -73,6 +74,7 @@ type Host interface {
 type Service struct {
 	cfg         Config
 	bucket      *bucket.Bucket // nil if unavailable is set
+	endpoint    *observed.Endpoint
 	observed    *observed.Operations
 	unavailable error // why there is no bucket
 	tiers       cold.Tiers
@@ -91,7 +93,7 @@ func New(cfg Config) *Service {
 // openBucket sets up the configured bucket, or stores in s.unavailable why there is none.
 func (s *Service) openBucket() {
 	if s.cfg.Relay != nil {
-		s.useBucket(relay.NewClient(s.cfg.Relay.RelayAccess, s.classOf), "keeper")
+		s.useBucket(relay.NewClient(s.cfg.Relay.RelayAccess, s.bucketOf), "keeper")
 		return
 	}
 	if s.cfg.Bucket.URL == "" {
@@ -113,25 +115,53 @@ func (s *Service) openBucket() {
 func (s *Service) useBucket(end bucket.Endpoint, name string) {
 	s.cfg.Trace.Registry().MustRegister(&s.tiers, &s.queues)
 	s.observed = observed.NewOperations(s.cfg.Trace)
-	s.bucket = bucket.New(observed.New(end, name, s.cfg.Trace), bucket.Config{})
+	s.endpoint = observed.New(end, name, s.cfg.Trace)
+	s.bucket = bucket.New(s.endpoint, bucket.Config{})
 }
 
-// classOf returns the class whose bucket holds the object with the given key. The key contains the
-// ID of a volume or of a volume's encryption key.
-func (s *Service) classOf(key string) string {
+// bucketOf returns the volume.BucketRef of the bucket that holds the object with the given key. The
+// key contains the ID of a volume or of a volume's encryption key.
+func (s *Service) bucketOf(key string) string {
 	id, _ := pack.VolumeOf(key)
 	has := func(o v1alpha1.Volume) bool { return o.UID != "" && string(id) == o.UID || key == "key/"+o.KeyID }
 	for _, v := range s.volumes {
 		if has(v.claim.Object()) {
-			return v.spec.Bucket.Class
+			return s.refOfVolume(v.claim.Name())
 		}
 	}
 	for _, o := range s.cfg.Cluster.View().Volumes { // a keeper uploads snapshots that a pod left behind
 		if has(o.Volume) {
-			return o.Class
+			return refOf(o, o.Class)
 		}
 	}
 	return ""
+}
+
+// refOf returns the bucket that a volume is bound to, or else the current bucket of class.
+func refOf(a authority.Assigned, class string) string {
+	if a.Cold.Bound() {
+		return string(volume.ColdBucket(a.Cold))
+	}
+	return class
+}
+
+// refOfVolume returns the bucket of a volume that this process serves.
+func (s *Service) refOfVolume(name string) string {
+	a := s.cfg.Cluster.Assigned(name)
+	if v := s.ownVolume(name); v != nil {
+		return refOf(a, v.spec.Bucket.Class)
+	}
+	return refOf(a, a.Class)
+}
+
+// bucketFor returns a volume's bucket for requests that also concern other volumes, such as the
+// source of its restore.
+func (s *Service) bucketFor(name string) *bucket.Bucket {
+	if s.cfg.Relay == nil {
+		return s.bucket
+	}
+	end := relay.NewClient(s.cfg.Relay.RelayAccess, func(string) string { return s.refOfVolume(name) })
+	return bucket.New(s.endpoint.Also(end), bucket.Config{})
 }
 
 // ownVolume returns the pod's volume that is bound to the named Volume object, or nil.
@@ -182,6 +212,8 @@ type Volume struct {
 
 	shipped atomic.Pointer[shippedLog] // nil unless the log is being shipped
 	held    atomic.Pointer[writeHold]  // nil unless writes are paused for a snapshot
+
+	registered atomic.Bool // the inventory lists the volume and its wrapped key
 }
 
 // Add registers one of the pod's own volumes. All calls to Add must precede any other use of the

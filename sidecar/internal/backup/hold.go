@@ -70,7 +70,7 @@ func (v *Volume) holdWrites(ctx context.Context, limit time.Duration) (*writeHol
 // freezesDisk reports whether a snapshot freezes the file system of a block volume, so that the
 // snapshot is clean. A volume that evicts data is not frozen, because the freeze could wait for
 // writes that in turn wait for an upload to free disk space.
-func (v *Volume) freezesDisk() bool { return v.mount.HasDevice() && v.spec.EvictAbove == 0 }
+func (v *Volume) freezesDisk() bool { return v.mount.HasDevice() && !v.evicts() }
 
 // stopWrites pauses writes and returns the function that resumes them. The caller must call resume
 // even after an error, because a freeze that timed out may still take effect.

@@ -7,8 +7,6 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/sidecar/authority"
 	"github.com/remora-storage/remora/sidecar/internal/clock"
-	"github.com/remora-storage/remora/tiering/bucket"
-	"github.com/remora-storage/remora/tiering/bucket/relay"
 	"github.com/remora-storage/remora/tiering/inventory"
 	"github.com/remora-storage/remora/tiering/pack"
 )
@@ -26,8 +24,7 @@ func (v *Volume) Inventory() *inventory.Client {
 	if plugin == nil {
 		return c
 	}
-	class := func(string) string { return v.spec.Bucket.Class }
-	c.Bucket = bucket.New(relay.NewClient(plugin.RelayAccess, class), bucket.Config{})
+	c.Bucket = v.s.bucketFor(v.claim.Name())
 	c.Key = func(ctx context.Context, of inventory.Volume, wrapped [][]byte) ([]byte, error) {
 		if string(of.ID) == own.UID {
 			return plugin.Key(ctx, own.Name)
@@ -39,19 +36,31 @@ func (v *Volume) Inventory() *inventory.Client {
 
 // Register stores the volume's name and wrapped key in the bucket's inventory, and retries until it
 // succeeds or ctx is canceled. Snapshots that are not part of a snapshot group depend on this
-// entry. In a cluster only log shipping takes such snapshots.
+// entry. In a cluster, only log shipping needs it from the start.
 func (v *Volume) Register(ctx context.Context) {
 	use := v.spec.Bucket
 	if v.s.bucket == nil || use.Class+use.RecoveryKey == "" || v.s.cfg.InCluster && v.spec.Ship == 0 {
 		return
 	}
-	own, c := InventoryEntry(v.claim.Object()), v.Inventory()
-	own.Name = v.claim.BucketName()
 	for wait := time.Second; ; wait = min(2*wait, time.Minute) {
-		err := c.Register(ctx, own, use.RecoveryKey)
+		err := v.register(ctx)
 		if err == nil || clock.Sleep(ctx, wait) != nil {
 			return
 		}
-		v.s.cfg.Logger.Warn("cannot register the volume in the bucket for use with the recovery key, retrying", "volume", own.Name, "err", err)
+		v.s.cfg.Logger.Warn("cannot register the volume in the bucket for use with the recovery key, retrying",
+			"volume", v.claim.BucketName(), "err", err)
 	}
+}
+
+func (v *Volume) register(ctx context.Context) error {
+	if v.registered.Load() {
+		return nil
+	}
+	own := InventoryEntry(v.claim.Object())
+	own.Name = v.claim.BucketName()
+	err := v.Inventory().Register(ctx, own, v.spec.Bucket.RecoveryKey)
+	if err == nil {
+		v.registered.Store(true)
+	}
+	return err
 }

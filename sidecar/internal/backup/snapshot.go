@@ -91,6 +91,12 @@ func (v *Volume) snapshotForEviction(ctx context.Context) (bool, error) {
 	if err != nil {
 		return false, nil
 	}
+	// Store the wrapped key first, so that cold data can be recovered without this cluster.
+	if v.s.cfg.InCluster {
+		if err := v.register(ctx); err != nil {
+			return true, fmt.Errorf("register the volume in the bucket: %w", err)
+		}
+	}
 	if waiting := q.Waiting(); len(waiting) > 0 {
 		_, err = q.Wait(ctx, waiting[0].Name)
 	} else {

@@ -6,34 +6,51 @@ import (
 	"net/http"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/disk"
 	"github.com/remora-storage/remora/sidecar/replication"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/cold"
 	"github.com/remora-storage/remora/tiering/pack"
+	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// Attach connects a replica to the bucket for snapshot uploads and, in dev mode, for tiering. It
-// does nothing if there is no bucket.
+// Attach connects a replica to the bucket for snapshot uploads and tiering. It does nothing if there
+// is no bucket.
 func (s *Service) Attach(g *replication.Group, o *v1alpha1.Volume, r *diskdir.Replica, keys *seal.Keys) {
 	id, err := pack.ParseVolume(o.UID)
 	if s.bucket == nil || err != nil {
 		return
 	}
-	if s.cfg.Relay != nil { // a cluster supports snapshots, but not tiering
-		if v := s.ownVolume(o.Name); v == nil || v.spec.Bucket.Class != "" {
-			s.attachQueue(g, o, r.Path(), keys, nil)
-		}
+	if v := s.ownVolume(o.Name); s.cfg.Relay != nil && v != nil && v.spec.Bucket.Class == "" && !usesBucket(g.Store(), s.cfg.FS) {
 		return
 	}
-	name, limit, logger := o.Name, o.EvictAbove, s.cfg.Logger.With("volume", o.Name)
-	t, err := cold.Open(cold.Config{
-		Replica: g, ID: r.Info().Replica.String(), FS: s.cfg.FS, Dir: r.Path(), Logger: logger,
-		Catalogue: &catalogue.Client{Bucket: s.bucket, Volume: id, Keys: keys, Now: s.cfg.Now},
+	cfg := s.tierConfig(g, o)
+	cfg.ID, cfg.Dir = r.Info().Replica.String(), r.Path()
+	cfg.Catalogue = &catalogue.Client{Bucket: s.bucketFor(o.Name), Volume: id, Keys: keys, Now: s.cfg.Now}
+	t, err := cold.Open(cfg)
+	if err != nil {
+		cfg.Logger.Error("cannot read the data that a lazy restore has not downloaded yet; restore the volume again", "err", err)
+	}
+	s.attachQueue(g, o, r.Path(), keys, t)
+	if s.tiers.Add(o.Name, t); s.cfg.Relay == nil {
+		g.AttachTier(t)
+		return
+	}
+	_, err = s.cfg.FS.Stat(filepath.Join(r.Path(), pack.OriginFile))
+	g.AttachTier(&clusterTier{Tier: t, s: s, name: o.Name, restored: err == nil})
+}
+
+// tierConfig returns the settings of a tier that do not depend on the replica's directory.
+func (s *Service) tierConfig(g *replication.Group, o *v1alpha1.Volume) cold.Config {
+	name, initial := o.Name, spec.Eviction{Above: o.EvictAbove, After: o.EvictAfter}
+	cfg := cold.Config{
+		Replica: g, FS: s.cfg.FS, Logger: s.cfg.Logger.With("volume", name),
 		Name:      strings.TrimPrefix(o.Namespace+"."+name, "default."),
 		PeersRoom: g.PeersRoom,
 		PeersHot: func(ctx context.Context) []store.Want {
@@ -42,21 +59,8 @@ func (s *Service) Attach(g *replication.Group, o *v1alpha1.Volume, r *diskdir.Re
 			}
 			return g.PeersHot(ctx)
 		},
-		Limit: func() int64 {
-			if v := s.ownVolume(name); v != nil {
-				return v.spec.EvictAbove
-			} else if now, ok := s.cfg.Host.Object(name); ok {
-				return now.EvictAbove
-			}
-			return limit
-		},
-		Members: func(ctx context.Context) (ids []string, _ error) {
-			now, err := s.cfg.Objects.Get(ctx, name)
-			for _, m := range now.Members {
-				ids = append(ids, m.Replica)
-			}
-			return ids, err
-		},
+		Limit: func() int64 { return s.limits(name, initial).Above },
+		After: func() time.Duration { return s.limits(name, initial).After },
 		Upload: func(ctx context.Context) (bool, error) {
 			v := s.ownVolume(name)
 			if v == nil {
@@ -67,25 +71,44 @@ func (s *Service) Attach(g *replication.Group, o *v1alpha1.Volume, r *diskdir.Re
 		Observe: func(ctx context.Context, operation string, work func(context.Context) error) error {
 			return s.observed.Do(ctx, name, operation, work)
 		},
-	})
-	if err != nil {
-		logger.Error("cannot read the data that a lazy restore has not downloaded yet; restore the volume again", "err", err)
 	}
-	s.attachQueue(g, o, r.Path(), keys, t)
-	g.AttachTier(s.tiers.Add(name, t))
+	if s.cfg.Relay != nil {
+		// Members stays nil: the node's list may be stale, so the controller drops the pins of
+		// removed replicas.
+		cfg.Timeout = clusterFetchTimeout
+		return cfg
+	}
+	cfg.Members = func(ctx context.Context) (ids []string, _ error) {
+		now, err := s.cfg.Objects.Get(ctx, name)
+		for _, m := range now.Members {
+			ids = append(ids, m.Replica)
+		}
+		return ids, err
+	}
+	return cfg
+}
+
+// usesBucket reports whether some of a store's blocks are only in a bucket. The store may be nil.
+func usesBucket(s *store.Store, fs disk.FS) bool {
+	if s == nil {
+		return false
+	}
+	_, err := fs.Stat(filepath.Join(s.Dir(), pack.OriginFile))
+	return s.Counts().EvictedBytes > 0 || err == nil && !s.Complete()
 }
 
 // CheckTier returns an error if some of the volume's data is only in the bucket and no bucket is
-// configured. If there is a bucket, CheckTier publishes the eviction threshold in the Volume object
-// for the other replicas.
+// configured. In dev mode, which has no controller, CheckTier also publishes the eviction limits in
+// the Volume object for the other replicas.
 func (v *Volume) CheckTier(ctx context.Context, s *store.Store) error {
 	unavailable := v.s.unavailable
 	if unavailable == nil {
-		if v.claim.Object().EvictAbove == v.spec.EvictAbove {
+		limits, known := v.spec.Eviction(), v.claim.Object()
+		if v.s.cfg.Relay != nil || known.EvictAbove == limits.Above && known.EvictAfter == limits.After {
 			return nil
 		}
 		o, err := v.s.cfg.Host.Modify(ctx, v.claim.Name(), func(o *v1alpha1.Volume) error {
-			o.EvictAbove = v.spec.EvictAbove
+			o.EvictAbove, o.EvictAfter = limits.Above, limits.After
 			return nil
 		})
 		if err == nil {
@@ -93,12 +116,11 @@ func (v *Volume) CheckTier(ctx context.Context, s *store.Store) error {
 		}
 		return err
 	}
-	_, err := v.s.cfg.FS.Stat(filepath.Join(s.Dir(), pack.OriginFile))
-	if s.Counts().EvictedBytes > 0 || err == nil && !s.Complete() {
+	if usesBucket(s, v.s.cfg.FS) {
 		return fmt.Errorf("some of the volume's data exists only in a bucket, but %w", unavailable)
 	}
-	if v.spec.EvictAbove > 0 {
-		v.s.cfg.Logger.Warn("ignoring evictAbove of the class: no bucket is available, so all data stays on disk",
+	if v.spec.Eviction().Enabled() {
+		v.s.cfg.Logger.Warn("ignoring evictAbove and evictAfter of the class: no bucket is available, so all data stays on disk",
 			"volume", v.claim.Name(), "err", unavailable)
 	}
 	return nil

@@ -22,6 +22,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/internal/disks"
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/tiering/inventory"
+	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/resolve"
 	"github.com/remora-storage/remora/tiering/restore"
 	"github.com/remora-storage/remora/tiering/snapshot"
@@ -56,12 +57,15 @@ type Volume struct {
 	claim    *claim.Claim
 	backup   *backup.Volume
 	setState func(string)
+
+	sourceKeys map[pack.Volume][]byte // the keys that findSource has used
 }
 
 // New returns the restorer of a claimed volume. It reports progress by calling setState with the
 // states of package status.
 func New(cfg *Config, c *claim.Claim, b *backup.Volume, setState func(string)) *Volume {
-	return &Volume{cfg: cfg, spec: c.Spec(), claim: c, backup: b, setState: setState}
+	return &Volume{cfg: cfg, spec: c.Spec(), claim: c, backup: b, setState: setState,
+		sourceKeys: map[pack.Volume][]byte{}}
 }
 
 // RestoreAll restores the pod's new volumes, and keeps them from starting at different points in
@@ -202,13 +206,18 @@ func (v *Volume) restore(ctx context.Context, keys *seal.Keys) (*restore.Snapsho
 	if err := v.recordRestore(ctx); err != nil {
 		return nil, err
 	}
+	var origin *pack.Origin
 	if release, err := s.Source().Hold(ctx, s.Number, v.claim.Name()); err == nil {
 		defer release()
+		if origin, err = v.lazyOrigin(ctx, s); err != nil {
+			return nil, err
+		}
 	} else { // pinning writes to the bucket, but a full bucket must still allow restores
 		v.cfg.Logger.Warn("cannot pin the snapshot; do not delete it until the restore completes", "err", err)
 	}
-	v.cfg.Logger.Info("restoring volume", "volume", v.claim.Name(), "from", v.spec.Bucket.From, "blocks", s.Blocks)
-	return s, v.createReplica(ctx, s, keys)
+	v.cfg.Logger.Info("restoring volume", "volume", v.claim.Name(), "from", v.spec.Bucket.From, "blocks", s.Blocks,
+		"lazy", origin != nil)
+	return s, v.createReplica(ctx, s, keys, origin)
 }
 
 func (v *Volume) findSource(ctx context.Context) (*restore.Snapshot, error) {
@@ -222,7 +231,15 @@ func (v *Volume) findSource(ctx context.Context) (*restore.Snapshot, error) {
 			known = append(known, backup.InventoryEntry(o))
 		}
 	}
-	s, err := resolve.From(ctx, v.backup.Inventory(), v.claim.BucketName(), from, known...)
+	inv := v.backup.Inventory()
+	lookUp := inv.Key
+	inv.Key = func(ctx context.Context, of inventory.Volume, wrapped [][]byte) (key []byte, err error) {
+		if key, err = lookUp(ctx, of, wrapped); err == nil {
+			v.sourceKeys[of.ID] = key
+		}
+		return key, err
+	}
+	s, err := resolve.From(ctx, inv, v.claim.BucketName(), from, known...)
 	if err == nil && s.Size > v.spec.Size {
 		return nil, fmt.Errorf("the snapshot is larger than the volume: set %s to at least %dMi",
 			v.spec.Setting(spec.AttrSize), (s.Size+1<<20-1)>>20)
@@ -231,8 +248,8 @@ func (v *Volume) findSource(ctx context.Context) (*restore.Snapshot, error) {
 }
 
 // createReplica restores the snapshot into the volume's first replica, and then adds the replica to
-// the Volume object.
-func (v *Volume) createReplica(ctx context.Context, s *restore.Snapshot, keys *seal.Keys) error {
+// the Volume object. If origin is set, it restores only the metadata.
+func (v *Volume) createReplica(ctx context.Context, s *restore.Snapshot, keys *seal.Keys, origin *pack.Origin) error {
 	cfg, o := v.cfg, v.claim.Object()
 	groupID, err := diskdir.ParseID(o.Group)
 	if err != nil {
@@ -243,11 +260,14 @@ func (v *Volume) createReplica(ctx context.Context, s *restore.Snapshot, keys *s
 		return err
 	}
 	place := snapshot.Place{FS: cfg.FS, Tenant: cfg.Tenant, Volume: o.Name, UID: o.UID, Group: groupID,
-		Keys: keys, Rand: cfg.Rand, Logger: cfg.Logger}
+		Keys: keys, Rand: cfg.Rand, Logger: cfg.Logger, Origin: origin}
 	if v.spec.Bucket.AcceptDataLoss {
 		place.AcceptDataLoss = func(loss *restore.DataLossError) { v.reportDataLoss(ctx, loss) }
 	}
 	id, err := snapshot.CreateReplicaIn(ctx, s, d.Dir, place, v.spec.FSType)
+	if err == nil && origin != nil {
+		err = s.Source().PinForever(ctx, s.Number, origin.Pin, v.claim.Name())
+	}
 	// Advance the epoch to at least that of the snapshot, in steps that the node plugin permits.
 	for err == nil && (v.claim.Object().Epoch < uint64(s.Position.Epoch) ||
 		v.claim.Object().Incarnation < uint32(s.Position.Incarnation)) {

@@ -1,0 +1,115 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/sidecar/internal/clock"
+	"github.com/remora-storage/remora/tiering/cold"
+	"github.com/remora-storage/remora/webhook/spec"
+)
+
+// In a cluster, the controller binds a volume to its class's bucket and then sets the eviction
+// limits; see rules.reconcileCold. Both reach this process through the node plugin's view.
+const (
+	// clusterFetchTimeout is how long a cold read waits in a cluster. It equals the default hang
+	// budget, so that replacing a keeper is a pause, as replacing a sidecar is.
+	clusterFetchTimeout = 10 * time.Minute
+	bindingPoll         = time.Second
+	bindingTimeout      = time.Minute // how long a restore waits for the controller to bind the volume
+	coldEventEvery      = time.Minute
+)
+
+// limits returns the eviction limits that apply to a volume now. initial is for a volume that this
+// process knows nothing about.
+func (s *Service) limits(name string, initial spec.Eviction) spec.Eviction {
+	if s.cfg.Relay != nil {
+		if a := s.cfg.Cluster.Assigned(name); a.Cold.Bound() {
+			return spec.Eviction{Above: a.EvictAbove, After: a.EvictAfter}
+		} else if a.UID != "" {
+			return spec.Eviction{}
+		}
+	} else if v := s.ownVolume(name); v != nil {
+		return v.spec.Eviction()
+	} else if o, ok := s.cfg.Host.Object(name); ok {
+		return spec.Eviction{Above: o.EvictAbove, After: o.EvictAfter}
+	}
+	return initial
+}
+
+// evicts reports whether the volume has an eviction limit.
+func (v *Volume) evicts() bool {
+	return v.s.bucket != nil && v.s.limits(v.claim.Name(), spec.Eviction{}).Enabled()
+}
+
+// ColdBucket returns the URL of the bucket if a restore of the volume can be lazy, and "" if the
+// restore must download everything. It waits for the controller to bind a volume whose class has an
+// eviction limit.
+func (v *Volume) ColdBucket(ctx context.Context) string {
+	if !v.spec.Eviction().Enabled() || v.s.bucket == nil {
+		return ""
+	} else if v.s.cfg.Relay == nil {
+		return v.s.cfg.Bucket.URL
+	}
+	ctx, cancel := context.WithTimeout(ctx, bindingTimeout)
+	defer cancel()
+	for {
+		if a := v.s.cfg.Cluster.Assigned(v.claim.Name()); a.Cold.Bound() && a.Cold.Class == v.spec.Bucket.Class {
+			return a.Cold.Bucket
+		} else if clock.Sleep(ctx, bindingPoll/20) != nil {
+			v.s.cfg.Logger.Warn("downloading the whole volume, because the controller has not enabled cold data for it",
+				"volume", v.claim.Name())
+			return ""
+		}
+	}
+}
+
+// clusterTier is the tier of a replica in a cluster, where most volumes never have cold data.
+type clusterTier struct {
+	*cold.Tier
+	s        *Service
+	name     string
+	restored bool         // the replica was lazily restored, and may still need its source
+	reported atomic.Int64 // when the last event was emitted, in Unix nanoseconds
+}
+
+// Run makes no bucket request until the volume depends on a bucket.
+func (t *clusterTier) Run(ctx context.Context) {
+	for !t.restored && !t.s.cfg.Cluster.Assigned(t.name).Cold.Bound() && t.Status().Evicted == 0 {
+		if clock.Sleep(ctx, bindingPoll) != nil {
+			break
+		}
+	}
+	t.Tier.Run(ctx)
+}
+
+// Fetch reports a failed read in an event on the pod, because the application sees only EIO.
+func (t *clusterTier) Fetch(ctx context.Context, ino meta.Ino, chunk uint64, first, n uint32) (bool, error) {
+	isCold, err := t.Tier.Fetch(ctx, ino, chunk, first, n)
+	if err == nil || ctx.Err() != nil || errors.Is(err, context.Canceled) {
+		return isCold, err
+	}
+	last, now := t.reported.Load(), time.Now().UnixNano()
+	if now-last > int64(coldEventEvery) && t.reported.CompareAndSwap(last, now) {
+		ctx, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		// Best effort; the failure is also logged and counted.
+		_ = t.s.cfg.Relay.Restored(ctx, t.name, authority.Outcome{Failed: true, ColdRead: true,
+			Message: fmt.Sprintf("cannot read cold data from the bucket: %v", err)})
+	}
+	return isCold, err
+}
+
+// Recalled reports whether a replica has stopped evicting and has all of its data on disk.
+func (s *Service) Recalled(name string) bool {
+	if t := s.tiers.Get(name); t != nil {
+		return t.Recalled()
+	}
+	v := s.ownVolume(name)
+	return v != nil && v.spec.Bucket.Class == "" // Attach gave the replica no tier
+}
