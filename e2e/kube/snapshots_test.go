@@ -5,17 +5,8 @@ package kube
 import (
 	"context"
 	"fmt"
-	"net"
-	"net/http"
-	"net/http/httputil"
-	"net/url"
-	"os"
-	"os/exec"
-	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -24,59 +15,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/e2e/cluster/binaries"
-	"github.com/remora-storage/remora/e2e/gateway"
 )
-
-// backup is a local S3 bucket that verifies request signatures, together with a recovery key.
-type backup struct {
-	url, access, secret, public, keyFile string
-	unavailable                          atomic.Bool
-	full                                 atomic.Bool  // PUTs are refused until a pack is deleted
-	packDelay                            atomic.Int64 // a time.Duration that delays each pack download
-}
-
-func newBackup(t *testing.T) *backup {
-	if !here.own {
-		t.Skip("uses a local bucket, which needs the cluster of `make cluster`")
-	}
-	program, err := binaries.Bucket(t.Context(), os.Stderr)
-	require.NoError(t, err)
-	g, err := gateway.Start(context.WithoutCancel(t.Context()), gateway.Config{Dir: t.TempDir(), Bucket: "volumes"}, program)
-	require.NoError(t, err)
-	t.Cleanup(g.Close)
-	behind, err := url.Parse(strings.TrimSuffix(g.URL, "/volumes"))
-	require.NoError(t, err)
-	credentials, err := os.ReadFile(g.Credentials)
-	require.NoError(t, err)
-	values := regexp.MustCompile(`= *(\S+)`).FindAllStringSubmatch(string(credentials), 2)
-	l, err := net.Listen("tcp", "10.250.0.1:0") // the bridge of the test cluster
-	require.NoError(t, err)
-	b := &backup{url: "http://" + l.Addr().String() + "/volumes", access: values[0][1], secret: values[1][1],
-		keyFile: filepath.Join(t.TempDir(), "recovery.key")}
-	proxy := httputil.NewSingleHostReverseProxy(behind)
-	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Method == http.MethodGet && strings.Contains(r.URL.Path, "/pack/") {
-			time.Sleep(time.Duration(b.packDelay.Load()))
-		}
-		if r.Method == http.MethodDelete && strings.Contains(r.URL.Path, "/pack/") {
-			b.full.Store(false)
-		}
-		if b.unavailable.Load() {
-			w.WriteHeader(http.StatusServiceUnavailable)
-		} else if r.Method == http.MethodPut && b.full.Load() {
-			w.WriteHeader(http.StatusInsufficientStorage)
-		} else {
-			proxy.ServeHTTP(w, r)
-		}
-	})}
-	go func() { _ = server.Serve(l) }()
-	t.Cleanup(func() { _ = server.Close() })
-	public, err := exec.Command(filepath.Join(here.root, "bin", "remora"), "key", "new", b.keyFile).Output()
-	require.NoError(t, err)
-	b.public = strings.TrimSpace(string(public))
-	return b
-}
 
 // systemSecret creates a Secret in remora-system for the duration of the test.
 func (s *space) systemSecret(name string, args ...string) {
@@ -234,6 +173,18 @@ func TestSnapshotSchedule(t *testing.T) {
 	require.Zero(t, restarts(s.ready("db-0"), "writer"))
 }
 
+// replaceCluster destroys the cluster, and creates a new one with Remora and the test's namespace.
+func (s *space) replaceCluster() {
+	s.clusterCommand("down")
+	s.clusterCommand("up")
+	k, err := setUp(s.t.Context())
+	require.NoError(s.t, err)
+	*here = *k
+	require.NoError(s.t, k.install(s.t.Context(), "self-signed"))
+	require.NotContains(s.t, s.kubectl("get", "secrets", "-A"), "volume-")
+	s.createNamespace()
+}
+
 // TestAnotherCluster destroys the whole cluster, including etcd and all disks. A new cluster
 // restores PostgreSQL from only the bucket and the recovery key, both from a snapshot and from the
 // shipped log.
@@ -258,15 +209,7 @@ exec postgres -D /data/pg -k /tmp -c listen_addresses=`, restricted)
 	query("db-0", "delete from orders where n > 10")
 	query("db-0", "select pg_sleep(10)") // wait out the maximum lag of log shipping
 
-	s.clusterCommand("down")
-	s.clusterCommand("up")
-	k, err := setUp(t.Context())
-	require.NoError(t, err)
-	*here = *k
-	require.NoError(t, k.install(t.Context(), "self-signed"))
-	require.NotContains(t, s.kubectl("get", "secrets", "-A"), "volume-")
-
-	s.createNamespace()
+	s.replaceCluster()
 	s.backedClass(b, "ship: 1s,")
 	s.applyBacked(statefulSet("db", 1, server), s.name, from)
 	s.waitForEvent("RestoreFailed", "kubectl create secret generic remora-recovery")

@@ -1,0 +1,214 @@
+//go:build kube
+
+package kube
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/sidecar/status"
+	"github.com/remora-storage/remora/volume"
+)
+
+const mebibyte = 1 << 20
+
+// newColdSpace returns a space whose class, named like the space, has a bucket and the given fields.
+func newColdSpace(t *testing.T, fields string) (*backup, *space) {
+	b, s := newBackup(t), newFaultySpace(t)
+	t.Cleanup(func() { // a class with cold data can only be deleted after its volumes
+		if !t.Failed() {
+			s.kubectl("delete", "statefulsets,pvc,volumes.remora.dev", "--all")
+			s.until("the class to be deleted", func() bool {
+				_, err := s.try("delete", "volumeclass", s.name, "--ignore-not-found")
+				return err == nil
+			})
+		}
+	})
+	s.backedClass(b, fields)
+	return b, s
+}
+
+// tierOf returns the state of a pod's only volume, as its sidecar reports it.
+func (s *space) tierOf(pod string) (v status.Volume) {
+	var report status.Pod
+	out, err := s.try("get", "--raw", fmt.Sprintf("/api/v1/namespaces/%s/pods/%s:9440/proxy/status", s.name, pod))
+	if err == nil && json.Unmarshal([]byte(out), &report) == nil && len(report.Volumes) == 1 {
+		v = report.Volumes[0]
+	}
+	return v
+}
+
+func (s *space) awaitCold(pod string, bytes uint64) {
+	s.t.Helper()
+	s.until(fmt.Sprintf("%d MiB of cold data", bytes/mebibyte), func() bool { return s.tierOf(pod).InBucket >= bytes })
+}
+
+// readDirect returns the checksum of a file, bypassing the page cache.
+func (s *space) readDirect(pod, file string) string {
+	return s.inPod(pod, "set -o pipefail; dd if="+file+" bs=1M iflag=direct 2>/dev/null | md5sum")
+}
+
+func (s *space) writeRandom(pod, file string, mebibytes int) (sum string) {
+	return s.inPod(pod, fmt.Sprintf("dd if=/dev/urandom of=%s bs=1M count=%d conv=fsync 2>/dev/null; md5sum <%[1]s",
+		file, mebibytes))
+}
+
+func (s *space) patchClass(spec string) error {
+	_, err := s.try("patch", "volumeclass", s.name, "--type=merge", "-p", `{"spec":`+spec+"}")
+	return err
+}
+
+func idleContainer() string { return shell("app", "data", "exec tools wait") }
+
+// TestColdData follows a volume that is 90% cold through the replacement of its replicas, a keeper
+// restart, a snapshot, and the recall of its data. It covers both ways to request a volume, in both
+// modes.
+func TestColdData(t *testing.T) {
+	for _, c := range []struct{ name, parameters string }{
+		{"annotated", ""}, {"annotated-block", ""}, {"claim", "}"}, {"claim-block", ", mode: block, fs: xfs}"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			b, s := newColdSpace(t, "evictAbove: 16Mi,")
+			name := "data-db-0"
+			switch manifest := statefulSet("db", 1, idleContainer()); {
+			case c.parameters != "":
+				class := s.storageClass("cold", "parameters: {class: "+s.name+c.parameters)
+				s.apply(claimedStatefulSet("db", class, "1Gi", idleContainer()))
+				s.bound(name)
+			case strings.HasSuffix(c.name, "block"):
+				s.applyBacked(withFS(manifest, "ext4", "1Gi"), s.name, "")
+			default:
+				s.applyBacked(manifest, s.name, "")
+			}
+			p := s.ready("db-0")
+			name = strings.TrimSpace(s.kubectl("get", "volumes.remora.dev", "-o", "jsonpath={.items[0].metadata.name}"))
+			s.inSync(name, 3)
+			sum := s.writeRandom("db-0", "/data/file", 160)
+			s.awaitCold("db-0", 144*mebibyte)
+			require.Equal(t, b.url, s.object(name).Status.Cold.Bucket)
+			s.replaceReplicas(b, name, 144*mebibyte)
+
+			read := make(chan string)
+			b.unavailable.Store(true)
+			go func() {
+				out, err := s.try("exec", "db-0", "--", "sh", "-c", "dd if=/data/file bs=1M iflag=direct 2>/dev/null | md5sum")
+				read <- out + fmt.Sprint(err)
+			}()
+			s.stopKeeper(p.Spec.NodeName)
+			b.unavailable.Store(false)
+			require.Equal(t, sum+"<nil>", <-read, "a read must outlast the keeper")
+
+			require.NoError(t, s.patchClass(`{"evictAbove":null}`))
+			s.waitForEvent("ColdDataRecalled", "no longer depends on the bucket")
+			b.unavailable.Store(true)
+			require.Equal(t, sum, s.readDirect("db-0", "/data/file"))
+			s.requireSameReplicas(name)
+		})
+	}
+}
+
+// replaceReplicas replaces two of a volume's three replicas, which must not download its cold data,
+// and waits until the controller has dropped the pins of the old replicas.
+func (s *space) replaceReplicas(b *backup, name string, cold int64) {
+	s.t.Helper()
+	before := b.packBytes.Load()
+	for _, n := range []int{1, 3} {
+		require.NoError(s.t, s.setSpec(name, fmt.Sprintf(`{"replicas":%d}`, n)))
+		s.inSync(name, n)
+	}
+	downloaded := b.packBytes.Load() - before
+	s.t.Logf("FIGURE two new replicas downloaded %d bytes of %d cold bytes", downloaded, cold)
+	require.LessOrEqual(s.t, downloaded, cold/20)
+	s.until("the old replicas to be unpinned", func() bool {
+		st := s.object(name).Status
+		return len(st.Garbage)+len(st.Cold.Unpin) == 0
+	})
+}
+
+// TestColdDataGuards tries to cut a volume off from its cold data, and then deletes the volume.
+func TestColdDataGuards(t *testing.T) {
+	b, s := newColdSpace(t, "evictAbove: 16Mi, keepFor: 1s, snapshots: {keep: 2},")
+	s.applyBacked(statefulSet("db", 1, idleContainer()), s.name, "")
+	s.ready("db-0")
+	sum := s.writeRandom("db-0", "/data/file", 64)
+	hot := s.inPod("db-0", "echo hot | tee /data/hot | md5sum")
+	s.awaitCold("db-0", 48*mebibyte)
+
+	moved := fmt.Sprintf(`{"bucket":{"url":%q}}`, b.url+"/elsewhere")
+	require.ErrorContains(t, s.patchClass(moved), "is not the bucket that holds cold data of Volume "+s.name+"/data-db-0")
+	_, err := s.try("delete", "volumeclass", s.name)
+	require.ErrorContains(t, err, "cannot be deleted, because its bucket holds cold data")
+	require.ErrorContains(t, s.setSpec("data-db-0", `{"class":"replicated"}`), "cannot change while the volume has cold data")
+
+	// The label exempts the class from the webhook, as an outage of the webhook would.
+	s.kubectl("label", "volumeclass", s.name, "remora.dev/revision=none")
+	require.NoError(t, s.patchClass(moved))
+	s.waitForEvent("ColdBucketChanged", b.url)
+	s.stopKeeper(s.ready("db-0").Spec.NodeName)
+	require.Equal(t, sum, s.readDirect("db-0", "/data/file"), "the volume must keep using its own bucket")
+	require.NoError(t, s.patchClass(fmt.Sprintf(`{"bucket":{"url":%q}}`, b.url)))
+	s.kubectl("label", "volumeclass", s.name, "remora.dev/revision-")
+
+	s.awaitCold("db-0", 48*mebibyte)
+	b.archived.Store(true)
+	_, err = s.try("exec", "db-0", "--", "dd", "if=/data/file", "of=/dev/null", "bs=1M", "iflag=direct")
+	require.ErrorContains(t, err, "Input/output error")
+	s.waitForEvent("ColdReadFailed", "archive")
+	require.Equal(t, hot, s.readDirect("db-0", "/data/hot"))
+	b.archived.Store(false)
+	require.Equal(t, sum, s.readDirect("db-0", "/data/file"))
+
+	s.waitForHealthyCluster()
+	for _, name := range []string{"first", "second", "third"} {
+		s.mustRemora("snapshot", "create", name, "-l", "app=db")
+	}
+	s.gone("snapshots.remora.dev", "first")
+	s.snapshotIn("second", v1alpha1.SnapshotStored)
+	s.mustRemora("snapshot", "delete", "second")
+	s.writeRandom("db-0", "/data/more", 32)
+	s.kubectl("annotate", "snapshots.remora.dev/third", v1alpha1.AnnotationDeleteData+"=true")
+	s.gone("snapshots.remora.dev", "third") // once every replica has moved its pin
+
+	require.NotEmpty(t, b.packs(t))
+	s.kubectl("delete", "statefulset/db", "volumes.remora.dev/data-db-0")
+	s.until("the volume to be purged", func() bool {
+		out, err := s.k.run(t.Context(), "", "-n", v1alpha1.KeysNamespace, "get", "configmaps", "-l", volume.LabelTombstone, "-o", "yaml")
+		return err == nil && len(b.packs(t)) == 0 && !strings.Contains(out, s.name)
+	})
+}
+
+// TestEvictAfter checks that unused data leaves the disk by age alone, and that warm brings it back.
+func TestEvictAfter(t *testing.T) {
+	b, s := newColdSpace(t, "evictAfter: 1m,")
+	s.applyBacked(statefulSet("db", 1, idleContainer()), s.name, "")
+	s.ready("db-0")
+	unused, used := s.writeRandom("db-0", "/data/unused", 32), s.writeRandom("db-0", "/data/used", 8)
+	s.waitForEvent("EvictionEnabled", "evictAfter 1m")
+	for _, evicted := range []uint64{1, 32 * mebibyte} {
+		s.until("the unused file to be evicted", func() bool {
+			require.Equal(t, used, s.readDirect("db-0", "/data/used"))
+			return s.tierOf("db-0").InBucket >= evicted
+		})
+	}
+	require.EqualValues(t, 32*mebibyte, s.tierOf("db-0").InBucket)
+	t.Log(s.mustRemora("status", "data-db-0"))
+	t.Log(s.mustRemora("warm", "data-db-0", "unused"))
+	b.unavailable.Store(true)
+	require.Equal(t, unused, s.readDirect("db-0", "/data/unused"))
+}
+
+func TestEvictionWithoutBucket(t *testing.T) {
+	s := newSpace(t)
+	s.class(s.name, "{evictAbove: 16Mi}")
+	s.applyBacked(statefulSet("db", 1, idleContainer()), s.name, "")
+	s.ready("db-0")
+	sum := s.writeRandom("db-0", "/data/file", 32)
+	s.waitForEvent("EvictionBlocked", "add spec.bucket")
+	require.Equal(t, sum, s.readDirect("db-0", "/data/file"))
+	require.Zero(t, s.object("data-db-0").Status.EvictAbove)
+}
