@@ -1,5 +1,5 @@
 # A 10 GiB volume whose replicas each keep 64 MiB on local disk. The rest is evicted to the bucket.
-# See docs/cold-data.md.
+# In a cluster, add spec.bucket to the class; see docs/cold-data.md.
 #     make dev F=examples/cold-data.yaml
 apiVersion: remora.dev/v1alpha1
 kind: VolumeClass
@@ -7,6 +7,7 @@ metadata: {name: archive}
 spec:
   replicas: 3
   evictAbove: 64Mi
+  evictAfter: 24h # data that nobody uses for a day is evicted even below that size
 ---
 apiVersion: apps/v1
 kind: StatefulSet
