@@ -3,10 +3,12 @@
 package kube
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -21,13 +23,17 @@ const mebibyte = 1 << 20
 func newColdSpace(t *testing.T, fields string) (*backup, *space) {
 	b, s := newBackup(t), newFaultySpace(t)
 	t.Cleanup(func() { // a class with cold data can only be deleted after its volumes
-		if !t.Failed() {
-			s.kubectl("delete", "statefulsets,pvc,volumes.remora.dev", "--all")
-			s.until("the class to be deleted", func() bool {
-				_, err := s.try("delete", "volumeclass", s.name, "--ignore-not-found")
-				return err == nil
-			})
+		if t.Failed() {
+			return
 		}
+		ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
+		defer cancel()
+		_, err := s.k.run(ctx, "", "-n", s.name, "delete", "statefulsets,pods,pvc,volumes.remora.dev", "--all")
+		require.NoError(t, err)
+		require.Eventually(t, func() bool {
+			_, err := s.k.run(ctx, "", "delete", "volumeclass", s.name, "--ignore-not-found")
+			return err == nil
+		}, time.Minute, time.Second, "the class cannot be deleted")
 	})
 	s.backedClass(b, fields)
 	return b, s

@@ -49,6 +49,7 @@ func (m *meteredBucket) Get(ctx context.Context, key string, p []byte, at int64,
 // tieredTrio is a trio whose nodes have tiers on one bucket. Node 1 owns the volume.
 type tieredTrio struct {
 	*trio
+	owner   *node // node 1, for writers that run while the map of nodes changes
 	meter   *meteredBucket
 	buckets [5]*bucket.Bucket // by node
 	limits  [5]atomic.Int64   // by node
@@ -68,7 +69,8 @@ func newTieredTrio(t *testing.T, device bool) *tieredTrio {
 	for _, n := range c.nodes {
 		c.attach(n, n.group)
 	}
-	c.nodes[1].own(true)
+	c.owner = c.nodes[1]
+	c.owner.own(true)
 	return c
 }
 
@@ -89,7 +91,7 @@ func (c *tieredTrio) attach(n *node, g *replication.Group) {
 func (n *node) tier() *cold.Tier { return n.group.Tier().(*cold.Tier) }
 
 func (c *tieredTrio) write(ino meta.Ino, at, size int) (err error) {
-	data, fs := c.want[ino][at:at+size], c.nodes[1].fs1
+	data, fs := c.want[ino][at:at+size], c.owner.fs1
 	_, _ = rand.Read(data)
 	if c.device {
 		return fs.Device(ino).Write(nil, uint64(at), slices.Clone(data))
@@ -135,7 +137,7 @@ func (c *tieredTrio) addCold() int64 {
 }
 
 func (c *tieredTrio) sync(ctx context.Context) error {
-	return c.nodes[1].fs1.Sync(ctx, &cachefs.Caller{})
+	return c.owner.fs1.Sync(ctx, &cachefs.Caller{})
 }
 
 // overwrite overwrites random blocks until stop is called.

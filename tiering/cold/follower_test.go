@@ -1,12 +1,15 @@
 package cold_test
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
+	"errors"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/disk/faultfs"
@@ -52,6 +55,22 @@ func (f *follower) start() {
 	f.apply(f.store.Opened())
 	require.NoError(f.of.t, f.Checkpoint(f.of.t.Context()))
 	f.tier = f.of.openTier(cmp.Or(f.id, "follower"), f, f.fs, cfg.Keys)
+}
+
+// install transfers the owner's state to a closed follower, and starts the follower.
+func (f *follower) install() {
+	t := f.of.t
+	f.of.settle()
+	state, err := f.of.group.Store().Snapshot()
+	require.NoError(t, err)
+	var stream bytes.Buffer
+	since := meta.Change{Epoch: f.at.Acceptance.Epoch, Seq: f.at.Acceptance.Last}
+	require.NoError(t, errors.Join(state.SendSince(t.Context(), &stream, since), state.Close()))
+	rows, err := store.ReadSnapshot(&stream)
+	require.NoError(t, err)
+	require.NoError(t, store.Install(f.config(), rows.Position(), rows.Next))
+	f.at = rows.Position()
+	f.start()
 }
 
 func (f *follower) apply(upTo record.Index) {

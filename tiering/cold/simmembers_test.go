@@ -1,7 +1,6 @@
 package cold_test
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"slices"
@@ -136,7 +135,7 @@ func (s *memberSim) join() {
 	f := &follower{of: s.volume, id: fmt.Sprint("replica-", s.count.Joins), fs: s.newDisk()}
 	s.followers = append(s.followers, f)
 	s.views[f.id] = s.memberIDs()
-	s.transfer(f)
+	f.install()
 }
 
 // rejoin replaces the state of a follower that has fallen behind.
@@ -144,22 +143,7 @@ func (s *memberSim) rejoin(f *follower) {
 	s.count.Returns++
 	f.apply(f.most)
 	require.NoError(s.t, errors.Join(f.Checkpoint(s.t.Context()), f.store.Close()))
-	s.transfer(f)
-}
-
-// transfer installs the owner's state in a closed follower, and starts the follower.
-func (s *memberSim) transfer(f *follower) {
-	s.settle()
-	state, err := s.group.Store().Snapshot()
-	require.NoError(s.t, err)
-	var stream bytes.Buffer
-	since := changeAt(f.at)
-	require.NoError(s.t, errors.Join(state.SendSince(s.t.Context(), &stream, since), state.Close()))
-	rows, err := store.ReadSnapshot(&stream)
-	require.NoError(s.t, err)
-	require.NoError(s.t, store.Install(f.config(), rows.Position(), rows.Next))
-	f.at = rows.Position()
-	f.start()
+	f.install()
 }
 
 func (s *memberSim) remove(f *follower) {

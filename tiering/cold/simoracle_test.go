@@ -13,10 +13,6 @@ import (
 	"github.com/remora-storage/remora/tiering/restore"
 )
 
-func changeAt(at store.Checkpoint) meta.Change {
-	return meta.Change{Epoch: at.Acceptance.Epoch, Seq: at.Acceptance.Last}
-}
-
 // check returns errUnprotected unless each member's pinned snapshot has all its evicted blocks. It
 // turns fault injection off.
 func (s *memberSim) check() error {
