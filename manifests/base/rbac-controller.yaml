@@ -9,7 +9,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata: {name: remora-controller, labels: {app.kubernetes.io/component: copies}}
 rules:
-- {apiGroups: [remora.dev], resources: [volumes], verbs: [list, watch, create, update, delete]}
+- {apiGroups: [remora.dev], resources: [volumes], verbs: [get, list, watch, create, update, delete]}
 - {apiGroups: [remora.dev], resources: [volumeclasses], verbs: [list, watch]}
 - {apiGroups: [remora.dev], resources: [snapshots], verbs: [get, list, watch, create, delete]}
 - {apiGroups: [remora.dev], resources: [snapshotschedules], verbs: [list, watch]}

@@ -286,6 +286,7 @@ rules:
   resources:
   - volumes
   verbs:
+  - get
   - list
   - watch
   - create
