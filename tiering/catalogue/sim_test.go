@@ -9,11 +9,11 @@ import (
 	mrand "math/rand/v2"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/internal/faketime"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
 	"github.com/remora-storage/remora/tiering/catalogue"
@@ -45,7 +45,7 @@ var errDead = errors.New("the process is dead")
 func TestSimulation(t *testing.T) {
 	counts := map[string]int{}
 	for n := *seed; n < *seed+*seeds; n++ {
-		synctest.Test(t, func(t *testing.T) {
+		faketime.Test(t, func(t *testing.T) {
 			defer func() {
 				if t.Failed() {
 					t.Logf("to reproduce: -seed %d -seeds 1", n)

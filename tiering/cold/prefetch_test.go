@@ -12,6 +12,7 @@ import (
 
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/internal/faketime"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/cold"
 )
@@ -38,7 +39,7 @@ func (v *volume) prefetch(path string) [3]int64 {
 }
 
 func TestPrefetchSelectsByPath(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		v := agingVolume(t, 300)
 		all, dir := v.inodes(), v.mkdir(meta.Root, "dir")
 		v.link(dir, all[1], all[2])
@@ -90,7 +91,7 @@ func TestPrefetchRefusesBadSelections(t *testing.T) {
 }
 
 func TestPrefetchWithoutTheBucket(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		v := agingVolume(t, 30)
 		v.pass(late)
 		v.prefetch("0") // caches the pack index

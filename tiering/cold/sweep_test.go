@@ -15,6 +15,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/disk"
+	"github.com/remora-storage/remora/internal/faketime"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/cold"
 )
@@ -79,7 +80,7 @@ func (v *volume) countRequests() *atomic.Int64 {
 }
 
 func TestIdleDataLeavesTheDisk(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		v := agingVolume(t, 6)
 		all := v.inodes()
 		read, written, kept := all[0], all[1], all[2]
@@ -105,7 +106,7 @@ func TestIdleDataLeavesTheDisk(t *testing.T) {
 }
 
 func TestAgeLimitWithSizeLimit(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		v := agingVolume(t, 40)
 		v.limit.Store(16 * fileSize)
 		v.pass(time.Minute)
@@ -129,7 +130,7 @@ func TestAgeLimitAloneEvictsFromAFullDisk(t *testing.T) {
 }
 
 func TestAgeLimitNeedsFewSnapshots(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		v := agingVolume(t, 0)
 		for range 4 * age / time.Minute {
 			v.create(fileSize)
@@ -141,7 +142,7 @@ func TestAgeLimitNeedsFewSnapshots(t *testing.T) {
 }
 
 func TestAgeLimitMakesNoNeedlessRequests(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		v := agingVolume(t, 3)
 		v.pass(2*time.Minute, v.inodes()...) // includes the search for a leftover pin
 		requests := v.countRequests()
@@ -156,7 +157,7 @@ func TestAgeLimitMakesNoNeedlessRequests(t *testing.T) {
 }
 
 func TestAgeLimitDuringAnOutage(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		v := agingVolume(t, 3)
 		v.intercept(func(context.Context) error { return bucket.ErrDenied })
 		v.pass(2 * age)
@@ -169,7 +170,7 @@ func TestAgeLimitDuringAnOutage(t *testing.T) {
 }
 
 func TestAgeSurvivesRestarts(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		v := agingVolume(t, 4)
 		hot := v.inodes()[:1]
 		for range late / (30 * time.Second) {
@@ -189,7 +190,7 @@ func TestAgeSurvivesRestarts(t *testing.T) {
 }
 
 func TestCorruptLastUseFileOnlyDelaysEviction(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		v := agingVolume(t, 2)
 		v.pass(age - time.Minute)
 		path := v.group.Store().Dir() + "/lastuse"
@@ -208,7 +209,7 @@ func TestCorruptLastUseFileOnlyDelaysEviction(t *testing.T) {
 
 // TestFollowerKeepsWhatThePodReads includes a file that is read only once, which is not hot.
 func TestFollowerKeepsWhatThePodReads(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		v := agingVolume(t, 5)
 		f := &follower{of: v, fs: v.newDisk()}
 		f.start()
@@ -240,7 +241,7 @@ func TestFollowerKeepsWhatThePodReads(t *testing.T) {
 }
 
 func TestHitRateCoversRecentReads(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		v := agingVolume(t, 1)
 		v.pass(late)
 		_, known := v.tier.Hits().Recent.HitRate()
