@@ -101,6 +101,7 @@ func examine(s *rules.State, unreachable []corev1.Event, revision func(pod *core
 		e.add(doctor.Fine, "copies",
 			fmt.Sprintf("every volume has all its replicas; keepers respond on %d nodes", len(s.Contacts)), "")
 	}
+	e.coldData()
 	return e.findings
 }
 

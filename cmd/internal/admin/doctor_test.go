@@ -10,6 +10,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/cmd/internal/doctor"
 	"github.com/remora-storage/remora/internal/identity"
 	"github.com/remora-storage/remora/volume/health"
 	"github.com/remora-storage/remora/volume/volumetest"
@@ -60,5 +61,21 @@ func TestExamine(t *testing.T) {
 			func(*corev1.Pod, string) string { return "newer" })
 		require.Len(t, found, 1, want)
 		require.Contains(t, found[0].Text+found[0].Fix, want)
+	}
+}
+
+func TestExamineColdData(t *testing.T) {
+	const url = "https://s3.example/cold"
+	for classURL, want := range map[string]doctor.Level{url: doctor.Fine, url + "/other": doctor.Stops, "": doctor.Stops} {
+		cold, hot := volumetest.Ready("db-0", "n1"), volumetest.Ready("db-1", "n1")
+		cold.Status.Cold = v1alpha1.ColdStatus{Class: "archive", Bucket: url}
+		var class v1alpha1.VolumeClassSpec
+		class.Bucket.URL = classURL
+		e := &examination{State: &rules.State{Volumes: []*v1alpha1.VolumeObject{cold, hot},
+			Classes: map[string]v1alpha1.VolumeClassSpec{"archive": class}}}
+		e.coldData()
+		require.Len(t, e.findings, 1)
+		require.Equal(t, want, e.findings[0].Level)
+		require.Contains(t, e.findings[0].Text, url)
 	}
 }

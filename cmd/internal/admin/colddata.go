@@ -1,0 +1,31 @@
+package admin
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/remora-storage/remora/cmd/internal/doctor"
+)
+
+// coldData reports the volumes whose class no longer names their bucket, and reminds the user to
+// protect the other buckets that hold cold data. Keepers do not need permission to read a bucket's
+// configuration, so the reminder is not a check.
+func (e *examination) coldData() {
+	volumes := map[string]int{} // by bucket URL
+	for _, o := range e.Volumes {
+		switch cold := o.Status.Cold; {
+		case e.ColdBucketKnown(o):
+			volumes[cold.Bucket]++
+		case cold.Bound():
+			e.add(doctor.Stops, "volume "+o.Namespace+"/"+o.Name,
+				fmt.Sprintf("its cold data is in the bucket %s, but class %s was deleted or names another bucket",
+					cold.Bucket, cold.Class),
+				fmt.Sprintf("set spec.bucket.url of VolumeClass %s to %s again", cold.Class, cold.Bucket))
+		}
+	}
+	for _, url := range slices.Sorted(maps.Keys(volumes)) {
+		e.add(doctor.Fine, "cold data", fmt.Sprintf("%s has the only copy of the cold data of %d volume(s): enable "+
+			"versioning there, and let no lifecycle rule delete or archive current objects", url, volumes[url]), "")
+	}
+}
