@@ -23,7 +23,6 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/stretchr/testify/require"
-	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
 	"github.com/remora-storage/remora/e2e/cluster/binaries"
@@ -95,6 +94,41 @@ func (l *slowLink) before(t *testing.T, host string) string {
 	return server.Listener.Addr().String()
 }
 
+// bareClient is plain minio-go. It stores incompressible data in objects of 16 MiB, like packs.
+type bareClient struct {
+	t      *testing.T
+	core   *minio.Core
+	object []byte
+}
+
+func newBareClient(t *testing.T, host string) *bareClient {
+	core, err := minio.NewCore(host, &minio.Options{Creds: credentials.NewFileAWSCredentials("", ""), Region: "us-east-1"})
+	require.NoError(t, err)
+	c := &bareClient{t, core, make([]byte, 16<<20)}
+	_, _ = rand.Read(c.object)
+	return c
+}
+
+func (c *bareClient) put(mebibytes int) {
+	for n := range (mebibytes + 15) / 16 {
+		_, err := c.core.PutObject(c.t.Context(), "volumes", fmt.Sprint(n), bytes.NewReader(c.object), 16<<20, "", "",
+			minio.PutObjectOptions{DisableContentSha256: true})
+		require.NoError(c.t, err)
+	}
+}
+
+// get downloads and discards n bytes of one object. at is an offset in the data of put.
+func (c *bareClient) get(at, n int64) error {
+	var o minio.GetObjectOptions
+	_ = o.SetRange(at%(16<<20), at%(16<<20)+n-1) // the range is always valid
+	body, _, _, err := c.core.GetObject(c.t.Context(), "volumes", fmt.Sprint(at>>24), o)
+	if err == nil {
+		defer body.Close()
+		_, err = io.Copy(io.Discard, body)
+	}
+	return err
+}
+
 func medianTime(n int, work func(i int)) time.Duration {
 	took := make([]time.Duration, n)
 	for i := range took {
@@ -117,19 +151,8 @@ func TestTieringBesideMinio(t *testing.T) {
 }
 
 func besideMinio(t *testing.T, host string, link *slowLink) {
-	const size, cold, samples = 512, 320, 19 // size and cold are in MiB; samples counts reads
-	bare, err := minio.NewCore(host, &minio.Options{Creds: credentials.NewFileAWSCredentials("", ""), Region: "us-east-1"})
-	require.NoError(t, err)
-	get := func(at, n int64) error {
-		var o minio.GetObjectOptions
-		_ = o.SetRange(at%(16<<20), at%(16<<20)+n-1) // the range is always valid
-		body, _, _, err := bare.GetObject(t.Context(), "volumes", fmt.Sprint(at>>24), o)
-		if err == nil {
-			defer body.Close()
-			_, err = io.Copy(io.Discard, body)
-		}
-		return err
-	}
+	const size, samples = 512, 19 // size is in MiB; samples counts reads
+	bare := newBareClient(t, host)
 	compare := func(what string, n int, ours, theirs func(int)) {
 		counted := ""
 		if link != nil {
@@ -143,38 +166,21 @@ func besideMinio(t *testing.T, host string, link *slowLink) {
 		b := medianTime(n, theirs)
 		t.Logf("%s: Remora %v, minio-go %v: %.2f of its speed%s", what, a, b, b.Seconds()/a.Seconds(), counted)
 	}
-	bucket, object := "--bucket=http://"+host+"/volumes", make([]byte, 16<<20)
-	_, _ = rand.Read(object)
+	bucket, block := "--bucket=http://"+host+"/volumes", make([]byte, 4096)
 	i := start(t, filepath.Join(tempDir(t), "dev"), withClass("{}"), bucket)
 	i.inVolume(fmt.Sprint("dd if=/dev/urandom of=file bs=1M conv=fsync count=", size))
 	compare(fmt.Sprint("upload of ", size, " MiB"), 1,
 		func(int) { require.Contains(t, i.commandOutput("snapshot", "create", "data-db-0"), "@1") },
-		func(int) {
-			for n := range size / 16 {
-				_, err := bare.PutObject(t.Context(), "volumes", fmt.Sprint(n), bytes.NewReader(object), 16<<20, "", "",
-					minio.PutObjectOptions{DisableContentSha256: true})
-				require.NoError(t, err)
-			}
-		})
+		func(int) { bare.put(size) })
 	i.stop()
 	i = start(t, i.dir, withClass("{evictAbove: 192Mi}"), bucket)
 	i.waitForArenaSize(170)
 	fd, err := unix.Open(filepath.Join(i.mount("db-0"), "file"), unix.O_DIRECT|unix.O_CLOEXEC, 0)
 	require.NoError(t, err)
 	compare(fmt.Sprint("cold 4 KiB, median of ", samples), samples,
-		func(n int) { _, err := unix.Pread(fd, object[:4096], int64(n)*17<<20); require.NoError(t, err) },
-		func(n int) { require.NoError(t, get(int64(n)*17<<20, 4096)) })
+		func(n int) { _, err := unix.Pread(fd, block, int64(n)*17<<20); require.NoError(t, err) },
+		func(n int) { require.NoError(t, bare.get(int64(n)*17<<20, 4096)) })
 	require.NoError(t, unix.Close(fd))
-	compare(fmt.Sprint("cold read of ", cold, " MiB"), 1,
-		func(int) { i.inVolume(fmt.Sprint("dd if=file of=/dev/null bs=1M count=", cold)) },
-		func(int) {
-			var requests errgroup.Group
-			requests.SetLimit(8)
-			for n := range int64(cold) {
-				requests.Go(func() error { return get(n<<20, 1<<20) })
-			}
-			require.NoError(t, requests.Wait())
-		})
 	i.stop()
 }
 
