@@ -10,12 +10,13 @@ import (
 
 	"github.com/remora-storage/remora/cmd/internal/admin"
 	"github.com/remora-storage/remora/cmd/internal/doctor"
+	"github.com/remora-storage/remora/cmd/internal/warm"
 )
 
 // adminCommands returns the `kubectl remora` commands that manage volumes, replicas and snapshots.
 func adminCommands() []*cobra.Command {
 	return []*cobra.Command{statusCommand(), verifyCommand(), drainCheckCommand(), evacuateCommand(),
-		claimCommand(), undeleteCommand(), adoptCommand(), acceptLossCommand(), snapshotCommand()}
+		claimCommand(), undeleteCommand(), adoptCommand(), acceptLossCommand(), snapshotCommand(), warmCommand()}
 }
 
 // kubectlFlags adds kubectl's --kubeconfig, --context and --namespace flags to c.
@@ -81,6 +82,12 @@ func verifyCommand() *cobra.Command {
 	limit := c.Flags().Duration("timeout", time.Hour, "how long to wait for the result")
 	return inCluster(c, func(ctx context.Context, in *admin.Cluster, args []string) error {
 		return in.Verify(ctx, args[0], *scrub, *limit)
+	})
+}
+
+func warmCommand() *cobra.Command {
+	return inCluster(warm.Command("kubectl remora"), func(ctx context.Context, in *admin.Cluster, args []string) error {
+		return in.Warm(ctx, args[0], append(args, "")[1])
 	})
 }
 
