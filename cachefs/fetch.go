@@ -16,7 +16,7 @@ import (
 type missingBlocksError struct {
 	id           chunkID
 	first, count uint32
-	at           *store.Extent // the blocks that failed their checksum; nil if the blocks are absent
+	at           *store.Extent // the unreadable blocks; nil if their seals are absent too
 	cause        error
 }
 
@@ -39,8 +39,8 @@ func (e *missingBlocksError) Unwrap() error { return e.cause }
 func (e *missingBlocksError) Is(target error) bool { return target == store.ErrCorrupt }
 
 // maxFetchAttempts limits how often an operation is retried for the same missing blocks. Fetched
-// blocks stay readable unless the disk is faulty.
-const maxFetchAttempts = 3
+// blocks stay readable unless the disk is faulty, but the first attempt may leave them in memory.
+const maxFetchAttempts = 4
 
 // ErrFetchNeeded is returned to a Caller that has Misses, by an operation that needs blocks that are
 // not on the local disk. The caller must call FS.Fetch and then repeat the operation.
@@ -75,6 +75,9 @@ func (fs *FS) Fetch(ctx context.Context, caller *Caller) {
 func (fs *FS) fetchPending(ctx context.Context, io *telemetry.IO, m *Misses) {
 	blocks := m.pending
 	m.pending = nil
+	if m.tries[fetchedAt{blocks.id, blocks.first}] == 1 { // later attempts insist on the store
+		ctx = context.WithValue(ctx, acceptsPrefetchedKey{}, true)
+	}
 	m.failure = io.Fetch(ctx, int(blocks.count)*record.BlockSize, func(ctx context.Context) error {
 		return fs.cfg.Source.Fetch(ctx, blocks.id.ino, blocks.id.index, blocks.first, blocks.count)
 	})

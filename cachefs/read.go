@@ -76,6 +76,8 @@ type piece struct {
 	over *overBlock
 	dst  []byte
 	skip int
+	// absent is set if the blocks are evicted. Only a Prefetcher can then supply them.
+	absent error
 }
 
 // planRead copies inline data, zeroes holes and locates all other blocks of a read. fs.mu must be
@@ -169,6 +171,12 @@ func (p *plan) blocks(fs *FS, id chunkID, blob record.BlobID, first, count uint3
 		return
 	}
 	e, err := fs.cfg.State.Locate(blob, first, count)
+	if _, absent := errors.AsType[*store.AbsentError](err); absent {
+		if e, ok := fs.locateEvicted(blob, first, count); ok {
+			p.pieces = append(p.pieces, piece{id: id, at: e, dst: dst, skip: skip, absent: err})
+			return
+		}
+	}
 	if err != nil {
 		p.err = wrapAbsent(id, first, count, err)
 		return
@@ -195,11 +203,14 @@ func (pc *piece) fill(fs *FS) error {
 		buf = make([]byte, whole)
 	}
 	var err error
-	if pc.over != nil {
+	switch {
+	case pc.over != nil:
 		copy(buf, pc.over.data)
 		err = fs.cfg.Keys.OpenBlock(pc.over.seal, buf)
-	} else {
+	case pc.absent == nil:
 		err = fs.cfg.State.Read(pc.at, buf)
+	case !fs.cfg.Source.(Prefetcher).ReadPrefetched(pc.id.ino, pc.id.index, pc.at, buf):
+		err = pc.absent
 	}
 	if err != nil {
 		return err

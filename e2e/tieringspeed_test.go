@@ -3,8 +3,10 @@
 package e2e
 
 import (
+	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/minio/minio-go/v7"
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
@@ -49,15 +52,18 @@ type speeds struct{ wall, cpu [2][]float64 }
 
 // contender is one side of a comparison.
 type contender struct {
-	run   func(round int)
-	cpu   func() float64 // total CPU seconds so far
-	after func()         // cleans up after the measurement; may be nil
+	run           func(round int)
+	cpu           func() float64 // total CPU seconds so far
+	before, after func()         // run outside the measurement; may be nil
 }
 
 // alternate measures both contenders in each round, and lets them take turns going first.
 func alternate(sides [2]contender) (s speeds) {
 	for round := range *speedRounds {
 		for _, n := range []int{round % 2, 1 - round%2} {
+			if sides[n].before != nil {
+				sides[n].before()
+			}
 			cpu, begin := sides[n].cpu(), time.Now()
 			sides[n].run(round)
 			s.wall[n] = append(s.wall[n], time.Since(begin).Seconds())
@@ -102,6 +108,22 @@ func syncDisk(t *testing.T, dir string) {
 	require.NoError(t, unix.Syncfs(int(f.Fd())))
 }
 
+// cache reads Remora's packs, or else the objects of put, into the server's page cache. A
+// comparison would otherwise depend on whose objects the server has to read from its disk.
+func (c *bareClient) cache(packs bool) {
+	ctx := c.t.Context()
+	for o := range c.core.Client.ListObjects(ctx, "volumes", minio.ListObjectsOptions{Recursive: true}) {
+		require.NoError(c.t, o.Err)
+		if strings.Contains(o.Key, "/pack/") != packs {
+			continue
+		}
+		body, _, _, err := c.core.GetObject(ctx, "volumes", o.Key, minio.GetObjectOptions{})
+		require.NoError(c.t, err)
+		_, err = io.Copy(io.Discard, body)
+		require.NoError(c.t, errors.Join(err, body.Close()))
+	}
+}
+
 // coldReadRounds reads another part of a cold file in each round, on a disk that is at its limit.
 // minio-go downloads as much with 8 concurrent requests of 1 MiB. host is the bucket's address, and
 // direct is an address without a slow link, for the setup. The CPU time of minio-go includes that
@@ -109,7 +131,8 @@ func syncDisk(t *testing.T, dir string) {
 func coldReadRounds(t *testing.T, host, direct string) speeds {
 	const limit = 192
 	size, bucket := *speedRounds**speedRead, "--bucket=http://"+host+"/volumes"
-	newBareClient(t, direct).put(size)
+	setup := newBareClient(t, direct)
+	setup.put(size)
 	i := start(t, filepath.Join(tempDir(t), "dev"), withClass("{}"), bucket)
 	i.inVolume(fmt.Sprint("dd if=/dev/urandom of=file bs=1M conv=fsync count=", size+limit))
 	require.Contains(t, i.commandOutput("snapshot", "create", "data-db-0"), "@1")
@@ -120,6 +143,7 @@ func coldReadRounds(t *testing.T, host, direct string) speeds {
 	syncDisk(t, i.dir)
 	sidecar, bare := i.served("db-0", 0), newBareClient(t, host)
 	return alternate([2]contender{{
+		before: func() { setup.cache(true) },
 		run: func(round int) {
 			i.inVolume(fmt.Sprintf("dd if=file of=/dev/null bs=1M skip=%d count=%d", round**speedRead, *speedRead))
 		},
@@ -127,6 +151,7 @@ func coldReadRounds(t *testing.T, host, direct string) speeds {
 		// Dropping the page cache also keeps the rounds equal. Read-ahead must not overlap with minio-go.
 		after: func() { i.inVolume("dd if=file iflag=nocache count=0; sleep 0.3") },
 	}, {
+		before: func() { setup.cache(false) },
 		run: func(round int) {
 			var requests errgroup.Group
 			requests.SetLimit(8)

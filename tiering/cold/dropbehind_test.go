@@ -28,6 +28,7 @@ func TestDropBehind(t *testing.T) {
 			require.NoError(t, v.read(ino, at, 128<<10))
 			v.tier.ReadAhead(t.Context())
 		}
+		v.tier.SpillAll(t.Context())
 		return (v.tier.Status().Resident - before) >> 20
 	}
 	require.EqualValues(t, 2, scan(twice), "the first chunk and the last")

@@ -16,6 +16,12 @@ func (t *Tier) ReadAhead(ctx context.Context) {
 		_ = t.prefetch(ctx, t.cfg.Replica.Store(), <-t.ahead.queue)
 	}
 	for len(t.ahead.passed) > 0 {
-		_ = t.dropBehind(t.cfg.Replica.Store(), <-t.ahead.passed)
+		_ = t.dropBehind(ctx, t.cfg.Replica.Store(), <-t.ahead.passed)
 	}
 }
+
+// Streamed returns the number of chunks in memory.
+func (t *Tier) Streamed() int { return len(t.ahead.streamed.slots) }
+
+// SpillAll moves the chunks in memory to the store, as if their reader had stopped.
+func (t *Tier) SpillAll(ctx context.Context) { t.spillOlderThan(ctx, 0) }

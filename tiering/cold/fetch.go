@@ -8,6 +8,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/tiering/bucket"
@@ -103,6 +104,12 @@ func (t *Tier) download(ctx context.Context, s *store.Store, id chunkID, blocks 
 		return fmt.Errorf("wait for the bucket: %w", err)
 	}
 	defer unlock()
+	if !heal && cachefs.AcceptsPrefetched(ctx) && t.ahead.streamed.has(id) {
+		return nil
+	}
+	if err := t.spill(s, id); err != nil || blocks.IsZero() {
+		return err
+	}
 	for attempt := 1; ; attempt++ {
 		h, err := s.Holding(id.ino, id.chunk)
 		if blocks = blocks.And(h.Blocks); !heal {

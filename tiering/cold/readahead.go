@@ -19,8 +19,9 @@ const (
 // readAhead detects sequential readers. A miss that starts where an earlier miss ended opens a
 // prefetch window, and reading a prefetched chunk advances the window.
 type readAhead struct {
-	queue  chan chunkID
-	passed chan passedChunk
+	queue    chan chunkID
+	passed   chan passedChunk
+	streamed streamed
 
 	mu     sync.Mutex
 	ends   [32]position // end positions of recent misses
@@ -137,6 +138,9 @@ func (t *Tier) runReadAhead(ctx context.Context) {
 }
 
 func (t *Tier) prefetch(ctx context.Context, s *store.Store, id chunkID) error {
+	if t.ahead.streamed.has(id) {
+		return nil
+	}
 	h, err := s.Holding(id.ino, id.chunk)
 	if err != nil || t.cold(h).Count() == 0 {
 		return err
@@ -150,10 +154,16 @@ func (t *Tier) prefetch(ctx context.Context, s *store.Store, id chunkID) error {
 	ctx, cancel := context.WithTimeout(ctx, t.timeout)
 	defer cancel()
 	return t.cfg.Observe(ctx, "readahead", func(ctx context.Context) error {
+		if limit := t.limitReached(record.ChunkSize); limit > 0 && !t.usage.reread(h.Blob) {
+			if done, err := t.stream(ctx, id, h); done || err != nil && !isLost(err) {
+				return err
+			}
+		}
 		return t.download(ctx, s, id, h.Blocks, false)
 	})
 }
 
 func (a *readAhead) init() {
 	a.queue, a.passed = make(chan chunkID, 4*aheadChunks), make(chan passedChunk, 4*aheadChunks)
+	a.streamed.init()
 }

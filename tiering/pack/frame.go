@@ -194,6 +194,17 @@ func (s *sealer) open(dst []byte, kind byte, n uint32, frame []byte, limit int) 
 	return dst, nil
 }
 
+// openRaw is a faster open for an uncompressed frame of blocks, which it decrypts directly into the
+// spare capacity of dst. The frame's header temporarily replaces the last bytes of dst. If openRaw
+// returns false, dst and frame are unchanged, and open determines the cause.
+func (s *sealer) openRaw(dst []byte, n uint32, frame []byte) ([]byte, bool) {
+	at, nonce := len(dst)-frameHead, frameNonce(n)
+	overlap := [frameHead]byte(dst[at:])
+	defer copy(dst[at:], overlap[:])
+	b, err := s.aead.Open(dst[:at], nonce[:], frame, s.data(frameBlocks))
+	return b, err == nil && b[at] == rawFrame && int(binary.LittleEndian.Uint32(b[at+1:])) == len(b)-len(dst)
+}
+
 func (s *sealer) decode(dst, plain []byte, limit int) ([]byte, error) {
 	if len(plain) < frameHead {
 		return nil, io.ErrUnexpectedEOF

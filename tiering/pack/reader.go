@@ -107,6 +107,12 @@ func (r *Reader) Blocks(data []byte, run Run, b []byte, offset int64) (_ []byte,
 }
 
 func (r *Reader) frame(dst []byte, number int, sealed []byte, blocks int) ([]byte, error) {
+	if size := blocks * record.BlockSize; len(sealed) == frameHead+size+tagSize && len(dst) >= frameHead &&
+		cap(dst)-len(dst) >= size {
+		if b, ok := r.seal.openRaw(dst, uint32(number), sealed); ok {
+			return b, nil
+		}
+	}
 	b, err := r.seal.open(dst, frameBlocks, uint32(number), sealed, blocks*record.BlockSize)
 	if err == nil && len(b)-len(dst) != blocks*record.BlockSize {
 		err = fmt.Errorf("%w: frame %d of %s does not contain the expected %d blocks",

@@ -93,11 +93,10 @@ func (s *Snapshot) Read(ctx context.Context, p Piece, keys *seal.Keys, take func
 	for !p.Blocks.Has(p.Names[end-1].Block) {
 		end--
 	}
-	key, run := s.source.Volume.Pack(p.Pack.ID), p.index.Run(p.part, first, end-first)
+	run := p.index.Run(p.part, first, end-first)
 	buf := buffers.Get().(*[]byte)
 	defer buffers.Put(buf)
-	*buf = slices.Grow((*buf)[:0], run.Length)[:run.Length]
-	if _, _, err := s.source.Bucket.Get(ctx, key, *buf, run.Offset); err != nil {
+	if err := s.download(ctx, p, run, buf); err != nil {
 		return err
 	}
 	p.Names = p.Names[first:end]
@@ -106,6 +105,40 @@ func (s *Snapshot) Read(ctx context.Context, p Piece, keys *seal.Keys, take func
 		return err
 	}
 	return take(c)
+}
+
+// download reads the frames of a run into buf, and sets buf to their length.
+func (s *Snapshot) download(ctx context.Context, p Piece, run pack.Run, buf *[]byte) error {
+	*buf = slices.Grow((*buf)[:0], run.Length)[:run.Length]
+	_, _, err := s.source.Bucket.Get(ctx, s.source.Volume.Pack(p.Pack.ID), *buf, run.Offset)
+	return err
+}
+
+// ReadPlain downloads all blocks in p.Names with one request, and verifies them against their
+// original checksums. It returns their plaintext, in buf if that is large enough, and their
+// complete seals.
+func (s *Snapshot) ReadPlain(ctx context.Context, p Piece, buf []byte) (plain []byte, _ []record.Seal, _ error) {
+	key, run := s.source.Volume.Pack(p.Pack.ID), p.index.Run(p.part, 0, len(p.Names))
+	r, err := pack.NewReader(key, s.source.Keys, p.Pack.Head)
+	if err != nil {
+		return nil, nil, err
+	}
+	frames := buffers.Get().(*[]byte)
+	defer buffers.Put(frames)
+	if err = s.download(ctx, p, run, frames); err == nil {
+		plain, err = r.Blocks(buf[:0], run, *frames, run.Offset)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	scratch := (*frames)[:record.BlockSize+seal.Spare]
+	for i := range p.Names {
+		block := plain[i*record.BlockSize:][:record.BlockSize]
+		if err := checkBlock(s.source.Keys, &p.Names[i], block, scratch); err != nil {
+			return nil, nil, fmt.Errorf("%s: %w", key, err)
+		}
+	}
+	return plain, p.Names, nil
 }
 
 // open decodes frames and writes the resulting content back into the same buffer, so that a reader
