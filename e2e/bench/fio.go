@@ -32,6 +32,22 @@ func randomWrite(prefix string, jobs int, size int64) func(context.Context, *ben
 	}
 }
 
+// queuedWrite returns a measurement of direct random writes without fsync, depth at a time.
+func queuedWrite(prefix string, size int64, depth int) func(context.Context, *bench, side) (sample, error) {
+	return func(ctx context.Context, b *bench, s side) (sample, error) {
+		return b.fio(ctx, s, b.cfg.Timed, "--rw=randwrite", "--bs=4k", "--direct=1", "--ioengine=libaio", "--time_based",
+			"--iodepth="+strconv.Itoa(depth), "--filename="+prefix+"0", sizeFlag(size))
+	}
+}
+
+// sharedFileWrite is like randomWrite, but all jobs use one file and so contend for its inode lock.
+func sharedFileWrite(prefix string, jobs int, size int64) func(context.Context, *bench, side) (sample, error) {
+	return func(ctx context.Context, b *bench, s side) (sample, error) {
+		return b.fio(ctx, s, b.cfg.Timed, "--rw=randwrite", "--bs=4k", "--fsync=1", "--time_based",
+			"--numjobs="+strconv.Itoa(jobs), "--filename="+prefix+"0", sizeFlag(size))
+	}
+}
+
 func overwrite8k(prefix string, size int64) func(context.Context, *bench, side) (sample, error) {
 	return func(ctx context.Context, b *bench, s side) (sample, error) {
 		return b.fio(ctx, s, b.cfg.Timed, "--rw=randwrite", "--bs=8k", "--fdatasync=1", "--time_based",

@@ -40,8 +40,8 @@ type row struct {
 	volumeOnly bool    // the baseline has no such metric
 }
 
-// workloads returns all workloads. Their sizes are chosen so that the default set takes seven
-// minutes.
+// workloads returns all workloads. Their sizes are chosen so that the default set takes less
+// than ten minutes.
 func workloads() []workload {
 	return slices.Concat(writes(), replication(), reads(), metadata(), databases(), trees())
 }
@@ -56,6 +56,12 @@ func writes() []workload {
 		{name: "w2", prepare: prepareFiles("w2.", 4, 64*mib), measure: randomWrite("w2.", 4, 64*mib), rows: []row{
 			{metric: "iops", title: "4 KiB random write + fsync, 4 jobs", unit: "IOPS", goal: 0.7},
 			{metric: "cpu_us", title: "  CPU of the sidecar per operation", unit: "us", volumeOnly: true},
+		}},
+		{name: "w2s", prepare: prepareFiles("s.", 1, 256*mib), measure: sharedFileWrite("s.", 16, 256*mib), rows: []row{
+			{metric: "iops", title: "4 KiB random write + fsync, 16 jobs, one file", unit: "IOPS"},
+		}},
+		{name: "w2q", prepare: prepareFiles("q.", 1, 256*mib), measure: queuedWrite("q.", 256*mib, 16), rows: []row{
+			{metric: "iops", title: "4 KiB random write, O_DIRECT, depth 16", unit: "IOPS"},
 		}},
 		{name: "amp", prepare: prepareFiles("a.", 1, 256*mib), measure: overwrite8k("a.", 256*mib), rows: []row{
 			{metric: "iops", title: "8 KiB random overwrite + fdatasync", unit: "IOPS"},
