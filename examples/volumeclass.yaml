@@ -6,7 +6,7 @@ metadata:
   name: small
 spec:
   replicas: 1
-  durability: fsync
+  durability: fsync # or write, for applications that do not call fsync
   sealing: "off"
   minSize: 64Mi
   maxSize: 10Gi

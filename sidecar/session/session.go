@@ -83,6 +83,8 @@ type Config struct {
 	Snapshots Snapshots       // may be nil
 	Trace     *telemetry.VolumeRecorder
 	Logger    *slog.Logger
+	// SyncWrites delays the reply to each change until a quorum of replicas has the change on disk.
+	SyncWrites bool
 	// InterruptAfter is how long a request waits for a fetch before a signal can end it with EINTR.
 	// 0 means 10 s.
 	InterruptAfter time.Duration

@@ -141,6 +141,9 @@ func (w *worker) serve() error {
 	w.caller.IO.SetCaller(le.Uint32(in[32:]))
 	defer w.returnReplyBuffer()
 	n, err := w.execute(opcode, node, unique)
+	if err == nil && n > 0 && w.needsCommit(opcode) {
+		n, err = w.awaitCommit(unique, n)
+	}
 	if err != nil {
 		w.caller.IO.End(int32(syscall.EINTR))
 		return err

@@ -225,7 +225,7 @@ func (p *parser) volume(name string) {
 	if class.MaxSize < MaxSize {
 		v.MaxSize = class.MaxSize
 	}
-	v.Sealing = class.Sealing
+	v.Sealing, v.SyncWrites = class.Sealing, class.SyncWrites
 	v.Engine = class.Engine
 	v.Size = p.size(key(AttrSize), class, known)
 	v.Trace, v.TracePolicy = p.trace(key(AttrTrace), class), class.TracePolicy

@@ -33,6 +33,8 @@ type Class struct {
 	Witness  bool
 	Sealing  v1alpha1.Sealing
 	Engine   v1alpha1.Engine
+	// SyncWrites is set for durability "write": each change waits for a quorum of disks.
+	SyncWrites bool
 	// Resources are the sidecar's requests and limits. They are empty if the class sets none.
 	Resources corev1.ResourceRequirements
 	// DefaultSize is in bytes. Zero means that the pod must specify a size.
@@ -105,7 +107,7 @@ func NewClass(name string, s v1alpha1.VolumeClassSpec) (Class, []Problem) {
 		c.Replicas = *s.Replicas
 		ps = append(ps, checkReplicas(c.Replicas)...)
 	}
-	ps = append(ps, checkChoices(s)...)
+	ps = append(ps, c.setDurability(s)...)
 	ps = append(ps, checkClusterPolicy(s.ClusterPolicy)...)
 	ps = append(ps, c.setSealing(s.Sealing)...)
 	ps = append(ps, c.setEngine(s)...)
@@ -150,25 +152,6 @@ func checkReplicas(n int) []Problem {
 		p.What, p.Fix = "is even, so it tolerates no more failures than one replica fewer", fmt.Sprintf("use %d", n+1)
 	}
 	return []Problem{p}
-}
-
-// checkChoices rejects settings that this release does not implement, so that a class never
-// promises a guarantee that the sidecar does not provide.
-func checkChoices(s v1alpha1.VolumeClassSpec) (ps []Problem) {
-	check := func(key, value, now, later string) {
-		p := Problem{Key: key, Value: value, HasValue: true, Allowed: fmt.Sprintf("%q", now), Fix: fmt.Sprintf("use %q, or omit the field", now)}
-		switch value {
-		case "", now:
-			return
-		case later:
-			p.What = "is not supported in this release"
-		default:
-			p.What = "is unknown"
-		}
-		ps = append(ps, p)
-	}
-	check("spec.durability", string(s.Durability), string(v1alpha1.DurabilityFsync), string(v1alpha1.DurabilityWrite))
-	return ps
 }
 
 // setSealing sets whether volumes are encrypted. Encryption is on unless the class turns it off.

@@ -116,6 +116,9 @@ type Volume struct {
 	// Sealing selects whether data that leaves the sidecar's memory is encrypted and authenticated,
 	// or only checksummed.
 	Sealing v1alpha1.Sealing
+	// SyncWrites is set for durability "write". It is in Flag, so that a release without the setting
+	// refuses the volume instead of ignoring the guarantee.
+	SyncWrites bool
 	// Engine selects the implementation that serves the volume.
 	Engine v1alpha1.Engine
 	Mode   Mode
@@ -165,6 +168,9 @@ func (v Volume) Flag() string {
 	flag := fmt.Sprintf("name=%s,size=%d,class=%s,replicas=%d,sealing=%s,trace=%s", v.Name, v.Size, v.Class, v.Replicas, v.Sealing, v.Trace)
 	if v.Mode == ModeBlock {
 		flag += ",fs=" + v.FSType
+	}
+	if v.SyncWrites {
+		flag += ",durability=" + string(v1alpha1.DurabilityWrite)
 	}
 	if v.EvictAbove > 0 {
 		flag += fmt.Sprintf(",evictAbove=%d", v.EvictAbove)
@@ -233,6 +239,11 @@ func (v *Volume) setFlag(key, value string) (err error) {
 		if !slices.Contains(fileSystems(), value) {
 			err = fmt.Errorf("fs %q is not %q or %q", value, Ext4, XFS)
 		}
+	case "durability":
+		v.SyncWrites = value == string(v1alpha1.DurabilityWrite)
+		if !v.SyncWrites && value != string(v1alpha1.DurabilityFsync) {
+			err = fmt.Errorf("durability %q is not %q or %q", value, v1alpha1.DurabilityFsync, v1alpha1.DurabilityWrite)
+		}
 	case "evictAbove":
 		if v.EvictAbove, err = strconv.ParseInt(value, 10, 64); err == nil && v.EvictAbove < 0 {
 			err = fmt.Errorf("evictAbove %d is less than 0", v.EvictAbove)
@@ -244,7 +255,8 @@ func (v *Volume) setFlag(key, value string) (err error) {
 	case "trace":
 		v.Trace, err = ParseTrace(value)
 	default:
-		err = fmt.Errorf("unknown key %q; allowed: name, size, class, replicas, sealing, trace, evictAbove, ship, shipKeep, fs", key)
+		err = fmt.Errorf("unknown key %q; allowed: name, size, class, replicas, sealing, trace, evictAbove, ship, "+
+			"shipKeep, fs, durability", key)
 	}
 	return err
 }

@@ -1,7 +1,7 @@
 apiVersion: remora.dev/v1alpha1
 kind: VolumeClass
 metadata: {name: gold}
-spec: {replicas: 4, durabilty: x, durability: write, sealing: on, minSize: 2Gi, maxSize: 1Gi, trace: {default: evry, allowed: [foo]}}
+spec: {replicas: 4, durabilty: x, durability: always, sealing: on, minSize: 2Gi, maxSize: 1Gi, trace: {default: evry, allowed: [foo]}}
 ---
 apiVersion: remora.dev/v1alpha1
 kind: VolumeClass
@@ -85,3 +85,8 @@ apiVersion: remora.dev/v1alpha1
 kind: VolumeClass
 metadata: {name: evicts-at-once}
 spec: {evictAfter: 5s}
+---
+apiVersion: remora.dev/v1alpha1
+kind: VolumeClass
+metadata: {name: local-write}
+spec: {engine: local, durability: write}
