@@ -3,6 +3,7 @@ package v1alpha1
 import (
 	"reflect"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"k8s.io/apimachinery/pkg/types"
@@ -12,6 +13,7 @@ import (
 func TestVolumeObjectCarriesEveryField(t *testing.T) {
 	var v Volume
 	populate(t, reflect.ValueOf(&v).Elem())
+	v.EvictAfter *= time.Second // the object stores whole seconds
 	var o VolumeObject
 	o.Name, o.Namespace, o.UID = v.Name, v.Namespace, types.UID(v.UID)
 	o.Set(v)
