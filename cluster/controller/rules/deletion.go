@@ -119,15 +119,21 @@ func (s *State) AwaitsColdPurge(t volume.Tombstone) bool {
 	return t.Purge && s.ColdBucketKnown(t.Volume) && !slices.ContainsFunc(s.Volumes, t.Of) && !s.onAnyNode(t)
 }
 
-// warnSuccessor warns on a new volume that has the same name as a deleted volume whose data is
-// still kept.
+// warnSuccessor warns on a new volume that has the same name, or the same claim name, as a deleted
+// volume whose data is still kept.
 func (p *pass) warnSuccessor(t volume.Tombstone) {
+	old, until := t.Volume, t.Until.UTC().Format(time.RFC3339)
 	for _, o := range p.Volumes {
-		if o.Name == t.Volume.Name && o.Namespace == t.Volume.Namespace {
+		switch {
+		case o.Namespace != old.Namespace:
+		case o.Name == old.Name:
 			p.do(Notify, o, warning("DeletedVolumeKept", "an earlier volume with this name was deleted, and its data is "+
 				"kept until %s. To recover it: save any data in this volume, stop the workload, delete this Volume, "+
-				"and run kubectl remora undelete -n %s %s",
-				t.Until.UTC().Format(time.RFC3339), o.Namespace, t.Volume.ID()))
+				"and run kubectl remora undelete -n %s %s", until, o.Namespace, old.ID()))
+		case o.Spec.Claim != "" && o.Spec.Claim == old.Spec.Claim:
+			p.do(Notify, o, warning("DeletedVolumeKept", "another claim named %s was deleted, and its data is kept "+
+				"until %s. To recover it beside this claim, run kubectl remora undelete -n %s %s, and then "+
+				"kubectl remora claim -n %[3]s %[4]s NEW-NAME", o.Spec.Claim, until, o.Namespace, old.Name))
 		}
 	}
 }

@@ -2,6 +2,7 @@ package rules
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -187,6 +188,20 @@ func TestNewVolumeWarnsAboutDeletedNamesake(t *testing.T) {
 	old.UID, old.Status.ID = "old", "old"
 	w.Tombstones = append(w.Tombstones, volume.Tombstone{Volume: old, Until: w.Now.Add(time.Hour)}.ConfigMap(""))
 	require.Contains(t, w.run(time.Second), "DeletedVolumeKept")
+}
+
+func TestNewClaimWarnsAboutDeletedNamesake(t *testing.T) {
+	for _, c := range []struct {
+		old, new string
+		warns    bool
+	}{{"data", "data", true}, {"logs", "data", false}, {"", "", false}} {
+		w := newWorld(t, 3)
+		old := w.Volumes[0].DeepCopy()
+		old.Name, old.UID, old.Status.ID = "pvc-old", "old", "old"
+		old.Spec.Claim, w.Volumes[0].Spec.Claim = c.old, c.new
+		w.Tombstones = append(w.Tombstones, volume.Tombstone{Volume: old, Until: w.Now.Add(time.Hour)}.ConfigMap(""))
+		require.Equal(t, c.warns, slices.Contains(w.run(time.Second), "DeletedVolumeKept"), c)
+	}
 }
 
 func TestBriefQuorumLossIsNotReported(t *testing.T) {
