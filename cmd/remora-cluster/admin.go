@@ -122,7 +122,7 @@ volume; later pods must mount the claim.`,
 }
 
 func undeleteCommand() *cobra.Command {
-	c := &cobra.Command{Use: "undelete [VOLUME | ID]", Args: cobra.MaximumNArgs(1),
+	c := &cobra.Command{Use: "undelete [VOLUME | CLAIM | ID]", Args: cobra.MaximumNArgs(1),
 		Short:   "Recover a deleted volume, or list the volumes that can be recovered",
 		Example: "  kubectl remora undelete -A\n  kubectl remora undelete -n shop data-db-0"}
 	all := c.Flags().BoolP("all-namespaces", "A", false, "list deleted volumes in all namespaces")

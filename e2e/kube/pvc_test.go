@@ -130,9 +130,12 @@ func TestClaimedStatefulSet(t *testing.T) {
 	s.kubectl("delete", "statefulset", "db")
 	s.gone("pv", volume)
 	require.Empty(t, s.object(volume).Name)
+	require.Contains(t, s.mustRemora("undelete"), "data-db-0")
 	s.mustRemora("undelete", "data-db-0")
 	s.mustRemora("claim", volume)
 	s.deleteAfterTest("pv", s.bound("data-db-0"))
+	_, err := s.k.run(t.Context(), claim("data-db-0", "remora", "3Gi"), "-n", s.name, "apply", "--server-side", "-f", "-")
+	require.NoError(t, err, "Helm must be able to grow a recovered claim")
 	s.apply(manifest)
 	require.GreaterOrEqual(t, s.waitForResume("db-0"), acknowledged)
 }

@@ -11,6 +11,7 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
@@ -102,11 +103,18 @@ func (c *Cluster) freePV(ctx context.Context, o *v1alpha1.VolumeObject, claim st
 	}
 }
 
+// manageOnlyVolumeName releases this command's ownership of a claim's other fields. Helm and other
+// users of server-side apply would otherwise get a conflict when they change the size.
+const manageOnlyVolumeName = `{"metadata":{"managedFields":[{"manager":"kubectl-remora","operation":"Update",
+"apiVersion":"v1","fieldsType":"FieldsV1","fieldsV1":{"f:spec":{"f:volumeName":{}}}}]}}`
+
 // createClaim creates a claim, or reads it if an earlier call has created it.
 func (c *Cluster) createClaim(ctx context.Context, claim *corev1.PersistentVolumeClaim) error {
 	pv := claim.Spec.VolumeName
 	err := c.objects.Create(ctx, claim)
-	if !apierrors.IsAlreadyExists(err) {
+	if err == nil {
+		return c.objects.Patch(ctx, claim, client.RawPatch(types.MergePatchType, []byte(manageOnlyVolumeName)))
+	} else if !apierrors.IsAlreadyExists(err) {
 		return err
 	}
 	*claim = corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: claim.Namespace, Name: claim.Name}}

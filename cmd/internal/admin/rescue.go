@@ -46,11 +46,12 @@ func (c *Cluster) Deleted(ctx context.Context) error {
 		return err
 	}
 	table := tabwriter.NewWriter(c.Out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "NAMESPACE\tVOLUME\tID\tUSED\tDELETED\tKEPT UNTIL")
+	fmt.Fprintln(table, "NAMESPACE\tVOLUME\tID\tUSED\tDELETED\tKEPT UNTIL\tCLAIM")
 	for _, t := range all {
 		o := t.Volume
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\n", o.Namespace, o.Name, o.ID(), cmp.Or(o.Status.Used, "-"),
-			cmp.Or(o.DeletionTimestamp, &o.CreationTimestamp).UTC().Format(time.RFC3339), t.Until.UTC().Format(time.RFC3339))
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", o.Namespace, o.Name, o.ID(), cmp.Or(o.Status.Used, "-"),
+			cmp.Or(o.DeletionTimestamp, &o.CreationTimestamp).UTC().Format(time.RFC3339),
+			t.Until.UTC().Format(time.RFC3339), cmp.Or(o.Spec.Claim, "-"))
 	}
 	return table.Flush()
 }
