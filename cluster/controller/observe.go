@@ -86,7 +86,7 @@ func (c *controller) observe(ctx context.Context, cached client.Reader, r *repor
 		tombstones corev1.ConfigMapList
 		keys       corev1.SecretList
 	)
-	s.Classes, err = readClasses(ctx, cached)
+	s.Classes, err = ReadClasses(ctx, cached)
 	if err := cmp.Or(err, cached.List(ctx, &leases), cached.List(ctx, &budgets), cached.List(ctx, &keys),
 		cached.List(ctx, &tombstones, client.InNamespace(v1alpha1.KeysNamespace), client.HasLabels{volume.LabelTombstone})); err != nil {
 		return nil, err
@@ -113,9 +113,9 @@ func (c *controller) observe(ctx context.Context, cached client.Reader, r *repor
 	return s, err
 }
 
-// readClasses returns the part of each VolumeClass that the rules use. It reads unstructured
+// ReadClasses returns the part of each VolumeClass that the rules use. It reads unstructured
 // objects, because a class's sizes may be numbers or strings.
-func readClasses(ctx context.Context, from client.Reader) (map[string]v1alpha1.VolumeClassSpec, error) {
+func ReadClasses(ctx context.Context, from client.Reader) (map[string]v1alpha1.VolumeClassSpec, error) {
 	list, classes := classList(), map[string]v1alpha1.VolumeClassSpec{}
 	err := from.List(ctx, list)
 	for _, item := range list.Items {

@@ -145,6 +145,9 @@ func TestColdDataGuards(t *testing.T) {
 	hot := s.inPod("db-0", "echo hot | tee /data/hot | md5sum")
 	s.awaitCold("db-0", 48*mebibyte)
 
+	report, _ := s.remora("doctor") // other findings do not matter here
+	require.Contains(t, report, b.url+" has the only copy")
+
 	moved := fmt.Sprintf(`{"bucket":{"url":%q}}`, b.url+"/elsewhere")
 	require.ErrorContains(t, s.patchClass(moved), "is not the bucket that holds cold data of Volume "+s.name+"/data-db-0")
 	_, err := s.try("delete", "volumeclass", s.name)

@@ -76,10 +76,14 @@ func (c *Cluster) state(ctx context.Context) (*rules.State, error) {
 		return nil, err
 	}
 	s, err := controller.Read(ctx, c.objects, system)
-	if err == nil {
-		err = c.fetchReports(ctx, s)
+	if err != nil {
+		return nil, err
 	}
-	return s, err
+	// Classes stays nil for a user who may not list them.
+	if classes, err := controller.ReadClasses(ctx, c.objects); err == nil {
+		s.Classes = classes
+	}
+	return s, c.fetchReports(ctx, s)
 }
 
 func (c *Cluster) fetchReports(ctx context.Context, s *rules.State) error {

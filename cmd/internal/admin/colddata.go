@@ -15,7 +15,7 @@ func (e *examination) coldData() {
 	volumes := map[string]int{} // by bucket URL
 	for _, o := range e.Volumes {
 		switch cold := o.Status.Cold; {
-		case e.ColdBucketKnown(o):
+		case e.ColdBucketKnown(o), cold.Bound() && e.Classes == nil:
 			volumes[cold.Bucket]++
 		case cold.Bound():
 			e.add(doctor.Stops, "volume "+o.Namespace+"/"+o.Name,
