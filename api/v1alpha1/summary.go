@@ -47,7 +47,8 @@ func (o *VolumeObject) State() State {
 		return StateDeleted
 	case st.Phase != VolumeReady:
 		return StatePending
-	case inSync == "0" || apimeta.IsStatusConditionFalse(st.Conditions, ConditionReady):
+	// During a lazy restore, a volume is ready although no replica has all content yet.
+	case inSync == "0" && !st.Cold.Bound() || apimeta.IsStatusConditionFalse(st.Conditions, ConditionReady):
 		return StateUnavailable
 	case inSync != wanted || apimeta.IsStatusConditionFalse(st.Conditions, ConditionCopies):
 		return StateDegraded

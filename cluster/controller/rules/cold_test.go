@@ -125,3 +125,31 @@ func TestTombstoneWaitsForTheColdPurge(t *testing.T) {
 	w.run(time.Second)
 	require.Empty(t, w.Tombstones)
 }
+
+func TestKeyOutlivesColdDataThatCannotBePurged(t *testing.T) {
+	w := newColdWorld(t)
+	deleted := volume.Tombstone{Volume: w.Volumes[0], Purge: true}
+	w.Pods, w.Volumes, w.Classes = nil, nil, nil
+	w.Tombstones = append(w.Tombstones, deleted.ConfigMap(""))
+	require.Contains(t, w.run(time.Minute), ReasonBucketChanged)
+	require.Empty(t, w.Tombstones)
+	for _, action := range w.taken {
+		require.NotEqual(t, DropKey, action.Verb)
+	}
+}
+
+// TestLazyRestoreIsDegraded covers a volume whose only voter still downloads its content.
+func TestLazyRestoreIsDegraded(t *testing.T) {
+	w := newColdWorld(t)
+	o := w.Volumes[0]
+	for i, m := range o.Status.Members {
+		w.reports[m.Node] = replica(status.Syncing)
+		if i > 0 {
+			o.Status.Members[i].Role = v1alpha1.RoleLearner
+		}
+	}
+	require.NotContains(t, w.run(time.Minute), ReasonNoMajority)
+	require.Equal(t, v1alpha1.StateDegraded, o.State())
+	w.reports[o.Status.Members[0].Node] = replica(status.Offline)
+	require.Contains(t, w.run(time.Minute), ReasonNoMajority)
+}

@@ -97,6 +97,10 @@ func (p *pass) reconcileTombstones() {
 				p.warnSuccessor(t)
 			}
 		case p.onAnyNode(t), p.AwaitsColdPurge(t):
+		case t.Volume.Status.Cold.Bound():
+			p.do(Delete, m, warning(ReasonBucketChanged, "the cold data of the deleted Volume %s/%s stays in the bucket "+
+				"%s, which VolumeClass %s no longer names; the volume's key is kept", t.Volume.Namespace, t.Volume.Name,
+				t.Volume.Status.Cold.Bucket, t.Volume.Status.Cold.Class))
 		// Keep the key if another volume or a snapshot may need it.
 		case uses[t.Volume.ID()] > 1, p.Classes[t.Volume.Spec.Class].Bucket.URL != "":
 			p.do(Delete, m, Event{})

@@ -11,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/sidecar/status"
 )
 
 const (
@@ -148,10 +149,17 @@ func (s *State) Conditions(o *v1alpha1.VolumeObject) []metav1.Condition {
 }
 
 func (s *State) readyCondition(o *v1alpha1.VolumeObject) metav1.Condition {
-	if s.Majority(o) || !new(o.Volume()).UsesReplicaGroup() && s.replicasInSync(o) == 1 {
+	if s.Majority(o) || s.commitsAlone(o) || !new(o.Volume()).UsesReplicaGroup() && s.replicasInSync(o) == 1 {
 		return holds(v1alpha1.ConditionReady, "Majority")
 	}
 	return s.noQuorum(o)
+}
+
+// commitsAlone reports whether a volume's only voter accepts writes although it is not in sync. That
+// is the case while a lazy restore downloads the content.
+func (s *State) commitsAlone(o *v1alpha1.VolumeObject) bool {
+	voters := slices.DeleteFunc(slices.Clone(o.Status.Members), func(m v1alpha1.Member) bool { return !m.Votes() })
+	return len(voters) == 1 && o.Status.Cold.Bound() && s.Replica(o, voters[0]).State == status.Syncing
 }
 
 func (p *pass) copiesCondition(o *v1alpha1.VolumeObject) metav1.Condition {
@@ -180,6 +188,9 @@ func (p *pass) copiesCondition(o *v1alpha1.VolumeObject) metav1.Condition {
 		}
 		// Keep this wording: kubectl remora doctor searches the message for "replica on NODE ".
 		lines = append(lines, "the replica on "+node+" "+why)
+	}
+	if len(lines) > 1 && p.commitsAlone(o) {
+		lines = append(lines, "until then, writes are acknowledged by only one replica")
 	}
 	switch want := o.Spec.Replicas; {
 	case len(lines) > 0:
