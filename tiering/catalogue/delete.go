@@ -77,7 +77,7 @@ func (cl *Client) removeWithLog(c *pack.Catalogue, s *pack.Snapshot) {
 
 // InUse returns an ErrPinned that explains the pin and how to release it.
 func (cl *Client) InUse(c *pack.Catalogue, p pack.Pin) error {
-	const gone = "if that volume no longer exists, add --force"
+	const gone = "if that volume no longer exists, add --force to remora snapshot delete (not available in kubectl remora)"
 	switch {
 	case p.ID == pack.LogPin:
 		return fmt.Errorf("%w: the shipped log of %s builds on it, and it is deleted automatically after shipKeep; "+
@@ -94,8 +94,9 @@ func (cl *Client) InUse(c *pack.Catalogue, p pack.Pin) error {
 		return fmt.Errorf("%w: %s has cold data that exists only in this snapshot; take a newer snapshot and "+
 			"retry in a minute; %s", ErrPinned, p.For, gone)
 	case p.Until.Equal(pack.Forever):
-		return fmt.Errorf("%w: %s still fetches content from it; run a pod on that volume until remora "+
-			"status shows nothing in the bucket, or take a snapshot of that volume; %s", ErrPinned, p.For, gone)
+		return fmt.Errorf("%w: %s still fetches content from it; run a pod on that volume and take a "+
+			"snapshot of it or, if it does not evict, wait until remora status shows nothing in the bucket; %s",
+			ErrPinned, p.For, gone)
 	}
 	return fmt.Errorf("%w: %s is being restored from it; retry when the restore has finished or, if the "+
 		"restore was killed, in %v", ErrPinned, p.For, p.Until.Sub(cl.now()).Round(time.Second))

@@ -9,6 +9,9 @@ import (
 // yielding to readers.
 func (t *Tier) SetTimeout(timeout time.Duration) { t.timeout, t.yield = timeout, 0 }
 
+// SetDeniedTimeout sets Config.DeniedTimeout.
+func (t *Tier) SetDeniedTimeout(timeout time.Duration) { t.cfg.DeniedTimeout = timeout }
+
 // ReadAhead synchronously runs the queued prefetches and evicts the chunks that readers have
 // passed.
 func (t *Tier) ReadAhead(ctx context.Context) {

@@ -11,6 +11,7 @@ import (
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/telemetry"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
@@ -29,6 +30,7 @@ const (
 	// outagePause is the delay before a reader's download restarts, after the bucket client has
 	// used up its own retry budget.
 	outagePause = 100 * time.Millisecond
+	deniedPause = time.Second // delay before a download restarts after access was denied
 )
 
 // errNotInBucket means that the snapshots that were searched have a different version of the
@@ -46,6 +48,10 @@ func (t *Tier) Fetch(ctx context.Context, ino meta.Ino, chunk uint64, first, n u
 	blob := h.Blob // h is large, and must not stay in memory during the wait
 	t.watch(s)
 	t.fetches.Add(1)
+	if cachefs.AcceptsPrefetched(ctx) { // the first attempt of a file operation, not an upload or a peer
+		t.misses.Add(1)
+	}
+	telemetry.FetchedFromBucket(ctx) // the reader may wait behind another download of the chunk
 	t.demanded.Store(time.Now().UnixNano())
 	t.throttle(ctx)
 	ctx, cancel := context.WithTimeout(ctx, t.timeout)
@@ -59,14 +65,16 @@ func (t *Tier) Fetch(ctx context.Context, ino meta.Ino, chunk uint64, first, n u
 	return true, err
 }
 
-// await downloads blocks for a reader, and retries temporary errors until ctx ends. It also retries
-// once if access is denied, because the endpoint then reloads its credentials.
+// await downloads blocks for a reader, and retries temporary errors until ctx ends. If access is
+// denied, it retries once, because the endpoint then reloads its credentials, and then for
+// Config.DeniedTimeout.
 func (t *Tier) await(ctx context.Context, s *store.Store, id chunkID, blocks meta.Bitmap) error {
-	for denied := false; ; {
+	for deniedAt := (time.Time{}); ; {
 		err := t.download(ctx, s, id, blocks, false)
 		switch {
-		case errors.Is(err, bucket.ErrDenied) && !denied:
-			denied = true
+		case errors.Is(err, bucket.ErrDenied) && deniedAt.IsZero():
+			deniedAt = time.Now()
+		case errors.Is(err, bucket.ErrDenied) && time.Since(deniedAt) < t.cfg.DeniedTimeout && sleep(ctx, deniedPause):
 		case isOutage(err) && sleep(ctx, outagePause):
 		case errors.Is(err, context.DeadlineExceeded) && !isOutage(err):
 			// The reader may have been queued behind other downloads, which know the cause.

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/internal/faketime"
 	"github.com/remora-storage/remora/tiering/bucket"
 )
 
@@ -53,6 +54,33 @@ func TestFetchOutlastsRetryBudget(t *testing.T) {
 		require.NoError(t, v.read(files[n], 0, block), cause)
 	}
 	require.Zero(t, v.tier.Status().Failures)
+}
+
+func TestFetchOutlastsKeyRotation(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		v, files := coldFiles(t, 2)
+		v.tier.SetTimeout(time.Hour)
+		v.tier.SetDeniedTimeout(45 * time.Second)
+		rotated := time.Now().Add(30 * time.Second)
+		v.intercept(func(context.Context) error {
+			if time.Now().Before(rotated) {
+				return bucket.ErrDenied
+			}
+			return nil
+		})
+		require.NoError(t, v.read(files[0], 0, block))
+		v.intercept(func(context.Context) error { return bucket.ErrDenied })
+		require.ErrorIs(t, v.read(files[1], 0, block), bucket.ErrDenied)
+		require.Less(t, time.Since(rotated), time.Minute)
+	})
+}
+
+func TestOnlyFileOperationsCountAsMisses(t *testing.T) {
+	v, files := coldFiles(t, 2)
+	require.NoError(t, v.group.Fetch(t.Context(), files[0], 0, 0, 1))
+	require.Zero(t, v.tier.Hits().Total.Missed)
+	require.NoError(t, v.read(files[1], 0, block))
+	require.EqualValues(t, 1, v.tier.Hits().Total.Missed)
 }
 
 func TestFetchReportsCause(t *testing.T) {

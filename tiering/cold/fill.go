@@ -26,6 +26,9 @@ var errNoSpace = errors.New("not enough free disk space: free some space, or set
 // restoring reports whether a lazy restore still has blocks to download from the origin.
 func (t *Tier) restoring(s *store.Store) bool { return t.origin.Load() != nil && !s.Complete() }
 
+// Restoring reports whether the replica still depends on the snapshot that it was restored from.
+func (t *Tier) Restoring() bool { return t.origin.Load() != nil }
+
 // recalling reports whether blocks are evicted although the volume no longer has a limit.
 func (t *Tier) recalling(s *store.Store) bool {
 	return s.Counts().EvictedBytes > 0 && !t.evicts()

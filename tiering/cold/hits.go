@@ -16,7 +16,7 @@ const (
 // counts once for each chunk.
 type Reads struct {
 	All int64
-	// Missed counts the waits for the bucket. It includes the rare ones of uploads and peers.
+	// Missed counts the waits of file operations for the bucket.
 	Missed int64
 }
 
@@ -37,7 +37,7 @@ type Hits struct {
 
 // Hits returns the replica's read counters. Reads are counted only while Tiered is true.
 func (t *Tier) Hits() Hits {
-	total := Reads{All: t.reads.Load(), Missed: t.fetches.Load()}
+	total := Reads{All: t.reads.Load(), Missed: t.misses.Load()}
 	return Hits{total, t.hits.recent(total)}
 }
 

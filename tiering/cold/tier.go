@@ -45,6 +45,9 @@ type Config struct {
 	After func() time.Duration
 	// Timeout is how long a read of cold data waits for the bucket. 0 means FetchTimeout.
 	Timeout time.Duration
+	// DeniedTimeout is how long a read keeps retrying while the bucket denies access. With 0, it
+	// retries only once.
+	DeniedTimeout time.Duration
 	// Members returns the IDs of the volume's replicas; see catalogue.Move. It may be nil, in which
 	// case the replica moves only its own pin.
 	Members func(context.Context) ([]string, error)
@@ -79,7 +82,7 @@ type Tier struct {
 	timeout, yield time.Duration
 
 	absent, fetches, failures atomic.Int64
-	reads                     atomic.Int64
+	reads, misses             atomic.Int64
 	downloaded                atomic.Int64 // bytes downloaded since the last round
 	demanded                  atomic.Int64 // when a reader last waited for the bucket, in Unix nanoseconds
 

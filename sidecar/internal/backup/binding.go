@@ -20,9 +20,11 @@ const (
 	// clusterFetchTimeout is how long a cold read waits in a cluster. It equals the default hang
 	// budget, so that replacing a keeper is a pause, as replacing a sidecar is.
 	clusterFetchTimeout = 10 * time.Minute
-	bindingPoll         = time.Second
-	bindingTimeout      = time.Minute // how long a restore waits for the controller to bind the volume
-	coldEventEvery      = time.Minute
+	// clusterDeniedTimeout lets a read outlast a key rotation, which reaches a keeper within 30 s.
+	clusterDeniedTimeout = 45 * time.Second
+	bindingPoll          = time.Second
+	bindingTimeout       = time.Minute // how long a restore waits for the controller to bind the volume
+	coldEventEvery       = time.Minute
 )
 
 // limits returns the eviction limits that apply to a volume now. initial is for a volume that this

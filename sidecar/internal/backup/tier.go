@@ -75,7 +75,7 @@ func (s *Service) tierConfig(g *replication.Group, o *v1alpha1.Volume) cold.Conf
 	if s.cfg.Relay != nil {
 		// Members stays nil: the node's list may be stale, so the controller drops the pins of
 		// removed replicas.
-		cfg.Timeout = clusterFetchTimeout
+		cfg.Timeout, cfg.DeniedTimeout = clusterFetchTimeout, clusterDeniedTimeout
 		return cfg
 	}
 	cfg.Members = func(ctx context.Context) (ids []string, _ error) {

@@ -130,7 +130,7 @@ func (c *Claim) ensureObject(ctx context.Context) error {
 // class determines the count only when the volume is created.
 func (c *Claim) logReplicaMismatch() {
 	o := c.Object()
-	if have := o.DesiredReplicas(); have != max(c.cfg.Spec.Replicas, 1) {
+	if have := o.DesiredReplicas(); have != max(c.cfg.Spec.Replicas, 1) && o.Phase != v1alpha1.VolumePending {
 		c.cfg.Logger.Info("replica count differs from the class; the class applies only to new volumes",
 			"volume", c.Name(), "copies", have, "class", c.cfg.Spec.Class, "classCopies", c.cfg.Spec.Replicas)
 	}

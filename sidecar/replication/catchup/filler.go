@@ -56,7 +56,7 @@ func (f *Filler) Run(ctx context.Context) {
 		err, pause := f.Attempt(ctx), FillPause
 		if errors.Is(err, errNoSpace) {
 			pause = f.spaceRetryDelay()
-		} else if err != nil && ctx.Err() == nil && !errors.Is(err, local.ErrUnavailable) {
+		} else if err != nil && ctx.Err() == nil && !errors.Is(err, local.ErrUnavailable) && !f.leftToRestore(err) {
 			f.Replica.Logger.Warn("rebuild incomplete, retrying", "err", err)
 		}
 		var unfinished <-chan time.Time

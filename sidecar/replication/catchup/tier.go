@@ -39,6 +39,13 @@ func (f *Filler) Tier() Tier {
 	return t
 }
 
+// leftToRestore reports whether a rebuild failed only because no peer has the content that a lazy
+// restore is still downloading.
+func (f *Filler) leftToRestore(err error) bool {
+	t, ok := f.Tier().(interface{ Restoring() bool })
+	return ok && t.Restoring() && (errors.Is(err, errNoValidContent) || errors.Is(err, ErrNoPeers))
+}
+
 func (f *Filler) fetchCold(ctx context.Context, ino meta.Ino, chunk uint64, first, n uint32) (bool, error) {
 	if t := f.Tier(); t != nil {
 		cold, err := t.Fetch(ctx, ino, chunk, first, n)

@@ -95,8 +95,8 @@ func (e *Endpoint) responseError(r minio.ErrorResponse, c bucket.Condition) erro
 			return fmt.Errorf("%w (%s); grant roles/storage.objectUser on the bucket %s", bucket.ErrDenied, detail,
 				e.location.bucket)
 		}
-		return fmt.Errorf("%w (%s); the bucket policy must allow PutObject, GetObject and DeleteObject under %v",
-			bucket.ErrDenied, detail, e.location)
+		return fmt.Errorf("%w (%s); the bucket policy must allow PutObject, GetObject and DeleteObject under %v; "+
+			"if the access key was revoked, %s", bucket.ErrDenied, detail, e.location, e.cfg.CredentialsFix)
 	case http.StatusTooManyRequests:
 		return fmt.Errorf("%w (%s)", bucket.ErrSlowDown, detail)
 	case http.StatusInsufficientStorage:
