@@ -105,7 +105,7 @@ func (d *simDrill) overwriteSoon() {
 func (d *simDrill) backlogIsSteady() func() string {
 	var lastCommitted, lastApplied record.Index
 	return func() string {
-		if d.disturbed() {
+		if l := d.follower.life; d.disturbed() || l == nil || l.group == nil {
 			d.worked("drills that were disturbed", 1)
 			return ""
 		}
