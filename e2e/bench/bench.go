@@ -1,11 +1,13 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 )
 
@@ -18,17 +20,22 @@ type side struct {
 	// metrics returns the FUSE request counts of those processes. It is nil if they are not
 	// counted.
 	metrics func(context.Context) (requests, error)
+	// fio, if set, replaces fio and drives another storage system, so only fio workloads can run.
+	fio     string
+	dataGiB int64 // see variant
 }
+
+// runs reports whether a workload can run on the side.
+func (s side) runs(w workload) bool { return s.fio == "" || w.fio }
 
 // bench holds the state of a benchmark run.
 type bench struct {
-	cfg Config
-	dir string // working directory; holds both sides on one disk
-	rig *rig   // nil with -target
-	// other is the second rig of -against binary:PATH or -mode block, and nil otherwise.
-	other *rig
+	cfg   Config
+	dir   string       // working directory; holds both sides on one disk
+	rig   *rig         // serves the measured volume; nil with -target
+	rigs  []*rig       // all running rigs
 	floor *floorDaemon // nil without -floor
-	// sides holds the baseline, the volume and, with -floor or -mode block, a third side.
+	// sides holds the baseline, the volume and, with -floor, -mode block or -also, further sides.
 	sides []side
 	// requests holds the volume's FUSE requests per operation, in the order of measurement.
 	requests []RequestRow
@@ -107,11 +114,7 @@ func (b *bench) makeSides(ctx context.Context) error {
 	if err := b.mountPeers(); err != nil {
 		return err
 	}
-	cfg, err := b.inMode()
-	if err != nil {
-		return err
-	}
-	r, err := startRig(ctx, cfg, filepath.Join(b.dir, "remora"), b.logf)
+	r, err := b.startVariant(ctx, b.cfg.variant("remora"))
 	if err != nil {
 		return err
 	}
@@ -135,7 +138,9 @@ func (b *bench) makeSides(ctx context.Context) error {
 		b.sides[0], err = b.bare()
 	}
 	if b.cfg.other() != "" {
-		b.sides[0], err = b.otherBuild(ctx)
+		other := b.cfg.variant("other")
+		other.binary = b.cfg.other()
+		b.sides[0], err = b.sideOf(ctx, other)
 	}
 	if rival := b.cfg.rival(); rival != "" && err == nil {
 		b.sides[1].name = "three"
@@ -149,22 +154,26 @@ func (b *bench) makeSides(ctx context.Context) error {
 			b.sides = append(b.sides, side{name: "floor", dir: b.floor.dir, sidecars: b.floor.sidecars})
 		}
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return b.addVariants(ctx)
 }
 
-// otherBuild starts the other build of the binary and returns a side on its volume.
-func (b *bench) otherBuild(ctx context.Context) (side, error) {
-	cfg, err := b.inMode()
-	if err != nil {
-		return side{}, err
+// addVariants adds the sides of -also.
+func (b *bench) addVariants(ctx context.Context) error {
+	for _, v := range b.cfg.Also {
+		if slices.ContainsFunc(b.sides, func(s side) bool { return s.name == v.name }) {
+			return fmt.Errorf("-also %s: another side has this name; choose another", v.name)
+		}
+		v.replicas = cmp.Or(v.replicas, b.cfg.Replicas)
+		s, err := b.sideOf(ctx, v)
+		if err != nil {
+			return err
+		}
+		b.sides = append(b.sides, s)
 	}
-	cfg.Remora = cfg.other()
-	r, err := startRig(ctx, cfg, filepath.Join(b.dir, "other"), b.logf)
-	if err != nil {
-		return side{}, fmt.Errorf("%s: %w", cfg.Remora, err)
-	}
-	b.other = r
-	return b.volume(ctx, r, "other", "data")
+	return nil
 }
 
 // volume returns a side called as, on the named volume of r.
@@ -182,11 +191,8 @@ func (b *bench) volume(ctx context.Context, r *rig, as, name string) (side, erro
 // or if a FUSE mount below it could not be unmounted.
 func (b *bench) close() error {
 	var err error
-	if b.rig != nil {
-		err = b.rig.close()
-	}
-	if b.other != nil {
-		err = errors.Join(err, b.other.close())
+	for _, r := range b.rigs {
+		err = errors.Join(err, r.close())
 	}
 	if b.floor != nil {
 		err = errors.Join(err, b.floor.close())
@@ -246,7 +252,7 @@ func (b *bench) rounds(ctx context.Context, report *Report) error {
 	}
 	for _, w := range chosen(b.cfg) {
 		for _, s := range b.sides {
-			if w.prepare == nil || broken[w.name] || ctx.Err() != nil {
+			if w.prepare == nil || s.fio != "" || broken[w.name] || ctx.Err() != nil {
 				continue
 			}
 			start := time.Now()
@@ -260,7 +266,7 @@ func (b *bench) rounds(ctx context.Context, report *Report) error {
 		for _, w := range chosen(b.cfg) {
 			for i := range b.sides {
 				s := b.sides[(i+round)%len(b.sides)]
-				if broken[w.name] || ctx.Err() != nil {
+				if !s.runs(w) || broken[w.name] || ctx.Err() != nil {
 					continue
 				}
 				got, err := b.measure(ctx, w, s)

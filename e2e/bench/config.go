@@ -13,25 +13,27 @@ import (
 
 // Config configures a benchmark run.
 type Config struct {
-	Remora  string        // path of the binary, which is run as `remora dev`
-	Volume  string        // path of a manifest with one pod and one volume
-	Dir     string        // parent of the working directory; empty means /var/tmp
-	Against string        // baseline to compare the volume with; see againstHelp
-	Mode    string        // volume mode: filesystem or block
-	FS      string        // file system of block volumes
-	Linux   string        // tar archive of the Linux source, for the tree workload
-	Peers   string        // where peers store data: disk, or tmpfs to emulate separate disks
-	Target  string        // directory to measure instead of a volume; empty starts `remora dev`
-	Floor   bool          // whether to measure package floor as a third side
-	Only    []string      // workloads to run; empty means all that are not marked extra
-	All     bool          // whether to run the extra workloads as well
-	Rounds  int           // number of measurements of each workload on each side
-	Timed   time.Duration // duration of each timed measurement
-	JSON    string        // path of the JSON report; empty disables the file
-	Keep    bool          // whether to keep the working directory and its logs
-	Out     io.Writer     // receives the result tables
-	Log     io.Writer     // receives progress messages
-	Args    []string      // command-line arguments, recorded in the report
+	Remora   string        // path of the binary, which is run as `remora dev`
+	Volume   string        // path of a manifest with one pod and one volume
+	Dir      string        // parent of the working directory; empty means /var/tmp
+	Against  string        // baseline to compare the volume with; see againstHelp
+	Mode     string        // volume mode: filesystem or block
+	FS       string        // file system of block volumes
+	Replicas int           // number of replicas; 0 keeps the classes of Volume
+	Also     []variant     // further sides
+	Linux    string        // tar archive of the Linux source, for the tree workload
+	Peers    string        // where peers store data: disk, or tmpfs to emulate separate disks
+	Target   string        // directory to measure instead of a volume; empty starts `remora dev`
+	Floor    bool          // whether to measure package floor as a third side
+	Only     []string      // workloads to run; empty means all that are not marked extra
+	All      bool          // whether to run the extra workloads as well
+	Rounds   int           // number of measurements of each workload on each side
+	Timed    time.Duration // duration of each timed measurement
+	JSON     string        // path of the JSON report; empty disables the file
+	Keep     bool          // whether to keep the working directory and its logs
+	Out      io.Writer     // receives the result tables
+	Log      io.Writer     // receives progress messages
+	Args     []string      // command-line arguments, recorded in the report
 }
 
 // againstHelp describes values of Config.Against for the flag's help text.
@@ -40,11 +42,14 @@ const againstHelp = "plain (a plain directory), unsealed (a volume without encry
 	"bare (three processes that only replicate a log: the minimum cost of replication, against three replicas), " +
 	"or binary:PATH (the same volume, served by another build of remora)"
 
+// defaultVolume has one replica, unless -replicas changes it.
+const defaultVolume = "e2e/bench/volume.yaml"
+
 func parse(args []string) (Config, error) {
 	cfg := Config{Out: os.Stdout, Log: os.Stderr, Args: args}
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
 	flags.StringVar(&cfg.Remora, "remora", "bin/remora", "path of the remora binary to measure")
-	flags.StringVar(&cfg.Volume, "volume", "e2e/bench/volume.yaml", "manifest with one pod and one volume")
+	flags.StringVar(&cfg.Volume, "volume", defaultVolume, "manifest with one pod and one volume")
 	flags.StringVar(&cfg.Dir, "dir", "", "working directory for both sides (default: a new directory in /var/tmp)")
 	flags.StringVar(&cfg.Target, "target", "", "measure this existing directory instead of a volume")
 	flags.StringVar(&cfg.Against, "against", "plain", "baseline to compare the volume with: "+againstHelp)
@@ -55,6 +60,13 @@ func parse(args []string) (Config, error) {
 	flags.StringVar(&cfg.FS, "fs", "ext4", "file system for -mode block: ext4 or xfs")
 	flags.StringVar(&cfg.Linux, "linux", "", "uncompressed tar archive of the Linux source, for the tree workload")
 	flags.BoolVar(&cfg.Floor, "floor", false, "also measure an in-memory file system, to show the minimum cost of FUSE")
+	flags.IntVar(&cfg.Replicas, "replicas", 0, "number of replicas, 1 to 3 "+
+		"(default: 3; 1 with -floor; that of the manifest with -volume and with -against unsealed, one, bare or dir:PATH)")
+	flags.Func("also", alsoHelp, func(text string) error {
+		v, err := parseVariant(text)
+		cfg.Also = append(cfg.Also, v)
+		return err
+	})
 	only := flags.String("only", "", "comma-separated workloads to run: "+strings.Join(names(), ","))
 	flags.BoolVar(&cfg.All, "all", false, "also run the workloads that are skipped by default")
 	flags.IntVar(&cfg.Rounds, "rounds", 3, "number of measurements of each workload on each side")
@@ -74,12 +86,20 @@ func parse(args []string) (Config, error) {
 	case "one", "bare":
 		cfg.Volume = "e2e/bench/replication.yaml"
 	}
+	if cfg.Replicas == 0 && cfg.Volume == defaultVolume && !cfg.Floor {
+		cfg.Replicas = 3
+	}
 	if *only != "" {
 		cfg.Only = strings.Split(*only, ",")
 	} else if cfg.Against == "bare" {
 		cfg.Only = []string{"replication"} // the only workload that the bare baseline supports
 	}
 	return cfg, cfg.validate(flags.Args())
+}
+
+// variant returns the measured volume as a variant with the given name.
+func (cfg Config) variant(name string) variant {
+	return variant{name: name, block: cfg.Mode == "block", replicas: cfg.Replicas}
 }
 
 // other returns the PATH of -against binary:PATH, which is another build to compare with, or "".
@@ -107,6 +127,15 @@ func (cfg Config) validate(rest []string) error {
 	}
 	if err := cfg.validateMode(); err != nil {
 		return err
+	}
+	if cfg.Replicas < 0 || cfg.Replicas > 3 {
+		return fmt.Errorf("-replicas %d: must be 1, 2 or 3", cfg.Replicas)
+	}
+	if cfg.Replicas > 0 && cfg.Against != "plain" && cfg.other() == "" {
+		return fmt.Errorf("-replicas cannot be combined with -against %s, which has its own volumes", cfg.Against)
+	}
+	if len(cfg.Also) > 0 && cfg.Target != "" {
+		return errors.New("-also cannot be combined with -target")
 	}
 	if cfg.Rounds < 1 {
 		return fmt.Errorf("-rounds %d: must be at least 1", cfg.Rounds)

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -17,6 +18,7 @@ type cost struct {
 	// written is the number of bytes that the sidecars caused to be written to disk. It is an upper
 	// bound, because the kernel counts a dirty page cache folio in full.
 	written int64
+	read    int64 // bytes that the sidecars caused to be read from disk
 }
 
 // readCost returns the current cost of a side. The cost is zero if the side has no sidecars or if a
@@ -34,12 +36,14 @@ func (b *bench) readCost(ctx context.Context, s side) cost {
 	for _, pid := range pids {
 		cpu, err := cpuTime(pid)
 		written, ioErr := procNumber(pid, "io", "write_bytes:")
-		if err != nil || ioErr != nil {
-			b.logf("cannot read CPU time or I/O counters of process %d: %v %v", pid, err, ioErr)
+		read, readErr := procNumber(pid, "io", "read_bytes:")
+		if err = errors.Join(err, ioErr, readErr); err != nil {
+			b.logf("cannot read CPU time or I/O counters of process %d: %v", pid, err)
 			return cost{}
 		}
 		sum.cpu += cpu
 		sum.written += written
+		sum.read += read
 	}
 	return sum
 }
@@ -66,14 +70,15 @@ func (b *bench) settledCost(ctx context.Context, s side) cost {
 	return last
 }
 
-// addTo adds the cost since before to a sample, as CPU time per operation and as write
-// amplification. It adds nothing if there is no sidecar or if a sidecar restarted in between.
+// addTo adds the cost since before to a sample, as CPU time per operation and as read and
+// write amplification. It adds nothing if there is no sidecar or if a sidecar restarted in between.
 func (c cost) addTo(got sample, before cost, operations, size int64) {
 	if len(c.pids) == 0 || !slices.Equal(c.pids, before.pids) || operations == 0 || size == 0 {
 		return
 	}
 	got["cpu_us"] = float64((c.cpu - before.cpu).Microseconds()) / float64(operations)
 	got["amplification"] = float64(c.written-before.written) / float64(size)
+	got["read_amplification"] = float64(c.read-before.read) / float64(size)
 }
 
 // memory returns the total resident bytes of a side's sidecars, and the anonymous part of those

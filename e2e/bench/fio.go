@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -60,6 +61,9 @@ func overwrite8k(prefix string, size int64) func(context.Context, *bench, side) 
 // cache.
 func sequentialWrite(size int64) func(context.Context, *bench, side) (sample, error) {
 	return func(ctx context.Context, b *bench, s side) (sample, error) {
+		if s.fio != "" {
+			return b.fio(ctx, s, 0, "--rw=write", "--bs=1M", sizeFlag(size))
+		}
 		before := b.readCost(ctx, s)
 		var got sample
 		if err := b.worker(ctx, "write", fileArgs{File: filepath.Join(s.dir, "w4.0"), Size: size}, &got); err != nil {
@@ -139,7 +143,7 @@ func (b *bench) fio(ctx context.Context, s side, run time.Duration, args ...stri
 		args = append(args, fmt.Sprintf("--runtime=%dms", run.Milliseconds()))
 	}
 	before := b.readCost(ctx, s)
-	out, err := b.run(ctx, run+2*time.Minute, exec.Command("fio", args...))
+	out, err := b.run(ctx, run+2*time.Minute, exec.Command(cmp.Or(s.fio, "fio"), args...))
 	if err != nil {
 		return nil, err
 	}

@@ -23,6 +23,7 @@ type Report struct {
 	Seconds float64   `json:"secondsPerMeasurement"`
 	Cache   string    `json:"pageCache"`
 	Sides   [2]string `json:"sides"`
+	Also    []string  `json:"also,omitempty"` // names of the sides of -also
 	// Memory holds the sidecar's RSS before any load (idle_mib) and after all workloads
 	// (after_mib). The keys with "anonymous" exclude the pages of the binary.
 	Memory   map[string]float64 `json:"sidecarMemory"`
@@ -40,18 +41,19 @@ type Report struct {
 // Result is one row of the table: the median of each side over all rounds, and the ratio of those
 // medians. A value is null if the side has no such metric.
 type Result struct {
-	Workload string      `json:"workload"`
-	Metric   string      `json:"metric"`
-	Title    string      `json:"title"`
-	Unit     string      `json:"unit"`
-	Medians  [2]*float64 `json:"medians"`         // baseline, volume
-	Ratio    *float64    `json:"ratio"`           // volume / baseline
-	Floor    *float64    `json:"floor"`           // median of the -floor side
-	Files    *float64    `json:"files,omitempty"` // median of the filesystem-mode side of -mode block
-	Low      *float64    `json:"lowestRatio"`
-	High     *float64    `json:"highestRatio"` // Low and High bound the per-round ratios
-	Goal     float64     `json:"goal"`         // minimum ratio; 0 means no goal
-	Most     float64     `json:"most"`         // maximum value for the volume; 0 means no limit
+	Workload string              `json:"workload"`
+	Metric   string              `json:"metric"`
+	Title    string              `json:"title"`
+	Unit     string              `json:"unit"`
+	Medians  [2]*float64         `json:"medians"`         // baseline, volume
+	Ratio    *float64            `json:"ratio"`           // volume / baseline
+	Floor    *float64            `json:"floor"`           // median of the -floor side
+	Files    *float64            `json:"files,omitempty"` // median of the filesystem-mode side of -mode block
+	Also     map[string]*float64 `json:"also,omitempty"`  // medians of the sides of -also
+	Low      *float64            `json:"lowestRatio"`
+	High     *float64            `json:"highestRatio"` // Low and High bound the per-round ratios
+	Goal     float64             `json:"goal"`         // minimum ratio; 0 means no goal
+	Most     float64             `json:"most"`         // maximum value for the volume; 0 means no limit
 }
 
 func (r *Report) add(workload, side string, got sample) {
@@ -80,6 +82,7 @@ func (r *Report) finish() {
 			}
 			result.Floor = median(values(r.Samples[w.name+" floor"], row.metric))
 			result.Files = median(values(r.Samples[w.name+" files"], row.metric))
+			result.Also = r.alsoMedians(w.name, row.metric)
 			if result.Medians[0] != nil || result.Medians[1] != nil {
 				r.Rows = append(r.Rows, result)
 			}
@@ -174,6 +177,9 @@ func (r *Report) table(out io.Writer) error {
 		}
 	}
 	if err := t.Flush(); err != nil {
+		return err
+	}
+	if err := r.alsoTable(out); err != nil {
 		return err
 	}
 	if err := r.requestTable(out); err != nil {

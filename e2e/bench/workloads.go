@@ -12,6 +12,8 @@ type workload struct {
 	extra bool
 	// warm requests a discarded warm-up run before each measurement; see bench.measure.
 	warm bool
+	// fio means that the workload also runs on a side that only has a replacement for fio.
+	fio bool
 	// prepare, if not nil, runs once per side and is not measured.
 	prepare func(context.Context, *bench, side) error
 	// measure runs once per round and side, starting with an empty page cache.
@@ -43,31 +45,31 @@ type row struct {
 // workloads returns all workloads. Their sizes are chosen so that the default set takes less
 // than ten minutes.
 func workloads() []workload {
-	return slices.Concat(writes(), replication(), reads(), metadata(), databases(), trees())
+	return slices.Concat(writes(), replication(), reads(), sizes(), metadata(), databases(), trees())
 }
 
 func writes() []workload {
 	return []workload{
-		{name: "w1", prepare: prepareFiles("w1.", 1, 256*mib), measure: randomWrite("w1.", 1, 256*mib), counts: "4 KiB random write, fsync (w1)", rows: []row{
+		{name: "w1", fio: true, prepare: prepareFiles("w1.", 1, 256*mib), measure: randomWrite("w1.", 1, 256*mib), counts: "4 KiB random write, fsync (w1)", rows: []row{
 			{metric: "iops", title: "4 KiB random write + fsync, 1 job", unit: "IOPS", goal: 0.6},
 			{metric: "cpu_us", title: "  CPU of the sidecar per operation", unit: "us", volumeOnly: true},
 			{metric: "amplification", title: "  write amplification", unit: "x", volumeOnly: true},
 		}},
-		{name: "w2", prepare: prepareFiles("w2.", 4, 64*mib), measure: randomWrite("w2.", 4, 64*mib), rows: []row{
+		{name: "w2", fio: true, prepare: prepareFiles("w2.", 4, 64*mib), measure: randomWrite("w2.", 4, 64*mib), rows: []row{
 			{metric: "iops", title: "4 KiB random write + fsync, 4 jobs", unit: "IOPS", goal: 0.7},
 			{metric: "cpu_us", title: "  CPU of the sidecar per operation", unit: "us", volumeOnly: true},
 		}},
-		{name: "w2s", prepare: prepareFiles("s.", 1, 256*mib), measure: sharedFileWrite("s.", 16, 256*mib), rows: []row{
+		{name: "w2s", fio: true, prepare: prepareFiles("s.", 1, 256*mib), measure: sharedFileWrite("s.", 16, 256*mib), rows: []row{
 			{metric: "iops", title: "4 KiB random write + fsync, 16 jobs, one file", unit: "IOPS"},
 		}},
-		{name: "w2q", prepare: prepareFiles("q.", 1, 256*mib), measure: queuedWrite("q.", 256*mib, 16), rows: []row{
+		{name: "w2q", fio: true, prepare: prepareFiles("q.", 1, 256*mib), measure: queuedWrite("q.", 256*mib, 16), rows: []row{
 			{metric: "iops", title: "4 KiB random write, O_DIRECT, depth 16", unit: "IOPS"},
 		}},
 		{name: "amp", prepare: prepareFiles("a.", 1, 256*mib), measure: overwrite8k("a.", 256*mib), rows: []row{
 			{metric: "iops", title: "8 KiB random overwrite + fdatasync", unit: "IOPS"},
 			{metric: "amplification", title: "  write amplification", unit: "x", volumeOnly: true, limit: 2.2},
 		}},
-		{name: "w4", warm: true, measure: sequentialWrite(512 * mib), rows: []row{
+		{name: "w4", fio: true, warm: true, measure: sequentialWrite(512 * mib), rows: []row{
 			{metric: "mib_s", title: "sequential write 1 MiB, fsync at the end", unit: "MiB/s", goal: 0.5},
 			{metric: "cpu_us", title: "  CPU of the sidecar per MiB", unit: "us", volumeOnly: true},
 			{metric: "amplification", title: "  write amplification", unit: "x", volumeOnly: true},
@@ -85,10 +87,10 @@ func reads() []workload {
 		{name: "w3", prepare: prepare, measure: randomRead("r.", 512*mib, false, 1), rows: []row{
 			{metric: "iops", title: "4 KiB random read, buffered, cold", unit: "IOPS"},
 		}},
-		{name: "w3d", prepare: prepare, measure: randomRead("r.", 512*mib, true, 1), rows: []row{
+		{name: "w3d", fio: true, prepare: prepare, measure: randomRead("r.", 512*mib, true, 1), rows: []row{
 			{metric: "iops", title: "4 KiB random read, O_DIRECT, depth 1", unit: "IOPS", goal: 0.5},
 		}},
-		{name: "w3q", prepare: prepare, measure: randomRead("r.", 512*mib, true, 16), rows: []row{
+		{name: "w3q", fio: true, prepare: prepare, measure: randomRead("r.", 512*mib, true, 16), rows: []row{
 			{metric: "iops", title: "4 KiB random read, O_DIRECT, depth 16", unit: "IOPS", goal: 0.16},
 		}},
 		{name: "w5", prepare: prepare, measure: sequentialRead("r.", 512*mib), rows: []row{

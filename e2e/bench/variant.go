@@ -1,0 +1,146 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+)
+
+// variant describes one side as changes to the volume that the other flags select.
+type variant struct {
+	name       string
+	binary     string // build of remora; empty means -remora
+	block      bool
+	replicas   int                 // 0 keeps the class of the manifest
+	durability v1alpha1.Durability // empty means the class's default
+	dataGiB    int64               // file size of the workloads sr and sw; 0 means smallData
+	fio        string              // replacement for fio; the side then has no volume
+}
+
+const alsoHelp = "measure another side in the same rounds, as NAME:KEY=VALUE,...; may be repeated. Keys: " +
+	"mode=block, replicas=N, durability=write, binary=PATH (another build of remora), " +
+	"data=GiB (file size of the workloads sr and sw), and fio=PATH (a program that takes fio's options, " +
+	"drives another storage system and prints fio's JSON report)"
+
+// parseVariant parses one value of the -also flag.
+func parseVariant(text string) (variant, error) {
+	name, settings, _ := strings.Cut(text, ":")
+	v := variant{name: name}
+	if !regexp.MustCompile(`^[a-z0-9][a-z0-9-]*$`).MatchString(name) {
+		return v, fmt.Errorf("name %q: must consist of lowercase letters, digits and hyphens", name)
+	}
+	if slices.Contains([]string{"plain", "remora", "other", "floor", "files", "target"}, name) {
+		return v, fmt.Errorf("name %q: is reserved for a built-in side; choose another", name)
+	}
+	for setting := range strings.SplitSeq(settings, ",") {
+		if err := v.set(setting); err != nil {
+			return v, fmt.Errorf("setting %q: %w", setting, err)
+		}
+	}
+	return v, nil
+}
+
+func (v *variant) set(setting string) error {
+	key, value, _ := strings.Cut(setting, "=")
+	n, _ := strconv.Atoi(value) // 0 if value is not a number
+	switch {
+	case setting == "mode=block":
+		v.block = true
+	case setting == "durability=write":
+		v.durability = v1alpha1.Durability(value)
+	case key == "replicas" && n >= 1 && n <= 3:
+		v.replicas = n
+	case key == "data" && n >= 1:
+		v.dataGiB = int64(n)
+	case key == "binary" && value != "":
+		v.binary = value
+	case key == "fio" && value != "":
+		v.fio = value
+	default:
+		return errors.New("must be mode=block, durability=write, replicas=1 to 3, data=GiB, binary=PATH or fio=PATH")
+	}
+	return nil
+}
+
+// configOf returns the configuration with which `remora dev` serves a variant. If the variant
+// changes the volume, configOf writes a modified manifest.
+func (b *bench) configOf(v variant) (Config, error) {
+	cfg := b.cfg
+	if v.binary != "" {
+		cfg.Remora = v.binary
+	}
+	if !v.block && v.replicas == 0 && v.durability == "" && v.dataGiB == 0 {
+		return cfg, nil
+	}
+	manifest, err := os.ReadFile(cfg.Volume)
+	if err != nil {
+		return cfg, err
+	}
+	if manifest, err = v.apply(manifest, cfg.FS); err != nil {
+		return cfg, fmt.Errorf("manifest %s: %w", cfg.Volume, err)
+	}
+	cfg.Volume = filepath.Join(b.dir, v.name+".yaml")
+	return cfg, os.WriteFile(cfg.Volume, manifest, 0o644)
+}
+
+// apply changes all volumes of a manifest. fs is the file system of block volumes.
+func (v variant) apply(manifest []byte, fs string) ([]byte, error) {
+	size := regexp.MustCompile(`(?m)^( +\S+\.remora\.dev/)size:.*\n`)
+	if !size.Match(manifest) {
+		return nil, errors.New("must have VOLUME.remora.dev/size on a line of its own")
+	}
+	if v.dataGiB > 0 {
+		manifest = size.ReplaceAll(manifest, fmt.Appendf(nil, "${1}size: %dGi\n", v.dataGiB+8))
+	}
+	if v.block {
+		manifest = size.ReplaceAll(manifest, []byte("${1}mode: block\n${1}fs: "+fs+"\n$0"))
+	}
+	if v.replicas == 0 && v.durability == "" {
+		return manifest, nil
+	}
+	class := "apiVersion: remora.dev/v1alpha1\nkind: VolumeClass\nmetadata:\n  name: bench\nspec:\n"
+	if v.replicas > 0 {
+		class += fmt.Sprintf("  replicas: %d\n", v.replicas)
+	}
+	if v.durability != "" {
+		class += fmt.Sprintf("  durability: %s\n", v.durability)
+	}
+	manifest = regexp.MustCompile(`(?m)^ +\S+\.remora\.dev/class:.*\n`).ReplaceAll(manifest, nil)
+	return append([]byte(class+"---\n"), size.ReplaceAll(manifest, []byte("${1}class: bench\n$0"))...), nil
+}
+
+// startVariant starts a `remora dev` for a variant, which bench.close stops.
+func (b *bench) startVariant(ctx context.Context, v variant) (*rig, error) {
+	cfg, err := b.configOf(v)
+	if err != nil {
+		return nil, err
+	}
+	r, err := startRig(ctx, cfg, filepath.Join(b.dir, v.name), b.logf)
+	if err != nil {
+		return nil, fmt.Errorf("side %s: %w", v.name, err)
+	}
+	b.rigs = append(b.rigs, r)
+	return r, nil
+}
+
+// sideOf starts a variant and returns its side. Its FUSE requests are not counted.
+func (b *bench) sideOf(ctx context.Context, v variant) (side, error) {
+	if v.fio != "" {
+		return side{name: v.name, dir: b.dir, fio: v.fio}, nil
+	}
+	r, err := b.startVariant(ctx, v)
+	if err != nil {
+		return side{}, err
+	}
+	s, err := b.volume(ctx, r, v.name, "data")
+	s.metrics, s.dataGiB = nil, v.dataGiB
+	return s, err
+}
