@@ -131,9 +131,6 @@ func (cfg Config) validate(rest []string) error {
 	if cfg.Replicas < 0 || cfg.Replicas > 3 {
 		return fmt.Errorf("-replicas %d: must be 1, 2 or 3", cfg.Replicas)
 	}
-	if cfg.Replicas > 0 && cfg.Against != "plain" && cfg.other() == "" {
-		return fmt.Errorf("-replicas cannot be combined with -against %s, which has its own volumes", cfg.Against)
-	}
 	if len(cfg.Also) > 0 && cfg.Target != "" {
 		return errors.New("-also cannot be combined with -target")
 	}
@@ -142,6 +139,9 @@ func (cfg Config) validate(rest []string) error {
 	}
 	if !slices.Contains([]string{"plain", "unsealed", "one", "bare"}, cfg.Against) && cfg.rival() == "" && cfg.other() == "" {
 		return fmt.Errorf("-against %q: must be plain, unsealed, one, bare, dir:PATH or binary:PATH", cfg.Against)
+	}
+	if cfg.Replicas > 0 && cfg.Against != "plain" && cfg.other() == "" {
+		return fmt.Errorf("-replicas cannot be combined with -against %s, which has its own volumes", cfg.Against)
 	}
 	if cfg.Peers != "disk" && (cfg.Peers != "tmpfs" || cfg.Against != "one" && cfg.Against != "bare") {
 		return fmt.Errorf("-peers %q: must be disk, or tmpfs with -against one or bare", cfg.Peers)

@@ -6,8 +6,12 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 )
 
-// Read copies file content into the worker's buffer, as the sidecar does.
+// Read reads as many bytes from the disk as the sidecar would, and then copies the file's content
+// into the worker's buffer.
 func (fs *fileSystem) Read(_ <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.ReadResult, fuse.Status) {
+	if err := fs.journal.read(buf, int64(in.Offset)); err != nil {
+		return nil, fuse.ToStatus(err)
+	}
 	return fuse.ReadResultData(buf[:fs.node(in.NodeId).read(buf, in.Offset)]), fuse.OK
 }
 

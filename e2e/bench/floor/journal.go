@@ -67,6 +67,12 @@ func (j *journal) append(content []byte) error {
 	return err
 }
 
+// read reads from the file through the page cache. An offset beyond its end wraps around.
+func (j *journal) read(buf []byte, offset int64) error {
+	_, err := unix.Pread(j.fd, buf, offset%j.size)
+	return err
+}
+
 // sync waits until all records appended so far are durable. The first caller runs fdatasync on
 // behalf of all waiters.
 func (j *journal) sync() error {

@@ -1,0 +1,45 @@
+package main
+
+import (
+	"os"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestDefaultReplicas(t *testing.T) {
+	for want, args := range map[int][]string{3: nil, 2: {"-replicas", "2"}, 0: {"-floor"}} {
+		cfg, err := parse(args)
+		require.NoError(t, err)
+		require.Equal(t, want, cfg.Replicas, "flags %v; 0 keeps the manifest's single replica", args)
+	}
+}
+
+func TestParseVariant(t *testing.T) {
+	v, err := parseVariant("big:mode=block,replicas=2,durability=write,data=20,binary=/opt/remora")
+	require.NoError(t, err)
+	require.Equal(t, variant{name: "big", block: true, replicas: 2, durability: "write", dataGiB: 20,
+		binary: "/opt/remora"}, v)
+	for text, want := range map[string]string{
+		"plain:replicas=1": `name "plain"`,
+		"../x:replicas=1":  `name "../x"`,
+		"x":                `setting ""`,
+		"x:replicas=4":     `setting "replicas=4"`,
+		"x:data=many":      `setting "data=many"`,
+	} {
+		_, err := parseVariant(text)
+		require.ErrorContains(t, err, want)
+	}
+}
+
+func TestVariantChangesTheManifest(t *testing.T) {
+	manifest, err := os.ReadFile("volume.yaml")
+	require.NoError(t, err)
+	changed, err := variant{block: true, replicas: 2, durability: "write", dataGiB: 20}.apply(manifest, "xfs")
+	require.NoError(t, err)
+	for _, line := range []string{"  replicas: 2", "  durability: write", "/class: bench", "/size: 28Gi",
+		"/mode: block", "/fs: xfs"} {
+		require.Contains(t, string(changed), line+"\n")
+	}
+	require.NotRegexp(t, `(?s)remora.dev/class:.*remora.dev/class:`, string(changed))
+}
