@@ -9,6 +9,9 @@ import (
 // system call. For larger frames, a second pwrite (0.5 us) is cheaper than the copy.
 const copyBytes = 32 << 10
 
+// pageBytes is the block size of common file systems. Segments end at a multiple of it.
+const pageBytes = headerPageBytes
+
 // headBytes is a buffer size that holds the fixed part of any frame body.
 const headBytes = 64
 
@@ -128,8 +131,8 @@ func (j *Journal) activate() error {
 	return nil
 }
 
-// write writes a frame at j.end. Parts that fit in the scratch buffer are copied behind the header;
-// longer parts are written directly. j.mu must be held.
+// write writes a frame at j.end. Parts that fit in the scratch buffer are copied behind the header.
+// Of longer parts, the whole pages are written directly. j.mu must be held.
 func (j *Journal) write(h frameHeader, parts [][]byte) error {
 	crc := bodySeed(j.cur.generation, j.end)
 	for _, p := range parts {
@@ -141,19 +144,35 @@ func (j *Journal) write(h frameHeader, parts [][]byte) error {
 	h.encode(buf, j.cur.generation, j.end)
 	off := int64(j.end - j.cur.base)
 	for _, p := range parts {
-		if len(buf)+len(p) <= cap(buf) {
+		if len(buf)+len(p) <= copyBytes {
 			buf = append(buf, p...)
 			continue
 		}
-		if err := j.writeAt(buf, off); err != nil {
+		head := min(len(p), toPageEnd(off+int64(len(buf))))
+		direct := (len(p) - head) / pageBytes * pageBytes
+		buf = append(buf, p[:head]...)
+		if err := j.writePadded(buf, off); err != nil {
 			return err
 		}
 		off += int64(len(buf))
-		buf = buf[:0]
-		if err := j.writeAt(p, off); err != nil {
+		if err := j.writeAt(p[head:head+direct], off); err != nil {
 			return err
 		}
-		off += int64(len(p))
+		off += int64(direct)
+		buf = append(buf[:0], p[head+direct:]...)
+	}
+	return j.writePadded(buf, off)
+}
+
+// toPageEnd returns the number of bytes from a file offset to the next page boundary.
+func toPageEnd(off int64) int { return int(-off & (pageBytes - 1)) }
+
+// writePadded writes a prefix of j.buf like writeAt. If the write ends in a page that no append has
+// written yet, it fills that page with zeros. The kernel would otherwise read the page from the
+// disk, unless it is still cached, and the append would wait for that read. j.mu must be held.
+func (j *Journal) writePadded(buf []byte, off int64) error {
+	if end := off + int64(len(buf)); end > j.cur.written && len(buf) > 0 {
+		buf = append(buf, make([]byte, toPageEnd(end))...)
 	}
 	return j.writeAt(buf, off)
 }
@@ -164,6 +183,7 @@ func (j *Journal) writeAt(p []byte, off int64) error {
 		return nil
 	}
 	n, err := j.cur.file.WriteAt(p, off)
+	j.cur.written = max(j.cur.written, off+int64(n))
 	if isNoSpace(err) {
 		if to := j.cur.base + LSN(off) + LSN(n); to > j.end {
 			j.torn = to

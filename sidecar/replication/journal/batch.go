@@ -87,7 +87,7 @@ func (j *Journal) tryBatch(group, replica uint64, pieces []Piece, size LSN) (end
 		buf = buf[:whole]
 		at = j.end + LSN(whole)
 	}
-	if err := j.writeAt(buf, int64(j.end-j.cur.base)); err != nil {
+	if err := j.writePadded(buf, int64(j.end-j.cur.base)); err != nil {
 		return 0, false, err
 	}
 	j.end = at

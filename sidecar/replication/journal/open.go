@@ -41,7 +41,7 @@ func Open(o Options, visit func(Frame) error) (*Journal, error) {
 		return nil, err
 	}
 	j := &Journal{o: o, heads: sync.Pool{New: func() any { return new([headBytes]byte) }}}
-	j.buf = make([]byte, 0, copyBytes+frameHeaderBytes)
+	j.buf = make([]byte, 0, copyBytes+2*pageBytes)
 	if err := j.resume(w); err != nil {
 		j.abandon()
 		return nil, err

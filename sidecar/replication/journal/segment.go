@@ -126,9 +126,10 @@ func (h segmentHeader) checkCompatible(o *Options, file string) error {
 type segment struct {
 	seq        uint64
 	name       string
-	base       LSN // LSN of the segment's first byte
-	prevEnd    LSN // where the log ended in the previous segment
-	end        LSN // end of the segment's last frame
+	base       LSN   // LSN of the segment's first byte
+	prevEnd    LSN   // where the log ended in the previous segment
+	end        LSN   // end of the segment's last frame
+	written    int64 // file offset up to which appends have written; see Journal.writePadded
 	generation uint64
 	file       vfs.File // nil once the segment is finished and fully synced
 }
