@@ -169,6 +169,27 @@ func (c *cluster) append(first, n record.Seq) {
 	c.ready(1)
 }
 
+// TestBatchWaitsForItsEnd checks that acknowledgments of earlier records do not propose a batch,
+// and that both EndBatch and a tick do.
+func TestBatchWaitsForItsEnd(t *testing.T) {
+	for name, end := range map[string]func(*Core){"EndBatch": (*Core).EndBatch, "Tick": (*Core).Tick} {
+		c := leading(t)
+		c.append(0, 1)
+		for seq := range record.Seq(3) {
+			c.cores[1].AppendToBatch(Entry{record.Change, record.Name{Epoch: 1, Incarnation: 1, Seq: seq + 1}})
+		}
+		c.settle()
+		waiting, _ := c.cores[1].Unaccepted()
+		require.Equal(t, 3, waiting, name)
+
+		end(c.cores[1])
+		c.ready(1)
+		c.settle()
+		waiting, _ = c.cores[1].Unaccepted()
+		require.Zero(t, waiting, name)
+	}
+}
+
 // TestMessagesOfABatch checks that a batch of records costs one append and one response at the
 // fastest follower. The other follower receives many batches in one append when the driver calls
 // Late. A new commit index is sent only with the next record or the next tick.

@@ -65,6 +65,7 @@ type stream struct {
 	entries []Entry
 	memory  []Entry // backing array of entries, reused once the queue is empty
 	next    int     // entries[:next] have been proposed to the current leader
+	batched int     // the last batched entries are not proposed before EndBatch
 	moved   uint64  // tick of the last progress
 	again   uint64  // tick at which the whole queue was last proposed again
 	fenced  bool    // some queued record can never be accepted
@@ -72,6 +73,18 @@ type stream struct {
 
 // Append queues a record of the owner. The next Ready proposes it.
 func (c *Core) Append(e Entry) {
+	c.AppendToBatch(e)
+	c.EndBatch()
+}
+
+// EndBatch lets the next Ready propose the records that AppendToBatch has queued.
+func (c *Core) EndBatch() { c.stream.batched = 0 }
+
+// AppendToBatch queues a record of the owner that is not proposed before EndBatch is called.
+// Otherwise, each acknowledgment would propose the few records that were queued since the previous
+// one, and all replicas would sync continuously for records that nobody waits for.
+func (c *Core) AppendToBatch(e Entry) {
+	c.stream.batched++
 	if len(c.stream.entries) == 0 {
 		c.stream.moved = c.ticks
 	}
@@ -84,16 +97,17 @@ func (c *Core) Append(e Entry) {
 // flush proposes the queued records that have not been proposed to the current leader.
 func (c *Core) flush() {
 	s := &c.stream
-	if s.next == len(s.entries) || c.leader == 0 {
+	end := len(s.entries) - s.batched
+	if s.next >= end || c.leader == 0 {
 		return
 	}
 	if c.leads {
-		c.proposals.proposed(c, c.id, s.entries[s.next:])
-		s.next = len(s.entries)
+		c.proposals.proposed(c, c.id, s.entries[s.next:end])
+		s.next = end
 		return
 	}
-	for s.next < len(s.entries) {
-		n := min(len(s.entries)-s.next, proposeBatch)
+	for s.next < end {
+		n := min(end-s.next, proposeBatch)
 		part := append([]Entry(nil), s.entries[s.next:s.next+n]...)
 		c.out = append(c.out, Message{To: c.leader, From: c.id, Propose: &Propose{part}})
 		s.next += n
@@ -142,8 +156,9 @@ func (s *stream) review(a record.Acceptance) {
 	}
 }
 
-// tick proposes the whole queue again after resendTicks without progress.
+// tick ends the batch, and proposes the whole queue again after resendTicks without progress.
 func (s *stream) tick(c *Core) {
+	s.batched = 0
 	if len(s.entries) > 0 && c.ticks-s.moved >= resendTicks && c.ticks-s.again >= resendTicks {
 		s.again, s.next = c.ticks, 0
 	}

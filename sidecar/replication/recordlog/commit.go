@@ -50,8 +50,13 @@ func (l *Log) Receive(kind uint8, from uint64, body []byte) (unsynced bool, err 
 		l.sender.acknowledged(m.Raft)
 	}
 	_ = l.core.Step(m) // a stale message is ignored
+	// A leader's earlier writes belong to a commit that is running or scheduled.
+	covered := 0
+	if l.core.Leads() {
+		covered = len(l.writer.unsynced)
+	}
 	l.process()
-	return len(l.writer.unsynced) > 0, nil
+	return len(l.writer.unsynced) > covered, nil
 }
 
 // Propose assigns indexes to all new records and sends them to the peers, before the local journal
@@ -62,6 +67,7 @@ func (l *Log) Propose() (unsynced bool) {
 	if l.core == nil || l.replica.Err() != nil {
 		return false
 	}
+	l.core.EndBatch()
 	l.process()
 	return len(l.writer.unsynced) > 0
 }

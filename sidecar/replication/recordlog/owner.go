@@ -88,11 +88,12 @@ func (o *Owner) Append(r *record.Record, span telemetry.SpanRef) error {
 	}
 	it.lsn, it.span, it.since = from, span, telemetry.Now()
 	l.Throttle.charge(it.Size())
-	o.propose(it)
+	l.core.AppendToBatch(o.track(it))
 	much := o.unaccepted > l.cfg.MaxUnaccepted/4
 	if !l.core.Alone() && l.IsLarge(r.DataBytes()) {
 		// Send a large record now, so that the peers receive it while the previous one is being
 		// synced.
+		l.core.EndBatch()
 		l.process()
 	}
 	l.unlock()
@@ -116,14 +117,17 @@ func (o *Owner) beginAppend() (journal.LSN, error) {
 }
 
 // propose queues a record for Raft, after its payload frame has been written.
-func (o *Owner) propose(it *Item) {
+func (o *Owner) propose(it *Item) { o.log.core.Append(o.track(it)) }
+
+// track adds one of the owner's records to the table and the byte counters, and returns its entry.
+func (o *Owner) track(it *Item) consensus.Entry {
 	l := o.log
 	l.Rest.wake()
 	it = l.table.put(it)
 	it.own = true
 	o.unaccepted += it.Size()
 	l.unapplied += it.Size()
-	l.core.Append(consensus.Entry{Kind: it.Record.Kind, Name: it.Record.Name})
+	return consensus.Entry{Kind: it.Record.Kind, Name: it.Record.Name}
 }
 
 // withdraw removes a record from the owner's byte counters, because this log will not commit it as

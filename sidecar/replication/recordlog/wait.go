@@ -80,6 +80,7 @@ func (o *Owner) check(w *waiter, tried bool) (ref telemetry.SpanRef, done bool, 
 	o.waiters = slices.DeleteFunc(o.waiters, func(other *waiter) bool { return other == w })
 	if !done {
 		o.waiters = append(o.waiters, w)
+		o.log.core.EndBatch()
 	}
 	return o.log.spans.newest, done, err
 }
