@@ -47,7 +47,7 @@ func (f *FS) Torn(name string) (end int64, changed bool, err error) {
 	}
 	end = headerSize
 	if n := len(r.frames); n > 0 {
-		end = r.frames[n-1].at + frameHeader + int64(r.frames[n-1].size) + tagSize
+		end = r.frames[n-1].end()
 	}
 	rest := make([]byte, info.Size()-end)
 	if _, err := file.ReadAt(rest, end); err != nil && !errors.Is(err, io.EOF) {
@@ -66,7 +66,7 @@ func (r *reader) hasLaterFrame(b []byte) bool {
 		}
 		sealed := b[at+frameHeader : at+frameHeader+n+tagSize]
 		for i := 1; i <= maxLost; i++ {
-			nonce := frameNonce(len(r.frames) + i)
+			nonce := frameNonce(r.full + len(r.frames) + i)
 			if _, err := r.aead.Open(nil, nonce[:], sealed, b[at:at+frameHeader]); err == nil {
 				return true
 			}

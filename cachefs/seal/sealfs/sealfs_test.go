@@ -63,6 +63,33 @@ func TestReadBack(t *testing.T) {
 	require.NotContains(t, string(disk), string(bytes.Repeat([]byte{2}, 32)), "content is on the disk in the clear")
 }
 
+// TestOpeningATable checks that opening a table reads only its ends, unless a sync has left a short
+// frame in the middle.
+func TestOpeningATable(t *testing.T) {
+	const size = 100 * frameBytes
+	for _, c := range []struct {
+		pieces []int
+		listed int // frames whose location is kept in memory
+	}{
+		{[]int{1}, 1}, {[]int{size - 1}, 1}, {[]int{size}, 1}, {[]int{size + 1}, 1},
+		{[]int{size, 5, size}, 201}, {[]int{size, frameBytes - 1, size + 1}, 202},
+	} {
+		fs := New(vfs.NewMem(), keys(t, 1), rand.Reader)
+		want := write(t, fs, "1.sst", c.pieces...)
+		raw, err := fs.FS.Open("1.sst")
+		require.NoError(t, err)
+		r, err := fs.reader(raw, "1.sst")
+		require.NoError(t, err)
+		require.Len(t, r.frames, c.listed, "pieces %v", c.pieces)
+		for _, off := range []int{0, len(want) / 3, len(want) - 1} {
+			got := make([]byte, len(want)+1)
+			n, err := r.ReadAt(got, int64(off))
+			require.ErrorIs(t, err, io.EOF)
+			require.True(t, bytes.Equal(want[off:], got[:n]), "pieces %v, offset %d", c.pieces, off)
+		}
+	}
+}
+
 // countingFile counts the bytes that are read from a file.
 type countingFile struct {
 	vfs.File

@@ -16,7 +16,7 @@ type writer struct {
 	frames int
 	size   int64
 	buf    []byte // plaintext of the next frame
-	out    []byte
+	out    []byte // encrypted frames that are not written yet
 }
 
 func (w *writer) Write(p []byte) (int, error) {
@@ -25,6 +25,9 @@ func (w *writer) Write(p []byte) (int, error) {
 		k := min(len(p), frameBytes-len(w.buf))
 		w.buf, p = append(w.buf, p[:k]...), p[k:]
 		if len(w.buf) == frameBytes {
+			w.endFrame()
+		}
+		if len(w.out) >= batchFrames*fullFrame {
 			if err := w.flush(); err != nil {
 				return 0, err
 			}
@@ -34,17 +37,25 @@ func (w *writer) Write(p []byte) (int, error) {
 	return n, nil
 }
 
-// flush encrypts and writes the buffered plaintext, if there is any.
-func (w *writer) flush() error {
+// endFrame encrypts the buffered plaintext, if there is any.
+func (w *writer) endFrame() {
 	if len(w.buf) == 0 {
-		return nil
+		return
 	}
-	w.out = binary.LittleEndian.AppendUint32(w.out[:0], uint32(len(w.buf)))
+	w.out = binary.LittleEndian.AppendUint32(w.out, uint32(len(w.buf)))
 	nonce := frameNonce(w.frames)
-	w.out = w.aead.Seal(w.out, nonce[:], w.buf, w.out[:frameHeader:frameHeader])
+	w.out = w.aead.Seal(w.out, nonce[:], w.buf, w.out[len(w.out)-frameHeader:])
 	w.frames++
 	w.buf = w.buf[:0]
+}
+
+// flush writes everything that is buffered.
+func (w *writer) flush() error {
+	if w.endFrame(); len(w.out) == 0 {
+		return nil
+	}
 	_, err := w.File.Write(w.out)
+	w.out = w.out[:0]
 	return err
 }
 
