@@ -89,6 +89,32 @@ func (c *blobCache) get(id record.BlobID, first, count uint32) (*blob, error) {
 	return b, nil
 }
 
+// getForRead is like get, but releases c.mu while it reads the seals of a small range from Pebble.
+// In a large volume that read usually waits for the disk, and must not block other reads or Apply.
+func (c *blobCache) getForRead(id record.BlobID, first, count uint32) (*blob, error) {
+	b, err := c.get(id, 0, 0)
+	if err != nil || b == nil {
+		return nil, err
+	}
+	if group := int(first / sealGroup); first%sealGroup+count <= sealGroup && !b.has(first, count) {
+		c.mu.Unlock()
+		v, found, err := c.db.get(sealKey(id, group))
+		c.mu.Lock()
+		if err != nil {
+			return nil, err
+		}
+		// Every change first loads the group into the cached blob. If b is still that blob and lacks
+		// the group, v is therefore current.
+		if found && c.entries[id] == b && !b.has(first, count) {
+			if err := b.decodeSeals(id, group, v); err != nil {
+				return nil, err
+			}
+			b.loaded |= 1 << group
+		}
+	}
+	return c.get(id, first, count)
+}
+
 func (c *blobCache) loadSeals(id record.BlobID, b *blob, group int) error {
 	v, found, err := c.db.get(sealKey(id, group))
 	if found && err == nil {

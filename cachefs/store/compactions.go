@@ -6,14 +6,18 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
+// compactAtSublevels is the number of level 0 sublevels at which a compaction starts. Each checkpoint
+// adds one. After random writes, every compaction rewrites the whole next level, so a higher value
+// saves writes, at the cost of one more Bloom filter per sublevel in each lookup.
+const compactAtSublevels = 6
+
 // deferredSublevels is the number of level 0 sublevels at which deferred compactions run. It is
 // below maxSublevels, so that writes need not wait for them.
 const deferredSublevels = 16
 
 // DeferMaintenance reduces the store's background work until resume is called, so that the cost of
 // replaying a long log does not grow with the size of the volume. Scrubs with a rate limit pause.
-// The metadata is compacted after many checkpoints instead of after every second one, which makes
-// lookups slower in the meantime.
+// The metadata is compacted less often, which makes lookups slower in the meantime.
 func (s *Store) DeferMaintenance() (resume func()) {
 	c := s.db.compactions
 	c.deferrals.Add(1)

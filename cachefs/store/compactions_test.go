@@ -43,7 +43,7 @@ func TestDeferredCompactions(t *testing.T) {
 			synctest.Wait()
 			return tables.Swap(0) - checkpoints
 		}
-		require.GreaterOrEqual(t, compactionsDuring(12), int64(4))
+		require.GreaterOrEqual(t, compactionsDuring(24), int64(3))
 
 		resume := s.DeferMaintenance()
 		require.Zero(t, compactionsDuring(12))
@@ -53,6 +53,6 @@ func TestDeferredCompactions(t *testing.T) {
 
 		resume()
 		require.Positive(t, compactionsDuring(0), "the waiting compaction did not start")
-		require.GreaterOrEqual(t, compactionsDuring(12), int64(4))
+		require.GreaterOrEqual(t, compactionsDuring(24), int64(3))
 	})
 }

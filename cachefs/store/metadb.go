@@ -165,9 +165,12 @@ func (db *metaDB) pebbleOptions() *pebble.Options {
 		FormatMajorVersion:          FormatVersion,
 		MemTableSize:                db.cfg.MemTableBytes,
 		MemTableStopWritesThreshold: neverStall,
-		L0CompactionThreshold:       4,
-		L0StopWritesThreshold:       neverStall,
-		MaxOpenFiles:                256,
+		L0CompactionThreshold:       2 * compactAtSublevels,
+		// Pebble's periodic writeback hint would be a full sync of an encrypted file, and would leave
+		// a short frame, which makes the table slow to open.
+		BytesPerSync:          1 << 30,
+		L0StopWritesThreshold: neverStall,
+		MaxOpenFiles:          256,
 		// Without this check, Pebble would create a new database and delete the files that it does
 		// not know.
 		ErrorIfNotExists: db.cfg.Checkpoint.Index > 0,

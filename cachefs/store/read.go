@@ -76,7 +76,7 @@ func (c *blobCache) locate(id record.BlobID, first, count uint32, evicted bool) 
 	c.mu.RUnlock()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	b, err := c.get(id, first, count)
+	b, err := c.getForRead(id, first, count)
 	if err != nil {
 		return e, err
 	}
