@@ -45,8 +45,8 @@ func (fs *FS) fallocate(caller *Caller, ino meta.Ino, mode uint32, off, n uint64
 	if err := fs.checkSpaceToAllocate(ino, mode, off, n); err != nil {
 		return err
 	}
-	fs.mu.Lock()
-	defer fs.mu.Unlock()
+	fs.lock()
+	defer fs.unlock()
 	in, err := fs.view.regular(ino)
 	if err != nil {
 		return err

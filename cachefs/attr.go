@@ -57,8 +57,8 @@ func (fs *FS) setAttr(caller *Caller, ino meta.Ino, s SetAttr) (Attr, error) {
 			return Attr{}, err
 		}
 	}
-	fs.mu.Lock()
-	defer fs.mu.Unlock()
+	fs.lock()
+	defer fs.unlock()
 	in, err := fs.view.inode(ino)
 	if err != nil {
 		return Attr{}, err

@@ -15,8 +15,8 @@ func defaultInodes(size uint64) uint64 { return max(size/record.BlockSize, 1024)
 // Grow raises Config.Size, and Config.Inodes to the default for that size, while the file system is
 // in use. It never lowers either limit. The limits are not stored in the volume.
 func (fs *FS) Grow(size uint64) {
-	fs.mu.Lock()
-	defer fs.mu.Unlock()
+	fs.lock()
+	defer fs.unlock()
 	if size > fs.cfg.Size {
 		fs.cfg.Size, fs.cfg.Inodes = size, max(fs.cfg.Inodes, defaultInodes(size))
 	}

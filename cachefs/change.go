@@ -21,7 +21,7 @@ func ignoreStop(err error) error {
 }
 
 // change is a record under construction, with the in-memory updates to make once the record is
-// appended. It is only valid while fs.mu is held.
+// appended. It is only valid while FS.changeMu is held.
 type change struct {
 	fs           *FS
 	caller       *Caller
@@ -55,7 +55,7 @@ type chunkChange struct {
 	gone  bool
 }
 
-// begin starts a change. fs.mu must be held for writing.
+// begin starts a change. fs.changeMu must be held.
 func (fs *FS) begin(caller *Caller) *change {
 	t := fs.cfg.Now()
 	k, m := &recordAlloc{}, &changeAlloc{}
@@ -156,18 +156,41 @@ func (c *change) use(delta int64) error {
 }
 
 // commit appends the change to the log and makes it visible to reads. If commit fails, nothing has
-// changed.
+// changed. Both of the FS's locks must be held.
 func (c *change) commit(response []byte) error {
-	fs := c.fs
+	if err := c.finishRecord(response); err != nil {
+		return err
+	}
+	return c.publish()
+}
+
+// commitWrite is like commit for a caller that holds only FS.changeMu. Reads continue while it
+// encrypts the data.
+func (c *change) commitWrite(response []byte) error {
+	if err := c.finishRecord(response); err != nil {
+		return err
+	}
+	c.fs.mu.Lock()
+	defer c.fs.mu.Unlock()
+	return c.publish()
+}
+
+// finishRecord adds the counters and the response to the record, and encrypts its blocks.
+func (c *change) finishRecord(response []byte) error {
 	c.dropFullReservations()
-	if c.counters != fs.counters {
+	if c.counters != c.fs.counters {
 		c.set(meta.CountersKey(), c.counters.Append(make([]byte, 0, 40)))
 	}
 	c.rec.Answer = response
-	c.rec.Answered = fs.delivered.take()
-	if err := c.seal(); err != nil {
-		return err
-	}
+	c.rec.Answered = c.fs.delivered.take()
+	return c.seal()
+}
+
+// publish appends the record to the log and adds it to the overlay. FS.mu must be held for both
+// steps: the log may apply the record at once, and a read would then combine the new store with the
+// old caches.
+func (c *change) publish() error {
+	fs := c.fs
 	start := telemetry.Now()
 	c.caller.IO.Stage(telemetry.StageOverlay, c.began, start)
 	err := fs.cfg.Log.Append(c.rec, c.caller.IO.Ref())

@@ -82,8 +82,8 @@ func (d *Device) write(span *telemetry.IO, off uint64, data []byte) error {
 	if err := fs.cfg.Log.Room(int64(len(data))); err != nil {
 		return err
 	}
-	fs.mu.Lock()
-	defer fs.mu.Unlock()
+	fs.changeMu.Lock()
+	defer fs.changeMu.Unlock()
 	in, err := fs.view.inode(d.ino)
 	if err != nil {
 		return err
@@ -98,7 +98,7 @@ func (d *Device) write(span *telemetry.IO, off uint64, data []byte) error {
 	if in != before {
 		c.setInode(d.ino, in)
 	}
-	return c.commit(nil)
+	return c.commitWrite(nil)
 }
 
 // Flush waits until every completed Write and Discard is durable on a quorum of replicas. This
@@ -132,8 +132,8 @@ func (d *Device) DiscardFor(caller *Caller, off, n uint64) error {
 
 func (d *Device) discard(span *telemetry.IO, off, n uint64) error {
 	fs := d.fs
-	fs.mu.Lock()
-	defer fs.mu.Unlock()
+	fs.lock()
+	defer fs.unlock()
 	in, err := fs.view.inode(d.ino)
 	if err != nil || off >= in.Size {
 		return err

@@ -20,13 +20,13 @@
 //
 // # Write path
 //
-//  1. An operation locks FS.mu and reads the newest state through the view: caches, then overlay,
+//  1. An operation locks the FS and reads the newest state through the view: caches, then overlay,
 //     then store. It collects key-value mutations and whole blocks with their seals in a change.
 //  2. change.commit names the record (epoch, incarnation, seq) and adds the session, the request ID
 //     and the response. Log.Append writes the record to the journal without syncing it. If that
 //     fails, nothing has changed.
-//  3. The record enters the overlay, where this owner's reads see it immediately. FS.mu is released
-//     and the kernel gets its response.
+//  3. The record enters the overlay, where this owner's reads see it immediately. The locks are
+//     released and the kernel gets its response.
 //  4. The log syncs and accepts the record, applies it to the store and calls the OnApplied
 //     callback, which removes the record from the overlay.
 //  5. fsync calls Log.Wait for the newest record.
@@ -42,8 +42,10 @@
 //
 // # Locks
 //
-// FS.mu is the only lock of this package that is held across calls. It is taken before any lock of
-// the store or the log. It is held during Log.Append (a write to the page cache) and during Pebble
-// reads, but never during fsync. Blocks are read from the store without it: a block that changes
-// concurrently fails its checksum, and the read is retried.
+// FS.changeMu serializes changes, and FS.mu excludes reads. They are taken in that order, before any
+// lock of the store or the log, and are never held during fsync. A write looks up its metadata and
+// encrypts its blocks under changeMu alone, and takes mu only for Log.Append (a write to the page
+// cache) and step 3. Other changes hold both locks throughout, because some need several records.
+// Blocks are read from the store without a lock: a block that changes concurrently fails its
+// checksum, and the read is retried.
 package cachefs

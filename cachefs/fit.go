@@ -8,7 +8,7 @@ import (
 )
 
 // fits returns how many of the n bytes at off can be written before the first block that would
-// exceed the volume's size. fs.mu must be held.
+// exceed the volume's size. fs.changeMu must be held.
 func (fs *FS) fits(ino meta.Ino, in *meta.Inode, off uint64, n int) (int, error) {
 	freeBytes := int64(fs.cfg.Size) - int64(fs.used())
 	p := fs.reservations[ino]

@@ -106,6 +106,8 @@ type Caller struct {
 	// If such a write fails, the kernel discards the data and reports the error at most to the next
 	// msync. These writes may therefore exceed the volume's size.
 	Stored bool
+	// Whole makes a write that does not fit fail with ENOSPC or EFBIG instead of being short.
+	Whole bool
 	// Misses, if not nil, makes an operation return ErrFetchNeeded instead of waiting for a peer or
 	// the bucket.
 	Misses *Misses
@@ -120,6 +122,9 @@ func (c *Caller) losesSetID() bool { return c.UID != 0 && c.UID != Unknown }
 type FS struct {
 	cfg Config
 
+	// changeMu serializes changes. Modifying a field below mu requires both locks, so either is
+	// enough to read it. nonces and edges need only changeMu.
+	changeMu sync.Mutex
 	mu       sync.RWMutex
 	seq      record.Seq // sequence number of the newest record
 	nonces   uint16     // nonces consumed by failed attempts to append the next record
@@ -147,6 +152,17 @@ type FS struct {
 	stop    context.CancelFunc
 
 	held atomic.Pointer[chan struct{}] // set while HoldWrites blocks new writes
+}
+
+// lock excludes both changes and reads.
+func (fs *FS) lock() {
+	fs.changeMu.Lock()
+	fs.mu.Lock()
+}
+
+func (fs *FS) unlock() {
+	fs.mu.Unlock()
+	fs.changeMu.Unlock()
 }
 
 type chunkID struct {
@@ -229,7 +245,7 @@ func unopened(cfg Config) *FS {
 func FirstBlob(e record.Epoch) uint64 { return uint64(e) << 32 }
 
 func (fs *FS) format(ctx context.Context) error {
-	fs.mu.Lock()
+	fs.lock()
 	now := meta.TimeOf(fs.cfg.Now())
 	// The root has mode 0777, like the emptyDir volume that this volume replaces.
 	root := meta.Inode{Mode: syscall.S_IFDIR | 0o777, Nlink: 2, Parent: meta.Root, Atime: now, Mtime: now, Ctime: now, Btime: now}
@@ -237,7 +253,7 @@ func (fs *FS) format(ctx context.Context) error {
 	c.counters = meta.Counters{NextIno: uint64(meta.Root) + 1, NextBlob: 1, NextCookie: 3, Inodes: 1}
 	c.setInode(meta.Root, root)
 	err := c.commit(nil)
-	fs.mu.Unlock()
+	fs.unlock()
 	if err != nil {
 		return err
 	}
@@ -290,8 +306,8 @@ func (fs *FS) HoldWrites() (release func()) {
 
 // applied removes records from the overlay. The log calls it once the store contains them.
 func (fs *FS) applied(records []*record.Record) {
-	fs.mu.Lock()
-	defer fs.mu.Unlock()
+	fs.lock()
+	defer fs.unlock()
 	for _, r := range records {
 		if r.Name.Epoch == fs.cfg.Epoch && r.Name.Incarnation == fs.cfg.Incarnation {
 			fs.view.over.drop(r)

@@ -38,8 +38,8 @@ func (fs *FS) TookOver(known func(meta.Ino) bool) {
 }
 
 func (fs *FS) removeOrphan(ino meta.Ino) error {
-	fs.mu.Lock()
-	defer fs.mu.Unlock()
+	fs.lock()
+	defer fs.unlock()
 	in, err := fs.view.inode(ino)
 	if err != nil || in.Nlink > 0 {
 		return err
@@ -82,8 +82,8 @@ func (fs *FS) finishOrphans() error {
 	if err != nil {
 		return err
 	}
-	fs.mu.Lock()
-	defer fs.mu.Unlock()
+	fs.lock()
+	defer fs.unlock()
 	for ino, kind := range kinds {
 		remove := kind == meta.OrphanUnlinked && fs.cfg.NewSession
 		if !remove {

@@ -89,7 +89,7 @@ const maxEdges = 32
 
 // edges caches the plaintext of partially written blocks. Small appends, such as those to a
 // database log, modify the same block repeatedly and need its current contents each time. The cache
-// is guarded by FS.mu, held for writing.
+// is guarded by FS.changeMu.
 type edges struct {
 	blocks []edge
 	next   int // index of the entry to evict when the cache is full

@@ -155,9 +155,9 @@ func (r *reaper) takeDeferred() map[meta.Ino]bool {
 
 // truncateOne finishes an interrupted truncation.
 func (r *reaper) truncateOne(ino meta.Ino) {
-	r.fs.mu.Lock()
+	r.fs.lock()
 	err := r.fs.endTruncate(ino)
-	r.fs.mu.Unlock()
+	r.fs.unlock()
 	r.handleResult(ino, false, err)
 }
 

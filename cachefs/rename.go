@@ -73,8 +73,8 @@ func (fs *FS) Rename(caller *Caller, parent meta.Ino, name string, newParent met
 			return err
 		}
 	}
-	fs.mu.Lock()
-	defer fs.mu.Unlock()
+	fs.lock()
+	defer fs.unlock()
 	ds, err := fs.view.directories(parent, newParent)
 	if err != nil {
 		return err

@@ -11,8 +11,8 @@ import (
 // view reads the newest metadata of the volume. It looks in the caches first, then in the overlay,
 // and last in the store.
 //
-// All methods require FS.mu, held at least for reading. The overlay changes only while FS.mu is held
-// for writing.
+// All methods require FS.mu, held at least for reading, or FS.changeMu in its place. The overlay
+// changes only while both are held.
 type view struct {
 	state State
 	over  overlay

@@ -38,14 +38,19 @@ func (fs *FS) write(caller *Caller, ino meta.Ino, off uint64, data []byte, killS
 		return 0, syscall.EFBIG
 	}
 	data = data[:min(uint64(len(data)), record.ChunkSize, MaxFileSize-min(off, MaxFileSize))]
+	if caller.Whole && len(data) < asked {
+		return 0, syscall.EFBIG
+	}
 	if err := fs.cfg.Log.Room(int64(len(data))); err != nil {
 		return 0, err
 	}
-	fs.mu.Lock()
-	defer fs.mu.Unlock()
+	fs.changeMu.Lock()
+	defer fs.changeMu.Unlock()
 	in, err := fs.view.regular(ino)
-	if err == nil {
+	if err == nil && fs.unfinished[ino] {
+		fs.mu.Lock()
 		in, err = fs.beforeGrowth(ino, in, off+uint64(len(data)))
+		fs.mu.Unlock()
 	}
 	if err != nil || len(data) == 0 {
 		return 0, err
@@ -61,7 +66,7 @@ func (fs *FS) write(caller *Caller, ino meta.Ino, off uint64, data []byte, killS
 		response = encodeSizeResponse(len(data))
 	}
 	err = c.write(ino, &in, off, data)
-	if errors.Is(err, syscall.ENOSPC) {
+	if errors.Is(err, syscall.ENOSPC) && !caller.Whole {
 		n, errFits := fs.fits(ino, &before, off, len(data))
 		if errFits != nil || n == 0 {
 			return 0, errors.Join(errFits, err)
@@ -74,7 +79,7 @@ func (fs *FS) write(caller *Caller, ino meta.Ino, off uint64, data []byte, killS
 	}
 	in.Mtime, in.Ctime = c.now, c.now
 	c.setInode(ino, in)
-	if err := c.commit(response); err != nil {
+	if err := c.commitWrite(response); err != nil {
 		return 0, err
 	}
 	return len(data), nil
