@@ -190,7 +190,7 @@ stores: ## test real object stores from PATH: MinIO, SeaweedFS, Garage, rclone, 
 	@hack/scripts/need dev
 	go test -tags stores ./e2e -count=1 -v -timeout 1h $(or $(RUN),-run '^TestStores$$')
 
-bench: ## benchmark a volume against a plain directory on the same disk, and against an unencrypted volume (BENCH='-only w1 -rounds 5')
+bench: ## benchmark a three-replica volume against a plain directory on the same disk, and one replica against an unencrypted volume (BENCH='-only w1 -rounds 5')
 	@hack/scripts/need bench
 	@$(MAKE) build
 	go build -o bin/bench ./e2e/bench
