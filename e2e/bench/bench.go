@@ -223,6 +223,11 @@ func (b *bench) recordIdleMemory(ctx context.Context, report *Report, when strin
 		if err != nil {
 			return fmt.Errorf("read the sidecar's memory usage: %w", err)
 		}
+		pids, err := remora.sidecars(ctx)
+		if err != nil {
+			return fmt.Errorf("list the sidecars: %w", err)
+		}
+		report.Memory["processes"] = float64(len(pids))
 		report.Memory[when+"_mib"] = float64(rss) / mib
 		report.Memory[when+"_anonymous_mib"] = float64(anonymous) / mib
 		return nil

@@ -172,6 +172,9 @@ func (r *Report) table(out io.Writer) error {
 		if v, ok := r.Memory[when+"_mib"]; ok {
 			row := Result{Medians: [2]*float64{nil, &v}, Most: map[string]float64{"idle": 40}[when]}
 			title := map[string]string{"idle": "memory of an idle sidecar (RSS)", "after": "  RSS after all workloads"}[when]
+			if n := r.Memory["processes"]; n > 1 { // the limit is for one process
+				row.Most, title = 0, fmt.Sprintf("%s, sum of %.0f processes", title, n)
+			}
 			goal, met := row.verdict()
 			line("memory", title, "MiB", "", number(&v), "", "", goal, met, "", "")
 		}
