@@ -85,9 +85,6 @@ type Config struct {
 	Logger    *slog.Logger
 	// SyncWrites delays the reply to each change until a quorum of replicas has the change on disk.
 	SyncWrites bool
-	// SerialDirectIO makes a new connection of a file system volume do without FUSE_ASYNC_DIO. Each
-	// thread then has only one direct request in flight, but a signal can interrupt it.
-	SerialDirectIO bool
 	// InterruptAfter is how long a request waits for a fetch before a signal can end it with EINTR.
 	// 0 means 10 s.
 	InterruptAfter time.Duration
@@ -108,9 +105,8 @@ type Session struct {
 
 	snapshotReads chan struct{} // semaphore that limits concurrent reads below .snapshots
 
-	replies       replyBuffers
-	interrupts    interrupts
-	bufferedReads bufferedReads
+	replies    replyBuffers
+	interrupts interrupts
 
 	pool     pool
 	notifier notifier
@@ -152,7 +148,7 @@ func Start(cfg Config, fs *cachefs.FS) (*Session, error) {
 		ExtraCapabilities: capabilities, EnableSymlinkCaching: true,
 		Logger: log.New(logWriter{cfg.Logger}, "", 0),
 	}
-	if cfg.Device != nil || !cfg.SerialDirectIO {
+	if cfg.Device != nil { // without ASYNC_DIO, a loop device has only one request in flight
 		s.opts.ExtraCapabilities |= fuse.CAP_ASYNC_DIO
 	}
 	if cfg.NoResend {
@@ -252,8 +248,7 @@ func (s *Session) negotiate() (*worker, error) {
 func (s *Session) takeOver() (*worker, error) {
 	s.flags = replyFlags(s.cfg.Reply)
 	s.opts.DisabledCapabilities = ^s.flags
-	s.opts.ExtraCapabilities |= s.flags & (fuse.CAP_REQUEST_TIMEOUT | fuse.CAP_ASYNC_DIO)
-	s.bufferedReads.unknown = true
+	s.opts.ExtraCapabilities |= s.flags & fuse.CAP_REQUEST_TIMEOUT
 	w, reply, err := s.newWorker()
 	if err != nil {
 		return nil, err

@@ -97,11 +97,6 @@ func usesBucket(s *store.Store, fs disk.FS) bool {
 	return s.Counts().EvictedBytes > 0 || err == nil && !s.Complete()
 }
 
-// MayWaitForBucket reports whether the volume has cold data or is configured to evict data.
-func (v *Volume) MayWaitForBucket(s *store.Store) bool {
-	return v.spec.Eviction().Enabled() || usesBucket(s, v.s.cfg.FS)
-}
-
 // CheckTier returns an error if some of the volume's data is only in the bucket and no bucket is
 // configured. In dev mode, which has no controller, CheckTier also publishes the eviction limits in
 // the Volume object for the other replicas.
