@@ -3,6 +3,7 @@ package journal
 import (
 	"fmt"
 	"hash/crc32"
+	"slices"
 )
 
 // copyBytes is the size of the largest frame that is copied into one buffer and written with one
@@ -172,7 +173,9 @@ func toPageEnd(off int64) int { return int(-off & (pageBytes - 1)) }
 // disk, unless it is still cached, and the append would wait for that read. j.mu must be held.
 func (j *Journal) writePadded(buf []byte, off int64) error {
 	if end := off + int64(len(buf)); end > j.cur.written && len(buf) > 0 {
-		buf = append(buf, make([]byte, toPageEnd(end))...)
+		n, padding := len(buf), toPageEnd(end)
+		buf = slices.Grow(buf, padding)[:n+padding]
+		clear(buf[n:])
 	}
 	return j.writeAt(buf, off)
 }
