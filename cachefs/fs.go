@@ -106,6 +106,8 @@ type Caller struct {
 	// If such a write fails, the kernel discards the data and reports the error at most to the next
 	// msync. These writes may therefore exceed the volume's size.
 	Stored bool
+	// Whole makes a write that does not fit fail with ENOSPC or EFBIG instead of being short.
+	Whole bool
 	// Misses, if not nil, makes an operation return ErrFetchNeeded instead of waiting for a peer or
 	// the bucket.
 	Misses *Misses

@@ -38,6 +38,9 @@ func (fs *FS) write(caller *Caller, ino meta.Ino, off uint64, data []byte, killS
 		return 0, syscall.EFBIG
 	}
 	data = data[:min(uint64(len(data)), record.ChunkSize, MaxFileSize-min(off, MaxFileSize))]
+	if caller.Whole && len(data) < asked {
+		return 0, syscall.EFBIG
+	}
 	if err := fs.cfg.Log.Room(int64(len(data))); err != nil {
 		return 0, err
 	}
@@ -63,7 +66,7 @@ func (fs *FS) write(caller *Caller, ino meta.Ino, off uint64, data []byte, killS
 		response = encodeSizeResponse(len(data))
 	}
 	err = c.write(ino, &in, off, data)
-	if errors.Is(err, syscall.ENOSPC) {
+	if errors.Is(err, syscall.ENOSPC) && !caller.Whole {
 		n, errFits := fs.fits(ino, &before, off, len(data))
 		if errFits != nil || n == 0 {
 			return 0, errors.Join(errFits, err)

@@ -17,7 +17,7 @@ import (
 var (
 	classFields = []string{"apiVersion", "kind", "metadata", "spec"}
 	specFields  = []string{"replicas", "witness", "durability", "sealing", "engine", "minSize", "maxSize", "defaultSize", "sidecar", "trace", "snapshots",
-		"reclaim", "keepFor", "nodeSelector", "failover", "evictAbove", "evictAfter", "ship", "shipKeep", "bucket"}
+		"reclaim", "keepFor", "nodeSelector", "failover", "evictAbove", "evictAfter", "ship", "shipKeep", "bucket", "directIO"}
 	bucketFields   = []string{"url", "secret", "identity", "recoveryKey"}
 	snapshotFields = []string{"keep"}
 	sidecarFields  = []string{"resources"}
@@ -51,6 +51,7 @@ func readClass(root *yaml.Node) (spec.Class, []spec.Problem) {
 		Replicas:    r.integer("spec.replicas", s, "1, 3, 5", "use 1"),
 		Witness:     r.flag("spec.witness", s),
 		Durability:  v1alpha1.Durability(r.text("spec.durability", s)),
+		DirectIO:    v1alpha1.DirectIO(r.text("spec.directIO", s)),
 		Sealing:     v1alpha1.Sealing(r.text("spec.sealing", s)),
 		Engine:      v1alpha1.Engine(r.text("spec.engine", s)),
 		Sidecar:     v1alpha1.SidecarPolicy{Resources: r.resources("spec.sidecar.resources", sidecar)},

@@ -40,6 +40,10 @@ type VolumeClassSpec struct {
 	// Durability determines when a write becomes durable on a quorum. Empty means "fsync".
 	// +kubebuilder:validation:Enum=fsync;write
 	Durability Durability `json:"durability,omitempty"`
+	// DirectIO determines whether one thread can have several O_DIRECT requests in flight. Empty
+	// means "serial". Block volumes always behave as with "concurrent".
+	// +kubebuilder:validation:Enum=serial;concurrent
+	DirectIO DirectIO `json:"directIO,omitempty"`
 	// Sealing determines whether blocks are encrypted and authenticated. Empty means "on". With
 	// "off", blocks only have a CRC32C checksum.
 	// +kubebuilder:validation:Enum=on;off
@@ -140,6 +144,18 @@ const (
 	DurabilityFsync Durability = "fsync"
 	// DurabilityWrite makes every write wait for a quorum of disks.
 	DurabilityWrite Durability = "write"
+)
+
+// DirectIO determines how a file system volume serves the O_DIRECT requests of one thread.
+type DirectIO string
+
+// Values of DirectIO.
+const (
+	// DirectIOSerial serves one request at a time, even with libaio or io_uring.
+	DirectIOSerial DirectIO = "serial"
+	// DirectIOConcurrent serves requests at the application's queue depth. Signals do not interrupt
+	// them.
+	DirectIOConcurrent DirectIO = "concurrent"
 )
 
 // Sealing determines whether blocks are encrypted (AES-256-GCM) or only checksummed (CRC32C).

@@ -21,12 +21,13 @@ type variant struct {
 	block      bool
 	replicas   int                 // 0 keeps the class of the manifest
 	durability v1alpha1.Durability // empty means the class's default
+	directIO   v1alpha1.DirectIO   // empty means the class's default
 	dataGiB    int64               // file size of the workloads sr and sw; 0 means smallData
 	fio        string              // replacement for fio; the side then has no volume
 }
 
 const alsoHelp = "measure another side in the same rounds, as NAME:KEY=VALUE,...; may be repeated. Keys: " +
-	"mode=block, replicas=N, durability=write, binary=PATH (another build of remora), " +
+	"mode=block, replicas=N, durability=write, directIO=concurrent, binary=PATH (another build of remora), " +
 	"data=GiB (file size of the workloads sr and sw), and fio=PATH (a program that takes fio's options, " +
 	"drives another storage system and prints fio's JSON report)"
 
@@ -56,6 +57,8 @@ func (v *variant) set(setting string) error {
 		v.block = true
 	case setting == "durability=write":
 		v.durability = v1alpha1.Durability(value)
+	case setting == "directIO=concurrent":
+		v.directIO = v1alpha1.DirectIO(value)
 	case key == "replicas" && n >= 1 && n <= 3:
 		v.replicas = n
 	case key == "data" && n >= 1:
@@ -65,10 +68,14 @@ func (v *variant) set(setting string) error {
 	case key == "fio" && value != "":
 		v.fio = value
 	default:
-		return errors.New("must be mode=block, durability=write, replicas=1 to 3, data=GiB, binary=PATH or fio=PATH")
+		return errors.New("must be mode=block, durability=write, directIO=concurrent, replicas=1 to 3, data=GiB, " +
+			"binary=PATH or fio=PATH")
 	}
 	return nil
 }
+
+// hasClass reports whether the variant needs a VolumeClass of its own.
+func (v variant) hasClass() bool { return v.replicas > 0 || v.durability != "" || v.directIO != "" }
 
 // configOf returns the configuration with which `remora dev` serves a variant. If the variant
 // changes the volume, configOf writes a modified manifest.
@@ -77,7 +84,7 @@ func (b *bench) configOf(v variant) (Config, error) {
 	if v.binary != "" {
 		cfg.Remora = v.binary
 	}
-	if !v.block && v.replicas == 0 && v.durability == "" && v.dataGiB == 0 {
+	if !v.block && !v.hasClass() && v.dataGiB == 0 {
 		return cfg, nil
 	}
 	manifest, err := os.ReadFile(cfg.Volume)
@@ -103,7 +110,7 @@ func (v variant) apply(manifest []byte, fs string) ([]byte, error) {
 	if v.block {
 		manifest = size.ReplaceAll(manifest, []byte("${1}mode: block\n${1}fs: "+fs+"\n$0"))
 	}
-	if v.replicas == 0 && v.durability == "" {
+	if !v.hasClass() {
 		return manifest, nil
 	}
 	class := "apiVersion: remora.dev/v1alpha1\nkind: VolumeClass\nmetadata:\n  name: bench\nspec:\n"
@@ -112,6 +119,9 @@ func (v variant) apply(manifest []byte, fs string) ([]byte, error) {
 	}
 	if v.durability != "" {
 		class += fmt.Sprintf("  durability: %s\n", v.durability)
+	}
+	if v.directIO != "" {
+		class += fmt.Sprintf("  directIO: %s\n", v.directIO)
 	}
 	manifest = regexp.MustCompile(`(?m)^ +\S+\.remora\.dev/class:.*\n`).ReplaceAll(manifest, nil)
 	return append([]byte(class+"---\n"), size.ReplaceAll(manifest, []byte("${1}class: bench\n$0"))...), nil

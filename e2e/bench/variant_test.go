@@ -16,10 +16,10 @@ func TestDefaultReplicas(t *testing.T) {
 }
 
 func TestParseVariant(t *testing.T) {
-	v, err := parseVariant("big:mode=block,replicas=2,durability=write,data=20,binary=/opt/remora")
+	v, err := parseVariant("big:mode=block,replicas=2,durability=write,directIO=concurrent,data=20,binary=/opt/remora")
 	require.NoError(t, err)
 	require.Equal(t, variant{name: "big", block: true, replicas: 2, durability: "write", dataGiB: 20,
-		binary: "/opt/remora"}, v)
+		directIO: "concurrent", binary: "/opt/remora"}, v)
 	for text, want := range map[string]string{
 		"plain:replicas=1": `name "plain"`,
 		"../x:replicas=1":  `name "../x"`,
@@ -35,10 +35,11 @@ func TestParseVariant(t *testing.T) {
 func TestVariantChangesTheManifest(t *testing.T) {
 	manifest, err := os.ReadFile("volume.yaml")
 	require.NoError(t, err)
-	changed, err := variant{block: true, replicas: 2, durability: "write", dataGiB: 20}.apply(manifest, "xfs")
+	v := variant{block: true, replicas: 2, durability: "write", directIO: "concurrent", dataGiB: 20}
+	changed, err := v.apply(manifest, "xfs")
 	require.NoError(t, err)
 	for _, line := range []string{"  replicas: 2", "  durability: write", "/class: bench", "/size: 28Gi",
-		"/mode: block", "/fs: xfs"} {
+		"  directIO: concurrent", "/mode: block", "/fs: xfs"} {
 		require.Contains(t, string(changed), line+"\n")
 	}
 	require.NotRegexp(t, `(?s)remora.dev/class:.*remora.dev/class:`, string(changed))

@@ -22,6 +22,11 @@ kind: VolumeClass
 metadata: {name: unsealed}
 spec: {sealing: "off"}
 ---
+apiVersion: remora.dev/v1alpha1
+kind: VolumeClass
+metadata: {name: concurrent}
+spec: {directIO: concurrent}
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: {name: db}
@@ -39,6 +44,7 @@ spec:
 const (
 	encrypted   = ", data.remora.dev/class: default"
 	unencrypted = ", data.remora.dev/class: unsealed"
+	concurrent  = ", data.remora.dev/class: concurrent"
 )
 
 // instance is a `remora dev` process with one volume, which belongs to one test.

@@ -126,6 +126,13 @@ func TestFiles(t *testing.T) {
 	volume(t, encrypted, "exercise", "verify")
 }
 
+// TestConcurrentDirectIO is TestFiles and TestLanes in a class with directIO: concurrent.
+func TestConcurrentDirectIO(t *testing.T) {
+	longtest.Skip(t)
+	t.Run("files", func(t *testing.T) { volume(t, concurrent, "exercise", "verify") })
+	t.Run("lanes", func(t *testing.T) { volume(t, concurrent, "drive", "verifylanes") })
+}
+
 // TestFilesRuler is TestFiles on a plain directory.
 func TestFilesRuler(t *testing.T) { ruler(t, "exercise", "verify") }
 

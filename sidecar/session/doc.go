@@ -16,7 +16,8 @@
 //  3. ProtocolServer.HandleRequest calls the worker's method for the operation (rawfs_*.go), which
 //     calls cachefs and fills in the reply. If blocks are only on a peer or in the bucket, cachefs
 //     returns without waiting. The worker waits for them as in step 2, and repeats this step
-//     (fetch.go). With Config.SyncWrites, a change then waits like an fsync (durable.go).
+//     (fetch.go). With Config.SyncWrites, a change then waits like an fsync (durable.go). A direct
+//     write first removes stale pages from the kernel's cache (direct.go).
 //  4. The worker writes the reply to the descriptor. If the request created a record, the worker
 //     then calls cachefs.FS.AnswerWritten.
 //

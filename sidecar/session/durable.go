@@ -13,6 +13,9 @@ const syncRetryDelay = 100 * time.Millisecond
 // needsCommit reports whether the reply to the current request must wait for a quorum. That includes
 // a resent request, whose record the previous process may not have committed.
 func (w *worker) needsCommit(opcode uint32) bool {
+	if w.async.dsync && w.caller.Changed {
+		return true
+	}
 	// A Device saves no replies, and so does not set Changed.
 	return w.s.cfg.SyncWrites && (w.caller.Changed || w.s.cfg.Device != nil && changes(opcode))
 }
@@ -23,19 +26,20 @@ func (w *worker) needsCommit(opcode uint32) bool {
 // The change is already visible, so an error would leave the kernel's caches stale. ENOSPC is
 // therefore retried. Any other error is final for the whole volume.
 func (w *worker) awaitCommit(unique uint64, n int) (int, error) {
-	var reply [smallReply]byte
-	copy(reply[:], w.out[:n])
-	w.waits++
-	w.bufMu.Unlock()
-	err := w.fs.Sync(context.Background(), &w.caller)
-	for errors.Is(err, syscall.ENOSPC) && !w.s.stopping.Load() {
-		time.Sleep(syncRetryDelay)
-		err = w.fs.Sync(context.Background(), &w.caller)
-	}
-	w.bufMu.Lock()
+	err := w.keepingReply(n, func() error {
+		w.waits++
+		w.bufMu.Unlock()
+		defer w.bufMu.Lock()
+		err := w.fs.Sync(context.Background(), &w.caller)
+		for errors.Is(err, syscall.ENOSPC) && !w.s.stopping.Load() {
+			time.Sleep(syncRetryDelay)
+			err = w.fs.Sync(context.Background(), &w.caller)
+		}
+		return err
+	})
 	switch {
 	case err == nil:
-		return copy(w.out, reply[:n]), nil
+		return n, nil
 	case errors.Is(err, syscall.ENOSPC):
 		return 0, errLeftToSuccessor
 	}

@@ -88,6 +88,9 @@ func (w *worker) Flush(<-chan struct{}, *fuse.FlushIn) fuse.Status { return fuse
 
 func (w *worker) Read(_ <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.ReadResult, fuse.Status) {
 	w.caller.IO.SetRange(int64(in.Offset), int(in.Size))
+	if w.s.asyncDirect() && in.ReadFlags&fuse.READ_LOCKOWNER == 0 {
+		w.s.bufferedReads.add(pages{node: in.NodeId, from: in.Offset, to: in.Offset + uint64(in.Size)})
+	}
 	n, err := w.fs.Read(&w.caller, meta.Ino(in.NodeId), in.Offset, buf)
 	if err != nil {
 		return nil, w.status(err)
@@ -97,7 +100,11 @@ func (w *worker) Read(_ <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.Read
 
 func (w *worker) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (uint32, fuse.Status) {
 	w.caller.IO.SetRange(int64(in.Offset), len(data))
-	defer w.demote(in.NodeId)
+	if w.noteWrite(in) {
+		defer w.s.known(meta.Ino(in.NodeId)) // invalidates the attributes, which also covers demote
+	} else {
+		defer w.demote(in.NodeId)
+	}
 	if b, ok := w.firstReply(); ok {
 		return uint32(cachefs.AnswerSize(b, len(data))), fuse.OK
 	}

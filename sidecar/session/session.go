@@ -85,6 +85,9 @@ type Config struct {
 	Logger    *slog.Logger
 	// SyncWrites delays the reply to each change until a quorum of replicas has the change on disk.
 	SyncWrites bool
+	// ConcurrentDirectIO makes a new connection of a file system volume negotiate FUSE_ASYNC_DIO.
+	// A thread can then have several direct requests in flight, but a signal cannot interrupt them.
+	ConcurrentDirectIO bool
 	// InterruptAfter is how long a request waits for a fetch before a signal can end it with EINTR.
 	// 0 means 10 s.
 	InterruptAfter time.Duration
@@ -105,8 +108,9 @@ type Session struct {
 
 	snapshotReads chan struct{} // semaphore that limits concurrent reads below .snapshots
 
-	replies    replyBuffers
-	interrupts interrupts
+	replies       replyBuffers
+	interrupts    interrupts
+	bufferedReads bufferedReads
 
 	pool     pool
 	notifier notifier
@@ -148,7 +152,7 @@ func Start(cfg Config, fs *cachefs.FS) (*Session, error) {
 		ExtraCapabilities: capabilities, EnableSymlinkCaching: true,
 		Logger: log.New(logWriter{cfg.Logger}, "", 0),
 	}
-	if cfg.Device != nil { // without ASYNC_DIO, a loop device has only one request in flight
+	if cfg.Device != nil || cfg.ConcurrentDirectIO {
 		s.opts.ExtraCapabilities |= fuse.CAP_ASYNC_DIO
 	}
 	if cfg.NoResend {
@@ -248,7 +252,8 @@ func (s *Session) negotiate() (*worker, error) {
 func (s *Session) takeOver() (*worker, error) {
 	s.flags = replyFlags(s.cfg.Reply)
 	s.opts.DisabledCapabilities = ^s.flags
-	s.opts.ExtraCapabilities |= s.flags & fuse.CAP_REQUEST_TIMEOUT
+	s.opts.ExtraCapabilities |= s.flags & (fuse.CAP_REQUEST_TIMEOUT | fuse.CAP_ASYNC_DIO)
+	s.bufferedReads.unknown = true
 	w, reply, err := s.newWorker()
 	if err != nil {
 		return nil, err

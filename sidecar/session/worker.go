@@ -24,6 +24,7 @@ type worker struct {
 	server             *fuse.ProtocolServer
 	caller             cachefs.Caller
 	misses             cachefs.Misses
+	async              asyncWrite
 	resent             bool // a previous process had already read the request
 	late               bool // the request has already been deferred
 	err                error
@@ -134,13 +135,16 @@ func (w *worker) serve() error {
 	le, in := binary.LittleEndian, w.in.b
 	opcode, unique, node := le.Uint32(in[4:]), le.Uint64(in[8:]), le.Uint64(in[16:])
 	w.resent = w.resent || unique&resendBit != 0
-	w.err = nil
+	w.err, w.async = nil, asyncWrite{}
 	w.caller = cachefs.Caller{Unique: unique &^ resendBit, UID: le.Uint32(in[24:]), GID: le.Uint32(in[28:])}
 	w.misses, w.caller.Misses = cachefs.Misses{}, &w.misses
 	w.caller.IO = w.s.cfg.Trace.Begin(opOf(opcode), w.caller.Unique, node)
 	w.caller.IO.SetCaller(le.Uint32(in[32:]))
 	defer w.returnReplyBuffer()
 	n, err := w.execute(opcode, node, unique)
+	if err == nil && w.async.node != 0 && w.caller.Changed {
+		err = w.keepingReply(n, w.dropStalePages)
+	}
 	if err == nil && n > 0 && w.needsCommit(opcode) {
 		n, err = w.awaitCommit(unique, n)
 	}
@@ -200,6 +204,16 @@ func (w *worker) execute(opcode uint32, node, unique uint64) (int, error) {
 			return w.replyStatus(unique, fuse.EINTR), nil
 		}
 	}
+}
+
+// keepingReply calls wait, during which the worker may lend its buffers, and preserves the reply in
+// w.out[:n].
+func (w *worker) keepingReply(n int, wait func() error) error {
+	var reply [smallReply]byte
+	copy(reply[:], w.out[:n])
+	err := wait()
+	copy(w.out, reply[:n])
+	return err
 }
 
 // replyStatus puts a reply without a body into w.out and returns its length.

@@ -125,11 +125,12 @@ func warnOfClassChange(old, now spec.Class, r *updateCheck) {
 			"annotation; fix: annotate those workloads with size %q", strconv.FormatInt(old.DefaultSize, 10))
 	}
 	forPods := func(c spec.Class) []any {
-		return []any{c.Resources, c.Trace, c.Allowed, c.TracePolicy, c.Ship, c.ShipKeep, c.Bucket, c.SyncWrites}
+		return []any{c.Resources, c.Trace, c.Allowed, c.TracePolicy, c.Ship, c.ShipKeep, c.Bucket, c.SyncWrites,
+			c.ConcurrentDirectIO}
 	}
 	if !reflect.DeepEqual(forPods(old), forPods(now)) {
-		r.warn("spec.sidecar, trace, bucket, ship, shipKeep, durability: running pods keep the old settings; " +
-			"fix: restart their workloads")
+		r.warn("spec.sidecar, trace, bucket, ship, shipKeep, durability, directIO: running pods keep the old " +
+			"settings; fix: restart their workloads")
 	}
 }
 

@@ -133,7 +133,8 @@ func volumeAttrs() []string {
 func adminOnlyAttrs() []string {
 	return []string{"image", "imagepullpolicy", "command", "args", "env", "resources", "privileged", "mode", "securitycontext", "runasuser", "capabilities", "mounts", "hostpath",
 		"path", "disk", "disks", "root", "node", "peers", "replica", "replicas", "owner", "namespace", "tenant", "volumename", "uid", "key", "keys", "secret",
-		"credentials", "endpoint", "bucket", "otlp-endpoint", "serviceaccount", "sealing", "durability", "engine", "kind", "holder", "authority"}
+		"credentials", "endpoint", "bucket", "otlp-endpoint", "serviceaccount", "sealing", "durability", "directio",
+		"engine", "kind", "holder", "authority"}
 }
 
 // keys reports every Remora annotation that is unknown or refers to an unlisted volume.
@@ -226,6 +227,7 @@ func (p *parser) volume(name string) {
 		v.MaxSize = class.MaxSize
 	}
 	v.Sealing, v.SyncWrites = class.Sealing, class.SyncWrites
+	v.ConcurrentDirectIO = class.ConcurrentDirectIO
 	v.Engine = class.Engine
 	v.Size = p.size(key(AttrSize), class, known)
 	v.Trace, v.TracePolicy = p.trace(key(AttrTrace), class), class.TracePolicy

@@ -35,6 +35,8 @@ type Class struct {
 	Engine   v1alpha1.Engine
 	// SyncWrites is set for durability "write": each change waits for a quorum of disks.
 	SyncWrites bool
+	// ConcurrentDirectIO is set for directIO "concurrent".
+	ConcurrentDirectIO bool
 	// Resources are the sidecar's requests and limits. They are empty if the class sets none.
 	Resources corev1.ResourceRequirements
 	// DefaultSize is in bytes. Zero means that the pod must specify a size.
@@ -108,6 +110,7 @@ func NewClass(name string, s v1alpha1.VolumeClassSpec) (Class, []Problem) {
 		ps = append(ps, checkReplicas(c.Replicas)...)
 	}
 	ps = append(ps, c.setDurability(s)...)
+	ps = append(ps, c.setDirectIO(s)...)
 	ps = append(ps, checkClusterPolicy(s.ClusterPolicy)...)
 	ps = append(ps, c.setSealing(s.Sealing)...)
 	ps = append(ps, c.setEngine(s)...)

@@ -119,6 +119,8 @@ type Volume struct {
 	// SyncWrites is set for durability "write". It is in Flag, so that a release without the setting
 	// refuses the volume instead of ignoring the guarantee.
 	SyncWrites bool
+	// ConcurrentDirectIO is set for directIO "concurrent".
+	ConcurrentDirectIO bool
 	// Engine selects the implementation that serves the volume.
 	Engine v1alpha1.Engine
 	Mode   Mode
@@ -171,6 +173,9 @@ func (v Volume) Flag() string {
 	}
 	if v.SyncWrites {
 		flag += ",durability=" + string(v1alpha1.DurabilityWrite)
+	}
+	if v.ConcurrentDirectIO {
+		flag += ",directIO=" + string(v1alpha1.DirectIOConcurrent)
 	}
 	if v.EvictAbove > 0 {
 		flag += fmt.Sprintf(",evictAbove=%d", v.EvictAbove)
@@ -244,6 +249,11 @@ func (v *Volume) setFlag(key, value string) (err error) {
 		if !v.SyncWrites && value != string(v1alpha1.DurabilityFsync) {
 			err = fmt.Errorf("durability %q is not %q or %q", value, v1alpha1.DurabilityFsync, v1alpha1.DurabilityWrite)
 		}
+	case "directIO":
+		v.ConcurrentDirectIO = value == string(v1alpha1.DirectIOConcurrent)
+		if !v.ConcurrentDirectIO && value != string(v1alpha1.DirectIOSerial) {
+			err = fmt.Errorf("directIO %q is not %q or %q", value, v1alpha1.DirectIOSerial, v1alpha1.DirectIOConcurrent)
+		}
 	case "evictAbove":
 		if v.EvictAbove, err = strconv.ParseInt(value, 10, 64); err == nil && v.EvictAbove < 0 {
 			err = fmt.Errorf("evictAbove %d is less than 0", v.EvictAbove)
@@ -256,7 +266,7 @@ func (v *Volume) setFlag(key, value string) (err error) {
 		v.Trace, err = ParseTrace(value)
 	default:
 		err = fmt.Errorf("unknown key %q; allowed: name, size, class, replicas, sealing, trace, evictAbove, ship, "+
-			"shipKeep, fs, durability", key)
+			"shipKeep, fs, durability, directIO", key)
 	}
 	return err
 }

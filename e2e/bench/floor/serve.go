@@ -20,7 +20,7 @@ const (
 	outHeader    = 16
 	opInterrupt  = 36
 	capabilities = fuse.CAP_HANDLE_KILLPRIV_V2 | fuse.CAP_HAS_RESEND | fuse.CAP_NO_OPENDIR_SUPPORT |
-		fuse.CAP_DIRECT_IO_ALLOW_MMAP
+		fuse.CAP_DIRECT_IO_ALLOW_MMAP | fuse.CAP_ASYNC_DIO
 )
 
 // server is the read loop of sidecar/session without its crash recovery.

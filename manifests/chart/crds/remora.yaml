@@ -573,6 +573,14 @@ spec:
                 description: DefaultSize applies if a pod specifies no size. Empty
                   means that pods must specify one.
                 x-kubernetes-int-or-string: true
+              directIO:
+                description: |-
+                  DirectIO determines whether one thread can have several O_DIRECT requests in flight. Empty
+                  means "serial". Block volumes always behave as with "concurrent".
+                enum:
+                - serial
+                - concurrent
+                type: string
               durability:
                 description: Durability determines when a write becomes durable on
                   a quorum. Empty means "fsync".
