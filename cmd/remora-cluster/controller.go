@@ -8,12 +8,12 @@ import (
 
 	"github.com/go-logr/logr"
 	"github.com/spf13/cobra"
-	"k8s.io/client-go/tools/clientcmd"
 	"k8s.io/klog/v2"
 	"sigs.k8s.io/controller-runtime/pkg/log"
 
 	"github.com/remora-storage/remora/cluster/controller"
 	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/internal/kubeconfig"
 	"github.com/remora-storage/remora/telemetry"
 	program "github.com/remora-storage/remora/version"
 )
@@ -21,7 +21,7 @@ import (
 // controllerCommand returns the command that the Deployment remora-controller runs.
 func controllerCommand() *cobra.Command {
 	cfg := controller.Config{Config: rules.Defaults(), Pod: os.Getenv("POD_NAME")}
-	var kubeconfig, logFormat string
+	var kubeconfigPath, logFormat string
 	c := &cobra.Command{
 		Use:   "controller",
 		Short: "Run the controller, which places replicas and moves pods off lost nodes",
@@ -40,7 +40,7 @@ The standard OTEL_* variables configure the export of traces and metrics (docs/t
 			log.SetLogger(logr.FromSlogHandler(cfg.Logger.Handler()))
 			klog.SetSlogLogger(cfg.Logger)
 			cfg.Telemetry = telemetry.ForComponent("remora-controller", os.Environ(), program.Read().Labels(), cfg.Logger)
-			if cfg.REST, err = clientcmd.BuildConfigFromFlags("", kubeconfig); err != nil {
+			if cfg.REST, err = kubeconfig.Load(kubeconfigPath); err != nil {
 				return fmt.Errorf("load the Kubernetes client configuration: %w", err)
 			}
 			cfg.REST.UserAgent = "remora-controller/" + program.Read().Version
@@ -63,7 +63,7 @@ The standard OTEL_* variables configure the export of traces and metrics (docs/t
 			"(default SIDECAR_IMAGE of the environment)")
 	f.StringVar(&cfg.Namespace, "namespace", "remora-system", "namespace in which Remora is installed")
 	f.StringVar(&cfg.Listen, "listen", ":9446", "HOST:PORT on which to serve /healthz and /metrics; empty disables them")
-	f.StringVar(&kubeconfig, "kubeconfig", "", "path to a kubeconfig file; empty uses the in-cluster configuration")
+	f.StringVar(&kubeconfigPath, "kubeconfig", "", "path to a kubeconfig file; empty uses the in-cluster configuration")
 	f.StringVar(&logFormat, "log-format", "json", "log format: text or json")
 	return c
 }

@@ -11,9 +11,9 @@ import (
 	"github.com/go-logr/logr"
 	"github.com/spf13/cobra"
 	"k8s.io/client-go/rest"
-	"k8s.io/client-go/tools/clientcmd"
 	ctrllog "sigs.k8s.io/controller-runtime/pkg/log"
 
+	"github.com/remora-storage/remora/internal/kubeconfig"
 	"github.com/remora-storage/remora/telemetry"
 	program "github.com/remora-storage/remora/version"
 	"github.com/remora-storage/remora/webhook"
@@ -23,10 +23,10 @@ import (
 // webhookCommand returns the command that the Deployment remora-webhook runs.
 func webhookCommand() *cobra.Command {
 	var (
-		cfg                         admission.Config
-		mode, logFormat, kubeconfig string
-		otlp                        string
-		selfSigned                  bool
+		cfg                             admission.Config
+		mode, logFormat, kubeconfigPath string
+		otlp                            string
+		selfSigned                      bool
 	)
 	own := admission.SelfSigned{}
 	c := &cobra.Command{
@@ -61,7 +61,7 @@ Paths: ` + strings.Join([]string{admission.PathMutatePods, admission.PathValidat
 			if cfg.Telemetry, err = ownTelemetry(cfg.Logger, otlp); err != nil {
 				return err
 			}
-			if cfg.Kubernetes, err = restConfig(kubeconfig); err != nil {
+			if cfg.Kubernetes, err = restConfig(kubeconfigPath); err != nil {
 				return err
 			}
 			if selfSigned {
@@ -105,7 +105,7 @@ Paths: ` + strings.Join([]string{admission.PathMutatePods, admission.PathValidat
 		"grpc://HOST:4317 (default: from OTEL_EXPORTER_OTLP_ENDPOINT and related variables)")
 	f.DurationVar(&cfg.Drain, "drain", 5*time.Second,
 		"how long to keep serving after SIGTERM, so that the API server can stop sending requests")
-	f.StringVar(&kubeconfig, "kubeconfig", "", "kubeconfig `FILE` (default: $KUBECONFIG, or the pod's service account)")
+	f.StringVar(&kubeconfigPath, "kubeconfig", "", "kubeconfig `FILE` (default: $KUBECONFIG, or the pod's service account)")
 	f.StringVar(&logFormat, "log-format", "text", "log format: text or json")
 	return c
 }
@@ -123,19 +123,15 @@ func ownTelemetry(log *slog.Logger, endpoint string) (telemetry.Config, error) {
 
 // restConfig loads the API server configuration from the kubeconfig file, from $KUBECONFIG or from
 // the pod's service account, in that order.
-func restConfig(kubeconfig string) (*rest.Config, error) {
-	if kubeconfig == "" {
-		kubeconfig = os.Getenv("KUBECONFIG")
+func restConfig(kubeconfigPath string) (*rest.Config, error) {
+	if kubeconfigPath == "" {
+		kubeconfigPath = os.Getenv("KUBECONFIG")
 	}
-	if kubeconfig == "" && os.Getenv("KUBERNETES_SERVICE_HOST") == "" {
+	if kubeconfigPath == "" && os.Getenv("KUBERNETES_SERVICE_HOST") == "" {
 		return nil, fmt.Errorf("no API server is configured: --kubeconfig and $KUBECONFIG are not set, " +
 			"and this process is not running in a pod; pass --kubeconfig=FILE")
 	}
-	c, err := clientcmd.BuildConfigFromFlags("", kubeconfig)
-	if err != nil {
-		return nil, fmt.Errorf("kubeconfig %s: %w", strings.TrimSpace(kubeconfig), err)
-	}
-	return c, nil
+	return kubeconfig.Load(kubeconfigPath)
 }
 
 func fallback(text, otherwise string) string {

@@ -18,9 +18,9 @@ import (
 	"k8s.io/client-go/gentype"
 	typedcorev1 "k8s.io/client-go/kubernetes/typed/core/v1"
 	"k8s.io/client-go/rest"
-	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/internal/kubeconfig"
 	"github.com/remora-storage/remora/volume"
 )
 
@@ -51,9 +51,9 @@ type clients struct {
 
 // New creates a Client from a kubeconfig file, or from the in-cluster configuration if the path is
 // empty. It sends no request.
-func New(kubeconfig, userAgent string) (*Client, error) {
+func New(path, userAgent string) (*Client, error) {
 	c := &Client{}
-	cfg, err := clientcmd.BuildConfigFromFlags("", kubeconfig)
+	cfg, err := kubeconfig.Load(path)
 	if err == nil {
 		// Client-side rate limiting would delay the start of pods.
 		cfg.UserAgent, cfg.QPS, cfg.ContentType = userAgent, -1, runtime.ContentTypeJSON
