@@ -202,7 +202,7 @@ func (v *volume) takeOwnership(ctx context.Context) error {
 		return fmt.Errorf("record the FUSE session ID: %w", err)
 	}
 	v.s.cfg.Logger.Info("volume is open", "volume", v.claim.Name(), "epoch", owner.Name.Epoch,
-		"recovered", n, "index", v.group.Status().Applied)
+		"recovered", n, "index", v.group.Status().Applied, "settings", v.spec.Flag())
 	return v.claim.MarkReady(ctx)
 }
 

@@ -18,12 +18,12 @@ wc -c </data/big`
 	class := s.storageClass("concurrent", "parameters: {class: "+s.name+"}")
 	s.apply(claimedStatefulSet("db", class, "16Mi", shell("app", "data", "exec tools wait")))
 	p := s.ready("db-0")
-	s.inPod("db-0", "dd if=/dev/urandom of=/data/file bs=512k count=31 iflag=fullblock oflag=direct,dsync")
+	s.inPod("db-0", "dd if=/dev/urandom of=/data/file bs=512k count=31 iflag=fullblock oflag=direct conv=fsync")
 	const checksum = "dd if=/data/file bs=4M iflag=direct 2>/dev/null | sha256sum"
 	want := s.inPod("db-0", "sha256sum </data/file")
-	require.Equal(t, "0", s.inPod("db-0", overflow))
+	require.Equal(t, "0\n", s.inPod("db-0", overflow))
 
 	s.kill(p, "remora")
 	require.Equal(t, want, s.inPod("db-0", checksum))
-	require.Equal(t, "0", s.inPod("db-0", overflow))
+	require.Equal(t, "0\n", s.inPod("db-0", overflow))
 }
