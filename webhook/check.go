@@ -29,7 +29,6 @@ func Check(t corev1.PodTemplateSpec, claims []string, s spec.Spec, m Mode) []spe
 	} else if len(s.Provisioned) > 0 {
 		c.platform()
 	}
-	c.claimReplicas()
 	return c.problems
 }
 
@@ -48,22 +47,10 @@ func (c *checker) bad(key, value, what, allowed, fix string) {
 // replicas rejects classes with several replicas if the pod supports only one.
 func (c *checker) replicas() {
 	for _, v := range c.spec.Volumes {
-		if why := singleReplicaReason(c.mode, c.pod); v.Replicas > 1 && why != "" {
+		if v.Replicas > 1 && c.mode == Privileged {
 			c.bad(v.Name+"."+spec.Domain+"/"+spec.AttrClass, v.Class,
-				fmt.Sprintf("has %d replicas, but a pod with %s supports only one", v.Replicas, why),
-				"a class whose spec.replicas is 1", "use "+spec.Quote(spec.DefaultClass)+", or stop using "+why)
-		}
-	}
-}
-
-// claimReplicas is like replicas, for the pod's claims.
-func (c *checker) claimReplicas() {
-	for _, p := range c.spec.Provisioned {
-		if why := singleReplicaReason(c.mode, c.pod); p.Replicas > 1 && why != "" {
-			c.bad("spec.volumes", p.Volume,
-				fmt.Sprintf("is a claim with %d replicas, but a pod with %s supports only one", p.Replicas, why),
-				"claims with one replica",
-				"use a StorageClass with the parameter class: "+spec.DefaultClass+", or stop using "+why)
+				fmt.Sprintf("has %d replicas, but a pod with privileged mode supports only one", v.Replicas),
+				"a class whose spec.replicas is 1", "use "+spec.Quote(spec.DefaultClass)+", or stop using privileged mode")
 		}
 	}
 }

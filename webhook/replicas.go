@@ -14,25 +14,13 @@ import (
 )
 
 // UnnamedClass returns the class for volumes without a class annotation. It is the three-replica
-// class, unless the pod supports only one replica or the administrator has defined a class named
+// class, unless the mode supports only one replica or the administrator has defined a class named
 // "default".
-func UnnamedClass(m Mode, pod *corev1.PodSpec, hasDefault bool) string {
-	if hasDefault || singleReplicaReason(m, pod) != "" {
+func UnnamedClass(m Mode, _ *corev1.PodSpec, hasDefault bool) string {
+	if hasDefault || m == Privileged {
 		return spec.DefaultClass
 	}
 	return spec.ReplicatedClass
-}
-
-// singleReplicaReason returns the setting that prevents a pod from having replicas on other nodes,
-// or "" if there is none.
-func singleReplicaReason(m Mode, pod *corev1.PodSpec) string {
-	switch m {
-	case Privileged:
-		return "privileged mode"
-	case Node:
-		return spec.OneCopyOnly(pod)
-	}
-	return ""
 }
 
 // Preference holds scheduling hints for a pod whose volumes have replicas on several nodes.

@@ -34,7 +34,7 @@ func TestPreferenceIsAddedAndRemoved(t *testing.T) {
 	}
 }
 
-func TestSingleReplicaPods(t *testing.T) {
+func TestHostSettingsAllowReplicas(t *testing.T) {
 	for _, setting := range []string{"hostNetwork: true", "hostUsers: false"} {
 		inject := func(more string) (Result, error) {
 			return Inject([]File{{"p.yaml", fmt.Appendf(nil, `{apiVersion: v1, kind: Pod,
@@ -43,9 +43,9 @@ func TestSingleReplicaPods(t *testing.T) {
 		}
 		out, err := inject("")
 		require.NoError(t, err)
-		require.Equal(t, 1, out.Workloads[0].Spec.Volumes[0].Replicas)
+		require.Equal(t, 3, out.Workloads[0].Spec.Volumes[0].Replicas)
 		_, err = inject("d.remora.dev/class: replicated")
-		require.ErrorContains(t, err, `use "default", or stop using `+setting)
+		require.NoError(t, err)
 	}
 }
 

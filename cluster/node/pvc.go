@@ -169,11 +169,6 @@ func (ad *admitter) settingsOf(ctx context.Context, pod *corev1.Pod, c boundClai
 	if len(problems) > 0 {
 		return v, refuse("VolumeRefused", codes.FailedPrecondition, "claim %s: %v", c.Claim, problems[0])
 	}
-	if why := spec.OneCopyOnly(&pod.Spec); why != "" && (o.Spec.Replicas > 1 || new(o.Volume()).UsesReplicaGroup()) {
-		return v, refuse("VolumeRefused", codes.FailedPrecondition, "claim %s is replicated, but a pod with %s "+
-			"supports only one replica; fix: use a StorageClass with the parameter class: %s, or stop using %[2]s",
-			c.Claim, why, spec.DefaultClass)
-	}
 	v.Claim = c.Claim
 	return v, cmp.Or(ad.checkIDMap(pod, []spec.Volume{v}), ad.check(ctx, o, v))
 }

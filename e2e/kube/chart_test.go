@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -54,6 +55,10 @@ func TestUpgradeFromReleasedChart(t *testing.T) {
 	require.NoError(t, s.k.rolledOut(t.Context()))
 	s.backedClass(newBackup(t), "")
 	s.applyBacked(statefulSet("db", 1, writerContainer("data", "-pause", "20ms"), shell("sqlite", "data", sqliteScript)), s.name, "")
+	s.kubectl("label", "namespace", s.name, "--overwrite", "pod-security.kubernetes.io/enforce=privileged")
+	s.apply(strings.Replace(statefulSet("host", 1, writerContainer("data", "-pause", "20ms")),
+		"containers:", "hostNetwork: true, containers:", 1))
+	s.waitForWrites(s.ready("host-0"))
 	first := s.ready("db-0")
 	require.Equal(t, image, first.Spec.InitContainers[0].Image)
 	undisturbed := func(step string) {
@@ -71,6 +76,13 @@ func TestUpgradeFromReleasedChart(t *testing.T) {
 	s.system("apply", "--server-side", "--force-conflicts", "-f", filepath.Join(s.k.root, chart, "crds"))
 	s.helm("upgrade", "remora", chart, "--reuse-values", "--set", "image="+*remoraName)
 	undisturbed("upgraded")
+
+	// The release gave a hostNetwork pod one replica. The volume keeps that count until it is changed.
+	s.successor("host-0", *remoraName)
+	require.EqualValues(t, 1, s.object("data-host-0").Spec.Replicas)
+	s.kubectl("patch", "volumes.remora.dev", "data-host-0", "--type=merge", "-p", `{"spec":{"replicas":3}}`)
+	s.inSync("data-host-0", 3)
+	s.kubectl("delete", "statefulset", "host", "--cascade=foreground")
 
 	s.kubectl("set", "image", "pod/db-0", "remora="+*remoraName)
 	s.until("the current version's sidecar", func() bool { return restarts(s.pod("db-0"), "remora") > 0 })

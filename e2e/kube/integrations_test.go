@@ -147,6 +147,7 @@ func TestHostNetwork(t *testing.T) {
 		s.ready(name)
 		s.waitForResume(name)
 		s.restartSidecar(name)
+		s.inSync("data-"+name, 3)
 		require.Zero(t, restarts(s.ready(name), "writer"), "the writer of %s saw an error", name)
 	}
 	ports, err := s.k.execOnNode(t.Context(), node, "cat /proc/1/net/tcp /proc/1/net/tcp6")

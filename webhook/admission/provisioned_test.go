@@ -94,6 +94,6 @@ func TestAPodJoinsTheOwnerOfItsClaim(t *testing.T) {
 
 	onHost := next()
 	onHost.Spec.HostUsers = new(false)
-	require.ErrorContains(t, k.client.Create(ctx, onHost, client.DryRunAll), "is a claim with 3 replicas")
+	require.NoError(t, k.client.Create(ctx, onHost, client.DryRunAll))
 	require.Equal(t, "replicated", webhook.ProvisionedOf(owner.Annotations)[0].Class)
 }

@@ -12,17 +12,10 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 )
 
-// OneCopyOnly returns the pod setting that limits the pod's volumes to one replica, or "" if there
-// is none.
-func OneCopyOnly(p *corev1.PodSpec) string {
-	switch {
-	case p.HostNetwork:
-		return "hostNetwork: true"
-	case UserNamespace(p):
-		return "hostUsers: false"
-	}
-	return ""
-}
+// OneCopyOnly returns the pod setting that limits the pod's volumes to one replica.
+//
+// Deprecated: no pod setting does, so the result is always "".
+func OneCopyOnly(*corev1.PodSpec) string { return "" }
 
 var keepFor = regexp.MustCompile(`^([0-9]{1,5}[hms])*$`)
 

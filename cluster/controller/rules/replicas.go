@@ -308,8 +308,6 @@ func (p *pass) cannotResize(o *v1alpha1.VolumeObject) string {
 		return ""
 	case strings.HasPrefix(v.Members[0].Disk, "local-"):
 		return "engine local supports only one replica; copy the files to a volume of the class replicated"
-	case pod != nil && spec.OneCopyOnly(&pod.Spec) != "":
-		return "a pod with " + spec.OneCopyOnly(&pod.Spec) + " supports only one replica; remove that setting from the workload"
 	case p.Nodes[v.Members[0].Node].Report == nil:
 		return "the node plugin on the replica's node is not responding"
 	case pod != nil && !working(p.Replica(o, v.Members[0])):

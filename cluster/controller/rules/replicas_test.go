@@ -60,7 +60,6 @@ func TestMoreReplicasThanNodes(t *testing.T) {
 
 func TestVolumesThatCannotBeReplicated(t *testing.T) {
 	for want, change := range map[string]func(*world){
-		"hostNetwork":     func(w *world) { w.Pods[1].Spec.HostNetwork = true },
 		"restart the pod": func(w *world) { w.reports["n4"] = replica("") },
 		"engine local":    func(w *world) { w.Volumes[1].Status.Members[0].Disk = "local-0" },
 	} {
