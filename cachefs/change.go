@@ -161,18 +161,34 @@ func (c *change) commit(response []byte) error {
 	if err := c.finishRecord(response); err != nil {
 		return err
 	}
-	return c.publish()
+	start := telemetry.Now()
+	err := c.appended(start, c.fs.cfg.Log.Append(c.rec, c.caller.IO.Ref()))
+	if err == nil {
+		c.publish()
+	}
+	return err
 }
 
 // commitWrite is like commit for a caller that holds only FS.changeMu. Reads continue while it
-// encrypts the data.
+// encrypts the data and writes the journal.
 func (c *change) commitWrite(response []byte) error {
+	fs := c.fs
+	log, ok := fs.cfg.Log.(PublishingLog)
+	if !ok {
+		fs.mu.Lock()
+		defer fs.mu.Unlock()
+		return c.commit(response)
+	}
 	if err := c.finishRecord(response); err != nil {
 		return err
 	}
-	c.fs.mu.Lock()
-	defer c.fs.mu.Unlock()
-	return c.publish()
+	start := telemetry.Now()
+	return c.appended(start, log.AppendAndPublish(c.rec, c.caller.IO.Ref(), func(queue func()) {
+		fs.mu.Lock()
+		defer fs.mu.Unlock()
+		queue()
+		c.publish()
+	}))
 }
 
 // finishRecord adds the counters and the response to the record, and encrypts its blocks.
@@ -186,20 +202,22 @@ func (c *change) finishRecord(response []byte) error {
 	return c.seal()
 }
 
-// publish appends the record to the log and adds it to the overlay. FS.mu must be held for both
-// steps: the log may apply the record at once, and a read would then combine the new store with the
-// old caches.
-func (c *change) publish() error {
-	fs := c.fs
-	start := telemetry.Now()
+// appended traces an append that began at start, and handles its result.
+func (c *change) appended(start int64, err error) error {
 	c.caller.IO.Stage(telemetry.StageOverlay, c.began, start)
-	err := fs.cfg.Log.Append(c.rec, c.caller.IO.Ref())
 	c.caller.IO.Stage(telemetry.StageJournal, start, telemetry.Now())
 	c.caller.IO.Record(uint64(c.rec.Name.Epoch), uint64(c.rec.Name.Seq))
 	if err != nil {
-		fs.delivered.add(c.rec.Answered...)
+		c.fs.delivered.add(c.rec.Answered...)
 		return fmt.Errorf("append record %v: %w", c.rec.Name, err)
 	}
+	return nil
+}
+
+// publish adds the record to the overlay and the caches. FS.mu must have been held since before the
+// log could apply the record. A read would otherwise combine the new store with the old caches.
+func (c *change) publish() {
+	fs := c.fs
 	fs.seq, fs.nonces = c.rec.Name.Seq, 0
 	first := fs.counters.NextBlob
 	fs.counters = c.counters
@@ -209,7 +227,6 @@ func (c *change) publish() error {
 	c.refreshCaches()
 	c.refreshReservations()
 	c.refreshHighWater(first)
-	return nil
 }
 
 func (c *change) refreshCaches() {

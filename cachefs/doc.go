@@ -43,9 +43,9 @@
 // # Locks
 //
 // FS.changeMu serializes changes, and FS.mu excludes reads. They are taken in that order, before any
-// lock of the store or the log, and are never held during fsync. A write looks up its metadata and
-// encrypts its blocks under changeMu alone, and takes mu only for Log.Append (a write to the page
-// cache) and step 3. Other changes hold both locks throughout, because some need several records.
+// lock of the store or the log, and are never held during fsync. A write looks up its metadata,
+// encrypts its blocks and writes the journal under changeMu alone. It takes mu only for step 3
+// (see PublishingLog). Other changes hold both locks throughout, because some need several records.
 // Blocks are read from the store without a lock: a block that changes concurrently fails its
 // checksum, and the read is retried.
 package cachefs

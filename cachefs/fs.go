@@ -39,6 +39,15 @@ type Log interface {
 	Wait(ctx context.Context, seq record.Seq) (telemetry.SpanRef, error)
 }
 
+// PublishingLog is an optional interface of a Log. With it, reads continue while the record of a
+// write is being written to the journal.
+type PublishingLog interface {
+	// AppendAndPublish is like Log.Append. If it succeeds, it has called publish once, after the
+	// journal write and without holding a lock. publish must call queue, which does not wait for
+	// the disk. Until then, the log must not apply the record.
+	AppendAndPublish(r *record.Record, span telemetry.SpanRef, publish func(queue func())) error
+}
+
 // State is the read interface of a replica's store, to which accepted records are applied.
 type State interface {
 	Get(key []byte) ([]byte, bool, error)

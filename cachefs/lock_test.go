@@ -7,22 +7,44 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/telemetry"
 )
 
-// TestReadsContinueWhileAWriteIsPrepared checks FS.mu when a write takes its timestamp, which is
-// between its metadata lookups.
-func TestReadsContinueWhileAWriteIsPrepared(t *testing.T) {
+// probedLog is a PublishingLog that calls probe at each step of an append.
+type probedLog struct {
+	Log
+	probe func(step string)
+}
+
+func (l probedLog) AppendAndPublish(r *record.Record, span telemetry.SpanRef, publish func(queue func())) error {
+	l.probe("journal")
+	err := l.Append(r, span)
+	if err == nil {
+		publish(func() { l.probe("queue") })
+		l.probe("send")
+	}
+	return err
+}
+
+// TestWriteBlocksReadsOnlyToPublish checks FS.mu at each step of a write. A write takes its
+// timestamp between its metadata lookups.
+func TestWriteBlocksReadsOnlyToPublish(t *testing.T) {
 	d, _ := newDevice(t, 1<<20)
-	var readable []bool
-	d.fs.cfg.Now = func() time.Time {
-		ok := d.fs.mu.TryRLock()
-		if readable = append(readable, ok); ok {
+	var readable map[string]bool
+	probe := func(step string) {
+		if readable[step] = d.fs.mu.TryRLock(); readable[step] {
 			d.fs.mu.RUnlock()
 		}
-		return time.Now()
 	}
-	require.NoError(t, d.Write(nil, 0, make([]byte, record.BlockSize)))
-	_, err := d.fs.Write(&Caller{}, d.ino, 0, make([]byte, record.BlockSize), false)
-	require.NoError(t, err)
-	require.Equal(t, []bool{true, true}, readable)
+	d.fs.cfg.Log = probedLog{d.fs.cfg.Log, probe}
+	d.fs.cfg.Now = func() time.Time { probe("lookup"); return time.Now() }
+	block := make([]byte, record.BlockSize)
+	for _, write := range []func() error{
+		func() error { return d.Write(nil, 0, block) },
+		func() error { _, err := d.fs.Write(&Caller{}, d.ino, 0, block, false); return err },
+	} {
+		readable = map[string]bool{}
+		require.NoError(t, write())
+		require.Equal(t, map[string]bool{"lookup": true, "journal": true, "queue": false, "send": true}, readable)
+	}
 }

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
@@ -69,6 +70,13 @@ func (g *Group) Admit() error {
 // Append writes the next record to the journal, without syncing it.
 func (g *Group) Append(r *record.Record, span telemetry.SpanRef) error {
 	return g.log.Owner.Append(r, span)
+}
+
+var _ cachefs.PublishingLog = (*Group)(nil)
+
+// AppendAndPublish implements cachefs.PublishingLog.
+func (g *Group) AppendAndPublish(r *record.Record, span telemetry.SpanRef, publish func(queue func())) error {
+	return g.log.Owner.AppendAndPublish(r, span, publish)
 }
 
 // Wait blocks until all records of this owner up to seq are accepted. It returns the span of the

@@ -67,38 +67,51 @@ func (o *Owner) congested() bool {
 // Append writes the record's payload frame to the journal, after which the record survives a
 // process crash. Calls must be serialized and in seq order.
 func (o *Owner) Append(r *record.Record, span telemetry.SpanRef) error {
+	return o.AppendAndPublish(r, span, func(queue func()) { queue() })
+}
+
+// AppendAndPublish is like Append. Once the frame is written, it calls publish without holding a
+// lock. publish must call queue, before which the record cannot be committed or applied.
+func (o *Owner) AppendAndPublish(r *record.Record, span telemetry.SpanRef, publish func(queue func())) error {
 	l := o.log
 	from, err := o.beginAppend()
 	if err != nil {
 		return err
 	}
 	it, err := l.writer.sealAndWrite(r)
-
-	l.mu.Lock()
-	o.appending = 0
-	if o.supersededByNewerEpoch() {
-		l.changed.Broadcast() // wake StillToApply, which waits for this append
-	}
 	if err != nil {
+		l.mu.Lock()
+		defer l.unlock()
+		o.endAppend()
 		if errors.As(err, new(*journal.FailedError)) || errors.As(err, new(storeError)) {
 			l.fail(err)
 		}
-		l.unlock()
 		return err
 	}
 	it.lsn, it.span, it.since = from, span, telemetry.Now()
-	l.Throttle.charge(it.Size())
-	l.core.AppendToBatch(o.track(it))
-	much := o.unaccepted > l.cfg.MaxUnaccepted/4
-	if !l.core.Alone() && l.IsLarge(r.DataBytes()) {
-		// Send a large record now, so that the peers receive it while the previous one is being
-		// synced.
-		l.core.EndBatch()
-		l.process()
+	var much, sendNow bool
+	publish(func() {
+		l.mu.Lock()
+		defer l.unlock()
+		o.endAppend()
+		l.Throttle.charge(it.Size())
+		l.core.AppendToBatch(o.track(it))
+		much = o.unaccepted > l.cfg.MaxUnaccepted/4
+		sendNow = !l.core.Alone() && l.IsLarge(r.DataBytes())
+	})
+	if sendNow { // so that the peers receive a large record while the previous one is being synced
+		l.Step((*consensus.Core).EndBatch)
 	}
-	l.unlock()
 	l.cfg.Disk.RequestCommit(much)
 	return nil
+}
+
+// endAppend releases the pin of beginAppend.
+func (o *Owner) endAppend() {
+	o.appending = 0
+	if o.supersededByNewerEpoch() {
+		o.log.changed.Broadcast() // wake StillToApply, which waits for this append
+	}
 }
 
 // beginAppend pins the current end of the journal against checkpoints. It acquires the log's lock.
