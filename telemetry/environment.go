@@ -72,18 +72,44 @@ func ForPods(endpoint string, variables []string) ([]string, error) {
 				name, strings.Join(forPods(), ", ")))
 			continue
 		}
-		if isFile(name) {
-			pem, err := readPEM(strings.TrimPrefix(name, otlpPrefix), value)
-			if err != nil {
-				errs = append(errs, err)
-				continue
-			}
-			value = string(pem)
+		value, err := inlineFile(name, value)
+		if err != nil {
+			errs = append(errs, err)
+			continue
 		}
 		env = append(env, name+"="+value)
 	}
 	_, err := FromEnvironment(getenvFrom(append(slices.Clone(env), otlpPrefix+"ENDPOINT="+endpoint)))
 	return env, errors.Join(append(errs, err)...)
+}
+
+// InheritedByPods returns the variables of this process that sidecars support, as NAME=VALUE, except
+// for the trace endpoint and the names in explicit. Unlike ForPods, it accepts invalid values, which
+// sidecars log and ignore. The error lists the files that it could not read and has left out.
+func InheritedByPods(getenv func(string) string, explicit []string) ([]string, error) {
+	var env []string
+	var errs []error
+	for _, name := range forPods() {
+		value := getenv(name)
+		if value == "" || slices.ContainsFunc(explicit, func(v string) bool { return strings.HasPrefix(v, name+"=") }) {
+			continue
+		}
+		if value, err := inlineFile(name, value); err != nil {
+			errs = append(errs, err)
+		} else {
+			env = append(env, name+"="+value)
+		}
+	}
+	return env, errors.Join(errs...)
+}
+
+// inlineFile returns the value of a variable, or the contents of the file that the value names.
+func inlineFile(name, value string) (string, error) {
+	if !isFile(name) {
+		return value, nil
+	}
+	pem, err := readPEM(strings.TrimPrefix(name, otlpPrefix), value)
+	return string(pem), err
 }
 
 // forPods returns the variable names that ForPods accepts. Endpoints are excluded because the

@@ -112,6 +112,14 @@ func TestForPods(t *testing.T) {
 	require.True(t, slices.Contains(telemetry.Variables(), otlp+"TRACES_HEADERS"))
 }
 
+func TestInheritedByPods(t *testing.T) {
+	set := map[string]string{"OTEL_LOGS_EXPORTER": "none", "OTEL_TRACES_SAMPLER": "bogus", "OTEL_SERVICE_NAME": "own",
+		otlp + "ENDPOINT": "http://h", otlp + "CLIENT_KEY": "/none"}
+	env, err := telemetry.InheritedByPods(func(name string) string { return set[name] }, []string{"OTEL_SERVICE_NAME=s"})
+	require.Equal(t, []string{"OTEL_TRACES_SAMPLER=bogus"}, env)
+	require.ErrorContains(t, err, "/none")
+}
+
 // TestCertificateFiles checks that certificate files are accepted with leading openssl text, a byte
 // order mark, UTF-16 encoding or CRLF line endings.
 func TestCertificateFiles(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -89,7 +90,11 @@ func (e *environment) metrics() {
 	m.transport()
 	m.number("OTEL_METRIC_EXPORT_INTERVAL", math.MaxInt32) // the SDK would ignore invalid values silently
 	m.number("OTEL_METRIC_EXPORT_TIMEOUT", math.MaxInt32)
-	e.problems = append(e.problems, m.problems...)
+	for _, problem := range m.problems { // both signals read the variables without a signal's prefix
+		if !slices.ContainsFunc(e.problems, func(other error) bool { return other.Error() == problem.Error() }) {
+			e.problems = append(e.problems, problem)
+		}
+	}
 	if _, err := m.cfg.target(); err != nil {
 		e.problems = append(e.problems, fmt.Errorf("no metrics are exported: %s=otlp needs an endpoint such as "+
 			"http://HOST:4318 or grpc://HOST:4317, not %q", name, endpointForLog(m.cfg.Endpoint)))

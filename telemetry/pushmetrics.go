@@ -4,8 +4,10 @@ import (
 	"context"
 	"crypto/tls"
 	"log/slog"
-	"strings"
+	"net/http"
+	"net/url"
 	"sync/atomic"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	bridge "go.opentelemetry.io/contrib/bridges/prometheus"
@@ -18,7 +20,7 @@ import (
 )
 
 // pushMetrics periodically exports the metrics of a Prometheus registry to cfg.Metrics. The SDK
-// reads the interval, headers, compression and timeout from the environment.
+// reads the interval, headers and compression from the environment.
 func pushMetrics(cfg Config, from prometheus.Gatherer) (stop func(context.Context) error, _ error) {
 	exporter, err := newMetricExporter(*cfg.Metrics)
 	if err != nil {
@@ -46,10 +48,29 @@ func newMetricExporter(cfg Config) (sdkmetric.Exporter, error) {
 		return otlpmetricgrpc.New(context.Background(), otlpmetricgrpc.WithEndpoint(t.hostPort()), security)
 	}
 	if !cfg.AsIs {
-		t.url.Path = strings.TrimSuffix(t.url.Path, "traces") + "metrics"
+		t.setSignal("metrics")
 	}
+	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, IdleConnTimeout: 90 * time.Second,
+		TLSClientConfig: secure, ForceAttemptHTTP2: true}
+	client := &http.Client{Transport: fixedURL{t.url, transport}, Timeout: cfg.withDefaults().Timeout}
 	return otlpmetrichttp.New(context.Background(), otlpmetrichttp.WithEndpointURL(t.url.String()),
-		otlpmetrichttp.WithTLSClientConfig(secure))
+		otlpmetrichttp.WithHTTPClient(client), otlpmetrichttp.WithTLSClientConfig(secure))
+}
+
+// fixedURL sends every request to one URL. The OTLP client would drop its query and credentials.
+type fixedURL struct {
+	url  *url.URL
+	next http.RoundTripper
+}
+
+func (t fixedURL) RoundTrip(request *http.Request) (*http.Response, error) {
+	request = request.Clone(request.Context())
+	request.URL = t.url
+	if user := t.url.User; user != nil && request.Header.Get("Authorization") == "" {
+		password, _ := user.Password()
+		request.SetBasicAuth(user.Username(), password)
+	}
+	return t.next.RoundTrip(request)
 }
 
 // loggedExporter logs the start and the end of an outage, instead of every failure.

@@ -31,6 +31,7 @@ func (r *Recorder) startSDK(cfg Config) {
 	// The OTLP clients also read the environment, and would log a key that is given as PEM text.
 	// FromEnvironment has already reported the invalid variables.
 	otel.SetLogger(logr.Discard())
+	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) { cfg.Logger.Debug("OpenTelemetry SDK error", "err", err) }))
 	r.tracer = sdktrace.NewTracerProvider(sdktrace.WithResource(newResource(cfg)), sdktrace.WithSampler(r.sampler.sdk()),
 		sdktrace.WithIDGenerator(idGenerator{r.ids}), sdktrace.WithSpanProcessor(ringProcessor{r})).Tracer(scope)
 }

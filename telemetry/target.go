@@ -81,9 +81,17 @@ func (c Config) target() (target, error) {
 	case c.AsIs && u.Path == "":
 		u.Path = "/"
 	case !c.AsIs:
-		u.Path = strings.TrimSuffix(strings.TrimSuffix(u.Path, "/"), "/v1/traces") + "/v1/traces"
+		t.setSignal("traces")
 	}
 	return t, nil
+}
+
+// setSignal makes the URL's path end in /v1/SIGNAL, and preserves its percent-encoding.
+func (t target) setSignal(signal string) {
+	of := func(path string) string {
+		return strings.TrimSuffix(strings.TrimSuffix(path, "/"), "/v1/traces") + "/v1/" + signal
+	}
+	t.url.Path, t.url.RawPath = of(t.url.Path), of(t.url.EscapedPath())
 }
 
 // hostPort returns the address to connect to.

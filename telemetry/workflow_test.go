@@ -103,7 +103,8 @@ func TestMetricsByOTLP(t *testing.T) {
 		var request metricspb.ExportMetricsServiceRequest
 		body, err := io.ReadAll(r.Body)
 		assert.NoError(t, errors.Join(err, proto.Unmarshal(body, &request)))
-		fmt.Fprintln(&got, r.URL.Path, &request)
+		user, password, _ := r.BasicAuth()
+		fmt.Fprintln(&got, user, password, r.RequestURI, &request)
 		for _, m := range request.ResourceMetrics[0].ScopeMetrics[0].Metrics {
 			for _, point := range m.GetHistogram().GetDataPoints() {
 				for _, e := range point.Exemplars {
@@ -113,9 +114,10 @@ func TestMetricsByOTLP(t *testing.T) {
 		}
 	}))
 	defer server.Close()
-	r := recorderWith(t, server.URL+"/base", "OTEL_METRICS_EXPORTER=otlp", "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT=file:/dev/null")
+	endpoint := strings.Replace(server.URL, "//", "//u:secret@", 1) + "/a%2Fb?k=v"
+	r := recorderWith(t, endpoint, "OTEL_METRICS_EXPORTER=otlp", "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT=file:/dev/null")
 	r.Volume("the-volume", telemetry.Sampling{}).Begin(telemetry.OpRead, 1, 1).End(0)
 	closeNow(t, r)
-	assert.Regexp(t, `^/base/v1/metrics .*service.name.*remora_fuse_request_duration_seconds.*the-volume`, got.String())
+	assert.Regexp(t, `^u secret /a%2Fb/v1/metrics\?k=v .*service.name.*remora_fuse_request_duration_seconds.*the-volume`, got.String())
 	assert.Contains(t, got.String(), "trace ID of 16 bytes")
 }

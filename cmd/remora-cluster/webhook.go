@@ -26,7 +26,7 @@ func webhookCommand() *cobra.Command {
 		cfg                             admission.Config
 		mode, logFormat, kubeconfigPath string
 		otlp                            string
-		selfSigned                      bool
+		selfSigned, inherit             bool
 	)
 	own := admission.SelfSigned{}
 	c := &cobra.Command{
@@ -58,6 +58,13 @@ Paths: ` + strings.Join([]string{admission.PathMutatePods, admission.PathValidat
 			if cfg.Inject.OTLPVariables, err = telemetry.ForPods(cfg.Inject.OTLPEndpoint, cfg.Inject.OTLPVariables); err != nil {
 				return fmt.Errorf("--otlp-endpoint, --otlp-variable: %w", err)
 			}
+			if inherit {
+				variables, err := telemetry.InheritedByPods(os.Getenv, cfg.Inject.OTLPVariables)
+				if err != nil {
+					cfg.Logger.Warn("some OpenTelemetry variables are not passed to sidecars", "err", err)
+				}
+				cfg.Inject.OTLPVariables = append(cfg.Inject.OTLPVariables, variables...)
+			}
 			if cfg.Telemetry, err = ownTelemetry(cfg.Logger, otlp); err != nil {
 				return err
 			}
@@ -88,6 +95,8 @@ Paths: ` + strings.Join([]string{admission.PathMutatePods, admission.PathValidat
 	f.StringArrayVar(&cfg.Inject.OTLPVariables, "otlp-variable", nil, "OpenTelemetry variable `NAME=VALUE` for "+
 		"sidecars, such as OTEL_EXPORTER_OTLP_HEADERS=x-tenant=1 (repeatable; certificate files are read by the "+
 		"webhook; see docs/tracing.md)")
+	f.BoolVar(&inherit, "otlp-inherit", false, "pass the webhook's own OTEL_* variables, except the trace endpoint, "+
+		"to sidecars; unlike with --otlp-variable, invalid values are logged and ignored")
 	f.StringVar(&cfg.Inject.Revision, "revision", "",
 		"revision name of this injector if there are several, such as a canary; see docs/webhook.md")
 	f.StringVar(&cfg.Listen, "listen", ":9443", "address of the admission server (TLS)")

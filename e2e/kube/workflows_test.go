@@ -23,8 +23,7 @@ func (s *space) exportTo(c *tracing) {
 		require.NoError(s.t, errors.Join(err, s.k.install(ctx, "self-signed")))
 	})
 	var patch []string
-	for _, flag := range []string{"endpoint=http://" + c.http, "variable=OTEL_METRICS_EXPORTER=otlp",
-		"variable=OTEL_METRIC_EXPORT_INTERVAL=10000"} {
+	for _, flag := range []string{"endpoint=http://" + c.http, "inherit", "variable=OTEL_METRIC_EXPORT_INTERVAL=10000"} {
 		patch = append(patch, fmt.Sprintf(`{"op": "add", "path": "%s-", "value": "--otlp-%s"}`, args, flag))
 	}
 	s.system("patch", "deployment/remora-webhook", "--type=json", "-p", "["+strings.Join(patch, ",")+"]")

@@ -214,6 +214,7 @@ func TestBadValues(t *testing.T) {
 		{map[string]any{"caBundle": "QUJD"}, `certificate is "self-signed", which provides its own CA`},
 		{map[string]any{"webhookPort": 8080}, "webhookPort and webhookMetricsPort are both 8080"},
 		{map[string]any{"webhookMetricsPort": 8081}, "8081"},
+		{node{"otelEnv": node{"OTEL_EXPORTER_OTLP_ENDPOINT": "http://collector:4318"}}, "set otlpEndpoint"},
 	} {
 		require.Empty(t, schemaErrors(t, c.given))
 		_, err := execute(readTemplate(t, "checks.yaml"), valuesWith(t, c.given))
@@ -299,7 +300,7 @@ func TestTelemetryValues(t *testing.T) {
 		require.Contains(t, fmt.Sprint(all[kind+" remora-system/remora-"+name]),
 			"map[name:OTEL_EXPORTER_OTLP_ENDPOINT value:grpc://collector:4317] map[name:OTEL_RESOURCE_ATTRIBUTES value:a=1,b=2]")
 	}
-	require.Contains(t, fmt.Sprint(all["Deployment remora-system/remora-webhook"]), "--otlp-variable=OTEL_RESOURCE_ATTRIBUTES=a=1,b=2")
+	require.Contains(t, fmt.Sprint(all["Deployment remora-system/remora-webhook"]), "--otlp-inherit")
 	require.Contains(t, schemaErrors(t, node{"otelEnv": node{"SAMPLER": "x"}}), "SAMPLER")
 }
 

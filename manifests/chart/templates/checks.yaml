@@ -30,3 +30,8 @@
 {{- if or (eq (int .Values.webhookPort) 8081) (eq (int .Values.webhookMetricsPort) 8081) }}
   {{- fail "port 8081 of the webhook pods is reserved for health probes; fix: choose another port for webhookPort and webhookMetricsPort" }}
 {{- end }}
+{{- range $name, $value := .Values.otelEnv }}
+  {{- if regexMatch "^OTEL_EXPORTER_OTLP_(TRACES_)?ENDPOINT$" $name }}
+    {{- fail (printf "otelEnv.%s would not reach the sidecars; fix: set otlpEndpoint instead" $name) }}
+  {{- end }}
+{{- end }}

@@ -44,8 +44,8 @@ spec:
         {{- with .Values.otlpEndpoint }}
         - --otlp-endpoint={{ . }}
         {{- end }}
-        {{- range $name, $value := .Values.otelEnv }}
-        - {{ printf "--otlp-variable=%s=%s" $name $value | toJson }}
+        {{- if .Values.otelEnv }}
+        - --otlp-inherit
         {{- end }}
         {{- range .Values.webhookArgs }}
         - {{ toJson . }}

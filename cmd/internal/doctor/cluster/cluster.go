@@ -154,6 +154,10 @@ func (p *checker) webhook(ctx context.Context) bool {
 		p.report(doctor.Stops, "webhook", "its Deployment is missing: annotated pods are refused", reinstall)
 	case server.Status.ReadyReplicas == 0:
 		p.report(doctor.Stops, "webhook", "no server is ready: annotated pods are refused", "see why: kubectl -n "+p.namespace+" describe pods -l app.kubernetes.io/name=remora-webhook")
+	case server.Status.ReadyReplicas < server.Status.Replicas:
+		p.report(doctor.Warns, "webhook", fmt.Sprintf("only %d of %d servers are ready: a rollout is in progress or has failed",
+			server.Status.ReadyReplicas, server.Status.Replicas),
+			"see why: kubectl -n "+p.namespace+" logs -l app.kubernetes.io/name=remora-webhook --prefix")
 	default:
 		p.report(doctor.Fine, "webhook", fmt.Sprintf("%d of %d servers are ready", server.Status.ReadyReplicas, server.Status.Replicas), "")
 	}

@@ -133,6 +133,13 @@ func TestCheck(t *testing.T) {
 		require.Len(t, bad, 1)
 		require.Contains(t, bad[0].Fix, "kubectl -n storage get pods")
 	})
+	t.Run("a webhook rollout is stuck", func(t *testing.T) {
+		answers := installed()
+		answers["/apis/apps/v1/namespaces/remora-system/deployments/remora-webhook"] = `{"status":{"replicas":3,"readyReplicas":2}}`
+		bad := check(t, answers)
+		require.Len(t, bad, 1)
+		require.Equal(t, doctor.Warns, bad[0].Level)
+	})
 	t.Run("privileged mode has no plugin", func(t *testing.T) {
 		answers := installed()
 		answers["/apis/storage.k8s.io/v1/csinodes"] = `{"items":[]}`
