@@ -79,7 +79,7 @@ func TestUpgradeFromReleasedChart(t *testing.T) {
 
 	// The release gave a hostNetwork pod one replica. The volume keeps that count until it is changed.
 	s.successor("host-0", *remoraName)
-	require.EqualValues(t, 1, s.object("data-host-0").Spec.Replicas)
+	require.Equal(t, 1, new(s.object("data-host-0").Volume()).DesiredReplicas())
 	s.kubectl("patch", "volumes.remora.dev", "data-host-0", "--type=merge", "-p", `{"spec":{"replicas":3}}`)
 	s.inSync("data-host-0", 3)
 	s.kubectl("delete", "statefulset", "host", "--cascade=foreground")

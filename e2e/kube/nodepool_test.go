@@ -4,6 +4,7 @@ package kube
 
 import (
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -23,6 +24,10 @@ func (s *space) addEmptyNode(node string) {
 	require.NoError(s.t, os.RemoveAll(s.nodePath(node, "remora")))
 	began := time.Now().Truncate(time.Second)
 	s.clusterCommand("node-up", node)
+	s.until(node+" to register", func() bool { _, err := s.try("get", "node", node); return err == nil })
+	if bin := filepath.Join(s.k.root, "bin"); !slices.Contains(allNodes, node) { // the others keep their images
+		s.clusterCommand("load", filepath.Join(bin, "remora-image.tar"), filepath.Join(bin, "e2e-images.tar"))
+	}
 	s.until(node+" to be ready", func() bool { return s.pluginRestarted(node, began) })
 }
 
