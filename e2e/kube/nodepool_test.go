@@ -35,7 +35,8 @@ func (s *space) addEmptyNode(node string) {
 func (s *space) deleteNode(node string) {
 	s.clusterCommand("node-kill", node)
 	s.kubectl("delete", "node", node)
-	s.kubectl("delete", "pods", "-A", "--force", "--field-selector", "spec.nodeName="+node)
+	_, err := s.k.run(s.t.Context(), "", "delete", "pods", "-A", "--force", "--field-selector", "spec.nodeName="+node)
+	require.NoError(s.t, err)
 }
 
 // disrupt drains a node as Karpenter 1.15 does. It taints the node without cordoning it, ignores

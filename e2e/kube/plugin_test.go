@@ -96,8 +96,11 @@ func TestOOM(t *testing.T) {
 			return len(now) > 0 && now[len(now)-1] != before[len(before)-1]
 		})
 		s.served("db-0")
-		previous, _ := s.try("logs", "db-0", "-c", "remora", "--previous") // in case the whole container restarted
-		require.Contains(t, previous+s.logs("db-0", "remora"), "died: killed")
+		// With cgroup v2, the kernel kills the whole container, including the process that would log it.
+		s.until("a record of the kill", func() bool {
+			last := s.pod("db-0").Status.InitContainerStatuses[0].LastTerminationState.Terminated
+			return last != nil && last.ExitCode == 137 || strings.Contains(s.logs("db-0", "remora"), "died: killed")
+		})
 	}
 	require.Zero(t, restarts(s.pod("db-0"), "writer"))
 	t.Log(tail(s.logs("db-0", "writer"), 1))

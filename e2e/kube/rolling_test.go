@@ -149,7 +149,7 @@ func (s *space) withEachPod(ctx context.Context, name string, client func(contex
 	}
 }
 
-// waitForLoad waits until insertRows, pgbench and the flood have all made progress, and returns the
+// waitForLoad waits until insertRows, pgbench and any flood have all made progress, and returns the
 // pod. No container of the pod may have restarted.
 func (s *space) waitForLoad(load *postgresLoad) *corev1.Pod {
 	s.t.Helper()
@@ -169,7 +169,9 @@ func (s *space) waitForLoad(load *postgresLoad) *corev1.Pod {
 		}
 		return first > 0 && transactions() > first
 	})
-	s.until("the flood", func() bool { return flooded() > rounds })
+	if slices.ContainsFunc(p.Spec.Containers, func(c corev1.Container) bool { return c.Name == "flood" }) {
+		s.until("the flood", func() bool { return flooded() > rounds })
+	}
 	p = s.ready(load.pod)
 	for _, c := range p.Spec.Containers {
 		require.Zero(s.t, restarts(p, c.Name), "restarts of container %s", c.Name)

@@ -3,6 +3,7 @@
 package kube
 
 import (
+	"context"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -39,6 +40,13 @@ func (s *space) startVelero() (velero func(args ...string) string) {
 	s.kubectl("create", "namespace", namespace)
 	s.deleteAfterTest("crd", "--selector=component=velero")
 	s.deleteAfterTest("namespace", namespace)
+	t.Cleanup(func() { // the server has exited, so it cannot remove the finalizer of a restore
+		_, _ = s.k.run(context.WithoutCancel(t.Context()), "", "-n", namespace, "patch", "restores.velero.io", "r",
+			"--type=merge", "-p", `{"metadata":{"finalizers":null}}`)
+	})
+	// A restore reads the server's image from this Deployment.
+	_, err = s.k.run(t.Context(), "", "-n", namespace, "create", "deployment", "velero", "--image=velero", "--replicas=0")
+	require.NoError(t, err)
 	velero("install", "--crds-only")
 	velero("backup-location", "create", "default", "--default", "--provider=remora.dev/files", "--bucket=b", "--config=dir="+t.TempDir())
 	server := command("server", "--plugin-dir="+plugins, "--metrics-address=127.0.0.1:0", "--profiler-address=127.0.0.1:0",
@@ -89,6 +97,4 @@ func TestVeleroRestore(t *testing.T) {
 		require.Equal(t, pod+"\n", s.inPod(pod, "cat /data/name"))
 	}
 	s.inSync("data-restored-0", 3)
-	velero("restore", "delete", "r", "--confirm") // only a running server removes its finalizer
-	s.until("the restore to be deleted", func() bool { return !strings.Contains(velero("restore", "get"), "Completed") })
 }
