@@ -11,6 +11,8 @@ import (
 	"strings"
 )
 
+// The block volumes have one replica. An emulated CPU encrypts too slowly to replicate what mkfs
+// writes within the peers' timeouts.
 const exchangeManifest = `
 apiVersion: apps/v1
 kind: StatefulSet
@@ -23,9 +25,11 @@ spec:
         fuse.remora.dev/size: 64Mi
         ext4.remora.dev/size: 64Mi
         ext4.remora.dev/mode: block
+        ext4.remora.dev/class: default
         xfs.remora.dev/size: 300Mi
         xfs.remora.dev/mode: block
         xfs.remora.dev/fs: xfs
+        xfs.remora.dev/class: default
     spec:
       containers:
       - name: app
