@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/sidecar/internal/disks"
+	"github.com/remora-storage/remora/sidecar/replication/recordlog"
 	"github.com/remora-storage/remora/sidecar/session"
 	"github.com/remora-storage/remora/sidecar/session/holder"
 )
@@ -97,7 +98,8 @@ func (v *volume) mount(context.Context) error {
 	v.session, err = session.Start(session.Config{
 		FD: v.client.FD, Connection: v.client, Init: v.client.Init, Reply: v.client.Reply, Requests: v.client.Requests, NoResend: v.s.cfg.NoResend,
 		Ask: v.s.cfg.Ask, Device: v.device.Load(), Snapshots: v.backup.SnapshotView(), SyncWrites: v.spec.SyncWrites,
-		ConcurrentDirectIO: v.spec.ConcurrentDirectIO, Volume: v.claim.Name(), Trace: v.trace, Logger: v.s.cfg.Logger,
+		ConcurrentDirectIO: v.spec.ConcurrentDirectIO, RestartError: recordlog.ErrMounted,
+		Volume: v.claim.Name(), Trace: v.trace, Logger: v.s.cfg.Logger,
 	}, v.fs)
 	return err
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"syscall"
 	"testing"
 	"time"
@@ -93,4 +94,25 @@ func TestSyncWriteWhoseCommitFails(t *testing.T) {
 	k.write(file, []byte("failed"))
 	log.nextWait(t) <- errors.New("the replica has stopped")
 	require.ErrorIs(t, k.expectReplies(1), syscall.EIO)
+}
+
+// TestRestartErrorGetsNoReply checks that the application sees a pause instead of EIO if the replica
+// only needs a restart.
+func TestRestartErrorGetsNoReply(t *testing.T) {
+	log := &steppedLog{}
+	k, cfg, fs := connectTo(t, log)
+	defer fs.Close()
+	defer unix.Close(k.fd)
+	cfg.RestartError, log.waits = errors.New("the replica must restart"), make(chan chan<- error)
+	k.init(allFlags)
+	s, err := session.Start(cfg, fs)
+	require.NoError(t, err)
+	require.NoError(t, k.expectReplies(1))
+
+	k.fsync()
+	log.nextWait(t) <- fmt.Errorf("wait: %w", cfg.RestartError)
+	s.Stop() // returns once the request has been handled
+	replies, err := unix.Poll([]unix.PollFd{{Fd: int32(k.fd), Events: unix.POLLIN}}, 0)
+	require.NoError(t, err)
+	require.Zero(t, replies)
 }

@@ -20,7 +20,7 @@ import (
 //   - no lock, so Stop does not wait for it. The successor serves the request.
 
 // errLeftToSuccessor means that the session stopped while the request was waiting for a fetch or
-// for disk space.
+// for disk space, or that the request failed with Config.RestartError.
 var errLeftToSuccessor = errors.New("the request is left to the next sidecar")
 
 // defaultInterruptAfter is the default of Config.InterruptAfter. The kernel cannot end a killed

@@ -88,6 +88,9 @@ type Config struct {
 	// ConcurrentDirectIO makes a new connection of a file system volume negotiate FUSE_ASYNC_DIO.
 	// A thread can then have several direct requests in flight, but a signal cannot interrupt them.
 	ConcurrentDirectIO bool
+	// RestartError, if not nil, is an error after which this process restarts and can serve the
+	// volume again. A request that fails with it gets no reply, so that the successor executes it.
+	RestartError error
 	// InterruptAfter is how long a request waits for a fetch before a signal can end it with EINTR.
 	// 0 means 10 s.
 	InterruptAfter time.Duration

@@ -148,6 +148,9 @@ func (w *worker) serve() error {
 	if err == nil && n > 0 && w.needsCommit(opcode) {
 		n, err = w.awaitCommit(unique, n)
 	}
+	if err == nil && w.err != nil && errors.Is(w.err, w.s.cfg.RestartError) {
+		err = errLeftToSuccessor
+	}
 	if err != nil {
 		w.caller.IO.End(int32(syscall.EINTR))
 		return err
