@@ -128,7 +128,11 @@ func (i *instance) diagnose(f fault, nodes []string) (diagnoses map[string]strin
 			defer i.load(f.load, fmt.Sprint(f.file, n), time.Minute, 0).kill()
 		}
 	}
-	i.load(f.load, f.file, 2*faultDelay, pause).result()
+	warmUp := 2 * faultDelay
+	if f.cause == "peer_silent" { // until then, flow control waits for the peer, which is a second cause
+		warmUp = 2 * time.Second
+	}
+	i.load(f.load, f.file, warmUp, pause).result()
 	defer i.load(f.load, f.file, time.Minute, pause).kill()
 	from, before := time.Now(), metricsText(t, i.socket())
 	top = i.runOnceJSON("top", "--interval", "1200ms")

@@ -49,6 +49,7 @@ func TestUnsupportedClaimsGetAnEvent(t *testing.T) {
 		"spec.selector":                                       func(_ *world, c *claim) { c.Spec.Selector = &metav1.LabelSelector{} },
 		"spec.resources.requests.storage":                     func(_ *world, c *claim) { c.Spec.Resources.Requests = storage("100E") },
 		`remora.dev/trace: "loud"`:                            func(_ *world, c *claim) { c.Annotations["remora.dev/trace"] = "loud" },
+		"has no bucket to restore from":                       func(_ *world, c *claim) { c.Annotations["remora.dev/from"] = "@latest" },
 		`spec.dataSource: "VolumeSnapshot/a"`: func(_ *world, c *claim) {
 			c.Spec.DataSource = &corev1.TypedLocalObjectReference{Kind: "VolumeSnapshot", Name: "a"}
 			c.Spec.DataSourceRef = &corev1.TypedObjectReference{Kind: "VolumeSnapshot", Name: "a"}

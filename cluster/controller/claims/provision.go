@@ -45,6 +45,9 @@ func (p *pass) provision(c *corev1.PersistentVolumeClaim) {
 		p.warn(c, "NotOptedIn", "namespace %s has not opted in, so its pods would get no sidecar to serve the "+
 			"claim; fix: kubectl label namespace %[1]s %s/injection=enabled", c.Namespace, spec.Domain)
 	case c.Annotations[annotationProvisioner] != pvc.Driver:
+	case o == nil && v.Bucket.From != "" && v.Bucket.Class == "":
+		p.warn(c, "ProvisioningFailed", "annotation %s/%s: %q: class %s has no bucket to restore from; fix: add spec.bucket "+
+			"to the class, or use the class that the snapshot was taken with", spec.Domain, spec.AttrFrom, v.Bucket.From, v.Class)
 	case o == nil && v.Bucket.From == "" && p.awaitsData(c):
 		p.warn(c, volume.ReasonRestoredWithoutData, "a backup tool restored the claim, but not its data; fix: annotate the "+
 			"claim with %s/from=@latest to restore a snapshot, and delete its pod. To recover the deleted volume or to start empty, see "+

@@ -70,6 +70,9 @@ func (e *examination) fix(o *v1alpha1.VolumeObject, c metav1.Condition) string {
 		if i := slices.IndexFunc(named, e.Evacuating); i >= 0 {
 			node = named[i]
 		}
+		if e.Nodes[node].Removing() {
+			return "an autoscaler has tainted " + node + " for removal; add a node if none can take the replica"
+		}
 		if node == o.Status.OwnerNode && e.Owner(o) != nil {
 			return "move the pod: kubectl drain " + node + " --ignore-daemonsets --delete-emptydir-data; " +
 				"or cancel: kubectl remora evacuate " + node + " --cancel"
