@@ -11,8 +11,10 @@ spec:
         remora.dev/volumes: data
         data.remora.dev/size: 1Gi
         cluster-autoscaler.kubernetes.io/safe-to-evict: "false"
+        config.linkerd.io/skip-outbound-ports: "9442"
         karpenter.sh/do-not-disrupt: "true"
-        remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["data"],"added":["remora-disks","remora-run","data"],"annotations":["cluster-autoscaler.kubernetes.io/safe-to-evict","karpenter.sh/do-not-disrupt"]}'
+        remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["data"],"added":["remora-disks","remora-run","data"],"annotations":["cluster-autoscaler.kubernetes.io/safe-to-evict","karpenter.sh/do-not-disrupt","config.linkerd.io/skip-outbound-ports","traffic.sidecar.istio.io/excludeOutboundPorts"]}'
+        traffic.sidecar.istio.io/excludeOutboundPorts: "9442"
     spec:
       hostNetwork: true
       dnsPolicy: ClusterFirstWithHostNet
@@ -41,7 +43,7 @@ spec:
         args:
         - sidecar
         - --mode=node
-        - --volume=name=data,size=1073741824,class=default,replicas=1,sealing=on,trace=every
+        - --volume=name=data,size=1073741824,class=replicated,replicas=3,sealing=on,trace=every
         - --disks=/remora/disks
         - --holder=unix:/remora/disks/run/node.sock
         - --authority=unix:/remora/disks/run/node.sock
