@@ -219,6 +219,9 @@ func (c *Controller) rateFor(progress Follower, committed Position, afterPromoti
 		c.free, c.probeUntil = average{}, c.tick+probeTicks
 	}
 	f.learner = progress.Learner
+	if f.stoppedFor++; lag == 0 || progress.Applied != f.applied {
+		f.stoppedFor, f.applied = 0, progress.Applied
+	}
 	backlog := committed.Bytes - bytes
 	if f.hadBacklog {
 		f.measure(max(bytes-f.bytes, 0))

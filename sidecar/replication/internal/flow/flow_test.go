@@ -135,6 +135,15 @@ func TestAVerySlowFollowerIsIgnoredWithinTwoSeconds(t *testing.T) {
 	}
 }
 
+// At this rate, a frozen follower has a backlog only after more than two seconds.
+func TestAFrozenFollowerNeverSlowsALightWriter(t *testing.T) {
+	const light = 1.9 / fullRate
+	eachSeed(t, func(m *model) {
+		m.run(10, light, 1)
+		require.Zero(t, m.run(60, light, 0).limitedTicks)
+	})
+}
+
 func TestAReturningFollowerCatchesUpUnderLoad(t *testing.T) {
 	eachSeed(t, func(m *model) {
 		m.run(10, 1, 2)

@@ -7,7 +7,9 @@ type follower struct {
 	drain      average
 	recent     average
 	episode    average // the drain rate since the follower last had little lag
-	pausedFor  int
+	pausedFor  int     // ticks without progress while it had a backlog
+	applied    uint64
+	stoppedFor int // ticks without progress while it was behind, however little
 	slowFor    int
 	ignored    bool
 	learner    bool
@@ -42,10 +44,14 @@ func (f *follower) judge(free float64) {
 	if f.learner {
 		share /= learnerShare
 	}
-	if share < ignoreBelow {
+	switch {
+	// Under a light load, a pause begins long before there is a backlog to measure it with.
+	case f.stoppedFor >= slowTicks+recentTicks && !f.learner:
+		f.ignored = true
+	case share < ignoreBelow:
 		f.slowFor++
 		f.ignored = f.ignored || f.slowFor >= slowTicks
-	} else {
+	default:
 		f.slowFor, f.ignored = 0, f.ignored && share <= resumeAbove
 	}
 }
