@@ -34,11 +34,18 @@ type stallWatch struct {
 
 // wakeups is roughly how many times a request needs to be scheduled on a CPU. At most that many
 // stalls can have delayed a request, which was waiting for something else during any others.
-const wakeups = 3
+//
+// In a process that is stalled for starvedPercent of the time, requests also queue behind each
+// other's commits, so up to starvedWakeups stalls count.
+const (
+	wakeups        = 3
+	starvedWakeups = 24
+	starvedPercent = 80
+)
 
 // during returns the total stall time within a request and the longest stalls, longest first. It
 // also starts the timer or extends its run time.
-func (w *stallWatch) during(request interval) (sum int64, longest [wakeups]interval) {
+func (w *stallWatch) during(request interval) (sum int64, longest [starvedWakeups]interval) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	add := func(stall interval) {
@@ -101,8 +108,12 @@ func (io *IO) attributeStalls(w *stallWatch) {
 	rec := &io.rec
 	sum, longest := w.during(interval{rec.start, rec.end})
 	rec.stalled = uint32(min(sum/1e6, math.MaxUint32))
+	counted := longest[:wakeups]
+	if 100*sum >= starvedPercent*(rec.end-rec.start) {
+		counted = longest[:]
+	}
 	var heldUp int64
-	for _, stall := range longest {
+	for _, stall := range counted {
 		heldUp += stall.length()
 	}
 	if 2*heldUp > rec.end-rec.start {

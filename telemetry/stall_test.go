@@ -43,6 +43,10 @@ func TestStalls(t *testing.T) {
 		require.Equal(t, "cpu", read(100*ms, 0).WaitedFor, "a stall is detected even before the timer fires")
 		times = 50
 		require.Equal(t, "disk", read(10*ms, 5*ms).WaitedFor, "a slow disk on a busy node")
+		times = 12
+		require.Equal(t, "cpu", read(95*ms, 5*ms).WaitedFor, "a container at its CPU limit")
+		times = 100
+		require.Equal(t, "disk", read(95*ms, 5*ms).WaitedFor, "a hung disk beside a CPU limit")
 
 		time.Sleep(3 * time.Second)
 		before := readings.Load()
