@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"math"
 	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
@@ -18,10 +19,18 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-var costRounds = flag.Int("cost-rounds", 30, "number of measurements per workload and trace rule in TestTracesCost")
+var costRounds = flag.Int("cost-rounds", 400, "maximum number of rounds per workload in TestTracesCost")
+
+const (
+	minCostRounds = 30
+	minCostRatio  = 0.95
+)
 
 // TestTracesCost measures the throughput of a three-replica volume under each trace rule. Spans are
 // exported over HTTP to a receiver that discards them.
+//
+// A machine's speed can vary by far more than the cost of tracing. Each rule is therefore compared
+// with "off" within a round, and rounds are added until the comparison is conclusive.
 func TestTracesCost(t *testing.T) {
 	needRoot(t)
 	receiver := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
@@ -34,21 +43,39 @@ func TestTracesCost(t *testing.T) {
 			i.inSync("db-0")
 			measure, rules, rates := i.workload(kind), []string{"off", "auto", "every"}, map[string][]float64{}
 			measure()
-			for range *costRounds {
+			var auto, every ratio
+			for round := 1; round <= *costRounds && (round <= minCostRounds || !auto.conclusive() || !every.conclusive()); round++ {
 				for _, n := range rand.Perm(len(rules)) {
 					pollUntilContains(t, ": "+rules[n], i.commandFunc("trace rule data-db-0 "+rules[n]))
 					rates[rules[n]] = append(rates[rules[n]], measure())
 				}
+				auto, every = ratioOf(rates["auto"], rates["off"]), ratioOf(rates["every"], rates["off"])
 			}
-			off := median(rates["off"])
-			auto, every := median(rates["auto"])/off, median(rates["every"])/off
-			t.Logf("off %.0f/s (%.0f to %.0f), auto %.3f, every %.3f",
-				off, slices.Min(rates["off"]), slices.Max(rates["off"]), auto, every)
+			off := rates["off"]
+			t.Logf("%d rounds: off %.0f/s (%.0f to %.0f), auto %.3f, every %.3f",
+				len(off), median(off), slices.Min(off), slices.Max(off), auto, every)
 			require.Zero(t, metrics(t, i.socket())["remora_trace_spans_dropped_total"])
-			require.GreaterOrEqual(t, min(auto, every), 0.95)
+			require.GreaterOrEqual(t, min(auto.median, every.median), minCostRatio)
 		})
 	}
 }
+
+// ratio is the median of paired ratios, between the bounds of its 95% confidence interval.
+type ratio struct{ low, median, high float64 }
+
+func ratioOf(rates, baseline []float64) ratio {
+	ratios := make([]float64, len(rates))
+	for i := range rates {
+		ratios[i] = rates[i] / baseline[i]
+	}
+	slices.Sort(ratios)
+	// The rank of the true median has a standard deviation of half the square root of n.
+	n := len(ratios)
+	low := max(n/2-int(math.Ceil(math.Sqrt(float64(n)))), 0)
+	return ratio{ratios[low], ratios[n/2], ratios[n-1-low]}
+}
+
+func (r ratio) conclusive() bool { return r.low >= minCostRatio || r.high < minCostRatio }
 
 // workload sets up the given kind of workload and returns a function that measures its operations
 // per second.
