@@ -9,12 +9,14 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"math/rand/v2"
 	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/internal/backoff"
 	"github.com/remora-storage/remora/internal/identity"
 	"github.com/remora-storage/remora/volume/health"
 )
@@ -23,6 +25,9 @@ const (
 	pollEvery   = time.Second
 	pollTimeout = 3 * time.Second
 	maxReport   = 16 << 20
+	// Decoding reports takes most of the controller's CPU time. With more than manyNodes, it polls
+	// only as often as sidecars and keepers report to their plugins.
+	manyNodes = 250
 )
 
 // reports polls the health reports of all nodes independently, so that a dead node delays no other.
@@ -37,6 +42,7 @@ type poll struct {
 	stop   context.CancelFunc
 	asked  atomic.Bool
 	report atomic.Pointer[health.Node]
+	slowly atomic.Bool // the cluster has more than manyNodes
 }
 
 // attach adds each node's latest report to the State, and starts and stops pollers to match the
@@ -58,6 +64,7 @@ func (r *reports) attach(ctx context.Context, s *rules.State) {
 		}
 		delete(r.polls, contact)
 		polls[contact], asked = p, asked && p.asked.Load()
+		p.slowly.Store(len(s.Contacts) > manyNodes)
 		n.Report = p.report.Load()
 		s.Nodes[contact.Node] = n
 	}
@@ -84,10 +91,12 @@ func (p *poll) run(ctx context.Context, contact health.Contact, log *slog.Logger
 			log.Warn("node plugin is not responding", "node", contact.Node, "err", err)
 		}
 		p.asked.Store(true)
-		select {
-		case <-ctx.Done():
+		interval := pollEvery
+		if p.slowly.Load() { // with jitter, because a burst of polls would delay a pass
+			interval = health.Every*3/4 + rand.N(health.Every/2)
+		}
+		if !backoff.Sleep(ctx, interval) {
 			return
-		case <-time.After(pollEvery):
 		}
 	}
 }
