@@ -19,11 +19,11 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-var costRounds = flag.Int("cost-rounds", 400, "maximum number of rounds per workload in TestTracesCost")
+var costRounds = flag.Int("cost-rounds", 30, "minimum number of rounds per workload in TestTracesCost")
 
 const (
-	minCostRounds = 30
-	minCostRatio  = 0.95
+	maxCostTime  = 4 * time.Minute // per workload
+	minCostRatio = 0.95
 )
 
 // TestTracesCost measures the throughput of a three-replica volume under each trace rule. Spans are
@@ -44,7 +44,8 @@ func TestTracesCost(t *testing.T) {
 			measure, rules, rates := i.workload(kind), []string{"off", "auto", "every"}, map[string][]float64{}
 			measure()
 			var auto, every ratio
-			for round := 1; round <= *costRounds && (round <= minCostRounds || !auto.conclusive() || !every.conclusive()); round++ {
+			end := time.Now().Add(maxCostTime)
+			for round := 0; round < *costRounds || time.Now().Before(end) && !(auto.conclusive() && every.conclusive()); round++ {
 				for _, n := range rand.Perm(len(rules)) {
 					pollUntilContains(t, ": "+rules[n], i.commandFunc("trace rule data-db-0 "+rules[n]))
 					rates[rules[n]] = append(rates[rules[n]], measure())
