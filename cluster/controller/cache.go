@@ -34,9 +34,9 @@ func NewClient(cfg *rest.Config) (client.Client, error) {
 	return client.New(cfg, client.Options{Scheme: kinds})
 }
 
-// startCache starts an informer cache and waits for it to sync. It signals changed whenever a
-// Volume, claim or PersistentVolume is added or updated.
-func (c *controller) startCache(ctx context.Context, running *sync.WaitGroup, changed chan<- struct{}) (cache.Cache, error) {
+// startCache starts an informer cache and waits for it to sync. It calls changed whenever a
+// claim or PersistentVolume is added or updated.
+func (c *controller) startCache(ctx context.Context, running *sync.WaitGroup, changed func()) (cache.Cache, error) {
 	in := func(namespaces ...string) cache.ByObject {
 		by := cache.ByObject{Namespaces: map[string]cache.Config{}}
 		for _, name := range namespaces {
@@ -59,20 +59,14 @@ func (c *controller) startCache(ctx context.Context, running *sync.WaitGroup, ch
 	if err := cached.IndexField(ctx, &corev1.Pod{}, indexActiveOn, activeOn); err != nil {
 		return nil, err
 	}
-	wake := func(any) {
-		select {
-		case changed <- struct{}{}:
-		default:
-		}
-	}
-	for _, kind := range []client.Object{&v1alpha1.VolumeObject{}, &corev1.PersistentVolumeClaim{}, &corev1.PersistentVolume{}} {
+	for _, kind := range []client.Object{&corev1.PersistentVolumeClaim{}, &corev1.PersistentVolume{}} {
 		informer, err := cached.GetInformer(ctx, kind)
 		if err == nil {
 			_, err = informer.AddEventHandler(toolscache.ResourceEventHandlerFuncs{
-				AddFunc: wake, UpdateFunc: func(_, o any) { wake(o) }})
+				AddFunc: func(any) { changed() }, UpdateFunc: func(_, _ any) { changed() }})
 		}
 		if err != nil {
-			return nil, fmt.Errorf("watch Volumes and claims (apply the manifests of this version): %w", err)
+			return nil, fmt.Errorf("watch claims (apply the manifests of this version): %w", err)
 		}
 	}
 	running.Go(func() { _ = cached.Start(ctx) }) // Start fails only if it is called twice

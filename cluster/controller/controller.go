@@ -122,9 +122,19 @@ func (c *controller) session(ctx context.Context) error {
 		return err
 	}
 	changed := make(chan struct{}, 1)
-	cached, err := c.startCache(ctx, &running, changed)
+	wake := func() {
+		select {
+		case changed <- struct{}{}:
+		default:
+		}
+	}
+	cached, err := c.startCache(ctx, &running, wake)
 	if err != nil {
 		return err
+	}
+	volumes, err := followVolumes(ctx, cached, wake)
+	if err != nil {
+		return fmt.Errorf("watch Volumes (apply the manifests of this version): %w", err)
 	}
 	observer := workflows.New()
 	if err := observePods(ctx, cached, observer); err != nil {
@@ -141,7 +151,7 @@ func (c *controller) session(ctx context.Context) error {
 	decider, workloads := rules.New(c.cfg.Config), map[types.UID]time.Time{}
 	for ctx.Err() == nil {
 		began := time.Now()
-		state, err := c.observe(ctx, cached, reports, workloads)
+		state, err := c.observe(ctx, cached, volumes, reports, workloads)
 		if err != nil {
 			return cmp.Or(context.Cause(ctx), err)
 		}

@@ -30,19 +30,28 @@ import (
 // Read returns a State with the cluster's volumes, nodes and pods, but without health reports.
 // namespace is the namespace in which Remora is installed.
 func Read(ctx context.Context, from client.Reader, namespace string, pods ...client.ListOption) (*rules.State, error) {
+	var volumes v1alpha1.VolumeObjectList
+	if err := from.List(ctx, &volumes); err != nil {
+		return nil, err
+	}
+	return readAround(ctx, sorted(volumes.Items), from, namespace, pods...)
+}
+
+// readAround is Read for Volumes that are already listed. Pods must be listed after Volumes, because
+// an owner that is missing from the pod list is considered deleted.
+func readAround(ctx context.Context, volumes []*v1alpha1.VolumeObject, from client.Reader, namespace string,
+	pods ...client.ListOption,
+) (*rules.State, error) {
 	var (
-		volumes  v1alpha1.VolumeObjectList
 		nodes    corev1.NodeList
 		all      corev1.PodList
 		contacts corev1.ConfigMapList
 	)
-	// List pods after Volumes, because an owner that is missing from the pod list is considered
-	// deleted.
-	if err := cmp.Or(from.List(ctx, &volumes), from.List(ctx, &nodes), from.List(ctx, &all, pods...),
+	if err := cmp.Or(from.List(ctx, &nodes), from.List(ctx, &all, pods...),
 		from.List(ctx, &contacts, client.InNamespace(namespace), client.HasLabels{health.LabelContact})); err != nil {
 		return nil, err
 	}
-	s := &rules.State{Now: time.Now(), Volumes: sorted(volumes.Items), Contacts: sorted(contacts.Items), Nodes: map[string]rules.Node{}}
+	s := &rules.State{Now: time.Now(), Volumes: volumes, Contacts: sorted(contacts.Items), Nodes: map[string]rules.Node{}}
 	for _, n := range sorted(nodes.Items) {
 		s.Nodes[n.Name] = rules.Node{Object: n}
 	}
@@ -69,15 +78,22 @@ func sorted[T any, P interface {
 	for i := range items {
 		all[i] = &items[i]
 	}
-	slices.SortFunc(all, func(a, b P) int {
-		return cmp.Or(cmp.Compare(a.GetNamespace(), b.GetNamespace()), cmp.Compare(a.GetName(), b.GetName()))
-	})
+	slices.SortFunc(all, byName)
 	return all
 }
 
+func byName[P metav1.Object](a, b P) int {
+	if c := strings.Compare(a.GetNamespace(), b.GetNamespace()); c != 0 {
+		return c
+	}
+	return strings.Compare(a.GetName(), b.GetName())
+}
+
 // observe returns the complete State on which the rules decide.
-func (c *controller) observe(ctx context.Context, cached client.Reader, r *reports, workloads map[types.UID]time.Time) (*rules.State, error) {
-	s, err := Read(ctx, cached, c.cfg.Namespace, client.HasLabels{labelRead})
+func (c *controller) observe(ctx context.Context, cached client.Reader, volumes *volumeList, r *reports,
+	workloads map[types.UID]time.Time,
+) (*rules.State, error) {
+	s, err := readAround(ctx, volumes.all(), cached, c.cfg.Namespace, client.HasLabels{labelRead})
 	if err != nil {
 		return nil, err
 	}

@@ -81,3 +81,10 @@ type Node struct {
 // ReplicaKey identifies a replica uniquely on a node. The replica ID alone is not enough, because a
 // tenant's sidecar chooses it.
 func ReplicaKey(volumeID, replica string) string { return volumeID + "/" + replica }
+
+// Replica returns the entry of Replicas with the ReplicaKey of its arguments. It does not allocate
+// that key, because the controller looks up every replica of the cluster in each pass.
+func (n *Node) Replica(volumeID, replica string) Replica {
+	var buf [96]byte
+	return n.Replicas[string(append(append(append(buf[:0], volumeID...), '/'), replica...))]
+}

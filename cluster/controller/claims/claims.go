@@ -46,8 +46,9 @@ type pass struct {
 }
 
 func newPass(s *State) *pass {
-	p := &pass{State: s, volumes: map[string]*v1alpha1.VolumeObject{}, pvs: map[string]*corev1.PersistentVolume{},
-		claims: map[string]*corev1.PersistentVolumeClaim{}, naming: map[string][]*corev1.PersistentVolume{}}
+	p := &pass{State: s, volumes: make(map[string]*v1alpha1.VolumeObject, len(s.Volumes)),
+		pvs: map[string]*corev1.PersistentVolume{}, claims: map[string]*corev1.PersistentVolumeClaim{},
+		naming: map[string][]*corev1.PersistentVolume{}}
 	for _, o := range s.Volumes {
 		p.volumes[o.Namespace+"/"+o.Name] = o
 	}

@@ -73,6 +73,9 @@ func (p *pass) reconcileDeletion(o *v1alpha1.VolumeObject) bool {
 // reconcileTombstones approves the purge of deleted volumes whose retention has expired, and then
 // deletes their keys. The data is kept for as long as a PersistentVolume names the volume.
 func (p *pass) reconcileTombstones() {
+	if len(p.Tombstones) == 0 {
+		return
+	}
 	tombstones, uses := map[*corev1.ConfigMap]volume.Tombstone{}, map[string]int{}
 	for _, m := range p.Tombstones {
 		if t, err := volume.ParseTombstone(m); err != nil {

@@ -76,7 +76,7 @@ func (n Node) evacuating() bool { return n.tainted(v1alpha1.TaintEvacuate) || n.
 // on the member.
 func (s *State) Replica(o *v1alpha1.VolumeObject, m v1alpha1.Member) health.Replica {
 	if report := s.Nodes[m.Node].Report; report != nil && !m.Lost {
-		return report.Replicas[health.ReplicaKey(o.ID(), m.Replica)]
+		return report.Replica(o.ID(), m.Replica)
 	}
 	return health.Replica{}
 }

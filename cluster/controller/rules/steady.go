@@ -39,7 +39,7 @@ func (p *pass) findHealthy() map[*v1alpha1.VolumeObject]bool {
 		for i := 0; ok && i < len(o.Status.Members); i++ {
 			m := &o.Status.Members[i]
 			if ok = m.Role == v1alpha1.RoleVoter && !m.Lost && usable[m.Node] != nil; ok {
-				r := usable[m.Node].Replicas[health.ReplicaKey(o.ID(), m.Replica)]
+				r := usable[m.Node].Replica(o.ID(), m.Replica)
 				ok = r.State == status.InSync && !r.Full
 			}
 		}
