@@ -17,8 +17,10 @@ import (
 var (
 	classFields = []string{"apiVersion", "kind", "metadata", "spec"}
 	specFields  = []string{"replicas", "witness", "durability", "sealing", "engine", "minSize", "maxSize", "defaultSize", "sidecar", "trace", "snapshots",
-		"reclaim", "keepFor", "nodeSelector", "failover", "evictAbove", "evictAfter", "ship", "shipKeep", "bucket", "directIO"}
-	bucketFields   = []string{"url", "secret", "identity", "recoveryKey"}
+		"reclaim", "keepFor", "nodeSelector", "failover", "evictAbove", "evictAfter", "ship", "shipKeep", "bucket", "directIO",
+		"limits", "namespaces", "diskTags"}
+	limitFields    = []string{"iops", "bandwidth"}
+	bucketFields   = []string{"url", "secret", "identity", "recoveryKey", "retiredKey"}
 	snapshotFields = []string{"keep"}
 	sidecarFields  = []string{"resources"}
 	resourceFields = []string{"requests", "limits"}
@@ -73,14 +75,32 @@ func readClass(root *yaml.Node) (spec.Class, []spec.Problem) {
 		KeepFor:      r.text("spec.keepFor", s),
 		NodeSelector: r.textsByKey("spec.nodeSelector", s),
 		Failover:     v1alpha1.Failover(r.text("spec.failover", s)),
+		Limits:       r.limits(r.mapping("spec.limits", s)),
+		Namespaces:   r.texts("spec.namespaces", s),
+		DiskTags:     r.texts("spec.diskTags", s),
 	}
 	bucket := r.mapping("spec.bucket", s)
 	r.fields("spec.bucket.", bucket, bucketFields)
 	v.Bucket = v1alpha1.BucketSpec{URL: r.text("spec.bucket.url", bucket), Secret: r.text("spec.bucket.secret", bucket),
-		RecoveryKey: r.text("spec.bucket.recoveryKey", bucket),
-		Identity:    v1alpha1.BucketIdentity(r.text("spec.bucket.identity", bucket))}
+		RecoveryKey: r.text("spec.bucket.recoveryKey", bucket), RetiredKey: r.text("spec.bucket.retiredKey", bucket),
+		Identity: v1alpha1.BucketIdentity(r.text("spec.bucket.identity", bucket))}
 	c, problems := spec.NewClass(text(root, "metadata", "name"), v)
 	return c, append(r.problems, problems...)
+}
+
+// limits reads spec.limits. Unlike the decoded type, it can tell a limit of zero from no limit.
+func (r *classReader) limits(n *yaml.Node) v1alpha1.IOLimits {
+	r.fields("spec.limits.", n, limitFields)
+	set := map[string]string{}
+	if iops := r.integer("spec.limits.iops", n, "100 or more", "use, for example, 3000"); iops != nil {
+		set[spec.ParameterIOPS] = strconv.Itoa(*iops)
+	}
+	if value("bandwidth", n) != nil {
+		set[spec.ParameterBandwidth] = r.text("spec.limits.bandwidth", n)
+	}
+	limits, problems := spec.ParseLimits("spec.", set)
+	r.problems = append(r.problems, problems...)
+	return limits
 }
 
 func (r *classReader) resources(key string, n *yaml.Node) *v1alpha1.SidecarResources {

@@ -27,6 +27,10 @@ const (
 	AnnotationAdopt = Group + "/adopt"
 	// AnnotationAbandon on a namespace lists the IDs of volumes that nodes must not recreate.
 	AnnotationAbandon = Group + "/abandon"
+	// AnnotationBudget on a namespace limits the total size of its volumes.
+	AnnotationBudget = Group + "/budget"
+	// AnnotationBucketBudget on a namespace limits the bytes that it stores in each bucket.
+	AnnotationBucketBudget = Group + "/bucket-budget"
 	// KeysNamespace holds the encryption keys of volumes and the tombstones of deleted volumes.
 	// Uninstalling Remora does not delete this namespace.
 	KeysNamespace = "remora-keys"
@@ -79,6 +83,11 @@ type ClusterStatus struct {
 	Guests []Guest `json:"guests,omitempty"`
 	// Cold names the bucket that holds the volume's cold data.
 	Cold ColdStatus `json:"cold,omitzero"`
+	// Limits are the I/O limits in effect, from the spec, the class and the installation.
+	// +optional
+	Limits IOLimits `json:"limits,omitzero"`
+	// DiskTags is diskTags of the class, by which nodes choose the disk for a new replica.
+	DiskTags []string `json:"diskTags,omitempty"`
 
 	// Format is the newest format version that all members can read. No member writes a newer one.
 	Format int `json:"format,omitempty"`
@@ -127,6 +136,17 @@ type ClusterPolicy struct {
 	KeepFor string `json:"keepFor,omitempty"`
 	// NodeSelector selects the nodes for replicas other than the one on the pod's node.
 	NodeSelector map[string]string `json:"nodeSelector,omitempty"`
+	// DiskTags restricts new replicas to the disks that have all of these tags.
+	// +kubebuilder:validation:items:Pattern=`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`
+	DiskTags []string `json:"diskTags,omitempty"`
+	// Namespaces lists the namespaces that may create volumes of this class. An entry that ends in *
+	// matches a prefix. Unset means all namespaces.
+	// +kubebuilder:validation:MinItems=1
+	// +kubebuilder:validation:items:Pattern=`^([a-z0-9][a-z0-9-]{0,62}\*?|\*)$`
+	Namespaces []string `json:"namespaces,omitempty"`
+	// Limits are the I/O limits of each volume. A change applies to running pods.
+	// +optional
+	Limits IOLimits `json:"limits,omitzero"`
 	// Failover determines whether pods on a lost node are moved. Empty means "auto".
 	// +kubebuilder:validation:Enum=auto;never
 	Failover Failover `json:"failover,omitempty"`

@@ -55,6 +55,10 @@ type VolumeObjectSpec struct {
 	// +kubebuilder:validation:MaxLength=8
 	// +kubebuilder:validation:XValidation:rule="self.matches('^[1-9][0-9]{0,5}[MG]i$')",message="rebuildRate: allowed is a whole number of Mi or Gi per second, at least 1Mi, because a rebuild must finish: write for example 200Mi"
 	RebuildRate Rate `json:"rebuildRate,omitempty"`
+	// Limits overrides the I/O limits of the class. It can be changed while the volume is in use. For
+	// a claim with a VolumeAttributesClass, the controller sets it.
+	// +optional
+	Limits IOLimits `json:"limits,omitzero"`
 	// Claim is the PersistentVolumeClaim that the volume belongs to or last belonged to. Pods can
 	// then use the volume only through that claim, and the PersistentVolume's reclaim policy applies
 	// instead of Reclaim.

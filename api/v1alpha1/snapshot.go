@@ -35,6 +35,9 @@ type BucketSpec struct {
 	// RecoveryKey is a public key, as printed by "remora key new". Volume keys are encrypted with
 	// it and stored in the bucket. It is required unless sealing is off.
 	RecoveryKey string `json:"recoveryKey,omitempty"`
+	// RetiredKey is an earlier RecoveryKey. The volume keys that were encrypted with it are deleted
+	// from the bucket once they are also encrypted with RecoveryKey.
+	RetiredKey string `json:"retiredKey,omitempty"`
 	// Identity makes the keepers use their cloud identity instead of keys. Secret is then optional.
 	// +kubebuilder:validation:Enum=aws;gcp
 	Identity BucketIdentity `json:"identity,omitempty"`

@@ -75,6 +75,11 @@ spec:
                       RecoveryKey is a public key, as printed by "remora key new". Volume keys are encrypted with
                       it and stored in the bucket. It is required unless sealing is off.
                     type: string
+                  retiredKey:
+                    description: |-
+                      RetiredKey is an earlier RecoveryKey. The volume keys that were encrypted with it are deleted
+                      from the bucket once they are also encrypted with RecoveryKey.
+                    type: string
                   secret:
                     description: |-
                       Secret names the Secret in Remora's namespace that has the keys AWS_ACCESS_KEY_ID and
@@ -103,6 +108,13 @@ spec:
                 - serial
                 - concurrent
                 type: string
+              diskTags:
+                description: DiskTags restricts new replicas to the disks that have
+                  all of these tags.
+                items:
+                  pattern: ^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$
+                  type: string
+                type: array
               durability:
                 description: Durability determines when a write becomes durable on
                   a quorum. Empty means "fsync".
@@ -140,6 +152,24 @@ spec:
                   means 24h.
                 pattern: ^([0-9]{1,5}[hms])+$
                 type: string
+              limits:
+                description: Limits are the I/O limits of each volume. A change applies
+                  to running pods.
+                properties:
+                  bandwidth:
+                    description: |-
+                      Bandwidth is the bytes read and written per second, as a whole number of Mi or Gi. Unset means no
+                      limit.
+                    pattern: ^[1-9][0-9]{0,5}[MG]i$
+                    type: string
+                  iops:
+                    description: IOPS is the number of reads and changes per second.
+                      Unset means no limit.
+                    format: int64
+                    maximum: 100000000
+                    minimum: 100
+                    type: integer
+                type: object
               maxSize:
                 description: MaxSize is the largest size that a volume may request.
                   Empty means no bound.
@@ -148,6 +178,15 @@ spec:
                 description: MinSize is the smallest size that a volume may request.
                   Empty means no bound.
                 x-kubernetes-int-or-string: true
+              namespaces:
+                description: |-
+                  Namespaces lists the namespaces that may create volumes of this class. An entry that ends in *
+                  matches a prefix. Unset means all namespaces.
+                items:
+                  pattern: ^([a-z0-9][a-z0-9-]{0,62}\*?|\*)$
+                  type: string
+                minItems: 1
+                type: array
               nodeSelector:
                 additionalProperties:
                   type: string

@@ -116,6 +116,25 @@ spec:
                 - message: 'keepFor: allowed are hours, minutes and seconds: write
                     for example 168h for a week'
                   rule: self.matches('^([0-9]{1,5}[hms])+$')
+              limits:
+                description: |-
+                  Limits overrides the I/O limits of the class. It can be changed while the volume is in use. For
+                  a claim with a VolumeAttributesClass, the controller sets it.
+                properties:
+                  bandwidth:
+                    description: |-
+                      Bandwidth is the bytes read and written per second, as a whole number of Mi or Gi. Unset means no
+                      limit.
+                    pattern: ^[1-9][0-9]{0,5}[MG]i$
+                    type: string
+                  iops:
+                    description: IOPS is the number of reads and changes per second.
+                      Unset means no limit.
+                    format: int64
+                    maximum: 100000000
+                    minimum: 100
+                    type: integer
+                type: object
               rebuildRate:
                 description: |-
                   RebuildRate limits the bytes per second at which each new replica fetches content. It can be
@@ -277,6 +296,12 @@ spec:
                 description: Copies is the number of in-sync replicas and the desired
                   number, such as "3/3".
                 type: string
+              diskTags:
+                description: DiskTags is diskTags of the class, by which nodes choose
+                  the disk for a new replica.
+                items:
+                  type: string
+                type: array
               epoch:
                 format: int64
                 type: integer
@@ -359,6 +384,24 @@ spec:
                 type: integer
               keyID:
                 type: string
+              limits:
+                description: Limits are the I/O limits in effect, from the spec, the
+                  class and the installation.
+                properties:
+                  bandwidth:
+                    description: |-
+                      Bandwidth is the bytes read and written per second, as a whole number of Mi or Gi. Unset means no
+                      limit.
+                    pattern: ^[1-9][0-9]{0,5}[MG]i$
+                    type: string
+                  iops:
+                    description: IOPS is the number of reads and changes per second.
+                      Unset means no limit.
+                    format: int64
+                    maximum: 100000000
+                    minimum: 100
+                    type: integer
+                type: object
               members:
                 items:
                   description: Member is one replica of a volume.

@@ -36,6 +36,9 @@ type Replica struct {
 	Size int64 `json:"size,omitempty"`
 	// Recalled means that the replica evicts nothing, and has no data that is only in the bucket.
 	Recalled bool `json:"recalled,omitempty"`
+	// Written is the bytes of records that the replica has committed since it was opened. Only the
+	// node plugin receives it.
+	Written int64 `json:"written,omitempty"`
 }
 
 // Log is the progress of log shipping. It is report.Log without the messages, which may contain
@@ -64,7 +67,12 @@ type Process struct {
 	Silent map[string]time.Duration `json:"silent,omitempty"`
 	// Isolated explains why a sidecar cannot reach any of its keepers.
 	Isolated string `json:"isolated,omitempty"`
+	// Background is the bytes that the process's rebuilds, scrubs and uploads have transferred.
+	Background int64 `json:"background,omitempty"`
 }
+
+// MinShare is the lowest rate, in bytes per second, to which a saturated disk limits a volume.
+const MinShare = 1 << 20
 
 // Node is the report of a node plugin. It contains IDs and numbers, but no name that a tenant
 // chose.
@@ -76,6 +84,11 @@ type Node struct {
 	Silent  map[string]time.Duration `json:"silent,omitempty"`
 	Volumes []string                 `json:"volumes"`        // IDs of all volumes with data on the node
 	Disk    DiskFault                `json:"disk,omitempty"` // empty while the data disk is healthy
+	// Disks lists the disks for new replicas. Free is the largest free space among them, and Disk is
+	// the fault of the data directory, which holds the node's own state in any case.
+	Disks []Disk `json:"disks,omitempty"`
+	// KeyService means that the plugin can read volume keys that a key service has wrapped.
+	KeyService bool `json:"keyService,omitempty"`
 }
 
 // ReplicaKey identifies a replica uniquely on a node. The replica ID alone is not enough, because a

@@ -73,6 +73,10 @@ func HandleIn(pv *corev1.PersistentVolume, namespace string) (Handle, error) {
 func NewPersistentVolume(name string, o *v1alpha1.VolumeObject, claim *corev1.PersistentVolumeClaim,
 	policy corev1.PersistentVolumeReclaimPolicy,
 ) *corev1.PersistentVolume {
+	attributesClass := claim.Spec.VolumeAttributesClassName
+	if attributesClass != nil && *attributesClass == "" { // valid only in a claim
+		attributesClass = nil
+	}
 	return &corev1.PersistentVolume{
 		ObjectMeta: metav1.ObjectMeta{Name: name, Finalizers: []string{Finalizer},
 			Annotations: map[string]string{annotationProvisionedBy: Driver}},
@@ -81,6 +85,7 @@ func NewPersistentVolume(name string, o *v1alpha1.VolumeObject, claim *corev1.Pe
 			AccessModes:                   claim.Spec.AccessModes,
 			StorageClassName:              ClassOf(&claim.Spec),
 			PersistentVolumeReclaimPolicy: policy,
+			VolumeAttributesClassName:     attributesClass,
 			ClaimRef: &corev1.ObjectReference{APIVersion: "v1", Kind: "PersistentVolumeClaim",
 				Namespace: claim.Namespace, Name: claim.Name, UID: claim.UID},
 			PersistentVolumeSource: corev1.PersistentVolumeSource{

@@ -124,7 +124,13 @@ func warnOfClassChange(old, now spec.Class, r *updateCheck) {
 		r.warn("spec.defaultSize: existing volumes cannot shrink, so their new pods are refused unless they have a size "+
 			"annotation; fix: annotate those workloads with size %q", strconv.FormatInt(old.DefaultSize, 10))
 	}
+	if !slices.Equal(old.DiskTags, now.DiskTags) {
+		r.warn("spec.diskTags: applies to new replicas only; existing replicas stay on their disks")
+	}
 	forPods := func(c spec.Class) []any {
+		if c.Bucket.RetiredKey = ""; c.Bucket.URL != "" { // the controller rotates the recovery key
+			c.Bucket.RecoveryKey = ""
+		}
 		return []any{c.Resources, c.Trace, c.Allowed, c.TracePolicy, c.Ship, c.ShipKeep, c.Bucket, c.SyncWrites,
 			c.ConcurrentDirectIO}
 	}
@@ -162,7 +168,7 @@ func (h updates) volume(ctx context.Context, req admission.Request, r *updateChe
 		r.refuse("spec.class", now.Spec.Class, "differs in "+field+", which is fixed when a volume is created",
 			"a class with the "+field+" of "+old.Spec.Class, "create a volume of the new class, and copy the files")
 	default:
-		r.warn("spec.class: changes reclaim, keepFor, nodeSelector and failover only; fix: for the other settings, " +
+		r.warn("spec.class: changes reclaim, keepFor, nodeSelector, diskTags, limits and failover only; fix: for the other settings, " +
 			"change the workload's class annotation and this Volume's spec.replicas")
 	}
 	if now.Spec.Size > old.Spec.Size {
@@ -182,6 +188,9 @@ func (h updates) volume(ctx context.Context, req admission.Request, r *updateChe
 	if now.Spec.Replicas > max(old.Spec.Replicas, 1) && found && class.Engine == v1alpha1.EngineLocal {
 		r.refuse("spec.replicas", strconv.Itoa(now.Spec.Replicas), "is not supported by engine local", "1",
 			"create a volume of class "+spec.ReplicatedClass+", and copy the files")
+	}
+	if now.Spec.Limits != (v1alpha1.IOLimits{}) && found && class.Engine == v1alpha1.EngineLocal {
+		r.refuse("spec.limits", "", "is not supported by engine local", "no limits", "remove it")
 	}
 	if now.Spec.Claim != "" && now.Spec.Reclaim != old.Spec.Reclaim {
 		r.refuse("spec.reclaim", string(now.Spec.Reclaim), "does not apply to the Volume of a claim", "",

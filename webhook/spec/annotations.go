@@ -227,7 +227,7 @@ func (p *parser) volume(name string) {
 		v.MaxSize = class.MaxSize
 	}
 	v.Sealing, v.SyncWrites = class.Sealing, class.SyncWrites
-	v.ConcurrentDirectIO = class.ConcurrentDirectIO
+	v.ConcurrentDirectIO, v.Limits = class.ConcurrentDirectIO, class.Limits
 	v.Engine = class.Engine
 	v.Size = p.size(key(AttrSize), class, known)
 	v.Trace, v.TracePolicy = p.trace(key(AttrTrace), class), class.TracePolicy

@@ -122,6 +122,13 @@ func (c *Class) setBucket(b v1alpha1.BucketSpec) (ps []Problem) {
 	case err != nil:
 		bad(".recoveryKey", err.Error(), public, "copy it from the first line of the key file")
 	}
+	switch _, err := recoverykey.ParsePublic(b.RetiredKey); {
+	case b.RetiredKey == "":
+	case err != nil:
+		bad(".retiredKey", "is not a public recovery key", public, "copy the class's previous recoveryKey")
+	case b.RecoveryKey == "" || strings.TrimSpace(b.RetiredKey) == strings.TrimSpace(b.RecoveryKey):
+		bad(".retiredKey", "has no successor", "a key other than recoveryKey", "set recoveryKey to a new key")
+	}
 	return ps
 }
 

@@ -62,6 +62,11 @@ type Class struct {
 	Bucket v1alpha1.BucketSpec
 	// Reclaim is the policy for a volume whose workload has been deleted. Empty means Retain.
 	Reclaim v1alpha1.Reclaim
+	// Limits are the I/O limits of each volume.
+	Limits v1alpha1.IOLimits
+	// Namespaces may create volumes of the class; see CheckNamespace. DiskTags are the tags that the
+	// disk of each replica must have.
+	Namespaces, DiskTags []string
 }
 
 // Classes maps class names to classes.
@@ -114,6 +119,8 @@ func NewClass(name string, s v1alpha1.VolumeClassSpec) (Class, []Problem) {
 	ps = append(ps, checkClusterPolicy(s.ClusterPolicy)...)
 	ps = append(ps, c.setSealing(s.Sealing)...)
 	ps = append(ps, c.setEngine(s)...)
+	ps = append(ps, c.setLimits(s.Limits)...)
+	ps = append(ps, c.setTenancy(s.ClusterPolicy)...)
 	ps = append(ps, c.setResources(s.Sidecar.Resources)...)
 	ps = append(ps, c.setSizes(s)...)
 	ps = append(ps, c.setTrace(s.Trace)...)

@@ -121,6 +121,9 @@ type Volume struct {
 	SyncWrites bool
 	// ConcurrentDirectIO is set for directIO "concurrent".
 	ConcurrentDirectIO bool
+	// Limits are the I/O limits of the class. In node mode, the sidecar follows the Volume's status
+	// instead, so that they can change.
+	Limits v1alpha1.IOLimits
 	// Engine selects the implementation that serves the volume.
 	Engine v1alpha1.Engine
 	Mode   Mode
@@ -186,7 +189,7 @@ func (v Volume) Flag() string {
 	if v.ShipKeep > 0 {
 		flag += ",shipKeep=" + v.ShipKeep.String()
 	}
-	return flag
+	return flag + limitsFlag(v.Limits)
 }
 
 // ParseVolumeFlag parses the output of Flag. Keys may appear in any order, but only once. The keys
@@ -254,6 +257,8 @@ func (v *Volume) setFlag(key, value string) (err error) {
 		if !v.ConcurrentDirectIO && value != string(v1alpha1.DirectIOSerial) {
 			err = fmt.Errorf("directIO %q is not %q or %q", value, v1alpha1.DirectIOSerial, v1alpha1.DirectIOConcurrent)
 		}
+	case "iops", "bandwidth":
+		err = v.setLimitFlag(key, value)
 	case "evictAbove":
 		if v.EvictAbove, err = strconv.ParseInt(value, 10, 64); err == nil && v.EvictAbove < 0 {
 			err = fmt.Errorf("evictAbove %d is less than 0", v.EvictAbove)
@@ -266,7 +271,7 @@ func (v *Volume) setFlag(key, value string) (err error) {
 		v.Trace, err = ParseTrace(value)
 	default:
 		err = fmt.Errorf("unknown key %q; allowed: name, size, class, replicas, sealing, trace, evictAbove, ship, "+
-			"shipKeep, fs, durability, directIO", key)
+			"shipKeep, fs, durability, directIO, iops, bandwidth", key)
 	}
 	return err
 }

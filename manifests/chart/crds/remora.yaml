@@ -553,6 +553,11 @@ spec:
                       RecoveryKey is a public key, as printed by "remora key new". Volume keys are encrypted with
                       it and stored in the bucket. It is required unless sealing is off.
                     type: string
+                  retiredKey:
+                    description: |-
+                      RetiredKey is an earlier RecoveryKey. The volume keys that were encrypted with it are deleted
+                      from the bucket once they are also encrypted with RecoveryKey.
+                    type: string
                   secret:
                     description: |-
                       Secret names the Secret in Remora's namespace that has the keys AWS_ACCESS_KEY_ID and
@@ -581,6 +586,13 @@ spec:
                 - serial
                 - concurrent
                 type: string
+              diskTags:
+                description: DiskTags restricts new replicas to the disks that have
+                  all of these tags.
+                items:
+                  pattern: ^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$
+                  type: string
+                type: array
               durability:
                 description: Durability determines when a write becomes durable on
                   a quorum. Empty means "fsync".
@@ -618,6 +630,24 @@ spec:
                   means 24h.
                 pattern: ^([0-9]{1,5}[hms])+$
                 type: string
+              limits:
+                description: Limits are the I/O limits of each volume. A change applies
+                  to running pods.
+                properties:
+                  bandwidth:
+                    description: |-
+                      Bandwidth is the bytes read and written per second, as a whole number of Mi or Gi. Unset means no
+                      limit.
+                    pattern: ^[1-9][0-9]{0,5}[MG]i$
+                    type: string
+                  iops:
+                    description: IOPS is the number of reads and changes per second.
+                      Unset means no limit.
+                    format: int64
+                    maximum: 100000000
+                    minimum: 100
+                    type: integer
+                type: object
               maxSize:
                 description: MaxSize is the largest size that a volume may request.
                   Empty means no bound.
@@ -626,6 +656,15 @@ spec:
                 description: MinSize is the smallest size that a volume may request.
                   Empty means no bound.
                 x-kubernetes-int-or-string: true
+              namespaces:
+                description: |-
+                  Namespaces lists the namespaces that may create volumes of this class. An entry that ends in *
+                  matches a prefix. Unset means all namespaces.
+                items:
+                  pattern: ^([a-z0-9][a-z0-9-]{0,62}\*?|\*)$
+                  type: string
+                minItems: 1
+                type: array
               nodeSelector:
                 additionalProperties:
                   type: string
@@ -865,6 +904,25 @@ spec:
                 - message: 'keepFor: allowed are hours, minutes and seconds: write
                     for example 168h for a week'
                   rule: self.matches('^([0-9]{1,5}[hms])+$')
+              limits:
+                description: |-
+                  Limits overrides the I/O limits of the class. It can be changed while the volume is in use. For
+                  a claim with a VolumeAttributesClass, the controller sets it.
+                properties:
+                  bandwidth:
+                    description: |-
+                      Bandwidth is the bytes read and written per second, as a whole number of Mi or Gi. Unset means no
+                      limit.
+                    pattern: ^[1-9][0-9]{0,5}[MG]i$
+                    type: string
+                  iops:
+                    description: IOPS is the number of reads and changes per second.
+                      Unset means no limit.
+                    format: int64
+                    maximum: 100000000
+                    minimum: 100
+                    type: integer
+                type: object
               rebuildRate:
                 description: |-
                   RebuildRate limits the bytes per second at which each new replica fetches content. It can be
@@ -1026,6 +1084,12 @@ spec:
                 description: Copies is the number of in-sync replicas and the desired
                   number, such as "3/3".
                 type: string
+              diskTags:
+                description: DiskTags is diskTags of the class, by which nodes choose
+                  the disk for a new replica.
+                items:
+                  type: string
+                type: array
               epoch:
                 format: int64
                 type: integer
@@ -1108,6 +1172,24 @@ spec:
                 type: integer
               keyID:
                 type: string
+              limits:
+                description: Limits are the I/O limits in effect, from the spec, the
+                  class and the installation.
+                properties:
+                  bandwidth:
+                    description: |-
+                      Bandwidth is the bytes read and written per second, as a whole number of Mi or Gi. Unset means no
+                      limit.
+                    pattern: ^[1-9][0-9]{0,5}[MG]i$
+                    type: string
+                  iops:
+                    description: IOPS is the number of reads and changes per second.
+                      Unset means no limit.
+                    format: int64
+                    maximum: 100000000
+                    minimum: 100
+                    type: integer
+                type: object
               members:
                 items:
                   description: Member is one replica of a volume.

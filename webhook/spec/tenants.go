@@ -1,0 +1,50 @@
+package spec
+
+import (
+	"slices"
+	"strings"
+
+	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+)
+
+// setTenancy sets the namespaces that may use the class, and the disks that it may use.
+func (c *Class) setTenancy(p v1alpha1.ClusterPolicy) (problems []Problem) {
+	c.Namespaces, c.DiskTags = p.Namespaces, p.DiskTags
+	if p.Namespaces != nil && len(p.Namespaces) == 0 {
+		problems = append(problems, Problem{Key: "spec.namespaces", What: "is empty", Allowed: "one or more namespaces",
+			Fix: "list the namespaces, or omit the field to allow all"})
+	}
+	for _, entry := range p.Namespaces {
+		name := entry
+		if prefix, ok := strings.CutSuffix(entry, "*"); ok {
+			name = prefix + "x"
+		}
+		if len(validation.IsDNS1123Label(name)) > 0 {
+			problems = append(problems, Problem{Key: "spec.namespaces", Value: entry, HasValue: true, What: "is not a namespace",
+				Allowed: "names of namespaces, and prefixes that end in *", Fix: `use, for example, [shop, "team-*"]`})
+		}
+	}
+	for _, tag := range p.DiskTags {
+		if len(validation.IsDNS1123Label(tag)) > 0 {
+			problems = append(problems, Problem{Key: "spec.diskTags", Value: tag, HasValue: true, What: "is not a valid tag",
+				Allowed: "lowercase letters, digits and -", Fix: "use a tag from the node plugin's --disk flags"})
+		}
+	}
+	return problems
+}
+
+// CheckNamespace returns a Problem if a namespace may not create volumes of the class.
+func (c *Class) CheckNamespace(namespace string) error {
+	matches := func(entry string) bool {
+		prefix, isPrefix := strings.CutSuffix(entry, "*")
+		return entry == namespace || isPrefix && strings.HasPrefix(namespace, prefix)
+	}
+	if len(c.Namespaces) == 0 || slices.ContainsFunc(c.Namespaces, matches) {
+		return nil
+	}
+	return Problem{Key: AttrClass, Value: c.Name, HasValue: true, What: "is not available in namespace " + namespace,
+		Allowed: "classes without spec.namespaces, or that list " + namespace,
+		Fix:     "choose another class, or ask an administrator to add the namespace"}
+}
