@@ -19,6 +19,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/internal/clusterview"
 	"github.com/remora-storage/remora/sidecar/internal/disks"
 	"github.com/remora-storage/remora/sidecar/internal/host"
+	"github.com/remora-storage/remora/sidecar/internal/pace"
 	"github.com/remora-storage/remora/sidecar/internal/restorer"
 	"github.com/remora-storage/remora/sidecar/replication"
 	"github.com/remora-storage/remora/sidecar/status"
@@ -41,15 +42,17 @@ type sidecar struct {
 	volumes  []*volume
 	lacks    atomic.Pointer[[]string] // features that the node lacks, as reported by the node plugin
 
-	blocks    *blockMetrics
-	diskUsage diskUsage
-	flusher   bool // result of block.BecomeFlusher
+	background *pace.Background
+	blocks     *blockMetrics
+	diskUsage  diskUsage
+	flusher    bool // result of block.BecomeFlusher
 }
 
 // newSidecar creates the parts of a sidecar and connects them. It opens no disk and no mount. The
 // caller must call closeTrace.
 func newSidecar(cfg Config) (_ *sidecar, err error) {
-	s := &sidecar{cfg: cfg, auth: authority.Files{Dir: strings.TrimPrefix(cfg.Authority, "file:")}}
+	s := &sidecar{cfg: cfg, auth: authority.Files{Dir: strings.TrimPrefix(cfg.Authority, "file:")},
+		background: pace.NewBackground()}
 	if cfg.inCluster() {
 		s.cluster = clusterview.New(s.cfg.plugin())
 		s.auth = s.cluster
@@ -74,7 +77,7 @@ func newSidecar(cfg Config) (_ *sidecar, err error) {
 	if err := errors.Join(registry.Register(s.disks), registry.Register(s.reporter)); err != nil {
 		return nil, errors.Join(err, s.closeTrace())
 	}
-	registry.MustRegister(syncs, spaceMetrics{s}, ship.Collector(s.backup.Shippers), s.blocks, usageMetrics{s})
+	registry.MustRegister(syncs, spaceMetrics{s}, ship.Collector(s.backup.Shippers), s.blocks, usageMetrics{s}, limitMetrics{s})
 	return s, nil
 }
 
@@ -84,7 +87,7 @@ func (s *sidecar) hostConfig() host.Config {
 		Tenant: cfg.Namespace, Node: cfg.Node, Pod: cfg.Pod, Keeper: cfg.Keeper, Owns: cfg.owns,
 		Objects: s.auth, Cluster: s.cluster, Disks: s.disks, KeyDir: cfg.keyDir(),
 		Networked: cfg.Identity != "" || cfg.Mode == ModeNode, Identity: cfg.Identity, Listener: cfg.Peers,
-		RebuildRate: cfg.RebuildRate, WitnessBytes: cfg.WitnessBytes,
+		RebuildRate: cfg.RebuildRate, WitnessBytes: cfg.WitnessBytes, Background: s.background,
 		Attach: func(g *replication.Group, o *v1alpha1.Volume, r *diskdir.Replica, keys *seal.Keys) {
 			s.backup.Attach(g, o, r, keys) // s.backup is created after the host
 		},
@@ -97,13 +100,14 @@ func (s *sidecar) backupConfig() backup.Config {
 	return backup.Config{
 		Tenant: cfg.Namespace, InCluster: cfg.inCluster(), KeyDir: cfg.keyDir(),
 		Bucket: cfg.Bucket, Relay: s.pluginIf(cfg.relayed()), Cluster: s.cluster, Objects: s.auth, Host: s.host,
+		Pace:  s.background.Pace,
 		Trace: s.trace, FS: cfg.fs, Rand: cfg.rand, Now: cfg.now, Logger: cfg.Logger,
 	}
 }
 
 func (s *sidecar) newVolume(requested spec.Volume) *volume {
 	cfg := &s.cfg
-	v := &volume{s: s, spec: requested, state: status.Pending}
+	v := &volume{s: s, spec: requested, state: status.Pending, limiter: pace.NewVolume()}
 	v.claim = claim.New(claim.Config{
 		Spec: requested, Name: cfg.volumeName(requested), Tenant: cfg.Namespace, Node: cfg.Node,
 		Objects: s.auth, Plugin: s.pluginIf(cfg.inCluster()), KeyDir: cfg.keyDir(), Rand: cfg.rand, Logger: cfg.Logger,

@@ -161,6 +161,7 @@ func (v *volume) RunDiskOp(ctx context.Context, op block.Op) (err error) {
 		defer v.growth.setFrozen(false)
 	}
 	r.Dirty = block.DirtyLimit(os.DirFS("/")) / int64(len(v.s.volumes))
+	defer v.limiter.Suspend()() // a format, a check or a freeze must not run into its timeout
 	end := v.s.blocks.begin(ctx, o.Name, op)
 	defer func() { end(err) }()
 	for {

@@ -23,6 +23,7 @@ func (s *sidecar) reportHealth(ctx context.Context) {
 // pod's own volumes.
 func (s *sidecar) health() health.Process {
 	p := s.reporter.Health()
+	p.Background, _ = s.background.Totals()
 	for i := range p.Replicas {
 		p.Replicas[i].Recalled = s.backup.Recalled(p.Replicas[i].Volume)
 	}

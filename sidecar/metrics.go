@@ -20,7 +20,7 @@ import (
 // can only be described, not collected; docs/metrics.md is generated from the descriptions.
 func Metrics() []prometheus.Collector {
 	return []prometheus.Collector{(*disks.Set)(nil), (*host.Reporter)(nil), spaceMetrics{}, usageMetrics{}, newBlockMetrics(nil),
-		disks.NewSyncHistogram(), (*transport.Transport)(nil)}
+		limitMetrics{}, disks.NewSyncHistogram(), (*transport.Transport)(nil)}
 }
 
 var (

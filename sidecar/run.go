@@ -122,6 +122,7 @@ func (s *sidecar) serve(ctx context.Context) error {
 		registering.Go(func() { v.backup.Register(ctx) })
 		registering.Go(func() { v.measureDisk(ctx) })
 		registering.Go(func() { v.followSize(ctx) })
+		registering.Go(func() { v.followLimits(ctx) })
 		ended.Go(func() {
 			if err := v.bringUpDisk(ctx); err != nil {
 				cancel(err)

@@ -17,6 +17,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/internal/claim"
 	"github.com/remora-storage/remora/sidecar/internal/failure"
 	"github.com/remora-storage/remora/sidecar/internal/host"
+	"github.com/remora-storage/remora/sidecar/internal/pace"
 	"github.com/remora-storage/remora/sidecar/internal/restorer"
 	"github.com/remora-storage/remora/sidecar/replication"
 	"github.com/remora-storage/remora/sidecar/session"
@@ -53,6 +54,7 @@ type volume struct {
 	session *session.Session
 	trace   *telemetry.VolumeRecorder
 	growth  growth
+	limiter *pace.Volume
 
 	mu    sync.Mutex
 	state string // a volume state of package status

@@ -16,10 +16,13 @@ const (
 	causeFetch                 // fetching missing blocks from a peer
 	causeBucket                // fetching missing blocks from the bucket
 	causeThrottle              // flow control for a lagging follower
+	causeLimit                 // the volume's I/O limits
+	causeShare                 // the tenant's fair share of a saturated disk
 	numCauses
 )
 
-var causeNames = [numCauses]string{"cpu", "queue", "disk", "peer_disk", "peer", "election", "fetch", "bucket", "throttle"}
+var causeNames = [numCauses]string{"cpu", "queue", "disk", "peer_disk", "peer", "election", "fetch", "bucket", "throttle",
+	"limit", "fair_share"}
 
 // breakdown divides the critical path of a request into nanoseconds per cause.
 type breakdown [numCauses]int64
@@ -58,6 +61,10 @@ func (io *IO) waitedFor() cause {
 			b[causeQueue] += d
 		case StageThrottle:
 			b[causeThrottle] += d
+		case StageLimit:
+			b[causeLimit] += d
+		case StageShare:
+			b[causeShare] += d
 		case StageJournal, StageDisk:
 			b[causeDisk] += d
 		case StageFetch:

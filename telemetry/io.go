@@ -100,6 +100,9 @@ func (io *IO) Began() int64 { return io.stageUntilNow(StageQueue, minQueueSpan) 
 // for flow control.
 func (io *IO) Throttled() { io.stageUntilNow(StageThrottle, 0) }
 
+// Delayed adds a span from the end of the last stage until now. Call it after waiting for a limit.
+func (io *IO) Delayed(by Stage) { io.stageUntilNow(by, 0) }
+
 // ReadDisk adds a "disk" span from the end of the last stage until now, unless that time is
 // negligible. Call it after reading from the local store.
 func (io *IO) ReadDisk() { io.stageUntilNow(StageDisk, shortestWait) }

@@ -157,12 +157,14 @@ const (
 	StageDisk           // reading data from the local store
 	StageStall          // the longest period of CPU starvation
 	StageThrottle       // delayed by flow control for a lagging follower
+	StageLimit          // delayed by the volume's I/O limits
+	StageShare          // delayed by the tenant's fair share of a saturated disk
 	numStages
 )
 
 var stageNames = [numStages]string{
 	StageOther: "other", StageQueue: "queue", StageOverlay: "overlay", StageJournal: "journal", StageCommit: "commit", StageFetch: "fetch",
-	StageDisk: "disk", StageStall: "cpu_stall", StageThrottle: "throttle",
+	StageDisk: "disk", StageStall: "cpu_stall", StageThrottle: "throttle", StageLimit: "limit", StageShare: "fair_share",
 }
 
 // String returns the name of the child span, such as "journal".

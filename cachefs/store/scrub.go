@@ -15,6 +15,13 @@ import (
 // Scrub starts at the cursor from (nil for the beginning) and reads at most rate bytes per second
 // (0 for no limit). It returns the cursor at which it stopped, or nil at the end of the volume.
 func (s *Store) Scrub(ctx context.Context, from Cursor, rate int64, found func(Want) error) (next Cursor, err error) {
+	return s.ScrubWithin(ctx, from, rate, func(context.Context, int64) {}, found)
+}
+
+// ScrubWithin is like Scrub, but also passes the bytes of each chunk to budget, which may block.
+func (s *Store) ScrubWithin(ctx context.Context, from Cursor, rate int64, budget func(context.Context, int64),
+	found func(Want) error,
+) (next Cursor, err error) {
 	pace := pacer{rate: rate, start: time.Now()}
 	for next = from; ; {
 		page, _, err := s.db.pageOfChunks(ctx, next, scrubPage, allBlocks)
@@ -25,6 +32,7 @@ func (s *Store) Scrub(ctx context.Context, from Cursor, rate int64, found func(W
 			if err := s.scrub(ctx, &page[i], &pace, found); err != nil {
 				return next, err
 			}
+			budget(ctx, page[i].Bytes())
 			next = meta.ChunkKey(page[i].Ino, page[i].Chunk)
 		}
 		if len(page) < scrubPage {

@@ -60,15 +60,17 @@ const (
 // pluginRequest and pluginResponse are sent as lines of JSON on the holder's socket. See package
 // holder.
 type pluginRequest struct {
-	Op       string           `json:"op"`
-	Volume   string           `json:"volume,omitempty"`
-	Object   *v1alpha1.Volume `json:"object,omitempty"`
-	Version  string           `json:"version,omitempty"`
-	Report   health.Process   `json:"report,omitzero"`
-	Class    string           `json:"class,omitempty"`
-	Source   Source           `json:"source,omitzero"`
-	Outcome  Outcome          `json:"outcome,omitzero"`
-	Response Response         `json:"response,omitzero"`
+	Op        string           `json:"op"`
+	Volume    string           `json:"volume,omitempty"`
+	Object    *v1alpha1.Volume `json:"object,omitempty"`
+	Version   string           `json:"version,omitempty"`
+	Report    health.Process   `json:"report,omitzero"`
+	Class     string           `json:"class,omitempty"`
+	Source    Source           `json:"source,omitzero"`
+	Outcome   Outcome          `json:"outcome,omitzero"`
+	Response  Response         `json:"response,omitzero"`
+	Namespace string           `json:"namespace,omitempty"`
+	Bearer    string           `json:"bearer,omitempty"`
 	Keeper
 }
 
@@ -86,6 +88,8 @@ type pluginResponse struct {
 	Relay    identity.Access    `json:"relay,omitzero"`
 	Bucket   Bucket             `json:"bucket,omitzero"`
 	Workflow telemetry.Workflow `json:"workflow,omitzero"`
+	Budget   int64              `json:"budget,omitempty"`
+	Allowed  bool               `json:"allowed,omitempty"`
 }
 
 // Dispatch decodes one request from a sidecar, calls the Handler and returns the response. It is
@@ -109,6 +113,12 @@ func Dispatch(ctx context.Context, d Handler, op string, line []byte) (any, erro
 			return nil, fmt.Errorf("op %q: buckets require node mode and the keeper DaemonSet", op)
 		}
 		a, err = dispatchBucket(ctx, buckets, r)
+	case opBucketBudget, opMayScrape:
+		keeper, ok := d.(KeeperHandler)
+		if !ok {
+			return nil, fmt.Errorf("op %q: only a keeper may send it", op)
+		}
+		a, err = dispatchKeeper(ctx, keeper, r)
 	case opWatch:
 		a.View, err = groups.Watch(ctx, r.Version)
 	case opReport:

@@ -25,8 +25,15 @@ type View struct {
 	Roots       string            `json:"roots,omitempty"`       // PEM: the CAs of the volumes' nodes
 	Requests    []Request         `json:"requests,omitempty"`
 	// Tenants lists the tenants that need a keeper process. The keeper's parent process, which
-	// starts those processes, receives only this list.
+	// starts those processes, receives only this list and Disks.
 	Tenants []string `json:"tenants,omitempty"`
+	// Disks lists the node's usable disks other than the root, for the keeper's parent process.
+	Disks []string `json:"disks,omitempty"`
+	// KeepFree overrides Pod.KeepFree for disk directories, by name.
+	KeepFree map[string]int64 `json:"keepFree,omitempty"`
+	// BackgroundRate is the bytes per second for the process's rebuilds, scrubs and uploads together.
+	// Zero means no limit.
+	BackgroundRate int64 `json:"backgroundRate,omitempty"`
 }
 
 // Assigned is a volume whose replica on this node the process must serve.
@@ -37,7 +44,12 @@ type Assigned struct {
 
 	RebuildRate v1alpha1.Rate `json:"rebuildRate,omitempty"` // from the Volume's spec
 
-	Cold v1alpha1.ColdStatus `json:"cold,omitzero"` // from the Volume's status
+	Cold   v1alpha1.ColdStatus `json:"cold,omitzero"`   // from the Volume's status
+	Limits v1alpha1.IOLimits   `json:"limits,omitzero"` // from the Volume's status
+
+	// Share is the bytes per second that the volume may write while its disk on this node is
+	// saturated. Zero means no limit.
+	Share int64 `json:"share,omitempty"`
 }
 
 // ReplicaHandler is a Handler that also supports volumes with replicas on other nodes.

@@ -21,3 +21,6 @@ func (g *Group) Throttle() (waited bool) {
 		}
 	}
 }
+
+// CommittedBytes returns the total size of the records committed since the group was opened.
+func (g *Group) CommittedBytes() int64 { return g.log.Position().CommittedBytes }

@@ -11,8 +11,9 @@
 //     request may wait for a disk or all workers have been busy for a while, the pool adds a worker
 //     (pool.go). A request whose reply depends on dirty memory-mapped pages is deferred until the
 //     kernel has written them back (writeback.go).
-//  2. An fsync waits until the log has committed all records, and a change waits until the log
-//     admits it. If that takes long, another worker takes over the buffers.
+//  2. Reads and changes wait for the volume's I/O limits (limiter.go). An fsync waits until the log
+//     has committed all records, and a change waits until the log admits it. If any of that takes
+//     long, another worker takes over the buffers.
 //  3. ProtocolServer.HandleRequest calls the worker's method for the operation (rawfs_*.go), which
 //     calls cachefs and fills in the reply. If blocks are only on a peer or in the bucket, cachefs
 //     returns without waiting. The worker waits for them as in step 2, and repeats this step

@@ -19,8 +19,8 @@ import (
 //   - no reply buffer after that, because a read borrows one only when its blocks have arrived;
 //   - no lock, so Stop does not wait for it. The successor serves the request.
 
-// errLeftToSuccessor means that the session stopped while the request was waiting for a fetch or
-// for disk space, or that the request failed with Config.RestartError.
+// errLeftToSuccessor means that the session stopped while the request was waiting for a fetch, a
+// limit or disk space, or that the request failed with Config.RestartError.
 var errLeftToSuccessor = errors.New("the request is left to the next sidecar")
 
 // defaultInterruptAfter is the default of Config.InterruptAfter. The kernel cannot end a killed

@@ -81,6 +81,7 @@ type Config struct {
 	Volume    string
 	Device    *cachefs.Device // set only for a block volume
 	Snapshots Snapshots       // may be nil
+	Limiter   Limiter         // may be nil
 	Trace     *telemetry.VolumeRecorder
 	Logger    *slog.Logger
 	// SyncWrites delays the reply to each change until a quorum of replicas has the change on disk.

@@ -185,6 +185,9 @@ func (w *worker) execute(opcode uint32, node, unique uint64) (int, error) {
 		w.s.interrupts.add(unique &^ (resendBit | interruptBit))
 		return 0, nil
 	}
+	if err := w.awaitLimits(opcode); err != nil {
+		return 0, err
+	}
 	if status, done := w.prepare(opcode, node); done {
 		return w.replyStatus(unique, status), nil
 	}

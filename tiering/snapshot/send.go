@@ -79,6 +79,8 @@ func (q *Queue) send(ctx context.Context, s *store.Store, f *store.Frozen, r Req
 	// log has a gap.
 	if !r.Automatic {
 		cfg.Throttle = (&throttle{store: s, batches: s.Batches(), resumed: time.Now()}).pause
+	} else {
+		cfg.Pace = nil
 	}
 	err = f.Use(func(st *store.FrozenState) (err error) {
 		cfg.Store = image{st, ctx, q}

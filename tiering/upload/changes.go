@@ -115,6 +115,13 @@ func (u *Upload) addAll(ctx context.Context, wants []store.Want) (err error) {
 	current.contents = current.contents[:0]
 	for err == nil && len(wants)+len(current.contents) > 0 {
 		n := batchLength(wants)
+		if u.cfg.Pace != nil {
+			var bytes int64
+			for i := range wants[:n] {
+				bytes += wants[i].Bytes()
+			}
+			u.cfg.Pace(ctx, bytes)
+		}
 		var reading errgroup.Group
 		reading.Go(func() error {
 			if p, ok := u.cfg.Store.(prefetcher); ok {

@@ -45,6 +45,8 @@ type Config struct {
 	Now                    func() time.Time
 	Logger                 *slog.Logger
 	Throttle               func() // called after at most 1 MiB and may sleep; nil means full speed
+	// Pace, if set, blocks until the upload may read another n bytes.
+	Pace func(ctx context.Context, n int64)
 
 	PackBlocks int    // block count at which a pack is full; 0 means the format's limit
 	Names      uint32 // number of pack names to reserve at a time; 0 means 64

@@ -28,15 +28,17 @@ const (
 const Slow = time.Microsecond << slowBucket
 
 var causeTexts = map[string]string{
-	"cpu":       "the sidecar is starved of CPU: check the node's load and the container's CPU limit",
-	"queue":     "requests wait for space in the log, or for each other",
-	"disk":      "the disk of the pod's node is slow",
-	"peer_disk": "requests wait for the disk of a peer",
-	"peer":      "requests wait for a response from a peer",
-	"election":  "requests wait for a leader: a majority of the replicas was unavailable",
-	"fetch":     "reads wait for content from a peer",
-	"bucket":    "reads wait for the bucket",
-	"throttle":  "writes are throttled so that a lagging replica stays in sync: check its node's disk, network and CPU",
+	"cpu":        "the sidecar is starved of CPU: check the node's load and the container's CPU limit",
+	"queue":      "requests wait for space in the log, or for each other",
+	"disk":       "the disk of the pod's node is slow",
+	"peer_disk":  "requests wait for the disk of a peer",
+	"peer":       "requests wait for a response from a peer",
+	"election":   "requests wait for a leader: a majority of the replicas was unavailable",
+	"fetch":      "reads wait for content from a peer",
+	"bucket":     "reads wait for the bucket",
+	"throttle":   "writes are throttled so that a lagging replica stays in sync: check its node's disk, network and CPU",
+	"limit":      "requests wait for the volume's I/O limits: see status.limits of its Volume",
+	"fair_share": "writes are slowed to this namespace's fair share of a saturated disk",
 }
 
 // findings returns the problems that applications notice, followed by slow peers that the other
@@ -57,6 +59,8 @@ func (v Volume) findings(interval, slowTime time.Duration) []Finding {
 	if causes := v.Causes(); len(causes) > 0 && 4*slowTime.Seconds()*v.WaitedFor[causes[0]] >= interval.Seconds() {
 		all = append(all, Finding{Cause: causes[0], Text: cmp.Or(causeTexts[causes[0]], causes[0])})
 		starved = causes[0] == "cpu"
+	} else if len(causes) > 0 && (causes[0] == "limit" || causes[0] == "fair_share") { // many short waits
+		all = append(all, Finding{Cause: causes[0], Text: causeTexts[causes[0]]})
 	}
 	for _, p := range v.Peers {
 		// A CPU-starved sidecar reads responses late, which makes healthy peers look slow.

@@ -109,6 +109,6 @@ func classOf(s, parent *telemetry.Span) string {
 	}
 	return map[string]string{
 		"journal": "disk", "disk": "disk", "replicate": "peer", "election": "election", "fetch": "fetch",
-		"queue": "queue", "throttle": "throttle", "cpu_stall": "cpu", "overlay": "cpu",
+		"queue": "queue", "throttle": "throttle", "limit": "throttle", "fair_share": "throttle", "cpu_stall": "cpu", "overlay": "cpu",
 	}[s.Name]
 }

@@ -54,6 +54,8 @@ type Config struct {
 
 	Objects authority.GetUpdater // the Volume store
 	Host    Host
+	// Pace blocks until an upload may read another n bytes. It may be nil.
+	Pace func(ctx context.Context, n int64)
 
 	Trace  *telemetry.Recorder
 	FS     disk.FS

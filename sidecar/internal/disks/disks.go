@@ -53,6 +53,7 @@ type Set struct {
 	open    []*Directory
 	corrupt map[string]error // errors of corrupt directories, which are not opened again
 	keep    int64            // bytes that must stay free so that the node evicts no pods
+	keepIn  map[string]int64 // overrides keep, by directory
 }
 
 // New returns a Set with no open directories.
@@ -253,7 +254,7 @@ func (d *Set) start(o *Directory) (*Directory, error) {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	o.Disk.KeepFree(d.keep)
+	d.applyKeepFree(o)
 	d.open = append(d.open, o)
 	return o, nil
 }
@@ -263,7 +264,24 @@ func (d *Set) KeepFree(bytes int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.keep = bytes
-	for _, o := range d.open {
+	d.applyKeepFree(d.open...)
+}
+
+// KeepFreeIn overrides KeepFree for the directories in the map, which must not be modified later.
+func (d *Set) KeepFreeIn(bytes map[string]int64) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.keepIn = bytes
+	d.applyKeepFree(d.open...)
+}
+
+// applyKeepFree must be called with mu held.
+func (d *Set) applyKeepFree(dirs ...*Directory) {
+	for _, o := range dirs {
+		bytes, set := d.keepIn[o.Name]
+		if !set {
+			bytes = d.keep
+		}
 		o.Disk.KeepFree(bytes)
 	}
 }

@@ -19,6 +19,10 @@ func (h *Host) applyView() {
 		return
 	}
 	view := h.cfg.Cluster.View()
+	h.cfg.Disks.KeepFreeIn(view.KeepFree)
+	if h.cfg.Background != nil {
+		h.cfg.Background.SetRate(view.BackgroundRate)
+	}
 	if h.cfg.Keeper {
 		gone := func(disk string) bool {
 			return !slices.ContainsFunc(view.Volumes, func(v authority.Assigned) bool { return v.Disk == disk })

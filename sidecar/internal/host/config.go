@@ -18,6 +18,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/authority"
 	"github.com/remora-storage/remora/sidecar/internal/clusterview"
 	"github.com/remora-storage/remora/sidecar/internal/disks"
+	"github.com/remora-storage/remora/sidecar/internal/pace"
 	"github.com/remora-storage/remora/sidecar/replication"
 	"github.com/remora-storage/remora/telemetry"
 )
@@ -43,6 +44,9 @@ type Config struct {
 
 	RebuildRate  v1alpha1.Rate // for volumes that set no rate; empty means the default
 	WitnessBytes int64         // records that a witness retains for an unavailable replica; 0 means the default
+
+	// Background paces rebuilds and scrubs. The Host sets its rate. It may be nil.
+	Background *pace.Background
 
 	// Attach is called with each data replica that has been opened, before the replica is used.
 	// Witnesses and parked replicas are skipped.
@@ -100,4 +104,11 @@ func (c *Config) rebuildRate(volume string) v1alpha1.Rate {
 		return c.RebuildRate
 	}
 	return cmp.Or(c.Cluster.Assigned(volume).RebuildRate, c.RebuildRate)
+}
+
+// paceBackground blocks until background work may transfer another n bytes.
+func (c *Config) paceBackground(ctx context.Context, n int64) {
+	if c.Background != nil {
+		c.Background.Pace(ctx, n)
+	}
 }

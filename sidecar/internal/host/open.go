@@ -177,6 +177,7 @@ func (op *opener) peersOf(ctx context.Context, volume string, replica *diskdir.R
 		Members:     func() []members.Member { return op.volumes.wantedMembers(volume) },
 		Node:        func(replica uint64) string { return op.volumes.nodeOf(volume, replica) },
 		Failed:      op.trigger,
+		Pace:        op.cfg.paceBackground,
 		RebuildRate: func() int64 { return op.cfg.rebuildRate(volume).BytesPerSecond() },
 		Span:        func(name string) trace.Span { return op.startSpan(volume, info.Replica.String(), name) },
 		Copies: func() int {

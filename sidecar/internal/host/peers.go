@@ -171,8 +171,11 @@ func (p *peers) Bulk(ctx context.Context, _ transport.Identity, r transport.Requ
 	if g == nil {
 		return errors.New("the requested replica is not open in this process")
 	}
-	if r.Kind == permitKind {
+	switch r.Kind {
+	case permitKind:
 		return p.permit.checkAvailable(g.Member())
+	case shareKind:
+		return p.sendShare(r, w)
 	}
 	return g.Bulk(ctx, r.Body, w)
 }

@@ -54,6 +54,7 @@ type memberStatus struct {
 	Leader             uint64 // replica ID of the leader; 0 if unknown
 	Term               uint64
 	Applied, Committed uint64
+	Written            int64  // bytes of the records committed since the replica was opened
 	Replacing          bool   // a state transfer is in progress
 	Replaced           bool   // a state transfer has started since the replica was opened
 	Behind             uint64 // records up to the leader's last reported commit index that are not applied
@@ -176,6 +177,7 @@ const fullThreshold = 2 << 20
 func (g *peerGroup) Member() memberStatus {
 	st := g.Status()
 	m := memberStatus{Applied: uint64(st.Applied), Committed: uint64(st.Committed), Err: st.Err, Replacing: st.ReplacingState, Replaced: st.Replaced}
+	m.Written = g.CommittedBytes()
 	if of := st.Group; of != nil {
 		m.Leader, m.Term, m.Last, m.LastTerm = of.Leader, of.Term, of.Last, of.LastTerm
 		m.CaughtUp = of.Known && m.Applied >= of.Settled

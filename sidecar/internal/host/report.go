@@ -169,7 +169,7 @@ func (rep *Reporter) Health() health.Process {
 	for _, r := range rep.replicas.list() {
 		st := r.status()
 		p.Replicas = append(p.Replicas,
-			health.Replica{Hosted: rep.describe(r, st), Behind: st.Behind,
+			health.Replica{Hosted: rep.describe(r, st), Behind: st.Behind, Written: st.Written,
 				Format: newestFormat, Verdict: r.verdict.Load()})
 	}
 	if net := rep.peers.transport(); net != nil {

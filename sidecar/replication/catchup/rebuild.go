@@ -125,6 +125,7 @@ func (r *rebuild) admit(ctx context.Context, size int64) error {
 	if wait := time.Until(due); wait > 0 {
 		backoff.Sleep(ctx, wait)
 	}
+	r.Replica.Pace(ctx, size)
 	r.started, r.bytes = time.Now(), size
 	if time.Since(r.saved) >= checkpointEvery {
 		r.saved = time.Now()

@@ -72,7 +72,7 @@ func (f *Filler) Scrub(ctx context.Context, rate int64) (Scrubbed, error) {
 	s := f.Replica.Store()
 	before := s.Counts()
 	var left error
-	_, err = s.Scrub(ctx, nil, rate, func(w store.Want) error {
+	_, err = s.ScrubWithin(ctx, nil, rate, f.Replica.Pace, func(w store.Want) error {
 		bad := w.Bytes() / record.BlockSize
 		r.Bad += bad
 		if err := f.heal(ctx, s, w); err != nil {

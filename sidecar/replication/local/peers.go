@@ -50,6 +50,8 @@ type PeersConfig struct {
 	FillRate int64
 	// RebuildRate, if set, overrides FillRate at run time whenever it returns a positive value.
 	RebuildRate func() int64
+	// Pace, if set, blocks until a rebuild or a scrub may transfer another n bytes.
+	Pace func(ctx context.Context, n int64)
 	// Span, if set, starts the span of one step of catching up.
 	Span func(name string) trace.Span
 	// RetainBytes limits the log that a leader keeps on disk for followers that lag. 0 means 4 GiB or

@@ -135,3 +135,10 @@ func (r *Replica) RebuildRate() int64 {
 	}
 	return r.Peers.FillRate
 }
+
+// Pace blocks until a rebuild or a scrub may transfer another n bytes, or ctx is canceled.
+func (r *Replica) Pace(ctx context.Context, n int64) {
+	if r.Peers.Pace != nil {
+		r.Peers.Pace(ctx, n)
+	}
+}
