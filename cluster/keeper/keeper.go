@@ -4,11 +4,11 @@
 //
 //  1. The keeper acquires the node's lock, which the keeper that it replaces may still hold.
 //  2. For each tenant that the node plugin lists, it runs a sidecar that has no mounts and is
-//     confined to that tenant's directory (tenant.go, sandbox.go).
+//     confined to that tenant's directories (tenant.go, disks.go, sandbox.go).
 //  3. It accepts peer connections, and passes each one unread to the process of the tenant that the
 //     TLS ClientHello names (route.go).
 //  4. It is the only process that holds bucket credentials, and relays requests to the buckets
-//     (relay.go, buckets.go).
+//     (relay.go, buckets.go) within each tenant's budget (budget.go).
 //  5. At shutdown, it waits until every tenant process has a shutdown permit, which means that its
 //     volumes keep quorum without this node (shutdown.go).
 package keeper
@@ -25,6 +25,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -47,6 +48,8 @@ type Config struct {
 	Env       []string         // environment of the sidecars, in addition to their identity
 	Telemetry telemetry.Config // the zero value disables spans
 	Logger    *slog.Logger
+	// PublicMetrics serves the metrics of tenants without authorization.
+	PublicMetrics bool
 }
 
 type keeper struct {
@@ -55,7 +58,9 @@ type keeper struct {
 	metrics metrics
 	spans   *telemetry.Recorder
 	running sync.WaitGroup
-	relayed chan net.Conn // connections for the bucket relay
+	relayed chan net.Conn                  // connections for the bucket relay
+	plugin  atomic.Pointer[authority.Node] // nil until the keeper holds the node's lock
+	disks   atomic.Pointer[[]string]       // see authority.View.Disks
 
 	mu      sync.Mutex
 	tenants map[string]*tenant
@@ -91,6 +96,7 @@ func Run(ctx context.Context, cfg Config) error {
 	plugin := authority.Node{Socket: filepath.Join(cfg.Root, authority.KeeperSocket),
 		Keeper:  authority.Keeper{Token: authority.KeeperToken(k.secret, ""), Address: cfg.Address},
 		Waiting: func(err error) { cfg.Logger.Warn("waiting for the node plugin", "err", err) }}
+	k.plugin.Store(&plugin)
 	var following sync.WaitGroup
 	k.running.Go(func() { k.serveRelay(life, plugin) })
 	following.Go(func() { k.follow(life, plugin) })
@@ -140,6 +146,7 @@ func (k *keeper) follow(ctx context.Context, plugin authority.Node) {
 			continue
 		}
 		version = view.Version
+		k.disks.Store(&view.Disks)
 		k.mu.Lock()
 		for name, t := range k.tenants {
 			if !slices.Contains(view.Tenants, name) {

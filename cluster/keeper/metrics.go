@@ -3,6 +3,7 @@ package keeper
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"net"
@@ -11,10 +12,11 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promhttp"
 	dto "github.com/prometheus/client_model/go"
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
+
+	"github.com/remora-storage/remora/cluster/internal/scrapeauth"
 )
 
 type metrics struct {
@@ -48,16 +50,32 @@ func newMetrics() metrics {
 func (k *keeper) serveHTTP(l net.Listener) {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
-	mux.HandleFunc("GET /metrics", func(w http.ResponseWriter, r *http.Request) {
-		all := prometheus.Gatherers{k.metrics.registry}
-		for _, t := range k.all() {
-			all = append(all, prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) { return t.gather(r.Context()) }))
-		}
-		promhttp.HandlerFor(all, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError}).ServeHTTP(w, r)
-	})
+	cfg := scrapeauth.Config{Gatherer: k.gatherer, Logger: k.cfg.Logger}
+	if !k.cfg.PublicMetrics {
+		cfg.Review = k.mayScrape
+	}
+	mux.Handle("GET /metrics", scrapeauth.Handler(cfg))
 	server := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second}
 	defer server.Close()
 	_ = server.Serve(l) // Serve always returns an error
+}
+
+func (k *keeper) gatherer(r *http.Request, withTenants bool) prometheus.Gatherer {
+	all := prometheus.Gatherers{k.metrics.registry}
+	for _, t := range k.all() {
+		if withTenants {
+			all = append(all, prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) { return t.gather(r.Context()) }))
+		}
+	}
+	return all
+}
+
+func (k *keeper) mayScrape(ctx context.Context, token string) (bool, error) {
+	plugin := k.plugin.Load()
+	if plugin == nil {
+		return false, errors.New("the keeper is still starting")
+	}
+	return plugin.MayScrape(ctx, token)
 }
 
 // gather returns the metrics of a tenant's process, with a tenant label added.

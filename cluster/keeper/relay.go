@@ -19,14 +19,16 @@ import (
 type bucketSource interface {
 	RelayAccess(context.Context) (identity.Access, error)
 	Bucket(ctx context.Context, class string) (authority.Bucket, error)
+	BucketBudget(ctx context.Context, tenant string) (int64, error)
 }
 
 // serveRelay forwards bucket requests from this node's pods until ctx is canceled.
 func (k *keeper) serveRelay(ctx context.Context, plugin bucketSource) {
 	all := &buckets{plugin: plugin, dir: k.cfg.RunDir, lookups: rate.NewLimiter(1, 10)}
+	budgets := &bucketBudgets{budgetOf: plugin.BucketBudget}
 	server := &http.Server{ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 8 << 10,
 		ErrorLog: slog.NewLogLogger(k.cfg.Logger.Handler(), slog.LevelDebug),
-		Handler: &relay.Server{Open: all.open, Trace: k.spans, Observe: func(tenant, outcome string) {
+		Handler: &relay.Server{Open: all.open, Admit: budgets.admit, Trace: k.spans, Observe: func(tenant, outcome string) {
 			k.metrics.relayed.WithLabelValues(tenant, outcome).Inc()
 		}}}
 	defer server.Close()

@@ -40,6 +40,8 @@ func (r *relayRig) RelayAccess(context.Context) (identity.Access, error) {
 	return r.access(r.ca, relay.Service)
 }
 
+func (*relayRig) BucketBudget(context.Context, string) (int64, error) { return 0, nil }
+
 func (r *relayRig) Bucket(_ context.Context, class string) (authority.Bucket, error) {
 	if r.asked.Add(1); class != "backed" {
 		return authority.Bucket{}, authority.ErrRefused

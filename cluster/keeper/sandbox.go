@@ -12,7 +12,7 @@ import (
 // the Landlock version of Linux 5.19, Confine returns an error and changes nothing.
 func Confine(dirs ...string) error {
 	rules := []landlock.Rule{
-		landlock.RWDirs(dirs...).WithRefer(),
+		landlock.RWDirs(dirs...).WithRefer().IgnoreIfMissing(),
 		landlock.RODirs("/proc/self", "/proc/pressure", "/sys", "/etc").IgnoreIfMissing(),
 		landlock.ROFiles("/proc/stat").IgnoreIfMissing(),
 	}

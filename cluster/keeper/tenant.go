@@ -2,10 +2,12 @@ package keeper
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"os"
@@ -13,6 +15,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -74,17 +77,23 @@ func (t *tenant) runOnce(ctx context.Context) error {
 	defer ours.Close()
 	defer theirs.Close()
 	t.peers.Store(ours)
-	cfg := &t.k.cfg
+	cfg, dirs := &t.k.cfg, t.directories()
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	watching.Go(func() { stop(t.awaitNewDisk(ctx, dirs)) })
 	plugin := "unix:" + filepath.Join(cfg.Root, authority.KeeperSocket)
 	cmd := exec.CommandContext(ctx, cfg.Command[0], slices.Concat(cfg.Command[1:], []string{"--mode=node", "--keeper",
 		"--disks=" + filepath.Join(cfg.Root, t.name), "--authority=" + plugin, "--keys=" + plugin,
 		"--listen=unix:" + t.socket()})...)
 	cmd.Env = slices.Concat(tenantEnvironment(cfg.Env), []string{"POD_NAME=keeper", "POD_UID=keeper-" + cfg.Node,
-		"POD_NAMESPACE=" + t.name,
+		"POD_NAMESPACE=" + t.name, DisksVariable + "=" + strings.Join(slices.Collect(maps.Keys(dirs)), ":"),
 		"NODE_NAME=" + cfg.Node, TokenVariable + "=" + authority.KeeperToken(t.k.secret, t.name)})
 	cmd.Stderr, cmd.ExtraFiles, cmd.WaitDelay = os.Stderr, []*os.File{theirs}, stopTimeout
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
-	return cmd.Run()
+	err = cmd.Run()
+	return cmp.Or(context.Cause(ctx), err)
 }
 
 // tenantCall is a request that a tenant's process serves on its socket. Its value is the route.

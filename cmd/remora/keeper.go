@@ -58,6 +58,8 @@ The standard OTEL_* variables configure the export of traces and metrics (docs/t
 	f.StringVar(&cfg.Listen, "listen", ":9445", "HOST:PORT on which to serve /healthz and /metrics")
 	f.DurationVar(&cfg.LeaveWait, "leave-wait", 5*time.Minute,
 		"maximum time to delay shutdown while volumes need this keeper for quorum")
+	f.BoolVar(&cfg.PublicMetrics, "public-tenant-metrics", false,
+		"serve the metrics of all namespaces without a bearer token (docs/metrics.md)")
 	f.StringVar(&logFormat, "log-format", "json", "log format: text or json")
 	return c
 }
@@ -70,7 +72,8 @@ func configureTenantKeeper(cfg *sidecar.Config) (err error) {
 	}
 	cfg.Telemetry.Service = cmp.Or(cfg.Telemetry.Service, "remora-keeper")
 	cfg.Logger = cfg.Logger.With("namespace", cfg.Namespace)
-	if err := keeper.Confine(cfg.Disks, filepath.Dir(strings.TrimPrefix(cfg.Listen, "unix:"))); err != nil {
+	dirs := append(filepath.SplitList(os.Getenv(keeper.DisksVariable)), cfg.Disks, filepath.Dir(strings.TrimPrefix(cfg.Listen, "unix:")))
+	if err := keeper.Confine(dirs...); err != nil {
 		cfg.Logger.Warn("cannot confine this process to its tenant's directory; continuing without confinement", "err", err)
 	}
 	cfg.Peers, err = keeper.Peers()
