@@ -202,7 +202,7 @@ func (ad *admitter) admit(ctx context.Context, id podID) (*admission, error) {
 	if err != nil {
 		return nil, err
 	}
-	by := claimant{podID: id, pod: pod, namespaceUID: string(namespace.UID)}
+	by := claimant{podID: id, pod: pod, namespace: namespace, namespaceUID: string(namespace.UID)}
 	a, err := ad.admitAnnotated(ctx, by, pod, volumes)
 	if err != nil {
 		return nil, err

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,6 +28,7 @@ const claimTries = 5
 type claimant struct {
 	podID
 	pod                    *corev1.Pod
+	namespace              *corev1.Namespace
 	workload, namespaceUID string
 	replacedClaims         map[string]string // see spec.ReplacedClaims
 }
@@ -167,7 +169,7 @@ func livePod(ctx context.Context, api Objects, id podID) (*corev1.Pod, error) {
 // them.
 func (ad *admitter) claimSlot(ctx context.Context, id claimant, s *slot, want []spec.Volume) (*admission, error) {
 	for i, v := range want {
-		if err := ad.check(ctx, s.objects[i], v); err != nil {
+		if err := ad.check(ctx, id.Namespace, s.objects[i], v); err != nil {
 			return nil, err
 		}
 		if err := ad.checkRestored(ctx, id.pod, s.objects[i], v, v.Name+"-"+s.name); err != nil {
@@ -179,8 +181,12 @@ func (ad *admitter) claimSlot(ctx context.Context, id claimant, s *slot, want []
 			}
 		}
 	}
-	disks, err := ad.disks.chooseDisks(id.Namespace, s, want)
+	disks, err := ad.chooseDisks(ctx, id.Namespace, s, want)
 	if err != nil {
+		return nil, err
+	}
+	if err := ad.reserve(ctx, id.namespace, s, want); err != nil {
+		ad.disks.returnUnassigned(id.Namespace, want, disks)
 		return nil, err
 	}
 	a := &admission{}
@@ -241,7 +247,7 @@ func (ad *admitter) newObject(namespace, slot string, v spec.Volume, disk string
 }
 
 // check returns an error if the pod may not use the Volume as requested. o is nil for a new Volume.
-func (ad *admitter) check(ctx context.Context, o *v1alpha1.VolumeObject, v spec.Volume) error {
+func (ad *admitter) check(ctx context.Context, namespace string, o *v1alpha1.VolumeObject, v spec.Volume) error {
 	if err := ad.checkMode(o, v); err != nil {
 		return err
 	}
@@ -257,10 +263,12 @@ func (ad *admitter) check(ctx context.Context, o *v1alpha1.VolumeObject, v spec.
 			"requires node mode and the keeper DaemonSet; apply the manifests of this version", o.Name)
 	case o != nil && new(o.Volume()).UsesReplicaGroup() && ad.copies.Missing(o):
 		return refuse("DiskMissing", codes.FailedPrecondition, "the replica of Volume %s is missing from this "+
-			"node's disk: remount the data disk at %s; otherwise the replica is rebuilt, "+
+			"node's disk: remount the data disk at %s, or the failed --disk; otherwise the replica is rebuilt, "+
 			"provided that the other replicas have a quorum", o.Name, ad.cfg.Root)
-	case o == nil || v.Size > o.Spec.Size:
-		return ad.checkClass(ctx, v)
+	case o == nil:
+		return ad.checkClass(ctx, v, namespace)
+	case v.Size > o.Spec.Size:
+		return cmp.Or(ad.checkClass(ctx, v, ""), ad.checkGrowth(o, v))
 	}
 	if err := v.CheckShrink(o.Name, o.Spec.Size, spec.RequestedSize(o)); err != nil {
 		return refuse("VolumeRefused", codes.FailedPrecondition, "%v", err)
@@ -283,7 +291,7 @@ func (ad *admitter) warnOfClass(id podID, o *v1alpha1.VolumeObject, v spec.Volum
 	if v.Class == o.Spec.Class || v.Class == spec.DefaultClass || v.Class == spec.ReplicatedClass {
 		return
 	}
-	ad.events.podEvent(id, true, "VolumeClassDiffers", fmt.Sprintf("the pod names class %s, but reclaim, keepFor, nodeSelector and "+
+	ad.events.podEvent(id, true, "VolumeClassDiffers", fmt.Sprintf("the pod names class %s, but reclaim, keepFor, nodeSelector, limits and "+
 		"failover of Volume %s still follow class %s; fix: kubectl patch volumes.remora.dev %[2]s -n %[4]s --type=merge "+
 		`-p '{"spec":{"class":%[1]q}}'`, v.Class, o.Name, o.Spec.Class, o.Namespace))
 }
@@ -339,13 +347,15 @@ func (ad *admitter) readVolume(ctx context.Context, namespace, name string) (*v1
 }
 
 // checkClass validates a new volume, or a new size, against the class. The webhook does the same,
-// but a pod can bypass the webhook.
-func (ad *admitter) checkClass(ctx context.Context, v spec.Volume) error {
+// but a pod can bypass the webhook. newIn is the namespace of a new volume, and otherwise empty.
+func (ad *admitter) checkClass(ctx context.Context, v spec.Volume, newIn string) error {
 	class, err := ad.class(ctx, v.Class)
 	if err != nil {
 		return err
 	}
-	switch {
+	switch denied := class.CheckNamespace(newIn); {
+	case newIn != "" && denied != nil:
+		return refuse("VolumeRefused", codes.PermissionDenied, "volume %q: %v", v.Name, denied)
 	case isLocal(v) != (class.Engine == v1alpha1.EngineLocal):
 		return refuse("VolumeRefused", codes.PermissionDenied, "volume %q: class %s has engine %s, but the pod "+
 			"was injected for a different engine; recreate the pod", v.Name, v.Class, class.Engine)

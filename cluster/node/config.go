@@ -5,13 +5,17 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"path/filepath"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/internal/budget"
+	"github.com/remora-storage/remora/cluster/internal/volumekey"
 	"github.com/remora-storage/remora/cluster/node/host"
+	"github.com/remora-storage/remora/cluster/node/internal/datadisk"
 	"github.com/remora-storage/remora/cluster/node/kube"
 	"github.com/remora-storage/remora/telemetry"
 	"github.com/remora-storage/remora/volume/pvc"
@@ -59,6 +63,18 @@ type Config struct {
 	Telemetry    telemetry.Config // the zero value disables spans
 	Logger       *slog.Logger     // required
 
+	// Disks lists the disks for new replicas, each as PATH or PATH:TAG,TAG. Empty means Root.
+	Disks []string
+	// Overcommit limits the total size of the replicas on a disk to this multiple of its size. Zero
+	// means no limit.
+	Overcommit float64
+	// DiskShare is the percentage of each disk that one namespace may fill. Zero means all of it.
+	DiskShare int
+	// Budgets are the limits of namespaces and volumes. Reservations enforces the limits of
+	// namespaces, and nil turns them off.
+	Budgets      Budgets
+	Reservations Reservations
+
 	// SELinux is true if SELinux is enabled. The container runtime then relabels everything that is
 	// mounted into a pod, and fails to start the container if it cannot. False means autodetect.
 	SELinux bool
@@ -68,9 +84,19 @@ type Config struct {
 	// Sysctls is the directory of kernel settings. Empty means /proc/sys.
 	Sysctls string
 
-	eviction   thresholds // parsed EvictionHard; nil if EvictionHard is empty
-	privileged bool       // set by Hold
+	eviction   thresholds      // parsed EvictionHard; nil if EvictionHard is empty
+	disks      []datadisk.Spec // parsed Disks
+	privileged bool            // set by Hold
 }
+
+// Budgets holds the limits that the administrator sets for the whole cluster.
+type Budgets = budget.Defaults
+
+// ParseBudget parses a quantity such as 500Gi, or "none", for which it returns 0.
+func ParseBudget(text string) (int64, error) { return budget.Parse(text) }
+
+// KeyService configures the external service that wraps volume keys.
+type KeyService = volumekey.Config
 
 // API is the node plugin's interface to the API server. An error wraps kube.ErrNotFound or
 // kube.ErrConflict, or means that the request failed.
@@ -142,14 +168,22 @@ func (c Config) withDefaults() (Config, error) {
 			errs = append(errs, fmt.Errorf("%s %q: must be an absolute path without ., .. or a trailing slash", flag, dir))
 		}
 	}
+	var err error
+	if c.disks, err = datadisk.ParseSpecs(c.Root, c.Disks); err != nil {
+		errs = append(errs, err)
+	}
+	if c.Overcommit != 0 && !(c.Overcommit >= 0.1) || math.IsInf(c.Overcommit, 0) {
+		errs = append(errs, fmt.Errorf("--overcommit %v: allowed is a ratio of 0.1 or more, such as 2; omit it for no limit", c.Overcommit))
+	}
+	if c.DiskShare < 0 || c.DiskShare > 100 {
+		errs = append(errs, fmt.Errorf("--disk-share %d: allowed is a percentage from 1 to 100", c.DiskShare))
+	}
 	if !c.SELinux {
-		var err error
 		if c.SELinux, err = host.SELinux(); err != nil {
 			errs = append(errs, err)
 		}
 	}
 	if c.EvictionHard != "" {
-		var err error
 		if c.eviction, err = parseEvictionHard(c.EvictionHard); err != nil {
 			errs = append(errs, fmt.Errorf("--eviction-hard %q: %w", c.EvictionHard, err))
 		}

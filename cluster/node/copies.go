@@ -3,11 +3,14 @@ package node
 import (
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/node/copies"
 	"github.com/remora-storage/remora/cluster/node/host"
+	"github.com/remora-storage/remora/cluster/node/internal/datadisk"
 	"github.com/remora-storage/remora/sidecar/authority"
 )
 
@@ -20,6 +23,14 @@ type Cluster struct {
 	// KeyCache is a directory in memory that outlives the process. It caches volume keys for use
 	// while the API server is unavailable.
 	KeyCache string
+	// BackgroundRate is the bytes per second for all rebuilds, scrubs and uploads on the node. Zero
+	// means no limit.
+	BackgroundRate int64
+	// SyncTarget is the sync latency above which a disk is saturated, so that its tenants get fair
+	// shares. Zero turns fair shares off.
+	SyncTarget time.Duration
+	// KeyService means that Config.Keys can unwrap keys.
+	KeyService bool
 }
 
 // openCopies sets up replication. It leaves n.copies nil if every volume has one replica, which is
@@ -35,10 +46,9 @@ func (n *node) openCopies() (err error) {
 		Node: n.cfg.Node, Root: n.cfg.Root, Namespace: c.Namespace, Pod: c.Pod, Address: c.Address, API: c.API,
 		Pods: podsOf{n}, Disks: disksOf{n}, Key: n.key, Event: n.events.enqueue, Logger: n.cfg.Logger,
 		EnsureKey: keys.ensure, CacheDir: c.KeyCache, Read: n.cfg.API.Read, Trace: n.spans,
-		FreeSpace: func() (free, keepFree int64) {
-			r, _ := n.space.measure() // zero if the disk is unavailable
-			return max(r.Free-r.keep, 0), r.keep
-		}})
+		KeepFree: n.space.keepFree, DataDisks: n.disks.data, Budgets: n.cfg.Budgets, KeyService: c.KeyService,
+		BackgroundRate: c.BackgroundRate, SyncTarget: c.SyncTarget,
+		Saturated: func(path string) { n.metrics.saturated.WithLabelValues(path).Inc() }})
 	n.disks.copies, n.admitter.copies = n.copies, n.copies
 	return err
 }
@@ -82,9 +92,9 @@ func (n podsOf) Fence(uid string, by *v1alpha1.VolumeObject) {
 // disksOf implements copies.Disks.
 type disksOf struct{ *node }
 
-func (n disksOf) Create(namespace string) (string, error) {
-	name, err := n.disks.freshDir(namespace, false)
-	n.disks.assigned(namespace, name)
+func (n disksOf) Create(r datadisk.Request) (string, error) {
+	name, err := n.disks.freshDir(r, false)
+	n.disks.assigned(r.Tenant, name)
 	return name, err
 }
 
@@ -94,7 +104,7 @@ func (n disksOf) inTenant(d copies.Dir, do func(tenant *host.Dir) error) error {
 	if !diskName.MatchString(d.Name) && !localName.MatchString(d.Name) {
 		return fmt.Errorf("invalid disk directory name %q", d.Name)
 	}
-	tenant, err := n.disks.tenantDir(d.Namespace, true)
+	tenant, err := n.disks.parentOf(d.Namespace, d.Name, true)
 	if err != nil {
 		return err
 	}
@@ -110,6 +120,9 @@ func (n disksOf) Replicas(d copies.Dir) (ids []string, _ error) {
 		ids, err = tenant.Names(d.Name + "/replicas")
 		return err
 	})
+	if errors.Is(err, datadisk.ErrNotListed) {
+		return nil, nil
+	}
 	return slices.DeleteFunc(ids, func(name string) bool { return !replicaID.MatchString(name) }), err
 }
 
@@ -121,8 +134,31 @@ func (n disksOf) HandToKeeper(d copies.Dir, bytes int64) error {
 		}
 		defer dir.Close()
 		n.disks.limit(podID{Namespace: d.Namespace}, dir, d.Name, withOverhead(bytes))
-		return errors.Join(tenant.GrantGroup(copies.KeeperGID), tenant.Sync(), chownUnlocked(dir, SidecarUID))
+		return errors.Join(tenant.GrantGroup(copies.KeeperGID), tenant.Sync(), chownUnlocked(dir, SidecarUID),
+			n.linkForKeeper(d.Namespace, filepath.Join(tenant.Path(), d.Name)))
 	})
+}
+
+// linkForKeeper makes a disk directory on any disk appear in ROOT/<namespace>, where the tenant's
+// keeper process looks for it. That process can only access the tenant's directories that exist when
+// it starts, so they are created on all disks.
+func (n disksOf) linkForKeeper(namespace, path string) error {
+	for _, disk := range n.disks.data.All() {
+		if disk.Fault() != "" && disk.ID != "" {
+			continue
+		}
+		tenant, err := tenantDir(disk.Path, namespace, true)
+		if err == nil {
+			if err = tenant.GrantGroup(copies.KeeperGID); disk.ID == "" && filepath.Dir(path) != tenant.Path() {
+				err = errors.Join(err, tenant.Link(filepath.Base(path), path))
+			}
+			tenant.Close()
+		}
+		if err != nil && disk.ID == "" { // the probe reports any other disk
+			return err
+		}
+	}
+	return nil
 }
 
 func (n disksOf) Limit(d copies.Dir, bytes int64) error {
@@ -138,13 +174,17 @@ func (n disksOf) Limit(d copies.Dir, bytes int64) error {
 }
 
 func (n disksOf) Remove(d copies.Dir) error {
-	return n.inTenant(d, func(tenant *host.Dir) error {
+	err := n.inTenant(d, func(tenant *host.Dir) error {
 		if tenant.Locked(d.Name + "/" + lockFile) {
 			return fmt.Errorf("delete %s/%s: %w", tenant.Path(), d.Name, errServed)
 		}
 		n.cfg.Logger.Info("deleting a disk directory", "namespace", d.Namespace, "disk", d.Name)
 		return errors.Join(tenant.RemoveAll(d.Name), tenant.Sync())
 	})
+	if err != nil && !errors.Is(err, datadisk.ErrNotListed) {
+		return err
+	}
+	return n.disks.unlink(d.Namespace, d.Name)
 }
 
 // lockFile is the file in a disk directory that the serving process keeps locked.

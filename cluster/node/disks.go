@@ -4,9 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -16,14 +18,16 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/node/copies"
 	"github.com/remora-storage/remora/cluster/node/host"
+	"github.com/remora-storage/remora/cluster/node/internal/datadisk"
+	"github.com/remora-storage/remora/volume/health"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
 // diskName matches the name of a disk directory, and localName matches the directory of a volume of
-// engine local.
+// engine local. The optional suffix is the ID of the directory's disk.
 var (
-	diskName  = regexp.MustCompile(`^disk-(0|[1-9][0-9]{0,8})$`)
-	localName = regexp.MustCompile(`^local-(0|[1-9][0-9]{0,8})$`)
+	diskName  = regexp.MustCompile(`^disk-(0|[1-9][0-9]{0,8})(-[0-9a-f]{8})?$`)
+	localName = regexp.MustCompile(`^local-(0|[1-9][0-9]{0,8})(-[0-9a-f]{8})?$`)
 )
 
 // checkDisk validates a directory name that was read from a Volume object against the volume's
@@ -43,6 +47,7 @@ func checkDisk(v spec.Volume, name string) error {
 type diskDirs struct {
 	cfg     *Config
 	metrics *metrics
+	data    *datadisk.Set
 	copies  *copies.Service // nil without Config.Cluster
 
 	warnNoQuota sync.Once
@@ -53,11 +58,11 @@ type diskDirs struct {
 	made  map[string]bool       // <namespace>/<directory> created by this process and not yet assigned
 }
 
-// tenantDir opens ROOT/<namespace>. If make is true, tenantDir creates the directory if needed.
-func (dd *diskDirs) tenantDir(namespace string, make bool) (*host.Dir, error) {
-	root, err := host.Root(dd.cfg.Root)
+// tenantDir opens DISK/<namespace>. If make is true, tenantDir creates the directory if needed.
+func tenantDir(disk, namespace string, make bool) (*host.Dir, error) {
+	root, err := host.Root(disk)
 	if err != nil {
-		return nil, fmt.Errorf("open the data directory (--root; check that the node's disk is mounted there): %w", err)
+		return nil, fmt.Errorf("open the data directory (--root or --disk; check that the node's disk is mounted there): %w", err)
 	}
 	defer root.Close()
 	if make {
@@ -66,61 +71,34 @@ func (dd *diskDirs) tenantDir(namespace string, make bool) (*host.Dir, error) {
 	return root.Open(namespace)
 }
 
-// disks lists the directory of each Volume of a slot, in the same order as the Volumes.
-type disks []string
-
-// chooseDisks picks a directory on this node for each Volume of a slot. Volumes that a sidecar
-// serves share one disk directory, and each volume of engine local gets its own. An existing
-// directory is never given to a Volume that does not already name it, because it may hold other
-// data, such as that of a deleted namespace with the same name.
-func (dd *diskDirs) chooseDisks(namespace string, s *slot, want []spec.Volume) (disks, error) {
-	chosen := make(disks, len(want))
-	shared := ""
-	for i, o := range s.objects {
-		if chosen[i] = dd.diskHere(o); chosen[i] != "" && !isLocal(want[i]) {
-			shared = chosen[i]
-		}
+// parentOf is tenantDir on the disk of the named disk directory. It returns the errors of
+// datadisk.Set.Of.
+func (dd *diskDirs) parentOf(namespace, name string, make bool) (*host.Dir, error) {
+	disk, err := dd.data.Of(name)
+	if err != nil {
+		return nil, err
 	}
-	for i := range s.objects {
-		if chosen[i] != "" {
-			continue
-		}
-		if !isLocal(want[i]) && shared != "" {
-			chosen[i] = shared
-			continue
-		}
-		name, err := dd.freshDir(namespace, isLocal(want[i]))
-		if err != nil {
-			dd.returnUnassigned(namespace, want, chosen)
-			return nil, err
-		}
-		if chosen[i] = name; !isLocal(want[i]) {
-			shared = name
-		}
-	}
-	return chosen, nil
+	return tenantDir(disk.Path, namespace, make)
 }
 
-// freshDir returns a directory that no Volume has ever named.
-func (dd *diskDirs) freshDir(namespace string, local bool) (string, error) {
-	key := spareKey{namespace, local}
-	dd.mu.Lock()
-	if spare := dd.spare[key]; len(spare) > 0 {
-		dd.spare[key] = spare[1:]
-		dd.mu.Unlock()
-		return spare[0], nil
+// unlink removes the keeper's link to a disk directory that has been deleted.
+func (dd *diskDirs) unlink(namespace, name string) error {
+	if health.DiskID(name) == "" {
+		return nil
 	}
-	dd.mu.Unlock()
-	if local {
-		return dd.newDir(namespace, "local-", 0, 0o777) // same permissions as an emptyDir
+	tenant, err := tenantDir(dd.cfg.Root, namespace, true)
+	if err != nil {
+		return err
 	}
-	return dd.newDir(namespace, "disk-", SidecarUID, 0o700)
+	defer tenant.Close()
+	return tenant.RemoveAll(name)
 }
 
-// spareKey identifies the namespace and engine for which a spare directory can be reused.
-type spareKey struct {
-	namespace string
-	local     bool
+func (dd *diskDirs) loads() map[string]datadisk.Load {
+	if dd.copies == nil {
+		return nil
+	}
+	return dd.copies.Loads()
 }
 
 // assigned records that a Volume now names the directory, so that the directory is never reused.
@@ -130,21 +108,9 @@ func (dd *diskDirs) assigned(namespace, name string) {
 	delete(dd.made, namespace+"/"+name)
 }
 
-// returnUnassigned keeps newly created directories for reuse. The caller must be certain that no
-// Volume names them.
-func (dd *diskDirs) returnUnassigned(namespace string, want []spec.Volume, chosen disks) {
-	dd.mu.Lock()
-	defer dd.mu.Unlock()
-	for i, name := range chosen {
-		if key := (spareKey{namespace, isLocal(want[i])}); name != "" && !slices.Contains(dd.spare[key], name) && dd.made[namespace+"/"+name] {
-			dd.spare[key] = append(dd.spare[key], name)
-		}
-	}
-}
-
-// newDir durably creates the directory PREFIX<number>, using the lowest unused number.
-func (dd *diskDirs) newDir(namespace, prefix string, uid int, mode uint32) (string, error) {
-	tenant, err := dd.tenantDir(namespace, true)
+// newDir durably creates the directory PREFIX<number> on a disk, using the lowest unused number.
+func (dd *diskDirs) newDir(disk *datadisk.Disk, namespace, prefix string, uid int, mode uint32) (string, error) {
+	tenant, err := tenantDir(disk.Path, namespace, true)
 	if err != nil {
 		return "", status.Error(codes.Internal, err.Error())
 	}
@@ -156,7 +122,7 @@ func (dd *diskDirs) newDir(namespace, prefix string, uid int, mode uint32) (stri
 		named = dd.copies.Named(namespace)
 	}
 	for i := 0; ; i++ {
-		name := prefix + strconv.Itoa(i)
+		name := strings.TrimSuffix(prefix+strconv.Itoa(i)+"-"+disk.ID, "-")
 		if slices.Contains(named, name) {
 			continue
 		}
@@ -185,21 +151,8 @@ func (dd *diskDirs) openDisks(id podID, a *admission) (trees []host.Tree, err er
 			closeTrees(trees)
 		}
 	}()
-	tenant, err := dd.tenantDir(id.Namespace, true)
-	if err != nil {
-		return nil, status.Error(codes.Internal, err.Error())
-	}
-	defer tenant.Close()
 	for _, name := range a.disks() {
-		d, err := tenant.Open(name)
-		if errors.Is(err, os.ErrNotExist) && !a.replicaOn(name) {
-			d, err = tenant.Ensure(name, 0o700, SidecarUID, SidecarUID)
-		}
-		if errors.Is(err, os.ErrNotExist) {
-			err = refuse("DiskMissing", codes.FailedPrecondition, "disk directory %s is missing: the node's disk "+
-				"is not mounted at %s, or was replaced; refusing to start with an empty directory",
-				tenant.Path()+"/"+name, dd.cfg.Root)
-		}
+		d, err := dd.openDisk(id.Namespace, name, !a.replicaOn(name))
 		if err != nil {
 			return trees, err
 		}
@@ -211,6 +164,27 @@ func (dd *diskDirs) openDisks(id podID, a *admission) (trees []host.Tree, err er
 		dd.limit(id, d, name, a.bytes(name))
 	}
 	return trees, nil
+}
+
+// openDisk opens a disk directory. Only if it is to be empty may it be created.
+func (dd *diskDirs) openDisk(namespace, name string, empty bool) (*host.Dir, error) {
+	tenant, err := dd.parentOf(namespace, name, true)
+	if errors.Is(err, datadisk.ErrFailed) || errors.Is(err, datadisk.ErrNotListed) {
+		return nil, refuse("DiskMissing", codes.FailedPrecondition, "%v; refusing to start with an empty directory", err)
+	} else if err != nil {
+		return nil, status.Error(codes.Internal, err.Error())
+	}
+	defer tenant.Close()
+	d, err := tenant.Open(name)
+	if errors.Is(err, os.ErrNotExist) && empty {
+		d, err = tenant.Ensure(name, 0o700, SidecarUID, SidecarUID)
+	}
+	if errors.Is(err, os.ErrNotExist) {
+		err = refuse("DiskMissing", codes.FailedPrecondition, "disk directory %s is missing: the node's disk "+
+			"is not mounted at %s, or was replaced; refusing to start with an empty directory",
+			tenant.Path()+"/"+name, filepath.Dir(tenant.Path()))
+	}
+	return d, err
 }
 
 // subPaths returns the subPaths at which a sidecar in a user namespace mounts a disk directory.
@@ -277,7 +251,7 @@ func (dd *diskDirs) limit(id podID, d *host.Dir, name string, bytes int64) bool 
 		dd.metrics.noQuota.Inc()
 		dd.unlimited.Store(true)
 		dd.warnNoQuota.Do(func() {
-			dd.cfg.Logger.Warn("project quotas are unavailable, so disk directories have no size limit", "root", dd.cfg.Root, "err", err)
+			dd.cfg.Logger.Warn("project quotas are unavailable, so disk directories have no size limit", "directory", d.Path(), "err", err)
 		})
 	default:
 		dd.cfg.Logger.Error("cannot set the quota of a disk directory", "namespace", id.Namespace, "disk", name, "err", err)

@@ -2,17 +2,24 @@ package node
 
 import (
 	"context"
+	"maps"
+	"sync"
 	"time"
+
+	"golang.org/x/time/rate"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/node/kube"
 )
 
-// Up to maxEvents events are queued. An event that is identical to one recorded within
-// eventDedupWindow is skipped.
+// Up to maxEvents events are queued. An event that is identical to one queued within
+// eventDedupWindow is skipped. A sidecar chooses the text of some events, so each object gets at most
+// eventBurst events with the same reason, and then one per eventInterval.
 const (
 	maxEvents        = 256
 	eventDedupWindow = 5 * time.Minute
+	eventBurst       = 25
+	eventInterval    = time.Minute
 )
 
 // eventRecorder writes Kubernetes events in the background.
@@ -20,6 +27,15 @@ type eventRecorder struct {
 	cfg     *Config
 	metrics *metrics
 	queue   chan kube.Event
+
+	mu     sync.Mutex
+	queued map[kube.Event]time.Time
+	limits map[kube.Event]*rate.Limiter // keyed by events without their messages
+}
+
+func newEventRecorder(cfg *Config, m *metrics) *eventRecorder {
+	return &eventRecorder{cfg: cfg, metrics: m, queue: make(chan kube.Event, maxEvents),
+		queued: map[kube.Event]time.Time{}, limits: map[kube.Event]*rate.Limiter{}}
 }
 
 // podEvent queues an event for a pod. It never blocks: if the API server is slow or unavailable,
@@ -29,11 +45,37 @@ func (r *eventRecorder) podEvent(id podID, warning bool, reason, message string)
 }
 
 func (r *eventRecorder) enqueue(e kube.Event) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if when, queued := r.queued[e]; queued && time.Since(when) <= eventDedupWindow {
+		return
+	}
+	source := e
+	if source.Message = ""; r.limits[source] == nil {
+		r.limits[source] = rate.NewLimiter(rate.Every(eventInterval), eventBurst)
+	}
+	if !r.limits[source].Allow() {
+		r.metrics.eventsLimited.Inc()
+		return
+	}
 	select {
 	case r.queue <- e:
+		r.queued[e] = time.Now()
 	default:
 		r.metrics.eventsDropped.Inc()
 	}
+}
+
+// recorded forgets the entries that have expired, and an event that could not be written, so that
+// the event can be queued again.
+func (r *eventRecorder) recorded(e kube.Event, failed bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if failed {
+		delete(r.queued, e)
+	}
+	maps.DeleteFunc(r.queued, func(_ kube.Event, when time.Time) bool { return time.Since(when) > eventDedupWindow })
+	maps.DeleteFunc(r.limits, func(_ kube.Event, l *rate.Limiter) bool { return l.Tokens() >= eventBurst })
 }
 
 // podWarningSync records a warning synchronously, for use when the process is about to exit.
@@ -45,26 +87,16 @@ func (r *eventRecorder) podWarningSync(ctx context.Context, id podID, reason, me
 
 // run records queued events until ctx is canceled.
 func (r *eventRecorder) run(ctx context.Context) {
-	recorded := map[kube.Event]time.Time{}
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case e := <-r.queue:
-			for old, when := range recorded {
-				if time.Since(when) > eventDedupWindow {
-					delete(recorded, old)
-				}
-			}
-			if _, duplicate := recorded[e]; duplicate {
-				continue
-			}
-			if err := r.cfg.API.Record(ctx, r.cfg.Node, e); err != nil {
+			err := r.cfg.API.Record(ctx, r.cfg.Node, e)
+			if r.recorded(e, err != nil); err != nil {
 				r.metrics.eventsDropped.Inc()
 				r.cfg.Logger.Warn("cannot record a Kubernetes event", "reason", e.Reason, "pod", e.Pod, "err", err)
-				continue
 			}
-			recorded[e] = time.Now()
 		}
 	}
 }

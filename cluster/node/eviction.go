@@ -192,10 +192,13 @@ func (m *spaceMonitor) nodefs() string {
 	return filepath.Join(m.cfg.KubeletDir, "pods")
 }
 
-// measure returns the current space on the data disk. The path "/" stands in for imagefs, because
-// the container runtime created this container's root file system.
-func (m *spaceMonitor) measure() (diskSpace, error) {
-	disk, err := host.SpaceOf(m.cfg.Root)
+// measure returns the current space on the data disk.
+func (m *spaceMonitor) measure() (diskSpace, error) { return m.measureAt(m.cfg.Root) }
+
+// measureAt returns the current space of the file system at a path. The path "/" stands in for
+// imagefs, because the container runtime created this container's root file system.
+func (m *spaceMonitor) measureAt(path string) (diskSpace, error) {
+	disk, err := host.SpaceOf(path)
 	if err != nil {
 		return diskSpace{}, err
 	}

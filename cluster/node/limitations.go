@@ -29,10 +29,27 @@ type limitation struct {
 // be mounted, filled or emptied at any time.
 func (n *node) limitations() []limitation {
 	var all []limitation
-	root := fmt.Sprintf("%s on node %s", n.cfg.Root, n.cfg.Node)
-	switch kind, err := host.KindOf(n.cfg.Root); {
+	for _, d := range n.disks.data.Report(nil) {
+		if d.Fault != "" && d.ID != "" {
+			all = append(all, limitation{text: fmt.Sprintf("the disk %s on node %s is %s, so it gets no replicas",
+				d.Path, n.cfg.Node, d.Fault.Describe())})
+		} else {
+			all = append(all, n.diskLimitations(d.Path)...)
+		}
+	}
+	if seconds := n.cfg.sysctl("fs/fuse/max_request_timeout"); seconds != "" && seconds != "0" {
+		all = append(all, limitation{"FUSETimeout", fmt.Sprintf("the kernel of node %s aborts a FUSE mount "+
+			"when a request waits for %s s, which can happen while the sidecar restarts; "+
+			"set sysctl fs.fuse.max_request_timeout=0 there, then restart the pod", n.cfg.Node, seconds)})
+	}
+	return all
+}
+
+func (n *node) diskLimitations(path string) (all []limitation) {
+	root := fmt.Sprintf("%s on node %s", path, n.cfg.Node)
+	switch kind, err := host.KindOf(path); {
 	case err != nil:
-		n.cfg.Logger.Warn("cannot determine the file system type of the data directory", "root", n.cfg.Root, "err", err)
+		n.cfg.Logger.Warn("cannot determine the file system type of the data directory", "root", path, "err", err)
 	case kind.Volatile:
 		all = append(all, limitation{"DiskUnfit", root + " is " + kind.Name +
 			": volume data is lost when the node, or the container that acts as the node, restarts; " + mountDisk})
@@ -44,17 +61,12 @@ func (n *node) limitations() []limitation {
 		all = append(all, limitation{text: root + " has no project quotas, so its disk directories have no size limit; " +
 			"mount it with prjquota (XFS, ext4)"})
 	}
-	if r, err := n.space.measure(); err == nil && r.keep > 0 && r.Free <= r.keep {
+	if r, err := n.space.measureAt(path); err == nil && r.keep > 0 && r.Free <= r.keep {
 		const gib = 1 << 30
 		all = append(all, limitation{"DiskNearlyFull", fmt.Sprintf("%s has %.1f GiB free, and the kubelet evicts pods "+
 			"below about %.1f GiB: reads and deletes still work, but writes fail with ENOSPC; free up space, "+
 			"use a dedicated disk, or lower the kubelet's evictionHard",
 			root, float64(r.Free)/gib, float64(r.keep)/gib)})
-	}
-	if seconds := n.cfg.sysctl("fs/fuse/max_request_timeout"); seconds != "" && seconds != "0" {
-		all = append(all, limitation{"FUSETimeout", fmt.Sprintf("the kernel of node %s aborts a FUSE mount "+
-			"when a request waits for %s s, which can happen while the sidecar restarts; "+
-			"set sysctl fs.fuse.max_request_timeout=0 there, then restart the pod", n.cfg.Node, seconds)})
 	}
 	return all
 }

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/remora-storage/remora/cluster/node/host"
+	"github.com/remora-storage/remora/cluster/node/internal/datadisk"
 )
 
 // publishLocal bind-mounts a directory of the node's disk into the pod. The directory belongs to
@@ -18,23 +19,22 @@ func (n *node) publishLocal(p *pod, q request, a *admission, mountPoint *host.Di
 	if !ok || !v.Local {
 		return refuse("NotInjected", codes.PermissionDenied, "volume %q does not use engine local", q.target.volume)
 	}
-	tenant, err := n.disks.tenantDir(q.pod.Namespace, false)
+	tenant, err := n.disks.parentOf(q.pod.Namespace, v.Disk, false)
 	var dir *host.Dir
 	if err == nil {
 		defer tenant.Close()
 		dir, err = tenant.Open(v.Disk)
 	}
-	if errors.Is(err, os.ErrNotExist) {
-		return refuse("DiskMissing", codes.FailedPrecondition, "directory %s/%s/%s of Volume %s is missing: "+
-			"the node's disk is not mounted, or was replaced; refusing to start with an empty directory",
-			n.cfg.Root, q.pod.Namespace, v.Disk, v.Name)
+	if errors.Is(err, os.ErrNotExist) || errors.Is(err, datadisk.ErrFailed) || errors.Is(err, datadisk.ErrNotListed) {
+		return refuse("DiskMissing", codes.FailedPrecondition, "the directory of Volume %s is missing (%v): "+
+			"the node's disk is not mounted, or was replaced; refusing to start with an empty directory", v.Name, err)
 	}
 	if err != nil {
 		return status.Error(codes.Internal, err.Error())
 	}
 	defer dir.Close()
 	if !n.disks.limit(q.pod, dir, v.Disk, v.Size) {
-		n.events.podEvent(q.pod, true, "VolumeUnlimited", "volume "+v.Volume+" can grow beyond its size: the file system of "+n.cfg.Root+" has no project quotas")
+		n.events.podEvent(q.pod, true, "VolumeUnlimited", "volume "+v.Volume+" can grow beyond its size: the file system of "+tenant.Path()+" has no project quotas")
 	}
 	if _, err := a.FSGroup.Apply(int(dir.Fd())); err != nil {
 		return status.Errorf(codes.Internal, "apply fsGroup %d to Volume %s: %v", a.FSGroup.GID, v.Name, err)

@@ -16,11 +16,15 @@ type metrics struct {
 	handovers     prometheus.Counter
 	noQuota       prometheus.Counter
 	eventsDropped prometheus.Counter
+	eventsLimited prometheus.Counter
+	saturated     *prometheus.CounterVec
 }
 
 // Metrics returns the registry of a plugin without pods, from which docs/metrics.md is generated.
 func Metrics() *prometheus.Registry {
-	return newMetrics(&podTable{}, &spaceMonitor{cfg: &Config{}}).registry
+	registry := newMetrics(&podTable{}, &spaceMonitor{cfg: &Config{}}).registry
+	registry.MustRegister(diskMetrics{})
+	return registry
 }
 
 func newMetrics(pods *podTable, disk *spaceMonitor) *metrics {
@@ -44,6 +48,9 @@ func newMetrics(pods *podTable, disk *spaceMonitor) *metrics {
 		noQuota: counter("unlimited_directories_total",
 			"Disk directories set up without a size limit because the file system has no project quotas."),
 		eventsDropped: counter("events_dropped_total", "Kubernetes events that could not be written."),
+		eventsLimited: counter("events_limited_total", "Kubernetes events that were skipped because their object had too many."),
+		saturated: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "remora_node_data_disk_saturated_seconds_total",
+			Help: "Seconds in which a disk that several tenants used exceeded --sync-latency-target."}, []string{"path"}),
 	}
 	gauge := func(name, help string, count func(*serving) bool) prometheus.GaugeFunc {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "remora_node_" + name, Help: help}, func() float64 { return float64(pods.count(count)) })
@@ -55,6 +62,7 @@ func newMetrics(pods *podTable, disk *spaceMonitor) *metrics {
 		})
 	}
 	m.registry.MustRegister(m.calls, m.pause, m.asked, m.aborted, m.remade, m.handovers, m.noQuota, m.eventsDropped,
+		m.eventsLimited, m.saturated,
 		gauge("mounts", "FUSE mounts of pods on this node.", func(*serving) bool { return true }),
 		gauge("unserved_mounts", "Mounts whose sidecar has exited. Application I/O blocks until it restarts.",
 			func(s *serving) bool { return s.served && !s.now && !s.aborted }),
@@ -66,4 +74,40 @@ func newMetrics(pods *podTable, disk *spaceMonitor) *metrics {
 			"evict pods. 0 if the kubelet does not use that disk.", func(r diskSpace) int64 { return r.keep }),
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return m
+}
+
+func describeDisk(name, help string) *prometheus.Desc {
+	return prometheus.NewDesc("remora_node_data_disk_"+name, help, []string{"path"}, nil)
+}
+
+var (
+	diskUsable    = describeDisk("usable", "1 if a disk for replicas is mounted and healthy, otherwise 0.")
+	diskAvailable = describeDisk("available_bytes", "Space on a disk that volumes can still use.")
+	diskCommitted = describeDisk("committed_bytes", "Total size of the replicas on a disk.")
+)
+
+// diskMetrics is a prometheus.Collector for the disks that get new replicas.
+type diskMetrics struct{ disks *diskDirs }
+
+// Describe implements prometheus.Collector.
+func (diskMetrics) Describe(ch chan<- *prometheus.Desc) {
+	ch <- diskUsable
+	ch <- diskAvailable
+	ch <- diskCommitted
+}
+
+// Collect implements prometheus.Collector.
+func (m diskMetrics) Collect(ch chan<- prometheus.Metric) {
+	if m.disks == nil {
+		return
+	}
+	for _, d := range m.disks.data.Report(m.disks.loads()) {
+		usable := 0.0
+		if d.Fault == "" {
+			usable = 1
+		}
+		ch <- prometheus.MustNewConstMetric(diskUsable, prometheus.GaugeValue, usable, d.Path)
+		ch <- prometheus.MustNewConstMetric(diskAvailable, prometheus.GaugeValue, float64(d.Free), d.Path)
+		ch <- prometheus.MustNewConstMetric(diskCommitted, prometheus.GaugeValue, float64(d.Committed), d.Path)
+	}
 }

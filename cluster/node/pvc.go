@@ -116,7 +116,7 @@ func (ad *admitter) tryAdmitClaim(ctx context.Context, id claimant, pod *corev1.
 		return admitted{}, err
 	}
 	want := []spec.Volume{v}
-	disks, err := ad.disks.chooseDisks(id.Namespace, &slot{objects: []*v1alpha1.VolumeObject{o}}, want)
+	disks, err := ad.chooseDisks(ctx, id.Namespace, &slot{objects: []*v1alpha1.VolumeObject{o}}, want)
 	if err != nil {
 		return admitted{}, err
 	}
@@ -170,5 +170,5 @@ func (ad *admitter) settingsOf(ctx context.Context, pod *corev1.Pod, c boundClai
 		return v, refuse("VolumeRefused", codes.FailedPrecondition, "claim %s: %v", c.Claim, problems[0])
 	}
 	v.Claim = c.Claim
-	return v, cmp.Or(ad.checkIDMap(pod, []spec.Volume{v}), ad.check(ctx, o, v))
+	return v, cmp.Or(ad.checkIDMap(pod, []spec.Volume{v}), ad.check(ctx, o.Namespace, o, v))
 }

@@ -124,7 +124,7 @@ func (d *replicaDeleter) requestedMember(o *v1alpha1.VolumeObject) (*v1alpha1.Me
 // instead.
 func (d *replicaDeleter) deleteDisk(ctx context.Context, requests []deleteRequest) (why string, err error) {
 	namespace, disk := requests[0].volume.Namespace, requests[0].disk
-	tenant, err := d.disks.tenantDir(namespace, true)
+	tenant, err := d.disks.parentOf(namespace, disk, true)
 	if err != nil {
 		return "", err
 	}
@@ -141,7 +141,7 @@ func (d *replicaDeleter) deleteDisk(ctx context.Context, requests []deleteReques
 	if d.pods.usesDisk(namespace, disk) {
 		return "a pod on this node has just mounted the disk directory", nil
 	}
-	if err := errors.Join(tenant.RemoveAll(disk), tenant.Sync()); err != nil {
+	if err := errors.Join(tenant.RemoveAll(disk), tenant.Sync(), d.disks.unlink(namespace, disk)); err != nil {
 		return "", fmt.Errorf("delete %s/%s: %w", tenant.Path(), disk, err)
 	}
 	for _, o := range requests {

@@ -19,7 +19,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/remora-storage/remora/cluster/node/copies"
-	"github.com/remora-storage/remora/cluster/node/kube"
+	"github.com/remora-storage/remora/cluster/node/internal/datadisk"
 	"github.com/remora-storage/remora/sidecar/session/holder"
 	"github.com/remora-storage/remora/telemetry"
 	"github.com/remora-storage/remora/volume/pvc"
@@ -55,8 +55,16 @@ func newNode(ctx context.Context, cfg Config) *node {
 	n.pods = &podTable{byUID: map[string]*pod{}}
 	n.space = &spaceMonitor{cfg: &n.cfg}
 	n.metrics = newMetrics(n.pods, n.space)
-	n.events = &eventRecorder{cfg: &n.cfg, metrics: n.metrics, queue: make(chan kube.Event, maxEvents)}
+	n.events = newEventRecorder(&n.cfg, n.metrics)
 	n.disks = &diskDirs{cfg: &n.cfg, metrics: n.metrics, spare: map[spareKey][]string{}, made: map[string]bool{}}
+	n.disks.data = datadisk.New(datadisk.Config{Root: cfg.Root, Disks: cfg.disks, Overcommit: cfg.Overcommit,
+		TenantPercent: cfg.DiskShare, KubeletDir: n.space.nodefs(), Logger: cfg.Logger,
+		Changed: func() { n.copies.Reassign() }, // only the Service runs the Set
+		Measure: func(path string) (datadisk.Space, error) {
+			r, err := n.space.measureAt(path)
+			return datadisk.Space{Total: r.Total, Free: r.Free, Keep: r.keep}, err
+		}})
+	n.metrics.registry.MustRegister(diskMetrics{n.disks})
 	n.admitter = &admitter{cfg: &n.cfg, events: n.events, disks: n.disks, pods: n.pods, quit: make(chan struct{})}
 	n.deleter = &replicaDeleter{cfg: &n.cfg, events: n.events, disks: n.disks, pods: n.pods}
 	n.registrar = newRegistrar(&n.cfg, Driver)

@@ -44,10 +44,10 @@ func (s *Service) diskOf(r ledger.Record) string {
 	// A new replica never goes into the directory of an old one, which is corrupt or awaiting
 	// deletion.
 	used := slices.Collect(maps.Values(s.replicasHere(r.Object)))
-	if st.AssignedNode == s.cfg.Node && !slices.Contains(used, st.AssignedDisk) {
+	if st.AssignedNode == s.cfg.Node && !slices.Contains(used, st.AssignedDisk) && !s.onFailedDisk(st.AssignedDisk) {
 		return st.AssignedDisk
 	}
-	if slices.Contains(used, r.Disk) {
+	if slices.Contains(used, r.Disk) || s.onFailedDisk(r.Disk) {
 		return ""
 	}
 	return r.Disk
@@ -95,6 +95,7 @@ func (s *Service) assign() {
 	ofPods := s.dirsOfPods(pods, records)
 	missing, byDir := map[string]bool{}, map[Dir][]*v1alpha1.VolumeObject{}
 	for i, r := range records {
+		s.warnOfShare(r)
 		if v := r.Object.Volume(); !v.UsesReplicaGroup() {
 			// Keepers never serve single-replica volumes. A directory of engine local contains no
 			// replica to check for.
@@ -124,8 +125,7 @@ func (s *Service) assign() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.kept, s.missing = kept, missing
-	close(s.changed)
-	s.changed = make(chan struct{})
+	s.notifyLocked()
 }
 
 // dirsOfPods returns the directories that a pod uses or is expected to use. It also fences pods
@@ -172,13 +172,14 @@ func strands(pods []Pod, dir Dir, volume string) (stranded bool) {
 }
 
 // findMissing adds to missing each member of a volume that should be on this node's disk but is
-// not, and reports whether it found any.
+// not, or is on a failed disk. It reports whether it found any.
 func (s *Service) findMissing(o *v1alpha1.VolumeObject, missing map[string]bool) (found bool) {
 	for _, m := range o.Status.Members {
 		if m.Node != s.cfg.Node || m.Lost {
 			continue
 		}
-		if have, err := s.cfg.Disks.Replicas(Dir{o.Namespace, m.Disk}); err == nil && !slices.Contains(have, m.Replica) {
+		have, err := s.cfg.Disks.Replicas(Dir{o.Namespace, m.Disk})
+		if err == nil && !slices.Contains(have, m.Replica) || s.onFailedDisk(m.Disk) {
 			missing[health.ReplicaKey(o.ID(), m.Replica)], found = true, true
 		}
 	}
@@ -201,12 +202,13 @@ func (s *Service) ensureDisk(r *ledger.Record, all []ledger.Record, ofPods map[D
 		if volume.Slot(other.Object) != volume.Slot(r.Object) || !new(other.Object.Volume()).UsesReplicaGroup() {
 			continue
 		}
-		if its.Name != "" && !ofPods[its] && !slices.Contains(used, its.Name) {
+		if its.Name != "" && !ofPods[its] && !slices.Contains(used, its.Name) &&
+			s.cfg.DataDisks.Check(its.Name, s.diskRequest(r.Object), nil) == nil {
 			dir = its
 		}
 	}
 	if dir.Name == "" {
-		if dir.Name, err = s.cfg.Disks.Create(dir.Namespace); err != nil {
+		if dir.Name, err = s.cfg.Disks.Create(s.diskRequest(r.Object)); err != nil {
 			return dir, err
 		}
 	}

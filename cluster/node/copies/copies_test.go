@@ -14,6 +14,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/node/internal/datadisk"
 	"github.com/remora-storage/remora/cluster/node/kube"
 	"github.com/remora-storage/remora/sidecar/authority"
 	"github.com/remora-storage/remora/sidecar/status"
@@ -40,7 +41,7 @@ type world struct {
 
 func (w *world) Admitted() []Pod                            { return w.pods }
 func (w *world) Fence(pod string, _ *v1alpha1.VolumeObject) { w.fenced = append(w.fenced, pod) }
-func (w *world) Create(string) (string, error)              { return "disk-7", nil }
+func (w *world) Create(datadisk.Request) (string, error)    { return "disk-7", nil }
 func (w *world) Replicas(d Dir) ([]string, error)           { return w.disks[d.Name], nil }
 func (w *world) HandToKeeper(Dir, int64) error              { return nil }
 func (w *world) Limit(_ Dir, bytes int64) error             { w.limits = append(w.limits, bytes); return nil }
@@ -61,7 +62,8 @@ func newWorld(t *testing.T) *world {
 	w.Object, w.namespace.UID = volumetest.Ready("db-0", "n1", "n2", "n3"), "shop"
 	var err error
 	w.s, err = Open(Config{Node: "n1", Root: t.TempDir(), CacheDir: t.TempDir(), API: w, Pods: w, Disks: w, Event: func(kube.Event) {},
-		FreeSpace: func() (int64, int64) { return 0, 0 }, Logger: slog.New(slog.DiscardHandler)})
+		DataDisks: datadisk.New(datadisk.Config{Measure: func(string) (datadisk.Space, error) { return datadisk.Space{}, nil }}),
+		KeepFree:  func() int64 { return 0 }, BackgroundRate: 400 << 20, Logger: slog.New(slog.DiscardHandler)})
 	require.NoError(t, err)
 	w.kept()
 	return w
@@ -172,7 +174,7 @@ func TestPodReportsOnlyItsOwnReplicas(t *testing.T) {
 	}
 	w.s.PodHandler(owner, nil).Report(health.Process{
 		Replicas: []health.Replica{says(here), says(volumetest.Replica("n8"))}, Silent: map[string]time.Duration{"n2": time.Hour}})
-	require.Equal(t, map[string]health.Replica{"uid-db-0/" + here: {Hosted: status.Hosted{Volume: "uid-db-0", ID: here}}}, w.s.Health().Replicas)
+	require.Equal(t, map[string]health.Replica{"uid-db-0/" + here: {Hosted: status.Hosted{Volume: "uid-db-0", ID: here, Disk: "disk-0"}}}, w.s.Health().Replicas)
 	require.Empty(t, w.s.Health().Silent)
 }
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/internal/volumekey"
 	"github.com/remora-storage/remora/cluster/node/kube"
 	"github.com/remora-storage/remora/cluster/node/ledger"
 	"github.com/remora-storage/remora/internal/identity"
@@ -100,7 +101,16 @@ func (h *Handler) Key(ctx context.Context, name string) ([]byte, error) {
 	if !by.Owner && !slices.ContainsFunc(r.Object.Status.Members, dataHere) {
 		return nil, fmt.Errorf("%w: Volume %s has no data replica on this node", authority.ErrRefused, name)
 	}
-	return h.s.cfg.Key(ctx, r.Object.Volume(), by.Owner)
+	key, err := h.s.cfg.Key(ctx, r.Object.Volume(), by.Owner)
+	if errors.Is(err, volumekey.ErrService) && ctx.Err() == nil {
+		e := kube.Event{Namespace: r.Object.Namespace, Pod: name, UID: string(r.Object.UID), Volume: true, Warning: true,
+			Reason: "KeyUnavailable", Message: fmt.Sprintf("node %s is waiting for the key of Volume %s: %v", h.s.cfg.Node, name, err)}
+		if h.pod != nil {
+			e.Pod, e.UID, e.Volume = h.pod.Name, h.pod.UID, false
+		}
+		h.s.cfg.Event(e)
+	}
+	return key, err
 }
 
 // longestWatch limits one Watch call, because the calling process may have exited.
@@ -138,7 +148,7 @@ func (h *Handler) view(ctx context.Context) (view authority.View, err error) {
 	contacts, kept := s.contacts, s.kept
 	s.mu.Unlock()
 	if h.self.Tenant == "" {
-		return authority.View{Tenants: slices.Sorted(maps.Keys(kept))}, nil
+		return authority.View{Tenants: slices.Sorted(maps.Keys(kept)), Disks: s.usableDisks()}, nil
 	}
 	view.Keepers = map[string]string{}
 	for _, name := range slices.Sorted(slices.Values(h.names())) {
@@ -152,7 +162,7 @@ func (h *Handler) view(ctx context.Context) (view authority.View, err error) {
 		v := r.Volume(by.Owner)
 		view.Volumes = append(view.Volumes, authority.Assigned{Volume: v, Disk: by.Disk,
 			Verify: r.Object.Annotations[v1alpha1.AnnotationVerify], RebuildRate: r.Object.Spec.RebuildRate,
-			Cold: r.Object.Status.Cold})
+			Cold: r.Object.Status.Cold, Limits: r.Object.Status.Limits, Share: s.shareOf(Dir{v.Namespace, by.Disk})})
 		for _, node := range volume.Concerned(r.Object) {
 			if node != s.cfg.Node && (volume.HasMember(&v, node) || slices.Contains(v.Nodes, node)) {
 				view.Keepers[node] = contacts[node].Keeper
@@ -163,6 +173,8 @@ func (h *Handler) view(ctx context.Context) (view authority.View, err error) {
 		view.Roots += contacts[node].Authority
 	}
 	h.addOthers(&view)
+	s.addKeepFree(&view)
+	view.BackgroundRate = s.backgroundRate(h)
 	view.Requests = h.requests()
 	view.Certificate, err = h.certificate.get(s.ca, h.self)
 	return view, err

@@ -19,7 +19,9 @@ import (
 
 type report struct {
 	health.Process
-	at time.Time
+	activity
+	at           time.Time
+	backgroundAt time.Time // when Background last grew
 }
 
 // Report stores the process's health report, and records an event for each error in it. Entries for
@@ -35,7 +37,7 @@ func (h *Handler) Report(p health.Process) {
 		if replica.Error != "" {
 			s.volumeEvent(r.Object, true, "ReplicaFailed", "the replica on node %s has failed: %s", s.cfg.Node, replica.Error)
 		}
-		replica.Volume, replica.Error = r.Object.ID(), ""
+		replica.Volume, replica.Error, replica.Disk = r.Object.ID(), "", s.replicasHere(r.Object)[replica.ID]
 		own = append(own, replica)
 	}
 	if p.Isolated != "" && h.pod != nil {
@@ -48,7 +50,13 @@ func (h *Handler) Report(p health.Process) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	maps.DeleteFunc(s.reports, func(_ *Handler, r report) bool { return time.Since(r.at) > health.Expiry })
-	s.reports[h] = report{p, time.Now()}
+	now := report{Process: p, at: time.Now()}
+	if before, known := s.reports[h]; known {
+		if now.activity, now.backgroundAt = activitySince(before, now), before.backgroundAt; p.Background > before.Background {
+			now.backgroundAt = now.at
+		}
+	}
+	s.reports[h] = now
 }
 
 // Usage returns how full a tenant's volume is according to its sidecar on this node, or the zero
@@ -69,8 +77,8 @@ func (s *Service) Usage(namespace, id string) health.Usage {
 // Health returns the node's health report.
 func (s *Service) Health() health.Node {
 	n := health.Node{Replicas: map[string]health.Replica{}, Silent: map[string]time.Duration{}}
-	n.Free, _ = s.cfg.FreeSpace()
-	n.Disk = s.probe.fault()
+	n.KeyService = s.cfg.KeyService
+	s.addDisks(&n)
 	for _, r := range s.ledger.All() {
 		n.Volumes = append(n.Volumes, r.Object.ID())
 	}
@@ -84,6 +92,7 @@ func (s *Service) Health() health.Node {
 			continue
 		}
 		for _, replica := range r.Replicas {
+			replica.Written = 0
 			n.Replicas[health.ReplicaKey(replica.Volume, replica.ID)] = replica
 		}
 		for node, silent := range r.Silent {

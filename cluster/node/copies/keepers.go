@@ -129,8 +129,7 @@ func (s *Service) keeperHandler(k authority.Keeper) *Handler {
 	if s.keeper.handlers[k.Tenant] == nil {
 		s.keeper.handlers[k.Tenant] = &Handler{s: s, self: identity.Identity{Tenant: k.Tenant, Pod: "keeper", Keeper: true},
 			about: func(context.Context) (authority.Pod, error) {
-				_, keepFree := s.cfg.FreeSpace()
-				return authority.Pod{KeepFree: keepFree}, nil
+				return authority.Pod{KeepFree: s.cfg.KeepFree()}, nil
 			}}
 	}
 	return s.keeper.handlers[k.Tenant]

@@ -73,8 +73,7 @@ func (s *Service) forwardToSidecar(req *http.Request) (response authority.Respon
 	}
 	s.mu.Lock()
 	s.requests = append(s.requests, r)
-	close(s.changed)
-	s.changed = make(chan struct{})
+	s.notifyLocked()
 	s.mu.Unlock()
 	defer s.takeRequest(r.ID)
 	select {

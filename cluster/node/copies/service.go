@@ -16,6 +16,8 @@
 //     A Volume object that disappeared without a tombstone is recreated (sweep.go).
 //  6. For snapshots, the Service forwards the controller's requests (requests.go), and provides
 //     credentials and keys (bucket.go).
+//  7. The views also carry what the node's disks allow each tenant: space (disks.go), and the rates
+//     of writes and of background work (shares.go).
 //
 // Running volumes need the API server only for membership changes.
 package copies
@@ -34,6 +36,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/internal/budget"
+	"github.com/remora-storage/remora/cluster/node/internal/datadisk"
 	"github.com/remora-storage/remora/cluster/node/kube"
 	"github.com/remora-storage/remora/cluster/node/ledger"
 	"github.com/remora-storage/remora/internal/backoff"
@@ -52,6 +56,7 @@ type API interface {
 	ConfigMaps(ctx context.Context, namespace, label string) ([]corev1.ConfigMap, error)
 	WatchConfigMaps(ctx context.Context, namespace, label string, w kube.Watcher[corev1.ConfigMap]) error
 	PutConfigMap(ctx context.Context, m *corev1.ConfigMap) error
+	MayScrape(ctx context.Context, token string) (bool, error)
 }
 
 // Pods gives access to the node's pods.
@@ -80,8 +85,8 @@ type Dir struct{ Namespace, Name string }
 
 // Disks manages the node's disk directories.
 type Disks interface {
-	// Create returns a new directory that no volume refers to.
-	Create(namespace string) (string, error)
+	// Create returns a new directory that no volume refers to, on a suitable disk.
+	Create(datadisk.Request) (string, error)
 	// Replicas lists the replica IDs in a directory. A missing directory has none.
 	Replicas(Dir) ([]string, error)
 	// HandToKeeper gives the keeper access to a directory, with a quota for volumes of the given
@@ -111,10 +116,19 @@ type Config struct {
 	// EnsureKey makes sure that the API server has the volume's key, restoring it from the node's
 	// cache if needed. It returns kube.ErrNotFound if the key is lost.
 	EnsureKey func(context.Context, v1alpha1.Volume) error
-	FreeSpace func() (free, keepFree int64)
-	Event     func(kube.Event)
-	Trace     *telemetry.Recorder // may be nil
-	Logger    *slog.Logger
+	KeepFree  func() int64 // bytes that volumes must leave free in the data directory
+	DataDisks *datadisk.Set
+	Budgets   budget.Defaults
+	// BackgroundRate is the bytes per second for all rebuilds, scrubs and uploads. SyncTarget is the
+	// latency above which a disk is saturated. Zero turns either off.
+	BackgroundRate int64
+	SyncTarget     time.Duration
+	// Saturated is called for each second in which a disk is saturated.
+	Saturated  func(path string)
+	KeyService bool // see health.Node
+	Event      func(kube.Event)
+	Trace      *telemetry.Recorder // may be nil
+	Logger     *slog.Logger
 }
 
 // stateDir holds the Service's files below Config.Root. It is not a valid namespace name, so it
@@ -126,7 +140,6 @@ type Service struct {
 	cfg    Config
 	ledger *ledger.Ledger
 	ca     *identity.CA
-	probe  diskProbe
 	// bucketCache guards the bucket settings in Config.CacheDir.
 	bucketCache sync.Mutex
 	// These channels wake the assign, sweep, publish and save loops.
@@ -136,15 +149,17 @@ type Service struct {
 	// those for which the quota of a pod's directory was raised. Only assign uses them.
 	prepared, grown map[Dir]int64
 
-	mu       sync.Mutex
-	changed  chan struct{} // closed and replaced whenever a view may have changed
-	contacts map[string]health.Contact
-	keeper   keeperState
-	kept     map[string][]string // names of the volumes that keepers serve, by tenant
-	missing  map[string]bool     // keys of the replicas that are missing from this node's disk
-	reserved map[Dir]time.Time   // when a pod last used or reserved the directory
-	reports  map[*Handler]report
-	requests []request // pending requests from the controller to sidecars
+	mu         sync.Mutex
+	changed    chan struct{} // closed and replaced whenever a view may have changed
+	contacts   map[string]health.Contact
+	keeper     keeperState
+	kept       map[string][]string // names of the volumes that keepers serve, by tenant
+	missing    map[string]bool     // keys of the replicas that are missing from this node's disk
+	reserved   map[Dir]time.Time   // when a pod last used or reserved the directory
+	reports    map[*Handler]report
+	requests   []request             // pending requests from the controller to sidecars
+	shares     map[string]diskShares // by disk ID
+	background map[*Handler]int64    // the rates of the processes that have background work
 }
 
 // Open creates a Service, and loads the state that a previous plugin process saved.
@@ -152,7 +167,7 @@ func Open(cfg Config) (*Service, error) {
 	s := &Service{cfg: cfg, changed: make(chan struct{}), contacts: map[string]health.Contact{}, resave: make(chan struct{}, 1),
 		reassign: make(chan struct{}, 1), resweep: make(chan struct{}, 1), republish: make(chan struct{}, 1),
 		reserved: map[Dir]time.Time{}, reports: map[*Handler]report{}, keeper: keeperState{handlers: map[string]*Handler{}}}
-	s.probe.write = func() error { return ledger.WriteFile(s.path("disk-probe"), time.Now()) }
+	s.shares = map[string]diskShares{}
 	var err error
 	s.ledger, err = ledger.Open(ledger.Config{
 		Node: cfg.Node, Dir: s.path("volumes"), API: cfg.API, Changed: s.Reassign, Logger: cfg.Logger})
@@ -180,6 +195,12 @@ func (s *Service) Ledger() *ledger.Ledger { return s.ledger }
 func (s *Service) Reassign() {
 	wake(s.reassign)
 	wake(s.resave)
+}
+
+// notifyLocked makes every Handler.Watch call build its view again. mu must be held.
+func (s *Service) notifyLocked() {
+	close(s.changed)
+	s.changed = make(chan struct{})
 }
 
 func wake(c chan struct{}) {
@@ -223,8 +244,11 @@ func (s *Service) Run(ctx context.Context) error {
 	repeat("publish this node's contact", s.republish, 5*time.Second, s.publish)
 	repeat("assign disk directories", s.reassign, PodGrace/2, func(context.Context) error { s.assign(); return nil })
 	repeat("save the addresses of peers", s.resave, sweepEvery, s.savePeers)
-	repeat("probe the data disk", nil, probeInterval, func(context.Context) error { return s.probe.run() })
 	repeat("collect garbage", s.resweep, sweepEvery, s.sweep)
+	all.Go(func() error { s.cfg.DataDisks.Run(ctx); return nil })
+	for _, d := range s.cfg.DataDisks.All() {
+		all.Go(func() error { s.shareDisk(ctx, d); return nil })
+	}
 	all.Go(func() error { return s.serveKeepers(ctx) })
 	all.Go(func() error { return s.serveHealth(ctx) })
 	return all.Wait()

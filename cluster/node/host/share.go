@@ -2,6 +2,7 @@ package host
 
 import (
 	"errors"
+	"fmt"
 
 	"golang.org/x/sys/unix"
 )
@@ -30,4 +31,15 @@ func (d *Dir) Locked(rel string) bool {
 	defer unix.Close(fd)
 	lock := unix.Flock_t{Type: unix.F_WRLCK}
 	return unix.FcntlFlock(uintptr(fd), unix.F_OFD_GETLK, &lock) != nil || lock.Type != unix.F_UNLCK
+}
+
+// Link creates the symbolic link name in the directory, unless the name exists.
+func (d *Dir) Link(name, target string) error {
+	if err := checkName(name); err != nil {
+		return err
+	}
+	if err := unix.Symlinkat(target, d.fd(), name); err != nil && !errors.Is(err, unix.EEXIST) {
+		return fmt.Errorf("link %s/%s to %s: %w", d.path, name, target, err)
+	}
+	return nil
 }

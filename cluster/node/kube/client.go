@@ -4,6 +4,7 @@
 package kube
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -20,6 +21,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/internal/scrapeauth/review"
 	"github.com/remora-storage/remora/internal/kubeconfig"
 	"github.com/remora-storage/remora/volume"
 )
@@ -41,6 +43,7 @@ var ErrConflict = volume.ErrConflict
 type Client struct {
 	clients         // with callTimeout
 	streams clients // without a timeout, for watches
+	reviews *review.Client
 }
 
 type clients struct {
@@ -58,6 +61,9 @@ func New(path, userAgent string) (*Client, error) {
 		// Client-side rate limiting would delay the start of pods.
 		cfg.UserAgent, cfg.QPS, cfg.ContentType = userAgent, -1, runtime.ContentTypeJSON
 		err = errors.Join(c.clients.configure(*cfg, callTimeout), c.streams.configure(*cfg, 0))
+	}
+	if err == nil {
+		c.reviews, err = review.New(cfg)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("configure the API server client: %w", err)
@@ -108,4 +114,9 @@ func classify[T any](result T, err error) (T, error) {
 		err = fmt.Errorf("%w: %w", ErrRefused, err)
 	}
 	return result, err
+}
+
+// MayScrape reports whether a bearer token may read the metrics of all tenants.
+func (c *Client) MayScrape(ctx context.Context, token string) (bool, error) {
+	return c.reviews.MayScrape(ctx, token)
 }

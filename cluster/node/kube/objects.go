@@ -2,11 +2,8 @@ package kube
 
 import (
 	"context"
-	"encoding/hex"
 	"encoding/json"
 	"errors"
-	"fmt"
-	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -15,7 +12,6 @@ import (
 	"k8s.io/apimachinery/pkg/util/uuid"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/volume"
 )
 
 // Pod returns a pod, or ErrNotFound.
@@ -76,64 +72,6 @@ func (c *Client) Read(ctx context.Context, path string, into any) (found bool, e
 		return false, nil
 	}
 	return err == nil, err
-}
-
-// Keys stores the encryption keys of volumes as Secrets in a namespace that tenants cannot read.
-type Keys struct {
-	Client    *Client
-	Namespace string
-	Fallback  string // optional namespace with backup keys that survive an uninstall
-}
-
-const keyField = "key"
-
-// Key returns the key of a volume, or ErrNotFound.
-func (k Keys) Key(ctx context.Context, v v1alpha1.Volume) ([]byte, error) {
-	s, err := classify(k.Client.core.Secrets(k.Namespace).Get(ctx, volume.KeySecret(v.UID), metav1.GetOptions{}))
-	if errors.Is(err, ErrNotFound) && v.KeyID != "" && k.Fallback != "" {
-		return Keys{Client: k.Client, Namespace: k.Fallback}.Key(ctx, v)
-	}
-	if err != nil {
-		return nil, err
-	}
-	if s.Labels[volume.LabelKeyNamespace] != v.Namespace {
-		return nil, fmt.Errorf("secret %s/%s belongs to namespace %q, not to %q", k.Namespace, s.Name, s.Labels[volume.LabelKeyNamespace], v.Namespace)
-	}
-	key, err := ParseKey(s.Data[keyField])
-	if err != nil {
-		return nil, fmt.Errorf("secret %s/%s: %q %w", k.Namespace, s.Name, keyField, err)
-	}
-	return key, nil
-}
-
-// ParseKey decodes a key that FormatKey encoded. The sidecar validates the key's length.
-func ParseKey(text []byte) ([]byte, error) {
-	key, err := hex.DecodeString(strings.TrimSpace(string(text)))
-	if err != nil || len(key) == 0 {
-		return nil, errors.New("does not contain a hex-encoded key")
-	}
-	return key, nil
-}
-
-// FormatKey encodes a key for storage.
-func FormatKey(key []byte) []byte { return []byte(hex.EncodeToString(key) + "\n") }
-
-// Make stores the key of a new volume and returns it. If the volume already has a key, Make returns
-// the existing key.
-func (k Keys) Make(ctx context.Context, v v1alpha1.Volume, key []byte) ([]byte, error) {
-	immutable := true
-	s := corev1.Secret{
-		ObjectMeta: metav1.ObjectMeta{Name: volume.KeySecret(v.UID), Namespace: k.Namespace, Labels: map[string]string{volume.LabelKeyNamespace: v.Namespace},
-			Annotations: map[string]string{"remora.dev/volume": v.Namespace + "/" + v.Name}},
-		Immutable: &immutable,
-		Type:      "remora.dev/volume-key",
-		Data:      map[string][]byte{keyField: FormatKey(key)},
-	}
-	_, err := classify(k.Client.core.Secrets(k.Namespace).Create(ctx, &s, metav1.CreateOptions{}))
-	if err != nil && !errors.Is(err, ErrConflict) {
-		return nil, err
-	}
-	return k.Key(ctx, v)
 }
 
 // Event is a Kubernetes event about a pod or a Volume.

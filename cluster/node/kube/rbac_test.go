@@ -65,6 +65,9 @@ func response(path string) any {
 	if strings.Count(path, "/") < 4 {
 		return metav1.APIResourceList{APIResources: []metav1.APIResource{{Name: "rollouts", Kind: "Rollout"}, {Name: "rollouts/scale", Kind: "Scale"}}}
 	}
+	if last == "tokenreviews" {
+		return map[string]any{"status": map[string]bool{"authenticated": true}}
+	}
 	up := metav1.OwnerReference{APIVersion: "apps/v1", Kind: "Deployment", Name: "web", Controller: &yes}
 	if last == "rollout-1" {
 		up = metav1.OwnerReference{APIVersion: "argoproj.io/v1alpha1", Kind: "Rollout", Name: "rollout", Controller: &yes}
@@ -176,6 +179,7 @@ func TestRBACMatchesRequests(t *testing.T) {
 		"LabelledVolumes": func() error { _, err := c.LabelledVolumes(ctx, "label"); return err },
 		"CreateVolume":    func() error { _, err := c.CreateVolume(ctx, v); return err },
 		"UpdateVolume":    func() error { _, err := c.UpdateVolume(ctx, v); return err },
+		"MayScrape":       func() error { _, err := c.MayScrape(ctx, "token"); return err },
 		"Read":            func() error { return resolveOwners(ctx, c) },
 		"Record":          func() error { return c.Record(ctx, "n1", kube.Event{Namespace: "shop", Pod: "db-0"}) },
 		"EvictionHard":    func() error { _, err := c.EvictionHard(ctx, server.Listener.Addr().String()); return err },
@@ -190,6 +194,8 @@ func TestRBACMatchesRequests(t *testing.T) {
 		_, err := c.Read(ctx, path, &metav1.PartialObjectMetadata{})
 		require.NoError(t, err)
 	}
+	_, err = kube.Reservations{Client: c, Namespace: "remora-system"}.Reservations(ctx, "budget.shop")
+	require.NoError(t, err)
 	_, err = keys.Make(ctx, v1alpha1.Volume{Namespace: "shop", UID: "u"}, []byte("key"))
 	require.Error(t, err, "the server has no keys")
 	require.Equal(t, slices.Sorted(maps.Keys(asked)), granted(t, "base/rbac-node.yaml", "remora-node"))
@@ -198,7 +204,8 @@ func TestRBACMatchesRequests(t *testing.T) {
 	// node. All users can already read VolumeClasses.
 	for _, not := range []string{"get nodes/configz", "get secrets", "create secrets", "get volumeclasses.remora.dev",
 		"get persistentvolumeclaims", "get persistentvolumes", "get statefulsets.apps", "get daemonsets.apps",
-		"watch volumes.remora.dev", "list configmaps", "watch configmaps", "create configmaps", "update configmaps"} {
+		"watch volumes.remora.dev", "list configmaps", "watch configmaps", "create configmaps", "update configmaps",
+		"get configmaps", "create tokenreviews.authentication.k8s.io", "create subjectaccessreviews.authorization.k8s.io"} {
 		require.Contains(t, asked, not)
 		delete(asked, not)
 	}

@@ -1,0 +1,80 @@
+package copies
+
+import (
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/node/internal/datadisk"
+	"github.com/remora-storage/remora/cluster/node/ledger"
+	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/volume"
+	"github.com/remora-storage/remora/volume/health"
+)
+
+// Loads returns the replicas that each disk has or is about to get, by disk ID.
+func (s *Service) Loads() map[string]datadisk.Load {
+	loads := map[string]datadisk.Load{}
+	for _, r := range s.ledger.All() {
+		if dir := s.diskOf(r); dir != "" && s.wanted(r) {
+			l := loads[health.DiskID(dir)]
+			loads[health.DiskID(dir)] = datadisk.Load{Replicas: l.Replicas + 1, Bytes: health.AddSizes(l.Bytes, s.sizeHere(r.Object))}
+		}
+	}
+	return loads
+}
+
+// sizeHere returns how large a volume's replica on this node can become.
+func (s *Service) sizeHere(o *v1alpha1.VolumeObject) int64 {
+	if o.Status.Witness == s.cfg.Node {
+		return 0
+	}
+	return volume.OnDisk(o.Spec.Size, o.Status.EvictAbove)
+}
+
+// diskRequest describes a replica that the controller has placed on this node.
+func (s *Service) diskRequest(o *v1alpha1.VolumeObject) datadisk.Request {
+	return datadisk.Request{Tenant: o.Namespace, Tags: o.Status.DiskTags, Bytes: s.sizeHere(o)}
+}
+
+// onFailedDisk reports whether a disk directory is on a disk that has failed or is no longer listed.
+func (s *Service) onFailedDisk(directory string) bool {
+	_, err := s.cfg.DataDisks.Of(directory)
+	return err != nil
+}
+
+// addDisks adds the state of the node's disks to a health report.
+func (s *Service) addDisks(n *health.Node) {
+	n.Disks, n.Disk = s.cfg.DataDisks.Report(s.Loads()), s.cfg.DataDisks.All()[0].Fault()
+	for _, d := range n.Disks {
+		n.Free = max(n.Free, d.Free)
+	}
+}
+
+// usableDisks returns the paths of the disks other than the data directory that have not failed.
+func (s *Service) usableDisks() (paths []string) {
+	for _, d := range s.cfg.DataDisks.All()[1:] {
+		if !d.Failed() {
+			paths = append(paths, d.Path)
+		}
+	}
+	return paths
+}
+
+// addKeepFree adds to a view the space that its volumes must leave free on their disks.
+func (s *Service) addKeepFree(view *authority.View) {
+	view.KeepFree = map[string]int64{}
+	for _, v := range view.Volumes {
+		if d, err := s.cfg.DataDisks.Of(v.Disk); err == nil {
+			if bytes, ok := d.KeepFree(v.Namespace); ok {
+				view.KeepFree[v.Disk] = bytes
+			}
+		}
+	}
+}
+
+// warnOfShare records an event for a volume whose tenant has used up its share of the volume's disk.
+func (s *Service) warnOfShare(r ledger.Record) {
+	if d, err := s.cfg.DataDisks.Of(s.diskOf(r)); err == nil && d.Full(r.Object.Namespace) {
+		s.volumeEvent(r.Object, true, "DiskShareExceeded", "namespace %s has used up its share of the disk %s on node %s, "+
+			"so its replicas there are full; fix: delete files or volumes, or raise the node plugin's --disk-share",
+			r.Object.Namespace, d.Path, s.cfg.Node)
+	}
+}

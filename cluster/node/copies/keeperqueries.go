@@ -1,0 +1,34 @@
+package copies
+
+import (
+	"context"
+	"errors"
+
+	"github.com/remora-storage/remora/cluster/node/kube"
+)
+
+// BucketBudget implements authority.KeeperHandler.
+func (h *Handler) BucketBudget(ctx context.Context, tenant string) (int64, error) {
+	if h.self.Tenant != "" {
+		return 0, refused("this process may not read the budgets of namespaces")
+	}
+	namespace, err := h.s.cfg.API.Namespace(ctx, tenant)
+	if errors.Is(err, kube.ErrNotFound) {
+		return h.s.cfg.Budgets.Bucket, nil
+	} else if err != nil {
+		return 0, err
+	}
+	bytes, err := h.s.cfg.Budgets.BucketOf(namespace)
+	if err != nil {
+		return 0, refused("%v", err)
+	}
+	return bytes, nil
+}
+
+// MayScrape implements authority.KeeperHandler.
+func (h *Handler) MayScrape(ctx context.Context, token string) (bool, error) {
+	if h.self.Tenant != "" {
+		return false, refused("this process may not review tokens")
+	}
+	return h.s.cfg.API.MayScrape(ctx, token)
+}

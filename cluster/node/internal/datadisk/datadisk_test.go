@@ -1,0 +1,119 @@
+package datadisk
+
+import (
+	"log/slog"
+	"os"
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/volume/health"
+)
+
+func TestParseSpecs(t *testing.T) {
+	specs, err := ParseSpecs("/data", []string{"/mnt/a:nvme,fast", "/mnt/ab", "/data:slow"})
+	require.NoError(t, err)
+	require.Equal(t, []Spec{{"/mnt/a", []string{"nvme", "fast"}}, {"/mnt/ab", nil}, {"/data", []string{"slow"}}}, specs)
+	for _, bad := range []string{"", "mnt", "/", "/mnt/b/", "/mnt/b:", "/mnt/b:NVMe", "/mnt/a", "/mnt/a/b", "/mnt", "/data/b"} {
+		_, err := ParseSpecs("/data", []string{"/mnt/a:nvme", bad})
+		require.ErrorContains(t, err, `--disk "`+bad+`"`)
+	}
+	require.Equal(t, "f72353b3", idOf("/mnt/a"), "the ID is stored in the names of directories")
+}
+
+const gib = 1 << 30
+
+// node has the disks /a, /b and /c, of 100 GiB each.
+type node struct {
+	*Set
+	devices map[string]string
+	free    map[string]int64
+}
+
+func newNode(cfg Config) *node {
+	n := &node{devices: map[string]string{"/root": "os", "/kubelet": "kubelet", "/a": "a", "/b": "b", "/c": "c"},
+		free: map[string]int64{"/root": 100 * gib, "/a": 50 * gib, "/b": 90 * gib, "/c": 20 * gib}}
+	cfg.Root, cfg.KubeletDir, cfg.Logger = "/root", "/kubelet", slog.New(slog.DiscardHandler)
+	cfg.Disks = []Spec{{"/a", []string{"nvme", "fast"}}, {"/b", []string{"hdd"}}, {"/c", []string{"nvme"}}}
+	cfg.Measure = func(path string) (Space, error) { return Space{Total: 100 * gib, Free: n.free[path]}, nil }
+	cfg.devices = func() (func(string) string, error) { return func(path string) string { return n.devices[path] }, nil }
+	n.Set = New(cfg)
+	return n
+}
+
+func (n *node) choose(r Request, loads map[string]Load) string {
+	d, err := n.Choose(r, loads)
+	if err != nil {
+		return err.Error()
+	}
+	return d.Path
+}
+
+func TestChooseByTagsAndFreeSpace(t *testing.T) {
+	n, nvme := newNode(Config{}), Request{Tags: []string{"nvme"}}
+	require.Equal(t, "/b", n.choose(Request{}, nil), "the data directory is not listed")
+	require.Equal(t, "/a", n.choose(nvme, nil))
+	require.Equal(t, "/c", n.choose(nvme, map[string]Load{idOf("/a"): {Replicas: 2}}), "new replicas are still empty")
+	require.Contains(t, n.choose(Request{Tags: []string{"nvme", "hdd"}}, nil), "/b has the tags [hdd] instead of [nvme hdd]")
+}
+
+func TestOvercommit(t *testing.T) {
+	n := newNode(Config{Overcommit: 2})
+	loads := map[string]Load{idOf("/a"): {Bytes: 150 * gib}, idOf("/b"): {Bytes: 190 * gib}, idOf("/c"): {Bytes: 100 * gib}}
+	require.Equal(t, "/a", n.choose(Request{Bytes: 50 * gib}, loads))
+	require.Equal(t, "/c", n.choose(Request{Bytes: 51 * gib, Optional: true}, loads))
+	require.Contains(t, n.choose(Request{Bytes: 101 * gib, Optional: true}, loads), "/c accepts only 102400 MiB more")
+	require.Equal(t, "/b", n.choose(Request{Bytes: 101 * gib}, loads), "a failover is not refused")
+	require.ErrorIs(t, n.Check("disk-0-"+idOf("/b"), Request{Bytes: 11 * gib, Optional: true}, loads), ErrNoDisk)
+}
+
+func TestUnusableDisksGetNothing(t *testing.T) {
+	for device, want := range map[string]health.DiskFault{
+		"os": health.DiskUnmounted, "kubelet": health.DiskUnmounted, "": health.DiskUnmounted, "a": health.DiskDuplicate,
+		"b": health.DiskFailing,
+	} {
+		n := newNode(Config{})
+		if n.devices["/b"] = device; device == "b" {
+			n.disks[2].probe.err = syscall.EIO
+		}
+		require.Equal(t, "/a", n.choose(Request{}, nil))
+		require.Equal(t, want, n.Report(nil)[1].Fault)
+		_, err := n.Of("disk-0-" + idOf("/b"))
+		require.ErrorIs(t, err, ErrFailed)
+	}
+	_, err := newNode(Config{}).Of("disk-0-00000000")
+	require.ErrorIs(t, err, ErrNotListed)
+}
+
+func TestADirectoryIsNotADisk(t *testing.T) {
+	root, dir := t.TempDir(), t.TempDir()
+	s := New(Config{Root: root, KubeletDir: root, Disks: []Spec{{Path: dir}, {Path: "/proc"}}})
+	require.Equal(t, health.DiskUnmounted, s.All()[1].Fault())
+	require.Empty(t, s.All()[2].Fault())
+}
+
+func TestTenantShare(t *testing.T) {
+	const total = 10 << 20
+	root, changes := t.TempDir(), 0
+	s := New(Config{Root: root, TenantPercent: 30, Changed: func() { changes++ },
+		Measure: func(string) (Space, error) { return Space{Total: total}, nil }})
+	for _, file := range []string{"shop/disk-0/arena", "shop/disk-1/journal/1", "bank/disk-0/arena", "bank/local-0/file"} {
+		require.NoError(t, os.MkdirAll(filepath.Dir(filepath.Join(root, file)), 0o700))
+		require.NoError(t, os.WriteFile(filepath.Join(root, file), make([]byte, 2<<20), 0o600))
+	}
+	require.NoError(t, os.Truncate(root+"/bank/disk-0/arena", gib))
+	d := s.All()[0]
+	s.measureTenants(d)
+	keep, set := d.KeepFree("shop")
+	require.True(t, set)
+	require.EqualValues(t, total, keep)
+	require.False(t, d.Full("bank"), "holes and local volumes do not count")
+
+	require.NoError(t, os.RemoveAll(root+"/shop/disk-1"))
+	s.measureTenants(d)
+	_, set = d.KeepFree("shop")
+	require.False(t, set)
+	require.Equal(t, 2, changes)
+}

@@ -1,0 +1,129 @@
+// Package shares decides how fast each tenant may write to a saturated disk, and divides a node's
+// budget for background work. It has no goroutines, clock or I/O.
+//
+// A disk is contended while a light tenant uses it beside a heavy tenant or another tenant's
+// background work. A light tenant writes at less than half the rate of the heaviest. A contended disk
+// is saturated in each second in which a sync takes longer than the target.
+//
+//  1. Each saturated second halves the level, which is the rate that every tenant may write at, and
+//     halves the background budget.
+//  2. Each other second raises both slightly, or quickly if the disk is no longer contended.
+//  3. The level stays above the rate of the light tenants, so equal tenants get equal shares.
+//  4. Neither falls below a fixed fraction of where it began, because the disk may be slow for a
+//     reason that no tenant causes.
+package shares
+
+import "github.com/remora-storage/remora/volume/health"
+
+const (
+	slowRise, fastRise = 1.05, 1.5
+	// minLevelFraction is of the heaviest tenant's rate when the disk became saturated.
+	minLevelFraction      = 1.0 / 8
+	minBackgroundFraction = 1.0 / 16
+	// minLevel is in bytes per second. A tenant that writes less is never heavy.
+	minLevel = 4 * health.MinShare
+)
+
+// Tenant is the recent activity of one tenant on a disk.
+type Tenant struct {
+	Rates      []float64 // bytes per second that each of its replicas writes
+	Background bool      // it has a rebuild, a scrub or an upload running on the node
+}
+
+func (t Tenant) rate() (sum float64) {
+	for _, rate := range t.Rates {
+		sum += rate
+	}
+	return sum
+}
+
+// Disk holds the limits of one disk. Its zero value has none.
+type Disk struct {
+	level, floor float64 // 0 while writes are not limited
+	background   float64 // the fraction of the background budget; 0 means all of it
+}
+
+// contention returns the rates of the heaviest tenant and of the heaviest light one. If no tenant is
+// light, light is 0.
+func contention(tenants map[string]Tenant) (heavy, light float64, besideBackground bool) {
+	for _, t := range tenants {
+		heavy = max(heavy, t.rate())
+	}
+	for name, t := range tenants {
+		rate := t.rate()
+		if heavy > minLevel/2 && rate < heavy/2 {
+			light = max(light, rate)
+		}
+		for other, o := range tenants {
+			besideBackground = besideBackground || rate > 0 && o.Background && other != name
+		}
+	}
+	return heavy, light, besideBackground
+}
+
+// Contended reports whether the latency of a disk with these tenants is of interest.
+func Contended(tenants map[string]Tenant) bool {
+	_, light, besideBackground := contention(tenants)
+	return light > 0 || besideBackground
+}
+
+// Tick is called once a second. slow reports whether a sync exceeded the target in that second.
+func (d *Disk) Tick(tenants map[string]Tenant, slow bool) {
+	heavy, light, besideBackground := contention(tenants)
+	switch {
+	case slow && light > 0:
+		if d.level == 0 {
+			d.level, d.floor = heavy, max(heavy*minLevelFraction, minLevel)
+		}
+		d.level = max(min(d.level, heavy)/2, d.floor, 2*light)
+	case d.level > 2*max(heavy, d.floor):
+		d.level = 0
+	default:
+		d.level *= rise(light > 0)
+	}
+	if slow && besideBackground {
+		d.background = max(d.Background()/2, minBackgroundFraction)
+	} else {
+		d.background = min(d.Background()*rise(besideBackground), 1)
+	}
+}
+
+func rise(contended bool) float64 {
+	if contended {
+		return slowRise
+	}
+	return fastRise
+}
+
+// Background returns the fraction of the node's background budget that the disk allows.
+func (d *Disk) Background() float64 {
+	if d.background == 0 {
+		return 1
+	}
+	return d.background
+}
+
+// Share returns the bytes per second that each of a tenant's volumes may write, or 0 for no limit.
+// A tenant far below the level has none, so that its short bursts are not delayed.
+func (d *Disk) Share(t Tenant) int64 {
+	if d.level == 0 || t.rate() < min(d.level/2, d.floor) {
+		return 0
+	}
+	busy := 0
+	for _, rate := range t.Rates {
+		if rate >= health.MinShare/2 {
+			busy++
+		}
+	}
+	return max(int64(d.level)/int64(max(busy, 1)), health.MinShare)
+}
+
+// DivideBackground returns the rate for each process that has background work, by tenant. Tenants get
+// equal parts of the budget, however many such processes they have.
+func DivideBackground(budget int64, processes map[string]int) map[string]int64 {
+	rates := map[string]int64{}
+	for tenant, n := range processes {
+		rates[tenant] = max(budget/int64(len(processes)*n), health.MinShare)
+	}
+	return rates
+}
