@@ -25,10 +25,14 @@ import (
 	"k8s.io/client-go/tools/leaderelection/resourcelock"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
+	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/claims"
+	"github.com/remora-storage/remora/cluster/controller/internal/rewrap"
 	"github.com/remora-storage/remora/cluster/controller/internal/workflows"
 	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/cluster/controller/snapshots"
+	"github.com/remora-storage/remora/cluster/internal/budget"
+	"github.com/remora-storage/remora/cluster/internal/volumekey"
 	"github.com/remora-storage/remora/telemetry"
 	"github.com/remora-storage/remora/volume/health"
 )
@@ -42,6 +46,12 @@ type Config struct {
 	Listen    string // HOST:PORT for /healthz and /metrics; empty disables them
 	Telemetry telemetry.Config
 	Logger    *slog.Logger
+
+	Budgets    budget.Defaults
+	Schedules  snapshots.ScheduleLimits
+	KeyService volumekey.Config
+	// PublicMetrics serves the metrics that name namespaces without authorization.
+	PublicMetrics bool
 }
 
 func (c *Config) check() error {
@@ -54,6 +64,9 @@ func (c *Config) check() error {
 	}
 	if min(c.FailoverEvery, c.ReplaceAfter, c.DrainedAfter, c.GarbageAfter) < 0 {
 		return errors.New("--failover-every, --replace-after, --drained-after, --garbage-after: must not be negative")
+	}
+	if c.Schedules.MinInterval < 0 || c.Schedules.PerNamespace < 0 {
+		return errors.New("--min-schedule-interval, --max-schedules: must not be negative")
 	}
 	return nil
 }
@@ -75,7 +88,9 @@ type controller struct {
 	metrics metrics
 	quiet   map[attempt]time.Time // time before which each action is not repeated
 
-	uninstallCheckedAt time.Time
+	keys *volumekey.Service // nil without a key service
+
+	uninstallCheckedAt, attributesMissingAt time.Time
 }
 
 // Run runs the controller until ctx is canceled.
@@ -89,6 +104,9 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	// fairness limit the load.
 	c.cfg.REST.QPS = -1
 	if c.live, err = NewClient(c.cfg.REST); err != nil {
+		return err
+	}
+	if c.keys, err = volumekey.New(cfg.KeyService); err != nil {
 		return err
 	}
 	var flush func()
@@ -145,7 +163,13 @@ func (c *controller) session(ctx context.Context) error {
 	led := make(chan *rules.State)
 	running.Go(func() {
 		end(snapshots.Run(ctx, snapshots.Config{Live: c.live, Cached: cached, REST: c.cfg.REST, Namespace: c.cfg.Namespace,
-			States: led, Record: c.recordEvent, Metrics: c.metrics.snapshots, Spans: c.spans, Logger: c.cfg.Logger}))
+			States: led, Record: c.recordEvent, Metrics: c.metrics.snapshots, Spans: c.spans, Logger: c.cfg.Logger,
+			Keys: c.keys, Schedules: c.cfg.Schedules}))
+	})
+	var lastLed atomic.Pointer[rules.State]
+	running.Go(func() {
+		rewrap.Run(ctx, rewrap.Config{Service: c.keys, Live: c.live, Cached: cached, Namespaces: [2]string{c.cfg.Namespace, v1alpha1.KeysNamespace},
+			State: lastLed.Load, Record: c.recordEvent, Metrics: c.metrics.keys, Logger: c.cfg.Logger})
 	})
 	reports := &reports{running: &running, log: c.cfg.Logger, polls: map[health.Contact]*poll{}}
 	decider, workloads := rules.New(c.cfg.Config), map[types.UID]time.Time{}
@@ -155,12 +179,13 @@ func (c *controller) session(ctx context.Context) error {
 		if err != nil {
 			return cmp.Or(context.Cause(ctx), err)
 		}
-		withClaims, err := observeClaims(ctx, cached, state)
+		withClaims, err := c.observeClaims(ctx, cached, state)
 		if err != nil {
 			return cmp.Or(context.Cause(ctx), err)
 		}
 		actions := append(decider.Decide(state), claims.Decide(withClaims)...)
 		c.metrics.observe(state, leads.Load())
+		c.metrics.budgets.state.Store(withClaims)
 		var spans *telemetry.Recorder
 		if leads.Load() {
 			spans = c.spans
@@ -169,6 +194,7 @@ func (c *controller) session(ctx context.Context) error {
 		elapsed := time.Since(began)
 		c.metrics.passes.Observe(elapsed.Seconds())
 		if leads.Load() && reports.asked() {
+			lastLed.Store(state)
 			select {
 			case led <- state:
 			default: // a failover must not wait for snapshots

@@ -5,16 +5,20 @@ import (
 	"net"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
-	"github.com/prometheus/client_golang/prometheus/promhttp"
 	apimeta "k8s.io/apimachinery/pkg/api/meta"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/controller/claims"
+	"github.com/remora-storage/remora/cluster/controller/internal/rewrap"
 	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/cluster/controller/snapshots"
+	"github.com/remora-storage/remora/cluster/internal/scrapeauth"
+	"github.com/remora-storage/remora/cluster/internal/scrapeauth/review"
 	"github.com/remora-storage/remora/volume/health"
 )
 
@@ -27,6 +31,8 @@ type metrics struct {
 	silent   prometheus.Gauge
 
 	snapshots snapshots.Metrics
+	keys      rewrap.Metrics
+	budgets   *budgetMetrics
 }
 
 // Metrics returns the registry of an idle controller, from which docs/metrics.md is generated.
@@ -52,8 +58,36 @@ func newMetrics() metrics {
 	}
 	m.registry.MustRegister(m.actions, m.leader, m.volumes, m.silent, m.passes,
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	m.snapshots = snapshots.NewMetrics(m.registry)
+	m.snapshots, m.keys, m.budgets = snapshots.NewMetrics(m.registry), rewrap.NewMetrics(m.registry), &budgetMetrics{}
+	m.registry.MustRegister(m.budgets)
 	return m
+}
+
+var (
+	budgetBytes = prometheus.NewDesc("remora_controller_budget_bytes",
+		"Limit on the total size of a namespace's volumes. Absent without a limit.", []string{"tenant"}, nil)
+	budgetUsed = prometheus.NewDesc("remora_controller_budget_used_bytes",
+		"Total size of the volumes of a namespace that has a budget.", []string{"tenant"}, nil)
+)
+
+// budgetMetrics is a prometheus.Collector for the budgets in the last pass.
+type budgetMetrics struct{ state atomic.Pointer[claims.State] }
+
+// Describe implements prometheus.Collector.
+func (*budgetMetrics) Describe(ch chan<- *prometheus.Desc) { ch <- budgetBytes; ch <- budgetUsed }
+
+// Collect implements prometheus.Collector.
+func (m *budgetMetrics) Collect(ch chan<- prometheus.Metric) {
+	s := m.state.Load()
+	if s == nil {
+		return
+	}
+	for namespace, a := range s.Accounts() {
+		if a.Limit > 0 {
+			ch <- prometheus.MustNewConstMetric(budgetBytes, prometheus.GaugeValue, float64(a.Limit), namespace)
+			ch <- prometheus.MustNewConstMetric(budgetUsed, prometheus.GaugeValue, float64(a.Used()), namespace)
+		}
+	}
 }
 
 func (m metrics) observe(s *rules.State, leads bool) {
@@ -90,13 +124,22 @@ func (c *controller) serveHTTP() (stop func(), err error) {
 	if c.cfg.Listen == "" {
 		return func() {}, nil
 	}
+	scrapes := scrapeauth.Config{Logger: c.cfg.Logger,
+		Gatherer: func(*http.Request, bool) prometheus.Gatherer { return c.metrics.registry }}
+	if !c.cfg.PublicMetrics {
+		reviews, err := review.New(c.cfg.REST)
+		if err != nil {
+			return nil, err
+		}
+		scrapes.Review = reviews.MayScrape
+	}
 	l, err := net.Listen("tcp", c.cfg.Listen)
 	if err != nil {
 		return nil, fmt.Errorf("--listen: %w", err)
 	}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
-	mux.Handle("GET /metrics", promhttp.HandlerFor(c.metrics.registry, promhttp.HandlerOpts{}))
+	mux.Handle("GET /metrics", scrapeauth.Handler(scrapes))
 	server := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second}
 	var serving sync.WaitGroup
 	serving.Go(func() { _ = server.Serve(l) }) // Serve always returns an error

@@ -4,20 +4,23 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
+	apimeta "k8s.io/apimachinery/pkg/api/meta"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/cluster/controller/claims"
 	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/cluster/internal/budget"
 	"github.com/remora-storage/remora/volume/pvc"
 	"github.com/remora-storage/remora/webhook"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
 // observeClaims adds the objects that relate to PersistentVolumeClaims to a State.
-func observeClaims(ctx context.Context, from client.Reader, s *rules.State) (*claims.State, error) {
+func (c *controller) observeClaims(ctx context.Context, from client.Reader, s *rules.State) (*claims.State, error) {
 	var (
 		all        corev1.PersistentVolumeClaimList
 		pvs        corev1.PersistentVolumeList
@@ -38,6 +41,9 @@ func observeClaims(ctx context.Context, from client.Reader, s *rules.State) (*cl
 	for _, ns := range sorted(namespaces.Items) {
 		cs.Namespaces[ns.Name] = ns
 	}
+	if err := c.observeLimits(ctx, from, cs); err != nil {
+		return nil, err
+	}
 	hasDefault := false
 	for _, item := range own.Items {
 		data, err := item.MarshalJSON()
@@ -53,4 +59,26 @@ func observeClaims(ctx context.Context, from client.Reader, s *rules.State) (*cl
 	cs.DefaultClass = webhook.UnnamedClass(webhook.Node, &corev1.PodSpec{}, hasDefault)
 	cs.Link()
 	return cs, nil
+}
+
+// observeLimits adds the budgets' reservations and the VolumeAttributesClasses to a State.
+func (c *controller) observeLimits(ctx context.Context, from client.Reader, s *claims.State) error {
+	var reservations corev1.ConfigMapList
+	var attributes storagev1.VolumeAttributesClassList
+	err := from.List(ctx, &reservations, client.InNamespace(c.cfg.Namespace), client.HasLabels{budget.Label})
+	if err == nil && slices.ContainsFunc(s.Claims, func(c *corev1.PersistentVolumeClaim) bool { return c.Spec.VolumeAttributesClassName != nil }) &&
+		time.Since(c.attributesMissingAt) > lookupEvery {
+		if err = from.List(ctx, &attributes); apimeta.IsNoMatchError(err) { // before Kubernetes 1.34
+			c.attributesMissingAt, err = time.Now(), nil
+		}
+	}
+	s.Limits, s.OwnNamespace = c.cfg.Budgets, c.cfg.Namespace
+	s.Reservations, s.AttributesClasses = map[string]*corev1.ConfigMap{}, map[string]*storagev1.VolumeAttributesClass{}
+	for _, m := range sorted(reservations.Items) {
+		s.Reservations[budget.NamespaceOf(m)] = m
+	}
+	for _, class := range sorted(attributes.Items) {
+		s.AttributesClasses[class.Name] = class
+	}
+	return err
 }

@@ -16,6 +16,7 @@ type Schedule struct {
 	times cron.Schedule
 	zone  *time.Location
 	keep  Keep
+	least time.Duration // between two scheduled times
 }
 
 // Keep is a retention policy: the last N snapshots, and the newest snapshot in each of N hours,
@@ -46,7 +47,35 @@ func Parse(text string, zone *time.Location, keep Keep) (*Schedule, error) {
 }
 
 // Next returns the first scheduled time after t.
-func (s *Schedule) Next(t time.Time) time.Time { return s.times.Next(t.In(s.zone)) }
+func (s *Schedule) Next(t time.Time) time.Time {
+	next := s.times.Next(t.In(s.zone))
+	if earliest := t.Add(s.least); !next.IsZero() && next.Before(earliest.Truncate(time.Second)) {
+		if _, periodic := s.times.(cron.ConstantDelaySchedule); periodic {
+			return earliest.Truncate(time.Second).In(s.zone)
+		}
+		return s.times.Next(earliest.Add(-time.Second).In(s.zone))
+	}
+	return next
+}
+
+// SlowTo makes the schedule skip the times that come less than least after the previous one. It
+// reports whether there are any. A schedule without such times is not changed.
+func (s *Schedule) SlowTo(least time.Duration) bool {
+	// The shortest gap of a cron expression recurs within each day that it matches.
+	at := s.Next(time.Date(2024, 1, 1, 0, 0, 0, 0, s.zone))
+	for end := at.Add(48 * time.Hour); least > 0 && at.Before(end); {
+		next := s.Next(at)
+		if next.IsZero() {
+			break
+		}
+		if next.Sub(at) < least {
+			s.least = least
+			return true
+		}
+		at = next
+	}
+	return false
+}
 
 // Due reports whether a scheduled time has passed since last, and returns that time. Several missed
 // times collapse into a single one at now.

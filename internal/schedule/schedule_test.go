@@ -67,3 +67,18 @@ func TestParse(t *testing.T) {
 		require.Contains(t, fmt.Sprint(err), why, text)
 	}
 }
+
+func TestSlowTo(t *testing.T) {
+	start := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
+	for text, want := range map[string]time.Duration{
+		"@every 1s": 10 * time.Minute, "@every 7m": 10 * time.Minute, "*/3 * * * *": 12 * time.Minute, "0,1 * * * *": time.Hour,
+		"*/10 * * * *": 0, "@every 1h": 0, "0 0 29 2 *": 0,
+	} {
+		s, err := Parse(text, time.UTC, Keep{Last: 1})
+		require.NoError(t, err)
+		require.Equal(t, want > 0, s.SlowTo(10*time.Minute), text)
+		if want > 0 {
+			require.Equal(t, want, s.Next(start).Sub(start), text)
+		}
+	}
+}

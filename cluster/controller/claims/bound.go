@@ -32,7 +32,9 @@ func (p *pass) reconcileBound(pv *corev1.PersistentVolume, c *corev1.PersistentV
 			p.warn(c, "RestoreSkipped", "%s/%s %q applies only when a claim is provisioned, so the claim keeps its "+
 				"data; fix: restore into a new claim, or remove the annotation", spec.Domain, spec.AttrFrom, from)
 		}
-		p.expand(o, pv, c)
+		if !p.modify(o, pv, c) {
+			p.expand(o, pv, c)
+		}
 	}
 }
 

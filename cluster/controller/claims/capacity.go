@@ -1,6 +1,7 @@
 package claims
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"maps"
@@ -20,8 +21,8 @@ import (
 const labelDriver = "csi.storage.k8s.io/drivername"
 
 // publishCapacity maintains a CSIStorageCapacity for each node and StorageClass. Volumes are thin, so
-// a node with any usable space accepts claims of every size: the objects keep pods off full nodes,
-// and reserve nothing.
+// a node with any usable space accepts claims of every size that its overcommit ratio allows: the
+// objects keep pods off full nodes and off those without a suitable disk, and reserve nothing.
 func (p *pass) publishCapacity() {
 	owner := p.Budgets[rules.Guard]
 	if owner == nil {
@@ -41,7 +42,7 @@ func (p *pass) publishCapacity() {
 			if p.Nodes[node].Report == nil { // keep the object while a node plugin restarts
 				continue
 			}
-			now := capacityOf(p.Nodes[node], sc.Name)
+			now := capacityOf(p.Nodes[node], sc.Name, p.VolumeClasses[cmp.Or(sc.Parameters[spec.AttrClass], p.DefaultClass)])
 			now.ObjectMeta = rules.OwnedBy(owner, name, map[string]string{labelDriver: sc.Provisioner})
 			p.updateCapacity(old, now)
 		}
@@ -51,10 +52,16 @@ func (p *pass) publishCapacity() {
 	}
 }
 
-func capacityOf(n rules.Node, class string) *storagev1.CSIStorageCapacity {
-	free, largest := n.Report.Free>>20<<20, int64(spec.MaxSize)
-	if free < rules.MinFreeSpace || n.Report.Disk != "" {
-		free, largest = 0, 0
+func capacityOf(n rules.Node, class string, settings spec.Class) *storagev1.CSIStorageCapacity {
+	var free, largest int64
+	for _, d := range n.UsableDisks(settings.DiskTags) {
+		if d.Free < rules.MinFreeSpace {
+			continue
+		}
+		free, largest = max(free, d.Free>>20<<20), max(largest, min(d.Uncommitted(), spec.MaxSize)>>20<<20)
+	}
+	if settings.EvictAbove > 0 && largest > settings.EvictAbove { // most of a large volume is in the bucket
+		largest = spec.MaxSize
 	}
 	return &storagev1.CSIStorageCapacity{StorageClassName: class,
 		NodeTopology: &metav1.LabelSelector{MatchLabels: map[string]string{corev1.LabelHostname: n.Object.Labels[corev1.LabelHostname]}},
@@ -66,10 +73,13 @@ func (p *pass) updateCapacity(old, now *storagev1.CSIStorageCapacity) {
 	switch {
 	case old == nil:
 		p.write(rules.Create, now)
-	case old.Capacity == nil || !reflect.DeepEqual(old.NodeTopology, now.NodeTopology): // the topology is immutable
+	case old.Capacity == nil || old.MaximumVolumeSize == nil || !reflect.DeepEqual(old.NodeTopology, now.NodeTopology): // the topology is immutable
 		p.write(rules.Delete, old)
 	default:
-		if was, is := old.Capacity.Value(), now.Capacity.Value(); max(was-is, is-was) > was/5 {
+		changed := func(was, is *resource.Quantity) bool {
+			return max(was.Value()-is.Value(), is.Value()-was.Value()) > was.Value()/5
+		}
+		if changed(old.Capacity, now.Capacity) || changed(old.MaximumVolumeSize, now.MaximumVolumeSize) {
 			now.ObjectMeta = *old.ObjectMeta.DeepCopy()
 			p.write(rules.Update, now)
 		}

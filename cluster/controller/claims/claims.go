@@ -6,6 +6,8 @@
 //	provision.go  a new claim gets a Volume, and then a PV
 //	bound.go      a Volume is assigned to the claim that its PV is bound to
 //	expand.go     a claim's request grows its Volume
+//	budget.go     both need a reservation in their namespace's budget first
+//	attributes.go a claim's VolumeAttributesClass sets the I/O limits of its Volume
 //	reclaim.go    a released PV deletes its Volume, and then itself
 //	capacity.go   the scheduler learns which nodes have space
 //	pods.go       pods that have a claim but no sidecar are replaced
@@ -19,6 +21,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/cluster/internal/budget"
 	"github.com/remora-storage/remora/volume/pvc"
 	"github.com/remora-storage/remora/webhook/spec"
 )
@@ -33,16 +36,24 @@ type State struct {
 	Namespaces     map[string]*corev1.Namespace
 	VolumeClasses  spec.Classes // the valid ones, including the built-in classes
 	DefaultClass   string       // the VolumeClass of a StorageClass that names none
+	// AttributesClasses holds the VolumeAttributesClasses of all drivers, by name.
+	AttributesClasses map[string]*storagev1.VolumeAttributesClass
+	Limits            budget.Defaults
+	// Reservations holds the ConfigMaps of package budget, by the namespace that each is about.
+	// OwnNamespace is the namespace that contains them.
+	Reservations map[string]*corev1.ConfigMap
+	OwnNamespace string
 }
 
 // pass holds the state of one call of Decide.
 type pass struct {
 	*State
-	volumes map[string]*v1alpha1.VolumeObject        // by namespace/name
-	claims  map[string]*corev1.PersistentVolumeClaim // by namespace/name
-	pvs     map[string]*corev1.PersistentVolume
-	naming  map[string][]*corev1.PersistentVolume // by volume handle
-	actions []rules.Action
+	volumes  map[string]*v1alpha1.VolumeObject        // by namespace/name
+	claims   map[string]*corev1.PersistentVolumeClaim // by namespace/name
+	pvs      map[string]*corev1.PersistentVolume
+	naming   map[string][]*corev1.PersistentVolume // by volume handle
+	accounts map[string]*budget.Account
+	actions  []rules.Action
 }
 
 func newPass(s *State) *pass {
@@ -80,6 +91,7 @@ func (s *State) Link() {
 // called.
 func Decide(s *State) []rules.Action {
 	p := newPass(s)
+	p.accounts = s.Accounts()
 	for _, c := range s.Claims {
 		if c.Spec.VolumeName == "" && c.DeletionTimestamp == nil {
 			p.provision(c)
@@ -92,6 +104,8 @@ func Decide(s *State) []rules.Action {
 			p.reclaim(pv)
 		}
 	}
+	p.saveReservations()
+	p.warnOfBudgets()
 	p.deleteAbandoned()
 	p.replaceUninjected()
 	p.publishCapacity()

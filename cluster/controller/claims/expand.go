@@ -28,6 +28,7 @@ func (p *pass) expand(o *v1alpha1.VolumeObject, pv *corev1.PersistentVolume, c *
 	case problem != nil:
 		p.warn(c, "VolumeResizeFailed", "%v", problem)
 	case request.Cmp(*capacity) <= 0:
+	case spec.RequestedBytes(request) > o.Spec.Size && !p.mayGrow(o, c, spec.RequestedBytes(request)):
 	case !resizing:
 		c = c.DeepCopy()
 		c.Status.Conditions = append(c.Status.Conditions, corev1.PersistentVolumeClaimCondition{
@@ -45,6 +46,14 @@ func (p *pass) expand(o *v1alpha1.VolumeObject, pv *corev1.PersistentVolume, c *
 		c.Status.AllocatedResources = c.Status.Capacity
 		p.do(rules.UpdateStatus, c, "VolumeResizeSuccessful", "the volume has grown to %s", v1alpha1.FormatSize(o.Spec.Size))
 	}
+}
+
+func (p *pass) mayGrow(o *v1alpha1.VolumeObject, c *corev1.PersistentVolumeClaim, size int64) bool {
+	if err := p.CheckGrowth(o, size); err != nil {
+		p.warn(c, "VolumeResizeFailed", "%v", err)
+		return false
+	}
+	return p.admit(c, o.Name, size, "VolumeResizeFailed")
 }
 
 func isResizing(c corev1.PersistentVolumeClaimCondition) bool {

@@ -35,7 +35,9 @@ func (p *pass) provision(c *corev1.PersistentVolumeClaim) {
 	settings := spec.ClaimSettings{Parameters: sc.Parameters, Annotations: c.Annotations,
 		Size: spec.RequestedBytes(*c.Spec.Resources.Requests.Storage())}
 	v, problems := settings.Volume("claim", p.VolumeClasses, p.DefaultClass)
-	problems = append(unsupported(c, sc), problems...)
+	limits, ofLimits := p.limitsOf(c)
+	problems = slices.Concat(unsupported(c, sc), problems, ofLimits)
+	class := p.VolumeClasses[v.Class]
 	switch o := p.volumes[c.Namespace+"/"+nameFor(c)]; {
 	case len(problems) > 0:
 		for _, problem := range problems {
@@ -44,6 +46,8 @@ func (p *pass) provision(c *corev1.PersistentVolumeClaim) {
 	case !p.optedIn(c.Namespace):
 		p.warn(c, "NotOptedIn", "namespace %s has not opted in, so its pods would get no sidecar to serve the "+
 			"claim; fix: kubectl label namespace %[1]s %s/injection=enabled", c.Namespace, spec.Domain)
+	case o == nil && class.CheckNamespace(c.Namespace) != nil:
+		p.warn(c, "ProvisioningFailed", "StorageClass %s: %v", sc.Name, class.CheckNamespace(c.Namespace))
 	case c.Annotations[annotationProvisioner] != pvc.Driver:
 	case o == nil && v.Bucket.From != "" && v.Bucket.Class == "":
 		p.warn(c, "ProvisioningFailed", "annotation %s/%s: %q: class %s has no bucket to restore from; fix: add spec.bucket "+
@@ -53,7 +57,11 @@ func (p *pass) provision(c *corev1.PersistentVolumeClaim) {
 			"claim with %s/from=@latest to restore a snapshot, and delete its pod. To recover the deleted volume or to start empty, see "+
 			"docs/backup-tools.md", spec.Domain)
 	case o == nil:
-		p.write(rules.Create, p.newVolume(c, v, sc.Parameters[spec.ParameterKeepFor]))
+		if p.admit(c, nameFor(c), v.Size, "ProvisioningFailed") {
+			o = p.newVolume(c, v, sc.Parameters[spec.ParameterKeepFor])
+			o.Spec.Limits = limits
+			p.write(rules.Create, o)
+		}
 	case o.DeletionTimestamp == nil && o.Labels[pvc.LabelUID] == string(c.UID):
 		policy := *cmp.Or(sc.ReclaimPolicy, new(corev1.PersistentVolumeReclaimDelete))
 		p.do(rules.Create, pvc.NewPersistentVolume(o.Name, o, c, policy), "ProvisioningSucceeded",
@@ -115,9 +123,6 @@ func unsupported(c *corev1.PersistentVolumeClaim, sc *storagev1.StorageClass) (p
 	if ref := c.Spec.DataSourceRef; ref != nil {
 		bad("spec.dataSource", fmt.Sprintf("%s/%s", ref.Kind, ref.Name), "no data source",
 			recreate+"with the annotation "+spec.Domain+"/"+spec.AttrFrom+", which restores a Remora snapshot")
-	}
-	if name := c.Spec.VolumeAttributesClassName; name != nil && *name != "" {
-		bad("spec.volumeAttributesClassName", *name, "none", recreate+"without it")
 	}
 	return problems
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/cluster/internal/budget"
 	"github.com/remora-storage/remora/volume/pvc"
 	"github.com/remora-storage/remora/webhook/spec"
 )
@@ -128,6 +129,12 @@ func (w *world) take(a rules.Action) (kind string) {
 	case *storagev1.CSIStorageCapacity:
 		apply(w, &w.Capacities, a.Verb, o)
 		return "capacity"
+	case *corev1.ConfigMap:
+		if w.Reservations = nil; a.Verb != rules.Delete {
+			w.created(o)
+			w.Reservations = map[string]*corev1.ConfigMap{budget.NamespaceOf(o): o}
+		}
+		return "reservations"
 	default:
 		apply(w, &w.Uninjected, a.Verb, a.Object.(*corev1.Pod))
 		return "pod"

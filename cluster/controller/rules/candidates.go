@@ -12,17 +12,8 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/volume"
-	"github.com/remora-storage/remora/volume/health"
 	"github.com/remora-storage/remora/volume/placement"
 )
-
-// MinFreeSpace is the free space that a new replica needs in addition to its data.
-const MinFreeSpace = 256 << 20
-
-// spaceNeeded returns the free space that a node needs for a new replica of a volume.
-func spaceNeeded(o *v1alpha1.VolumeObject) int64 {
-	return MinFreeSpace + onDisk(o, o.Spec.Size/100*usedPercent(o))
-}
 
 // candidates are the nodes that suit a volume if they have enough space.
 type candidates struct {
@@ -71,18 +62,8 @@ func (p *pass) unsuitable(name string, o *v1alpha1.VolumeObject) string {
 		return "tainted"
 	case n.Report == nil || !n.Report.Keeper || p.suspect[name]:
 		return noKeeper
-	case n.diskFault() != "":
-		return "with a disk that is " + n.diskFault().Describe()
 	}
-	return ""
-}
-
-// diskFault returns the fault that the node's plugin reports of its data disk, if any.
-func (n Node) diskFault() health.DiskFault {
-	if n.Report == nil {
-		return ""
-	}
-	return n.Report.Disk
+	return n.lacksDisk(p.Classes[o.Spec.Class].DiskTags)
 }
 
 const noKeeper = "without a responding keeper"
@@ -105,10 +86,10 @@ func (p *pass) choose(o *v1alpha1.VolumeObject, have []string, n int, not ...str
 		p.account(other, nil)
 	}
 	p.unaccounted = nil
-	need, slot := spaceNeeded(o), p.slots[siblings(o)]
+	slot := p.slots[siblings(o)]
 	nodes := make([]placement.Node, 0, len(have)+len(open))
 	for i, name := range slices.Concat(have, open) {
-		if n := p.Nodes[name]; n.Object != nil && (i < len(have) || !slices.Contains(have, name) && n.Report.Free >= need) {
+		if n := p.Nodes[name]; n.Object != nil && (i < len(have) || !slices.Contains(have, name) && p.lacksSpace(name, o) == "") {
 			nodes = append(nodes, placement.Node{Name: name, Zone: n.Object.Labels[corev1.LabelTopologyZone], Load: p.load[name],
 				Sibling: slices.Contains(slot, name), Closed: slices.Contains(not, name)})
 		}
@@ -119,7 +100,7 @@ func (p *pass) choose(o *v1alpha1.VolumeObject, have []string, n int, not ...str
 // otherNodes summarizes, for a user-facing message, why the nodes without a replica of the volume
 // cannot take one.
 func (p *pass) otherNodes(o *v1alpha1.VolumeObject) string {
-	c, have, need := p.candidatesFor(o), volume.Nodes(new(o.Volume())), spaceNeeded(o)
+	c, have := p.candidatesFor(o), volume.Nodes(new(o.Volume()))
 	counts := maps.Clone(c.others)
 	for _, name := range have {
 		if p.Nodes[name].Object != nil {
@@ -127,12 +108,8 @@ func (p *pass) otherNodes(o *v1alpha1.VolumeObject) string {
 		}
 	}
 	for _, name := range c.nodes {
-		switch {
-		case slices.Contains(have, name):
-		case p.Nodes[name].Report.Free < need:
-			counts["without enough free space"]++
-		default:
-			counts["eligible"]++
+		if !slices.Contains(have, name) {
+			counts[cmp.Or(p.lacksSpace(name, o), "eligible")]++
 		}
 	}
 	maps.DeleteFunc(counts, func(_ string, n int) bool { return n <= 0 })

@@ -98,10 +98,6 @@ func (s *State) ColdBucketKnown(o *v1alpha1.VolumeObject) bool {
 }
 
 // onDisk returns how much of a volume's content, given in bytes, each replica keeps on its disk.
-// The seals of evicted blocks stay, and take 1.2% of their size.
 func onDisk(o *v1alpha1.VolumeObject, content int64) int64 {
-	if limit := o.Status.EvictAbove; limit > 0 && limit < content {
-		return limit + (content-limit)/80
-	}
-	return content
+	return volume.OnDisk(content, o.Status.EvictAbove)
 }

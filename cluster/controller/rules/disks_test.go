@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -47,4 +48,87 @@ func TestAFullReplicaDoesNotAllowADrain(t *testing.T) {
 	w.reports["n2"] = fullReplica()
 	w.run(time.Second)
 	require.Empty(t, w.Blocking("n2"), "writes fail already, and the drain may be what frees space")
+}
+
+// twoDisks lists the disks a and b on every node, and puts the existing replicas on disk a.
+func (w *world) twoDisks() {
+	w.listed = map[string][]health.Disk{}
+	for name := range w.Nodes {
+		w.listed[name] = []health.Disk{{ID: "aaaaaaaa", Path: "/a", Free: 1 << 40}, {ID: "bbbbbbbb", Path: "/b", Free: 1 << 40}}
+	}
+	for i := range w.Volumes[0].Status.Members {
+		w.Volumes[0].Status.Members[i].Disk = "disk-0-aaaaaaaa"
+	}
+}
+
+func TestAFailedDiskTakesOnlyItsOwnReplicas(t *testing.T) {
+	w := newWorld(t, 3)
+	w.twoDisks()
+	w.listed["n2"][1].Fault = health.DiskReadOnly
+	require.Empty(t, w.run(5*time.Minute), "the replica is on the other disk")
+
+	w.listed["n2"][0].Fault, w.reports["n2"] = health.DiskReadOnly, replica(status.Missing)
+	require.NotContains(t, w.run(5*time.Minute), "CopyLost", "the node has no disk to rebuild on")
+	w.listed["n2"][1].Fault = ""
+	require.Contains(t, w.run(15*time.Second), "CopyLost")
+}
+
+func TestAPodLeavesItsFailedDisk(t *testing.T) {
+	w := newWorld(t, 3)
+	w.twoDisks()
+	w.listed["n1"][0].Fault, w.reports["n1"] = health.DiskFailing, replica(status.Missing)
+	require.NotContains(t, w.run(8*time.Second), "PodMoved")
+	require.Contains(t, w.run(5*time.Second), "PodMoved")
+}
+
+// replacementOfN2 fails the data directory of n2, and returns the node that gets its replica.
+func (w *world) replacementOfN2() string {
+	w.disks = map[string]health.DiskFault{"n2": health.DiskFailing}
+	w.run(70 * time.Second)
+	return w.Volumes[0].Status.Nodes[1]
+}
+
+func TestReplicasGoToDisksWithTheTags(t *testing.T) {
+	w := newWorld(t, 6)
+	w.twoDisks()
+	w.Classes = map[string]v1alpha1.VolumeClassSpec{w.Volumes[0].Spec.Class: {ClusterPolicy: v1alpha1.ClusterPolicy{DiskTags: []string{"nvme"}}}}
+	require.Equal(t, "n2", w.replacementOfN2())
+	w.listed["n5"][1].Tags = []string{"large", "nvme"}
+	require.Equal(t, "n5", w.replacementOfN2())
+}
+
+func TestPlacementRespectsTheOvercommitRatio(t *testing.T) {
+	w := newWorld(t, 5)
+	w.twoDisks()
+	size := w.Volumes[0].Spec.Size
+	for _, node := range []string{"n4", "n5"} {
+		w.listed[node] = []health.Disk{{Path: "/", Free: 1 << 40, Capacity: 3 * size, Committed: 2*size + 1}}
+	}
+	require.Equal(t, "n2", w.replacementOfN2())
+	w.listed["n5"][0].Committed--
+	require.Equal(t, "n5", w.replacementOfN2())
+}
+
+func TestHugeVolumesDoNotAttractReplicas(t *testing.T) {
+	w := newWorld(t, 7)
+	for i := range 8 {
+		w.addPod(fmt.Sprint("huge", i), "n4", "n5", "n7").Spec.Size = 1 << 60
+	}
+	require.Equal(t, "n6", w.replacementOfN2())
+}
+
+func TestLimitsComeFromVolumeClassAndInstallation(t *testing.T) {
+	w := newWorld(t, 3)
+	o := w.Volumes[0]
+	limits := func() v1alpha1.IOLimits { w.run(2 * time.Second); return o.Status.Limits }
+	w.Classes = map[string]v1alpha1.VolumeClassSpec{o.Spec.Class: {ClusterPolicy: v1alpha1.ClusterPolicy{
+		Limits: v1alpha1.IOLimits{IOPS: 500, Bandwidth: "1Gi"}}}}
+	require.Equal(t, v1alpha1.IOLimits{IOPS: 500, Bandwidth: "1Gi"}, limits())
+	o.Spec.Limits.IOPS = 9000
+	require.Equal(t, v1alpha1.IOLimits{IOPS: 9000, Bandwidth: "1Gi"}, limits())
+
+	cfg := Defaults()
+	cfg.MaxLimits = v1alpha1.IOLimits{IOPS: 2000, Bandwidth: "100Mi"}
+	w.decider, w.Classes = New(cfg), nil
+	require.Equal(t, cfg.MaxLimits, limits())
 }

@@ -56,7 +56,7 @@ func (s *State) Blocking(node string) (volumes []*v1alpha1.VolumeObject) {
 // are full or faulty. It returns none if the volume depends on them already.
 func (s *State) unwritable(o *v1alpha1.VolumeObject) (nodes []string) {
 	for _, m := range o.Status.Members {
-		if s.Replica(o, m).Full || s.Nodes[m.Node].diskFault() != "" {
+		if s.Replica(o, m).Full || s.faultUnder(m) != "" {
 			nodes = append(nodes, m.Node)
 		}
 	}

@@ -154,10 +154,14 @@ func (p *pass) moveBlockedPod(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject)
 		elsewhere := slices.ContainsFunc(v.Members, func(m v1alpha1.Member) bool {
 			return m.Node != node && !m.Witness && p.inSync(o, m) && !p.Replica(o, m).Full
 		})
+		timeout := blockedPodTimeout
+		if p.onFailedDisk(m) {
+			timeout = joinTimeout
+		}
 		if why != "" && elsewhere && (!p.Replica(o, m).Full || len(p.choose(o, v.Nodes, 1)) > 0) &&
-			p.lasted(blockedPodTimeout, fact{what: "waits", of: string(pod.UID)}) && p.immovable(pod, volumes) == "" {
+			p.lasted(timeout, fact{what: "waits", of: string(pod.UID)}) && p.immovable(pod, volumes) == "" {
 			p.do(Delete, pod, warning("PodMoved", "the replica of Volume %s on node %s %s (for at least %v), and other "+
-				"nodes have in-sync replicas; deleted the pod so that it is rescheduled", o.Name, node, why, blockedPodTimeout))
+				"nodes have in-sync replicas; deleted the pod so that it is rescheduled", o.Name, node, why, timeout))
 			return
 		}
 	}

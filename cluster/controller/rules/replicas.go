@@ -3,6 +3,7 @@ package rules
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"maps"
 	"reflect"
 	"slices"
@@ -57,6 +58,10 @@ func (p *pass) reconcileVolume(was *v1alpha1.VolumeObject) {
 	if _, own := p.Classes[o.Spec.Class]; !own && o.Spec.Class == spec.ReplicatedClass && o.Spec.Replicas == 0 {
 		o.Spec.Replicas = 3 // an older plugin created the Volume during an upgrade
 	}
+	class := p.Classes[o.Spec.Class]
+	if o.Status.DiskTags = slices.Clone(class.DiskTags); !EngineLocal(o) {
+		o.Status.Limits = o.Spec.Limits.Or(class.Limits).Within(p.MaxLimits)
+	}
 	v := o.Volume()
 	v = v.Clone()
 	event := p.reconcileReplicas(o, &v)
@@ -87,7 +92,9 @@ func (p *pass) account(o *v1alpha1.VolumeObject, counted []string) {
 		if slices.Contains(counted, node) {
 			continue
 		}
-		p.load[node] += onDisk(o, v.Size)
+		if node != v.Witness {
+			p.load[node] = health.AddSizes(p.load[node], onDisk(o, v.Size))
+		}
 		p.slots[slot] = append(p.slots[slot], node)
 		// Do not count the pod's own replica or a failing one as a rebuild, because they could
 		// block other rebuilds forever.
@@ -202,15 +209,24 @@ func (p *pass) followOwner(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
 	return normal("CopyExchanged", "adding a replica on node %s, where the pod runs", v.OwnerNode)
 }
 
-// rebuildMissing rebuilds the replica of a node that came back with an empty disk. It waits while
-// the other replicas have no quorum, because the disk may merely be unmounted.
+// rebuildMissing rebuilds the replica of a node that came back with an empty disk, or that has
+// another disk in place of a failed one. It waits while the other replicas have no quorum, because the
+// disk may merely be unmounted.
 func (p *pass) rebuildMissing(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
 	for _, m := range v.Members {
+		// A running pod cannot switch to another disk, so moveBlockedPod goes first.
+		if p.onFailedDisk(m) && (m.Node == v.OwnerNode && p.InUse(o) ||
+			len(p.Nodes[m.Node].UsableDisks(p.Classes[o.Spec.Class].DiskTags)) == 0) {
+			continue
+		}
 		if p.Replica(o, m).State == status.Missing && p.lasted(joinTimeout, fact{"missing", o.ID(), m.Replica}) &&
 			p.Majority(o, m.Node) && v.CanSpare(m.Replica) {
+			why := "is missing from the disk of node " + m.Node
+			if p.onFailedDisk(m) {
+				why = fmt.Sprintf("on node %s is on a disk that is %s", m.Node, p.faultUnder(m).Describe())
+			}
 			v.MarkLost(m.Replica)
-			return warning("CopyLost",
-				"the replica is missing from the disk of node %s; rebuilding it from the other replicas", m.Node)
+			return warning("CopyLost", "the replica %s; rebuilding it from the other replicas", why)
 		}
 	}
 	return Event{}
@@ -218,7 +234,7 @@ func (p *pass) rebuildMissing(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Even
 
 // failing describes what is wrong with a replica on a responsive node, or returns "" if nothing is.
 func (p *pass) failing(o *v1alpha1.VolumeObject, m v1alpha1.Member) string {
-	r, disk := p.Replica(o, m), p.Nodes[m.Node].diskFault()
+	r, disk := p.Replica(o, m), p.faultUnder(m)
 	switch progress := (fact{"progress", health.ReplicaKey(o.ID(), m.Replica), [2]uint64{r.Applied, r.Missing}}); {
 	// The pod's own writes may be what makes its disk slow, and would do the same on another node.
 	case disk != "" && (disk != health.DiskSlow || m.Node != o.Status.OwnerNode):

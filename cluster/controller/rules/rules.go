@@ -12,6 +12,7 @@
 //
 //	nodes.go     detection of lost nodes, from two failure signals
 //	replicas.go  placement, replacement, scaling, accept-loss and garbage
+//	disks.go     which disks of a node are faulty, and which have space
 //	steady.go    which volumes a pass may skip
 //	cold.go      eviction limits, and the bucket that holds cold data
 //	summary.go   the status that `kubectl get volumes` shows
@@ -49,6 +50,8 @@ type Config struct {
 	GarbageAfter time.Duration
 	// SidecarImage is the image to roll out to running pods. Empty disables the rollout.
 	SidecarImage string
+	// MaxLimits caps the I/O limits of every volume, whatever its class.
+	MaxLimits v1alpha1.IOLimits
 }
 
 // Defaults returns the default values of the controller's flags.

@@ -29,7 +29,7 @@ type history struct {
 func (p *pass) findHealthy() map[*v1alpha1.VolumeObject]bool {
 	usable := make(map[string]*health.Node, len(p.Nodes))
 	for name, n := range p.Nodes {
-		if !p.suspect[name] && !n.evacuating() && n.diskFault() == "" && !p.Drained(name) {
+		if !p.suspect[name] && !n.evacuating() && n.diskFault() == "" && !n.hasSlowDisk() && !p.Drained(name) {
 			usable[name] = n.Report
 		}
 	}

@@ -33,6 +33,7 @@ type world struct {
 	off      map[string]time.Time        // when each powered-off node went down
 	reports  map[string]health.Replica   // by node; overrides the report of every replica there
 	disks    map[string]health.DiskFault // by node
+	listed   map[string][]health.Disk    // by node; the disks of its --disk flags
 	unheard  string                      // a healthy node from which no keeper receives traffic
 	reasons  []string                    // reasons of the events in the last run
 	reported map[Event]bool
@@ -89,7 +90,7 @@ func (w *world) report(name string) *health.Node {
 		return nil
 	}
 	r := &health.Node{Keeper: true, Free: 1 << 40, Replicas: map[string]health.Replica{}, Silent: map[string]time.Duration{}}
-	r.Disk = w.disks[name]
+	r.Disk, r.Disks = w.disks[name], w.listed[name]
 	for _, o := range w.Volumes {
 		for _, m := range o.Status.Members {
 			r.Silent[m.Node] = w.Now.Sub(cmp.Or(w.off[m.Node], w.Now))

@@ -10,7 +10,6 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/internal/identity"
 	"github.com/remora-storage/remora/internal/recoverykey"
@@ -52,7 +51,7 @@ func (r *runner) key(ctx context.Context, tenant, id string, wrapped [][]byte) (
 		if client.IgnoreNotFound(err) != nil {
 			return nil, err
 		} else if s.Labels[volume.LabelKeyNamespace] == tenant {
-			return seal.ParseKeyFile(s.Data["key"])
+			return r.Keys.Read(ctx, &s)
 		}
 	}
 	var s corev1.Secret

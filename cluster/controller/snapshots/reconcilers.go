@@ -37,6 +37,7 @@ func Run(ctx context.Context, cfg Config) error {
 	defer r.Metrics.lastSuccess.Reset()
 	defer r.Metrics.bucketUp.Reset()
 	checks, unpins, purges := newStateSource(bucketSettings), newStateSource(pendingUnpins), newStateSource(pendingPurges)
+	rotations := newStateSource(pendingRotations)
 	all, ctx := errgroup.WithContext(ctx)
 	start := sync.OnceFunc(func() {
 		all.Go(func() error { return run(ctx, r, "snapshot", snapshotWorkers, r.reconcileSnapshot, r.snapshotEvents()) })
@@ -45,6 +46,7 @@ func Run(ctx context.Context, cfg Config) error {
 		all.Go(func() error { return checks.run(ctx, r, "bucket-check", 1, checkEvery, r.checkBuckets) })
 		all.Go(func() error { return unpins.run(ctx, r, "unpin", otherWorkers, longestRetry, r.unpin) })
 		all.Go(func() error { return purges.run(ctx, r, "purge", otherWorkers, longestRetry, r.purge) })
+		all.Go(func() error { return rotations.run(ctx, r, "rotate", otherWorkers, rotateEvery, r.rotate) })
 	})
 	for {
 		select {
@@ -53,7 +55,8 @@ func Run(ctx context.Context, cfg Config) error {
 		case s := <-cfg.States:
 			r.state.Store(s)
 			start()
-			for _, observe := range []func(*rules.State){r.imports.observe, checks.observe, unpins.observe, purges.observe} {
+			for _, observe := range []func(*rules.State){r.imports.observe, checks.observe, unpins.observe, purges.observe,
+				rotations.observe} {
 				observe(s)
 			}
 		}

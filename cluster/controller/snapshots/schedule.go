@@ -44,13 +44,13 @@ func (r *runner) reconcileSchedule(ctx context.Context, req reconcile.Request) (
 			made = append(made, &all.Items[i])
 		}
 	}
-	return reconcile.Result{RequeueAfter: nextCheck(o)}, r.followSchedule(ctx, o, made)
+	return reconcile.Result{RequeueAfter: r.nextCheck(o)}, r.followSchedule(ctx, o, made)
 }
 
 // nextCheck returns the time until a schedule is due, but at most the minute of pruneIfFull. If the
 // schedule is due already, the change of a Snapshot or of its status triggers the next check.
-func nextCheck(o *v1alpha1.SnapshotSchedule) time.Duration {
-	if times, problems := spec.NewSchedule(o); len(problems) == 0 {
+func (r *runner) nextCheck(o *v1alpha1.SnapshotSchedule) time.Duration {
+	if times, _, problems := r.Schedules.timesOf(o); len(problems) == 0 {
 		if wait := time.Until(times.Next(cmp.Or(o.Status.LastScheduleTime, o.CreationTimestamp).Time)); wait > 0 {
 			return min(wait, time.Minute)
 		}
@@ -73,8 +73,13 @@ func (r *runner) followSchedule(ctx context.Context, o *v1alpha1.SnapshotSchedul
 			untaken = true
 		}
 	}
-	times, problems := spec.NewSchedule(o)
-	err := spec.Join(problems)
+	times, note, problems := r.Schedules.timesOf(o)
+	tooMany, err := r.checkCount(ctx, o)
+	if err != nil {
+		return err
+	}
+	problems = append(problems, tooMany...)
+	err = spec.Join(problems)
 	if err == nil && !o.Spec.Suspend && !untaken {
 		if at, due := times.Due(cmp.Or(status.LastScheduleTime, o.CreationTimestamp).Time, time.Now()); due {
 			if err = r.create(ctx, o, at, failures); err == nil {
@@ -87,7 +92,7 @@ func (r *runner) followSchedule(ctx context.Context, o *v1alpha1.SnapshotSchedul
 	if err != nil {
 		latest, failed = message(err), true
 	}
-	status.Message = latest
+	status.Message = cmp.Or(latest, note)
 	if status != o.Status {
 		next := o.DeepCopy()
 		next.Status = status
@@ -97,6 +102,8 @@ func (r *runner) followSchedule(ctx context.Context, o *v1alpha1.SnapshotSchedul
 	}
 	if failed && status.Message != o.Status.Message {
 		r.Record(ctx, o, rules.Event{Warning: true, Reason: "ScheduleFailed", Message: status.Message})
+	} else if note != "" && status.Message == note && o.Status.Message == "" {
+		r.Record(ctx, o, rules.Event{Warning: true, Reason: "ScheduleSlowed", Message: note})
 	}
 	if len(problems) > 0 {
 		return nil

@@ -25,21 +25,24 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/cluster/internal/volumekey"
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// Config holds the dependencies that the controller provides. All fields are required.
+// Config holds the dependencies that the controller provides.
 type Config struct {
 	Live      client.Client
 	Cached    cache.Cache
 	REST      *rest.Config
 	Namespace string // the namespace in which Remora is installed
 	// States delivers the result of each pass, read-only, once this controller is the leader.
-	States  <-chan *rules.State
-	Record  func(context.Context, rules.Object, rules.Event)
-	Metrics Metrics
-	Spans   *telemetry.Recorder
-	Logger  *slog.Logger
+	States    <-chan *rules.State
+	Record    func(context.Context, rules.Object, rules.Event)
+	Metrics   Metrics
+	Spans     *telemetry.Recorder
+	Logger    *slog.Logger
+	Keys      *volumekey.Service // nil without a key service
+	Schedules ScheduleLimits
 }
 
 // Metrics holds the snapshot metrics. The controller counts events separately.

@@ -1,0 +1,211 @@
+// Package rewrap keeps the stored keys of volumes wrapped with the newest version of the key service's
+// key. The volume keys themselves never change, so running pods are not affected.
+//
+// Each key has two Secrets, in Remora's namespace and in the backup namespace, and node plugins read
+// whichever exists. A Secret with an unwrapped key is immutable, so it is deleted and created again.
+// That happens only while the other Secret has been found to hold the same key.
+package rewrap
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/cluster/internal/volumekey"
+	"github.com/remora-storage/remora/internal/backoff"
+	"github.com/remora-storage/remora/volume"
+)
+
+// Config holds the dependencies that the controller provides.
+type Config struct {
+	Service    *volumekey.Service // nil makes Run return at once
+	Live       client.Client
+	Cached     client.Reader
+	Namespaces [2]string           // Remora's own, and that of the backups
+	State      func() *rules.State // returns nil until this controller is the leader
+	Record     func(context.Context, rules.Object, rules.Event)
+	Metrics    Metrics
+	Logger     *slog.Logger
+}
+
+// Metrics holds the metrics of the key service. Only the leader exports them.
+type Metrics struct{ up, keys *prometheus.GaugeVec }
+
+// NewMetrics creates the metrics and registers them with r.
+func NewMetrics(r prometheus.Registerer) Metrics {
+	m := Metrics{
+		up: prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "remora_controller_key_service_up",
+			Help: "1 if the key service passed its last check, otherwise 0."}, nil),
+		keys: prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "remora_controller_volume_keys",
+			Help: "Stored volume keys by state: current (wrapped with the key service's newest key) or outdated."}, []string{"state"}),
+	}
+	r.MustRegister(m.up, m.keys)
+	return m
+}
+
+const (
+	checkEvery = 15 * time.Second
+	keyTimeout = 30 * time.Second
+)
+
+type rewrapper struct {
+	Config
+	current map[string]volumekey.Version // by the name of the Secrets
+	outcome rules.Event                  // of the last round
+}
+
+// Run checks the key service and rewraps outdated keys periodically, until ctx is canceled.
+func Run(ctx context.Context, cfg Config) {
+	defer cfg.Metrics.up.Reset()
+	defer cfg.Metrics.keys.Reset()
+	r := rewrapper{Config: cfg}
+	for wait := time.Second; cfg.Service != nil && backoff.Sleep(ctx, wait); {
+		s := cfg.State()
+		if s == nil {
+			continue
+		}
+		wait = checkEvery
+		if outcome := r.round(ctx, s); outcome != r.outcome && ctx.Err() == nil && s.Self != nil {
+			r.outcome = outcome
+			cfg.Record(ctx, s.Self, outcome)
+		}
+	}
+}
+
+func failure(reason string, err error) rules.Event {
+	return rules.Event{Warning: true, Reason: reason, Message: fmt.Sprintf("%.900s", err)}
+}
+
+// round rewraps all outdated keys, and returns an event that describes the result.
+func (r *rewrapper) round(ctx context.Context, s *rules.State) rules.Event {
+	latest, err := r.Service.Latest(ctx)
+	if err != nil {
+		r.Metrics.up.WithLabelValues().Set(0)
+		return failure("KeyServiceUnusable", err)
+	}
+	r.Metrics.up.WithLabelValues().Set(1)
+	var backups corev1.SecretList
+	if err := r.Cached.List(ctx, &backups, client.InNamespace(r.Namespaces[1])); err != nil {
+		return failure("RewrapFailed", err)
+	}
+	failed, outdated, current := unreadyPlugin(s), 0, map[string]volumekey.Version{}
+	blocked := failed != nil && latest != ""
+	for i := range backups.Items {
+		name := backups.Items[i].Name
+		if !strings.HasPrefix(name, volume.KeySecret("")) {
+			continue
+		}
+		if version, checked := r.current[name]; !checked || version != latest {
+			if err = failed; !blocked {
+				err = r.rewrap(ctx, name, latest)
+			}
+			if err != nil {
+				failed, outdated = err, outdated+1
+				continue
+			}
+		}
+		current[name] = latest
+	}
+	r.current = current
+	r.Metrics.keys.WithLabelValues("current").Set(float64(len(current)))
+	r.Metrics.keys.WithLabelValues("outdated").Set(float64(outdated))
+	switch {
+	case outdated > 0:
+		return failure("RewrapFailed", fmt.Errorf("%d volume keys are outdated, retrying: %w", outdated, failed))
+	case latest == "":
+		return rules.Event{Reason: "KeysRewrapped", Message: "no volume key depends on the key service"}
+	}
+	return rules.Event{Reason: "KeysRewrapped", Message: fmt.Sprintf("all volume keys are wrapped with %s", latest)}
+}
+
+func unreadyPlugin(s *rules.State) error {
+	for _, n := range s.Nodes {
+		if n.Report != nil && !n.Report.KeyService {
+			return errors.New("some node plugins have no --key-service-address yet, and could not read wrapped keys")
+		}
+	}
+	return nil
+}
+
+// rewrap brings both Secrets of a key to the latest version.
+func (r *rewrapper) rewrap(ctx context.Context, name string, latest volumekey.Version) error {
+	// Losing the leadership must not come between the deletion of a Secret and its creation.
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), keyTimeout)
+	defer cancel()
+	var secrets [2]corev1.Secret
+	outdated := false
+	for i, namespace := range r.Namespaces {
+		if err := r.Live.Get(ctx, client.ObjectKey{Namespace: namespace, Name: name}, &secrets[i]); client.IgnoreNotFound(err) != nil {
+			return err
+		}
+		outdated = outdated || secrets[i].Name != "" && volumekey.VersionOf(&secrets[i]) != latest
+	}
+	if !outdated || secrets[1].Name == "" { // without its backup, the key is being deleted
+		return nil
+	}
+	next, err := r.rewrapped(ctx, &secrets)
+	for i := 0; err == nil && i < len(secrets); i++ {
+		next := next.DeepCopy()
+		next.Namespace = r.Namespaces[i]
+		err = r.replace(ctx, &secrets[i], next)
+	}
+	if err != nil {
+		return fmt.Errorf("rewrap Secret %s: %w", name, err)
+	}
+	r.Logger.Info("rewrapped a volume key", "secret", name, "version", latest)
+	return nil
+}
+
+// rewrapped returns a new Secret with the key that the existing ones agree on.
+func (r *rewrapper) rewrapped(ctx context.Context, secrets *[2]corev1.Secret) (*corev1.Secret, error) {
+	backup := &secrets[1]
+	key, err := r.Service.Read(ctx, backup)
+	if err != nil {
+		return nil, err
+	}
+	if secrets[0].Name != "" {
+		other, err := r.Service.Read(ctx, &secrets[0])
+		if err != nil {
+			return nil, err
+		}
+		if !bytes.Equal(key, other) || secrets[0].Labels[volume.LabelKeyNamespace] != backup.Labels[volume.LabelKeyNamespace] {
+			return nil, fmt.Errorf("the Secrets in %s and %s differ, so neither was changed", r.Namespaces[0], r.Namespaces[1])
+		}
+	}
+	next := &corev1.Secret{Type: backup.Type,
+		ObjectMeta: metav1.ObjectMeta{Name: backup.Name, Labels: backup.Labels, Annotations: backup.Annotations}}
+	// kubectl apply, as used to restore a key, stores a copy of the data there.
+	delete(next.Annotations, corev1.LastAppliedConfigAnnotation)
+	return next, r.Service.Write(ctx, next, key)
+}
+
+// replace stores next in place of old, which is empty if it does not exist.
+func (r *rewrapper) replace(ctx context.Context, old, next *corev1.Secret) error {
+	if old.Name != "" && (old.Immutable == nil || !*old.Immutable) {
+		next.ResourceVersion = old.ResourceVersion
+		return r.Live.Update(ctx, next)
+	}
+	if old.Name != "" {
+		// A dry run finds missing permissions and quotas while the old Secret is still there.
+		if err := r.Live.Create(ctx, next.DeepCopy(), client.DryRunAll); client.IgnoreAlreadyExists(err) != nil {
+			return err
+		}
+		if err := r.Live.Delete(ctx, old, client.Preconditions{UID: &old.UID, ResourceVersion: &old.ResourceVersion}); err != nil {
+			return err
+		}
+	}
+	return r.Live.Create(ctx, next)
+}

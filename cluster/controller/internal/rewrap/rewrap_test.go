@@ -1,0 +1,125 @@
+package rewrap
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"testing"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/client/fake"
+	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
+
+	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/cluster/internal/volumekey"
+	"github.com/remora-storage/remora/cluster/internal/volumekey/transittest"
+	"github.com/remora-storage/remora/volume/health"
+)
+
+const key = "the volume's key"
+
+type world struct {
+	rewrapper
+	t      *testing.T
+	server *transittest.Server
+	writes int // that succeed before the API server fails
+	state  rules.State
+}
+
+// newWorld has one unwrapped key, in both namespaces.
+func newWorld(t *testing.T) *world {
+	w := &world{t: t, server: transittest.Start(t), writes: 1000}
+	write := func(do func() error) error {
+		if w.writes--; w.writes < 0 {
+			return errors.New("connection refused")
+		}
+		return do()
+	}
+	objects := fake.NewClientBuilder().WithInterceptorFuncs(interceptor.Funcs{
+		Create: func(ctx context.Context, c client.WithWatch, o client.Object, opts ...client.CreateOption) error {
+			return write(func() error { return c.Create(ctx, o, opts...) })
+		},
+		Delete: func(ctx context.Context, c client.WithWatch, o client.Object, opts ...client.DeleteOption) error {
+			return write(func() error { return c.Delete(ctx, o, opts...) })
+		}}).Build()
+	w.Config = Config{Live: objects, Cached: objects, Namespaces: [2]string{"system", "keys"},
+		Metrics: NewMetrics(prometheus.NewRegistry()), Logger: slog.New(slog.DiscardHandler)}
+	for _, namespace := range w.Namespaces {
+		s := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "volume-1"}}
+		require.NoError(t, w.Service.Write(t.Context(), s, []byte(key)))
+		require.NoError(t, objects.Create(t.Context(), s))
+	}
+	w.use("transit/remora")
+	return w
+}
+
+func (w *world) use(transitKey string) {
+	var err error
+	w.Service, err = volumekey.New(volumekey.Config{Address: w.server.URL, Key: transitKey, TokenFile: w.server.TokenFile})
+	require.NoError(w.t, err)
+}
+
+// stored checks that all Secrets hold the key, and returns their versions.
+func (w *world) stored() (versions []volumekey.Version) {
+	var all corev1.SecretList
+	require.NoError(w.t, w.Live.List(w.t.Context(), &all))
+	for i := range all.Items {
+		got, err := w.Service.Read(w.t.Context(), &all.Items[i])
+		require.NoError(w.t, err)
+		require.Equal(w.t, key, string(got))
+		versions = append(versions, volumekey.VersionOf(&all.Items[i]))
+	}
+	return versions
+}
+
+func (w *world) reason() string { return w.round(w.t.Context(), &w.state).Reason }
+
+func TestKeysFollowTheKeyService(t *testing.T) {
+	w := newWorld(t)
+	both := func(v volumekey.Version) []volumekey.Version { return []volumekey.Version{v, v} }
+	w.state.Nodes = map[string]rules.Node{"old": {Report: &health.Node{}}}
+	require.Equal(t, "RewrapFailed", w.reason())
+	require.Equal(t, both(""), w.stored(), "one plugin could not read a wrapped key")
+	w.state.Nodes["old"].Report.KeyService = true
+	require.Equal(t, "KeysRewrapped", w.reason())
+	require.Equal(t, both("transit/remora vault:v1"), w.stored())
+
+	w.server.Change(func(s *transittest.State) { s.Version, s.Sealed = 2, true })
+	require.Equal(t, "KeyServiceUnusable", w.reason())
+	w.server.Change(func(s *transittest.State) { s.Sealed = false })
+	require.Equal(t, "KeysRewrapped", w.reason())
+	w.server.Change(func(s *transittest.State) { s.MinVersion = 2 })
+	require.Equal(t, both("transit/remora vault:v2"), w.stored())
+
+	w.use(volumekey.Unwrapped)
+	require.Equal(t, "KeysRewrapped", w.reason())
+	require.Equal(t, both(""), w.stored())
+}
+
+func TestAKeySurvivesAFailureAtEveryWrite(t *testing.T) {
+	for writes := range 6 {
+		w := newWorld(t)
+		w.writes = writes
+		require.Equal(t, "RewrapFailed", w.reason())
+		require.NotEmpty(t, w.stored())
+		w.writes = 1000
+		require.Equal(t, "KeysRewrapped", w.reason())
+		require.NotEmpty(t, w.stored())
+		require.NotContains(t, w.stored(), volumekey.Version(""), "after %d writes", writes)
+	}
+}
+
+func TestSecretsThatDifferAreKept(t *testing.T) {
+	w := newWorld(t)
+	var s corev1.Secret
+	require.NoError(t, w.Live.Get(t.Context(), client.ObjectKey{Namespace: "keys", Name: "volume-1"}, &s))
+	s.Data["key"] = volumekey.Format([]byte("another key"))
+	require.NoError(t, w.Live.Update(t.Context(), &s))
+	before := w.writes
+	require.Contains(t, w.round(t.Context(), &w.state).Message, "differ")
+	require.Equal(t, before, w.writes)
+}

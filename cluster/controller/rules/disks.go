@@ -1,0 +1,99 @@
+package rules
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/volume/health"
+)
+
+// MinFreeSpace is the free space that a new replica needs in addition to its data.
+const MinFreeSpace = 256 << 20
+
+// spaceNeeded returns the free space that a node needs for a new replica of a volume.
+func spaceNeeded(o *v1alpha1.VolumeObject) int64 {
+	return MinFreeSpace + onDisk(o, o.Spec.Size/100*usedPercent(o))
+}
+
+// diskFault returns the fault that the node's plugin reports of its data directory, if any.
+func (n Node) diskFault() health.DiskFault {
+	if n.Report == nil {
+		return ""
+	}
+	return n.Report.Disk
+}
+
+// faultUnder returns the fault of the disk that holds a member, or of its node's data directory.
+func (s *State) faultUnder(m v1alpha1.Member) health.DiskFault {
+	n := s.Nodes[m.Node]
+	if n.Report == nil {
+		return ""
+	}
+	return cmp.Or(n.Report.Disk, n.Report.DiskOf(m.Disk).Fault)
+}
+
+// onFailedDisk reports whether one of a node's additional disks has failed with a member on it.
+func (s *State) onFailedDisk(m v1alpha1.Member) bool {
+	return health.DiskID(m.Disk) != "" && s.Nodes[m.Node].diskFault() == "" && s.faultUnder(m).Failed()
+}
+
+// hasSlowDisk reports whether any disk of the node is slow. The replicas there may still be in sync.
+func (n Node) hasSlowDisk() bool {
+	return n.Report != nil && slices.ContainsFunc(n.Report.Disks, func(d health.Disk) bool { return d.Fault == health.DiskSlow })
+}
+
+// UsableDisks returns the healthy disks of a node that have the tags. The node must have a report.
+func (n Node) UsableDisks(tags []string) (disks []health.Disk) {
+	for _, d := range n.Report.DataDisks() {
+		if d.Fault == "" && n.Report.Disk == "" && d.HasTags(tags) {
+			disks = append(disks, d)
+		}
+	}
+	return disks
+}
+
+// lacksDisk returns why a node has no disk for the replicas of a class, or "" if it has one.
+func (n Node) lacksDisk(tags []string) string {
+	tagged := slices.IndexFunc(n.Report.DataDisks(), func(d health.Disk) bool { return d.HasTags(tags) })
+	switch {
+	case len(n.UsableDisks(tags)) > 0:
+		return ""
+	case tagged < 0:
+		return fmt.Sprintf("without a disk that has the tags %v", tags)
+	}
+	return "with a disk that is " + cmp.Or(n.Report.Disk, n.Report.DataDisks()[tagged].Fault).Describe()
+}
+
+// lacksSpace returns why no disk of a suitable node has space for a new replica, or "" if one has.
+// The node's load also covers the replicas that were placed after its last report.
+func (p *pass) lacksSpace(node string, o *v1alpha1.VolumeObject) string {
+	n, size, why := p.Nodes[node], onDisk(o, o.Spec.Size), "without enough free space"
+	var capacity int64
+	for _, d := range n.Report.Disks {
+		capacity = health.AddSizes(capacity, d.Capacity)
+	}
+	for _, d := range n.UsableDisks(p.Classes[o.Spec.Class].DiskTags) {
+		switch {
+		case d.Free < spaceNeeded(o):
+		case d.Uncommitted() < size || capacity > 0 && size > capacity-p.load[node]:
+			why = "at the limit of the overcommit ratio"
+		default:
+			return ""
+		}
+	}
+	return why
+}
+
+// CheckGrowth returns an error if a disk's overcommit ratio does not allow a volume to grow to size.
+func (s *State) CheckGrowth(o *v1alpha1.VolumeObject, size int64) error {
+	more := onDisk(o, size) - onDisk(o, o.Spec.Size)
+	for _, m := range o.Status.Members {
+		if r := s.Nodes[m.Node].Report; r != nil && !m.Lost && !m.Witness && r.DiskOf(m.Disk).Uncommitted() < more {
+			return fmt.Errorf("size %s exceeds the overcommit ratio of the disk %s on node %s; fix: request less, or "+
+				"ask an administrator to free that disk or to raise --overcommit", v1alpha1.FormatSize(size), r.DiskOf(m.Disk).Path, m.Node)
+		}
+	}
+	return nil
+}
