@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"time"
 	_ "time/tzdata" // for the time zones of schedules: the image has none
 
 	"github.com/go-logr/logr"
@@ -61,6 +62,14 @@ The standard OTEL_* variables configure the export of traces and metrics (docs/t
 	f.StringVar(&cfg.SidecarImage, "sidecar-image", os.Getenv("SIDECAR_IMAGE"),
 		"upgrade the sidecars of running pods to this image, one at a time; empty disables upgrades "+
 			"(default SIDECAR_IMAGE of the environment)")
+	f.DurationVar(&cfg.Schedules.MinInterval, "min-schedule-interval", time.Minute,
+		"least time between two snapshots of a SnapshotSchedule; more frequent schedules are slowed down")
+	f.IntVar(&cfg.Schedules.PerNamespace, "max-schedules", 50, "number of SnapshotSchedules that run in a namespace; 0 means no limit")
+	f.BoolVar(&cfg.PublicMetrics, "public-tenant-metrics", false,
+		"serve the metrics that name namespaces without a bearer token (docs/metrics.md)")
+	addMaxLimitFlags(c, &cfg.MaxLimits)
+	addBudgetFlags(c, &cfg.Budgets)
+	addKeyServiceFlags(c, &cfg.KeyService)
 	f.StringVar(&cfg.Namespace, "namespace", "remora-system", "namespace in which Remora is installed")
 	f.StringVar(&cfg.Listen, "listen", ":9446", "HOST:PORT on which to serve /healthz and /metrics; empty disables them")
 	f.StringVar(&kubeconfigPath, "kubeconfig", "", "path to a kubeconfig file; empty uses the in-cluster configuration")

@@ -1,10 +1,13 @@
 package main
 
 import (
+	"errors"
+	"fmt"
 	"log/slog"
 	"net"
 	"os"
 	"strconv"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -19,7 +22,8 @@ import (
 // nodeCommand returns the command that the DaemonSet remora-node runs.
 func nodeCommand() *cobra.Command {
 	var cfg node.Config
-	var cluster node.Cluster
+	var keyService node.KeyService
+	cluster := node.Cluster{BackgroundRate: 400 << 20}
 	var kubeconfig, namespace, logFormat string
 	c := &cobra.Command{
 		Use:   "node",
@@ -47,7 +51,14 @@ The standard OTEL_* variables configure the export of traces and metrics (docs/t
 			if err != nil {
 				return err
 			}
-			keys := kube.Keys{Client: client, Namespace: namespace}
+			if err := checkTenantFlags(cmd, cfg, cluster); err != nil {
+				return err
+			}
+			keys, err := kube.Keys{Client: client, Namespace: namespace}.WithService(keyService)
+			if err != nil {
+				return err
+			}
+			cfg.Reservations, cluster.KeyService = kube.Reservations{Client: client, Namespace: namespace}, keyService.Address != ""
 			if cluster.Address != "" {
 				cluster.API, cluster.Namespace, cluster.Pod = client, namespace, os.Getenv("POD_NAME")
 				cfg.Cluster, keys.Fallback = &cluster, v1alpha1.KeysNamespace
@@ -86,8 +97,33 @@ The standard OTEL_* variables configure the export of traces and metrics (docs/t
 			"(default POD_IP of the environment, port 9444)")
 	f.StringVar(&cluster.KeyCache, "key-cache", "/run/remora",
 		"in-memory directory that caches volume keys and bucket settings for API server outages")
+	f.StringArrayVar(&cfg.Disks, "disk", nil, "`PATH[:TAG,...]` at which a disk for new replicas is mounted, with tags "+
+		"that classes can select (repeatable; default: --root; see docs/disks.md)")
+	f.Float64Var(&cfg.Overcommit, "overcommit", 0,
+		"limit the total size of the replicas on a disk to `RATIO` times its size (default: no limit)")
+	f.IntVar(&cfg.DiskShare, "disk-share", 100, "`PERCENT` of each disk that one namespace may fill")
+	f.Var(sizeFlag{&cluster.BackgroundRate}, "background-rate", "bytes per second for all rebuilds, scrubs and uploads on the node")
+	f.DurationVar(&cluster.SyncTarget, "sync-latency-target", 10*time.Millisecond,
+		"sync latency above which heavy tenants are slowed to a fair share of a disk; 0 turns fair shares off")
+	f.Var(sizeFlag{&cfg.Budgets.Bucket}, "bucket-budget", "limit on what a namespace stores in each bucket, unless it has "+
+		"the annotation "+v1alpha1.AnnotationBucketBudget)
+	addBudgetFlags(c, &cfg.Budgets)
+	addKeyServiceFlags(c, &keyService)
 	f.StringVar(&namespace, "namespace", "remora-system", "namespace of the Secrets that hold the volume keys")
 	f.StringVar(&kubeconfig, "kubeconfig", "", "path to a kubeconfig file; empty uses the in-cluster configuration")
 	f.StringVar(&logFormat, "log-format", "json", "log format: text or json")
 	return c
+}
+
+// checkTenantFlags refuses the values that Config would take for "no limit".
+func checkTenantFlags(cmd *cobra.Command, cfg node.Config, cluster node.Cluster) error {
+	switch {
+	case cfg.DiskShare == 0:
+		return errors.New("--disk-share 0: allowed is a percentage from 1 to 100")
+	case cfg.Overcommit == 0 && cmd.Flags().Changed("overcommit"):
+		return errors.New("--overcommit 0: allowed is a ratio of 0.1 or more, such as 2; omit it for no limit")
+	case cluster.SyncTarget < 0:
+		return fmt.Errorf("--sync-latency-target %v: must not be negative", cluster.SyncTarget)
+	}
+	return nil
 }

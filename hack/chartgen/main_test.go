@@ -56,6 +56,7 @@ func execute(text string, values map[string]any) (string, error) {
 			return string(b)
 		},
 		"contains":      func(part, s string) bool { return strings.Contains(s, part) },
+		"hasPrefix":     func(prefix, s string) bool { return strings.HasPrefix(s, prefix) },
 		"regexMatch":    regexp.MatchString,
 		"genPrivateKey": func(kind string) string { return kind },
 		"buildCustomCert": func(certificate, _ string) (*x509.Certificate, error) {
@@ -190,6 +191,8 @@ func TestBadValues(t *testing.T) {
 		want  string
 	}{
 		{map[string]any{"kubletDir": "/x"}, "kubletDir"},
+		{map[string]any{"disks": []any{map[string]any{"path": "mnt/a"}}}, "disks"},
+		{map[string]any{"tenants": map[string]any{"budget": "0Gi"}}, "budget"},
 		{map[string]any{"certificate": "letsencrypt"}, "certificate"},
 		{map[string]any{"mode": "dev"}, "mode"},
 		{map[string]any{"kubeletDir": "var/lib"}, "kubeletDir"},
@@ -214,6 +217,8 @@ func TestBadValues(t *testing.T) {
 		{map[string]any{"caBundle": "QUJD"}, `certificate is "self-signed", which provides its own CA`},
 		{map[string]any{"webhookPort": 8080}, "webhookPort and webhookMetricsPort are both 8080"},
 		{map[string]any{"webhookMetricsPort": 8081}, "8081"},
+		{node{"disks": []any{node{"path": "/a"}, node{"path": "/a"}}}, "list each disk once"},
+		{node{"mode": "privileged", "tenants": node{"budget": "1Ti"}}, "need the node plugin"},
 		{node{"otelEnv": node{"OTEL_EXPORTER_OTLP_ENDPOINT": "http://collector:4318"}}, "set otlpEndpoint"},
 	} {
 		require.Empty(t, schemaErrors(t, c.given))

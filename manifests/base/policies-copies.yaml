@@ -12,7 +12,7 @@ spec:
   - expression: "!has(oldObject.status) || has(object.status) && object.status == oldObject.status"
     message: >-
       the status of a Volume is managed by Remora, and an incorrect status can cause data loss; allowed: spec.size,
-      spec.replicas, spec.reclaim, spec.keepFor; for other changes, see kubectl remora --help
+      spec.replicas, spec.reclaim, spec.keepFor, spec.limits; for other changes, see kubectl remora --help
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
@@ -30,7 +30,9 @@ spec:
   matchConditions:
   - {name: a-node-plugin, expression: "request.userInfo.username == 'system:serviceaccount:remora-system:remora-node'"}
   validations:
-  - expression: "object.metadata.name == 'node.' + request.userInfo.extra['authentication.kubernetes.io/node-name'][0]"
+  - expression: >-
+      object.metadata.name.startsWith('budget.') && !('remora.dev/contact' in object.metadata.labels) ||
+      object.metadata.name == 'node.' + request.userInfo.extra['authentication.kubernetes.io/node-name'][0]
     message: a node plugin may only write the address book entry (ConfigMap node.NAME) of its own node
 ---
 apiVersion: admissionregistration.k8s.io/v1

@@ -21,7 +21,10 @@ rules:
 - {apiGroups: [""], resources: [persistentvolumeclaims, namespaces], verbs: [list, watch]}
 - {apiGroups: [""], resources: [persistentvolumeclaims/status], verbs: [update]}
 - {apiGroups: [""], resources: [persistentvolumes], verbs: [list, watch, create, update, delete]}
-- {apiGroups: [storage.k8s.io], resources: [storageclasses], verbs: [list, watch]}
+- {apiGroups: [storage.k8s.io], resources: [storageclasses, volumeattributesclasses], verbs: [list, watch]}
+# To authorize the clients that scrape the metrics of tenants.
+- {apiGroups: [authentication.k8s.io], resources: [tokenreviews], verbs: [create]}
+- {apiGroups: [authorization.k8s.io], resources: [subjectaccessreviews], verbs: [create]}
 # To fail pods over and to update sidecar images.
 - {apiGroups: [""], resources: [pods], verbs: [get, list, watch, patch, delete]}
 - {apiGroups: [""], resources: [events], verbs: [create]}
@@ -46,8 +49,8 @@ kind: Role
 metadata: {name: remora-controller, namespace: remora-system, labels: {app.kubernetes.io/component: copies}}
 rules:
 - {apiGroups: [coordination.k8s.io], resources: [leases], verbs: [get, create, update]}
-- {apiGroups: [""], resources: [configmaps], verbs: [list, watch, delete]}
-- {apiGroups: [""], resources: [secrets], verbs: [get, delete]}
+- {apiGroups: [""], resources: [configmaps], verbs: [list, watch, create, update, delete]}
+- {apiGroups: [""], resources: [secrets], verbs: [get, create, update, delete]}
 - {apiGroups: [""], resources: [pods], verbs: [create]}
 - {apiGroups: [policy], resources: [poddisruptionbudgets], verbs: [list, watch, create, update]}
 - {apiGroups: [storage.k8s.io], resources: [csistoragecapacities], verbs: [list, watch, create, update, delete]}

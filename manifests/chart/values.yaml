@@ -17,6 +17,34 @@ caBundle: ""
 # The directory on each node that stores volume data. Put it on a fast disk. Do not change it while
 # volumes exist.
 dataDir: /var/lib/remora
+# The disks for new replicas, such as [{path: /mnt/nvme0, tags: [nvme]}] (docs/disks.md). If empty,
+# replicas are stored in dataDir.
+disks: []
+# Limit the total size of the replicas on a disk to this multiple of its size, such as 2. If null,
+# there is no limit.
+overcommit: null
+# Limits for every namespace and every class (docs/tenants.md). Null means no limit.
+tenants:
+  budget: null        # total size of a namespace's volumes, such as 500Gi
+  bucketBudget: null  # what a namespace stores in each bucket, such as 2Ti
+  diskShare: null     # percentage of each disk that a namespace may fill, such as 50
+  maxVolumeSize: null # such as 1Ti
+  maxIOPS: null       # of one volume, such as 10000
+  maxBandwidth: null  # of one volume, such as 250Mi
+# Bytes per second for all rebuilds, scrubs and uploads on a node, or "none". If null, it is 400Mi.
+backgroundRate: null
+# The sync latency above which heavy tenants are slowed to a fair share of a disk. If null, it is
+# 10ms. 0s turns fair shares off.
+syncLatencyTarget: null
+# An OpenBao or Vault server that wraps volume keys (docs/keys.md).
+keyService:
+  address: ""             # such as https://openbao.example:8200
+  key: transit/remora     # the transit key, or "none" to unwrap all volume keys
+  role: kubernetes/remora # the role under which Remora's service accounts log in
+  tokenSecret: ""         # a Secret with the key "token", to use instead of the role
+  caSecret: ""            # a Secret with the key "ca.crt"
+# Whether the keepers and the controller serve the metrics of all namespaces without a bearer token.
+publicTenantMetrics: false
 # The kubelet's root directory (--root-dir). k0s uses /var/lib/k0s/kubelet, and MicroK8s uses
 # /var/snap/microk8s/common/var/lib/kubelet.
 kubeletDir: /var/lib/kubelet

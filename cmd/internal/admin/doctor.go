@@ -123,6 +123,7 @@ func (e *examination) node(c health.Contact) {
 	case !n.Report.Keeper:
 		e.add(doctor.Warns, about, "has no keeper, so it cannot hold replicas", "see why: "+pods)
 	}
+	e.disks(c.Node)
 	const soon = 90 * 24 * time.Hour
 	if roots, err := identity.ParseRoots(c.Authority, c.Node); err == nil && roots[0].NotAfter.Sub(e.Now) < soon {
 		e.add(doctor.Warns, about, "its certificate authority expires on "+roots[0].NotAfter.Format(time.DateOnly),
@@ -159,5 +160,18 @@ func (e *examination) pod(pod *corev1.Pod, unreachable []corev1.Event, revision 
 	if newest := revision(pod, set.Name); newest != "" && newest != pod.Labels["controller-revision-hash"] {
 		e.add(doctor.Warns, about, "is not ready, and its StatefulSet will not update it to the new template until it is",
 			fmt.Sprintf("kubectl -n %s delete pod %s", pod.Namespace, pod.Name))
+	}
+}
+
+// disks reports the faults of a node's disks other than its data directory.
+func (e *examination) disks(node string) {
+	if e.Nodes[node].Report == nil {
+		return
+	}
+	for _, d := range e.Nodes[node].Report.Disks {
+		if d.ID != "" && d.Fault != "" {
+			e.add(doctor.Warns, "node "+node, "its disk "+d.Path+" is "+d.Fault.Describe(),
+				"mount a healthy, separate file system there; see docs/disks.md")
+		}
 	}
 }

@@ -122,6 +122,23 @@ tests:
       exp_annotations: {summary: "The bucket of class bad is unusable. For the cause, run kubectl remora doctor."}
 - interval: 1m
   input_series:
+  - {series: 'remora_node_data_disk_usable{pod="p",path="/bad"}', values: 0x30}
+  - {series: 'remora_node_data_disk_usable{pod="p",path="/good"}', values: 1x23 0x7}
+  - {series: 'remora_controller_key_service_up{pod="bad"}', values: 0x30}
+  - {series: 'remora_controller_key_service_up{pod="good"}', values: 1x23 0x7}
+  alert_rule_test:
+  - alertname: RemoraDiskUnusable
+    eval_time: 25m
+    exp_alerts:
+    - exp_labels: {severity: warning, pod: p, path: /bad}
+      exp_annotations: {summary: "The disk /bad of node plugin p is unusable. For the cause, run kubectl remora doctor."}
+  - alertname: RemoraKeyServiceUnusable
+    eval_time: 25m
+    exp_alerts:
+    - exp_labels: {severity: critical, pod: bad}
+      exp_annotations: {summary: "The key service is unusable, so new volumes and replicas cannot start. For the cause, run kubectl -n remora-system get events."}
+- interval: 1m
+  input_series:
   - {series: 'remora_bucket_log_lag_seconds{volume="bad"}', values: 0+60x30}
   - {series: 'remora_bucket_log_lag_seconds{volume="good"}', values: 0+60x14 5x15}
   alert_rule_test:

@@ -1,5 +1,23 @@
 {{- /* Rejects conflicting values, which values.schema.json cannot express. This template renders no objects. */}}
+{{- range $i, $disk := .Values.disks }}
+  {{- range $j, $other := $.Values.disks }}
+    {{- if and (ne $i $j) (hasPrefix (printf "%s/" $other.path) (printf "%s/" $disk.path)) }}
+      {{- fail (printf "disks: %s overlaps %s; fix: list each disk once, with all of its tags" $disk.path $other.path) }}
+    {{- end }}
+  {{- end }}
+  {{- if or (hasPrefix (printf "%s/" $.Values.dataDir) $disk.path) (hasPrefix (printf "%s/" $disk.path) $.Values.dataDir) }}
+    {{- fail (printf "disks: %s overlaps dataDir %s; fix: mount the disk elsewhere" $disk.path $.Values.dataDir) }}
+  {{- end }}
+{{- end }}
+{{- if and (not (.Values.keyService).address) (or (.Values.keyService).tokenSecret (.Values.keyService).caSecret) }}
+  {{- fail "keyService.address is missing, so volume keys would not be wrapped; fix: set it, or unset tokenSecret and caSecret" }}
+{{- end }}
 {{- if eq .Values.mode "privileged" }}
+  {{- $limited := false }}
+  {{- range .Values.tenants }}{{ $limited = or $limited . }}{{ end }}
+  {{- if or .Values.disks .Values.overcommit (.Values.keyService).address $limited }}
+    {{- fail "disks, overcommit, tenants and keyService need the node plugin, which is not installed in mode \"privileged\"; fix: unset them, or set mode to \"node\"" }}
+  {{- end }}
   {{- if ne .Values.kubeletDir "/var/lib/kubelet" }}
     {{- fail (printf "kubeletDir %q only applies to the node plugin, which is not installed in mode \"privileged\"; fix: unset kubeletDir, or set mode to \"node\"" .Values.kubeletDir) }}
   {{- end }}

@@ -39,6 +39,16 @@ spec:
         args:
         - controller
         - --namespace=$(POD_NAMESPACE)
+        {{- template "remora.sharedArgs" . }}
+        {{- with (.Values.tenants).maxIOPS }}
+        - --max-iops={{ toJson . }}
+        {{- end }}
+        {{- with (.Values.tenants).maxBandwidth }}
+        - --max-bandwidth={{ . }}
+        {{- end }}
+        {{- if .Values.publicTenantMetrics }}
+        - --public-tenant-metrics
+        {{- end }}
         {{- range .Values.controllerArgs }}
         - {{ toJson . }}
         {{- end }}
@@ -51,6 +61,11 @@ spec:
         readinessProbe: {httpGet: {path: /healthz, port: http}, periodSeconds: 2}
         resources: {requests: {cpu: 50m, memory: 64Mi}}
         securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
+      {{- if or (.Values.keyService).tokenSecret (.Values.keyService).caSecret }}
+        volumeMounts: [{name: key-service, mountPath: /key-service, readOnly: true}]
+      volumes:
+      {{- template "remora.keyServiceVolume" .Values.keyService }}
+      {{- end }}
 ---
 # Keep one controller running. Without a controller, a node drain would never finish.
 apiVersion: policy/v1

@@ -40,7 +40,7 @@ spec:
       containers:
       - name: keeper
         image: {{ .Values.image }}
-        args: [keeper, --root={{ .Values.dataDir }}]
+        args: [keeper, --root={{ .Values.dataDir }}{{ if .Values.publicTenantMetrics }}, --public-tenant-metrics{{ end }}]
         env:
         - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
         - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
@@ -58,7 +58,9 @@ spec:
         volumeMounts:
         - {name: root, mountPath: {{ .Values.dataDir }}, mountPropagation: HostToContainer}
         - {name: run, mountPath: /run/remora}
+        {{- template "remora.diskMounts" . }}
       volumes:
       - {name: root, hostPath: {path: {{ .Values.dataDir }}, type: DirectoryOrCreate}}
       - {name: run, emptyDir: {medium: Memory}}
+      {{- template "remora.diskVolumes" . }}
 {{- end }}

@@ -39,6 +39,25 @@ spec:
         {{- if not .Values.blockVolumes }}
         - --no-block-volumes
         {{- end }}
+        {{- range .Values.disks }}
+        - --disk={{ .path }}{{ range $i, $tag := .tags }}{{ if $i }},{{ else }}:{{ end }}{{ $tag }}{{ end }}
+        {{- end }}
+        {{- with .Values.overcommit }}
+        - --overcommit={{ . }}
+        {{- end }}
+        {{- with (.Values.tenants).diskShare }}
+        - --disk-share={{ . }}
+        {{- end }}
+        {{- with (.Values.tenants).bucketBudget }}
+        - --bucket-budget={{ . }}
+        {{- end }}
+        {{- with .Values.backgroundRate }}
+        - --background-rate={{ . }}
+        {{- end }}
+        {{- with .Values.syncLatencyTarget }}
+        - --sync-latency-target={{ . }}
+        {{- end }}
+        {{- template "remora.sharedArgs" . }}
         env:
         - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
         - {name: HOST_IP, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
@@ -61,10 +80,18 @@ spec:
         - {name: registry, mountPath: {{ .Values.kubeletDir }}/plugins_registry}
         - {name: root, mountPath: {{ .Values.dataDir }}, mountPropagation: HostToContainer}
         - {name: keys, mountPath: /run/remora}
+        {{- template "remora.diskMounts" . }}
+        {{- if or (.Values.keyService).tokenSecret (.Values.keyService).caSecret }}
+        - {name: key-service, mountPath: /key-service, readOnly: true}
+        {{- end }}
       volumes:
       - {name: pods, hostPath: {path: {{ .Values.kubeletDir }}/pods, type: Directory}}
       - {name: plugin, hostPath: {path: {{ .Values.kubeletDir }}/plugins/remora.dev, type: DirectoryOrCreate}}
       - {name: registry, hostPath: {path: {{ .Values.kubeletDir }}/plugins_registry, type: Directory}}
       - {name: root, hostPath: {path: {{ .Values.dataDir }}, type: DirectoryOrCreate}}
       - {name: keys, emptyDir: {medium: Memory}}
+      {{- template "remora.diskVolumes" . }}
+      {{- if or (.Values.keyService).tokenSecret (.Values.keyService).caSecret }}
+      {{- template "remora.keyServiceVolume" .Values.keyService }}
+      {{- end }}
 {{- end }}

@@ -33,6 +33,9 @@ rules:
 # To read the eviction thresholds from the node's own kubelet. This subresource (Kubernetes 1.33)
 # grants no access to the rest of the kubelet API.
 - {apiGroups: [""], resources: [nodes/configz], verbs: [get]}
+# To authorize the clients that scrape the metrics of tenants from the keeper.
+- {apiGroups: [authentication.k8s.io], resources: [tokenreviews], verbs: [create]}
+- {apiGroups: [authorization.k8s.io], resources: [subjectaccessreviews], verbs: [create]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -47,8 +50,8 @@ metadata: {name: remora-node, namespace: {{ .Release.Namespace }}}
 rules:
 - {apiGroups: [""], resources: [secrets], verbs: [get, create]}
 # The address book has one ConfigMap per node. An admission policy restricts each node plugin to its
-# own entry.
-- {apiGroups: [""], resources: [configmaps], verbs: [list, watch, create, update]}
+# own entry, and to the reservations of namespaces' budgets.
+- {apiGroups: [""], resources: [configmaps], verbs: [get, list, watch, create, update]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

@@ -21,3 +21,11 @@ kind: ClusterRoleBinding
 metadata: {name: remora-classes}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: remora-classes}
 subjects: [{kind: Group, name: "system:authenticated", apiGroup: rbac.authorization.k8s.io}]
+---
+# Bind this role to the service account whose token scrapes the keepers and the controller
+# (docs/metrics.md).
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {name: remora-metrics}
+rules:
+- {nonResourceURLs: [/metrics], verbs: [get]}

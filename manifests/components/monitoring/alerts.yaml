@@ -100,6 +100,18 @@ spec:
       labels: {severity: warning}
       annotations:
         summary: The bucket of class {{ $labels.class }} is unusable. For the cause, run kubectl remora doctor.
+    - alert: RemoraDiskUnusable
+      expr: remora_node_data_disk_usable == 0
+      for: 5m
+      labels: {severity: warning}
+      annotations:
+        summary: The disk {{ $labels.path }} of node plugin {{ $labels.pod }} is unusable. For the cause, run kubectl remora doctor.
+    - alert: RemoraKeyServiceUnusable
+      expr: remora_controller_key_service_up == 0
+      for: 2m
+      labels: {severity: critical}
+      annotations:
+        summary: The key service is unusable, so new volumes and replicas cannot start. For the cause, run kubectl -n remora-system get events.
     - alert: RemoraLogNotShipped
       expr: remora_bucket_log_lag_seconds > 600
       for: 10m

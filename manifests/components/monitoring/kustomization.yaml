@@ -3,7 +3,7 @@
 #   components: [../../components/monitoring]
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
-resources: [podmonitors.yaml, alerts.yaml]
+resources: [podmonitors.yaml, token.yaml, alerts.yaml]
 configMapGenerator:
 - name: remora-dashboard
   namespace: remora-system

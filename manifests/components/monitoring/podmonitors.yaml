@@ -29,6 +29,7 @@ spec:
   podMetricsEndpoints:
   - port: metrics
   - port: http
+    authorization: {credentials: {name: remora-metrics, key: token}}
     # Label the replicas that a keeper serves with their tenant's namespace, so that they are
     # grouped with the replica in the pod.
     metricRelabelings: [{sourceLabels: [tenant], regex: (.+), targetLabel: namespace}]
