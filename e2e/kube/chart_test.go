@@ -4,6 +4,7 @@ package kube
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,23 +17,45 @@ import (
 	"github.com/remora-storage/remora/e2e/cluster/binaries"
 )
 
-// helm runs Helm from PATH, or else installs it from conda-forge.
-func (s *space) helm(args ...string) {
+// program returns the path of a program. One that is not in PATH is installed from conda-forge.
+func (s *space) program(name, condaPackage string) string {
 	s.t.Helper()
-	run := func(program string, args ...string) {
-		cmd := exec.Command(program, args...)
-		cmd.Dir = s.k.root
-		out, err := cmd.CombinedOutput()
-		require.NoError(s.t, err, "%s %v: %s", program, args, out)
-	}
-	program, err := exec.LookPath("helm")
-	if prefix := filepath.Join(s.k.root, ".cache", "helm"); err != nil {
-		program = filepath.Join(prefix, "bin", "helm")
+	program, err := exec.LookPath(name)
+	if prefix := filepath.Join(s.k.root, ".cache", name); err != nil {
+		program = filepath.Join(prefix, "bin", name)
 		if _, err := os.Stat(program); err != nil {
-			run("micromamba", "create", "-q", "-y", "-p", prefix, "-c", "conda-forge", "kubernetes-helm")
+			out, err := exec.Command("micromamba", "create", "-q", "-y", "-p", prefix, "-c", "conda-forge", condaPackage).CombinedOutput()
+			require.NoError(s.t, err, "%s", out)
 		}
 	}
-	run(program, append(args, "--kubeconfig", s.k.config, "-n", "remora-system")...)
+	return program
+}
+
+func (s *space) helm(args ...string) {
+	s.t.Helper()
+	cmd := exec.Command(s.program("helm", "kubernetes-helm"), append(args, "--kubeconfig", s.k.config, "-n", "remora-system")...)
+	cmd.Dir = s.k.root
+	out, err := cmd.CombinedOutput()
+	require.NoError(s.t, err, "helm %v: %s", args, out)
+}
+
+// configure gives the node plugin, the keeper and the controller the chart's values in a YAML document,
+// until the test ends.
+func (s *space) configure(values string) {
+	s.t.Helper()
+	dir := s.t.TempDir()
+	values += fmt.Sprintf("\nimage: %s\ncontrollerArgs: [--lost-after=%v, --failover-every=5s, --garbage-after=5s]", *remoraName, lostAfter)
+	require.NoError(s.t, os.WriteFile(filepath.Join(dir, "values.yaml"), []byte(values), 0o644))
+	s.helm("template", "remora", "manifests/chart", "--kube-version", binaries.Version, "-f", filepath.Join(dir, "values.yaml"),
+		"--output-dir", dir)
+	s.t.Cleanup(func() { require.NoError(s.t, s.k.install(context.WithoutCancel(s.t.Context()), "self-signed")) })
+	args := []string{"apply", "--server-side", "--force-conflicts"}
+	for _, name := range []string{"node", "keeper", "controller"} {
+		args = append(args, "-f", filepath.Join(dir, "remora", "templates", name+".yaml"))
+	}
+	s.system(args...)
+	require.NoError(s.t, s.k.rolledOut(s.t.Context()))
+	s.awaitOldPods()
 }
 
 // TestUpgradeFromReleasedChart upgrades the chart of the latest release under load, and rolls it back.

@@ -4,15 +4,19 @@ package kube
 
 import (
 	"fmt"
+	"io"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	apimeta "k8s.io/apimachinery/pkg/api/meta"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/volume/health"
 )
 
 // TestDegradedDisk makes the disk of a follower's node full, then hung, then read-only. Each time,
@@ -57,4 +61,82 @@ func TestDegradedDisk(t *testing.T) {
 	s.inNode(node, `echo test >/sys/fs/ext4/$(basename "$(findmnt -no SOURCE `+root+` | tail -n 1)")/trigger_fs_error`)
 	writesContinue("is read-only")
 	require.Zero(t, restarts(s.pod("db-0"), "writer"))
+}
+
+// mountDisks mounts a new ext4 file system at /run/disks/NAME on every node, for each name.
+func (s *space) mountDisks(size string, names ...string) {
+	for _, node := range allNodes {
+		for _, name := range names {
+			s.inNode(node, fmt.Sprintf(`set -e; truncate -s %s %s; mkfs.ext4 -qF -m 0 %[2]s
+mkdir -p %[3]s; mount -o loop,errors=remount-ro %[2]s %[3]s; rm %[2]s`, size, s.nodePath(node, name+".img"), "/run/disks/"+name))
+			s.t.Cleanup(func() { s.inNode(node, "umount -l /run/disks/"+name) })
+		}
+	}
+}
+
+// failDiskUnder makes the disk of a volume's replica on a node read-only, as ext4 does after an I/O
+// error.
+func (s *space) failDiskUnder(volume, node string) {
+	s.inNode(node, fmt.Sprintf(`set -e; device=$(findmnt -no SOURCE -T /run/disks/*/%s/%s)
+echo test >/sys/fs/ext4/$(basename "$device")/trigger_fs_error`, s.name, s.directoryOf(volume, node)))
+}
+
+// directoryOf returns the disk directory of a volume's replica on a node.
+func (s *space) directoryOf(volume, node string) string {
+	for _, m := range s.object(volume).Status.Members {
+		if m.Node == node && !m.Lost {
+			return m.Disk
+		}
+	}
+	return ""
+}
+
+// TestFailedDisk gives each node two disks. One fails under a follower, and then one under the pod's
+// own replica. A third disk is listed but never mounted.
+func TestFailedDisk(t *testing.T) {
+	admin := newFaultySpace(t)
+	admin.mountDisks("3G", "a", "b")
+	admin.configure(`disks: [{path: /run/disks/a, tags: [ssd]}, {path: /run/disks/b, tags: [ssd]},
+  {path: /run/disks/absent, tags: [hdd]}]`)
+	s := admin.neighbor("app")
+	out, _ := s.remora("doctor") // fails because of the finding
+	require.Contains(t, out, "its disk /run/disks/absent is not mounted")
+	for tag, message := range map[string]string{"hdd": "/run/disks/absent is not mounted", "tape": "instead of [tape]"} {
+		s.class(s.name+tag, "{diskTags: ["+tag+"]}")
+		s.applyBacked(barePod(tag, annotated("data"), "", idleContainer()), s.name+tag, "")
+		s.awaitEvent(tag, "NoSuitableDisk", message)
+		s.kubectl("delete", "pod", tag)
+	}
+
+	s.class(s.name, "{replicas: 3, diskTags: [ssd]}")
+	s.applyBacked(statefulSet("db", 1, postgresServer(), writerContainer("data", "-pause", "20ms")), s.name, "")
+	p := s.ready("db-0")
+	s.initPostgres(p)
+	s.inSync("data-db-0", 3)
+	load := s.startPostgresLoad("db-0")
+	s.waitForLoad(load)
+	fail := func(node string) {
+		before, began := s.directoryOf("data-db-0", node), time.Now()
+		s.failDiskUnder("data-db-0", node)
+		s.until("a replica on the other disk", func() bool {
+			now := s.directoryOf("data-db-0", node)
+			return now != "" && health.DiskID(now) != health.DiskID(before)
+		})
+		s.inSync("data-db-0", 3)
+		t.Logf("FIGURE 3/3 %v after the disk of %s failed", time.Since(began).Round(time.Second), node)
+	}
+	fail(otherThan(p.Spec.NodeName)[0])
+	require.Equal(t, p.UID, s.waitForLoad(load).UID)
+	t.Log("FIGURE longest call:", s.waitForWrites(p))
+
+	log, err := os.Open(s.logPath(p, "writer")) // the kubelet deletes it with the pod
+	require.NoError(t, err)
+	defer log.Close()
+	fail(p.Spec.NodeName)
+	text, err := io.ReadAll(log)
+	require.NoError(t, err)
+	require.NotContains(t, string(text), "FAILED", "requests must wait until the pod is replaced")
+	p = s.waitForLoad(load)
+	s.requireCommits(p, load.stop())
+	s.requireSameReplicas("data-db-0")
 }

@@ -5,9 +5,7 @@ package kube
 import (
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
-	"net/http"
 	"regexp"
 	"strconv"
 	"strings"
@@ -92,13 +90,10 @@ func TestUnauthorizedPeers(t *testing.T) {
 		_, err = conn.Bulk(t.Context(), keeperIP+":9442", transport.Request{Kind: 2, Group: ids["group"], From: ids[home], To: ids[others[0]]})
 		return err
 	}
+	token := s.metricsToken()
 	refused := func(reason string) string {
-		res, err := http.Get("http://" + keeperIP + ":9445/metrics")
-		require.NoError(t, err)
-		defer res.Body.Close()
-		text, err := io.ReadAll(res.Body)
-		require.NoError(t, err)
-		return string(regexp.MustCompile(`refused\w*\{reason="` + reason + `",tenant="` + s.name + `"\} .*`).Find(text))
+		_, text := s.scrape(keeperIP+":9445", token)
+		return regexp.MustCompile(`refused\w*\{reason="` + reason + `",tenant="` + s.name + `"\} .*`).FindString(text)
 	}
 	as := func(tenant, pod string) identity.Identity {
 		return identity.Identity{Tenant: tenant, Pod: pod, Volumes: []string{o.Name}}

@@ -127,6 +127,11 @@ func TestNamespaceRestore(t *testing.T) {
 // is running its hooks and another is uploading.
 func TestSnapshotSchedule(t *testing.T) {
 	b, s := newBackup(t), newSpace(t)
+	s.system("patch", "deployment/remora-controller", "--type=json", "-p",
+		`[{"op": "add", "path": "/spec/template/spec/containers/0/args/-", "value": "--min-schedule-interval=3s"}]`)
+	t.Cleanup(func() { require.NoError(t, s.k.install(context.WithoutCancel(t.Context()), "self-signed")) })
+	require.NoError(t, s.k.rolledOut(t.Context()))
+	s.awaitOldPods()
 	s.backedClass(b, "")
 	s.applyBacked(database(1), s.name, "")
 	s.ready("db-0")
