@@ -129,12 +129,21 @@ type sniffingConn struct {
 	first    chan struct{} // closed when the first Read has returned
 	sniffed  bool
 	mismatch *atomic.Pointer[error]
+	buffer   []byte // for ReadFrom
 }
 
 // closedByPeer reports whether the remote end closed the connection before reading all data. Reads
 // also return EPIPE if the remote end had already shut down its sending side.
 func closedByPeer(err error) bool {
 	return errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
+}
+
+// ReadFrom sends a request body in larger writes than io.Copy, because each one wakes the receiver.
+func (c *sniffingConn) ReadFrom(body io.Reader) (int64, error) {
+	if c.buffer == nil {
+		c.buffer = make([]byte, 256<<10)
+	}
+	return io.CopyBuffer(struct{ io.Writer }{c}, body, c.buffer)
 }
 
 // Read checks the first bytes received for a protocol mismatch. It must not be called concurrently.

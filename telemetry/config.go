@@ -79,7 +79,7 @@ type Config struct {
 	// RingSize is the maximum number of requests queued for export, at about 300 bytes each. When
 	// the queue is full, the oldest request is dropped. Zero means 32768.
 	RingSize int
-	// BatchSize is the maximum number of requests in one export. Zero means 512.
+	// BatchSize is the maximum number of requests in one export. Zero means 2048.
 	BatchSize int
 	// FlushEvery is the longest time that a request waits for its batch to fill. Zero means 1 s.
 	FlushEvery time.Duration
@@ -120,7 +120,7 @@ func (c Config) withDefaults() Config {
 		}
 	}
 	set(&c.RingSize, 32768)
-	set(&c.BatchSize, 512)
+	set(&c.BatchSize, 2048)
 	setDuration(&c.FlushEvery, time.Second)
 	setDuration(&c.Timeout, 10*time.Second)
 	setDuration(&c.RetryAfter, 100*time.Millisecond)

@@ -116,17 +116,13 @@ func (e *exporter) run(ctx context.Context) {
 // exported or dropped.
 func (e *exporter) exportOne(ctx context.Context) bool {
 	b := &e.batch
-	b.records = e.r.ring.take(b.records[:0], e.cfg.BatchSize)
+	b.fill(e.r.ring, e.cfg.BatchSize)
 	if len(b.records) == 0 {
 		return false
 	}
 	b.volumes = e.r.volumeNames(b.volumes)
 	b.notes = e.r.takeNotes(b.records)
 	b.skew = e.r.skew()
-	b.spans = 0
-	for i := range b.records {
-		b.spans += b.records[i].spans()
-	}
 	e.payload = e.sink.encode(e.payload[:0], b)
 	taken, err := e.deliver(ctx)
 	count := &e.r.count
@@ -147,6 +143,23 @@ func (e *exporter) exportOne(ctx context.Context) bool {
 		count.drop(dropShutdown, b.spans)
 	}
 	return true
+}
+
+// maxBatchSpans keeps an export below the 4 MiB that gRPC receivers accept by default.
+const maxBatchSpans = 8192
+
+// fill replaces the batch's records with up to size records from the ring.
+func (b *batch) fill(from *ring, size int) {
+	const step = 64
+	for b.records, b.spans = b.records[:0], 0; b.spans+step*(1+maxStages) <= maxBatchSpans; {
+		before := len(b.records)
+		if b.records = from.take(b.records, min(step, size-before)); len(b.records) == before {
+			return
+		}
+		for i := before; i < len(b.records); i++ {
+			b.spans += b.records[i].spans()
+		}
+	}
 }
 
 // deliver sends the payload, retrying until the receiver accepts or permanently rejects it. Once

@@ -107,3 +107,17 @@ func BenchmarkQueued(b *testing.B) {
 	}
 	require.Zero(b, r.count.dropped[dropQueueFull].Load())
 }
+
+func TestABatchIsBoundedByRecordsAndSpans(t *testing.T) {
+	const size = 2000
+	for stages, want := range map[uint8]int{0: size, maxStages: 896} {
+		q, b := newRing(2*size), batch{}
+		for range 2 * size {
+			q.put(&record{stages: stages})
+		}
+		b.fill(q, size)
+		require.Len(t, b.records, want)
+		require.EqualValues(t, want*(1+int(stages)), b.spans)
+		require.LessOrEqual(t, b.spans, uint64(maxBatchSpans))
+	}
+}
