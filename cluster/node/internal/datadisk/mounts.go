@@ -3,6 +3,7 @@ package datadisk
 import (
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/moby/sys/mountinfo"
@@ -54,6 +55,10 @@ func mountedDevices() (deviceOf func(path string) string, _ error) {
 		}
 		// Only on a root file system is a directory's path within the file system its absolute path.
 		if found == nil || filepath.Join(found.Root, strings.TrimPrefix(path, found.Mountpoint)) == path {
+			return ""
+		}
+		// Some systems keep /mnt and the like in memory, or in an overlay.
+		if slices.Contains([]string{"tmpfs", "ramfs", "overlay"}, found.FSType) {
 			return ""
 		}
 		return fmt.Sprint(found.Major, ":", found.Minor)
