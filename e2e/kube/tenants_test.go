@@ -77,7 +77,7 @@ func TestBudget(t *testing.T) {
 		s.until("the tenant's metrics", func() bool { _, text := s.scrape(address, token); return strings.Contains(text, s.name) })
 		code, text := s.scrape(address, "")
 		require.Equal(t, http.StatusOK, code)
-		require.Contains(t, text, "go_goroutines")
+		require.Contains(t, text, "# HELP remora_")
 		require.NotContains(t, text, s.name)
 		code, _ = s.scrape(address, plain)
 		require.Equal(t, http.StatusForbidden, code)

@@ -9,19 +9,25 @@
 //     halves the background budget.
 //  2. Each other second raises both slightly, or quickly if the disk is no longer contended.
 //  3. The level stays above the rate of the light tenants, so equal tenants get equal shares.
-//  4. Neither falls below a fixed fraction of where it began, because the disk may be slow for a
+//  4. Neither falls below a fixed fraction of its peak, because the disk may be slow for a
 //     reason that no tenant causes.
 package shares
 
-import "github.com/remora-storage/remora/volume/health"
+import (
+	"cmp"
+
+	"github.com/remora-storage/remora/volume/health"
+)
 
 const (
 	slowRise, fastRise = 1.05, 1.5
-	// minLevelFraction is of the heaviest tenant's rate when the disk became saturated.
+	// minLevelFraction is of the highest rate that a tenant has recently reached. That peak fades
+	// by peakDecay in each second without a limit.
+	peakDecay             = 0.99
 	minLevelFraction      = 1.0 / 8
 	minBackgroundFraction = 1.0 / 16
 	// minLevel is in bytes per second. A tenant that writes less is never heavy.
-	minLevel = 4 * health.MinShare
+	minLevel = 16 * health.MinShare
 )
 
 // Tenant is the recent activity of one tenant on a disk.
@@ -39,8 +45,10 @@ func (t Tenant) rate() (sum float64) {
 
 // Disk holds the limits of one disk. Its zero value has none.
 type Disk struct {
-	level, floor float64 // 0 while writes are not limited
-	background   float64 // the fraction of the background budget; 0 means all of it
+	level      float64 // 0 while writes are not limited
+	peak       float64
+	wasBusy    bool    // the previous second had a heavy tenant
+	background float64 // the fraction of the background budget; 0 means all of it
 }
 
 // contention returns the rates of the heaviest tenant and of the heaviest light one. If no tenant is
@@ -70,13 +78,16 @@ func Contended(tenants map[string]Tenant) bool {
 // Tick is called once a second. slow reports whether a sync exceeded the target in that second.
 func (d *Disk) Tick(tenants map[string]Tenant, slow bool) {
 	heavy, light, besideBackground := contention(tenants)
+	if d.level == 0 {
+		d.peak *= peakDecay
+	}
+	// A burst's first second is incomplete, and would give too low a peak.
+	wasBusy := d.wasBusy
+	d.peak, d.wasBusy = max(d.peak, heavy), heavy > minLevel/2
 	switch {
-	case slow && light > 0:
-		if d.level == 0 {
-			d.level, d.floor = heavy, max(heavy*minLevelFraction, minLevel)
-		}
-		d.level = max(min(d.level, heavy)/2, d.floor, 2*light)
-	case d.level > 2*max(heavy, d.floor):
+	case slow && light > 0 && wasBusy:
+		d.level = max(min(cmp.Or(d.level, heavy), heavy)/2, d.floor(), 2*light)
+	case d.level > 2*max(heavy, d.floor()):
 		d.level = 0
 	default:
 		d.level *= rise(light > 0)
@@ -87,6 +98,8 @@ func (d *Disk) Tick(tenants map[string]Tenant, slow bool) {
 		d.background = min(d.Background()*rise(besideBackground), 1)
 	}
 }
+
+func (d *Disk) floor() float64 { return max(d.peak*minLevelFraction, minLevel) }
 
 func rise(contended bool) float64 {
 	if contended {
@@ -106,7 +119,7 @@ func (d *Disk) Background() float64 {
 // Share returns the bytes per second that each of a tenant's volumes may write, or 0 for no limit.
 // A tenant far below the level has none, so that its short bursts are not delayed.
 func (d *Disk) Share(t Tenant) int64 {
-	if d.level == 0 || t.rate() < min(d.level/2, d.floor) {
+	if d.level == 0 || t.rate() < d.floor()/2 {
 		return 0
 	}
 	busy := 0

@@ -57,7 +57,7 @@ func TestADiskThatIsAlwaysSlowLeavesAFloor(t *testing.T) {
 }
 
 func TestMoreVolumesGetNoLargerShare(t *testing.T) {
-	d := Disk{level: 90 * mib, floor: minLevel}
+	d := Disk{level: 90 * mib}
 	require.EqualValues(t, 30*mib, d.Share(Tenant{Rates: []float64{40 * mib, 20 * mib, 10 * mib, 1000}}))
 }
 
@@ -75,4 +75,17 @@ func TestBackgroundWorkYieldsToOtherTenants(t *testing.T) {
 	}
 	require.Equal(t, 1.0, d.Background())
 	require.Equal(t, map[string]int64{"a": 200 * mib, "b": 50 * mib}, DivideBackground(400*mib, map[string]int{"a": 1, "b": 4}))
+}
+
+func TestABurstsFirstSecondDoesNotSetTheFloor(t *testing.T) {
+	var d Disk
+	heavy := Tenant{}
+	for _, rate := range []float64{20 << 20, 800 << 20, 400 << 20, 200 << 20, 100 << 20, 100 << 20, 100 << 20} {
+		heavy.Rates = []float64{rate}
+		d.Tick(map[string]Tenant{"heavy": heavy, "light": {Rates: []float64{4096}}}, true)
+		if rate == 20<<20 {
+			require.Zero(t, d.Share(heavy))
+		}
+	}
+	require.EqualValues(t, 100<<20, d.Share(heavy))
 }
