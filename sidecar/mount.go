@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"io/fs"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/remora-storage/remora/sidecar/internal/disks"
+	"github.com/remora-storage/remora/sidecar/replication/journal"
 	"github.com/remora-storage/remora/sidecar/replication/recordlog"
 	"github.com/remora-storage/remora/sidecar/session"
 	"github.com/remora-storage/remora/sidecar/session/holder"
@@ -99,9 +101,21 @@ func (v *volume) mount(context.Context) error {
 		FD: v.client.FD, Connection: v.client, Init: v.client.Init, Reply: v.client.Reply, Requests: v.client.Requests, NoResend: v.s.cfg.NoResend,
 		Ask: v.s.cfg.Ask, Device: v.device.Load(), Snapshots: v.backup.SnapshotView(), SyncWrites: v.spec.SyncWrites,
 		ConcurrentDirectIO: v.spec.ConcurrentDirectIO, RestartError: recordlog.ErrMounted, Limiter: v.limiter,
-		Volume: v.claim.Name(), Trace: v.trace, Logger: v.s.cfg.Logger,
+		DiskFailed: v.diskFailed,
+		Volume:     v.claim.Name(), Trace: v.trace, Logger: v.s.cfg.Logger,
 	}, v.fs)
 	return err
+}
+
+// diskFailed reports whether the disk has stopped the local replica of a volume that has others. The
+// sidecar then restarts, and the controller moves the pod if the disk stays unusable.
+func (v *volume) diskFailed() bool {
+	if v.s.cfg.Mode != ModeNode || len(v.s.cluster.Assigned(v.claim.Name()).Members) < 3 {
+		return false
+	}
+	err := v.group.Status().Err
+	_, ofJournal := errors.AsType[*journal.FailedError](err)
+	return ofJournal || errors.Is(err, syscall.EROFS)
 }
 
 // errHolderGone reports that the mount's holder has exited. A new holder may be about to mount the

@@ -99,18 +99,31 @@ func TestSyncWriteWhoseCommitFails(t *testing.T) {
 // TestRestartErrorGetsNoReply checks that the application sees a pause instead of EIO if the replica
 // only needs a restart.
 func TestRestartErrorGetsNoReply(t *testing.T) {
+	restart := errors.New("the replica must restart")
+	requireNoReply(t, fmt.Errorf("wait: %w", restart), func(cfg *session.Config) { cfg.RestartError = restart })
+}
+
+func TestAFailedDiskGetsNoReply(t *testing.T) {
+	for _, err := range []error{unix.EROFS, errors.New("sync failed")} {
+		requireNoReply(t, err, func(cfg *session.Config) { cfg.DiskFailed = func() bool { return true } })
+	}
+}
+
+// requireNoReply checks that an fsync that fails with the given error is left to the successor.
+func requireNoReply(t *testing.T, failure error, configure func(*session.Config)) {
 	log := &steppedLog{}
 	k, cfg, fs := connectTo(t, log)
 	defer fs.Close()
 	defer unix.Close(k.fd)
-	cfg.RestartError, log.waits = errors.New("the replica must restart"), make(chan chan<- error)
+	log.waits = make(chan chan<- error)
+	configure(&cfg)
 	k.init(allFlags)
 	s, err := session.Start(cfg, fs)
 	require.NoError(t, err)
 	require.NoError(t, k.expectReplies(1))
 
 	k.fsync()
-	log.nextWait(t) <- fmt.Errorf("wait: %w", cfg.RestartError)
+	log.nextWait(t) <- failure
 	s.Stop() // returns once the request has been handled
 	replies, err := unix.Poll([]unix.PollFd{{Fd: int32(k.fd), Events: unix.POLLIN}}, 0)
 	require.NoError(t, err)

@@ -148,7 +148,7 @@ func (w *worker) serve() error {
 	if err == nil && n > 0 && w.needsCommit(opcode) {
 		n, err = w.awaitCommit(unique, n)
 	}
-	if err == nil && w.err != nil && errors.Is(w.err, w.s.cfg.RestartError) {
+	if err == nil && w.successorMaySucceed(n) {
 		err = errLeftToSuccessor
 	}
 	if err != nil {
@@ -258,6 +258,19 @@ func (w *worker) prepare(opcode uint32, node uint64) (status fuse.Status, done b
 		return w.status(err), err != nil
 	}
 	return fuse.OK, false
+}
+
+// successorMaySucceed reports whether the current request, whose reply has n bytes, failed for a reason
+// that also ends this process.
+func (w *worker) successorMaySucceed(n int) bool {
+	if w.err != nil && errors.Is(w.err, w.s.cfg.RestartError) {
+		return true
+	}
+	if n == 0 || w.s.cfg.DiskFailed == nil {
+		return false
+	}
+	status := fuse.Status(-int32(binary.LittleEndian.Uint32(w.out[4:])))
+	return (status == fuse.EIO || status == fuse.EROFS) && w.s.cfg.DiskFailed()
 }
 
 // report logs the cause of an error that the application sees only as EIO.
