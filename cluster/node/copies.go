@@ -45,7 +45,7 @@ func (n *node) openCopies() (err error) {
 	n.copies, err = copies.Open(copies.Config{
 		Node: n.cfg.Node, Root: n.cfg.Root, Namespace: c.Namespace, Pod: c.Pod, Address: c.Address, API: c.API,
 		Pods: podsOf{n}, Disks: disksOf{n}, Key: n.key, Event: n.events.enqueue, Logger: n.cfg.Logger,
-		EnsureKey: keys.ensure, CacheDir: c.KeyCache, Read: n.cfg.API.Read, Trace: n.spans,
+		EnsureKey: keys.ensure, PrefetchKey: keys.prefetch, CacheDir: c.KeyCache, Read: n.cfg.API.Read, Trace: n.spans,
 		KeepFree: n.space.keepFree, DataDisks: n.disks.data, Budgets: n.cfg.Budgets, KeyService: c.KeyService,
 		BackgroundRate: c.BackgroundRate, SyncTarget: c.SyncTarget,
 		Saturated: func(path string) { n.metrics.saturated.WithLabelValues(path).Inc() }})

@@ -75,3 +75,12 @@ func (c cachedKeys) ensure(ctx context.Context, v v1alpha1.Volume) error {
 	}
 	return err
 }
+
+// prefetch puts a volume's key into the cache, unless it is there already.
+func (c cachedKeys) prefetch(ctx context.Context, v v1alpha1.Volume) error {
+	if info, err := os.Stat(c.file(v)); err == nil && info.Size() == keySize {
+		return nil
+	}
+	_, err := c.Key(ctx, v)
+	return err
+}

@@ -116,9 +116,11 @@ type Config struct {
 	// EnsureKey makes sure that the API server has the volume's key, restoring it from the node's
 	// cache if needed. It returns kube.ErrNotFound if the key is lost.
 	EnsureKey func(context.Context, v1alpha1.Volume) error
-	KeepFree  func() int64 // bytes that volumes must leave free in the data directory
-	DataDisks *datadisk.Set
-	Budgets   budget.Defaults
+	// PrefetchKey, if not nil, puts a volume's key into the node's cache.
+	PrefetchKey func(context.Context, v1alpha1.Volume) error
+	KeepFree    func() int64 // bytes that volumes must leave free in the data directory
+	DataDisks   *datadisk.Set
+	Budgets     budget.Defaults
 	// BackgroundRate is the bytes per second for all rebuilds, scrubs and uploads. SyncTarget is the
 	// latency above which a disk is saturated. Zero turns either off.
 	BackgroundRate int64
@@ -244,6 +246,7 @@ func (s *Service) Run(ctx context.Context) error {
 	repeat("publish this node's contact", s.republish, 5*time.Second, s.publish)
 	repeat("assign disk directories", s.reassign, PodGrace/2, func(context.Context) error { s.assign(); return nil })
 	repeat("save the addresses of peers", s.resave, sweepEvery, s.savePeers)
+	repeat("cache volume keys", nil, prefetchEvery, s.prefetchKeys)
 	repeat("collect garbage", s.resweep, sweepEvery, s.sweep)
 	all.Go(func() error { s.cfg.DataDisks.Run(ctx); return nil })
 	for _, d := range s.cfg.DataDisks.All() {
