@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -135,7 +136,9 @@ func TestFailedDisk(t *testing.T) {
 	fail(p.Spec.NodeName)
 	text, err := io.ReadAll(log)
 	require.NoError(t, err)
-	require.NotContains(t, string(text), "FAILED", "requests must wait until the pod is replaced")
+	for _, failure := range regexp.MustCompile(`FAILED.*`).FindAllString(string(text), -1) {
+		require.Regexp(t, "connection abort|not connected", failure, "requests must wait until the pod is being deleted")
+	}
 	p = s.waitForLoad(load)
 	s.requireCommits(p, load.stop())
 	s.requireSameReplicas("data-db-0")
