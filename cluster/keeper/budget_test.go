@@ -13,16 +13,16 @@ import (
 	"github.com/remora-storage/remora/tiering/bucket"
 )
 
-// listedSizes is a bucket that has one object in each tenant's prefix.
+// listedSizes is a bucket that has one object under each tenant's prefix.
 type listedSizes struct {
 	bucket.Endpoint
 	sizes    map[string]int64
 	listings int
 }
 
-func (l *listedSizes) List(_ context.Context, folder, _ string) ([]bucket.Object, string, error) {
+func (l *listedSizes) List(_ context.Context, prefix, _ string) ([]bucket.Object, string, error) {
 	l.listings++
-	return []bucket.Object{{Key: folder + "/pack", Size: l.sizes[folder]}}, "", nil
+	return []bucket.Object{{Key: prefix + "/pack", Size: l.sizes[prefix]}}, "", nil
 }
 
 func TestBucketBudget(t *testing.T) {

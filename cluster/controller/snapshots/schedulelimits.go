@@ -22,7 +22,7 @@ type ScheduleLimits struct {
 	PerNamespace int
 }
 
-// timesOf parses a schedule. If MinInterval slows the schedule down, note says so.
+// timesOf parses a schedule. note is a message for the user if MinInterval slows the schedule down.
 func (l ScheduleLimits) timesOf(o *v1alpha1.SnapshotSchedule) (times *schedule.Schedule, note string, problems []spec.Problem) {
 	if times, problems = spec.NewSchedule(o); len(problems) == 0 && times.SlowTo(l.MinInterval) {
 		note = fmt.Sprintf("spec.schedule %q runs at most every %v, the minimum of this installation", o.Spec.Schedule, l.MinInterval)
