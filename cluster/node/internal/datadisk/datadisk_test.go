@@ -82,6 +82,7 @@ func TestUnusableDisksGetNothing(t *testing.T) {
 		require.Equal(t, want, n.Report(nil)[1].Fault)
 		_, err := n.Of("disk-0-" + idOf("/b"))
 		require.ErrorIs(t, err, ErrFailed)
+		require.ErrorIs(t, n.Check("disk-0-"+idOf("/b"), Request{}, nil), ErrNoDisk)
 	}
 	_, err := newNode(Config{}).Of("disk-0-00000000")
 	require.ErrorIs(t, err, ErrNotListed)
@@ -92,6 +93,11 @@ func TestADirectoryIsNotADisk(t *testing.T) {
 	s := New(Config{Root: root, KubeletDir: root, Disks: []Spec{{Path: dir}, {Path: "/proc"}}})
 	require.Equal(t, health.DiskUnmounted, s.All()[1].Fault())
 	require.Empty(t, s.All()[2].Fault())
+
+	deviceOf, err := mountedDevices()
+	require.NoError(t, err)
+	require.Empty(t, deviceOf("/not-a-mount-point"), "it is on the root file system")
+	require.Empty(t, deviceOf("/dev/shm/disk"), "it is in memory")
 }
 
 func TestTenantShare(t *testing.T) {
