@@ -72,6 +72,10 @@ func (i *instance) contentBytes() (used, inBucket int64) {
 // waitForArenaSize waits until no replica's arena uses more than the given disk space.
 func (i *instance) waitForArenaSize(mebibytes int) {
 	i.t.Helper()
+	// An arena is also small while synced writes are still only in the journal.
+	committed := i.pod("db-0").Volumes[0].CommittedIndex
+	require.Eventually(i.t, func() bool { return i.pod("db-0").Volumes[0].AppliedIndex >= committed },
+		2*time.Minute, 20*time.Millisecond, "%s", i.out)
 	require.Eventually(i.t, func() bool {
 		script := "du -m " + i.dir + "/nodes/*/*/*/replicas/*/arena | cut -f1 | sort -n | tail -n 1"
 		n, err := strconv.Atoi(strings.TrimSpace(i.program("", nil, "sh", "-c", script).run(time.Minute)))

@@ -161,9 +161,10 @@ type Pod struct {
 	Name, Node string
 	PID        *int
 	Volumes    []struct {
-		Name, Volume, Mount, State string
-		Size, Used, Epoch          uint64
-		Replicas                   []struct{ ID, Pod, Node, Role, State string }
+		Name, Volume, Mount, State   string
+		Size, Used, Epoch            uint64
+		AppliedIndex, CommittedIndex uint64
+		Replicas                     []struct{ ID, Pod, Node, Role, State string }
 	}
 }
 
