@@ -3,6 +3,7 @@ package sidecar
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"net"
 	"net/http"
 	"net/http/pprof"
@@ -14,6 +15,7 @@ import (
 	"github.com/remora-storage/remora/internal/snapshotapi"
 	"github.com/remora-storage/remora/sidecar/session/holder"
 	"github.com/remora-storage/remora/sidecar/status"
+	"github.com/remora-storage/remora/tiering/browse"
 )
 
 // listen serves the sidecar's HTTP API, including /readyz, /status and /metrics, until stop is
@@ -37,6 +39,7 @@ func (s *sidecar) listen() (stop func(), err error) {
 	mux.Handle("GET /metrics", s.trace.Handler())
 	s.observe(mux)
 	mux.HandleFunc("POST /warm", localOnly(s.warm))
+	mux.HandleFunc("POST /snapshots/diff", localOnly(s.diffSnapshots))
 	if l.Addr().Network() == "unix" { // only the socket's owner can reach these endpoints
 		mux.HandleFunc("GET /verify", s.reporter.ServeVerify)
 		mux.HandleFunc("GET /verify-cold", s.volumeHandler((*volume).verifyCold))
@@ -134,6 +137,20 @@ func (s *sidecar) warm(w http.ResponseWriter, r *http.Request) {
 	}
 	_ = json.NewEncoder(w).Encode(status.Warming{ // the client may have disconnected
 		Error: "the volume is not mounted in pod " + s.cfg.Pod + "; retry when the pod is ready"})
+}
+
+// diffSnapshots serves POST /snapshots/diff?volume=NAME&from=A&to=B; see browse.WriteChanges.
+func (s *sidecar) diffSnapshots(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set("Content-Type", "application/x-ndjson")
+	name := r.FormValue("volume")
+	_ = browse.WriteChanges(w, func(report func(browse.Change) error) error { // the client may have disconnected
+		for _, v := range s.volumes {
+			if st := v.status(); st.Volume == name && st.State == status.Mounted {
+				return v.backup.DiffSnapshots(r.Context(), r.FormValue("from"), r.FormValue("to"), report)
+			}
+		}
+		return fmt.Errorf("volume %q is not mounted; retry when the pod is ready", name)
+	})
 }
 
 func (v *volume) status() status.Volume {
