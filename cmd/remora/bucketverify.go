@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/remora-storage/remora/cmd/internal/progress"
 	"github.com/remora-storage/remora/dev"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/bucketrepair"
@@ -47,7 +48,7 @@ data and lists the files whose content is missing from the bucket.`,
 	}
 	from.flags(cmd, dirUsage)
 	cmd.Flags().StringVarP(&output, "output", "o", "text", outputUsage)
-	return cmd
+	return progress.Wrap(cmd, "verifying")
 }
 
 func (o *sourceFlags) verify(ctx context.Context, w io.Writer, text, output string) error {

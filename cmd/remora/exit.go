@@ -59,5 +59,6 @@ func execute(ctx context.Context, root *cobra.Command, args []string, grace time
 // volumes, keeps their quorum, or runs the hooks that unfreeze an application.
 func controlsOwnShutdown(cmd *cobra.Command) bool {
 	path := strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ")
-	return slices.Contains([]string{"dev", "sidecar", "keeper", "snapshot group create", block.HelperCommand}, path)
+	return slices.Contains([]string{"dev", "sidecar", "keeper", "snapshot create", "snapshot group create",
+		block.HelperCommand}, path)
 }

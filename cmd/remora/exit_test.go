@@ -28,7 +28,8 @@ func TestInterruptEndsBlockedCommand(t *testing.T) {
 
 func TestServersControlTheirShutdown(t *testing.T) {
 	for line, want := range map[string]bool{"dev -f db.yaml": true, "dev db.yaml": true, "sidecar": true,
-		"keeper": true, "snapshot group create x": true, "dev upgrade": false, "restore a --to b": false} {
+		"snapshot create x -l a=b": true,
+		"keeper":                   true, "snapshot group create x": true, "dev upgrade": false, "restore a --to b": false} {
 		cmd, _, err := rootCommand().Find(strings.Fields(line))
 		require.NoError(t, err)
 		require.Equal(t, want, controlsOwnShutdown(cmd), line)

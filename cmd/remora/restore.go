@@ -10,6 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/remora-storage/remora/cmd/internal/progress"
+	"github.com/remora-storage/remora/cmd/internal/snapshotcli"
 	"github.com/remora-storage/remora/dev"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/provision"
@@ -19,7 +21,7 @@ import (
 
 // restoreFlags are the flags of `remora restore`.
 type restoreFlags struct {
-	sourceFlags
+	groupFlags
 	to    string
 	lazy  bool
 	at    string
@@ -66,26 +68,26 @@ read as zeros, the files get the suffix .remora-damaged, and the exit status is 
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			out := cmd.OutOrStdout()
+			r.to = r.qualify(r.to)
 			if r.abort {
 				return r.runAbort(cmd.Context(), out)
 			}
 			r.hasAt = cmd.Flags().Changed("at")
-			if err := r.run(cmd.Context(), out, cmd.ErrOrStderr(), args[0]); err != nil {
+			if err := r.run(cmd.Context(), out, cmd.ErrOrStderr(), r.qualify(args[0])); err != nil {
 				return fmt.Errorf("restore %s: %w", args[0], err)
 			}
 			return nil
 		},
 	}
 	cmd.Flags().StringVar(&r.to, "to", "", "`NAME` of the new volume in the form <volume>-<pod>, such as data-copy-0")
-	cmd.Flags().StringVar(&r.at, "at", "",
-		"restore the state at `TIME`: 2026-03-01T14:05:00Z, \"2026-03-01 15:05:00.123 CET\", "+
-			"\"2026-03-01 14:05:00\" (local) or -10m (relative to now)")
+	cmd.Flags().StringVar(&r.at, "at", "", snapshotcli.AtUsage)
 	cmd.Flags().BoolVar(&r.lazy, "lazy", false, "restore only the metadata now, and fetch content once the volume is mounted")
 	cmd.Flags().BoolVar(&r.abort, "abort", false, "discard the unfinished restore to the volume named by --to")
 	cmd.Flags().BoolVar(&r.acceptDataLoss, "accept-data-loss", false,
 		"create the volume even if objects are missing or corrupt; exit with status 3 if data is lost")
 	r.flags(cmd, "dev directory `DIR` in which to create the new volume")
-	return cmd
+	r.namespaceFlag(cmd)
+	return progress.Wrap(cmd, "restoring")
 }
 
 // run restores the snapshot that the argument from names, and prints the outcome.
@@ -143,7 +145,7 @@ func (r *restoreFlags) config(ctx context.Context, name string, number pack.Numb
 		if number != 0 {
 			return cfg, fmt.Errorf("--at and @%d both select what to restore; use only one of them", number)
 		}
-		at, err := parsePointInTime(r.at, time.Now())
+		at, err := snapshotcli.ParsePointInTime(r.at, time.Now())
 		if err != nil {
 			return cfg, err
 		}

@@ -5,28 +5,31 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/remora-storage/remora/cmd/internal/groupflags"
+	"github.com/remora-storage/remora/cmd/internal/progress"
 	"github.com/remora-storage/remora/dev"
 )
 
 func snapshotCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "snapshot",
-		Short: "Create, list, compare and delete volume snapshots",
+		Short: "Create, list, compare, restore and delete volume snapshots",
 		Args:  noArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(snapshotCreateCommand(), snapshotListCommand(), snapshotShowCommand(), snapshotDeleteCommand(),
-		snapshotDiffCommand())
+		snapshotDiffCommand(), restoreCommand())
 	cmd.AddCommand(snapshotGroupCommand())
 	return cmd
 }
 
 func snapshotCreateCommand() *cobra.Command {
-	var dir, name string
+	var g groupFlags
+	var name string
 	var full, noWait bool
 	cmd := &cobra.Command{
-		Use:   "create VOLUME",
-		Short: "Take a snapshot of a volume and upload it to the bucket",
+		Use:   "create (VOLUME [--name NAME] | NAME -l LABELS | NAME --volume VOLUMES)",
+		Short: "Take a snapshot of one or more volumes and upload it to the bucket",
 		Long: `Take a snapshot of a volume and upload it to the bucket.
 
 The snapshot is crash-consistent: a database recovers from it as it would after a power loss.
@@ -34,32 +37,57 @@ Applications keep running. The snapshot stays on the node's disk until it is upl
 continues after Ctrl-C or a crash. Up to four snapshots can wait for upload.
 
 Uploads are incremental: data that an earlier snapshot contains is not sent again. If the class sets
-snapshots.keep, older snapshots are deleted once this one is stored.`,
-		Example: "  remora snapshot create data-db-0\n  remora snapshot create data-db-0 --name before-upgrade --no-wait",
-		Args:    oneName("volume", "data-db-0"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := checkNoGroup(cmd.Context(), dir, args[0], name); err != nil {
-				return err
+snapshots.keep, older snapshots are deleted once this one is stored.
+
+With -l or --volume, the argument names a snapshot group: one snapshot of each selected volume, all
+from the same point in time. Only a group can have hooks, and Ctrl-C cancels a group.`,
+		Example: `  remora snapshot create data-db-0
+  remora snapshot create data-db-0 --name before-upgrade --no-wait
+  remora snapshot create monday -l app=db --before 'psql -c CHECKPOINT'`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if isGroup, _ := groupflags.IsGroup(cmd, ""); isGroup { // RunE reports conflicting flags
+				return groupName(cmd, args)
 			}
-			of := dev.Snapshots{Dir: dir, Volume: args[0]}
-			s, err := of.Take(cmd.Context(), name, full)
-			if err == nil && noWait {
-				_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s@%s was taken and is waiting for upload\n", args[0], s.Name)
-			} else if err == nil {
-				err = awaitUpload(cmd, of, s.Name)
-			}
-			if err != nil {
-				return fmt.Errorf("snapshot of %s: %w", args[0], err)
-			}
-			return nil
+			return oneName("volume", "data-db-0")(cmd, args)
 		},
 	}
+	selection := groupflags.Add(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		switch isGroup, err := groupflags.IsGroup(cmd, args[0]); {
+		case err != nil:
+			return err
+		case !isGroup:
+			return createSnapshot(cmd, dev.Snapshots{Dir: g.dir, Volume: g.qualify(args[0])}, name, full, noWait)
+		case full || noWait: // this process records a group in the bucket, after the uploads
+			return fmt.Errorf("--no-wait and --full are not allowed with -l or --volume in dev mode; remove the flag, "+
+				"or snapshot a single volume: remora snapshot create VOLUME --name %s", args[0])
+		}
+		return g.createGroup(cmd, args[0], selection)
+	}
+	g.namespaceFlag(cmd)
 	f := cmd.Flags()
-	f.StringVar(&dir, "dir", defaultDir, runningDirUsage)
+	f.StringVar(&g.dir, "dir", defaultDir, runningDirUsage)
 	f.StringVar(&name, "name", "", "snapshot `NAME`, using a-z, 0-9, '.' and '-' (default: the current time in UTC)")
 	f.BoolVar(&full, "full", false, "upload all data instead of reusing data that is already in the bucket")
 	f.BoolVar(&noWait, "no-wait", false, "exit once the snapshot is on the node's disk, without waiting for the upload")
-	return cmd
+	return progress.Wrap(cmd, "taking the snapshot")
+}
+
+func createSnapshot(cmd *cobra.Command, of dev.Snapshots, name string, full, noWait bool) error {
+	if err := checkNoGroup(cmd.Context(), of.Dir, of.Volume, name); err != nil {
+		return err
+	}
+	s, err := of.Take(cmd.Context(), name, full)
+	if err == nil && noWait {
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s@%s was taken and is waiting for upload\n", of.Volume, s.Name)
+	} else if err == nil {
+		progress.From(cmd.Context()).SetPhase("uploading")
+		err = awaitUpload(cmd, of, s.Name)
+	}
+	if err != nil {
+		return fmt.Errorf("snapshot of %s: %w", of.Volume, err)
+	}
+	return nil
 }
 
 func awaitUpload(cmd *cobra.Command, of dev.Snapshots, name string) error {

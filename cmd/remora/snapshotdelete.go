@@ -11,43 +11,55 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/remora-storage/remora/cmd/internal/progress"
 	"github.com/remora-storage/remora/dev"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
 func snapshotDeleteCommand() *cobra.Command {
-	var from sourceFlags
+	var from groupFlags
 	var abort, force bool
 	cmd := &cobra.Command{
-		Use:   "delete VOLUME@N",
+		Use:   "delete (NAME | VOLUME@NAME | VOLUME@N)",
 		Short: "Delete a snapshot from the bucket",
 		Long: `Delete a snapshot from the bucket. This cannot be undone. To delete a snapshot that is still waiting
-for upload, give its name instead of N.
+for upload, give its name instead of N. NAME alone deletes a snapshot group with all of its members.
 
 All other snapshots remain complete. A snapshot that a volume still depends on cannot be deleted.
 Objects that only the deleted snapshot referenced are kept for one day, and are then removed by the
 next "remora snapshot create" or "remora bucket gc". If the bucket is over its quota, they are
 removed immediately.`,
-		Example: "  remora snapshot delete data-db-0@1",
+		Example: "  remora snapshot delete data-db-0@1\n  remora snapshot delete monday",
 		Args:    oneSnapshot("data-db-0@1"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := from.delete(cmd.Context(), args[0], abort, force); errors.Is(err, catalogue.ErrStillListed) {
+			switch g, err := from.findGroup(cmd.Context(), args[0]); {
+			case err != nil:
+				return fmt.Errorf("delete %s: %w", args[0], err)
+			case g != nil && (abort || force):
+				return fmt.Errorf("%s is a snapshot group, but --abort and --force apply only to VOLUME@NAME and "+
+					"VOLUME@N; remove the flag", g.Name)
+			case g != nil:
+				return from.deleteGroup(cmd, g.Name)
+			}
+			text := from.qualify(args[0])
+			if err := from.delete(cmd.Context(), text, abort, force); errors.Is(err, catalogue.ErrStillListed) {
 				warnStillListed(cmd, err)
 			} else if err != nil {
 				return fmt.Errorf("delete %s: %w", args[0], err)
 			}
 			_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s is deleted\n", args[0])
-			volume, _, _ := strings.Cut(args[0], "@")
+			volume, _, _ := strings.Cut(text, "@")
 			from.noteHeldPacks(cmd.Context(), cmd.ErrOrStderr(), volume)
 			return err
 		},
 	}
 	from.flags(cmd, dirUsage)
+	from.namespaceFlag(cmd)
 	cmd.Flags().BoolVar(&abort, "abort", false, "delete an unfinished snapshot; an upload that is still running will fail")
 	cmd.Flags().BoolVar(&force, "force", false,
 		"delete a snapshot pinned by a volume that no longer exists; if that volume runs elsewhere, it LOSES data")
-	return cmd
+	return progress.Wrap(cmd, "deleting")
 }
 
 func warnStillListed(cmd *cobra.Command, err error) {

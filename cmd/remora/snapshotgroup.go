@@ -15,14 +15,14 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/remora-storage/remora/cmd/internal/groupflags"
+	"github.com/remora-storage/remora/cmd/internal/progress"
 	"github.com/remora-storage/remora/dev"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/group"
 	"github.com/remora-storage/remora/tiering/inventory"
 )
 
-// groupFlags are the flags that tell the `remora snapshot group` commands where to find snapshot
-// groups.
+// groupFlags locates the snapshot groups and the volumes of a namespace.
 type groupFlags struct {
 	sourceFlags
 	namespace string
@@ -32,7 +32,7 @@ func snapshotGroupCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "group", Short: "Manage consistent snapshots of multiple volumes",
 		Args: noArgs, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
 	var g groupFlags
-	cmd.PersistentFlags().StringVarP(&g.namespace, "namespace", "n", "default", "`NAMESPACE` of the volumes")
+	g.namespaceFlag(cmd)
 	cmd.AddCommand(g.createCommand(), g.listCommand(), g.deleteCommand())
 	return cmd
 }
@@ -66,34 +66,37 @@ the snapshot.`,
 	}
 	flags := groupflags.Add(cmd)
 	cmd.Flags().StringVar(&g.dir, "dir", defaultDir, runningDirUsage)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		ctx, stop := untilHangup(cmd.Context())
-		defer stop()
-		of, err := flags.Spec(args[0])
-		if err != nil {
-			return err
-		}
-		s := &group.Snapshot{Group: inventory.Group{Name: args[0]},
-			Warn: func(err error) { cmd.PrintErrln("warning:", err) }}
-		if _, err = dev.AccessOf(ctx, g.dir); err == nil {
-			s.Inventory, err = g.inventory(ctx)
-		}
-		if err == nil {
-			err = dev.TakeGroup(ctx, g.dir, of, s)
-		}
-		if err == nil {
-			err = dev.StoreGroup(ctx, s)
-		}
-		if err != nil {
-			return fmt.Errorf("snapshot %s was not created: %w", args[0], err)
-		}
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s: %s; consistency: %s\n", s.Name, membersOf(s.Group), s.Consistency)
-		if s.Held > 0 {
-			fmt.Fprintf(cmd.OutOrStdout(), "writes waited for at most %v\n", s.Held.Round(time.Millisecond))
-		}
+	cmd.RunE = func(cmd *cobra.Command, args []string) error { return g.createGroup(cmd, args[0], flags) }
+	return progress.Wrap(cmd, "taking the snapshot")
+}
+
+func (g *groupFlags) createGroup(cmd *cobra.Command, name string, flags *groupflags.Flags) error {
+	ctx, stop := untilHangup(cmd.Context())
+	defer stop()
+	of, err := flags.Spec(name)
+	if err != nil {
 		return err
 	}
-	return cmd
+	s := &group.Snapshot{Group: inventory.Group{Name: name},
+		Warn: func(err error) { cmd.PrintErrln("warning:", err) }}
+	if _, err = dev.AccessOf(ctx, g.dir); err == nil {
+		s.Inventory, err = g.inventory(ctx)
+	}
+	if err == nil {
+		err = dev.TakeGroup(ctx, g.dir, of, s)
+	}
+	if err == nil {
+		progress.From(ctx).SetPhase("uploading")
+		err = dev.StoreGroup(ctx, s)
+	}
+	if err != nil {
+		return fmt.Errorf("snapshot %s was not created: %w", name, err)
+	}
+	_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s: %s; consistency: %s\n", s.Name, membersOf(s.Group), s.Consistency)
+	if s.Held > 0 {
+		fmt.Fprintf(cmd.OutOrStdout(), "writes waited for at most %v\n", s.Held.Round(time.Millisecond))
+	}
+	return err
 }
 
 // untilHangup returns a context that SIGHUP cancels. Handling the signal lets the after hooks run
@@ -138,55 +141,59 @@ func (g *groupFlags) listCommand() *cobra.Command {
 			"  remora snapshot group list -n shop --bucket https://HOST/BUCKET/tenant/shop   # a cluster's bucket"}
 	g.bucketFlags(cmd, runningDirUsage)
 	output := cmd.Flags().StringP("output", "o", "text", outputUsage)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		c, err := g.inventory(cmd.Context())
-		if err = cmp.Or(checkOutput(*output), err); err != nil {
-			return err
-		}
-		inv, err := c.Read(cmd.Context())
-		switch {
-		case err != nil:
-			return err
-		case *output == "json":
-			return writeJSON(cmd.OutOrStdout(), map[string]any{"groups": append([]inventory.Group{}, inv.Groups...)})
-		case len(inv.Groups) == 0:
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Namespace %s has no snapshot groups in %s. Use -n for another namespace.\n"+
-				"For a cluster's bucket, end the URL with /tenant/%[1]s.\n"+
-				"If the inventory was deleted, run remora bucket repair for each volume of the namespace.\n",
-				g.namespace, g.url)
-			return err
-		}
-		t := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
-		fmt.Fprintln(t, "NAME\tTIME\tSCHEDULE\tCONSISTENCY\tVOLUMES")
-		for _, s := range inv.Groups {
-			if s.Deleting {
-				s.Name += " (being deleted)"
-			}
-			fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\n", s.Name, s.Time.Local().Format(time.DateTime), cmp.Or(s.Schedule, "-"),
-				s.Consistency, membersOf(s))
-		}
-		return t.Flush()
-	}
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return g.listGroups(cmd, *output) }
 	return cmd
+}
+
+func (g *groupFlags) listGroups(cmd *cobra.Command, output string) error {
+	c, err := g.inventory(cmd.Context())
+	if err = cmp.Or(checkOutput(output), err); err != nil {
+		return err
+	}
+	inv, err := c.Read(cmd.Context())
+	switch {
+	case err != nil:
+		return err
+	case output == "json":
+		return writeJSON(cmd.OutOrStdout(), map[string]any{"groups": append([]inventory.Group{}, inv.Groups...)})
+	case len(inv.Groups) == 0:
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "Namespace %s has no snapshot groups in %s. Use -n for another namespace.\n"+
+			"For a cluster's bucket, end the URL with /tenant/%[1]s.\n"+
+			"If the inventory was deleted, run remora bucket repair for each volume of the namespace.\n",
+			g.namespace, g.url)
+		return err
+	}
+	t := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
+	fmt.Fprintln(t, "NAME\tTIME\tSCHEDULE\tCONSISTENCY\tVOLUMES")
+	for _, s := range inv.Groups {
+		if s.Deleting {
+			s.Name += " (being deleted)"
+		}
+		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\n", s.Name, s.Time.Local().Format(time.DateTime), cmp.Or(s.Schedule, "-"),
+			s.Consistency, membersOf(s))
+	}
+	return t.Flush()
 }
 
 func (g *groupFlags) deleteCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "delete NAME", Short: "Permanently delete a snapshot group and its snapshots",
 		Example: "  remora snapshot group delete monday", Args: groupName}
 	g.bucketFlags(cmd, "dev directory `DIR` to read volume keys from")
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		c, err := g.inventory(cmd.Context())
-		if err == nil {
-			err = c.Delete(cmd.Context(), args[0])
-		}
-		if errors.Is(err, catalogue.ErrStillListed) {
-			warnStillListed(cmd, err)
-			err = nil
-		}
-		if err == nil {
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s is deleted\n", args[0])
-		}
-		return err
+	cmd.RunE = func(cmd *cobra.Command, args []string) error { return g.deleteGroup(cmd, args[0]) }
+	return progress.Wrap(cmd, "deleting")
+}
+
+func (g *groupFlags) deleteGroup(cmd *cobra.Command, name string) error {
+	c, err := g.inventory(cmd.Context())
+	if err == nil {
+		err = c.Delete(cmd.Context(), name)
 	}
-	return cmd
+	if errors.Is(err, catalogue.ErrStillListed) {
+		warnStillListed(cmd, err)
+		err = nil
+	}
+	if err == nil {
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s is deleted\n", name)
+	}
+	return err
 }

@@ -64,25 +64,35 @@ func writeJSON(w io.Writer, v any) error {
 }
 
 func snapshotListCommand() *cobra.Command {
-	var from sourceFlags
+	var from groupFlags
 	var output string
 	cmd := &cobra.Command{
-		Use:   "list VOLUME",
-		Short: "List the snapshots of a volume in the bucket",
+		Use:   "list [VOLUME]",
+		Short: "List the snapshot groups, or the snapshots of a volume",
 		Long: `List the snapshots of a volume in the bucket, oldest first. The volume itself need not exist anymore.
+Without VOLUME, list the snapshot groups of the namespace, which needs no key.
 
 SENT is the amount uploaded for a snapshot, which excludes data that earlier snapshots contain.
 A "waiting" snapshot is on the node's disk and gets its number when it is uploaded. An "unfinished"
 snapshot is being uploaded from elsewhere, or its upload was abandoned; in that case the next
 snapshot reuses the uploaded data.`,
-		Example: `  remora snapshot list data-db-0
+		Example: `  remora snapshot list
+  remora snapshot list data-db-0
   remora snapshot list data-db-0 --key data-db-0.key --bucket https://HOST/BUCKET`,
-		Args: oneName("volume", "data-db-0"),
+		Args: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 0 && from.key == "" && from.id == "" {
+				return nil
+			}
+			return oneName("volume", "data-db-0")(cmd, args)
+		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := checkOutput(output); err != nil {
 				return err
 			}
-			name, _, err := parseSnapshot(args[0])
+			if len(args) == 0 {
+				return from.listGroups(cmd, output)
+			}
+			name, _, err := parseSnapshot(from.qualify(args[0]))
 			if err != nil {
 				return err
 			}
@@ -100,6 +110,7 @@ snapshot reuses the uploaded data.`,
 		},
 	}
 	from.flags(cmd, dirUsage)
+	from.namespaceFlag(cmd)
 	cmd.Flags().StringVarP(&output, "output", "o", "text", outputUsage)
 	return cmd
 }

@@ -7,7 +7,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/spf13/cobra"
+
 	"github.com/remora-storage/remora/dev"
+	"github.com/remora-storage/remora/tiering/inventory"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/snapshot"
 )
@@ -49,4 +52,42 @@ func (o *sourceFlags) waiting(ctx context.Context, volume string) []dev.Snapshot
 
 func (o *sourceFlags) isWaiting(ctx context.Context, volume, name string) bool {
 	return slices.ContainsFunc(o.waiting(ctx, volume), func(s dev.Snapshot) bool { return s.Name == name })
+}
+
+func (g *groupFlags) namespaceFlag(cmd *cobra.Command) {
+	cmd.PersistentFlags().StringVarP(&g.namespace, "namespace", "n", "default", "`NAMESPACE` of the volumes")
+}
+
+// qualify applies --namespace to an argument that starts with the name of a volume.
+func (g *groupFlags) qualify(text string) string {
+	if g.namespace == "default" || text == "" {
+		return text
+	}
+	return g.namespace + "." + strings.TrimPrefix(text, g.namespace+".")
+}
+
+// findGroup returns the snapshot group that an argument names, or nil if the argument refers to a
+// volume. A volume takes precedence over a group of the same name, so that omitting @N by mistake
+// cannot delete a group.
+func (g *groupFlags) findGroup(ctx context.Context, text string) (*inventory.Group, error) {
+	if g.key != "" || g.id != "" || !volumeName.MatchString(text) {
+		return nil, nil
+	}
+	if known, err := dev.Lookup(ctx, g.dir, g.qualify(text)); err != nil || known.UID != "" || known.Key != "" {
+		return nil, err
+	}
+	var inv *inventory.Inventory
+	c, err := g.inventory(ctx)
+	if err == nil {
+		inv, err = c.Read(ctx)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s contains neither volume %s nor its key, and snapshot groups cannot be read: %w",
+			g.dir, text, err)
+	} else if found := inv.Group(text); found != nil {
+		return found, nil
+	}
+	return nil, fmt.Errorf("%s contains neither volume %s nor its key, and namespace %s has no snapshot group of that "+
+		"name; choose a group from remora snapshot list, or give VOLUME@NAME or VOLUME@N with the volume's --dir, "+
+		"--key or --id", g.dir, text, g.namespace)
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/remora-storage/remora/tiering/inventory"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/restore"
 )
@@ -25,21 +27,27 @@ type shown struct {
 }
 
 func snapshotShowCommand() *cobra.Command {
-	var from sourceFlags
+	var from groupFlags
 	var output string
 	cmd := &cobra.Command{
-		Use:   "show VOLUME[@N]",
+		Use:   "show (NAME | VOLUME[@NAME] | VOLUME@N)",
 		Short: "Show the details of a snapshot in the bucket",
 		Long: `Show the details of a snapshot in the bucket. Without @N, the newest snapshot is shown.
+A NAME that is not a volume refers to a snapshot group.
 
 The details come from the bucket, so the volume itself need not exist anymore.`,
-		Example: "  remora snapshot show data-db-0@1",
+		Example: "  remora snapshot show data-db-0@1\n  remora snapshot show monday -o json",
 		Args:    oneSnapshot("data-db-0@1"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := checkOutput(output); err != nil {
 				return err
 			}
-			s, err := from.show(cmd.Context(), args[0])
+			if g, err := from.findGroup(cmd.Context(), args[0]); err != nil {
+				return fmt.Errorf("snapshot %s: %w", args[0], err)
+			} else if g != nil {
+				return writeGroup(cmd.OutOrStdout(), g, output)
+			}
+			s, err := from.show(cmd.Context(), from.qualify(args[0]))
 			if err != nil {
 				return fmt.Errorf("snapshot %s: %w", args[0], err)
 			}
@@ -50,6 +58,7 @@ The details come from the bucket, so the volume itself need not exist anymore.`,
 		},
 	}
 	from.flags(cmd, dirUsage)
+	from.namespaceFlag(cmd)
 	cmd.Flags().StringVarP(&output, "output", "o", "text", outputUsage)
 	return cmd
 }
@@ -98,6 +107,23 @@ func writeShown(w io.Writer, s *shown) error {
 		}
 		fmt.Fprintf(t, "content\t%s\nsent\t%s\nneeds\t%s in the bucket, %d objects\nclass\t%s\nlimit\t%s\n",
 			mebibytes(s.Bytes), mebibytes(s.Sent), mebibytes(s.Stored), s.Packs, s.Class, limit)
+	}
+	return t.Flush()
+}
+
+func writeGroup(w io.Writer, g *inventory.Group, output string) error {
+	if output == "json" {
+		return writeJSON(w, g)
+	}
+	state := "stored"
+	if g.Deleting {
+		state = "being deleted"
+	}
+	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	fmt.Fprintf(t, "name\t%s\ntime\t%s\nstate\t%s\nconsistency\t%s\nschedule\t%s\n", g.Name,
+		g.Time.Local().Format(time.DateTime), state, g.Consistency, cmp.Or(g.Schedule, "-"))
+	for _, m := range g.Members {
+		fmt.Fprintf(t, "volume\t%s@%d, %s\n", m.Volume, m.Number, mebibytes(m.Bytes))
 	}
 	return t.Flush()
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/remora-storage/remora/cachefs/seal"
+	"github.com/remora-storage/remora/cmd/internal/progress"
 	"github.com/remora-storage/remora/dev"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/bucket/emulated"
@@ -212,5 +213,18 @@ func (o *sourceFlags) open(ctx context.Context) (*bucket.Bucket, error) {
 		return nil, fmt.Errorf("--bucket: %w", err)
 	}
 	o.url = end.String()
-	return bucket.New(emulated.New(end), bucket.Config{}), nil
+	return bucket.New(emulated.New(countedEndpoint{end, progress.From(ctx)}), bucket.Config{}), nil
+}
+
+// countedEndpoint reports downloaded bytes to a progress line.
+type countedEndpoint struct {
+	*s3.Endpoint
+	line *progress.Line
+}
+
+func (e countedEndpoint) Get(ctx context.Context, key string, p []byte, offset int64, same bucket.ETag,
+) (int, bucket.Info, error) {
+	n, info, err := e.Endpoint.Get(ctx, key, p, offset, same)
+	e.line.AddDownloaded(n)
+	return n, info, err
 }

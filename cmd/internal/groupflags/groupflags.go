@@ -63,3 +63,23 @@ func (f *Flags) Spec(name string) (s v1alpha1.SnapshotSpec, err error) {
 	s.Hooks = v1alpha1.Hooks{Before: hooks(f.before), After: hooks(f.after)}
 	return s, spec.Join(append(spec.CheckSnapshotName(name), spec.CheckSnapshot(s)...))
 }
+
+// IsGroup reports whether the argument of `snapshot create` names a snapshot group, because c has a
+// selection flag. Otherwise the argument names a volume. IsGroup rejects the flags of the other form.
+func IsGroup(c *cobra.Command, arg string) (bool, error) {
+	set := c.Flags()
+	if set.Changed("selector") || set.Changed("volume") {
+		if set.Changed("name") {
+			return false, fmt.Errorf("--name %s: with -l or --volume, the argument %q is the snapshot's name; "+
+				"remove --name", c.Flag("name").Value, arg)
+		}
+		return true, nil
+	}
+	for _, flag := range []string{"before", "after", "container", "hook-timeout"} {
+		if set.Changed(flag) {
+			return false, fmt.Errorf("--%s is allowed only with -l or --volume; use, for example, "+
+				"%s monday --volume data-db-0", flag, c.CommandPath())
+		}
+	}
+	return false, nil
+}
