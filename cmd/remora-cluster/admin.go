@@ -16,7 +16,8 @@ import (
 // adminCommands returns the `kubectl remora` commands that manage volumes, replicas and snapshots.
 func adminCommands() []*cobra.Command {
 	return []*cobra.Command{statusCommand(), verifyCommand(), drainCheckCommand(), evacuateCommand(),
-		claimCommand(), undeleteCommand(), adoptCommand(), acceptLossCommand(), snapshotCommand(), warmCommand()}
+		claimCommand(), undeleteCommand(), adoptCommand(), acceptLossCommand(), snapshotCommand(), restoreCommand(),
+		warmCommand()}
 }
 
 // kubectlFlags adds kubectl's --kubeconfig, --context and --namespace flags to c.

@@ -60,7 +60,7 @@ func (c *Cluster) Claim(ctx context.Context, volumeName, name, storageClass stri
 	return c.printSiblings(ctx, o)
 }
 
-func (c *Cluster) checkClaimable(ctx context.Context, o *v1alpha1.VolumeObject, storageClass string) error {
+func (c *Cluster) checkStorageClass(ctx context.Context, storageClass string) error {
 	var sc storagev1.StorageClass
 	switch err := c.objects.Get(ctx, client.ObjectKey{Name: storageClass}, &sc); {
 	case client.IgnoreNotFound(err) != nil:
@@ -68,6 +68,14 @@ func (c *Cluster) checkClaimable(ctx context.Context, o *v1alpha1.VolumeObject, 
 	case sc.Provisioner != pvc.Driver:
 		return fmt.Errorf("invalid --storage-class %q; allowed: a StorageClass with the provisioner %s; "+
 			"fix: choose one from kubectl get storageclasses", storageClass, pvc.Driver)
+	}
+	return nil
+}
+
+func (c *Cluster) checkClaimable(ctx context.Context, o *v1alpha1.VolumeObject, storageClass string) error {
+	switch err := c.checkStorageClass(ctx, storageClass); {
+	case err != nil:
+		return err
 	case o.DeletionTimestamp != nil || o.Status.Phase == v1alpha1.VolumeDeleted:
 		return fmt.Errorf("volume %s is deleted", o.Name)
 	case rules.EngineLocal(o):

@@ -3,7 +3,10 @@ package admin
 import (
 	"cmp"
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
+	"net/url"
 	"slices"
 	"strings"
 	"text/tabwriter"
@@ -11,10 +14,42 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/validation"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cmd/internal/portforward"
+	"github.com/remora-storage/remora/cmd/internal/progress"
+	"github.com/remora-storage/remora/sidecar/status"
+	"github.com/remora-storage/remora/tiering/browse"
+	"github.com/remora-storage/remora/webhook/spec"
 )
+
+// SnapshotVolume is like CreateSnapshot for one Volume or claim. An empty name means the volume's
+// name followed by the current time.
+func (c *Cluster) SnapshotVolume(ctx context.Context, volume, name string, wait time.Duration) error {
+	o, err := c.volumeOrClaim(ctx, volume)
+	if apierrors.IsNotFound(err) {
+		return fmt.Errorf("%w; if %s is the snapshot's name, select pods with -l app=db, or volumes with "+
+			"--volume data-db-0", err, volume)
+	} else if err != nil {
+		return err
+	}
+	if name == "" {
+		stamp := time.Now().UTC().Format("-20060102-150405")
+		// Keep the end of a long name, which distinguishes the pods of a StatefulSet.
+		name = strings.TrimLeft(volume[max(0, len(volume)+len(stamp)-validation.DNS1123LabelMaxLength):], ".-") + stamp
+	}
+	if err := spec.Join(spec.CheckSnapshotName(name)); err != nil {
+		return err
+	}
+	return c.CreateSnapshot(ctx, name, snapshotSpecOf(o), wait)
+}
+
+// snapshotSpecOf returns the spec of a Snapshot of one volume.
+func snapshotSpecOf(o *v1alpha1.VolumeObject) v1alpha1.SnapshotSpec {
+	return v1alpha1.SnapshotSpec{Volumes: []string{cmp.Or(o.Spec.Claim, o.Name)}}
+}
 
 // CreateSnapshot creates a Snapshot object and waits up to wait until the snapshot is stored.
 func (c *Cluster) CreateSnapshot(ctx context.Context, name string, s v1alpha1.SnapshotSpec, wait time.Duration) error {
@@ -30,6 +65,7 @@ func (c *Cluster) CreateSnapshot(ctx context.Context, name string, s v1alpha1.Sn
 	reported := ""
 	stored, err := await(ctx, wait, func() (bool, error) {
 		err := c.objects.Get(ctx, client.ObjectKeyFromObject(o), o)
+		progress.From(ctx).SetPhase(strings.ToLower(string(cmp.Or(o.Status.Phase, v1alpha1.SnapshotPending))))
 		if o.Status.Phase == v1alpha1.SnapshotFailed {
 			return false, fmt.Errorf("%s has failed: %s", name, o.Status.Message)
 		} else if o.Status.Message != reported && o.Status.Message != "" {
@@ -62,36 +98,112 @@ func (c *Cluster) nameIsTaken(ctx context.Context, o *v1alpha1.Snapshot) error {
 func volumesOf(o *v1alpha1.Snapshot) string {
 	var names []string
 	for _, v := range o.Status.Volumes {
-		names = append(names, strings.TrimSuffix(fmt.Sprintf("%s@%d", v.Name, v.Number), "@0"))
+		names = append(names, memberName(v))
 	}
 	return strings.Join(names, ", ")
 }
 
-// Snapshots lists the Snapshot objects, oldest first.
-func (c *Cluster) Snapshots(ctx context.Context) error {
-	var list v1alpha1.List[v1alpha1.Snapshot]
-	if err := c.objects.List(ctx, &list, client.InNamespace(c.Namespace)); err != nil {
+func memberName(v v1alpha1.SnapshotVolume) string {
+	return strings.TrimSuffix(fmt.Sprintf("%s@%d", v.Name, v.Number), "@0")
+}
+
+// Snapshots lists the Snapshot objects that include a volume, or all if volume is empty, oldest
+// first.
+func (c *Cluster) Snapshots(ctx context.Context, volume string, asJSON bool) error {
+	all, err := c.listSnapshots(ctx, volume)
+	switch {
+	case err != nil:
 		return err
-	} else if len(list.Items) == 0 {
+	case asJSON:
+		return c.printJSON(map[string]any{"snapshots": all})
+	case len(all) == 0 && volume != "":
+		c.printLine("There are no snapshots of %s. To create one: kubectl remora snapshot create %[1]s", volume)
+		return nil
+	case len(all) == 0:
 		c.printLine("There are no Snapshots. Snapshots in a bucket appear once a pod in the namespace uses that bucket's class.")
 		return nil
 	}
-	at := func(o v1alpha1.Snapshot) time.Time { return cmp.Or(o.Status.Time, o.CreationTimestamp).UTC() }
-	slices.SortStableFunc(list.Items, func(a, b v1alpha1.Snapshot) int { return at(a).Compare(at(b)) })
 	t := tabwriter.NewWriter(c.Out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(t, "NAMESPACE\tNAME\tTIME\tPHASE\tCONSISTENCY\tVOLUMES\tMESSAGE")
-	for _, o := range list.Items {
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", o.Namespace, o.Name, at(o).Format(time.RFC3339),
+	for _, o := range all {
+		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", o.Namespace, o.Name, o.time().Format(time.RFC3339),
 			cmp.Or(o.Status.Phase, v1alpha1.SnapshotPending), cmp.Or(o.Status.Consistency, "-"),
-			cmp.Or(volumesOf(&o), "-"), o.Status.Message)
+			cmp.Or(volumesOf(o.Snapshot), "-"), o.Status.Message)
 	}
 	return t.Flush()
 }
 
+// ShowSnapshot prints the Snapshot that NAME, VOLUME@NAME or VOLUME@N refers to.
+func (c *Cluster) ShowSnapshot(ctx context.Context, reference string, asJSON bool) error {
+	o, err := c.findSnapshot(ctx, reference)
+	if err != nil {
+		return err
+	} else if asJSON {
+		return c.printJSON(o)
+	}
+	t := tabwriter.NewWriter(c.Out, 0, 0, 2, ' ', 0)
+	fmt.Fprintf(t, "name\t%s\ntime\t%s\nphase\t%s\nconsistency\t%s\nschedule\t%s\nclass\t%s\n", o.Name,
+		o.time().Format(time.RFC3339), cmp.Or(o.Status.Phase, v1alpha1.SnapshotPending),
+		cmp.Or(o.Status.Consistency, "-"), cmp.Or(o.Labels[v1alpha1.LabelSchedule], "-"), cmp.Or(o.Status.Class, "-"))
+	for _, v := range o.Status.Volumes {
+		fmt.Fprintf(t, "volume\t%s, %s\n", memberName(v), status.FormatBytes(uint64(v.Bytes)))
+	}
+	if o.Status.Message != "" {
+		fmt.Fprintf(t, "message\t%s\n", o.Status.Message)
+	}
+	return t.Flush()
+}
+
+func (c *Cluster) printJSON(v any) error {
+	e := json.NewEncoder(c.Out)
+	e.SetIndent("", "  ")
+	return e.Encode(v)
+}
+
+// DiffSnapshots makes the sidecar of a volume's pod compare two snapshots of the volume.
+func (c *Cluster) DiffSnapshots(ctx context.Context, volume, older, newer string, report func(browse.Change) error,
+) error {
+	const alternative = "run remora snapshot diff with --bucket and --key (docs/snapshots.md)"
+	o, err := c.volumeOrClaim(ctx, volume)
+	if err != nil {
+		return err
+	}
+	s, err := c.sidecars(o.Namespace)
+	if err != nil {
+		return err
+	}
+	pod := o.Status.OwnerPod
+	if running, err := s.Pods(ctx); err != nil {
+		return err
+	} else if !slices.Contains(running, pod) {
+		return fmt.Errorf("no running pod uses volume %s, and only a pod's sidecar can read its snapshots; "+
+			"start a pod that mounts the volume, or %s", volume, alternative)
+	}
+	body, err := s.Post(ctx, pod, "/snapshots/diff?"+url.Values{"volume": {o.Name}, "from": {older}, "to": {newer}}.Encode())
+	if errors.Is(err, portforward.ErrHostNetwork) {
+		return fmt.Errorf("pod %s has hostNetwork: true, so its sidecar has no port; %s", pod, alternative)
+	} else if err != nil {
+		return fmt.Errorf("pod %s: %w", pod, err)
+	}
+	defer body.Close()
+	return browse.ReadChanges(body, report)
+}
+
 // DeleteSnapshot makes the controller delete a snapshot from the bucket, and waits for the
-// deletion.
+// deletion. The name may be VOLUME@NAME or VOLUME@N if the snapshot includes no other volume.
 func (c *Cluster) DeleteSnapshot(ctx context.Context, name string) error {
 	o := &v1alpha1.Snapshot{ObjectMeta: metav1.ObjectMeta{Namespace: c.Namespace, Name: name}}
+	if strings.Contains(name, "@") {
+		found, err := c.findSnapshot(ctx, name)
+		if err != nil {
+			return err
+		}
+		if o = found.Snapshot; len(o.Status.Volumes) != 1 {
+			return fmt.Errorf("%s belongs to snapshot group %s (%s), which can only be deleted as a whole; nothing was "+
+				"deleted; to delete the group, run kubectl remora snapshot delete %[2]s -n %[4]s",
+				name, o.Name, cmp.Or(volumesOf(o), "no volumes selected yet"), o.Namespace)
+		}
+	}
 	if err := c.annotate(ctx, o, v1alpha1.AnnotationDeleteData, "true"); err != nil {
 		return err
 	}

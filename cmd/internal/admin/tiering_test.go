@@ -15,6 +15,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/client-go/rest"
+	clienttesting "k8s.io/client-go/testing"
 	"k8s.io/streaming/pkg/httpstream"
 	"k8s.io/streaming/pkg/httpstream/spdy"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -39,6 +40,8 @@ func serveSidecar(pod string, stream io.ReadWriter, disconnected chan<- bool) {
 			code, body = 200, `{"volumes": [{"volume": "other"}, {"volume": "data-db",
 				"tiering": {"localBytes": 1024, "coldBytes": 2048, "hitRate": 0.5, "reads": 8, "windowSeconds": 300}}]}`
 		case pod == "old":
+		case q.URL.Path == "/snapshots/diff":
+			code, body = 200, diffResponse(q)
 		case q.FormValue("path") == "endless":
 			fmt.Fprint(stream, "HTTP/1.1 200 OK\r\n\r\n{}\n")
 			_, _ = io.Copy(io.Discard, in)
@@ -86,7 +89,9 @@ func tieredCluster(t *testing.T, out io.Writer, disconnected chan<- bool) *Clust
 		o.Spec.Class, o.Status.OwnerPod = class, pod
 		objects = append(objects, o)
 	}
-	c.objects = fake.NewClientBuilder().WithScheme(c.objects.Scheme()).WithObjects(objects...).Build()
+	// The default tracker manages fields, and panics on those of type uint64.
+	tracker := clienttesting.NewObjectTracker(c.objects.Scheme(), unstructured.UnstructuredJSONScheme)
+	c.objects = fake.NewClientBuilder().WithScheme(c.objects.Scheme()).WithObjectTracker(tracker).WithObjects(objects...).Build()
 	return c
 }
 

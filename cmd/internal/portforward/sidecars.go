@@ -126,10 +126,16 @@ func (s *Sidecars) Put(ctx context.Context, pod, path string) ([]byte, error) {
 	return s.do(ctx, http.MethodPut, pod, path)
 }
 
+// Post sends a POST request to a pod's sidecar and returns the response body, which the caller must
+// close. It has no timeout.
+func (s *Sidecars) Post(ctx context.Context, pod, path string) (io.ReadCloser, error) {
+	return s.open(ctx, http.MethodPost, pod, path)
+}
+
 // Stream sends a POST request to a pod's sidecar, and copies the response body to w as it arrives.
 // It has no timeout.
 func (s *Sidecars) Stream(ctx context.Context, pod, path string, w io.Writer) error {
-	body, err := s.open(ctx, http.MethodPost, pod, path)
+	body, err := s.Post(ctx, pod, path)
 	if err != nil {
 		return err
 	}

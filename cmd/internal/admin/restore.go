@@ -1,0 +1,137 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/validation"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/sidecar/status"
+	"github.com/remora-storage/remora/volume/pvc"
+	"github.com/remora-storage/remora/webhook/spec"
+)
+
+// RestoreRequest describes a restore to a new PersistentVolumeClaim.
+type RestoreRequest struct {
+	From         string // VOLUME, optionally followed by @NAME, @N, @TIME or @latest
+	To           string // name of the new claim
+	Size         string // quantity such as 20Gi; empty means the size of the source
+	StorageClass string // empty means that of the source claim
+}
+
+// restoreSource is what the cluster knows about the source of a restore. Unknown values are zero.
+type restoreSource struct {
+	from          string // value of the annotation remora.dev/from
+	storageClass  string
+	size, content int64 // in bytes
+	accessModes   []corev1.PersistentVolumeAccessMode
+}
+
+// Restore creates a claim that is restored from the bucket when its first pod starts.
+func (c *Cluster) Restore(ctx context.Context, r RestoreRequest) error {
+	if len(validation.IsDNS1123Subdomain(r.To)) > 0 {
+		return fmt.Errorf("invalid --to %q; allowed: the name of a new claim, with lowercase letters, digits, - and .; "+
+			"fix: use, for example, --to data-copy-0", r.To)
+	}
+	source, err := c.findRestoreSource(ctx, r.From)
+	if err != nil {
+		return err
+	}
+	size, class := source.size, cmp.Or(r.StorageClass, source.storageClass)
+	if r.Size != "" {
+		var problem *spec.Problem
+		if size, problem = spec.ParseSize(r.Size); problem != nil {
+			return fmt.Errorf("--size %q %s; allowed: %s; fix: %s", r.Size, problem.What, problem.Allowed, problem.Fix)
+		}
+	}
+	switch {
+	case size == 0:
+		return fmt.Errorf("%s names no Volume or claim in namespace %s; fix: correct the name, or, if the volume "+
+			"was deleted, set --size and --storage-class", r.From, c.Namespace)
+	case class == "":
+		return fmt.Errorf("%s has no claim to take the StorageClass from; fix: set --storage-class to a StorageClass "+
+			"whose VolumeClass uses the snapshot's bucket", r.From)
+	case size < source.content:
+		return fmt.Errorf("size %s is less than the snapshot's content, %s; fix: set --size to at least the size of "+
+			"the original volume", v1alpha1.FormatSize(size), status.FormatBytes(uint64(source.content)))
+	}
+	// Users whose permissions are limited to a namespace cannot read StorageClasses.
+	if err := c.checkStorageClass(ctx, class); err != nil && !apierrors.IsForbidden(err) {
+		return err
+	}
+	return c.createRestoredClaim(ctx, r.To, class, size, source)
+}
+
+func (c *Cluster) createRestoredClaim(ctx context.Context, name, class string, size int64, source restoreSource) error {
+	err := c.objects.Create(ctx, &corev1.PersistentVolumeClaim{
+		ObjectMeta: metav1.ObjectMeta{Namespace: c.Namespace, Name: name,
+			Annotations: map[string]string{spec.Domain + "/" + spec.AttrFrom: source.from}},
+		Spec: corev1.PersistentVolumeClaimSpec{StorageClassName: &class, AccessModes: source.accessModes,
+			Resources: corev1.VolumeResourceRequirements{Requests: pvc.Storage(size)}}})
+	if apierrors.IsAlreadyExists(err) {
+		return fmt.Errorf("--to %s: %w, and a restore never changes an existing claim; fix: choose another name", name, err)
+	} else if err != nil {
+		return fmt.Errorf("create claim %s: %w", name, err)
+	}
+	c.printLine("claim %s/%s was created (%s, StorageClass %s); %s is restored when the first pod mounts the claim, "+
+		"so keep the snapshot until then", c.Namespace, name, v1alpha1.FormatSize(size), class, source.from)
+	if size < source.size {
+		c.printLine("warning: the source now has size %s; the restore fails if it was larger than %s at the time of "+
+			"the snapshot", v1alpha1.FormatSize(source.size), v1alpha1.FormatSize(size))
+	}
+	return nil
+}
+
+func (c *Cluster) findRestoreSource(ctx context.Context, reference string) (restoreSource, error) {
+	s := restoreSource{from: reference, accessModes: []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce}}
+	from, err := spec.ParseFrom(reference)
+	if err != nil || from.Volume == "" {
+		return s, fmt.Errorf("%q %w; allowed: VOLUME, VOLUME@NAME, VOLUME@N or VOLUME@TIME; fix: use, for example, "+
+			"data-db-0@monday", reference, cmp.Or(err, errors.New("has no volume name")))
+	}
+	o, err := c.volumeOrClaim(ctx, from.Volume)
+	if client.IgnoreNotFound(err) != nil {
+		return s, err
+	}
+	exists := err == nil
+	if s.size = o.Spec.Size; o.Spec.Claim != "" {
+		var claim corev1.PersistentVolumeClaim
+		if err := c.objects.Get(ctx, client.ObjectKey{Namespace: c.Namespace, Name: o.Spec.Claim}, &claim); err == nil {
+			s.storageClass, s.accessModes = pvc.ClassOf(&claim.Spec), claim.Spec.AccessModes
+			s.size = max(s.size, claim.Spec.Resources.Requests.Storage().Value())
+		} else if !apierrors.IsNotFound(err) {
+			return s, err
+		}
+		if from.Volume != o.Spec.Claim { // the bucket lists the Volume only by claim and by ID
+			s.from = strings.Replace(reference, from.Volume, o.ID(), 1)
+		}
+	}
+	if from.Snapshot == "" {
+		return s, nil
+	}
+	found, err := c.findSnapshot(ctx, reference)
+	if errors.Is(err, errNoSnapshot) && !exists {
+		// A recreated namespace has no Snapshot objects until its first pod starts.
+		if all, err := c.listSnapshots(ctx, ""); err == nil && len(all) == 0 {
+			c.printLine("warning: namespace %s has no Snapshot objects, so %s was not checked", c.Namespace, reference)
+			return s, nil
+		}
+	}
+	if err != nil {
+		return s, err
+	} else if found.Status.Phase != v1alpha1.SnapshotStored {
+		return s, fmt.Errorf("snapshot %s is %s; allowed: Stored; fix: choose a stored snapshot from kubectl remora "+
+			"snapshot list -n %s", found.Name, cmp.Or(found.Status.Phase, v1alpha1.SnapshotPending), c.Namespace)
+	}
+	// Unlike a number, the snapshot's name stays unambiguous if the volume is recreated.
+	s.from, s.content = found.member.Name+"@"+found.Name, found.member.Bytes
+	return s, nil
+}
