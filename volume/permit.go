@@ -16,6 +16,8 @@ type Server struct {
 	Disk  string // the disk directory assigned to the process for this volume
 	Owner bool
 	Size  int64 // the volume size with which the owner's pod was admitted
+	// Cloner marks the keeper that creates the first replica of a clone, and so chooses its key.
+	Cloner bool
 }
 
 // Limits on what a sidecar or keeper can add to a Volume object.
@@ -47,6 +49,12 @@ func Permit(was, now v1alpha1.Volume, by Server) error {
 	if m := was.Member(was.Survivor); m != nil && m.Node == by.Node && now.Survivor == "" {
 		allowed.Survivor = ""
 	}
+	if (by.Owner || by.Cloner) && was.Phase == v1alpha1.VolumePending && len(now.Members) > len(was.Members) {
+		allowed.KeyID = now.KeyID
+	}
+	if by.Cloner && now.Epoch == was.Epoch+1 { // each attempt fences the previous one
+		AdvanceEpoch(&allowed, 1)
+	}
 	if by.Owner {
 		permitOwner(&allowed, &was, &now, by)
 	}
@@ -64,9 +72,6 @@ func Equal(a, b v1alpha1.Volume) bool {
 }
 
 func permitOwner(allowed, was, now *v1alpha1.Volume, by Server) {
-	if was.Phase == v1alpha1.VolumePending && len(now.Members) > len(was.Members) {
-		allowed.KeyID = now.KeyID
-	}
 	// The owner records a restore when it begins. Only deleting the Volume discards it.
 	if was.Phase == v1alpha1.VolumePending && now.RestoredFrom != "" && len(now.RestoredFrom) <= maxFrom {
 		allowed.RestoredFrom = now.RestoredFrom

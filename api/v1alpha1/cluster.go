@@ -83,6 +83,9 @@ type ClusterStatus struct {
 	Guests []Guest `json:"guests,omitempty"`
 	// Cold names the bucket that holds the volume's cold data.
 	Cold ColdStatus `json:"cold,omitzero"`
+	// Source is the claim's dataSource, for as long as the volume depends on it.
+	// +optional
+	Source SourceStatus `json:"source,omitzero"`
 	// Limits are the I/O limits in effect, from the spec, the class and the installation.
 	// +optional
 	Limits IOLimits `json:"limits,omitzero"`

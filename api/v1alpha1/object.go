@@ -29,6 +29,7 @@ type VolumeObject struct {
 // +kubebuilder:validation:XValidation:rule="has(self.witness) && self.witness ? has(self.replicas) && self.replicas == 2 : !has(self.replicas) || self.replicas in [1, 3, 5]",message="replicas: allowed are 1, 3 and 5, because an even number tolerates no more failures than the odd number below it; a volume that was created with a witness has 2"
 // +kubebuilder:validation:XValidation:rule="(has(self.witness) && self.witness) == (has(oldSelf.witness) && oldSelf.witness)",message="a witness cannot be added or removed after creation: create a volume of another class, and copy the files"
 // +kubebuilder:validation:XValidation:rule="!has(oldSelf.claim) || has(self.claim)",message="the Volume belongs to a PersistentVolumeClaim, and spec.claim cannot be removed; if a Remora component sent this update, upgrade it"
+// +kubebuilder:validation:XValidation:rule="(has(self.readOnly) && self.readOnly) == (has(oldSelf.readOnly) && oldSelf.readOnly)",message="readOnly cannot change: clone the claim with another access mode"
 type VolumeObjectSpec struct {
 	// Class is the name of the volume's VolumeClass.
 	Class string `json:"class"`
@@ -72,6 +73,9 @@ type VolumeObjectSpec struct {
 	// mount.
 	// +kubebuilder:validation:MaxLength=1024
 	From string `json:"from,omitempty"`
+	// ReadOnly marks the volume of a ReadOnlyMany claim. It has no replicas and no owner, and each
+	// pod reads the snapshot in From.
+	ReadOnly bool `json:"readOnly,omitempty"`
 }
 
 // ID returns the volume's permanent ID, which is the UID of its first Volume object.

@@ -64,11 +64,14 @@ type Snapshot struct {
 
 // SnapshotSpec selects the volumes of a snapshot and the hooks that run around it.
 type SnapshotSpec struct {
-	// Selector selects pods in the namespace. If it is omitted, volumes is required.
+	// Selector selects pods in the namespace. If it is omitted, volumes or claim is required.
 	Selector *metav1.LabelSelector `json:"selector,omitempty"`
 	// Volumes lists volumes of the selected pods, either by Volume name (data-db-0) or by the name
 	// in each pod (data). Default: all.
 	Volumes []string `json:"volumes,omitempty"`
+	// Claim names one PersistentVolumeClaim, which no pod needs to use. It replaces selector and
+	// volumes.
+	Claim string `json:"claim,omitempty"`
 	// Hooks run commands before and after the snapshot. They require permission to exec into the
 	// pods of the namespace.
 	// +optional
@@ -134,6 +137,8 @@ type SnapshotVolume struct {
 	Number uint64 `json:"number,omitempty"`
 	// Bytes is the size of the volume's content.
 	Bytes int64 `json:"bytes,omitempty"`
+	// Node is the node that takes the snapshot of spec.claim.
+	Node string `json:"node,omitempty"`
 }
 
 // SnapshotSchedule creates Snapshots periodically and deletes expired ones.

@@ -45,6 +45,8 @@ func (o *VolumeObject) State() State {
 		return StateTerminating
 	case st.Phase == VolumeDeleted:
 		return StateDeleted
+	case o.Spec.ReadOnly && o.Spec.From != "":
+		return StateReady
 	case st.Phase != VolumeReady:
 		return StatePending
 	// During a lazy restore, a volume is ready although no replica has all content yet.

@@ -57,6 +57,11 @@ spec:
             description: SnapshotSpec selects the volumes of a snapshot and the hooks
               that run around it.
             properties:
+              claim:
+                description: |-
+                  Claim names one PersistentVolumeClaim, which no pod needs to use. It replaces selector and
+                  volumes.
+                type: string
               hooks:
                 description: |-
                   Hooks run commands before and after the snapshot. They require permission to exec into the
@@ -118,7 +123,7 @@ spec:
                 type: object
               selector:
                 description: Selector selects pods in the namespace. If it is omitted,
-                  volumes is required.
+                  volumes or claim is required.
                 properties:
                   matchExpressions:
                     description: matchExpressions is a list of label selector requirements.
@@ -209,6 +214,9 @@ spec:
                       type: string
                     name:
                       type: string
+                    node:
+                      description: Node is the node that takes the snapshot of spec.claim.
+                      type: string
                     number:
                       description: Number is the N in NAME@N. It is set once the snapshot
                         is stored.
@@ -290,6 +298,11 @@ spec:
             description: SnapshotScheduleSpec defines when snapshots are taken, of
               which volumes, and which are retained.
             properties:
+              claim:
+                description: |-
+                  Claim names one PersistentVolumeClaim, which no pod needs to use. It replaces selector and
+                  volumes.
+                type: string
               hooks:
                 description: |-
                   Hooks run commands before and after the snapshot. They require permission to exec into the
@@ -387,7 +400,7 @@ spec:
                 type: string
               selector:
                 description: Selector selects pods in the namespace. If it is omitted,
-                  volumes is required.
+                  volumes or claim is required.
                 properties:
                   matchExpressions:
                     description: matchExpressions is a list of label selector requirements.

@@ -135,6 +135,11 @@ spec:
                     minimum: 100
                     type: integer
                 type: object
+              readOnly:
+                description: |-
+                  ReadOnly marks the volume of a ReadOnlyMany claim. It has no replicas and no owner, and each
+                  pod reads the snapshot in From.
+                type: boolean
               rebuildRate:
                 description: |-
                   RebuildRate limits the bytes per second at which each new replica fetches content. It can be
@@ -191,6 +196,10 @@ spec:
                 cannot be removed; if a Remora component sent this update, upgrade
                 it
               rule: '!has(oldSelf.claim) || has(self.claim)'
+            - message: 'readOnly cannot change: clone the claim with another access
+                mode'
+              rule: (has(self.readOnly) && self.readOnly) == (has(oldSelf.readOnly)
+                && oldSelf.readOnly)
           status:
             description: 'VolumeObjectStatus is the shared state of a volume: its
               members, epoch and owner.'
@@ -455,6 +464,39 @@ spec:
                 type: integer
               restoredFrom:
                 type: string
+              source:
+                description: Source is the claim's dataSource, for as long as the
+                  volume depends on it.
+                properties:
+                  class:
+                    description: Class is the VolumeClass whose bucket holds the temporary
+                      snapshot of a cloned claim.
+                    type: string
+                  id:
+                    description: |-
+                      ID and Number identify the snapshot that the volume reads, in the volume's own bucket and
+                      namespace. spec.from is set once that snapshot is pinned.
+                    type: string
+                  kind:
+                    description: Kind, Namespace and Name identify the dataSource.
+                    type: string
+                  name:
+                    type: string
+                  namespace:
+                    type: string
+                  node:
+                    description: Node is the node that the scheduler has selected
+                      for the first pod, if any.
+                    type: string
+                  number:
+                    format: int64
+                    type: integer
+                  volume:
+                    description: |-
+                      Volume is set instead for a clone without a bucket. It names the Volume whose replica the
+                      keeper on status.assignedNode copies.
+                    type: string
+                type: object
               summary:
                 description: Summary is what `kubectl get volumes` prints.
                 properties:

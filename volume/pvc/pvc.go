@@ -111,3 +111,14 @@ func ClassOf(claim *corev1.PersistentVolumeClaimSpec) string {
 func Exclusive(claim *corev1.PersistentVolumeClaimSpec) bool {
 	return slices.Contains(claim.AccessModes, corev1.ReadWriteOncePod)
 }
+
+// Shared reports whether several pods are expected to write to a claim, so that they must be scheduled
+// together.
+func Shared(claim *corev1.PersistentVolumeClaimSpec) bool {
+	return slices.Contains(claim.AccessModes, corev1.ReadWriteMany)
+}
+
+// ReadOnly reports whether a claim shows a snapshot to pods on any node.
+func ReadOnly(claim *corev1.PersistentVolumeClaimSpec) bool {
+	return slices.Contains(claim.AccessModes, corev1.ReadOnlyMany)
+}

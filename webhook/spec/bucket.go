@@ -35,6 +35,10 @@ type BucketUse struct {
 	AcceptDataLoss bool `json:"acceptDataLoss,omitempty"`
 	// EvictAfter is how long unused data stays on disk. Zero means no limit.
 	EvictAfter time.Duration `json:"evictAfter,omitempty"`
+	// Lazy makes the restore of From fetch content on demand, even if the class does not evict.
+	Lazy bool `json:"lazy,omitempty"`
+	// ReadOnly means that the snapshot in From is served in place, without a replica.
+	ReadOnly bool `json:"readOnly,omitempty"`
 }
 
 // FormatBucketUses returns the value of BucketVariable, or "" if no volume has bucket settings.

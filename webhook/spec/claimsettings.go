@@ -10,13 +10,22 @@ import (
 )
 
 // ParameterKeepFor is the StorageClass parameter that sets a Volume's spec.keepFor. The other
-// parameters are AttrClass, AttrMode and AttrFS.
+// parameters are AttrClass, AttrMode, AttrFS and ParameterSharing.
 const ParameterKeepFor = "keepFor"
+
+// ParameterSharing is the StorageClass parameter that allows ReadWriteMany. Its only value is
+// SharingNode, with which all pods of a claim run on one node.
+const (
+	ParameterSharing = "sharing"
+	SharingNode      = "node"
+)
 
 // FlagClaims is the sidecar argument that makes it also serve the pod's claims.
 const FlagClaims = "--claims"
 
-func claimParameters() []string { return []string{AttrClass, AttrMode, AttrFS, ParameterKeepFor} }
+func claimParameters() []string {
+	return []string{AttrClass, AttrMode, AttrFS, ParameterKeepFor, ParameterSharing}
+}
 
 // claimAttrs lists the annotations that a claim may have, each after the prefix "remora.dev/".
 func claimAttrs() []string { return []string{AttrTrace, AttrFrom, AttrAcceptDataLoss} }
@@ -75,6 +84,10 @@ func (s ClaimSettings) asAnnotations(volume string) (annotations map[string]stri
 		case !slices.Contains(claimParameters(), name):
 			bad("parameters."+name, value, "is an unknown parameter", strings.Join(claimParameters(), ", "),
 				didYouMean(name, claimParameters(), "remove the parameter"))
+		case name == ParameterSharing:
+			if value != SharingNode {
+				bad("parameters."+name, value, "is not supported", SharingNode, "use node, or remove the parameter")
+			}
 		case name != ParameterKeepFor:
 			annotations[volumeKey(volume, name)] = value
 		case !keepFor.MatchString(value):
@@ -86,7 +99,11 @@ func (s ClaimSettings) asAnnotations(volume string) (annotations map[string]stri
 	for _, attr := range claimAttrs() {
 		known = append(known, Domain+"/"+attr)
 	}
+	known = append(known, v1alpha1.AnnotationSourceNamespace)
 	for _, key := range slices.Sorted(maps.Keys(s.Annotations)) {
+		if key == v1alpha1.AnnotationSourceNamespace { // has no equivalent on a pod
+			continue
+		}
 		if slices.Contains(known, key) {
 			annotations[volume+"."+key] = s.Annotations[key]
 		} else if Ours(key) {

@@ -32,7 +32,10 @@ func CheckSnapshot(s v1alpha1.SnapshotSpec) (ps []Problem) {
 	if _, err := metav1.LabelSelectorAsSelector(s.Selector); err != nil {
 		selector.What = "is not a selector: " + oneLine(err.Error())
 		ps = append(ps, selector)
-	} else if s.Selector == nil && len(s.Volumes) == 0 {
+	} else if s.Claim != "" && (s.Selector != nil || len(s.Volumes) > 0) {
+		ps = append(ps, Problem{Key: "spec.claim", Value: s.Claim, HasValue: true, What: "is combined with selector or volumes",
+			Allowed: "either a claim, or pods and their volumes", Fix: "list the claim in spec.volumes instead"})
+	} else if s.Selector == nil && len(s.Volumes) == 0 && s.Claim == "" {
 		selector.What = "is missing, and so is spec.volumes"
 		ps = append(ps, selector)
 	}

@@ -58,6 +58,11 @@ spec:
             description: SnapshotSpec selects the volumes of a snapshot and the hooks
               that run around it.
             properties:
+              claim:
+                description: |-
+                  Claim names one PersistentVolumeClaim, which no pod needs to use. It replaces selector and
+                  volumes.
+                type: string
               hooks:
                 description: |-
                   Hooks run commands before and after the snapshot. They require permission to exec into the
@@ -119,7 +124,7 @@ spec:
                 type: object
               selector:
                 description: Selector selects pods in the namespace. If it is omitted,
-                  volumes is required.
+                  volumes or claim is required.
                 properties:
                   matchExpressions:
                     description: matchExpressions is a list of label selector requirements.
@@ -210,6 +215,9 @@ spec:
                       type: string
                     name:
                       type: string
+                    node:
+                      description: Node is the node that takes the snapshot of spec.claim.
+                      type: string
                     number:
                       description: Number is the N in NAME@N. It is set once the snapshot
                         is stored.
@@ -291,6 +299,11 @@ spec:
             description: SnapshotScheduleSpec defines when snapshots are taken, of
               which volumes, and which are retained.
             properties:
+              claim:
+                description: |-
+                  Claim names one PersistentVolumeClaim, which no pod needs to use. It replaces selector and
+                  volumes.
+                type: string
               hooks:
                 description: |-
                   Hooks run commands before and after the snapshot. They require permission to exec into the
@@ -388,7 +401,7 @@ spec:
                 type: string
               selector:
                 description: Selector selects pods in the namespace. If it is omitted,
-                  volumes is required.
+                  volumes or claim is required.
                 properties:
                   matchExpressions:
                     description: matchExpressions is a list of label selector requirements.
@@ -923,6 +936,11 @@ spec:
                     minimum: 100
                     type: integer
                 type: object
+              readOnly:
+                description: |-
+                  ReadOnly marks the volume of a ReadOnlyMany claim. It has no replicas and no owner, and each
+                  pod reads the snapshot in From.
+                type: boolean
               rebuildRate:
                 description: |-
                   RebuildRate limits the bytes per second at which each new replica fetches content. It can be
@@ -979,6 +997,10 @@ spec:
                 cannot be removed; if a Remora component sent this update, upgrade
                 it
               rule: '!has(oldSelf.claim) || has(self.claim)'
+            - message: 'readOnly cannot change: clone the claim with another access
+                mode'
+              rule: (has(self.readOnly) && self.readOnly) == (has(oldSelf.readOnly)
+                && oldSelf.readOnly)
           status:
             description: 'VolumeObjectStatus is the shared state of a volume: its
               members, epoch and owner.'
@@ -1243,6 +1265,39 @@ spec:
                 type: integer
               restoredFrom:
                 type: string
+              source:
+                description: Source is the claim's dataSource, for as long as the
+                  volume depends on it.
+                properties:
+                  class:
+                    description: Class is the VolumeClass whose bucket holds the temporary
+                      snapshot of a cloned claim.
+                    type: string
+                  id:
+                    description: |-
+                      ID and Number identify the snapshot that the volume reads, in the volume's own bucket and
+                      namespace. spec.from is set once that snapshot is pinned.
+                    type: string
+                  kind:
+                    description: Kind, Namespace and Name identify the dataSource.
+                    type: string
+                  name:
+                    type: string
+                  namespace:
+                    type: string
+                  node:
+                    description: Node is the node that the scheduler has selected
+                      for the first pod, if any.
+                    type: string
+                  number:
+                    format: int64
+                    type: integer
+                  volume:
+                    description: |-
+                      Volume is set instead for a clone without a bucket. It names the Volume whose replica the
+                      keeper on status.assignedNode copies.
+                    type: string
+                type: object
               summary:
                 description: Summary is what `kubectl get volumes` prints.
                 properties:

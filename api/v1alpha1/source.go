@@ -1,0 +1,54 @@
+package v1alpha1
+
+const (
+	// AnnotationCloneTo on a namespace lists the other namespaces that may clone its claims and
+	// restore its VolumeSnapshots, separated by commas. An entry that ends in * matches a prefix.
+	AnnotationCloneTo = Group + "/clone-to"
+	// AnnotationSourceNamespace on a claim names the namespace of its dataSource.
+	AnnotationSourceNamespace = Group + "/source-namespace"
+)
+
+// SourceKind is the kind of a claim's dataSource.
+type SourceKind string
+
+// The supported kinds of data sources.
+const (
+	SourceClaim          SourceKind = "PersistentVolumeClaim"
+	SourceVolumeSnapshot SourceKind = "VolumeSnapshot"
+)
+
+// SourceStatus tracks the dataSource of a claim, from provisioning until the volume no longer
+// depends on it.
+type SourceStatus struct {
+	// Kind, Namespace and Name identify the dataSource.
+	Kind      SourceKind `json:"kind,omitempty"`
+	Namespace string     `json:"namespace,omitempty"`
+	Name      string     `json:"name,omitempty"`
+	// Node is the node that the scheduler has selected for the first pod, if any.
+	Node string `json:"node,omitempty"`
+
+	// Class is the VolumeClass whose bucket holds the temporary snapshot of a cloned claim.
+	Class string `json:"class,omitempty"`
+	// ID and Number identify the snapshot that the volume reads, in the volume's own bucket and
+	// namespace. spec.from is set once that snapshot is pinned.
+	ID     string `json:"id,omitempty"`
+	Number uint64 `json:"number,omitempty"`
+
+	// Volume is set instead for a clone without a bucket. It names the Volume whose replica the
+	// keeper on status.assignedNode copies.
+	Volume string `json:"volume,omitempty"`
+}
+
+// String returns KIND NAMESPACE/NAME.
+func (s SourceStatus) String() string { return string(s.Kind) + " " + s.Namespace + "/" + s.Name }
+
+// AwaitsSource reports whether the volume has a dataSource whose data is not secured yet. No pod may
+// mount it, because it would start empty.
+func (o *VolumeObject) AwaitsSource() bool {
+	return o.Status.Source.Kind != "" && o.Spec.From == "" && o.Status.Phase != VolumeReady
+}
+
+// ClonedOn reports whether the keeper on a node has the task of creating the volume's first replica.
+func (o *VolumeObject) ClonedOn(node string) bool {
+	return o.AwaitsSource() && o.Status.Source.Volume != "" && o.Status.AssignedNode == node
+}
