@@ -153,6 +153,10 @@ func (g *Group) Verify(ctx context.Context, scrub bool) (catchup.Verdict, error)
 	return g.verifier.Verify(ctx, scrub)
 }
 
+// AwaitCommitted returns once this replica has committed everything that the group had committed
+// before the call. It needs a quorum.
+func (g *Group) AwaitCommitted(ctx context.Context) error { return g.verifier.AwaitCommitted(ctx) }
+
 // The following methods serve the code that reconciles the Volume object.
 
 // Wake reports that the Volume object has changed, so that a quiesced group soon rereads it.

@@ -2,6 +2,7 @@ package catchup
 
 import (
 	"context"
+	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -32,6 +33,8 @@ func (s *Server) Serve(ctx context.Context, request []byte, w io.Writer) error {
 		return fmt.Errorf("%w: the bulk request is empty, or this replica has no peers", wire.ErrMessage)
 	case request[0] == wire.BulkPosition:
 		return s.sendPosition(w)
+	case request[0] == wire.BulkLastIndex:
+		return binary.Write(w, binary.LittleEndian, s.Log.Status().Last)
 	case request[0] == wire.BulkLog:
 		return s.sendLog(ctx, request, w)
 	case s.Replica.IsWitness():

@@ -27,6 +27,7 @@ const (
 	BulkRetained  = 9  // the log that a leader has retained
 	BulkContents  = 10 // blocks of many chunks
 	BulkEvicted   = 11 // the seals of the evicted blocks of many chunks
+	BulkLastIndex = 12 // the last index in the log
 )
 
 // Status codes in the first byte of the response to BulkContent.
