@@ -24,6 +24,7 @@ type metadata interface {
 	Holding(ino meta.Ino, chunk uint64) (*Holding, error)
 	Unchanged(id record.BlobID, absent meta.Bitmap, at meta.Change) (meta.Bitmap, error)
 	Snapshot() (*Snapshot, error)
+	Each(visit func(key, value []byte) error) error
 }
 
 // FrozenState reads a frozen state. Its methods return what the Store's methods returned at the

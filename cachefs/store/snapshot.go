@@ -25,6 +25,16 @@ type Snapshot struct {
 	at Checkpoint
 }
 
+// Each is like Snapshot.Each, for the state at the applied index.
+func (s *Store) Each(visit func(key, value []byte) error) error {
+	view, err := s.Snapshot()
+	if err != nil {
+		return err
+	}
+	defer view.Close()
+	return view.Each(visit)
+}
+
 // Snapshot returns a view of the state at the applied index. The caller must close it.
 func (s *Store) Snapshot() (*Snapshot, error) {
 	s.applyMu.Lock()

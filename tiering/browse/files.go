@@ -38,7 +38,7 @@ func (fs *FS) Readlink(_ <-chan struct{}, h *fuse.InHeader) (target []byte, stat
 
 // GetXAttr implements fuse.RawFileSystem.
 func (fs *FS) GetXAttr(_ <-chan struct{}, h *fuse.InHeader, name string, dst []byte) (uint32, fuse.Status) {
-	if isList(h.NodeId) {
+	if fs.isList(h.NodeId) {
 		return 0, fuse.ENODATA
 	}
 	return fs.xattr(h.NodeId, dst, func(f file) ([]byte, error) { return f.GetXattr(f.ino, name) })
@@ -46,7 +46,7 @@ func (fs *FS) GetXAttr(_ <-chan struct{}, h *fuse.InHeader, name string, dst []b
 
 // ListXAttr implements fuse.RawFileSystem.
 func (fs *FS) ListXAttr(_ <-chan struct{}, h *fuse.InHeader, dst []byte) (uint32, fuse.Status) {
-	if isList(h.NodeId) {
+	if fs.isList(h.NodeId) {
 		return 0, fuse.OK
 	}
 	return fs.xattr(h.NodeId, dst, func(f file) (list []byte, _ error) {

@@ -35,11 +35,13 @@ type FS struct {
 	logger  *slog.Logger
 	tags    tags
 	listing atomic.Bool
+	timeout time.Duration
+	root    *pack.Manifest // set only in a RootFS
 }
 
 // NewFS returns the file system and starts checking in the background whether snapshots exist.
 func NewFS(b *Browser, logger *slog.Logger) *FS {
-	fs := &FS{readOnly: readOnly{fuse.NewDefaultRawFileSystem()}, b: b, logger: logger,
+	fs := &FS{readOnly: readOnly{fuse.NewDefaultRawFileSystem()}, b: b, logger: logger, timeout: requestTimeout,
 		tags: tags{given: map[uint64]pack.Snapshot{}}}
 	fs.Entry(&fuse.EntryOut{})
 	return fs
@@ -64,7 +66,14 @@ func (fs *FS) Entry(out *fuse.EntryOut) bool {
 	return true
 }
 
-func isList(node uint64) bool { return node <= ListNode }
+func (fs *FS) isList(node uint64) bool { return fs.root == nil && node <= ListNode }
+
+func (fs *FS) snapshotOf(ctx context.Context, node uint64) (pack.Snapshot, error) {
+	if fs.root != nil {
+		return pack.Snapshot{Number: fs.root.Number, Time: fs.root.Time}, nil
+	}
+	return fs.tags.snapshotOf(ctx, fs.b, node)
+}
 
 // listAttr returns the attributes of the snapshot list directory. The timestamps change on every
 // call, so that the kernel does not cache the listing.
@@ -78,7 +87,7 @@ func listAttr() fuse.Attr {
 // comes from the file system, is passed through. A wrapped errno comes from a socket or disk and
 // would mislead the application.
 func (fs *FS) serve(work func(context.Context) error) fuse.Status {
-	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), fs.timeout)
 	defer cancel()
 	err := work(ctx)
 	if errno, ok := any(err).(syscall.Errno); ok || err == nil {
@@ -101,7 +110,7 @@ type file struct {
 
 func (fs *FS) with(node uint64, read func(file) error) fuse.Status {
 	return fs.serve(func(ctx context.Context) error {
-		s, err := fs.tags.snapshotOf(ctx, fs.b, node)
+		s, err := fs.snapshotOf(ctx, node)
 		if err != nil {
 			return err
 		}
@@ -140,7 +149,7 @@ func (f file) entry(a *cachefs.Attr, out *fuse.EntryOut) error {
 // Lookup implements fuse.RawFileSystem.
 func (fs *FS) Lookup(_ <-chan struct{}, h *fuse.InHeader, name string, out *fuse.EntryOut) fuse.Status {
 	node := h.NodeId
-	if isList(node) {
+	if fs.isList(node) {
 		status := fs.serve(func(ctx context.Context) (err error) {
 			node, err = fs.rootOf(ctx, name)
 			return err
@@ -173,7 +182,7 @@ func (fs *FS) rootOf(ctx context.Context, name string) (uint64, error) {
 
 // GetAttr implements fuse.RawFileSystem.
 func (fs *FS) GetAttr(_ <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
-	if isList(in.NodeId) {
+	if fs.isList(in.NodeId) {
 		out.Attr = listAttr()
 		return fuse.OK
 	}
@@ -201,7 +210,7 @@ func (fs *FS) ReadDirPlus(_ <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntry
 }
 
 func (fs *FS) readDir(in *fuse.ReadIn, add func(fuse.DirEntry) *fuse.EntryOut) fuse.Status {
-	if isList(in.NodeId) {
+	if fs.isList(in.NodeId) {
 		return fs.serve(func(ctx context.Context) error { return fs.readList(ctx, in.Offset, add) })
 	}
 	return fs.with(in.NodeId, func(f file) error {

@@ -267,7 +267,7 @@ func (c *Client) deleteAll(ctx context.Context, names []string) (deleted []strin
 	for _, name := range names {
 		if err := c.Delete(ctx, name); err == nil {
 			deleted = append(deleted, name)
-		} else if !errors.Is(err, catalogue.ErrNoSnapshot) {
+		} else if !errors.Is(err, catalogue.ErrNoSnapshot) && (!Managed(name) || !errors.Is(err, catalogue.ErrPinned)) {
 			failed = errors.Join(failed, err)
 		}
 	}

@@ -35,7 +35,7 @@ func (c *Client) Release(ctx context.Context, v Volume, restored bool) error {
 	if err != nil {
 		return err
 	}
-	return deleteAutomatic(ctx, source)
+	return deleteMatching(ctx, source, func(s pack.Snapshot) bool { return s.Automatic })
 }
 
 // unpinSource removes the pins with the given ID from a volume's snapshots.
@@ -60,7 +60,9 @@ func (c *Client) unpinSource(ctx context.Context, v Volume, pin string) error {
 	return err
 }
 
-func deleteAutomatic(ctx context.Context, source *catalogue.Client) error {
+// deleteMatching drops the pins of all replicas, and deletes the matching snapshots that have no other
+// pin.
+func deleteMatching(ctx context.Context, source *catalogue.Client, matches func(pack.Snapshot) bool) error {
 	all, err := source.Catalogue(ctx)
 	if err != nil {
 		return err
@@ -77,7 +79,7 @@ func deleteAutomatic(ctx context.Context, source *catalogue.Client) error {
 		return err
 	}
 	for _, s := range all.Snapshots {
-		if !s.Automatic {
+		if !matches(s) {
 			continue
 		}
 		err := source.Delete(ctx, s.Number, true)
@@ -98,7 +100,7 @@ func (c *Client) PruneUnscheduled(ctx context.Context, keep int) (deleted []stri
 	var expired []string
 	newer := map[pack.Volume]int{}
 	for _, g := range slices.Backward(inv.Groups) {
-		if g.Schedule != "" {
+		if g.Schedule != "" || Managed(g.Name) && !g.Deleting {
 			continue
 		}
 		if g.Deleting || !slices.ContainsFunc(g.Members, func(m Member) bool { return newer[m.ID] < keep }) {

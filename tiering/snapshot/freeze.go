@@ -45,7 +45,8 @@ func CheckName(name string) error {
 
 // FreezeHooks are the callbacks through which the volume's owner takes part in Queue.Freeze.
 type FreezeHooks struct {
-	// Sync returns once every write acknowledged to applications is committed.
+	// Sync returns once every write acknowledged to applications is committed. Nil means
+	// Config.AwaitCommitted.
 	Sync func(context.Context) error
 	// Fixed is called once no further write can enter the snapshot. It must not wait for a write.
 	// If it returns an error, no snapshot is taken. It may be nil.
@@ -60,6 +61,9 @@ func (q *Queue) Freeze(ctx context.Context, r Request, m FreezeHooks) (st Status
 		if err := CheckName(r.Name); err != nil {
 			return st, err
 		}
+	}
+	if m.Sync == nil {
+		m.Sync = q.cfg.AwaitCommitted
 	}
 	note, err := json.Marshal(r)
 	if err != nil {

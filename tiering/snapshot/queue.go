@@ -44,6 +44,9 @@ type Config struct {
 	Replica Replica
 	Cold    Cold          // nil if the replica has no cold tier
 	Upload  upload.Config // template; the store and the Request fields are set per upload
+	// AwaitCommitted returns once the replica has everything that its group has committed. It replaces
+	// FreezeHooks.Sync in a process that is not the volume's owner.
+	AwaitCommitted func(context.Context) error
 	// Observe wraps the operations freeze, create and clean with tracing and metrics. It may be
 	// nil.
 	Observe func(ctx context.Context, operation string, work func(context.Context) error) error

@@ -11,6 +11,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/seal"
+	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/disk"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/restore"
@@ -80,7 +81,7 @@ func (p *Place) placeReplica(s *restore.Snapshot) (diskName string, id diskdir.I
 	}
 	path := dir.ReplicaPath(id)
 	if err = errors.Join(p.FS.MkdirAll(path, 0o700), p.write(path, unfinishedFile, nil)); err == nil {
-		err = p.move(s, dir, id)
+		err = p.move(s.Checkpoint(restoredIndex), dir, id)
 	}
 	if err == nil {
 		err = p.remove(path, unfinishedFile)
@@ -122,7 +123,7 @@ func (p *Place) openFreeDir() (*diskdir.Dir, string, error) {
 	}
 }
 
-func (p *Place) move(s *restore.Snapshot, dir *diskdir.Dir, id diskdir.ID) (err error) {
+func (p *Place) move(at store.Checkpoint, dir *diskdir.Dir, id diskdir.ID) (err error) {
 	replica, err := dir.CreateReplica(diskdir.ReplicaInfo{Replica: id, Group: p.Group, VolumeUID: p.UID, Volume: p.Volume})
 	if err != nil {
 		return err
@@ -146,5 +147,5 @@ func (p *Place) move(s *restore.Snapshot, dir *diskdir.Dir, id diskdir.ID) (err 
 		}
 	}
 	return errors.Join(disk.SyncDir(p.FS, replica.Path()), disk.SyncDir(p.FS, p.Staging()),
-		replica.SaveCheckpoint(s.Checkpoint(restoredIndex), 0)) // the replica has no journal records yet
+		replica.SaveCheckpoint(at, 0)) // the replica has no journal records yet
 }

@@ -17,6 +17,14 @@ import (
 // call. fsType is the file system type of a block volume, and "" for other volumes.
 func CreateReplicaIn(ctx context.Context, s *restore.Snapshot, dir *diskdir.Dir, p Place, fsType string,
 ) (diskdir.ID, error) {
+	return p.createIn(dir, func() (store.Checkpoint, error) {
+		err := p.stage(ctx, s, func(staged *store.Store) error { return checkMode(staged, fsType) })
+		return s.Checkpoint(restoredIndex), err
+	})
+}
+
+// createIn turns the store that stage builds in the staging directory into a replica in dir.
+func (p *Place) createIn(dir *diskdir.Dir, stage func() (store.Checkpoint, error)) (diskdir.ID, error) {
 	p.Disks = dir.Path()
 	earlier, err := dir.Replicas()
 	for _, r := range earlier {
@@ -27,14 +35,15 @@ func CreateReplicaIn(ctx context.Context, s *restore.Snapshot, dir *diskdir.Dir,
 	if err := errors.Join(err, p.FS.MkdirAll(p.Staging(), 0o700)); err != nil {
 		return 0, err
 	}
-	if err := p.stage(ctx, s, func(staged *store.Store) error { return checkMode(staged, fsType) }); err != nil {
+	at, err := stage()
+	if err != nil {
 		return 0, p.explainFull(err)
 	}
 	id, err := diskdir.NewID(p.Rand)
 	if err != nil {
 		return 0, err
 	}
-	if err := p.move(s, dir, id); err != nil {
+	if err := p.move(at, dir, id); err != nil {
 		return 0, p.explainFull(err)
 	}
 	return id, p.FS.RemoveAll(p.Staging())

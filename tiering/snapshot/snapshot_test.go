@@ -40,6 +40,16 @@ func keysOf(t testing.TB, key []byte) *seal.Keys {
 	return k
 }
 
+func uploadOf(t *testing.T, h *replicationtest.History, b *bucket.Bucket) upload.Config {
+	keys := keysOf(t, h.Key())
+	keys.SaltsFrom(func(i record.Incarnation) ([]byte, error) {
+		b, _, err := h.Group().Store().Get(meta.SaltKey(uint32(i)))
+		return b[8:], err
+	})
+	return upload.Config{Bucket: b, Volume: volume, Name: "default/data-db-0", Keys: keys, FS: h.FS(), Dir: h.ReplicaDir(),
+		Rand: rand.Reader, Now: time.Now, Logger: slog.New(slog.DiscardHandler)}
+}
+
 // source creates a volume with a random history and uploads a snapshot of it. It returns the
 // catalog client and a description of the volume's contents.
 func source(t *testing.T) (from *catalogue.Client, was string) {
@@ -49,13 +59,7 @@ func source(t *testing.T) (from *catalogue.Client, was string) {
 		h.Step()
 	}
 	b := bucket.New(faulty.New(), bucket.Config{})
-	keys := keysOf(t, h.Key())
-	keys.SaltsFrom(func(i record.Incarnation) ([]byte, error) {
-		b, _, err := h.Group().Store().Get(meta.SaltKey(uint32(i)))
-		return b[8:], err
-	})
-	s, err := snapshot.Create(t.Context(), upload.Config{Bucket: b, Volume: volume, Name: "default/data-db-0", Keys: keys, FS: h.FS(), Dir: h.ReplicaDir(),
-		Rand: rand.Reader, Now: time.Now, Logger: slog.New(slog.DiscardHandler)}, h.Group(),
+	s, err := snapshot.Create(t.Context(), uploadOf(t, h, b), h.Group(),
 		func(ctx context.Context) error { return h.Volume().Sync(ctx, &cachefs.Caller{}) })
 	require.NoError(t, err)
 	require.EqualValues(t, 1, s.Number)
@@ -73,11 +77,16 @@ func TestCreateReplica(t *testing.T) {
 		Logger: slog.New(slog.DiscardHandler)}
 	name, id, err := snapshot.CreateReplica(t.Context(), s, place)
 	require.NoError(t, err)
+	requireServes(t, place, filepath.Join(place.Disks, name), id, key, was)
+}
+
+// requireServes opens a new replica three times, and checks its content before each write.
+func requireServes(t *testing.T, place snapshot.Place, path string, id diskdir.ID, key []byte, was string) {
 	for n := range 3 {
-		dir, err := diskdir.Open(disk.OS, filepath.Join(place.Disks, name), "tenant", snapshot.SegmentBytes, rand.Reader)
+		dir, err := diskdir.Open(place.FS, path, "tenant", snapshot.SegmentBytes, rand.Reader)
 		require.NoError(t, err)
 		require.NoError(t, dir.CheckJournal())
-		d, err := replication.OpenDisk(replication.Config{FS: disk.OS, Rand: rand.Reader, Logger: place.Logger}, dir)
+		d, err := replication.OpenDisk(replication.Config{FS: place.FS, Rand: rand.Reader, Logger: place.Logger}, dir)
 		require.NoError(t, err)
 		replica, err := dir.OpenReplica(id)
 		require.NoError(t, err)
@@ -86,7 +95,8 @@ func TestCreateReplica(t *testing.T) {
 		require.NoError(t, err)
 		_, err = g.Recover(t.Context())
 		require.NoError(t, err)
-		owner := record.Name{Epoch: s.Position.Epoch + 1 + record.Epoch(n), Incarnation: s.Position.Incarnation + 1 + record.Incarnation(n)}
+		at := g.Store().Position().Acceptance
+		owner := record.Name{Epoch: at.Epoch + 1, Incarnation: at.Incarnation + 1}
 		salt := make([]byte, 8+seal.SaltSize)
 		meta.PutEpoch(salt, owner.Epoch)
 		_, _ = rand.Read(salt[8:])

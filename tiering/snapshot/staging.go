@@ -53,12 +53,7 @@ func (p *Place) stage(ctx context.Context, s *restore.Snapshot, check func(*stor
 			return err
 		}
 	}
-	save := func() error {
-		if _, err := to.Checkpoint(); err != nil {
-			return err
-		}
-		return to.Reclaim(restoredIndex, false)
-	}
+	save := func() error { return saveStaged(to) }
 	if err := save(); err != nil || p.Origin != nil {
 		return err
 	}
@@ -77,6 +72,19 @@ func (p *Place) stage(ctx context.Context, s *restore.Snapshot, check func(*stor
 		return err
 	}
 	return save() // persists that the store is complete
+}
+
+func (p *Place) stagingConfig() store.Config {
+	return store.Config{FS: p.FS, Dir: p.Staging(), Keys: p.Keys, Rand: p.Rand, Logger: p.Logger,
+		CacheBytes: p.CacheBytes, FailWhenFull: true, Bulk: true}
+}
+
+// saveStaged makes the blocks of a staged store durable.
+func saveStaged(s *store.Store) error {
+	if _, err := s.Checkpoint(); err != nil {
+		return err
+	}
+	return s.Reclaim(restoredIndex, false)
 }
 
 // completeWithout discards the lost ranges and advances s to the store's new position.
@@ -105,8 +113,7 @@ func (p *Place) completeWithout(ctx context.Context, s *restore.Snapshot, to *st
 // metadata from scratch.
 func (p *Place) openStaged(ctx context.Context, s *restore.Snapshot) (*store.Store, error) {
 	dir := p.Staging()
-	cfg := store.Config{FS: p.FS, Dir: dir, Keys: p.Keys, Rand: p.Rand, Logger: p.Logger,
-		CacheBytes: p.CacheBytes, FailWhenFull: true, Bulk: true}
+	cfg := p.stagingConfig()
 	what := fmt.Sprintf("%s@%d %+v %s\n", s.Volume(), s.Number, s.Position, p.Keys.ID())
 	if p.read(filepath.Join(dir, installedFile)) != what {
 		needs := int64(0)

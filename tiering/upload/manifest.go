@@ -39,12 +39,7 @@ func (u *Upload) manifest(ctx context.Context) (*pack.Manifest, error) {
 // scanPages splits the metadata into pages and adds the new pages to packs. The returned manifest
 // does not list any packs yet.
 func (u *Upload) scanPages(ctx context.Context) (*pack.Manifest, error) {
-	rows, err := u.cfg.Store.Snapshot()
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	at := rows.Position()
+	at := u.cfg.Store.Position()
 	owner, err := u.writer(at.Acceptance.Incarnation)
 	if err != nil {
 		return nil, err
@@ -55,7 +50,7 @@ func (u *Upload) scanPages(ctx context.Context) (*pack.Manifest, error) {
 		Position: pack.Position{Index: at.Index, Owner: owner, Seq: at.Acceptance.Last}}
 	cut := pack.Pages{}
 	chunks, _ := meta.ChunkRange()
-	err = rows.Each(func(key, value []byte) error {
+	err = u.cfg.Store.Each(func(key, value []byte) error {
 		if err := ctx.Err(); err != nil {
 			return err
 		}

@@ -17,7 +17,7 @@ type Source interface {
 	Scan(lower, upper []byte, visit func(key, value []byte) error) error
 	Seals(id record.BlobID, first, count uint32) ([]record.Seal, error)
 	ExportTo(w store.Want, old store.Content) (store.Content, error)
-	Snapshot() (*store.Snapshot, error)
+	Each(visit func(key, value []byte) error) error
 }
 
 // prefetcher is a Source that can start several reads at once; see store.FrozenState.Prefetch.

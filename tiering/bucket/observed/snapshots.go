@@ -29,7 +29,7 @@ func newOperationDuration() *prometheus.HistogramVec {
 	return prometheus.NewHistogramVec(prometheus.HistogramOpts{
 		Name: "remora_bucket_snapshot_duration_seconds",
 		Help: "Duration of bucket operations: uploading a snapshot (create), deleting old snapshots and " +
-			"garbage (clean), restoring a volume (restore), " +
+			"garbage (clean), restoring or copying a volume (restore, clone), " +
 			"moving cold data (evict, fill, warm, readahead), and uploading a log segment (ship).",
 		Buckets: []float64{.1, 1, 10, 60, 600, 3600},
 	}, []string{"volume", "operation", "outcome"})

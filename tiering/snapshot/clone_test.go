@@ -1,0 +1,56 @@
+package snapshot_test
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	mrand "math/rand/v2"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/cachefs"
+	"github.com/remora-storage/remora/cachefs/diskdir"
+	"github.com/remora-storage/remora/cachefs/seal"
+	"github.com/remora-storage/remora/disk/faultfs"
+	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
+	"github.com/remora-storage/remora/tiering/snapshot"
+)
+
+// TestClone copies a replica whose volume keeps changing, after an interrupted attempt. The clone must
+// have the frozen state, also after a power failure.
+func TestClone(t *testing.T) {
+	for seed := range uint64(3) {
+		t.Log("seed", seed)
+		h := replicationtest.NewMemHistory(t, mrand.New(mrand.NewPCG(seed, 5)))
+		for range 80 {
+			h.Step()
+		}
+		var key []byte
+		if h.Key() != nil {
+			key = bytes.Repeat([]byte{7}, seal.KeySize)
+		}
+		fs, cfg := replicationtest.NewDisk(t, seed), uploadOf(t, h, nil)
+		place := snapshot.Place{FS: fs, Tenant: "tenant", Volume: "clone", UID: "other", Group: 3, Keys: keysOf(t, key),
+			Rand: rand.Reader, Logger: cfg.Logger}
+		dir, err := diskdir.Open(fs, "node/disk-0", "tenant", snapshot.SegmentBytes, rand.Reader)
+		require.NoError(t, err)
+		interrupted, interrupt := context.WithCancel(t.Context())
+		cfg.Pace = func(context.Context, int64) {
+			interrupt()
+			h.Step()
+		}
+		q := snapshot.NewQueue(snapshot.Config{Replica: h.Group(), Upload: cfg,
+			AwaitCommitted: func(ctx context.Context) error { return h.Volume().Sync(ctx, &cachefs.Caller{}) }})
+		_, err = q.Clone(interrupted, dir, place)
+		require.ErrorIs(t, err, context.Canceled)
+
+		was := h.Now()
+		id, err := q.Clone(t.Context(), dir, place)
+		require.NoError(t, err)
+		require.Empty(t, q.Waiting())
+		h.Stop()
+		place.FS = fs.Image(mrand.New(mrand.NewPCG(seed, 6)), faultfs.LoseAll, nil)
+		requireServes(t, place, "node/disk-0", id, key, was)
+	}
+}
