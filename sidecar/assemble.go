@@ -40,6 +40,7 @@ type sidecar struct {
 	reporter *host.Reporter
 	backup   *backup.Service
 	volumes  []*volume
+	readers  []*volume                // the volumes of ReadOnlyMany claims, which are not in volumes
 	lacks    atomic.Pointer[[]string] // features that the node lacks, as reported by the node plugin
 
 	background *pace.Background
@@ -71,7 +72,11 @@ func newSidecar(cfg Config) (_ *sidecar, err error) {
 	}
 	s.backup = backup.New(s.backupConfig())
 	for _, v := range s.cfg.Volumes {
-		s.volumes = append(s.volumes, s.newVolume(v))
+		if v.Bucket.ReadOnly {
+			s.readers = append(s.readers, s.newVolume(v))
+		} else {
+			s.volumes = append(s.volumes, s.newVolume(v))
+		}
 	}
 	s.blocks = newBlockMetrics(s)
 	if err := errors.Join(registry.Register(s.disks), registry.Register(s.reporter)); err != nil {
@@ -80,6 +85,9 @@ func newSidecar(cfg Config) (_ *sidecar, err error) {
 	registry.MustRegister(syncs, spaceMetrics{s}, ship.Collector(s.backup.Shippers), s.blocks, usageMetrics{s}, limitMetrics{s})
 	return s, nil
 }
+
+// allVolumes returns the pod's volumes, including the read-only ones.
+func (s *sidecar) allVolumes() []*volume { return slices.Concat(s.volumes, s.readers) }
 
 func (s *sidecar) hostConfig() host.Config {
 	cfg := &s.cfg
@@ -98,7 +106,7 @@ func (s *sidecar) hostConfig() host.Config {
 func (s *sidecar) backupConfig() backup.Config {
 	cfg := &s.cfg
 	return backup.Config{
-		Tenant: cfg.Namespace, InCluster: cfg.inCluster(), KeyDir: cfg.keyDir(),
+		Tenant: cfg.Namespace, Node: cfg.Node, InCluster: cfg.inCluster(), KeyDir: cfg.keyDir(),
 		Bucket: cfg.Bucket, Relay: s.pluginIf(cfg.relayed()), Cluster: s.cluster, Objects: s.auth, Host: s.host,
 		Pace:  s.background.Pace,
 		Trace: s.trace, FS: cfg.fs, Rand: cfg.rand, Now: cfg.now, Logger: cfg.Logger,

@@ -90,7 +90,7 @@ func (s *sidecar) readyz(w http.ResponseWriter, r *http.Request) {
 			}
 		}
 	}
-	for _, v := range s.volumes {
+	for _, v := range s.allVolumes() {
 		if st := v.status(); st.State != status.Mounted {
 			http.Error(w, "volume "+st.Volume+" is "+st.State, http.StatusServiceUnavailable)
 			return
@@ -105,7 +105,7 @@ func (s *sidecar) readyz(w http.ResponseWriter, r *http.Request) {
 
 // mounted reports whether all of the pod's volumes are mounted.
 func (s *sidecar) mounted() bool {
-	return !slices.ContainsFunc(s.volumes, func(v *volume) bool {
+	return !slices.ContainsFunc(s.allVolumes(), func(v *volume) bool {
 		v.mu.Lock()
 		defer v.mu.Unlock()
 		return v.state != status.Mounted
@@ -119,7 +119,7 @@ func (s *sidecar) status(w http.ResponseWriter, r *http.Request) {
 	if lacks := s.lacks.Load(); lacks != nil {
 		p.Lacks = *lacks
 	}
-	for _, v := range s.volumes {
+	for _, v := range s.allVolumes() {
 		p.Volumes = append(p.Volumes, v.backup.WithBucketStatus(r.Context(), v.status()))
 	}
 	w.Header().Set("Content-Type", "application/json")

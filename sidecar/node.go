@@ -33,7 +33,7 @@ func (s *sidecar) resolveNames(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("get the pod's volumes from the node plugin: %w", err)
 	}
-	for _, v := range s.volumes {
+	for _, v := range s.allVolumes() {
 		name, ok := pod.Names[v.spec.Name]
 		if !ok {
 			return fmt.Errorf("the node plugin has no volume %q for this pod", v.spec.Name)

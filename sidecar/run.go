@@ -69,6 +69,16 @@ func (s *sidecar) serve(ctx context.Context) error {
 		if s.cfg.relayed() || s.cfg.Claims {
 			background.Go(func() { s.serveRequests(ctx) })
 		}
+		if s.cfg.Keeper {
+			background.Go(func() { s.backup.RunClones(ctx) })
+		}
+		for _, v := range s.readers {
+			background.Go(func() {
+				if err := v.serveReadOnly(ctx); err != nil {
+					cancel(fmt.Errorf("volume %s: %w", v.claim.Name(), err))
+				}
+			})
+		}
 		if len(s.cfg.standby) > 0 {
 			background.Go(func() { cancel(s.awaitTakeover(ctx)) })
 		}
@@ -85,7 +95,7 @@ func (s *sidecar) serve(ctx context.Context) error {
 		case <-done:
 		}
 	}()
-	if len(s.volumes) == 0 { // a keeper, or a sidecar without claims to serve
+	if len(s.volumes) == 0 { // a keeper, or a sidecar without writable volumes
 		<-ctx.Done()
 		return failureCause(ctx)
 	}

@@ -111,7 +111,7 @@ func (a *admission) byName(name string) (admitted, bool) {
 func (a *admission) disks() []string {
 	var names []string
 	for _, v := range a.Volumes {
-		if !v.Local && !slices.Contains(names, v.Disk) {
+		if !v.Local && !v.readOnly() && !slices.Contains(names, v.Disk) {
 			names = append(names, v.Disk)
 		}
 	}

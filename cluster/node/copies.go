@@ -64,9 +64,14 @@ func (n *node) handlerFor(p *pod) authority.Handler {
 }
 
 func (p *pod) replicationPod() copies.Pod {
-	replicationPod := copies.Pod{Namespace: p.id.Namespace, Name: p.id.Name, UID: p.id.UID, Volumes: map[string]copies.PodVolume{}}
+	replicationPod := copies.Pod{Namespace: p.id.Namespace, Name: p.id.Name, UID: p.id.UID, Volumes: map[string]copies.PodVolume{},
+		Sources: map[string]string{}}
 	if a := p.admission.Load(); a != nil {
 		for _, v := range a.Volumes {
+			if v.readOnly() {
+				replicationPod.Sources[v.Name] = v.Claim.Source
+				continue
+			}
 			replicationPod.Volumes[v.Name] = copies.PodVolume{Disk: v.Disk, Size: v.Size, Guest: v.Claim.Standby}
 		}
 	}

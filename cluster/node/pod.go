@@ -200,8 +200,8 @@ func (n *node) fence(p *pod, name string) {
 }
 
 func (n *node) fencePod(other *pod, name string, by podID) {
-	if v, _ := other.admission.Load().byName(name); v.Claim.Standby {
-		return // the mount is being handed over
+	if v, _ := other.admission.Load().byName(name); v.Claim.Standby || v.readOnly() {
+		return // the mount is being handed over, or the volume has no owner
 	}
 	other.live.Lock()
 	for volume, s := range other.serving {

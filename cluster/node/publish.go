@@ -170,7 +170,8 @@ func (n *node) publishMount(p *pod, q request, a *admission) error {
 		return refuse("NotInjected", codes.PermissionDenied, "volume %q is not served by the pod's sidecar", q.target.volume)
 	}
 	n.fence(p, v.Name)
-	m, err := holder.Open(q.target.path, holder.MountOptions{Volume: v.Name, AllowOther: true, Block: v.Block, Log: n.cfg.Logger})
+	m, err := holder.Open(q.target.path, holder.MountOptions{Volume: v.Name, AllowOther: true, Block: v.Block,
+		ReadOnly: v.readOnly(), Log: n.cfg.Logger})
 	if err != nil {
 		return status.Error(codes.Internal, err.Error())
 	}

@@ -27,6 +27,8 @@ type admittedClaim struct {
 	Since time.Time `json:"since"`
 	// Retired means that the pod has handed the volume over, and must not get it back.
 	Retired bool `json:"retired,omitempty"`
+	// Source is the ID of the volume whose snapshot a ReadOnlyMany claim shows.
+	Source string `json:"source,omitempty"`
 }
 
 // boundClaim is a pod's use of a claim that is bound to one of Remora's PersistentVolumes.
@@ -111,6 +113,9 @@ func (ad *admitter) tryAdmitClaim(ctx context.Context, id claimant, pod *corev1.
 	if err != nil {
 		return admitted{}, err
 	}
+	if o.Spec.ReadOnly {
+		return ad.admitReader(id.podID, pod, c, o, v)
+	}
 	guest, err := ad.join(ctx, id.podID, pod, c, o)
 	if err != nil {
 		return admitted{}, err
@@ -151,6 +156,9 @@ func (ad *admitter) volumeOf(ctx context.Context, c boundClaim) (*v1alpha1.Volum
 	case o.Labels[pvc.LabelUID] != string(c.object.UID):
 		return nil, refuse("VolumeRefused", codes.FailedPrecondition, "Volume %s does not belong to claim %s; the "+
 			"controller assigns it unless another PersistentVolume names it: see the claim's events", o.Name, c.Claim)
+	case o.AwaitsSource():
+		return nil, refuse("VolumeRefused", codes.FailedPrecondition, "Volume %s does not have the data of %v yet; "+
+			"refusing to start with an empty volume: see the claim's events", o.Name, o.Status.Source)
 	}
 	if node := volume.Bound(new(o.Volume())); node != "" && node != ad.cfg.Node {
 		return nil, ad.elsewhere(o, node)
@@ -169,6 +177,6 @@ func (ad *admitter) settingsOf(ctx context.Context, pod *corev1.Pod, c boundClai
 	if len(problems) > 0 {
 		return v, refuse("VolumeRefused", codes.FailedPrecondition, "claim %s: %v", c.Claim, problems[0])
 	}
-	v.Claim = c.Claim
+	v.Claim, v.Bucket.Lazy, v.Bucket.ReadOnly = c.Claim, o.Status.Source.ID != "", o.Spec.ReadOnly
 	return v, cmp.Or(ad.checkIDMap(pod, []spec.Volume{v}), ad.check(ctx, o.Namespace, o, v))
 }

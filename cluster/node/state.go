@@ -94,7 +94,8 @@ func (n *node) recoverPod(file string) error {
 	defer n.release(p)
 	p.admission.Store(s.Admission)
 	for volume, m := range s.Mounts {
-		mount, err := holder.Adopt(m.Target, holder.MountOptions{Volume: m.Name, AllowOther: true, Log: n.cfg.Logger})
+		v, _ := s.Admission.byVolume(volume)
+		mount, err := holder.Adopt(m.Target, holder.MountOptions{Volume: m.Name, AllowOther: true, ReadOnly: v.readOnly(), Log: n.cfg.Logger})
 		if err != nil {
 			n.cfg.Logger.Info("skipping a saved mount that cannot be recovered", "mount", m.Target, "why", err)
 			continue

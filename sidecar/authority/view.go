@@ -50,6 +50,8 @@ type Assigned struct {
 	// Share is the bytes per second that the volume may write while its disk on this node is
 	// saturated. Zero means no limit.
 	Share int64 `json:"share,omitempty"`
+	// CloneOf names the volume from whose local replica a keeper must create this volume's first one.
+	CloneOf string `json:"cloneOf,omitempty"`
 }
 
 // ReplicaHandler is a Handler that also supports volumes with replicas on other nodes.

@@ -148,7 +148,7 @@ var ErrOtherFlags = errors.New("the FUSE connection was negotiated by an incompa
 	"restart the pod to remount")
 
 // Start negotiates or takes over the connection and begins to serve it. Call Stop to end the
-// session.
+// session. If fs is nil, cfg.Snapshots serves the whole mount.
 func Start(cfg Config, fs *cachefs.FS) (*Session, error) {
 	s := &Session{cfg: cfg, fs: fs, init: cfg.Init, done: make(chan struct{}), notifier: notifier{command: cfg.Ask, fd: cfg.FD}}
 	s.requests.pageSize = os.Getpagesize()
@@ -247,7 +247,9 @@ func (s *Session) negotiate() (*worker, error) {
 	if err := s.cfg.Connection.StoreInit(s.init, reply); err != nil {
 		return nil, fmt.Errorf("store FUSE INIT with the holder: %w", err)
 	}
-	s.fs.AskKernel(s.known)
+	if s.fs != nil {
+		s.fs.AskKernel(s.known)
+	}
 	if err := s.write(withMaxBackground(withIDMap(s.init, reply))); err != nil {
 		return nil, fmt.Errorf("reply to FUSE INIT: %w", err)
 	}
@@ -276,7 +278,9 @@ func (s *Session) takeOver() (*worker, error) {
 	if err != nil {
 		return nil, fmt.Errorf("recover pending FUSE requests: %w", err)
 	}
-	s.fs.TookOver(s.known)
+	if s.fs != nil {
+		s.fs.TookOver(s.known)
+	}
 	s.cfg.Logger.Info("took over the FUSE connection of the previous sidecar", "volume", s.cfg.Volume)
 	return w, s.cfg.Connection.Ready()
 }

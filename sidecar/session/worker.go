@@ -235,6 +235,7 @@ func (w *worker) replyStatus(unique uint64, status fuse.Status) int {
 // finished and only the status must be sent.
 func (w *worker) prepare(opcode uint32, node uint64) (status fuse.Status, done bool) {
 	switch {
+	case w.fs == nil: // a read-only volume has no log to wait for
 	case syncs(opcode):
 		if opcode == opFsync {
 			if err := w.fs.MappedWriteError(meta.Ino(node)); err != nil {

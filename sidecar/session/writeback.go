@@ -60,7 +60,7 @@ func (w *worker) deferRequest() (bool, error) {
 	if w.late {
 		return false, nil
 	}
-	if w.s.cfg.Snapshots != nil && targetsSnapshots(w.in.b[:w.size]) {
+	if w.fs == nil || w.s.cfg.Snapshots != nil && targetsSnapshots(w.in.b[:w.size]) {
 		return true, w.toSnapshots()
 	}
 	p := w.pagesToWriteBack(w.in.b[:w.size])

@@ -44,7 +44,8 @@ func (s *Service) diskOf(r ledger.Record) string {
 	// A new replica never goes into the directory of an old one, which is corrupt or awaiting
 	// deletion.
 	used := slices.Collect(maps.Values(s.replicasHere(r.Object)))
-	if st.AssignedNode == s.cfg.Node && !slices.Contains(used, st.AssignedDisk) && !s.onFailedDisk(st.AssignedDisk) {
+	if st.AssignedNode == s.cfg.Node && st.AssignedDisk != "" &&
+		!slices.Contains(used, st.AssignedDisk) && !s.onFailedDisk(st.AssignedDisk) {
 		return st.AssignedDisk
 	}
 	if slices.Contains(used, r.Disk) || s.onFailedDisk(r.Disk) {
@@ -96,7 +97,7 @@ func (s *Service) assign() {
 	missing, byDir := map[string]bool{}, map[Dir][]*v1alpha1.VolumeObject{}
 	for i, r := range records {
 		s.warnOfShare(r)
-		if v := r.Object.Volume(); !v.UsesReplicaGroup() {
+		if v := r.Object.Volume(); !v.UsesReplicaGroup() && !r.Object.ClonedOn(s.cfg.Node) {
 			// Keepers never serve single-replica volumes. A directory of engine local contains no
 			// replica to check for.
 			if v.Phase == v1alpha1.VolumeReady && !strings.HasPrefix(s.diskOf(r), "local-") {

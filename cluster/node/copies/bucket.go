@@ -51,12 +51,8 @@ func (s *Service) secret(ctx context.Context, namespace, name string) (map[strin
 // SourceKey implements authority.BucketHandler. A tenant cannot get another tenant's key, because both
 // the key's Secret and the wrapped key are bound to the tenant.
 func (h *Handler) SourceKey(ctx context.Context, name string, source authority.Source) ([]byte, error) {
-	r, by, err := h.read(ctx, name)
-	if err != nil {
+	if err := h.checkSource(ctx, name, source.ID); err != nil {
 		return nil, err
-	}
-	if !by.Owner || r.Object.Status.Phase != v1alpha1.VolumePending || len(validation.IsDNS1123Label(source.ID)) > 0 {
-		return nil, refused("Volume %s is not being restored from %q", name, source.ID)
 	}
 	key, err := h.s.cfg.Key(ctx, v1alpha1.Volume{Namespace: h.self.Tenant, UID: source.ID, KeyID: source.KeyID}, false)
 	if !errors.Is(err, kube.ErrNotFound) {
@@ -72,9 +68,25 @@ func (h *Handler) SourceKey(ctx context.Context, name string, source authority.S
 	return key, nil
 }
 
+// checkSource returns an error unless the process shows or restores a snapshot as the named volume.
+func (h *Handler) checkSource(ctx context.Context, name, id string) error {
+	if h.pod != nil && id != "" && h.pod.Sources[name] == id {
+		return nil
+	}
+	r, by, err := h.read(ctx, name)
+	if err == nil && (!by.Owner || r.Object.Status.Phase != v1alpha1.VolumePending || len(validation.IsDNS1123Label(id)) > 0) {
+		return refused("Volume %s is not being restored from %q", name, id)
+	}
+	return err
+}
+
 // Restored implements authority.BucketHandler.
 func (h *Handler) Restored(name string, o authority.Outcome) {
 	if h.pod == nil {
+		if r, known := h.s.ledger.Find(h.self.Tenant, name); known && r.Object.ClonedOn(h.s.cfg.Node) {
+			h.s.volumeEvent(r.Object, true, "CloneFailed", "node %s cannot copy %v, retrying: %s",
+				h.s.cfg.Node, r.Object.Status.Source, o.Message)
+		}
 		return
 	}
 	e := kube.Event{Namespace: h.pod.Namespace, Pod: h.pod.Name, UID: h.pod.UID,

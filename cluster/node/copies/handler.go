@@ -61,7 +61,7 @@ func (h *Handler) read(ctx context.Context, name string) (r ledger.Record, by vo
 	case err != nil:
 		return r, by, err
 	case h.pod == nil:
-		return r, volume.Server{Node: h.s.cfg.Node, Disk: h.s.diskOf(r)}, nil
+		return r, volume.Server{Node: h.s.cfg.Node, Disk: h.s.diskOf(r), Cloner: r.Object.ClonedOn(h.s.cfg.Node)}, nil
 	case r.Object.Status.OwnerUID != h.pod.UID:
 		return r, by, fmt.Errorf("%w: Volume %s now belongs to pod %s (%s)",
 			authority.ErrRefused, name, r.Object.Status.OwnerPod, r.Object.Status.OwnerUID)
@@ -98,10 +98,10 @@ func (h *Handler) Key(ctx context.Context, name string) ([]byte, error) {
 		return nil, err
 	}
 	dataHere := func(m v1alpha1.Member) bool { return m.Node == by.Node && !m.Witness }
-	if !by.Owner && !slices.ContainsFunc(r.Object.Status.Members, dataHere) {
+	if !by.Owner && !by.Cloner && !slices.ContainsFunc(r.Object.Status.Members, dataHere) {
 		return nil, fmt.Errorf("%w: Volume %s has no data replica on this node", authority.ErrRefused, name)
 	}
-	key, err := h.s.cfg.Key(ctx, r.Object.Volume(), by.Owner)
+	key, err := h.s.cfg.Key(ctx, r.Object.Volume(), by.Owner || by.Cloner)
 	if errors.Is(err, volumekey.ErrService) && ctx.Err() == nil {
 		e := kube.Event{Namespace: r.Object.Namespace, Pod: name, UID: string(r.Object.UID), Volume: true, Warning: true,
 			Reason: "KeyUnavailable", Message: fmt.Sprintf("node %s is waiting for the key of Volume %s: %v", h.s.cfg.Node, name, err)}
@@ -163,6 +163,9 @@ func (h *Handler) view(ctx context.Context) (view authority.View, err error) {
 		view.Volumes = append(view.Volumes, authority.Assigned{Volume: v, Disk: by.Disk,
 			Verify: r.Object.Annotations[v1alpha1.AnnotationVerify], RebuildRate: r.Object.Spec.RebuildRate,
 			Cold: r.Object.Status.Cold, Limits: r.Object.Status.Limits, Share: s.shareOf(Dir{v.Namespace, by.Disk})})
+		if by.Cloner {
+			view.Volumes[len(view.Volumes)-1].CloneOf = r.Object.Status.Source.Volume
+		}
 		for _, node := range volume.Concerned(r.Object) {
 			if node != s.cfg.Node && (volume.HasMember(&v, node) || slices.Contains(v.Nodes, node)) {
 				view.Keepers[node] = contacts[node].Keeper
@@ -175,7 +178,7 @@ func (h *Handler) view(ctx context.Context) (view authority.View, err error) {
 	h.addOthers(&view)
 	s.addKeepFree(&view)
 	view.BackgroundRate = s.backgroundRate(h)
-	view.Requests = h.requests()
+	view.Requests = h.requests(view.Volumes)
 	view.Certificate, err = h.certificate.get(s.ca, h.self)
 	return view, err
 }

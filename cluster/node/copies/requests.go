@@ -27,16 +27,19 @@ import (
 // request is a controller request that is waiting for a sidecar's response.
 type request struct {
 	authority.Request
-	pod      string // the pod's UID
-	answered chan authority.Response
+	pod string // the pod's UID
+	// Without a pod, the request is for whichever process serves this volume of this tenant.
+	tenant, volume string
+	answered       chan authority.Response
 }
 
 // requests returns the pending requests for this process.
-func (h *Handler) requests() (all []authority.Request) {
+func (h *Handler) requests(served []authority.Assigned) (all []authority.Request) {
 	h.s.mu.Lock()
 	defer h.s.mu.Unlock()
 	for _, r := range h.s.requests {
-		if h.pod != nil && r.pod == h.pod.UID {
+		addressed := func(a authority.Assigned) bool { return a.Namespace == r.tenant && a.Name == r.volume }
+		if h.pod != nil && r.pod == h.pod.UID || slices.ContainsFunc(served, addressed) {
 			all = append(all, r.Request)
 		}
 	}
@@ -68,7 +71,9 @@ func (s *Service) forwardToSidecar(req *http.Request) (response authority.Respon
 	r := request{pod: req.FormValue("pod"), answered: make(chan authority.Response, 1),
 		Request: authority.Request{ID: rand.Text(), Traceparent: telemetry.Traceparent(ctx),
 			Route: snapshotapi.Route{Method: req.FormValue("method"), Path: req.FormValue("path")}}}
-	if !slices.ContainsFunc(s.cfg.Pods.Admitted(), func(p Pod) bool { return p.UID == r.pod }) {
+	if r.pod == "" {
+		r.tenant, r.volume = req.FormValue("tenant"), req.FormValue("volume")
+	} else if !slices.ContainsFunc(s.cfg.Pods.Admitted(), func(p Pod) bool { return p.UID == r.pod }) {
 		return response, errors.New("the pod is no longer on this node")
 	}
 	s.mu.Lock()

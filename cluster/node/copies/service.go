@@ -70,6 +70,9 @@ type Pods interface {
 type Pod struct {
 	Namespace, Name, UID string
 	Volumes              map[string]PodVolume // by the name of the Volume
+	// Sources holds, for each of the pod's read-only Volumes, the ID of the volume whose snapshot it
+	// shows. These Volumes are not in Volumes.
+	Sources map[string]string
 }
 
 // PodVolume is the disk directory and size that a pod was granted for a volume.

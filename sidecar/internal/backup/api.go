@@ -61,7 +61,7 @@ func snapshotErrorCode(err error) int {
 func (s *Service) Call(ctx context.Context, r snapshotapi.Request) snapshotapi.Reply {
 	v := s.requestedVolume(r.Volume)
 	if v == nil {
-		return Refusal(fmt.Errorf("volume %s %w", r.Volume, errUnknownVolume))
+		return s.callKeeper(ctx, r)
 	}
 	q, err := v.snapshotQueue()
 	switch {

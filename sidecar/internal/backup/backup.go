@@ -26,6 +26,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/authority"
 	"github.com/remora-storage/remora/sidecar/internal/claim"
 	"github.com/remora-storage/remora/sidecar/internal/clusterview"
+	"github.com/remora-storage/remora/sidecar/internal/disks"
 	"github.com/remora-storage/remora/telemetry"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/bucket/emulated"
@@ -42,6 +43,7 @@ import (
 // Config configures a Service.
 type Config struct {
 	Tenant    string // namespace of the pod
+	Node      string // node that runs this process
 	InCluster bool   // false in dev mode
 	KeyDir    string // directory of the key files in dev mode
 
@@ -70,6 +72,8 @@ type Host interface {
 	Object(volume string) (v1alpha1.Volume, bool)
 	// Modify changes a Volume as authority.Modify does, and updates the cache.
 	Modify(ctx context.Context, volume string, change func(*v1alpha1.Volume) error) (v1alpha1.Volume, error)
+	// DiskForNew opens the disk directory in which a new replica of the volume belongs.
+	DiskForNew(ctx context.Context, o *v1alpha1.Volume) (*disks.Directory, error)
 }
 
 // Service connects the replicas in one process to the bucket.
@@ -162,8 +166,12 @@ func (s *Service) bucketFor(name string) *bucket.Bucket {
 	if s.cfg.Relay == nil {
 		return s.bucket
 	}
+	return s.relayedBucket(name, bucket.Config{})
+}
+
+func (s *Service) relayedBucket(name string, cfg bucket.Config) *bucket.Bucket {
 	end := relay.NewClient(s.cfg.Relay.RelayAccess, func(string) string { return s.refOfVolume(name) })
-	return bucket.New(s.endpoint.Also(end), bucket.Config{})
+	return bucket.New(s.endpoint.Also(end), cfg)
 }
 
 // ownVolume returns the pod's volume that is bound to the named Volume object, or nil.

@@ -53,7 +53,7 @@ func (v *Volume) evicts() bool {
 // restore must download everything. It waits for the controller to bind a volume whose class has an
 // eviction limit.
 func (v *Volume) ColdBucket(ctx context.Context) string {
-	if !v.spec.Eviction().Enabled() || v.s.bucket == nil {
+	if !v.spec.Eviction().Enabled() && !v.spec.Bucket.Lazy || v.s.bucket == nil {
 		return ""
 	} else if v.s.cfg.Relay == nil {
 		return v.s.cfg.Bucket.URL

@@ -13,8 +13,10 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication"
 	"github.com/remora-storage/remora/sidecar/session"
 	"github.com/remora-storage/remora/tiering/browse"
+	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
+	"github.com/remora-storage/remora/tiering/restore"
 	"github.com/remora-storage/remora/tiering/snapshot"
 	"github.com/remora-storage/remora/tiering/upload"
 )
@@ -28,7 +30,7 @@ func (s *Service) attachQueue(g *replication.Group, o *v1alpha1.Volume, dir stri
 ) {
 	name := o.Name
 	g.Attach(s.queues.Add(name, snapshot.NewQueue(snapshot.Config{
-		Replica: g, Cold: t,
+		Replica: g, Cold: t, AwaitCommitted: g.AwaitCommitted,
 		Upload: upload.Config{Bucket: s.bucket, Volume: pack.Volume(o.UID), Name: o.Namespace + "/" + name,
 			Keys: keys, FS: s.cfg.FS, Dir: dir, Rand: s.cfg.Rand, Now: s.cfg.Now, Pace: s.cfg.Pace,
 			Logger: s.cfg.Logger.With("volume", name)},
@@ -116,6 +118,15 @@ func (v *Volume) SnapshotView() session.Snapshots {
 		return nil
 	}
 	return browse.NewFS(browse.New(browse.Config{Catalogue: q.Catalogue(), Queue: q}),
+		v.s.cfg.Logger.With("volume", v.claim.Name()))
+}
+
+// ReadOnlyView returns the file system of a ReadOnlyMany volume. Its requests wait for the bucket as
+// long as those for cold data.
+func (v *Volume) ReadOnlyView(of *restore.Snapshot) session.Snapshots {
+	source := &catalogue.Client{Volume: of.Volume(), Keys: of.Source().Keys,
+		Bucket: v.s.relayedBucket(v.claim.Name(), bucket.Config{Patience: clusterFetchTimeout, MaxPause: 2 * time.Second})}
+	return browse.NewRootFS(browse.New(browse.Config{Catalogue: source}), of.Manifest, clusterFetchTimeout,
 		v.s.cfg.Logger.With("volume", v.claim.Name()))
 }
 

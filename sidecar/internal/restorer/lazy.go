@@ -10,8 +10,8 @@ import (
 
 // lazyOrigin returns the origin from which the volume fetches its content after it is mounted, or
 // nil if the restore must download everything. A volume with an eviction limit is restored lazily,
-// because its content may not fit on a disk. Accepting data loss requires a full restore, because
-// only that finds out what is lost.
+// because its content may not fit on a disk, and so is a claim with a dataSource. Accepting data loss
+// requires a full restore, because only that finds out what is lost.
 func (v *Volume) lazyOrigin(ctx context.Context, s *restore.Snapshot) (*pack.Origin, error) {
 	if v.spec.Bucket.AcceptDataLoss {
 		return nil, nil

@@ -88,5 +88,8 @@ func (v *Volume) howToStartOver() string {
 
 // annotation returns the volume's "from" annotation with its value, for messages.
 func (v *Volume) annotation() string {
+	if v.spec.Bucket.Lazy {
+		return fmt.Sprintf("the dataSource of claim %s (snapshot %s)", v.spec.Claim, v.spec.Bucket.From)
+	}
 	return fmt.Sprintf("%s %q", v.spec.Setting(spec.AttrFrom), v.spec.Bucket.From)
 }

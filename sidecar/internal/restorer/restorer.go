@@ -220,6 +220,16 @@ func (v *Volume) restore(ctx context.Context, keys *seal.Keys) (*restore.Snapsho
 	return s, v.createReplica(ctx, s, keys, origin)
 }
 
+// Source returns the snapshot that the volume's "from" setting names, and reports a failure as an
+// event.
+func (v *Volume) Source(ctx context.Context) (*restore.Snapshot, error) {
+	s, err := v.findSource(ctx)
+	if err != nil {
+		return nil, v.restoreFailed(ctx, err)
+	}
+	return s, nil
+}
+
 func (v *Volume) findSource(ctx context.Context) (*restore.Snapshot, error) {
 	from, err := spec.ParseFrom(v.spec.Bucket.From)
 	if err = cmp.Or(v.backup.Unavailable(), err); err != nil {

@@ -43,7 +43,9 @@ type MountOptions struct {
 	// Block mounts the file system on the volume's disk at the target. FUSE is then mounted next to
 	// the target and is accessible only to root.
 	Block bool
-	Log   *slog.Logger // logs failures of a block volume's weekly trim; may be nil
+	// ReadOnly makes the kernel fail all changes with EROFS.
+	ReadOnly bool
+	Log      *slog.Logger // logs failures of a block volume's weekly trim; may be nil
 }
 
 // Mount is a FUSE mount and its connection. It is safe for concurrent use.
@@ -125,7 +127,11 @@ func (m *Mount) mount() error {
 	if m.opts.AllowOther && !m.opts.Block {
 		data += ",allow_other"
 	}
-	if err := unix.Mount(m.opts.Volume, m.point(), fsType, unix.MS_NODEV, data); err != nil {
+	flags := uintptr(unix.MS_NODEV)
+	if m.opts.ReadOnly {
+		flags |= unix.MS_RDONLY
+	}
+	if err := unix.Mount(m.opts.Volume, m.point(), fsType, flags, data); err != nil {
 		unix.Close(fd)
 		return fmt.Errorf("mount %s (requires root): %w", m.target, err)
 	}
