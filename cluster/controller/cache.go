@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	snapv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumesnapshot/v1"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	policyv1 "k8s.io/api/policy/v1"
@@ -28,7 +29,7 @@ import (
 // NewClient returns a client for the built-in Kubernetes kinds and Remora's kinds.
 func NewClient(cfg *rest.Config) (client.Client, error) {
 	kinds := kruntime.NewScheme()
-	if err := errors.Join(scheme.AddToScheme(kinds), v1alpha1.AddToScheme(kinds)); err != nil {
+	if err := errors.Join(scheme.AddToScheme(kinds), v1alpha1.AddToScheme(kinds), snapv1.AddToScheme(kinds)); err != nil {
 		return nil, err
 	}
 	return client.New(cfg, client.Options{Scheme: kinds})
@@ -84,6 +85,10 @@ func (c *controller) slim(object any) (any, error) {
 				Spec: corev1.PodSpec{NodeName: o.Spec.NodeName}, Status: corev1.PodStatus{Phase: o.Status.Phase}}
 		} else {
 			metav1.SetMetaDataLabel(&o.ObjectMeta, labelRead, "")
+		}
+	case *corev1.PersistentVolumeClaim:
+		if claims.SourceDropped(o) {
+			metav1.SetMetaDataLabel(&o.ObjectMeta, claims.LabelSourceDropped, "")
 		}
 	case *corev1.Node:
 		o.Status, o.Annotations = corev1.NodeStatus{Allocatable: o.Status.Allocatable}, nil

@@ -37,7 +37,8 @@ func (c *controller) ensureKeysNamespace(ctx context.Context) error {
 // create creates an object. If that fails in the keys namespace, create recreates the namespace for
 // the next attempt, in case it was deleted.
 func (c *controller) create(ctx context.Context, o client.Object) error {
-	err := c.live.Create(ctx, o)
+	// Validate strictly, because an outdated CRD would drop a Volume's source, and it would start empty.
+	err := c.live.Create(ctx, o, client.FieldValidation(metav1.FieldValidationStrict))
 	if o.GetNamespace() == v1alpha1.KeysNamespace && client.IgnoreAlreadyExists(err) != nil {
 		return errors.Join(err, c.ensureKeysNamespace(ctx))
 	}

@@ -12,7 +12,7 @@ metadata: {name: remora-controller, labels: {app.kubernetes.io/component: copies
 rules:
 - {apiGroups: [remora.dev], resources: [volumes], verbs: [get, list, watch, create, update, delete]}
 - {apiGroups: [remora.dev], resources: [volumeclasses], verbs: [list, watch]}
-- {apiGroups: [remora.dev], resources: [snapshots], verbs: [get, list, watch, create, delete]}
+- {apiGroups: [remora.dev], resources: [snapshots], verbs: [get, list, watch, create, patch, delete]}
 - {apiGroups: [remora.dev], resources: [snapshotschedules], verbs: [list, watch]}
 - {apiGroups: [remora.dev], resources: [snapshots/status, snapshotschedules/status], verbs: [update]}
 - {apiGroups: [""], resources: [nodes], verbs: [list, watch]}
@@ -22,6 +22,10 @@ rules:
 - {apiGroups: [""], resources: [persistentvolumeclaims/status], verbs: [update]}
 - {apiGroups: [""], resources: [persistentvolumes], verbs: [list, watch, create, update, delete]}
 - {apiGroups: [storage.k8s.io], resources: [storageclasses, volumeattributesclasses], verbs: [list, watch]}
+# To take, restore and delete VolumeSnapshots.
+- {apiGroups: [snapshot.storage.k8s.io], resources: [volumesnapshots, volumesnapshotclasses], verbs: [get]}
+- {apiGroups: [snapshot.storage.k8s.io], resources: [volumesnapshotcontents], verbs: [get, list, watch, update]}
+- {apiGroups: [snapshot.storage.k8s.io], resources: [volumesnapshotcontents/status], verbs: [update]}
 # To authorize the clients that scrape the metrics of tenants.
 - {apiGroups: [authentication.k8s.io], resources: [tokenreviews], verbs: [create]}
 - {apiGroups: [authorization.k8s.io], resources: [subjectaccessreviews], verbs: [create]}

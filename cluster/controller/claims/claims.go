@@ -4,6 +4,7 @@
 // after any write.
 //
 //	provision.go  a new claim gets a Volume, and then a PV
+//	source.go     with a dataSource, the PV waits until the Volume has its data
 //	bound.go      a Volume is assigned to the claim that its PV is bound to
 //	expand.go     a claim's request grows its Volume
 //	budget.go     both need a reservation in their namespace's budget first
@@ -108,6 +109,7 @@ func Decide(s *State) []rules.Action {
 	p.warnOfBudgets()
 	p.deleteAbandoned()
 	p.replaceUninjected()
+	p.explainColocation()
 	p.publishCapacity()
 	return p.actions
 }

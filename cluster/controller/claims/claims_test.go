@@ -45,6 +45,11 @@ func TestUnsupportedClaimsGetAnEvent(t *testing.T) {
 		"does not support claims":                             parameter("class", "local"),
 		`mountOptions: "noatime"`:                             func(w *world, _ *claim) { w.StorageClasses[0].MountOptions = []string{"noatime"} },
 		`spec.accessModes: "ReadWriteMany"`:                   func(_ *world, c *claim) { c.Spec.AccessModes[0] = corev1.ReadWriteMany },
+		`"ReadOnlyMany": needs a dataSource`:                  func(_ *world, c *claim) { c.Spec.AccessModes[0] = corev1.ReadOnlyMany },
+		"ReadOnlyMany alone":                                  func(_ *world, c *claim) { c.Spec.AccessModes = append(c.Spec.AccessModes, corev1.ReadOnlyMany) },
+		`parameters.sharing: "cluster"`:                       parameter("sharing", "cluster"),
+		`"prod": needs a dataSource`:                          func(_ *world, c *claim) { c.Annotations[v1alpha1.AnnotationSourceNamespace] = "prod" },
+		"discarded by the API server":                         func(_ *world, c *claim) { c.Labels = map[string]string{LabelSourceDropped: ""} },
 		`spec.volumeMode: "Block"`:                            func(_ *world, c *claim) { c.Spec.VolumeMode = new(corev1.PersistentVolumeBlock) },
 		"spec.selector":                                       func(_ *world, c *claim) { c.Spec.Selector = &metav1.LabelSelector{} },
 		"spec.resources.requests.storage":                     func(_ *world, c *claim) { c.Spec.Resources.Requests = storage("100E") },
@@ -224,4 +229,27 @@ func TestRestoredClaimGetsNoEmptyVolume(t *testing.T) {
 	c.Labels = nil
 	w.settle()
 	require.Len(t, w.PVs, 1)
+}
+
+func TestACloneIsBoundOnlyWithItsData(t *testing.T) {
+	onNode := func(node string) func(*v1alpha1.VolumeObject) {
+		return func(o *v1alpha1.VolumeObject) {
+			o.Status.Phase, o.Status.Members = v1alpha1.VolumeReady, []v1alpha1.Member{{Node: node, Role: v1alpha1.RoleVoter}}
+		}
+	}
+	for name, steps := range map[string][2]func(*v1alpha1.VolumeObject){
+		"bucket":  {func(o *v1alpha1.VolumeObject) { o.Status.Source.ID = "id" }, func(o *v1alpha1.VolumeObject) { o.Spec.From = "id@1" }},
+		"replica": {onNode("n2"), onNode("n1")},
+	} {
+		w := newWorld(t)
+		c := w.addClaim("clone")
+		c.Annotations[annotationSelectedNode] = "n1"
+		c.Spec.DataSource = &corev1.TypedLocalObjectReference{Kind: "PersistentVolumeClaim", Name: "data"}
+		c.Spec.DataSourceRef = &corev1.TypedObjectReference{Kind: "PersistentVolumeClaim", Name: "data"}
+		require.Equal(t, []string{"create Volume"}, w.settle(), name)
+		steps[0](w.Volumes[0])
+		require.Empty(t, w.settle(), name)
+		steps[1](w.Volumes[0])
+		require.Equal(t, []string{"create PV"}, w.settle(), name)
+	}
 }

@@ -1,6 +1,7 @@
 package claims
 
 import (
+	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -32,6 +33,24 @@ func (p *pass) replaceUninjected() {
 				p.do(rules.Delete, pod, "PodReplaced", "deleted the pod because it has no sidecar to serve claim %s; "+
 					"its replacement gets one", use.Claim)
 				break
+			}
+		}
+	}
+}
+
+// explainColocation names the claim that restricts an unschedulable pod. The scheduler only reports an
+// affinity that the pod's author did not write.
+func (p *pass) explainColocation() {
+	unschedulable := func(c corev1.PodCondition) bool { return c.Reason == corev1.PodReasonUnschedulable }
+	for _, pod := range p.Pods {
+		if pod.Spec.NodeName != "" || !slices.ContainsFunc(pod.Status.Conditions, unschedulable) {
+			continue
+		}
+		for _, use := range pvc.Uses(pod) {
+			key := pod.Namespace + "/" + use.Claim
+			if o := p.Bound[key]; o != nil && pvc.Shared(&p.claims[key].Spec) && p.InUse(o) {
+				p.warn(pod, "VolumeBusy", "claim %s is in use on node %s, and all pods of a ReadWriteMany claim must run on "+
+					"one node; fix: let this pod run there, or stop the others", use.Claim, o.Status.OwnerNode)
 			}
 		}
 	}

@@ -36,7 +36,11 @@ func (p *pass) provision(c *corev1.PersistentVolumeClaim) {
 		Size: spec.RequestedBytes(*c.Spec.Resources.Requests.Storage())}
 	v, problems := settings.Volume("claim", p.VolumeClasses, p.DefaultClass)
 	limits, ofLimits := p.limitsOf(c)
-	problems = slices.Concat(unsupported(c, sc), problems, ofLimits)
+	source, ofSource := sourceOf(c, v)
+	problems = slices.Concat(unsupported(c, sc), problems, ofLimits, ofSource)
+	if source.Kind != "" {
+		v.Bucket.From = ""
+	}
 	class := p.VolumeClasses[v.Class]
 	switch o := p.volumes[c.Namespace+"/"+nameFor(c)]; {
 	case len(problems) > 0:
@@ -52,17 +56,17 @@ func (p *pass) provision(c *corev1.PersistentVolumeClaim) {
 	case o == nil && v.Bucket.From != "" && v.Bucket.Class == "":
 		p.warn(c, "ProvisioningFailed", "annotation %s/%s: %q: class %s has no bucket to restore from; fix: add spec.bucket "+
 			"to the class, or use the class that the snapshot was taken with", spec.Domain, spec.AttrFrom, v.Bucket.From, v.Class)
-	case o == nil && v.Bucket.From == "" && p.awaitsData(c):
+	case o == nil && v.Bucket.From == "" && source.Kind == "" && p.awaitsData(c):
 		p.warn(c, volume.ReasonRestoredWithoutData, "a backup tool restored the claim, but not its data; fix: annotate the "+
 			"claim with %s/from=@latest to restore a snapshot, and delete its pod. To recover the deleted volume or to start empty, see "+
 			"docs/backup-tools.md", spec.Domain)
 	case o == nil:
 		if p.admit(c, nameFor(c), v.Size, "ProvisioningFailed") {
-			o = p.newVolume(c, v, sc.Parameters[spec.ParameterKeepFor])
+			o = p.newVolume(c, v, source, sc.Parameters[spec.ParameterKeepFor])
 			o.Spec.Limits = limits
 			p.write(rules.Create, o)
 		}
-	case o.DeletionTimestamp == nil && o.Labels[pvc.LabelUID] == string(c.UID):
+	case o.DeletionTimestamp == nil && o.Labels[pvc.LabelUID] == string(c.UID) && hasData(o):
 		policy := *cmp.Or(sc.ReclaimPolicy, new(corev1.PersistentVolumeReclaimDelete))
 		p.do(rules.Create, pvc.NewPersistentVolume(o.Name, o, c, policy), "ProvisioningSucceeded",
 			"created Volume %s of class %s for claim %s/%s", o.Name, o.Spec.Class, c.Namespace, c.Name)
@@ -106,11 +110,12 @@ func unsupported(c *corev1.PersistentVolumeClaim, sc *storagev1.StorageClass) (p
 	if len(sc.AllowedTopologies) > 0 {
 		bad("allowedTopologies", "", "none", "recreate the StorageClass without it, and set nodeSelector in a VolumeClass")
 	}
-	for _, mode := range c.Spec.AccessModes {
-		if mode != corev1.ReadWriteOnce && mode != corev1.ReadWriteOncePod {
-			bad("spec.accessModes", string(mode), "ReadWriteOnce, ReadWriteOncePod",
-				recreate+"with ReadWriteOnce, which pods on one node can share")
-		}
+	if pvc.Shared(&c.Spec) && sc.Parameters[spec.ParameterSharing] == "" {
+		bad("spec.accessModes", string(corev1.ReadWriteMany), "ReadWriteOnce, ReadWriteOncePod, ReadOnlyMany",
+			recreate+"with a StorageClass that has the parameter sharing: node, which keeps its pods on one node")
+	}
+	if pvc.ReadOnly(&c.Spec) && len(c.Spec.AccessModes) > 1 {
+		bad("spec.accessModes", fmt.Sprint(c.Spec.AccessModes), "ReadOnlyMany alone, because it shows a snapshot", recreate+"with one mode")
 	}
 	if mode := c.Spec.VolumeMode; mode != nil && *mode != corev1.PersistentVolumeFilesystem {
 		bad("spec.volumeMode", string(*mode), "Filesystem",
@@ -120,21 +125,17 @@ func unsupported(c *corev1.PersistentVolumeClaim, sc *storagev1.StorageClass) (p
 		bad("spec.selector", metav1.FormatLabelSelector(c.Spec.Selector), "no selector",
 			recreate+"without it; to use an existing Volume, run kubectl remora claim")
 	}
-	if ref := c.Spec.DataSourceRef; ref != nil {
-		bad("spec.dataSource", fmt.Sprintf("%s/%s", ref.Kind, ref.Name), "no data source",
-			recreate+"with the annotation "+spec.Domain+"/"+spec.AttrFrom+", which restores a Remora snapshot")
-	}
 	return problems
 }
 
 // newVolume returns the Volume for a claim. It has no nodes until its first pod mounts it.
-func (p *pass) newVolume(c *corev1.PersistentVolumeClaim, v spec.Volume, keepFor string) *v1alpha1.VolumeObject {
+func (p *pass) newVolume(c *corev1.PersistentVolumeClaim, v spec.Volume, source v1alpha1.SourceStatus, keepFor string) *v1alpha1.VolumeObject {
 	o := volume.NewObject(c.Namespace, nameFor(c), v.Class, v.Size, v.Replicas)
 	o.Spec.FS, o.Spec.From, o.Spec.KeepFor = v.FSType, v.Bucket.From, keepFor
 	if owner := metav1.GetControllerOf(c); keepFor == "" && owner != nil && owner.APIVersion == "v1" && owner.Kind == "Pod" {
 		o.Spec.KeepFor = "0s" // a generic ephemeral volume
 	}
-	if o.Spec.From == "" { // a restored volume gets its other replicas after the restore
+	if o.Status.Source, o.Spec.ReadOnly = source, pvc.ReadOnly(&c.Spec); o.Spec.From == "" && source.Kind == "" { // a restored volume gets its other replicas after the restore
 		o.Status.Replicas = o.Spec.Replicas
 	}
 	p.assign(o, c)
@@ -149,7 +150,8 @@ const abandonedAfter = time.Minute
 // got their PV. It never deletes a Volume that a pod has used.
 func (p *pass) deleteAbandoned() {
 	for _, o := range p.Volumes {
-		unused := o.Spec.Claim != "" && o.Status.Phase == v1alpha1.VolumePending && o.Status.OwnerUID == ""
+		unused := o.Spec.Claim != "" && o.Status.OwnerUID == "" &&
+			(o.Status.Phase == v1alpha1.VolumePending || o.Status.Source.Volume != "")
 		if !unused || o.DeletionTimestamp != nil || len(p.naming[pvc.HandleOf(o).String()]) > 0 ||
 			p.Now.Sub(o.CreationTimestamp.Time) < abandonedAfter {
 			continue

@@ -104,7 +104,7 @@ func (p *pass) reconcileTombstones() {
 			} else {
 				p.warnSuccessor(t, neighbors)
 			}
-		case p.onAnyNode(t), p.AwaitsColdPurge(t):
+		case p.onAnyNode(t), p.AwaitsColdPurge(t), p.AwaitsSourceRelease(t):
 		case t.Volume.Status.Cold.Bound():
 			p.do(Delete, m, warning(ReasonBucketChanged, "the cold data of the deleted Volume %s/%s stays in the bucket "+
 				"%s, which VolumeClass %s no longer names; the volume's key is kept", t.Volume.Namespace, t.Volume.Name,
@@ -137,7 +137,7 @@ func (p *pass) warnSuccessor(t volume.Tombstone, neighbors []*v1alpha1.VolumeObj
 	old, until := t.Volume, t.Until.UTC().Format(time.RFC3339)
 	for _, o := range neighbors {
 		switch {
-		case volume.IsPlaceholder(o):
+		case volume.IsPlaceholder(o), old.AwaitsSource():
 		case o.Name == old.Name:
 			p.do(Notify, o, warning("DeletedVolumeKept", "an earlier volume with this name was deleted, and its data is "+
 				"kept until %s. To recover it: save any data in this volume, stop the workload, delete this Volume, "+

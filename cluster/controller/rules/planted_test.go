@@ -44,6 +44,12 @@ func TestPlantedBugs(t *testing.T) {
 			"len(users) == 0", "owner == nil"},
 		{"a claim reports a size too early", "TestAClaimGrowsOnlyAfterItsFileSystem", "cluster/controller/claims/expand.go",
 			"!p.InUse(o)", "true"},
+		{"a clone binds without its data", "TestACloneIsBoundOnlyWithItsData", "cluster/controller/claims/source.go",
+			"!o.AwaitsSource() && ", ""},
+		{"a source is released during the restore", "TestASourceOutlivesItsVolumeSnapshot",
+			"cluster/controller/internal/datasource/volumes.go", "p.ID == o.ID()", "false"},
+		{"a content bypasses the grant", "TestAnotherNamespaceNeedsAGrant", "cluster/controller/internal/datasource/resolve.go",
+			"r.checkGrant(ctx, h.Namespace, o)", "r.checkGrant(ctx, o.Namespace, o)"},
 	} {
 		t.Run(bug.name, func(t *testing.T) {
 			out := planted.Run(t, root, []planted.Edit{{File: bug.file, Old: bug.old, New: bug.new}},

@@ -84,6 +84,8 @@ func (p *pass) immovable(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) stri
 		return fmt.Sprintf("a pod with the same name was moved less than %v ago", p.FailoverEvery)
 	case pod.Status.Phase == corev1.PodPending && !slices.ContainsFunc(volumes, begun):
 		return "" // the pod has no data yet
+	case p.readsOnly(pod):
+		return ""
 	case len(volumes) == 0 || len(volumes) != len(webhook.VolumesOf(pod.Annotations))+len(claimed):
 		return "not all of its volumes are set up"
 	}

@@ -137,13 +137,14 @@ func IsGuest(o *v1alpha1.VolumeObject, pod *corev1.Pod) bool {
 	return slices.Contains(o.Status.Guests, v1alpha1.Guest{Pod: pod.Name, UID: string(pod.UID)})
 }
 
-// ClaimsOf returns the Volumes of a pod's claims, and whether the pod has other claims as well.
+// ClaimsOf returns the writable Volumes of a pod's claims, and whether the pod has claims without a
+// Volume.
 func (s *State) ClaimsOf(pod *corev1.Pod) (volumes []*v1alpha1.VolumeObject, others bool) {
 	for _, use := range pvc.Uses(pod) {
-		if o := s.Bound[pod.Namespace+"/"+use.Claim]; o != nil {
-			volumes = append(volumes, o)
-		} else {
+		if o := s.Bound[pod.Namespace+"/"+use.Claim]; o == nil {
 			others = true
+		} else if !o.Spec.ReadOnly {
+			volumes = append(volumes, o)
 		}
 	}
 	return volumes, others

@@ -38,6 +38,9 @@ const (
 
 // Copies returns a volume's in-sync and desired replica counts, such as "2/3".
 func (s *State) Copies(o *v1alpha1.VolumeObject) string {
+	if o.Spec.ReadOnly {
+		return "0/0"
+	}
 	return fmt.Sprintf("%d/%d", s.replicasInSync(o), cmp.Or(o.Spec.Replicas, new(o.Volume()).DesiredReplicas()))
 }
 

@@ -40,6 +40,7 @@ type pods struct {
 	byName    map[string]*corev1.Pod
 	volumes   []*v1alpha1.VolumeObject
 	bound     map[string]*v1alpha1.VolumeObject // see rules.State.Bound
+	replica   replicaAddress                    // zero unless the Snapshot has spec.claim
 }
 
 // transientError is an error that may resolve itself when pods start.
@@ -85,7 +86,7 @@ func (p *pods) describe(pod *corev1.Pod) group.Pod {
 	}
 	for _, use := range pvc.Uses(pod) {
 		o := p.bound[pod.Namespace+"/"+use.Claim]
-		if o == nil || o.Status.OwnerUID != string(pod.UID) && p.hasOwner(o) {
+		if o == nil || o.Spec.ReadOnly || o.Status.OwnerUID != string(pod.UID) && p.hasOwner(o) {
 			continue // a shared claim is part of its owner's pod
 		}
 		v := group.Volume{InPod: use.Volume, RecoveryKey: p.classes[o.Spec.Class].Bucket.RecoveryKey}
@@ -137,6 +138,9 @@ func (p *pods) ownerOf(m inventory.Member, class string) (d group.Pod) {
 
 // choose returns the pods and volumes that a Snapshot selects, and a class that names their bucket.
 func (p *pods) choose(ctx context.Context, s v1alpha1.SnapshotSpec) (chosen []group.Pod, class string, err error) {
+	if s.Claim != "" {
+		return p.chooseClaim(ctx, s)
+	}
 	for _, name := range slices.Sorted(maps.Keys(p.byName)) {
 		if d := p.describe(p.byName[name]); len(d.Volumes) > 0 {
 			chosen = append(chosen, d)
@@ -221,16 +225,22 @@ func (p *pods) readWorkload(ctx context.Context, workload string) (*int32, label
 // Call sends a request to the sidecar of the pod that currently has the name, because a replacement
 // pod on the same node continues an upload.
 func (p *pods) Call(ctx context.Context, name string, r snapshotapi.Request) (snapshotapi.Reply, error) {
-	pod := p.podsOf(p.namespace).byName[name]
-	if pod == nil {
+	node, query := p.replica.node, url.Values{"tenant": {p.namespace}, "volume": {p.replica.volume}}
+	if node != "" {
+		r.Volume = p.replica.volume
+		p.keepServed(ctx)
+	} else if pod := p.podsOf(p.namespace).byName[name]; pod != nil {
+		node, query = pod.Spec.NodeName, url.Values{"pod": {string(pod.UID)}}
+	} else {
 		return snapshotapi.Reply{}, errors.New("the pod no longer exists")
 	}
 	if r.Op == snapshotapi.Status { // polling would bury the other spans
 		ctx = trace.ContextWithSpanContext(ctx, trace.SpanContext{})
 	}
 	route := r.Route()
-	return callPlugin[snapshotapi.Reply](ctx, p.runner, pod.Spec.NodeName, health.SidecarPath,
-		url.Values{"pod": {string(pod.UID)}, "method": {route.Method}, "path": {route.Path}})
+	query.Set("method", route.Method)
+	query.Set("path", route.Path)
+	return callPlugin[snapshotapi.Reply](ctx, p.runner, node, health.SidecarPath, query)
 }
 
 // Exec runs a command in a container, like kubectl exec. The namespace must have granted the

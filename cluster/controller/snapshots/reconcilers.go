@@ -19,6 +19,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/source"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/controller/internal/datasource"
 	"github.com/remora-storage/remora/cluster/controller/rules"
 )
 
@@ -37,7 +38,7 @@ func Run(ctx context.Context, cfg Config) error {
 	defer r.Metrics.lastSuccess.Reset()
 	defer r.Metrics.bucketUp.Reset()
 	checks, unpins, purges := newStateSource(bucketSettings), newStateSource(pendingUnpins), newStateSource(pendingPurges)
-	rotations := newStateSource(pendingRotations)
+	rotations, sources := newStateSource(pendingRotations), newStateSource(datasource.Pending)
 	all, ctx := errgroup.WithContext(ctx)
 	start := sync.OnceFunc(func() {
 		all.Go(func() error { return run(ctx, r, "snapshot", snapshotWorkers, r.reconcileSnapshot, r.snapshotEvents()) })
@@ -47,6 +48,10 @@ func Run(ctx context.Context, cfg Config) error {
 		all.Go(func() error { return unpins.run(ctx, r, "unpin", otherWorkers, longestRetry, r.unpin) })
 		all.Go(func() error { return purges.run(ctx, r, "purge", otherWorkers, longestRetry, r.purge) })
 		all.Go(func() error { return rotations.run(ctx, r, "rotate", otherWorkers, rotateEvery, r.rotate) })
+		all.Go(func() error { return r.runContents(ctx) })
+		all.Go(func() error {
+			return run(ctx, r, "source", snapshotWorkers, datasource.NewVolumes(r.dataSourceConfig()).Reconcile, sources)
+		})
 	})
 	for {
 		select {
@@ -56,7 +61,7 @@ func Run(ctx context.Context, cfg Config) error {
 			r.state.Store(s)
 			start()
 			for _, observe := range []func(*rules.State){r.imports.observe, checks.observe, unpins.observe, purges.observe,
-				rotations.observe} {
+				rotations.observe, sources.observe} {
 				observe(s)
 			}
 		}

@@ -16,6 +16,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/controller/internal/datasource"
 	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/telemetry"
 	"github.com/remora-storage/remora/tiering/catalogue"
@@ -139,6 +140,9 @@ func (r *runner) take(ctx context.Context, o *v1alpha1.Snapshot) (*group.Snapsho
 	if err := spec.Join(append(spec.CheckSnapshot(o.Spec), spec.CheckSnapshotName(o.Name)...)); err != nil {
 		return nil, r.fail(ctx, o, err)
 	}
+	if done, err := r.storeUnmounted(ctx, o); done || err != nil {
+		return nil, err
+	}
 	// Take one snapshot at a time per namespace, because one snapshot's after hook could undo
 	// another's before hook.
 	stored, _ := r.taking.LoadOrStore(o.Namespace, semaphore.NewWeighted(1))
@@ -162,7 +166,7 @@ func (r *runner) take(ctx context.Context, o *v1alpha1.Snapshot) (*group.Snapsho
 	for _, p := range chosen {
 		for _, v := range p.Volumes {
 			o.Status.Volumes = append(o.Status.Volumes,
-				v1alpha1.SnapshotVolume{Name: v.Name, ID: string(v.ID), Time: metav1.Now()})
+				v1alpha1.SnapshotVolume{Name: v.Name, ID: string(v.ID), Time: metav1.Now(), Node: pods.replica.node})
 		}
 	}
 	if err := r.save(ctx, o, v1alpha1.SnapshotTaking); err != nil {
@@ -177,6 +181,7 @@ func (r *runner) take(ctx context.Context, o *v1alpha1.Snapshot) (*group.Snapsho
 		return nil, r.fail(ctx, o, err)
 	}
 	setStatus(&o.Status, g.Group)
+	o.Status.Volumes[0].Node = pods.replica.node
 	if err = r.save(ctx, o, v1alpha1.SnapshotUploading); err != nil {
 		g.Discard(ctx)
 	}
@@ -230,6 +235,7 @@ func (r *runner) resume(ctx context.Context, o *v1alpha1.Snapshot) *group.Snapsh
 	g.Time, g.Consistency = o.Status.Time.UTC(), o.Status.Consistency
 	for _, v := range o.Status.Volumes {
 		m := inventory.Member{Volume: v.Name, ID: pack.Volume(v.ID), Time: v.Time.UTC()}
+		pods.resumeClaim(v)
 		p := pods.ownerOf(m, o.Status.Class)
 		if last := len(g.Pods) - 1; last >= 0 && g.Pods[last].Name == p.Name {
 			g.Pods[last].Volumes = append(g.Pods[last].Volumes, p.Volumes...)
@@ -252,7 +258,10 @@ func setStatus(s *v1alpha1.SnapshotStatus, g inventory.Group) {
 // delete deletes a Snapshot's data from the bucket, and then its object.
 func (r *runner) delete(ctx context.Context, o *v1alpha1.Snapshot) error {
 	if o.Status.Phase == v1alpha1.SnapshotStored {
-		err := r.inventory(location{o.Namespace, o.Status.Class}).Delete(ctx, o.Name)
+		err := datasource.CheckUnused(ctx, r.Live, o)
+		if err == nil {
+			err = r.inventory(location{o.Namespace, o.Status.Class}).Delete(ctx, o.Name)
+		}
 		if err != nil && !errors.Is(err, catalogue.ErrNoSnapshot) {
 			o.Status.Message = "deletion is pending: " + message(err)
 			return cmp.Or(r.save(ctx, o, o.Status.Phase), err)

@@ -48,7 +48,10 @@ func (c *Cluster) SnapshotVolume(ctx context.Context, volume, name string, wait 
 
 // snapshotSpecOf returns the spec of a Snapshot of one volume.
 func snapshotSpecOf(o *v1alpha1.VolumeObject) v1alpha1.SnapshotSpec {
-	return v1alpha1.SnapshotSpec{Volumes: []string{cmp.Or(o.Spec.Claim, o.Name)}}
+	if o.Spec.Claim != "" {
+		return v1alpha1.SnapshotSpec{Claim: o.Spec.Claim}
+	}
+	return v1alpha1.SnapshotSpec{Volumes: []string{o.Name}}
 }
 
 // CreateSnapshot creates a Snapshot object and waits up to wait until the snapshot is stored.

@@ -57,7 +57,7 @@ func (c *Cluster) listSnapshots(ctx context.Context, volume string) ([]foundSnap
 		o.ManagedFields = nil
 		if i := slices.IndexFunc(o.Status.Volumes, isMember); i >= 0 {
 			all = append(all, foundSnapshot{&o, o.Status.Volumes[i]})
-		} else if volume == "" || len(o.Status.Volumes) == 0 && slices.Contains(o.Spec.Volumes, volume) {
+		} else if volume == "" || len(o.Status.Volumes) == 0 && (o.Spec.Claim == volume || slices.Contains(o.Spec.Volumes, volume)) {
 			all = append(all, foundSnapshot{Snapshot: &o})
 		}
 	}

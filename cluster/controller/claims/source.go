@@ -1,0 +1,85 @@
+package claims
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/volume"
+	"github.com/remora-storage/remora/volume/pvc"
+	"github.com/remora-storage/remora/webhook/spec"
+)
+
+// LabelSourceDropped marks a claim whose dataSourceRef the API server has discarded. The label exists
+// only in the controller's cache.
+const LabelSourceDropped = v1alpha1.Group + "/source-dropped"
+
+// SourceDropped reports whether an unbound claim was submitted with a dataSourceRef that it does not
+// have. Without the feature gate CrossNamespaceVolumeDataSource, the API server silently discards a
+// reference to another namespace, and only the managed fields still show it.
+func SourceDropped(c *corev1.PersistentVolumeClaim) bool {
+	return c.Spec.VolumeName == "" && c.Spec.DataSourceRef == nil && !volume.Restored(c) &&
+		slices.ContainsFunc(c.ManagedFields, func(e metav1.ManagedFieldsEntry) bool {
+			text, _ := json.Marshal(e.FieldsV1)                    // the API server has produced the value
+			if e.Operation == metav1.ManagedFieldsOperationApply { // also lists fields that were applied as null
+				return bytes.Contains(text, []byte(`"f:dataSourceRef":{"`))
+			}
+			return bytes.Contains(text, []byte(`"f:dataSource`))
+		})
+}
+
+// sourceOf validates the dataSource of a claim, as far as that needs no other object. The result is
+// zero for a claim without one.
+func sourceOf(c *corev1.PersistentVolumeClaim, v spec.Volume) (source v1alpha1.SourceStatus, problems []spec.Problem) {
+	bad := func(key, value, what, allowed, fix string) {
+		problems = append(problems, spec.Problem{Key: key, Value: value, HasValue: value != "", What: what, Allowed: allowed,
+			Fix: "recreate the claim " + fix})
+	}
+	const kinds = "a PersistentVolumeClaim, or a VolumeSnapshot with apiGroup snapshot.storage.k8s.io"
+	ref, namespace := c.Spec.DataSourceRef, c.Annotations[v1alpha1.AnnotationSourceNamespace]
+	switch {
+	case ref != nil:
+	case metav1.HasLabel(c.ObjectMeta, LabelSourceDropped):
+		bad("spec.dataSource", "", "was discarded by the API server", kinds, "with such a dataSource; name another "+
+			"namespace in the annotation "+v1alpha1.AnnotationSourceNamespace)
+	case namespace != "" && !volume.Restored(c):
+		bad(v1alpha1.AnnotationSourceNamespace, namespace, "needs a dataSource", kinds, "with spec.dataSource")
+	case pvc.ReadOnly(&c.Spec):
+		bad("spec.accessModes", string(corev1.ReadOnlyMany), "needs a dataSource", kinds, "with spec.dataSource")
+	}
+	if ref == nil {
+		return source, problems
+	}
+	source = v1alpha1.SourceStatus{Kind: v1alpha1.SourceKind(ref.Kind), Name: ref.Name, Node: c.Annotations[annotationSelectedNode],
+		Namespace: cmp.Or(*cmp.Or(ref.Namespace, new("")), namespace, c.Namespace)}
+	switch kind, value := *cmp.Or(ref.APIGroup, new(""))+"/"+ref.Kind, ref.Kind+"/"+ref.Name; {
+	case kind != "/PersistentVolumeClaim" && kind != "snapshot.storage.k8s.io/VolumeSnapshot":
+		bad("spec.dataSource", value, "is not supported", kinds, "with such a dataSource")
+	case v.Bucket.From != "" && !volume.Restored(c):
+		bad("spec.dataSource", value, "is combined with the annotation "+spec.Domain+"/"+spec.AttrFrom, "one of them", "without the other")
+	case v.Replicas == 2:
+		bad("spec.dataSource", value, "is not supported by class "+v.Class, "classes without a witness", "with another StorageClass")
+	case v.FSType != "" && pvc.ReadOnly(&c.Spec):
+		bad("spec.accessModes", string(corev1.ReadOnlyMany), "is not supported in mode block", "mode filesystem", "with ReadWriteOnce")
+	}
+	// A backup tool replaces the dataSource with its own snapshot, but keeps the original annotations.
+	if volume.Restored(c) && source.Kind == v1alpha1.SourceVolumeSnapshot && ref.Namespace == nil {
+		source.Namespace = c.Namespace
+	}
+	return source, problems
+}
+
+// annotationSelectedNode is set by the scheduler on a claim with WaitForFirstConsumer.
+const annotationSelectedNode = "volume.kubernetes.io/selected-node"
+
+// hasData reports whether the first pod of a new Volume would find the data of its dataSource, if it
+// has one.
+func hasData(o *v1alpha1.VolumeObject) bool {
+	only, wanted := volume.Bound(new(o.Volume())), o.Status.Source.Node
+	return !o.AwaitsSource() && (only == "" || wanted == "" || only == wanted)
+}

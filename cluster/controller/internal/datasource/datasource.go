@@ -1,0 +1,146 @@
+// Package datasource implements VolumeSnapshots and the dataSource of claims for the controller.
+//
+//	contents.go  a VolumeSnapshotContent gets a Snapshot, and deletes it
+//	volumes.go   a new Volume pins the snapshot that it starts from, and releases it later
+//	resolve.go   which snapshot that is, and whether the Volume may use it
+//	copy.go      a snapshot of another namespace or bucket is copied under a new key
+//	replica.go   without a bucket, a keeper copies a replica of the source
+//
+// Each step follows from the objects and the bucket, so the controller may stop after any write.
+package datasource
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"go.opentelemetry.io/otel/trace"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/cluster/internal/volumekey"
+	"github.com/remora-storage/remora/telemetry"
+	"github.com/remora-storage/remora/tiering/browse"
+	"github.com/remora-storage/remora/tiering/catalogue"
+	"github.com/remora-storage/remora/tiering/inventory"
+	"github.com/remora-storage/remora/tiering/pack"
+	"github.com/remora-storage/remora/volume/pvc"
+	"github.com/remora-storage/remora/webhook/spec"
+)
+
+// Config holds the dependencies that the controller provides. All fields but Keys and Spans are
+// required.
+type Config struct {
+	Live   client.Client
+	Cached client.Reader
+	State  func() *rules.State // the latest state of the cluster, read-only
+	// Inventory returns the inventory of a namespace in the bucket of a class.
+	Inventory func(namespace, class string) *inventory.Client
+	Keys      *volumekey.Service
+	Record    func(context.Context, rules.Object, rules.Event)
+	Spans     *telemetry.Recorder
+	Logger    *slog.Logger
+}
+
+func (c *Config) bucketURL(class string) string { return c.State().Classes[class].Bucket.URL }
+
+// span runs work in a span about an object.
+func (c *Config) span(ctx context.Context, name string, o metav1.Object, work func(context.Context) error) error {
+	ctx, span := c.Spans.Start(ctx, "controller."+name, trace.WithAttributes(telemetry.ObjectKey.String(o.GetName())))
+	err := work(ctx)
+	telemetry.End(span, err)
+	return err
+}
+
+// stored is the snapshot of one volume in a bucket.
+type stored struct {
+	time     time.Time
+	catalog  *catalogue.Client
+	manifest *pack.Manifest // nil for a claim that had never been mounted
+}
+
+func (s stored) browser() *browse.Browser { return browse.New(browse.Config{Catalogue: s.catalog}) }
+
+// open looks a snapshot up in its bucket, or returns catalogue.ErrNoSnapshot.
+func (c *Config) open(ctx context.Context, h pvc.SnapshotHandle) (s stored, _ error) {
+	if c.bucketURL(h.Class) == "" {
+		return s, fmt.Errorf("snapshot %s: VolumeClass %s does not exist or has no bucket; fix: recreate the class with "+
+			"the bucket that holds the snapshot", h, h.Class)
+	}
+	in := c.Inventory(h.Namespace, h.Class)
+	inv, err := in.Read(ctx)
+	if err != nil {
+		return s, err
+	}
+	g := inv.Group(h.Name)
+	switch {
+	case g == nil || g.Deleting:
+		return s, fmt.Errorf("%w: %s was deleted from the bucket, or never reached it", catalogue.ErrNoSnapshot, h)
+	case len(g.Members) == 0:
+		return stored{time: g.Time}, nil
+	case len(g.Members) > 1:
+		return s, fmt.Errorf("snapshot %s contains %d volumes; allowed: one; fix: restore each with the annotation %s/%s",
+			h, len(g.Members), spec.Domain, spec.AttrFrom)
+	}
+	if s.catalog, _, err = in.FindGroup(ctx, string(g.Members[0].ID), g.Name); err == nil {
+		s.manifest, err = s.catalog.Manifest(ctx, g.Members[0].Number)
+	}
+	s.time = g.Time
+	return s, err
+}
+
+// retakeAfter is the minimum time between two attempts to take a snapshot.
+const retakeAfter = 30 * time.Second
+
+// ensureSnapshot requests the Snapshot of a claim, and returns its status. If the Snapshot has failed or
+// cannot begin, it returns the reason, and a later call requests a new one.
+func (c *Config) ensureSnapshot(ctx context.Context, key client.ObjectKey, claim string) (st v1alpha1.SnapshotStatus, _ error) {
+	o := &v1alpha1.Snapshot{}
+	switch err := c.Cached.Get(ctx, key, o); {
+	case apierrors.IsNotFound(err):
+		o.Namespace, o.Name, o.Spec.Claim = key.Namespace, key.Name, claim
+		// An outdated CRD would drop spec.claim.
+		return st, client.IgnoreAlreadyExists(c.Live.Create(ctx, o, client.FieldValidation(metav1.FieldValidationStrict)))
+	case err != nil:
+		return st, err
+	case o.Status.Phase != v1alpha1.SnapshotFailed:
+		return o.Status, nil
+	}
+	err := fmt.Errorf("cannot take a snapshot of claim %s, retrying: %s", claim, o.Status.Message)
+	if time.Since(o.CreationTimestamp.Time) > retakeAfter {
+		err = errors.Join(err, client.IgnoreNotFound(c.Live.Delete(ctx, o.DeepCopy(), client.Preconditions{UID: &o.UID})))
+	}
+	return st, err
+}
+
+// deleteSnapshot deletes a snapshot and its Snapshot object. The class may be empty if the object was
+// never seen to be uploading. The data stays in the bucket while a volume pins it.
+func (c *Config) deleteSnapshot(ctx context.Context, h pvc.SnapshotHandle) error {
+	o := &v1alpha1.Snapshot{}
+	err := c.Live.Get(ctx, client.ObjectKey{Namespace: h.Namespace, Name: h.Name}, o)
+	exists := err == nil
+	if client.IgnoreNotFound(err) != nil {
+		return err
+	}
+	if phase := o.Status.Phase; phase == v1alpha1.SnapshotTaking || phase == v1alpha1.SnapshotUploading {
+		cancel := fmt.Appendf(nil, `{"metadata":{"annotations":{%q:"true"}}}`, v1alpha1.AnnotationDeleteData)
+		return cmp.Or(c.Live.Patch(ctx, o, client.RawPatch(types.MergePatchType, cancel)),
+			fmt.Errorf("waiting for the upload of Snapshot %s to be canceled", h.Name))
+	}
+	if class := cmp.Or(h.Class, o.Status.Class); class != "" {
+		if err := c.Inventory(h.Namespace, class).Retire(ctx, h.Name); err != nil {
+			return fmt.Errorf("delete snapshot %s from the bucket of class %s: %w", h.Name, class, err)
+		}
+	}
+	if !exists {
+		return nil
+	}
+	return client.IgnoreNotFound(c.Live.Delete(ctx, o, client.Preconditions{ResourceVersion: &o.ResourceVersion}))
+}

@@ -1,0 +1,79 @@
+package datasource
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/volume"
+)
+
+// cloneReplica takes the next step of a clone without a bucket. The keeper on status.assignedNode
+// copies its replica of the source and joins the volume. The other replicas are then rebuilt from that
+// one.
+func (r *Volumes) cloneReplica(ctx context.Context, o *v1alpha1.VolumeObject) error {
+	v := o.Volume()
+	if v.Phase == v1alpha1.VolumeBootstrapping {
+		v.Phase, v.AssignedNode = v1alpha1.VolumeReady, ""
+		volume.Grow(&v, nil)
+		if node := o.Status.Source.Node; node != "" {
+			volume.BringTo(&v, node, func(string) bool { return false })
+		}
+		return r.update(ctx, o, v)
+	}
+	from, key, reader := &v1alpha1.VolumeObject{}, client.ObjectKey{Namespace: o.Namespace, Name: o.Status.Source.Volume}, r.Cached
+	if v.AssignedNode == "" { // the cache could show a source as empty that no longer is
+		reader = r.Live
+	}
+	switch err := reader.Get(ctx, key, from); {
+	case apierrors.IsNotFound(err):
+		return fmt.Errorf("its Volume was deleted before it was copied; fix: kubectl remora undelete -n %s %s, or delete "+
+			"this claim", key.Namespace, key.Name)
+	case err != nil:
+		return err
+	case v.AssignedNode == "" && NeverWritten(from):
+		return r.startEmpty(ctx, o)
+	}
+	nodes, err := KeeperNodes(ctx, r.Live, r.State(), from)
+	if err != nil || slices.Contains(nodes, v.AssignedNode) {
+		return err
+	}
+	if v.AssignedNode = nodes[0]; slices.Contains(nodes, o.Status.Source.Node) {
+		v.AssignedNode = o.Status.Source.Node
+	}
+	volume.AdvanceEpoch(&v, from.Status.Epoch-min(v.Epoch, from.Status.Epoch))
+	if err = r.update(ctx, o, v); err == nil {
+		r.progress(ctx, o, "node %s is copying its replica of claim %s; failures are events of Volume %s",
+			v.AssignedNode, from.Spec.Claim, o.Name)
+	}
+	return err
+}
+
+// KeeperNodes returns the nodes whose keepers can freeze a volume, best first, or why there is none
+// yet. Keepers serve only replica groups, so it turns an unused single replica into a group of one.
+func KeeperNodes(ctx context.Context, live client.Client, s *rules.State, o *v1alpha1.VolumeObject) ([]string, error) {
+	if nodes := s.KeeperNodes(o); len(nodes) > 0 {
+		return nodes, nil
+	}
+	o = o.DeepCopy()
+	switch v := o.Volume(); {
+	case v.Phase != v1alpha1.VolumeReady:
+		return nil, fmt.Errorf("claim %s has no replica yet; fix: start a pod on it", o.Spec.Claim)
+	case v.DesiredReplicas() == 1 && s.InUse(o):
+		return nil, fmt.Errorf("pod %s uses the only replica of claim %s; fix: stop the pod, or set spec.replicas of "+
+			"Volume %s to 3", v.OwnerPod, o.Spec.Claim, o.Name)
+	case !v.UsesReplicaGroup():
+		volume.Grow(&v, nil)
+		volume.Store(o, v, time.Now())
+		if err := live.Update(ctx, o); err != nil {
+			return nil, err
+		}
+	}
+	return nil, fmt.Errorf("waiting for a keeper to serve a replica of claim %s; see kubectl remora status", o.Spec.Claim)
+}

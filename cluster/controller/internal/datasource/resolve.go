@@ -1,0 +1,180 @@
+package datasource
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	snapv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumesnapshot/v1"
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	apimeta "k8s.io/apimachinery/pkg/api/meta"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/tiering/inventory"
+	"github.com/remora-storage/remora/volume/pvc"
+)
+
+// resolve takes the next step toward recording in status.source where a volume's data comes from.
+func (r *Volumes) resolve(ctx context.Context, o *v1alpha1.VolumeObject) error {
+	source := o.Status.Source
+	if err := r.checkGrant(ctx, source.Namespace, o); err != nil {
+		return err
+	}
+	if source.Kind == v1alpha1.SourceVolumeSnapshot {
+		h, err := r.handleOfVolumeSnapshot(ctx, source)
+		if err != nil {
+			return err
+		}
+		return r.use(ctx, o, h)
+	}
+	if source.Class == "" {
+		return r.chooseMethod(ctx, o)
+	}
+	h := temporarySnapshot(o)
+	st, err := r.ensureSnapshot(ctx, client.ObjectKey{Namespace: h.Namespace, Name: h.Name}, source.Name)
+	if st.Phase == v1alpha1.SnapshotStored {
+		return r.use(ctx, o, h)
+	} else if st.Phase == v1alpha1.SnapshotUploading && st.Message != "" {
+		return errors.New(st.Message)
+	}
+	return err
+}
+
+// temporarySnapshot returns the snapshot that is taken to clone a claim.
+func temporarySnapshot(o *v1alpha1.VolumeObject) pvc.SnapshotHandle {
+	return pvc.SnapshotHandle{Namespace: o.Status.Source.Namespace, Class: o.Status.Source.Class, Name: inventory.ClonePrefix + o.ID()}
+}
+
+func (r *Volumes) checkGrant(ctx context.Context, from string, to *v1alpha1.VolumeObject) error {
+	var namespace corev1.Namespace
+	err := r.Cached.Get(ctx, client.ObjectKey{Name: from}, &namespace)
+	return cmp.Or(client.IgnoreNotFound(err), pvc.CheckGrant(from, &namespace, to.Namespace))
+}
+
+// handleOfVolumeSnapshot reads from the API server, because a cache cannot start without the CRDs.
+func (r *Volumes) handleOfVolumeSnapshot(ctx context.Context, source v1alpha1.SourceStatus) (h pvc.SnapshotHandle, _ error) {
+	var s snapv1.VolumeSnapshot
+	notReady := errors.New("the VolumeSnapshot is not ready yet; if that persists, see its events")
+	switch err := r.Live.Get(ctx, client.ObjectKey{Namespace: source.Namespace, Name: source.Name}, &s); {
+	case apimeta.IsNoMatchError(err):
+		return h, errors.New("the cluster has no VolumeSnapshot CRD; fix: install Kubernetes' snapshot-controller and its CRDs")
+	case apierrors.IsNotFound(err):
+		return h, errors.New("the VolumeSnapshot does not exist; fix: create it, or recreate the claim with another dataSource")
+	case err != nil || s.Status == nil || s.Status.BoundVolumeSnapshotContentName == nil:
+		return h, cmp.Or(err, notReady)
+	}
+	var c snapv1.VolumeSnapshotContent
+	switch err := r.Live.Get(ctx, client.ObjectKey{Name: *s.Status.BoundVolumeSnapshotContentName}, &c); {
+	case err != nil:
+		return h, err
+	case c.Spec.VolumeSnapshotRef.UID != s.UID:
+		return h, fmt.Errorf("VolumeSnapshotContent %s is bound to another VolumeSnapshot; fix: use that one", c.Name)
+	case c.Spec.Driver != pvc.Driver:
+		return h, fmt.Errorf("the snapshot belongs to the driver %s; allowed: %s; fix: restore it with its own driver, "+
+			"and copy the files", c.Spec.Driver, pvc.Driver)
+	case !isReady(&c):
+		return h, notReady
+	}
+	return handleOf(&c)
+}
+
+// chooseMethod decides whether a claim is cloned through a snapshot or from a replica.
+func (r *Volumes) chooseMethod(ctx context.Context, o *v1alpha1.VolumeObject) error {
+	source := &o.Status.Source
+	from := r.State().Bound[source.Namespace+"/"+source.Name]
+	if from == nil {
+		return errors.New("the claim does not exist, is not bound yet, or belongs to another driver; allowed: bound claims of " +
+			pvc.Driver + "; fix: start a pod on it, or recreate this claim with another dataSource")
+	}
+	if err := r.checkFit(o, from.Spec.Size, cmp.Or(from.Status.FSType, from.Spec.FS), r.encrypts(from.Spec.Class)); err != nil {
+		return err
+	}
+	switch {
+	case r.bucketURL(from.Spec.Class) != "" && r.bucketURL(o.Spec.Class) != "":
+		source.Class = from.Spec.Class
+	case o.Spec.ReadOnly || from.Spec.ReadOnly || from.Namespace != o.Namespace:
+		return fmt.Errorf("ReadOnlyMany and clones into another namespace need a bucket in both VolumeClasses (%s and %s); "+
+			"fix: add spec.bucket, and restart the source's pods", from.Spec.Class, o.Spec.Class)
+	default:
+		source.Volume = from.Name
+	}
+	err := r.update(ctx, o, o.Volume())
+	if err == nil && o.Status.Source.Class != "" {
+		r.progress(ctx, o, "uploading the changes of claim %s as Snapshot %s", o.Status.Source.Name, temporarySnapshot(o).Name)
+	}
+	return err
+}
+
+func (r *Volumes) encrypts(class string) bool {
+	return r.State().Classes[class].Sealing != v1alpha1.SealingOff
+}
+
+// checkFit returns an error if a volume cannot hold a source with the given properties.
+func (r *Volumes) checkFit(o *v1alpha1.VolumeObject, size int64, fsType string, encrypted bool) error {
+	mode := func(fsType string) string {
+		if fsType == "" {
+			return "mode filesystem"
+		}
+		return "mode block with " + fsType
+	}
+	const sameClass = "fix: recreate the claim with a StorageClass like that of the source"
+	switch {
+	case size > o.Spec.Size:
+		return fmt.Errorf("the source has %s, but the claim requests %s; fix: recreate the claim with at least %[1]s",
+			v1alpha1.FormatSize(size), v1alpha1.FormatSize(o.Spec.Size))
+	case fsType != o.Spec.FS && (fsType != meta.DiskUnformatted || o.Spec.FS == ""):
+		return fmt.Errorf("the source has %s, but the claim has %s; %s", mode(fsType), mode(o.Spec.FS), sameClass)
+	case encrypted != r.encrypts(o.Spec.Class):
+		return fmt.Errorf("the source and VolumeClass %s differ in sealing; %s", o.Spec.Class, sameClass)
+	}
+	return nil
+}
+
+// use records a stored snapshot as a volume's source, after copying it if necessary.
+func (r *Volumes) use(ctx context.Context, o *v1alpha1.VolumeObject, h pvc.SnapshotHandle) error {
+	if err := r.checkGrant(ctx, h.Namespace, o); err != nil { // a content may name any namespace's snapshot
+		return err
+	} else if r.bucketURL(o.Spec.Class) == "" {
+		return fmt.Errorf("VolumeClass %s has no bucket to restore from; fix: recreate the claim with a StorageClass of "+
+			"VolumeClass %s", o.Spec.Class, h.Class)
+	}
+	s, err := r.open(ctx, h)
+	if err != nil {
+		return err
+	} else if s.manifest == nil {
+		return r.startEmpty(ctx, o)
+	}
+	fsType, err := s.browser().FSType(ctx, s.manifest.Number)
+	if err = cmp.Or(err, r.checkFit(o, s.manifest.Size, fsType, s.catalog.Keys != nil)); err != nil {
+		return err
+	}
+	if h.Namespace != o.Namespace || r.bucketURL(h.Class) != r.bucketURL(o.Spec.Class) {
+		if s, err = r.ensureCopy(ctx, o, s); err != nil {
+			return fmt.Errorf("copy the snapshot: %w", err)
+		}
+	}
+	o.Status.Source.ID, o.Status.Source.Number = string(s.catalog.Volume), uint64(s.manifest.Number)
+	return r.update(ctx, o, o.Volume())
+}
+
+// startEmpty turns o into an ordinary new volume, because its source had never been mounted.
+func (r *Volumes) startEmpty(ctx context.Context, o *v1alpha1.VolumeObject) error {
+	if o.Spec.ReadOnly {
+		return errors.New("the source had never been mounted, so there is nothing to read; fix: fill it, and recreate this claim")
+	}
+	if err := r.release(ctx, o); err != nil {
+		return err
+	}
+	r.progress(ctx, o, "the volume starts empty, because its dataSource had never been mounted")
+	o.Status.Replicas = o.Spec.Replicas
+	return r.update(ctx, o, o.Volume())
+}
+
+// NeverWritten reports whether a Volume, as just read from the API server, is certain to be empty.
+func NeverWritten(o *v1alpha1.VolumeObject) bool {
+	return o.Status.Phase == v1alpha1.VolumePending && o.Status.OwnerUID == "" && o.Spec.From == "" && !o.AwaitsSource()
+}
