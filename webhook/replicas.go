@@ -27,6 +27,7 @@ func UnnamedClass(m Mode, _ *corev1.PodSpec, hasDefault bool) string {
 type Preference struct {
 	Preferred []string `json:"preferred,omitempty"` // nodes that already hold a replica
 	Avoided   []string `json:"avoided,omitempty"`   // nodes that failed to provide the volumes
+	Shared    []string `json:"shared,omitempty"`    // ReadWriteMany claims, whose pods run on one node
 }
 
 // VolumesOf returns the names of an injected pod's Remora volumes, from its status annotation.

@@ -248,12 +248,13 @@ func (w *work) write(node *yaml.Node, before, after corev1.PodTemplateSpec) {
 // struct field order.
 func tree(t corev1.PodTemplateSpec) *yaml.Node {
 	type meta struct {
+		Labels      map[string]string `json:"labels,omitempty"`
 		Annotations map[string]string `json:"annotations,omitempty"`
 	}
 	data, err := json.Marshal(struct {
 		Metadata meta           `json:"metadata"`
 		Spec     corev1.PodSpec `json:"spec"`
-	}{meta{t.Annotations}, t.Spec})
+	}{meta{t.Labels, t.Annotations}, t.Spec})
 	if err != nil {
 		panic(err) // marshaling Kubernetes types cannot fail
 	}

@@ -34,6 +34,7 @@ type placement struct {
 
 	found  []*v1alpha1.VolumeObject // candidate Volumes from the last call of nodes
 	beside string                   // node of a pod that uses one of the claims, from the same call
+	shared []string                 // the pod's ReadWriteMany claims, from the same call
 }
 
 // restriction is the set of nodes on which one pod volume can be mounted.
@@ -45,7 +46,7 @@ type restriction struct {
 // nodes returns the nodes on which the pod may run, or none if it may run anywhere. The pod's
 // namespace must be set.
 func (p *placement) nodes(ctx context.Context, pod *corev1.Pod, s spec.Spec) (nodes []string, problems []spec.Problem, err error) {
-	if p.found, p.beside = nil, ""; pod.Spec.NodeName != "" {
+	if p.found, p.beside, p.shared = nil, "", nil; pod.Spec.NodeName != "" {
 		return nil, nil, nil
 	}
 	annotated, err := p.annotated(ctx, pod, s)
@@ -94,6 +95,9 @@ func (p *placement) annotated(ctx context.Context, pod *corev1.Pod, s spec.Spec)
 // claimed returns the restrictions of the pod's claims, and looks for a pod that uses one of them.
 func (p *placement) claimed(ctx context.Context, pod *corev1.Pod) (all []restriction, _ error) {
 	for _, c := range p.claims {
+		if c.shared != "" {
+			p.shared = append(p.shared, c.shared)
+		}
 		if c.volume == nil {
 			continue
 		}
@@ -237,13 +241,13 @@ func nodesOf(v *v1alpha1.VolumeObject, engine v1alpha1.Engine) []string {
 	return strings.Fields(node)
 }
 
-// preference returns the scheduling hints for the pod. There are none if a single-replica volume
-// already pins the pod.
+// preference returns the scheduling hints for the pod. It names no nodes if a single-replica
+// volume already pins the pod.
 func (p *placement) preference() webhook.Preference {
 	preferred, avoided := sets.New[string](), sets.New[string]()
 	for _, v := range p.found {
 		if volume.Bound(new(v.Volume())) != "" {
-			return webhook.Preference{}
+			return webhook.Preference{Shared: p.shared}
 		}
 		avoided.Insert(v.Status.Avoid...)
 		for _, m := range v.Status.Members {
@@ -255,5 +259,5 @@ func (p *placement) preference() webhook.Preference {
 	if p.beside != "" {
 		preferred = sets.New(p.beside)
 	}
-	return webhook.Preference{Preferred: sets.List(preferred.Difference(avoided)), Avoided: sets.List(avoided)}
+	return webhook.Preference{Preferred: sets.List(preferred.Difference(avoided)), Avoided: sets.List(avoided), Shared: p.shared}
 }

@@ -28,6 +28,7 @@ type podClaim struct {
 	spec.Provisioned
 	volume    *v1alpha1.VolumeObject // nil until the claim is bound
 	exclusive bool
+	shared    string // the claim's name if it is ReadWriteMany
 }
 
 type podClaims []podClaim
@@ -95,7 +96,7 @@ func (l claimLookup) classify(ctx context.Context, use pvc.Use) (*podClaim, erro
 		if err != nil {
 			return nil, err
 		}
-		return l.unbound(ctx, class, use.Template.Annotations)
+		return l.unbound(ctx, class, &corev1.PersistentVolumeClaim{ObjectMeta: use.Template.ObjectMeta, Spec: use.Template.Spec})
 	}
 	var claim corev1.PersistentVolumeClaim
 	switch found, err := l.get(ctx, l.namespace, use.Claim, &claim); {
@@ -104,7 +105,7 @@ func (l claimLookup) classify(ctx context.Context, use pvc.Use) (*podClaim, erro
 	case !found || claim.Spec.VolumeName == "" && claim.Spec.StorageClassName == nil:
 		return uncertain, nil
 	case claim.Spec.VolumeName == "":
-		return l.unbound(ctx, pvc.ClassOf(&claim.Spec), claim.Annotations)
+		return l.unbound(ctx, pvc.ClassOf(&claim.Spec), &claim)
 	}
 	var pv corev1.PersistentVolume
 	switch found, err := l.get(ctx, "", claim.Spec.VolumeName, &pv); {
@@ -146,19 +147,29 @@ func (l claimLookup) classOrDefault(ctx context.Context, named *string) (string,
 	}).Name, nil
 }
 
-func (l claimLookup) unbound(ctx context.Context, storageClass string, annotations map[string]string) (*podClaim, error) {
+func (l claimLookup) unbound(ctx context.Context, storageClass string, claim *corev1.PersistentVolumeClaim) (*podClaim, error) {
 	var sc storagev1.StorageClass
 	if found, err := l.get(ctx, "", storageClass, &sc); !found || sc.Provisioner != pvc.Driver {
 		return nil, err
 	}
-	class, restores := cmp.Or(sc.Parameters[spec.AttrClass], l.defaultClass), annotations[spec.Domain+"/"+spec.AttrFrom] != ""
-	return &podClaim{Provisioned: spec.Provisioned{Class: class, Replicas: l.classes[class].Replicas, Restores: restores}}, nil
+	class := cmp.Or(sc.Parameters[spec.AttrClass], l.defaultClass)
+	restores := claim.Annotations[spec.Domain+"/"+spec.AttrFrom] != "" || claim.Spec.DataSource != nil || claim.Spec.DataSourceRef != nil
+	return &podClaim{Provisioned: spec.Provisioned{Class: class, Replicas: l.classes[class].Replicas, Restores: restores},
+		shared: nameIfShared(claim)}, nil
+}
+
+func nameIfShared(claim *corev1.PersistentVolumeClaim) string {
+	if pvc.Shared(&claim.Spec) {
+		return claim.Name
+	}
+	return ""
 }
 
 // bound describes a claim that is bound to one of Remora's PVs. If the PV's Volume is unusable, the
 // pod still gets its sidecar, and the node plugin reports the cause.
 func (l claimLookup) bound(ctx context.Context, claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume) (*podClaim, error) {
-	c := &podClaim{Provisioned: spec.Provisioned{Class: l.defaultClass, Restores: true}, exclusive: pvc.Exclusive(&claim.Spec)}
+	c := &podClaim{Provisioned: spec.Provisioned{Class: l.defaultClass, Restores: true}, exclusive: pvc.Exclusive(&claim.Spec),
+		shared: nameIfShared(claim)}
 	handle, invalid := pvc.HandleIn(pv, l.namespace)
 	if invalid != nil {
 		return c, nil //nolint:nilerr // see above

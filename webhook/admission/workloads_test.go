@@ -143,8 +143,8 @@ func TestExamples(t *testing.T) {
 	require.NoError(t, err)
 	require.GreaterOrEqual(t, len(files), 4)
 	for _, file := range files {
-		if filepath.Base(file) == "cloudnativepg.yaml" {
-			continue // needs the operator; TestCloudNativePG in e2e/kube applies it
+		if name := filepath.Base(file); name == "cloudnativepg.yaml" || name == "clone.yaml" {
+			continue // These need other projects' CRDs. Tests in e2e/kube check them.
 		}
 		// Use one namespace per file, because some examples share object names.
 		ns := k.namespace(t, "pod-security.kubernetes.io/enforce", "baseline")
