@@ -80,7 +80,7 @@ BUILT := ./cluster/controller ./webhook/admission ./e2e/cluster/apiserver ./tier
 
 # The subset of `make e2e` that CI runs: each kind of workload, killed sidecars, a lost node, and
 # pods that are rejected or not injected.
-SHORT := TestStatefulSet|TestDeployment|TestJob|TestBarePod|TestRefused|TestNotOptedIn|TestPlainPods|TestNodeLost|TestMoreCopies|TestObserve|TestClaimedStatefulSet|TestSharedClaim|TestBudget
+SHORT := TestStatefulSet|TestDeployment|TestJob|TestBarePod|TestRefused|TestNotOptedIn|TestPlainPods|TestNodeLost|TestMoreCopies|TestObserve|TestClaimedStatefulSet|TestSharedClaim|TestBudget|TestVolumeSnapshots|TestCloneWithoutBucket
 
 .PHONY: help build dev image release cluster cluster-down e2e e2e-short conformance stores test test-all test-long test-nightly test-report check bench bench-commit bench-tiering bench-catchup bench-small-files failover extremes posix storm fsx replication crash planted sim powercut block realwork admission kernels fuzz clean
 

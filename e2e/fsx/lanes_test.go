@@ -1,12 +1,15 @@
 package fsx
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os/signal"
 	"path/filepath"
 	"strconv"
 
+	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 )
 
@@ -61,6 +64,32 @@ func drive(args []string) error {
 	}
 	fmt.Printf("%d threads on each of 2 files\n", lanes)
 	return save(args[1], models)
+}
+
+// shareLanes is a worker with the arguments DIR SEED HALF. It runs the even (0) or odd (1) lanes of both
+// files until SIGTERM, so that two pods can exercise the same files. It prints a line for each round.
+func shareLanes(args []string) error {
+	seed, errSeed := strconv.ParseUint(args[1], 10, 64)
+	half, errHalf := strconv.Atoi(args[2])
+	if err := errors.Join(errSeed, errHalf); err != nil {
+		return err
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), unix.SIGTERM)
+	defer stop()
+	all, ctx := errgroup.WithContext(ctx)
+	for n := half; n < 2*lanes; n += 2 {
+		all.Go(func() error {
+			l, err := newLane(args[0], seed, n)
+			for err == nil && ctx.Err() == nil {
+				if err = l.drive(200); err == nil {
+					fmt.Println("verified lane", n)
+					l.last, err = nil, l.f.open(0)
+				}
+			}
+			return err
+		})
+	}
+	return all.Wait()
 }
 
 func lanePath(dir string, n int) string { return filepath.Join(dir, "lanes"+strconv.Itoa(n/lanes)) }

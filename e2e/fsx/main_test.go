@@ -33,6 +33,7 @@ func workers() supervisor.Workers {
 		"exercise":    exercise,
 		"verify":      verify,
 		"drive":       drive,
+		"sharelanes":  shareLanes,
 		"verifylanes": verifyLanes,
 		"tree":        growTree,
 		"sametree":    sameTree,

@@ -4,6 +4,7 @@ package kube
 
 import (
 	"context"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -125,4 +126,39 @@ func TestCloudNativePG(t *testing.T) {
 	for _, v := range volumes {
 		s.gone("pv", v)
 	}
+}
+
+// TestCloudNativePGSnapshots has the operator back up a cluster with VolumeSnapshots, and
+// bootstrap a second cluster from them. The backup is offline, because an online one needs a WAL archive.
+func TestCloudNativePGSnapshots(t *testing.T) {
+	_, s, class := newSnapshotSpace(t)
+	postgres := s.installCNPG()
+	cluster := func(name, bootstrap string) string {
+		return fmt.Sprintf(`{apiVersion: postgresql.cnpg.io/v1, kind: Cluster, metadata: {name: %s}, spec: {instances: 1, imageName: %s,
+storage: {storageClass: %s, size: 2Gi}, walStorage: {storageClass: %[3]s, size: 2Gi}, postgresql: {pg_hba: [host all all all trust]},
+smartShutdownTimeout: 1, backup: {volumeSnapshot: {className: remora, online: false}}, bootstrap: {%s}}}`, name, postgres, class, bootstrap)
+	}
+	s.until("the operator's webhook", func() bool {
+		return s.tryApply(cluster("shop", "initdb: {postInitSQL: [create role app superuser login], owner: shop, database: shop}")) == nil
+	})
+	s.until("a healthy cluster", s.cnpgHealthy)
+	p := s.ready("shop-1")
+	s.initPostgres(p)
+	s.postgres(p, "pgbench", "-n", "-c4", "-T5")
+	const balance = "select sum(abalance), (select count(*) from pgbench_history) from pgbench_accounts"
+	want := s.postgres(p, "psql", "-Atc", balance)
+	s.apply(`{apiVersion: postgresql.cnpg.io/v1, kind: Backup, metadata: {name: monday}, spec: {method: volumeSnapshot, cluster: {name: shop}}}`)
+	s.kubectl("wait", "backups.postgresql.cnpg.io/monday", "--for=jsonpath={.status.phase}=completed", "--timeout=4m")
+	s.until("the first cluster to resume", func() bool { return s.commits(p) })
+	s.postgres(p, "pgbench", "-n", "-t10")
+
+	const kind = "apiGroup: snapshot.storage.k8s.io, kind: VolumeSnapshot"
+	s.apply(cluster("copy", "recovery: {owner: shop, database: shop, volumeSnapshots: {storage: {"+kind+", name: monday}, "+
+		"walStorage: {"+kind+", name: monday-wal}}}"))
+	p = s.ready("copy-1")
+	s.until("a commit in the second cluster", func() bool { return s.commits(p) })
+	require.Equal(t, want, s.postgres(p, "psql", "-Atc", balance))
+	s.postgres(p, "pg_amcheck")
+	s.requireSameReplicas(s.bound("copy-1"))
+	s.kubectl("delete", "clusters.postgresql.cnpg.io", "--all")
 }

@@ -37,6 +37,7 @@ const excludedCases = `should provision storage with any volume data source|` +
 // more shard runs all remaining cases.
 var suiteShards = []string{
 	`\] subPath should support `, `\] (multiVolume|fsgroupchangepolicy) `, `\] (volume-expand|volumes|volumeIO) `, `\] ephemeral `,
+	`\] provisioning `, `\] snapshottable`,
 }
 
 // suiteCase is the result of one case in Ginkgo's JSON report.
@@ -65,7 +66,12 @@ func newStorageSuite(t *testing.T) storageSuite {
 	require.NoError(t, os.WriteFile(registries, []byte("{promoterE2eRegistry: remora.test, gcRegistry: remora.test}"), 0o644))
 	// Without a key, the suite skips the cases that log in to nodes. It must not use the user's key.
 	env := append(os.Environ(), "KUBE_TEST_REPO_LIST="+registries, "KUBE_SSH_KEY_PATH="+filepath.Join(t.TempDir(), "no-key"))
-	s := storageSuite{newFaultySpace(t), program, env}
+	startSnapshotController(t)
+	b, s := newBackup(t), storageSuite{newFaultySpace(t), program, env}
+	s.backedClass(b, "keepFor: 0s,")
+	s.apply(`{apiVersion: storage.k8s.io/v1, kind: StorageClass, metadata: {name: e2e-conformance}, provisioner: csi.remora.dev,
+volumeBindingMode: WaitForFirstConsumer, allowVolumeExpansion: true, parameters: {class: ` + s.name + "}}")
+	s.deleteAfterTest("storageclass", "e2e-conformance")
 
 	files, err := busyboxFiles(t.Context())
 	require.NoError(t, err)

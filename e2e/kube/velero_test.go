@@ -20,7 +20,7 @@ import (
 )
 
 // startVelero runs a Velero server on this machine, and returns a function that runs its client.
-func (s *space) startVelero() (velero func(args ...string) string) {
+func (s *space) startVelero(flags ...string) (velero func(args ...string) string) {
 	t, plugins, namespace := s.t, s.t.TempDir(), s.name+"-server"
 	program, err := binaries.BackupTool(t.Context(), os.Stderr)
 	require.NoError(t, err)
@@ -51,6 +51,7 @@ func (s *space) startVelero() (velero func(args ...string) string) {
 	velero("backup-location", "create", "default", "--default", "--provider=remora.dev/files", "--bucket=b", "--config=dir="+t.TempDir())
 	server := command("server", "--plugin-dir="+plugins, "--metrics-address=127.0.0.1:0", "--profiler-address=127.0.0.1:0",
 		"--log-level=error")
+	server.Args = append(server.Args, flags...)
 	server.Stdout, server.Stderr, server.WaitDelay = t.Output(), t.Output(), time.Second
 	require.NoError(t, server.Start())
 	t.Cleanup(func() { _ = server.Wait() })
@@ -97,4 +98,28 @@ func TestVeleroRestore(t *testing.T) {
 		require.Equal(t, pod+"\n", s.inPod(pod, "cat /data/name"))
 	}
 	s.inSync("data-restored-0", 3)
+}
+
+// TestVeleroSnapshots restores a deleted namespace from Velero's CSI snapshots. One claim has no pod.
+// Deleting the backup must then empty the bucket.
+func TestVeleroSnapshots(t *testing.T) {
+	b, s, class := newSnapshotSpace(t)
+	velero := s.startVelero("--features=EnableCSI")
+	s.apply(claimedStatefulSet("db", class, "1Gi", idleContainer()))
+	s.apply(claim("unused", class, "1Gi"))
+	s.mount("unused")
+	s.ready("db-0")
+	sums := map[string]string{"db-0": s.writeRandom("db-0", "/data/file", 16), "unused": s.writeRandom("unused", "/data/file", 8)}
+	s.kubectl("delete", "pod", "unused")
+	require.Contains(t, velero("backup", "create", "b", "--include-namespaces", s.name, "--wait"), "status: Completed")
+	s.kubectl("delete", "namespace", s.name)
+	require.Contains(t, velero("restore", "create", "r", "--from-backup", "b", "--wait"), "status: Completed")
+	s.mount("unused")
+	for pod, sum := range sums {
+		s.ready(pod)
+		require.Equal(t, sum, s.readDirect(pod, "/data/file"), pod)
+	}
+	s.inSync(s.bound("data-db-0"), 3)
+	velero("backup", "delete", "b", "--confirm")
+	s.until("the snapshots to leave the bucket", func() bool { return len(b.packs(t)) == 0 })
 }

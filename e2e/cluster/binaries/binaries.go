@@ -47,6 +47,8 @@ const (
 	Agnhost      Program = "agnhost"
 	// CNPG is the CloudNativePG operator. See Operator.
 	CNPG Program = "cnpg"
+	// SnapshotController is Kubernetes' controller for VolumeSnapshots. See Snapshotter.
+	SnapshotController Program = "snapshot-controller"
 )
 
 // names returns the additional names of a multi-call binary, which are created as symlinks.
@@ -61,7 +63,9 @@ func (p Program) names() []string {
 }
 
 // static reports whether the binary is linked without the C library, so that it runs in any image.
-func (p Program) static() bool { return p == StorageSuite || p == Agnhost || p == CNPG }
+func (p Program) static() bool {
+	return p == StorageSuite || p == Agnhost || p == CNPG || p == SnapshotController
+}
 
 func (p Program) source() string {
 	switch p {
@@ -73,6 +77,8 @@ func (p Program) source() string {
 		return "k8s.io/kubernetes/test/images/agnhost"
 	case CNPG:
 		return cnpgModule + "/cmd/manager"
+	case SnapshotController:
+		return snapshotterModule + "/v8/cmd/snapshot-controller"
 	case VersityGW:
 		return "github.com/versity/versitygw/cmd/versitygw"
 	case Jaeger:

@@ -10,7 +10,10 @@ import (
 	"strings"
 )
 
-const cnpgModule = "github.com/cloudnative-pg/cloudnative-pg"
+const (
+	cnpgModule        = "github.com/cloudnative-pg/cloudnative-pg"
+	snapshotterModule = "github.com/kubernetes-csi/external-snapshotter"
+)
 
 // CertManager returns the path of the binary from e2e/cluster/certmanager and the directory of
 // cert-manager's CRDs. It builds the binary if needed.
@@ -65,6 +68,17 @@ func Operator(ctx context.Context, progress io.Writer) (program, source string, 
 	}
 	source, err = dependency(ctx, module, cnpgModule)
 	return program, source, err
+}
+
+// Snapshotter returns the path of Kubernetes' snapshot-controller and the directory of its CRDs. It
+// builds the binary from the module e2e/cluster/snapshotter if needed.
+func Snapshotter(ctx context.Context, progress io.Writer) (program, crds string, err error) {
+	const module = "e2e/cluster/snapshotter"
+	if program, err = tool(ctx, progress, SnapshotController, module); err != nil {
+		return "", "", err
+	}
+	dir, err := dependency(ctx, module, snapshotterModule+"/client/v8")
+	return program, filepath.Join(dir, "config", "crd"), err
 }
 
 // tool returns the path of a binary from a module that consists of go.mod, go.sum and the given

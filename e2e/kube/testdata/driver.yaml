@@ -1,5 +1,6 @@
 # The capabilities that Remora declares to Kubernetes' external storage suite.
-StorageClass: {FromExistingClassName: remora}
+StorageClass: {FromExistingClassName: e2e-conformance} # like remora, with a bucket
+SnapshotClass: {FromName: true}
 DriverInfo:
   Name: csi.remora.dev
   SupportedSizeRange: {Min: 1Gi}
@@ -13,3 +14,6 @@ DriverInfo:
     offlineExpansion: true
     readWriteOncePod: true
     capacity: true
+    snapshotDataSource: true
+    pvcDataSource: true
+    capReadOnlyMany: true
