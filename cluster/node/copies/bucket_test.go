@@ -105,9 +105,9 @@ func TestOnlyControllerCanCallSidecars(t *testing.T) {
 		view, err = handler.Watch(t.Context(), view.Version)
 		require.NoError(t, err)
 		require.Equal(t, "/snapshots", view.Requests[0].Path)
-		require.Empty(t, w.s.PodHandler(Pod{Namespace: "shop", UID: "other"}, nil).requests())
+		require.Empty(t, w.s.PodHandler(Pod{Namespace: "shop", UID: "other"}, nil).requests(nil))
 		handler.Respond(authority.Response{ID: view.Requests[0].ID, Reply: snapshotapi.Reply{Code: http.StatusConflict}})
 		require.Contains(t, <-answered, `"code":409`)
-		require.Empty(t, handler.requests())
+		require.Empty(t, handler.requests(nil))
 	})
 }

@@ -47,7 +47,7 @@ func (h *Handler) requests(served []authority.Assigned) (all []authority.Request
 }
 
 // Respond implements authority.BucketHandler. The random request ID authenticates the response,
-// because only the addressed pod knows it.
+// because only the addressed process knows it.
 func (h *Handler) Respond(response authority.Response) {
 	if r, waits := h.s.takeRequest(response.ID); waits {
 		r.answered <- response
