@@ -102,6 +102,8 @@ func TestVolumeSnapshots(t *testing.T) {
 	second := s.inPod("source", "echo unsynced >>/data/file; md5sum </data/file")
 	s.kubectl("delete", "pod", "source")
 	s.volumeSnapshot("unused", "source")
+	out, err := s.remora("snapshot", "delete", "source@used")
+	require.Contains(t, fmt.Sprint(out, err), "a VolumeSnapshotContent uses it")
 
 	for _, name := range []string{"new", "used", "unused"} {
 		s.apply(fromSnapshot(claim(name, class, "2Gi"), name))

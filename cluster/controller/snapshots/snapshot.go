@@ -259,7 +259,13 @@ func setStatus(s *v1alpha1.SnapshotStatus, g inventory.Group) {
 func (r *runner) delete(ctx context.Context, o *v1alpha1.Snapshot) error {
 	if o.Status.Phase == v1alpha1.SnapshotStored {
 		err := datasource.CheckUnused(ctx, r.Live, o)
-		if err == nil {
+		if errors.Is(err, datasource.ErrInUse) {
+			// A request that stayed pending would later override deletionPolicy: Retain.
+			r.warn(ctx, o, "DeletionRefused", err)
+			patch := client.MergeFrom(o.DeepCopy())
+			delete(o.Annotations, v1alpha1.AnnotationDeleteData)
+			return r.Live.Patch(ctx, o, patch)
+		} else if err == nil {
 			err = r.inventory(location{o.Namespace, o.Status.Class}).Delete(ctx, o.Name)
 		}
 		if err != nil && !errors.Is(err, catalogue.ErrNoSnapshot) {

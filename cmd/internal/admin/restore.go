@@ -105,7 +105,9 @@ func (c *Cluster) findRestoreSource(ctx context.Context, reference string) (rest
 	if s.size = o.Spec.Size; o.Spec.Claim != "" {
 		var claim corev1.PersistentVolumeClaim
 		if err := c.objects.Get(ctx, client.ObjectKey{Namespace: c.Namespace, Name: o.Spec.Claim}, &claim); err == nil {
-			s.storageClass, s.accessModes = pvc.ClassOf(&claim.Spec), claim.Spec.AccessModes
+			if s.storageClass = pvc.ClassOf(&claim.Spec); !pvc.ReadOnly(&claim.Spec) {
+				s.accessModes = claim.Spec.AccessModes
+			}
 			s.size = max(s.size, claim.Spec.Resources.Requests.Storage().Value())
 		} else if !apierrors.IsNotFound(err) {
 			return s, err
@@ -130,6 +132,9 @@ func (c *Cluster) findRestoreSource(ctx context.Context, reference string) (rest
 	} else if found.Status.Phase != v1alpha1.SnapshotStored {
 		return s, fmt.Errorf("snapshot %s is %s; allowed: Stored; fix: choose a stored snapshot from kubectl remora "+
 			"snapshot list -n %s", found.Name, cmp.Or(found.Status.Phase, v1alpha1.SnapshotPending), c.Namespace)
+	} else if found.member.Name == "" {
+		return s, fmt.Errorf("snapshot %s is empty, because claim %s had never been mounted; fix: create an ordinary claim",
+			found.Name, found.Spec.Claim)
 	}
 	// Unlike a number, the snapshot's name stays unambiguous if the volume is recreated.
 	s.from, s.content = found.member.Name+"@"+found.Name, found.member.Bytes

@@ -81,7 +81,8 @@ func (c *Cluster) CreateSnapshot(ctx context.Context, name string, s v1alpha1.Sn
 		return cmp.Or(err, fmt.Errorf("%s is not stored after %v and is still in progress; see kubectl remora snapshot list",
 			name, wait))
 	}
-	c.printLine("%s: %s; consistency: %s", name, volumesOf(o), o.Status.Consistency)
+	c.printLine("%s: %s; consistency: %s", name, cmp.Or(volumesOf(o), "empty, because the claim has never been mounted"),
+		o.Status.Consistency)
 	return nil
 }
 
@@ -182,6 +183,7 @@ func (c *Cluster) DiffSnapshots(ctx context.Context, volume, older, newer string
 		return fmt.Errorf("no running pod uses volume %s, and only a pod's sidecar can read its snapshots; "+
 			"start a pod that mounts the volume, or %s", volume, alternative)
 	}
+	older, newer = c.snapshotName(ctx, older), c.snapshotName(ctx, newer)
 	body, err := s.Post(ctx, pod, "/snapshots/diff?"+url.Values{"volume": {o.Name}, "from": {older}, "to": {newer}}.Encode())
 	if errors.Is(err, portforward.ErrHostNetwork) {
 		return fmt.Errorf("pod %s has hostNetwork: true, so its sidecar has no port; %s", pod, alternative)
@@ -212,7 +214,12 @@ func (c *Cluster) DeleteSnapshot(ctx context.Context, name string) error {
 	}
 	uid, failed, reported := o.UID, o.Status.Phase == v1alpha1.SnapshotFailed, o.Status.Message
 	gone, err := await(ctx, 90*time.Second, func() (bool, error) {
+		o.Annotations = nil
 		err := c.objects.Get(ctx, client.ObjectKeyFromObject(o), o)
+		if err == nil && o.UID == uid && o.Annotations[v1alpha1.AnnotationDeleteData] == "" {
+			return false, fmt.Errorf("%s was not deleted, because a VolumeSnapshotContent uses it; fix: first delete the "+
+				"objects that kubectl events -n %s --for snapshots.remora.dev/%s names", name, o.Namespace, o.Name)
+		}
 		if o.UID == uid && o.Status.Message != reported {
 			reported = o.Status.Message
 			c.printLine("%s: %s; the controller keeps trying even if this command exits", name, reported)

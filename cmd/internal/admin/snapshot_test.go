@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	snapv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumesnapshot/v1"
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
@@ -98,6 +99,31 @@ func TestSnapshotRestore(t *testing.T) {
 		require.Equal(t, want, fmt.Sprintf("%s %s %s", claim.Annotations["remora.dev/from"],
 			claim.Spec.Resources.Requests.Storage(), pvc.ClassOf(&claim.Spec)))
 	}
+}
+
+func TestRestoreOfClaimSnapshots(t *testing.T) {
+	c := snapshotCluster(t, io.Discard)
+	named := func(name string) metav1.ObjectMeta {
+		return metav1.ObjectMeta{Namespace: "shop", Name: name, UID: "uid"}
+	}
+	stored := func(name string, members ...v1alpha1.SnapshotVolume) client.Object {
+		return &v1alpha1.Snapshot{ObjectMeta: named(name), Spec: v1alpha1.SnapshotSpec{Claim: "a"},
+			Status: v1alpha1.SnapshotStatus{Phase: v1alpha1.SnapshotStored, Volumes: members}}
+	}
+	for _, o := range []client.Object{&snapv1.VolumeSnapshot{ObjectMeta: named("monday")}, stored("unmounted"),
+		stored("snapcontent-uid", v1alpha1.SnapshotVolume{Name: "a", ID: "id", Number: 3})} {
+		require.NoError(t, c.objects.Create(t.Context(), o))
+	}
+	var claim corev1.PersistentVolumeClaim
+	require.NoError(t, c.objects.Get(t.Context(), client.ObjectKey{Namespace: "shop", Name: "a"}, &claim))
+	claim.Spec.AccessModes = []corev1.PersistentVolumeAccessMode{corev1.ReadOnlyMany}
+	require.NoError(t, c.objects.Update(t.Context(), &claim))
+
+	require.ErrorContains(t, c.Restore(t.Context(), RestoreRequest{From: "a@unmounted", To: "x"}), "is empty")
+	require.NoError(t, c.Restore(t.Context(), RestoreRequest{From: "a@monday", To: "x"}))
+	require.NoError(t, c.objects.Get(t.Context(), client.ObjectKey{Namespace: "shop", Name: "x"}, &claim))
+	require.Equal(t, "a@snapcontent-uid", claim.Annotations["remora.dev/from"])
+	require.False(t, pvc.ReadOnly(&claim.Spec))
 }
 
 // diffResponse returns one change whose path is the query. The snapshot "cut" truncates the

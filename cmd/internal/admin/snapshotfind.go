@@ -10,11 +10,13 @@ import (
 	"strings"
 	"time"
 
+	snapv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumesnapshot/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/util/validation"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/tiering/inventory"
 )
 
 var (
@@ -78,6 +80,7 @@ func (c *Cluster) findSnapshot(ctx context.Context, reference string) (found fou
 	if err != nil {
 		return found, err
 	}
+	which = c.snapshotName(ctx, which)
 	var choices []string
 	for _, s := range all {
 		if s.Name == which || s.member.Number != 0 && strconv.FormatUint(s.member.Number, 10) == which {
@@ -94,4 +97,16 @@ func (c *Cluster) findSnapshot(ctx context.Context, reference string) (found fou
 	// The numbers of a recreated volume start at 1 again.
 	return foundSnapshot{}, fmt.Errorf("%s is ambiguous: %w; specify %s", reference, errAmbiguousSnapshot,
 		strings.Join(choices, " or "))
+}
+
+// snapshotName translates the name of a VolumeSnapshot into that of its Snapshot. It returns numbers,
+// the names of Snapshots, and names that it cannot look up unchanged.
+func (c *Cluster) snapshotName(ctx context.Context, name string) string {
+	var s snapv1.VolumeSnapshot
+	key := client.ObjectKey{Namespace: c.Namespace, Name: name}
+	if _, err := strconv.ParseUint(name, 10, 64); err == nil ||
+		!apierrors.IsNotFound(c.objects.Get(ctx, key, &v1alpha1.Snapshot{})) || c.objects.Get(ctx, key, &s) != nil {
+		return name
+	}
+	return inventory.ContentPrefix + string(s.UID)
 }

@@ -1,6 +1,7 @@
 package datasource
 
 import (
+	"errors"
 	"cmp"
 	"context"
 	"fmt"
@@ -186,7 +187,10 @@ func (r *Contents) setError(ctx context.Context, c *snapv1.VolumeSnapshotContent
 		rules.Event{Warning: true, Reason: "SnapshotFailed", Message: text})
 }
 
-// CheckUnused returns an error if a VolumeSnapshotContent needs the data of a Snapshot.
+// ErrInUse means that a VolumeSnapshotContent needs the data of a Snapshot.
+var ErrInUse = errors.New("the snapshot is in use")
+
+// CheckUnused returns ErrInUse if a Snapshot's data must not be deleted.
 func CheckUnused(ctx context.Context, live client.Reader, o *v1alpha1.Snapshot) error {
 	var all snapv1.VolumeSnapshotContentList
 	if err := live.List(ctx, &all); err != nil && !apimeta.IsNoMatchError(err) {
@@ -195,8 +199,8 @@ func CheckUnused(ctx context.Context, live client.Reader, o *v1alpha1.Snapshot) 
 	for i := range all.Items {
 		c := &all.Items[i]
 		if h, _ := handleOf(c); c.Spec.Driver == pvc.Driver && h.Namespace == o.Namespace && h.Name == o.Name && !mustDelete(c) {
-			return fmt.Errorf("it holds the data of VolumeSnapshot %s; delete that and VolumeSnapshotContent %s first",
-				c.Spec.VolumeSnapshotRef.Name, c.Name)
+			return fmt.Errorf("%w by VolumeSnapshot %s; fix: delete that and VolumeSnapshotContent %s first",
+				ErrInUse, c.Spec.VolumeSnapshotRef.Name, c.Name)
 		}
 	}
 	return nil

@@ -96,8 +96,13 @@ func (c *Config) open(ctx context.Context, h pvc.SnapshotHandle) (s stored, _ er
 	return s, err
 }
 
-// retakeAfter is the minimum time between two attempts to take a snapshot.
-const retakeAfter = 30 * time.Second
+const (
+	// retakeAfter is the minimum time between two attempts to take a snapshot.
+	retakeAfter = 30 * time.Second
+	// reportPendingAfter allows for a pod or a keeper to start. Some backup tools abort at the first
+	// error of a VolumeSnapshot.
+	reportPendingAfter = 30 * time.Second
+)
 
 // ensureSnapshot requests the Snapshot of a claim, and returns its status. If the Snapshot has failed or
 // cannot begin, it returns the reason, and a later call requests a new one.
@@ -110,6 +115,8 @@ func (c *Config) ensureSnapshot(ctx context.Context, key client.ObjectKey, claim
 		return st, client.IgnoreAlreadyExists(c.Live.Create(ctx, o, client.FieldValidation(metav1.FieldValidationStrict)))
 	case err != nil:
 		return st, err
+	case o.Status.Phase == v1alpha1.SnapshotPending && o.Status.Message != "" && time.Since(o.CreationTimestamp.Time) > reportPendingAfter:
+		return st, fmt.Errorf("cannot take a snapshot of claim %s yet: %s", claim, o.Status.Message)
 	case o.Status.Phase != v1alpha1.SnapshotFailed:
 		return o.Status, nil
 	}

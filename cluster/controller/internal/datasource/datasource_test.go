@@ -85,7 +85,7 @@ func TestAnUnfitVolumeGetsNoSource(t *testing.T) {
 func TestOnlyPolicyDeleteDeletesData(t *testing.T) {
 	w := newWorld(t)
 	own := &v1alpha1.Snapshot{ObjectMeta: metav1.ObjectMeta{Namespace: "prod", Name: content}}
-	require.Error(t, CheckUnused(t.Context(), w.Live, own))
+	require.ErrorIs(t, CheckUnused(t.Context(), w.Live, own), ErrInUse)
 	deleted, err := w.Inventory("prod", "").PruneUnscheduled(t.Context(), 0)
 	require.NoError(t, err)
 	require.Empty(t, deleted)
@@ -105,11 +105,12 @@ func TestAFrozenSnapshotIsNeverRetaken(t *testing.T) {
 	reach := func(phase v1alpha1.SnapshotPhase) *snapv1.VolumeSnapshotContentStatus {
 		w.reconcileContent(name)
 		o := get(w, "prod", name, &v1alpha1.Snapshot{})
-		o.Status = v1alpha1.SnapshotStatus{Phase: phase, Class: "backed", Time: metav1.Now()}
+		o.Status = v1alpha1.SnapshotStatus{Phase: phase, Class: "backed", Time: metav1.Now(), Message: "no replica"}
 		w.save(o)
 		w.reconcileContent(name)
 		return w.reconcileContent(name).Status
 	}
+	require.NotNil(t, reach(v1alpha1.SnapshotPending).Error, "a long wait is reported")
 	require.Nil(t, reach(v1alpha1.SnapshotFailed).CreationTime)
 	require.Empty(t, get(w, "prod", name, &v1alpha1.Snapshot{}).Status.Phase, "a failure before the freeze is retried")
 	st := reach(v1alpha1.SnapshotUploading)
