@@ -76,7 +76,7 @@ func TestCloneToAnotherNamespace(t *testing.T) {
 }
 
 // TestCloneTime measures the time from the creation of a clone to PostgreSQL's first response, for
-// databases of 1 and 10 GiB. It needs an idle machine and 50 GiB of disk.
+// databases of 1 and 10 GiB. It needs an idle machine and 30 GiB of disk.
 func TestCloneTime(t *testing.T) {
 	_, s, class := newSnapshotSpace(t)
 	sizes, times := []int{1, 10}, map[int][]time.Duration{}
@@ -86,6 +86,8 @@ func TestCloneTime(t *testing.T) {
 		s.apply(barePod(name, "", usesClaim(name), postgresServer()))
 		p := s.ready(name)
 		s.initPostgres(p)
+		require.NoError(t, s.setSpec(s.bound(name), `{"replicas":1}`)) // saves space; the clones have three
+		s.inSync(s.bound(name), 1)
 		// Each row takes one page, which keeps the WAL and the CPU time small.
 		s.postgres(p, "psql", "-c", fmt.Sprintf("create table ballast with (fillfactor=10) as select n, repeat(md5(n::text), 14) "+
 			"from generate_series(1, %d) n", size<<17), "-c", "alter table ballast set (autovacuum_enabled=off)", "-c", "checkpoint")

@@ -3,6 +3,7 @@
 package kube
 
 import (
+	"time"
 	"cmp"
 	"fmt"
 	"os"
@@ -128,6 +129,25 @@ func TestVolumeSnapshots(t *testing.T) {
 	require.Equal(t, first, s.readDirect("used", "/data/file"))
 	s.requireSameReplicas(s.bound("used"))
 	s.awaitEvent(s.bound("used"), "ColdDataRecalled", "no longer depends on the bucket")
+}
+
+// TestFreshCloneMoves replaces the pod of a clone during the download with one that needs another node.
+func TestFreshCloneMoves(t *testing.T) {
+	b, s, class := newSnapshotSpace(t)
+	s.apply(claim("source", class, "1Gi"))
+	s.mount("source")
+	sum := s.writeRandom("source", "/data/file", 128)
+	b.packDelay.Store(int64(3 * time.Second))
+	s.apply(fromClaim(claim("clone", class, "1Gi"), "source"))
+	elsewhere := otherThan(s.mount("clone").Spec.NodeName)[0]
+	s.inPod("clone", "echo new >/data/new; sync")
+	s.kubectl("delete", "pod", "clone")
+	s.apply(barePod("clone", "", usesClaim("clone")+selectNode(elsewhere), idleContainer()))
+	s.awaitEvent("clone", "VolumeElsewhere", "the only replica")
+	b.packDelay.Store(0)
+	s.ready("clone")
+	require.Equal(t, sum, s.readDirect("clone", "/data/file"))
+	require.Contains(t, s.inPod("clone", "cat /data/new"), "new")
 }
 
 // TestBadDataSources checks that each mistake leaves its claim unbound, with an event that names it.

@@ -102,7 +102,10 @@ func (p *placement) claimed(ctx context.Context, pod *corev1.Pod) (all []restric
 			continue
 		}
 		p.found = append(p.found, c.volume)
-		all = append(all, restriction{c.Volume, nodesOf(c.volume, v1alpha1.EngineReplicated)})
+		// The controller replaces a pod whose pin is outdated, but nothing would recreate a bare pod.
+		if !awaitsReplicas(c.volume) || metav1.GetControllerOf(pod) != nil {
+			all = append(all, restriction{c.Volume, nodesOf(c.volume, v1alpha1.EngineReplicated)})
+		}
 		st := &c.volume.Status
 		if c.exclusive || slices.Contains(st.Avoid, st.OwnerNode) {
 			continue
@@ -241,12 +244,17 @@ func nodesOf(v *v1alpha1.VolumeObject, engine v1alpha1.Engine) []string {
 	return strings.Fields(node)
 }
 
+// awaitsReplicas reports whether a clone or restore is still building its other replicas.
+func awaitsReplicas(v *v1alpha1.VolumeObject) bool {
+	return v.Status.Source.Kind != "" && v.Spec.Replicas > 1 && new(v.Volume()).LiveReplicas() == 1
+}
+
 // preference returns the scheduling hints for the pod. It names no nodes if a single-replica
 // volume already pins the pod.
 func (p *placement) preference() webhook.Preference {
 	preferred, avoided := sets.New[string](), sets.New[string]()
 	for _, v := range p.found {
-		if volume.Bound(new(v.Volume())) != "" {
+		if volume.Bound(new(v.Volume())) != "" && !awaitsReplicas(v) {
 			return webhook.Preference{Shared: p.shared}
 		}
 		avoided.Insert(v.Status.Avoid...)

@@ -62,6 +62,8 @@ func (p *pass) reconcileDeletion(o *v1alpha1.VolumeObject) bool {
 		return false
 	case !slices.ContainsFunc(p.Tombstones, func(m *corev1.ConfigMap) bool { return m.Name == record.Name }):
 		p.do(Create, record, Event{})
+	case p.keepFor(o) == 0:
+		p.do(Update, released, normal("VolumeDeleted", "the volume was deleted, and its data is not kept, because keepFor is 0s"))
 	default:
 		p.do(Update, released, normal("VolumeDeleted", "the volume was deleted, but its data is kept for %v; "+
 			"to recover it: kubectl remora undelete -n %s %s",

@@ -174,8 +174,8 @@ func (p *pass) moveBlockedPod(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject)
 // a new pod can use other nodes.
 func (p *pass) retryUnscheduled(pod *corev1.Pod, claimed []*v1alpha1.VolumeObject) {
 	if p.pinOutdated(pod, claimed) && p.lasted(joinTimeout, fact{what: "pinned", of: string(pod.UID)}) {
-		p.do(Delete, pod, normal("PodMoved", "deleted the unschedulable pod because the pod that it had to share "+
-			"node %s with has ended", webhook.PinnedTo(pod.Annotations)[0]))
+		p.do(Delete, pod, normal("PodMoved", "deleted the unschedulable pod because its claims no longer "+
+			"restrict it to node %s", webhook.PinnedTo(pod.Annotations)[0]))
 		return
 	}
 	for _, node := range webhook.AvoidedBy(pod.Annotations) {
@@ -191,8 +191,8 @@ func (p *pass) retryUnscheduled(pod *corev1.Pod, claimed []*v1alpha1.VolumeObjec
 	}
 }
 
-// pinOutdated reports whether a pod was pinned to a node only in order to share claims with a pod
-// that is no longer there.
+// pinOutdated reports whether a pod was pinned to a node in order to share claims with a pod that
+// is no longer there, or because of a volume that now has more replicas.
 func (p *pass) pinOutdated(pod *corev1.Pod, claimed []*v1alpha1.VolumeObject) bool {
 	pinned := webhook.PinnedTo(pod.Annotations)
 	if len(pinned) != 1 || len(claimed) == 0 || len(webhook.VolumesOf(pod.Annotations)) > 0 || metav1.GetControllerOf(pod) == nil {
