@@ -67,6 +67,9 @@ func (c *Cluster) Restore(ctx context.Context, r RestoreRequest) error {
 	if err := c.checkStorageClass(ctx, class); err != nil && !apierrors.IsForbidden(err) {
 		return err
 	}
+	if source.storageClass != "" && class != source.storageClass {
+		c.printLine("warning: the restore fails unless StorageClass %s has the same bucket, mode and fs as %s", class, source.storageClass)
+	}
 	return c.createRestoredClaim(ctx, r.To, class, size, source)
 }
 
@@ -139,4 +142,24 @@ func (c *Cluster) findRestoreSource(ctx context.Context, reference string) (rest
 	// Unlike a number, the snapshot's name stays unambiguous if the volume is recreated.
 	s.from, s.content = found.member.Name+"@"+found.Name, found.member.Bytes
 	return s, nil
+}
+
+// checkNoPendingRestore returns an error if a claim names a snapshot in its annotation, and has not been
+// restored from it yet. Unlike a dataSource, the annotation does not pin the snapshot.
+func (c *Cluster) checkNoPendingRestore(ctx context.Context, snapshot string) error {
+	var claims corev1.PersistentVolumeClaimList
+	if err := c.objects.List(ctx, &claims, client.InNamespace(c.Namespace)); err != nil && !apierrors.IsForbidden(err) {
+		return err
+	}
+	for _, claim := range claims.Items {
+		if !strings.HasSuffix(claim.Annotations[spec.Domain+"/"+spec.AttrFrom], "@"+snapshot) {
+			continue
+		}
+		o, err := c.volumeOrClaim(ctx, claim.Name)
+		if claim.Spec.VolumeName == "" || err == nil && o.Status.Phase == v1alpha1.VolumePending {
+			return fmt.Errorf("%s was not deleted, because claim %s has yet to be restored from it; fix: start a pod on "+
+				"the claim, or delete the claim", snapshot, claim.Name)
+		}
+	}
+	return nil
 }

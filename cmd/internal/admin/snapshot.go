@@ -209,6 +209,9 @@ func (c *Cluster) DeleteSnapshot(ctx context.Context, name string) error {
 				name, o.Name, cmp.Or(volumesOf(o), "no volumes selected yet"), o.Namespace)
 		}
 	}
+	if err := c.checkNoPendingRestore(ctx, o.Name); err != nil {
+		return err
+	}
 	if err := c.annotate(ctx, o, v1alpha1.AnnotationDeleteData, "true"); err != nil {
 		return err
 	}

@@ -124,6 +124,7 @@ func TestRestoreOfClaimSnapshots(t *testing.T) {
 	require.NoError(t, c.objects.Get(t.Context(), client.ObjectKey{Namespace: "shop", Name: "x"}, &claim))
 	require.Equal(t, "a@snapcontent-uid", claim.Annotations["remora.dev/from"])
 	require.False(t, pvc.ReadOnly(&claim.Spec))
+	require.ErrorContains(t, c.DeleteSnapshot(t.Context(), "a@monday"), "claim x has yet to be restored")
 }
 
 // diffResponse returns one change whose path is the query. The snapshot "cut" truncates the
