@@ -21,6 +21,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/internal/host"
 	"github.com/remora-storage/remora/sidecar/internal/pace"
 	"github.com/remora-storage/remora/sidecar/internal/restorer"
+	"github.com/remora-storage/remora/sidecar/internal/sysmon"
 	"github.com/remora-storage/remora/sidecar/replication"
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/telemetry"
@@ -44,6 +45,7 @@ type sidecar struct {
 	lacks    atomic.Pointer[[]string] // features that the node lacks, as reported by the node plugin
 
 	background *pace.Background
+	damper     *sysmon.Damper
 	blocks     *blockMetrics
 	diskUsage  diskUsage
 	flusher    bool // result of block.BecomeFlusher
@@ -53,7 +55,7 @@ type sidecar struct {
 // caller must call closeTrace.
 func newSidecar(cfg Config) (_ *sidecar, err error) {
 	s := &sidecar{cfg: cfg, auth: authority.Files{Dir: strings.TrimPrefix(cfg.Authority, "file:")},
-		background: pace.NewBackground()}
+		background: pace.NewBackground(), damper: sysmon.NewDamper()}
 	if cfg.inCluster() {
 		s.cluster = clusterview.New(s.cfg.plugin())
 		s.auth = s.cluster
@@ -64,7 +66,7 @@ func newSidecar(cfg Config) (_ *sidecar, err error) {
 	}
 	registry, syncs := s.trace.Registry(), disks.NewSyncHistogram()
 	s.disks = disks.New(disks.Config{Root: cfg.Disks, Tenant: cfg.Namespace, SegmentBytes: cfg.SegmentBytes,
-		Owns: s.cfg.owns, Syncs: syncs, FS: cfg.fs, Rand: cfg.rand, Logger: cfg.Logger})
+		Owns: s.cfg.owns, Syncs: syncs, OnSync: s.damper.Busy, FS: cfg.fs, Rand: cfg.rand, Logger: cfg.Logger})
 	s.host = host.New(s.hostConfig())
 	s.reporter = s.host.Reporter()
 	if cfg.relayed() {

@@ -70,6 +70,9 @@ type Config struct {
 	Holder    string // unix:PATH of the process that holds the mounts
 	Listen    string // unix:PATH or HOST:PORT for /readyz, /status and /metrics
 	NoResend  bool   // behave as on a kernel without FUSE_NOTIFY_RESEND; for tests
+	// SpareProcessors means that GOMAXPROCS exceeds the number of CPUs, so that a busy process can
+	// use a scheduler P to keep the Go runtime from polling.
+	SpareProcessors bool
 	// Ask is the command line of a helper process that makes the kernel write back memory-mapped
 	// data (see session.Ask). If Ask is nil, the sidecar does that itself.
 	Ask          []string

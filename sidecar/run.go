@@ -85,6 +85,12 @@ func (s *sidecar) serve(ctx context.Context) error {
 		defer background.Wait()
 		defer cancel(nil)
 	}
+	if s.cfg.SpareProcessors {
+		var damping sync.WaitGroup
+		damping.Go(func() { s.damper.Run(ctx) })
+		defer damping.Wait()
+		defer cancel(nil)
+	}
 	s.host.Start(ctx)
 	done := make(chan struct{})
 	defer close(done)

@@ -90,8 +90,9 @@ These standard OpenTelemetry variables configure the export of traces and metric
 			if os.Getenv("GOGC") == "" {
 				defer heap.Tune()()
 			}
-			if os.Getenv("GOMAXPROCS") == "" && (len(volumes) > 0 || cfg.Claims) {
+			if os.Getenv("GOMAXPROCS") == "" {
 				session.AddSpareProcessors()
+				cfg.SpareProcessors = true
 			}
 			if err := configureTenantKeeper(&cfg); err != nil {
 				return err

@@ -7,7 +7,7 @@ import "runtime"
 var cpus = runtime.GOMAXPROCS(0)
 
 // spareProcessors is the number of extra Go scheduler Ps, for workers that are blocked reading the
-// FUSE connection and for the goroutine that syncs.
+// FUSE connection, for the goroutine that syncs and for a sysmon.Damper.
 const spareProcessors = 4
 
 // AddSpareProcessors raises GOMAXPROCS above the number of CPUs. A goroutine keeps its scheduler P

@@ -13,6 +13,7 @@ import (
 
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/sidecar/internal/sysmon"
 )
 
 // worker serves one request at a time. It is the RawFileSystem of its own ProtocolServer, so its
@@ -69,7 +70,7 @@ func (s *Session) newWorker() (w *worker, reply []byte, err error) {
 // blocks in a read that only the kernel can end.
 func (w *worker) loop() {
 	s := w.s
-	for {
+	for yielder := (sysmon.Yielder{}); ; yielder.Yield() {
 		err := w.next()
 		if err == nil && !w.aside {
 			s.onRequest(opcode(w.in.b[:w.size]))

@@ -33,6 +33,8 @@ type Config struct {
 	Owns func(volume string) bool
 	// Syncs records the duration of journal syncs. It may be nil. See NewSyncHistogram.
 	Syncs *prometheus.HistogramVec
+	// OnSync is called after each journal sync. It may be nil, and must not block.
+	OnSync func()
 
 	FS     disk.FS
 	Rand   io.Reader

@@ -38,12 +38,19 @@ func NewSyncHistogram() *prometheus.HistogramVec {
 	}, []string{"disk"})
 }
 
-// syncObserver returns the callback that records a directory's sync latency, or nil if Config.Syncs
-// is nil.
+// syncObserver returns the callback that passes a directory's syncs to Config.Syncs and
+// Config.OnSync.
 func (d *Set) syncObserver(name string) func(time.Duration) {
-	if d.cfg.Syncs == nil {
-		return nil
+	var latency prometheus.Observer
+	if d.cfg.Syncs != nil {
+		latency = d.cfg.Syncs.WithLabelValues(name)
 	}
-	h := d.cfg.Syncs.WithLabelValues(name)
-	return func(took time.Duration) { h.Observe(took.Seconds()) }
+	return func(took time.Duration) {
+		if latency != nil {
+			latency.Observe(took.Seconds())
+		}
+		if d.cfg.OnSync != nil {
+			d.cfg.OnSync()
+		}
+	}
 }
