@@ -273,3 +273,64 @@ func TestPowerCutWhileAppendsAreHeld(t *testing.T) {
 		})
 	}
 }
+
+// holdTimers stops the clocks, and holds back all further timers for fireTimer.
+func (g *delayedTrio) holdTimers() {
+	g.stopTicks()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.holds = true
+}
+
+// fireTimer waits for the leader's next timer and runs it. It reports whether node 3 has been sent
+// anything since holdTimers.
+func (g *delayedTrio) fireTimer() (sent bool) {
+	var timer func()
+	require.Eventually(g.t, func() bool {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		if len(g.due) > 0 {
+			timer, g.due = g.due[0], g.due[1:]
+		}
+		return timer != nil
+	}, time.Minute, time.Millisecond)
+	timer()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.leaked > 0
+}
+
+// TestAppendsStayDelayedWhileTheQuorumKeepsUp checks that the slower follower gets one batch per ten
+// checks, and not one per check, while the other follower acknowledges everything.
+func TestAppendsStayDelayedWhileTheQuorumKeepsUp(t *testing.T) {
+	g := newDelayedTrio(t, 0, 1)
+	g.holdTimers()
+	g.write("held", smallFileSize)
+	checks := 1
+	for ; !g.fireTimer(); checks++ {
+		require.Less(t, checks, 10, "the slower follower must not fall further behind")
+	}
+	require.Equal(t, 10, checks)
+}
+
+// TestDelayedAppendsReplaceAStalledFollower checks that a commit waits for at most two checks when
+// the fastest follower stops responding.
+func TestDelayedAppendsReplaceAStalledFollower(t *testing.T) {
+	g := newDelayedTrio(t, 0, 1)
+	g.holdTimers()
+	g.write("held", smallFileSize)
+	require.False(t, g.fireTimer())
+
+	g.trio.mu.Lock()
+	g.cut[[2]uint64{2, 1}] = true
+	g.trio.mu.Unlock()
+	leader := g.nodes[1].group
+	before := leader.Status().Group.Last
+	var writer sync.WaitGroup
+	writer.Go(func() { g.write("stalled", smallFileSize) })
+	require.Eventually(t, func() bool { return leader.Status().Group.Last > before }, time.Minute, time.Millisecond)
+	require.True(t, g.fireTimer() || g.fireTimer())
+	g.tick()
+	defer g.stopTicks()
+	writer.Wait()
+}

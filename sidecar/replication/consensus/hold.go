@@ -15,9 +15,10 @@ import (
 //     for the commit index, so its appends are never delayed.
 //   - With three voters, the leader needs an acknowledgment from only one follower. The fastest
 //     follower gets its appends immediately. Appends to the other follower are merged and delayed
-//     until the driver calls Late, shortly after HasLate becomes true. That follower then writes,
-//     syncs and responds once for all of them. If it is nevertheless the first to acknowledge an
-//     entry, it becomes the fastest follower.
+//     until the driver calls Late: shortly after HasLate becomes true, or somewhat later while
+//     FollowerHas shows that no commit needs them. That follower then writes, syncs and responds
+//     once for all of them. If it is nevertheless the first to acknowledge an entry, it becomes the
+//     fastest follower.
 
 // delayed holds the appends that the leader has not sent yet.
 type delayed struct {
@@ -114,6 +115,13 @@ func (c *Core) HasLate() bool {
 	}
 	return false
 }
+
+// Last returns the last index of the log.
+func (c *Core) Last() uint64 { return c.log.last() }
+
+// FollowerHas reports whether a voting follower has acknowledged the log up to index to this leader.
+// The commit of those entries then does not depend on any delayed append.
+func (c *Core) FollowerHas(index uint64) bool { return c.delayed.maxAcked >= index }
 
 // Late queues the delayed appends that contain entries for the next Ready.
 func (c *Core) Late() { c.delayed.release(c, func(m *pb.Message) bool { return len(m.Entries) > 0 }) }

@@ -1,9 +1,6 @@
 package recordlog
 
 import (
-	"time"
-
-	"github.com/remora-storage/remora/sidecar/replication/consensus"
 	"github.com/remora-storage/remora/sidecar/replication/members"
 )
 
@@ -55,24 +52,4 @@ func (l *Log) OnlyMember() bool {
 	m := l.core.Members()
 	return l.core.Leads() && len(m.Voters)+len(m.VotersOutgoing)+len(m.Learners) == 1 &&
 		l.writer.noSpace == nil
-}
-
-// appendDelay is how long the leader batches appends to the follower that the quorum does not need
-// (see hold.go in package consensus).
-const appendDelay = time.Millisecond
-
-// scheduleLate schedules sendLate if there are delayed appends.
-func (l *Log) scheduleLate() {
-	if !l.lateSoon && l.core.HasLate() {
-		l.lateSoon = true
-		l.replica.Peers.After(appendDelay, l.sendLate)
-	}
-}
-
-// sendLate sends the delayed appends. It acquires the log's lock.
-func (l *Log) sendLate() {
-	l.Step(func(core *consensus.Core) {
-		l.lateSoon = false
-		core.Late()
-	})
 }

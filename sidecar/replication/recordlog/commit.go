@@ -111,7 +111,7 @@ func (l *Log) process() {
 	}
 	l.spans.watchGroup(l.core)
 	l.Owner.checkFence()
-	l.scheduleLate()
+	l.late.schedule()
 	l.changed.Broadcast()
 }
 

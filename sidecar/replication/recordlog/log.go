@@ -86,6 +86,7 @@ type Log struct {
 	writer  writer
 	sender  sender
 	spans   spans
+	late    lateAppends
 
 	committed  record.Index
 	acceptance record.Acceptance // acceptance state at the index committed
@@ -93,7 +94,6 @@ type Log struct {
 	unapplied  int64             // bytes of unapplied records that are committed or the local owner's
 	taken      []Item            // scratch buffer for takeCommitted
 	ticks      int
-	lateSoon   bool // sendLate is scheduled
 }
 
 // New returns a log that stays inactive until Load is called.
@@ -108,6 +108,7 @@ func New(cfg Config) *Log {
 	l.writer.log, l.sender.log, l.Owner.log, l.Retention.log, l.Witness.log = l, l, l, l, l
 	l.Membership = Membership{log: l, planner: members.NewPlanner()}
 	l.Room = Room{log: l, here: wire.Unlimited, plan: newSpacePlan()}
+	l.late.log = l
 	l.sender.windows = map[uint64]*window{}
 	l.Retained.log = l
 	l.Retained.spool = spool.New(r.FS, r.FS.PathJoin(r.Dir.Path(), "retained.tmp"), spoolSegmentFactor*r.Peers.LogBytes)
