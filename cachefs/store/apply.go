@@ -181,7 +181,7 @@ func (s *Store) applyOp(at record.Index, n record.Name, o *record.BlockOp, touch
 func (c *blobCache) forChange(a *arena, o *record.BlockOp, touched map[record.BlobID]*blob) (*blob, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	b, err := c.get(o.Blob, o.First, o.Count)
+	b, err := c.getUnlocking(o.Blob, o.First, o.Count)
 	if err != nil {
 		return nil, err
 	}
@@ -236,35 +236,11 @@ func (s *Store) redoOp(o *record.BlockOp, touched map[record.BlobID]*blob) error
 	return nil
 }
 
-// finish adds the residency, seals and position to the batch and commits it.
+// finish adds the residency, seals and position to the batch and commits it. Reads continue during
+// the commit, because the touched blobs stay pinned in the cache until it is complete.
 func (s *Store) finish(batch *pebble.Batch, touched map[record.BlobID]*blob) error {
-	s.blobs.mu.Lock()
-	defer s.blobs.mu.Unlock()
-	var buf []byte
-	for _, id := range slices.Sorted(maps.Keys(touched)) {
-		b := touched[id]
-		if err := b.saveEvicted(batch, id, nil); err != nil {
-			return err
-		}
-		if b.gone {
-			if err := b.deleteKeys(batch, id); err != nil {
-				return err
-			}
-			continue
-		}
-		buf = b.append(buf[:0])
-		if err := batch.Set(residencyKey(id), buf, nil); err != nil {
-			return err
-		}
-		for g := range b.seals {
-			if b.dirty&(1<<g) == 0 {
-				continue
-			}
-			buf = b.appendSeals(buf[:0], g)
-			if err := batch.Set(sealKey(id, g), buf, nil); err != nil {
-				return err
-			}
-		}
+	if err := s.blobs.save(batch, touched); err != nil {
+		return err
 	}
 	if s.position.Index > s.opened {
 		if err := batch.Set(appliedKey, encodeApplied(nil, s.position), nil); err != nil {
@@ -280,18 +256,64 @@ func (s *Store) finish(batch *pebble.Batch, touched map[record.BlobID]*blob) err
 	if err := s.db.commit(batch); err != nil {
 		return err
 	}
+	s.blobs.saved(touched)
+	return nil
+}
+
+// save adds the changes of the touched blobs to a batch.
+func (c *blobCache) save(batch *pebble.Batch, touched map[record.BlobID]*blob) error {
+	ids := slices.Sorted(maps.Keys(touched))
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	var buf []byte
+	for _, id := range ids {
+		b := touched[id]
+		if err := b.saveEvicted(batch, id, nil); err != nil {
+			return err
+		}
+		if b.gone {
+			if err := b.deleteKeys(batch, id); err != nil {
+				return err
+			}
+			continue
+		}
+		buf = b.append(buf[:0])
+		if err := batch.Set(residencyKey(id), buf, nil); err != nil {
+			return err
+		}
+	}
+	// Seals follow all residencies, because Pebble inserts keys faster in ascending order.
+	for _, id := range ids {
+		b := touched[id]
+		for g := range b.seals {
+			if b.gone || b.dirty&(1<<g) == 0 {
+				continue
+			}
+			buf = b.appendSeals(buf[:0], g)
+			if err := batch.Set(sealKey(id, g), buf, nil); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// saved unpins the touched blobs after their batch was committed.
+func (c *blobCache) saved(touched map[record.BlobID]*blob) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.saves++
 	for id, b := range touched {
 		b.dirty, b.pinned = 0, b.unsaved()
 		if b.gone {
-			delete(s.blobs.entries, id)
+			delete(c.entries, id)
 		}
 		// The blob may now be evicted from the cache, so a later checkpoint must not save this
 		// stale object.
 		if !b.unsaved() {
-			delete(s.blobs.filled, id)
+			delete(c.filled, id)
 		}
 	}
-	return nil
 }
 
 // EndReplay must be called once the log has been replayed to its end. It verifies that replay

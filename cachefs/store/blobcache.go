@@ -16,13 +16,17 @@ type blobCache struct {
 	probes atomic.Int64 // entries examined for eviction from the cache
 
 	// mu guards the following fields and the blobs that they point to. It is taken after
-	// Store.applyMu. The only disk I/O while it is held is Pebble's reads.
+	// Store.applyMu. The only disk I/O while it is held is Pebble's reads in get.
 	mu       sync.RWMutex
 	entries  map[record.BlobID]*blob
 	reserved map[record.BlobID]uint32      // slots of blobs that were placed but not yet applied
 	filled   map[record.BlobID]*blob       // blobs that Fill has written to since the last checkpoint
 	unsaved  int64                         // bytes that Fill has written since the last checkpoint
 	bad      map[record.BlobID]meta.Bitmap // corrupt blocks that have not been repaired yet
+	// residencies holds the residencies of blobs that have left entries. No blob is in both. In a
+	// large volume, it saves one of the two lookups of a random request.
+	residencies map[record.BlobID]residency
+	saves       uint64 // number of times that changed blobs were committed to Pebble
 }
 
 func newBlobCache(db *metaDB) blobCache {
@@ -32,6 +36,8 @@ func newBlobCache(db *metaDB) blobCache {
 		reserved: map[record.BlobID]uint32{},
 		filled:   map[record.BlobID]*blob{},
 		bad:      map[record.BlobID]meta.Bitmap{},
+
+		residencies: map[record.BlobID]residency{},
 	}
 }
 
@@ -50,94 +56,6 @@ func (c *blockCounts) count(b *blob, sign int) {
 	}
 }
 
-// get returns a blob with the seals of blocks [first, first+count) loaded, or nil if this replica
-// has no part of the blob. c.mu must be held for writing.
-func (c *blobCache) get(id record.BlobID, first, count uint32) (*blob, error) {
-	b, ok := c.entries[id]
-	if !ok {
-		v, found, err := c.db.get(residencyKey(id))
-		if err != nil || !found {
-			return nil, err
-		}
-		r, err := decodeResidency(v)
-		if err != nil {
-			return nil, err
-		}
-		evicted, err := c.loadEvicted(id)
-		if err != nil {
-			return nil, err
-		}
-		b = &blob{residency: r, evicted: evicted, marked: !evicted.IsZero()}
-		c.add(id, b)
-	}
-	if count == 0 {
-		return b, nil
-	}
-	if count == record.ChunkBlocks && b.loaded == 0 {
-		if err := c.loadAllSeals(id, b); err != nil {
-			return nil, err
-		}
-	}
-	for i := first / sealGroup; i <= (first+count-1)/sealGroup; i++ {
-		if b.loaded&(1<<i) != 0 {
-			continue
-		}
-		if err := c.loadSeals(id, b, int(i)); err != nil {
-			return nil, err
-		}
-	}
-	return b, nil
-}
-
-// getForRead is like get, but releases c.mu while it reads the seals of a small range from Pebble.
-// In a large volume that read usually waits for the disk, and must not block other reads or Apply.
-func (c *blobCache) getForRead(id record.BlobID, first, count uint32) (*blob, error) {
-	b, err := c.get(id, 0, 0)
-	if err != nil || b == nil {
-		return nil, err
-	}
-	if group := int(first / sealGroup); first%sealGroup+count <= sealGroup && !b.has(first, count) {
-		c.mu.Unlock()
-		v, found, err := c.db.get(sealKey(id, group))
-		c.mu.Lock()
-		if err != nil {
-			return nil, err
-		}
-		// Every change first loads the group into the cached blob. If b is still that blob and lacks
-		// the group, v is therefore current.
-		if found && c.entries[id] == b && !b.has(first, count) {
-			if err := b.decodeSeals(id, group, v); err != nil {
-				return nil, err
-			}
-			b.loaded |= 1 << group
-		}
-	}
-	return c.get(id, first, count)
-}
-
-func (c *blobCache) loadSeals(id record.BlobID, b *blob, group int) error {
-	v, found, err := c.db.get(sealKey(id, group))
-	if found && err == nil {
-		err = b.decodeSeals(id, group, v)
-	}
-	if err == nil {
-		b.loaded |= 1 << group
-	}
-	return err
-}
-
-// loadAllSeals loads all seal groups of a blob with one Pebble scan instead of one lookup per
-// group.
-func (c *blobCache) loadAllSeals(id record.BlobID, b *blob) error {
-	err := c.db.scanFew(sealKey(id, 0), sealKey(id, sealGroups), func(key, value []byte) error {
-		return b.decodeSeals(id, int(key[9]), value)
-	})
-	if err == nil {
-		b.loaded = ^uint32(0)
-	}
-	return err
-}
-
 // evictionProbes bounds the search for blobs to evict from the cache. During a restore or rebuild,
 // nearly all cached blobs are pinned, and a full search for each new blob would be quadratic.
 const evictionProbes = 8
@@ -153,10 +71,30 @@ func (c *blobCache) add(id record.BlobID, b *blob) {
 		}
 		if probes++; !o.pinned {
 			delete(c.entries, other)
+			c.keepResidency(other, o.residency)
 		}
 	}
 	c.probes.Add(probes)
+	delete(c.residencies, id)
 	c.entries[id] = b
+}
+
+// residenciesPerBlob is the capacity of blobCache.residencies for each blob of Config.BlobCache. By
+// default, it covers 64 GiB of data with about 10 MiB.
+const residenciesPerBlob = 64
+
+// keepResidency caches the residency, as Pebble has it, of a blob that is not in c.entries.
+func (c *blobCache) keepResidency(id record.BlobID, r residency) {
+	if r.present.Count() <= sealGroup { // small files are rarely read at random, and there may be millions
+		return
+	}
+	if len(c.residencies) >= residenciesPerBlob*c.db.cfg.BlobCache {
+		for other := range c.residencies {
+			delete(c.residencies, other)
+			break
+		}
+	}
+	c.residencies[id] = r
 }
 
 // pin loads a blob with all its seals and keeps it in the cache. It returns nil if this replica has

@@ -323,6 +323,7 @@ func (c *blobCache) saveFilled() error {
 	if err := c.db.commit(batch); err != nil {
 		return err
 	}
+	c.saves++
 	for _, b := range c.filled {
 		b.dirty, b.pinned = 0, false
 	}

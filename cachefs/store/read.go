@@ -38,6 +38,14 @@ func (s *Store) Locate(id record.BlobID, first, count uint32) (Extent, error) {
 	return s.blobs.locate(id, first, count, false)
 }
 
+// SealsInMemory reports whether the seals of the blocks [first, first+count) of a blob are in memory.
+func (s *Store) SealsInMemory(id record.BlobID, first, count uint32) bool {
+	s.blobs.mu.RLock()
+	defer s.blobs.mu.RUnlock()
+	b, ok := s.blobs.entries[id]
+	return ok && b.has(first, count)
+}
+
 // Seals returns the seals of the blocks [first, first+count) of a blob. Unlike Locate, it accepts
 // evicted blocks.
 func (s *Store) Seals(id record.BlobID, first, count uint32) ([]record.Seal, error) {
@@ -76,7 +84,7 @@ func (c *blobCache) locate(id record.BlobID, first, count uint32, evicted bool) 
 	c.mu.RUnlock()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	b, err := c.getForRead(id, first, count)
+	b, err := c.getUnlocking(id, first, count)
 	if err != nil {
 		return e, err
 	}
@@ -87,14 +95,7 @@ func (c *blobCache) locate(id record.BlobID, first, count uint32, evicted bool) 
 }
 
 // has reports whether the seals of the blocks [first, first+count) are loaded.
-func (b *blob) has(first, count uint32) bool {
-	for i := first / sealGroup; i <= (first+count-1)/sealGroup; i++ {
-		if b.loaded&(1<<i) == 0 {
-			return false
-		}
-	}
-	return true
-}
+func (b *blob) has(first, count uint32) bool { return groupsOf(first, count)&^b.loaded == 0 }
 
 func (e *Extent) fill(b *blob, evicted bool) error {
 	e.slot = b.slot
