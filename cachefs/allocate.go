@@ -45,8 +45,8 @@ func (fs *FS) fallocate(caller *Caller, ino meta.Ino, mode uint32, off, n uint64
 	if err := fs.checkSpaceToAllocate(ino, mode, off, n); err != nil {
 		return err
 	}
-	fs.lock()
-	defer fs.unlock()
+	fs.changeMu.Lock()
+	defer fs.changeMu.Unlock()
 	in, err := fs.view.regular(ino)
 	if err != nil {
 		return err
@@ -95,7 +95,7 @@ func (fs *FS) fallocate(caller *Caller, ino meta.Ino, mode uint32, off, n uint64
 }
 
 // releaseReservation releases the reserved space in a range of a file. It writes a separate record
-// and is idempotent. fs.mu must be held.
+// and is idempotent. fs.changeMu must be held.
 func (fs *FS) releaseReservation(ino meta.Ino, off, n uint64) error {
 	if _, ok := fs.reservations[ino]; !ok {
 		return nil

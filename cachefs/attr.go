@@ -57,8 +57,8 @@ func (fs *FS) setAttr(caller *Caller, ino meta.Ino, s SetAttr) (Attr, error) {
 			return Attr{}, err
 		}
 	}
-	fs.lock()
-	defer fs.unlock()
+	fs.changeMu.Lock()
+	defer fs.changeMu.Unlock()
 	in, err := fs.view.inode(ino)
 	if err != nil {
 		return Attr{}, err

@@ -36,6 +36,7 @@ type change struct {
 	unwritten    int64 // the new value of FS.unwritten
 	plaintext    []plaintext
 	spareSeals   []record.Seal // preallocated seals for the record
+	onPublish    func()        // if set, runs before any read sees the change
 }
 
 type nameChange struct {
@@ -156,33 +157,23 @@ func (c *change) use(delta int64) error {
 }
 
 // commit appends the change to the log and makes it visible to reads. If commit fails, nothing has
-// changed. Both of the FS's locks must be held.
+// changed. Reads continue while it encrypts the data and writes the journal, so FS.mu must not be
+// held.
 func (c *change) commit(response []byte) error {
 	if err := c.finishRecord(response); err != nil {
 		return err
 	}
-	start := telemetry.Now()
-	err := c.appended(start, c.fs.cfg.Log.Append(c.rec, c.caller.IO.Ref()))
-	if err == nil {
-		c.publish()
-	}
-	return err
-}
-
-// commitWrite is like commit for a caller that holds only FS.changeMu. Reads continue while it
-// encrypts the data and writes the journal.
-func (c *change) commitWrite(response []byte) error {
-	fs := c.fs
+	fs, start := c.fs, telemetry.Now()
 	log, ok := fs.cfg.Log.(PublishingLog)
 	if !ok {
 		fs.mu.Lock()
 		defer fs.mu.Unlock()
-		return c.commit(response)
+		err := fs.cfg.Log.Append(c.rec, c.caller.IO.Ref())
+		if err == nil {
+			c.publish()
+		}
+		return c.appended(start, err)
 	}
-	if err := c.finishRecord(response); err != nil {
-		return err
-	}
-	start := telemetry.Now()
 	return c.appended(start, log.AppendAndPublish(c.rec, c.caller.IO.Ref(), func(queue func()) {
 		fs.mu.Lock()
 		defer fs.mu.Unlock()
@@ -227,6 +218,9 @@ func (c *change) publish() {
 	c.refreshCaches()
 	c.refreshReservations()
 	c.refreshHighWater(first)
+	if c.onPublish != nil {
+		c.onPublish()
+	}
 }
 
 func (c *change) refreshCaches() {
@@ -249,5 +243,8 @@ func (c *change) refreshCaches() {
 	}
 	for _, n := range c.names {
 		fs.view.cache.putDirent(n.id, n.dirent)
+		if n.dirent.Ino != 0 {
+			fs.view.names.add(n.id, meta.Ino(c.counters.NextIno))
+		}
 	}
 }

@@ -87,8 +87,8 @@ func (fs *FS) copyHole(caller *Caller, ino meta.Ino, off, n uint64) (int, error)
 	if err := fs.checkSpaceToGrow(ino, off+n); err != nil {
 		return 0, err
 	}
-	fs.lock()
-	defer fs.unlock()
+	fs.changeMu.Lock()
+	defer fs.changeMu.Unlock()
 	in, err := fs.view.regular(ino)
 	if err == nil {
 		in, err = fs.beforeGrowth(ino, in, off+n)

@@ -98,7 +98,7 @@ func (d *Device) write(span *telemetry.IO, off uint64, data []byte) error {
 	if in != before {
 		c.setInode(d.ino, in)
 	}
-	return c.commitWrite(nil)
+	return c.commit(nil)
 }
 
 // Flush waits until every completed Write and Discard is durable on a quorum of replicas. This
@@ -132,8 +132,8 @@ func (d *Device) DiscardFor(caller *Caller, off, n uint64) error {
 
 func (d *Device) discard(span *telemetry.IO, off, n uint64) error {
 	fs := d.fs
-	fs.lock()
-	defer fs.unlock()
+	fs.changeMu.Lock()
+	defer fs.changeMu.Unlock()
 	in, err := fs.view.inode(d.ino)
 	if err != nil || off >= in.Size {
 		return err

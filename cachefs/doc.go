@@ -43,9 +43,12 @@
 // # Locks
 //
 // FS.changeMu serializes changes, and FS.mu excludes reads. They are taken in that order, before any
-// lock of the store or the log, and are never held during fsync. A write looks up its metadata,
+// lock of the store or the log, and are never held during fsync. A change looks up its metadata,
 // encrypts its blocks and writes the journal under changeMu alone. It takes mu only for step 3
-// (see PublishingLog). Other changes hold both locks throughout, because some need several records.
-// Blocks are read from the store without a lock: a block that changes concurrently fails its
-// checksum, and the read is retried.
+// (see PublishingLog). Reads can therefore see the state between two records of a large truncate or
+// hole punch, which is also a state that a crash can leave.
+//
+// A read shares mu while it looks up metadata, which may have to come from the disk. It loads seals
+// and blocks without a lock: a block that changes concurrently fails its checksum, and the read is
+// retried.
 package cachefs

@@ -39,8 +39,8 @@ type Log interface {
 	Wait(ctx context.Context, seq record.Seq) (telemetry.SpanRef, error)
 }
 
-// PublishingLog is an optional interface of a Log. With it, reads continue while the record of a
-// write is being written to the journal.
+// PublishingLog is an optional interface of a Log. With it, reads continue while a record is
+// being written to the journal.
 type PublishingLog interface {
 	// AppendAndPublish is like Log.Append. If it succeeds, it has called publish once, after the
 	// journal write and without holding a lock. publish must call queue, which does not wait for
@@ -132,7 +132,7 @@ type FS struct {
 	cfg Config
 
 	// changeMu serializes changes. Modifying a field below mu requires both locks, so either is
-	// enough to read it. nonces and edges need only changeMu.
+	// enough to read it. nonces, edges and unfinished need only changeMu.
 	changeMu sync.Mutex
 	mu       sync.RWMutex
 	seq      record.Seq // sequence number of the newest record
@@ -215,6 +215,7 @@ func Open(ctx context.Context, cfg Config, format bool) (*FS, error) {
 			return nil, fmt.Errorf("create root directory: %w", err)
 		}
 	}
+	fs.view.names.restart(meta.Ino(fs.counters.NextIno))
 	// A previous process served this mount, so the kernel may have cached any existing file.
 	if !cfg.NewSession {
 		fs.tailPages.inheritedBelow, fs.cachedHoles.below = meta.Ino(fs.counters.NextIno), meta.Ino(fs.counters.NextIno)
@@ -254,7 +255,7 @@ func unopened(cfg Config) *FS {
 func FirstBlob(e record.Epoch) uint64 { return uint64(e) << 32 }
 
 func (fs *FS) format(ctx context.Context) error {
-	fs.lock()
+	fs.changeMu.Lock()
 	now := meta.TimeOf(fs.cfg.Now())
 	// The root has mode 0777, like the emptyDir volume that this volume replaces.
 	root := meta.Inode{Mode: syscall.S_IFDIR | 0o777, Nlink: 2, Parent: meta.Root, Atime: now, Mtime: now, Ctime: now, Btime: now}
@@ -262,7 +263,7 @@ func (fs *FS) format(ctx context.Context) error {
 	c.counters = meta.Counters{NextIno: uint64(meta.Root) + 1, NextBlob: 1, NextCookie: 3, Inodes: 1}
 	c.setInode(meta.Root, root)
 	err := c.commit(nil)
-	fs.unlock()
+	fs.changeMu.Unlock()
 	if err != nil {
 		return err
 	}

@@ -6,11 +6,14 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 )
 
-// maxCached is the maximum number of entries in each map of a metaCache.
-const maxCached = 16384
+// A metaCache holds at most maxCached inodes and names each, and the chunks of 32 GiB of data.
+const (
+	maxCached       = 16384
+	maxCachedChunks = 32768
+)
 
-// metaCache caches decoded inodes, chunks and directory entries. Entries are inserted while FS.mu is
-// held and always reflect the newest state. Any entry may be evicted at any time.
+// metaCache caches decoded inodes, chunks and directory entries. Entries are inserted while FS.mu or
+// FS.changeMu is held, and always reflect the newest state. Any entry may be evicted at any time.
 type metaCache struct {
 	mu     sync.Mutex // last in the lock order
 	inodes map[meta.Ino]meta.Inode
@@ -47,21 +50,22 @@ func (c *metaCache) dirent(id nameID) (meta.Dirent, bool) {
 	return d, ok
 }
 
-func (c *metaCache) putInode(ino meta.Ino, in meta.Inode) { cachePut(&c.mu, c.inodes, ino, in) }
-func (c *metaCache) putChunk(id chunkID, ch meta.Chunk)   { cachePut(&c.mu, c.chunks, id, ch) }
-func (c *metaCache) putDirent(id nameID, d meta.Dirent)   { cachePut(&c.mu, c.names, id, d) }
-func (c *metaCache) deleteInode(ino meta.Ino)             { cacheDelete(&c.mu, c.inodes, ino) }
-func (c *metaCache) deleteChunk(id chunkID)               { cacheDelete(&c.mu, c.chunks, id) }
+func (c *metaCache) putInode(ino meta.Ino, in meta.Inode) {
+	cachePut(&c.mu, c.inodes, maxCached, ino, in)
+}
+func (c *metaCache) putChunk(id chunkID, ch meta.Chunk) {
+	cachePut(&c.mu, c.chunks, maxCachedChunks, id, ch)
+}
+func (c *metaCache) putDirent(id nameID, d meta.Dirent) { cachePut(&c.mu, c.names, maxCached, id, d) }
+func (c *metaCache) deleteInode(ino meta.Ino)           { cacheDelete(&c.mu, c.inodes, ino) }
+func (c *metaCache) deleteChunk(id chunkID)             { cacheDelete(&c.mu, c.chunks, id) }
 
 // cachePut inserts an entry into m. If m is full, it first evicts an arbitrary entry.
-func cachePut[K comparable, V any](mu *sync.Mutex, m map[K]V, k K, v V) {
+func cachePut[K comparable, V any](mu *sync.Mutex, m map[K]V, most int, k K, v V) {
 	mu.Lock()
 	defer mu.Unlock()
-	if _, ok := m[k]; !ok && len(m) >= maxCached {
-		for other := range m {
-			delete(m, other)
-			break
-		}
+	if _, ok := m[k]; !ok {
+		evictIfFull(m, most)
 	}
 	m[k] = v
 }

@@ -101,8 +101,8 @@ func (fs *FS) Create(caller *Caller, parent meta.Ino, name string, n Node) (Attr
 	if err := fs.admitName(name); err != nil {
 		return Attr{}, err
 	}
-	fs.lock()
-	defer fs.unlock()
+	fs.changeMu.Lock()
+	defer fs.changeMu.Unlock()
 	dir, err := fs.view.directory(parent)
 	if err != nil {
 		return Attr{}, err
@@ -138,8 +138,8 @@ func (fs *FS) Tmpfile(caller *Caller, parent meta.Ino, n Node) (Attr, error) {
 	if err := fs.cfg.Log.Room(0); err != nil {
 		return Attr{}, err
 	}
-	fs.lock()
-	defer fs.unlock()
+	fs.changeMu.Lock()
+	defer fs.changeMu.Unlock()
 	dir, err := fs.view.directory(parent)
 	if err != nil {
 		return Attr{}, err
@@ -206,8 +206,8 @@ func (fs *FS) Link(caller *Caller, ino, parent meta.Ino, name string) (Attr, err
 	if err := fs.admitName(name); err != nil {
 		return Attr{}, err
 	}
-	fs.lock()
-	defer fs.unlock()
+	fs.changeMu.Lock()
+	defer fs.changeMu.Unlock()
 	// An unlinked file has a single orphan marker, which is deleted below. Any pending truncation
 	// depends on that marker and must finish first.
 	if err := fs.endTruncate(ino); err != nil {
@@ -260,8 +260,8 @@ func (fs *FS) remove(caller *Caller, parent meta.Ino, name string, wantDir bool)
 	if len(name) > MaxName {
 		return syscall.ENAMETOOLONG
 	}
-	fs.lock()
-	defer fs.unlock()
+	fs.changeMu.Lock()
+	defer fs.changeMu.Unlock()
 	dir, err := fs.view.directory(parent)
 	if err != nil {
 		return err

@@ -38,8 +38,8 @@ func (fs *FS) TookOver(known func(meta.Ino) bool) {
 }
 
 func (fs *FS) removeOrphan(ino meta.Ino) error {
-	fs.lock()
-	defer fs.unlock()
+	fs.changeMu.Lock()
+	defer fs.changeMu.Unlock()
 	in, err := fs.view.inode(ino)
 	if err != nil || in.Nlink > 0 {
 		return err
@@ -51,7 +51,7 @@ func (fs *FS) removeOrphan(ino meta.Ino) error {
 }
 
 // beforeGrowth finishes a pending truncation if the file is about to grow to size, so that old data
-// cannot reappear. It returns the updated inode. fs.mu must be held.
+// cannot reappear. It returns the updated inode. fs.changeMu must be held.
 func (fs *FS) beforeGrowth(ino meta.Ino, in meta.Inode, size uint64) (meta.Inode, error) {
 	if size <= in.Size || !fs.unfinished[ino] {
 		return in, nil
@@ -62,7 +62,7 @@ func (fs *FS) beforeGrowth(ino meta.Ino, in meta.Inode, size uint64) (meta.Inode
 	return fs.view.inode(ino)
 }
 
-// endTruncate frees the chunks that an unfinished truncation left past EOF. fs.mu must be held.
+// endTruncate frees the chunks that an unfinished truncation left past EOF. fs.changeMu must be held.
 func (fs *FS) endTruncate(ino meta.Ino) error {
 	if !fs.unfinished[ino] {
 		return nil
@@ -82,8 +82,8 @@ func (fs *FS) finishOrphans() error {
 	if err != nil {
 		return err
 	}
-	fs.lock()
-	defer fs.unlock()
+	fs.changeMu.Lock()
+	defer fs.changeMu.Unlock()
 	for ino, kind := range kinds {
 		remove := kind == meta.OrphanUnlinked && fs.cfg.NewSession
 		if !remove {

@@ -26,12 +26,21 @@ func (fs *FS) Read(caller *Caller, ino meta.Ino, off uint64, dst []byte) (int, e
 
 func (fs *FS) read(ino meta.Ino, off uint64, dst []byte) (int, error) {
 	var seen *store.Extent
+	cache, _ := fs.cfg.State.(sealCache)
 	for {
+		p := plan{cache: cache}
 		fs.mu.RLock()
-		p, n, err := fs.planRead(ino, off, dst)
+		n, err := p.read(fs, ino, off, dst)
 		fs.mu.RUnlock()
 		if err != nil {
 			return 0, err
+		}
+		if len(p.uncached) > 0 {
+			// Plan again, so that all seals are from one state of the file. If they have left the
+			// cache by then, the new plan waits for them.
+			p.loadSeals(fs)
+			cache = nil
+			continue
 		}
 		missingErr := p.fill(fs)
 		if missingErr == nil {
@@ -60,11 +69,34 @@ func sameSeals(a, b []record.Seal) bool {
 	return true
 }
 
+// sealCache is a State that keeps only some seals in memory.
+type sealCache interface {
+	// SealsInMemory reports whether Locate would find these blocks without reading from the disk.
+	SealsInMemory(blob record.BlobID, first, count uint32) bool
+}
+
 // plan lists the blocks that a read must still load after FS.mu is released.
 type plan struct {
 	pieces []piece
 	holes  span // from the start of the first hole to the end of the last hole
 	err    error
+	// If cache is set, blocks whose seals are not in it go to uncached instead of pieces. A read that
+	// waited for the disk under FS.mu would block the next change, and all reads behind that change.
+	cache    sealCache
+	uncached []blockRun
+}
+
+// blockRun is a range of blocks in a blob.
+type blockRun struct {
+	blob         record.BlobID
+	first, count uint32
+}
+
+// loadSeals brings the seals of p.uncached into the cache. FS.mu must not be held.
+func (p *plan) loadSeals(fs *FS) {
+	for _, r := range p.uncached {
+		_, _ = fs.cfg.State.Locate(r.blob, r.first, r.count) // the next plan reports any error
+	}
 }
 
 // piece is a run of blocks in the store, or a single block in the overlay, with its destination.
@@ -80,12 +112,11 @@ type piece struct {
 	absent error
 }
 
-// planRead copies inline data, zeroes holes and locates all other blocks of a read. fs.mu must be
-// held.
-func (fs *FS) planRead(ino meta.Ino, off uint64, dst []byte) (*plan, int, error) {
+// read copies inline data, zeroes holes and locates all other blocks of a read. fs.mu must be held.
+func (p *plan) read(fs *FS, ino meta.Ino, off uint64, dst []byte) (int, error) {
 	in, err := fs.view.regular(ino)
 	if err != nil || off >= in.Size {
-		return &plan{}, 0, err
+		return 0, err
 	}
 	dst = dst[:min(uint64(len(dst)), in.Size-off)]
 	fs.tailPages.noteRead(ino, in.Size, off, uint64(len(dst)))
@@ -95,18 +126,17 @@ func (fs *FS) planRead(ino meta.Ino, off uint64, dst []byte) (*plan, int, error)
 			err = fmt.Errorf("%w: inode %d has %d bytes of inline data, want %d", store.ErrCorrupt, ino, len(b), in.Size)
 		}
 		if err != nil {
-			return &plan{}, 0, err
+			return 0, err
 		}
-		return &plan{}, copy(dst, b[off:]), nil
+		return copy(dst, b[off:]), nil
 	}
-	p := &plan{}
 	for rest := dst; len(rest) > 0; {
 		in0 := off % record.ChunkSize
 		n := min(record.ChunkSize-in0, uint64(len(rest)))
 		id := chunkID{ino, off / record.ChunkSize}
 		ch, err := fs.view.chunk(id)
 		if err != nil {
-			return p, 0, err
+			return 0, err
 		}
 		p.chunk(fs, id, &ch, in0, rest[:n])
 		off, rest = off+n, rest[n:]
@@ -114,7 +144,7 @@ func (fs *FS) planRead(ino meta.Ino, off uint64, dst []byte) (*plan, int, error)
 	if p.holes.to > 0 {
 		fs.cachedHoles.read(ino, p.holes.from, p.holes.to)
 	}
-	return p, len(dst), p.err
+	return len(dst), p.err
 }
 
 // chunk plans a read into dst from offset off within one chunk.
@@ -168,6 +198,10 @@ func (v *view) run(ch *meta.Chunk, first, most uint32) uint32 {
 func (p *plan) blocks(fs *FS, id chunkID, blob record.BlobID, first, count uint32, skip int, dst []byte) {
 	if over, ok := fs.view.over.block(blockID{blob, first}); ok {
 		p.pieces = append(p.pieces, piece{over: &over, dst: dst, skip: skip})
+		return
+	}
+	if p.cache != nil && !p.cache.SealsInMemory(blob, first, count) {
+		p.uncached = append(p.uncached, blockRun{blob, first, count})
 		return
 	}
 	e, err := fs.cfg.State.Locate(blob, first, count)

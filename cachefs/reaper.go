@@ -155,9 +155,9 @@ func (r *reaper) takeDeferred() map[meta.Ino]bool {
 
 // truncateOne finishes an interrupted truncation.
 func (r *reaper) truncateOne(ino meta.Ino) {
-	r.fs.lock()
+	r.fs.changeMu.Lock()
 	err := r.fs.endTruncate(ino)
-	r.fs.unlock()
+	r.fs.changeMu.Unlock()
 	r.handleResult(ino, false, err)
 }
 

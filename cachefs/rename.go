@@ -73,8 +73,8 @@ func (fs *FS) Rename(caller *Caller, parent meta.Ino, name string, newParent met
 			return err
 		}
 	}
-	fs.lock()
-	defer fs.unlock()
+	fs.changeMu.Lock()
+	defer fs.changeMu.Unlock()
 	ds, err := fs.view.directories(parent, newParent)
 	if err != nil {
 		return err

@@ -247,8 +247,8 @@ func (fs *FS) attr(ino meta.Ino, in meta.Inode) Attr {
 // loadReservations reads all reservations. It deletes the reservations of files that an older
 // version, which ignores reservations, has removed.
 func (fs *FS) loadReservations() error {
-	fs.lock()
-	defer fs.unlock()
+	fs.changeMu.Lock()
+	defer fs.changeMu.Unlock()
 	c := fs.begin(&Caller{})
 	lower, upper := meta.XattrRange(meta.Root)
 	err := fs.view.scan(lower, upper, func(key, value []byte) (bool, error) {

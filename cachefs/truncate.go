@@ -49,10 +49,10 @@ func (fs *FS) setAttrSize(caller *Caller, ino meta.Ino, in meta.Inode, s SetAttr
 	if more && in.Nlink > 0 { // an unlinked file already has an orphan marker and keeps it
 		c.set(meta.OrphanKey(ino), []byte{byte(meta.OrphanTruncated)})
 	}
+	c.onPublish = func() { fs.tailPages.grown(ino, before, *s.Size) }
 	if err := c.commit(nil); err != nil {
 		return Attr{}, err
 	}
-	fs.tailPages.grown(ino, before, *s.Size)
 	if !more {
 		return fs.attr(ino, in), nil
 	}
@@ -205,7 +205,7 @@ func (c *change) freeChunks(ino meta.Ino, in *meta.Inode, from uint64) (more boo
 }
 
 // freePastEOF frees all chunks past the end of a file, in records of bounded size. If remove is
-// true, it frees all chunks and deletes the inode. fs.mu must be held.
+// true, it frees all chunks and deletes the inode. fs.changeMu must be held.
 func (fs *FS) freePastEOF(ino meta.Ino, remove bool) (meta.Inode, error) {
 	for {
 		in, err := fs.view.inode(ino)

@@ -11,12 +11,13 @@ import (
 // view reads the newest metadata of the volume. It looks in the caches first, then in the overlay,
 // and last in the store.
 //
-// All methods require FS.mu, held at least for reading, or FS.changeMu in its place. The overlay
-// changes only while both are held.
+// All methods require FS.mu, held at least for reading, or FS.changeMu in its place. The overlay and
+// names change only while both are held.
 type view struct {
 	state State
 	over  overlay
 	cache metaCache
+	names newNames
 }
 
 // get returns the newest value of a key. FS.mu must be held.
@@ -118,6 +119,9 @@ func (v *view) chunk(id chunkID) (meta.Chunk, error) {
 // because the kernel looks up a name before creating it. FS.mu must be held.
 func (v *view) dirent(parent meta.Ino, name string) (meta.Dirent, error) {
 	id := nameID{parent, name}
+	if v.names.excludes(id) {
+		return meta.Dirent{}, syscall.ENOENT
+	}
 	d, ok := v.cache.dirent(id)
 	if !ok {
 		b, found, err := v.get(meta.DirentKey(parent, name))

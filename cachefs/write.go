@@ -47,10 +47,8 @@ func (fs *FS) write(caller *Caller, ino meta.Ino, off uint64, data []byte, killS
 	fs.changeMu.Lock()
 	defer fs.changeMu.Unlock()
 	in, err := fs.view.regular(ino)
-	if err == nil && fs.unfinished[ino] {
-		fs.mu.Lock()
+	if err == nil {
 		in, err = fs.beforeGrowth(ino, in, off+uint64(len(data)))
-		fs.mu.Unlock()
 	}
 	if err != nil || len(data) == 0 {
 		return 0, err
@@ -79,7 +77,7 @@ func (fs *FS) write(caller *Caller, ino meta.Ino, off uint64, data []byte, killS
 	}
 	in.Mtime, in.Ctime = c.now, c.now
 	c.setInode(ino, in)
-	if err := c.commitWrite(response); err != nil {
+	if err := c.commit(response); err != nil {
 		return 0, err
 	}
 	return len(data), nil

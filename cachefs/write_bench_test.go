@@ -11,6 +11,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/seal"
+	"github.com/remora-storage/remora/telemetry"
 )
 
 // benchFS opens a file system for measuring operations without the cost of the log and the store:
@@ -85,4 +86,41 @@ func BenchmarkChmod(b *testing.B) {
 		_, err := fs.SetAttr(&Caller{}, ino, SetAttr{Mode: &mode})
 		return err
 	})
+}
+
+// timedLog is a PublishingLog that measures how long its records take to publish.
+type timedLog struct {
+	*recordingLog
+	publishing time.Duration
+}
+
+func (l *timedLog) AppendAndPublish(r *record.Record, span telemetry.SpanRef, publish func(queue func())) error {
+	err := l.Append(r, span)
+	start := time.Now()
+	publish(func() {})
+	l.publishing += time.Since(start)
+	return err
+}
+
+// BenchmarkLockTime reports how long a 4 KiB write holds FS.mu: to publish its record, and to drop it
+// from the overlay. Nearly all of ns/op is under FS.changeMu, which also covers the journal write
+// that this benchmark omits.
+func BenchmarkLockTime(b *testing.B) {
+	fs, ino := benchFS(b)
+	log := &timedLog{recordingLog: fs.cfg.Log.(*recordingLog)}
+	fs.cfg.Log = log
+	data := make([]byte, record.BlockSize)
+	var dropping time.Duration
+	for i := 0; b.Loop(); i++ {
+		if _, err := fs.Write(&Caller{}, ino, uint64(i%record.ChunkBlocks)*record.BlockSize, data, false); err != nil {
+			b.Fatal(err)
+		}
+		if len(log.appended) >= record.ChunkBlocks {
+			start := time.Now()
+			fs.applied(log.appended)
+			dropping += time.Since(start)
+			log.appended = log.appended[:0]
+		}
+	}
+	b.ReportMetric(float64(log.publishing+dropping)/float64(b.N), "ns-under-mu/op")
 }

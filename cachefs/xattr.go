@@ -103,8 +103,8 @@ func (fs *FS) SetXattr(caller *Caller, ino meta.Ino, name string, value []byte, 
 	if err := fs.cfg.Log.Room(int64(len(value))); err != nil {
 		return err
 	}
-	fs.lock()
-	defer fs.unlock()
+	fs.changeMu.Lock()
+	defer fs.changeMu.Unlock()
 	in, err := fs.view.inode(ino)
 	if err != nil {
 		return err
@@ -155,8 +155,8 @@ func (v *view) listFits(ino meta.Ino, name string) error {
 
 // RemoveXattr removes an extended attribute.
 func (fs *FS) RemoveXattr(caller *Caller, ino meta.Ino, name string) error {
-	fs.lock()
-	defer fs.unlock()
+	fs.changeMu.Lock()
+	defer fs.changeMu.Unlock()
 	in, err := fs.view.inode(ino)
 	if err != nil {
 		return err
