@@ -329,7 +329,9 @@ func TestDelayedAppendsReplaceAStalledFollower(t *testing.T) {
 	var writer sync.WaitGroup
 	writer.Go(func() { g.write("stalled", smallFileSize) })
 	require.Eventually(t, func() bool { return leader.Status().Group.Last > before }, time.Minute, time.Millisecond)
-	require.True(t, g.fireTimer() || g.fireTimer())
+	if !g.fireTimer() { // this check was scheduled before the write
+		require.True(t, g.fireTimer())
+	}
 	g.tick()
 	defer g.stopTicks()
 	writer.Wait()
