@@ -43,6 +43,11 @@ func OpenDirectWriter(f File) *DirectWriter {
 // WriteAt writes the longest prefix of b that direct I/O allows, and returns its length. The caller
 // must write the rest normally. WriteAt only returns errors that a normal write would also return.
 func (w *DirectWriter) WriteAt(b []byte, off int64) (int, error) {
+	return w.write(b, off, (*os.File).WriteAt)
+}
+
+// write passes the prefix of b that direct I/O allows to writeAt, in an aligned buffer.
+func (w *DirectWriter) write(b []byte, off int64, writeAt func(*os.File, []byte, int64) (int, error)) (int, error) {
 	n := len(b) / alignment * alignment
 	if w == nil || n == 0 || off%alignment != 0 {
 		return 0, nil
@@ -58,7 +63,7 @@ func (w *DirectWriter) WriteAt(b []byte, off int64) (int, error) {
 		defer w.spare.Put(buffer)
 		b = (*buffer)[:copy(*buffer, from)]
 	}
-	n, err := w.file.WriteAt(b, off)
+	n, err := writeAt(w.file, b, off)
 	if errors.Is(err, unix.EINVAL) { // the device needs a different alignment
 		err = nil
 	}

@@ -11,7 +11,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func TestDirectWriter(t *testing.T) {
+func TestDirectWriter(t *testing.T) { testDirectWrites(t, (*DirectWriter).WriteAt) }
+
+func testDirectWrites(t *testing.T, write func(*DirectWriter, []byte, int64) (int, error)) {
 	f, err := OS.OpenReadWrite(filepath.Join(t.TempDir(), "f"), Category)
 	require.NoError(t, err)
 	defer f.Close()
@@ -36,8 +38,9 @@ func TestDirectWriter(t *testing.T) {
 		{"unaligned length", buffer[:10000], 1 << 18, 8192},
 		{"unaligned offset", buffer[:8192], 1<<19 + 512, 0},
 		{"less than one block", buffer[:100], 1 << 20, 0},
+		{"more than one piece", buffer[:pieceBytes+8192], 1 << 21, pieceBytes + 8192},
 	} {
-		n, err := p.WriteAt(c.data, c.off)
+		n, err := write(p, c.data, c.off)
 		require.NoError(t, err, c.name)
 		require.Equal(t, c.want, n, c.name)
 		require.Zero(t, cachedPages(t, f), c.name)
@@ -51,7 +54,7 @@ func TestDirectWriter(t *testing.T) {
 	}
 	require.NoError(t, f.SyncData())
 	require.NoError(t, p.Close())
-	_, err = p.WriteAt(make([]byte, 1<<16), 0)
+	_, err = write(p, make([]byte, 1<<16), 0)
 	require.ErrorIs(t, err, os.ErrClosed)
 }
 

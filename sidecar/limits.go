@@ -40,6 +40,9 @@ var (
 		"The volume's limit of bytes read and written. Absent without a limit.", []string{"volume"}, nil)
 	fairShare = prometheus.NewDesc("remora_volume_fair_share_bytes_per_second",
 		"The rate to which a saturated disk limits the volume's writes. Absent while no disk does.", []string{"volume"}, nil)
+	smoothing = prometheus.NewDesc("remora_replica_smoothing",
+		"1 while the replica writes in small pieces for the sake of other tenants on its disk. Absent otherwise.",
+		[]string{"volume"}, nil)
 	backgroundBytes = prometheus.NewDesc("remora_background_bytes_total",
 		"Bytes that rebuilds, scrubs and uploads have transferred.", nil, nil)
 	backgroundWait = prometheus.NewDesc("remora_background_wait_seconds_total",
@@ -51,7 +54,7 @@ type limitMetrics struct{ s *sidecar }
 
 // Describe implements prometheus.Collector.
 func (limitMetrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{limitIOPS, limitBandwidth, fairShare, backgroundBytes, backgroundWait} {
+	for _, d := range []*prometheus.Desc{limitIOPS, limitBandwidth, fairShare, smoothing, backgroundBytes, backgroundWait} {
 		ch <- d
 	}
 }
@@ -61,6 +64,13 @@ func (m limitMetrics) Collect(ch chan<- prometheus.Metric) {
 	bytes, waited := m.s.background.Totals()
 	ch <- prometheus.MustNewConstMetric(backgroundBytes, prometheus.CounterValue, float64(bytes))
 	ch <- prometheus.MustNewConstMetric(backgroundWait, prometheus.CounterValue, waited.Seconds())
+	if m.s.cluster != nil {
+		for _, v := range m.s.cluster.View().Volumes {
+			if v.Smooth {
+				ch <- prometheus.MustNewConstMetric(smoothing, prometheus.GaugeValue, 1, v.Name)
+			}
+		}
+	}
 	for _, v := range m.s.volumes {
 		r, st := v.limiter.Rates(), v.status()
 		for d, rate := range map[*prometheus.Desc]int64{limitIOPS: r.Requests, limitBandwidth: r.Bytes, fairShare: r.Share} {

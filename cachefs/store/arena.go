@@ -19,6 +19,7 @@ type arena struct {
 	direct   disk.File          // the same file, but writes fail instead of waiting when the disk is full
 	uncached *disk.DirectWriter // the same file, for writes that bypass the page cache
 	medium   *disk.Medium       // the same file, for reads that bypass the page cache
+	smooth   func() bool        // Config.Smooth
 	freed    []freed
 	punched  map[record.BlobID]meta.Bitmap // the blocks of the ranges in freed
 
@@ -195,8 +196,12 @@ func (a *arena) place(slot, block uint32, data []byte, cached bool) error {
 	// Direct I/O needs exclusive access (see disk.DirectWriter). Nothing else reads or writes this
 	// slot until the record is applied.
 	if len(data) == record.ChunkSize && !cached {
+		write := a.uncached.WriteAt
+		if a.smooth != nil && a.smooth() {
+			write = a.uncached.WriteSmoothly
+		}
 		var err error
-		if done, err = a.uncached.WriteAt(data, offset(slot, block)); err != nil {
+		if done, err = write(data, offset(slot, block)); err != nil {
 			return fmt.Errorf("write arena slot %d: %w", slot, err)
 		}
 	}

@@ -83,6 +83,9 @@ type Config struct {
 	FailWhenFull bool
 	// OnFull is called when a write starts to wait for free disk space. It may be nil.
 	OnFull func()
+	// Smooth reports whether large writes must avoid delaying the disk's other users, at the cost of
+	// throughput. It may be nil.
+	Smooth func() bool
 	Logger *slog.Logger
 }
 
@@ -205,6 +208,7 @@ func (s *Store) load() error {
 	if s.arena, err = openArena(s.db.disk, filepath.Join(s.cfg.Dir, "arena"), used); err != nil {
 		return err
 	}
+	s.arena.smooth = s.cfg.Smooth
 	if err := s.loadEvictions(); err != nil {
 		return err
 	}

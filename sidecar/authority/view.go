@@ -50,6 +50,8 @@ type Assigned struct {
 	// Share is the bytes per second that the volume may write while its disk on this node is
 	// saturated. Zero means no limit.
 	Share int64 `json:"share,omitempty"`
+	// Smooth means that the replica must avoid bursts of disk I/O, because they delay other tenants.
+	Smooth bool `json:"smooth,omitempty"`
 	// CloneOf names the volume from whose local replica a keeper must create this volume's first one.
 	CloneOf string `json:"cloneOf,omitempty"`
 }

@@ -86,7 +86,8 @@ func (d *Disk) newGroup(cfg GroupConfig) *Group {
 	g.replica = local.New(local.Config{
 		Dir: cfg.Replica, FS: d.fs, Keys: cfg.Keys, Peers: *cfg.Peers, Logger: cfg.Logger,
 		StoreOptions: store.Config{
-			Rand: d.cfg.Rand, MemTableBytes: d.cfg.MemTableBytes, Offline: d.cfg.Manual, OnFull: g.stalled},
+			Rand: d.cfg.Rand, MemTableBytes: d.cfg.MemTableBytes, Offline: d.cfg.Manual, OnFull: g.stalled,
+			Smooth: cfg.Peers.Smooth},
 	})
 	g.log = recordlog.New(recordlog.Config{
 		Replica: g.replica, Journal: d.journal, Disk: d, Trace: cfg.Trace, OnCommit: cfg.Committed,

@@ -15,6 +15,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/node/internal/datadisk"
+	"github.com/remora-storage/remora/cluster/node/internal/shares"
 	"github.com/remora-storage/remora/cluster/node/kube"
 	"github.com/remora-storage/remora/sidecar/authority"
 	"github.com/remora-storage/remora/sidecar/status"
@@ -215,4 +216,14 @@ func TestAPodsQuotaFollowsItsVolume(t *testing.T) {
 	w.kept()
 	require.Equal(t, []int64{2 << 30}, w.limits)
 	require.Empty(t, w.fenced)
+}
+
+func TestADisksLimitsReachTheKeeper(t *testing.T) {
+	w := newWorld(t)
+	for _, limit := range []shares.Limit{{Smooth: true}, {Rate: 20 << 20}} {
+		w.s.setShares("", diskShares{byTenant: map[string]shares.Limit{"shop": limit}, background: 1})
+		view, err := w.s.keeperHandler(authority.Keeper{Tenant: "shop"}).Watch(t.Context(), "")
+		require.NoError(t, err)
+		require.Equal(t, limit, shares.Limit{Rate: view.Volumes[0].Share, Smooth: view.Volumes[0].Smooth})
+	}
 }

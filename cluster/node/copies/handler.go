@@ -160,9 +160,10 @@ func (h *Handler) view(ctx context.Context) (view authority.View, err error) {
 			return view, err
 		}
 		v := r.Volume(by.Owner)
+		share := s.shareOf(Dir{v.Namespace, by.Disk})
 		view.Volumes = append(view.Volumes, authority.Assigned{Volume: v, Disk: by.Disk,
 			Verify: r.Object.Annotations[v1alpha1.AnnotationVerify], RebuildRate: r.Object.Spec.RebuildRate,
-			Cold: r.Object.Status.Cold, Limits: r.Object.Status.Limits, Share: s.shareOf(Dir{v.Namespace, by.Disk})})
+			Cold: r.Object.Status.Cold, Limits: r.Object.Status.Limits, Share: share.Rate, Smooth: share.Smooth})
 		if by.Cloner {
 			view.Volumes[len(view.Volumes)-1].CloneOf = r.Object.Status.Source.Volume
 		}

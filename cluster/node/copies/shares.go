@@ -34,7 +34,7 @@ func activitySince(before, now report) activity {
 
 // diskShares are the limits that one disk imposes.
 type diskShares struct {
-	byTenant   map[string]int64 // bytes per second for each volume
+	byTenant   map[string]shares.Limit
 	background float64
 }
 
@@ -70,13 +70,7 @@ func (s *Service) shareDisk(ctx context.Context, d *datadisk.Disk) {
 		if limits.Tick(tenants, slow); slow {
 			s.cfg.Saturated(d.Path)
 		}
-		now := diskShares{byTenant: map[string]int64{}, background: limits.Background()}
-		for name, t := range tenants {
-			if share := limits.Share(t); share > 0 {
-				now.byTenant[name] = share
-			}
-		}
-		s.setShares(d.ID, now)
+		s.setShares(d.ID, diskShares{byTenant: limits.Limits(tenants), background: limits.Background()})
 	}
 }
 
@@ -120,8 +114,8 @@ func (s *Service) backgroundRate(h *Handler) int64 {
 	return s.cfg.BackgroundRate / 2
 }
 
-// shareOf returns the bytes per second at which a tenant's volume in a disk directory may write, or 0.
-func (s *Service) shareOf(d Dir) int64 {
+// shareOf returns the limit on a tenant's volumes in a disk directory.
+func (s *Service) shareOf(d Dir) shares.Limit {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.shares[health.DiskID(d.Name)].byTenant[d.Namespace]

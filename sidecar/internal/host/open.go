@@ -178,6 +178,7 @@ func (op *opener) peersOf(ctx context.Context, volume string, replica *diskdir.R
 		Node:        func(replica uint64) string { return op.volumes.nodeOf(volume, replica) },
 		Failed:      op.trigger,
 		Pace:        op.cfg.paceBackground,
+		Smooth:      func() bool { return op.cfg.Cluster != nil && op.cfg.Cluster.Assigned(volume).Smooth },
 		RebuildRate: func() int64 { return op.cfg.rebuildRate(volume).BytesPerSecond() },
 		Span:        func(name string) trace.Span { return op.startSpan(volume, info.Replica.String(), name) },
 		Copies: func() int {

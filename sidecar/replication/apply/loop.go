@@ -168,7 +168,8 @@ func (a *Loop) applyBatch(items []recordlog.Item) error {
 	last := items[len(items)-1].Index
 	a.log.Applied(last, items)
 	a.log.Retained.Flush()
-	if a.writeback.applied(unplacedBytes(items)) && !a.log.OnlyMember() {
+	// Smoothing leaves a checkpoint no backlog to write in one burst.
+	if a.writeback.applied(unplacedBytes(items)) && !a.log.OnlyMember() || a.replica.Smooth() {
 		a.replica.Store().StartWriteback()
 	}
 	clear(items) // let the garbage collector free the records

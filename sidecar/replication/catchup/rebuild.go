@@ -21,8 +21,9 @@ import (
 
 const (
 	// A batch is one request for many chunks, so that small files do not cost a round trip each.
-	batchChunks = 256
-	batchBytes  = 4 << 20
+	batchChunks      = 256
+	batchBytes       = 4 << 20
+	smoothBatchBytes = 512 << 10 // while the replica must avoid bursts
 	// batchWorkers is the number of batches in flight. Spread over two peers, they leave half of
 	// each peer's bulk connections for application reads.
 	batchWorkers = 4
@@ -98,8 +99,7 @@ func (r *rebuild) splitPage(ctx context.Context, wants []store.Want, fill func([
 			return err
 		}
 		n, size := 0, int64(0)
-		// At a low rate, a full batch would be a burst of several seconds' worth.
-		for limit := min(batchBytes, r.Replica.RebuildRate()/4+1); n < len(wants) && size < limit; n++ {
+		for limit := r.batchLimit(); n < len(wants) && size < limit; n++ {
 			size += wants[n].Bytes()
 		}
 		if err := r.admit(ctx, size); err != nil {
@@ -114,6 +114,16 @@ func (r *rebuild) splitPage(ctx context.Context, wants []store.Want, fill func([
 		}
 	}
 	return err
+}
+
+// batchLimit returns the size at which a batch is complete.
+func (r *rebuild) batchLimit() int64 {
+	limit := int64(batchBytes)
+	if r.Replica.Smooth() {
+		limit = smoothBatchBytes
+	}
+	// At a low rate, a full batch would be a burst of several seconds' worth.
+	return min(limit, r.Replica.RebuildRate()/4+1)
 }
 
 // admit waits until a batch of the given size may be requested.

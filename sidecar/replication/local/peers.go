@@ -52,6 +52,8 @@ type PeersConfig struct {
 	RebuildRate func() int64
 	// Pace, if set, blocks until a rebuild or a scrub may transfer another n bytes.
 	Pace func(ctx context.Context, n int64)
+	// Smooth, if set, reports whether the replica must avoid bursts of disk I/O. It must not block.
+	Smooth func() bool
 	// Span, if set, starts the span of one step of catching up.
 	Span func(name string) trace.Span
 	// RetainBytes limits the log that a leader keeps on disk for followers that lag. 0 means 4 GiB or

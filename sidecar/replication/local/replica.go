@@ -136,6 +136,9 @@ func (r *Replica) RebuildRate() int64 {
 	return r.Peers.FillRate
 }
 
+// Smooth reports whether the replica must avoid bursts of disk I/O, because they delay other tenants.
+func (r *Replica) Smooth() bool { return r.Peers.Smooth != nil && r.Peers.Smooth() }
+
 // Pace blocks until a rebuild or a scrub may transfer another n bytes, or ctx is canceled.
 func (r *Replica) Pace(ctx context.Context, n int64) {
 	if r.Peers.Pace != nil {

@@ -11,6 +11,8 @@
 //  3. The level stays above the rate of the light tenants, so equal tenants get equal shares.
 //  4. Neither falls below a fixed fraction of its peak, because the disk may be slow for a
 //     reason that no tenant causes.
+//  5. For a minute after a saturated second, heavy tenants and background work smooth their writes.
+//     A rate alone does not bound the delay that a single large write causes.
 package shares
 
 import (
@@ -28,6 +30,8 @@ const (
 	minBackgroundFraction = 1.0 / 16
 	// minLevel is in bytes per second. A tenant that writes less is never heavy.
 	minLevel = 16 * health.MinShare
+	// smoothSeconds is long, because successful smoothing hides the latency that started it.
+	smoothSeconds = 60
 )
 
 // Tenant is the recent activity of one tenant on a disk.
@@ -49,6 +53,7 @@ type Disk struct {
 	peak       float64
 	wasBusy    bool    // the previous second had a heavy tenant
 	background float64 // the fraction of the background budget; 0 means all of it
+	smoothing  int     // seconds until smoothing ends
 }
 
 // contention returns the rates of the heaviest tenant and of the heaviest light one. If no tenant is
@@ -78,6 +83,9 @@ func Contended(tenants map[string]Tenant) bool {
 // Tick is called once a second. slow reports whether a sync exceeded the target in that second.
 func (d *Disk) Tick(tenants map[string]Tenant, slow bool) {
 	heavy, light, besideBackground := contention(tenants)
+	if d.smoothing = max(d.smoothing-1, 0); slow {
+		d.smoothing = smoothSeconds
+	}
 	if d.level == 0 {
 		d.peak *= peakDecay
 	}
@@ -129,6 +137,25 @@ func (d *Disk) Share(t Tenant) int64 {
 		}
 	}
 	return max(int64(d.level)/int64(max(busy, 1)), health.MinShare)
+}
+
+// Limit is what a disk requires of each of a tenant's volumes.
+type Limit struct {
+	Rate   int64 // see Disk.Share
+	Smooth bool  // avoid bursts of I/O
+}
+
+// Limits returns the limits of the tenants that have any.
+func (d *Disk) Limits(tenants map[string]Tenant) map[string]Limit {
+	_, light, besideBackground := contention(tenants)
+	limits := map[string]Limit{}
+	for name, t := range tenants {
+		delaysOthers := light > 0 && t.rate() > light || besideBackground && t.Background
+		if l := (Limit{Rate: d.Share(t), Smooth: d.smoothing > 0 && delaysOthers}); l != (Limit{}) {
+			limits[name] = l
+		}
+	}
+	return limits
 }
 
 // DivideBackground returns the rate for each process that has background work, by tenant. Tenants get

@@ -89,3 +89,25 @@ func TestABurstsFirstSecondDoesNotSetTheFloor(t *testing.T) {
 	}
 	require.EqualValues(t, 100<<20, d.Share(heavy))
 }
+
+func TestOnlyTenantsThatDelayOthersSmoothTheirWrites(t *testing.T) {
+	var d Disk
+	flood := Tenant{Rates: []float64{100 * mib}}
+	all := map[string]Tenant{"flood": flood, "quiet": {Rates: []float64{mib}}, "rebuild": {Background: true}}
+	smoothed := func(tenants map[string]Tenant, slow bool) (names []string) {
+		d.Tick(tenants, slow)
+		for name, limit := range d.Limits(tenants) {
+			if limit.Smooth {
+				names = append(names, name)
+			}
+		}
+		return names
+	}
+	require.Empty(t, smoothed(all, false))
+	require.ElementsMatch(t, []string{"flood", "rebuild"}, smoothed(all, true))
+	require.Empty(t, smoothed(map[string]Tenant{"flood": flood}, false), "it has the disk to itself")
+	for range smoothSeconds - 2 {
+		require.Len(t, smoothed(all, false), 2)
+	}
+	require.Empty(t, smoothed(all, false))
+}
