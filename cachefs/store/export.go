@@ -58,11 +58,14 @@ func (s *Store) ExportAll(wants []Want, visit func(Want, Content, error) error) 
 		all[i].c, all[i].slot, all[i].err = s.exportable(&wants[i], nil)
 	}
 	s.applyMu.Unlock()
-	var buf []byte
+	buf, _ := s.exportBuffers.Get().(*[record.ChunkSize]byte)
+	if buf == nil {
+		buf = new([record.ChunkSize]byte)
+	}
+	defer s.exportBuffers.Put(buf)
 	for i, l := range all {
 		if l.err == nil {
-			l.c, l.err = s.readExport(wants[i], l.c, l.slot, buf, s.arena.file)
-			buf = l.c.Data
+			l.c, l.err = s.readExport(wants[i], l.c, l.slot, buf[:], s.arena.file)
 		}
 		if err := visit(wants[i], l.c, l.err); err != nil {
 			return err

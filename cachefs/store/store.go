@@ -141,6 +141,8 @@ type Store struct {
 	batches    atomic.Int64 // number of calls to Apply
 	counts     counts
 	onRead     atomic.Pointer[func(record.BlobID, meta.Bitmap)]
+
+	exportBuffers sync.Pool // of *[record.ChunkSize]byte
 }
 
 var appliedKey = []byte{meta.LocalPrefix, 0}

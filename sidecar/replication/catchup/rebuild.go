@@ -286,6 +286,10 @@ func (s *Server) sendContents(ctx context.Context, request []byte, w io.Writer) 
 		return err
 	}
 	var buf []byte
+	if used, ok := s.buffers.Get().(*[]byte); ok {
+		buf = *used
+	}
+	defer s.buffers.Put(&buf)
 	send := func(want store.Want, c store.Content, err error) error {
 		if err == nil {
 			c, err = s.Verifier.Filler.withEvicted(ctx, want, c)

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"sync"
 
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
@@ -21,6 +22,8 @@ import (
 type Server struct {
 	Config
 	Verifier *Verifier
+
+	buffers sync.Pool // of *[]byte, for sendContents
 }
 
 // errWitness is returned for a request that needs a store, which a witness does not have.
