@@ -29,6 +29,8 @@ type Cluster struct {
 	// SyncTarget is the sync latency above which a disk is saturated, so that its tenants get fair
 	// shares. Zero turns fair shares off.
 	SyncTarget time.Duration
+	// MinShare is the bytes per second below which fair shares slow no tenant. Zero means 16 MiB.
+	MinShare int64
 	// KeyService means that Config.Keys can unwrap keys.
 	KeyService bool
 }
@@ -47,7 +49,7 @@ func (n *node) openCopies() (err error) {
 		Pods: podsOf{n}, Disks: disksOf{n}, Key: n.key, Event: n.events.enqueue, Logger: n.cfg.Logger,
 		EnsureKey: keys.ensure, PrefetchKey: keys.prefetch, CacheDir: c.KeyCache, Read: n.cfg.API.Read, Trace: n.spans,
 		KeepFree: n.space.keepFree, DataDisks: n.disks.data, Budgets: n.cfg.Budgets, KeyService: c.KeyService,
-		BackgroundRate: c.BackgroundRate, SyncTarget: c.SyncTarget,
+		BackgroundRate: c.BackgroundRate, SyncTarget: c.SyncTarget, MinShare: c.MinShare,
 		Saturated: func(path string) { n.metrics.saturated.WithLabelValues(path).Inc() }})
 	n.disks.copies, n.admitter.copies = n.copies, n.copies
 	return err

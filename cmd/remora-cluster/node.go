@@ -105,6 +105,13 @@ The standard OTEL_* variables configure the export of traces and metrics (docs/t
 	f.Var(sizeFlag{&cluster.BackgroundRate}, "background-rate", "bytes per second for all rebuilds, scrubs and uploads on the node")
 	f.DurationVar(&cluster.SyncTarget, "sync-latency-target", 10*time.Millisecond,
 		"sync latency above which heavy tenants are slowed to a fair share of a disk; 0 turns fair shares off")
+	f.Func("min-fair-share", "`RATE` in bytes per second below which fair shares slow no tenant (default 16Mi)",
+		func(text string) error {
+			if cluster.MinShare = v1alpha1.Rate(text).BytesPerSecond(); cluster.MinShare == 0 {
+				return errors.New("allowed is a whole number of Mi or Gi, at least 1Mi: write for example 16Mi")
+			}
+			return nil
+		})
 	f.Var(sizeFlag{&cfg.Budgets.Bucket}, "bucket-budget", "limit on what a namespace stores in each bucket, unless it has "+
 		"the annotation "+v1alpha1.AnnotationBucketBudget)
 	addBudgetFlags(c, &cfg.Budgets)

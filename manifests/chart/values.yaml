@@ -36,6 +36,8 @@ backgroundRate: null
 # The sync latency above which heavy tenants are slowed to a fair share of a disk. If null, it is
 # 10ms. 0s turns fair shares off.
 syncLatencyTarget: null
+# Bytes per second below which fair shares slow no tenant, in whole Mi or Gi. If null, it is 16Mi.
+minFairShare: null
 # An OpenBao or Vault server that wraps volume keys (docs/keys.md).
 keyService:
   address: ""             # such as https://openbao.example:8200

@@ -128,6 +128,7 @@ type Config struct {
 	// latency above which a disk is saturated. Zero turns either off.
 	BackgroundRate int64
 	SyncTarget     time.Duration
+	MinShare       int64 // see shares.Disk.MinLevel
 	// Saturated is called for each second in which a disk is saturated.
 	Saturated  func(path string)
 	KeyService bool // see health.Node

@@ -58,10 +58,10 @@ func (s *Service) tenantsOn(d *datadisk.Disk) map[string]shares.Tenant {
 // shareDisk adjusts the fair shares of a disk once a second, until ctx is canceled. It measures the
 // disk's latency itself, because a tenant could slow its neighbors with false reports.
 func (s *Service) shareDisk(ctx context.Context, d *datadisk.Disk) {
-	var limits shares.Disk
+	limits := shares.Disk{MinLevel: s.cfg.MinShare}
 	for ctx.Err() == nil {
 		slow := false
-		if s.cfg.SyncTarget > 0 && d.Fault() == "" && shares.Contended(s.tenantsOn(d)) {
+		if s.cfg.SyncTarget > 0 && d.Fault() == "" && limits.Contended(s.tenantsOn(d)) {
 			slow = d.SlowestSync(ctx) > s.cfg.SyncTarget
 		} else {
 			backoff.Sleep(ctx, time.Second)

@@ -57,6 +57,9 @@ spec:
         {{- with .Values.syncLatencyTarget }}
         - --sync-latency-target={{ . }}
         {{- end }}
+        {{- with .Values.minFairShare }}
+        - --min-fair-share={{ . }}
+        {{- end }}
         {{- template "remora.sharedArgs" . }}
         env:
         - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}

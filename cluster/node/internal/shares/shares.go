@@ -28,8 +28,7 @@ const (
 	peakDecay             = 0.99
 	minLevelFraction      = 1.0 / 8
 	minBackgroundFraction = 1.0 / 16
-	// minLevel is in bytes per second. A tenant that writes less is never heavy.
-	minLevel = 16 * health.MinShare
+	defaultMinLevel       = 16 * health.MinShare
 	// smoothSeconds is long, because successful smoothing hides the latency that started it.
 	smoothSeconds = 60
 )
@@ -49,6 +48,10 @@ func (t Tenant) rate() (sum float64) {
 
 // Disk holds the limits of one disk. Its zero value has none.
 type Disk struct {
+	// MinLevel is the lowest level, in bytes per second; 0 means 16 MiB. A tenant that writes less than
+	// half of it is never heavy.
+	MinLevel int64
+
 	level      float64 // 0 while writes are not limited
 	peak       float64
 	wasBusy    bool    // the previous second had a heavy tenant
@@ -58,13 +61,13 @@ type Disk struct {
 
 // contention returns the rates of the heaviest tenant and of the heaviest light one. If no tenant is
 // light, light is 0.
-func contention(tenants map[string]Tenant) (heavy, light float64, besideBackground bool) {
+func (d *Disk) contention(tenants map[string]Tenant) (heavy, light float64, besideBackground bool) {
 	for _, t := range tenants {
 		heavy = max(heavy, t.rate())
 	}
 	for name, t := range tenants {
 		rate := t.rate()
-		if heavy > minLevel/2 && rate < heavy/2 {
+		if heavy > d.minLevel()/2 && rate < heavy/2 {
 			light = max(light, rate)
 		}
 		for other, o := range tenants {
@@ -75,14 +78,14 @@ func contention(tenants map[string]Tenant) (heavy, light float64, besideBackgrou
 }
 
 // Contended reports whether the latency of a disk with these tenants is of interest.
-func Contended(tenants map[string]Tenant) bool {
-	_, light, besideBackground := contention(tenants)
+func (d *Disk) Contended(tenants map[string]Tenant) bool {
+	_, light, besideBackground := d.contention(tenants)
 	return light > 0 || besideBackground
 }
 
 // Tick is called once a second. slow reports whether a sync exceeded the target in that second.
 func (d *Disk) Tick(tenants map[string]Tenant, slow bool) {
-	heavy, light, besideBackground := contention(tenants)
+	heavy, light, besideBackground := d.contention(tenants)
 	if d.smoothing = max(d.smoothing-1, 0); slow {
 		d.smoothing = smoothSeconds
 	}
@@ -91,7 +94,7 @@ func (d *Disk) Tick(tenants map[string]Tenant, slow bool) {
 	}
 	// A burst's first second is incomplete, and would give too low a peak.
 	wasBusy := d.wasBusy
-	d.peak, d.wasBusy = max(d.peak, heavy), heavy > minLevel/2
+	d.peak, d.wasBusy = max(d.peak, heavy), heavy > d.minLevel()/2
 	switch {
 	case slow && light > 0 && wasBusy:
 		d.level = max(min(cmp.Or(d.level, heavy), heavy)/2, d.floor(), 2*light)
@@ -107,7 +110,9 @@ func (d *Disk) Tick(tenants map[string]Tenant, slow bool) {
 	}
 }
 
-func (d *Disk) floor() float64 { return max(d.peak*minLevelFraction, minLevel) }
+func (d *Disk) minLevel() float64 { return float64(cmp.Or(d.MinLevel, defaultMinLevel)) }
+
+func (d *Disk) floor() float64 { return max(d.peak*minLevelFraction, d.minLevel()) }
 
 func rise(contended bool) float64 {
 	if contended {
@@ -147,7 +152,7 @@ type Limit struct {
 
 // Limits returns the limits of the tenants that have any.
 func (d *Disk) Limits(tenants map[string]Tenant) map[string]Limit {
-	_, light, besideBackground := contention(tenants)
+	_, light, besideBackground := d.contention(tenants)
 	limits := map[string]Limit{}
 	for name, t := range tenants {
 		delaysOthers := light > 0 && t.rate() > light || besideBackground && t.Background

@@ -21,7 +21,7 @@ func run(d *Disk, seconds int, slowAbove float64, wanted map[string]float64) (me
 			tenants[name], total = Tenant{Rates: []float64{rate * mib}}, total+rate
 			mean[name] += rate * weight
 		}
-		slow := Contended(tenants) && total > slowAbove
+		slow := d.Contended(tenants) && total > slowAbove
 		if d.Tick(tenants, slow); slow {
 			slowShare += weight
 		}
@@ -54,6 +54,13 @@ func TestADiskThatIsAlwaysSlowLeavesAFloor(t *testing.T) {
 	mean, _ = run(&Disk{}, 60, 0, map[string]float64{"flood": 800, "busy": 150})
 	require.InDelta(t, 150, mean["busy"], 1)
 	require.GreaterOrEqual(t, mean["flood"], 150.0, "no tenant gets less than a lighter one")
+}
+
+func TestTheFloorOfASlowDiskIsConfigurable(t *testing.T) {
+	for minLevel, want := range map[int64]float64{0: 16, 4 * mib: 4, 100 * mib: 24} {
+		mean, _ := run(&Disk{MinLevel: minLevel}, 60, 0, map[string]float64{"flood": 24, "quiet": 0.5})
+		require.InDelta(t, want, mean["flood"], 0.01)
+	}
 }
 
 func TestMoreVolumesGetNoLargerShare(t *testing.T) {
