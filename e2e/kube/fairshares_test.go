@@ -17,7 +17,9 @@ import (
 
 var (
 	fairRelease = flag.String("fair-release", "", "Git commit of a release on which TestFairShares only measures, for comparison")
-	fairValues  = flag.String("fair-values", "", "Helm values, as YAML, with which TestFairShares runs")
+	// The default suits the test cluster, whose three nodes share one disk and a few CPUs.
+	fairValues = flag.String("fair-values", "syncLatencyTarget: 2ms\nminFairShare: 4Mi\nbackgroundRate: 64Mi",
+		"Helm values, as YAML, with which TestFairShares runs; empty keeps those of the installation")
 )
 
 // term returns the Raft term of the replica in a pod.
@@ -55,25 +57,27 @@ func TestFairShares(t *testing.T) {
 		return quiet.fio("db-0", "--rw=write --bs=4k --fsync=1 --rate_iops=100 --time_based --runtime=10").Sync.Latency.Percentile["99.000000"]
 	}
 	terms := quiet.term("db-0") + noisy.term("db-0")
-	var alone, beside []time.Duration
-	for range 5 {
+	var alone, settling, beside []time.Duration
+	for round := range 5 {
 		alone = append(alone, p99())
 		require.NoError(t, rebuilt.setSpec("data-db-0", `{"replicas":3}`))
 		rebuilding := func() int { return strings.Count(rebuilt.mustRemora("status", "data-db-0"), "Syncing") }
 		rebuilt.until("two rebuilds", func() bool { return rebuilding() == 2 })
-		// The shares settle within the first five seconds of the flood.
 		noisy.inPod("db-0", "fio --name=job --filename=/data/fio --size=512m --rw=write --bs=1m --direct=1 --fsync=16 "+
-			"--time_based --runtime=17 >/tmp/log 2>&1 & sleep 5")
+			"--time_based --runtime=23 >/tmp/log 2>&1 &")
+		// The shares adapt only while the quiet tenant writes.
+		settling = append(settling, p99())
 		beside = append(beside, p99())
 		require.Equal(t, 2, rebuilding(), "the rebuilds ended too early")
 		require.NoError(t, rebuilt.setSpec("data-db-0", `{"replicas":1}`))
 		flood := noisy.inPod("db-0", "until grep -o 'WRITE: bw=[^ ]*' /tmp/log; do sleep 0.2; done")
-		t.Logf("p99 %v alone, %v beside %s", alone[len(alone)-1], beside[len(beside)-1], strings.TrimSpace(flood))
+		t.Logf("p99 %v alone, %v and then %v beside %s", alone[round], settling[round], beside[round], strings.TrimSpace(flood))
 		rebuilt.inSync("data-db-0", 1)
 		rebuilt.until("the replicas to be deleted", func() bool { return len(rebuilt.object("data-db-0").Status.Garbage) == 0 })
 		noisy.inSync("data-db-0", 3)
 	}
-	t.Logf("FIGURE fsync p99 alone: %s; beside the load: %s", quantiles(alone), quantiles(beside))
+	t.Logf("FIGURE fsync p99 alone: %s; as the load starts: %s; beside the load: %s",
+		quantiles(alone), quantiles(settling), quantiles(beside))
 	t.Log("FIGURE Raft terms before and after:", terms, quiet.term("db-0")+noisy.term("db-0"))
 	if *fairRelease == "" {
 		assert.Equal(t, terms, quiet.term("db-0")+noisy.term("db-0"), "a leader changed")
