@@ -263,8 +263,8 @@ func (ad *admitter) check(ctx context.Context, namespace string, o *v1alpha1.Vol
 			"requires node mode and the keeper DaemonSet; apply the manifests of this version", o.Name)
 	case o != nil && new(o.Volume()).UsesReplicaGroup() && ad.copies.Missing(o):
 		return refuse("DiskMissing", codes.FailedPrecondition, "the replica of Volume %s is missing from this "+
-			"node's disk: remount the data disk at %s, or the failed --disk; otherwise the replica is rebuilt, "+
-			"provided that the other replicas have a quorum", o.Name, ad.cfg.Root)
+			"node's disk: mount and list that disk again (see kubectl remora doctor); otherwise the replica is "+
+			"rebuilt, provided that the other replicas have a quorum", o.Name)
 	case o == nil:
 		return ad.checkClass(ctx, v, namespace)
 	case v.Size > o.Spec.Size:

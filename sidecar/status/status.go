@@ -120,4 +120,6 @@ type Replica struct {
 	Full       bool   `json:"full,omitempty"`    // the disk has no space for further writes
 
 	CatchUp *CatchUp `json:"catchUp,omitempty"` // set while the replica is out of sync and progress is known
+	// DiskPath is the mount point of the replica's disk. It is empty for the node's data directory.
+	DiskPath string `json:"diskPath,omitempty"`
 }

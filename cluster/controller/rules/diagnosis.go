@@ -84,6 +84,13 @@ func (s *State) Diagnose(o *v1alpha1.VolumeObject, m v1alpha1.Member) Diagnosis 
 	case n.Report == nil:
 		return found(CausePluginSilent, "is in an unknown state, because the node plugin does not respond",
 			"check the plugin on %s, and that its port %d is reachable: %s", m.Node, health.Port, pods("describe", "remora-node"))
+	case r.State == status.Missing && health.DiskID(m.Disk) != "":
+		if path := n.Report.DiskOf(m.Disk).Path; path != "" {
+			return found(CauseDiskMissing, "is missing from the disk at "+path,
+				"mount the original disk at %s on %s, then run: %s", path, m.Node, pods("delete", "remora-node,remora-keeper"))
+		}
+		return found(CauseDiskMissing, "is on a disk that is no longer listed",
+			"mount the disk on %s, and add its path to the Helm value disks (or --disk) again", m.Node)
 	case r.State == status.Missing:
 		return found(CauseDiskMissing, "is missing from the node's disk, although the node is up",
 			"mount the data disk of %s again (by default at /var/lib/remora), then run: %s", m.Node,

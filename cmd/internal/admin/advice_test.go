@@ -118,6 +118,16 @@ func TestMissingReplicaIsReportedBeforeStatusUpdate(t *testing.T) {
 	require.Contains(t, examineVolume(s)[0].Fix, "mount the data disk of n3")
 }
 
+func TestAdviceAndStatusNameTheDiskOfAReplica(t *testing.T) {
+	s := healthy()
+	s.Volumes[0].Status.Members[2].Disk = "disk-0-0a1b2c3d"
+	reports(status.Missing)(s, "n3")
+	require.Contains(t, examineVolume(s)[0].Fix, "add its path to the Helm value disks")
+	s.Nodes["n3"].Report.Disks = []health.Disk{{ID: "0a1b2c3d", Path: "/mnt/nvme1"}}
+	require.Contains(t, examineVolume(s)[0].Fix, "at /mnt/nvme1 on n3")
+	require.Equal(t, "/mnt/nvme1", statusOf(s.Volumes[0], s).Replicas[2].DiskPath)
+}
+
 func TestANetworkPolicyIsBlamedOnlyWhileTheSidecarIsCutOff(t *testing.T) {
 	for name, c := range map[string]struct {
 		n1, others string

@@ -129,6 +129,9 @@ func statusOf(o *v1alpha1.VolumeObject, s *rules.State) VolumeStatus {
 			}
 			v.Log = cmp.Or(v.Log, reported.Log)
 		}
+		if s != nil && s.Nodes[m.Node].Report != nil && health.DiskID(m.Disk) != "" {
+			r.DiskPath = s.Nodes[m.Node].Report.DiskOf(m.Disk).Path
+		}
 		v.Replicas = append(v.Replicas, r)
 	}
 	slices.SortStableFunc(v.Replicas, func(a, b status.Replica) int { return cmp.Compare(a.Node, b.Node) })
@@ -174,6 +177,9 @@ func (c *Cluster) printStatus(all []VolumeStatus) error {
 			}
 			if r.Witness {
 				text += " witness"
+			}
+			if r.DiskPath != "" {
+				text += " on " + r.DiskPath
 			}
 			if r.CatchUp != nil {
 				text += " (" + r.CatchUp.String() + ")"
