@@ -70,7 +70,7 @@ func (s *space) mountDisks(size string, names ...string) {
 		for _, name := range names {
 			s.inNode(node, fmt.Sprintf(`set -e; truncate -s %s %s; mkfs.ext4 -qF -m 0 %[2]s
 mkdir -p %[3]s; mount -o loop,errors=remount-ro %[2]s %[3]s; rm %[2]s`, size, s.nodePath(node, name+".img"), "/run/disks/"+name))
-			s.t.Cleanup(func() { s.inNode(node, "umount -l /run/disks/"+name) })
+			s.t.Cleanup(func() { s.inNode(node, fmt.Sprintf("! mountpoint -q %s || umount -l %[1]s", "/run/disks/"+name)) })
 		}
 	}
 }
@@ -142,4 +142,41 @@ func TestFailedDisk(t *testing.T) {
 	p = s.waitForLoad(load)
 	s.requireCommits(p, load.stop())
 	s.requireSameReplicas("data-db-0")
+}
+
+// TestRemoveDisk follows docs/disks.md to move all replicas off a disk that was mounted before Remora
+// started.
+func TestRemoveDisk(t *testing.T) {
+	admin := newFaultySpace(t)
+	admin.mountDisks("3G", "old")
+	admin.configure("disks: [{path: /run/disks/old}, {path: /run/disks/new}]")
+	s := admin.neighbor("app")
+	s.apply(statefulSet("db", 1, idleContainer()))
+	owner := s.ready("db-0").Spec.NodeName
+	s.inSync("data-db-0", 3)
+	sum := s.kubectl("exec", "db-0", "--", "sh", "-c",
+		"dd if=/dev/urandom of=/data/file bs=1M count=20 conv=fsync 2>/dev/null && md5sum /data/file")
+	admin.mountDisks("3G", "new")
+	unlist := func() (string, error) {
+		out, err := exec.Command(s.program("helm", "kubernetes-helm"), "template", "remora",
+			filepath.Join(s.k.root, "manifests", "chart"), "--dry-run=server", "--take-ownership",
+			"--kubeconfig", s.k.config, "-n", "remora-system", "--set", "disks[0].path=/run/disks/new").CombinedOutput()
+		return string(out), err
+	}
+	for _, node := range append(otherThan(owner), owner) {
+		out, err := unlist()
+		require.Error(t, err)
+		require.Contains(t, out, "whose disk is not listed")
+		s.inNode(node, "umount -l /run/disks/old")
+		s.system("delete", "pods", "--field-selector", "spec.nodeName="+node,
+			"-l", "app.kubernetes.io/name in (remora-node,remora-keeper)")
+		s.until("a replica on the new disk of "+node, func() bool {
+			return strings.Contains(s.mustRemora("status"), node+" InSync on /run/disks/new")
+		})
+		s.inSync("data-db-0", 3)
+	}
+	s.ready("db-0")
+	require.Equal(t, sum, s.kubectl("exec", "db-0", "--", "md5sum", "/data/file"))
+	out, err := unlist()
+	require.NoError(t, err, out)
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"cmp"
+	"crypto/sha256"
 	"crypto/x509"
 	"encoding/base64"
 	"encoding/json"
@@ -39,8 +40,8 @@ func valuesWith(t *testing.T, given map[string]any) map[string]any {
 }
 
 // execute renders one template as Helm would. It implements only the Helm functions that the chart
-// uses.
-func execute(text string, values map[string]any) (string, error) {
+// uses. volumes are the Volume objects in the cluster.
+func execute(text string, values map[string]any, volumes ...node) (string, error) {
 	var refused error
 	parsed, err := template.New("chart").Option("missingkey=error").Funcs(template.FuncMap{
 		"toJson": toJSON,
@@ -55,6 +56,8 @@ func execute(text string, values map[string]any) (string, error) {
 			}
 			return string(b)
 		},
+		"lookup":        func(_, _, _, _ string) node { return node{"items": volumes} },
+		"sha256sum":     func(s string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(s))) },
 		"contains":      func(part, s string) bool { return strings.Contains(s, part) },
 		"hasPrefix":     func(prefix, s string) bool { return strings.HasPrefix(s, prefix) },
 		"regexMatch":    regexp.MatchString,
@@ -225,6 +228,20 @@ func TestBadValues(t *testing.T) {
 		_, err := execute(readTemplate(t, "checks.yaml"), valuesWith(t, c.given))
 		require.ErrorContains(t, err, c.want)
 	}
+}
+
+func TestADiskWithReplicasMustStayListed(t *testing.T) {
+	const onA = "disk-1-3d1ca2c1"
+	check := func(directory string, lost bool, listed string) error {
+		_, err := execute(readTemplate(t, "checks.yaml"), valuesWith(t, node{"disks": []node{{"path": listed}}}), node{
+			"metadata": node{"namespace": "shop", "name": "db"},
+			"status":   node{"members": []node{{"node": "n2", "disk": directory, "lost": lost}}}})
+		return err
+	}
+	require.NoError(t, check(onA, false, "/run/disks/a"))
+	require.ErrorContains(t, check(onA, false, "/run/disks/b"), "shop/db has a replica on node n2")
+	require.NoError(t, check(onA, true, "/run/disks/b"))
+	require.NoError(t, check("disk-12", false, "/run/disks/b"), "the data directory need not be listed")
 }
 
 // TestCABundle checks that caBundle must be base64-encoded PEM certificates, and that the error

@@ -91,5 +91,5 @@ controllerArgs: []
 webhookArgs: []
 # VolumeClasses to create, as a map from name to spec (docs/annotations.md). The class "default"
 # applies to volumes that do not specify a class. For example:
-#   default: {defaultSize: 10Gi, maxSize: 100Gi}
+#   default: {replicas: 3, defaultSize: 10Gi, maxSize: 100Gi}
 classes: {}

@@ -9,6 +9,19 @@
     {{- fail (printf "disks: %s overlaps dataDir %s; fix: mount the disk elsewhere" $disk.path $.Values.dataDir) }}
   {{- end }}
 {{- end }}
+{{- /* Removing a disk from the list would stop its replicas on all nodes at once. A disk directory's
+name ends in a hash of its disk's path. */}}
+{{- if lookup "apiextensions.k8s.io/v1" "CustomResourceDefinition" "" "volumes.remora.dev" }}
+  {{- $listed := "^$" }}
+  {{- range .Values.disks }}{{ $listed = printf "%s|-%.8s$" $listed (sha256sum .path) }}{{ end }}
+  {{- range $volume := (lookup "remora.dev/v1alpha1" "Volume" "" "").items }}
+    {{- range ($volume.status).members }}
+      {{- if and .disk (not .lost) (regexMatch "^[a-z]+-[0-9]+-[0-9a-f]{8}$" .disk) (not (regexMatch $listed .disk)) }}
+        {{- fail (printf "disks: Volume %s/%s has a replica on node %s whose disk is not listed; fix: keep the disk in the list until `kubectl remora status -A` shows no replica on it (docs/disks.md)" $volume.metadata.namespace $volume.metadata.name .node) }}
+      {{- end }}
+    {{- end }}
+  {{- end }}
+{{- end }}
 {{- if and (not (.Values.keyService).address) (or (.Values.keyService).tokenSecret (.Values.keyService).caSecret) }}
   {{- fail "keyService.address is missing, so volume keys would not be wrapped; fix: set it, or unset tokenSecret and caSecret" }}
 {{- end }}
