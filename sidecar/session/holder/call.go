@@ -2,9 +2,11 @@ package holder
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
 	"time"
 )
 
@@ -32,7 +34,7 @@ func Call(ctx context.Context, path string, request, reply any) error {
 	lines := bufio.NewScanner(conn)
 	lines.Buffer(nil, maxReply)
 	if !lines.Scan() {
-		return fmt.Errorf("call %s: connection closed without a response: %w", path, lines.Err())
+		return fmt.Errorf("call %s: connection closed without a response: %w", path, cmp.Or(lines.Err(), io.EOF))
 	}
 	var refused response
 	if err := json.Unmarshal(lines.Bytes(), &refused); err != nil {
