@@ -116,6 +116,11 @@ func TestWritesContinueWithoutAFullReplica(t *testing.T) {
 			c.makeLeader(leader)
 			full.fillDisk()
 			full.await("the group excludes the replica", func() bool { return full.group.Status().Space.Excluded })
+			// The leader keeps sending until it receives the replica's next free space report.
+			full.await("the leader learns of the full disk", func() bool {
+				const excluded = "writes continue without that replica"
+				return owner.logs.has(excluded) || c.nodes[2].logs.has(excluded)
+			})
 			applied, received := full.group.Status().Applied, c.countBytesTo(3)
 
 			owner.file("large", 8<<20)
