@@ -31,6 +31,8 @@ type View struct {
 	Disks []string `json:"disks,omitempty"`
 	// KeepFree overrides Pod.KeepFree for disk directories, by name.
 	KeepFree map[string]int64 `json:"keepFree,omitempty"`
+	// OverShare holds the disk directories whose tenant has used up its share of their disk.
+	OverShare map[string]bool `json:"overShare,omitempty"`
 	// BackgroundRate is the bytes per second for the process's rebuilds, scrubs and uploads together.
 	// Zero means no limit.
 	BackgroundRate int64 `json:"backgroundRate,omitempty"`

@@ -63,6 +63,7 @@ type Disk struct {
 	journal    *journal.Journal
 	space      space
 	nodeNeeds  atomic.Int64 // bytes that the node needs free; see KeepFree
+	overShare  atomic.Bool  // see SetOverShare
 	mu         sync.Mutex
 	ended      *sync.Cond // signaled when a commit ends
 	committing bool       // a commit is in progress

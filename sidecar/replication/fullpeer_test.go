@@ -186,6 +186,28 @@ func TestDeletesBringBackAFullReplica(t *testing.T) {
 	require.False(t, small.logs.has("changes wait for space"), "the replica exhausted its reserve")
 }
 
+// TestDeletesShrinkAReplicaOverItsShare checks that a follower that missed records because of its
+// tenant's disk share frees deleted content. Otherwise the tenant could never get below its share.
+func TestDeletesShrinkAReplicaOverItsShare(t *testing.T) {
+	c := newTrio(t, 1, 2, 3)
+	owner, limited := c.nodes[1], c.nodes[3]
+	owner.own(true)
+	owner.file("large", 24<<20)
+	c.agree()
+	limited.limitDisk(1 << 30)
+	limited.disk.SetOverShare(true)
+	limited.await("the group excludes the replica", func() bool { return limited.group.Status().Space.Excluded })
+	owner.file("missed", 1<<20)
+
+	fs := limited.fs.(*faultfs.FS)
+	before := fs.Used()
+	owner.unlink("large")
+	limited.await("the replica frees the file", func() bool { return fs.Used() < before-20<<20 })
+	limited.disk.SetOverShare(false)
+	limited.await("the replica is rebuilt", func() bool { return limited.group.Status().Replaced && limited.group.Filled() })
+	c.agree()
+}
+
 // TestFullReplicaRejoinsQuorumAfterLoss checks that a follower with a full disk rejoins the quorum
 // when the other follower is lost. The volume then reports ENOSPC and allows deletes, instead of
 // blocking.

@@ -86,9 +86,22 @@ func (d *Disk) tight() bool {
 // KeepFree sets how many bytes must stay free on the disk in addition to the reserve, regardless of
 // which process fills the disk. A node with less free space evicts its pods. 0 keeps nothing extra.
 func (d *Disk) KeepFree(bytes int64) {
-	if d.nodeNeeds.Swap(bytes) == bytes {
-		return
+	if d.nodeNeeds.Swap(bytes) != bytes {
+		d.resetBudget()
 	}
+}
+
+// SetOverShare sets whether the tenant has used up its share of the disk. While it has, the disk
+// counts as exactly full, however large the excess. Each replica that missed deletes can thus catch
+// up and shrink, even if only several replicas together bring the tenant back below its share.
+func (d *Disk) SetOverShare(over bool) {
+	if d.overShare.Swap(over) != over {
+		d.resetBudget()
+	}
+}
+
+// resetBudget makes the next reservation sample the disk.
+func (d *Disk) resetBudget() {
 	d.space.mu.Lock()
 	defer d.space.mu.Unlock()
 	d.space.budget = 0
@@ -136,6 +149,9 @@ func (d *Disk) left() (int64, error) {
 			return 0, err
 		}
 		left = min(left, int64(min(usage.AvailBytes, 1<<62))-reserve-needs)
+	}
+	if d.overShare.Load() {
+		left = min(left, 0)
 	}
 	return left, nil
 }

@@ -58,13 +58,16 @@ func (s *Service) usableDisks() (paths []string) {
 	return paths
 }
 
-// addKeepFree adds to a view the space that its volumes must leave free on their disks.
-func (s *Service) addKeepFree(view *authority.View) {
-	view.KeepFree = map[string]int64{}
+// addSpaceLimits adds to a view what limits the space of its volumes on their disks.
+func (s *Service) addSpaceLimits(view *authority.View) {
+	view.KeepFree, view.OverShare = map[string]int64{}, map[string]bool{}
 	for _, v := range view.Volumes {
 		if d, err := s.cfg.DataDisks.Of(v.Disk); err == nil {
-			if bytes, ok := d.KeepFree(v.Namespace); ok {
+			if bytes, ok := d.KeepFree(); ok {
 				view.KeepFree[v.Disk] = bytes
+			}
+			if d.Full(v.Namespace) {
+				view.OverShare[v.Disk] = true
 			}
 		}
 	}

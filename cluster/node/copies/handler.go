@@ -177,7 +177,7 @@ func (h *Handler) view(ctx context.Context) (view authority.View, err error) {
 		view.Roots += contacts[node].Authority
 	}
 	h.addOthers(&view)
-	s.addKeepFree(&view)
+	s.addSpaceLimits(&view)
 	view.BackgroundRate = s.backgroundRate(h)
 	view.Requests = h.requests(view.Volumes)
 	view.Certificate, err = h.certificate.get(s.ca, h.self)

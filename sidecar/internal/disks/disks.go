@@ -50,12 +50,13 @@ type Set struct {
 
 	// opening is held while a directory is opened or closed, so that this process does not mistake
 	// its own file lock for that of another process.
-	opening sync.Mutex
-	mu      sync.Mutex
-	open    []*Directory
-	corrupt map[string]error // errors of corrupt directories, which are not opened again
-	keep    int64            // bytes that must stay free so that the node evicts no pods
-	keepIn  map[string]int64 // overrides keep, by directory
+	opening   sync.Mutex
+	mu        sync.Mutex
+	open      []*Directory
+	corrupt   map[string]error // errors of corrupt directories, which are not opened again
+	keep      int64            // bytes that must stay free so that the node evicts no pods
+	keepIn    map[string]int64 // overrides keep, by directory
+	overShare map[string]bool
 }
 
 // New returns a Set with no open directories.
@@ -256,7 +257,7 @@ func (d *Set) start(o *Directory) (*Directory, error) {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.applyKeepFree(o)
+	d.applySpaceLimits(o)
 	d.open = append(d.open, o)
 	return o, nil
 }
@@ -266,25 +267,27 @@ func (d *Set) KeepFree(bytes int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.keep = bytes
-	d.applyKeepFree(d.open...)
+	d.applySpaceLimits(d.open...)
 }
 
-// KeepFreeIn overrides KeepFree for the directories in the map, which must not be modified later.
-func (d *Set) KeepFreeIn(bytes map[string]int64) {
+// LimitSpace overrides KeepFree for some directories, and marks those whose tenant has used up its
+// share of the disk. The maps are keyed by directory name, and must not be modified later.
+func (d *Set) LimitSpace(keepFree map[string]int64, overShare map[string]bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.keepIn = bytes
-	d.applyKeepFree(d.open...)
+	d.keepIn, d.overShare = keepFree, overShare
+	d.applySpaceLimits(d.open...)
 }
 
-// applyKeepFree must be called with mu held.
-func (d *Set) applyKeepFree(dirs ...*Directory) {
+// applySpaceLimits must be called with mu held.
+func (d *Set) applySpaceLimits(dirs ...*Directory) {
 	for _, o := range dirs {
 		bytes, set := d.keepIn[o.Name]
 		if !set {
 			bytes = d.keep
 		}
 		o.Disk.KeepFree(bytes)
+		o.Disk.SetOverShare(d.overShare[o.Name])
 	}
 }
 

@@ -19,7 +19,7 @@ func (h *Host) applyView() {
 		return
 	}
 	view := h.cfg.Cluster.View()
-	h.cfg.Disks.KeepFreeIn(view.KeepFree)
+	h.cfg.Disks.LimitSpace(view.KeepFree, view.OverShare)
 	if h.cfg.Background != nil {
 		h.cfg.Background.SetRate(view.BackgroundRate)
 	}

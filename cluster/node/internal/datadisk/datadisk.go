@@ -86,6 +86,14 @@ func New(cfg Config) *Set {
 	return s
 }
 
+// KeepFree returns the bytes that volumes must leave free on the disk. ok is false if the node's
+// default applies.
+func (d *Disk) KeepFree() (bytes int64, ok bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.space.Keep, d.ID != ""
+}
+
 // stateDir holds the files that probe a disk. It is not a valid namespace name.
 const stateDir = ".node"
 

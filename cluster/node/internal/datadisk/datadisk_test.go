@@ -112,14 +112,11 @@ func TestTenantShare(t *testing.T) {
 	require.NoError(t, os.Truncate(root+"/bank/disk-0/arena", gib))
 	d := s.All()[0]
 	s.measureTenants(d)
-	keep, set := d.KeepFree("shop")
-	require.True(t, set)
-	require.EqualValues(t, total, keep)
+	require.True(t, d.Full("shop"))
 	require.False(t, d.Full("bank"), "holes and local volumes do not count")
 
 	require.NoError(t, os.RemoveAll(root+"/shop/disk-1"))
 	s.measureTenants(d)
-	_, set = d.KeepFree("shop")
-	require.False(t, set)
+	require.False(t, d.Full("shop"))
 	require.Equal(t, 2, changes)
 }

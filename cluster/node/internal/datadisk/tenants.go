@@ -93,14 +93,3 @@ func (d *Disk) Full(tenant string) bool {
 	defer d.mu.Unlock()
 	return d.full[tenant]
 }
-
-// KeepFree returns the bytes that a tenant's volumes must leave free on the disk. For a tenant that has
-// used up its share, that is the whole disk. ok is false if the node's default applies.
-func (d *Disk) KeepFree(tenant string) (bytes int64, ok bool) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.full[tenant] {
-		return d.space.Total, true
-	}
-	return d.space.Keep, d.ID != ""
-}
