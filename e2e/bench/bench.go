@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -166,8 +165,7 @@ func (b *bench) addVariants(ctx context.Context) error {
 		if slices.ContainsFunc(b.sides, func(s side) bool { return s.name == v.name }) {
 			return fmt.Errorf("-also %s: another side has this name; choose another", v.name)
 		}
-		v.replicas = cmp.Or(v.replicas, b.cfg.Replicas)
-		s, err := b.sideOf(ctx, v)
+		s, err := b.sideOf(ctx, v.inherit(b.cfg))
 		if err != nil {
 			return err
 		}

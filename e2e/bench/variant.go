@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,7 +27,8 @@ type variant struct {
 	fio        string              // replacement for fio; the side then has no volume
 }
 
-const alsoHelp = "measure another side in the same rounds, as NAME:KEY=VALUE,...; may be repeated. Keys: " +
+const alsoHelp = "measure another side in the same rounds, as NAME:KEY=VALUE,...; may be repeated. " +
+	"It inherits -mode and -replicas. Keys: " +
 	"mode=block, replicas=N, durability=write, directIO=concurrent, binary=PATH (another build of remora), " +
 	"data=GiB (file size of the workloads sr and sw), and fio=PATH (a program that takes fio's options, " +
 	"drives another storage system and prints fio's JSON report)"
@@ -72,6 +74,14 @@ func (v *variant) set(setting string) error {
 			"binary=PATH or fio=PATH")
 	}
 	return nil
+}
+
+// inherit applies -mode and -replicas, so that the variant differs from the main volume only in its
+// own settings.
+func (v variant) inherit(cfg Config) variant {
+	base := cfg.variant(v.name)
+	v.block, v.replicas = v.block || base.block, cmp.Or(v.replicas, base.replicas)
+	return v
 }
 
 // hasClass reports whether the variant needs a VolumeClass of its own.

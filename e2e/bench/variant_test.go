@@ -44,3 +44,10 @@ func TestVariantChangesTheManifest(t *testing.T) {
 	}
 	require.NotRegexp(t, `(?s)remora.dev/class:.*remora.dev/class:`, string(changed))
 }
+
+func TestVariantsInheritFlags(t *testing.T) {
+	cfg, err := parse([]string{"-mode=block", "-replicas=2", "-also=a:data=1", "-also=b:replicas=1"})
+	require.NoError(t, err)
+	require.Equal(t, variant{name: "a", block: true, replicas: 2, dataGiB: 1}, cfg.Also[0].inherit(cfg))
+	require.Equal(t, variant{name: "b", block: true, replicas: 1}, cfg.Also[1].inherit(cfg))
+}
