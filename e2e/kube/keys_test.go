@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -104,6 +105,15 @@ func (s *space) awaitKeys(name, field, prefix string) {
 	}
 }
 
+func (s *space) awaitKeyServiceFinding(text string) {
+	s.t.Helper()
+	finding := regexp.MustCompile("key service.*" + text)
+	s.until("doctor to report: "+finding.String(), func() bool {
+		out, _ := s.remora("doctor") // fails while there is a problem
+		return finding.MatchString(out)
+	})
+}
+
 // TestKeyService runs pgbench while its volume's key is wrapped, rotated and unwrapped again, and while
 // the server is down and then sealed.
 func TestKeyService(t *testing.T) {
@@ -135,12 +145,14 @@ func TestKeyService(t *testing.T) {
 	s.inSync("data-db-0", 3)
 	vault.start()
 	s.awaitEvent("new-0", "KeyUnavailable", "sealed")
+	s.awaitKeyServiceFinding("sealed")
 	s.waitForLoad(load)
 	vault.unseal()
 	s.snapshotIn("during", v1alpha1.SnapshotStored)
 	s.waitForWrites(s.ready("new-0"))
 	s.inSync("data-new-0", 3)
 	s.awaitKeys("data-new-0", "wrapped", "vault:v2:")
+	s.awaitKeyServiceFinding("is usable")
 
 	// New node plugins have no cached keys, so the next pod proves that the wrapped key opens.
 	s.system("rollout", "restart", "daemonset/remora-node")

@@ -15,5 +15,12 @@ const (
 // controller records there why the bucket is unusable, or an empty value if it works.
 const BucketChecks = "bucket-checks"
 
+// KeyServiceCheck names a ConfigMap in v1alpha1.KeysNamespace. In its field KeyServiceProblem, the
+// controller records why it cannot use the key service or rewrap keys, or an empty value.
+const (
+	KeyServiceCheck   = "key-service-check"
+	KeyServiceProblem = "problem"
+)
+
 // ReasonRestoreFailed is the reason of a pod event whose message begins with "Volume NAME: ".
 const ReasonRestoreFailed = "RestoreFailed"

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"time"
@@ -47,7 +48,7 @@ func (c *Cluster) Examine(ctx context.Context) []doctor.Finding {
 		}
 		return found.Status.UpdateRevision
 	})
-	return append(copies, examineBuckets(c.bucketProblems(ctx))...)
+	return slices.Concat(copies, examineBuckets(c.bucketProblems(ctx)), c.examineKeyService(ctx, s))
 }
 
 // rollsOut reports whether a StatefulSet replaces a pod by itself when its template changes.
@@ -102,6 +103,7 @@ func examine(s *rules.State, unreachable []corev1.Event, revision func(pod *core
 			fmt.Sprintf("every volume has all its replicas; keepers respond on %d nodes", len(s.Contacts)), "")
 	}
 	e.coldData()
+	e.diskTags()
 	return e.findings
 }
 
@@ -172,6 +174,19 @@ func (e *examination) disks(node string) {
 		if d.ID != "" && d.Fault != "" {
 			e.add(doctor.Warns, "node "+node, "its disk "+d.Path+" is "+d.Fault.Describe(),
 				"mount a healthy, separate file system there; see docs/disks.md")
+		}
+	}
+}
+
+// diskTags reports the classes whose tags select no usable disk.
+func (e *examination) diskTags() {
+	nodes := slices.Collect(maps.Values(e.Nodes))
+	for _, class := range slices.Sorted(maps.Keys(e.Classes)) {
+		tags := e.Classes[class].DiskTags
+		suitable := func(n rules.Node) bool { return n.Report != nil && len(n.UsableDisks(tags)) > 0 }
+		if len(tags) > 0 && !slices.ContainsFunc(nodes, suitable) {
+			e.add(doctor.Warns, "class "+class, fmt.Sprintf("no node has a usable disk with the tags %v", tags),
+				"correct diskTags in the class, or add the tags to the Helm value disks; see docs/disks.md")
 		}
 	}
 }

@@ -79,3 +79,17 @@ func TestExamineColdData(t *testing.T) {
 		require.Contains(t, e.findings[0].Text, url)
 	}
 }
+
+func TestExamineDiskTags(t *testing.T) {
+	e := &examination{State: healthy()}
+	e.Nodes["n1"].Report.Disks = []health.Disk{{ID: "a", Tags: []string{"nvme"}}}
+	e.Classes = map[string]v1alpha1.VolumeClassSpec{
+		"any":     {},
+		"fast":    {ClusterPolicy: v1alpha1.ClusterPolicy{DiskTags: []string{"nvme"}}},
+		"archive": {ClusterPolicy: v1alpha1.ClusterPolicy{DiskTags: []string{"hdd"}}},
+	}
+	e.diskTags()
+	require.Len(t, e.findings, 1)
+	require.Equal(t, "class archive", e.findings[0].About)
+	require.Contains(t, e.findings[0].Text, "[hdd]")
+}

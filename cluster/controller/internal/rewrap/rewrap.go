@@ -19,11 +19,13 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/controller/controllerutil"
 
 	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/cluster/internal/volumekey"
 	"github.com/remora-storage/remora/internal/backoff"
 	"github.com/remora-storage/remora/volume"
+	"github.com/remora-storage/remora/volume/health"
 )
 
 // Config holds the dependencies that the controller provides.
@@ -75,11 +77,33 @@ func Run(ctx context.Context, cfg Config) {
 			continue
 		}
 		wait = checkEvery
-		if outcome := r.round(ctx, s); outcome != r.outcome && ctx.Err() == nil && s.Self != nil {
+		outcome := r.round(ctx, s)
+		if ctx.Err() != nil {
+			return
+		}
+		if outcome != r.outcome && s.Self != nil {
 			r.outcome = outcome
 			cfg.Record(ctx, s.Self, outcome)
 		}
+		if err := r.publish(ctx, outcome); err != nil {
+			cfg.Logger.Warn("cannot publish the result of the key service check, retrying", "err", err)
+		}
 	}
+}
+
+// publish stores the outcome of a round for `kubectl remora doctor`. Its event may expire before an
+// outage ends.
+func (r *rewrapper) publish(ctx context.Context, outcome rules.Event) error {
+	problem := ""
+	if outcome.Warning {
+		problem = outcome.Message
+	}
+	m := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: r.Namespaces[1], Name: health.KeyServiceCheck}}
+	_, err := controllerutil.CreateOrUpdate(ctx, r.Live, m, func() error {
+		m.Data = map[string]string{health.KeyServiceProblem: problem}
+		return nil
+	})
+	return err
 }
 
 func failure(reason string, err error) rules.Event {

@@ -123,3 +123,16 @@ func TestSecretsThatDifferAreKept(t *testing.T) {
 	require.Contains(t, w.round(t.Context(), &w.state).Message, "differ")
 	require.Equal(t, before, w.writes)
 }
+
+func TestAProblemIsPublishedUntilItEnds(t *testing.T) {
+	w := newWorld(t)
+	problem := func(sealed bool) string {
+		w.server.Change(func(s *transittest.State) { s.Sealed = sealed })
+		require.NoError(t, w.publish(t.Context(), w.round(t.Context(), &w.state)))
+		var m corev1.ConfigMap
+		require.NoError(t, w.Live.Get(t.Context(), client.ObjectKey{Namespace: "keys", Name: health.KeyServiceCheck}, &m))
+		return m.Data[health.KeyServiceProblem]
+	}
+	require.Contains(t, problem(true), "sealed")
+	require.Empty(t, problem(false))
+}
