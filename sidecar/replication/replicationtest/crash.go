@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -237,6 +238,10 @@ func (r *crashes) verifyAll(g int, images []image) {
 	}
 	close(work)
 	wg.Wait()
+	// The runtime keeps a used sync.Pool, and with it the closed store that contains it, for two
+	// collections. Counted as live, these stores would raise the heap target without bound.
+	runtime.GC()
+	runtime.GC()
 }
 
 // nestedEvery sets how often a recovery is itself crashed: one in nestedEvery.
