@@ -11,8 +11,8 @@ func (c *Class) setDurability(s v1alpha1.VolumeClassSpec) []Problem {
 		return nil
 	case s.Durability != v1alpha1.DurabilityWrite:
 		p.What, p.Allowed = "is unknown", `"fsync", "write"`
-		p.Fix = didYouMean(p.Value, []string{"fsync", "write"},
-			`use "write" if changes must be durable without fsync, and "fsync" otherwise`)
+		// The closest spelling is no guide: "sync" usually means "write".
+		p.Fix = `use "write" if changes must be durable without fsync, and "fsync" otherwise`
 	case s.Engine == v1alpha1.EngineLocal:
 		p.What, p.Allowed = "is not supported by the local engine", `"fsync"`
 	default:

@@ -19,3 +19,9 @@ func TestDurabilityReachesTheSidecar(t *testing.T) {
 		require.Equal(t, want, parsed.SyncWrites, durability)
 	}
 }
+
+func TestUnknownDurabilityExplainsBothValues(t *testing.T) {
+	_, problems := NewClass("own", v1alpha1.VolumeClassSpec{Durability: "sync"})
+	require.Len(t, problems, 1)
+	require.Regexp(t, `"write".*"fsync"`, problems[0].Fix)
+}
