@@ -106,9 +106,11 @@ func (b *bench) makeSides(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		target, err = os.MkdirTemp(target, "remora-bench-")
+		if target, err = os.MkdirTemp(target, "remora-bench-"); err != nil {
+			return fmt.Errorf("-target %q: must be a writable directory: %w", b.cfg.Target, err)
+		}
 		b.sides = []side{plain, {name: "target", dir: target}}
-		return errors.Join(err, os.Chmod(target, 0o755))
+		return os.Chmod(target, 0o755)
 	}
 	if err := b.mountPeers(); err != nil {
 		return err

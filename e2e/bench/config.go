@@ -40,6 +40,7 @@ type Config struct {
 const againstHelp = "plain (a plain directory), unsealed (a volume without encryption), " +
 	"one (a one-replica volume, against three replicas), " +
 	"bare (three processes that only replicate a log: the minimum cost of replication, against three replicas), " +
+	"dir:PATH (a directory on another storage system, against three replicas), " +
 	"or binary:PATH (the same volume, served by another build of remora)"
 
 // defaultVolume has one replica, unless -replicas changes it.
@@ -60,7 +61,7 @@ func parse(args []string) (Config, error) {
 	flags.StringVar(&cfg.FS, "fs", "ext4", "file system for -mode block: ext4 or xfs")
 	flags.StringVar(&cfg.Linux, "linux", "", "uncompressed tar archive of the Linux source, for the tree workload")
 	flags.BoolVar(&cfg.Floor, "floor", false, "also measure an in-memory file system, to show the minimum cost of FUSE")
-	flags.IntVar(&cfg.Replicas, "replicas", 0, "number of replicas, 1 to 3 "+
+	flags.IntVar(&cfg.Replicas, "replicas", 0, "number of replicas, 1 or 3 "+
 		"(default: 3; 1 with -floor; that of the manifest with -volume and with -against unsealed, one, bare or dir:PATH)")
 	flags.Func("also", alsoHelp, func(text string) error {
 		v, err := parseVariant(text)
@@ -70,7 +71,7 @@ func parse(args []string) (Config, error) {
 	only := flags.String("only", "", "comma-separated workloads to run: "+strings.Join(names(), ","))
 	flags.BoolVar(&cfg.All, "all", false, "also run the workloads that are skipped by default")
 	flags.IntVar(&cfg.Rounds, "rounds", 3, "number of measurements of each workload on each side")
-	seconds := flags.Float64("seconds", 4, "duration of each timed measurement, in seconds")
+	seconds := flags.Float64("seconds", 4, "duration of each timed measurement, as a number of seconds; at least 1")
 	flags.StringVar(&cfg.JSON, "json", "bin/bench.json", "file to write the JSON report to; empty disables the file")
 	flags.BoolVar(&cfg.Keep, "keep", false, "keep the working directory and its logs after the run")
 	if err := flags.Parse(args); err != nil {
@@ -128,8 +129,8 @@ func (cfg Config) validate(rest []string) error {
 	if err := cfg.validateMode(); err != nil {
 		return err
 	}
-	if cfg.Replicas < 0 || cfg.Replicas > 3 {
-		return fmt.Errorf("-replicas %d: must be 1, 2 or 3", cfg.Replicas)
+	if !slices.Contains([]int{0, 1, 3}, cfg.Replicas) {
+		return fmt.Errorf("-replicas %d: must be 1 or 3", cfg.Replicas)
 	}
 	if len(cfg.Also) > 0 && cfg.Target != "" {
 		return errors.New("-also cannot be combined with -target")

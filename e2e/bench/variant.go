@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -35,8 +36,11 @@ const alsoHelp = "measure another side in the same rounds, as NAME:KEY=VALUE,...
 
 // parseVariant parses one value of the -also flag.
 func parseVariant(text string) (variant, error) {
-	name, settings, _ := strings.Cut(text, ":")
+	name, settings, found := strings.Cut(text, ":")
 	v := variant{name: name}
+	if !found {
+		return v, errors.New("must be NAME:KEY=VALUE, such as one:replicas=1")
+	}
 	if !regexp.MustCompile(`^[a-z0-9][a-z0-9-]*$`).MatchString(name) {
 		return v, fmt.Errorf("name %q: must consist of lowercase letters, digits and hyphens", name)
 	}
@@ -61,17 +65,26 @@ func (v *variant) set(setting string) error {
 		v.durability = v1alpha1.Durability(value)
 	case setting == "directIO=concurrent":
 		v.directIO = v1alpha1.DirectIO(value)
-	case key == "replicas" && n >= 1 && n <= 3:
+	case key == "replicas" && (n == 1 || n == 3):
 		v.replicas = n
 	case key == "data" && n >= 1:
 		v.dataGiB = int64(n)
 	case key == "binary" && value != "":
 		v.binary = value
+		return checkExecutable(value)
 	case key == "fio" && value != "":
 		v.fio = value
+		return checkExecutable(value)
 	default:
-		return errors.New("must be mode=block, durability=write, directIO=concurrent, replicas=1 to 3, data=GiB, " +
+		return errors.New("must be mode=block, durability=write, directIO=concurrent, replicas=1 or 3, data=GiB, " +
 			"binary=PATH or fio=PATH")
+	}
+	return nil
+}
+
+func checkExecutable(path string) error {
+	if _, err := exec.LookPath(path); err != nil {
+		return fmt.Errorf("must name an executable file: %w", err)
 	}
 	return nil
 }

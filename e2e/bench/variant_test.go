@@ -8,7 +8,7 @@ import (
 )
 
 func TestDefaultReplicas(t *testing.T) {
-	for want, args := range map[int][]string{3: nil, 2: {"-replicas", "2"}, 0: {"-floor"}} {
+	for want, args := range map[int][]string{3: nil, 1: {"-replicas", "1"}, 0: {"-floor"}} {
 		cfg, err := parse(args)
 		require.NoError(t, err)
 		require.Equal(t, want, cfg.Replicas, "flags %v; 0 keeps the manifest's single replica", args)
@@ -16,15 +16,17 @@ func TestDefaultReplicas(t *testing.T) {
 }
 
 func TestParseVariant(t *testing.T) {
-	v, err := parseVariant("big:mode=block,replicas=2,durability=write,directIO=concurrent,data=20,binary=/opt/remora")
+	v, err := parseVariant("big:mode=block,replicas=3,durability=write,directIO=concurrent,data=20,binary=/bin/sh")
 	require.NoError(t, err)
-	require.Equal(t, variant{name: "big", block: true, replicas: 2, durability: "write", dataGiB: 20,
-		directIO: "concurrent", binary: "/opt/remora"}, v)
+	require.Equal(t, variant{name: "big", block: true, replicas: 3, durability: "write", dataGiB: 20,
+		directIO: "concurrent", binary: "/bin/sh"}, v)
 	for text, want := range map[string]string{
 		"plain:replicas=1": `name "plain"`,
 		"../x:replicas=1":  `name "../x"`,
-		"x":                `setting ""`,
-		"x:replicas=4":     `setting "replicas=4"`,
+		"x":                "NAME:KEY=VALUE",
+		"x:fio=DRIVER":     "must name an executable",
+		"x:binary=/":       "must name an executable",
+		"x:replicas=2":     `setting "replicas=2"`,
 		"x:data=many":      `setting "data=many"`,
 	} {
 		_, err := parseVariant(text)
@@ -35,10 +37,10 @@ func TestParseVariant(t *testing.T) {
 func TestVariantChangesTheManifest(t *testing.T) {
 	manifest, err := os.ReadFile("volume.yaml")
 	require.NoError(t, err)
-	v := variant{block: true, replicas: 2, durability: "write", directIO: "concurrent", dataGiB: 20}
+	v := variant{block: true, replicas: 3, durability: "write", directIO: "concurrent", dataGiB: 20}
 	changed, err := v.apply(manifest, "xfs")
 	require.NoError(t, err)
-	for _, line := range []string{"  replicas: 2", "  durability: write", "/class: bench", "/size: 28Gi",
+	for _, line := range []string{"  replicas: 3", "  durability: write", "/class: bench", "/size: 28Gi",
 		"  directIO: concurrent", "/mode: block", "/fs: xfs"} {
 		require.Contains(t, string(changed), line+"\n")
 	}
@@ -46,8 +48,8 @@ func TestVariantChangesTheManifest(t *testing.T) {
 }
 
 func TestVariantsInheritFlags(t *testing.T) {
-	cfg, err := parse([]string{"-mode=block", "-replicas=2", "-also=a:data=1", "-also=b:replicas=1"})
+	cfg, err := parse([]string{"-mode=block", "-replicas=3", "-also=a:data=1", "-also=b:replicas=1"})
 	require.NoError(t, err)
-	require.Equal(t, variant{name: "a", block: true, replicas: 2, dataGiB: 1}, cfg.Also[0].inherit(cfg))
+	require.Equal(t, variant{name: "a", block: true, replicas: 3, dataGiB: 1}, cfg.Also[0].inherit(cfg))
 	require.Equal(t, variant{name: "b", block: true, replicas: 1}, cfg.Also[1].inherit(cfg))
 }
