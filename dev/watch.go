@@ -102,8 +102,8 @@ func (i *instance) abortMount(volume string, waited time.Duration) {
 	}
 	i.log.Error("no sidecar served the volume within the hang budget; aborted its FUSE connection. Blocked calls "+
 		"failed with ECONNABORTED, and open files return ENOTCONN permanently. The next sidecar remounts the volume; "+
-		"then restart the applications that used it. If no sidecar starts, fix the error in its log and run: "+
-		"remora dev restart-pod POD",
+		"then restart the applications that used it. A sidecar in the state Recovering needs a quorum of replicas. "+
+		"If no sidecar starts, fix the error in its log and run: remora dev restart-pod POD",
 		"volume", i.object(volume), "mount", m.Target(), "unserved", waited.Round(time.Millisecond).String(),
 		"budget", i.s.cfg.HangBudget.String(), "log", i.sink.Path)
 }
