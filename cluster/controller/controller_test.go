@@ -62,20 +62,25 @@ func start(t *testing.T) *cluster {
 	c.rest.QPS = -1
 	c.Client = c.as(rest.ImpersonationConfig{})
 	for _, name := range strings.Fields("namespace crd-volumes crd-volumeclasses rbac-node rbac-controller policies-copies " +
-		"crd-snapshots snapshots") {
-		text, err := os.ReadFile("../../manifests/base/" + name + ".yaml")
-		require.NoError(t, err)
-		for documents := yaml.NewYAMLToJSONDecoder(bytes.NewReader(text)); ; {
-			var o unstructured.Unstructured
-			if err := documents.Decode(&o); errors.Is(err, io.EOF) {
-				break
-			}
-			c.create(&o)
-		}
+		"policies-accounts crd-snapshots snapshots") {
+		c.apply("base/" + name)
 	}
 	c.create(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop"}})
 	c.until("the CRD is served", func() bool { return c.List(t.Context(), &v1alpha1.VolumeObjectList{}) == nil })
 	return c
+}
+
+// apply creates the objects of a file below manifests.
+func (c *cluster) apply(name string) {
+	text, err := os.ReadFile("../../manifests/" + name + ".yaml")
+	require.NoError(c.t, err)
+	for documents := yaml.NewYAMLToJSONDecoder(bytes.NewReader(text)); ; {
+		var o unstructured.Unstructured
+		if err := documents.Decode(&o); errors.Is(err, io.EOF) {
+			return
+		}
+		c.create(&o)
+	}
 }
 
 func (c *cluster) as(who rest.ImpersonationConfig) client.Client {

@@ -21,4 +21,5 @@ resources:
 - injector
 - policies.yaml
 - policies-copies.yaml
+- policies-accounts.yaml
 - snapshots.yaml

@@ -1,6 +1,6 @@
 # Generated from manifests/chart/templates/rbac-controller.yaml by go generate; change that file.
-# Permissions of the controller. policies-copies.yaml adds the restrictions that RBAC cannot
-# express: which pods and PersistentVolumes the controller may change, and which
+# Permissions of the controller. policies-copies.yaml and policies-accounts.yaml add the restrictions
+# that RBAC cannot express: which pods, Secrets and PersistentVolumes the controller may write, and which
 # namespace it may create.
 apiVersion: v1
 kind: ServiceAccount
