@@ -41,6 +41,9 @@ type admitted struct {
 	// and is never created.
 	Replica bool          `json:"replica"`
 	Claim   admittedClaim `json:"claim,omitzero"` // zero for an annotated volume
+	// StartsEmpty is true if the pod names no snapshot to restore the volume from. It is false in the
+	// state of an older plugin, whose pod may be in the middle of a restore.
+	StartsEmpty bool `json:"startsEmpty,omitempty"`
 }
 
 // admission describes the volumes that a pod has been granted. It is immutable.

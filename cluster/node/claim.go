@@ -17,6 +17,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/node/copies"
 	"github.com/remora-storage/remora/cluster/node/kube"
+	"github.com/remora-storage/remora/internal/apipath"
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/webhook/spec"
 )
@@ -218,7 +219,9 @@ func (ad *admitter) claimSlot(ctx context.Context, id claimant, s *slot, want []
 			}
 		}
 		ad.warnOfClass(id.podID, o, v)
-		a.Volumes = append(a.Volumes, admitted{Volume: v.Name, Name: o.Name, Size: max(v.Size, o.Spec.Size), Disk: disks[i], Local: isLocal(v), Block: v.Mode == spec.ModeBlock, Replica: volume.HasMember(new(o.Volume()), ad.cfg.Node)})
+		a.Volumes = append(a.Volumes, admitted{Volume: v.Name, Name: o.Name, Size: max(v.Size, o.Spec.Size), Disk: disks[i],
+			Local: isLocal(v), Block: v.Mode == spec.ModeBlock, Replica: volume.HasMember(new(o.Volume()), ad.cfg.Node),
+			StartsEmpty: v.Bucket.From == ""})
 	}
 	return a, nil
 }
@@ -377,6 +380,9 @@ func (ad *admitter) class(ctx context.Context, name string) (spec.Class, error) 
 			return c, nil
 		}
 		return spec.Class{}, refuse("VolumeRefused", codes.FailedPrecondition, "VolumeClass %q not found", name)
+	}
+	if errors.Is(err, apipath.ErrInvalid) {
+		return spec.Class{}, refuse("VolumeRefused", codes.InvalidArgument, "VolumeClass %v; fix: correct the volume's class", err)
 	}
 	if err != nil {
 		return spec.Class{}, unavailable("read VolumeClass "+name, err)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/node/kube"
+	"github.com/remora-storage/remora/internal/apipath"
 	"github.com/remora-storage/remora/sidecar/authority"
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/pvc"
@@ -54,11 +55,14 @@ func (ad *admitter) boundClaims(ctx context.Context, pod *corev1.Pod) (all []bou
 	}
 	for _, use := range pvc.Uses(pod) {
 		c, pv := boundClaim{Use: use, object: &corev1.PersistentVolumeClaim{}}, &corev1.PersistentVolume{}
-		found, err := ad.cfg.API.Read(ctx, "/api/v1/namespaces/"+pod.Namespace+"/persistentvolumeclaims/"+use.Claim, c.object)
+		found, err := ad.read(ctx, c.object, "v1", "namespaces", pod.Namespace, "persistentvolumeclaims", use.Claim)
 		if c.pv = c.object.Spec.VolumeName; found && c.pv != "" {
-			found, err = ad.cfg.API.Read(ctx, "/api/v1/persistentvolumes/"+c.pv, pv)
+			found, err = ad.read(ctx, pv, "v1", "persistentvolumes", c.pv)
 		}
 		switch {
+		case errors.Is(err, apipath.ErrInvalid):
+			return nil, refuse("VolumeRefused", codes.InvalidArgument, "volume %s: %v; fix: correct the pod's "+
+				"claimName, or the claim's volumeName", use.Volume, err)
 		case err != nil:
 			return nil, unavailable("read claim "+use.Claim, err)
 		case !found || pv.Spec.ClaimRef == nil || pv.Spec.ClaimRef.UID != c.object.UID:
@@ -73,6 +77,16 @@ func (ad *admitter) boundClaims(ctx context.Context, pod *corev1.Pod) (all []bou
 	}
 	slices.SortFunc(all, func(a, b boundClaim) int { return cmp.Compare(a.handle.Name, b.handle.Name) })
 	return all, nil
+}
+
+// read reads the object at a path whose segments a tenant may have chosen. It returns
+// apipath.ErrInvalid without a request if one of them is not a name.
+func (ad *admitter) read(ctx context.Context, into any, apiVersion string, segments ...string) (found bool, _ error) {
+	path, err := apipath.Join(apiVersion, segments...)
+	if err != nil {
+		return false, err
+	}
+	return ad.cfg.API.Read(ctx, path, into)
 }
 
 // admitClaim grants the pod the Volume of a claim, as its owner or as a guest.
@@ -139,7 +153,8 @@ func (ad *admitter) tryAdmitClaim(ctx context.Context, id claimant, pod *corev1.
 	claim := authority.NewClaim(v)
 	claim.Standby, claim.SkipFSGroup = guest, guest || c.ReadOnly
 	return admitted{Volume: v.Name, Name: o.Name, Size: o.Spec.Size, Disk: disks[0], Block: v.Mode == spec.ModeBlock,
-		Replica: volume.HasMember(new(o.Volume()), ad.cfg.Node), Claim: admittedClaim{Claim: claim, PV: c.pv, Since: time.Now()}}, nil
+		Replica: volume.HasMember(new(o.Volume()), ad.cfg.Node), Claim: admittedClaim{Claim: claim, PV: c.pv, Since: time.Now()},
+		StartsEmpty: v.Bucket.From == ""}, nil
 }
 
 // volumeOf returns the Volume that a claim's PersistentVolume names. It never creates one, because a

@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"errors"
-	"fmt"
 	"strings"
 	"time"
 
@@ -13,6 +12,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/node/kube"
+	"github.com/remora-storage/remora/internal/apipath"
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/webhook/spec"
 )
@@ -50,9 +50,13 @@ func (ad *admitter) restoredObject(ctx context.Context, pod *corev1.Pod) (string
 		return "", nil
 	}
 	var owner metav1.PartialObjectMetadata
-	path := fmt.Sprintf("/apis/%s/namespaces/%s/%ss/%s", by.APIVersion, pod.Namespace, strings.ToLower(by.Kind), by.Name)
+	_, err := ad.read(ctx, &owner, by.APIVersion, "namespaces", pod.Namespace, strings.ToLower(by.Kind)+"s", by.Name)
+	if errors.Is(err, apipath.ErrInvalid) {
+		return "", refuse("VolumeRefused", codes.InvalidArgument, "the owner of pod %s: %v; fix: correct or remove the "+
+			"owner reference", pod.Name, err)
+	}
 	// The roles of older manifests and of privileged mode do not allow reading every kind.
-	if _, err := ad.cfg.API.Read(ctx, path, &owner); err != nil && !errors.Is(err, kube.ErrRefused) {
+	if err != nil && !errors.Is(err, kube.ErrRefused) {
 		return "", unavailable("read the pod's owner", err)
 	}
 	if volume.Restored(&owner) && time.Since(owner.CreationTimestamp.Time) < restoreWindow {

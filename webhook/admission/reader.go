@@ -10,6 +10,7 @@ import (
 	"k8s.io/client-go/rest"
 	"sigs.k8s.io/controller-runtime/pkg/cluster"
 
+	"github.com/remora-storage/remora/internal/apipath"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
@@ -25,6 +26,9 @@ func newReader(k cluster.Cluster) (reader, error) {
 
 // Read implements spec.Reader.
 func (r reader) Read(ctx context.Context, path string, into any) (found bool, err error) {
+	if err := apipath.Check(path); err != nil {
+		return false, err
+	}
 	data, err := r.Get().AbsPath(path).Do(ctx).Raw()
 	if apierrors.IsNotFound(err) {
 		return false, nil

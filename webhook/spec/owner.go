@@ -13,6 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/internal/apipath"
 )
 
 // Reader decodes the JSON at a path of the API server into a value. found is false if the path does
@@ -44,12 +45,17 @@ func (o owner) is(kind string) bool {
 	return group+"/"+o.kind == kind
 }
 
-// root returns the API server path prefix for the owner's API version.
-func (o owner) root() string {
-	if strings.Contains(o.apiVersion, "/") {
-		return "/apis/" + o.apiVersion
+// path returns the API server path with the given segments below the owner's API version. The error is
+// a Problem, because Kubernetes does not validate owner references.
+func (o owner) path(segments ...string) (string, error) {
+	path, err := apipath.Join(o.apiVersion, segments...)
+	if err != nil {
+		return "", Problem{Key: "metadata.ownerReferences", Value: o.apiVersion + " " + o.String(), HasValue: true,
+			What:    "is " + apipath.ErrInvalid.Error(),
+			Allowed: "the API version, kind and name of an object in the pod's namespace",
+			Fix:     "correct or remove the owner reference"}
 	}
-	return "/api/" + o.apiVersion
+	return path, nil
 }
 
 // object holds the fields that are read from a controller object.
@@ -275,7 +281,16 @@ func count(n *int) int {
 
 // get reads a controller object of a built-in Kubernetes kind.
 func (o Owners) get(ctx context.Context, namespace string, by owner, into *object) error {
-	found, err := o.API.Read(ctx, by.root()+"/namespaces/"+namespace+"/"+strings.ToLower(by.kind)+"s/"+by.name, into)
+	return o.read(ctx, namespace, by, into, strings.ToLower(by.kind)+"s", by.name)
+}
+
+// read reads a controller object, or its subresource, at the given segments below the namespace.
+func (o Owners) read(ctx context.Context, namespace string, by owner, into *object, segments ...string) error {
+	path, err := by.path(append([]string{"namespaces", namespace}, segments...)...)
+	if err != nil {
+		return err
+	}
+	found, err := o.API.Read(ctx, path, into)
 	if err == nil && !found {
 		err = fmt.Errorf("get %s %s/%s: %w", by.kind, namespace, by.name, ErrOwnerGone)
 	}
@@ -285,8 +300,12 @@ func (o Owners) get(ctx context.Context, namespace string, by owner, into *objec
 // scale reads the desired pod count of any controller from its scale subresource. Permission to
 // read that subresource for all kinds reveals nothing else about the objects.
 func (o Owners) scale(ctx context.Context, namespace string, by owner) (n int, known bool, err error) {
+	if _, err := by.path(by.name); err != nil {
+		return 1, false, err
+	}
+	discovery, _ := by.path() // a prefix of the path that was just validated
 	var served metav1.APIResourceList
-	if _, err := o.API.Read(ctx, by.root(), &served); err != nil {
+	if _, err := o.API.Read(ctx, discovery, &served); err != nil {
 		return 1, false, err
 	}
 	plural := ""
@@ -299,9 +318,6 @@ func (o Owners) scale(ctx context.Context, namespace string, by owner) (n int, k
 		return 1, false, nil
 	}
 	var scale object
-	found, err := o.API.Read(ctx, by.root()+"/namespaces/"+namespace+"/"+plural+"/"+by.name+"/scale", &scale)
-	if err == nil && !found {
-		err = fmt.Errorf("get %s %s/%s: %w", by.kind, namespace, by.name, ErrOwnerGone)
-	}
+	err = o.read(ctx, namespace, by, &scale, plural, by.name, "scale")
 	return count(scale.Spec.Replicas), true, err
 }

@@ -62,7 +62,8 @@ func newWorld(t *testing.T) *world {
 	w := &world{t: t, disks: map[string][]string{"disk-0": {here}}}
 	w.Object, w.namespace.UID = volumetest.Ready("db-0", "n1", "n2", "n3"), "shop"
 	var err error
-	w.s, err = Open(Config{Node: "n1", Root: t.TempDir(), CacheDir: t.TempDir(), API: w, Pods: w, Disks: w, Event: func(kube.Event) {},
+	w.s, err = Open(Config{Node: "n1", Namespace: "remora-system", Root: t.TempDir(), CacheDir: t.TempDir(),
+		API: w, Pods: w, Disks: w, Event: func(kube.Event) {},
 		DataDisks: datadisk.New(datadisk.Config{Measure: func(string) (datadisk.Space, error) { return datadisk.Space{}, nil }}),
 		KeepFree:  func() int64 { return 0 }, BackgroundRate: 400 << 20, Logger: slog.New(slog.DiscardHandler)})
 	require.NoError(t, err)

@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/uuid"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/internal/apipath"
 )
 
 // Pod returns a pod, or ErrNotFound.
@@ -24,10 +25,14 @@ func (c *Client) Namespace(ctx context.Context, name string) (*corev1.Namespace,
 	return classify(c.core.Namespaces().Get(ctx, name, metav1.GetOptions{}))
 }
 
-// Class returns a VolumeClass, or ErrNotFound.
+// Class returns a VolumeClass, ErrNotFound or apipath.ErrInvalid.
 func (c *Client) Class(ctx context.Context, name string) (*v1alpha1.VolumeClass, error) {
 	var v v1alpha1.VolumeClass
-	return &v, c.get(ctx, "/apis/"+v1alpha1.APIVersion+"/volumeclasses/"+name, &v)
+	path, err := apipath.Join(v1alpha1.APIVersion, "volumeclasses", name)
+	if err != nil {
+		return &v, err
+	}
+	return &v, c.get(ctx, path, &v)
 }
 
 // Volume returns a Volume, or ErrNotFound.
@@ -57,6 +62,9 @@ const strict = metav1.FieldValidationStrict
 
 // get decodes an object of a kind that has no typed client.
 func (c *Client) get(ctx context.Context, path string, into any) error {
+	if err := apipath.Check(path); err != nil {
+		return err
+	}
 	result := c.core.RESTClient().Get().AbsPath(path).Do(ctx)
 	body, _ := result.Raw()
 	if _, err := classify(body, result.Error()); err != nil {
