@@ -13,10 +13,13 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/remora-storage/remora/internal/identity"
 	"github.com/remora-storage/remora/sidecar/authority"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/bucket/emulated"
 	"github.com/remora-storage/remora/tiering/bucket/s3"
+	"github.com/remora-storage/remora/volume"
+	"github.com/remora-storage/remora/webhook/spec"
 )
 
 // rereadAfter is the maximum age of a cached class and its Secret. They are reread on use, never in
@@ -67,6 +70,8 @@ func (b *buckets) open(ctx context.Context, class string) (bucket.Endpoint, erro
 		case config.URL != c.config.URL || config.Secret != c.config.Secret || config.Identity != c.config.Identity ||
 			!maps.Equal(config.Variables, c.config.Variables):
 			c.config, c.end, c.full = config, nil, nil
+		default:
+			c.config.Namespaces = config.Namespaces
 		}
 		c.read = time.Now()
 	}
@@ -74,6 +79,31 @@ func (b *buckets) open(ctx context.Context, class string) (bucket.Endpoint, erro
 		return c.end, nil
 	}
 	return b.check(ctx, class, c)
+}
+
+// authorize refuses writes to the bucket of a class that is reserved for other namespaces. A namespace
+// keeps the volumes that it already has, and the controller must be able to delete their snapshots.
+func (b *buckets) authorize(ctx context.Context, caller identity.Identity, ref string) error {
+	stored, opened := b.byClass.Load(ref)
+	if !opened {
+		return fmt.Errorf("%w: class %s changed during the request", bucket.ErrUnavailable, ref)
+	}
+	c := stored.(*classBucket)
+	c.mu.Lock()
+	class, known := spec.Class{Name: volume.BucketRef(ref).Class(), Namespaces: c.config.Namespaces}, !c.read.IsZero()
+	c.mu.Unlock()
+	if caller.Controller || known && class.CheckNamespace(caller.Tenant) == nil {
+		return nil
+	}
+	switch uses, err := b.plugin.UsesClass(ctx, caller.Tenant, class.Name); {
+	case err != nil:
+		return fmt.Errorf("%w: check who may use class %s: %w", bucket.ErrUnavailable, class.Name, err)
+	case !uses:
+		return fmt.Errorf("%w: namespace %s may not write to the bucket of VolumeClass %s; allowed: the class's "+
+			"spec.namespaces, and namespaces with a Volume of the class; fix: choose another class, or ask an "+
+			"administrator to add the namespace", bucket.ErrDenied, caller.Tenant, class.Name)
+	}
+	return nil
 }
 
 // check refuses a bucket that cannot be relied on. A full bucket cannot be checked, because the check

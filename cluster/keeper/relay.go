@@ -20,6 +20,7 @@ type bucketSource interface {
 	RelayAccess(context.Context) (identity.Access, error)
 	Bucket(ctx context.Context, class string) (authority.Bucket, error)
 	BucketBudget(ctx context.Context, tenant string) (int64, error)
+	UsesClass(ctx context.Context, tenant, class string) (bool, error)
 }
 
 // serveRelay forwards bucket requests from this node's pods until ctx is canceled.
@@ -28,9 +29,8 @@ func (k *keeper) serveRelay(ctx context.Context, plugin bucketSource) {
 	budgets := &bucketBudgets{budgetOf: plugin.BucketBudget}
 	server := &http.Server{ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 8 << 10,
 		ErrorLog: slog.NewLogLogger(k.cfg.Logger.Handler(), slog.LevelDebug),
-		Handler: &relay.Server{Open: all.open, Admit: budgets.admit, Trace: k.spans, Observe: func(tenant, outcome string) {
-			k.metrics.relayed.WithLabelValues(tenant, outcome).Inc()
-		}}}
+		Handler: &relay.Server{Open: all.open, Authorize: all.authorize, Admit: budgets.admit, Trace: k.spans,
+			Observe: func(tenant, outcome string) { k.metrics.relayed.WithLabelValues(tenant, outcome).Inc() }}}
 	defer server.Close()
 	// Serve always returns an error.
 	_ = server.Serve(tls.NewListener(routed{k.relayed, ctx.Done()}, &tls.Config{

@@ -29,29 +29,37 @@ type relayRig struct {
 	asked        atomic.Int32
 }
 
-func (r *relayRig) access(ca *identity.CA, tenant string) (identity.Access, error) {
-	issued, err := ca.Issue(identity.Identity{Tenant: tenant, Pod: "p"}, 0)
+func (r *relayRig) access(ca *identity.CA, id identity.Identity) (identity.Access, error) {
+	issued, err := ca.Issue(id, 0)
 	require.NoError(r.t, err)
 	pem, err := issued.PEM()
 	return identity.Access{Address: r.address, Certificate: pem, Roots: r.ca.Roots()}, err
 }
 
 func (r *relayRig) RelayAccess(context.Context) (identity.Access, error) {
-	return r.access(r.ca, relay.Service)
+	return r.access(r.ca, identity.Identity{Tenant: relay.Service, Pod: "p"})
 }
 
 func (*relayRig) BucketBudget(context.Context, string) (int64, error) { return 0, nil }
 
+func (*relayRig) UsesClass(_ context.Context, tenant, _ string) (bool, error) {
+	return tenant == "former", nil
+}
+
 func (r *relayRig) Bucket(_ context.Context, class string) (authority.Bucket, error) {
-	if r.asked.Add(1); class != "backed" {
+	if r.asked.Add(1); class != "backed" && class != "reserved" {
 		return authority.Bucket{}, authority.ErrRefused
 	}
-	return authority.Bucket{URL: r.url,
+	return authority.Bucket{URL: r.url, Namespaces: map[string][]string{"reserved": {"shop"}}[class],
 		Variables: map[string]string{"AWS_ACCESS_KEY_ID": "access", "AWS_SECRET_ACCESS_KEY": "secret"}}, nil
 }
 
 func (r *relayRig) of(ca *identity.CA, tenant, class string) *relay.Client {
-	return relay.NewClient(func(context.Context) (identity.Access, error) { return r.access(ca, tenant) },
+	return r.as(ca, identity.Identity{Tenant: tenant, Pod: "p"}, class)
+}
+
+func (r *relayRig) as(ca *identity.CA, id identity.Identity, class string) *relay.Client {
+	return relay.NewClient(func(context.Context) (identity.Access, error) { return r.access(ca, id) },
 		func(string) string { return class })
 }
 
@@ -137,4 +145,27 @@ func TestATenantReachesItsOwnPrefixAlone(t *testing.T) {
 	require.Equal(t, "orders", string(r.objects.Object("tenant/shop/v/1")))
 	require.Less(t, r.asked.Load(), int32(5), "the class is cached")
 	require.ErrorIs(t, r.of(r.ca, "shop", "other").Delete(ctx, "v/1"), bucket.ErrNoBucket)
+}
+
+// TestReservedClassAcceptsOnlyItsTenantsWrites uses a class with spec.namespaces [shop]. The namespace
+// "former" is no longer listed, but still has a volume of the class.
+func TestReservedClassAcceptsOnlyItsTenantsWrites(t *testing.T) {
+	r, ctx := newRelayRig(t), t.Context()
+	put := func(end *relay.Client) error {
+		_, err := end.Put(ctx, "v/1", bucket.Bytes([]byte("data")), bucket.Condition{})
+		return err
+	}
+	bank := r.of(r.ca, "bank", "reserved")
+	require.ErrorIs(t, put(bank), bucket.ErrDenied)
+	require.ErrorIs(t, put(r.as(r.ca, identity.Identity{Tenant: "bank", Pod: relay.Service}, "reserved")), bucket.ErrDenied,
+		"a tenant can give a pod the name that the controller uses")
+	require.Empty(t, r.objects.Keys())
+	require.NoError(t, put(r.of(r.ca, "shop", "reserved")))
+	require.NoError(t, put(r.of(r.ca, "former", "reserved")))
+
+	// The controller updates catalogs to delete the snapshots of a namespace that has no volumes left.
+	require.NoError(t, put(r.as(r.ca, identity.Identity{Tenant: "bank", Pod: relay.Service, Controller: true}, "reserved")))
+	_, err := bank.Head(ctx, "v/1")
+	require.NoError(t, err)
+	require.NoError(t, bank.Delete(ctx, "v/1"))
 }

@@ -74,7 +74,8 @@ func (p *pod) replicationPod() copies.Pod {
 				replicationPod.Sources[v.Name] = v.Claim.Source
 				continue
 			}
-			replicationPod.Volumes[v.Name] = copies.PodVolume{Disk: v.Disk, Size: v.Size, Guest: v.Claim.Standby}
+			replicationPod.Volumes[v.Name] = copies.PodVolume{Disk: v.Disk, Size: v.Size, Guest: v.Claim.Standby,
+				StartsEmpty: v.StartsEmpty}
 		}
 	}
 	return replicationPod

@@ -14,6 +14,7 @@ import (
 //	remora://TENANT/pod/POD          exactly one
 //	remora://TENANT/volume/VOLUME    one for each volume that the pod owns or has a replica of
 //	remora://TENANT/role/keeper      only for a keeper in a cluster
+//	remora://TENANT/role/controller  only for the controller's requests to the bucket relay
 const scheme = "remora"
 
 // maxVolumes limits the volumes in a certificate, because every handshake transmits all of them.
@@ -26,6 +27,8 @@ type Identity struct {
 	Volumes []string // sorted names of the Volumes that the subject owns or has replicas of
 	Keeper  bool     // a keeper in a cluster, which may serve any replica on its node
 	Node    string   // node whose root signed the certificate (NodeOf); set by the verifier
+
+	Controller bool // the controller, which reaches the tenant's objects through the bucket relay
 }
 
 // Has reports whether the identity includes the volume.
@@ -56,6 +59,9 @@ func (i Identity) URIs() []*url.URL {
 	}
 	if i.Keeper {
 		uris = append(uris, uri("role", "keeper"))
+	}
+	if i.Controller {
+		uris = append(uris, uri("role", "controller"))
 	}
 	return uris
 }
@@ -88,6 +94,7 @@ func Parse(uris []*url.URL) (Identity, error) {
 			id.Pod = name
 		case "role":
 			id.Keeper = id.Keeper || name == "keeper"
+			id.Controller = id.Controller || name == "controller"
 		case "volume":
 			id.Volumes = append(id.Volumes, name)
 		}

@@ -30,6 +30,8 @@ type Bucket struct {
 	Variables map[string]string `json:"variables"` // AWS_* environment variables
 	// Identity is the class's bucket.identity. If it is set, Secret may be empty.
 	Identity string `json:"identity,omitempty"`
+	// Namespaces is the class's spec.namespaces. If it is empty, all namespaces may use the class.
+	Namespaces []string `json:"namespaces,omitempty"`
 }
 
 // Source identifies the volume that another volume is restored from.

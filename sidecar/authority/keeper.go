@@ -10,17 +10,23 @@ type KeeperHandler interface {
 	BucketBudget(ctx context.Context, tenant string) (int64, error)
 	// MayScrape reports whether a bearer token may read the metrics of all tenants.
 	MayScrape(ctx context.Context, token string) (bool, error)
+	// UsesClass reports whether a tenant has a Volume of the class on this node. It needs no API server.
+	UsesClass(ctx context.Context, tenant, class string) (bool, error)
 }
 
 const (
 	opBucketBudget = "bucketBudget"
 	opMayScrape    = "mayScrape"
+	opUsesClass    = "usesClass"
 )
 
 func dispatchKeeper(ctx context.Context, d KeeperHandler, r pluginRequest) (a pluginResponse, err error) {
-	if r.Op == opBucketBudget {
+	switch r.Op {
+	case opBucketBudget:
 		a.Budget, err = d.BucketBudget(ctx, r.Namespace)
-	} else {
+	case opUsesClass:
+		a.Allowed, err = d.UsesClass(ctx, r.Namespace, r.Class)
+	case opMayScrape:
 		a.Allowed, err = d.MayScrape(ctx, r.Bearer)
 	}
 	return a, err
@@ -35,5 +41,11 @@ func (n Node) BucketBudget(ctx context.Context, tenant string) (int64, error) {
 // MayScrape implements KeeperHandler. It does not retry.
 func (n Node) MayScrape(ctx context.Context, token string) (bool, error) {
 	a, err := n.call(ctx, pluginRequest{Op: opMayScrape, Bearer: token})
+	return a.Allowed, err
+}
+
+// UsesClass implements KeeperHandler. It does not retry.
+func (n Node) UsesClass(ctx context.Context, tenant, class string) (bool, error) {
+	a, err := n.call(ctx, pluginRequest{Op: opUsesClass, Namespace: tenant, Class: class})
 	return a.Allowed, err
 }

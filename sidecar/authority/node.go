@@ -113,7 +113,7 @@ func Dispatch(ctx context.Context, d Handler, op string, line []byte) (any, erro
 			return nil, fmt.Errorf("op %q: buckets require node mode and the keeper DaemonSet", op)
 		}
 		a, err = dispatchBucket(ctx, buckets, r)
-	case opBucketBudget, opMayScrape:
+	case opBucketBudget, opMayScrape, opUsesClass:
 		keeper, ok := d.(KeeperHandler)
 		if !ok {
 			return nil, fmt.Errorf("op %q: only a keeper may send it", op)

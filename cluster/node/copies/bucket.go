@@ -11,6 +11,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/node/kube"
+	"github.com/remora-storage/remora/internal/apipath"
 	"github.com/remora-storage/remora/internal/identity"
 	"github.com/remora-storage/remora/internal/recoverykey"
 	"github.com/remora-storage/remora/sidecar/authority"
@@ -43,8 +44,12 @@ func refused(format string, args ...any) error {
 
 // secret returns the data of a Secret, or nil if the Secret does not exist.
 func (s *Service) secret(ctx context.Context, namespace, name string) (map[string][]byte, error) {
+	path, err := apipath.Join("v1", "namespaces", namespace, "secrets", name)
+	if err != nil {
+		return nil, err
+	}
 	var secret corev1.Secret
-	_, err := s.cfg.Read(ctx, "/api/v1/namespaces/"+namespace+"/secrets/"+name, &secret)
+	_, err = s.cfg.Read(ctx, path, &secret)
 	return secret.Data, err
 }
 
@@ -69,15 +74,22 @@ func (h *Handler) SourceKey(ctx context.Context, name string, source authority.S
 }
 
 // checkSource returns an error unless the process shows or restores a snapshot as the named volume.
+//
+// A claim's dataSource fixes the source's ID. The annotation "from" may give a name instead, which
+// only the tenant's inventory resolves, so the ID can then be that of any volume of the tenant.
 func (h *Handler) checkSource(ctx context.Context, name, id string) error {
 	if h.pod != nil && id != "" && h.pod.Sources[name] == id {
 		return nil
 	}
 	r, by, err := h.read(ctx, name)
-	if err == nil && (!by.Owner || r.Object.Status.Phase != v1alpha1.VolumePending || len(validation.IsDNS1123Label(id)) > 0) {
+	if err != nil {
+		return err
+	}
+	restores := by.Owner && r.Object.Status.Phase == v1alpha1.VolumePending && !h.pod.Volumes[name].StartsEmpty
+	if declared := cmp.Or(r.Object.Status.Source.ID, id); !restores || id != declared || len(validation.IsDNS1123Label(id)) > 0 {
 		return refused("Volume %s is not being restored from %q", name, id)
 	}
-	return err
+	return nil
 }
 
 // Restored implements authority.BucketHandler.

@@ -111,3 +111,46 @@ func TestOnlyControllerCanCallSidecars(t *testing.T) {
 		require.Empty(t, handler.requests(nil))
 	})
 }
+
+func TestASourceKeyIsOnlyForTheDeclaredSource(t *testing.T) {
+	w := newWorld(t)
+	w.s.cfg.Key = func(context.Context, v1alpha1.Volume, bool) ([]byte, error) { return []byte("the key"), nil }
+	request := func(pod Pod, id string) error {
+		_, err := w.s.PodHandler(pod, nil).SourceKey(t.Context(), "data-db-0", authority.Source{ID: id})
+		return err
+	}
+	w.Object.UID, w.Object.Status.ID, w.Object.Status.Phase = "new", "new", v1alpha1.VolumePending
+	w.Object.Status.Source.ID = "declared"
+	w.kept()
+	require.NoError(t, request(owner, "declared"))
+	require.ErrorIs(t, request(owner, "other"), authority.ErrRefused)
+
+	w.Object.UID, w.Object.Status.ID, w.Object.Status.Source.ID = "newer", "newer", ""
+	w.kept()
+	require.NoError(t, request(owner, "other"))
+	empty := owner
+	empty.Volumes = map[string]PodVolume{"data-db-0": {Disk: "disk-0", StartsEmpty: true}}
+	require.ErrorIs(t, request(empty, "other"), authority.ErrRefused)
+}
+
+func TestOnlyAVolumeOfTheClassCountsAsItsUse(t *testing.T) {
+	w, ctx := newWorld(t), t.Context()
+	var class v1alpha1.VolumeClass
+	class.Spec.Bucket = v1alpha1.BucketSpec{URL: "gs://volumes", Identity: v1alpha1.BucketIdentityGCP}
+	class.Spec.Namespaces = []string{"team-*"}
+	w.has(map[string]any{"reserved": class})
+	keeper := w.s.keeperHandler(authority.Keeper{})
+	b, err := keeper.Bucket(ctx, "reserved")
+	require.NoError(t, err)
+	require.Equal(t, class.Spec.Namespaces, b.Namespaces)
+
+	w.Object.UID, w.Object.Status.ID, w.Object.Spec.Class = "new", "new", "reserved"
+	w.kept()
+	for use, want := range map[[2]string]bool{{"shop", "reserved"}: true, {"bank", "reserved"}: false, {"shop", "other"}: false} {
+		uses, err := keeper.UsesClass(ctx, use[0], use[1])
+		require.NoError(t, err)
+		require.Equal(t, want, uses, "%v", use)
+	}
+	_, err = w.s.PodHandler(owner, nil).UsesClass(ctx, "bank", "reserved")
+	require.ErrorIs(t, err, authority.ErrRefused)
+}

@@ -61,13 +61,13 @@ func (s *Service) readBucket(ctx context.Context, ref volume.BucketRef) (b autho
 		return b, refused("VolumeClass %s was deleted, or no longer names the bucket that holds the volume's cold "+
 			"data; restore the class with the URL in status.cold.bucket of the Volume", name)
 	case named.URL != "" && named.Identity != "" && named.Secret == "":
-		return authority.Bucket{URL: named.URL, Identity: string(named.Identity)}, nil
+		return authority.Bucket{URL: named.URL, Identity: string(named.Identity), Namespaces: class.Spec.Namespaces}, nil
 	case named.URL == "" || len(validation.IsDNS1123Subdomain(named.Secret)) > 0:
 		return b, refused("VolumeClass %s does not exist or has no valid spec.bucket", name)
 	}
 	data, err := s.secret(ctx, s.cfg.Namespace, named.Secret)
 	b = authority.Bucket{URL: named.URL, Secret: s.cfg.Namespace + "/" + named.Secret, Variables: map[string]string{},
-		Identity: string(named.Identity)}
+		Identity: string(named.Identity), Namespaces: class.Spec.Namespaces}
 	for key, value := range data {
 		if strings.HasPrefix(key, "AWS_") {
 			b.Variables[key] = strings.TrimSpace(string(value))

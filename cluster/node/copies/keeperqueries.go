@@ -3,8 +3,10 @@ package copies
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/remora-storage/remora/cluster/node/kube"
+	"github.com/remora-storage/remora/cluster/node/ledger"
 )
 
 // BucketBudget implements authority.KeeperHandler.
@@ -31,4 +33,15 @@ func (h *Handler) MayScrape(ctx context.Context, token string) (bool, error) {
 		return false, refused("this process may not review tokens")
 	}
 	return h.s.cfg.API.MayScrape(ctx, token)
+}
+
+// UsesClass implements authority.KeeperHandler. It ignores the classes that pods name, because the
+// plugin checks a class's namespaces only when it creates a Volume.
+func (h *Handler) UsesClass(_ context.Context, tenant, class string) (bool, error) {
+	if h.self.Tenant != "" {
+		return false, refused("this process may not query the Volumes of namespaces")
+	}
+	return slices.ContainsFunc(h.s.ledger.All(), func(r ledger.Record) bool {
+		return r.Object.Namespace == tenant && (r.Object.Spec.Class == class || r.Object.Status.Cold.Class == class)
+	}), nil
 }

@@ -97,7 +97,7 @@ func (s *Service) serveController(mux *http.ServeMux) {
 	mux.Handle(health.RelayPath, guarded(authorized, func(req *http.Request) (identity.Access, error) {
 		// No member of a replica group has this pod name, so the certificate is valid only for the
 		// bucket relay.
-		return s.relayAccess(&certificate{}, identity.Identity{Tenant: req.FormValue("tenant"), Pod: relay.Service})
+		return s.relayAccess(&certificate{}, identity.Identity{Tenant: req.FormValue("tenant"), Pod: relay.Service, Controller: true})
 	}))
 }
 

@@ -81,6 +81,8 @@ type PodVolume struct {
 	Size int64
 	// Guest means that another pod owns the volume, and this pod only shares its mount.
 	Guest bool
+	// StartsEmpty means that the pod names no snapshot to restore the volume from.
+	StartsEmpty bool
 }
 
 // Dir is a disk directory of a tenant.

@@ -28,6 +28,8 @@ import (
 type Server struct {
 	// Open returns the bucket of a class.
 	Open func(ctx context.Context, class string) (bucket.Endpoint, error)
+	// Authorize, if not nil, may refuse a caller any write to the bucket of a class that is open.
+	Authorize func(ctx context.Context, caller identity.Identity, class string) error
 	// Admit, if not nil, may refuse a tenant's write of size bytes to the bucket of a class.
 	Admit func(ctx context.Context, end bucket.Endpoint, tenant, class string, size int64, replaces bool) error
 	// Observe is called for each request with its outcome: "ok", "other" or an error kind.
@@ -73,19 +75,22 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		return
 	}
 	defer memory.Release(cost)
-	info, content, err := s.forward(req.Context(), id.Tenant, r, req.Body)
+	info, content, err := s.forward(req.Context(), id, r, req.Body)
 	_, _ = io.Copy(io.Discard, req.Body) // a client that is still sending would miss the response
 	if kind := s.respond(w, id.Tenant, info, content, err); kind != "" {
 		span.SetAttributes(semconv.ErrorTypeKey.String(kind))
 	}
 }
 
-func (s *Server) forward(ctx context.Context, tenant string, r request, body io.Reader,
+func (s *Server) forward(ctx context.Context, caller identity.Identity, r request, body io.Reader,
 ) (info bucket.Info, content []byte, _ error) {
-	key := "tenant/" + tenant + "/" + r.Key
+	key := "tenant/" + caller.Tenant + "/" + r.Key
 	end, err := s.Open(ctx, r.Class)
+	if err == nil && r.Op == "put" && s.Authorize != nil {
+		err = s.Authorize(ctx, caller, r.Class)
+	}
 	if err == nil && r.Op == "put" && s.Admit != nil {
-		err = s.Admit(ctx, end, tenant, r.Class, r.Length, r.Same != "")
+		err = s.Admit(ctx, end, caller.Tenant, r.Class, r.Length, r.Same != "")
 	}
 	if err != nil {
 		return info, nil, err
