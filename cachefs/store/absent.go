@@ -158,9 +158,9 @@ func (s *Store) Want(ino meta.Ino, chunk uint64, first, n uint32) (Want, error) 
 // if it reads from the disk.
 func (s *Store) Cached() string { return s.arena.medium.Cached() }
 
-// findBad reads blocks both through the page cache and directly from the disk. It records and
-// returns the blocks that fail their checksum. applyMu must be held, so that no block changes
-// concurrently.
+// findBad reads blocks both through the page cache and directly from the disk. It returns the
+// blocks that fail their checksum, and records those that no unapplied entry explains. applyMu must be
+// held, so that no block changes concurrently.
 func (s *Store) findBad(id record.BlobID, b *blob, blocks meta.Bitmap) (bad meta.Bitmap, err error) {
 	if blocks.IsZero() {
 		return bad, nil
@@ -184,11 +184,15 @@ func (s *Store) findBad(id record.BlobID, b *blob, blocks meta.Bitmap) (bad meta
 	if bad.IsZero() {
 		return bad, nil
 	}
+	corrupt := bad.Without(s.unapplied.blocks(id))
+	if corrupt.IsZero() {
+		return bad, nil
+	}
 	s.blobs.mu.Lock()
 	known := s.blobs.bad[id]
-	s.blobs.setBad(id, known.Or(bad))
+	s.blobs.setBad(id, known.Or(corrupt))
 	s.blobs.mu.Unlock()
-	found := bad.Without(known)
+	found := corrupt.Without(known)
 	s.counts.bad.Add(int64(found.Count()))
 	if !found.IsZero() {
 		s.cfg.Logger.Error("checksum mismatch: blocks on disk are corrupt or unreadable",

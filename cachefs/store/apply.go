@@ -57,6 +57,7 @@ func (s *Store) Apply(entries []Entry) error {
 			return s.fail(fmt.Errorf("apply index %d: %w", e.Index, err))
 		}
 		s.position.Index = e.Index
+		s.unapplied.applied(&e)
 	}
 	s.arena.noteFreed()
 	err := mutate(batch, newest)

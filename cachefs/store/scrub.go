@@ -68,7 +68,7 @@ func (s *Store) scrub(ctx context.Context, w *Want, pace *pacer, found func(Want
 }
 
 // suspect reads a chunk from the disk and reports whether any block fails its checksum. Such a
-// block is corrupt or was just overwritten.
+// block is corrupt, was just overwritten, or was overwritten before a crash (see unapplied).
 func (s *Store) suspect(w *Want) (bytes int64, suspect bool, err error) {
 	s.blobs.mu.Lock()
 	b, err := s.blobs.get(w.Blob, 0, record.ChunkBlocks)
@@ -131,7 +131,7 @@ func (s *Store) badOf(w *Want) (now Want, bad meta.Bitmap, err error) {
 		return now, bad, err
 	}
 	bad, err = s.findBad(w.Blob, b, now.Blocks.And(have))
-	return now, bad, err
+	return now, bad.Without(s.unapplied.blocks(w.Blob)), err
 }
 
 // pacer limits a reader to a rate in bytes per second. A reader that was held up for more than a

@@ -131,6 +131,7 @@ type Store struct {
 	applyMu   sync.Mutex
 	position  Checkpoint   // the last applied entry
 	opened    record.Index // the index that Pebble had applied when the store was opened
+	unapplied unapplied
 	responses responseTable
 	evictions evictions
 

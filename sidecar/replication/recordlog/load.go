@@ -35,6 +35,7 @@ func (l *Log) Load(h *recovery.History, applier Applier) error {
 		if err := s.Adopt(recovery.StoreEntries(slices.Concat(log, acked))); err != nil {
 			return fmt.Errorf("replay: %w", err)
 		}
+		s.ExpectEntries(recovery.StoreEntries(log))
 	}
 
 	l.mu.Lock()
