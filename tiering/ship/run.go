@@ -59,6 +59,8 @@ func (r running) runEncoder(ctx context.Context) {
 		case <-r.grown:
 			_, err = r.encode()
 			due = r.encoder.next != next
+		case <-r.renewed: // a new base needs a segment, even if the volume is idle
+			err = r.Cut(ctx, true)
 		case <-r.cut:
 			err = r.Cut(ctx, false)
 		case <-tick.C:

@@ -70,7 +70,7 @@ func (s *Shipper) sent(done *segment) {
 	d := &s.sender
 	d.content += done.content
 	if d.base.Number == 0 || done.n-d.base.Log.First >= s.cfg.BaseSegments ||
-		d.content >= max(baseBytes, d.base.Bytes) {
+		d.content >= max(baseBytes, d.base.Bytes) || s.isOutdated(d.base.Number) {
 		d.candidates = append(d.candidates, done)
 	}
 	s.mu.Lock()
@@ -111,7 +111,7 @@ func (s *Shipper) adopt(ctx context.Context, c *pack.Catalogue) (snapshot bool, 
 			entry = e
 		}
 	}
-	if entry.Number == 0 || entry.Log != (pack.Log{}) && entry.Log.First < d.candidates[0].n {
+	if entry.Number == 0 || s.isOutdated(entry.Number) || entry.Log != (pack.Log{}) && entry.Log.First < d.candidates[0].n {
 		return true, nil
 	}
 	m, err := s.cfg.Catalogue.Manifest(ctx, entry.Number)

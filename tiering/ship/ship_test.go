@@ -183,3 +183,31 @@ func TestNoList(t *testing.T) {
 	v.requireCollected()
 	require.Zero(t, v.end.lists.Load())
 }
+
+// TestFullSnapshotRenewsTheBase loses an object that every later point in time depends on. After a
+// full snapshot, the newest state must be restorable again, whether or not the volume is written.
+func TestFullSnapshotRenewsTheBase(t *testing.T) {
+	for _, lost := range []string{"v/uid/log/1-2", "v/uid/pack/1-0"} {
+		for _, writes := range []int{0, 2} {
+			v := newVolume(t, 1, ship.Config{})
+			v.shipped(3)
+			require.NotNil(t, v.end.Object(lost))
+			require.NoError(t, v.end.Delete(t.Context(), lost))
+			_, err := v.latest()
+			require.Error(t, err)
+
+			full, err := v.store(t.Context(), upload.Config{Full: true})
+			require.NoError(t, err)
+			v.shipper.RenewBase(full.Number)
+			points := v.shipped(writes)
+			v.requireLatest(v.Now())
+			for _, p := range points {
+				v.requirePoint(p)
+			}
+			c, err := v.client().Catalogue(t.Context())
+			require.NoError(t, err)
+			require.Greater(t, c.Base().Number, full.Number)
+			require.Zero(t, v.shipper.Status().Gaps)
+		}
+	}
+}

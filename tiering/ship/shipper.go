@@ -37,14 +37,15 @@ type Config struct {
 	BaseSegments uint32 // number of segments after which a new base is needed; 0 means 720
 }
 
-// Shipper ships the records of one owner. Take and Status may be called at any time. Cut must be
-// called from a single goroutine, and so must Send and Rebase; Run does this.
+// Shipper ships the records of one owner. Take, RenewBase and Status may be called at any time. Cut
+// must be called from a single goroutine, and so must Send and Rebase; Run does this.
 type Shipper struct {
 	cfg     Config
 	owner   pack.Owner
 	encoder encoder
 	sender  sender
 	grown   chan struct{} // signaled when enough records are queued for compression
+	renewed chan struct{} // signaled by RenewBase
 
 	mu       sync.Mutex
 	at       record.Acceptance // position of the store
@@ -57,7 +58,8 @@ type Shipper struct {
 	until    time.Time // see Status.Until
 	caughtUp time.Time // when the bucket last had all records
 	gaps     int64
-	problems [2]error // errors of the last segment upload and the last snapshot
+	oldest   pack.Number // lowest number of a snapshot that may be the base; see RenewBase
+	problems [2]error    // errors of the last segment upload and the last snapshot
 }
 
 // New returns a Shipper for the records after the store's current position. The store must not
@@ -67,7 +69,8 @@ func New(cfg Config) (*Shipper, error) {
 	cfg.Names, cfg.BaseSegments = cmp.Or(cfg.Names, 32), cmp.Or(cfg.BaseSegments, 720)
 	at := cfg.Store.Position().Acceptance
 	owner, err := upload.OwnerOf(cfg.Store, at.Incarnation)
-	return &Shipper{cfg: cfg, owner: owner, at: at, caughtUp: cfg.Now(), grown: make(chan struct{}, 1),
+	return &Shipper{cfg: cfg, owner: owner, at: at, caughtUp: cfg.Now(),
+		grown: make(chan struct{}, 1), renewed: make(chan struct{}, 1),
 		encoder: encoder{last: at.Last, until: cfg.Now().UTC()}}, err
 }
 
@@ -96,6 +99,22 @@ func (s *Shipper) Take(records []*record.Record) {
 	if s.queued >= encodeAbove && len(s.records) > 0 {
 		signal(s.grown)
 	}
+}
+
+// RenewBase makes the log continue from a base that is no older than the full snapshot n. Later points
+// in time then depend on no earlier pack or segment, which may be lost or corrupt.
+func (s *Shipper) RenewBase(n pack.Number) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.oldest = max(s.oldest, n)
+	signal(s.renewed)
+}
+
+// isOutdated reports whether RenewBase has ruled out a snapshot as the base.
+func (s *Shipper) isOutdated(n pack.Number) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return n < s.oldest
 }
 
 // drop ends the chain after the records that are already queued. The caller must hold s.mu.

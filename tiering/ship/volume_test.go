@@ -143,12 +143,20 @@ func (v *volume) write(steps int) pointInTime {
 }
 
 func (v *volume) snapshot(ctx context.Context) error {
+	_, err := v.store(ctx, upload.Config{Automatic: true})
+	return err
+}
+
+// store uploads a snapshot with the options Automatic and Full of kind.
+func (v *volume) store(ctx context.Context, kind upload.Config) (stored pack.Snapshot, err error) {
 	c := v.cfg.Catalogue
-	return v.Group().Still(ctx, func(s *store.Store) error {
-		_, err := upload.Run(ctx, upload.Config{Bucket: v.bucket, Volume: c.Volume, Name: "data", Keys: c.Keys,
-			Automatic: true, Store: s, FS: v.FS(), Dir: v.Root(), Rand: rand.Reader, Now: c.Now, Logger: quiet, Names: 2})
+	err = v.Group().Still(ctx, func(s *store.Store) error {
+		stored, err = upload.Run(ctx, upload.Config{Bucket: v.bucket, Volume: c.Volume, Name: "data", Keys: c.Keys,
+			Automatic: kind.Automatic, Full: kind.Full,
+			Store: s, FS: v.FS(), Dir: v.Root(), Rand: rand.Reader, Now: c.Now, Logger: quiet, Names: 2})
 		return err
 	})
+	return stored, err
 }
 
 // catchUp ships all records to a healthy bucket, and takes snapshots as needed.

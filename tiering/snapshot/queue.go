@@ -47,6 +47,8 @@ type Config struct {
 	// AwaitCommitted returns once the replica has everything that its group has committed. It replaces
 	// FreezeHooks.Sync in a process that is not the volume's owner.
 	AwaitCommitted func(context.Context) error
+	// StoredFull is called when a snapshot with Request.Full is stored. It may be nil.
+	StoredFull func(pack.Number)
 	// Observe wraps the operations freeze, create and clean with tracing and metrics. It may be
 	// nil.
 	Observe func(ctx context.Context, operation string, work func(context.Context) error) error

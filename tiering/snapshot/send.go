@@ -148,6 +148,9 @@ func (q *Queue) stored(ctx context.Context, j *job, st Status) {
 	if q.cfg.Cold != nil && q.cfg.Cold.Evicts() {
 		q.cfg.Cold.Wake()
 	}
+	if j.request.Full && q.cfg.StoredFull != nil {
+		q.cfg.StoredFull(st.Number)
+	}
 	err := q.cfg.Observe(ctx, "clean", func(ctx context.Context) (err error) {
 		if st.Deleted, err = q.Catalogue().Prune(ctx, j.request.Keep); err != nil {
 			return err

@@ -101,6 +101,13 @@ func (v *Volume) StopShipping() {
 	}
 }
 
+// renewBase makes the shipped log of a volume, if it has one, build on the full snapshot n.
+func (s *Service) renewBase(volume string, n pack.Number) {
+	if shipper := s.Shippers()[volume]; shipper != nil {
+		shipper.RenewBase(n)
+	}
+}
+
 // ShipStatus returns the state of log shipping, or nil if the volume's log is not shipped.
 func (v *Volume) ShipStatus() *status.Log {
 	l := v.shipped.Load()

@@ -31,6 +31,7 @@ func (s *Service) attachQueue(g *replication.Group, o *v1alpha1.Volume, dir stri
 	name := o.Name
 	g.Attach(s.queues.Add(name, snapshot.NewQueue(snapshot.Config{
 		Replica: g, Cold: t, AwaitCommitted: g.AwaitCommitted,
+		StoredFull: func(n pack.Number) { s.renewBase(name, n) },
 		Upload: upload.Config{Bucket: s.bucket, Volume: pack.Volume(o.UID), Name: o.Namespace + "/" + name,
 			Keys: keys, FS: s.cfg.FS, Dir: dir, Rand: s.cfg.Rand, Now: s.cfg.Now, Pace: s.cfg.Pace,
 			Logger: s.cfg.Logger.With("volume", name)},
