@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/remora-storage/remora/dev"
 	"github.com/remora-storage/remora/tiering/bucketrepair"
@@ -18,6 +19,8 @@ type verifyReport struct {
 	Snapshots []restore.Verdict      `json:"snapshots"`
 	Cold      *dev.ColdVerdict       `json:"cold"`
 	Derived   []bucketrepair.Finding `json:"derived,omitempty"`
+
+	inDevDir bool // the volume exists in the dev directory
 }
 
 func (r *verifyReport) corruptSnapshots() []restore.Verdict {
@@ -44,37 +47,60 @@ func (r *verifyReport) advice(name, url string, c *pack.Catalogue) error {
 	if r.Cold != nil && len(r.Cold.Lost) > 0 {
 		steps = append(steps, "delete or overwrite the files named above")
 	}
-	steps = append(steps, fmt.Sprintf("run `remora snapshot create --full %s` if the volume still exists", name))
-	if commands := deleteCommands(name, corrupt, c); len(commands) > 0 {
+	steps = append(steps, r.newSnapshotStep(name))
+	commands, needed := deleteCommands(name, corrupt, c)
+	if len(commands) > 0 {
 		steps = append(steps, "restore what you still need from the corrupt snapshots, and remove them with "+
 			strings.Join(commands, ", "))
+	}
+	if len(needed) > 0 {
+		steps = append(steps, "verify again later, because these snapshots must stay for now: "+strings.Join(needed, ", "))
 	}
 	return errors.New("objects are missing or corrupt; put them back from a backup or from older object " +
 		"versions. Only if you have neither: " + strings.Join(steps, ", then "))
 }
 
-// deleteCommands returns, for each corrupt snapshot, the command that deletes it. The command
-// depends on the snapshot's pins.
-func deleteCommands(name string, corrupt []restore.Verdict, c *pack.Catalogue) (commands []string) {
+// newSnapshotStep explains how to store a state that depends on no earlier object. A shipped log
+// continues from that state.
+func (r *verifyReport) newSnapshotStep(name string) string {
+	step := fmt.Sprintf("run `remora snapshot create --full %s`", name)
+	if r.inDevDir {
+		return step
+	}
+	return step + " if the volume still exists (in a cluster, restart its pod and take a snapshot instead)"
+}
+
+// deleteCommands returns the commands that delete the corrupt snapshots, which depend on their pins.
+// needed describes the snapshots that have no command, because deleting them would fail or take
+// intact data from a volume.
+func deleteCommands(name string, corrupt []restore.Verdict, c *pack.Catalogue) (commands, needed []string) {
 	for _, v := range corrupt {
 		s := c.Find(v.Number)
 		if s == nil {
 			continue
 		}
-		command := fmt.Sprintf("`remora snapshot delete %s@%d`", name, v.Number)
-		for _, p := range s.Pins {
-			if group, ok := strings.CutPrefix(p.ID, catalogue.GroupPin); ok {
+		command, user := fmt.Sprintf("`remora snapshot delete %s@%d`", name, v.Number), ""
+		for _, p := range s.PinsAt(time.Now()) {
+			switch group, isGroup := strings.CutPrefix(p.ID, catalogue.GroupPin); {
+			case isGroup:
 				namespace, _, _ := strings.Cut(c.Volume, "/")
 				command = fmt.Sprintf("`remora snapshot group delete %s -n %s`", group, namespace)
-			} else if p.ID == pack.LogPin {
+			case p.ID == pack.LogPin:
 				command = fmt.Sprintf("`remora snapshot delete %s@%d --force`", name, v.Number)
+			case p.ID == catalogue.RepairPin:
+				user = "a repair holds it until " + restore.FormatTime(p.Until.Truncate(time.Second))
+			case p.Replica != "":
+				user = "cold data moves from it to the new snapshot"
+			default:
+				user = p.For + " still reads from it"
 			}
 		}
 		// An automatic snapshot without a log is deleted after the next snapshot anyway.
-		if s.Automatic && s.Log == (pack.Log{}) {
-			continue
+		if user != "" {
+			needed = append(needed, fmt.Sprintf("@%d (%s)", v.Number, user))
+		} else if !s.Automatic || s.Log != (pack.Log{}) {
+			commands = append(commands, command)
 		}
-		commands = append(commands, command)
 	}
-	return commands
+	return commands, needed
 }

@@ -66,9 +66,9 @@ func (o *sourceFlags) verify(ctx context.Context, w io.Writer, text, output stri
 		(number != 0 || !errors.Is(errNone, catalogue.ErrNoSnapshot)) {
 		return errNone
 	}
-	if number == 0 {
+	if r.inDevDir = o.isInDir(ctx, name, source); number == 0 {
 		r.Derived, err = o.checkDerived(ctx, name, source)
-		if err == nil && o.isInDir(ctx, name, source) {
+		if err == nil && r.inDevDir {
 			r.Cold, err = dev.VerifyCold(ctx, o.dir, name, len(r.corruptSnapshots()) > 0)
 		}
 	}
