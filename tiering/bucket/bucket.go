@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/internal/backoff"
+	"github.com/remora-storage/remora/internal/readbudget"
 )
 
 // Config configures the retries of a Bucket.
@@ -155,6 +156,9 @@ func (b *Bucket) GetAll(ctx context.Context, key string, limit int) ([]byte, Inf
 		case info.Size > int64(limit):
 			return nil, info, fmt.Errorf("bucket: get %s: object size of %d bytes exceeds the limit of %d bytes",
 				key, info.Size, limit)
+		}
+		if err := readbudget.Hold(ctx, readbudget.Download, info.Size); err != nil {
+			return nil, info, fmt.Errorf("bucket: get %s: %w", key, err)
 		}
 		p = make([]byte, info.Size+1)
 	}

@@ -1,6 +1,10 @@
 package bucket
 
-import "errors"
+import (
+	"errors"
+
+	"github.com/remora-storage/remora/internal/readbudget"
+)
 
 // The kinds of bucket errors. Errors from this package and its endpoints wrap one of these or a
 // context error.
@@ -44,7 +48,7 @@ func (e *specificError) Unwrap() error { return e.kind }
 
 // Temporary reports whether the same call may succeed later without intervention.
 func Temporary(err error) bool {
-	return retried(err) || errors.Is(err, ErrNoRoom)
+	return retried(err) || errors.Is(err, ErrNoRoom) || errors.Is(err, readbudget.ErrExhausted)
 }
 
 // retried reports whether Bucket retries err automatically.

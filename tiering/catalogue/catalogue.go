@@ -71,7 +71,7 @@ func (cl *Client) get(ctx context.Context) (*pack.Catalogue, bucket.ETag, error)
 	if err != nil {
 		return nil, "", err
 	}
-	c, err := pack.OpenCatalogue(cl.Volume.Catalogue(), b, cl.Keys)
+	c, err := pack.OpenCatalogueWithin(ctx, cl.Volume.Catalogue(), b, cl.Keys)
 	return c, info.ETag, err
 }
 
@@ -85,7 +85,7 @@ func (cl *Client) Manifest(ctx context.Context, n pack.Number) (*pack.Manifest, 
 	if err != nil {
 		return nil, err
 	}
-	return pack.OpenManifest(cl.Volume.Manifest(n), b, cl.Keys)
+	return pack.OpenManifestWithin(ctx, cl.Volume.Manifest(n), b, cl.Keys)
 }
 
 // Index reads the index of a pack.
@@ -156,10 +156,16 @@ func (cl *Client) edit(ctx context.Context, change func(*pack.Catalogue) error) 
 
 // removeAutomatic removes the automatic snapshots that are neither pinned nor the newest.
 func (cl *Client) removeAutomatic(c *pack.Catalogue) {
-	for _, s := range slices.Clone(c.Snapshots) {
+	var kept []pack.Snapshot
+	for _, s := range c.Snapshots {
 		if cl.expired(c, s) {
-			cl.remove(c, s.Number)
+			c.Garbage = append(c.Garbage, pack.Garbage{Manifest: s.Number, Since: cl.now()})
+		} else {
+			kept = append(kept, s)
 		}
+	}
+	if len(kept) < len(c.Snapshots) {
+		c.Snapshots = kept
 	}
 }
 
@@ -172,7 +178,7 @@ func (cl *Client) expired(c *pack.Catalogue, s pack.Snapshot) bool {
 func (cl *Client) condemn(c *pack.Catalogue) {
 	var held []pack.Held
 	for _, h := range c.Packs {
-		if slices.ContainsFunc(c.Snapshots, func(s pack.Snapshot) bool { return h.By(s.Number) }) {
+		if s := c.FindFrom(h.Upload); s != nil && h.By(s.Number) {
 			held = append(held, h)
 		} else {
 			c.Garbage = append(c.Garbage, pack.Garbage{Packs: h.Range, Since: cl.now()})

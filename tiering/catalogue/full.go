@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/remora-storage/remora/internal/readbudget"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/pack"
 )
@@ -68,6 +69,9 @@ func (cl *Client) editToDelete(ctx context.Context, force bool, change func(*pac
 	}
 }
 
+// deletedKeyBytes estimates the memory of an entry of directDelete.deleted.
+const deletedKeyBytes = 128
+
 // directDelete deletes objects before the catalog marks them as garbage.
 type directDelete struct {
 	cl     *Client
@@ -79,6 +83,8 @@ type directDelete struct {
 	coldPin   pack.Number       // oldest snapshot that a replica has pinned, or 0
 	deleted   map[string]bool   // keys of the objects deleted so far
 	manifests map[string][]byte // deleted manifests, kept for undo until a pack is deleted
+
+	manifestBytes int64 // total size of manifests
 }
 
 // apply applies d.change and also removes the snapshots in d.gone, which would otherwise keep
@@ -119,6 +125,7 @@ func (d *directDelete) step(ctx context.Context, refused *refusedEdit) (progress
 		return progress, err
 	}
 	clear(d.manifests)
+	d.manifestBytes = 0
 	for _, g := range refused.garbage {
 		// A running log shipper may still assign its held segments to its next base snapshot.
 		if g.Segments.Epoch == refused.shipping.Epoch {
@@ -127,6 +134,9 @@ func (d *directDelete) step(ctx context.Context, refused *refusedEdit) (progress
 		for key := range g.Keys(d.cl.Volume) {
 			if d.deleted[key] {
 				continue
+			}
+			if err := readbudget.Hold(ctx, readbudget.Deleted, int64(len(d.deleted))*deletedKeyBytes); err != nil {
+				return false, err
 			}
 			var swept Swept
 			if err := d.cl.sweepObject(ctx, key, SweepOptions{}, &swept); err != nil {
@@ -155,6 +165,10 @@ func (d *directDelete) deleteManifests(ctx context.Context, refused *refusedEdit
 			continue
 		}
 		content, _, err := d.cl.Bucket.GetAll(ctx, key, pack.MaxDocument)
+		if err == nil {
+			d.manifestBytes += int64(len(content))
+			err = readbudget.Hold(ctx, readbudget.Undo, d.manifestBytes)
+		}
 		if err == nil {
 			d.manifests[key] = content
 		} else if !errors.Is(err, bucket.ErrNotFound) && !errors.Is(err, bucket.ErrDamaged) {

@@ -102,10 +102,7 @@ func endChain(c *pack.Catalogue) { c.Shipping.Held.First = c.Shipping.Held.End }
 // condemnSegments marks as garbage the segments that were held before an update and are no longer
 // held.
 func (cl *Client) condemnSegments(c *pack.Catalogue, before []pack.Segments) {
-	spared := c.HeldSegments()
-	for _, held := range before {
-		for _, s := range held.Without(spared) {
-			c.Garbage, spared = append(c.Garbage, pack.Garbage{Segments: s, Since: cl.now()}), append(spared, s)
-		}
+	for _, s := range pack.NewSegmentSet(before).Without(pack.NewSegmentSet(c.HeldSegments())) {
+		c.Garbage = append(c.Garbage, pack.Garbage{Segments: s, Since: cl.now()})
 	}
 }

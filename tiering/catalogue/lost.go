@@ -1,10 +1,12 @@
 package catalogue
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 
+	"github.com/remora-storage/remora/internal/readbudget"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/pack"
 )
@@ -64,7 +66,10 @@ func (cl *Client) HasPointer(ctx context.Context) (bool, error) {
 	} else if err != nil {
 		return false, err
 	}
-	p, err := pack.OpenPointer(b, cl.Keys)
+	p, err := pack.OpenPointerWithin(ctx, b, cl.Keys)
+	if errors.Is(err, readbudget.ErrExhausted) || ctx.Err() != nil {
+		return false, cmp.Or(err, ctx.Err())
+	}
 	return err == nil && p.Volume == cl.Volume, nil
 }
 

@@ -27,51 +27,92 @@ type Swept struct {
 	Next    time.Time // when more garbage is due; zero if there is none
 }
 
+// sweepBatch is about how many names a sweep handles before it records its progress in the catalog.
+const sweepBatch = 4096
+
 // Sweep deletes the garbage whose grace period has passed. If it is interrupted, the next sweep
-// finishes the work.
-func (cl *Client) Sweep(ctx context.Context, o SweepOptions) (s Swept, err error) {
+// continues near that point.
+func (cl *Client) Sweep(ctx context.Context, o SweepOptions) (Swept, error) {
 	c, err := cl.readExpired(ctx, o)
 	if err != nil {
-		return s, err
+		return Swept{}, err
 	}
-	done := map[pack.Garbage]bool{}
+	s := &sweep{cl: cl, options: o, done: map[pack.Garbage]bool{}}
 	for _, g := range c.Garbage {
 		if due := g.Since.Add(Grace); cl.now().Before(due) && (g.Deleted || !o.Now) {
 			if !g.Deleted && (s.Next.IsZero() || due.Before(s.Next)) {
 				s.Next = due
 			}
-			continue
+		} else if err := s.delete(ctx, g); err != nil {
+			return s.Swept, err
 		}
-		for key := range g.Keys(cl.Volume) {
-			if err := cl.sweepObject(ctx, key, o, &s); err != nil {
-				return s, err
+	}
+	err = s.record(ctx, pack.Garbage{})
+	return s.Swept, err
+}
+
+// sweep is the state of one call of Sweep.
+type sweep struct {
+	Swept
+	cl      *Client
+	options SweepOptions
+	done    map[pack.Garbage]bool // entries that are deleted, but not yet recorded
+	names   int64                 // number of names in done
+}
+
+// delete deletes the objects of one entry, in batches.
+func (s *sweep) delete(ctx context.Context, g pack.Garbage) error {
+	for {
+		head, rest, more := g.Cut(sweepBatch)
+		for key := range head.Keys(s.cl.Volume) {
+			if err := s.cl.sweepObject(ctx, key, s.options, &s.Swept); err != nil {
+				return err
 			}
 		}
-		done[g] = true
+		s.done[head] = true
+		if s.names += head.Len(); s.names < sweepBatch {
+			return nil
+		}
+		if err := s.record(ctx, g); err != nil || !more {
+			return err
+		}
+		g = rest
 	}
-	if len(done) == 0 || o.DryRun {
-		return s, nil
+}
+
+// record updates the finished entries in the catalog. Of the entry current, only the first batch may be
+// finished.
+func (s *sweep) record(ctx context.Context, current pack.Garbage) error {
+	done := s.done
+	s.done, s.names = map[pack.Garbage]bool{}, 0
+	if len(done) == 0 || s.options.DryRun {
+		return nil
 	}
-	err = cl.edit(ctx, func(c *pack.Catalogue) error {
+	err := s.cl.edit(ctx, func(c *pack.Catalogue) error {
+		if len(c.Garbage) == 0 {
+			return errDone
+		}
+		if head, rest, split := current.Cut(sweepBatch); split {
+			if i := slices.Index(c.Garbage, current); i >= 0 {
+				c.Garbage = slices.Replace(c.Garbage, i, i+1, head, rest)
+			}
+		}
 		var left []pack.Garbage
 		for _, g := range c.Garbage {
 			if done[g] && g.Deleted {
 				continue
 			} else if done[g] {
-				g.Deleted, g.Since = true, cl.now()
+				g.Deleted, g.Since = true, s.cl.now()
 			}
 			left = append(left, g)
-		}
-		if len(c.Garbage) == 0 {
-			return errDone
 		}
 		c.Garbage = left
 		return nil
 	})
 	if errors.Is(err, bucket.ErrNoRoom) { // the space is freed; the next sweep updates the catalog
-		return s, nil
+		return nil
 	}
-	return s, err
+	return err
 }
 
 // readExpired returns the catalog after removing the automatic snapshots whose last pin has

@@ -32,6 +32,9 @@ func (g *Group) Same(other *Group) bool {
 func (g *Group) pin() string { return catalogue.GroupPin + g.Name }
 
 func (c *Client) openMember(ctx context.Context, inv *Inventory, m Member) (*catalogue.Client, error) {
+	if err := ctx.Err(); err != nil { // opening an unencrypted volume sends no request
+		return nil, err
+	}
 	v := inv.Volume(m.ID)
 	if v == nil {
 		return nil, fmt.Errorf("%w: %s does not list volume %s", catalogue.ErrNoSnapshot, c.object(), m.ID)
@@ -263,13 +266,17 @@ func (c *Client) Prune(ctx context.Context, name string, s *schedule.Schedule, e
 }
 
 // deleteAll deletes the named groups, and continues after errors.
-func (c *Client) deleteAll(ctx context.Context, names []string) (deleted []string, failed error) {
+func (c *Client) deleteAll(ctx context.Context, names []string) (deleted []string, _ error) {
+	var errs failures
 	for _, name := range names {
 		if err := c.Delete(ctx, name); err == nil {
 			deleted = append(deleted, name)
 		} else if !errors.Is(err, catalogue.ErrNoSnapshot) && (!Managed(name) || !errors.Is(err, catalogue.ErrPinned)) {
-			failed = errors.Join(failed, err)
+			errs.add(err)
+		}
+		if ctx.Err() != nil {
+			break
 		}
 	}
-	return deleted, failed
+	return deleted, errs.err()
 }

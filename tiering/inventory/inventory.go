@@ -13,6 +13,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/remora-storage/remora/internal/readbudget"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/pack"
 )
@@ -106,7 +107,14 @@ func (c *Client) read(ctx context.Context) (*Inventory, bucket.ETag, error) {
 	} else if err != nil {
 		return nil, "", err
 	}
-	return inv, info.ETag, decode(c.object(), b, inv)
+	var invalid error
+	err = readbudget.Decode(ctx, readbudget.Inventory, b, func() { invalid = decode(c.object(), b, inv) })
+	if errors.Is(err, readbudget.ErrTooComplex) {
+		return inv, info.ETag, fmt.Errorf("%w: %s: %w; remora bucket repair rebuilds it", pack.ErrDamaged, c.object(), err)
+	} else if err != nil {
+		return nil, "", fmt.Errorf("read %s: %w", c.object(), err)
+	}
+	return inv, info.ETag, invalid
 }
 
 // edit applies change to the inventory with a conditional write. If another writer got there first,

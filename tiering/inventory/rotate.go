@@ -12,7 +12,7 @@ import (
 
 // Rotate moves all volumes from one public recovery key to another, and returns how many it moved. A
 // volume whose key is unavailable keeps the retired one. Rotate can be repeated after any failure.
-func (c *Client) Rotate(ctx context.Context, retired, current string) (rotated int, failed error) {
+func (c *Client) Rotate(ctx context.Context, retired, current string) (rotated int, _ error) {
 	from, errFrom := recoverykey.ParsePublic(retired)
 	to, errTo := recoverykey.ParsePublic(current)
 	if errFrom != nil || errTo != nil || from.ID() == to.ID() {
@@ -22,17 +22,18 @@ func (c *Client) Rotate(ctx context.Context, retired, current string) (rotated i
 	if err != nil {
 		return 0, err
 	}
+	var errs failures
 	for _, v := range inv.Volumes {
 		if !slices.Contains(v.RecoveryKeys, from.ID()) {
 			continue
 		}
 		if err := c.rotate(ctx, v, from.ID(), current); err != nil {
-			failed = errors.Join(failed, fmt.Errorf("volume %s: %w", v.Name, err))
+			errs.add(fmt.Errorf("volume %s: %w", v.Name, err))
 		} else {
 			rotated++
 		}
 	}
-	return rotated, failed
+	return rotated, errs.err()
 }
 
 // rotate stores and lists the new wrapped key before it deletes the old one.

@@ -2,6 +2,7 @@ package pack
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"io"
 	"iter"
@@ -44,6 +45,25 @@ type Garbage struct {
 	Deleted bool `json:"deleted,omitempty"`
 	// Since is when the objects were marked as garbage, or first deleted, in UTC.
 	Since time.Time `json:"since"`
+}
+
+// Len returns the number of keys that Keys yields.
+func (g Garbage) Len() int64 {
+	return int64(min(g.Manifest, 1)) + span(g.Packs.First, g.Packs.End) + span(g.Segments.First, g.Segments.End)
+}
+
+// Cut splits g after the first n names of its ranges. found is false if no range is longer than n.
+func (g Garbage) Cut(n uint32) (head, rest Garbage, found bool) {
+	head, rest = g, Garbage{Deleted: g.Deleted, Since: g.Since}
+	if span(g.Packs.First, g.Packs.End) > int64(n) {
+		rest.Packs = g.Packs
+		head.Packs.End, rest.Packs.First = g.Packs.First+n, g.Packs.First+n
+	}
+	if span(g.Segments.First, g.Segments.End) > int64(n) {
+		rest.Segments = g.Segments
+		head.Segments.End, rest.Segments.First = g.Segments.First+n, g.Segments.First+n
+	}
+	return head, rest, head != g
 }
 
 // Keys yields the keys of the garbage objects. It is an iterator because a range can name more keys
@@ -121,12 +141,14 @@ func (c *Catalogue) Seal(object string, keys *seal.Keys, random io.Reader) ([]by
 
 // OpenCatalogue decrypts and decodes the output of Catalogue.Seal. It overwrites b.
 func OpenCatalogue(object string, b []byte, keys *seal.Keys) (*Catalogue, error) {
+	return OpenCatalogueWithin(context.Background(), object, b, keys)
+}
+
+// OpenCatalogueWithin is like OpenCatalogue, but stays within the read budget of ctx.
+func OpenCatalogueWithin(ctx context.Context, object string, b []byte, keys *seal.Keys) (*Catalogue, error) {
 	c := &Catalogue{}
-	if err := openDocument(object, catalogueMagic, b, keys, c); err != nil {
+	if err := openDocument(ctx, object, catalogueMagic, b, keys, c); err != nil {
 		return nil, err
-	}
-	if err := c.check(); err != nil {
-		return nil, fmt.Errorf("%w: %s: %w", ErrDamaged, object, err)
 	}
 	return c, nil
 }
@@ -163,7 +185,26 @@ func (c *Catalogue) check() error {
 			return fmt.Errorf("garbage entry %+v refers to objects that are still in use", g)
 		}
 	}
+	if n := c.objects(); n > MaxObjects {
+		return fmt.Errorf("its ranges name %d objects; allowed: %d", n, MaxObjects)
+	}
 	return c.checkLog()
+}
+
+// MaxObjects limits the objects that a catalog names, because a sweep sends a request for each. It
+// corresponds to more than a pebibyte of packs, or three years of one segment per second.
+const MaxObjects = 100_000_000
+
+// objects returns how many objects the catalog names. Deleting a snapshot does not change the number.
+func (c *Catalogue) objects() int64 {
+	n := int64(len(c.Snapshots)) + NewSegmentSet(c.HeldSegments()).Len()
+	for _, h := range c.Packs {
+		n += span(h.First, h.End)
+	}
+	for _, g := range c.Garbage {
+		n += g.Len()
+	}
+	return n
 }
 
 // order compares two pack ranges. The result is negative if a comes before b, and 0 if they
@@ -196,10 +237,19 @@ func (c *Catalogue) Holds(n Number, id ID) bool {
 
 // Find returns the entry of snapshot n, or nil.
 func (c *Catalogue) Find(n Number) *Snapshot {
-	if i := slices.IndexFunc(c.Snapshots, func(s Snapshot) bool { return s.Number == n }); i >= 0 {
-		return &c.Snapshots[i]
+	if s := c.FindFrom(n); s != nil && s.Number == n {
+		return s
 	}
 	return nil
+}
+
+// FindFrom returns the entry of the oldest snapshot whose number is at least n, or nil.
+func (c *Catalogue) FindFrom(n Number) *Snapshot {
+	i, _ := slices.BinarySearchFunc(c.Snapshots, n, func(s Snapshot, n Number) int { return cmp.Compare(s.Number, n) })
+	if i == len(c.Snapshots) {
+		return nil
+	}
+	return &c.Snapshots[i]
 }
 
 // Newest returns the newest snapshot whose upload is complete, or nil.

@@ -1,21 +1,32 @@
 package pack
 
 import (
+	"context"
+	"encoding/binary"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 
 	"github.com/remora-storage/remora/cachefs/seal"
+	"github.com/remora-storage/remora/internal/readbudget"
 )
 
-// MaxDocument is the maximum size in bytes of a manifest or catalog, both stored and decoded.
-const MaxDocument = 64 << 20
+const (
+	// MaxDocument is the maximum size in bytes of a stored manifest or catalog.
+	MaxDocument = 64 << 20
+	// maxJSON is the maximum size of a document's JSON text.
+	maxJSON = MaxDocument / 2
+)
+
+// document is the content of an object with a single encrypted frame of JSON.
+type document interface{ check() error }
 
 // sealDocument encodes v as an object with a single encrypted frame of JSON.
 func sealDocument(object string, magic [4]byte, v any, keys *seal.Keys, random io.Reader) ([]byte, error) {
 	content, err := json.Marshal(v)
-	if err == nil && len(content) > MaxDocument/2 {
-		err = fmt.Errorf("document of %d bytes exceeds the limit of %d bytes", len(content), MaxDocument/2)
+	if err == nil && len(content) > maxJSON {
+		err = fmt.Errorf("document of %d bytes exceeds the limit of %d bytes", len(content), maxJSON)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("write %s: %w", object, err)
@@ -27,18 +38,50 @@ func sealDocument(object string, magic [4]byte, v any, keys *seal.Keys, random i
 	return s.seal(head, frameDocument, 0, content), nil
 }
 
-// openDocument decodes the output of sealDocument into v. It overwrites b.
-func openDocument(object string, magic [4]byte, b []byte, keys *seal.Keys, v any) error {
+// openDocument decodes the output of sealDocument into v and validates it, within the read budget of
+// ctx. It overwrites b.
+func openDocument(ctx context.Context, object string, magic [4]byte, b []byte, keys *seal.Keys, v document) error {
 	s, err := openSealer(object, magic, keys, b)
 	if err != nil {
 		return err
 	}
-	content, err := s.open(nil, frameDocument, 0, b[HeadSize:], MaxDocument)
+	plain, err := s.decrypt(frameDocument, 0, b[HeadSize:])
 	if err != nil {
 		return err
 	}
-	if err := json.Unmarshal(content, v); err != nil {
-		return fmt.Errorf("%w: %s: %w", ErrDamaged, object, err)
+	corrupt := func(err error) error { return fmt.Errorf("%w: %s: %w", ErrDamaged, object, err) }
+	if len(plain) < frameHead {
+		return corrupt(io.ErrUnexpectedEOF)
+	}
+	kind, size := kindOf(magic), min(binary.LittleEndian.Uint32(plain[1:]), maxJSON)
+	if err := readbudget.Hold(ctx, kind, int64(size)); err != nil {
+		return fmt.Errorf("read %s: %w", object, err)
+	}
+	content, err := s.decode(nil, plain, maxJSON)
+	if err != nil {
+		return corrupt(err)
+	}
+	var invalid error
+	err = readbudget.Decode(ctx, kind, content, func() {
+		if invalid = json.Unmarshal(content, v); invalid == nil {
+			invalid = v.check()
+		}
+	})
+	switch {
+	case invalid != nil || errors.Is(err, readbudget.ErrTooComplex):
+		return corrupt(errors.Join(invalid, err))
+	case err != nil:
+		return fmt.Errorf("read %s: %w", object, err)
 	}
 	return nil
+}
+
+func kindOf(magic [4]byte) readbudget.Kind {
+	switch magic {
+	case catalogueMagic:
+		return readbudget.Catalog
+	case manifestMagic:
+		return readbudget.Manifest
+	}
+	return readbudget.Small
 }

@@ -183,15 +183,24 @@ func (s *sealer) seal(dst []byte, kind byte, n uint32, content []byte) []byte {
 // open decrypts and decompresses frame n, and appends the content to dst. It fails if the content
 // exceeds limit bytes. It overwrites frame.
 func (s *sealer) open(dst []byte, kind byte, n uint32, frame []byte, limit int) ([]byte, error) {
-	nonce := frameNonce(n)
-	plain, err := s.aead.Open(frame[:0], nonce[:], frame, s.data(kind))
+	plain, err := s.decrypt(kind, n, frame)
 	if err != nil {
-		return nil, fmt.Errorf("%w: cannot decrypt frame %d of %s", ErrDamaged, n, s.object)
+		return nil, err
 	}
 	if dst, err = s.decode(dst, plain, limit); err != nil {
 		return nil, fmt.Errorf("%w: frame %d of %s: %w", ErrDamaged, n, s.object, err)
 	}
 	return dst, nil
+}
+
+// decrypt returns the header and the encoded content of frame n. It overwrites frame.
+func (s *sealer) decrypt(kind byte, n uint32, frame []byte) ([]byte, error) {
+	nonce := frameNonce(n)
+	plain, err := s.aead.Open(frame[:0], nonce[:], frame, s.data(kind))
+	if err != nil {
+		return nil, fmt.Errorf("%w: cannot decrypt frame %d of %s", ErrDamaged, n, s.object)
+	}
+	return plain, nil
 }
 
 // openRaw is a faster open for an uncompressed frame of blocks, which it decrypts directly into the

@@ -2,7 +2,6 @@ package pack
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/remora-storage/remora/cachefs/record"
@@ -89,9 +88,9 @@ func (c *Catalogue) checkLog() error {
 			return fmt.Errorf("snapshot %d has an invalid log segment range %+v", s.Number, l)
 		}
 	}
-	held := c.HeldSegments()
+	held := NewSegmentSet(c.HeldSegments())
 	for _, g := range c.Garbage {
-		if g.Segments != (Segments{}) && !slices.Equal(g.Segments.Without(held), []Segments{g.Segments}) {
+		if g.Segments != (Segments{}) && (g.Segments.First >= g.Segments.End || held.overlaps(g.Segments)) {
 			return fmt.Errorf("garbage entry %+v refers to log segments that are still in use", g)
 		}
 	}

@@ -1,6 +1,7 @@
 package pack
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"time"
@@ -59,12 +60,14 @@ func (m *Manifest) Seal(object string, keys *seal.Keys, random io.Reader) ([]byt
 
 // OpenManifest decrypts and decodes the output of Manifest.Seal. It overwrites b.
 func OpenManifest(object string, b []byte, keys *seal.Keys) (*Manifest, error) {
+	return OpenManifestWithin(context.Background(), object, b, keys)
+}
+
+// OpenManifestWithin is like OpenManifest, but stays within the read budget of ctx.
+func OpenManifestWithin(ctx context.Context, object string, b []byte, keys *seal.Keys) (*Manifest, error) {
 	m := &Manifest{}
-	if err := openDocument(object, manifestMagic, b, keys, m); err != nil {
+	if err := openDocument(ctx, object, manifestMagic, b, keys, m); err != nil {
 		return nil, err
-	}
-	if err := m.check(); err != nil {
-		return nil, fmt.Errorf("%w: %s: %w", ErrDamaged, object, err)
 	}
 	return m, nil
 }

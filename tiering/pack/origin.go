@@ -1,6 +1,7 @@
 package pack
 
 import (
+	"context"
 	"io"
 
 	"github.com/remora-storage/remora/cachefs/seal"
@@ -27,8 +28,11 @@ func (o *Origin) Seal(keys *seal.Keys, random io.Reader) ([]byte, error) {
 
 // OpenOrigin decrypts and decodes the output of Origin.Seal. It overwrites b.
 func OpenOrigin(b []byte, keys *seal.Keys) (o Origin, err error) {
-	if err = openDocument(OriginFile, originMagic, b, keys, &o); err == nil {
-		_, err = ParseVolume(string(o.Volume))
-	}
+	err = openDocument(context.Background(), OriginFile, originMagic, b, keys, &o)
 	return o, err
+}
+
+func (o *Origin) check() error {
+	_, err := ParseVolume(string(o.Volume))
+	return err
 }

@@ -1,6 +1,7 @@
 package pack
 
 import (
+	"context"
 	"io"
 
 	"github.com/remora-storage/remora/cachefs/seal"
@@ -21,9 +22,17 @@ func (p Pointer) Seal(keys *seal.Keys, random io.Reader) ([]byte, error) {
 }
 
 // OpenPointer decrypts and decodes the output of Pointer.Seal. It overwrites b.
-func OpenPointer(b []byte, keys *seal.Keys) (p Pointer, err error) {
-	if err = openDocument(PointerKey(keys), pointerMagic, b, keys, &p); err == nil {
-		_, err = ParseVolume(string(p.Volume))
-	}
+func OpenPointer(b []byte, keys *seal.Keys) (Pointer, error) {
+	return OpenPointerWithin(context.Background(), b, keys)
+}
+
+// OpenPointerWithin is like OpenPointer, but stays within the read budget of ctx.
+func OpenPointerWithin(ctx context.Context, b []byte, keys *seal.Keys) (p Pointer, err error) {
+	err = openDocument(ctx, PointerKey(keys), pointerMagic, b, keys, &p)
 	return p, err
+}
+
+func (p *Pointer) check() error {
+	_, err := ParseVolume(string(p.Volume))
+	return err
 }
