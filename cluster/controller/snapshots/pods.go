@@ -23,6 +23,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/internal/readbudget"
 	"github.com/remora-storage/remora/internal/snapshotapi"
 	"github.com/remora-storage/remora/tiering/group"
 	"github.com/remora-storage/remora/tiering/inventory"
@@ -225,6 +226,7 @@ func (p *pods) readWorkload(ctx context.Context, workload string) (*int32, label
 // Call sends a request to the sidecar of the pod that currently has the name, because a replacement
 // pod on the same node continues an upload.
 func (p *pods) Call(ctx context.Context, name string, r snapshotapi.Request) (snapshotapi.Reply, error) {
+	readbudget.Release(ctx) // an upload can take hours
 	node, query := p.replica.node, url.Values{"tenant": {p.namespace}, "volume": {p.replica.volume}}
 	if node != "" {
 		r.Volume = p.replica.volume

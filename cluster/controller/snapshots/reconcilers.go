@@ -2,6 +2,7 @@ package snapshots
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"sync"
@@ -20,11 +21,14 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/internal/datasource"
+	"github.com/remora-storage/remora/cluster/controller/internal/workers"
 	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/internal/readbudget"
 )
 
 const (
-	// A Snapshot occupies a worker until its upload ends, which can take hours.
+	// A Snapshot occupies a worker until its upload ends, which can take hours. One namespace gets
+	// at most an eighth of each pool.
 	snapshotWorkers = 1024
 	otherWorkers    = 32
 	// A failed reconciliation is retried after firstRetry, which doubles up to longestRetry.
@@ -34,7 +38,7 @@ const (
 
 // Run waits for the first State, and then runs the reconcilers until ctx is canceled.
 func Run(ctx context.Context, cfg Config) error {
-	r := &runner{Config: cfg, imports: newStateSource(locationsInUse)}
+	r := &runner{Config: cfg, imports: newStateSource(locationsInUse), memory: readbudget.New()}
 	defer r.Metrics.lastSuccess.Reset()
 	defer r.Metrics.bucketUp.Reset()
 	checks, unpins, purges := newStateSource(bucketSettings), newStateSource(pendingUnpins), newStateSource(pendingPurges)
@@ -68,9 +72,8 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 }
 
-// run runs one reconciler until ctx is canceled. It stands in for controller-runtime's package
-// controller, whose module graph would force another version of Raft (docs/decisions/0023).
-func run[K comparable](ctx context.Context, r *runner, name string, workers int, do reconcile.TypedFunc[K],
+// run runs one reconciler until ctx is canceled, with a pool of the given size.
+func run[K comparable](ctx context.Context, r *runner, name string, size int, do reconcile.TypedFunc[K],
 	sources ...source.TypedSource[K],
 ) error {
 	queue := workqueue.NewTypedRateLimitingQueue(workqueue.NewTypedItemExponentialFailureRateLimiter[K](firstRetry, longestRetry))
@@ -85,26 +88,16 @@ func run[K comparable](ctx context.Context, r *runner, name string, workers int,
 			}
 		}
 	}
-	var running errgroup.Group
-	running.SetLimit(workers)
-	for key, _ := queue.Get(); ctx.Err() == nil; key, _ = queue.Get() {
-		running.Go(func() error {
-			defer queue.Done(key)
-			switch result, err := do(ctx, key); {
-			case err == nil:
-				if queue.Forget(key); result.RequeueAfter > 0 {
-					queue.AddAfter(key, result.RequeueAfter)
-				}
-			case ctx.Err() == nil && !apierrors.IsConflict(err) && !apierrors.IsNotFound(err):
-				r.Logger.Warn("snapshot task failed, retrying", "task", name, "of", fmt.Sprint(key), "err", err)
-				fallthrough
-			default:
-				queue.AddRateLimited(key)
+	workers.Run(ctx, workers.Config[K]{Queue: queue, Workers: size, Reconcile: do, Memory: r.memory,
+		NamespaceOf: func(ctx context.Context, key K) string { return r.tenantOf(ctx, key) },
+		Failed: func(key K, err error) {
+			if errors.Is(err, workers.ErrPanic) {
+				r.Logger.Error("snapshot task panicked, retrying", "task", name, "of", fmt.Sprint(key), "err", err)
+			} else if !apierrors.IsConflict(err) && !apierrors.IsNotFound(err) {
+				r.Logger.Warn("snapshot task failed, retrying", "task", name, "of", fmt.Sprint(key), "err", message(err))
 			}
-			return nil
-		})
-	}
-	return running.Wait()
+		}})
+	return nil
 }
 
 // snapshotEvents reports the changes that give a Snapshot new work, and interrupts the work on a

@@ -17,6 +17,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/internal/datasource"
+	"github.com/remora-storage/remora/cluster/controller/internal/workers"
 	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/telemetry"
 	"github.com/remora-storage/remora/tiering/catalogue"
@@ -151,6 +152,7 @@ func (r *runner) take(ctx context.Context, o *v1alpha1.Snapshot) (*group.Snapsho
 		return nil, err
 	}
 	defer turn.Release(1)
+	defer workers.SuspendDeadline(ctx)() // an interruption would fail the snapshot
 	pods := r.podsOf(o.Namespace)
 	chosen, class, err := pods.choose(ctx, o.Spec)
 	switch {

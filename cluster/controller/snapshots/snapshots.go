@@ -26,6 +26,7 @@ import (
 
 	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/cluster/internal/volumekey"
+	"github.com/remora-storage/remora/internal/readbudget"
 	"github.com/remora-storage/remora/telemetry"
 )
 
@@ -78,6 +79,7 @@ type runner struct {
 	taking  sync.Map // namespace to *semaphore.Weighted
 	pruned  sync.Map // schedule UID to the time.Time of its last pruneIfFull
 	token   atomic.Pointer[string]
+	memory  *readbudget.Budget
 	imports *stateSource[location]
 }
 

@@ -15,6 +15,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cachefs/seal"
+	"github.com/remora-storage/remora/internal/readbudget"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/inventory"
 	"github.com/remora-storage/remora/tiering/pack"
@@ -26,9 +27,6 @@ import (
 // A sidecar gets neither the keys nor the objects of another namespace. The controller therefore
 // copies such a snapshot into the claim's namespace and bucket, where it is the only snapshot of a
 // volume with a new key. That volume exists only in the bucket.
-
-// maxCopies limits the concurrent copies, each of which keeps two packs in memory.
-const maxCopies = 2
 
 // copyOf returns where the copy for a Volume is stored. Its name is also the ID of its volume.
 func copyOf(o *v1alpha1.VolumeObject) pvc.SnapshotHandle {
@@ -44,10 +42,12 @@ func (r *Volumes) ensureCopy(ctx context.Context, o *v1alpha1.VolumeObject, from
 		return stored{}, err
 	}
 	defer unpin()
-	if err := r.copying.Acquire(ctx, 1); err != nil {
+	readbudget.Release(ctx)
+	done, err := r.copying.wait(ctx, o.Namespace)
+	if err != nil {
 		return stored{}, err
 	}
-	defer r.copying.Release(1)
+	defer done()
 	if _, failedBefore := r.reported.Load(pvc.HandleOf(o)); !failedBefore {
 		r.progress(ctx, o, "copying %d MiB of %v under a new key", from.manifest.Blocks>>8, o.Status.Source)
 	}

@@ -63,7 +63,7 @@ func (c *Config) span(ctx context.Context, name string, o metav1.Object, work fu
 type stored struct {
 	time     time.Time
 	catalog  *catalogue.Client
-	manifest *pack.Manifest // nil for a claim that had never been mounted
+	manifest *pack.Manifest // without packs and pages; nil for a claim that had never been mounted
 }
 
 func (s stored) browser() *browse.Browser { return browse.New(browse.Config{Catalogue: s.catalog}) }
@@ -92,7 +92,9 @@ func (c *Config) open(ctx context.Context, h pvc.SnapshotHandle) (s stored, _ er
 	if s.catalog, _, err = in.FindGroup(ctx, string(g.Members[0].ID), g.Name); err == nil {
 		s.manifest, err = s.catalog.Manifest(ctx, g.Members[0].Number)
 	}
-	s.time = g.Time
+	if s.time = g.Time; s.manifest != nil { // a caller may wait for hours, and needs only the summary
+		s.manifest.Packs, s.manifest.Pages = nil, nil
+	}
 	return s, err
 }
 

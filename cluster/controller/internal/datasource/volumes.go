@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/semaphore"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -39,7 +38,7 @@ const (
 //  4. When that pin is gone, or the volume is purged, it drops its pin and all temporary snapshots.
 type Volumes struct {
 	Config
-	copying  *semaphore.Weighted
+	copying  *copySlots
 	reported sync.Map // pvc.Handle to the report of its last failure
 }
 
@@ -50,7 +49,7 @@ type report struct {
 
 // NewVolumes returns the reconciler. It is safe for concurrent use on different volumes.
 func NewVolumes(cfg Config) *Volumes {
-	return &Volumes{Config: cfg, copying: semaphore.NewWeighted(maxCopies)}
+	return &Volumes{Config: cfg, copying: newCopySlots()}
 }
 
 // Pending returns the volumes for which Volumes.Reconcile has work.
