@@ -16,6 +16,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -50,6 +51,8 @@ const (
 	Catalog   Kind = "catalog"
 	Manifest  Kind = "manifest"
 	Inventory Kind = "inventory"
+	Pages     Kind = "metadata pages" // the list of pages of an upload
+	Reuse     Kind = "reused packs"   // what an upload knows about the packs of an earlier one
 	Small     Kind = "small document" // a pointer, an origin or a wrapped key
 	Undo      Kind = "undo"           // the manifests that a deletion may have to put back
 	Deleted   Kind = "deleted keys"   // the objects that a deletion from a full bucket has handled
@@ -141,18 +144,21 @@ func Hold(ctx context.Context, kind Kind, bytes int64) error {
 		"persists, run fewer clones and snapshots at once", ErrExhausted, a.tenant.name, (more+1<<20-1)>>20, kind, TenantBytes>>20)
 }
 
-// Release returns the task's memory. A task calls it before a long wait, when it refers to no document.
-func Release(ctx context.Context) {
+// Release returns the task's memory of the given kinds, or of all kinds if none is given. A task calls it
+// before a long wait, when it no longer refers to that memory.
+func Release(ctx context.Context, kinds ...Kind) {
 	a := accountOf(ctx)
 	if a == nil {
 		return
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for _, bytes := range a.held {
-		a.tenant.memory.Release(bytes)
+	for kind, bytes := range a.held {
+		if len(kinds) == 0 || slices.Contains(kinds, kind) {
+			a.tenant.memory.Release(bytes)
+			delete(a.held, kind)
+		}
 	}
-	clear(a.held)
 }
 
 // decode calls work when the process has the memory that it needs.

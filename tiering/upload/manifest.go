@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/internal/readbudget"
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
@@ -77,6 +78,10 @@ func (u *Upload) scanPages(ctx context.Context) (*pack.Manifest, error) {
 func (u *Upload) page(ctx context.Context, m *pack.Manifest, page []byte) error {
 	key, _, _, err := pack.NextPair(page)
 	if err != nil {
+		return err
+	}
+	u.listedBytes += int64(pageBytes + len(key))
+	if err := readbudget.Hold(ctx, readbudget.Pages, u.listedBytes); err != nil {
 		return err
 	}
 	hash := pack.HashPage(page)

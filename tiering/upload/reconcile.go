@@ -12,6 +12,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/internal/readbudget"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/pack"
 )
@@ -47,8 +48,19 @@ func (u *Upload) reconcile(ctx context.Context, names []pack.Range, base *pack.M
 	if err == nil && kept.sparse() {
 		_, err = u.keepLive(ctx, u.packs, true)
 	}
+	if errors.Is(err, readbudget.ErrExhausted) { // uploading everything again takes less memory
+		u.covered, u.packs, u.pages = covered{}, nil, map[string]pack.Page{}
+		readbudget.Release(ctx, readbudget.Reuse)
+		return nil
+	}
 	return err
 }
+
+// These estimate the memory for an entry of Upload.covered, and for a page apart from its key.
+const (
+	coverageBytes = 128
+	pageBytes     = 384
+)
 
 // keepLive reads the indexes of packs, newest first as a restore does. It drops the packs that are
 // mostly dead and, if compact is set, also the sparse ones. The live blocks of dropped packs are
@@ -77,6 +89,10 @@ func (u *Upload) keepLive(ctx context.Context, packs []pack.Info, compact bool) 
 		for _, p := range index.Pages {
 			p.Pack = info.ID
 			u.pages[string(p.Hash)] = p
+		}
+		memory := int64(len(u.covered)*coverageBytes + len(u.pages)*pageBytes)
+		if err := readbudget.Hold(ctx, readbudget.Reuse, memory); err != nil {
+			return kept, err
 		}
 		info.Chunks = index.Chunks
 		u.packs = append(u.packs, info)

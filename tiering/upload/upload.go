@@ -65,7 +65,8 @@ type Upload struct {
 	base      pack.Number // the newest stored snapshot when the upload began
 	catalogue *catalogue.Client
 
-	deadBlocks int64 // see pack.Manifest.DeadBlocks
+	deadBlocks  int64 // see pack.Manifest.DeadBlocks
+	listedBytes int64 // estimated memory of the new manifest's pages
 
 	since    meta.Change          // packs have all changes up to here, except gaps in covered
 	covered  covered              // nil unless reconcile has run
