@@ -30,6 +30,8 @@ var (
 	firstRelease = newRelease("422d8e985fabaddabd2e92e9b972e4e5045a221f")
 	// tieringRelease adds block volumes and everything that uses a bucket.
 	tieringRelease = newRelease("05cf93a0362c3011d9b95b98d44ed808ee78d911")
+	// claimsRelease adds claims, clones, eviction by age and keys that a key service wraps.
+	claimsRelease = newRelease("78c6fe2bca50310ecb3d949e01be16bcdd9bfbcc")
 )
 
 func newRelease(commit string) release {
@@ -74,7 +76,16 @@ func releasedProgram(t *testing.T) string { return firstRelease.binary(t) }
 
 // eachRelease runs a test with the binary of each release, in parallel.
 func eachRelease(t *testing.T, test func(t *testing.T, old string)) {
-	for _, r := range []release{firstRelease, tieringRelease} {
+	eachOf(t, []release{firstRelease, tieringRelease, claimsRelease}, test)
+}
+
+// eachBucketRelease is like eachRelease, for the releases that support buckets and block volumes.
+func eachBucketRelease(t *testing.T, test func(t *testing.T, old string)) {
+	eachOf(t, []release{tieringRelease, claimsRelease}, test)
+}
+
+func eachOf(t *testing.T, releases []release, test func(t *testing.T, old string)) {
+	for _, r := range releases {
 		t.Run(r.commit[:7], func(t *testing.T) {
 			t.Parallel()
 			test(t, r.binary(t))

@@ -24,19 +24,20 @@ import (
 // localBucket is an in-memory bucket for parallel tests, which cannot set environment variables.
 type localBucket struct {
 	flag        string
+	objects     *faulty.Endpoint
 	unavailable atomic.Bool // every request gets status 503
 }
 
 var localCredentials = []string{"AWS_ACCESS_KEY_ID=access", "AWS_SECRET_ACCESS_KEY=secret"}
 
 func newLocalBucket(t *testing.T) *localBucket {
-	b, objects := &localBucket{}, faulty.New()
+	b := &localBucket{objects: faulty.New()}
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if b.unavailable.Load() {
 			w.WriteHeader(http.StatusServiceUnavailable)
 			return
 		}
-		objects.ServeHTTP(w, r)
+		b.objects.ServeHTTP(w, r)
 	}))
 	t.Cleanup(server.Close)
 	b.flag = "--bucket=" + server.URL + "/volumes"
@@ -121,24 +122,26 @@ func TestReleasedVolumesAndSnapshots(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	for _, c := range []struct {
+		release
 		fs, ending string
 		replicas   int
 	}{
-		{"", "stopped", 1}, {"", "killed", 1},
-		{"ext4", "stopped", 1}, {"ext4", "killed", 3},
-		{"xfs", "stopped", 3}, {"xfs", "killed", 1},
+		{tieringRelease, "", "stopped", 1}, {tieringRelease, "", "killed", 1},
+		{tieringRelease, "ext4", "stopped", 1}, {tieringRelease, "ext4", "killed", 3},
+		{tieringRelease, "xfs", "stopped", 3}, {tieringRelease, "xfs", "killed", 1},
+		{claimsRelease, "", "killed", 1}, {claimsRelease, "ext4", "stopped", 1}, {claimsRelease, "xfs", "killed", 3},
 	} {
-		t.Run(fmt.Sprintf("%s-%s-%d", cmp.Or(c.fs, "files"), c.ending, c.replicas), func(t *testing.T) {
+		t.Run(fmt.Sprintf("%.7s-%s-%s-%d", c.commit, cmp.Or(c.fs, "files"), c.ending, c.replicas), func(t *testing.T) {
 			t.Parallel()
-			releasedVolume(t, c.fs, c.replicas, endings[c.ending])
+			releasedVolume(t, c.binary(t), c.fs, c.replicas, endings[c.ending])
 		})
 	}
 }
 
-func releasedVolume(t *testing.T, fs string, replicas int, end func(*instance)) {
+func releasedVolume(t *testing.T, old, fs string, replicas int, end func(*instance)) {
 	b, frozen := newLocalBucket(t), replicas == 1
 	manifest := withFS(smallWithClass(fmt.Sprintf("{replicas: %d}", replicas)), fs)
-	i := startProgram(t, tieringRelease.binary(t), filepath.Join(tempDir(t), "dev"), manifest, b.flag)
+	i := startProgram(t, old, filepath.Join(tempDir(t), "dev"), manifest, b.flag)
 	first := i.inVolume(fmt.Sprintf(overwriteFile, 48))
 	i.mustRun("snapshot", "create", "data-db-0", "--name", "first", "--dir", i.dir)
 	second := i.inVolume(fmt.Sprintf(overwriteFile, 20))
@@ -170,16 +173,18 @@ func releasedVolume(t *testing.T, fs string, replicas int, end func(*instance)) 
 func TestReleasedBucket(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	for name, end := range endings {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			releasedBucket(t, end)
-		})
-	}
+	eachBucketRelease(t, func(t *testing.T, old string) {
+		for name, end := range endings {
+			t.Run(name, func(t *testing.T) {
+				t.Parallel()
+				releasedBucket(t, old, end)
+			})
+		}
+	})
 }
 
-func releasedBucket(t *testing.T, end func(*instance)) {
-	old, b, dir := tieringRelease.binary(t), newLocalBucket(t), tempDir(t)
+func releasedBucket(t *testing.T, old string, end func(*instance)) {
+	b, dir := newLocalBucket(t), tempDir(t)
 	recoveryKey := filepath.Join(dir, "recovery.key")
 	public, err := exec.Command(old, "key", "new", recoveryKey).Output()
 	require.NoError(t, err)
@@ -228,7 +233,10 @@ func releasedBucket(t *testing.T, end func(*instance)) {
 func TestReleasedReplicasShareABucket(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	old := tieringRelease.binary(t)
+	eachBucketRelease(t, replicasShareABucket)
+}
+
+func replicasShareABucket(t *testing.T, old string) {
 	for name, binaries := range map[string]struct{ followers, owner string }{
 		"new-owner": {old, programs.Remora}, "old-owner": {programs.Remora, old},
 	} {

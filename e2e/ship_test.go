@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -166,4 +168,41 @@ func TestShippedLog(t *testing.T) {
 	there = i.startRestored(bucket, "{}")
 	require.Equal(t, "last\n", there.inVolume("cat *"))
 	there.stop()
+}
+
+// TestAdviceForALostSegment follows the advice of bucket verify, without restarting the pod. The
+// newest state must then be restorable again.
+func TestAdviceForALostSegment(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	needRoot(t)
+	b := newLocalBucket(t)
+	i := startProgram(t, programs.Remora, filepath.Join(tempDir(t), "dev"), smallWithClass("{replicas: 1, ship: 1s}"), b.flag)
+	write := func() (sum string) {
+		before := time.Now()
+		i.waitForShippedLog(time.Time{})
+		sum = i.inVolume(fmt.Sprintf(overwriteFile, 1))
+		i.waitForShippedLog(before)
+		return sum
+	}
+	write()
+	known := b.objects.Keys()
+	write()
+	segments := slices.DeleteFunc(b.objects.Keys(), func(key string) bool {
+		return !strings.Contains(key, "/log/") || slices.Contains(known, key)
+	})
+	write()
+	require.NoError(t, b.objects.Delete(t.Context(), segments[0]))
+	advice, err := i.supervised.Command(time.Minute, "bucket", "verify", "data-db-0", "--dir", i.dir)
+	require.Error(t, err)
+	require.Contains(t, string(advice), "`remora snapshot create --full data-db-0`")
+
+	i.mustRun("snapshot", "create", "--full", "data-db-0", "--dir", i.dir)
+	want := write()
+	require.Eventually(t, func() bool { // the new base is taken in the background
+		out, _ := i.supervised.Command(time.Minute, "bucket", "verify", "data-db-0", "--dir", i.dir) // the old base stays corrupt
+		return strings.Contains(string(out), "the log after it")
+	}, startLimit, 250*time.Millisecond)
+	i.stop()
+	i.requireRestores(b, "", want, "data-db-0")
 }

@@ -53,13 +53,15 @@ func TestReleased(t *testing.T) {
 	now, err := of("../..", true)
 	require.NoError(t, err)
 	first := []string{"annotation", "command", "environment", "exit", "flag", "http", "json", "metric", "object", "socket"}
+	all := append(first, "class", "column", "go", "key", "reason", "flag kubectl-remora")
 	for _, release := range []struct {
 		commit string
 		update func(string) string // applies the intended changes since
 		kinds  []string
 	}{
 		{"422d8e9", func(list string) string { return threeCopies(moved.Replace(list)) }, first},
-		{"05cf93a", moved.Replace, append(first, "class", "column", "go", "key", "reason", "flag kubectl-remora")},
+		{"05cf93a", moved.Replace, all},
+		{"78c6fe2b", strings.Clone, all},
 	} {
 		t.Run(release.commit, func(t *testing.T) {
 			b, err := os.ReadFile("released/" + release.commit + ".txt")

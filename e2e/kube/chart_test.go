@@ -4,6 +4,7 @@ package kube
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -58,6 +59,9 @@ func (s *space) configure(values string) {
 	s.awaitOldPods()
 }
 
+var releasedWithChart = flag.String("released-chart", "78c6fe2b",
+	"Git commit of the release that TestUpgradeFromReleasedChart upgrades from; 05cf93a or later")
+
 // TestUpgradeFromReleasedChart upgrades the chart of the latest release under load, and rolls it back.
 // Each version's controller must also be able to take a snapshot with the other version's sidecar.
 func TestUpgradeFromReleasedChart(t *testing.T) {
@@ -67,7 +71,7 @@ func TestUpgradeFromReleasedChart(t *testing.T) {
 	const image, chart, releasedChart = "remora:released", "manifests/chart", "bin/e2e-released/tree/manifests/chart"
 	s := newSpace(t)
 	s.helm("lint", "--strict", "--kube-version", binaries.Version, chart)
-	s.loadReleased("05cf93a", image)
+	s.loadReleased(*releasedWithChart, image)
 	s.system("delete", "crd", "volumes.remora.dev") // first, because the controller removes the finalizers
 	s.system("delete", "-k", filepath.Join(s.k.root, "bin", "e2e-kustomize"), "--ignore-not-found")
 	t.Cleanup(func() {
@@ -82,6 +86,7 @@ func TestUpgradeFromReleasedChart(t *testing.T) {
 	s.apply(strings.Replace(statefulSet("host", 1, writerContainer("data", "-pause", "20ms")),
 		"containers:", "hostNetwork: true, containers:", 1))
 	s.waitForWrites(s.ready("host-0"))
+	hostReplicas := new(s.object("data-host-0").Volume()).DesiredReplicas()
 	first := s.ready("db-0")
 	require.Equal(t, image, first.Spec.InitContainers[0].Image)
 	undisturbed := func(step string) {
@@ -100,9 +105,9 @@ func TestUpgradeFromReleasedChart(t *testing.T) {
 	s.helm("upgrade", "remora", chart, "--reuse-values", "--set", "image="+*remoraName)
 	undisturbed("upgraded")
 
-	// The release gave a hostNetwork pod one replica. The volume keeps that count until it is changed.
+	// Older releases gave a hostNetwork pod one replica. The volume keeps its count until it is changed.
 	s.successor("host-0", *remoraName)
-	require.Equal(t, 1, new(s.object("data-host-0").Volume()).DesiredReplicas())
+	require.Equal(t, hostReplicas, new(s.object("data-host-0").Volume()).DesiredReplicas())
 	s.kubectl("patch", "volumes.remora.dev", "data-host-0", "--type=merge", "-p", `{"spec":{"replicas":3}}`)
 	s.inSync("data-host-0", 3)
 	s.kubectl("delete", "statefulset", "host", "--cascade=foreground")
