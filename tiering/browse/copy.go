@@ -3,7 +3,6 @@ package browse
 import (
 	"context"
 	"errors"
-	"fmt"
 	"sync"
 
 	"golang.org/x/sync/errgroup"
@@ -30,7 +29,8 @@ func (b *Browser) FSType(ctx context.Context, n pack.Number) (fsType string, _ e
 
 // Copy uploads a stored snapshot as the snapshot of another volume, with that volume's keys. The copy
 // has only the live blocks, so it reveals nothing that was overwritten or deleted earlier. Copy sets
-// Store, Class, Size and Time in to. A repeated call reuses the packs of an interrupted one.
+// Store, Class, Size and Time in to. A repeated call reuses the packs of an interrupted one,
+// or starts over if that one copied another snapshot. The target must exist only in the bucket.
 func (b *Browser) Copy(ctx context.Context, n pack.Number, to upload.Config) (pack.Snapshot, error) {
 	from, err := b.snapshot(ctx, n)
 	if err != nil {
@@ -42,8 +42,15 @@ func (b *Browser) Copy(ctx context.Context, n pack.Number, to upload.Config) (pa
 		return owner.Salt, err
 	})
 	to.Store, to.Class, to.Size, to.Time = source, from.Class, from.Size, from.Time
-	return upload.Run(ctx, to)
+	s, err := upload.Run(ctx, to)
+	if errors.Is(err, errOtherSnapshot) || errors.Is(err, upload.ErrNotOwner) || errors.Is(err, upload.ErrOvertaken) {
+		to.Unrelated = true
+		return upload.Run(ctx, to)
+	}
+	return s, err
 }
+
+var errOtherSnapshot = errors.New("the target of a copy contains another snapshot")
 
 // reencrypted is an upload.Source that presents a stored snapshot under other keys.
 type reencrypted struct {
@@ -60,7 +67,7 @@ func (s *reencrypted) Each(visit func(key, value []byte) error) error {
 
 // Seals is needed only to find the changes since an earlier snapshot, and a copy has none.
 func (*reencrypted) Seals(record.BlobID, uint32, uint32) ([]record.Seal, error) {
-	return nil, fmt.Errorf("the target of a copy contains another snapshot: %w", errors.ErrUnsupported)
+	return nil, errOtherSnapshot
 }
 
 // Prefetch downloads small files concurrently.

@@ -1,6 +1,7 @@
 package pack
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -16,6 +17,11 @@ type Position struct {
 	Index record.Index `json:"index"` // index in the volume's log
 	Owner
 	Seq record.Seq `json:"seq"`
+}
+
+// After reports whether p is later than q in the history of one volume.
+func (p Position) After(q Position) bool {
+	return cmp.Or(cmp.Compare(p.Epoch, q.Epoch), cmp.Compare(p.Incarnation, q.Incarnation), cmp.Compare(p.Seq, q.Seq)) > 0
 }
 
 // Manifest describes one snapshot: the position that it captures, and the packs and metadata pages

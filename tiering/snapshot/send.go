@@ -101,16 +101,18 @@ func (q *Queue) sentBefore(ctx context.Context, f *store.Frozen) (none pack.Snap
 	if entry, err := Named(c, f.Name); err == nil && entry.Time.Equal(f.Time) {
 		return entry, nil
 	}
-	// Eviction relies on snapshots being in chronological order. A frozen state can be out of order
-	// only if a disk error prevented it from being dropped.
-	if newest := c.Newest(); newest != nil && newest.Time.After(f.Time) {
-		m, err := q.Catalogue().Manifest(ctx, newest.Number)
-		if err == nil && m.Position.Epoch == f.Change.Epoch && m.Position.Seq > f.Change.Seq {
-			err = upload.ErrOvertaken
-		}
-		return none, err
+	if c.Newest() == nil {
+		return none, nil
 	}
-	return none, nil
+	// upload.Begin checks the order, too, but only after it has superseded another node's upload. It
+	// also decides what a manifest that cannot be read means.
+	newest, err := q.Catalogue().Manifest(ctx, c.Newest().Number)
+	if err != nil {
+		return none, nil
+	}
+	return none, f.Use(func(st *store.FrozenState) error {
+		return upload.CheckSuccessor(image{st, ctx, q}, newest.Position)
+	})
 }
 
 // failed records a failed upload and aborts the snapshot if a retry cannot help. If the bucket

@@ -28,9 +28,14 @@ func Begin(ctx context.Context, cfg Config) (*Upload, error) {
 		return nil, err
 	}
 	begun, err := u.catalogue.Begin(ctx, catalogue.Request{Name: cfg.Name, Owner: owner, Names: cfg.Names,
-		Full: cfg.Full, Automatic: cfg.Automatic,
+		Full: cfg.Full || cfg.Unrelated, Automatic: cfg.Automatic,
 		SnapshotName: cfg.SnapshotName, Schedule: cfg.Schedule, Time: cfg.Time,
-		Admit: func(last pack.Owner) error { return Admit(cfg.Store, owner, last) }})
+		Admit: func(last pack.Owner) error {
+			if cfg.Unrelated {
+				return nil
+			}
+			return Admit(cfg.Store, owner, last)
+		}})
 	if err != nil {
 		return nil, err
 	}
@@ -38,10 +43,17 @@ func Begin(ctx context.Context, cfg Config) (*Upload, error) {
 	if begun.Base == 0 || cfg.Full || begun.NewOwner {
 		err = u.writePointer(ctx)
 	}
-	if err == nil && len(begun.Inherited) > 0 {
-		err = u.inherit(ctx, begun, owner)
+	if err != nil || cfg.Unrelated {
+		return u, err
 	}
-	return u, err
+	base, err := u.readBase(ctx, &begun)
+	if err != nil {
+		return u, err
+	}
+	if err := checkOrder(base.Position, cfg.Store.Position()); err != nil || len(begun.Inherited) == 0 {
+		return u, err
+	}
+	return u, u.inherit(ctx, begun, base, owner)
 }
 
 // Admit rejects an owner that has been replaced, and a clone of the volume whose history has
@@ -73,33 +85,36 @@ func (u *Upload) writePointer(ctx context.Context) error {
 	return err
 }
 
+// readBase returns the manifest of the newest stored snapshot, or an empty one if there is no usable
+// manifest. It removes the packs that may be about to disappear from begun.Inherited.
+func (u *Upload) readBase(ctx context.Context, begun *catalogue.Begun) (*pack.Manifest, error) {
+	if begun.Base == 0 {
+		return &pack.Manifest{}, nil
+	}
+	m, err := u.catalogue.Manifest(ctx, begun.Base)
+	if err == nil || !u.unusable(err) {
+		return m, err
+	}
+	if errors.Is(err, bucket.ErrNotFound) && !begun.BaseHasColdData {
+		// The base may be in the middle of its deletion from a full bucket, which removes the
+		// manifest first and the packs afterwards.
+		begun.Inherited = slices.DeleteFunc(begun.Inherited, func(r pack.Range) bool { return r.Upload <= begun.Base })
+	}
+	return &pack.Manifest{}, nil
+}
+
 // inherit determines which existing packs and pages the upload reuses. If the same owner took the
 // newest snapshot, that snapshot's position shows what has changed. After a change of owner, the
 // snapshot may contain records that the volume has since lost, so the blocks are compared instead.
-func (u *Upload) inherit(ctx context.Context, begun catalogue.Begun, owner pack.Owner) error {
-	base := &pack.Manifest{}
-	if begun.Base != 0 {
-		if m, err := u.catalogue.Manifest(ctx, begun.Base); err == nil {
-			base = m
-		} else if !u.unusable(err) {
-			return err
-		} else if errors.Is(err, bucket.ErrNotFound) && !begun.BaseHasColdData {
-			// The base may be in the middle of its deletion from a full bucket, which removes the
-			// manifest first and the packs afterwards.
-			begun.Inherited = slices.DeleteFunc(begun.Inherited,
-				func(r pack.Range) bool { return r.Upload <= begun.Base })
-		}
-	}
+func (u *Upload) inherit(ctx context.Context, begun catalogue.Begun, base *pack.Manifest, owner pack.Owner) error {
 	if begun.Resumes || !base.Position.Equal(owner) {
 		return u.reconcile(ctx, begun.Inherited, base)
 	}
 	u.since = meta.Change{Epoch: base.Position.Epoch, Seq: base.Position.Seq}
-	if !later(u.since, applied(u.cfg.Store.Position())) { // otherwise Finish returns ErrOvertaken
-		if due, err := u.usageCheckDue(base); err != nil {
-			return err
-		} else if due {
-			return u.reconcile(ctx, begun.Inherited, base)
-		}
+	if due, err := u.usageCheckDue(base); err != nil {
+		return err
+	} else if due {
+		return u.reconcile(ctx, begun.Inherited, base)
 	}
 	u.packs, u.deadBlocks = slices.Clone(base.Packs), base.DeadBlocks
 	for _, p := range base.Pages {

@@ -3,7 +3,6 @@ package upload
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"log/slog"
 	"time"
@@ -21,7 +20,7 @@ import (
 )
 
 // ErrOvertaken means that the bucket has a snapshot of a later state. Snapshots must be stored in
-// chronological order.
+// the order of their states.
 var ErrOvertaken = errors.New("the bucket already has a snapshot of a later point in time")
 
 // Config configures an upload.
@@ -33,6 +32,9 @@ type Config struct {
 	Class  string     // class of the volume
 	Size   int64      // volume size in bytes; 0 means unlimited
 	Full   bool       // upload everything instead of only the changes
+	// Unrelated means that the earlier uploads were of another history, so the upload neither reuses
+	// nor has to follow them. It must not be set for a volume that has replicas.
+	Unrelated bool
 	// Automatic marks a snapshot that no user requested, such as one that allows eviction.
 	Automatic bool
 	// SnapshotName and Schedule are recorded in the catalog. Both may be empty.
@@ -105,10 +107,6 @@ func (u *Upload) Number() pack.Number { return u.number }
 
 // content uploads the blocks that the bucket does not have yet.
 func (u *Upload) content(ctx context.Context) error {
-	if at := applied(u.cfg.Store.Position()); later(u.since, at) {
-		return fmt.Errorf("%w: epoch/sequence is %d/%d in the bucket and %d/%d in this snapshot",
-			ErrOvertaken, u.since.Epoch, u.since.Seq, at.Epoch, at.Seq)
-	}
 	for after := []byte(nil); ; {
 		wants, next, err := u.changes(ctx, after)
 		if err == nil {
