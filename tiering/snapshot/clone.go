@@ -25,6 +25,11 @@ func (q *Queue) Clone(ctx context.Context, dir *diskdir.Dir, p Place) (diskdir.I
 		return 0, err
 	}
 	defer func() { _ = q.Cancel(st.Name) }() // fails if the state is gone or the replica is closing
+	if p.CheckFrozen != nil {
+		if err := p.CheckFrozen(ctx); err != nil {
+			return 0, err
+		}
+	}
 	id, err := p.createIn(dir, func() (at store.Checkpoint, _ error) {
 		err := q.Read(ctx, st.Time, func(im cachefs.Image) error {
 			from := im.(image)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/rand"
+	"errors"
 	mrand "math/rand/v2"
 	"testing"
 
@@ -44,6 +45,11 @@ func TestClone(t *testing.T) {
 			AwaitCommitted: func(ctx context.Context) error { return h.Volume().Sync(ctx, &cachefs.Caller{}) }})
 		_, err = q.Clone(interrupted, dir, place)
 		require.ErrorIs(t, err, context.Canceled)
+
+		refused := place
+		refused.CheckFrozen = func(context.Context) error { return errors.ErrUnsupported }
+		_, err = q.Clone(t.Context(), dir, refused)
+		require.ErrorIs(t, err, errors.ErrUnsupported)
 
 		was := h.Now()
 		id, err := q.Clone(t.Context(), dir, place)

@@ -31,6 +31,8 @@ type Place struct {
 	// Origin, if set, makes the restore lazy: CreateReplica restores only the metadata, and the
 	// replica later fetches its data from this snapshot.
 	Origin *pack.Origin
+	// CheckFrozen, if set, is called by Queue.Clone once the source is frozen. An error ends the clone.
+	CheckFrozen func(context.Context) error
 	// CacheBytes is the size of the metadata cache during the restore; 0 means the store's default.
 	CacheBytes int64
 	// AcceptDataLoss, if set, lets the restore complete although packs are missing or corrupt. It

@@ -80,6 +80,7 @@ func (s *Service) clone(ctx context.Context, a authority.Assigned) error {
 	if err != nil {
 		return err
 	}
+	place.CheckFrozen = func(ctx context.Context) error { return s.checkCloneSize(ctx, a.CloneOf, o.Size) }
 	d, err := s.cfg.Host.DiskForNew(ctx, &o)
 	if err != nil {
 		return err
@@ -97,6 +98,19 @@ func (s *Service) clone(ctx context.Context, a authority.Assigned) error {
 		return nil
 	})
 	return err
+}
+
+// checkCloneSize returns an error if the source has been expanded beyond the size of its clone.
+func (s *Service) checkCloneSize(ctx context.Context, source string, size int64) error {
+	from, err := s.cfg.Objects.Get(ctx, source)
+	if err != nil {
+		return fmt.Errorf("read the size of Volume %s: %w", source, err)
+	}
+	if from.Size > size {
+		return fmt.Errorf("the source has grown to %s, but the claim requests %s; fix: recreate the claim with at least %[1]s",
+			v1alpha1.FormatSize(from.Size), v1alpha1.FormatSize(size))
+	}
+	return nil
 }
 
 func (s *Service) placeOfClone(ctx context.Context, o v1alpha1.Volume, encrypted bool) (p snapshot.Place, err error) {
