@@ -26,6 +26,7 @@ func (s *sidecar) health() health.Process {
 	p.Background, _ = s.background.Totals()
 	for i := range p.Replicas {
 		p.Replicas[i].Recalled = s.backup.Recalled(p.Replicas[i].Volume)
+		p.Replicas[i].Independent = s.backup.Independent(p.Replicas[i].Volume)
 	}
 	for _, v := range s.volumes {
 		st, usage, log := v.status(), v.usage(), v.backup.LogHealth()

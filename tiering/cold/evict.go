@@ -64,6 +64,7 @@ func (t *Tier) Round(ctx context.Context) (res Result, err error) {
 		if o := t.origin.Load(); o != nil && !o.leaving {
 			t.warn(ctx, "cannot check the pin on the restored snapshot, retrying", o.repin(ctx, t.cfg.Name))
 		}
+		t.warn(ctx, "cannot release the source snapshot of a removed replica, retrying", t.releaseAbandonedOrigin(ctx))
 		r := &round{t: t, s: s, from: t.pinned, checked: map[pack.ID]bool{}}
 		if idle {
 			err = r.evictIdle(ctx)

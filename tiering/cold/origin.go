@@ -28,17 +28,14 @@ type origin struct {
 	leaving   bool // the pin was released on purpose; guarded by Tier.rounding
 }
 
-func readOrigin(cfg *Config) (*origin, error) {
-	path := cfg.FS.PathJoin(cfg.Dir, pack.OriginFile)
-	f, err := cfg.FS.Open(path)
+// readOrigin reads an origin file. It returns nil if the file does not exist.
+func readOrigin(cfg *Config, path string) (*origin, error) {
+	b, err := readFile(cfg.FS, path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
-	} else if err != nil {
-		return nil, err
 	}
-	b, err := io.ReadAll(f)
 	o := &origin{}
-	if err = errors.Join(err, f.Close()); err == nil {
+	if err == nil {
 		o.Origin, err = pack.OpenOrigin(b, cfg.Catalogue.Keys)
 	}
 	o.source = &catalogue.Client{Bucket: cfg.Catalogue.Bucket, Volume: o.Volume, Now: cfg.Catalogue.Now}
@@ -49,6 +46,15 @@ func readOrigin(cfg *Config) (*origin, error) {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	return o, nil
+}
+
+func readFile(from disk.FS, path string) ([]byte, error) {
+	f, err := from.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	b, err := io.ReadAll(f)
+	return b, errors.Join(err, f.Close())
 }
 
 var errNoOrigin = errors.New("the source volume was not found in this bucket; check the bucket URL")
@@ -110,6 +116,7 @@ func (t *Tier) leaveOrigin(ctx context.Context, s *store.Store) error {
 	}
 	t.origin.Store(nil)
 	t.cfg.Logger.Info("lazy restore complete, released the source snapshot")
+	errShared := t.unshareOrigin(t.cfg.ID)
 	err := t.cfg.FS.Remove(t.cfg.FS.PathJoin(t.cfg.Dir, pack.OriginFile))
-	return errors.Join(err, disk.SyncDir(t.cfg.FS, t.cfg.Dir))
+	return errors.Join(errShared, err, disk.SyncDir(t.cfg.FS, t.cfg.Dir))
 }

@@ -64,11 +64,22 @@ func (t *Tier) choose(ctx context.Context, s *store.Store, c *pack.Catalogue) (*
 	if err != nil {
 		return nil, err
 	}
-	if ok, err := hasEvicted(newest, s); ok || err != nil {
-		return newest, err
+	suitable, err := hasEvicted(newest, s)
+	if err != nil {
+		return nil, err
 	}
-	if n := c.PinnedBy(t.cfg.ID); n != 0 {
-		return t.snapshot(ctx, n)
+	if n := c.PinnedBy(t.cfg.ID); n != 0 && n != newest.Number {
+		pinned, err := t.snapshot(ctx, n)
+		// An older release may have stored an earlier state under a higher number.
+		outOfOrder := err == nil && pinned.Position.After(newest.Position) && s.Counts().EvictedBytes > 0
+		if !suitable || outOfOrder || err != nil && !isLost(err) {
+			return pinned, err
+		}
+	} else if n != 0 {
+		return newest, nil
+	}
+	if suitable {
+		return newest, nil
 	}
 	if s.Counts().EvictedBytes > 0 && t.origin.Load() == nil {
 		return t.findCovering(ctx, s, c)

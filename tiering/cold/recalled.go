@@ -1,8 +1,15 @@
 package cold
 
-// Recalled reports whether the replica no longer depends on the bucket: it has no limit, all of its
-// blocks are on disk, and it has released the snapshot that it was restored from.
+// Independent reports whether the replica needs no snapshot of another volume: it has no absent
+// blocks, and has released the snapshot that it was restored from.
+func (t *Tier) Independent() bool {
+	s := t.cfg.Replica.Store()
+	return s != nil && s.Complete() && t.origin.Load() == nil && !t.originUnreadable
+}
+
+// Recalled reports whether the replica no longer depends on the bucket: it is Independent, has no
+// limit, and all of its blocks are on disk.
 func (t *Tier) Recalled() bool {
 	s := t.cfg.Replica.Store()
-	return s != nil && !t.evicts() && t.origin.Load() == nil && s.Counts().EvictedBytes == 0 && t.unpinned.Load()
+	return s != nil && t.Independent() && !t.evicts() && s.Counts().EvictedBytes == 0 && t.unpinned.Load()
 }

@@ -2,12 +2,17 @@ package cold_test
 
 import (
 	"context"
+	"crypto/rand"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/disk"
+	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/bucketrepair"
 	"github.com/remora-storage/remora/tiering/catalogue"
+	"github.com/remora-storage/remora/tiering/cold"
+	"github.com/remora-storage/remora/tiering/pack"
 )
 
 // evicted returns a volume whose data exists only in snapshot 1.
@@ -97,4 +102,83 @@ func TestOtherPinsStayWithoutMembers(t *testing.T) {
 	v.limit.Store(block)
 	require.Positive(t, v.round().Evicted)
 	require.ErrorIs(t, v.client().Delete(t.Context(), 1, false), catalogue.ErrPinned)
+}
+
+func TestALazyRestoreIsIndependentOnlyAfterItsDownload(t *testing.T) {
+	c := threePacks(t).clone(true)
+	c.round()
+	require.False(t, c.tier.Independent())
+	require.NoError(t, c.tier.Fill(t.Context()))
+	require.False(t, c.tier.Independent(), "a power failure could still lose the downloaded blocks")
+	c.round()
+	require.True(t, c.tier.Independent())
+}
+
+func TestAnUnreadableOriginIsNoEvidence(t *testing.T) {
+	c := threePacks(t).clone(true)
+	dir := c.group.Store().Dir()
+	require.NoError(t, disk.ReplaceFile(c.fs, c.fs.PathJoin(dir, pack.OriginFile), []byte("corrupt")))
+	tier, err := cold.Open(cold.Config{Replica: c.group, ID: "owner", Catalogue: c.client(), FS: c.fs, Dir: dir,
+		Limit: c.limit.Load, Logger: quiet})
+	require.Error(t, err)
+	_, err = tier.Round(t.Context())
+	require.NoError(t, err)
+	require.False(t, tier.Recalled())
+}
+
+// TestTheOriginOfARemovedReplicaIsReleased lets one store play both replicas: first the restored one,
+// which never runs a round, and then one without an origin file.
+func TestTheOriginOfARemovedReplicaIsReleased(t *testing.T) {
+	v := threePacks(t)
+	c := v.clone(true)
+	members := []string{"first", "second"}
+	open := func(id, dir string) *cold.Tier {
+		tier, err := cold.Open(cold.Config{Replica: c.group, ID: id, Catalogue: c.client(), FS: c.fs, Dir: dir,
+			SharedDir: "shared", Members: func(context.Context) ([]string, error) { return members, nil },
+			Limit: c.limit.Load, Logger: quiet})
+		require.NoError(t, err)
+		return tier
+	}
+	open("first", c.group.Store().Dir())
+	second := open("second", "elsewhere")
+	deleteSource := func() error {
+		_, err := second.Round(t.Context())
+		require.NoError(t, err)
+		return v.client().Delete(t.Context(), 1, false)
+	}
+	members = []string{"second"}
+	require.ErrorIs(t, deleteSource(), catalogue.ErrPinned, "the replica has absent blocks")
+	members = []string{"first", "second"}
+	require.NoError(t, c.tier.Fill(t.Context()))
+	require.ErrorIs(t, deleteSource(), catalogue.ErrPinned, "the first replica may still read the source")
+	members = []string{"second"}
+	require.NoError(t, deleteSource())
+	left, err := c.fs.List("shared")
+	require.NoError(t, err)
+	require.Empty(t, left)
+}
+
+// TestAPinNeverMovesToAnEarlierState covers snapshots that an older release has stored out of order.
+func TestAPinNeverMovesToAnEarlierState(t *testing.T) {
+	ctx, v := t.Context(), threePacks(t)
+	earlier, err := v.client().Manifest(ctx, v.snapshot())
+	require.NoError(t, err)
+	v.create(4 * block)
+	later := v.snapshot()
+	v.limit.Store(block)
+	require.Positive(t, v.round().Evicted)
+
+	begun, err := v.client().Begin(ctx, catalogue.Request{Names: 1, Admit: func(pack.Owner) error { return nil }})
+	require.NoError(t, err)
+	earlier.Number, earlier.Packs, earlier.Pages = begun.Number, nil, nil // only its position matters
+	sealed, err := earlier.Seal(v.id.Manifest(begun.Number), v.sealing, rand.Reader)
+	require.NoError(t, err)
+	_, err = v.bucket.PutNew(ctx, v.id.Manifest(begun.Number), bucket.Bytes(sealed))
+	require.NoError(t, err)
+	_, err = v.client().Commit(ctx, earlier, 0)
+	require.NoError(t, err)
+
+	v.round()
+	require.ErrorIs(t, v.client().Delete(ctx, later, false), catalogue.ErrPinned)
+	v.readAll()
 }

@@ -84,7 +84,8 @@ func (t *Tier) Run(ctx context.Context) {
 			work.Go(func() { t.upload(ctx) })
 		}
 		since := time.Since(last)
-		needsUpkeep := !t.unpinned.Load() || t.origin.Load() != nil || t.usage.needsPruning()
+		needsUpkeep := !t.unpinned.Load() || t.origin.Load() != nil || t.originElsewhere.Load() ||
+			t.usage.needsPruning()
 		t.rounding.Lock()
 		due := t.findIdle(ctx) || since >= delay && t.excess() > 0 || since >= repinEvery && needsUpkeep
 		t.rounding.Unlock()

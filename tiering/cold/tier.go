@@ -14,6 +14,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/disk"
 	"github.com/remora-storage/remora/tiering/catalogue"
+	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/restore"
 )
 
@@ -51,6 +52,9 @@ type Config struct {
 	// Members returns the IDs of the volume's replicas; see catalogue.Move. It may be nil, in which
 	// case the replica moves only its own pin.
 	Members func(context.Context) ([]string, error)
+	// SharedDir is a directory that all replicas can access, through which they release the origin of
+	// a replica that was removed. It requires Members, and may be empty.
+	SharedDir string
 	// PeersRoom returns the free space, in bytes, of the fullest disk among the other replicas.
 	PeersRoom func() int64
 	// PeersHot returns the result of Hot on the owner, or nil if the owner is local or does not
@@ -81,6 +85,9 @@ type Tier struct {
 
 	timeout, yield time.Duration
 
+	originUnreadable bool        // the replica may have blocks that only its origin has
+	originElsewhere  atomic.Bool // another replica has shared an origin file
+
 	absent, fetches, failures atomic.Int64
 	reads, misses             atomic.Int64
 	downloaded                atomic.Int64 // bytes downloaded since the last round
@@ -103,8 +110,13 @@ func Open(cfg Config) (*Tier, error) {
 	t.warned = map[string]time.Time{}
 	t.timeout, t.yield = cmp.Or(cfg.Timeout, FetchTimeout), fillYield
 	t.demanded.Store(time.Now().UnixNano())
-	o, err := readOrigin(&cfg)
+	o, err := readOrigin(&cfg, cfg.FS.PathJoin(cfg.Dir, pack.OriginFile))
 	t.origin.Store(o)
+	t.originUnreadable = err != nil
+	t.originElsewhere.Store(len(t.otherOrigins()) > 0)
+	if err := t.shareOrigin(); err != nil {
+		cfg.Logger.Warn("cannot share the origin file; if this replica is lost, the source snapshot stays pinned", "err", err)
+	}
 	return t, err
 }
 

@@ -30,6 +30,10 @@ func TestPlantedBugs(t *testing.T) {
 			store + "undolog.go", "err := l.file.SyncData()", "err := error(nil)"},
 		{"T1 the origin is released while a frozen state needs it",
 			sim, "../cold/origin.go", " || len(s.Frozen()) > 0", ""},
+		{"T1 an earlier state is stored after a later one", ". -run TestAnEarlierStateIsNeverStoredLater",
+			"../upload/begin.go", "checkOrder(base.Position, cfg.Store.Position())", "error(nil)"},
+		{"T1 a pin moves to an earlier state", "../cold -run TestAPinNeverMovesToAnEarlierState", "../cold/pin.go",
+			"pinned.Position.After(newest.Position)", "false"},
 		{"T4 the store is blocked during the upload", "../cold -run TestNothingWaitsForTheBucket", "send.go",
 			"entry, err = upload.Run(ctx, cfg)", "err = q.cfg.Replica.Still(ctx, func(*store.Store) (err error) " +
 				"{ entry, err = upload.Run(ctx, cfg); return err })"},

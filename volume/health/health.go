@@ -36,6 +36,9 @@ type Replica struct {
 	Size int64 `json:"size,omitempty"`
 	// Recalled means that the replica evicts nothing, and has no data that is only in the bucket.
 	Recalled bool `json:"recalled,omitempty"`
+	// Independent means that the replica has all of its blocks, on disk or in the volume's own
+	// snapshots, and does not read a snapshot that the volume was restored from.
+	Independent bool `json:"independent,omitempty"`
 	// Written is the bytes of records that the replica has committed since it was opened. Only the
 	// node plugin receives it.
 	Written int64 `json:"written,omitempty"`

@@ -115,3 +115,9 @@ func (s *Service) Recalled(name string) bool {
 	v := s.ownVolume(name)
 	return v != nil && v.spec.Bucket.Class == "" // Attach gave the replica no tier
 }
+
+// Independent reports whether a replica no longer reads a snapshot that its volume was restored from.
+func (s *Service) Independent(name string) bool {
+	t := s.tiers.Get(name)
+	return t != nil && t.Independent()
+}

@@ -78,6 +78,7 @@ func (s *Service) tierConfig(g *replication.Group, o *v1alpha1.Volume) cold.Conf
 		cfg.Timeout, cfg.DeniedTimeout = clusterFetchTimeout, clusterDeniedTimeout
 		return cfg
 	}
+	cfg.SharedDir = s.cfg.KeyDir
 	cfg.Members = func(ctx context.Context) (ids []string, _ error) {
 		now, err := s.cfg.Objects.Get(ctx, name)
 		for _, m := range now.Members {
