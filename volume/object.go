@@ -98,12 +98,19 @@ func Protected(o *v1alpha1.VolumeObject) bool {
 func Revived(gone *v1alpha1.VolumeObject) *v1alpha1.VolumeObject {
 	o := gone.DeepCopy()
 	v := o.Volume()
+	o.Status.ID = gone.ID() // the status of a volume that was never mounted may not have it yet
 	o.ObjectMeta = metav1.ObjectMeta{Namespace: o.Namespace, Name: o.Name, Labels: o.Labels}
+	if class := gone.Annotations[v1alpha1.AnnotationBucketClass]; class != "" {
+		metav1.SetMetaDataAnnotation(&o.ObjectMeta, v1alpha1.AnnotationBucketClass, class)
+	}
 	o.Status.Conditions, o.Status.Copies, o.Status.Avoid = nil, "", nil
 	Store(o, v, time.Time{})
 	Protect(o)
 	return o
 }
+
+// IsRevived reports whether an object replaces an earlier one for the same volume.
+func IsRevived(o *v1alpha1.VolumeObject) bool { return o.ID() != string(o.UID) }
 
 // compareMembers orders two versions of a Volume's status by how recent their membership is.
 func compareMembers(a, b *v1alpha1.VolumeObjectStatus) int {

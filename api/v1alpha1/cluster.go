@@ -31,6 +31,12 @@ const (
 	AnnotationBudget = Group + "/budget"
 	// AnnotationBucketBudget on a namespace limits the bytes that it stores in each bucket.
 	AnnotationBucketBudget = Group + "/bucket-budget"
+	// AnnotationBucketClass on a Volume names the first class through which the volume could store
+	// snapshots. The controller sets it, and then never deletes the volume's key.
+	AnnotationBucketClass = Group + "/bucket-class"
+	// AnnotationBucketMoved on a VolumeClass confirms that its snapshots were copied to the bucket
+	// whose URL is the value. spec.bucket.url may then change to that URL.
+	AnnotationBucketMoved = Group + "/bucket-moved"
 	// KeysNamespace holds the encryption keys of volumes and the tombstones of deleted volumes.
 	// Uninstalling Remora does not delete this namespace.
 	KeysNamespace = "remora-keys"
@@ -86,6 +92,9 @@ type ClusterStatus struct {
 	// Source is the claim's dataSource, for as long as the volume depends on it.
 	// +optional
 	Source SourceStatus `json:"source,omitzero"`
+	// Independent is set once every replica of a lazily restored volume has reported that it no longer
+	// reads the snapshot that the volume was restored from. That snapshot is kept until then.
+	Independent bool `json:"independent,omitempty"`
 	// Limits are the I/O limits in effect, from the spec, the class and the installation.
 	// +optional
 	Limits IOLimits `json:"limits,omitzero"`

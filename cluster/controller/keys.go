@@ -7,11 +7,14 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
+	apimeta "k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/volume"
+	"github.com/remora-storage/remora/volume/needs"
 )
 
 // ensureKeysNamespace creates the namespace for key backups, and its role bindings. They are not in
@@ -20,18 +23,25 @@ func (c *controller) ensureKeysNamespace(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	objects := []client.Object{&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.KeysNamespace}}}
-	for role, account := range map[string]string{"remora-keys-reader": "remora-node", "remora-keys-writer": leaseName} {
-		objects = append(objects, &rbacv1.RoleBinding{
-			ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.KeysNamespace, Name: c.cfg.Namespace + "-" + account},
-			RoleRef:    rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: role},
-			Subjects:   []rbacv1.Subject{{Kind: rbacv1.ServiceAccountKind, Namespace: c.cfg.Namespace, Name: account}}})
-	}
+	objects = append(objects, c.keysBinding("remora-keys-reader", "remora-node"), c.keysBinding("remora-keys-writer", leaseName))
 	for _, o := range objects {
 		if err := client.IgnoreAlreadyExists(c.live.Create(ctx, o)); err != nil {
 			return fmt.Errorf("set up namespace %s: %w", v1alpha1.KeysNamespace, err)
 		}
 	}
+	// Only the deletion of classes depends on this role, so outdated RBAC rules must not stop failover.
+	if err := c.live.Create(ctx, c.keysBinding("remora-tombstones-reader", "remora-webhook")); client.IgnoreAlreadyExists(err) != nil {
+		c.cfg.Logger.Warn("cannot let the webhook list tombstones; apply the RBAC rules of this version", "err", err)
+	}
 	return nil
+}
+
+// keysBinding grants a ClusterRole in the keys namespace to one of Remora's service accounts.
+func (c *controller) keysBinding(role, account string) *rbacv1.RoleBinding {
+	return &rbacv1.RoleBinding{
+		ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.KeysNamespace, Name: c.cfg.Namespace + "-" + account},
+		RoleRef:    rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: role},
+		Subjects:   []rbacv1.Subject{{Kind: rbacv1.ServiceAccountKind, Namespace: c.cfg.Namespace, Name: account}}}
 }
 
 // create creates an object. If that fails in the keys namespace, create recreates the namespace for
@@ -60,6 +70,16 @@ func (c *controller) dropKey(ctx context.Context, record *corev1.ConfigMap) erro
 	t, err := volume.ParseTombstone(record)
 	if err != nil {
 		return err
+	}
+	// The rules do not see Snapshots, which are the only record if an older release took them through
+	// another class than the Volume's.
+	var snapshots v1alpha1.List[v1alpha1.Snapshot]
+	if err := c.live.List(ctx, &snapshots, client.InNamespace(t.Volume.Namespace)); err != nil && !apimeta.IsNoMatchError(err) {
+		return err
+	}
+	if need, keep := needs.Derive(needs.Objects{Snapshots: snapshots.Items}).Key(t.Volume.ID()); keep {
+		c.recordEvent(ctx, record, rules.KeyKept(t.Volume, need))
+		return c.live.Delete(ctx, record)
 	}
 	for _, namespace := range []string{c.cfg.Namespace, v1alpha1.KeysNamespace} {
 		var key corev1.Secret

@@ -142,6 +142,8 @@ func ReadClasses(ctx context.Context, from client.Reader) (map[string]v1alpha1.V
 		err = errors.Join(err, kruntime.DefaultUnstructuredConverter.FromUnstructured(fields, &class.ClusterPolicy))
 		// A value of the wrong type is left out. The webhook refuses the pods of such a class.
 		class.EvictAfter, _ = fields["evictAfter"].(string)
+		sealing, _ := fields["sealing"].(string)
+		class.Sealing = v1alpha1.Sealing(sealing)
 		if size, set := fields["evictAbove"]; set {
 			class.EvictAbove = fmt.Sprint(size)
 		}

@@ -22,7 +22,7 @@ const mebibyte = 1 << 20
 // newColdSpace returns a space whose class, named like the space, has a bucket and the given fields.
 func newColdSpace(t *testing.T, fields string) (*backup, *space) {
 	b, s := newBackup(t), newFaultySpace(t)
-	t.Cleanup(func() { // a class with cold data can only be deleted after its volumes
+	t.Cleanup(func() { // the volumes must stop before their bucket does
 		if t.Failed() {
 			return
 		}
@@ -30,10 +30,6 @@ func newColdSpace(t *testing.T, fields string) (*backup, *space) {
 		defer cancel()
 		_, err := s.k.run(ctx, "", "-n", s.name, "delete", "statefulsets,pods,pvc,volumes.remora.dev", "--all")
 		require.NoError(t, err)
-		require.Eventually(t, func() bool {
-			_, err := s.k.run(ctx, "", "delete", "volumeclass", s.name, "--ignore-not-found")
-			return err == nil
-		}, time.Minute, time.Second, "the class cannot be deleted")
 	})
 	s.backedClass(b, fields)
 	return b, s

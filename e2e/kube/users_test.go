@@ -198,6 +198,8 @@ func (s *space) class(name, spec string) {
 	s.t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 		defer cancel()
+		// The class goes before the namespace. The label exempts it from the webhook, which would keep it.
+		_, _ = s.k.run(ctx, "", "label", "--overwrite", "volumeclass", name, "remora.dev/revision=none")
 		_, _ = s.k.run(ctx, "", "delete", "volumeclass", name, "--ignore-not-found")
 	})
 	_, err := s.k.run(s.t.Context(), fmt.Sprintf(`{apiVersion: remora.dev/v1alpha1, kind: VolumeClass, metadata: {name: %s}, spec: %s}`, name, spec), "apply", "-f", "-")

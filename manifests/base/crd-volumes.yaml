@@ -231,8 +231,9 @@ spec:
                       credentials and the eviction limits.
                     type: string
                   unpin:
-                    description: Unpin lists removed replicas whose pins the controller
-                      has yet to drop from the bucket.
+                    description: |-
+                      Unpin lists removed replicas whose pins the controller has yet to drop from the bucket. The
+                      volume's own ID stands for its pin on the snapshot that it was restored from.
                     items:
                       type: string
                     type: array
@@ -391,6 +392,11 @@ spec:
               incarnation:
                 format: int64
                 type: integer
+              independent:
+                description: |-
+                  Independent is set once every replica of a lazily restored volume has reported that it no longer
+                  reads the snapshot that the volume was restored from. That snapshot is kept until then.
+                type: boolean
               keyID:
                 type: string
               limits:

@@ -40,7 +40,7 @@ rules:
 # survives an uninstall.
 - {apiGroups: [""], resources: [namespaces], verbs: [create]}
 - {apiGroups: [rbac.authorization.k8s.io], resources: [rolebindings], verbs: [create]}
-- {apiGroups: [rbac.authorization.k8s.io], resources: [clusterroles], resourceNames: [remora-keys-reader, remora-keys-writer], verbs: [bind]}
+- {apiGroups: [rbac.authorization.k8s.io], resources: [clusterroles], resourceNames: [remora-keys-reader, remora-keys-writer, remora-tombstones-reader], verbs: [bind]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -64,6 +64,13 @@ kind: RoleBinding
 metadata: {name: remora-controller, namespace: remora-system, labels: {app.kubernetes.io/component: copies}}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: remora-controller}
 subjects: [{kind: ServiceAccount, name: remora-controller, namespace: remora-system}]
+---
+# Bound to the webhook in the namespace remora-keys, to keep the classes of deleted volumes.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {name: remora-tombstones-reader, labels: {app.kubernetes.io/component: copies}}
+rules:
+- {apiGroups: [""], resources: [configmaps], verbs: [list]}
 ---
 # These two roles are bound only in the namespace remora-keys: the reader role to the node plugin,
 # and the writer role to the controller.

@@ -69,9 +69,9 @@ func (c *Client) Add(ctx context.Context, g Group) error {
 	})
 }
 
-// Delete removes a group and its snapshots, or returns catalogue.ErrNoSnapshot. After any other
-// error, the group may be marked as Deleting: it can no longer be restored, and the next Delete or
-// Prune continues. In a bucket that stays full, Delete frees the space and returns
+// Delete removes a group and its snapshots, or returns catalogue.ErrNoSnapshot or ErrInUse. After any
+// other error, the group may be marked as Deleting: it can no longer be restored, and the next Delete
+// or Prune continues. In a bucket that stays full, Delete frees the space and returns
 // catalogue.ErrStillListed.
 func (c *Client) Delete(ctx context.Context, name string) error {
 	var g *Group
@@ -86,6 +86,9 @@ func (c *Client) Delete(ctx context.Context, name string) error {
 				return fmt.Errorf("%s: volume %s: %w", name, m.Volume, err)
 			}
 		}
+		if err := c.checkGroup(ctx, g, opened); err != nil {
+			return err
+		}
 		g.Deleting, sources = true, opened
 		return nil
 	})
@@ -94,7 +97,7 @@ func (c *Client) Delete(ctx context.Context, name string) error {
 	} else if err != nil && (sources == nil || !errors.Is(err, bucket.ErrNoRoom)) {
 		return err
 	}
-	if err := deleteMembers(ctx, sources, g); err != nil {
+	if err := c.deleteMembers(ctx, sources, g); err != nil {
 		return err
 	}
 	err = c.edit(ctx, func(inv *Inventory) error {
@@ -109,11 +112,15 @@ func (c *Client) Delete(ctx context.Context, name string) error {
 
 // deleteMembers deletes the snapshots of a group. In a full bucket it makes a second pass, because
 // deleting a later member may free the space needed to update an earlier member's catalog.
-func deleteMembers(ctx context.Context, sources []*catalogue.Client, g *Group) (pending error) {
+func (c *Client) deleteMembers(ctx context.Context, sources []*catalogue.Client, g *Group) (pending error) {
 	for range 2 {
 		pending = nil
 		for i, m := range g.Members {
-			if err := deleteMember(ctx, sources[i], g, m.Number); errors.Is(err, catalogue.ErrStillListed) {
+			err := c.checkMember(ctx, g.Name, m)
+			if err == nil {
+				err = deleteMember(ctx, sources[i], g, m.Number)
+			}
+			if errors.Is(err, catalogue.ErrStillListed) {
 				pending = fmt.Errorf("%s: %w", g.Name, err)
 			} else if err != nil {
 				return fmt.Errorf("%s: volume %s: %w", g.Name, m.Volume, err)
@@ -146,14 +153,15 @@ func (c *Client) deleteUnlisted(ctx context.Context, name string, notFound error
 		}
 		for _, s := range all.Snapshots {
 			if slices.ContainsFunc(s.Pins, func(p pack.Pin) bool { return p.ID == g.pin() }) {
-				sources, g.Members = append(sources, source), append(g.Members, Member{Volume: v.Name, Number: s.Number})
+				sources = append(sources, source)
+				g.Members = append(g.Members, Member{Volume: v.Name, ID: v.ID, Number: s.Number})
 			}
 		}
 	}
 	if len(sources) == 0 {
 		return notFound
 	}
-	return deleteMembers(ctx, sources, g)
+	return c.deleteMembers(ctx, sources, g)
 }
 
 func deleteMember(ctx context.Context, source *catalogue.Client, g *Group, n pack.Number) error {
@@ -242,13 +250,15 @@ func (c *Client) Prune(ctx context.Context, name string, s *schedule.Schedule, e
 	}
 	var names, expired []string
 	var times []time.Time
-	lastWith := map[pack.Volume]int{}
+	lastWith, highest := map[pack.Volume]int{}, map[pack.Volume]pack.Number{}
 	for _, g := range inv.Groups {
 		if g.Deleting {
 			expired = append(expired, g.Name)
 		} else if g.Schedule == name {
 			for _, m := range g.Members {
-				lastWith[m.ID] = len(names)
+				if m.Number >= highest[m.ID] { // the times may come from the clocks of different nodes
+					lastWith[m.ID], highest[m.ID] = len(names), m.Number
+				}
 			}
 			names, times = append(names, g.Name), append(times, g.Time)
 		}
@@ -265,13 +275,16 @@ func (c *Client) Prune(ctx context.Context, name string, s *schedule.Schedule, e
 	return c.deleteAll(ctx, expired)
 }
 
-// deleteAll deletes the named groups, and continues after errors.
+// deleteAll deletes the named groups, and continues after errors. It skips a group that is in use.
 func (c *Client) deleteAll(ctx context.Context, names []string) (deleted []string, _ error) {
 	var errs failures
 	for _, name := range names {
-		if err := c.Delete(ctx, name); err == nil {
+		switch err := c.Delete(ctx, name); {
+		case err == nil:
 			deleted = append(deleted, name)
-		} else if !errors.Is(err, catalogue.ErrNoSnapshot) && (!Managed(name) || !errors.Is(err, catalogue.ErrPinned)) {
+		case errors.Is(err, catalogue.ErrNoSnapshot), errors.Is(err, ErrInUse):
+		case Managed(name) && errors.Is(err, catalogue.ErrPinned):
+		default:
 			errs.add(err)
 		}
 		if ctx.Err() != nil {

@@ -82,6 +82,8 @@ type Client struct {
 	// Key returns the key of an encrypted volume. wrapped contains the copies of that key in the
 	// bucket, each wrapped with a recovery key.
 	Key func(ctx context.Context, v Volume, wrapped [][]byte) ([]byte, error)
+	// Guard is consulted before a snapshot is deleted. If it is nil, only pins prevent a deletion.
+	Guard Guard
 }
 
 const (

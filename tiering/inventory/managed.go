@@ -24,7 +24,8 @@ var managedName = regexp.MustCompile(`^(` + ContentPrefix + `|` + ClonePrefix + 
 func Managed(name string) bool { return managedName.MatchString(name) }
 
 // Retire deletes the named groups if they exist, and continues all earlier deletions. A group that a
-// volume still pins is not an error: it stays marked as Deleting until a later call.
+// volume still reads is not an error: it stays marked as Deleting until a later call. Retire can return
+// ErrInUse.
 func (c *Client) Retire(ctx context.Context, names ...string) error {
 	inv, err := c.Read(ctx)
 	if err != nil {
@@ -57,5 +58,5 @@ func (c *Client) DeleteUnpinned(ctx context.Context, id pack.Volume) error {
 	if err != nil {
 		return err
 	}
-	return deleteMatching(ctx, source, func(pack.Snapshot) bool { return true })
+	return c.deleteMatching(ctx, source, *inv.Volume(id), func(pack.Snapshot) bool { return true })
 }

@@ -1,6 +1,7 @@
 package inventory
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -14,16 +15,14 @@ import (
 // its pin on the source snapshot. Snapshots that users took, or that another volume pins, are kept.
 // Release is idempotent.
 func (c *Client) Release(ctx context.Context, v Volume, restored bool) error {
+	if restored {
+		if err := c.ReleaseSource(ctx, v.ID); err != nil {
+			return err
+		}
+	}
 	inv, err := c.Read(ctx)
 	if err != nil {
 		return err
-	}
-	if restored {
-		for _, other := range inv.Volumes {
-			if err := c.unpinSource(ctx, other, string(v.ID)); err != nil {
-				return err
-			}
-		}
 	}
 	if c.isMissing(ctx, v.ID.Catalogue()) {
 		return nil
@@ -35,7 +34,22 @@ func (c *Client) Release(ctx context.Context, v Volume, restored bool) error {
 	if err != nil {
 		return err
 	}
-	return deleteMatching(ctx, source, func(s pack.Snapshot) bool { return s.Automatic })
+	return c.deleteMatching(ctx, source, v, func(s pack.Snapshot) bool { return s.Automatic })
+}
+
+// ReleaseSource removes the pin that a lazily restored volume has on the snapshot that it was restored
+// from. The caller must know that no replica of the volume reads that snapshot.
+func (c *Client) ReleaseSource(ctx context.Context, restored pack.Volume) error {
+	inv, err := c.Read(ctx)
+	if err != nil {
+		return err
+	}
+	for _, other := range inv.Volumes {
+		if err := c.unpinSource(ctx, other, string(restored)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // unpinSource removes the pins with the given ID from a volume's snapshots.
@@ -60,9 +74,10 @@ func (c *Client) unpinSource(ctx context.Context, v Volume, pin string) error {
 	return err
 }
 
-// deleteMatching drops the pins of all replicas, and deletes the matching snapshots that have no other
-// pin.
-func deleteMatching(ctx context.Context, source *catalogue.Client, matches func(pack.Snapshot) bool) error {
+// deleteMatching drops the pins of all replicas, and deletes the matching snapshots of volume v that
+// nothing else needs.
+func (c *Client) deleteMatching(ctx context.Context, source *catalogue.Client, v Volume, matches func(pack.Snapshot) bool,
+) error {
 	all, err := source.Catalogue(ctx)
 	if err != nil {
 		return err
@@ -82,7 +97,10 @@ func deleteMatching(ctx context.Context, source *catalogue.Client, matches func(
 		if !matches(s) {
 			continue
 		}
-		err := source.Delete(ctx, s.Number, true)
+		err := c.checkMember(ctx, "", Member{Volume: v.Name, ID: v.ID, Number: s.Number})
+		if err == nil {
+			err = source.Delete(ctx, s.Number, true)
+		}
 		if err != nil && !errors.Is(err, catalogue.ErrNoSnapshot) && !errors.Is(err, catalogue.ErrPinned) {
 			return err
 		}
@@ -97,20 +115,39 @@ func (c *Client) PruneUnscheduled(ctx context.Context, keep int) (deleted []stri
 	if err != nil {
 		return nil, err
 	}
+	counted := func(g Group) bool { return g.Schedule == "" && !Managed(g.Name) && !g.Deleting }
+	kept := newestGroups(inv.Groups, counted, keep)
 	var expired []string
-	newer := map[pack.Volume]int{}
-	for _, g := range slices.Backward(inv.Groups) {
-		if g.Schedule != "" || Managed(g.Name) && !g.Deleting {
-			continue
-		}
-		if g.Deleting || !slices.ContainsFunc(g.Members, func(m Member) bool { return newer[m.ID] < keep }) {
+	for _, g := range inv.Groups {
+		if g.Schedule == "" && g.Deleting || counted(g) && !kept[g.Name] {
 			expired = append(expired, g.Name)
+		}
+	}
+	return c.deleteAll(ctx, expired)
+}
+
+// newestGroups returns the names of the newest n counted groups of each volume. It orders them by
+// snapshot number, because their times may come from the clocks of different nodes.
+func newestGroups(groups []Group, counted func(Group) bool, n int) map[string]bool {
+	type entry struct {
+		group  string
+		number pack.Number
+	}
+	byVolume := map[pack.Volume][]entry{}
+	for _, g := range groups {
+		if !counted(g) {
 			continue
 		}
 		for _, m := range g.Members {
-			newer[m.ID]++
+			byVolume[m.ID] = append(byVolume[m.ID], entry{g.Name, m.Number})
 		}
 	}
-	slices.Reverse(expired)
-	return c.deleteAll(ctx, expired)
+	names := map[string]bool{}
+	for _, entries := range byVolume {
+		slices.SortStableFunc(entries, func(a, b entry) int { return cmp.Compare(a.number, b.number) })
+		for _, e := range entries[max(0, len(entries)-n):] {
+			names[e.group] = true
+		}
+	}
+	return names
 }

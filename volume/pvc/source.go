@@ -10,6 +10,9 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 )
 
+// ContentPrefix, followed by the UID of a VolumeSnapshot, names the snapshot group that is taken for it.
+const ContentPrefix = "snapcontent-"
+
 // SnapshotHandle identifies the data of a VolumeSnapshotContent: a snapshot group of a namespace, in
 // the bucket of a VolumeClass. It stays valid after the namespace or the cluster is gone.
 type SnapshotHandle struct{ Namespace, Class, Name string }

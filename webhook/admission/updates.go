@@ -54,7 +54,9 @@ func (h updates) validate(ctx context.Context, req admission.Request) (admission
 	var err error
 	switch req.Kind.Kind {
 	case v1alpha1.KindVolumeClass:
-		if err = h.keepColdBucket(ctx, req, &r); err == nil && req.Operation == admissionv1.Update {
+		if req.Operation == admissionv1.Delete {
+			err = h.keepClass(ctx, req, &r)
+		} else if err = h.keepBucket(ctx, req, &r); err == nil {
 			err = h.class(ctx, req, &r)
 		}
 	case v1alpha1.KindVolume:

@@ -123,6 +123,16 @@ func TestTheVolumeOfAClaimThatNeverBoundIsDeleted(t *testing.T) {
 	require.Equal(t, []string{"delete Volume"}, w.settle())
 }
 
+func TestAnUndeletedVolumeIsNotAbandoned(t *testing.T) {
+	w := newWorld(t)
+	w.addClaim("data")
+	w.take(Decide(&w.State)[0])
+	w.Claims, w.Volumes[0] = nil, volume.Revived(w.Volumes[0])
+	w.created(w.Volumes[0])
+	w.Now = w.Now.Add(1000 * time.Hour)
+	require.Empty(t, w.settle())
+}
+
 func TestARetainedVolumeGoesToTheNextClaim(t *testing.T) {
 	for want, deleted := range map[string]bool{"update Volume": false, "create Volume": true} {
 		w := newBoundWorld(t)

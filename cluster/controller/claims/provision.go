@@ -147,13 +147,16 @@ func (p *pass) newVolume(c *corev1.PersistentVolumeClaim, v spec.Volume, source 
 const abandonedAfter = time.Minute
 
 // deleteAbandoned deletes the Volumes of claims that were deleted, or bound elsewhere, before they
-// got their PV. It never deletes a Volume that a pod has used.
+// got their PV. It never deletes a Volume that a pod has used, or that was undeleted.
 func (p *pass) deleteAbandoned() {
 	for _, o := range p.Volumes {
 		unused := o.Spec.Claim != "" && o.Status.OwnerUID == "" &&
 			(o.Status.Phase == v1alpha1.VolumePending || o.Status.Source.Volume != "")
 		if !unused || o.DeletionTimestamp != nil || len(p.naming[pvc.HandleOf(o).String()]) > 0 ||
 			p.Now.Sub(o.CreationTimestamp.Time) < abandonedAfter {
+			continue
+		}
+		if volume.IsRevived(o) && !volume.IsPlaceholder(o) {
 			continue
 		}
 		c := p.claims[o.Namespace+"/"+o.Spec.Claim]

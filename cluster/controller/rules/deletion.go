@@ -3,6 +3,7 @@ package rules
 import (
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/volume"
+	"github.com/remora-storage/remora/volume/needs"
 	"github.com/remora-storage/remora/volume/pvc"
 )
 
@@ -45,7 +47,9 @@ func (p *pass) reconcileDeletion(o *v1alpha1.VolumeObject) bool {
 		}
 		return due
 	}
-	record := volume.Tombstone{Volume: o, Until: p.Now.Add(p.keepFor(o))}.ConfigMap("")
+	deleted := o.DeepCopy()
+	p.noteBucketUse(deleted)
+	record := volume.Tombstone{Volume: deleted, Until: p.Now.Add(p.keepFor(o))}.ConfigMap("")
 	released := o.DeepCopy()
 	released.Finalizers = slices.DeleteFunc(released.Finalizers, func(f string) bool { return f == v1alpha1.FinalizerData })
 	switch {
@@ -78,22 +82,24 @@ func (p *pass) reconcileTombstones() {
 	if len(p.Tombstones) == 0 {
 		return
 	}
-	tombstones, uses := map[*corev1.ConfigMap]volume.Tombstone{}, map[string]int{}
+	tombstones := map[*corev1.ConfigMap]volume.Tombstone{}
 	for _, m := range p.Tombstones {
 		if t, err := volume.ParseTombstone(m); err != nil {
 			p.do(Notify, m, warning("Unreadable", "cannot parse this tombstone, so no data is deleted for it: %v", err))
 		} else {
 			tombstones[m] = t
-			uses[t.Volume.ID()]++
 		}
 	}
-	// A backup that was restored into another namespace uses the same key.
 	inNamespace := map[string][]*v1alpha1.VolumeObject{}
 	for _, o := range p.Volumes {
 		inNamespace[o.Namespace] = append(inNamespace[o.Namespace], o)
-		uses[o.ID()]++
 	}
-	for m, t := range tombstones {
+	needed := sync.OnceValue(p.Needs)
+	for _, m := range p.Tombstones {
+		t, parsed := tombstones[m]
+		if !parsed {
+			continue
+		}
 		neighbors := inNamespace[t.Volume.Namespace]
 		switch i := slices.IndexFunc(neighbors, t.Of); {
 		case i >= 0:
@@ -111,13 +117,30 @@ func (p *pass) reconcileTombstones() {
 			p.do(Delete, m, warning(ReasonBucketChanged, "the cold data of the deleted Volume %s/%s stays in the bucket "+
 				"%s, which VolumeClass %s no longer names; the volume's key is kept", t.Volume.Namespace, t.Volume.Name,
 				t.Volume.Status.Cold.Bucket, t.Volume.Status.Cold.Class))
-		// Keep the key if another volume or a snapshot may need it.
-		case uses[t.Volume.ID()] > 1, p.Classes[t.Volume.Spec.Class].Bucket.URL != "":
-			p.do(Delete, m, Event{})
 		default:
-			p.do(DropKey, m, Event{})
+			p.finishPurge(m, t, needed())
 		}
 	}
+}
+
+// finishPurge deletes the tombstone of a purged volume, and its key unless that is still needed.
+func (p *pass) finishPurge(m *corev1.ConfigMap, t volume.Tombstone, needed *needs.Set) {
+	o := t.Volume
+	need, keep := needed.Key(o.ID())
+	switch {
+	case !keep:
+		p.do(DropKey, m, Event{})
+	case o.Status.KeyID == "":
+		p.do(Delete, m, Event{})
+	default:
+		p.do(Delete, m, KeyKept(o, need))
+	}
+}
+
+// KeyKept returns the event that explains why the key of a purged volume is not deleted.
+func KeyKept(o *v1alpha1.VolumeObject, need needs.Key) Event {
+	return normal("KeyKept", "Volume %s/%s was purged, but Secret %s is kept for %v",
+		o.Namespace, o.Name, volume.KeySecret(o.ID()), need.By)
 }
 
 // onAnyNode reports whether a node may still have a replica of a deleted volume.

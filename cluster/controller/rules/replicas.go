@@ -65,8 +65,10 @@ func (p *pass) reconcileVolume(was *v1alpha1.VolumeObject) {
 	v := o.Volume()
 	v = v.Clone()
 	event := p.reconcileReplicas(o, &v)
+	independent := p.noteIndependence(o)
 	rebound, coldEvent := p.reconcileCold(o, &v)
-	if p.condemnGarbage(o) || rebound || !volume.Equal(v, was.Volume()) {
+	p.noteBucketUse(o)
+	if p.condemnGarbage(o) || rebound || independent || !volume.Equal(v, was.Volume()) {
 		volume.Store(o, v, p.Now)
 		p.account(o, was.Status.Nodes)
 	}

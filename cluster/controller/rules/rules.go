@@ -19,6 +19,7 @@
 //	pods.go      failover, and rescheduling of blocked pods
 //	rollout.go   sidecar upgrades
 //	guards.go    which node may be drained or removed
+//	needs.go     the evidence from which package needs decides what must be kept
 //	deletion.go  orphaned and deleted volumes, and their keys
 package rules
 

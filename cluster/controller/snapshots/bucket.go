@@ -10,6 +10,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/controller/internal/protection"
 	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/internal/identity"
 	"github.com/remora-storage/remora/internal/recoverykey"
@@ -35,8 +36,16 @@ func (r *runner) relay(at location) *relay.Client {
 	return relay.NewClient(access, func(string) string { return at.class })
 }
 
+func (r *runner) openBucket(at location) *bucket.Bucket {
+	if r.OpenBucket != nil {
+		return r.OpenBucket(at.namespace, at.class)
+	}
+	return bucket.New(r.relay(at), bucket.Config{})
+}
+
+// inventory returns a client for one operation. Its deletions spare what the cluster needs.
 func (r *runner) inventory(at location) *inventory.Client {
-	return &inventory.Client{Tenant: at.namespace, Bucket: bucket.New(r.relay(at), bucket.Config{}),
+	return &inventory.Client{Tenant: at.namespace, Bucket: r.openBucket(at), Guard: protection.NewGuard(r.Live, at.namespace),
 		Key: func(ctx context.Context, v inventory.Volume, wrapped [][]byte) ([]byte, error) {
 			return r.key(ctx, at.namespace, string(v.ID), wrapped)
 		}}

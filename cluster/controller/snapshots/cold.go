@@ -58,6 +58,9 @@ func (r *runner) unpin(ctx context.Context, key client.ObjectKey) (err error) {
 	if err == nil {
 		err = source.DropReplicaPins(ctx, dropped)
 	}
+	if err == nil && slices.Contains(dropped, cached.ID()) {
+		err = inv.ReleaseSource(ctx, v.ID)
+	}
 	if err != nil {
 		return fmt.Errorf("drop the pins of removed replicas of Volume %s/%s: %w", cached.Namespace, cached.Name, err)
 	}

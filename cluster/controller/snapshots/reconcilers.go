@@ -43,6 +43,7 @@ func Run(ctx context.Context, cfg Config) error {
 	defer r.Metrics.bucketUp.Reset()
 	checks, unpins, purges := newStateSource(bucketSettings), newStateSource(pendingUnpins), newStateSource(pendingPurges)
 	rotations, sources := newStateSource(pendingRotations), newStateSource(datasource.Pending)
+	releases := newStateSource(datasource.Releasable)
 	all, ctx := errgroup.WithContext(ctx)
 	start := sync.OnceFunc(func() {
 		all.Go(func() error { return run(ctx, r, "snapshot", snapshotWorkers, r.reconcileSnapshot, r.snapshotEvents()) })
@@ -54,7 +55,7 @@ func Run(ctx context.Context, cfg Config) error {
 		all.Go(func() error { return rotations.run(ctx, r, "rotate", otherWorkers, rotateEvery, r.rotate) })
 		all.Go(func() error { return r.runContents(ctx) })
 		all.Go(func() error {
-			return run(ctx, r, "source", snapshotWorkers, datasource.NewVolumes(r.dataSourceConfig()).Reconcile, sources)
+			return run(ctx, r, "source", snapshotWorkers, datasource.NewVolumes(r.dataSourceConfig()).Reconcile, sources, releases)
 		})
 	})
 	for {
@@ -65,7 +66,7 @@ func Run(ctx context.Context, cfg Config) error {
 			r.state.Store(s)
 			start()
 			for _, observe := range []func(*rules.State){r.imports.observe, checks.observe, unpins.observe, purges.observe,
-				rotations.observe, sources.observe} {
+				rotations.observe, sources.observe, releases.observe} {
 				observe(s)
 			}
 		}

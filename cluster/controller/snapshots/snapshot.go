@@ -16,7 +16,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/cluster/controller/internal/datasource"
+	"github.com/remora-storage/remora/cluster/controller/internal/protection"
 	"github.com/remora-storage/remora/cluster/controller/internal/workers"
 	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/telemetry"
@@ -260,15 +260,16 @@ func setStatus(s *v1alpha1.SnapshotStatus, g inventory.Group) {
 // delete deletes a Snapshot's data from the bucket, and then its object.
 func (r *runner) delete(ctx context.Context, o *v1alpha1.Snapshot) error {
 	if o.Status.Phase == v1alpha1.SnapshotStored {
-		err := datasource.CheckUnused(ctx, r.Live, o)
-		if errors.Is(err, datasource.ErrInUse) {
+		err := protection.NewGuard(r.Live, o.Namespace).CheckName(ctx, o.Name)
+		if err == nil {
+			err = r.inventory(location{o.Namespace, o.Status.Class}).Delete(ctx, o.Name)
+		}
+		if errors.Is(err, inventory.ErrInUse) {
 			// A request that stayed pending would later override deletionPolicy: Retain.
 			r.warn(ctx, o, "DeletionRefused", err)
 			patch := client.MergeFrom(o.DeepCopy())
 			delete(o.Annotations, v1alpha1.AnnotationDeleteData)
 			return r.Live.Patch(ctx, o, patch)
-		} else if err == nil {
-			err = r.inventory(location{o.Namespace, o.Status.Class}).Delete(ctx, o.Name)
 		}
 		if err != nil && !errors.Is(err, catalogue.ErrNoSnapshot) {
 			o.Status.Message = "deletion is pending: " + message(err)

@@ -28,6 +28,7 @@ import (
 	"github.com/remora-storage/remora/cluster/internal/volumekey"
 	"github.com/remora-storage/remora/internal/readbudget"
 	"github.com/remora-storage/remora/telemetry"
+	"github.com/remora-storage/remora/tiering/bucket"
 )
 
 // Config holds the dependencies that the controller provides.
@@ -44,6 +45,9 @@ type Config struct {
 	Logger    *slog.Logger
 	Keys      *volumekey.Service // nil without a key service
 	Schedules ScheduleLimits
+	// OpenBucket returns a namespace's part of the bucket of a class, given as a volume.BucketRef. Nil
+	// means that requests go through a keeper.
+	OpenBucket func(namespace, class string) *bucket.Bucket
 }
 
 // Metrics holds the snapshot metrics. The controller counts events separately.

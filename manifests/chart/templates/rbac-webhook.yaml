@@ -14,6 +14,8 @@ rules:
 # replaces.
 - {apiGroups: [""], resources: [persistentvolumeclaims, persistentvolumes], verbs: [get]}
 - {apiGroups: [storage.k8s.io], resources: [storageclasses], verbs: [get, list]}
+# To keep a VolumeClass whose bucket holds a VolumeSnapshot.
+- {apiGroups: [snapshot.storage.k8s.io], resources: [volumesnapshotcontents], verbs: [list]}
 # To predict which of a workload's numbered volumes will be free for a new pod.
 - {apiGroups: [""], resources: [pods], verbs: [get]}
 - {apiGroups: [""], resources: [replicationcontrollers], verbs: [get]}

@@ -82,7 +82,7 @@ webhooks:
 # would stop taking snapshots. This webhook only validates. It is registered as a mutating webhook
 # so that it runs before schema validation, whose errors give neither the allowed values nor a fix.
 # It also rejects updates that would have no effect, to a Volume or to a claim that a Volume
-# replaces, and keeps a VolumeClass whose bucket holds cold data.
+# replaces, and keeps a VolumeClass that is still needed.
 - name: objects.remora.dev
   admissionReviewVersions: [v1]
   clientConfig: {service: {namespace: {{ .Release.Namespace }}, name: remora-webhook, path: /validate-objects}{{ template "remora.caBundle" . }}}

@@ -3,31 +3,27 @@ package datasource
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"reflect"
 	"slices"
+	"sync"
 	"time"
 
 	snapv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumesnapshot/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	apimeta "k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/rules"
-	"github.com/remora-storage/remora/tiering/inventory"
+	"github.com/remora-storage/remora/volume/needs"
 	"github.com/remora-storage/remora/volume/pvc"
 )
 
-// Kubernetes' snapshot-controller sets these, and expects the driver to remove the finalizer.
-const (
-	contentFinalizer       = "snapshot.storage.kubernetes.io/volumesnapshotcontent-bound-protection"
-	annotationBeingDeleted = "snapshot.storage.kubernetes.io/volumesnapshot-being-deleted"
-)
+// contentFinalizer is set by Kubernetes' snapshot-controller, which expects the driver to remove it.
+const contentFinalizer = "snapshot.storage.kubernetes.io/volumesnapshotcontent-bound-protection"
 
 const contentRecheck = 5 * time.Second
 
@@ -37,14 +33,20 @@ const contentRecheck = 5 * time.Second
 // A content gets its handle and creation time once the volume is frozen, and becomes ready once the
 // snapshot is in the bucket. Backup tools resume the application after the first step, so a snapshot
 // that fails later is never taken again.
-type Contents struct{ Config }
+type Contents struct {
+	Config
+	failing sync.Map // UIDs of the contents whose pin could not be confirmed
+}
 
 // Reconcile takes the next step for one content.
 func (r *Contents) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	c := &snapv1.VolumeSnapshotContent{}
 	err := r.Cached.Get(ctx, req.NamespacedName, c)
-	if err != nil || c.Spec.Driver != pvc.Driver || isReady(c) && c.DeletionTimestamp == nil {
+	if err != nil || c.Spec.Driver != pvc.Driver {
 		return reconcile.Result{}, client.IgnoreNotFound(err)
+	}
+	if needs.ContentReady(c) && c.DeletionTimestamp == nil {
+		return r.repin(ctx, c)
 	}
 	c = &snapv1.VolumeSnapshotContent{} // a stale status could cause a second snapshot
 	if err := r.Live.Get(ctx, req.NamespacedName, c); err != nil {
@@ -52,11 +54,11 @@ func (r *Contents) Reconcile(ctx context.Context, req reconcile.Request) (reconc
 	}
 	c.Status = cmp.Or(c.Status, &snapv1.VolumeSnapshotContentStatus{})
 	before := c.Status.DeepCopy()
-	if mustDelete(c) {
+	if needs.ContentReleased(c) {
 		if err = r.span(ctx, "delete_content", c, func(ctx context.Context) error { return r.delete(ctx, c.DeepCopy()) }); err == nil || apierrors.IsConflict(err) {
 			return reconcile.Result{}, err
 		}
-	} else if !isReady(c) {
+	} else if !needs.ContentReady(c) {
 		c.Status.ReadyToUse = new(false)
 		err = r.advance(ctx, c)
 	}
@@ -69,31 +71,9 @@ func (r *Contents) Reconcile(ctx context.Context, req reconcile.Request) (reconc
 	return reconcile.Result{RequeueAfter: contentRecheck}, r.Live.Status().Update(ctx, c)
 }
 
-func isReady(c *snapv1.VolumeSnapshotContent) bool {
-	return c.Status != nil && c.Status.ReadyToUse != nil && *c.Status.ReadyToUse
-}
-
-// mustDelete reports whether a content is being deleted, and no VolumeSnapshot needs it any more.
-func mustDelete(c *snapv1.VolumeSnapshotContent) bool {
-	return c.DeletionTimestamp != nil &&
-		(c.Spec.VolumeSnapshotRef.UID == "" || metav1.HasAnnotation(c.ObjectMeta, annotationBeingDeleted))
-}
-
-// handleOf returns the snapshot of a content. Its Class is empty until the volume is frozen.
-func handleOf(c *snapv1.VolumeSnapshotContent) (pvc.SnapshotHandle, error) {
-	switch {
-	case c.Spec.Source.SnapshotHandle != nil:
-		return pvc.ParseSnapshotHandle(*c.Spec.Source.SnapshotHandle)
-	case c.Status != nil && c.Status.SnapshotHandle != nil:
-		return pvc.ParseSnapshotHandle(*c.Status.SnapshotHandle)
-	}
-	ref := c.Spec.VolumeSnapshotRef
-	return pvc.SnapshotHandle{Namespace: ref.Namespace, Name: inventory.ContentPrefix + string(ref.UID)}, nil
-}
-
 // advance updates the status of a content that is not ready.
 func (r *Contents) advance(ctx context.Context, c *snapv1.VolumeSnapshotContent) error {
-	h, err := handleOf(c)
+	h, err := needs.HandleOfContent(c)
 	if err != nil {
 		return err
 	} else if h.Class == "" {
@@ -109,6 +89,9 @@ func (r *Contents) advance(ctx context.Context, c *snapv1.VolumeSnapshotContent)
 	s, err := r.open(ctx, h)
 	if err != nil {
 		return err
+	}
+	if _, err := r.Inventory(h.Namespace, h.Class).PinForContent(ctx, h.Name, c.Name); err != nil {
+		return fmt.Errorf("protect the snapshot from retention: %w", err)
 	}
 	c.Status.SnapshotHandle, c.Status.ReadyToUse = new(h.String()), new(true)
 	c.Status.CreationTime = cmp.Or(c.Status.CreationTime, new(s.time.UnixNano()))
@@ -160,8 +143,12 @@ func (r *Contents) delete(ctx context.Context, c *snapv1.VolumeSnapshotContent) 
 		return nil
 	}
 	// An invalid handle names no data.
-	if h, invalid := handleOf(c); invalid == nil && c.Spec.DeletionPolicy == snapv1.VolumeSnapshotContentDelete {
-		if err := r.deleteSnapshot(ctx, h); err != nil {
+	if h, invalid := needs.HandleOfContent(c); invalid == nil {
+		err := r.unpin(ctx, c, h)
+		if err == nil && c.Spec.DeletionPolicy == snapv1.VolumeSnapshotContentDelete {
+			err = r.deleteSnapshot(ctx, h)
+		}
+		if err != nil {
 			return fmt.Errorf("%w; to leave the data in the bucket instead, set deletionPolicy: Retain in "+
 				"VolumeSnapshotContent %s", err, c.Name)
 		}
@@ -182,26 +169,11 @@ func (r *Contents) setError(ctx context.Context, c *snapv1.VolumeSnapshotContent
 		return
 	}
 	c.Status.Error = &snapv1.VolumeSnapshotError{Message: &text, Time: new(metav1.Now())}
-	ref := c.Spec.VolumeSnapshotRef
-	r.Record(ctx, &snapv1.VolumeSnapshot{ObjectMeta: metav1.ObjectMeta{Namespace: ref.Namespace, Name: ref.Name, UID: ref.UID}},
-		rules.Event{Warning: true, Reason: "SnapshotFailed", Message: text})
+	r.event(ctx, c, rules.Event{Warning: true, Reason: "SnapshotFailed", Message: text})
 }
 
-// ErrInUse means that a VolumeSnapshotContent needs the data of a Snapshot.
-var ErrInUse = errors.New("the snapshot is in use")
-
-// CheckUnused returns ErrInUse if a Snapshot's data must not be deleted.
-func CheckUnused(ctx context.Context, live client.Reader, o *v1alpha1.Snapshot) error {
-	var all snapv1.VolumeSnapshotContentList
-	if err := live.List(ctx, &all); err != nil && !apimeta.IsNoMatchError(err) {
-		return client.IgnoreNotFound(err)
-	}
-	for i := range all.Items {
-		c := &all.Items[i]
-		if h, _ := handleOf(c); c.Spec.Driver == pvc.Driver && h.Namespace == o.Namespace && h.Name == o.Name && !mustDelete(c) {
-			return fmt.Errorf("%w by VolumeSnapshot %s; fix: delete that and VolumeSnapshotContent %s first",
-				ErrInUse, c.Spec.VolumeSnapshotRef.Name, c.Name)
-		}
-	}
-	return nil
+// event records an event on the VolumeSnapshot of a content.
+func (r *Contents) event(ctx context.Context, c *snapv1.VolumeSnapshotContent, e rules.Event) {
+	ref := c.Spec.VolumeSnapshotRef
+	r.Record(ctx, &snapv1.VolumeSnapshot{ObjectMeta: metav1.ObjectMeta{Namespace: ref.Namespace, Name: ref.Name, UID: ref.UID}}, e)
 }

@@ -2,6 +2,7 @@
 //
 //	contents.go  a VolumeSnapshotContent gets a Snapshot, and deletes it
 //	volumes.go   a new Volume pins the snapshot that it starts from, and releases it later
+//	pins.go      those pins, and contentpins.go those of contents, return after a catalog repair
 //	resolve.go   which snapshot that is, and whether the Volume may use it
 //	copy.go      a snapshot of another namespace or bucket is copied under a new key
 //	replica.go   without a bucket, a keeper copies a replica of the source
@@ -41,7 +42,8 @@ type Config struct {
 	Live   client.Client
 	Cached client.Reader
 	State  func() *rules.State // the latest state of the cluster, read-only
-	// Inventory returns the inventory of a namespace in the bucket of a class.
+	// Inventory returns the inventory of a namespace in the bucket of a class, with a new
+	// protection.Guard.
 	Inventory func(namespace, class string) *inventory.Client
 	Keys      *volumekey.Service
 	Record    func(context.Context, rules.Object, rules.Event)

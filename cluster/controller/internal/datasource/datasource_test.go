@@ -9,6 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/controller/internal/protection"
 	"github.com/remora-storage/remora/tiering/inventory"
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/pvc"
@@ -26,6 +27,9 @@ func TestASourceOutlivesItsVolumeSnapshot(t *testing.T) {
 	w.requireFiles(w.settle(o))
 
 	require.NoError(t, catalog.Unpin(t.Context(), 1, o.ID()))
+	w.requireFiles(w.settle(o))
+	o.Status.Independent = true
+	w.save(o)
 	require.Zero(t, w.settle(o).Status.Source)
 	require.Zero(t, w.packs("prod"))
 }
@@ -84,8 +88,7 @@ func TestAnUnfitVolumeGetsNoSource(t *testing.T) {
 
 func TestOnlyPolicyDeleteDeletesData(t *testing.T) {
 	w := newWorld(t)
-	own := &v1alpha1.Snapshot{ObjectMeta: metav1.ObjectMeta{Namespace: "prod", Name: content}}
-	require.ErrorIs(t, CheckUnused(t.Context(), w.Live, own), ErrInUse)
+	require.ErrorIs(t, protection.NewGuard(w.Live, "prod").CheckName(t.Context(), content), inventory.ErrInUse)
 	deleted, err := w.Inventory("prod", "").PruneUnscheduled(t.Context(), 0)
 	require.NoError(t, err)
 	require.Empty(t, deleted)
@@ -93,7 +96,7 @@ func TestOnlyPolicyDeleteDeletesData(t *testing.T) {
 	require.NotEmpty(t, w.reconcileContent(content).Finalizers, "its VolumeSnapshot still exists")
 	w.deleteContent(snapv1.VolumeSnapshotContentRetain)
 	require.Positive(t, w.packs("prod"))
-	require.NoError(t, CheckUnused(t.Context(), w.Live, own))
+	require.NoError(t, protection.NewGuard(w.Live, "prod").CheckName(t.Context(), content))
 }
 
 // TestAFrozenSnapshotIsNeverRetaken checks that a content is not ready during the upload, and does not

@@ -39,6 +39,11 @@ func (r *Volumes) cloneReplica(ctx context.Context, o *v1alpha1.VolumeObject) er
 		return err
 	case v.AssignedNode == "" && NeverWritten(from):
 		return r.startEmpty(ctx, o)
+	case v.AssignedNode == "":
+		// The source may have grown while its pod ran. From here on, the keeper checks the size.
+		if err := r.checkFitOfVolume(o, from); err != nil {
+			return err
+		}
 	}
 	nodes, err := KeeperNodes(ctx, r.Live, r.State(), from)
 	if err != nil || slices.Contains(nodes, v.AssignedNode) {

@@ -15,6 +15,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/tiering/inventory"
+	"github.com/remora-storage/remora/volume/needs"
 	"github.com/remora-storage/remora/volume/pvc"
 )
 
@@ -76,10 +77,10 @@ func (r *Volumes) handleOfVolumeSnapshot(ctx context.Context, source v1alpha1.So
 	case c.Spec.Driver != pvc.Driver:
 		return h, fmt.Errorf("the snapshot belongs to the driver %s; allowed: %s; fix: restore it with its own driver, "+
 			"and copy the files", c.Spec.Driver, pvc.Driver)
-	case !isReady(&c):
+	case !needs.ContentReady(&c):
 		return h, notReady
 	}
-	return handleOf(&c)
+	return needs.HandleOfContent(&c)
 }
 
 // chooseMethod decides whether a claim is cloned through a snapshot or from a replica.
@@ -90,7 +91,7 @@ func (r *Volumes) chooseMethod(ctx context.Context, o *v1alpha1.VolumeObject) er
 		return errors.New("the claim does not exist, is not bound yet, or belongs to another driver; allowed: bound claims of " +
 			pvc.Driver + "; fix: start a pod on it, or recreate this claim with another dataSource")
 	}
-	if err := r.checkFit(o, from.Spec.Size, cmp.Or(from.Status.FSType, from.Spec.FS), r.encrypts(from.Spec.Class)); err != nil {
+	if err := r.checkFitOfVolume(o, from); err != nil {
 		return err
 	}
 	switch {
@@ -111,6 +112,11 @@ func (r *Volumes) chooseMethod(ctx context.Context, o *v1alpha1.VolumeObject) er
 
 func (r *Volumes) encrypts(class string) bool {
 	return r.State().Classes[class].Sealing != v1alpha1.SealingOff
+}
+
+// checkFitOfVolume is checkFit for the current properties of a source Volume.
+func (r *Volumes) checkFitOfVolume(o, from *v1alpha1.VolumeObject) error {
+	return r.checkFit(o, from.Spec.Size, cmp.Or(from.Status.FSType, from.Spec.FS), r.encrypts(from.Spec.Class))
 }
 
 // checkFit returns an error if a volume cannot hold a source with the given properties.

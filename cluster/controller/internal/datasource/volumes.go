@@ -2,9 +2,7 @@ package datasource
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"time"
 
@@ -17,16 +15,16 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/rules"
-	"github.com/remora-storage/remora/tiering/catalogue"
-	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/volume"
+	"github.com/remora-storage/remora/volume/needs"
 	"github.com/remora-storage/remora/volume/pvc"
 )
 
 const (
 	prepareEvery = 200 * time.Millisecond // such a poll reads only the cache
-	releaseEvery = 15 * time.Second
+	// A failure is reported again after repeatEvent, or after changedEvent if its message has changed.
 	repeatEvent  = 30 * time.Minute
+	changedEvent = 15 * time.Second
 )
 
 // Volumes gives the Volumes of claims the data of their dataSource:
@@ -35,7 +33,9 @@ const (
 //  2. It pins the snapshot, and sets spec.from. Only then does the claim get a PersistentVolume, so a
 //     bound claim keeps its data whatever happens to the source.
 //  3. The first pod's sidecar restores the snapshot lazily, with a pin of its own.
-//  4. When that pin is gone, or the volume is purged, it drops its pin and all temporary snapshots.
+//  4. It restores its pin if a catalog repair has lost it.
+//  5. When status.independent is set, or the volume is purged, it drops both pins and all temporary
+//     snapshots. A missing pin is no evidence that the restore has ended.
 type Volumes struct {
 	Config
 	copying  *copySlots
@@ -52,11 +52,28 @@ func NewVolumes(cfg Config) *Volumes {
 	return &Volumes{Config: cfg, copying: newCopySlots()}
 }
 
-// Pending returns the volumes for which Volumes.Reconcile has work.
+// Pending returns the volumes and recoverable tombstones that have a dataSource. Volumes.Reconcile asks
+// to be called again for as long as that is so.
 func Pending(s *rules.State) map[pvc.Handle]bool {
 	keys := map[pvc.Handle]bool{}
 	for _, o := range s.Volumes {
 		if o.Status.Source.Kind != "" {
+			keys[pvc.HandleOf(o)] = true
+		}
+	}
+	for _, m := range s.Tombstones {
+		if t, err := volume.ParseTombstone(m); err == nil && !t.Purge && t.Volume.Status.Source.Kind != "" {
+			keys[pvc.HandleOf(t.Volume)] = true
+		}
+	}
+	return keys
+}
+
+// Releasable returns the volumes and tombstones whose dataSource Volumes.Reconcile can release now.
+func Releasable(s *rules.State) map[pvc.Handle]bool {
+	keys := map[pvc.Handle]bool{}
+	for _, o := range s.Volumes {
+		if releasable(o) {
 			keys[pvc.HandleOf(o)] = true
 		}
 	}
@@ -68,30 +85,56 @@ func Pending(s *rules.State) map[pvc.Handle]bool {
 	return keys
 }
 
+// releasable reports whether a Volume has been mounted, and no longer needs its dataSource.
+func releasable(o *v1alpha1.VolumeObject) bool {
+	mounted := o.Status.Phase == v1alpha1.VolumeReady && o.Status.OwnerUID != ""
+	return o.Status.Source.Kind != "" && mounted && !needs.ReadsSource(o)
+}
+
 // Reconcile takes the next step for a Volume or its tombstone.
 func (r *Volumes) Reconcile(ctx context.Context, h pvc.Handle) (reconcile.Result, error) {
 	o := &v1alpha1.VolumeObject{}
 	if err := r.Cached.Get(ctx, client.ObjectKey{Namespace: h.Namespace, Name: h.Name}, o); client.IgnoreNotFound(err) != nil {
 		return reconcile.Result{}, err
 	}
-	if o = o.DeepCopy(); o.ID() == h.ID && o.AwaitsSource() && o.DeletionTimestamp == nil {
+	switch o = o.DeepCopy(); {
+	case o.ID() != h.ID:
+		return r.reconcileDeleted(ctx, h)
+	case o.Status.Source.Kind == "":
+		r.reported.Delete(h)
+		return reconcile.Result{}, nil
+	case o.AwaitsSource() && o.DeletionTimestamp == nil:
 		err := r.prepare(ctx, o)
-		if err != nil && !apierrors.IsConflict(err) && ctx.Err() == nil {
-			r.warn(ctx, o, err)
-		}
+		r.warn(ctx, o, "ProvisioningFailed", err)
 		return reconcile.Result{RequeueAfter: prepareEvery}, err
+	case releasable(o):
+		if err := r.release(ctx, o); err != nil {
+			return reconcile.Result{}, err
+		}
+		r.reported.Delete(h)
+		return reconcile.Result{}, r.update(ctx, o, o.Volume())
+	}
+	return reconcile.Result{RequeueAfter: repinEvery}, r.repin(ctx, o, needs.Objects{Volumes: []*v1alpha1.VolumeObject{o}})
+}
+
+// reconcileDeleted keeps the source of a deleted volume pinned, and releases it after the purge.
+func (r *Volumes) reconcileDeleted(ctx context.Context, h pvc.Handle) (reconcile.Result, error) {
+	s := r.State()
+	for _, m := range s.Tombstones {
+		switch t, err := volume.ParseTombstone(m); {
+		case err != nil || pvc.HandleOf(t.Volume) != h:
+		case !t.Purge:
+			return reconcile.Result{RequeueAfter: repinEvery}, r.repin(ctx, t.Volume, needs.Objects{Tombstones: []volume.Tombstone{t}})
+		case s.AwaitsSourceRelease(t):
+			if err := r.release(ctx, t.Volume); err != nil {
+				return reconcile.Result{}, err
+			}
+			r.reported.Delete(h)
+			return reconcile.Result{}, r.Live.Update(ctx, t.ConfigMap(m.ResourceVersion))
+		}
 	}
 	r.reported.Delete(h)
-	switch later := (reconcile.Result{RequeueAfter: releaseEvery}); {
-	case o.ID() != h.ID:
-		return reconcile.Result{}, r.releasePurged(ctx, h)
-	case o.Status.Source.Kind == "":
-		return reconcile.Result{}, nil
-	case o.Status.Phase != v1alpha1.VolumeReady || o.Status.OwnerUID == "":
-		return later, nil
-	default:
-		return later, r.releaseRestored(ctx, o)
-	}
+	return reconcile.Result{}, nil
 }
 
 func (r *Volumes) prepare(ctx context.Context, o *v1alpha1.VolumeObject) error {
@@ -108,70 +151,6 @@ func (r *Volumes) prepare(ctx context.Context, o *v1alpha1.VolumeObject) error {
 func (c *Config) update(ctx context.Context, o *v1alpha1.VolumeObject, v v1alpha1.Volume) error {
 	volume.Store(o, v, time.Now())
 	return c.Live.Update(ctx, o, client.FieldValidation(metav1.FieldValidationStrict))
-}
-
-// ownPin is the ID of the controller's pin. That of the sidecar is the volume's ID.
-func ownPin(o *v1alpha1.VolumeObject) string { return "source/" + o.ID() }
-
-// catalogOf opens the volume that status.source names, or returns catalogue.ErrNoSnapshot.
-func (r *Volumes) catalogOf(ctx context.Context, o *v1alpha1.VolumeObject) (*catalogue.Client, error) {
-	in := r.Inventory(o.Namespace, o.Spec.Class)
-	inv, err := in.Read(ctx)
-	if err != nil {
-		return nil, err
-	}
-	listed := inv.Volume(pack.Volume(o.Status.Source.ID))
-	if listed == nil {
-		return nil, fmt.Errorf("%w: the bucket does not list volume %s", catalogue.ErrNoSnapshot, o.Status.Source.ID)
-	}
-	return in.Open(ctx, *listed)
-}
-
-func (r *Volumes) pin(ctx context.Context, o *v1alpha1.VolumeObject) error {
-	catalog, err := r.catalogOf(ctx, o)
-	if err == nil {
-		err = catalog.PinForever(ctx, pack.Number(o.Status.Source.Number), ownPin(o), o.Spec.Claim)
-	}
-	if err != nil {
-		return fmt.Errorf("protect the snapshot from deletion: %w", err)
-	}
-	o.Spec.From = fmt.Sprintf("%s@%d", o.Status.Source.ID, o.Status.Source.Number)
-	o.Status.Cold.Class, o.Status.Cold.Bucket = o.Spec.Class, r.bucketURL(o.Spec.Class)
-	return r.update(ctx, o, o.Volume())
-}
-
-// releaseRestored releases the source of a mounted volume, once its sidecar has dropped its own pin.
-func (r *Volumes) releaseRestored(ctx context.Context, o *v1alpha1.VolumeObject) error {
-	if source := o.Status.Source; source.ID != "" {
-		catalog, err := r.catalogOf(ctx, o)
-		if err != nil {
-			return err
-		}
-		all, err := catalog.Catalogue(ctx)
-		if err != nil {
-			return err
-		}
-		if s := all.Find(pack.Number(source.Number)); s != nil && slices.ContainsFunc(s.Pins, func(p pack.Pin) bool { return p.ID == o.ID() }) {
-			return nil
-		}
-	}
-	if err := r.release(ctx, o); err != nil {
-		return err
-	}
-	return r.update(ctx, o, o.Volume())
-}
-
-func (r *Volumes) releasePurged(ctx context.Context, h pvc.Handle) error {
-	s := r.State()
-	for _, m := range s.Tombstones {
-		if t, err := volume.ParseTombstone(m); err == nil && pvc.HandleOf(t.Volume) == h && s.AwaitsSourceRelease(t) {
-			if err := r.release(ctx, t.Volume); err != nil {
-				return err
-			}
-			return r.Live.Update(ctx, t.ConfigMap(m.ResourceVersion))
-		}
-	}
-	return nil
 }
 
 // release drops a volume's pins and temporary snapshots, finishes the deletions that the pins had
@@ -195,27 +174,17 @@ func (r *Volumes) release(ctx context.Context, o *v1alpha1.VolumeObject) error {
 	})
 }
 
-func (r *Volumes) unpin(ctx context.Context, o *v1alpha1.VolumeObject) error {
-	catalog, err := r.catalogOf(ctx, o)
-	for _, pin := range []string{ownPin(o), o.ID()} {
-		if err == nil {
-			err = catalog.Unpin(ctx, pack.Number(o.Status.Source.Number), pin)
-		}
+// warn records a failure as an event of the claim, unless that was done recently. err may be nil.
+func (r *Volumes) warn(ctx context.Context, o *v1alpha1.VolumeObject, reason string, err error) {
+	if err == nil || apierrors.IsConflict(err) || ctx.Err() != nil {
+		return
 	}
-	if errors.Is(err, catalogue.ErrNoSnapshot) {
-		return nil
-	}
-	return err
-}
-
-// warn records why a claim is not provisioned, unless that was recorded recently.
-func (r *Volumes) warn(ctx context.Context, o *v1alpha1.VolumeObject, err error) {
 	now := report{fmt.Sprintf("dataSource %v: %.800s", o.Status.Source, err), time.Now()}
 	known, _ := r.reported.Load(pvc.HandleOf(o))
 	last, _ := known.(report)
-	if age := now.at.Sub(last.at); age > repeatEvent || age > releaseEvery && last.message != now.message {
+	if age := now.at.Sub(last.at); age > repeatEvent || age > changedEvent && last.message != now.message {
 		r.reported.Store(pvc.HandleOf(o), now)
-		r.event(ctx, o, rules.Event{Warning: true, Reason: "ProvisioningFailed", Message: now.message})
+		r.event(ctx, o, rules.Event{Warning: true, Reason: reason, Message: now.message})
 	}
 }
 

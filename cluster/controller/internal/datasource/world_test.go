@@ -28,6 +28,7 @@ import (
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/seal"
+	"github.com/remora-storage/remora/cluster/controller/internal/protection"
 	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
 	"github.com/remora-storage/remora/tiering/bucket"
@@ -38,6 +39,7 @@ import (
 	"github.com/remora-storage/remora/tiering/snapshot"
 	"github.com/remora-storage/remora/tiering/upload"
 	"github.com/remora-storage/remora/volume"
+	"github.com/remora-storage/remora/volume/needs"
 	"github.com/remora-storage/remora/volume/pvc"
 )
 
@@ -76,7 +78,7 @@ func newWorld(t *testing.T) *world {
 	w.Config = Config{Live: api, Cached: api, State: func() *rules.State { return &w.state }, Logger: slog.New(slog.DiscardHandler),
 		Record: func(_ context.Context, _ rules.Object, e rules.Event) { w.events += e.Message + "\n" },
 		Inventory: func(namespace, _ string) *inventory.Client {
-			return &inventory.Client{Bucket: buckets[namespace], Tenant: namespace,
+			return &inventory.Client{Bucket: buckets[namespace], Tenant: namespace, Guard: protection.NewGuard(api, namespace),
 				Key: func(ctx context.Context, v inventory.Volume, _ [][]byte) ([]byte, error) {
 					s := get(w, v1alpha1.KeysNamespace, volume.KeySecret(string(v.ID)), &corev1.Secret{})
 					require.Equal(t, namespace, s.Labels[volume.LabelKeyNamespace])
@@ -88,7 +90,7 @@ func newWorld(t *testing.T) *world {
 	w.create(&snapv1.VolumeSnapshot{ObjectMeta: metav1.ObjectMeta{Namespace: "prod", Name: "monday", UID: uid},
 		Status: &snapv1.VolumeSnapshotStatus{BoundVolumeSnapshotContentName: new(content)}})
 	w.addContent(content, uid, snapv1.VolumeSnapshotContentSource{SnapshotHandle: new("prod/backed/" + content)})
-	require.True(t, isReady(w.reconcileContent(content)), w.events)
+	require.True(t, needs.ContentReady(w.reconcileContent(content)), w.events)
 	return w
 }
 
@@ -111,7 +113,7 @@ func (w *world) upload() {
 	_, err = snapshot.Create(ctx, cfg, h.Group(), func(ctx context.Context) error { return h.Volume().Sync(ctx, &cachefs.Caller{}) })
 	require.NoError(t, err)
 	from := stored{catalog: cfg.Catalogue()}
-	cfg.Bucket, w.files = in.Bucket, h.Now()
+	cfg.Bucket, cfg.Name, w.files = in.Bucket, "prod/data", h.Now()
 	cfg.Keys, err = NewVolumes(w.Config).ensureKey(ctx, pvc.SnapshotHandle{Namespace: "prod", Name: "source"})
 	require.NoError(t, err)
 	_, err = from.browser().Copy(ctx, 1, cfg)
@@ -137,18 +139,20 @@ func (w *world) addContent(name string, of types.UID, source snapv1.VolumeSnapsh
 }
 
 func (w *world) reconcileContent(name string) *snapv1.VolumeSnapshotContent {
-	_, err := (&Contents{w.Config}).Reconcile(w.t.Context(), reconcile.Request{NamespacedName: client.ObjectKey{Name: name}})
+	_, err := (&Contents{Config: w.Config}).Reconcile(w.t.Context(), reconcile.Request{NamespacedName: client.ObjectKey{Name: name}})
 	require.NoError(w.t, err)
 	return get(w, "", name, &snapv1.VolumeSnapshotContent{})
 }
 
 // deleteContent does what the snapshot-controller does after the VolumeSnapshot was deleted.
-func (w *world) deleteContent(policy snapv1.DeletionPolicy) {
-	c := w.reconcileContent(content)
-	c.Annotations, c.Spec.DeletionPolicy = map[string]string{annotationBeingDeleted: "yes"}, policy
+func (w *world) deleteContent(policy snapv1.DeletionPolicy) { w.deleteNamedContent(content, policy) }
+
+func (w *world) deleteNamedContent(name string, policy snapv1.DeletionPolicy) {
+	c := get(w, "", name, &snapv1.VolumeSnapshotContent{})
+	c.Annotations, c.Spec.DeletionPolicy = map[string]string{needs.AnnotationBeingDeleted: "yes"}, policy
 	w.save(c)
 	require.NoError(w.t, w.Live.Delete(w.t.Context(), c))
-	require.Empty(w.t, w.reconcileContent(content).Name, w.events)
+	require.Empty(w.t, w.reconcileContent(name).Name, w.events)
 }
 
 // addVolume creates a Volume that restores the VolumeSnapshot.

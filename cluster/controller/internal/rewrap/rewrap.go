@@ -12,11 +12,14 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/controller/controllerutil"
@@ -26,6 +29,7 @@ import (
 	"github.com/remora-storage/remora/internal/backoff"
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/health"
+	"github.com/remora-storage/remora/volume/needs"
 )
 
 // Config holds the dependencies that the controller provides.
@@ -124,11 +128,11 @@ func (r *rewrapper) round(ctx context.Context, s *rules.State) rules.Event {
 	}
 	failed, outdated, current := unreadyPlugin(s), 0, map[string]volumekey.Version{}
 	blocked := failed != nil && latest != ""
-	for i := range backups.Items {
-		name := backups.Items[i].Name
-		if !strings.HasPrefix(name, volume.KeySecret("")) {
-			continue
-		}
+	names, err := r.backUpNeeded(ctx, s, backups.Items)
+	if err != nil {
+		return failure("RewrapFailed", err)
+	}
+	for _, name := range names {
 		if version, checked := r.current[name]; !checked || version != latest {
 			if err = failed; !blocked {
 				err = r.rewrap(ctx, name, latest)
@@ -150,6 +154,37 @@ func (r *rewrapper) round(ctx context.Context, s *rules.State) rules.Event {
 		return rules.Event{Reason: "KeysRewrapped", Message: "no volume key depends on the key service"}
 	}
 	return rules.Event{Reason: "KeysRewrapped", Message: fmt.Sprintf("all volume keys are wrapped with %s", latest)}
+}
+
+// backUpNeeded backs up the keys that are needed and have no backup yet, such as that of a restore in
+// progress. It returns the names of all backups.
+func (r *rewrapper) backUpNeeded(ctx context.Context, s *rules.State, backups []corev1.Secret) ([]string, error) {
+	exists := map[string]bool{}
+	for i := range backups {
+		if name := backups[i].Name; strings.HasPrefix(name, volume.KeySecret("")) {
+			exists[name] = true
+		}
+	}
+	for _, need := range s.Needs().Keys {
+		name := volume.KeySecret(need.ID)
+		if exists[name] || need.By.Kind == needs.KindPurged { // the key of a purged volume may be being deleted
+			continue
+		}
+		var key corev1.Secret
+		err := r.Live.Get(ctx, client.ObjectKey{Namespace: r.Namespaces[0], Name: name}, &key)
+		if apierrors.IsNotFound(err) {
+			continue
+		}
+		if err == nil {
+			key.ObjectMeta = metav1.ObjectMeta{Namespace: r.Namespaces[1], Name: name, Labels: key.Labels, Annotations: key.Annotations}
+			err = client.IgnoreAlreadyExists(r.Live.Create(ctx, &key))
+		}
+		if err != nil {
+			return nil, fmt.Errorf("back up Secret %s, which %v needs: %w", name, need.By, err)
+		}
+		exists[name] = true
+	}
+	return slices.Sorted(maps.Keys(exists)), nil
 }
 
 func unreadyPlugin(s *rules.State) error {
@@ -177,8 +212,10 @@ func (r *rewrapper) rewrap(ctx context.Context, name string, latest volumekey.Ve
 		}
 		outdated = outdated || secrets[i].Name != "" && volumekey.VersionOf(&secrets[i]) != latest
 	}
-	if !outdated || secrets[1].Name == "" { // without its backup, the key is being deleted
+	if !outdated {
 		return nil
+	} else if secrets[1].Name == "" {
+		return fmt.Errorf("the backup of Secret %s has disappeared", name)
 	}
 	next, err := r.rewrapped(ctx, &secrets)
 	for i := 0; err == nil && i < len(secrets); i++ {

@@ -14,6 +14,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
 	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
 
+	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/cluster/internal/volumekey"
 	"github.com/remora-storage/remora/cluster/internal/volumekey/transittest"
@@ -111,6 +112,21 @@ func TestAKeySurvivesAFailureAtEveryWrite(t *testing.T) {
 		require.NotEmpty(t, w.stored())
 		require.NotContains(t, w.stored(), volumekey.Version(""), "after %d writes", writes)
 	}
+}
+
+func TestTheKeyOfARestoreInProgressIsRewrapped(t *testing.T) {
+	w := newWorld(t)
+	restoring := &v1alpha1.VolumeObject{Status: v1alpha1.VolumeObjectStatus{ID: "2", AssignedNode: "n1"}}
+	unencrypted := &v1alpha1.VolumeObject{Status: v1alpha1.VolumeObjectStatus{ID: "3", AssignedNode: "n1"}}
+	w.state.Volumes = []*v1alpha1.VolumeObject{restoring, unencrypted}
+	s := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: "system", Name: "volume-2"}}
+	require.NoError(t, w.Service.Write(t.Context(), s, []byte(key)))
+	require.NoError(t, w.Live.Create(t.Context(), s))
+
+	w.server.Change(func(s *transittest.State) { s.Version = 2 })
+	require.Equal(t, "KeysRewrapped", w.reason())
+	w.server.Change(func(s *transittest.State) { s.MinVersion = 2 })
+	require.Len(t, w.stored(), 4)
 }
 
 func TestSecretsThatDifferAreKept(t *testing.T) {

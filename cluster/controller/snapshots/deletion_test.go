@@ -1,0 +1,125 @@
+package snapshots
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/tiering/catalogue"
+	"github.com/remora-storage/remora/volume"
+)
+
+// users returns the objects that will look up the snapshot "first" by its name or number.
+func users() map[string]client.Object {
+	return map[string]client.Object{
+		"content":           contentOf("first"),
+		"restore by name":   pendingRestore("data@first"),
+		"restore by number": pendingRestore("data@1"),
+	}
+}
+
+func TestRetentionSparesWhatIsNeeded(t *testing.T) {
+	for retention, schedule := range map[string]string{"schedule": "nightly", "class": ""} {
+		for name, user := range users() {
+			t.Run(retention+"/"+name, func(t *testing.T) {
+				w := newWorld(t)
+				w.addSnapshot("first", schedule)
+				w.create(user)
+				w.addSnapshot("second", schedule)
+				w.addSnapshot("third", schedule)
+				require.Equal(t, []string{"first", "third"}, w.restorable())
+				require.Equal(t, v1alpha1.SnapshotStored, w.snapshot("first").Status.Phase)
+				require.NotContains(t, w.events, "PruneFailed")
+
+				require.NoError(t, w.Live.Delete(t.Context(), user))
+				w.addSnapshot("fourth", schedule)
+				require.Equal(t, []string{"fourth"}, w.restorable())
+				require.False(t, w.stored(1))
+				require.Empty(t, w.snapshot("first").Name)
+			})
+		}
+	}
+}
+
+func TestRetentionKeepsTheLatestStateWhateverTheClocks(t *testing.T) {
+	for _, schedule := range []string{"nightly", ""} {
+		w := newWorld(t)
+		source := pendingRestore("")
+		source.Status.ID = "id"
+		w.State().Volumes = append(w.State().Volumes, source)
+		w.addSnapshot("first", schedule)
+		w.now = w.now.Add(-5 * time.Minute)
+		w.addSnapshot("second", schedule)
+		require.Contains(t, w.restorable(), "second", "schedule %q", schedule)
+	}
+}
+
+func TestADeletionOfWhatIsNeededIsRefused(t *testing.T) {
+	for name, user := range users() {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t)
+			w.addSnapshot("first", "")
+			w.create(user)
+			require.NoError(t, w.requestDeletion("first"))
+			require.Equal(t, []string{"first"}, w.restorable())
+			require.Contains(t, w.events["DeletionRefused"], user.GetName())
+			require.False(t, deleteRequested(w.snapshot("first")), "the request must not take effect later")
+
+			require.NoError(t, w.Live.Delete(t.Context(), user))
+			require.NoError(t, w.requestDeletion("first"))
+			require.False(t, w.stored(1))
+			require.Empty(t, w.snapshot("first").Name)
+		})
+	}
+}
+
+func TestADeletionWaitsForALazyRestoreWithoutItsPin(t *testing.T) {
+	w := newWorld(t)
+	w.addSnapshot("first", "")
+	o := lazyRestore("@first")
+	w.create(o)
+	require.ErrorIs(t, w.requestDeletion("first"), catalogue.ErrPinned)
+	require.True(t, w.stored(1))
+	require.Contains(t, w.snapshot("first").Status.Message, "Volume shop/restored still reads from it")
+
+	o.Status.Independent = true
+	require.NoError(t, w.Live.Update(t.Context(), o))
+	require.NoError(t, w.requestDeletion("first"))
+	require.False(t, w.stored(1))
+}
+
+func TestAnUnreadableTombstonePermitsNoDeletion(t *testing.T) {
+	w := newWorld(t)
+	w.addSnapshot("first", "")
+	w.create(&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.KeysNamespace, Name: "deleted-1",
+		Labels: map[string]string{volume.LabelTombstone: ""}}})
+	w.addSnapshot("second", "")
+	require.Equal(t, []string{"first", "second"}, w.restorable())
+	require.Contains(t, w.events["PruneFailed"], "deleted-1")
+}
+
+func TestThePinOfALostFirstReplicaIsDropped(t *testing.T) {
+	w := newWorld(t)
+	w.addSnapshot("first", "")
+	o := lazyRestore("@latest")
+	o.Status.Independent, o.Status.Cold.Unpin = true, []string{o.ID()}
+	w.create(o)
+	require.NoError(t, w.catalog.PinForever(t.Context(), 1, o.ID(), o.Name))
+	require.NoError(t, w.unpin(t.Context(), client.ObjectKeyFromObject(o)))
+	require.NoError(t, w.requestDeletion("first"))
+	require.False(t, w.stored(1))
+}
+
+func TestDeletingAnObjectDeletesNoData(t *testing.T) {
+	w := newWorld(t)
+	w.addSnapshot("first", "")
+	require.NoError(t, w.Live.Delete(t.Context(), w.snapshot("first")))
+	require.NoError(t, w.mirror(t.Context(), shop))
+	require.Equal(t, []string{"first"}, w.restorable())
+	require.Equal(t, v1alpha1.SnapshotStored, w.snapshot("first").Status.Phase)
+}

@@ -1,0 +1,93 @@
+package admission
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+
+	snapv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumesnapshot/v1"
+	"github.com/stretchr/testify/require"
+	admissionv1 "k8s.io/api/admission/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/client/fake"
+	"sigs.k8s.io/controller-runtime/pkg/webhook/admission"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/volume"
+	"github.com/remora-storage/remora/volume/pvc"
+	"github.com/remora-storage/remora/volume/volumetest"
+	"github.com/remora-storage/remora/webhook"
+)
+
+// changeClass submits a change of a class with the bucket s3://first, in a cluster with one object. An
+// empty url deletes the class. It returns the refusal, or "".
+func changeClass(t *testing.T, existing client.Object, name, url, movedTo string) string {
+	scheme := runtime.NewScheme()
+	require.NoError(t, errors.Join(corev1.AddToScheme(scheme), v1alpha1.AddToScheme(scheme), snapv1.AddToScheme(scheme)))
+	api := fake.NewClientBuilder().WithScheme(scheme).WithObjects(existing).Build()
+	class := func(url string) []byte {
+		return fmt.Appendf(nil, `{"metadata": {"name": %q, "annotations": {"remora.dev/bucket-moved": %q}},
+			"spec": {"sealing": "off", "bucket": {"url": %q, "secret": "s"}}}`, name, movedTo, url)
+	}
+	var req admission.Request
+	req.Name, req.Kind.Kind, req.Operation = name, v1alpha1.KindVolumeClass, admissionv1.Delete
+	if req.OldObject.Raw = class("s3://first"); url != "" {
+		req.Operation, req.Object.Raw = admissionv1.Update, class(url)
+	}
+	r, _ := updates{classes: &classes{cached: api, live: api}, mode: webhook.Node}.validate(t.Context(), req)
+	if r.Allowed {
+		return ""
+	}
+	return r.Result.Message
+}
+
+func TestAClassThatIsNeededIsKept(t *testing.T) {
+	plain := volumetest.Ready("db-0", "n1")
+	plain.Spec.Class = "backed"
+	cold, clone := plain.DeepCopy(), volumetest.Ready("clone", "n1")
+	cold.Status.Cold = v1alpha1.ColdStatus{Class: "backed", Bucket: "s3://first"}
+	clone.Status.Source.Class = "backed"
+	unready := &snapv1.VolumeSnapshotContent{ObjectMeta: metav1.ObjectMeta{Name: "monday"}, Spec: snapv1.VolumeSnapshotContentSpec{
+		Driver: pvc.Driver, Source: snapv1.VolumeSnapshotContentSource{SnapshotHandle: new("shop/backed/monday")}}}
+	ready := unready.DeepCopy()
+	ready.Status = &snapv1.VolumeSnapshotContentStatus{ReadyToUse: new(true)}
+
+	for name, c := range map[string]struct {
+		existing client.Object
+		named    string // in each refusal
+		// Whether the deletion, a new URL and a confirmed move of the bucket are refused.
+		deletion, url, move bool
+	}{
+		"Volume":             {plain, "Volume shop/data-db-0", true, false, false},
+		"cold data":          {cold, "Volume shop/data-db-0", true, true, true},
+		"deleted Volume":     {volume.Tombstone{Volume: plain}.ConfigMap(""), "", false, false, false},
+		"deleted cold data":  {volume.Tombstone{Volume: cold}.ConfigMap(""), "deleted Volume shop/data-db-0", true, true, true},
+		"purged cold data":   {volume.Tombstone{Volume: cold, Purge: true}.ConfigMap(""), "", false, false, false},
+		"source of a clone":  {clone, "Volume shop/data-clone", true, true, false},
+		"content":            {ready, "VolumeSnapshotContent monday", true, true, false},
+		"content, not found": {unready, "", false, false, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			check := func(refused bool, refusal string) {
+				t.Helper()
+				if require.Equal(t, refused, refusal != "", refusal); refused {
+					require.Contains(t, refusal, c.named)
+				}
+			}
+			check(c.deletion, changeClass(t, c.existing, "backed", "", ""))
+			check(c.url, changeClass(t, c.existing, "backed", "s3://second", "s3://third"))
+			check(c.move, changeClass(t, c.existing, "backed", "s3://second", "s3://second"))
+			check(false, changeClass(t, c.existing, "other", "", ""))
+		})
+	}
+}
+
+func TestAClassIsDeletedIfTheBuiltInOneServesItsVolumes(t *testing.T) {
+	o := volumetest.Ready("db-0", "n1")
+	require.Contains(t, changeClass(t, o, o.Spec.Class, "", ""), "cannot be deleted", "the built-in class encrypts")
+	o.Status.KeyID = "key"
+	require.Empty(t, changeClass(t, o, o.Spec.Class, "", ""))
+}
