@@ -208,6 +208,7 @@ func TestUpdatesThatWouldBeIgnoredAreRefused(t *testing.T) {
 	bounded := class("bounded", map[string]any{"maxSize": "2Gi", "defaultSize": "1Gi"})
 	unsealed := class("unsealed", map[string]any{"sealing": "off"})
 	o := k.servedVolume(t, ns, "p", "", map[string]string{spec.AnnotationReplacesClaim: "data"})
+	t.Cleanup(func() { require.NoError(t, k.client.Delete(background(), o)) }) // it would keep its class
 	require.NoError(t, k.merge(t, o, `{"spec":{"class":"bounded"}}`))
 	eventually(t, func() error {
 		return wantError(k.merge(t, bounded, `{"spec":{"sealing":"off"}}`, client.DryRunAll), "spec.sealing")
