@@ -152,6 +152,9 @@ func (s *Store) applyOp(at record.Index, n record.Name, o *record.BlockOp, touch
 	switch o.Kind {
 	case record.WriteBlocks:
 		for i := range o.Seals {
+			if !b.present.Has(o.First + uint32(i)) {
+				s.arena.freed.owed++
+			}
 			b.setSeal(o.First+uint32(i), o.Seals[i])
 			b.present.Set(o.First + uint32(i))
 			b.changed(o.First + uint32(i))
@@ -166,13 +169,13 @@ func (s *Store) applyOp(at record.Index, n record.Name, o *record.BlockOp, touch
 			}
 		}
 		s.blobs.overwritten(o)
-		s.arena.addFreed(freed{at: at, slot: b.slot, blob: o.Blob, first: o.First, count: o.Count})
+		s.arena.freed.add(freed{at: at, slot: b.slot, blob: o.Blob, first: o.First, count: o.Count})
 	case record.FreeBlob:
+		s.arena.freed.addBlob(at, o.Blob, b.slot, b.present.Or(b.filled))
 		b.gone = true
 		none := meta.Bitmap{}
 		b.present, b.filled, b.evicted, b.returned = none, none, none, none
 		delete(s.blobs.bad, o.Blob)
-		s.arena.addFreed(freed{at: at, slot: b.slot, count: record.ChunkBlocks})
 	}
 	return nil
 }

@@ -8,7 +8,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/disk"
 )
@@ -20,12 +19,12 @@ type arena struct {
 	uncached *disk.DirectWriter // the same file, for writes that bypass the page cache
 	medium   *disk.Medium       // the same file, for reads that bypass the page cache
 	smooth   func() bool        // Config.Smooth
-	freed    []freed
-	punched  map[record.BlobID]meta.Bitmap // the blocks of the ranges in freed
+	freed    freedSpace         // guarded by Store.applyMu
 
-	// These flags are set by noteFreed and can be read without a lock.
-	reclaimable atomic.Bool // Reclaim would free space after a checkpoint
-	surplus     atomic.Bool // GiveBack has work to do
+	// These fields are set by noteFreed and can be read without a lock.
+	reclaimable atomic.Bool  // Reclaim would free space after a checkpoint
+	surplus     atomic.Bool  // GiveBack has work to do
+	pending     atomic.Int64 // freed bytes that wait for a checkpoint
 
 	// cleaning is held while a slot is punched before its first use, to exclude writers. It is
 	// taken before mu.
@@ -34,20 +33,10 @@ type arena struct {
 	mu      sync.Mutex      // never held during disk I/O
 	next    uint32          // first slot that has never been allocated
 	free    []uint32        // free slots without disk blocks
-	warm    []uint32        // free slots that still have disk blocks; used for whole-chunk writes
+	warm    warmSlots       // free slots that still have disk blocks; used for whole-chunk writes
 	old     []uint32        // free slots that may hold a previous process's data; used last
 	fresh   bool            // set until replay ends; freed slots are not reused while it is set
 	unclean map[uint32]bool // slots from old that have not been punched yet
-	due     []freed         // punched ranges to release to the disk; guarded by Store.applyMu
-}
-
-// freed is a slot that a record freed, or a range of blocks that a record punched.
-type freed struct {
-	at    record.Index
-	slot  uint32
-	blob  record.BlobID // the blob of a punched range; 0 if the whole slot was freed
-	first uint32
-	count uint32
 }
 
 func openArena(fs disk.FS, path string, used []uint32) (*arena, error) {
@@ -59,8 +48,7 @@ func openArena(fs disk.FS, path string, used []uint32) (*arena, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open arena: %w", err), f.Close())
 	}
-	a := &arena{file: f, direct: f, fresh: true, unclean: map[uint32]bool{},
-		punched: map[record.BlobID]meta.Bitmap{}}
+	a := &arena{file: f, direct: f, fresh: true, unclean: map[uint32]bool{}, freed: newFreedSpace()}
 	if p, ok := f.(*retryFile); ok {
 		a.direct = p.File
 	}
@@ -80,19 +68,13 @@ func openArena(fs disk.FS, path string, used []uint32) (*arena, error) {
 	return a, nil
 }
 
-// maxWarm is the number of free slots that keep their disk blocks. Store.GiveBack releases the
-// blocks of any further slots, one slot at a time.
-const maxWarm = 64
-
 // allocate returns an unused slot. If the slot will be written in full, allocate prefers one that
 // still has disk blocks, which is faster than punching them and allocating new ones.
 func (a *arena) allocate(whole bool) uint32 {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if n := len(a.warm); n > 0 && whole && !a.fresh {
-		s := a.warm[n-1]
-		a.warm = a.warm[:n-1]
-		return s
+	if len(a.warm.slots) > 0 && whole && !a.fresh {
+		return a.warm.reuse()
 	}
 	if n := len(a.free); n > 0 && !a.fresh {
 		s := a.free[n-1]
@@ -119,43 +101,14 @@ func (a *arena) adopt(slots map[uint32]bool) {
 	}
 }
 
-// release returns to the free list a slot that was never written or has been punched.
-func (a *arena) release(slot uint32) {
+// release returns to the free list adjacent slots that were never written or have been punched.
+// They are then allocated in ascending order.
+func (a *arena) release(r slotRun) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.free = append(a.free, slot)
-}
-
-// keep adds a freed slot to the warm list, without releasing its disk blocks.
-func (a *arena) keep(slot uint32) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.warm = append(a.warm, slot)
-}
-
-// idle returns the number of free slots that may still have disk blocks, not counting up to warm
-// slots of the warm list.
-func (a *arena) idle(warm int) int {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return max(len(a.warm)-warm, 0) + len(a.old)
-}
-
-// takeIdle removes and returns a free slot whose disk blocks should be released. It leaves up to
-// warm slots in the warm list.
-func (a *arena) takeIdle(warm int) (slot uint32, ok bool) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	switch n, m := len(a.warm), len(a.old); {
-	case n > warm: // take the slot that has been free the longest
-		slot, ok = a.warm[0], true
-		a.warm = a.warm[1:]
-	case m > 0:
-		slot, ok = a.old[0], true
-		a.old = a.old[1:]
-		delete(a.unclean, slot)
+	for n := r.count; n > 0; n-- {
+		a.free = append(a.free, r.first+n-1)
 	}
-	return slot, ok
 }
 
 // endReplay allows freed slots to be reused.
@@ -217,48 +170,6 @@ func (a *arena) place(slot, block uint32, data []byte, cached bool) error {
 // and ext4 (Linux 6.18) walks all blocks of a folio for every later 4 KiB write to it. That takes
 // 13 us with 1 MiB folios and 2 us with this size.
 const placeBytes = 32 << 10
-
-// take removes and returns the slots and ranges that were freed at or below a checkpoint. Only
-// those may be reused.
-//
-// Earlier reuse would be unsafe for placed data, which the journal refers to but does not contain
-// (docs/decisions/0009): replaying an older record of the freed blob would overwrite the new blob.
-// Data that the journal contains would survive, provided that the log extends to every applied
-// index. To see why, let C be the checkpoint, P be Pebble's index after a crash, and D be the end
-// of the recovered log. Consider a block that is live at D and was last written by record j into
-// the slot of blob B:
-//
-//   - If j > C, replay rewrites the whole block, and nothing overwrites it later in the replay.
-//     Each blob at P has its own slot, and a blob created after P gets a slot that is free at P or
-//     is freed by an earlier replayed record.
-//   - If j <= C, the block was durable at C. B is live at D, so its slot was never freed or
-//     reassigned.
-//
-// The log can end below the applied index in one case: the last batch was synced and applied, and
-// was then corrupted on disk, which looks like a torn write. A file that this batch removed then
-// reappears, and reading it would fail with EIO if its slot had been reused. Waiting for the
-// checkpoint keeps that file intact (TestRotInTheLastBatch).
-func (a *arena) take(checkpoint record.Index) (due []freed) {
-	all := a.freed
-	a.freed = a.freed[:0]
-	clear(a.punched)
-	for _, f := range all {
-		if f.at <= checkpoint {
-			due = append(due, f)
-		} else {
-			a.addFreed(f)
-		}
-	}
-	return due
-}
-
-// addFreed queues a slot or a range until a checkpoint covers the record that freed it.
-func (a *arena) addFreed(f freed) {
-	a.freed = append(a.freed, f)
-	if f.blob != 0 {
-		a.punched[f.blob] = a.punched[f.blob].Or(meta.BitmapOf(f.first, f.count))
-	}
-}
 
 // punch releases the disk space of a range of blocks in a slot.
 func (a *arena) punch(slot, first, count uint32) error {

@@ -4,9 +4,6 @@ import (
 	"errors"
 	"path/filepath"
 	"slices"
-
-	"github.com/remora-storage/remora/cachefs/record"
-	"github.com/remora-storage/remora/disk"
 )
 
 // Bytes returns the size of the data that is kept on disk only for this frozen state and not for
@@ -76,6 +73,7 @@ func (all *frozenStates) unlist(f *Frozen, a *arena) {
 	parked := all.parked
 	all.parked = nil
 	free := slices.DeleteFunc(parked, all.parkLocked)
+	slices.Sort(free) // so that adjacent slots are released together
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, slot := range free {
@@ -100,13 +98,10 @@ func (s *Store) YieldFrozen() bool {
 	first := max(slices.IndexFunc(large, func(f *Frozen) bool { return f.Expendable }), 0)
 	large[first].Abort(errors.New("the disk is full and writes need the space"))
 	// Release the space here, because Apply may be blocked on the full disk.
-	for slot, ok := s.arena.takeIdle(0); ok; slot, ok = s.arena.takeIdle(0) {
-		err := disk.PunchHole(s.arena.direct, offset(slot, 0), record.ChunkSize)
-		if err != nil {
-			s.arena.keep(slot) // GiveBack will retry and report the error
-			break
+	for r := s.arena.takeIdle(0); r.count > 0; r = s.arena.takeIdle(0) {
+		if err := s.arena.giveBack(s.arena.direct, r); err != nil {
+			break // GiveBack will retry and report the error
 		}
-		s.arena.release(slot)
 	}
 	return true
 }

@@ -1,98 +1,141 @@
 package store
 
 import (
+	"slices"
+
+	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
+// Freed space returns to the disk in these steps:
+//
+//  1. It is pending until a checkpoint covers the record that freed it.
+//  2. Reclaim makes a freed slot warm, and a punched range due. Whole-chunk writes reuse warm slots.
+//  3. Everything beyond maxWarm slots is surplus, which GiveBack releases piece by piece. A punch can
+//     take tens of milliseconds on a disk with discard enabled, so the caller paces the pieces.
+//  4. While the surplus is above maxSurplus, the arena must not grow faster than it is released
+//     (Overdrawn).
+//  5. Warm slots that nothing reuses become surplus too (ExpireWarm).
+
+// maxSurplus is the number of warm and due blocks above which growth has to be paid for.
+const maxSurplus = 128 << 20 / record.BlockSize
+
 // Reclaim makes the slots that were freed at or below the durable checkpoint at available for
-// reuse. If all is true, it also releases their disk space immediately. Otherwise GiveBack releases
-// it gradually, because a punch can take tens of milliseconds on disks with discard enabled.
+// reuse. If all is true, it also releases their disk space immediately.
 func (s *Store) Reclaim(at record.Index, all bool) error {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
-	s.frozen.parkOld(s.arena)
-	s.arena.endReplay()
+	a := s.arena
+	s.frozen.parkOld(a)
+	a.endReplay()
 	s.evictions.reclaimed = s.evictions.flushed
-	for _, f := range s.arena.take(at) {
-		if f.blob != 0 {
-			s.arena.due = append(s.arena.due, f)
-		} else if !s.frozen.park(f.slot) {
-			s.arena.keep(f.slot)
-		}
-	}
+	slots := slices.DeleteFunc(a.freed.take(at), func(f freed) bool { return s.frozen.park(f.slot) })
+	a.mu.Lock()
+	a.warm.add(slots)
+	a.mu.Unlock()
 	for more := all; more; {
-		var err error
-		if more, err = s.giveBackOne(0); err != nil {
+		pieces, err := s.giveBackOne(0)
+		if err != nil {
 			return s.fail(err)
 		}
+		more = pieces > 0
 	}
-	s.arena.noteFreed()
+	a.noteFreed()
 	return nil
 }
 
-// GiveBack releases the disk space of one freed slot or range that is unlikely to be reused soon
-// (see Surplus). It must not be called before the first Reclaim.
-func (s *Store) GiveBack() error {
+// Released describes one call of GiveBack, in slots and blobs with punched ranges.
+type Released struct{ Done, Left int }
+
+// GiveBack releases the disk space of a few adjacent surplus slots, or of one blob's punched ranges.
+// It must not be called before the first Reclaim.
+func (s *Store) GiveBack() (r Released, err error) {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
-	if _, err := s.giveBackOne(maxWarm); err != nil {
-		return s.fail(err)
+	s.arena.mu.Lock()
+	keep := s.arena.warm.keep
+	s.arena.mu.Unlock()
+	if r.Done, err = s.giveBackOne(keep); err != nil {
+		return r, s.fail(err)
 	}
-	s.arena.noteFreed()
-	return nil
+	r.Left = s.arena.noteFreed()
+	return r, nil
 }
 
-// noteFreed updates the flags behind Store.Freed and Store.Surplus. Store.applyMu must be held.
-func (a *arena) noteFreed() {
-	due := len(a.due)
-	a.surplus.Store(!a.replaying() && (due > 0 || a.idle(maxWarm) > 0))
-	a.reclaimable.Store(len(a.freed)+due > 0 || a.idle(0) > 0)
-}
+// Freed reports whether a checkpoint followed by Reclaim would free disk space.
+func (s *Store) Freed() bool { return s.arena.reclaimable.Load() }
+
+// Pending returns the number of freed bytes that wait for a checkpoint.
+func (s *Store) Pending() int64 { return s.arena.pending.Load() }
 
 // Surplus reports whether GiveBack has disk space to release.
 func (s *Store) Surplus() bool { return s.arena.surplus.Load() }
 
-// giveBackOne releases the disk space of the next freed range or slot, but leaves up to warm slots
-// allocated. applyMu must be held.
-func (s *Store) giveBackOne(warm int) (more bool, err error) {
-	if len(s.arena.due) > 0 {
-		f := s.arena.due[0]
-		s.arena.due = s.arena.due[1:]
-		err = s.punchAbsent(f)
-	} else if slot, ok := s.arena.takeIdle(warm); ok {
-		err = s.arena.giveBack(slot)
+// Overdrawn reports whether GiveBack must be called before more records are applied.
+func (s *Store) Overdrawn() bool {
+	s.applyMu.Lock()
+	defer s.applyMu.Unlock()
+	return s.arena.freed.owed >= record.ChunkBlocks && s.Surplus()
+}
+
+// ExpireWarm makes all warm slots surplus, unless one was added or reused since the last call.
+func (s *Store) ExpireWarm() {
+	a := s.arena
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if !a.warm.active && len(a.warm.slots) > 0 {
+		a.warm.keep = 0
+		a.surplus.Store(true)
 	}
-	return len(s.arena.due) > 0 || s.arena.idle(warm) > 0, err
+	a.warm.active = false
 }
 
-func (a *arena) giveBack(slot uint32) error {
-	err := a.punch(slot, 0, record.ChunkBlocks)
-	a.release(slot)
-	return err
+// noteFreed updates the fields behind Freed, Pending, Surplus and Overdrawn. It returns the number
+// of surplus slots and blobs. Store.applyMu must be held.
+func (a *arena) noteFreed() (surplus int) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	f, w := &a.freed, &a.warm
+	f.owed, w.reused = max(f.owed-w.reused, -maxRun*record.ChunkBlocks), 0 // credit for one piece at most
+	if w.blocks+f.dueBlocks <= maxSurplus {
+		f.owed = 0
+	}
+	surplus = len(f.due) + len(a.old) + max(len(w.slots)-w.keep, 0)
+	a.surplus.Store(surplus > 0 && !a.fresh)
+	a.reclaimable.Store(surplus+len(f.pending)+len(w.slots) > 0)
+	a.pending.Store(f.pendingBlocks * record.BlockSize)
+	return surplus
 }
 
-// punchAbsent releases the blocks of a punched range that have not been rewritten since. It skips
+// giveBackOne releases the next piece, but leaves up to keep warm slots. It returns the number of
+// slots or blobs in the piece. applyMu must be held.
+func (s *Store) giveBackOne(keep int) (int, error) {
+	a := s.arena
+	if r := a.takeIdle(keep); r.count > 0 {
+		a.freed.owed -= r.blocks
+		return int(r.count), a.giveBack(a.file, r)
+	}
+	if len(a.freed.due) == 0 {
+		return 0, nil
+	}
+	return 1, s.punchAbsent(a.freed.nextDue())
+}
+
+// punchAbsent releases the punched blocks of a blob that have not been rewritten since. It skips
 // freed blobs, whose whole slot is released separately. It also skips blocks that were punched
 // again after the checkpoint, because the checkpoint may still refer to them.
-func (s *Store) punchAbsent(f freed) error {
+func (s *Store) punchAbsent(id record.BlobID, blocks meta.Bitmap) error {
 	s.blobs.mu.Lock()
-	b, err := s.blobs.get(f.blob, 0, 0)
+	b, err := s.blobs.get(id, 0, 0)
 	s.blobs.mu.Unlock()
 	if err != nil || b == nil || b.gone {
 		return err
 	}
-	keep := b.present.Or(s.arena.punched[f.blob])
-	for i := f.first; i < f.first+f.count; {
-		n := uint32(0)
-		for i+n < f.first+f.count && !keep.Has(i+n) {
-			n++
+	for first, n := range blocks.Without(b.present).Without(s.arena.freed.punched[id]).Runs() {
+		if err := s.arena.punch(b.slot, first, n); err != nil {
+			return err
 		}
-		if n > 0 {
-			if err := s.arena.punch(b.slot, i, n); err != nil {
-				return err
-			}
-		}
-		i += max(n, 1)
+		s.arena.freed.owed -= int64(n)
 	}
 	return nil
 }

@@ -7,8 +7,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 // TestGiveBackKeepsTheBlocksOfTheCheckpoint punches a block before and after a checkpoint, and
@@ -31,7 +33,8 @@ func TestGiveBackKeepsTheBlocksOfTheCheckpoint(t *testing.T) {
 	defer arena.Close()
 	afterGiveBack := func() []byte {
 		for a.store.Surplus() {
-			require.NoError(t, a.store.GiveBack())
+			_, err := a.store.GiveBack()
+			require.NoError(t, err)
 		}
 		block := make([]byte, record.BlockSize)
 		_, err := io.ReadFull(io.NewSectionReader(arena, store.BlockOffset(0, 1), record.BlockSize), block)
@@ -44,4 +47,66 @@ func TestGiveBackKeepsTheBlocksOfTheCheckpoint(t *testing.T) {
 	require.NotEqual(t, zeros, afterGiveBack())
 	a.checkpoint()
 	require.Equal(t, zeros, afterGiveBack())
+}
+
+// giveBack releases the whole surplus, and returns the number of slots or blobs in each piece.
+func (r *replica) giveBack() (pieces []int) {
+	for r.store.Surplus() {
+		released, err := r.store.GiveBack()
+		require.NoError(r.t, err)
+		pieces = append(pieces, released.Done)
+	}
+	return pieces
+}
+
+// writeChunks writes n bytes to each of the given number of chunks of a new file.
+func (v *volume) writeChunks(chunks, n int) meta.Ino {
+	v.create()
+	file, data := v.inos[len(v.inos)-1], make([]byte, n)
+	for chunk := range uint64(chunks) {
+		_, err := v.fs.Write(v.caller(), file, chunk*record.ChunkSize, data, false)
+		require.NoError(v.t, err)
+	}
+	v.applyAll()
+	return file
+}
+
+// TestFreedSlotsAreReleased follows the slots of a deleted file: adjacent ones are released together,
+// and the warm ones once nothing reuses them.
+func TestFreedSlotsAreReleased(t *testing.T) {
+	v, a := newSealed(t, rand.New(rand.NewPCG(8, 8)))
+	defer v.fs.Close()
+	v.unlink(v.writeChunks(104, record.BlockSize))
+	v.applyAll()
+	require.EqualValues(t, 104*record.BlockSize, a.store.Pending())
+	require.Empty(t, a.giveBack())
+	a.checkpoint()
+	require.Zero(t, a.store.Pending())
+	require.Equal(t, []int{32, 8}, a.giveBack())
+
+	a.store.ExpireWarm()
+	v.writeChunks(1, record.ChunkSize)
+	a.store.ExpireWarm()
+	require.Empty(t, a.giveBack(), "a warm slot was reused")
+	a.store.ExpireWarm()
+	require.Equal(t, []int{32, 31}, a.giveBack())
+	require.False(t, a.store.Freed())
+}
+
+// TestGrowthIsPaidFor checks that a store with a large surplus cannot grow without releasing as much.
+func TestGrowthIsPaidFor(t *testing.T) {
+	longtest.Skip(t)
+	v, a := newSealed(t, rand.New(rand.NewPCG(8, 8)))
+	defer v.fs.Close()
+	v.unlink(v.writeChunks(140, record.ChunkSize))
+	v.applyAll()
+	a.checkpoint()
+	v.writeChunks(4, record.ChunkSize)
+	require.False(t, a.store.Overdrawn(), "whole chunks reuse warm slots")
+	v.writeChunks(4, record.ChunkSize/2)
+	require.True(t, a.store.Overdrawn())
+	_, err := a.store.GiveBack()
+	require.NoError(t, err)
+	v.writeChunks(80, record.ChunkSize/2)
+	require.False(t, a.store.Overdrawn(), "the surplus is small now")
 }

@@ -166,9 +166,6 @@ func (f *retryFile) PunchHole(off, n int64) error {
 // Stalled reports whether a write of the store is waiting for free disk space.
 func (s *Store) Stalled() bool { return s.db.disk.stalled() }
 
-// Freed reports whether a checkpoint followed by Reclaim would free disk space.
-func (s *Store) Freed() bool { return s.arena.reclaimable.Load() }
-
 // Release makes the writes that are waiting for free space fail, which stops the store. Call it
 // before Close.
 func (s *Store) Release() { s.db.disk.close() }

@@ -54,7 +54,7 @@ func TestSlotsAreReleasedBetweenBatches(t *testing.T) {
 	const batch, chunks, warm = 128, 80, 64
 	var mu sync.Mutex
 	var punches, kept int
-	var ended time.Time
+	var first, ended time.Time
 	var rest = time.Hour // shortest pause between two punches
 	// applied is the index at the last punch. due is the next index if a full batch was waiting
 	// then.
@@ -69,7 +69,9 @@ func TestSlotsAreReleasedBetweenBatches(t *testing.T) {
 		st := g.Status()
 		mu.Lock()
 		defer mu.Unlock()
-		if !ended.IsZero() {
+		if ended.IsZero() {
+			first = time.Now()
+		} else if time.Since(first) < 5*time.Second { // later pauses may be shortened for the deadline
 			rest = min(rest, time.Since(ended))
 		}
 		if punches++; due != 0 && st.Applied < due {
@@ -86,14 +88,19 @@ func TestSlotsAreReleasedBetweenBatches(t *testing.T) {
 	n.start([]uint64{1})
 	n.own(true)
 	caller := &cachefs.Caller{}
-	n.file("large", chunks<<20)
-	large, err := n.fs1.Lookup(meta.Root, "large")
+	large, err := n.fs1.Create(caller, meta.Root, "large", cachefs.Node{Mode: syscall.S_IFREG | 0o600})
 	require.NoError(t, err)
 	a, err := n.fs1.Create(caller, meta.Root, "small", cachefs.Node{Mode: syscall.S_IFREG | 0o600})
 	require.NoError(t, err)
+	block := make([]byte, record.BlockSize)
+	for chunk := range uint64(chunks) { // interleave the files, so that each slot needs its own punch
+		for _, ino := range []meta.Ino{large.Ino, a.Ino} {
+			_, err := n.fs1.Write(caller, ino, chunk*record.ChunkSize, block, false)
+			require.NoError(t, err)
+		}
+	}
 	require.NoError(t, n.fs1.Unlink(caller, meta.Root, "large"))
 	n.fs1.Forget(large.Ino, 1<<40)
-	block := make([]byte, record.BlockSize)
 	for end := time.Now().Add(10 * time.Minute); ; {
 		for k := range 2 * batch {
 			require.NoError(t, n.fs1.Admit())

@@ -47,6 +47,7 @@ func (a *Loop) saveCheckpoint(at store.Checkpoint, needed journal.LSN) error {
 	if err := a.replica.Store().Reclaim(at.Index, all); err != nil {
 		return err
 	}
+	a.watchFreed()
 	if err := a.releaseJournal(at.Index); err != nil || !hasMembers {
 		return err
 	}

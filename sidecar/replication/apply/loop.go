@@ -47,7 +47,6 @@ type Loop struct {
 	delay   *time.Timer // calls Flush
 
 	applying  sync.Mutex
-	batches   int // number of batches applied so far
 	writeback writeback
 
 	mu        sync.Mutex
@@ -65,7 +64,7 @@ type Loop struct {
 	checkpoints      int          // number of checkpoints completed so far
 	checkpointing    bool         // a checkpoint is in progress
 	checkpointedAt   journal.LSN  // end of the journal at the last checkpoint
-	giveBackPaused   bool         // releasing slots is paused; see giveBackOne
+	giveBack         giveBack
 
 	snapshots  []snapshotRequest
 	applyingTo record.Index // last index that was applied or is being applied
@@ -158,6 +157,7 @@ func (a *Loop) applyBatch(items []recordlog.Item) error {
 	if items = a.log.StillToApply(items); len(items) == 0 {
 		return nil
 	}
+	start := time.Now()
 	if err := a.log.ProtectPlaced(items); err != nil {
 		return err
 	}
@@ -173,15 +173,13 @@ func (a *Loop) applyBatch(items []recordlog.Item) error {
 		a.replica.Store().StartWriteback()
 	}
 	clear(items) // let the garbage collector free the records
-	if a.SinceCheckpoint() >= a.cfg.CheckpointBytes || a.requestIsOverdue(last) {
+	took := time.Since(start)
+	if a.SinceCheckpoint() >= a.cfg.CheckpointBytes || a.replica.Store().Pending() >= maxPending || a.requestIsOverdue(last) {
 		if err := a.Checkpoint(); err != nil {
 			return err
 		}
 	}
-	if a.batches++; a.batches%busyBatches == 0 {
-		return a.giveBackOne()
-	}
-	return nil
+	return a.giveBackAfterBatch(took)
 }
 
 // entries converts items to the type that the store applies.

@@ -1,0 +1,93 @@
+package store
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/disk"
+)
+
+const (
+	// maxWarm is the number of free slots that keep their disk blocks while such slots are reused.
+	maxWarm = 64
+	// maxRun is the number of adjacent slots that one punch releases. Reads and writes of the arena
+	// wait for a punch.
+	maxRun = 32
+)
+
+// warmSlots holds the free slots that still have disk blocks.
+type warmSlots struct {
+	slots  []freed // in ascending order
+	blocks int64   // the sum of their counts
+	keep   int     // how many slots are not surplus: maxWarm or 0
+	active bool    // a slot was added or reused since the last call of Store.ExpireWarm
+	reused int64   // blocks reused since the last call of arena.noteFreed
+}
+
+func (w *warmSlots) add(slots []freed) {
+	if len(slots) == 0 {
+		return
+	}
+	for _, f := range slots {
+		w.blocks += int64(f.count)
+	}
+	w.slots = append(w.slots, slots...)
+	slices.SortFunc(w.slots, func(a, b freed) int { return cmp.Compare(a.slot, b.slot) })
+	w.keep, w.active = maxWarm, true
+}
+
+// reuse removes and returns the lowest slot, so that the chunks of a file become adjacent.
+func (w *warmSlots) reuse() uint32 {
+	f := w.slots[0]
+	w.slots = w.slots[1:]
+	w.blocks -= int64(f.count)
+	w.reused += int64(f.count)
+	w.active = true
+	return f.slot
+}
+
+// slotRun is a range of adjacent slots.
+type slotRun struct {
+	first, count uint32
+	blocks       int64 // number of blocks that are known to use disk space
+}
+
+// takeIdle removes and returns adjacent free slots whose disk blocks should be released. It leaves
+// up to keep warm slots. The run is empty if there are no others.
+func (a *arena) takeIdle(keep int) (r slotRun) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for w := &a.warm; len(w.slots) > keep && r.count < maxRun; r.count++ {
+		f := w.slots[len(w.slots)-1]
+		if r.count > 0 && f.slot != r.first-1 {
+			break
+		}
+		w.slots, w.blocks = w.slots[:len(w.slots)-1], w.blocks-int64(f.count)
+		r.first, r.blocks = f.slot, r.blocks+int64(f.count)
+	}
+	if r.count > 0 || len(a.old) == 0 {
+		return r
+	}
+	for r.first = a.old[0]; len(a.old) > 0 && a.old[0] == r.first+r.count && r.count < maxRun; r.count++ {
+		delete(a.unclean, a.old[0])
+		a.old = a.old[1:]
+	}
+	return r
+}
+
+// giveBack punches a run that takeIdle returned through f, and makes its slots free. After an error,
+// the slots are idle again.
+func (a *arena) giveBack(f disk.File, r slotRun) error {
+	err := disk.PunchHole(f, offset(r.first, 0), int64(r.count)*record.ChunkSize)
+	if err == nil {
+		a.release(r)
+		return nil
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for slot := r.first; slot < r.first+r.count; slot++ {
+		a.old, a.unclean[slot] = append(a.old, slot), true
+	}
+	return err
+}
