@@ -94,8 +94,19 @@ func TestNothingStaysFrozen(t *testing.T) {
 	require.ErrorIs(t, tryThaw(), unix.EINVAL)
 }
 
+func TestDeletedBlocksAreDiscarded(t *testing.T) {
+	d, file := mounted(t)
+	require.NoError(t, os.WriteFile(d.target+"/file", make([]byte, 4<<20), 0o600))
+	require.NoError(t, do(t, d, Sync))
+	before := stat(t, file).Blocks
+	require.NoError(t, os.Remove(d.target+"/file"))
+	require.NoError(t, do(t, d, Sync))
+	require.Eventually(t, func() bool { return stat(t, file).Blocks < before-3<<20/512 }, time.Minute, time.Millisecond)
+}
+
 func TestTrim(t *testing.T) {
 	d, file := mounted(t)
+	require.NoError(t, unix.Mount("", d.target, "", unix.MS_REMOUNT, "nodiscard"))
 	require.NoError(t, os.WriteFile(d.target+"/file", make([]byte, 4<<20), 0o600))
 	require.NoError(t, do(t, d, Sync))
 	require.NoError(t, os.Remove(d.target+"/file"))

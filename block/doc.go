@@ -8,7 +8,8 @@
 //  2. Format runs once in a volume's lifetime, and only while the volume is marked as unformatted.
 //  3. Mount attaches the loop device, replays the file system's journal, mounts it at the target,
 //     and grows it if necessary.
-//  4. Freeze and Thaw surround a snapshot. A trim runs once a week.
+//  4. Freeze and Thaw surround a snapshot. Deleted blocks are discarded at once, and a weekly trim
+//     releases those whose discard a crash has interrupted.
 //  5. Unmount writes all data back while the sidecar is still serving. Close cleans up when no
 //     sidecar is serving.
 //

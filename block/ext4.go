@@ -21,9 +21,9 @@ const ioctlExt4Resize = 0x40086610 // EXT4_IOC_RESIZE_FS
 func e2fsprogs(command string) tool { return tool{"e2fsprogs", command} }
 
 func ext4() fileSystem {
-	return fileSystem{name: "ext4", option: "errors=remount-ro", mkfs: e2fsprogs(mkfsExt4).run,
-		check: e2fsprogs("e2fsck -fn"), repair: "e2fsck -f", prepare: prepareExt4, grow: growExt4,
-		newFeatures: newExt4Features}
+	return fileSystem{name: "ext4", options: []string{"errors=remount-ro", "discard"},
+		mkfs: e2fsprogs(mkfsExt4).run, check: e2fsprogs("e2fsck -fn"), repair: "e2fsck -f",
+		prepare: prepareExt4, grow: growExt4, newFeatures: newExt4Features}
 }
 
 // newExt4Features implements fileSystem.newFeatures. It reports the features that mkfsExt4 does not

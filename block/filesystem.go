@@ -14,7 +14,7 @@ import (
 // fileSystem holds the commands and functions that differ between ext4 and XFS.
 type fileSystem struct {
 	name    string
-	option  string // mount option
+	options []string // mount options
 	mkfs    func(device string) error
 	check   tool   // read-only check
 	repair  string // repair command to suggest to the administrator
@@ -36,7 +36,8 @@ func fileSystemOf(name string) (fileSystem, error) {
 }
 
 func (fs fileSystem) mount(device *os.File, target string) error {
-	return fs.mountError(device, unix.Mount(device.Name(), target, fs.name, unix.MS_NODEV|unix.MS_NOATIME, fs.option))
+	return fs.mountError(device, unix.Mount(device.Name(), target, fs.name, unix.MS_NODEV|unix.MS_NOATIME,
+		strings.Join(fs.options, ",")))
 }
 
 // mountDetached mounts the device without attaching it to a path, and calls work with the root
@@ -47,10 +48,12 @@ func (fs fileSystem) mountDetached(device *os.File, work func(root int) error) e
 		return fs.mountError(device, err)
 	}
 	defer unix.Close(config)
-	if key, value, ok := strings.Cut(fs.option, "="); ok {
-		err = unix.FsconfigSetString(config, key, value)
-	} else {
-		err = unix.FsconfigSetFlag(config, key)
+	for _, option := range fs.options {
+		if key, value, ok := strings.Cut(option, "="); ok {
+			err = errors.Join(err, unix.FsconfigSetString(config, key, value))
+		} else {
+			err = errors.Join(err, unix.FsconfigSetFlag(config, key))
+		}
 	}
 	if err := errors.Join(err, unix.FsconfigSetString(config, "source", device.Name())); err != nil {
 		return fmt.Errorf("set %s mount options: %w", fs.name, err)

@@ -49,7 +49,7 @@ func TestUsageIsThatOfTheFileSystem(t *testing.T) {
 	require.Equal(t, empty.UsedInodes+1, full.UsedInodes)
 	require.NoError(t, os.Remove(d.target+"/file"))
 	require.NoError(t, do(t, d, Freeze))
-	require.Equal(t, empty, usage(), "without a trim")
+	require.Equal(t, empty, usage())
 	require.NoError(t, ifMounted(d.target, func(root *os.File) error { return ioctl(root, ioctlThaw, new(int32)) }),
 		"Usage must leave the file system frozen")
 }

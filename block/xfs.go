@@ -16,7 +16,7 @@ const (
 // xfs describes XFS. It is mounted with nouuid, because a volume restored from a snapshot may be on
 // the same node as the original volume.
 func xfs() fileSystem {
-	return fileSystem{name: "xfs", option: "nouuid", mkfs: formatXFS, newFeatures: newXFSFeatures,
+	return fileSystem{name: "xfs", options: []string{"nouuid", "discard"}, mkfs: formatXFS, newFeatures: newXFSFeatures,
 		check: tool{"xfsprogs", "xfs_repair -n"}, repair: "xfs_repair -f", grow: growXFS,
 		prepare: func(*os.File) error { return nil }} // the kernel replays the XFS log at mount time
 }

@@ -125,7 +125,7 @@ func TestBlockStopBesideOtherPods(t *testing.T) {
 }
 
 // TestBlockSpace checks that a full file system returns ENOSPC rather than an I/O error, that
-// fstrim releases space, and that the volume can grow.
+// deleted blocks are discarded, and that the volume can grow.
 func TestBlockSpace(t *testing.T) {
 	longtest.Skip(t)
 	eachFS(t, func(t *testing.T, fs string) {
@@ -138,7 +138,7 @@ func TestBlockSpace(t *testing.T) {
 			}
 		}
 		require.Eventually(t, func() bool { // XFS frees blocks asynchronously
-			i.shellOutput("rm -f large; sync -f .; fstrim .")
+			i.shellOutput("rm -f large; sync -f .")
 			return json.Unmarshal(i.statusJSON(), &st) == nil && st.Pods[0].Volumes[0].Block.Discarded > 200<<20
 		}, time.Minute, 10*time.Millisecond)
 		require.Less(t, i.pod("db-0").Volumes[0].Used, uint64(20<<20))
