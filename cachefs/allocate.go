@@ -53,33 +53,37 @@ func (fs *FS) fallocate(caller *Caller, ino meta.Ino, mode uint32, off, n uint64
 	}
 	switch mode {
 	case 0, FallocKeepSize:
+		return fs.finishAllocation(caller, ino, mode, off, n)
 	case FallocPunchHole | FallocKeepSize:
-		if err := fs.releaseReservation(ino, off, n); err != nil {
-			return err
-		}
-		fallthrough
+		err = fs.releaseHole(ino, off, off+n, in.Size)
 	case FallocZeroRange, FallocZeroRange | FallocKeepSize:
-		grows := mode&FallocKeepSize == 0 && off+n > in.Size
-		end := min(off+n, max(in.Size, off))
-		fs.cachedHoles.punched(ino, off, end, fs.tailPages.pageSize)
-		if err := fs.punch(caller, ino, off, end, grows); err != nil || off < end && !grows {
-			return err
-		}
-		if in, err = fs.view.regular(ino); err != nil {
-			return err
-		}
+		err = fs.reserveZeroed(ino, &in, off, n)
 	default:
 		return syscall.EOPNOTSUPP
 	}
-	if mode&FallocKeepSize == 0 {
-		if in, err = fs.beforeGrowth(ino, in, off+n); err != nil {
-			return err
-		}
+	if err != nil {
+		return err
+	}
+	grows := mode&FallocKeepSize == 0 && off+n > in.Size
+	end := min(off+n, max(in.Size, off))
+	if err := fs.punch(caller, ino, off, end, grows); err != nil || off < end && !grows {
+		return err
+	}
+	return fs.finishAllocation(caller, ino, mode, off, n)
+}
+
+// finishAllocation writes the last record of a fallocate call. It reserves the range of a plain
+// allocation, and sets the file's size and times. fs.changeMu must be held.
+func (fs *FS) finishAllocation(caller *Caller, ino meta.Ino, mode uint32, off, n uint64) error {
+	in, err := fs.view.regular(ino)
+	if err == nil && mode&FallocKeepSize == 0 {
+		in, err = fs.beforeGrowth(ino, in, off+n)
+	}
+	if err != nil {
+		return err
 	}
 	c := fs.begin(caller)
-	// Small files are stored inline in the metadata and need no reservation.
-	small := off+n <= InlineMax && (in.Flags&meta.FlagInline != 0 || in.Size == 0 && in.Blocks == 0)
-	if mode == FallocKeepSize || mode == 0 && !small {
+	if mode == FallocKeepSize || mode == 0 && !staysInline(&in, off+n) {
 		if err := c.allocate(ino, off, n); err != nil {
 			return err
 		}
@@ -89,32 +93,55 @@ func (fs *FS) fallocate(caller *Caller, ino meta.Ino, mode uint32, off, n uint64
 			return err
 		}
 	}
-	c.allocated(&in)
+	c.allocated(ino, &in)
 	c.setInode(ino, in)
 	return c.commit(nil)
 }
 
-// releaseReservation releases the reserved space in a range of a file. It writes a separate record
-// and is idempotent. fs.changeMu must be held.
-func (fs *FS) releaseReservation(ino meta.Ino, off, n uint64) error {
-	if _, ok := fs.reservations[ino]; !ok {
+// staysInline reports whether a file's first end bytes are stored in the metadata once the file
+// includes them. They then need no reservation.
+func staysInline(in *meta.Inode, end uint64) bool {
+	return end <= InlineMax && (in.Flags&meta.FlagInline != 0 || in.Size == 0 && in.Blocks == 0)
+}
+
+// releaseHole releases the reserved space in the range [off, end) of a file with the given size. As
+// on ext4, a hole ends with the file's last block. releaseHole writes a separate record and is
+// idempotent. fs.changeMu must be held.
+func (fs *FS) releaseHole(ino meta.Ino, off, end, size uint64) error {
+	if _, ok := fs.reservations[ino]; !ok || off >= size {
+		return nil
+	}
+	if end >= size {
+		end = size + -size%record.BlockSize
+	}
+	c := fs.begin(&Caller{})
+	if err := c.release(ino, off, end); err != nil || len(c.rec.Muts) == 0 {
+		return err
+	}
+	return c.commit(nil)
+}
+
+// reserveZeroed reserves a range that is about to be zeroed, so that it keeps its space although its
+// blocks become holes. It writes a separate record and is idempotent. fs.changeMu must be held.
+func (fs *FS) reserveZeroed(ino meta.Ino, in *meta.Inode, off, n uint64) error {
+	if off+n <= in.Size && staysInline(in, off+n) {
 		return nil
 	}
 	c := fs.begin(&Caller{})
-	if err := c.release(ino, off, off+n); err != nil || len(c.rec.Muts) == 0 {
+	c.keepsReservations = true
+	if err := c.allocate(ino, off, n); err != nil {
 		return err
 	}
 	return c.commit(nil)
 }
 
 // allocated updates the timestamps of a file that fallocate changed, and clears its set-ID bits
-// unless the caller is root. For writes and truncates, the kernel tells us when to clear these
-// bits. For fallocate it does not, nor does it report whether the caller has CAP_FSETID.
-func (c *change) allocated(in *meta.Inode) {
-	in.Mtime, in.Ctime = c.now, c.now
-	if c.caller.losesSetID() {
+// unless the caller may keep them.
+func (c *change) allocated(ino meta.Ino, in *meta.Inode) {
+	if c.fs.losesSetID(c.caller, ino, in) {
 		c.killSuidGid(in, false)
 	}
+	in.Mtime, in.Ctime = c.now, c.now
 }
 
 // checkSpaceToAllocate checks that the disk has free space for the blocks that a plain allocation
@@ -178,7 +205,7 @@ func (fs *FS) punch(caller *Caller, ino meta.Ino, off, end uint64, more bool) er
 		if off, err = c.punchRange(ino, &in, off, end); err != nil {
 			return err
 		}
-		c.allocated(&in)
+		c.allocated(ino, &in)
 		c.setInode(ino, in)
 		if more || off < end {
 			c.rec.Unique = 0

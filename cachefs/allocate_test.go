@@ -26,6 +26,7 @@ func (l *recordingLog) Append(r *record.Record, _ telemetry.SpanRef) error {
 	return nil
 }
 func (l *recordingLog) OnApplied(func([]*record.Record))                  {}
+func (l *recordingLog) Answer(_, _ uint64) ([]byte, bool)                 { return nil, false }
 func (l *recordingLog) Admit() error                                      { return nil }
 func (l *recordingLog) Room(int64) error                                  { return nil }
 func (l *recordingLog) Get([]byte) ([]byte, bool, error)                  { return nil, false, nil }
@@ -72,12 +73,13 @@ func TestFallocateIsDoneWithItsLastRecord(t *testing.T) {
 		{"a hole that ends in the last chunk of one record", FallocPunchHole | FallocKeepSize, 0, 511*record.ChunkSize + 10, []uint64{6}},
 		{"a hole that needs one chunk more than a record holds", FallocPunchHole | FallocKeepSize, 0, 512*record.ChunkSize + 10, []uint64{0, 6}},
 		{"a hole in two records", FallocPunchHole | FallocKeepSize, 0, size, []uint64{0, 6}},
-		{"zeros in two records", FallocZeroRange | FallocKeepSize, 0, 2 * size, []uint64{0, 6}},
-		{"zeros in two records, and a new size", FallocZeroRange, 0, size + 1, []uint64{0, 0, 6}},
+		{"a reservation, and zeros in two records", FallocZeroRange | FallocKeepSize, 0, 2 * size, []uint64{0, 0, 6}},
+		{"the same, and a new size", FallocZeroRange, 0, size + 1, []uint64{0, 0, 0, 6}},
 		{"a new size", 0, 0, size + 2, []uint64{6}},
 		{"a range that is already allocated", 0, 0, size, []uint64{6}},
 		{"past EOF, keeping the size", FallocKeepSize, size, 2 * size, []uint64{6}},
-		{"a hole in reserved space past EOF", FallocPunchHole | FallocKeepSize, 2 * size, size, []uint64{0, 6}},
+		{"a hole in reserved space", FallocPunchHole | FallocKeepSize, 0, 4096, []uint64{0, 6}},
+		{"a hole past EOF", FallocPunchHole | FallocKeepSize, 2 * size, size, []uint64{6}},
 	} {
 		fill()
 		n := len(log.appended)
@@ -222,8 +224,10 @@ func TestPunchPastTheEnd(t *testing.T) {
 			require.NoError(t, fs.Fallocate(&Caller{}, a.Ino, mode, c.off, c.n))
 			in, err := fs.Attr(a.Ino)
 			require.NoError(t, err)
-			require.Equal(t, c.left, in.Blocks, "%+v, mode %#x", c, mode)
-			require.Equal(t, c.left*whole, fs.Statfs().Used)
+			reserved := fs.reservations[a.Ino].unwritten // zeroing keeps the space of the blocks that it frees
+			require.True(t, reserved == 0 || mode&FallocZeroRange != 0)
+			require.Equal(t, c.left, in.Blocks-reserved, "%+v, mode %#x", c, mode)
+			require.Equal(t, in.Blocks*whole, fs.Statfs().Used)
 			if mode&FallocKeepSize != 0 {
 				require.Equal(t, c.size, in.Size)
 			}

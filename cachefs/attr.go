@@ -34,8 +34,11 @@ type SetAttr struct {
 	AtimeNow     bool
 	MtimeNow     bool
 	// KillSuidGid requests that the set-ID bits be cleared. The kernel sets it for a chown, and for
-	// a write or truncate by a caller without CAP_FSETID.
+	// a truncate by a caller without CAP_FSETID.
 	KillSuidGid bool
+	// BeforeWrite marks a request without attributes. It clears no set-ID bits, but a change of the
+	// file's data that directly follows it does.
+	BeforeWrite bool
 }
 
 // SetAttr changes the attributes of an inode. Shrinking a file frees the data past the new size.
@@ -71,6 +74,9 @@ func (fs *FS) setAttr(caller *Caller, ino meta.Ino, s SetAttr) (Attr, error) {
 		return Attr{}, err
 	}
 	c.setInode(ino, in)
+	if s.BeforeWrite && hasSetID(&in) {
+		return fs.attr(ino, in), c.commitAnnouncement(ino)
+	}
 	return fs.attr(ino, in), c.commit(nil)
 }
 
@@ -110,28 +116,6 @@ func (c *change) applyAttr(ino meta.Ino, in *meta.Inode, s SetAttr) error {
 		in.Ctime = *s.Ctime
 	}
 	return nil
-}
-
-// killSuidGid clears set-ID bits as the kernel does for local file systems. Directories are exempt.
-// A set-group-ID bit without group execute permission is kept if the caller is in the file's group
-// or has CAP_FSETID (capable).
-//
-// Only the caller's primary group is known here. For a write or truncate, the kernel requests the
-// change only if the caller is not capable. For a chown it always does, and root and Unknown
-// callers are then assumed to be capable. The groups of an Unknown caller are not known at all: if
-// the kernel requests the change although there is no set-user-ID bit to clear, the caller cannot
-// be in the file's group.
-func (c *change) killSuidGid(in *meta.Inode, capable bool) {
-	if in.Mode&syscall.S_IFMT == syscall.S_IFDIR {
-		return
-	}
-	before := in.Mode
-	in.Mode &^= syscall.S_ISUID
-	member := c.caller.GID == in.GID || c.caller.GID == Unknown && before&syscall.S_ISUID != 0
-	if in.Mode&syscall.S_IXGRP != 0 || !member && !capable {
-		in.Mode &^= syscall.S_ISGID
-	}
-	c.caller.Demoted = c.caller.Demoted || in.Mode != before
 }
 
 // Readlink returns the target of a symlink.

@@ -1,7 +1,6 @@
 package cachefs
 
 import (
-	"fmt"
 	"log/slog"
 	"syscall"
 	"testing"
@@ -45,32 +44,79 @@ func TestChownClearsSetIDBits(t *testing.T) {
 	}
 }
 
-// TestSetIDBitsWithUnknownCaller checks that set-ID bits are cleared only on explicit request when
-// the kernel does not identify the caller. The kernel sends that request before a write, and only
-// for callers that may not keep the bits.
+// TestSetIDBitsWithUnknownCaller checks that, if the kernel does not identify the caller, set-ID bits
+// are cleared by a change of data that the kernel has announced, and by nothing else.
 func TestSetIDBitsWithUnknownCaller(t *testing.T) {
-	fs, _ := newFS(t, 1<<20)
 	unnamed := &Caller{UID: Unknown, GID: Unknown}
-	for _, c := range []struct{ mode, asked uint32 }{{0o6755, 0o755}, {0o6745, 0o2745}, {0o2745, 0o745}} {
-		a, err := fs.Create(&Caller{}, meta.Root, fmt.Sprintf("%o", c.mode), Node{Mode: syscall.S_IFREG | c.mode})
-		require.NoError(t, err)
-		is := func(want uint32, what string) {
-			t.Helper()
-			a, err := fs.Attr(a.Ino)
-			require.NoError(t, err)
-			require.Equal(t, want, a.Mode&0o7777, "%o after %s", c.mode, what)
-		}
-		require.NoError(t, fs.Fallocate(unnamed, a.Ino, 0, 0, 10_000))
-		_, err = fs.Write(unnamed, a.Ino, 0, []byte("x"), false)
-		require.NoError(t, err)
-		_, err = fs.CopyRange(unnamed, a.Ino, 0, a.Ino, 5000, 100)
-		require.NoError(t, err)
-		is(c.mode, "changes by a caller that may keep set-ID bits")
-		_, err = fs.SetAttr(unnamed, a.Ino, SetAttr{KillSuidGid: true})
-		require.NoError(t, err)
-		is(c.asked, "SetAttr with KillSuidGid")
-		_, err = fs.Write(unnamed, a.Ino, 0, []byte("x"), true)
-		require.NoError(t, err)
-		is(c.asked, "the write that follows SetAttr")
+	changes := map[string]func(fs *FS, ino meta.Ino, announced bool) error{
+		"fallocate": func(fs *FS, ino meta.Ino, _ bool) error { return fs.Fallocate(unnamed, ino, 0, 0, 10_000) },
+		"zero":      func(fs *FS, ino meta.Ino, _ bool) error { return fs.Fallocate(unnamed, ino, FallocZeroRange, 0, 9000) },
+		"write": func(fs *FS, ino meta.Ino, announced bool) error {
+			_, err := fs.Write(unnamed, ino, 0, []byte("x"), announced)
+			return err
+		},
+		"copy": func(fs *FS, ino meta.Ino, _ bool) error {
+			_, err := fs.CopyRange(unnamed, ino, 0, ino, 5000, 100)
+			return err
+		},
 	}
+	for name, change := range changes {
+		for _, c := range []struct{ mode, cleared uint32 }{{0o6755, 0o755}, {0o6745, 0o2745}, {0o2745, 0o745}} {
+			fs, _ := newFS(t, 1<<20)
+			a, err := fs.Create(&Caller{}, meta.Root, "file", Node{Mode: syscall.S_IFREG | c.mode})
+			require.NoError(t, err)
+			is := func(want uint32, what string) {
+				t.Helper()
+				a, err := fs.Attr(a.Ino)
+				require.NoError(t, err)
+				require.Equal(t, want, a.Mode&0o7777, "%s: %o after %s", name, c.mode, what)
+			}
+			set := func(s SetAttr) {
+				_, err := fs.SetAttr(unnamed, a.Ino, s)
+				require.NoError(t, err)
+			}
+			require.NoError(t, changes["write"](fs, a.Ino, false))
+			set(SetAttr{BeforeWrite: true})
+			is(c.mode, "chown(-1, -1)")
+			set(SetAttr{Mode: &c.mode})
+			require.NoError(t, change(fs, a.Ino, false))
+			is(c.mode, "a change by a caller that may keep set-ID bits")
+			set(SetAttr{BeforeWrite: true})
+			require.NoError(t, change(fs, a.Ino, true))
+			is(c.cleared, "an announced change")
+		}
+	}
+}
+
+// savedResponses is a State that keeps the responses of a slowLog's records.
+type savedResponses struct {
+	*slowLog
+	saved map[uint64][]byte
+}
+
+func (s savedResponses) Answer(_, unique uint64) ([]byte, bool) {
+	b, ok := s.saved[unique]
+	return b, ok
+}
+
+func TestAnnouncementSurvivesARestart(t *testing.T) {
+	unnamed := &Caller{UID: Unknown, GID: Unknown, Unique: 2}
+	fs, log := openSlow(t, false)
+	a, err := fs.Create(&Caller{}, meta.Root, "file", Node{Mode: syscall.S_IFREG | 0o6755})
+	require.NoError(t, err)
+	_, err = fs.SetAttr(unnamed, a.Ino, SetAttr{BeforeWrite: true})
+	require.NoError(t, err)
+	last := log.pending[len(log.pending)-1]
+	require.NotEqual(t, unnamed.Unique, last.Unique, "the request's own response is dropped once it is delivered")
+	state := savedResponses{log, map[uint64][]byte{last.Unique: last.Answer}}
+	log.apply(len(log.pending))
+
+	next, err := Open(t.Context(), Config{Log: log, State: state, Epoch: 2, Incarnation: 2, Session: 7, Size: 1 << 30,
+		Now: time.Now, Logger: slog.New(slog.DiscardHandler)}, false)
+	require.NoError(t, err)
+	defer next.Close()
+	require.NoError(t, next.Fallocate(unnamed, a.Ino, 0, 0, 10_000))
+	a, err = next.Attr(a.Ino)
+	require.NoError(t, err)
+	require.EqualValues(t, 0o755, a.Mode&0o7777)
 }

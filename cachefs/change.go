@@ -36,7 +36,8 @@ type change struct {
 	unwritten    int64 // the new value of FS.unwritten
 	plaintext    []plaintext
 	spareSeals   []record.Seal // preallocated seals for the record
-	onPublish    func()        // if set, runs before any read sees the change
+	// keepsReservations is set if the next change frees the blocks that this one reserves.
+	keepsReservations bool
 }
 
 type nameChange struct {
@@ -149,11 +150,17 @@ func (c *change) newIno() (meta.Ino, error) {
 // volume's size, unless the write comes from a memory mapping (Caller.Stored).
 func (c *change) use(delta int64) error {
 	used := uint64(int64(c.counters.Used) + delta)
-	if delta > 0 && used+uint64(c.unwritten)*record.BlockSize > c.fs.cfg.Size && !c.caller.Stored {
+	if delta > 0 && c.exceedsSize(used) && !c.caller.Stored {
 		return syscall.ENOSPC
 	}
 	c.counters.Used = used
 	return nil
+}
+
+// exceedsSize reports whether the change, with the given bytes of data, needs more space than the
+// volume has. On a volume that is already over its size, a change fits if it adds nothing.
+func (c *change) exceedsSize(data uint64) bool {
+	return data+uint64(c.unwritten)*record.BlockSize > max(c.fs.cfg.Size, c.fs.used())
 }
 
 // commit appends the change to the log and makes it visible to reads. If commit fails, nothing has
@@ -218,9 +225,6 @@ func (c *change) publish() {
 	c.refreshCaches()
 	c.refreshReservations()
 	c.refreshHighWater(first)
-	if c.onPublish != nil {
-		c.onPublish()
-	}
 }
 
 func (c *change) refreshCaches() {
@@ -229,7 +233,7 @@ func (c *change) refreshCaches() {
 		fs.reaper.setLinked(i.ino, i.gone || i.node.Nlink > 0)
 		if i.gone {
 			fs.view.cache.deleteInode(i.ino)
-			fs.tailPages.gone(i.ino)
+			fs.readToEnd.set(i.ino, false)
 		} else {
 			fs.view.cache.putInode(i.ino, i.node)
 		}

@@ -44,18 +44,28 @@ func (fs *FS) copyRange(caller *Caller, from meta.Ino, off uint64, to meta.Ino, 
 		return 0, syscall.EINVAL
 	}
 	length, hole, err := fs.segment(from, off)
-	switch n = min(n, length); {
-	case err != nil || n == 0:
+	if err != nil || length == 0 {
 		return 0, err
-	case hole:
+	}
+	limit := uint64(record.ChunkSize)
+	if hole {
+		limit = maxHole
+	}
+	n = min(n, length, limit-toOff%record.ChunkSize)
+	if caller.PageSize != 0 {
+		if n, err = fs.wholePages(to, toOff, n, caller.PageSize); err != nil {
+			return 0, err
+		}
+	}
+	if hole {
 		return fs.copyHole(caller, to, toOff, n)
 	}
-	buf := make([]byte, min(n, record.ChunkSize-toOff%record.ChunkSize))
+	buf := make([]byte, n)
 	got, err := fs.read(from, off, buf)
 	if err != nil || got == 0 {
 		return 0, err
 	}
-	return fs.write(caller, to, toOff, buf[:got], caller.losesSetID(), int(asked))
+	return fs.write(caller, to, toOff, buf[:got], setIDByCaller, int(asked))
 }
 
 // segment returns the length of the run of data, or of the hole, that starts at off. The length is
@@ -83,7 +93,6 @@ func (fs *FS) segment(ino meta.Ino, off uint64) (length uint64, hole bool, err e
 
 // copyHole makes n bytes at off read as zeros, and extends the file if necessary.
 func (fs *FS) copyHole(caller *Caller, ino meta.Ino, off, n uint64) (int, error) {
-	n = min(n, maxHole-off%record.ChunkSize)
 	if err := fs.checkSpaceToGrow(ino, off+n); err != nil {
 		return 0, err
 	}
@@ -105,7 +114,7 @@ func (fs *FS) copyHole(caller *Caller, ino meta.Ino, off, n uint64) (int, error)
 			return 0, err
 		}
 	}
-	c.allocated(&in)
+	c.allocated(ino, &in)
 	c.setInode(ino, in)
 	return int(n), c.commit(encodeSizeResponse(int(n)))
 }

@@ -11,3 +11,8 @@ func (fs *FS) Whole(ino meta.Ino) error { return fs.MappedWriteError(ino) }
 //
 // Deprecated: use AddKernelRef.
 func (fs *FS) Remembered(ino meta.Ino) { fs.AddKernelRef(ino) }
+
+// Tail returns an empty range.
+//
+// Deprecated: no page has to be invalidated before a file grows.
+func (fs *FS) Tail(ino meta.Ino, off uint64) (from, to uint64) { return 0, 0 }

@@ -37,6 +37,7 @@
 //   - The overlay takes precedence over the store, per key and per block. An entry leaves the
 //     overlay only when the store has it.
 //   - The bytes of a block past the end of its file are zero.
+//   - What the kernel writes back from a memory mapping is stored unchanged (pagecache.go).
 //   - Inode numbers, blob IDs and directory cookies are never reused, because their counters are
 //     updated in the record that uses them.
 //

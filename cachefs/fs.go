@@ -100,8 +100,7 @@ type Config struct {
 
 // Unknown is the UID and GID of a caller that the kernel does not identify. On mounts that allow ID
 // mapping (Linux 6.12), the kernel identifies only callers that create an inode. The kernel then
-// decides itself when set-ID bits must be cleared, and sends an otherwise empty SetAttr with
-// KillSuidGid before it changes the file's data.
+// decides itself when set-ID bits must be cleared (see SetAttr.BeforeWrite).
 const Unknown = 1<<32 - 1
 
 // Caller describes the request on whose behalf an operation runs.
@@ -117,14 +116,13 @@ type Caller struct {
 	Stored bool
 	// Whole makes a write that does not fit fail with ENOSPC or EFBIG instead of being short.
 	Whole bool
+	// PageSize, if not 0, is the kernel's page size in bytes. CopyRange then copies only to pages
+	// that have no other content, and otherwise returns EOPNOTSUPP.
+	PageSize uint64
 	// Misses, if not nil, makes an operation return ErrFetchNeeded instead of waiting for a peer or
 	// the bucket.
 	Misses *Misses
 }
-
-// losesSetID reports whether the caller's changes clear set-ID bits. It is used for operations in
-// which the kernel leaves that decision to the file system.
-func (c *Caller) losesSetID() bool { return c.UID != 0 && c.UID != Unknown }
 
 // FS is the file system of one volume. It is safe for concurrent use. The package comment describes
 // the write path and the lock order.
@@ -132,7 +130,7 @@ type FS struct {
 	cfg Config
 
 	// changeMu serializes changes. Modifying a field below mu requires both locks, so either is
-	// enough to read it. nonces, edges and unfinished need only changeMu.
+	// enough to read it. nonces, edges, unfinished, keptZero and announcements need only changeMu.
 	changeMu sync.Mutex
 	mu       sync.RWMutex
 	seq      record.Seq // sequence number of the newest record
@@ -142,7 +140,9 @@ type FS struct {
 	edges    edges
 	// unfinished holds the files that still have chunks past EOF because the disk filled up during
 	// a truncation.
-	unfinished map[meta.Ino]bool
+	unfinished    map[meta.Ino]bool
+	keptZero      map[meta.Ino]span   // see KeepZero
+	announcements map[meta.Ino][]byte // see setid.go
 	// highWater holds, for blobs that this process created, the block number after the highest
 	// block ever written.
 	highWater    map[record.BlobID]uint32
@@ -150,9 +150,9 @@ type FS struct {
 	unwritten    int64 // total number of reserved blocks that have no data yet
 
 	// Each of the following parts has its own lock.
-	cachedHoles cachedHoles
+	listings    listings
 	lostWrites  lostWrites
-	tailPages   tailPages
+	readToEnd   inodeSet // see MayBeMapped
 	mappedFiles mappedFiles
 	delivered   deliveredResponses
 	reaper      *reaper
@@ -216,10 +216,6 @@ func Open(ctx context.Context, cfg Config, format bool) (*FS, error) {
 		}
 	}
 	fs.view.names.restart(meta.Ino(fs.counters.NextIno))
-	// A previous process served this mount, so the kernel may have cached any existing file.
-	if !cfg.NewSession {
-		fs.tailPages.inheritedBelow, fs.cachedHoles.below = meta.Ino(fs.counters.NextIno), meta.Ino(fs.counters.NextIno)
-	}
 	if cfg.Source != nil {
 		fs.counters.NextBlob = max(fs.counters.NextBlob, FirstBlob(cfg.Epoch))
 	}
@@ -235,15 +231,16 @@ func Open(ctx context.Context, cfg Config, format bool) (*FS, error) {
 
 func unopened(cfg Config) *FS {
 	fs := &FS{
-		cfg:          cfg,
-		view:         view{state: cfg.State, over: newOverlay(), cache: newMetaCache()},
-		unfinished:   map[meta.Ino]bool{},
-		highWater:    map[record.BlobID]uint32{},
-		reservations: map[meta.Ino]reservation{},
-		cachedHoles:  cachedHoles{holes: map[meta.Ino]span{}},
-		lostWrites:   lostWrites{files: map[meta.Ino]bool{}},
-		tailPages:    tailPages{pageSize: uint64(syscall.Getpagesize()), extended: map[meta.Ino]span{}},
-		mappedFiles:  mappedFiles{files: map[meta.Ino]mappedFile{}},
+		cfg:           cfg,
+		view:          view{state: cfg.State, over: newOverlay(), cache: newMetaCache()},
+		unfinished:    map[meta.Ino]bool{},
+		highWater:     map[record.BlobID]uint32{},
+		reservations:  map[meta.Ino]reservation{},
+		announcements: map[meta.Ino][]byte{},
+		keptZero:      map[meta.Ino]span{},
+		listings:      listings{limits: map[meta.Ino]uint64{}},
+		lostWrites:    lostWrites{files: map[meta.Ino]bool{}},
+		mappedFiles:   mappedFiles{files: map[meta.Ino]mappedFile{}},
 	}
 	fs.reaper = newReaper(fs)
 	return fs

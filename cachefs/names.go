@@ -312,3 +312,12 @@ func (c *change) dropLink(ino meta.Ino, in *meta.Inode, dir *meta.Inode) {
 	}
 	c.setInode(ino, *in)
 }
+
+// Subdirectory returns the inode of a name, and whether the name is a directory. Unlike Lookup, it
+// counts no kernel reference.
+func (fs *FS) Subdirectory(parent meta.Ino, name string) (meta.Ino, bool) {
+	fs.mu.RLock()
+	defer fs.mu.RUnlock()
+	d, err := fs.view.dirent(parent, name)
+	return d.Ino, err == nil && d.Type == syscall.DT_DIR
+}

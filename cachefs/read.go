@@ -78,7 +78,6 @@ type sealCache interface {
 // plan lists the blocks that a read must still load after FS.mu is released.
 type plan struct {
 	pieces []piece
-	holes  span // from the start of the first hole to the end of the last hole
 	err    error
 	// If cache is set, blocks whose seals are not in it go to uncached instead of pieces. A read that
 	// waited for the disk under FS.mu would block the next change, and all reads behind that change.
@@ -119,7 +118,9 @@ func (p *plan) read(fs *FS, ino meta.Ino, off uint64, dst []byte) (int, error) {
 		return 0, err
 	}
 	dst = dst[:min(uint64(len(dst)), in.Size-off)]
-	fs.tailPages.noteRead(ino, in.Size, off, uint64(len(dst)))
+	if off+uint64(len(dst)) == in.Size {
+		fs.readToEnd.set(ino, true)
+	}
 	if in.Flags&meta.FlagInline != 0 {
 		b, err := fs.view.inline(ino)
 		if err == nil && uint64(len(b)) != in.Size {
@@ -141,17 +142,13 @@ func (p *plan) read(fs *FS, ino meta.Ino, off uint64, dst []byte) (int, error) {
 		p.chunk(fs, id, &ch, in0, rest[:n])
 		off, rest = off+n, rest[n:]
 	}
-	if p.holes.to > 0 {
-		fs.cachedHoles.read(ino, p.holes.from, p.holes.to)
-	}
 	return len(dst), p.err
 }
 
 // chunk plans a read into dst from offset off within one chunk.
 func (p *plan) chunk(fs *FS, id chunkID, ch *meta.Chunk, off uint64, dst []byte) {
-	start := id.index * record.ChunkSize
 	if ch.Blob == 0 {
-		p.hole(start+off, dst)
+		clear(dst)
 		return
 	}
 	for len(dst) > 0 && p.err == nil {
@@ -159,7 +156,7 @@ func (p *plan) chunk(fs *FS, id chunkID, ch *meta.Chunk, off uint64, dst []byte)
 		n := min(record.BlockSize-skip, uint64(len(dst)))
 		switch {
 		case !ch.Blocks.Has(block):
-			p.hole(start+off, dst[:n])
+			clear(dst[:n])
 		case skip == 0 && n == record.BlockSize:
 			run := fs.view.run(ch, block, uint32(len(dst)/record.BlockSize))
 			n = uint64(run) * record.BlockSize
@@ -169,15 +166,6 @@ func (p *plan) chunk(fs *FS, id chunkID, ch *meta.Chunk, off uint64, dst []byte)
 		}
 		off, dst = off+n, dst[n:]
 	}
-}
-
-// hole zeroes dst, which corresponds to a hole at file offset off.
-func (p *plan) hole(off uint64, dst []byte) {
-	clear(dst)
-	if p.holes.to == 0 {
-		p.holes.from = off
-	}
-	p.holes.to = off + uint64(len(dst))
 }
 
 // run returns the number of consecutive blocks, starting at first, that can be read from the store

@@ -1,7 +1,7 @@
 package cachefs
 
 import (
-	"encoding/binary"
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -17,87 +17,27 @@ import (
 // needs no additional space, so only reserved blocks without data count as used, in addition to the
 // file's data.
 //
-// Older replicas would reject a new kind of key, so each reservation is stored as a hidden extended
-// attribute of the root directory. The value holds only the block ranges. The number of unwritten
-// blocks is recomputed when the volume is opened, so an older owner that ignores reservations can
-// violate them but cannot corrupt the accounting.
+// Older replicas would reject a new kind of key, so each page of a reservation is stored as a
+// hidden extended attribute of the root directory. The value holds only the block ranges. The number
+// of unwritten blocks is recomputed when the volume is opened, so an older owner that ignores or
+// deletes reservations can violate them but cannot corrupt the accounting.
 type reservation struct {
-	runs      []run // sorted, and neither overlapping nor adjacent
+	runSet
 	unwritten uint64
 }
 
-// run is the range [from, to) of a file's blocks.
-type run struct{ from, to uint64 }
-
 const (
 	reservationPrefix = "remora.promised."
-	maxRuns           = 2048 // runs per reservation, which encode to 32 KiB
+	// pageShift is the position of the page ID in the number that ends an attribute's name. The
+	// lower bits are the inode number.
+	pageShift = 50
 )
 
 // isReservation reports whether name is the hidden extended attribute of a reservation.
 func isReservation(name string) bool { return strings.HasPrefix(name, reservationPrefix) }
 
-func reservationKey(ino meta.Ino) []byte {
-	return meta.XattrKey(meta.Root, reservationPrefix+strconv.FormatUint(uint64(ino), 16))
-}
-
-func (p *reservation) encode() []byte {
-	var b []byte
-	for _, r := range p.runs {
-		b = binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(b, r.from), r.to)
-	}
-	return b
-}
-
-func decodeRuns(b []byte) ([]run, error) {
-	if len(b) == 0 || len(b)%16 != 0 {
-		return nil, fmt.Errorf("%w: fallocate reservation has invalid length %d", meta.ErrMalformed, len(b))
-	}
-	var runs []run
-	for ; len(b) > 0; b = b[16:] {
-		r := run{binary.LittleEndian.Uint64(b), binary.LittleEndian.Uint64(b[8:])}
-		if r.from >= r.to || r.to > MaxFileSize/record.BlockSize || len(runs) > 0 && r.from <= runs[len(runs)-1].to {
-			return nil, fmt.Errorf("%w: fallocate reservation has invalid block range %d to %d", meta.ErrMalformed, r.from, r.to)
-		}
-		runs = append(runs, r)
-	}
-	return runs, nil
-}
-
-// has reports whether a block is reserved.
-func (p *reservation) has(block uint64) bool {
-	i, _ := slices.BinarySearchFunc(p.runs, block, func(r run, b uint64) int {
-		if r.to <= b {
-			return -1
-		}
-		return 1 // find the first run that ends after the block
-	})
-	return i < len(p.runs) && p.runs[i].from <= block
-}
-
-// with returns the reservation's runs with r added if in is true, or with r removed otherwise.
-func (p *reservation) with(r run, in bool) []run {
-	var runs []run
-	for _, o := range p.runs {
-		switch {
-		case o.to < r.from || o.from > r.to || !in && (o.to == r.from || o.from == r.to):
-			runs = append(runs, o)
-		case in:
-			r.from, r.to = min(r.from, o.from), max(r.to, o.to)
-		default:
-			if o.from < r.from {
-				runs = append(runs, run{o.from, r.from})
-			}
-			if o.to > r.to {
-				runs = append(runs, run{r.to, o.to})
-			}
-		}
-	}
-	if in {
-		at, _ := slices.BinarySearchFunc(runs, r, func(a, b run) int { return int(min(max(int64(a.from)-int64(b.from), -1), 1)) })
-		runs = slices.Insert(runs, at, r)
-	}
-	return runs
+func reservationKey(ino meta.Ino, page uint16) []byte {
+	return meta.XattrKey(meta.Root, reservationPrefix+strconv.FormatUint(uint64(page)<<pageShift|uint64(ino), 16))
 }
 
 // reservationChange is a file's reservation as modified by a change.
@@ -136,33 +76,27 @@ func (c *change) consumeReserved(p *reservation, n int64) {
 	c.unwritten -= n
 }
 
-// setReservation replaces the runs of a file's reservation.
-func (c *change) setReservation(ino meta.Ino, runs []run) error {
-	p := c.reservation(ino)
-	if p == nil {
-		if len(runs) == 0 {
-			return nil
+// storePages adds the changed pages of a file's reservation to the record.
+func (c *change) storePages(ino meta.Ino, pages []runPage) {
+	for _, p := range pages {
+		if len(p.runs) == 0 {
+			c.delete(reservationKey(ino, p.id))
+		} else {
+			c.set(reservationKey(ino, p.id), p.runs.encode())
 		}
-		c.reservations = append(c.reservations, reservationChange{ino: ino})
-		p = &c.reservations[len(c.reservations)-1].reservation
 	}
-	unwritten, err := c.fs.view.unwrittenBlocks(ino, runs)
-	if err != nil {
-		return err
-	}
-	c.consumeReserved(p, int64(p.unwritten)-int64(unwritten))
-	p.runs = runs
-	if len(runs) == 0 {
-		c.delete(reservationKey(ino))
-	} else {
-		c.set(reservationKey(ino), p.encode())
-	}
-	return nil
 }
 
-// unwrittenBlocks returns the number of blocks in runs that have no data.
-func (v *view) unwrittenBlocks(ino meta.Ino, runs []run) (unwritten uint64, err error) {
-	for _, r := range runs {
+// deletePages adds the deletion of a file's whole reservation to the record.
+func (c *change) deletePages(ino meta.Ino, set runSet) {
+	for _, p := range set {
+		c.delete(reservationKey(ino, p.id))
+	}
+}
+
+// unwrittenBlocks returns the number of blocks in the runs that have no data.
+func (v *view) unwrittenBlocks(ino meta.Ino, all []run) (unwritten uint64, err error) {
+	for _, r := range all {
 		n, err := v.missing(ino, r.from*record.BlockSize, (r.to-r.from)*record.BlockSize)
 		if err != nil {
 			return 0, err
@@ -172,57 +106,78 @@ func (v *view) unwrittenBlocks(ino meta.Ino, runs []run) (unwritten uint64, err 
 	return unwritten, nil
 }
 
-// dropFullReservations deletes the reservations whose blocks have all been written.
+// dropFullReservations deletes the reservations whose blocks have all been written, except those
+// that the change has just made.
 func (c *change) dropFullReservations() {
 	for i := range c.reservations {
-		if p := &c.reservations[i]; p.unwritten == 0 && len(p.runs) > 0 {
-			p.runs = nil
-			c.delete(reservationKey(p.ino))
+		if p := &c.reservations[i]; p.unwritten == 0 && !c.keepsReservations {
+			c.deletePages(p.ino, p.runSet)
+			p.runSet = nil
 		}
 	}
 }
 
-// allocate reserves the blocks in the byte range [off, off+n) that have no data. It returns ENOSPC
-// if the volume's size would be exceeded.
+// allocate reserves the blocks of the byte range [off, off+n). It returns ENOSPC if those without
+// data would exceed the volume's size. It must precede the change's block operations.
 func (c *change) allocate(ino meta.Ino, off, n uint64) error {
-	if missing, err := c.fs.view.missing(ino, off, n); err != nil || missing == 0 {
+	missing, err := c.fs.view.missing(ino, off, n)
+	if err != nil || missing == 0 && !c.keepsReservations {
 		return err
 	}
 	p := c.reservation(ino)
 	if p == nil {
-		p = &reservation{}
+		c.reservations = append(c.reservations, reservationChange{ino: ino})
+		p = c.reservation(ino)
 	}
-	runs := p.with(run{off / record.BlockSize, (off + n + record.BlockSize - 1) / record.BlockSize}, true)
-	if len(runs) > maxRuns {
-		return syscall.ENOSPC
-	}
-	if err := c.setReservation(ino, runs); err != nil {
+	r := run{off / record.BlockSize, (off + n + record.BlockSize - 1) / record.BlockSize}
+	reserved, err := c.fs.view.unwrittenBlocks(ino, p.within(r))
+	if err != nil {
 		return err
 	}
-	if c.counters.Used+uint64(c.unwritten)*record.BlockSize > c.fs.cfg.Size {
+	c.consumeReserved(p, -int64(missing-reserved))
+	edit, ok := p.edit(r, true, maxPages)
+	if !ok || c.exceedsSize(c.counters.Used) {
 		return syscall.ENOSPC
 	}
+	p.runSet = edit.set
+	c.storePages(ino, edit.changed)
 	return nil
 }
 
-// release releases the reserved blocks that lie entirely within the byte range [off, end). If that
-// would split the reservation into more than maxRuns runs, the reservation is left unchanged.
+// release releases the reserved blocks that lie entirely within the byte range [off, end). If the
+// reservation cannot hold the additional run that this leaves, it stays unchanged. release must
+// precede the change's block operations.
 func (c *change) release(ino meta.Ino, off, end uint64) error {
 	p := c.reservation(ino)
 	r := run{(off + record.BlockSize - 1) / record.BlockSize, end / record.BlockSize}
 	if p == nil || r.from >= r.to {
 		return nil
 	}
-	if runs := p.with(r, false); len(runs) <= maxRuns && !slices.Equal(runs, p.runs) {
-		return c.setReservation(ino, runs)
+	parts := p.within(r)
+	if len(parts) == 0 {
+		return nil
 	}
+	edit, ok := p.edit(r, false, maxPages)
+	if !ok {
+		return nil
+	}
+	released := p.unwritten
+	if len(edit.set) > 0 {
+		var err error
+		if released, err = c.fs.view.unwrittenBlocks(ino, parts); err != nil {
+			return err
+		}
+	}
+	c.consumeReserved(p, int64(released))
+	p.runSet = edit.set
+	c.storePages(ino, edit.changed)
 	return nil
 }
 
 // refreshReservations copies the change's reservations into the FS.
 func (c *change) refreshReservations() {
 	for _, p := range c.reservations {
-		if len(p.runs) == 0 {
+		if len(p.runSet) == 0 {
 			delete(c.fs.reservations, p.ino)
 		} else {
 			c.fs.reservations[p.ino] = p.reservation
@@ -241,7 +196,9 @@ func (fs *FS) attr(ino meta.Ino, in meta.Inode) Attr {
 	if len(fs.reservations) > 0 {
 		in.Blocks += fs.reservations[ino].unwritten
 	}
-	return Attr{Ino: ino, Inode: in, Mapped: fs.mappedFiles.has(ino)}
+	a := Attr{Ino: ino, Inode: in}
+	fs.mappedFiles.describe(&a)
+	return a
 }
 
 // loadReservations reads all reservations. It deletes the reservations of files that an older
@@ -249,36 +206,20 @@ func (fs *FS) attr(ino meta.Ino, in meta.Inode) Attr {
 func (fs *FS) loadReservations() error {
 	fs.changeMu.Lock()
 	defer fs.changeMu.Unlock()
-	c := fs.begin(&Caller{})
-	lower, upper := meta.XattrRange(meta.Root)
-	err := fs.view.scan(lower, upper, func(key, value []byte) (bool, error) {
-		name, ok := strings.CutPrefix(meta.XattrName(key), reservationPrefix)
-		if !ok {
-			return true, nil
-		}
-		ino, err := strconv.ParseUint(name, 16, 64)
-		if err != nil {
-			return false, fmt.Errorf("%w: fallocate reservation has invalid inode number %q", meta.ErrMalformed, name)
-		}
-		p := reservation{}
-		if p.runs, err = decodeRuns(value); err != nil {
-			return false, err
-		}
-		fs.reservations[meta.Ino(ino)] = p
-		return true, nil
-	})
+	sets, err := fs.view.reservedRuns()
 	if err != nil {
 		return err
 	}
-	for ino, p := range fs.reservations {
+	removed := map[meta.Ino]runSet{}
+	for ino, set := range sets {
 		_, err := fs.view.inode(ino)
 		if errors.Is(err, syscall.ESTALE) {
-			delete(fs.reservations, ino)
-			c.delete(reservationKey(ino))
+			removed[ino] = set
 			continue
 		}
+		p := reservation{runSet: set}
 		if err == nil {
-			p.unwritten, err = fs.view.unwrittenBlocks(ino, p.runs)
+			p.unwritten, err = fs.view.unwrittenBlocks(ino, set.within(run{0, MaxFileSize}))
 		}
 		if err != nil {
 			return err
@@ -286,9 +227,39 @@ func (fs *FS) loadReservations() error {
 		fs.reservations[ino] = p
 		fs.unwritten += int64(p.unwritten)
 	}
-	c.unwritten = fs.unwritten
-	if len(c.rec.Muts) == 0 {
-		return nil
+	for ino, set := range removed {
+		c := fs.begin(&Caller{})
+		c.deletePages(ino, set)
+		if err := c.commit(nil); err != nil {
+			return err
+		}
 	}
-	return c.commit(nil)
+	return nil
+}
+
+// reservedRuns reads the stored pages of all reservations.
+func (v *view) reservedRuns() (map[meta.Ino]runSet, error) {
+	sets := map[meta.Ino]runSet{}
+	lower, upper := meta.XattrRange(meta.Root)
+	err := v.scan(lower, upper, func(key, value []byte) (bool, error) {
+		name, ok := strings.CutPrefix(meta.XattrName(key), reservationPrefix)
+		if !ok {
+			return true, nil
+		}
+		number, err := strconv.ParseUint(name, 16, 64)
+		if err != nil || number>>pageShift >= maxPages {
+			return false, fmt.Errorf("%w: fallocate reservation has invalid number %q", meta.ErrMalformed, name)
+		}
+		page := runPage{id: uint16(number >> pageShift)}
+		if page.runs, err = decodeRuns(value); err != nil {
+			return false, err
+		}
+		ino := meta.Ino(number & (1<<pageShift - 1))
+		sets[ino] = append(sets[ino], page)
+		return true, nil
+	})
+	for _, set := range sets {
+		slices.SortFunc(set, func(a, b runPage) int { return cmp.Compare(a.runs[0].from, b.runs[0].from) })
+	}
+	return sets, err
 }

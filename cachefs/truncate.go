@@ -30,10 +30,11 @@ func (fs *FS) setAttrSize(caller *Caller, ino meta.Ino, in meta.Inode, s SetAttr
 		return Attr{}, err
 	}
 	c := fs.begin(caller)
-	before := in.Size
-	changed := before != *s.Size
-	if err := c.release(ino, *s.Size, MaxFileSize); err != nil {
-		return Attr{}, err
+	changed := in.Size != *s.Size
+	if *s.Size <= in.Size { // as on ext4, only growth keeps the space that is reserved past the end
+		if err := c.release(ino, *s.Size, MaxFileSize); err != nil {
+			return Attr{}, err
+		}
 	}
 	more, err := c.resize(ino, &in, *s.Size)
 	if err != nil {
@@ -49,7 +50,6 @@ func (fs *FS) setAttrSize(caller *Caller, ino meta.Ino, in meta.Inode, s SetAttr
 	if more && in.Nlink > 0 { // an unlinked file already has an orphan marker and keeps it
 		c.set(meta.OrphanKey(ino), []byte{byte(meta.OrphanTruncated)})
 	}
-	c.onPublish = func() { fs.tailPages.grown(ino, before, *s.Size) }
 	if err := c.commit(nil); err != nil {
 		return Attr{}, err
 	}

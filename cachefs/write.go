@@ -13,13 +13,14 @@ import (
 // may modify it if caller.Stored is set.
 func (fs *FS) Write(caller *Caller, ino meta.Ino, off uint64, data []byte, killSuidgid bool) (int, error) {
 	if caller.Stored {
-		fs.tailPages.clean(ino, off, data)
 		fs.mappedFiles.stored(ino, off)
-	} else if fs.tailPages.numExtended.Load() > 0 {
-		fs.tailPages.forget(ino, off, uint64(len(data)))
+	}
+	rule := keepSetID
+	if killSuidgid {
+		rule = clearSetID
 	}
 	for f := (fetcher{fs: fs, caller: caller}); ; {
-		n, err := fs.write(caller, ino, off, data, killSuidgid, len(data))
+		n, err := fs.write(caller, ino, off, data, rule, len(data))
 		if err != nil {
 			if err = f.fetch(err); err == nil {
 				continue
@@ -33,7 +34,7 @@ func (fs *FS) Write(caller *Caller, ino meta.Ino, off uint64, data []byte, killS
 }
 
 // write implements Write. asked is the length of the original request, of which data is a prefix.
-func (fs *FS) write(caller *Caller, ino meta.Ino, off uint64, data []byte, killSuidgid bool, asked int) (int, error) {
+func (fs *FS) write(caller *Caller, ino meta.Ino, off uint64, data []byte, rule setIDRule, asked int) (int, error) {
 	if off >= MaxFileSize && len(data) > 0 {
 		return 0, syscall.EFBIG
 	}
@@ -53,11 +54,13 @@ func (fs *FS) write(caller *Caller, ino meta.Ino, off uint64, data []byte, killS
 	if err != nil || len(data) == 0 {
 		return 0, err
 	}
+	if caller.Stored {
+		fs.keptZero[ino].clear(off, data)
+	}
 	c := fs.begin(caller)
-	if killSuidgid {
-		// For an Unknown caller, the kernel's preceding SetAttr has already handled the group
-		// check.
-		c.killSuidGid(&in, caller.GID == Unknown)
+	if hasSetID(&in) && (rule == clearSetID || rule == setIDByCaller && fs.losesSetID(caller, ino, &in)) {
+		// For an Unknown caller, only an announcement shows that the kernel's group check failed.
+		c.killSuidGid(&in, caller.GID == Unknown && !fs.announced(ino, &in))
 	}
 	before, response := in, []byte(nil)
 	if len(data) < asked {

@@ -16,7 +16,7 @@ import (
 const capability = "\x01\x00\x00\x02\x00\x04\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00"
 
 // changes lists operations that may clear a file's suid and sgid bits and capabilities, and
-// operations that must not. It omits chown(-1, -1), which Linux does not forward to FUSE servers.
+// operations that must not. It omits chown(-1, -1), which never clears the bits on a volume.
 var changes = map[string]func(path string) error{
 	"write": func(p string) error {
 		return onFile(p, 0, func(fd int) error { return errOf(unix.Write(fd, []byte("x"))) })
@@ -107,9 +107,9 @@ func (c *comparer) privileges() {
 	for _, change := range slices.Sorted(keysOf(changes)) {
 		for _, t := range cases {
 			for _, withCap := range []bool{false, true} {
-				// Skip root: since Linux 6.12, the file loses its suid and sgid bits along with its
-				// capabilities.
-				if withCap && t.uid == 0 {
+				// Skip these for root: since Linux 6.12, the file loses its suid and sgid bits along with
+				// its capabilities.
+				if withCap && t.uid == 0 && slices.Contains([]string{"allocate", "keep size", "punch", "zero", "copy to"}, change) {
 					continue
 				}
 				path := c.in("f")

@@ -32,7 +32,7 @@ func differences(args []string) error {
 		unsupported(errLabel, "the SELinux label of a file that has none"),
 		device, wantErr(errDevice, syscall.EACCES, "open a device"),
 		wantErr(unix.Truncate(c.in("f"), 16<<40+1), syscall.EFBIG, "larger than 16 TiB"),
-		c.largest(fd), c.segments(), c.atime(), c.manyXattrs(), c.size(),
+		c.largest(fd), c.segments(), c.atime(), c.manyXattrs(), c.size(), c.emptyChown(),
 	)
 }
 
@@ -101,4 +101,14 @@ func (c *comparer) size() error {
 	mustDo(unix.Statfs(c.dir, &st))
 	return check(st.Blocks*uint64(st.Bsize) == 4<<30 && st.Files == 1<<20 && st.Namelen == 255 && st.Bfree <= st.Blocks && st.Ffree < st.Files,
 		"statfs: %+v", st)
+}
+
+// emptyChown checks that chown(-1, -1), which needs no permission, keeps set-ID bits.
+func (c *comparer) emptyChown() error {
+	fd := c.file("tool", pattern(10))
+	var st unix.Stat_t
+	if err := errors.Join(unix.Fchmod(fd, 0o6755), unix.Fchown(fd, -1, -1), unix.Fstat(fd, &st)); err != nil {
+		return err
+	}
+	return check(st.Mode&0o7777 == 0o6755, "the mode after chown(-1, -1) is %o", st.Mode)
 }

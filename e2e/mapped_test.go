@@ -31,8 +31,8 @@ func TestMappedHoles(t *testing.T) {
 	}
 }
 
-// TestMappedTail checks that bytes stored in a memory map past the end of a file do not appear in
-// the file when it is extended, by whatever system call.
+// TestMappedTail checks that stores on both sides of the old end of a file are kept when it is
+// extended, by whatever system call.
 func TestMappedTail(t *testing.T) {
 	t.Parallel()
 	i := startOne(t)

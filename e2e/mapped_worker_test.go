@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -65,8 +66,7 @@ func storeAndSeek(path string, until time.Time) error {
 	return nil
 }
 
-// mapTail is a worker that writes to memory maps past the end of files, then extends the files in
-// different ways.
+// mapTail is a worker that extends mapped files in different ways, and then stores at their old ends.
 func mapTail(args []string) error {
 	const end, size, whole = 3000, 20000, 4096
 	other, err := os.Create(filepath.Join(args[0], "other"))
@@ -114,7 +114,7 @@ func growOver(path string, end int, grow func(*os.File) error) error {
 		return err
 	}
 	defer func() { _ = unix.Munmap(m) }()
-	copy(m[end+100:], "behind the end")
+	m[end-1], want[end-1] = 2, 2
 	if err := grow(f); err != nil {
 		return err
 	}
@@ -172,6 +172,10 @@ func mapFull(args []string) error {
 	}
 	if err := wantErr(err, unix.ENOSPC, "filling the volume"); err != nil {
 		return err
+	}
+	_, err = f.WriteAt(bytes.Repeat([]byte{1}, 8192), 0)
+	if err := errors.Join(wantErr(err, unix.ENOSPC, "writing to a hole"), sameStart(f.Name(), 0, make([]byte, 4096))); err != nil {
+		return fmt.Errorf("a failed write must not be visible: %w", err)
 	}
 	m, err := unix.Mmap(int(f.Fd()), 0, size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
 	if err != nil {

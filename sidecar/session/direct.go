@@ -40,22 +40,22 @@ func (w *worker) noteWrite(in *fuse.WriteIn) bool {
 }
 
 // dropStalePages removes from the page cache what buffered reads may have loaded before the current
-// write was executed. The only error is errLeftToSuccessor.
-func (w *worker) dropStalePages() error {
+// write was executed.
+func (w *worker) dropStalePages() {
+	node := w.async.node
 	read, overlaps := w.s.bufferedReads.overlap(w.async.pages)
-	if !overlaps {
-		return nil
+	if !overlaps || !w.caller.Changed {
+		return
 	}
-	w.waits++
-	w.bufMu.Unlock()
-	defer w.bufMu.Lock()
-	// The reads that have locked the pages may be queued behind more writes than can be set aside,
-	// so the wait needs the timeout of maybeOwn.
-	if !w.s.writeBack(pages{node: w.async.node, from: read.from, to: read.to, maybeOwn: true}) {
-		return errLeftToSuccessor
+	w.beforeReply = func() bool {
+		// The reads that have locked the pages may be queued behind more writes than can be set
+		// aside, so the wait needs the timeout of maybeOwn.
+		if !w.s.writeBack(pages{node: node, from: read.from, to: read.to, maybeOwn: true}) {
+			return false
+		}
+		w.s.bufferedReads.dropped(node, read)
+		return true
 	}
-	w.s.bufferedReads.dropped(w.async.node, read)
-	return nil
 }
 
 // maxBufferedFiles limits the number of files in bufferedReads.

@@ -10,15 +10,16 @@
 //  1. A worker reads a request from the descriptor. If no other worker is left reading, and the
 //     request may wait for a disk or all workers have been busy for a while, the pool adds a worker
 //     (pool.go). A request whose reply depends on dirty memory-mapped pages is deferred until the
-//     kernel has written them back (writeback.go).
+//     kernel has sent them (writeback.go).
 //  2. Reads and changes wait for the volume's I/O limits (limiter.go). An fsync waits until the log
 //     has committed all records, and a change waits until the log admits it. If any of that takes
 //     long, another worker takes over the buffers.
 //  3. ProtocolServer.HandleRequest calls the worker's method for the operation (rawfs_*.go), which
 //     calls cachefs and fills in the reply. If blocks are only on a peer or in the bucket, cachefs
 //     returns without waiting. The worker waits for them as in step 2, and repeats this step
-//     (fetch.go). With Config.SyncWrites, a change then waits like an fsync (durable.go). A direct
-//     write first removes stale pages from the kernel's cache (direct.go).
+//     (fetch.go). With Config.SyncWrites, a change then waits like an fsync (durable.go). Some
+//     changes first remove stale pages from the kernel's cache (direct.go, stalepages.go), and the
+//     size of a growing file is held back until the kernel has it too (growth.go).
 //  4. The worker writes the reply to the descriptor. If the request created a record, the worker
 //     then calls cachefs.FS.AnswerWritten.
 //

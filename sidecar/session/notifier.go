@@ -38,7 +38,7 @@ type notifier struct {
 const notifierIdle = 10 * time.Second
 
 // messageBytes is the size of a message to the helper: an ID, followed by a fuse_out_header and a
-// fuse_notify_inval_inode_out.
+// body of the size of fuse_notify_inval_inode_out.
 const messageBytes = 8 + outHeader + 24
 
 // maxAttempts is the number of helper processes that are tried for one notification.
@@ -48,27 +48,27 @@ const maxAttempts = 3
 var errClosed = errors.New("the FUSE session is stopping")
 
 // send sends the notification msg and returns when the kernel has processed it, when done is
-// closed, or after limit.
-func (a *notifier) send(msg []byte, done <-chan struct{}, limit time.Duration) error {
+// closed, or after limit. It reports whether the kernel has processed it.
+func (a *notifier) send(msg []byte, done <-chan struct{}, limit time.Duration) (bool, error) {
 	late := time.NewTimer(limit)
 	defer late.Stop()
 	for range maxAttempts {
 		wait, err := a.put(msg)
 		if err != nil {
-			return err
+			return false, err
 		}
 		select {
 		case ok := <-wait:
 			if ok {
-				return nil
+				return true, nil
 			}
 		case <-done:
-			return nil
+			return false, nil
 		case <-late.C:
-			return nil
+			return false, nil
 		}
 	}
-	return fmt.Errorf("helper %s exited %d times without responding", a.command, maxAttempts)
+	return false, fmt.Errorf("helper %s exited %d times without responding", a.command, maxAttempts)
 }
 
 func (a *notifier) put(msg []byte) (<-chan bool, error) {

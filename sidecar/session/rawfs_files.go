@@ -29,11 +29,16 @@ func (w *worker) attr(a *cachefs.Attr, err error, out *fuse.AttrOut) fuse.Status
 
 func (w *worker) GetAttr(_ <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
 	a, err := w.fs.Attr(meta.Ino(in.NodeId))
-	return w.attr(&a, err, out)
+	status := w.attr(&a, err, out)
+	w.holdNewSize(in, &out.Attr)
+	return status
 }
 
 func (w *worker) SetAttr(_ <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
 	ino := meta.Ino(in.NodeId)
+	if in.Valid&fuse.FATTR_SIZE != 0 && w.noteGrowth(in.NodeId, in.Size) && w.fs.MayBeMapped(ino) {
+		defer w.s.known(ino) // expires the cached attributes
+	}
 	if _, ok := w.firstReply(); ok {
 		a, err := w.fs.Attr(ino)
 		return w.attr(&a, err, out)
@@ -49,10 +54,9 @@ func setAttr(in *fuse.SetAttrIn) cachefs.SetAttr {
 		// A truncate updates mtime even if the size is unchanged, and the kernel leaves that to the
 		// file system.
 		MtimeNow: has(fuse.FATTR_MTIME_NOW) || has(fuse.FATTR_SIZE) && !has(fuse.FATTR_MTIME),
-		// Changing the owner always clears the set-ID bits, unless the same call also sets the
-		// mode. The kernel sends an empty SETATTR before a write by a caller that may not preserve
-		// the bits.
-		KillSuidGid: has(attrKillSuidgid) || has(fuse.FATTR_UID|fuse.FATTR_GID) && !has(fuse.FATTR_MODE) || in.Valid&^(fuse.FATTR_FH|fuse.FATTR_LOCKOWNER) == 0,
+		// Changing the owner always clears the set-ID bits, unless the same call also sets the mode.
+		KillSuidGid: has(attrKillSuidgid) || has(fuse.FATTR_UID|fuse.FATTR_GID) && !has(fuse.FATTR_MODE),
+		BeforeWrite: in.Valid&^(fuse.FATTR_FH|fuse.FATTR_LOCKOWNER) == 0,
 	}
 	if has(fuse.FATTR_MODE) {
 		s.Mode = &in.Mode
@@ -101,16 +105,29 @@ func (w *worker) Read(_ <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.Read
 func (w *worker) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (uint32, fuse.Status) {
 	w.caller.IO.SetRange(int64(in.Offset), len(data))
 	if w.noteWrite(in) {
+		defer w.dropStalePages()
 		defer w.s.known(meta.Ino(in.NodeId)) // invalidates the attributes, which also covers demote
 	} else {
 		defer w.demote(in.NodeId)
 	}
-	if b, ok := w.firstReply(); ok {
-		return uint32(cachefs.AnswerSize(b, len(data))), fuse.OK
+	n, err := w.write(in, data)
+	buffered := in.WriteFlags&(writeCache|fuse.WRITE_LOCKOWNER) == 0
+	if n < len(data) && buffered && !w.misses.Pending() {
+		w.dropUnwritten(in, n)
 	}
-	w.caller.Stored = in.WriteFlags&writeCache != 0
-	n, err := w.fs.Write(&w.caller, meta.Ino(in.NodeId), in.Offset, data, in.WriteFlags&writeKillSuidgid != 0)
 	return uint32(n), w.status(err)
+}
+
+func (w *worker) write(in *fuse.WriteIn, data []byte) (int, error) {
+	if b, ok := w.firstReply(); ok {
+		return cachefs.AnswerSize(b, len(data)), nil
+	}
+	ino := meta.Ino(in.NodeId)
+	w.caller.Stored = in.WriteFlags&writeCache != 0
+	if !w.caller.Stored && w.fs.WasMapped(ino) {
+		w.noteGrowth(in.NodeId, in.Offset+uint64(len(data)))
+	}
+	return w.fs.Write(&w.caller, ino, in.Offset, data, in.WriteFlags&writeKillSuidgid != 0)
 }
 
 // demote invalidates the kernel's cached attributes of a file after a change that cleared its
@@ -126,6 +143,12 @@ func (w *worker) demote(node uint64) {
 func (w *worker) Fallocate(_ <-chan struct{}, in *fuse.FallocateIn) fuse.Status {
 	w.caller.IO.SetRange(int64(in.Offset), int(in.Length))
 	defer w.demote(in.NodeId)
+	if in.Mode&cachefs.FallocKeepSize == 0 {
+		w.noteGrowth(in.NodeId, in.Offset+in.Length)
+	}
+	if partial := w.s.partialPages(in); len(partial) > 0 {
+		return w.zeroPartialPages(in, partial)
+	}
 	return w.once(func() error {
 		return w.fs.Fallocate(&w.caller, meta.Ino(in.NodeId), in.Mode, in.Offset, in.Length)
 	})
@@ -135,6 +158,8 @@ func (w *worker) CopyFileRange(_ <-chan struct{}, in *fuse.CopyFileRangeIn) (uin
 	w.caller.IO.SetRange(int64(in.OffIn), int(in.Len))
 	asked := int(min(in.Len, math.MaxInt32))
 	defer w.demote(in.NodeIdOut)
+	w.noteGrowth(in.NodeIdOut, in.OffOut+uint64(asked))
+	w.caller.PageSize = w.s.pageSize()
 	if b, ok := w.firstReply(); ok {
 		return uint32(cachefs.AnswerSize(b, asked)), fuse.OK
 	}
@@ -174,7 +199,7 @@ func (w *worker) xattr(b []byte, err error, dst []byte) (uint32, fuse.Status) {
 func (w *worker) ListXAttr(_ <-chan struct{}, h *fuse.InHeader, dst []byte) (uint32, fuse.Status) {
 	names, err := w.fs.ListXattr(meta.Ino(h.NodeId))
 	var b []byte
-	for _, n := range names {
+	for _, n := range readableNames(h, names) {
 		b = append(append(b, n...), 0)
 	}
 	return w.xattr(b, err, dst)

@@ -169,6 +169,8 @@ func (w *worker) Rmdir(_ <-chan struct{}, h *fuse.InHeader, name string) fuse.St
 func (w *worker) Rename(_ <-chan struct{}, in *fuse.RenameIn, name, newName string) fuse.Status {
 	if in.NodeId != in.Newdir {
 		defer w.s.cfg.Trace.Moved()
+		defer w.dropListing(in.Newdir, newName)
+		defer w.dropListing(in.NodeId, name) // after an exchange
 	}
 	return w.once(func() error {
 		return w.fs.Rename(&w.caller, meta.Ino(in.NodeId), name, meta.Ino(in.Newdir), newName, in.Flags)

@@ -27,25 +27,27 @@ const maxRequest = 1 << 20
 
 // These FUSE protocol constants from linux/fuse.h are not exported by go-fuse.
 const (
-	opGetattr   = 3
-	opRead      = 15
-	opWrite     = 16
-	opFsync     = 20
-	opInit      = 26
-	opFsyncdir  = 30
-	opInterrupt = 36
-	opFallocate = 43
-	opLseek     = 46
+	opGetattr     = 3
+	opRead        = 15
+	opWrite       = 16
+	opFsync       = 20
+	opInit        = 26
+	opFsyncdir    = 30
+	opInterrupt   = 36
+	opNotifyReply = 41
+	opLseek       = 46
 
 	opCopyFileRange   = 47
 	opCopyFileRange64 = 53
 
-	notifyInval  = 2 // FUSE_NOTIFY_INVAL_INODE
-	notifyResend = 7
-	resendBit    = 1 << 63
-	interruptBit = 1
-	inHeaderSize = 40
-	outHeader    = 16
+	notifyInval      = 2 // FUSE_NOTIFY_INVAL_INODE
+	notifyInvalEntry = 3
+	notifyRetrieve   = 5
+	notifyResend     = 7
+	resendBit        = 1 << 63
+	interruptBit     = 1
+	inHeaderSize     = 40
+	outHeader        = 16
 )
 
 // capabilities are the FUSE capabilities that are requested in addition to go-fuse's defaults.
@@ -118,6 +120,9 @@ type Session struct {
 	replies       replyBuffers
 	interrupts    interrupts
 	bufferedReads bufferedReads
+	growths       growths
+	retrievals    retrievals
+	tookOver      time.Time // when this process began to serve a predecessor's connection
 
 	pool     pool
 	notifier notifier
@@ -281,6 +286,7 @@ func (s *Session) takeOver() (*worker, error) {
 	if s.fs != nil {
 		s.fs.TookOver(s.known)
 	}
+	s.tookOver = time.Now()
 	s.cfg.Logger.Info("took over the FUSE connection of the previous sidecar", "volume", s.cfg.Volume)
 	return w, s.cfg.Connection.Ready()
 }

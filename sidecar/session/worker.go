@@ -26,10 +26,14 @@ type worker struct {
 	caller             cachefs.Caller
 	misses             cachefs.Misses
 	async              asyncWrite
-	resent             bool // a previous process had already read the request
-	late               bool // the request has already been deferred
-	err                error
-	wake               chan struct{} // unparks the worker
+	grows              uint64 // the node that the request extends, or 0 (growth.go)
+	// beforeReply, if set, waits for the kernel before the reply is sent. It returns false if the
+	// session is stopping.
+	beforeReply func() bool
+	resent      bool // a previous process had already read the request
+	late        bool // the request has already been deferred
+	err         error
+	wake        chan struct{} // unparks the worker
 
 	// bufMu guards the fields below. The worker holds it except while waiting for the log or for
 	// a fetch, when the pool may take the buffers (pool.go).
@@ -136,15 +140,15 @@ func (w *worker) serve() error {
 	le, in := binary.LittleEndian, w.in.b
 	opcode, unique, node := le.Uint32(in[4:]), le.Uint64(in[8:]), le.Uint64(in[16:])
 	w.resent = w.resent || unique&resendBit != 0
-	w.err, w.async = nil, asyncWrite{}
+	w.err, w.async, w.grows, w.beforeReply = nil, asyncWrite{}, 0, nil
 	w.caller = cachefs.Caller{Unique: unique &^ resendBit, UID: le.Uint32(in[24:]), GID: le.Uint32(in[28:])}
 	w.misses, w.caller.Misses = cachefs.Misses{}, &w.misses
 	w.caller.IO = w.s.cfg.Trace.Begin(opOf(opcode), w.caller.Unique, node)
 	w.caller.IO.SetCaller(le.Uint32(in[32:]))
 	defer w.returnReplyBuffer()
 	n, err := w.execute(opcode, node, unique)
-	if err == nil && w.async.node != 0 && w.caller.Changed {
-		err = w.keepingReply(n, w.dropStalePages)
+	if err == nil && w.beforeReply != nil {
+		err = w.keepingReply(n, w.awaitKernel)
 	}
 	if err == nil && n > 0 && w.needsCommit(opcode) {
 		n, err = w.awaitCommit(unique, n)
@@ -156,13 +160,16 @@ func (w *worker) serve() error {
 		w.caller.IO.End(int32(syscall.EINTR))
 		return err
 	}
-	if n == 0 { // FORGET and INTERRUPT have no reply
+	if n == 0 { // FORGET, INTERRUPT and NOTIFY_REPLY have no reply
 		w.s.requests.complete(&w.in)
 		w.caller.IO.End(0)
 		return nil
 	}
 	errno := -int32(le.Uint32(w.out[4:]))
 	w.report(opcode, node, errno)
+	if w.grows != 0 { // before the reply, after which the next request for the file can arrive
+		w.s.growths.set(w.grows, time.Now())
+	}
 	err = w.s.write(w.out[:n])
 	if err == nil {
 		// Clear the slot first. Once cachefs has forgotten the saved reply, a successor would
@@ -184,6 +191,10 @@ func (w *worker) serve() error {
 func (w *worker) execute(opcode uint32, node, unique uint64) (int, error) {
 	if opcode == opInterrupt {
 		w.s.interrupts.add(unique &^ (resendBit | interruptBit))
+		return 0, nil
+	}
+	if opcode == opNotifyReply {
+		w.receivePages(node, unique)
 		return 0, nil
 	}
 	if err := w.awaitLimits(opcode); err != nil {
@@ -211,6 +222,18 @@ func (w *worker) execute(opcode uint32, node, unique uint64) (int, error) {
 			return w.replyStatus(unique, fuse.EINTR), nil
 		}
 	}
+}
+
+// awaitKernel calls beforeReply, during which the worker may lend its buffers. The only error is
+// errLeftToSuccessor.
+func (w *worker) awaitKernel() error {
+	w.waits++
+	w.bufMu.Unlock()
+	defer w.bufMu.Lock()
+	if !w.beforeReply() {
+		return errLeftToSuccessor
+	}
+	return nil
 }
 
 // keepingReply calls wait, during which the worker may lend its buffers, and preserves the reply in

@@ -1,6 +1,7 @@
 package session_test
 
 import (
+	"encoding/binary"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -14,14 +15,13 @@ import (
 	"github.com/remora-storage/remora/sidecar/session"
 )
 
-// hole creates a sparse file and reads from it, so that the kernel could hold dirty pages that the
-// file system has not seen.
+// hole creates a sparse file, in which the kernel could hold dirty pages that the file system has
+// not seen.
 func (k *kernel) hole(name string) uint64 {
 	k.t.Helper()
 	node := k.mknod(name)
 	errno, _ := k.request(4, node, [22]uint32{0: 1 << 3, 4: 1 << 20}) // SETATTR with a new size
 	require.Zero(k.t, errno)
-	require.Len(k.t, k.read(node, 4096), 4096)
 	return node
 }
 
@@ -110,24 +110,57 @@ func TestNotifierHelperIsRestarted(t *testing.T) {
 	require.True(t, exists(dir, "second"), "a second helper sent the notification")
 }
 
-// TestWriteWaitsForSlowNotifierHelper checks that a write to the last page of a file waits for
-// writeback, however long the helper takes to start.
-func TestWriteWaitsForSlowNotifierHelper(t *testing.T) {
-	k, _, _, dir := startWithHelper(t, allFlags, `read x <$0/gate; : >$0/started
-		while head -c 48 >$0/question && test -s $0/question; do head -c 8 $0/question; done`)
+// gatedHelper is a helper that processes notifications only after a line is written to $0/gate. It
+// appends them to $0/asked.
+const gatedHelper = `read x <$0/gate
+	while head -c 48 >$0/question && test -s $0/question; do cat $0/question >>$0/asked; head -c 8 $0/question; done`
+
+// TestStatWaitsForAGrowingFile checks that only the first stat after a growth waits for the inode
+// lock, however long the helper takes to start, and that lseek, which holds the lock, does not wait.
+func TestStatWaitsForAGrowingFile(t *testing.T) {
+	const fromLseek, invalidateEntry = 1, 3
+	k, _, _, dir := startWithHelper(t, allFlags, gatedHelper)
 	require.NoError(t, unix.Mkfifo(dir+"/gate", 0o600))
+	lockWaits := func(node uint64, flags uint32) (n int) {
+		errno, _ := k.request(3, node, [4]uint32{flags}) // GETATTR
+		require.Zero(t, errno)
+		for asked, _ := os.ReadFile(dir + "/asked"); len(asked) >= 48; asked = asked[48:] {
+			if binary.LittleEndian.Uint32(asked[12:]) == invalidateEntry {
+				n++
+			}
+		}
+		return n
+	}
 	node := k.mknod("file")
-	k.write(node, make([]byte, 3000))
-	require.NoError(t, k.expectReplies(1))
-	k.read(node, 4096)
-	k.send(16, node, [2]uint64{1: 4000}, [2]uint32{1}, uint64(0), uint64(0), []byte("x")) // WRITE
-	const pastTheLimit = 1500 * time.Millisecond
-	time.AfterFunc(pastTheLimit, func() { _ = os.WriteFile(dir+"/gate", []byte("\n"), 0) })
-	require.NoError(t, k.expectReplies(1))
-	require.True(t, exists(dir, "started"), "the write completed without waiting for the helper")
+	require.Zero(t, lockWaits(node, 0))
+	errno, _ := k.request(43, node, [4]uint64{2: 5000}) // FALLOCATE
+	require.Zero(t, errno)
+	require.Zero(t, lockWaits(node, fromLseek))
+	time.AfterFunc(500*time.Millisecond, func() { _ = os.WriteFile(dir+"/gate", []byte("\n"), 0) })
+	require.Equal(t, 1, lockWaits(node, 0))
+	// A wait that timed out on a busy machine is repeated, so poll until one is not.
+	waits := 1
+	require.Eventually(t, func() bool {
+		before := waits
+		waits = lockWaits(node, 0)
+		return waits == before
+	}, time.Minute, time.Millisecond)
 	// The helper reopens its file after each response, which must not race with the cleanup.
 	require.Eventually(t, func() bool {
 		info, err := os.Stat(dir + "/question")
 		return err == nil && info.Size() == 0
 	}, time.Minute, time.Millisecond)
+}
+
+// TestWriteAfterAGapDoesNotWait checks that a write just past the end of a file needs no
+// notification. The kernel may have locked the last page for that write.
+func TestWriteAfterAGapDoesNotWait(t *testing.T) {
+	k, _, _, dir := startWithHelper(t, allFlags, ": >$0/started; cat >/dev/null")
+	node := k.mknod("file")
+	k.write(node, make([]byte, 3000))
+	require.NoError(t, k.expectReplies(1))
+	k.read(node, 4096)
+	k.send(16, node, [2]uint64{1: 4000}, [2]uint32{1}, uint64(0), uint64(0), []byte("x")) // WRITE
+	require.NoError(t, k.expectReplies(1))
+	require.False(t, exists(dir, "started"))
 }
