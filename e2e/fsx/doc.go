@@ -1,7 +1,8 @@
 // Package fsx runs random file system operations on a volume and checks every result against an
 // in-memory model. The file tests exercise every system call that affects file content, like
 // Apple's fsx. The name tests run eight processes that change directory trees and attributes, like
-// fsstress.
+// fsstress. The mapper tests run several processes that change one mapped file at the same time
+// (mapplan_test.go).
 //
 // A run has these steps:
 //  1. The test starts its own `remora dev` (dev_test.go). For each seed, it runs this test binary

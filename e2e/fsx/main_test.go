@@ -12,7 +12,7 @@ import (
 )
 
 var (
-	seeds  = flag.Int("seeds", 4, "number of seeds in TestFiles, TestLanes and their Ruler variants")
+	seeds  = flag.Int("seeds", 4, "number of seeds in TestFiles, TestLanes, TestMappers and their Ruler variants")
 	ops    = flag.Int("ops", 500, "number of operations per seed")
 	names  = flag.Int("names", 400, "number of operations per process in TestNames")
 	rounds = flag.Int("rounds", 1, "number of rounds in TestNames")
@@ -30,16 +30,19 @@ var programs supervisor.Programs
 // never accesses a mount.
 func workers() supervisor.Workers {
 	all := supervisor.Workers{
-		"exercise":    exercise,
-		"verify":      verify,
-		"drive":       drive,
-		"sharelanes":  shareLanes,
-		"verifylanes": verifyLanes,
-		"tree":        growTree,
-		"sametree":    sameTree,
-		"makeshared":  makeShared,
-		"sameshared":  sameShared,
-		"removein":    removeIn,
+		"exercise":     exercise,
+		"verify":       verify,
+		"drive":        drive,
+		"sharelanes":   shareLanes,
+		"verifylanes":  verifyLanes,
+		"mappers":      runMappers,
+		"mapper":       runMapper,
+		"verifymapped": verifyMapped,
+		"tree":         growTree,
+		"sametree":     sameTree,
+		"makeshared":   makeShared,
+		"sameshared":   sameShared,
+		"removein":     removeIn,
 	}
 	for name, do := range all {
 		all[name] = func(args []string) error {

@@ -3,6 +3,7 @@ package fsx
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"golang.org/x/sys/unix"
 )
@@ -137,10 +138,7 @@ func (e *exerciser) allocate(f *openFile, o operation) error {
 	// the end of the file is cleared.
 	within := max(o.off, min(end, m.Size))
 	switch o.kind {
-	case opAllocate:
-		f.allocated += o.length/pageSize + 2
 	case opAllocateKeep:
-		f.allocated += o.length/pageSize + 2
 		mode = unix.FALLOC_FL_KEEP_SIZE
 	case opPunch:
 		mode = unix.FALLOC_FL_PUNCH_HOLE | unix.FALLOC_FL_KEEP_SIZE
@@ -160,6 +158,9 @@ func (e *exerciser) allocate(f *openFile, o operation) error {
 	}
 	if o.kind == opAllocate || o.kind == opZero {
 		m.Size = max(m.Size, end)
+	}
+	if slices.Contains([]kind{opAllocate, opAllocateKeep, opZero, opZeroKeep}, o.kind) {
+		f.allocated += o.length/pageSize + 2
 	}
 	return wrap("fallocate", unix.Fallocate(f.buffered, mode, o.off, o.length))
 }
