@@ -126,6 +126,7 @@ func TestTable(t *testing.T) {
 	require.NoError(t, WriteTable(&b, status.Report{Pods: []status.Pod{
 		{Name: "db-0", Node: "node-0", PID: &pid, Volumes: []status.Volume{{
 			Name: "data", Volume: "data-db-0", State: status.Mounted, Used: 1536, Size: 20 << 30, Mount: "/d/pods/db-0/data",
+			Durability: "write", DirectIO: "serial",
 			Replicas: []status.Replica{
 				{ID: "a", Pod: "db-0", Node: "node-0", Role: status.Voter, State: status.InSync, MatchIndex: 70},
 				{ID: "b", Pod: "keeper-node-1", Node: "node-1", Role: status.Leaving, State: status.Offline},
@@ -144,11 +145,11 @@ func TestTable(t *testing.T) {
 		{Name: "other.db-1", Node: "node-2", Volumes: []status.Volume{{Name: "data", Volume: "data-db-1", State: status.Mounted, Replicas: []status.Replica{{State: status.InSync}}, Mount: "/m"}},
 			Hosted: []status.Hosted{{Volume: "data-db-0", ID: "e", Role: status.Voter, State: status.InSync, Leader: "e", Term: 9, Applied: 6}}},
 	}}))
-	require.Equal(t, `POD                  NODE    PID  VOLUME           STATE    USED   SIZE  COPIES           MOUNT
-db-0                 node-0  42   data-db-0        Mounted  1.5Ki  20Gi  2/3 (1 Offline)  /d/pods/db-0/data
-keeper-node-1        node-1  -    -                -        -      -     -                -
-other.keeper-node-1  node-1  -    -                -        -      -     -                -
-other.db-1           node-2  -    other.data-db-1  Mounted  0      0     1/1              /m
+	require.Equal(t, `POD                  NODE    PID  VOLUME           STATE    USED   SIZE  COPIES           DURABILITY  DIRECT-IO  MOUNT
+db-0                 node-0  42   data-db-0        Mounted  1.5Ki  20Gi  2/3 (1 Offline)  write       serial     /d/pods/db-0/data
+keeper-node-1        node-1  -    -                -        -      -     -                -           -          -
+other.keeper-node-1  node-1  -    -                -        -      -     -                -           -          -
+other.db-1           node-2  -    other.data-db-1  Mounted  0      0     1/1              -           -          /m
 
 VOLUME           REPLICA  NODE    SERVED BY            ROLE           STATE    INDEX  TO COME
 data-db-0        a        node-0  db-0                 voter (leads)  InSync   70     -

@@ -17,14 +17,14 @@ import (
 func WriteTable(w io.Writer, r status.Report) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	leads := leaders(&r)
-	fmt.Fprintln(t, "POD\tNODE\tPID\tVOLUME\tSTATE\tUSED\tSIZE\tCOPIES\tMOUNT")
+	fmt.Fprintln(t, "POD\tNODE\tPID\tVOLUME\tSTATE\tUSED\tSIZE\tCOPIES\tDURABILITY\tDIRECT-IO\tMOUNT")
 	for _, p := range r.Pods {
 		pid := "-"
 		if p.PID != nil {
 			pid = fmt.Sprint(*p.PID)
 		}
 		if len(p.Volumes) == 0 {
-			fmt.Fprintf(t, "%s\t%s\t%s\t-\t-\t-\t-\t-\t-\n", p.Name, p.Node, pid)
+			fmt.Fprintf(t, "%s\t%s\t%s\t-\t-\t-\t-\t-\t-\t-\t-\n", p.Name, p.Node, pid)
 		}
 		for _, v := range p.Volumes {
 			have := replicaSummary(v.Replicas)
@@ -42,8 +42,8 @@ func WriteTable(w io.Writer, r status.Report) error {
 					have += ": new writes are not replicated there"
 				}
 			}
-			fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", p.Name, p.Node, pid, tenant(&p)+v.Volume, v.State,
-				humanSize(v.Used), humanSize(v.Size), have, v.Mount)
+			fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", p.Name, p.Node, pid, tenant(&p)+v.Volume, v.State,
+				humanSize(v.Used), humanSize(v.Size), have, cmp.Or(v.Durability, "-"), cmp.Or(v.DirectIO, "-"), v.Mount)
 		}
 	}
 	if err := t.Flush(); err != nil {

@@ -33,6 +33,7 @@ func (s *sidecar) health() health.Process {
 		for i := range p.Replicas {
 			if r := &p.Replicas[i]; r.Volume == st.Volume {
 				r.Used, r.Usage, r.Log, r.Size = st.Used, usage, log, v.growth.size.Load()
+				r.Settings = v.settings.Load()
 			}
 		}
 	}

@@ -159,6 +159,9 @@ func (v *volume) status() status.Volume {
 	object := v.claim.Object()
 	st := status.Volume{Name: v.spec.Name, Volume: object.Name, State: v.state, Epoch: object.Epoch,
 		Size: uint64(object.Size), Replicas: []status.Replica{}, Block: v.blockStatus()}
+	if settings := v.settings.Load(); settings != nil {
+		st.Durability, st.DirectIO = string(settings.Durability()), string(settings.DirectIO())
+	}
 	replicaState := status.Offline
 	if v.ready {
 		log := v.group.Status()

@@ -104,7 +104,13 @@ func (v *volume) mount(context.Context) error {
 		DiskFailed: v.diskFailed,
 		Volume:     v.claim.Name(), Trace: v.trace, Logger: v.s.cfg.Logger,
 	}, v.fs)
-	return err
+	if err != nil {
+		return err
+	}
+	settings := v.spec.Settings()
+	settings.ConcurrentDirectIO = v.session.ConcurrentDirectIO()
+	v.settings.Store(&settings)
+	return nil
 }
 
 // diskFailed reports whether the disk has stopped the local replica of a volume that has others. The

@@ -25,6 +25,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/telemetry"
 	transition "github.com/remora-storage/remora/volume"
+	"github.com/remora-storage/remora/volume/health"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
@@ -55,6 +56,8 @@ type volume struct {
 	trace   *telemetry.VolumeRecorder
 	growth  growth
 	limiter *pace.Volume
+
+	settings atomic.Pointer[health.Settings] // set once the session has started
 
 	mu    sync.Mutex
 	state string // a volume state of package status

@@ -79,6 +79,10 @@ type Volume struct {
 	Size           uint64    `json:"size"`           // capacity in bytes
 	Used           uint64    `json:"used"`           // bytes of content
 	Replicas       []Replica `json:"replicas"`       // one entry for each desired replica
+	// Durability and DirectIO are the values in effect, which can differ from those of the current
+	// class. They are empty until the volume is mounted.
+	Durability string `json:"durability,omitempty"` // fsync or write
+	DirectIO   string `json:"directIO,omitempty"`   // serial or concurrent
 	// InBucket is how many bytes of Used are only in the bucket, not on the disk of the pod's node.
 	InBucket uint64 `json:"inBucket,omitempty"`
 	// Tiering is set if the volume evicts, or is being restored lazily.

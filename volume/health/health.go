@@ -34,6 +34,8 @@ type Replica struct {
 	Usage Usage `json:"usage,omitzero"`
 	// Size is the volume size, in bytes, to which the owner has grown the mounted file system.
 	Size int64 `json:"size,omitempty"`
+	// Settings is reported with the owner's replica once the volume is mounted. Older releases omit it.
+	Settings *Settings `json:"settings,omitempty"`
 	// Recalled means that the replica evicts nothing, and has no data that is only in the bucket.
 	Recalled bool `json:"recalled,omitempty"`
 	// Independent means that the replica has all of its blocks, on disk or in the volume's own

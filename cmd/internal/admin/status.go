@@ -36,6 +36,9 @@ type VolumeStatus struct {
 	Replicas   []status.Replica `json:"replicas"`
 	Problems   []string         `json:"problems"`
 	Log        *health.Log      `json:"log,omitempty"`
+	// Durability and DirectIO are the values in effect, as reported by the sidecar of the volume's pod.
+	Durability v1alpha1.Durability `json:"durability,omitempty"`
+	DirectIO   v1alpha1.DirectIO   `json:"directIO,omitempty"`
 	// Tiering is set if the volume evicts or is being restored lazily, and its sidecar responded.
 	Tiering *status.Tiering `json:"tiering,omitempty"`
 
@@ -109,6 +112,9 @@ func statusOf(o *v1alpha1.VolumeObject, s *rules.State) VolumeStatus {
 		if usage := s.Usage(o); usage.Bytes > 0 {
 			v.Used, v.UsedInodes = rules.Percentages(usage)
 		}
+		if settings := s.Settings(o); settings != nil {
+			v.Durability, v.DirectIO = settings.Durability(), settings.DirectIO()
+		}
 		v.idle = !new(o.Volume()).UsesReplicaGroup() && len(s.Diagnoses(o)) == 0 && (v.Pod == "" || rules.EngineLocal(o))
 	} else if st.Summary.Size != "" { // older releases write no summary
 		v.Pod, v.Node = st.Summary.Pod, st.Summary.Node
@@ -163,7 +169,7 @@ func (c *Cluster) printStatus(all []VolumeStatus) error {
 		}
 		return volume
 	}
-	fmt.Fprintln(table, "NAMESPACE\t"+withClaim("VOLUME", "CLAIM")+"\tSIZE\tUSED\tPOD\tNODE\tCOPIES\tREPLICAS")
+	fmt.Fprintln(table, "NAMESPACE\t"+withClaim("VOLUME", "CLAIM")+"\tSIZE\tUSED\tPOD\tNODE\tCOPIES\tDURABILITY\tDIRECT-IO\tREPLICAS")
 	var notes []string
 	for _, v := range all {
 		var replicas []string
@@ -188,8 +194,9 @@ func (c *Cluster) printStatus(all []VolumeStatus) error {
 			}
 			replicas = append(replicas, text)
 		}
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", v.Namespace, withClaim(v.Name, v.Claim), v1alpha1.FormatSize(v.Size),
-			cmp.Or(v.Used, "-"), cmp.Or(v.Pod, "-"), cmp.Or(v.Node, "-"), cmp.Or(v.Copies, "-"), strings.Join(replicas, ", "))
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", v.Namespace, withClaim(v.Name, v.Claim),
+			v1alpha1.FormatSize(v.Size), cmp.Or(v.Used, "-"), cmp.Or(v.Pod, "-"), cmp.Or(v.Node, "-"), cmp.Or(v.Copies, "-"),
+			cmp.Or(v.Durability, "-"), cmp.Or(v.DirectIO, "-"), strings.Join(replicas, ", "))
 		if v.Tiering != nil {
 			notes = append(notes, v.Namespace+"/"+v.Name+": "+v.Tiering.String())
 		} else if v.tieringErr != nil {

@@ -1,0 +1,35 @@
+package admin
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/volume/health"
+	"github.com/remora-storage/remora/volume/volumetest"
+)
+
+// TestStatusShowsTheSettingsInEffect checks that status shows what the sidecar reports, and not what
+// the class has requested since.
+func TestStatusShowsTheSettingsInEffect(t *testing.T) {
+	s := healthy()
+	o := s.Volumes[0]
+	s.Classes = map[string]v1alpha1.VolumeClassSpec{o.Spec.Class: {Durability: v1alpha1.DurabilityWrite}}
+	replicas, key := s.Nodes["n1"].Report.Replicas, health.ReplicaKey(o.ID(), volumetest.Replica("n1"))
+	owner := replicas[key]
+	owner.Settings = &health.Settings{ConcurrentDirectIO: true}
+	replicas[key] = owner
+
+	var table strings.Builder
+	require.NoError(t, (&Cluster{Out: &table}).printStatus([]VolumeStatus{statusOf(o, s)}))
+	require.Regexp(t, `COPIES +DURABILITY +DIRECT-IO +REPLICAS\n.* 3/3 +fsync +concurrent +n1 InSync`, table.String())
+	text, err := json.Marshal(statusOf(o, s))
+	require.NoError(t, err)
+	require.Contains(t, string(text), `"durability":"fsync","directIO":"concurrent"`)
+
+	s.Pods = nil
+	require.Empty(t, statusOf(o, s).Durability, "a report outlives its pod by a few seconds")
+}

@@ -1,0 +1,35 @@
+package health
+
+import (
+	"time"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+)
+
+// Settings are the class settings with which a sidecar serves a volume. They are fixed for the life
+// of the pod, so they can differ from the current class.
+type Settings struct {
+	SyncWrites         bool          `json:"syncWrites,omitempty"`
+	ConcurrentDirectIO bool          `json:"concurrentDirectIO,omitempty"`
+	Bucket             bool          `json:"bucket,omitempty"` // the sidecar can use the class's bucket
+	Ship               time.Duration `json:"ship,omitempty"`
+	ShipKeep           time.Duration `json:"shipKeep,omitempty"`
+	// Trace is a checksum of the initial sampling rule and the trace policy.
+	Trace uint32 `json:"trace,omitempty"`
+}
+
+// Durability returns SyncWrites as the value of a class's durability.
+func (s Settings) Durability() v1alpha1.Durability {
+	if s.SyncWrites {
+		return v1alpha1.DurabilityWrite
+	}
+	return v1alpha1.DurabilityFsync
+}
+
+// DirectIO returns ConcurrentDirectIO as the value of a class's directIO.
+func (s Settings) DirectIO() v1alpha1.DirectIO {
+	if s.ConcurrentDirectIO {
+		return v1alpha1.DirectIOConcurrent
+	}
+	return v1alpha1.DirectIOSerial
+}
