@@ -28,6 +28,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/claims"
 	"github.com/remora-storage/remora/cluster/controller/internal/rewrap"
+	"github.com/remora-storage/remora/cluster/controller/internal/settings"
 	"github.com/remora-storage/remora/cluster/controller/internal/workflows"
 	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/cluster/controller/snapshots"
@@ -91,6 +92,8 @@ type controller struct {
 	keys *volumekey.Service // nil without a key service
 
 	uninstallCheckedAt, attributesMissingAt time.Time
+
+	settings settings.Checker
 }
 
 // Run runs the controller until ctx is canceled.
@@ -199,7 +202,7 @@ func (c *controller) session(ctx context.Context) error {
 			case led <- state:
 			default: // a failover must not wait for snapshots
 			}
-			c.act(ctx, decider, actions)
+			c.act(ctx, decider, append(actions, c.checkSettings(ctx, cached, withClaims)...))
 		}
 		time.Sleep(max(passPause, min(4*elapsed, passEvery)))
 		select {

@@ -1,0 +1,89 @@
+package settings
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/volume/pvc"
+	"github.com/remora-storage/remora/webhook/spec"
+)
+
+// candidate is a volume that a schedule may select.
+type candidate struct {
+	names  []string   // the names by which spec.volumes selects the volume
+	labels labels.Set // of the volume's pod
+	class  string
+}
+
+// schedules warns of schedules whose volumes have no bucket. Such a schedule would otherwise fail
+// only when it is first due, which may be weeks later.
+func (c *check) schedules() {
+	if len(c.Schedules) == 0 {
+		return
+	}
+	candidates := c.candidates()
+	for _, o := range c.Schedules {
+		if o.Spec.Suspend {
+			continue
+		}
+		for _, name := range c.selectedClasses(o, candidates[o.Namespace]) {
+			if class, known := c.VolumeClasses[name]; known && class.Bucket.URL == "" {
+				c.notApplied(o, "the schedule", "it selects volumes of VolumeClass "+name+", which has no bucket",
+					"add spec.bucket to the class and restart the workload, or name the other volumes in spec.volumes")
+			}
+		}
+	}
+}
+
+// candidates returns the volumes of all pods, by namespace.
+func (c *check) candidates() map[string][]candidate {
+	all := map[string][]candidate{}
+	for _, o := range c.Volumes {
+		pod := c.Owner(o)
+		if pod == nil {
+			continue
+		}
+		inPod := o.Labels[spec.Domain+"/volume"]
+		v := candidate{names: []string{cmp.Or(o.Spec.Claim, o.Name), inPod}, labels: pod.Labels, class: o.Spec.Class}
+		for _, use := range pvc.Uses(pod) {
+			if use.Claim == o.Spec.Claim {
+				v.names = append(v.names, use.Volume)
+			}
+		}
+		// The bucket of an annotated volume comes from the class that the pod names.
+		for _, injected := range spec.InjectedVolumes(pod) {
+			if injected.Name == inPod {
+				v.class = injected.Class
+			}
+		}
+		all[o.Namespace] = append(all[o.Namespace], v)
+	}
+	return all
+}
+
+// selectedClasses returns the sorted classes of the volumes that a schedule selects.
+func (c *check) selectedClasses(o *v1alpha1.SnapshotSchedule, candidates []candidate) []string {
+	if o.Spec.Claim != "" {
+		if volume := c.Bound[o.Namespace+"/"+o.Spec.Claim]; volume != nil {
+			return []string{volume.Spec.Class}
+		}
+		return nil
+	}
+	selector, err := metav1.LabelSelectorAsSelector(cmp.Or(o.Spec.Selector, &metav1.LabelSelector{}))
+	if err != nil { // the schedule's status reports it
+		return nil
+	}
+	listed := func(name string) bool { return slices.Contains(o.Spec.Volumes, name) }
+	classes := map[string]bool{}
+	for _, v := range candidates {
+		if selector.Matches(v.labels) && (len(o.Spec.Volumes) == 0 || slices.ContainsFunc(v.names, listed)) {
+			classes[v.class] = true
+		}
+	}
+	return slices.Sorted(maps.Keys(classes))
+}
