@@ -75,12 +75,16 @@ func (c *Cluster) state(ctx context.Context) (*rules.State, error) {
 	if err != nil {
 		return nil, err
 	}
-	s, err := controller.Read(ctx, c.objects, system)
+	return c.readState(ctx, &pager{Reader: c.objects, system: system})
+}
+
+func (c *Cluster) readState(ctx context.Context, from *pager) (*rules.State, error) {
+	s, err := controller.Read(ctx, from, from.system)
 	if err != nil {
 		return nil, err
 	}
 	// Classes stays nil for a user who may not list them.
-	if classes, err := controller.ReadClasses(ctx, c.objects); err == nil {
+	if classes, err := controller.ReadClasses(ctx, from); err == nil {
 		s.Classes = classes
 	}
 	return s, c.fetchReports(ctx, s)

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,28 +19,57 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/cmd/internal/doctor"
+	"github.com/remora-storage/remora/cmd/internal/doctor/waiting"
 	"github.com/remora-storage/remora/internal/identity"
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/volume/health"
 )
 
-// Examine returns the problems that put replicas or snapshots at risk, each with a fix. It returns
-// nothing in privileged mode, which has no controller.
+// Examine returns the problems that put replicas or snapshots at risk, and the pods and deletions that
+// wait for Remora, each with a fix. Without a controller, as in privileged mode or after an uninstall,
+// it returns only the latter.
 func (c *Cluster) Examine(ctx context.Context) []doctor.Finding {
-	s, err := c.state(ctx)
-	if errors.Is(err, errNoController) {
-		return nil
+	system, err := c.system(ctx)
+	installed := !errors.Is(err, errNoController)
+	if installed && err != nil {
+		return unreadable("copies", err)
 	}
-	var events corev1.EventList
-	if err == nil {
-		err = c.objects.List(ctx, &events, client.MatchingFields{"reason": health.ReasonUnreachable})
-	}
+	from := &pager{Reader: c.objects, system: cmp.Or(system, "remora-system")}
+	s, err := c.readState(ctx, from)
 	if err != nil {
-		fix := "check the API server (kubectl get --raw /readyz), and run the check again"
-		if apierrors.IsForbidden(err) {
-			fix = "use an administrator's kubeconfig"
-		}
-		return []doctor.Finding{{Level: doctor.Warns, About: "copies", Text: "cannot be checked: " + err.Error(), Fix: fix}}
+		return unreadable("copies", err)
+	}
+	if !installed {
+		return examineWaiting(ctx, from, s)
+	}
+	return append(c.examineData(ctx, s), examineWaiting(ctx, from, s)...)
+}
+
+func unreadable(about string, err error) []doctor.Finding {
+	fix := "check the API server (kubectl get --raw /readyz), and run the check again"
+	if apierrors.IsForbidden(err) {
+		fix = "use an administrator's kubeconfig"
+	}
+	return []doctor.Finding{{Level: doctor.Warns, About: about, Text: "cannot be checked: " + err.Error(), Fix: fix}}
+}
+
+func examineWaiting(ctx context.Context, from *pager, s *rules.State) []doctor.Finding {
+	const about = "pods and deletions"
+	objects, err := readWaiting(ctx, from, s)
+	if err != nil {
+		return unreadable(about, err)
+	}
+	if findings := waiting.Diagnose(objects); len(findings) > 0 {
+		return findings
+	}
+	return []doctor.Finding{{Level: doctor.Fine, About: about, Text: fmt.Sprintf("none has waited for Remora for %v or more", waiting.Grace)}}
+}
+
+// examineData returns the findings about replicas, buckets and keys.
+func (c *Cluster) examineData(ctx context.Context, s *rules.State) []doctor.Finding {
+	var events corev1.EventList
+	if err := c.objects.List(ctx, &events, client.MatchingFields{"reason": health.ReasonUnreachable}); err != nil {
+		return unreadable("copies", err)
 	}
 	copies := examine(s, events.Items, func(pod *corev1.Pod, set string) string {
 		found, err := c.pods.AppsV1().StatefulSets(pod.Namespace).Get(ctx, set, metav1.GetOptions{})

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes/scheme"
 	"k8s.io/client-go/rest"
 )
@@ -37,6 +38,29 @@ func (a api) read(ctx context.Context, path string, into any) (bool, error) {
 		return false, fmt.Errorf("read %s: %w", path, err)
 	}
 	return true, nil
+}
+
+// each calls visit for every object of the list at path. It requests the list in pages, so that its
+// size does not matter.
+func each[T any](ctx context.Context, a api, path string, visit func(*T)) error {
+	for next := ""; ; {
+		var page struct {
+			Metadata metav1.ListMeta
+			Items    []T
+		}
+		request := a.Get().AbsPath(path).Param("limit", "500").Param("continue", next)
+		if err := decode(request.Do(ctx), &page); apierrors.IsNotFound(err) {
+			return nil
+		} else if err != nil {
+			return fmt.Errorf("read %s: %w", path, err)
+		}
+		for i := range page.Items {
+			visit(&page.Items[i])
+		}
+		if next = page.Metadata.Continue; next == "" {
+			return nil
+		}
+	}
 }
 
 // try creates an object as a dry run, so that it passes admission but is not stored.

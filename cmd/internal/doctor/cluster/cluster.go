@@ -166,11 +166,13 @@ func (p *checker) webhook(ctx context.Context) bool {
 
 // nodes checks for nodes on which pods cannot get volumes.
 func (p *checker) nodes(ctx context.Context) {
-	var nodes corev1.NodeList
-	var drivers storagev1.CSINodeList
-	_, err := p.read(ctx, "/api/v1/nodes", &nodes)
+	var nodes []corev1.Node
+	registered := map[string]bool{}
+	err := each(ctx, p.api, "/api/v1/nodes", func(n *corev1.Node) { nodes = append(nodes, *n) })
 	if err == nil {
-		_, err = p.read(ctx, "/apis/storage.k8s.io/v1/csinodes", &drivers)
+		err = each(ctx, p.api, "/apis/storage.k8s.io/v1/csinodes", func(n *storagev1.CSINode) {
+			registered[n.Name] = slices.ContainsFunc(n.Spec.Drivers, func(d storagev1.CSINodeDriver) bool { return d.Name == driver })
+		})
 	}
 	if err != nil {
 		p.reportUnreadable("nodes", err)
@@ -178,7 +180,7 @@ func (p *checker) nodes(ctx context.Context) {
 	}
 	var without []string
 	linux := 0
-	for _, n := range nodes.Items {
+	for _, n := range nodes {
 		if os := n.Labels[corev1.LabelOSStable]; os != "" && os != "linux" {
 			continue
 		}
@@ -191,9 +193,7 @@ func (p *checker) nodes(ctx context.Context) {
 			p.report(doctor.Warns, "node "+n.Name, "has Linux "+release+", and volumes need 5.10 or newer",
 				"upgrade its kernel, or keep pods off the node: kubectl cordon "+n.Name)
 		}
-		if !slices.ContainsFunc(drivers.Items, func(c storagev1.CSINode) bool {
-			return c.Name == n.Name && slices.ContainsFunc(c.Spec.Drivers, func(d storagev1.CSINodeDriver) bool { return d.Name == driver })
-		}) {
+		if !registered[n.Name] {
 			without = append(without, n.Name)
 		}
 	}
@@ -232,11 +232,7 @@ func (p *checker) namespaces(ctx context.Context) {
 		p.reportUnreadable("namespaces", err)
 		return
 	}
-	var pods corev1.PodList
-	if _, err := p.read(ctx, "/api/v1/pods", &pods); err != nil {
-		p.reportUnreadable("pods", err)
-	}
-	waiting := p.pendingClaims(ctx)
+	uninjected, waiting := p.notInjected(ctx), p.pendingClaims(ctx)
 	var in []string
 	for _, s := range spaces.Items {
 		// A terminating namespace accepts no pods, and its existing pods are being deleted.
@@ -250,7 +246,7 @@ func (p *checker) namespaces(ctx context.Context) {
 			p.report(doctor.Stops, "namespace "+s.Name, "claims are Pending, because the namespace lacks the label: "+
 				strings.Join(claims, ", "), fmt.Sprintf("kubectl label namespace %s %s=enabled --overwrite", s.Name, optIn))
 		}
-		names := notInjected(pods.Items, s.Name)
+		names := uninjected[s.Name]
 		switch {
 		case len(names) == 0:
 		case !opted:
@@ -271,18 +267,17 @@ func (p *checker) namespaces(ctx context.Context) {
 	p.tryPods(ctx, in)
 }
 
-// notInjected returns the names of a namespace's active pods that request volumes but have no
-// sidecar.
-func notInjected(pods []corev1.Pod, namespace string) (names []string) {
-	for _, pod := range pods {
-		if pod.Namespace != namespace || pod.DeletionTimestamp != nil ||
-			pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed ||
-			pod.Annotations[spec.KeyInject] == "false" || pod.Labels[spec.KeyInject] == "false" {
-			continue
+// notInjected returns the names of the active pods that request volumes but have no sidecar, by
+// namespace.
+func (p *checker) notInjected(ctx context.Context) map[string][]string {
+	names := map[string][]string{}
+	err := each(ctx, p.api, "/api/v1/pods", func(pod *corev1.Pod) {
+		if spec.LacksSidecar(pod) {
+			names[pod.Namespace] = append(names[pod.Namespace], pod.Name)
 		}
-		if pod.Annotations[spec.KeyVolumes] != "" && pod.Annotations[spec.KeyStatus] == "" {
-			names = append(names, pod.Name)
-		}
+	})
+	if err != nil {
+		p.reportUnreadable("pods", err)
 	}
 	return names
 }

@@ -1,0 +1,54 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"github.com/remora-storage/remora/webhook/spec"
+)
+
+// manyPods serves a number of pending pods, of which every hundredth is injected.
+type manyPods struct {
+	client.Reader
+	total, requests int
+}
+
+func (m *manyPods) List(_ context.Context, list client.ObjectList, options ...client.ListOption) error {
+	m.requests++
+	o := new(client.ListOptions).ApplyOptions(options)
+	if o.Limit == 0 {
+		return fmt.Errorf("a list of %d pods has no limit", m.total)
+	}
+	first, _ := strconv.Atoi(o.Continue) // empty for the first page
+	end := min(first+int(o.Limit), m.total)
+	pods := list.(*corev1.PodList)
+	for i := first; i < end; i++ {
+		pod := corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: fmt.Sprint("pod-", i)}}
+		if i%100 == 0 {
+			pod.Annotations = map[string]string{spec.KeyStatus: "{}"}
+		}
+		pods.Items = append(pods.Items, pod)
+	}
+	if end < m.total {
+		pods.Continue = strconv.Itoa(end)
+	}
+	return nil
+}
+
+func TestPagerKeepsOnlyRemorasPods(t *testing.T) {
+	server := &manyPods{total: 1201}
+	p := &pager{Reader: server, system: "remora-system"}
+	var pods corev1.PodList
+	require.NoError(t, p.List(t.Context(), &pods))
+	require.Equal(t, 3, server.requests)
+	require.Len(t, pods.Items, 13)
+	require.Equal(t, "pod-1200", pods.Items[12].Name)
+	require.Len(t, p.unready, 13)
+}
