@@ -7,7 +7,7 @@ import (
 )
 
 // upperCamelCase is how Kubernetes spells a reason. Reasons in metrics and errors are lowercase.
-var upperCamelCase = regexp.MustCompile(`^([A-Z][a-z0-9]+)+$`)
+var upperCamelCase = regexp.MustCompile(`^([A-Z]+[a-z0-9]+)+$`)
 
 // reasons lists the reasons of events and conditions. These are the constant strings that are
 // passed or assigned to a parameter or field named reason, and the used constants whose type is

@@ -1,0 +1,46 @@
+package main
+
+import (
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+var (
+	firstCell  = regexp.MustCompile(`(?m)^\| ([^|]+) \|`)
+	quotedName = regexp.MustCompile("`(\\w+)`")
+)
+
+// TestReasonsPage checks that the tables in docs/troubleshooting.md list exactly the reasons of the
+// events and conditions in the source.
+func TestReasonsPage(t *testing.T) {
+	s, err := read("../..")
+	require.NoError(t, err)
+	reported := list{}
+	s.reasons(reported)
+	page, err := os.ReadFile("../../docs/troubleshooting.md")
+	require.NoError(t, err)
+	_, tables, found := strings.Cut(string(page), "\n## Event reasons\n")
+	require.True(t, found, "docs/troubleshooting.md has no section Event reasons")
+	tables, _, _ = strings.Cut(tables, "\n## ")
+
+	documented := map[string]bool{}
+	for _, cell := range firstCell.FindAllStringSubmatch(tables, -1) {
+		for _, name := range quotedName.FindAllStringSubmatch(cell[1], -1) {
+			documented["reason "+name[1]] = true
+		}
+	}
+	for reason := range reported {
+		if !documented[reason] {
+			t.Errorf("docs/troubleshooting.md lacks the %s; add a row under Event reasons", reason)
+		}
+	}
+	for reason := range documented {
+		if reported[reason] == "" {
+			t.Errorf("docs/troubleshooting.md lists the %s, which no code reports", reason)
+		}
+	}
+}
