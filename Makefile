@@ -332,10 +332,11 @@ generate:
 	before=$$(state | sha256sum); go generate ./...; \
 	if [ "$$before" != "$$(state | sha256sum)" ]; then echo "go generate changed files:"; git status --short; exit 1; fi
 
-# Checks the links, commands and tables (flags, annotations, metrics) in the docs. It uses -race to
-# reuse the packages that `make test` has compiled.
+# Checks the links, commands and tables (flags, annotations, metrics, event reasons) in the docs. It
+# uses -race to reuse the packages that `make test` has compiled.
 docs:
-	@go test -race ./cmd/remora ./webhook/spec ./hack/docgen -run '^Test(Links|NamedPages|Commands|Flags|(Class)?Documented|MetricsPage)$$'
+	@go test -race ./cmd/remora ./webhook/spec ./hack/docgen ./e2e/interface ./e2e/internal/procedure \
+		-run '^Test(Links|NamedPages|Commands|Flags|(Class)?Documented|MetricsPage|ReasonsPage|ProceduresAreTested)$$'
 
 # Runs the README's single-machine commands in a clone of this tree. Needs root and /dev/fuse.
 readme:

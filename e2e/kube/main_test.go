@@ -114,6 +114,19 @@ func (k *kube) install(ctx context.Context, overlay string) error {
 // overlay path is relative to dir.
 func (k *kube) installFrom(ctx context.Context, dir, overlay, image string) error {
 	dir = filepath.Join(k.root, dir)
+	if err := writeKustomization(dir, overlay, image); err != nil {
+		return err
+	}
+	// Server-side apply preserves the CA bundle, which the webhook writes into its own
+	// configurations.
+	if _, err := k.run(ctx, "", "apply", "--server-side", "--force-conflicts", "-k", dir); err != nil {
+		return err
+	}
+	return k.rolledOut(ctx)
+}
+
+// writeKustomization writes a kustomization with an image and the tests' short timeouts to dir.
+func writeKustomization(dir, overlay, image string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
@@ -133,15 +146,7 @@ patches:
     - {op: add, path: /spec/template/spec/containers/0/args/-, value: --failover-every=5s}
     - {op: add, path: /spec/template/spec/containers/0/args/-, value: --garbage-after=5s}
 `, overlay, name, tag, "--image="+image, "--allow-image="+image+"*", lostAfter)
-	if err := os.WriteFile(filepath.Join(dir, "kustomization.yaml"), []byte(text), 0o644); err != nil {
-		return err
-	}
-	// Server-side apply preserves the CA bundle, which the webhook writes into its own
-	// configurations.
-	if _, err := k.run(ctx, "", "apply", "--server-side", "--force-conflicts", "-k", dir); err != nil {
-		return err
-	}
-	return k.rolledOut(ctx)
+	return os.WriteFile(filepath.Join(dir, "kustomization.yaml"), []byte(text), 0o644)
 }
 
 // restart restarts all of Remora's DaemonSets and Deployments.

@@ -1,0 +1,102 @@
+// Package procedure extracts the commands from the code blocks of the pages that describe
+// procedures, so that tests run exactly what users read.
+package procedure
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+)
+
+// Command is one command of a code block.
+type Command struct {
+	Page    string // such as docs/upgrade.md
+	Section string // the heading above the block
+	Script  string // the command as written, with its continuation lines and its comment
+	Output  string // what the page shows below a command that begins with "$ "
+}
+
+// Commands are the commands of some pages, in order.
+type Commands []Command
+
+// Read returns the commands of the pages about upgrades and operations. root is the repository.
+func Read(root string) (all Commands, _ error) {
+	for _, page := range []string{"docs/upgrade.md", "docs/operations.md"} {
+		text, err := os.ReadFile(filepath.Join(root, page))
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, Parse(page, string(text))...)
+	}
+	return all, nil
+}
+
+var (
+	heading = regexp.MustCompile(`^#+ (.*)`)
+	comment = regexp.MustCompile(` +# .*`)
+)
+
+// Parse returns the commands in the indented and fenced code blocks of a Markdown page.
+func Parse(page, text string) (all Commands) {
+	var section string
+	var block []string
+	fenced, afterBlank := false, true
+	for _, line := range strings.Split(text+"\n", "\n") {
+		fence := strings.HasPrefix(strings.TrimSpace(line), "```")
+		indented := strings.HasPrefix(line, "    ") && (afterBlank || len(block) > 0)
+		afterBlank = strings.TrimSpace(line) == ""
+		if !fence && !afterBlank && (fenced || indented) {
+			block = append(block, line)
+			continue
+		}
+		all = append(all, split(Command{Page: page, Section: section}, block)...)
+		block, fenced = nil, fenced != fence
+		if m := heading.FindStringSubmatch(line); m != nil {
+			section = m[1]
+		}
+	}
+	return all
+}
+
+// split returns the commands of a block. A line that is indented further continues a command.
+func split(place Command, block []string) (all Commands) {
+	if len(block) == 0 {
+		return nil
+	}
+	margin := strings.TrimSuffix(block[0], strings.TrimLeft(block[0], " "))
+	transcript := strings.HasPrefix(block[0], margin+"$ ")
+	for _, line := range block {
+		line = strings.TrimPrefix(line, margin)
+		script, prompted := strings.CutPrefix(line, "$ ")
+		switch {
+		case transcript && !prompted:
+			all[len(all)-1].Output += line + "\n"
+		case strings.HasPrefix(line, " "):
+			all[len(all)-1].Script += "\n" + line
+		default:
+			place.Script = script
+			all = append(all, place)
+		}
+	}
+	return all
+}
+
+// Find returns the command of a section that equals text, apart from its comment, or else the only one
+// that contains text.
+func (all Commands) Find(section, text string) (Command, error) {
+	var found Commands
+	for _, c := range all {
+		script := comment.ReplaceAllString(c.Script, "")
+		if c.Section == section && script == text {
+			return c, nil
+		} else if c.Section == section && strings.Contains(script, text) {
+			found = append(found, c)
+		}
+	}
+	if len(found) != 1 {
+		return Command{}, fmt.Errorf("section %q has %d commands with %q, want 1", section, len(found), text)
+	}
+	return found[0], nil
+}
