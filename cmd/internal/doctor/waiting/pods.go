@@ -86,7 +86,7 @@ func (d *diagnosis) notInjected(pod *corev1.Pod, claims []*corev1.PersistentVolu
 	case injected(pod) || len(claims) == 0:
 		return nil
 	case pod.Labels[spec.KeyInject] == "false" || pod.Annotations[spec.KeyInject] == "false":
-		return stops("remove "+spec.KeyInject+" from the pod template, and "+recreate,
+		return stops("remove "+spec.KeyInject+" from the pod template; then "+recreate,
 			text+"it has opted out with %s", claims[0].Name, spec.KeyInject)
 	case !d.optedIn(pod.Namespace):
 		return stops(optIn(pod.Namespace)+"; then "+recreate, text+"its namespace has not opted in", claims[0].Name)

@@ -2,6 +2,7 @@ package waiting
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -13,6 +14,9 @@ import (
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/webhook"
 )
+
+// schedulerAdvice matches the end of the scheduler's message, which only lists what would not help.
+var schedulerAdvice = regexp.MustCompile(` (no new claims to deallocate|preemption:).*`)
 
 func scheduling(pod *corev1.Pod) corev1.PodCondition {
 	for _, c := range pod.Status.Conditions {
@@ -38,7 +42,7 @@ func (d *diagnosis) unschedulable(pod *corev1.Pod, claims []*corev1.PersistentVo
 	if condition.Reason != corev1.PodReasonUnschedulable {
 		return nil
 	}
-	scheduler, _, _ := strings.Cut(condition.Message, " preemption:")
+	scheduler := schedulerAdvice.ReplaceAllString(condition.Message, "")
 	if e, warned := d.decided[pod.UID]; warned {
 		return fromMessage(doctor.Stops, e.Message, fixOf(e.Reason))
 	}
