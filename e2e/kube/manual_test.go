@@ -9,7 +9,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -28,11 +27,11 @@ type operator struct {
 	examples []string // pairs of a name in the pages, and the name that replaces it
 }
 
-func newOperator(t *testing.T) *operator {
+func newOperator(s *space) *operator {
+	t := s.t
 	if *installed || *offline {
 		t.Skip("may reinstall Remora, which -installed and -offline do not")
 	}
-	s := newFaultySpace(t)
 	commands, err := procedure.Read(s.k.root)
 	require.NoError(t, err)
 	u := &operator{space: s, commands: commands, dir: t.TempDir(), examples: []string{"-n shop", "-n " + s.name}}

@@ -16,13 +16,12 @@ import (
 
 // TestManualDailyOperations inspects a volume, drains its pod's node, and deletes and undeletes it.
 func TestManualDailyOperations(t *testing.T) {
-	u := newOperator(t)
+	u := newOperator(newFaultySpace(t))
 	p := u.startDatabase()
 	u.onNode(p.Spec.NodeName)
 	require.Contains(t, u.step("Operations", "status -A").run(), "data-db-0")
 	require.NotContains(t, u.step("Operations", "doctor").run(), u.name+"/")
 	require.Contains(t, u.step("Operations", "verify").run(), "all replicas are the same")
-	u.step("Operations", "warm").run()
 	get := u.step("Read the state of a volume", "kubectl get")
 	headings := func(table string) []string { return strings.Fields(strings.SplitN(table, "\n", 2)[0]) }
 	require.Equal(t, headings(get.Output), headings(get.run()))
@@ -45,9 +44,20 @@ func TestManualDailyOperations(t *testing.T) {
 	u.startAgain()
 }
 
+// TestManualWarm warms a volume that evicts. Other volumes reject the command.
+func TestManualWarm(t *testing.T) {
+	_, s := newColdSpace(t, "evictAbove: 64Mi,")
+	u := newOperator(s)
+	u.applyBacked(statefulSet("db", 1, idleContainer()), u.name, "")
+	u.ready("db-0")
+	u.waitForEvent("EvictionEnabled", "")
+	u.writeRandom("db-0", "/data/file", 4)
+	u.step("Operations", "warm").run()
+}
+
 // TestManualRemoveNode moves a pod and its replica to a fourth node.
 func TestManualRemoveNode(t *testing.T) {
-	u := newOperator(t)
+	u := newOperator(newFaultySpace(t))
 	p := u.startDatabase()
 	node := p.Spec.NodeName
 	u.onNode(node)
@@ -67,7 +77,7 @@ func TestManualRemoveNode(t *testing.T) {
 
 // TestManualLostQuorum destroys the nodes of two replicas.
 func TestManualLostQuorum(t *testing.T) {
-	u := newOperator(t)
+	u := newOperator(newFaultySpace(t))
 	p := u.startDatabase()
 	u.onNode(p.Spec.NodeName)
 	lost := otherThan(p.Spec.NodeName)
@@ -97,7 +107,7 @@ func TestManualLostQuorum(t *testing.T) {
 // TestManualUninstall stops Remora, removes it with and without its data, and adopts a volume whose
 // objects were lost.
 func TestManualUninstall(t *testing.T) {
-	u := newOperator(t)
+	u := newOperator(newFaultySpace(t))
 	u.startDatabase()
 	u.reinstallAfterTest()
 	u.useKustomization(*remoraName)

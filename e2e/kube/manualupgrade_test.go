@@ -33,7 +33,7 @@ func (u *operator) requireUndisturbed(p *corev1.Pod) {
 
 // TestManualKustomizeUpgrade upgrades the components with Kustomize, and the sidecars in all three ways.
 func TestManualKustomizeUpgrade(t *testing.T) {
-	u := newOperator(t)
+	u := newOperator(newFaultySpace(t))
 	u.examples = append(u.examples, "remora-storage/remora:0.2.0", nextImage())
 	u.apply(database(2))
 	first, second := u.ready("db-0"), u.ready("db-1")
@@ -77,7 +77,7 @@ func (u *operator) useChart(image, moreRules string) {
 // TestManualHelm switches from the manifests to Helm under load, upgrades, rolls back and uninstalls.
 // The upgrade changes workloads and a role, because Helm must be the only manager of every object.
 func TestManualHelm(t *testing.T) {
-	u := newOperator(t)
+	u := newOperator(newFaultySpace(t))
 	helmDir := filepath.Dir(u.program("helm", "kubernetes-helm"))
 	u.env = append(u.env, u.env[len(u.env)-1]+":"+helmDir) // the last variable is PATH
 	p := u.startDatabase()
@@ -85,6 +85,7 @@ func TestManualHelm(t *testing.T) {
 	u.useKustomization(*remoraName)
 	u.useChart(*remoraName, "")
 
+	u.step("Switch from manifests to Helm", "kubectl label").run()
 	u.step("Switch from manifests to Helm", "kubectl patch").run()
 	u.step("Switch from manifests to Helm", "delete").run()
 	u.step("Switch from manifests to Helm", "helm install").run()
