@@ -62,7 +62,8 @@ func examineWaiting(ctx context.Context, from *pager, s *rules.State) []doctor.F
 	if findings := waiting.Diagnose(objects); len(findings) > 0 {
 		return findings
 	}
-	return []doctor.Finding{{Level: doctor.Fine, About: about, Text: fmt.Sprintf("none has waited for Remora for %v or more", waiting.Grace)}}
+	text := fmt.Sprintf("none has waited for Remora for %v or more", waiting.Grace)
+	return []doctor.Finding{{Level: doctor.Fine, About: about, Text: text}}
 }
 
 // examineData returns the findings about replicas, buckets and keys.

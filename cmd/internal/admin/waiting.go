@@ -101,9 +101,6 @@ func readVolumeClasses(ctx context.Context, from client.Reader, o *waiting.Objec
 			o.InvalidClasses[name] = problems[0]
 			delete(o.VolumeClasses, name)
 		}
-		if item.GetDeletionTimestamp() != nil {
-			o.DeletedClasses = append(o.DeletedClasses, item)
-		}
 		hasDefault = hasDefault || name == spec.DefaultClass
 	}
 	o.DefaultClass = webhook.UnnamedClass(webhook.Node, &corev1.PodSpec{}, hasDefault)
@@ -138,7 +135,8 @@ func readMissingPods(ctx context.Context, from client.Reader, o *waiting.Objects
 		daemonSets   appsv1.DaemonSetList
 		jobs         batchv1.JobList
 	)
-	err := errors.Join(from.List(ctx, &statefulSets), from.List(ctx, &replicaSets), from.List(ctx, &daemonSets), from.List(ctx, &jobs))
+	err := errors.Join(from.List(ctx, &statefulSets), from.List(ctx, &replicaSets),
+		from.List(ctx, &daemonSets), from.List(ctx, &jobs))
 	one := new(int32(1))
 	o.MissingPods = map[types.UID]int32{}
 	for _, w := range statefulSets.Items {
@@ -152,8 +150,8 @@ func readMissingPods(ctx context.Context, from client.Reader, o *waiting.Objects
 	}
 	for _, w := range jobs.Items {
 		// Each condition of a Job means that it is suspended, ending or over.
-		idle := slices.ContainsFunc(w.Status.Conditions, func(c batchv1.JobCondition) bool { return c.Status == corev1.ConditionTrue })
-		if !idle && w.Status.Active == 0 {
+		holds := func(c batchv1.JobCondition) bool { return c.Status == corev1.ConditionTrue }
+		if !slices.ContainsFunc(w.Status.Conditions, holds) && w.Status.Active == 0 {
 			o.MissingPods[w.UID] = 1
 		}
 	}

@@ -116,7 +116,8 @@ func (d *diagnosis) unusableClass(name string) *cause {
 		return nil
 	}
 	if problem := d.InvalidClasses[name]; problem != nil {
-		return fromMessage(doctor.Stops, fmt.Sprintf("VolumeClass %s is invalid: %v", name, problem), "kubectl edit volumeclass "+name)
+		return fromMessage(doctor.Stops, fmt.Sprintf("VolumeClass %s is invalid: %v", name, problem),
+			"kubectl edit volumeclass "+name)
 	}
 	return stops("create the VolumeClass "+name+"; if it has existed before, with its earlier engine, sealing and bucket",
 		"VolumeClass %s does not exist", name)
@@ -138,7 +139,8 @@ func (d *diagnosis) awaitedSource(claim *corev1.PersistentVolumeClaim, o *v1alph
 	if resolved {
 		lifetime = nodeEventLifetime
 	}
-	failure := cmp.Or(d.newest(o, nodeEventLifetime, oneOf("CloneFailed")), d.newest(claim, lifetime, oneOf("ProvisioningFailed")))
+	failure := cmp.Or(d.newest(o, nodeEventLifetime, oneOf("CloneFailed")),
+		d.newest(claim, lifetime, oneOf("ProvisioningFailed")))
 	if failure != nil {
 		return fromEvent(failure)
 	}

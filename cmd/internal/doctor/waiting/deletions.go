@@ -32,15 +32,11 @@ func (d *diagnosis) deletions() {
 	for _, c := range d.Contents {
 		d.reportHeld("volumesnapshotcontent", c, c.Spec.VolumeSnapshotRef.Namespace, d.heldContent(c))
 	}
-	for _, class := range d.DeletedClasses {
-		if d.held(class) {
-			d.reportHeld("class", class, "", d.heldClass(class))
-		}
-	}
 	for _, name := range slices.Sorted(maps.Keys(d.heldIn)) {
 		namespace, held := d.Namespaces[name], d.heldIn[name]
 		if namespace != nil && namespace.DeletionTimestamp != nil {
-			d.reportHeld("namespace", namespace, "", warns(held[0].Fix, "%d object(s) are left, such as %s", len(held), held[0].About))
+			d.reportHeld("namespace", namespace, "",
+				warns(held[0].Fix, "%d object(s) are left, such as %s", len(held), held[0].About))
 		}
 	}
 }
@@ -53,7 +49,9 @@ func (d *diagnosis) reportHeld(kind string, o metav1.Object, namespace string, c
 	c = c.prefixed("its deletion waits: ")
 	c.level = doctor.Warns
 	d.report(about(kind, o), c)
-	d.heldIn[namespace] = append(d.heldIn[namespace], d.findings[len(d.findings)-1])
+	if namespace != "" {
+		d.heldIn[namespace] = append(d.heldIn[namespace], d.findings[len(d.findings)-1])
+	}
 }
 
 // overdue reports whether an object was deleted more than Grace ago.
@@ -63,23 +61,23 @@ func (d *diagnosis) overdue(o metav1.Object) bool {
 
 // held reports whether a deletion is overdue, and the object has one of Remora's finalizers.
 func (d *diagnosis) held(o metav1.Object) bool {
-	return d.overdue(o) && slices.ContainsFunc(o.GetFinalizers(), func(f string) bool { return strings.Contains(f, v1alpha1.Group+"/") })
+	ours := func(finalizer string) bool { return finalizer == v1alpha1.FinalizerData || finalizer == pvc.Finalizer }
+	return d.overdue(o) && slices.ContainsFunc(o.GetFinalizers(), ours)
 }
 
 // stalled explains a deletion in which the controller has the next step.
 func (d *diagnosis) stalled(o metav1.Object) *cause {
-	if c := cmp.Or(d.noController(), fromEvent(d.newest(o, controllerEventLifetime, aboutDeletion))); c != nil {
+	if c := d.noController(); c != nil {
 		return c
 	}
 	return warns(d.controllerLog(o.GetName()), "the controller has not released it, and no cause is recorded")
 }
 
-func aboutDeletion(e *corev1.Event) bool { return fromRemora(e) && e.Reason == "DeletionRefused" }
-
 func (d *diagnosis) heldVolume(o *v1alpha1.VolumeObject) *cause {
 	if users := d.usersOf(o); len(users) > 0 {
 		pod := users[0]
-		fix := fmt.Sprintf("stop the pod and its workload; to keep the data, then run: kubectl remora undelete -n %s %s", o.Namespace, o.Name)
+		fix := fmt.Sprintf("stop the pod and its workload; to keep the data, then run: kubectl remora undelete -n %s %s",
+			o.Namespace, o.Name)
 		if pod.DeletionTimestamp != nil {
 			fix = fmt.Sprintf("see why the pod does not stop: kubectl -n %s describe pod %s", pod.Namespace, pod.Name)
 		}
@@ -99,7 +97,8 @@ func (d *diagnosis) heldVolume(o *v1alpha1.VolumeObject) *cause {
 
 // heldPV explains a PersistentVolume that was deleted, or that its reclaim policy should delete.
 func (d *diagnosis) heldPV(pv *corev1.PersistentVolume) *cause {
-	released := pv.Status.Phase == corev1.VolumeReleased && pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete
+	released := pv.Status.Phase == corev1.VolumeReleased &&
+		pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete
 	since := cmp.Or(pv.Status.LastPhaseTransitionTime, &pv.CreationTimestamp)
 	if !d.held(pv) && (!released || d.age(*since) < Grace) {
 		return nil
@@ -116,20 +115,16 @@ func (d *diagnosis) heldPV(pv *corev1.PersistentVolume) *cause {
 	return d.stalled(pv)
 }
 
-// heldSnapshot explains a Snapshot whose object or data should be deleted.
+// heldSnapshot explains a Snapshot whose data should be deleted.
 func (d *diagnosis) heldSnapshot(o *v1alpha1.Snapshot) *cause {
-	requested := o.Annotations[v1alpha1.AnnotationDeleteData] == "true"
-	if why, failing := strings.CutPrefix(o.Status.Message, "deletion is pending: "); requested && failing {
+	if o.Annotations[v1alpha1.AnnotationDeleteData] != "true" {
+		return nil
+	}
+	if why, failing := strings.CutPrefix(o.Status.Message, "deletion is pending: "); failing {
 		return fromMessage(doctor.Warns, why, fmt.Sprintf("correct the error; or, to keep the data: kubectl -n %s annotate "+
 			"snapshots.remora.dev %s %s-", o.Namespace, o.Name, v1alpha1.AnnotationDeleteData))
 	}
-	if d.held(o) {
-		return d.stalled(o)
-	}
-	if requested { // the time of the request is not recorded
-		return d.noController()
-	}
-	return nil
+	return d.noController() // the time of the request is not recorded, so there is no fallback
 }
 
 // heldContent explains a VolumeSnapshotContent. Its VolumeSnapshot stays for as long.
@@ -143,20 +138,11 @@ func (d *diagnosis) heldContent(c *snapv1.VolumeSnapshotContent) *cause {
 	}
 	ref := c.Spec.VolumeSnapshotRef
 	if ref.UID != "" && !metav1.HasAnnotation(c.ObjectMeta, beingDeleted) {
-		return warns("nothing is deleted while the VolumeSnapshot exists; to keep the data afterward, set deletionPolicy: Retain in "+c.Name,
-			"it is bound to VolumeSnapshot %s/%s", ref.Namespace, ref.Name)
+		return warns("nothing is deleted while the VolumeSnapshot exists; to keep the data afterward, "+
+			"set deletionPolicy: Retain in "+c.Name, "it is bound to VolumeSnapshot %s/%s", ref.Namespace, ref.Name)
 	}
 	if s := c.Status; s != nil && s.Error != nil && s.Error.Message != nil && d.noController() == nil {
 		return fromMessage(doctor.Warns, *s.Error.Message, "correct the error; the deletion is retried automatically")
 	}
 	return d.stalled(c)
-}
-
-func (d *diagnosis) heldClass(class metav1.Object) *cause {
-	for _, o := range d.Volumes {
-		if o.Spec.Class == class.GetName() || o.Status.Cold.Class == class.GetName() {
-			return warns("give its Volumes another class; the class keeps working until then", "Volume %s still uses it", nameOf(o))
-		}
-	}
-	return d.stalled(class)
 }

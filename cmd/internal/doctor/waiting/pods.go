@@ -11,7 +11,6 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cmd/internal/doctor"
-	"github.com/remora-storage/remora/volume/health"
 	"github.com/remora-storage/remora/volume/pvc"
 	"github.com/remora-storage/remora/webhook"
 	"github.com/remora-storage/remora/webhook/spec"
@@ -132,8 +131,8 @@ func (d *diagnosis) onNode(pod *corev1.Pod) *cause {
 }
 
 func (d *diagnosis) whereToLook(pod *corev1.Pod) string {
-	fix := fmt.Sprintf("read its events and its sidecar's log: kubectl -n %s describe pod %s; kubectl -n %[1]s logs %[2]s -c %s",
-		pod.Namespace, pod.Name, webhook.ContainerName)
+	fix := fmt.Sprintf("read its events and its sidecar's log: kubectl -n %s describe pod %s; "+
+		"kubectl -n %[1]s logs %[2]s -c %s", pod.Namespace, pod.Name, webhook.ContainerName)
 	for _, plugin := range d.own[component{"remora-node", pod.Spec.NodeName}] {
 		return fmt.Sprintf("%s; and the node plugin's log: kubectl -n %s logs %s", fix, plugin.Namespace, plugin.Name)
 	}
@@ -143,15 +142,16 @@ func (d *diagnosis) whereToLook(pod *corev1.Pod) string {
 // concernsRemora reports whether a failure of the kubelet names one of the pod's Remora volumes.
 func (d *diagnosis) concernsRemora(pod *corev1.Pod, e *corev1.Event) bool {
 	names := func(volume string) bool { return strings.Contains(e.Message, `volume "`+volume+`"`) }
-	inline := func(v corev1.Volume) bool { return v.CSI != nil && v.CSI.Driver == spec.Domain && names(v.Name) }
+	inline := func(v corev1.Volume) bool { return isInline(v) && names(v.Name) }
 	claimed := func(c *corev1.PersistentVolumeClaim) bool { return names(c.Spec.VolumeName) }
 	return slices.ContainsFunc(pod.Spec.Volumes, inline) || slices.ContainsFunc(d.claimsOf(pod), claimed)
 }
 
+func isInline(v corev1.Volume) bool { return v.CSI != nil && v.CSI.Driver == spec.Domain }
+
 // noPlugin explains a pod whose node cannot mount or unmount its volumes.
 func (d *diagnosis) noPlugin(pod *corev1.Pod) *cause {
-	needsPlugin := slices.ContainsFunc(pod.Spec.Volumes, func(v corev1.Volume) bool { return v.CSI != nil && v.CSI.Driver == spec.Domain })
-	if !needsPlugin { // privileged mode
+	if !slices.ContainsFunc(pod.Spec.Volumes, isInline) { // privileged mode
 		return nil
 	}
 	node := pod.Spec.NodeName
@@ -165,8 +165,8 @@ func (d *diagnosis) noPlugin(pod *corev1.Pod) *cause {
 	case !d.isReady(plugin):
 		return stops(describe, "the node plugin on %s is not ready", node)
 	case !d.registered(node, spec.Domain) || len(d.claimsOf(pod)) > 0 && !d.registered(node, pvc.Driver):
-		return stops("set the Helm value kubeletDir to the kubelet's root directory (docs/node.md), or finish the upgrade of the plugin",
-			"the node plugin on %s is not registered with the kubelet", node)
+		return stops("set the Helm value kubeletDir to the kubelet's root directory (docs/node.md), "+
+			"or finish the upgrade of the plugin", "the node plugin on %s is not registered with the kubelet", node)
 	}
 	return nil
 }
@@ -212,46 +212,4 @@ func (d *diagnosis) admitted(pod *corev1.Pod) bool {
 		}
 	}
 	return len(d.owned[pod.UID]) >= wanted
-}
-
-// sidecarFailure explains a sidecar that cannot be started, keeps exiting, or reports an error.
-func (d *diagnosis) sidecarFailure(pod *corev1.Pod) *cause {
-	status := sidecarStatus(pod)
-	logs := fmt.Sprintf("read its log: kubectl -n %s logs %s -c %s --previous", pod.Namespace, pod.Name, webhook.ContainerName)
-	waiting := cmp.Or(status.State.Waiting, &corev1.ContainerStateWaiting{})
-	last := cmp.Or(status.State.Terminated, status.LastTerminationState.Terminated, &corev1.ContainerStateTerminated{})
-	// A running pod recovers from a single crash within seconds.
-	failing := status.State.Running == nil && (status.RestartCount > 1 || waiting.Reason == "CrashLoopBackOff") ||
-		pod.Status.Phase == corev1.PodPending && status.RestartCount > 0
-	switch {
-	case strings.Contains(waiting.Reason, "Image"):
-		return stops("make the image available to the node, or correct the webhook's --image and recreate the pod; a private "+
-			"registry needs imagePullSecrets in the pod", "the image %s of its sidecar is unavailable (%s)", status.Image, waiting.Reason)
-	case failing && last.Reason == "OOMKilled":
-		return stops("raise sidecar.resources.limits.memory in its VolumeClass, and recreate the pod", "its sidecar runs out of memory")
-	case failing:
-		detail := fmt.Sprintf("exit code %d", last.ExitCode)
-		if e := d.newest(pod, nodeEventLifetime, hookOfSidecar); e != nil {
-			detail = e.Message
-		}
-		return fromMessage(doctor.Stops, "its sidecar keeps failing: "+detail, logs)
-	case status.State.Waiting != nil && begun(status):
-		return fromMessage(doctor.Stops, fmt.Sprintf("its sidecar cannot be started (%s): %s", waiting.Reason, waiting.Message),
-			d.whereToLook(pod))
-	}
-	return nil
-}
-
-func hookOfSidecar(e *corev1.Event) bool {
-	return e.Reason == "FailedPostStartHook" && strings.HasSuffix(e.InvolvedObject.FieldPath, "{"+webhook.ContainerName+"}")
-}
-
-// sidecarEvent returns the newest error that a pod's sidecar has reported while opening its volumes.
-func (d *diagnosis) sidecarEvent(pod *corev1.Pod) *cause {
-	e := d.newest(pod, nodeEventLifetime,
-		oneOf("KeyUnavailable", "DiskFailed", "DiskDamaged", health.ReasonRestoreFailed, health.ReasonUnreachable))
-	if e != nil && e.Reason == health.ReasonUnreachable {
-		return stops("if a NetworkPolicy selects the pod, add "+health.EgressRule(d.OwnNamespace), "its sidecar cannot reach any keeper")
-	}
-	return fromEvent(e)
 }

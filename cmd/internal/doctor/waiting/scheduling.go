@@ -59,10 +59,12 @@ func (d *diagnosis) unschedulable(pod *corev1.Pod, claims []*corev1.PersistentVo
 	}
 	if avoided := webhook.AvoidedBy(pod.Annotations); len(avoided) > 0 {
 		return stops("repair those nodes and recreate the pod, or let the pod run on another node",
-			"it avoids %s, which could not serve its volumes, and fits no other node (%s)", strings.Join(avoided, ", "), scheduler)
+			"it avoids %s, which could not serve its volumes, and fits no other node (%s)",
+			strings.Join(avoided, ", "), scheduler)
 	}
 	if strings.Contains(scheduler, v1alpha1.TaintEvacuate) {
-		return stops("add a node, or run kubectl remora evacuate NODE --cancel", "the nodes that are left are being evacuated (%s)", scheduler)
+		return stops("add a node, or run kubectl remora evacuate NODE --cancel",
+			"the nodes that are left are being evacuated (%s)", scheduler)
 	}
 	return nil
 }

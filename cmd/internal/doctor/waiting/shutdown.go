@@ -126,9 +126,10 @@ func (d *diagnosis) quorumNeeds(node string, volumes []*v1alpha1.VolumeObject) *
 
 // drains reports the nodes whose guard pods cannot be evicted.
 func (d *diagnosis) drains() {
+	staying := func(pod *corev1.Pod) bool { return pod.DeletionTimestamp == nil }
 	for _, name := range slices.Sorted(maps.Keys(d.Nodes)) {
 		node := d.Nodes[name]
-		guarded := slices.ContainsFunc(d.own[component{rules.Guard, name}], func(pod *corev1.Pod) bool { return pod.DeletionTimestamp == nil })
+		guarded := slices.ContainsFunc(d.own[component{rules.Guard, name}], staying)
 		switch {
 		case !guarded || node.Object == nil:
 		case node.Removing():

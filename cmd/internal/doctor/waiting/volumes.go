@@ -70,8 +70,8 @@ func (d *diagnosis) deletedVolume(o *v1alpha1.VolumeObject) *cause {
 		return stops(fmt.Sprintf("to keep the data, stop the workload, wait until the Volume is gone, and run: "+
 			"kubectl remora undelete -n %s %s", o.Namespace, o.Name), "Volume %s is being deleted", o.Name)
 	case o.Status.Phase == v1alpha1.VolumeDeleted:
-		return stops(fmt.Sprintf("to start with an empty volume: kubectl -n %s delete volumes.remora.dev %s", o.Namespace, o.Name),
-			"the only replica of Volume %s was deleted on request", o.Name)
+		return stops(fmt.Sprintf("to start with an empty volume: kubectl -n %s delete volumes.remora.dev %s",
+			o.Namespace, o.Name), "the only replica of Volume %s was deleted on request", o.Name)
 	}
 	return nil
 }
@@ -101,11 +101,13 @@ func (d *diagnosis) inUse(pod *corev1.Pod, o *v1alpha1.VolumeObject) *cause {
 		if pod.Spec.NodeName == "" || pod.Spec.NodeName == user.Spec.NodeName {
 			return nil // the pods can share the claim
 		}
-		fix = fmt.Sprintf("run this pod on node %s, where it can share the claim, or stop pod %s", user.Spec.NodeName, user.Name)
+		fix = fmt.Sprintf("run this pod on node %s, where it can share the claim, or stop pod %s",
+			user.Spec.NodeName, user.Name)
 	}
 	if user.DeletionTimestamp != nil {
-		return warns(fmt.Sprintf("wait, or see why that pod does not stop: kubectl -n %s describe pod %s", user.Namespace, user.Name),
-			"%s is in use by the terminating pod %s on node %s", what, user.Name, user.Spec.NodeName)
+		return warns(fmt.Sprintf("wait, or see why that pod does not stop: kubectl -n %s describe pod %s",
+			user.Namespace, user.Name), "%s is in use by the terminating pod %s on node %s",
+			what, user.Name, user.Spec.NodeName)
 	}
 	return stops(fix, "%s is in use by pod %s on node %s", what, user.Name, user.Spec.NodeName)
 }
@@ -149,7 +151,8 @@ func (d *diagnosis) missingKey(o *v1alpha1.VolumeObject) *cause {
 		return nil
 	}
 	return stops(fmt.Sprintf("restore the Secret %s in namespace %s from a backup; until then, restart no node plugin, "+
-		"because it may have the key in memory", secret, v1alpha1.KeysNamespace), "the encryption key of Volume %s is missing", o.Name)
+		"because it may have the key in memory", secret, v1alpha1.KeysNamespace),
+		"the encryption key of Volume %s is missing", o.Name)
 }
 
 // failedReplica explains a replica on the pod's own node that cannot be opened.
@@ -205,7 +208,8 @@ func (d *diagnosis) notBootstrapped(pod *corev1.Pod, o *v1alpha1.VolumeObject) *
 	}
 	for _, node := range o.Status.Nodes {
 		if report := d.Nodes[node].Report; node != pod.Spec.NodeName && (report == nil || !report.Keeper) {
-			return stops(fmt.Sprintf("see why: kubectl -n %s get pods -o wide --field-selector spec.nodeName=%s", d.OwnNamespace, node),
+			return stops(fmt.Sprintf("see why: kubectl -n %s get pods -o wide --field-selector spec.nodeName=%s",
+				d.OwnNamespace, node),
 				"the new Volume %s waits for a replica on node %s, whose keeper or node plugin does not respond", o.Name, node)
 		}
 	}
@@ -218,6 +222,6 @@ func (d *diagnosis) restoring(pod *corev1.Pod, o *v1alpha1.VolumeObject) *cause 
 	if o.Status.Phase != v1alpha1.VolumePending || from == "" || sidecarStatus(pod).State.Running == nil {
 		return nil
 	}
-	return warns(fmt.Sprintf("wait; to follow the progress: kubectl -n %s logs -f %s -c %s", pod.Namespace, pod.Name, webhook.ContainerName),
-		"Volume %s is being restored from %s", o.Name, from)
+	return warns(fmt.Sprintf("wait; to follow the progress: kubectl -n %s logs -f %s -c %s",
+		pod.Namespace, pod.Name, webhook.ContainerName), "Volume %s is being restored from %s", o.Name, from)
 }

@@ -12,9 +12,10 @@
 //	pods.go       pods that do not start, and which step they have reached
 //	claims.go     claims that are not bound
 //	volumes.go    Volumes that a pod cannot mount
+//	sidecar.go    sidecars that fail
 //	scheduling.go pods that Remora restricts to unavailable nodes
 //	workloads.go  pods that cannot be created
-//	deletions.go  Volumes, PersistentVolumes, snapshots, classes and namespaces
+//	deletions.go  Volumes, PersistentVolumes, snapshots and namespaces
 //	shutdown.go   terminating pods, keepers and drains
 //	events.go     the causes and fixes in events
 package waiting
@@ -53,8 +54,6 @@ type Objects struct {
 	Unready []*corev1.Pod
 	// InvalidClasses holds the first problem of each VolumeClass that is not in VolumeClasses.
 	InvalidClasses map[string]error
-	// DeletedClasses lists the VolumeClasses that are being deleted.
-	DeletedClasses []metav1.Object
 	// OtherStorageClasses holds the names of the StorageClasses of other drivers.
 	OtherStorageClasses map[string]bool
 	// CSINodes holds the drivers that are registered on each node. It is nil if that is unknown.

@@ -13,7 +13,8 @@ import (
 
 // A controller passes on the API server's rejection of a pod as text only.
 var (
-	denied       = regexp.MustCompile(`(?s)(?:admission webhook "[^"]*remora\.dev"|ValidatingAdmissionPolicy '[^']*remora\.dev').*? denied (?:the )?request: *(.*)`)
+	denied = regexp.MustCompile(`(?s)(?:admission webhook "[^"]*remora\.dev"|ValidatingAdmissionPolicy '[^']*remora\.dev')` +
+		`.*? denied (?:the )?request: *(.*)`)
 	unreachable  = regexp.MustCompile(`failed calling webhook "[^"]*remora\.dev".*`)
 	sidecarQuota = regexp.MustCompile(`failed quota: .*must specify .* for: (?:[^;]*,)?remora\b.*`)
 	podSecurity  = regexp.MustCompile(`violates PodSecurity .*"remora(?:-[a-z]+)?".*`)
@@ -30,8 +31,8 @@ func rejection(e *corev1.Event, system string) *cause {
 		return fromMessage(doctor.Stops, "Remora rejects them: "+m[1], "correct the pod template; see docs/annotations.md")
 	}
 	if text := unreachable.FindString(e.Message); text != "" {
-		return stops("see why: kubectl -n "+system+" describe pods -l "+labelName+"=remora-webhook; pods that have only claims "+
-			"of other drivers can be labeled "+spec.KeyInject+"=false", "%s", text)
+		return stops("see why: kubectl -n "+system+" describe pods -l "+labelName+"=remora-webhook; "+
+			"pods that have only claims of other drivers can be labeled "+spec.KeyInject+"=false", "%s", text)
 	}
 	if text := sidecarQuota.FindString(e.Message); text != "" {
 		return stops("set sidecar.resources in the VolumeClass, or add a LimitRange with defaults to the namespace",
