@@ -89,6 +89,18 @@ func (s step) run() string {
 	return out
 }
 
+// runDrain runs a drain, and repeats it after the one error for which the page says so.
+func (s step) runDrain() {
+	s.u.t.Helper()
+	s.u.until("the drain", func() bool {
+		out, err := s.try()
+		if !strings.Contains(out, `Operation cannot be fulfilled on Pod "remora-guard-`) {
+			require.NoError(s.u.t, err)
+		}
+		return err == nil
+	})
+}
+
 // start runs the command in the background. It must have succeeded when wait returns.
 func (s step) start() (wait func()) {
 	done := make(chan error, 1)

@@ -28,7 +28,7 @@ func TestManualDailyOperations(t *testing.T) {
 
 	u.until("the guards", func() bool { return len(u.readyPods("guard")) == 3 })
 	require.Contains(t, u.step("Drain a node", "drain-check").run(), "can be drained")
-	u.step("Drain a node", "kubectl drain").run()
+	u.step("Drain a node", "kubectl drain").runDrain()
 	require.NotEqual(t, p.Spec.NodeName, u.podAfter(p).Spec.NodeName)
 	require.Positive(t, u.waitForResume("db-0"))
 	u.step("Drain a node", "uncordon").run()
@@ -66,7 +66,7 @@ func TestManualRemoveNode(t *testing.T) {
 	defer func() { u.mustRemora("evacuate", node, "--cancel") }()
 
 	u.step("Remove a node", "kubectl remora evacuate n1").run()
-	u.step("Remove a node", "kubectl drain").run()
+	u.step("Remove a node", "kubectl drain").runDrain()
 	require.Contains(t, u.step("Remove a node", "--wait").run(), "no volume needs "+node)
 	require.False(t, volume.HasMember(new(u.object("data-db-0").Volume()), node))
 	u.podAfter(p)
