@@ -85,8 +85,7 @@ func TestManualHelm(t *testing.T) {
 	u.useKustomization(*remoraName)
 	u.useChart(*remoraName, "")
 
-	u.step("Switch from manifests to Helm", "kubectl label").run()
-	u.step("Switch from manifests to Helm", "kubectl patch").run()
+	u.step("Switch from manifests to Helm", "managedFields").run()
 	u.step("Switch from manifests to Helm", "delete").run()
 	u.step("Switch from manifests to Helm", "helm install").run()
 	require.NoError(t, u.k.rolledOut(t.Context()))
