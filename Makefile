@@ -82,6 +82,10 @@ BUILT := ./cluster/controller ./webhook/admission ./e2e/cluster/apiserver ./tier
 # pods that are rejected or not injected.
 SHORT := TestStatefulSet|TestDeployment|TestJob|TestBarePod|TestRefused|TestNotOptedIn|TestPlainPods|TestNodeLost|TestMoreCopies|TestObserve|TestClaimedStatefulSet|TestSharedClaim|TestBudget|TestVolumeSnapshots|TestCloneWithoutBucket
 
+# The packages with planted bugs, and all build tags of the module's tests.
+PLANTED = $(addprefix ./,$(sort $(dir $(shell grep -rl --include='*_test.go' '^//go:build planted' */))))
+TAGS = $(shell grep -rh --include='*_test.go' '^//go:build' */ | cut -d' ' -f2- | grep -oE '[a-z0-9]+' | sort -u | paste -sd,)
+
 .PHONY: help build dev image release cluster cluster-down e2e e2e-short conformance stores test test-all test-long test-nightly test-report check bench bench-commit bench-tiering bench-catchup bench-small-files failover extremes posix storm fsx replication crash planted sim powercut block realwork admission kernels fuzz clean
 
 help: ## list the targets
@@ -202,7 +206,7 @@ crash: ## crash random workloads at POINTS crash points on a simulated disk (SEE
 	go test ./cachefs/store -run '^TestCrashWhileFrozen$$' -count=1 -timeout 24h -points $(POINTS) $(if $(SEED),-seed $(SEED))
 
 planted: ## inject known bugs into the code, one at a time, and verify that the tests detect each
-	go test -tags planted ./cluster/controller/rules ./tiering/bucket/emulated ./tiering/catalogue ./tiering/snapshot ./sidecar/replication -run '^TestPlanted' -v -count=1 -timeout 2h
+	go test -tags planted $(PLANTED) -run '^TestPlanted' -v -count=1 -timeout 2h
 
 sim: ## simulate SEEDS replica groups with all fault types, starting at seed FROM (SEED= replays one seed and prints its events; TWICE=1 checks determinism)
 	@[[ '$(SEEDS)' =~ ^[1-9][0-9]*$$ && '$(FROM)$(SEED)' =~ ^[0-9]+$$ ]] || \
@@ -289,10 +293,10 @@ clean: ## remove build output; keeps the data of `make dev`
 
 # --- make check (each step is also a target) ------------------------------------------------------
 
-STEPS := fmt vet staticcheck errorlint arrows apidiff vulns tidy generate docs readme
+STEPS := fmt vet staticcheck errorlint arrows patterns apidiff vulns tidy generate docs readme
 .PHONY: $(STEPS)
 
-check: ## run gofmt, vet, staticcheck and errorlint; check import layers, Go API compatibility, vulnerabilities, go mod tidy, generated files, docs and README commands
+check: ## run gofmt, vet, staticcheck and errorlint with all build tags; check import layers, planted bugs, Go API compatibility, vulnerabilities, go mod tidy, generated files, docs and README commands
 	@hack/scripts/need check
 	@failed=; for step in $(STEPS); do echo "check: $$step"; $(MAKE) $$step || failed="$$failed $$step"; done; \
 	if [ -n "$$failed" ]; then echo "check: FAILED:$$failed (run one alone: make STEP)" >&2; exit 1; fi; echo "check: ok"
@@ -303,19 +307,23 @@ fmt:
 	if [ -n "$$out" ]; then echo "not gofmt'ed: run gofmt -w on"; echo "$$out"; exit 1; fi
 
 vet:
-	@go vet ./...
+	@go vet -tags $(TAGS) ./...
 
 staticcheck:
-	@go tool staticcheck ./...
+	@go tool staticcheck -tags $(TAGS) ./...
 
 errorlint:
-	@go tool go-errorlint ./...
+	@GOFLAGS="$(GOFLAGS) -tags=$(TAGS)" go tool go-errorlint ./...
 
 # Checks the import layers of docs/architecture.md. If depguard cannot read its configuration, it
 # falls back to a default and passes, so that case is treated as a failure.
 arrows:
 	@out=$$(go tool depguard ./... 2>&1) && status=0 || status=$$?; [ -z "$$out" ] || echo "$$out"; \
 	case "$$out" in *"default configuration"*) status=1;; esac; exit $$status
+
+# Checks that the text that each planted bug replaces occurs exactly once.
+patterns:
+	@go test -race -tags planted $(PLANTED) -short -run '^TestPlanted'
 
 apidiff:
 	@hack/scripts/apidiff

@@ -18,6 +18,7 @@ import (
 type Edit struct{ File, Old, New string }
 
 // Run runs go test with the edits applied and returns its output. File paths are relative to root.
+// With -short, it only checks that the edits apply, and skips the test.
 func Run(t *testing.T, root string, edits []Edit, args ...string) string {
 	dir, copies := t.TempDir(), map[string]string{}
 	for _, e := range edits {
@@ -27,6 +28,9 @@ func Run(t *testing.T, root string, edits []Edit, args ...string) string {
 		require.Equal(t, 1, strings.Count(string(b), e.Old), "%s has changed: %q", e.File, e.Old)
 		copies[file] = filepath.Join(dir, strings.ReplaceAll(e.File, "/", "_"))
 		require.NoError(t, os.WriteFile(copies[file], []byte(strings.Replace(string(b), e.Old, e.New, 1)), 0o600))
+	}
+	if testing.Short() {
+		t.Skip("the edits apply")
 	}
 	b, err := json.Marshal(map[string]any{"Replace": copies})
 	require.NoError(t, err)

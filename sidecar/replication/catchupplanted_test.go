@@ -14,7 +14,7 @@ var (
 	neverThrottled    = edit{"sidecar/replication/recordlog/owner.go", "\tl.Throttle.charge(it.Size())\n", ""}
 	keptContentIsRead = edit{"sidecar/replication/catchup/filler.go", "\tif err := f.fillTraced(ctx, s); err != nil {\n",
 		"\t_, _ = f.Scrub(ctx, 0)\n\tif err := f.fillTraced(ctx, s); err != nil {\n"}
-	roundTripPerChunk = edit{"sidecar/replication/catchup/rebuild.go", "batchChunks = 256", "batchChunks = 1"}
+	roundTripPerChunk = edit{"sidecar/replication/catchup/rebuild.go", "= 256\n", "= 1\n"}
 )
 
 // TestPlantedInCatchUp disables one catch-up mechanism at a time, and checks that the named test

@@ -40,7 +40,7 @@ func TestPlantedBugs(t *testing.T) {
 		{"a checkpoint releases journal segments with unapplied records", points, []edit{
 			{core + "apply/checkpoint.go", "\tneeded := a.log.Retention.NeededFrom()\n", "\tneeded := a.cfg.JournalEnd()\n"}}},
 		{"a freed slot is reused before the checkpoint", rot, []edit{
-			{store + "apply.go", "s.arena.addFreed(freed{at: at, slot: b.slot, count: record.ChunkBlocks})", "s.arena.release(b.slot)"}}},
+			{store + "apply.go", "s.arena.freed.addBlob(at, o.Blob, b.slot, b.present.Or(b.filled))", "s.arena.release(slotRun{first: b.slot, count: 1})"}}},
 		{"the journal is not synced after a process crash", points, []edit{
 			{journal + "open.go", "\treturn f.SyncData()\n", "\treturn nil\n"}}},
 		{"the journal is synced without the arena content that its frames refer to", points, []edit{
