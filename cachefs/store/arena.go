@@ -25,6 +25,7 @@ type arena struct {
 	reclaimable atomic.Bool  // Reclaim would free space after a checkpoint
 	surplus     atomic.Bool  // GiveBack has work to do
 	pending     atomic.Int64 // freed bytes that wait for a checkpoint
+	unreleased  atomic.Int64 // pending, warm and due bytes
 
 	// cleaning is held while a slot is punched before its first use, to exclude writers. It is
 	// taken before mu.

@@ -68,6 +68,9 @@ func (s *Store) Freed() bool { return s.arena.reclaimable.Load() }
 // Pending returns the number of freed bytes that wait for a checkpoint.
 func (s *Store) Pending() int64 { return s.arena.pending.Load() }
 
+// Unreleased returns the number of freed bytes that are known to still use disk space.
+func (s *Store) Unreleased() int64 { return s.arena.unreleased.Load() }
+
 // Surplus reports whether GiveBack has disk space to release.
 func (s *Store) Surplus() bool { return s.arena.surplus.Load() }
 
@@ -90,8 +93,8 @@ func (s *Store) ExpireWarm() {
 	a.warm.active = false
 }
 
-// noteFreed updates the fields behind Freed, Pending, Surplus and Overdrawn. It returns the number
-// of surplus slots and blobs. Store.applyMu must be held.
+// noteFreed updates the fields that describe the freed space. It returns the number of surplus
+// slots and blobs. Store.applyMu must be held.
 func (a *arena) noteFreed() (surplus int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -104,6 +107,7 @@ func (a *arena) noteFreed() (surplus int) {
 	a.surplus.Store(surplus > 0 && !a.fresh)
 	a.reclaimable.Store(surplus+len(f.pending)+len(w.slots) > 0)
 	a.pending.Store(f.pendingBlocks * record.BlockSize)
+	a.unreleased.Store((f.pendingBlocks + f.dueBlocks + w.blocks) * record.BlockSize)
 	return surplus
 }
 

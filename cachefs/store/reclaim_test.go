@@ -83,6 +83,7 @@ func TestFreedSlotsAreReleased(t *testing.T) {
 	a.checkpoint()
 	require.Zero(t, a.store.Pending())
 	require.Equal(t, []int{32, 8}, a.giveBack())
+	require.EqualValues(t, 64*record.BlockSize, a.store.Unreleased())
 
 	a.store.ExpireWarm()
 	v.writeChunks(1, record.ChunkSize)

@@ -41,6 +41,8 @@ var (
 		"1 if the replica is the Raft leader of its volume, else 0.")
 	replicaRetained = describeReplica("retained_log_bytes",
 		"Disk space of the log that a leader retains for followers that are unavailable or lag.")
+	replicaUnreleased = describeReplica("unreleased_bytes",
+		"Bytes of deleted data that the replica has not returned to its disk yet.")
 	replicaAbsent = describeReplica("absent_bytes",
 		"Bytes of missing blocks that the replica still has to fetch from peers.")
 )
@@ -50,7 +52,7 @@ func (*Reporter) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		replicaBad, replicaHealed, replicaUnhealed, replicaScrubbed, replicaFilled, replicaAbsent, replicaRoom,
 		replicaReplaced, replicasGivenUp, replicaKept, volumeCopies,
-		replicaInSync, replicaBehind, replicaLeads, replicaRetained,
+		replicaInSync, replicaBehind, replicaLeads, replicaRetained, replicaUnreleased,
 	} {
 		ch <- d
 	}
@@ -95,6 +97,9 @@ func (rep *Reporter) Collect(ch chan<- prometheus.Metric) {
 		send(replicaFilled, prometheus.CounterValue, st.FilledBytes)
 		send(replicaAbsent, prometheus.GaugeValue, st.AbsentBytes)
 		send(replicaRetained, prometheus.GaugeValue, g.RetainedBytes())
+		if s := g.Store(); s != nil {
+			send(replicaUnreleased, prometheus.GaugeValue, s.Unreleased())
+		}
 		if room, known := g.RoomHere(); known {
 			send(replicaRoom, prometheus.GaugeValue, room)
 		}
