@@ -143,6 +143,11 @@ func checkKeys(t *testing.T, report map[string]any, when string) {
 		keys(p, "name", "node", "pid", "volumes", "hosted")
 		require.IsType(t, []any{}, p["hosted"], when)
 		for _, v := range list(p["volumes"]) {
+			if v["state"] == "Mounted" {
+				require.Equal(t, []any{"fsync", "serial"}, []any{v["durability"], v["directIO"]}, when)
+			}
+			delete(v, "durability") // both are omitted until a sidecar has mounted the volume
+			delete(v, "directIO")
 			keys(v, "name", "volume", "mount", "state", "epoch", "appliedIndex", "committedIndex", "size", "used", "replicas")
 			for _, r := range list(v["replicas"]) {
 				keys(r, "id", "pod", "node", "role", "state", "matchIndex", "missing")
