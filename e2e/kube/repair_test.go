@@ -32,7 +32,9 @@ func (s *space) loseAndRepairCatalog(b *backup, claim string) {
 	keys, err := filepath.Glob(filepath.Join(dir, "keys", s.name, "*@"+id+".key"))
 	require.NoError(t, err)
 	require.Len(t, keys, 1)
-	require.NoError(t, os.Remove(filepath.Join(b.dir, "objects", "volumes", "tenant", s.name, "v", id, "catalogue")))
+	catalog := filepath.Join("volumes", "tenant", s.name, "v", id, "catalogue")
+	require.NoError(t, os.Remove(filepath.Join(b.dir, "objects", catalog)))
+	require.NoError(t, os.RemoveAll(filepath.Join(b.dir, "attributes", catalog))) // the server's record of the object
 	b.run(t, s.name, "bucket", "repair", s.name+"."+s.bound(claim), "--key", keys[0], "--hold", "0")
 }
 
