@@ -107,6 +107,11 @@ func (r *repairFlags) write(w io.Writer, name string, findings []bucketrepair.Fi
 			outcome = "would repair"
 		}
 		fmt.Fprintf(w, "%s: %s %s (%s)\n", name, outcome, f.Object, f.Problem)
+		if len(f.WithoutManifest) > 0 {
+			fmt.Fprintf(w, "%s: snapshots %v have packs but no manifest, and count as deleted; to recover one, put "+
+				"its manifest back and repeat the repair before %s\n", name, f.WithoutManifest,
+				time.Now().Add(r.hold+catalogue.Grace/2).Format(time.DateTime))
+		}
 		switch {
 		case r.dryRun:
 		case strings.HasSuffix(f.Object, "/catalogue") && r.hold > 0:

@@ -8,9 +8,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/cachefs"
+	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
 	"github.com/remora-storage/remora/tiering/catalogue"
@@ -109,6 +112,37 @@ func TestRepairOfAnOutdatedCatalogue(t *testing.T) {
 	b.follow(advice)
 	require.Contains(t, b.succeeds("bucket", "verify", backedVolume), "@2: ok")
 	require.Equal(t, "id", b.catalogue().Find(1).Pins[0].ID)
+}
+
+// TestManifestIsPutBackAfterARepair loses a manifest together with the catalog. The repair must keep
+// the snapshot's packs for the hold, and a second one must find the manifest that was put back.
+func TestManifestIsPutBackAfterARepair(t *testing.T) {
+	const key = "v/uid/snapshot/1"
+	for name, lose := range map[string]func(b *backups){
+		"missing": func(b *backups) { require.NoError(t, b.end.Delete(t.Context(), key)) },
+		"corrupt": func(b *backups) { b.replace(key, []byte("corrupt")) },
+	} {
+		b := withOneFile(t, 20<<10)
+		require.NoError(t, b.history.Volume().Fallocate(&cachefs.Caller{}, meta.Root+1,
+			cachefs.FallocPunchHole|cachefs.FallocKeepSize, 0, 20<<10))
+		b.addFile(20 << 10)
+		b.store("second", false)
+		manifest := b.end.Object(key)
+		lose(b)
+		require.NoError(t, b.end.Delete(t.Context(), "v/uid/catalogue"))
+
+		out := b.succeeds("bucket", "repair", backedVolume)
+		if name == "missing" {
+			require.Contains(t, out, "snapshots [1] have packs but no manifest")
+			require.Greater(t, time.Until(b.catalogue().Garbage[0].Since), 6*24*time.Hour)
+		}
+		b.replace(key, manifest)
+		_, advice := b.run("bucket", "verify", backedVolume)
+		b.follow(advice)
+		require.Equal(t, "first", b.catalogue().Find(1).Name, name)
+		b.succeeds("bucket", "gc", backedVolume, "--now")
+		require.Contains(t, b.succeeds("bucket", "verify", backedVolume), "@1: ok", name)
+	}
 }
 
 // TestRepairOfOlderManifests rebuilds a catalog from manifests of an older release, which lack the

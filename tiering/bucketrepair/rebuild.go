@@ -25,7 +25,7 @@ func (r *repair) rebuild(ctx context.Context, old *pack.Catalogue) (*pack.Catalo
 	lastHolder := map[pack.ID]pack.Number{}
 	var manifests []*pack.Manifest
 	for _, n := range r.objects.manifests {
-		if n <= old.Numbers && old.Find(n) == nil { // the snapshot was deleted
+		if n <= old.Numbers && old.Find(n) == nil && !slices.Contains(r.returned, n) { // the snapshot was deleted
 			c.Garbage = append(c.Garbage, pack.Garbage{Manifest: n, Since: r.now})
 			continue
 		}
@@ -113,7 +113,8 @@ func (r *repair) addUnfinished(c, old *pack.Catalogue, lastHolder map[pack.ID]pa
 	}
 }
 
-// addPacks lists the packs that snapshots hold, whether they exist or not, and all others as garbage.
+// addPacks lists the packs that snapshots hold, whether they exist or not, and all others as garbage
+// that outlasts the hold.
 func (r *repair) addPacks(c *pack.Catalogue, lastHolder map[pack.ID]pack.Number) {
 	ids := slices.Clone(r.objects.packs)
 	for id := range lastHolder {
@@ -132,7 +133,7 @@ func (r *repair) addPacks(c *pack.Catalogue, lastHolder map[pack.ID]pack.Number)
 	}
 	for _, h := range ranges {
 		if h.Until == 0 {
-			c.Garbage = append(c.Garbage, pack.Garbage{Packs: h.Range, Since: r.now})
+			c.Garbage = append(c.Garbage, pack.Garbage{Packs: h.Range, Since: r.now.Add(r.Hold)})
 		} else {
 			c.Packs = append(c.Packs, h)
 		}

@@ -49,6 +49,9 @@ type Finding struct {
 	Harmless bool `json:"harmless,omitempty"`
 	// NeedsRecoveryKey is set if only a repair with Config.RecoveryKey can fix the problem.
 	NeedsRecoveryKey bool `json:"needsRecoveryKey,omitempty"`
+	// WithoutManifest lists the snapshots that a rebuilt catalog omits although packs of them exist.
+	// Either they were deleted, or their manifests are lost.
+	WithoutManifest []pack.Number `json:"withoutManifest,omitempty"`
 }
 
 // Run repairs a volume's objects and returns the problems that it found. They are fixed unless
@@ -75,6 +78,7 @@ type repair struct {
 	now       time.Time
 	inventory *inventory.Client
 	objects   *objects
+	returned  []pack.Number // see findReturned
 	findings  []Finding
 }
 
@@ -109,7 +113,7 @@ func (r *repair) repairCatalogue(ctx context.Context) (_ *pack.Catalogue, err er
 	} else if err != nil {
 		return nil, err
 	}
-	r.findings = append(r.findings, Finding{Object: key, Problem: problem})
+	r.findings = append(r.findings, Finding{Object: key, Problem: problem, WithoutManifest: r.withoutManifest(c)})
 	return c, nil
 }
 
@@ -120,10 +124,15 @@ func (r *repair) diagnose(ctx context.Context, exists bool) (_ *pack.Catalogue, 
 	if errors.Is(err, pack.ErrDamaged) { // the object may be intact, and only the response corrupt
 		c, err = r.Source.Catalogue(ctx)
 	}
+	if err == nil {
+		r.returned, err = r.findReturned(ctx, c)
+	}
 	switch {
 	case err == nil && r.objects.highestNumber() > c.Numbers:
 		return c, fmt.Sprintf("outdated: it ends at snapshot %d, and there are objects of snapshot %d",
 			c.Numbers, r.objects.highestNumber()), nil
+	case err == nil && len(r.returned) > 0:
+		return c, fmt.Sprintf("outdated: the manifest of snapshot %d was put back", r.returned[0]), nil
 	case err == nil:
 		return c, "", nil
 	case !errors.Is(err, catalogue.ErrNeedsRepair) && (exists || len(r.objects.encrypted) == 0 ||
