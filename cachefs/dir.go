@@ -18,9 +18,8 @@ const (
 // Entries are listed in creation order, using durable cookies that are never reused. A name that
 // exists throughout a listing therefore appears exactly once, despite concurrent changes or a
 // restart of the process. A rename within the directory keeps the entry's cookie, and a rename over
-// an existing name takes the cookie of that name. Entries that are newer than the directory's most
-// recent listing are omitted. A listing thus ends even if the caller renames or replaces every entry
-// that it sees.
+// an existing name takes the cookie of that name. A listing thus ends even if the caller renames
+// every entry that it sees.
 func (fs *FS) ReadDir(ino meta.Ino, after uint64, visit func(meta.CookieEntry) bool) error {
 	fs.mu.RLock()
 	defer fs.mu.RUnlock()
@@ -31,7 +30,6 @@ func (fs *FS) ReadDir(ino meta.Ino, after uint64, visit func(meta.CookieEntry) b
 	if in.Mode&syscall.S_IFMT != syscall.S_IFDIR {
 		return syscall.ENOTDIR
 	}
-	limit := fs.listings.limit(ino, after, fs.counters.NextCookie)
 	for _, e := range []meta.CookieEntry{
 		{Cookie: cookieDot, Ino: ino, Type: syscall.DT_DIR, Name: "."},
 		{Cookie: cookieDotDot, Ino: in.Parent, Type: syscall.DT_DIR, Name: ".."},
@@ -40,20 +38,11 @@ func (fs *FS) ReadDir(ino meta.Ino, after uint64, visit func(meta.CookieEntry) b
 			return nil
 		}
 	}
-	ended := after >= cookieDotDot
 	lower, upper := meta.CookieKey(ino, after+1), meta.CookieKey(ino+1, 0)
-	err = fs.view.scan(lower, upper, func(key, value []byte) (bool, error) {
+	return fs.view.scan(lower, upper, func(key, value []byte) (bool, error) {
 		e, err := meta.DecodeCookieEntry(key, value)
-		if err != nil || e.Cookie >= limit {
-			return false, err
-		}
-		ended = false
-		return visit(e), nil
+		return err == nil && visit(e), err
 	})
-	if ended {
-		fs.listings.end(ino)
-	}
-	return err
 }
 
 // ReadDirAttr is like ReadDir but also passes each entry's attributes (READDIRPLUS). The attributes
@@ -76,4 +65,12 @@ func (fs *FS) ReadDirAttr(ino meta.Ino, after uint64, visit func(meta.CookieEntr
 		err = errInner
 	}
 	return err
+}
+
+// NextCookie returns a cookie that is above those of all existing entries. Entries that are created
+// later have at least this cookie.
+func (fs *FS) NextCookie() uint64 {
+	fs.mu.RLock()
+	defer fs.mu.RUnlock()
+	return fs.counters.NextCookie
 }

@@ -150,7 +150,6 @@ type FS struct {
 	unwritten    int64 // total number of reserved blocks that have no data yet
 
 	// Each of the following parts has its own lock.
-	listings    listings
 	lostWrites  lostWrites
 	readToEnd   inodeSet // see MayBeMapped
 	mappedFiles mappedFiles
@@ -238,7 +237,6 @@ func unopened(cfg Config) *FS {
 		reservations:  map[meta.Ino]reservation{},
 		announcements: map[meta.Ino][]byte{},
 		keptZero:      map[meta.Ino]span{},
-		listings:      listings{limits: map[meta.Ino]uint64{}},
 		lostWrites:    lostWrites{files: map[meta.Ino]bool{}},
 		mappedFiles:   mappedFiles{files: map[meta.Ino]mappedFile{}},
 	}

@@ -2,7 +2,6 @@ package cachefs
 
 import (
 	"fmt"
-	"math"
 	"time"
 
 	"github.com/remora-storage/remora/cachefs/meta"
@@ -23,7 +22,6 @@ type Image interface {
 func ReadOnly(im Image, keys *seal.Keys) *FS {
 	fs := unopened(Config{State: &imageState{im, keys, map[record.BlobID]chunkID{}}, Keys: keys, Now: time.Now})
 	fs.reaper.retry.Stop()
-	fs.counters.NextCookie = math.MaxUint64 // listings need no limit, because an image does not change
 	return fs
 }
 

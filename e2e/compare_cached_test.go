@@ -96,3 +96,32 @@ func (c *comparer) trusted() {
 	mustDo(unix.Capset(&header, &sets[0]))
 	list("without it")
 }
+
+// endlessListings replaces each file that a listing returns with a new one under another name, as
+// gzip does, while other listings of the directory are completed or abandoned.
+func (c *comparer) endlessListings() {
+	const files = 600
+	for _, others := range []int{0, 1, -1} { // the entries that another listing reads; -1 means all
+		dir := c.in(fmt.Sprint("others", others))
+		mustDo(os.Mkdir(dir, 0o755))
+		for n := range files {
+			mustDo(unix.Mknod(fmt.Sprint(dir, "/old", n), unix.S_IFREG|0o600, 0))
+		}
+		listing, seen, old := must(os.Open(dir)), 0, 0
+		for names, err := listing.Readdirnames(1); err == nil && seen < 6*files; names, err = listing.Readdirnames(1) {
+			if seen++; strings.HasPrefix(names[0], "old") {
+				old++
+			}
+			mustDo(unix.Mknod(fmt.Sprint(dir, "/new", seen), unix.S_IFREG|0o600, 0))
+			mustDo(os.Remove(dir + "/" + names[0]))
+			if others != 0 && seen%100 == 0 {
+				other := must(os.Open(dir))
+				if n := len(must(other.Readdirnames(others))); others < 0 && n != files {
+					c.report("another listing is incomplete", n)
+				}
+				mustDo(other.Close())
+			}
+		}
+		c.report("listing", others, old, seen < 6*files, len(must(os.ReadDir(dir))))
+	}
+}

@@ -21,6 +21,7 @@ var comparisons = []struct {
 }{
 	{"allocate", (*comparer).allocate},
 	{"copy-file-range", (*comparer).copies},
+	{"endless-listings", (*comparer).endlessListings},
 	{"limits", (*comparer).limits},
 	{"listings", (*comparer).listings},
 	{"names", (*comparer).names},

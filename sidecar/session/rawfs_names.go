@@ -189,14 +189,23 @@ func (w *worker) OpenDir(<-chan struct{}, *fuse.OpenIn, *fuse.OpenOut) fuse.Stat
 }
 
 func (w *worker) ReadDir(_ <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList) fuse.Status {
-	return w.status(w.fs.ReadDir(meta.Ino(in.NodeId), in.Offset, func(e meta.CookieEntry) bool {
-		return out.AddDirEntry(dirEntry(e))
+	l := w.beginListing(in)
+	defer l.finish()
+	return w.status(w.fs.ReadDir(meta.Ino(in.NodeId), l.after, func(e meta.CookieEntry) bool {
+		name, ok := l.entry(e)
+		return ok && out.AddDirEntry(name)
 	}))
 }
 
 func (w *worker) ReadDirPlus(_ <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList) fuse.Status {
-	return w.status(w.fs.ReadDirAttr(meta.Ino(in.NodeId), in.Offset, func(e meta.CookieEntry, a *cachefs.Attr) bool {
-		entry := out.AddDirLookupEntry(dirEntry(e))
+	l := w.beginListing(in)
+	defer l.finish()
+	return w.status(w.fs.ReadDirAttr(meta.Ino(in.NodeId), l.after, func(e meta.CookieEntry, a *cachefs.Attr) bool {
+		name, ok := l.entry(e)
+		if !ok {
+			return false
+		}
+		entry := out.AddDirLookupEntry(name)
 		if entry != nil && a != nil {
 			w.found(a, in.NodeId)
 			fillEntry(a, entry)
@@ -204,8 +213,4 @@ func (w *worker) ReadDirPlus(_ <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEn
 		}
 		return entry != nil
 	}))
-}
-
-func dirEntry(e meta.CookieEntry) fuse.DirEntry {
-	return fuse.DirEntry{Mode: uint32(e.Type) << 12, Name: e.Name, Ino: uint64(e.Ino), Off: e.Cookie}
 }

@@ -120,6 +120,7 @@ type Session struct {
 	replies       replyBuffers
 	interrupts    interrupts
 	bufferedReads bufferedReads
+	listings      listings
 	growths       growths
 	retrievals    retrievals
 	tookOver      time.Time // when this process began to serve a predecessor's connection
