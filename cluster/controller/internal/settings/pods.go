@@ -13,7 +13,7 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-const replacePod = "replace the pod, for example with kubectl rollout restart"
+const replacePod = "recreate the pod, or run kubectl rollout restart on its workload"
 
 // unservedPod warns of a pod that writes to its placeholder volumes, usually emptyDirs.
 func (c *check) unservedPod(pod *corev1.Pod) {

@@ -131,7 +131,7 @@ func (d *diagnosis) awaitedSource(claim *corev1.PersistentVolumeClaim, o *v1alph
 		return fromMessage(doctor.Stops, fmt.Sprintf("dataSource %v: %v", source, err), "")
 	}
 	if source.Kind == v1alpha1.SourceClaim && !resolved && d.Bound[source.Namespace+"/"+source.Name] == nil {
-		return stops("create the source and start a pod on it, or recreate this claim with another dataSource",
+		return stops("create the source claim and let a pod bind it, or recreate this claim with another dataSource",
 			"its dataSource %v does not exist, is not bound, or belongs to another driver", source)
 	}
 	// Progress does not withdraw an earlier failure, but most failures precede the resolution.
