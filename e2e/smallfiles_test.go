@@ -65,7 +65,7 @@ func measureSmallFiles(t *testing.T, n int) map[string][]time.Duration {
 		require.NoError(t, err, "%v: %s", args, out)
 		used := cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
 		if strings.HasPrefix(operation, "snapshot") {
-			used += processCPU(t, sidecar) - before
+			used += cpuTimeOf(t, sidecar) - before
 		}
 		times[operation] = append(times[operation], used)
 	}
@@ -126,8 +126,8 @@ func writeSmallFiles(t *testing.T, root string, n, step int) {
 	require.NoError(t, writers.Wait())
 }
 
-// processCPU returns the CPU time of a process, with all of its threads.
-func processCPU(t *testing.T, pid int) time.Duration {
+// cpuTimeOf returns the CPU time of a process, with all of its threads.
+func cpuTimeOf(t *testing.T, pid int) time.Duration {
 	var now unix.Timespec
 	require.NoError(t, unix.ClockGettime(int32(^pid<<3|2), &now)) // as clock_getcpuclockid(3) encodes it
 	return time.Duration(now.Nano())
@@ -135,11 +135,11 @@ func processCPU(t *testing.T, pid int) time.Duration {
 
 // awaitIdle waits up to 30 s for background work such as compactions, and returns the CPU time.
 func awaitIdle(t *testing.T, pid int) time.Duration {
-	last := processCPU(t, pid)
+	last := cpuTimeOf(t, pid)
 	for range 150 {
 		time.Sleep(200 * time.Millisecond)
 		previous := last
-		if last = processCPU(t, pid); last-previous < 5*time.Millisecond {
+		if last = cpuTimeOf(t, pid); last-previous < 5*time.Millisecond {
 			break
 		}
 	}

@@ -92,13 +92,13 @@ func (c *cluster) populate(nodes int) {
 	for node, n := range s.Nodes {
 		all.Go(func() error {
 			c.addNode(node, "zone", health.PluginTenant, n.Report.Replicas)
-			return c.patch(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: node}}, `{"spec":{"unschedulable":true}}`)
+			return c.mergePatch(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: node}}, `{"spec":{"unschedulable":true}}`)
 		})
 	}
 	require.NoError(c.t, all.Wait())
 }
 
-func (c *cluster) patch(o client.Object, patch string) error {
+func (c *cluster) mergePatch(o client.Object, patch string) error {
 	return c.Patch(c.t.Context(), o, client.RawPatch(types.MergePatchType, []byte(patch)))
 }
 
@@ -129,7 +129,7 @@ func (c *cluster) measurePlugin(program string, nodes int) (requests, written fl
 	began := time.Now()
 	for n := 1; n < nodes; n++ { // in an order that spreads out the peers of n0
 		time.Sleep(time.Until(began.Add(5*time.Second + 28*time.Second*time.Duration(n)/time.Duration(nodes))))
-		assert.NoError(t, c.patch(entry(health.Contact{Node: fmt.Sprint("n", n*37%nodes)}), `{"data":{"keeper":"127.0.0.1:1"}}`))
+		assert.NoError(t, c.mergePatch(entry(health.Contact{Node: fmt.Sprint("n", n*37%nodes)}), `{"data":{"keeper":"127.0.0.1:1"}}`))
 	}
 	time.Sleep(time.Until(began.Add(35 * time.Second)))
 	counters, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", pid))
