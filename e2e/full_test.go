@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
@@ -86,8 +87,12 @@ func TestOneDiskIsFull(t *testing.T) {
 	}, time.Minute, 200*time.Millisecond, "status must name the node, and not predict ENOSPC")
 
 	require.NoError(t, os.Remove(ballast))
+	// A replica that has lagged for only a few seconds counts as in sync during its state transfer.
+	require.EventuallyWithT(t, func(c *assert.CollectT) {
+		out, err := i.supervised.Command(time.Minute, "verify", "data-db-0", "--dir", dir)
+		assert.NoError(c, err, "%s", out)
+	}, 2*time.Minute, 100*time.Millisecond)
 	i.inSync("db-0")
-	i.program("", nil, programs.Remora, "verify", "data-db-0", "--dir", dir).run(time.Minute)
 }
 
 // TestPeersDisksAreFull checks that an application gets ENOSPC, rather than blocking, when no
