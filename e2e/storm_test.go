@@ -257,15 +257,17 @@ func TestStorm(t *testing.T) {
 		before := len(servedAgain.FindAllString(i.out.String(), -1))
 		killed = append(killed, time.Now())
 		require.NoError(t, syscall.Kill(pid, syscall.SIGKILL))
+		second := 0
 		if r.IntN(5) == 0 && kills+1 < *stormKills {
 			if next := i.pod("db-0").PID; next != nil && *next != pid && syscall.Kill(*next, syscall.SIGKILL) == nil {
+				second = *next
 				kills++
 				early++
 			}
 		}
 		all := i.restarts(before + 1)
-		if pid = all[len(all)-1].pid; syscall.Kill(pid, 0) != nil {
-			pid = i.served("db-0", 0) // the second kill hit a sidecar that had just begun to serve
+		if pid = all[len(all)-1].pid; pid == second {
+			pid = i.served("db-0", second) // the second kill hit a sidecar that had just begun to serve
 		}
 		s.requireWorkersRunning()
 	}
