@@ -89,7 +89,7 @@ func (s step) run() string {
 	return out
 }
 
-// runDrain runs a drain, and repeats it after the one error for which the page says so.
+// runDrain runs a drain, and repeats it after the one error that the page documents.
 func (s step) runDrain() {
 	s.u.t.Helper()
 	s.u.until("the drain", func() bool {

@@ -115,8 +115,8 @@ func (w *world) useKeyService() {
 
 // storedKeys returns the keys of all objects in a namespace's bucket.
 func (w *world) storedKeys(namespace string) (keys []string) {
-	for _, folder := range []string{pack.Volumes, "key", "inventory"} {
-		require.NoError(w.t, w.Inventory(namespace, "").Bucket.List(w.t.Context(), folder,
+	for _, prefix := range []string{pack.Volumes, "key", "inventory"} {
+		require.NoError(w.t, w.Inventory(namespace, "").Bucket.List(w.t.Context(), prefix,
 			func(o bucket.Object) { keys = append(keys, o.Key) }))
 	}
 	return keys
