@@ -46,6 +46,18 @@ func nodeOf(name string) (node, bool) {
 	return 0, false
 }
 
+func nodesOf(args []string) ([]node, error) {
+	var all []node
+	for _, name := range args {
+		n, ok := nodeOf(name)
+		if !ok {
+			return nil, fmt.Errorf("unknown node %q; allowed: %s", name, strings.Join(names(), ", "))
+		}
+		all = append(all, n)
+	}
+	return all, nil
+}
+
 func (n node) String() string  { return "n" + strconv.Itoa(int(n)) }
 func (n node) address() string { return fmt.Sprintf("10.250.0.1%d", n) }
 func (n node) pods() string    { return fmt.Sprintf("10.251.%d.0/24", n) }

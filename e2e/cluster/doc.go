@@ -4,7 +4,8 @@
 //	cluster up                      build missing binaries and start whatever is not running
 //	cluster down                    stop and remove everything except the cached binaries
 //	cluster load TAR...             import images into every node
-//	cluster node-up|node-kill NODE  power a node on, or off (SIGKILL to all of its processes)
+//	cluster node-up NODE            power a node on
+//	cluster node-kill NODE...       cut the power of nodes, which loses their unsynced data
 //	cluster node-cut NODE           disconnect a node from the network
 //	cluster node-freeze NODE [NAME] suspend a node's processes, or only those named NAME
 //	cluster node-resume NODE [NAME] undo node-cut and node-freeze, except for processes named NAME

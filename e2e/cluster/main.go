@@ -74,7 +74,11 @@ func run(ctx context.Context, args []string) error {
 		return fmt.Errorf("%s is not supported for %s, which runs in a VM; a shell listens on the socket %s",
 			command, n, c.path("nodes", n.vm(), "shell"))
 	case command == "node-kill":
-		return c.nodeKill(ctx, n)
+		all, err := nodesOf(args)
+		if err != nil {
+			return err
+		}
+		return c.nodeKill(ctx, all...)
 	case command == "node-cut":
 		return runEach(ctx, "ip", "link set "+n.link()+" nomaster")
 	case command == "node-freeze":

@@ -13,10 +13,10 @@ hostname "$name"
 # --- mounts ---------------------------------------------------------------------------------------------------------------
 
 # A new mount namespace inherits all mounts of the host. Unmount them, because they would pin the
-# FUSE mounts and loop devices of other processes. Keep those with the node's binaries and state.
+# FUSE mounts and loop devices of other processes. Keep those with the node's binaries and disk.
 awk '$2 !~ /^\/($|usr$|proc|sys|dev|run)/ {print $2}' /proc/mounts | tac | while read -r m; do
 	printf -v m '%b' "$m"
-	[[ $state/ == "$m"/* || $m == "$state"/* ]] || umount -l "$m" || true # the mount may already be gone
+	[[ $state/ == "$m"/* || $m == "$mine"/* ]] || umount -l "$m" || true # the mount may already be gone
 done
 mount -t proc proc /proc
 # Mount the host's cgroups in a /sys that belongs to this network namespace.
@@ -45,7 +45,8 @@ bind cni /var/lib/cni
 bind cni-config /etc/cni/net.d
 bind pods /var/log/pods
 bind containers /var/log/containers
-bind remora /var/lib/remora
+bind disk/remora /var/lib/remora
+bind disk/plugin /var/lib/kubelet/plugins/remora.dev
 # The kubelet requires these sysctl values, but the settings are host-wide. Bind-mount files with
 # the expected values over them instead of changing the host.
 mkdir /run/shown

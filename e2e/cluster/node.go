@@ -42,7 +42,13 @@ func (c cluster) nodeUp(ctx context.Context, n node) error {
 			return err
 		}
 	}
-	for _, d := range []string{"kubelet", "containerd", "cni", "cni-config", "pods", "containers", "remora"} {
+	if err := os.MkdirAll(c.path("nodes", n.String()), 0o755); err != nil {
+		return err
+	}
+	if err := c.disk(n).attach(ctx); err != nil {
+		return err
+	}
+	for _, d := range []string{"kubelet", "containerd", "cni", "cni-config", "pods", "containers", "disk/remora", "disk/plugin"} {
 		if err := os.MkdirAll(c.path("nodes", n.String(), d), 0o755); err != nil {
 			return err
 		}
@@ -90,10 +96,31 @@ func (c cluster) cgroup(n node) string {
 	return fmt.Sprintf("remora-%s-%08x", n, crc32.ChecksumIEEE([]byte(c.dir)))
 }
 
-// nodeKill simulates a power failure. Killing unshare kills its child, which is PID 1 of the node,
-// so all of the node's processes die and its mounts disappear. The page cache belongs to the host
-// and survives.
-func (c cluster) nodeKill(ctx context.Context, n node) error {
+// nodeKill cuts the power of the given nodes at once. It then mounts their disks again, so that
+// tests can examine or erase the files of a node that is off.
+func (c cluster) nodeKill(ctx context.Context, nodes ...node) error {
+	// No node may react to the loss of another one, for example by syncing.
+	for _, n := range nodes {
+		if c.alive(n.String()) {
+			_ = c.signal(n, syscall.SIGSTOP, func(string) bool { return true }) // the node may have exited
+		}
+	}
+	var errs []error
+	for _, n := range nodes {
+		errs = append(errs, c.disk(n).cutPower())
+	}
+	for _, n := range nodes {
+		errs = append(errs, c.stopNode(ctx, n))
+		if _, err := os.Stat(c.disk(n).image); err == nil {
+			errs = append(errs, c.disk(n).attach(ctx))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// stopNode kills unshare and with it its child, which is PID 1 of the node. All of the node's
+// processes die, and its mounts disappear.
+func (c cluster) stopNode(ctx context.Context, n node) error {
 	if err := c.kill(n.String(), false); err != nil {
 		return err
 	}

@@ -144,7 +144,7 @@ func (c cluster) nodesReady(ctx context.Context) error {
 func (c cluster) down(ctx context.Context) error {
 	var errs []error
 	for _, n := range nodes() {
-		errs = append(errs, c.kill(n.vm(), false), c.nodeKill(ctx, n))
+		errs = append(errs, c.kill(n.vm(), false), c.stopNode(ctx, n), c.disk(n).cutPower())
 	}
 	for _, name := range []string{"kube-scheduler", "kube-controller-manager", "kube-apiserver", "etcd"} {
 		errs = append(errs, c.kill(name, true))

@@ -41,7 +41,9 @@ cp vm-init.sh root/
 cp "$cluster" root/cluster
 cp -a "$state"/bin/{kube,kubelet,kube-proxy} "root$state/bin/"
 cp -al "$state"/{pki,images} "root$state/"
-cp -al "$state/nodes/$name" "root$state/nodes/"
+mkdir "root$state/nodes/$name"
+find "$state/nodes/$name" -mindepth 1 -maxdepth 1 ! -name 'disk*' -exec cp -alt "root$state/nodes/$name" {} +
+cp -a "$state/nodes/$name/disk" "root$state/nodes/$name/"
 find root -type s -delete # the kubelet would keep dialing the sockets of dead plugins
 truncate -s 64G disk
 mkfs.ext4 -q -E lazy_itable_init=1,lazy_journal_init=1 -d root disk

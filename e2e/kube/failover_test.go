@@ -186,7 +186,7 @@ func TestDiskLost(t *testing.T) {
 			s.clusterCommand("node-kill", node)
 			s.kubectl("delete", "node", node)
 			if wipe {
-				require.NoError(t, os.RemoveAll(s.nodePath(node, "remora")))
+				require.NoError(t, os.RemoveAll(s.dataPath(node)))
 			}
 		}
 		for _, node := range nodes {

@@ -83,7 +83,7 @@ func TestManualLostQuorum(t *testing.T) {
 	lost := otherThan(p.Spec.NodeName)
 	for _, node := range lost {
 		u.clusterCommand("node-kill", node)
-		require.NoError(t, os.RemoveAll(u.nodePath(node, "remora")))
+		require.NoError(t, os.RemoveAll(u.dataPath(node)))
 	}
 	u.until("a controller on the remaining node, and the diagnosis", func() bool {
 		out, _ := u.remora("doctor")
@@ -144,7 +144,7 @@ func TestManualUninstall(t *testing.T) {
 	wipe := u.step("Uninstall and reinstall", "/var/lib/remora")
 	for _, node := range allNodes {
 		require.NoError(t, u.k.cluster(context.WithoutCancel(t.Context()), "exec", node, "sh", "-c", wipe.Script))
-		left, err := filepath.Glob(u.nodePath(node, "remora", "*"))
+		left, err := filepath.Glob(u.dataPath(node, "*"))
 		require.NoError(t, err)
 		require.Empty(t, left)
 	}

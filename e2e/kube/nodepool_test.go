@@ -21,7 +21,7 @@ import (
 
 // addEmptyNode starts a node with an empty data disk, as a node pool does.
 func (s *space) addEmptyNode(node string) {
-	require.NoError(s.t, os.RemoveAll(s.nodePath(node, "remora")))
+	require.NoError(s.t, os.RemoveAll(s.dataPath(node)))
 	began := time.Now().Truncate(time.Second)
 	s.clusterCommand("node-up", node)
 	s.until(node+" to register", func() bool { _, err := s.try("get", "node", node); return err == nil })

@@ -136,6 +136,6 @@ func TestUndelete(t *testing.T) {
 		return apierrors.IsNotFound(s.k.objects.Get(t.Context(), key, &corev1.Secret{}))
 	})
 	for _, m := range first.Status.Members {
-		require.NoDirExists(t, s.nodePath(m.Node, "remora", s.name, m.Disk))
+		require.NoDirExists(t, s.dataPath(m.Node, s.name, m.Disk))
 	}
 }

@@ -72,7 +72,7 @@ func TestUnauthorizedPeers(t *testing.T) {
 		ids[m.Node], _ = strconv.ParseUint(m.Replica, 16, 64)
 	}
 	caOf := func(node string) *identity.CA {
-		ca, err := identity.OpenNodeCA(s.nodePath(node, "remora", ".node", "authority", node), node, nil)
+		ca, err := identity.OpenNodeCA(s.dataPath(node, ".node", "authority", node), node, nil)
 		require.NoError(t, err)
 		return ca
 	}

@@ -177,6 +177,11 @@ func (s *space) nodePath(node string, names ...string) string {
 	return filepath.Join(append([]string{filepath.Dir(s.k.config), "..", "nodes", node}, names...)...)
 }
 
+// dataPath returns the path on this machine of a file in a node's /var/lib/remora.
+func (s *space) dataPath(node string, names ...string) string {
+	return filepath.Join(append([]string{s.nodePath(node, "disk", "remora")}, names...)...)
+}
+
 // progress parses the last progress line in a writer's log. It returns the number of acknowledged
 // records and the highest latency.
 func progress(log string) (records int, longest string) {
@@ -285,7 +290,7 @@ func TestScaleReplicas(t *testing.T) {
 	s.inSync("data-db-0", 1)
 	s.until("the removed replicas to be deleted", func() bool { return len(s.object("data-db-0").Status.Garbage) == 0 })
 	for _, m := range left {
-		require.NoDirExists(t, s.nodePath(m.Node, "remora", s.name, m.Disk))
+		require.NoDirExists(t, s.dataPath(m.Node, s.name, m.Disk))
 	}
 	require.NoError(t, s.setSpec("data-db-0", `{"replicas":3}`))
 	t.Logf("FIGURE one replica to three: 3/3 after %v; longest call %s", s.requireSameReplicas("data-db-0"), s.waitForWrites(p))
@@ -333,7 +338,7 @@ func TestSharedDirectory(t *testing.T) {
 	s.apply(barePod("p", annotated("data"), "", shell("app", "data", "exec tools wait")))
 	s.ready("p")
 	for _, m := range s.object("data-p").Status.Members {
-		segments, err := filepath.Glob(s.nodePath(m.Node, "remora", s.name, m.Disk, "journal", "*.seg"))
+		segments, err := filepath.Glob(s.dataPath(m.Node, s.name, m.Disk, "journal", "*.seg"))
 		require.NoError(t, err)
 		s.until("a shorter journal on "+m.Node, func() bool {
 			s.kubectl("exec", "p", "-c", "app", "--", "dd", "if=/dev/urandom", "of=/data/f", "bs=64k", "count=512", "oflag=direct", "conv=notrunc,fsync")
