@@ -111,12 +111,25 @@ const (
 	SnapshotFailed    SnapshotPhase = "Failed"
 )
 
+// SnapshotReason is the code of a Snapshot's message.
+type SnapshotReason string
+
+// Snapshot reasons.
+const (
+	SnapshotUploadDelayed   SnapshotReason = "UploadDelayed"   // the upload failed and is retried
+	SnapshotBucketFull      SnapshotReason = "BucketFull"      // the upload waits for free space
+	SnapshotDeletionPending SnapshotReason = "DeletionPending" // deleting the data failed and is retried
+	SnapshotWarning         SnapshotReason = "Warning"         // the message still applies after the upload
+)
+
 // SnapshotStatus is the observed state of a Snapshot, written by the controller.
 type SnapshotStatus struct {
 	// Phase is Pending, Taking, Uploading, Stored or Failed.
 	Phase SnapshotPhase `json:"phase,omitempty"`
 	// Message explains what the snapshot is waiting for, or why it failed.
 	Message string `json:"message,omitempty"`
+	// Reason classifies some messages: UploadDelayed, BucketFull, DeletionPending or Warning.
+	Reason SnapshotReason `json:"reason,omitempty"`
 	// Time is the point in time that the snapshot captures.
 	// +optional
 	Time metav1.Time `json:"time,omitzero"`

@@ -6,7 +6,6 @@ package snapshotapi
 import (
 	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -48,12 +47,6 @@ type Request struct {
 	Full     bool          // upload everything instead of the changes
 	Wait     bool          // respond when the upload has ended
 }
-
-// Errors of requests.
-var (
-	ErrInvalid  = errors.New("invalid snapshot request")
-	ErrNotFound = errors.New("not found") // the sidecar does not know the volume or the snapshot
-)
 
 // Route is an encoded Request. The node plugin forwards it without decoding it, so that it passes
 // on the parameters of newer releases.
@@ -101,6 +94,8 @@ type Result struct {
 	Phase string    `json:"phase,omitempty"` // of the snapshot
 	Time  time.Time `json:"time,omitzero"`   // the snapshot's point in time
 	Error string    `json:"error,omitempty"` // why the request or the last upload failed
+	// ErrorCode classifies Error. Sidecars that predate it omit it.
+	ErrorCode Code `json:"errorCode,omitempty"`
 }
 
 // Reply is an encoded response: an HTTP status code and a JSON body.
@@ -115,19 +110,22 @@ func NewReply[T any](code int, result T) Reply {
 	return Reply{code, append(body, '\n')}
 }
 
-// Result decodes the reply. If the sidecar refused the request, the error has its message and may
-// match ErrNotFound.
-func (r Reply) Result() (result Result, err error) {
-	if err = json.Unmarshal(r.Body, &result); r.Code != http.StatusOK {
-		err = refusal{r.Code, cmp.Or(result.Error, http.StatusText(r.Code))}
+// Result decodes the reply. If the sidecar refused the request, the error has its message and matches
+// the error of its code.
+func (r Reply) Result() (Result, error) {
+	var result Result
+	err := json.Unmarshal(r.Body, &result)
+	if r.Code == http.StatusOK {
+		return result, err
 	}
-	return result, err
+	text := cmp.Or(result.Error, http.StatusText(r.Code))
+	return result, codedError{cmp.Or(result.ErrorCode, releasedCode(r.Code, text)), text}
 }
 
-type refusal struct {
-	code    int
-	message string
+// Err returns the error of the last upload, or nil.
+func (r Result) Err() error {
+	if r.Error == "" {
+		return nil
+	}
+	return codedError{cmp.Or(r.ErrorCode, releasedCode(http.StatusOK, r.Error)), r.Error}
 }
-
-func (r refusal) Error() string        { return r.message }
-func (r refusal) Is(target error) bool { return target == ErrNotFound && r.code == http.StatusNotFound }

@@ -9,8 +9,8 @@ import (
 // The kinds of bucket errors. Errors from this package and its endpoints wrap one of these or a
 // context error.
 //
-// The text of ErrNoRoom must not change: the controller searches for it in status messages from
-// sidecars, which may run another release.
+// The text of ErrNoRoom must not change: controllers that predate error codes search for it in the
+// messages of sidecars.
 var (
 	ErrNotFound    = errors.New("object not found")
 	ErrExists      = errors.New("object already exists with different content")

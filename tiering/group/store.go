@@ -19,7 +19,12 @@ const retryTimeout = 5 * time.Minute
 // warnEvery is the minimum interval between warnings about why Store is waiting.
 const warnEvery = 30 * time.Second
 
-// Waiting is the prefix of warnings that no longer apply once Store returns.
+// ErrWaiting matches the warnings that no longer apply once Store returns.
+var ErrWaiting = errors.New("waiting")
+
+// Waiting is the prefix of the text of such a warning.
+//
+// Deprecated: Use ErrWaiting.
 const Waiting = "waiting: "
 
 var errUploading = errors.New("the snapshot is uploading")
@@ -49,7 +54,7 @@ func (s *Snapshot) locate(ctx context.Context, p part) error {
 	case a.Phase == "failed":
 		return fmt.Errorf("%w: %s", catalogue.ErrNoSnapshot, a.Error)
 	case a.Error != "":
-		return fmt.Errorf("%w, and the last attempt failed: %s", errUploading, a.Error)
+		return fmt.Errorf("%w, and the last attempt failed: %w", errUploading, a.Err())
 	default:
 		return errUploading
 	}
@@ -79,10 +84,10 @@ func (s *Snapshot) retry(ctx context.Context, try func() error) error {
 			time.Since(lastTransient) > retryTimeout || ctx.Err() != nil {
 			return err
 		}
-		normal := errors.Is(err, errUploading) && errors.Unwrap(err) == nil
+		normal := err == errUploading //nolint:errorlint // a wrapped errUploading carries a failure
 		if !normal && err.Error() != lastWarning && time.Since(warned) >= warnEvery {
 			warned, lastWarning = time.Now(), err.Error()
-			s.Warn(fmt.Errorf(Waiting+"%w", err))
+			s.Warn(fmt.Errorf("%w: %w", ErrWaiting, err))
 		}
 		select {
 		case <-ctx.Done():

@@ -51,6 +51,10 @@ func (r *runner) inventory(at location) *inventory.Client {
 		}}
 }
 
+func (r *runner) inventoryOf(namespace, class string) *inventory.Client {
+	return r.inventory(location{namespace, class})
+}
+
 // key returns the key of a tenant's volume. The ID is untrusted, because it comes from the bucket,
 // which the tenant's sidecars write to.
 func (r *runner) key(ctx context.Context, tenant, id string, wrapped [][]byte) ([]byte, error) {

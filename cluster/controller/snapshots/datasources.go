@@ -14,7 +14,6 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/internal/datasource"
 	"github.com/remora-storage/remora/internal/backoff"
-	"github.com/remora-storage/remora/tiering/inventory"
 )
 
 // crdLookupEvery is how often the controller checks whether the VolumeSnapshot CRDs have been installed.
@@ -22,7 +21,7 @@ const crdLookupEvery = 20 * time.Second
 
 func (r *runner) dataSourceConfig() datasource.Config {
 	return datasource.Config{Live: r.Live, Cached: r.Cached, State: r.State, Keys: r.Keys, Record: r.Record, Spans: r.Spans, Logger: r.Logger,
-		Inventory: func(namespace, class string) *inventory.Client { return r.inventory(location{namespace, class}) }}
+		Inventory: r.inventoryOf}
 }
 
 // runContents reconciles VolumeSnapshotContents, as soon as the cluster has them.

@@ -110,7 +110,7 @@ func TestThePinOfALostFirstReplicaIsDropped(t *testing.T) {
 	o.Status.Independent, o.Status.Cold.Unpin = true, []string{o.ID()}
 	w.create(o)
 	require.NoError(t, w.catalog.PinForever(t.Context(), 1, o.ID(), o.Name))
-	require.NoError(t, w.unpin(t.Context(), client.ObjectKeyFromObject(o)))
+	require.NoError(t, w.coldData().ReconcileUnpin(t.Context(), client.ObjectKeyFromObject(o)))
 	require.NoError(t, w.requestDeletion("first"))
 	require.False(t, w.stored(1))
 }

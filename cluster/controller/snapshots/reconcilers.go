@@ -20,7 +20,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/source"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/controller/internal/colddata"
 	"github.com/remora-storage/remora/cluster/controller/internal/datasource"
+	"github.com/remora-storage/remora/cluster/controller/internal/keyrotation"
 	"github.com/remora-storage/remora/cluster/controller/internal/workers"
 	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/internal/readbudget"
@@ -36,13 +38,20 @@ const (
 	longestRetry = 10 * time.Second
 )
 
-// Run waits for the first State, and then runs the reconcilers until ctx is canceled.
+// Run waits for the first State, and then runs the reconcilers until ctx is canceled. They include
+// those of packages datasource, colddata and keyrotation, which share its access to the buckets and its
+// memory budget.
 func Run(ctx context.Context, cfg Config) error {
 	r := &runner{Config: cfg, imports: newStateSource(locationsInUse), memory: readbudget.New()}
 	defer r.Metrics.lastSuccess.Reset()
 	defer r.Metrics.bucketUp.Reset()
-	checks, unpins, purges := newStateSource(bucketSettings), newStateSource(pendingUnpins), newStateSource(pendingPurges)
-	rotations, sources := newStateSource(pendingRotations), newStateSource(datasource.Pending)
+	cold := r.coldData()
+	keys := keyrotation.New(keyrotation.Config{State: r.State, Inventory: r.inventoryOf, Record: r.recordClassEvent})
+	checks := newStateSource(bucketSettings)
+	unpins := newStateSource(colddata.PendingUnpins)
+	purges := newStateSource(colddata.PendingPurges)
+	rotations := newStateSource(keyrotation.Pending)
+	sources := newStateSource(datasource.Pending)
 	releases := newStateSource(datasource.Releasable)
 	all, ctx := errgroup.WithContext(ctx)
 	start := sync.OnceFunc(func() {
@@ -50,9 +59,9 @@ func Run(ctx context.Context, cfg Config) error {
 		all.Go(func() error { return run(ctx, r, "schedule", otherWorkers, r.reconcileSchedule, r.scheduleEvents()...) })
 		all.Go(func() error { return r.imports.run(ctx, r, "import", otherWorkers, 0, r.mirror) })
 		all.Go(func() error { return checks.run(ctx, r, "bucket-check", 1, checkEvery, r.checkBuckets) })
-		all.Go(func() error { return unpins.run(ctx, r, "unpin", otherWorkers, longestRetry, r.unpin) })
-		all.Go(func() error { return purges.run(ctx, r, "purge", otherWorkers, longestRetry, r.purge) })
-		all.Go(func() error { return rotations.run(ctx, r, "rotate", otherWorkers, rotateEvery, r.rotate) })
+		all.Go(func() error { return unpins.run(ctx, r, "unpin", otherWorkers, longestRetry, cold.ReconcileUnpin) })
+		all.Go(func() error { return purges.run(ctx, r, "purge", otherWorkers, longestRetry, cold.ReconcilePurge) })
+		all.Go(func() error { return rotations.run(ctx, r, "rotate", otherWorkers, keyrotation.Every, keys.Reconcile) })
 		all.Go(func() error { return r.runContents(ctx) })
 		all.Go(func() error {
 			return run(ctx, r, "source", snapshotWorkers, datasource.NewVolumes(r.dataSourceConfig()).Reconcile, sources, releases)
@@ -71,6 +80,10 @@ func Run(ctx context.Context, cfg Config) error {
 			}
 		}
 	}
+}
+
+func (r *runner) coldData() *colddata.Reconciler {
+	return colddata.New(colddata.Config{Live: r.Live, Cached: r.Cached, State: r.State, Inventory: r.inventoryOf, Spans: r.Spans})
 }
 
 // run runs one reconciler until ctx is canceled, with a pool of the given size.

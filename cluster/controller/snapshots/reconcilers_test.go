@@ -18,6 +18,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/controller/internal/keyrotation"
 	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/internal/readbudget"
 	"github.com/remora-storage/remora/volume"
@@ -70,7 +71,7 @@ func (objectsOfShop) Get(_ context.Context, _ client.ObjectKey, into client.Obje
 func TestEveryTaskCountsForItsTenant(t *testing.T) {
 	r := &runner{Config: Config{Cached: objectsOfShop{}}}
 	at, object := location{"shop", "backed"}, client.ObjectKey{Namespace: "shop", Name: "db"}
-	for _, key := range []any{at, rotation{location: at}, pvc.Handle{Namespace: "shop"}, object, reconcile.Request{NamespacedName: object},
+	for _, key := range []any{at, keyrotation.Rotation{Namespace: "shop"}, pvc.Handle{Namespace: "shop"}, object, reconcile.Request{NamespacedName: object},
 		reconcile.Request{NamespacedName: client.ObjectKey{Name: "content"}}, client.ObjectKey{Namespace: v1alpha1.KeysNamespace, Name: "tombstone"}} {
 		require.Equal(t, "shop", r.tenantOf(t.Context(), key), "%#v", key)
 	}

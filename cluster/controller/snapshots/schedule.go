@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -15,7 +14,6 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/internal/schedule"
-	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/webhook/spec"
 )
@@ -146,10 +144,8 @@ func (r *runner) create(ctx context.Context, o *v1alpha1.SnapshotSchedule, at ti
 // pruneIfFull applies spec.keep once a minute while a snapshot of the schedule waits for space in the
 // bucket. Otherwise lowering spec.keep could not free any, because pruning follows a stored snapshot.
 func (r *runner) pruneIfFull(ctx context.Context, o *v1alpha1.SnapshotSchedule, made []*v1alpha1.Snapshot) {
-	// The sidecar's error is only available as text.
 	i := slices.IndexFunc(made, func(s *v1alpha1.Snapshot) bool {
-		return s.Status.Phase == v1alpha1.SnapshotUploading &&
-			strings.Contains(s.Status.Message, bucket.ErrNoRoom.Error())
+		return s.Status.Phase == v1alpha1.SnapshotUploading && s.Status.EffectiveReason() == v1alpha1.SnapshotBucketFull
 	})
 	if i < 0 {
 		r.pruned.Delete(o.UID)

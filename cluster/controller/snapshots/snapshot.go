@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"go.opentelemetry.io/otel/trace"
@@ -19,7 +18,9 @@ import (
 	"github.com/remora-storage/remora/cluster/controller/internal/protection"
 	"github.com/remora-storage/remora/cluster/controller/internal/workers"
 	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/internal/snapshotapi"
 	"github.com/remora-storage/remora/telemetry"
+	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/group"
 	"github.com/remora-storage/remora/tiering/inventory"
@@ -204,8 +205,8 @@ func (r *runner) store(ctx context.Context, o *v1alpha1.Snapshot, g *group.Snaps
 		return r.fail(ctx, o, err)
 	}
 	setStatus(&o.Status, g.Group)
-	if strings.HasPrefix(o.Status.Message, group.Waiting) {
-		o.Status.Message = ""
+	if waitsForUpload(o) {
+		o.Status.Reason, o.Status.Message = "", ""
 	}
 	if err := r.save(ctx, o, v1alpha1.SnapshotStored); err != nil {
 		return err
@@ -223,11 +224,28 @@ func (r *runner) groupOf(ctx context.Context, o *v1alpha1.Snapshot, in *pods) *g
 		Group: inventory.Group{Name: o.Name, Schedule: o.Labels[v1alpha1.LabelSchedule]},
 		Warn: func(err error) {
 			r.warn(ctx, o, "SnapshotWarning", err)
-			if o.Status.Message == "" || strings.HasPrefix(o.Status.Message, group.Waiting) {
-				o.Status.Message = message(err)
+			if o.Status.Message == "" || waitsForUpload(o) {
+				o.Status.Reason, o.Status.Message = reasonOf(err), message(err)
 			}
 			_ = r.save(ctx, o, o.Status.Phase) // the event also carries the warning
 		}}
+}
+
+// reasonOf classifies a warning of package group.
+func reasonOf(warning error) v1alpha1.SnapshotReason {
+	switch {
+	case !errors.Is(warning, group.ErrWaiting):
+		return v1alpha1.SnapshotWarning
+	case errors.Is(warning, bucket.ErrNoRoom), errors.Is(warning, snapshotapi.ErrBucketFull):
+		return v1alpha1.SnapshotBucketFull
+	}
+	return v1alpha1.SnapshotUploadDelayed
+}
+
+// waitsForUpload reports whether a Snapshot's message no longer applies once the snapshot is stored.
+func waitsForUpload(o *v1alpha1.Snapshot) bool {
+	reason := o.Status.EffectiveReason()
+	return reason == v1alpha1.SnapshotUploadDelayed || reason == v1alpha1.SnapshotBucketFull
 }
 
 // resume reconstructs an earlier worker's snapshot group from a Snapshot's status.
@@ -272,6 +290,7 @@ func (r *runner) delete(ctx context.Context, o *v1alpha1.Snapshot) error {
 			return r.Live.Patch(ctx, o, patch)
 		}
 		if err != nil && !errors.Is(err, catalogue.ErrNoSnapshot) {
+			o.Status.Reason = v1alpha1.SnapshotDeletionPending
 			o.Status.Message = "deletion is pending: " + message(err)
 			return cmp.Or(r.save(ctx, o, o.Status.Phase), err)
 		}

@@ -9,6 +9,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/controller/internal/keyrotation"
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/pvc"
 )
@@ -19,8 +20,8 @@ func (r *runner) tenantOf(ctx context.Context, key any) string {
 	switch key := key.(type) {
 	case location:
 		return key.namespace
-	case rotation:
-		return key.namespace
+	case keyrotation.Rotation:
+		return key.Namespace
 	case pvc.Handle:
 		return key.Namespace
 	case reconcile.Request:
