@@ -22,7 +22,7 @@ func TestBlockVolume(t *testing.T) {
 	for _, fs := range []string{"ext4", "xfs"} {
 		t.Run(fs, func(t *testing.T) {
 			s := newSpace(t)
-			manifest := strings.Replace(statefulSet("db", 1, writerContainer("data"), shell("sh", "data", script)),
+			manifest := strings.Replace(statefulSet("db", 1, busyWriter("data"), shell("sh", "data", script)),
 				"terminationGracePeriodSeconds: 5", "terminationGracePeriodSeconds: 60", 1)
 			inShell := func(script string) string { return s.kubectl("exec", "db-0", "-c", "sh", "--", "sh", "-ec", script) }
 			s.apply(withFS(manifest, fs, "1Gi"))

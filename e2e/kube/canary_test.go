@@ -8,8 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -17,6 +17,7 @@ import (
 // TestCanary installs a second injector with a different image. The canary injector must handle
 // labeled pods and the pods of a labeled namespace, and no other pods.
 func TestCanary(t *testing.T) {
+	parallel(t)
 	if *installed || *offline {
 		t.Skip("installs a second injector, which -installed and -offline do not")
 	}
@@ -25,7 +26,7 @@ func TestCanary(t *testing.T) {
 	other := &space{t: t, k: stable.k, name: stable.name + "-c"}
 	other.apply(fmt.Sprintf(`{apiVersion: v1, kind: Namespace, metadata: {name: %s, labels: {remora.dev/injection: enabled, remora.dev/revision: canary}}}`, other.name))
 	t.Cleanup(other.deleteNamespace)
-	other.until("service account", func() bool { _, err := other.try("get", "serviceaccount", "default"); return err == nil })
+	other.awaitServiceAccount()
 	canary := *remoraName + "-next"
 	for _, c := range []struct {
 		s           *space
@@ -59,22 +60,34 @@ patches:
   patch: |
     - {op: replace, path: /spec/template/spec/containers/0/args/2, value: %q}
 `, name, tag+"-next", "--image="+*remoraName+"-next"), 0o644))
-	s.t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
-		defer cancel()
-		_, err := s.k.run(ctx, "", "delete", "-k", dir, "--ignore-not-found", "--timeout=240s")
+	s.applyCanary(dir)
+}
+
+// canaryInUse is held by the test whose second injector is installed.
+var canaryInUse sync.Mutex
+
+// applyCanary installs the kustomization of a second injector for the duration of the test. Parallel
+// tests may use it, because the injector ignores namespaces and pods without its label.
+func (s *space) applyCanary(dir string) {
+	s.t.Helper()
+	kubectl := func(args ...string) {
+		_, err := s.k.runProgram(context.WithoutCancel(s.t.Context()), s.k.kubectl, "", args...)
 		require.NoError(s.t, err)
-		_, _ = s.k.run(ctx, "", "-n", "remora-system", "delete", "secret", "remora-webhook-canary-tls", "--ignore-not-found")
+	}
+	canaryInUse.Lock()
+	s.t.Cleanup(canaryInUse.Unlock)
+	s.t.Cleanup(func() {
+		kubectl("delete", "-k", dir, "--ignore-not-found", "--cascade=foreground", "--timeout=240s")
+		kubectl("-n", "remora-system", "delete", "secret", "remora-webhook-canary-tls", "--ignore-not-found")
 	})
-	_, err := s.k.run(s.t.Context(), "", "apply", "--server-side", "--force-conflicts", "-k", dir)
-	require.NoError(s.t, err)
-	_, err = s.k.run(s.t.Context(), "", "-n", "remora-system", "rollout", "status", "deployment/remora-webhook-canary", "--timeout=240s")
-	require.NoError(s.t, err)
+	kubectl("apply", "--server-side", "--force-conflicts", "-k", dir)
+	kubectl("-n", "remora-system", "rollout", "status", "deployment/remora-webhook-canary", "--timeout=240s")
 }
 
 // TestQuota checks that the sidecar's resource requests count toward the namespace's quota. If the
 // quota also restricts limits, the sidecar must get its limits from a LimitRange.
 func TestQuota(t *testing.T) {
+	parallel(t)
 	s := newSpace(t)
 	s.apply(`{apiVersion: v1, kind: ResourceQuota, metadata: {name: quota}, spec: {hard: {requests.cpu: 200m, requests.memory: 200Mi, limits.memory: 2Gi}}}`)
 	s.until("the quota", func() bool {

@@ -34,6 +34,7 @@ func (s *space) program(name, condaPackage string) string {
 
 func (s *space) helm(args ...string) {
 	s.t.Helper()
+	require.NoError(s.t, exclusive("helm"))
 	cmd := exec.Command(s.program("helm", "kubernetes-helm"), append(args, "--kubeconfig", s.k.config, "-n", "remora-system")...)
 	cmd.Dir = s.k.root
 	out, err := cmd.CombinedOutput()

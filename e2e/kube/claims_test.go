@@ -30,6 +30,7 @@ template: {metadata: {labels: {app: %[1]s}, annotations: {%[3]s}}, spec: {termin
 // removed. The test then replaces unbindable claims with Remora volumes, in a second StatefulSet
 // and in a bare pod. The bare pod's volume must get the size of its claim.
 func TestClaims(t *testing.T) {
+	parallel(t)
 	s := newSpace(t)
 	s.persistentVolume("data-db-0")
 	s.apply(migratingStatefulSet("db", 1, "", "data", claimTemplates, ""))

@@ -17,6 +17,7 @@ import (
 // TestCloneWithoutBucket clones a claim under load from a keeper's replica, and then the single replica
 // of an unused block volume onto another node.
 func TestCloneWithoutBucket(t *testing.T) {
+	parallel(t)
 	s := newSpace(t)
 	s.apply(claimedStatefulSet("db", "remora", "1Gi", writerContainer("data", "-pause", "5ms")))
 	p := s.ready("db-0")
@@ -51,6 +52,7 @@ func selectNode(node string) string { return " nodeSelector: {kubernetes.io/host
 
 // TestCloneToAnotherNamespace copies a claim and a VolumeSnapshot, but only after a grant.
 func TestCloneToAnotherNamespace(t *testing.T) {
+	parallel(t)
 	b, s, class := newSnapshotSpace(t)
 	staging := s.neighbor("staging")
 	s.apply(claim("source", class, "1Gi"))

@@ -7,10 +7,13 @@ import (
 	"encoding/json"
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/sidecar/status"
@@ -21,7 +24,7 @@ const mebibyte = 1 << 20
 
 // newColdSpace returns a space whose class, named like the space, has a bucket and the given fields.
 func newColdSpace(t *testing.T, fields string) (*backup, *space) {
-	b, s := newBackup(t), newFaultySpace(t)
+	b, s := newBackup(t), newLocalSpace(t)
 	t.Cleanup(func() { // the volumes must stop before their bucket does
 		if t.Failed() {
 			return
@@ -67,50 +70,86 @@ func (s *space) patchClass(spec string) error {
 
 func idleContainer() string { return shell("app", "data", "exec tools wait") }
 
-// TestColdData follows a volume that is 90% cold through the replacement of its replicas, a keeper
-// restart, a snapshot, and the recall of its data. It covers both ways to request a volume, in both
-// modes.
+// coldKind is a way to request a volume, in one of the modes.
+type coldKind struct {
+	name         string
+	claim, block bool
+}
+
+var coldKinds = []coldKind{{"annotated", false, false}, {"annotated-block", false, true}, {"claim", true, false}, {"claim-block", true, true}}
+
+// startCold starts an idle StatefulSet named after the kind, in a space of newColdSpace. It returns
+// the pod and its Volume.
+func (s *space) startCold(kind coldKind) (p *corev1.Pod, volume string) {
+	volume = "data-" + kind.name + "-0"
+	switch manifest := statefulSet(kind.name, 1, idleContainer()); {
+	case kind.claim:
+		parameters := "class: " + s.name
+		if kind.block {
+			parameters += ", mode: block, fs: xfs"
+		}
+		s.apply(claimedStatefulSet(kind.name, s.storageClass(kind.name, "parameters: {"+parameters+"}"), "1Gi", idleContainer()))
+		volume = s.bound(volume)
+	case kind.block:
+		s.applyBacked(withFS(manifest, "ext4", "1Gi"), s.name, "")
+	default:
+		s.applyBacked(manifest, s.name, "")
+	}
+	p = s.ready(kind.name + "-0")
+	s.inSync(volume, 3)
+	return p, volume
+}
+
+// TestColdData follows a volume that is 90% cold through the replacement of its replicas and the
+// recall of its data.
 func TestColdData(t *testing.T) {
-	for _, c := range []struct{ name, parameters string }{
-		{"annotated", ""}, {"annotated-block", ""}, {"claim", "}"}, {"claim-block", ", mode: block, fs: xfs}"},
-	} {
-		t.Run(c.name, func(t *testing.T) {
+	parallel(t)
+	for _, kind := range coldKinds {
+		t.Run(kind.name, func(t *testing.T) {
+			parallel(t)
 			b, s := newColdSpace(t, "evictAbove: 16Mi,")
-			name := "data-db-0"
-			switch manifest := statefulSet("db", 1, idleContainer()); {
-			case c.parameters != "":
-				class := s.storageClass("cold", "parameters: {class: "+s.name+c.parameters)
-				s.apply(claimedStatefulSet("db", class, "1Gi", idleContainer()))
-				s.bound(name)
-			case strings.HasSuffix(c.name, "block"):
-				s.applyBacked(withFS(manifest, "ext4", "1Gi"), s.name, "")
-			default:
-				s.applyBacked(manifest, s.name, "")
-			}
-			p := s.ready("db-0")
-			name = strings.TrimSpace(s.kubectl("get", "volumes.remora.dev", "-o", "jsonpath={.items[0].metadata.name}"))
-			s.inSync(name, 3)
-			sum := s.writeRandom("db-0", "/data/file", 160)
-			s.awaitCold("db-0", 144*mebibyte)
+			p, name := s.startCold(kind)
+			sum := s.writeRandom(p.Name, "/data/file", 160)
+			s.awaitCold(p.Name, 144*mebibyte)
 			require.Equal(t, b.url, s.object(name).Status.Cold.Bucket)
 			s.replaceReplicas(b, name, 144*mebibyte)
-
-			read := make(chan string)
-			b.unavailable.Store(true)
-			go func() {
-				out, err := s.try("exec", "db-0", "--", "sh", "-c", "dd if=/data/file bs=1M iflag=direct 2>/dev/null | md5sum")
-				read <- out + fmt.Sprint(err)
-			}()
-			s.stopKeeper(p.Spec.NodeName)
-			b.unavailable.Store(false)
-			require.Equal(t, sum+"<nil>", <-read, "a read must outlast the keeper")
+			require.Equal(t, sum, s.readDirect(p.Name, "/data/file"))
 
 			require.NoError(t, s.patchClass(`{"evictAbove":null}`))
 			s.waitForEvent("ColdDataRecalled", "no longer depends on the bucket")
 			b.unavailable.Store(true)
-			require.Equal(t, sum, s.readDirect("db-0", "/data/file"))
+			require.Equal(t, sum, s.readDirect(p.Name, "/data/file"))
 			s.requireSameReplicas(name)
 		})
+	}
+}
+
+// TestColdReadsOutlastTheKeeper restarts the keepers while reads of each kind of volume wait for the
+// bucket.
+func TestColdReadsOutlastTheKeeper(t *testing.T) {
+	b, s := newColdSpace(t, "evictAbove: 16Mi,")
+	sums, nodes := map[string]string{}, map[string]bool{}
+	for _, kind := range coldKinds {
+		p, _ := s.startCold(kind)
+		sums[p.Name], nodes[p.Spec.NodeName] = s.writeRandom(p.Name, "/data/file", 48), true
+	}
+	for pod := range sums {
+		s.awaitCold(pod, 32*mebibyte)
+	}
+	b.unavailable.Store(true)
+	var reads sync.WaitGroup
+	defer reads.Wait()
+	defer b.unavailable.Store(false)
+	for pod, sum := range sums {
+		reads.Go(func() {
+			out, err := s.try("exec", pod, "--", "sh", "-c", "dd if=/data/file bs=1M iflag=direct 2>/dev/null | md5sum")
+			assert.NoError(t, err, pod)
+			assert.Equal(t, sum, out, pod)
+			assert.False(t, b.unavailable.Load(), "the read in %s must wait for the bucket", pod)
+		})
+	}
+	for node := range nodes {
+		s.stopKeeper(node)
 	}
 }
 
@@ -189,6 +228,7 @@ func TestColdDataGuards(t *testing.T) {
 
 // TestEvictAfter checks that unused data leaves the disk by age alone, and that warm brings it back.
 func TestEvictAfter(t *testing.T) {
+	parallel(t)
 	b, s := newColdSpace(t, "evictAfter: 1m,")
 	s.applyBacked(statefulSet("db", 1, idleContainer()), s.name, "")
 	s.ready("db-0")
@@ -208,6 +248,7 @@ func TestEvictAfter(t *testing.T) {
 }
 
 func TestEvictionWithoutBucket(t *testing.T) {
+	parallel(t)
 	s := newSpace(t)
 	s.class(s.name, "{evictAbove: 16Mi}")
 	s.applyBacked(statefulSet("db", 1, idleContainer()), s.name, "")

@@ -20,6 +20,7 @@ const coldPostgresLimit = 96 * mebibyte
 func TestColdPostgres(t *testing.T) {
 	const class = "evictAbove: 96Mi,"
 	b, s := newColdSpace(t, class)
+	s.restoreNodesAfterTest()
 	manifest := tolerateNodeLoss(statefulSet("pg", 1, postgresServer()))
 	s.applyBacked(manifest, s.name, "")
 	p := s.ready("pg-0")

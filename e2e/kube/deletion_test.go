@@ -15,6 +15,7 @@ import (
 // TestDeletion deletes pods in several ways while they write. No pod, mount or kubelet pod
 // directory may be left behind, and another pod on the same node must see no error.
 func TestDeletion(t *testing.T) {
+	parallel(t)
 	neighbor := newSpace(t)
 	neighbor.apply(statefulSet("db", 1, writerContainer("data")))
 	node := neighbor.ready("db-0").Spec.NodeName
@@ -65,6 +66,7 @@ func TestDeletion(t *testing.T) {
 // a deleted pod and for a completed Job. The kubelet inspects these mounts before unmounting them,
 // when the sidecar has already exited.
 func TestSubPath(t *testing.T) {
+	parallel(t)
 	s := newSpace(t)
 	below := func(text string) string {
 		return strings.Replace(text, "mountPath: /data}", "mountPath: /data, subPath: a/b}", 1)
@@ -87,6 +89,7 @@ func TestSubPath(t *testing.T) {
 
 // TestNamespace deletes a whole namespace while its pods write and one sidecar is dead.
 func TestNamespace(t *testing.T) {
+	parallel(t)
 	s := newSpace(t)
 	s.apply(statefulSet("db", 2, writerContainer("data")))
 	for _, name := range []string{"db-0", "db-1"} {
@@ -100,10 +103,7 @@ func TestNamespace(t *testing.T) {
 // TestNodeRestart cuts the power of a node while a pod writes. After the node restarts, the pod
 // must run there again with its data.
 func TestNodeRestart(t *testing.T) {
-	s := newSpace(t)
-	if !s.k.own {
-		t.Skip("powering off a node needs the cluster of `make cluster`")
-	}
+	s := newFaultySpace(t)
 	s.apply(oneReplica(statefulSet("db", 1, writerContainer("data"))))
 	p := s.ready("db-0")
 	s.waitForResume("db-0")
@@ -163,6 +163,7 @@ func TestWebhookDown(t *testing.T) {
 // mounted, the application must not start, the log and an event must report the failure, and the
 // pod must still be deletable.
 func TestCorruptReplica(t *testing.T) {
+	parallel(t)
 	s := newSpace(t)
 	pod := barePod("p", oneReplica(annotated("data")), "", writerContainer("data"))
 	s.apply(pod)
@@ -191,6 +192,7 @@ func TestCorruptReplica(t *testing.T) {
 // that needs the volume must then wait, with an event, until the Volume is deleted. The pod then
 // gets an empty volume.
 func TestDeleteReplica(t *testing.T) {
+	parallel(t)
 	s := newSpace(t)
 	pod := barePod("p", oneReplica(annotated("data")), "", writerContainer("data"))
 	s.apply(pod)

@@ -11,6 +11,7 @@ import (
 // TestDirectIOClass checks that the class's setting reaches the mount of a claim, and that it
 // survives a sidecar restart. Only with directIO: concurrent is a direct write never short.
 func TestDirectIOClass(t *testing.T) {
+	parallel(t)
 	const overflow = `rm -f /data/big; dd if=/dev/zero of=/data/big bs=1M count=1 oflag=direct || true
 wc -c </data/big`
 	s := newSpace(t)

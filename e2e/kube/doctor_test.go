@@ -3,9 +3,6 @@
 package kube
 
 import (
-	"bytes"
-	"os/exec"
-	"path/filepath"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -16,18 +13,7 @@ import (
 // and print the command that fixes it.
 func TestDoctor(t *testing.T) {
 	s := newSpace(t)
-	program := filepath.Join(t.TempDir(), "remora-cluster")
-	build := exec.CommandContext(t.Context(), "go", "build", "-o", program, "./cmd/remora-cluster")
-	build.Dir = s.k.root
-	output, err := build.CombinedOutput()
-	require.NoError(t, err, string(output))
-	doctor := func() (string, error) {
-		var out bytes.Buffer
-		c := exec.CommandContext(t.Context(), program, "doctor", "--kubeconfig", s.k.config)
-		c.Stdout = &out
-		err := c.Run()
-		return out.String(), err
-	}
+	doctor := func() (string, error) { return s.remora("doctor") }
 	out, err := doctor()
 	require.NoError(t, err, out)
 	require.Contains(t, out, "would get its volume")

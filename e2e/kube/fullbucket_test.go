@@ -15,6 +15,7 @@ import (
 // TestFullBucket uses a bucket that rejects every PUT until a pack is deleted. Deleting a Snapshot
 // must free space, and so must lowering the retention (keep) of a schedule.
 func TestFullBucket(t *testing.T) {
+	parallel(t)
 	b, s := newBackup(t), newSpace(t)
 	s.backedClass(b, "")
 	s.applyBacked(database(1), s.name, "")

@@ -12,6 +12,7 @@ import (
 
 // TestSnapshotGrammar runs every snapshot command of kubectl remora on a claim.
 func TestSnapshotGrammar(t *testing.T) {
+	parallel(t)
 	b, s := newBackup(t), newSpace(t)
 	s.backedClass(b, "")
 	class := s.storageClass("a", "parameters: {class: "+s.name+"}")

@@ -54,6 +54,7 @@ spec: {replicas: %[4]d, selector: {matchLabels: %[5]s}, template: %[6]s}}`, r.na
 // an unknown controller and under a ReplicationController. If the owner gives a pod no stable
 // identity, the pod must be rejected rather than started with empty volumes.
 func TestOwners(t *testing.T) {
+	parallel(t)
 	s := newSpace(t)
 	web := s.release("web")
 	web.revision("6d4cf56db6", 1)
@@ -88,6 +89,7 @@ func TestOwners(t *testing.T) {
 // TestGuaranteed checks that injection keeps a pod in the QoS class Guaranteed, which the OOM
 // killer and kubelet evictions choose last.
 func TestGuaranteed(t *testing.T) {
+	parallel(t)
 	s := newSpace(t)
 	s.apply(barePod("p", annotated("data"), "", strings.Replace(writerContainer("data"), "args:", "resources: {limits: {cpu: 200m, memory: 128Mi}}, args:", 1)))
 	p := s.ready("p")
@@ -136,6 +138,7 @@ func TestStrictMesh(t *testing.T) {
 // TestHostNetwork runs two hostNetwork pods with volumes on one node. Their sidecars must not
 // listen on a node port, and must recover from a kill like any other sidecar.
 func TestHostNetwork(t *testing.T) {
+	parallel(t)
 	s := newSpace(t)
 	// The other Pod Security levels reject hostNetwork pods.
 	s.kubectl("label", "namespace", s.name, "--overwrite", "pod-security.kubernetes.io/enforce=privileged")

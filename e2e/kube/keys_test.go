@@ -170,6 +170,7 @@ func TestKeyService(t *testing.T) {
 // TestRecoveryKeyRotation replaces the recovery key of a volume that is in use. Afterward, the bucket
 // must hold the volume's key only for the new recovery key.
 func TestRecoveryKeyRotation(t *testing.T) {
+	parallel(t)
 	b, s := newBackup(t), newSpace(t)
 	s.backedClass(b, "")
 	s.applyBacked(database(1), s.name, "")

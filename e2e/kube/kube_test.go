@@ -16,6 +16,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
+	corev1client "k8s.io/client-go/kubernetes/typed/core/v1"
+	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
@@ -26,12 +28,22 @@ import (
 type kube struct {
 	root, config, kubectl string
 	objects               client.Client // faster than kubectl, for polling
-	own                   bool          // bin/cluster runs the cluster, so tests can power off nodes
+	rest                  *rest.Config
+	core                  corev1client.CoreV1Interface // for logs and exec
+	own                   bool                         // bin/cluster runs the cluster, so tests can power off nodes
 }
 
 // run runs kubectl with the given standard input and returns its standard output.
 func (k *kube) run(ctx context.Context, stdin string, args ...string) (string, error) {
-	cmd := exec.CommandContext(ctx, k.kubectl, args...)
+	if err := checkKubectl(args); err != nil {
+		return "", err
+	}
+	return k.runProgram(ctx, k.kubectl, stdin, args...)
+}
+
+// runProgram is like run for any client of the cluster, and does not confine parallel tests.
+func (k *kube) runProgram(ctx context.Context, program, stdin string, args ...string) (string, error) {
+	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Env = append(os.Environ(), "KUBECONFIG="+k.config, "PATH="+filepath.Join(k.root, "bin")+":"+os.Getenv("PATH"))
 	if strings.HasPrefix(stdin, "{") {
 		stdin = "---\n" + stdin // before 1.33, kubectl parses YAML that starts with "{" as JSON
@@ -40,7 +52,7 @@ func (k *kube) run(ctx context.Context, stdin string, args ...string) (string, e
 	var out, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &stderr
 	if err := cmd.Run(); err != nil {
-		return out.String(), fmt.Errorf("kubectl %s: %w: %s", strings.Join(args, " "), err, strings.TrimSpace(stderr.String()))
+		return out.String(), fmt.Errorf("%s %s: %w: %s", filepath.Base(program), strings.Join(args, " "), err, strings.TrimSpace(stderr.String()))
 	}
 	return out.String(), nil
 }
@@ -85,9 +97,16 @@ func newSpace(t *testing.T) *space {
 	s := &space{t: t, k: here, name: "e2e-" + name + "-" + strconv.FormatInt(time.Now().Unix()%1e6, 36)}
 	s.apply(fmt.Sprintf(`{apiVersion: v1, kind: Namespace, metadata: {name: %s, labels: {remora.dev/injection: enabled,
 		pod-security.kubernetes.io/enforce: restricted}}}`, s.name))
-	s.until("service account", func() bool { _, err := s.try("get", "serviceaccount", "default"); return err == nil })
 	t.Cleanup(s.deleteNamespace)
+	s.awaitServiceAccount()
 	return s
+}
+
+// awaitServiceAccount waits until a new namespace admits pods.
+func (s *space) awaitServiceAccount() {
+	s.until("service account", func() bool {
+		return s.k.objects.Get(s.t.Context(), client.ObjectKey{Namespace: s.name, Name: "default"}, &corev1.ServiceAccount{}) == nil
+	})
 }
 
 // deleteAfterTest deletes a cluster-scoped object when the test ends.
@@ -113,15 +132,22 @@ func (s *space) deleteNamespace() {
 		s.t.Errorf("the namespace is stuck: %v\n%s", err, s.k.state(ctx, s.name))
 		return
 	}
+	if len(uids) == 0 {
+		return
+	}
 	for node, left := range s.k.mounts(ctx, uids) {
 		s.t.Errorf("mounts of deleted pods are left on %s: %s", node, left)
 	}
 }
 
 // uids returns the UIDs of all pods in the namespace.
-func (s *space) uids(ctx context.Context) []string {
-	out, _ := s.k.run(ctx, "", "-n", s.name, "get", "pods", "-o", "jsonpath={.items[*].metadata.uid}")
-	return strings.Fields(out)
+func (s *space) uids(ctx context.Context) (uids []string) {
+	var pods corev1.PodList
+	_ = s.k.objects.List(ctx, &pods, client.InNamespace(s.name)) // the deletion that follows reports an outage
+	for _, p := range pods.Items {
+		uids = append(uids, string(p.UID))
+	}
+	return uids
 }
 
 // try runs kubectl in the namespace.
@@ -195,18 +221,26 @@ func condition(p *corev1.Pod, c corev1.PodConditionType) bool {
 func (s *space) until(what string, ok func() bool) {
 	s.t.Helper()
 	deadline := time.Now().Add(*waitTimeout)
-	for !ok() {
+	for began := time.Now(); !ok(); began = time.Now() {
 		if time.Now().After(deadline) {
 			require.FailNow(s.t, fmt.Sprintf("timed out after %v waiting for %s", *waitTimeout, what))
 		}
-		time.Sleep(200 * time.Millisecond)
+		// A check that starts a process competes with the cluster for CPU, so it is repeated less often.
+		time.Sleep(min(max(3*time.Since(began), 200*time.Millisecond), 2*time.Second))
 	}
 }
 
 // logs returns the log of a container's current run.
 func (s *space) logs(pod, container string) string {
 	s.t.Helper()
-	return s.kubectl("logs", pod, "-c", container)
+	text, err := s.tryLogs(pod, container)
+	require.NoError(s.t, err, "log of container %s of %s", container, pod)
+	return text
+}
+
+func (s *space) tryLogs(pod, container string) (string, error) {
+	text, err := s.k.core.Pods(s.name).GetLogs(pod, &corev1.PodLogOptions{Container: container}).Do(s.t.Context()).Raw()
+	return string(text), err
 }
 
 // restarts returns the restart count of a pod's container, or -1 if the container has no status.
@@ -219,11 +253,14 @@ func restarts(p *corev1.Pod, container string) int {
 	return -1
 }
 
-func connect(kubeconfig string) (client.Client, error) {
-	cfg, err := clientcmd.BuildConfigFromFlags("", kubeconfig)
-	if err != nil {
-		return nil, err
+func (k *kube) connect() (err error) {
+	if k.rest, err = clientcmd.BuildConfigFromFlags("", k.config); err != nil {
+		return err
 	}
-	cfg.QPS, cfg.Timeout = -1, time.Minute
-	return controller.NewClient(cfg)
+	k.rest.QPS, k.rest.Timeout = -1, time.Minute
+	if k.core, err = corev1client.NewForConfig(k.rest); err != nil {
+		return err
+	}
+	k.objects, err = controller.NewClient(k.rest)
+	return err
 }

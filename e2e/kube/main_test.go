@@ -37,7 +37,16 @@ var (
 var here *kube
 
 func TestMain(m *testing.M) {
+	var selected selection
+	selected.register()
 	flag.Parse()
+	if err := selected.apply(context.Background()); err != nil {
+		fmt.Fprintln(os.Stderr, "e2e/kube:", err)
+		os.Exit(2)
+	}
+	if listing() {
+		os.Exit(m.Run())
+	}
 	ctrllog.SetLogger(logr.Discard())
 	ctx, cancel := context.WithTimeout(context.Background(), 15*time.Minute)
 	k, err := setUp(ctx)
@@ -85,7 +94,7 @@ func setUp(ctx context.Context) (*kube, error) {
 			return nil, err
 		}
 	}
-	if k.objects, err = connect(k.config); err != nil {
+	if err := k.connect(); err != nil {
 		return nil, err
 	}
 	if !*installed {
@@ -113,6 +122,9 @@ func (k *kube) install(ctx context.Context, overlay string) error {
 // installFrom is like install, with a custom image. It writes the kustomization to dir, and the
 // overlay path is relative to dir.
 func (k *kube) installFrom(ctx context.Context, dir, overlay, image string) error {
+	if err := exclusive("an installation"); err != nil {
+		return err
+	}
 	dir = filepath.Join(k.root, dir)
 	if err := writeKustomization(dir, overlay, image); err != nil {
 		return err
@@ -186,6 +198,9 @@ func (k *kube) tearDown(ctx context.Context) error {
 
 // cluster runs bin/cluster, which controls only the nodes of the local test cluster.
 func (k *kube) cluster(ctx context.Context, args ...string) error {
+	if err := exclusive("bin/cluster " + args[0]); err != nil && args[0] != "load" {
+		return err
+	}
 	cmd := exec.CommandContext(ctx, filepath.Join(k.root, "bin", "cluster"), args...)
 	if output, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("bin/cluster %s: %w: %s", strings.Join(args, " "), err, output)

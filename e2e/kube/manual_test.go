@@ -32,6 +32,7 @@ func newOperator(s *space) *operator {
 	if *installed || *offline {
 		t.Skip("may reinstall Remora, which -installed and -offline do not")
 	}
+	require.NoError(t, exclusive("a command of the manual"))
 	commands, err := procedure.Read(s.k.root)
 	require.NoError(t, err)
 	u := &operator{space: s, commands: commands, dir: t.TempDir(), examples: []string{"-n shop", "-n " + s.name}}
@@ -112,8 +113,8 @@ func (s step) start() (wait func()) {
 }
 
 // reinstallAfterTest restores the installation that the other tests expect.
-func (u *operator) reinstallAfterTest() {
-	u.t.Cleanup(func() { require.NoError(u.t, u.k.install(context.WithoutCancel(u.t.Context()), "self-signed")) })
+func (s *space) reinstallAfterTest() {
+	s.t.Cleanup(func() { require.NoError(s.t, s.k.install(context.WithoutCancel(s.t.Context()), "self-signed")) })
 }
 
 // useKustomization makes the working directory that of a kustomization with the given image.
@@ -130,5 +131,3 @@ func (u *operator) startAgain() {
 	require.Positive(u.t, u.waitForResume("db-0"))
 	u.inSync("data-db-0", 3)
 }
-
-func (u *operator) stopDatabase() { u.kubectl("delete", "statefulset", "db", "--cascade=foreground") }

@@ -15,6 +15,7 @@ import (
 // TestWrongBucket checks that doctor, status and an event on the VolumeClass report wrong bucket
 // credentials before any snapshot is taken.
 func TestWrongBucket(t *testing.T) {
+	parallel(t)
 	b, s := newBackup(t), newSpace(t)
 	right := b.secret
 	b.secret = "mistyped"
@@ -28,7 +29,7 @@ func TestWrongBucket(t *testing.T) {
 	require.Contains(t, s.mustRemora("status"), "the bucket of its class is unusable")
 	s.until("the BucketUnusable event", func() bool { return strings.Contains(s.kubectl("describe", "volumeclass", s.name), "BucketUnusable") })
 	s.kubectl("-n", "remora-system", "patch", "secret", s.name, "-p", `{"stringData": {"AWS_SECRET_ACCESS_KEY": "`+right+`"}}`)
-	waitForDoctor("its bucket is usable")
+	s.awaitFindings(s.name + ".*its bucket is usable")
 	require.NotContains(t, s.mustRemora("status"), "is unusable")
 
 	// A Snapshot that fails because its name is taken must not hide the stored snapshot with that
@@ -44,6 +45,7 @@ func TestWrongBucket(t *testing.T) {
 // TestFromOfTwoVolumes checks that a typo in one "from" annotation prevents the restore of both
 // volumes. Changing the annotations after a restore must produce a RestoreSkipped event.
 func TestFromOfTwoVolumes(t *testing.T) {
+	parallel(t)
 	b, s := newBackup(t), newSpace(t)
 	s.backedClass(b, "")
 	apply := func(name, data, wal string) {

@@ -5,10 +5,14 @@ package kube
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"strings"
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/client-go/kubernetes/scheme"
+	"k8s.io/client-go/tools/remotecommand"
+	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 const agentNamespace = "remora-e2e"
@@ -44,13 +48,11 @@ spec:
 
 // nodeAgents returns the names of the running agent pods, by node.
 func (k *kube) nodeAgents(ctx context.Context) (map[string]string, error) {
-	out, err := k.run(ctx, "", "-n", agentNamespace, "get", "pods", "--field-selector=status.phase=Running",
-		"-o", `jsonpath={range .items[*]}{.spec.nodeName} {.metadata.name}{"\n"}{end}`)
+	var list corev1.PodList
+	err := k.objects.List(ctx, &list, client.InNamespace(agentNamespace), client.MatchingFields{"status.phase": "Running"})
 	pods := map[string]string{}
-	for _, line := range strings.Split(strings.TrimSpace(out), "\n") {
-		if node, pod, ok := strings.Cut(line, " "); ok {
-			pods[node] = pod
-		}
+	for _, p := range list.Items {
+		pods[p.Spec.NodeName] = p.Name
 	}
 	return pods, err
 }
@@ -65,12 +67,27 @@ func (k *kube) execOnNode(ctx context.Context, node, script string) (string, err
 		return "", err
 	}
 	for range 10 {
-		out, err := k.run(ctx, "", "-n", agentNamespace, "exec", pods[node], "--", "sh", "-c", script+"\necho "+end)
+		out, err := k.execInAgent(ctx, pods[node], script+"\necho "+end)
 		if text, found := strings.CutSuffix(strings.TrimSpace(out), end); found || err != nil {
 			return text, err
 		}
 	}
 	return "", fmt.Errorf("exec on %s repeatedly lost its output", node)
+}
+
+// execInAgent is like `kubectl exec`, without the cost of starting kubectl.
+func (k *kube) execInAgent(ctx context.Context, pod, script string) (string, error) {
+	request := k.core.RESTClient().Post().Namespace(agentNamespace).Resource("pods").Name(pod).SubResource("exec").Timeout(0).
+		VersionedParams(&corev1.PodExecOptions{Command: []string{"sh", "-c", script}, Stdout: true, Stderr: true}, scheme.ParameterCodec)
+	executor, err := remotecommand.NewSPDYExecutor(k.rest, http.MethodPost, request.URL())
+	if err != nil {
+		return "", fmt.Errorf("exec in node agent %q: %w", pod, err)
+	}
+	var out, stderr strings.Builder
+	if err := executor.StreamWithContext(ctx, remotecommand.StreamOptions{Stdout: &out, Stderr: &stderr}); err != nil {
+		return out.String(), fmt.Errorf("exec in node agent %s: %s: %w: %s", pod, script, err, &stderr)
+	}
+	return out.String(), nil
 }
 
 // mounts returns the mount table entries that contain one of the given pod UIDs, by node.
@@ -141,6 +158,9 @@ func (s *space) killContainer(p *corev1.Pod, container string) {
 
 func (s *space) signal(p *corev1.Pod, process string) {
 	s.t.Helper()
+	if p.Namespace == "remora-system" {
+		require.NoError(s.t, exclusive("killing "+p.Name))
+	}
 	pid, _, _ := strings.Cut(process, " ")
 	_, err := s.k.execOnNode(s.t.Context(), p.Spec.NodeName, "kill -9 "+pid)
 	require.NoError(s.t, err)

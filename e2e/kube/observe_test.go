@@ -17,6 +17,7 @@ import (
 // TestObserve checks that top, trace and ui reach a sidecar through a port-forward, and that traces
 // are not served on the pod network.
 func TestObserve(t *testing.T) {
+	parallel(t)
 	s := newSpace(t)
 	s.apply(statefulSet("db", 1, writerContainer("data")))
 	program := filepath.Join(s.k.root, "bin", "kubectl-remora")

@@ -46,6 +46,7 @@ const filesAndBlock = "annotations: {remora.dev/volumes: 'files, disk', files.re
 
 // TestFullVolume fills the bytes of one volume and the inodes of another, and follows doctor's advice.
 func TestFullVolume(t *testing.T) {
+	parallel(t)
 	s := newSpace(t)
 	pod := barePod("p", filesAndBlock, "", fmt.Sprintf(`{name: app, image: %s, args: [wait], %s,
 		volumeMounts: [{name: files, mountPath: /files}, {name: disk, mountPath: /disk}]}`, toolsImage, restricted))
@@ -133,6 +134,7 @@ func TestSubPathsAfterARemount(t *testing.T) {
 // TestSubPathsInPrivilegedMode kills the sidecar's container, which ends the FUSE connections in
 // privileged mode.
 func TestSubPathsInPrivilegedMode(t *testing.T) {
+	parallel(t)
 	if *installed || *offline {
 		t.Skip("installs a second injector, which -installed and -offline do not")
 	}

@@ -88,49 +88,58 @@ func TestEtcdRestored(t *testing.T) {
 	s.requireSameReplicas("data-later")
 }
 
-// TestUndelete recovers a volume after deleting the Volume, after deleting its namespace, and after
-// uninstalling Remora. Finally, it deletes the volume permanently.
-func TestUndelete(t *testing.T) {
+// requireRecovered waits until the Volume of startDatabase is back, and starts the database on it.
+func (s *space) requireRecovered(id string) {
+	s.t.Helper()
+	s.until("the Volume to be restored", func() bool { return s.object("data-db-0").ID() == id })
+	s.until("the webhook", func() bool { return s.tryApply(database(1)) == nil })
+	require.Positive(s.t, s.waitForResume("db-0"))
+	s.requireSameReplicas("data-db-0")
+}
+
+func (s *space) stopDatabase() { s.kubectl("delete", "statefulset", "db", "--cascade=foreground") }
+
+// TestAdoptAfterUninstall recovers a volume after Remora was uninstalled and its namespace deleted.
+func TestAdoptAfterUninstall(t *testing.T) {
 	s := newFaultySpace(t)
 	s.startDatabase()
-	first := s.object("data-db-0")
-	stop := func() { s.kubectl("delete", "statefulset", "db", "--cascade=foreground") }
-	back := func() {
-		t.Helper()
-		s.until("the Volume to be restored", func() bool { return s.object("data-db-0").ID() == first.ID() })
-		s.until("the webhook", func() bool { return s.tryApply(database(1)) == nil })
-		require.Positive(t, s.waitForResume("db-0"))
-		s.requireSameReplicas("data-db-0")
-	}
-	s.kubectl("delete", "volumes.remora.dev", "data-db-0", "--wait=false")
-	s.until("the DeletionWaits event", func() bool { return len(s.eventsOf(s.name, "DeletionWaits")) > 0 })
-	s.waitForWrites(s.ready("db-0"))
-	stop()
-	s.until("the Volume to be deleted", func() bool { return s.object("data-db-0").UID == "" })
-	require.Contains(t, s.mustRemora("undelete"), first.ID())
-	s.mustRemora("undelete", "data-db-0")
-	back()
-
-	remake := func() {
-		s.kubectl("delete", "namespace", s.name)
-		s.apply(`{apiVersion: v1, kind: Namespace, metadata: {name: ` + s.name + `, labels: {remora.dev/injection: enabled}}}`)
-	}
-	remake()
-	s.mustRemora("undelete", "data-db-0")
-	back()
-
-	stop()
+	id := s.object("data-db-0").ID()
+	s.stopDatabase()
+	s.reinstallAfterTest()
 	s.kubectl("delete", "crd", "volumes.remora.dev")
 	_, err := s.k.run(t.Context(), "", "delete", "-k", filepath.Join(s.k.root, "bin", "e2e-kustomize"), "--ignore-not-found")
 	require.NoError(t, err)
-	remake()
+	s.deleteNamespace()
+	s.createNamespace()
 	require.NoError(t, s.k.install(t.Context(), "self-signed"))
 	require.Empty(t, s.object("data-db-0").UID, "a recreated namespace may belong to another tenant")
 	s.mustRemora("adopt", "data-db-0")
-	back()
+	s.requireRecovered(id)
+}
+
+// TestUndelete recovers a volume after deleting the Volume, and after deleting its namespace. Finally,
+// it deletes the volume permanently.
+func TestUndelete(t *testing.T) {
+	parallel(t)
+	s := newLocalSpace(t)
+	s.startDatabase()
+	first := s.object("data-db-0")
+	s.kubectl("delete", "volumes.remora.dev", "data-db-0", "--wait=false")
+	s.until("the DeletionWaits event", func() bool { return len(s.eventsOf(s.name, "DeletionWaits")) > 0 })
+	s.waitForWrites(s.ready("db-0"))
+	s.stopDatabase()
+	s.until("the Volume to be deleted", func() bool { return s.object("data-db-0").UID == "" })
+	require.Contains(t, s.mustRemora("undelete"), first.ID())
+	s.mustRemora("undelete", "data-db-0")
+	s.requireRecovered(first.ID())
+
+	s.deleteNamespace()
+	s.createNamespace()
+	s.mustRemora("undelete", "data-db-0")
+	s.requireRecovered(first.ID())
 
 	require.NoError(t, s.setSpec("data-db-0", `{"reclaim":"Delete","keepFor":"1s"}`))
-	stop()
+	s.stopDatabase()
 	s.until("the volume key to be deleted", func() bool {
 		key := client.ObjectKey{Namespace: v1alpha1.KeysNamespace, Name: volume.KeySecret(first.ID())}
 		return apierrors.IsNotFound(s.k.objects.Get(t.Context(), key, &corev1.Secret{}))

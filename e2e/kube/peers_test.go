@@ -23,11 +23,12 @@ import (
 // TestClosedEgress drops packets from the pod to the keepers, as a NetworkPolicy would. An event
 // and doctor must both recommend a valid egress rule.
 func TestClosedEgress(t *testing.T) {
-	s := newFaultySpace(t)
+	parallel(t)
+	s := newLocalSpace(t)
 	p := s.startDatabase()
 	rule := "ip rule %s pref 10 from " + p.Status.PodIP + " ipproto tcp dport 9442 blackhole"
-	open := sync.OnceFunc(func() { s.inNode(p.Spec.NodeName, fmt.Sprintf(rule, "del")) })
-	s.inNode(p.Spec.NodeName, fmt.Sprintf(rule, "add"))
+	open := sync.OnceFunc(func() { s.nodeShell(p.Spec.NodeName, fmt.Sprintf(rule, "del")) })
+	s.nodeShell(p.Spec.NodeName, fmt.Sprintf(rule, "add"))
 	defer open()
 	closed := time.Now()
 	s.until("the event about unreachable peers", func() bool { return len(s.eventsOf(s.name, health.ReasonUnreachable)) > 0 })
@@ -46,11 +47,12 @@ func TestClosedEgress(t *testing.T) {
 // connections, and all outbound connections except to the ports that the pod's annotations exclude.
 // Replication must keep working.
 func TestMesh(t *testing.T) {
-	s := newFaultySpace(t)
+	parallel(t)
+	s := newLocalSpace(t)
 	p := s.startDatabase()
 	ports := p.Annotations["traffic.sidecar.istio.io/excludeOutboundPorts"]
 	require.Equal(t, ports, p.Annotations["config.linkerd.io/skip-outbound-ports"])
-	s.inNode(p.Spec.NodeName, fmt.Sprintf(`nsenter -t %s -n nft 'table ip mesh {
+	s.nodeShell(p.Spec.NodeName, fmt.Sprintf(`nsenter -t %s -n nft 'table ip mesh {
 chain in { type filter hook input priority 0; iifname "eth0" tcp flags syn / syn,ack drop; }
 chain out { type filter hook output priority 0; oifname "eth0" tcp dport != { %s } drop; }
 }'`, strings.Fields(s.processes(p, "remora")[0])[0], ports))
@@ -62,7 +64,8 @@ chain out { type filter hook output priority 0; oifname "eth0" tcp dport != { %s
 // TestUnauthorizedPeers checks that a keeper rejects and counts peers that are not members of a
 // volume, even if they have a valid cluster certificate and know the volume's IDs.
 func TestUnauthorizedPeers(t *testing.T) {
-	s := newFaultySpace(t)
+	parallel(t)
+	s := newLocalSpace(t)
 	p := s.startDatabase()
 	o, home, others := s.object("data-db-0"), p.Spec.NodeName, otherThan(p.Spec.NodeName)
 	keeperIP := s.readyPods("keeper")[others[0]].Status.PodIP

@@ -11,8 +11,9 @@ import (
 // TestPlainPods checks that, in a namespace with injection enabled, the webhook changes neither a
 // pod without Remora annotations nor a pod that opts out.
 func TestPlainPods(t *testing.T) {
+	parallel(t)
 	s := newSpace(t)
-	s.apply(`{apiVersion: v1, kind: Pod, metadata: {name: plain}, spec: {` + podSecurity + `, containers: [` + shell("app", "data", sqliteScript) + `],
+	s.apply(`{apiVersion: v1, kind: Pod, metadata: {name: plain}, spec: {` + podSecurity + `, containers: [` + idleContainer() + `],
 		volumes: [{name: data, emptyDir: {}}]}}`)
 	s.apply(`{apiVersion: v1, kind: Pod, metadata: {name: says-no, labels: {remora.dev/inject: "false"}, annotations: {remora.dev/volumes: data}},
 		spec: {` + podSecurity + `, containers: [` + writerContainer("data") + `], volumes: [{name: data, emptyDir: {}}]}}`)

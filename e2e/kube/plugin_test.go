@@ -15,7 +15,7 @@ import (
 // not create them.
 func TestPlugin(t *testing.T) {
 	s := newSpace(t)
-	s.apply(statefulSet("db", 1, writerContainer("data")))
+	s.apply(statefulSet("db", 1, busyWriter("data")))
 	p := s.ready("db-0")
 	s.waitForResume("db-0")
 	system := &space{t: t, k: s.k, name: "remora-system"}
@@ -56,8 +56,9 @@ func (s *space) pluginOn(node string) (name string) {
 // TestImage changes the sidecar's image in a running pod. The sidecar must restart, and the
 // application must see no error.
 func TestImage(t *testing.T) {
+	parallel(t)
 	s := newSpace(t)
-	s.apply(statefulSet("db", 1, writerContainer("data")))
+	s.apply(statefulSet("db", 1, busyWriter("data")))
 	p := s.ready("db-0")
 	require.Equal(t, "remora", p.Spec.InitContainers[0].Name)
 	s.waitForResume("db-0")
@@ -77,9 +78,10 @@ func TestImage(t *testing.T) {
 // TestOOM gets the sidecar OOM-killed by running a memory hog in its cgroup. The OOM killer kills
 // the hog next. The application must see no error.
 func TestOOM(t *testing.T) {
+	parallel(t)
 	s := newSpace(t)
 	s.class("e2e-limited", "{sidecar: {resources: {requests: {cpu: 50m, memory: 256Mi}, limits: {memory: 256Mi}}}}")
-	s.apply(strings.Replace(statefulSet("db", 1, writerContainer("data")), "data.remora.dev/size: 8Gi", "data.remora.dev/size: 8Gi, data.remora.dev/class: e2e-limited", 1))
+	s.apply(strings.Replace(statefulSet("db", 1, busyWriter("data")), "data.remora.dev/size: 8Gi", "data.remora.dev/size: 8Gi, data.remora.dev/class: e2e-limited", 1))
 	s.ready("db-0")
 	for range 3 {
 		p := s.ready("db-0")

@@ -25,6 +25,7 @@ func (s *space) waitForShippedLog(pod string, pointInTime time.Time) {
 // second workload starts from an earlier point in time of the first workload. A deleted namespace
 // is then restored with the latest writes of each pod.
 func TestPointInTimeRestore(t *testing.T) {
+	parallel(t)
 	b, s, pods := newBackup(t), newSpace(t), []string{"db-0", "db-1"}
 	s.backedClass(b, "ship: 1s, keepFor: 1s,")
 	s.applyBacked(database(2), s.name, "")
@@ -64,6 +65,7 @@ func TestPointInTimeRestore(t *testing.T) {
 // TestSlowRestore checks that a sidecar is not restarted during a restore that lasts as long as
 // -outage, and that its log is readable meanwhile.
 func TestSlowRestore(t *testing.T) {
+	parallel(t)
 	const delay = 8 * time.Second
 	b, s := newBackup(t), newSpace(t)
 	s.backedClass(b, "")

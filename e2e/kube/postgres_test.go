@@ -14,6 +14,7 @@ import (
 // TestPostgres runs PostgreSQL and pgbench in a StatefulSet and kills the sidecar under load.
 // Neither container may restart, and the server must not panic.
 func TestPostgres(t *testing.T) {
+	parallel(t)
 	s := newSpace(t)
 	container := func(name, script string) string {
 		return fmt.Sprintf(`{name: %s, image: %s, command: [sh, -c, %q], %s, env: [{name: PGHOST, value: /sock}, {name: PGUSER, value: app}],

@@ -3,7 +3,6 @@
 package kube
 
 import (
-	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -21,6 +20,7 @@ import (
 // error when either process of the sidecar container is killed. A deleted pod must leave no mount,
 // and its successor must find the data.
 func TestPrivileged(t *testing.T) {
+	parallel(t)
 	if *installed || *offline {
 		t.Skip("installs a second injector, which -installed and -offline do not")
 	}
@@ -41,7 +41,7 @@ func TestPrivileged(t *testing.T) {
 	s := stable.sibling("p", "remora.dev/privileged: allowed, pod-security.kubernetes.io/enforce: privileged")
 	s.kubectl("create", "rolebinding", "remora-pod", "--clusterrole=remora-pod", "--group=system:serviceaccounts:"+s.name)
 	below := strings.Replace(shell("below", "data", "set -e; echo hello >/data/f; trap 'exit 0' TERM; while :; do sleep 1; done"), "mountPath: /data}", "mountPath: /data, subPath: a/b}", 1)
-	s.apply(statefulSet("db", 1, writerContainer("data"), shell("sqlite", "data", sqliteScript), below))
+	s.apply(statefulSet("db", 1, busyWriter("data"), shell("sqlite", "data", sqliteScript), below))
 	first := s.ready("db-0")
 	require.Contains(t, first.Annotations["remora.dev/status"], `"mode":"privileged"`)
 	require.Contains(t, s.kubectl("exec", "db-0", "-c", "writer", "--", "cat", "/data/a/b/f"), "hello",
@@ -114,7 +114,7 @@ func (s *space) sibling(suffix, labels string) *space {
 	other := &space{t: s.t, k: s.k, name: s.name + "-" + suffix}
 	other.apply(fmt.Sprintf(`{apiVersion: v1, kind: Namespace, metadata: {name: %s, labels: {remora.dev/injection: enabled, remora.dev/revision: canary, %s}}}`, other.name, labels))
 	s.t.Cleanup(other.deleteNamespace)
-	other.until("service account", func() bool { _, err := other.try("get", "serviceaccount", "default"); return err == nil })
+	other.awaitServiceAccount()
 	return other
 }
 
@@ -159,7 +159,7 @@ func (s *space) installPrivileged(flags ...string) {
 	for _, flag := range append(flags, "--allow-image="+*remoraName+"-next") {
 		fmt.Fprintf(&more, "    - {op: add, path: /spec/template/spec/containers/0/args/-, value: %q}\n", flag)
 	}
-	dir := filepath.Join(s.k.root, "bin", "e2e-privileged")
+	dir := filepath.Join(s.k.root, "bin", "e2e-"+s.t.Name())
 	require.NoError(s.t, os.MkdirAll(dir, 0o755))
 	rbac, err := os.ReadFile(filepath.Join(s.k.root, "manifests/components/privileged/rbac.yaml"))
 	require.NoError(s.t, err)
@@ -175,15 +175,5 @@ patches:
     - {op: replace, path: /spec/template/spec/containers/0/args/1, value: --mode=privileged}
     - {op: replace, path: /spec/template/spec/containers/0/args/2, value: %q}
 %s`, name, tag, "--image="+*remoraName, more.String()), 0o644))
-	s.t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
-		defer cancel()
-		_, err := s.k.run(ctx, "", "delete", "-k", dir, "--ignore-not-found", "--timeout=240s")
-		require.NoError(s.t, err)
-		_, _ = s.k.run(ctx, "", "-n", "remora-system", "delete", "secret", "remora-webhook-canary-tls", "--ignore-not-found")
-	})
-	_, err = s.k.run(s.t.Context(), "", "apply", "--server-side", "--force-conflicts", "-k", dir)
-	require.NoError(s.t, err)
-	_, err = s.k.run(s.t.Context(), "", "-n", "remora-system", "rollout", "status", "deployment/remora-webhook-canary", "--timeout=240s")
-	require.NoError(s.t, err)
+	s.applyCanary(dir)
 }

@@ -143,8 +143,10 @@ func TestClaimedStatefulSet(t *testing.T) {
 // TestSharedClaim rolls a Deployment with the default strategy, so that its pods overlap on one node.
 // A bare pod holds a lock and writes to the same claim throughout, while the volume changes owners.
 func TestSharedClaim(t *testing.T) {
+	parallel(t)
 	for name, parameters := range map[string]string{"filesystem": "{}", "xfs": "{mode: block, fs: xfs}"} {
 		t.Run(name, func(t *testing.T) {
+			parallel(t)
 			s := newSpace(t)
 			s.apply(claim("web", s.storageClass("a", "parameters: "+parameters), "1Gi"))
 			s.apply(`{apiVersion: apps/v1, kind: Deployment, metadata: {name: web}, spec: {selector: {matchLabels: {app: web}}, template: ` +
@@ -183,6 +185,7 @@ func TestSharedClaim(t *testing.T) {
 
 // TestClaimsOutlivePods uses two claims together in a Job, and then separately on two nodes.
 func TestClaimsOutlivePods(t *testing.T) {
+	parallel(t)
 	s := newSpace(t)
 	both := `volumes: [{name: data, persistentVolumeClaim: {claimName: a}}, {name: b, persistentVolumeClaim: {claimName: b}}], restartPolicy: Never,`
 	s.apply(`{apiVersion: batch/v1, kind: Job, metadata: {name: init}, spec: {template: ` +
@@ -220,6 +223,7 @@ func TestClaimsOutlivePods(t *testing.T) {
 // TestAnnotatedToClaim grows an annotated volume while it is in use, and then turns it into a claim.
 // With the policy Retain, the data then survives the deletion of its namespace.
 func TestAnnotatedToClaim(t *testing.T) {
+	parallel(t)
 	s := newSpace(t)
 	p := s.startDatabase()
 	require.NoError(t, s.setSpec("data-db-0", fmt.Sprintf(`{"size":%d}`, 9<<30)))
@@ -244,6 +248,7 @@ func TestAnnotatedToClaim(t *testing.T) {
 
 // TestBadClaims checks that each unsupported request gets an event that names its cause.
 func TestBadClaims(t *testing.T) {
+	parallel(t)
 	s := newSpace(t)
 	with := func(name, field string) string {
 		return strings.Replace(claim(name, "remora", "1Gi"), "accessModes: [ReadWriteOnce]", field, 1)
@@ -289,6 +294,7 @@ csi: {driver: csi.remora.dev, volumeHandle: default/data-db-0/id}}}`)
 // TestClaimSnapshot restores a snapshot into a claim with another name, and, after the original claim
 // was deleted, into a claim with the same name.
 func TestClaimSnapshot(t *testing.T) {
+	parallel(t)
 	b, s := newBackup(t), newSpace(t)
 	s.backedClass(b, "")
 	class := s.storageClass("a", "parameters: {class: "+s.name+"}")

@@ -14,9 +14,10 @@ import (
 // TestRebuildRate scales a volume to three replicas at a low rebuild rate, and checks the progress
 // that the status shows. Raising the rate must speed up the rebuilds that are already running.
 func TestRebuildRate(t *testing.T) {
+	parallel(t)
 	// At the low rate, a rebuild takes longer than the test waits for it.
 	const contentMiB, lowMiB = 400, 1
-	s := newFaultySpace(t)
+	s := newLocalSpace(t)
 	s.apply(oneReplica(database(1)))
 	p := s.ready("db-0")
 	s.kubectl("exec", "db-0", "-c", "writer", "--", "tools", "fill", "/data", strconv.Itoa(contentMiB), "0")

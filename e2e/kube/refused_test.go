@@ -13,6 +13,7 @@ import (
 // TestRefused checks that invalid or forbidden volume settings are rejected at admission, with a
 // message that names the annotation.
 func TestRefused(t *testing.T) {
+	parallel(t)
 	s := newSpace(t)
 	pod := func(annotations string) string {
 		return barePod("p", "annotations: {remora.dev/volumes: data"+annotations+"}", "", writerContainer("data"))
@@ -44,6 +45,7 @@ func TestRefused(t *testing.T) {
 // TestNotOptedIn checks that, in a namespace without the injection label, no sidecar is injected
 // and the CSI driver refuses to mount a volume that a pod declares directly.
 func TestNotOptedIn(t *testing.T) {
+	parallel(t)
 	s := newSpace(t)
 	_, err := s.k.run(t.Context(), "", "label", "namespace", s.name, "remora.dev/injection-")
 	require.NoError(t, err)

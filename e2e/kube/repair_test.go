@@ -41,6 +41,7 @@ func (s *space) loseAndRepairCatalog(b *backup, claim string) {
 // TestCloneSurvivesACatalogRepair loses all pins on a snapshot while one claim is downloading it and
 // another has never been mounted, and then deletes the VolumeSnapshot.
 func TestCloneSurvivesACatalogRepair(t *testing.T) {
+	parallel(t)
 	b, s, _ := newSnapshotSpace(t)
 	class := s.immediate("now", "")
 	s.apply(claim("source", class, "1Gi"))

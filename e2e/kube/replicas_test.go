@@ -30,13 +30,28 @@ const lostAfter = 8 * time.Second
 
 var allNodes = []string{"n1", "n2", "n3"}
 
-// newFaultySpace is like newSpace, for tests that inject node faults. It restores all nodes and the
-// API server when the test ends.
-func newFaultySpace(t *testing.T) *space {
+// newLocalSpace is like newSpace, for tests that need the three nodes of `make cluster`, or their
+// files.
+func newLocalSpace(t *testing.T) *space {
 	if !here.own {
-		t.Skip("injects node faults, which needs the cluster of `make cluster`")
+		t.Skip("needs the nodes of `make cluster`")
 	}
 	s := newSpace(t)
+	s.waitForHealthyCluster()
+	return s
+}
+
+// newFaultySpace is like newSpace, for tests that inject node faults.
+func newFaultySpace(t *testing.T) *space {
+	s := newLocalSpace(t)
+	s.restoreNodesAfterTest()
+	return s
+}
+
+// restoreNodesAfterTest restores all nodes and the API server when the test ends.
+func (s *space) restoreNodesAfterTest() {
+	t := s.t
+	require.NoError(t, exclusive("a node fault"))
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 		defer cancel()
@@ -49,8 +64,6 @@ func newFaultySpace(t *testing.T) *space {
 		_, err = s.k.run(ctx, "", "-n", agentNamespace, "rollout", "status", "daemonset/hands", "--timeout=240s")
 		require.NoError(t, err)
 	})
-	s.waitForHealthyCluster()
-	return s
 }
 
 // waitForHealthyCluster waits until no node is tainted, all of Remora's pods are ready, and the two
@@ -88,14 +101,25 @@ func (s *space) clusterCommand(args ...string) {
 // inNode runs a shell script in a node's namespaces, without using the API server.
 func (s *space) inNode(node, script string) string {
 	s.t.Helper()
+	require.NoError(s.t, exclusive("a script on "+node))
+	return s.nodeShell(node, script)
+}
+
+// nodeShell is like inNode, for a script that affects only the test's own pods.
+func (s *space) nodeShell(node, script string) string {
+	s.t.Helper()
 	out, err := exec.Command(filepath.Join(s.k.root, "bin", "cluster"), "exec", node, "sh", "-c", script).CombinedOutput()
 	require.NoError(s.t, err, "%s", out)
 	return string(out)
 }
 
-// remora runs `kubectl remora`.
+// remora runs the plugin that `kubectl remora` would start.
 func (s *space) remora(args ...string) (string, error) {
-	return s.k.run(s.t.Context(), "", slices.Concat([]string{"remora"}, args, []string{"-n", s.name})...)
+	args = slices.Concat(args, []string{"-n", s.name})
+	if err := checkKubectl(args); err != nil {
+		return "", err
+	}
+	return s.k.runProgram(s.t.Context(), filepath.Join(s.k.root, "bin", "kubectl-remora"), "", args...)
 }
 
 func (s *space) mustRemora(args ...string) string {
@@ -266,7 +290,8 @@ func TestAPIWrites(t *testing.T) {
 // TestScaleReplicas scales the pods of a StatefulSet up and down, and then the replicas of a volume
 // that is in use.
 func TestScaleReplicas(t *testing.T) {
-	s := newFaultySpace(t)
+	parallel(t)
+	s := newLocalSpace(t)
 	s.apply(database(3))
 	for _, n := range []int{3, 5, 1, 0, 3} {
 		s.kubectl("scale", "statefulset/db", fmt.Sprint("--replicas=", n))
@@ -299,7 +324,8 @@ func TestScaleReplicas(t *testing.T) {
 // TestMoreCopies scales a volume from one replica to three while it is in use. Invalid changes must
 // be rejected, and a replica count that the cluster cannot satisfy must appear in the status.
 func TestMoreCopies(t *testing.T) {
-	s := newFaultySpace(t)
+	parallel(t)
+	s := newLocalSpace(t)
 	s.apply(oneReplica(database(1)))
 	p := s.ready("db-0")
 	s.inSync("data-db-0", 1)
@@ -327,7 +353,8 @@ func withClass(manifest, class string) string {
 // unused volumes must not prevent truncation of the shared journal, and both must be usable again
 // later.
 func TestSharedDirectory(t *testing.T) {
-	s := newFaultySpace(t)
+	parallel(t)
+	s := newLocalSpace(t)
 	all := barePod("p", annotated("data", "kept", "deleted"), "", shell("app", "data", "exec tools wait"),
 		shell("a", "kept", "cat /data/f; echo kept >/data/f; exec tools wait"),
 		shell("b", "deleted", "cat /data/f; echo deleted >/data/f; exec tools wait"))

@@ -39,6 +39,7 @@ func (b *backup) hideFirstPack(t *testing.T) *atomic.Bool {
 // TestRestoreWithLostPack follows the advice of each event: a failed restore keeps its pod from
 // starting empty, until the loss is accepted or the Volume is deleted.
 func TestRestoreWithLostPack(t *testing.T) {
+	parallel(t)
 	b, s := newBackup(t), newSpace(t)
 	hidden := b.hideFirstPack(t)
 	s.backedClass(b, "")

@@ -15,6 +15,7 @@ import (
 // and, through fsGroup, can write the files of a previous user. A sidecar restart must not apply
 // fsGroup again.
 func TestSizeAndFSGroup(t *testing.T) {
+	parallel(t)
 	s := newSpace(t)
 	volumes := []string{"data", "disk"}
 	pod := func(user int) string {
@@ -53,6 +54,7 @@ containers: [{name: app, image: %[2]s, args: [wait], %[3]s, volumeMounts: [{name
 // second, empty volume. It covers a pod that follows a deleted Job, and the second pod of a
 // Deployment.
 func TestClaimIsNotShared(t *testing.T) {
+	parallel(t)
 	s := newSpace(t)
 	const annotations = "annotations: {remora.dev/volumes: data, data.remora.dev/replaces: claim, data.remora.dev/size: 100Mi}"
 	claim := func(name string) string {
@@ -64,7 +66,7 @@ func TestClaimIsNotShared(t *testing.T) {
 	}
 	s.apply(`{apiVersion: batch/v1, kind: Job, metadata: {name: init}, spec: {` + template("init", "restartPolicy: Never,", "touch /data/f") + `}}`)
 	s.apply(`{apiVersion: apps/v1, kind: Deployment, metadata: {name: web}, spec: {strategy: {type: Recreate}, selector: {matchLabels: {app: web}}, ` +
-		template("web", "", "sleep 3600") + `}}`)
+		template("web", "", "exec tools wait") + `}}`)
 	s.kubectl("wait", "job/init", "--for=condition=Complete", "--timeout=3m")
 	s.kubectl("delete", "job", "init", "--cascade=foreground")
 	require.ErrorContains(t, s.tryApply(barePod("main", annotations, claim("init"), writerContainer("data"))),

@@ -77,14 +77,20 @@ const sharedSQLite = `until sqlite3 /data/db 'pragma journal_mode=wal; create ta
 while :; do echo "insert into t (pod, x) values ('$HOSTNAME', randomblob(500)); select last_insert_rowid();"; sleep 0.05; done |
 sqlite3 -bail -cmd '.timeout 60000' -cmd 'pragma synchronous=full' /data/db`
 
+// sharedClaim returns the manifest of the ReadWriteMany claim "shared".
+func (s *space) sharedClaim() string {
+	class := s.storageClass("shared", "volumeBindingMode: WaitForFirstConsumer, parameters: {sharing: node}")
+	return strings.Replace(claim("shared", class, "1Gi"), "ReadWriteOnce", "ReadWriteMany", 1)
+}
+
 // TestReadWriteMany starts two pods at once, which exercise the same files and the same SQLite database
-// while the serving pod is deleted. Then the pods of a Deployment lose their node.
+// while the serving pod is deleted.
 func TestReadWriteMany(t *testing.T) {
-	s := newFaultySpace(t)
+	parallel(t)
+	s := newLocalSpace(t)
 	fsx, seed := s.loadFsx(), time.Now().Unix()
 	t.Log("seed", seed)
-	class := s.storageClass("shared", "volumeBindingMode: WaitForFirstConsumer, parameters: {sharing: node}")
-	manifest := strings.Replace(claim("shared", class, "1Gi"), "ReadWriteOnce", "ReadWriteMany", 1)
+	manifest := s.sharedClaim()
 	for half, name := range []string{"a", "b"} {
 		lanes := strings.Replace(shell("fsx", "data", fmt.Sprint("exec fsx worker sharelanes /data ", seed, half)), toolsImage, fsx, 1)
 		manifest += "\n---\n" + barePod(name, "", usesClaim("shared"), shell("sqlite", "data", sharedSQLite), lanes)
@@ -114,9 +120,13 @@ func TestReadWriteMany(t *testing.T) {
 	s.apply(barePod("selected", "", usesClaim("shared")+selectNode(otherThan(node)[0]), idleContainer()))
 	s.awaitEvent("forced", "VolumeBusy", "only pods on that node can share it")
 	s.awaitEvent("selected", "VolumeBusy", "must run on one node")
-	s.kubectl("delete", "pod", "forced", "selected")
-	s.kubectl("delete", "pod", guest)
+}
 
+// TestReadWriteManyNodeLost powers off the node of a Deployment's pods, which must move together and
+// find the rows that each of them has committed.
+func TestReadWriteManyNodeLost(t *testing.T) {
+	s := newFaultySpace(t)
+	s.apply(s.sharedClaim())
 	s.apply(tolerateNodeLoss(`{apiVersion: apps/v1, kind: Deployment, metadata: {name: web}, spec: {replicas: 3,
 selector: {matchLabels: {app: web}}, template: ` + claimTemplate("web", usesClaim("shared"), idleContainer()) + "}}"))
 	together := func(not string) (node string) {
@@ -130,9 +140,12 @@ selector: {matchLabels: {app: web}}, template: ` + claimTemplate("web", usesClai
 		})
 		return node
 	}
-	node = together("")
+	node := together("")
+	for _, pod := range strings.Fields(s.kubectl("get", "pods", "-o", "name")) {
+		s.inPod(pod, `sqlite3 /data/db "pragma journal_mode=wal; create table if not exists t (pod); insert into t values ('$HOSTNAME')"`)
+	}
 	s.inSync(s.bound("shared"), 3)
 	s.clusterCommand("node-kill", node)
 	together(node)
-	require.Equal(t, "ok\n", s.inPod("deployment/web", "sqlite3 /data/db 'pragma integrity_check'"))
+	require.Equal(t, "ok\n3\n", s.inPod("deployment/web", "sqlite3 /data/db 'pragma integrity_check; select count(distinct pod) from t'"))
 }

@@ -42,6 +42,7 @@ func (s *space) applyBacked(manifest, class, from string) {
 
 func (s *space) createNamespace() {
 	s.apply(fmt.Sprintf(`{apiVersion: v1, kind: Namespace, metadata: {name: %s, labels: {remora.dev/injection: enabled}}}`, s.name))
+	s.awaitServiceAccount()
 }
 
 func (s *space) allowHooks() {
@@ -74,6 +75,7 @@ func (s *space) snapshotIn(name string, phase v1alpha1.SnapshotPhase) v1alpha1.S
 // TestNamespaceRestore deletes a namespace with its volumes, and restores both pods of a
 // StatefulSet with one annotation. Another namespace must not be able to restore the snapshots.
 func TestNamespaceRestore(t *testing.T) {
+	parallel(t)
 	b, s := newBackup(t), newSpace(t)
 	s.backedClass(b, "keepFor: 1s,")
 	s.applyBacked(database(2), s.name, "")

@@ -14,8 +14,9 @@ import (
 // Neither may see an error while the sidecar is killed repeatedly. After the pod is deleted, its
 // successor must find all the data.
 func TestStatefulSet(t *testing.T) {
+	parallel(t)
 	s := newSpace(t)
-	s.apply(statefulSet("db", 1, writerContainer("data"), shell("sqlite", "data", sqliteScript)))
+	s.apply(statefulSet("db", 1, busyWriter("data"), shell("sqlite", "data", sqliteScript)))
 	s.ready("db-0")
 	for i := range *kills {
 		s.restartSidecar("db-0")
@@ -39,6 +40,7 @@ func TestStatefulSet(t *testing.T) {
 // half a minute. Once the sidecar resumes, the pod must become ready again, and its application
 // must have seen no error.
 func TestReadiness(t *testing.T) {
+	parallel(t)
 	s := newSpace(t)
 	s.apply(barePod("p", annotated("data"), "", writerContainer("data")))
 	p := s.ready("p")

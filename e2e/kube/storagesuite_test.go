@@ -178,6 +178,7 @@ func TestExternalStorage(t *testing.T) {
 // TestExclusiveClaim replaces a case of the suite that cannot pass with an init container. A second
 // pod on the node of a ReadWriteOncePod claim must not start until the first pod is deleted.
 func TestExclusiveClaim(t *testing.T) {
+	parallel(t)
 	s := newSpace(t)
 	s.apply(strings.Replace(claim("only", "remora", "1Gi"), "ReadWriteOnce", "ReadWriteOncePod", 1))
 	app := shell("app", "data", "echo $HOSTNAME >>/data/pods; exec tools wait")

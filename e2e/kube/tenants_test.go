@@ -52,7 +52,8 @@ func (s *space) scrape(address, token string) (code int, body string) {
 // TestBudget checks that annotated volumes and claims share their namespace's budget, and that only
 // an authorized client learns of the namespace from the metrics.
 func TestBudget(t *testing.T) {
-	s := newFaultySpace(t)
+	parallel(t)
+	s := newLocalSpace(t)
 	s.annotateNamespace(v1alpha1.AnnotationBudget, "10Gi")
 	p := s.startDatabase() // 8Gi
 	class := s.storageClass("now", "volumeBindingMode: Immediate")

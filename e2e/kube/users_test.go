@@ -53,6 +53,7 @@ func (s *space) uncordon(node string) {
 // TestRollout restarts a StatefulSet, scales it to zero and back, and force-deletes a pod, so that
 // the successor starts while the old pod still writes. Each new pod must find all synced records.
 func TestRollout(t *testing.T) {
+	parallel(t)
 	s := newSpace(t)
 	s.apply(statefulSet("db", 2, writerContainer("data")))
 	names := []string{"db-0", "db-1"}
@@ -92,6 +93,7 @@ func TestRollout(t *testing.T) {
 // volume two owners. When scaled to two, each pod must get its own volume. A new pod must reuse the
 // volume of a removed pod.
 func TestScale(t *testing.T) {
+	parallel(t)
 	s := newSpace(t)
 	web := `{apiVersion: apps/v1, kind: Deployment, metadata: {name: web}, spec: {replicas: 1,%s selector: {matchLabels: {app: web}}, template: ` +
 		podTemplate("{app: web}", writerContainer("data")) + `}}`
@@ -130,6 +132,7 @@ func TestScale(t *testing.T) {
 // TestDaemonSet checks that each pod of a DaemonSet gets a volume for its node, which the next pod
 // on that node reuses.
 func TestDaemonSet(t *testing.T) {
+	parallel(t)
 	s := newSpace(t)
 	s.apply(`{apiVersion: apps/v1, kind: DaemonSet, metadata: {name: log}, spec: {selector: {matchLabels: {app: log}}, template: ` +
 		podTemplate("{app: log}", writerContainer("data")) + `}}`)
@@ -160,6 +163,7 @@ func TestDaemonSet(t *testing.T) {
 // scheduled to the node with the data. The test also covers the engine "local", which has no
 // sidecar.
 func TestPodOnWrongNode(t *testing.T) {
+	parallel(t)
 	s := newSpace(t)
 	s.class("e2e-local", "{engine: local}")
 	nodes := strings.Fields(s.kubectl("get", "nodes", "-o", "jsonpath={.items[*].metadata.name}"))
@@ -210,14 +214,14 @@ func (s *space) class(name, spec string) {
 func (s *space) waitForEventOn(of, reason string) {
 	s.t.Helper()
 	s.until("event "+reason+" on "+of, func() bool {
-		out, err := s.try("get", "events", "--field-selector=involvedObject.name="+of+",reason="+reason, "-o", "name")
-		return err == nil && out != ""
+		return slices.ContainsFunc(s.eventsOf(s.name, reason), func(e corev1.Event) bool { return e.InvolvedObject.Name == of })
 	})
 }
 
 // TestKubectl checks that `kubectl cp` copies files into and out of a volume. A `kubectl debug`
 // container must be able to mount the volume, but not the sidecar's private volumes.
 func TestKubectl(t *testing.T) {
+	parallel(t)
 	s := newSpace(t)
 	s.apply(barePod("p", annotated("data"), "", writerContainer("data")))
 	s.ready("p")

@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -21,14 +22,39 @@ import (
 	"github.com/remora-storage/remora/e2e/cluster/binaries"
 )
 
+// snapshotController is the one snapshot-controller that concurrent tests share.
+var snapshotController struct {
+	sync.Mutex
+	users int
+	cmd   *exec.Cmd
+}
+
 // startSnapshotController installs the VolumeSnapshot CRDs and the default VolumeSnapshotClass, and runs
 // Kubernetes' snapshot-controller on this machine. Call it before creating any namespace, because a
 // namespace with VolumeSnapshots cannot be deleted without that controller.
 func startSnapshotController(t *testing.T) {
+	c := &snapshotController
+	c.Lock()
+	defer c.Unlock()
+	if c.users == 0 {
+		c.cmd = runSnapshotController(t)
+	}
+	c.users++
+	t.Cleanup(func() {
+		c.Lock()
+		defer c.Unlock()
+		if c.users--; c.users == 0 {
+			_, _ = c.cmd.Process.Kill(), c.cmd.Wait()
+		}
+	})
+}
+
+func runSnapshotController(t *testing.T) *exec.Cmd {
 	program, crds, err := binaries.Snapshotter(t.Context(), os.Stderr)
 	require.NoError(t, err)
 	s := &space{t: t, k: here, name: "default"}
-	s.kubectl("apply", "--server-side", "-k", crds)
+	_, err = here.runProgram(t.Context(), here.kubectl, "", "apply", "--server-side", "-k", crds)
+	require.NoError(t, err)
 	s.until("the VolumeSnapshot CRDs", func() bool {
 		_, err := s.try("apply", "-f", filepath.Join(here.root, "manifests", "volumesnapshotclass.yaml"))
 		return err == nil
@@ -36,14 +62,14 @@ func startSnapshotController(t *testing.T) {
 	controller := exec.Command(program, "--kubeconfig="+here.config, "--kube-api-qps=50", "--retry-interval-max=5s")
 	controller.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	require.NoError(t, controller.Start())
-	t.Cleanup(func() { _, _ = controller.Process.Kill(), controller.Wait() })
+	return controller
 }
 
 // newSnapshotSpace returns a namespace, and a StorageClass whose VolumeClass has a bucket. The classes
 // and the bucket outlive the namespace, whose deletion needs them.
 func newSnapshotSpace(t *testing.T) (_ *backup, _ *space, storageClass string) {
 	startSnapshotController(t)
-	b, s := newBackup(t), newFaultySpace(t)
+	b, s := newBackup(t), newLocalSpace(t)
 	s.backedClass(b, "keepFor: 0s,")
 	storageClass = s.storageClass("backed", "volumeBindingMode: WaitForFirstConsumer, parameters: {class: "+s.name+"}")
 	return b, s.neighbor("app"), storageClass
@@ -91,6 +117,7 @@ func (s *space) mount(claim string) *corev1.Pod {
 // TestVolumeSnapshots restores snapshots of a claim that is new, in use and unused. Their sources are
 // deleted between the binding and the first mount, and the bucket ends up empty.
 func TestVolumeSnapshots(t *testing.T) {
+	parallel(t)
 	b, s, _ := newSnapshotSpace(t)
 	s.kubectl("apply", "--dry-run=server", "-f", filepath.Join(here.root, "examples", "clone.yaml"))
 	class := s.immediate("now", "")
@@ -131,8 +158,35 @@ func TestVolumeSnapshots(t *testing.T) {
 	s.awaitEvent(s.bound("used"), "ColdDataRecalled", "no longer depends on the bucket")
 }
 
+// TestImportedSnapshot does what backup tools do. It retains the content of a VolumeSnapshot, deletes
+// the namespace and all snapshot objects, and restores from a new content with the recorded handle.
+func TestImportedSnapshot(t *testing.T) {
+	parallel(t)
+	b, s, class := newSnapshotSpace(t)
+	s.apply(claim("data", class, "1Gi"))
+	s.mount("data")
+	sum := s.writeRandom("data", "/data/file", 8)
+	s.volumeSnapshot("backup", "data")
+	content := "volumesnapshotcontent/" + s.kubectl("get", "volumesnapshot/backup", "-o=jsonpath={.status.boundVolumeSnapshotContentName}")
+	handle := s.kubectl("patch", content, "--type=merge", "-p", `{"spec":{"deletionPolicy":"Retain"}}`, "-o=jsonpath={.status.snapshotHandle}")
+	s.kubectl("delete", "volumesnapshot/backup", content, "--timeout=2m")
+	s.deleteNamespace()
+
+	s.createNamespace()
+	s.apply(fmt.Sprintf(`{apiVersion: snapshot.storage.k8s.io/v1, kind: VolumeSnapshotContent, metadata: {name: %s}, spec: {
+driver: csi.remora.dev, deletionPolicy: Delete, source: {snapshotHandle: %q}, volumeSnapshotRef: {namespace: %[1]s, name: backup}}}`,
+		s.name, handle))
+	s.apply(volumeSnapshot("backup", "volumeSnapshotContentName: "+s.name))
+	s.apply(fromSnapshot(claim("data", class, "1Gi"), "backup"))
+	s.mount("data")
+	require.Equal(t, sum, s.readDirect("data", "/data/file"))
+	s.kubectl("delete", "volumesnapshot/backup", "--timeout=2m")
+	s.until("the snapshot to leave the bucket", func() bool { return len(b.packs(t)) == 0 })
+}
+
 // TestFreshCloneMoves replaces the pod of a clone during the download with one that needs another node.
 func TestFreshCloneMoves(t *testing.T) {
+	parallel(t)
 	b, s, class := newSnapshotSpace(t)
 	s.apply(claim("source", class, "1Gi"))
 	s.mount("source")
@@ -152,6 +206,7 @@ func TestFreshCloneMoves(t *testing.T) {
 
 // TestBadDataSources checks that each mistake leaves its claim unbound, with an event that names it.
 func TestBadDataSources(t *testing.T) {
+	parallel(t)
 	_, s, _ := newSnapshotSpace(t)
 	class, block, plain := s.immediate("now", ""), s.immediate("block", "mode: block"), s.storageClass("plain", "")
 	s.apply(claim("source", class, "2Gi"))

@@ -28,7 +28,8 @@ func (s *space) awaitFindings(patterns ...string) (out string) {
 // TestDoctorExplainsWaitingPods starts pods that wait for different causes, some of which are not
 // Remora's, and follows some of the advice.
 func TestDoctorExplainsWaitingPods(t *testing.T) {
-	s := newFaultySpace(t)
+	parallel(t)
+	s := newLocalSpace(t)
 	claimPod := func(name, claim, more string) { s.apply(barePod(name, "", usesClaim(claim)+more, idleContainer())) }
 	waitsForClaim := func(name, manifest string) { s.apply(manifest); claimPod(name, name, "") }
 	s.apply(claim("shared", "remora", "100Mi"))
@@ -110,6 +111,7 @@ func TestDoctorExplainsOutages(t *testing.T) {
 
 // TestSettingsNotInEffect changes a class under running pods, and labels a namespace too late.
 func TestSettingsNotInEffect(t *testing.T) {
+	parallel(t)
 	s := newSpace(t)
 	s.kubectl("label", "namespace", s.name, "remora.dev/injection-")
 	s.apply(barePod("early", annotated("data"), "volumes: [{name: data, emptyDir: {}}],", idleContainer()))

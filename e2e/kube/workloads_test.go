@@ -3,14 +3,13 @@
 package kube
 
 import (
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 // restricted and podSecurity are the container and pod security contexts that the Pod Security
@@ -22,8 +21,13 @@ const (
 		"fsGroupChangePolicy: OnRootMismatch, seccompProfile: {type: RuntimeDefault}}"
 )
 
-// writerContainer returns a container that runs `tools writer` on the given volume.
+// busyWriter is like writerContainer, for tests whose kills should interrupt a call.
+func busyWriter(volume string) string { return writerContainer(volume, "-pause", "2ms") }
+
+// writerContainer returns a container that runs `tools writer` on the given volume. Unless args has
+// another -pause, the writer leaves most of the CPU to other tests.
 func writerContainer(volume string, args ...string) string {
+	args = append([]string{"-pause", "50ms"}, args...)
 	return fmt.Sprintf(`{name: writer, image: %s, args: [writer, /data%s], %s, volumeMounts: [{name: %s, mountPath: /data}]}`,
 		toolsImage, prefixed(args), restricted, volume)
 }
@@ -46,7 +50,7 @@ const sqliteScript = `set -e
 if [ -e /data/db ]; then r=$(sqlite3 /data/db 'pragma integrity_check'); echo "check: $r"; [ "$r" = ok ]; fi
 sqlite3 /data/db 'pragma journal_mode=wal; create table if not exists t (n integer primary key, x blob)'
 trap 'echo stopped; exit 0' TERM
-while :; do sqlite3 -bail /data/db 'pragma synchronous=full; insert into t (x) values (randomblob(500)); select max(n) from t' >/tmp/n; done`
+while :; do sqlite3 -bail /data/db 'pragma synchronous=full; insert into t (x) values (randomblob(500)); select max(n) from t' >/tmp/n; sleep 0.02; done`
 
 // annotated returns the annotations of a pod with the given Remora volumes.
 func annotated(volumes ...string) string {
@@ -80,7 +84,7 @@ func barePod(name, annotations, more string, containers ...string) string {
 // resumed returns the number of records that a pod's writer found at startup, or -1 if the writer
 // has not logged that yet.
 func (s *space) resumed(pod string) int {
-	out, err := s.try("logs", pod, "-c", "writer")
+	out, err := s.tryLogs(pod, "writer")
 	if err != nil {
 		return -1
 	}
@@ -102,12 +106,10 @@ func (s *space) waitForResume(pod string) (n int) {
 func (s *space) podOf(label string, not ...string) (name string) {
 	s.t.Helper()
 	s.until("a pod of "+label, func() bool {
-		out, err := s.try("get", "pods", "-l", label, "-o", "json")
+		list, err := s.k.core.Pods(s.name).List(s.t.Context(), metav1.ListOptions{LabelSelector: label})
 		if err != nil {
 			return false
 		}
-		var list corev1.PodList
-		require.NoError(s.t, json.Unmarshal([]byte(out), &list))
 		var names []string
 		for _, p := range list.Items {
 			if p.DeletionTimestamp == nil && !slices.Contains(not, p.Name) {
@@ -126,6 +128,7 @@ func (s *space) podOf(label string, not ...string) (name string) {
 // TestDeployment checks that a rollout with the strategy Recreate gives the new pod the old pod's
 // volume.
 func TestDeployment(t *testing.T) {
+	parallel(t)
 	s := newSpace(t)
 	s.apply(`{apiVersion: apps/v1, kind: Deployment, metadata: {name: web}, spec: {replicas: 1, strategy: {type: Recreate}, selector: {matchLabels: {app: web}},
 		template: ` + podTemplate("{app: web}", writerContainer("data")) + `}}`)
@@ -141,6 +144,7 @@ func TestDeployment(t *testing.T) {
 // TestJob checks that a Job completes even though its sidecar never exits by itself. The second run
 // of a CronJob must find the data of the first run.
 func TestJob(t *testing.T) {
+	parallel(t)
 	s := newSpace(t)
 	spec := `{template: {metadata: {` + annotated("data") + `}, spec: {restartPolicy: Never, ` + podSecurity + `, volumes: [{name: data, emptyDir: {}}], containers: [` +
 		writerContainer("data", "-records", `"100"`) + `]}}}`
@@ -158,9 +162,10 @@ func TestJob(t *testing.T) {
 // TestBarePod checks that a pod with two volumes finds its data after it is deleted and recreated,
 // and that its init container can use a volume.
 func TestBarePod(t *testing.T) {
+	parallel(t)
 	s := newSpace(t)
 	pod := barePod("p", annotated("data", "logs"), "initContainers: ["+shell("prepare", "data", "echo prepared >> /data/prepared")+"],",
-		writerContainer("data"), shell("other", "logs", "cat /data/mark; echo first > /data/mark; sleep 100000"))
+		writerContainer("data"), shell("other", "logs", "cat /data/mark; echo first > /data/mark; exec tools wait"))
 	s.apply(pod)
 	s.ready("p")
 	require.Zero(t, s.waitForResume("p"))

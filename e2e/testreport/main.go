@@ -2,6 +2,7 @@
 //
 //	testreport run FILE        summarizes one run, given as the output of go test -json
 //	testreport all FILE...     fails unless every test that -short deferred has passed in some run
+//	testreport durations FILE  records the durations of a run of e2e/kube, which balance its shards
 //	testreport long packages   lists the packages with tests that call longtest.Skip
 //	testreport long pattern    prints the -run pattern that selects those tests
 //
@@ -39,6 +40,12 @@ func run(out io.Writer, args []string, strict bool) error {
 			return err
 		}
 		return results.checkAll(out)
+	case len(args) == 2 && args[0] == "durations":
+		results, err := readResults(args[1:])
+		if err != nil {
+			return err
+		}
+		return results.updateDurations(".")
 	case len(args) == 2 && args[0] == "long" && (args[1] == "packages" || args[1] == "pattern"):
 		packages, tests, err := findLongTests(os.DirFS("."))
 		if err != nil {
@@ -51,5 +58,5 @@ func run(out io.Writer, args []string, strict bool) error {
 		}
 		return err
 	}
-	return errors.New("usage: testreport run FILE | all FILE... | long packages | long pattern")
+	return errors.New("usage: testreport run FILE | all FILE... | durations FILE | long packages | long pattern")
 }
