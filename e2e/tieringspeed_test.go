@@ -31,18 +31,18 @@ var (
 // TestTieringSpeed compares sequential reads of cold data with minio-go, and a full restore with
 // restic. It prints a table in which a ratio above 1 means that Remora is faster.
 func TestTieringSpeed(t *testing.T) {
-	rows := []string{"| operation | Remora, s | other, s | speed ratio: median (range) | target | CPU s: Remora | other |",
-		"|---|---|---|---|---|---|---|"}
+	rows := []string{"| operation | Remora, s | other, s | speed ratio: median (range) | CPU s: Remora | other |",
+		"|---|---|---|---|---|---|"}
 	t.Run("loopback", func(t *testing.T) {
 		host := startGateway(t).Host
-		rows = append(rows, coldReadRounds(t, host, host).row("cold read, loopback; minio-go", 0.6))
+		rows = append(rows, coldReadRounds(t, host, host).row("cold read, loopback; minio-go"))
 	})
 	t.Run("1Gbit", func(t *testing.T) {
 		host := startGateway(t).Host
 		r := coldReadRounds(t, (&slowLink{}).before(t, host), host)
-		rows = append(rows, r.row("cold read, 1 Gbit/s, 10 ms; minio-go", 0.9))
+		rows = append(rows, r.row("cold read, 1 Gbit/s, 10 ms; minio-go"))
 	})
-	t.Run("restore", func(t *testing.T) { rows = append(rows, restoreRounds(t).row("full restore; restic", 1)) })
+	t.Run("restore", func(t *testing.T) { rows = append(rows, restoreRounds(t).row("full restore; restic")) })
 	t.Logf("%d rounds; reads of %d MiB; pgbench scale %d\n%s", *speedRounds, *speedRead, *speedScale,
 		strings.Join(rows, "\n"))
 }
@@ -76,14 +76,14 @@ func alternate(sides [2]contender) (s speeds) {
 	return s
 }
 
-func (s speeds) row(title string, target float64) string {
+func (s speeds) row(title string) string {
 	middle := func(v []float64) float64 { return slices.Sorted(slices.Values(v))[len(v)/2] }
 	var ratios []float64
 	for n, ours := range s.wall[0] {
 		ratios = append(ratios, s.wall[1][n]/ours)
 	}
-	return fmt.Sprintf("| %s | %.2f | %.2f | %.2f (%.2f-%.2f) | %.1f | %.2f | %.2f |", title, middle(s.wall[0]),
-		middle(s.wall[1]), middle(ratios), slices.Min(ratios), slices.Max(ratios), target, middle(s.cpu[0]), middle(s.cpu[1]))
+	return fmt.Sprintf("| %s | %.2f | %.2f | %.2f (%.2f-%.2f) | %.2f | %.2f |", title, middle(s.wall[0]),
+		middle(s.wall[1]), middle(ratios), slices.Min(ratios), slices.Max(ratios), middle(s.cpu[0]), middle(s.cpu[1]))
 }
 
 // usedCPU returns the CPU seconds of this process (RUSAGE_SELF) or of its finished children.

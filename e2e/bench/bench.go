@@ -50,7 +50,8 @@ type bench struct {
 //     alternates between rounds.
 //  5. It records the memory usage again, writes the report and stops everything that it started.
 //
-// A workload that fails is reported and then skipped. The other workloads continue.
+// A workload that fails is reported and then skipped. The other workloads continue. Run returns an
+// error if a workload has failed, or if a row has missed the goal that the report shows.
 func Run(ctx context.Context, cfg Config) (err error) {
 	b := &bench{cfg: cfg, logf: func(format string, args ...any) { _, _ = fmt.Fprintf(cfg.Log, format+"\n", args...) }}
 	if err := b.makeDir(); err != nil {
@@ -79,7 +80,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	if err := report.write(cfg); err != nil {
 		return err
 	}
-	return failed
+	return errors.Join(failed, report.missed())
 }
 
 func (b *bench) makeDir() error {

@@ -40,7 +40,7 @@ func TestDiskOf(t *testing.T) {
 func TestReportRows(t *testing.T) {
 	r := Report{Started: time.Now(), Rounds: 3, Sides: [2]string{"plain", "remora"}, Samples: map[string][]sample{}}
 	r.workloads = []workload{{name: "w", rows: []row{
-		{metric: "iops", title: "writes", unit: "IOPS", goal: 0.6},
+		{metric: "iops", title: "writes", unit: "IOPS"},
 		{metric: "cpu_us", title: "CPU", unit: "us", volumeOnly: true, limit: 50},
 		{metric: "none", title: "never measured"},
 	}}}
@@ -59,7 +59,7 @@ func TestReportRows(t *testing.T) {
 	var out bytes.Buffer
 	require.NoError(t, r.table(&out))
 	require.Contains(t, out.String(), "0.50")
-	require.Regexp(t, `>= 0\.60 *\| no `, out.String())
+	require.NoError(t, r.missed())
 	require.Regexp(t, `<= 50 *\| yes `, out.String())
 }
 
@@ -73,7 +73,7 @@ func TestAnotherBuild(t *testing.T) {
 	require.ErrorContains(t, err, "binary:PATH")
 	r := Report{Rounds: 1, Sides: [2]string{"other", "remora"}, Samples: map[string][]sample{}, minRatio: 0.97}
 	r.workloads = []workload{{name: "w", rows: []row{
-		{metric: "iops", goal: 0.6}, {metric: "cpu_us", volumeOnly: true, limit: 50},
+		{metric: "iops"}, {metric: "cpu_us", volumeOnly: true, limit: 50},
 	}}}
 	r.add("w", "other", sample{"iops": 100, "cpu_us": 60})
 	r.add("w", "remora", sample{"iops": 96, "cpu_us": 60})
@@ -82,6 +82,7 @@ func TestAnotherBuild(t *testing.T) {
 	require.Equal(t, [2]string{">= 0.97", "no"}, [2]string{goal, met})
 	goal, _ = r.Rows[1].verdict()
 	require.Empty(t, goal, "CPU time is not compared")
+	require.EqualError(t, r.missed(), "w iops: missed the goal >= 0.97")
 }
 
 func TestWorkloadNamesAreUnique(t *testing.T) {

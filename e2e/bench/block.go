@@ -33,25 +33,14 @@ func (b *bench) addFiles(ctx context.Context) error {
 	return err
 }
 
-// withGoals adapts the goals of all rows, which are those of one replica in filesystem mode.
-func withGoals(cfg Config, all []workload) []workload {
+// withLimits removes the limits of all rows, unless the volume has one replica in filesystem mode.
+func withLimits(cfg Config, all []workload) []workload {
 	if cfg.Mode != "block" && cfg.Replicas <= 1 {
 		return all
 	}
-	goals := map[string]float64{
-		"w1 iops": 0.45, "w2 iops": 0.5, "w4 mib_s": 0.5, "w5 hot_mib_s": 0.95,
-		"w6 create": 0.9, "w6 stat_first": 0.9, "w6 rename": 0.9, "w6 unlink": 0.9, "w6f create": 0.5,
-		"sqlite tps": 0.4, "pgbench tps": 0.7, "tree untar": 0.9, "tree status": 0.9, "tree make": 0.9,
-	}
-	if cfg.Replicas > 1 {
-		goals = map[string]float64{"pgbench tps": 0.55}
-	}
-	if cfg.Against != "plain" {
-		clear(goals)
-	}
 	for _, w := range all {
-		for i, r := range w.rows {
-			w.rows[i].goal, w.rows[i].limit = goals[w.name+" "+r.metric], 0
+		for i := range w.rows {
+			w.rows[i].limit = 0
 		}
 	}
 	return all

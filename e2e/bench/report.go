@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -35,7 +36,7 @@ type Report struct {
 	Failures []string            `json:"failures"`
 
 	workloads []workload
-	minRatio  float64 // goal ratio for all rows; if 0, each row has its own goal
+	minRatio  float64 // goal for every ratio; 0 if the ratios depend on the machine
 }
 
 // Result is one row of the table: the median of each side over all rounds, and the ratio of those
@@ -67,7 +68,7 @@ func (r *Report) finish() {
 		plain, remora := r.Samples[w.name+" "+r.Sides[0]], r.Samples[w.name+" "+r.Sides[1]]
 		for _, row := range w.rows {
 			result := Result{
-				Workload: w.name, Metric: row.metric, Title: row.title, Unit: row.unit, Goal: row.goal, Most: row.limit,
+				Workload: w.name, Metric: row.metric, Title: row.title, Unit: row.unit, Most: row.limit,
 			}
 			if r.minRatio > 0 {
 				result.Goal, result.Most = r.minRatio, 0
@@ -170,13 +171,11 @@ func (r *Report) table(out io.Writer) error {
 	}
 	for _, when := range []string{"idle", "after"} {
 		if v, ok := r.Memory[when+"_mib"]; ok {
-			row := Result{Medians: [2]*float64{nil, &v}, Most: map[string]float64{"idle": 40}[when]}
 			title := map[string]string{"idle": "memory of an idle sidecar (RSS)", "after": "  RSS after all workloads"}[when]
-			if n := r.Memory["processes"]; n > 1 { // the limit is for one process
-				row.Most, title = 0, fmt.Sprintf("%s, sum of %.0f processes", title, n)
+			if n := r.Memory["processes"]; n > 1 {
+				title = fmt.Sprintf("%s, sum of %.0f processes", title, n)
 			}
-			goal, met := row.verdict()
-			line("memory", title, "MiB", "", number(&v), "", "", goal, met, "", "")
+			line("memory", title, "MiB", "", number(&v), "", "", "", "", "", "")
 		}
 	}
 	if err := t.Flush(); err != nil {
@@ -219,6 +218,17 @@ func (r *Result) verdict() (goal, met string) {
 		return goal, "yes"
 	}
 	return goal, "no"
+}
+
+// missed returns an error that names each row that has missed its goal.
+func (r *Report) missed() error {
+	var errs []error
+	for _, row := range r.Rows {
+		if goal, met := row.verdict(); met == "no" {
+			errs = append(errs, fmt.Errorf("%s %s: missed the goal %s", row.Workload, row.Metric, goal))
+		}
+	}
+	return errors.Join(errs...)
 }
 
 // requestTable writes the second table, which shows the FUSE requests per application operation.

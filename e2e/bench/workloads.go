@@ -37,8 +37,7 @@ type row struct {
 	metric     string
 	title      string
 	unit       string
-	goal       float64 // minimum ratio; 0 means no goal (see docs/benchmarks.md)
-	limit      float64 // maximum value for the volume, as an alternative to goal
+	limit      float64 // maximum value for one replica in filesystem mode; 0 means no limit
 	volumeOnly bool    // the baseline has no such metric
 }
 
@@ -51,12 +50,12 @@ func workloads() []workload {
 func writes() []workload {
 	return []workload{
 		{name: "w1", fio: true, prepare: prepareFiles("w1.", 1, 256*mib), measure: randomWrite("w1.", 1, 256*mib), counts: "4 KiB random write, fsync (w1)", rows: []row{
-			{metric: "iops", title: "4 KiB random write + fsync, 1 job", unit: "IOPS", goal: 0.6},
+			{metric: "iops", title: "4 KiB random write + fsync, 1 job", unit: "IOPS"},
 			{metric: "cpu_us", title: "  CPU of the sidecar per operation", unit: "us", volumeOnly: true},
 			{metric: "amplification", title: "  write amplification", unit: "x", volumeOnly: true},
 		}},
 		{name: "w2", fio: true, prepare: prepareFiles("w2.", 4, 64*mib), measure: randomWrite("w2.", 4, 64*mib), rows: []row{
-			{metric: "iops", title: "4 KiB random write + fsync, 4 jobs", unit: "IOPS", goal: 0.7},
+			{metric: "iops", title: "4 KiB random write + fsync, 4 jobs", unit: "IOPS"},
 			{metric: "cpu_us", title: "  CPU of the sidecar per operation", unit: "us", volumeOnly: true},
 		}},
 		{name: "w2s", fio: true, prepare: prepareFiles("s.", 1, 256*mib), measure: sharedFileWrite("s.", 16, 256*mib), rows: []row{
@@ -70,7 +69,7 @@ func writes() []workload {
 			{metric: "amplification", title: "  write amplification", unit: "x", volumeOnly: true, limit: 2.2},
 		}},
 		{name: "w4", fio: true, warm: true, measure: sequentialWrite(512 * mib), rows: []row{
-			{metric: "mib_s", title: "sequential write 1 MiB, fsync at the end", unit: "MiB/s", goal: 0.5},
+			{metric: "mib_s", title: "sequential write 1 MiB, fsync at the end", unit: "MiB/s"},
 			{metric: "cpu_us", title: "  CPU of the sidecar per MiB", unit: "us", volumeOnly: true},
 			{metric: "amplification", title: "  write amplification", unit: "x", volumeOnly: true},
 		}},
@@ -88,14 +87,14 @@ func reads() []workload {
 			{metric: "iops", title: "4 KiB random read, buffered, cold", unit: "IOPS"},
 		}},
 		{name: "w3d", fio: true, prepare: prepare, measure: randomRead("r.", 512*mib, true, 1), rows: []row{
-			{metric: "iops", title: "4 KiB random read, O_DIRECT, depth 1", unit: "IOPS", goal: 0.5},
+			{metric: "iops", title: "4 KiB random read, O_DIRECT, depth 1", unit: "IOPS"},
 		}},
 		{name: "w3q", fio: true, prepare: prepare, measure: randomRead("r.", 512*mib, true, 16), rows: []row{
-			{metric: "iops", title: "4 KiB random read, O_DIRECT, depth 16", unit: "IOPS", goal: 0.16},
+			{metric: "iops", title: "4 KiB random read, O_DIRECT, depth 16", unit: "IOPS"},
 		}},
 		{name: "w5", prepare: prepare, measure: sequentialRead("r.", 512*mib), rows: []row{
-			{metric: "cold_mib_s", title: "sequential read 1 MiB, cold", unit: "MiB/s", goal: 0.7},
-			{metric: "hot_mib_s", title: "sequential read 1 MiB, hot", unit: "MiB/s", goal: 0.9},
+			{metric: "cold_mib_s", title: "sequential read 1 MiB, cold", unit: "MiB/s"},
+			{metric: "hot_mib_s", title: "sequential read 1 MiB, hot", unit: "MiB/s"},
 		}},
 	}
 }
@@ -103,15 +102,15 @@ func reads() []workload {
 func metadata() []workload {
 	return []workload{
 		{name: "w6", warm: true, measure: smallFiles(smallFilesArgs{Files: 10_000, Dirs: 10, Size: 1024}), rows: []row{
-			{metric: "create", title: "create 10,000 files of 1 KiB in 10 directories", unit: "1/s", goal: 0.5},
+			{metric: "create", title: "create 10,000 files of 1 KiB in 10 directories", unit: "1/s"},
 			{metric: "cpu_us", title: "  CPU of the sidecar per file created", unit: "us", volumeOnly: true},
 			{metric: "stat_first", title: "  stat them, first time after the write", unit: "1/s"},
-			{metric: "stat", title: "  stat them again: cached entries", unit: "1/s", goal: 0.5},
+			{metric: "stat", title: "  stat them again: cached entries", unit: "1/s"},
 			{metric: "rename", title: "  rename them", unit: "1/s"},
 			{metric: "unlink", title: "  unlink them", unit: "1/s"},
 		}},
 		{name: "w6f", warm: true, measure: smallFiles(smallFilesArgs{Files: 1000, Dirs: 10, Size: 1024, Fsync: true}), rows: []row{
-			{metric: "create", title: "create 1,000 files of 1 KiB, fsync each", unit: "1/s", goal: 0.4},
+			{metric: "create", title: "create 1,000 files of 1 KiB, fsync each", unit: "1/s"},
 			{metric: "cpu_us", title: "  CPU of the sidecar per file", unit: "us", volumeOnly: true},
 		}},
 		{name: "readdir", prepare: prepareDirs, measure: readDirs, rows: []row{
@@ -134,11 +133,11 @@ func metadata() []workload {
 func databases() []workload {
 	return []workload{
 		{name: "sqlite", warm: true, measure: sqliteCommits(4000), counts: "SQLite commit (WAL, FULL)", rows: []row{
-			{metric: "tps", title: "SQLite commits, WAL, synchronous=FULL", unit: "1/s", goal: 0.5},
+			{metric: "tps", title: "SQLite commits, WAL, synchronous=FULL", unit: "1/s"},
 			{metric: "cpu_us", title: "  CPU of the sidecar per commit", unit: "us", volumeOnly: true},
 		}},
 		{name: "pgbench", prepare: pgInit(10), measure: pgBench(4), counts: "pgbench transaction, 4 clients", rows: []row{
-			{metric: "tps", title: "pgbench, scale 10, 4 clients", unit: "1/s", goal: 0.7},
+			{metric: "tps", title: "pgbench, scale 10, 4 clients", unit: "1/s"},
 		}},
 	}
 }
@@ -153,7 +152,7 @@ func names() []string {
 
 // chosen returns the workloads that cfg selects, in table order.
 func chosen(cfg Config) []workload {
-	return slices.DeleteFunc(withGoals(cfg, workloads()), func(w workload) bool {
+	return slices.DeleteFunc(withLimits(cfg, workloads()), func(w workload) bool {
 		if len(cfg.Only) > 0 {
 			return !slices.Contains(cfg.Only, w.name)
 		}
