@@ -7,9 +7,9 @@ import (
 )
 
 func main() {
-	commands := map[string]func([]string) error{"writer": writer, "wait": wait, "fill": fill, "lock": lock}
+	commands := map[string]func([]string) error{"writer": writer, "wait": wait, "fill": fill, "lock": lock, "blocks": blocks}
 	if len(os.Args) < 2 || commands[os.Args[1]] == nil {
-		fmt.Fprintln(os.Stderr, "usage: tools writer DIR [-records N] | fill DIR MIB FILES | lock FILE [-hold] | wait")
+		fmt.Fprintln(os.Stderr, "usage: tools writer DIR [-records N] | fill DIR MIB FILES | lock FILE [-hold] | blocks DIR ADDRESS | wait")
 		os.Exit(2)
 	}
 	if err := commands[os.Args[1]](os.Args[2:]); err != nil {

@@ -1,0 +1,184 @@
+//go:build kube
+
+package kube
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+)
+
+// The chaos test keeps the number of workloads within these bounds.
+const minWorkloads, maxWorkloads = 3, 5
+
+// action is something that a user does in the chaos test. A fault may be in progress, so an action
+// retries its steps, and returns once its effect is complete.
+type action struct {
+	name string
+	// applies reports whether the action is possible with a workload. If nil, it always is.
+	applies func(*chaos, *workload) bool
+	perform func(*chaos, *workload, *rand.Rand)
+}
+
+func chaosActions() []action {
+	hasClaim := func(_ *chaos, w *workload) bool { return w.claim }
+	hasSnapshots := func(c *chaos, _ *workload) bool { return len(c.snapshots) > 0 }
+	return []action{
+		{"create", nil, (*chaos).create},
+		{"delete", func(c *chaos, _ *workload) bool { return len(c.workloads) > minWorkloads }, (*chaos).delete},
+		{"move", nil, (*chaos).move},
+		{"grow", nil, (*chaos).grow},
+		{"share", func(_ *chaos, w *workload) bool { return w.shares() }, (*chaos).share},
+		{"retain", hasClaim, (*chaos).retain},
+		{"undelete", nil, (*chaos).undelete},
+		{"snapshot", nil, (*chaos).snapshot},
+		{"snapshot", nil, (*chaos).snapshot},
+		{"clone", hasClaim, (*chaos).clone},
+		{"restore", hasSnapshots, (*chaos).restoreAny},
+		{"delete-snapshot", hasSnapshots, (*chaos).deleteAnySnapshot},
+		{"repair-bucket", (*chaos).hasStoredSnapshot, (*chaos).repairBucket},
+		{"change-class", nil, (*chaos).toggleEviction},
+		{"delete-class", nil, (*chaos).deleteClass},
+		{"rotate-key", nil, (*chaos).rotateRecoveryKey},
+	}
+}
+
+// act performs an action with a random workload, if it applies to any.
+func (c *chaos) act(random *rand.Rand, a action) {
+	candidates := slices.DeleteFunc(slices.Clone(c.workloads), func(w *workload) bool {
+		return a.applies != nil && !a.applies(c, w)
+	})
+	if len(candidates) == 0 {
+		return
+	}
+	w := candidates[random.IntN(len(candidates))]
+	c.logf("action %s, with %s", a.name, w)
+	a.perform(c, w, random)
+	c.count("action", a.name)
+	if len(c.workloads) > maxWorkloads {
+		c.logf("too many workloads: delete %s", c.workloads[0])
+		c.remove(c.workloads[0])
+		c.count("action", "delete")
+	}
+}
+
+// start creates a workload with an empty volume.
+func (c *chaos) start(k workloadKind) *workload {
+	w := c.newWorkload(k)
+	c.logf("start %s", w)
+	c.deploy(w, c.claimOf(w))
+	c.startClient(w)
+	return w
+}
+
+func (c *chaos) create(_ *workload, random *rand.Rand) { c.verify(c.start(kindOf(random.IntN(16)))) }
+
+func (c *chaos) delete(w *workload, _ *rand.Rand) { c.remove(w) }
+
+// move deletes the pod of a workload, and does not wait for its successor.
+func (c *chaos) move(w *workload, _ *rand.Rand) {
+	c.must("delete", "pods", "-l", "app="+w.name, "--wait=false")
+}
+
+// grow enlarges a volume, and replaces its pod. Without CAP_SYS_RESOURCE, ext4 grows only then.
+func (c *chaos) grow(w *workload, random *rand.Rand) {
+	w.mebibytes += 128
+	if !w.claim {
+		c.mustApply(c.manifest(w))
+		c.await(w.name+" to grow", func() bool { return int64(c.object(w.volume).Spec.Size) == int64(w.mebibytes)<<20 })
+		return
+	}
+	c.must("patch", "pvc", w.name, "-p", `{"spec":{"resources":{"requests":{"storage":"`+w.size()+`"}}}}`)
+	if w.block {
+		c.await(w.name+" to grow", func() bool { return int64(c.object(w.volume).Spec.Size) == int64(w.mebibytes)<<20 })
+		c.move(w, random)
+	}
+	c.await("claim "+w.name+" to grow", func() bool {
+		return c.claim(w.name).Status.Capacity.Storage().Value() == int64(w.mebibytes)<<20
+	})
+}
+
+// share rolls a Deployment, whose new pod mounts the claim before the old one ends.
+func (c *chaos) share(w *workload, _ *rand.Rand) {
+	c.must("rollout", "restart", w.resource())
+	c.must("rollout", "status", w.resource(), "--timeout=20s")
+}
+
+// retain deletes a claim whose PersistentVolume is retained, and binds a new claim to it.
+func (c *chaos) retain(w *workload, _ *rand.Rand) {
+	pv := c.setReclaimPolicy(w, corev1.PersistentVolumeReclaimRetain)
+	c.undeploy(w)
+	var class *string
+	c.await("the class of "+w.name, func() bool { class = c.claim(w.name).Spec.StorageClassName; return class != nil })
+	c.must("delete", "pvc", w.name, "--ignore-not-found", "--wait=false")
+	c.awaitAbsent("pvc", w.name)
+	c.must("patch", "pv", pv, "--type=merge", "-p", `{"spec":{"claimRef":null}}`)
+	c.mustApply(withSpec(claim(w.name, fmt.Sprintf("%q", *class), w.size()), "volumeName: "+pv))
+	c.mustApply(c.manifest(w))
+	c.verify(w)
+}
+
+// undelete deletes a volume, and recovers it.
+func (c *chaos) undelete(w *workload, _ *rand.Rand) {
+	c.undeploy(w)
+	c.deleteVolume(w)
+	c.retry("the undelete of "+w.volume, func() error {
+		if c.object(w.volume).UID != "" {
+			return nil
+		}
+		_, err := c.remora("undelete", w.volume)
+		return err
+	})
+	if w.claim {
+		c.retry("the claim of "+w.volume, func() error {
+			if c.claim(w.name).UID != "" {
+				return nil
+			}
+			_, err := c.remora("claim", w.volume)
+			return err
+		})
+	}
+	c.mustApply(c.manifest(w))
+	c.verify(w)
+}
+
+// toggleEviction removes the limit of the cold class, which recalls its data, or sets it again.
+func (c *chaos) toggleEviction(*workload, *rand.Rand) {
+	c.evicts = !c.evicts
+	c.must("patch", "volumeclass", c.volumeClass(true), "--type=merge", "-p",
+		`{"spec":{"evictAbove":`+either(c.evicts, `"16Mi"`, "null")+`}}`)
+}
+
+// deleteClass tries to delete the class of a workload, which must be refused.
+func (c *chaos) deleteClass(w *workload, _ *rand.Rand) {
+	c.retry("the refusal to delete a class", func() error {
+		_, err := c.try("delete", "volumeclass", c.volumeClass(w.cold))
+		if err == nil {
+			c.violate(fmt.Errorf("the class of %s was deleted", w))
+			return errors.New("the class was deleted")
+		}
+		if strings.Contains(err.Error(), "cannot be deleted") {
+			return nil
+		}
+		return err
+	})
+}
+
+func (c *chaos) rotateRecoveryKey(*workload, *rand.Rand) {
+	file := filepath.Join(c.t.TempDir(), "recovery.key")
+	out, err := exec.Command(filepath.Join(c.k.root, "bin", "remora"), "key", "new", file).Output()
+	require.NoError(c.t, err)
+	public := strings.TrimSpace(string(out))
+	for _, cold := range []bool{false, true} {
+		c.must("patch", "volumeclass", c.volumeClass(cold), "--type=merge", "-p",
+			fmt.Sprintf(`{"spec":{"bucket":{"recoveryKey":%q,"retiredKey":%q}}}`, public, c.bucket.public))
+	}
+	c.bucket.public, c.recoveryKeys = public, append(c.recoveryKeys, file)
+}
