@@ -35,12 +35,12 @@ OPS ?= 10000
 FUZZTIME ?= 10s
 # How many crash points `make crash` tries.
 POINTS ?= 100000
-# How many minutes `make replication` injects faults.
+# How many minutes `make replication` and `make chaos` inject faults.
 MINUTES ?= 30
 # How many power cuts `make powercut` simulates on ext4.
 IMAGES ?= 1000
 SEED ?=
-# The first seed of `make sim`.
+# The first seed of `make sim` and `make sim-cluster`.
 FROM ?= 1
 # The tests that `make realwork` runs.
 WORK ?= TestTrees|TestGitOfATree|TestRsync|TestLinuxBuild|TestPostgresRegression|TestLSM
@@ -49,6 +49,8 @@ WORK ?= TestTrees|TestGitOfATree|TestRsync|TestLinuxBuild|TestPostgresRegression
 VULNDB ?=
 # Test flags for `make e2e`: -kills=20 -pods=50 -crowd=100 -rounds=20 -outage=5m -full -keep.
 ARGS ?=
+# The part of the cluster tests that `make e2e` runs, such as 2/10.
+SHARD ?=
 # The Debian suites whose kernels `make kernels` boots.
 SUITES ?=
 # The image name and the architectures for `make image`.
@@ -78,15 +80,15 @@ STAMP = $(addprefix -X github.com/remora-storage/remora/version.stamp=,$(shell g
 # The packages need a binary that takes minutes to build: a Kubernetes API server or an S3 gateway.
 BUILT := ./cluster/controller ./webhook/admission ./e2e/cluster/apiserver ./tiering/bucket/s3 ./e2e/gateway/with-bucket
 
-# The subset of `make e2e` that CI runs: each kind of workload, killed sidecars, a lost node, and
-# pods that are rejected or not injected.
-SHORT := TestStatefulSet|TestDeployment|TestJob|TestBarePod|TestRefused|TestNotOptedIn|TestPlainPods|TestNodeLost|TestMoreCopies|TestObserve|TestClaimedStatefulSet|TestSharedClaim|TestBudget|TestVolumeSnapshots|TestCloneWithoutBucket
+# The sizes at which CI and the nightly shards run the cluster tests, and the number of those shards.
+SMALL := -kills=3 -rounds=1 -pods=10 -crowd=20
+SHARDS := 10
 
 # The packages with planted bugs, and all build tags of the module's tests.
 PLANTED = $(addprefix ./,$(sort $(dir $(shell grep -rl --include='*_test.go' '^//go:build planted' */))))
 TAGS = $(shell grep -rh --include='*_test.go' '^//go:build' */ | cut -d' ' -f2- | grep -oE '[a-z0-9]+' | sort -u | paste -sd,)
 
-.PHONY: help build dev image release cluster cluster-down e2e e2e-short conformance stores test test-all test-long test-nightly test-report check bench bench-commit bench-tiering bench-catchup bench-small-files failover extremes posix storm fsx replication crash planted sim powercut block realwork admission kernels fuzz clean
+.PHONY: help build dev image release cluster cluster-down e2e e2e-short conformance stores test test-all test-long test-nightly test-report check bench bench-commit bench-tiering bench-catchup bench-small-files failover extremes posix storm fsx replication crash planted sim sim-cluster chaos powercut block realwork admission kernels fuzz clean
 
 help: ## list the targets
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z0-9-]+):.*## /make \1|/' | column -t -s '|' 2>/dev/null || \
@@ -135,13 +137,38 @@ test-long: ## run the long tests that make test skips (RACE=-race)
 	$(call gotest,test-slow,$$(go run ./e2e/testreport long packages),$(RACE) -run "$$(go run ./e2e/testreport long pattern)")
 	$(call gotest,test-built,$(BUILT),-race)
 
-test-nightly: ## run the long tests with the race detector and the randomized tests at full size; takes hours, so CI runs short versions
-	$(MAKE) test-long RACE=-race
+# The parts of `make test-nightly`. The nightly workflow runs each one in its own job.
+NIGHTLY := nightly-race nightly-replication nightly-sim nightly-sim-cluster nightly-tiering crash planted powercut fsx storm \
+	replication block fuzz stores conformance nightly-chaos $(addprefix nightly-e2e-,$(shell seq $(SHARDS)))
+.PHONY: nightly-parts $(filter-out nightly-e2e-%,$(NIGHTLY))
+
+test-nightly: ## run everything that CI runs only in part: all cluster tests, chaos, object stores, and the randomized tests at full size; takes many hours
+	$(MAKE) --keep-going $(NIGHTLY)
+
+nightly-parts:
+	@echo $(NIGHTLY)
+
+nightly-race:
+	$(MAKE) test-long RACE=-race TESTTIME=3h
+
+nightly-replication:
 	go test ./sidecar/replication -count=1 -timeout 12h -args -seeds=12 -points=1000 -sim=30
 	go test ./sidecar/replication/journal -count=1 -timeout 12h -args -seeds=100
+
+nightly-sim:
 	$(MAKE) sim SEEDS=10000 FROM=$$(date +%s)
-	$(MAKE) crash planted powercut fsx storm replication block
+
+nightly-sim-cluster:
+	$(MAKE) sim-cluster SEEDS=20000 FROM=$$(date +%s)
+
+nightly-tiering:
 	go test ./tiering/catalogue ./tiering/cold ./tiering/ship ./tiering/group -count=1 -timeout 12h -args -seeds=1000
+
+nightly-chaos:
+	$(MAKE) chaos MINUTES=120
+
+nightly-e2e-%:
+	$(MAKE) e2e SHARD=$*/$(SHARDS) ARGS='$(SMALL)'
 
 test-report: # for CI: verify that every test that `make test` deferred has passed in another run
 	@go run ./e2e/testreport all bin/test*.json $(wildcard bin/e2e.json)
@@ -163,19 +190,24 @@ cluster-down: ## stop and remove the local cluster; only the cached binaries rem
 	@go build -o bin/cluster ./e2e/cluster
 	bin/cluster down
 
-e2e: ## run the Kubernetes end-to-end tests on the cluster in KUBECONFIG, or else on that of `make cluster` (RUN='-run TestStatefulSet', ARGS='-kills=3')
+e2e: ## run the Kubernetes end-to-end tests on the cluster in KUBECONFIG, or else on that of `make cluster` (RUN='-run TestStatefulSet', ARGS='-kills=3', SHARD=1/10)
 	@hack/scripts/need cluster
 	@[ -n "$${KUBECONFIG:-}" ] || $(MAKE) cluster
 	@$(MAKE) build image ARCH=$$(go env GOARCH) IMAGE=remora:dev,remora:dev-next
 	go vet -tags kube ./e2e/kube/...
 	go tool gotestsum --format standard-verbose --jsonfile bin/e2e.json --rerun-fails=$(RETRIES) --packages ./e2e/kube -- \
-		-tags kube -count=1 -timeout 3h $(RUN) -args $(ARGS)
+		-tags kube -count=1 -timeout 24h $(RUN) -args $(if $(SHARD),-shard=$(SHARD)) $(ARGS)
 	@go run ./e2e/testreport run bin/e2e.json
 
 e2e-short: ## run the CI subset of make e2e on a new local cluster, then remove the cluster; fails if the cluster does not start
 	@hack/scripts/need cluster
 	@go build -o bin/cluster ./e2e/cluster
-	@unset KUBECONFIG; trap 'bin/cluster down' EXIT; bin/cluster down; bin/cluster up; $(MAKE) e2e RUN='-run "^($(SHORT))"' ARGS='-kills=3 -rounds=1'
+	@unset KUBECONFIG; trap 'bin/cluster down' EXIT; bin/cluster down; bin/cluster up; $(MAKE) e2e RUN= ARGS='-ci $(SMALL)'
+
+chaos: ## run applications in the cluster of make cluster for MINUTES, with random user actions and faults, and check every acknowledged write (SEED=)
+	@[[ '$(MINUTES)' =~ ^[1-9][0-9]*$$ && '$(SEED)' =~ ^[0-9]*$$ ]] || \
+		{ echo 'make chaos: MINUTES=$(MINUTES) SEED=$(SEED): want whole numbers, and at least 1 minute: make chaos MINUTES=30 SEED=7' >&2; exit 2; }
+	@$(MAKE) e2e RUN='-run ^TestChaos' ARGS='-chaos=$(MINUTES)m -chaos-seed=$(or $(SEED),0) $(ARGS)'
 
 .PHONY: e2e-cgroup2
 e2e-cgroup2: ## test kills, OOM kills and memory limits on a cgroup v2 node in QEMU, in a new local cluster, then remove the cluster (ACCEL=kvm)
@@ -205,14 +237,20 @@ crash: ## crash random workloads at POINTS crash points on a simulated disk (SEE
 	go test ./sidecar/replication -run '^TestCrashPoints(OfDevices|OfSnapshots)?$$' -v -count=1 -timeout 24h -points $(POINTS) $(if $(SEED),-seed $(SEED))
 	go test ./cachefs/store -run '^TestCrashWhileFrozen$$' -count=1 -timeout 24h -points $(POINTS) $(if $(SEED),-seed $(SEED))
 
-planted: ## inject known bugs into the code, one at a time, and verify that the tests detect each
-	go test -tags planted $(PLANTED) -run '^TestPlanted' -v -count=1 -timeout 2h
+planted: ## inject known bugs into the code, one at a time, and verify that the tests detect each; replaces the local cluster
+	go test -tags planted $(PLANTED) -run '^TestPlanted' -v -count=1 -p 1 -timeout 2h
 
 sim: ## simulate SEEDS replica groups with all fault types, starting at seed FROM (SEED= replays one seed and prints its events; TWICE=1 checks determinism)
 	@[[ '$(SEEDS)' =~ ^[1-9][0-9]*$$ && '$(FROM)$(SEED)' =~ ^[0-9]+$$ ]] || \
 		{ echo 'make sim: SEEDS=$(SEEDS) FROM=$(FROM) SEED=$(SEED): want numbers, of seeds at least 1: make sim SEEDS=500 FROM=1' >&2; exit 2; }
 	go test ./sidecar/replication -run '^TestSimulation$$' -v -count=1 -timeout 24h -args -sim $(SEEDS) -sim-from $(FROM) \
 		$(if $(SEED),-sim-seed $(SEED)) $(if $(TWICE),-sim-twice)
+
+sim-cluster: ## simulate the control plane of SEEDS clusters with random user actions and faults, starting at seed FROM (SEED= replays one seed and prints its events; TWICE=1 checks determinism)
+	@[[ '$(SEEDS)' =~ ^[1-9][0-9]*$$ && '$(FROM)$(SEED)' =~ ^[0-9]+$$ ]] || \
+		{ echo 'make sim-cluster: SEEDS=$(SEEDS) FROM=$(FROM) SEED=$(SEED): want numbers, and at least 1 seed: make sim-cluster SEEDS=500 FROM=1' >&2; exit 2; }
+	go test ./cluster/controller/internal/simulation -run '^TestSimulation$$' -v -count=1 -timeout 24h -args -seeds $(SEEDS) -from $(FROM) \
+		$(if $(SEED),-seed $(SEED)) $(if $(TWICE),-twice)
 
 posix: ## check POSIX conformance of names, modes, owners, timestamps and errors on ext4, XFS, a volume, and a volume whose sidecar is killed
 	@hack/scripts/need test
@@ -293,10 +331,10 @@ clean: ## remove build output; keeps the data of `make dev`
 
 # --- make check (each step is also a target) ------------------------------------------------------
 
-STEPS := fmt vet staticcheck errorlint arrows patterns apidiff vulns tidy generate docs readme
+STEPS := fmt vet staticcheck errorlint arrows patterns apidiff vulns tidy generate workflows docs readme
 .PHONY: $(STEPS)
 
-check: ## run gofmt, vet, staticcheck and errorlint with all build tags; check import layers, planted bugs, Go API compatibility, vulnerabilities, go mod tidy, generated files, docs and README commands
+check: ## run gofmt, vet, staticcheck and errorlint with all build tags; check import layers, planted bugs, Go API compatibility, vulnerabilities, go mod tidy, generated files, workflows, docs and README commands
 	@hack/scripts/need check
 	@failed=; for step in $(STEPS); do echo "check: $$step"; $(MAKE) $$step || failed="$$failed $$step"; done; \
 	if [ -n "$$failed" ]; then echo "check: FAILED:$$failed (run one alone: make STEP)" >&2; exit 1; fi; echo "check: ok"
@@ -339,6 +377,9 @@ generate:
 	@state() { git diff HEAD --binary; git ls-files -z --others --exclude-standard | xargs -0 -r sha256sum; }; \
 	before=$$(state | sha256sum); go generate ./...; \
 	if [ "$$before" != "$$(state | sha256sum)" ]; then echo "go generate changed files:"; git status --short; exit 1; fi
+
+workflows:
+	@go tool actionlint
 
 # Checks the links, commands and tables (flags, annotations, metrics, event reasons) in the docs. It
 # uses -race to reuse the packages that `make test` has compiled.

@@ -20,6 +20,15 @@ type Edit struct{ File, Old, New string }
 // Run runs go test with the edits applied and returns its output. File paths are relative to root.
 // With -short, it only checks that the edits apply, and skips the test.
 func Run(t *testing.T, root string, edits []Edit, args ...string) string {
+	args = append([]string{"test", "-overlay", Overlay(t, root, edits), "-vet=off", "-count=1"}, args...)
+	out, err := exec.CommandContext(t.Context(), "go", args...).CombinedOutput()
+	t.Logf("go test: %v", err)
+	return string(out)
+}
+
+// Overlay applies the edits to copies of the files, and returns the argument for the flag -overlay
+// of the go command. With -short, it only checks that the edits apply, and skips the test.
+func Overlay(t *testing.T, root string, edits []Edit) string {
 	dir, copies := t.TempDir(), map[string]string{}
 	for _, e := range edits {
 		file := filepath.Join(root, e.File)
@@ -36,8 +45,5 @@ func Run(t *testing.T, root string, edits []Edit, args ...string) string {
 	require.NoError(t, err)
 	overlay := filepath.Join(dir, "overlay.json")
 	require.NoError(t, os.WriteFile(overlay, b, 0o600))
-	args = append([]string{"test", "-overlay", overlay, "-vet=off", "-count=1"}, args...)
-	out, err := exec.CommandContext(t.Context(), "go", args...).CombinedOutput()
-	t.Logf("go test: %v", err)
-	return string(out)
+	return overlay
 }
