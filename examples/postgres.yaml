@@ -1,8 +1,5 @@
-# The PostgreSQL database of docs/quickstart.md. Pod pg-0 gets the Volume data-pg-0, with three
-# replicas. The server accepts connections only on a socket inside its container.
-#
-# The image and user are those of the test cluster (`make cluster`). In any other cluster, use the
-# image postgres:15 and the user 999.
+# The PostgreSQL database of docs/quickstart.md. Only storageClassName is specific to Remora. The
+# server accepts connections only on a socket inside its container.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -19,15 +16,12 @@ spec:
         app: pg
       annotations:
         kubectl.kubernetes.io/default-container: postgres
-        remora.dev/volumes: data
-        data.remora.dev/size: 2Gi
-        # data.remora.dev/from: data-pg-0@monday
     spec:
       securityContext:
-        runAsUser: 1000
+        runAsUser: 999
       containers:
         - name: postgres
-          image: remora.test/postgres:1
+          image: postgres:15
           command:
             - sh
             - -ec
@@ -44,5 +38,14 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 5
           volumeMounts:
-            - name: data # the webhook adds the matching entry under volumes
+            - name: data
               mountPath: /data
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        storageClassName: remora
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests:
+            storage: 2Gi

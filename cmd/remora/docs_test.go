@@ -81,14 +81,15 @@ func TestLinks(t *testing.T) {
 	}
 }
 
-// TestNamedPages checks that every documentation page mentioned in code, manifests or scripts
+// TestNamedPages checks that every page and section mentioned in code, manifests or scripts
 // exists.
 func TestNamedPages(t *testing.T) {
 	all, seen := pages(t), 0
 	for name, text := range files(t, ".go", ".yaml", ".sh") {
-		for _, page := range regexp.MustCompile(`\bdocs/[a-z0-9/-]+\.md\b`).FindAllString(text, -1) {
-			if seen++; all[page] == "" {
-				t.Errorf("%s: %s: no such page", name, page)
+		for _, m := range namedPage.FindAllStringSubmatch(text, -1) {
+			seen++
+			if page, anchor := all[m[1]], m[2]; page == "" || anchor != "" && !anchors(page)[anchor] {
+				t.Errorf("%s: %s: no such page or heading", name, m[0])
 			}
 		}
 	}
@@ -163,7 +164,7 @@ func unknown(words []string) string {
 
 // flagTables maps each documentation page with a table of flags to the command that the table
 // describes.
-var flagTables = map[string]string{"docs/dev.md": "dev", "docs/check.md": "dump"}
+var flagTables = map[string]string{"docs/dev.md": "dev", "docs/offline-tools.md": "dump"}
 
 // TestFlags checks that each documented table lists exactly the flags of its command, with the
 // correct defaults.

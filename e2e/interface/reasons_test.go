@@ -35,7 +35,7 @@ func TestReasonsPage(t *testing.T) {
 	}
 	for reason := range reported {
 		if !documented[reason] {
-			t.Errorf("docs/troubleshooting.md lacks the %s; add a row under Event reasons", reason)
+			t.Errorf("docs/troubleshooting.md lacks the %s; describe it in hack/docgen/reasons.yaml, and run go generate ./hack/docgen", reason)
 		}
 	}
 	for reason := range documented {

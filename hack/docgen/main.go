@@ -1,34 +1,21 @@
-// Command docgen generates the tables in docs/metrics.md from the metrics that Remora's binaries
-// register with Prometheus. `make check` runs it through go generate, and fails if the page
-// changes.
+// Command docgen generates the manual's reference tables:
+//
+//   - docs/metrics.md, from the metrics that Remora's binaries register with Prometheus
+//   - the event reasons in docs/troubleshooting.md, from the source code and reasons.yaml
+//   - docs/defaults.md, from the binaries' flags and the chart's values.yaml
+//
+// `make check` runs it through go generate, and fails if a page changes.
 package main
 
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"os"
+	"path/filepath"
 	"regexp"
-	"slices"
-	"strconv"
-	"strings"
-
-	"github.com/prometheus/client_golang/prometheus"
-
-	"github.com/remora-storage/remora/cluster/controller"
-	"github.com/remora-storage/remora/cluster/keeper"
-	"github.com/remora-storage/remora/cluster/node"
-	"github.com/remora-storage/remora/sidecar"
-	"github.com/remora-storage/remora/telemetry"
-	"github.com/remora-storage/remora/tiering/bucket/observed"
-	"github.com/remora-storage/remora/tiering/cold"
-	"github.com/remora-storage/remora/tiering/ship"
-	"github.com/remora-storage/remora/tiering/snapshot"
-	"github.com/remora-storage/remora/version"
-	"github.com/remora-storage/remora/webhook/admission"
 )
 
-//go:generate go run . ../../docs/metrics.md
+//go:generate go run . ../..
 
 func main() {
 	if err := run(os.Args[1:]); err != nil {
@@ -39,139 +26,69 @@ func main() {
 
 func run(args []string) error {
 	if len(args) != 1 {
-		return errors.New("want one argument, the path of metrics.md")
+		return errors.New("want one argument, the root of the repository")
 	}
-	page, err := os.ReadFile(args[0])
+	root := args[0]
+	metrics, err := registered()
 	if err != nil {
 		return err
 	}
-	all, err := registered()
+	var from sources
+	if from.values, err = os.ReadFile(filepath.Join(root, "manifests/chart/values.yaml")); err != nil {
+		return err
+	}
+	if from.listing, err = listInterface(root); err != nil {
+		return err
+	}
+	return errors.Join(
+		rewrite(filepath.Join(root, "docs/metrics.md"), func(page string) (string, error) { return renderTables(page, metrics) }),
+		rewrite(filepath.Join(root, "docs/troubleshooting.md"), from.render),
+		rewrite(filepath.Join(root, "docs/defaults.md"), from.render))
+}
+
+// rewrite replaces a page by the result of render, unless render fails.
+func rewrite(path string, render func(page string) (string, error)) error {
+	page, err := os.ReadFile(path)
 	if err != nil {
 		return err
 	}
-	text, err := renderTables(string(page), all)
+	text, err := render(string(page))
 	if err != nil {
-		return fmt.Errorf("%s: %w", args[0], err)
+		return fmt.Errorf("%s: %w", path, err)
 	}
-	return os.WriteFile(args[0], []byte(text), 0o644)
+	return os.WriteFile(path, []byte(text), 0o644)
 }
 
-// metric is one row in a table of metrics.
-type metric struct{ kind, labels, help string }
-
-// registered returns the metrics of all Remora binaries, by name.
-func registered() (map[string]metric, error) {
-	r, err := telemetry.New(telemetry.Config{Service: "docs", Registry: prometheus.NewRegistry(), Build: version.Read().Labels(),
-		Nodes: func(string) map[uint64]string { return map[uint64]string{1: "node-1"} }})
-	if err != nil {
-		return nil, err
-	}
-	// Record one sample, because a histogram is only gathered once it has data.
-	v := r.Volume("data", telemetry.Sampling{})
-	v.Begin(telemetry.OpRead, 1, 1).End(0)
-	v.Part(v.Commit(0, 1, 1, 1, 1, 1, nil), telemetry.Part{Peer: 1})
-
-	kinds := map[string]string{}
-	for _, registry := range []*prometheus.Registry{r.Registry(), node.Metrics(), keeper.Metrics(), controller.Metrics()} {
-		families, err := registry.Gather()
-		if err != nil {
-			return nil, err
-		}
-		for _, f := range families {
-			kinds[f.GetName()] = strings.ToLower(f.GetType().String())
-		}
-	}
-	all := map[string]metric{}
-	for _, c := range append(append(sidecar.Metrics(), observed.Metrics()...), &cold.Tiers{}, ship.Collector(nil),
-		&snapshot.Queues{}, r.Registry(), node.Metrics(), keeper.Metrics(), controller.Metrics(), admission.Metrics()) {
-		if err := describe(c, kinds, all); err != nil {
-			return nil, err
-		}
-	}
-	return all, nil
+// sources are the inputs of the tables of reasons, flags and Helm values.
+type sources struct {
+	listing listing
+	values  []byte // the chart's values.yaml
 }
 
-// description parses the output of Desc.String, which is the only way to read a prometheus.Desc.
-var description = regexp.MustCompile(`^Desc\{fqName: "(\w+)", help: ("(?:[^"\\]|\\.)*"), unit: "[^"]*", constLabels: \{(.*)\}, variableLabels: \{(.*)\}\}$`)
+// generated matches a marker with its kind and argument, and the generated text that follows it.
+var generated = regexp.MustCompile(`(?s)(<!-- (reasons|values|flags)(?:: ([^>]*))? -->)\n.*?<!-- end -->`)
 
-// describe adds a collector's metrics to all. It skips the Go runtime and process metrics.
-func describe(c prometheus.Collector, kinds map[string]string, all map[string]metric) error {
-	ch := make(chan *prometheus.Desc, 1000)
-	c.Describe(ch)
-	close(ch)
-	for d := range ch {
-		m := description.FindStringSubmatch(d.String())
-		if m == nil {
-			return fmt.Errorf("%s: unrecognized format of prometheus.Desc.String; update the regular expression", d)
-		}
-		name := m[1]
-		if !strings.HasPrefix(name, "remora_") {
-			continue
-		}
-		help, err := strconv.Unquote(m[2])
-		if err != nil {
-			return fmt.Errorf("%s: %w", name, err)
-		}
-		fixed := regexp.MustCompile(`="[^"]*"`).ReplaceAllString(m[3], "")
-		all[name] = metric{kind(name, kinds), strings.ReplaceAll(strings.Trim(fixed+","+m[4], ","), ",", ", "), help}
-	}
-	return nil
-}
-
-// kind returns the type of a metric. For a metric that has no samples in an idle process, kind
-// infers the type from the Prometheus naming conventions.
-func kind(name string, known map[string]string) string {
-	switch {
-	case known[name] != "":
-		return known[name]
-	case strings.HasSuffix(name, "_total"):
-		return "counter"
-	case strings.HasSuffix(name, "_duration_seconds"):
-		return "histogram"
-	}
-	return "gauge"
-}
-
-var (
-	table = regexp.MustCompile(`(?s)<!-- metrics: ([^>]*) -->\n.*?<!-- end -->`)
-	named = regexp.MustCompile(`remora_\w*[a-z]`)
-)
-
-// renderTables regenerates the tables in the page. Each table lists the metrics whose names start
-// with one of the prefixes in the table's `<!-- metrics: ... -->` marker.
-func renderTables(page string, all map[string]metric) (string, error) {
-	mentioned := named.FindAllString(table.ReplaceAllString(page, ""), -1)
-	for i, name := range mentioned {
-		// Map the series of a histogram to the metric name.
-		mentioned[i] = strings.TrimSuffix(strings.TrimSuffix(name, "_bucket"), "_count")
-	}
-	left := maps.Clone(all)
-	text := table.ReplaceAllStringFunc(page, func(old string) string {
-		prefixes := table.FindStringSubmatch(old)[1]
-		rows := []string{"<!-- metrics: " + prefixes + " -->", "| metric | type | labels | meaning |", "|---|---|---|---|"}
-		for _, prefix := range strings.Fields(prefixes) {
-			for _, name := range slices.Sorted(maps.Keys(left)) {
-				if !strings.HasPrefix(name, prefix) {
-					continue
-				}
-				m := left[name]
-				if slices.Contains(mentioned, name) {
-					m.help += " [Alert](#alerts)."
-				}
-				rows = append(rows, fmt.Sprintf("| `%s` | %s | %s | %s |", name, m.kind, m.labels, strings.ReplaceAll(m.help, "|", `\|`)))
-				delete(left, name)
-			}
-		}
-		return strings.Join(append(rows, "<!-- end -->"), "\n")
-	})
+// render regenerates the text between each marker of a page and the next `<!-- end -->`.
+func (s sources) render(page string) (string, error) {
 	var errs []error
-	for _, name := range slices.Sorted(maps.Keys(left)) {
-		errs = append(errs, fmt.Errorf("%s is not in any table; add a prefix of its name to a `<!-- metrics: ` marker", name))
-	}
-	for _, name := range mentioned {
-		if _, ok := all[name]; !ok {
-			errs = append(errs, fmt.Errorf("%s: no binary exports this metric", name))
-		}
+	text := generated.ReplaceAllStringFunc(page, func(old string) string {
+		m := generated.FindStringSubmatch(old)
+		table, err := s.table(m[2], m[3])
+		errs = append(errs, err)
+		return m[1] + "\n" + table + "\n<!-- end -->"
+	})
+	if len(errs) == 0 {
+		return "", errors.New("the page has no marker for a generated table")
 	}
 	return text, errors.Join(errs...)
+}
+
+func (s sources) table(kind, argument string) (string, error) {
+	switch kind {
+	case "reasons":
+		return reasonTables(reasonDescriptions, s.listing.reasons())
+	case "values":
+		return valueTable(s.values)
+	}
+	return flagTable(s.listing, argument)
 }

@@ -1,44 +1,43 @@
 package main
 
 import (
-	"os"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 )
 
-// TestMetricsPage checks that docs/metrics.md lists the registered metrics with their current help
-// texts.
-func TestMetricsPage(t *testing.T) {
-	page, err := os.ReadFile("../../docs/metrics.md")
+func TestRenderDefaults(t *testing.T) {
+	from := sources{
+		listing: `flag remora keeper --address = string, default POD_IP and port 9442
+flag remora keeper --debug = switch
+flag remora keeper --listen = string, default ":9445"
+flag remora keeper sub --wait = duration, default 5s
+`,
+		values: []byte("port: 9443\npublic: false\nargs: []\nkeys: {name: transit/remora, address: ''}\nrate: null\nenv: {}\n"),
+	}
+	text, err := from.render("A\n<!-- flags: remora keeper -->\nold\n<!-- end -->\nB\n<!-- values -->\n<!-- end -->\n")
 	require.NoError(t, err)
-	all, err := registered()
-	require.NoError(t, err)
-	require.Equal(t, metric{"histogram", "volume, op", "Time from reading a FUSE request to sending its response."}, all["remora_fuse_request_duration_seconds"])
-	text, err := renderTables(string(page), all)
-	require.NoError(t, err)
-	require.Equal(t, text, string(page), "docs/metrics.md is out of date; run go generate ./hack/docgen")
+	require.Equal(t, "A\n<!-- flags: remora keeper -->\n| flag | default |\n|---|---|\n"+
+		"| `--address` | POD_IP and port 9442 |\n| `--listen` | `:9445` |\n<!-- end -->\n"+
+		"B\n<!-- values -->\n| value | default |\n|---|---|\n"+
+		"| `keys.name` | `transit/remora` |\n| `port` | `9443` |\n| `public` | `false` |\n"+
+		"| `args`, `env`, `keys.address`, `rate` | not set |\n<!-- end -->\n", text)
+
+	_, err = from.render("<!-- flags: remora renamed -->\n<!-- end -->\n")
+	require.ErrorContains(t, err, `"remora renamed" has no flag`)
+	_, err = from.render("<!-- misspelled -->\n<!-- end -->\n")
+	require.ErrorContains(t, err, "no marker")
 }
 
-func TestRenderTables(t *testing.T) {
-	all := map[string]metric{
-		"remora_a_total":           {"counter", "volume", "As."},
-		"remora_b_seconds":         {"histogram", "", "One|two."},
-		"remora_unserved_mounts":   {"gauge", "", "Mounts."},
-		"remora_unserved_mounts_b": {"gauge", "", "Others."},
-	}
-	const page = "rate(remora_b_seconds_count[5m]), remora_unserved_mounts\n<!-- metrics: remora_b remora_a -->\nold\n<!-- end -->\n" +
-		"<!-- metrics: remora_un -->\n<!-- end -->\n"
-	text, err := renderTables(page, all)
+func TestReasonTables(t *testing.T) {
+	const descriptions = "- {title: Pods, reasons: {'Busy, Waits': Wait., Aborted: Restart.}}\n"
+	reported := listing("reason Aborted = reported\nreason Busy = reported\nreason Waits = reported\nroute / = served\n").reasons()
+	text, err := reasonTables([]byte(descriptions), reported)
 	require.NoError(t, err)
-	const head = "| metric | type | labels | meaning |\n|---|---|---|---|\n"
-	require.Equal(t, "rate(remora_b_seconds_count[5m]), remora_unserved_mounts\n<!-- metrics: remora_b remora_a -->\n"+head+
-		"| `remora_b_seconds` | histogram |  | One\\|two. [Alert](#alerts). |\n| `remora_a_total` | counter | volume | As. |\n<!-- end -->\n"+
-		"<!-- metrics: remora_un -->\n"+head+
-		"| `remora_unserved_mounts` | gauge |  | Mounts. [Alert](#alerts). |\n| `remora_unserved_mounts_b` | gauge |  | Others. |\n<!-- end -->\n", text)
+	require.Equal(t, "### Pods\n\n| reason | meaning and action |\n|---|---|\n| `Aborted` | Restart. |\n| `Busy`, `Waits` | Wait. |", text)
 
-	all["remora_new"] = metric{"gauge", "", "New."}
-	_, err = renderTables(page+"remora_gone > 0\n", all)
-	require.ErrorContains(t, err, "remora_new is not in any table; add a prefix of its name")
-	require.ErrorContains(t, err, "remora_gone: no binary exports this metric")
+	_, err = reasonTables([]byte(descriptions+"- {title: Claims, reasons: {Busy: Again.}}"), []string{"Busy", "New", "Waits"})
+	require.ErrorContains(t, err, "reason New has no description")
+	require.ErrorContains(t, err, "describes Aborted, which no code reports")
+	require.ErrorContains(t, err, "describes Busy twice")
 }

@@ -12,12 +12,12 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 )
 
-// TestClassDocumented checks that docs/annotations.md lists exactly the fields of a VolumeClass.
+// TestClassDocumented checks that docs/volume-classes.md lists exactly the fields of a VolumeClass.
 func TestClassDocumented(t *testing.T) {
-	page, err := os.ReadFile("../../docs/annotations.md")
+	page, err := os.ReadFile("../../docs/volume-classes.md")
 	require.NoError(t, err)
 	table := regexp.MustCompile("(?m)^\\| field of `spec` \\|.*\n\\|[-|]+\n((?:\\|.*\n)+)").FindSubmatch(page)
-	require.NotNil(t, table, "docs/annotations.md has no table of the fields of a VolumeClass")
+	require.NotNil(t, table, "docs/volume-classes.md has no table of the fields of a VolumeClass")
 	var documented, fields []string
 	for _, row := range regexp.MustCompile(`(?m)^\|([^|]*)\|`).FindAllSubmatch(table[1], -1) {
 		for _, name := range regexp.MustCompile("`([^`]+)`").FindAllSubmatch(row[1], -1) {

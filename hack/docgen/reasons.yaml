@@ -1,0 +1,96 @@
+# What each reason of an event or condition means. `go generate ./hack/docgen` takes the reasons from the
+# source code, fails unless this file describes exactly those, and writes the tables in
+# docs/troubleshooting.md. A key is one reason, or several separated by commas. Links are relative to docs.
+
+- title: Pod events
+  reasons:
+    BudgetExceeded, BudgetInvalid: The volume does not fit the namespace's [budget](tenants.md#budgets), or that annotation is invalid.
+    ColdReadFailed: See [cold data](#cold-data-is-unreadable).
+    DiskDamaged, DiskFailed: See [A block volume fails](#a-block-volume-fails).
+    DiskMissing: The node's data disk is unmounted or was replaced. Mount it.
+    DiskNearlyFull: Writes get `ENOSPC`. Free space on the node.
+    DiskNoDirtyLimit: Dirty pages of a [block volume](block.md#memory) cannot be limited on this node.
+    DiskNotGrown: Online growth failed. Restart the pod.
+    DiskUnfit: The data directory is not on a persistent [local disk](install.md#disk).
+    FUSETimeout: Set the sysctl `fs.fuse.max_request_timeout=0`.
+    KernelTooOld: Upgrade the [kernel](install.md#kernel).
+    KeyUnavailable: The [key service](security.md#during-an-outage) is down, sealed or misconfigured.
+    KubeletApart: Remora and the kubelet see different directories. The message says which to share.
+    NoSuitableDisk: No [disk](disks.md) of the node has the class's tags and enough uncommitted space.
+    NotInjected: The sidecar is missing or modified, usually because the pod is older than its namespace's label. Save what the pod has written, and recreate it.
+    NotOptedIn: Label the namespace `remora.dev/injection=enabled`.
+    PeersUnreachable: Allow egress to port 9442 in `remora-system`.
+    PodFailedOver: The node was lost, so the pod was force-deleted.
+    PodMoved: The pod was deleted to reschedule it, usually because its local replica failed.
+    PodNotFailedOver: The node is lost, but the pod [cannot move](replication.md#failover). Follow the message.
+    PodReplaced: The pod had a claim but no sidecar, so it was deleted to be recreated.
+    RestoreFailed: See [A snapshot or restore fails](#a-snapshot-or-restore-fails).
+    RestoreSkipped: "`from` was ignored because the volume exists."
+    RestoredWithDataLoss: "[Some data](restore-and-clone.md#missing-or-corrupt-objects) could not be restored."
+    RestoredWithoutData: A [backup tool](restore-and-clone.md#velero) restored the workload, but not its data. The pod waits instead of starting empty.
+    SettingNotApplied: A setting is [not in effect](volume-classes.md#settings-that-are-not-in-effect). The message gives the cause and the fix.
+    VolumeAborted, VolumeMountedAnew: See [I/O errors](#applications-get-io-errors).
+    VolumeReadOnly: The claim is [ReadOnlyMany](persistent-volume-claims.md#readers-on-any-node), so writes fail. Mount it with `readOnly`.
+    VolumeBusy: Another pod uses the volume, and this pod [cannot share it](persistent-volume-claims.md#share-a-claim). Wait, or delete that pod. If the waiting pod is on another node and has a controller, delete the waiting pod instead.
+    FSGroupNotApplied: Another pod was using the claim when this pod started, so the files keep their group. Stop all pods of the claim, and start this one first.
+    VolumeClassDiffers: The class annotation differs from the Volume's `spec.class`. Patch the Volume.
+    VolumeElsewhere: The only replica is on another node. When that node is available, delete the pod.
+    VolumeFenced: Another pod took over the volume. Delete this pod.
+    VolumeMissing: The Volume of a claim was deleted. [Recover it](persistent-volume-claims.md#delete-and-recover), or delete the claim.
+    VolumeRefused: The request conflicts with the class, the Volume or another user of the claim. Follow the message.
+    VolumeUnlimited: "Without project quotas, an `engine: local` volume can exceed its size."
+    Injected, Skipped, SidecarUpgraded, VolumeCreated, VolumeRestored, VolumeTakenOver: Informational.
+
+- title: Claim events
+  reasons:
+    ProvisioningFailed: The claim or its StorageClass has an [unsupported setting](persistent-volume-claims.md#settings), or its [dataSource](restore-and-clone.md#restore-or-clone) is unusable. Follow the message.
+    PinFailed, PinRestored: The pin on the claim's source cannot be confirmed, or was lost and is back. Follow the message, which may ask for a [repair](offline-tools.md#repair-a-bucket).
+    VolumeResizeFailed: The request exceeds the maximum of the VolumeClass. Lower it, or raise `maxSize`.
+    VolumeModifyFailed: The [VolumeAttributesClass](tenants.md#io-limits) is missing or invalid.
+    Provisioning, ProvisioningSucceeded, Resizing, VolumeModifySuccessful, VolumeResizeSuccessful: Informational.
+
+- title: Volume events and conditions
+  reasons:
+    CannotResize: The replica count cannot change. Follow the message.
+    CloneFailed: A keeper cannot copy the replica of a [clone's](restore-and-clone.md#restore-or-clone) source, and retries. The message gives the cause.
+    ColdBucketChanged, EvictionBlocked: See [cold data](#cold-data-is-unreadable).
+    ColdDataRecalled, EvictionDisabled, EvictionEnabled: The volume follows a change of its class's [eviction limits](cold-data.md).
+    CopyExchanged, Evacuating, Resized: Replicas are being moved, added or removed.
+    CopyLost: A replica vanished from its disk, or its disk failed, and is being rebuilt.
+    Degraded: A replica is not in sync. Run `kubectl remora doctor`.
+    DeletedVolumeKept: A deleted volume with this name can still be [undeleted](operations.md#delete-and-undelete-a-volume).
+    DeletionWaits: Deletion waits for the volume's pod.
+    DiskFull: Free space on the named node, or add a node.
+    DiskShareExceeded: The namespace has filled its [share](tenants.md#disk-share) of a disk.
+    LossAccepted, LossNotAccepted: The result of `kubectl remora accept-loss`.
+    NoMajority: Quorum is lost, so writes block. See [Operations](operations.md#recover-from-a-lost-quorum).
+    NodeSilent: The pod's node is not responding. Webhook pods on that node are deleted with this reason.
+    ReplicaDeleted, ReplicaNotDeleted: The result of deleting a replica's data.
+    ReplicaFailed: A replica stopped or could not be created. Inspect the node's disk.
+    Stuck: A replica's catch-up made no progress for 30 s. Check its disk and network.
+    TooFewNodes: Add nodes to get all replicas.
+    VolumeAdopted: A node recreated a missing Volume object.
+    VolumeAssigned: The Volume now belongs to another claim.
+    VolumeDeleted: The Volume or its only replica was deleted. The message says whether data is kept.
+    VolumeFillingUp, VolumeAlmostFull: See [Operations](operations.md#a-volume-is-filling-up).
+    WorkloadGone, VolumeReclaimed: The reclaim policy `Delete` will delete, or is deleting, the volume.
+    EnoughSpace, Heard, InSync, Majority, Room: Healthy conditions.
+
+- title: Other events
+  reasons:
+    BucketUnusable, BucketUsable: "VolumeClass: the [bucket](#the-bucket-reports-errors) failed or recovered."
+    DeletionPending: "Snapshot, in `status.reason`: deleting the data failed, and is retried."
+    DeletionRefused: "Snapshot: the snapshot's data is still needed. The message names the object that needs it."
+    DrainWaits: "Guard pod: run `kubectl remora drain-check NODE`."
+    FailoverSuspended: "Controller: over a third of the nodes appear lost. Delete nodes that will not return."
+    GuardMissing: "Node: the node is at its pod limit, so no guard protects its [drain](operations.md#drain-a-node). Move a pod away."
+    KeyKept: "ConfigMap: a volume was purged, but its key is [kept](snapshots.md#what-is-never-deleted) for snapshots."
+    KeyServiceUnusable, KeysRewrapped, RewrapFailed: "Controller: the state of the [key service](security.md#key-service), and of the keys that it wraps."
+    RecoveryKeyNotRotated, RecoveryKeyRotated: "VolumeClass: the result of [rotating the recovery key](security.md#the-recovery-key)."
+    RemovalWaits: "Guard pod: an [autoscaler](operations.md#karpenter-and-cluster-autoscaler) is removing the node, whose replicas must move first."
+    ScheduleSlowed: "SnapshotSchedule: the schedule is [too frequent](tenants.md#schedules-and-events)."
+    PruneFailed, ScheduleFailed: "SnapshotSchedule: pruning or a snapshot failed, or the schedule is invalid."
+    SnapshotFailed, SnapshotWarning: "Snapshot: read `status.message`."
+    SnapshotDeleted, SnapshotStored: "Snapshot, SnapshotSchedule: informational."
+    Unreadable: "ConfigMap: a deleted volume's record is invalid, so its data is kept."
+    DiskBusy: A block volume was flushed, but is still mounted.
