@@ -1,0 +1,119 @@
+//go:build kube
+
+package kube
+
+import (
+	"context"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// terminal runs steps as if they were typed into one shell: a variable that one sets is visible to the
+// next.
+type terminal struct {
+	variables string // the file that holds the shell's variables between steps
+}
+
+// run runs a step, which must succeed, and returns its output.
+func (sh terminal) run(s step) string {
+	s.u.t.Helper()
+	s.u.t.Logf("$ %s", s.Script)
+	s.Script = sh.wrap(s.Script)
+	out, err := s.try()
+	require.NoError(s.u.t, err)
+	s.u.t.Log(tail(out, 6))
+	return out
+}
+
+func (sh terminal) wrap(script string) string {
+	return fmt.Sprintf("[ ! -e %[1]q ] || . %[1]q\nset -a\ntrap 'export -p >%[1]q' EXIT\n%s", sh.variables, script)
+}
+
+// TestManualQuickstart follows docs/quickstart.md, with its steps for the test cluster, from a cluster
+// without Remora to the cleanup.
+func TestManualQuickstart(t *testing.T) {
+	u := newOperator(newFaultySpace(t))
+	sh := terminal{filepath.Join(t.TempDir(), "variables")}
+	u.reinstallAfterTest()
+	u.useKustomization(*remoraName)
+	u.system("delete", "crd", "volumes.remora.dev") // first, because the controller removes the finalizers
+	u.system("delete", "-k", u.dir, "--ignore-not-found")
+	u.dir, u.env = u.k.root, append(u.env, "IMAGE="+*remoraName)
+	t.Cleanup(func() { u.undoQuickstart(sh) })
+
+	sh.run(u.step("Quickstart", "BUCKET="))
+	sh.run(u.step("Quickstart", "EXAMPLES="))
+	sh.run(u.step("In the test cluster", "BUCKET="))
+	sh.run(u.step("In the test cluster", "versitygw"))
+	sh.run(u.step("In the test cluster", "mktemp"))
+	sh.run(u.step("In the test cluster", "--port"))
+	sh.run(u.step("In the test cluster", "EXAMPLES="))
+	sh.run(u.step("In the test cluster", "sed -i"))
+
+	sh.run(u.step("1. Install Remora", "PATH"))
+	sh.run(u.step("1. Install Remora", "kustomize"))
+	sh.run(u.step("1. Install Remora", "rollout status"))
+
+	sh.run(u.step("2. Configure the bucket", "create secret"))
+	sh.run(u.step("2. Configure the bucket", "key new"))
+	sh.run(u.step("2. Configure the bucket", "VolumeClass"))
+
+	sh.run(u.step("3. Run PostgreSQL on a claim", "create namespace"))
+	sh.run(u.step("3. Run PostgreSQL on a claim", "label"))
+	sh.run(u.step("3. Run PostgreSQL on a claim", "apply"))
+	sh.run(u.step("3. Run PostgreSQL on a claim", "rollout status"))
+	sh.run(u.step("3. Run PostgreSQL on a claim", "CREATE TABLE"))
+	sh.run(u.step("3. Run PostgreSQL on a claim", "3/3"))
+	require.Contains(t, sh.run(u.step("3. Run PostgreSQL on a claim", "remora status")), "3/3")
+
+	lost := strings.TrimSpace(sh.run(u.step("4. Lose a node", "NODE=")))
+	sh.run(u.step("In the test cluster", "node-kill"))
+	require.Regexp(t, `(?m)^ +1000$`, sh.run(u.step("4. Lose a node", "until")))
+	require.Contains(t, sh.run(u.step("4. Lose a node", "get events")), "node "+lost+" is lost")
+	sh.run(u.step("In the test cluster", "node-up"))
+	sh.run(u.step("4. Lose a node", "condition=Ready"))
+	sh.run(u.step("4. Lose a node", "rollout status"))
+	sh.run(u.step("4. Lose a node", "3/3"))
+
+	require.Contains(t, sh.run(u.step("5. Take a snapshot and restore it", "snapshot create")), "Crash")
+	sh.run(u.step("5. Take a snapshot and restore it", "DROP TABLE"))
+	sh.run(u.step("5. Take a snapshot and restore it", "remora restore"))
+	sh.run(u.step("5. Take a snapshot and restore it", "apply"))
+	sh.run(u.step("5. Take a snapshot and restore it", "rollout status"))
+	require.Regexp(t, `(?m)^ +1000$`, sh.run(u.step("5. Take a snapshot and restore it", "SELECT")))
+
+	sh.run(u.step("6. Use annotations instead of a claim", "apply"))
+	sh.run(u.step("6. Use annotations instead of a claim", "rollout status"))
+	require.Contains(t, sh.run(u.step("6. Use annotations instead of a claim", "get volumes")), "data-annotated-0")
+
+	sh.run(u.step("7. Clean up", "delete namespace"))
+	sh.run(u.step("7. Clean up", "delete volumeclass"))
+	sh.run(u.step("7. Clean up", "delete secret"))
+	sh.run(u.step("7. Clean up", "rm "))
+	sh.run(u.step("In the test cluster", "kill $S3_PID"))
+}
+
+// undoQuickstart removes what a failed TestManualQuickstart leaves behind. Other tests would otherwise
+// find a default class whose bucket is gone.
+func (u *operator) undoQuickstart(sh terminal) {
+	if !u.t.Failed() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(u.t.Context()), *waitTimeout)
+	defer cancel()
+	u.t.Log(u.k.state(ctx, "demo"))
+	cmd := exec.CommandContext(ctx, "bash", "-c", sh.wrap(`
+		[ -z "$NODE" ] || bin/cluster node-up $NODE
+		kubectl delete --ignore-not-found --timeout=2m namespace/demo volumeclass/replicated
+		kubectl -n remora-system delete --ignore-not-found secret bucket
+		[ -z "$S3_PID" ] || kill $S3_PID
+		[ -z "$PUBLIC_KEY" ] || rm -f bin/recovery.key`))
+	cmd.Dir, cmd.Env = u.dir, u.env
+	out, err := cmd.CombinedOutput()
+	u.t.Logf("cleanup: %v\n%s", err, out)
+}
