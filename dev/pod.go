@@ -21,7 +21,7 @@ type pod struct {
 	sink    *process.Sink
 
 	life     sync.Mutex // held while an instance is created or stopped
-	occupies bool       // the pod has claimed its place from keepers; guarded by life
+	occupies bool       // the pod has taken its place from keepers; guarded by life
 
 	mu      sync.Mutex
 	current *instance     // nil before the first start and after the last stop

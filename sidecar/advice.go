@@ -40,7 +40,7 @@ func (v *volume) withCheckAdvice(err error) error {
 		return err
 	}
 	dir := v.s.cfg.Disks
-	for _, m := range v.claim.Object().Members {
+	for _, m := range v.binding.Object().Members {
 		if m.Node == v.s.cfg.Node {
 			dir = v.s.cfg.diskPath(m.Disk)
 		}

@@ -13,9 +13,10 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/cachefs/seal"
+	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/sidecar/authority"
 	"github.com/remora-storage/remora/sidecar/internal/backup"
-	"github.com/remora-storage/remora/sidecar/internal/claim"
+	"github.com/remora-storage/remora/sidecar/internal/binding"
 	"github.com/remora-storage/remora/sidecar/internal/clusterview"
 	"github.com/remora-storage/remora/sidecar/internal/disks"
 	"github.com/remora-storage/remora/sidecar/internal/host"
@@ -35,7 +36,7 @@ type sidecar struct {
 	auth     host.Objects
 	cluster  *clusterview.Cache // nil in dev mode
 	trace    *telemetry.Recorder
-	workflow telemetry.Workflow // see authority.Pod
+	workflow telemetry.Workflow // see podsocket.Pod
 	disks    *disks.Set
 	host     *host.Host
 	reporter *host.Reporter
@@ -118,21 +119,21 @@ func (s *sidecar) backupConfig() backup.Config {
 func (s *sidecar) newVolume(requested spec.Volume) *volume {
 	cfg := &s.cfg
 	v := &volume{s: s, spec: requested, state: status.Pending, limiter: pace.NewVolume()}
-	v.claim = claim.New(claim.Config{
+	v.binding = binding.New(binding.Config{
 		Spec: requested, Name: cfg.volumeName(requested), Tenant: cfg.Namespace, Node: cfg.Node,
 		Objects: s.auth, Plugin: s.pluginIf(cfg.inCluster()), KeyDir: cfg.keyDir(), Rand: cfg.rand, Logger: cfg.Logger,
 	})
-	v.backup = s.backup.Add(v.claim, v)
+	v.backup = s.backup.Add(v.binding, v)
 	v.restorer = restorer.New(&restorer.Config{
 		Tenant: cfg.Namespace, Node: cfg.Node, Disks: cfg.Disks, InCluster: cfg.inCluster(),
 		Objects: s.auth, Events: s.pluginIf(cfg.relayed()), DiskForNew: s.host.DiskForNew, Advise: cfg.withCommand,
 		FS: cfg.fs, Rand: cfg.rand, Logger: cfg.Logger,
-	}, v.claim, v.backup, v.setState)
+	}, v.binding, v.backup, v.setState)
 	return v
 }
 
 // pluginIf returns the client of the node plugin if use is true, and nil otherwise.
-func (s *sidecar) pluginIf(use bool) *authority.Node {
+func (s *sidecar) pluginIf(use bool) *podsocket.Client {
 	if !use {
 		return nil
 	}

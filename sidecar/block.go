@@ -40,10 +40,10 @@ func (v *volume) openDevice(ctx context.Context) error {
 	switch {
 	case err != nil:
 	case have != "" && have != meta.DiskUnformatted:
-		err = v.spec.CheckMode(v.claim.Name(), have)
-	case v.claim.Object().FSType != "":
+		err = v.spec.CheckMode(v.binding.Name(), have)
+	case v.binding.Object().FSType != "":
 		err = &block.Error{Reason: block.Damaged, Message: "the Volume is recorded as formatted with " +
-			v.claim.Object().FSType + ", but this replica has no file system; refusing to format it again: " +
+			v.binding.Object().FSType + ", but this replica has no file system; refusing to format it again: " +
 			"keep the Volume, run `remora check` on each replica (docs/check.md), " +
 			"and restore a snapshot under a new name if no replica has the file system"}
 	}
@@ -55,7 +55,7 @@ func (v *volume) openDevice(ctx context.Context) error {
 	}
 	device, err := v.fs.OpenDevice(ctx)
 	if errors.Is(err, cachefs.ErrHasFiles) {
-		return v.spec.CheckMode(v.claim.Name(), "")
+		return v.spec.CheckMode(v.binding.Name(), "")
 	}
 	v.device.Store(device)
 	return err
@@ -74,10 +74,10 @@ func (v *volume) bringUpDisk(ctx context.Context) error {
 	case ctx.Err() != nil:
 	case block.Is(err, block.Damaged): // the disk image stays accessible for a repair
 		v.setState(status.Damaged)
-		v.s.cfg.Logger.Error("volume is not mounted", "volume", v.claim.Name(), "state", status.Damaged, "err", err)
+		v.s.cfg.Logger.Error("volume is not mounted", "volume", v.binding.Name(), "state", status.Damaged, "err", err)
 	default:
 		v.setState(status.Failed)
-		return fmt.Errorf("volume %s: %w", v.claim.Name(), err)
+		return fmt.Errorf("volume %s: %w", v.binding.Name(), err)
 	}
 	return nil
 }
@@ -97,11 +97,11 @@ func unlessUnreadable(err error, failures uint64) error {
 // what the node is missing. Applications that mounted the disk under a previous sidecar are served
 // in the meantime.
 func (v *volume) mountDisk(ctx context.Context) error {
-	log := v.s.cfg.Logger.With("volume", v.claim.Name(), "fs", v.spec.FSType)
+	log := v.s.cfg.Logger.With("volume", v.binding.Name(), "fs", v.spec.FSType)
 	for {
 		err := v.formatOnce(ctx)
 		if err == nil {
-			before, size := v.device.Load().Failures(), v.claim.Object().Size
+			before, size := v.device.Load().Failures(), v.binding.Object().Size
 			if err = v.RunDiskOp(ctx, block.Mount); err == nil || block.Is(err, block.NoDirtyLimit) {
 				v.growth.size.Store(size)
 			}
@@ -143,13 +143,13 @@ func (v *volume) formatOnce(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return v.claim.MarkFormatted(ctx)
+	return v.binding.MarkFormatted(ctx)
 }
 
 // RunDiskOp has the holder run an operation on the volume's disk. If the node plugin is
 // unavailable, RunDiskOp retries until the plugin is back.
 func (v *volume) RunDiskOp(ctx context.Context, op block.Op) (err error) {
-	o := v.claim.Object()
+	o := v.binding.Object()
 	r := block.Request{Op: op, FSType: v.spec.FSType, Size: o.Size}
 	switch op {
 	case block.Mount:

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/internal/backoff"
-	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/internal/podsocket"
 )
 
 // ErrRestart is returned by Run after a clean shutdown if the pod has become the owner of a volume
@@ -52,7 +52,7 @@ func (s *sidecar) awaitTakeover(ctx context.Context) error {
 	for backoff.Sleep(ctx, standbyInterval) {
 		pod, _ := plugin.Pod(ctx) // retries while the plugin is unavailable
 		for _, was := range s.cfg.claims {
-			owned := func(now authority.Claim) bool { return now.Name == was.Name && !now.Standby }
+			owned := func(now podsocket.Claim) bool { return now.Name == was.Name && !now.Standby }
 			if was.Standby && slices.ContainsFunc(pod.Claims, owned) {
 				s.cfg.Logger.Info("taking over a claim from a pod that has ended", "claim", was.Name)
 				return ErrRestart
@@ -63,7 +63,7 @@ func (s *sidecar) awaitTakeover(ctx context.Context) error {
 }
 
 func (v *volume) skipsFSGroup() bool {
-	return slices.ContainsFunc(v.s.cfg.claims, func(c authority.Claim) bool {
+	return slices.ContainsFunc(v.s.cfg.claims, func(c podsocket.Claim) bool {
 		return c.Name == v.spec.Claim && c.SkipFSGroup
 	})
 }

@@ -5,7 +5,7 @@
 // This package is the composition root: it connects the packages below, opens and mounts each
 // volume, serves the HTTP API and shuts everything down in order.
 //
-//   - internal/claim binds a volume to its Volume object and encryption key.
+//   - internal/binding binds a volume to its Volume object and encryption key.
 //   - internal/restorer restores new volumes from snapshots.
 //   - internal/host serves the replicas on this node, in the disk directories of internal/disks.
 //   - internal/backup connects replicas to the bucket.
@@ -36,7 +36,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/disk"
 	"github.com/remora-storage/remora/internal/fsgroup"
-	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/telemetry"
 	"github.com/remora-storage/remora/tiering/bucket/s3"
 	"github.com/remora-storage/remora/webhook/spec"
@@ -101,7 +101,7 @@ type Config struct {
 	// names maps the pod's volume names to the Volume objects that the node plugin has chosen. A
 	// volume without an entry uses the name <volume>-<pod>.
 	names   map[string]string
-	claims  []authority.Claim
+	claims  []podsocket.Claim
 	standby []string // names of the claims' Volumes that another pod's sidecar serves
 
 	fs   disk.FS

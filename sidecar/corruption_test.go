@@ -94,7 +94,7 @@ func (p *testNode) populate() (img image, replica string) {
 	_, err = v.group.Recover(p.t.Context())
 	require.NoError(p.t, err)
 	img = takeImage(p.t, filepath.Join(p.dir, "disks"))
-	m := v.claim.Object().Members[0]
+	m := v.binding.Object().Members[0]
 	end()
 	return img, filepath.Join(m.Disk, "replicas", m.Replica)
 }
@@ -367,8 +367,8 @@ func TestClockSetBack(t *testing.T) {
 		require.Equal(t, meta.TimeOf(now), a.Mtime)
 		at := v.group.Status()
 		require.Greater(t, uint64(at.Committed), applied)
-		require.Greater(t, int64(v.claim.Object().Epoch), epoch)
-		applied, epoch = uint64(at.Committed), int64(v.claim.Object().Epoch)
+		require.Greater(t, int64(v.binding.Object().Epoch), epoch)
+		applied, epoch = uint64(at.Committed), int64(v.binding.Object().Epoch)
 		if round%2 == 0 { // simulate a crash: the next round starts from this image
 			_, err = v.group.Recover(t.Context()) // only waits until all records are applied
 			require.NoError(t, err)

@@ -53,7 +53,7 @@ func (v *volume) markFSGroupApplied() {
 	}
 	if err != nil {
 		v.s.cfg.Logger.Warn("cannot record that fsGroup was applied; a remount will apply it again",
-			"volume", v.claim.Name(), "err", err)
+			"volume", v.binding.Name(), "err", err)
 	}
 }
 
@@ -69,7 +69,7 @@ func (v *volume) applyFSGroup(ctx context.Context) error {
 		return err
 	}
 	if w.rule.NeedsWalk(root.GID, root.Mode) {
-		log, start := v.s.cfg.Logger.With("volume", v.claim.Name(), "fsGroup", w.rule.GID), time.Now()
+		log, start := v.s.cfg.Logger.With("volume", v.binding.Name(), "fsGroup", w.rule.GID), time.Now()
 		log.Info("applying fsGroup", "policy", string(w.rule.Policy), "inodes", v.fs.Statfs().Files)
 		if err = w.visit(ctx, root); err == nil && w.changed > 0 {
 			err = v.fs.Sync(ctx, &cachefs.Caller{})

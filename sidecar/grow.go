@@ -35,10 +35,10 @@ func (v *volume) followSize(ctx context.Context) {
 	if v.s.cluster == nil {
 		return
 	}
-	log := v.s.cfg.Logger.With("volume", v.claim.Name())
+	log := v.s.cfg.Logger.With("volume", v.binding.Name())
 	for wait := growInterval; backoff.Sleep(ctx, wait); {
 		wait = growInterval
-		size := v.s.cluster.Assigned(v.claim.Name()).Size
+		size := v.s.cluster.Assigned(v.binding.Name()).Size
 		if size <= v.growth.size.Load() {
 			continue
 		}
@@ -55,7 +55,7 @@ func (v *volume) followSize(ctx context.Context) {
 // grow returns false if a disk is not mounted yet or is frozen.
 func (v *volume) grow(ctx context.Context, size int64) (grown bool, _ error) {
 	v.fs.Grow(uint64(size))
-	v.claim.RaiseSize(size)
+	v.binding.RaiseSize(size)
 	if v.spec.FSType == "" {
 		return true, nil
 	}

@@ -156,7 +156,7 @@ func (s *sidecar) diffSnapshots(w http.ResponseWriter, r *http.Request) {
 func (v *volume) status() status.Volume {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	object := v.claim.Object()
+	object := v.binding.Object()
 	st := status.Volume{Name: v.spec.Name, Volume: object.Name, State: v.state, Epoch: object.Epoch,
 		Size: uint64(object.Size), Replicas: []status.Replica{}, Block: v.blockStatus()}
 	if settings := v.settings.Load(); settings != nil {

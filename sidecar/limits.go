@@ -23,9 +23,9 @@ func (v *volume) followLimits(ctx context.Context) {
 		<-ctx.Done()
 		return
 	}
-	shares := v.s.host.Shares(v.claim.Name())
+	shares := v.s.host.Shares(v.binding.Name())
 	for {
-		limits := v.s.cluster.Assigned(v.claim.Name()).Limits
+		limits := v.s.cluster.Assigned(v.binding.Name()).Limits
 		v.limiter.Set(pace.Rates{Requests: limits.IOPS, Bytes: limits.Bandwidth.BytesPerSecond(), Share: shares.Lowest(ctx)})
 		if !backoff.Sleep(ctx, limitsInterval) {
 			return

@@ -26,7 +26,7 @@ func (v *volume) attach(ctx context.Context) (*holder.Client, error) {
 	}
 	v.s.cfg.Logger.Error("cannot take over the previous sidecar's pending requests: the kernel lacks "+
 		"FUSE_NOTIFY_RESEND (Linux 6.9) and the holder did not record them; remounting, "+
-		"so applications with open files get ENOTCONN and must be restarted", "volume", v.claim.Name())
+		"so applications with open files get ENOTCONN and must be restarted", "volume", v.binding.Name())
 	if err := errors.Join(c.Lost(), c.Close()); err != nil {
 		return nil, err
 	}
@@ -63,7 +63,7 @@ func (v *volume) remountIfStale(ctx context.Context) error {
 	}
 	v.s.cfg.Logger.Error("unsynced writes were lost before they reached a quorum (another owner took over, "+
 		"or their replica was marked lost); remounting, so applications with open files get ENOTCONN "+
-		"and must be restarted", "volume", v.claim.Name(), "records", lost)
+		"and must be restarted", "volume", v.binding.Name(), "records", lost)
 	if err := errors.Join(v.client.Lost(), v.client.Close()); err != nil {
 		return err
 	}
@@ -74,7 +74,7 @@ func (v *volume) remountIfStale(ctx context.Context) error {
 // servedByOtherReplica reports whether an owner that used a different replica has served the
 // current FUSE session. Replicas of older releases have no session file, and are assumed to match.
 func (v *volume) servedByOtherReplica() (bool, error) {
-	if o := v.claim.Object(); !o.UsesReplicaGroup() {
+	if o := v.binding.Object(); !o.UsesReplicaGroup() {
 		return false, nil
 	}
 	have, err := disks.ReadSession(v.s.cfg.fs, v.hosted.Path())
@@ -102,7 +102,7 @@ func (v *volume) mount(context.Context) error {
 		Ask: v.s.cfg.Ask, Device: v.device.Load(), Snapshots: v.backup.SnapshotView(), SyncWrites: v.spec.SyncWrites,
 		ConcurrentDirectIO: v.spec.ConcurrentDirectIO, RestartError: recordlog.ErrMounted, Limiter: v.limiter,
 		DiskFailed: v.diskFailed,
-		Volume:     v.claim.Name(), Trace: v.trace, Logger: v.s.cfg.Logger,
+		Volume:     v.binding.Name(), Trace: v.trace, Logger: v.s.cfg.Logger,
 	}, v.fs)
 	if err != nil {
 		return err
@@ -116,7 +116,7 @@ func (v *volume) mount(context.Context) error {
 // diskFailed reports whether the disk has stopped the local replica of a volume that has others. The
 // sidecar then restarts, and the controller moves the pod if the disk stays unusable.
 func (v *volume) diskFailed() bool {
-	if v.s.cfg.Mode != ModeNode || len(v.s.cluster.Assigned(v.claim.Name()).Members) < 3 {
+	if v.s.cfg.Mode != ModeNode || len(v.s.cluster.Assigned(v.binding.Name()).Members) < 3 {
 		return false
 	}
 	err := v.group.Status().Err
@@ -156,7 +156,7 @@ func (v *volume) keepRegistered(ctx context.Context) error {
 			return v.session.Wait(ctx)
 		case <-v.client.Done():
 		}
-		v.s.cfg.Logger.Info("node plugin is unavailable; the volume stays in service", "volume", v.claim.Name())
+		v.s.cfg.Logger.Info("node plugin is unavailable; the volume stays in service", "volume", v.binding.Name())
 		if err := v.offer(ctx, path); err != nil {
 			return err
 		}
@@ -171,7 +171,7 @@ func (v *volume) offer(ctx context.Context, path string) error {
 		var refused *holder.RefusedError
 		switch {
 		case err == nil:
-			v.s.cfg.Logger.Info("reconnected to the node plugin, which holds the mount again", "volume", v.claim.Name())
+			v.s.cfg.Logger.Info("reconnected to the node plugin, which holds the mount again", "volume", v.binding.Name())
 			v.s.refreshNode(ctx)
 			return nil
 		case errors.As(err, &refused):
@@ -233,12 +233,12 @@ func (v *volume) drainRequests() bool {
 			lastLeader = time.Now()
 		}
 		if time.Since(start) > drainTimeout || time.Since(lastLeader) > leaderlessTimeout {
-			v.s.cfg.Logger.Warn("cannot complete pending file system requests; leaving them to the next sidecar", "volume", v.claim.Name(), "leader", leader, "waited", time.Since(start))
+			v.s.cfg.Logger.Warn("cannot complete pending file system requests; leaving them to the next sidecar", "volume", v.binding.Name(), "leader", leader, "waited", time.Since(start))
 			return false
 		}
 		if !logged && time.Since(start) > leaderlessTimeout/4 {
 			logged = true
-			v.s.cfg.Logger.Info("shutting down: waiting for pending file system requests to complete", "volume", v.claim.Name(), "leader", leader, "limit", drainTimeout)
+			v.s.cfg.Logger.Info("shutting down: waiting for pending file system requests to complete", "volume", v.binding.Name(), "leader", leader, "limit", drainTimeout)
 		}
 	}
 }

@@ -6,16 +6,16 @@ import (
 	"strings"
 	"time"
 
-	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/internal/podsocket"
 )
 
 // plugin returns a client for the node plugin.
-func (c *Config) plugin() authority.Node {
-	plugin := authority.Node{Socket: strings.TrimPrefix(c.Authority, "unix:"), Waiting: func(err error) {
+func (c *Config) plugin() podsocket.Client {
+	plugin := podsocket.Client{Socket: strings.TrimPrefix(c.Authority, "unix:"), Waiting: func(err error) {
 		c.Logger.Warn("waiting for the node plugin or the API server", "err", err)
 	}}
 	if c.Keeper {
-		plugin.Keeper = authority.Keeper{Tenant: c.Namespace, Token: c.Token}
+		plugin.Keeper = podsocket.Keeper{Tenant: c.Namespace, Token: c.Token}
 	}
 	return plugin
 }
@@ -38,7 +38,7 @@ func (s *sidecar) resolveNames(ctx context.Context) error {
 		if !ok {
 			return fmt.Errorf("the node plugin has no volume %q for this pod", v.spec.Name)
 		}
-		v.claim.SetName(name)
+		v.binding.SetName(name)
 	}
 	s.cfg.names, s.workflow = pod.Names, pod.Workflow
 	s.applyPodInfo(pod)
@@ -46,7 +46,7 @@ func (s *sidecar) resolveNames(ctx context.Context) error {
 }
 
 // applyPodInfo applies the node's settings that may change while the pod runs.
-func (s *sidecar) applyPodInfo(p authority.Pod) {
+func (s *sidecar) applyPodInfo(p podsocket.Pod) {
 	s.disks.KeepFree(p.KeepFree)
 	s.lacks.Store(&p.Lacks)
 }

@@ -16,7 +16,7 @@ func (v *volume) serveReadOnly(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	v.trace = v.s.trace.Volume(v.claim.Name(), sampling)
+	v.trace = v.s.trace.Volume(v.binding.Name(), sampling)
 	v.trace.SetClaim(v.spec.Claim)
 	source, err := v.restorer.Source(ctx)
 	if err != nil {
@@ -28,12 +28,12 @@ func (v *volume) serveReadOnly(ctx context.Context) error {
 	v.session, err = session.Start(session.Config{
 		FD: v.client.FD, Connection: v.client, Init: v.client.Init, Reply: v.client.Reply, Requests: v.client.Requests,
 		NoResend: v.s.cfg.NoResend, Snapshots: v.backup.ReadOnlyView(source),
-		Volume: v.claim.Name(), Trace: v.trace, Logger: v.s.cfg.Logger,
+		Volume: v.binding.Name(), Trace: v.trace, Logger: v.s.cfg.Logger,
 	}, nil)
 	if err != nil {
 		return err
 	}
 	v.setState(status.Mounted)
-	v.s.cfg.Logger.Info("serving a snapshot read-only", "volume", v.claim.Name(), "from", v.spec.Bucket.From)
+	v.s.cfg.Logger.Info("serving a snapshot read-only", "volume", v.binding.Name(), "from", v.spec.Bucket.From)
 	return v.wait(ctx)
 }

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/internal/snapshotapi"
-	"github.com/remora-storage/remora/sidecar/authority"
 	"github.com/remora-storage/remora/sidecar/internal/backup"
 	"github.com/remora-storage/remora/telemetry"
 )
@@ -17,7 +17,7 @@ import (
 func (s *sidecar) serveRequests(ctx context.Context) {
 	var work sync.WaitGroup
 	defer work.Wait()
-	for seen := []authority.Request(nil); ; {
+	for seen := []podsocket.Request(nil); ; {
 		select {
 		case <-ctx.Done():
 			return
@@ -33,15 +33,15 @@ func (s *sidecar) serveRequests(ctx context.Context) {
 	}
 }
 
-func (s *sidecar) respond(ctx context.Context, r authority.Request) {
+func (s *sidecar) respond(ctx context.Context, r podsocket.Request) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second) // matches the controller's timeout
 	defer cancel()
-	if err := s.cfg.plugin().Respond(ctx, authority.Response{ID: r.ID, Reply: s.call(ctx, r)}); err != nil {
+	if err := s.cfg.plugin().Respond(ctx, podsocket.Response{ID: r.ID, Reply: s.call(ctx, r)}); err != nil {
 		s.cfg.Logger.Warn("cannot respond to a snapshot request from the controller", "err", err)
 	}
 }
 
-func (s *sidecar) call(ctx context.Context, r authority.Request) snapshotapi.Reply {
+func (s *sidecar) call(ctx context.Context, r podsocket.Request) snapshotapi.Reply {
 	request, err := r.Route.Request()
 	if err != nil {
 		return backup.Refusal(err)

@@ -14,7 +14,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/sidecar/internal/backup"
-	"github.com/remora-storage/remora/sidecar/internal/claim"
+	"github.com/remora-storage/remora/sidecar/internal/binding"
 	"github.com/remora-storage/remora/sidecar/internal/failure"
 	"github.com/remora-storage/remora/sidecar/internal/host"
 	"github.com/remora-storage/remora/sidecar/internal/pace"
@@ -32,7 +32,7 @@ import (
 // volume is one of the pod's volumes. Opening a volume takes these steps:
 //
 //  1. The sidecar gets the FUSE connection from the holder.
-//  2. The claim reads or creates the Volume object and its key.
+//  2. The binding reads or creates the Volume object and its key.
 //  3. The host opens the volume's replica on this node, creating the replica if necessary, and
 //     replays the journal.
 //  4. takeOwnership recovers the writes that the previous owner acknowledged, begins the next epoch
@@ -42,7 +42,7 @@ type volume struct {
 	s    *sidecar
 	spec spec.Volume
 
-	claim    *claim.Claim
+	binding  *binding.Volume
 	backup   *backup.Volume
 	restorer *restorer.Volume
 
@@ -84,7 +84,7 @@ func (v *volume) open(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	v.trace = v.s.trace.Volume(v.claim.Name(), sampling)
+	v.trace = v.s.trace.Volume(v.binding.Name(), sampling)
 	v.trace.SetClaim(v.spec.Claim)
 	v.setState(status.Recovering)
 	if err := v.openAndMount(ctx, sampling); err != nil {
@@ -104,7 +104,7 @@ func (v *volume) openAndMount(ctx context.Context, sampling telemetry.Sampling) 
 	if sampling.Mode != telemetry.SampleOff {
 		var span trace.Span
 		ctx, span = v.s.trace.Start(v.s.trace.Join(ctx, v.s.workflow), "volume.open",
-			trace.WithAttributes(telemetry.VolumeKey.String(v.claim.Name())))
+			trace.WithAttributes(telemetry.VolumeKey.String(v.binding.Name())))
 		defer func() { telemetry.End(span, err) }()
 	}
 	if err = v.openLog(ctx); err == nil {
@@ -140,10 +140,10 @@ func (v *volume) openReplica(ctx context.Context) error {
 }
 
 func (v *volume) joinGroup(ctx context.Context) error {
-	if err := v.claim.Prepare(ctx); err != nil {
+	if err := v.binding.Prepare(ctx); err != nil {
 		return err
 	}
-	keys, err := v.claim.OpenKeys(ctx)
+	keys, err := v.binding.OpenKeys(ctx)
 	if err != nil {
 		return err
 	}
@@ -151,8 +151,8 @@ func (v *volume) joinGroup(ctx context.Context) error {
 	if err := v.restorer.RestoreOnce(ctx, keys); err != nil {
 		return err
 	}
-	v.s.host.AddOwner(v.claim.Name(), v.trace)
-	r, err := v.s.host.JoinOwn(ctx, v.claim.Name(), keys.ID())
+	v.s.host.AddOwner(v.binding.Name(), v.trace)
+	r, err := v.s.host.JoinOwn(ctx, v.binding.Name(), keys.ID())
 	if err != nil {
 		return err
 	}
@@ -194,9 +194,9 @@ func (v *volume) takeOwnership(ctx context.Context) error {
 	}
 	fs, err := cachefs.Open(ctx, cachefs.Config{
 		Log: log, State: v.group.Store(), Source: v.group, Keys: v.keys, Epoch: owner.Name.Epoch, Incarnation: owner.Name.Incarnation,
-		Session: v.client.SessionID, NewSession: v.client.State == holder.Fresh, Size: uint64(v.claim.Object().Size), Free: v.group.Free,
-		Now: v.s.cfg.now, Logger: v.s.cfg.Logger.With("volume", v.claim.Name()),
-	}, v.claim.Object().Phase == v1alpha1.VolumeBootstrapping)
+		Session: v.client.SessionID, NewSession: v.client.State == holder.Fresh, Size: uint64(v.binding.Object().Size), Free: v.group.Free,
+		Now: v.s.cfg.now, Logger: v.s.cfg.Logger.With("volume", v.binding.Name()),
+	}, v.binding.Object().Phase == v1alpha1.VolumeBootstrapping)
 	if err != nil {
 		return fmt.Errorf("open file system: %w", err)
 	}
@@ -206,9 +206,9 @@ func (v *volume) takeOwnership(ctx context.Context) error {
 	if err := v.recordSession(); err != nil {
 		return fmt.Errorf("record the FUSE session ID: %w", err)
 	}
-	v.s.cfg.Logger.Info("volume is open", "volume", v.claim.Name(), "epoch", owner.Name.Epoch,
+	v.s.cfg.Logger.Info("volume is open", "volume", v.binding.Name(), "epoch", owner.Name.Epoch,
 		"recovered", n, "index", v.group.Status().Applied, "settings", v.spec.Flag())
-	return v.claim.MarkReady(ctx)
+	return v.binding.MarkReady(ctx)
 }
 
 // takeEpoch acquires the next epoch in the Volume object. In a cluster the epoch also exceeds the
@@ -220,7 +220,7 @@ func (v *volume) takeEpoch(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	return v.claim.Modify(ctx, func(o *v1alpha1.Volume) {
+	return v.binding.Modify(ctx, func(o *v1alpha1.Volume) {
 		transition.NextEpoch(o, uint64(newest))
 		o.OwnerPod, o.OwnerUID, o.OwnerNode = v.s.cfg.Pod, v.s.cfg.PodUID, v.s.cfg.Node
 		o.Size = max(o.Size, v.spec.Size)
@@ -230,7 +230,7 @@ func (v *volume) takeEpoch(ctx context.Context) (err error) {
 // ownerRecord returns the record that begins the epoch acquired by takeEpoch. The record carries a
 // new encryption salt.
 func (v *volume) ownerRecord() (*record.Record, error) {
-	o := v.claim.Object()
+	o := v.binding.Object()
 	value := make([]byte, 8+seal.SaltSize)
 	meta.PutEpoch(value, record.Epoch(o.Epoch))
 	if _, err := v.s.cfg.rand.Read(value[8:]); err != nil {

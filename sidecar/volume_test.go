@@ -68,7 +68,7 @@ func (p *testNode) refused(want string) {
 func (p *testNode) served() *volume {
 	v, end, err := p.start()
 	require.NoError(p.t, err)
-	require.NoError(p.t, v.claim.MarkReady(p.t.Context()))
+	require.NoError(p.t, v.binding.MarkReady(p.t.Context()))
 	end()
 	return v
 }
@@ -77,11 +77,11 @@ func TestRestartAdvancesEpochAndKeepsReplica(t *testing.T) {
 	p := newTestNode(t)
 	first := p.served()
 	second := p.served()
-	require.EqualValues(t, 1, first.claim.Object().Epoch)
-	require.EqualValues(t, 2, second.claim.Object().Epoch)
-	require.EqualValues(t, 2, second.claim.Object().Incarnation)
-	require.Equal(t, first.claim.Object().Members, second.claim.Object().Members)
-	require.Equal(t, v1alpha1.VolumeReady, second.claim.Object().Phase)
+	require.EqualValues(t, 1, first.binding.Object().Epoch)
+	require.EqualValues(t, 2, second.binding.Object().Epoch)
+	require.EqualValues(t, 2, second.binding.Object().Incarnation)
+	require.Equal(t, first.binding.Object().Members, second.binding.Object().Members)
+	require.Equal(t, v1alpha1.VolumeReady, second.binding.Object().Phase)
 }
 
 // TestAnEmptyDiskDoesNotBootstrap checks that an existing volume is never initialized again, even
@@ -107,7 +107,7 @@ func TestAVolumeGrowsAndDoesNotShrink(t *testing.T) {
 	p := newTestNode(t)
 	p.served()
 	p.size = 2 << 30
-	require.EqualValues(t, 2<<30, p.served().claim.Object().Size)
+	require.EqualValues(t, 2<<30, p.served().binding.Object().Size)
 	p.size = 1 << 30
 	p.refused("a volume cannot shrink")
 	p.size = 2 << 30
@@ -116,7 +116,7 @@ func TestAVolumeGrowsAndDoesNotShrink(t *testing.T) {
 
 func TestLargerVolumeSizeOverridesAnnotation(t *testing.T) {
 	p := newTestNode(t)
-	o := p.served().claim.Object()
+	o := p.served().binding.Object()
 	_, err := authority.Modify(t.Context(), authority.Files{Dir: filepath.Join(p.dir, "volumes")}, o.Name,
 		func(o *v1alpha1.Volume) error { o.Size = 3 << 30; return nil })
 	require.NoError(t, err)
@@ -153,7 +153,7 @@ func TestWrongKeyIsRejected(t *testing.T) {
 func TestForeignOrCorruptSuperblockIsRejected(t *testing.T) {
 	p := newTestNode(t)
 	v := p.served()
-	member := v.claim.Object().Members[0]
+	member := v.binding.Object().Members[0]
 	replica := filepath.Join(p.dir, "disks", member.Disk, "replicas", member.Replica, "superblock")
 	b, err := os.ReadFile(replica)
 	require.NoError(t, err)
@@ -161,7 +161,7 @@ func TestForeignOrCorruptSuperblockIsRejected(t *testing.T) {
 	// Replace the replica's superblock with that of another pod's replica.
 	other := *p
 	other.pod = "db-1"
-	o := other.served().claim.Object().Members[0]
+	o := other.served().binding.Object().Members[0]
 	require.NotEqual(t, member.Disk, o.Disk, "a disk directory with another pod's replica is not shared")
 	foreign, err := os.ReadFile(filepath.Join(p.dir, "disks", o.Disk, "replicas", o.Replica, "superblock"))
 	require.NoError(t, err)

@@ -4,7 +4,7 @@
 //
 // The lifecycle of a replicated volume:
 //
-//  1. The first pod creates the volume in phase Pending (Claim), and nodes are assigned (Place).
+//  1. The first pod creates the volume in phase Pending (Acquire), and nodes are assigned (Place).
 //  2. Each node creates an empty replica (Join). The last join moves the volume to Bootstrapping,
 //     and the owner's first record moves it to Ready.
 //  3. From then on, the object only expresses the desired membership (BringTo, Replace, Grow,

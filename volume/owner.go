@@ -19,9 +19,9 @@ func AdvanceEpoch(v *v1alpha1.Volume, n uint64) {
 	v.Incarnation += uint32(n)
 }
 
-// Claim makes a pod the owner of the volume in a cluster. disk is the disk directory on the pod's
+// Acquire makes a pod the owner of the volume in a cluster. disk is the disk directory on the pod's
 // node that stores, or will store, the replica.
-func Claim(v *v1alpha1.Volume, by Owner, disk string, unavailable []string) {
+func Acquire(v *v1alpha1.Volume, by Owner, disk string, unavailable []string) {
 	switch {
 	case !v.UsesReplicaGroup():
 	case v.Phase != v1alpha1.VolumePending:

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/remora-storage/remora/internal/identity"
-	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/bucket/emulated"
 	"github.com/remora-storage/remora/tiering/bucket/s3"
@@ -38,7 +38,7 @@ type buckets struct {
 
 type classBucket struct {
 	mu     sync.Mutex // held during requests to the plugin and the bucket
-	config authority.Bucket
+	config podsocket.Bucket
 	read   time.Time
 	end    bucket.Endpoint // nil until the bucket has passed its check
 	full   listingEndpoint // the last endpoint that failed its check only because the bucket is full
@@ -60,7 +60,7 @@ func (b *buckets) open(ctx context.Context, class string) (bucket.Endpoint, erro
 	defer c.mu.Unlock()
 	if time.Since(c.read) > rereadAfter {
 		switch config, err := b.plugin.Bucket(ctx, class); {
-		case errors.Is(err, authority.ErrRefused):
+		case errors.Is(err, podsocket.ErrRefused):
 			b.byClass.Delete(class)
 			return nil, unknownBucket{err}
 		case err != nil && c.read.IsZero():
@@ -139,7 +139,7 @@ func (f fullBucket) Put(context.Context, string, bucket.Body, bucket.Condition) 
 	return "", f.err
 }
 
-func (b *buckets) connect(class string, from authority.Bucket) (listingEndpoint, error) {
+func (b *buckets) connect(class string, from podsocket.Bucket) (listingEndpoint, error) {
 	cfg := s3.FromEnvironment(func(name string) string {
 		if from.Identity != "" && name == "AWS_REGION" && from.Variables["AWS_DEFAULT_REGION"] == "" {
 			return cmp.Or(from.Variables[name], os.Getenv(name)) // EKS sets the cluster's region

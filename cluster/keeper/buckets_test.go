@@ -13,7 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
 )
 
@@ -44,7 +44,7 @@ func TestCheckWithIdentityAndThrottling(t *testing.T) {
 	t.Setenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "")
 	t.Setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", server.URL+"/v1/credentials")
 	_, err := new(buckets).check(t.Context(), "backed",
-		&classBucket{config: authority.Bucket{URL: server.URL + "/volumes", Identity: "aws"}})
+		&classBucket{config: podsocket.Bucket{URL: server.URL + "/volumes", Identity: "aws"}})
 	require.NoError(t, err)
 }
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/tiering/bucket"
 )
 
@@ -79,7 +79,7 @@ func (u *bucketUsage) readLimit(ctx context.Context, b *bucketBudgets, tenant st
 	switch limit, err := b.budgetOf(ctx, tenant); {
 	case err == nil:
 		u.limit, u.invalid = limit, nil
-	case errors.Is(err, authority.ErrRefused):
+	case errors.Is(err, podsocket.ErrRefused):
 		u.invalid = err
 	}
 	u.read = time.Now()

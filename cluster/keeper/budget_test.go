@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/tiering/bucket"
 )
 
@@ -48,7 +48,7 @@ func TestBucketBudget(t *testing.T) {
 		require.NoError(t, put("shop", 100, false), "deletions count")
 		require.ErrorIs(t, put("shop", 1, false), bucket.ErrNoRoom)
 
-		lookupErr = authority.ErrRefused
+		lookupErr = podsocket.ErrRefused
 		time.Sleep(2 * rereadAfter)
 		require.ErrorIs(t, put("bank", 1, false), bucket.ErrNoRoom, "an invalid budget is not ignored")
 	})

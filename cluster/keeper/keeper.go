@@ -31,7 +31,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/remora-storage/remora/internal/backoff"
-	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/telemetry"
 	"github.com/remora-storage/remora/volume/health"
 )
@@ -58,9 +58,9 @@ type keeper struct {
 	metrics metrics
 	spans   *telemetry.Recorder
 	running sync.WaitGroup
-	relayed chan net.Conn                  // connections for the bucket relay
-	plugin  atomic.Pointer[authority.Node] // nil until the keeper holds the node's lock
-	disks   atomic.Pointer[[]string]       // see authority.View.Disks
+	relayed chan net.Conn                    // connections for the bucket relay
+	plugin  atomic.Pointer[podsocket.Client] // nil until the keeper holds the node's lock
+	disks   atomic.Pointer[[]string]         // see podsocket.View.Disks
 
 	mu      sync.Mutex
 	tenants map[string]*tenant
@@ -93,8 +93,8 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 	defer lock.Close()
 	cfg.Logger.Info("keeper started", "node", cfg.Node, "address", cfg.Address)
-	plugin := authority.Node{Socket: filepath.Join(cfg.Root, authority.KeeperSocket),
-		Keeper:  authority.Keeper{Token: authority.KeeperToken(k.secret, ""), Address: cfg.Address},
+	plugin := podsocket.Client{Socket: filepath.Join(cfg.Root, podsocket.KeeperSocket),
+		Keeper:  podsocket.Keeper{Token: podsocket.KeeperToken(k.secret, ""), Address: cfg.Address},
 		Waiting: func(err error) { cfg.Logger.Warn("waiting for the node plugin", "err", err) }}
 	k.plugin.Store(&plugin)
 	var following sync.WaitGroup
@@ -116,7 +116,7 @@ func Run(ctx context.Context, cfg Config) error {
 // returns nil if ctx is canceled first.
 func (k *keeper) acquireNodeLock(ctx context.Context) *os.File {
 	for lastErr := ""; ; {
-		f, err := os.Open(filepath.Join(k.cfg.Root, authority.KeeperSecret))
+		f, err := os.Open(filepath.Join(k.cfg.Root, podsocket.KeeperSecret))
 		if err == nil {
 			k.secret, err = io.ReadAll(f)
 			if err = errors.Join(err, unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)); err == nil {
@@ -136,7 +136,7 @@ func (k *keeper) acquireNodeLock(ctx context.Context) *os.File {
 
 // follow runs a process for each tenant that the node plugin lists. It returns after ctx is
 // canceled and all processes have exited.
-func (k *keeper) follow(ctx context.Context, plugin authority.Node) {
+func (k *keeper) follow(ctx context.Context, plugin podsocket.Client) {
 	var processes sync.WaitGroup
 	defer processes.Wait()
 	for version := ""; ctx.Err() == nil; {

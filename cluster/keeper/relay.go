@@ -11,14 +11,14 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/remora-storage/remora/internal/identity"
-	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/tiering/bucket/relay"
 )
 
 // bucketSource provides certificates and bucket configurations. The node plugin implements it.
 type bucketSource interface {
 	RelayAccess(context.Context) (identity.Access, error)
-	Bucket(ctx context.Context, class string) (authority.Bucket, error)
+	Bucket(ctx context.Context, class string) (podsocket.Bucket, error)
 	BucketBudget(ctx context.Context, tenant string) (int64, error)
 	UsesClass(ctx context.Context, tenant, class string) (bool, error)
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/internal/identity"
-	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/bucket/buckettest"
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
@@ -46,11 +46,11 @@ func (*relayRig) UsesClass(_ context.Context, tenant, _ string) (bool, error) {
 	return tenant == "former", nil
 }
 
-func (r *relayRig) Bucket(_ context.Context, class string) (authority.Bucket, error) {
+func (r *relayRig) Bucket(_ context.Context, class string) (podsocket.Bucket, error) {
 	if r.asked.Add(1); class != "backed" && class != "reserved" {
-		return authority.Bucket{}, authority.ErrRefused
+		return podsocket.Bucket{}, podsocket.ErrRefused
 	}
-	return authority.Bucket{URL: r.url, Namespaces: map[string][]string{"reserved": {"shop"}}[class],
+	return podsocket.Bucket{URL: r.url, Namespaces: map[string][]string{"reserved": {"shop"}}[class],
 		Variables: map[string]string{"AWS_ACCESS_KEY_ID": "access", "AWS_SECRET_ACCESS_KEY": "secret"}}, nil
 }
 

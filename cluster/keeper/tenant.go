@@ -21,7 +21,7 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/internal/backoff"
-	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/sidecar/session/holder"
 )
 
@@ -83,13 +83,13 @@ func (t *tenant) runOnce(ctx context.Context) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	watching.Go(func() { stop(t.awaitNewDisk(ctx, dirs)) })
-	plugin := "unix:" + filepath.Join(cfg.Root, authority.KeeperSocket)
+	plugin := "unix:" + filepath.Join(cfg.Root, podsocket.KeeperSocket)
 	cmd := exec.CommandContext(ctx, cfg.Command[0], slices.Concat(cfg.Command[1:], []string{"--mode=node", "--keeper",
 		"--disks=" + filepath.Join(cfg.Root, t.name), "--authority=" + plugin, "--keys=" + plugin,
 		"--listen=unix:" + t.socket()})...)
 	cmd.Env = slices.Concat(tenantEnvironment(cfg.Env), []string{"POD_NAME=keeper", "POD_UID=keeper-" + cfg.Node,
 		"POD_NAMESPACE=" + t.name, DisksVariable + "=" + strings.Join(slices.Collect(maps.Keys(dirs)), ":"),
-		"NODE_NAME=" + cfg.Node, TokenVariable + "=" + authority.KeeperToken(t.k.secret, t.name)})
+		"NODE_NAME=" + cfg.Node, TokenVariable + "=" + podsocket.KeeperToken(t.k.secret, t.name)})
 	cmd.Stderr, cmd.ExtraFiles, cmd.WaitDelay = os.Stderr, []*os.File{theirs}, stopTimeout
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	err = cmd.Run()

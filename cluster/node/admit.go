@@ -143,7 +143,7 @@ func unavailable(what string, err error) error {
 	return status.Errorf(codes.Unavailable, "%s: %v", what, err)
 }
 
-// admitter decides which volumes a pod may use, and claims their Volume objects for the pod.
+// admitter decides which volumes a pod may use, and acquires their Volume objects for the pod.
 type admitter struct {
 	cfg    *Config
 	events *eventRecorder
@@ -181,7 +181,7 @@ func (ad *admitter) identify(ctx context.Context, id podID) (*corev1.Pod, *corev
 	return pod, ns, nil
 }
 
-// admit determines which volumes a pod may use, and claims them for the pod.
+// admit determines which volumes a pod may use, and acquires them for the pod.
 func (ad *admitter) admit(ctx context.Context, id podID) (*admission, error) {
 	pod, namespace, err := ad.identify(ctx, id)
 	if err != nil {
@@ -205,7 +205,7 @@ func (ad *admitter) admit(ctx context.Context, id podID) (*admission, error) {
 	if err != nil {
 		return nil, err
 	}
-	by := claimant{podID: id, pod: pod, namespace: namespace, namespaceUID: string(namespace.UID)}
+	by := acquirer{podID: id, pod: pod, namespace: namespace, namespaceUID: string(namespace.UID)}
 	a, err := ad.admitAnnotated(ctx, by, pod, volumes)
 	if err != nil {
 		return nil, err
@@ -223,8 +223,8 @@ func (ad *admitter) admit(ctx context.Context, id podID) (*admission, error) {
 	return a, nil
 }
 
-// admitAnnotated claims the volumes that the pod's annotations request.
-func (ad *admitter) admitAnnotated(ctx context.Context, by claimant, pod *corev1.Pod, volumes []spec.Volume) (*admission, error) {
+// admitAnnotated acquires the volumes that the pod's annotations request.
+func (ad *admitter) admitAnnotated(ctx context.Context, by acquirer, pod *corev1.Pod, volumes []spec.Volume) (*admission, error) {
 	if len(volumes) == 0 {
 		return &admission{}, nil
 	}
@@ -233,7 +233,7 @@ func (ad *admitter) admitAnnotated(ctx context.Context, by claimant, pod *corev1
 		return nil, err
 	}
 	by.workload, by.replacedClaims = workload, spec.ReplacedClaims(&pod.ObjectMeta)
-	return ad.claim(ctx, by, slots, volumes)
+	return ad.acquire(ctx, by, slots, volumes)
 }
 
 // predecessorTimeout is how long a publish call waits for the volume's previous pod to terminate.

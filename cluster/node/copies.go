@@ -11,7 +11,7 @@ import (
 	"github.com/remora-storage/remora/cluster/node/copies"
 	"github.com/remora-storage/remora/cluster/node/host"
 	"github.com/remora-storage/remora/cluster/node/internal/datadisk"
-	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/internal/podsocket"
 )
 
 // Cluster holds the settings that the plugin needs for volumes with replicas on several nodes.
@@ -56,7 +56,7 @@ func (n *node) openCopies() (err error) {
 }
 
 // handlerFor returns the handler for the requests of a pod's sidecar.
-func (n *node) handlerFor(p *pod) authority.Handler {
+func (n *node) handlerFor(p *pod) podsocket.Handler {
 	direct := &podAPI{n: n, p: p}
 	if n.copies == nil {
 		return direct

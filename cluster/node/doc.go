@@ -12,7 +12,7 @@
 //  1. The kubelet publishes the pod's volumes, one call each and in any order. The first call
 //     admits the pod (admit.go): the plugin verifies with the API server that the pod matches the
 //     request, is on this node, was injected, and is in a namespace that opted in. The plugin then
-//     finds or creates each Volume object and claims it by compare-and-swap (claim.go). If a
+//     finds or creates each Volume object and acquires it by compare-and-swap (acquire.go). If a
 //     Volume's only replica is on another node, or its owner still exists, the call fails with an
 //     event and the kubelet retries.
 //  2. What is mounted at the target path depends on the volume's kind. Kind "mount" is a FUSE

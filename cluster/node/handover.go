@@ -67,7 +67,7 @@ func (n *node) handOver(ctx context.Context, from *pod, volume string) error {
 	if to.shareOf(next.Volume).Target == "" {
 		return fmt.Errorf("pod %s no longer uses the volume", to.id.Name)
 	}
-	// Stand by first. A pod that claims to own another pod's Volume is fenced.
+	// Stand by first. A pod that is recorded as the owner of another pod's Volume is fenced.
 	from.changeClaim(volume, func(c *admittedClaim) { c.Standby, c.Retired = true, true })
 	owned, err := n.transferOwnership(ctx, from.id, to.id, next)
 	if err != nil || !owned {
@@ -80,7 +80,7 @@ func (n *node) handOver(ctx context.Context, from *pod, volume string) error {
 // transferOwnership makes a guest the owner in the Volume object. It returns false if the Volume
 // has gone to a third pod, or its replica on this node is no longer in the guest's directory.
 func (n *node) transferOwnership(ctx context.Context, from, to podID, v admitted) (owned bool, err error) {
-	for range claimTries {
+	for range acquireTries {
 		o, readErr := n.admitter.readVolume(ctx, to.Namespace, v.Name)
 		if errors.Is(readErr, kube.ErrNotFound) {
 			return false, nil
@@ -91,7 +91,7 @@ func (n *node) transferOwnership(ctx context.Context, from, to podID, v admitted
 			return false, nil
 		}
 		if _, err = n.admitter.pruneGuests(ctx, to, o); err == nil {
-			_, err = n.admitter.claimVolume(ctx, claimant{podID: to, namespaceUID: o.Status.NamespaceUID}, o, v.Disk)
+			_, err = n.admitter.acquireVolume(ctx, acquirer{podID: to, namespaceUID: o.Status.NamespaceUID}, o, v.Disk)
 		}
 		if !errors.Is(err, kube.ErrConflict) {
 			break

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/remora-storage/remora/block"
-	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/sidecar/session/holder"
 )
 
@@ -133,13 +133,13 @@ func (n *node) serve(p *pod) error {
 		Other: func(ctx context.Context, op string, line []byte) (any, error) {
 			n.metrics.asked.WithLabelValues(knownOp(op)).Inc()
 			limit := limit
-			if n.copies != nil && op != "update" && op != "key" && op != "sourceKey" && op != "restored" {
+			if n.copies != nil && !mayReachAPIServer(podsocket.Op(op)) {
 				limit = local
 			}
 			if err := limit.Wait(ctx); err != nil {
 				return nil, err
 			}
-			return authority.Dispatch(ctx, d, op, line)
+			return podsocket.Dispatch(ctx, d, op, line)
 		},
 	})
 	// Add the mounts before serving. A sidecar that offers a descriptor for an unknown mount is

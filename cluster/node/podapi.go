@@ -9,6 +9,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/node/kube"
+	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/sidecar/authority"
 	"github.com/remora-storage/remora/volume"
 )
@@ -22,25 +23,32 @@ type podAPI struct {
 }
 
 func refused(format string, args ...any) error {
-	return fmt.Errorf("%w: "+format, append([]any{authority.ErrRefused}, args...)...)
+	return fmt.Errorf("%w: "+format, append([]any{podsocket.ErrRefused}, args...)...)
 }
 
 func knownOp(op string) string {
-	switch op {
-	case "names", "get", "update", "key", "watch", "report", "relay", "sourceKey", "restored", "respond":
+	switch podsocket.Op(op) {
+	case podsocket.OpNames, podsocket.OpGet, podsocket.OpUpdate, podsocket.OpKey, podsocket.OpWatch, podsocket.OpReport,
+		podsocket.OpRelay, podsocket.OpSourceKey, podsocket.OpRestored, podsocket.OpRespond:
 		return op
 	}
 	return "other"
 }
 
+// mayReachAPIServer reports whether an operation can cause a request to the API server although the
+// node has a ledger.
+func mayReachAPIServer(op podsocket.Op) bool {
+	return op == podsocket.OpUpdate || op == podsocket.OpKey || op == podsocket.OpSourceKey || op == podsocket.OpRestored
+}
+
 // Pod returns the information that the sidecar needs at startup.
-func (d *podAPI) Pod(context.Context) (authority.Pod, error) {
+func (d *podAPI) Pod(context.Context) (podsocket.Pod, error) {
 	a := d.p.admission.Load()
 	if a == nil {
-		return authority.Pod{}, refused("this pod has no volumes")
+		return podsocket.Pod{}, refused("this pod has no volumes")
 	}
 	names := map[string]string{}
-	p := authority.Pod{Names: names, KeepFree: d.n.space.keepFree(), Workflow: d.p.workflow()}
+	p := podsocket.Pod{Names: names, KeepFree: d.n.space.keepFree(), Workflow: d.p.workflow()}
 	for _, v := range a.Volumes {
 		if names[v.Volume] = v.Name; v.Claim.PV != "" {
 			p.Claims = append(p.Claims, v.Claim.Claim)

@@ -12,6 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/sidecar/authority"
 	"github.com/remora-storage/remora/sidecar/session/holder"
 )
@@ -28,7 +29,7 @@ func TestPodAPI(t *testing.T) {
 	victim := r.api.pod("default", "db-1", "n1", []string{"data"}, nil)
 	r.publishAll(p)
 	r.publishAll(victim)
-	api := authority.Node{Socket: r.socket(p)}
+	api := podsocket.Client{Socket: r.socket(p)}
 	ctx := t.Context()
 
 	got, err := api.Pod(ctx)
@@ -38,13 +39,13 @@ func TestPodAPI(t *testing.T) {
 	require.NoError(t, err)
 	for _, name := range []string{"data-db-1", "../default/data-db-1", "", "data-db-0/../data-db-1"} {
 		_, err = api.Get(ctx, name)
-		require.ErrorIs(t, err, authority.ErrRefused, name)
+		require.ErrorIs(t, err, podsocket.ErrRefused, name)
 		_, err = api.Key(ctx, name)
-		require.ErrorIs(t, err, authority.ErrRefused, name)
+		require.ErrorIs(t, err, podsocket.ErrRefused, name)
 		other := v
 		other.Name = name
 		_, err = api.Update(ctx, other)
-		require.ErrorIs(t, err, authority.ErrRefused, name)
+		require.ErrorIs(t, err, podsocket.ErrRefused, name)
 	}
 
 	member := []v1alpha1.Member{{Replica: "00000000000000ab", Node: "n1", Disk: v.AssignedDisk, Role: v1alpha1.RoleVoter}}
@@ -70,7 +71,7 @@ func TestPodAPI(t *testing.T) {
 		"more replicas":            born(func(n *v1alpha1.Volume) { n.Replicas = 3 }),
 	} {
 		_, err = api.Update(ctx, now)
-		require.ErrorIs(t, err, authority.ErrRefused, what)
+		require.ErrorIs(t, err, podsocket.ErrRefused, what)
 	}
 	_, err = api.Update(ctx, born(func(n *v1alpha1.Volume) { n.Size = 1 << 20 }))
 	require.ErrorIs(t, err, authority.ErrConflict, "a sidecar that has missed an expansion must read the Volume again")
@@ -86,7 +87,7 @@ func TestPodAPI(t *testing.T) {
 	require.ErrorIs(t, err, authority.ErrConflict, "a stale generation conflicts")
 	now.Members[0].Disk = "disk-1"
 	_, err = api.Update(ctx, now)
-	require.ErrorIs(t, err, authority.ErrRefused, "members cannot be changed")
+	require.ErrorIs(t, err, podsocket.ErrRefused, "members cannot be changed")
 	r.api.remove("/api/v1/namespaces/remora-system/secrets/volume-" + v.UID)
 	_, err = api.Key(ctx, "data-db-0")
 	require.ErrorContains(t, err, "restore the key's Secret", "a volume that has a key never gets another")

@@ -14,7 +14,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/node/kube"
 	"github.com/remora-storage/remora/internal/apipath"
-	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/pvc"
 	"github.com/remora-storage/remora/webhook/spec"
@@ -22,7 +22,7 @@ import (
 
 // admittedClaim is the part of an admitted volume that only a PersistentVolumeClaim has.
 type admittedClaim struct {
-	authority.Claim
+	podsocket.Claim
 	PV string `json:"pv"` // name of the PersistentVolume
 	// Since is when the pod became a guest or the owner.
 	Since time.Time `json:"since"`
@@ -90,8 +90,8 @@ func (ad *admitter) read(ctx context.Context, into any, apiVersion string, segme
 }
 
 // admitClaim grants the pod the Volume of a claim, as its owner or as a guest.
-func (ad *admitter) admitClaim(ctx context.Context, id claimant, pod *corev1.Pod, c boundClaim) (a admitted, err error) {
-	for range claimTries {
+func (ad *admitter) admitClaim(ctx context.Context, id acquirer, pod *corev1.Pod, c boundClaim) (a admitted, err error) {
+	for range acquireTries {
 		if a, err = ad.tryAdmitClaim(ctx, id, pod, c); !errors.Is(err, kube.ErrConflict) {
 			return a, err
 		}
@@ -110,7 +110,7 @@ func (ad *admitter) readmit(ctx context.Context, id podID, was admitted) (admitt
 	if i < 0 {
 		return was, cmp.Or(err, status.Errorf(codes.FailedPrecondition, "claim %s is no longer bound", was.Claim.Name))
 	}
-	now, err := ad.admitClaim(ctx, claimant{podID: id, namespaceUID: string(namespace.UID)}, pod, claims[i])
+	now, err := ad.admitClaim(ctx, acquirer{podID: id, namespaceUID: string(namespace.UID)}, pod, claims[i])
 	if err == nil && now.Disk != was.Disk {
 		err = refuse("DiskMissing", codes.FailedPrecondition, "the replica of Volume %s was replaced while "+
 			"this pod was starting; delete the pod so that its controller recreates it", was.Name)
@@ -118,7 +118,7 @@ func (ad *admitter) readmit(ctx context.Context, id podID, was admitted) (admitt
 	return now, err
 }
 
-func (ad *admitter) tryAdmitClaim(ctx context.Context, id claimant, pod *corev1.Pod, c boundClaim) (admitted, error) {
+func (ad *admitter) tryAdmitClaim(ctx context.Context, id acquirer, pod *corev1.Pod, c boundClaim) (admitted, error) {
 	o, err := ad.volumeOf(ctx, c)
 	if err != nil {
 		return admitted{}, err
@@ -144,13 +144,13 @@ func (ad *admitter) tryAdmitClaim(ctx context.Context, id claimant, pod *corev1.
 	}
 	if guest {
 		err = ad.recordGuest(ctx, id.podID, o)
-	} else if o, err = ad.claimVolume(ctx, id, o, disks[0]); errors.Is(err, kube.ErrRefused) {
+	} else if o, err = ad.acquireVolume(ctx, id, o, disks[0]); errors.Is(err, kube.ErrRefused) {
 		ad.disks.returnUnassigned(id.Namespace, want, disks)
 	}
 	if err != nil {
 		return admitted{}, err
 	}
-	claim := authority.NewClaim(v)
+	claim := podsocket.NewClaim(v)
 	claim.Standby, claim.SkipFSGroup = guest, guest || c.ReadOnly
 	return admitted{Volume: v.Name, Name: o.Name, Size: o.Spec.Size, Disk: disks[0], Block: v.Mode == spec.ModeBlock,
 		Replica: volume.HasMember(new(o.Volume()), ad.cfg.Node), Claim: admittedClaim{Claim: claim, PV: c.pv, Since: time.Now()},

@@ -60,8 +60,8 @@ type deleteRequest struct {
 //
 //  1. Check that the directory is unused: no live pod owns one of its Volumes, and no pod on this
 //     node has it mounted.
-//  2. Set the Volumes' phase to Deleted by compare-and-swap. No pod can claim them afterwards, and
-//     a concurrent claim makes this step fail.
+//  2. Set the Volumes' phase to Deleted by compare-and-swap. No pod can acquire them afterwards, and
+//     a concurrent acquisition makes this step fail.
 //  3. Delete the directory, and then the label.
 func (d *replicaDeleter) deleteRequested(ctx context.Context) error {
 	requested := func(r ledger.Record) bool { return !r.Gone && metav1.HasLabel(r.Object.ObjectMeta, labelDelete) }
@@ -137,7 +137,7 @@ func (d *replicaDeleter) deleteDisk(ctx context.Context, requests []deleteReques
 			return "", err
 		}
 	}
-	// A pod may have claimed a Volume before it was marked, and been admitted since.
+	// A pod may have acquired a Volume before it was marked, and been admitted since.
 	if d.pods.usesDisk(namespace, disk) {
 		return "a pod on this node has just mounted the disk directory", nil
 	}
@@ -196,7 +196,7 @@ func (d *replicaDeleter) inUse(ctx context.Context, tenant *host.Dir, requests [
 	return "", nil
 }
 
-// markDeleted sets the Volume's phase to Deleted, so that no pod can claim it.
+// markDeleted sets the Volume's phase to Deleted, so that no pod can acquire it.
 func (d *replicaDeleter) markDeleted(ctx context.Context, o *deleteRequest) error {
 	if o.volume.Status.Phase == v1alpha1.VolumeDeleted {
 		return nil // marked by an earlier attempt

@@ -2,9 +2,8 @@
 // determines which process may begin its next epoch. Every update is a compare-and-swap and is
 // durable when Update returns.
 //
-// Files implements the store for dev mode. Node is the client for the node plugin, which stores the
-// objects in Kubernetes, and Handler is the plugin's side of that protocol. The protocol also
-// carries encryption keys, cluster views, health reports and bucket access.
+// Files implements the store for dev mode. In a cluster the objects are in Kubernetes, and
+// podsocket.Client reaches them through the node plugin. Modify works with either.
 package authority
 
 import (
@@ -21,13 +20,14 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/atomicfile"
+	"github.com/remora-storage/remora/volume"
 )
 
 // ErrConflict reports that the object has changed since it was read. The caller must read it again.
-var ErrConflict = errors.New("the Volume object was modified concurrently")
+var ErrConflict = volume.ErrStaleGeneration
 
 // ErrNotFound reports that the volume does not exist.
-var ErrNotFound = errors.New("no such volume")
+var ErrNotFound = volume.ErrNoSuchVolume
 
 // Files stores each Volume of a namespace as <dir>/<name>.json.
 type Files struct{ Dir string }

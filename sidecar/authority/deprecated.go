@@ -1,25 +1,47 @@
 package authority
 
-import "context"
+import "github.com/remora-storage/remora/internal/podsocket"
 
-// Desk is the former name of Handler.
+// Types of the node plugin's protocol.
 //
-// Deprecated: use Handler.
-type Desk = Handler
+// Deprecated: use package podsocket.
+type (
+	Assigned       = podsocket.Assigned
+	Bucket         = podsocket.Bucket
+	BucketHandler  = podsocket.BucketHandler
+	Claim          = podsocket.Claim
+	Handler        = podsocket.Handler
+	Keeper         = podsocket.Keeper
+	KeeperHandler  = podsocket.KeeperHandler
+	Outcome        = podsocket.Outcome
+	Pod            = podsocket.Pod
+	ReplicaHandler = podsocket.ReplicaHandler
+	Request        = podsocket.Request
+	Response       = podsocket.Response
+	Source         = podsocket.Source
+	View           = podsocket.View
+	Node           = podsocket.Client
+	Desk           = podsocket.Handler
+	GroupDesk      = podsocket.ReplicaHandler
+	BucketDesk     = podsocket.BucketHandler
+)
 
-// GroupDesk is the former name of ReplicaHandler.
+// Paths of the keeper socket.
 //
-// Deprecated: use ReplicaHandler.
-type GroupDesk = ReplicaHandler
+// Deprecated: use package podsocket.
+const (
+	KeeperDir    = podsocket.KeeperDir
+	KeeperSocket = podsocket.KeeperSocket
+	KeeperSecret = podsocket.KeeperSecret
+)
 
-// BucketDesk is the former name of BucketHandler.
+// Functions and errors of the node plugin's protocol.
 //
-// Deprecated: use BucketHandler.
-type BucketDesk = BucketHandler
-
-// Answer is the former name of Dispatch.
-//
-// Deprecated: use Dispatch.
-func Answer(ctx context.Context, d Handler, op string, line []byte) (any, error) {
-	return Dispatch(ctx, d, op, line)
-}
+// Deprecated: use package podsocket.
+var (
+	ErrRefused  = podsocket.ErrRefused
+	Dispatch    = podsocket.Dispatch
+	KeeperToken = podsocket.KeeperToken
+	NewClaim    = podsocket.NewClaim
+	Answer      = podsocket.Dispatch
+)

@@ -12,6 +12,8 @@ import (
 
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/internal/snapshotapi"
+	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/upload"
@@ -66,6 +68,8 @@ type Status struct {
 	Deleted []pack.Number `json:"deleted,omitempty"` // older snapshots pruned because of Request.Keep
 	Warning string        `json:"warning,omitempty"` // error that occurred after the snapshot was stored
 	Error   string        `json:"error,omitempty"`   // why the snapshot is still waiting or has failed
+	// ErrorCode classifies Error.
+	ErrorCode snapshotapi.Code `json:"errorCode,omitempty"`
 	// Finished is when this process completed the upload.
 	Finished time.Time `json:"-"`
 }
@@ -181,6 +185,10 @@ func (q *Queue) refresh(s *store.Store) {
 
 func (j *job) fail(err error) {
 	j.err, j.status.Error = err, upload.Explain(err)
+	j.status.ErrorCode = snapshotapi.CodeFailed
+	if errors.Is(err, bucket.ErrNoRoom) {
+		j.status.ErrorCode = snapshotapi.CodeBucketFull
+	}
 	j.failures++
 }
 

@@ -26,7 +26,7 @@ func Ready(pod string, nodes ...string) *v1alpha1.VolumeObject {
 		UID: types.UID("uid-" + pod), Labels: map[string]string{v1alpha1.Group + "/volume": "data"}}}
 	o.Spec.Replicas, o.Status.NamespaceUID = len(nodes), "shop"
 	v := v1alpha1.Volume{Class: "replicated", Size: 1 << 30, Group: Replica("n9")}
-	volume.Claim(&v, volume.Owner{Pod: pod, UID: pod, Node: nodes[0]}, "disk-0", nil)
+	volume.Acquire(&v, volume.Owner{Pod: pod, UID: pod, Node: nodes[0]}, "disk-0", nil)
 	volume.AdvanceEpoch(&v, volume.Grant)
 	volume.Place(&v, nodes, false)
 	for _, node := range nodes {

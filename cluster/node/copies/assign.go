@@ -16,7 +16,7 @@ import (
 // over.
 const PodGrace = 10 * time.Second
 
-// Reserve reserves a disk directory for a pod that is about to claim its volumes.
+// Reserve reserves a disk directory for a pod that is about to acquire its volumes.
 func (s *Service) Reserve(d Dir) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -90,7 +90,7 @@ func (s *Service) wanted(r ledger.Record) bool {
 
 // assign recomputes which volumes the keepers serve, and wakes every Handler.Watch call.
 func (s *Service) assign() {
-	// Read the pods before the records, so that the records include every admitted pod's claim.
+	// Read the pods before the records, so that the records include every admitted pod's ownership.
 	pods := s.cfg.Pods.Admitted()
 	records := slices.DeleteFunc(s.ledger.All(), func(r ledger.Record) bool { return !s.wanted(r) })
 	ofPods := s.dirsOfPods(pods, records)

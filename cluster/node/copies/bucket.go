@@ -13,13 +13,13 @@ import (
 	"github.com/remora-storage/remora/cluster/node/kube"
 	"github.com/remora-storage/remora/internal/apipath"
 	"github.com/remora-storage/remora/internal/identity"
+	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/internal/recoverykey"
-	"github.com/remora-storage/remora/sidecar/authority"
 	"github.com/remora-storage/remora/tiering/bucket/relay"
 	"github.com/remora-storage/remora/volume/health"
 )
 
-// RelayAccess implements authority.BucketHandler.
+// RelayAccess implements podsocket.BucketHandler.
 func (h *Handler) RelayAccess() (identity.Access, error) {
 	self := h.self
 	self.Tenant = cmp.Or(self.Tenant, relay.Service)
@@ -39,7 +39,7 @@ func (s *Service) relayAccess(c *certificate, id identity.Identity) (a identity.
 }
 
 func refused(format string, args ...any) error {
-	return fmt.Errorf("%w: %s", authority.ErrRefused, fmt.Sprintf(format, args...))
+	return fmt.Errorf("%w: %s", podsocket.ErrRefused, fmt.Sprintf(format, args...))
 }
 
 // secret returns the data of a Secret, or nil if the Secret does not exist.
@@ -53,9 +53,9 @@ func (s *Service) secret(ctx context.Context, namespace, name string) (map[strin
 	return secret.Data, err
 }
 
-// SourceKey implements authority.BucketHandler. A tenant cannot get another tenant's key, because both
+// SourceKey implements podsocket.BucketHandler. A tenant cannot get another tenant's key, because both
 // the key's Secret and the wrapped key are bound to the tenant.
-func (h *Handler) SourceKey(ctx context.Context, name string, source authority.Source) ([]byte, error) {
+func (h *Handler) SourceKey(ctx context.Context, name string, source podsocket.Source) ([]byte, error) {
 	if err := h.checkSource(ctx, name, source.ID); err != nil {
 		return nil, err
 	}
@@ -92,8 +92,8 @@ func (h *Handler) checkSource(ctx context.Context, name, id string) error {
 	return nil
 }
 
-// Restored implements authority.BucketHandler.
-func (h *Handler) Restored(name string, o authority.Outcome) {
+// Restored implements podsocket.BucketHandler.
+func (h *Handler) Restored(name string, o podsocket.Outcome) {
 	if h.pod == nil {
 		if r, known := h.s.ledger.Find(h.self.Tenant, name); known && r.Object.ClonedOn(h.s.cfg.Node) {
 			h.s.volumeEvent(r.Object, true, "CloneFailed", "node %s cannot copy %v, retrying: %s",

@@ -17,9 +17,9 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/node/kube"
+	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/internal/recoverykey"
 	"github.com/remora-storage/remora/internal/snapshotapi"
-	"github.com/remora-storage/remora/sidecar/authority"
 	"github.com/remora-storage/remora/volume/health"
 )
 
@@ -38,16 +38,16 @@ func TestCredentialsGoToTheKeeperAlone(t *testing.T) {
 	class.Spec.Bucket = v1alpha1.BucketSpec{URL: "http://127.0.0.1/volumes", Secret: "credentials"}
 	objects := map[string]any{"backed": class}
 	w.has(objects)
-	_, err := w.s.keeperHandler(authority.Keeper{}).Bucket(ctx, "backed")
+	_, err := w.s.keeperHandler(podsocket.Keeper{}).Bucket(ctx, "backed")
 	require.ErrorContains(t, err, "needs the Secret credentials")
 	objects["credentials"] = corev1.Secret{Data: map[string][]byte{
 		"AWS_ACCESS_KEY_ID": []byte("a\n"), "AWS_SECRET_ACCESS_KEY": []byte("s"), "key": []byte("other")}}
-	b, err := w.s.keeperHandler(authority.Keeper{}).Bucket(ctx, "backed")
+	b, err := w.s.keeperHandler(podsocket.Keeper{}).Bucket(ctx, "backed")
 	require.NoError(t, err)
 	require.Equal(t, map[string]string{"AWS_ACCESS_KEY_ID": "a", "AWS_SECRET_ACCESS_KEY": "s"}, b.Variables)
-	for _, d := range []*Handler{w.s.PodHandler(owner, nil), w.s.keeperHandler(authority.Keeper{Tenant: "shop"})} {
+	for _, d := range []*Handler{w.s.PodHandler(owner, nil), w.s.keeperHandler(podsocket.Keeper{Tenant: "shop"})} {
 		_, err := d.Bucket(ctx, "backed")
-		require.ErrorIs(t, err, authority.ErrRefused)
+		require.ErrorIs(t, err, podsocket.ErrRefused)
 	}
 }
 
@@ -56,9 +56,9 @@ func TestIdentityNeedsNoSecret(t *testing.T) {
 	var class v1alpha1.VolumeClass
 	class.Spec.Bucket = v1alpha1.BucketSpec{URL: "gs://volumes", Identity: v1alpha1.BucketIdentityGCP}
 	w.has(map[string]any{"backed": class})
-	b, err := w.s.keeperHandler(authority.Keeper{}).Bucket(t.Context(), "backed")
+	b, err := w.s.keeperHandler(podsocket.Keeper{}).Bucket(t.Context(), "backed")
 	require.NoError(t, err)
-	require.Equal(t, authority.Bucket{URL: "gs://volumes", Identity: "gcp"}, b)
+	require.Equal(t, podsocket.Bucket{URL: "gs://volumes", Identity: "gcp"}, b)
 }
 
 func TestASourceKeyIsForARestoreInItsTenant(t *testing.T) {
@@ -71,7 +71,7 @@ func TestASourceKeyIsForARestoreInItsTenant(t *testing.T) {
 		wrapped, err := public.Wrap(tenant, "old", []byte("the key"))
 		require.NoError(t, err)
 		key, err := w.s.PodHandler(owner, nil).SourceKey(t.Context(), "data-db-0",
-			authority.Source{ID: "old", Wrapped: [][]byte{wrapped}})
+			podsocket.Source{ID: "old", Wrapped: [][]byte{wrapped}})
 		return fmt.Sprint(string(key), err)
 	}
 	require.Contains(t, ask("shop"), "is not being restored")
@@ -106,7 +106,7 @@ func TestOnlyControllerCanCallSidecars(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, "/snapshots", view.Requests[0].Path)
 		require.Empty(t, w.s.PodHandler(Pod{Namespace: "shop", UID: "other"}, nil).requests(nil))
-		handler.Respond(authority.Response{ID: view.Requests[0].ID, Reply: snapshotapi.Reply{Code: http.StatusConflict}})
+		handler.Respond(podsocket.Response{ID: view.Requests[0].ID, Reply: snapshotapi.Reply{Code: http.StatusConflict}})
 		require.Contains(t, <-answered, `"code":409`)
 		require.Empty(t, handler.requests(nil))
 	})
@@ -116,21 +116,21 @@ func TestASourceKeyIsOnlyForTheDeclaredSource(t *testing.T) {
 	w := newWorld(t)
 	w.s.cfg.Key = func(context.Context, v1alpha1.Volume, bool) ([]byte, error) { return []byte("the key"), nil }
 	request := func(pod Pod, id string) error {
-		_, err := w.s.PodHandler(pod, nil).SourceKey(t.Context(), "data-db-0", authority.Source{ID: id})
+		_, err := w.s.PodHandler(pod, nil).SourceKey(t.Context(), "data-db-0", podsocket.Source{ID: id})
 		return err
 	}
 	w.Object.UID, w.Object.Status.ID, w.Object.Status.Phase = "new", "new", v1alpha1.VolumePending
 	w.Object.Status.Source.ID = "declared"
 	w.kept()
 	require.NoError(t, request(owner, "declared"))
-	require.ErrorIs(t, request(owner, "other"), authority.ErrRefused)
+	require.ErrorIs(t, request(owner, "other"), podsocket.ErrRefused)
 
 	w.Object.UID, w.Object.Status.ID, w.Object.Status.Source.ID = "newer", "newer", ""
 	w.kept()
 	require.NoError(t, request(owner, "other"))
 	empty := owner
 	empty.Volumes = map[string]PodVolume{"data-db-0": {Disk: "disk-0", StartsEmpty: true}}
-	require.ErrorIs(t, request(empty, "other"), authority.ErrRefused)
+	require.ErrorIs(t, request(empty, "other"), podsocket.ErrRefused)
 }
 
 func TestOnlyAVolumeOfTheClassCountsAsItsUse(t *testing.T) {
@@ -139,7 +139,7 @@ func TestOnlyAVolumeOfTheClassCountsAsItsUse(t *testing.T) {
 	class.Spec.Bucket = v1alpha1.BucketSpec{URL: "gs://volumes", Identity: v1alpha1.BucketIdentityGCP}
 	class.Spec.Namespaces = []string{"team-*"}
 	w.has(map[string]any{"reserved": class})
-	keeper := w.s.keeperHandler(authority.Keeper{})
+	keeper := w.s.keeperHandler(podsocket.Keeper{})
 	b, err := keeper.Bucket(ctx, "reserved")
 	require.NoError(t, err)
 	require.Equal(t, class.Spec.Namespaces, b.Namespaces)
@@ -152,5 +152,5 @@ func TestOnlyAVolumeOfTheClassCountsAsItsUse(t *testing.T) {
 		require.Equal(t, want, uses, "%v", use)
 	}
 	_, err = w.s.PodHandler(owner, nil).UsesClass(ctx, "bank", "reserved")
-	require.ErrorIs(t, err, authority.ErrRefused)
+	require.ErrorIs(t, err, podsocket.ErrRefused)
 }

@@ -13,7 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/volume"
 )
 
@@ -22,15 +22,15 @@ const cachedBucketTimeout = 2 * time.Second
 
 var bucketRef = regexp.MustCompile(`^[^@]+(@[0-9a-f]{24})?$`)
 
-// Bucket implements authority.BucketHandler. The name is a volume.BucketRef.
+// Bucket implements podsocket.BucketHandler. The name is a volume.BucketRef.
 //
 // The settings, including the credentials, are cached in memory. The cache is used while the API
 // server is unavailable and, for a volume with cold data, if the class no longer names that volume's
 // bucket. The URL in a Volume's status is never contacted, because tenants can edit their Volumes.
-func (h *Handler) Bucket(ctx context.Context, name string) (authority.Bucket, error) {
+func (h *Handler) Bucket(ctx context.Context, name string) (podsocket.Bucket, error) {
 	ref := volume.BucketRef(name)
 	if h.self.Tenant != "" || !bucketRef.MatchString(name) || len(validation.IsDNS1123Subdomain(ref.Class())) > 0 {
-		return authority.Bucket{}, refused("this process may not read the bucket configuration of class %q", name)
+		return podsocket.Bucket{}, refused("this process may not read the bucket configuration of class %q", name)
 	}
 	cached, known := h.s.cachedBucket(ref)
 	if known {
@@ -42,14 +42,14 @@ func (h *Handler) Bucket(ctx context.Context, name string) (authority.Bucket, er
 	switch {
 	case err == nil:
 		h.s.cacheBucket(ref.Class(), b)
-	case known && (ref.Exact() || !errors.Is(err, authority.ErrRefused)):
+	case known && (ref.Exact() || !errors.Is(err, podsocket.ErrRefused)):
 		return cached, nil
 	}
 	return b, err
 }
 
 // readBucket reads a class and its Secret from the API server.
-func (s *Service) readBucket(ctx context.Context, ref volume.BucketRef) (b authority.Bucket, _ error) {
+func (s *Service) readBucket(ctx context.Context, ref volume.BucketRef) (b podsocket.Bucket, _ error) {
 	var class struct{ Spec v1alpha1.ClusterPolicy }
 	name := ref.Class()
 	if _, err := s.cfg.Read(ctx, "/apis/"+v1alpha1.APIVersion+"/volumeclasses/"+name, &class); err != nil {
@@ -61,12 +61,12 @@ func (s *Service) readBucket(ctx context.Context, ref volume.BucketRef) (b autho
 		return b, refused("VolumeClass %s was deleted, or no longer names the bucket that holds the volume's cold "+
 			"data; restore the class with the URL in status.cold.bucket of the Volume", name)
 	case named.URL != "" && named.Identity != "" && named.Secret == "":
-		return authority.Bucket{URL: named.URL, Identity: string(named.Identity), Namespaces: class.Spec.Namespaces}, nil
+		return podsocket.Bucket{URL: named.URL, Identity: string(named.Identity), Namespaces: class.Spec.Namespaces}, nil
 	case named.URL == "" || len(validation.IsDNS1123Subdomain(named.Secret)) > 0:
 		return b, refused("VolumeClass %s does not exist or has no valid spec.bucket", name)
 	}
 	data, err := s.secret(ctx, s.cfg.Namespace, named.Secret)
-	b = authority.Bucket{URL: named.URL, Secret: s.cfg.Namespace + "/" + named.Secret, Variables: map[string]string{},
+	b = podsocket.Bucket{URL: named.URL, Secret: s.cfg.Namespace + "/" + named.Secret, Variables: map[string]string{},
 		Identity: string(named.Identity), Namespaces: class.Spec.Namespaces}
 	for key, value := range data {
 		if strings.HasPrefix(key, "AWS_") {
@@ -90,14 +90,14 @@ func (s *Service) bucketFile(ref volume.BucketRef) string {
 	return filepath.Join(s.cfg.CacheDir, "_bucket."+string(ref))
 }
 
-func (s *Service) cachedBucket(ref volume.BucketRef) (b authority.Bucket, known bool) {
+func (s *Service) cachedBucket(ref volume.BucketRef) (b podsocket.Bucket, known bool) {
 	s.bucketCache.Lock()
 	defer s.bucketCache.Unlock()
 	text, err := os.ReadFile(s.bucketFile(ref))
 	return b, err == nil && json.Unmarshal(text, &b) == nil
 }
 
-func (s *Service) cacheBucket(class string, b authority.Bucket) {
+func (s *Service) cacheBucket(class string, b podsocket.Bucket) {
 	s.bucketCache.Lock()
 	defer s.bucketCache.Unlock()
 	text, _ := json.Marshal(b) // plain data, so encoding cannot fail

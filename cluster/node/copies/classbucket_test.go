@@ -9,7 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/volume"
 )
 
@@ -29,9 +29,9 @@ func TestColdVolumesKeepTheirBucket(t *testing.T) {
 	}
 	resolves := func(ref, want string) {
 		t.Helper()
-		b, err := w.s.keeperHandler(authority.Keeper{}).Bucket(t.Context(), ref)
+		b, err := w.s.keeperHandler(podsocket.Keeper{}).Bucket(t.Context(), ref)
 		if want == "" {
-			require.ErrorIs(t, err, authority.ErrRefused)
+			require.ErrorIs(t, err, podsocket.ErrRefused)
 			return
 		}
 		require.NoError(t, err)

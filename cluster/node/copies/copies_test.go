@@ -17,7 +17,7 @@ import (
 	"github.com/remora-storage/remora/cluster/node/internal/datadisk"
 	"github.com/remora-storage/remora/cluster/node/internal/shares"
 	"github.com/remora-storage/remora/cluster/node/kube"
-	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/health"
@@ -77,7 +77,7 @@ func (w *world) kept() (disks []string) {
 	require.NoError(w.t, w.s.ledger.Refresh(w.t.Context(), "shop", "data-db-0"))
 	require.NoError(w.t, w.s.sweep(w.t.Context()))
 	w.s.assign()
-	view, err := w.s.keeperHandler(authority.Keeper{Tenant: "shop"}).Watch(w.t.Context(), "")
+	view, err := w.s.keeperHandler(podsocket.Keeper{Tenant: "shop"}).Watch(w.t.Context(), "")
 	require.NoError(w.t, err)
 	for _, v := range view.Volumes {
 		disks = append(disks, v.Disk)
@@ -93,8 +93,8 @@ func TestADirectoryHasOneServer(t *testing.T) {
 		require.Equal(t, []string{"disk-0"}, w.kept())
 		w.pods = []Pod{owner}
 		require.Empty(t, w.kept(), "the keeper must not serve a pod's directory")
-		_, err := w.s.keeperHandler(authority.Keeper{Tenant: "shop"}).Key(t.Context(), "data-db-0")
-		require.ErrorIs(t, err, authority.ErrRefused)
+		_, err := w.s.keeperHandler(podsocket.Keeper{Tenant: "shop"}).Key(t.Context(), "data-db-0")
+		require.ErrorIs(t, err, podsocket.ErrRefused)
 		w.pods = nil
 		require.Empty(t, w.kept(), "the directory stays reserved for the next pod")
 		time.Sleep(PodGrace)
@@ -103,12 +103,12 @@ func TestADirectoryHasOneServer(t *testing.T) {
 		w.pods = []Pod{owner}
 		require.Empty(t, w.kept())
 		w.Change(func(v *v1alpha1.Volume) {
-			volume.Claim(v, volume.Owner{Pod: "db-0", UID: "next", Node: "n2"}, "disk-0", nil)
+			volume.Acquire(v, volume.Owner{Pod: "db-0", UID: "next", Node: "n2"}, "disk-0", nil)
 		})
 		require.NotEmpty(t, w.kept(), "no reservation when the next pod is on another node")
 		require.Equal(t, []string{"db-0"}, w.fenced)
 		_, err = w.s.PodHandler(owner, nil).Get(t.Context(), "data-db-0")
-		require.ErrorIs(t, err, authority.ErrRefused)
+		require.ErrorIs(t, err, podsocket.ErrRefused)
 	})
 }
 
@@ -182,10 +182,10 @@ func TestPodReportsOnlyItsOwnReplicas(t *testing.T) {
 
 func TestKeeperTokenIsPerTenant(t *testing.T) {
 	w, secret := newWorld(t), []byte("secret")
-	for tokenOf, want := range map[string]error{"shop": nil, "other": authority.ErrRefused} {
+	for tokenOf, want := range map[string]error{"shop": nil, "other": podsocket.ErrRefused} {
 		ours, theirs := net.Pipe()
 		go func() {
-			fmt.Fprintf(theirs, `{"op":"watch","tenant":"shop","token":%q}`+"\n", authority.KeeperToken(secret, tokenOf))
+			fmt.Fprintf(theirs, `{"op":"watch","tenant":"shop","token":%q}`+"\n", podsocket.KeeperToken(secret, tokenOf))
 			_, _ = io.Copy(io.Discard, theirs)
 		}()
 		require.ErrorIs(t, w.s.handleKeeper(t.Context(), ours, secret), want)
@@ -223,7 +223,7 @@ func TestADisksLimitsReachTheKeeper(t *testing.T) {
 	w := newWorld(t)
 	for _, limit := range []shares.Limit{{Smooth: true}, {Rate: 20 << 20}} {
 		w.s.setShares("", diskShares{byTenant: map[string]shares.Limit{"shop": limit}, background: 1})
-		view, err := w.s.keeperHandler(authority.Keeper{Tenant: "shop"}).Watch(t.Context(), "")
+		view, err := w.s.keeperHandler(podsocket.Keeper{Tenant: "shop"}).Watch(t.Context(), "")
 		require.NoError(t, err)
 		require.Equal(t, limit, shares.Limit{Rate: view.Volumes[0].Share, Smooth: view.Volumes[0].Smooth})
 	}

@@ -4,7 +4,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/node/internal/datadisk"
 	"github.com/remora-storage/remora/cluster/node/ledger"
-	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/health"
 )
@@ -59,7 +59,7 @@ func (s *Service) usableDisks() (paths []string) {
 }
 
 // addSpaceLimits adds to a view what limits the space of its volumes on their disks.
-func (s *Service) addSpaceLimits(view *authority.View) {
+func (s *Service) addSpaceLimits(view *podsocket.View) {
 	view.KeepFree, view.OverShare = map[string]int64{}, map[string]bool{}
 	for _, v := range view.Volumes {
 		if d, err := s.cfg.DataDisks.Of(v.Disk); err == nil {

@@ -16,28 +16,28 @@ import (
 	"github.com/remora-storage/remora/cluster/node/kube"
 	"github.com/remora-storage/remora/cluster/node/ledger"
 	"github.com/remora-storage/remora/internal/identity"
-	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/volume"
 )
 
 // Handler serves the requests of one process: a pod's sidecar, or a tenant's keeper. It implements
-// authority.ReplicaHandler.
+// podsocket.ReplicaHandler.
 type Handler struct {
 	s           *Service
 	self        identity.Identity
 	pod         *Pod // nil for a keeper
-	about       func(context.Context) (authority.Pod, error)
+	about       func(context.Context) (podsocket.Pod, error)
 	certificate certificate
 }
 
 // PodHandler returns the handler for a pod's sidecar. about supplies the result of Handler.Pod.
-func (s *Service) PodHandler(p Pod, about func(context.Context) (authority.Pod, error)) *Handler {
+func (s *Service) PodHandler(p Pod, about func(context.Context) (podsocket.Pod, error)) *Handler {
 	return &Handler{s: s, pod: &p, about: about,
 		self: identity.Identity{Tenant: p.Namespace, Pod: p.Name, Volumes: slices.Sorted(maps.Keys(p.Volumes))}}
 }
 
 // Pod returns the information that the process needs at startup.
-func (h *Handler) Pod(ctx context.Context) (authority.Pod, error) { return h.about(ctx) }
+func (h *Handler) Pod(ctx context.Context) (podsocket.Pod, error) { return h.about(ctx) }
 
 // names returns the names of the volumes that are assigned to the process.
 func (h *Handler) names() []string {
@@ -53,18 +53,18 @@ func (h *Handler) names() []string {
 // may update it.
 func (h *Handler) read(ctx context.Context, name string) (r ledger.Record, by volume.Server, err error) {
 	if !slices.Contains(h.names(), name) {
-		return r, by, fmt.Errorf("%w: Volume %q is not assigned to this process", authority.ErrRefused, name)
+		return r, by, fmt.Errorf("%w: Volume %q is not assigned to this process", podsocket.ErrRefused, name)
 	}
 	switch r, err = h.s.ledger.Read(ctx, h.self.Tenant, name); {
 	case errors.Is(err, kube.ErrNotFound):
-		return r, by, fmt.Errorf("%w: Volume %s was deleted, or is no longer on this node", authority.ErrRefused, name)
+		return r, by, fmt.Errorf("%w: Volume %s was deleted, or is no longer on this node", podsocket.ErrRefused, name)
 	case err != nil:
 		return r, by, err
 	case h.pod == nil:
 		return r, volume.Server{Node: h.s.cfg.Node, Disk: h.s.diskOf(r), Cloner: r.Object.ClonedOn(h.s.cfg.Node)}, nil
 	case r.Object.Status.OwnerUID != h.pod.UID:
 		return r, by, fmt.Errorf("%w: Volume %s now belongs to pod %s (%s)",
-			authority.ErrRefused, name, r.Object.Status.OwnerPod, r.Object.Status.OwnerUID)
+			podsocket.ErrRefused, name, r.Object.Status.OwnerPod, r.Object.Status.OwnerUID)
 	}
 	given := h.pod.Volumes[name]
 	return r, volume.Server{Node: h.s.cfg.Node, Disk: given.Disk, Owner: true, Size: given.Size}, nil
@@ -99,7 +99,7 @@ func (h *Handler) Key(ctx context.Context, name string) ([]byte, error) {
 	}
 	dataHere := func(m v1alpha1.Member) bool { return m.Node == by.Node && !m.Witness }
 	if !by.Owner && !by.Cloner && !slices.ContainsFunc(r.Object.Status.Members, dataHere) {
-		return nil, fmt.Errorf("%w: Volume %s has no data replica on this node", authority.ErrRefused, name)
+		return nil, fmt.Errorf("%w: Volume %s has no data replica on this node", podsocket.ErrRefused, name)
 	}
 	key, err := h.s.cfg.Key(ctx, r.Object.Volume(), by.Owner || by.Cloner)
 	if errors.Is(err, volumekey.ErrService) && ctx.Err() == nil {
@@ -118,7 +118,7 @@ const longestWatch = time.Minute
 
 // Watch returns the process's view as soon as its version differs from the given one, or after
 // longestWatch.
-func (h *Handler) Watch(ctx context.Context, version string) (authority.View, error) {
+func (h *Handler) Watch(ctx context.Context, version string) (podsocket.View, error) {
 	limit := time.After(longestWatch)
 	for {
 		h.s.mu.Lock()
@@ -142,18 +142,18 @@ func (h *Handler) Watch(ctx context.Context, version string) (authority.View, er
 	}
 }
 
-func (h *Handler) view(ctx context.Context) (view authority.View, err error) {
+func (h *Handler) view(ctx context.Context) (view podsocket.View, err error) {
 	s := h.s
 	s.mu.Lock()
 	contacts, kept := s.contacts, s.kept
 	s.mu.Unlock()
 	if h.self.Tenant == "" {
-		return authority.View{Tenants: slices.Sorted(maps.Keys(kept)), Disks: s.usableDisks()}, nil
+		return podsocket.View{Tenants: slices.Sorted(maps.Keys(kept)), Disks: s.usableDisks()}, nil
 	}
 	view.Keepers = map[string]string{}
 	for _, name := range slices.Sorted(slices.Values(h.names())) {
 		r, by, err := h.read(ctx, name)
-		if errors.Is(err, authority.ErrRefused) {
+		if errors.Is(err, podsocket.ErrRefused) {
 			continue
 		}
 		if err != nil {
@@ -161,7 +161,7 @@ func (h *Handler) view(ctx context.Context) (view authority.View, err error) {
 		}
 		v := r.Volume(by.Owner)
 		share := s.shareOf(Dir{v.Namespace, by.Disk})
-		view.Volumes = append(view.Volumes, authority.Assigned{Volume: v, Disk: by.Disk,
+		view.Volumes = append(view.Volumes, podsocket.Assigned{Volume: v, Disk: by.Disk,
 			Verify: r.Object.Annotations[v1alpha1.AnnotationVerify], RebuildRate: r.Object.Spec.RebuildRate,
 			Cold: r.Object.Status.Cold, Limits: r.Object.Status.Limits, Share: share.Rate, Smooth: share.Smooth})
 		if by.Cloner {

@@ -9,7 +9,7 @@ import (
 	"github.com/remora-storage/remora/cluster/node/ledger"
 )
 
-// BucketBudget implements authority.KeeperHandler.
+// BucketBudget implements podsocket.KeeperHandler.
 func (h *Handler) BucketBudget(ctx context.Context, tenant string) (int64, error) {
 	if h.self.Tenant != "" {
 		return 0, refused("this process may not read the budgets of namespaces")
@@ -27,7 +27,7 @@ func (h *Handler) BucketBudget(ctx context.Context, tenant string) (int64, error
 	return bytes, nil
 }
 
-// MayScrape implements authority.KeeperHandler.
+// MayScrape implements podsocket.KeeperHandler.
 func (h *Handler) MayScrape(ctx context.Context, token string) (bool, error) {
 	if h.self.Tenant != "" {
 		return false, refused("this process may not review tokens")
@@ -35,7 +35,7 @@ func (h *Handler) MayScrape(ctx context.Context, token string) (bool, error) {
 	return h.s.cfg.API.MayScrape(ctx, token)
 }
 
-// UsesClass implements authority.KeeperHandler. It ignores the classes that pods name, because the
+// UsesClass implements podsocket.KeeperHandler. It ignores the classes that pods name, because the
 // plugin checks a class's namespaces only when it creates a Volume.
 func (h *Handler) UsesClass(_ context.Context, tenant, class string) (bool, error) {
 	if h.self.Tenant != "" {

@@ -17,7 +17,7 @@ import (
 
 	"github.com/remora-storage/remora/cluster/node/ledger"
 	"github.com/remora-storage/remora/internal/identity"
-	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/sidecar/session/holder"
 )
 
@@ -41,7 +41,7 @@ func (s *Service) serveKeepers(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("set up the keeper's secret: %w", err)
 	}
-	socket := filepath.Join(s.cfg.Root, authority.KeeperSocket)
+	socket := filepath.Join(s.cfg.Root, podsocket.KeeperSocket)
 	l, err := holder.Listen(socket)
 	if err != nil {
 		return err
@@ -64,7 +64,7 @@ func (s *Service) serveKeepers(ctx context.Context) error {
 		answering.Go(func() {
 			defer conn.Close()
 			defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-			if err := s.handleKeeper(ctx, conn, secret); errors.Is(err, authority.ErrRefused) {
+			if err := s.handleKeeper(ctx, conn, secret); errors.Is(err, podsocket.ErrRefused) {
 				s.cfg.Logger.Warn("refused a keeper's request", "err", err)
 			}
 		})
@@ -78,7 +78,7 @@ func shareWithKeeper(path string, mode os.FileMode) error {
 // keeperSecret returns the secret from which keeper tokens are derived, and generates it on first
 // use.
 func (s *Service) keeperSecret() ([]byte, error) {
-	dir, file := filepath.Join(s.cfg.Root, authority.KeeperDir), filepath.Join(s.cfg.Root, authority.KeeperSecret)
+	dir, file := filepath.Join(s.cfg.Root, podsocket.KeeperDir), filepath.Join(s.cfg.Root, podsocket.KeeperSecret)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
@@ -104,22 +104,22 @@ func (s *Service) handleKeeper(ctx context.Context, conn net.Conn, secret []byte
 	}
 	var from struct {
 		Op string
-		authority.Keeper
+		podsocket.Keeper
 	}
 	if err := json.Unmarshal(line, &from); err != nil {
 		return err
 	}
-	if !hmac.Equal([]byte(from.Token), []byte(authority.KeeperToken(secret, from.Tenant))) {
-		return fmt.Errorf("%w: invalid keeper token for tenant %q", authority.ErrRefused, from.Tenant)
+	if !hmac.Equal([]byte(from.Token), []byte(podsocket.KeeperToken(secret, from.Tenant))) {
+		return fmt.Errorf("%w: invalid keeper token for tenant %q", podsocket.ErrRefused, from.Tenant)
 	}
-	answer, err := authority.Dispatch(ctx, s.keeperHandler(from.Keeper), from.Op, line)
+	answer, err := podsocket.Dispatch(ctx, s.keeperHandler(from.Keeper), from.Op, line)
 	if err != nil {
 		return err
 	}
 	return json.NewEncoder(conn).Encode(answer)
 }
 
-func (s *Service) keeperHandler(k authority.Keeper) *Handler {
+func (s *Service) keeperHandler(k podsocket.Keeper) *Handler {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if k.Tenant == "" {
@@ -128,8 +128,8 @@ func (s *Service) keeperHandler(k authority.Keeper) *Handler {
 	}
 	if s.keeper.handlers[k.Tenant] == nil {
 		s.keeper.handlers[k.Tenant] = &Handler{s: s, self: identity.Identity{Tenant: k.Tenant, Pod: "keeper", Keeper: true},
-			about: func(context.Context) (authority.Pod, error) {
-				return authority.Pod{KeepFree: s.cfg.KeepFree()}, nil
+			about: func(context.Context) (podsocket.Pod, error) {
+				return podsocket.Pod{KeepFree: s.cfg.KeepFree()}, nil
 			}}
 	}
 	return s.keeper.handlers[k.Tenant]

@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/volume/health"
 )
 
@@ -18,17 +18,17 @@ const parkedPrefix = "parked/"
 
 // addOthers adds to a view the replicas that the process does not serve, but that share a directory
 // with replicas that it does serve.
-func (h *Handler) addOthers(view *authority.View) {
+func (h *Handler) addOthers(view *podsocket.View) {
 	s := h.s
 	for _, r := range s.ledger.All() {
 		v := r.Object.Volume()
-		if v.Namespace != h.self.Tenant || slices.ContainsFunc(view.Volumes, func(a authority.Assigned) bool { return a.UID == v.UID }) {
+		if v.Namespace != h.self.Tenant || slices.ContainsFunc(view.Volumes, func(a podsocket.Assigned) bool { return a.UID == v.UID }) {
 			continue
 		}
 		here, parked := s.replicasHere(r.Object), []v1alpha1.Member(nil)
 		for _, id := range slices.Sorted(maps.Keys(here)) {
 			switch m := v.Member(id); {
-			case !slices.ContainsFunc(view.Volumes, func(a authority.Assigned) bool { return a.Disk == here[id] }):
+			case !slices.ContainsFunc(view.Volumes, func(a podsocket.Assigned) bool { return a.Disk == here[id] }):
 			case v.Phase != v1alpha1.VolumeReady:
 			case m == nil || r.Purged:
 				view.Left = append(view.Left, health.ReplicaKey(v.UID, id))
@@ -37,7 +37,7 @@ func (h *Handler) addOthers(view *authority.View) {
 			}
 		}
 		if v.Name, v.Members = parkedPrefix+v.UID, parked; len(parked) > 0 {
-			view.Parked = append(view.Parked, authority.Assigned{Volume: v})
+			view.Parked = append(view.Parked, podsocket.Assigned{Volume: v})
 		}
 	}
 }
@@ -49,5 +49,5 @@ func (h *Handler) parkedKey(ctx context.Context, name string) ([]byte, error) {
 			return h.s.cfg.Key(ctx, v.Volume, false)
 		}
 	}
-	return nil, cmp.Or(err, fmt.Errorf("%w: %s is not in any disk directory that this process serves", authority.ErrRefused, name))
+	return nil, cmp.Or(err, fmt.Errorf("%w: %s is not in any disk directory that this process serves", podsocket.ErrRefused, name))
 }

@@ -14,8 +14,8 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/identity"
+	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/internal/snapshotapi"
-	"github.com/remora-storage/remora/sidecar/authority"
 	"github.com/remora-storage/remora/telemetry"
 	"github.com/remora-storage/remora/tiering/bucket/relay"
 	"github.com/remora-storage/remora/volume/health"
@@ -26,19 +26,19 @@ import (
 
 // request is a controller request that is waiting for a sidecar's response.
 type request struct {
-	authority.Request
+	podsocket.Request
 	pod string // the pod's UID
 	// Without a pod, the request is for whichever process serves this volume of this tenant.
 	tenant, volume string
-	answered       chan authority.Response
+	answered       chan podsocket.Response
 }
 
 // requests returns the pending requests for this process.
-func (h *Handler) requests(served []authority.Assigned) (all []authority.Request) {
+func (h *Handler) requests(served []podsocket.Assigned) (all []podsocket.Request) {
 	h.s.mu.Lock()
 	defer h.s.mu.Unlock()
 	for _, r := range h.s.requests {
-		addressed := func(a authority.Assigned) bool { return a.Namespace == r.tenant && a.Name == r.volume }
+		addressed := func(a podsocket.Assigned) bool { return a.Namespace == r.tenant && a.Name == r.volume }
 		if h.pod != nil && r.pod == h.pod.UID || slices.ContainsFunc(served, addressed) {
 			all = append(all, r.Request)
 		}
@@ -46,9 +46,9 @@ func (h *Handler) requests(served []authority.Assigned) (all []authority.Request
 	return all
 }
 
-// Respond implements authority.BucketHandler. The random request ID authenticates the response,
+// Respond implements podsocket.BucketHandler. The random request ID authenticates the response,
 // because only the addressed process knows it.
-func (h *Handler) Respond(response authority.Response) {
+func (h *Handler) Respond(response podsocket.Response) {
 	if r, waits := h.s.takeRequest(response.ID); waits {
 		r.answered <- response
 	}
@@ -65,11 +65,11 @@ func (s *Service) takeRequest(id string) (r request, waits bool) {
 	return r, i >= 0
 }
 
-func (s *Service) forwardToSidecar(req *http.Request) (response authority.Response, err error) {
+func (s *Service) forwardToSidecar(req *http.Request) (response podsocket.Response, err error) {
 	ctx, span := s.cfg.Trace.Serve(req.Context(), req.Header.Get(telemetry.TraceparentHeader), "node.forward")
 	defer func() { telemetry.End(span, err) }()
-	r := request{pod: req.FormValue("pod"), answered: make(chan authority.Response, 1),
-		Request: authority.Request{ID: rand.Text(), Traceparent: telemetry.Traceparent(ctx),
+	r := request{pod: req.FormValue("pod"), answered: make(chan podsocket.Response, 1),
+		Request: podsocket.Request{ID: rand.Text(), Traceparent: telemetry.Traceparent(ctx),
 			Route: snapshotapi.Route{Method: req.FormValue("method"), Path: req.FormValue("path")}}}
 	if r.pod == "" {
 		r.tenant, r.volume = req.FormValue("tenant"), req.FormValue("volume")

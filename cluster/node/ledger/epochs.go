@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/sidecar/authority"
 	"github.com/remora-storage/remora/volume"
 )
@@ -70,7 +71,7 @@ func (l *Ledger) grant(o *v1alpha1.VolumeObject, used uint64) {
 
 // Update performs a compare-and-swap for a process that has read r. Taking an epoch from the grant
 // does not contact the API server. Update returns authority.ErrConflict if r is stale, and
-// authority.ErrRefused if the change is not permitted.
+// podsocket.ErrRefused if the change is not permitted.
 func (l *Ledger) Update(ctx context.Context, r Record, now v1alpha1.Volume, by volume.Server) (v1alpha1.Volume, error) {
 	was, stored := r.Volume(by.Owner), r.Volume(false)
 	conflict := fmt.Errorf("%w: %s", authority.ErrConflict, was.Name)
@@ -78,10 +79,10 @@ func (l *Ledger) Update(ctx context.Context, r Record, now v1alpha1.Volume, by v
 		return now, conflict
 	}
 	if err := volume.Permit(was, now, by); err != nil {
-		return now, fmt.Errorf("%w: %w", authority.ErrRefused, err)
+		return now, fmt.Errorf("%w: %w", podsocket.ErrRefused, err)
 	}
 	if len(r.Object.Status.Garbage) >= maxGarbage && by.Owner && !slices.Equal(was.Members, now.Members) {
-		return now, fmt.Errorf("%w: %d removed replicas are still awaiting deletion", authority.ErrRefused, maxGarbage)
+		return now, fmt.Errorf("%w: %d removed replicas are still awaiting deletion", podsocket.ErrRefused, maxGarbage)
 	}
 	next := now.Clone()
 	next.Generation, next.Epoch, next.Incarnation = stored.Generation, stored.Epoch, stored.Incarnation

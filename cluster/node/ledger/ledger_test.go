@@ -71,7 +71,7 @@ func TestNoEpochTwice(t *testing.T) {
 			l = open(t, l.cfg.Dir, api)
 		case 1: // the plugin restarts and has lost its records
 			l = open(t, t.TempDir(), api)
-		case 2: // another pod claims the volume
+		case 2: // another pod acquires the volume
 			require.NoError(t, l.Granted(t.Context(), api.Change(func(v *v1alpha1.Volume) {
 				v.OwnerUID = strconv.Itoa(step)
 				volume.AdvanceEpoch(v, volume.Grant)

@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 
 	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/internal/snapshotapi"
 	"github.com/remora-storage/remora/telemetry"
+	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/snapshot"
 )
@@ -30,7 +32,8 @@ func (s *Service) Handler(op snapshotapi.Op) http.HandlerFunc {
 
 // Refusal encodes the error of a request.
 func Refusal(err error) snapshotapi.Reply {
-	return snapshotapi.NewReply(snapshotErrorCode(err), snapshotapi.Result{Error: err.Error()})
+	code := errorCode(err)
+	return snapshotapi.NewReply(code.Status(), snapshotapi.Result{Error: err.Error(), ErrorCode: code})
 }
 
 func reply[T any](result T, err error) snapshotapi.Reply {
@@ -42,19 +45,21 @@ func reply[T any](result T, err error) snapshotapi.Reply {
 
 var errUnknownVolume = errors.New("is not mounted in this pod")
 
-func snapshotErrorCode(err error) int {
-	for code, kinds := range map[int][]error{
-		http.StatusBadRequest: {snapshot.ErrBadName, errBadLimit, snapshotapi.ErrInvalid},
-		http.StatusNotFound:   {errUnknownVolume, catalogue.ErrNoSnapshot},
-		http.StatusConflict:   {store.ErrTooManyFrozen, store.ErrFrozenExists, errHeld, errHoldEnded},
-	} {
-		for _, kind := range kinds {
-			if errors.Is(err, kind) {
-				return code
-			}
-		}
+func errorCode(err error) snapshotapi.Code {
+	is := func(kinds ...error) bool {
+		return slices.ContainsFunc(kinds, func(kind error) bool { return errors.Is(err, kind) })
 	}
-	return http.StatusInternalServerError
+	switch {
+	case is(snapshot.ErrBadName, errBadLimit, snapshotapi.ErrInvalid):
+		return snapshotapi.CodeInvalid
+	case is(errUnknownVolume, catalogue.ErrNoSnapshot):
+		return snapshotapi.CodeNotFound
+	case is(store.ErrTooManyFrozen, store.ErrFrozenExists, errHeld, errHoldEnded):
+		return snapshotapi.CodeConflict
+	case is(bucket.ErrNoRoom, snapshotapi.ErrBucketFull):
+		return snapshotapi.CodeBucketFull
+	}
+	return snapshotapi.CodeFailed
 }
 
 // Call serves one request of the snapshot API.
@@ -108,7 +113,8 @@ func (v *Volume) create(ctx context.Context, q *snapshot.Queue, r snapshotapi.Re
 func awaitUpload(ctx context.Context, q *snapshot.Queue, name string) (snapshot.Status, error) {
 	st, err := q.Wait(ctx, name)
 	if err != nil && st.Error != "" {
-		err = errors.New(st.Error) // this text includes the name of the affected file
+		// This text includes the name of the affected file.
+		err = snapshotapi.Result{Error: st.Error, ErrorCode: st.ErrorCode}.Err()
 	}
 	if err != nil && st.Phase == snapshot.Waiting {
 		err = fmt.Errorf("%s is taken and stored on the node's disk, but its upload failed and will be retried: %w", name, err)

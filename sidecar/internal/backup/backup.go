@@ -23,8 +23,9 @@ import (
 	"github.com/remora-storage/remora/block"
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/disk"
+	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/sidecar/authority"
-	"github.com/remora-storage/remora/sidecar/internal/claim"
+	"github.com/remora-storage/remora/sidecar/internal/binding"
 	"github.com/remora-storage/remora/sidecar/internal/clusterview"
 	"github.com/remora-storage/remora/sidecar/internal/disks"
 	"github.com/remora-storage/remora/telemetry"
@@ -50,7 +51,7 @@ type Config struct {
 	// Bucket is the bucket to connect to directly. It is ignored if Relay is set.
 	Bucket s3.Config
 	// Relay is the node plugin, if buckets are reached through the node's keeper. Otherwise it is nil.
-	Relay *authority.Node
+	Relay *podsocket.Client
 	// Cluster is the node plugin's view. It is required if Relay is set.
 	Cluster *clusterview.Cache
 
@@ -131,8 +132,8 @@ func (s *Service) bucketOf(key string) string {
 	id, _ := pack.VolumeOf(key)
 	has := func(o v1alpha1.Volume) bool { return o.UID != "" && string(id) == o.UID || key == "key/"+o.KeyID }
 	for _, v := range s.volumes {
-		if has(v.claim.Object()) {
-			return s.refOfVolume(v.claim.Name())
+		if has(v.binding.Object()) {
+			return s.refOfVolume(v.binding.Name())
 		}
 	}
 	for _, o := range s.cfg.Cluster.View().Volumes { // a keeper uploads snapshots that a pod left behind
@@ -144,7 +145,7 @@ func (s *Service) bucketOf(key string) string {
 }
 
 // refOf returns the bucket that a volume is bound to, or else the current bucket of class.
-func refOf(a authority.Assigned, class string) string {
+func refOf(a podsocket.Assigned, class string) string {
 	if a.Cold.Bound() {
 		return string(volume.ColdBucket(a.Cold))
 	}
@@ -177,7 +178,7 @@ func (s *Service) relayedBucket(name string, cfg bucket.Config) *bucket.Bucket {
 // ownVolume returns the pod's volume that is bound to the named Volume object, or nil.
 func (s *Service) ownVolume(name string) *Volume {
 	for _, v := range s.volumes {
-		if v.claim.Name() == name {
+		if v.binding.Name() == name {
 			return v
 		}
 	}
@@ -215,10 +216,10 @@ type Mount interface {
 
 // Volume is the backup state of one of the pod's own volumes.
 type Volume struct {
-	s     *Service
-	spec  spec.Volume
-	claim *claim.Claim
-	mount Mount
+	s       *Service
+	spec    spec.Volume
+	binding *binding.Volume
+	mount   Mount
 
 	shipped atomic.Pointer[shippedLog] // nil unless the log is being shipped
 	held    atomic.Pointer[writeHold]  // nil unless writes are paused for a snapshot
@@ -228,8 +229,8 @@ type Volume struct {
 
 // Add registers one of the pod's own volumes. All calls to Add must precede any other use of the
 // Service.
-func (s *Service) Add(c *claim.Claim, m Mount) *Volume {
-	v := &Volume{s: s, spec: c.Spec(), claim: c, mount: m}
+func (s *Service) Add(c *binding.Volume, m Mount) *Volume {
+	v := &Volume{s: s, spec: c.Spec(), binding: c, mount: m}
 	s.volumes = append(s.volumes, v)
 	return v
 }
@@ -240,5 +241,5 @@ func (v *Volume) Unavailable() error { return v.s.unavailable }
 // Observe runs work as a named bucket operation of the volume, with a span and metrics. It requires
 // a bucket.
 func (v *Volume) Observe(ctx context.Context, operation string, work func(context.Context) error) error {
-	return v.s.observed.Do(ctx, v.claim.Name(), operation, work)
+	return v.s.observed.Do(ctx, v.binding.Name(), operation, work)
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/internal/backoff"
-	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/tiering/cold"
 	"github.com/remora-storage/remora/webhook/spec"
 )
@@ -46,7 +46,7 @@ func (s *Service) limits(name string, initial spec.Eviction) spec.Eviction {
 
 // evicts reports whether the volume has an eviction limit.
 func (v *Volume) evicts() bool {
-	return v.s.bucket != nil && v.s.limits(v.claim.Name(), spec.Eviction{}).Enabled()
+	return v.s.bucket != nil && v.s.limits(v.binding.Name(), spec.Eviction{}).Enabled()
 }
 
 // ColdBucket returns the URL of the bucket if a restore of the volume can be lazy, and "" if the
@@ -61,11 +61,11 @@ func (v *Volume) ColdBucket(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(ctx, bindingTimeout)
 	defer cancel()
 	for {
-		if a := v.s.cfg.Cluster.Assigned(v.claim.Name()); a.Cold.Bound() && a.Cold.Class == v.spec.Bucket.Class {
+		if a := v.s.cfg.Cluster.Assigned(v.binding.Name()); a.Cold.Bound() && a.Cold.Class == v.spec.Bucket.Class {
 			return a.Cold.Bucket
 		} else if !backoff.Sleep(ctx, bindingPoll/20) {
 			v.s.cfg.Logger.Warn("downloading the whole volume, because the controller has not enabled cold data for it",
-				"volume", v.claim.Name())
+				"volume", v.binding.Name())
 			return ""
 		}
 	}
@@ -101,7 +101,7 @@ func (t *clusterTier) Fetch(ctx context.Context, ino meta.Ino, chunk uint64, fir
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
 		// Best effort; the failure is also logged and counted.
-		_ = t.s.cfg.Relay.Restored(ctx, t.name, authority.Outcome{Failed: true, ColdRead: true,
+		_ = t.s.cfg.Relay.Restored(ctx, t.name, podsocket.Outcome{Failed: true, ColdRead: true,
 			Message: fmt.Sprintf("cannot read cold data from the bucket: %v", err)})
 	}
 	return isCold, err

@@ -10,6 +10,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/internal/backoff"
+	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/sidecar/authority"
 	"github.com/remora-storage/remora/tiering/snapshot"
 	"github.com/remora-storage/remora/volume"
@@ -55,11 +56,11 @@ func (s *Service) cloneWithRetry(ctx context.Context, name string) {
 		}
 		s.cfg.Logger.Warn("cannot clone a volume, retrying", "volume", name, "err", err)
 		// Best effort; the failure is also logged.
-		_ = s.cfg.Relay.Restored(ctx, name, authority.Outcome{Failed: true, Message: err.Error()})
+		_ = s.cfg.Relay.Restored(ctx, name, podsocket.Outcome{Failed: true, Message: err.Error()})
 	}
 }
 
-func (s *Service) clone(ctx context.Context, a authority.Assigned) error {
+func (s *Service) clone(ctx context.Context, a podsocket.Assigned) error {
 	q, err := s.awaitQueue(ctx, a.CloneOf)
 	if err != nil {
 		return fmt.Errorf("the keeper does not serve the source: %w", err)

@@ -53,7 +53,7 @@ func (v *Volume) holdWrites(ctx context.Context, limit time.Duration) (*writeHol
 	}
 	h := newWriteHold(limit)
 	if !v.held.CompareAndSwap(nil, h) {
-		return nil, fmt.Errorf("volume %s: %w", v.claim.Name(), errHeld)
+		return nil, fmt.Errorf("volume %s: %w", v.binding.Name(), errHeld)
 	}
 	resume, err := v.stopWrites(ctx, h.until)
 	go h.run(func() {
@@ -89,7 +89,7 @@ func (v *Volume) thaw(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	if err := v.mount.RunDiskOp(ctx, block.Thaw); err != nil {
-		v.s.cfg.Logger.Warn("cannot thaw the file system after a snapshot", "volume", v.claim.Name(), "err", err)
+		v.s.cfg.Logger.Warn("cannot thaw the file system after a snapshot", "volume", v.binding.Name(), "err", err)
 	}
 }
 

@@ -6,7 +6,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/backoff"
-	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/tiering/inventory"
 	"github.com/remora-storage/remora/tiering/pack"
 )
@@ -18,18 +18,18 @@ func InventoryEntry(o v1alpha1.Volume) inventory.Volume {
 
 // Inventory returns a client for the tenant's inventory in the volume's bucket.
 func (v *Volume) Inventory() *inventory.Client {
-	cfg, plugin, own := &v.s.cfg, v.s.cfg.Relay, v.claim.Object()
+	cfg, plugin, own := &v.s.cfg, v.s.cfg.Relay, v.binding.Object()
 	c := &inventory.Client{Bucket: v.s.bucket, Tenant: cfg.Tenant,
 		Key: inventory.KeysIn(cfg.KeyDir)}
 	if plugin == nil {
 		return c
 	}
-	c.Bucket = v.s.bucketFor(v.claim.Name())
+	c.Bucket = v.s.bucketFor(v.binding.Name())
 	c.Key = func(ctx context.Context, of inventory.Volume, wrapped [][]byte) ([]byte, error) {
 		if string(of.ID) == own.UID {
 			return plugin.Key(ctx, own.Name)
 		}
-		return plugin.SourceKey(ctx, own.Name, authority.Source{ID: string(of.ID), KeyID: of.KeyID, Wrapped: wrapped})
+		return plugin.SourceKey(ctx, own.Name, podsocket.Source{ID: string(of.ID), KeyID: of.KeyID, Wrapped: wrapped})
 	}
 	return c
 }
@@ -49,7 +49,7 @@ func (v *Volume) Register(ctx context.Context) {
 			return
 		}
 		v.s.cfg.Logger.Warn("cannot register the volume in the bucket for use with the recovery key, retrying",
-			"volume", v.claim.BucketName(), "err", err)
+			"volume", v.binding.BucketName(), "err", err)
 	}
 }
 
@@ -57,8 +57,8 @@ func (v *Volume) register(ctx context.Context) error {
 	if v.registered.Load() {
 		return nil
 	}
-	own := InventoryEntry(v.claim.Object())
-	own.Name = v.claim.BucketName()
+	own := InventoryEntry(v.binding.Object())
+	own.Name = v.binding.BucketName()
 	err := v.Inventory().Register(ctx, own, v.spec.Bucket.RecoveryKey)
 	if err == nil {
 		v.registered.Store(true)

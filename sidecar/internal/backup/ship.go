@@ -45,7 +45,7 @@ func (v *Volume) WrapLog(g *replication.Group, keys *seal.Keys) (cachefs.Log, er
 	if v.spec.Ship == 0 {
 		return g, nil
 	}
-	o, s := v.claim.Object(), v.s
+	o, s := v.binding.Object(), v.s
 	logger := s.cfg.Logger.With("volume", o.Name)
 	id, err := pack.ParseVolume(o.UID)
 	if err = errors.Join(err, s.unavailable); err != nil {
@@ -97,7 +97,7 @@ func (v *Volume) StopShipping() {
 	}()
 	<-syncing.Done()
 	if err := l.shipper.Flush(ctx); err != nil {
-		v.s.cfg.Logger.Warn("cannot upload the last log segment before shutdown", "volume", v.claim.Name(), "err", err)
+		v.s.cfg.Logger.Warn("cannot upload the last log segment before shutdown", "volume", v.binding.Name(), "err", err)
 	}
 }
 
@@ -130,7 +130,7 @@ func (s *Service) Shippers() map[string]*ship.Shipper {
 	all := map[string]*ship.Shipper{}
 	for _, v := range s.volumes {
 		if l := v.shipped.Load(); l != nil {
-			all[v.claim.Name()] = l.shipper
+			all[v.binding.Name()] = l.shipper
 		}
 	}
 	return all

@@ -44,7 +44,7 @@ func (s *Service) attachQueue(g *replication.Group, o *v1alpha1.Volume, dir stri
 // snapshotQueue returns the upload queue of the volume's replica. It fails if there is no bucket or
 // the volume is not open yet.
 func (v *Volume) snapshotQueue() (*snapshot.Queue, error) {
-	name, ready := v.claim.Name(), v.mount.FS() != nil
+	name, ready := v.binding.Name(), v.mount.FS() != nil
 	if err := v.s.unavailable; err != nil {
 		return nil, err
 	}
@@ -65,7 +65,7 @@ func (v *Volume) freeze(ctx context.Context, r snapshot.Request, h *writeHold) (
 	if err != nil {
 		return snapshot.Status{}, err
 	}
-	o := v.claim.Object()
+	o := v.binding.Object()
 	r.Class, r.Size = o.Class, o.Size
 	m := snapshot.FreezeHooks{Sync: func(ctx context.Context) error { return v.mount.FS().Sync(ctx, &cachefs.Caller{}) }}
 	if h != nil {
@@ -119,16 +119,16 @@ func (v *Volume) SnapshotView() session.Snapshots {
 		return nil
 	}
 	return browse.NewFS(browse.New(browse.Config{Catalogue: q.Catalogue(), Queue: q}),
-		v.s.cfg.Logger.With("volume", v.claim.Name()))
+		v.s.cfg.Logger.With("volume", v.binding.Name()))
 }
 
 // ReadOnlyView returns the file system of a ReadOnlyMany volume. Its requests wait for the bucket as
 // long as those for cold data.
 func (v *Volume) ReadOnlyView(of *restore.Snapshot) session.Snapshots {
 	source := &catalogue.Client{Volume: of.Volume(), Keys: of.Source().Keys,
-		Bucket: v.s.relayedBucket(v.claim.Name(), bucket.Config{Patience: clusterFetchTimeout, MaxPause: 2 * time.Second})}
+		Bucket: v.s.relayedBucket(v.binding.Name(), bucket.Config{Patience: clusterFetchTimeout, MaxPause: 2 * time.Second})}
 	return browse.NewRootFS(browse.New(browse.Config{Catalogue: source}), of.Manifest, clusterFetchTimeout,
-		v.s.cfg.Logger.With("volume", v.claim.Name()))
+		v.s.cfg.Logger.With("volume", v.binding.Name()))
 }
 
 // listTimeout limits how long ListSnapshots waits for the bucket.
@@ -139,7 +139,7 @@ func (v *Volume) ListSnapshots(ctx context.Context, keys *seal.Keys) (any, error
 	if v.s.bucket == nil {
 		return nil, errors.New("no bucket is configured for this pod")
 	}
-	id, err := pack.ParseVolume(v.claim.Object().UID)
+	id, err := pack.ParseVolume(v.binding.Object().UID)
 	if err != nil {
 		return nil, err
 	}

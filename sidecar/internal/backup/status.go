@@ -13,7 +13,7 @@ import (
 // to a volume's status. It probes the bucket only if the volume depends on the bucket continuously,
 // or to detect the end of an outage.
 func (v *Volume) WithBucketStatus(ctx context.Context, st status.Volume) status.Volume {
-	id, err := pack.ParseVolume(v.claim.Object().UID)
+	id, err := pack.ParseVolume(v.binding.Object().UID)
 	st.Log = v.ShipStatus()
 	b := v.s.bucket
 	if b == nil || err != nil {
@@ -35,7 +35,7 @@ func (v *Volume) WithBucketStatus(ctx context.Context, st status.Volume) status.
 
 // tiering returns nil unless the volume evicts or has data that is only in the bucket.
 func (v *Volume) tiering() *status.Tiering {
-	t := v.s.tiers.Get(v.claim.Name())
+	t := v.s.tiers.Get(v.binding.Name())
 	if t == nil || !t.Tiered() {
 		return nil
 	}

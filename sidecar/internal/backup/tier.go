@@ -104,16 +104,16 @@ func usesBucket(s *store.Store, fs disk.FS) bool {
 func (v *Volume) CheckTier(ctx context.Context, s *store.Store) error {
 	unavailable := v.s.unavailable
 	if unavailable == nil {
-		limits, known := v.spec.Eviction(), v.claim.Object()
+		limits, known := v.spec.Eviction(), v.binding.Object()
 		if v.s.cfg.Relay != nil || known.EvictAbove == limits.Above && known.EvictAfter == limits.After {
 			return nil
 		}
-		o, err := v.s.cfg.Host.Modify(ctx, v.claim.Name(), func(o *v1alpha1.Volume) error {
+		o, err := v.s.cfg.Host.Modify(ctx, v.binding.Name(), func(o *v1alpha1.Volume) error {
 			o.EvictAbove, o.EvictAfter = limits.Above, limits.After
 			return nil
 		})
 		if err == nil {
-			v.claim.Set(o)
+			v.binding.Set(o)
 		}
 		return err
 	}
@@ -122,7 +122,7 @@ func (v *Volume) CheckTier(ctx context.Context, s *store.Store) error {
 	}
 	if v.spec.Eviction().Enabled() {
 		v.s.cfg.Logger.Warn("ignoring evictAbove and evictAfter of the class: no bucket is available, so all data stays on disk",
-			"volume", v.claim.Name(), "err", unavailable)
+			"volume", v.binding.Name(), "err", unavailable)
 	}
 	return nil
 }

@@ -46,7 +46,7 @@ func (v *Volume) warm(ctx context.Context, path string, p *cold.Progress) error 
 		return fmt.Errorf("cannot select %q in a block volume, whose files are inside its %s file system; "+
 			"omit PATH to warm the whole volume, or read the files in the pod", path, v.spec.FSType)
 	}
-	t := v.s.tiers.Get(v.claim.Name())
+	t := v.s.tiers.Get(v.binding.Name())
 	if t == nil {
 		return errors.New("the volume has no bucket, so all of its data is on disk already; " +
 			"only a volume that evicts or is being restored lazily needs warming")

@@ -12,29 +12,29 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/backoff"
 	"github.com/remora-storage/remora/internal/identity"
-	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/sidecar/replication/transport"
 )
 
 // Cache holds the latest view from the node plugin. While the plugin is unavailable, that view
 // stays in effect. Get and Update bypass the cache.
 type Cache struct {
-	authority.Node
+	podsocket.Client
 	Credentials identity.Handed
-	view        atomic.Pointer[authority.View]
+	view        atomic.Pointer[podsocket.View]
 	watched     atomic.Bool   // set once the first view has arrived
 	viewed      chan struct{} // signaled after each view
 }
 
 // New returns a Cache with an empty view. Call Watch to keep the view current.
-func New(plugin authority.Node) *Cache {
-	c := &Cache{Node: plugin, viewed: make(chan struct{}, 1)}
-	c.view.Store(&authority.View{})
+func New(plugin podsocket.Client) *Cache {
+	c := &Cache{Client: plugin, viewed: make(chan struct{}, 1)}
+	c.view.Store(&podsocket.View{})
 	return c
 }
 
 // View returns the latest view. The caller must not modify it.
-func (c *Cache) View() *authority.View { return c.view.Load() }
+func (c *Cache) View() *podsocket.View { return c.view.Load() }
 
 // HasView reports whether the node plugin has sent at least one view.
 func (c *Cache) HasView() bool { return c.watched.Load() }
@@ -52,13 +52,13 @@ func (c *Cache) List(context.Context) (all []v1alpha1.Volume, _ error) {
 
 // Assigned returns the view's entry for a volume, or the zero value if this process must not serve
 // the volume.
-func (c *Cache) Assigned(volume string) authority.Assigned {
+func (c *Cache) Assigned(volume string) podsocket.Assigned {
 	for _, v := range c.view.Load().Volumes {
 		if v.Name == volume {
 			return v
 		}
 	}
-	return authority.Assigned{}
+	return podsocket.Assigned{}
 }
 
 // watchRetryInterval is the delay after a failed watch. Even a plugin that does not support views
@@ -69,7 +69,7 @@ const watchRetryInterval = 10 * time.Second
 // the start and after each new view.
 func (c *Cache) Watch(ctx context.Context, changed func()) error {
 	for changed(); ctx.Err() == nil; {
-		view, err := c.Node.Watch(ctx, c.view.Load().Version)
+		view, err := c.Client.Watch(ctx, c.view.Load().Version)
 		if err == nil {
 			err = c.Credentials.Set(view.Certificate, view.Roots)
 		}

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/sidecar/internal/disks"
 )
 
@@ -25,7 +25,7 @@ func (h *Host) applyView() {
 	}
 	if h.cfg.Keeper {
 		gone := func(disk string) bool {
-			return !slices.ContainsFunc(view.Volumes, func(v authority.Assigned) bool { return v.Disk == disk })
+			return !slices.ContainsFunc(view.Volumes, func(v podsocket.Assigned) bool { return v.Disk == disk })
 		}
 		h.cfg.Disks.ForgetCorruption(gone)
 		for _, d := range h.cfg.Disks.List() {

@@ -228,7 +228,7 @@ func decideKey(o *v1alpha1.Volume, keyID string) error {
 // sidecar has locked.
 func (h *Host) localMember(ctx context.Context, o *v1alpha1.Volume) (*v1alpha1.Member, error) {
 	if o.UsesReplicaGroup() {
-		h.claimDisks(o)
+		h.openDisksOf(o)
 	}
 	for _, m := range slices.Backward(o.Members) {
 		if m.Node != h.cfg.Node || m.Lost || m.Witness {

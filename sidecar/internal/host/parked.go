@@ -6,7 +6,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cachefs/diskdir"
-	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/sidecar/replication"
 	"github.com/remora-storage/remora/volume/health"
 )
@@ -18,9 +18,9 @@ import (
 // checkpoints.
 
 // park opens the replicas that the view lists as parked, and closes those that it no longer lists.
-func (h *Host) park(view *authority.View) {
+func (h *Host) park(view *podsocket.View) {
 	for id, r := range h.parked {
-		if !slices.ContainsFunc(view.Parked, func(v authority.Assigned) bool { return v.Member(id.String()) != nil }) {
+		if !slices.ContainsFunc(view.Parked, func(v podsocket.Assigned) bool { return v.Member(id.String()) != nil }) {
 			h.errs.report("parked "+id.String(), r.Close())
 			delete(h.parked, id)
 		}

@@ -85,7 +85,7 @@ const volumeTimeout = 3 * time.Second
 func (h *Host) reconcileVolume(ctx context.Context, o *v1alpha1.Volume) error {
 	ctx, cancel := context.WithTimeout(ctx, volumeTimeout)
 	defer cancel()
-	h.claimDisks(o)
+	h.openDisksOf(o)
 	if h.needsReplica(o) {
 		joined, err := h.joiner.join(ctx, o.Name, nil)
 		if err != nil {
@@ -110,10 +110,10 @@ func (h *Host) reconcileVolume(ctx context.Context, o *v1alpha1.Volume) error {
 	return errors.Join(errs...)
 }
 
-// claimDisks opens the disk directories that a volume needs on this node: the directory for a new
+// openDisksOf opens the disk directories that a volume needs on this node: the directory for a new
 // replica and, in dev mode, those of existing members. It skips directories that another process
 // has locked.
-func (h *Host) claimDisks(o *v1alpha1.Volume) {
+func (h *Host) openDisksOf(o *v1alpha1.Volume) {
 	names := []string{h.cfg.hostDisk(o)}
 	for i := range o.Members {
 		if m := &o.Members[i]; m.Node == h.cfg.Node && !m.Lost && !slices.Contains(names, m.Disk) && (h.cfg.Owns(o.Name) || h.cfg.Keeper) && h.cfg.Cluster == nil {

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/tiering/snapshot"
 	"github.com/remora-storage/remora/webhook/spec"
 )
@@ -14,17 +14,17 @@ import (
 // recordRestore stores in the Pending Volume that its restore has begun. From then on, the volume
 // does not start empty, even if the annotation is removed or the pod moves to another node.
 func (v *Volume) recordRestore(ctx context.Context) error {
-	if err := v.claim.Prepare(ctx); err != nil || v.claim.Object().RestoredFrom == v.spec.Bucket.From {
+	if err := v.binding.Prepare(ctx); err != nil || v.binding.Object().RestoredFrom == v.spec.Bucket.From {
 		return err
 	}
-	err := v.claim.Modify(ctx, func(o *v1alpha1.Volume) {
+	err := v.binding.Modify(ctx, func(o *v1alpha1.Volume) {
 		if o.Phase == v1alpha1.VolumePending {
 			o.RestoredFrom = v.spec.Bucket.From
 		}
 	})
 	if err != nil && v.cfg.InCluster && ctx.Err() == nil { // node plugins of earlier releases reject this update
 		v.cfg.Logger.Warn(`cannot record that the restore has begun; keep the "from" annotation until it completes`,
-			"volume", v.claim.Name(), "err", err)
+			"volume", v.binding.Name(), "err", err)
 		return nil
 	}
 	return err
@@ -43,7 +43,7 @@ func (v *Volume) checkNoRestoreBegun(ctx context.Context, o v1alpha1.Volume) err
 	err := fmt.Errorf("the restore from %q is not finished, and the pod no longer has the annotation %s.%s/%s; "+
 		"to resume the restore, set the annotation again; to start with an empty volume, %s",
 		o.RestoredFrom, v.spec.Name, spec.Domain, spec.AttrFrom, discard)
-	v.emitEvent(ctx, authority.Outcome{Failed: true, Message: err.Error()})
+	v.emitEvent(ctx, podsocket.Outcome{Failed: true, Message: err.Error()})
 	return err
 }
 
@@ -52,12 +52,12 @@ func (v *Volume) removeStaged() {
 	cfg := v.cfg
 	names, _ := cfg.FS.List(cfg.Disks) // opening the disk directory reports this error
 	for _, name := range names {
-		place := snapshot.Place{Disks: filepath.Join(cfg.Disks, name), Volume: v.claim.Name()}
+		place := snapshot.Place{Disks: filepath.Join(cfg.Disks, name), Volume: v.binding.Name()}
 		if _, err := cfg.FS.Stat(place.Staging()); err != nil {
 			continue
 		}
 		if err := cfg.FS.RemoveAll(place.Staging()); err != nil {
-			cfg.Logger.Warn("cannot remove the data of a discarded restore", "volume", v.claim.Name(), "err", err)
+			cfg.Logger.Warn("cannot remove the data of a discarded restore", "volume", v.binding.Name(), "err", err)
 		}
 	}
 }

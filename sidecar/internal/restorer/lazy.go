@@ -21,7 +21,7 @@ func (v *Volume) lazyOrigin(ctx context.Context, s *restore.Snapshot) (*pack.Ori
 		return nil, ctx.Err()
 	}
 	origin := &pack.Origin{Bucket: url, Volume: s.Volume(), Number: s.Number, Tenant: v.cfg.Tenant,
-		Key: v.sourceKeys[s.Volume()], Pin: v.claim.Object().UID}
+		Key: v.sourceKeys[s.Volume()], Pin: v.binding.Object().UID}
 	if origin.Key == nil && s.Source().Keys != nil {
 		return nil, fmt.Errorf("the key of the source volume %s is not available", s.Volume())
 	}

@@ -7,23 +7,23 @@ import (
 	"strings"
 
 	"github.com/remora-storage/remora/disk"
-	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/tiering/restore"
 	"github.com/remora-storage/remora/tiering/snapshot"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
 // emitEvent reports the outcome of a restore as a Kubernetes event, if Config.Events is set.
-func (v *Volume) emitEvent(ctx context.Context, o authority.Outcome) {
+func (v *Volume) emitEvent(ctx context.Context, o podsocket.Outcome) {
 	if v.cfg.Events != nil {
-		_ = v.cfg.Events.Restored(ctx, v.claim.Name(), o) // best effort; the outcome is also logged
+		_ = v.cfg.Events.Restored(ctx, v.binding.Name(), o) // best effort; the outcome is also logged
 	}
 }
 
 func (v *Volume) restoreFailed(ctx context.Context, why error) error {
 	loss, _ := errors.AsType[*restore.DataLossError](why)
 	err := fmt.Errorf("%s: %w%s", v.annotation(), why, v.restoreAdvice(why, loss))
-	outcome := authority.Outcome{Failed: true, Message: err.Error()}
+	outcome := podsocket.Outcome{Failed: true, Message: err.Error()}
 	if loss != nil {
 		outcome.Message += lostFilesForEvent(loss)
 	}
@@ -48,13 +48,13 @@ func (v *Volume) restoreAdvice(err error, loss *restore.DataLossError) string {
 // reportDataLoss reports the data that a restore skipped because of the accept-data-loss
 // annotation.
 func (v *Volume) reportDataLoss(ctx context.Context, loss *restore.DataLossError) {
-	v.cfg.Logger.Warn("volume is restored with data loss", "volume", v.claim.Name(), "err", loss)
+	v.cfg.Logger.Warn("volume is restored with data loss", "volume", v.binding.Name(), "err", loss)
 	details := fmt.Sprintf("the files were renamed to NAME%s and are listed in /%s",
 		snapshot.DamagedSuffix, snapshot.LossReport)
 	if v.spec.FSType != "" {
 		details = "the file system on this block volume may be corrupt"
 	}
-	v.emitEvent(ctx, authority.Outcome{DataLoss: true, Message: fmt.Sprintf(
+	v.emitEvent(ctx, podsocket.Outcome{DataLoss: true, Message: fmt.Sprintf(
 		"restored without %s, which read as zeros; %s%s", loss.Summary(), details, lostFilesForEvent(loss))})
 }
 
@@ -72,11 +72,11 @@ func lostFilesForEvent(loss *restore.DataLossError) string {
 
 func (v *Volume) whySkipped() string {
 	has := "its existing data"
-	if v.claim.Object().RestoredFrom != "" {
-		has = fmt.Sprintf("the data restored from %q", v.claim.Object().RestoredFrom)
+	if v.binding.Object().RestoredFrom != "" {
+		has = fmt.Sprintf("the data restored from %q", v.binding.Object().RestoredFrom)
 	}
 	return fmt.Sprintf("%s applies only to a new volume, so %s keeps %s; to restore it, %s; otherwise "+
-		"remove the annotation", v.annotation(), v.claim.Name(), has, v.howToStartOver())
+		"remove the annotation", v.annotation(), v.binding.Name(), has, v.howToStartOver())
 }
 
 func (v *Volume) howToStartOver() string {

@@ -16,9 +16,10 @@ import (
 	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/disk"
+	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/sidecar/authority"
 	"github.com/remora-storage/remora/sidecar/internal/backup"
-	"github.com/remora-storage/remora/sidecar/internal/claim"
+	"github.com/remora-storage/remora/sidecar/internal/binding"
 	"github.com/remora-storage/remora/sidecar/internal/disks"
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/tiering/inventory"
@@ -38,7 +39,7 @@ type Config struct {
 	InCluster bool   // false in dev mode
 
 	Objects authority.GetUpdater // the Volume store
-	Events  *authority.Node      // turns the outcome of a restore into a Kubernetes event; may be nil
+	Events  *podsocket.Client    // turns the outcome of a restore into a Kubernetes event; may be nil
 
 	// DiskForNew opens the disk directory in which a new replica of the volume belongs.
 	DiskForNew func(context.Context, *v1alpha1.Volume) (*disks.Directory, error)
@@ -54,17 +55,17 @@ type Config struct {
 type Volume struct {
 	cfg      *Config
 	spec     spec.Volume
-	claim    *claim.Claim
+	binding  *binding.Volume
 	backup   *backup.Volume
 	setState func(string)
 
 	sourceKeys map[pack.Volume][]byte // the keys that findSource has used
 }
 
-// New returns the restorer of a claimed volume. It reports progress by calling setState with the
+// New returns the restorer of a pod's volume. It reports progress by calling setState with the
 // states of package status.
-func New(cfg *Config, c *claim.Claim, b *backup.Volume, setState func(string)) *Volume {
-	return &Volume{cfg: cfg, spec: c.Spec(), claim: c, backup: b, setState: setState,
+func New(cfg *Config, c *binding.Volume, b *backup.Volume, setState func(string)) *Volume {
+	return &Volume{cfg: cfg, spec: c.Spec(), binding: c, backup: b, setState: setState,
 		sourceKeys: map[pack.Volume][]byte{}}
 }
 
@@ -78,17 +79,17 @@ func New(cfg *Config, c *claim.Claim, b *backup.Volume, setState func(string)) *
 func RestoreAll(ctx context.Context, volumes []*Volume) error {
 	var pending, skipped, used []*Volume
 	for _, v := range volumes {
-		switch o, err := v.cfg.Objects.Get(ctx, v.claim.Name()); {
+		switch o, err := v.cfg.Objects.Get(ctx, v.binding.Name()); {
 		case v.spec.Bucket.From == "": // if Get has failed, RestoreOnce checks again
 			if err := v.checkNoRestoreBegun(ctx, o); err != nil {
-				return fmt.Errorf("volume %s: %w", v.claim.Name(), err)
+				return fmt.Errorf("volume %s: %w", v.binding.Name(), err)
 			}
 		case errors.Is(err, authority.ErrNotFound) || err == nil && o.Phase == v1alpha1.VolumePending:
 			pending = append(pending, v)
 		case err != nil:
-			return fmt.Errorf("volume %s: %w", v.claim.Name(), err)
+			return fmt.Errorf("volume %s: %w", v.binding.Name(), err)
 		case o.RestoredFrom != v.spec.Bucket.From:
-			v.claim.Set(o)
+			v.binding.Set(o)
 			skipped = append(skipped, v)
 		case o.Phase == v1alpha1.VolumeReady:
 			used = append(used, v)
@@ -96,29 +97,29 @@ func RestoreAll(ctx context.Context, volumes []*Volume) error {
 	}
 	for _, v := range pending {
 		if why := v.conflict(skipped, used); why != "" {
-			return fmt.Errorf("volume %s: %w", v.claim.Name(),
+			return fmt.Errorf("volume %s: %w", v.binding.Name(),
 				v.restoreFailed(ctx, fmt.Errorf("the restore would be inconsistent with another volume of the pod: %s", why)))
 		}
 	}
 	for _, v := range skipped {
-		v.cfg.Logger.Warn("volume is not restored", "volume", v.claim.Name(), "why", v.whySkipped())
-		v.emitEvent(ctx, authority.Outcome{Skipped: true, Message: v.whySkipped()})
+		v.cfg.Logger.Warn("volume is not restored", "volume", v.binding.Name(), "why", v.whySkipped())
+		v.emitEvent(ctx, podsocket.Outcome{Skipped: true, Message: v.whySkipped()})
 	}
 	later := pending[min(1, len(pending)):] // for the first volume, restore performs the next two steps
 	for _, v := range later {
 		if _, err := v.findSource(ctx); err != nil {
-			return fmt.Errorf("volume %s: %w", v.claim.Name(), v.restoreFailed(ctx, err))
+			return fmt.Errorf("volume %s: %w", v.binding.Name(), v.restoreFailed(ctx, err))
 		}
 	}
 	for _, v := range later {
 		if err := v.recordRestore(ctx); err != nil {
-			return fmt.Errorf("volume %s: %w", v.claim.Name(), v.cfg.Advise(err))
+			return fmt.Errorf("volume %s: %w", v.binding.Name(), v.cfg.Advise(err))
 		}
 	}
 	for _, v := range pending {
 		if err := v.restoreNew(ctx); err != nil {
 			v.setState(status.Failed)
-			return fmt.Errorf("volume %s: %w", v.claim.Name(), v.cfg.Advise(err))
+			return fmt.Errorf("volume %s: %w", v.binding.Name(), v.cfg.Advise(err))
 		}
 	}
 	return nil
@@ -132,7 +133,7 @@ func (v *Volume) conflict(skipped, used []*Volume) string {
 	for _, other := range used {
 		if samePointInTime(v.spec.Bucket.From, other.spec.Bucket.From) {
 			return fmt.Sprintf("%s has been in use since it was restored to the same point in time; to restore "+
-				"both, %s; to restore only this volume, remove %s", other.claim.Name(), v.howToStartOver(), other.annotation())
+				"both, %s; to restore only this volume, remove %s", other.binding.Name(), v.howToStartOver(), other.annotation())
 		}
 	}
 	return ""
@@ -148,10 +149,10 @@ func samePointInTime(a, b string) bool {
 
 // restoreNew creates the volume's object and key, and restores the volume.
 func (v *Volume) restoreNew(ctx context.Context) error {
-	if err := v.claim.Prepare(ctx); err != nil {
+	if err := v.binding.Prepare(ctx); err != nil {
 		return err
 	}
-	keys, err := v.claim.OpenKeys(ctx)
+	keys, err := v.binding.OpenKeys(ctx)
 	if err != nil {
 		return err
 	}
@@ -162,14 +163,14 @@ func (v *Volume) restoreNew(ctx context.Context) error {
 // stays Pending until the replica is complete and durable, so an interrupted restore resumes and a
 // finished restore is never repeated.
 func (v *Volume) RestoreOnce(ctx context.Context, keys *seal.Keys) error {
-	if v.claim.Object().Phase != v1alpha1.VolumePending {
+	if v.binding.Object().Phase != v1alpha1.VolumePending {
 		return nil
 	}
 	if v.spec.Bucket.From == "" {
-		if v.claim.Object().RestoredFrom == "" {
+		if v.binding.Object().RestoredFrom == "" {
 			v.removeStaged()
 		}
-		return v.checkNoRestoreBegun(ctx, v.claim.Object())
+		return v.checkNoRestoreBegun(ctx, v.binding.Object())
 	}
 	v.setState(status.Restoring)
 	defer v.setState(status.Recovering)
@@ -184,14 +185,14 @@ func (v *Volume) RestoreOnce(ctx context.Context, keys *seal.Keys) error {
 	if err != nil {
 		return v.restoreFailed(ctx, err)
 	}
-	v.cfg.Logger.Info("volume is restored", "volume", v.claim.Name(), "from", v.spec.Bucket.From, "of", s.Time)
-	v.emitEvent(ctx, authority.Outcome{
+	v.cfg.Logger.Info("volume is restored", "volume", v.binding.Name(), "from", v.spec.Bucket.From, "of", s.Time)
+	v.emitEvent(ctx, podsocket.Outcome{
 		Message: fmt.Sprintf("restored from %s, as of %s", v.spec.Bucket.From, s.Time.UTC().Format(time.RFC3339))})
 	return nil
 }
 
 func (v *Volume) restore(ctx context.Context, keys *seal.Keys) (*restore.Snapshot, error) {
-	if o := v.claim.Object(); o.UsesReplicaGroup() {
+	if o := v.binding.Object(); o.UsesReplicaGroup() {
 		return nil, errors.New("the Volume was created empty and has never been mounted; " +
 			"delete the Volume and the pod to restore it")
 	}
@@ -207,7 +208,7 @@ func (v *Volume) restore(ctx context.Context, keys *seal.Keys) (*restore.Snapsho
 		return nil, err
 	}
 	var origin *pack.Origin
-	if release, err := s.Source().Hold(ctx, s.Number, v.claim.Name()); err == nil {
+	if release, err := s.Source().Hold(ctx, s.Number, v.binding.Name()); err == nil {
 		defer release()
 		if origin, err = v.lazyOrigin(ctx, s); err != nil {
 			return nil, err
@@ -215,7 +216,7 @@ func (v *Volume) restore(ctx context.Context, keys *seal.Keys) (*restore.Snapsho
 	} else { // pinning writes to the bucket, but a full bucket must still allow restores
 		v.cfg.Logger.Warn("cannot pin the snapshot; do not delete it until the restore completes", "err", err)
 	}
-	v.cfg.Logger.Info("restoring volume", "volume", v.claim.Name(), "from", v.spec.Bucket.From, "blocks", s.Blocks,
+	v.cfg.Logger.Info("restoring volume", "volume", v.binding.Name(), "from", v.spec.Bucket.From, "blocks", s.Blocks,
 		"lazy", origin != nil)
 	return s, v.createReplica(ctx, s, keys, origin)
 }
@@ -249,7 +250,7 @@ func (v *Volume) findSource(ctx context.Context) (*restore.Snapshot, error) {
 		}
 		return key, err
 	}
-	s, err := resolve.From(ctx, inv, v.claim.BucketName(), from, known...)
+	s, err := resolve.From(ctx, inv, v.binding.BucketName(), from, known...)
 	if err == nil && s.Size > v.spec.Size {
 		return nil, fmt.Errorf("the snapshot is larger than the volume: set %s to at least %dMi",
 			v.spec.Setting(spec.AttrSize), (s.Size+1<<20-1)>>20)
@@ -260,7 +261,7 @@ func (v *Volume) findSource(ctx context.Context) (*restore.Snapshot, error) {
 // createReplica restores the snapshot into the volume's first replica, and then adds the replica to
 // the Volume object. If origin is set, it restores only the metadata.
 func (v *Volume) createReplica(ctx context.Context, s *restore.Snapshot, keys *seal.Keys, origin *pack.Origin) error {
-	cfg, o := v.cfg, v.claim.Object()
+	cfg, o := v.cfg, v.binding.Object()
 	groupID, err := diskdir.ParseID(o.Group)
 	if err != nil {
 		return err
@@ -276,18 +277,18 @@ func (v *Volume) createReplica(ctx context.Context, s *restore.Snapshot, keys *s
 	}
 	id, err := snapshot.CreateReplicaIn(ctx, s, d.Dir, place, v.spec.FSType)
 	if err == nil && origin != nil {
-		err = s.Source().PinForever(ctx, s.Number, origin.Pin, v.claim.Name())
+		err = s.Source().PinForever(ctx, s.Number, origin.Pin, v.binding.Name())
 	}
 	// Advance the epoch to at least that of the snapshot, in steps that the node plugin permits.
-	for err == nil && (v.claim.Object().Epoch < uint64(s.Position.Epoch) ||
-		v.claim.Object().Incarnation < uint32(s.Position.Incarnation)) {
+	for err == nil && (v.binding.Object().Epoch < uint64(s.Position.Epoch) ||
+		v.binding.Object().Incarnation < uint32(s.Position.Incarnation)) {
 		step := min(max(uint64(s.Position.Epoch), transition.Grant), 1<<16)
-		err = v.claim.Modify(ctx, func(o *v1alpha1.Volume) { transition.AdvanceEpoch(o, step) })
+		err = v.binding.Modify(ctx, func(o *v1alpha1.Volume) { transition.AdvanceEpoch(o, step) })
 	}
 	if err != nil {
 		return err
 	}
-	return v.claim.Modify(ctx, func(o *v1alpha1.Volume) {
+	return v.binding.Modify(ctx, func(o *v1alpha1.Volume) {
 		if o.Phase == v1alpha1.VolumePending { // otherwise this update already succeeded and its response was lost
 			o.KeyID, o.RestoredFrom = keys.ID(), v.spec.Bucket.From
 			transition.Join(o, v1alpha1.Member{Replica: id.String(), Node: cfg.Node, Disk: d.Name})

@@ -1,5 +1,6 @@
 package holder
 
+
 import (
 	"errors"
 	"fmt"
@@ -77,7 +78,7 @@ func (m *Mount) Orphan() bool {
 func (m *Mount) acceptOffer(fd int, r request) error {
 	session, err := strconv.ParseUint(r.Session, 16, 64)
 	if err != nil || session == 0 {
-		return fmt.Errorf("offer: session %q is not a number", r.Session)
+		return Reject(CodeInvalid, "offer: session %q is not a number", r.Session)
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -86,13 +87,13 @@ func (m *Mount) acceptOffer(fd int, r request) error {
 			unix.Close(fd) // the holder still has the descriptor; only the socket was lost
 			return nil
 		}
-		return errors.New("offer: the mount now has another FUSE connection")
+		return Reject(CodeStaleSession, "offer: the mount now has another FUSE connection")
 	}
 	if m.lost {
-		return errors.New("offer: the FUSE connection was aborted")
+		return Reject(CodeStaleSession, "offer: the FUSE connection was aborted")
 	}
 	if len(r.Init) == 0 || len(r.Reply) == 0 {
-		return errors.New("offer: init and reply must not be empty")
+		return Reject(CodeInvalid, "offer: init and reply must not be empty")
 	}
 	if err := checkConnection(fd, m.connection); err != nil {
 		return err
@@ -116,7 +117,7 @@ func checkConnection(fd int, connection uint32) error {
 		return fmt.Errorf("offer: %w", err)
 	}
 	if st.Mode&unix.S_IFMT != unix.S_IFCHR || st.Rdev != fuseDevice {
-		return errors.New("offer: the descriptor does not refer to /dev/fuse")
+		return Reject(CodeStaleSession, "offer: the descriptor does not refer to /dev/fuse")
 	}
 	info, err := os.ReadFile(fmt.Sprintf("/proc/self/fdinfo/%d", fd))
 	if err != nil {

@@ -59,7 +59,7 @@ func (s *Server) diskFor(r request) (*block.Disk, error) {
 	v := s.mounts[r.Volume]
 	s.mu.Unlock()
 	if v == nil {
-		return nil, fmt.Errorf("unknown volume %q", r.Volume)
+		return nil, Reject(CodeUnknownVolume, "unknown volume %q", r.Volume)
 	}
 	return v.mount.diskOf(r.Session)
 }
@@ -98,9 +98,9 @@ func (m *Mount) diskOf(session string) (*block.Disk, error) {
 	defer m.mu.Unlock()
 	switch {
 	case !m.opts.Block:
-		return nil, errors.New("the volume was mounted in mode filesystem; fix: restart the pod")
+		return nil, Reject(CodeInvalid, "the volume was mounted in mode filesystem; fix: restart the pod")
 	case m.disk == nil || m.lost || !m.orphan && (m.state != Ready || session != strconv.FormatUint(m.session, 16)):
-		return nil, errors.New("the FUSE connection with that session ID is no longer active")
+		return nil, Reject(CodeStaleSession, "the FUSE connection with that session ID is no longer active")
 	}
 	return m.disk, nil
 }

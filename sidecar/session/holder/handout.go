@@ -40,10 +40,10 @@ func (m *Mount) storeInit(init, reply []byte) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.state == Ready {
-		return errors.New("FUSE INIT has already been negotiated; use the stored reply")
+		return Reject(CodeInvalid, "FUSE INIT has already been negotiated; use the stored reply")
 	}
 	if len(init) == 0 || len(reply) == 0 {
-		return errors.New("init and reply must not be empty")
+		return Reject(CodeInvalid, "init and reply must not be empty")
 	}
 	m.init, m.reply, m.state = init, reply, Initialising
 	return nil
@@ -53,7 +53,7 @@ func (m *Mount) setReady() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.state == Fresh {
-		return errors.New("store INIT and its reply before sending ready")
+		return Reject(CodeInvalid, "store INIT and its reply before sending ready")
 	}
 	m.state = Ready
 	m.readAhead()

@@ -11,7 +11,7 @@ import (
 // error if fd is -1.
 func (m *Mount) keepRequests(fd int) error {
 	if fd < 0 {
-		return errors.New("requests: no file descriptor was sent")
+		return Reject(CodeInvalid, "requests: no file descriptor was sent")
 	}
 	if err := checkMemory(fd); err != nil {
 		unix.Close(fd)

@@ -3,7 +3,6 @@ package holder
 import (
 	"bufio"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -166,8 +165,7 @@ func (s *Server) handle(ctx context.Context, u *net.UnixConn) {
 	lines := bufio.NewScanner(&rightsReader{u, &c.rights})
 	lines.Buffer(nil, maxLine)
 	for lines.Scan() {
-		var r request
-		err := json.Unmarshal(lines.Bytes(), &r)
+		r, err := decodeRequest(lines.Bytes())
 		if err == nil {
 			err = s.do(ctx, c, r, lines.Bytes())
 		}
@@ -176,7 +174,7 @@ func (s *Server) handle(ctx context.Context, u *net.UnixConn) {
 		}
 		if err != nil {
 			s.cfg.Log.Warn("mount holder rejected a sidecar request", "volume", r.Volume, "pid", c.pid, "err", err)
-			b, _ := line(response{Error: err.Error()})
+			b, _ := line(rejection(err))
 			if _, err := u.Write(b); err != nil {
 				return
 			}
@@ -199,7 +197,7 @@ func (s *Server) do(ctx context.Context, c *conn, r request, text []byte) error 
 		return s.doAttached(c, r)
 	}
 	if s.cfg.Other == nil {
-		return fmt.Errorf("unknown op %q; allowed: attach, offer, disk, usage, init, requests, ready and lost", r.Op)
+		return Reject(CodeUnsupported, "unknown op %q; allowed: attach, offer, disk, usage, init, requests, ready and lost", r.Op)
 	}
 	a, err := s.cfg.Other(ctx, r.Op, text)
 	if err != nil {
@@ -242,7 +240,7 @@ func (s *Server) mountOf(c *conn) (*Mount, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if c.volume == "" {
-		return nil, errors.New("attach a volume first")
+		return nil, Reject(CodeInvalid, "attach a volume first")
 	}
 	return c.served.mount, nil
 }
@@ -251,12 +249,12 @@ func (s *Server) mountOf(c *conn) (*Mount, error) {
 func (s *Server) offer(ctx context.Context, c *conn, r request) error {
 	fd := c.rights.take()
 	if fd < 0 {
-		return errors.New("offer: no file descriptor was sent")
+		return Reject(CodeInvalid, "offer: no file descriptor was sent")
 	}
-	m, err := s.claim(ctx, c, r.Volume)
+	m, err := s.acquire(ctx, c, r.Volume)
 	if err == nil {
 		if err = m.acceptOffer(fd, r); err != nil {
-			s.unclaim(c) // let the rightful sidecar claim the volume
+			s.disown(c) // let the rightful sidecar acquire the volume
 		}
 	}
 	if err != nil {
@@ -279,7 +277,7 @@ func (s *Server) offer(ctx context.Context, c *conn, r request) error {
 // attach passes the requested mount to c once no other sidecar owns it.
 func (s *Server) attach(ctx context.Context, c *conn, r request) error {
 	volume := r.Volume
-	m, err := s.claim(ctx, c, volume)
+	m, err := s.acquire(ctx, c, volume)
 	if err != nil {
 		return err
 	}
@@ -296,49 +294,49 @@ func (s *Server) attach(ctx context.Context, c *conn, r request) error {
 	return nil
 }
 
-// claim makes c the owner of volume. If the volume has an owner, claim waits up to Config.Grace for
-// it to disconnect, because it may just have been killed.
-func (s *Server) claim(ctx context.Context, c *conn, volume string) (*Mount, error) {
+// acquire makes c the owner of volume. If the volume has an owner, acquire waits up to Config.Grace
+// for it to disconnect, because it may just have been killed.
+func (s *Server) acquire(ctx context.Context, c *conn, volume string) (*Mount, error) {
 	grace := time.NewTimer(s.cfg.Grace)
 	defer grace.Stop()
 	for {
-		m, owner, err := s.tryClaim(c, volume)
+		m, owner, err := s.tryAcquire(c, volume)
 		if err != nil || owner == nil {
 			return m, err
 		}
 		select {
 		case <-owner.gone:
-		case <-time.After(claimPause): // an owner whose offer is rejected gives up its claim but stays connected
+		case <-time.After(acquirePause): // an owner whose offer is rejected gives up the mount but stays connected
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		case <-grace.C:
-			return nil, fmt.Errorf("volume %q is being served by process %d; two servers on one mount would corrupt it",
+			return nil, Reject(CodeBusy, "volume %q is being served by process %d; two servers on one mount would corrupt it",
 				volume, owner.pid)
 		}
 	}
 }
 
-// claimPause is the interval at which claim rechecks the current owner.
-const claimPause = 20 * time.Millisecond
+// acquirePause is the interval at which acquire rechecks the current owner.
+const acquirePause = 20 * time.Millisecond
 
-// unclaim removes the claim of a connection whose offer was rejected.
-func (s *Server) unclaim(c *conn) {
+// disown takes the mount from a connection whose offer was rejected.
+func (s *Server) disown(c *conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	c.served.owner = nil
 	c.volume, c.served = "", nil
 }
 
-func (s *Server) tryClaim(c *conn, volume string) (*Mount, *conn, error) {
+func (s *Server) tryAcquire(c *conn, volume string) (*Mount, *conn, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	v, ok := s.mounts[volume]
 	switch {
 	case c.volume != "":
-		return nil, nil, fmt.Errorf("this connection is already attached to volume %q; use another one for %q",
+		return nil, nil, Reject(CodeInvalid, "this connection is already attached to volume %q; use another one for %q",
 			c.volume, volume)
 	case !ok:
-		return nil, nil, fmt.Errorf("unknown volume %q", volume)
+		return nil, nil, Reject(CodeUnknownVolume, "unknown volume %q", volume)
 	case v.owner != nil:
 		return nil, v.owner, nil
 	}

@@ -2,6 +2,8 @@ package holder
 
 import (
 	"encoding/json"
+	"errors"
+	"fmt"
 
 	"github.com/remora-storage/remora/block"
 )
@@ -27,6 +29,7 @@ type request struct {
 type response struct {
 	OK       bool   `json:"ok,omitempty"`
 	Error    string `json:"error,omitempty"`
+	Code     Code   `json:"code,omitempty"`    // classifies Error
 	Session  string `json:"session,omitempty"` // hexadecimal session ID
 	State    State  `json:"state,omitempty"`   // Fresh or Ready
 	Init     []byte `json:"init,omitempty"`
@@ -36,15 +39,60 @@ type response struct {
 
 func (a response) err() error {
 	if a.Error != "" {
-		return &RefusedError{a.Error}
+		return &RefusedError{Why: a.Error, Code: a.Code}
 	}
 	return nil
 }
 
 // RefusedError means that the holder rejected a request. Retrying does not help.
-type RefusedError struct{ Why string }
+type RefusedError struct {
+	Why  string
+	Code Code // empty if the holder predates codes
+}
 
 func (e *RefusedError) Error() string { return "holder: " + e.Why }
+
+// Code is the reason for which a holder rejects a request.
+type Code string
+
+// The codes.
+const (
+	CodeInvalid       Code = "invalid"       // the request is malformed or out of order
+	CodeUnsupported   Code = "unsupported"   // this holder does not offer the operation
+	CodeUnknownVolume Code = "unknownVolume" // the pod has no such mount
+	CodeBusy          Code = "busy"          // another sidecar serves the mount
+	CodeStaleSession  Code = "staleSession"  // the FUSE connection has been replaced
+	CodeFailed        Code = "failed"        // any other error
+)
+
+// Reject returns an error that the server sends with the given code. It is meant for Config.Other.
+func Reject(code Code, format string, args ...any) error {
+	return codedError{code, fmt.Sprintf(format, args...)}
+}
+
+type codedError struct {
+	code Code
+	text string
+}
+
+func (e codedError) Error() string { return e.text }
+
+// rejection encodes the error of a request.
+func rejection(err error) response {
+	a := response{Error: err.Error(), Code: CodeFailed}
+	if coded, ok := errors.AsType[codedError](err); ok {
+		a.Code = coded.code
+	}
+	return a
+}
+
+func decodeRequest(text []byte) (request, error) {
+	var r request
+	if err := json.Unmarshal(text, &r); err != nil {
+		return r, Reject(CodeInvalid, "%v", err)
+	}
+	return r, nil
+}
 
 func line(v any) ([]byte, error) {
 	b, err := json.Marshal(v)

@@ -12,13 +12,13 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// checkSharedClaim refuses to start the Volume called name if another Volume of the namespace
+// checkSoleReplacement refuses to start the Volume called name if another Volume of the namespace
 // already replaces the claim of the pod's volume. A Volume that has been served is never refused.
 //
 // The webhook makes the same check, but cannot see pods that have no Volume yet. The plugin calls
-// checkSharedClaim both before and after it creates a Volume, so of two pods that start at the same
+// checkSoleReplacement both before and after it creates a Volume, so of two pods that start at the same
 // time on different nodes, at least one sees the Volume of the other.
-func (ad *admitter) checkSharedClaim(ctx context.Context, id claimant, volume, name string) error {
+func (ad *admitter) checkSoleReplacement(ctx context.Context, id acquirer, volume, name string) error {
 	claim := id.replacedClaims[volume]
 	if claim == "" {
 		return nil
@@ -33,7 +33,7 @@ func (ad *admitter) checkSharedClaim(ctx context.Context, id claimant, volume, n
 		if other.Name == name {
 			continue
 		}
-		if err := ad.inferClaim(ctx, other); err != nil {
+		if err := ad.inferReplacedClaim(ctx, other); err != nil {
 			return err
 		}
 		if !spec.ReplacesClaim(other, claim) {
@@ -52,9 +52,9 @@ func (ad *admitter) checkSharedClaim(ctx context.Context, id claimant, volume, n
 	return nil
 }
 
-// inferClaim annotates, in memory, a Volume whose pod was started by an earlier release, which did
+// inferReplacedClaim annotates, in memory, a Volume whose pod was started by an earlier release, which did
 // not record claims. The pod still names the claim, if it exists.
-func (ad *admitter) inferClaim(ctx context.Context, o *v1alpha1.VolumeObject) error {
+func (ad *admitter) inferReplacedClaim(ctx context.Context, o *v1alpha1.VolumeObject) error {
 	if spec.RequestedSize(o) != 0 || o.Status.OwnerPod == "" {
 		return nil
 	}
@@ -65,14 +65,14 @@ func (ad *admitter) inferClaim(ctx context.Context, o *v1alpha1.VolumeObject) er
 		return unavailable("read pod "+o.Status.OwnerPod, err)
 	}
 	if string(pod.UID) == o.Status.OwnerUID {
-		recordClaim(o, spec.ReplacedClaims(&pod.ObjectMeta)[o.Labels[spec.Domain+"/volume"]])
+		recordReplacedClaim(o, spec.ReplacedClaims(&pod.ObjectMeta)[o.Labels[spec.Domain+"/volume"]])
 	}
 	return nil
 }
 
-// recordClaim records in a Volume which PersistentVolumeClaim it replaces. An empty claim removes
+// recordReplacedClaim records in a Volume which PersistentVolumeClaim it replaces. An empty claim removes
 // the annotation.
-func recordClaim(o *v1alpha1.VolumeObject, claim string) {
+func recordReplacedClaim(o *v1alpha1.VolumeObject, claim string) {
 	if claim == "" {
 		delete(o.Annotations, spec.AnnotationReplacesClaim)
 		return

@@ -1,10 +1,7 @@
-package authority
+package podsocket
 
 import (
 	"context"
-	"crypto/hmac"
-	"crypto/sha256"
-	"encoding/hex"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/volume/health"
@@ -65,41 +62,4 @@ type ReplicaHandler interface {
 	Watch(ctx context.Context, version string) (View, error)
 	// Report receives a process's report on the health of its replicas.
 	Report(health.Process)
-}
-
-// Keeper identifies a caller on the socket that the node plugin provides for keepers.
-type Keeper struct {
-	Tenant  string `json:"tenant,omitempty"`  // empty for the keeper's parent process
-	Token   string `json:"token,omitempty"`   // see KeeperToken
-	Address string `json:"address,omitempty"` // where the parent process listens for peers
-}
-
-// The node plugin and the keeper share these paths, which are relative to the root of the disk
-// directories. They cannot collide with a namespace name.
-const (
-	KeeperDir    = ".keeper"
-	KeeperSocket = KeeperDir + "/node.sock"
-	KeeperSecret = KeeperDir + "/secret"
-)
-
-// KeeperToken returns the token that authenticates a tenant's keeper process. That process cannot
-// read the secret, so it cannot impersonate another tenant.
-func KeeperToken(secret []byte, tenant string) string {
-	mac := hmac.New(sha256.New, secret)
-	mac.Write([]byte(tenant))
-	return hex.EncodeToString(mac.Sum(nil))
-}
-
-// Watch returns the view when its version differs from the given version, or after a timeout. It
-// returns a *holder.RefusedError if the server does not support replicated volumes, as in
-// privileged mode.
-func (n Node) Watch(ctx context.Context, version string) (View, error) {
-	a, err := n.callWithRetry(ctx, pluginRequest{Op: opWatch, Version: version})
-	return a.View, err
-}
-
-// Report sends the health of the process's replicas to the node plugin. It does not retry.
-func (n Node) Report(ctx context.Context, p health.Process) error {
-	_, err := n.call(ctx, pluginRequest{Op: opReport, Report: p})
-	return err
 }

@@ -1,4 +1,4 @@
-package authority
+package podsocket
 
 import "github.com/remora-storage/remora/webhook/spec"
 

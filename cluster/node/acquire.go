@@ -22,11 +22,11 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// claimTries limits how often a claim is attempted when Volume updates conflict.
-const claimTries = 5
+// acquireTries limits the attempts to acquire Volumes when Volume updates conflict.
+const acquireTries = 5
 
-// claimant is a pod that claims Volumes, with the details that are recorded in those Volumes.
-type claimant struct {
+// acquirer is a pod that acquires Volumes, with the details that are recorded in those Volumes.
+type acquirer struct {
 	podID
 	pod                    *corev1.Pod
 	namespace              *corev1.Namespace
@@ -34,18 +34,18 @@ type claimant struct {
 	replacedClaims         map[string]string // see spec.ReplacedClaims
 }
 
-// claim assigns the Volumes of one slot to the pod. In order of preference, the slot is one that
-// the pod already owns, an existing slot whose pod is gone, or a new slot. claim never creates a
+// acquire assigns the Volumes of one slot to the pod. In order of preference, the slot is one that
+// the pod already owns, an existing slot whose pod is gone, or a new slot. acquire never creates a
 // Volume while a free Volume that the pod could use is bound to another node.
-func (ad *admitter) claim(ctx context.Context, id claimant, slots []string, want []spec.Volume) (*admission, error) {
+func (ad *admitter) acquire(ctx context.Context, id acquirer, slots []string, want []spec.Volume) (*admission, error) {
 	var err error
-	for range claimTries {
+	for range acquireTries {
 		var a *admission
-		if a, err = ad.tryClaim(ctx, id, slots, want); err == nil || !errors.Is(err, kube.ErrConflict) {
+		if a, err = ad.tryAcquire(ctx, id, slots, want); err == nil || !errors.Is(err, kube.ErrConflict) {
 			return a, err
 		}
 	}
-	return nil, status.Errorf(codes.Unavailable, "claim the volumes of pod %s/%s: %v", id.Namespace, id.Name, err)
+	return nil, status.Errorf(codes.Unavailable, "acquire the volumes of pod %s/%s: %v", id.Namespace, id.Name, err)
 }
 
 // slot describes the Volumes whose names share one slot suffix.
@@ -59,7 +59,7 @@ type slot struct {
 	elsewhere error                    // set if a Volume's only replica is on another node
 }
 
-func (ad *admitter) tryClaim(ctx context.Context, id claimant, slots []string, want []spec.Volume) (*admission, error) {
+func (ad *admitter) tryAcquire(ctx context.Context, id acquirer, slots []string, want []spec.Volume) (*admission, error) {
 	var here, missing *slot
 	var busy *refusal
 	var elsewhere error
@@ -76,7 +76,7 @@ func (ad *admitter) tryClaim(ctx context.Context, id claimant, slots []string, w
 		case s.elsewhere != nil:
 			elsewhere = s.elsewhere
 		case s.mine:
-			return ad.claimSlot(ctx, id, s, want)
+			return ad.acquireSlot(ctx, id, s, want)
 		case s.missing && missing == nil:
 			missing = s
 		case !s.missing && (here == nil || s.near && !here.near):
@@ -89,11 +89,11 @@ func (ad *admitter) tryClaim(ctx context.Context, id claimant, slots []string, w
 	}
 	switch {
 	case here != nil:
-		return ad.claimSlot(ctx, id, here, want)
+		return ad.acquireSlot(ctx, id, here, want)
 	case elsewhere != nil:
 		return nil, elsewhere
 	case missing != nil:
-		return ad.claimSlot(ctx, id, missing, want)
+		return ad.acquireSlot(ctx, id, missing, want)
 	}
 	return nil, busy
 }
@@ -165,10 +165,10 @@ func livePod(ctx context.Context, api Objects, id podID) (*corev1.Pod, error) {
 	return pod, nil
 }
 
-// claimSlot claims the Volumes of a slot with one compare-and-swap each, and creates any that are
-// missing. After a failure, the pod keeps the Volumes already claimed, and the next attempt finds
+// acquireSlot acquires the Volumes of a slot with one compare-and-swap each, and creates any that are
+// missing. After a failure, the pod keeps the Volumes already acquired, and the next attempt finds
 // them.
-func (ad *admitter) claimSlot(ctx context.Context, id claimant, s *slot, want []spec.Volume) (*admission, error) {
+func (ad *admitter) acquireSlot(ctx context.Context, id acquirer, s *slot, want []spec.Volume) (*admission, error) {
 	for i, v := range want {
 		if err := ad.check(ctx, id.Namespace, s.objects[i], v); err != nil {
 			return nil, err
@@ -177,7 +177,7 @@ func (ad *admitter) claimSlot(ctx context.Context, id claimant, s *slot, want []
 			return nil, err
 		}
 		if o := s.objects[i]; o == nil || o.Status.Phase == v1alpha1.VolumePending {
-			if err := ad.checkSharedClaim(ctx, id, v.Name, v.Name+"-"+s.name); err != nil {
+			if err := ad.checkSoleReplacement(ctx, id, v.Name, v.Name+"-"+s.name); err != nil {
 				return nil, err
 			}
 		}
@@ -201,8 +201,8 @@ func (ad *admitter) claimSlot(ctx context.Context, id claimant, s *slot, want []
 			o.Status = fresh
 		}
 		recordRequest(o, v)
-		recordClaim(o, id.replacedClaims[v.Name])
-		if o, err = ad.claimVolume(ctx, id, o, disks[i]); err != nil {
+		recordReplacedClaim(o, id.replacedClaims[v.Name])
+		if o, err = ad.acquireVolume(ctx, id, o, disks[i]); err != nil {
 			// Reuse the directories only after a definite rejection. After other errors, the write
 			// may have succeeded.
 			if errors.Is(err, kube.ErrRefused) {
@@ -214,7 +214,7 @@ func (ad *admitter) claimSlot(ctx context.Context, id claimant, s *slot, want []
 			return nil, status.Errorf(codes.Internal, "Volume %s: %v", o.Name, err)
 		}
 		if s.objects[i] == nil {
-			if err := ad.checkSharedClaim(ctx, id, v.Name, o.Name); err != nil {
+			if err := ad.checkSoleReplacement(ctx, id, v.Name, o.Name); err != nil {
 				return nil, err
 			}
 		}
@@ -299,13 +299,13 @@ func (ad *admitter) warnOfClass(id podID, o *v1alpha1.VolumeObject, v spec.Volum
 		`-p '{"spec":{"class":%[1]q}}'`, v.Class, o.Name, o.Spec.Class, o.Namespace))
 }
 
-// claimVolume makes the pod the owner of a Volume, and grants the pod a range of epochs in the same
+// acquireVolume makes the pod the owner of a Volume, and grants the pod a range of epochs in the same
 // write. It writes nothing if the pod is already the owner.
-func (ad *admitter) claimVolume(ctx context.Context, by claimant, o *v1alpha1.VolumeObject, disk string) (_ *v1alpha1.VolumeObject, err error) {
+func (ad *admitter) acquireVolume(ctx context.Context, by acquirer, o *v1alpha1.VolumeObject, disk string) (_ *v1alpha1.VolumeObject, err error) {
 	ad.noteFailover(by.UID, o)
 	was := o.Volume()
 	now := was.Clone()
-	volume.Claim(&now, volume.Owner{Pod: by.Name, UID: by.UID, Node: ad.cfg.Node}, disk, o.Status.Avoid)
+	volume.Acquire(&now, volume.Owner{Pod: by.Name, UID: by.UID, Node: ad.cfg.Node}, disk, o.Status.Avoid)
 	owns := volume.Equal(was, now)
 	if ad.copies != nil {
 		ad.copies.Reserve(copies.Dir{Namespace: o.Namespace, Name: disk})
@@ -320,9 +320,9 @@ func (ad *admitter) claimVolume(ctx context.Context, by claimant, o *v1alpha1.Vo
 	volume.Store(o, now, time.Now())
 	if o.UID != "" {
 		if o, err = ad.cfg.API.UpdateVolume(ctx, o); err != nil {
-			return nil, fmt.Errorf("claim Volume %s: %w", now.Name, err)
+			return nil, fmt.Errorf("acquire Volume %s: %w", now.Name, err)
 		}
-		ad.cfg.Logger.Info("claimed a Volume", "namespace", by.Namespace, "volume", o.Name, "pod", by.Name, "before", was.OwnerPod)
+		ad.cfg.Logger.Info("acquired a Volume", "namespace", by.Namespace, "volume", o.Name, "pod", by.Name, "before", was.OwnerPod)
 	} else {
 		if o, err = ad.cfg.API.CreateVolume(ctx, o); err != nil {
 			return nil, fmt.Errorf("create Volume %s: %w", now.Name, err)

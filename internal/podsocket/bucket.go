@@ -1,4 +1,4 @@
-package authority
+package podsocket
 
 import (
 	"context"
@@ -64,58 +64,4 @@ type Request struct {
 type Response struct {
 	ID string `json:"id"`
 	snapshotapi.Reply
-}
-
-const (
-	opRelay     = "relay"
-	opBucket    = "bucket"
-	opSourceKey = "sourceKey"
-	opRestored  = "restored"
-	opRespond   = "respond"
-)
-
-func dispatchBucket(ctx context.Context, d BucketHandler, r pluginRequest) (a pluginResponse, err error) {
-	switch r.Op {
-	case opRelay:
-		a.Relay, err = d.RelayAccess()
-	case opBucket:
-		a.Bucket, err = d.Bucket(ctx, r.Class)
-	case opSourceKey:
-		a.Key, err = d.SourceKey(ctx, r.Volume, r.Source)
-	case opRestored:
-		d.Restored(r.Volume, r.Outcome)
-	case opRespond:
-		d.Respond(r.Response)
-	}
-	return a, err
-}
-
-// RelayAccess returns the credentials for the keeper's bucket relay. It does not retry.
-func (n Node) RelayAccess(ctx context.Context) (identity.Access, error) {
-	a, err := n.call(ctx, pluginRequest{Op: opRelay})
-	return a.Relay, err
-}
-
-// Bucket returns the bucket of a class. It does not retry.
-func (n Node) Bucket(ctx context.Context, class string) (Bucket, error) {
-	a, err := n.call(ctx, pluginRequest{Op: opBucket, Class: class})
-	return a.Bucket, err
-}
-
-// SourceKey returns the key of the volume that the named volume is being restored from.
-func (n Node) SourceKey(ctx context.Context, name string, source Source) ([]byte, error) {
-	a, err := n.callWithRetry(ctx, pluginRequest{Op: opSourceKey, Volume: name, Source: source})
-	return a.Key, err
-}
-
-// Restored reports the outcome of a restore to the node plugin. It does not retry.
-func (n Node) Restored(ctx context.Context, name string, outcome Outcome) error {
-	_, err := n.call(ctx, pluginRequest{Op: opRestored, Volume: name, Outcome: outcome})
-	return err
-}
-
-// Respond sends the response to a Request. It does not retry.
-func (n Node) Respond(ctx context.Context, r Response) error {
-	_, err := n.call(ctx, pluginRequest{Op: opRespond, Response: r})
-	return err
 }
