@@ -9,13 +9,15 @@
 base:
   files: ["**/{api/v1alpha1,disk,telemetry,version,examples}/*.go",
     "**/{api/v1alpha1,disk,internal}/*/*.go",
-    "!**/{cmd,sidecar,replication,cluster,controller,node,tiering}/internal/**.go", "!$test"]
+    "!**/{cmd,sidecar,replication,cluster,controller,node,tiering}/internal/**.go",
+    "!**/internal/podsocket/*.go", "!$test"]
   listMode: lax
   allow:
     - github.com/remora-storage/remora/api/
     - github.com/remora-storage/remora/disk
     - github.com/remora-storage/remora/internal/
   deny:
+    github.com/remora-storage/remora/internal/podsocket: import of a higher layer
     github.com/remora-storage/remora/: import of a higher layer
 
 volume:
@@ -36,6 +38,7 @@ filesystem:
     - github.com/remora-storage/remora/internal/
     - github.com/remora-storage/remora/telemetry
   deny:
+    github.com/remora-storage/remora/internal/podsocket: import of a higher layer
     github.com/remora-storage/remora/: import of a higher layer
     go.etcd.io/: the file system does not depend on Raft
 
@@ -49,6 +52,7 @@ webhook:
     github.com/remora-storage/remora/dev: import of a higher layer
     github.com/remora-storage/remora/cluster: import of a higher layer
     github.com/remora-storage/remora/sidecar: import of a higher layer
+    github.com/remora-storage/remora/internal/podsocket: import of a higher layer
     github.com/remora-storage/remora/tiering: import of a higher layer
 
 tiering:
@@ -61,10 +65,11 @@ tiering:
     github.com/remora-storage/remora/dev: import of a higher layer
     github.com/remora-storage/remora/cluster: import of a higher layer
     github.com/remora-storage/remora/sidecar: import of a higher layer
+    github.com/remora-storage/remora/internal/podsocket: import of a higher layer
 
 sidecar:
   files: ["**/sidecar/*.go", "**/sidecar/*/*.go", "**/sidecar/*/*/*.go", "**/sidecar/*/*/*/*.go",
-    "!$test"]
+    "**/internal/podsocket/*.go", "!$test"]
   listMode: lax
   deny:
     github.com/remora-storage/remora/e2e: import of a higher layer
@@ -142,7 +147,7 @@ otel-sdk:
     go.opentelemetry.io/otel/exporters: only telemetry exports spans
 
 libraries:
-  files: ["$all", "!**/{replicationtest,planted,buckettest,supervisor}/*.go", "!$test"]
+  files: ["$all", "!**/{replicationtest,planted,buckettest,supervisor,golden}/*.go", "!$test"]
   listMode: lax
   deny:
     github.com/stretchr/testify: only for tests and test helpers

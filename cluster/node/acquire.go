@@ -15,7 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/cluster/node/copies"
+	"github.com/remora-storage/remora/cluster/node/internal/replicas"
 	"github.com/remora-storage/remora/cluster/node/kube"
 	"github.com/remora-storage/remora/internal/apipath"
 	"github.com/remora-storage/remora/volume"
@@ -239,7 +239,7 @@ func (ad *admitter) newObject(namespace, slot string, v spec.Volume, disk string
 	}
 	// Otherwise the volume gets its replicas later: after the manifests are upgraded, or after its
 	// restore.
-	if ad.copies != nil && v.Bucket.From == "" {
+	if ad.replicas != nil && v.Bucket.From == "" {
 		o.Status.Replicas = o.Spec.Replicas
 	}
 	if isLocal(v) {
@@ -261,10 +261,10 @@ func (ad *admitter) check(ctx context.Context, namespace string, o *v1alpha1.Vol
 		return refuse("VolumeDeleted", codes.FailedPrecondition, "the only replica of Volume %s was deleted on "+
 			"request, with all its data; to start with an empty volume of the same name: "+
 			"kubectl delete volumes.remora.dev %[1]s", o.Name)
-	case o != nil && new(o.Volume()).UsesReplicaGroup() && ad.copies == nil:
+	case o != nil && new(o.Volume()).UsesReplicaGroup() && ad.replicas == nil:
 		return refuse("VolumeRefused", codes.FailedPrecondition, "Volume %s has replicas on other nodes, which "+
 			"requires node mode and the keeper DaemonSet; apply the manifests of this version", o.Name)
-	case o != nil && new(o.Volume()).UsesReplicaGroup() && ad.copies.Missing(o):
+	case o != nil && new(o.Volume()).UsesReplicaGroup() && ad.replicas.Missing(o):
 		return refuse("DiskMissing", codes.FailedPrecondition, "the replica of Volume %s is missing from this "+
 			"node's disk: mount and list that disk again (see kubectl remora doctor); otherwise the replica is "+
 			"rebuilt, provided that the other replicas have a quorum", o.Name)
@@ -307,10 +307,10 @@ func (ad *admitter) acquireVolume(ctx context.Context, by acquirer, o *v1alpha1.
 	now := was.Clone()
 	volume.Acquire(&now, volume.Owner{Pod: by.Name, UID: by.UID, Node: ad.cfg.Node}, disk, o.Status.Avoid)
 	owns := volume.Equal(was, now)
-	if ad.copies != nil {
-		ad.copies.Reserve(copies.Dir{Namespace: o.Namespace, Name: disk})
+	if ad.replicas != nil {
+		ad.replicas.Reserve(replicas.Dir{Namespace: o.Namespace, Name: disk})
 		if owns {
-			return o, ad.copies.Ledger().Observe(ctx, o)
+			return o, ad.replicas.Ledger().Observe(ctx, o)
 		}
 		volume.AdvanceEpoch(&now, volume.Grant)
 	} else if owns {
@@ -332,8 +332,8 @@ func (ad *admitter) acquireVolume(ctx context.Context, by acquirer, o *v1alpha1.
 			fmt.Sprintf("created Volume %s in disk directory %s on node %s", o.Name, disk, ad.cfg.Node))
 	}
 	ad.disks.assigned(by.Namespace, disk)
-	if ad.copies != nil {
-		err = ad.copies.Ledger().Granted(ctx, o)
+	if ad.replicas != nil {
+		err = ad.replicas.Ledger().Granted(ctx, o)
 	}
 	return o, err
 }
@@ -341,8 +341,8 @@ func (ad *admitter) acquireVolume(ctx context.Context, by acquirer, o *v1alpha1.
 // readVolume reads a Volume from the API server. If the object was lost but this node still has its
 // record, readVolume recreates the object first.
 func (ad *admitter) readVolume(ctx context.Context, namespace, name string) (*v1alpha1.VolumeObject, error) {
-	if ad.copies != nil {
-		if err := ad.copies.Revive(ctx, namespace, name); err != nil {
+	if ad.replicas != nil {
+		if err := ad.replicas.Revive(ctx, namespace, name); err != nil {
 			return nil, err
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/remora-storage/remora/cluster/node/copies"
+	"github.com/remora-storage/remora/cluster/node/internal/replicas"
 	"github.com/remora-storage/remora/cluster/node/kube"
 	"github.com/remora-storage/remora/internal/backoff"
 	"github.com/remora-storage/remora/internal/fsgroup"
@@ -145,12 +145,12 @@ func unavailable(what string, err error) error {
 
 // admitter decides which volumes a pod may use, and acquires their Volume objects for the pod.
 type admitter struct {
-	cfg    *Config
-	events *eventRecorder
-	disks  *diskDirs
-	pods   *podTable
-	copies *copies.Service // nil without Config.Cluster
-	quit   chan struct{}   // closed at shutdown, to end waits for a terminating pod
+	cfg      *Config
+	events   *eventRecorder
+	disks    *diskDirs
+	pods     *podTable
+	replicas *replicas.Service // nil without Config.Cluster
+	quit     chan struct{}     // closed at shutdown, to end waits for a terminating pod
 }
 
 // identify reads the pod and its namespace from the API server. It rejects a pod that does not

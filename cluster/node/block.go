@@ -58,8 +58,8 @@ func finished(pod *corev1.Pod) bool {
 // diskSize returns the size of a pod's block volume, which may have grown since its admission.
 func (n *node) diskSize(p *pod, volume string) int64 {
 	v, _ := p.admission.Load().byVolume(volume)
-	if n.copies != nil {
-		if r, known := n.copies.Ledger().Find(p.id.Namespace, v.Name); known {
+	if n.replicas != nil {
+		if r, known := n.replicas.Ledger().Find(p.id.Namespace, v.Name); known {
 			return max(v.Size, r.Object.Spec.Size)
 		}
 	}

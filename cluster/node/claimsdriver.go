@@ -42,8 +42,8 @@ func (d claimsDriver) NodeGetVolumeStats(_ context.Context, r *csi.NodeGetVolume
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
 	var u health.Usage
-	if d.copies != nil {
-		u = d.copies.Usage(handle.Namespace, handle.ID)
+	if d.replicas != nil {
+		u = d.replicas.Usage(handle.Namespace, handle.ID)
 	}
 	if u.Bytes == 0 {
 		return nil, status.Errorf(codes.NotFound, "no sidecar on this node reports the usage of Volume %s", handle.Name)

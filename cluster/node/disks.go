@@ -16,9 +16,9 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/cluster/node/copies"
 	"github.com/remora-storage/remora/cluster/node/host"
 	"github.com/remora-storage/remora/cluster/node/internal/datadisk"
+	"github.com/remora-storage/remora/cluster/node/internal/replicas"
 	"github.com/remora-storage/remora/volume/health"
 	"github.com/remora-storage/remora/webhook/spec"
 )
@@ -45,10 +45,10 @@ func checkDisk(v spec.Volume, name string) error {
 
 // diskDirs allocates and opens the node's disk directories, and sets their quotas.
 type diskDirs struct {
-	cfg     *Config
-	metrics *metrics
-	data    *datadisk.Set
-	copies  *copies.Service // nil without Config.Cluster
+	cfg      *Config
+	metrics  *metrics
+	data     *datadisk.Set
+	replicas *replicas.Service // nil without Config.Cluster
 
 	warnNoQuota sync.Once
 	unlimited   atomic.Bool // a directory was handed out without a quota
@@ -95,10 +95,10 @@ func (dd *diskDirs) unlink(namespace, name string) error {
 }
 
 func (dd *diskDirs) loads() map[string]datadisk.Load {
-	if dd.copies == nil {
+	if dd.replicas == nil {
 		return nil
 	}
-	return dd.copies.Loads()
+	return dd.replicas.Loads()
 }
 
 // assigned records that a Volume now names the directory, so that the directory is never reused.
@@ -118,8 +118,8 @@ func (dd *diskDirs) newDir(disk *datadisk.Disk, namespace, prefix string, uid in
 	// Skip every name that a Volume uses, even if the directory is missing after a disk
 	// replacement.
 	var named []string
-	if dd.copies != nil {
-		named = dd.copies.Named(namespace)
+	if dd.replicas != nil {
+		named = dd.replicas.Named(namespace)
 	}
 	for i := 0; ; i++ {
 		name := strings.TrimSuffix(prefix+strconv.Itoa(i)+"-"+disk.ID, "-")
@@ -229,8 +229,8 @@ func withOverhead(size int64) int64 { return size + size/4 + 1<<30 }
 func (dd *diskDirs) diskHere(o *v1alpha1.VolumeObject) string {
 	switch {
 	case o == nil:
-	case dd.copies != nil:
-		return dd.copies.Disk(o)
+	case dd.replicas != nil:
+		return dd.replicas.Disk(o)
 	case len(o.Status.Members) > 0:
 		return o.Status.Members[0].Disk
 	case o.Status.AssignedNode == dd.cfg.Node:

@@ -51,7 +51,8 @@ func (r *eventRecorder) enqueue(e kube.Event) {
 		return
 	}
 	source := e
-	if source.Message = ""; r.limits[source] == nil {
+	source.Message, source.Related = "", ""
+	if r.limits[source] == nil {
 		r.limits[source] = rate.NewLimiter(rate.Every(eventInterval), eventBurst)
 	}
 	if !r.limits[source].Allow() {

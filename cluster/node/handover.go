@@ -109,8 +109,8 @@ func (n *node) moveMount(from, to *pod, was, next admitted) error {
 	to.add(next.Volume, &mounted{target: target, name: m.name, mount: m.mount}, true)
 	to.setShare(next.Volume, share{})
 	to.changeClaim(next.Volume, func(c *admittedClaim) { c.Standby, c.Since = false, time.Now() })
-	if n.copies != nil {
-		n.copies.Reassign()
+	if n.replicas != nil {
+		n.replicas.Reassign()
 	}
 	n.metrics.handovers.Inc()
 	n.cfg.Logger.Info("handed a volume over to a guest", "namespace", to.id.Namespace, "volume", m.name,

@@ -93,8 +93,8 @@ func (n *node) release(p *pod) {
 		n.cfg.Logger.Warn("cannot remove the state files of a pod", "pod", p.id.Name, "err", err)
 	}
 	p.gone = true
-	if n.copies != nil {
-		defer n.copies.Reassign()
+	if n.replicas != nil {
+		defer n.replicas.Reassign()
 	}
 	n.pods.remove(p.id.UID)
 }
@@ -133,7 +133,7 @@ func (n *node) serve(p *pod) error {
 		Other: func(ctx context.Context, op string, line []byte) (any, error) {
 			n.metrics.asked.WithLabelValues(knownOp(op)).Inc()
 			limit := limit
-			if n.copies != nil && !mayReachAPIServer(podsocket.Op(op)) {
+			if n.replicas != nil && !mayReachAPIServer(podsocket.Op(op)) {
 				limit = local
 			}
 			if err := limit.Wait(ctx); err != nil {

@@ -15,7 +15,7 @@ import (
 )
 
 // podAPI handles the requests of one pod's sidecar directly against the API server. With
-// replication enabled, package copies handles them instead. Anyone who can exec into the sidecar
+// replication enabled, package replicas handles them instead. Anyone who can exec into the sidecar
 // container can send any request, so every request is checked against the pod's admission.
 type podAPI struct {
 	n *node

@@ -65,7 +65,7 @@ type deleteRequest struct {
 //  3. Delete the directory, and then the label.
 func (d *replicaDeleter) deleteRequested(ctx context.Context) error {
 	requested := func(r ledger.Record) bool { return !r.Gone && metav1.HasLabel(r.Object.ObjectMeta, labelDelete) }
-	if c := d.disks.copies; c != nil && !slices.ContainsFunc(c.Ledger().All(), requested) {
+	if c := d.disks.replicas; c != nil && !slices.ContainsFunc(c.Ledger().All(), requested) {
 		return nil // the list below would make the API server scan all Volumes
 	}
 	all, err := d.cfg.API.LabelledVolumes(ctx, labelDelete)

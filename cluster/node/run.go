@@ -18,8 +18,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/remora-storage/remora/cluster/node/copies"
 	"github.com/remora-storage/remora/cluster/node/internal/datadisk"
+	"github.com/remora-storage/remora/cluster/node/internal/replicas"
 	"github.com/remora-storage/remora/sidecar/session/holder"
 	"github.com/remora-storage/remora/telemetry"
 	"github.com/remora-storage/remora/volume/pvc"
@@ -47,7 +47,7 @@ type node struct {
 	admitter  *admitter
 	deleter   *replicaDeleter
 	registrar *registrar
-	copies    *copies.Service // nil without Config.Cluster
+	replicas  *replicas.Service // nil without Config.Cluster
 }
 
 func newNode(ctx context.Context, cfg Config) *node {
@@ -59,7 +59,7 @@ func newNode(ctx context.Context, cfg Config) *node {
 	n.disks = &diskDirs{cfg: &n.cfg, metrics: n.metrics, spare: map[spareKey][]string{}, made: map[string]bool{}}
 	n.disks.data = datadisk.New(datadisk.Config{Root: cfg.Root, Disks: cfg.disks, Overcommit: cfg.Overcommit,
 		TenantPercent: cfg.DiskShare, KubeletDir: n.space.nodefs(), Logger: cfg.Logger,
-		Changed: func() { n.copies.Reassign() }, // only the Service runs the Set
+		Changed: func() { n.replicas.Reassign() }, // only the Service runs the Set
 		Measure: func(path string) (datadisk.Space, error) {
 			r, err := n.space.measureAt(path)
 			return datadisk.Space{Total: r.Total, Free: r.Free, Keep: r.keep}, err
@@ -89,7 +89,7 @@ func Run(ctx context.Context, cfg Config) error {
 	n.spans, flush = telemetry.Open(cfg.Telemetry, n.metrics.registry)
 	defer flush()
 	n.space.loadThresholds()
-	if err := n.openCopies(); err != nil {
+	if err := n.openReplicas(); err != nil {
 		return err
 	}
 	n.background.Go(func() { n.watch(socketsCtx) })
@@ -100,9 +100,9 @@ func Run(ctx context.Context, cfg Config) error {
 	if err := n.recover(); err != nil {
 		return err
 	}
-	if n.copies != nil {
+	if n.replicas != nil {
 		n.background.Go(func() {
-			if err := n.copies.Run(socketsCtx); err != nil {
+			if err := n.replicas.Run(socketsCtx); err != nil {
 				n.fail(err)
 			}
 		})

@@ -8,6 +8,7 @@ package podsocket
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/telemetry"
@@ -38,3 +39,8 @@ type Handler interface {
 
 // ErrRefused reports that the node plugin has rejected a request. Retrying does not help.
 var ErrRefused = errors.New("refused")
+
+// Refusef returns an error that matches ErrRefused.
+func Refusef(format string, args ...any) error {
+	return fmt.Errorf("%w: %s", ErrRefused, fmt.Sprintf(format, args...))
+}

@@ -22,5 +22,6 @@ const (
 	KeyServiceProblem = "problem"
 )
 
-// ReasonRestoreFailed is the reason of a pod event whose message begins with "Volume NAME: ".
+// ReasonRestoreFailed is the reason of a pod event whose related object is the Volume. Its message
+// begins with "Volume NAME: ", which is all that released node plugins provide.
 const ReasonRestoreFailed = "RestoreFailed"

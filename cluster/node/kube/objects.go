@@ -88,6 +88,7 @@ type Event struct {
 	Volume              bool // if true, Pod holds the name of a Volume
 	Warning             bool
 	Reason, Message     string
+	Related             string // for an event of a pod, the name of the Volume that it is about; may be empty
 }
 
 // maxMessage is the longest event message that the API server accepts.
@@ -106,10 +107,15 @@ func (c *Client) Record(ctx context.Context, node string, e Event) error {
 	if e.Volume {
 		about.APIVersion, about.Kind = v1alpha1.APIVersion, v1alpha1.KindVolume
 	}
+	var related *corev1.ObjectReference
+	if e.Related != "" {
+		related = &corev1.ObjectReference{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindVolume, Namespace: e.Namespace, Name: e.Related}
+	}
 	now := metav1.NewTime(time.Now())
 	_, err := classify(c.core.Events(e.Namespace).Create(ctx, &corev1.Event{
 		ObjectMeta:     metav1.ObjectMeta{Name: "remora-" + string(uuid.NewUUID()), Namespace: e.Namespace},
 		InvolvedObject: about,
+		Related:        related,
 		Reason:         e.Reason, Message: e.Message, Type: kind, Count: 1, FirstTimestamp: now, LastTimestamp: now,
 		Source: corev1.EventSource{Component: "remora-node", Host: node}, ReportingController: "remora.dev/node", ReportingInstance: node,
 	}, metav1.CreateOptions{}))

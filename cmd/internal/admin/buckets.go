@@ -48,9 +48,20 @@ func (c *Cluster) restoreProblem(ctx context.Context, o *v1alpha1.VolumeObject) 
 		return a.LastTimestamp.Compare(b.LastTimestamp.Time)
 	})
 	for _, e := range events.Items {
-		if why, ours := strings.CutPrefix(e.Message, "Volume "+o.Name+": "); ours {
+		if relatedVolume(e) == o.Name {
+			why := strings.TrimPrefix(e.Message, "Volume "+o.Name+": ")
 			problem = fmt.Sprint("its restore has failed and is being retried: ", why)
 		}
 	}
 	return problem
+}
+
+// relatedVolume returns the name of the Volume that a restore event is about. Released node plugins
+// name it only in the message.
+func relatedVolume(e corev1.Event) string {
+	if e.Related != nil {
+		return e.Related.Name
+	}
+	subject, _, _ := strings.Cut(e.Message, ": ")
+	return strings.TrimPrefix(subject, "Volume ")
 }

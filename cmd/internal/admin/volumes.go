@@ -42,12 +42,6 @@ const replacedAutomatically = "the controller replaces the replica when another 
 
 // fix returns the advice that resolves a condition.
 func (e *examination) fix(o *v1alpha1.VolumeObject, c metav1.Condition) string {
-	var named []string // nodes whose replicas the message mentions
-	for _, m := range o.Status.Members {
-		if strings.Contains(c.Message, "replica on "+m.Node+" ") || strings.Contains(c.Message, "copy on "+m.Node+" ") {
-			named = append(named, m.Node)
-		}
-	}
 	events := fmt.Sprintf("see its events: kubectl -n %s describe volumes.remora.dev %s", o.Namespace, o.Name)
 	patch := fmt.Sprintf("kubectl -n %s patch volumes.remora.dev %s --type=merge -p ", o.Namespace, o.Name)
 	switch c.Type {
@@ -67,8 +61,8 @@ func (e *examination) fix(o *v1alpha1.VolumeObject, c metav1.Condition) string {
 		return "add nodes, or lift the restrictions that exclude the other nodes, as named in the message"
 	case rules.ReasonEvacuating:
 		node := "NODE"
-		if i := slices.IndexFunc(named, e.Evacuating); i >= 0 {
-			node = named[i]
+		if i := slices.IndexFunc(o.Status.Nodes, e.Evacuating); i >= 0 {
+			node = o.Status.Nodes[i]
 		}
 		if e.Nodes[node].Removing() {
 			return "an autoscaler has tainted " + node + " for removal; add a node if none can take the replica"
@@ -79,7 +73,7 @@ func (e *examination) fix(o *v1alpha1.VolumeObject, c metav1.Condition) string {
 		}
 		return "add a node if none can take the replica, or cancel: kubectl remora evacuate " + node + " --cancel"
 	case rules.ReasonDegraded:
-		return e.degradedFix(o, named)
+		return e.degradedFix(o)
 	}
 	return events
 }
@@ -92,12 +86,20 @@ func growSizeCommand(o *v1alpha1.VolumeObject, patchVolume string) string {
 		o.Namespace, o.Spec.Claim, v1alpha1.FormatSize(rules.LargerSize(o)))
 }
 
-func (e *examination) degradedFix(o *v1alpha1.VolumeObject, named []string) string {
+// degrades reports whether a member is one that the volume should keep, and is not healthy.
+func (e *examination) degrades(o *v1alpha1.VolumeObject, m v1alpha1.Member) bool {
+	r, report := e.Replica(o, m), e.Nodes[m.Node].Report
+	faultyDisk := report != nil && report.Disk != "" && (report.Disk.Failed() || m.Node != o.Status.OwnerNode)
+	healthy := m.Votes() && r.State == status.InSync && !r.Full && !faultyDisk
+	return slices.Contains(o.Status.Nodes, m.Node) && !healthy
+}
+
+func (e *examination) degradedFix(o *v1alpha1.VolumeObject) string {
 	fixes := rules.Fixes(e.Diagnoses(o))
 	for _, m := range o.Status.Members {
 		r, report := e.Replica(o, m), e.Nodes[m.Node].Report
 		switch {
-		case !slices.Contains(named, m.Node):
+		case !e.degrades(o, m):
 		case e.Drained(m.Node):
 			fixes = append(fixes, "when its maintenance is over: kubectl uncordon "+m.Node)
 		case report != nil && report.Disk != "":

@@ -1,4 +1,4 @@
-package copies
+package replicas
 
 import (
 	"context"
@@ -7,12 +7,13 @@ import (
 
 	"github.com/remora-storage/remora/cluster/node/kube"
 	"github.com/remora-storage/remora/cluster/node/ledger"
+	"github.com/remora-storage/remora/internal/podsocket"
 )
 
 // BucketBudget implements podsocket.KeeperHandler.
 func (h *Handler) BucketBudget(ctx context.Context, tenant string) (int64, error) {
 	if h.self.Tenant != "" {
-		return 0, refused("this process may not read the budgets of namespaces")
+		return 0, podsocket.Refusef("this process may not read the budgets of namespaces")
 	}
 	namespace, err := h.s.cfg.API.Namespace(ctx, tenant)
 	if errors.Is(err, kube.ErrNotFound) {
@@ -22,7 +23,7 @@ func (h *Handler) BucketBudget(ctx context.Context, tenant string) (int64, error
 	}
 	bytes, err := h.s.cfg.Budgets.BucketOf(namespace)
 	if err != nil {
-		return 0, refused("%v", err)
+		return 0, podsocket.Refusef("%v", err)
 	}
 	return bytes, nil
 }
@@ -30,7 +31,7 @@ func (h *Handler) BucketBudget(ctx context.Context, tenant string) (int64, error
 // MayScrape implements podsocket.KeeperHandler.
 func (h *Handler) MayScrape(ctx context.Context, token string) (bool, error) {
 	if h.self.Tenant != "" {
-		return false, refused("this process may not review tokens")
+		return false, podsocket.Refusef("this process may not review tokens")
 	}
 	return h.s.cfg.API.MayScrape(ctx, token)
 }
@@ -39,7 +40,7 @@ func (h *Handler) MayScrape(ctx context.Context, token string) (bool, error) {
 // plugin checks a class's namespaces only when it creates a Volume.
 func (h *Handler) UsesClass(_ context.Context, tenant, class string) (bool, error) {
 	if h.self.Tenant != "" {
-		return false, refused("this process may not query the Volumes of namespaces")
+		return false, podsocket.Refusef("this process may not query the Volumes of namespaces")
 	}
 	return slices.ContainsFunc(h.s.ledger.All(), func(r ledger.Record) bool {
 		return r.Object.Namespace == tenant && (r.Object.Spec.Class == class || r.Object.Status.Cold.Class == class)

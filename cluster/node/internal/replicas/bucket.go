@@ -1,17 +1,17 @@
-package copies
+package replicas
 
 import (
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
-	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/node/internal/certificates"
 	"github.com/remora-storage/remora/cluster/node/kube"
-	"github.com/remora-storage/remora/internal/apipath"
 	"github.com/remora-storage/remora/internal/identity"
 	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/internal/recoverykey"
@@ -26,32 +26,32 @@ func (h *Handler) RelayAccess() (identity.Access, error) {
 	return h.s.relayAccess(&h.certificate, self)
 }
 
-func (s *Service) relayAccess(c *certificate, id identity.Identity) (a identity.Access, err error) {
-	s.mu.Lock()
-	a.Address = s.keeper.address
-	s.mu.Unlock()
+func (s *Service) relayAccess(c *certificates.Cache, id identity.Identity) (a identity.Access, err error) {
+	a.Address, _ = s.contacts.Keeper()
 	if a.Address == "" {
 		return a, fmt.Errorf("node %s has no keeper", s.cfg.Node)
 	}
 	a.Roots = s.ca.Roots()
-	a.Certificate, err = c.get(s.ca, id)
+	a.Certificate, err = c.Get(s.ca, id)
 	return a, err
 }
 
-func refused(format string, args ...any) error {
-	return fmt.Errorf("%w: %s", podsocket.ErrRefused, fmt.Sprintf(format, args...))
+// controllerRelayAccess returns the controller's access to a tenant's objects. No member of a replica
+// group has its pod name, so the certificate is valid only for the bucket relay.
+func (s *Service) controllerRelayAccess(tenant string) (identity.Access, error) {
+	return s.relayAccess(&certificates.Cache{}, identity.Identity{Tenant: tenant, Pod: relay.Service, Controller: true})
 }
 
-// secret returns the data of a Secret, or nil if the Secret does not exist.
-func (s *Service) secret(ctx context.Context, namespace, name string) (map[string][]byte, error) {
-	path, err := apipath.Join("v1", "namespaces", namespace, "secrets", name)
-	if err != nil {
-		return nil, err
+// Bucket implements podsocket.BucketHandler.
+func (h *Handler) Bucket(ctx context.Context, name string) (podsocket.Bucket, error) {
+	if h.self.Tenant != "" {
+		return podsocket.Bucket{}, podsocket.Refusef("this process may not read the bucket configuration of class %q", name)
 	}
-	var secret corev1.Secret
-	_, err = s.cfg.Read(ctx, path, &secret)
-	return secret.Data, err
+	return h.s.buckets.Get(ctx, name)
 }
+
+// Respond implements podsocket.BucketHandler.
+func (h *Handler) Respond(response podsocket.Response) { h.s.mailbox.Respond(response) }
 
 // SourceKey implements podsocket.BucketHandler. A tenant cannot get another tenant's key, because both
 // the key's Secret and the wrapped key are bound to the tenant.
@@ -63,12 +63,12 @@ func (h *Handler) SourceKey(ctx context.Context, name string, source podsocket.S
 	if !errors.Is(err, kube.ErrNotFound) {
 		return key, err
 	}
-	files, err := h.s.secret(ctx, h.s.cfg.Namespace, recoverykey.Secret)
+	files, err := h.s.cfg.Read.Secret(ctx, h.s.cfg.Namespace, recoverykey.Secret)
 	if err != nil {
 		return nil, err
 	}
 	if key, err = recoverykey.UnwrapAny(files, h.self.Tenant, source.ID, source.Wrapped); err != nil {
-		return nil, refused("%v", err)
+		return nil, podsocket.Refusef("%v", err)
 	}
 	return key, nil
 }
@@ -87,7 +87,7 @@ func (h *Handler) checkSource(ctx context.Context, name, id string) error {
 	}
 	restores := by.Owner && r.Object.Status.Phase == v1alpha1.VolumePending && !h.pod.Volumes[name].StartsEmpty
 	if declared := cmp.Or(r.Object.Status.Source.ID, id); !restores || id != declared || len(validation.IsDNS1123Label(id)) > 0 {
-		return refused("Volume %s is not being restored from %q", name, id)
+		return podsocket.Refusef("Volume %s is not being restored from %q", name, id)
 	}
 	return nil
 }
@@ -103,13 +103,17 @@ func (h *Handler) Restored(name string, o podsocket.Outcome) {
 	}
 	e := kube.Event{Namespace: h.pod.Namespace, Pod: h.pod.Name, UID: h.pod.UID,
 		Warning: o.Failed || o.Skipped || o.DataLoss, Reason: "VolumeRestored", Message: "Volume " + name + ": " + o.Message}
-	if o.ColdRead {
+	if slices.Contains(h.self.Volumes, name) {
+		e.Related = name
+	}
+	switch {
+	case o.ColdRead:
 		e.Reason = "ColdReadFailed"
-	} else if o.Failed {
+	case o.Failed:
 		e.Reason = health.ReasonRestoreFailed
-	} else if o.Skipped {
+	case o.Skipped:
 		e.Reason = "RestoreSkipped"
-	} else if o.DataLoss {
+	case o.DataLoss:
 		e.Reason = "RestoredWithDataLoss"
 	}
 	h.s.cfg.Event(e)

@@ -1,11 +1,8 @@
-package copies
+package replicas
 
 import (
 	"context"
-	"fmt"
-	"io"
 	"log/slog"
-	"net"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,6 +12,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/node/internal/datadisk"
+	"github.com/remora-storage/remora/cluster/node/internal/fairshare"
 	"github.com/remora-storage/remora/cluster/node/internal/shares"
 	"github.com/remora-storage/remora/cluster/node/kube"
 	"github.com/remora-storage/remora/internal/podsocket"
@@ -38,6 +36,7 @@ type world struct {
 	disks      map[string][]string
 	tombstones []corev1.ConfigMap
 	namespace  corev1.Namespace
+	read       kube.ReadFunc
 }
 
 func (w *world) Admitted() []Pod                            { return w.pods }
@@ -63,7 +62,8 @@ func newWorld(t *testing.T) *world {
 	w.Object, w.namespace.UID = volumetest.Ready("db-0", "n1", "n2", "n3"), "shop"
 	var err error
 	w.s, err = Open(Config{Node: "n1", Namespace: "remora-system", Root: t.TempDir(), CacheDir: t.TempDir(),
-		API: w, Pods: w, Disks: w, Event: func(kube.Event) {},
+		Read: func(ctx context.Context, path string, into any) (bool, error) { return w.read(ctx, path, into) },
+		API:  w, Pods: w, Disks: w, Event: func(kube.Event) {},
 		DataDisks: datadisk.New(datadisk.Config{Measure: func(string) (datadisk.Space, error) { return datadisk.Space{}, nil }}),
 		KeepFree:  func() int64 { return 0 }, BackgroundRate: 400 << 20, Logger: slog.New(slog.DiscardHandler)})
 	require.NoError(t, err)
@@ -180,19 +180,6 @@ func TestPodReportsOnlyItsOwnReplicas(t *testing.T) {
 	require.Empty(t, w.s.Health().Silent)
 }
 
-func TestKeeperTokenIsPerTenant(t *testing.T) {
-	w, secret := newWorld(t), []byte("secret")
-	for tokenOf, want := range map[string]error{"shop": nil, "other": podsocket.ErrRefused} {
-		ours, theirs := net.Pipe()
-		go func() {
-			fmt.Fprintf(theirs, `{"op":"watch","tenant":"shop","token":%q}`+"\n", podsocket.KeeperToken(secret, tokenOf))
-			_, _ = io.Copy(io.Discard, theirs)
-		}()
-		require.ErrorIs(t, w.s.handleKeeper(t.Context(), ours, secret), want)
-		require.NoError(t, ours.Close())
-	}
-}
-
 func TestMissingKeyBlocksEmptyReplacement(t *testing.T) {
 	w := newWorld(t)
 	w.Object.Status.NamespaceUID = "" // older versions did not set this field
@@ -222,7 +209,7 @@ func TestAPodsQuotaFollowsItsVolume(t *testing.T) {
 func TestADisksLimitsReachTheKeeper(t *testing.T) {
 	w := newWorld(t)
 	for _, limit := range []shares.Limit{{Smooth: true}, {Rate: 20 << 20}} {
-		w.s.setShares("", diskShares{byTenant: map[string]shares.Limit{"shop": limit}, background: 1})
+		w.s.shares.Set("", fairshare.Limits{ByTenant: map[string]shares.Limit{"shop": limit}, Background: 1})
 		view, err := w.s.keeperHandler(podsocket.Keeper{Tenant: "shop"}).Watch(t.Context(), "")
 		require.NoError(t, err)
 		require.Equal(t, limit, shares.Limit{Rate: view.Volumes[0].Share, Smooth: view.Volumes[0].Smooth})

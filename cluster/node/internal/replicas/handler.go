@@ -1,4 +1,4 @@
-package copies
+package replicas
 
 import (
 	"context"
@@ -13,6 +13,8 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/internal/volumekey"
+	"github.com/remora-storage/remora/cluster/node/internal/certificates"
+	"github.com/remora-storage/remora/cluster/node/internal/reports"
 	"github.com/remora-storage/remora/cluster/node/kube"
 	"github.com/remora-storage/remora/cluster/node/ledger"
 	"github.com/remora-storage/remora/internal/identity"
@@ -27,13 +29,40 @@ type Handler struct {
 	self        identity.Identity
 	pod         *Pod // nil for a keeper
 	about       func(context.Context) (podsocket.Pod, error)
-	certificate certificate
+	certificate certificates.Cache
+	process     *reports.Process
 }
 
 // PodHandler returns the handler for a pod's sidecar. about supplies the result of Handler.Pod.
 func (s *Service) PodHandler(p Pod, about func(context.Context) (podsocket.Pod, error)) *Handler {
-	return &Handler{s: s, pod: &p, about: about,
+	return &Handler{s: s, pod: &p, about: about, process: &reports.Process{Tenant: p.Namespace},
 		self: identity.Identity{Tenant: p.Namespace, Pod: p.Name, Volumes: slices.Sorted(maps.Keys(p.Volumes))}}
+}
+
+// keeperHandler returns the handler for one of the keeper's processes.
+func (s *Service) keeperHandler(k podsocket.Keeper) *Handler {
+	if k.Tenant == "" {
+		s.contacts.SetKeeper(k.Address)
+		wake(s.republish)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.keepers[k.Tenant] == nil {
+		s.keepers[k.Tenant] = &Handler{s: s, self: identity.Identity{Tenant: k.Tenant, Pod: "keeper", Keeper: true},
+			process: &reports.Process{Tenant: k.Tenant, Keeper: true},
+			about: func(context.Context) (podsocket.Pod, error) {
+				return podsocket.Pod{KeepFree: s.cfg.KeepFree()}, nil
+			}}
+	}
+	return s.keepers[k.Tenant]
+}
+
+// podUID returns the UID of the process's pod, or "" for a keeper.
+func (h *Handler) podUID() string {
+	if h.pod == nil {
+		return ""
+	}
+	return h.pod.UID
 }
 
 // Pod returns the information that the process needs at startup.
@@ -129,7 +158,8 @@ func (h *Handler) Watch(ctx context.Context, version string) (podsocket.View, er
 			return view, err
 		}
 		text, err := json.Marshal(view)
-		if view.Version = fmt.Sprintf("%x", sha256.Sum256(text)); err != nil || view.Version != version {
+		view.Version = fmt.Sprintf("%x", sha256.Sum256(text))
+		if err != nil || view.Version != version {
 			return view, err
 		}
 		select {
@@ -144,8 +174,9 @@ func (h *Handler) Watch(ctx context.Context, version string) (podsocket.View, er
 
 func (h *Handler) view(ctx context.Context) (view podsocket.View, err error) {
 	s := h.s
+	nodes := s.contacts.All()
 	s.mu.Lock()
-	contacts, kept := s.contacts, s.kept
+	kept := s.kept
 	s.mu.Unlock()
 	if h.self.Tenant == "" {
 		return podsocket.View{Tenants: slices.Sorted(maps.Keys(kept)), Disks: s.usableDisks()}, nil
@@ -160,7 +191,7 @@ func (h *Handler) view(ctx context.Context) (view podsocket.View, err error) {
 			return view, err
 		}
 		v := r.Volume(by.Owner)
-		share := s.shareOf(Dir{v.Namespace, by.Disk})
+		share := s.shares.Share(v.Namespace, by.Disk)
 		view.Volumes = append(view.Volumes, podsocket.Assigned{Volume: v, Disk: by.Disk,
 			Verify: r.Object.Annotations[v1alpha1.AnnotationVerify], RebuildRate: r.Object.Spec.RebuildRate,
 			Cold: r.Object.Status.Cold, Limits: r.Object.Status.Limits, Share: share.Rate, Smooth: share.Smooth})
@@ -169,17 +200,17 @@ func (h *Handler) view(ctx context.Context) (view podsocket.View, err error) {
 		}
 		for _, node := range volume.Concerned(r.Object) {
 			if node != s.cfg.Node && (volume.HasMember(&v, node) || slices.Contains(v.Nodes, node)) {
-				view.Keepers[node] = contacts[node].Keeper
+				view.Keepers[node] = nodes[node].Keeper
 			}
 		}
 	}
 	for _, node := range slices.Sorted(maps.Keys(view.Keepers)) {
-		view.Roots += contacts[node].Authority
+		view.Roots += nodes[node].Authority
 	}
 	h.addOthers(&view)
 	s.addSpaceLimits(&view)
-	view.BackgroundRate = s.backgroundRate(h)
-	view.Requests = h.requests(view.Volumes)
-	view.Certificate, err = h.certificate.get(s.ca, h.self)
+	view.BackgroundRate = s.shares.BackgroundRate(h.process)
+	view.Requests = s.mailbox.For(h.podUID(), view.Volumes)
+	view.Certificate, err = h.certificate.Get(s.ca, h.self)
 	return view, err
 }

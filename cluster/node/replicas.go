@@ -8,15 +8,16 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/cluster/node/copies"
 	"github.com/remora-storage/remora/cluster/node/host"
 	"github.com/remora-storage/remora/cluster/node/internal/datadisk"
+	"github.com/remora-storage/remora/cluster/node/internal/keepersocket"
+	"github.com/remora-storage/remora/cluster/node/internal/replicas"
 	"github.com/remora-storage/remora/internal/podsocket"
 )
 
 // Cluster holds the settings that the plugin needs for volumes with replicas on several nodes.
 type Cluster struct {
-	API       copies.API
+	API       replicas.API
 	Namespace string // the namespace in which Remora is installed
 	Pod       string // name of the plugin's pod
 	Address   string // HOST:PORT at which the controller fetches the node's report
@@ -35,38 +36,38 @@ type Cluster struct {
 	KeyService bool
 }
 
-// openCopies sets up replication. It leaves n.copies nil if every volume has one replica, which is
+// openReplicas sets up replication. It leaves n.replicas nil if every volume has one replica, which is
 // the case in privileged mode and with older manifests.
-func (n *node) openCopies() (err error) {
+func (n *node) openReplicas() (err error) {
 	c := n.cfg.Cluster
 	if c == nil {
 		return nil
 	}
 	keys := cachedKeys{n.cfg.Keys, c.KeyCache}
 	n.cfg.Keys = keys
-	n.copies, err = copies.Open(copies.Config{
+	n.replicas, err = replicas.Open(replicas.Config{
 		Node: n.cfg.Node, Root: n.cfg.Root, Namespace: c.Namespace, Pod: c.Pod, Address: c.Address, API: c.API,
 		Pods: podsOf{n}, Disks: disksOf{n}, Key: n.key, Event: n.events.enqueue, Logger: n.cfg.Logger,
 		EnsureKey: keys.ensure, PrefetchKey: keys.prefetch, CacheDir: c.KeyCache, Read: n.cfg.API.Read, Trace: n.spans,
 		KeepFree: n.space.keepFree, DataDisks: n.disks.data, Budgets: n.cfg.Budgets, KeyService: c.KeyService,
 		BackgroundRate: c.BackgroundRate, SyncTarget: c.SyncTarget, MinShare: c.MinShare,
 		Saturated: func(path string) { n.metrics.saturated.WithLabelValues(path).Inc() }})
-	n.disks.copies, n.admitter.copies = n.copies, n.copies
+	n.disks.replicas, n.admitter.replicas = n.replicas, n.replicas
 	return err
 }
 
 // handlerFor returns the handler for the requests of a pod's sidecar.
 func (n *node) handlerFor(p *pod) podsocket.Handler {
 	direct := &podAPI{n: n, p: p}
-	if n.copies == nil {
+	if n.replicas == nil {
 		return direct
 	}
-	n.copies.Reassign()
-	return n.copies.PodHandler(p.replicationPod(), direct.Pod)
+	n.replicas.Reassign()
+	return n.replicas.PodHandler(p.replicationPod(), direct.Pod)
 }
 
-func (p *pod) replicationPod() copies.Pod {
-	replicationPod := copies.Pod{Namespace: p.id.Namespace, Name: p.id.Name, UID: p.id.UID, Volumes: map[string]copies.PodVolume{},
+func (p *pod) replicationPod() replicas.Pod {
+	replicationPod := replicas.Pod{Namespace: p.id.Namespace, Name: p.id.Name, UID: p.id.UID, Volumes: map[string]replicas.PodVolume{},
 		Sources: map[string]string{}}
 	if a := p.admission.Load(); a != nil {
 		for _, v := range a.Volumes {
@@ -74,17 +75,17 @@ func (p *pod) replicationPod() copies.Pod {
 				replicationPod.Sources[v.Name] = v.Claim.Source
 				continue
 			}
-			replicationPod.Volumes[v.Name] = copies.PodVolume{Disk: v.Disk, Size: v.Size, Guest: v.Claim.Standby,
+			replicationPod.Volumes[v.Name] = replicas.PodVolume{Disk: v.Disk, Size: v.Size, Guest: v.Claim.Standby,
 				StartsEmpty: v.StartsEmpty}
 		}
 	}
 	return replicationPod
 }
 
-// podsOf implements copies.Pods.
+// podsOf implements replicas.Pods.
 type podsOf struct{ *node }
 
-func (n podsOf) Admitted() (all []copies.Pod) {
+func (n podsOf) Admitted() (all []replicas.Pod) {
 	for _, p := range n.pods.allPods() {
 		all = append(all, p.replicationPod())
 	}
@@ -97,7 +98,7 @@ func (n podsOf) Fence(uid string, by *v1alpha1.VolumeObject) {
 	}
 }
 
-// disksOf implements copies.Disks.
+// disksOf implements replicas.Disks.
 type disksOf struct{ *node }
 
 func (n disksOf) Create(r datadisk.Request) (string, error) {
@@ -108,7 +109,7 @@ func (n disksOf) Create(r datadisk.Request) (string, error) {
 
 // inTenant validates the name of a disk directory, and calls do with its parent, the tenant's
 // directory.
-func (n disksOf) inTenant(d copies.Dir, do func(tenant *host.Dir) error) error {
+func (n disksOf) inTenant(d replicas.Dir, do func(tenant *host.Dir) error) error {
 	if !diskName.MatchString(d.Name) && !localName.MatchString(d.Name) {
 		return fmt.Errorf("invalid disk directory name %q", d.Name)
 	}
@@ -120,7 +121,7 @@ func (n disksOf) inTenant(d copies.Dir, do func(tenant *host.Dir) error) error {
 	return do(tenant)
 }
 
-func (n disksOf) Replicas(d copies.Dir) (ids []string, _ error) {
+func (n disksOf) Replicas(d replicas.Dir) (ids []string, _ error) {
 	if localName.MatchString(d.Name) {
 		return nil, nil
 	}
@@ -134,7 +135,7 @@ func (n disksOf) Replicas(d copies.Dir) (ids []string, _ error) {
 	return slices.DeleteFunc(ids, func(name string) bool { return !replicaID.MatchString(name) }), err
 }
 
-func (n disksOf) HandToKeeper(d copies.Dir, bytes int64) error {
+func (n disksOf) HandToKeeper(d replicas.Dir, bytes int64) error {
 	return n.inTenant(d, func(tenant *host.Dir) error {
 		dir, err := tenant.Ensure(d.Name, 0o700, SidecarUID, SidecarUID)
 		if err != nil {
@@ -142,7 +143,7 @@ func (n disksOf) HandToKeeper(d copies.Dir, bytes int64) error {
 		}
 		defer dir.Close()
 		n.disks.limit(podID{Namespace: d.Namespace}, dir, d.Name, withOverhead(bytes))
-		return errors.Join(tenant.GrantGroup(copies.KeeperGID), tenant.Sync(), chownUnlocked(dir, SidecarUID),
+		return errors.Join(tenant.GrantGroup(keepersocket.GID), tenant.Sync(), chownUnlocked(dir, SidecarUID),
 			n.linkForKeeper(d.Namespace, filepath.Join(tenant.Path(), d.Name)))
 	})
 }
@@ -157,7 +158,7 @@ func (n disksOf) linkForKeeper(namespace, path string) error {
 		}
 		tenant, err := tenantDir(disk.Path, namespace, true)
 		if err == nil {
-			if err = tenant.GrantGroup(copies.KeeperGID); disk.ID == "" && filepath.Dir(path) != tenant.Path() {
+			if err = tenant.GrantGroup(keepersocket.GID); disk.ID == "" && filepath.Dir(path) != tenant.Path() {
 				err = errors.Join(err, tenant.Link(filepath.Base(path), path))
 			}
 			tenant.Close()
@@ -169,7 +170,7 @@ func (n disksOf) linkForKeeper(namespace, path string) error {
 	return nil
 }
 
-func (n disksOf) Limit(d copies.Dir, bytes int64) error {
+func (n disksOf) Limit(d replicas.Dir, bytes int64) error {
 	return n.inTenant(d, func(tenant *host.Dir) error {
 		dir, err := tenant.Open(d.Name)
 		if err != nil {
@@ -181,7 +182,7 @@ func (n disksOf) Limit(d copies.Dir, bytes int64) error {
 	})
 }
 
-func (n disksOf) Remove(d copies.Dir) error {
+func (n disksOf) Remove(d replicas.Dir) error {
 	err := n.inTenant(d, func(tenant *host.Dir) error {
 		if tenant.Locked(d.Name + "/" + lockFile) {
 			return fmt.Errorf("delete %s/%s: %w", tenant.Path(), d.Name, errServed)

@@ -1,4 +1,4 @@
-package copies
+package replicas
 
 import (
 	"context"
@@ -16,6 +16,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/node/internal/controllerapi"
 	"github.com/remora-storage/remora/cluster/node/kube"
 	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/internal/recoverykey"
@@ -25,7 +26,7 @@ import (
 
 // has makes objects readable by the service, keyed by the last element of their API paths.
 func (w *world) has(objects map[string]any) {
-	w.s.cfg.Read = func(_ context.Context, path string, into any) (bool, error) {
+	w.read = func(_ context.Context, path string, into any) (bool, error) {
 		o, found := objects[filepath.Base(path)]
 		text, err := json.Marshal(o)
 		return found, errors.Join(err, json.Unmarshal(text, into))
@@ -83,10 +84,10 @@ func TestASourceKeyIsForARestoreInItsTenant(t *testing.T) {
 
 func TestOnlyControllerCanCallSidecars(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w, mux, objects := newWorld(t), http.NewServeMux(), map[string]any{}
+		w, objects := newWorld(t), map[string]any{}
 		w.pods = []Pod{owner}
 		w.has(objects)
-		w.s.serveController(mux)
+		mux := controllerapi.Handler(w.s.controllerAPI())
 		ask := func(path, token string) string {
 			req, res := httptest.NewRequest(http.MethodPost, path+"?pod=db-0&path=/snapshots", nil), httptest.NewRecorder()
 			req.Header.Set("Authorization", "Bearer "+token)
@@ -105,10 +106,10 @@ func TestOnlyControllerCanCallSidecars(t *testing.T) {
 		view, err = handler.Watch(t.Context(), view.Version)
 		require.NoError(t, err)
 		require.Equal(t, "/snapshots", view.Requests[0].Path)
-		require.Empty(t, w.s.PodHandler(Pod{Namespace: "shop", UID: "other"}, nil).requests(nil))
+		require.Empty(t, w.s.mailbox.For("other", nil))
 		handler.Respond(podsocket.Response{ID: view.Requests[0].ID, Reply: snapshotapi.Reply{Code: http.StatusConflict}})
 		require.Contains(t, <-answered, `"code":409`)
-		require.Empty(t, handler.requests(nil))
+		require.Empty(t, w.s.mailbox.For(owner.UID, nil))
 	})
 }
 

@@ -1,4 +1,4 @@
-package copies
+package replicas
 
 import (
 	"context"
@@ -49,7 +49,7 @@ func TestColdVolumesKeepTheirBucket(t *testing.T) {
 	resolves("backed", "")
 	resolves(bound(first), first)
 
-	w.s.cfg.Read = func(context.Context, string, any) (bool, error) { return false, errors.New("connection refused") }
+	w.read = func(context.Context, string, any) (bool, error) { return false, errors.New("connection refused") }
 	resolves("backed", second)
 	resolves(bound(first), first)
 }

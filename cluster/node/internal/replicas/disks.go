@@ -1,4 +1,4 @@
-package copies
+package replicas
 
 import (
 	"github.com/remora-storage/remora/api/v1alpha1"

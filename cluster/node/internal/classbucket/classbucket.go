@@ -1,55 +1,76 @@
-package copies
+// Package classbucket looks up the bucket of a VolumeClass and its credentials for the node's keeper.
+package classbucket
 
 import (
 	"context"
 	"encoding/json"
 	"errors"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync"
 	"time"
 
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/node/kube"
 	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/volume"
 )
+
+// Config configures a Source. All fields are required.
+type Config struct {
+	Namespace string // the namespace in which Remora is installed
+	CacheDir  string // a directory in memory that outlives the process
+	Read      kube.ReadFunc
+	Logger    *slog.Logger
+}
+
+// Source looks buckets up. It is safe for concurrent use.
+type Source struct {
+	cfg Config
+	mu  sync.Mutex // guards the files in Config.CacheDir
+}
+
+// New returns a Source.
+func New(cfg Config) *Source { return &Source{cfg: cfg} }
 
 // cachedBucketTimeout limits the wait for the API server when the bucket's settings are cached.
 const cachedBucketTimeout = 2 * time.Second
 
 var bucketRef = regexp.MustCompile(`^[^@]+(@[0-9a-f]{24})?$`)
 
-// Bucket implements podsocket.BucketHandler. The name is a volume.BucketRef.
+// Get returns the bucket that name refers to, or podsocket.ErrRefused. The name is a volume.BucketRef.
 //
 // The settings, including the credentials, are cached in memory. The cache is used while the API
 // server is unavailable and, for a volume with cold data, if the class no longer names that volume's
 // bucket. The URL in a Volume's status is never contacted, because tenants can edit their Volumes.
-func (h *Handler) Bucket(ctx context.Context, name string) (podsocket.Bucket, error) {
+func (s *Source) Get(ctx context.Context, name string) (podsocket.Bucket, error) {
 	ref := volume.BucketRef(name)
-	if h.self.Tenant != "" || !bucketRef.MatchString(name) || len(validation.IsDNS1123Subdomain(ref.Class())) > 0 {
-		return podsocket.Bucket{}, refused("this process may not read the bucket configuration of class %q", name)
+	if !bucketRef.MatchString(name) || len(validation.IsDNS1123Subdomain(ref.Class())) > 0 {
+		return podsocket.Bucket{}, podsocket.Refusef("this process may not read the bucket configuration of class %q", name)
 	}
-	cached, known := h.s.cachedBucket(ref)
+	cached, known := s.cached(ref)
 	if known {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, cachedBucketTimeout)
 		defer cancel()
 	}
-	b, err := h.s.readBucket(ctx, ref)
+	b, err := s.read(ctx, ref)
 	switch {
 	case err == nil:
-		h.s.cacheBucket(ref.Class(), b)
+		s.store(ref.Class(), b)
 	case known && (ref.Exact() || !errors.Is(err, podsocket.ErrRefused)):
 		return cached, nil
 	}
 	return b, err
 }
 
-// readBucket reads a class and its Secret from the API server.
-func (s *Service) readBucket(ctx context.Context, ref volume.BucketRef) (b podsocket.Bucket, _ error) {
+// read reads a class and its Secret from the API server.
+func (s *Source) read(ctx context.Context, ref volume.BucketRef) (b podsocket.Bucket, _ error) {
 	var class struct{ Spec v1alpha1.ClusterPolicy }
 	name := ref.Class()
 	if _, err := s.cfg.Read(ctx, "/apis/"+v1alpha1.APIVersion+"/volumeclasses/"+name, &class); err != nil {
@@ -58,14 +79,14 @@ func (s *Service) readBucket(ctx context.Context, ref volume.BucketRef) (b podso
 	named := class.Spec.Bucket
 	switch {
 	case !ref.Matches(named.URL):
-		return b, refused("VolumeClass %s was deleted, or no longer names the bucket that holds the volume's cold "+
+		return b, podsocket.Refusef("VolumeClass %s was deleted, or no longer names the bucket that holds the volume's cold "+
 			"data; restore the class with the URL in status.cold.bucket of the Volume", name)
 	case named.URL != "" && named.Identity != "" && named.Secret == "":
 		return podsocket.Bucket{URL: named.URL, Identity: string(named.Identity), Namespaces: class.Spec.Namespaces}, nil
 	case named.URL == "" || len(validation.IsDNS1123Subdomain(named.Secret)) > 0:
-		return b, refused("VolumeClass %s does not exist or has no valid spec.bucket", name)
+		return b, podsocket.Refusef("VolumeClass %s does not exist or has no valid spec.bucket", name)
 	}
-	data, err := s.secret(ctx, s.cfg.Namespace, named.Secret)
+	data, err := s.cfg.Read.Secret(ctx, s.cfg.Namespace, named.Secret)
 	b = podsocket.Bucket{URL: named.URL, Secret: s.cfg.Namespace + "/" + named.Secret, Variables: map[string]string{},
 		Identity: string(named.Identity), Namespaces: class.Spec.Namespaces}
 	for key, value := range data {
@@ -75,35 +96,35 @@ func (s *Service) readBucket(ctx context.Context, ref volume.BucketRef) (b podso
 	}
 	noKeys := b.Variables["AWS_ACCESS_KEY_ID"] == "" || b.Variables["AWS_SECRET_ACCESS_KEY"] == ""
 	if err == nil && named.Identity != "" && data == nil {
-		err = refused("class %s names the Secret %s, which is missing or empty; create it, or remove spec.bucket.secret",
+		err = podsocket.Refusef("class %s names the Secret %s, which is missing or empty; create it, or remove spec.bucket.secret",
 			name, b.Secret)
 	} else if err == nil && named.Identity == "" && noKeys {
-		err = refused("class %s needs the Secret %s in namespace %s, with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
+		err = podsocket.Refusef("class %s needs the Secret %s in namespace %s, with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
 			name, named.Secret, s.cfg.Namespace)
 	}
 	return b, err
 }
 
-// bucketFile returns the path of a cache entry. Namespaces cannot begin with an underscore, so the
+// file returns the path of a cache entry. Namespaces cannot begin with an underscore, so the
 // entries do not collide with cached keys.
-func (s *Service) bucketFile(ref volume.BucketRef) string {
+func (s *Source) file(ref volume.BucketRef) string {
 	return filepath.Join(s.cfg.CacheDir, "_bucket."+string(ref))
 }
 
-func (s *Service) cachedBucket(ref volume.BucketRef) (b podsocket.Bucket, known bool) {
-	s.bucketCache.Lock()
-	defer s.bucketCache.Unlock()
-	text, err := os.ReadFile(s.bucketFile(ref))
+func (s *Source) cached(ref volume.BucketRef) (b podsocket.Bucket, known bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	text, err := os.ReadFile(s.file(ref))
 	return b, err == nil && json.Unmarshal(text, &b) == nil
 }
 
-func (s *Service) cacheBucket(class string, b podsocket.Bucket) {
-	s.bucketCache.Lock()
-	defer s.bucketCache.Unlock()
+func (s *Source) store(class string, b podsocket.Bucket) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	text, _ := json.Marshal(b) // plain data, so encoding cannot fail
 	for _, ref := range []volume.BucketRef{volume.BucketRef(class),
 		volume.ColdBucket(v1alpha1.ColdStatus{Class: class, Bucket: b.URL})} {
-		if err := os.WriteFile(s.bucketFile(ref), text, 0o600); err != nil {
+		if err := os.WriteFile(s.file(ref), text, 0o600); err != nil {
 			s.cfg.Logger.Warn("cannot cache a bucket's settings for API server outages", "class", class, "err", err)
 		}
 	}

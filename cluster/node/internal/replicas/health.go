@@ -1,0 +1,56 @@
+package replicas
+
+import (
+	"slices"
+
+	"github.com/remora-storage/remora/cluster/node/kube"
+	"github.com/remora-storage/remora/sidecar/status"
+	"github.com/remora-storage/remora/volume/health"
+)
+
+// Report stores the process's health report, and records an event for each error in it. Entries for
+// replicas that the process does not serve are dropped.
+func (h *Handler) Report(p health.Process) {
+	s, names := h.s, h.names()
+	var own []health.Replica
+	for _, replica := range p.Replicas {
+		r, known := s.ledger.Find(h.self.Tenant, replica.Volume)
+		if !known || !slices.Contains(names, replica.Volume) || s.replicasHere(r.Object)[replica.ID] == "" {
+			continue
+		}
+		if replica.Error != "" {
+			s.volumeEvent(r.Object, true, "ReplicaFailed", "the replica on node %s has failed: %s", s.cfg.Node, replica.Error)
+		}
+		replica.Volume, replica.Error, replica.Disk = r.Object.ID(), "", s.replicasHere(r.Object)[replica.ID]
+		own = append(own, replica)
+	}
+	if p.Isolated != "" && h.pod != nil {
+		s.cfg.Event(kube.Event{Namespace: h.pod.Namespace, Pod: h.pod.Name, UID: h.pod.UID, Warning: true,
+			Reason: health.ReasonUnreachable, Message: "the sidecar cannot reach any keeper of its volumes, so " +
+				"writes are blocked (see the sidecar's log). If a NetworkPolicy selects this pod, add this rule: " +
+				health.EgressRule(s.cfg.Namespace)})
+	}
+	p.Replicas = own
+	s.reports.Put(h.process, p)
+}
+
+// Usage returns how full a tenant's volume is according to its sidecar on this node, or the zero
+// Usage if no sidecar reports it.
+func (s *Service) Usage(namespace, id string) health.Usage { return s.reports.Usage(namespace, id) }
+
+// Health returns the node's health report.
+func (s *Service) Health() health.Node {
+	n := s.reports.Merge()
+	_, n.Keeper = s.contacts.Keeper()
+	n.KeyService = s.cfg.KeyService
+	s.addDisks(&n)
+	for _, r := range s.ledger.All() {
+		n.Volumes = append(n.Volumes, r.Object.ID())
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for key := range s.missing {
+		n.Replicas[key] = health.Replica{Hosted: status.Hosted{State: status.Missing}}
+	}
+	return n
+}
