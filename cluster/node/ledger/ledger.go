@@ -59,10 +59,15 @@ type Record struct {
 
 // Ledger holds the records of one node. It is safe for concurrent use.
 type Ledger struct {
-	cfg Config
+	cfg       Config
+	writeFile func(path string, content any) error
 
-	mu      sync.Mutex // held while a record is synced to disk
-	records map[key]Record
+	// updating is held while a record is synced to disk. Readers do not take it, so that the node
+	// can still report a hung disk.
+	updating sync.Mutex
+
+	mu      sync.Mutex
+	records map[key]Record // changed under both mutexes, and read under either
 }
 
 type key struct{ namespace, id string }
@@ -76,7 +81,7 @@ func Open(cfg Config) (*Ledger, error) {
 		return nil, err
 	}
 	files, err := filepath.Glob(filepath.Join(cfg.Dir, "*.json"))
-	l := &Ledger{cfg: cfg, records: map[key]Record{}}
+	l := &Ledger{cfg: cfg, writeFile: WriteFile, records: map[key]Record{}}
 	for _, file := range files {
 		var r Record
 		if err := ReadFile(file, &r); err != nil || r.Object == nil {
@@ -127,8 +132,8 @@ func (l *Ledger) Read(ctx context.Context, namespace, name string) (Record, erro
 // UpdateRecord durably applies change to a volume's record. A record left without an Object is
 // deleted. If change fails, or a changed grant cannot be saved, the record is unchanged.
 func (l *Ledger) UpdateRecord(o *v1alpha1.VolumeObject, change func(*Record) error) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	l.updating.Lock()
+	defer l.updating.Unlock()
 	k := keyOf(o)
 	r := l.records[k]
 	if err := change(&r); err != nil || r == l.records[k] {
@@ -137,10 +142,12 @@ func (l *Ledger) UpdateRecord(o *v1alpha1.VolumeObject, change func(*Record) err
 	defer l.cfg.Changed()
 	file := filepath.Join(l.cfg.Dir, k.namespace+"."+url.PathEscape(k.id)+".json")
 	if r.Object == nil {
+		l.mu.Lock()
 		delete(l.records, k)
+		l.mu.Unlock()
 		return os.RemoveAll(file)
 	}
-	err := WriteFile(file, r)
+	err := l.writeFile(file, r)
 	// Only grants must be durable. A full disk must not hide other changes from sidecars and
 	// keepers.
 	if err != nil && r.Grant == l.records[k].Grant {
@@ -148,7 +155,9 @@ func (l *Ledger) UpdateRecord(o *v1alpha1.VolumeObject, change func(*Record) err
 		err = nil
 	}
 	if err == nil {
+		l.mu.Lock()
 		l.records[k] = r
+		l.mu.Unlock()
 	}
 	return err
 }
