@@ -2,17 +2,19 @@ package v1alpha1
 
 import (
 	"reflect"
+	"strconv"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 )
 
 // TestVolumeObjectCarriesEveryField fails if Volume gains a field that VolumeObject does not store.
 func TestVolumeObjectCarriesEveryField(t *testing.T) {
 	var v Volume
-	populate(t, reflect.ValueOf(&v).Elem())
+	populate(t, reflect.ValueOf(&v).Elem(), new(0))
 	v.EvictAfter *= time.Second // the object stores whole seconds
 	var o VolumeObject
 	o.Name, o.Namespace, o.UID = v.Name, v.Namespace, types.UID(v.UID)
@@ -20,30 +22,52 @@ func TestVolumeObjectCarriesEveryField(t *testing.T) {
 	require.Equal(t, v, o.Volume())
 }
 
-// populate sets every field to a distinct value.
-func populate(t *testing.T, v reflect.Value) {
-	for i := range v.NumField() {
-		f := v.Field(i)
-		switch f.Kind() {
-		case reflect.String:
-			f.SetString(v.Type().Field(i).Name)
-		case reflect.Int64, reflect.Int:
-			f.SetInt(int64(i + 1))
-		case reflect.Uint64, reflect.Uint32:
-			f.SetUint(uint64(i + 1))
-		case reflect.Bool:
-			f.SetBool(true)
-		case reflect.Slice:
-			f.Set(reflect.MakeSlice(f.Type(), 1, 1))
-			if f.Type().Elem().Kind() == reflect.Struct {
-				populate(t, f.Index(0))
-			} else {
-				f.Index(0).SetString(v.Type().Field(i).Name)
+// TestSetKeepsEveryField fails if VolumeObject gains a field that a round trip through Volume resets.
+func TestSetKeepsEveryField(t *testing.T) {
+	o := &VolumeObject{TypeMeta: metav1.TypeMeta{APIVersion: APIVersion, Kind: KindVolume}}
+	counter := new(0)
+	populate(t, reflect.ValueOf(&o.ObjectMeta).Elem(), counter)
+	populate(t, reflect.ValueOf(&o.Spec).Elem(), counter)
+	populate(t, reflect.ValueOf(&o.Status).Elem(), counter)
+	o.summarize()
+	want := o.DeepCopy()
+	o.Set(o.Volume())
+	require.Equal(t, want, o)
+}
+
+// populate sets every exported field below v to a distinct value other than zero.
+func populate(t *testing.T, v reflect.Value, counter *int) {
+	*counter++
+	switch {
+	case v.Type() == reflect.TypeFor[time.Time]():
+		v.Set(reflect.ValueOf(time.Unix(int64(*counter), 0)))
+	case v.CanInt():
+		v.SetInt(int64(*counter))
+	case v.CanUint():
+		v.SetUint(uint64(*counter))
+	case v.Kind() == reflect.String:
+		v.SetString(strconv.Itoa(*counter))
+	case v.Kind() == reflect.Bool:
+		v.SetBool(true)
+	case v.Kind() == reflect.Pointer:
+		v.Set(reflect.New(v.Type().Elem()))
+		populate(t, v.Elem(), counter)
+	case v.Kind() == reflect.Slice:
+		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
+		populate(t, v.Index(0), counter)
+	case v.Kind() == reflect.Map:
+		key, value := reflect.New(v.Type().Key()).Elem(), reflect.New(v.Type().Elem()).Elem()
+		populate(t, key, counter)
+		populate(t, value, counter)
+		v.Set(reflect.MakeMap(v.Type()))
+		v.SetMapIndex(key, value)
+	case v.Kind() == reflect.Struct:
+		for i := range v.NumField() {
+			if v.Field(i).CanSet() {
+				populate(t, v.Field(i), counter)
 			}
-		case reflect.Struct:
-			populate(t, f)
-		default:
-			t.Fatalf("field %s is of kind %v: extend populate", v.Type().Field(i).Name, f.Kind())
 		}
+	default:
+		t.Fatalf("type %v is of kind %v: extend populate", v.Type(), v.Kind())
 	}
 }

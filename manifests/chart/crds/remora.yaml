@@ -199,6 +199,10 @@ spec:
               phase:
                 description: Phase is Pending, Taking, Uploading, Stored or Failed.
                 type: string
+              reason:
+                description: 'Reason classifies some messages: UploadDelayed, BucketFull,
+                  DeletionPending or Warning.'
+                type: string
               time:
                 description: Time is the point in time that the snapshot captures.
                 format: date-time
