@@ -35,6 +35,40 @@ var moved = strings.NewReplacer(
 	"json tiering/bucket/relay.answer ", "json tiering/bucket/relay.response ",
 )
 
+// movedSince78c6fe2b is like moved, and applies to the lists of all releases. Each key of the node
+// plugin's protocol now belongs to the type of its operation.
+var movedSince78c6fe2b = strings.NewReplacer(
+	"http cluster/node/copies ", "http cluster/node/internal/controllerapi ",
+	"json sidecar/authority.pluginRequest .address", "json internal/podsocket.Envelope .address",
+	"json sidecar/authority.pluginRequest .bearer", "json internal/podsocket.scrapeRequest .bearer",
+	"json sidecar/authority.pluginRequest .class", "json internal/podsocket.bucketRequest .class",
+	"json sidecar/authority.pluginRequest .namespace", "json internal/podsocket.budgetRequest .namespace",
+	"json sidecar/authority.pluginRequest .object", "json internal/podsocket.updateRequest .object",
+	"json sidecar/authority.pluginRequest .op", "json internal/podsocket.Envelope .op",
+	"json sidecar/authority.pluginRequest .outcome", "json internal/podsocket.restoredRequest .outcome",
+	"json sidecar/authority.pluginRequest .report", "json internal/podsocket.reportRequest .report",
+	"json sidecar/authority.pluginRequest .response", "json internal/podsocket.respondRequest .response",
+	"json sidecar/authority.pluginRequest .source", "json internal/podsocket.sourceKeyRequest .source",
+	"json sidecar/authority.pluginRequest .tenant", "json internal/podsocket.Envelope .tenant",
+	"json sidecar/authority.pluginRequest .token", "json internal/podsocket.Envelope .token",
+	"json sidecar/authority.pluginRequest .version", "json internal/podsocket.watchRequest .version",
+	"json sidecar/authority.pluginRequest .volume", "json internal/podsocket.volumeRequest .volume",
+	"json sidecar/authority.pluginResponse .allowed", "json internal/podsocket.allowedResponse .allowed",
+	"json sidecar/authority.pluginResponse .bucket", "json internal/podsocket.bucketResponse .bucket",
+	"json sidecar/authority.pluginResponse .budget", "json internal/podsocket.budgetResponse .budget",
+	"json sidecar/authority.pluginResponse .claims", "json internal/podsocket.podResponse .claims",
+	"json sidecar/authority.pluginResponse .keepFree", "json internal/podsocket.podResponse .keepFree",
+	"json sidecar/authority.pluginResponse .key", "json internal/podsocket.keyResponse .key",
+	"json sidecar/authority.pluginResponse .lacks", "json internal/podsocket.podResponse .lacks",
+	"json sidecar/authority.pluginResponse .names", "json internal/podsocket.podResponse .names",
+	"json sidecar/authority.pluginResponse .object", "json internal/podsocket.volumeResponse .object",
+	"json sidecar/authority.pluginResponse .relay", "json internal/podsocket.relayResponse .relay",
+	"json sidecar/authority.pluginResponse .view", "json internal/podsocket.viewResponse .view",
+	"json sidecar/authority.pluginResponse .why", "json internal/podsocket.result .why",
+	"json sidecar/authority.pluginResponse .workflow", "json internal/podsocket.podResponse .workflow",
+	"json sidecar/authority.pluginResponse .wrong", "json internal/podsocket.result .wrong",
+)
+
 // threeCopies is the one meaning that is another on purpose: in node mode, a new volume that names no class
 // (docs/decisions/0013).
 func threeCopies(list string) (now string) {
@@ -66,7 +100,7 @@ func TestReleased(t *testing.T) {
 		t.Run(release.commit, func(t *testing.T) {
 			b, err := os.ReadFile("released/" + release.commit + ".txt")
 			require.NoError(t, err)
-			released, err := parse(release.update(string(b)))
+			released, err := parse(movedSince78c6fe2b.Replace(release.update(string(b))))
 			require.NoError(t, err)
 			for _, kind := range release.kinds {
 				require.Contains(t, "\n"+string(b), "\n"+kind+" ", "the list lacks a whole kind of names")

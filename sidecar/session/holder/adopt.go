@@ -1,6 +1,5 @@
 package holder
 
-
 import (
 	"errors"
 	"fmt"

@@ -104,8 +104,5 @@ func (c *Client) do(ctx context.Context, r request, body io.Reader, into []byte)
 	if err != nil { // do not wrap: io.ErrUnexpectedEOF would mean the end of the object
 		return n, a.Info, unavailable(errors.New("the response was truncated"))
 	}
-	if a.Error != "" {
-		err = relayedError{a.Kind, a.Error}
-	}
-	return n, a.Info, err
+	return n, a.Info, a.err()
 }

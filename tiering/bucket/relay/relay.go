@@ -2,9 +2,7 @@
 // keeper prefixes every key with tenant/NAMESPACE/, taken from the caller's certificate, so no
 // request can reach another tenant's objects.
 //
-// The protocol is HTTP over mutual TLS on the peer port. Each request is a POST to /. Requests and
-// responses carry their parameters as JSON in the Remora-Bucket header, and object content in the
-// body.
+// FORMAT.md specifies the protocol.
 package relay
 
 import (
@@ -41,6 +39,13 @@ type response struct {
 	Info  bucket.Info `json:"info"`
 	Kind  string      `json:"kind,omitempty"` // error kind; see kinds
 	Error string      `json:"error,omitempty"`
+}
+
+func (a response) err() error {
+	if a.Error == "" {
+		return nil
+	}
+	return relayedError{a.Kind, a.Error}
 }
 
 // kinds maps wire names to the sentinel errors that survive relaying.

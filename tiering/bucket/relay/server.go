@@ -50,14 +50,21 @@ const (
 // validKey rejects path elements that start with a dot, so a key cannot escape the tenant's prefix.
 var validKey = regexp.MustCompile(`^\w[\w.-]*(/[\w-][\w.-]*)*$`)
 
+func decodeRequest(text string) (r request, valid bool) {
+	if json.Unmarshal([]byte(text), &r) != nil {
+		return r, false
+	}
+	inRange := r.Length >= 0 && r.Offset >= 0 && (r.Op != "get" || r.Length <= maxRange)
+	return r, inRange && validKey.MatchString(r.Key)
+}
+
 func (s *Server) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	deadline, control := time.Now().Add(requestTimeout), http.NewResponseController(w)
 	// Setting the deadlines fails only if the connection is already closed.
 	_, _ = control.SetReadDeadline(deadline), control.SetWriteDeadline(deadline)
-	var r request
+	r, valid := decodeRequest(req.Header.Get(header))
 	id, err := identity.FromCertificate(req.TLS.PeerCertificates[0])
-	if err != nil || json.Unmarshal([]byte(req.Header.Get(header)), &r) != nil || !validKey.MatchString(r.Key) ||
-		r.Length < 0 || r.Offset < 0 || r.Op == "get" && r.Length > maxRange {
+	if err != nil || !valid {
 		s.respond(w, id.Tenant, bucket.Info{}, nil, fmt.Errorf("%w: the keeper rejected an invalid request",
 			bucket.ErrDenied))
 		return
