@@ -25,7 +25,7 @@ const (
 	// chaosBlocks is the number of blocks that a client writes: 24 MiB of a file, or as many rows.
 	chaosBlocks = 6144
 	// chaosPause is the delay between two writes of a client.
-	chaosPause = 100 * time.Millisecond
+	chaosPause = 250 * time.Millisecond
 	blocksPort = "7000"
 )
 
