@@ -385,7 +385,7 @@ workflows:
 # uses -race to reuse the packages that `make test` has compiled.
 docs:
 	@go test -race ./cmd/remora ./webhook/spec ./hack/docgen ./e2e/interface ./e2e/internal/procedure \
-		-run '^Test(Links|NamedPages|Commands|Flags|(Class)?Documented|MetricsPage|ReasonsPage|ProceduresAreTested)$$'
+		-run '^Test(Links|NamedPages|ReleasedPages|NoLinksToStubs|Commands|Flags|(Class)?Documented|MetricsPage|ReasonsPage|ProceduresAreTested)$$'
 
 # Runs the README's single-machine commands in a clone of this tree. Needs root and /dev/fuse.
 readme:
