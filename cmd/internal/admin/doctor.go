@@ -18,8 +18,8 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/cluster/waiting"
 	"github.com/remora-storage/remora/cmd/internal/doctor"
-	"github.com/remora-storage/remora/cmd/internal/doctor/waiting"
 	"github.com/remora-storage/remora/internal/identity"
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/volume/health"

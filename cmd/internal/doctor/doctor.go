@@ -9,26 +9,22 @@ import (
 	"fmt"
 	"io"
 	"strings"
+
+	"github.com/remora-storage/remora/internal/finding"
 )
 
 // Level is the severity of a finding.
-type Level string
+type Level = finding.Level
 
 // These are the levels, most severe first.
 const (
-	Stops Level = "stops" // volumes do not work
-	Warns Level = "warns" // volumes work, but there is a risk
-	Fine  Level = "ok"
+	Stops = finding.Stops
+	Warns = finding.Warns
+	Fine  = finding.Fine
 )
 
 // Finding is the result of one check.
-type Finding struct {
-	Level Level  `json:"level"`
-	About string `json:"about"`
-	Text  string `json:"text"`
-	// Fix is a command to run or a change to make. It is empty if no action is needed.
-	Fix string `json:"fix,omitempty"`
-}
+type Finding = finding.Finding
 
 // ErrStops means that at least one finding has the level Stops.
 var ErrStops = errors.New("volumes will not work until the findings marked \"stops\" are fixed")

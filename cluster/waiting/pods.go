@@ -10,7 +10,7 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/cmd/internal/doctor"
+	"github.com/remora-storage/remora/internal/finding"
 	"github.com/remora-storage/remora/volume/pvc"
 	"github.com/remora-storage/remora/webhook"
 	"github.com/remora-storage/remora/webhook/spec"
@@ -124,7 +124,7 @@ func (d *diagnosis) onNode(pod *corev1.Pod) *cause {
 	case d.age(scheduledAt(pod)) < UnknownAfter:
 		return nil
 	case failure != nil && !begun(sidecarStatus(pod)):
-		return fromMessage(doctor.Stops, failure.Message, d.whereToLook(pod))
+		return fromMessage(finding.Stops, failure.Message, d.whereToLook(pod))
 	}
 	return warns(d.whereToLook(pod), "its volumes are not ready after %v on node %s, and no cause is recorded",
 		d.age(scheduledAt(pod)), pod.Spec.NodeName)

@@ -12,7 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/cmd/internal/doctor"
+	"github.com/remora-storage/remora/internal/finding"
 	"github.com/remora-storage/remora/volume/pvc"
 )
 
@@ -47,7 +47,7 @@ func (d *diagnosis) reportHeld(kind string, o metav1.Object, namespace string, c
 		return
 	}
 	c = c.prefixed("its deletion waits: ")
-	c.level = doctor.Warns
+	c.level = finding.Warns
 	d.report(about(kind, o), c)
 	if namespace != "" {
 		d.heldIn[namespace] = append(d.heldIn[namespace], d.findings[len(d.findings)-1])
@@ -120,8 +120,9 @@ func (d *diagnosis) heldSnapshot(o *v1alpha1.Snapshot) *cause {
 	if o.Annotations[v1alpha1.AnnotationDeleteData] != "true" {
 		return nil
 	}
-	if why, failing := strings.CutPrefix(o.Status.Message, "deletion is pending: "); failing {
-		return fromMessage(doctor.Warns, why, fmt.Sprintf("correct the error; or, to keep the data: kubectl -n %s annotate "+
+	if o.Status.EffectiveReason() == v1alpha1.SnapshotDeletionPending {
+		why := strings.TrimPrefix(o.Status.Message, "deletion is pending: ")
+		return fromMessage(finding.Warns, why, fmt.Sprintf("correct the error; or, to keep the data: kubectl -n %s annotate "+
 			"snapshots.remora.dev %s %s-", o.Namespace, o.Name, v1alpha1.AnnotationDeleteData))
 	}
 	return d.noController() // the time of the request is not recorded, so there is no fallback
@@ -142,7 +143,7 @@ func (d *diagnosis) heldContent(c *snapv1.VolumeSnapshotContent) *cause {
 			"set deletionPolicy: Retain in "+c.Name, "it is bound to VolumeSnapshot %s/%s", ref.Namespace, ref.Name)
 	}
 	if s := c.Status; s != nil && s.Error != nil && s.Error.Message != nil && d.noController() == nil {
-		return fromMessage(doctor.Warns, *s.Error.Message, "correct the error; the deletion is retried automatically")
+		return fromMessage(finding.Warns, *s.Error.Message, "correct the error; the deletion is retried automatically")
 	}
 	return d.stalled(c)
 }

@@ -10,7 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/remora-storage/remora/cmd/internal/doctor"
+	"github.com/remora-storage/remora/internal/finding"
 )
 
 // A component repeats its event for as long as the cause lasts, so an older event is outdated.
@@ -58,7 +58,7 @@ func fromRemora(e *corev1.Event) bool { return strings.HasPrefix(e.Source.Compon
 
 // fromMessage splits one of Remora's messages into its cause and its fix. Most messages end in
 // "; fix: ...". For the others, otherwise is the fix.
-func fromMessage(level doctor.Level, message, otherwise string) *cause {
+func fromMessage(level finding.Level, message, otherwise string) *cause {
 	message = strings.Join(strings.Fields(message), " ")
 	text, fix, _ := strings.Cut(message, "; fix: ")
 	return &cause{level, text, cmp.Or(fix, otherwise)}
@@ -69,7 +69,7 @@ func fromEvent(e *corev1.Event) *cause {
 	if e == nil {
 		return nil
 	}
-	return fromMessage(doctor.Stops, e.Message, fixOf(e.Reason))
+	return fromMessage(finding.Stops, e.Message, fixOf(e.Reason))
 }
 
 // fixOf returns the fix for an event whose message does not mark one.

@@ -34,7 +34,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/claims"
 	"github.com/remora-storage/remora/cluster/controller/rules"
-	"github.com/remora-storage/remora/cmd/internal/doctor"
+	"github.com/remora-storage/remora/internal/finding"
 	"github.com/remora-storage/remora/volume/pvc"
 )
 
@@ -76,18 +76,18 @@ func MayWait(pod *corev1.Pod) bool {
 
 // cause is why an object waits. Functions return nil if they find none.
 type cause struct {
-	level     doctor.Level
+	level     finding.Level
 	text, fix string
 }
 
 // stops returns a cause that needs an action.
 func stops(fix, format string, args ...any) *cause {
-	return &cause{doctor.Stops, fmt.Sprintf(format, args...), fix}
+	return &cause{finding.Stops, fmt.Sprintf(format, args...), fix}
 }
 
 // warns returns a cause that may pass by itself, or that keeps no application from running.
 func warns(fix, format string, args ...any) *cause {
-	return &cause{doctor.Warns, fmt.Sprintf(format, args...), fix}
+	return &cause{finding.Warns, fmt.Sprintf(format, args...), fix}
 }
 
 // prefixed returns the cause with text in front of its own.
@@ -110,17 +110,17 @@ type diagnosis struct {
 	own       map[component][]*corev1.Pod            // Remora's pods, both by node and for all nodes
 	decided   map[types.UID]rules.Event              // the controller's first warning about each object
 	events    map[types.UID][]*corev1.Event          // newest first
-	heldIn    map[string][]doctor.Finding            // the deletions that are held up, by namespace
+	heldIn    map[string][]finding.Finding           // the deletions that are held up, by namespace
 	ownClass  map[string]bool                        // the names of Remora's StorageClasses
 	explained map[*corev1.PersistentVolumeClaim]bool // claims that a pod's finding covers
-	findings  []doctor.Finding
+	findings  []finding.Finding
 }
 
 // component identifies Remora's pods with one name label, on a node or, if node is empty, anywhere.
 type component struct{ name, node string }
 
 // Diagnose returns a finding for each pod, workload, deletion and drain that waits for Remora.
-func Diagnose(o *Objects) []doctor.Finding {
+func Diagnose(o *Objects) []finding.Finding {
 	d := newDiagnosis(o)
 	for _, pod := range o.Unready {
 		if pod.DeletionTimestamp == nil {
@@ -141,7 +141,7 @@ func newDiagnosis(o *Objects) *diagnosis {
 	d := &diagnosis{Objects: o, volumes: byName(o.Volumes), claims: byName(o.Claims), pvs: byName(o.PVs),
 		owned: map[types.UID][]*v1alpha1.VolumeObject{}, pods: map[types.UID]*corev1.Pod{},
 		own: map[component][]*corev1.Pod{}, decided: map[types.UID]rules.Event{}, events: byObject(o.Warnings),
-		heldIn: map[string][]doctor.Finding{}, ownClass: map[string]bool{},
+		heldIn: map[string][]finding.Finding{}, ownClass: map[string]bool{},
 		explained: map[*corev1.PersistentVolumeClaim]bool{}}
 	for _, v := range o.Volumes {
 		owner := types.UID(v.Status.OwnerUID)
@@ -190,7 +190,7 @@ func about(kind string, o metav1.Object) string { return kind + " " + nameOf(o) 
 
 func (d *diagnosis) report(about string, c *cause) {
 	if c != nil {
-		d.findings = append(d.findings, doctor.Finding{Level: c.level, About: about, Text: c.text, Fix: c.fix})
+		d.findings = append(d.findings, finding.Finding{Level: c.level, About: about, Text: c.text, Fix: c.fix})
 	}
 }
 

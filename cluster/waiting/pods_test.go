@@ -34,6 +34,11 @@ func TestPendingClaims(t *testing.T) {
 		when("no grant", func(w *world) { w.clone("prod") }, pending+".*has not granted.*fix: add shop"),
 		when("no source", func(w *world) { w.clone("shop") }, pending+"its dataSource PersistentVolumeClaim shop/origin does not exist"),
 		when("source is copied", func(w *world) { w.clone("shop").Status.Source.Volume = "v" }, "warns pod shop/web: .*still being copied"),
+		when("copy is lost", func(w *world) {
+			o := w.clone("shop")
+			o.Status.Source.Volume, o.Status.Phase, o.Status.Grouped = "v", v1alpha1.VolumeReady, true
+			o.Status.Members = []v1alpha1.Member{{Node: "n9", Role: v1alpha1.RoleLeaving}}
+		}, pending+"Volume pvc-www has no quorum: the replica on n9 is on a node that was deleted"),
 		when("copy fails", func(w *world) {
 			o := w.clone("shop")
 			o.Status.Source.Volume = "v"

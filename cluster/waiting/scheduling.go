@@ -10,7 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/cmd/internal/doctor"
+	"github.com/remora-storage/remora/internal/finding"
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/webhook"
 )
@@ -44,7 +44,7 @@ func (d *diagnosis) unschedulable(pod *corev1.Pod, claims []*corev1.PersistentVo
 	}
 	scheduler := schedulerAdvice.ReplaceAllString(condition.Message, "")
 	if e, warned := d.decided[pod.UID]; warned {
-		return fromMessage(doctor.Stops, e.Message, fixOf(e.Reason))
+		return fromMessage(finding.Stops, e.Message, fixOf(e.Reason))
 	}
 	if pinned := webhook.PinnedTo(pod.Annotations); len(pinned) > 0 {
 		return d.pinned(pod, pinned, scheduler)

@@ -11,7 +11,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/rules"
-	"github.com/remora-storage/remora/cmd/internal/doctor"
+	"github.com/remora-storage/remora/internal/finding"
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/pvc"
 	"github.com/remora-storage/remora/webhook"
@@ -50,7 +50,7 @@ func (d *diagnosis) usersOf(o *v1alpha1.VolumeObject) (users []*corev1.Pod) {
 func (d *diagnosis) unusableVolumes(pod *corev1.Pod, claims []*corev1.PersistentVolumeClaim) *cause {
 	for _, claim := range claims {
 		if e := d.decided[claim.UID]; e.Reason == "VolumeMissing" || e.Reason == "VolumeRefused" {
-			return fromMessage(doctor.Stops, "claim "+claim.Name+": "+e.Message, fixOf(e.Reason))
+			return fromMessage(finding.Stops, "claim "+claim.Name+": "+e.Message, fixOf(e.Reason))
 		}
 	}
 	for _, o := range d.volumesOf(pod) {

@@ -9,7 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/cmd/internal/doctor"
+	"github.com/remora-storage/remora/internal/finding"
 	"github.com/remora-storage/remora/volume/pvc"
 	"github.com/remora-storage/remora/webhook"
 	"github.com/remora-storage/remora/webhook/spec"
@@ -59,7 +59,7 @@ func (d *diagnosis) unusedClaims() {
 			continue
 		}
 		if c := d.whyUnbound(claim).prefixed("is Pending: "); c != nil {
-			c.level = doctor.Warns
+			c.level = finding.Warns
 			d.report(about("claim", claim), c)
 		}
 	}
@@ -75,7 +75,7 @@ func (d *diagnosis) whyUnbound(claim *corev1.PersistentVolumeClaim) *cause {
 		return c
 	}
 	if e, warned := d.decided[claim.UID]; warned {
-		return fromMessage(doctor.Stops, e.Message, fixOf(e.Reason))
+		return fromMessage(finding.Stops, e.Message, fixOf(e.Reason))
 	}
 	populated := claim.Spec.DataSourceRef != nil && claim.Spec.DataSource == nil && claim.Spec.DataSourceRef.Namespace == nil
 	if claim.Annotations[annotationProvisioner] != pvc.Driver || populated {
@@ -116,7 +116,7 @@ func (d *diagnosis) unusableClass(name string) *cause {
 		return nil
 	}
 	if problem := d.InvalidClasses[name]; problem != nil {
-		return fromMessage(doctor.Stops, fmt.Sprintf("VolumeClass %s is invalid: %v", name, problem),
+		return fromMessage(finding.Stops, fmt.Sprintf("VolumeClass %s is invalid: %v", name, problem),
 			"kubectl edit volumeclass "+name)
 	}
 	return stops("create the VolumeClass "+name+"; if it has existed before, with its earlier engine, sealing and bucket",
@@ -128,11 +128,14 @@ func (d *diagnosis) awaitedSource(claim *corev1.PersistentVolumeClaim, o *v1alph
 	source := o.Status.Source
 	resolved := source.ID != "" || source.Volume != "" || source.Class != ""
 	if err := pvc.CheckGrant(source.Namespace, d.Namespaces[source.Namespace], claim.Namespace); err != nil && source.ID == "" {
-		return fromMessage(doctor.Stops, fmt.Sprintf("dataSource %v: %v", source, err), "")
+		return fromMessage(finding.Stops, fmt.Sprintf("dataSource %v: %v", source, err), "")
 	}
 	if source.Kind == v1alpha1.SourceClaim && !resolved && d.Bound[source.Namespace+"/"+source.Name] == nil {
 		return stops("create the source claim and let a pod bind it, or recreate this claim with another dataSource",
 			"its dataSource %v does not exist, is not bound, or belongs to another driver", source)
+	}
+	if c := d.noQuorum(o, ""); c != nil { // a clone waits for a replica on its pod's node
+		return c
 	}
 	// Progress does not withdraw an earlier failure, but most failures precede the resolution.
 	lifetime := controllerEventLifetime
@@ -163,7 +166,7 @@ func (d *diagnosis) missingClasses() {
 	for _, name := range slices.Compact(names) {
 		c := d.unusableClass(name).prefixed("the next pods of %d volume(s), such as %s, may not start: ",
 			len(users[name]), nameOf(users[name][0]))
-		c.level = doctor.Warns
+		c.level = finding.Warns
 		d.report("class "+name, c)
 	}
 }
@@ -182,7 +185,7 @@ func (d *diagnosis) newVolumes(pod *corev1.Pod) *cause {
 		}
 		class := d.VolumeClasses[v.Class]
 		if err := class.CheckNamespace(pod.Namespace); err != nil {
-			return fromMessage(doctor.Stops, fmt.Sprintf("volume %s: %v", v.Name, err), "")
+			return fromMessage(finding.Stops, fmt.Sprintf("volume %s: %v", v.Name, err), "")
 		}
 	}
 	return nil

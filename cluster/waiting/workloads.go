@@ -7,7 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/remora-storage/remora/cmd/internal/doctor"
+	"github.com/remora-storage/remora/internal/finding"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
@@ -28,7 +28,7 @@ func rejection(e *corev1.Event, system string) *cause {
 		return nil
 	}
 	if m := denied.FindStringSubmatch(e.Message); m != nil {
-		return fromMessage(doctor.Stops, "Remora rejects them: "+m[1], "correct the pod template; see docs/annotations.md")
+		return fromMessage(finding.Stops, "Remora rejects them: "+m[1], "correct the pod template; see docs/annotations.md")
 	}
 	if text := unreachable.FindString(e.Message); text != "" {
 		return stops("see why: kubectl -n "+system+" describe pods -l "+labelName+"=remora-webhook; "+

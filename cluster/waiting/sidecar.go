@@ -7,7 +7,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/remora-storage/remora/cmd/internal/doctor"
+	"github.com/remora-storage/remora/internal/finding"
 	"github.com/remora-storage/remora/volume/health"
 	"github.com/remora-storage/remora/webhook"
 )
@@ -34,9 +34,9 @@ func (d *diagnosis) sidecarFailure(pod *corev1.Pod) *cause {
 		if e := d.newest(pod, nodeEventLifetime, hookOfSidecar); e != nil {
 			detail = e.Message
 		}
-		return fromMessage(doctor.Stops, "its sidecar keeps failing: "+detail, logs)
+		return fromMessage(finding.Stops, "its sidecar keeps failing: "+detail, logs)
 	case status.State.Waiting != nil && begun(status):
-		return fromMessage(doctor.Stops, fmt.Sprintf("its sidecar cannot be started (%s): %s", waiting.Reason, waiting.Message),
+		return fromMessage(finding.Stops, fmt.Sprintf("its sidecar cannot be started (%s): %s", waiting.Reason, waiting.Message),
 			d.whereToLook(pod))
 	}
 	return nil
