@@ -5,13 +5,12 @@ import (
 	"errors"
 	"sync"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/internal/panics"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/upload"
 )
@@ -72,7 +71,7 @@ func (*reencrypted) Seals(record.BlobID, uint32, uint32) ([]record.Seal, error) 
 
 // Prefetch downloads small files concurrently.
 func (s *reencrypted) Prefetch(wants []store.Want) {
-	var requests errgroup.Group
+	var requests panics.Group
 	requests.SetLimit(16)
 	for _, w := range wants {
 		requests.Go(func() error {

@@ -6,9 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
+	"github.com/remora-storage/remora/internal/panics"
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
@@ -88,12 +88,12 @@ func (cl *Client) Hold(ctx context.Context, n pack.Number, volume string) (relea
 		return nil, err
 	}
 	ctx, stop := context.WithCancel(ctx)
-	var renewing sync.WaitGroup
-	renewing.Go(func() {
+	var renewing panics.Group
+	renewing.Go(func() error {
 		for {
 			select {
 			case <-ctx.Done():
-				return
+				return nil
 			case <-time.After(renewEvery):
 				// A failure can be ignored: the lease allows several more attempts, and Grace
 				// follows it.
@@ -103,7 +103,7 @@ func (cl *Client) Hold(ctx context.Context, n pack.Number, volume string) (relea
 	})
 	return func() {
 		stop()
-		renewing.Wait()
+		_ = renewing.Wait() // it never fails
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
 		defer cancel()
 		_ = cl.Unpin(ctx, n, id) // on failure, the pin expires by itself

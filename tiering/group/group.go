@@ -23,11 +23,11 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/sync/errgroup"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/internal/panics"
 	"github.com/remora-storage/remora/internal/snapshotapi"
 	"github.com/remora-storage/remora/tiering/inventory"
 )
@@ -132,7 +132,7 @@ func (s *Snapshot) parts() (all []part) {
 
 // each runs do for all volumes concurrently, waits for all of them, and returns the first error.
 func (s *Snapshot) each(do func(part) error) error {
-	var all errgroup.Group
+	var all panics.Group
 	for _, p := range s.parts() {
 		all.Go(func() error {
 			if err := do(p); err != nil {

@@ -10,9 +10,9 @@ import (
 	"sync"
 
 	semconv "go.opentelemetry.io/otel/semconv/v1.37.0"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/internal/panics"
 	"github.com/remora-storage/remora/telemetry"
 	"github.com/remora-storage/remora/webhook/spec"
 )
@@ -39,7 +39,7 @@ func (s *Snapshot) runHook(ctx context.Context, when string, h v1alpha1.Hook) er
 	limit := spec.HookTimeout(h)
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("timed out after %v", limit))
 	defer cancel()
-	var all errgroup.Group
+	var all panics.Group
 	for _, p := range s.Pods {
 		if h.Container != "" && !slices.Contains(p.Containers, h.Container) {
 			continue

@@ -5,9 +5,8 @@ import (
 	"slices"
 	"sync"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/internal/panics"
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
@@ -117,7 +116,7 @@ func (s *Snapshot) index(ctx context.Context, info *pack.Info) (*cachedIndex, er
 // preload downloads indexes concurrently. It ignores errors, because a caller that needs a failed
 // index retries the download.
 func (s *Snapshot) preload(ctx context.Context, packs []*pack.Info) {
-	var requests errgroup.Group
+	var requests panics.Group
 	requests.SetLimit(indexRequests)
 	for _, info := range packs {
 		if _, loaded := s.indexes.entry(info.ID); !loaded {

@@ -6,11 +6,10 @@ import (
 	"errors"
 	"fmt"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/internal/panics"
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
@@ -122,7 +121,7 @@ func (u *Upload) addAll(ctx context.Context, wants []store.Want) (err error) {
 			}
 			u.cfg.Pace(ctx, bytes)
 		}
-		var reading errgroup.Group
+		var reading panics.Group
 		reading.Go(func() error {
 			if p, ok := u.cfg.Store.(prefetcher); ok {
 				p.Prefetch(wants[:n])

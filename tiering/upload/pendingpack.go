@@ -7,6 +7,7 @@ import (
 	"hash/crc32"
 
 	"github.com/remora-storage/remora/disk"
+	"github.com/remora-storage/remora/internal/panics"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/pack"
 )
@@ -67,7 +68,7 @@ func (u *Upload) endPack() (*pendingPack, error) {
 
 // sender uploads one pack in the background while the next pack is being written.
 type sender struct {
-	done chan error // nil if no upload is in flight
+	inFlight *panics.Group // nil if no upload is in flight
 }
 
 // send waits for the previous pack's upload and then starts uploading g. It takes over g's file and
@@ -81,19 +82,18 @@ func (s *sender) send(ctx context.Context, u *Upload, g *pendingPack) error {
 	if err != nil {
 		return errors.Join(err, g.file.Close())
 	}
-	s.done = make(chan error, 1)
-	go func() {
+	s.inFlight = &panics.Group{}
+	s.inFlight.Go(func() error {
 		_, err := u.cfg.Bucket.PutNew(ctx, u.cfg.Volume.Pack(g.id), bucket.Body{Content: g.file, Size: g.info.Size, CRC32C: g.sum})
-		s.done <- errors.Join(err, g.file.Close())
-	}()
+		return errors.Join(err, g.file.Close())
+	})
 	return nil
 }
 
 func (s *sender) wait() error {
-	if s.done == nil {
+	upload := s.inFlight
+	if s.inFlight = nil; upload == nil {
 		return nil
 	}
-	err := <-s.done
-	s.done = nil
-	return err
+	return upload.Wait()
 }

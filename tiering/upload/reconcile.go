@@ -7,11 +7,11 @@ import (
 	"iter"
 	"maps"
 	"slices"
-	"sync"
 
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/internal/panics"
 	"github.com/remora-storage/remora/internal/readbudget"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/pack"
@@ -115,11 +115,14 @@ func (u *Upload) indexes(ctx context.Context, packs []pack.Info) iter.Seq2[pack.
 	return func(yield func(pack.Info, readIndex) bool) {
 		for batch := range slices.Chunk(packs, indexRequests) {
 			var read [indexRequests]readIndex
-			var requests sync.WaitGroup
+			var requests panics.Group
 			for i, info := range batch {
-				requests.Go(func() { read[i].index, read[i].err = u.catalogue.Index(ctx, info) })
+				requests.Go(func() error {
+					read[i].index, read[i].err = u.catalogue.Index(ctx, info)
+					return nil
+				})
 			}
-			requests.Wait()
+			_ = requests.Wait() // the errors are in read
 			for i, info := range batch {
 				if !yield(info, read[i]) {
 					return

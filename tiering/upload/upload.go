@@ -7,13 +7,12 @@ import (
 	"log/slog"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/disk"
+	"github.com/remora-storage/remora/internal/panics"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
@@ -159,7 +158,7 @@ func (u *Upload) Finish(ctx context.Context) (pack.Snapshot, error) {
 // checkNewPacks fails if a pack that no stored snapshot protects has disappeared. In a full bucket,
 // an upload is aborted by deleting these packs, because the catalog cannot be written.
 func (u *Upload) checkNewPacks(ctx context.Context, m *pack.Manifest) error {
-	requests, ctx := errgroup.WithContext(ctx)
+	requests, ctx := panics.WithContext(ctx)
 	requests.SetLimit(indexRequests)
 	for _, p := range m.Packs {
 		if p.ID.Upload > u.base {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/internal/panics"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/volume/health"
 )
@@ -47,17 +48,18 @@ func bucketsOf(s *rules.State) map[string]v1alpha1.BucketSpec {
 // snapshot.
 func (r *runner) checkBuckets(ctx context.Context, _ settingsKey) error {
 	var mu sync.Mutex
-	var checks sync.WaitGroup
+	var checks panics.Group
 	problems := map[string]string{}
 	for class := range bucketsOf(r.State()) {
-		checks.Go(func() {
+		checks.Go(func() error {
 			problem := r.checkBucket(ctx, class)
 			mu.Lock()
 			defer mu.Unlock()
 			problems[class] = problem
+			return nil
 		})
 	}
-	checks.Wait()
+	_ = checks.Wait() // the failures are in problems
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
