@@ -36,13 +36,15 @@ func ParseTombstone(m *corev1.ConfigMap) (t Tombstone, err error) {
 	return t, nil
 }
 
-// ConfigMap encodes the tombstone. version is the resourceVersion of the ConfigMap to replace, if
+// ConfigMap encodes the tombstone. Its label LabelKeyNamespace tells whom it concerns even if its content
+// is corrupt; older releases omit that label. version is the resourceVersion of the ConfigMap to replace, if
 // any.
 func (t Tombstone) ConfigMap(version string) *corev1.ConfigMap {
 	text, _ := json.Marshal(t) // plain data, so encoding cannot fail
 	return &corev1.ConfigMap{
 		ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.KeysNamespace, Name: "deleted-" + string(t.Volume.UID),
-			ResourceVersion: version, Labels: map[string]string{LabelTombstone: ""}},
+			ResourceVersion: version,
+			Labels:          map[string]string{LabelTombstone: "", LabelKeyNamespace: t.Volume.Namespace}},
 		Data: map[string]string{tombstoneKey: string(text)},
 	}
 }

@@ -96,3 +96,15 @@ func TestReadMissesNoVolume(t *testing.T) {
 		}
 	}
 }
+
+func TestACorruptTombstoneAffectsOnlyItsNamespace(t *testing.T) {
+	kinds := runtime.NewScheme()
+	require.NoError(t, errors.Join(corev1.AddToScheme(kinds), v1alpha1.AddToScheme(kinds), snapv1.AddToScheme(kinds)))
+	tombstone := volume.Tombstone{Volume: volumetest.Ready("db-0", "n1")}.ConfigMap("")
+	tombstone.Data = nil
+	api := fake.NewClientBuilder().WithScheme(kinds).WithObjects(tombstone).Build()
+	for namespace, affected := range map[string]bool{"shop": true, "": true, "lab": false} {
+		_, err := needs.Read(t.Context(), api, namespace)
+		require.Equal(t, affected, err != nil, "namespace %q: %v", namespace, err)
+	}
+}

@@ -14,7 +14,7 @@ import (
 )
 
 // Read lists the Volumes and tombstones of a namespace, or of all if namespace is empty, and all
-// VolumeSnapshotContents. live must not be a cache. Read fails if it cannot read one of the objects,
+// VolumeSnapshotContents. live must not be a cache. Read fails if it cannot read one of those objects,
 // because that object could need anything.
 func Read(ctx context.Context, live client.Reader, namespace string) (Objects, error) {
 	o, err := readVolumes(ctx, live, namespace)
@@ -54,6 +54,9 @@ func readTombstones(ctx context.Context, live client.Reader, namespace string) (
 		return nil, fmt.Errorf("list the tombstones in namespace %s: %w", v1alpha1.KeysNamespace, err)
 	}
 	for i := range list.Items {
+		if of := list.Items[i].Labels[volume.LabelKeyNamespace]; namespace != "" && of != "" && of != namespace {
+			continue // a volume reads only the snapshots of its own namespace
+		}
 		t, err := volume.ParseTombstone(&list.Items[i])
 		if err != nil {
 			return nil, fmt.Errorf("%w; fix: restore that ConfigMap from a backup, or remove its label %s",
