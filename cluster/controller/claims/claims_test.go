@@ -245,11 +245,13 @@ func TestACloneIsBoundOnlyWithItsData(t *testing.T) {
 	onNode := func(node string) func(*v1alpha1.VolumeObject) {
 		return func(o *v1alpha1.VolumeObject) {
 			o.Status.Phase, o.Status.Members = v1alpha1.VolumeReady, []v1alpha1.Member{{Node: node, Role: v1alpha1.RoleVoter}}
+			o.Status.Nodes = []string{"n1"}
 		}
 	}
 	for name, steps := range map[string][2]func(*v1alpha1.VolumeObject){
-		"bucket":  {func(o *v1alpha1.VolumeObject) { o.Status.Source.ID = "id" }, func(o *v1alpha1.VolumeObject) { o.Spec.From = "id@1" }},
-		"replica": {onNode("n2"), onNode("n1")},
+		"bucket":                    {func(o *v1alpha1.VolumeObject) { o.Status.Source.ID = "id" }, func(o *v1alpha1.VolumeObject) { o.Spec.From = "id@1" }},
+		"replica":                   {onNode("n2"), onNode("n1")},
+		"selected node is replaced": {onNode("n2"), func(o *v1alpha1.VolumeObject) { o.Status.Nodes = []string{"n2"} }},
 	} {
 		w := newWorld(t)
 		c := w.addClaim("clone")

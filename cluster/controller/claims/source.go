@@ -81,5 +81,6 @@ const annotationSelectedNode = "volume.kubernetes.io/selected-node"
 // has one.
 func hasData(o *v1alpha1.VolumeObject) bool {
 	only, wanted := volume.Bound(new(o.Volume())), o.Status.Source.Node
-	return !o.AwaitsSource() && (only == "" || wanted == "" || only == wanted)
+	// The selected node may have been lost, and with it the reason to wait for a replica there.
+	return !o.AwaitsSource() && (only == "" || only == wanted || !slices.Contains(o.Status.Nodes, wanted))
 }
