@@ -43,7 +43,7 @@ func (c *controller) act(ctx context.Context, decider *rules.Decider, actions []
 	now := time.Now()
 	maps.DeleteFunc(c.quiet, func(_ attempt, until time.Time) bool { return now.After(until) })
 	var all errgroup.Group
-	all.SetLimit(workers)
+	all.SetLimit(c.workers)
 	done, taken := make([]bool, len(actions)), 0
 	for i, a := range actions {
 		this := attempt{a.Verb, reflect.TypeOf(a.Object), a.Object.GetNamespace(), a.Object.GetName(), a.Object.GetResourceVersion()}

@@ -10,7 +10,6 @@
 package controller
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,22 +18,18 @@ import (
 	"sync/atomic"
 	"time"
 
-	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/leaderelection"
 	"k8s.io/client-go/tools/leaderelection/resourcelock"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
-	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/cluster/controller/claims"
-	"github.com/remora-storage/remora/cluster/controller/internal/rewrap"
 	"github.com/remora-storage/remora/cluster/controller/internal/settings"
-	"github.com/remora-storage/remora/cluster/controller/internal/workflows"
 	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/cluster/controller/snapshots"
 	"github.com/remora-storage/remora/cluster/internal/budget"
 	"github.com/remora-storage/remora/cluster/internal/volumekey"
 	"github.com/remora-storage/remora/telemetry"
+	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/health"
 )
 
@@ -87,6 +82,7 @@ type controller struct {
 	live    client.Client
 	spans   *telemetry.Recorder
 	metrics metrics
+	workers int                   // how many actions run concurrently
 	quiet   map[attempt]time.Time // time before which each action is not repeated
 
 	keys *volumekey.Service // nil without a key service
@@ -94,6 +90,9 @@ type controller struct {
 	uninstallCheckedAt, attributesMissingAt time.Time
 
 	settings settings.Checker
+
+	classes    decoded[decodedClass]
+	tombstones decoded[volume.Tombstone]
 }
 
 // Run runs the controller until ctx is canceled.
@@ -101,7 +100,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	if err := cfg.check(); err != nil {
 		return err
 	}
-	c := &controller{cfg: cfg, metrics: newMetrics(), quiet: map[attempt]time.Time{}}
+	c := &controller{cfg: cfg, metrics: newMetrics().withRuntime(), workers: workers, quiet: map[attempt]time.Time{}}
 	c.cfg.REST = rest.CopyConfig(cfg.REST)
 	// Disable client-side rate limiting. The number of workers and the API server's priority and
 	// fairness limit the load.
@@ -153,57 +152,13 @@ func (c *controller) session(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	volumes, err := followVolumes(ctx, cached, wake)
+	p, err := c.newPasses(ctx, cached, wake)
 	if err != nil {
-		return fmt.Errorf("watch Volumes (apply the manifests of this version): %w", err)
-	}
-	observer := workflows.New()
-	if err := observePods(ctx, cached, observer); err != nil {
 		return err
 	}
-	var leads atomic.Bool
-	running.Go(func() { end(c.elect(ctx, &leads, end)) })
-	led := make(chan *rules.State)
-	running.Go(func() {
-		end(snapshots.Run(ctx, snapshots.Config{Live: c.live, Cached: cached, REST: c.cfg.REST, Namespace: c.cfg.Namespace,
-			States: led, Record: c.recordEvent, Metrics: c.metrics.snapshots, Spans: c.spans, Logger: c.cfg.Logger,
-			Keys: c.keys, Schedules: c.cfg.Schedules}))
-	})
-	var lastLed atomic.Pointer[rules.State]
-	running.Go(func() {
-		rewrap.Run(ctx, rewrap.Config{Service: c.keys, Live: c.live, Cached: cached, Namespaces: [2]string{c.cfg.Namespace, v1alpha1.KeysNamespace},
-			State: lastLed.Load, Record: c.recordEvent, Metrics: c.metrics.keys, Logger: c.cfg.Logger})
-	})
-	reports := &reports{running: &running, log: c.cfg.Logger, polls: map[health.Contact]*poll{}}
-	decider, workloads := rules.New(c.cfg.Config), map[types.UID]time.Time{}
-	for ctx.Err() == nil {
-		began := time.Now()
-		state, err := c.observe(ctx, cached, volumes, reports, workloads)
-		if err != nil {
-			return cmp.Or(context.Cause(ctx), err)
-		}
-		withClaims, err := c.observeClaims(ctx, cached, state)
-		if err != nil {
-			return cmp.Or(context.Cause(ctx), err)
-		}
-		actions := append(decider.Decide(state), claims.Decide(withClaims)...)
-		c.metrics.observe(state, leads.Load())
-		c.metrics.budgets.state.Store(withClaims)
-		var spans *telemetry.Recorder
-		if leads.Load() {
-			spans = c.spans
-		}
-		observer.Pass(spans, state, actions, decider.LostSince)
-		elapsed := time.Since(began)
-		c.metrics.passes.Observe(elapsed.Seconds())
-		if leads.Load() && reports.asked() {
-			lastLed.Store(state)
-			select {
-			case led <- state:
-			default: // a failover must not wait for snapshots
-			}
-			c.act(ctx, decider, append(actions, c.checkSettings(ctx, cached, withClaims)...))
-		}
+	running.Go(func() { end(c.elect(ctx, &p.leads, end)) })
+	p.reports = &reports{running: &running, log: c.cfg.Logger, polls: map[health.Contact]*poll{}}
+	p.pause = func(ctx context.Context, elapsed time.Duration) {
 		time.Sleep(max(passPause, min(4*elapsed, passEvery)))
 		select {
 		case <-ctx.Done():
@@ -211,7 +166,7 @@ func (c *controller) session(ctx context.Context) error {
 		case <-time.After(passEvery):
 		}
 	}
-	return context.Cause(ctx)
+	return p.run(ctx, snapshots.Connections{})
 }
 
 // elect takes part in leader election until ctx is canceled or the Lease is lost.

@@ -36,7 +36,13 @@ type metrics struct {
 }
 
 // Metrics returns the registry of an idle controller, from which docs/metrics.md is generated.
-func Metrics() *prometheus.Registry { return newMetrics().registry }
+func Metrics() *prometheus.Registry { return newMetrics().withRuntime().registry }
+
+// withRuntime adds the metrics of the Go runtime and of the process.
+func (m metrics) withRuntime() metrics {
+	m.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	return m
+}
 
 func newMetrics() metrics {
 	m := metrics{
@@ -56,8 +62,7 @@ func newMetrics() metrics {
 		silent: prometheus.NewGauge(prometheus.GaugeOpts{Name: "remora_controller_silent_nodes",
 			Help: "Registered nodes whose node plugin does not respond."}),
 	}
-	m.registry.MustRegister(m.actions, m.leader, m.volumes, m.silent, m.passes,
-		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	m.registry.MustRegister(m.actions, m.leader, m.volumes, m.silent, m.passes)
 	m.snapshots, m.keys, m.budgets = snapshots.NewMetrics(m.registry), rewrap.NewMetrics(m.registry), &budgetMetrics{}
 	m.registry.MustRegister(m.budgets)
 	return m

@@ -24,6 +24,7 @@ import (
 	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/health"
+	"github.com/remora-storage/remora/webhook"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
@@ -90,8 +91,8 @@ func byName[P metav1.Object](a, b P) int {
 }
 
 // observe returns the complete State on which the rules decide.
-func (c *controller) observe(ctx context.Context, cached client.Reader, volumes *volumeList, r *reports,
-	workloads map[types.UID]time.Time,
+func (c *controller) observe(ctx context.Context, cached client.Reader, volumes *volumeList, r reporter,
+	workloads map[types.UID]time.Time, classes map[string]decodedClass,
 ) (*rules.State, error) {
 	s, err := readAround(ctx, volumes.all(), cached, c.cfg.Namespace, client.HasLabels{labelRead})
 	if err != nil {
@@ -103,12 +104,16 @@ func (c *controller) observe(ctx context.Context, cached client.Reader, volumes 
 		tombstones corev1.ConfigMapList
 		keys       corev1.SecretList
 	)
-	s.Classes, err = ReadClasses(ctx, cached)
-	if err := cmp.Or(err, cached.List(ctx, &leases), cached.List(ctx, &budgets), cached.List(ctx, &keys),
+	if err := cmp.Or(cached.List(ctx, &leases), cached.List(ctx, &budgets), cached.List(ctx, &keys),
 		cached.List(ctx, &tombstones, client.InNamespace(v1alpha1.KeysNamespace), client.HasLabels{volume.LabelTombstone})); err != nil {
 		return nil, err
 	}
 	s.Tombstones, s.KeptKeys, s.Budgets = sorted(tombstones.Items), map[string]bool{}, map[string]*policyv1.PodDisruptionBudget{}
+	c.parseTombstones(s)
+	s.Classes = make(map[string]v1alpha1.VolumeClassSpec, len(classes))
+	for name, class := range classes {
+		s.Classes[name] = class.policy
+	}
 	for _, key := range keys.Items {
 		s.KeptKeys[strings.TrimPrefix(key.Name, volume.KeySecret(""))] = true
 	}
@@ -136,23 +141,64 @@ func (c *controller) observe(ctx context.Context, cached client.Reader, volumes 
 func ReadClasses(ctx context.Context, from client.Reader) (map[string]v1alpha1.VolumeClassSpec, error) {
 	list, classes := classList(), map[string]v1alpha1.VolumeClassSpec{}
 	err := from.List(ctx, list)
-	for _, item := range list.Items {
-		var class v1alpha1.VolumeClassSpec
-		fields, _ := item.Object["spec"].(map[string]any)
-		err = errors.Join(err, kruntime.DefaultUnstructuredConverter.FromUnstructured(fields, &class.ClusterPolicy))
-		// A value of the wrong type is left out. The webhook refuses the pods of such a class.
-		class.EvictAfter, _ = fields["evictAfter"].(string)
-		sealing, _ := fields["sealing"].(string)
-		class.Sealing = v1alpha1.Sealing(sealing)
-		if size, set := fields["evictAbove"]; set {
-			class.EvictAbove = fmt.Sprint(size)
-		}
-		if keep, set, _ := unstructured.NestedInt64(fields, "snapshots", "keep"); set {
-			class.Snapshots.Keep = new(int(keep))
-		}
-		classes[item.GetName()] = class
+	for i := range list.Items {
+		class, invalid := policyOf(&list.Items[i])
+		classes[list.Items[i].GetName()], err = class, errors.Join(err, invalid)
 	}
 	return classes, err
+}
+
+func policyOf(item *unstructured.Unstructured) (class v1alpha1.VolumeClassSpec, err error) {
+	fields, _ := item.Object["spec"].(map[string]any)
+	err = kruntime.DefaultUnstructuredConverter.FromUnstructured(fields, &class.ClusterPolicy)
+	// A value of the wrong type is left out. The webhook refuses the pods of such a class.
+	class.EvictAfter, _ = fields["evictAfter"].(string)
+	sealing, _ := fields["sealing"].(string)
+	class.Sealing = v1alpha1.Sealing(sealing)
+	if size, set := fields["evictAbove"]; set {
+		class.EvictAbove = fmt.Sprint(size)
+	}
+	if keep, set, _ := unstructured.NestedInt64(fields, "snapshots", "keep"); set {
+		class.Snapshots.Keep = new(int(keep))
+	}
+	return class, err
+}
+
+// decodedClass is a VolumeClass as packages rules and claims use it.
+type decodedClass struct {
+	policy   v1alpha1.VolumeClassSpec
+	settings spec.Class
+	valid    bool // settings can be used
+}
+
+// observeClasses returns all VolumeClasses by name.
+func (c *controller) observeClasses(ctx context.Context, cached client.Reader) (map[string]decodedClass, error) {
+	list, classes := classList(), map[string]decodedClass{}
+	err := cached.List(ctx, list)
+	c.classes.nextPass()
+	for i := range list.Items {
+		item := &list.Items[i]
+		class, invalid := c.classes.get(item, func() (decodedClass, error) {
+			policy, errPolicy := policyOf(item)
+			data, err := item.MarshalJSON()
+			settings, problems := webhook.ParseClass(data)
+			return decodedClass{policy, settings, len(problems) == 0}, errors.Join(errPolicy, err)
+		})
+		classes[item.GetName()], err = class, errors.Join(err, invalid)
+	}
+	return classes, err
+}
+
+// parseTombstones fills in s.Parsed.
+func (c *controller) parseTombstones(s *rules.State) {
+	c.tombstones.nextPass()
+	s.Parsed = make(map[*corev1.ConfigMap]volume.Tombstone, len(s.Tombstones))
+	for _, m := range s.Tombstones {
+		t, err := c.tombstones.get(m, func() (volume.Tombstone, error) { return volume.ParseTombstone(m) })
+		if err == nil { // package rules reports the error
+			s.Parsed[m] = t
+		}
+	}
 }
 
 func classList() *unstructured.UnstructuredList {

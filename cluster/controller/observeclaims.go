@@ -20,17 +20,17 @@ import (
 )
 
 // observeClaims adds the objects that relate to PersistentVolumeClaims to a State.
-func (c *controller) observeClaims(ctx context.Context, from client.Reader, s *rules.State) (*claims.State, error) {
+func (c *controller) observeClaims(ctx context.Context, from client.Reader, s *rules.State, own map[string]decodedClass,
+) (*claims.State, error) {
 	var (
 		all        corev1.PersistentVolumeClaimList
 		pvs        corev1.PersistentVolumeList
 		classes    storagev1.StorageClassList
 		capacities storagev1.CSIStorageCapacityList
 		namespaces corev1.NamespaceList
-		own        = classList()
 	)
 	if err := cmp.Or(from.List(ctx, &all), from.List(ctx, &pvs), from.List(ctx, &classes), from.List(ctx, &capacities),
-		from.List(ctx, &namespaces), from.List(ctx, own)); err != nil {
+		from.List(ctx, &namespaces)); err != nil {
 		return nil, err
 	}
 	cs := &claims.State{State: s, Claims: sorted(all.Items), Capacities: sorted(capacities.Items),
@@ -44,18 +44,12 @@ func (c *controller) observeClaims(ctx context.Context, from client.Reader, s *r
 	if err := c.observeLimits(ctx, from, cs); err != nil {
 		return nil, err
 	}
-	hasDefault := false
-	for _, item := range own.Items {
-		data, err := item.MarshalJSON()
-		if err != nil {
-			return nil, err
-		}
-		hasDefault = hasDefault || item.GetName() == spec.DefaultClass
-		delete(cs.VolumeClasses, item.GetName())
-		if class, problems := webhook.ParseClass(data); len(problems) == 0 {
-			cs.VolumeClasses[item.GetName()] = class
+	for name, class := range own {
+		if delete(cs.VolumeClasses, name); class.valid {
+			cs.VolumeClasses[name] = class.settings
 		}
 	}
+	_, hasDefault := own[spec.DefaultClass]
 	cs.DefaultClass = webhook.UnnamedClass(webhook.Node, &corev1.PodSpec{}, hasDefault)
 	cs.Link()
 	return cs, nil

@@ -15,6 +15,7 @@ import (
 
 	admissionv1 "k8s.io/api/admission/v1"
 	corev1 "k8s.io/api/core/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/webhook/admission"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
@@ -29,6 +30,13 @@ import (
 type updates struct {
 	classes *classes
 	mode    webhook.Mode
+}
+
+// ValidateObject returns the response of the webhook of node mode to a change of a VolumeClass, Volume,
+// claim or schedule. It reads all other objects from live.
+func ValidateObject(ctx context.Context, live client.Reader, req admission.Request) admission.Response {
+	response, _ := updates{&classes{cached: live, live: live}, webhook.Node}.validate(ctx, req)
+	return response
 }
 
 // updateCheck collects the problems and warnings of one update.

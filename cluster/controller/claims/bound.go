@@ -75,7 +75,7 @@ func (p *pass) revive(handle pvc.Handle, c *corev1.PersistentVolumeClaim) {
 		p.write(rules.Delete, o)
 	}
 	for _, m := range p.Tombstones {
-		t, err := volume.ParseTombstone(m) // package rules reports the error
+		t, err := p.Tombstone(m) // package rules reports the error
 		if err != nil || t.Purge || pvc.HandleOf(t.Volume) != handle || p.volumes[handle.Namespace+"/"+handle.Name] != nil ||
 			t.Volume.Labels[pvc.LabelUID] == string(c.UID) { // the Volume was deleted under this claim, on purpose
 			continue

@@ -84,7 +84,7 @@ func (p *pass) reconcileTombstones() {
 	}
 	tombstones := map[*corev1.ConfigMap]volume.Tombstone{}
 	for _, m := range p.Tombstones {
-		if t, err := volume.ParseTombstone(m); err != nil {
+		if t, err := p.Tombstone(m); err != nil {
 			p.do(Notify, m, warning("Unreadable", "cannot parse this tombstone, so no data is deleted for it: %v", err))
 		} else {
 			tombstones[m] = t

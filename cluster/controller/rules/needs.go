@@ -6,7 +6,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/needs"
 	"github.com/remora-storage/remora/webhook/spec"
 )
@@ -22,7 +21,7 @@ func (s *State) Needs() *needs.Set {
 		from.Buckets[name] = class.Bucket.URL
 	}
 	for _, m := range s.Tombstones {
-		if t, err := volume.ParseTombstone(m); err == nil {
+		if t, err := s.Tombstone(m); err == nil {
 			from.Tombstones = append(from.Tombstones, t)
 		}
 	}

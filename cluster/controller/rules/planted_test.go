@@ -17,7 +17,7 @@ func TestPlantedBugs(t *testing.T) {
 	root, err := filepath.Abs("../../..")
 	require.NoError(t, err)
 	for _, bug := range []struct{ name, test, file, old, new string }{
-		{"two servers of one directory", "TestADirectoryHasOneServer", "cluster/node/copies/assign.go", "!ofPods[dir]", "true"},
+		{"two servers of one directory", "TestADirectoryHasOneServer", "cluster/node/internal/replicas/assign.go", "!ofPods[dir]", "true"},
 		{"a force deletion on one failure signal", "TestFailoverNeedsTwoSignals", "cluster/controller/rules/nodes.go",
 			"silent >= min(minSilence, p.LostAfter/2)", "silent >= 0"},
 		{"a guard that can always be evicted", "TestGuardsAreEvictedOneAtATime", "cluster/controller/rules/guards.go", "len(p.Blocking(node)) == 0", "true"},
@@ -28,8 +28,8 @@ func TestPlantedBugs(t *testing.T) {
 			"volume.Behind(o, r.Object)", "o.Status.Generation < r.Object.Status.Generation"},
 		{"a node's CA signs for another node", "TestPeerMayActOnlyForItsOwnNode",
 			"sidecar/internal/clusterview/clusterview.go", "p.Node != m.Node", "false"},
-		{"data deleted by directory name", "TestGarbageIsDeletedByReplicaID", "cluster/node/copies/sweep.go", "!slices.Contains(ids, id)", "ids == nil"},
-		{"data deleted with the object", "TestOnlyATombstoneDeletes", "cluster/node/copies/sweep.go", " && tombstones[i].Purge", ""},
+		{"data deleted by directory name", "TestGarbageIsDeletedByReplicaID", "cluster/node/internal/replicas/sweep.go", "!slices.Contains(ids, id)", "ids == nil"},
+		{"data deleted with the object", "TestOnlyATombstoneDeletes", "cluster/node/internal/replicas/sweep.go", " && tombstones[i].Purge", ""},
 		{"a claim gets a Volume with another ID", "TestAClaimGetsOnlyItsOwnVolume", "cluster/node/pvc.go", " || o.ID() != c.handle.ID", ""},
 		{"a claim gets another namespace's Volume", "TestAClaimGetsOnlyItsOwnVolume", "cluster/node/pvc.go",
 			"pvc.HandleIn(pv, pod.Namespace)", "pvc.ParseHandle(pv.Spec.CSI.VolumeHandle)"},

@@ -38,7 +38,9 @@ type State struct {
 
 	Contacts   []*corev1.ConfigMap
 	Tombstones []*corev1.ConfigMap
-	KeptKeys   map[string]bool // IDs of the volumes whose keys have been backed up
+	// Parsed may hold the decoded form of Tombstones; see Tombstone.
+	Parsed   map[*corev1.ConfigMap]volume.Tombstone
+	KeptKeys map[string]bool // IDs of the volumes whose keys have been backed up
 	// Orphans records whether a Volume's workload is gone. It has entries only for recently checked
 	// Volumes whose reclaim policy is Delete.
 	Orphans map[types.UID]bool
@@ -48,6 +50,14 @@ type State struct {
 	AtPodLimit func(node string) bool
 
 	indexed *index
+}
+
+// Tombstone decodes one of Tombstones. The Volume in the result must not be modified.
+func (s *State) Tombstone(m *corev1.ConfigMap) (volume.Tombstone, error) {
+	if t, parsed := s.Parsed[m]; parsed {
+		return t, nil
+	}
+	return volume.ParseTombstone(m)
 }
 
 // Node is the observed state of one node.

@@ -195,7 +195,7 @@ func (p *pods) checkWorkloads(ctx context.Context, s v1alpha1.SnapshotSpec) erro
 		}
 	}
 	maps.DeleteFunc(incomplete, func(_ string, check bool) bool { return !check })
-	for workload := range incomplete {
+	for _, workload := range slices.Sorted(maps.Keys(incomplete)) {
 		want, template, err := p.readWorkload(ctx, workload)
 		if client.IgnoreNotFound(err) != nil {
 			return notRunning("%w", err)
@@ -238,6 +238,9 @@ func (p *pods) Call(ctx context.Context, name string, r snapshotapi.Request) (sn
 	}
 	if r.Op == snapshotapi.Status { // polling would bury the other spans
 		ctx = trace.ContextWithSpanContext(ctx, trace.SpanContext{})
+	}
+	if p.CallSidecar != nil {
+		return p.CallSidecar(ctx, node, p.namespace, r)
 	}
 	route := r.Route()
 	query.Set("method", route.Method)

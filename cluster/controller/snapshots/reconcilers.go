@@ -90,17 +90,13 @@ func (r *runner) coldData() *colddata.Reconciler {
 func run[K comparable](ctx context.Context, r *runner, name string, size int, do reconcile.TypedFunc[K],
 	sources ...source.TypedSource[K],
 ) error {
+	if r.Schedule != nil {
+		return startSources(ctx, workers.Forward(name, do, r.Schedule), sources)
+	}
 	queue := workqueue.NewTypedRateLimitingQueue(workqueue.NewTypedItemExponentialFailureRateLimiter[K](firstRetry, longestRetry))
 	context.AfterFunc(ctx, queue.ShutDown)
-	for _, s := range sources {
-		if err := s.Start(ctx, queue); err != nil {
-			return err
-		}
-		if watch, ok := s.(source.TypedSyncingSource[K]); ok {
-			if err := watch.WaitForSync(ctx); err != nil {
-				return err
-			}
-		}
+	if err := startSources(ctx, queue, sources); err != nil {
+		return err
 	}
 	workers.Run(ctx, workers.Config[K]{Queue: queue, Workers: size, Reconcile: do, Memory: r.memory,
 		NamespaceOf: func(ctx context.Context, key K) string { return r.tenantOf(ctx, key) },
@@ -111,6 +107,23 @@ func run[K comparable](ctx context.Context, r *runner, name string, size int, do
 				r.Logger.Warn("snapshot task failed, retrying", "task", name, "of", fmt.Sprint(key), "err", message(err))
 			}
 		}})
+	return nil
+}
+
+// startSources makes the sources add their keys to a queue, and waits for the keys of existing objects.
+func startSources[K comparable](ctx context.Context, queue workqueue.TypedRateLimitingInterface[K],
+	sources []source.TypedSource[K],
+) error {
+	for _, s := range sources {
+		if err := s.Start(ctx, queue); err != nil {
+			return err
+		}
+		if watch, ok := s.(source.TypedSyncingSource[K]); ok {
+			if err := watch.WaitForSync(ctx); err != nil {
+				return err
+			}
+		}
+	}
 	return nil
 }
 

@@ -24,9 +24,11 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/cache"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
+	"github.com/remora-storage/remora/cluster/controller/internal/workers"
 	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/cluster/internal/volumekey"
 	"github.com/remora-storage/remora/internal/readbudget"
+	"github.com/remora-storage/remora/internal/snapshotapi"
 	"github.com/remora-storage/remora/telemetry"
 	"github.com/remora-storage/remora/tiering/bucket"
 )
@@ -45,9 +47,20 @@ type Config struct {
 	Logger    *slog.Logger
 	Keys      *volumekey.Service // nil without a key service
 	Schedules ScheduleLimits
+	Connections
+}
+
+// Connections replaces the ways in which the reconcilers reach other processes and get their turns.
+// In a cluster, all fields are nil.
+type Connections struct {
 	// OpenBucket returns a namespace's part of the bucket of a class, given as a volume.BucketRef. Nil
 	// means that requests go through a keeper.
 	OpenBucket func(namespace, class string) *bucket.Bucket
+	// CallSidecar sends a request to the process that serves a volume on a node. Nil means that it goes
+	// through the node plugin.
+	CallSidecar func(ctx context.Context, node, namespace string, r snapshotapi.Request) (snapshotapi.Reply, error)
+	// Schedule receives the tasks that are due. Nil means that pools of workers run them.
+	Schedule workers.Scheduler
 }
 
 // Metrics holds the snapshot metrics. The controller counts events separately.

@@ -57,8 +57,8 @@ func newWorld(t *testing.T) *world {
 	w := &world{t: t, catalog: &catalogue.Client{Bucket: b, Volume: "id"}, now: time.Unix(1e9, 0), events: map[string]string{}}
 	w.runner = &runner{imports: newStateSource(locationsInUse), Config: Config{
 		Live: api, Cached: directCache{Reader: api}, Logger: slog.New(slog.DiscardHandler),
-		OpenBucket: func(_, _ string) *bucket.Bucket { return b },
-		Record:     func(_ context.Context, _ rules.Object, e rules.Event) { w.events[e.Reason] += e.Message }}}
+		Connections: Connections{OpenBucket: func(_, _ string) *bucket.Bucket { return b }},
+		Record:      func(_ context.Context, _ rules.Object, e rules.Event) { w.events[e.Reason] += e.Message }}}
 	class := v1alpha1.VolumeClassSpec{}
 	class.Bucket.URL, class.Snapshots.Keep = "s3://b", new(1)
 	w.state.Store(&rules.State{Classes: map[string]v1alpha1.VolumeClassSpec{shop.class: class}})

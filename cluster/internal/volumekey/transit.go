@@ -41,6 +41,7 @@ var ErrService = errors.New("key service")
 type Service struct {
 	cfg    Config
 	client *bao.Client
+	engine Engine // nil means that requests go to client
 
 	mu    sync.Mutex
 	token string // empty until the first login, and after a request was denied
@@ -78,6 +79,15 @@ func New(cfg Config) (*Service, error) {
 	return &Service{cfg: cfg, client: client}, err
 }
 
+// Engine performs the operation "encrypt" or "decrypt" of a transit key on one value. It must be safe
+// for concurrent use.
+type Engine func(ctx context.Context, operation, value string) (string, error)
+
+// NewInProcess returns a Service for a transit key, given as MOUNT/NAME, that needs no server.
+func NewInProcess(key string, engine Engine) *Service {
+	return &Service{cfg: Config{Key: key}, engine: engine}
+}
+
 func (s *Service) wraps() bool { return s != nil && s.cfg.Key != Unwrapped }
 
 func (s *Service) encrypt(ctx context.Context, plain []byte) (string, error) {
@@ -92,6 +102,9 @@ func (s *Service) decrypt(ctx context.Context, key, wrapped string) ([]byte, err
 
 // transit sends one value to an operation of a transit key, and returns one field of the response.
 func (s *Service) transit(ctx context.Context, key, operation, field, value, result string) (string, error) {
+	if s.engine != nil {
+		return s.engine(ctx, operation, value)
+	}
 	if !mountAndName.MatchString(key) {
 		return "", fmt.Errorf("%w: invalid transit key %q", ErrService, key)
 	}

@@ -55,7 +55,7 @@ func PendingUnpins(s *rules.State) map[client.ObjectKey]bool {
 func PendingPurges(s *rules.State) map[client.ObjectKey]bool {
 	keys := map[client.ObjectKey]bool{}
 	for _, m := range s.Tombstones {
-		t, err := volume.ParseTombstone(m)
+		t, err := s.Tombstone(m)
 		if err == nil && s.AwaitsColdPurge(t) {
 			keys[client.ObjectKeyFromObject(m)] = true
 		}

@@ -23,7 +23,8 @@ import (
 const (
 	prepareEvery = 200 * time.Millisecond // such a poll reads only the cache
 	// A failure is reported again after repeatEvent, or after changedEvent if its message has changed.
-	repeatEvent  = 30 * time.Minute
+	// doctor considers it resolved after 10 minutes without an event.
+	repeatEvent  = 5 * time.Minute
 	changedEvent = 15 * time.Second
 )
 
@@ -62,7 +63,7 @@ func Pending(s *rules.State) map[pvc.Handle]bool {
 		}
 	}
 	for _, m := range s.Tombstones {
-		if t, err := volume.ParseTombstone(m); err == nil && !t.Purge && t.Volume.Status.Source.Kind != "" {
+		if t, err := s.Tombstone(m); err == nil && !t.Purge && t.Volume.Status.Source.Kind != "" {
 			keys[pvc.HandleOf(t.Volume)] = true
 		}
 	}
@@ -78,7 +79,7 @@ func Releasable(s *rules.State) map[pvc.Handle]bool {
 		}
 	}
 	for _, m := range s.Tombstones {
-		if t, err := volume.ParseTombstone(m); err == nil && s.AwaitsSourceRelease(t) {
+		if t, err := s.Tombstone(m); err == nil && s.AwaitsSourceRelease(t) {
 			keys[pvc.HandleOf(t.Volume)] = true
 		}
 	}
@@ -121,11 +122,12 @@ func (r *Volumes) Reconcile(ctx context.Context, h pvc.Handle) (reconcile.Result
 func (r *Volumes) reconcileDeleted(ctx context.Context, h pvc.Handle) (reconcile.Result, error) {
 	s := r.State()
 	for _, m := range s.Tombstones {
-		switch t, err := volume.ParseTombstone(m); {
+		switch t, err := s.Tombstone(m); {
 		case err != nil || pvc.HandleOf(t.Volume) != h:
 		case !t.Purge:
 			return reconcile.Result{RequeueAfter: repinEvery}, r.repin(ctx, t.Volume, needs.Objects{Tombstones: []volume.Tombstone{t}})
 		case s.AwaitsSourceRelease(t):
+			t.Volume = t.Volume.DeepCopy()
 			if err := r.release(ctx, t.Volume); err != nil {
 				return reconcile.Result{}, err
 			}
