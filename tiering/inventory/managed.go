@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"regexp"
+	"slices"
 
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
@@ -47,7 +48,7 @@ func (c *Client) Retire(ctx context.Context, names ...string) error {
 	return nil
 }
 
-// DeleteUnpinned deletes all snapshots of a volume that nothing pins, including unfinished ones. It
+// DeleteUnpinned deletes all snapshots of a copy that nothing pins, including unfinished ones. It
 // does nothing if the volume is not listed.
 func (c *Client) DeleteUnpinned(ctx context.Context, id pack.Volume) error {
 	inv, err := c.Read(ctx)
@@ -58,5 +59,25 @@ func (c *Client) DeleteUnpinned(ctx context.Context, id pack.Volume) error {
 	if err != nil {
 		return err
 	}
+	if err := unpinUnlisted(ctx, source, inv.Group(string(id))); err != nil {
+		return err
+	}
 	return c.deleteMatching(ctx, source, *inv.Volume(id), func(pack.Snapshot) bool { return true })
+}
+
+// unpinUnlisted drops the pins that an interrupted Add has left on a copy. listed is the copy's group,
+// which has the name of its volume, or nil.
+func unpinUnlisted(ctx context.Context, source *catalogue.Client, listed *Group) error {
+	all, err := source.Catalogue(ctx)
+	if err != nil {
+		return err
+	}
+	pin := catalogue.GroupPin + string(source.Volume)
+	for _, s := range all.Snapshots {
+		inGroup := listed != nil && slices.ContainsFunc(listed.Members, func(m Member) bool { return m.Number == s.Number })
+		if !inGroup && slices.ContainsFunc(s.Pins, func(p pack.Pin) bool { return p.ID == pin }) {
+			err = errors.Join(err, source.Unpin(ctx, s.Number, pin))
+		}
+	}
+	return err
 }

@@ -36,7 +36,15 @@ func (r *Volumes) resolve(ctx context.Context, o *v1alpha1.VolumeObject) error {
 		return r.chooseMethod(ctx, o)
 	}
 	h := temporarySnapshot(o)
-	st, err := r.ensureSnapshot(ctx, client.ObjectKey{Namespace: h.Namespace, Name: h.Name}, source.Name)
+	key := client.ObjectKey{Namespace: h.Namespace, Name: h.Name}
+	// The Snapshot is also missing after its release, which the cached Volume may not show yet.
+	if apierrors.IsNotFound(r.Cached.Get(ctx, key, &v1alpha1.Snapshot{})) {
+		var live v1alpha1.VolumeObject
+		if err := r.Live.Get(ctx, client.ObjectKeyFromObject(o), &live); err != nil || live.ResourceVersion != o.ResourceVersion {
+			return client.IgnoreNotFound(err)
+		}
+	}
+	st, err := r.ensureSnapshot(ctx, key, source.Name)
 	if st.Phase == v1alpha1.SnapshotStored {
 		return r.use(ctx, o, h)
 	} else if st.Phase == v1alpha1.SnapshotUploading && st.Message != "" {

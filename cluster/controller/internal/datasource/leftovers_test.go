@@ -1,0 +1,62 @@
+package datasource
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/controller/rules"
+)
+
+func TestACopyWhoseListingWasInterruptedIsDeleted(t *testing.T) {
+	w, ctx := newWorld(t), t.Context()
+	prod := get(w, "", "prod", &corev1.Namespace{})
+	prod.Annotations = map[string]string{v1alpha1.AnnotationCloneTo: "staging"}
+	w.save(prod)
+	o := w.addVolume("staging")
+	r := NewVolumes(w.Config)
+	require.NoError(t, r.resolve(ctx, o.DeepCopy()))
+	// The controller stops after it has pinned the copy, and before it lists the group.
+	in := w.Inventory("staging", "")
+	inv, err := in.Read(ctx)
+	require.NoError(t, err)
+	require.NoError(t, in.Bucket.Delete(ctx, "inventory/staging"))
+	require.NoError(t, in.Register(ctx, inv.Volumes[0], ""))
+
+	require.NoError(t, w.Live.Delete(ctx, o))
+	require.NoError(t, r.deleteCopy(ctx, o))
+	require.Zero(t, w.packs("staging"))
+}
+
+func TestAnOutdatedVolumeRequestsNoSnapshot(t *testing.T) {
+	w := newWorld(t)
+	o := w.addVolume("prod")
+	o.Status.Source = v1alpha1.SourceStatus{Kind: v1alpha1.SourceClaim, Namespace: "prod", Name: "data", Class: "backed"}
+	w.save(o)
+	cached := o.DeepCopy()
+	o.Status.Source = v1alpha1.SourceStatus{}
+	w.save(o)
+
+	require.NoError(t, NewVolumes(w.Config).resolve(t.Context(), cached))
+	require.Empty(t, get(w, "prod", temporarySnapshot(cached).Name, &v1alpha1.Snapshot{}).Name, "nothing would delete it")
+}
+
+// doctor ignores such an event after ten minutes.
+func TestALastingFailureIsReportedAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		events := ""
+		r := NewVolumes(Config{Record: func(_ context.Context, _ rules.Object, e rules.Event) { events += e.Message }})
+		for range 3 {
+			r.warn(t.Context(), &v1alpha1.VolumeObject{}, "ProvisioningFailed", errors.New("in use"))
+			time.Sleep(9 * time.Minute)
+		}
+		require.Equal(t, 3, strings.Count(events, "in use"))
+	})
+}
