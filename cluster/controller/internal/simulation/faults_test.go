@@ -1,0 +1,274 @@
+package simulation
+
+import (
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	snapv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumesnapshot/v1"
+	coordinationv1 "k8s.io/api/coordination/v1"
+	corev1 "k8s.io/api/core/v1"
+	policyv1 "k8s.io/api/policy/v1"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/volume"
+)
+
+// faults holds the time at which each lasting fault ends.
+type faults struct {
+	apiFlaky, bucketFlaky, bucketDown, keyServiceDown time.Time
+
+	backup *backup
+}
+
+// backup is a backup of etcd, and what users could expect when it was taken.
+type backup struct {
+	objects    store
+	expected   map[string]version
+	minVersion int // of the transit key
+}
+
+// strikes decides whether a request fails during a period of flakiness.
+func (w *world) strikes(until time.Time, effect string) bool {
+	if !time.Now().Before(until) || !w.chance(12) {
+		return false
+	}
+	w.count(effect)
+	return true
+}
+
+// begin starts a lasting fault, unless it is in effect already.
+func (w *world) begin(until *time.Time) bool {
+	if time.Now().Before(*until) {
+		return false
+	}
+	*until = time.Now().Add(w.between(5*time.Second, 90*time.Second))
+	return true
+}
+
+func (w *world) disturbAPI() bool    { return w.begin(&w.faults.apiFlaky) }
+func (w *world) disturbBucket() bool { return w.begin(&w.faults.bucketFlaky) }
+func (w *world) stopBucket() bool    { return w.begin(&w.faults.bucketDown) }
+func (w *world) stopKeyService() bool {
+	return w.keyService.enabled && w.begin(&w.faults.keyServiceDown)
+}
+
+func (w *world) crashController() bool {
+	if w.controller == nil {
+		return false
+	}
+	w.restartController(w.between(time.Second, time.Minute))
+	return true
+}
+
+func (w *world) doomController() bool {
+	c := w.controller
+	if c == nil || c.writesLeft > 0 {
+		return false
+	}
+	c.writesLeft = 1 + w.rng.IntN(12)
+	return true
+}
+
+// stallCache makes the controller's cache of one kind fall behind the others.
+func (w *world) stallCache() bool {
+	k := reflect.TypeOf(oneOf[any](w, &v1alpha1.VolumeObject{}, &v1alpha1.VolumeObject{}, &v1alpha1.Snapshot{},
+		&snapv1.VolumeSnapshotContent{}, &corev1.PersistentVolumeClaim{}, &corev1.PersistentVolume{}, &corev1.Pod{},
+		&corev1.ConfigMap{}, &corev1.Secret{}, &corev1.Node{}, &coordinationv1.Lease{}, &policyv1.PodDisruptionBudget{},
+		&v1alpha1.VolumeClass{}))
+	c := w.controller
+	if c == nil || c.cache == nil || c.cache.isStalled(k) {
+		return false
+	}
+	d := w.between(2*time.Second, 45*time.Second)
+	c.cache.stalled[k] = time.Now().Add(d)
+	w.after(d, func() { w.changed = true })
+	w.log("the watch of %v stalls for %v", k, d)
+	return true
+}
+
+// skewClock changes the clock of a node or of the API server, within what docs/replication.md allows.
+func (w *world) skewClock() bool {
+	skew := w.between(-150*time.Second, 150*time.Second)
+	if w.chance(25) {
+		w.api.skew = skew
+	} else {
+		oneOf(w, w.nodes...).skew = skew
+	}
+	return true
+}
+
+func (w *world) crashNode() bool {
+	n := w.pickNode(func(n *node) bool { return n.up })
+	if n == nil {
+		return false
+	}
+	n.powerOff()
+	w.after(w.between(5*time.Second, 5*time.Minute), n.powerOn)
+	return true
+}
+
+// loseNode destroys a node. The administrator later deletes its Node object, and adds another node.
+func (w *world) loseNode() bool {
+	n := w.pickNode(func(n *node) bool { return n.up })
+	if n == nil || !w.eraseDisk(n) {
+		return false
+	}
+	n.destroyed = true
+	w.after(w.between(10*time.Second, 3*time.Minute), func() { w.replaceNode(n) })
+	return true
+}
+
+func (w *world) replaceNode(n *node) {
+	if i := slices.Index(w.nodes, n); i >= 0 {
+		w.log("%s is replaced", n.name)
+		w.nodes, w.changed = slices.Delete(w.nodes, i, i+1), true
+		w.addNode()
+	}
+}
+
+func (w *world) wipeNode() bool {
+	n := w.pickNode(func(n *node) bool { return n.up })
+	if n == nil || !w.eraseDisk(n) {
+		return false
+	}
+	w.after(w.between(5*time.Second, time.Minute), n.powerOn)
+	return true
+}
+
+// eraseDisk stops a node, and destroys its disk. Nothing is promised any more for a volume that cannot
+// survive that. To keep such volumes rare, it usually refuses if there would be one.
+func (w *world) eraseDisk(n *node) bool {
+	w.checkSafety()
+	records := n.records
+	n.records = nil
+	var casualties []string
+	for _, r := range records {
+		if id := r.object.ID(); w.groups[id] != nil && w.checkDurable(r.object) != nil {
+			casualties = append(casualties, id)
+		}
+	}
+	if len(casualties) > 0 && w.chance(80) {
+		n.records = records
+		return false
+	}
+	for _, id := range casualties {
+		w.log("volume %s is beyond recovery", id)
+		w.promises.forfeited[id] = true
+	}
+	n.powerOff()
+	return true
+}
+
+func (w *world) loseCatalog() bool {
+	b := oneOf(w, w.buckets...)
+	if b == nil {
+		return false
+	}
+	id := oneOf(w, b.volumes...)
+	c := b.catalog(id)
+	key, err := w.storedKey(string(id))
+	if c == nil || c.Newest() == nil || err != nil {
+		return false
+	}
+	must(b.objects.Delete(w.ctx, id.Catalogue()))
+	w.log("the catalog of %s is lost", id)
+	w.admin.lost = append(w.admin.lost, catalogOnFile{b, id, strings.TrimPrefix(c.Volume, b.namespace+"/"), key})
+	return true
+}
+
+func (w *world) backUpEtcd() bool {
+	if w.faults.backup != nil && w.chance(70) {
+		return false
+	}
+	w.faults.backup = &backup{maps.Clone(w.api.objects), maps.Clone(w.promises.expected), w.keyService.minVersion}
+	return true
+}
+
+// restoreEtcd follows docs/operations.md: all nodes run while they repair the Volumes. The administrator
+// allows the versions of the transit key that the backup needs.
+func (w *world) restoreEtcd() bool {
+	b := w.faults.backup
+	if b == nil || w.pickNode(func(n *node) bool { return !n.up }) != nil {
+		return false
+	}
+	w.checkSafety()
+	w.forfeitChangesSince(b)
+	w.restartController(w.between(time.Second, 20*time.Second))
+	w.log("etcd goes back to its backup")
+	w.api.objects, w.api.warnings, w.faults.backup = b.objects, nil, nil
+	w.keyService.minVersion, w.admin.rewrapped = min(w.keyService.minVersion, b.minVersion), ""
+	for _, n := range w.nodes {
+		n.syncRecords()
+	}
+	return true
+}
+
+// forfeitChangesSince withdraws the promises that a backup cannot keep: those for data that was deleted
+// since, and for data whose key or class it does not have.
+func (w *world) forfeitChangesSince(b *backup) {
+	p, now := &w.promises, w.api.objects
+	p.restored, p.expected = true, b.expected
+	for s := range each[*corev1.Secret](now) {
+		if id := strings.TrimPrefix(s.Name, volume.KeySecret("")); keySecret(b.objects, id) == nil {
+			p.forfeited[id] = true
+		}
+	}
+	for _, s := range []store{now, b.objects} {
+		for o := range each[*v1alpha1.VolumeObject](s) {
+			was, is := find[*v1alpha1.VolumeObject](b.objects, o.Namespace, o.Name), find[*v1alpha1.VolumeObject](now, o.Namespace, o.Name)
+			if was == nil || is == nil || was.UID != is.UID || deleting(is) || urlOf(b.objects, o.Spec.Class) != urlOf(now, o.Spec.Class) {
+				p.forfeited[o.ID()] = true
+			}
+		}
+		for m, t := range w.eachTombstone(s) {
+			if kept := find[*corev1.ConfigMap](now, m.Namespace, m.Name); kept != b.objects.current(m) {
+				p.forfeited[t.Volume.ID()] = true
+			}
+		}
+	}
+	for c := range each[*snapv1.VolumeSnapshotContent](b.objects) {
+		if is := find[*snapv1.VolumeSnapshotContent](now, "", c.Name); is == nil || deleting(is) ||
+			urlOf(b.objects, handleOf(is).Class) != urlOf(now, handleOf(is).Class) {
+			p.forfeited[c.Name] = true
+		}
+	}
+	for s := range each[*v1alpha1.Snapshot](b.objects) {
+		if now.current(s) == nil {
+			p.discarded[s.Name] = true
+		}
+	}
+}
+
+func urlOf(s store, class string) string {
+	if c := find[*v1alpha1.VolumeClass](s, "", class); c != nil {
+		return c.Spec.Bucket.URL
+	}
+	return ""
+}
+
+// endFaults repairs everything that an administrator can. Skewed clocks stay.
+func (w *world) endFaults() {
+	w.log("THE FAULTS END")
+	w.calm, w.calmSince, w.faults = true, time.Now(), faults{}
+	if c := w.controller; c != nil {
+		if c.writesLeft = 0; c.cache != nil {
+			clear(c.cache.stalled)
+		}
+	}
+	for _, n := range slices.Clone(w.nodes) {
+		if n.evacuating = false; n.destroyed {
+			w.replaceNode(n)
+		} else {
+			n.endDrain()
+		}
+	}
+	for w.repairCatalog() {
+	}
+	for s := range each[*v1alpha1.SnapshotSchedule](w.api.objects) {
+		w.remove(s)
+	}
+	w.startController()
+}

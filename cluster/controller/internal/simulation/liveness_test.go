@@ -1,0 +1,274 @@
+package simulation
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	snapv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumesnapshot/v1"
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/controller"
+	"github.com/remora-storage/remora/cluster/controller/claims"
+	"github.com/remora-storage/remora/cluster/waiting"
+	"github.com/remora-storage/remora/internal/finding"
+	"github.com/remora-storage/remora/tiering/catalogue"
+	"github.com/remora-storage/remora/tiering/inventory"
+	"github.com/remora-storage/remora/tiering/pack"
+	"github.com/remora-storage/remora/volume"
+	"github.com/remora-storage/remora/webhook/spec"
+)
+
+// eventually runs the cluster until all properties hold. Each turn begins with a call of push.
+func (w *world) eventually(timeout time.Duration, push func(), properties ...property) {
+	deadline, pause := time.Now().Add(timeout), time.Second
+	for w.violation == nil {
+		push()
+		w.turn()
+		w.sleep(pause)
+		if pause = min(4*pause, 4*time.Minute); w.changed {
+			pause = 2 * time.Second
+		}
+		w.checkSafety()
+		i := slices.IndexFunc(properties, func(p property) bool { return p.check(w) != nil })
+		if i < 0 {
+			return
+		} else if time.Now().After(deadline) {
+			w.violate(properties[i].name, properties[i].check(w))
+		}
+	}
+}
+
+func (w *world) awaitPods() {
+	w.eventually(20*time.Minute, func() {},
+		property{"every pod starts, or doctor names the cause", (*world).checkPods},
+		property{"a finished restore leaves no pin", (*world).checkRestorePins})
+	for range w.waitingPods() {
+		w.count("outcome: doctor explains a pod")
+	}
+}
+
+// waitingPods returns the pods that do not run, although their claims exist.
+func (w *world) waitingPods() []*corev1.Pod {
+	return where(w.api.objects, func(pod *corev1.Pod) bool {
+		claim := w.claim(pod.Namespace, claimOf(&pod.Spec))
+		return pod.Namespace != system && pod.Status.Phase != corev1.PodRunning && (claimOf(&pod.Spec) == "" || claim != nil && !deleting(claim))
+	})
+}
+
+// checkPods accepts only a finding that requires an action, and only after minutes without faults, so that
+// a cause that has passed cannot excuse a pod.
+func (w *world) checkPods() error {
+	pods := w.waitingPods()
+	if len(pods) == 0 {
+		return nil
+	} else if time.Since(w.calmSince) < 11*time.Minute {
+		return errors.New("pods may still start")
+	}
+	findings := w.diagnose()
+	for _, pod := range pods {
+		i := slices.IndexFunc(findings, func(f finding.Finding) bool { return f.About == "pod "+pod.Namespace+"/"+pod.Name })
+		if i < 0 {
+			return fmt.Errorf("doctor does not mention pod %s", pod.Name)
+		} else if f := findings[i]; f.Level != finding.Stops || f.Fix == "" {
+			return fmt.Errorf("doctor has no cause or no fix for pod %s: %s", pod.Name, f.Text)
+		}
+		w.log("doctor: %s: %s", findings[i].About, findings[i].Text)
+	}
+	return nil
+}
+
+// diagnose runs the part of kubectl remora doctor that explains waits.
+func (w *world) diagnose() []finding.Finding {
+	objects := w.api.objects
+	s, err := controller.Read(w.ctx, reader{objects, true}, system)
+	must(err)
+	for name, n := range s.Nodes {
+		if machine := w.node(name); machine != nil && machine.up {
+			n.Report = machine.report()
+			s.Nodes[name] = n
+		}
+	}
+	o := &waiting.Objects{Unready: where(objects, waiting.MayWait), Warnings: w.api.warnings, Keys: map[string]bool{},
+		State: &claims.State{State: s, OwnNamespace: system, VolumeClasses: spec.BuiltIn(), Namespaces: map[string]*corev1.Namespace{},
+			Claims: slices.Collect(each[*corev1.PersistentVolumeClaim](objects)), PVs: slices.Collect(each[*corev1.PersistentVolume](objects)),
+			StorageClasses: slices.Collect(each[*storagev1.StorageClass](objects))}}
+	s.Classes = map[string]v1alpha1.VolumeClassSpec{}
+	for class := range each[*v1alpha1.VolumeClass](objects) {
+		s.Classes[class.Name] = class.Spec
+		o.VolumeClasses[class.Name], _ = spec.NewClass(class.Name, class.Spec) // the webhook has validated it
+	}
+	for namespace := range each[*corev1.Namespace](objects) {
+		o.Namespaces[namespace.Name] = namespace
+	}
+	for secret := range each[*corev1.Secret](objects) {
+		o.Keys[secret.Name] = true
+	}
+	for m := range w.eachTombstone(objects) {
+		s.Tombstones = append(s.Tombstones, m)
+	}
+	o.Link()
+	return waiting.Diagnose(o)
+}
+
+// eachPin calls visit for the pins that never expire.
+func (w *world) eachPin(visit func(snapshotRef, pack.Pin) error) error {
+	for _, b := range w.buckets {
+		for _, id := range b.volumes {
+			if c := b.catalog(id); c != nil && !w.promises.abandoned[b.url] {
+				for _, s := range c.Snapshots {
+					for _, p := range s.Pins {
+						if !p.Until.Equal(pack.Forever) {
+							continue
+						} else if err := visit(snapshotRef{b, id, s.Number}, p); err != nil {
+							return err
+						}
+					}
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// checkRestorePins checks that a healthy volume pins its source only while one of its replicas reads it.
+func (w *world) checkRestorePins() error {
+	return w.eachPin(func(ref snapshotRef, pin pack.Pin) error {
+		for o := range each[*v1alpha1.VolumeObject](w.api.objects) {
+			reads := func(m v1alpha1.Member) bool { r := w.running(o, m); return r == nil || r.origin != nil || !r.filled }
+			if strings.TrimPrefix(pin.ID, "source/") == o.ID() && o.Status.Phase == v1alpha1.VolumeReady &&
+				w.hasQuorum(o) && !slices.ContainsFunc(o.Status.Members, reads) && !w.promises.restored {
+				return fmt.Errorf("%v still has the pin %s of Volume %s", ref, pin.ID, o.Name)
+			}
+		}
+		return nil
+	})
+}
+
+// leftovers lists what must be gone after the users have deleted everything.
+func leftovers() []property {
+	return []property{
+		{"no object remains", (*world).checkNoObjects},
+		{"no replica remains", (*world).checkNoReplicas},
+		{"no key remains", (*world).checkNoKeys},
+		{"no pin remains", (*world).checkNoPins},
+	}
+}
+
+func (w *world) awaitEmptyCluster() {
+	w.log("EVERYTHING IS DELETED")
+	// Snapshots can be deleted only through a class that has a bucket.
+	for _, class := range w.admin.classes {
+		if old := w.class(class.Name); old == nil || old.Spec.Bucket.URL == "" && w.promises.keepsKeys[class.Name] {
+			next := copyOf(class)
+			if w.setBucket(next, firstBucket); old != nil {
+				next.ObjectMeta = old.ObjectMeta
+			}
+			w.applyClass(old, next)
+		}
+	}
+	w.eventually(catalogue.Lease+30*time.Minute, w.deleteEverything, leftovers()...)
+}
+
+func removeAll[T client.Object](w *world, match func(T) bool) {
+	for o := range each[T](w.api.objects) {
+		if match == nil || match(o) {
+			w.remove(o)
+		}
+	}
+}
+
+// deleteEverything deletes the objects that users have created, and then those that were retained.
+func (w *world) deleteEverything() {
+	removeAll[*appsv1.StatefulSet](w, nil)
+	removeAll[*corev1.PersistentVolumeClaim](w, nil)
+	removeAll[*snapv1.VolumeSnapshot](w, nil)
+	removeAll(w, w.isUnbound)
+	removeAll(w, func(pv *corev1.PersistentVolume) bool {
+		return pv.Status.Phase == corev1.VolumeReleased && pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain
+	})
+	for o := range each[*v1alpha1.VolumeObject](w.api.objects) {
+		if len(w.pvsOf(o)) == 0 && (o.Spec.Claim == "" || w.claim(o.Namespace, o.Spec.Claim) == nil) {
+			w.promises.discarded[o.ID()] = true
+			w.remove(o)
+		}
+	}
+	if exists[*v1alpha1.VolumeObject](w) != nil || exists[*snapv1.VolumeSnapshotContent](w) != nil {
+		return
+	}
+	// No pod has to run any more, so the holds of repairs can end.
+	for _, c := range w.admin.held {
+		for _, t := range w.eachTombstone(w.api.objects) {
+			w.promises.forfeited[t.Volume.ID()] = true
+		}
+		w.repair(c, 0)
+	}
+	w.admin.held = nil
+	for s := range each[*v1alpha1.Snapshot](w.api.objects) {
+		if w.promises.restored && s.Status.EffectiveReason() == v1alpha1.SnapshotDeletionPending {
+			w.remove(s) // its key, or a volume that pins it, may be newer than the backup
+		}
+		// The controller deletes the temporary snapshots of clones by itself.
+		if !strings.HasPrefix(s.Name, inventory.ClonePrefix) && !strings.HasPrefix(s.Name, inventory.CopyPrefix) || w.promises.restored {
+			w.requestDeletion(s)
+		}
+	}
+}
+
+// exists returns an error if there is an object of a kind.
+func exists[T client.Object](w *world) error {
+	for o := range each[T](w.api.objects) {
+		return fmt.Errorf("%s: %s", nameOf(o), w.describe(o))
+	}
+	return nil
+}
+
+func (w *world) checkNoObjects() error {
+	for m := range w.eachTombstone(w.api.objects) {
+		return fmt.Errorf("%s: %s", nameOf(m), w.describe(m))
+	}
+	for pod := range each[*corev1.Pod](w.api.objects) {
+		if pod.Name != controllerPod {
+			return errors.New(nameOf(pod))
+		}
+	}
+	return errors.Join(exists[*v1alpha1.VolumeObject](w), exists[*corev1.PersistentVolumeClaim](w), exists[*corev1.PersistentVolume](w),
+		exists[*snapv1.VolumeSnapshot](w), exists[*snapv1.VolumeSnapshotContent](w), exists[*v1alpha1.Snapshot](w))
+}
+
+func (w *world) checkNoReplicas() error {
+	for _, n := range w.nodes {
+		for _, r := range n.records {
+			if len(r.replicas) > 0 && !(w.promises.restored && w.promises.forfeited[r.object.ID()]) {
+				return fmt.Errorf("%s has a replica of %s", n.name, r.object.Name)
+			}
+		}
+	}
+	return nil
+}
+
+// checkNoKeys allows the keys that docs/operations.md says are kept: those that may encrypt snapshots.
+func (w *world) checkNoKeys() error {
+	p := &w.promises
+	for s := range each[*corev1.Secret](w.api.objects) {
+		id := strings.TrimPrefix(s.Name, volume.KeySecret(""))
+		mayHaveSnapshots := slices.ContainsFunc(p.classesOf[id], func(class string) bool { return p.keepsKeys[class] })
+		if !mayHaveSnapshots && !strings.HasPrefix(id, inventory.CopyPrefix) && !(p.restored && p.forfeited[id]) {
+			return errors.New(nameOf(s))
+		}
+	}
+	return nil
+}
+
+func (w *world) checkNoPins() error {
+	if w.promises.restored {
+		return nil // the cluster has forgotten the objects that would release them
+	}
+	return w.eachPin(func(ref snapshotRef, pin pack.Pin) error { return fmt.Errorf("%v has the pin %s", ref, pin.ID) })
+}

@@ -1,0 +1,72 @@
+//go:build planted
+
+package simulation
+
+import (
+	"path/filepath"
+	"regexp"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/internal/planted"
+)
+
+// TestPlantedBugs removes every defense against one loss at a time, and checks that the simulation reports
+// a violation within 1,000 seeds.
+func TestPlantedBugs(t *testing.T) {
+	root, err := filepath.Abs("../../../..")
+	require.NoError(t, err)
+	const (
+		controller = "cluster/controller/"
+		datasource = controller + "internal/datasource/"
+		simulation = controller + "internal/simulation/"
+	)
+	replace := func(file, old, new string) planted.Edit { return planted.Edit{File: file, Old: old, New: new} }
+	noGuard := replace(controller+"snapshots/bucket.go", "protection.NewGuard(r.Live, at.namespace)", `protection.NewGuard(r.Live, "other")`)
+	for _, bug := range []struct {
+		name, violates string
+		edits          []planted.Edit
+	}{
+		{"a missing pin releases the source of a lazy clone", "can be read", []planted.Edit{noGuard,
+			replace(datasource+"volumes.go", "case releasable(o):", "case releasable(o) || r.lacksPin(ctx, o):"),
+			replace(datasource+"pins.go", "// unpin drops", `func (r *Volumes) lacksPin(ctx context.Context, o *v1alpha1.VolumeObject) bool {
+				if o.Status.Phase != v1alpha1.VolumeReady || o.Status.Source.ID == "" { return false }
+				source := o.Status.Source
+				added, _ := r.Inventory(o.Namespace, o.Spec.Class).EnsurePin(ctx, pack.Volume(source.ID), pack.Number(source.Number), o.ID(), "")
+				return added
+			}
+			// unpin drops`)}},
+		{"the pin of an unmounted claim stays lost", "can be read", []planted.Edit{noGuard,
+			replace(datasource+"pins.go", `o.Status.Source.ID == ""`, "true")}},
+		{"a key is dropped although snapshots need it", "can be read", []planted.Edit{
+			replace("volume/needs/keys.go", `usedBucket || !classExists || url != ""`, `_, _ = usedBucket, classExists; url != ""`),
+			replace("volume/needs/keys.go", `source != ""`, "false"),
+			replace("volume/needs/keys.go", "range o.Status.Volumes", "range o.Status.Volumes[:0]")}},
+		{"retention deletes the snapshot of a content", "every ready VolumeSnapshot can be read", []planted.Edit{noGuard,
+			replace("tiering/inventory/guard.go", "len(g.Members) == 1 && !Managed(g.Name)", "false")}},
+		{"a key without a backup is not rewrapped", "can be read", []planted.Edit{
+			replace(controller+"internal/rewrap/rewrap.go", "need.By.Kind == needs.KindPurged", "need.By.Kind != needs.KindPurged")}},
+		{"an earlier state becomes the newest snapshot", "never holds an earlier state", []planted.Edit{
+			replace("tiering/upload/order.go", "!stored.After(next)", "true")}},
+		{"a clone's size is checked only once", "as large as its content", []planted.Edit{
+			replace(datasource+"replica.go", "r.checkFitOfVolume(o, from)", "error(nil)"),
+			replace(simulation+"kubelet_test.go", "source.Spec.Size > o.Spec.Size", "false")}},
+		{"a pin outlives its node", "pin", []planted.Edit{
+			replace(datasource+"pins.go", "[]string{ownPin(o), o.ID()}", "[]string{ownPin(o)}"),
+			replace(controller+"rules/needs.go", "requestUnpin(o, o.ID())", "")}},
+		{"a class in use can be deleted", "a class that a Volume uses is kept", []planted.Edit{
+			replace("webhook/admission/classinuse.go", "ok && !builtInServes(req.Name, objects)", "ok && objects.Volumes == nil")}},
+		{"a guard can always be evicted", "no drain breaks a quorum", []planted.Edit{
+			replace(controller+"rules/guards.go", "len(p.Blocking(node)) == 0", "true")}},
+		{"a clone starts empty", "no claim gets an empty", []planted.Edit{
+			replace(datasource+"replica.go", `v.AssignedNode == "" && NeverWritten(from)`, `v.AssignedNode == "" && from != nil`)}},
+	} {
+		t.Run(bug.name, func(t *testing.T) {
+			out := planted.Run(t, root, bug.edits, "-ldflags=-w", filepath.Join(root, simulation), "-run", "^TestSimulation$", "-seeds=1000")
+			violation := regexp.MustCompile(`seed \d+: violation of "[^"]*` + bug.violates + `.*`).FindString(out)
+			require.NotEmpty(t, violation, out)
+			t.Log(violation)
+		})
+	}
+}
