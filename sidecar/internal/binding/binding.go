@@ -34,8 +34,8 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// Volume holds the Volume object of one of the pod's volumes, as last read or written through
-// its methods. They are safe for concurrent use.
+// Volume holds the Volume object of one of the pod's volumes, as its methods last read or wrote
+// it. It is safe for concurrent use.
 type Volume struct {
 	cfg Config
 
