@@ -4,7 +4,9 @@ package kube
 
 import (
 	"context"
+	"io"
 	"io/fs"
+	"log"
 	"net"
 	"net/http"
 	"net/http/httputil"
@@ -55,6 +57,7 @@ func newBackup(t *testing.T) *backup {
 	b := &backup{url: "http://" + l.Addr().String() + "/volumes", access: values[0][1], secret: values[1][1],
 		dir: dir, keyFile: filepath.Join(t.TempDir(), "recovery.key")}
 	proxy := httputil.NewSingleHostReverseProxy(behind)
+	proxy.ErrorLog = log.New(io.Discard, "", 0) // clients cancel requests
 	proxy.ModifyResponse = func(r *http.Response) error {
 		if readsPack(r.Request) {
 			b.packBytes.Add(r.ContentLength)

@@ -204,6 +204,8 @@ func TestDiskLost(t *testing.T) {
 		s.waitForWrites(p))
 	_, err := s.remora("accept-loss", "data-db-0", "--accept-data-loss")
 	require.ErrorContains(t, err, "no loss to accept")
+	// The controller rejects accept-loss if the Volume changes meanwhile, as it does when garbage is deleted.
+	s.until("the lost replica to be forgotten", func() bool { return len(s.object("data-db-0").Status.Garbage) == 0 })
 
 	reboot(true, others...)
 	s.until("the doctor's advice", func() bool {

@@ -24,6 +24,21 @@ import (
 	"github.com/remora-storage/remora/volume"
 )
 
+// guardChanged is the one error after which docs/operations.md says to repeat a drain. The API server
+// returns it if the controller withdraws its consent during the eviction of a guard.
+const guardChanged = `Operation cannot be fulfilled on Pod "remora-guard-`
+
+// drainNode runs `kubectl drain` for all pods of a node, and repeats it once after guardChanged.
+func (s *space) drainNode(node string, timeout time.Duration) error {
+	args := []string{"drain", node, "--ignore-daemonsets", "--delete-emptydir-data", "--timeout=" + timeout.String()}
+	_, err := s.try(args...)
+	if err != nil && strings.Contains(err.Error(), guardChanged) {
+		s.t.Log("repeating the drain:", err)
+		_, err = s.try(args...)
+	}
+	return err
+}
+
 // TestDrains drains two nodes concurrently, and checks that one drain waits until the other node is
 // back in service. The application has its own PodDisruptionBudget.
 func TestDrains(t *testing.T) {
@@ -36,7 +51,7 @@ func TestDrains(t *testing.T) {
 	drained := make(chan string, 2)
 	for _, node := range both {
 		go func() {
-			if _, err := s.try("drain", node, "--ignore-daemonsets", "--delete-emptydir-data", "--timeout=240s"); err != nil {
+			if err := s.drainNode(node, 4*time.Minute); err != nil {
 				node = err.Error()
 			}
 			drained <- node

@@ -95,7 +95,7 @@ func (s step) runDrain() {
 	s.u.t.Helper()
 	s.u.until("the drain", func() bool {
 		out, err := s.try()
-		if !strings.Contains(out, `Operation cannot be fulfilled on Pod "remora-guard-`) {
+		if !strings.Contains(out, guardChanged) {
 			require.NoError(s.u.t, err)
 		}
 		return err == nil

@@ -169,7 +169,7 @@ func (s *space) admitAtRate(what string, create func(i int) error) (p50, p99 flo
 	all.Wait()
 	slices.Sort(times)
 	p50, p99 = float64(times[len(times)/2].Microseconds())/1000, float64(times[len(times)*99/100].Microseconds())/1000
-	s.t.Logf("FIGURE admission, pods %s, %.1f per second (target 50), latency of `kubectl create --dry-run=server`: p50 %.1f ms, p99 %.1f ms", what,
+	s.t.Logf("FIGURE admission, pods %s, %.1f per second, latency of `kubectl create --dry-run=server`: p50 %.1f ms, p99 %.1f ms", what,
 		1000/time.Since(began).Seconds(), p50, p99)
 	return p50, p99
 }

@@ -102,7 +102,7 @@ func TestNodePoolIsReplaced(t *testing.T) {
 	s.kubectl(append([]string{"cordon"}, pool...)...)
 	for _, node := range pool {
 		replace(node, func() {
-			s.kubectl("drain", node, "--ignore-daemonsets", "--delete-emptydir-data", "--timeout="+waitTimeout.String())
+			require.NoError(t, s.drainNode(node, *waitTimeout))
 		})
 	}
 	s.until("the last replica to be replaced", func() bool { return !volume.HasMember(new(s.object("data-pg-0").Volume()), "n4") })

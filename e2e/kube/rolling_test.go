@@ -46,7 +46,7 @@ func TestRollingRestart(t *testing.T) {
 		i := max(slices.Index(left, p.Spec.NodeName), 0)
 		node, start := left[i], time.Now()
 		left = slices.Delete(left, i, i+1)
-		s.kubectl("drain", node, "--ignore-daemonsets", "--delete-emptydir-data", "--timeout="+waitTimeout.String())
+		require.NoError(t, s.drainNode(node, *waitTimeout))
 		drained := time.Since(start)
 		s.waitForLoad(load)
 		permitted := s.stopKeeper(node)
