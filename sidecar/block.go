@@ -44,7 +44,7 @@ func (v *volume) openDevice(ctx context.Context) error {
 	case v.binding.Object().FSType != "":
 		err = &block.Error{Reason: block.Damaged, Message: "the Volume is recorded as formatted with " +
 			v.binding.Object().FSType + ", but this replica has no file system; refusing to format it again: " +
-			"keep the Volume, run `remora check` on each replica (docs/check.md), " +
+			"keep the Volume, run `remora check` on each replica (docs/offline-tools.md#check-a-disk), " +
 			"and restore a snapshot under a new name if no replica has the file system"}
 	}
 	if err != nil {

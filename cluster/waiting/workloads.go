@@ -39,7 +39,7 @@ func rejection(e *corev1.Event, system string) *cause {
 			"the sidecar lacks resources that a quota requires: %s", text)
 	}
 	if text := podSecurity.FindString(e.Message); text != "" {
-		return stops("use the node plugin, or allow privileged pods in the namespace (docs/node.md)", "the sidecar %s", text)
+		return stops("use the node plugin, or allow privileged pods in the namespace (docs/privileged.md)", "the sidecar %s", text)
 	}
 	return nil
 }

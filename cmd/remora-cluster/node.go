@@ -35,7 +35,7 @@ The plugin creates the FUSE mounts for the pods of one node, keeps their descrip
 sidecar restarts, and assigns disk directories. Mounts stay in place when the plugin exits.
 
 It requires root, and the host's --kubelet-dir mounted with Bidirectional propagation. See
-docs/node.md for the other requirements.
+docs/install.md#requirements for the other requirements.
 
 The standard OTEL_* variables configure the export of traces and metrics (docs/tracing.md).`,
 		Args: cobra.NoArgs,

@@ -114,7 +114,7 @@ func restoreCommand() *cobra.Command {
 	c := &cobra.Command{Use: "restore VOLUME[@NAME | @N] --to NEW",
 		Short: "Restore a snapshot or a point in time to a new PersistentVolumeClaim",
 		Long: `Create a PersistentVolumeClaim that is restored from a snapshot of a Volume or claim
-(docs/snapshots.md). Without @, or with @latest, the newest state in the bucket is restored.
+(docs/restore-and-clone.md). Without @, or with @latest, the newest state in the bucket is restored.
 
 The data is restored when the first pod mounts the new claim, so keep the snapshot until then. An
 existing claim is never changed.`,

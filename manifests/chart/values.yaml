@@ -4,7 +4,7 @@ image: remora-storage/remora:0.1.0
 # pull secret in their own namespace.
 imagePullSecrets: []
 # The component that mounts volumes: "node" for the node plugin (a DaemonSet), or "privileged" for
-# each pod's sidecar, in namespaces where an administrator allows it (docs/node.md#privileged-mode).
+# each pod's sidecar, in namespaces where an administrator allows it (docs/privileged.md).
 mode: node
 # The source of the webhook's certificate:
 #   self-signed   The webhook generates it.
@@ -38,7 +38,7 @@ backgroundRate: null
 syncLatencyTarget: null
 # Bytes per second below which fair shares slow no tenant, in whole Mi or Gi. If null, it is 16Mi.
 minFairShare: null
-# An OpenBao or Vault server that wraps volume keys (docs/keys.md).
+# An OpenBao or Vault server that wraps volume keys (docs/security.md#key-service).
 keyService:
   address: ""             # such as https://openbao.example:8200
   key: transit/remora     # the transit key, or "none" to unwrap all volume keys
@@ -87,9 +87,9 @@ keeperEnv: []
 keeperProxy: {}
 # Additional flags for the controller (docs/replication.md), such as [--lost-after=40s].
 controllerArgs: []
-# Additional flags for the webhook (docs/node.md#privileged-mode), such as [--kubelet-dir=/var/lib/kubelet].
+# Additional flags for the webhook (docs/privileged.md), such as [--kubelet-dir=/var/lib/kubelet].
 webhookArgs: []
-# VolumeClasses to create, as a map from name to spec (docs/annotations.md). The class "default"
+# VolumeClasses to create, as a map from name to spec (docs/volume-classes.md). The class "default"
 # applies to volumes that do not specify a class. For example:
 #   default: {replicas: 3, defaultSize: 10Gi, maxSize: 100Gi}
 classes: {}

@@ -211,7 +211,7 @@ func (p *checker) nodes(ctx context.Context) {
 	}
 	p.report(level, "nodes", "pods with volumes do not start on "+strings.Join(without, ", ")+": the node plugin is not registered there",
 		"see why: kubectl -n "+p.namespace+" get pods -o wide -l app.kubernetes.io/name=remora-node; "+
-			"tainted nodes need tolerations, and a non-default kubelet directory needs its Kustomize component (docs/node.md)")
+			"tainted nodes need tolerations, and a non-default kubelet directory needs its Kustomize component (docs/install.md#kubernetes-distributions)")
 }
 
 func down(n corev1.Node) bool {
