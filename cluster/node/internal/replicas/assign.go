@@ -105,7 +105,7 @@ func (s *Service) assign() {
 			}
 			continue
 		}
-		if s.findMissing(r.Object, missing) {
+		if s.findMissing(r.Object, missing) || s.podWillJoin(r.Object, pods) {
 			continue
 		}
 		dir, err := s.ensureDisk(&records[i], records, ofPods)
@@ -156,6 +156,21 @@ func (s *Service) dirsOfPods(pods []Pod, records []ledger.Record) map[Dir]bool {
 		}
 	}
 	return dirs
+}
+
+// podWillJoin reports whether the volume has no member on this node, and its pod is about to create
+// one. The pod's directory may hold garbage, such as the witness that the pod displaces. The keeper
+// would therefore choose another directory, which the pod cannot open.
+func (s *Service) podWillJoin(o *v1alpha1.VolumeObject, pods []Pod) bool {
+	st, dir := &o.Status, Dir{o.Namespace, o.Status.AssignedDisk}
+	if st.OwnerNode != s.cfg.Node || st.AssignedNode != s.cfg.Node || s.onFailedDisk(dir.Name) || strands(pods, dir, o.Name) ||
+		slices.ContainsFunc(st.Members, func(m v1alpha1.Member) bool { return m.Node == s.cfg.Node }) {
+		return false
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	_, reserved := s.reserved[dir]
+	return reserved
 }
 
 // strands reports whether a volume's replica is stranded: a pod uses its directory, but no longer

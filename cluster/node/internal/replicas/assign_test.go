@@ -2,6 +2,8 @@ package replicas
 
 import (
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -19,4 +21,26 @@ func TestAnOnlyReplicaIsReportedMissing(t *testing.T) {
 		require.Empty(t, w.kept())
 		require.Equal(t, want, w.s.Health().Replicas["uid-db-0/"+here].State, disk)
 	}
+}
+
+// A pod that arrives on the node of a witness gets the witness's directory. The leader may remove the
+// witness before the sidecar has created its replica there.
+func TestTheKeeperLeavesANewReplicaToThePod(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.pods = []Pod{owner}
+		w.Change(func(v *v1alpha1.Volume) { v.AssignedNode, v.AssignedDisk, v.Members = "n1", "disk-0", v.Members[1:] })
+		require.Empty(t, w.kept(), "the pod cannot open a replica in another directory")
+
+		w.pods = nil
+		time.Sleep(PodGrace)
+		require.Equal(t, []string{"disk-7"}, w.kept())
+	})
+}
+
+func TestTheKeeperReplacesTheLostReplicaOfAPod(t *testing.T) {
+	w := newWorld(t)
+	w.pods = []Pod{owner}
+	w.Change(func(v *v1alpha1.Volume) { v.AssignedNode, v.AssignedDisk = "n1", "disk-0"; v.MarkLost(here) })
+	require.Equal(t, []string{"disk-7"}, w.kept())
 }
