@@ -45,7 +45,7 @@
   reasons:
     ProvisioningFailed: The claim or its StorageClass has an [unsupported setting](persistent-volume-claims.md#settings), or its [dataSource](restore-and-clone.md#restore-or-clone) is unusable. Follow the message.
     PinFailed, PinRestored: The pin on the claim's source cannot be confirmed, or was lost and is back. Follow the message, which may ask for a [repair](offline-tools.md#repair-a-bucket).
-    VolumeResizeFailed: The request exceeds the maximum of the VolumeClass. Lower it, or raise `maxSize`.
+    VolumeResizeFailed: The request exceeds `maxSize` of the VolumeClass, the overcommit ratio or a limit for tenants. Lower it, or raise the limit that the event names.
     VolumeModifyFailed: The [VolumeAttributesClass](tenants.md#io-limits) is missing or invalid.
     Provisioning, ProvisioningSucceeded, Resizing, VolumeModifySuccessful, VolumeResizeSuccessful: Informational.
 
