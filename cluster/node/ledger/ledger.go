@@ -34,13 +34,15 @@ type API interface {
 	UpdateVolume(ctx context.Context, v *v1alpha1.VolumeObject) (*v1alpha1.VolumeObject, error)
 }
 
-// Config configures a Ledger. All fields are required.
+// Config configures a Ledger. All fields but EnsureKey are required.
 type Config struct {
 	Node    string
 	Dir     string
 	API     API
 	Changed func() // called after each change; must not block or call the Ledger
-	Logger  *slog.Logger
+	// EnsureKey stores a volume's key in the API server again, if that has lost it.
+	EnsureKey func(context.Context, v1alpha1.Volume) error
+	Logger    *slog.Logger
 }
 
 // Record is what the node knows about one volume.

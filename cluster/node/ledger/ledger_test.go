@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"math/rand/v2"
@@ -125,4 +126,16 @@ func TestRolledBackVolumeIsRepaired(t *testing.T) {
 	api.Object.Status.AcceptedLosses++
 	require.NoError(t, l.Observe(t.Context(), api.Object))
 	require.Len(t, api.Object.Status.Members, 1, "an accepted loss is not treated as an etcd restore")
+}
+
+func TestAKeyThatIsNewerThanTheBackupIsRestored(t *testing.T) {
+	l, api := granted(t)
+	backup, restored := api.Object, ""
+	l.cfg.EnsureKey = func(_ context.Context, v v1alpha1.Volume) error { restored = v.KeyID; return nil }
+	require.NoError(t, l.Observe(t.Context(), api.Change(func(v *v1alpha1.Volume) { v.KeyID = "key" })))
+	require.Empty(t, restored)
+
+	api.Object = backup
+	require.NoError(t, l.Refresh(t.Context(), "shop", "data-db-0"))
+	require.Equal(t, "key", restored)
 }

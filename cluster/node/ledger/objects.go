@@ -80,6 +80,7 @@ func (l *Ledger) Refresh(ctx context.Context, namespace, name string) error {
 		if known && !volume.Behind(o, before.Object) {
 			return nil // the record was updated concurrently, so the read was merely stale
 		}
+		l.restoreKey(ctx, o, newer)
 		volume.Restore(o, newer, time.Now())
 		if _, err = l.cfg.API.UpdateVolume(ctx, o); err == nil {
 			l.cfg.Logger.Warn("repaired a Volume that had been rolled back, probably by an etcd restore",
@@ -87,6 +88,18 @@ func (l *Ledger) Refresh(ctx context.Context, namespace, name string) error {
 		} else if !errors.Is(err, kube.ErrConflict) {
 			return err
 		}
+	}
+}
+
+// restoreKey restores a key that is newer than the backup of etcd from which o came. A failure must not delay
+// the repair of o, because a Pending volume could be mounted empty.
+func (l *Ledger) restoreKey(ctx context.Context, o, newer *v1alpha1.VolumeObject) {
+	if l.cfg.EnsureKey == nil || o.Status.KeyID != "" || newer.Status.KeyID == "" {
+		return
+	}
+	if err := l.cfg.EnsureKey(ctx, newer.Volume()); err != nil {
+		l.cfg.Logger.Error("cannot restore the key of a Volume that was rolled back; restore its Secret from a backup",
+			"namespace", o.Namespace, "volume", o.Name, "err", err)
 	}
 }
 

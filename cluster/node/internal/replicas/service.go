@@ -165,7 +165,8 @@ func Open(cfg Config) (*Service, error) {
 		reserved: map[Dir]time.Time{}, keepers: map[string]*Handler{}, reports: &reports.Store{}}
 	var err error
 	s.ledger, err = ledger.Open(ledger.Config{
-		Node: cfg.Node, Dir: s.path("volumes"), API: cfg.API, Changed: s.Reassign, Logger: cfg.Logger})
+		Node: cfg.Node, Dir: s.path("volumes"), API: cfg.API, Changed: s.Reassign,
+		EnsureKey: cfg.EnsureKey, Logger: cfg.Logger})
 	if err != nil {
 		return nil, err
 	}
