@@ -39,13 +39,17 @@ func (s *State) Drained(node string) bool { return s.Nodes[node].cordoned() && s
 func (s *State) Blocking(node string) (volumes []*v1alpha1.VolumeObject) {
 	for _, o := range s.index().volumesOn[node] {
 		without := append(s.unwritable(o), node)
+		voters := 0 // more than the volume should have while it shrinks
 		for _, m := range o.Status.Members {
 			if s.Drained(m.Node) {
 				without = append(without, m.Node)
 			}
+			if m.Votes() {
+				voters++
+			}
 		}
 		// A single-replica volume blocks no drain, because the drain would wait forever.
-		if new(o.Volume()).Voters() > 1 && !s.Majority(o, without...) {
+		if max(voters, new(o.Volume()).Voters()) > 1 && !s.Majority(o, without...) {
 			volumes = append(volumes, o)
 		}
 	}

@@ -75,3 +75,14 @@ func TestGuardNames(t *testing.T) {
 	require.Empty(t, validation.IsDNS1123Label(guardName(long+".b")))
 	require.NotEqual(t, guardName(long+".b"), guardName(long+".c"))
 }
+
+func TestAVolumeThatShrinksKeepsItsQuorum(t *testing.T) {
+	w := newWorld(t, 3)
+	o := w.Volumes[0]
+	o.Spec.Replicas, o.Status.Replicas, o.Status.Grouped, o.Status.Nodes = 1, 1, true, []string{"n1"}
+	o.Status.Members[1].Role, o.Status.Members[2].Role = v1alpha1.RoleLeaving, v1alpha1.RoleLeaving
+	w.switchOff("n3")
+	w.Nodes["n2"].Object.Spec.Unschedulable = true
+	require.Contains(t, w.run(5*time.Second), "DrainWaits")
+	require.False(t, w.evict("n2"), "the leaving replicas still vote")
+}
