@@ -10,6 +10,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/internal/datasource"
+	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/group"
 	"github.com/remora-storage/remora/tiering/inventory"
 	"github.com/remora-storage/remora/tiering/pack"
@@ -77,14 +78,30 @@ func (r *runner) storeUnmounted(ctx context.Context, s *v1alpha1.Snapshot) (bool
 	} else if !datasource.NeverWritten(o) {
 		return false, nil
 	}
-	at := location{s.Namespace, o.Spec.Class}
-	if err := r.inventory(at).Add(ctx, g); errors.Is(err, inventory.ErrExists) {
-		return true, r.fail(ctx, s, err)
-	} else if err != nil {
+	// Record the group first. After an interruption the claim may be mounted or gone, and the next attempt
+	// must still find the group's pin.
+	s.Status.Class, s.Status.Message = o.Spec.Class, ""
+	setStatus(&s.Status, g)
+	if err := r.save(ctx, s, v1alpha1.SnapshotPending); err != nil {
 		return false, err
 	}
-	s.Status.Message = ""
-	return true, r.saveImported(ctx, at, s, g)
+	return true, r.addUnmounted(ctx, s)
+}
+
+// addUnmounted adds the group that storeUnmounted has recorded in a Snapshot's status to the inventory.
+func (r *runner) addUnmounted(ctx context.Context, s *v1alpha1.Snapshot) error {
+	g := inventory.Group{Name: s.Name, Time: s.Status.Time.UTC(), Consistency: inventory.Crash}
+	for _, v := range s.Status.Volumes {
+		g.Members = append(g.Members, inventory.Member{Volume: v.Name, ID: pack.Volume(v.ID), Number: pack.Number(v.Number), Time: g.Time})
+	}
+	at := location{s.Namespace, s.Status.Class}
+	switch err := r.inventory(at).Add(ctx, g); {
+	case errors.Is(err, inventory.ErrExists) || errors.Is(err, catalogue.ErrNoSnapshot):
+		return r.fail(ctx, s, err)
+	case err != nil:
+		return err
+	}
+	return r.saveImported(ctx, at, s, g)
 }
 
 // keepServed hands a single replica to the keeper if its pod has ended, so that the upload continues.

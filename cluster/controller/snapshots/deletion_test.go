@@ -1,6 +1,7 @@
 package snapshots
 
 import (
+	"context"
 	"testing"
 	"time"
 
@@ -122,4 +123,43 @@ func TestDeletingAnObjectDeletesNoData(t *testing.T) {
 	require.NoError(t, w.mirror(t.Context(), shop))
 	require.Equal(t, []string{"first"}, w.restorable())
 	require.Equal(t, v1alpha1.SnapshotStored, w.snapshot("first").Status.Phase)
+}
+
+func TestAnInterruptedSnapshotOfAnUnmountedClaimLeavesNoPin(t *testing.T) {
+	w, ctx := newWorld(t), t.Context()
+	w.addSnapshot("first", "")
+	o := pendingRestore("")
+	o.Status.Source = v1alpha1.SourceStatus{Kind: v1alpha1.SourceVolumeSnapshot, ID: "id", Number: 1}
+	w.create(o)
+	w.State().Bound = map[string]*v1alpha1.VolumeObject{"shop/clone": o}
+	w.create(&v1alpha1.Snapshot{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "second"}, Spec: v1alpha1.SnapshotSpec{Claim: "clone"}})
+	// The controller stops after it has pinned the snapshot, and the claim is deleted before it starts again.
+	require.NoError(t, w.catalog.PinForever(ctx, 1, catalogue.GroupPin+"second", "second"))
+	stopped, stop := context.WithCancel(ctx)
+	stop()
+	_, err := w.storeUnmounted(stopped, w.snapshot("second"))
+	require.ErrorIs(t, err, context.Canceled)
+	w.State().Bound = nil
+	require.NoError(t, w.Live.Delete(ctx, o))
+
+	require.NoError(t, w.requestDeletion("second"))
+	require.Equal(t, v1alpha1.SnapshotStored, w.snapshot("second").Status.Phase)
+	require.ErrorIs(t, w.requestDeletion("second"), catalogue.ErrPinned, "the first group still has the data")
+	require.NoError(t, w.requestDeletion("first"))
+	require.False(t, w.stored(1))
+}
+
+func TestAPurgeFinishesTheDeletionsThatColdDataHasDelayed(t *testing.T) {
+	w, ctx := newWorld(t), t.Context()
+	w.addSnapshot("first", "")
+	require.NoError(t, w.catalog.MovePin(ctx, catalogue.Move{Replica: "replica", To: 1}))
+	require.NoError(t, w.inventory(shop).Retire(ctx, "first"))
+	require.True(t, w.stored(1))
+
+	o := lazyRestore("")
+	o.Status.ID = "id"
+	tombstone := volume.Tombstone{Volume: o, Purge: true}.ConfigMap("")
+	w.create(tombstone)
+	require.NoError(t, w.coldData().ReconcilePurge(ctx, client.ObjectKeyFromObject(tombstone)))
+	require.False(t, w.stored(1))
 }

@@ -15,6 +15,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/controller/internal/datasource"
 	"github.com/remora-storage/remora/cluster/controller/internal/protection"
 	"github.com/remora-storage/remora/cluster/controller/internal/workers"
 	"github.com/remora-storage/remora/cluster/controller/rules"
@@ -100,6 +101,8 @@ func (r *runner) advance(ctx context.Context, cached *v1alpha1.Snapshot) (err er
 			r.resume(ctx, o).RunAfter(ctx)))
 	case o.Status.Phase == v1alpha1.SnapshotUploading:
 		return r.store(ctx, o, r.resume(ctx, o))
+	case datasource.IsBeingListed(o):
+		return r.addUnmounted(ctx, o)
 	case deleteRequested(o):
 		return r.fail(ctx, o, errSnapshotDeleted)
 	}

@@ -117,7 +117,10 @@ func (r *Reconciler) ReconcilePurge(ctx context.Context, key client.ObjectKey) (
 	ctx, span := r.startSpan(ctx, "controller.purge", t.Volume)
 	defer func() { telemetry.End(span, err) }()
 	inv, v := r.inventoryOf(t.Volume)
-	if err := inv.Release(ctx, v, t.Volume.Status.RestoredFrom != ""); err != nil {
+	if err = inv.Release(ctx, v, t.Volume.Status.RestoredFrom != ""); err == nil {
+		err = inv.Retire(ctx) // the deletions that the volume's pins have delayed
+	}
+	if err != nil {
 		return fmt.Errorf("delete the cold data of Volume %s/%s: %w", t.Volume.Namespace, t.Volume.Name, err)
 	}
 	t.Volume.Status.Cold = v1alpha1.ColdStatus{}

@@ -131,6 +131,12 @@ func (c *Config) ensureSnapshot(ctx context.Context, key client.ObjectKey, claim
 	return st, err
 }
 
+// IsBeingListed reports whether the Snapshot of an unmounted claim has been chosen, and may have a pin,
+// but is not known to be in the inventory yet.
+func IsBeingListed(o *v1alpha1.Snapshot) bool {
+	return o.Status.Phase == v1alpha1.SnapshotPending && o.Status.Class != ""
+}
+
 // deleteSnapshot deletes a snapshot and its Snapshot object. The class may be empty if the object was
 // never seen to be uploading. The data stays in the bucket while a volume pins it.
 func (c *Config) deleteSnapshot(ctx context.Context, h pvc.SnapshotHandle) error {
@@ -140,7 +146,7 @@ func (c *Config) deleteSnapshot(ctx context.Context, h pvc.SnapshotHandle) error
 	if client.IgnoreNotFound(err) != nil {
 		return err
 	}
-	if phase := o.Status.Phase; phase == v1alpha1.SnapshotTaking || phase == v1alpha1.SnapshotUploading {
+	if phase := o.Status.Phase; phase == v1alpha1.SnapshotTaking || phase == v1alpha1.SnapshotUploading || IsBeingListed(o) {
 		cancel := fmt.Appendf(nil, `{"metadata":{"annotations":{%q:"true"}}}`, v1alpha1.AnnotationDeleteData)
 		return cmp.Or(c.Live.Patch(ctx, o, client.RawPatch(types.MergePatchType, cancel)),
 			fmt.Errorf("waiting for the upload of Snapshot %s to be canceled", h.Name))
