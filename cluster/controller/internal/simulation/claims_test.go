@@ -214,6 +214,9 @@ func (w *world) pvsOf(o *v1alpha1.VolumeObject) []*corev1.PersistentVolume {
 func (w *world) claimExisting() bool {
 	o := pick(w, func(o *v1alpha1.VolumeObject) bool {
 		pvs := w.pvsOf(o)
+		if len(pvs) == 1 && w.claim(o.Namespace, pvs[0].Spec.ClaimRef.Name) != nil {
+			return false
+		}
 		return o.Spec.Claim != "" && !o.AwaitsSource() && (len(pvs) == 0 && volume.IsRevived(o) || len(pvs) == 1 &&
 			pvs[0].Status.Phase == corev1.VolumeReleased && pvs[0].Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain)
 	})
@@ -253,6 +256,7 @@ func (w *world) undelete() bool {
 	o := volume.Revived(t.Volume)
 	o.Spec.Reclaim = v1alpha1.ReclaimRetain
 	w.create(o)
+	w.groupOf(o).changedAt = time.Now() // its nodes have no guards yet
 	delete(w.promises.discarded, o.ID())
 	return true
 }

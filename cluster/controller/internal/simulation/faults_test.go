@@ -146,7 +146,8 @@ func (w *world) eraseDisk(n *node) bool {
 	n.records = nil
 	var casualties []string
 	for _, r := range records {
-		if id := r.object.ID(); w.groups[id] != nil && w.checkDurable(r.object) != nil {
+		unborn := r.object.Status.Phase == v1alpha1.VolumePending && len(r.replicas) > 0
+		if id := r.object.ID(); unborn || w.groups[id] != nil && w.checkDurable(r.object) != nil {
 			casualties = append(casualties, id)
 		}
 	}
@@ -198,24 +199,28 @@ func (w *world) restoreEtcd() bool {
 	w.forfeitChangesSince(b)
 	w.restartController(w.between(time.Second, 20*time.Second))
 	w.log("etcd goes back to its backup")
+	before := w.api.objects
 	w.api.objects, w.api.warnings, w.faults.backup = b.objects, nil, nil
 	w.keyService.minVersion, w.admin.rewrapped = min(w.keyService.minVersion, b.minVersion), ""
 	for _, n := range w.nodes {
 		n.syncRecords()
 	}
+	for s := range each[*corev1.Secret](before) {
+		if id := strings.TrimPrefix(s.Name, volume.KeySecret("")); keySecret(w.api.objects, id) == nil {
+			w.promises.forfeited[id] = true
+		}
+	}
+	for _, g := range w.groups { // the order has no effect
+		g.changedAt = time.Now()
+	}
 	return true
 }
 
 // forfeitChangesSince withdraws the promises that a backup cannot keep: those for data that was deleted
-// since, and for data whose key or class it does not have.
+// since, and for data whose Volume or class it does not have.
 func (w *world) forfeitChangesSince(b *backup) {
 	p, now := &w.promises, w.api.objects
 	p.restored, p.expected = true, b.expected
-	for s := range each[*corev1.Secret](now) {
-		if id := strings.TrimPrefix(s.Name, volume.KeySecret("")); keySecret(b.objects, id) == nil {
-			p.forfeited[id] = true
-		}
-	}
 	for _, s := range []store{now, b.objects} {
 		for o := range each[*v1alpha1.VolumeObject](s) {
 			was, is := find[*v1alpha1.VolumeObject](b.objects, o.Namespace, o.Name), find[*v1alpha1.VolumeObject](now, o.Namespace, o.Name)

@@ -91,7 +91,12 @@ func (n *node) admit(pod *corev1.Pod, o *v1alpha1.VolumeObject) *v1alpha1.Volume
 	case n.mounts[pod.UID] != nil && o.Status.OwnerUID == self.UID:
 		return o
 	case claim != nil && (o.Labels[pvc.LabelUID] != string(claim.UID) || w.class(o.Spec.Class) == nil),
-		o.AwaitsSource(), deleting(o) && n.mounts[pod.UID] == nil:
+		o.AwaitsSource():
+		return nil
+	case deleting(o) && n.mounts[pod.UID] == nil:
+		if claim != nil {
+			n.warn(pod, "FailedMount", fmt.Errorf("volume %q: Volume %s is being deleted", claim.Spec.VolumeName, o.Name))
+		}
 		return nil
 	case o.Spec.ReadOnly:
 		return o

@@ -211,11 +211,8 @@ func (w *world) deleteEverything() {
 	}
 	w.admin.held = nil
 	for s := range each[*v1alpha1.Snapshot](w.api.objects) {
-		if w.promises.restored && s.Status.EffectiveReason() == v1alpha1.SnapshotDeletionPending {
-			w.remove(s) // its key, or a volume that pins it, may be newer than the backup
-		}
 		// The controller deletes the temporary snapshots of clones by itself.
-		if !strings.HasPrefix(s.Name, inventory.ClonePrefix) && !strings.HasPrefix(s.Name, inventory.CopyPrefix) || w.promises.restored {
+		if !strings.HasPrefix(s.Name, inventory.ClonePrefix) && !strings.HasPrefix(s.Name, inventory.CopyPrefix) {
 			w.requestDeletion(s)
 		}
 	}
@@ -229,17 +226,24 @@ func exists[T client.Object](w *world) error {
 	return nil
 }
 
+// checkNoObjects excuses, after a restore of etcd, the objects whose deletion needs the bucket. It can have
+// pins of objects, and snapshots under keys, that are newer than the backup.
 func (w *world) checkNoObjects() error {
-	for m := range w.eachTombstone(w.api.objects) {
-		return fmt.Errorf("%s: %s", nameOf(m), w.describe(m))
+	for m, t := range w.eachTombstone(w.api.objects) {
+		if st := &t.Volume.Status; !w.promises.restored || !t.Purge || st.Source.Kind == "" && !st.Cold.Bound() {
+			return fmt.Errorf("%s: %s", nameOf(m), w.describe(m))
+		}
 	}
 	for pod := range each[*corev1.Pod](w.api.objects) {
 		if pod.Name != controllerPod {
 			return errors.New(nameOf(pod))
 		}
 	}
-	return errors.Join(exists[*v1alpha1.VolumeObject](w), exists[*corev1.PersistentVolumeClaim](w), exists[*corev1.PersistentVolume](w),
-		exists[*snapv1.VolumeSnapshot](w), exists[*snapv1.VolumeSnapshotContent](w), exists[*v1alpha1.Snapshot](w))
+	err := errors.Join(exists[*v1alpha1.VolumeObject](w), exists[*corev1.PersistentVolumeClaim](w), exists[*corev1.PersistentVolume](w))
+	if w.promises.restored {
+		return err
+	}
+	return errors.Join(err, exists[*snapv1.VolumeSnapshot](w), exists[*snapv1.VolumeSnapshotContent](w), exists[*v1alpha1.Snapshot](w))
 }
 
 func (w *world) checkNoReplicas() error {
@@ -266,9 +270,20 @@ func (w *world) checkNoKeys() error {
 	return nil
 }
 
+// checkNoPins allows the pin of a group that the next deletion in its namespace removes, and of one whose
+// failed cleanup has been reported.
 func (w *world) checkNoPins() error {
 	if w.promises.restored {
 		return nil // the cluster has forgotten the objects that would release them
 	}
-	return w.eachPin(func(ref snapshotRef, pin pack.Pin) error { return fmt.Errorf("%v has the pin %s", ref, pin.ID) })
+	return w.eachPin(func(ref snapshotRef, pin pack.Pin) error {
+		name, ofGroup := strings.CutPrefix(pin.ID, catalogue.GroupPin)
+		reported := func(e *corev1.Event) bool {
+			return e.InvolvedObject.Name == name && strings.HasPrefix(e.Message, "cleanup failed")
+		}
+		if g := ref.in.inventory().Group(name); ofGroup && (g != nil && g.Deleting || slices.ContainsFunc(w.api.warnings, reported)) {
+			return nil
+		}
+		return fmt.Errorf("%v has the pin %s", ref, pin.ID)
+	})
 }

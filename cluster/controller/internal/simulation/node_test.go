@@ -128,6 +128,7 @@ func (n *node) turn() {
 			n.runSidecar(r)
 		}
 	}
+	n.records = slices.DeleteFunc(n.records, func(r *record) bool { return !metav1.HasLabel(r.object.ObjectMeta, n.label) })
 }
 
 func (w *world) volumeOfRecord(r *record) *v1alpha1.VolumeObject {
@@ -146,6 +147,9 @@ func (n *node) syncRecords() {
 		}
 		if volume.Behind(o, r.object) {
 			n.w.count("effect: a node repairs a Volume")
+			if o.Status.KeyID == "" {
+				n.ensureKey(r)
+			}
 			o = edit(n.w, o, func(o *v1alpha1.VolumeObject) { volume.Restore(o, r.object, n.now()) })
 		}
 		r.object, r.deleted = o, false
@@ -181,19 +185,26 @@ func (n *node) resolveGone(r *record) (purge bool) {
 			return t.Purge
 		}
 	}
-	if r.deleted || w.api.objects.current(r.object) != nil {
+	if r.deleted || w.api.objects.current(r.object) != nil || !n.ensureKey(r) {
 		return false
-	}
-	if r.object.Status.KeyID != "" && keySecret(w.api.objects, r.object.ID()) == nil {
-		if r.key == nil || w.checkKeyService() != nil {
-			return false
-		}
-		w.storeKey(r.object, r.key)
 	}
 	w.count("effect: a node recreates a Volume")
 	r.object = volume.Revived(r.object)
 	w.create(r.object)
 	return false
+}
+
+// ensureKey restores a volume's key from memory, and reports whether the API server then has it.
+func (n *node) ensureKey(r *record) bool {
+	if r.object.Status.KeyID == "" || keySecret(n.w.api.objects, r.object.ID()) != nil {
+		return true
+	}
+	if r.key == nil || n.w.checkKeyService() != nil {
+		return false
+	}
+	n.w.count("effect: a node restores a key")
+	n.w.storeKey(r.object, r.key)
+	return true
 }
 
 // modify applies a transition to a volume.
