@@ -92,6 +92,10 @@ func (c *claimCheck) keepClaim() string {
 // refuse reports a field of the claim. A claim that exists is immutable and may hold data, so the
 // advice is to stop naming it, never to recreate it.
 func (c *claimCheck) refuse(field, value, what, allowed, edit string) {
+	if slices.Contains(c.devClaims, c.volume.Name) { // the user wrote no annotation
+		c.report(false, c.path+"."+field, value, what, allowed, edit+"; or use a cluster instead of dev mode")
+		return
+	}
 	if !c.template {
 		edit = spec.DropClaim(c.volume.Name)
 	}

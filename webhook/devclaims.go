@@ -90,6 +90,7 @@ func (w *work) annotateClaims() {
 			continue
 		}
 		listed = append(listed, c.volume)
+		w.devClaims = append(w.devClaims, c.volume)
 		annotations[spec.KeyVolumes] = strings.Join(listed, ",")
 		target := mappingAt(mappingAt(pod, "metadata"), "annotations")
 		for _, key := range slices.Sorted(maps.Keys(annotations)) {

@@ -64,6 +64,7 @@ func TestDevModeRejectsClaims(t *testing.T) {
 		{"replicas: 1", "replicas: 2", "is shared with other pods of this workload"},
 		{"{name: tmp, ephemeral: {", "{name: tmp, persistentVolumeClaim: {claimName: web}, x: {", "is shared with StatefulSet"},
 		{"fs: xfs", "fss: xfs", "is an unknown parameter"},
+		{"storageClassName: disks", "storageClassName: disks, dataSource: {kind: PersistentVolumeClaim, name: a}", "use a cluster"},
 		{"storage: 2Gi", "storage: 7Ei", "spec.resources.requests.storage"},
 	} {
 		_, err := Inject([]File{{"in", []byte(strings.Replace(claimsInput, c.old, c.with, 1))}}, Options{Mode: Dev})

@@ -22,6 +22,8 @@ type work struct {
 	problems []spec.Problem
 	notes    []spec.Problem
 	changed  bool
+	// devClaims lists the pod volumes whose annotations dev mode has derived from a claim.
+	devClaims []string
 }
 
 // run parses, checks and patches the object, as outlined in the package comment.

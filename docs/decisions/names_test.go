@@ -12,7 +12,7 @@ import (
 )
 
 // TestFileNamesMatchTitles checks that "# 0042: Only the owner's replica freezes" is in the file
-// 0042-only-the-owners-replica-freezes.md, and that no number is used twice.
+// 0042-one-replica-freezes-for-a-snapshot.md, and that no number is used twice.
 func TestFileNamesMatchTitles(t *testing.T) {
 	files, err := filepath.Glob("*.md")
 	require.NoError(t, err)

@@ -31,7 +31,7 @@
     SettingNotApplied: A setting is [not in effect](volume-classes.md#settings-that-are-not-in-effect). The message gives the cause and the fix.
     VolumeAborted, VolumeMountedAnew: See [I/O errors](#applications-get-io-errors).
     VolumeReadOnly: The claim is [ReadOnlyMany](persistent-volume-claims.md#readers-on-any-node), so writes fail. Mount it with `readOnly`.
-    VolumeBusy: Another pod uses the volume, and this pod [cannot share it](persistent-volume-claims.md#share-a-claim). Wait, or delete that pod. If the waiting pod is on another node and has a controller, delete the waiting pod instead.
+    VolumeBusy: Like a Multi-Attach error of other drivers. Another pod uses the volume, and this pod [cannot share it](persistent-volume-claims.md#share-a-claim). Wait, or delete that pod. If the waiting pod is on another node and has a controller, delete the waiting pod instead.
     FSGroupNotApplied: Another pod was using the claim when this pod started, so the files keep their group. Stop all pods of the claim, and start this one first.
     VolumeClassDiffers: The class annotation differs from the Volume's `spec.class`. Patch the Volume.
     VolumeElsewhere: The only replica is on another node. When that node is available, delete the pod.
@@ -54,7 +54,7 @@
     CannotResize: The replica count cannot change. Follow the message.
     CloneFailed: A keeper cannot copy the replica of a [clone's](restore-and-clone.md#restore-or-clone) source, and retries. The message gives the cause.
     ColdBucketChanged, EvictionBlocked: See [cold data](#cold-data-is-unreadable).
-    ColdDataRecalled, EvictionDisabled, EvictionEnabled: The volume follows a change of its class's [eviction limits](cold-data.md).
+    ColdDataRecalled, EvictionDisabled, EvictionEnabled: The volume follows a change of its class's [eviction limits](cold-data.md). A clone gets `ColdDataRecalled` once it no longer needs its source.
     CopyExchanged, Evacuating, Resized: Replicas are being moved, added or removed.
     CopyLost: A replica vanished from its disk, or its disk failed, and is being rebuilt.
     Degraded: A replica is not in sync. Run `kubectl remora doctor`.
