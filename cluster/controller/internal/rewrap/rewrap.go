@@ -67,7 +67,9 @@ const (
 type rewrapper struct {
 	Config
 	current map[string]volumekey.Version // by the name of the Secrets
-	outcome rules.Event                  // of the last round
+	// confirmed is the version for which a round has succeeded without relying on a cache, if any.
+	confirmed *volumekey.Version
+	outcome   rules.Event // of the last round
 }
 
 // Run checks the key service and rewraps outdated keys periodically, until ctx is canceled.
@@ -122,13 +124,15 @@ func (r *rewrapper) round(ctx context.Context, s *rules.State) rules.Event {
 		return failure("KeyServiceUnusable", err)
 	}
 	r.Metrics.up.WithLabelValues().Set(1)
-	var backups corev1.SecretList
-	if err := r.Cached.List(ctx, &backups, client.InNamespace(r.Namespaces[1])); err != nil {
-		return failure("RewrapFailed", err)
-	}
 	failed, outdated, current := unreadyPlugin(s), 0, map[string]volumekey.Version{}
 	blocked := failed != nil && latest != ""
-	names, err := r.backUpNeeded(ctx, s, backups.Items)
+	// An administrator retires the older versions after the first success, and a cache may lack a new key.
+	reader, needed, unconfirmed := r.Cached, s.Needs().Keys, error(nil)
+	if r.confirmed == nil || *r.confirmed != latest {
+		objects, err := needs.Read(ctx, r.Live, "")
+		reader, needed, unconfirmed = r.Live, append(needed, needs.Derive(objects).Keys...), err
+	}
+	names, err := r.backUpNeeded(ctx, needed, reader)
 	if err != nil {
 		return failure("RewrapFailed", err)
 	}
@@ -147,7 +151,12 @@ func (r *rewrapper) round(ctx context.Context, s *rules.State) rules.Event {
 	r.current = current
 	r.Metrics.keys.WithLabelValues("current").Set(float64(len(current)))
 	r.Metrics.keys.WithLabelValues("outdated").Set(float64(outdated))
+	if outdated == 0 && unconfirmed == nil {
+		r.confirmed = &latest
+	}
 	switch {
+	case unconfirmed != nil:
+		return failure("RewrapFailed", fmt.Errorf("cannot confirm that all keys were found, retrying: %w", unconfirmed))
 	case outdated > 0:
 		return failure("RewrapFailed", fmt.Errorf("%d volume keys are outdated, retrying: %w", outdated, failed))
 	case latest == "":
@@ -158,14 +167,18 @@ func (r *rewrapper) round(ctx context.Context, s *rules.State) rules.Event {
 
 // backUpNeeded backs up the keys that are needed and have no backup yet, such as that of a restore in
 // progress. It returns the names of all backups.
-func (r *rewrapper) backUpNeeded(ctx context.Context, s *rules.State, backups []corev1.Secret) ([]string, error) {
+func (r *rewrapper) backUpNeeded(ctx context.Context, needed []needs.Key, from client.Reader) ([]string, error) {
+	var backups corev1.SecretList
+	if err := from.List(ctx, &backups, client.InNamespace(r.Namespaces[1])); err != nil {
+		return nil, err
+	}
 	exists := map[string]bool{}
-	for i := range backups {
-		if name := backups[i].Name; strings.HasPrefix(name, volume.KeySecret("")) {
+	for i := range backups.Items {
+		if name := backups.Items[i].Name; strings.HasPrefix(name, volume.KeySecret("")) {
 			exists[name] = true
 		}
 	}
-	for _, need := range s.Needs().Keys {
+	for _, need := range needed {
 		name := volume.KeySecret(need.ID)
 		if exists[name] || need.By.Kind == needs.KindPurged { // the key of a purged volume may be being deleted
 			continue
@@ -219,6 +232,10 @@ func (r *rewrapper) rewrap(ctx context.Context, name string, latest volumekey.Ve
 	}
 	next, err := r.rewrapped(ctx, &secrets)
 	for i := 0; err == nil && i < len(secrets); i++ {
+		// A missing Secret may belong to a key that is being deleted. It is needed only to replace the other.
+		if secrets[i].Name == "" && !immutable(&secrets[1]) {
+			continue
+		}
 		next := next.DeepCopy()
 		next.Namespace = r.Namespaces[i]
 		err = r.replace(ctx, &secrets[i], next)
@@ -253,9 +270,11 @@ func (r *rewrapper) rewrapped(ctx context.Context, secrets *[2]corev1.Secret) (*
 	return next, r.Service.Write(ctx, next, key)
 }
 
+func immutable(s *corev1.Secret) bool { return s.Immutable != nil && *s.Immutable }
+
 // replace stores next in place of old, which is empty if it does not exist.
 func (r *rewrapper) replace(ctx context.Context, old, next *corev1.Secret) error {
-	if old.Name != "" && (old.Immutable == nil || !*old.Immutable) {
+	if old.Name != "" && !immutable(old) {
 		next.ResourceVersion = old.ResourceVersion
 		return r.Live.Update(ctx, next)
 	}

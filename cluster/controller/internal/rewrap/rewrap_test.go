@@ -6,10 +6,14 @@ import (
 	"log/slog"
 	"testing"
 
+	snapv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumesnapshot/v1"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/serializer"
+	clienttesting "k8s.io/client-go/testing"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
 	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
@@ -40,7 +44,11 @@ func newWorld(t *testing.T) *world {
 		}
 		return do()
 	}
-	objects := fake.NewClientBuilder().WithInterceptorFuncs(interceptor.Funcs{
+	kinds := runtime.NewScheme()
+	require.NoError(t, errors.Join(corev1.AddToScheme(kinds), v1alpha1.AddToScheme(kinds), snapv1.AddToScheme(kinds)))
+	// The default tracker cannot compute the managed fields of unsigned integers.
+	tracker := clienttesting.NewObjectTracker(kinds, serializer.NewCodecFactory(kinds).UniversalDecoder())
+	objects := fake.NewClientBuilder().WithScheme(kinds).WithObjectTracker(tracker).WithInterceptorFuncs(interceptor.Funcs{
 		Create: func(ctx context.Context, c client.WithWatch, o client.Object, opts ...client.CreateOption) error {
 			return write(func() error { return c.Create(ctx, o, opts...) })
 		},
@@ -127,6 +135,30 @@ func TestTheKeyOfARestoreInProgressIsRewrapped(t *testing.T) {
 	require.Equal(t, "KeysRewrapped", w.reason())
 	w.server.Change(func(s *transittest.State) { s.MinVersion = 2 })
 	require.Len(t, w.stored(), 4)
+}
+
+func TestAKeyThatTheCacheLacksIsRewrapped(t *testing.T) {
+	w := newWorld(t)
+	require.Equal(t, "KeysRewrapped", w.reason())
+	require.NoError(t, w.Live.Create(t.Context(), &v1alpha1.VolumeObject{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "new"},
+		Status: v1alpha1.VolumeObjectStatus{ID: "2", KeyID: "key"}}))
+	s := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: "system", Name: "volume-2"}}
+	require.NoError(t, w.Service.Write(t.Context(), s, []byte(key)))
+	require.NoError(t, w.Live.Create(t.Context(), s))
+
+	w.server.Change(func(s *transittest.State) { s.Version = 2 })
+	require.Equal(t, "KeysRewrapped", w.reason())
+	w.server.Change(func(s *transittest.State) { s.MinVersion = 2 })
+	require.Len(t, w.stored(), 4)
+}
+
+func TestAKeyThatIsBeingDeletedIsNotRecreated(t *testing.T) {
+	w := newWorld(t)
+	require.Equal(t, "KeysRewrapped", w.reason())
+	require.NoError(t, w.Live.Delete(t.Context(), &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: "system", Name: "volume-1"}}))
+	w.server.Change(func(s *transittest.State) { s.Version = 2 })
+	require.Equal(t, "KeysRewrapped", w.reason())
+	require.Equal(t, []volumekey.Version{"transit/remora vault:v2"}, w.stored())
 }
 
 func TestSecretsThatDifferAreKept(t *testing.T) {
