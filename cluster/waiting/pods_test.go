@@ -10,6 +10,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/volume/health"
+	"github.com/remora-storage/remora/volume/report"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
@@ -151,6 +153,18 @@ func TestPodsOnNodes(t *testing.T) {
 			_, o := admitted(w)
 			o.Status.Phase, w.Nodes["n3"].Report.Keeper = v1alpha1.VolumeBootstrapping, false
 		}, db+".*waits for a replica on node n3"),
+		when("new volume with a missing replica", func(w *world) {
+			_, o := admitted(w)
+			o.Status.Phase = v1alpha1.VolumeBootstrapping
+			w.Nodes["n3"].Report.Replicas[health.ReplicaKey(o.ID(), o.Status.Members[2].Replica)] =
+				health.Replica{Hosted: report.Hosted{State: report.Missing}}
+		}, db+"the new Volume data-db: the replica on n3 is missing"),
+		when("guest of an owner that fails", func(w *world) {
+			_, o := w.boundClaim()
+			o.Status.Guests = []v1alpha1.Guest{{Pod: "web", UID: "web"}}
+			w.warn(w.claimPod("old", "www"), health.ReasonRestoreFailed, "no such snapshot")
+			w.claimPod("web", "www")
+		}, "stops pod shop/old: .*no such snapshot", "stops pod shop/web: .*pod old must mount the shared claim www first, but: no such snapshot"),
 		when("restoring", func(w *world) {
 			p, o := admitted(w)
 			sidecar(p, starting())

@@ -137,12 +137,23 @@ func (d *diagnosis) unopenedVolumes(pod *corev1.Pod) *cause {
 		return c
 	}
 	for _, o := range volumes {
-		c := cmp.Or(d.failedReplica(pod, o), d.noQuorum(o, pod.Spec.NodeName), d.notBootstrapped(pod, o), d.restoring(pod, o))
+		c := cmp.Or(d.failedReplica(pod, o), d.noQuorum(o, pod.Spec.NodeName), d.notBootstrapped(pod, o),
+			d.failingOwner(pod, o), d.restoring(pod, o))
 		if c != nil {
 			return c
 		}
 	}
 	return nil
+}
+
+// failingOwner explains a guest that waits for the owner of a shared claim to mount it.
+func (d *diagnosis) failingOwner(pod *corev1.Pod, o *v1alpha1.VolumeObject) *cause {
+	owner := d.pods[types.UID(o.Status.OwnerUID)]
+	if owner == nil || !rules.IsGuest(o, pod) || owner.Status.Phase == corev1.PodRunning {
+		return nil
+	}
+	return cmp.Or(d.sidecarEvent(owner), d.sidecarFailure(owner), d.notBootstrapped(owner, o)).
+		prefixed("pod %s must mount the shared claim %s first, but: ", owner.Name, o.Spec.Claim)
 }
 
 func (d *diagnosis) missingKey(o *v1alpha1.VolumeObject) *cause {
@@ -211,6 +222,11 @@ func (d *diagnosis) notBootstrapped(pod *corev1.Pod, o *v1alpha1.VolumeObject) *
 			return stops(fmt.Sprintf("see why: kubectl -n %s get pods -o wide --field-selector spec.nodeName=%s",
 				d.OwnNamespace, node),
 				"the new Volume %s waits for a replica on node %s, whose keeper or node plugin does not respond", o.Name, node)
+		}
+	}
+	for _, found := range d.Diagnoses(o) {
+		if found.Cause == rules.CauseDiskMissing {
+			return stops(found.Fix, "the new Volume %s: %v", o.Name, found)
 		}
 	}
 	return fromEvent(d.newest(o, nodeEventLifetime, oneOf("ReplicaFailed"))).prefixed("the new Volume %s: ", o.Name)
