@@ -77,7 +77,10 @@ func (c *Client) storeKey(ctx context.Context, v Volume, recoveryKey string) (id
 	return public.ID(), err
 }
 
-// noKeyError wraps an error from Client.Key.
+// ErrKeyLookup marks an error of Client.Key that leaves open whether the key exists.
+var ErrKeyLookup = errors.New("cannot read the volume's key")
+
+// noKeyError wraps any other error from Client.Key.
 type noKeyError struct{ error }
 
 func (e noKeyError) Unwrap() error { return e.error }
@@ -98,7 +101,9 @@ func (c *Client) Open(ctx context.Context, v Volume) (*catalogue.Client, error) 
 		}
 	}
 	key, err := c.Key(ctx, v, wrapped)
-	if err != nil {
+	if errors.Is(err, ErrKeyLookup) {
+		return nil, err
+	} else if err != nil {
 		return nil, noKeyError{err}
 	}
 	source.Keys, err = seal.New(key, c.Tenant)

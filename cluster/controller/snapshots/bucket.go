@@ -3,6 +3,7 @@ package snapshots
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/url"
 
 	corev1 "k8s.io/api/core/v1"
@@ -12,6 +13,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/internal/protection"
 	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/cluster/internal/volumekey"
 	"github.com/remora-storage/remora/internal/identity"
 	"github.com/remora-storage/remora/internal/recoverykey"
 	"github.com/remora-storage/remora/tiering/bucket"
@@ -62,9 +64,13 @@ func (r *runner) key(ctx context.Context, tenant, id string, wrapped [][]byte) (
 		var s corev1.Secret
 		err := r.Live.Get(ctx, client.ObjectKey{Namespace: namespace, Name: volume.KeySecret(id)}, &s)
 		if client.IgnoreNotFound(err) != nil {
-			return nil, err
+			return nil, fmt.Errorf("%w: %w", inventory.ErrKeyLookup, err)
 		} else if s.Labels[volume.LabelKeyNamespace] == tenant {
-			return r.Keys.Read(ctx, &s)
+			key, err := r.Keys.Read(ctx, &s)
+			if errors.Is(err, volumekey.ErrService) {
+				err = fmt.Errorf("%w: %w", inventory.ErrKeyLookup, err)
+			}
+			return key, err
 		}
 	}
 	var s corev1.Secret
@@ -94,14 +100,22 @@ const maxImported = 1000
 // mirror creates a Snapshot object for each snapshot group in the bucket, and deletes the objects
 // whose group no longer exists.
 func (r *runner) mirror(ctx context.Context, at location) error {
+	imported, err := r.mirrorOnce(ctx, at)
+	if imported && err == nil { // a group may have been deleted before its object existed
+		_, err = r.mirrorOnce(ctx, at)
+	}
+	return err
+}
+
+func (r *runner) mirrorOnce(ctx context.Context, at location) (imported bool, _ error) {
 	// List the objects first, so that every Stored object is in the inventory that is read next.
 	var objects v1alpha1.List[v1alpha1.Snapshot]
 	if err := r.Live.List(ctx, &objects, client.InNamespace(at.namespace)); err != nil {
-		return err
+		return false, err
 	}
 	inv, err := r.inventory(at).Read(ctx)
 	if err != nil {
-		return err
+		return false, err
 	}
 	have := map[string]bool{}
 	for _, o := range objects.Items {
@@ -116,10 +130,10 @@ func (r *runner) mirror(ctx context.Context, at location) error {
 	}
 	for _, g := range inv.Groups[max(0, len(inv.Groups)-maxImported):] {
 		if !have[g.Name] && !g.Deleting && err == nil {
-			err = r.importGroup(ctx, at, g)
+			imported, err = true, r.importGroup(ctx, at, g)
 		}
 	}
-	return err
+	return imported, err
 }
 
 func (r *runner) importGroup(ctx context.Context, at location, g inventory.Group) error {

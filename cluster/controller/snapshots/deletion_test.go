@@ -11,7 +11,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/internal/volumekey"
 	"github.com/remora-storage/remora/tiering/catalogue"
+	"github.com/remora-storage/remora/tiering/inventory"
 	"github.com/remora-storage/remora/volume"
 )
 
@@ -162,4 +164,25 @@ func TestAPurgeFinishesTheDeletionsThatColdDataHasDelayed(t *testing.T) {
 	w.create(tombstone)
 	require.NoError(t, w.coldData().ReconcilePurge(ctx, client.ObjectKeyFromObject(tombstone)))
 	require.False(t, w.stored(1))
+}
+
+func TestAPinIsNotForgottenWhileTheKeyServiceIsDown(t *testing.T) {
+	w, ctx := newWorld(t), t.Context()
+	w.Keys = volumekey.NewInProcess("transit/remora", func(context.Context, string, string) (string, error) {
+		return "", volumekey.ErrService
+	})
+	w.create(&corev1.Secret{Data: map[string][]byte{"wrapped": []byte("vault:v1:key")}, ObjectMeta: metav1.ObjectMeta{
+		Namespace: v1alpha1.KeysNamespace, Name: volume.KeySecret("source"), Labels: map[string]string{volume.LabelKeyNamespace: "shop"}}})
+	require.NoError(t, w.inventory(shop).Register(ctx, inventory.Volume{Name: "source", ID: "source", KeyID: "key"}, ""))
+	require.ErrorIs(t, w.inventory(shop).ReleaseSource(ctx, "restored"), volumekey.ErrService)
+}
+
+func TestASnapshotIsNotStoredWithoutTheRecoveryKeyOfItsClass(t *testing.T) {
+	w := newWorld(t)
+	o := &v1alpha1.Snapshot{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "first"}}
+	w.create(o)
+	o.Status.Class = "deleted"
+	require.NoError(t, w.save(t.Context(), o, v1alpha1.SnapshotUploading))
+	require.NoError(t, w.advance(t.Context(), o))
+	require.Equal(t, v1alpha1.SnapshotFailed, w.snapshot("first").Status.Phase)
 }

@@ -196,7 +196,12 @@ func (r *runner) take(ctx context.Context, o *v1alpha1.Snapshot) (*group.Snapsho
 
 func (r *runner) store(ctx context.Context, o *v1alpha1.Snapshot, g *group.Snapshot) error {
 	err := errSnapshotDeleted
-	if !deleteRequested(o) {
+	switch {
+	case deleteRequested(o):
+	case r.State().Classes[o.Status.Class].Bucket.URL == "": // and no recovery key, even if the bucket returns
+		err = fmt.Errorf("VolumeClass %s was deleted or has lost its bucket; fix: restore spec.bucket, and take "+
+			"another snapshot", o.Status.Class)
+	default:
 		err = telemetry.Step(ctx, "snapshot.store", g.Store)
 	}
 	switch {

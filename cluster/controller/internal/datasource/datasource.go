@@ -140,8 +140,8 @@ func IsBeingListed(o *v1alpha1.Snapshot) bool {
 // deleteSnapshot deletes a snapshot and its Snapshot object. The class may be empty if the object was
 // never seen to be uploading. The data stays in the bucket while a volume pins it.
 func (c *Config) deleteSnapshot(ctx context.Context, h pvc.SnapshotHandle) error {
-	o := &v1alpha1.Snapshot{}
-	err := c.Live.Get(ctx, client.ObjectKey{Namespace: h.Namespace, Name: h.Name}, o)
+	o, key := &v1alpha1.Snapshot{}, client.ObjectKey{Namespace: h.Namespace, Name: h.Name}
+	err := c.Live.Get(ctx, key, o)
 	exists := err == nil
 	if client.IgnoreNotFound(err) != nil {
 		return err
@@ -156,8 +156,10 @@ func (c *Config) deleteSnapshot(ctx context.Context, h pvc.SnapshotHandle) error
 			return fmt.Errorf("delete snapshot %s from the bucket of class %s: %w", h.Name, class, err)
 		}
 	}
-	if !exists {
-		return nil
+	if !exists { // the group may have been imported meanwhile
+		if err := c.Live.Get(ctx, key, o); err != nil {
+			return client.IgnoreNotFound(err)
+		}
 	}
 	return client.IgnoreNotFound(c.Live.Delete(ctx, o, client.Preconditions{ResourceVersion: &o.ResourceVersion}))
 }

@@ -10,9 +10,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/tiering/inventory"
+	"github.com/remora-storage/remora/volume/pvc"
 )
 
 func TestACopyWhoseListingWasInterruptedIsDeleted(t *testing.T) {
@@ -46,6 +49,17 @@ func TestAnOutdatedVolumeRequestsNoSnapshot(t *testing.T) {
 
 	require.NoError(t, NewVolumes(w.Config).resolve(t.Context(), cached))
 	require.Empty(t, get(w, "prod", temporarySnapshot(cached).Name, &v1alpha1.Snapshot{}).Name, "nothing would delete it")
+}
+
+func TestASnapshotThatIsImportedDuringItsDeletionIsDeleted(t *testing.T) {
+	w := newWorld(t)
+	cfg := w.Config
+	cfg.Inventory = func(namespace, class string) *inventory.Client {
+		w.create(&v1alpha1.Snapshot{ObjectMeta: metav1.ObjectMeta{Namespace: "prod", Name: "imported"}})
+		return w.Inventory(namespace, class)
+	}
+	require.NoError(t, cfg.deleteSnapshot(t.Context(), pvc.SnapshotHandle{Namespace: "prod", Class: "backed", Name: "imported"}))
+	require.Empty(t, get(w, "prod", "imported", &v1alpha1.Snapshot{}).Name)
 }
 
 // doctor ignores such an event after ten minutes.
