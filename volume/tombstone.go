@@ -36,9 +36,9 @@ func ParseTombstone(m *corev1.ConfigMap) (t Tombstone, err error) {
 	return t, nil
 }
 
-// ConfigMap encodes the tombstone. Its label LabelKeyNamespace tells whom it concerns even if its content
-// is corrupt; older releases omit that label. version is the resourceVersion of the ConfigMap to replace, if
-// any.
+// ConfigMap encodes the tombstone. Its label LabelKeyNamespace tells whom it concerns even if its
+// content is corrupt; older releases omit that label. version is the resourceVersion of the
+// ConfigMap to replace, if any.
 func (t Tombstone) ConfigMap(version string) *corev1.ConfigMap {
 	text, _ := json.Marshal(t) // plain data, so encoding cannot fail
 	return &corev1.ConfigMap{

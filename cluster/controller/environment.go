@@ -14,8 +14,8 @@ import (
 	"github.com/remora-storage/remora/volume/health"
 )
 
-// Environment replaces the controller's network connections and its pacing, so that a simulation can
-// run it. All fields but Keys are required.
+// Environment replaces the controller's network connections and its pacing, so that a simulation
+// can run it. All fields but Keys are required.
 type Environment struct {
 	Live client.Client
 	// NewCache returns a synced cache that applies a transform to each object.

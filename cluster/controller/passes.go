@@ -41,7 +41,8 @@ type passes struct {
 	led     chan *rules.State // to package snapshots
 	lastLed atomic.Pointer[rules.State]
 
-	// The caller of newPasses sets these. pause waits for the next pass, given the duration of the last.
+	// The caller of newPasses sets these. pause waits for the next pass, given the duration of the
+	// last.
 	reports reporter
 	pause   func(ctx context.Context, elapsed time.Duration)
 }
@@ -83,8 +84,8 @@ func (p *passes) run(ctx context.Context, through snapshots.Connections) error {
 	return context.Cause(ctx)
 }
 
-// pass observes and decides, and acts if this controller is the leader. It returns how long the first two
-// steps took.
+// pass observes and decides, and acts if this controller is the leader. It returns how long the
+// first two steps took.
 func (p *passes) pass(ctx context.Context) (time.Duration, error) {
 	began := time.Now()
 	classes, err := p.observeClasses(ctx, p.cached)

@@ -1,5 +1,6 @@
 // Package panics passes the panic of a goroutine to the goroutine that waits for it. A caller that
-// recovers, such as the controller's pool of workers, then also covers the goroutines that its work starts.
+// recovers, such as the controller's pool of workers, then also covers the goroutines that its work
+// starts.
 package panics
 
 import (
@@ -33,7 +34,8 @@ func (g *Group) group() *errgroup.Group {
 // SetLimit limits the number of functions that run at once.
 func (g *Group) SetLimit(n int) { g.group().SetLimit(n) }
 
-// Go calls f in a new goroutine. The first call of a Group's methods must not be concurrent with another.
+// Go calls f in a new goroutine. The first call of a Group's methods must not be concurrent with
+// another.
 func (g *Group) Go(f func() error) {
 	g.group().Go(func() (err error) {
 		defer func() {

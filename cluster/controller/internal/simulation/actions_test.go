@@ -143,5 +143,6 @@ func (w *world) pickAnnotated() *appsv1.StatefulSet {
 }
 
 func newVolumeSnapshot(namespace, name string) *snapv1.VolumeSnapshot {
-	return &snapv1.VolumeSnapshot{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name, Finalizers: []string{snapshotProtection}}}
+	return &snapv1.VolumeSnapshot{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name,
+		Finalizers: []string{snapshotProtection}}}
 }

@@ -54,7 +54,8 @@ func newRecoveryKey() string {
 func (w *world) installClasses() {
 	w.admin.recoveryKey = newRecoveryKey()
 	for _, url := range []string{oneOf(w, firstBucket, firstBucket, firstBucket, ""), oneOf(w, firstBucket, secondBucket, "")} {
-		class := &v1alpha1.VolumeClass{TypeMeta: metav1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindVolumeClass},
+		class := &v1alpha1.VolumeClass{TypeMeta: metav1.TypeMeta{APIVersion: v1alpha1.APIVersion,
+			Kind: v1alpha1.KindVolumeClass},
 			ObjectMeta: named("", w.newName("class"))}
 		w.setBucket(class, url)
 		w.setPolicy(class)
@@ -84,9 +85,11 @@ func (w *world) setPolicy(class *v1alpha1.VolumeClass) {
 	}
 }
 
-// applyClass creates, changes or deletes a class, and reports whether the real webhook has admitted that.
+// applyClass creates, changes or deletes a class, and reports whether the real webhook has admitted
+// that.
 func (w *world) applyClass(old, next *v1alpha1.VolumeClass) bool {
-	req := admissionv1.AdmissionRequest{Kind: metav1.GroupVersionKind{Kind: v1alpha1.KindVolumeClass}, Operation: admissionv1.Update}
+	req := admissionv1.AdmissionRequest{Kind: metav1.GroupVersionKind{Kind: v1alpha1.KindVolumeClass},
+		Operation: admissionv1.Update}
 	if old == nil {
 		req.Operation = admissionv1.Create
 	} else {
@@ -97,7 +100,8 @@ func (w *world) applyClass(old, next *v1alpha1.VolumeClass) bool {
 	} else {
 		req.Name, req.Object.Raw = next.Name, encode(next)
 	}
-	if r := remorawebhook.ValidateObject(w.ctx, reader{objects: w.api.objects}, admission.Request{AdmissionRequest: req}); !r.Allowed {
+	if r := remorawebhook.ValidateObject(w.ctx, reader{objects: w.api.objects},
+		admission.Request{AdmissionRequest: req}); !r.Allowed {
 		w.log("the webhook refuses: %s", r.Result.Message)
 		w.count("outcome: the webhook protects a class")
 		return false
@@ -198,8 +202,8 @@ func (w *world) runAdmin() {
 	}
 }
 
-// repairCatalog repairs a lost catalog. As docs/bucket.md says, only volumes that restore their own pins
-// need a hold.
+// repairCatalog repairs a lost catalog. As docs/bucket.md says, only volumes that restore their own
+// pins need a hold.
 func (w *world) repairCatalog() bool {
 	if len(w.admin.lost) == 0 {
 		return false

@@ -120,7 +120,8 @@ func edit[T client.Object](w *world, o T, change func(T)) T {
 	return o
 }
 
-// remove requests the deletion of an object. A scheduled pod stays until its kubelet has stopped it.
+// remove requests the deletion of an object. A scheduled pod stays until its kubelet has stopped
+// it.
 func (w *world) remove(o client.Object) {
 	if o = w.api.objects.current(o); o == nil || deleting(o) {
 		return
@@ -154,7 +155,8 @@ func (w *world) commit(o client.Object, removed bool) {
 	}
 }
 
-// truncateTimes drops the fractions of seconds that JSON would, where the controller compares times.
+// truncateTimes drops the fractions of seconds that JSON would, where the controller compares
+// times.
 func truncateTimes(object client.Object) {
 	switch o := object.(type) {
 	case *v1alpha1.Snapshot:

@@ -42,7 +42,8 @@ func (w *world) bucket(url, namespace string) *tenantBucket {
 		}
 	}
 	b := &tenantBucket{w: w, url: url, namespace: namespace, objects: faulty.New(),
-		inventories: map[*byte]*inventory.Inventory{}, catalogs: map[*byte]*pack.Catalogue{}, manifests: map[*byte]*storedSnapshot{}}
+		inventories: map[*byte]*inventory.Inventory{}, catalogs: map[*byte]*pack.Catalogue{},
+		manifests: map[*byte]*storedSnapshot{}}
 	b.direct = bucket.New(b.objects, bucket.Config{})
 	w.buckets = append(w.buckets, b)
 	return b
@@ -233,8 +234,8 @@ type storedSnapshot struct {
 	packs   []string
 }
 
-// read returns a snapshot's content, using only the keys that the cluster still has. A catalog that is
-// lost is no obstacle, because a repair rebuilds it.
+// read returns a snapshot's content, using only the keys that the cluster still has. A catalog that
+// is lost is no obstacle, because a repair rebuilds it.
 func (r snapshotRef) read() (*storedSnapshot, error) {
 	key, err := r.in.w.storedKey(string(r.volume))
 	if err != nil {
@@ -279,12 +280,13 @@ func (r snapshotRef) download(keys *seal.Keys) (*storedSnapshot, error) {
 	for _, p := range m.Packs {
 		s.packs = append(s.packs, r.volume.Pack(p.ID))
 	}
-	return s, browse.New(browse.Config{Catalogue: source}).Read(ctx, pack.Snapshot{Number: r.number}, func(im cachefs.Image) error {
-		text, _, err := im.Get(versionKey())
-		n, invalid := strconv.Atoi(string(text))
-		s.version = version(n)
-		return errors.Join(err, invalid)
-	})
+	return s, browse.New(browse.Config{Catalogue: source}).Read(ctx, pack.Snapshot{Number: r.number},
+		func(im cachefs.Image) error {
+			text, _, err := im.Get(versionKey())
+			n, invalid := strconv.Atoi(string(text))
+			s.version = version(n)
+			return errors.Join(err, invalid)
+		})
 }
 
 func (w *world) class(name string) *v1alpha1.VolumeClass {

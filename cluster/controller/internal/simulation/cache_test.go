@@ -17,8 +17,8 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 )
 
-// informers is a controller's cache. Each kind receives its changes in order, but may lag behind the
-// other kinds. It implements the methods of cache.Cache that the controller calls.
+// informers is a controller's cache. Each kind receives its changes in order, but may lag behind
+// the other kinds. It implements the methods of cache.Cache that the controller calls.
 type informers struct {
 	cache.Cache
 	w         *world
@@ -96,7 +96,8 @@ func (c *informers) apply(next change) {
 	}
 }
 
-// renewLeases shows the kubelets' Leases. They bypass the API server, because they change all the time.
+// renewLeases shows the kubelets' Leases. They bypass the API server, because they change all the
+// time.
 func (c *informers) renewLeases() {
 	var leases []client.Object
 	for _, n := range c.w.nodes {

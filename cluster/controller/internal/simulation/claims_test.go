@@ -45,7 +45,8 @@ func (w *world) submit(claim *corev1.PersistentVolumeClaim, expected version) {
 
 // createWorkload creates a StatefulSet with either a claim, or an annotated volume of a class.
 func (w *world) createWorkload(namespace, claim, class string, replicas int32) *appsv1.StatefulSet {
-	set := &appsv1.StatefulSet{ObjectMeta: named(namespace, w.newName("app")), Spec: appsv1.StatefulSetSpec{Replicas: &replicas}}
+	set := &appsv1.StatefulSet{ObjectMeta: named(namespace, w.newName("app")),
+		Spec: appsv1.StatefulSetSpec{Replicas: &replicas}}
 	pod := &set.Spec.Template
 	pod.Labels = map[string]string{"app": set.Name}
 	pod.Spec.Containers = []corev1.Container{{Name: "app", VolumeMounts: []corev1.VolumeMount{{Name: annotatedVolume}}}}
@@ -193,9 +194,13 @@ func (w *world) write(pod *corev1.Pod, o *v1alpha1.VolumeObject) bool {
 // dataName returns the name under which users know a pod's data: that of its claim or its workload.
 func dataName(pod *corev1.Pod) string { return cmp.Or(claimOf(&pod.Spec), pod.OwnerReferences[0].Name) }
 
+func retains(pv *corev1.PersistentVolume) bool {
+	return pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain
+}
+
 func (w *world) retainVolume() bool {
 	pv := pick(w, func(pv *corev1.PersistentVolume) bool {
-		return pv.Status.Phase == corev1.VolumeBound && pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete
+		return pv.Status.Phase == corev1.VolumeBound && !retains(pv)
 	})
 	if pv != nil {
 		edit(w, pv, func(pv *corev1.PersistentVolume) {
@@ -218,7 +223,7 @@ func (w *world) claimExisting() bool {
 			return false
 		}
 		return o.Spec.Claim != "" && !o.AwaitsSource() && (len(pvs) == 0 && volume.IsRevived(o) || len(pvs) == 1 &&
-			pvs[0].Status.Phase == corev1.VolumeReleased && pvs[0].Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain)
+			pvs[0].Status.Phase == corev1.VolumeReleased && retains(pvs[0]))
 	})
 	if o == nil || w.claim(o.Namespace, o.Spec.Claim) != nil {
 		return false
@@ -273,7 +278,8 @@ func (w *world) deleteClaim() bool {
 	return true
 }
 
-// deleteWorkload leaves a claim behind unless the workload owns it, and a Volume unless its class reclaims it.
+// deleteWorkload leaves a claim behind unless the workload owns it, and a Volume unless its class
+// reclaims it.
 func (w *world) deleteWorkload() bool {
 	set := pick[*appsv1.StatefulSet](w, nil)
 	if set != nil {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"reflect"
+	"strings"
 	"sync"
 
 	snapv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumesnapshot/v1"
@@ -84,7 +85,8 @@ func conflict(name string) error {
 	return apierrors.NewConflict(schema.GroupResource{}, name, errors.New("the object has been modified"))
 }
 
-// liveClient is a controller's client. It implements the methods of client.Client that the controller calls.
+// liveClient is a controller's client. It implements the methods of client.Client that the
+// controller calls.
 type liveClient struct {
 	client.Client
 	*incarnation
@@ -302,6 +304,7 @@ func asUnstructured(class *v1alpha1.VolumeClass) *unstructured.Unstructured {
 func (w *world) recordEvent(e *corev1.Event) {
 	w.log("    event %s on %s: %s", e.Reason, e.InvolvedObject.Name, e.Message)
 	w.count("event: " + e.Reason)
+	w.promises.pinsStay = w.promises.pinsStay || e.Reason == "PinFailed" && strings.Contains(e.Message, "stays pinned")
 	if e.Type == corev1.EventTypeWarning {
 		w.api.warnings = append(w.api.warnings, e)
 	} else if e.Reason == "KeysRewrapped" {

@@ -47,8 +47,8 @@ func (n *node) findSource(o *v1alpha1.VolumeObject) (*snapshotRef, *storedSnapsh
 	return ref, s, err
 }
 
-// restore takes the next step in creating a volume's first replica from a snapshot. A volume that is bound
-// to a bucket is restored lazily.
+// restore takes the next step in creating a volume's first replica from a snapshot. A volume that
+// is bound to a bucket is restored lazily.
 func (n *node) restore(r *record) error {
 	w, o := n.w, r.object
 	if class := w.class(o.Spec.Class); class != nil && class.Spec.EvictAbove != "" && !o.Status.Cold.Bound() {
@@ -64,7 +64,7 @@ func (n *node) restore(r *record) error {
 	p := &replica{filled: true, state: state{version: s.version}}
 	if o.Status.Cold.Bound() {
 		p.origin, p.downloadAt = ref, w.sometime()
-		p.leaveAt = p.downloadAt.Add(time.Until(w.sometime()))
+		p.leaveAt = p.downloadAt.Add(oneOf(w, 0, 10*time.Minute))
 		if err := n.pinOrigin(o, p, true); err != nil {
 			return err
 		}
@@ -89,8 +89,8 @@ func (n *node) pinOrigin(o *v1alpha1.VolumeObject, p *replica, pinned bool) erro
 	return source.Unpin(n.w.ctx, p.origin.number, o.ID())
 }
 
-// followBucket downloads a replica's origin, evicts or recalls its data, and restores its pins. A step that
-// fails is repeated in the next turn.
+// followBucket downloads a replica's origin, evicts or recalls its data, and restores its pins. A
+// step that fails is repeated in the next turn.
 func (n *node) followBucket(r *record, p *replica) {
 	w, o := n.w, r.object
 	repin := !p.repinAt.IsZero() && w.isDue(p.repinAt)
@@ -123,7 +123,8 @@ func (n *node) canRead(o *v1alpha1.VolumeObject, ref *snapshotRef) bool {
 	return err == nil && b == ref.in && !time.Now().Before(n.w.faults.bucketDown)
 }
 
-// evict pins the newest snapshot, and drops the data that it contains. It takes one first if that is old.
+// evict pins the newest snapshot, and drops the data that it contains. It takes one first if that
+// is old.
 func (n *node) evict(r *record, p *replica) {
 	w, o := n.w, r.object
 	b, err := w.resolve(o.Namespace, bucketOf(o))
@@ -165,7 +166,8 @@ func (n *node) movePin(r *record, p *replica, to pack.Number) error {
 	}
 	err = own.MovePin(n.w.ctx, catalogue.Move{Replica: p.id, From: c.PinnedBy(p.id), To: to})
 	// The write may have taken effect although a later request has failed.
-	if b, unresolved := n.w.resolve(o.Namespace, bucketOf(o)); err != nil && unresolved == nil && b.catalog(own.Volume).PinnedBy(p.id) == to {
+	if b, unresolved := n.w.resolve(o.Namespace, bucketOf(o)); err != nil && unresolved == nil &&
+		b.catalog(own.Volume).PinnedBy(p.id) == to {
 		return nil
 	}
 	return err

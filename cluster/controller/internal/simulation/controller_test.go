@@ -176,7 +176,8 @@ func (c *incarnation) add(t workers.Task) {
 	c.added[t.Reconciler+" "+t.Key] = t
 }
 
-// settleController implements scheduler.settle. It updates the cache, and schedules the added tasks.
+// settleController implements scheduler.settle. It updates the cache, and schedules the added
+// tasks.
 func (w *world) settleController() bool {
 	c := w.controller
 	if c == nil || c.cache == nil {
@@ -243,7 +244,8 @@ func (c *incarnation) run(t *task) {
 		t.again = false
 		c.schedule(t, 0)
 	case err != nil || result.RequeueAfter > 0:
-		// A timer may always be late. Slowing down the polls that find nothing saves most of the CPU time.
+		// A timer may always be late. Slowing down the polls that find nothing saves most of the
+		// CPU time.
 		c.schedule(t, max(result.RequeueAfter, time.Second/2<<min(t.idleRuns, 8)))
 	}
 }

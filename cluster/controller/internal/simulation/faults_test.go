@@ -89,7 +89,8 @@ func (w *world) stallCache() bool {
 	return true
 }
 
-// skewClock changes the clock of a node or of the API server, within what docs/replication.md allows.
+// skewClock changes the clock of a node or of the API server, within what docs/replication.md
+// allows.
 func (w *world) skewClock() bool {
 	skew := w.between(-150*time.Second, 150*time.Second)
 	if w.chance(25) {
@@ -138,8 +139,8 @@ func (w *world) wipeNode() bool {
 	return true
 }
 
-// eraseDisk stops a node, and destroys its disk. Nothing is promised any more for a volume that cannot
-// survive that. To keep such volumes rare, it usually refuses if there would be one.
+// eraseDisk stops a node, and destroys its disk. Nothing is promised any more for a volume that
+// cannot survive that. To keep such volumes rare, it usually refuses if there would be one.
 func (w *world) eraseDisk(n *node) bool {
 	w.checkSafety()
 	records := n.records
@@ -188,8 +189,8 @@ func (w *world) backUpEtcd() bool {
 	return true
 }
 
-// restoreEtcd follows docs/operations.md: all nodes run while they repair the Volumes. The administrator
-// allows the versions of the transit key that the backup needs.
+// restoreEtcd follows docs/operations.md: all nodes run while they repair the Volumes. The
+// administrator allows the versions of the transit key that the backup needs.
 func (w *world) restoreEtcd() bool {
 	b := w.faults.backup
 	if b == nil || w.pickNode(func(n *node) bool { return !n.up }) != nil {
@@ -216,15 +217,18 @@ func (w *world) restoreEtcd() bool {
 	return true
 }
 
-// forfeitChangesSince withdraws the promises that a backup cannot keep: those for data that was deleted
-// since, and for data whose Volume or class it does not have.
+// forfeitChangesSince withdraws the promises that a backup cannot keep: those for data that was
+// deleted since, and for data whose Volume or class it does not have.
 func (w *world) forfeitChangesSince(b *backup) {
 	p, now := &w.promises, w.api.objects
-	p.restored, p.expected = true, b.expected
+	p.restored, p.pinsStay, p.expected = true, true, b.expected
 	for _, s := range []store{now, b.objects} {
 		for o := range each[*v1alpha1.VolumeObject](s) {
-			was, is := find[*v1alpha1.VolumeObject](b.objects, o.Namespace, o.Name), find[*v1alpha1.VolumeObject](now, o.Namespace, o.Name)
-			if was == nil || is == nil || was.UID != is.UID || deleting(is) || urlOf(b.objects, o.Spec.Class) != urlOf(now, o.Spec.Class) {
+			was, is := find[*v1alpha1.VolumeObject](b.objects, o.Namespace, o.Name), find[*v1alpha1.VolumeObject](now,
+				o.Namespace, o.Name)
+			if was == nil || is == nil || is.Status.Phase == v1alpha1.VolumePending && len(is.Status.Nodes) > 0 ||
+				was.UID != is.UID || deleting(is) ||
+				urlOf(b.objects, o.Spec.Class) != urlOf(now, o.Spec.Class) {
 				p.forfeited[o.ID()] = true
 			}
 		}

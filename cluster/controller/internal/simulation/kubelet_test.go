@@ -77,8 +77,8 @@ func (n *node) startPod(pod *corev1.Pod) bool {
 	return m.open
 }
 
-// admit makes a pod the owner or a guest of its Volume, and returns that. It returns nil if the node plugin
-// refuses the pod. o is nil if the Volume does not exist.
+// admit makes a pod the owner or a guest of its Volume, and returns that. It returns nil if the
+// node plugin refuses the pod. o is nil if the Volume does not exist.
 func (n *node) admit(pod *corev1.Pod, o *v1alpha1.VolumeObject) *v1alpha1.VolumeObject {
 	w, self := n.w, v1alpha1.Guest{Pod: pod.Name, UID: string(pod.UID)}
 	claim := w.claim(pod.Namespace, claimOf(&pod.Spec))
@@ -140,7 +140,8 @@ func (n *node) createVolume(pod *corev1.Pod) *v1alpha1.VolumeObject {
 	return o
 }
 
-// openVolume takes the next steps of the owner's sidecar, and reports whether it has mounted the volume.
+// openVolume takes the next steps of the owner's sidecar, and reports whether it has mounted the
+// volume.
 func (n *node) openVolume(pod *corev1.Pod, r *record) bool {
 	if err := n.loadKey(r, r.object.Status.Phase == v1alpha1.VolumePending); err != nil {
 		n.warn(pod, "KeyUnavailable", err)
@@ -183,7 +184,8 @@ func (n *node) openSnapshot(pod *corev1.Pod, o *v1alpha1.VolumeObject) bool {
 	return true
 }
 
-// cloneReplica creates the first replica of a clone without a bucket, if that is this keeper's task.
+// cloneReplica creates the first replica of a clone without a bucket, if that is this keeper's
+// task.
 func (n *node) cloneReplica(r *record) {
 	o := r.object
 	if !o.ClonedOn(n.name) || o.Status.Phase != v1alpha1.VolumePending {

@@ -44,7 +44,8 @@ func (w *world) runKubernetes() {
 	}
 	for pv := range each[*corev1.PersistentVolume](w.api.objects) {
 		ref := pv.Spec.ClaimRef
-		if claim := w.claim(ref.Namespace, ref.Name); (claim == nil || claim.UID != ref.UID) && pv.Status.Phase != corev1.VolumeReleased {
+		if claim := w.claim(ref.Namespace, ref.Name); (claim == nil || claim.UID != ref.UID) &&
+			pv.Status.Phase != corev1.VolumeReleased {
 			edit(w, pv, func(pv *corev1.PersistentVolume) { pv.Status.Phase = corev1.VolumeReleased })
 		}
 	}
@@ -69,7 +70,8 @@ func (w *world) syncNodeObjects() {
 	for _, n := range w.nodes {
 		want := corev1.NodeSpec{Unschedulable: !n.cordonedSince.IsZero()}
 		if !n.up && time.Since(n.downSince) > 40*time.Second {
-			want.Taints = append(want.Taints, corev1.Taint{Key: corev1.TaintNodeUnreachable, Effect: corev1.TaintEffectNoSchedule})
+			want.Taints = append(want.Taints, corev1.Taint{Key: corev1.TaintNodeUnreachable,
+				Effect: corev1.TaintEffectNoSchedule})
 		}
 		if n.evacuating {
 			want.Taints = append(want.Taints, corev1.Taint{Key: v1alpha1.TaintEvacuate, Effect: corev1.TaintEffectNoSchedule})
@@ -92,7 +94,8 @@ func collectGarbage[T client.Object](w *world) {
 			if ref.Kind == "PodDisruptionBudget" {
 				k = reflect.TypeFor[*policyv1.PodDisruptionBudget]()
 			}
-			if owner := w.api.objects.get(k, o.GetNamespace(), ref.Name); (owner == nil || owner.GetUID() != ref.UID) && !deleting(o) {
+			if owner := w.api.objects.get(k, o.GetNamespace(), ref.Name); (owner == nil || owner.GetUID() != ref.UID) &&
+				!deleting(o) {
 				w.count("effect: an object is deleted with its owner")
 				w.remove(o)
 			}
@@ -101,7 +104,8 @@ func collectGarbage[T client.Object](w *world) {
 }
 
 func ownedBy(set *appsv1.StatefulSet) []metav1.OwnerReference {
-	return []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: "StatefulSet", Name: set.Name, UID: set.UID, Controller: new(true)}}
+	return []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: "StatefulSet", Name: set.Name, UID: set.UID,
+		Controller: new(true)}}
 }
 
 // syncStatefulSet creates or deletes the only pod of a workload.
@@ -140,7 +144,8 @@ func (w *world) inject(pod *corev1.Pod) {
 	if o := w.volumeOfPod(pod); o != nil {
 		if only := volume.Bound(new(o.Volume())); only != "" {
 			status.Nodes = []string{only}
-		} else if status.Avoided = o.Status.Avoid; len(w.usersOf(o)) > 0 && !slices.Contains(o.Status.Avoid, o.Status.OwnerNode) {
+		} else if status.Avoided = o.Status.Avoid; len(w.usersOf(o)) > 0 &&
+			!slices.Contains(o.Status.Avoid, o.Status.OwnerNode) {
 			status.Nodes = []string{o.Status.OwnerNode}
 		}
 	}
@@ -254,7 +259,8 @@ func (w *world) schedulePod(pod *corev1.Pod) {
 	}
 }
 
-// chooseNode returns a node that accepts a pod, usually one with a replica, or "". claim may be nil.
+// chooseNode returns a node that accepts a pod, usually one with a replica, or "". claim may be
+// nil.
 func (w *world) chooseNode(pod *corev1.Pod, claim *corev1.PersistentVolumeClaim) string {
 	var status injection
 	must(json.Unmarshal([]byte(pod.Annotations[spec.KeyStatus]), &status))

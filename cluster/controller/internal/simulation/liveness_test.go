@@ -58,12 +58,13 @@ func (w *world) awaitPods() {
 func (w *world) waitingPods() []*corev1.Pod {
 	return where(w.api.objects, func(pod *corev1.Pod) bool {
 		claim := w.claim(pod.Namespace, claimOf(&pod.Spec))
-		return pod.Namespace != system && pod.Status.Phase != corev1.PodRunning && (claimOf(&pod.Spec) == "" || claim != nil && !deleting(claim))
+		return pod.Namespace != system && pod.Status.Phase != corev1.PodRunning && (claimOf(&pod.Spec) == "" ||
+			claim != nil && !deleting(claim))
 	})
 }
 
-// checkPods accepts only a finding that requires an action, and only after minutes without faults, so that
-// a cause that has passed cannot excuse a pod.
+// checkPods accepts only a finding that requires an action, and only after minutes without faults,
+// so that a cause that has passed cannot excuse a pod.
 func (w *world) checkPods() error {
 	pods := w.waitingPods()
 	if len(pods) == 0 {
@@ -96,8 +97,10 @@ func (w *world) diagnose() []finding.Finding {
 		}
 	}
 	o := &waiting.Objects{Unready: where(objects, waiting.MayWait), Warnings: w.api.warnings, Keys: map[string]bool{},
-		State: &claims.State{State: s, OwnNamespace: system, VolumeClasses: spec.BuiltIn(), Namespaces: map[string]*corev1.Namespace{},
-			Claims: slices.Collect(each[*corev1.PersistentVolumeClaim](objects)), PVs: slices.Collect(each[*corev1.PersistentVolume](objects)),
+		State: &claims.State{State: s, OwnNamespace: system, VolumeClasses: spec.BuiltIn(),
+			Namespaces:     map[string]*corev1.Namespace{},
+			Claims:         slices.Collect(each[*corev1.PersistentVolumeClaim](objects)),
+			PVs:            slices.Collect(each[*corev1.PersistentVolume](objects)),
 			StorageClasses: slices.Collect(each[*storagev1.StorageClass](objects))}}
 	s.Classes = map[string]v1alpha1.VolumeClassSpec{}
 	for class := range each[*v1alpha1.VolumeClass](objects) {
@@ -137,7 +140,8 @@ func (w *world) eachPin(visit func(snapshotRef, pack.Pin) error) error {
 	return nil
 }
 
-// checkRestorePins checks that a healthy volume pins its source only while one of its replicas reads it.
+// checkRestorePins checks that a healthy volume pins its source only while one of its replicas
+// reads it.
 func (w *world) checkRestorePins() error {
 	return w.eachPin(func(ref snapshotRef, pin pack.Pin) error {
 		for o := range each[*v1alpha1.VolumeObject](w.api.objects) {
@@ -163,7 +167,11 @@ func leftovers() []property {
 
 func (w *world) awaitEmptyCluster() {
 	w.log("EVERYTHING IS DELETED")
-	// Snapshots can be deleted only through a class that has a bucket.
+	w.eventually(catalogue.Lease+30*time.Minute, w.deleteEverything, leftovers()...)
+}
+
+// restoreClasses gives each class that has lost its bucket one again, so that Snapshots can be deleted.
+func (w *world) restoreClasses() {
 	for _, class := range w.admin.classes {
 		if old := w.class(class.Name); old == nil || old.Spec.Bucket.URL == "" && w.promises.keepsKeys[class.Name] {
 			next := copyOf(class)
@@ -173,7 +181,6 @@ func (w *world) awaitEmptyCluster() {
 			w.applyClass(old, next)
 		}
 	}
-	w.eventually(catalogue.Lease+30*time.Minute, w.deleteEverything, leftovers()...)
 }
 
 func removeAll[T client.Object](w *world, match func(T) bool) {
@@ -191,7 +198,7 @@ func (w *world) deleteEverything() {
 	removeAll[*snapv1.VolumeSnapshot](w, nil)
 	removeAll(w, w.isUnbound)
 	removeAll(w, func(pv *corev1.PersistentVolume) bool {
-		return pv.Status.Phase == corev1.VolumeReleased && pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain
+		return pv.Status.Phase == corev1.VolumeReleased && retains(pv)
 	})
 	for o := range each[*v1alpha1.VolumeObject](w.api.objects) {
 		if len(w.pvsOf(o)) == 0 && (o.Spec.Claim == "" || w.claim(o.Namespace, o.Spec.Claim) == nil) {
@@ -199,7 +206,13 @@ func (w *world) deleteEverything() {
 			w.remove(o)
 		}
 	}
-	if exists[*v1alpha1.VolumeObject](w) != nil || exists[*snapv1.VolumeSnapshotContent](w) != nil {
+	if exists[*v1alpha1.VolumeObject](w) != nil {
+		return
+	}
+	if len(where(w.api.objects, func(m *corev1.ConfigMap) bool { _, is := w.tombstoneIn(m); return is })) == 0 {
+		w.restoreClasses()
+	}
+	if exists[*snapv1.VolumeSnapshotContent](w) != nil {
 		return
 	}
 	// No pod has to run any more, so the holds of repairs can end.
@@ -211,8 +224,9 @@ func (w *world) deleteEverything() {
 	}
 	w.admin.held = nil
 	for s := range each[*v1alpha1.Snapshot](w.api.objects) {
-		// The controller deletes the temporary snapshots of clones by itself.
-		if !strings.HasPrefix(s.Name, inventory.ClonePrefix) && !strings.HasPrefix(s.Name, inventory.CopyPrefix) {
+		// The controller deletes the temporary snapshots of clones, unless their class has changed.
+		temporary := strings.HasPrefix(s.Name, inventory.ClonePrefix) || strings.HasPrefix(s.Name, inventory.CopyPrefix)
+		if !temporary || len(w.promises.abandoned) > 0 {
 			w.requestDeletion(s)
 		}
 	}
@@ -226,11 +240,12 @@ func exists[T client.Object](w *world) error {
 	return nil
 }
 
-// checkNoObjects excuses, after a restore of etcd, the objects whose deletion needs the bucket. It can have
-// pins of objects, and snapshots under keys, that are newer than the backup.
+// checkNoObjects excuses, after a restore of etcd, the objects whose deletion depends on what is newer
+// than the backup: pins, keys, and the nodes' records of deletions.
 func (w *world) checkNoObjects() error {
 	for m, t := range w.eachTombstone(w.api.objects) {
-		if st := &t.Volume.Status; !w.promises.restored || !t.Purge || st.Source.Kind == "" && !st.Cold.Bound() {
+		mayBeStuck := t.Volume.Status.Source.Kind != "" || t.Volume.Status.Cold.Bound() || w.promises.forfeited[t.Volume.ID()]
+		if !w.promises.restored || !t.Purge || !mayBeStuck {
 			return fmt.Errorf("%s: %s", nameOf(m), w.describe(m))
 		}
 	}
@@ -239,11 +254,13 @@ func (w *world) checkNoObjects() error {
 			return errors.New(nameOf(pod))
 		}
 	}
-	err := errors.Join(exists[*v1alpha1.VolumeObject](w), exists[*corev1.PersistentVolumeClaim](w), exists[*corev1.PersistentVolume](w))
-	if w.promises.restored {
+	err := errors.Join(exists[*v1alpha1.VolumeObject](w), exists[*corev1.PersistentVolumeClaim](w),
+		exists[*corev1.PersistentVolume](w))
+	if w.promises.pinsStay {
 		return err
 	}
-	return errors.Join(err, exists[*snapv1.VolumeSnapshot](w), exists[*snapv1.VolumeSnapshotContent](w), exists[*v1alpha1.Snapshot](w))
+	return errors.Join(err, exists[*snapv1.VolumeSnapshot](w), exists[*snapv1.VolumeSnapshotContent](w),
+		exists[*v1alpha1.Snapshot](w))
 }
 
 func (w *world) checkNoReplicas() error {
@@ -257,7 +274,8 @@ func (w *world) checkNoReplicas() error {
 	return nil
 }
 
-// checkNoKeys allows the keys that docs/operations.md says are kept: those that may encrypt snapshots.
+// checkNoKeys allows the keys that docs/operations.md says are kept: those that may encrypt
+// snapshots.
 func (w *world) checkNoKeys() error {
 	p := &w.promises
 	for s := range each[*corev1.Secret](w.api.objects) {
@@ -270,18 +288,19 @@ func (w *world) checkNoKeys() error {
 	return nil
 }
 
-// checkNoPins allows the pin of a group that the next deletion in its namespace removes, and of one whose
-// failed cleanup has been reported.
+// checkNoPins allows the pin of a group that the next deletion in its namespace removes, and of one
+// whose failed cleanup has been reported.
 func (w *world) checkNoPins() error {
-	if w.promises.restored {
-		return nil // the cluster has forgotten the objects that would release them
+	if w.promises.pinsStay {
+		return nil
 	}
 	return w.eachPin(func(ref snapshotRef, pin pack.Pin) error {
 		name, ofGroup := strings.CutPrefix(pin.ID, catalogue.GroupPin)
 		reported := func(e *corev1.Event) bool {
 			return e.InvolvedObject.Name == name && strings.HasPrefix(e.Message, "cleanup failed")
 		}
-		if g := ref.in.inventory().Group(name); ofGroup && (g != nil && g.Deleting || slices.ContainsFunc(w.api.warnings, reported)) {
+		if g := ref.in.inventory().Group(name); ofGroup && (g != nil && g.Deleting ||
+			slices.ContainsFunc(w.api.warnings, reported)) {
 			return nil
 		}
 		return fmt.Errorf("%v has the pin %s", ref, pin.ID)

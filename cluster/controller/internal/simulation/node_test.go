@@ -18,8 +18,8 @@ import (
 	"github.com/remora-storage/remora/volume/report"
 )
 
-// node is a machine with its kubelet, node plugin, keeper and sidecars. It reads and writes the API server
-// without delay, and changes Volumes only through the transitions of package volume.
+// node is a machine with its kubelet, node plugin, keeper and sidecars. It reads and writes the API
+// server without delay, and changes Volumes only through the transitions of package volume.
 type node struct {
 	w          *world
 	name, zone string
@@ -132,13 +132,15 @@ func (n *node) turn() {
 }
 
 func (w *world) volumeOfRecord(r *record) *v1alpha1.VolumeObject {
-	if o := find[*v1alpha1.VolumeObject](w.api.objects, r.object.Namespace, r.object.Name); o != nil && o.ID() == r.object.ID() {
+	if o := find[*v1alpha1.VolumeObject](w.api.objects, r.object.Namespace, r.object.Name); o != nil &&
+		o.ID() == r.object.ID() {
 		return o
 	}
 	return nil
 }
 
-// syncRecords follows the Volumes that concern the node, and repairs those that etcd has rolled back or lost.
+// syncRecords follows the Volumes that concern the node, and repairs those that etcd has rolled
+// back or lost.
 func (n *node) syncRecords() {
 	n.records = slices.DeleteFunc(n.records, func(r *record) bool {
 		o := n.w.volumeOfRecord(r)
@@ -172,8 +174,8 @@ func (n *node) observe(o *v1alpha1.VolumeObject) *record {
 	return r
 }
 
-// resolveGone recreates a Volume that has disappeared without a tombstone. It reports whether the volume's
-// data must be deleted.
+// resolveGone recreates a Volume that has disappeared without a tombstone. It reports whether the
+// volume's data must be deleted.
 func (n *node) resolveGone(r *record) (purge bool) {
 	w := n.w
 	for _, t := range w.eachTombstone(w.api.objects) {
@@ -232,11 +234,13 @@ func (n *node) deleteGarbage(r *record) {
 	}
 }
 
-// join creates an empty replica where the volume needs one. The owner's sidecar creates its own first one.
+// join creates an empty replica where the volume needs one. The owner's sidecar creates its own
+// first one.
 func (n *node) join(r *record) {
 	v := r.object.Volume()
 	pending := v.Phase == v1alpha1.VolumePending
-	if v.UsesReplicaGroup() && slices.Contains(v.Nodes, n.name) && !volume.HasMember(&v, n.name) && (!pending || v.OwnerNode != n.name) {
+	if v.UsesReplicaGroup() && slices.Contains(v.Nodes, n.name) && !volume.HasMember(&v, n.name) && (!pending ||
+		v.OwnerNode != n.name) {
 		n.addReplica(r, &replica{filled: pending}, "")
 	}
 }
@@ -256,7 +260,8 @@ func (n *node) addReplica(r *record, p *replica, keyID string) {
 	})
 }
 
-// loadKey puts a volume's key into the node's memory. With create, it generates that of a new volume.
+// loadKey puts a volume's key into the node's memory. With create, it generates that of a new
+// volume.
 func (n *node) loadKey(r *record, create bool) (err error) {
 	if r.key != nil {
 		return nil
@@ -280,7 +285,8 @@ func (n *node) warn(about client.Object, reason string, err error) {
 		}
 	}
 	n.w.recordEvent(&corev1.Event{InvolvedObject: corev1.ObjectReference{Name: about.GetName(), UID: about.GetUID()},
-		Type: corev1.EventTypeWarning, Reason: reason, Message: fmt.Sprintf("node %s: %v", n.name, err), LastTimestamp: metav1.Now()})
+		Type: corev1.EventTypeWarning, Reason: reason, Message: fmt.Sprintf("node %s: %v", n.name, err),
+		LastTimestamp: metav1.Now()})
 }
 
 // report returns the node plugin's health report.

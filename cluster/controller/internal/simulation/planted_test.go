@@ -12,8 +12,8 @@ import (
 	"github.com/remora-storage/remora/internal/planted"
 )
 
-// TestPlantedBugs removes every defense against one loss at a time, and checks that the simulation reports
-// a violation within 1,000 seeds.
+// TestPlantedBugs removes every defense against one loss at a time, and checks that the simulation
+// reports a violation within 1,000 seeds.
 func TestPlantedBugs(t *testing.T) {
 	root, err := filepath.Abs("../../../..")
 	require.NoError(t, err)
@@ -48,7 +48,7 @@ func TestPlantedBugs(t *testing.T) {
 		{"a key without a backup is not rewrapped", "can be read", []planted.Edit{
 			replace(controller+"internal/rewrap/rewrap.go", "need.By.Kind == needs.KindPurged", "need.By.Kind != needs.KindPurged")}},
 		{"an earlier state becomes the newest snapshot", "never holds an earlier state", []planted.Edit{
-			replace("tiering/upload/order.go", "!stored.After(next)", "true")}},
+			replace("tiering/upload/order.go", "!stored.After(next)", "!stored.After(next) || true")}},
 		{"a clone's size is checked only once", "as large as its content", []planted.Edit{
 			replace(datasource+"replica.go", "r.checkFitOfVolume(o, from)", "error(nil)"),
 			replace(simulation+"kubelet_test.go", "source.Spec.Size > o.Spec.Size", "false")}},

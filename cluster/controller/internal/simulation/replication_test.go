@@ -16,8 +16,8 @@ type state struct {
 	epoch   uint64
 }
 
-// group stands in for a volume's Raft log, which has its own simulation. Unlike the Volume object, the
-// controller cannot change it.
+// group stands in for a volume's Raft log, which has its own simulation. Unlike the Volume object,
+// the controller cannot change it.
 type group struct {
 	state     // committed
 	voters    []v1alpha1.Member
@@ -69,7 +69,8 @@ func (w *world) onDisk(id string, m v1alpha1.Member) *replica {
 func (w *world) running(o *v1alpha1.VolumeObject, m v1alpha1.Member) *replica {
 	n := w.node(m.Node)
 	r := n.record(o.ID())
-	if r == nil || !n.up || r.key == nil || o.Status.Replicas <= 1 && !o.Status.Grouped && n.mounts[types.UID(o.Status.OwnerUID)] == nil {
+	if r == nil || !n.up || r.key == nil || o.Status.Replicas <= 1 && !o.Status.Grouped &&
+		n.mounts[types.UID(o.Status.OwnerUID)] == nil {
 		return nil
 	}
 	return r.replica(m.Replica)
@@ -100,7 +101,8 @@ func (w *world) commitState(o *v1alpha1.VolumeObject, next state) bool {
 	return true
 }
 
-// replicate does the work of a volume's Raft leader: it catches replicas up, and changes the membership.
+// replicate does the work of a volume's Raft leader: it catches replicas up, and changes the
+// membership.
 func (w *world) replicate(o *v1alpha1.VolumeObject) {
 	if o.Status.Phase == v1alpha1.VolumePending || !w.hasQuorum(o) {
 		return
@@ -133,7 +135,8 @@ func (g *group) votes(m v1alpha1.Member) bool {
 	return slices.ContainsFunc(g.voters, func(voter v1alpha1.Member) bool { return voter.Replica == m.Replica })
 }
 
-// changeVoters commits a membership, if a majority of the new voters acknowledges it, and announces it.
+// changeVoters commits a membership, if a majority of the new voters acknowledges it, and announces
+// it.
 func (w *world) changeVoters(o *v1alpha1.VolumeObject, voters []v1alpha1.Member) {
 	g, up := w.groupOf(o), 0
 	var ids []string

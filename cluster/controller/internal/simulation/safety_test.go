@@ -16,63 +16,6 @@ import (
 	"github.com/remora-storage/remora/volume/pvc"
 )
 
-// version identifies the content of a volume after a write. An empty volume has version 0.
-type version int
-
-type write struct {
-	parent version
-	size   int64 // of the volume, which the write may have filled
-}
-
-// promises is what users have been acknowledged, and what they have given up.
-type promises struct {
-	writes []write            // by version
-	latest map[string]version // by volume ID
-	// expected holds the version that each claim, workload and snapshot must include, by name.
-	expected map[string]version
-	// discarded holds the IDs of the volumes, and the names of the Snapshots, that a user has deleted.
-	discarded map[string]bool
-	// forfeited holds the IDs of the volumes, and the names of the contents, that a fault has destroyed.
-	forfeited map[string]bool
-
-	restored  bool                // etcd has been restored
-	prunes    bool                // a class has had snapshots.keep
-	keepsKeys map[string]bool     // classes that have had a bucket, or have been deleted
-	classesOf map[string][]string // the classes that each volume and its pods have had, by its ID
-	abandoned map[string]bool     // URLs of the buckets that a class has stopped naming
-}
-
-func newPromises() promises {
-	return promises{writes: []write{{}}, latest: map[string]version{}, expected: map[string]version{},
-		discarded: map[string]bool{}, forfeited: map[string]bool{}, keepsKeys: map[string]bool{},
-		classesOf: map[string][]string{}, abandoned: map[string]bool{}}
-}
-
-// includes reports whether v is the version earlier, or was written on top of it.
-func (p *promises) includes(v, earlier version) bool {
-	for v > earlier {
-		v = p.writes[v].parent
-	}
-	return v == earlier
-}
-
-// noteClass records the change of a class. old or next is nil if the class is created or deleted.
-func (p *promises) noteClass(old, next *v1alpha1.VolumeClass) {
-	if old != nil && (next == nil || next.Spec.Bucket.URL != old.Spec.Bucket.URL) {
-		p.keepsKeys[old.Name], p.abandoned[old.Spec.Bucket.URL] = true, true
-	}
-	if next != nil {
-		p.keepsKeys[next.Name] = p.keepsKeys[next.Name] || next.Spec.Bucket.URL != ""
-		p.prunes = p.prunes || next.Spec.Snapshots.Keep != nil
-	}
-}
-
-func (p *promises) noteUse(id, class string) {
-	if !slices.Contains(p.classesOf[id], class) {
-		p.classesOf[id] = append(p.classesOf[id], class)
-	}
-}
-
 // property is an invariant, or a condition that must hold eventually.
 type property struct {
 	name  string
@@ -106,15 +49,17 @@ func (w *world) checkMount(pod *corev1.Pod, o *v1alpha1.VolumeObject, found vers
 	w.log("%s mounts version %d of %s", pod.Name, found, o.Name)
 	p.latest[o.ID()] = found
 	if want := p.expected[dataName(pod)]; !p.includes(found, want) && !p.forfeited[o.ID()] {
-		w.violate("no claim gets an empty or outdated volume", fmt.Errorf("pod %s finds version %d, not %d", pod.Name, found, want))
+		w.violate("no claim gets an empty or outdated volume", fmt.Errorf("pod %s finds version %d, not %d", pod.Name,
+			found, want))
 	}
 	if size := p.writes[found].size; size > o.Spec.Size {
 		w.violate("a volume is as large as its content", fmt.Errorf("Volume %s has %d bytes for %d", o.Name, o.Spec.Size, size))
 	}
 }
 
-// checkDrain is called when a node's guard has been evicted. It disregards the nodes that have failed and the
-// voters that have changed during the drain, because the controller may not know of them yet.
+// checkDrain is called when a node's guard has been evicted. It disregards the nodes that have
+// failed and the voters that have changed during the drain, because the controller may not know of
+// them yet.
 func (w *world) checkDrain(n *node) error {
 	for o := range each[*v1alpha1.VolumeObject](w.api.objects) {
 		voters, left, concerned := w.groupOf(o).voters, 0, false
@@ -152,7 +97,7 @@ func (w *world) checkVolumesExist() error {
 		must(err)
 		ref := pv.Spec.ClaimRef
 		claim := w.claim(ref.Namespace, ref.Name)
-		kept := claim != nil && claim.UID == ref.UID || pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain
+		kept := claim != nil && claim.UID == ref.UID || retains(pv)
 		if o := w.volumeOf(h); kept && (o == nil || deleting(o)) && !p.discarded[h.ID] && !p.forfeited[h.ID] {
 			return fmt.Errorf("the Volume of PersistentVolume %s was deleted", pv.Name)
 		}
@@ -266,7 +211,8 @@ func memberOf(b *tenantBucket, g *inventory.Group) snapshotRef {
 	return snapshotRef{b, g.Members[0].ID, g.Members[0].Number}
 }
 
-// checkGroup checks the group of a claim or a workload, which has no member if that was never mounted.
+// checkGroup checks the group of a claim or a workload, which has no member if that was never
+// mounted.
 func (w *world) checkGroup(b *tenantBucket, g *inventory.Group, want version) error {
 	switch {
 	case g == nil:
@@ -313,7 +259,8 @@ func (w *world) checkSnapshots() error {
 	return nil
 }
 
-// isSuperseded reports whether retention may delete a Snapshot, because its volume has had a later one.
+// isSuperseded reports whether retention may delete a Snapshot, because its volume has had a later
+// one.
 func (w *world) isSuperseded(s *v1alpha1.Snapshot) bool {
 	if len(s.Status.Volumes) == 0 {
 		return true // the claim had never been mounted

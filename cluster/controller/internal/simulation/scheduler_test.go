@@ -15,7 +15,8 @@ import (
 type scheduler struct {
 	rng    *rand.Rand
 	agenda []appointment // latest first
-	// settle is called whenever all goroutines are blocked. It reports whether it may have woken one.
+	// settle is called whenever all goroutines are blocked. It reports whether it may have woken
+	// one.
 	settle func() bool
 
 	arrived  chan struct{}
@@ -50,15 +51,17 @@ func withProcess(ctx context.Context, p *process) context.Context {
 
 func processOf(ctx context.Context) *process { return ctx.Value(processKey{}).(*process) }
 
-// after calls do in the scheduler's goroutine. Calls that are due at the same time keep their order.
+// after calls do in the scheduler's goroutine. Calls that are due at the same time keep their
+// order.
 func (s *scheduler) after(d time.Duration, do func()) {
 	at := time.Now().Add(d)
 	i := sort.Search(len(s.agenda), func(i int) bool { return !s.agenda[i].at.After(at) })
 	s.agenda = slices.Insert(s.agenda, i, appointment{at, do})
 }
 
-// gate blocks until it is the caller's turn, and reports false if dead is closed first. The turn lasts
-// until the caller blocks again. Concurrent requests of one process must have different descriptions.
+// gate blocks until it is the caller's turn, and reports false if dead is closed first. The turn
+// lasts until the caller blocks again. Concurrent requests of one process must have different
+// descriptions.
 func (s *scheduler) gate(ctx context.Context, dead <-chan struct{}, request string, delay time.Duration) bool {
 	a := arrival{processOf(ctx).name, request, delay, make(chan struct{})}
 	s.mu.Lock()
@@ -105,7 +108,8 @@ func (s *scheduler) sleep(d time.Duration) {
 	}
 }
 
-// admit gives the goroutines at the gates their turns, in an order that does not depend on their arrival.
+// admit gives the goroutines at the gates their turns, in an order that does not depend on their
+// arrival.
 func (s *scheduler) admit() {
 	select {
 	case <-s.arrived:
@@ -122,7 +126,8 @@ func (s *scheduler) admit() {
 	s.arrivals = s.arrivals[:0]
 }
 
-// latency returns the duration of a request. A few are slow enough for users and nodes to act meanwhile.
+// latency returns the duration of a request. A few are slow enough for users and nodes to act
+// meanwhile.
 func (s *scheduler) latency() time.Duration {
 	switch n := s.rng.IntN(100); {
 	case n < 80:

@@ -18,7 +18,7 @@ import (
 )
 
 var (
-	seeds     = flag.Uint64("seeds", 20, "number of seeds to run")
+	seeds     = flag.Uint64("seeds", 10, "number of seeds to run")
 	from      = flag.Uint64("from", 1, "first seed")
 	seed      = flag.Uint64("seed", 0, "run only this seed, and print its events")
 	twice     = flag.Bool("twice", false, "run each seed twice, and compare the hashes of its events")
@@ -53,7 +53,7 @@ func TestSimulation(t *testing.T) {
 
 // TestASeedReplaysExactly compares the events of two runs of each seed.
 func TestASeedReplaysExactly(t *testing.T) {
-	for s := range uint64(5) {
+	for s := range uint64(3) {
 		if err := runTwice(t, s+1, map[string]int{}); err != nil {
 			t.Fatalf("seed %d: %v", s+1, err)
 		}

@@ -35,10 +35,12 @@ func (w *world) takeVolumeSnapshot() bool {
 	return true
 }
 
-// pickSnapshotSpec selects a claim or an annotated workload, and returns its namespace and name, or "".
+// pickSnapshotSpec selects a claim or an annotated workload, and returns its namespace and name, or
+// "".
 func (w *world) pickSnapshotSpec() (s v1alpha1.SnapshotSpec, namespace, name string) {
 	if set := w.pickAnnotated(); set != nil && w.chance(40) {
-		return v1alpha1.SnapshotSpec{Selector: &metav1.LabelSelector{MatchLabels: set.Spec.Template.Labels}}, set.Namespace, set.Name
+		return v1alpha1.SnapshotSpec{Selector: &metav1.LabelSelector{MatchLabels: set.Spec.Template.Labels}},
+			set.Namespace, set.Name
 	}
 	if claim := w.pickBackedClaim(); claim != nil {
 		return v1alpha1.SnapshotSpec{Claim: claim.Name}, claim.Namespace, claim.Name
@@ -101,7 +103,8 @@ func (w *world) bindContent() bool {
 	}
 	s := newVolumeSnapshot(stored.Namespace, w.newName("vs"))
 	c := newContent(w.newName("content"), s, w.deletionPolicy())
-	c.Spec.Source.SnapshotHandle = new(pvc.SnapshotHandle{Namespace: stored.Namespace, Class: stored.Status.Class, Name: stored.Name}.String())
+	c.Spec.Source.SnapshotHandle = new(pvc.SnapshotHandle{Namespace: stored.Namespace, Class: stored.Status.Class,
+		Name: stored.Name}.String())
 	s.Spec.Source.VolumeSnapshotContentName, w.promises.expected[s.Name] = &c.Name, data.version
 	if c.Spec.DeletionPolicy == snapv1.VolumeSnapshotContentDelete {
 		w.promises.discarded[stored.Name] = true // from now on, the content decides how long it is kept

@@ -14,8 +14,8 @@ const (
 	annotationBeingDeleted = "snapshot.storage.kubernetes.io/volumesnapshot-being-deleted"
 )
 
-// runSnapshotter does the work of Kubernetes' snapshot-controller. The class of a VolumeSnapshot is the
-// name of its deletion policy.
+// runSnapshotter does the work of Kubernetes' snapshot-controller. The class of a VolumeSnapshot is
+// the name of its deletion policy.
 func (w *world) runSnapshotter() {
 	for s := range each[*snapv1.VolumeSnapshot](w.api.objects) {
 		switch content := w.contentOf(s); {
@@ -59,11 +59,12 @@ func newContent(name string, of *snapv1.VolumeSnapshot, policy snapv1.DeletionPo
 			VolumeSnapshotRef: corev1.ObjectReference{Namespace: of.Namespace, Name: of.Name}}}
 }
 
-// deleteVolumeSnapshot waits for the claims that are being restored from a VolumeSnapshot, and then applies
-// the deletion policy. content may be nil.
+// deleteVolumeSnapshot waits for the claims that are being restored from a VolumeSnapshot, and then
+// applies the deletion policy. content may be nil.
 func (w *world) deleteVolumeSnapshot(s *snapv1.VolumeSnapshot, content *snapv1.VolumeSnapshotContent) {
 	restoring := func(c *corev1.PersistentVolumeClaim) bool {
-		return c.Namespace == s.Namespace && c.Spec.DataSource != nil && c.Spec.DataSource.Name == s.Name && c.Spec.VolumeName == ""
+		return c.Namespace == s.Namespace && c.Spec.DataSource != nil && c.Spec.DataSource.Name == s.Name &&
+			c.Spec.VolumeName == ""
 	}
 	if len(where(w.api.objects, restoring)) > 0 {
 		return

@@ -113,7 +113,8 @@ func (w *world) install() {
 	}
 }
 
-// turn lets Kubernetes and the nodes react to the current state, and then starts a pass of the controller.
+// turn lets Kubernetes and the nodes react to the current state, and then starts a pass of the
+// controller.
 func (w *world) turn() {
 	w.changed = false
 	w.runKubernetes()

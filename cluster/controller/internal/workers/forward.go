@@ -14,8 +14,9 @@ type Task struct {
 	Run             func(context.Context) (reconcile.Result, error)
 }
 
-// Scheduler takes the place of Run. It must run a task after each call, never concurrently with itself,
-// and again after an error or Result.RequeueAfter. It is called concurrently, and must not block.
+// Scheduler takes the place of Run. It must run a task after each call, never concurrently with
+// itself, and again after an error or Result.RequeueAfter. It is called concurrently, and must not
+// block.
 type Scheduler func(Task)
 
 // Forward returns a queue for event sources that passes each added key to a Scheduler. The queue

@@ -1,0 +1,67 @@
+package simulation
+
+import (
+	"slices"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+)
+
+// version identifies the content of a volume after a write. An empty volume has version 0.
+type version int
+
+type write struct {
+	parent version
+	size   int64 // of the volume, which the write may have filled
+}
+
+// promises is what users have been acknowledged, and what they have given up.
+type promises struct {
+	writes []write            // by version
+	latest map[string]version // by volume ID
+	// expected holds the version that each claim, workload and snapshot must include, by name.
+	expected map[string]version
+	// discarded holds the IDs of the volumes, and the names of the Snapshots, that a user has
+	// deleted.
+	discarded map[string]bool
+	// forfeited holds the IDs of the volumes, and the names of the contents, that a fault has
+	// destroyed.
+	forfeited map[string]bool
+
+	restored  bool                // etcd has been restored
+	pinsStay  bool                // etcd has been restored, or an event has reported a pin that must be removed by hand
+	prunes    bool                // a class has had snapshots.keep
+	keepsKeys map[string]bool     // classes that have had a bucket, or have been deleted
+	classesOf map[string][]string // the classes that each volume and its pods have had, by its ID
+	abandoned map[string]bool     // URLs of the buckets that a class has stopped naming
+}
+
+func newPromises() promises {
+	return promises{writes: []write{{}}, latest: map[string]version{}, expected: map[string]version{},
+		discarded: map[string]bool{}, forfeited: map[string]bool{}, keepsKeys: map[string]bool{},
+		classesOf: map[string][]string{}, abandoned: map[string]bool{}}
+}
+
+// includes reports whether v is the version earlier, or was written on top of it.
+func (p *promises) includes(v, earlier version) bool {
+	for v > earlier {
+		v = p.writes[v].parent
+	}
+	return v == earlier
+}
+
+// noteClass records the change of a class. old or next is nil if the class is created or deleted.
+func (p *promises) noteClass(old, next *v1alpha1.VolumeClass) {
+	if old != nil && (next == nil || next.Spec.Bucket.URL != old.Spec.Bucket.URL) {
+		p.keepsKeys[old.Name], p.abandoned[old.Spec.Bucket.URL] = true, true
+	}
+	if next != nil {
+		p.keepsKeys[next.Name] = p.keepsKeys[next.Name] || next.Spec.Bucket.URL != ""
+		p.prunes = p.prunes || next.Spec.Snapshots.Keep != nil
+	}
+}
+
+func (p *promises) noteUse(id, class string) {
+	if !slices.Contains(p.classesOf[id], class) {
+		p.classesOf[id] = append(p.classesOf[id], class)
+	}
+}
