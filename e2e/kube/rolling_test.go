@@ -20,8 +20,10 @@ import (
 )
 
 // floodScript overwrites 128 MiB as fast as the volume allows, and logs a line after every 32 MiB.
-// It exits at the first error.
+// It exits at the first error. It waits for the file /data/start, because initdb would take minutes
+// beside it.
 const floodScript = `set -e; trap 'exit 0' TERM
+until [ -e /data/start ]; do sleep 0.2; done
 dd if=/dev/urandom of=/tmp/random bs=1M count=32 status=none
 while :; do for i in 0 1 2 3; do dd if=/tmp/random of=/data/flood$i bs=1M conv=notrunc status=none; echo written; done; done`
 
@@ -33,6 +35,7 @@ func TestRollingRestart(t *testing.T) {
 	s.apply(statefulSet("pg", 1, postgresServer(), shell("flood", "data", floodScript)))
 	p := s.ready("pg-0")
 	s.initPostgres(p)
+	s.inPod("pg-0", "touch /data/start; sync /data")
 	s.inSync("data-pg-0", 3)
 	s.until("the guards", func() bool { return len(s.readyPods("guard")) == 3 })
 	members := s.object("data-pg-0").Status.Members
