@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	policyv1 "k8s.io/api/policy/v1"
@@ -15,8 +16,8 @@ import (
 )
 
 // A drain ignores DaemonSet pods, including keepers. Each node with replicas therefore has a guard:
-// an idle pod that the drain must evict. The webhook refuses to evict a guard without LabelMayGo, and
-// a PodDisruptionBudget allows one labeled guard to be evicted at a time.
+// an idle pod that the drain must evict. The webhook refuses to evict a guard without LabelMayGo,
+// and a PodDisruptionBudget allows one labeled guard to be evicted at a time.
 //
 // A cordoned node is expected to return, so its guard may go if all volumes keep a quorum without
 // it. A node that an autoscaler is removing keeps its guard until it has no replica left.
@@ -93,10 +94,25 @@ func (p *pass) guardNodes() {
 			stay = append(stay, guard)
 		}
 	}
+	// The budget neither counts nor protects a guard that is starting, so such a guard must go
+	// alone.
+	if i := slices.IndexFunc(mayGo, p.starting); i >= 0 {
+		stay, mayGo = slices.Concat(stay, mayGo[:i], mayGo[i+1:]), mayGo[i:i+1]
+	}
 	// Apply these steps in order, one per pass, so that two guards are never evictable at once.
 	if !p.label(stay, false) && !p.allowOne(mayGo, owner) {
 		p.label(mayGo, true)
 	}
+}
+
+// guardStartTimeout is how long a guard that does not become ready delays the drains of other
+// nodes.
+const guardStartTimeout = 5 * time.Minute
+
+// starting reports whether a guard is expected to become ready.
+func (p *pass) starting(guard *corev1.Pod) bool {
+	return !Ready(guard) && p.Nodes[guard.Spec.NodeName].Report != nil &&
+		!p.lasted(guardStartTimeout, fact{what: "starting", of: string(guard.UID)})
 }
 
 // label adds or removes LabelMayGo on the guards, and reports whether any guard needed a change.

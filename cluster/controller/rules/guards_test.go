@@ -86,3 +86,12 @@ func TestAVolumeThatShrinksKeepsItsQuorum(t *testing.T) {
 	require.Contains(t, w.run(5*time.Second), "DrainWaits")
 	require.False(t, w.evict("n2"), "the leaving replicas still vote")
 }
+
+func TestAGuardThatIsStartingGoesAlone(t *testing.T) {
+	w := newWorld(t, 3)
+	w.guard("n2").Status = corev1.PodStatus{Phase: corev1.PodPending}
+	w.Nodes["n2"].Object.Spec.Unschedulable, w.Nodes["n3"].Object.Spec.Unschedulable = true, true
+	w.run(5 * time.Second)
+	require.Contains(t, w.guard("n2").Labels, LabelMayGo)
+	require.False(t, w.evict("n3"), "the guard of n2 could be evicted at the same time")
+}
