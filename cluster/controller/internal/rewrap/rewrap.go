@@ -1,9 +1,9 @@
-// Package rewrap keeps the stored keys of volumes wrapped with the newest version of the key service's
-// key. The volume keys themselves never change, so running pods are not affected.
+// Package rewrap keeps the stored keys of volumes wrapped with the newest version of the key
+// service's key. The volume keys themselves never change, so running pods are not affected.
 //
-// Each key has two Secrets, in Remora's namespace and in the backup namespace, and node plugins read
-// whichever exists. A Secret with an unwrapped key is immutable, so it is deleted and created again.
-// That happens only while the other Secret has been found to hold the same key.
+// Each key has two Secrets, in Remora's namespace and in the backup namespace, and node plugins
+// read whichever exists. A Secret with an unwrapped key is immutable, so it is deleted and created
+// again. That happens only while the other Secret has been found to hold the same key.
 package rewrap
 
 import (
@@ -126,7 +126,8 @@ func (r *rewrapper) round(ctx context.Context, s *rules.State) rules.Event {
 	r.Metrics.up.WithLabelValues().Set(1)
 	failed, outdated, current := unreadyPlugin(s), 0, map[string]volumekey.Version{}
 	blocked := failed != nil && latest != ""
-	// An administrator retires the older versions after the first success, and a cache may lack a new key.
+	// An administrator retires the older versions after the first success, and a cache may lack a
+	// new key.
 	reader, needed, unconfirmed := r.Cached, s.Needs().Keys, error(nil)
 	if r.confirmed == nil || *r.confirmed != latest {
 		objects, err := needs.Read(ctx, r.Live, "")
@@ -165,8 +166,8 @@ func (r *rewrapper) round(ctx context.Context, s *rules.State) rules.Event {
 	return rules.Event{Reason: "KeysRewrapped", Message: fmt.Sprintf("all volume keys are wrapped with %s", latest)}
 }
 
-// backUpNeeded backs up the keys that are needed and have no backup yet, such as that of a restore in
-// progress. It returns the names of all backups.
+// backUpNeeded backs up the keys that are needed and have no backup yet, such as that of a restore
+// in progress. It returns the names of all backups.
 func (r *rewrapper) backUpNeeded(ctx context.Context, needed []needs.Key, from client.Reader) ([]string, error) {
 	var backups corev1.SecretList
 	if err := from.List(ctx, &backups, client.InNamespace(r.Namespaces[1])); err != nil {
@@ -232,7 +233,8 @@ func (r *rewrapper) rewrap(ctx context.Context, name string, latest volumekey.Ve
 	}
 	next, err := r.rewrapped(ctx, &secrets)
 	for i := 0; err == nil && i < len(secrets); i++ {
-		// A missing Secret may belong to a key that is being deleted. It is needed only to replace the other.
+		// A missing Secret may belong to a key that is being deleted. It is needed only to replace
+		// the other.
 		if secrets[i].Name == "" && !immutable(&secrets[1]) {
 			continue
 		}

@@ -43,7 +43,7 @@ const (
 func actions() []action {
 	return []action{
 		{"create a claim", user, 4, everywhere, (*world).createClaim},
-		{"create an annotated workload", user, 2, lifecycle | classes, (*world).createAnnotated},
+		{"create an annotated workload", user, 2, lifecycle | classes | keys, (*world).createAnnotated},
 		{"write", user, 6, everywhere, (*world).writeSomewhere},
 		{"start or stop a workload", user, 4, everywhere, (*world).scaleWorkload},
 		{"restart a pod", user, 2, machines | etcd, (*world).restartPod},
@@ -67,9 +67,9 @@ func actions() []action {
 		{"delete a Snapshot", user, 2, retention | sources, (*world).deleteSnapshot},
 
 		{"change a class", user, 2, classes | retention, (*world).changeClass},
-		{"change the bucket of a class", user, 3, classes, (*world).changeBucket},
-		{"delete or recreate a class", user, 4, classes, (*world).toggleClass},
-		{"change the class of a workload", user, 3, classes, (*world).changeWorkloadClass},
+		{"change the bucket of a class", user, 3, classes | keys, (*world).changeBucket},
+		{"delete or recreate a class", user, 4, classes | keys, (*world).toggleClass},
+		{"change the class of a workload", user, 3, classes | keys, (*world).changeWorkloadClass},
 		{"rotate the wrapping key", user, 6, keys, (*world).rotateWrappingKey},
 		{"rotate the recovery key", user, 1, keys, (*world).rotateRecoveryKey},
 		{"repair a catalog", user, 12, everywhere, (*world).repairCatalog},

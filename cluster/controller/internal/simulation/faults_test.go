@@ -20,7 +20,8 @@ import (
 type faults struct {
 	apiFlaky, bucketFlaky, bucketDown, keyServiceDown time.Time
 
-	backup *backup
+	volumesStale time.Time // when the last stall of the cache of Volumes ends
+	backup       *backup
 }
 
 // backup is a backup of etcd, and what users could expect when it was taken.
@@ -72,6 +73,8 @@ func (w *world) doomController() bool {
 	return true
 }
 
+const maxStall = 45 * time.Second
+
 // stallCache makes the controller's cache of one kind fall behind the others.
 func (w *world) stallCache() bool {
 	k := reflect.TypeOf(oneOf[any](w, &v1alpha1.VolumeObject{}, &v1alpha1.VolumeObject{}, &v1alpha1.Snapshot{},
@@ -82,8 +85,11 @@ func (w *world) stallCache() bool {
 	if c == nil || c.cache == nil || c.cache.isStalled(k) {
 		return false
 	}
-	d := w.between(2*time.Second, 45*time.Second)
+	d := w.between(2*time.Second, maxStall)
 	c.cache.stalled[k] = time.Now().Add(d)
+	if k == reflect.TypeFor[*v1alpha1.VolumeObject]() {
+		w.faults.volumesStale = c.cache.stalled[k]
+	}
 	w.after(d, func() { w.changed = true })
 	w.log("the watch of %v stalls for %v", k, d)
 	return true

@@ -170,7 +170,8 @@ func (w *world) awaitEmptyCluster() {
 	w.eventually(catalogue.Lease+30*time.Minute, w.deleteEverything, leftovers()...)
 }
 
-// restoreClasses gives each class that has lost its bucket one again, so that Snapshots can be deleted.
+// restoreClasses gives each class that has lost its bucket one again, so that Snapshots can be
+// deleted.
 func (w *world) restoreClasses() {
 	for _, class := range w.admin.classes {
 		if old := w.class(class.Name); old == nil || old.Spec.Bucket.URL == "" && w.promises.keepsKeys[class.Name] {
@@ -204,6 +205,12 @@ func (w *world) deleteEverything() {
 		if len(w.pvsOf(o)) == 0 && (o.Spec.Claim == "" || w.claim(o.Namespace, o.Spec.Claim) == nil) {
 			w.promises.discarded[o.ID()] = true
 			w.remove(o)
+		}
+	}
+	for m, t := range w.eachTombstone(w.api.objects) {
+		if time.Until(t.Until) > 2*time.Hour { // skip the day for which a volume without a class is kept
+			t.Until = time.Now()
+			edit(w, m, func(m *corev1.ConfigMap) { m.Data = t.ConfigMap("").Data })
 		}
 	}
 	if exists[*v1alpha1.VolumeObject](w) != nil {
@@ -240,8 +247,8 @@ func exists[T client.Object](w *world) error {
 	return nil
 }
 
-// checkNoObjects excuses, after a restore of etcd, the objects whose deletion depends on what is newer
-// than the backup: pins, keys, and the nodes' records of deletions.
+// checkNoObjects excuses, after a restore of etcd, the objects whose deletion depends on what is
+// newer than the backup: pins, keys, and the nodes' records of deletions.
 func (w *world) checkNoObjects() error {
 	for m, t := range w.eachTombstone(w.api.objects) {
 		mayBeStuck := t.Volume.Status.Source.Kind != "" || t.Volume.Status.Cold.Bound() || w.promises.forfeited[t.Volume.ID()]

@@ -146,7 +146,9 @@ func (w *world) changeVoters(o *v1alpha1.VolumeObject, voters []v1alpha1.Member)
 			up++
 		}
 	}
-	if same || up <= len(voters)/2 {
+	// An undeleted Volume can lack the changes that followed its tombstone.
+	announced := !slices.ContainsFunc(o.Status.Members, func(m v1alpha1.Member) bool { return m.Votes() != g.votes(m) })
+	if same && announced || up <= len(voters)/2 {
 		return
 	}
 	g.voters, g.confIndex, g.changedAt = voters, g.confIndex+1, time.Now()

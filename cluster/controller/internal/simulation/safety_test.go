@@ -63,7 +63,11 @@ func (w *world) checkMount(pod *corev1.Pod, o *v1alpha1.VolumeObject, found vers
 func (w *world) checkDrain(n *node) error {
 	for o := range each[*v1alpha1.VolumeObject](w.api.objects) {
 		voters, left, concerned := w.groupOf(o).voters, 0, false
-		if len(voters) < 2 || !w.groupOf(o).changedAt.Before(n.cordonedSince) {
+		knownAt := w.groupOf(o).changedAt
+		if stale := w.faults.volumesStale; stale.After(knownAt) && stale.Sub(knownAt) <= maxStall {
+			knownAt = stale
+		}
+		if len(voters) < 2 || !knownAt.Before(n.cordonedSince) {
 			continue
 		}
 		for _, m := range voters {
