@@ -273,9 +273,11 @@ func (in *injector) document(f File, d *document) (changed bool) {
 	}
 	for _, o := range objects(d.root) {
 		k, ok := kindOf(o)
+		var devClaims []string
 		if ok && in.options.Mode == Dev && d.err == nil {
 			w := work{injector: in, object: o, kind: k}
 			w.annotateClaims()
+			devClaims = w.devClaims
 			in.bad(f, d, o.name(), w.problems...)
 		}
 		if !mentions(o.node) && len(in.options.Provisioned) == 0 {
@@ -297,7 +299,7 @@ func (in *injector) document(f File, d *document) (changed bool) {
 			problems = append(problems, duplicateProblem(d, twice))
 		}
 		if len(problems) == 0 {
-			w := work{injector: in, object: o, kind: k}
+			w := work{injector: in, object: o, kind: k, devClaims: devClaims}
 			w.run()
 			changed = changed || w.changed
 			problems = w.problems
