@@ -286,6 +286,8 @@ func (p *pass) replaceReplica(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Even
 		staying := slices.DeleteFunc(slices.Clone(v.Nodes), func(other string) bool { return other == node })
 		if by := p.choose(o, staying, 1, node); len(by) == 1 && !p.busy(by[0]) {
 			volume.Replace(v, node, by[0], false)
+			// The next pass may choose this node for another replica, which must not be due at once.
+			delete(p.seen, fact{why, string(o.UID), node})
 			return normal("CopyExchanged", "the replica on %s %s; rebuilding a replacement on node %s", node, why, by[0])
 		}
 	}

@@ -214,3 +214,16 @@ func TestBriefQuorumLossIsNotReported(t *testing.T) {
 	w.run(2 * time.Second)
 	require.Empty(t, message(w.Volumes[0], v1alpha1.ConditionReady))
 }
+
+func TestAReplacementGetsTimeToJoin(t *testing.T) {
+	w := newWorld(t, 4)
+	o := w.Volumes[0]
+	o.Status.Members = o.Status.Members[:1] // the keepers of n2 and n3 create no replicas
+	replacements := 0
+	for _, reason := range w.run(Defaults().ReplaceAfter + time.Minute) {
+		if reason == "CopyExchanged" {
+			replacements++
+		}
+	}
+	require.Equal(t, 2, replacements)
+}
