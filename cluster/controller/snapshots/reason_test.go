@@ -43,3 +43,18 @@ func TestOnlyAFullBucketPrunesDuringAnUpload(t *testing.T) {
 		})
 	}
 }
+
+func TestAHookWarningDoesNotHideAFullBucket(t *testing.T) {
+	w := newWorld(t)
+	o := &v1alpha1.Snapshot{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "next"}}
+	w.create(o)
+	require.NoError(t, w.save(t.Context(), o, v1alpha1.SnapshotUploading))
+	g := w.groupOf(t.Context(), o, nil)
+	g.Warn(errors.New("hook failed"))
+	g.Warn(fmt.Errorf("%w: %w", group.ErrWaiting, bucket.ErrNoRoom))
+
+	o = w.snapshot("next")
+	require.Equal(t, v1alpha1.SnapshotBucketFull, o.Status.Reason)
+	require.Equal(t, "hook failed", o.Status.Message)
+	require.True(t, hasLastingWarning(o))
+}

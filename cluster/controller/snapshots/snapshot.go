@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"go.opentelemetry.io/otel/trace"
@@ -213,7 +214,9 @@ func (r *runner) store(ctx context.Context, o *v1alpha1.Snapshot, g *group.Snaps
 		return r.fail(ctx, o, err)
 	}
 	setStatus(&o.Status, g.Group)
-	if waitsForUpload(o) {
+	if hasLastingWarning(o) {
+		o.Status.Reason = v1alpha1.SnapshotWarning
+	} else {
 		o.Status.Reason, o.Status.Message = "", ""
 	}
 	if err := r.save(ctx, o, v1alpha1.SnapshotStored); err != nil {
@@ -232,8 +235,10 @@ func (r *runner) groupOf(ctx context.Context, o *v1alpha1.Snapshot, in *pods) *g
 		Group: inventory.Group{Name: o.Name, Schedule: o.Labels[v1alpha1.LabelSchedule]},
 		Warn: func(err error) {
 			r.warn(ctx, o, "SnapshotWarning", err)
-			if o.Status.Message == "" || waitsForUpload(o) {
+			if !hasLastingWarning(o) {
 				o.Status.Reason, o.Status.Message = reasonOf(err), message(err)
+			} else if errors.Is(err, group.ErrWaiting) {
+				o.Status.Reason = reasonOf(err) // a schedule prunes if the bucket is full
 			}
 			_ = r.save(ctx, o, o.Status.Phase) // the event also carries the warning
 		}}
@@ -250,10 +255,10 @@ func reasonOf(warning error) v1alpha1.SnapshotReason {
 	return v1alpha1.SnapshotUploadDelayed
 }
 
-// waitsForUpload reports whether a Snapshot's message no longer applies once the snapshot is stored.
-func waitsForUpload(o *v1alpha1.Snapshot) bool {
-	reason := o.Status.EffectiveReason()
-	return reason == v1alpha1.SnapshotUploadDelayed || reason == v1alpha1.SnapshotBucketFull
+// hasLastingWarning reports whether a Snapshot's message still applies once the snapshot is stored.
+// The reason cannot tell, because it describes the upload while that waits.
+func hasLastingWarning(o *v1alpha1.Snapshot) bool {
+	return o.Status.Message != "" && !strings.HasPrefix(o.Status.Message, group.ErrWaiting.Error()+": ")
 }
 
 // resume reconstructs an earlier worker's snapshot group from a Snapshot's status.
