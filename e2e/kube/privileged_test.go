@@ -66,7 +66,7 @@ func TestPrivileged(t *testing.T) {
 		t.Log("FIGURE privileged sidecar:", line)
 	}
 	p := s.replaced("db-0", func() { s.kubectl("delete", "pod", "db-0") })
-	require.Contains(t, s.logs("db-0", "sqlite"), "check: ok")
+	s.requireIntactSQLite("db-0")
 	require.Equal(t, first.Spec.NodeName, p.Spec.NodeName, "the new pod must run on its volume's node")
 	s.noMounts(first, "after the pod was deleted")
 

@@ -84,9 +84,8 @@ func (s *space) sharedClaim() string {
 }
 
 // TestReadWriteMany starts two pods at once, which exercise the same files and the same SQLite database
-// while the serving pod is deleted.
+// while the serving pod is deleted. It is serial, because its workers use all the CPU.
 func TestReadWriteMany(t *testing.T) {
-	parallel(t)
 	s := newLocalSpace(t)
 	fsx, seed := s.loadFsx(), time.Now().Unix()
 	t.Log("seed", seed)

@@ -33,7 +33,7 @@ func TestStatefulSet(t *testing.T) {
 	s.ready("db-0")
 	s.until("the next writer", func() bool { return len(s.logs("db-0", "writer")) > 0 })
 	require.NotContains(t, s.logs("db-0", "writer"), "resumed at 0,")
-	require.Contains(t, s.logs("db-0", "sqlite"), "check: ok")
+	s.requireIntactSQLite("db-0")
 }
 
 // TestReadiness checks that a pod becomes unready, with an event, when its volume is not served for

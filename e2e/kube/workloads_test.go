@@ -52,6 +52,13 @@ sqlite3 /data/db 'pragma journal_mode=wal; create table if not exists t (n integ
 trap 'echo stopped; exit 0' TERM
 while :; do sqlite3 -bail /data/db 'pragma synchronous=full; insert into t (x) values (randomblob(500)); select max(n) from t' >/tmp/n; sleep 0.02; done`
 
+// requireIntactSQLite waits until sqliteScript has checked the database that it found.
+func (s *space) requireIntactSQLite(pod string) {
+	s.t.Helper()
+	s.until("SQLite's integrity check", func() bool { return s.logs(pod, "sqlite") != "" })
+	require.Contains(s.t, s.logs(pod, "sqlite"), "check: ok")
+}
+
 // annotated returns the annotations of a pod with the given Remora volumes.
 func annotated(volumes ...string) string {
 	text := "annotations: {remora.dev/volumes: '" + strings.Join(volumes, ", ") + "'"
