@@ -2,7 +2,7 @@
 //
 //	testreport run FILE        summarizes one run, given as the output of go test -json
 //	testreport all FILE...     fails unless every test that -short deferred has passed in some run
-//	testreport durations FILE  records the durations of a run of e2e/kube, which balance its shards
+//	testreport durations FILE  records how long the tests of e2e/kube took, in a run with all subtests
 //	testreport long packages   lists the packages with tests that call longtest.Skip
 //	testreport long pattern    prints the -run pattern that selects those tests
 //
