@@ -246,7 +246,7 @@ func (p *pass) failing(o *v1alpha1.VolumeObject, m v1alpha1.Member) string {
 	case r.Full:
 		return "has a full disk"
 	case r.State == status.Syncing && r.Leader != "" && r.Behind+r.Missing > 0 && p.lasted(stuckAfter, progress):
-		return "is stuck"
+		return stuckText
 	}
 	return ""
 }
@@ -273,7 +273,11 @@ func (p *pass) problem(o *v1alpha1.VolumeObject, node string) (why string, due b
 	return why, p.lasted(wait, fact{why, string(o.UID), node})
 }
 
-const drainedText = "is on a drained node"
+// These problems of a replica also decide the reason of a condition.
+const (
+	drainedText = "is on a drained node"
+	stuckText   = "is stuck"
+)
 
 // replaceReplica moves at most one replica to another node. The replica on the pod's own node is
 // not moved while the pod exists.

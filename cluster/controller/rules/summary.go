@@ -176,7 +176,7 @@ func (p *pass) copiesCondition(o *v1alpha1.VolumeObject) metav1.Condition {
 			continue
 		case why == "":
 			why = "is catching up"
-		case why == "is stuck":
+		case why == stuckText:
 			reason = ReasonStuck
 		case p.Nodes[node].evacuating():
 			reason = ReasonEvacuating
@@ -189,7 +189,7 @@ func (p *pass) copiesCondition(o *v1alpha1.VolumeObject) metav1.Condition {
 		} else if due {
 			why += ", and is waiting for a replacement node (" + p.otherNodes(o) + ")"
 		}
-		// Keep this wording: kubectl remora doctor searches the message for "replica on NODE ".
+		// Keep this wording: released versions of doctor search the message for "replica on NODE ".
 		lines = append(lines, "the replica on "+node+" "+why)
 	}
 	if len(lines) > 1 && p.commitsAlone(o) {
