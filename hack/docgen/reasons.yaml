@@ -80,6 +80,7 @@
   reasons:
     BucketUnusable, BucketUsable: "VolumeClass: the [bucket](#the-bucket-reports-errors) failed or recovered."
     DeletionPending: "Snapshot, in `status.reason`: deleting the data failed, and is retried."
+    Warning: "Snapshot, in `status.reason`: `status.message` is a warning, such as a failed hook, that still applies after the upload."
     DeletionRefused: "Snapshot: the snapshot's data is still needed. The message names the object that needs it."
     DrainWaits: "Guard pod: run `kubectl remora drain-check NODE`."
     FailoverSuspended: "Controller: over a third of the nodes appear lost. Delete nodes that will not return."
