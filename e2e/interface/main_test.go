@@ -38,6 +38,7 @@ var moved = strings.NewReplacer(
 // movedSince78c6fe2b is like moved, and applies to the lists of all releases. Each key of the node
 // plugin's protocol now belongs to the type of its operation.
 var movedSince78c6fe2b = strings.NewReplacer(
+	"json cmd/internal/doctor.Finding ", "json internal/finding.Finding ",
 	"http cluster/node/copies ", "http cluster/node/internal/controllerapi ",
 	"json sidecar/authority.pluginRequest .address", "json internal/podsocket.Envelope .address",
 	"json sidecar/authority.pluginRequest .bearer", "json internal/podsocket.scrapeRequest .bearer",
