@@ -37,9 +37,13 @@ func (c *Client) openMember(ctx context.Context, inv *Inventory, m Member) (*cat
 	}
 	v := inv.Volume(m.ID)
 	if v == nil {
-		return nil, fmt.Errorf("%w: %s does not list volume %s", catalogue.ErrNoSnapshot, c.object(), m.ID)
+		return nil, c.notListed(m)
 	}
 	return c.Open(ctx, *v)
+}
+
+func (c *Client) notListed(m Member) error {
+	return fmt.Errorf("%w: %s does not list volume %s", catalogue.ErrNoSnapshot, c.object(), m.ID)
 }
 
 // Add pins the members of a group and lists the group in the inventory. The members must be
@@ -59,6 +63,12 @@ func (c *Client) Add(ctx context.Context, g Group) error {
 		}
 	}
 	return c.edit(ctx, func(inv *Inventory) error {
+		// This is another inventory if the class was given another bucket after the first read.
+		for _, m := range g.Members {
+			if inv.Volume(m.ID) == nil {
+				return c.notListed(m)
+			}
+		}
 		if other := inv.Group(g.Name); other == nil {
 			inv.Groups = append(inv.Groups, g)
 			slices.SortStableFunc(inv.Groups, func(a, b Group) int { return a.Time.Compare(b.Time) })

@@ -14,6 +14,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/inventory"
 	"github.com/remora-storage/remora/volume/pvc"
 )
@@ -36,6 +37,25 @@ func TestACopyWhoseListingWasInterruptedIsDeleted(t *testing.T) {
 	require.NoError(t, w.Live.Delete(ctx, o))
 	require.NoError(t, r.deleteCopy(ctx, o))
 	require.Zero(t, w.packs("staging"))
+}
+
+// An inventory follows its class to another bucket, even between the steps of one operation.
+func TestAGroupIsNotListedInAnotherBucket(t *testing.T) {
+	w, ctx := newWorld(t), t.Context()
+	require.NoError(t, NewVolumes(w.Config).resolve(ctx, w.addVolume("prod")))
+	in := w.Inventory("prod", "")
+	before, err := in.Read(ctx)
+	require.NoError(t, err)
+	g, key := before.Groups[0], in.Key
+	g.Name = "another"
+	in.Key = func(ctx context.Context, v inventory.Volume, wrapped [][]byte) ([]byte, error) {
+		require.NoError(t, in.Bucket.Delete(ctx, "inventory/prod"))
+		return key(ctx, v, wrapped)
+	}
+	require.ErrorIs(t, in.Add(ctx, g), catalogue.ErrNoSnapshot)
+	after, err := in.Read(ctx)
+	require.NoError(t, err)
+	require.Empty(t, after.Groups)
 }
 
 func TestAnOutdatedVolumeRequestsNoSnapshot(t *testing.T) {

@@ -288,7 +288,11 @@ func (w *world) checkInventories() error {
 			ref := memberOf(b, &inv.Groups[i])
 			err := w.checkSnapshot(ref, 0)
 			hasKey := func(id string) bool { return b.objects.Object(pack.Volumes+"/"+string(ref.volume)+"/key/"+id) != nil }
-			if keys := inv.Volume(ref.volume).RecoveryKeys; err == nil && !slices.ContainsFunc(keys, hasKey) {
+			switch listed := inv.Volume(ref.volume); {
+			case err != nil:
+			case listed == nil:
+				err = fmt.Errorf("the inventory does not list its volume %s", ref.volume)
+			case !slices.ContainsFunc(listed.RecoveryKeys, hasKey):
 				err = errors.New("no recovery key can open it")
 			}
 			if err != nil {
