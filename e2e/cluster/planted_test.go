@@ -11,13 +11,15 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/hack/image"
+	"github.com/remora-storage/remora/hack/programs"
 	"github.com/remora-storage/remora/internal/planted"
 )
 
 // TestPlantedInCluster runs the chaos test with an image in which fsync returns before any disk has
 // synced. Only a power cut of all nodes can reveal that.
 func TestPlantedInCluster(t *testing.T) {
-	const root, image = "../..", "remora:planted"
+	const root, name = "../..", "remora:planted"
 	absolute, err := filepath.Abs(root)
 	require.NoError(t, err)
 	overlay := planted.Overlay(t, absolute, []planted.Edit{{
@@ -25,26 +27,31 @@ func TestPlantedInCluster(t *testing.T) {
 		Old:  "if err := sp.s.file.SyncData(); err != nil {",
 		New:  "if err := error(nil); err != nil {",
 	}})
-	run := func(env []string, program string, args ...string) (string, error) {
+	t.Chdir(root)
+	run := func(program string, args ...string) (string, error) {
 		cmd := exec.CommandContext(t.Context(), program, args...)
-		cmd.Dir, cmd.Env = root, append(os.Environ(), append(env, "KUBECONFIG=")...)
+		cmd.Env = append(os.Environ(), "KUBECONFIG=", "CGO_ENABLED=0")
 		out, err := cmd.CombinedOutput()
 		return string(out), err
 	}
-	archive := filepath.Join(t.TempDir(), "image.tar")
-	out, err := run([]string{"GOFLAGS=" + os.Getenv("GOFLAGS") + " -overlay=" + overlay},
-		"go", "run", "./hack/image/build", "-name", image, "-arch", runtime.GOARCH, "-o", archive)
+	// programs.Build accepts no overlay, because its result must depend only on the source.
+	dir, archive := t.TempDir(), filepath.Join(t.TempDir(), "image.tar")
+	out, err := run("go", "build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-overlay", overlay, "-o", dir+"/", "./cmd/...")
 	require.NoError(t, err, out)
-	out, err = run(nil, "make", "cluster-down", "cluster")
+	platform, err := programs.Platform(dir, runtime.GOARCH)
+	require.NoError(t, err)
+	require.NoError(t, image.WriteFile(archive, image.Image{Name: name, Platforms: []image.Platform{platform}}))
+
+	out, err = run("make", "cluster-down", "cluster")
 	require.NoError(t, err, out)
 	defer func() {
-		out, err := run(nil, "make", "cluster-down")
+		out, err := run("make", "cluster-down")
 		require.NoError(t, err, out)
 	}()
-	out, err = run(nil, "bin/cluster", "load", archive)
+	out, err = run("bin/cluster", "load", archive)
 	require.NoError(t, err, out)
 
-	out, err = run(nil, "make", "chaos", "MINUTES=3", "SEED=1", "ARGS=-keep -chaos-faults=blackout -image="+image)
+	out, err = run("make", "chaos", "MINUTES=3", "SEED=1", "ARGS=-keep -chaos-faults=blackout -image="+name)
 	require.Error(t, err, "the chaos test has passed:\n%s", out)
 	require.Regexp(t, `(?s)fault blackout.*VIOLATION.*corrupt data`, out)
 }
