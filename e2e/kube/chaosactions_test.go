@@ -176,13 +176,13 @@ func (c *chaos) toggleEviction(*workload, *rand.Rand) {
 		`{"spec":{"evictAbove":`+either(c.evicts, `"16Mi"`, "null")+`}}`)
 }
 
-// deleteClass tries to delete the class of a workload, which must be refused.
+// deleteClass tries to delete the class of a workload, which must be refused once the webhook is up.
+// It is a dry run, because the API server admits the deletion while the webhook is down.
 func (c *chaos) deleteClass(w *workload, _ *rand.Rand) {
 	c.retry("the refusal to delete a class", func() error {
-		_, err := c.try("delete", "volumeclass", c.volumeClass(w.cold))
+		_, err := c.try("delete", "volumeclass", c.volumeClass(w.cold), "--dry-run=server")
 		if err == nil {
-			c.violate(fmt.Errorf("the class of %s was deleted", w))
-			return errors.New("the class was deleted")
+			return errors.New("the deletion was admitted")
 		}
 		if strings.Contains(err.Error(), "cannot be deleted") {
 			return nil
