@@ -37,7 +37,7 @@ func Machine(dir string) []Finding {
 func (m machine) kernel() Finding {
 	release := strings.TrimSpace(m.read("proc/sys/kernel/osrelease"))
 	if err := host.Kernel(); errors.Is(err, host.ErrOldKernel) {
-		return Finding{Stops, "kernel", err.Error(), "boot a newer kernel; see docs/install.md"}
+		return Finding{Level: Stops, About: "kernel", Text: err.Error(), Fix: "boot a newer kernel; see docs/install.md"}
 	}
 	return Finding{Level: Fine, About: "kernel", Text: "Linux " + release}
 }
@@ -49,14 +49,14 @@ const capSysAdmin = 21
 // CAP_SYS_ADMIN.
 func (m machine) permissions() Finding {
 	if m.uid != 0 {
-		return Finding{Stops, "rights", "mounting requires root", "run it with sudo"}
+		return Finding{Level: Stops, About: "rights", Text: "mounting requires root", Fix: "run it with sudo"}
 	}
 	for line := range strings.Lines(m.read("proc/self/status")) {
 		if hex, ok := strings.CutPrefix(line, "CapEff:"); ok {
 			set, err := strconv.ParseUint(strings.TrimSpace(hex), 16, 64)
 			if err == nil && set>>capSysAdmin&1 == 0 {
-				return Finding{Stops, "rights", "root cannot mount because it lacks CAP_SYS_ADMIN, as in most containers",
-					"start the container with --cap-add SYS_ADMIN --device /dev/fuse"}
+				return Finding{Level: Stops, About: "rights", Text: "root cannot mount because it lacks CAP_SYS_ADMIN, as in most containers",
+					Fix: "start the container with --cap-add SYS_ADMIN --device /dev/fuse"}
 			}
 		}
 	}
@@ -71,11 +71,14 @@ func (m machine) fuse() Finding {
 		f.Close()
 		return Finding{Level: Fine, About: "fuse", Text: "/dev/fuse can be opened"}
 	case errors.Is(err, fs.ErrNotExist):
-		return Finding{Stops, "fuse", "there is no /dev/fuse", "modprobe fuse (in a container: start it with --device /dev/fuse)"}
+		return Finding{Level: Stops, About: "fuse", Text: "there is no /dev/fuse",
+			Fix: "modprobe fuse (in a container: start it with --device /dev/fuse)"}
 	case errors.Is(err, unix.ENODEV), errors.Is(err, unix.ENXIO):
-		return Finding{Stops, "fuse", "the kernel does not support FUSE: " + err.Error(), "modprobe fuse"}
+		return Finding{Level: Stops, About: "fuse", Text: "the kernel does not support FUSE: " + err.Error(),
+			Fix: "modprobe fuse"}
 	}
-	return Finding{Stops, "fuse", err.Error(), "run it as root; in a container: start it with --device /dev/fuse"}
+	return Finding{Level: Stops, About: "fuse", Text: err.Error(),
+		Fix: "run it as root; in a container: start it with --device /dev/fuse"}
 }
 
 // timeout checks whether the kernel is configured to abort FUSE connections whose requests wait too
@@ -83,9 +86,9 @@ func (m machine) fuse() Finding {
 func (m machine) timeout() Finding {
 	const name = "proc/sys/fs/fuse/max_request_timeout"
 	if seconds := strings.TrimSpace(m.read(name)); seconds != "" && seconds != "0" {
-		return Finding{Warns, "fuse timeout", "the kernel aborts a mount when a request waits for " + seconds +
+		return Finding{Level: Warns, About: "fuse timeout", Text: "the kernel aborts a mount when a request waits for " + seconds +
 			" s, which can happen while a sidecar restarts or replicas are unavailable",
-			"sysctl fs.fuse.max_request_timeout=0"}
+			Fix: "sysctl fs.fuse.max_request_timeout=0"}
 	}
 	return Finding{Level: Fine, About: "fuse timeout", Text: "the kernel does not limit how long requests wait"}
 }
@@ -112,14 +115,16 @@ func (m machine) disk() Finding {
 	fix := "choose a directory on a local disk: --dir DIR"
 	switch {
 	case err != nil:
-		return Finding{Stops, "disk", err.Error(), fix}
+		return Finding{Level: Stops, About: "disk", Text: err.Error(), Fix: fix}
 	case unusable != nil:
-		return Finding{Stops, "disk", "cannot create files in " + existingAncestor(m.dir) + ": " + unusable.Error(), fix}
+		return Finding{Level: Stops, About: "disk", Text: "cannot create files in " + existingAncestor(m.dir) + ": " + unusable.Error(),
+			Fix: fix}
 	case kind.Volatile:
-		return Finding{Warns, "disk", m.dir + " is " + kind.Name + ": volume data stored there is lost on reboot", fix}
+		return Finding{Level: Warns, About: "disk", Text: m.dir + " is " + kind.Name + ": volume data stored there is lost on reboot",
+			Fix: fix}
 	case kind.Remote:
-		return Finding{Warns, "disk",
-			m.dir + " is " + kind.Name + ", not a local disk: fsync and file locks may not be reliable there", fix}
+		return Finding{Level: Warns, About: "disk",
+			Text: m.dir + " is " + kind.Name + ", not a local disk: fsync and file locks may not be reliable there", Fix: fix}
 	}
 	return Finding{Level: Fine, About: "disk", Text: m.dir + " is on a disk"}
 }
@@ -128,11 +133,11 @@ func (m machine) space() Finding {
 	s, err := host.SpaceOf(existingAncestor(m.dir))
 	fix := "free some space, or choose a directory on another disk: --dir DIR"
 	if err != nil {
-		return Finding{Stops, "space", err.Error(), fix}
+		return Finding{Level: Stops, About: "space", Text: err.Error(), Fix: fix}
 	}
 	text := fmt.Sprintf("%.1f GiB are free for %s", float64(s.Free)/(1<<30), m.dir)
 	if s.Free < minFree {
-		return Finding{Warns, "space", text + ", and the journal alone can use 1 GiB", fix}
+		return Finding{Level: Warns, About: "space", Text: text + ", and the journal alone can use 1 GiB", Fix: fix}
 	}
 	return Finding{Level: Fine, About: "space", Text: text}
 }
@@ -162,9 +167,9 @@ func (m machine) memory() Finding {
 		}
 	}
 	if least < minMemory {
-		return Finding{Warns, "memory", fmt.Sprintf("this cgroup is limited to %d MiB; a busy volume needs a few "+
+		return Finding{Level: Warns, About: "memory", Text: fmt.Sprintf("this cgroup is limited to %d MiB; a busy volume needs a few "+
 			"hundred MiB per replica", least>>20),
-			"raise the limit of the container, or of the systemd slice (MemoryMax)"}
+			Fix: "raise the limit of the container, or of the systemd slice (MemoryMax)"}
 	}
 	return Finding{Level: Fine, About: "memory", Text: "no limit below 512 MiB"}
 }

@@ -70,7 +70,10 @@ func TestMachine(t *testing.T) {
 
 func TestReport(t *testing.T) {
 	var b bytes.Buffer
-	all := []Finding{{Fine, "kernel", "Linux 6.1", ""}, {Warns, "disk", "is in memory", "use another disk"}}
+	all := []Finding{
+		{Level: Fine, About: "kernel", Text: "Linux 6.1"},
+		{Level: Warns, About: "disk", Text: "is in memory", Fix: "use another disk"},
+	}
 	require.NoError(t, Report(&b, "text", all))
 	require.Equal(t, "ok     kernel: Linux 6.1\nwarns  disk: is in memory\n       fix: use another disk\n", b.String())
 	b.Reset()

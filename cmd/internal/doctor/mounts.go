@@ -27,9 +27,9 @@ func (m machine) hung() Finding {
 		}
 	}
 	if len(paths) > 0 {
-		return Finding{Warns, "mounts", "requests are waiting at " + strings.Join(paths, ", ") +
+		return Finding{Level: Warns, About: "mounts", Text: "requests are waiting at " + strings.Join(paths, ", ") +
 			": the mount is slow, or no sidecar serves it and every process that accesses it hangs",
-			strings.Join(fixes, "; ")}
+			Fix: strings.Join(fixes, "; ")}
 	}
 	return Finding{Level: Fine, About: "mounts", Text: "no request is waiting at any Remora mount"}
 }
