@@ -191,7 +191,7 @@ func TestManyNodes(t *testing.T) {
 		o := &v1alpha1.VolumeObject{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: fmt.Sprint("data-", i)}}
 		v := v1alpha1.Volume{Size: 1 << 30, Replicas: 3}
 		o.Spec.Replicas = 3
-		volume.Claim(&v, volume.Owner{Pod: o.Name, Node: node(i)}, "disk-0", nil)
+		volume.Acquire(&v, volume.Owner{Pod: o.Name, Node: node(i)}, "disk-0", nil)
 		volume.Store(o, v, time.Now())
 		c.create(o)
 	}

@@ -56,7 +56,7 @@ func TestPlantedBugs(t *testing.T) {
 			"held = append(held, s.Log.Segments)", "_ = s"},
 		{"T3: the manifest references a pack whose upload failed",
 			"../restore -run TestRefusedPack", "../upload/pendingpack.go",
-			"s.done <- errors.Join(err, g.file.Close())", "_ = err; s.done <- g.file.Close()"},
+			"\t\treturn errors.Join(err, g.file.Close())\n\t})", "\t\t_ = err\n\t\treturn g.file.Close()\n\t})"},
 		{"T5: frames share a nonce", nonces, "../pack/frame.go", "PutUint32(b[:], n)", "PutUint32(b[:], n/2)"},
 		{"T5: objects share a key", nonces, "../pack/frame.go", "head[16:HeadSize]", "make([]byte, 32)"},
 		{"T6: the end of the log is listed", ship + "TestNoList", "../restore/segments.go", "return n, err",

@@ -84,7 +84,7 @@ func (s *Snapshot) retry(ctx context.Context, try func() error) error {
 			time.Since(lastTransient) > retryTimeout || ctx.Err() != nil {
 			return err
 		}
-		normal := err == errUploading //nolint:errorlint // a wrapped errUploading carries a failure
+		normal := errors.Is(errUploading, err) // only the bare error: one that wraps it carries a failure
 		if !normal && err.Error() != lastWarning && time.Since(warned) >= warnEvery {
 			warned, lastWarning = time.Now(), err.Error()
 			s.Warn(fmt.Errorf("%w: %w", ErrWaiting, err))
