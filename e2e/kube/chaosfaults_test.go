@@ -119,7 +119,7 @@ func (c *chaos) restoreEtcd(faultTarget) error {
 
 // drainNode drains a node. The drain may have to wait for replicas, but it must finish.
 func (c *chaos) drainNode(target faultTarget) error {
-	_, err := c.try("drain", target.node, "--ignore-daemonsets", "--delete-emptydir-data", "--timeout="+waitTimeout.String())
+	err := c.space.drainNode(target.node, *waitTimeout)
 	_, uncordonErr := c.try("uncordon", target.node)
 	return errors.Join(err, uncordonErr)
 }
