@@ -58,6 +58,8 @@ func TestDeletion(t *testing.T) {
 		s.apply(manifest) // the next pod with this name must find the data
 		s.ready(pod)
 		require.Positive(t, s.waitForResume(pod), name)
+		// Otherwise, the namespace controller pauses for half of the pod's grace period.
+		s.kubectl("delete", "pod", pod, "--timeout=240s")
 	}
 	require.Zero(t, restarts(neighbor.ready("db-0"), "writer"), "another pod on the node saw an error")
 }

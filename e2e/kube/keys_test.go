@@ -136,7 +136,7 @@ func TestKeyService(t *testing.T) {
 
 	vault.stop()
 	s.mustRemora("snapshot", "create", "during", "-l", "app=db", "--wait=0")
-	s.awaitEvent("during", "SnapshotWarning", "waiting: key service")
+	s.awaitEvent("during", "SnapshotWarning", "waiting: cannot read the volume's key: key service")
 	s.apply(statefulSet("new", 1, writerContainer("data")))
 	s.awaitEvent("new-0", "KeyUnavailable", "connection refused")
 	s.restartSidecar("db-0")
