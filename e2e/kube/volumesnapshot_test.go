@@ -59,7 +59,10 @@ func runSnapshotController(t *testing.T) *exec.Cmd {
 		_, err := s.try("apply", "-f", filepath.Join(here.root, "manifests", "volumesnapshotclass.yaml"))
 		return err == nil
 	})
-	controller := exec.Command(program, "--kubeconfig="+here.config, "--kube-api-qps=50", "--retry-interval-max=5s")
+	// If its cache is stale after an API server outage, the controller leaves its finalizer on a
+	// claim until the next resync.
+	controller := exec.Command(program, "--kubeconfig="+here.config, "--kube-api-qps=50", "--retry-interval-max=5s",
+		"--resync-period=1m")
 	controller.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	require.NoError(t, controller.Start())
 	return controller
