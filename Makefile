@@ -49,7 +49,7 @@ WORK ?= TestTrees|TestGitOfATree|TestRsync|TestLinuxBuild|TestPostgresRegression
 VULNDB ?=
 # Test flags for `make e2e`: -kills=20 -pods=50 -crowd=100 -rounds=20 -outage=5m -full -keep.
 ARGS ?=
-# The part of the cluster tests that `make e2e` runs, such as 2/10.
+# The part of the cluster tests that `make e2e` runs, such as 2/12.
 SHARD ?=
 # The Debian suites whose kernels `make kernels` boots.
 SUITES ?=
@@ -82,7 +82,7 @@ BUILT := ./cluster/controller ./webhook/admission ./e2e/cluster/apiserver ./tier
 
 # The sizes at which CI and the nightly shards run the cluster tests, and the number of those shards.
 SMALL := -kills=3 -rounds=1 -pods=10 -crowd=20
-SHARDS := 10
+SHARDS := 12
 
 # The packages with planted bugs, and all build tags of the module's tests.
 PLANTED = $(addprefix ./,$(sort $(dir $(shell grep -rl --include='*_test.go' '^//go:build planted' */))))
@@ -190,7 +190,7 @@ cluster-down: ## stop and remove the local cluster; only the cached binaries rem
 	@go build -o bin/cluster ./e2e/cluster
 	bin/cluster down
 
-e2e: ## run the Kubernetes end-to-end tests on the cluster in KUBECONFIG, or else on that of `make cluster` (RUN='-run TestStatefulSet', ARGS='-kills=3', SHARD=1/10)
+e2e: ## run the Kubernetes end-to-end tests on the cluster in KUBECONFIG, or else on that of `make cluster` (RUN='-run TestStatefulSet', ARGS='-kills=3', SHARD=1/12)
 	@hack/scripts/need cluster
 	@[ -n "$${KUBECONFIG:-}" ] || $(MAKE) cluster
 	@$(MAKE) build image ARCH=$$(go env GOARCH) IMAGE=remora:dev,remora:dev-next

@@ -97,7 +97,7 @@ func TestShardsTakeHalfAnHour(t *testing.T) {
 	require.NoError(t, err)
 	for i, shard := range durations.Split(tests, Shards) {
 		t.Logf("shard %d: %d tests, %v", i+1, len(shard), durations.Estimate(shard))
-		assert.LessOrEqual(t, setUp+durations.Estimate(shard), 30*time.Minute, "raise Shards, also in the nightly workflow")
+		assert.LessOrEqual(t, setUp+durations.Estimate(shard), 30*time.Minute, "raise Shards, and SHARDS in the Makefile")
 	}
 }
 
