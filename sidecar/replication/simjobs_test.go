@@ -24,7 +24,7 @@ var (
 	simReport = flag.String("sim-report", "", "write the totals to this file instead of printing them")
 )
 
-// simBatch is the number of seeds that one child process simulates.
+// simBatch is the largest number of seeds that one process simulates. Its memory grows with each seed.
 const simBatch = 50
 
 // runInChildren simulates all seeds in batches, in up to jobs processes at once.
@@ -36,6 +36,9 @@ func (total *simTotal) runInChildren(t *testing.T, jobs int, start time.Time) {
 	for done := 0; done < *simSeeds; done += simBatch {
 		first, n := *simFirst+uint64(done), min(simBatch, *simSeeds-done)
 		children.Go(func() error {
+			if *simStop && len(total.Violations) > 0 { // the batches then run one at a time
+				return nil
+			}
 			batch, out, err := runSimBatch(t, first, n, filepath.Join(dir, fmt.Sprint(first)))
 			mu.Lock()
 			defer mu.Unlock()

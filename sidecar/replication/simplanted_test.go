@@ -99,6 +99,7 @@ func requireSimulationFinds(t *testing.T, edits []edit, args ...string) string {
 	first := regexp.MustCompile(`seed (\d+): VIOLATION [^\n]*`).FindString(out)
 	if len(edits) == 0 {
 		require.Empty(t, first, "the simulation fails without a planted bug, so the other results prove nothing")
+		require.Contains(t, out, "--- PASS: TestSimulation", "the simulation did not finish")
 		return ""
 	}
 	require.NotEmpty(t, first, "the planted bug was not found")

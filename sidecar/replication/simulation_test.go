@@ -47,15 +47,16 @@ var (
 // The story of a run is its trace of events. The same seed must always produce the same story.
 func TestSimulation(t *testing.T) {
 	start, total := time.Now(), newSimTotal()
-	jobs := cmp.Or(*simJobs, runtime.GOMAXPROCS(0))
 	switch {
 	case *simSeed != 0:
 		tuneRuntime(t)
 		total.run(t, *simSeed, true)
-	case jobs > 1 && *simSeeds > simBatch && !*simStop:
-		total.runInChildren(t, jobs, start)
+	case *simSeeds <= simBatch:
+		total.runHere(t)
+	case *simStop:
+		total.runInChildren(t, 1, start)
 	default:
-		total.runHere(t, start)
+		total.runInChildren(t, cmp.Or(*simJobs, runtime.GOMAXPROCS(0)), start)
 	}
 	if *simReport != "" {
 		total.save(t, *simReport)
@@ -100,7 +101,7 @@ func (total *simTotal) add(more simTotal) {
 }
 
 // runHere simulates all seeds in this process.
-func (total *simTotal) runHere(t *testing.T, start time.Time) {
+func (total *simTotal) runHere(t *testing.T) {
 	tuneRuntime(t)
 	for seed := *simFirst; seed < *simFirst+uint64(*simSeeds); seed++ {
 		if seed == *simSkip {
@@ -109,9 +110,6 @@ func (total *simTotal) runHere(t *testing.T, start time.Time) {
 		total.run(t, seed, false)
 		if *simStop && len(total.Violations) > 0 {
 			break
-		}
-		if total.Seeds%250 == 0 {
-			total.print(start)
 		}
 	}
 }
