@@ -47,8 +47,6 @@ func TestPlantedBugs(t *testing.T) {
 			{core + "recordlog/placer.go", "\tif err := l.replica.Store().SyncPlaced(); err != nil {\n", "\tif err := error(nil); err != nil {\n"}}},
 		{"recovery does not verify the arena content that frames refer to", points, []edit{
 			{journal + "walk.go", "; err != nil || !good {\n", "; err != nil || !good && false {\n"}}},
-		{"placed content is changed before its frame has a sync mark", points, []edit{
-			{core + "recordlog/placer.go", "\treturn l.writeSyncMark()\n", "\treturn nil\n"}}},
 		{"blocks with acknowledged content are treated as fresh", points, []edit{
 			{fs + "fresh.go", "\treturn known && first >= top\n", "\treturn known || first >= top\n"}}},
 	} {
@@ -73,6 +71,14 @@ func TestPlantedInJournal(t *testing.T) {
 	notHardened := edit{"sidecar/replication/journal/open.go",
 		"\t\t\terr = w.o.Arena.Harden(f.Group, f.Replica, p.Placed)\n", "\t\t\t_ = p\n"}
 	require.Contains(t, runPlanted(t, "./journal", "TestPlaced", []edit{notHardened}), "--- FAIL: TestPlaced")
+}
+
+// TestPlantedInPlacer changes placed content before its frame has a sync mark. That needs an
+// overwrite within one journal batch, which random histories seldom contain.
+func TestPlantedInPlacer(t *testing.T) {
+	const test = "TestOverwrittenPlacedContentSurvives"
+	noMark := edit{"sidecar/replication/recordlog/placer.go", "\treturn l.writeSyncMark()\n", "\treturn nil\n"}
+	require.Contains(t, runPlanted(t, "./replicationtest", test, []edit{noMark}), "--- FAIL: "+test)
 }
 
 // runPlanted runs a test with the edits applied, and returns its output.
