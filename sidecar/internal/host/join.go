@@ -115,7 +115,7 @@ func (j *joiner) newReplica(disk *disks.Directory, o *v1alpha1.Volume, witness b
 // mayJoin returns authority.ErrUnchanged if the Volume object does not need a new member in the
 // given disk directory.
 func (j *joiner) mayJoin(o *v1alpha1.Volume, disk string) error {
-	if !transition.WantedOn(o, j.cfg.Node) || o.Survivor != "" {
+	if !transition.WantedOn(o, j.cfg.Node) || o.Survivor != "" || j.cfg.awaitsOwner(o) {
 		return authority.ErrUnchanged
 	}
 	for i := range o.Members {
@@ -133,6 +133,13 @@ func (j *joiner) mayJoin(o *v1alpha1.Volume, disk string) error {
 		}
 	}
 	return nil
+}
+
+// awaitsOwner reports whether the first pod of a new volume has ended before it recorded a key ID.
+// If keepers completed the membership, the volume would bootstrap without encryption, and no later
+// pod could open it.
+func (c *Config) awaitsOwner(o *v1alpha1.Volume) bool {
+	return c.Cluster != nil && o.Phase == v1alpha1.VolumePending && o.OwnerNode == "" && o.KeyID == ""
 }
 
 // diskForNew opens the disk directory for a new replica.

@@ -135,7 +135,7 @@ func (h *Host) openDisksOf(o *v1alpha1.Volume) {
 
 // needsReplica reports whether this process must create a replica of the volume.
 func (h *Host) needsReplica(o *v1alpha1.Volume) bool {
-	if !slices.Contains(o.Nodes, h.cfg.Node) || o.Survivor != "" || o.MajorityLost() {
+	if !slices.Contains(o.Nodes, h.cfg.Node) || o.Survivor != "" || o.MajorityLost() || h.cfg.awaitsOwner(o) {
 		return false
 	}
 	for i := range o.Members {

@@ -239,6 +239,9 @@ func (n *node) deleteGarbage(r *record) {
 func (n *node) join(r *record) {
 	v := r.object.Volume()
 	pending := v.Phase == v1alpha1.VolumePending
+	if pending && v.OwnerNode == "" && v.KeyID == "" {
+		return
+	}
 	if v.UsesReplicaGroup() && slices.Contains(v.Nodes, n.name) && !volume.HasMember(&v, n.name) && (!pending ||
 		v.OwnerNode != n.name) {
 		n.addReplica(r, &replica{filled: pending}, "")
