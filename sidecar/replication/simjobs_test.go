@@ -24,7 +24,7 @@ var (
 	simReport = flag.String("sim-report", "", "write the totals to this file instead of printing them")
 )
 
-// simBatch is the largest number of seeds that one process simulates. Its memory grows with each seed.
+// simBatch limits the seeds that one process simulates, because its memory grows with each seed.
 const simBatch = 50
 
 // runInChildren simulates all seeds in batches, in up to jobs processes at once.
