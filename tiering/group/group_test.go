@@ -389,3 +389,27 @@ func TestSelect(t *testing.T) {
 		require.Contains(t, fmt.Sprint(names, err), want)
 	}
 }
+
+func TestDiscardIsRetriedOnlyIfPinsMayRemain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, ctx := newWorld(t), t.Context()
+		uploading, stored := w.snapshot("uploading", "a"), w.snapshot("stored", "b")
+		require.NoError(t, errors.Join(uploading.Take(ctx), stored.Take(ctx), stored.Store(ctx)))
+		w.fails = func(step string) error {
+			if step == "cancel b" {
+				return snapshotapi.ErrNotFound
+			}
+			return nil
+		}
+		w.end.Fail(faulty.Faults{Passing: 1})
+		require.NoError(t, uploading.TryDiscard(ctx))
+		require.Error(t, stored.TryDiscard(ctx))
+
+		w.end.Fail(faulty.Faults{})
+		stored.Pods[0].Volumes[0].KeyID = "" // the volume has been deleted meanwhile
+		require.NoError(t, stored.TryDiscard(ctx))
+		left, err := w.source("b").Catalogue(ctx)
+		require.NoError(t, err)
+		require.Empty(t, left.Snapshots)
+	})
+}

@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/remora-storage/remora/internal/snapshotapi"
+	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/inventory"
 )
 
@@ -105,21 +107,41 @@ func (s *Snapshot) hold(ctx context.Context, holds []snapshotapi.Result) error {
 
 // Discard deletes the volumes' snapshots of a failed group. It also works after ctx is canceled.
 func (s *Snapshot) Discard(ctx context.Context) {
+	if err := s.TryDiscard(ctx); err != nil {
+		s.warnOfLeftovers(err)
+	}
+}
+
+// TryDiscard is like Discard, for a caller that can retry. It returns an error if Store may have
+// pinned the snapshots and the cause is temporary, because nothing else removes those pins.
+func (s *Snapshot) TryDiscard(ctx context.Context) error {
 	if !slices.ContainsFunc(s.Members, func(m inventory.Member) bool { return !m.Time.IsZero() }) {
-		return
+		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanUpTime)
 	defer cancel()
 	volumes := make([]inventory.Volume, len(s.Members))
-	_ = s.each(func(p part) (err error) { // fails for members that are already stored
+	var unstored atomic.Bool // Store pins nothing until all members are stored
+	_ = s.each(func(p part) error {
 		ctx, cancel := context.WithTimeout(ctx, cleanUpTime/2)
 		defer cancel()
-		if volumes[p.index] = p.Volume.Volume; !s.Members[p.index].Time.IsZero() {
-			_, err = s.request(ctx, p, snapshotapi.Request{Op: snapshotapi.Cancel, Name: s.Name})
+		if volumes[p.index] = p.Volume.Volume; s.Members[p.index].Time.IsZero() {
+			unstored.Store(true)
+		} else if _, err := s.request(ctx, p, snapshotapi.Request{Op: snapshotapi.Cancel, Name: s.Name}); err == nil {
+			unstored.Store(true)
 		}
-		return err
+		return nil
 	})
-	if err := s.Inventory.Discard(ctx, s.Group, volumes); err != nil {
-		s.Warn(fmt.Errorf("cleanup failed, some volumes may still have a snapshot named %s: %w", s.Name, err))
+	err := s.Inventory.Discard(ctx, s.Group, volumes)
+	if err == nil {
+		return nil
+	} else if !unstored.Load() && (bucket.Temporary(err) || errors.Is(err, inventory.ErrKeyLookup) || ctx.Err() != nil) {
+		return err
 	}
+	s.warnOfLeftovers(err)
+	return nil
+}
+
+func (s *Snapshot) warnOfLeftovers(err error) {
+	s.Warn(fmt.Errorf("cleanup failed, some volumes may still have a snapshot named %s: %w", s.Name, err))
 }

@@ -218,8 +218,15 @@ func (c *Client) Locate(ctx context.Context, v Volume, group string, m *Member) 
 
 // Discard deletes the stored snapshots of a failed group. volumes corresponds to g.Members.
 func (c *Client) Discard(ctx context.Context, g Group, volumes []Volume) error {
-	g.Members = slices.Clone(g.Members)
+	inv, err := c.Read(ctx)
+	if err != nil {
+		return err
+	}
+	g.Members, volumes = slices.Clone(g.Members), slices.Clone(volumes)
 	for i := range g.Members {
+		if listed := inv.Volume(volumes[i].ID); listed != nil { // the caller has no key ID for a deleted volume
+			volumes[i] = *listed
+		}
 		err := c.Locate(ctx, volumes[i], g.Name, &g.Members[i])
 		if err != nil && !errors.Is(err, catalogue.ErrNoSnapshot) {
 			return err

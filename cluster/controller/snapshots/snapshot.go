@@ -210,7 +210,9 @@ func (r *runner) store(ctx context.Context, o *v1alpha1.Snapshot, g *group.Snaps
 	case ctx.Err() != nil && !deleteRequested(o):
 		return err // the next worker resumes if the object still exists
 	default:
-		g.Discard(ctx)
+		if cleanup := g.TryDiscard(ctx); cleanup != nil {
+			return r.deferDeletion(ctx, o, cleanup)
+		}
 		return r.fail(ctx, o, err)
 	}
 	setStatus(&o.Status, g.Group)
@@ -258,7 +260,8 @@ func reasonOf(warning error) v1alpha1.SnapshotReason {
 // hasLastingWarning reports whether a Snapshot's message still applies once the snapshot is stored.
 // The reason cannot tell, because it describes the upload while that waits.
 func hasLastingWarning(o *v1alpha1.Snapshot) bool {
-	return o.Status.Message != "" && !strings.HasPrefix(o.Status.Message, group.ErrWaiting.Error()+": ")
+	return o.Status.Message != "" && o.Status.Reason != v1alpha1.SnapshotDeletionPending &&
+		!strings.HasPrefix(o.Status.Message, group.ErrWaiting.Error()+": ")
 }
 
 // resume reconstructs an earlier worker's snapshot group from a Snapshot's status.
@@ -303,9 +306,7 @@ func (r *runner) delete(ctx context.Context, o *v1alpha1.Snapshot) error {
 			return r.Live.Patch(ctx, o, patch)
 		}
 		if err != nil && !errors.Is(err, catalogue.ErrNoSnapshot) {
-			o.Status.Reason = v1alpha1.SnapshotDeletionPending
-			o.Status.Message = "deletion is pending: " + message(err)
-			return cmp.Or(r.save(ctx, o, o.Status.Phase), err)
+			return r.deferDeletion(ctx, o, err)
 		}
 		r.Record(ctx, o, rules.Event{Reason: "SnapshotDeleted", Message: "the snapshot's data was deleted from the bucket"})
 		return r.deleteObject(ctx, o)
@@ -315,6 +316,13 @@ func (r *runner) delete(ctx context.Context, o *v1alpha1.Snapshot) error {
 	// and kept the group with that name from being imported.
 	r.imports.repeat(func(at location) bool { return at.namespace == o.Namespace })
 	return err
+}
+
+// deferDeletion reports why a Snapshot's data is still in the bucket, and returns an error so that
+// the Snapshot is reconciled again.
+func (r *runner) deferDeletion(ctx context.Context, o *v1alpha1.Snapshot, why error) error {
+	o.Status.Reason, o.Status.Message = v1alpha1.SnapshotDeletionPending, "deletion is pending: "+message(why)
+	return cmp.Or(r.save(ctx, o, o.Status.Phase), why)
 }
 
 func (r *runner) deleteObject(ctx context.Context, o *v1alpha1.Snapshot) error {

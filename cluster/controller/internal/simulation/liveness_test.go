@@ -184,6 +184,28 @@ func (w *world) restoreClasses() {
 	}
 }
 
+// forceDeletions does what the error of a pending deletion advises, if a volume was purged while its
+// class did not name the bucket, and so has left its pins there. No volume may exist any more.
+func (w *world) forceDeletions() {
+	for _, b := range w.buckets {
+		for _, id := range b.volumes {
+			c := b.catalog(id)
+			key, err := w.storedKey(string(id))
+			if !w.promises.abandoned[b.url] || c == nil || err != nil {
+				continue
+			}
+			source := &catalogue.Client{Bucket: b.direct, Volume: id, Keys: sealKeys(key, b.namespace)}
+			for _, s := range c.Snapshots {
+				g, cold := b.inventory().Group(s.Name), func(p pack.Pin) bool { return p.Replica != "" }
+				if g != nil && g.Deleting && slices.ContainsFunc(s.Pins, cold) {
+					must(source.ForceDelete(w.ctx, s.Number))
+					w.count("outcome: a deletion is forced in an abandoned bucket")
+				}
+			}
+		}
+	}
+}
+
 func removeAll[T client.Object](w *world, match func(T) bool) {
 	for o := range each[T](w.api.objects) {
 		if match == nil || match(o) {
@@ -218,6 +240,7 @@ func (w *world) deleteEverything() {
 	}
 	if len(where(w.api.objects, func(m *corev1.ConfigMap) bool { _, is := w.tombstoneIn(m); return is })) == 0 {
 		w.restoreClasses()
+		w.forceDeletions()
 	}
 	if exists[*snapv1.VolumeSnapshotContent](w) != nil {
 		return
@@ -295,19 +318,14 @@ func (w *world) checkNoKeys() error {
 	return nil
 }
 
-// checkNoPins allows the pin of a group that the next deletion in its namespace removes, and of one
-// whose failed cleanup has been reported.
+// checkNoPins allows the pin of a group that the next deletion in its namespace removes.
 func (w *world) checkNoPins() error {
 	if w.promises.pinsStay {
 		return nil
 	}
 	return w.eachPin(func(ref snapshotRef, pin pack.Pin) error {
 		name, ofGroup := strings.CutPrefix(pin.ID, catalogue.GroupPin)
-		reported := func(e *corev1.Event) bool {
-			return e.InvolvedObject.Name == name && strings.HasPrefix(e.Message, "cleanup failed")
-		}
-		if g := ref.in.inventory().Group(name); ofGroup && (g != nil && g.Deleting ||
-			slices.ContainsFunc(w.api.warnings, reported)) {
+		if g := ref.in.inventory().Group(name); ofGroup && g != nil && g.Deleting {
 			return nil
 		}
 		return fmt.Errorf("%v has the pin %s", ref, pin.ID)

@@ -88,7 +88,7 @@ func (n *node) serve(namespace string, req snapshotapi.Request) (snapshotapi.Rep
 		return refusal(http.StatusConflict, errors.New("the name is taken")), nil
 	case req.Op == snapshotapi.Create:
 		return n.freeze(o, req), nil
-	case i < 0:
+	case i < 0, req.Op == snapshotapi.Cancel && p.frozen[i].stored:
 		return refusal(http.StatusNotFound, snapshotapi.ErrNotFound), nil
 	case req.Op == snapshotapi.Cancel:
 		p.frozen = slices.Delete(p.frozen, i, i+1)
