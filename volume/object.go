@@ -13,6 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/volume/pvc"
 )
 
 const nodeLabelPrefix = "on." + v1alpha1.Group + "/"
@@ -106,6 +107,15 @@ func Revived(gone *v1alpha1.VolumeObject) *v1alpha1.VolumeObject {
 	o.Status.Conditions, o.Status.Copies, o.Status.Avoid = nil, "", nil
 	Store(o, v, time.Time{})
 	Protect(o)
+	return o
+}
+
+// Undeleted is like Revived, for a volume that a user recovers. Neither its workload's absence nor the
+// released PersistentVolume of its claim, which may still exist, deletes it again.
+func Undeleted(gone *v1alpha1.VolumeObject) *v1alpha1.VolumeObject {
+	o := Revived(gone)
+	o.Spec.Reclaim = v1alpha1.ReclaimRetain
+	delete(o.Labels, pvc.LabelUID) // the controller assigns it again if the claim exists
 	return o
 }
 

@@ -99,7 +99,7 @@ func (c *Cluster) Undelete(ctx context.Context, which string) error {
 		return fmt.Errorf("%d deleted volumes had the name %s; specify one by its ID, which kubectl remora undelete -n %s lists",
 			len(all), which, c.Namespace)
 	}
-	t, o := all[0], volume.Revived(all[0].Volume)
+	t, o := all[0], volume.Undeleted(all[0].Volume)
 	namespace, err := c.checkVacant(ctx, o.Name)
 	if err != nil {
 		return err
@@ -112,7 +112,7 @@ func (c *Cluster) Undelete(ctx context.Context, which string) error {
 	if err := c.objects.Update(ctx, t.ConfigMap(versions[t.Volume.UID])); err != nil {
 		return err
 	}
-	o.Status.NamespaceUID, o.Spec.Reclaim = string(namespace.UID), v1alpha1.ReclaimRetain
+	o.Status.NamespaceUID = string(namespace.UID)
 	if err := c.objects.Create(ctx, o); err != nil {
 		return err
 	}

@@ -258,8 +258,7 @@ func (w *world) undelete() bool {
 	t, _ := w.tombstoneIn(m)
 	t.Until = time.Now().Add(time.Hour)
 	edit(w, m, func(m *corev1.ConfigMap) { m.Data = t.ConfigMap("").Data })
-	o := volume.Revived(t.Volume)
-	o.Spec.Reclaim = v1alpha1.ReclaimRetain
+	o := volume.Undeleted(t.Volume)
 	w.create(o)
 	w.groupOf(o).changedAt = time.Now() // its nodes have no guards yet
 	delete(w.promises.discarded, o.ID())
