@@ -119,12 +119,20 @@ func Grow(v *v1alpha1.Volume, more []string) {
 	}
 }
 
-// Shrink keeps n replicas, including the owner's, and marks the others as leaving. The remaining
-// replicas must be in-sync voters.
+// GrowWithWitness gives a volume with one replica a second replica and a witness.
+func GrowWithWitness(v *v1alpha1.Volume, replica, witness string) {
+	v.Witness = witness
+	Grow(v, []string{replica, witness})
+	v.Replicas = 2
+}
+
+// Shrink keeps n replicas, including the owner's, and marks the others and any witness as leaving. The
+// remaining replicas must be in-sync voters.
 func Shrink(v *v1alpha1.Volume, n int, inSync func(replica string) bool) error {
 	var nodes, behind []string
 	for _, m := range v.Members {
 		switch good := m.Role == v1alpha1.RoleVoter && !m.Lost && inSync(m.Replica); {
+		case m.Witness:
 		case good && m.Node == v.OwnerNode:
 			nodes = slices.Insert(nodes, 0, m.Node)
 		case good:
@@ -138,7 +146,7 @@ func Shrink(v *v1alpha1.Volume, n int, inSync func(replica string) bool) error {
 	if len(nodes) < n {
 		return fmt.Errorf("only %d replicas are in-sync voters (not in sync: %s)", len(nodes), strings.Join(behind, ", "))
 	}
-	v.Replicas, v.Nodes, v.Grouped = n, nodes[:n], true
+	v.Replicas, v.Nodes, v.Grouped, v.Witness = n, nodes[:n], true, ""
 	for _, m := range slices.Clone(v.Members) {
 		if !slices.Contains(v.Nodes, m.Node) {
 			leave(v, m.Node, false)

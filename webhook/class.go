@@ -17,7 +17,7 @@ import (
 var (
 	classFields = []string{"apiVersion", "kind", "metadata", "spec"}
 	specFields  = []string{"replicas", "witness", "durability", "sealing", "engine", "minSize", "maxSize", "defaultSize", "sidecar", "trace", "snapshots",
-		"reclaim", "keepFor", "nodeSelector", "failover", "evictAbove", "evictAfter", "ship", "shipKeep", "bucket", "directIO",
+		"reclaim", "keepFor", "nodeSelector", "witnessNodeSelector", "failover", "evictAbove", "evictAfter", "ship", "shipKeep", "bucket", "directIO",
 		"limits", "namespaces", "diskTags"}
 	limitFields    = []string{"iops", "bandwidth"}
 	bucketFields   = []string{"url", "secret", "identity", "recoveryKey", "retiredKey"}
@@ -78,6 +78,8 @@ func readClass(root *yaml.Node) (spec.Class, []spec.Problem) {
 		Limits:       r.limits(r.mapping("spec.limits", s)),
 		Namespaces:   r.texts("spec.namespaces", s),
 		DiskTags:     r.texts("spec.diskTags", s),
+
+		WitnessNodeSelector: r.textsByKey("spec.witnessNodeSelector", s),
 	}
 	bucket := r.mapping("spec.bucket", s)
 	r.fields("spec.bucket.", bucket, bucketFields)

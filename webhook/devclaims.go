@@ -79,7 +79,7 @@ func (w *work) annotateClaims() {
 		if slices.Contains(listed, c.volume) || !decodeInto(c.node, &claim) {
 			continue
 		}
-		sc := w.storageClasses[pvc.ClassOf(&claim.Spec)]
+		sc := w.storageClasses[pvc.Class(&claim)]
 		if sc.Provisioner != pvc.Driver {
 			continue
 		}

@@ -12,7 +12,7 @@ import (
 // annotationPair is an annotation that asks an autoscaler not to remove the pod's node. Autoscalers
 // do not remove a node on which a pod has an emptyDir, because the data would be lost. Injection
 // replaces the emptyDir with a volume whose data matters even more, so it restores that protection
-// with one annotation per autoscaler.
+// for a single replica, with one annotation per autoscaler.
 type annotationPair struct{ key, value string }
 
 func keepNodeAnnotations() []annotationPair {
@@ -33,10 +33,10 @@ func singleReplicaVolumes(s spec.Spec, m Mode) (names []string) {
 // previously injected ones that are no longer needed. It returns the keys of the annotations that
 // the injector now owns.
 func blockNodeScaleDown(t *corev1.PodTemplateSpec, s spec.Spec, m Mode, old status) (added []string) {
-	// A volume of any class may have only one replica, for example if it was created earlier or the
-	// cluster has few nodes.
-	needed := m != Dev && (len(s.Volumes) > 0 ||
-		slices.ContainsFunc(s.Provisioned, func(p spec.Provisioned) bool { return p.Class != "" }))
+	// A replicated volume relies on the guards, even while it has only one replica. Karpenter never
+	// evicts a pod with its annotation, so the pod's node could not be replaced.
+	needed := len(singleReplicaVolumes(s, m)) > 0 ||
+		m != Dev && slices.ContainsFunc(s.Provisioned, func(p spec.Provisioned) bool { return p.Class != "" && p.Replicas <= 1 })
 	for _, w := range keepNodeAnnotations() {
 		value, there := t.Annotations[w.key]
 		if there && (value != w.value || !slices.Contains(old.Annotations, w.key)) {

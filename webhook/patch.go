@@ -82,7 +82,7 @@ func Patch(t corev1.PodTemplateSpec, s spec.Spec, m Mode, cfg Config, live Live)
 	unprefer(&out.Spec, old.Preference)
 	pin(&out.Spec, live.Nodes, old.Nodes)
 	prefer(&out.Spec, live.Preference)
-	colocate(&out, live.Shared, old.Shared)
+	colocate(&out, live.Preference, old.Preference)
 	delete(out.Annotations, spec.KeyStatus)
 	held := append(blockNodeScaleDown(&out, s, m, old), bypassServiceMesh(&out, s, m, old)...)
 	if s.Empty() {

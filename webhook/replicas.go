@@ -28,6 +28,8 @@ type Preference struct {
 	Preferred []string `json:"preferred,omitempty"` // nodes that already hold a replica
 	Avoided   []string `json:"avoided,omitempty"`   // nodes that failed to provide the volumes
 	Shared    []string `json:"shared,omitempty"`    // ReadWriteMany claims, whose pods run on one node
+	// Cohorts names, for some of the claims in Shared, the group of pods that the pod joins.
+	Cohorts map[string]string `json:"cohorts,omitempty"`
 }
 
 // VolumesOf returns the names of an injected pod's Remora volumes, from its status annotation.
@@ -36,6 +38,11 @@ func VolumesOf(annotations map[string]string) []string { return readStatus(annot
 // ProvisionedOf returns the claims for which a pod was injected, from its status annotation.
 func ProvisionedOf(annotations map[string]string) []spec.Provisioned {
 	return readStatus(annotations).Provisioned
+}
+
+// AnnotationsOf returns the keys of a pod's injected annotations, from its status annotation.
+func AnnotationsOf(annotations map[string]string) []string {
+	return readStatus(annotations).Annotations
 }
 
 // PinnedTo returns the nodes to which the injector restricted a pod, from its status annotation.

@@ -22,6 +22,9 @@ const (
 	// AnnotationAcceptLoss lets a volume that has lost its quorum continue from a single replica.
 	// The value must equal status.generation.
 	AnnotationAcceptLoss = Group + "/accept-loss"
+	// AnnotationMove requests that a replica moves to another node. The value is "FROM TO", or
+	// "FROM TO:DISK" with the path of a disk. The controller removes it when it starts or refuses the move.
+	AnnotationMove = Group + "/move"
 	// AnnotationAdopt on a namespace lists Volumes that nodes may recreate from the data of an
 	// earlier namespace with the same name.
 	AnnotationAdopt = Group + "/adopt"
@@ -51,6 +54,7 @@ const (
 	ConditionRoom       = "Room"       // no replica is on a full disk
 	ConditionFreeSpace  = "FreeSpace"  // less than 80% of its bytes and inodes are used
 	ConditionOwnerHeard = "OwnerHeard" // the node of the volume's pod is responding
+	ConditionPlacement  = "Placement"  // the replicas follow the zones, selectors and tags
 	ConditionOrphaned   = "Orphaned"   // the workload is gone and reclaim is Delete
 )
 
@@ -100,6 +104,9 @@ type ClusterStatus struct {
 	Limits IOLimits `json:"limits,omitzero"`
 	// DiskTags is diskTags of the class, by which nodes choose the disk for a new replica.
 	DiskTags []string `json:"diskTags,omitempty"`
+	// Move is the move of a healthy replica that is in progress, if any.
+	// +optional
+	Move Move `json:"move,omitzero"`
 
 	// Format is the newest format version that all members can read. No member writes a newer one.
 	Format int `json:"format,omitempty"`
@@ -114,10 +121,20 @@ type ClusterStatus struct {
 	Summary Summary `json:"summary,omitzero"`
 	// Avoid lists nodes on which the next pod would be unable to mount the volume.
 	Avoid []string `json:"avoid,omitempty"`
-	// Conditions are Ready, Copies, Room, FreeSpace, OwnerHeard and Orphaned.
+	// Conditions are Ready, Copies, Room, FreeSpace, OwnerHeard, Placement and Orphaned.
 	// +listType=map
 	// +listMapKey=type
 	Conditions []metav1.Condition `json:"conditions,omitempty"`
+}
+
+// Move describes the move of a replica to another node.
+type Move struct {
+	// From is the node that the replica leaves.
+	From string `json:"from,omitempty"`
+	// To is the node on which the new replica is built.
+	To string `json:"to,omitempty"`
+	// Disk is the path of the disk for the new replica. If it is empty, the node chooses one.
+	Disk string `json:"disk,omitempty"`
 }
 
 // Guest is a pod that uses a volume which another pod's sidecar serves.
@@ -148,7 +165,10 @@ type ClusterPolicy struct {
 	KeepFor string `json:"keepFor,omitempty"`
 	// NodeSelector selects the nodes for replicas other than the one on the pod's node.
 	NodeSelector map[string]string `json:"nodeSelector,omitempty"`
-	// DiskTags restricts new replicas to the disks that have all of these tags.
+	// WitnessNodeSelector selects the nodes for witnesses, instead of NodeSelector. These nodes get no
+	// other replicas of the class.
+	WitnessNodeSelector map[string]string `json:"witnessNodeSelector,omitempty"`
+	// DiskTags restricts replicas to the disks that have all of these tags.
 	// +kubebuilder:validation:items:Pattern=`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`
 	DiskTags []string `json:"diskTags,omitempty"`
 	// Namespaces lists the namespaces that may create volumes of this class. An entry that ends in *

@@ -26,8 +26,8 @@ type VolumeObject struct {
 }
 
 // VolumeObjectSpec is the desired state of a volume.
-// +kubebuilder:validation:XValidation:rule="has(self.witness) && self.witness ? has(self.replicas) && self.replicas == 2 : !has(self.replicas) || self.replicas in [1, 3, 5]",message="replicas: allowed are 1, 3 and 5, because an even number tolerates no more failures than the odd number below it; a volume that was created with a witness has 2"
-// +kubebuilder:validation:XValidation:rule="(has(self.witness) && self.witness) == (has(oldSelf.witness) && oldSelf.witness)",message="a witness cannot be added or removed after creation: create a volume of another class, and copy the files"
+// +kubebuilder:validation:XValidation:rule="has(self.witness) && self.witness ? has(self.replicas) && self.replicas == 2 : !has(self.replicas) || self.replicas in [1, 3, 5]",message="replicas: allowed are 1, 3 and 5, because an even number tolerates no more failures than the odd number below it; 2 requires witness: true"
+// +kubebuilder:validation:XValidation:rule="(has(self.witness) && self.witness) == (has(oldSelf.witness) && oldSelf.witness) || (has(self.witness) && self.witness ? !has(oldSelf.replicas) || oldSelf.replicas == 1 : has(self.replicas) && self.replicas == 1)",message="a witness can only be added to a volume with one replica, and only be removed together with the second replica: set replicas to 1 first"
 // +kubebuilder:validation:XValidation:rule="!has(oldSelf.claim) || has(self.claim)",message="the Volume belongs to a PersistentVolumeClaim, and spec.claim cannot be removed; if a Remora component sent this update, upgrade it"
 // +kubebuilder:validation:XValidation:rule="(has(self.readOnly) && self.readOnly) == (has(oldSelf.readOnly) && oldSelf.readOnly)",message="readOnly cannot change: clone the claim with another access mode"
 type VolumeObjectSpec struct {
@@ -40,7 +40,8 @@ type VolumeObjectSpec struct {
 	// Replicas is the desired number of replicas. It can be changed while the volume is in use. If
 	// it is omitted, the volume keeps its current number.
 	Replicas int `json:"replicas,omitempty"`
-	// Witness adds a voter that stores no content to a volume with two replicas.
+	// Witness adds a voter that stores no content to a volume with two replicas. It can change together
+	// with Replicas, from or to one replica.
 	Witness bool `json:"witness,omitempty"`
 	// Reclaim determines what happens to the volume after its workload is deleted. Default: the
 	// value of the class, or Retain.

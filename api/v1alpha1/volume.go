@@ -98,17 +98,17 @@ func (v *Volume) Voters() int {
 	return v.DesiredReplicas()
 }
 
-// CheckWitness validates an update from was to v. A witness requires two replicas, and cannot be
-// added or removed after creation. For a new volume, was has generation 0.
+// CheckWitness validates an update from was to v. A witness requires two replicas, and is only added or
+// removed together with the second replica. For a new volume, was has generation 0.
 func (v *Volume) CheckWitness(was *Volume) error {
-	const fix = "create a volume of another class, and copy the files"
+	const fix = "convert the volume by way of one replica"
 	switch {
 	case v.Witness != "" && v.DesiredReplicas() != 2:
 		return fmt.Errorf("volume %s: %d replicas and a witness: a witness requires exactly 2 replicas; %s", v.Name, v.DesiredReplicas(), fix)
-	case was.Generation > 0 && was.Witness == "" && v.Witness != "":
-		return fmt.Errorf("volume %s: cannot add a witness after creation; %s", v.Name, fix)
-	case was.Witness != "" && v.Witness == "":
-		return fmt.Errorf("volume %s: cannot remove the witness after creation; %s", v.Name, fix)
+	case was.Generation > 0 && was.Witness == "" && v.Witness != "" && was.DesiredReplicas() > 1:
+		return fmt.Errorf("volume %s: cannot add a witness to %d replicas; %s", v.Name, was.DesiredReplicas(), fix)
+	case was.Witness != "" && v.Witness == "" && v.DesiredReplicas() > 1:
+		return fmt.Errorf("volume %s: cannot remove the witness of %d replicas; %s", v.Name, v.DesiredReplicas(), fix)
 	}
 	return nil
 }

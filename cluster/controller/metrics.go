@@ -30,6 +30,9 @@ type metrics struct {
 	passes   prometheus.Histogram
 	silent   prometheus.Gauge
 
+	misplaced *prometheus.GaugeVec
+	moves     prometheus.Gauge
+
 	snapshots snapshots.Metrics
 	keys      rewrap.Metrics
 	budgets   *budgetMetrics
@@ -61,8 +64,12 @@ func newMetrics() metrics {
 			Buckets: []float64{.01, .05, .1, .2, .5, 1, 5}}),
 		silent: prometheus.NewGauge(prometheus.GaugeOpts{Name: "remora_controller_silent_nodes",
 			Help: "Registered nodes whose node plugin does not respond."}),
+		misplaced: prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "remora_controller_misplaced_volumes",
+			Help: "Volumes whose condition Placement is false, by its reason."}, []string{"reason"}),
+		moves: prometheus.NewGauge(prometheus.GaugeOpts{Name: "remora_controller_moves",
+			Help: "Moves of healthy replicas that are in progress."}),
 	}
-	m.registry.MustRegister(m.actions, m.leader, m.volumes, m.silent, m.passes)
+	m.registry.MustRegister(m.actions, m.leader, m.volumes, m.silent, m.passes, m.misplaced, m.moves)
 	m.snapshots, m.keys, m.budgets = snapshots.NewMetrics(m.registry), rewrap.NewMetrics(m.registry), &budgetMetrics{}
 	m.registry.MustRegister(m.budgets)
 	return m
@@ -112,6 +119,7 @@ func (m metrics) observe(s *rules.State, leads bool) {
 	for state, n := range counts {
 		m.volumes.WithLabelValues(state).Set(n)
 	}
+	m.observePlacement(s)
 	var silent, leader float64
 	for _, contact := range s.Contacts {
 		if s.Nodes[health.ParseContact(contact.Name, nil).Node].Report == nil {
@@ -123,6 +131,25 @@ func (m metrics) observe(s *rules.State, leads bool) {
 	}
 	m.silent.Set(silent)
 	m.leader.Set(leader)
+}
+
+func (m metrics) observePlacement(s *rules.State) {
+	moves, counts := 0.0, map[string]float64{rules.ReasonZoneShared: 0, rules.ReasonZoneUnknown: 0, rules.ReasonNotSelected: 0,
+		rules.ReasonNotTagged: 0, rules.ReasonOvercommitted: 0, rules.ReasonPoolCordoned: 0}
+	for _, o := range s.Volumes {
+		if c := apimeta.FindStatusCondition(o.Status.Conditions, v1alpha1.ConditionPlacement); c != nil {
+			if _, known := counts[c.Reason]; known {
+				counts[c.Reason]++
+			}
+		}
+		if o.Status.Move.To != "" {
+			moves++
+		}
+	}
+	for reason, n := range counts {
+		m.misplaced.WithLabelValues(reason).Set(n)
+	}
+	m.moves.Set(moves)
 }
 
 func (c *controller) serveHTTP() (stop func(), err error) {

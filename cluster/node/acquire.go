@@ -305,7 +305,7 @@ func (ad *admitter) acquireVolume(ctx context.Context, by acquirer, o *v1alpha1.
 	ad.noteFailover(by.UID, o)
 	was := o.Volume()
 	now := was.Clone()
-	volume.Acquire(&now, volume.Owner{Pod: by.Name, UID: by.UID, Node: ad.cfg.Node}, disk, o.Status.Avoid)
+	volume.Acquire(&now, volume.Owner{Pod: by.Name, UID: by.UID, Node: ad.cfg.Node}, disk, ad.dispensable(ctx, o))
 	owns := volume.Equal(was, now)
 	if ad.replicas != nil {
 		ad.replicas.Reserve(replicas.Dir{Namespace: o.Namespace, Name: disk})
@@ -336,6 +336,22 @@ func (ad *admitter) acquireVolume(ctx context.Context, by acquirer, o *v1alpha1.
 		err = ad.replicas.Ledger().Granted(ctx, o)
 	}
 	return o, err
+}
+
+// dispensable returns volume.Dispensable for this node. If a node cannot be read, the controller
+// restores the zone spread afterwards.
+func (ad *admitter) dispensable(ctx context.Context, o *v1alpha1.VolumeObject) []string {
+	return volume.Dispensable(o, ad.cfg.Node, func(name string) *corev1.Node {
+		node := &corev1.Node{}
+		path, err := apipath.Join("v1", "nodes", name)
+		if err == nil {
+			_, err = ad.cfg.API.Read(ctx, path, node)
+		}
+		if err != nil {
+			ad.cfg.Logger.Warn("cannot read a node, so its zone is not considered", "node", name, "err", err)
+		}
+		return node
+	})
 }
 
 // readVolume reads a Volume from the API server. If the object was lost but this node still has its

@@ -45,9 +45,11 @@ func (ad *admitter) join(ctx context.Context, id podID, pod *corev1.Pod, c bound
 		terminating: !slices.ContainsFunc(users, func(p *corev1.Pod) bool { return p.DeletionTimestamp == nil })}
 	why, holder := "", ad.pods.holderOf(id.Namespace, o.Name)
 	switch {
+	case o.Status.OwnerNode != ad.cfg.Node && volume.FailingOver(o):
+		why = "that node has failed, so this pod starts after the pods there are deleted; if they stay, see their events"
 	case o.Status.OwnerNode != ad.cfg.Node:
 		why = "only pods on that node can share it, so this pod starts after they are deleted; " +
-			"if this pod has a controller, delete this pod to have it recreated on that node"
+			"if this pod has a controller and may run on that node, it is recreated there"
 	case busy.terminating || pvc.Exclusive(&c.object.Spec):
 		why = "this pod starts after the other is deleted"
 	case owner == nil: // a guest that has the volume mounted is about to take over

@@ -31,7 +31,7 @@ func (d *diagnosis) claimsOf(pod *corev1.Pod) (all []*corev1.PersistentVolumeCla
 // isOurs reports whether a claim is Remora's. Only its name shows that a missing StorageClass was
 // meant to be.
 func (d *diagnosis) isOurs(claim *corev1.PersistentVolumeClaim) bool {
-	class := pvc.ClassOf(&claim.Spec)
+	class := pvc.Class(claim)
 	switch {
 	case claim.Spec.VolumeName != "":
 		return d.pvs[claim.Spec.VolumeName] != nil
@@ -100,7 +100,7 @@ func (d *diagnosis) whyUnbound(claim *corev1.PersistentVolumeClaim) *cause {
 }
 
 func (d *diagnosis) missingClassOf(claim *corev1.PersistentVolumeClaim) *cause {
-	name := pvc.ClassOf(&claim.Spec)
+	name := pvc.Class(claim)
 	for _, sc := range d.StorageClasses {
 		if sc.Name == name {
 			return d.unusableClass(cmp.Or(sc.Parameters[spec.AttrClass], d.DefaultClass))

@@ -16,7 +16,7 @@ import (
 // adminCommands returns the `kubectl remora` commands that manage volumes, replicas and snapshots.
 func adminCommands() []*cobra.Command {
 	return []*cobra.Command{statusCommand(), verifyCommand(), drainCheckCommand(), evacuateCommand(),
-		claimCommand(), undeleteCommand(), adoptCommand(), acceptLossCommand(), snapshotCommand(), restoreCommand(),
+		rebalanceCommand(), moveCommand(), claimCommand(), undeleteCommand(), adoptCommand(), acceptLossCommand(), snapshotCommand(), restoreCommand(),
 		warmCommand()}
 }
 

@@ -59,6 +59,10 @@ The standard OTEL_* variables configure the export of traces and metrics (docs/t
 		"like --replace-after, for a replica on a drained node")
 	f.DurationVar(&cfg.GarbageAfter, "garbage-after", cfg.GarbageAfter,
 		"how long to keep the data of a removed replica; it is deleted only if all other replicas are in sync")
+	f.Var(&cfg.Rebalance, "rebalance", "which healthy replicas to move: off; pressure, to relieve disks that are over 85% "+
+		"full and to restore zone spread, selectors and tags; or even, to also even out the disks (docs/placement.md)")
+	f.BoolVar(&cfg.RequestNodes, "request-nodes", cfg.RequestNodes,
+		"create a pending pod if no node can take a replica, so that an autoscaler adds one")
 	f.StringVar(&cfg.SidecarImage, "sidecar-image", os.Getenv("SIDECAR_IMAGE"),
 		"upgrade the sidecars of running pods to this image, one at a time; empty disables upgrades "+
 			"(default SIDECAR_IMAGE of the environment)")

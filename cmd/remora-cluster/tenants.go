@@ -41,6 +41,8 @@ func addKeyServiceFlags(c *cobra.Command, k *node.KeyService) {
 	f := c.Flags()
 	f.StringVar(&k.Address, "key-service-address", "", "`URL` of an OpenBao or Vault server that wraps volume keys; "+
 		"the node plugin and the controller need the same --key-service flags (docs/security.md#key-service)")
+	f.StringVar(&k.Namespace, "key-service-namespace", "", "the server's namespace that contains the key and the role, as `PATH`, "+
+		"such as admin")
 	f.StringVar(&k.Key, "key-service-key", "transit/remora", "transit key as `MOUNT/NAME`; none unwraps all volume keys")
 	f.StringVar(&k.Role, "key-service-role", "", "log in with the pod's service account, under the role `MOUNT/NAME`, "+
 		"such as kubernetes/remora")

@@ -31,9 +31,9 @@ const (
 // node is the number of a node. `cluster up` starts nodes 1 to 3, and node 4 is a spare.
 type node int
 
-func names() []string { return []string{"n1", "n2", "n3", "n4"} }
+func names() []string { return []string{"n1", "n2", "n3", "n4", "n5", "n6"} }
 
-func nodes() []node { return []node{1, 2, 3, 4} }
+func nodes() []node { return []node{1, 2, 3, 4, 5, 6} }
 
 func defaultNodes() []node { return nodes()[:3] }
 

@@ -3,7 +3,7 @@
 //
 //	cluster up                      build missing binaries and start whatever is not running
 //	cluster down                    stop and remove everything except the cached binaries
-//	cluster load TAR...             import images into every node
+//	cluster load [--node=N] TAR...  import images into every node, or into one
 //	cluster node-up NODE            power a node on
 //	cluster node-kill NODE...       cut the power of nodes, which loses their unsynced data
 //	cluster node-cut NODE           disconnect a node from the network

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
+	"strings"
 
 	"github.com/remora-storage/remora/e2e/cluster/binaries"
 	"github.com/remora-storage/remora/hack/image"
@@ -45,6 +46,13 @@ func (c cluster) load(ctx context.Context, archives []string) error {
 	up := slices.DeleteFunc(nodes(), func(n node) bool {
 		return c.alive(n.vm()) || !c.alive(n.String()) && !slices.Contains(defaultNodes(), n)
 	})
+	if len(archives) > 0 && strings.HasPrefix(archives[0], "--node=") {
+		var err error
+		if up, err = nodesOf([]string{strings.TrimPrefix(archives[0], "--node=")}); err != nil {
+			return err
+		}
+		archives = archives[1:]
+	}
 	for _, n := range up {
 		go func() {
 			for _, a := range archives {

@@ -110,25 +110,8 @@ func (c *chaos) share(w *workload, _ *rand.Rand) {
 	c.must("rollout", "restart", w.resource())
 	c.retry("the rollout of "+w.name, func() error {
 		_, err := c.try("rollout", "status", w.resource(), "--timeout=20s")
-		if err != nil {
-			c.deleteMisplacedGuests(w)
-		}
 		return err
 	})
-}
-
-// deleteMisplacedGuests follows the advice of the event VolumeBusy. If a rollout coincides with a
-// failover or a drain, the old and the new pod may be scheduled to different nodes.
-func (c *chaos) deleteMisplacedGuests(w *workload) {
-	owner := c.podOf(w)
-	pods, _ := c.podsOf(w) // the caller retries
-	for _, p := range pods {
-		misplaced := owner != nil && p.Spec.NodeName != "" && p.Spec.NodeName != owner.Spec.NodeName
-		if misplaced && p.Status.Phase == corev1.PodPending && p.DeletionTimestamp == nil {
-			c.must("delete", "pod", p.Name, "--ignore-not-found", "--wait=false")
-			c.count("outcome", "misplaced guest deleted")
-		}
-	}
 }
 
 // retain deletes a claim whose PersistentVolume is retained, and binds a new claim to it.

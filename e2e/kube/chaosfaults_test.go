@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
 )
 
 // fault is one kind of failure in the chaos test.
@@ -47,6 +49,7 @@ func chaosFaults() []fault {
 		{name: "kill-keepers", inject: killProcesses("keeper")},
 		{name: "kill-plugins", inject: killProcesses("node")},
 		{name: "kill-controllers", inject: killProcesses("controller")},
+		{name: "visiting-node", inject: (*chaos).visitingNode, alone: true},
 	}
 }
 
@@ -89,6 +92,25 @@ func (c *chaos) blackout(faultTarget) error {
 		errs = append(errs, c.control("node-up", node))
 	}
 	return errors.Join(errs...)
+}
+
+// visitingNode adds a node, moves a replica of each volume there, and cuts its power during the moves.
+// It then evacuates and deletes the node.
+func (c *chaos) visitingNode(target faultTarget) error {
+	const visitor = "n4"
+	c.addEmptyNode(visitor)
+	c.await("the keeper of "+visitor, func() bool { return c.readyPods("keeper")[visitor] != nil })
+	for _, w := range c.workloads {
+		c.must("annotate", "--overwrite", "volumes.remora.dev", w.volume,
+			v1alpha1.AnnotationMove+"="+otherThan(c.object(w.volume).Status.OwnerNode)[0]+" "+visitor)
+	}
+	pause(c.t.Context(), target.lasts/2)
+	err := nodeFault("node-kill", "node-up")(c, faultTarget{visitor, target.lasts})
+	for _, w := range c.workloads {
+		c.must("annotate", "volumes.remora.dev", w.volume, v1alpha1.AnnotationMove+"-")
+	}
+	c.removeNode(visitor)
+	return err
 }
 
 // replaceNode replaces a node with a new one that has the same name and an empty disk.

@@ -68,11 +68,15 @@ func TestDegradedDisk(t *testing.T) {
 func (s *space) mountDisks(size string, names ...string) {
 	for _, node := range allNodes {
 		for _, name := range names {
-			s.inNode(node, fmt.Sprintf(`set -e; truncate -s %s %s; mkfs.ext4 -qF -m 0 %[2]s
-mkdir -p %[3]s; mount -o loop,errors=remount-ro %[2]s %[3]s; rm %[2]s`, size, s.nodePath(node, name+".img"), "/run/disks/"+name))
+			s.mountDisk(node, size, name)
 			s.t.Cleanup(func() { s.inNode(node, fmt.Sprintf("! mountpoint -q %s || umount -l %[1]s", "/run/disks/"+name)) })
 		}
 	}
+}
+
+func (s *space) mountDisk(node, size, name string) {
+	s.inNode(node, fmt.Sprintf(`set -e; truncate -s %s %s; mkfs.ext4 -qF -m 0 %[2]s
+mkdir -p %[3]s; mount -o loop,errors=remount-ro %[2]s %[3]s; rm %[2]s`, size, s.nodePath(node, name+".img"), "/run/disks/"+name))
 }
 
 // failDiskUnder makes the disk of a volume's replica on a node read-only, as ext4 does after an I/O

@@ -23,6 +23,7 @@
     PodFailedOver: The node was lost, so the pod was force-deleted.
     PodMoved: The pod was deleted to reschedule it, usually because its local replica failed.
     PodNotFailedOver: The node is lost, but the pod [cannot move](replication.md#failover). Follow the message.
+    PodRescheduled: The pod's claim is in use on another node, so the pod was deleted to be recreated there.
     PodReplaced: The pod had a claim but no sidecar, so it was deleted to be recreated.
     RestoreFailed: See [A snapshot or restore fails](#a-snapshot-or-restore-fails).
     RestoreSkipped: "`from` was ignored because the volume exists."
@@ -31,7 +32,7 @@
     SettingNotApplied: A setting is [not in effect](volume-classes.md#settings-that-are-not-in-effect). The message gives the cause and the fix.
     VolumeAborted, VolumeMountedAnew: See [I/O errors](#applications-get-io-errors).
     VolumeReadOnly: The claim is [ReadOnlyMany](persistent-volume-claims.md#readers-on-any-node), so writes fail. Mount it with `readOnly`.
-    VolumeBusy: Like a Multi-Attach error of other drivers. Another pod uses the volume, and this pod [cannot share it](persistent-volume-claims.md#share-a-claim). Wait, or delete that pod. If the waiting pod is on another node and has a controller, delete the waiting pod instead.
+    VolumeBusy: Like a Multi-Attach error of other drivers. Another pod uses the volume, and this pod [cannot share it](persistent-volume-claims.md#share-a-claim). Wait, or delete that pod.
     FSGroupNotApplied: Another pod was using the claim when this pod started, so the files keep their group. Stop all pods of the claim, and start this one first.
     VolumeClassDiffers: The class annotation differs from the Volume's `spec.class`. Patch the Volume.
     VolumeElsewhere: The only replica is on another node. When that node is available, delete the pod.
@@ -43,6 +44,7 @@
 
 - title: Claim events
   reasons:
+    AwaitingPopulator: The claim's `dataSourceRef` needs a [volume populator](persistent-volume-claims.md#volume-populators). If nothing happens, install it.
     ProvisioningFailed: The claim or its StorageClass has an [unsupported setting](persistent-volume-claims.md#settings), or its [dataSource](restore-and-clone.md#restore-or-clone) is unusable. Follow the message.
     PinFailed, PinRestored: The pin on the claim's source cannot be confirmed, or was lost and is back. Follow the message, which may ask for a [repair](offline-tools.md#repair-a-bucket).
     VolumeResizeFailed: The request exceeds `maxSize` of the VolumeClass, the overcommit ratio or a limit for tenants. Lower it, or raise the limit that the event names.
@@ -63,6 +65,8 @@
     DiskFull: Free space on the named node, or add a node.
     DiskShareExceeded: The namespace has filled its [share](tenants.md#disk-share) of a disk.
     LossAccepted, LossNotAccepted: The result of `kubectl remora accept-loss`.
+    MoveAborted, MoveRefused: A replica [stays where it is](placement.md#move-a-replica). The message gives the cause.
+    DiskNotTagged, DiskOvercommitted, NodeNotSelected, NodesCordoned, ZoneShared, ZoneUnknown: A replica breaks a [rule of placement](placement.md#the-rules).
     NoMajority: Quorum is lost, so writes block. See [Operations](operations.md#recover-from-a-lost-quorum).
     NodeSilent: The pod's node is not responding. Webhook pods on that node are deleted with this reason.
     ReplicaDeleted, ReplicaNotDeleted: The result of deleting a replica's data.
@@ -74,7 +78,7 @@
     VolumeDeleted: The Volume or its only replica was deleted. The message says whether data is kept.
     VolumeFillingUp, VolumeAlmostFull: See [Operations](operations.md#a-volume-is-filling-up).
     WorkloadGone, VolumeReclaimed: The reclaim policy `Delete` will delete, or is deleting, the volume.
-    EnoughSpace, Heard, InSync, Majority, Room: Healthy conditions.
+    EnoughSpace, Heard, InSync, Majority, Placed, Room: Healthy conditions.
 
 - title: Other events
   reasons:
@@ -82,13 +86,14 @@
     DeletionPending: "Snapshot, in `status.reason`: deleting the data failed, and is retried."
     Warning: "Snapshot, in `status.reason`: `status.message` is a warning, such as a failed hook, that still applies after the upload."
     DeletionRefused: "Snapshot: the snapshot's data is still needed. The message names the object that needs it."
+    NodeRequested: "Guard pod: it asks an [autoscaler](node-pools.md#nodes-for-replicas) for a node."
     DrainWaits: "Guard pod: run `kubectl remora drain-check NODE`."
     FailoverSuspended: "Controller: over a third of the nodes appear lost. Delete nodes that will not return."
     GuardMissing: "Node: the node is at its pod limit, so no guard protects its [drain](operations.md#drain-a-node). Move a pod away."
     KeyKept: "ConfigMap: a volume was purged, but its key is [kept](snapshots.md#what-is-never-deleted) for snapshots."
     KeyServiceUnusable, KeysRewrapped, RewrapFailed: "Controller: the state of the [key service](security.md#key-service), and of the keys that it wraps."
     RecoveryKeyNotRotated, RecoveryKeyRotated: "VolumeClass: the result of [rotating the recovery key](security.md#the-recovery-key)."
-    RemovalWaits: "Guard pod: an [autoscaler](operations.md#karpenter-and-cluster-autoscaler) is removing the node, whose replicas must move first."
+    RemovalWaits: "Guard pod: an [autoscaler](node-pools.md#karpenter-and-cluster-autoscaler) is removing the node, whose replicas must move first."
     ScheduleSlowed: "SnapshotSchedule: the schedule is [too frequent](tenants.md#schedules-and-events)."
     PruneFailed, ScheduleFailed: "SnapshotSchedule: pruning or a snapshot failed, or the schedule is invalid."
     SnapshotFailed, SnapshotWarning: "Snapshot: read `status.message`."

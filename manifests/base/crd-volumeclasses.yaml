@@ -109,8 +109,8 @@ spec:
                 - concurrent
                 type: string
               diskTags:
-                description: DiskTags restricts new replicas to the disks that have
-                  all of these tags.
+                description: DiskTags restricts replicas to the disks that have all
+                  of these tags.
                 items:
                   pattern: ^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$
                   type: string
@@ -301,6 +301,13 @@ spec:
                   Witness adds a voter on a third node to a volume with two replicas. It stores the log but no
                   content, so it needs less disk space than a third replica. Unset means false.
                 type: boolean
+              witnessNodeSelector:
+                additionalProperties:
+                  type: string
+                description: |-
+                  WitnessNodeSelector selects the nodes for witnesses, instead of NodeSelector. These nodes get no
+                  other replicas of the class.
+                type: object
             type: object
         required:
         - spec

@@ -13,6 +13,8 @@ spec:
   template:
     metadata:
       labels: {app.kubernetes.io/name: remora-node, app.kubernetes.io/part-of: remora}
+      # The pod must run until the node's replicas have moved.
+      annotations: {cluster-autoscaler.kubernetes.io/enable-ds-eviction: "false"}
     spec:
       serviceAccountName: remora-node
       priorityClassName: system-node-critical

@@ -13,6 +13,8 @@ rules:
 # To verify that the pod named by the kubelet exists, runs on this node, was injected, and is in an
 # opted-in namespace.
 - {apiGroups: [""], resources: [pods, namespaces], verbs: [get]}
+# To keep replicas in separate zones when a pod starts on a node without one.
+- {apiGroups: [""], resources: [nodes], verbs: [get]}
 # To find the Volumes of a pod's claims.
 - {apiGroups: [""], resources: [persistentvolumeclaims, persistentvolumes], verbs: [get]}
 # To find a pod's workload and its pod count, which determine the name of the volume.

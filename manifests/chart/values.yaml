@@ -23,6 +23,12 @@ disks: []
 # Limit the total size of the replicas on a disk to this multiple of its size, such as 2. If null,
 # there is no limit.
 overcommit: null
+# Which healthy replicas are moved (docs/placement.md): "off"; "pressure", to relieve disks that are
+# over 85% full and to restore zone spread, selectors and tags; or "even", to also even out the disks.
+rebalance: pressure
+# Whether the scheduler keeps the first pod of a claim off nodes without space. Set it to false for a
+# Cluster Autoscaler that then adds no node for such a pod (docs/node-pools.md).
+storageCapacity: true
 # Limits for every namespace and every class (docs/tenants.md). Null means no limit.
 tenants:
   budget: null        # total size of a namespace's volumes, such as 500Gi
@@ -41,6 +47,7 @@ minFairShare: null
 # An OpenBao or Vault server that wraps volume keys (docs/security.md#key-service).
 keyService:
   address: ""             # such as https://openbao.example:8200
+  namespace: ""           # the server's namespace, such as admin
   key: transit/remora     # the transit key, or "none" to unwrap all volume keys
   role: kubernetes/remora # the role under which Remora's service accounts log in
   tokenSecret: ""         # a Secret with the key "token", to use instead of the role

@@ -45,6 +45,8 @@ type Disk struct {
 	Tags  []string  `json:"tags,omitempty"`
 	Fault DiskFault `json:"fault,omitempty"`
 	Free  int64     `json:"free"` // bytes still available to volumes
+	// Used is the bytes that all files on the disk occupy. Older plugins omit it.
+	Used int64 `json:"used,omitempty"`
 	// Capacity is the total size of the replicas that the disk accepts, or 0 if there is no limit.
 	// Committed is the total size of those that it has.
 	Capacity  int64 `json:"capacity,omitempty"`

@@ -83,7 +83,7 @@ func NewPersistentVolume(name string, o *v1alpha1.VolumeObject, claim *corev1.Pe
 		Spec: corev1.PersistentVolumeSpec{
 			Capacity:                      Storage(o.Spec.Size),
 			AccessModes:                   claim.Spec.AccessModes,
-			StorageClassName:              ClassOf(&claim.Spec),
+			StorageClassName:              Class(claim),
 			PersistentVolumeReclaimPolicy: policy,
 			VolumeAttributesClassName:     attributesClass,
 			ClaimRef: &corev1.ObjectReference{APIVersion: "v1", Kind: "PersistentVolumeClaim",
@@ -99,7 +99,21 @@ func Storage(bytes int64) corev1.ResourceList {
 	return corev1.ResourceList{corev1.ResourceStorage: resource.MustParse(v1alpha1.FormatSize(bytes))}
 }
 
-// ClassOf returns the name of a claim's StorageClass, or "" if it has none.
+// Class returns the name of a claim's StorageClass, or "" if it has none. Like Kubernetes, it prefers
+// the beta annotation to the field.
+func Class(claim *corev1.PersistentVolumeClaim) string {
+	if class, set := claim.Annotations[corev1.BetaStorageClassAnnotation]; set {
+		return class
+	}
+	return ClassOf(&claim.Spec)
+}
+
+// HasClass reports whether a claim names a class, even the empty one, and so does not get the default.
+func HasClass(claim *corev1.PersistentVolumeClaim) bool {
+	return claim.Spec.StorageClassName != nil || metav1.HasAnnotation(claim.ObjectMeta, corev1.BetaStorageClassAnnotation)
+}
+
+// ClassOf returns storageClassName of a claim's spec, or "". Use Class for a whole claim.
 func ClassOf(claim *corev1.PersistentVolumeClaimSpec) string {
 	if claim.StorageClassName == nil {
 		return ""

@@ -35,6 +35,9 @@ type placement struct {
 	found  []*v1alpha1.VolumeObject // candidate Volumes from the last call of nodes
 	beside string                   // node of a pod that uses one of the claims, from the same call
 	shared []string                 // the pod's ReadWriteMany claims, from the same call
+	// cohorts and avoided are also from that call; see webhook.Preference.
+	cohorts map[string]string
+	avoided []string
 }
 
 // restriction is the set of nodes on which one pod volume can be mounted.
@@ -46,7 +49,7 @@ type restriction struct {
 // nodes returns the nodes on which the pod may run, or none if it may run anywhere. The pod's
 // namespace must be set.
 func (p *placement) nodes(ctx context.Context, pod *corev1.Pod, s spec.Spec) (nodes []string, problems []spec.Problem, err error) {
-	if p.found, p.beside, p.shared = nil, "", nil; pod.Spec.NodeName != "" {
+	if p.found, p.beside, p.shared, p.cohorts, p.avoided = nil, "", nil, map[string]string{}, nil; pod.Spec.NodeName != "" {
 		return nil, nil, nil
 	}
 	annotated, err := p.annotated(ctx, pod, s)
@@ -59,6 +62,7 @@ func (p *placement) nodes(ctx context.Context, pod *corev1.Pod, s spec.Spec) (no
 	if err != nil {
 		return nil, nil, err
 	}
+	p.avoided = p.nodesToAvoid(ctx, pod)
 	nodes, problems = intersect(append(annotated, claimed...))
 	// The controller replaces a pod whose pin has become outdated. No other pod may be pinned.
 	if len(nodes)+len(problems)+len(s.Volumes) == 0 && p.beside != "" && metav1.GetControllerOf(pod) != nil {
@@ -106,21 +110,62 @@ func (p *placement) claimed(ctx context.Context, pod *corev1.Pod) (all []restric
 		if !awaitsReplicas(c.volume) || metav1.GetControllerOf(pod) != nil {
 			all = append(all, restriction{c.Volume, nodesOf(c.volume, v1alpha1.EngineReplicated)})
 		}
-		st := &c.volume.Status
-		if c.exclusive || slices.Contains(st.Avoid, st.OwnerNode) {
-			continue
-		}
-		// A guest keeps the volume on the owner's node, also while the owner terminates.
-		for _, user := range append([]v1alpha1.Guest{ownerOf(c.volume)}, st.Guests...) {
-			if gone, err := p.gone(ctx, pod.Namespace, user); err != nil {
+		if !c.exclusive && c.volume.Status.OwnerNode != "" {
+			if err := p.followUsers(ctx, pod, c); err != nil {
 				return nil, err
-			} else if !gone {
+			}
+		}
+	}
+	return all, nil
+}
+
+// followUsers directs a pod to the node on which a claim is in use, unless the pod cannot run there.
+func (p *placement) followUsers(ctx context.Context, pod *corev1.Pod, c podClaim) error {
+	st, cohort := &c.volume.Status, ""
+	if slices.Contains(st.Avoid, st.OwnerNode) || !p.mayRunOn(ctx, pod, st.OwnerNode) {
+		cohort = webhook.CohortAwayFrom(st.OwnerNode)
+	} else {
+		// A guest keeps the volume on the owner's node, also while the owner terminates.
+		for _, guest := range append([]v1alpha1.Guest{ownerOf(c.volume)}, st.Guests...) {
+			user, err := p.user(ctx, pod.Namespace, guest)
+			if err != nil {
+				return err
+			} else if user == nil {
+				continue
+			}
+			if cohort = webhook.CohortOf(user, c.shared); user.DeletionTimestamp == nil {
 				p.beside = st.OwnerNode
 				break
 			}
 		}
 	}
-	return all, nil
+	if c.shared != "" && cohort != "" {
+		p.cohorts[c.shared] = cohort
+	}
+	return nil
+}
+
+// mayRunOn is webhook.MayRunOn for the node with the given name. It is true if the node cannot be read,
+// as with the RBAC rules of an older release.
+func (p *placement) mayRunOn(ctx context.Context, pod *corev1.Pod, name string) bool {
+	node := &corev1.Node{}
+	if err := p.live.Get(ctx, client.ObjectKey{Name: name}, node); err != nil {
+		return !apierrors.IsNotFound(err)
+	}
+	return webhook.MayRunOn(pod, node)
+}
+
+// nodesToAvoid returns the nodes that cannot serve the pod's volumes. It omits those that the scheduler
+// excludes anyway, because Karpenter adds no node for a pod that avoids one, and the node that the pod
+// demands by name.
+func (p *placement) nodesToAvoid(ctx context.Context, pod *corev1.Pod) []string {
+	nodes := sets.New[string]()
+	for _, v := range p.found {
+		nodes.Insert(v.Status.Avoid...)
+	}
+	return slices.DeleteFunc(sets.List(nodes), func(node string) bool {
+		return pod.Spec.NodeSelector[corev1.LabelHostname] == node || !p.mayRunOn(ctx, pod, node)
+	})
 }
 
 // intersect returns the nodes that satisfy all restrictions, or none if there is no restriction.
@@ -195,9 +240,9 @@ func (p *placement) volume(ctx context.Context, pod *corev1.Pod, slot spec.Slot,
 func (p *placement) choose(ctx context.Context, namespace string, slots map[int]*v1alpha1.VolumeObject, engine v1alpha1.Engine, replicas int) (nodes []string, err error) {
 	var free []*v1alpha1.VolumeObject
 	for _, v := range slots {
-		if gone, err := p.gone(ctx, namespace, ownerOf(v)); err != nil {
+		if owner, err := p.user(ctx, namespace, ownerOf(v)); err != nil {
 			return nil, err
-		} else if gone {
+		} else if owner == nil || owner.DeletionTimestamp != nil {
 			free = append(free, v)
 		}
 	}
@@ -218,19 +263,17 @@ func ownerOf(v *v1alpha1.VolumeObject) v1alpha1.Guest {
 	return v1alpha1.Guest{Pod: v.Status.OwnerPod, UID: v.Status.OwnerUID}
 }
 
-// gone reports whether a pod that used a volume has been deleted, is terminating or has finished.
-func (p *placement) gone(ctx context.Context, namespace string, user v1alpha1.Guest) (bool, error) {
+// user returns a pod that used a volume, or nil if the pod has been deleted or has finished.
+func (p *placement) user(ctx context.Context, namespace string, user v1alpha1.Guest) (*corev1.Pod, error) {
 	if user.Pod == "" {
-		return true, nil
+		return nil, nil
 	}
 	pod := &corev1.Pod{}
-	if err := p.live.Get(ctx, client.ObjectKey{Namespace: namespace, Name: user.Pod}, pod); apierrors.IsNotFound(err) {
-		return true, nil
-	} else if err != nil {
-		return false, err
+	err := p.live.Get(ctx, client.ObjectKey{Namespace: namespace, Name: user.Pod}, pod)
+	if err != nil || pod.UID != types.UID(user.UID) || pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed {
+		return nil, client.IgnoreNotFound(err)
 	}
-	ended := pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed
-	return pod.UID != types.UID(user.UID) || pod.DeletionTimestamp != nil || ended, nil
+	return pod, nil
 }
 
 // nodesOf returns the node that holds a volume's only replica, if any. A volume without a replica
@@ -255,7 +298,7 @@ func (p *placement) preference() webhook.Preference {
 	preferred, avoided := sets.New[string](), sets.New[string]()
 	for _, v := range p.found {
 		if volume.Bound(new(v.Volume())) != "" && !awaitsReplicas(v) {
-			return webhook.Preference{Shared: p.shared}
+			return webhook.Preference{Shared: p.shared, Cohorts: p.cohorts}
 		}
 		avoided.Insert(v.Status.Avoid...)
 		for _, m := range v.Status.Members {
@@ -267,5 +310,6 @@ func (p *placement) preference() webhook.Preference {
 	if p.beside != "" {
 		preferred = sets.New(p.beside)
 	}
-	return webhook.Preference{Preferred: sets.List(preferred.Difference(avoided)), Avoided: sets.List(avoided), Shared: p.shared}
+	return webhook.Preference{Preferred: sets.List(preferred.Difference(avoided)), Avoided: p.avoided, Shared: p.shared,
+		Cohorts: p.cohorts}
 }

@@ -92,20 +92,21 @@ type claimLookup struct {
 func (l claimLookup) classify(ctx context.Context, use pvc.Use) (*podClaim, error) {
 	uncertain := &podClaim{Provisioned: spec.Provisioned{Restores: true}}
 	if use.Template != nil {
-		class, err := l.classOrDefault(ctx, use.Template.Spec.StorageClassName)
+		claim := &corev1.PersistentVolumeClaim{ObjectMeta: use.Template.ObjectMeta, Spec: use.Template.Spec}
+		class, err := l.classOrDefault(ctx, claim)
 		if err != nil {
 			return nil, err
 		}
-		return l.unbound(ctx, class, &corev1.PersistentVolumeClaim{ObjectMeta: use.Template.ObjectMeta, Spec: use.Template.Spec})
+		return l.unbound(ctx, class, claim)
 	}
 	var claim corev1.PersistentVolumeClaim
 	switch found, err := l.get(ctx, l.namespace, use.Claim, &claim); {
 	case err != nil:
 		return nil, err
-	case !found || claim.Spec.VolumeName == "" && claim.Spec.StorageClassName == nil:
+	case !found || claim.Spec.VolumeName == "" && !pvc.HasClass(&claim):
 		return uncertain, nil
 	case claim.Spec.VolumeName == "":
-		return l.unbound(ctx, pvc.ClassOf(&claim.Spec), &claim)
+		return l.unbound(ctx, pvc.Class(&claim), &claim)
 	}
 	var pv corev1.PersistentVolume
 	switch found, err := l.get(ctx, "", claim.Spec.VolumeName, &pv); {
@@ -130,9 +131,9 @@ func (l claimLookup) get(ctx context.Context, namespace, name string, into clien
 
 // classOrDefault returns the StorageClass that a new claim gets. Like the API server, it chooses
 // the newest of several default classes.
-func (l claimLookup) classOrDefault(ctx context.Context, named *string) (string, error) {
-	if named != nil {
-		return *named, nil
+func (l claimLookup) classOrDefault(ctx context.Context, claim *corev1.PersistentVolumeClaim) (string, error) {
+	if pvc.HasClass(claim) {
+		return pvc.Class(claim), nil
 	}
 	var list storagev1.StorageClassList
 	err := l.live.List(ctx, &list)

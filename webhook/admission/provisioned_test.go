@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"context"
 	"slices"
 	"testing"
 
@@ -34,6 +35,14 @@ func (k *k8s) claimOf(t *testing.T, ns, name, provisioner string) *corev1.Persis
 	require.NoError(t, k.client.Create(t.Context(), class))
 	require.NoError(t, k.client.Create(t.Context(), c))
 	return c
+}
+
+// addNode creates a node that is ready, until the test ends.
+func (k *k8s) addNode(t *testing.T, node *corev1.Node) {
+	require.NoError(t, k.client.Create(t.Context(), node))
+	t.Cleanup(func() { require.NoError(t, k.client.Delete(context.WithoutCancel(t.Context()), node)) })
+	node.Spec.Taints = nil
+	require.NoError(t, k.client.Update(t.Context(), node))
 }
 
 func TestPodsWithClaims(t *testing.T) {
@@ -86,7 +95,17 @@ func TestAPodJoinsTheOwnerOfItsClaim(t *testing.T) {
 		p.OwnerReferences = owned(owner, "apps/v1", "ReplicaSet")
 		return p
 	}
+	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n2"}}
+	k.addNode(t, node)
 	k.pinned(t, next, "n2")
+	k.pinned(t, func() *corev1.Pod { p := next(); p.Spec.NodeSelector = map[string]string{"pool": "new"}; return p })
+	cordon := func(on bool) {
+		node.Spec.Unschedulable = on
+		require.NoError(t, k.client.Update(ctx, node))
+	}
+	cordon(true)
+	k.pinned(t, next)
+	cordon(false)
 	require.NoError(t, k.client.Delete(ctx, owner))
 	k.pinned(t, next, "n2") // the guest is about to take over
 	require.NoError(t, k.client.Delete(ctx, guest))

@@ -135,7 +135,7 @@ func warnOfClassChange(old, now spec.Class, r *updateCheck) {
 			"annotation; fix: annotate those workloads with size %q", strconv.FormatInt(old.DefaultSize, 10))
 	}
 	if !slices.Equal(old.DiskTags, now.DiskTags) {
-		r.warn("spec.diskTags: applies to new replicas only; existing replicas stay on their disks")
+		r.warn("spec.diskTags: existing replicas stay on their disks, unless rebalancing can move them to other nodes")
 	}
 	forPods := func(c spec.Class) []any {
 		if c.Bucket.RetiredKey = ""; c.Bucket.URL != "" { // the controller rotates the recovery key

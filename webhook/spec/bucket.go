@@ -147,9 +147,9 @@ func (p *parser) bucket(v *Volume, class Class) {
 	case !given:
 	case err != nil:
 		p.bad(key, err.Error(), fromForms, `use, for example, "data-db-0@1" or "@2026-03-01T14:05:00Z"`)
-	case class.Witness || class.Engine == v1alpha1.EngineLocal:
+	case class.Engine == v1alpha1.EngineLocal:
 		p.bad(key, "is not supported by class "+Quote(class.Name),
-			"a class without a witness that uses the replicated engine", "choose another class")
+			"a class that uses the replicated engine", "choose another class")
 	}
 	key = volumeKey(v.Name, AttrAcceptDataLoss)
 	switch accept, set := p.annotations[key]; {

@@ -33,9 +33,14 @@ func checkClusterPolicy(p v1alpha1.ClusterPolicy) (ps []Problem) {
 		ps = append(ps, Problem{Key: "spec.keepFor", Value: p.KeepFor, HasValue: true, What: "is not a valid duration",
 			Allowed: "hours, minutes and seconds", Fix: "use, for example, 168h for a week"})
 	}
-	for _, key := range slices.Sorted(maps.Keys(p.NodeSelector)) {
-		if value := p.NodeSelector[key]; len(validation.IsQualifiedName(key))+len(validation.IsValidLabelValue(value)) > 0 {
-			ps = append(ps, Problem{Key: "spec.nodeSelector." + key, Value: value, HasValue: true, What: "is not a valid label",
+	return slices.Concat(ps, checkSelector("spec.nodeSelector", p.NodeSelector),
+		checkSelector("spec.witnessNodeSelector", p.WitnessNodeSelector))
+}
+
+func checkSelector(field string, selector map[string]string) (ps []Problem) {
+	for _, key := range slices.Sorted(maps.Keys(selector)) {
+		if value := selector[key]; len(validation.IsQualifiedName(key))+len(validation.IsValidLabelValue(value)) > 0 {
+			ps = append(ps, Problem{Key: field + "." + key, Value: value, HasValue: true, What: "is not a valid label",
 				Allowed: "node labels", Fix: "choose a label from kubectl get nodes --show-labels"})
 		}
 	}

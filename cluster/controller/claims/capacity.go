@@ -47,9 +47,24 @@ func (p *pass) publishCapacity() {
 			p.updateCapacity(old, now)
 		}
 	}
+	for _, sc := range p.StorageClasses {
+		now := templateCapacity(sc.Name)
+		now.ObjectMeta = rules.OwnedBy(owner, fmt.Sprintf("remora-template-%.10x", sha256.Sum256([]byte(sc.Name))),
+			map[string]string{labelDriver: sc.Provisioner})
+		p.updateCapacity(have[now.Name], now)
+		delete(have, now.Name)
+	}
 	for _, name := range slices.Sorted(maps.Keys(have)) {
 		p.write(rules.Delete, have[name])
 	}
+}
+
+// templateCapacity returns the capacity of the nodes that Cluster Autoscaler simulates. Without it, the
+// autoscaler would find that no new node suits a pod with a new claim.
+func templateCapacity(class string) *storagev1.CSIStorageCapacity {
+	size := resource.NewQuantity(spec.MaxSize, resource.BinarySI)
+	return &storagev1.CSIStorageCapacity{StorageClassName: class, Capacity: size, MaximumVolumeSize: size,
+		NodeTopology: &metav1.LabelSelector{MatchLabels: map[string]string{"cluster-autoscaler.kubernetes.io/template-node": "true"}}}
 }
 
 func capacityOf(n rules.Node, class string, settings spec.Class) *storagev1.CSIStorageCapacity {

@@ -1,6 +1,8 @@
 package claims
 
 import (
+	"maps"
+	"slices"
 	"testing"
 	"time"
 
@@ -97,7 +99,11 @@ func TestOnlyAReleasedPVDeletesData(t *testing.T) {
 		},
 		"the Volume has another claim": func(w *world) { w.deleteClaims(); w.Volumes[0].Labels[pvc.LabelUID] = "another" },
 		"the Volume has another ID":    func(w *world) { w.deleteClaims(); w.Volumes[0].UID = "another" },
-		"a claim of another namespace": func(w *world) { w.deleteClaims(); w.PVs[0].Spec.ClaimRef.Namespace = "other" },
+		"a claim of another namespace": func(w *world) {
+			w.deleteClaims()
+			w.PVs[0].Name, w.PVs[0].Spec.ClaimRef.Namespace = "hand-written", "other"
+		},
+		"the Volume was undeleted": func(w *world) { w.deleteClaims(); w.Volumes[0] = volume.Undeleted(w.Volumes[0]) },
 		"another PV names the Volume": func(w *world) {
 			w.deleteClaims()
 			other := w.PVs[0].DeepCopy()
@@ -171,6 +177,7 @@ func TestAClaimGrowsOnlyAfterItsFileSystem(t *testing.T) {
 	w.Claims[0].Spec.Resources.Requests = storage("2Gi")
 	require.Equal(t, []string{"update_status claim", "update Volume"}, w.settle())
 	require.Equal(t, "1Gi", w.Claims[0].Status.Capacity.Storage().String())
+	require.Equal(t, "2Gi", w.Claims[0].Status.AllocatedResources.Storage().String(), "a quota must charge the larger Volume")
 	report(2 << 30)
 	require.Equal(t, []string{"update_status claim", "update PV"}, w.settle())
 	require.Equal(t, "2Gi", w.PVs[0].Spec.Capacity.Storage().String())
@@ -187,6 +194,8 @@ func TestAClaimGrowsOnlyAfterItsFileSystem(t *testing.T) {
 func TestCapacity(t *testing.T) {
 	w := newWorld(t)
 	w.Budgets[rules.Guard] = &policyv1.PodDisruptionBudget{}
+	require.Equal(t, []string{"create capacity"}, w.settle())
+	require.Contains(t, w.Capacities[0].NodeTopology.MatchLabels, "cluster-autoscaler.kubernetes.io/template-node")
 	for _, step := range []struct {
 		report  *health.Node
 		writes  int
@@ -198,7 +207,7 @@ func TestCapacity(t *testing.T) {
 	} {
 		w.Nodes = map[string]rules.Node{"n1": {Object: &corev1.Node{}, Report: step.report}}
 		require.Len(t, w.settle(), step.writes)
-		require.Equal(t, step.largest, w.Capacities[0].MaximumVolumeSize.Value())
+		require.Equal(t, step.largest, w.Capacities[1].MaximumVolumeSize.Value())
 	}
 	w.Nodes = nil
 	require.Equal(t, []string{"delete capacity"}, w.settle())
@@ -264,4 +273,28 @@ func TestACloneIsBoundOnlyWithItsData(t *testing.T) {
 		steps[1](w.Volumes[0])
 		require.Equal(t, []string{"create PV"}, w.settle(), name)
 	}
+}
+
+func TestAPopulatorFillsItsClaim(t *testing.T) {
+	w := newWorld(t)
+	c := w.addClaim("data")
+	c.Spec.DataSource = &corev1.TypedLocalObjectReference{APIGroup: new("cdi.kubevirt.io"), Kind: "VolumeImportSource", Name: "a"}
+	c.Spec.DataSourceRef = &corev1.TypedObjectReference{APIGroup: c.Spec.DataSource.APIGroup, Kind: "VolumeImportSource", Name: "a"}
+	require.Empty(t, w.settle())
+	require.Equal(t, []string{"AwaitingPopulator"}, slices.Collect(maps.Keys(w.events)))
+}
+
+func TestAPVThatWasBoundInAnotherNamespaceIsReclaimed(t *testing.T) {
+	w := newBoundWorld(t)
+	w.deleteClaims()
+	w.PVs[0].Spec.ClaimRef = &corev1.ObjectReference{Namespace: "other", Name: "clone", UID: "clone"}
+	require.Equal(t, []string{"delete Volume", "delete PV", "update PV"}, w.settle())
+}
+
+func TestTheBetaAnnotationNamesTheClass(t *testing.T) {
+	w := newWorld(t)
+	c := w.addClaim("data")
+	c.Spec.StorageClassName, c.Annotations[corev1.BetaStorageClassAnnotation] = nil, "remora"
+	w.settle()
+	require.Equal(t, "remora", w.PVs[0].Spec.StorageClassName)
 }

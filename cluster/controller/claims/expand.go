@@ -29,9 +29,12 @@ func (p *pass) expand(o *v1alpha1.VolumeObject, pv *corev1.PersistentVolume, c *
 		p.warn(c, "VolumeResizeFailed", "%v", problem)
 	case request.Cmp(*capacity) <= 0:
 	case spec.RequestedBytes(request) > o.Spec.Size && !p.mayGrow(o, c, spec.RequestedBytes(request)):
-	case !resizing:
+	case !resizing || c.Status.AllocatedResources != nil && c.Status.AllocatedResources.Storage().Cmp(request) < 0:
+		// A ResourceQuota charges the allocated size, even if the request is lowered after the Volume has
+		// grown. Before Kubernetes 1.32, the API server drops that field.
 		c = c.DeepCopy()
-		c.Status.Conditions = append(c.Status.Conditions, corev1.PersistentVolumeClaimCondition{
+		c.Status.AllocatedResources = pvc.Storage(max(spec.RequestedBytes(request), o.Spec.Size))
+		c.Status.Conditions = append(slices.DeleteFunc(c.Status.Conditions, isResizing), corev1.PersistentVolumeClaimCondition{
 			Type: corev1.PersistentVolumeClaimResizing, Status: corev1.ConditionTrue, LastTransitionTime: metav1.NewTime(p.Now)})
 		p.do(rules.UpdateStatus, c, "Resizing", "growing Volume %s to %s", o.Name, &request)
 	case spec.RequestedBytes(request) > o.Spec.Size:

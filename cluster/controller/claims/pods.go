@@ -8,6 +8,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/pvc"
 	"github.com/remora-storage/remora/webhook/spec"
 )
@@ -48,7 +49,7 @@ func (p *pass) explainColocation() {
 		}
 		for _, use := range pvc.Uses(pod) {
 			key := pod.Namespace + "/" + use.Claim
-			if o := p.Bound[key]; o != nil && pvc.Shared(&p.claims[key].Spec) && p.InUse(o) {
+			if o := p.Bound[key]; o != nil && pvc.Shared(&p.claims[key].Spec) && p.InUse(o) && !volume.FailingOver(o) {
 				p.warn(pod, "VolumeBusy", "claim %s is in use on node %s, and all pods of a ReadWriteMany claim must run on "+
 					"one node; fix: let this pod run there, or stop the others", use.Claim, o.Status.OwnerNode)
 			}

@@ -27,8 +27,11 @@ func nameFor(c *corev1.PersistentVolumeClaim) string { return "pvc-" + string(c.
 // provision takes the next step for an unbound claim. It reports problems even before the claim has
 // a pod.
 func (p *pass) provision(c *corev1.PersistentVolumeClaim) {
-	i := slices.IndexFunc(p.StorageClasses, func(sc *storagev1.StorageClass) bool { return sc.Name == pvc.ClassOf(&c.Spec) })
-	if i < 0 || p.pvs[nameFor(c)] != nil || p.Namespaces[c.Namespace] == nil || hasPopulator(c) {
+	i := slices.IndexFunc(p.StorageClasses, func(sc *storagev1.StorageClass) bool { return sc.Name == pvc.Class(c) })
+	if i < 0 || p.pvs[nameFor(c)] != nil || p.Namespaces[c.Namespace] == nil {
+		return
+	} else if ref := c.Spec.DataSourceRef; hasPopulator(c) {
+		p.do(rules.Notify, c, "AwaitingPopulator", "waiting for the volume populator of %s.%s to fill the claim", ref.Kind, *ref.APIGroup)
 		return
 	}
 	sc := p.StorageClasses[i]
@@ -94,7 +97,8 @@ func (p *pass) awaitsData(c *corev1.PersistentVolumeClaim) bool {
 // hasPopulator reports whether another controller fills the claim. Such a controller creates a
 // temporary claim, and then binds its PV to this one.
 func hasPopulator(c *corev1.PersistentVolumeClaim) bool {
-	return c.Spec.DataSourceRef != nil && c.Spec.DataSource == nil && c.Spec.DataSourceRef.Namespace == nil
+	ref := c.Spec.DataSourceRef
+	return ref != nil && ref.APIGroup != nil && *ref.APIGroup != "" && *ref.APIGroup != "snapshot.storage.k8s.io"
 }
 
 // unsupported returns the Kubernetes fields of a claim and its StorageClass that Remora cannot honor.

@@ -5,6 +5,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/volume/pvc"
 )
@@ -34,7 +35,12 @@ func (p *pass) reclaim(pv *corev1.PersistentVolume) {
 // keeps a Volume that belongs to another claim, or that another PV names.
 func (p *pass) deleteVolume(pv *corev1.PersistentVolume) (done bool) {
 	o := p.volumeOf(pv)
-	if o == nil || o.Labels[pvc.LabelUID] != string(pv.Spec.ClaimRef.UID) || len(p.naming[pv.Spec.CSI.VolumeHandle]) > 1 {
+	if o != nil && o.Labels[pvc.LabelUID] != string(pv.Spec.ClaimRef.UID) {
+		return true
+	} else if o == nil {
+		o = p.leftBehindBy(pv)
+	}
+	if o == nil || len(p.naming[pv.Spec.CSI.VolumeHandle]) > 1 {
 		return true
 	}
 	if o.DeletionTimestamp == nil {
@@ -42,4 +48,17 @@ func (p *pass) deleteVolume(pv *corev1.PersistentVolume) (done bool) {
 			"reclaim policy of PersistentVolume %s is Delete", o.Spec.Claim, pv.Name)
 	}
 	return false
+}
+
+// leftBehindBy returns the Volume that was provisioned with a PV, if the PV was later bound to a claim
+// in another namespace, which cannot use it, and its first claim is gone. A populator does that to
+// clone across namespaces.
+func (p *pass) leftBehindBy(pv *corev1.PersistentVolume) *v1alpha1.VolumeObject {
+	h, err := pvc.ParseHandle(pv.Spec.CSI.VolumeHandle)
+	o := p.volumes[h.Namespace+"/"+h.Name]
+	if err != nil || o == nil || o.ID() != h.ID || o.Name != pv.Name || o.Name != "pvc-"+o.Labels[pvc.LabelUID] ||
+		p.claims[o.Namespace+"/"+o.Spec.Claim] != nil || p.InUse(o) {
+		return nil
+	}
+	return o
 }

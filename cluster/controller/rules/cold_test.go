@@ -101,10 +101,10 @@ func TestPlacementCountsWhatStaysOnDisk(t *testing.T) {
 	o := w.Volumes[0]
 	o.Spec.Size, o.Status.Used = 16<<40, "50%" // nodes have 1 TiB free
 	p := &pass{State: &w.State, candidates: map[string]candidates{}}
-	require.Equal(t, []string{"n4"}, p.choose(o, o.Status.Nodes, 1))
+	require.Equal(t, []string{"n4"}, p.choose(o, asReplica, o.Status.Nodes, 1))
 	o.Status.EvictAbove = 0
-	require.Empty(t, p.choose(o, o.Status.Nodes, 1))
-	require.Contains(t, p.otherNodes(o), "1 without enough free space")
+	require.Empty(t, p.choose(o, asReplica, o.Status.Nodes, 1))
+	require.Contains(t, p.otherNodes(o, asReplica), "1 without enough free space")
 }
 
 func TestTombstoneWaitsForTheColdPurge(t *testing.T) {

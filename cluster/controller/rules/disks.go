@@ -12,9 +12,25 @@ import (
 // MinFreeSpace is the free space that a new replica needs in addition to its data.
 const MinFreeSpace = 256 << 20
 
-// spaceNeeded returns the free space that a node needs for a new replica of a volume.
-func spaceNeeded(o *v1alpha1.VolumeObject) int64 {
-	return MinFreeSpace + onDisk(o, o.Spec.Size/100*usedPercent(o))
+// witnessLog is how much of the log a witness retains by default.
+const witnessLog = 256 << 20
+
+// content estimates the bytes that a member of a volume occupies.
+func (s *State) content(o *v1alpha1.VolumeObject, as kind) int64 {
+	if as == asWitness {
+		return witnessLog
+	} else if u := s.Usage(o); u.Bytes > 0 {
+		return onDisk(o, int64(min(u.UsedBytes, uint64(o.Spec.Size))))
+	}
+	return onDisk(o, o.Spec.Size/100*usedPercent(o))
+}
+
+// reservation returns the bytes with which a member counts toward the overcommit ratio.
+func reservation(o *v1alpha1.VolumeObject, as kind) int64 {
+	if as == asWitness {
+		return 0
+	}
+	return onDisk(o, o.Spec.Size)
 }
 
 // diskFault returns the fault that the node's plugin reports of its data directory, if any.
@@ -66,24 +82,41 @@ func (n Node) lacksDisk(tags []string) string {
 	return "with a disk that is " + cmp.Or(n.Report.Disk, n.Report.DataDisks()[tagged].Fault).Describe()
 }
 
-// lacksSpace returns why no disk of a suitable node has space for a new replica, or "" if one has.
+// lacksSpace returns why no disk of a suitable node has space for a new member, or "" if one has.
 // The node's load also covers the replicas that were placed after its last report.
-func (p *pass) lacksSpace(node string, o *v1alpha1.VolumeObject) string {
-	n, size, why := p.Nodes[node], onDisk(o, o.Spec.Size), "without enough free space"
+func (p *pass) lacksSpace(node string, o *v1alpha1.VolumeObject, as kind) string {
+	n, size, why := p.Nodes[node], reservation(o, as), noSpace
 	var capacity int64
 	for _, d := range n.Report.Disks {
 		capacity = health.AddSizes(capacity, d.Capacity)
 	}
-	for _, d := range n.UsableDisks(p.Classes[o.Spec.Class].DiskTags) {
-		switch {
-		case d.Free < spaceNeeded(o):
-		case d.Uncommitted() < size || capacity > 0 && size > capacity-p.load[node]:
-			why = "at the limit of the overcommit ratio"
+	for _, d := range n.UsableDisks(p.tagsFor(o, as)) {
+		switch its := lacksSpaceOn(d, p.content(o, as), size); {
+		case its == noSpace:
+		case its != "" || size > 0 && capacity > 0 && size > capacity-p.load[node]:
+			why = overcommitted
 		default:
 			return ""
 		}
 	}
 	return why
+}
+
+const (
+	noSpace       = "without enough free space"
+	overcommitted = "at the limit of the overcommit ratio"
+)
+
+// lacksSpaceOn returns why a disk has no space for members with the given total content and
+// reservation, or "" if it has.
+func lacksSpaceOn(d health.Disk, content, reservation int64) string {
+	switch {
+	case d.Free < MinFreeSpace+content:
+		return noSpace
+	case d.Uncommitted() < reservation:
+		return overcommitted
+	}
+	return ""
 }
 
 // CheckGrowth returns an error if a disk's overcommit ratio does not allow a volume to grow to size.

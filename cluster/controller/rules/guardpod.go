@@ -10,10 +10,11 @@ import (
 	policyv1 "k8s.io/api/policy/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/webhook"
 )
 
 // maintainGuard creates, updates or deletes the guard of a node. It returns the guard if that stays.
-func (p *pass) maintainGuard(node string, owner *policyv1.PodDisruptionBudget) (guard *corev1.Pod) {
+func (p *pass) maintainGuard(node string, owner *policyv1.PodDisruptionBudget, annotate bool) (guard *corev1.Pod) {
 	n, guards, needed := p.Nodes[node], p.index().guards[node], len(p.index().volumesOn[node]) > 0
 	current := slices.IndexFunc(guards, func(pod *corev1.Pod) bool { return !toleratesAll(pod) })
 	for i, pod := range guards {
@@ -27,7 +28,10 @@ func (p *pass) maintainGuard(node string, owner *policyv1.PodDisruptionBudget) (
 	switch {
 	case !needed:
 	case current >= 0:
-		p.annotateGuard(guards[current])
+		// A change would make a concurrent eviction fail.
+		if annotate && !n.cordoned() && !n.Removing() {
+			p.annotateGuard(guards[current])
+		}
 	case n.cordoned() && !n.Removing(): // a drain may have evicted the guard
 	case p.AtPodLimit != nil && p.AtPodLimit(node):
 		// The kubelet would kill another pod to admit a critical one.
@@ -50,13 +54,44 @@ const (
 	annotationDoNotDisrupt = "karpenter.sh/do-not-disrupt"
 )
 
-// guardAnnotations tells autoscalers whether they may choose a node. They may not if it has a volume
-// that cannot be moved.
+// guardAnnotations tells autoscalers whether they may choose a node. They may not if one of its
+// replicas has nowhere to go, because a removal cannot be withdrawn.
 func (p *pass) guardAnnotations(node string) map[string]string {
-	if slices.ContainsFunc(p.index().volumesOn[node], func(o *v1alpha1.VolumeObject) bool { return !new(o.Volume()).UsesReplicaGroup() }) {
+	if slices.ContainsFunc(p.index().volumesOn[node], func(o *v1alpha1.VolumeObject) bool { return !p.canLeave(o, node) }) {
 		return map[string]string{annotationSafeToEvict: "false", annotationDoNotDisrupt: "true"}
 	}
 	return map[string]string{annotationSafeToEvict: "true"}
+}
+
+// canLeave reports whether another node could take a volume's member without a loss of zone spread.
+func (p *pass) canLeave(o *v1alpha1.VolumeObject, node string) bool {
+	as, nodes := kindOn(o, node), o.Status.Nodes
+	if !slices.Contains(nodes, node) {
+		return len(nodes) > 0 // it is already leaving, unless the volume has never had a replica group
+	}
+	return len(nodes) > 1 && slices.ContainsFunc(p.candidatesFor(o, as).nodes, func(to string) bool {
+		return !slices.Contains(nodes, to) && p.crowdingChange(o, node, p.Nodes[to].zone()) <= 0 && p.lacksSpace(to, o, as) == ""
+	})
+}
+
+// releasePod removes the autoscaler annotations that were injected for a single replica, once all
+// volumes of the pod are replicated. Karpenter would never evict the pod.
+func (p *pass) releasePod(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) {
+	single := func(o *v1alpha1.VolumeObject) bool { return len(o.Status.Nodes) < 2 }
+	if len(volumes) == 0 || slices.ContainsFunc(volumes, single) ||
+		len(volumes) < len(webhook.VolumesOf(pod.Annotations))+len(webhook.ProvisionedOf(pod.Annotations)) {
+		return
+	}
+	var removals []string
+	for _, key := range []string{annotationSafeToEvict, annotationDoNotDisrupt} {
+		if pod.Annotations[key] != "" && slices.Contains(webhook.AnnotationsOf(pod.Annotations), key) {
+			removals = append(removals, fmt.Sprintf("%q:null", key))
+		}
+	}
+	if len(removals) > 0 {
+		p.actions = append(p.actions,
+			Action{Verb: Patch, Object: pod, Patch: `{"metadata":{"annotations":{` + strings.Join(removals, ",") + `}}}`})
+	}
 }
 
 func (p *pass) annotateGuard(guard *corev1.Pod) {
@@ -82,12 +117,16 @@ func guardName(node string) string {
 
 // newGuard returns a pod that bypasses the scheduler, so only NoExecute taints affect it.
 func (p *pass) newGuard(node string, owner *policyv1.PodDisruptionBudget) *corev1.Pod {
-	own, meta := p.Self.Spec.DeepCopy(), OwnedBy(owner, guardName(node), guardLabels())
-	meta.Annotations = p.guardAnnotations(node)
-	return &corev1.Pod{ObjectMeta: meta, Spec: corev1.PodSpec{
-		NodeName: node, Tolerations: []corev1.Toleration{{Operator: corev1.TolerationOpExists, Effect: corev1.TaintEffectNoExecute}},
-		PriorityClassName: own.PriorityClassName, ImagePullSecrets: own.ImagePullSecrets,
-		ServiceAccountName: own.ServiceAccountName, AutomountServiceAccountToken: new(false),
+	guard := p.newIdlePod(guardName(node), owner)
+	guard.Annotations, guard.Spec.NodeName, guard.Spec.PriorityClassName = p.guardAnnotations(node), node, p.Self.Spec.PriorityClassName
+	guard.Spec.Tolerations = []corev1.Toleration{{Operator: corev1.TolerationOpExists, Effect: corev1.TaintEffectNoExecute}}
+	return guard
+}
+
+func (p *pass) newIdlePod(name string, owner *policyv1.PodDisruptionBudget) *corev1.Pod {
+	own := p.Self.Spec.DeepCopy()
+	return &corev1.Pod{ObjectMeta: OwnedBy(owner, name, guardLabels()), Spec: corev1.PodSpec{
+		ImagePullSecrets: own.ImagePullSecrets, ServiceAccountName: own.ServiceAccountName, AutomountServiceAccountToken: new(false),
 		SecurityContext: own.SecurityContext, TerminationGracePeriodSeconds: new(int64(1)),
 		Containers: []corev1.Container{{Name: "guard", Image: own.Containers[0].Image,
 			Command: []string{"/bin/remora-init", "wait"}, SecurityContext: own.Containers[0].SecurityContext}},

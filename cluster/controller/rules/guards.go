@@ -77,8 +77,8 @@ func (p *pass) guardNodes() {
 		return
 	}
 	var mayGo, stay []*corev1.Pod
-	for _, node := range p.index().nodes {
-		switch guard, cordoned := p.maintainGuard(node, owner), p.Nodes[node].cordoned(); {
+	for i, node := range p.index().nodes {
+		switch guard, cordoned := p.maintainGuard(node, owner, p.inRotation(i)), p.Nodes[node].cordoned(); {
 		case guard == nil:
 		case p.Nodes[node].Removing():
 			p.do(Notify, guard, normal("RemovalWaits", "the node is being removed, which waits until its replicas have "+

@@ -11,9 +11,10 @@ import (
 
 // index holds the lookups without which a pass would be quadratic in the size of the cluster.
 type index struct {
-	nodes     []string                            // sorted
-	pods      map[string]*corev1.Pod              // by UID
-	guards    map[string][]*corev1.Pod            // by node, without those that are terminating
+	nodes     []string                 // sorted
+	pods      map[string]*corev1.Pod   // by UID
+	guards    map[string][]*corev1.Pod // by node, without those that are terminating
+	spares    []*corev1.Pod
 	volumesOn map[string][]*v1alpha1.VolumeObject // the Ready volumes that have a replica on each node
 }
 
@@ -31,7 +32,9 @@ func (s *State) index() *index {
 		x.pods[string(pod.UID)] = pod
 	}
 	for _, pod := range s.OwnPods {
-		if pod.Labels[labelName] == Guard && pod.DeletionTimestamp == nil {
+		if pod.Labels[labelSpare] != "" {
+			x.spares = append(x.spares, pod)
+		} else if pod.Labels[labelName] == Guard && pod.DeletionTimestamp == nil {
 			x.guards[pod.Spec.NodeName] = append(x.guards[pod.Spec.NodeName], pod)
 		}
 	}

@@ -35,9 +35,13 @@ func (p *pass) reconcilePods() {
 		owner := o.Namespace + "/" + o.Status.OwnerPod
 		volumes[owner] = append(volumes[owner], o)
 	}
-	for _, pod := range p.Pods {
+	for i, pod := range p.Pods {
 		claimed, _ := p.ClaimsOf(pod)
 		serving := pod.Spec.NodeName != "" && Ready(pod) && !p.lost[pod.Spec.NodeName]
+		if serving && pod.Annotations[annotationDoNotDisrupt]+pod.Annotations[annotationSafeToEvict] != "" && p.inRotation(i) {
+			annotated := slices.DeleteFunc(slices.Clone(volumes[nameOf(pod)]), func(o *v1alpha1.VolumeObject) bool { return o.Spec.Claim != "" })
+			p.releasePod(pod, append(annotated, claimed...))
+		}
 		if serving && p.allHealthy(claimed) && p.allHealthy(volumes[nameOf(pod)]) {
 			continue
 		}
@@ -49,7 +53,7 @@ func (p *pass) reconcilePods() {
 			p.retryUnscheduled(pod, claimed)
 		case p.lost[node]:
 			p.failOver(pod, own)
-		case pod.DeletionTimestamp == nil:
+		case pod.DeletionTimestamp == nil && !p.reunite(pod, claimed):
 			p.moveBlockedPod(pod, own)
 		}
 	}
@@ -74,10 +78,21 @@ func begun(o *v1alpha1.VolumeObject) bool { return o.Status.Phase != v1alpha1.Vo
 
 // immovable returns why a pod must not be deleted to move it to another node, or "" if it may be.
 func (p *pass) immovable(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) string {
-	claimed, otherClaims := p.ClaimsOf(pod)
-	switch controller := metav1.GetControllerOf(pod); {
-	case controller == nil || controller.Kind == "DaemonSet":
+	if !isRecreated(pod) {
 		return "no controller would recreate it on another node"
+	}
+	return p.undeletable(pod, volumes)
+}
+
+// isRecreated reports whether a deleted pod gets a successor that can run on another node.
+func isRecreated(pod *corev1.Pod) bool {
+	controller := metav1.GetControllerOf(pod)
+	return controller != nil && controller.Kind != "DaemonSet"
+}
+
+// undeletable returns why a pod's volumes must stay on its node, or "" if they need not.
+func (p *pass) undeletable(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) string {
+	switch claimed, otherClaims := p.ClaimsOf(pod); {
 	case otherClaims:
 		return "it has a PersistentVolumeClaim of another driver, which Remora cannot fence"
 	case !p.deleted[nameOf(pod)].IsZero():
@@ -107,7 +122,14 @@ func (p *pass) failOver(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) {
 	notAvoided := func(o *v1alpha1.VolumeObject) bool {
 		return begun(o) && slices.Contains(o.Status.Nodes, node) && !slices.Contains(o.Status.Avoid, node)
 	}
-	switch why := p.immovable(pod, volumes); {
+	why, outcome := p.immovable(pod, volumes), "its replacement will find all synced data on another node"
+	if !isRecreated(pod) {
+		if waiter, claim := p.waitsForClaimOf(pod); waiter != nil {
+			why = p.undeletable(pod, volumes)
+			outcome = fmt.Sprintf("nothing recreates it on another node, but it kept claim %s from pod %s", claim, waiter.Name)
+		}
+	}
+	switch {
 	case why != "":
 		if p.lasted(degradedGrace, fact{what: "stays", of: string(pod.UID)}) {
 			p.do(Notify, pod, warning("PodNotFailedOver", "node %s is lost, but the pod cannot be failed over: %s. "+
@@ -116,8 +138,7 @@ func (p *pass) failOver(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) {
 		}
 	case !slices.ContainsFunc(volumes, notAvoided):
 		p.do(ForceDelete, pod, warning("PodFailedOver", "node %s is lost: its Lease is not being renewed and no "+
-			"keeper receives traffic from it. The pod was force-deleted; its replacement will find all synced data "+
-			"on another node", node))
+			"keeper receives traffic from it. The pod was force-deleted; %s", node, outcome))
 	}
 }
 
@@ -160,7 +181,7 @@ func (p *pass) moveBlockedPod(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject)
 		if p.onFailedDisk(m) {
 			timeout = joinTimeout
 		}
-		if why != "" && elsewhere && (!p.Replica(o, m).Full || len(p.choose(o, v.Nodes, 1)) > 0) &&
+		if why != "" && elsewhere && (!p.Replica(o, m).Full || len(p.choose(o, asReplica, v.Nodes, 1)) > 0) &&
 			p.lasted(timeout, fact{what: "waits", of: string(pod.UID)}) && p.immovable(pod, volumes) == "" {
 			p.do(Delete, pod, warning("PodMoved", "the replica of Volume %s on node %s %s (for at least %v), and other "+
 				"nodes have in-sync replicas; deleted the pod so that it is rescheduled", o.Name, node, why, timeout))
@@ -169,9 +190,8 @@ func (p *pass) moveBlockedPod(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject)
 	}
 }
 
-// retryUnscheduled deletes an unschedulable pod that avoids a node which has recovered, or that is
-// pinned to a node for a reason that no longer holds. The pod's node affinity is immutable, so only
-// a new pod can use other nodes.
+// retryUnscheduled deletes an unschedulable pod that is pinned to a node, or avoids one, for a reason
+// that no longer holds. The pod's node affinity is immutable, so only a new pod can use other nodes.
 func (p *pass) retryUnscheduled(pod *corev1.Pod, claimed []*v1alpha1.VolumeObject) {
 	if p.pinOutdated(pod, claimed) && p.lasted(joinTimeout, fact{what: "pinned", of: string(pod.UID)}) {
 		p.do(Delete, pod, normal("PodMoved", "deleted the unschedulable pod because its claims no longer "+
@@ -182,10 +202,14 @@ func (p *pass) retryUnscheduled(pod *corev1.Pod, claimed []*v1alpha1.VolumeObjec
 		avoided := func(o *v1alpha1.VolumeObject) bool {
 			return o.Namespace == pod.Namespace && slices.Contains(o.Status.Avoid, node)
 		}
-		if p.Nodes[node].Report != nil && !slices.ContainsFunc(p.Volumes, avoided) && metav1.GetControllerOf(pod) != nil &&
-			p.lasted(joinTimeout, fact{what: "unscheduled", of: string(pod.UID)}) {
-			p.do(Delete, pod, normal("PodMoved",
-				"deleted the unschedulable pod because node %s, which it avoids, has recovered", node))
+		why := "has recovered"
+		if !webhook.MayRunOn(pod, p.Nodes[node].Object) { // Karpenter adds no node for a pod that avoids one by name
+			why = "no longer accepts pods anyway"
+		} else if p.Nodes[node].Report == nil || slices.ContainsFunc(p.Volumes, avoided) {
+			continue
+		}
+		if metav1.GetControllerOf(pod) != nil && p.lasted(joinTimeout, fact{what: "unscheduled", of: string(pod.UID)}) {
+			p.do(Delete, pod, normal("PodMoved", "deleted the unschedulable pod because node %s, which it avoids, %s", node, why))
 			return
 		}
 	}

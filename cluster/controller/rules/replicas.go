@@ -8,7 +8,6 @@ import (
 	"reflect"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
@@ -30,7 +29,9 @@ const (
 // reconcileVolumes makes at most one change to each volume, starting with the volumes that have the
 // fewest replicas in sync.
 func (p *pass) reconcileVolumes() {
-	p.load, p.rebuilds, p.slots = map[string]int64{}, map[string]int{}, map[string][]string{}
+	if p.Now.Sub(p.planned) >= planEvery {
+		p.move, p.planned = p.nextMove(), p.Now
+	}
 	due, skipped := p.splitSteady()
 	p.unaccounted = skipped
 	inSync := make(map[*v1alpha1.VolumeObject]int, len(due))
@@ -65,6 +66,9 @@ func (p *pass) reconcileVolume(was *v1alpha1.VolumeObject) {
 	v := o.Volume()
 	v = v.Clone()
 	event := p.reconcileReplicas(o, &v)
+	if event.Reason == "" && slices.Contains(p.move.Volumes, was) {
+		event = p.startMove(o, &v, p.move.Move, p.move.Why)
+	}
 	independent := p.noteIndependence(o)
 	rebound, coldEvent := p.reconcileCold(o, &v)
 	p.noteBucketUse(o)
@@ -126,7 +130,7 @@ func (p *pass) reconcileReplicas(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) E
 		return Event{}
 	}
 	for _, rule := range []func(*v1alpha1.VolumeObject, *v1alpha1.Volume) Event{
-		p.acceptLoss, p.followOwner, p.rebuildMissing, p.replaceReplica, p.resize,
+		p.acceptLoss, p.followOwner, p.rebuildMissing, p.followMove, p.replaceReplica, p.resize, p.requestedMove,
 	} {
 		if event := rule(o, v); event.Reason != "" {
 			return event
@@ -134,53 +138,6 @@ func (p *pass) reconcileReplicas(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) E
 	}
 	return Event{}
 }
-
-// place chooses the nodes for a new volume, and replaces nodes that do not join in time.
-func (p *pass) place(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
-	if v.OwnerNode == "" { // the volume of a claim waits for its first pod
-		return Event{}
-	}
-	want := max(o.Spec.Replicas, 1)
-	if o.Spec.Witness {
-		want++
-	}
-	waited := p.lasted(joinTimeout, fact{"pending", string(o.UID), v.Generation})
-	nodes, absent := []string{v.OwnerNode}, []string(nil)
-	for _, node := range v.Nodes {
-		if node != v.OwnerNode && volume.HasMember(v, node) {
-			nodes = append(nodes, node)
-		} else if node != v.OwnerNode {
-			absent = append(absent, node)
-		}
-	}
-	if len(v.Nodes) > 0 && (!waited || len(absent) == 0) {
-		return Event{}
-	}
-	nodes = append(nodes, p.choose(o, nodes, want-len(nodes), absent...)...)
-	// Until goneAfter, nodes that have not joined stay eligible: a busy keeper is better than none.
-	if !p.lasted(goneAfter, fact{"pending", string(o.UID), v.Generation}) {
-		nodes = append(nodes, p.choose(o, nodes, want-len(nodes))...)
-	}
-	switch {
-	case len(nodes) >= want:
-		if slices.ContainsFunc(nodes, func(node string) bool { return !slices.Contains(v.Nodes, node) }) {
-			volume.Place(v, nodes[:want], o.Spec.Witness)
-		}
-		return Event{}
-	case !waited && strings.Contains(p.otherNodes(o), noKeeper): // a keeper may still be starting
-		return Event{}
-	case o.Spec.Witness:
-		return warning("TooFewNodes", "two replicas and a witness need three nodes (%s), so the pod cannot start; "+
-			"add a node, or use the class replicated, which can start with one replica", p.otherNodes(o))
-	}
-	volume.Place(v, nodes[:odd(len(nodes))], false)
-	return warning("TooFewNodes", "the volume starts with %d of %d replicas; the rest are added when nodes are available",
-		v.Replicas, want)
-}
-
-// odd rounds n down to an odd number. An even number of replicas tolerates no more failures than
-// one replica fewer.
-func odd(n int) int { return n - 1 + n%2 }
 
 func (p *pass) acceptLoss(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
 	order, given := o.Annotations[v1alpha1.AnnotationAcceptLoss]
@@ -218,7 +175,7 @@ func (p *pass) rebuildMissing(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Even
 	for _, m := range v.Members {
 		// A running pod cannot switch to another disk, so moveBlockedPod goes first.
 		if p.onFailedDisk(m) && (m.Node == v.OwnerNode && p.InUse(o) ||
-			len(p.Nodes[m.Node].UsableDisks(p.Classes[o.Spec.Class].DiskTags)) == 0) {
+			len(p.Nodes[m.Node].UsableDisks(p.tagsFor(o, kindOn(o, m.Node)))) == 0) {
 			continue
 		}
 		if p.Replica(o, m).State == status.Missing && p.lasted(joinTimeout, fact{"missing", o.ID(), m.Replica}) &&
@@ -263,6 +220,8 @@ func (p *pass) problem(o *v1alpha1.VolumeObject, node string) (why string, due b
 		why, wait = "is on a node that was deleted", min(wait, goneAfter)
 	case failing != "":
 		why, wait = failing, min(wait, goneAfter)
+	case n.cordoned() && p.poolIsCordoned(o):
+		why, wait = cordonedText, 0
 	case p.Drained(node):
 		why, wait = drainedText, p.DrainedAfter
 	case !working(p.Replica(o, m)):
@@ -275,9 +234,18 @@ func (p *pass) problem(o *v1alpha1.VolumeObject, node string) (why string, due b
 
 // These problems of a replica also decide the reason of a condition.
 const (
-	drainedText = "is on a drained node"
-	stuckText   = "is stuck"
+	cordonedText = "is on a cordoned node, as most of the volume's replicas are or were"
+	drainedText  = "is on a drained node"
+	stuckText    = "is stuck"
 )
+
+// poolIsCordoned reports whether so many of a volume's nodes are cordoned that they cannot all be
+// drained. An upgrade that replaces a node pool begins like that, and later deletes the nodes whether
+// or not they are drained. Garbage counts, so that the last replicas follow the first.
+func (s *State) poolIsCordoned(o *v1alpha1.VolumeObject) bool {
+	cordoned := slices.DeleteFunc(volume.Concerned(o), func(node string) bool { return !s.Nodes[node].cordoned() })
+	return len(o.Status.Nodes) > 1 && len(cordoned) > len(o.Status.Nodes)/2
+}
 
 // replaceReplica moves at most one replica to another node. The replica on the pod's own node is
 // not moved while the pod exists.
@@ -287,8 +255,9 @@ func (p *pass) replaceReplica(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Even
 		if !due || p.suspended || !p.Majority(o) || node == v.OwnerNode && p.Owner(o) != nil {
 			continue
 		}
-		staying := slices.DeleteFunc(slices.Clone(v.Nodes), func(other string) bool { return other == node })
-		if by := p.choose(o, staying, 1, node); len(by) == 1 && !p.busy(by[0]) {
+		if by := p.choose(o, kindOn(o, node), without(v.Nodes, node), 1, node); len(by) == 0 {
+			p.requestReplacement(o, node)
+		} else if !p.busy(by[0]) {
 			volume.Replace(v, node, by[0], false)
 			// The next pass may choose this node for another replica, which must not be due at once.
 			delete(p.seen, fact{why, string(o.UID), node})
@@ -298,47 +267,11 @@ func (p *pass) replaceReplica(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Even
 	return Event{}
 }
 
+func without(nodes []string, node string) []string {
+	return slices.DeleteFunc(slices.Clone(nodes), func(other string) bool { return other == node })
+}
+
 func (p *pass) busy(node string) bool { return p.rebuilds[node] >= maxRebuilds }
-
-// resize adds or removes replicas to match spec.replicas.
-func (p *pass) resize(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
-	have, want := v.DesiredReplicas(), o.Spec.Replicas
-	if want == 0 || want == have || v.Witness != "" || p.cannotResize(o) != "" {
-		return Event{}
-	}
-	if want < have {
-		if volume.Shrink(v, want, func(replica string) bool { return p.inSync(o, *v.Member(replica)) }) != nil {
-			return Event{}
-		}
-	} else {
-		more := p.choose(o, volume.Nodes(v), want-have)
-		if more = more[:odd(have+len(more))-have]; len(more) == 0 || slices.ContainsFunc(more, p.busy) {
-			return Event{}
-		}
-		volume.Grow(v, more)
-	}
-	return normal("Resized",
-		"scaling from %d to %d replicas, on nodes %s", have, v.DesiredReplicas(), strings.Join(v.Nodes, ", "))
-}
-
-// cannotResize returns why a volume's replica count cannot change even if nodes are available, or
-// "" if it can.
-func (p *pass) cannotResize(o *v1alpha1.VolumeObject) string {
-	v, pod := o.Volume(), p.Owner(o)
-	switch err := volume.CheckResize(&v); {
-	case err != nil:
-		return err.Error()
-	case v.UsesReplicaGroup():
-		return ""
-	case strings.HasPrefix(v.Members[0].Disk, "local-"):
-		return "engine local supports only one replica; copy the files to a volume of the class replicated"
-	case p.Nodes[v.Members[0].Node].Report == nil:
-		return "the node plugin on the replica's node is not responding"
-	case pod != nil && !working(p.Replica(o, v.Members[0])):
-		return "the sidecar is not running, or is too old to support replication; restart the pod"
-	}
-	return ""
-}
 
 // condemnGarbage approves the deletion of replicas that left the volume at least GarbageAfter ago.
 // It does so only while the volume is fully in sync, when their data cannot be needed. It reports

@@ -11,12 +11,17 @@
 // controllers do no harm.
 //
 //	nodes.go     detection of lost nodes, from two failure signals
-//	replicas.go  placement, replacement, scaling, accept-loss and garbage
+//	sizing.go    the first placement, and scaling
+//	replicas.go  replacement, accept-loss and garbage
+//	misplaced.go the rules of placement that a volume's replicas break
+//	rebalance.go which healthy replica should move next; moves.go carries that out
+//	spares.go    pods that make an autoscaler add a node for a replica
 //	disks.go     which disks of a node are faulty, and which have space
 //	steady.go    which volumes a pass may skip
 //	cold.go      eviction limits, and the bucket that holds cold data
 //	summary.go   the status that `kubectl get volumes` shows
 //	pods.go      failover, and rescheduling of blocked pods
+//	sharing.go   the same for pods that share a claim
 //	rollout.go   sidecar upgrades
 //	guards.go    which node may be drained or removed
 //	needs.go     the evidence from which package needs decides what must be kept
@@ -35,6 +40,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/volume/placement"
 )
 
 // Config holds the settings that an administrator chooses.
@@ -53,12 +59,16 @@ type Config struct {
 	SidecarImage string
 	// MaxLimits caps the I/O limits of every volume, whatever its class.
 	MaxLimits v1alpha1.IOLimits
+	// Rebalance determines which healthy replicas are moved. The zero value moves none.
+	Rebalance placement.Policy
+	// RequestNodes lets the controller ask an autoscaler for a node if none can take a replica.
+	RequestNodes bool
 }
 
 // Defaults returns the default values of the controller's flags.
 func Defaults() Config {
 	return Config{LostAfter: 20 * time.Second, FailoverEvery: 5 * time.Minute, ReplaceAfter: 15 * time.Minute,
-		DrainedAfter: time.Hour, GarbageAfter: time.Hour}
+		DrainedAfter: time.Hour, GarbageAfter: time.Hour, Rebalance: placement.Pressure, RequestNodes: true}
 }
 
 // Verb is what an Action does with its object.
@@ -110,8 +120,10 @@ func warning(reason, format string, args ...any) Event {
 type Decider struct {
 	Config
 	since   map[fact]time.Time
-	deleted map[string]time.Time // when each pod was deleted, by namespace/name
+	deleted map[string]time.Time // when each pod was deleted, by namespace/name; see also reunite
 	rolling *rollout
+	planned time.Time            // when a move was last looked for
+	aborted map[string]time.Time // when a move to each node was aborted
 
 	passes    int
 	histories map[types.UID]*history
@@ -125,7 +137,8 @@ type fact struct {
 
 // New returns a Decider with no history.
 func New(cfg Config) *Decider {
-	return &Decider{Config: cfg, deleted: map[string]time.Time{}, histories: map[types.UID]*history{}}
+	return &Decider{Config: cfg, deleted: map[string]time.Time{}, aborted: map[string]time.Time{},
+		histories: map[types.UID]*history{}}
 }
 
 // pass holds the state of one call of Decide.
@@ -143,18 +156,28 @@ type pass struct {
 	healthy       map[*v1alpha1.VolumeObject]bool
 	unaccounted   []*v1alpha1.VolumeObject // added to load and slots when a node is chosen
 	slots         map[string][]string
+	move          Move                   // the move that this pass starts, if any
+	spares        map[string]*corev1.Pod // the spare guards that this pass needs, by name
+}
+
+func (d *Decider) newPass(s *State) *pass {
+	p := &pass{Decider: d, State: new(*s), seen: make(map[fact]time.Time, len(d.since)), candidates: map[string]candidates{},
+		load: map[string]int64{}, rebuilds: map[string]int{}, slots: map[string][]string{}, spares: map[string]*corev1.Pod{}}
+	p.BuildIndex()
+	p.classifyNodes()
+	p.healthy = p.findHealthy()
+	return p
 }
 
 // Decide returns the actions to take now, most urgent first. It does not modify the State.
 func (d *Decider) Decide(s *State) []Action {
-	p := &pass{Decider: d, State: new(*s), seen: make(map[fact]time.Time, len(d.since)), candidates: map[string]candidates{}}
-	p.BuildIndex()
 	maps.DeleteFunc(d.deleted, func(_ string, at time.Time) bool { return s.Now.Sub(at) >= d.FailoverEvery })
-	p.classifyNodes()
-	p.healthy = p.findHealthy()
+	maps.DeleteFunc(d.aborted, func(_ string, at time.Time) bool { return s.Now.Sub(at) >= retryMoveAfter })
+	p := d.newPass(s)
 	p.reconcilePods()
 	p.guardNodes()
 	p.reconcileVolumes()
+	p.maintainSpares()
 	p.reconcileTombstones()
 	d.since = p.seen
 	return p.actions
@@ -166,7 +189,9 @@ func (d *Decider) Done(a Action, now time.Time) {
 	switch {
 	case !ok:
 	case a.Verb == Delete || a.Verb == ForceDelete:
-		d.deleted[nameOf(pod)] = now
+		if d.deleted[nameOf(pod)] = now; a.Reason == reasonReunited {
+			d.deleted[string(metav1.GetControllerOf(pod).UID)] = now
+		}
 	case a.Reason == reasonSidecar:
 		d.rolling = &rollout{pod.UID, sidecarStatus(pod).RestartCount}
 	}

@@ -73,14 +73,12 @@ func (n Node) tainted(key string) bool {
 
 func (n Node) cordoned() bool { return n.Object != nil && n.Object.Spec.Unschedulable }
 
-// Removing reports whether Karpenter or Cluster Autoscaler is about to delete the node. Both taint
-// the node and evict its pods, usually without cordoning it.
-func (n Node) Removing() bool {
-	return n.tainted("karpenter.sh/disrupted") || n.tainted("karpenter.sh/disruption") || // the latter before v1
-		n.tainted("ToBeDeletedByClusterAutoscaler")
-}
+// Removing reports whether Karpenter or Cluster Autoscaler is about to delete the node.
+func (n Node) Removing() bool { return volume.NodeRemoving(n.Object) }
 
-func (n Node) evacuating() bool { return n.tainted(v1alpha1.TaintEvacuate) || n.Removing() }
+func (n Node) evacuating() bool { return volume.NodeEvacuating(n.Object) }
+
+func (n Node) zone() string { return volume.NodeZone(n.Object) }
 
 // Replica returns the latest health report for a member. Its State is empty if no process reports
 // on the member.

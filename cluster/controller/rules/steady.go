@@ -29,7 +29,7 @@ type history struct {
 func (p *pass) findHealthy() map[*v1alpha1.VolumeObject]bool {
 	usable := make(map[string]*health.Node, len(p.Nodes))
 	for name, n := range p.Nodes {
-		if !p.suspect[name] && !n.evacuating() && n.diskFault() == "" && !n.hasSlowDisk() && !p.Drained(name) {
+		if !p.suspect[name] && !n.evacuating() && n.diskFault() == "" && !n.hasSlowDisk() && !n.cordoned() {
 			usable[name] = n.Report
 		}
 	}
@@ -52,10 +52,13 @@ func (p *pass) allHealthy(volumes []*v1alpha1.VolumeObject) bool {
 	return !slices.ContainsFunc(volumes, func(o *v1alpha1.VolumeObject) bool { return !p.healthy[o] })
 }
 
+// inRotation reports whether this pass examines the ith item of a list, although nothing suggests that
+// the item has changed.
+func (p *pass) inRotation(i int) bool { return (i+p.passes)%(len(p.Volumes)/steadyPerPass+1) == 0 }
+
 // splitSteady returns the volumes that this pass reconciles, and those that it skips.
 func (p *pass) splitSteady() (due, skipped []*v1alpha1.VolumeObject) {
 	p.passes++
-	rotation := len(p.Volumes)/steadyPerPass + 1
 	for i, o := range p.Volumes {
 		h := p.histories[o.UID]
 		if h == nil {
@@ -64,7 +67,8 @@ func (p *pass) splitSteady() (due, skipped []*v1alpha1.VolumeObject) {
 		}
 		h.lastPass = p.passes
 		_, lookedUp := p.Orphans[o.UID] // known for this pass only
-		if p.healthy[o] && h.steadyAt != "" && h.steadyAt == o.ResourceVersion && !lookedUp && (i+p.passes)%rotation != 0 {
+		steady := p.healthy[o] && h.steadyAt != "" && h.steadyAt == o.ResourceVersion
+		if steady && !lookedUp && !p.inRotation(i) && !slices.Contains(p.move.Volumes, o) {
 			skipped = append(skipped, o)
 		} else {
 			due = append(due, o)

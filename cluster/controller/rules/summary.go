@@ -12,6 +12,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/sidecar/status"
+	"github.com/remora-storage/remora/volume"
 )
 
 const (
@@ -78,6 +79,9 @@ func (p *pass) summarize(o *v1alpha1.VolumeObject) (event Event) {
 	ready := conditions[0].Status == metav1.ConditionTrue
 	recovered := ready && apimeta.IsStatusConditionFalse(st.Conditions, v1alpha1.ConditionReady)
 	bad := slices.ContainsFunc(conditions, func(c metav1.Condition) bool { return c.Status == metav1.ConditionFalse })
+	if c, settled := p.placementCondition(o); settled {
+		conditions = append(conditions, c)
+	}
 	if !ready && !p.lasted(degradedGrace, fact{what: "no majority", of: string(o.UID)}) {
 		// Omit Ready for now. Every failover briefly loses quorum while a replica moves between
 		// processes.
@@ -172,7 +176,7 @@ func (p *pass) copiesCondition(o *v1alpha1.VolumeObject) metav1.Condition {
 	for _, node := range v.Nodes {
 		why, due := p.problem(o, node)
 		switch inSync := p.inSync(o, memberOn(&v, node)); {
-		case inSync && (why == "" || why == drainedText):
+		case inSync && (why == "" || why == drainedText || why == cordonedText):
 			continue
 		case why == "":
 			why = "is catching up"
@@ -187,7 +191,7 @@ func (p *pass) copiesCondition(o *v1alpha1.VolumeObject) metav1.Condition {
 		if due && node == v.OwnerNode && p.Owner(o) != nil {
 			why += ", and is not replaced while pod " + v.OwnerPod + " runs there"
 		} else if due {
-			why += ", and is waiting for a replacement node (" + p.otherNodes(o) + ")"
+			why += ", and is waiting for a replacement node (" + p.otherNodes(o, kindOn(o, node)) + ")"
 		}
 		// Keep this wording: released versions of doctor search the message for "replica on NODE ".
 		lines = append(lines, "the replica on "+node+" "+why)
@@ -203,8 +207,11 @@ func (p *pass) copiesCondition(o *v1alpha1.VolumeObject) metav1.Condition {
 	case p.cannotResize(o) != "":
 		return fails(kind, ReasonCannot, "%d of %d replicas: %s", v.DesiredReplicas(), want, p.cannotResize(o))
 	default:
+		l := lineup{replicas: volume.Nodes(&v)}
+		p.complete(&l, o)
+		as, _ := l.lacking(o)
 		return fails(kind, ReasonTooFew, "%d of %d replicas; more are added in pairs when nodes are available (%s)",
-			v.DesiredReplicas(), want, p.otherNodes(o))
+			v.DesiredReplicas(), want, p.otherNodes(o, as))
 	}
 }
 

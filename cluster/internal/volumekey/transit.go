@@ -21,6 +21,8 @@ import (
 // Config configures a Service. Exactly one of Role and TokenFile is required.
 type Config struct {
 	Address string // URL of the server; empty means that there is no key service
+	// Namespace is the server's namespace that contains Key and Role. Empty means the root namespace.
+	Namespace string
 	// Key is the transit key, as MOUNT/NAME. With Unwrapped, keys are only read through the service.
 	Key    string
 	CAFile string // empty means the system's CAs
@@ -54,7 +56,7 @@ var mountAndName = regexp.MustCompile(`^\w[\w.-]*(/\w[\w.-]*)+$`)
 // New validates cfg. It sends no request, and returns nil if cfg has no Address.
 func New(cfg Config) (*Service, error) {
 	if cfg.Address == "" {
-		if cfg.Role+cfg.TokenFile+cfg.CAFile != "" {
+		if cfg.Role+cfg.TokenFile+cfg.CAFile+cfg.Namespace != "" {
 			return nil, errors.New("--key-service-address is missing, so keys would not be wrapped; fix: set it, or " +
 				"remove the other --key-service flags")
 		}
@@ -65,6 +67,9 @@ func New(cfg Config) (*Service, error) {
 		return nil, errors.New("--key-service-address: allowed is a URL without credentials, such as https://openbao.example:8200")
 	case cfg.Key != Unwrapped && !mountAndName.MatchString(cfg.Key):
 		return nil, fmt.Errorf("--key-service-key %q: allowed is MOUNT/NAME, such as transit/remora, or %q", cfg.Key, Unwrapped)
+	case cfg.Namespace != "" && !mountAndName.MatchString("root/"+cfg.Namespace):
+		return nil, fmt.Errorf("--key-service-namespace %q: allowed is a path without a leading or trailing slash, such as "+
+			"admin/storage", cfg.Namespace)
 	case (cfg.Role == "") == (cfg.TokenFile == ""):
 		return nil, errors.New("--key-service-role, --key-service-token-file: set exactly one of them")
 	case cfg.Role != "" && !mountAndName.MatchString(cfg.Role):
@@ -76,6 +81,9 @@ func New(cfg Config) (*Service, error) {
 		return nil, fmt.Errorf("--key-service-ca-file %s: %w", cfg.CAFile, err)
 	}
 	client, err := bao.NewClient(config)
+	if err == nil && cfg.Namespace != "" {
+		client.SetNamespace(cfg.Namespace)
+	}
 	return &Service{cfg: cfg, client: client}, err
 }
 

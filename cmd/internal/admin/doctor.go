@@ -23,6 +23,7 @@ import (
 	"github.com/remora-storage/remora/internal/identity"
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/volume/health"
+	"github.com/remora-storage/remora/volume/placement"
 )
 
 // Examine returns the problems that put replicas or snapshots at risk, and the pods and deletions that
@@ -135,6 +136,7 @@ func examine(s *rules.State, unreachable []corev1.Event, revision func(pod *core
 	}
 	e.coldData()
 	e.diskTags()
+	e.fullDisks()
 	return e.findings
 }
 
@@ -218,6 +220,16 @@ func (e *examination) diskTags() {
 		if len(tags) > 0 && !slices.ContainsFunc(nodes, suitable) {
 			e.add(doctor.Warns, "class "+class, fmt.Sprintf("no node has a usable disk with the tags %v", tags),
 				"correct diskTags in the class, or add the tags to the Helm value disks; see docs/disks.md")
+		}
+	}
+}
+
+// fullDisks reports the disks that are under pressure and hold replicas.
+func (e *examination) fullDisks() {
+	for _, u := range e.DiskUsages() {
+		if u.Percent(0) > placement.FullPercent && u.Report.Committed > 0 {
+			e.add(doctor.Warns, "node "+u.Node, fmt.Sprintf("its disk %s is %.0f%% full", u.Report.Path, u.Percent(0)),
+				"free space there, or add a node; to see the pending moves: kubectl remora rebalance --dry-run")
 		}
 	}
 }

@@ -108,7 +108,7 @@ func (c *Cluster) findRestoreSource(ctx context.Context, reference string) (rest
 	if s.size = o.Spec.Size; o.Spec.Claim != "" {
 		var claim corev1.PersistentVolumeClaim
 		if err := c.objects.Get(ctx, client.ObjectKey{Namespace: c.Namespace, Name: o.Spec.Claim}, &claim); err == nil {
-			if s.storageClass = pvc.ClassOf(&claim.Spec); !pvc.ReadOnly(&claim.Spec) {
+			if s.storageClass = pvc.Class(&claim); !pvc.ReadOnly(&claim.Spec) {
 				s.accessModes = claim.Spec.AccessModes
 			}
 			s.size = max(s.size, claim.Spec.Resources.Requests.Storage().Value())

@@ -51,6 +51,8 @@ func (e *examination) fix(o *v1alpha1.VolumeObject, c metav1.Condition) string {
 		return "to increase the size, if the class allows that: " + growSizeCommand(o, patch)
 	case v1alpha1.ConditionOrphaned:
 		return "to keep the data: " + patch + `'{"spec":{"reclaim":"Retain"}}'`
+	case v1alpha1.ConditionPlacement:
+		return placementFix(c.Reason)
 	case v1alpha1.ConditionOwnerHeard:
 		return "check the power and the network of node " + o.Status.OwnerNode
 	}
@@ -76,6 +78,19 @@ func (e *examination) fix(o *v1alpha1.VolumeObject, c metav1.Condition) string {
 		return e.degradedFix(o)
 	}
 	return events
+}
+
+func placementFix(reason string) string {
+	const plan = "; to see the pending moves: kubectl remora rebalance --dry-run"
+	switch reason {
+	case rules.ReasonPoolCordoned:
+		return "add nodes before you delete the cordoned ones, or uncordon them"
+	case rules.ReasonZoneUnknown:
+		return "label the node: kubectl label node NODE topology.kubernetes.io/zone=ZONE"
+	case rules.ReasonZoneShared:
+		return "add or repair a node in the other zone, if none can take the replica" + plan
+	}
+	return "add a node that suits the class, or move the pod if the replica is on its node" + plan
 }
 
 func growSizeCommand(o *v1alpha1.VolumeObject, patchVolume string) string {

@@ -47,6 +47,8 @@ const (
 	Agnhost      Program = "agnhost"
 	// CNPG is the CloudNativePG operator. See Operator.
 	CNPG Program = "cnpg"
+	// Karpenter adds and removes nodes. See Autoscaler.
+	Karpenter Program = "karpenter"
 	// SnapshotController is Kubernetes' controller for VolumeSnapshots. See Snapshotter.
 	SnapshotController Program = "snapshot-controller"
 )
@@ -64,14 +66,14 @@ func (p Program) names() []string {
 
 // static reports whether the binary is linked without the C library, so that it runs in any image.
 func (p Program) static() bool {
-	return p == StorageSuite || p == Agnhost || p == CNPG || p == SnapshotController
+	return p == StorageSuite || p == Agnhost || p == CNPG || p == SnapshotController || p == Karpenter
 }
 
 func (p Program) source() string {
 	switch p {
 	case APIServer:
 		return "./apiserver"
-	case certManager, StorageSuite, OTelCollector, Velero:
+	case certManager, StorageSuite, OTelCollector, Velero, Karpenter:
 		return "."
 	case Agnhost:
 		return "k8s.io/kubernetes/test/images/agnhost"

@@ -70,6 +70,17 @@ func Operator(ctx context.Context, progress io.Writer) (program, source string, 
 	return program, source, err
 }
 
+// Autoscaler returns the path of Karpenter and the directory of its source, which contains its CRDs. It
+// builds the binary from the module e2e/cluster/karpenter if needed.
+func Autoscaler(ctx context.Context, progress io.Writer) (program, source string, err error) {
+	const module = "e2e/cluster/karpenter"
+	if program, err = tool(ctx, progress, Karpenter, module, "main.go"); err != nil {
+		return "", "", err
+	}
+	source, err = dependency(ctx, module, "sigs.k8s.io/karpenter")
+	return program, source, err
+}
+
 // Snapshotter returns the path of Kubernetes' snapshot-controller and the directory of its CRDs. It
 // builds the binary from the module e2e/cluster/snapshotter if needed.
 func Snapshotter(ctx context.Context, progress io.Writer) (program, crds string, err error) {

@@ -604,8 +604,8 @@ spec:
                 - concurrent
                 type: string
               diskTags:
-                description: DiskTags restricts new replicas to the disks that have
-                  all of these tags.
+                description: DiskTags restricts replicas to the disks that have all
+                  of these tags.
                 items:
                   pattern: ^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$
                   type: string
@@ -796,6 +796,13 @@ spec:
                   Witness adds a voter on a third node to a volume with two replicas. It stores the log but no
                   content, so it needs less disk space than a third replica. Unset means false.
                 type: boolean
+              witnessNodeSelector:
+                additionalProperties:
+                  type: string
+                description: |-
+                  WitnessNodeSelector selects the nodes for witnesses, instead of NodeSelector. These nodes get no
+                  other replicas of the class.
+                type: object
             type: object
         required:
         - spec
@@ -979,8 +986,9 @@ spec:
                     the files'
                   rule: self >= oldSelf
               witness:
-                description: Witness adds a voter that stores no content to a volume
-                  with two replicas.
+                description: |-
+                  Witness adds a voter that stores no content to a volume with two replicas. It can change together
+                  with Replicas, from or to one replica.
                 type: boolean
             required:
             - class
@@ -989,14 +997,17 @@ spec:
             x-kubernetes-preserve-unknown-fields: true
             x-kubernetes-validations:
             - message: 'replicas: allowed are 1, 3 and 5, because an even number tolerates
-                no more failures than the odd number below it; a volume that was created
-                with a witness has 2'
+                no more failures than the odd number below it; 2 requires witness:
+                true'
               rule: 'has(self.witness) && self.witness ? has(self.replicas) && self.replicas
                 == 2 : !has(self.replicas) || self.replicas in [1, 3, 5]'
-            - message: 'a witness cannot be added or removed after creation: create
-                a volume of another class, and copy the files'
-              rule: (has(self.witness) && self.witness) == (has(oldSelf.witness) &&
-                oldSelf.witness)
+            - message: 'a witness can only be added to a volume with one replica,
+                and only be removed together with the second replica: set replicas
+                to 1 first'
+              rule: '(has(self.witness) && self.witness) == (has(oldSelf.witness)
+                && oldSelf.witness) || (has(self.witness) && self.witness ? !has(oldSelf.replicas)
+                || oldSelf.replicas == 1 : has(self.replicas) && self.replicas ==
+                1)'
             - message: the Volume belongs to a PersistentVolumeClaim, and spec.claim
                 cannot be removed; if a Remora component sent this update, upgrade
                 it
@@ -1044,8 +1055,8 @@ spec:
                     type: array
                 type: object
               conditions:
-                description: Conditions are Ready, Copies, Room, FreeSpace, OwnerHeard
-                  and Orphaned.
+                description: Conditions are Ready, Copies, Room, FreeSpace, OwnerHeard,
+                  Placement and Orphaned.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -1254,6 +1265,21 @@ spec:
                 x-kubernetes-list-map-keys:
                 - replica
                 x-kubernetes-list-type: map
+              move:
+                description: Move is the move of a healthy replica that is in progress,
+                  if any.
+                properties:
+                  disk:
+                    description: Disk is the path of the disk for the new replica.
+                      If it is empty, the node chooses one.
+                    type: string
+                  from:
+                    description: From is the node that the replica leaves.
+                    type: string
+                  to:
+                    description: To is the node on which the new replica is built.
+                    type: string
+                type: object
               namespaceUID:
                 description: NamespaceUID distinguishes the volume's namespace from
                   a later namespace with the same name.

@@ -30,6 +30,9 @@
         {{- if .address }}
         - --key-service-address={{ .address }}
         - --key-service-key={{ or .key "transit/remora" }}
+        {{- with .namespace }}
+        - --key-service-namespace={{ . }}
+        {{- end }}
         {{- if .tokenSecret }}
         - --key-service-token-file=/key-service/token
         {{- else }}

@@ -9,7 +9,7 @@ spec:
   volumeLifecycleModes: [Persistent]
   # The sidecar applies fsGroup. The kubelet would run chown on a mount that is not served yet.
   fsGroupPolicy: None
-  storageCapacity: true
+  storageCapacity: {{ ne (toJson .Values.storageCapacity) "false" }}
 ---
 apiVersion: storage.k8s.io/v1
 kind: StorageClass

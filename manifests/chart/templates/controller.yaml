@@ -46,6 +46,11 @@ spec:
         {{- with (.Values.tenants).maxBandwidth }}
         - --max-bandwidth={{ . }}
         {{- end }}
+        {{- if eq (toJson .Values.rebalance) "false" }}{{/* YAML reads an unquoted off as false. */}}
+        - --rebalance=off
+        {{- else if ne (or .Values.rebalance "pressure") "pressure" }}
+        - --rebalance={{ .Values.rebalance }}
+        {{- end }}
         {{- if .Values.publicTenantMetrics }}
         - --public-tenant-metrics
         {{- end }}

@@ -25,6 +25,8 @@ spec:
   template:
     metadata:
       labels: {app.kubernetes.io/name: remora-keeper, app.kubernetes.io/part-of: remora}
+      # The pod must run until the node's replicas have moved.
+      annotations: {cluster-autoscaler.kubernetes.io/enable-ds-eviction: "false"}
     spec:
       serviceAccountName: remora-keeper
       priorityClassName: system-node-critical

@@ -106,6 +106,12 @@ spec:
       labels: {severity: warning}
       annotations:
         summary: The disk {{ $labels.path }} of node plugin {{ $labels.pod }} is unusable. For the cause, run kubectl remora doctor.
+    - alert: RemoraVolumesMisplaced
+      expr: max by (reason) (remora_controller_misplaced_volumes) > 0
+      for: 1h
+      labels: {severity: warning}
+      annotations:
+        summary: Some volumes break a rule of placement ({{ $labels.reason }}). For the volumes, run kubectl remora doctor.
     - alert: RemoraKeyServiceUnusable
       expr: remora_controller_key_service_up == 0
       for: 2m

@@ -142,9 +142,20 @@ func parse(text string) (location, error) {
 	server := url.URL{Scheme: "https", Host: p.host}
 	p.google = strings.HasSuffix(server.Hostname(), ".googleapis.com")
 	if p.region = cmp.Or(p.region, s3utils.GetRegionFromURL(server), defaultRegion); u.Scheme == "s3" && p.region != defaultRegion {
-		p.host = "s3." + p.region + ".amazonaws.com"
+		p.host = amazonHost(p.region)
 	}
 	return p, nil
+}
+
+// amazonHost returns the S3 endpoint of a region. Some partitions of AWS have their own domains.
+func amazonHost(region string) string {
+	for prefix, domain := range map[string]string{"cn-": "amazonaws.com.cn", "eusc-": "amazonaws.eu",
+		"us-iso-": "c2s.ic.gov", "us-isob-": "sc2s.sgov.gov", "us-isof-": "csp.hci.ic.gov", "eu-isoe-": "cloud.adc-e.uk"} {
+		if strings.HasPrefix(region, prefix) {
+			return "s3." + region + "." + domain
+		}
+	}
+	return "s3." + region + ".amazonaws.com"
 }
 
 func (p location) String() string {

@@ -155,6 +155,9 @@ func TestGoogleSignature(t *testing.T) {
 func TestAmazonHosts(t *testing.T) {
 	for url, want := range map[string]string{
 		"s3://volumes?region=eu-west-1":                        "volumes.s3.eu-west-1.amazonaws.com",
+		"s3://volumes?region=xx-north-9":                       "volumes.s3.xx-north-9.amazonaws.com",
+		"s3://volumes?region=cn-north-1":                       "volumes.s3.cn-north-1.amazonaws.com.cn",
+		"s3://volumes?region=eusc-de-east-1":                   "s3.eusc-de-east-1.amazonaws.eu",
 		"https://s3.dualstack.eu-west-1.amazonaws.com/volumes": "volumes.s3.dualstack.eu-west-1.amazonaws.com",
 	} {
 		var host string

@@ -82,6 +82,11 @@ func newEndpoint(cfg Config, p location, transport, issuer http.RoundTripper) (*
 	}
 	// By default, minio-go rewrites Amazon's hosts to dual-stack, which VPC endpoints do not serve.
 	client.SetS3EnableDualstack(strings.Contains(p.host, ".dualstack."))
+	// It also sends the requests for a region that it does not know to us-east-1. The endpoint for
+	// acceleration is the only host that it takes as given, unless the bucket's name has a dot.
+	if p.host == amazonHost(p.region) && !strings.Contains(p.bucket, ".") {
+		client.SetS3TransferAccelerate(p.host)
+	}
 	client.SetAppInfo("remora", "1")
 	e.client = *client
 	return e, nil

@@ -8,8 +8,7 @@ metadata:
     data.remora.dev/size: 1Gi
     cluster-autoscaler.kubernetes.io/safe-to-evict: "true"
     config.linkerd.io/skip-outbound-ports: "9442"
-    karpenter.sh/do-not-disrupt: "true"
-    remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["data"],"added":["remora-disks","data"],"annotations":["karpenter.sh/do-not-disrupt","config.linkerd.io/skip-outbound-ports","traffic.sidecar.istio.io/excludeOutboundPorts"]}'
+    remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["data"],"added":["remora-disks","data"],"annotations":["config.linkerd.io/skip-outbound-ports","traffic.sidecar.istio.io/excludeOutboundPorts"]}'
     traffic.sidecar.istio.io/excludeOutboundPorts: "9442"
 spec:
   containers:

@@ -10,10 +10,8 @@ spec:
       annotations:
         remora.dev/volumes: data
         data.remora.dev/size: 1Gi
-        cluster-autoscaler.kubernetes.io/safe-to-evict: "false"
         config.linkerd.io/skip-outbound-ports: "9442"
-        karpenter.sh/do-not-disrupt: "true"
-        remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["data"],"added":["remora-disks","remora-run","data"],"annotations":["cluster-autoscaler.kubernetes.io/safe-to-evict","karpenter.sh/do-not-disrupt","config.linkerd.io/skip-outbound-ports","traffic.sidecar.istio.io/excludeOutboundPorts"]}'
+        remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["data"],"added":["remora-disks","remora-run","data"],"annotations":["config.linkerd.io/skip-outbound-ports","traffic.sidecar.istio.io/excludeOutboundPorts"]}'
         traffic.sidecar.istio.io/excludeOutboundPorts: "9442"
     spec:
       hostNetwork: true

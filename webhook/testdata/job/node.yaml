@@ -11,10 +11,8 @@ spec:
         remora.dev/volumes: work
         work.remora.dev/size: 5Gi
         work.remora.dev/trace: "off" # in quotes: a bare off is false to Kubernetes
-        cluster-autoscaler.kubernetes.io/safe-to-evict: "false"
         config.linkerd.io/skip-outbound-ports: "9442"
-        karpenter.sh/do-not-disrupt: "true"
-        remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["work"],"added":["remora-disks","work"],"annotations":["cluster-autoscaler.kubernetes.io/safe-to-evict","karpenter.sh/do-not-disrupt","config.linkerd.io/skip-outbound-ports","traffic.sidecar.istio.io/excludeOutboundPorts"]}'
+        remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["work"],"added":["remora-disks","work"],"annotations":["config.linkerd.io/skip-outbound-ports","traffic.sidecar.istio.io/excludeOutboundPorts"]}'
         traffic.sidecar.istio.io/excludeOutboundPorts: "9442"
     spec:
       restartPolicy: Never

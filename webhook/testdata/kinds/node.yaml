@@ -5,10 +5,8 @@ metadata:
   annotations:
     remora.dev/volumes: data
     data.remora.dev/size: 1Gi
-    cluster-autoscaler.kubernetes.io/safe-to-evict: "false"
     config.linkerd.io/skip-outbound-ports: "9442"
-    karpenter.sh/do-not-disrupt: "true"
-    remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["data"],"added":["remora-disks","data"],"annotations":["cluster-autoscaler.kubernetes.io/safe-to-evict","karpenter.sh/do-not-disrupt","config.linkerd.io/skip-outbound-ports","traffic.sidecar.istio.io/excludeOutboundPorts"]}'
+    remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["data"],"added":["remora-disks","data"],"annotations":["config.linkerd.io/skip-outbound-ports","traffic.sidecar.istio.io/excludeOutboundPorts"]}'
     traffic.sidecar.istio.io/excludeOutboundPorts: "9442"
 spec:
   initContainers:
@@ -111,10 +109,8 @@ spec:
       annotations:
         remora.dev/volumes: data
         data.remora.dev/size: 1Gi
-        cluster-autoscaler.kubernetes.io/safe-to-evict: "false"
         config.linkerd.io/skip-outbound-ports: "9442"
-        karpenter.sh/do-not-disrupt: "true"
-        remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["data"],"added":["remora-disks","data"],"annotations":["cluster-autoscaler.kubernetes.io/safe-to-evict","karpenter.sh/do-not-disrupt","config.linkerd.io/skip-outbound-ports","traffic.sidecar.istio.io/excludeOutboundPorts"]}'
+        remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["data"],"added":["remora-disks","data"],"annotations":["config.linkerd.io/skip-outbound-ports","traffic.sidecar.istio.io/excludeOutboundPorts"]}'
         traffic.sidecar.istio.io/excludeOutboundPorts: "9442"
     spec:
       containers:
@@ -208,7 +204,7 @@ metadata: {name: daemon}
 spec:
   selector: {matchLabels: {app: d}}
   template:
-    metadata: {labels: {app: d}, annotations: {remora.dev/volumes: data, data.remora.dev/size: 1.5Gi, cluster-autoscaler.kubernetes.io/safe-to-evict: "false", config.linkerd.io/skip-outbound-ports: "9442", karpenter.sh/do-not-disrupt: "true", remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["data"],"added":["remora-disks","data"],"annotations":["cluster-autoscaler.kubernetes.io/safe-to-evict","karpenter.sh/do-not-disrupt","config.linkerd.io/skip-outbound-ports","traffic.sidecar.istio.io/excludeOutboundPorts"]}', traffic.sidecar.istio.io/excludeOutboundPorts: "9442"}}
+    metadata: {labels: {app: d}, annotations: {remora.dev/volumes: data, data.remora.dev/size: 1.5Gi, config.linkerd.io/skip-outbound-ports: "9442", remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["data"],"added":["remora-disks","data"],"annotations":["config.linkerd.io/skip-outbound-ports","traffic.sidecar.istio.io/excludeOutboundPorts"]}', traffic.sidecar.istio.io/excludeOutboundPorts: "9442"}}
     spec:
       containers:
       - name: app

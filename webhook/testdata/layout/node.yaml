@@ -13,10 +13,8 @@ metadata:
         logs.remora.dev/size: "2Gi"
         # tail of annotations
 
-        cluster-autoscaler.kubernetes.io/safe-to-evict: "false"
         config.linkerd.io/skip-outbound-ports: "9442"
-        karpenter.sh/do-not-disrupt: "true"
-        remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["data","logs"],"added":["remora-disks","logs"],"annotations":["cluster-autoscaler.kubernetes.io/safe-to-evict","karpenter.sh/do-not-disrupt","config.linkerd.io/skip-outbound-ports","traffic.sidecar.istio.io/excludeOutboundPorts"]}'
+        remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["data","logs"],"added":["remora-disks","logs"],"annotations":["config.linkerd.io/skip-outbound-ports","traffic.sidecar.istio.io/excludeOutboundPorts"]}'
         traffic.sidecar.istio.io/excludeOutboundPorts: "9442"
     # before spec
 spec:

@@ -1,7 +1,7 @@
 # Valid in dev and node mode. In privileged mode the container would not see the volume.
 apiVersion: v1
 kind: Pod
-metadata: {name: p, annotations: {remora.dev/volumes: data, data.remora.dev/size: 1Gi, cluster-autoscaler.kubernetes.io/safe-to-evict: "false", config.linkerd.io/skip-outbound-ports: "9442", karpenter.sh/do-not-disrupt: "true", remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["data"],"added":["remora-disks","data"],"annotations":["cluster-autoscaler.kubernetes.io/safe-to-evict","karpenter.sh/do-not-disrupt","config.linkerd.io/skip-outbound-ports","traffic.sidecar.istio.io/excludeOutboundPorts"]}', traffic.sidecar.istio.io/excludeOutboundPorts: "9442"}}
+metadata: {name: p, annotations: {remora.dev/volumes: data, data.remora.dev/size: 1Gi, config.linkerd.io/skip-outbound-ports: "9442", remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["data"],"added":["remora-disks","data"],"annotations":["config.linkerd.io/skip-outbound-ports","traffic.sidecar.istio.io/excludeOutboundPorts"]}', traffic.sidecar.istio.io/excludeOutboundPorts: "9442"}}
 spec:
   hostUsers: false
   containers:

@@ -12,11 +12,9 @@ spec:
       annotations:
         remora.dev/volumes: data
         data.remora.dev/replaces: claim
-        cluster-autoscaler.kubernetes.io/safe-to-evict: "false"
         config.linkerd.io/skip-outbound-ports: "9442"
         data.remora.dev/size: 10Gi
-        karpenter.sh/do-not-disrupt: "true"
-        remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["data"],"added":["remora-disks"],"replaced":{"data":{"persistentVolumeClaim":{"claimName":"data"}}},"claims":[{"metadata":{"name":"data"},"spec":{"accessModes":["ReadWriteOnce"],"resources":{"requests":{"storage":"10Gi"}}}}],"annotations":["cluster-autoscaler.kubernetes.io/safe-to-evict","karpenter.sh/do-not-disrupt","config.linkerd.io/skip-outbound-ports","traffic.sidecar.istio.io/excludeOutboundPorts"]}'
+        remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["data"],"added":["remora-disks"],"replaced":{"data":{"persistentVolumeClaim":{"claimName":"data"}}},"claims":[{"metadata":{"name":"data"},"spec":{"accessModes":["ReadWriteOnce"],"resources":{"requests":{"storage":"10Gi"}}}}],"annotations":["config.linkerd.io/skip-outbound-ports","traffic.sidecar.istio.io/excludeOutboundPorts"]}'
         traffic.sidecar.istio.io/excludeOutboundPorts: "9442"
     spec:
       containers:
@@ -128,11 +126,9 @@ spec:
         media.remora.dev/size: 1Gi
         cache.remora.dev/replaces: hostPath
         cache.remora.dev/size: 1Gi
-        cluster-autoscaler.kubernetes.io/safe-to-evict: "false"
         config.linkerd.io/skip-outbound-ports: "9442"
-        karpenter.sh/do-not-disrupt: "true"
         pages.remora.dev/size: 3Gi
-        remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["pages","media","cache"],"added":["remora-disks"],"replaced":{"cache":{"hostPath":{"path":"/var/cache/wiki"}},"media":{"nfs":{"server":"nas","path":"/media"}},"pages":{"persistentVolumeClaim":{"claimName":"wiki"}}},"annotations":["cluster-autoscaler.kubernetes.io/safe-to-evict","karpenter.sh/do-not-disrupt","config.linkerd.io/skip-outbound-ports","traffic.sidecar.istio.io/excludeOutboundPorts"]}'
+        remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["pages","media","cache"],"added":["remora-disks"],"replaced":{"cache":{"hostPath":{"path":"/var/cache/wiki"}},"media":{"nfs":{"server":"nas","path":"/media"}},"pages":{"persistentVolumeClaim":{"claimName":"wiki"}}},"annotations":["config.linkerd.io/skip-outbound-ports","traffic.sidecar.istio.io/excludeOutboundPorts"]}'
         traffic.sidecar.istio.io/excludeOutboundPorts: "9442"
     spec:
       containers:

@@ -3,7 +3,7 @@ apiVersion: v1
 kind: Pod
 metadata:
   name: p
-  annotations: {remora.dev/volumes: "data, more", data.remora.dev/size: 1Gi, more.remora.dev/size: 1Gi, cluster-autoscaler.kubernetes.io/safe-to-evict: "false", config.linkerd.io/skip-outbound-ports: "9442", karpenter.sh/do-not-disrupt: "true", remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["data","more"],"added":["remora-disks","data","more"],"annotations":["cluster-autoscaler.kubernetes.io/safe-to-evict","karpenter.sh/do-not-disrupt","config.linkerd.io/skip-outbound-ports","traffic.sidecar.istio.io/excludeOutboundPorts"]}', traffic.sidecar.istio.io/excludeOutboundPorts: "9442"}
+  annotations: {remora.dev/volumes: "data, more", data.remora.dev/size: 1Gi, more.remora.dev/size: 1Gi, config.linkerd.io/skip-outbound-ports: "9442", remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["data","more"],"added":["remora-disks","data","more"],"annotations":["config.linkerd.io/skip-outbound-ports","traffic.sidecar.istio.io/excludeOutboundPorts"]}', traffic.sidecar.istio.io/excludeOutboundPorts: "9442"}
 spec:
   initContainers:
   - name: remora

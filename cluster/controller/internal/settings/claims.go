@@ -27,7 +27,7 @@ func (c *check) boundClaims() {
 		if o == nil || claim.Spec.VolumeName != pv.Name || claim.DeletionTimestamp != nil {
 			continue
 		}
-		if sc := storageClasses[pvc.ClassOf(&claim.Spec)]; sc != nil {
+		if sc := storageClasses[pvc.Class(claim)]; sc != nil {
 			c.parameters(claim, sc, o)
 		}
 		if class, known := c.VolumeClasses[o.Spec.Class]; known {

@@ -62,9 +62,11 @@ func (c *check) replicas(o *v1alpha1.VolumeObject, class spec.Class) {
 		return
 	}
 	fix := copyFiles
-	if !class.Witness && !o.Spec.Witness {
-		fix = fmt.Sprintf(`kubectl -n %s patch volumes.remora.dev %s --type=merge -p '{"spec":{"replicas":%d}}'`,
-			o.Namespace, o.Name, class.Replicas)
+	switch patch := fmt.Sprintf("kubectl -n %s patch volumes.remora.dev %s --type=merge -p ", o.Namespace, o.Name); {
+	case class.Witness:
+		fix = patch + `'{"spec":{"replicas":2,"witness":true}}'`
+	case !o.Spec.Witness:
+		fix = patch + fmt.Sprintf(`'{"spec":{"replicas":%d}}'`, class.Replicas)
 	}
 	c.notApplied(o, ofClass(class.Name, "replicas", class.Replicas),
 		fmt.Sprintf("it applies only to new volumes, and this volume has %d", has), fix)
@@ -98,7 +100,7 @@ func (c *check) bucket(o *v1alpha1.VolumeObject, class spec.Class) {
 }
 
 func (c *check) diskTags(o *v1alpha1.VolumeObject, class spec.Class) {
-	if len(class.DiskTags) == 0 {
+	if len(class.DiskTags) == 0 || len(o.Status.Nodes) > 1 { // the condition Placement covers several replicas
 		return
 	}
 	for _, m := range o.Status.Members {
@@ -108,8 +110,8 @@ func (c *check) diskTags(o *v1alpha1.VolumeObject, class spec.Class) {
 		}
 		if disk := report.DiskOf(m.Disk); disk.Path != "" && !disk.HasTags(class.DiskTags) {
 			c.notApplied(o, ofClass(class.Name, "diskTags", class.DiskTags),
-				fmt.Sprintf("it applies only to new replicas, and the replica on node %s is on the disk %s", m.Node, disk.Path),
-				"tag that disk, move the replica (docs/disks.md), or "+copyFiles)
+				fmt.Sprintf("the only replica never moves, and that on node %s is on the disk %s", m.Node, disk.Path),
+				"tag that disk, or "+copyFiles)
 		}
 	}
 }

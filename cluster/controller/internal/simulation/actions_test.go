@@ -76,6 +76,9 @@ func actions() []action {
 		{"add a node", user, 1, machines, (*world).addNode},
 		{"drain a node", user, 5, machines, (*world).drainNode},
 		{"evacuate a node", user, 2, machines, (*world).evacuateNode},
+		{"cordon a node", user, 2, machines, (*world).cordonNode},
+		{"move a replica", user, 3, machines, (*world).requestMove},
+		{"fill or empty a disk", user, 2, machines | lifecycle, (*world).fillDisk},
 
 		{"a node crashes", fault, 1, anywhere, (*world).crashNode},
 		{"a node is lost and replaced", fault, 2, machines, (*world).loseNode},

@@ -61,7 +61,7 @@ func (w *world) startController() {
 	w.log("the controller starts")
 	cfg := controller.Config{Namespace: system, Pod: controllerPod, Logger: slog.New(slog.DiscardHandler),
 		Config: rules.Config{LostAfter: 20 * time.Second, FailoverEvery: time.Minute, ReplaceAfter: 2 * time.Minute,
-			DrainedAfter: 3 * time.Minute, GarbageAfter: time.Minute}}
+			DrainedAfter: 3 * time.Minute, GarbageAfter: time.Minute, Rebalance: w.moves.policy}}
 	in := controller.Environment{Live: liveClient{incarnation: c}, NewCache: c.newCache, Keys: c.keys(),
 		Reports: c.reports, Pause: c.pause,
 		Connections: snapshots.Connections{OpenBucket: c.openBucket, CallSidecar: c.callSidecar, Schedule: c.add}}

@@ -7,7 +7,8 @@
 //  2. In each step, users may act or a fault may begin. Then Kubernetes and the nodes take their
 //     turn, the controller makes a pass, and simulated time advances while its tasks run.
 //  3. The safety invariants are checked before every step.
-//  4. The faults end. Every pod must start, or doctor must name the cause.
+//  4. The faults end. Every pod must start, or doctor must name the cause. Replicas must spread over
+//     the zones and come to rest. Sometimes the whole node pool is then replaced.
 //  5. The users delete everything, and nothing may remain.
 //
 // The controller is the real one (controller.Lead), with its goroutines and timers, in a synctest
@@ -31,7 +32,7 @@
 //	bucket       buckets; keys is the key service
 //	actions      the table of actions, which are in claims, snapshots, admin and faults
 //	safety       the invariants, which compare the cluster with promises
-//	liveness     steps 4 and 5
+//	liveness     steps 4 and 5; placement has the actions and invariants of moves
 //
 // To add an action or a fault, write a method of world that reports whether it had an effect, and
 // list it in the table in actions. If it creates objects, delete them in world.deleteEverything. To

@@ -274,7 +274,7 @@ func (w *world) endFaults() {
 		}
 	}
 	for _, n := range slices.Clone(w.nodes) {
-		if n.evacuating = false; n.destroyed {
+		if n.evacuating, n.cordonedOnly = false, false; n.destroyed {
 			w.replaceNode(n)
 		} else {
 			n.endDrain()

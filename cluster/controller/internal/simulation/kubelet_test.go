@@ -125,7 +125,8 @@ func (n *node) admit(pod *corev1.Pod, o *v1alpha1.VolumeObject) *v1alpha1.Volume
 
 func (n *node) claimVolume(pod *corev1.Pod, o *v1alpha1.VolumeObject) {
 	v := new(o.Volume()).Clone()
-	volume.Acquire(&v, volume.Owner{Pod: pod.Name, UID: string(pod.UID), Node: n.name}, "disk-0", o.Status.Avoid)
+	volume.Acquire(&v, volume.Owner{Pod: pod.Name, UID: string(pod.UID), Node: n.name}, "disk-0",
+		volume.Dispensable(o, n.name, n.w.nodeObject))
 	volume.AdvanceEpoch(&v, volume.Grant)
 	volume.Store(o, v, n.now())
 }

@@ -68,7 +68,7 @@ func (w *world) syncNodeObjects() {
 		}
 	}
 	for _, n := range w.nodes {
-		want := corev1.NodeSpec{Unschedulable: !n.cordonedSince.IsZero()}
+		want := corev1.NodeSpec{Unschedulable: !n.cordonedSince.IsZero() || n.cordonedOnly}
 		if !n.up && time.Since(n.downSince) > 40*time.Second {
 			want.Taints = append(want.Taints, corev1.Taint{Key: corev1.TaintNodeUnreachable,
 				Effect: corev1.TaintEffectNoSchedule})
@@ -142,10 +142,11 @@ func (w *world) inject(pod *corev1.Pod) {
 		}
 	}
 	if o := w.volumeOfPod(pod); o != nil {
+		repels := func(node string) bool { return !webhook.MayRunOn(pod, w.nodeObject(node)) }
 		if only := volume.Bound(new(o.Volume())); only != "" {
 			status.Nodes = []string{only}
-		} else if status.Avoided = o.Status.Avoid; len(w.usersOf(o)) > 0 &&
-			!slices.Contains(o.Status.Avoid, o.Status.OwnerNode) {
+		} else if status.Avoided = slices.DeleteFunc(slices.Clone(o.Status.Avoid), repels); len(w.usersOf(o)) > 0 &&
+			!repels(o.Status.OwnerNode) && !slices.Contains(o.Status.Avoid, o.Status.OwnerNode) {
 			status.Nodes = []string{o.Status.OwnerNode}
 		}
 	}

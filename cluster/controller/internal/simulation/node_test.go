@@ -31,6 +31,8 @@ type node struct {
 	// cordonedSince is set during a drain, and drained once the drain has evicted the node's guard.
 	cordonedSince       time.Time
 	drained, evacuating bool
+	cordonedOnly        bool  // it is cordoned, and nothing drains it
+	otherFiles          int64 // bytes on the disk that are not replicas
 
 	records []*record            // on the disk
 	mounts  map[types.UID]*mount // by pod
@@ -294,7 +296,7 @@ func (n *node) warn(about client.Object, reason string, err error) {
 
 // report returns the node plugin's health report.
 func (n *node) report() *health.Node {
-	all := &health.Node{Keeper: true, Free: 1 << 40, KeyService: n.w.keyService.enabled,
+	all := &health.Node{Keeper: true, Free: 1 << 40, KeyService: n.w.keyService.enabled, Disks: []health.Disk{n.reportDisk()},
 		Replicas: map[string]health.Replica{}, Silent: map[string]time.Duration{}}
 	for _, r := range n.records {
 		all.Volumes = append(all.Volumes, r.object.ID())
@@ -324,6 +326,9 @@ func (n *node) reportReplica(o *v1alpha1.VolumeObject, m v1alpha1.Member) (r hea
 		return r
 	}
 	r.State, r.Format, r.Size = report.Syncing, v1alpha1.FormatCold, o.Spec.Size
+	if n.mounts[types.UID(o.Status.OwnerUID)] != nil {
+		r.Usage = health.Usage{Bytes: uint64(o.Spec.Size), UsedBytes: uint64(contentOf(o))}
+	}
 	if n.w.hasQuorum(o) {
 		r.Leader = g.voters[0].Replica
 		if p.complete() && p.state == g.state {

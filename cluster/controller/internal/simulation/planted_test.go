@@ -59,6 +59,10 @@ func TestPlantedBugs(t *testing.T) {
 			replace("webhook/admission/classinuse.go", "ok && !builtInServes(req.Name, objects)", "ok && objects.Volumes == nil")}},
 		{"a guard can always be evicted", "no drain breaks a quorum", []planted.Edit{
 			replace(controller+"rules/guards.go", "len(p.Blocking(node)) == 0", "true")}},
+		{"a cordoned pool keeps its replicas", "replaces the node pool", []planted.Edit{
+			replace(controller+"rules/replicas.go", "case n.cordoned() && p.poolIsCordoned(o):", "case false:")}},
+		{"a shared zone is not corrected", "loss of a zone", []planted.Edit{
+			replace(controller+"rules/misplaced.go", "case p.crowdingChange(o, node, zone) >= 0:", "case true:")}},
 		{"a clone starts empty", "no claim gets an empty", []planted.Edit{
 			replace(datasource+"replica.go", `v.AssignedNode == "" && NeverWritten(from)`, `v.AssignedNode == "" && from != nil`)}},
 	} {

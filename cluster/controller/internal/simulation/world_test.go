@@ -15,6 +15,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/volume"
+	"github.com/remora-storage/remora/volume/placement"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
@@ -46,6 +47,7 @@ type world struct {
 	faults     faults
 	admin      admin
 	promises   promises
+	moves      moves
 }
 
 func newWorld(seed uint64, counts map[string]int, events io.Writer) *world {
@@ -70,7 +72,7 @@ func (w *world) run() error {
 		w.turn()
 		w.sleep(w.stepDuration())
 	}
-	for _, phase := range []func(){w.endFaults, w.awaitPods, w.awaitEmptyCluster} {
+	for _, phase := range []func(){w.endFaults, w.awaitPods, w.awaitPlacement, w.replacePool, w.awaitEmptyCluster} {
 		if w.violation == nil {
 			phase()
 		}
@@ -104,6 +106,7 @@ func (w *world) install() {
 		w.addNode()
 	}
 	w.keyService = keyService{version: 1, minVersion: 1, enabled: w.chance(40)}
+	w.moves.policy = oneOf(w, placement.Pressure, placement.Even)
 	w.installClasses()
 	w.startController()
 	w.createClaim()

@@ -203,7 +203,7 @@ func (s *Set) Report(loads map[string]Load) (all []health.Disk) {
 		r := health.Disk{ID: d.ID, Path: d.Path, Tags: d.Tags, Fault: d.Fault(), Committed: loads[d.ID].Bytes}
 		if r.Fault == "" || d.ID == "" {
 			space := s.measure(d)
-			r.Free = max(space.Free-space.Keep, 0)
+			r.Free, r.Used = max(space.Free-space.Keep, 0), space.Total-space.Free
 			r.Capacity = int64(min(s.cfg.Overcommit*float64(space.Total), math.MaxInt64/2))
 		}
 		all = append(all, r)
@@ -215,7 +215,8 @@ func (s *Set) Report(loads map[string]Load) (all []health.Disk) {
 type Request struct {
 	Tenant string
 	Tags   []string
-	Bytes  int64 // its size
+	Bytes  int64  // its size
+	Path   string // of the disk that must hold it; empty allows any
 	// Optional means that the replica is refused if it exceeds the overcommit ratio.
 	Optional bool
 }
@@ -266,6 +267,8 @@ func (s *Set) Check(directory string, r Request, loads map[string]Load) error {
 
 func unsuitable(d health.Disk, r Request) string {
 	switch {
+	case r.Path != "" && d.Path != r.Path:
+		return "is not the requested disk " + r.Path
 	case !d.HasTags(r.Tags):
 		return fmt.Sprintf("has the tags %v instead of %v", d.Tags, r.Tags)
 	case d.Fault != "" && d.ID != "":

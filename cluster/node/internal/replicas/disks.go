@@ -1,6 +1,8 @@
 package replicas
 
 import (
+	"slices"
+
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/node/internal/datadisk"
 	"github.com/remora-storage/remora/cluster/node/ledger"
@@ -31,7 +33,15 @@ func (s *Service) sizeHere(o *v1alpha1.VolumeObject) int64 {
 
 // diskRequest describes a replica that the controller has placed on this node.
 func (s *Service) diskRequest(o *v1alpha1.VolumeObject) datadisk.Request {
-	return datadisk.Request{Tenant: o.Namespace, Tags: o.Status.DiskTags, Bytes: s.sizeHere(o)}
+	r := datadisk.Request{Tenant: o.Namespace, Tags: o.Status.DiskTags, Bytes: s.sizeHere(o)}
+	if o.Status.Move.To == s.cfg.Node {
+		r.Path = o.Status.Move.Disk
+	}
+	tagged := func(d health.Disk) bool { return d.HasTags(r.Tags) }
+	if o.Status.Witness == s.cfg.Node && !slices.ContainsFunc(s.cfg.DataDisks.Report(nil), tagged) {
+		r.Tags = nil // witnessNodeSelector may select a node without such a disk
+	}
+	return r
 }
 
 // onFailedDisk reports whether a disk directory is on a disk that has failed or is no longer listed.

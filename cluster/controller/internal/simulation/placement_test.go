@@ -1,0 +1,177 @@
+package simulation
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/volume/health"
+	"github.com/remora-storage/remora/volume/placement"
+	"github.com/remora-storage/remora/volume/report"
+)
+
+// Each node has one disk. It always keeps minFree, so that it can take a replica.
+const (
+	diskSize = 48 * gibibyte
+	minFree  = 6 * gibibyte
+)
+
+// moves is what the simulation has seen of rebalancing since the faults ended.
+type moves struct {
+	policy  placement.Policy
+	current map[string]v1alpha1.Move // by volume ID
+	left    map[[2]string]bool       // the volume IDs and nodes that a move has separated
+	last    time.Time                // when a move was last in progress
+}
+
+func contentOf(o *v1alpha1.VolumeObject) int64 { return min(o.Spec.Size*7/10, 3*gibibyte) }
+
+func (n *node) reportDisk() health.Disk {
+	used := gibibyte + n.otherFiles
+	for _, r := range n.records {
+		used += int64(len(r.replicas)) * contentOf(r.object)
+	}
+	return health.Disk{Path: "/disk", Used: used, Free: max(diskSize-used, minFree)}
+}
+
+func (w *world) fillDisk() bool {
+	oneOf(w, w.nodes...).otherFiles = int64(w.rng.IntN(40)) * gibibyte
+	return true
+}
+
+// requestMove does what kubectl remora move does, without its checks.
+func (w *world) requestMove() bool {
+	o := pick(w, func(o *v1alpha1.VolumeObject) bool { return len(o.Status.Nodes) > 1 })
+	to := w.pickNode(func(n *node) bool { return o != nil && !slices.Contains(o.Status.Nodes, n.name) })
+	if to == nil {
+		return false
+	}
+	m := rules.FormatMove(v1alpha1.Move{From: oneOf(w, o.Status.Nodes...), To: to.name})
+	edit(w, o, func(o *v1alpha1.VolumeObject) {
+		metav1.SetMetaDataAnnotation(&o.ObjectMeta, v1alpha1.AnnotationMove, m)
+	})
+	return true
+}
+
+// cordonNode cordons a node, and does not drain it.
+func (w *world) cordonNode() bool {
+	n := w.pickNode(func(n *node) bool { return !n.cordonedOnly })
+	if n != nil {
+		n.cordonedOnly = true
+		w.after(w.between(10*time.Second, 3*time.Minute), func() { n.cordonedOnly = false })
+	}
+	return n != nil
+}
+
+func (w *world) nodeObject(name string) *corev1.Node {
+	return find[*corev1.Node](w.api.objects, "", name)
+}
+
+// isRedundant reports whether a volume has several replicas, and all are in sync.
+func (w *world) isRedundant(o *v1alpha1.VolumeObject) bool {
+	behind := func(m v1alpha1.Member) bool {
+		n := w.node(m.Node)
+		return n == nil || m.Role != v1alpha1.RoleVoter || n.reportReplica(o, m).State != report.InSync
+	}
+	return o.Status.Phase == v1alpha1.VolumeReady && !deleting(o) && len(o.Status.Members) >= max(3, o.Spec.Replicas) &&
+		!slices.ContainsFunc(o.Status.Members, behind)
+}
+
+// awaitPlacement runs the cluster until no replica moves any more.
+func (w *world) awaitPlacement() {
+	w.moves.current, w.moves.left, w.moves.last = map[string]v1alpha1.Move{}, map[[2]string]bool{}, time.Now()
+	w.eventually(time.Hour, func() { w.violate("no move returns a replica", w.followMoves()) },
+		property{"every volume survives the loss of a zone", (*world).checkZones},
+		property{"moves end", func(w *world) error {
+			if time.Since(w.moves.last) < 15*time.Second {
+				return errors.New("a replica has moved recently")
+			}
+			return nil
+		}})
+}
+
+// followMoves returns an error if a move returns a replica to a node that an earlier move took it from.
+// Before that, a volume may have to follow its pod, or finish what a user has requested.
+func (w *world) followMoves() error {
+	for o := range each[*v1alpha1.VolumeObject](w.api.objects) {
+		m, known := o.Status.Move, w.moves.current[o.ID()]
+		_, seen := w.moves.current[o.ID()]
+		if w.moves.current[o.ID()] = m; o.Annotations[v1alpha1.AnnotationMove] != "" {
+			delete(w.moves.current, o.ID())
+		}
+		if m.To == "" || !w.hasQuorum(o) || w.promises.forfeited[o.ID()] {
+			continue
+		}
+		if w.moves.last = time.Now(); m == known || !seen {
+			continue
+		}
+		w.count("outcome: a replica is rebalanced")
+		if w.moves.left[[2]string{o.ID(), m.To}] {
+			return fmt.Errorf("Volume %s moves back to %s", o.Name, m.To)
+		}
+		w.moves.left[[2]string{o.ID(), m.From}] = true
+	}
+	return nil
+}
+
+// checkZones relies on each of the three zones having a node.
+func (w *world) checkZones() error {
+	for o := range each[*v1alpha1.VolumeObject](w.api.objects) {
+		if !w.isRedundant(o) {
+			continue
+		}
+		inZone := map[string]int{}
+		for _, m := range o.Status.Members {
+			zone := w.node(m.Node).zone
+			if inZone[zone]++; inZone[zone] > len(o.Status.Members)/2 {
+				return fmt.Errorf("Volume %s has %d of %d replicas in zone %s", o.Name, inZone[zone], len(o.Status.Members), zone)
+			}
+		}
+	}
+	return nil
+}
+
+// replacePool sometimes does what a blue-green upgrade does to a cluster without faults: it cordons all
+// nodes, adds three, and deletes the old ones without a drain.
+func (w *world) replacePool() {
+	var redundant []string
+	for o := range each[*v1alpha1.VolumeObject](w.api.objects) {
+		if !w.isRedundant(o) && len(o.Status.Members) > 0 || len(o.Status.Members) > 3 {
+			return // it would be lost
+		}
+		redundant = append(redundant, o.Name)
+	}
+	if len(redundant) == 0 || !w.chance(30) {
+		return
+	}
+	for _, t := range w.eachTombstone(w.api.objects) { // the replicas of a deleted volume do not move
+		w.promises.forfeited[t.Volume.ID()] = true
+	}
+	w.log("THE NODE POOL IS REPLACED")
+	w.count("action: replace the node pool")
+	old := w.nodes
+	w.nodes = nil
+	for range 3 {
+		w.addNode()
+	}
+	for _, n := range old {
+		n.cordonedOnly = true
+	}
+	w.nodes = slices.Concat(old, w.nodes)
+	for end := time.Now().Add(5 * time.Minute); time.Now().Before(end); w.sleep(oneOf(w, time.Second, 20*time.Second)) {
+		w.turn()
+	}
+	for _, n := range old {
+		n.powerOff()
+	}
+	w.nodes, w.calmSince = w.nodes[len(old):], time.Now()
+	w.violate("an upgrade that replaces the node pool loses no volume", w.checkVolumes())
+	w.awaitPods()
+	w.awaitPlacement()
+}

@@ -1,0 +1,143 @@
+package rules
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/volume/placement"
+)
+
+// Reasons of the condition Placement.
+const (
+	ReasonPlaced        = "Placed"
+	ReasonZoneShared    = "ZoneShared"
+	ReasonZoneUnknown   = "ZoneUnknown"
+	ReasonNotSelected   = "NodeNotSelected"
+	ReasonNotTagged     = "DiskNotTagged"
+	ReasonOvercommitted = "DiskOvercommitted"
+	ReasonPoolCordoned  = "NodesCordoned"
+)
+
+// misplacement is a rule of the first placement that a member breaks.
+type misplacement struct {
+	node, reason string
+	why          string // completes "the replica on NODE"
+}
+
+// aboutZones reports whether only a move that improves the zone spread corrects the misplacement.
+func (m misplacement) aboutZones() bool {
+	return m.reason == ReasonZoneShared || m.reason == ReasonZoneUnknown
+}
+
+// misplacements returns at most one broken rule for each member of a volume. Those of the node of its
+// pod come last.
+func (p *pass) misplacements(o *v1alpha1.VolumeObject) (all []misplacement) {
+	if len(o.Status.Nodes) < 2 {
+		return nil
+	}
+	var ofOwner []misplacement
+	for _, node := range o.Status.Nodes {
+		switch reason, why := p.brokenRule(o, node); {
+		case reason == "":
+		case node == o.Status.OwnerNode:
+			ofOwner = []misplacement{{node, reason, why}}
+		default:
+			all = append(all, misplacement{node, reason, why})
+		}
+	}
+	return append(all, ofOwner...)
+}
+
+func (p *pass) brokenRule(o *v1alpha1.VolumeObject, node string) (reason, why string) {
+	n, as := p.Nodes[node], kindOn(o, node)
+	if n.Object == nil {
+		return "", "" // the condition Copies reports it
+	}
+	if why := p.unselected(n, o, as); why != "" && node != o.Status.OwnerNode {
+		return ReasonNotSelected, "is on a node that is " + why
+	}
+	for _, zone := range p.candidatesFor(o, as).zones {
+		switch {
+		case p.crowdingChange(o, node, zone) >= 0:
+		case n.zone() == "":
+			return ReasonZoneUnknown, "is on a node without the label topology.kubernetes.io/zone, so it may share a zone with another"
+		default:
+			return ReasonZoneShared, fmt.Sprintf("shares zone %s with another, although zone %s has fewer", n.zone(), zone)
+		}
+	}
+	m := memberOn(new(o.Volume()), node)
+	if n.Report == nil || m.Replica == "" {
+		return "", ""
+	}
+	switch disk, tags := n.Report.DiskOf(m.Disk), p.tagsFor(o, as); {
+	case disk.Path != "" && !disk.HasTags(tags):
+		return ReasonNotTagged, fmt.Sprintf("is on the disk %s, which lacks the tags %v", disk.Path, tags)
+	case as == asReplica && disk.Capacity > 0 && disk.Committed > disk.Capacity:
+		return ReasonOvercommitted, fmt.Sprintf("is on the disk %s, which exceeds the overcommit ratio", disk.Path)
+	}
+	return "", ""
+}
+
+// crowdingChange returns how placement.Crowding of a volume changes if a node's member moves to a zone.
+func (s *State) crowdingChange(o *v1alpha1.VolumeObject, from, zone string) int {
+	var before, after [8]string
+	n := min(len(o.Status.Nodes), len(before))
+	for i, node := range o.Status.Nodes[:n] {
+		if before[i], after[i] = s.Nodes[node].zone(), zone; node != from {
+			after[i] = before[i]
+		}
+	}
+	return placement.Crowding(after[:n]) - placement.Crowding(before[:n])
+}
+
+// placementCondition returns the condition Placement, and whether it has held for long enough to be
+// reported. Most misplacements are corrected sooner.
+func (p *pass) placementCondition(o *v1alpha1.VolumeObject) (_ metav1.Condition, settled bool) {
+	const kind = v1alpha1.ConditionPlacement
+	all := p.misplacements(o)
+	cordoned := slices.DeleteFunc(slices.Clone(o.Status.Nodes), func(node string) bool { return !p.Nodes[node].cordoned() })
+	var c metav1.Condition
+	switch {
+	case len(cordoned) > 1 && p.poolIsCordoned(o):
+		c = fails(kind, ReasonPoolCordoned, "the replicas on the cordoned nodes %s are lost if those are deleted, and are "+
+			"waiting for other nodes (%s)", strings.Join(cordoned, ", "), p.otherNodes(o, asReplica))
+	case len(all) > 0:
+		c = fails(kind, all[0].reason, "the replica on %s %s; %s", all[0].node, all[0].why, p.prospect(o, all[0]))
+	default:
+		return holds(kind, ReasonPlaced), true
+	}
+	return c, p.lasted(degradedGrace, fact{"misplaced", string(o.UID), c.Reason})
+}
+
+// prospect tells whether a misplacement will be corrected.
+func (p *pass) prospect(o *v1alpha1.VolumeObject, m misplacement) string {
+	switch {
+	case m.node == o.Status.OwnerNode && p.InUse(o):
+		return "it cannot move while pod " + o.Status.OwnerPod + " runs there"
+	case !p.Rebalance.Moves():
+		return "it stays there because rebalancing is off"
+	case p.correction(o, m, nil) != "":
+		return "it moves once the volume is in sync, and its nodes have no other rebuild"
+	}
+	return "no node that would be better can take it (" + p.otherNodes(o, kindOn(o, m.node)) + ")"
+}
+
+// correction returns the node to which a misplaced member can move, or "". It excludes the nodes in not.
+func (p *pass) correction(o *v1alpha1.VolumeObject, m misplacement, not map[string]bool) string {
+	as, excluded := kindOn(o, m.node), []string{m.node}
+	open := p.candidatesFor(o, as).nodes
+	for _, to := range open {
+		change := p.crowdingChange(o, m.node, p.Nodes[to].zone())
+		if not[to] || change > 0 || change == 0 && m.aboutZones() {
+			excluded = append(excluded, to)
+		}
+	}
+	if len(excluded) > len(open) {
+		return ""
+	}
+	return strings.Join(p.choose(o, as, without(o.Status.Nodes, m.node), 1, excluded...), "")
+}
