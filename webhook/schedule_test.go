@@ -94,7 +94,6 @@ func TestSchedulesBucketsAndFrom(t *testing.T) {
 		{"data-db-0@1", "@1", "has no volume name"},
 		{"data-db-0@1", "", "is not a valid snapshot reference"},
 		{"  bucket:", "  #", "has no bucket to restore from"},
-		{"  bucket:", "  witness: true\n  bucket:", "a class without a witness"},
 	} {
 		_, err := inject(c[0], c[1])
 		require.ErrorContains(t, err, c[2])

@@ -72,9 +72,9 @@ func TestCheckWitness(t *testing.T) {
 		{is(2, "c"), is(1, "c"), "requires exactly 2 replicas"},
 		{is(2, "c"), is(2, ""), "cannot remove"},
 		{is(2, "c"), is(3, ""), "cannot remove"},
-		{is(2, "c"), is(1, ""), "cannot remove"},
+		{is(2, "c"), is(1, ""), ""},
 		{is(3, ""), is(2, "c"), "cannot add"},
-		{is(1, ""), is(2, "c"), "cannot add"},
+		{is(1, ""), is(2, "c"), ""},
 		{is(1, ""), is(3, ""), ""},
 		{is(3, ""), is(1, ""), ""},
 	} {
@@ -82,7 +82,7 @@ func TestCheckWitness(t *testing.T) {
 			require.NoError(t, err)
 		} else {
 			require.ErrorContains(t, err, c.refused)
-			require.ErrorContains(t, err, "copy the files", "what to do")
+			require.ErrorContains(t, err, "by way of one replica", "what to do")
 		}
 	}
 }

@@ -50,11 +50,11 @@ func TestSharedClaimMoves(t *testing.T) {
 	s.inSync(s.bound("shared"), 3)
 	s.inPod(s.podOf("app=web"), "echo content >/data/file && sync /data/file")
 
-	began := time.Now()
+	began, failures := time.Now(), len(s.eventsOf(s.name, "FailedScheduling"))
 	s.kubectl("drain", first, "--pod-selector=app=web")
 	second := s.awaitSharers("web", 2, first)
 	t.Logf("FIGURE both pods ran again %v after the drain began", time.Since(began).Round(100*time.Millisecond))
-	require.Empty(t, s.eventsOf(s.name, "FailedScheduling"), "the new pods must not wait for the scheduler's retry")
+	require.Len(t, s.eventsOf(s.name, "FailedScheduling"), failures, "the new pods must not wait for the scheduler's retry")
 	s.kubectl("uncordon", first)
 
 	s.apply(barePod("shell", "", usesClaim("shared"), idleContainer()))

@@ -122,6 +122,8 @@ func TestACordonedPoolIsLeftAtOnce(t *testing.T) {
 	w.run(3 * time.Second)
 	require.Equal(t, []string{"n1", "n5", "n4"}, o.Status.Nodes)
 	w.finishRebuilds()
+	w.run(2 * Defaults().GarbageAfter)
+	require.False(t, o.Status.Garbage[0].Due, "the garbage shows that n1 belongs to the old pool")
 	w.Pods = nil
 	w.run(3 * time.Second)
 	require.Equal(t, []string{"n6", "n5", "n4"}, o.Status.Nodes, "the last replica follows")

@@ -280,6 +280,10 @@ func (p *pass) condemnGarbage(o *v1alpha1.VolumeObject) bool {
 	if len(o.Status.Garbage) == 0 || !p.Settled(o) {
 		return false
 	}
+	// Garbage on a cordoned node is the only record that the remaining replicas are part of an old pool.
+	if slices.ContainsFunc(o.Status.Nodes, func(node string) bool { return p.Nodes[node].cordoned() }) && p.poolIsCordoned(o) {
+		return false
+	}
 	var kept []v1alpha1.Garbage
 	for _, g := range o.Status.Garbage {
 		if !g.Due && p.Now.Sub(g.Since.Time) >= p.GarbageAfter {

@@ -253,7 +253,7 @@ func (w *world) evacuateNode() bool {
 
 // drainNode cordons a node. Several drains may overlap, as in a rolling upgrade.
 func (w *world) drainNode() bool {
-	n := w.pickNode(func(n *node) bool { return n.up && n.cordonedSince.IsZero() })
+	n := w.pickNode(func(n *node) bool { return n.up && n.cordonedSince.IsZero() && !n.cordonedOnly })
 	if n == nil {
 		return false
 	}

@@ -61,10 +61,10 @@ func (w *world) requestMove() bool {
 
 // cordonNode cordons a node, and does not drain it.
 func (w *world) cordonNode() bool {
-	n := w.pickNode(func(n *node) bool { return !n.cordonedOnly })
+	n := w.pickNode(func(n *node) bool { return !n.cordonedOnly && n.cordonedSince.IsZero() })
 	if n != nil {
 		n.cordonedOnly = true
-		w.after(w.between(10*time.Second, 3*time.Minute), func() { n.cordonedOnly = false })
+		w.after(w.between(10*time.Second, 3*time.Minute), func() { n.cordonedOnly = n.cordonedOnly && w.calm })
 	}
 	return n != nil
 }
