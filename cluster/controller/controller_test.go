@@ -116,13 +116,13 @@ func TestTheAPIServerRefuses(t *testing.T) {
 	c.create(o)
 	type object = v1alpha1.VolumeObject
 	for why, change := range map[string]func(*object){
-		"cannot shrink":             func(o *object) { o.Spec.Size-- },
-		"allowed are 1, 3 and 5":    func(o *object) { o.Spec.Replicas = 2 },
-		"a witness cannot be added": func(o *object) { o.Spec.Replicas, o.Spec.Witness = 2, true },
-		"epoch cannot decrease":     func(o *object) { o.Status.Epoch = 0 },
-		"to an earlier phase":       func(o *object) { o.Status.Phase = v1alpha1.VolumePending },
-		"volume ID is immutable":    func(o *object) { o.Status.ID = "other" },
-		"Duplicate value":           func(o *object) { o.Status.Members[1].Replica = o.Status.Members[0].Replica },
+		"cannot shrink":           func(o *object) { o.Spec.Size-- },
+		"allowed are 1, 3 and 5":  func(o *object) { o.Spec.Replicas = 2 },
+		"set replicas to 1 first": func(o *object) { o.Spec.Replicas, o.Spec.Witness = 2, true },
+		"epoch cannot decrease":   func(o *object) { o.Status.Epoch = 0 },
+		"to an earlier phase":     func(o *object) { o.Status.Phase = v1alpha1.VolumePending },
+		"volume ID is immutable":  func(o *object) { o.Status.ID = "other" },
+		"Duplicate value":         func(o *object) { o.Status.Members[1].Replica = o.Status.Members[0].Replica },
 	} {
 		changed := o.DeepCopy()
 		change(changed)

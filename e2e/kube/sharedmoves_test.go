@@ -54,6 +54,9 @@ func TestSharedClaimMoves(t *testing.T) {
 	s.kubectl("drain", first, "--pod-selector=app=web")
 	second := s.awaitSharers("web", 2, first)
 	t.Logf("FIGURE both pods ran again %v after the drain began", time.Since(began).Round(100*time.Millisecond))
+	if time.Since(began) > 30*time.Second {
+		t.Log(s.kubectl("get", "events", "--sort-by=.metadata.creationTimestamp"))
+	}
 	require.Len(t, s.eventsOf(s.name, "FailedScheduling"), failures, "the new pods must not wait for the scheduler's retry")
 	s.kubectl("uncordon", first)
 

@@ -37,7 +37,7 @@ func TestUpdateKeepsTheWitness(t *testing.T) {
 		func(v *v1alpha1.Volume) { v.Replicas, v.Witness = 3, "" },
 	} {
 		_, err := Modify(t.Context(), f, "v", func(v *v1alpha1.Volume) error { change(v); return nil })
-		require.ErrorContains(t, err, "copy the files")
+		require.ErrorContains(t, err, "by way of one replica")
 	}
 	got, err := f.Get(t.Context(), "v")
 	require.NoError(t, err)

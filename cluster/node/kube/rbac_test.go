@@ -155,7 +155,7 @@ func TestRBACMatchesRequests(t *testing.T) {
 	// The webhook makes the same owner lookups, and the requests listed here through
 	// controller-runtime.
 	require.NoError(t, resolveOwners(t.Context(), c))
-	webhook := append(slices.Collect(maps.Keys(asked)), "get pods", "get persistentvolumeclaims", "get persistentvolumes",
+	webhook := append(slices.Collect(maps.Keys(asked)), "get pods", "get nodes", "get persistentvolumeclaims", "get persistentvolumes",
 		"get storageclasses.storage.k8s.io", "list storageclasses.storage.k8s.io", "create events.events.k8s.io", "patch events.events.k8s.io",
 		"list volumesnapshotcontents.snapshot.storage.k8s.io")
 	for _, verb := range []string{"get", "list", "watch"} {
@@ -191,7 +191,7 @@ func TestRBACMatchesRequests(t *testing.T) {
 		require.NoError(t, calls[name](), name)
 	}
 	for _, path := range []string{"/api/v1/namespaces/shop/persistentvolumeclaims/data", "/api/v1/persistentvolumes/pvc-1",
-		"/apis/apps/v1/namespaces/shop/statefulsets/db", "/apis/apps/v1/namespaces/shop/daemonsets/log"} {
+		"/api/v1/nodes/n1", "/apis/apps/v1/namespaces/shop/statefulsets/db", "/apis/apps/v1/namespaces/shop/daemonsets/log"} {
 		_, err := c.Read(ctx, path, &metav1.PartialObjectMetadata{})
 		require.NoError(t, err)
 	}
@@ -204,7 +204,7 @@ func TestRBACMatchesRequests(t *testing.T) {
 	// A privileged sidecar never queries the kubelet, has no peers or claims, and stores its keys on the
 	// node. All users can already read VolumeClasses.
 	for _, not := range []string{"get nodes/configz", "get secrets", "create secrets", "get volumeclasses.remora.dev",
-		"get persistentvolumeclaims", "get persistentvolumes", "get statefulsets.apps", "get daemonsets.apps",
+		"get persistentvolumeclaims", "get persistentvolumes", "get statefulsets.apps", "get daemonsets.apps", "get nodes",
 		"watch volumes.remora.dev", "list configmaps", "watch configmaps", "create configmaps", "update configmaps",
 		"get configmaps", "create tokenreviews.authentication.k8s.io", "create subjectaccessreviews.authorization.k8s.io"} {
 		require.Contains(t, asked, not)

@@ -126,7 +126,14 @@ tests:
   - {series: 'remora_node_data_disk_usable{pod="p",path="/good"}', values: 1x23 0x7}
   - {series: 'remora_controller_key_service_up{pod="bad"}', values: 0x30}
   - {series: 'remora_controller_key_service_up{pod="good"}', values: 1x23 0x7}
+  - {series: 'remora_controller_misplaced_volumes{reason="bad"}', values: 2x70}
+  - {series: 'remora_controller_misplaced_volumes{reason="good"}', values: 0x30 2x40}
   alert_rule_test:
+  - alertname: RemoraVolumesMisplaced
+    eval_time: 65m
+    exp_alerts:
+    - exp_labels: {severity: warning, reason: bad}
+      exp_annotations: {summary: "Some volumes break a rule of placement (bad). For the volumes, run kubectl remora doctor."}
   - alertname: RemoraDiskUnusable
     eval_time: 25m
     exp_alerts:

@@ -100,7 +100,7 @@ func (c *check) bucket(o *v1alpha1.VolumeObject, class spec.Class) {
 }
 
 func (c *check) diskTags(o *v1alpha1.VolumeObject, class spec.Class) {
-	if len(class.DiskTags) == 0 || len(o.Status.Nodes) > 1 { // the condition Placement covers several replicas
+	if len(class.DiskTags) == 0 {
 		return
 	}
 	for _, m := range o.Status.Members {
@@ -110,8 +110,8 @@ func (c *check) diskTags(o *v1alpha1.VolumeObject, class spec.Class) {
 		}
 		if disk := report.DiskOf(m.Disk); disk.Path != "" && !disk.HasTags(class.DiskTags) {
 			c.notApplied(o, ofClass(class.Name, "diskTags", class.DiskTags),
-				fmt.Sprintf("the only replica never moves, and that on node %s is on the disk %s", m.Node, disk.Path),
-				"tag that disk, or "+copyFiles)
+				fmt.Sprintf("the replica on node %s is still on the disk %s", m.Node, disk.Path),
+				"tag that disk, move the replica (docs/placement.md), or "+copyFiles)
 		}
 	}
 }
