@@ -42,6 +42,7 @@ func chaosFaults() []fault {
 		{name: "blackout", inject: (*chaos).blackout, failsNodes: true},
 		{name: "replace-node", inject: (*chaos).replaceNode, failsNodes: true, alone: true},
 		{name: "restore-etcd", inject: (*chaos).restoreEtcd, failsNodes: true, alone: true},
+		{name: "visiting-node", inject: (*chaos).visitingNode, alone: true},
 		{name: "drain", inject: (*chaos).drainNode},
 		{name: "api-outage", inject: (*chaos).apiOutage},
 		{name: "bucket-outage", inject: (*chaos).bucketOutage},
@@ -49,7 +50,6 @@ func chaosFaults() []fault {
 		{name: "kill-keepers", inject: killProcesses("keeper")},
 		{name: "kill-plugins", inject: killProcesses("node")},
 		{name: "kill-controllers", inject: killProcesses("controller")},
-		{name: "visiting-node", inject: (*chaos).visitingNode, alone: true},
 	}
 }
 

@@ -118,7 +118,10 @@ func TestReadWriteMany(t *testing.T) {
 	s.apply(barePod("forced", "", usesClaim("shared")+" nodeName: "+otherThan(node)[0]+",", idleContainer()))
 	s.apply(barePod("selected", "", usesClaim("shared")+selectNode(otherThan(node)[0]), idleContainer()))
 	s.awaitEvent("forced", "VolumeBusy", "only pods on that node can share it")
-	s.awaitEvent("selected", "VolumeBusy", "must run on one node")
+	s.awaitEvent("selected", "VolumeBusy", "only pods on that node can share it")
+	s.apply(barePod("apart", "", usesClaim("shared")+`affinity: {podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution:
+[{topologyKey: kubernetes.io/hostname, labelSelector: {}}]}},`, idleContainer()))
+	s.awaitEvent("apart", "VolumeBusy", "must run on one node")
 }
 
 // TestReadWriteManyNodeLost powers off the node of a Deployment's pods, which must move together and
