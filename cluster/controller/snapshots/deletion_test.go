@@ -186,3 +186,18 @@ func TestASnapshotIsNotStoredWithoutTheRecoveryKeyOfItsClass(t *testing.T) {
 	require.NoError(t, w.advance(t.Context(), o))
 	require.Equal(t, v1alpha1.SnapshotFailed, w.snapshot("first").Status.Phase)
 }
+
+func TestAResumedSnapshotKeepsItsRecoveryKey(t *testing.T) {
+	w := newWorld(t)
+	class := w.State().Classes[shop.class]
+	class.Bucket.RecoveryKey = "public"
+	w.State().Classes[shop.class] = class
+	o := volume.NewObject("shop", "data-db-0", shop.class, 1<<30, 1)
+	o.Status.ID, o.Status.Phase, o.Status.OwnerPod, o.Status.OwnerUID = "id", v1alpha1.VolumeReady, "db-0", "next"
+	w.State().Volumes = []*v1alpha1.VolumeObject{o}
+	w.State().Pods = []*corev1.Pod{{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "db-0", UID: "next",
+		Annotations: map[string]string{"remora.dev/volumes": "data"}}}} // its class has no bucket
+	resumed := w.podsOf("shop").ownerOf(inventory.Member{Volume: o.Name, ID: "id"}, shop.class)
+	require.Equal(t, "data", resumed.Volumes[0].InPod)
+	require.Equal(t, "public", resumed.Volumes[0].RecoveryKey)
+}

@@ -126,13 +126,14 @@ func (p *pods) ownerOf(m inventory.Member, class string) (d group.Pod) {
 			v.KeyID, d.Name = o.Status.KeyID, o.Status.OwnerPod
 		}
 	}
-	v.RecoveryKey = p.classes[class].Bucket.RecoveryKey
 	if pod := p.byName[d.Name]; pod != nil {
 		d = p.describe(pod)
 	}
 	if i := slices.IndexFunc(d.Volumes, func(own group.Volume) bool { return own.ID == m.ID }); i >= 0 {
 		v = d.Volumes[i]
 	}
+	// The pod may have been replaced by one whose class has no bucket.
+	v.RecoveryKey = cmp.Or(v.RecoveryKey, p.classes[class].Bucket.RecoveryKey)
 	d.Volumes = []group.Volume{v}
 	return d
 }
