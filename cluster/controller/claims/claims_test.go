@@ -298,3 +298,16 @@ func TestTheBetaAnnotationNamesTheClass(t *testing.T) {
 	w.settle()
 	require.Equal(t, "remora", w.PVs[0].Spec.StorageClassName)
 }
+
+func TestAnUndeletedVolumeReturnsToItsClaim(t *testing.T) {
+	unbound := newWorld(t)
+	unbound.addClaim("data")
+	unbound.take(Decide(&unbound.State)[0])
+	for _, w := range []*world{unbound, newBoundWorld(t)} {
+		w.Volumes[0] = volume.Undeleted(w.Volumes[0])
+		w.created(w.Volumes[0])
+		w.settle()
+		require.Equal(t, corev1.ClaimBound, w.Claims[0].Status.Phase)
+		require.EqualValues(t, w.Claims[0].UID, w.Volumes[0].Labels[pvc.LabelUID])
+	}
+}

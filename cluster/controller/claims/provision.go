@@ -69,6 +69,10 @@ func (p *pass) provision(c *corev1.PersistentVolumeClaim) {
 			o.Spec.Limits = limits
 			p.write(rules.Create, o)
 		}
+	case o.DeletionTimestamp == nil && o.Labels[pvc.LabelUID] == "": // it was undeleted
+		o = o.DeepCopy()
+		p.assign(o, c)
+		p.write(rules.Update, o)
 	case o.DeletionTimestamp == nil && o.Labels[pvc.LabelUID] == string(c.UID) && hasData(o):
 		policy := *cmp.Or(sc.ReclaimPolicy, new(corev1.PersistentVolumeReclaimDelete))
 		p.do(rules.Create, pvc.NewPersistentVolume(o.Name, o, c, policy), "ProvisioningSucceeded",

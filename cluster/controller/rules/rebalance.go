@@ -50,16 +50,19 @@ func (p *pass) nextMove() Move {
 	return p.balance(occupied)
 }
 
-// occupiedNodes returns the nodes that send or receive a rebuild, or to which a move has failed.
+// occupiedNodes returns the nodes that send or receive a rebuild, or to which a move has failed. A
+// rebuild that cannot run does not count, because it may never end.
 func (p *pass) occupiedNodes() map[string]bool {
 	occupied := map[string]bool{}
 	for node := range p.aborted {
 		occupied[node] = true
 	}
 	for _, o := range p.Volumes {
-		building := func(node string) bool { return memberOn(new(o.Volume()), node).Role != v1alpha1.RoleVoter }
-		changing := len(o.Status.Members) > len(o.Status.Nodes) || slices.ContainsFunc(o.Status.Nodes, building)
-		if !p.healthy[o] && len(o.Status.Nodes) > 0 && changing && p.Majority(o) {
+		building := func(node string) bool {
+			m := memberOn(new(o.Volume()), node)
+			return m.Replica == "" || !m.Votes() && working(p.Replica(o, m)) && p.failing(o, m) == ""
+		}
+		if !p.healthy[o] && (o.Status.Move.To != "" || slices.ContainsFunc(o.Status.Nodes, building)) && p.Majority(o) {
 			for _, m := range o.Status.Members {
 				occupied[m.Node] = true
 			}

@@ -196,8 +196,10 @@ func (w *world) forceDeletions() {
 			}
 			source := &catalogue.Client{Bucket: b.direct, Volume: id, Keys: sealKeys(key, b.namespace)}
 			for _, s := range c.Snapshots {
-				g, cold := b.inventory().Group(s.Name), func(p pack.Pin) bool { return p.Replica != "" }
-				if g != nil && g.Deleting && slices.ContainsFunc(s.Pins, cold) {
+				ofVolume := func(p pack.Pin) bool {
+					return !strings.HasPrefix(p.ID, catalogue.GroupPin) && !strings.HasPrefix(p.ID, "content/")
+				}
+				if g := b.inventory().Group(s.Name); g != nil && g.Deleting && slices.ContainsFunc(s.Pins, ofVolume) {
 					must(source.ForceDelete(w.ctx, s.Number))
 					w.count("outcome: a deletion is forced in an abandoned bucket")
 				}
@@ -318,14 +320,20 @@ func (w *world) checkNoKeys() error {
 	return nil
 }
 
-// checkNoPins allows the pin of a group that the next deletion in its namespace removes.
+// checkNoPins allows the pin of a group that the next deletion in its namespace removes, and of one
+// whose cleanup has been reported to need a repair of the catalog.
 func (w *world) checkNoPins() error {
 	if w.promises.pinsStay {
 		return nil
 	}
 	return w.eachPin(func(ref snapshotRef, pin pack.Pin) error {
 		name, ofGroup := strings.CutPrefix(pin.ID, catalogue.GroupPin)
-		if g := ref.in.inventory().Group(name); ofGroup && g != nil && g.Deleting {
+		reported := func(e *corev1.Event) bool {
+			return e.InvolvedObject.Name == name && strings.HasPrefix(e.Message, "cleanup failed") &&
+				strings.Contains(e.Message, "remora bucket repair")
+		}
+		if g := ref.in.inventory().Group(name); ofGroup && (g != nil && g.Deleting ||
+			slices.ContainsFunc(w.api.warnings, reported)) {
 			return nil
 		}
 		return fmt.Errorf("%v has the pin %s", ref, pin.ID)
