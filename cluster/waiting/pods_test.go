@@ -140,6 +140,7 @@ func TestPodsOnNodes(t *testing.T) {
 		when("being deleted", func(w *world) { successor(w, "n1").DeletionTimestamp = w.ago(0) }, db+"Volume data-db is being deleted; fix: to keep the data"),
 		when("replica deleted", func(w *world) { successor(w, "n1").Status.Phase = v1alpha1.VolumeDeleted }, db+".*deleted on request"),
 		when("replica elsewhere", func(w *world) { successor(w, "n2") }, db+".*only replica of Volume data-db is on node n2"),
+		when("owner scheduled again", func(w *world) { w.pod("db"); w.volume("db", "n2") }, db+".*only replica of Volume data-db is on node n2"),
 		when("no key", func(w *world) { admitted(w); clear(w.Keys) }, db+"the encryption key .*fix: restore the Secret"),
 		when("key service", func(w *world) { p, _ := admitted(w); w.warn(p, "KeyUnavailable", "sealed") }, db+"sealed; fix: restore access"),
 		when("blocked port", func(w *world) { p, _ := admitted(w); w.warn(p, "PeersUnreachable", "") }, db+".*NetworkPolicy"),

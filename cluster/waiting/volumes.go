@@ -55,6 +55,10 @@ func (d *diagnosis) unusableVolumes(pod *corev1.Pod, claims []*corev1.Persistent
 	}
 	for _, o := range d.volumesOf(pod) {
 		if slices.Contains(d.usersOf(o), pod) || o.Status.OwnerUID == string(pod.UID) {
+			// After an etcd restore, the owner itself can be scheduled again, to another node.
+			if c := d.elsewhere(pod, o); c != nil {
+				return c
+			}
 			continue
 		}
 		if c := cmp.Or(d.deletedVolume(o), d.classOfClaim(o), d.inUse(pod, o), d.elsewhere(pod, o)); c != nil {
