@@ -50,8 +50,12 @@ type Record struct {
 	Object *v1alpha1.VolumeObject `json:"object"`         // never modified in place
 	Disk   string                 `json:"disk,omitempty"` // directory chosen for a replica that a keeper will create
 	Grant  Grant                  `json:"grant,omitzero"`
+	// Unlisted means that Disk is a new directory that no version of the object has named. The volume
+	// has no data there, because a replica receives none before it is a member.
+	Unlisted bool `json:"unlisted,omitempty"`
 	// Gone means that the object no longer exists in the API server. Retired means that, in
-	// addition, it was deleted on purpose (Deleted) or another volume has taken its name.
+	// addition, it was deleted on purpose (Deleted) or another volume has taken its name. A record is
+	// also Retired while it remains only for the deletion of an Unlisted directory.
 	Gone    bool `json:"gone,omitempty"`
 	Retired bool `json:"retired,omitempty"`
 	Deleted bool `json:"deleted,omitempty"`
@@ -132,7 +136,7 @@ func (l *Ledger) Read(ctx context.Context, namespace, name string) (Record, erro
 }
 
 // UpdateRecord durably applies change to a volume's record. A record left without an Object is
-// deleted. If change fails, or a changed grant cannot be saved, the record is unchanged.
+// deleted. If change fails, or a change that must be durable cannot be saved, the record is unchanged.
 func (l *Ledger) UpdateRecord(o *v1alpha1.VolumeObject, change func(*Record) error) error {
 	l.updating.Lock()
 	defer l.updating.Unlock()
@@ -150,9 +154,9 @@ func (l *Ledger) UpdateRecord(o *v1alpha1.VolumeObject, change func(*Record) err
 		return os.RemoveAll(file)
 	}
 	err := l.writeFile(file, r)
-	// Only grants must be durable. A full disk must not hide other changes from sidecars and
-	// keepers.
-	if err != nil && r.Grant == l.records[k].Grant {
+	// Only grants must be durable, and the fact that a directory may hold data. A full disk must not
+	// hide other changes from sidecars and keepers.
+	if before := l.records[k]; err != nil && r.Grant == before.Grant && (r.Unlisted || !before.Unlisted) {
 		l.cfg.Logger.Error("cannot save a volume record to disk; keeping it in memory only", "volume", o.Name, "err", err)
 		err = nil
 	}

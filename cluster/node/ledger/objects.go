@@ -40,19 +40,33 @@ func (l *Ledger) Observe(ctx context.Context, o *v1alpha1.VolumeObject) error {
 
 // accept records an object, unless the record has a newer version, which accept returns instead.
 func (l *Ledger) accept(o *v1alpha1.VolumeObject) (newer *v1alpha1.VolumeObject, _ error) {
+	concerned := slices.Contains(volume.Concerned(o), l.cfg.Node)
 	err := l.UpdateRecord(o, func(r *Record) error {
 		switch {
 		case r.Object != nil && volume.Behind(o, r.Object):
 			newer = r.Object
-		case !slices.Contains(volume.Concerned(o), l.cfg.Node):
+		case !concerned && r.Unlisted:
+			*r = Record{Object: r.Object, Disk: r.Disk, Unlisted: true, Retired: true}
+		case !concerned:
 			*r = Record{}
-		case r.Object == nil || r.Gone || r.Object.ResourceVersion != o.ResourceVersion || volume.Behind(r.Object, o):
-			*r = Record{Object: o.DeepCopy(), Disk: r.Disk, Grant: r.Grant}
+		case r.Object == nil || r.Gone || r.Retired || r.Object.ResourceVersion != o.ResourceVersion || volume.Behind(r.Object, o):
+			if r.Unlisted && r.Retired {
+				r.Disk, r.Unlisted = "", false // its deletion may have begun
+			}
+			*r = Record{Object: o.DeepCopy(), Disk: r.Disk, Grant: r.Grant, Unlisted: r.Unlisted && !Names(o, l.cfg.Node, r.Disk)}
 			r.Object.ManagedFields = nil
 		}
 		return nil
 	})
 	return newer, err
+}
+
+// Names reports whether an object refers to a disk directory on a node.
+func Names(o *v1alpha1.VolumeObject, node, disk string) bool {
+	st := &o.Status
+	return st.AssignedNode == node && st.AssignedDisk == disk ||
+		slices.ContainsFunc(st.Members, func(m v1alpha1.Member) bool { return m.Node == node && m.Disk == disk }) ||
+		slices.ContainsFunc(st.Garbage, func(g v1alpha1.Garbage) bool { return g.Node == node && g.Disk == disk })
 }
 
 // Refresh reads an object from the API server, and repairs it if it is older than the version that

@@ -75,10 +75,14 @@ func (s *Service) replicasHere(o *v1alpha1.VolumeObject) map[string]string {
 func (s *Service) Named(namespace string) (names []string) {
 	for _, r := range s.ledger.All() {
 		if r.Object.Namespace == namespace {
-			names = slices.AppendSeq(append(names, r.Disk, s.diskOf(r)), maps.Values(s.replicasHere(r.Object)))
+			names = append(names, s.namedBy(r)...)
 		}
 	}
 	return names
+}
+
+func (s *Service) namedBy(r ledger.Record) []string {
+	return slices.AppendSeq([]string{r.Disk, s.diskOf(r)}, maps.Values(s.replicasHere(r.Object)))
 }
 
 // wanted reports whether a volume has, or should have, an active replica on this node.
@@ -212,7 +216,7 @@ func (s *Service) ensureDisk(r *ledger.Record, all []ledger.Record, ofPods map[D
 	if dir.Name != "" {
 		return dir, nil
 	}
-	used := slices.Collect(maps.Values(s.replicasHere(r.Object)))
+	used, unlisted := slices.Collect(maps.Values(s.replicasHere(r.Object))), true
 	for _, other := range all {
 		its := Dir{other.Object.Namespace, s.diskOf(other)}
 		if volume.Slot(other.Object) != volume.Slot(r.Object) || !new(other.Object.Volume()).UsesReplicaGroup() {
@@ -220,7 +224,7 @@ func (s *Service) ensureDisk(r *ledger.Record, all []ledger.Record, ofPods map[D
 		}
 		if its.Name != "" && !ofPods[its] && !slices.Contains(used, its.Name) &&
 			s.cfg.DataDisks.Check(its.Name, s.diskRequest(r.Object), nil) == nil {
-			dir = its
+			dir, unlisted = its, other.Unlisted && other.Disk == its.Name
 		}
 	}
 	if dir.Name == "" {
@@ -228,8 +232,11 @@ func (s *Service) ensureDisk(r *ledger.Record, all []ledger.Record, ofPods map[D
 			return dir, err
 		}
 	}
-	r.Disk = dir.Name
-	return dir, s.ledger.UpdateRecord(r.Object, func(r *ledger.Record) error { r.Disk = dir.Name; return nil })
+	r.Disk, r.Unlisted = dir.Name, unlisted
+	return dir, s.ledger.UpdateRecord(r.Object, func(now *ledger.Record) error {
+		now.Disk, now.Unlisted = dir.Name, unlisted && now.Object != nil && !ledger.Names(now.Object, s.cfg.Node, dir.Name)
+		return nil
+	})
 }
 
 // giveToKeepers prepares directories for the keepers, and returns, by tenant, the volumes whose

@@ -9,6 +9,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/sidecar/status"
+	"github.com/remora-storage/remora/volume/volumetest"
 )
 
 func TestAnOnlyReplicaIsReportedMissing(t *testing.T) {
@@ -43,4 +44,33 @@ func TestTheKeeperReplacesTheLostReplicaOfAPod(t *testing.T) {
 	w.pods = []Pod{owner}
 	w.Change(func(v *v1alpha1.Volume) { v.AssignedNode, v.AssignedDisk = "n1", "disk-0"; v.MarkLost(here) })
 	require.Equal(t, []string{"disk-7"}, w.kept())
+}
+
+func TestADirectoryThatNeverHeldAMemberIsDeleted(t *testing.T) {
+	for name, joined := range map[string]bool{"the keeper dies before it joins": false, "the keeper joins": true} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t)
+			leave := func(v *v1alpha1.Volume) { v.Nodes, v.AssignedNode, v.OwnerNode = []string{"n2", "n3"}, "n2", "n2" }
+			change := func(f func(*v1alpha1.Volume)) []string {
+				w.Change(f)
+				w.Object.Status.Garbage = nil // as when the controller gives up on a node
+				return w.kept()
+			}
+			change(func(v *v1alpha1.Volume) { leave(v); v.Members = v.Members[1:] })
+			require.Equal(t, []string{"disk-7"}, change(func(v *v1alpha1.Volume) { v.Nodes = append(v.Nodes, "n1") }))
+			w.disks["disk-7"] = []string{volumetest.Replica("n7")}
+			if joined {
+				change(func(v *v1alpha1.Volume) {
+					v.Members = append(v.Members, v1alpha1.Member{Replica: volumetest.Replica("n7"), Node: "n1", Disk: "disk-7"})
+				})
+			}
+			w.kept()
+			require.Contains(t, w.disks, "disk-7", "the volume still wants a replica here")
+
+			change(func(v *v1alpha1.Volume) { leave(v); v.Members = v.Members[:2] })
+			require.Equal(t, joined, w.disks["disk-7"] != nil, "only the controller can approve the deletion of a member")
+			require.Contains(t, w.disks, "disk-0")
+			require.Empty(t, w.s.ledger.All())
+		})
+	}
 }

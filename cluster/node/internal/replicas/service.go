@@ -11,7 +11,8 @@
 //  3. Each of these processes has a Handler, which limits the process to its assignment. The Handler
 //     builds the view from packages contacts, certificates, fairshare and mailbox, and passes requests on
 //     to the ledger and to packages reports and classbucket.
-//  4. A directory is deleted once the controller has approved the deletion of every replica in it.
+//  4. A directory is deleted once the controller has approved the deletion of every replica in it,
+//     or if no volume has ever named it and none will.
 //     A Volume object that disappeared without a tombstone is recreated (sweep.go).
 //
 // Running volumes need the API server only for membership changes.

@@ -21,7 +21,50 @@ const sweepEvery = 20 * time.Second
 // controller has approved.
 func (s *Service) sweep(ctx context.Context) error {
 	purged, err := s.resolveGone(ctx, func(*v1alpha1.VolumeObject) bool { return true })
-	return errors.Join(err, s.deleteCondemned(ctx, purged))
+	return errors.Join(err, s.deleteUnlisted(), s.deleteCondemned(ctx, purged))
+}
+
+// deleteUnlisted deletes the directories that were created for replicas that never joined their
+// volumes, and no longer will.
+func (s *Service) deleteUnlisted() error {
+	var errs []error
+	for _, r := range s.ledger.All() {
+		if !r.Unlisted || !r.Retired {
+			continue
+		}
+		if dir := (Dir{r.Object.Namespace, r.Disk}); !s.sharedWith(r, dir) {
+			if err := s.cfg.Disks.Remove(dir); err != nil {
+				errs = append(errs, err)
+				continue
+			}
+		}
+		errs = append(errs, s.ledger.UpdateRecord(r.Object, func(now *ledger.Record) error {
+			switch {
+			case *now != r:
+			case now.Gone:
+				now.Disk, now.Unlisted = "", false
+			default:
+				*now = ledger.Record{}
+			}
+			return nil
+		}))
+	}
+	return errors.Join(errs...)
+}
+
+// sharedWith reports whether a pod, or a volume other than that of r, refers to a directory.
+func (s *Service) sharedWith(r ledger.Record, dir Dir) bool {
+	for _, p := range s.cfg.Pods.Admitted() {
+		for _, given := range p.Volumes {
+			if dir == (Dir{p.Namespace, given.Disk}) {
+				return true
+			}
+		}
+	}
+	return slices.ContainsFunc(s.ledger.All(), func(other ledger.Record) bool {
+		return other.Object.Namespace == dir.Namespace && other.Object.ID() != r.Object.ID() &&
+			slices.Contains(s.namedBy(other), dir.Name)
+	})
 }
 
 // Revive recreates a Volume object that disappeared without a tombstone, so that an empty volume
