@@ -191,6 +191,8 @@ cluster-down: ## stop and remove the local cluster; only the cached binaries rem
 	bin/cluster down
 
 e2e: ## run the Kubernetes end-to-end tests on the cluster in KUBECONFIG, or else on that of `make cluster` (RUN='-run TestStatefulSet', ARGS='-kills=3', SHARD=1/12)
+	@[[ -z '$(SHARD)' ]] || { [[ '$(SHARD)' =~ ^([1-9][0-9]*)/([1-9][0-9]*)$$ ]] && (( BASH_REMATCH[1] <= BASH_REMATCH[2] )); } || \
+		{ echo 'make e2e: SHARD=$(SHARD): want i/n, with i from 1 to n: make e2e SHARD=1/12' >&2; exit 2; }
 	@hack/scripts/need cluster
 	@[ -n "$${KUBECONFIG:-}" ] || $(MAKE) cluster
 	@$(MAKE) build image ARCH=$$(go env GOARCH) IMAGE=remora:dev,remora:dev-next
@@ -199,10 +201,13 @@ e2e: ## run the Kubernetes end-to-end tests on the cluster in KUBECONFIG, or els
 		-tags kube -count=1 -timeout 24h $(RUN) -args $(if $(SHARD),-shard=$(SHARD)) $(ARGS)
 	@go run ./e2e/testreport run bin/e2e.json
 
+# make -n runs every line that names the variable MAKE itself.
+MAKE_UNLESS_DRY = $(MAKE)
+
 e2e-short: ## run the CI subset of make e2e on a new local cluster, then remove the cluster; fails if the cluster does not start
 	@hack/scripts/need cluster
 	@go build -o bin/cluster ./e2e/cluster
-	@unset KUBECONFIG; trap 'bin/cluster down' EXIT; bin/cluster down; bin/cluster up; $(MAKE) e2e RUN= ARGS='-ci $(SMALL)'
+	@unset KUBECONFIG; trap 'bin/cluster down' EXIT; bin/cluster down; bin/cluster up; $(MAKE_UNLESS_DRY) e2e RUN= ARGS='-ci $(SMALL)'
 
 chaos: ## run applications in the cluster of make cluster for MINUTES, with random user actions and faults, and check every acknowledged write (SEED=)
 	@[[ '$(MINUTES)' =~ ^[1-9][0-9]*$$ && '$(SEED)' =~ ^[0-9]*$$ ]] || \
@@ -247,10 +252,10 @@ sim: ## simulate SEEDS replica groups with all fault types, starting at seed FRO
 		$(if $(SEED),-sim-seed $(SEED)) $(if $(TWICE),-sim-twice)
 
 sim-cluster: ## simulate the control plane of SEEDS clusters with random user actions and faults, starting at seed FROM (SEED= replays one seed and prints its events; TWICE=1 checks determinism)
-	@[[ '$(SEEDS)' =~ ^[1-9][0-9]*$$ && '$(FROM)$(SEED)' =~ ^[0-9]+$$ ]] || \
-		{ echo 'make sim-cluster: SEEDS=$(SEEDS) FROM=$(FROM) SEED=$(SEED): want numbers, and at least 1 seed: make sim-cluster SEEDS=500 FROM=1' >&2; exit 2; }
+	@[[ '$(SEEDS)' =~ ^[1-9][0-9]*$$ && '$(FROM)' =~ ^[1-9][0-9]*$$ && '$(SEED)' =~ ^([1-9][0-9]*)?$$ ]] || \
+		{ echo 'make sim-cluster: SEEDS=$(SEEDS) FROM=$(FROM) SEED=$(SEED): want whole numbers of at least 1: make sim-cluster SEEDS=500 FROM=1' >&2; exit 2; }
 	go test ./cluster/controller/internal/simulation -run '^TestSimulation$$' -v -count=1 -timeout 24h -args -seeds $(SEEDS) -from $(FROM) \
-		$(if $(SEED),-seed $(SEED)) $(if $(TWICE),-twice)
+		$(if $(SEED),-seed $(SEED)) $(if $(filter-out 0,$(TWICE)),-twice) $(ARGS)
 
 posix: ## check POSIX conformance of names, modes, owners, timestamps and errors on ext4, XFS, a volume, and a volume whose sidecar is killed
 	@hack/scripts/need test

@@ -61,6 +61,7 @@ func actions() []action {
 		{"claim an existing Volume", user, 6, everywhere, (*world).claimExisting},
 		{"undelete a Volume", user, 3, lifecycle | sources | etcd, (*world).undelete},
 		{"delete a claim", user, 3, lifecycle | sources | classes | keys | etcd, (*world).deleteClaim},
+		{"delete a bound PersistentVolume", user, 1, lifecycle, (*world).deleteBoundPV},
 		{"delete a workload", user, 1, lifecycle, (*world).deleteWorkload},
 		{"delete a Volume", user, 1, lifecycle | classes, (*world).deleteVolume},
 		{"delete a VolumeSnapshot", user, 5, sources | repairs | classes | etcd, (*world).deleteSomeVolumeSnapshot},

@@ -210,6 +210,17 @@ func (w *world) retainVolume() bool {
 	return pv != nil
 }
 
+// deleteBoundPV deletes a PersistentVolume before its claim. Kubernetes keeps it until it is released.
+func (w *world) deleteBoundPV() bool {
+	pv := pick(w, func(pv *corev1.PersistentVolume) bool { return pv.Status.Phase == corev1.VolumeBound })
+	if pv != nil {
+		w.promises.noteRetention(pv)
+		edit(w, pv, func(pv *corev1.PersistentVolume) { pv.Finalizers = append(pv.Finalizers, volumeProtection) })
+		w.remove(pv)
+	}
+	return pv != nil
+}
+
 func (w *world) pvsOf(o *v1alpha1.VolumeObject) []*corev1.PersistentVolume {
 	handle := pvc.HandleOf(o).String()
 	return where(w.api.objects, func(pv *corev1.PersistentVolume) bool { return pv.Spec.CSI.VolumeHandle == handle })
@@ -223,7 +234,7 @@ func (w *world) claimExisting() bool {
 			return false
 		}
 		return o.Spec.Claim != "" && !o.AwaitsSource() && (len(pvs) == 0 && volume.IsRevived(o) || len(pvs) == 1 &&
-			pvs[0].Status.Phase == corev1.VolumeReleased && retains(pvs[0]))
+			pvs[0].Status.Phase == corev1.VolumeReleased && retains(pvs[0]) && !deleting(pvs[0]))
 	})
 	if o == nil || w.claim(o.Namespace, o.Spec.Claim) != nil {
 		return false

@@ -24,6 +24,7 @@ import (
 const (
 	labelName              = "app.kubernetes.io/name"
 	claimProtection        = "kubernetes.io/pvc-protection"
+	volumeProtection       = "kubernetes.io/pv-protection"
 	annotationProvisioner  = "volume.kubernetes.io/storage-provisioner"
 	annotationSelectedNode = "volume.kubernetes.io/selected-node"
 	// annotatedVolume is the name of the only volume of each pod.
@@ -47,6 +48,8 @@ func (w *world) runKubernetes() {
 		if claim := w.claim(ref.Namespace, ref.Name); (claim == nil || claim.UID != ref.UID) &&
 			pv.Status.Phase != corev1.VolumeReleased {
 			edit(w, pv, func(pv *corev1.PersistentVolume) { pv.Status.Phase = corev1.VolumeReleased })
+		} else if i := slices.Index(pv.Finalizers, volumeProtection); i >= 0 && pv.Status.Phase == corev1.VolumeReleased {
+			edit(w, pv, func(pv *corev1.PersistentVolume) { pv.Finalizers = slices.Delete(pv.Finalizers, i, i+1) })
 		}
 	}
 	for pod := range each[*corev1.Pod](w.api.objects) {

@@ -22,6 +22,7 @@ import (
 	"github.com/remora-storage/remora/tiering/inventory"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/volume"
+	"github.com/remora-storage/remora/volume/pvc"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
@@ -218,6 +219,9 @@ func removeAll[T client.Object](w *world, match func(T) bool) {
 
 // deleteEverything deletes the objects that users have created, and then those that were retained.
 func (w *world) deleteEverything() {
+	for pv := range each[*corev1.PersistentVolume](w.api.objects) {
+		w.promises.noteRetention(pv)
+	}
 	removeAll[*appsv1.StatefulSet](w, nil)
 	removeAll[*corev1.PersistentVolumeClaim](w, nil)
 	removeAll[*snapv1.VolumeSnapshot](w, nil)
@@ -226,7 +230,7 @@ func (w *world) deleteEverything() {
 		return pv.Status.Phase == corev1.VolumeReleased && retains(pv)
 	})
 	for o := range each[*v1alpha1.VolumeObject](w.api.objects) {
-		if len(w.pvsOf(o)) == 0 && (o.Spec.Claim == "" || w.claim(o.Namespace, o.Spec.Claim) == nil) {
+		if w.leftToUsers(o) {
 			w.promises.discarded[o.ID()] = true
 			w.remove(o)
 		}
@@ -264,10 +268,20 @@ func (w *world) deleteEverything() {
 	}
 }
 
+// leftToUsers reports whether a Volume stays until a user deletes it. The controller must delete
+// all others itself.
+func (w *world) leftToUsers(o *v1alpha1.VolumeObject) bool {
+	if o.Spec.Claim == "" {
+		return true
+	}
+	return len(w.pvsOf(o)) == 0 && w.claim(o.Namespace, o.Spec.Claim) == nil &&
+		(w.promises.retained[pvc.HandleOf(o).String()] || volume.IsRevived(o) || w.promises.restored)
+}
+
 // exists returns an error if there is an object of a kind.
 func exists[T client.Object](w *world) error {
 	for o := range each[T](w.api.objects) {
-		return fmt.Errorf("%s: %s", nameOf(o), w.describe(o))
+		return fmt.Errorf("%s: %s finalizers=%v", nameOf(o), w.describe(o), o.GetFinalizers())
 	}
 	return nil
 }
@@ -275,24 +289,22 @@ func exists[T client.Object](w *world) error {
 // checkNoObjects excuses, after a restore of etcd, the objects whose deletion depends on what is
 // newer than the backup: pins, keys, and the nodes' records of deletions.
 func (w *world) checkNoObjects() error {
+	errs := []error{exists[*corev1.PersistentVolumeClaim](w), exists[*corev1.PersistentVolume](w), exists[*v1alpha1.VolumeObject](w)}
 	for m, t := range w.eachTombstone(w.api.objects) {
 		mayBeStuck := t.Volume.Status.Source.Kind != "" || t.Volume.Status.Cold.Bound() || w.promises.forfeited[t.Volume.ID()]
 		if !w.promises.restored || !t.Purge || !mayBeStuck {
-			return fmt.Errorf("%s: %s", nameOf(m), w.describe(m))
+			errs = append(errs, fmt.Errorf("%s: %s", nameOf(m), w.describe(m)))
 		}
 	}
 	for pod := range each[*corev1.Pod](w.api.objects) {
 		if pod.Name != controllerPod {
-			return errors.New(nameOf(pod))
+			errs = append(errs, errors.New(nameOf(pod)))
 		}
 	}
-	err := errors.Join(exists[*v1alpha1.VolumeObject](w), exists[*corev1.PersistentVolumeClaim](w),
-		exists[*corev1.PersistentVolume](w))
-	if w.promises.pinsStay {
-		return err
+	if !w.promises.pinsStay {
+		errs = append(errs, exists[*snapv1.VolumeSnapshot](w), exists[*snapv1.VolumeSnapshotContent](w), exists[*v1alpha1.Snapshot](w))
 	}
-	return errors.Join(err, exists[*snapv1.VolumeSnapshot](w), exists[*snapv1.VolumeSnapshotContent](w),
-		exists[*v1alpha1.Snapshot](w))
+	return errors.Join(errs...)
 }
 
 func (w *world) checkNoReplicas() error {

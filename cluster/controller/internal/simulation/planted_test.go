@@ -63,6 +63,10 @@ func TestPlantedBugs(t *testing.T) {
 			replace(controller+"rules/replicas.go", "case n.cordoned() && p.poolIsCordoned(o):", "case false:")}},
 		{"a shared zone is not corrected", "loss of a zone", []planted.Edit{
 			replace(controller+"rules/misplaced.go", "case p.crowdingChange(o, node, zone) >= 0:", "case true:")}},
+		{"the Volume of an unbound claim leaks", "no object remains", []planted.Edit{
+			replace(controller+"claims/provision.go", "!unused || o.DeletionTimestamp != nil", "!unused || o.DeletionTimestamp == nil")}},
+		{"a PersistentVolume that is deleted first leaks its Volume", "no object remains", []planted.Edit{
+			replace(controller+"claims/reclaim.go", "released && !p.deleteVolume(pv)", "released && pv.DeletionTimestamp == nil && !p.deleteVolume(pv)")}},
 		{"a clone starts empty", "no claim gets an empty", []planted.Edit{
 			replace(datasource+"replica.go", `v.AssignedNode == "" && NeverWritten(from)`, `v.AssignedNode == "" && from != nil`)}},
 	} {

@@ -3,6 +3,8 @@ package simulation
 import (
 	"slices"
 
+	corev1 "k8s.io/api/core/v1"
+
 	"github.com/remora-storage/remora/api/v1alpha1"
 )
 
@@ -26,6 +28,8 @@ type promises struct {
 	// forfeited holds the IDs of the volumes, and the names of the contents, that a fault has
 	// destroyed.
 	forfeited map[string]bool
+	// retained holds the handles of the volumes that outlive their claims.
+	retained map[string]bool
 
 	restored  bool                // etcd has been restored
 	pinsStay  bool                // etcd has been restored, or an event has reported a pin that must be removed by hand
@@ -38,7 +42,7 @@ type promises struct {
 func newPromises() promises {
 	return promises{writes: []write{{}}, latest: map[string]version{}, expected: map[string]version{},
 		discarded: map[string]bool{}, forfeited: map[string]bool{}, keepsKeys: map[string]bool{},
-		classesOf: map[string][]string{}, abandoned: map[string]bool{}}
+		classesOf: map[string][]string{}, abandoned: map[string]bool{}, retained: map[string]bool{}}
 }
 
 // includes reports whether v is the version earlier, or was written on top of it.
@@ -63,5 +67,12 @@ func (p *promises) noteClass(old, next *v1alpha1.VolumeClass) {
 func (p *promises) noteUse(id, class string) {
 	if !slices.Contains(p.classesOf[id], class) {
 		p.classesOf[id] = append(p.classesOf[id], class)
+	}
+}
+
+// noteRetention records the reclaim policy of a PersistentVolume that is about to be deleted.
+func (p *promises) noteRetention(pv *corev1.PersistentVolume) {
+	if retains(pv) {
+		p.retained[pv.Spec.CSI.VolumeHandle] = true
 	}
 }

@@ -41,7 +41,7 @@ func TestSimulation(t *testing.T) {
 			err = runSeed(t, s, counts, events)
 		}
 		if err != nil {
-			fmt.Printf("seed %d: %v\nto replay it: -seed %[1]d\n", s, err) // unlike t.Log, at once
+			fmt.Printf("seed %d: %v\nto replay it: make sim-cluster SEED=%[1]d\n", s, err) // unlike t.Log, at once
 			t.Fail()
 		}
 		if t.Failed() && !*keepGoing {
