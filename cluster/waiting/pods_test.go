@@ -144,6 +144,8 @@ func TestPodsOnNodes(t *testing.T) {
 		when("no key", func(w *world) { admitted(w); clear(w.Keys) }, db+"the encryption key .*fix: restore the Secret"),
 		when("key service", func(w *world) { p, _ := admitted(w); w.warn(p, "KeyUnavailable", "sealed") }, db+"sealed; fix: restore access"),
 		when("blocked port", func(w *world) { p, _ := admitted(w); w.warn(p, "PeersUnreachable", "") }, db+".*NetworkPolicy"),
+		when("own replica lost", func(w *world) { _, o := admitted(w); o.Status.Members[0].Lost = true; w.down("n2") },
+			db+"Volume data-db has no quorum: .*declared lost.*fix: bring node n2 back"),
 		when("no quorum", func(w *world) { admitted(w); w.down("n2", "n3") }, db+"Volume data-db has no quorum: .*fix: bring node n2 back; bring node n3 back"),
 		when("new volume without a controller", func(w *world) {
 			_, o := admitted(w)

@@ -186,12 +186,14 @@ func (d *diagnosis) failedReplica(pod *corev1.Pod, o *v1alpha1.VolumeObject) *ca
 }
 
 // noQuorum explains a volume that would have no quorum even if the replica on the pod's node ran. That
-// replica is usually down only because its sidecar has not started.
+// replica is usually down only because its sidecar has not started, unless it was declared lost.
 func (d *diagnosis) noQuorum(o *v1alpha1.VolumeObject, node string) *cause {
 	if o.Status.Phase != v1alpha1.VolumeReady || !new(o.Volume()).UsesReplicaGroup() || d.Majority(o) {
 		return nil
 	}
-	down := slices.DeleteFunc(d.Diagnoses(o), func(found rules.Diagnosis) bool { return found.Node == node })
+	down := slices.DeleteFunc(d.Diagnoses(o), func(found rules.Diagnosis) bool {
+		return found.Node == node && found.Cause != rules.CauseGivenUp
+	})
 	voters := 0
 	for _, m := range o.Status.Members {
 		if m.Votes() {

@@ -186,7 +186,7 @@ func (w *world) write(pod *corev1.Pod, o *v1alpha1.VolumeObject) bool {
 		return false
 	}
 	p.writes = append(p.writes, write{parent: p.latest[o.ID()], size: o.Spec.Size})
-	p.latest[o.ID()], p.expected[dataName(pod)] = next, next
+	p.latest[o.ID()], p.expected[dataName(pod)], p.writtenTo[dataName(pod)] = next, next, o.ID()
 	w.log("%s writes version %d", pod.Name, next)
 	return true
 }
@@ -247,7 +247,7 @@ func (w *world) claimExisting() bool {
 	if len(pvs) == 1 {
 		claim.Spec.VolumeName = pvs[0].Name
 	}
-	w.submit(claim, w.promises.expected[o.Spec.Claim])
+	w.submit(claim, w.promises.expectedIn(o))
 	pv := pvc.NewPersistentVolume(claim.Spec.VolumeName, o, claim, corev1.PersistentVolumeReclaimRetain)
 	if len(pvs) == 1 {
 		edit(w, pvs[0], func(retained *corev1.PersistentVolume) { retained.Spec.ClaimRef = pv.Spec.ClaimRef })

@@ -22,6 +22,8 @@ type promises struct {
 	latest map[string]version // by volume ID
 	// expected holds the version that each claim, workload and snapshot must include, by name.
 	expected map[string]version
+	// writtenTo holds the ID of the volume that received the last write of each claim and workload.
+	writtenTo map[string]string
 	// discarded holds the IDs of the volumes, and the names of the Snapshots, that a user has
 	// deleted.
 	discarded map[string]bool
@@ -42,7 +44,17 @@ type promises struct {
 func newPromises() promises {
 	return promises{writes: []write{{}}, latest: map[string]version{}, expected: map[string]version{},
 		discarded: map[string]bool{}, forfeited: map[string]bool{}, keepsKeys: map[string]bool{},
-		classesOf: map[string][]string{}, abandoned: map[string]bool{}, retained: map[string]bool{}}
+		classesOf: map[string][]string{}, abandoned: map[string]bool{}, retained: map[string]bool{},
+		writtenTo: map[string]string{}}
+}
+
+// expectedIn returns the version that a claim's Volume must include. If a Volume is deleted before
+// its claim is bound, the claim gets another one, and writes to that.
+func (p *promises) expectedIn(o *v1alpha1.VolumeObject) version {
+	if id, written := p.writtenTo[o.Spec.Claim]; written && id != o.ID() {
+		return p.latest[o.ID()]
+	}
+	return p.expected[o.Spec.Claim]
 }
 
 // includes reports whether v is the version earlier, or was written on top of it.

@@ -149,7 +149,7 @@ func (w *world) checkReadable(o *v1alpha1.VolumeObject) error {
 		number, err := strconv.Atoi(text)
 		must(err)
 		source := snapshotRef{w.bucket(o.Status.Cold.Bucket, o.Namespace), pack.Volume(id), pack.Number(number)}
-		return w.checkReachable(o.Spec.Class, source, p.expected[o.Spec.Claim])
+		return w.checkReachable(o.Spec.Class, source, p.expectedIn(o))
 	}
 	key, err := w.storedKey(o.ID())
 	if err == nil && sealKeys(key, o.Namespace).ID() != o.Status.KeyID {
