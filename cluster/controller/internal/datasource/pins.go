@@ -10,6 +10,7 @@ import (
 	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
+	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/needs"
 )
 
@@ -27,16 +28,17 @@ func ownPin(o *v1alpha1.VolumeObject) string { return "source/" + o.ID() }
 
 // pin protects the snapshot in status.source, and then lets the claim bind.
 func (r *Volumes) pin(ctx context.Context, o *v1alpha1.VolumeObject) error {
-	source := o.Status.Source
-	catalog, err := r.Inventory(o.Namespace, o.Spec.Class).OpenListed(ctx, pack.Volume(source.ID))
+	source, cold := o.Status.Source, o.Status.Cold
+	// The class may already name another bucket. The pin must be in the one that the Volume records.
+	cold.Class, cold.Bucket = o.Spec.Class, r.bucketURL(o.Spec.Class)
+	catalog, err := r.Inventory(o.Namespace, string(volume.ColdBucket(cold))).OpenListed(ctx, pack.Volume(source.ID))
 	if err == nil {
 		err = catalog.PinForever(ctx, pack.Number(source.Number), ownPin(o), o.Spec.Claim)
 	}
 	if err != nil {
 		return fmt.Errorf("protect the snapshot from deletion: %w", err)
 	}
-	o.Spec.From = fmt.Sprintf("%s@%d", source.ID, source.Number)
-	o.Status.Cold.Class, o.Status.Cold.Bucket = o.Spec.Class, r.bucketURL(o.Spec.Class)
+	o.Spec.From, o.Status.Cold = fmt.Sprintf("%s@%d", source.ID, source.Number), cold
 	return r.update(ctx, o, o.Volume())
 }
 
