@@ -166,6 +166,7 @@ func (n *node) openVolume(pod *corev1.Pod, r *record) bool {
 	}
 	if o.Status.Phase == v1alpha1.VolumeBootstrapping {
 		n.modify(r, func(v *v1alpha1.Volume) { v.Phase = v1alpha1.VolumeReady })
+		n.w.groupOf(o).changedAt = time.Now() // guards protect a volume only from now on
 	}
 	w.checkMount(pod, o, g.version)
 	if w.chance(70) {
