@@ -62,6 +62,8 @@ type Config struct {
 	// AllowedImages lists the images, besides Image, to which the sidecar of a running pod may be
 	// changed. An entry that ends in * matches by prefix.
 	AllowedImages []string
+	// SELinuxLevel is given to each pod that uses a claim and has no level. Empty means that none is.
+	SELinuxLevel string
 }
 
 // Allows reports whether a sidecar may use the image.

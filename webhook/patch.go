@@ -88,6 +88,9 @@ func Patch(t corev1.PodTemplateSpec, s spec.Spec, m Mode, cfg Config, live Live)
 	if s.Empty() {
 		return out
 	}
+	if cfg.SELinuxLevel != "" && len(s.Provisioned) > 0 {
+		defaultSELinuxLevel(&out.Spec, cfg.SELinuxLevel)
+	}
 	now := status{
 		Revision: Revision, Mode: m, Containers: []string{}, Added: added, Nodes: live.Nodes, Annotations: held, Injector: cfg.Revision,
 		Replaced: replaced(t.Spec, s, old), Claims: live.Claims, Preference: live.Preference, Provisioned: s.Provisioned,

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -58,6 +59,7 @@ func (ad *admitter) join(ctx context.Context, id podID, pod *corev1.Pod, c bound
 		why = "this pod starts after the other has mounted it as a claim"
 	default:
 		ad.warnOfFSGroup(id, c.Claim, pod, owner)
+		ad.warnOfSELinuxLevel(id, c.Claim, pod, o)
 		return true, nil
 	}
 	busy.err = status.Errorf(codes.FailedPrecondition, "claim %s is in use by pod %s on node %s; %s",
@@ -74,6 +76,30 @@ func (ad *admitter) warnOfFSGroup(id podID, claim string, guest, owner *corev1.P
 	if want, has := groupOf(guest), groupOf(owner); want != nil && (has == nil || *has != *want) {
 		ad.events.podEvent(id, true, "FSGroupNotApplied", fmt.Sprintf("fsGroup %d is not applied to claim %s, because pod %s "+
 			"is using the claim; to apply it, stop all pods of the claim, and start this one first", *want, claim, owner.Name))
+	}
+}
+
+// warnOfSELinuxLevel reports that the container runtime is about to relabel the owner's replica for a
+// guest. A label with categories shows that the runtime does that. The guest is not refused, because
+// the plugin cannot tell whether SELinux is only permissive.
+func (ad *admitter) warnOfSELinuxLevel(id podID, claim string, guest *corev1.Pod, o *v1alpha1.VolumeObject) {
+	if !ad.cfg.SELinux {
+		return
+	}
+	dir, err := ad.disks.openDisk(id.Namespace, o.Status.AssignedDisk, false)
+	if err != nil {
+		return // publishing the directory reports it
+	}
+	defer dir.Close()
+	own := cmp.Or(cmp.Or(guest.Spec.SecurityContext, &corev1.PodSecurityContext{}).SELinuxOptions, &corev1.SELinuxOptions{}).Level
+	categories := func(level string) []string {
+		_, list, _ := strings.Cut(level, ":")
+		return slices.Sorted(strings.SplitSeq(list, ","))
+	}
+	if level := dir.SELinuxLevel(); strings.Contains(level, ":c") && !slices.Equal(categories(level), categories(own)) {
+		ad.events.podEvent(id, true, "SELinuxLevelDiffers", fmt.Sprintf("pod %s uses claim %s with the SELinux level %s, and loses "+
+			"access to it when this pod starts with another; fix: set the Helm value selinuxLevels to true, or give both pods "+
+			"the same seLinuxOptions.level, and recreate them", o.Status.OwnerPod, claim, level))
 	}
 }
 

@@ -3,10 +3,12 @@ package node_test
 import (
 	"io/fs"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
+	corev1 "k8s.io/api/core/v1"
 
 	"github.com/remora-storage/remora/cluster/node"
 	"github.com/remora-storage/remora/cluster/node/host"
@@ -49,4 +51,24 @@ func TestSELinux(t *testing.T) {
 			require.Zero(t, st.Mode&0o022, "%s: only root may change it", dir)
 		}
 	}
+}
+
+func TestAGuestWithAnotherSELinuxLevelIsWarned(t *testing.T) {
+	r := newRig(t, func(c *node.Config) { c.SELinux = true })
+	r.provision(nil)
+	guest := func(name, level string) {
+		p := r.claimPod(name, "n1")
+		p.Spec.SecurityContext = &corev1.PodSecurityContext{SELinuxOptions: &corev1.SELinuxOptions{Level: level}}
+		r.api.put(podPath("default", name), p)
+		r.startClaimPod(p)
+	}
+	owner := r.claimPod("owner", "n1")
+	r.startClaimPod(owner)
+	guest("unlabeled", "")
+	require.NoError(t, relabel(r.target(owner, "remora-disks")))
+	guest("same", "s0:c2,c1")
+	guest("other", "")
+	r.eventually("the warning", func() bool { return slices.Contains(r.api.reasons("other"), "SELinuxLevelDiffers") })
+	require.NotContains(t, r.api.reasons("same"), "SELinuxLevelDiffers")
+	require.NotContains(t, r.api.reasons("unlabeled"), "SELinuxLevelDiffers", "the runtime had labeled nothing")
 }

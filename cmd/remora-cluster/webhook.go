@@ -91,6 +91,8 @@ Paths: ` + strings.Join([]string{admission.PathMutatePods, admission.PathValidat
 	f.StringVar(&cfg.User, "sidecar-user", admission.UserAuto, "user that sidecars run as: "+admission.UserFixed+
 		" (UID 65534), "+admission.UserPlatform+" (the UID that the cluster assigns) or "+admission.UserAuto+
 		" ("+admission.UserPlatform+" on OpenShift, which rejects other UIDs)")
+	f.BoolVar(&cfg.SELinuxLevels, "selinux-levels", false, "give pods with claims one SELinux level per namespace unless they "+
+		"set their own, so that they can share a claim where the container runtime enforces SELinux")
 	f.StringVar(&cfg.Inject.OTLPEndpoint, "otlp-endpoint", "", "URL to which sidecars send traces (default: none are sent)")
 	f.StringArrayVar(&cfg.Inject.OTLPVariables, "otlp-variable", nil, "OpenTelemetry variable `NAME=VALUE` for "+
 		"sidecars, such as OTEL_EXPORTER_OTLP_HEADERS=x-tenant=1 (repeatable; certificate files are read by the "+

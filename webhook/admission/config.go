@@ -22,6 +22,8 @@ type Config struct {
 	// User selects the user that sidecars run as, and determines Inject.PlatformUser. Empty means
 	// UserAuto.
 	User string
+	// SELinuxLevels gives the pods with claims the SELinux level of their namespace, unless they have one.
+	SELinuxLevels bool
 
 	// Listen is the address of the admission server. Listener is used instead if it is not nil.
 	Listen   string

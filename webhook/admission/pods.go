@@ -28,6 +28,8 @@ type pods struct {
 	places  placement
 	permits permits
 	events  events.EventRecorder
+
+	selinuxLevels bool // see Config
 }
 
 // mutate injects a new pod.
@@ -57,6 +59,9 @@ func (h *pods) mutate(ctx context.Context, req admission.Request) (admission.Res
 	claimReader := &claims{live: h.places.live, namespace: req.Namespace}
 	options := webhook.Options{Mode: h.mode, Config: h.config, Place: place, Prefer: places.preference,
 		SizeOfClaim: claimReader.size(ctx), OnFinding: ignoreFinding, Provisioned: provisioned.list()}
+	if h.selinuxLevels {
+		options.Config.SELinuxLevel = webhook.SELinuxLevelOf(req.Namespace)
+	}
 	var found findings
 	if !madeByWorkload(&object.Metadata) {
 		options.Claim, options.OnFinding = claimReader.get(ctx), found.add

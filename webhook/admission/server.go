@@ -235,6 +235,7 @@ func (s *server) mux() http.Handler {
 	c := &classes{cached: s.cluster.GetCache(), live: s.cluster.GetAPIReader()}
 	may := permits{mode: s.cfg.Mode, live: s.cluster.GetAPIReader()}
 	p := &pods{mode: s.cfg.Mode, config: s.cfg.Inject, classes: c, permits: may, places: placement{volumes: s.cluster.GetCache(), live: s.cluster.GetAPIReader(), owners: spec.Owners{API: s.owners}}, events: s.cluster.GetEventRecorder("remora.dev/webhook")}
+	p.selinuxLevels = s.cfg.SELinuxLevels
 	w := &workloads{mode: s.cfg.Mode, config: s.cfg.Inject, classes: c, permits: may, live: s.cluster.GetAPIReader()}
 	return handlers(newObserver(s.spans), p, w)
 }

@@ -47,6 +47,9 @@ spec:
         {{- if .Values.otelEnv }}
         - --otlp-inherit
         {{- end }}
+        {{- if .Values.selinuxLevels }}
+        - --selinux-levels
+        {{- end }}
         {{- range .Values.webhookArgs }}
         - {{ toJson . }}
         {{- end }}
