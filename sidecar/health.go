@@ -25,8 +25,8 @@ func (s *sidecar) health() health.Process {
 	p := s.reporter.Health()
 	p.Background, _ = s.background.Totals()
 	for i := range p.Replicas {
-		p.Replicas[i].Recalled = s.backup.Recalled(p.Replicas[i].Volume)
-		p.Replicas[i].Independent = s.backup.Independent(p.Replicas[i].Volume)
+		r := &p.Replicas[i]
+		r.Recalled, r.Independent = s.backup.Recalled(r.Volume, r.ID), s.backup.Independent(r.Volume, r.ID)
 	}
 	for _, v := range s.volumes {
 		st, usage, log := v.status(), v.usage(), v.backup.LogHealth()

@@ -25,6 +25,7 @@ func Acquire(v *v1alpha1.Volume, by Owner, disk string, unavailable []string) {
 	switch {
 	case !v.UsesReplicaGroup():
 	case v.Phase != v1alpha1.VolumePending:
+		KeepDisk(v, by.Node)
 		BringTo(v, by.Node, func(node string) bool { return slices.Contains(unavailable, node) })
 	// Placement restarts on the new node: no data exists yet, and the owner must be a member
 	// because it supplies the key.

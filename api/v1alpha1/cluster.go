@@ -127,7 +127,7 @@ type ClusterStatus struct {
 	Conditions []metav1.Condition `json:"conditions,omitempty"`
 }
 
-// Move describes the move of a replica to another node.
+// Move describes the move of a replica to another node, or to another disk of its node.
 type Move struct {
 	// From is the node that the replica leaves.
 	From string `json:"from,omitempty"`

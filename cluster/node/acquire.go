@@ -268,6 +268,9 @@ func (ad *admitter) check(ctx context.Context, namespace string, o *v1alpha1.Vol
 		return refuse("DiskMissing", codes.FailedPrecondition, "the replica of Volume %s is missing from this "+
 			"node's disk: mount and list that disk again (see kubectl remora doctor); otherwise the replica is "+
 			"rebuilt, provided that the other replicas have a quorum", o.Name)
+	case o != nil && volume.FinishingDiskChange(new(o.Volume()), ad.cfg.Node):
+		return refuse("ReplicaMoving", codes.Unavailable, "the replica of Volume %s on this node is finishing a move "+
+			"to another disk; the pod starts afterwards", o.Name)
 	case o == nil:
 		return ad.checkClass(ctx, v, namespace)
 	case v.Size > o.Spec.Size:

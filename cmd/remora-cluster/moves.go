@@ -14,10 +14,11 @@ import (
 )
 
 func moveCommand() *cobra.Command {
-	c := &cobra.Command{Use: "move VOLUME --from NODE --to NODE[:DISK]", Short: "Move one replica of a volume to another node",
-		Long: `Move one replica of a volume to another node, while the volume is in use (docs/placement.md). The old replica
-leaves only after the new one is complete. DISK is the path of one of the node's disks.`,
-		Example: "  kubectl remora move -n shop data-db-0 --from n2 --to n4 --wait 1h"}
+	c := &cobra.Command{Use: "move VOLUME --from NODE --to NODE[:DISK]", Short: "Move one replica of a volume to another node or disk",
+		Long: `Move one replica of a volume to another node or disk, while the volume is in use (docs/placement.md). The old
+replica leaves only after the new one is complete. DISK is the path of one of the node's disks.`,
+		Example: "  kubectl remora move -n shop data-db-0 --from n2 --to n4 --wait 1h\n" +
+			"  kubectl remora move -n shop data-db-0 --from n3 --to n3:/mnt/nvme1"}
 	var m v1alpha1.Move
 	c.Flags().StringVar(&m.From, "from", "", "the `NODE` that has the replica")
 	c.Flags().StringVar(&m.To, "to", "", "the target, as `NODE[:DISK]`")

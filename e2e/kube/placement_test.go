@@ -17,6 +17,7 @@ import (
 	apimeta "k8s.io/apimachinery/pkg/api/meta"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/volume/health"
 )
 
 // labelZones gives n1, n2 and n3 the zones a, b and c, until the test ends.
@@ -175,4 +176,72 @@ func TestRestoreWithWitness(t *testing.T) {
 	require.NoError(t, s.setSpec(volume, `{"replicas":2,"witness":true}`))
 	s.awaitReplicasOn(volume, allNodes...)
 	require.Contains(t, s.mustRemora("verify", volume), "the same")
+}
+
+// TestNewDisk adds a disk to each of three nodes. It then moves replicas back by hand: once while the
+// keeper restarts, once while the pod arrives on that node, and once without a pod.
+func TestNewDisk(t *testing.T) {
+	admin := newFaultySpace(t)
+	admin.mountDisks("1500M", "a")
+	admin.configure("disks: [{path: /run/disks/a}, {path: /run/disks/b}]\nrebalance: even")
+	s := admin.neighbor("app")
+	run := func(name, node string) *corev1.Pod {
+		s.kubectl("delete", "pod", name, "--ignore-not-found")
+		s.apply(barePod(name, "", usesClaim(name)+selectNode(node), writerContainer("data", "-pause", "20ms")))
+		return s.ready(name)
+	}
+	for _, name := range []string{"first", "second"} {
+		s.apply(claim(name, "remora", "512Mi"))
+		run(name, "n1")
+		s.kubectl("exec", name, "-c", "writer", "--", "dd", "if=/dev/urandom", "of=/data/content", "bs=1M", "count=200", "conv=fsync")
+		s.inSync(s.bound(name), 3)
+	}
+	volume, other := s.bound("first"), s.bound("second")
+	diskOf := func(volume, node string) string { return health.DiskID(s.directoryOf(volume, node)) }
+	a := diskOf(volume, "n2")
+	admin.mountDisks("1500M", "b")
+	s.until("a replica on each disk of n2 and n3", func() bool {
+		for _, name := range []string{volume, other} {
+			o := s.object(name)
+			voters := slices.DeleteFunc(o.Status.Members, func(m v1alpha1.Member) bool { return !m.Votes() })
+			if require.Len(t, voters, 3, name); o.Status.Move.To != "" {
+				return false
+			}
+		}
+		return diskOf(volume, "n2") != diskOf(other, "n2") && diskOf(volume, "n3") != diskOf(other, "n3")
+	})
+	require.Equal(t, a, diskOf(volume, "n1"), "the pod's replica stays")
+	require.Empty(t, s.eventsOf(s.name, "MoveAborted"))
+	t.Log("FIGURE longest call:", s.waitForWrites(s.pod("first")))
+
+	admin.configure("disks: [{path: /run/disks/a}, {path: /run/disks/b}]\nrebalance: \"off\"")
+	move := func(node string, flags ...string) (from string) {
+		s.inSync(volume, 3)
+		from = diskOf(volume, node)
+		to := node + map[bool]string{true: ":/run/disks/b", false: ":/run/disks/a"}[from == a]
+		s.mustRemora(append([]string{"move", volume, "--from=" + node, "--to=" + to}, flags...)...)
+		return from
+	}
+	rebuilding := func() { s.until("the new replica", func() bool { return len(s.object(volume).Status.Members) == 4 }) }
+	require.NoError(t, s.setSpec(volume, `{"rebuildRate":"8Mi"}`))
+	from := move("n2")
+	rebuilding()
+	s.kubectl("-n", "remora-system", "delete", "pod", "--force", "--field-selector=spec.nodeName=n2", "-l=app.kubernetes.io/name=remora-keeper")
+	s.awaitReplicasOn(volume, allNodes...)
+	s.requireSameReplicas(volume)
+	require.NotEqual(t, from, diskOf(volume, "n2"))
+
+	require.NoError(t, s.setSpec(volume, `{"rebuildRate":"1Mi"}`))
+	from = move("n3")
+	rebuilding()
+	s.waitForWrites(run("first", "n3"))
+	s.awaitReplicasOn(volume, allNodes...)
+	require.Equal(t, from, diskOf(volume, "n3"), "the pod cancels the move")
+
+	require.NoError(t, s.setSpec(volume, `{"rebuildRate":"200Mi"}`))
+	s.kubectl("delete", "pod", "first")
+	require.NotEqual(t, move("n3", "--wait="+waitTimeout.String()), diskOf(volume, "n3"))
+	s.waitForWrites(run("first", "n3"))
+	s.requireSameReplicas(volume)
+	s.until("the deletion of the old replicas", func() bool { return len(s.object(volume).Status.Garbage) == 0 })
 }

@@ -34,6 +34,8 @@
     VolumeReadOnly: The claim is [ReadOnlyMany](persistent-volume-claims.md#readers-on-any-node), so writes fail. Mount it with `readOnly`.
     VolumeBusy: Like a Multi-Attach error of other drivers. Another pod uses the volume, and this pod [cannot share it](persistent-volume-claims.md#share-a-claim). Wait, or delete that pod.
     FSGroupNotApplied: Another pod was using the claim when this pod started, so the files keep their group. Stop all pods of the claim, and start this one first.
+    SELinuxLevelDiffers: The pods of a shared claim have different [SELinux levels](install.md#selinux), so the first loses access to the volume.
+    ReplicaMoving: The replica on the pod's node is finishing a [move to another disk](placement.md#move-a-replica). Wait.
     VolumeClassDiffers: The class annotation differs from the Volume's `spec.class`. Patch the Volume.
     VolumeElsewhere: The only replica is on another node. When that node is available, delete the pod.
     VolumeFenced: Another pod took over the volume. Delete this pod.

@@ -16,7 +16,8 @@ type View struct {
 	// health.ReplicaKey of replicas that will never be needed again.
 	Parked []Assigned `json:"parked,omitempty"`
 	Left   []string   `json:"left,omitempty"`
-	// Keepers holds the addresses of the keepers on the volumes' other nodes, by node name.
+	// Keepers holds the addresses of the keepers on the volumes' other nodes, by node name. While a
+	// replica changes disks, it includes this node.
 	Keepers     map[string]string `json:"keepers,omitempty"`
 	Certificate string            `json:"certificate,omitempty"` // PEM, including the private key
 	Roots       string            `json:"roots,omitempty"`       // PEM: the CAs of the volumes' nodes
@@ -40,6 +41,8 @@ type Assigned struct {
 	v1alpha1.Volume
 	Disk   string `json:"disk"`             // disk directory that holds or will hold the replica
 	Verify string `json:"verify,omitempty"` // value of v1alpha1.AnnotationVerify
+	// NextDisk is the directory of the new replica while a keeper's replica changes disks.
+	NextDisk string `json:"nextDisk,omitempty"`
 
 	RebuildRate v1alpha1.Rate `json:"rebuildRate,omitempty"` // from the Volume's spec
 
@@ -53,6 +56,14 @@ type Assigned struct {
 	Smooth bool `json:"smooth,omitempty"`
 	// CloneOf names the volume from whose local replica a keeper must create this volume's first one.
 	CloneOf string `json:"cloneOf,omitempty"`
+}
+
+// Disks returns the disk directories of the volume that the process serves.
+func (a *Assigned) Disks() []string {
+	if a.NextDisk == "" {
+		return []string{a.Disk}
+	}
+	return []string{a.Disk, a.NextDisk}
 }
 
 // ReplicaHandler is a Handler that also supports volumes with replicas on other nodes.

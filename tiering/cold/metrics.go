@@ -1,9 +1,9 @@
 package cold
 
 import (
-	"sync"
-
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/remora-storage/remora/internal/roster"
 )
 
 var (
@@ -25,20 +25,21 @@ var (
 )
 
 // Tiers holds the running tiers of a process by volume name. It implements prometheus.Collector.
-type Tiers struct{ byVolume sync.Map }
+// A volume has two tiers while its replica changes disks.
+type Tiers struct{ byVolume roster.Roster[*Tier] }
 
 // Add registers t until its Run method returns, and returns t.
 func (ts *Tiers) Add(volume string, t *Tier) *Tier {
-	ts.byVolume.Store(volume, t)
-	t.ended = func() { ts.byVolume.CompareAndDelete(volume, t) }
+	t.ended = ts.byVolume.Add(volume, t)
 	return t
 }
 
-// Get returns the tier of a volume, or nil.
-func (ts *Tiers) Get(volume string) *Tier {
-	found, _ := ts.byVolume.Load(volume)
-	t, _ := found.(*Tier)
-	return t
+// Get returns the oldest tier of a volume, or nil.
+func (ts *Tiers) Get(volume string) *Tier { return ts.byVolume.Find(volume, nil) }
+
+// Of returns the tier of one replica of a volume, or nil.
+func (ts *Tiers) Of(volume, replica string) *Tier {
+	return ts.byVolume.Find(volume, func(t *Tier) bool { return t.cfg.ID == replica })
 }
 
 // Describe implements prometheus.Collector.
@@ -52,14 +53,14 @@ func (*Tiers) Describe(to chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (ts *Tiers) Collect(to chan<- prometheus.Metric) {
-	for name, t := range ts.byVolume.Range {
-		volume, st := name.(string), t.(*Tier).Status()
+	for volume, t := range ts.byVolume.Oldest() {
+		st := t.Status()
 		for state, n := range map[string]int64{"resident": st.Resident, "evicted": st.Evicted, "absent": st.Absent} {
 			to <- prometheus.MustNewConstMetric(contentDesc, prometheus.GaugeValue, float64(n), volume, state)
 		}
 		to <- prometheus.MustNewConstMetric(fetchesDesc, prometheus.CounterValue, float64(st.Fetches), volume)
 		to <- prometheus.MustNewConstMetric(failuresDesc, prometheus.CounterValue, float64(st.Failures), volume)
-		hits := t.(*Tier).Hits()
+		hits := t.Hits()
 		to <- prometheus.MustNewConstMetric(readsDesc, prometheus.CounterValue, float64(hits.Total.All), volume)
 		if rate, ok := hits.Recent.HitRate(); ok {
 			to <- prometheus.MustNewConstMetric(hitRatioDesc, prometheus.GaugeValue, rate, volume)

@@ -2,9 +2,10 @@ package snapshot
 
 import (
 	"context"
-	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/remora-storage/remora/internal/roster"
 )
 
 var (
@@ -19,23 +20,20 @@ var (
 )
 
 // Queues holds the snapshot queues of a process by volume name. It implements prometheus.Collector.
-type Queues struct{ byVolume sync.Map }
+// A volume has two queues while its replica changes disks.
+type Queues struct{ byVolume roster.Roster[*Queue] }
 
 // Add registers a queue. The returned function runs the queue and unregisters it afterwards.
 func (qs *Queues) Add(volume string, q *Queue) (run func(context.Context)) {
-	qs.byVolume.Store(volume, q)
+	remove := qs.byVolume.Add(volume, q)
 	return func(ctx context.Context) {
-		defer qs.byVolume.CompareAndDelete(volume, q)
+		defer remove()
 		q.Run(ctx)
 	}
 }
 
-// Get returns the queue of a volume, or nil.
-func (qs *Queues) Get(volume string) *Queue {
-	found, _ := qs.byVolume.Load(volume)
-	q, _ := found.(*Queue)
-	return q
-}
+// Get returns the oldest queue of a volume, or nil.
+func (qs *Queues) Get(volume string) *Queue { return qs.byVolume.Find(volume, nil) }
 
 // Describe implements prometheus.Collector.
 func (*Queues) Describe(to chan<- *prometheus.Desc) {
@@ -46,8 +44,7 @@ func (*Queues) Describe(to chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (qs *Queues) Collect(to chan<- prometheus.Metric) {
-	for name, found := range qs.byVolume.Range {
-		volume, q := name.(string), found.(*Queue)
+	for volume, q := range qs.byVolume.Oldest() {
 		if s := q.cfg.Replica.Store(); s != nil {
 			to <- prometheus.MustNewConstMetric(waitingDesc, prometheus.GaugeValue, float64(len(s.Frozen())), volume)
 			to <- prometheus.MustNewConstMetric(frozenDesc, prometheus.GaugeValue, float64(s.FrozenBytes()), volume)

@@ -120,16 +120,23 @@ func (p *pass) prospect(o *v1alpha1.VolumeObject, m misplacement) string {
 		return "it cannot move while pod " + o.Status.OwnerPod + " runs there"
 	case !p.Rebalance.Moves():
 		return "it stays there because rebalancing is off"
-	case p.correction(o, m, nil) != "":
+	case p.correction(o, m, nil).To != "":
 		return "it moves once the volume is in sync, and its nodes have no other rebuild"
 	}
 	return "no node that would be better can take it (" + p.otherNodes(o, kindOn(o, m.node)) + ")"
 }
 
-// correction returns the node to which a misplaced member can move, or "". It excludes the nodes in not.
-func (p *pass) correction(o *v1alpha1.VolumeObject, m misplacement, not map[string]bool) string {
+// correction returns the move that corrects a misplacement. Its To is empty if there is none. It excludes
+// the nodes in not, and prefers another disk of the same node.
+func (p *pass) correction(o *v1alpha1.VolumeObject, m misplacement, not map[string]bool) v1alpha1.Move {
 	as, excluded := kindOn(o, m.node), []string{m.node}
-	open := p.candidatesFor(o, as).nodes
+	open, move := p.candidatesFor(o, as).nodes, v1alpha1.Move{From: m.node, To: m.node}
+	if (m.reason == ReasonNotTagged || m.reason == ReasonOvercommitted) && as == asReplica && !not[m.node] && slices.Contains(open, m.node) {
+		if paths := p.targetDisks(o, move); len(paths) > 0 {
+			move.Disk = paths[0]
+			return move
+		}
+	}
 	for _, to := range open {
 		change := p.crowdingChange(o, m.node, p.Nodes[to].zone())
 		if not[to] || change > 0 || change == 0 && m.aboutZones() {
@@ -137,7 +144,8 @@ func (p *pass) correction(o *v1alpha1.VolumeObject, m misplacement, not map[stri
 		}
 	}
 	if len(excluded) > len(open) {
-		return ""
+		return v1alpha1.Move{}
 	}
-	return strings.Join(p.choose(o, as, without(o.Status.Nodes, m.node), 1, excluded...), "")
+	move.To = strings.Join(p.choose(o, as, without(o.Status.Nodes, m.node), 1, excluded...), "")
+	return move
 }

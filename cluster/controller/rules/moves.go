@@ -52,14 +52,18 @@ func (p *pass) checkMove(o *v1alpha1.VolumeObject, m v1alpha1.Move) error {
 		return fmt.Errorf("pod %s uses the replica on %s; fix: move the pod, and its replica follows", o.Status.OwnerPod, m.From)
 	case to.Object == nil:
 		return fmt.Errorf("there is no node %q; fix: choose one from kubectl get nodes", m.To)
-	case slices.Contains(nodes, m.To):
+	case m.To == m.From && (m.Disk == "" || as == asWitness):
+		return fmt.Errorf("node %s is both the source and the target; allowed: another node, or %[1]s:DISK unless it has the witness", m.To)
+	case m.To != m.From && slices.Contains(nodes, m.To):
 		return fmt.Errorf("node %s already has a replica of the volume; allowed: nodes other than %s", m.To, strings.Join(nodes, ", "))
+	case m.To == m.From && !p.Settled(o):
+		return fmt.Errorf("the volume's replicas are not all in sync; fix: wait, and see kubectl remora status -n %s", o.Namespace)
 	case len(o.Status.Members) > len(nodes) || !p.Majority(o) ||
 		slices.ContainsFunc(without(nodes, m.From), func(node string) bool { return !p.inSync(o, memberOn(new(o.Volume()), node)) }):
 		return fmt.Errorf("the volume's other replicas are not all in sync; fix: wait, and see kubectl remora status -n %s", o.Namespace)
 	}
 	why := p.unsuitable(m.To, o, as)
-	if why == "" {
+	if why == "" && m.To != m.From {
 		why = p.lacksSpace(m.To, o, as)
 	}
 	switch worse := p.crowdingChange(o, m.From, to.zone()) > 0; {
@@ -76,18 +80,25 @@ func (p *pass) checkMove(o *v1alpha1.VolumeObject, m v1alpha1.Move) error {
 }
 
 func (p *pass) checkDisk(o *v1alpha1.VolumeObject, m v1alpha1.Move) error {
-	as := kindOn(o, m.From)
-	var paths []string
-	for _, d := range p.Nodes[m.To].UsableDisks(p.tagsFor(o, as)) {
-		if lacksSpaceOn(d, p.content(o, as), reservation(o, as)) == "" {
+	if paths := p.targetDisks(o, m); m.Disk != "" && !slices.Contains(paths, m.Disk) {
+		return fmt.Errorf("%q is not a healthy disk of node %s that has the class's tags, enough space and no replica of the volume; "+
+			"allowed: %s", m.Disk, m.To, cmp.Or(strings.Join(paths, ", "), "none on this node"))
+	}
+	return nil
+}
+
+// targetDisks returns the paths of the disks of m.To that can take the member on m.From, the emptiest
+// first. m.To must have a report.
+func (p *pass) targetDisks(o *v1alpha1.VolumeObject, m v1alpha1.Move) (paths []string) {
+	as, own := kindOn(o, m.From), health.DiskID(memberOn(new(o.Volume()), m.From).Disk)
+	disks := p.Nodes[m.To].UsableDisks(p.tagsFor(o, as))
+	slices.SortStableFunc(disks, func(a, b health.Disk) int { return cmp.Compare(b.Free, a.Free) })
+	for _, d := range disks {
+		if lacksSpaceOn(d, p.content(o, as), reservation(o, as)) == "" && (m.To != m.From || d.ID != own) {
 			paths = append(paths, d.Path)
 		}
 	}
-	if m.Disk != "" && !slices.Contains(paths, m.Disk) {
-		return fmt.Errorf("node %s has no healthy disk %q with the class's tags and enough space; allowed: %s",
-			m.To, m.Disk, strings.Join(paths, ", "))
-	}
-	return nil
+	return paths
 }
 
 // requestedMove starts or refuses the move that v1alpha1.AnnotationMove requests.
@@ -110,7 +121,10 @@ func (p *pass) requestedMove(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event
 }
 
 func (p *pass) startMove(o *v1alpha1.VolumeObject, v *v1alpha1.Volume, m v1alpha1.Move, why string) Event {
-	o.Status.Move = m
+	if o.Status.Move = m; m.To == m.From {
+		volume.ChangeDisk(v, m.From)
+		return normal("CopyExchanged", "the replica on %s %s; rebuilding a replacement on the disk %s of that node", m.From, why, m.Disk)
+	}
 	volume.Replace(v, m.From, m.To, false)
 	return normal("CopyExchanged", "the replica on %s %s; rebuilding a replacement on node %s", m.From, why, m.To)
 }
@@ -119,6 +133,9 @@ func (p *pass) startMove(o *v1alpha1.VolumeObject, v *v1alpha1.Volume, m v1alpha
 // keep the old replica.
 func (p *pass) followMove(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
 	m := o.Status.Move
+	if m.To != "" && m.To == m.From {
+		return p.followDiskChange(o, v)
+	}
 	old, next := memberOn(v, m.From), memberOn(v, m.To)
 	if old.Role != v1alpha1.RoleLeaving || slices.Contains(v.Nodes, m.From) || !slices.Contains(v.Nodes, m.To) {
 		o.Status.Move = v1alpha1.Move{}
@@ -132,6 +149,28 @@ func (p *pass) followMove(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
 	volume.Replace(v, m.To, m.From, false)
 	o.Status.Move, p.aborted[m.To] = v1alpha1.Move{}, p.Now
 	return warning(ReasonMoveAborted, "the new replica on %s %s, so the replica stays on %s", m.To, why, m.From)
+}
+
+// followDiskChange is followMove for a move within a node.
+func (p *pass) followDiskChange(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
+	m := o.Status.Move
+	old, next := volume.DiskChange(v, m.From)
+	if old == nil || !slices.Contains(v.Nodes, m.From) {
+		o.Status.Move = v1alpha1.Move{}
+		return Event{}
+	}
+	why, report := "was not created", health.Replica{} // for example, by an older keeper
+	if next != nil {
+		if why, report = p.failing(o, *next), p.Replica(o, *next); why == "" && !working(report) {
+			why = "is unavailable"
+		}
+	}
+	if why == "" || next != nil && next.Votes() || !p.inSync(o, *old) || !p.lasted(abortAfter(report), fact{"move fails", string(o.UID), m}) {
+		return Event{}
+	}
+	volume.KeepDisk(v, m.From)
+	o.Status.Move, p.aborted[m.To] = v1alpha1.Move{}, p.Now
+	return warning(ReasonMoveAborted, "the new replica on the disk %s of %s %s, so the replica stays on its disk", m.Disk, m.To, why)
 }
 
 // abortAfter returns how long the new replica of a move may have a problem. It is shorter than

@@ -133,7 +133,8 @@ func TestRequestedMoves(t *testing.T) {
 	for request, want := range map[string]string{
 		"n2": "invalid move", "n4 n5": `"n4" has no replica`, "n1 n4": "pod db-0 uses the replica", "n2 n9": `no node "n9"`,
 		"n2 n3": "already has a replica", "n3 n4": "reduce the zone spread", "n2 n5": "has no label topology",
-		"n2 n6": "without enough free space", "n2 n4:/other": `no healthy disk "/other"`, "n2 n4:/d": "rebuilding a replacement on node n4",
+		"n2 n6": "without enough free space", "n2 n4:/other": `"/other" is not a healthy disk`,
+		"n2 n2": "both the source and the target", "n2 n4:/d": "rebuilding a replacement on node n4",
 	} {
 		w := newWorld(t, 6)
 		o := w.Volumes[0]

@@ -41,8 +41,8 @@ func (p *pass) nextMove() Move {
 			if m.node == o.Status.OwnerNode && (m.aboutZones() && p.Nodes[m.node].zone() != "" || p.InUse(o)) {
 				continue // if the pod's node shares its zone, the other replica moves
 			}
-			if to := p.correction(o, m, occupied); to != "" {
-				return Move{Move: v1alpha1.Move{From: m.node, To: to}, Volumes: []*v1alpha1.VolumeObject{o}, Why: m.why,
+			if move := p.correction(o, m, occupied); move.To != "" {
+				return Move{Move: move, Volumes: []*v1alpha1.VolumeObject{o}, Why: m.why,
 					Bytes: p.content(o, kindOn(o, m.node))}
 			}
 		}
@@ -163,11 +163,17 @@ func (p *pass) movableFrom(u DiskUsage, occupied map[string]bool) (all []Move) {
 }
 
 // accepts reports whether a disk can take the replicas of a move. A replica does not return to a node
-// that still has its garbage.
+// that still has its garbage, or within its node to such a disk.
 func (p *pass) accepts(to DiskUsage, m Move) bool {
 	var reserved int64
 	for _, o := range m.Volumes {
-		if slices.Contains(volume.Concerned(o), to.Node) || !to.Report.HasTags(p.tagsFor(o, asReplica)) ||
+		taken := slices.Contains(volume.Concerned(o), to.Node)
+		if to.Node == m.From {
+			taken = slices.ContainsFunc(o.Status.Garbage, func(g v1alpha1.Garbage) bool {
+				return g.Node == to.Node && health.DiskID(g.Disk) == to.Report.ID
+			})
+		}
+		if taken || !to.Report.HasTags(p.tagsFor(o, asReplica)) ||
 			p.crowdingChange(o, m.From, p.Nodes[to.Node].zone()) > 0 || p.unsuitable(to.Node, o, asReplica) != "" {
 			return false
 		}

@@ -94,7 +94,7 @@ func (w *world) report(name string) *health.Node {
 	for _, o := range w.Volumes {
 		for _, m := range o.Status.Members {
 			r.Silent[m.Node] = w.Now.Sub(cmp.Or(w.off[m.Node], w.Now))
-			r.Replicas[health.ReplicaKey(o.ID(), m.Replica)] = cmp.Or(w.reports[name], replica(status.InSync))
+			r.Replicas[health.ReplicaKey(o.ID(), m.Replica)] = cmp.Or(w.reports[m.Replica], w.reports[name], replica(status.InSync))
 		}
 	}
 	if w.unheard != "" {

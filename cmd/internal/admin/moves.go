@@ -14,7 +14,6 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/rules"
-	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/health"
 	"github.com/remora-storage/remora/volume/placement"
 )
@@ -42,7 +41,7 @@ func (c *Cluster) Move(ctx context.Context, name string, m v1alpha1.Move, wait t
 }
 
 func (c *Cluster) move(ctx context.Context, o *v1alpha1.VolumeObject, m v1alpha1.Move, wait time.Duration) error {
-	key, began := client.ObjectKeyFromObject(o), time.Now()
+	key, began, before := client.ObjectKeyFromObject(o), time.Now(), slices.Clone(o.Status.Members)
 	if err := c.annotate(ctx, o, v1alpha1.AnnotationMove, rules.FormatMove(m)); err != nil {
 		return err
 	}
@@ -53,7 +52,14 @@ func (c *Cluster) move(ctx context.Context, o *v1alpha1.VolumeObject, m v1alpha1
 			return err == nil && done(), err
 		})
 	}
-	stays := func() bool { return !slices.Contains(o.Status.Nodes, m.To) }
+	moving := func(member v1alpha1.Member) bool {
+		return member.Node == m.From && slices.ContainsFunc(before, sameReplica(member))
+	}
+	stays := func() bool {
+		return !slices.Contains(o.Status.Nodes, m.To) ||
+			slices.ContainsFunc(o.Status.Members, func(old v1alpha1.Member) bool { return moving(old) && old.Role != v1alpha1.RoleLeaving })
+	}
+	to := strings.TrimSuffix(m.To+":"+m.Disk, ":")
 	switch taken, err := until(max(wait, startTimeout), func() bool { return o.Annotations[v1alpha1.AnnotationMove] == "" }); {
 	case err != nil:
 		return err
@@ -64,10 +70,10 @@ func (c *Cluster) move(ctx context.Context, o *v1alpha1.VolumeObject, m v1alpha1
 	case stays():
 		return c.whyNotMoved(ctx, o, began)
 	}
-	if c.printLine("%s: moving the replica from %s to %s", key, m.From, m.To); wait == 0 {
+	if c.printLine("%s: moving the replica from %s to %s", key, m.From, to); wait == 0 {
 		return nil
 	}
-	switch ended, err := until(wait-time.Since(began), func() bool { return stays() || !volume.HasMember(new(o.Volume()), m.From) }); {
+	switch ended, err := until(wait-time.Since(began), func() bool { return stays() || !slices.ContainsFunc(o.Status.Members, moving) }); {
 	case err != nil:
 		return err
 	case !ended:
@@ -75,8 +81,12 @@ func (c *Cluster) move(ctx context.Context, o *v1alpha1.VolumeObject, m v1alpha1
 	case stays():
 		return c.whyNotMoved(ctx, o, began)
 	}
-	c.printLine("%s: the replica is on %s", key, m.To)
+	c.printLine("%s: the replica is on %s", key, to)
 	return nil
+}
+
+func sameReplica(m v1alpha1.Member) func(v1alpha1.Member) bool {
+	return func(other v1alpha1.Member) bool { return other.Replica == m.Replica }
 }
 
 // whyNotMoved returns the controller's explanation, which follows its update of the Volume.

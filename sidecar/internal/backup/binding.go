@@ -108,8 +108,8 @@ func (t *clusterTier) Fetch(ctx context.Context, ino meta.Ino, chunk uint64, fir
 }
 
 // Recalled reports whether a replica has stopped evicting and has all of its data on disk.
-func (s *Service) Recalled(name string) bool {
-	if t := s.tiers.Get(name); t != nil {
+func (s *Service) Recalled(name, replica string) bool {
+	if t := s.tiers.Of(name, replica); t != nil {
 		return t.Recalled()
 	}
 	v := s.ownVolume(name)
@@ -117,7 +117,7 @@ func (s *Service) Recalled(name string) bool {
 }
 
 // Independent reports whether a replica no longer reads a snapshot that its volume was restored from.
-func (s *Service) Independent(name string) bool {
-	t := s.tiers.Get(name)
+func (s *Service) Independent(name, replica string) bool {
+	t := s.tiers.Of(name, replica)
 	return t != nil && t.Independent()
 }

@@ -180,7 +180,7 @@ func (c *volumeCache) wantedMembers(volume string) []members.Member {
 	var all []members.Member
 	for _, m := range c.members(volume) {
 		if id, err := diskdir.ParseID(m.Replica); err == nil {
-			all = append(all, members.Member{ID: uint64(id), Role: m.Role, Filled: m.Filled, Witness: m.Witness})
+			all = append(all, members.Member{ID: uint64(id), Role: m.Role, Filled: m.Filled, Witness: m.Witness, Node: m.Node})
 		}
 	}
 	return all

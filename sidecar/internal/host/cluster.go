@@ -25,7 +25,7 @@ func (h *Host) applyView() {
 	}
 	if h.cfg.Keeper {
 		gone := func(disk string) bool {
-			return !slices.ContainsFunc(view.Volumes, func(v podsocket.Assigned) bool { return v.Disk == disk })
+			return !slices.ContainsFunc(view.Volumes, func(v podsocket.Assigned) bool { return slices.Contains(v.Disks(), disk) })
 		}
 		h.cfg.Disks.ForgetCorruption(gone)
 		for _, d := range h.cfg.Disks.List() {

@@ -21,6 +21,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/internal/pace"
 	"github.com/remora-storage/remora/sidecar/replication"
 	"github.com/remora-storage/remora/telemetry"
+	transition "github.com/remora-storage/remora/volume"
 )
 
 // Config configures a Host.
@@ -81,11 +82,21 @@ func (c *Config) concerns(o *v1alpha1.Volume) bool {
 // witnessHere reports whether the volume's witness belongs on this node.
 func (c *Config) witnessHere(o *v1alpha1.Volume) bool { return o.Witness == c.Node }
 
+// changesDisk reports whether this process must replace a member with one in another disk directory.
+func (c *Config) changesDisk(o *v1alpha1.Volume, m *v1alpha1.Member) bool {
+	if old, next := transition.DiskChange(o, c.Node); c.Cluster == nil || old != m || next != nil {
+		return false
+	}
+	next := c.Cluster.Assigned(o.Name).NextDisk
+	return next != "" && next != m.Disk
+}
+
 // hostDisk returns the name of the disk directory for a new replica of the volume. In a cluster the
 // node plugin assigns the directory. In dev mode it is the first directory that is not corrupt.
 func (c *Config) hostDisk(o *v1alpha1.Volume) string {
 	if c.Cluster != nil && c.Keeper {
-		return c.Cluster.Assigned(o.Name).Disk
+		a := c.Cluster.Assigned(o.Name)
+		return cmp.Or(a.NextDisk, a.Disk)
 	}
 	if c.Cluster != nil {
 		return o.AssignedDisk

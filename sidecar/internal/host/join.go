@@ -120,7 +120,7 @@ func (j *joiner) mayJoin(o *v1alpha1.Volume, disk string) error {
 	}
 	for i := range o.Members {
 		m := &o.Members[i]
-		if m.Node != j.cfg.Node || m.Lost || m.Witness != j.cfg.witnessHere(o) {
+		if m.Node != j.cfg.Node || m.Lost || m.Witness != j.cfg.witnessHere(o) || m.Disk != disk && j.cfg.changesDisk(o, m) {
 			continue
 		}
 		if m.Disk == disk || !j.cfg.Owns(o.Name) {

@@ -115,6 +115,9 @@ func (h *Host) reconcileVolume(ctx context.Context, o *v1alpha1.Volume) error {
 // has locked.
 func (h *Host) openDisksOf(o *v1alpha1.Volume) {
 	names := []string{h.cfg.hostDisk(o)}
+	if h.cfg.Cluster != nil && h.cfg.Keeper {
+		names = new(h.cfg.Cluster.Assigned(o.Name)).Disks()
+	}
 	for i := range o.Members {
 		if m := &o.Members[i]; m.Node == h.cfg.Node && !m.Lost && !slices.Contains(names, m.Disk) && (h.cfg.Owns(o.Name) || h.cfg.Keeper) && h.cfg.Cluster == nil {
 			names = append(names, m.Disk)
@@ -139,7 +142,7 @@ func (h *Host) needsReplica(o *v1alpha1.Volume) bool {
 		return false
 	}
 	for i := range o.Members {
-		if m := &o.Members[i]; m.Node == h.cfg.Node && !m.Lost && m.Witness == h.cfg.witnessHere(o) {
+		if m := &o.Members[i]; m.Node == h.cfg.Node && !m.Lost && m.Witness == h.cfg.witnessHere(o) && !h.cfg.changesDisk(o, m) {
 			return false
 		}
 	}

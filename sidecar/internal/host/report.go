@@ -174,7 +174,9 @@ func (rep *Reporter) Health() health.Process {
 	}
 	if net := rep.peers.transport(); net != nil {
 		for node := range rep.cfg.Cluster.View().Keepers {
-			p.Silent[node] = net.Silence(node)
+			if node != rep.cfg.Node {
+				p.Silent[node] = net.Silence(node)
+			}
 		}
 		if err := net.Isolated(isolatedAfter); err != nil {
 			p.Isolated = err.Error()

@@ -35,6 +35,7 @@ func nextChange(v *View, want Wanted) []pb.ConfChangeSingle {
 		if slices.ContainsFunc(v.Voters, want.IsWitness) { // a group needs only one voting witness
 			ready = slices.DeleteFunc(ready, want.IsWitness)
 		}
+		ready = slices.DeleteFunc(ready, func(id uint64) bool { return v.voterBeside(id) != 0 })
 		return promotions(ready, len(v.Voters), v.Copies)
 	}
 	// Remove the voters with the shortest logs first.
@@ -60,12 +61,27 @@ func replacement(v *View, ready, leaving []uint64) []pb.ConfChangeSingle {
 	enoughReplicas := !slices.ContainsFunc(v.Voters, wasWitness) && len(v.Voters)-len(leaving) >= v.Copies-1
 	for _, in := range ready {
 		for _, out := range leaving {
+			if beside := v.voterBeside(in); beside != 0 && beside != out {
+				continue
+			}
 			if witness(in) == wasWitness(out) || witness(in) && enoughReplicas {
 				return []pb.ConfChangeSingle{addVoter(in), remove(out)}
 			}
 		}
 	}
 	return nil
+}
+
+// voterBeside returns the voter of the same kind that is leaving a learner's node, or 0. The learner
+// replaces no other voter, or a quorum could depend on that one node.
+func (v *View) voterBeside(learner uint64) uint64 {
+	in := v.Wanted.Find(learner)
+	for _, m := range v.Wanted {
+		if m.Node != "" && m.Node == in.Node && m.Witness == in.Witness && m.Role == Leaving && v.votes(m.ID) {
+			return m.ID
+		}
+	}
+	return 0
 }
 
 // promotions promotes learners when there are too few voters. It keeps the number of voters odd: an

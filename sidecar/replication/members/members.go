@@ -29,6 +29,7 @@ type Member struct {
 	Role    string // Voter, Learner or Leaving
 	Filled  bool   // the learner is fully rebuilt and verified
 	Witness bool   // the member stores the log but no volume state
+	Node    string // may be empty
 }
 
 // Wanted is the list of members in the Volume object. It is empty if the object could not be read.

@@ -82,7 +82,7 @@ func addMember(t *testing.T, v *members.View, p *members.Planner, words []string
 	id, traits := number(words[0]), map[string]uint64{"match": v.Last}
 	for _, word := range words[3:] {
 		name, value, _ := strings.Cut(word, "=")
-		const known = "match silent lagging filled witness reports age complete full-for"
+		const known = "match silent lagging filled witness reports age complete full-for node"
 		require.Contains(t, strings.Fields(known), name)
 		traits[name] = number(cmp.Or(value, "1"))
 	}
@@ -95,6 +95,9 @@ func addMember(t *testing.T, v *members.View, p *members.Planner, words []string
 	}
 	if role := words[2]; role != "none" {
 		m := members.Member{ID: id, Role: role, Filled: is("filled"), Witness: is("witness")}
+		if is("node") {
+			m.Node = fmt.Sprint(traits["node"])
+		}
 		v.Wanted = append(v.Wanted, m)
 	}
 	if at := traits["reports"]; at != 0 {

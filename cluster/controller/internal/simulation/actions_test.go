@@ -79,6 +79,8 @@ func actions() []action {
 		{"evacuate a node", user, 2, machines, (*world).evacuateNode},
 		{"cordon a node", user, 2, machines, (*world).cordonNode},
 		{"move a replica", user, 3, machines, (*world).requestMove},
+		{"add a disk", user, 2, machines | lifecycle, (*world).addDisk},
+		{"move a replica to another disk", user, 3, machines, (*world).requestDiskChange},
 		{"fill or empty a disk", user, 2, machines | lifecycle, (*world).fillDisk},
 
 		{"a node crashes", fault, 1, anywhere, (*world).crashNode},

@@ -101,7 +101,7 @@ func (n *node) admit(pod *corev1.Pod, o *v1alpha1.VolumeObject) *v1alpha1.Volume
 	case o.Spec.ReadOnly:
 		return o
 	}
-	if only := volume.Bound(new(o.Volume())); only != "" && only != n.name {
+	if only := volume.Bound(new(o.Volume())); only != "" && only != n.name || volume.FinishingDiskChange(new(o.Volume()), n.name) {
 		return nil
 	}
 	others := slices.DeleteFunc(w.usersOf(o), func(user *corev1.Pod) bool { return user.UID == pod.UID })

@@ -32,7 +32,8 @@ type node struct {
 	cordonedSince       time.Time
 	drained, evacuating bool
 	cordonedOnly        bool  // it is cordoned, and nothing drains it
-	otherFiles          int64 // bytes on the disk that are not replicas
+	otherFiles          int64 // bytes on the first disk that are not replicas
+	hasSecondDisk       bool
 
 	records []*record            // on the disk
 	mounts  map[types.UID]*mount // by pod
@@ -247,6 +248,9 @@ func (n *node) join(r *record) {
 	if v.UsesReplicaGroup() && slices.Contains(v.Nodes, n.name) && !volume.HasMember(&v, n.name) && (!pending ||
 		v.OwnerNode != n.name) {
 		n.addReplica(r, &replica{filled: pending}, "")
+	} else if old, next := volume.DiskChange(&v, n.name); old != nil && next == nil && n.mounts[types.UID(v.OwnerUID)] == nil {
+		n.w.count("outcome: a replica changes disks")
+		n.addReplica(r, &replica{onSecondDisk: health.DiskID(old.Disk) == ""}, "")
 	}
 }
 
@@ -257,11 +261,15 @@ func (n *node) addReplica(r *record, p *replica, keyID string) {
 		g := n.w.groupOf(r.object)
 		g.voters, g.state = nil, p.state
 	}
+	directory := "disk-0"
+	if m := r.object.Status.Move; p.onSecondDisk || m.To == n.name && m.Disk == secondDisk && m.From != m.To {
+		directory, p.onSecondDisk = "disk-0-"+secondDiskID, true
+	}
 	n.modify(r, func(v *v1alpha1.Volume) {
 		if keyID != "" {
 			v.KeyID = keyID
 		}
-		volume.Join(v, v1alpha1.Member{Replica: p.id, Node: n.name, Disk: "disk-0"})
+		volume.Join(v, v1alpha1.Member{Replica: p.id, Node: n.name, Disk: directory})
 	})
 }
 
@@ -296,7 +304,7 @@ func (n *node) warn(about client.Object, reason string, err error) {
 
 // report returns the node plugin's health report.
 func (n *node) report() *health.Node {
-	all := &health.Node{Keeper: true, Free: 1 << 40, KeyService: n.w.keyService.enabled, Disks: []health.Disk{n.reportDisk()},
+	all := &health.Node{Keeper: true, Free: 1 << 40, KeyService: n.w.keyService.enabled, Disks: n.reportDisks(),
 		Replicas: map[string]health.Replica{}, Silent: map[string]time.Duration{}}
 	for _, r := range n.records {
 		all.Volumes = append(all.Volumes, r.object.ID())

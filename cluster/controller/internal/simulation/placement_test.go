@@ -16,28 +16,54 @@ import (
 	"github.com/remora-storage/remora/volume/report"
 )
 
-// Each node has one disk. It always keeps minFree, so that it can take a replica.
+// A node has one or two disks. Each always keeps minFree, so that it can take a replica.
 const (
 	diskSize = 48 * gibibyte
 	minFree  = 6 * gibibyte
+
+	firstDisk, secondDisk, secondDiskID = "/disk", "/second", "b"
 )
 
 // moves is what the simulation has seen of rebalancing since the faults ended.
 type moves struct {
 	policy  placement.Policy
 	current map[string]v1alpha1.Move // by volume ID
-	left    map[[2]string]bool       // the volume IDs and nodes that a move has separated
+	left    map[[2]string]bool       // the volume IDs and nodes or disks that a move has separated
 	last    time.Time                // when a move was last in progress
 }
 
 func contentOf(o *v1alpha1.VolumeObject) int64 { return min(o.Spec.Size*7/10, 3*gibibyte) }
 
-func (n *node) reportDisk() health.Disk {
-	used := gibibyte + n.otherFiles
+func (n *node) reportDisks() []health.Disk {
+	used := map[bool]int64{false: gibibyte + n.otherFiles, true: gibibyte}
 	for _, r := range n.records {
-		used += int64(len(r.replicas)) * contentOf(r.object)
+		for _, p := range r.replicas {
+			used[p.onSecondDisk] += contentOf(r.object)
+		}
 	}
-	return health.Disk{Path: "/disk", Used: used, Free: max(diskSize-used, minFree)}
+	disks := []health.Disk{{Path: firstDisk, Used: used[false], Free: max(diskSize-used[false], minFree)}}
+	if n.hasSecondDisk {
+		disks = append(disks, health.Disk{ID: secondDiskID, Path: secondDisk, Used: used[true], Free: max(diskSize-used[true], minFree)})
+	}
+	return disks
+}
+
+func (w *world) addDisk() bool {
+	n := w.pickNode(func(n *node) bool { return !n.hasSecondDisk })
+	if n != nil {
+		n.hasSecondDisk = true
+	}
+	return n != nil
+}
+
+// requestDiskChange asks for a move within a node, without checking that it is possible.
+func (w *world) requestDiskChange() bool {
+	n := w.pickNode(func(n *node) bool { return n.hasSecondDisk })
+	o := pick(w, func(o *v1alpha1.VolumeObject) bool { return n != nil && slices.Contains(o.Status.Nodes, n.name) })
+	if o != nil {
+		w.annotateMove(o, v1alpha1.Move{From: n.name, To: n.name, Disk: oneOf(w, secondDisk, secondDisk, firstDisk)})
+	}
+	return o != nil
 }
 
 func (w *world) fillDisk() bool {
@@ -52,11 +78,14 @@ func (w *world) requestMove() bool {
 	if to == nil {
 		return false
 	}
-	m := rules.FormatMove(v1alpha1.Move{From: oneOf(w, o.Status.Nodes...), To: to.name})
-	edit(w, o, func(o *v1alpha1.VolumeObject) {
-		metav1.SetMetaDataAnnotation(&o.ObjectMeta, v1alpha1.AnnotationMove, m)
-	})
+	w.annotateMove(o, v1alpha1.Move{From: oneOf(w, o.Status.Nodes...), To: to.name})
 	return true
+}
+
+func (w *world) annotateMove(o *v1alpha1.VolumeObject, m v1alpha1.Move) {
+	edit(w, o, func(o *v1alpha1.VolumeObject) {
+		metav1.SetMetaDataAnnotation(&o.ObjectMeta, v1alpha1.AnnotationMove, rules.FormatMove(m))
+	})
 }
 
 // cordonNode cordons a node, and does not drain it.
@@ -112,10 +141,14 @@ func (w *world) followMoves() error {
 			continue
 		}
 		w.count("outcome: a replica is rebalanced")
-		if w.moves.left[[2]string{o.ID(), m.To}] {
-			return fmt.Errorf("Volume %s moves back to %s", o.Name, m.To)
+		from, to := m.From, m.To
+		if from == to {
+			from, to = from+map[string]string{firstDisk: secondDisk, secondDisk: firstDisk}[m.Disk], to+m.Disk
 		}
-		w.moves.left[[2]string{o.ID(), m.From}] = true
+		if w.moves.left[[2]string{o.ID(), to}] {
+			return fmt.Errorf("Volume %s moves back to %s", o.Name, to)
+		}
+		w.moves.left[[2]string{o.ID(), from}] = true
 	}
 	return nil
 }

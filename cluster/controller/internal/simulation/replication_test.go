@@ -29,7 +29,8 @@ type group struct {
 type replica struct {
 	id string
 	state
-	filled bool // it is not being rebuilt from other replicas
+	filled       bool // it is not being rebuilt from other replicas
+	onSecondDisk bool
 
 	// origin is the snapshot that the replica was lazily restored from. The replica reads it until
 	// downloaded is set, which happens after downloadAt, and drops its pin after leaveAt.
@@ -123,6 +124,11 @@ func (w *world) replicate(o *v1alpha1.VolumeObject) {
 			if voters = append(voters, m); m.Role != v1alpha1.RoleLeaving {
 				staying++
 			}
+		}
+	}
+	for _, m := range slices.Clone(voters) { // a replica that changes disks takes the vote of its node
+		if old, next := volume.DiskChange(new(o.Volume()), m.Node); next != nil && *next == m && old.Role == v1alpha1.RoleLeaving {
+			voters = slices.DeleteFunc(voters, func(other v1alpha1.Member) bool { return other == *old })
 		}
 	}
 	if staying >= new(o.Volume()).Voters() {

@@ -1,6 +1,7 @@
 package replicas
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -36,7 +37,7 @@ func (s *Service) Disk(o *v1alpha1.VolumeObject) string {
 
 func (s *Service) diskOf(r ledger.Record) string {
 	st := &r.Object.Status
-	for _, m := range slices.Backward(st.Members) {
+	for _, m := range st.Members { // the older one, if the replica is changing disks
 		if m.Node == s.cfg.Node && !m.Lost {
 			return m.Disk
 		}
@@ -117,6 +118,9 @@ func (s *Service) assign() {
 			s.volumeEvent(r.Object, true, "ReplicaFailed", "node %s cannot create a disk directory for a replica: %v", s.cfg.Node, err)
 		} else if !ofPods[dir] {
 			byDir[dir] = append(byDir[dir], r.Object)
+			if next := s.ensureNextDisk(&records[i], records, ofPods, missing); next.Name != "" {
+				byDir[next] = append(byDir[next], r.Object)
+			}
 		} else if strands(pods, dir, r.Object.Name) {
 			// Report the replica as missing, so that the keeper rebuilds it in a separate
 			// directory.
@@ -125,11 +129,16 @@ func (s *Service) assign() {
 			}
 		}
 	}
-	kept := s.giveToKeepers(byDir)
+	prepared, kept := s.giveToKeepers(byDir), map[string][]string{}
+	for _, r := range records {
+		if dir := (Dir{r.Object.Namespace, s.diskOf(r)}); isPrepared(prepared, dir) && slices.Contains(byDir[dir], r.Object) {
+			kept[dir.Namespace] = append(kept[dir.Namespace], r.Object.Name)
+		}
+	}
 	s.raiseQuotas(pods)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.kept, s.missing = kept, missing
+	s.kept, s.missing, s.prepared = kept, missing, prepared
 	s.notifyLocked()
 }
 
@@ -192,15 +201,17 @@ func strands(pods []Pod, dir Dir, volume string) (stranded bool) {
 }
 
 // findMissing adds to missing each member of a volume that should be on this node's disk but is
-// not, or is on a failed disk. It reports whether it found any.
+// not, or is on a failed disk. It reports whether it found any, other than the new replica of a
+// change of disks.
 func (s *Service) findMissing(o *v1alpha1.VolumeObject, missing map[string]bool) (found bool) {
+	_, next := volume.DiskChange(new(o.Volume()), s.cfg.Node)
 	for _, m := range o.Status.Members {
 		if m.Node != s.cfg.Node || m.Lost {
 			continue
 		}
 		have, err := s.cfg.Disks.Replicas(Dir{o.Namespace, m.Disk})
 		if err == nil && !slices.Contains(have, m.Replica) || s.onFailedDisk(m.Disk) {
-			missing[health.ReplicaKey(o.ID(), m.Replica)], found = true, true
+			missing[health.ReplicaKey(o.ID(), m.Replica)], found = true, found || next == nil || next.Replica != m.Replica
 		}
 	}
 	return found
@@ -209,16 +220,21 @@ func (s *Service) findMissing(o *v1alpha1.VolumeObject, missing map[string]bool)
 // Missing reports whether a replica of the volume should be on this node's disk but is not.
 func (s *Service) Missing(o *v1alpha1.VolumeObject) bool { return s.findMissing(o, map[string]bool{}) }
 
-// ensureDisk returns a volume's directory. If the volume has none, ensureDisk picks the directory
-// of another volume in the same slot, or creates one.
-func (s *Service) ensureDisk(r *ledger.Record, all []ledger.Record, ofPods map[Dir]bool) (_ Dir, err error) {
-	dir := Dir{r.Object.Namespace, s.diskOf(*r)}
-	if dir.Name != "" {
+// ensureDisk returns a volume's directory, and chooses one if the volume has none.
+func (s *Service) ensureDisk(r *ledger.Record, all []ledger.Record, ofPods map[Dir]bool) (Dir, error) {
+	if dir := (Dir{r.Object.Namespace, s.diskOf(*r)}); dir.Name != "" {
 		return dir, nil
 	}
+	return s.chooseDisk(r, all, ofPods)
+}
+
+// chooseDisk records the directory for a new replica. It picks the directory of another volume in the
+// same slot, or creates one.
+func (s *Service) chooseDisk(r *ledger.Record, all []ledger.Record, ofPods map[Dir]bool) (_ Dir, err error) {
+	dir := Dir{Namespace: r.Object.Namespace}
 	used, unlisted := slices.Collect(maps.Values(s.replicasHere(r.Object))), true
 	for _, other := range all {
-		its := Dir{other.Object.Namespace, s.diskOf(other)}
+		its := Dir{other.Object.Namespace, cmp.Or(s.nextDisk(other), s.diskOf(other))}
 		if volume.Slot(other.Object) != volume.Slot(r.Object) || !new(other.Object.Volume()).UsesReplicaGroup() {
 			continue
 		}
@@ -239,15 +255,18 @@ func (s *Service) ensureDisk(r *ledger.Record, all []ledger.Record, ofPods map[D
 	})
 }
 
-// giveToKeepers prepares directories for the keepers, and returns, by tenant, the volumes whose
-// directories are ready.
-func (s *Service) giveToKeepers(byDir map[Dir][]*v1alpha1.VolumeObject) map[string][]string {
-	kept, prepared := map[string][]string{}, map[Dir]int64{}
+func isPrepared(prepared map[Dir]int64, dir Dir) bool {
+	_, is := prepared[dir]
+	return is
+}
+
+// giveToKeepers prepares directories for the keepers, and returns the next value of s.prepared.
+func (s *Service) giveToKeepers(byDir map[Dir][]*v1alpha1.VolumeObject) map[Dir]int64 {
+	prepared := map[Dir]int64{}
 	for dir, volumes := range byDir {
 		var bytes int64
-		var names []string
 		for _, o := range volumes {
-			bytes, names = bytes+o.Spec.Size, append(names, o.Name)
+			bytes += o.Spec.Size
 		}
 		if s.prepared[dir] != bytes {
 			if err := s.cfg.Disks.HandToKeeper(dir, bytes); err != nil {
@@ -256,10 +275,9 @@ func (s *Service) giveToKeepers(byDir map[Dir][]*v1alpha1.VolumeObject) map[stri
 				continue
 			}
 		}
-		prepared[dir], kept[dir.Namespace] = bytes, append(kept[dir.Namespace], names...)
+		prepared[dir] = bytes
 	}
-	s.prepared = prepared
-	return kept
+	return prepared
 }
 
 // raiseQuotas raises the quotas of directories whose volumes have grown since their pod's admission.

@@ -15,9 +15,11 @@ import (
 func (s *Service) Loads() map[string]datadisk.Load {
 	loads := map[string]datadisk.Load{}
 	for _, r := range s.ledger.All() {
-		if dir := s.diskOf(r); dir != "" && s.wanted(r) {
-			l := loads[health.DiskID(dir)]
-			loads[health.DiskID(dir)] = datadisk.Load{Replicas: l.Replicas + 1, Bytes: health.AddSizes(l.Bytes, s.sizeHere(r.Object))}
+		for _, dir := range []string{s.diskOf(r), s.nextDisk(r)} {
+			if dir != "" && s.wanted(r) {
+				l := loads[health.DiskID(dir)]
+				loads[health.DiskID(dir)] = datadisk.Load{Replicas: l.Replicas + 1, Bytes: health.AddSizes(l.Bytes, s.sizeHere(r.Object))}
+			}
 		}
 	}
 	return loads
@@ -72,12 +74,16 @@ func (s *Service) usableDisks() (paths []string) {
 func (s *Service) addSpaceLimits(view *podsocket.View) {
 	view.KeepFree, view.OverShare = map[string]int64{}, map[string]bool{}
 	for _, v := range view.Volumes {
-		if d, err := s.cfg.DataDisks.Of(v.Disk); err == nil {
+		for _, dir := range v.Disks() {
+			d, err := s.cfg.DataDisks.Of(dir)
+			if err != nil {
+				continue
+			}
 			if bytes, ok := d.KeepFree(); ok {
-				view.KeepFree[v.Disk] = bytes
+				view.KeepFree[dir] = bytes
 			}
 			if d.Full(v.Namespace) {
-				view.OverShare[v.Disk] = true
+				view.OverShare[dir] = true
 			}
 		}
 	}

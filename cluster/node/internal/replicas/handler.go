@@ -1,6 +1,7 @@
 package replicas
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -114,6 +115,9 @@ func (h *Handler) Update(ctx context.Context, now v1alpha1.Volume) (v1alpha1.Vol
 	if err != nil {
 		return now, err
 	}
+	if h.pod == nil {
+		by.Disk = cmp.Or(h.s.nextDiskOfKeeper(r), by.Disk)
+	}
 	return h.s.ledger.Update(ctx, r, now, by)
 }
 
@@ -195,8 +199,15 @@ func (h *Handler) view(ctx context.Context) (view podsocket.View, err error) {
 		view.Volumes = append(view.Volumes, podsocket.Assigned{Volume: v, Disk: by.Disk,
 			Verify: r.Object.Annotations[v1alpha1.AnnotationVerify], RebuildRate: r.Object.Spec.RebuildRate,
 			Cold: r.Object.Status.Cold, Limits: r.Object.Status.Limits, Share: share.Rate, Smooth: share.Smooth})
+		assigned := &view.Volumes[len(view.Volumes)-1]
 		if by.Cloner {
-			view.Volumes[len(view.Volumes)-1].CloneOf = r.Object.Status.Source.Volume
+			assigned.CloneOf = r.Object.Status.Source.Volume
+		}
+		if h.pod == nil {
+			assigned.NextDisk = s.nextDiskOfKeeper(r)
+		}
+		if assigned.NextDisk != "" { // the two replicas communicate like those on different nodes
+			view.Keepers[s.cfg.Node] = nodes[s.cfg.Node].Keeper
 		}
 		for _, node := range volume.Concerned(r.Object) {
 			if node != s.cfg.Node && (volume.HasMember(&v, node) || slices.Contains(v.Nodes, node)) {

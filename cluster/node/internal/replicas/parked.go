@@ -28,7 +28,7 @@ func (h *Handler) addOthers(view *podsocket.View) {
 		here, parked := s.replicasHere(r.Object), []v1alpha1.Member(nil)
 		for _, id := range slices.Sorted(maps.Keys(here)) {
 			switch m := v.Member(id); {
-			case !slices.ContainsFunc(view.Volumes, func(a podsocket.Assigned) bool { return a.Disk == here[id] }):
+			case !slices.ContainsFunc(view.Volumes, func(a podsocket.Assigned) bool { return slices.Contains(a.Disks(), here[id]) }):
 			case v.Phase != v1alpha1.VolumeReady:
 			case m == nil || r.Purged:
 				view.Left = append(view.Left, health.ReplicaKey(v.UID, id))

@@ -80,7 +80,7 @@ func (w *world) kept() (disks []string) {
 	view, err := w.s.keeperHandler(podsocket.Keeper{Tenant: "shop"}).Watch(w.t.Context(), "")
 	require.NoError(w.t, err)
 	for _, v := range view.Volumes {
-		disks = append(disks, v.Disk)
+		disks = append(disks, v.Disks()...)
 	}
 	return disks
 }

@@ -147,9 +147,9 @@ type Service struct {
 	buckets  *classbucket.Source
 	// These channels wake the assign, sweep, publish and save loops.
 	reassign, resweep, republish, resave chan struct{}
-	// prepared holds the volume bytes for which each directory was handed to the keeper, and grown
-	// those for which the quota of a pod's directory was raised. Only assign uses them.
-	prepared, grown map[Dir]int64
+	// grown holds the volume bytes for which the quota of a pod's directory was raised. Only assign
+	// uses it.
+	grown map[Dir]int64
 
 	mu       sync.Mutex
 	changed  chan struct{}       // closed and replaced whenever a view may have changed
@@ -157,6 +157,9 @@ type Service struct {
 	kept     map[string][]string // names of the volumes that keepers serve, by tenant
 	missing  map[string]bool     // keys of the replicas that are missing from this node's disk
 	reserved map[Dir]time.Time   // when a pod last used or reserved the directory
+	// prepared holds the volume bytes for which each directory was handed to the keeper. Only assign
+	// replaces it.
+	prepared map[Dir]int64
 }
 
 // Open creates a Service, and loads the state that a previous plugin process saved.

@@ -29,7 +29,7 @@ func (s *Service) sweep(ctx context.Context) error {
 func (s *Service) deleteUnlisted() error {
 	var errs []error
 	for _, r := range s.ledger.All() {
-		if !r.Unlisted || !r.Retired {
+		if !r.Unlisted || !s.abandoned(r) {
 			continue
 		}
 		if dir := (Dir{r.Object.Namespace, r.Disk}); !s.sharedWith(r, dir) {
@@ -41,7 +41,7 @@ func (s *Service) deleteUnlisted() error {
 		errs = append(errs, s.ledger.UpdateRecord(r.Object, func(now *ledger.Record) error {
 			switch {
 			case *now != r:
-			case now.Gone:
+			case now.Gone || !now.Retired:
 				now.Disk, now.Unlisted = "", false
 			default:
 				*now = ledger.Record{}
@@ -174,7 +174,7 @@ func (s *Service) deleteCondemned(ctx context.Context, purged []*v1alpha1.Volume
 			}
 		}
 		if s.wanted(r) {
-			needed[Dir{o.Namespace, s.diskOf(r)}] = true
+			needed[Dir{o.Namespace, s.diskOf(r)}], needed[Dir{o.Namespace, s.nextDisk(r)}] = true, true
 		}
 	}
 	for _, p := range s.cfg.Pods.Admitted() {
