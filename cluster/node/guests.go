@@ -55,6 +55,9 @@ func (ad *admitter) join(ctx context.Context, id podID, pod *corev1.Pod, c bound
 		why = "this pod starts after the other is deleted"
 	case owner == nil: // a guest that has the volume mounted is about to take over
 		return holder != nil && len(ad.pods.guestsOf(id.Namespace, o.Name)) > 0, nil
+	case holder == nil && ad.pods.overtaken(o):
+		o.Status.Guests = append(o.Status.Guests, v1alpha1.Guest{Pod: owner.Name, UID: string(owner.UID)})
+		return false, nil
 	case holder == nil:
 		why = "this pod starts after the other has mounted it as a claim"
 	default:
@@ -139,6 +142,17 @@ func (t *podTable) holderOf(namespace, name string) (latest *pod) {
 		}
 	}
 	return latest
+}
+
+// overtaken reports whether the pod that a Volume names as its owner has given way to a guest; see
+// overtakeOwner.
+func (t *podTable) overtaken(o *v1alpha1.VolumeObject) bool {
+	p := t.get(o.Status.OwnerUID)
+	if p == nil {
+		return false
+	}
+	v, _ := p.admission.Load().byName(o.Name)
+	return v.Claim.Standby && !v.Claim.Retired && p.shareOf(v.Volume).Target == ""
 }
 
 // guestsOf returns the pods that have a bind mount of a Volume and could take it over, in the order

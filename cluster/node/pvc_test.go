@@ -214,6 +214,30 @@ func TestAGuestOfAnOwnerThatNeverStartedBecomesTheOwner(t *testing.T) {
 	r.program(filepath.Join(r.target(second, pvName), "log")).finish()
 }
 
+// The kubelet may keep retrying the guest's publish call, and never make the owner's.
+func TestAGuestOvertakesAnOwnerWithoutAMount(t *testing.T) {
+	r := newRig(t, nil)
+	r.provision(nil)
+	first, second := r.claimPod("first", "n1"), r.claimPod("second", "n1")
+	require.NoError(t, r.publishDisks(first))
+	require.NoError(t, r.publishDisks(second))
+	require.NoError(t, r.publishClaim(second))
+	st := r.api.volume("default", pvName).Status
+	require.Equal(t, "second", st.OwnerPod)
+	require.Equal(t, []v1alpha1.Guest{{Pod: "first", UID: string(first.UID)}}, st.Guests)
+	require.ErrorContains(t, r.publishClaim(first), "waiting for the sidecar", "the ownership does not go back")
+
+	owner := r.startClaimPod(second)
+	r.startClaimPod(first)
+	writer := r.program(filepath.Join(r.target(first, pvName), "log"))
+	r.terminate(second)
+	owner.end(syscall.SIGTERM)
+	r.unpublish(second, pvName, "remora-disks")
+	writer.progress()
+	writer.finish()
+	require.Equal(t, "first", r.api.volume("default", pvName).Status.OwnerPod)
+}
+
 func TestAGuestFollowsARemount(t *testing.T) {
 	r := newRig(t, nil)
 	r.provision(nil)

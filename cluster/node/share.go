@@ -65,12 +65,14 @@ func (n *node) publishClaim(ctx context.Context, p *pod, q request) error {
 	}
 	q.target.volume = v.Volume
 	if v.Claim.Standby && n.pods.servedMount(p.id.Namespace, v.Name) == nil { // the owner may have ended
-		again, err := n.admitter.readmit(ctx, p.id, v)
-		if err != nil {
-			return err
+		for _, claim := range append(n.overtakeOwner(p, v), v) {
+			again, err := n.admitter.readmit(ctx, p.id, claim)
+			if err != nil {
+				return err
+			}
+			p.changeClaim(claim.Volume, func(c *admittedClaim) { *c = again.Claim })
 		}
-		p.changeClaim(v.Volume, func(c *admittedClaim) { *c = again.Claim })
-		v = again
+		v, _ = p.admission.Load().byVolume(v.Volume)
 	}
 	if !v.Claim.Standby {
 		return n.publishMount(p, q, p.admission.Load())
@@ -85,6 +87,38 @@ func (n *node) publishClaim(ctx context.Context, p *pod, q request) error {
 	}
 	n.cfg.Logger.Info("shared a volume", "namespace", p.id.Namespace, "pod", p.id.Name, "volume", v.Name)
 	return nil
+}
+
+// overtakeOwner makes the owner of a guest's claim stand by, if it has mounted none of the claims that
+// both pods use. It does the same for their other claims, and returns those. The guest becomes the
+// owner when it is readmitted. The caller holds guest.mu.
+//
+// The kubelet has one retry timer for a PersistentVolume, and mostly gives each attempt to the same
+// pod. A guest that waited would therefore keep its owner from ever starting.
+func (n *node) overtakeOwner(guest *pod, v admitted) (others []admitted) {
+	owner := n.pods.holderOf(guest.id.Namespace, v.Name)
+	if owner == nil || !owner.mu.TryLock() {
+		return nil
+	}
+	defer owner.mu.Unlock()
+	if _, mounted := owner.admission.Load().find(func(v admitted) bool {
+		_, shared := guest.admission.Load().byName(v.Name)
+		return shared && !v.readOnly() && (owner.mounts[v.Volume] != nil || owner.shareOf(v.Volume).Target != "")
+	}); mounted || owner.gone {
+		return nil
+	}
+	for _, mine := range guest.admission.Load().Volumes {
+		if theirs, _ := owner.admission.Load().byName(mine.Name); mine.Claim.Standby && n.pods.holderOf(guest.id.Namespace, mine.Name) == owner {
+			owner.changeClaim(theirs.Volume, func(c *admittedClaim) { c.Standby, c.SkipFSGroup = true, true })
+			if mine.Volume != v.Volume {
+				others = append(others, mine)
+			}
+		}
+	}
+	if err := n.save(owner); err != nil {
+		n.cfg.Logger.Error("cannot save a pod's state", "err", err)
+	}
+	return others
 }
 
 // bindShare binds the owner's mount at target. The caller holds p.mu.

@@ -84,3 +84,23 @@ func TestSharedClaimWithOwnAffinity(t *testing.T) {
 func plainContainer() string {
 	return fmt.Sprintf("{name: idle, image: %s, command: [tools, wait], %s}", toolsImage, restricted)
 }
+
+// TestSharedClaimAfterABlockedDrain has one new pod wait long before the other. The kubelet then gives
+// its attempts to mount the claim to the first, although the second may be admitted as the owner.
+func TestSharedClaimAfterABlockedDrain(t *testing.T) {
+	s := newFaultySpace(t)
+	s.apply(s.sharedClaim() + "\n---\n" + sharingDeployment("web", 2, ""))
+	first := s.awaitSharers("web", 2, "")
+	s.inSync(s.bound("shared"), 3)
+	s.kubectl("create", "pdb", "web", "--selector=app=web", "--min-available=1")
+	defer s.kubectl("uncordon", first)
+	_, err := s.try("drain", first, "--pod-selector=app=web", "--timeout=20s")
+	require.Error(t, err)
+	require.NotEmpty(t, s.eventsOf(s.name, "VolumeBusy"))
+	s.kubectl("delete", "pdb", "web")
+	began := time.Now()
+	s.kubectl("drain", first, "--pod-selector=app=web")
+	s.awaitSharers("web", 2, first)
+	t.Logf("FIGURE both pods ran again %v after the second drain began", time.Since(began).Round(100*time.Millisecond))
+	require.Empty(t, s.eventsOf(s.name, "PodMoved"), "the controller had to break a deadlock")
+}
