@@ -38,6 +38,7 @@ func rootCommand(binary string) *cobra.Command {
 	build := program.Read()
 	root.Version = build.Version // enables --version
 	root.SetVersionTemplate(fmt.Sprintf("remora-cluster %s\n%s %s\n", build, build.Go, build.Platform))
+	root.SetFlagErrorFunc(commandgroup.FlagError)
 	root.CompletionOptions.HiddenDefaultCmd = true
 	top, trace, ui := observeCommands()
 	user := append(adminCommands(), top, trace, ui, doctorCommand())

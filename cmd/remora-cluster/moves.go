@@ -33,14 +33,17 @@ replica leaves only after the new one is complete. DISK is the path of one of th
 
 func rebalanceCommand() *cobra.Command {
 	c := &cobra.Command{Use: "rebalance", Args: cobra.NoArgs, Short: "Show or make the moves that rebalance the replicas",
-		Long: `Show or make the moves that restore zone spread, selectors and tags, and that balance the disks
-(docs/placement.md). The controller makes the moves of its own policy without this command.`,
+		Long: `Show or make the moves that restore zone spread, selectors and tags, and that balance the disks, in all
+namespaces (docs/placement.md). The controller makes the moves of its own policy without this command.`,
 		Example: "  kubectl remora rebalance --dry-run\n  kubectl remora rebalance --policy even"}
 	var policy placement.Policy
 	c.Flags().Var(&policy, "policy", "pressure or even (default: the controller's, or pressure if that is off)")
 	dryRun := c.Flags().Bool("dry-run", false, "only print the moves, and the usage of the disks before and after them")
 	wait := c.Flags().Duration("timeout", 24*time.Hour, "how long to wait for each move")
 	return inCluster(c, func(ctx context.Context, in *admin.Cluster, _ []string) error {
+		if policy == placement.Off {
+			return errors.New("--policy off moves nothing; allowed: pressure and even")
+		}
 		if *dryRun {
 			return in.PrintPlan(ctx, policy)
 		}

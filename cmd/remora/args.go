@@ -35,8 +35,3 @@ func oneDirectory(cmd *cobra.Command, args []string) error {
 	}
 	return nil
 }
-
-// flagError adds a pointer to --help to a flag parsing error.
-func flagError(cmd *cobra.Command, err error) error {
-	return fmt.Errorf("%w; see %s --help for usage", err, cmd.CommandPath())
-}

@@ -34,7 +34,7 @@ func rootCommand() *cobra.Command {
 		SilenceErrors: true,
 	}
 	root.CompletionOptions.HiddenDefaultCmd = true
-	root.SetFlagErrorFunc(flagError)
+	root.SetFlagErrorFunc(commandgroup.FlagError)
 	commandgroup.Add(root, userCommands(), componentCommands())
 	root.Version = version.Read().Version // enables --version
 	root.SetVersionTemplate(versionText())

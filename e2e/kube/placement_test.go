@@ -79,7 +79,7 @@ func TestZoneSpread(t *testing.T) {
 
 	s.setZone("n3", "b")
 	s.inSync(volume, 3)
-	require.Contains(t, s.mustRemora("move", volume, "--from=n2", "--to=n3", "--wait="+waitTimeout.String()), "the replica is on n3")
+	require.Contains(t, s.mustRemora("move", "data", "--from=n2", "--to=n3", "--wait="+waitTimeout.String()), "the replica is on n3")
 	s.requireSameReplicas(volume)
 	s.kubectl("delete", "pod", "app")
 }

@@ -44,6 +44,9 @@ func (s *State) CheckMove(o *v1alpha1.VolumeObject, m v1alpha1.Move) error {
 func (p *pass) checkMove(o *v1alpha1.VolumeObject, m v1alpha1.Move) error {
 	nodes, as, to := volume.Nodes(new(o.Volume())), kindOn(o, m.From), p.Nodes[m.To]
 	switch {
+	case o.Status.Move.To != "":
+		return fmt.Errorf("the volume's replica on %s is still moving to %s; fix: wait, and see kubectl remora status -n %s",
+			o.Status.Move.From, o.Status.Move.To, o.Namespace)
 	case !slices.Contains(nodes, m.From):
 		return fmt.Errorf("node %q has no replica of the volume; allowed: %s", m.From, cmp.Or(strings.Join(nodes, ", "), "none yet"))
 	case len(nodes) == 1:
@@ -54,6 +57,8 @@ func (p *pass) checkMove(o *v1alpha1.VolumeObject, m v1alpha1.Move) error {
 		return fmt.Errorf("there is no node %q; fix: choose one from kubectl get nodes", m.To)
 	case m.To == m.From && (m.Disk == "" || as == asWitness):
 		return fmt.Errorf("node %s is both the source and the target; allowed: another node, or %[1]s:DISK unless it has the witness", m.To)
+	case m.To != m.From && slices.Contains(nodes, m.To) && len(p.index().nodes) <= len(nodes):
+		return fmt.Errorf("node %s already has a replica of the volume, like all other nodes; fix: add a node", m.To)
 	case m.To != m.From && slices.Contains(nodes, m.To):
 		return fmt.Errorf("node %s already has a replica of the volume; allowed: nodes other than %s", m.To, strings.Join(nodes, ", "))
 	case m.To == m.From && !p.Settled(o):
@@ -67,6 +72,10 @@ func (p *pass) checkMove(o *v1alpha1.VolumeObject, m v1alpha1.Move) error {
 		why = p.lacksSpace(m.To, o, as)
 	}
 	switch worse := p.crowdingChange(o, m.From, to.zone()) > 0; {
+	case to.Down():
+		return fmt.Errorf("node %s is not ready; fix: bring it back, or choose another node", m.To)
+	case to.cordoned():
+		return fmt.Errorf("node %s is cordoned; fix: kubectl uncordon %[1]s, or choose another node", m.To)
 	case why != "":
 		return fmt.Errorf("the replica cannot move to a node that is %s, as %s is; fix: choose another node", why, m.To)
 	case worse && to.zone() == "":
@@ -80,11 +89,18 @@ func (p *pass) checkMove(o *v1alpha1.VolumeObject, m v1alpha1.Move) error {
 }
 
 func (p *pass) checkDisk(o *v1alpha1.VolumeObject, m v1alpha1.Move) error {
-	if paths := p.targetDisks(o, m); m.Disk != "" && !slices.Contains(paths, m.Disk) {
-		return fmt.Errorf("%q is not a healthy disk of node %s that has the class's tags, enough space and no replica of the volume; "+
-			"allowed: %s", m.Disk, m.To, cmp.Or(strings.Join(paths, ", "), "none on this node"))
+	paths, report := p.targetDisks(o, m), p.Nodes[m.To].Report
+	if m.Disk == "" || slices.Contains(paths, m.Disk) {
+		return nil
 	}
-	return nil
+	why := "is faulty, or lacks the class's tags or enough space"
+	if !slices.ContainsFunc(report.Disks, func(d health.Disk) bool { return d.Path == m.Disk }) {
+		why = "is not one of its disks"
+	} else if m.To == m.From && report.DiskOf(memberOn(new(o.Volume()), m.From).Disk).Path == m.Disk {
+		why = "already has the replica"
+	}
+	return fmt.Errorf("%q on node %s %s; allowed: %s", m.Disk, m.To, why,
+		cmp.Or(strings.Join(paths, ", "), "none; fix: add a disk (docs/disks.md), or choose another node"))
 }
 
 // targetDisks returns the paths of the disks of m.To that can take the member on m.From, the emptiest

@@ -133,7 +133,7 @@ func TestRequestedMoves(t *testing.T) {
 	for request, want := range map[string]string{
 		"n2": "invalid move", "n4 n5": `"n4" has no replica`, "n1 n4": "pod db-0 uses the replica", "n2 n9": `no node "n9"`,
 		"n2 n3": "already has a replica", "n3 n4": "reduce the zone spread", "n2 n5": "has no label topology",
-		"n2 n6": "without enough free space", "n2 n4:/other": `"/other" is not a healthy disk`,
+		"n2 n6": "without enough free space", "n2 n4:/other": `"/other" on node n4 is not one of its disks`,
 		"n2 n2": "both the source and the target", "n2 n4:/d": "rebuilding a replacement on node n4",
 	} {
 		w := newWorld(t, 6)
@@ -167,6 +167,7 @@ func TestAMoveIsAbortedIfItsTargetFails(t *testing.T) {
 		clear(w.stale)
 		clear(w.reports)
 		require.NotContains(t, w.run(retryMoveAfter/2), "CopyExchanged", name)
+		require.Contains(t, message(o, v1alpha1.ConditionPlacement), "when rebalancing retries node n4", name)
 		require.Contains(t, w.run(retryMoveAfter), "CopyExchanged", name)
 	}
 }

@@ -131,8 +131,13 @@ func examine(s *rules.State, unreachable []corev1.Event, revision func(pod *core
 		e.pod(pod, unreachable, revision)
 	}
 	if len(e.findings) == 0 {
-		e.add(doctor.Fine, "copies",
-			fmt.Sprintf("every volume has all its replicas; keepers respond on %d nodes", len(s.Contacts)), "")
+		keepers := 0
+		for _, n := range s.Nodes {
+			if n.Report != nil && n.Report.Keeper {
+				keepers++
+			}
+		}
+		e.add(doctor.Fine, "copies", fmt.Sprintf("every volume has all its replicas; keepers respond on %d nodes", keepers), "")
 	}
 	e.coldData()
 	e.diskTags()

@@ -26,7 +26,7 @@ const (
 
 // Move asks the controller to move a replica, and waits up to wait for the move to finish.
 func (c *Cluster) Move(ctx context.Context, name string, m v1alpha1.Move, wait time.Duration) error {
-	o, err := c.volume(ctx, name)
+	o, err := c.volumeOrClaim(ctx, name)
 	if err != nil {
 		return err
 	}

@@ -65,6 +65,7 @@ func (c *Cluster) DrainCheck(ctx context.Context, node string) error {
 		return err
 	}
 	c.printLine("%s can be drained: every volume with multiple replicas keeps a quorum in sync", node)
+	c.printLine("the PodDisruptionBudgets of applications were not checked")
 	return nil
 }
 

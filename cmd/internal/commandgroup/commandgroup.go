@@ -1,8 +1,12 @@
 // Package commandgroup divides the command list of --help into commands for users and commands that
-// manifests run.
+// manifests run, and points to that help after a usage error.
 package commandgroup
 
-import "github.com/spf13/cobra"
+import (
+	"fmt"
+
+	"github.com/spf13/cobra"
+)
 
 // The headings of the two groups. e2e/interface finds the groups by the prefix "Commands ".
 const (
@@ -22,4 +26,9 @@ func Add(root *cobra.Command, user, component []*cobra.Command) {
 	add("user", UserTitle, user)
 	add("component", ComponentTitle, component)
 	root.SetHelpCommandGroupID("user")
+}
+
+// FlagError adds a pointer to --help to a flag parsing error.
+func FlagError(cmd *cobra.Command, err error) error {
+	return fmt.Errorf("%w; see %s --help for usage", err, cmd.CommandPath())
 }
