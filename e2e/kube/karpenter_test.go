@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"slices"
 	"strings"
@@ -79,7 +80,7 @@ func (s *space) startKarpenter() *cloud {
 		machinesRun.Wait()
 		_, _, _ = karpenter.Process.Kill(), karpenter.Wait(), log.Close()
 		if text, _ := os.ReadFile(log.Name()); t.Failed() {
-			t.Log("Karpenter's log:\n", tail(string(text), 60))
+			t.Log("Karpenter's log:\n", tail(regexp.MustCompile(`.*"message":"Starting .*\n`).ReplaceAllString(string(text), ""), 60))
 		}
 		require.NoError(t, c.dismantle(context.Background(), crds))
 	})

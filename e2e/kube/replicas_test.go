@@ -58,6 +58,8 @@ func (s *space) restoreNodesAfterTest() {
 		require.NoError(t, s.k.cluster(ctx, "api-up"))
 		for _, node := range allNodes {
 			require.NoError(t, errors.Join(s.k.cluster(ctx, "node-up", node), s.k.cluster(ctx, "node-resume", node)))
+			_, err := s.k.run(ctx, "", "wait", "--for=create", "node/"+node, "--timeout=120s") // if the test has deleted it
+			require.NoError(t, err)
 		}
 		_, err := s.k.run(ctx, "", append([]string{"uncordon"}, allNodes...)...)
 		require.NoError(t, err)

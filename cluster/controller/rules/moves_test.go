@@ -266,6 +266,18 @@ func TestAnAutoscalerIsAskedForANode(t *testing.T) {
 	require.Empty(t, spares())
 }
 
+func TestASpareOnThePodsNodeDoesNotCount(t *testing.T) {
+	w := newWorld(t, 1)
+	w.label("n1", labelNodePool, "pool")
+	w.Volumes, w.Pods = nil, nil
+	w.addPod("db-1", "n1").Spec.Replicas = 3
+	w.run(3 * time.Second)
+	require.Len(t, w.index().spares, 2)
+	w.index().spares[0].Spec.NodeName = "n1"
+	w.run(2 * keepSpareFor)
+	require.Len(t, w.index().spares, 3)
+}
+
 func TestAutoscalersKeepTheLastNodeOfAZone(t *testing.T) {
 	w := newWorld(t, 4)
 	w.zones("abcc")

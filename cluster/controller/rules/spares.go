@@ -37,8 +37,14 @@ func (p *pass) requestGrowth(o *v1alpha1.VolumeObject, l lineup) {
 	}
 	// The spares of the nodes that have arrived stay, so that those nodes are not removed again.
 	as, lacking := l.lacking(o)
-	for i := 1; lacking > 0 && i < o.Spec.Replicas; i++ {
-		p.requestNode(o, asReplica, fmt.Sprint(i), []string{o.Status.OwnerNode})
+	for i, needed := 1, o.Spec.Replicas-1; lacking > 0 && i <= needed; i++ {
+		name := p.requestNode(o, asReplica, fmt.Sprint(i), []string{o.Status.OwnerNode})
+		// The node of a new volume has no guard yet, so the scheduler may put a spare there.
+		if slices.ContainsFunc(p.index().spares, func(spare *corev1.Pod) bool {
+			return spare.Name == name && spare.Spec.NodeName == o.Status.OwnerNode
+		}) {
+			needed = o.Spec.Replicas
+		}
 	}
 	if as == asWitness {
 		p.requestNode(o, asWitness, "", l.nodes())
@@ -53,11 +59,11 @@ func (s *State) inNodePool(o *v1alpha1.VolumeObject) bool {
 }
 
 // requestNode records that a spare is needed, preferably in another zone than the given nodes. purpose
-// distinguishes the spares of a class.
-func (p *pass) requestNode(o *v1alpha1.VolumeObject, as kind, purpose string, others []string) {
-	name := fmt.Sprintf("%s-spare-%.5x", Guard, sha256.Sum256(fmt.Append(nil, o.Spec.Class, "/", as, "/", purpose)))
+// distinguishes the spares of a class. It returns the spare's name.
+func (p *pass) requestNode(o *v1alpha1.VolumeObject, as kind, purpose string, others []string) (name string) {
+	name = fmt.Sprintf("%s-spare-%.5x", Guard, sha256.Sum256(fmt.Append(nil, o.Spec.Class, "/", as, "/", purpose)))
 	if !p.RequestNodes || p.Self == nil || p.Budgets[Guard] == nil || p.spares[name] != nil {
-		return
+		return name
 	}
 	spare := p.newIdlePod(name, p.Budgets[Guard])
 	spare.Labels[labelSpare], spare.Spec.NodeSelector = "true", maps.Clone(p.selectorFor(o, as))
@@ -84,6 +90,7 @@ func (p *pass) requestNode(o *v1alpha1.VolumeObject, as kind, purpose string, ot
 		}
 	}
 	p.spares[name] = spare
+	return name
 }
 
 // spreadSpare makes a spare prefer a zone that is not listed, and has no other spare.
