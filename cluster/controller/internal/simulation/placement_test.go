@@ -175,7 +175,8 @@ func (w *world) checkZones() error {
 func (w *world) replacePool() {
 	var redundant []string
 	for o := range each[*v1alpha1.VolumeObject](w.api.objects) {
-		if !w.isRedundant(o) && len(o.Status.Members) > 0 || len(o.Status.Members) > 3 {
+		getsOnlyReplica := o.AwaitsSource() && o.Spec.Replicas <= 1 // on the node of its source
+		if !w.isRedundant(o) && len(o.Status.Members) > 0 || len(o.Status.Members) > 3 || getsOnlyReplica {
 			return // it would be lost
 		}
 		redundant = append(redundant, o.Name)
