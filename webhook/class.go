@@ -191,7 +191,7 @@ func (r *classReader) flag(key string, n *yaml.Node) *bool {
 		r.bad(key, v, "is neither true nor false", "true, false", "use true, or omit the field")
 		return nil
 	}
-	yes := v.Value == "true"
+	yes := strings.EqualFold(v.Value, "true") // YAML also allows True and TRUE
 	return &yes
 }
 

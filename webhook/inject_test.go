@@ -70,6 +70,15 @@ func TestUnnamedClass(t *testing.T) {
 
 // TestClassesApplyToAllFiles checks that a class may be defined in any file, and that errors are
 // reported in file order.
+func TestBooleansOfAClassInAnyCase(t *testing.T) {
+	data, err := os.ReadFile("../examples/witness-node.yaml")
+	require.NoError(t, err)
+	for value, valid := range map[string]bool{"True": true, "TRUE": true, "False": false} {
+		_, err := Inject([]File{{"a.yaml", bytes.Replace(data, []byte("witness: true"), []byte("witness: "+value), 1)}}, Options{Mode: Node})
+		require.Equal(t, valid, err == nil, "%s: %v", value, err)
+	}
+}
+
 func TestClassesApplyToAllFiles(t *testing.T) {
 	data, err := os.ReadFile("../examples/volumeclass.yaml")
 	require.NoError(t, err)
