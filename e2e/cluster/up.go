@@ -92,10 +92,13 @@ func (c cluster) controllerManager(grace time.Duration) error {
 		"--node-monitor-period=2s", "--node-monitor-grace-period="+grace.String())
 }
 
-// component starts a control plane component that is a client of the API server.
+// component starts a control plane component that is a client of the API server. A shell restarts
+// it, as a kubelet would: the scheduler exits if its cache has missed a change during an outage.
 func (c cluster) component(name string, args ...string) error {
+	const supervisor = `while :; do setpriv --pdeathsig KILL "$@"; sleep 1; done`
 	k := c.path("pki", name+".kubeconfig")
-	return c.daemon(name, c.path("bin", name), append(args, "--kubeconfig="+k, "--authentication-kubeconfig="+k,
+	args = append([]string{"-c", supervisor, name, c.path("bin", name)}, args...)
+	return c.daemon(name, "sh", append(args, "--kubeconfig="+k, "--authentication-kubeconfig="+k,
 		"--authorization-kubeconfig="+k, "--bind-address=127.0.0.1", "--leader-elect=false", "--v=1")...)
 }
 
