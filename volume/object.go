@@ -157,6 +157,9 @@ func Restore(o, seen *v1alpha1.VolumeObject, now time.Time) {
 		o.Status.Cold = seen.DeepCopy().Status.Cold
 		v.EvictAbove, v.EvictAfter = seen.Status.EvictAbove, seen.Volume().EvictAfter
 	}
+	if class := seen.Annotations[v1alpha1.AnnotationBucketClass]; class != "" { // snapshots may need the key
+		metav1.SetMetaDataAnnotation(&o.ObjectMeta, v1alpha1.AnnotationBucketClass, class)
+	}
 	o.Status.Generation = max(o.Status.Generation, seen.Status.Generation)
 	Store(o, v, now)
 }

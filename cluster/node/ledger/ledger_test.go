@@ -107,6 +107,7 @@ func TestRolledBackVolumeIsRepaired(t *testing.T) {
 		volume.Join(v, v1alpha1.Member{Replica: id("n4"), Node: "n4", Disk: "disk-0"})
 		volume.Announce(v, 77, []string{id("n1"), id("n2"), id("n4")}, nil)
 	})
+	exchanged.Annotations = map[string]string{v1alpha1.AnnotationBucketClass: "backed"}
 	require.NoError(t, l.Observe(t.Context(), exchanged))
 	require.NoError(t, l.Observe(t.Context(), backup))
 	require.Equal(t, 1, api.Writes, "a late watch event is not treated as an etcd restore")
@@ -121,6 +122,7 @@ func TestRolledBackVolumeIsRepaired(t *testing.T) {
 	require.Equal(t, exchanged.Status.Members, l.record(t).Object.Status.Members, "the rollback must not drop a voter")
 	require.Equal(t, exchanged.Status.Members, api.Object.Status.Members)
 	require.Equal(t, "of-the-backup", api.Object.Status.OwnerUID)
+	require.Equal(t, exchanged.Annotations, api.Object.Annotations, "a purge would drop the key of the volume's snapshots")
 
 	api.Change(func(v *v1alpha1.Volume) { volume.AcceptLoss(v, v.Members[0]) })
 	api.Object.Status.AcceptedLosses++
