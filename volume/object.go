@@ -136,7 +136,7 @@ func compareMembers(a, b *v1alpha1.VolumeObjectStatus) int {
 // Behind reports whether o is older than a previously seen version of the same Volume.
 func Behind(o, seen *v1alpha1.VolumeObject) bool {
 	return compareMembers(&o.Status, &seen.Status) < 0 || o.Status.Epoch < seen.Status.Epoch ||
-		o.Status.Generation < seen.Status.Generation
+		o.Status.Generation < seen.Status.Generation || o.Spec.Size < seen.Spec.Size
 }
 
 // Restore repairs an object that is Behind because etcd was restored from a backup. Members and

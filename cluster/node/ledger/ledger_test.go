@@ -130,6 +130,15 @@ func TestRolledBackVolumeIsRepaired(t *testing.T) {
 	require.Len(t, api.Object.Status.Members, 1, "an accepted loss is not treated as an etcd restore")
 }
 
+func TestARolledBackExpansionIsRepaired(t *testing.T) {
+	l, api := granted(t)
+	backup, grown := api.Object, api.Object.DeepCopy()
+	grown.Spec.Size, grown.ResourceVersion = 2*backup.Spec.Size, "grown"
+	require.NoError(t, l.Observe(t.Context(), grown))
+	require.NoError(t, l.Listed(t.Context(), []v1alpha1.VolumeObject{*backup}))
+	require.Equal(t, grown.Spec.Size, api.Object.Spec.Size)
+}
+
 func TestAKeyThatIsNewerThanTheBackupIsRestored(t *testing.T) {
 	l, api := granted(t)
 	backup, restored := api.Object, ""
