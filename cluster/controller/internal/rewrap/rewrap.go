@@ -181,7 +181,9 @@ func (r *rewrapper) backUpNeeded(ctx context.Context, needed []needs.Key, from c
 	}
 	for _, need := range needed {
 		name := volume.KeySecret(need.ID)
-		if exists[name] || need.By.Kind == needs.KindPurged { // the key of a purged volume may be being deleted
+		// This includes purged volumes, whose backup a failed replacement may have deleted. If their key
+		// is being deleted, an unused backup remains, which is better than losing a key.
+		if exists[name] {
 			continue
 		}
 		var key corev1.Secret

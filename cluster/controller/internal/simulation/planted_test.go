@@ -46,7 +46,7 @@ func TestPlantedBugs(t *testing.T) {
 		{"retention deletes the snapshot of a content", "every ready VolumeSnapshot can be read", []planted.Edit{noGuard,
 			replace("tiering/inventory/guard.go", "len(g.Members) == 1 && !Managed(g.Name)", "false")}},
 		{"a key without a backup is not rewrapped", "can be read", []planted.Edit{
-			replace(controller+"internal/rewrap/rewrap.go", "need.By.Kind == needs.KindPurged", "need.By.Kind != needs.KindPurged")}},
+			replace(controller+"internal/rewrap/rewrap.go", "if exists[name] {", "if exists[name] || need.By.Kind != needs.KindPurged {")}},
 		{"an earlier state becomes the newest snapshot", "never holds an earlier state", []planted.Edit{
 			replace("tiering/upload/order.go", "!stored.After(next)", "!stored.After(next) || true")}},
 		{"a clone's size is checked only once", "as large as its content", []planted.Edit{
