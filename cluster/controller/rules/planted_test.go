@@ -61,7 +61,7 @@ func TestPlantedBugs(t *testing.T) {
 		{"a key is dropped with its class", "TestAKeyIsDroppedOnlyIfNoSnapshotCanNeedIt", "cluster/controller/rules/needs.go",
 			`if class != "" {`, "if false {"},
 		{"a key without a backup is not rewrapped", "TestTheKeyOfARestoreInProgressIsRewrapped",
-			"cluster/controller/internal/rewrap/rewrap.go", "need.By.Kind == needs.KindPurged", "need.By.Kind != needs.KindPurged"},
+			"cluster/controller/internal/rewrap/rewrap.go", "if exists[name] {", "if exists[name] || need.By.Kind != needs.KindPurged {"},
 		{"a tombstone does not keep its class", "TestAClassThatIsNeededIsKept", "webhook/admission/classinuse.go",
 			"h.mode == webhook.Node", "false"},
 		{"an undeleted clone is abandoned", "TestAnUndeletedVolumeIsNotAbandoned", "cluster/controller/claims/provision.go",
