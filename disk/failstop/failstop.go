@@ -2,6 +2,7 @@
 package failstop
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"sync"
@@ -48,6 +49,9 @@ func (s *FS) sync(name string, sync func() error) error {
 	s.inFlight[n] = true
 	s.mu.Unlock()
 	err := sync()
+	if err != nil && errors.Unwrap(err) == nil { // Pebble's files return a bare errno
+		err = &os.PathError{Op: "sync", Path: name, Err: err}
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.inFlight, n)
