@@ -17,6 +17,7 @@ func (c *Core) Tick() {
 	if !c.Alone() && c.shouldTickRaft() {
 		c.raw.Tick()
 	}
+	c.expireLeader()
 	if c.campaign != 0 && c.ticks >= c.campaign {
 		if c.campaign = 0; c.leader == 0 {
 			c.Campaign()
@@ -25,6 +26,17 @@ func (c *Core) Tick() {
 	c.stream.tick(c)
 	c.hints.sample(c)
 }
+
+// expireLeader makes a learner forget a leader that has been silent for long. A voter does so when it
+// campaigns. Without that, a learner would report a quorum that no longer exists.
+func (c *Core) expireLeader() {
+	if c.leader != 0 && !c.leads && c.SilentTicks(c.leader) >= learnerTimeout && slices.Contains(c.Members().Learners, c.id) {
+		_ = c.raw.ForgetLeader() // a learner is never a candidate
+	}
+}
+
+// learnerTimeout is the number of silent ticks after which a learner forgets its leader.
+const learnerTimeout = 10 * ElectionTicks
 
 // Campaign starts an election now if this replica is a voter. It is used when the owner starts on
 // this replica and the group has no leader.
