@@ -31,6 +31,9 @@ func writeBucket(w io.Writer, r status.Report) {
 
 func bucketNotes(v *status.Volume) (notes []string) {
 	local := func(t time.Time) string { return t.Local().Format(time.DateTime) }
+	if v.Download != nil {
+		notes = append(notes, v.Download.String())
+	}
 	if v.Tiering != nil {
 		notes = append(notes, v.Tiering.String())
 	}

@@ -122,10 +122,10 @@ func survivorOf(o *v1alpha1.Volume, hosted map[string]status.Hosted) (best strin
 	var nodes []string
 	for i := range o.Members {
 		m := &o.Members[i]
-		if !m.Votes() || m.Lost || m.Witness {
+		h, ok := hosted[m.Replica]
+		if m.Lost || m.Witness || !m.Votes() && !h.Complete {
 			continue
 		}
-		h, ok := hosted[m.Replica]
 		if !ok || h.Error != "" {
 			return "", loss, fmt.Errorf("replica %s on node %s is not responding and may have the newest data; "+
 				"fix that first (%s)", m.Replica, m.Node, cmp.Or(h.Error, "no process serves it"))

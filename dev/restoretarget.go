@@ -2,8 +2,10 @@ package dev
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
+	"log/slog"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cachefs/diskdir"
@@ -18,17 +20,16 @@ import (
 
 // RestoreTarget is a new volume in a dev directory. It implements provision.Destination.
 type RestoreTarget struct {
-	dir, title    string
-	known         Known
-	resumeCommand func(context.Context, *restore.Snapshot) (string, error)
-	home          Home // set by Begin
+	dir, title string
+	known      Known
+	from       *restore.Snapshot
+	resume     string // the command line that resumes the restore
+	home       Home   // set by Begin
 }
 
 // NewRestoreTarget returns the destination for a restore to the volume with this title, or an error
-// if the name is in use. resumeCommand returns the command line that resumes the restore.
-func NewRestoreTarget(ctx context.Context, dir, title string,
-	resumeCommand func(context.Context, *restore.Snapshot) (string, error),
-) (*RestoreTarget, error) {
+// if the name is in use. Call SetSource before the restore.
+func NewRestoreTarget(ctx context.Context, dir, title string) (*RestoreTarget, error) {
 	known, err := Lookup(ctx, dir, title)
 	switch {
 	case err != nil:
@@ -40,18 +41,23 @@ func NewRestoreTarget(ctx context.Context, dir, title string,
 		return nil, fmt.Errorf("--to %s: that volume exists, and a restore never overwrites a volume; "+
 			"choose another name", title)
 	}
-	return &RestoreTarget{dir: dir, title: title, known: known, resumeCommand: resumeCommand}, nil
+	return &RestoreTarget{dir: dir, title: title, known: known}, nil
+}
+
+// SetSource sets what is restored, and the command line that resumes the restore.
+func (t *RestoreTarget) SetSource(from *restore.Snapshot, resume string) {
+	t.from, t.resume = from, resume
 }
 
 // Node returns the node that holds the restored replica. It is valid after Begin.
 func (t *RestoreTarget) Node() string { return t.home.Node }
 
 // Check rejects a restore that would reuse another volume's key or exceed the class's maximum size.
-func (t *RestoreTarget) Check(ctx context.Context, s *restore.Snapshot) error {
-	if err := t.checkKeyUnused(ctx, s.Source().Bucket); err != nil {
+func (t *RestoreTarget) Check(ctx context.Context) error {
+	if err := t.checkKeyUnused(ctx, t.from.Source().Bucket); err != nil {
 		return fmt.Errorf("--to %s: %w", t.title, err)
 	}
-	return CheckSize(ctx, t.dir, s.Class, s.Size)
+	return CheckSize(ctx, t.dir, t.from.Class, t.from.Size)
 }
 
 // checkKeyUnused rejects a key file that an earlier volume of the same name left behind. In the
@@ -74,34 +80,34 @@ func (t *RestoreTarget) checkKeyUnused(ctx context.Context, b *bucket.Bucket) er
 }
 
 // Begin creates the volume's directories, locks the restore and writes its marker.
-func (t *RestoreTarget) Begin(ctx context.Context, s *restore.Snapshot) (provision.PendingVolume, error) {
-	resume, err := t.resumeCommand(ctx, s)
-	if err != nil {
-		return nil, err
-	}
+func (t *RestoreTarget) Begin(context.Context) (_ provision.PendingVolume, err error) {
 	if t.home, err = HomeOf(t.dir, t.title); err != nil {
 		return nil, err
 	}
-	running, err := t.home.BeginRestore(resume)
+	running, err := t.home.BeginRestore(t.resume)
 	if err != nil {
 		return nil, err
 	}
-	return &pendingVolume{home: t.home, running: running}, nil
+	return &pendingVolume{home: t.home, from: t.from, running: running}, nil
 }
 
 // pendingVolume implements provision.PendingVolume.
 type pendingVolume struct {
 	home    Home
+	from    *restore.Snapshot
 	running *Restore
 	object  v1alpha1.Volume // set by Place, stored by Commit
 }
 
-func (p *pendingVolume) Place(encrypted bool) (place snapshot.Place, err error) {
+// restoreCacheBytes bounds the metadata cache of a restore. The store's default is sized for a sidecar.
+const restoreCacheBytes = 128 << 20
+
+func (p *pendingVolume) Place(_ context.Context, encrypted bool) (place provision.Target, err error) {
 	if p.object, err = authority.New(p.home.Namespace, p.home.Name); err != nil {
 		return place, err
 	}
-	place = snapshot.Place{FS: disk.OS, Disks: p.home.Disks, Tenant: p.home.Namespace, Volume: p.object.Name,
-		UID: p.object.UID}
+	place.Place = snapshot.Place{FS: disk.OS, Disks: p.home.Disks, Tenant: p.home.Namespace, Volume: p.object.Name,
+		UID: p.object.UID, Rand: rand.Reader, Logger: slog.New(slog.DiscardHandler), CacheBytes: restoreCacheBytes}
 	if place.Group, err = diskdir.ParseID(p.object.Group); err != nil {
 		return place, err
 	}
@@ -113,8 +119,8 @@ func (p *pendingVolume) Place(encrypted bool) (place snapshot.Place, err error) 
 	return place, nil
 }
 
-func (p *pendingVolume) Commit(ctx context.Context, s *restore.Snapshot, r provision.Replica) error {
-	o := p.object
+func (p *pendingVolume) Commit(ctx context.Context, r provision.Replica) error {
+	o, s := p.object, p.from
 	o.Class, o.Size, o.KeyID, o.Phase = s.Class, s.Size, r.KeyID, v1alpha1.VolumeReady
 	o.Epoch, o.Incarnation = uint64(s.Position.Epoch), uint32(s.Position.Incarnation)
 	o.Members = []v1alpha1.Member{{Replica: r.ID.String(), Node: p.home.Node, Disk: r.Disk, Role: v1alpha1.RoleVoter}}

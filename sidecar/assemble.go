@@ -126,8 +126,8 @@ func (s *sidecar) newVolume(requested spec.Volume) *volume {
 	v.backup = s.backup.Add(v.binding, v)
 	v.restorer = restorer.New(&restorer.Config{
 		Tenant: cfg.Namespace, Node: cfg.Node, Disks: cfg.Disks, InCluster: cfg.inCluster(),
-		Objects: s.auth, Events: s.pluginIf(cfg.relayed()), DiskForNew: s.host.DiskForNew, Advise: cfg.withCommand,
-		FS: cfg.fs, Rand: cfg.rand, Logger: cfg.Logger,
+		Objects: s.auth, Events: s.pluginIf(cfg.relayed()), Advise: cfg.withCommand,
+		FS: cfg.fs, Logger: cfg.Logger,
 	}, v.binding, v.backup, v.setState)
 	return v
 }

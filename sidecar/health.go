@@ -27,6 +27,7 @@ func (s *sidecar) health() health.Process {
 	for i := range p.Replicas {
 		r := &p.Replicas[i]
 		r.Recalled, r.Independent = s.backup.Recalled(r.Volume, r.ID), s.backup.Independent(r.Volume, r.ID)
+		r.Download = s.backup.Download(r.Volume, r.ID)
 	}
 	for _, v := range s.volumes {
 		st, usage, log := v.status(), v.usage(), v.backup.LogHealth()

@@ -116,6 +116,9 @@ func (s *sidecar) status(w http.ResponseWriter, r *http.Request) {
 	pid := os.Getpid()
 	p := status.Pod{Name: s.cfg.Pod, Node: s.cfg.Node, PID: &pid, Volumes: []status.Volume{}, Hosted: []status.Hosted{}}
 	p.Hosted = s.reporter.Hosted()
+	for i, h := range p.Hosted {
+		p.Hosted[i].Download = s.backup.Download(h.Volume, h.ID)
+	}
 	if lacks := s.lacks.Load(); lacks != nil {
 		p.Lacks = *lacks
 	}

@@ -37,7 +37,8 @@ import (
 //     replays the journal.
 //  4. takeOwnership recovers the writes that the previous owner acknowledged, begins the next epoch
 //     and opens the file system. A new volume becomes Ready.
-//  5. mount starts to serve FUSE requests.
+//  5. After a lazy restore, awaitVoters waits for the other replicas.
+//  6. mount starts to serve FUSE requests.
 type volume struct {
 	s    *sidecar
 	spec spec.Volume
@@ -107,7 +108,11 @@ func (v *volume) openAndMount(ctx context.Context, sampling telemetry.Sampling) 
 			trace.WithAttributes(telemetry.VolumeKey.String(v.binding.Name())))
 		defer func() { telemetry.End(span, err) }()
 	}
-	if err = v.openLog(ctx); err == nil {
+	defer v.backup.PauseDownload()() // other replicas would first have to copy what it fetches
+	if err = v.openLog(ctx); err == nil && v.needsVoters() {
+		err = telemetry.Step(ctx, "volume.voters", v.awaitVoters)
+	}
+	if err == nil {
 		err = v.openDevice(ctx)
 	}
 	if err == nil {

@@ -18,7 +18,7 @@ var (
 	classFields = []string{"apiVersion", "kind", "metadata", "spec"}
 	specFields  = []string{"replicas", "witness", "durability", "sealing", "engine", "minSize", "maxSize", "defaultSize", "sidecar", "trace", "snapshots",
 		"reclaim", "keepFor", "nodeSelector", "witnessNodeSelector", "failover", "evictAbove", "evictAfter", "ship", "shipKeep", "bucket", "directIO",
-		"limits", "namespaces", "diskTags"}
+		"limits", "namespaces", "diskTags", "restore"}
 	limitFields    = []string{"iops", "bandwidth"}
 	bucketFields   = []string{"url", "secret", "identity", "recoveryKey", "retiredKey"}
 	snapshotFields = []string{"keep"}
@@ -78,6 +78,7 @@ func readClass(root *yaml.Node) (spec.Class, []spec.Problem) {
 		Limits:       r.limits(r.mapping("spec.limits", s)),
 		Namespaces:   r.texts("spec.namespaces", s),
 		DiskTags:     r.texts("spec.diskTags", s),
+		Restore:      v1alpha1.RestorePolicy(r.text("spec.restore", s)),
 
 		WitnessNodeSelector: r.textsByKey("spec.witnessNodeSelector", s),
 	}

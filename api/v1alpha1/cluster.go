@@ -185,4 +185,17 @@ type ClusterPolicy struct {
 	// Bucket is where snapshots are stored. Pods created before it was set must be restarted.
 	// +optional
 	Bucket BucketSpec `json:"bucket,omitzero"`
+	// Restore determines whether a pod waits for the content of a volume that is restored from the
+	// bucket. Empty means "lazy".
+	// +kubebuilder:validation:Enum=lazy;full
+	Restore RestorePolicy `json:"restore,omitempty"`
 }
+
+// RestorePolicy determines when a volume that is restored from a bucket is mounted.
+type RestorePolicy string
+
+// Restore policies.
+const (
+	RestoreLazy RestorePolicy = "lazy" // once its metadata is downloaded
+	RestoreFull RestorePolicy = "full" // once all of its content is downloaded
+)

@@ -5,14 +5,15 @@ package v1alpha1
 const FormatCold = 2
 
 // ColdStatus binds a volume to the bucket that may hold the only copy of some of its data. The
-// controller sets it before the first eviction, and clears it when all data is back on the disks.
+// controller sets it before a lazy restore or the first eviction, and clears it when all data is on the
+// disks.
 type ColdStatus struct {
 	// Class is the VolumeClass that provides the bucket's credentials and the eviction limits.
 	Class string `json:"class,omitempty"`
 	// Bucket is the URL of the bucket. It is empty if the volume does not depend on a bucket.
 	Bucket string `json:"bucket,omitempty"`
 	// Unpin lists removed replicas whose pins the controller has yet to drop from the bucket. The
-	// volume's own ID stands for its pin on the snapshot that it was restored from.
+	// volume's own ID stands for all pins on the snapshot that it was restored from.
 	Unpin []string `json:"unpin,omitempty"`
 }
 

@@ -49,7 +49,7 @@ func (o *VolumeObject) State() State {
 		return StateReady
 	case st.Phase != VolumeReady:
 		return StatePending
-	// During a lazy restore, a volume is ready although no replica has all content yet.
+	// During the lazy restore of an older release, a volume is ready although no replica is in sync.
 	case inSync == "0" && !st.Cold.Bound() || apimeta.IsStatusConditionFalse(st.Conditions, ConditionReady):
 		return StateUnavailable
 	case inSync != wanted || apimeta.IsStatusConditionFalse(st.Conditions, ConditionCopies):

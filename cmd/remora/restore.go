@@ -22,19 +22,16 @@ import (
 // restoreFlags are the flags of `remora restore`.
 type restoreFlags struct {
 	groupFlags
-	to    string
-	lazy  bool
-	at    string
-	hasAt bool // distinguishes an empty --at from an absent one
+	to   string
+	lazy bool
+	at   *time.Time // nil without --at
 
 	abort, acceptDataLoss bool
 }
 
 func restoreCommand() *cobra.Command {
 	var r restoreFlags
-	cmd := &cobra.Command{
-		Use:   "restore VOLUME[@N] --to NEW",
-		Short: "Restore a snapshot or a point in time to a new volume",
+	help := snapshotcli.Help{
 		Long: `Restore a snapshot or a point in time from the bucket to a new volume in a dev directory.
 
 Without @N, or with @latest, the newest state in the bucket is restored. If the volume's class
@@ -60,27 +57,24 @@ read as zeros, the files get the suffix .remora-damaged, and the exit status is 
   remora restore data-db-0 --at -10m --to data-copy-0
   remora restore data-db-0 --to data-db-0 --dir /tmp/other --key data-db-0.key --bucket https://HOST/BUCKET
   remora restore --abort --to data-copy-0`,
-		Args: func(cmd *cobra.Command, args []string) error {
-			if r.abort && len(args) == 0 {
-				return nil
-			}
-			return oneSnapshot("data-db-0@1 --to data-copy-0")(cmd, args)
-		},
-		RunE: func(cmd *cobra.Command, args []string) error {
-			out := cmd.OutOrStdout()
-			r.to = r.qualify(r.to)
-			if r.abort {
-				return r.runAbort(cmd.Context(), out)
-			}
-			r.hasAt = cmd.Flags().Changed("at")
-			if err := r.run(cmd.Context(), out, cmd.ErrOrStderr(), r.qualify(args[0])); err != nil {
-				return fmt.Errorf("restore %s: %w", args[0], err)
-			}
-			return nil
-		},
 	}
-	cmd.Flags().StringVar(&r.to, "to", "", "`NAME` of the new volume in the form <volume>-<pod>, such as data-copy-0")
-	cmd.Flags().StringVar(&r.at, "at", "", snapshotcli.AtUsage)
+	cmd := snapshotcli.RestoreCommand(help, func(cmd *cobra.Command, request snapshotcli.RestoreRequest) error {
+		out := cmd.OutOrStdout()
+		if r.to, r.at = r.qualify(request.To), request.At; r.abort {
+			return r.runAbort(cmd.Context(), out)
+		}
+		if err := r.run(cmd.Context(), out, cmd.ErrOrStderr(), r.qualify(request.From)); err != nil {
+			return fmt.Errorf("restore %s: %w", request.From, err)
+		}
+		return nil
+	})
+	oneSnapshot := cmd.Args
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		if r.abort && len(args) == 0 {
+			return nil
+		}
+		return oneSnapshot(cmd, args)
+	}
 	cmd.Flags().BoolVar(&r.lazy, "lazy", false, "restore only the metadata now, and fetch content once the volume is mounted")
 	cmd.Flags().BoolVar(&r.abort, "abort", false, "discard the unfinished restore to the volume named by --to")
 	cmd.Flags().BoolVar(&r.acceptDataLoss, "accept-data-loss", false,
@@ -105,74 +99,78 @@ func (r *restoreFlags) run(ctx context.Context, out, warnings io.Writer, from st
 	if !volumeName.MatchString(r.to) {
 		return fmt.Errorf("--to %q: want lower-case letters, digits and -, for example data-copy-0", r.to)
 	}
-	var resume string
-	target, err := dev.NewRestoreTarget(ctx, r.dir, r.to,
-		func(ctx context.Context, s *restore.Snapshot) (_ string, err error) {
-			resume, err = r.resumeCommand(ctx, name, s)
-			return resume, err
-		})
+	target, err := dev.NewRestoreTarget(ctx, r.dir, r.to)
 	if err != nil {
 		return err
 	}
-	cfg, err := r.config(ctx, name, number)
+	s, err := r.find(ctx, name, number)
 	if err != nil {
 		return err
 	}
-	cfg.Destination = target
-	cfg.OnUnpinned = func(err error) {
-		fmt.Fprintf(warnings, "warning: the snapshot is not pinned; do not delete it during the restore: %v\n", err)
+	resume, err := r.resumeCommand(ctx, name, s)
+	if err != nil {
+		return err
 	}
-	result, err := provision.Run(ctx, cfg)
-	switch {
-	case errors.As(err, new(*provision.UnfinishedError)):
+	var loss *restore.DataLossError
+	backup := r.backup(s, warnings)
+	if r.acceptDataLoss {
+		backup.OnDataLoss = func(lost *restore.DataLossError) { loss = lost }
+	}
+	target.SetSource(s, resume)
+	if err = provision.Run(ctx, backup, target); errors.As(err, new(*provision.UnfinishedError)) {
 		return r.unfinished(ctx, out, err, resume)
-	case errors.Is(err, provision.ErrPinRequired):
-		return fmt.Errorf("%w; make the bucket writable, or restore without --lazy", err)
-	case err != nil:
+	} else if err != nil {
 		return err
 	}
-	return r.writeResult(out, name, target.Node(), result)
+	if err = r.writeResult(out, name, target.Node(), s); err == nil && loss != nil {
+		err = r.reportLoss(out, loss)
+	}
+	return err
 }
 
-// config opens the source volume and translates the flags into a provision.Config.
-func (r *restoreFlags) config(ctx context.Context, name string, number pack.Number) (provision.Config, error) {
+// find returns the state of a volume that the flags select.
+func (r *restoreFlags) find(ctx context.Context, name string, number pack.Number) (*restore.Snapshot, error) {
 	source, err := r.source(ctx, name)
-	cfg := provision.Config{Source: source, Number: number, Name: r.to, AcceptDataLoss: r.acceptDataLoss}
-	if err != nil {
-		return cfg, err
+	switch {
+	case err != nil:
+		return nil, err
+	case number != 0:
+		return restore.Find(ctx, source, number)
+	case r.at == nil:
+		return restore.Latest(ctx, source)
 	}
-	if r.hasAt {
-		if number != 0 {
-			return cfg, fmt.Errorf("--at and @%d both select what to restore; use only one of them", number)
+	return restore.At(ctx, source, *r.at)
+}
+
+// backup returns the source of the restore of s.
+func (r *restoreFlags) backup(s *restore.Snapshot, warnings io.Writer) *provision.Backup {
+	b := &provision.Backup{Snapshot: s, Name: r.to, OnUnpinned: func(err error) error {
+		if r.lazy {
+			return fmt.Errorf("a lazy restore must pin the snapshot: %w; make the bucket writable, or restore without --lazy", err)
 		}
-		at, err := snapshotcli.ParsePointInTime(r.at, time.Now())
-		if err != nil {
-			return cfg, err
-		}
-		cfg.At = &at
-	}
+		fmt.Fprintf(warnings, "warning: the snapshot is not pinned; do not delete it during the restore: %v\n", err)
+		return nil
+	}}
 	if r.lazy {
-		cfg.Lazy = &provision.Lazy{Bucket: r.url, Tenant: r.tenant}
-		if source.Keys != nil {
-			cfg.Lazy.Key, err = r.rawKey()
+		b.Lazy = func(context.Context) (lazy *provision.Lazy, err error) {
+			if lazy = (&provision.Lazy{Bucket: r.url, Tenant: r.tenant}); s.Source().Keys != nil {
+				lazy.Key, err = r.rawKey()
+			}
+			return lazy, err
 		}
 	}
-	return cfg, err
+	return b
 }
 
 // writeResult reports a completed restore of the volume name to a replica on node.
-func (r *restoreFlags) writeResult(out io.Writer, name, node string, result provision.Result) error {
-	s := result.Snapshot
+func (r *restoreFlags) writeResult(out io.Writer, name, node string, s *restore.Snapshot) error {
 	content := mebibytes(s.Blocks * 4096)
 	if r.lazy {
 		content += " still in the bucket"
 	}
-	if s.Records > 0 || r.hasAt {
+	if s.Records > 0 || r.at != nil {
 		content = "with its log up to " + restore.FormatTime(s.Time) + ", " + content
 	}
 	_, err := fmt.Fprintf(out, "%s: %s@%d, %s; a pod that uses it will run on %s\n", r.to, name, s.Number, content, node)
-	if err == nil && result.Loss != nil {
-		err = r.reportLoss(out, result.Loss)
-	}
 	return err
 }

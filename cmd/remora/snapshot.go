@@ -5,31 +5,20 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/remora-storage/remora/cmd/internal/groupflags"
 	"github.com/remora-storage/remora/cmd/internal/progress"
+	"github.com/remora-storage/remora/cmd/internal/snapshotcli"
 	"github.com/remora-storage/remora/dev"
 )
 
 func snapshotCommand() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "snapshot",
-		Short: "Create, list, compare, restore and delete volume snapshots",
-		Args:  noArgs,
-		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
-	cmd.AddCommand(snapshotCreateCommand(), snapshotListCommand(), snapshotShowCommand(), snapshotDeleteCommand(),
-		snapshotDiffCommand(), restoreCommand())
-	cmd.AddCommand(snapshotGroupCommand())
-	return cmd
+	return snapshotcli.Tree(snapshotCreateCommand(), snapshotListCommand(), snapshotShowCommand(), snapshotDeleteCommand(),
+		snapshotDiffCommand(), restoreCommand(), snapshotGroupCommand())
 }
 
 func snapshotCreateCommand() *cobra.Command {
 	var g groupFlags
-	var name string
-	var full, noWait bool
-	cmd := &cobra.Command{
-		Use:   "create (VOLUME [--name NAME] | NAME -l LABELS | NAME --volume VOLUMES)",
-		Short: "Take a snapshot of one or more volumes and upload it to the bucket",
+	var full bool
+	help := snapshotcli.Help{
 		Long: `Take a snapshot of a volume and upload it to the bucket.
 
 The snapshot is crash-consistent: a database recovers from it as it would after a power loss.
@@ -44,32 +33,20 @@ from the same point in time. Only a group can have hooks, and Ctrl-C cancels a g
 		Example: `  remora snapshot create data-db-0
   remora snapshot create data-db-0 --name before-upgrade --no-wait
   remora snapshot create monday -l app=db --before 'psql -c CHECKPOINT'`,
-		Args: func(cmd *cobra.Command, args []string) error {
-			if isGroup, _ := groupflags.IsGroup(cmd, ""); isGroup { // RunE reports conflicting flags
-				return groupName(cmd, args)
-			}
-			return oneName("volume", "data-db-0")(cmd, args)
-		},
 	}
-	selection := groupflags.Add(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		switch isGroup, err := groupflags.IsGroup(cmd, args[0]); {
-		case err != nil:
-			return err
-		case !isGroup:
-			return createSnapshot(cmd, dev.Snapshots{Dir: g.dir, Volume: g.qualify(args[0])}, name, full, noWait)
-		case full || noWait: // this process records a group in the bucket, after the uploads
+	cmd := snapshotcli.CreateCommand(help, func(cmd *cobra.Command, r snapshotcli.CreateRequest) error {
+		switch {
+		case r.Group == nil:
+			return createSnapshot(cmd, dev.Snapshots{Dir: g.dir, Volume: g.qualify(r.Volume)}, r.Name, full, r.NoWait)
+		case full || r.NoWait: // this process records a group in the bucket, after the uploads
 			return fmt.Errorf("--no-wait and --full are not allowed with -l or --volume in dev mode; remove the flag, "+
-				"or snapshot a single volume: remora snapshot create VOLUME --name %s", args[0])
+				"or snapshot a single volume: remora snapshot create VOLUME --name %s", r.Name)
 		}
-		return g.createGroup(cmd, args[0], selection)
-	}
+		return g.createGroup(cmd, r.Name, *r.Group)
+	})
 	g.namespaceFlag(cmd)
-	f := cmd.Flags()
-	f.StringVar(&g.dir, "dir", defaultDir, runningDirUsage)
-	f.StringVar(&name, "name", "", "snapshot `NAME`, using a-z, 0-9, '.' and '-' (default: the current time in UTC)")
-	f.BoolVar(&full, "full", false, "upload all data instead of reusing data that is already in the bucket")
-	f.BoolVar(&noWait, "no-wait", false, "exit once the snapshot is on the node's disk, without waiting for the upload")
+	cmd.Flags().StringVar(&g.dir, "dir", defaultDir, runningDirUsage)
+	cmd.Flags().BoolVar(&full, "full", false, "upload all data instead of reusing data that is already in the bucket")
 	return progress.Wrap(cmd, "taking the snapshot")
 }
 

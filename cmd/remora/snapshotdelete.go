@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/remora-storage/remora/cmd/internal/progress"
+	"github.com/remora-storage/remora/cmd/internal/snapshotcli"
 	"github.com/remora-storage/remora/dev"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
@@ -20,9 +21,7 @@ import (
 func snapshotDeleteCommand() *cobra.Command {
 	var from groupFlags
 	var abort, force bool
-	cmd := &cobra.Command{
-		Use:   "delete (NAME | VOLUME@NAME | VOLUME@N)",
-		Short: "Delete a snapshot from the bucket",
+	help := snapshotcli.Help{
 		Long: `Delete a snapshot from the bucket. This cannot be undone. To delete a snapshot that is still waiting
 for upload, give its name instead of N. NAME alone deletes a snapshot group with all of its members.
 
@@ -31,29 +30,28 @@ Objects that only the deleted snapshot referenced are kept for one day, and are 
 next "remora snapshot create" or "remora bucket gc". If the bucket is over its quota, they are
 removed immediately.`,
 		Example: "  remora snapshot delete data-db-0@1\n  remora snapshot delete monday",
-		Args:    oneSnapshot("data-db-0@1"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			switch g, err := from.findGroup(cmd.Context(), args[0]); {
-			case err != nil:
-				return fmt.Errorf("delete %s: %w", args[0], err)
-			case g != nil && (abort || force):
-				return fmt.Errorf("%s is a snapshot group, but --abort and --force apply only to VOLUME@NAME and "+
-					"VOLUME@N; remove the flag", g.Name)
-			case g != nil:
-				return from.deleteGroup(cmd, g.Name)
-			}
-			text := from.qualify(args[0])
-			if err := from.delete(cmd.Context(), text, abort, force); errors.Is(err, catalogue.ErrStillListed) {
-				warnStillListed(cmd, err)
-			} else if err != nil {
-				return fmt.Errorf("delete %s: %w", args[0], err)
-			}
-			_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s is deleted\n", args[0])
-			volume, _, _ := strings.Cut(text, "@")
-			from.noteHeldPacks(cmd.Context(), cmd.ErrOrStderr(), volume)
-			return err
-		},
 	}
+	cmd := snapshotcli.DeleteCommand(help, func(cmd *cobra.Command, snapshot string) error {
+		switch g, err := from.findGroup(cmd.Context(), snapshot); {
+		case err != nil:
+			return fmt.Errorf("delete %s: %w", snapshot, err)
+		case g != nil && (abort || force):
+			return fmt.Errorf("%s is a snapshot group, but --abort and --force apply only to VOLUME@NAME and "+
+				"VOLUME@N; remove the flag", g.Name)
+		case g != nil:
+			return from.deleteGroup(cmd, g.Name)
+		}
+		text := from.qualify(snapshot)
+		if err := from.delete(cmd.Context(), text, abort, force); errors.Is(err, catalogue.ErrStillListed) {
+			warnStillListed(cmd, err)
+		} else if err != nil {
+			return fmt.Errorf("delete %s: %w", snapshot, err)
+		}
+		_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s is deleted\n", snapshot)
+		volume, _, _ := strings.Cut(text, "@")
+		from.noteHeldPacks(cmd.Context(), cmd.ErrOrStderr(), volume)
+		return err
+	})
 	from.flags(cmd, dirUsage)
 	from.namespaceFlag(cmd)
 	cmd.Flags().BoolVar(&abort, "abort", false, "delete an unfinished snapshot; an upload that is still running will fail")
@@ -154,7 +152,7 @@ func (o *sourceFlags) forceDelete(ctx context.Context, source *catalogue.Client,
 			return err
 		}
 		// A lazy restore leaves its pin behind if the replica that it created is removed before it ends.
-		restores := known.UID == p.ID && !dev.AllOnDisk(ctx, o.dir, displayName(p.For))
+		restores := known.UID != "" && pack.IsOriginPin(p.ID, pack.Volume(known.UID)) && !dev.AllOnDisk(ctx, o.dir, displayName(p.For))
 		// Until the repair pin ends, the pins of the volume's own replicas may still be missing.
 		if p.ID == catalogue.RepairPin && p.Until.After(time.Now()) {
 			return fmt.Errorf("--force: %w", source.InUse(c, p))

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"k8s.io/apimachinery/pkg/util/validation"
 
+	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cmd/internal/groupflags"
 	"github.com/remora-storage/remora/cmd/internal/progress"
 	"github.com/remora-storage/remora/dev"
@@ -66,17 +67,19 @@ the snapshot.`,
 	}
 	flags := groupflags.Add(cmd)
 	cmd.Flags().StringVar(&g.dir, "dir", defaultDir, runningDirUsage)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error { return g.createGroup(cmd, args[0], flags) }
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		of, err := flags.Spec(args[0])
+		if err != nil {
+			return err
+		}
+		return g.createGroup(cmd, args[0], of)
+	}
 	return progress.Wrap(cmd, "taking the snapshot")
 }
 
-func (g *groupFlags) createGroup(cmd *cobra.Command, name string, flags *groupflags.Flags) error {
+func (g *groupFlags) createGroup(cmd *cobra.Command, name string, of v1alpha1.SnapshotSpec) (err error) {
 	ctx, stop := untilHangup(cmd.Context())
 	defer stop()
-	of, err := flags.Spec(name)
-	if err != nil {
-		return err
-	}
 	s := &group.Snapshot{Group: inventory.Group{Name: name},
 		Warn: func(err error) { cmd.PrintErrln("warning:", err) }}
 	if _, err = dev.AccessOf(ctx, g.dir); err == nil {
@@ -141,20 +144,25 @@ func (g *groupFlags) listCommand() *cobra.Command {
 			"  remora snapshot group list -n shop --bucket https://HOST/BUCKET/tenant/shop   # a cluster's bucket"}
 	g.bucketFlags(cmd, runningDirUsage)
 	output := cmd.Flags().StringP("output", "o", "text", outputUsage)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return g.listGroups(cmd, *output) }
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if err := checkOutput(*output); err != nil {
+			return err
+		}
+		return g.listGroups(cmd, *output == "json")
+	}
 	return cmd
 }
 
-func (g *groupFlags) listGroups(cmd *cobra.Command, output string) error {
+func (g *groupFlags) listGroups(cmd *cobra.Command, asJSON bool) error {
 	c, err := g.inventory(cmd.Context())
-	if err = cmp.Or(checkOutput(output), err); err != nil {
+	if err != nil {
 		return err
 	}
 	inv, err := c.Read(cmd.Context())
 	switch {
 	case err != nil:
 		return err
-	case output == "json":
+	case asJSON:
 		return writeJSON(cmd.OutOrStdout(), map[string]any{"groups": append([]inventory.Group{}, inv.Groups...)})
 	case len(inv.Groups) == 0:
 		_, err = fmt.Fprintf(cmd.OutOrStdout(), "Namespace %s has no snapshot groups in %s. Use -n for another namespace.\n"+

@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/remora-storage/remora/cmd/internal/snapshotcli"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/restore"
@@ -65,10 +66,7 @@ func writeJSON(w io.Writer, v any) error {
 
 func snapshotListCommand() *cobra.Command {
 	var from groupFlags
-	var output string
-	cmd := &cobra.Command{
-		Use:   "list [VOLUME]",
-		Short: "List the snapshot groups, or the snapshots of a volume",
+	help := snapshotcli.Help{
 		Long: `List the snapshots of a volume in the bucket, oldest first. The volume itself need not exist anymore.
 Without VOLUME, list the snapshot groups of the namespace, which needs no key.
 
@@ -79,40 +77,34 @@ snapshot reuses the uploaded data.`,
 		Example: `  remora snapshot list
   remora snapshot list data-db-0
   remora snapshot list data-db-0 --key data-db-0.key --bucket https://HOST/BUCKET`,
-		Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) == 0 && from.key == "" && from.id == "" {
-				return nil
-			}
-			return oneName("volume", "data-db-0")(cmd, args)
-		},
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := checkOutput(output); err != nil {
-				return err
-			}
-			if len(args) == 0 {
-				return from.listGroups(cmd, output)
-			}
-			name, _, err := parseSnapshot(from.qualify(args[0]))
-			if err != nil {
-				return err
-			}
-			all, err := from.listWithWaiting(cmd.Context(), name)
-			if err != nil {
-				if err = fmt.Errorf("snapshots of %s: %w", name, err); len(all.Snapshots) == 0 {
-					return err
-				}
-			}
-			if output == "json" {
-				return errors.Join(err, writeJSON(cmd.OutOrStdout(), all))
-			}
-			return errors.Join(err, writeList(cmd.OutOrStdout(), name, all),
-				writeWindows(cmd.OutOrStdout(), all.Log))
-		},
 	}
+	cmd := snapshotcli.ListCommand(help, from.printList)
 	from.flags(cmd, dirUsage)
 	from.namespaceFlag(cmd)
-	cmd.Flags().StringVarP(&output, "output", "o", "text", outputUsage)
 	return cmd
+}
+
+// printList prints the snapshots of a volume, or the snapshot groups if volume is empty.
+func (g *groupFlags) printList(cmd *cobra.Command, volume string, asJSON bool) error {
+	if volume == "" && (g.key != "" || g.id != "") {
+		return oneName("volume", "data-db-0")(cmd, nil)
+	} else if volume == "" {
+		return g.listGroups(cmd, asJSON)
+	}
+	name, _, err := parseSnapshot(g.qualify(volume))
+	if err != nil {
+		return err
+	}
+	all, err := g.listWithWaiting(cmd.Context(), name)
+	if err != nil {
+		if err = fmt.Errorf("snapshots of %s: %w", name, err); len(all.Snapshots) == 0 {
+			return err
+		}
+	}
+	if asJSON {
+		return errors.Join(err, writeJSON(cmd.OutOrStdout(), all))
+	}
+	return errors.Join(err, writeList(cmd.OutOrStdout(), name, all), writeWindows(cmd.OutOrStdout(), all.Log))
 }
 
 // listWithWaiting lists the snapshots in the bucket and those waiting for upload. If the bucket

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/remora-storage/remora/cmd/internal/snapshotcli"
 	"github.com/remora-storage/remora/tiering/inventory"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/restore"
@@ -28,39 +29,34 @@ type shown struct {
 
 func snapshotShowCommand() *cobra.Command {
 	var from groupFlags
-	var output string
-	cmd := &cobra.Command{
-		Use:   "show (NAME | VOLUME[@NAME] | VOLUME@N)",
-		Short: "Show the details of a snapshot in the bucket",
+	help := snapshotcli.Help{
 		Long: `Show the details of a snapshot in the bucket. Without @N, the newest snapshot is shown.
 A NAME that is not a volume refers to a snapshot group.
 
 The details come from the bucket, so the volume itself need not exist anymore.`,
 		Example: "  remora snapshot show data-db-0@1\n  remora snapshot show monday -o json",
-		Args:    oneSnapshot("data-db-0@1"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := checkOutput(output); err != nil {
-				return err
-			}
-			if g, err := from.findGroup(cmd.Context(), args[0]); err != nil {
-				return fmt.Errorf("snapshot %s: %w", args[0], err)
-			} else if g != nil {
-				return writeGroup(cmd.OutOrStdout(), g, output)
-			}
-			s, err := from.show(cmd.Context(), from.qualify(args[0]))
-			if err != nil {
-				return fmt.Errorf("snapshot %s: %w", args[0], err)
-			}
-			if output == "json" {
-				return writeJSON(cmd.OutOrStdout(), s)
-			}
-			return writeShown(cmd.OutOrStdout(), &s)
-		},
 	}
+	cmd := snapshotcli.ShowCommand(help, from.printDetails)
 	from.flags(cmd, dirUsage)
 	from.namespaceFlag(cmd)
-	cmd.Flags().StringVarP(&output, "output", "o", "text", outputUsage)
 	return cmd
+}
+
+// printDetails prints a snapshot or a snapshot group.
+func (g *groupFlags) printDetails(cmd *cobra.Command, snapshot string, asJSON bool) error {
+	if group, err := g.findGroup(cmd.Context(), snapshot); err != nil {
+		return fmt.Errorf("snapshot %s: %w", snapshot, err)
+	} else if group != nil {
+		return writeGroup(cmd.OutOrStdout(), group, asJSON)
+	}
+	s, err := g.show(cmd.Context(), g.qualify(snapshot))
+	if err != nil {
+		return fmt.Errorf("snapshot %s: %w", snapshot, err)
+	}
+	if asJSON {
+		return writeJSON(cmd.OutOrStdout(), s)
+	}
+	return writeShown(cmd.OutOrStdout(), &s)
 }
 
 func (o *sourceFlags) show(ctx context.Context, text string) (s shown, err error) {
@@ -111,8 +107,8 @@ func writeShown(w io.Writer, s *shown) error {
 	return t.Flush()
 }
 
-func writeGroup(w io.Writer, g *inventory.Group, output string) error {
-	if output == "json" {
+func writeGroup(w io.Writer, g *inventory.Group, asJSON bool) error {
+	if asJSON {
 		return writeJSON(w, g)
 	}
 	state := "stored"

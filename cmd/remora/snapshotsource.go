@@ -46,16 +46,6 @@ func (o *sourceFlags) flags(cmd *cobra.Command, dir string) {
 	f.StringVar(&o.key, "key", "", "`FILE` that contains the volume's key (default: the key in --dir)")
 }
 
-// oneSnapshot requires exactly one argument of the form VOLUME[@N].
-func oneSnapshot(example string) cobra.PositionalArgs {
-	return func(cmd *cobra.Command, args []string) error {
-		if len(args) != 1 || args[0] == "" {
-			return fmt.Errorf("%s needs one snapshot, as `remora snapshot list` prints it: %s %s", cmd.Name(), cmd.CommandPath(), example)
-		}
-		return nil
-	}
-}
-
 var volumeName = regexp.MustCompile(`^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$`)
 
 // parseSnapshot parses VOLUME[@N]. The returned number is 0 if @N is absent.

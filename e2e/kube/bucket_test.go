@@ -3,6 +3,7 @@
 package kube
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"io/fs"
@@ -21,6 +22,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/time/rate"
 
 	"github.com/remora-storage/remora/e2e/cluster/binaries"
 	"github.com/remora-storage/remora/e2e/gateway"
@@ -30,11 +32,34 @@ import (
 type backup struct {
 	url, access, secret, public, keyFile string
 	unavailable                          atomic.Bool
-	full                                 atomic.Bool  // PUTs are refused until a pack is deleted
-	packDelay                            atomic.Int64 // a time.Duration that delays each pack download
-	packBytes                            atomic.Int64 // bytes downloaded from packs
-	archived                             atomic.Bool  // packs cannot be read, as after a lifecycle rule has archived them
+	full                                 atomic.Bool                  // PUTs are refused until a pack is deleted
+	packDelay                            atomic.Int64                 // a time.Duration that delays each pack download
+	packBytes                            atomic.Int64                 // bytes downloaded from packs
+	archived                             atomic.Bool                  // packs cannot be read, as after a lifecycle rule has archived them
+	bandwidth                            atomic.Pointer[rate.Limiter] // of all pack downloads; nil means no limit
 	dir                                  string
+}
+
+// limitRate limits the bytes per second that all pack downloads share. Zero removes the limit.
+func (b *backup) limitRate(bytes int) {
+	b.bandwidth.Store(either(bytes > 0, rate.NewLimiter(rate.Limit(bytes), limitedRead), nil))
+}
+
+const limitedRead = 32 << 10
+
+// limitedBody is the response to a pack download.
+type limitedBody struct {
+	io.ReadCloser
+	ctx context.Context
+	of  *backup
+}
+
+func (l limitedBody) Read(p []byte) (int, error) {
+	n, err := l.ReadCloser.Read(p[:min(len(p), limitedRead)])
+	if limit := l.of.bandwidth.Load(); limit != nil {
+		err = cmp.Or(limit.WaitN(l.ctx, n), err)
+	}
+	return n, err
 }
 
 func newBackup(t *testing.T) *backup {
@@ -61,6 +86,7 @@ func newBackup(t *testing.T) *backup {
 	proxy.ModifyResponse = func(r *http.Response) error {
 		if readsPack(r.Request) {
 			b.packBytes.Add(r.ContentLength)
+			r.Body = limitedBody{r.Body, r.Request.Context(), b}
 		}
 		return nil
 	}

@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"time"
 
 	snapv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumesnapshot/v1"
 	"github.com/stretchr/testify/require"
@@ -100,7 +101,19 @@ func (c *chaos) deleteSnapshot(s *chaosSnapshot) {
 }
 
 func (c *chaos) restoreAny(_ *workload, random *rand.Rand) {
+	c.slowDownloads(random)
 	c.restore(c.snapshots[random.IntN(len(c.snapshots))], random.IntN(2) == 0)
+}
+
+// slowDownloads sometimes limits the bucket for a minute, so that faults and later actions meet a
+// download.
+func (c *chaos) slowDownloads(random *rand.Rand) {
+	if random.IntN(3) == 0 {
+		return
+	}
+	c.count("outcome", "slow download")
+	c.bucket.limitRate(2 << 20)
+	time.AfterFunc(time.Minute, func() { c.bucket.limitRate(0) })
 }
 
 // restore starts a new workload from a snapshot, whose source may have been deleted.
@@ -118,6 +131,7 @@ func (c *chaos) clone(source *workload, random *rand.Rand) {
 	w := c.newWorkload(source.workloadKind)
 	w.cold, w.mebibytes = random.IntN(2) == 0, source.mebibytes
 	c.logf("clone %s as %s", source.name, w)
+	c.slowDownloads(random)
 	since := source.history.Acknowledged()
 	c.deploy(w, fromClaim(c.claimOf(w), source.name))
 	w.history = source.history.Fork(since)

@@ -24,7 +24,7 @@ func (k workloadKind) String() string {
 		either(k.block, "block", "filesystem"), either(k.cold, "cold", "local")}, "/")
 }
 
-func either(first bool, a, b string) string {
+func either[T any](first bool, a, b T) T {
 	if first {
 		return a
 	}

@@ -77,8 +77,8 @@ func TestCloneToAnotherNamespace(t *testing.T) {
 	staging.requireSameReplicas(staging.bound("cloned"))
 }
 
-// TestCloneTime measures the time from the creation of a clone to PostgreSQL's first response, for
-// databases of 1 and 10 GiB. It needs an idle machine and 30 GiB of disk.
+// TestCloneTime measures the time from the creation of a clone to PostgreSQL's first response with three
+// voters, for databases of 1 and 10 GiB. It needs an idle machine and 30 GiB of disk.
 func TestCloneTime(t *testing.T) {
 	_, s, class := newSnapshotSpace(t)
 	sizes, times := []int{1, 10}, map[int][]time.Duration{}
@@ -110,6 +110,7 @@ func TestCloneTime(t *testing.T) {
 			})
 			times[size] = append(times[size], time.Since(began))
 			pv := s.bound(name)
+			require.Equal(t, 3, new(s.object(pv).Volume()).LiveReplicas(), "voters")
 			s.kubectl("delete", "pod/"+name, "pvc/"+name)
 			s.gone("pv", pv)
 		}

@@ -42,7 +42,7 @@ func TestRestoreWithLostPack(t *testing.T) {
 	parallel(t)
 	b, s := newBackup(t), newSpace(t)
 	hidden := b.hideFirstPack(t)
-	s.backedClass(b, "")
+	s.backedClass(b, "restore: full,")
 	apply := func(name, annotations string) {
 		s.until("the webhook to accept the class", func() bool {
 			return s.tryApply(`{apiVersion: v1, kind: Pod, metadata: {name: `+name+`, annotations: {`+annotations+`

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
 )
 
 // released is the commit that the upgrade starts from. The default is the first release, 0.1.0, which
@@ -25,21 +27,8 @@ var released = flag.String("released", "422d8e985fabaddabd2e92e9b972e4e5045a221f
 // and back, with a volume in use. The applications must see no error, and each pod must find its
 // predecessor's data.
 func TestUpgradeFromReleased(t *testing.T) {
-	if *installed || *offline || !here.own {
-		t.Skip("reinstalls Remora and loads images, which needs the cluster of `make cluster`")
-	}
-	s := newSpace(t)
-	const image = "remora:released"
-	s.loadReleased(*released, image)
-	install := func() {
-		t.Helper()
-		require.NoError(t, s.k.installFrom(t.Context(), filepath.Join("bin", "e2e-released"), filepath.Join("tree", "manifests", "overlays", "self-signed"), image))
-	}
-	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
-		defer cancel()
-		require.NoError(t, s.k.install(ctx, "self-signed"))
-	})
+	const image = releasedImage
+	s, install := newReleasedSpace(t, *released)
 	install()
 	s.apply(statefulSet("db", 1, writerContainer("data"), shell("sqlite", "data", sqliteScript)))
 	require.Equal(t, image, s.ready("db-0").Spec.InitContainers[0].Image)
@@ -67,6 +56,67 @@ func TestUpgradeFromReleased(t *testing.T) {
 	install()
 	undisturbed("webhook and node plugin are downgraded")
 	s.successor("db-0", image)
+}
+
+const releasedImage = "remora:released"
+
+// newReleasedSpace returns a namespace, and a function that installs a released commit. The current
+// version is installed again when the test ends.
+func newReleasedSpace(t *testing.T, commit string) (_ *space, install func()) {
+	if *installed || *offline || !here.own {
+		t.Skip("reinstalls Remora and loads images, which needs the cluster of `make cluster`")
+	}
+	s := newSpace(t)
+	s.loadReleased(commit, releasedImage)
+	t.Cleanup(func() {
+		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
+		defer cancel()
+		require.NoError(t, s.k.install(ctx, "self-signed"))
+	})
+	return s, func() {
+		t.Helper()
+		require.NoError(t, s.k.installFrom(t.Context(), filepath.Join("bin", "e2e-released"),
+			filepath.Join("tree", "manifests", "overlays", "self-signed"), releasedImage))
+	}
+}
+
+// TestUpgradeDuringRestore lets a release whose lazy restores have one voter begin a lazy and a full
+// restore. Both must get three voters after the upgrade, and finish.
+func TestUpgradeDuringRestore(t *testing.T) {
+	s, install := newReleasedSpace(t, "78c6fe2b")
+	b := newBackup(t)
+	install()
+	s.backedClass(b, "keepFor: 0s,")
+	class := s.storageClass("backed", "volumeBindingMode: WaitForFirstConsumer, parameters: {class: "+s.name+"}")
+	s.apply(claim("source", class, "1Gi"))
+	s.mount("source")
+	sum := s.writeRandom("source", "/data/file", 192)
+	s.mustRemora("snapshot", "create", "source", "--name", "monday")
+	b.limitRate(512 << 10)
+	s.apply(fromClaim(claim("clone", class, "1Gi"), "source"))
+	require.Equal(t, releasedImage, s.mount("clone").Spec.InitContainers[0].Image)
+	s.inPod("clone", "echo new >/data/new; sync /data/new")
+	s.mustRemora("restore", "source@monday", "--to", "restored")
+	s.apply(barePod("restored", "", usesClaim("restored"), idleContainer()))
+	s.until("the full restore to begin", func() bool { return s.object(s.bound("restored")).Status.RestoredFrom != "" })
+
+	require.NoError(t, s.k.install(t.Context(), "self-signed"))
+	require.Equal(t, 1, new(s.object(s.bound("clone")).Volume()).LiveReplicas(), "the old sidecar is still downloading")
+	require.Equal(t, v1alpha1.VolumePending, s.object(s.bound("restored")).Status.Phase)
+	for _, name := range []string{"clone", "restored"} {
+		s.kubectl("delete", "pod", name)
+		require.Equal(t, *remoraName, s.mount(name).Spec.InitContainers[0].Image)
+		s.inSync(s.bound(name), 3)
+		require.NotNil(t, s.download(s.bound(name)), "the replicas of %s vote during the download", name)
+	}
+	b.limitRate(0)
+	for _, name := range []string{"clone", "restored"} {
+		require.Equal(t, sum, s.readDirect(name, "/data/file"))
+		s.awaitIndependence(s.bound(name))
+		s.requireSameReplicas(s.bound(name))
+	}
+	require.Equal(t, "new\n", s.inPod("clone", "cat /data/new"))
+	s.mustRemora("snapshot", "delete", "monday") // no pin is left
 }
 
 // successor deletes a pod, and checks that the replacement pod has the given sidecar image and

@@ -200,9 +200,9 @@ func TestFreshCloneMoves(t *testing.T) {
 	s.inPod("clone", "echo new >/data/new; sync")
 	s.kubectl("delete", "pod", "clone")
 	s.apply(barePod("clone", "", usesClaim("clone")+selectNode(elsewhere), idleContainer()))
-	s.awaitEvent("clone", "VolumeElsewhere", "the only replica")
-	b.packDelay.Store(0)
 	s.ready("clone")
+	require.False(t, s.object(s.bound("clone")).Status.Independent, "the pod must not wait for the download")
+	b.packDelay.Store(0)
 	require.Equal(t, sum, s.readDirect("clone", "/data/file"))
 	require.Contains(t, s.inPod("clone", "cat /data/new"), "new")
 }

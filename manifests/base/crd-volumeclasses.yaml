@@ -206,6 +206,14 @@ spec:
                 maximum: 5
                 minimum: 1
                 type: integer
+              restore:
+                description: |-
+                  Restore determines whether a pod waits for the content of a volume that is restored from the
+                  bucket. Empty means "lazy".
+                enum:
+                - lazy
+                - full
+                type: string
               sealing:
                 description: |-
                   Sealing determines whether blocks are encrypted and authenticated. Empty means "on". With

@@ -237,7 +237,7 @@ spec:
                   unpin:
                     description: |-
                       Unpin lists removed replicas whose pins the controller has yet to drop from the bucket. The
-                      volume's own ID stands for its pin on the snapshot that it was restored from.
+                      volume's own ID stands for all pins on the snapshot that it was restored from.
                     items:
                       type: string
                     type: array

@@ -8,12 +8,13 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestPlantedInDrills also uses these bugs.
+// The simulation also uses these bugs.
 var (
 	logOnlyInMemory   = edit{"sidecar/replication/recordlog/applied.go", "\tl.Retained.evict(base, term, entries)\n", "\t_ = term\n"}
 	neverThrottled    = edit{"sidecar/replication/recordlog/owner.go", "\tl.Throttle.charge(it.Size())\n", ""}
-	keptContentIsRead = edit{"sidecar/replication/catchup/filler.go", "\tif err := f.fillTraced(ctx, s); err != nil {\n",
-		"\t_, _ = f.Scrub(ctx, 0)\n\tif err := f.fillTraced(ctx, s); err != nil {\n"}
+	keptContentIsRead = edit{"sidecar/replication/catchup/filler.go", "\tif free, err := f.FreeSpace();",
+		"\t_, _ = f.Scrub(ctx, 0)\n\tif free, err := f.FreeSpace();"}
+	nothingHasChanged = edit{"cachefs/store/missing.go", "if atOrBefore(p.since, at) {", "if true {"}
 	roundTripPerChunk = edit{"sidecar/replication/catchup/rebuild.go", "= 256\n", "= 1\n"}
 )
 
@@ -33,6 +34,11 @@ func TestPlantedInCatchUp(t *testing.T) {
 			edit{core + "internal/flow/flow.go", "\tif f.ignored {\n", "\tif false {\n"}},
 		{"kept content is read before a replica is in sync", "TestKeptContentIsNotReadFirst", keptContentIsRead},
 		{"a rebuild takes a round trip for each chunk", "TestRebuildIsBatched", roundTripPerChunk},
+		{"a learner does not pin its origin", "TestARestoreSurvivesTheLossOfItsFirstNode",
+			edit{"tiering/cold/adopt.go", "o.Pin, t.cfg.Name); err != nil {\n\t\treturn err\n", "\"copy\", t.cfg.Name); err != nil {\n\t\treturn err\n"}},
+		{"a changed block is read from the origin", "TestAChangedBlockIsNotReadFromTheOrigin", nothingHasChanged},
+		{"every replica downloads the origin", "TestARestoreSurvivesTheLossOfItsFirstNode",
+			edit{core + "catchup/downloaded.go", "return f.Log.Alone() || ", "return f.Replica.ID != 0 || "}},
 		{"a follower is sent its whole backlog", "TestASlowFollowerIsNotFlooded",
 			edit{core + "recordlog/window.go", "LogBytes * 3 / 4", "LogBytes * 100"}},
 	} {

@@ -42,6 +42,7 @@ type Group struct {
 	progress    progressMeter
 	inSync      syncTracker
 	trimming    atomic.Bool  // trimRetained is running
+	filling     atomic.Bool  // the filler has been started
 	untilSample atomic.Int64 // bytes that peers may send before the disk is sampled again
 }
 
@@ -183,7 +184,7 @@ func (g *Group) Status() Status {
 // FillStatus returns the progress of the replica's rebuild.
 func (g *Group) FillStatus() catchup.FillStatus { return g.filler.Status() }
 
-// Filled reports whether this replica is fully rebuilt, so that it may become a voter.
+// Filled reports whether this replica is fully rebuilt or covered, so that it may become a voter.
 func (g *Group) Filled() bool { return g.filler.Filled() }
 
 // Unfilled reports whether this replica is missing content or is about to begin a state transfer.

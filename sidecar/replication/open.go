@@ -130,7 +130,12 @@ func (g *Group) startCatchUp() {
 		return
 	}
 	g.running.Go(func() { g.installer.Run(g.ctx) })
-	if !g.replica.IsWitness() {
+	g.startFiller()
+}
+
+// startFiller starts the background rebuild, unless it is running.
+func (g *Group) startFiller() {
+	if g.hasClock() && !g.replica.IsWitness() && !g.filling.Swap(true) {
 		g.running.Go(func() { g.filler.Run(g.ctx) })
 	}
 }

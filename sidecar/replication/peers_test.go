@@ -83,6 +83,7 @@ type node struct {
 	keys  *seal.Keys
 	fs1   *cachefs.FS
 	alone bool // open the replica without a peer configuration
+	force bool // PeersConfig.Force
 	dead  bool // the node has lost power and sends nothing
 	ended sync.WaitGroup
 
@@ -157,7 +158,7 @@ func (n *node) tryStart(founders []uint64) error {
 	require.NoError(t, err)
 	inbox := make(chan func(*replication.Group), 4096)
 	peers := &replication.PeersConfig{Founders: founders, Tick: cmp.Or(n.trio.tick, 10*time.Millisecond), SendSummed: n.sendSummed, Fetch: n.fetch, Members: n.trio.members, Copies: n.trio.wanted, Node: func(id uint64) string { return fmt.Sprintf("node-%d", id) },
-		Changed: n.trio.changed, LogBytes: n.trio.log, KeepBytes: n.trio.keep, RetainBytes: cmp.Or(n.trio.retain, -1), FillRate: n.trio.fillRate, Witness: n.trio.isWitness(n.id), After: n.trio.after}
+		Changed: n.trio.changed, LogBytes: n.trio.log, KeepBytes: n.trio.keep, RetainBytes: cmp.Or(n.trio.retain, -1), FillRate: n.trio.fillRate, Witness: n.trio.isWitness(n.id), After: n.trio.after, Force: n.force}
 	if peers.Witness {
 		n.keys = nil
 	}

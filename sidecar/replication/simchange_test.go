@@ -180,8 +180,7 @@ func (n *simNode) whole() bool {
 	if n.gone || l == nil || !l.opened.Load() || l.closing.Load() || n.rotten || n.damaged.Load() || l.group.replica.ReplacingState() {
 		return false
 	}
-	st := l.group.Store()
-	return st != nil && st.Complete()
+	return l.group.replica.HasContent()
 }
 
 // serves reports whether the node is a running witness that has joined the group.

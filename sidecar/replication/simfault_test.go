@@ -27,8 +27,9 @@ type simPlan struct {
 	disks                       int   // 1: bit rot; 2: bit rot and full disks
 	// resize the group (without a witness), lose quorum, corrupt metadata, return old disks
 	changes                     bool
-	beside                      bool // a single-member neighbor group shares each node's disk
-	slow, drill                 bool // slow followers; a drill after the faults
+	beside                      bool          // a single-member neighbor group shares each node's disk
+	slow, drill                 bool          // slow followers; a drill after the faults
+	downloadEvery               time.Duration // per chunk of a lazy restore; 0 if the volume starts empty
 	kinds                       []string
 	key                         []byte
 	checkpointBytes, placeBytes int64
@@ -66,6 +67,7 @@ func (p *simPlan) drawLater(seed uint64) {
 		p.replaceNode = true
 		if mix(seed, 9)%3 == 0 {
 			p.nodes = 1
+			p.downloadEvery = []time.Duration{0, 300 * time.Millisecond, time.Second}[mix(seed, 40)%3]
 		}
 	}
 	if p.witness && mix(seed, 14)%2 == 0 {

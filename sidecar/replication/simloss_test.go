@@ -58,7 +58,7 @@ func (s *sim) acceptLoss() {
 	var best *simNode
 	for _, m := range s.members() {
 		n := s.node(m.ID)
-		if m.Role == members.Learner || n.gone {
+		if m.Role == members.Learner && (s.origin == nil || !n.whole()) || n.gone {
 			continue
 		}
 		l := n.life

@@ -180,16 +180,18 @@ func (s *sim) membersSoon() {
 	}
 }
 
-// hasAll checks that a replica that reports a complete rebuild has no missing blocks.
+// hasAll checks that a replica that reports a complete rebuild misses only blocks of its origin.
 func (s *sim) hasAll(l *simLife) {
 	if l.n.rotten || l.n.damaged.Load() || l.group.replica.ReplacingState() {
 		return
 	}
 	st, err := l.stateOf()
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	if err != nil {
-		s.violate("node %d: %v", l.n.id, err)
-	} else if st.absent > 0 {
-		s.violate("node %d reports a complete rebuild, but %d blocks are missing", l.n.id, st.absent)
+		s.violateLocked("node %d: %v", l.n.id, err)
+	} else if err := s.checkCovered(l.n, st); err != nil {
+		s.violateLocked("node %d reports a complete rebuild, but %v", l.n.id, err)
 	}
 }
 

@@ -43,6 +43,7 @@ type simNode struct {
 	clock     float64  // relative speed of the node's clock
 	slow      atomic.Int64
 	frozen    atomic.Int64 // time until which the node is frozen, in Unix nanoseconds
+	pinned    atomic.Bool  // the replica has pinned the origin
 	damaged   atomic.Bool  // the metadata is corrupt and has not been replaced yet
 
 	linkRate   atomic.Int64  // bytes per second that each link delivers to the node; 0 means unlimited
@@ -146,6 +147,9 @@ func (s *sim) addNode(id uint64) *simNode {
 	require.NoError(s.t, err)
 	r, err := dir.CreateReplica(diskdir.ReplicaInfo{Replica: diskdir.ID(id), Group: 9, VolumeUID: "uid", Volume: "v"})
 	require.NoError(s.t, err)
+	if id == 1 && s.plan.downloadEvery > 0 {
+		s.restoreInto(n, r)
+	}
 	require.NoError(s.t, r.Close())
 	n.part = &simPart{oracle: s.oracle, replica: diskdir.ID(id)}
 	if s.plan.beside {
@@ -292,6 +296,9 @@ func (l *simLife) openGroup(peers *PeersConfig, log *slog.Logger) (err error) {
 	g, err := l.disk.OpenGroup(GroupConfig{Replica: r, Keys: l.keys, Logger: log, Peers: peers, Committed: l.committed})
 	if err != nil {
 		return errors.Join(err, r.Close())
+	}
+	if s.origin != nil && l.part == l.n.part && !l.n.witness {
+		g.filler.SetTier(simTier{l})
 	}
 	l.group = g
 	if peers != nil {

@@ -256,7 +256,7 @@ type simState struct {
 	acceptance record.Acceptance
 	keys       map[string]string
 	blocks     map[simBlock][]byte
-	absent     int // number of blocks that are not rebuilt yet
+	absent     []simBlock // not rebuilt or downloaded yet
 }
 
 // check compares a store's state with the expected state at its index.
@@ -327,7 +327,7 @@ func (l *simLife) stateOf() (*simState, error) {
 			}
 			b, err := l.readBlock(c.Blob, i)
 			if absent := new(store.AbsentError); errors.As(err, &absent) {
-				st.absent++
+				st.absent = append(st.absent, simBlock{c.Blob, i})
 				l.s.worked("absent blocks", 1)
 				continue
 			}

@@ -66,6 +66,9 @@ func TestPlantedInGroups(t *testing.T) {
 			{core + "recordlog/retention.go", "\tif !r.log.Membership.recorded.Load() {\n", "\tif len(r.log.Status().Voters) < 2 {\n"},
 			{core + "recordlog/membership.go", "\tif !l.core.Alone() || ", "\tif !m.recorded.Load() || !l.core.Alone() || "},
 			{core + "apply/checkpoint.go", " || !hasMembers {\n", " || !hasMembers && false {\n"}}},
+		{"a changed block is read from the origin", []edit{nothingHasChanged}},
+		{"a learner is covered without a pin", []edit{
+			{core + "catchup/origin.go", "return at, pinned && err == nil", "return at, pinned || err != nil"}}},
 		{"a learner becomes a voter before its rebuild is complete", []edit{
 			{core + "catchup/filler.go", " && !f.Log.Restore.Incomplete()\n", " && !r.ReplacingState()\n"}}},
 	} {

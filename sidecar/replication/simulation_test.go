@@ -204,6 +204,7 @@ type sim struct {
 	ready   bool // an owner has opened the volume
 	stale   []*simOwner
 	object  simObject
+	origin  *simOrigin // nil unless the volume is restored lazily
 
 	incarnations uint32
 

@@ -13,7 +13,13 @@ import (
 func (g *Group) AttachTier(t catchup.Tier) {
 	g.filler.SetTier(t)
 	g.running.Go(func() { t.Run(g.ctx) })
+	if g.filler.Restoring() { // even a replica without peers must find out that it is covered
+		g.startFiller()
+	}
 }
+
+// MayDownload reports whether this replica is the one that downloads a lazy restore from the bucket.
+func (g *Group) MayDownload() bool { return g.filler.MayDownload() }
 
 // Tier returns the attached tier, or nil if there is none.
 func (g *Group) Tier() catchup.Tier { return g.filler.Tier() }

@@ -36,6 +36,8 @@ type (
 	Hosted = report.Hosted
 	// CatchUp is the progress of a replica that is not in sync.
 	CatchUp = report.CatchUp
+	// Download is the progress of a lazy restore.
+	Download = report.Download
 	// Log is the progress of shipping a volume's log to the bucket.
 	Log = report.Log
 )
@@ -87,6 +89,8 @@ type Volume struct {
 	InBucket uint64 `json:"inBucket,omitempty"`
 	// Tiering is set if the volume evicts, or is being restored lazily.
 	Tiering *Tiering `json:"tiering,omitempty"`
+	// Download is set until the replica on the pod's node has the content of a lazy restore.
+	Download *Download `json:"download,omitempty"`
 	// BucketOutage is set while requests to the bucket are failing.
 	BucketOutage *Outage `json:"bucketOutage,omitempty"`
 	// SnapshotError is the upload error of the oldest pending snapshot.

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/remora-storage/remora/internal/retention"
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
@@ -113,7 +114,8 @@ func (cl *Client) Prune(ctx context.Context, keep int) (deleted []pack.Number, e
 		deleted = nil
 		uncounted := func(s pack.Snapshot) bool { return s.Phase != pack.Stored || s.Automatic || s.Schedule != "" }
 		stored := slices.DeleteFunc(slices.Clone(c.Snapshots), uncounted)
-		for _, s := range stored[:max(len(stored)-keep, 0)] {
+		itself := func(s pack.Snapshot) []retention.Member { return []retention.Member{{Number: uint64(s.Number)}} }
+		for _, s := range retention.Expired(stored, itself, keep) {
 			if len(s.PinsAt(cl.now())) == 0 {
 				cl.remove(c, s.Number)
 				deleted = append(deleted, s.Number)

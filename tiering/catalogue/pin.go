@@ -66,12 +66,17 @@ func (cl *Client) checkManifest(ctx context.Context, n pack.Number) error {
 
 // Unpin removes a pin if it exists.
 func (cl *Client) Unpin(ctx context.Context, n pack.Number, id string) error {
+	return cl.UnpinMatching(ctx, n, func(other string) bool { return other == id })
+}
+
+// UnpinMatching removes the pins of a snapshot whose IDs match.
+func (cl *Client) UnpinMatching(ctx context.Context, n pack.Number, matches func(id string) bool) error {
 	return cl.edit(ctx, func(c *pack.Catalogue) error {
 		s := c.Find(n)
 		if s == nil {
 			return errDone
 		}
-		s.Pins = cl.otherPins(s, id)
+		s.Pins = slices.DeleteFunc(s.PinsAt(cl.now()), func(p pack.Pin) bool { return matches(p.ID) })
 		return nil
 	})
 }

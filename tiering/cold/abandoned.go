@@ -12,9 +12,9 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// Only the first replica of a lazily restored volume has the origin file, and releases the pin on the
-// origin. If that replica is lost earlier, a cluster's controller releases the pin. Without a
-// controller, the replica leaves a copy of the file in Config.SharedDir, and the others use that.
+// Each replica of a lazily restored volume releases its own pin on the origin. If the replica is lost
+// earlier, a cluster's controller releases the pin. Without a controller, each replica leaves a copy of
+// its origin file in Config.SharedDir, and the others use that.
 
 // sharedOriginPath returns where a replica's origin file is copied to.
 func (t *Tier) sharedOriginPath(replica string) string {
@@ -30,10 +30,19 @@ func (t *Tier) shareOrigin() error {
 	if t.cfg.SharedDir == "" || t.origin.Load() == nil {
 		return nil
 	}
-	sealed, err := readFile(t.cfg.FS, t.cfg.FS.PathJoin(t.cfg.Dir, pack.OriginFile))
+	sealed, err := readFile(t.cfg.FS, t.path(pack.OriginFile))
 	if err != nil {
 		return err
 	}
+	return t.shareOriginFile(sealed)
+}
+
+// shareOriginFile writes the content of an origin file to Config.SharedDir, if that is set.
+func (t *Tier) shareOriginFile(sealed []byte) error {
+	if t.cfg.SharedDir == "" {
+		return nil
+	}
+	t.originElsewhere.Store(true) // the copy may outlast a failed adoption
 	if err := t.cfg.FS.MkdirAll(t.cfg.SharedDir, 0o700); err != nil {
 		return err
 	}
@@ -51,25 +60,25 @@ func (t *Tier) unshareOrigin(replica string) error {
 	return nil
 }
 
-// otherOrigins returns the other replicas that have shared an origin file.
-func (t *Tier) otherOrigins() (replicas []string) {
+// sharedOrigins returns the replicas that have shared an origin file.
+func (t *Tier) sharedOrigins() (replicas []string) {
 	if t.cfg.SharedDir == "" || t.cfg.Members == nil {
 		return nil
 	}
 	names, _ := t.cfg.FS.List(t.cfg.SharedDir) // an unreadable directory only keeps the pin
 	for _, name := range names {
 		replica, ok := strings.CutPrefix(name, t.sharedOriginPrefix())
-		if ok && replica != t.cfg.ID && !strings.Contains(replica, ".") { // disk.ReplaceFile adds a suffix
+		if ok && !strings.Contains(replica, ".") { // disk.ReplaceFile adds a suffix
 			replicas = append(replicas, replica)
 		}
 	}
 	return replicas
 }
 
-// releaseAbandonedOrigin unpins the origin if the replica that read from it has left the volume, and
-// this replica has all blocks. The caller must hold t.rounding.
+// releaseAbandonedOrigin drops the pins of the replicas that have left the volume, and one that a failed
+// adoption has left, once this replica has all blocks. The caller must hold t.rounding.
 func (t *Tier) releaseAbandonedOrigin(ctx context.Context) error {
-	others := t.otherOrigins()
+	others := t.sharedOrigins()
 	t.originElsewhere.Store(len(others) > 0)
 	if len(others) == 0 || !t.Independent() {
 		return nil
@@ -78,10 +87,10 @@ func (t *Tier) releaseAbandonedOrigin(ctx context.Context) error {
 	if err != nil || !slices.Contains(members, t.cfg.ID) {
 		return err
 	}
-	if slices.ContainsFunc(others, func(replica string) bool { return slices.Contains(members, replica) }) {
-		return nil
-	}
 	for _, replica := range others {
+		if replica != t.cfg.ID && slices.Contains(members, replica) {
+			continue
+		}
 		o, err := readOrigin(&t.cfg, t.sharedOriginPath(replica))
 		if err != nil || o == nil {
 			return err

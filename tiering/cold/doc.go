@@ -2,7 +2,7 @@
 // the bucket, and are of two kinds:
 //
 //   - Absent blocks belong to a lazily restored volume and have not been downloaded yet. They are
-//     in the origin, a snapshot of the source volume that stays pinned until the replica no longer
+//     in the origin, a snapshot of the source volume that each replica pins until it no longer
 //     needs it.
 //   - Evicted blocks were removed from the disk to free space. The store keeps their seals, and
 //     their data is in the one snapshot of the volume itself that the replica has pinned.

@@ -61,7 +61,7 @@ func (t *Tier) Round(ctx context.Context) (res Result, err error) {
 		if err != nil {
 			return err
 		}
-		if o := t.origin.Load(); o != nil && !o.leaving {
+		if o := t.origin.Load(); o != nil && !o.leaving.Load() {
 			t.warn(ctx, "cannot check the pin on the restored snapshot, retrying", o.repin(ctx, t.cfg.Name))
 		}
 		t.warn(ctx, "cannot release the source snapshot of a removed replica, retrying", t.releaseAbandonedOrigin(ctx))

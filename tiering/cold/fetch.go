@@ -10,6 +10,7 @@ import (
 
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/internal/backoff"
 	"github.com/remora-storage/remora/telemetry"
@@ -97,12 +98,16 @@ func (t *Tier) Heal(ctx context.Context, w store.Want) error {
 	return t.download(ctx, t.cfg.Replica.Store(), chunkID{w.Ino, w.Chunk}, w.Blocks, true)
 }
 
-// cold returns the blocks of a chunk that must be fetched from the bucket.
+// cold returns the blocks of a chunk that must be fetched from the bucket. Absent blocks that have
+// changed since the origin must come from a peer instead. The caller must hold the store.
 func (t *Tier) cold(h *store.Holding) meta.Bitmap {
-	if t.origin.Load() == nil {
-		return h.Evicted
+	absent := h.Want
+	absent.Blocks = h.Absent
+	inOrigin, err := t.InOrigin(absent)
+	if err != nil { // the download repeats the lookup, and returns its error
+		inOrigin = h.Absent
 	}
-	return h.Evicted.Or(h.Absent)
+	return h.Evicted.Or(inOrigin)
 }
 
 // download fetches the given blocks of a chunk into the store. Unless heal is set, it skips blocks
@@ -166,6 +171,12 @@ func (f *fetch) fromOrigin(ctx context.Context) error {
 	if o == nil {
 		return nil
 	}
+	meter, before := &f.t.meter, f.left.Count()
+	meter.inFlight.Add(1)
+	defer func() {
+		meter.inFlight.Add(-1)
+		meter.fetched.Add(int64(before-f.left.Count()) * record.BlockSize)
+	}()
 	from, err := o.open(ctx, f.s)
 	if err != nil {
 		return err

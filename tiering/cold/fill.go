@@ -3,6 +3,7 @@ package cold
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -20,6 +21,8 @@ const (
 	// maxUnsaved is the number of bytes fetched between checkpoints. The seals of fetched blocks
 	// stay in memory until the next checkpoint.
 	maxUnsaved = 64 << 20
+	// retryLostEvery is the longest delay between two passes that find data missing or corrupt.
+	retryLostEvery = 30 * time.Second
 )
 
 var errNoSpace = errors.New("not enough free disk space: free some space, or set evictAbove in the volume's class")
@@ -35,11 +38,32 @@ func (t *Tier) recalling(s *store.Store) bool {
 	return s.Counts().EvictedBytes > 0 && !t.evicts()
 }
 
+// mayDownload reports whether this replica is the one that downloads the origin.
+func (t *Tier) mayDownload() bool { return t.cfg.MayDownload == nil || t.cfg.MayDownload() }
+
+// runFill calls Fill until ctx is canceled.
+func (t *Tier) runFill(ctx context.Context) {
+	lost := backoff.Exponential{First: retryEvery, Max: retryLostEvery}
+	for {
+		waits := t.Restoring() && !t.mayDownload()
+		err, pause := t.Fill(ctx), retryEvery
+		t.warn(ctx, "background download from the bucket failed, retrying", err)
+		if isLost(err) {
+			pause = lost.Next()
+		} else if waits {
+			pause = checkEvery // the replica may become the leader
+		}
+		if !backoff.Sleep(ctx, pause) {
+			return
+		}
+	}
+}
+
 // Fill makes one background pass that downloads the absent blocks of a lazy restore, or the evicted
 // blocks of a volume that no longer has a limit.
 func (t *Tier) Fill(ctx context.Context) error {
 	return t.withStore(ctx, func(ctx context.Context, s *store.Store) error {
-		if !t.restoring(s) && !t.recalling(s) {
+		if t.restoring(s) && !t.mayDownload() || !t.restoring(s) && !t.recalling(s) {
 			return nil
 		}
 		defer t.Wake()
@@ -47,7 +71,7 @@ func (t *Tier) Fill(ctx context.Context) error {
 			if t.restoring(s) {
 				return t.restore(ctx, s)
 			}
-			return t.fillAll(ctx, s, s.Evicted)
+			return t.fillAll(ctx, s, s.Evicted, func() bool { return true })
 		})
 	})
 }
@@ -58,14 +82,23 @@ func (t *Tier) restore(ctx context.Context, s *store.Store) error {
 		return err
 	}
 	from, err := o.open(ctx, s)
+	if err == nil {
+		from.Warm(ctx)
+		err = t.fillAll(ctx, s, s.Missing, t.mayDownload)
+	}
 	if err != nil {
+		t.recordDownload(ctx, err)
 		return err
 	}
-	from.Warm(ctx)
-	if err := t.fillAll(ctx, s, s.Missing); err != nil {
-		return err
-	}
+	t.meter.reset()
 	return t.countAbsent(ctx, s)
+}
+
+// recordDownload passes the result of a background download to the meter, unless it was canceled.
+func (t *Tier) recordDownload(ctx context.Context, err error) {
+	if ctx.Err() == nil {
+		t.meter.record(err)
+	}
 }
 
 // countAbsent updates t.absent. As a side effect, the store marks itself complete if no blocks are
@@ -73,7 +106,10 @@ func (t *Tier) restore(ctx context.Context, s *store.Store) error {
 func (t *Tier) countAbsent(ctx context.Context, s *store.Store) error {
 	filled := s.Counts().FilledBytes
 	p, err := s.Progress(ctx)
-	t.absent.Store(p.AbsentBytes + filled)
+	if err == nil {
+		t.absent.Store(p.AbsentBytes + filled)
+		t.meter.total.Store(p.Bytes)
+	}
 	return err
 }
 
@@ -93,10 +129,11 @@ func (list lister) each(ctx context.Context, visit func(store.Want) error) error
 	}
 }
 
-// fillAll downloads all listed chunks. It continues after a chunk fails, so that one corrupt pack
-// does not block the others.
-func (t *Tier) fillAll(ctx context.Context, s *store.Store, list lister) error {
+// fillAll downloads the listed chunks while proceed returns true. It continues after a chunk is lost,
+// so that one corrupt pack does not block the others, but ends if the bucket is unavailable.
+func (t *Tier) fillAll(ctx context.Context, s *store.Store, list lister, proceed func() bool) error {
 	var requests errgroup.Group
+	var outage atomic.Bool
 	requests.SetLimit(fillRequests)
 	for after := store.Cursor(nil); ; {
 		backoff.Sleep(ctx, t.yield-time.Since(time.Unix(0, t.demanded.Load())))
@@ -109,9 +146,15 @@ func (t *Tier) fillAll(ctx context.Context, s *store.Store, list lister) error {
 			return errors.Join(err, requests.Wait())
 		}
 		for _, w := range wants {
-			requests.Go(func() error { return t.download(ctx, s, chunkID{w.Ino, w.Chunk}, w.Blocks, false) })
+			requests.Go(func() error {
+				err := t.download(ctx, s, chunkID{w.Ino, w.Chunk}, w.Blocks, false)
+				if t.recordDownload(ctx, err); isOutage(err) {
+					outage.Store(true)
+				}
+				return err
+			})
 		}
-		if after = next; after == nil {
+		if after = next; after == nil || outage.Load() || !proceed() {
 			return errors.Join(requests.Wait(), t.cfg.Replica.Checkpoint(ctx))
 		}
 	}

@@ -16,18 +16,18 @@ import (
 func (t *Tier) Evicts() bool { return t.evicts() }
 
 // InOrigin returns the subset of the absent blocks that the origin snapshot contains. It makes no
-// request: until the origin has been opened, it is assumed to contain all of them. The caller must
-// hold the store (see Replica.Hold).
+// request: the origin of an older release is assumed to contain all of them until it has been opened.
+// The caller must hold the store (see Replica.Hold).
 func (t *Tier) InOrigin(absent store.Want) (meta.Bitmap, error) {
 	o := t.origin.Load()
-	if o == nil {
+	if o == nil || absent.IsZero() {
 		return meta.Bitmap{}, nil
 	}
-	from := o.snapshot.Load()
-	if from == nil {
+	at, known := o.position()
+	if !known {
 		return absent.Blocks, nil
 	}
-	return t.cfg.Replica.Store().Unchanged(absent.Blob, absent.Blocks, changeOf(from))
+	return t.cfg.Replica.Store().Unchanged(absent.Blob, absent.Blocks, at)
 }
 
 func changeOf(s *restore.Snapshot) meta.Change {

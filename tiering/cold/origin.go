@@ -10,6 +10,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/disk"
@@ -24,8 +25,25 @@ type origin struct {
 	pack.Origin
 	source    *catalogue.Client
 	snapshot  atomic.Pointer[restore.Snapshot]
-	confirmed bool // this process has confirmed the pin; guarded by Tier.rounding
-	leaving   bool // the pin was released on purpose; guarded by Tier.rounding
+	confirmed bool        // this process has confirmed the pin; guarded by Tier.rounding
+	leaving   atomic.Bool // the pin may have been released on purpose; changed under Tier.rounding
+}
+
+// position returns the last change that the snapshot contains, if that is known without a request.
+func (o *origin) position() (at meta.Change, known bool) {
+	if from := o.snapshot.Load(); from != nil {
+		return changeOf(from), true
+	}
+	return meta.Change{Epoch: o.Epoch, Seq: o.Seq}, o.Epoch != 0
+}
+
+// setOrigin makes o, which may be nil, the replica's origin.
+func (t *Tier) setOrigin(o *origin) {
+	t.origin.Store(o)
+	select {
+	case t.meter.begun <- struct{}{}:
+	default:
+	}
 }
 
 // readOrigin reads an origin file. It returns nil if the file does not exist.
@@ -34,18 +52,25 @@ func readOrigin(cfg *Config, path string) (*origin, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
-	o := &origin{}
+	var o *origin
 	if err == nil {
-		o.Origin, err = pack.OpenOrigin(b, cfg.Catalogue.Keys)
-	}
-	o.source = &catalogue.Client{Bucket: cfg.Catalogue.Bucket, Volume: o.Volume, Now: cfg.Catalogue.Now}
-	if err == nil && o.Key != nil {
-		o.source.Keys, err = seal.New(o.Key, o.Tenant)
+		o, err = decodeOrigin(cfg, b)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	return o, nil
+}
+
+// decodeOrigin decodes the content of an origin file. It overwrites file.
+func decodeOrigin(cfg *Config, file []byte) (_ *origin, err error) {
+	o := &origin{}
+	o.Origin, err = pack.OpenOrigin(file, cfg.Catalogue.Keys)
+	o.source = &catalogue.Client{Bucket: cfg.Catalogue.Bucket, Volume: o.Volume, Now: cfg.Catalogue.Now}
+	if err == nil && o.Key != nil {
+		o.source.Keys, err = seal.New(o.Key, o.Tenant)
+	}
+	return o, err
 }
 
 func readFile(from disk.FS, path string) ([]byte, error) {
@@ -110,13 +135,18 @@ func (t *Tier) leaveOrigin(ctx context.Context, s *store.Store) error {
 	if err := t.cfg.Replica.Checkpoint(ctx); err != nil {
 		return err
 	}
-	o.confirmed, o.leaving = false, true
+	o.confirmed = false
+	o.leaving.Store(true)
+	if err := disk.ReplaceFile(t.cfg.FS, t.path(leavingFile), nil); err != nil {
+		return err
+	}
 	if err := o.source.Unpin(ctx, o.Number, o.Pin); err != nil {
 		return err
 	}
 	t.origin.Store(nil)
 	t.cfg.Logger.Info("lazy restore complete, released the source snapshot")
-	errShared := t.unshareOrigin(t.cfg.ID)
-	err := t.cfg.FS.Remove(t.cfg.FS.PathJoin(t.cfg.Dir, pack.OriginFile))
-	return errors.Join(errShared, err, disk.SyncDir(t.cfg.FS, t.cfg.Dir))
+	if err := errors.Join(t.unshareOrigin(t.cfg.ID), t.removeDurably(pack.OriginFile)); err != nil {
+		return err
+	}
+	return t.removeDurably(leavingFile)
 }

@@ -65,11 +65,8 @@ func (t *Tier) Run(ctx context.Context) {
 		work.Go(func() { t.runReadAhead(ctx) })
 	}
 	work.Go(func() { t.runDropBehind(ctx) })
-	work.Go(func() {
-		for ok := true; ok; ok = backoff.Sleep(ctx, retryEvery) {
-			t.warn(ctx, "background download from the bucket failed, retrying", t.Fill(ctx))
-		}
-	})
+	work.Go(func() { t.runFill(ctx) })
+	work.Go(func() { t.runMeter(ctx) })
 	work.Go(func() {
 		for backoff.Sleep(ctx, learnEvery) {
 			t.warn(ctx, "cannot prefetch the pod's frequently read data to this replica", t.LearnHot(ctx))

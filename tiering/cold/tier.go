@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io/fs"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -55,6 +56,9 @@ type Config struct {
 	// SharedDir is a directory that all replicas can access, through which they release the origin of
 	// a replica that was removed. It requires Members, and may be empty.
 	SharedDir string
+	// MayDownload reports whether this replica downloads the origin in the background now. Otherwise it
+	// copies the blocks from its peers. A nil function means always.
+	MayDownload func() bool
 	// PeersRoom returns the free space, in bytes, of the fullest disk among the other replicas.
 	PeersRoom func() int64
 	// PeersHot returns the result of Hot on the owner, or nil if the owner is local or does not
@@ -80,13 +84,14 @@ type Tier struct {
 	sweep   sweep
 	hot     hotList
 	hits    hitWindow
+	meter   downloadMeter
 	ahead   readAhead
 	chunks  chunkLocks
 
 	timeout, yield time.Duration
 
 	originUnreadable bool        // the replica may have blocks that only its origin has
-	originElsewhere  atomic.Bool // another replica has shared an origin file
+	originElsewhere  atomic.Bool // Config.SharedDir may have an origin file
 
 	absent, fetches, failures atomic.Int64
 	reads, misses             atomic.Int64
@@ -110,10 +115,15 @@ func Open(cfg Config) (*Tier, error) {
 	t.warned = map[string]time.Time{}
 	t.timeout, t.yield = cmp.Or(cfg.Timeout, FetchTimeout), fillYield
 	t.demanded.Store(time.Now().UnixNano())
-	o, err := readOrigin(&cfg, cfg.FS.PathJoin(cfg.Dir, pack.OriginFile))
-	t.origin.Store(o)
+	t.meter.begun = make(chan struct{}, 1)
+	o, err := readOrigin(&cfg, t.path(pack.OriginFile))
+	if o != nil {
+		_, errMarker := cfg.FS.Stat(t.path(leavingFile))
+		o.leaving.Store(!errors.Is(errMarker, fs.ErrNotExist))
+	}
+	t.setOrigin(o)
 	t.originUnreadable = err != nil
-	t.originElsewhere.Store(len(t.otherOrigins()) > 0)
+	t.originElsewhere.Store(len(t.sharedOrigins()) > 0)
 	if err := t.shareOrigin(); err != nil {
 		cfg.Logger.Warn("cannot share the origin file; if this replica is lost, the source snapshot stays pinned", "err", err)
 	}

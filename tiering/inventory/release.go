@@ -1,18 +1,18 @@
 package inventory
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
 
+	"github.com/remora-storage/remora/internal/retention"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
 // Release removes what a volume that no longer exists kept in the bucket for its cold data: the
 // pins of its replicas and its automatic snapshots. If the volume was restored, Release also removes
-// its pin on the source snapshot. Snapshots that users took, or that another volume pins, are kept.
+// its pins on the source snapshot. Snapshots that users took, or that another volume pins, are kept.
 // Release is idempotent.
 func (c *Client) Release(ctx context.Context, v Volume, restored bool) error {
 	if restored {
@@ -37,41 +37,48 @@ func (c *Client) Release(ctx context.Context, v Volume, restored bool) error {
 	return c.deleteMatching(ctx, source, v, func(s pack.Snapshot) bool { return s.Automatic })
 }
 
-// ReleaseSource removes the pin that a lazily restored volume has on the snapshot that it was restored
+// ReleaseSource removes the pins that a lazily restored volume has on the snapshot that it was restored
 // from. The caller must know that no replica of the volume reads that snapshot.
 func (c *Client) ReleaseSource(ctx context.Context, restored pack.Volume) error {
+	return c.unpinEverywhere(ctx, func(pin string) bool { return pack.IsOriginPin(pin, restored) })
+}
+
+// ReleaseSourceOf is like ReleaseSource for some replicas. It keeps the pin of the volume's first one.
+func (c *Client) ReleaseSourceOf(ctx context.Context, restored pack.Volume, replicas []string) error {
+	return c.unpinEverywhere(ctx, func(pin string) bool {
+		return slices.ContainsFunc(replicas, func(id string) bool { return pin == pack.OriginPin(restored, id) })
+	})
+}
+
+// unpinEverywhere removes the pins with matching IDs from the snapshots of all volumes.
+func (c *Client) unpinEverywhere(ctx context.Context, matches func(pin string) bool) error {
 	inv, err := c.Read(ctx)
 	if err != nil {
 		return err
 	}
-	for _, other := range inv.Volumes {
-		if err := c.unpinSource(ctx, other, string(restored)); err != nil {
+	for _, v := range inv.Volumes {
+		source, err := c.Open(ctx, v)
+		if errors.As(err, new(noKeyError)) { // the volume may be unrelated, and its key may be elsewhere
+			continue
+		} else if err != nil {
+			return err
+		}
+		all, err := source.Catalogue(ctx)
+		if errors.Is(err, catalogue.ErrNoSnapshot) || isCorrupt(err) {
+			continue
+		} else if err != nil {
+			return err
+		}
+		for _, s := range all.Snapshots {
+			if slices.ContainsFunc(s.Pins, func(p pack.Pin) bool { return matches(p.ID) }) {
+				err = errors.Join(err, source.UnpinMatching(ctx, s.Number, matches))
+			}
+		}
+		if err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// unpinSource removes the pins with the given ID from a volume's snapshots.
-func (c *Client) unpinSource(ctx context.Context, v Volume, pin string) error {
-	source, err := c.Open(ctx, v)
-	if errors.As(err, new(noKeyError)) { // the volume may be unrelated, and its key may be elsewhere
-		return nil
-	} else if err != nil {
-		return err
-	}
-	all, err := source.Catalogue(ctx)
-	if errors.Is(err, catalogue.ErrNoSnapshot) || isCorrupt(err) {
-		return nil
-	} else if err != nil {
-		return err
-	}
-	for _, s := range all.Snapshots {
-		if slices.ContainsFunc(s.Pins, func(p pack.Pin) bool { return p.ID == pin }) {
-			err = errors.Join(err, source.Unpin(ctx, s.Number, pin))
-		}
-	}
-	return err
 }
 
 // deleteMatching drops the pins of all replicas, and deletes the matching snapshots of volume v that
@@ -115,39 +122,25 @@ func (c *Client) PruneUnscheduled(ctx context.Context, keep int) (deleted []stri
 	if err != nil {
 		return nil, err
 	}
-	counted := func(g Group) bool { return g.Schedule == "" && !Managed(g.Name) && !g.Deleting }
-	kept := newestGroups(inv.Groups, counted, keep)
 	var expired []string
+	var counted []Group
 	for _, g := range inv.Groups {
-		if g.Schedule == "" && g.Deleting || counted(g) && !kept[g.Name] {
+		if g.Schedule == "" && g.Deleting {
 			expired = append(expired, g.Name)
+		} else if g.Schedule == "" && !Managed(g.Name) {
+			counted = append(counted, g)
 		}
+	}
+	for _, g := range retention.Expired(counted, Group.retained, keep) {
+		expired = append(expired, g.Name)
 	}
 	return c.deleteAll(ctx, expired)
 }
 
-// newestGroups returns the names of the newest n counted groups of each volume. It orders them by
-// snapshot number, because their times may come from the clocks of different nodes.
-func newestGroups(groups []Group, counted func(Group) bool, n int) map[string]bool {
-	type entry struct {
-		group  string
-		number pack.Number
+// retained returns the members of a group as package retention counts them.
+func (g Group) retained() (members []retention.Member) {
+	for _, m := range g.Members {
+		members = append(members, retention.Member{Volume: string(m.ID), Number: uint64(m.Number)})
 	}
-	byVolume := map[pack.Volume][]entry{}
-	for _, g := range groups {
-		if !counted(g) {
-			continue
-		}
-		for _, m := range g.Members {
-			byVolume[m.ID] = append(byVolume[m.ID], entry{g.Name, m.Number})
-		}
-	}
-	names := map[string]bool{}
-	for _, entries := range byVolume {
-		slices.SortStableFunc(entries, func(a, b entry) int { return cmp.Compare(a.number, b.number) })
-		for _, e := range entries[max(0, len(entries)-n):] {
-			names[e.group] = true
-		}
-	}
-	return names
+	return members
 }

@@ -3,7 +3,9 @@ package pack
 import (
 	"context"
 	"io"
+	"strings"
 
+	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/seal"
 )
 
@@ -19,6 +21,18 @@ type Origin struct {
 	Key    []byte `json:"key"` // key of the source volume; nil if unencrypted
 	Tenant string `json:"tenant"`
 	Pin    string `json:"pin"`
+	// Epoch and Seq name the last record in the snapshot. Older releases do not write them.
+	Epoch record.Epoch `json:"epoch,omitempty"`
+	Seq   record.Seq   `json:"seq,omitempty"`
+}
+
+// OriginPin returns the ID of a replica's pin on the snapshot that its volume was restored from. The
+// pin of the volume's first replica has the volume's ID instead.
+func OriginPin(restored Volume, replica string) string { return string(restored) + "/" + replica }
+
+// IsOriginPin reports whether id is the pin of any replica of a restored volume on its source.
+func IsOriginPin(id string, restored Volume) bool {
+	return id == string(restored) || strings.HasPrefix(id, OriginPin(restored, ""))
 }
 
 // Seal encodes the origin file and encrypts it with the keys of the new volume.

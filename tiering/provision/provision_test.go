@@ -66,19 +66,19 @@ func (d *destination) call(name string) error {
 	return nil
 }
 
-func (d *destination) Check(context.Context, *restore.Snapshot) error { return d.call("Check") }
+func (d *destination) Check(context.Context) error { return d.call("Check") }
 
-func (d *destination) Begin(context.Context, *restore.Snapshot) (provision.PendingVolume, error) {
+func (d *destination) Begin(context.Context) (provision.PendingVolume, error) {
 	return d, d.call("Begin")
 }
 
-func (d *destination) Place(bool) (snapshot.Place, error) {
+func (d *destination) Place(context.Context, bool) (provision.Target, error) {
 	keys, err := seal.New(make([]byte, seal.KeySize), "tenant")
-	return snapshot.Place{FS: disk.OS, Disks: d.dir, Tenant: "tenant", Volume: "new", UID: "new-uid", Group: 1,
-		Keys: keys}, errors.Join(err, d.call("Place"))
+	return provision.Target{Place: snapshot.Place{FS: disk.OS, Disks: d.dir, Tenant: "tenant", Volume: "new", UID: "new-uid",
+		Group: 1, Keys: keys, Rand: rand.Reader, Logger: slog.New(slog.DiscardHandler)}}, errors.Join(err, d.call("Place"))
 }
 
-func (d *destination) Commit(context.Context, *restore.Snapshot, provision.Replica) error {
+func (d *destination) Commit(context.Context, provision.Replica) error {
 	return d.call("Commit")
 }
 
@@ -107,7 +107,7 @@ func TestRunFailsAtEachStep(t *testing.T) {
 		{"End committed", all, false},
 	} {
 		d := &destination{dir: t.TempDir(), failAt: c.failAt}
-		_, err := provision.Run(t.Context(), provision.Config{Source: source, Name: "new", Destination: d})
+		err := provision.Run(t.Context(), backupOf(t, source), d)
 		require.Equal(t, c.calls, d.calls, "%s: %v", c.failAt, err)
 		if c.failAt == "" {
 			require.NoError(t, err)
@@ -119,4 +119,20 @@ func TestRunFailsAtEachStep(t *testing.T) {
 		require.NoError(t, err)
 		require.Empty(t, catalog.Find(1).PinsAt(time.Now()), c.failAt)
 	}
+}
+
+func backupOf(t *testing.T, source *catalogue.Client) *provision.Backup {
+	s, err := restore.Find(t.Context(), source, 1)
+	require.NoError(t, err)
+	return &provision.Backup{Snapshot: s, Name: "new"}
+}
+
+// TestADeletedSnapshotEndsTheRestore checks that OnUnpinned cannot make the restore continue.
+func TestADeletedSnapshotEndsTheRestore(t *testing.T) {
+	source, d := newSource(t), &destination{dir: t.TempDir()}
+	from := backupOf(t, source)
+	from.OnUnpinned = func(error) error { return nil }
+	require.NoError(t, source.Delete(t.Context(), 1, false))
+	require.ErrorIs(t, provision.Run(t.Context(), from, d), catalogue.ErrNoSnapshot)
+	require.Equal(t, []string{"Check"}, d.calls)
 }

@@ -31,6 +31,8 @@ type Place struct {
 	// Origin, if set, makes the restore lazy: CreateReplica restores only the metadata, and the
 	// replica later fetches its data from this snapshot.
 	Origin *pack.Origin
+	// MustFit makes a lazy restore fail unless the disk has space for all content.
+	MustFit bool
 	// CheckFrozen, if set, is called by Queue.Clone once the source is frozen. An error ends the clone.
 	CheckFrozen func(context.Context) error
 	// CacheBytes is the size of the metadata cache during the restore; 0 means the store's default.

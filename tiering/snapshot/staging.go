@@ -54,7 +54,7 @@ func (p *Place) stage(ctx context.Context, s *restore.Snapshot, check func(*stor
 		}
 	}
 	save := func() error { return saveStaged(to) }
-	if err := save(); err != nil || p.Origin != nil {
+	if err := save(); err != nil || p.Origin != nil && !p.MustFit {
 		return err
 	}
 	if err := to.Reclaim(restoredIndex, true); err != nil { // frees what an earlier run wrote after its last checkpoint
@@ -63,6 +63,9 @@ func (p *Place) stage(ctx context.Context, s *restore.Snapshot, check func(*stor
 	missing := s.Blocks*record.BlockSize - to.Counts().ResidentBytes
 	if err := p.checkFreeWithJournal(missing+missing/64, "content"); err != nil { // the extra 1/64 is for the seals
 		return err
+	}
+	if p.Origin != nil {
+		return nil
 	}
 	err = s.Fill(ctx, to, p.Keys, save)
 	if loss, ok := errors.AsType[*restore.DataLossError](err); ok && (p.AcceptDataLoss != nil || len(loss.Files) == 0) {

@@ -32,6 +32,10 @@ type Hosted struct {
 	Error     string `json:"error"`          // why the replica is not served; empty if it is
 
 	CatchUp *CatchUp `json:"catchUp,omitempty"` // set while the replica is out of sync and progress is known
+	// Complete means that the replica has every block, on its disk or in a snapshot that it has pinned.
+	Complete bool `json:"complete,omitempty"`
+	// Download is set until a lazily restored replica has downloaded its content.
+	Download *Download `json:"download,omitempty"`
 }
 
 // Log is the progress of shipping a volume's log to the bucket.

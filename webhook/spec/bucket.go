@@ -35,8 +35,11 @@ type BucketUse struct {
 	AcceptDataLoss bool `json:"acceptDataLoss,omitempty"`
 	// EvictAfter is how long unused data stays on disk. Zero means no limit.
 	EvictAfter time.Duration `json:"evictAfter,omitempty"`
-	// Lazy makes the restore of From fetch content on demand, even if the class does not evict.
+	// Lazy means that From is the snapshot of a claim's dataSource. Older releases restore only those
+	// lazily, unless the class evicts.
 	Lazy bool `json:"lazy,omitempty"`
+	// Full makes the restore of From download all content before the mount. It overrides Lazy.
+	Full bool `json:"full,omitempty"`
 	// ReadOnly means that the snapshot in From is served in place, without a replica.
 	ReadOnly bool `json:"readOnly,omitempty"`
 }
@@ -139,7 +142,8 @@ func (c *Class) setBucket(b v1alpha1.BucketSpec) (ps []Problem) {
 func (p *parser) bucket(v *Volume, class Class) {
 	key := volumeKey(v.Name, AttrFrom)
 	text, given := p.annotations[key]
-	v.Bucket = BucketUse{RecoveryKey: class.Bucket.RecoveryKey, From: text, EvictAfter: class.EvictAfter}
+	v.Bucket = BucketUse{RecoveryKey: class.Bucket.RecoveryKey, From: text, EvictAfter: class.EvictAfter,
+		Full: given && class.FullRestore}
 	if class.Bucket.URL != "" {
 		v.Bucket.Class = class.Name
 	}

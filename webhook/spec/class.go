@@ -60,6 +60,8 @@ type Class struct {
 	Ship, ShipKeep time.Duration
 	// Bucket is the object store for snapshots.
 	Bucket v1alpha1.BucketSpec
+	// FullRestore makes a pod wait until all content of a restored volume is downloaded.
+	FullRestore bool
 	// Reclaim is the policy for a volume whose workload has been deleted. Empty means Retain.
 	Reclaim v1alpha1.Reclaim
 	// Limits are the I/O limits of each volume.
@@ -129,6 +131,7 @@ func NewClass(name string, s v1alpha1.VolumeClassSpec) (Class, []Problem) {
 	ps = append(ps, c.setEvictAfter(s.EvictAfter)...)
 	ps = append(ps, c.setShip(s)...)
 	ps = append(ps, c.setBucket(s.Bucket)...)
+	ps = append(ps, c.setRestore(s.Restore)...)
 	return c, ps
 }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/webhook/spec"
 )
@@ -18,7 +19,8 @@ const (
 	ReasonRecalled         = "ColdDataRecalled"
 )
 
-// reconcileCold makes a volume follow the eviction limits of its class. It keeps this order:
+// reconcileCold prepares lazy restores, and makes a volume follow the eviction limits of its class. It
+// keeps this order:
 //
 //  1. The volume is bound to the class's bucket. Lazy restores wait for this step.
 //  2. The limits are set, once every member can read evicted data.
@@ -37,7 +39,7 @@ func (p *pass) reconcileCold(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) (chan
 		return false, warning(ReasonBucketChanged, "the volume's cold data is in the bucket %s, but VolumeClass %s "+
 			"was deleted or names another bucket, so cold reads can fail; restore spec.bucket of the class",
 			cold.Bucket, name)
-	case !cold.Bound() && !limits.Enabled() || v.Phase == v1alpha1.VolumeDeleted:
+	case !cold.Bound() && !limits.Enabled() && !beginsLazyRestore(v, class) || v.Phase == v1alpha1.VolumeDeleted:
 		return false, Event{}
 	case class.Bucket.URL == "":
 		return false, warning(ReasonEvictionBlocked, "all data stays on disk, because VolumeClass %s sets evictAbove "+
@@ -60,6 +62,34 @@ func (p *pass) reconcileCold(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) (chan
 	}
 	v.EvictAbove, v.EvictAfter = limits.Above, limits.After
 	return changed, normal(ReasonEvictionEnabled, "cold data is evicted to the bucket of class %s (%s)", name, limits)
+}
+
+// beginsLazyRestore reports whether a sidecar has begun to restore a volume, and waits for its binding.
+func beginsLazyRestore(v *v1alpha1.Volume, class v1alpha1.VolumeClassSpec) bool {
+	return v.Phase == v1alpha1.VolumePending && v.RestoredFrom != "" && class.Bucket.URL != "" &&
+		class.Restore != v1alpha1.RestoreFull
+}
+
+// Download returns the progress of a volume's lazy restore and the node that reports it, or nil if no
+// replica reports one. A problem comes first, and then the replica that reads the bucket.
+func (s *State) Download(o *v1alpha1.VolumeObject) (found *status.Download, node string) {
+	best := 0
+	for _, m := range o.Status.Members {
+		d, rank := s.Replica(o, m).Download, 1
+		if d == nil {
+			continue
+		}
+		if d.FromBucket {
+			rank++
+		}
+		if d.Problem.Blocks() {
+			rank += 2
+		}
+		if rank > best {
+			found, node, best = d, m.Node, rank
+		}
+	}
+	return found, node
 }
 
 // whyNoEviction warns of a member that runs a release without eviction. A member that reports

@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -169,6 +170,8 @@ func (s *State) QuorumFix(o *v1alpha1.VolumeObject) string {
 		CauseNodeDown, CauseDiskMissing, CauseFailed):
 		fixes = append(fixes, fmt.Sprintf("if none of those disks can be recovered, this shows what would be lost: "+
 			"kubectl remora accept-loss -n %s %s", o.Namespace, o.Name))
+	case errors.Is(err, ErrOnlyIncomplete):
+		fixes = append(fixes, "accept-loss cannot help: "+err.Error())
 	case !s.quorumWith(o, CauseNone, CausePluginSilent, CauseNoSidecar, CauseNoKeeper):
 		fixes = append(fixes, "if the disks are destroyed, see docs/operations.md#recover-from-a-lost-quorum")
 	}

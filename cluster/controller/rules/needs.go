@@ -61,7 +61,7 @@ func (s *State) noteIndependence(o *v1alpha1.VolumeObject) bool {
 	}
 	o.Status.Independent = len(replicas) > 0
 	if o.Status.Independent && o.Status.Source.ID == "" {
-		requestUnpin(o, o.ID()) // the replica that has pinned the source may be gone
+		requestUnpin(o, o.ID()) // replicas that have pinned the source may be gone
 	}
 	return o.Status.Independent
 }

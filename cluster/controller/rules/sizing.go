@@ -7,6 +7,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/volume"
+	"github.com/remora-storage/remora/volume/needs"
 )
 
 // lineup is the nodes that a volume's members are meant to have.
@@ -113,8 +114,10 @@ func (p *pass) grow(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) bool {
 	have, l := v.DesiredReplicas(), lineup{replicas: volume.Nodes(v)}
 	p.complete(&l, o)
 	p.requestGrowth(o, l)
+	// The replicas of a lazy restore vote without a rebuild, and its pod waits for them.
+	urgent := have == 1 && needs.ReadsSource(o)
 	switch more := l.nodes()[have:max(have, odd(len(l.nodes())))]; {
-	case len(more) == 0 || slices.ContainsFunc(more, p.busy):
+	case len(more) == 0 || !urgent && slices.ContainsFunc(more, p.busy):
 		return false
 	case !o.Spec.Witness:
 		volume.Grow(v, more)
@@ -139,7 +142,8 @@ func (p *pass) cannotResize(o *v1alpha1.VolumeObject) string {
 		return "engine local supports only one replica; copy the files to a volume of the class replicated"
 	case p.Nodes[v.Members[0].Node].Report == nil:
 		return "the node plugin on the replica's node is not responding"
-	case pod != nil && !working(p.Replica(o, v.Members[0])):
+	// A sidecar that restores lazily supports replication, and its first report may take seconds.
+	case pod != nil && !working(p.Replica(o, v.Members[0])) && !needs.ReadsSource(o):
 		return "the sidecar is not running, or is too old to support replication; restart the pod"
 	}
 	return ""

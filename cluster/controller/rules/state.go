@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -117,21 +118,46 @@ func (s *State) Settled(o *v1alpha1.VolumeObject) bool {
 }
 
 // Survivor returns the replica from which a volume without a quorum would continue after
-// accept-loss: the most up-to-date running replica.
+// accept-loss: the most up-to-date running replica. A learner qualifies if it has every block, on its
+// disk or in the bucket.
 func (s *State) Survivor(o *v1alpha1.VolumeObject) (best v1alpha1.Member, _ error) {
+	var incomplete []string // nodes
 	for _, m := range o.Status.Members {
 		r := s.Replica(o, m)
 		if r.Leader != "" {
 			return best, fmt.Errorf("the replica on %s has a leader, so the volume has a quorum and no loss to accept", m.Node)
 		}
-		if m.Votes() && !m.Witness && working(r) && (best.Replica == "" || volume.HasMore(&r.Hosted, new(s.Replica(o, best).Hosted))) {
+		switch {
+		case m.Witness || !working(r):
+		case !m.Votes() && !m.Filled && !r.Complete:
+			incomplete = append(incomplete, m.Node)
+		case best.Replica == "" || volume.HasMore(&r.Hosted, new(s.Replica(o, best).Hosted)):
 			best = m
 		}
 	}
-	if best.Replica == "" {
-		return best, errors.New("no replica of the volume is running, so it cannot continue from one; see kubectl remora doctor")
+	switch {
+	case best.Replica != "":
+		return best, nil
+	case len(incomplete) > 0:
+		return best, fmt.Errorf("%w (on %s), and lack data that is not in a bucket; bring back a node that had a "+
+			"voting replica, or %s", ErrOnlyIncomplete, strings.Join(incomplete, ", "), restoreInstead(o))
 	}
-	return best, nil
+	return best, fmt.Errorf("no replica of the volume is running, so it cannot continue from one; kubectl remora doctor "+
+		"shows how to start them; if all disks are destroyed, %s", restoreInstead(o))
+}
+
+// ErrOnlyIncomplete means that none of a volume's running replicas can continue alone.
+var ErrOnlyIncomplete = errors.New("the only running replicas were still being rebuilt")
+
+// restoreInstead returns the advice for a volume that no replica can continue.
+func restoreInstead(o *v1alpha1.VolumeObject) string {
+	advice := "restore a snapshot to a new volume (docs/restore-and-clone.md)"
+	if from := o.Status.Source; from.Kind != "" {
+		advice += fmt.Sprintf("; this one was created from %v", from)
+	} else if from := o.Status.RestoredFrom; from != "" {
+		advice += fmt.Sprintf("; this one was restored from %q", from)
+	}
+	return advice
 }
 
 // InUse reports whether the owner or a guest of a volume exists and has not ended.

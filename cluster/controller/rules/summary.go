@@ -163,7 +163,7 @@ func (s *State) readyCondition(o *v1alpha1.VolumeObject) metav1.Condition {
 }
 
 // commitsAlone reports whether a volume's only voter accepts writes although it is not in sync. That
-// is the case while a lazy restore downloads the content.
+// is the case while an older release downloads the content of a lazy restore.
 func (s *State) commitsAlone(o *v1alpha1.VolumeObject) bool {
 	voters := slices.DeleteFunc(slices.Clone(o.Status.Members), func(m v1alpha1.Member) bool { return !m.Votes() })
 	return len(voters) == 1 && o.Status.Cold.Bound() && s.Replica(o, voters[0]).State == status.Syncing

@@ -139,6 +139,7 @@ func examine(s *rules.State, unreachable []corev1.Event, revision func(pod *core
 		}
 		e.add(doctor.Fine, "copies", fmt.Sprintf("every volume has all its replicas; keepers respond on %d nodes", keepers), "")
 	}
+	e.downloads()
 	e.coldData()
 	e.diskTags()
 	e.fullDisks()

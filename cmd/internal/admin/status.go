@@ -41,6 +41,8 @@ type VolumeStatus struct {
 	DirectIO   v1alpha1.DirectIO   `json:"directIO,omitempty"`
 	// Tiering is set if the volume evicts or is being restored lazily, and its sidecar responded.
 	Tiering *status.Tiering `json:"tiering,omitempty"`
+	// Download is set until all replicas have the content of a lazy restore.
+	Download *status.Download `json:"download,omitempty"`
 
 	tiered     bool  // the volume may have cold data
 	tieringErr error // why the sidecar's tiering figures are missing
@@ -114,6 +116,9 @@ func statusOf(o *v1alpha1.VolumeObject, s *rules.State) VolumeStatus {
 		}
 		if settings := s.Settings(o); settings != nil {
 			v.Durability, v.DirectIO = settings.Durability(), settings.DirectIO()
+		}
+		if v.Download, _ = s.Download(o); v.Download != nil && v.Download.Problem.Blocks() {
+			v.Problems = append(v.Problems, "its download cannot finish, because "+v.Download.Problem.Describe()+rules.SeeDoctor)
 		}
 		v.idle = !new(o.Volume()).UsesReplicaGroup() && len(s.Diagnoses(o)) == 0 && (v.Pod == "" || rules.EngineLocal(o))
 	} else if st.Summary.Size != "" { // older releases write no summary
@@ -189,6 +194,8 @@ func (c *Cluster) printStatus(all []VolumeStatus) error {
 			}
 			if r.CatchUp != nil {
 				text += " (" + r.CatchUp.String() + ")"
+			} else if r.Missing > 0 && r.State == status.InSync {
+				text += fmt.Sprintf(" (%d MiB to download)", r.Missing>>20+1)
 			} else if r.Missing > 0 {
 				text += fmt.Sprintf(" (%d MiB missing)", r.Missing>>20+1)
 			}
@@ -197,6 +204,9 @@ func (c *Cluster) printStatus(all []VolumeStatus) error {
 		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", v.Namespace, withClaim(v.Name, v.Claim),
 			v1alpha1.FormatSize(v.Size), cmp.Or(v.Used, "-"), cmp.Or(v.Pod, "-"), cmp.Or(v.Node, "-"), cmp.Or(v.Copies, "-"),
 			cmp.Or(v.Durability, "-"), cmp.Or(v.DirectIO, "-"), strings.Join(replicas, ", "))
+		if v.Download != nil {
+			notes = append(notes, v.Namespace+"/"+v.Name+": "+v.Download.String())
+		}
 		if v.Tiering != nil {
 			notes = append(notes, v.Namespace+"/"+v.Name+": "+v.Tiering.String())
 		} else if v.tieringErr != nil {

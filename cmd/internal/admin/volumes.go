@@ -16,10 +16,7 @@ import (
 
 // volume reports a volume's conditions that need attention, and risks of its placement.
 func (e *examination) volume(o *v1alpha1.VolumeObject) {
-	about, before := "volume "+o.Namespace+"/"+o.Name, len(e.findings)
-	if o.Spec.Claim != "" {
-		about += " (claim " + o.Spec.Claim + ")"
-	}
+	about, before := aboutVolume(o), len(e.findings)
 	for _, c := range e.Conditions(o) {
 		level := doctor.Warns
 		if c.Type == v1alpha1.ConditionReady && !e.Unconfirmed(o) {
@@ -36,6 +33,15 @@ func (e *examination) volume(o *v1alpha1.VolumeObject) {
 		}
 	}
 	e.placement(o, about)
+}
+
+// aboutVolume returns the subject of a finding about a volume.
+func aboutVolume(o *v1alpha1.VolumeObject) string {
+	about := "volume " + o.Namespace + "/" + o.Name
+	if o.Spec.Claim != "" {
+		about += " (claim " + o.Spec.Claim + ")"
+	}
+	return about
 }
 
 const replacedAutomatically = "the controller replaces the replica when another node can take it"

@@ -1,5 +1,3 @@
-// Package snapshotcli holds the argument parsing and output that the snapshot commands of remora and
-// kubectl remora share.
 package snapshotcli
 
 import (

@@ -8,8 +8,8 @@ import (
 	"github.com/remora-storage/remora/internal/timestamp"
 )
 
-// AtUsage is the help text of the flag --at.
-const AtUsage = "restore the state at `TIME`: 2026-03-01T14:05:00Z, \"2026-03-01 15:05:00.123 CET\", " +
+// atUsage is the help text of the flag --at.
+const atUsage = "restore the state at `TIME`: 2026-03-01T14:05:00Z, \"2026-03-01 15:05:00.123 CET\", " +
 	"\"2026-03-01 14:05:00\" (local) or -10m (relative to now)"
 
 // ParsePointInTime parses the value of --at. A time without a zone is local time.

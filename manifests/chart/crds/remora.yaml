@@ -701,6 +701,14 @@ spec:
                 maximum: 5
                 minimum: 1
                 type: integer
+              restore:
+                description: |-
+                  Restore determines whether a pod waits for the content of a volume that is restored from the
+                  bucket. Empty means "lazy".
+                enum:
+                - lazy
+                - full
+                type: string
               sealing:
                 description: |-
                   Sealing determines whether blocks are encrypted and authenticated. Empty means "on". With
@@ -1049,7 +1057,7 @@ spec:
                   unpin:
                     description: |-
                       Unpin lists removed replicas whose pins the controller has yet to drop from the bucket. The
-                      volume's own ID stands for its pin on the snapshot that it was restored from.
+                      volume's own ID stands for all pins on the snapshot that it was restored from.
                     items:
                       type: string
                     type: array

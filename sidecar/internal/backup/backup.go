@@ -224,7 +224,8 @@ type Volume struct {
 	shipped atomic.Pointer[shippedLog] // nil unless the log is being shipped
 	held    atomic.Pointer[writeHold]  // nil unless writes are paused for a snapshot
 
-	registered atomic.Bool // the inventory lists the volume and its wrapped key
+	registered     atomic.Bool // the inventory lists the volume and its wrapped key
+	downloadPaused atomic.Bool // see PauseDownload
 }
 
 // Add registers one of the pod's own volumes. All calls to Add must precede any other use of the

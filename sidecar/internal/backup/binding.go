@@ -10,6 +10,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/internal/backoff"
 	"github.com/remora-storage/remora/internal/podsocket"
+	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/tiering/cold"
 	"github.com/remora-storage/remora/webhook/spec"
 )
@@ -50,10 +51,9 @@ func (v *Volume) evicts() bool {
 }
 
 // ColdBucket returns the URL of the bucket if a restore of the volume can be lazy, and "" if the
-// restore must download everything. It waits for the controller to bind a volume whose class has an
-// eviction limit.
+// restore must download everything. It waits for the controller to bind the volume.
 func (v *Volume) ColdBucket(ctx context.Context) string {
-	if !v.spec.Eviction().Enabled() && !v.spec.Bucket.Lazy || v.s.bucket == nil {
+	if v.s.bucket == nil {
 		return ""
 	} else if v.s.cfg.Relay == nil {
 		return v.s.cfg.Bucket.URL
@@ -63,8 +63,8 @@ func (v *Volume) ColdBucket(ctx context.Context) string {
 	for {
 		if a := v.s.cfg.Cluster.Assigned(v.binding.Name()); a.Cold.Bound() && a.Cold.Class == v.spec.Bucket.Class {
 			return a.Cold.Bucket
-		} else if !backoff.Sleep(ctx, bindingPoll/20) {
-			v.s.cfg.Logger.Warn("downloading the whole volume, because the controller has not enabled cold data for it",
+		} else if !backoff.Sleep(ctx, bindingPoll/50) {
+			v.s.cfg.Logger.Warn("downloading the whole volume, because the controller has not bound it to the bucket",
 				"volume", v.binding.Name())
 			return ""
 		}
@@ -120,4 +120,18 @@ func (s *Service) Recalled(name, replica string) bool {
 func (s *Service) Independent(name, replica string) bool {
 	t := s.tiers.Of(name, replica)
 	return t != nil && t.Independent()
+}
+
+// Download returns the progress of a replica's lazy restore, or nil if it has none.
+func (s *Service) Download(name, replica string) *status.Download {
+	if t := s.tiers.Of(name, replica); t != nil {
+		return t.Download()
+	}
+	return nil
+}
+
+// PauseDownload keeps a lazy restore from downloading in the background until resume is called.
+func (v *Volume) PauseDownload() (resume func()) {
+	v.downloadPaused.Store(true)
+	return func() { v.downloadPaused.Store(false) }
 }

@@ -2,17 +2,17 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/internal/backoff"
 	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/sidecar/authority"
-	"github.com/remora-storage/remora/tiering/snapshot"
+	"github.com/remora-storage/remora/tiering/provision"
 	"github.com/remora-storage/remora/volume"
 )
 
@@ -65,41 +65,71 @@ func (s *Service) clone(ctx context.Context, a podsocket.Assigned) error {
 	if err != nil {
 		return fmt.Errorf("the keeper does not serve the source: %w", err)
 	}
-	// Starting over deletes the replica of an earlier attempt, whose update of the Volume may have
-	// succeeded unnoticed or may still be in flight. This write rules out both.
-	o, err := s.cfg.Host.Modify(ctx, a.Name, func(o *v1alpha1.Volume) error {
+	err = provision.Run(ctx, &provision.Clone{Of: q}, &cloneTarget{s: s, name: a.Name, source: a.CloneOf})
+	if errors.Is(err, errCloned) {
+		return nil
+	}
+	return err
+}
+
+// errCloned means that an earlier attempt has created the clone's first replica.
+var errCloned = errors.New("the clone already has its first replica")
+
+// cloneTarget is the Pending volume of a clone. It implements provision.Destination and
+// provision.PendingVolume.
+type cloneTarget struct {
+	s            *Service
+	name, source string
+	object       v1alpha1.Volume // set by Begin
+}
+
+// Check does nothing, because the source's size matters only once it is frozen.
+func (c *cloneTarget) Check(context.Context) error { return nil }
+
+// Begin advances the epoch. Starting over deletes the replica of an earlier attempt, whose update of
+// the Volume may have succeeded unnoticed or may still be in flight. This write rules out both.
+func (c *cloneTarget) Begin(ctx context.Context) (_ provision.PendingVolume, err error) {
+	c.object, err = c.s.cfg.Host.Modify(ctx, c.name, func(o *v1alpha1.Volume) error {
 		if o.Phase != v1alpha1.VolumePending {
 			return authority.ErrUnchanged
 		}
 		volume.AdvanceEpoch(o, 1)
 		return nil
 	})
-	if err != nil || o.Phase != v1alpha1.VolumePending {
-		return err
+	if err == nil && c.object.Phase != v1alpha1.VolumePending {
+		err = errCloned
 	}
-	place, err := s.placeOfClone(ctx, o, q.Catalogue().Keys != nil)
-	if err != nil {
-		return err
+	return c, err
+}
+
+func (c *cloneTarget) Place(ctx context.Context, encrypted bool) (t provision.Target, err error) {
+	var keys *seal.Keys
+	if encrypted {
+		key, err := c.s.cfg.Relay.Key(ctx, c.name)
+		if err != nil {
+			return t, err
+		}
+		if keys, err = seal.New(key, c.s.cfg.Tenant); err != nil {
+			return t, err
+		}
 	}
-	place.CheckFrozen = func(ctx context.Context) error { return s.checkCloneSize(ctx, a.CloneOf, o.Size) }
-	d, err := s.cfg.Host.DiskForNew(ctx, &o)
-	if err != nil {
-		return err
-	}
-	id, err := q.Clone(ctx, d.Dir, place)
-	if err != nil {
-		return err
-	}
-	_, err = s.cfg.Host.Modify(ctx, o.Name, func(o *v1alpha1.Volume) error {
-		if o.Phase != v1alpha1.VolumePending {
+	t, err = c.s.Target(ctx, c.object, keys)
+	t.CheckFrozen = func(ctx context.Context) error { return c.s.checkCloneSize(ctx, c.source, c.object.Size) }
+	return t, err
+}
+
+func (c *cloneTarget) Commit(ctx context.Context, r provision.Replica) error {
+	_, err := c.s.cfg.Host.Modify(ctx, c.name, func(o *v1alpha1.Volume) error {
+		if !c.s.JoinFirst(o, r) {
 			return authority.ErrUnchanged
 		}
-		o.KeyID = place.Keys.ID()
-		volume.Join(o, v1alpha1.Member{Replica: id.String(), Node: s.cfg.Node, Disk: d.Name})
 		return nil
 	})
 	return err
 }
+
+// End does nothing, because Begin leaves no record that must be removed.
+func (c *cloneTarget) End(bool) error { return nil }
 
 // checkCloneSize returns an error if the source has been expanded beyond the size of its clone.
 func (s *Service) checkCloneSize(ctx context.Context, source string, size int64) error {
@@ -112,16 +142,4 @@ func (s *Service) checkCloneSize(ctx context.Context, source string, size int64)
 			v1alpha1.FormatSize(from.Size), v1alpha1.FormatSize(size))
 	}
 	return nil
-}
-
-func (s *Service) placeOfClone(ctx context.Context, o v1alpha1.Volume, encrypted bool) (p snapshot.Place, err error) {
-	p = snapshot.Place{FS: s.cfg.FS, Tenant: s.cfg.Tenant, Volume: o.Name, UID: o.UID, Rand: s.cfg.Rand, Logger: s.cfg.Logger}
-	if p.Group, err = diskdir.ParseID(o.Group); err != nil || !encrypted {
-		return p, err
-	}
-	key, err := s.cfg.Relay.Key(ctx, o.Name)
-	if err == nil {
-		p.Keys, err = seal.New(key, s.cfg.Tenant)
-	}
-	return p, err
 }

@@ -24,6 +24,9 @@ func (v *Volume) WithBucketStatus(ctx context.Context, st status.Volume) status.
 			st.SnapshotError = waiting[0].Error
 		}
 	}
+	if t := v.s.tiers.Get(v.binding.Name()); t != nil {
+		st.Download = t.Download()
+	}
 	if st.Tiering = v.tiering(); st.Tiering != nil || st.Log != nil || b.Outage().Err != nil {
 		b.Probe(ctx, id.Catalogue())
 	}

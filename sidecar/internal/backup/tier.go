@@ -53,6 +53,10 @@ func (s *Service) tierConfig(g *replication.Group, o *v1alpha1.Volume) cold.Conf
 		Replica: g, FS: s.cfg.FS, Logger: s.cfg.Logger.With("volume", name),
 		Name:      strings.TrimPrefix(o.Namespace+"."+name, "default."),
 		PeersRoom: g.PeersRoom,
+		MayDownload: func() bool {
+			v := s.ownVolume(name)
+			return (v == nil || !v.downloadPaused.Load()) && g.MayDownload()
+		},
 		PeersHot: func(ctx context.Context) []store.Want {
 			if s.ownVolume(name) != nil {
 				return nil

@@ -67,7 +67,7 @@ type memberStatus struct {
 
 	WentAlone      bool // the survivor has become the only member; see replication.Group.WentAlone
 	Last, LastTerm uint64
-	Filled         bool  // all blocks are present and verified
+	Filled         bool  // all blocks are present and verified, or in a pinned snapshot
 	Unfilled       bool  // some blocks are missing or about to be dropped
 	Missing        int64 // bytes of missing blocks
 	Kept           int64 // bytes of records that a witness retains

@@ -61,7 +61,8 @@ func (rep *Reporter) Hosted() []status.Hosted {
 func (rep *Reporter) describe(r *Replica, st memberStatus) status.Hosted {
 	e := status.Hosted{Volume: r.volume, ID: r.id.String(), State: stateOfReplica(st), Term: st.Term,
 		Applied: st.Applied, Committed: st.Committed, Last: st.Last, LastTerm: st.LastTerm,
-		Missing: uint64(max(st.Missing, 0)), Kept: uint64(max(st.Kept, 0)), Full: st.Full, CatchUp: st.CatchUp}
+		Missing: uint64(max(st.Missing, 0)), Kept: uint64(max(st.Kept, 0)), Full: st.Full, CatchUp: st.CatchUp,
+		Complete: st.Err == nil && st.Applied > 0 && !st.Unfilled && !r.witness}
 	o, _ := rep.volumes.get(r.volume)
 	if m := o.Member(e.ID); m != nil {
 		e.Role, e.Disk = roleOf(m), m.Disk

@@ -8,26 +8,22 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"time"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/disk"
 	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/sidecar/authority"
 	"github.com/remora-storage/remora/sidecar/internal/backup"
 	"github.com/remora-storage/remora/sidecar/internal/binding"
-	"github.com/remora-storage/remora/sidecar/internal/disks"
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/tiering/inventory"
 	"github.com/remora-storage/remora/tiering/pack"
+	"github.com/remora-storage/remora/tiering/provision"
 	"github.com/remora-storage/remora/tiering/resolve"
 	"github.com/remora-storage/remora/tiering/restore"
-	"github.com/remora-storage/remora/tiering/snapshot"
-	transition "github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
@@ -41,13 +37,10 @@ type Config struct {
 	Objects authority.GetUpdater // the Volume store
 	Events  *podsocket.Client    // turns the outcome of a restore into a Kubernetes event; may be nil
 
-	// DiskForNew opens the disk directory in which a new replica of the volume belongs.
-	DiskForNew func(context.Context, *v1alpha1.Volume) (*disks.Directory, error)
 	// Advise adds the command that fixes an error to its message.
 	Advise func(error) error
 
 	FS     disk.FS
-	Rand   io.Reader
 	Logger *slog.Logger
 }
 
@@ -60,6 +53,7 @@ type Volume struct {
 	setState func(string)
 
 	sourceKeys map[pack.Volume][]byte // the keys that findSource has used
+	lazy       bool                   // see RestoredLazily
 }
 
 // New returns the restorer of a pod's volume. It reports progress by calling setState with the
@@ -160,7 +154,7 @@ func (v *Volume) restoreNew(ctx context.Context) error {
 }
 
 // RestoreOnce restores a new volume from the snapshot that its "from" annotation names. The volume
-// stays Pending until the replica is complete and durable, so an interrupted restore resumes and a
+// stays Pending until the replica is durable, so an interrupted restore resumes and a
 // finished restore is never repeated.
 func (v *Volume) RestoreOnce(ctx context.Context, keys *seal.Keys) error {
 	if v.binding.Object().Phase != v1alpha1.VolumePending {
@@ -185,9 +179,12 @@ func (v *Volume) RestoreOnce(ctx context.Context, keys *seal.Keys) error {
 	if err != nil {
 		return v.restoreFailed(ctx, err)
 	}
-	v.cfg.Logger.Info("volume is restored", "volume", v.binding.Name(), "from", v.spec.Bucket.From, "of", s.Time)
-	v.emitEvent(ctx, podsocket.Outcome{
-		Message: fmt.Sprintf("restored from %s, as of %s", v.spec.Bucket.From, s.Time.UTC().Format(time.RFC3339))})
+	v.cfg.Logger.Info("volume is restored", "volume", v.binding.Name(), "from", v.spec.Bucket.From, "of", s.Time, "lazy", v.lazy)
+	message := fmt.Sprintf("restored from %s, as of %s", v.spec.Bucket.From, s.Time.UTC().Format(time.RFC3339))
+	if v.lazy {
+		message += "; its content is downloaded in the background"
+	}
+	v.emitEvent(ctx, podsocket.Outcome{Message: message})
 	return nil
 }
 
@@ -199,27 +196,22 @@ func (v *Volume) restore(ctx context.Context, keys *seal.Keys) (*restore.Snapsho
 	s, err := v.findSource(ctx)
 	if err != nil {
 		return nil, err
-	} else if (s.Source().Keys == nil) != (keys == nil) {
-		return nil, fmt.Errorf("class %s sets sealing %q, but the snapshot has the opposite setting; "+
-			"use a class like %s",
-			v.spec.Class, v.spec.Sealing, s.Class)
 	}
-	if err := v.recordRestore(ctx); err != nil {
-		return nil, err
+	from := &provision.Backup{Snapshot: s, Name: v.binding.Name(),
+		Lazy: func(ctx context.Context) (*provision.Lazy, error) { return v.lazySettings(ctx, s) },
+		OnUnpinned: func(err error) error {
+			v.cfg.Logger.Warn("cannot pin the snapshot; do not delete it until the restore completes", "err", err)
+			return nil
+		}}
+	if v.spec.Bucket.AcceptDataLoss {
+		from.OnDataLoss = func(loss *restore.DataLossError) { v.reportDataLoss(ctx, loss) }
 	}
-	var origin *pack.Origin
-	if release, err := s.Source().Hold(ctx, s.Number, v.binding.Name()); err == nil {
-		defer release()
-		if origin, err = v.lazyOrigin(ctx, s); err != nil {
-			return nil, err
-		}
-	} else { // pinning writes to the bucket, but a full bucket must still allow restores
-		v.cfg.Logger.Warn("cannot pin the snapshot; do not delete it until the restore completes", "err", err)
-	}
-	v.cfg.Logger.Info("restoring volume", "volume", v.binding.Name(), "from", v.spec.Bucket.From, "blocks", s.Blocks,
-		"lazy", origin != nil)
-	return s, v.createReplica(ctx, s, keys, origin)
+	v.cfg.Logger.Info("restoring volume", "volume", v.binding.Name(), "from", v.spec.Bucket.From, "blocks", s.Blocks)
+	return s, provision.Run(ctx, from, &destination{Volume: v, from: s, keys: keys})
 }
+
+// RestoredLazily reports whether this process has restored the volume without its content.
+func (v *Volume) RestoredLazily() bool { return v.lazy }
 
 // Source returns the snapshot that the volume's "from" setting names, and reports a failure as an
 // event.
@@ -256,42 +248,4 @@ func (v *Volume) findSource(ctx context.Context) (*restore.Snapshot, error) {
 			v.spec.Setting(spec.AttrSize), (s.Size+1<<20-1)>>20)
 	}
 	return s, err
-}
-
-// createReplica restores the snapshot into the volume's first replica, and then adds the replica to
-// the Volume object. If origin is set, it restores only the metadata.
-func (v *Volume) createReplica(ctx context.Context, s *restore.Snapshot, keys *seal.Keys, origin *pack.Origin) error {
-	cfg, o := v.cfg, v.binding.Object()
-	groupID, err := diskdir.ParseID(o.Group)
-	if err != nil {
-		return err
-	}
-	d, err := v.cfg.DiskForNew(ctx, &o)
-	if err != nil {
-		return err
-	}
-	place := snapshot.Place{FS: cfg.FS, Tenant: cfg.Tenant, Volume: o.Name, UID: o.UID, Group: groupID,
-		Keys: keys, Rand: cfg.Rand, Logger: cfg.Logger, Origin: origin}
-	if v.spec.Bucket.AcceptDataLoss {
-		place.AcceptDataLoss = func(loss *restore.DataLossError) { v.reportDataLoss(ctx, loss) }
-	}
-	id, err := snapshot.CreateReplicaIn(ctx, s, d.Dir, place, v.spec.FSType)
-	if err == nil && origin != nil {
-		err = s.Source().PinForever(ctx, s.Number, origin.Pin, v.binding.Name())
-	}
-	// Advance the epoch to at least that of the snapshot, in steps that the node plugin permits.
-	for err == nil && (v.binding.Object().Epoch < uint64(s.Position.Epoch) ||
-		v.binding.Object().Incarnation < uint32(s.Position.Incarnation)) {
-		step := min(max(uint64(s.Position.Epoch), transition.Grant), 1<<16)
-		err = v.binding.Modify(ctx, func(o *v1alpha1.Volume) { transition.AdvanceEpoch(o, step) })
-	}
-	if err != nil {
-		return err
-	}
-	return v.binding.Modify(ctx, func(o *v1alpha1.Volume) {
-		if o.Phase == v1alpha1.VolumePending { // otherwise this update already succeeded and its response was lost
-			o.KeyID, o.RestoredFrom = keys.ID(), v.spec.Bucket.From
-			transition.Join(o, v1alpha1.Member{Replica: id.String(), Node: cfg.Node, Disk: d.Name})
-		}
-	})
 }

@@ -30,9 +30,7 @@ func (r *rebuild) skipCold(ctx context.Context, page *coldPage, wants []store.Wa
 	for _, peer := range r.usablePeers(nil) {
 		lists, size, err := r.requestEvicted(ctx, peer, wants)
 		if err != nil { // the peer is unavailable or an older version, so prefer the others
-			r.mu.Lock()
-			r.useless[peer] = true
-			r.mu.Unlock()
+			r.setUseless(peer)
 		}
 		if len(lists) == 0 {
 			continue

@@ -41,6 +41,7 @@ func (f *Filler) Fetch(ctx context.Context, ino meta.Ino, chunk uint64, first, n
 		return err
 	}
 	defer done()
+	f.copyOnDemand(ctx, ino, chunk, first, n)
 	cold, errCold := f.fetchCold(ctx, ino, chunk, first, n)
 	if cold && errCold == nil {
 		return nil

@@ -9,7 +9,9 @@ import (
 
 	"go.opentelemetry.io/otel/attribute"
 
+	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/internal/backoff"
 	"github.com/remora-storage/remora/sidecar/replication/local"
 	"github.com/remora-storage/remora/sidecar/replication/members"
 	"github.com/remora-storage/remora/telemetry"
@@ -24,6 +26,10 @@ type Filler struct {
 	tier        atomic.Value  // holds a Tier
 	slowPeer    atomic.Uint64 // the peer that timed out last; it is asked after the others
 
+	search       originSearch  // used only by Attempt
+	saved        time.Time     // when Attempt last requested a checkpoint for copied blocks
+	copiedInTerm atomic.Uint64 // the last term in which this replica, as the leader, ran copyDownloaded
+
 	mu       sync.Mutex
 	progress store.Progress
 	filled   int64                     // the store's FilledBytes when progress was computed
@@ -33,7 +39,8 @@ type Filler struct {
 // NewFiller returns a Filler. It fetches only on demand until Run starts the background rebuild.
 func NewFiller(cfg Config) *Filler {
 	return &Filler{Config: cfg, installed: make(chan struct{}, 1), scrubWanted: make(chan struct{}, 1),
-		fetching: map[chunkID]chan struct{}{}}
+		fetching: map[chunkID]chan struct{}{},
+		search:   originSearch{retry: backoff.Exponential{First: FillPause, Max: 30 * time.Second}}}
 }
 
 // FillStatus describes the progress of a replica's rebuild, and the corruption that it has found in
@@ -63,8 +70,10 @@ func (f *Filler) Run(ctx context.Context) {
 			f.Replica.Logger.Warn("rebuild incomplete, retrying", "err", err)
 		}
 		var unfinished <-chan time.Time
-		if f.Log.Restore.Incomplete() {
+		if status := f.Status(); f.Log.Restore.Incomplete() {
 			unfinished = time.After(pause)
+		} else if !status.Complete { // the replica is covered
+			unfinished = time.After(max(pause, copyPause+time.Duration(status.Chunks)*copyPausePerChunk))
 		}
 		select {
 		case <-ctx.Done():
@@ -96,10 +105,15 @@ func (f *Filler) Attempt(ctx context.Context) error {
 	}
 	before := s.Counts()
 	keptContent := before.ResidentBytes+before.EvictedBytes > before.FilledBytes
+	if at, pinned := f.pinnedOrigin(ctx, s); pinned {
+		return f.attemptBesideOrigin(ctx, s, at)
+	}
 	if free, err := f.FreeSpace(); err == nil && free <= 0 && f.Status().AbsentBytes > 0 {
 		return errNoSpace // avoid scanning the metadata again while the disk is full
 	}
-	if err := f.fillTraced(ctx, s); err != nil {
+	if err := f.traced("rebuild.content", s, func() error { return f.fillAbsent(ctx, s) }); errors.Is(err, errHasOrigin) {
+		return nil
+	} else if err != nil {
 		return err
 	}
 	if err := f.Apply.AwaitNewCheckpoint(ctx); err != nil { // rebuilt content counts only once it is durable
@@ -116,11 +130,27 @@ func (f *Filler) Attempt(ctx context.Context) error {
 	return err
 }
 
-// fillTraced records a pass as a span, unless it fetched nothing: such passes are repeated ten
-// times a second for as long as no peer is available.
-func (f *Filler) fillTraced(ctx context.Context, s *store.Store) error {
-	span, before := f.startSpan("rebuild.content"), s.Counts().FilledBytes
-	err := f.fillAbsent(ctx, s)
+// attemptBesideOrigin is Attempt for a replica that has pinned its origin. Most such passes copy
+// little, so they do not wait for a checkpoint.
+func (f *Filler) attemptBesideOrigin(ctx context.Context, s *store.Store, at meta.Change) error {
+	if err := errors.Join(f.fillBesideOrigin(ctx, s, at), f.countAbsent(ctx, s)); err != nil || s.Complete() {
+		return err
+	}
+	if f.Status().AbsentChunks == 0 {
+		return errors.Join(f.Apply.AwaitNewCheckpoint(ctx), f.countAbsent(ctx, s))
+	}
+	if s.Counts().UnsavedBytes > 0 && time.Since(f.saved) >= checkpointEvery {
+		f.saved = time.Now()
+		f.Apply.RequestCheckpoint()
+	}
+	return nil
+}
+
+// traced records a pass as a span, unless it fetched nothing: such passes are repeated ten times a
+// second for as long as no peer is available.
+func (f *Filler) traced(name string, s *store.Store, pass func() error) error {
+	span, before := f.startSpan(name), s.Counts().FilledBytes
+	err := pass()
 	if fetched := s.Counts().FilledBytes - before; fetched > 0 {
 		span.SetAttributes(attribute.Int64("remora.rebuild.bytes", fetched))
 		telemetry.End(span, err)
@@ -158,9 +188,9 @@ func (f *Filler) Status() FillStatus {
 	return st
 }
 
-// Filled reports whether this replica may become a voter: it has all content, and has applied
-// nearly everything that the group has committed. A witness only needs to know the leader and the
-// membership.
+// Filled reports whether this replica may become a voter: it has all content or is covered, and has
+// applied nearly everything that the group has committed. A witness only needs to know the leader and
+// the membership.
 func (f *Filler) Filled() bool {
 	r, s := f.Replica, f.Log.Status()
 	if r.IsWitness() {

@@ -39,6 +39,7 @@ const (
 type rebuild struct {
 	*Filler
 	store   *store.Store
+	missing func(context.Context, store.Cursor, int) ([]store.Want, store.Cursor, error) // lists the work
 	started time.Time
 	bytes   int64     // size of the last admitted batch
 	saved   time.Time // when a checkpoint was last requested
@@ -55,34 +56,56 @@ func (f *Filler) fillAbsent(ctx context.Context, s *store.Store) error {
 	if err := f.countAbsent(ctx, s); err != nil {
 		return err
 	}
-	r := &rebuild{Filler: f, store: s, started: time.Now(), saved: time.Now(), useless: map[uint64]bool{}}
-	r.buffers.New = func() any { return new(bytes.Buffer) }
-	r.yield.positions = func() (uint64, uint64) { return uint64(f.Replica.Applied()), f.Log.Status().Target }
-	workers, workCtx := errgroup.WithContext(ctx)
-	workers.SetLimit(batchWorkers)
-	err := r.eachBatch(workCtx, func(batch []store.Want) error {
-		if f.Replica.Peers.Tick < 0 { // run sequentially, to keep simulations deterministic
-			return r.fillBatch(workCtx, batch)
+	return f.newRebuild(s).run(ctx, func() error {
+		if _, pinned := f.pinnedOrigin(ctx, s); pinned {
+			return errHasOrigin
 		}
-		r.yield.wait(workCtx)
-		workers.Go(func() error { return r.fillBatch(workCtx, batch) })
 		return nil
 	})
+}
+
+func (f *Filler) newRebuild(s *store.Store) *rebuild {
+	r := &rebuild{Filler: f, store: s, missing: s.Missing, started: time.Now(), saved: time.Now(), useless: map[uint64]bool{}}
+	r.buffers.New = func() any { return new(bytes.Buffer) }
+	r.yield.positions = func() (uint64, uint64) { return uint64(f.Replica.Applied()), f.Log.Status().Target }
+	return r
+}
+
+// run fetches the missing content. It calls check before each batch, and ends if that fails.
+func (r *rebuild) run(ctx context.Context, check func() error) error {
+	workers, workCtx := errgroup.WithContext(ctx)
+	workers.SetLimit(batchWorkers)
+	fill := func(batch []store.Want) error {
+		if err := check(); err != nil {
+			return err
+		}
+		return r.start(workCtx, workers, func() error { return r.fillBatch(workCtx, batch) })
+	}
+	err := r.eachPage(workCtx, func(wants []store.Want) error { return r.splitPage(workCtx, wants, fill) })
 	if failed := workers.Wait(); failed != nil {
 		return failed
 	}
 	return errors.Join(err, r.missingErr)
 }
 
-// eachBatch calls fill for each batch of missing content, within the rebuild's rate and space
-// limits.
-func (r *rebuild) eachBatch(ctx context.Context, fill func([]store.Want) error) error {
+// start hands the work for one batch to a worker.
+func (r *rebuild) start(ctx context.Context, workers *errgroup.Group, work func() error) error {
+	if r.Replica.Peers.Tick < 0 { // run sequentially, to keep simulations deterministic
+		return work()
+	}
+	r.yield.wait(ctx)
+	workers.Go(work)
+	return nil
+}
+
+// eachPage calls visit for each page of missing chunks.
+func (r *rebuild) eachPage(ctx context.Context, visit func([]store.Want) error) error {
 	for after := store.Cursor(nil); ; {
-		wants, next, err := r.store.Missing(ctx, after, batchChunks)
+		wants, next, err := r.missing(ctx, after, batchChunks)
 		if err != nil {
 			return err
 		}
-		if err := r.splitPage(ctx, wants, fill); err != nil {
+		if err := visit(wants); err != nil {
 			return err
 		}
 		if after = next; after == nil {
@@ -91,7 +114,7 @@ func (r *rebuild) eachBatch(ctx context.Context, fill func([]store.Want) error) 
 	}
 }
 
-// splitPage calls fill for each batch of one result of store.Missing.
+// splitPage calls fill for each batch of one page, within the rebuild's rate and space limits.
 func (r *rebuild) splitPage(ctx context.Context, wants []store.Want, fill func([]store.Want) error) (err error) {
 	var cold coldPage
 	for listed := time.Now(); len(wants) > 0 && err == nil; {
@@ -147,6 +170,18 @@ func (r *rebuild) admit(ctx context.Context, size int64) error {
 		return r.store.SaveFilled()
 	}
 	return ctx.Err()
+}
+
+func (r *rebuild) isUseless(peer uint64) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.useless[peer]
+}
+
+func (r *rebuild) setUseless(peer uint64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.useless[peer] = true
 }
 
 // usablePeers returns the peers to which a request may be sent, except those already tried. If all

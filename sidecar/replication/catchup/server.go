@@ -58,6 +58,10 @@ func (s *Server) Serve(ctx context.Context, request []byte, w io.Writer) error {
 		return s.sendContents(ctx, request[1:], w)
 	case wire.BulkEvicted:
 		return s.sendEvicted(ctx, request[1:], w)
+	case wire.BulkPresent:
+		return s.sendPresent(request[1:], w)
+	case wire.BulkOrigin:
+		return s.Verifier.Filler.sendOrigin(w)
 	case wire.BulkRetained:
 		return s.sendRetained(ctx, request, w)
 	case wire.BulkDigest:

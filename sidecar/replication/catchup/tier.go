@@ -42,8 +42,13 @@ func (f *Filler) Tier() Tier {
 // leftToRestore reports whether a rebuild failed only because no peer has the content that a lazy
 // restore is still downloading.
 func (f *Filler) leftToRestore(err error) bool {
+	return f.Restoring() && (errors.Is(err, errNoValidContent) || errors.Is(err, ErrNoPeers))
+}
+
+// Restoring reports whether the replica has an origin.
+func (f *Filler) Restoring() bool {
 	t, ok := f.Tier().(interface{ Restoring() bool })
-	return ok && t.Restoring() && (errors.Is(err, errNoValidContent) || errors.Is(err, ErrNoPeers))
+	return ok && t.Restoring()
 }
 
 func (f *Filler) fetchCold(ctx context.Context, ino meta.Ino, chunk uint64, first, n uint32) (bool, error) {

@@ -49,6 +49,7 @@ type Replica struct {
 
 	checkpointed atomic.Uint64
 	store        atomic.Pointer[store.Store]
+	covered      atomic.Pointer[store.Store] // the store whose absent blocks are all in a pinned snapshot
 	replaced     atomic.Bool
 	salts        []byte // cached contents of the salts file, or nil; used only during checkpoints
 

@@ -43,10 +43,20 @@ func (r *Replica) Store() *store.Store { return r.store.Load() }
 // SetStore sets the replica's store, which must be open.
 func (r *Replica) SetStore(s *store.Store) { r.store.Store(s) }
 
+// SetCovered records that every absent block of s is in a snapshot that the replica has pinned.
+func (r *Replica) SetCovered(s *store.Store) { r.covered.Store(s) }
+
+// HasContent reports whether the replica can read all content without its peers.
+func (r *Replica) HasContent() bool {
+	s := r.Store()
+	return s != nil && (s.Complete() || r.covered.Load() == s)
+}
+
 // DropStore waits for all holds to be released and closes the store, so that a transferred state
 // can be installed.
 func (r *Replica) DropStore() {
 	r.EndHolds()
+	r.covered.Store(nil)
 	if s := r.store.Swap(nil); s != nil {
 		if err := s.Close(); err != nil {
 			r.Logger.Warn("cannot close the old store before a state transfer", "err", err)

@@ -64,8 +64,7 @@ func (r *Restore) Incomplete() bool {
 }
 
 func (r *Restore) incomplete() bool {
-	s := r.log.replica.Store()
-	return r.inTransfer || r.log.replica.ReplacingState() || s == nil || !s.Complete()
+	return r.inTransfer || r.log.replica.ReplacingState() || !r.log.replica.HasContent()
 }
 
 // Bootstrap adopts the initial membership, if this replica is empty. It replaces the state transfer

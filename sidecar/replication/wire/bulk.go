@@ -28,6 +28,8 @@ const (
 	BulkContents  = 10 // blocks of many chunks
 	BulkEvicted   = 11 // the seals of the evicted blocks of many chunks
 	BulkLastIndex = 12 // the last index in the log
+	BulkOrigin    = 13 // the snapshot that the volume is being restored from
+	BulkPresent   = 14 // which blocks of many chunks the replica has
 )
 
 // Status codes in the first byte of the response to BulkContent.

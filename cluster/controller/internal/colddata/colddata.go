@@ -98,8 +98,11 @@ func (r *Reconciler) dropPins(ctx context.Context, o *v1alpha1.VolumeObject, pin
 	if err := source.DropReplicaPins(ctx, pins); err != nil {
 		return err
 	}
-	if slices.Contains(pins, o.ID()) {
+	switch {
+	case slices.Contains(pins, o.ID()):
 		return inv.ReleaseSource(ctx, v.ID)
+	case o.Status.RestoredFrom != "":
+		return inv.ReleaseSourceOf(ctx, v.ID, pins)
 	}
 	return nil
 }

@@ -23,7 +23,7 @@ const (
 	reasonPinFailed   = "PinFailed"
 )
 
-// ownPin is the ID of the controller's pin. That of the sidecar is the volume's ID.
+// ownPin is the ID of the controller's pin. See pack.OriginPin for those of the replicas.
 func ownPin(o *v1alpha1.VolumeObject) string { return "source/" + o.ID() }
 
 // pin protects the snapshot in status.source, and then lets the claim bind.
@@ -64,14 +64,14 @@ func (r *Volumes) repin(ctx context.Context, o *v1alpha1.VolumeObject, from need
 	return nil
 }
 
-// unpin drops the controller's pin on a volume's source, and the sidecar's, whose replica may be gone.
+// unpin drops the controller's pin on a volume's source, and those of its replicas, which may be gone.
 func (r *Volumes) unpin(ctx context.Context, o *v1alpha1.VolumeObject) error {
 	source := o.Status.Source
 	catalog, err := r.Inventory(o.Namespace, o.Spec.Class).OpenListed(ctx, pack.Volume(source.ID))
-	for _, pin := range []string{ownPin(o), o.ID()} {
-		if err == nil {
-			err = catalog.Unpin(ctx, pack.Number(source.Number), pin)
-		}
+	if err == nil {
+		err = catalog.UnpinMatching(ctx, pack.Number(source.Number), func(pin string) bool {
+			return pin == ownPin(o) || pack.IsOriginPin(pin, pack.Volume(o.ID()))
+		})
 	}
 	if errors.Is(err, catalogue.ErrNoSnapshot) {
 		return nil

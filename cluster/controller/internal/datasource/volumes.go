@@ -33,9 +33,9 @@ const (
 //  1. It finds the snapshot, which for a clone it takes first, and records it in status.source.
 //  2. It pins the snapshot, and sets spec.from. Only then does the claim get a PersistentVolume, so a
 //     bound claim keeps its data whatever happens to the source.
-//  3. The first pod's sidecar restores the snapshot lazily, with a pin of its own.
+//  3. The first pod's sidecar restores the snapshot lazily. Each replica has a pin of its own.
 //  4. It restores its pin if a catalog repair has lost it.
-//  5. When status.independent is set, or the volume is purged, it drops both pins and all temporary
+//  5. When status.independent is set, or the volume is purged, it drops all pins and all temporary
 //     snapshots. A missing pin is no evidence that the restore has ended.
 type Volumes struct {
 	Config

@@ -82,6 +82,7 @@ func (w *world) setPolicy(class *v1alpha1.VolumeClass) {
 	s.Reclaim = oneOf(w, v1alpha1.ReclaimRetain, v1alpha1.ReclaimDelete)
 	if s.Bucket.URL != "" {
 		s.EvictAbove, s.Snapshots.Keep = oneOf(w, "", "", "", "1Gi"), oneOf(w, nil, new(1), new(2))
+		s.Restore = oneOf(w, "", "", v1alpha1.RestoreLazy, v1alpha1.RestoreFull)
 	}
 }
 

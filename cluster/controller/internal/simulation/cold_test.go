@@ -47,13 +47,9 @@ func (n *node) findSource(o *v1alpha1.VolumeObject) (*snapshotRef, *storedSnapsh
 	return ref, s, err
 }
 
-// restore takes the next step in creating a volume's first replica from a snapshot. A volume that
-// is bound to a bucket is restored lazily.
+// restore takes the next step in creating a volume's first replica from a snapshot.
 func (n *node) restore(r *record) error {
 	w, o := n.w, r.object
-	if class := w.class(o.Spec.Class); class != nil && class.Spec.EvictAbove != "" && !o.Status.Cold.Bound() {
-		return nil
-	}
 	ref, s, err := n.findSource(o)
 	if err != nil {
 		return err
@@ -61,11 +57,14 @@ func (n *node) restore(r *record) error {
 	if o.Status.RestoredFrom == "" {
 		n.modify(r, func(v *v1alpha1.Volume) { v.RestoredFrom = o.Spec.From })
 	}
+	class := w.class(o.Spec.Class)
+	lazy := class != nil && class.Spec.Restore != v1alpha1.RestoreFull
+	if lazy && !o.Status.Cold.Bound() {
+		return nil // the sidecar waits for the binding
+	}
 	p := &replica{filled: true, state: state{version: s.version}}
-	if o.Status.Cold.Bound() {
-		p.origin, p.downloadAt = ref, w.sometime()
-		p.leaveAt = p.downloadAt.Add(oneOf(w, 0, 10*time.Minute))
-		if err := n.pinOrigin(o, p, true); err != nil {
+	if lazy {
+		if err := n.adoptOrigin(o, p, ref, o.ID(), w.sometime()); err != nil {
 			return err
 		}
 		w.count("outcome: a lazy restore begins")
@@ -78,15 +77,39 @@ func (n *node) restore(r *record) error {
 	return nil
 }
 
+// adoptOrigin makes a replica read a snapshot until downloadAt, if it can pin the snapshot.
+func (n *node) adoptOrigin(o *v1alpha1.VolumeObject, p *replica, origin *snapshotRef, pin string, downloadAt time.Time) error {
+	p.origin, p.pin, p.downloadAt = origin, pin, downloadAt
+	p.leaveAt = downloadAt.Add(oneOf(n.w, 0, 10*time.Minute))
+	err := n.pinOrigin(o, p, true)
+	if err != nil {
+		p.origin = nil
+	}
+	return err
+}
+
+// fill rebuilds a learner from a voter, and reports whether the learner may vote. While the voter is
+// downloading, the learner pins the same origin.
+func (n *node) fill(o *v1alpha1.VolumeObject, p, from *replica) bool {
+	if from.complete() {
+		return true
+	}
+	if n.adoptOrigin(o, p, from.origin, pack.OriginPin(pack.Volume(o.ID()), p.id), from.downloadAt) != nil {
+		return false
+	}
+	n.w.count("outcome: a learner pins an origin")
+	return true
+}
+
 func (n *node) pinOrigin(o *v1alpha1.VolumeObject, p *replica, pinned bool) error {
 	source, err := n.inventory(o).OpenListed(n.w.ctx, p.origin.volume)
 	if err != nil {
 		return err
 	}
 	if pinned {
-		return source.PinForever(n.w.ctx, p.origin.number, o.ID(), o.Name)
+		return source.PinForever(n.w.ctx, p.origin.number, p.pin, o.Name)
 	}
-	return source.Unpin(n.w.ctx, p.origin.number, o.ID())
+	return source.Unpin(n.w.ctx, p.origin.number, p.pin)
 }
 
 // followBucket downloads a replica's origin, evicts or recalls its data, and restores its pins. A

@@ -147,7 +147,8 @@ func (w *world) checkRestorePins() error {
 	return w.eachPin(func(ref snapshotRef, pin pack.Pin) error {
 		for o := range each[*v1alpha1.VolumeObject](w.api.objects) {
 			reads := func(m v1alpha1.Member) bool { r := w.running(o, m); return r == nil || r.origin != nil || !r.filled }
-			if strings.TrimPrefix(pin.ID, "source/") == o.ID() && o.Status.Phase == v1alpha1.VolumeReady &&
+			ofVolume := pack.IsOriginPin(strings.TrimPrefix(pin.ID, "source/"), pack.Volume(o.ID()))
+			if ofVolume && o.Status.Phase == v1alpha1.VolumeReady &&
 				w.hasQuorum(o) && !slices.ContainsFunc(o.Status.Members, reads) && !w.promises.restored {
 				return fmt.Errorf("%v still has the pin %s of Volume %s", ref, pin.ID, o.Name)
 			}

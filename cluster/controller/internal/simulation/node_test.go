@@ -339,10 +339,11 @@ func (n *node) reportReplica(o *v1alpha1.VolumeObject, m v1alpha1.Member) (r hea
 	}
 	if n.w.hasQuorum(o) {
 		r.Leader = g.voters[0].Replica
-		if p.complete() && p.state == g.state {
+		if p.filled && p.state == g.state {
 			r.State = report.InSync
 		}
 	}
+	r.Complete = p.filled
 	r.Independent = p.filled && p.origin == nil
 	r.Recalled = r.Independent && p.cold == nil && o.Status.EvictAbove == 0
 	return r

@@ -53,7 +53,7 @@ func TestPlantedBugs(t *testing.T) {
 			replace(datasource+"replica.go", "r.checkFitOfVolume(o, from)", "error(nil)"),
 			replace(simulation+"kubelet_test.go", "source.Spec.Size > o.Spec.Size", "false")}},
 		{"a pin outlives its node", "pin", []planted.Edit{
-			replace(datasource+"pins.go", "[]string{ownPin(o), o.ID()}", "[]string{ownPin(o)}"),
+			replace(datasource+"pins.go", " || pack.IsOriginPin(pin, pack.Volume(o.ID()))", ""),
 			replace(controller+"rules/needs.go", "requestUnpin(o, o.ID())", "")}},
 		{"a class in use can be deleted", "a class that a Volume uses is kept", []planted.Edit{
 			replace("webhook/admission/classinuse.go", "ok && !builtInServes(req.Name, objects)", "ok && objects.Volumes == nil")}},

@@ -35,6 +35,7 @@ type replica struct {
 	// origin is the snapshot that the replica was lazily restored from. The replica reads it until
 	// downloaded is set, which happens after downloadAt, and drops its pin after leaveAt.
 	origin              *snapshotRef
+	pin                 string // ID of its pin on origin
 	downloaded          bool
 	downloadAt, leaveAt time.Time
 
@@ -46,7 +47,7 @@ type replica struct {
 	frozen  []*frozenState
 }
 
-// complete reports whether other replicas can be rebuilt from this one.
+// complete reports whether the replica needs no origin.
 func (p *replica) complete() bool { return p.filled && (p.origin == nil || p.downloaded) }
 
 func (w *world) groupOf(o *v1alpha1.VolumeObject) *group {
@@ -109,16 +110,14 @@ func (w *world) replicate(o *v1alpha1.VolumeObject) {
 		return
 	}
 	g := w.groupOf(o)
-	canFill := slices.ContainsFunc(g.voters, func(m v1alpha1.Member) bool {
-		p := w.running(o, m)
-		return p != nil && p.complete()
-	})
+	source := w.fillSource(o)
 	var voters []v1alpha1.Member
 	staying := 0
 	for _, m := range o.Status.Members {
 		p := w.running(o, m)
-		if p != nil && (p.state != g.state || !p.filled && canFill) {
-			p.state, p.filled, w.changed = g.state, p.filled || canFill && (w.calm || w.chance(60)), true
+		if p != nil && (p.state != g.state || !p.filled && source != nil) {
+			p.state, w.changed = g.state, true
+			p.filled = p.filled || source != nil && (w.calm || w.chance(60)) && w.node(m.Node).fill(o, p, source)
 		}
 		if g.votes(m) || p != nil && p.filled {
 			if voters = append(voters, m); m.Role != v1alpha1.RoleLeaving {
@@ -135,6 +134,17 @@ func (w *world) replicate(o *v1alpha1.VolumeObject) {
 		voters = slices.DeleteFunc(voters, func(m v1alpha1.Member) bool { return m.Role == v1alpha1.RoleLeaving })
 	}
 	w.changeVoters(o, voters)
+}
+
+// fillSource returns the running voter from which a learner is rebuilt, or nil. It prefers one that
+// needs no origin.
+func (w *world) fillSource(o *v1alpha1.VolumeObject) (source *replica) {
+	for _, m := range w.groupOf(o).voters {
+		if p := w.running(o, m); p != nil && p.filled && (source == nil || p.complete()) {
+			source = p
+		}
+	}
+	return source
 }
 
 func (g *group) votes(m v1alpha1.Member) bool {

@@ -21,6 +21,9 @@ func (h *Handler) Report(p health.Process) {
 		if replica.Error != "" {
 			s.volumeEvent(r.Object, true, "ReplicaFailed", "the replica on node %s has failed: %s", s.cfg.Node, replica.Error)
 		}
+		if replica.Download != nil {
+			replica.Download = h.reportDownload(r.Object, &replica)
+		}
 		replica.Volume, replica.Error, replica.Disk = r.Object.ID(), "", s.replicasHere(r.Object)[replica.ID]
 		own = append(own, replica)
 	}

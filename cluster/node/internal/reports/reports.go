@@ -69,6 +69,13 @@ func (s *Store) Put(from *Process, p health.Process) {
 	s.latest[from] = now
 }
 
+// Latest returns the report of a process, or the zero Report. The caller must not modify its content.
+func (s *Store) Latest(of *Process) Report {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.latest[of]
+}
+
 // All returns the reports, of which some may have expired. The caller must not modify their content.
 func (s *Store) All() map[*Process]Report {
 	s.mu.Lock()
