@@ -150,6 +150,9 @@ func Restore(o, seen *v1alpha1.VolumeObject, now time.Time) {
 		v.OwnerPod, v.OwnerUID, v.OwnerNode = live.OwnerPod, live.OwnerUID, live.OwnerNode
 		v.AssignedNode, v.AssignedDisk = live.AssignedNode, live.AssignedDisk
 		o.Spec.Replicas, o.Status.AcceptedLosses = seen.Spec.Replicas, seen.Status.AcceptedLosses
+		if v.Phase == v1alpha1.VolumePending {
+			restorePending(o, seen, &v)
+		}
 	}
 	v.Epoch, v.Incarnation = max(live.Epoch, seen.Status.Epoch), max(live.Incarnation, seen.Status.Incarnation)
 	v.Size = max(live.Size, seen.Spec.Size)
@@ -162,6 +165,18 @@ func Restore(o, seen *v1alpha1.VolumeObject, now time.Time) {
 	}
 	o.Status.Generation = max(o.Status.Generation, seen.Status.Generation)
 	Store(o, v, now)
+}
+
+// restorePending resolves the conflicts between a backup and the members v of a volume without data.
+func restorePending(o, seen *v1alpha1.VolumeObject, v *v1alpha1.Volume) {
+	// As in Acquire: a member that a keeper has created on the owner's node supplies no key.
+	if v.UsesReplicaGroup() && seen.Status.OwnerNode != v.OwnerNode {
+		v.Nodes, v.Members, v.Witness = nil, nil, ""
+	}
+	// The source was empty, so the volume is placed like a new one. A clone would never complete it.
+	if o.AwaitsSource() && o.Status.Source.ID == "" && seen.Status.Source.Kind == "" {
+		o.Status.Source = v1alpha1.SourceStatus{}
+	}
 }
 
 // Slot returns a key that is the same for the volumes that may share a disk directory: the annotated

@@ -185,6 +185,7 @@ func (w *world) write(pod *corev1.Pod, o *v1alpha1.VolumeObject) bool {
 	if !w.commitState(o, state{next, g.epoch}) {
 		return false
 	}
+	w.node(pod.Spec.NodeName).observe(o) // a sidecar learns of a new size from its node
 	p.writes = append(p.writes, write{parent: p.latest[o.ID()], size: o.Spec.Size})
 	p.latest[o.ID()], p.expected[dataName(pod)], p.writtenTo[dataName(pod)] = next, next, o.ID()
 	w.log("%s writes version %d", pod.Name, next)
