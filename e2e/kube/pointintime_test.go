@@ -39,7 +39,7 @@ func TestPointInTimeRestore(t *testing.T) {
 		s.inPod(pod, "echo late "+pod+" >/data/file; sync /data/file")
 		s.waitForShippedLog(pod, time.Now())
 	}
-	second := renameDatabase(database(1), "copy")
+	second := regexp.MustCompile(`\bdb\b`).ReplaceAllString(database(1), "copy")
 	s.applyBacked(second, s.name, "data-db-1@2001-01-01T00:00:00Z")
 	s.waitForEvent("RestoreFailed", "cannot restore that point in time: the earliest available time is 2")
 	require.Contains(t, s.mustRemora("status", "data-copy-0"), "its restore has failed")
@@ -62,11 +62,6 @@ func TestPointInTimeRestore(t *testing.T) {
 	require.Zero(t, restarts(s.ready("db-0"), "writer"))
 }
 
-// renameDatabase gives the workload of database another name.
-func renameDatabase(manifest, name string) string {
-	return regexp.MustCompile(`\bdb\b`).ReplaceAllString(manifest, name)
-}
-
 // TestSlowRestore checks that a sidecar is not restarted during a full restore that lasts as long as
 // -outage, and that its log is readable meanwhile.
 func TestSlowRestore(t *testing.T) {
@@ -82,7 +77,7 @@ func TestSlowRestore(t *testing.T) {
 	}
 	b.packDelay.Store(int64(delay))
 	began := time.Now()
-	s.applyBacked(renameDatabase(database(1), "copy"), s.name, "data-db-0@latest")
+	s.applyBacked(regexp.MustCompile(`\bdb\b`).ReplaceAllString(database(1), "copy"), s.name, "data-db-0@latest")
 	s.waitForEvent("Unhealthy", "volume data-copy-0 is Restoring")
 	require.Contains(t, s.kubectl("logs", "copy-0", "-c", "remora"), "restoring")
 	time.Sleep(*outage - time.Since(began))
