@@ -7,6 +7,7 @@ metadata:
 spec:
   replicas: 1
   durability: fsync # or write, for applications that do not call fsync
+  restore: lazy # or full, which makes a pod wait until its restored volume is downloaded
   directIO: serial # or concurrent, for applications that use O_DIRECT with libaio or io_uring
   sealing: "off"
   minSize: 64Mi

@@ -58,7 +58,7 @@
     CannotResize: The replica count cannot change. Follow the message.
     CloneFailed: A keeper cannot copy the replica of a [clone's](restore-and-clone.md#restore-or-clone) source, and retries. The message gives the cause.
     ColdBucketChanged, EvictionBlocked: See [cold data](#cold-data-is-unreadable).
-    ColdDataRecalled, EvictionDisabled, EvictionEnabled: The volume follows a change of its class's [eviction limits](cold-data.md). A clone gets `ColdDataRecalled` once it no longer needs its source.
+    ColdDataRecalled, EvictionDisabled, EvictionEnabled: The volume follows a change of its class's [eviction limits](cold-data.md). A restored volume gets `ColdDataRecalled` once it no longer needs its source.
     CopyExchanged, Evacuating, Resized: Replicas are being moved, added or removed.
     CopyLost: A replica vanished from its disk, or its disk failed, and is being rebuilt.
     Degraded: A replica is not in sync. Run `kubectl remora doctor`.
@@ -66,6 +66,7 @@
     DeletionWaits: Deletion waits for the volume's pod.
     DiskFull: Free space on the named node, or add a node.
     DiskShareExceeded: The namespace has filled its [share](tenants.md#disk-share) of a disk.
+    DownloadFailed, DownloadSlow, Downloading: The progress and problems of a [lazy restore](restore-and-clone.md#follow-a-download).
     LossAccepted, LossNotAccepted: The result of `kubectl remora accept-loss`.
     MoveAborted, MoveRefused: A replica [stays where it is](placement.md#move-a-replica). The message gives the cause.
     DiskNotTagged, DiskOvercommitted, NodeNotSelected, NodesCordoned, ZoneShared, ZoneUnknown: A replica breaks a [rule of placement](placement.md#the-rules).

@@ -60,7 +60,7 @@ func (p DownloadProblem) Fix() string {
 	case DownloadBucketFailing:
 		return "check the bucket, its credentials and the network" + resumes
 	case DownloadSourceLost:
-		return "put the objects back into the bucket, or copy the readable files to another volume; " +
+		return "put the objects back into the bucket, or overwrite or delete the affected files; " +
 			"until then, reads of the affected data fail with EIO"
 	case DownloadDiskFull:
 		return "free space on that disk" + resumes
