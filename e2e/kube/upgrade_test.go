@@ -4,6 +4,7 @@ package kube
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -146,6 +147,8 @@ func (s *space) loadReleased(commit, image string) {
 	}
 	run(s.k.root, "git", "-c", "safe.directory=*", "archive", "-o", filepath.Join(dir, "tree.tar"), commit)
 	run(tree, "tar", "-xf", filepath.Join(dir, "tree.tar"))
+	cache := filepath.Join(s.k.root, ".cache") // has the Debian packages of the image
+	require.NoError(s.t, errors.Join(os.MkdirAll(cache, 0o755), os.Symlink(cache, filepath.Join(tree, ".cache"))))
 	builder := "./hack/image/build"
 	if _, err := os.Stat(filepath.Join(tree, builder)); err != nil {
 		builder = "./manifests/image/build" // the image builder's path in older releases

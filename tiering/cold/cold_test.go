@@ -222,8 +222,11 @@ func TestOriginHasOnlyOldBlocks(t *testing.T) {
 	f.at = rows.Position()
 	f.start()
 	defer f.store.Close()
-	_, err = f.tier.Fetch(t.Context(), ino, 0, 0, record.ChunkBlocks)
-	require.Error(t, err)
+	for _, want := range []bool{true, false} { // the changed block is left to the peers
+		fetched, err := f.tier.Fetch(t.Context(), ino, 0, 0, record.ChunkBlocks)
+		require.NoError(t, err)
+		require.Equal(t, want, fetched)
+	}
 	h, err := f.store.Holding(ino, 0)
 	require.NoError(t, err)
 	require.Equal(t, meta.BitmapOf(0, 1), h.Absent)

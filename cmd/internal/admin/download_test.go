@@ -1,0 +1,50 @@
+package admin
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/cmd/internal/doctor"
+	"github.com/remora-storage/remora/volume/report"
+)
+
+func TestStatusAndDoctorShowADownload(t *testing.T) {
+	for problem, want := range map[report.DownloadProblem]struct {
+		level  doctor.Level
+		cause  string
+		blocks bool
+	}{
+		"":                           {doctor.Fine, "", false},
+		report.DownloadBucketSlow:    {doctor.Warns, "the bucket is slow", false},
+		report.DownloadBucketFailing: {doctor.Warns, "the bucket is unreachable", true},
+		report.DownloadSourceLost:    {doctor.Warns, "missing or corrupt", true},
+		report.DownloadDiskFull:      {doctor.Warns, "disk is full", true},
+	} {
+		s := healthy()
+		replicas := s.Nodes["n2"].Report.Replicas
+		for key, r := range replicas {
+			r.Missing = 1500 << 20
+			r.Download = &report.Download{Total: 2 << 30, Remaining: 1500 << 20, Rate: 5 << 20, ETASeconds: 300,
+				FromBucket: true, Problem: problem}
+			replicas[key] = r
+		}
+		const progress = "downloading its source snapshot: 548 of 2048 MiB at 5.0 MiB/s, 5m0s left"
+
+		e := &examination{State: s}
+		e.downloads()
+		require.Len(t, e.findings, 1)
+		require.Equal(t, want.level, e.findings[0].Level)
+		require.Contains(t, e.findings[0].Text, "node n2 is "+progress)
+		require.Contains(t, e.findings[0].Text, want.cause)
+
+		var table strings.Builder
+		v := statusOf(s.Volumes[0], s)
+		require.NoError(t, (&Cluster{Out: &table}).printStatus([]VolumeStatus{v}))
+		require.Equal(t, want.blocks, len(v.Problems) > 0)
+		for _, text := range []string{"3/3", "MiB to download", progress, want.cause} {
+			require.Contains(t, table.String(), text)
+		}
+	}
+}
