@@ -87,7 +87,7 @@ func (t *Tier) restore(ctx context.Context, s *store.Store) error {
 		err = t.fillAll(ctx, s, s.Missing, t.mayDownload)
 	}
 	if err != nil {
-		t.recordDownload(ctx, err)
+		t.recordDownload(ctx, nil, err)
 		return err
 	}
 	t.meter.reset()
@@ -95,9 +95,9 @@ func (t *Tier) restore(ctx context.Context, s *store.Store) error {
 }
 
 // recordDownload passes the result of a background download to the meter, unless it was canceled.
-func (t *Tier) recordDownload(ctx context.Context, err error) {
+func (t *Tier) recordDownload(ctx context.Context, w *store.Want, err error) {
 	if ctx.Err() == nil {
-		t.meter.record(err)
+		t.meter.record(w, err)
 	}
 }
 
@@ -145,10 +145,10 @@ func (t *Tier) fillAll(ctx context.Context, s *store.Store, list lister, proceed
 		if err != nil {
 			return errors.Join(err, requests.Wait())
 		}
-		for _, w := range wants {
+		for _, w := range append(wants, t.meter.dueForRetry()...) {
 			requests.Go(func() error {
 				err := t.download(ctx, s, chunkID{w.Ino, w.Chunk}, w.Blocks, false)
-				if t.recordDownload(ctx, err); isOutage(err) {
+				if t.recordDownload(ctx, &w, err); isOutage(err) {
 					outage.Store(true)
 				}
 				return err

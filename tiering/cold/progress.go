@@ -30,6 +30,8 @@ type downloadMeter struct {
 	mu      sync.Mutex
 	samples []downloadSample // oldest first
 	failure error            // why the background download is failing
+	lost    store.Want       // the last chunk that the bucket did not have
+	lostAt  time.Time        // when that chunk was last requested
 }
 
 type downloadSample struct {
@@ -38,13 +40,29 @@ type downloadSample struct {
 	busy            bool // a request to the origin was in flight
 }
 
-// record notes the result of a background download. Lost data stays the failure until reset.
-func (m *downloadMeter) record(err error) {
+// record notes the result of the background download of a chunk, or of a whole pass if w is nil. A lost
+// chunk stays the failure until that chunk is downloaded, or until reset.
+func (m *downloadMeter) record(w *store.Want, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if err != nil || !isLost(m.failure) {
+	if w != nil && isLost(err) {
+		m.lost, m.lostAt = *w, time.Now()
+	}
+	if err != nil || !isLost(m.failure) || w != nil && *w == m.lost {
 		m.failure = err
 	}
+}
+
+// dueForRetry returns the lost chunk, if it is time to request it again. A pass can take hours, and
+// should not report a loss for that long after the objects were put back.
+func (m *downloadMeter) dueForRetry() []store.Want {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !isLost(m.failure) || m.lost.Blocks.IsZero() || time.Since(m.lostAt) < retryEvery {
+		return nil
+	}
+	m.lostAt = time.Now()
+	return []store.Want{m.lost}
 }
 
 // reset forgets the failure.
