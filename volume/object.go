@@ -169,8 +169,9 @@ func Restore(o, seen *v1alpha1.VolumeObject, now time.Time) {
 
 // restorePending resolves the conflicts between a backup and the members v of a volume without data.
 func restorePending(o, seen *v1alpha1.VolumeObject, v *v1alpha1.Volume) {
-	// As in Acquire: a member that a keeper has created on the owner's node supplies no key.
-	if v.UsesReplicaGroup() && seen.Status.OwnerNode != v.OwnerNode {
+	// As in Acquire: a member that a keeper has created on the owner's node supplies no key. Without an
+	// owner, no keeper joins, and another node may still restore these members as voters.
+	if v.UsesReplicaGroup() && v.OwnerNode != "" && seen.Status.OwnerNode != v.OwnerNode {
 		v.Nodes, v.Members, v.Witness = nil, nil, ""
 	}
 	// The source was empty, so the volume is placed like a new one. A clone would never complete it.
