@@ -147,6 +147,12 @@ func (d *diagnosis) awaitedSource(claim *corev1.PersistentVolumeClaim, o *v1alph
 	if failure != nil {
 		return fromEvent(failure)
 	}
+	if from := d.Bound[source.Namespace+"/"+source.Name]; from != nil && source.Kind == v1alpha1.SourceClaim {
+		if download, _ := d.Download(from); download != nil {
+			return warns(fmt.Sprintf("wait; to follow the progress: kubectl remora status -n %s %s", source.Namespace, source.Name),
+				"its dataSource %v is itself still %v", source, download)
+		}
+	}
 	return warns(fmt.Sprintf("wait; to follow the progress: kubectl -n %s describe pvc %s", claim.Namespace, claim.Name),
 		"the data of its dataSource %v is still being copied", source)
 }

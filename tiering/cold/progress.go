@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/disk"
 	"github.com/remora-storage/remora/internal/backoff"
@@ -138,7 +139,7 @@ func (t *Tier) Download() *report.Download {
 	d := &report.Download{Remaining: t.Status().Absent, FromBucket: t.mayDownload()}
 	d.Total = max(t.meter.total.Load(), d.Remaining)
 	rate, slow, failure := t.meter.read()
-	if d.Rate = rate; rate > 0 {
+	if d.Rate = rate; rate >= record.ChunkSize/windowSamples { // less is noise
 		d.ETASeconds = d.Remaining/rate + 1
 	}
 	// A request that is being retried has not failed yet.

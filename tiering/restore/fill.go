@@ -143,14 +143,27 @@ func (f *filler) takeAll(ctx context.Context, packs []pack.Info) error {
 	ctx, cancel := context.WithCancel(ctx)
 	next, spare := f.s.fetch(ctx, packs, nil), []byte(nil)
 	defer func() { cancel(); <-next }()
+	total := int64(0)
+	for _, info := range packs {
+		total += int64(info.Size)
+	}
+	f.s.packBytes.Store(total)
+	f.s.packBytesLeft.Store(total)
 	for i := range packs {
 		got := <-next
 		next, spare = f.s.fetch(ctx, packs[i+1:], spare), got.pack
 		if err := f.takeWithRetries(ctx, &packs[i], got); err != nil {
 			return err
 		}
+		f.s.packBytesLeft.Add(-int64(packs[i].Size))
 	}
 	return nil
+}
+
+// FillProgress returns the size of the packs that the latest Fill downloads, and of those that it has
+// not stored yet. It may be called during Fill.
+func (s *Snapshot) FillProgress() (total, remaining int64) {
+	return s.packBytes.Load(), s.packBytesLeft.Load()
 }
 
 // packAttempts is how often a pack is downloaded before it counts as missing or corrupt.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/seal"
@@ -33,6 +34,8 @@ type Snapshot struct {
 	log     segments
 	source  *catalogue.Client
 	indexes *indexes
+
+	packBytes, packBytesLeft atomic.Int64 // see FillProgress
 }
 
 // New returns the Snapshot for a manifest.

@@ -29,8 +29,12 @@ func (p *pass) reconcileBound(pv *corev1.PersistentVolume, c *corev1.PersistentV
 		p.reassign(o, pv, c)
 	default:
 		if from, ok := c.Annotations[spec.Domain+"/"+spec.AttrFrom]; ok && from != o.Spec.From {
-			p.warn(c, "RestoreSkipped", "%s/%s %q applies only when a claim is provisioned, so the claim keeps its "+
-				"data; fix: restore into a new claim, or remove the annotation", spec.Domain, spec.AttrFrom, from)
+			outcome := "keeps its data; fix: restore into a new claim, or remove the annotation"
+			if o.Status.Phase == v1alpha1.VolumePending {
+				outcome = "is not restored from it; fix: delete the claim, which has no data yet, and create it again"
+			}
+			p.warn(c, "RestoreSkipped", "%s/%s %q applies only when a claim is provisioned, so the claim %s",
+				spec.Domain, spec.AttrFrom, from, outcome)
 		}
 		if !p.modify(o, pv, c) {
 			p.expand(o, pv, c)

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/cmd/internal/doctor"
+	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/volume/report"
 )
 
@@ -47,4 +48,22 @@ func TestStatusAndDoctorShowADownload(t *testing.T) {
 			require.Contains(t, table.String(), text)
 		}
 	}
+}
+
+func TestADownloadWithoutAQuorumIsPaused(t *testing.T) {
+	s := healthy()
+	o := s.Volumes[0]
+	o.Status.Copies = "0/3"
+	reports(status.Syncing)(s, "n1")
+	down(s, "n2")
+	down(s, "n3")
+	for key, r := range s.Nodes["n1"].Report.Replicas {
+		r.Download = &report.Download{Total: 1 << 30, Remaining: 1 << 30}
+		s.Nodes["n1"].Report.Replicas[key] = r
+	}
+	e := &examination{State: s}
+	e.downloads()
+	require.Equal(t, doctor.Warns, e.findings[0].Level)
+	require.Contains(t, e.findings[0].Text, "paused")
+	require.Contains(t, lossWarning(s, o, o.Status.Members[0]), "still in the bucket")
 }

@@ -213,6 +213,9 @@ func lossWarning(s *rules.State, o *v1alpha1.VolumeObject, survivor v1alpha1.Mem
 			lines = append(lines, "  "+d.String()+". To recover it: "+d.Fix)
 		}
 	}
+	if d, _ := s.Download(o); d != nil {
+		lines = append(lines, "The download would resume: "+inBucket+".")
+	}
 	return strings.Join(append(lines, "Only if these replicas cannot be recovered, and no pod still uses them, repeat the "+
 		"command with --accept-data-loss; nothing was changed"), "\n")
 }

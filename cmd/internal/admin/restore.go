@@ -135,6 +135,9 @@ func (c *Cluster) findRestoreSource(ctx context.Context, reference string) (rest
 	} else if found.Status.Phase != v1alpha1.SnapshotStored {
 		return s, fmt.Errorf("snapshot %s is %s; allowed: Stored; fix: choose a stored snapshot from kubectl remora "+
 			"snapshot list -n %s", found.Name, cmp.Or(found.Status.Phase, v1alpha1.SnapshotPending), c.Namespace)
+	} else if found.DeletionTimestamp != nil {
+		return s, fmt.Errorf("snapshot %s is being deleted; fix: choose another one from kubectl remora snapshot list -n %s",
+			found.Name, c.Namespace)
 	} else if found.member.Name == "" {
 		return s, fmt.Errorf("snapshot %s is empty, because claim %s had never been mounted; fix: create an ordinary claim",
 			found.Name, found.Spec.Claim)

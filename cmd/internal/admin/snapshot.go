@@ -65,7 +65,7 @@ func (c *Cluster) CreateSnapshot(ctx context.Context, name string, s v1alpha1.Sn
 		c.printLine("%s was requested; kubectl remora snapshot list shows its progress", name)
 		return nil
 	}
-	reported := ""
+	reported, explained := "", false
 	stored, err := await(ctx, wait, func() (bool, error) {
 		err := c.objects.Get(ctx, client.ObjectKeyFromObject(o), o)
 		progress.From(ctx).SetPhase(strings.ToLower(string(cmp.Or(o.Status.Phase, v1alpha1.SnapshotPending))))
@@ -74,6 +74,10 @@ func (c *Cluster) CreateSnapshot(ctx context.Context, name string, s v1alpha1.Sn
 		} else if o.Status.Message != reported && o.Status.Message != "" {
 			reported = o.Status.Message
 			c.printLine("%s: %s", name, reported)
+		}
+		if o.Status.Phase == v1alpha1.SnapshotUploading && !explained {
+			explained = true
+			c.noteDownloads(ctx, o)
 		}
 		return o.Status.Phase == v1alpha1.SnapshotStored, err
 	})

@@ -118,7 +118,7 @@ func statusOf(o *v1alpha1.VolumeObject, s *rules.State) VolumeStatus {
 			v.Durability, v.DirectIO = settings.Durability(), settings.DirectIO()
 		}
 		if v.Download, _ = s.Download(o); v.Download != nil && v.Download.Problem.Blocks() {
-			v.Problems = append(v.Problems, "its download cannot finish, because "+v.Download.Problem.Describe()+rules.SeeDoctor)
+			v.Problems = append(v.Problems, "its download is blocked, because "+v.Download.Problem.Describe()+rules.SeeDoctor)
 		}
 		v.idle = !new(o.Volume()).UsesReplicaGroup() && len(s.Diagnoses(o)) == 0 && (v.Pod == "" || rules.EngineLocal(o))
 	} else if st.Summary.Size != "" { // older releases write no summary
@@ -194,7 +194,7 @@ func (c *Cluster) printStatus(all []VolumeStatus) error {
 			}
 			if r.CatchUp != nil {
 				text += " (" + r.CatchUp.String() + ")"
-			} else if r.Missing > 0 && r.State == status.InSync {
+			} else if r.Missing > 0 && (r.State == status.InSync || r.State == status.Syncing && v.Download != nil) {
 				text += fmt.Sprintf(" (%d MiB to download)", r.Missing>>20+1)
 			} else if r.Missing > 0 {
 				text += fmt.Sprintf(" (%d MiB missing)", r.Missing>>20+1)

@@ -20,6 +20,9 @@ func (c *Cluster) Verify(ctx context.Context, name string, scrub bool, limit tim
 	if err != nil {
 		return err
 	}
+	if o.Status.Phase == v1alpha1.VolumePending {
+		return fmt.Errorf("%s has no data yet; if a pod is waiting for it, see kubectl remora doctor", name)
+	}
 	if len(o.Status.Members) < 2 {
 		return fmt.Errorf("%s has one replica, so there is nothing to compare; to add replicas: %s", name, growCommand(o))
 	}
@@ -29,6 +32,9 @@ func (c *Cluster) Verify(ctx context.Context, name string, scrub bool, limit tim
 	}
 	if err := c.awaitInSync(ctx, s, o); err != nil {
 		return err
+	}
+	if d, _ := s.Download(o); d != nil {
+		return fmt.Errorf("%s was not compared, because it is still %v; retry when the download has ended", name, d)
 	}
 	request := strconv.FormatInt(time.Now().UnixNano(), 36)
 	if scrub {

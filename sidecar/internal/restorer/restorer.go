@@ -207,6 +207,7 @@ func (v *Volume) restore(ctx context.Context, keys *seal.Keys) (*restore.Snapsho
 		from.OnDataLoss = func(loss *restore.DataLossError) { v.reportDataLoss(ctx, loss) }
 	}
 	v.cfg.Logger.Info("restoring volume", "volume", v.binding.Name(), "from", v.spec.Bucket.From, "blocks", s.Blocks)
+	defer v.logProgress(ctx, s)()
 	return s, provision.Run(ctx, from, &destination{Volume: v, from: s, keys: keys})
 }
 
