@@ -217,7 +217,9 @@ spec:
 		require.NoFileExists(t, filepath.Join(there.mount(pod), "locked"), "hooks of two snapshots must not overlap")
 	}
 	require.NoError(t, os.Remove(filepath.Join(there.mount("db-0"), "name")))
-	require.Contains(t, there.remoraOutput("snapshot", "group", "delete", "monday"), "monday is deleted")
+	require.Eventually(t, func() bool {
+		return strings.Contains(there.remoraOutput("snapshot", "group", "delete", "monday"), "monday is deleted")
+	}, time.Minute, 200*time.Millisecond, "the lazy restores release their pins")
 	there.stop()
 	there.startAgain()
 	require.NoFileExists(t, filepath.Join(there.mount("db-0"), "name"), "a volume must be restored only once")
