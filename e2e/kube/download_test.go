@@ -187,7 +187,7 @@ func TestDownloadProblems(t *testing.T) {
 	b.unavailable.Store(false)
 	s.awaitEvent(volume, "Downloading", "MiB/s")
 	require.Regexp(t, `downloading its source snapshot: \d+ of \d+ MiB`, s.mustRemora("status", volume))
-	_, err := s.remora("verify", volume)
+	_, err := s.remora("verify", volume, "--timeout=1s")
 	require.ErrorContains(t, err, "retry when the download has ended")
 	s.awaitEvent(volume, "DownloadSlow", "the bucket is slow")
 	b.limitRate(0)

@@ -33,8 +33,8 @@ func (c *Cluster) Verify(ctx context.Context, name string, scrub bool, limit tim
 	if err := c.awaitInSync(ctx, s, o); err != nil {
 		return err
 	}
-	if d, _ := s.Download(o); d != nil {
-		return fmt.Errorf("%s was not compared, because it is still %v; retry when the download has ended", name, d)
+	if err := c.awaitDownload(ctx, s, o, limit); err != nil {
+		return err
 	}
 	request := strconv.FormatInt(time.Now().UnixNano(), 36)
 	if scrub {
@@ -92,4 +92,24 @@ func (c *Cluster) awaitInSync(ctx context.Context, s *rules.State, o *v1alpha1.V
 	}
 	return fmt.Errorf("%s was not compared: %s. Retry when kubectl remora status -n %s shows all replicas in sync",
 		o.Name, strings.Join(behind, ", "), o.Namespace)
+}
+
+// awaitDownload waits until the replicas have the content of a lazy restore, without which they have
+// no digest.
+func (c *Cluster) awaitDownload(ctx context.Context, s *rules.State, o *v1alpha1.VolumeObject, limit time.Duration) error {
+	d, _ := s.Download(o)
+	if d == nil {
+		return nil
+	}
+	c.printLine("%s: waiting, because it is still %v", o.Name, d)
+	ok, err := await(ctx, limit, func() (bool, error) {
+		err := c.fetchReports(ctx, s)
+		d, _ = s.Download(o)
+		return d == nil, err
+	})
+	if ok || err != nil {
+		return err
+	}
+	return fmt.Errorf("%s was not compared, because it is still %v; increase --timeout, or retry when the download has ended",
+		o.Name, d)
 }
