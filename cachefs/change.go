@@ -170,6 +170,7 @@ func (c *change) commit(response []byte) error {
 	if err := c.finishRecord(response); err != nil {
 		return err
 	}
+	c.rec.Buffer.Retain() // for the overlay; the log takes over the first reference
 	fs, start := c.fs, telemetry.Now()
 	log, ok := fs.cfg.Log.(PublishingLog)
 	if !ok {

@@ -22,8 +22,9 @@ import (
 type Log interface {
 	// Append writes the next record to the local journal and returns without syncing it. Calls are
 	// serialized and in seq order. The log takes ownership of the record and everything that it
-	// points to, and the caller must not modify them. After an error, the record is not in the log
-	// and never will be. span identifies the request that produced the record.
+	// points to, and the caller must not modify them. It may release the record's Buffer once. After
+	// an error, the record is not in the log and never will be.
+	// span identifies the request that produced the record.
 	Append(r *record.Record, span telemetry.SpanRef) error
 	// OnApplied registers a callback that receives records, in order, once the State contains them.
 	OnApplied(applied func([]*record.Record))

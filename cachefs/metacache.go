@@ -6,10 +6,10 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 )
 
-// A metaCache holds at most maxCached inodes and names each, and the chunks of 32 GiB of data.
+// A metaCache holds at most maxCached inodes and names each, and the chunks of 64 GiB of data.
 const (
 	maxCached       = 16384
-	maxCachedChunks = 32768
+	maxCachedChunks = 65536
 )
 
 // metaCache caches decoded inodes, chunks and directory entries. Entries are inserted while FS.mu or

@@ -7,6 +7,7 @@ import (
 	"github.com/google/btree"
 
 	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/internal/sharedbuf"
 )
 
 // overlay holds the changes that were appended to the log but are not in the store yet: the newest
@@ -15,6 +16,8 @@ type overlay struct {
 	keys   *btree.BTreeG[overKey]
 	blocks map[blockID]overBlock       // small writes, indexed per block
 	runs   map[record.BlobID][]overRun // large writes, indexed per operation
+	// buffers holds a reference to the memory of each record in the overlay.
+	buffers map[record.Seq]*sharedbuf.Buffer
 }
 
 type overKey struct {
@@ -46,7 +49,8 @@ const runBlocks = 32
 
 func newOverlay() overlay {
 	less := func(a, b overKey) bool { return bytes.Compare(a.key, b.key) < 0 }
-	return overlay{keys: btree.NewG(32, less), blocks: map[blockID]overBlock{}, runs: map[record.BlobID][]overRun{}}
+	return overlay{keys: btree.NewG(32, less), blocks: map[blockID]overBlock{}, runs: map[record.BlobID][]overRun{},
+		buffers: map[record.Seq]*sharedbuf.Buffer{}}
 }
 
 func (o *overlay) get(key []byte) (value []byte, deleted, ok bool) {
@@ -54,9 +58,12 @@ func (o *overlay) get(key []byte) (value []byte, deleted, ok bool) {
 	return e.value, e.deleted, ok
 }
 
-// add inserts a record that was appended to the log.
+// add inserts a record that was appended to the log, and takes over a reference to its Buffer.
 func (o *overlay) add(r *record.Record) {
 	seq := r.Name.Seq
+	if r.Buffer != nil {
+		o.buffers[seq] = r.Buffer
+	}
 	for i := range r.Muts {
 		m := &r.Muts[i]
 		o.keys.ReplaceOrInsert(overKey{m.Key, m.Value, m.Delete, seq})
@@ -85,6 +92,13 @@ func (o *overlay) block(id blockID) (overBlock, bool) {
 	return b, ok
 }
 
+// retain returns a new reference to the memory of a block in the overlay.
+func (o *overlay) retain(b overBlock) *sharedbuf.Buffer {
+	buffer := o.buffers[b.seal.Seq]
+	buffer.Retain()
+	return buffer
+}
+
 // older reports whether the write with seal a precedes the write with seal b. It also compares N,
 // because one record may write the same block twice.
 func older(a, b *record.Seal) bool { return a.Seq < b.Seq || a.Seq == b.Seq && a.N < b.N }
@@ -92,6 +106,10 @@ func older(a, b *record.Seal) bool { return a.Seq < b.Seq || a.Seq == b.Seq && a
 // drop removes the entries of an applied record, except those that a newer record has replaced.
 func (o *overlay) drop(r *record.Record) {
 	seq := r.Name.Seq
+	if buffer := o.buffers[seq]; buffer != nil { // the log may have the record twice
+		delete(o.buffers, seq)
+		defer buffer.Release()
+	}
 	for i := range r.Muts {
 		k := overKey{key: r.Muts[i].Key}
 		if e, ok := o.keys.Get(k); ok && e.seq == seq {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/seal"
+	"github.com/remora-storage/remora/internal/sharedbuf"
 )
 
 // plaintext holds blocks of a write operation before encryption. Whole blocks are encrypted
@@ -50,6 +51,7 @@ func (c *change) seal() error {
 		return fmt.Errorf("record %v: repeated failures to append it have exhausted its nonces; restart the sidecar",
 			c.rec.Name)
 	}
+	c.allocateData()
 	for i := range c.plaintext {
 		if err := c.sealPart(&c.plaintext[i]); err != nil {
 			return err
@@ -57,6 +59,21 @@ func (c *change) seal() error {
 	}
 	c.fs.nonces = uint16(n) + 1
 	return nil
+}
+
+// allocateData gives the record's writes memory with undefined contents.
+func (c *change) allocateData() {
+	blocks := 0
+	for i := range c.rec.Ops {
+		blocks += len(c.rec.Ops[i].Seals)
+	}
+	var data []byte
+	data, c.rec.Buffer = sharedbuf.Get(blocks * record.BlockSize)
+	for i := range c.rec.Ops {
+		if n := len(c.rec.Ops[i].Seals) * record.BlockSize; n > 0 {
+			c.rec.Ops[i].Data, data = data[:n:n], data[n:]
+		}
+	}
 }
 
 func (c *change) sealPart(part *plaintext) error {

@@ -7,6 +7,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/internal/sharedbuf"
 )
 
 // Read reads into dst starting at off, and returns the number of bytes read before EOF. The rest of
@@ -105,6 +106,7 @@ type piece struct {
 	id   chunkID
 	at   store.Extent
 	over *overBlock
+	held *sharedbuf.Buffer // keeps the data of over valid after its record is applied
 	dst  []byte
 	skip int
 	// absent is set if the blocks are evicted. Only a Prefetcher can then supply them.
@@ -185,7 +187,7 @@ func (v *view) run(ch *meta.Chunk, first, most uint32) uint32 {
 // starts skip bytes into the run.
 func (p *plan) blocks(fs *FS, id chunkID, blob record.BlobID, first, count uint32, skip int, dst []byte) {
 	if over, ok := fs.view.over.block(blockID{blob, first}); ok {
-		p.pieces = append(p.pieces, piece{over: &over, dst: dst, skip: skip})
+		p.pieces = append(p.pieces, piece{over: &over, held: fs.view.over.retain(over), dst: dst, skip: skip})
 		return
 	}
 	if p.cache != nil && !p.cache.SealsInMemory(blob, first, count) {
@@ -228,6 +230,7 @@ func (pc *piece) fill(fs *FS) error {
 	switch {
 	case pc.over != nil:
 		copy(buf, pc.over.data)
+		pc.held.Release()
 		err = fs.cfg.Keys.OpenBlock(pc.over.seal, buf)
 	case pc.absent == nil:
 		err = fs.cfg.State.Read(pc.at, buf)

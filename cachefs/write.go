@@ -225,7 +225,7 @@ func (c *change) readBlock(id chunkID, ch *meta.Chunk, block uint32, dst []byte)
 // putBlocks adds a write of whole blocks to the record and updates the space accounting. The data
 // must already be in c.plaintext.
 func (c *change) putBlocks(id chunkID, ch meta.Chunk, in *meta.Inode, first, count uint32) error {
-	op := record.BlockOp{Kind: record.WriteBlocks, Blob: ch.Blob, First: first, Count: count, Data: make([]byte, count*record.BlockSize)}
+	op := record.BlockOp{Kind: record.WriteBlocks, Blob: ch.Blob, First: first, Count: count}
 	op.Seals = c.seals(op.Count)
 	op.Fresh = c.fresh(ch.Blob, first)
 	added, p := uint64(0), c.reservation(id.ino)

@@ -68,6 +68,9 @@ func newSidecar(cfg Config) (_ *sidecar, err error) {
 	registry, syncs := s.trace.Registry(), disks.NewSyncHistogram()
 	s.disks = disks.New(disks.Config{Root: cfg.Disks, Tenant: cfg.Namespace, SegmentBytes: cfg.SegmentBytes,
 		Owns: s.cfg.owns, Syncs: syncs, OnSync: s.damper.Busy, FS: cfg.fs, Rand: cfg.rand, Logger: cfg.Logger})
+	if cfg.Mode == ModeDev {
+		s.disks.SetFormat(cfg.DiskFormat)
+	}
 	s.host = host.New(s.hostConfig())
 	s.reporter = s.host.Reporter()
 	if cfg.relayed() {

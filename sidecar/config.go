@@ -34,6 +34,7 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/disk"
 	"github.com/remora-storage/remora/internal/fsgroup"
 	"github.com/remora-storage/remora/internal/podsocket"
@@ -76,8 +77,9 @@ type Config struct {
 	// Ask is the command line of a helper process that makes the kernel write back memory-mapped
 	// data (see session.Ask). If Ask is nil, the sidecar does that itself.
 	Ask          []string
-	SegmentBytes int64         // segment size of a new journal; 0 means 16 MiB
-	RebuildRate  v1alpha1.Rate // for volumes that set no rate; empty means 200Mi
+	SegmentBytes int64          // segment size of a new journal; 0 means 16 MiB
+	DiskFormat   diskdir.Format // see replication.Disk.SetFormat; in a cluster, the node plugin sets it
+	RebuildRate  v1alpha1.Rate  // for volumes that set no rate; empty means 200Mi
 	// WitnessBytes limits the records that a witness retains for an unavailable replica. 0 means
 	// 256 MiB.
 	WitnessBytes int64

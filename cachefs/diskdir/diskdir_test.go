@@ -58,7 +58,7 @@ func TestPowerCutDuringDirectoryCreation(t *testing.T) {
 			_, err = f.Write(make([]byte, copySize))
 			require.NoError(t, err)
 			require.NoError(t, disk.SyncDir(fs, "node/disk-0"))
-			page, err := encodeSuper(diskMagic, 1, diskSuper{DiskID: "07", Tenant: "tenant"})
+			page, err := encodeSuper(diskMagic, superVersion, 1, diskSuper{DiskID: "07", Tenant: "tenant"})
 			require.NoError(t, err)
 			_, err = f.Write(page)
 			require.NoError(t, err)

@@ -9,7 +9,7 @@ import (
 func superFile(t testing.TB, magic [8]byte, v any) []byte {
 	var b []byte
 	for g := range uint64(2) {
-		page, err := encodeSuper(magic, g+2, v)
+		page, err := encodeSuper(magic, superVersion, g+2, v)
 		require.NoError(t, err)
 		b = append(b, page...)
 	}

@@ -27,7 +27,8 @@ const (
 	superVersion = 1
 )
 
-// FormatVersion is the version of the format that FORMAT.md specifies.
+// FormatVersion is the version of every new superblock. That of a disk directory may be raised later
+// (see Format).
 const FormatVersion = superVersion
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -52,11 +53,13 @@ type superblock struct {
 	path       string
 	magic      [8]byte
 	generation uint64
+	format     Format // the higher version of the two copies
+	mixed      bool   // the copies may have different versions
 	read       []byte // the raw copy that openSuper selected
 	corrupt    bool   // openSuper found the other copy corrupt
 }
 
-func encodeSuper(magic [8]byte, generation uint64, v any) ([]byte, error) {
+func encodeSuper(magic [8]byte, format Format, generation uint64, v any) ([]byte, error) {
 	body, err := json.Marshal(v)
 	if err != nil {
 		return nil, err
@@ -67,7 +70,7 @@ func encodeSuper(magic [8]byte, generation uint64, v any) ([]byte, error) {
 	b := make([]byte, copySize)
 	copy(b, magic[:])
 	le := binary.LittleEndian
-	le.PutUint16(b[8:], superVersion)
+	le.PutUint16(b[8:], uint16(format))
 	le.PutUint64(b[12:], generation)
 	le.PutUint32(b[20:], uint32(len(body)))
 	copy(b[superHeader:], body)
@@ -85,12 +88,18 @@ func decodeSuper(magic [8]byte, b []byte) (generation uint64, body []byte, err e
 	if n > copySize-superHeader || superSum(b[:superHeader+n]) != le.Uint32(b[28:]) {
 		return 0, nil, errors.New("superblock is corrupt")
 	}
-	if v := le.Uint16(b[8:]); v != superVersion {
+	newest := Format(superVersion)
+	if magic == diskMagic {
+		newest = NewestFormat
+	}
+	if v := formatOf(b); v == 0 || v > newest {
 		return 0, nil, fmt.Errorf("superblock has format version %d, but this binary supports version %d: %w",
-			v, superVersion, errVersion)
+			v, newest, errVersion)
 	}
 	return le.Uint64(b[12:]), b[superHeader : superHeader+n], nil
 }
+
+func formatOf(page []byte) Format { return Format(binary.LittleEndian.Uint16(page[8:])) }
 
 // superSum returns the CRC32C of a superblock, excluding its checksum field.
 func superSum(b []byte) uint32 {
@@ -99,7 +108,7 @@ func superSum(b []byte) uint32 {
 
 // createSuper creates a superblock file, and syncs both the file and its directory.
 func createSuper(fs disk.FS, dir string, magic [8]byte, v any) (*superblock, error) {
-	s := &superblock{path: filepath.Join(dir, "superblock"), magic: magic}
+	s := &superblock{path: filepath.Join(dir, "superblock"), magic: magic, format: superVersion}
 	var err error
 	if s.file, err = fs.OpenReadWrite(s.path, disk.Category); err != nil {
 		return nil, err
@@ -137,7 +146,11 @@ func openSuper(fs disk.FS, dir string, magic [8]byte, v any) (*superblock, error
 		g, body, err := decodeSuper(magic, b[i*copySize:(i+1)*copySize])
 		if err != nil {
 			reason, sound = err, sound || errors.Is(err, errVersion)
-		} else if best == nil || g > s.generation {
+			continue
+		}
+		format := formatOf(b[i*copySize:])
+		s.mixed, s.format = best != nil && format != s.format, max(s.format, format)
+		if best == nil || g > s.generation {
 			s.generation, best, s.read = g, body, b[i*copySize:(i+1)*copySize]
 		}
 	}
@@ -154,7 +167,7 @@ func openSuper(fs disk.FS, dir string, magic [8]byte, v any) (*superblock, error
 // save overwrites the older copy with v and syncs it.
 func (s *superblock) save(v any) error {
 	g := s.generation + 1
-	b, err := encodeSuper(s.magic, g, v)
+	b, err := encodeSuper(s.magic, s.format, g, v)
 	if err != nil {
 		return err
 	}

@@ -16,6 +16,8 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+
+	"github.com/remora-storage/remora/internal/sharedbuf"
 )
 
 // These sizes, in bytes, are part of the on-disk format.
@@ -129,6 +131,9 @@ type Record struct {
 	Answer   []byte   // the response to request Unique, returned again if the request is re-sent
 	Muts     []Mutation
 	Ops      []BlockOp
+	// Buffer holds the block data, and all slices of a record from a peer. A caller that keeps the
+	// record after the call that passed it must retain the Buffer. It may be nil, and is not encoded.
+	Buffer *sharedbuf.Buffer
 }
 
 // DataBytes returns the size of the block data in the record.

@@ -208,3 +208,6 @@ func atOrBefore(a, b meta.Change) bool {
 
 // lastChange returns the newest change that an acceptance state includes.
 func lastChange(a record.Acceptance) meta.Change { return meta.Change{Epoch: a.Epoch, Seq: a.Last} }
+
+// ContentBytes returns the size of the blocks whose seals the store has. It does not block.
+func (s *Store) ContentBytes() int64 { return s.blobs.blocks.sealed.Load() * record.BlockSize }

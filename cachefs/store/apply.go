@@ -9,6 +9,7 @@ import (
 
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/cachefs/store/internal/sealfile"
 )
 
 // Entry is a log entry. Record is nil if the entry has no payload.
@@ -43,31 +44,66 @@ func (s *Store) Apply(entries []Entry) error {
 		return err
 	}
 	s.batches.Add(1)
+	entries, err := s.redo(entries)
+	if err == nil && len(entries) > 0 {
+		err = s.apply(entries)
+	}
+	if err != nil {
+		return s.fail(err)
+	}
+	if s.db.seals.Buffered() > maxBufferedSeals {
+		return s.writeSeals()
+	}
+	return nil
+}
+
+// apply applies entries that Pebble does not have yet.
+func (s *Store) apply(entries []Entry) error {
+	s.prefetchSeals(entries)
 	s.preserve(entries)
 	batch := s.db.pebble.NewBatch()
 	defer batch.Close()
-	touched := map[record.BlobID]*blob{}
+	touched := make(map[record.BlobID]*blob, len(entries))
 	// Only the last mutation of each key in this batch is written to Pebble.
-	newest := map[string]*newestOf{}
-	for _, e := range entries {
-		if e.Index != s.position.Index+1 {
-			return s.fail(fmt.Errorf("apply: log entry %d does not directly follow entry %d", e.Index, s.position.Index))
+	newest := make(map[string]*newestOf, len(entries))
+	accepted := make([]*Entry, 0, len(entries))
+	for i := range entries {
+		if ok, err := s.advance(&entries[i]); err != nil {
+			return err
+		} else if ok {
+			accepted = append(accepted, &entries[i])
 		}
+	}
+	if err := s.writeBlocks(accepted, touched); err != nil {
+		return fmt.Errorf("apply up to index %d: %w", s.position.Index, err)
+	}
+	for _, e := range accepted {
 		if err := s.applyOne(newest, e, touched); err != nil {
-			return s.fail(fmt.Errorf("apply index %d: %w", e.Index, err))
+			return fmt.Errorf("apply index %d: %w", e.Index, err)
 		}
-		s.position.Index = e.Index
-		s.unapplied.applied(&e)
 	}
 	s.arena.noteFreed()
 	err := mutate(batch, newest)
 	if err == nil {
-		err = s.finish(batch, touched)
+		err = s.savePosition(batch)
+	}
+	if err == nil {
+		err = s.blobs.commit(batch, touched, !s.sealsAreShared())
 	}
 	if err != nil {
-		return s.fail(fmt.Errorf("apply up to index %d: %w", s.position.Index, err))
+		return fmt.Errorf("apply up to index %d: %w", s.position.Index, err)
 	}
 	return nil
+}
+
+// advance moves the position to the next entry, and reports whether its record takes effect.
+func (s *Store) advance(e *Entry) (accepted bool, _ error) {
+	if e.Index != s.position.Index+1 {
+		return false, fmt.Errorf("apply: log entry %d does not directly follow entry %d", e.Index, s.position.Index)
+	}
+	s.position.Index = e.Index
+	s.unapplied.applied(e)
+	return e.Record != nil && s.position.Acceptance.Step(e.Record.Kind, e.Record.Name), nil
 }
 
 // newestOf holds the last mutation of a key within a batch. It is updated in place, because
@@ -91,45 +127,30 @@ func mutate(batch *pebble.Batch, newest map[string]*newestOf) error {
 	return nil
 }
 
-func (s *Store) applyOne(newest map[string]*newestOf, e Entry, touched map[record.BlobID]*blob) error {
+func (s *Store) applyOne(newest map[string]*newestOf, e *Entry, touched map[record.BlobID]*blob) error {
 	r := e.Record
-	if r == nil || !s.position.Acceptance.Step(r.Kind, r.Name) {
-		return nil
-	}
-	redo := e.Index <= s.opened
-	if !redo {
-		for i := range r.Muts {
-			m := &r.Muts[i]
-			if m.Key[0] >= meta.LocalPrefix {
-				return fmt.Errorf("%w: record %v modifies a replica-local key", ErrCorrupt, r.Name)
-			}
-			if n := newest[string(m.Key)]; n != nil {
-				n.m = m
-			} else {
-				newest[string(m.Key)] = &newestOf{m}
-			}
+	for i := range r.Muts {
+		m := &r.Muts[i]
+		if m.Key[0] >= meta.LocalPrefix {
+			return fmt.Errorf("%w: record %v modifies a replica-local key", ErrCorrupt, r.Name)
 		}
-		s.responses.step(r)
+		if n := newest[string(m.Key)]; n != nil {
+			n.m = m
+		} else {
+			newest[string(m.Key)] = &newestOf{m}
+		}
 	}
+	s.responses.step(r)
 	for i := range r.Ops {
-		var err error
 		slot, placed := e.slot(i)
-		switch {
-		case !redo:
-			err = s.applyOp(e.Index, r.Name, &r.Ops[i], touched, slot, placed)
-		case !placed:
-			err = s.redoOp(&r.Ops[i], touched)
-		}
-		if err != nil {
+		if err := s.applyOp(e.Index, r.Name, &r.Ops[i], touched, slot, placed); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// applyOp applies a block operation to a blob. It writes the arena before it updates the seals. A
-// reader that saw the old seal therefore gets either the old block or a checksum mismatch, which
-// makes it retry.
+// applyOp applies a block operation to a blob, after writeBlocks has written its data.
 func (s *Store) applyOp(at record.Index, n record.Name, o *record.BlockOp, touched map[record.BlobID]*blob, slot uint32, placed bool) error {
 	b, err := s.blobs.forChange(s.arena, o, touched)
 	if err != nil || b == nil {
@@ -138,11 +159,6 @@ func (s *Store) applyOp(at record.Index, n record.Name, o *record.BlockOp, touch
 	if placed && b.slot != slot {
 		return fmt.Errorf("%w: data of blob %d was written to arena slot %d, but the blob is in slot %d",
 			ErrCorrupt, o.Blob, slot, b.slot)
-	}
-	if o.Kind == record.WriteBlocks && !placed {
-		if err := s.arena.write(b.slot, o.First, o.Data); err != nil {
-			return err
-		}
 	}
 	s.blobs.mu.Lock()
 	defer s.blobs.mu.Unlock()
@@ -198,7 +214,7 @@ func (c *blobCache) forChange(a *arena, o *record.BlockOp, touched map[record.Bl
 			slot = a.allocate(o.Count == record.ChunkBlocks)
 		}
 		delete(c.reserved, o.Blob)
-		b = &blob{residency: residency{slot: slot}, loaded: ^uint32(0), pinned: true}
+		b = &blob{residency: residency{slot: slot}, loaded: sealfile.AllGroups, pinned: true}
 		c.add(o.Blob, b)
 	}
 	if b.gone {
@@ -209,63 +225,37 @@ func (c *blobCache) forChange(a *arena, o *record.BlockOp, touched map[record.Bl
 	return b, nil
 }
 
-// redoOp rewrites blocks that the arena may have lost in a crash. It skips blocks whose stored seal
-// is no longer the one in the record.
-func (s *Store) redoOp(o *record.BlockOp, touched map[record.BlobID]*blob) error {
-	if o.Kind != record.WriteBlocks {
-		return nil
-	}
-	s.blobs.mu.Lock()
-	b, err := s.blobs.get(o.Blob, o.First, o.Count)
-	s.blobs.mu.Unlock()
-	if err != nil || b == nil {
+// savePosition adds the applied index and the saved responses to a batch.
+func (s *Store) savePosition(batch *pebble.Batch) error {
+	if err := batch.Set(appliedKey, encodeApplied(nil, s.position), nil); err != nil || !s.responses.changed {
 		return err
 	}
-	for i := range o.Seals {
-		block := o.First + uint32(i)
-		if have := b.seal(block); have == nil || *have != o.Seals[i] {
-			continue
-		}
-		if err := s.arena.write(b.slot, block, o.Data[i*record.BlockSize:(i+1)*record.BlockSize]); err != nil {
-			return err
-		}
-		if b.evicted.Has(block) {
-			s.blobs.mu.Lock()
-			b.evicted.Clear(block)
-			s.blobs.blocks.evicted.Add(-1)
-			b.pinned, touched[o.Blob] = true, b
-			s.blobs.mu.Unlock()
-		}
+	s.responses.changed = false
+	return batch.Set(responsesKey, s.responses.append(nil), nil)
+}
+
+// saveBlobs commits changes to blobs that do not come from the log. applyMu must be held.
+func (s *Store) saveBlobs(touched map[record.BlobID]*blob) error {
+	batch := s.db.pebble.NewBatch()
+	defer batch.Close()
+	return s.blobs.commit(batch, touched, false)
+}
+
+// commit adds the changes of the touched blobs to a batch and commits it. Reads continue during the
+// commit, because the blobs stay pinned in the cache until it is complete. mayFile allows changed seals
+// to go to the seal file.
+func (c *blobCache) commit(batch *pebble.Batch, touched map[record.BlobID]*blob, mayFile bool) error {
+	if err := c.save(batch, touched, mayFile); err != nil {
+		return err
 	}
+	if err := c.db.commit(batch); err != nil {
+		return err
+	}
+	c.saved(touched)
 	return nil
 }
 
-// finish adds the residency, seals and position to the batch and commits it. Reads continue during
-// the commit, because the touched blobs stay pinned in the cache until it is complete.
-func (s *Store) finish(batch *pebble.Batch, touched map[record.BlobID]*blob) error {
-	if err := s.blobs.save(batch, touched); err != nil {
-		return err
-	}
-	if s.position.Index > s.opened {
-		if err := batch.Set(appliedKey, encodeApplied(nil, s.position), nil); err != nil {
-			return err
-		}
-		if s.responses.changed {
-			if err := batch.Set(responsesKey, s.responses.append(nil), nil); err != nil {
-				return err
-			}
-			s.responses.changed = false
-		}
-	}
-	if err := s.db.commit(batch); err != nil {
-		return err
-	}
-	s.blobs.saved(touched)
-	return nil
-}
-
-// save adds the changes of the touched blobs to a batch.
-func (c *blobCache) save(batch *pebble.Batch, touched map[record.BlobID]*blob) error {
+func (c *blobCache) save(batch *pebble.Batch, touched map[record.BlobID]*blob, mayFile bool) (err error) {
 	ids := slices.Sorted(maps.Keys(touched))
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -281,6 +271,7 @@ func (c *blobCache) save(batch *pebble.Batch, touched map[record.BlobID]*blob) e
 			}
 			continue
 		}
+		c.fileChanges(id, b, mayFile)
 		buf = b.append(buf[:0])
 		if err := batch.Set(residencyKey(id), buf, nil); err != nil {
 			return err
@@ -288,18 +279,11 @@ func (c *blobCache) save(batch *pebble.Batch, touched map[record.BlobID]*blob) e
 	}
 	// Seals follow all residencies, because Pebble inserts keys faster in ascending order.
 	for _, id := range ids {
-		b := touched[id]
-		for g := range b.seals {
-			if b.gone || b.dirty&(1<<g) == 0 {
-				continue
-			}
-			buf = b.appendSeals(buf[:0], g)
-			if err := batch.Set(sealKey(id, g), buf, nil); err != nil {
-				return err
-			}
+		if b := touched[id]; !b.gone && err == nil {
+			buf, err = b.saveSeals(batch, id, buf)
 		}
 	}
-	return nil
+	return err
 }
 
 // saved unpins the touched blobs after their batch was committed.
@@ -338,14 +322,18 @@ func (s *Store) Checkpoint() (Checkpoint, error) {
 	if err := s.failure(); err != nil {
 		return Checkpoint{}, err
 	}
+	s.arena.placed.applied.Store(false)
 	if err := s.arena.sync(); err != nil {
 		return Checkpoint{}, s.fail(fmt.Errorf("checkpoint: %w", err))
 	}
 	if err := s.blobs.saveFilled(); err != nil {
 		return Checkpoint{}, s.fail(fmt.Errorf("checkpoint: %w", err))
 	}
-	if err := s.db.flush(); err != nil {
+	if err := s.writeSeals(); err != nil {
 		return Checkpoint{}, err
+	}
+	if err := s.db.seals.Sync(); err != nil {
+		return Checkpoint{}, s.fail(fmt.Errorf("checkpoint: %w", err))
 	}
 	s.evictions.flushed++
 	return s.position, nil

@@ -10,6 +10,8 @@ import (
 
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/disk"
+	"github.com/remora-storage/remora/disk/aio"
+	"github.com/remora-storage/remora/internal/sharedbuf"
 )
 
 // arena is a sparse file that is divided into slots of record.ChunkSize bytes, one per blob.
@@ -17,9 +19,12 @@ type arena struct {
 	file     disk.File
 	direct   disk.File          // the same file, but writes fail instead of waiting when the disk is full
 	uncached *disk.DirectWriter // the same file, for writes that bypass the page cache
+	async    *aio.Writer        // like uncached, for writes that the caller does not wait for
 	medium   *disk.Medium       // the same file, for reads that bypass the page cache
 	smooth   func() bool        // Config.Smooth
-	freed    freedSpace         // guarded by Store.applyMu
+	seals    *filing            // its slots are released together with those of the arena
+	placed   placedRanges
+	freed    freedSpace // guarded by Store.applyMu
 
 	// These fields are set by noteFreed and can be read without a lock.
 	reclaimable atomic.Bool  // Reclaim would free space after a checkpoint
@@ -40,7 +45,7 @@ type arena struct {
 	unclean map[uint32]bool // slots from old that have not been punched yet
 }
 
-func openArena(fs disk.FS, path string, used []uint32) (*arena, error) {
+func openArena(fs disk.FS, path string, used []uint32, seals *filing) (*arena, error) {
 	f, err := fs.OpenReadWrite(path, disk.Category)
 	if err != nil {
 		return nil, fmt.Errorf("open arena: %w", err)
@@ -49,16 +54,18 @@ func openArena(fs disk.FS, path string, used []uint32) (*arena, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open arena: %w", err), f.Close())
 	}
-	a := &arena{file: f, direct: f, fresh: true, unclean: map[uint32]bool{}, freed: newFreedSpace()}
+	a := &arena{file: f, direct: f, seals: seals, fresh: true, unclean: map[uint32]bool{}, freed: newFreedSpace()}
 	if p, ok := f.(*retryFile); ok {
 		a.direct = p.File
 	}
-	a.uncached, a.medium = disk.OpenDirectWriter(f), disk.OpenMedium(f)
+	a.uncached, a.async, a.medium = disk.OpenDirectWriter(f), aio.Open(f), disk.OpenMedium(f)
 	a.next = uint32((info.Size() + record.ChunkSize - 1) / record.ChunkSize)
-	taken := make(map[uint32]bool, len(used))
+	for _, s := range used {
+		a.next = max(a.next, s+1)
+	}
+	taken := make([]bool, a.next)
 	for _, s := range used {
 		taken[s] = true
-		a.next = max(a.next, s+1)
 	}
 	for s := range a.next {
 		if !taken[s] {
@@ -138,12 +145,51 @@ func (a *arena) clean(f disk.File, slot uint32) error {
 	if !unclean {
 		return nil
 	}
-	return disk.PunchHole(f, offset(slot, 0), record.ChunkSize)
+	return a.punchSlots(f, slotRun{first: slot, count: 1})
+}
+
+// punchSlots releases the disk space of whole slots, through f, and that of their seals.
+func (a *arena) punchSlots(f disk.File, r slotRun) error {
+	if err := disk.PunchHole(f, offset(r.first, 0), int64(r.count)*record.ChunkSize); err != nil {
+		return err
+	}
+	return a.seals.release(r)
+}
+
+// prepare makes a slot ready for place or startPlacing. The slot may have a write in flight whose record
+// the journal has rejected.
+func (a *arena) prepare(slot uint32) error {
+	if err := a.async.WaitFor(offset(slot, 0), record.ChunkSize); err != nil {
+		return asyncError(err)
+	}
+	return a.clean(a.direct, slot)
+}
+
+// asyncError describes the failure of a write that had already returned. It does not wrap ENOSPC,
+// which callers would take for a reason to retry.
+func asyncError(err error) error {
+	if isNoSpace(err) {
+		return errors.New("write arena: " + err.Error())
+	}
+	return fmt.Errorf("write arena: %w", err)
+}
+
+// startPlacing is like place for a whole slot, but does not wait for the disk. It retains buffer, which
+// holds data, until the write is complete. If it returns false, the caller must use place.
+func (a *arena) startPlacing(slot uint32, data []byte, buffer *sharedbuf.Buffer) (started bool, _ error) {
+	if err := a.prepare(slot); err != nil || a.smooth != nil && a.smooth() {
+		return false, err
+	}
+	buffer.Retain()
+	if started = a.async.Start(data, offset(slot, 0), buffer.Release); !started {
+		buffer.Release()
+	}
+	return started, nil
 }
 
 // place writes to blocks that hold no needed data. It does not wait for free space.
 func (a *arena) place(slot, block uint32, data []byte, cached bool) error {
-	if err := a.clean(a.direct, slot); err != nil {
+	if err := a.prepare(slot); err != nil {
 		return err
 	}
 	done := 0
@@ -194,6 +240,7 @@ func (a *arena) write(slot, block uint32, data []byte) error {
 	} else if err := a.clean(a.file, slot); err != nil {
 		return err
 	}
+	a.placed.applied.Store(true)
 	if _, err := a.file.WriteAt(data, offset(slot, block)); err != nil {
 		return fmt.Errorf("write arena slot %d block %d: %w", slot, block, err)
 	}
@@ -237,6 +284,23 @@ func (a *arena) sync() error {
 	return nil
 }
 
+// syncPlaced makes the slots durable that Store.Place has written.
+func (a *arena) syncPlaced() error {
+	runs, whole := a.placed.take()
+	if err := a.async.Wait(); err != nil {
+		return asyncError(err)
+	}
+	if whole {
+		return a.sync()
+	}
+	for _, r := range runs {
+		if err := disk.SyncRange(a.direct, offset(r.first, 0), int64(r.count)*record.ChunkSize); err != nil {
+			return fmt.Errorf("sync arena: %w", err)
+		}
+	}
+	return nil
+}
+
 func (a *arena) close() error {
-	return errors.Join(a.uncached.Close(), a.medium.Close(), a.file.Close())
+	return errors.Join(a.async.Close(), a.uncached.Close(), a.medium.Close(), a.file.Close())
 }

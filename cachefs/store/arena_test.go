@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/cachefs/store/internal/sealfile"
 	"github.com/remora-storage/remora/disk"
 )
 
@@ -57,7 +58,7 @@ func TestLeftoverSlotIsPunchedOnce(t *testing.T) {
 	_, err = f.WriteAt(bytes.Repeat([]byte{9}, record.BlockSize), slots*record.ChunkSize-record.BlockSize)
 	require.NoError(t, err)
 	require.NoError(t, f.Close())
-	a, err := openArena(slowPunch{disk.OS, make(chan struct{})}, path, nil)
+	a, err := openArena(slowPunch{disk.OS, make(chan struct{})}, path, nil, &filing{File: new(sealfile.File)})
 	require.NoError(t, err)
 	a.endReplay()
 	content := func(writer int) []byte { return bytes.Repeat([]byte{byte(writer + 1)}, blocks*record.BlockSize) }

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/disk/faultfs"
 )
 
@@ -37,7 +38,7 @@ func coldStore(t *testing.T, chunks int) (*volume, *replica, []record.BlockOp) {
 	return v, r, written
 }
 
-// duringTableRead runs other while the first read of a table that wait causes is blocked, and reports
+// duringTableRead runs other while the first read of a table or the seal file that wait causes is blocked, and reports
 // whether other finished in that time.
 func duringTableRead(r *replica, wait, other func()) (overlapped bool) {
 	var started atomic.Bool
@@ -45,7 +46,7 @@ func duringTableRead(r *replica, wait, other func()) (overlapped bool) {
 	defer running.Wait()
 	defer r.fs.Watch(nil)
 	r.fs.Watch(&faultfs.Hooks{Before: func(op *faultfs.Op) error {
-		if op.Kind != faultfs.Read || !strings.HasSuffix(op.Path, ".sst") || started.Swap(true) {
+		if op.Kind != faultfs.Read || !strings.HasSuffix(op.Path, ".sst") && op.Base() != store.SealFileName || started.Swap(true) {
 			return nil
 		}
 		done := make(chan struct{})

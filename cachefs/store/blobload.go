@@ -1,9 +1,10 @@
 package store
 
 import (
-	"slices"
+	"errors"
 
 	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/cachefs/store/internal/sealfile"
 )
 
 // get returns a blob with the seals of blocks [first, first+count) loaded, or nil if this replica
@@ -20,19 +21,23 @@ func (c *blobCache) get(id record.BlobID, first, count uint32) (*blob, error) {
 		return b, err
 	}
 	groups := groupsOf(first, count) &^ b.loaded
-	values, err := c.readSeals(id, groups)
-	if err == nil {
-		err = b.addSeals(id, groups, &values)
+	var values sealValues
+	if err := c.db.readSeals(id, &b.residency, groups, &values); err != nil {
+		return nil, c.db.checkSealError(err)
 	}
-	if err != nil {
-		return nil, err
-	}
+	b.addSeals(groups, &values)
 	return b, nil
 }
 
-// getUnlocking is like get, but releases c.mu while it reads from Pebble. In a large volume those
-// reads often wait for the disk, and must not block other requests.
+// getUnlocking is like get, but releases c.mu while it reads from Pebble or the seal file. In a large
+// volume those reads often wait for the disk, and must not block other requests.
 func (c *blobCache) getUnlocking(id record.BlobID, first, count uint32) (*blob, error) {
+	return c.getAhead(id, first, count, nil)
+}
+
+// getAhead is like getUnlocking. If it has to read the seal file and ahead is not nil, it first starts
+// reading the blocks from that arena, so that the disk serves both reads in parallel.
+func (c *blobCache) getAhead(id record.BlobID, first, count uint32, ahead *arena) (*blob, error) {
 	b, err := c.cached(id)
 	if err == nil && b == nil {
 		b, err = c.loadUnlocking(id)
@@ -40,16 +45,21 @@ func (c *blobCache) getUnlocking(id record.BlobID, first, count uint32) (*blob, 
 	if err != nil || b == nil || b.has(first, count) {
 		return b, err
 	}
-	groups := groupsOf(first, count) &^ b.loaded
+	groups, r := groupsOf(first, count)&^b.loaded, b.residency
 	c.mu.Unlock()
-	values, err := c.readSeals(id, groups)
+	if ahead != nil && groups&r.filed.Groups != 0 && count <= sealGroup {
+		_ = ahead.file.Prefetch(offset(r.slot, first), int64(count)*record.BlockSize) // only a hint
+	}
+	var values sealValues
+	err = c.db.readSeals(id, &r, groups, &values)
 	c.mu.Lock()
 	// Every change first loads its groups into the cached blob. If b is still that blob, the values of
 	// the groups that it still lacks are therefore current.
 	if err == nil && c.entries[id] == b {
-		err = b.addSeals(id, groups&^b.loaded, &values)
+		b.addSeals(groups&^b.loaded, &values)
 	}
-	if err != nil {
+	// A change to another group of the page also causes a mismatch, so only get can report one.
+	if err != nil && !errors.Is(err, sealfile.ErrMismatch) {
 		return nil, err
 	}
 	return c.get(id, first, count)
@@ -108,65 +118,52 @@ func (c *blobCache) readResidency(id record.BlobID) (*residency, error) {
 	return &r, nil
 }
 
-// allGroups has the bits of all seal groups of a blob.
-const allGroups = 1<<sealGroups - 1
-
-// groupsOf returns one bit for each seal group that the blocks [first, first+count) belong to.
-func groupsOf(first, count uint32) uint32 {
+// groupsOf returns the seal groups that the blocks [first, first+count) belong to.
+func groupsOf(first, count uint32) sealfile.Groups {
 	if count == 0 {
 		return 0
 	}
 	from, to := first/sealGroup, (first+count-1)/sealGroup+1
-	return uint32(uint64(1)<<to - uint64(1)<<from)
+	return sealfile.Groups(uint64(1)<<to - uint64(1)<<from)
 }
 
-// sealValues holds the encoded seal groups of a blob. A group that Pebble does not have is nil.
-type sealValues [sealGroups][]byte
+// sealValues holds seal groups of a blob. A group that the store does not have is nil.
+type sealValues = [sealGroups]*sealfile.Group
 
-// readSeals reads some seal groups of a blob from Pebble. It does not need c.mu.
-func (c *blobCache) readSeals(id record.BlobID, groups uint32) (values sealValues, err error) {
-	if groups == allGroups { // one scan costs less than a lookup for each group
-		err = c.db.scanFew(sealKey(id, 0), sealKey(id, sealGroups), func(key, value []byte) error {
-			values[key[9]] = nonNil(slices.Clone(value))
-			return nil
-		})
-		return values, err
+// readSeals reads some seal groups of a blob with the residency r.
+func (db *metaDB) readSeals(id record.BlobID, r *residency, groups sealfile.Groups, dst *sealValues) error {
+	if err := db.seals.Read(r.location(id), r.filed, groups, dst); err != nil {
+		return err
 	}
-	for g := range values {
-		if groups&(1<<g) == 0 {
-			continue
+	if groups &^= r.filed.Groups; groups == sealfile.AllGroups { // one scan costs less than 32 lookups
+		return db.scanFew(sealKey(id, 0), sealKey(id, sealGroups), decodeSealsTo(dst))
+	}
+	for g := range groups.All() {
+		value, found, err := db.get(sealKey(id, g))
+		if err == nil && found {
+			dst[g], err = decodeSeals(id, value)
 		}
-		value, found, err := c.db.get(sealKey(id, g))
 		if err != nil {
-			return values, err
-		}
-		if found {
-			values[g] = nonNil(value)
+			return err
 		}
 	}
-	return values, nil
+	return nil
 }
 
-// nonNil distinguishes an empty value, which is corrupt, from a missing one.
-func nonNil(value []byte) []byte {
-	if value == nil {
-		return []byte{}
+// decodeSealsTo returns a visitor for the seal keys of one blob.
+func decodeSealsTo(dst *sealValues) func(key, value []byte) error {
+	return func(key, value []byte) (err error) {
+		dst[key[9]], err = decodeSeals(keyBlob(key), value)
+		return err
 	}
-	return value
 }
 
 // addSeals marks the given groups as loaded, with the seals in values.
-func (b *blob) addSeals(id record.BlobID, groups uint32, values *sealValues) error {
-	for g, value := range values {
-		if groups&(1<<g) == 0 {
-			continue
+func (b *blob) addSeals(groups sealfile.Groups, values *sealValues) {
+	for g := range groups.All() {
+		if b.seals[g] = values[g]; values[g] != nil && !b.filed.Groups.Has(g) {
+			b.stored |= 1 << g
 		}
-		if value != nil {
-			if err := b.decodeSeals(id, g, value); err != nil {
-				return err
-			}
-		}
-		b.loaded |= 1 << g
 	}
-	return nil
+	b.loaded |= groups
 }

@@ -10,11 +10,12 @@ import (
 
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/cachefs/store/internal/sealfile"
 )
 
 func TestGroupsOf(t *testing.T) {
 	for first := range uint32(record.ChunkBlocks) {
-		var want uint32
+		var want sealfile.Groups
 		for count := uint32(0); first+count <= record.ChunkBlocks; count++ {
 			if got := groupsOf(first, count); got != want {
 				t.Fatalf("groupsOf(%d, %d) = %b, want %b", first, count, got, want)

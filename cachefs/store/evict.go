@@ -57,7 +57,7 @@ func (s *Store) Holding(ino meta.Ino, chunk uint64) (*Holding, error) {
 	h.Resident, h.Evicted, h.Absent = b.resident(), b.evicted, row.Blocks.Without(b.have())
 	for g, seals := range b.seals {
 		if seals != nil {
-			copy(h.Seals[g*sealGroup:], seals[:])
+			copy(h.Seals[g*sealGroup:], seals.Seals[:])
 		}
 	}
 	return h, nil

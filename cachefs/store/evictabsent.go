@@ -31,7 +31,7 @@ func (s *Store) EvictAbsent(lists []SealList) (bytes int64, _ error) {
 			return 0, s.fail(err)
 		}
 	}
-	if err := s.SyncPlaced(); err != nil {
+	if err := s.syncArena(s.arena.sync); err != nil {
 		return 0, err
 	}
 	for batch := range slices.Chunk(lists, sealBatch) {
@@ -119,9 +119,7 @@ func (s *Store) markAbsent(lists []SealList) (bytes int64, _ error) {
 		}
 		bytes += l.Bytes()
 	}
-	batch := s.db.pebble.NewBatch()
-	defer batch.Close()
-	if err := s.finish(batch, touched); err != nil {
+	if err := s.saveBlobs(touched); err != nil {
 		return 0, s.fail(err)
 	}
 	s.counts.filled.Add(bytes)

@@ -7,6 +7,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/seal"
+	"github.com/remora-storage/remora/cachefs/store/internal/sealfile"
 	"github.com/remora-storage/remora/disk"
 )
 
@@ -230,7 +231,7 @@ func (s *Store) newBlob(row *Want, whole bool) *blob {
 		slot = s.arena.allocate(whole)
 		s.blobs.reserved[row.Blob] = slot
 	}
-	return &blob{residency: residency{slot: slot, last: row.Last}, loaded: ^uint32(0), pinned: true}
+	return &blob{residency: residency{slot: slot, last: row.Last}, loaded: sealfile.AllGroups, pinned: true}
 }
 
 // fillBlob updates the blob's in-memory state so that the blocks that fillArena wrote become
@@ -267,7 +268,7 @@ func (s *Store) fillBlob(c *Content, b *blob, take, bad meta.Bitmap) {
 // in Pebble. It is cheaper than a checkpoint because it does not flush Pebble, so the blocks are
 // not durable yet.
 func (s *Store) SaveFilled() error {
-	if err := s.SyncPlaced(); err != nil { // writes most of the data without blocking Apply
+	if err := s.syncArena(s.arena.sync); err != nil { // writes most of the data without blocking Apply
 		return err
 	}
 	s.applyMu.Lock()
@@ -298,26 +299,19 @@ func (c *blobCache) saveFilled() error {
 	defer batch.Close()
 	var buf []byte
 	for id, b := range c.filled {
-		groups := uint32(0)
-		for _, block := range list(b.filled) {
-			groups |= 1 << (block / sealGroup)
-		}
+		b.dirty |= groupsWith(b.filled)
 		b.present, b.filled, b.returned = b.have(), meta.Bitmap{}, meta.Bitmap{}
 		if err := b.saveEvicted(batch, id, nil); err != nil {
 			return err
 		}
+		c.fileChanges(id, b, false)
 		buf = b.append(buf[:0])
 		if err := batch.Set(residencyKey(id), buf, nil); err != nil {
 			return err
 		}
-		for g := range b.seals {
-			if (groups|b.dirty)&(1<<g) == 0 {
-				continue
-			}
-			buf = b.appendSeals(buf[:0], g)
-			if err := batch.Set(sealKey(id, g), buf, nil); err != nil {
-				return err
-			}
+		var err error
+		if buf, err = b.saveSeals(batch, id, buf); err != nil {
+			return err
 		}
 	}
 	if err := c.db.commit(batch); err != nil {

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/remora-storage/remora/cachefs/store/internal/sealfile"
 )
 
 // MaxFrozen is the maximum number of frozen states per store.
@@ -35,7 +37,8 @@ type Label struct {
 // Frozen is a point-in-time image of the store at one checkpoint, which is preserved while the live
 // store keeps changing:
 //
-//  1. Freeze hard-links Pebble's files into a separate directory. File data is not copied.
+//  1. Freeze hard-links Pebble's files into a separate directory. File data is not copied, and the
+//     seal file does not change while the image exists.
 //  2. Before Apply overwrites or punches a block that the image needs, it syncs the old block to
 //     the image's undo log. After a crash, the old block is therefore in either the arena or the
 //     undo log.
@@ -197,7 +200,10 @@ func (f *Frozen) Use(read func(*FrozenState) error) error {
 		return err
 	}
 	defer f.leave()
-	return read(state)
+	if err = read(state); errors.Is(err, sealfile.ErrMismatch) && f.Err() != nil {
+		return f.Err() // the seal file changes again once the state is dropped
+	}
+	return err
 }
 
 func (f *Frozen) enter() (_ *FrozenState, err error) {

@@ -42,6 +42,7 @@ func (f *Frozen) open() (*FrozenState, error) {
 	// being logged.
 	cfg.Logger = slog.New(slog.DiscardHandler)
 	then := newStore(newMetaDB(cfg, &retryFS{FS: cfg.FS}, f.s.db.cache))
+	then.db.seals = f.s.db.seals
 	dir, options := filepath.Join(f.dir, "meta"), then.db.pebbleOptions()
 	options.ReadOnly, options.ErrorIfNotExists, options.DisableTableStats = true, true, true
 	var err error

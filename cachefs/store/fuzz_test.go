@@ -33,7 +33,7 @@ func FuzzDecodeLocal(f *testing.F) {
 			require.Equal(t, value, encodeApplied(nil, *l.Applied))
 		case l.Residency != nil:
 			require.Equal(t, key, residencyKey(l.Residency.Blob))
-			again, err := decodeResidency((&residency{l.Residency.Slot, l.Residency.Last, l.Residency.Here}).append(nil))
+			again, err := decodeResidency((&residency{slot: l.Residency.Slot, present: l.Residency.Here}).append(nil))
 			require.NoError(t, err)
 			require.Equal(t, l.Residency.Here, again.present)
 		case l.Seals != nil:

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/disk"
 )
 
@@ -79,7 +78,7 @@ func (a *arena) takeIdle(keep int) (r slotRun) {
 // giveBack punches a run that takeIdle returned through f, and makes its slots free. After an error,
 // the slots are idle again.
 func (a *arena) giveBack(f disk.File, r slotRun) error {
-	err := disk.PunchHole(f, offset(r.first, 0), int64(r.count)*record.ChunkSize)
+	err := a.punchSlots(f, r)
 	if err == nil {
 		a.release(r)
 		return nil

@@ -26,10 +26,11 @@ type Local struct {
 
 // Residency describes which blocks of a blob are present and in which arena slot.
 type Residency struct {
-	Blob record.BlobID
-	Slot uint32
-	Last meta.Change // the blob's last change that the blocks reflect
-	Here meta.Bitmap
+	Blob  record.BlobID
+	Slot  uint32
+	Last  meta.Change // the blob's last change that the blocks reflect
+	Here  meta.Bitmap
+	Filed meta.Bitmap // the present blocks whose seals are in the seal file
 }
 
 // Seals holds the seals of a group of blocks starting at First. The seal of a hole is zero.
@@ -77,7 +78,8 @@ func DecodeLocal(key, value []byte) (Local, error) {
 		if err != nil {
 			return bad(err)
 		}
-		return Local{Residency: &Residency{Blob: keyBlob(key), Slot: r.slot, Last: r.last, Here: r.present}}, nil
+		return Local{Residency: &Residency{Blob: keyBlob(key), Slot: r.slot, Last: r.last, Here: r.present,
+			Filed: r.filedBlocks()}}, nil
 	case len(key) == 10 && key[0] == sealPrefix && key[9] < sealGroups && len(value) == sealGroup*record.SealSize:
 		s := &Seals{Blob: keyBlob(key), First: uint32(key[9]) * sealGroup}
 		for i := range s.Seals {
@@ -86,6 +88,13 @@ func DecodeLocal(key, value []byte) (Local, error) {
 		return Local{Seals: s}, nil
 	}
 	return bad(errors.New("unknown key or invalid value"))
+}
+
+func (r *residency) filedBlocks() (blocks meta.Bitmap) {
+	for g := range r.filed.Groups.All() {
+		blocks = blocks.Or(meta.BitmapOf(uint32(g*sealGroup), sealGroup))
+	}
+	return blocks.And(r.present)
 }
 
 func keyBlob(key []byte) record.BlobID { return record.BlobID(binary.BigEndian.Uint64(key[1:])) }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/cachefs/store/internal/sealfile"
 	"github.com/remora-storage/remora/disk"
 )
 
@@ -203,7 +204,13 @@ func (in *install) keep(w *Want) error {
 			return err
 		}
 		beyond := r.present.Without(w.Blocks)
-		if r.last == w.Last && atOrBefore(r.last, lastChange(in.db.cfg.Checkpoint.Acceptance)) && beyond.IsZero() {
+		current := r.last == w.Last && beyond.IsZero()
+		if current {
+			if current, err = in.usable(w.Blob, &r); err != nil {
+				return err
+			}
+		}
+		if current {
 			absent = w.Blocks.Without(r.present)
 			in.kept++
 			if err := in.batch.Set(keptKey(w.Blob), chunkOf(w), nil); err != nil {
@@ -217,6 +224,19 @@ func (in *install) keep(w *Want) error {
 	}
 	l := missingBlocks{w.Ino, w.Chunk, []missingSet{{w.Last, absent}}}
 	return in.set(missingKey(w.Blob), l.append(nil))
+}
+
+// usable reports whether a local blob is durable, and its filed seals are intact.
+func (in *install) usable(id record.BlobID, r *residency) (bool, error) {
+	if !atOrBefore(r.last, lastChange(in.db.cfg.Checkpoint.Acceptance)) {
+		return false, nil
+	}
+	err := in.db.seals.Verify(r.location(id), r.filed)
+	if errors.Is(err, sealfile.ErrMismatch) {
+		in.db.cfg.Logger.Error("seals are corrupt; the data of this blob will be fetched again", "err", err)
+		return false, nil
+	}
+	return err == nil, err
 }
 
 // residency returns the encoded residency that a blob had before the installation.

@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,6 +30,7 @@ type metaDB struct {
 	last   *manifestFailStop // the file system directly below Pebble
 	cache  *pebble.Cache
 	pebble *pebble.DB
+	seals  *filing // shared with the frozen states
 	// cursors serves point lookups in a frozen state and during Store.ReadInOrder. Otherwise it is
 	// nil.
 	cursors  atomic.Pointer[cursors]
@@ -110,6 +112,7 @@ func openMeta(cfg Config) (*metaDB, error) {
 	if cfg.BlobCache == 0 {
 		cfg.BlobCache = 1024
 	}
+	cfg.MinFiledBlocks = cmp.Or(cfg.MinFiledBlocks, minFiledBlocks)
 	on := &retryFS{FS: cfg.FS, logger: cfg.Logger, onFull: cfg.OnFull}
 	db := newMetaDB(cfg, on, pebble.NewCache(cfg.CacheBytes))
 	db.replaceable.Store(cfg.Replaceable)
@@ -118,6 +121,10 @@ func openMeta(cfg Config) (*metaDB, error) {
 	if db.pebble, err = pebble.Open(dir, options); err != nil {
 		db.cache.Unref()
 		return nil, fmt.Errorf("open metadata of %s: %w", cfg.Dir, openError(options, dir, err))
+	}
+	if db.seals, err = openFiling(db); err != nil {
+		defer db.cache.Unref()
+		return nil, errors.Join(err, db.pebble.Close())
 	}
 	db.last.open()
 	// Register the salt source only now, because the keys may be used at any time to decrypt peer
@@ -326,8 +333,8 @@ func (db *metaDB) beginClose() {
 	db.sampler.close()
 }
 
-// close closes Pebble and releases its block cache.
+// close closes Pebble and the seal file, and releases Pebble's block cache.
 func (db *metaDB) close() error {
 	defer db.cache.Unref()
-	return db.pebble.Close()
+	return errors.Join(db.pebble.Close(), db.seals.Close())
 }

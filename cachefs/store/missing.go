@@ -10,6 +10,7 @@ import (
 
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/cachefs/store/internal/sealfile"
 )
 
 // The sender of a state transfer may itself be missing blocks, because the replica that had them is
@@ -212,8 +213,8 @@ func (in *install) holds(w *Want, theirs *missingBlocks) (r *residency, present 
 	if err != nil || stays {
 		return nil, have.present.And(w.Blocks), err
 	}
-	if !atOrBefore(have.last, lastChange(in.db.cfg.Checkpoint.Acceptance)) {
-		return nil, present, nil
+	if usable, err := in.usable(w.Blob, &have); !usable {
+		return nil, present, err
 	}
 	for _, p := range theirs.parts {
 		if atOrBefore(p.since, have.last) {
@@ -226,23 +227,19 @@ func (in *install) holds(w *Want, theirs *missingBlocks) (r *residency, present 
 // reduce drops all blocks of a blob except the kept ones. The blob's last change is only advanced
 // in finish, so that a repeated Install after an interruption evaluates the blocks in the same way.
 func (in *install) reduce(w *Want, r residency, present meta.Bitmap) error {
-	for g := range sealGroups {
-		key := sealKey(w.Blob, g)
-		v, ok, err := in.db.get(key)
-		if err != nil {
-			return err
-		}
-		if !ok || len(v) != sealGroup*record.SealSize {
-			continue
-		}
-		for k := range sealGroup {
-			if !present.Has(uint32(g*sealGroup + k)) {
-				clear(v[k*record.SealSize : (k+1)*record.SealSize])
-			}
-		}
-		if err := in.batch.Set(key, v, nil); err != nil {
-			return err
-		}
+	b := blob{residency: r}
+	if err := in.db.readSeals(w.Blob, &r, sealfile.AllGroups, &b.seals); err != nil {
+		return in.db.checkSealError(err)
+	}
+	// The changed groups go to Pebble, because the journal cannot restore them in the seal file.
+	for _, block := range list(r.present.Without(present)) {
+		b.setSeal(block, record.Seal{})
+	}
+	for g := range b.dirty.All() {
+		r.filed.Remove(g, b.seals[g])
+	}
+	if _, err := b.saveSeals(in.batch, w.Blob, nil); err != nil {
+		return err
 	}
 	r.present = present
 	if err := in.batch.Set(residencyKey(w.Blob), r.append(nil), nil); err != nil {

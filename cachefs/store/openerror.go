@@ -63,6 +63,13 @@ func (s *Store) usedSlots() (used []uint32, end int64, err error) {
 		if err != nil {
 			return err
 		}
+		if r.filed.Groups != 0 && !s.db.seals.Exists() {
+			return fmt.Errorf("%w: %s is missing, but the metadata refers to it", ErrCorrupt,
+				filepath.Join(s.cfg.Dir, SealFileName))
+		}
+		if s.db.seals.enabled && !s.db.seals.movable.Load() && r.movable(s.cfg.MinFiledBlocks) {
+			s.db.seals.movable.Store(true)
+		}
 		used = append(used, r.slot)
 		s.blobs.blocks.sealed.Add(int64(r.present.Count()))
 		if r.last.Epoch < at.Epoch || r.last.Epoch == at.Epoch && r.last.Seq <= at.Last {

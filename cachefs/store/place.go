@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/internal/sharedbuf"
 )
 
 // Place writes an operation's data to the arena before its record is in the journal. The journal
@@ -12,15 +13,34 @@ import (
 // Fresh, which guarantees that nothing durable refers to these blocks. The caller must call
 // SyncPlaced before it treats the record as durable, and must pass the placement to Apply. ENOSPC
 // leaves the store unchanged; any other error stops it.
-func (s *Store) Place(o *record.BlockOp) (uint32, error) {
+//
+// buffer holds the data, and may be nil. The write may still be in flight when Place returns, but it
+// survives the death of the process.
+func (s *Store) Place(o *record.BlockOp, buffer *sharedbuf.Buffer) (uint32, error) {
 	slot, err := s.blobs.slotOf(s.arena, o.Blob, o.Count == record.ChunkBlocks)
 	if err == nil {
-		err = s.arena.place(slot, o.First, o.Data, false)
+		err = s.place(slot, o, buffer)
+		s.arena.placed.add(slot)
 	}
 	if err != nil && !isNoSpace(err) {
 		err = s.fail(err)
 	}
 	return slot, err
+}
+
+// asyncSpace is the free disk space below which Place waits for each write. A write that runs out of
+// space after Place has returned stops the store.
+const asyncSpace = 1 << 30
+
+func (s *Store) place(slot uint32, o *record.BlockOp, buffer *sharedbuf.Buffer) error {
+	if o.Count == record.ChunkBlocks && s.arena.async != nil {
+		if usage, err := s.cfg.FS.GetDiskUsage(s.cfg.Dir); err == nil && usage.AvailBytes >= asyncSpace {
+			if started, err := s.arena.startPlacing(slot, o.Data, buffer); started || err != nil {
+				return err
+			}
+		}
+	}
+	return s.arena.place(slot, o.First, o.Data, false)
 }
 
 // slotOf returns a blob's slot, and reserves one if the blob has none.
@@ -72,12 +92,15 @@ func (s *Store) Adopt(entries []Entry) error {
 	return nil
 }
 
-// SyncPlaced makes the data of all earlier calls to Place durable.
-func (s *Store) SyncPlaced() error {
+// SyncPlaced makes the data of all earlier calls to Place durable. Calls must be serialized.
+func (s *Store) SyncPlaced() error { return s.syncArena(s.arena.syncPlaced) }
+
+// syncArena runs a sync of the arena, and stops the store if it fails.
+func (s *Store) syncArena(sync func() error) error {
 	if err := s.failure(); err != nil {
 		return err
 	}
-	if err := s.arena.sync(); err != nil {
+	if err := sync(); err != nil {
 		return s.fail(errors.Join(errors.New("sync placed content"), err))
 	}
 	return nil

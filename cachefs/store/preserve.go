@@ -8,7 +8,8 @@ import (
 )
 
 // preserve saves the blocks that entries will overwrite to the undo logs of the frozen states, and
-// syncs the logs. applyMu must be held.
+// syncs the logs. Entries that Pebble already had at Open were preserved before they were first
+// applied. applyMu must be held.
 func (s *Store) preserve(entries []Entry) {
 	for _, f := range s.Frozen() {
 		p := preserver{f: f, noted: map[record.BlobID]meta.Bitmap{}}
@@ -29,8 +30,7 @@ func (p *preserver) run(entries []Entry) error {
 	s := p.f.s
 	acceptance := s.position.Acceptance
 	for _, e := range entries {
-		// Entries that Pebble already had at Open were preserved before they were first applied.
-		if e.Record == nil || !acceptance.Step(e.Record.Kind, e.Record.Name) || e.Index <= s.opened {
+		if e.Record == nil || !acceptance.Step(e.Record.Kind, e.Record.Name) {
 			continue
 		}
 		for i := range e.Record.Ops {

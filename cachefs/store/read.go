@@ -35,7 +35,7 @@ func (e *AbsentError) Is(target error) bool { return target == ErrCorrupt }
 // Locate looks up the blocks [first, first+count) of a blob. It returns an AbsentError for the
 // first block that is absent or evicted.
 func (s *Store) Locate(id record.BlobID, first, count uint32) (Extent, error) {
-	return s.blobs.locate(id, first, count, false)
+	return s.blobs.locate(id, first, count, s.arena)
 }
 
 // SealsInMemory reports whether the seals of the blocks [first, first+count) of a blob are in memory.
@@ -49,7 +49,7 @@ func (s *Store) SealsInMemory(id record.BlobID, first, count uint32) bool {
 // Seals returns the seals of the blocks [first, first+count) of a blob. Unlike Locate, it accepts
 // evicted blocks.
 func (s *Store) Seals(id record.BlobID, first, count uint32) ([]record.Seal, error) {
-	e, err := s.blobs.locate(id, first, count, true)
+	e, err := s.blobs.locate(id, first, count, nil)
 	return e.Seals, err
 }
 
@@ -73,7 +73,9 @@ func (s *Store) absentNow(ino meta.Ino, chunk uint64) (Want, error) {
 // OnRead registers a callback that receives the blocks of each Read.
 func (s *Store) OnRead(read func(record.BlobID, meta.Bitmap)) { s.onRead.Store(&read) }
 
-func (c *blobCache) locate(id record.BlobID, first, count uint32, evicted bool) (Extent, error) {
+// locate looks up blocks that will be read from the arena in. If in is nil, it accepts evicted blocks.
+func (c *blobCache) locate(id record.BlobID, first, count uint32, in *arena) (Extent, error) {
+	evicted := in == nil
 	e := Extent{Blob: id, First: first, Seals: make([]record.Seal, count)}
 	c.mu.RLock()
 	b, ok := c.entries[id]
@@ -84,7 +86,7 @@ func (c *blobCache) locate(id record.BlobID, first, count uint32, evicted bool) 
 	c.mu.RUnlock()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	b, err := c.getUnlocking(id, first, count)
+	b, err := c.getAhead(id, first, count, in)
 	if err != nil {
 		return e, err
 	}

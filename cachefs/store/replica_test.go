@@ -53,6 +53,8 @@ type replica struct {
 	fs    *faultfs.FS
 	keys  *seal.Keys
 	store *store.Store
+	// format1 keeps the replica from using a seal file.
+	format1 bool
 }
 
 const (
@@ -105,7 +107,7 @@ func (r *replica) super() (state byte, at store.Checkpoint) {
 
 func (r *replica) config(at store.Checkpoint) store.Config {
 	return store.Config{FS: r.fs, Dir: "r", Checkpoint: at, Keys: r.keys, Rand: &lockedReader{r: seeded{rand.New(rand.NewPCG(7, 7))}}, BlobCache: 4,
-		MemTableBytes: 16 << 10, Logger: slog.New(slog.DiscardHandler)}
+		MinFiledBlocks: 3, MemTableBytes: 16 << 10, Logger: slog.New(slog.DiscardHandler)}
 }
 
 type seeded struct{ r *rand.Rand }
@@ -141,6 +143,17 @@ func (r *replica) open(v *volume, upTo record.Index) {
 	require.NoError(r.t, err)
 	r.save(serving, at)
 	require.NoError(r.t, r.store.Reclaim(at.Index, false))
+	require.NoError(r.t, r.store.SetSealFile(!r.format1))
+}
+
+// moveSeals completes a pass of MoveSeals, and returns the number of blobs that it has changed.
+func (r *replica) moveSeals() (blobs int) {
+	for m := (store.Moved{More: true}); m.More; blobs += m.Blobs {
+		var err error
+		m, err = r.store.MoveSeals()
+		require.NoError(r.t, err)
+	}
+	return blobs
 }
 
 // apply applies the volume's log to the store, up to the given index.
@@ -153,6 +166,7 @@ func (r *replica) apply(v *volume, upTo record.Index) {
 }
 
 func (r *replica) checkpoint() {
+	r.moveSeals()
 	at, err := r.store.Checkpoint()
 	require.NoError(r.t, err)
 	r.save(serving, at)

@@ -159,6 +159,9 @@ func (f *retryFile) WriteAt(b []byte, off int64) (int, error) {
 // Unwrap returns the underlying file, for disk.Medium.
 func (f *retryFile) Unwrap() disk.File { return f.File }
 
+// WithoutRetries returns the same file, but with writes that fail when the disk is full.
+func (f *retryFile) WithoutRetries() disk.File { return f.File }
+
 func (f *retryFile) PunchHole(off, n int64) error {
 	return f.disk.try(func() error { return disk.PunchHole(f.File, off, n) })
 }

@@ -5,6 +5,9 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/cachefs/store/internal/sealfile"
 )
 
 // sampler reads Pebble's metrics in the background. Pebble cannot report metrics during a MANIFEST
@@ -59,8 +62,12 @@ func (p *sampler) close() {
 	}
 }
 
-// MetadataBytes returns the size of the metadata on disk. It does not block when the disk is full.
+// MetadataBytes returns the size of the metadata on disk, with an estimate for the seal file. It does
+// not block when the disk is full.
 func (s *Store) MetadataBytes() int64 {
 	m := s.db.metrics()
+	if s.HasSealFile() {
+		return int64(m.DiskSpaceUsage()) + s.blobs.blocks.sealed.Load()*sealfile.SlotBytes/record.ChunkBlocks
+	}
 	return int64(m.DiskSpaceUsage())
 }

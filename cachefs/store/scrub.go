@@ -2,10 +2,12 @@ package store
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/cachefs/store/internal/sealfile"
 )
 
 // Scrub verifies the checksum of every block in the arena, bypassing the page cache if possible
@@ -52,6 +54,9 @@ func allBlocks(w *Want) (meta.Bitmap, error) { return w.Blocks, nil }
 
 func (s *Store) scrub(ctx context.Context, w *Want, pace *pacer, found func(Want) error) error {
 	bytes, suspect, err := s.suspect(w)
+	if err == nil {
+		err = s.scrubSeals(w.Blob)
+	}
 	if err != nil {
 		return err
 	}
@@ -65,6 +70,27 @@ func (s *Store) scrub(ctx context.Context, w *Want, pace *pacer, found func(Want
 		time.Sleep(scrubPause)
 	}
 	return pace.wait(ctx, bytes)
+}
+
+// scrubSeals verifies a blob's pages of the seal file on the disk. A mismatch is corrupt metadata.
+func (s *Store) scrubSeals(id record.BlobID) error {
+	verify := func() error {
+		s.blobs.mu.Lock()
+		b, err := s.blobs.get(id, 0, 0)
+		if err != nil || b == nil {
+			s.blobs.mu.Unlock()
+			return err
+		}
+		r := b.residency
+		s.blobs.mu.Unlock()
+		return s.db.seals.Verify(r.location(id), r.filed)
+	}
+	if err := verify(); !errors.Is(err, sealfile.ErrMismatch) {
+		return err
+	}
+	s.applyMu.Lock() // the page may have changed during the read
+	defer s.applyMu.Unlock()
+	return s.db.checkSealError(verify())
 }
 
 // suspect reads a chunk from the disk and reports whether any block fails its checksum. Such a

@@ -18,7 +18,8 @@ import (
 
 // Snapshot is a consistent view of a store's replicated state at one index: all keys below
 // meta.LocalPrefix, and the table of saved responses. It is the source of state transfers and
-// digests. An open Snapshot is cheap, but keeps compaction from discarding the data that it sees.
+// digests. An open Snapshot is cheap, but keeps compaction from discarding the data that it sees, and
+// makes changed seals go to Pebble.
 type Snapshot struct {
 	s  *Store
 	db *pebble.Snapshot
@@ -45,6 +46,7 @@ func (s *Store) Snapshot() (*Snapshot, error) {
 	if s.position.Index < s.opened {
 		return nil, errors.New("cannot read a consistent state while the log is being replayed")
 	}
+	s.db.seals.views.Add(1)
 	return &Snapshot{s, s.db.pebble.NewSnapshot(), s.position}, nil
 }
 
@@ -52,7 +54,10 @@ func (s *Store) Snapshot() (*Snapshot, error) {
 func (n *Snapshot) Position() Checkpoint { return n.at }
 
 // Close releases the view.
-func (n *Snapshot) Close() error { return n.db.Close() }
+func (n *Snapshot) Close() error {
+	n.s.db.seals.views.Add(-1)
+	return n.db.Close()
+}
 
 // Each calls visit for every key, in order, until visit returns an error. The key and value are
 // valid only until visit returns.
@@ -249,9 +254,9 @@ func (n *Snapshot) Digest(ctx context.Context) (Digest, error) {
 	d := Digest{At: n.at}
 	h := sha256.New()
 	feed(h, encodeApplied(nil, n.at), nil)
-	seals, err := n.db.NewIter(&pebble.IterOptions{LowerBound: []byte{residencyPrefix}, UpperBound: []byte{sealPrefix + 1}})
+	seals, err := n.sealReader()
 	if err != nil {
-		return d, fmt.Errorf("digest: %w", n.s.db.checkReadError(err))
+		return d, fmt.Errorf("digest: %w", err)
 	}
 	keys := 0
 	err = n.Each(func(key, value []byte) error {
@@ -268,7 +273,7 @@ func (n *Snapshot) Digest(ctx context.Context) (Digest, error) {
 		}
 		return feedSeals(h, seals, &w)
 	})
-	if err = errors.Join(err, seals.Close()); err != nil {
+	if err = errors.Join(err, seals.close()); err != nil {
 		return d, err
 	}
 	h.Sum(d.Sum[:0])
@@ -285,34 +290,22 @@ func feed(h hash.Hash, key, value []byte) {
 }
 
 // feedSeals adds the seals of all blocks of a chunk to the hash.
-func feedSeals(h hash.Hash, it *pebble.Iterator, w *Want) error {
-	incomplete := func() error {
-		return errors.Join(it.Error(), fmt.Errorf("%w: blob %d is incomplete", ErrIncomplete, w.Blob))
-	}
-	key := residencyKey(w.Blob)
-	if !it.SeekGE(key) || string(it.Key()) != string(key) {
-		return incomplete()
-	}
-	r, err := decodeResidency(it.Value())
+func feedSeals(h hash.Hash, seals *sealReader, w *Want) error {
+	b, err := seals.blob(w.Blob)
 	if err != nil {
 		return err
 	}
-	if x := w.Blocks.Without(r.present); !x.IsZero() || r.last != w.Last {
-		return incomplete()
+	if x := w.Blocks.Without(b.present); !x.IsZero() || b.last != w.Last {
+		return fmt.Errorf("%w: blob %d is incomplete", ErrIncomplete, w.Blob)
 	}
-	for g := range sealGroups {
-		key, loaded := sealKey(w.Blob, g), false
-		for k := range uint32(sealGroup) {
-			if !w.Blocks.Has(uint32(g)*sealGroup + k) {
-				continue
-			}
-			if !loaded && (!it.SeekGE(key) || string(it.Key()) != string(key) || len(it.Value()) != sealGroup*record.SealSize) {
-				return errors.Join(it.Error(), fmt.Errorf("%w: blob %d has no checksums starting at block %d",
-					ErrCorrupt, w.Blob, g*sealGroup))
-			}
-			loaded = true
-			h.Write(it.Value()[k*record.SealSize : (k+1)*record.SealSize])
+	buf := make([]byte, 0, w.Blocks.Count()*record.SealSize)
+	for _, block := range list(w.Blocks) {
+		seal := b.seal(block)
+		if seal == nil {
+			return fmt.Errorf("%w: blob %d block %d is present but has no checksum", ErrCorrupt, w.Blob, block)
 		}
+		buf = record.AppendSeal(buf, seal)
 	}
+	h.Write(buf)
 	return nil
 }

@@ -11,7 +11,8 @@
 //   - A blob is the data of one 1 MiB chunk of a file. The chunk's row is its replicated metadata
 //     entry, which names the blob and the blocks that have data.
 //   - The arena is the sparse data file. Each blob occupies one 1 MiB slot in it.
-//   - A seal is the nonce, authentication tag and checksum of one 4 KiB block.
+//   - A seal is the nonce, authentication tag and checksum of one 4 KiB block. It is kept in Pebble or
+//     in the seal file (see filing).
 //   - A blob's residency is the replica-local entry that lists its slot and the blocks that are
 //     present.
 //   - An absent block has data according to the row, but this replica has not received it yet. Fill
@@ -68,6 +69,9 @@ type Config struct {
 	Rand       io.Reader  // source of salts for encrypted files; required if Keys is set
 	CacheBytes int64      // size of Pebble's block cache; 0 means 20 MiB
 	BlobCache  int        // number of blobs to cache, each up to 14 KiB; 0 means 1024
+	// MinFiledBlocks is the number of blocks from which a blob has its seals in the seal file; 0 means
+	// 32.
+	MinFiledBlocks int
 	// MemTableBytes is how much metadata Pebble buffers in memory before it flushes; 0 means 4 MiB.
 	MemTableBytes uint64
 	// Bulk tunes Pebble for a store that is loaded in key order, as by a restore. It makes each
@@ -105,11 +109,12 @@ type Checkpoint struct {
 //     in the same batch as the data.
 //  3. Blocks are overwritten in place in the arena. A power cut may tear them, but the journal
 //     keeps every record since the last checkpoint, so replay can rewrite them.
-//  4. Mutations, seals, residency and the applied index go to Pebble in one batch, without a WAL.
+//  4. Mutations, residency, the applied index and the seals that are not filed go to Pebble in one
+//     batch, without a WAL.
 //     Pebble flushes at any time, so after a crash it is at some batch boundary between the last
 //     checkpoint and the last applied index.
-//  5. Checkpoint syncs the arena and then flushes Pebble. The caller makes the index durable and
-//     then calls Reclaim.
+//  5. Checkpoint syncs the arena, flushes Pebble, and then writes and syncs the seal file. The
+//     caller makes the index durable and then calls Reclaim.
 //
 // Replay starts at the checkpoint, not at Pebble's index. For a record at or below Pebble's index,
 // replay rewrites only the blocks whose stored seal still matches the record, because an older
@@ -131,7 +136,9 @@ type Store struct {
 	applyMu   sync.Mutex
 	position  Checkpoint   // the last applied entry
 	opened    record.Index // the index that Pebble had applied when the store was opened
+	redoOps   []redoOp     // the operations that replay has collected on its way to opened
 	unapplied unapplied
+	writes    mergedWrites
 	responses responseTable
 	evictions evictions
 
@@ -208,10 +215,11 @@ func (s *Store) load() error {
 	if err != nil {
 		return err
 	}
-	if s.arena, err = openArena(s.db.disk, filepath.Join(s.cfg.Dir, "arena"), used); err != nil {
+	if s.arena, err = openArena(s.db.disk, filepath.Join(s.cfg.Dir, "arena"), used, s.db.seals); err != nil {
 		return err
 	}
 	s.arena.smooth = s.cfg.Smooth
+	s.writes.arena = s.arena
 	if err := s.loadEvictions(); err != nil {
 		return err
 	}

@@ -4,11 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/remora-storage/remora/cachefs/meta"
-	"github.com/remora-storage/remora/cachefs/record"
 )
 
 // The receiver of a state transfer cannot tell from a chunk's row which of its blocks have changed.
@@ -45,9 +43,14 @@ func (c *changedChunks) note(key, value []byte) error {
 // blocks of each changed chunk.
 func (n *Snapshot) unchanged(ctx context.Context, c *changedChunks, visit func(key, value []byte) error) error {
 	slices.SortFunc(c.rows, func(a, b Want) int { return cmp.Compare(a.Blob, b.Blob) })
+	seals, err := n.sealReader()
+	if err != nil {
+		return err
+	}
+	defer seals.close() // reads have reported its errors
 	for i := range c.rows {
 		w := &c.rows[i]
-		same, err := n.writtenUpTo(w, c.since)
+		same, err := seals.writtenUpTo(w, c.since)
 		if err == nil && !same.blocks.IsZero() {
 			l := missingBlocks{w.Ino, w.Chunk, []missingSet{same}}
 			err = visit(missingKey(w.Blob), l.append(nil))
@@ -61,28 +64,26 @@ func (n *Snapshot) unchanged(ctx context.Context, c *changedChunks, visit func(k
 
 // writtenUpTo returns the blocks of a chunk that were last written at or before a change, and the
 // newest of those writes.
-func (n *Snapshot) writtenUpTo(w *Want, limit meta.Change) (same missingSet, err error) {
-	err = n.scan(sealKey(w.Blob, 0), sealKey(w.Blob, sealGroups), func(key, value []byte) error {
-		if len(value) != sealGroup*record.SealSize {
-			return fmt.Errorf("%w: checksum entry of blob %d has invalid length %d", ErrCorrupt, w.Blob, len(value))
+func (r *sealReader) writtenUpTo(w *Want, limit meta.Change) (same missingSet, _ error) {
+	b, err := r.blob(w.Blob)
+	if err != nil {
+		return same, err
+	}
+	for _, block := range list(w.Blocks) {
+		sl := b.seal(block)
+		if sl == nil || sl.Origin != w.Blob {
+			continue
 		}
-		for k := range uint32(sealGroup) {
-			block, sl := uint32(key[9])*sealGroup+k, record.DecodeSeal(value[k*record.SealSize:])
-			if sl.Origin != w.Blob || !w.Blocks.Has(block) {
-				continue
-			}
-			epoch, known, err := n.s.db.epochOf(sl.Incarnation)
-			if err != nil {
-				return err
-			}
-			if written := (meta.Change{Epoch: epoch, Seq: sl.Seq}); known && atOrBefore(written, limit) {
-				same.blocks.Set(block)
-				if atOrBefore(same.since, written) {
-					same.since = written
-				}
+		epoch, known, err := r.db.epochOf(sl.Incarnation)
+		if err != nil {
+			return same, err
+		}
+		if written := (meta.Change{Epoch: epoch, Seq: sl.Seq}); known && atOrBefore(written, limit) {
+			same.blocks.Set(block)
+			if atOrBefore(same.since, written) {
+				same.since = written
 			}
 		}
-		return nil
-	})
-	return same, err
+	}
+	return same, nil
 }

@@ -30,6 +30,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/internal/backoff"
 	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/telemetry"
@@ -94,7 +95,8 @@ func Run(ctx context.Context, cfg Config) error {
 	defer lock.Close()
 	cfg.Logger.Info("keeper started", "node", cfg.Node, "address", cfg.Address)
 	plugin := podsocket.Client{Socket: filepath.Join(cfg.Root, podsocket.KeeperSocket),
-		Keeper:  podsocket.Keeper{Token: podsocket.KeeperToken(k.secret, ""), Address: cfg.Address},
+		Keeper: podsocket.Keeper{Token: podsocket.KeeperToken(k.secret, ""), Address: cfg.Address,
+			DiskFormat: diskdir.NewestFormat},
 		Waiting: func(err error) { cfg.Logger.Warn("waiting for the node plugin", "err", err) }}
 	k.plugin.Store(&plugin)
 	var following sync.WaitGroup

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/internal/fsgroup"
 	"github.com/remora-storage/remora/sidecar"
 	"github.com/remora-storage/remora/sidecar/heap"
@@ -130,6 +131,9 @@ These standard OpenTelemetry variables configure the export of traces and metric
 	f.StringVar(&cfg.Listen, "listen", "", "address on which to serve /readyz, /status and /metrics: unix:PATH or HOST:PORT")
 	f.StringVar(&bucketURL, "bucket", "",
 		"`URL` of the bucket for snapshots; credentials come from the AWS_* variables (docs/bucket.md)")
+	cfg.DiskFormat = diskdir.NewestFormat
+	f.Var(&cfg.DiskFormat, "disk-format", "in dev mode, the format to which replicas are converted while in use: "+
+		"2, or 1 to keep or restore the ability to roll back (docs/upgrade.md)")
 	f.BoolVar(&cfg.NoResend, "no-resend", false, "behave as on a kernel without FUSE_NOTIFY_RESEND (before 6.9)")
 	// The flag is for tests. MarkHidden fails only for an unknown flag.
 	_ = f.MarkHidden("no-resend")

@@ -33,6 +33,7 @@ func formats() []format {
 	same := func(name string, v any) format { return format{name, fmt.Sprint(v), fmt.Sprint(v)} }
 	return []format{
 		same("superblock", diskdir.FormatVersion),
+		same("disk directory", fmt.Sprintf("%v to %v", diskdir.FormatSealsInMetadata, diskdir.NewestFormat)),
 		same("journal", journal.FormatVersion),
 		same("record", record.FormatVersion),
 		same("metadata", meta.FormatVersion),

@@ -136,6 +136,11 @@ type file struct {
 func (f *file) Sync() error     { return f.fs.sync(f.name, f.File.Sync) }
 func (f *file) SyncData() error { return f.fs.sync(f.name, f.File.SyncData) }
 
+// SyncRange implements disk.SyncRange.
+func (f *file) SyncRange(off, n int64) error {
+	return f.fs.sync(f.name, func() error { return disk.SyncRange(f.File, off, n) })
+}
+
 // SyncTo starts writeback of the first n bytes, and reports whether it performed a full sync. A
 // failure counts as a failed sync.
 func (f *file) SyncTo(n int64) (full bool, err error) {

@@ -239,6 +239,19 @@ func (f *file) Sync() error { return f.sync() }
 
 func (f *file) SyncData() error { return f.sync() }
 
+// SyncRange implements disk.SyncRange. It leaves the pages outside the range dirty.
+func (f *file) SyncRange(off, length int64) error {
+	return f.fs.do(Op{Kind: Sync, Path: f.name, file: f}, func(*Op) error {
+		for i := range f.n.dirty {
+			if at := int64(i) * pageSize; at+pageSize > off && at < off+length {
+				f.n.writeOut(i)
+			}
+		}
+		f.n.diskSize = max(f.n.diskSize, min(f.n.size, off+length))
+		return nil
+	})
+}
+
 // SyncTo does nothing, which the vfs interface allows.
 func (f *file) SyncTo(int64) (bool, error) { return false, nil }
 

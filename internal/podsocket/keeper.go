@@ -5,6 +5,8 @@ import (
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/hex"
+
+	"github.com/remora-storage/remora/cachefs/diskdir"
 )
 
 // KeeperHandler is implemented by a Handler that queries the API server for the keeper's parent
@@ -24,6 +26,8 @@ type Keeper struct {
 	Tenant  string `json:"tenant,omitempty"`  // empty for the keeper's parent process
 	Token   string `json:"token,omitempty"`   // see KeeperToken
 	Address string `json:"address,omitempty"` // where the parent process listens for peers
+	// DiskFormat is the newest disk format that the parent process opens. Zero means format 1.
+	DiskFormat diskdir.Format `json:"diskFormat,omitempty"`
 }
 
 // The node plugin and the keeper share these paths, which are relative to the root of the disk

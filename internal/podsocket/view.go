@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/volume/health"
 )
 
@@ -34,6 +35,9 @@ type View struct {
 	// BackgroundRate is the bytes per second for the process's rebuilds, scrubs and uploads together.
 	// Zero means no limit.
 	BackgroundRate int64 `json:"backgroundRate,omitempty"`
+	// DiskFormat is the format to which the process converts its disk directories. Zero means that they
+	// keep their format.
+	DiskFormat diskdir.Format `json:"diskFormat,omitempty"`
 }
 
 // Assigned is a volume whose replica on this node the process must serve.

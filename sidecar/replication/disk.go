@@ -37,6 +37,14 @@ type Config struct {
 	// ReserveBytes is the disk space that operations that grow a volume may not use, in addition to
 	// two journal segments and the space needed to apply pending records. 0 means 16 MiB.
 	ReserveBytes int64
+	// SealFileBytes is the amount of content from which a replica uses a seal file, if SetFormat allows
+	// that. 0 means 1 GiB, up to which all seals fit in memory.
+	SealFileBytes int64
+	// MovePause is the delay between passes that move a replica's seals, each of which scans all its
+	// blobs. 0 means 10 s.
+	MovePause time.Duration
+	// MinFiledBlocks is that of store.Config.
+	MinFiledBlocks int
 	// OnSync, if set, receives the duration of each commit's sync.
 	OnSync func(time.Duration)
 	// Manual disables the background goroutines, so that a simulation can drive all work.
@@ -51,6 +59,8 @@ func (c Config) withDefaults() Config {
 	c.CheckpointBytes = cmp.Or(c.CheckpointBytes, 32<<20)
 	c.PlaceBytes = cmp.Or(c.PlaceBytes, 128<<10)
 	c.ReserveBytes = cmp.Or(c.ReserveBytes, 16<<20)
+	c.SealFileBytes = cmp.Or(c.SealFileBytes, 1<<30)
+	c.MovePause = cmp.Or(c.MovePause, 10*time.Second)
 	return c
 }
 
@@ -62,6 +72,7 @@ type Disk struct {
 	fs         *failstop.FS
 	journal    *journal.Journal
 	space      space
+	format     format
 	nodeNeeds  atomic.Int64 // bytes that the node needs free; see KeepFree
 	overShare  atomic.Bool  // see SetOverShare
 	mu         sync.Mutex
@@ -95,7 +106,7 @@ func OpenDisk(cfg Config, dir *diskdir.Dir) (*Disk, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open journal: %w", err)
 	}
-	if err := d.findClosed(); err != nil {
+	if err := errors.Join(d.findClosed(), d.loadFormat()); err != nil {
 		return nil, errors.Join(err, d.journal.Close())
 	}
 	if !d.cfg.Manual {

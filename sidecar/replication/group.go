@@ -11,6 +11,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/internal/sharedbuf"
 	"github.com/remora-storage/remora/sidecar/replication/apply"
 	"github.com/remora-storage/remora/sidecar/replication/catchup"
 	"github.com/remora-storage/remora/sidecar/replication/consensus"
@@ -36,6 +37,7 @@ type Group struct {
 	ctx     context.Context // canceled to stop the group's goroutines
 	stop    context.CancelFunc
 	running sync.WaitGroup
+	convert chan struct{}             // wakes runConversion
 	ticks   int                       // used only by the goroutine that calls tick
 	warned  atomic.Pointer[time.Time] // time of the last full-disk warning
 
@@ -97,10 +99,12 @@ func (g *Group) Fetch(ctx context.Context, ino meta.Ino, chunk uint64, first, n 
 
 // The following methods serve the transport.
 
-// Receive processes a frame from a peer. The group takes ownership of body.
-func (g *Group) Receive(kind uint8, from uint64, body []byte) error {
-	g.countReceived(len(body))
-	unsynced, err := g.log.Receive(kind, from, body)
+// Receive processes a copy of a frame from a peer.
+func (g *Group) Receive(kind uint8, from uint64, frame []byte) error {
+	body, buffer := sharedbuf.Get(len(frame))
+	defer buffer.Release()
+	g.countReceived(copy(body, frame))
+	unsynced, err := g.log.Receive(kind, from, body, buffer)
 	if unsynced {
 		g.disk.RequestCommit(true)
 	}
@@ -110,9 +114,10 @@ func (g *Group) Receive(kind uint8, from uint64, body []byte) error {
 // Deliver is like Receive, but the caller must call Disk.Commit once it has no more frames to
 // deliver. One sync in the calling goroutine then covers all delivered frames. Large frames are
 // synced in the background instead, so that the caller can read the next frame.
-func (g *Group) Deliver(kind uint8, from uint64, body []byte) error {
+// The group retains buffer, which holds body, or takes ownership of body if buffer is nil.
+func (g *Group) Deliver(kind uint8, from uint64, body []byte, buffer *sharedbuf.Buffer) error {
 	g.countReceived(len(body))
-	unsynced, err := g.log.Receive(kind, from, body)
+	unsynced, err := g.log.Receive(kind, from, body, buffer)
 	switch {
 	case unsynced && g.log.IsLarge(len(body)):
 		g.disk.RequestCommit(true)

@@ -30,6 +30,9 @@ var ErrNeedsPeers = errors.New(
 // PeersConfig configures how a replica discovers and reaches its peers.
 type PeersConfig = local.PeersConfig
 
+// Shared describes the content in a message to a peer.
+type Shared = local.Shared
+
 // GroupConfig configures one replica and its group.
 type GroupConfig struct {
 	Replica *diskdir.Replica
@@ -39,7 +42,7 @@ type GroupConfig struct {
 	Peers   *PeersConfig // if nil, the replica is alone and cannot gain peers while it is open
 	// Committed, if set, is called in order for every committed entry. The record is nil for Raft's
 	// internal entries. After a restart, the entries after the checkpoint are reported again. The
-	// callback must not call the group. It is intended for simulations.
+	// callback must not call the group or keep the record. It is intended for simulations.
 	Committed func(index record.Index, term uint64, r *record.Record)
 }
 
@@ -76,18 +79,19 @@ func (d *Disk) OpenGroup(cfg GroupConfig) (*Group, error) {
 	}
 	if !d.cfg.Manual && !g.replica.IsWitness() {
 		g.running.Go(func() { g.filler.RunScrubs(g.ctx) })
+		g.running.Go(func() { g.runConversion(g.ctx) })
 	}
 	return g, nil
 }
 
 // newGroup creates and connects the components of a replica.
 func (d *Disk) newGroup(cfg GroupConfig) *Group {
-	g := &Group{key: keyOf(cfg.Replica.Info()), disk: d}
+	g := &Group{key: keyOf(cfg.Replica.Info()), disk: d, convert: make(chan struct{}, 1)}
 	g.replica = local.New(local.Config{
 		Dir: cfg.Replica, FS: d.fs, Keys: cfg.Keys, Peers: *cfg.Peers, Logger: cfg.Logger,
 		StoreOptions: store.Config{
 			Rand: d.cfg.Rand, MemTableBytes: d.cfg.MemTableBytes, Offline: d.cfg.Manual, OnFull: g.stalled,
-			Smooth: cfg.Peers.Smooth},
+			Smooth: cfg.Peers.Smooth, MinFiledBlocks: d.cfg.MinFiledBlocks},
 	})
 	g.log = recordlog.New(recordlog.Config{
 		Replica: g.replica, Journal: d.journal, Disk: d, Trace: cfg.Trace, OnCommit: cfg.Committed,
@@ -95,7 +99,8 @@ func (d *Disk) newGroup(cfg GroupConfig) *Group {
 	})
 	g.apply = apply.New(apply.Config{
 		Replica: g.replica, Log: g.log, JournalEnd: d.journal.End, DiskRoom: d.spare,
-		OnOpened: g.startCatchUp, Delay: d.cfg.ApplyDelay, CheckpointBytes: d.cfg.CheckpointBytes,
+		OnOpened: g.startCatchUp, OnChanged: g.checkConversion,
+		Delay: d.cfg.ApplyDelay, CheckpointBytes: d.cfg.CheckpointBytes,
 	})
 	parts := catchup.Config{Replica: g.replica, Log: g.log, Apply: g.apply, FreeSpace: d.left, TakeSpace: d.takeSpace,
 		Received: g.countReceived}

@@ -157,7 +157,7 @@ func (n *node) tryStart(founders []uint64) error {
 	r, err := dir.OpenReplica(diskdir.ID(n.id))
 	require.NoError(t, err)
 	inbox := make(chan func(*replication.Group), 4096)
-	peers := &replication.PeersConfig{Founders: founders, Tick: cmp.Or(n.trio.tick, 10*time.Millisecond), SendSummed: n.sendSummed, Fetch: n.fetch, Members: n.trio.members, Copies: n.trio.wanted, Node: func(id uint64) string { return fmt.Sprintf("node-%d", id) },
+	peers := &replication.PeersConfig{Founders: founders, Tick: cmp.Or(n.trio.tick, 10*time.Millisecond), SendShared: n.sendSummed, Fetch: n.fetch, Members: n.trio.members, Copies: n.trio.wanted, Node: func(id uint64) string { return fmt.Sprintf("node-%d", id) },
 		Changed: n.trio.changed, LogBytes: n.trio.log, KeepBytes: n.trio.keep, RetainBytes: cmp.Or(n.trio.retain, -1), FillRate: n.trio.fillRate, Witness: n.trio.isWitness(n.id), After: n.trio.after, Force: n.force}
 	if peers.Witness {
 		n.keys = nil
@@ -214,7 +214,8 @@ func (n *node) crash() {
 
 // sendSummed is like send, but also verifies the checksums. In production, a wrong checksum would
 // close the connection to the peer.
-func (n *node) sendSummed(to uint64, kind uint8, sums []func(int) uint32, parts ...[]byte) {
+func (n *node) sendSummed(to uint64, kind uint8, shared replication.Shared, parts ...[]byte) {
+	sums := shared.Sums
 	for i, p := range parts {
 		if i < len(sums) && sums[i] != nil {
 			for k := range len(p) / record.BlockSize {
@@ -254,7 +255,7 @@ func (n *node) send(to uint64, kind uint8, parts ...[]byte) {
 		}
 		receive, drained := g.Receive, func() {}
 		if batched {
-			receive, drained = g.Deliver, peer.disk.Commit
+			receive, drained = func(kind uint8, from uint64, body []byte) error { return g.Deliver(kind, from, body, nil) }, peer.disk.Commit
 		}
 		if err := receive(kind, n.id, body); err != nil {
 			c.t.Logf("from %d to %d: %v", n.id, to, err)

@@ -47,6 +47,15 @@ func TestPlantedBugs(t *testing.T) {
 			{core + "recordlog/placer.go", "\tif err := l.replica.Store().SyncPlaced(); err != nil {\n", "\tif err := error(nil); err != nil {\n"}}},
 		{"recovery does not verify the arena content that frames refer to", points, []edit{
 			{journal + "walk.go", "; err != nil || !good {\n", "; err != nil || !good && false {\n"}}},
+		{"the seal file is not repaired from the journal", points, []edit{
+			{store + "redo.go", "\treturn s.db.seals.Repair(all)\n", "\treturn s.db.seals.Repair(all[:0])\n"}}},
+		{"a checkpoint does not sync the seal file", points, []edit{
+			{store + "apply.go", "err := s.db.seals.Sync()", "err := error(nil)"}}},
+		{"seals are written before the metadata is flushed", points, []edit{
+			{store + "filing.go", "\tif err := s.db.flush(); err != nil {\n",
+				"\t_ = s.db.seals.WriteOut()\n\tif err := s.db.flush(); err != nil {\n"}}},
+		{"a commit syncs none of the placed slots", points, []edit{
+			{store + "place.go", "\t\ts.arena.placed.add(slot)\n", ""}}},
 		{"blocks with acknowledged content are treated as fresh", points, []edit{
 			{fs + "fresh.go", "\treturn known && first >= top\n", "\treturn known || first >= top\n"}}},
 	} {

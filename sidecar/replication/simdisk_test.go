@@ -175,3 +175,23 @@ func (l *simProcess) liftLimit() { l.fs.Limit(0) }
 
 // isFull reports whether err means that the disk is full.
 func isFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
+
+// convert runs one step of the conversion between disk formats. The wanted format changes about once per
+// second, and differs between nodes.
+func (l *simLife) convert() {
+	s := l.s
+	turn := mix(s.seed, l.n.id, uint64(time.Now().Unix()))
+	format := diskdir.FormatSealFile
+	if turn%5 == 0 {
+		format = diskdir.FormatSealsInMetadata
+	}
+	l.disk.SetFormat(format)
+	if mix(turn, uint64(l.group.replica.Applied()))%3 > 0 {
+		return
+	}
+	moved, err := l.group.Convert()
+	if err != nil {
+		s.note("node %d cannot move seals: %v", l.n.id, err)
+	}
+	s.worked("blobs with seals moved for format "+format.String(), moved.Blobs)
+}

@@ -96,7 +96,7 @@ func (s *sim) deliver(from, to uint64, kind uint8, body []byte) {
 	s.note("%d>%d kind %d, %d bytes, %08x", from, to, kind, len(body), crc32.ChecksumIEEE(body))
 	s.asideFrame(n.life, kind, from, body)
 	defer n.life.caught()
-	if err := n.life.group.Receive(kind, from, bytes.Clone(body)); err != nil {
+	if err := n.life.group.Receive(kind, from, body); err != nil {
 		s.worked("messages refused", 1)
 		s.note("refused: %v", err)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/seal"
+	"github.com/remora-storage/remora/internal/sharedbuf"
 	"github.com/remora-storage/remora/sidecar/replication/local"
 	"github.com/remora-storage/remora/telemetry"
 )
@@ -317,6 +318,13 @@ func (c *simChange) seal(r *record.Record) error {
 			if err := c.o.l.keys.Block(&op.Seals[k], block, bytes.Clone(block)); err != nil {
 				return err
 			}
+		}
+	}
+	var data []byte
+	data, r.Buffer = sharedbuf.Get(r.DataBytes())
+	for i := range r.Ops {
+		if n := copy(data, r.Ops[i].Data); n > 0 {
+			r.Ops[i].Data, data = data[:n], data[n:]
 		}
 	}
 	c.o.nonces = n // a retry under the same record name must not reuse these nonces

@@ -66,6 +66,11 @@ func TestPlantedInGroups(t *testing.T) {
 			{core + "recordlog/retention.go", "\tif !r.log.Membership.recorded.Load() {\n", "\tif len(r.log.Status().Voters) < 2 {\n"},
 			{core + "recordlog/membership.go", "\tif !l.core.Alone() || ", "\tif !m.recorded.Load() || !l.core.Alone() || "},
 			{core + "apply/checkpoint.go", " || !hasMembers {\n", " || !hasMembers && false {\n"}}},
+		{"a buffer is released while the log still has its record", []edit{
+			{core + "recordlog/table.go", "\tit.retain()\n", ""}, {core + "recordlog/table.go", "\tit.release()\n", ""}}},
+		{"a buffer is released before the retained log is written", []edit{
+			{core + "recordlog/retained.go", "\t\t\t\tp.Record.Buffer.Retain()\n", ""},
+			{core + "recordlog/retained.go", "\t\t\tp.Record.Buffer.Release()\n", "\t\t\t_ = p\n"}}},
 		{"a changed block is read from the origin", []edit{nothingHasChanged}},
 		{"a learner is covered without a pin", []edit{
 			{core + "catchup/origin.go", "return at, pinned && err == nil", "return at, pinned || err != nil"}}},

@@ -159,6 +159,7 @@ func (l *simLife) apply() {
 	l.run(func() {
 		if g := l.group; g.apply.Next() {
 			g.apply.GiveBack()
+			l.convert()
 		}
 		l.applying.Store(false)
 		l.applyDue.Store(false)

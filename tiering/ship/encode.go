@@ -89,6 +89,7 @@ func (s *Shipper) encode() (whole bool, err error) {
 		if records[i] = nil; err == nil {
 			err = s.add(r)
 		}
+		r.Buffer.Release()
 		s.mu.Lock()
 		s.queued -= memory(r)
 		s.mu.Unlock()

@@ -92,6 +92,7 @@ func (s *Shipper) Take(records []*record.Record) {
 		case s.at.Epoch != s.owner.Epoch || s.queued+memory(r) > s.cfg.QueueBytes:
 			s.drop()
 		default:
+			r.Buffer.Retain()
 			s.records = append(s.records, r)
 			s.queued += memory(r)
 		}

@@ -94,6 +94,10 @@ type Node struct {
 	Disks []Disk `json:"disks,omitempty"`
 	// KeyService means that the plugin can read volume keys that a key service has wrapped.
 	KeyService bool `json:"keyService,omitempty"`
+	// DiskFormat is the disk format that the plugin is set to. If it is 1, Unconverted has the IDs of
+	// the volumes whose replica on the node still needs format 2.
+	DiskFormat  int      `json:"diskFormat,omitempty"`
+	Unconverted []string `json:"unconverted,omitempty"`
 }
 
 // ReplicaKey identifies a replica uniquely on a node. The replica ID alone is not enough, because a

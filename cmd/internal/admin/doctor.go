@@ -80,7 +80,8 @@ func (c *Cluster) examineData(ctx context.Context, s *rules.State) []doctor.Find
 		}
 		return found.Status.UpdateRevision
 	})
-	return slices.Concat(copies, examineBuckets(c.bucketProblems(ctx)), c.examineKeyService(ctx, s))
+	return slices.Concat(copies, examineBuckets(c.bucketProblems(ctx)), c.examineKeyService(ctx, s),
+		examineDiskFormat(s))
 }
 
 // rollsOut reports whether a StatefulSet replaces a pod by itself when its template changes.

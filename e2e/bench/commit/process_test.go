@@ -90,7 +90,7 @@ func (m *member) open() (err error) {
 	}
 	cfg := replication.GroupConfig{Replica: r, Keys: m.keys, Logger: slog.Default()}
 	if m.net != nil {
-		cfg.Peers = &replication.PeersConfig{Founders: members, Send: m.send, Flush: m.flush, Fetch: m.fetch}
+		cfg.Peers = &replication.PeersConfig{Founders: members, SendShared: m.send, Flush: m.flush, Fetch: m.fetch}
 	}
 	g, err := m.disk.OpenGroup(cfg)
 	m.group.Store(g)
@@ -117,8 +117,10 @@ func (m *member) header(kind uint8, to uint64) transport.Header {
 	return transport.Header{Kind: kind, Group: group, From: m.ID, To: to}
 }
 
-func (m *member) send(to uint64, kind uint8, parts ...[]byte) {
-	m.net.Queue(m.address(to), m.header(kind, to), parts...)
+func (m *member) send(to uint64, kind uint8, shared replication.Shared, parts ...[]byte) {
+	h := m.header(kind, to)
+	h.Buffers = shared.Buffers
+	m.net.Queue(m.address(to), h, parts...)
 }
 
 func (m *member) flush(to uint64) { m.net.Flush(m.address(to)) }
@@ -145,7 +147,7 @@ func (m *member) Receive(_ transport.Identity, f transport.Frame) {
 	if g == nil {
 		return // the sender retransmits the frame
 	}
-	if err := g.Deliver(f.Kind, f.From, f.Body); err != nil {
+	if err := g.Deliver(f.Kind, f.From, f.Body, f.Buffer); err != nil {
 		slog.Warn("cannot deliver frame", "err", err)
 	}
 }

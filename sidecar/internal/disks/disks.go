@@ -57,6 +57,7 @@ type Set struct {
 	keep      int64            // bytes that must stay free so that the node evicts no pods
 	keepIn    map[string]int64 // overrides keep, by directory
 	overShare map[string]bool
+	format    diskdir.Format
 }
 
 // New returns a Set with no open directories.
@@ -258,6 +259,7 @@ func (d *Set) start(o *Directory) (*Directory, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.applySpaceLimits(o)
+	o.Disk.SetFormat(d.format)
 	d.open = append(d.open, o)
 	return o, nil
 }
@@ -277,6 +279,16 @@ func (d *Set) LimitSpace(keepFree map[string]int64, overShare map[string]bool) {
 	defer d.mu.Unlock()
 	d.keepIn, d.overShare = keepFree, overShare
 	d.applySpaceLimits(d.open...)
+}
+
+// SetFormat sets the format of all directories; see replication.Disk.SetFormat.
+func (d *Set) SetFormat(f diskdir.Format) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.format = f
+	for _, o := range d.open {
+		o.Disk.SetFormat(f)
+	}
 }
 
 // applySpaceLimits must be called with mu held.

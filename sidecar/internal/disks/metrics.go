@@ -11,17 +11,20 @@ var (
 		"Free disk space that volumes can still use before writes fail with ENOSPC.", []string{"disk"}, nil)
 	diskKept = prometheus.NewDesc("remora_disk_kept_free_bytes",
 		"Disk space that volumes leave unused: a reserve plus the node's pod eviction threshold.", []string{"disk"}, nil)
+	diskFormat = prometheus.NewDesc("remora_disk_format",
+		"Format version of the disk directory. Releases that know only format 1 cannot open format 2.", []string{"disk"}, nil)
 )
 
 // Describe implements prometheus.Collector.
-func (*Set) Describe(ch chan<- *prometheus.Desc) { ch <- diskRoom; ch <- diskKept }
+func (*Set) Describe(ch chan<- *prometheus.Desc) { ch <- diskRoom; ch <- diskKept; ch <- diskFormat }
 
-// Collect sends the free and reserved space of each open disk directory.
+// Collect sends the format and the free and reserved space of each open disk directory.
 func (d *Set) Collect(ch chan<- prometheus.Metric) {
 	for _, o := range d.List() {
 		if o.Disk == nil {
 			continue
 		}
+		ch <- prometheus.MustNewConstMetric(diskFormat, prometheus.GaugeValue, float64(o.Disk.Format()), o.Name)
 		if room, kept, known := o.Disk.Room(); known {
 			ch <- prometheus.MustNewConstMetric(diskRoom, prometheus.GaugeValue, float64(room), o.Name)
 			ch <- prometheus.MustNewConstMetric(diskKept, prometheus.GaugeValue, float64(kept), o.Name)

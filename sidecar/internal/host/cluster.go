@@ -20,6 +20,7 @@ func (h *Host) applyView() {
 	}
 	view := h.cfg.Cluster.View()
 	h.cfg.Disks.LimitSpace(view.KeepFree, view.OverShare)
+	h.cfg.Disks.SetFormat(view.DiskFormat)
 	if h.cfg.Background != nil {
 		h.cfg.Background.SetRate(view.BackgroundRate)
 	}

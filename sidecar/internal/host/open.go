@@ -158,10 +158,10 @@ func (op *opener) peersOf(ctx context.Context, volume string, replica *diskdir.R
 		return transport.Header{Kind: kind, Group: uint64(info.Group), From: uint64(info.Replica), To: to}
 	}
 	return &replication.PeersConfig{
-		SendSummed: func(to uint64, kind uint8, sums []func(int) uint32, parts ...[]byte) {
+		SendShared: func(to uint64, kind uint8, shared replication.Shared, parts ...[]byte) {
 			if net, addr := op.peers.route(volume, to); net != nil {
 				head := header(kind, to)
-				head.Sums = sums
+				head.Sums, head.Buffers = shared.Sums, shared.Buffers
 				net.Queue(addr, head, parts...)
 			}
 		},

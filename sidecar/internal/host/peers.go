@@ -157,7 +157,7 @@ func (p *peers) Receive(peer transport.Identity, f transport.Frame) {
 	if g == nil {
 		return // the replica is not open yet; the sender retries
 	}
-	if err := g.Deliver(f.Kind, f.From, f.Body); err != nil {
+	if err := g.Deliver(f.Kind, f.From, f.Body, f.Buffer); err != nil {
 		p.errs.report("message from "+peer.Pod, err)
 	}
 }

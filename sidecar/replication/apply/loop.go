@@ -34,6 +34,8 @@ type Config struct {
 	DiskRoom   func() (int64, error)
 	// OnOpened is called when a checkpoint has allowed peers to join a replica that was alone.
 	OnOpened func()
+	// OnChanged is called after each batch and each checkpoint. It must not block.
+	OnChanged func()
 
 	Delay           time.Duration // maximum time that a record waits for its batch to fill
 	CheckpointBytes int64         // journal growth between checkpoints
@@ -110,11 +112,26 @@ func (a *Loop) Next() bool {
 	if a.replica.Err() != nil || len(items) == 0 && closing {
 		return false
 	}
+	defer a.cfg.OnChanged()
 	return a.change(func() error {
 		if len(items) > 0 {
 			return a.applyBatch(items)
 		}
 		return a.Checkpoint()
+	})
+}
+
+// Change calls work with exclusive access to the store, unless the replica has stopped or has no
+// store. An error from work stops the replica.
+func (a *Loop) Change(work func(*store.Store) error) {
+	if a.replica.ReplacingState() {
+		return
+	}
+	a.change(func() error {
+		if s := a.replica.Store(); s != nil && !a.replica.Stopped() {
+			return work(s)
+		}
+		return nil
 	})
 }
 
@@ -169,7 +186,7 @@ func (a *Loop) applyBatch(items []recordlog.Item) error {
 	a.log.Applied(last, items)
 	a.log.Retained.Flush()
 	// Smoothing leaves a checkpoint no backlog to write in one burst.
-	if a.writeback.applied(unplacedBytes(items)) && !a.log.OnlyMember() || a.replica.Smooth() {
+	if a.writeback.applied(unplacedBytes(items)) || a.replica.Smooth() {
 		a.replica.Store().StartWriteback()
 	}
 	clear(items) // let the garbage collector free the records
@@ -192,7 +209,7 @@ func entries(items []recordlog.Item) []store.Entry {
 }
 
 // OnApplied registers the reader of the store, a callback that receives each batch of applied
-// records.
+// records. It must retain the Buffer of any record that it keeps.
 func (a *Loop) OnApplied(applied func([]*record.Record)) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

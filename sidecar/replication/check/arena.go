@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
 )
@@ -23,11 +24,27 @@ func (c *content) arena() error {
 			return err
 		}
 		b := c.blobs[id]
-		for first, n := range b.here.And(b.sealed).Without(b.evicted).Runs() {
+		for first, n := range b.here.And(b.sealed).Without(b.evicted).Without(c.corruptSeals(id, b)).Runs() {
 			c.run(id, b, first, n, buf)
 		}
 	}
 	return nil
+}
+
+// corruptSeals reports and returns the blocks of a blob whose seals are corrupt in the seal file.
+func (c *content) corruptSeals(id record.BlobID, b *blob) (corrupt meta.Bitmap) {
+	for first := uint32(0); first < record.ChunkBlocks; first += store.SealPageBlocks {
+		page := b.filed.And(meta.BitmapOf(first, store.SealPageBlocks))
+		if page.IsZero() {
+			continue
+		}
+		if _, err := c.store.Seals(id, lastBlock(&page), 1); err != nil { // verifies the whole page
+			corrupt = corrupt.Or(page)
+			c.find(filepath.Join(c.replicaCheck.path, store.SealFileName), "seals",
+				fmt.Sprintf("slot %d: %s blocks %s", b.slot, blobName(id), ranges(&page)), "%s", c.explain(id, err))
+		}
+	}
+	return corrupt
 }
 
 // run verifies a run of consecutive blocks with one read, and block by block if that read fails.

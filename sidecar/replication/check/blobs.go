@@ -28,6 +28,7 @@ type blob struct {
 	last    meta.Change
 	here    meta.Bitmap
 	sealed  meta.Bitmap // blocks that have a seal
+	filed   meta.Bitmap // blocks whose seal is in the seal file
 	evicted meta.Bitmap // blocks that are in the bucket
 }
 
@@ -99,7 +100,7 @@ func lastBlock(m *meta.Bitmap) uint32 {
 }
 
 func (c *content) residency(r *store.Residency) {
-	c.blobs[r.Blob] = &blob{slot: r.Slot, last: r.Last, here: r.Here}
+	c.blobs[r.Blob] = &blob{slot: r.Slot, last: r.Last, here: r.Here, sealed: r.Filed, filed: r.Filed}
 	c.lastBlob = max(c.lastBlob, r.Blob)
 	if other, taken := c.slots[r.Slot]; taken {
 		c.find(c.path, "residency", fmt.Sprintf("%s slot %d", blobName(r.Blob), r.Slot),

@@ -135,7 +135,12 @@ func localEntry(key, value []byte) string {
 		return fmt.Sprintf("local applied index=%d epoch=%d incarnation=%d seq=%d", l.Applied.Index, a.Epoch, a.Incarnation, a.Last)
 	case l.Residency != nil:
 		r := l.Residency
-		return fmt.Sprintf("local blob=%d slot=%d offset=%d last=%d/%d here=%s", r.Blob, r.Slot, store.BlockOffset(r.Slot, 0), r.Last.Epoch, r.Last.Seq, ranges(&r.Here))
+		text := fmt.Sprintf("local blob=%d slot=%d offset=%d last=%d/%d here=%s",
+			r.Blob, r.Slot, store.BlockOffset(r.Slot, 0), r.Last.Epoch, r.Last.Seq, ranges(&r.Here))
+		if !r.Filed.IsZero() {
+			text += " filed=" + ranges(&r.Filed)
+		}
+		return text
 	case l.Eviction != nil:
 		return fmt.Sprintf("local blob=%d evicted=%s", l.Eviction.Blob, ranges(&l.Eviction.Blocks))
 	case l.Seals != nil:

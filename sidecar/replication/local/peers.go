@@ -8,6 +8,7 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/remora-storage/remora/internal/sharedbuf"
 	"github.com/remora-storage/remora/sidecar/replication/members"
 )
 
@@ -24,12 +25,11 @@ type PeersConfig struct {
 	// Node, if set, returns the node that hosts a member, for log messages.
 	Node func(replica uint64) string
 	// Send passes a message to the transport. It never blocks, and may drop the message. It must
-	// copy the parts, because the caller reuses them. The exception is parts of 32 KiB or more
-	// after the first part, which are immutable content.
+	// copy the parts, because the caller reuses them.
 	Send func(to uint64, kind uint8, parts ...[]byte)
-	// SendSummed, if set, is called instead of Send. For parts that consist of whole blocks, sums
-	// provides the CRC32C of each 4 KiB block, where known.
-	SendSummed func(to uint64, kind uint8, sums []func(block int) uint32, parts ...[]byte)
+	// SendShared, if set, is called instead of Send. It need not copy the parts of 32 KiB or more after
+	// the first part, if it retains shared.Buffers while it uses them.
+	SendShared func(to uint64, kind uint8, shared Shared, parts ...[]byte)
 	// Flush, if set, is called without locks soon after one or more calls of Send. The transport
 	// may buffer messages until then. Flush never blocks.
 	Flush func(to uint64)
@@ -72,6 +72,14 @@ type PeersConfig struct {
 	IdleTicks int
 	// Failed, if set, is called when the replica stops because of an error. It must not block.
 	Failed func()
+}
+
+// Shared describes the content in a message. Its slices are valid only during the call of SendShared.
+type Shared struct {
+	// Sums provides the CRC32C of each 4 KiB block for the parts that consist of whole blocks, where
+	// known.
+	Sums    []func(block int) uint32
+	Buffers []*sharedbuf.Buffer
 }
 
 // DefaultLogBytes is the default value of PeersConfig.LogBytes.

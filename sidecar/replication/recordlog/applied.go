@@ -24,10 +24,13 @@ func (l *Log) StillToApply(items []Item) []Item {
 	for _, it := range items {
 		if it.Index <= l.installed {
 			l.unapplied -= it.Size()
+			it.release()
 			continue
 		}
 		if now := l.table.current(&it); now != nil {
 			l.unapplied += now.Size() - it.Size()
+			now.retain()
+			it.release()
 			it = *now
 		}
 		left = append(left, it)
@@ -37,7 +40,7 @@ func (l *Log) StillToApply(items []Item) []Item {
 }
 
 // Applied reports that the store has applied items and is now at index. The log then compacts the
-// entries that no peer needs.
+// entries that no peer needs. The data of items must not be used afterward.
 func (l *Log) Applied(index record.Index, items []Item) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -45,6 +48,7 @@ func (l *Log) Applied(index record.Index, items []Item) {
 	for i := range items {
 		l.unapplied -= items[i].Size()
 		l.table.markApplied(&items[i])
+		items[i].release()
 	}
 	l.changed.Broadcast()
 

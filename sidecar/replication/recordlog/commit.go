@@ -5,14 +5,16 @@ import (
 	"slices"
 
 	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/internal/sharedbuf"
 	"github.com/remora-storage/remora/sidecar/replication/consensus"
 	"github.com/remora-storage/remora/sidecar/replication/journal"
 	"github.com/remora-storage/remora/sidecar/replication/wire"
 )
 
-// Receive processes a frame from a peer, and takes ownership of body. unsynced reports that a
-// commit must sync the journal before the peer gets its response.
-func (l *Log) Receive(kind uint8, from uint64, body []byte) (unsynced bool, err error) {
+// Receive processes a frame from a peer. It retains buffer, which holds body, or takes ownership of body
+// if buffer is nil. unsynced reports that a commit must sync the journal before the peer gets its
+// response.
+func (l *Log) Receive(kind uint8, from uint64, body []byte, buffer *sharedbuf.Buffer) (unsynced bool, err error) {
 	if l.Alone() {
 		return false, fmt.Errorf("%w: this replica has no peers", wire.ErrMessage)
 	}
@@ -23,7 +25,13 @@ func (l *Log) Receive(kind uint8, from uint64, body []byte) (unsynced bool, err 
 	if err != nil {
 		return false, err
 	}
-	items := received(payloads, l.replica.IsWitness())
+	if l.replica.IsWitness() {
+		// A witness keeps its items after it has dropped their bytes, so it leaves the memory to the
+		// garbage collector.
+		buffer.Retain()
+		buffer = nil
+	}
+	items := received(payloads, buffer, l.replica.IsWitness())
 
 	l.mu.Lock()
 	defer l.unlock()
@@ -171,6 +179,7 @@ func (l *Log) itemsOf(done []consensus.Committed) (items []Item, own accepted, e
 				return nil, own, err
 			}
 			it = *have
+			it.retain() // until Applied
 			if c.Accepted {
 				l.Owner.acceptRecovered(c.Name)
 			}

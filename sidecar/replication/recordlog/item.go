@@ -5,6 +5,7 @@ import (
 
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/internal/sharedbuf"
 	"github.com/remora-storage/remora/sidecar/replication/journal"
 	"github.com/remora-storage/remora/sidecar/replication/recovery"
 	"github.com/remora-storage/remora/sidecar/replication/wire"
@@ -39,6 +40,19 @@ func (it *Item) memory() int64 {
 	return it.Size()
 }
 
+// retain adds a reference to the memory of the item's record, and release drops one.
+func (it *Item) retain() {
+	if it.Record != nil {
+		it.Record.Buffer.Retain()
+	}
+}
+
+func (it *Item) release() {
+	if it.Record != nil {
+		it.Record.Buffer.Release()
+	}
+}
+
 // isAfter reports whether the item's index is greater than index or is not assigned yet.
 func (it *Item) isAfter(index record.Index) bool { return it.Index == 0 || it.Index > index }
 
@@ -56,10 +70,11 @@ func (it *Item) lacksContent() bool {
 	})
 }
 
-// received converts the payloads of a peer's frame to items.
-func received(payloads []wire.Payload, unopened bool) []Item {
+// received converts the payloads of a peer's frame to items. frame holds the frame's memory.
+func received(payloads []wire.Payload, frame *sharedbuf.Buffer, unopened bool) []Item {
 	items := make([]Item, len(payloads))
 	for i, p := range payloads {
+		p.Record.Buffer = frame
 		items[i] = Item{Entry: store.Entry{Record: p.Record}, sealed: p.Sealed, unopened: unopened,
 			size: len(p.Sealed) + p.Record.DataBytes()}
 	}

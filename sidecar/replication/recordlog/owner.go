@@ -65,7 +65,8 @@ func (o *Owner) congested() bool {
 }
 
 // Append writes the record's payload frame to the journal, after which the record survives a
-// process crash. Calls must be serialized and in seq order.
+// process crash. Calls must be serialized and in seq order. It takes over one reference to the
+// record's Buffer.
 func (o *Owner) Append(r *record.Record, span telemetry.SpanRef) error {
 	return o.AppendAndPublish(r, span, func(queue func()) { queue() })
 }
@@ -102,6 +103,7 @@ func (o *Owner) AppendAndPublish(r *record.Record, span telemetry.SpanRef, publi
 	if sendNow { // so that the peers receive a large record while the previous one is being synced
 		l.Step((*consensus.Core).EndBatch)
 	}
+	r.Buffer.Release()
 	l.cfg.Disk.RequestCommit(much)
 	return nil
 }

@@ -16,7 +16,7 @@ import (
 // to an arena slot, and the journal frame only refers to that slot. This is safe for these reasons:
 //
 //  1. The blocks are fresh: no durable state refers to them, whether or not the record commits.
-//  2. Disk.Sync syncs the arena before the journal, and only then does the frame count as synced.
+//  2. Disk.Sync syncs those slots before the journal, and only then does the frame count as synced.
 //  3. Recovery verifies the content of all frames that no sync mark covers, and ends the log at the
 //     first mismatch. A sync mark is a journal position that a later frame records as synced.
 //  4. The content must therefore not change until a durable sync mark covers its frame.
@@ -55,7 +55,7 @@ func (p *placer) place(it *Item) (inFrame []journal.Placement, err error) {
 		if !o.Fresh || !p.takes(len(o.Data)) || p.replica.ReplacingState() {
 			continue
 		}
-		slot, err := p.replica.Store().Place(o)
+		slot, err := p.replica.Store().Place(o, it.Record.Buffer)
 		// Set the flag after Place, or a concurrent sync could clear it without covering the
 		// content. It must also be set before the frame is appended.
 		p.unsynced.Store(true)

@@ -308,7 +308,7 @@ func (r *Restore) appendCommitted(ctx context.Context, decoder wire.Decoder, fro
 		return 0, errors.Join(local.ErrUnavailable, ctx.Err())
 	}
 	before := l.core.Hard().Commit
-	l.table.putAll(received(payloads, false))
+	l.table.putAll(received(payloads, nil, false))
 	if err := l.core.AppendCommitted(m.Raft); err != nil {
 		return 0, err
 	}

@@ -156,6 +156,7 @@ func (r *Retained) evict(base, term uint64, entries []pb.Entry) {
 		if _, name, err := consensus.DecodeName(entries[i].Data); err == nil {
 			if p, err := l.sender.Payload(name); err == nil { // Flush reports a missing payload
 				e.payloads[name] = p
+				p.Record.Buffer.Retain()
 			}
 		}
 	}
@@ -187,6 +188,11 @@ func (r *Retained) flush() {
 	l.mu.Unlock()
 
 	err := r.write(queue)
+	for _, e := range queue {
+		for _, p := range e.payloads {
+			p.Record.Buffer.Release()
+		}
+	}
 	r.spool.DropThrough(needed)
 	if budget := r.budget.Load(); err == nil && r.spool.Bytes() > budget {
 		r.spool.Shrink(budget)

@@ -11,6 +11,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/sidecar/replication/consensus"
 	"github.com/remora-storage/remora/sidecar/replication/journal"
+	"github.com/remora-storage/remora/sidecar/replication/local"
 	"github.com/remora-storage/remora/sidecar/replication/members"
 	"github.com/remora-storage/remora/sidecar/replication/wire"
 )
@@ -34,7 +35,7 @@ func (s *sender) send(messages []consensus.Message) {
 		case m.Propose != nil:
 			s.sendPropose(m.To, m.Propose.Entries)
 		case m.Ack != nil:
-			s.sendFrame(m.To, wire.FrameAck, nil, wire.EncodeAck(*m.Ack))
+			s.sendFrame(m.To, wire.FrameAck, wire.EncodeAck(*m.Ack))
 		}
 	}
 }
@@ -74,7 +75,7 @@ func (s *sender) sendFrames(m *pb.Message, w *window) bool {
 			w.sent, w.frames, w.bytes = frame.last, append(w.frames, frame), w.bytes+frame.bytes
 		}
 		s.log.spans.sent(m.To, first)
-		s.sendFrame(m.To, wire.FrameRaft, s.encoder.Sums(), s.encoder.Parts()...)
+		s.sendEncoded(m.To, wire.FrameRaft)
 		m = rest
 	}
 	return true
@@ -103,17 +104,26 @@ func (s *sender) sendPropose(to uint64, entries []consensus.Entry) {
 			s.log.replica.Logger.Error("cannot forward a record to the leader: its payload is missing", "err", err)
 			return
 		}
-		s.sendFrame(to, wire.FramePropose, s.encoder.Sums(), s.encoder.Parts()...)
+		s.sendEncoded(to, wire.FramePropose)
 	}
 }
 
 func (s *sender) sendReport(to uint64, r members.Report) {
-	s.sendFrame(to, wire.FrameReport, nil, wire.EncodeReport(r))
+	s.sendFrame(to, wire.FrameReport, wire.EncodeReport(r))
 }
 
-func (s *sender) sendFrame(to uint64, kind uint8, sums []func(block int) uint32, parts ...[]byte) {
-	if peers := &s.log.replica.Peers; peers.SendSummed != nil {
-		peers.SendSummed(to, kind, sums, parts...)
+func (s *sender) sendFrame(to uint64, kind uint8, body []byte) {
+	s.sendParts(to, kind, local.Shared{}, body)
+}
+
+// sendEncoded sends the encoder's frame.
+func (s *sender) sendEncoded(to uint64, kind uint8) {
+	s.sendParts(to, kind, local.Shared{Sums: s.encoder.Sums(), Buffers: s.encoder.Buffers()}, s.encoder.Parts()...)
+}
+
+func (s *sender) sendParts(to uint64, kind uint8, shared local.Shared, parts ...[]byte) {
+	if peers := &s.log.replica.Peers; peers.SendShared != nil {
+		peers.SendShared(to, kind, shared, parts...)
 	} else {
 		peers.Send(to, kind, parts...)
 	}

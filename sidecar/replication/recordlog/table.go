@@ -16,7 +16,7 @@ const laggingFactor = 4
 
 // table holds the records of the in-memory log, and the local owner's records that are not in the
 // log yet. A record is removed once it is applied and no available peer needs it. Unapplied records
-// in the table pin their journal segments.
+// in the table pin their journal segments. The table has a reference to the Buffer of each record.
 type table struct {
 	records map[record.Name]*Item
 	frames  map[record.Index]journal.LSN // journal position of each unapplied index
@@ -42,6 +42,7 @@ func (t *table) put(it *Item) *Item {
 		t.drop(old)
 	}
 	t.records[it.Record.Name] = it
+	it.retain()
 	t.bytes += it.memory()
 	t.total += it.Size()
 	return it
@@ -57,6 +58,7 @@ func (t *table) drop(it *Item) {
 	t.bytes -= it.memory()
 	t.total -= it.Size()
 	delete(t.records, it.Record.Name)
+	it.release()
 }
 
 // leaveToJournal drops the in-memory bytes of a record that a witness has written to the journal.

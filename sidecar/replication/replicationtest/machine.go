@@ -168,8 +168,10 @@ func (m *Machine) Start(format bool) {
 	// arena.
 	m.disk, err = replication.OpenDisk(replication.Config{FS: m.fs, Rand: random, Logger: logger, CheckpointBytes: m.tuning.CheckpointBytes,
 		MaxDelay: m.tuning.MaxDelay, MemTableBytes: m.tuning.MemTableBytes, ReserveBytes: m.tuning.ReserveBytes,
-		PlaceBytes: pick(m.rng, []int64{-1, 4096, 4096, 8192})}, dir)
+		PlaceBytes:    pick(m.rng, []int64{-1, 4096, 4096, 8192}),
+		SealFileBytes: 1, MinFiledBlocks: 2, MovePause: 5 * time.Millisecond}, dir)
 	require.NoError(m.t, err)
+	m.disk.SetFormat(m.format())
 	keys := m.keys()
 	m.group, err = m.disk.OpenGroup(replication.GroupConfig{Replica: replica, Keys: keys, Logger: logger})
 	require.NoError(m.t, err)
@@ -185,6 +187,15 @@ func (m *Machine) Start(format bool) {
 	m.vol, err = cachefs.Open(m.t.Context(), cachefs.Config{Log: m.group, State: m.group.Store(), Keys: keys, Epoch: name.Epoch, Incarnation: name.Incarnation,
 		Session: session, NewSession: true, Size: 1 << 30, Now: time.Now, Logger: logger}, format)
 	require.NoError(m.t, err)
+}
+
+// format returns the disk format for the next start. Most starts use a seal file, and the others convert
+// the replica back.
+func (m *Machine) format() diskdir.Format {
+	if m.epoch%5 == 3 {
+		return diskdir.FormatSealsInMetadata
+	}
+	return diskdir.FormatSealFile
 }
 
 // Stop shuts the machine down and ignores errors, because the disk may have failed.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/internal/backoff"
+	"github.com/remora-storage/remora/internal/sharedbuf"
 )
 
 // pongEvery is the number of received bytes after which an unsolicited pong is sent. It keeps the
@@ -208,13 +209,15 @@ func (t *Transport) skip(c *conn, r *frameReader, why error) error {
 
 // take reads the body of one frame and passes the frame to the handler.
 func (t *Transport) take(c *conn, r *frameReader, h Header) error {
-	body, err := r.body(nil)
+	body, buffer := sharedbuf.Get(r.left)
+	defer buffer.Release()
+	body, err := r.body(body)
 	if err != nil {
 		return err
 	}
 	t.count.frames[inbound].Add(1)
 	t.count.bytes[inbound].Add(uint64(headerBytes + len(body)))
-	t.cfg.Handler.Receive(c.peer, Frame{h.Kind, h.Group, h.From, h.To, body})
+	t.cfg.Handler.Receive(c.peer, Frame{h.Kind, h.Group, h.From, h.To, body, buffer})
 	return nil
 }
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/internal/identity"
+	"github.com/remora-storage/remora/internal/sharedbuf"
 )
 
 // Identity is the identity in a peer's certificate.
@@ -25,6 +26,8 @@ type Header struct {
 	// Sums optionally holds known block checksums for each part of the body. It is used only while
 	// the frame is being queued and is not retained.
 	Sums []Sum
+	// Buffers holds the memory of the parts. The transport retains them while it shares the parts.
+	Buffers []*sharedbuf.Buffer
 }
 
 // Frame is a received frame, as passed to Handler.Receive.
@@ -32,6 +35,8 @@ type Frame struct {
 	Kind            uint8
 	Group, From, To uint64
 	Body            []byte
+	// Buffer holds Body. A handler that keeps Body after Receive has returned must retain it.
+	Buffer *sharedbuf.Buffer
 }
 
 // Request is a bulk request.

@@ -341,6 +341,7 @@ func (l *link) finish(c *outgoing, limit time.Duration) {
 func (l *link) send(c *outgoing, write func(...[]byte) error) error {
 	frames := l.q.take(l.batch)
 	l.batch = frames
+	defer release(frames)
 	count := &l.t.count
 	parts, sent, size, chunk := l.parts[:0], 0, 0, -1
 	for _, f := range frames {

@@ -2,8 +2,11 @@ package transport
 
 import (
 	"hash/crc32"
+	"slices"
 	"sync"
 	"time"
+
+	"github.com/remora-storage/remora/internal/sharedbuf"
 )
 
 // chunkBytes is the minimum size of a queue buffer. Small frames share a buffer; a larger frame
@@ -34,9 +37,10 @@ type queue struct {
 // queued is one frame in a queue.
 type queued struct {
 	h     Header
-	b     []byte   // the whole frame, or the bytes before its first shared part
-	more  [][]byte // the remaining pieces of a frame with shared parts
-	chunk int      // consecutive frames with the same number are contiguous in memory
+	b     []byte              // the whole frame, or the bytes before its first shared part
+	more  [][]byte            // the remaining pieces of a frame with shared parts
+	held  []*sharedbuf.Buffer // the memory of the shared parts
+	chunk int                 // consecutive frames with the same number are contiguous in memory
 }
 
 // lentBytes is the minimum length of a part that is shared with the caller instead of copied.
@@ -67,9 +71,13 @@ func sharing(h Header, parts [][]byte) queued {
 			copied += len(p)
 		}
 	}
-	h.Sums = nil // owned by the caller; must not be retained
+	held := slices.Clone(h.Buffers)
+	for _, buffer := range held {
+		buffer.Retain()
+	}
+	h.Sums, h.Buffers = nil, nil // owned by the caller
 	b := appendHeader(make([]byte, 0, copied), h, size, crc)
-	f, at := queued{h: h}, 0
+	f, at := queued{h: h, held: held}, 0
 	for i, p := range parts {
 		if i == 0 || len(p) < lentBytes {
 			b = append(b, p...)
@@ -89,6 +97,16 @@ func (f *queued) add(b []byte) {
 		f.b = b
 	case len(b) > 0:
 		f.more = append(f.more, b)
+	}
+}
+
+// release drops the references of frames that were sent.
+func release(frames []queued) {
+	for i := range frames {
+		for _, buffer := range frames[i].held {
+			buffer.Release()
+		}
+		frames[i].held = nil
 	}
 }
 
@@ -166,7 +184,7 @@ func (q *queue) append(h Header, size int, parts [][]byte) {
 	}
 	at := len(q.chunk)
 	q.chunk = appendFrame(q.chunk, h, parts...)
-	h.Sums = nil // owned by the caller; must not be retained
+	h.Sums, h.Buffers = nil, nil // owned by the caller
 	q.frames = append(q.frames, queued{h: h, b: q.chunk[at:], chunk: q.chunks})
 }
 

@@ -105,7 +105,7 @@ func (t *Transport) Close() error {
 // transport is closed. A true result does not guarantee delivery.
 //
 // The parts are concatenated to form the body. They are copied, except for parts after the first
-// that have at least lentBytes (32 KiB); the caller must never modify those again.
+// that have at least lentBytes (32 KiB); those must not change while h.Buffers have references.
 func (t *Transport) Send(addr string, h Header, parts ...[]byte) bool {
 	return t.queue(addr, h, true, parts)
 }

@@ -7,13 +7,14 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/internal/sharedbuf"
 	"github.com/remora-storage/remora/sidecar/replication/consensus"
 )
 
 // Source provides the payloads of the records that messages refer to.
 type Source interface {
-	// Payload returns a record with all of its content. The content must never be modified
-	// afterward.
+	// Payload returns a record with all of its content. The content must not change while the
+	// record's Buffer has a reference.
 	Payload(record.Name) (Payload, error)
 }
 
@@ -29,9 +30,10 @@ func (e *MissingError) Unwrap() error { return e.Err }
 // Encoder assembles the body of a frame without copying content. It reuses its memory for the next
 // frame.
 type Encoder struct {
-	parts [][]byte                 // the first part is the message itself
-	sums  []func(block int) uint32 // checksums of the content parts; may be shorter than parts
-	heads []byte                   // buffer for headers; parts may alias it or its earlier allocations
+	parts   [][]byte                 // the first part is the message itself
+	sums    []func(block int) uint32 // checksums of the content parts; may be shorter than parts
+	buffers []*sharedbuf.Buffer      // the memory of the records
+	heads   []byte                   // buffer for headers; parts may alias it or its earlier allocations
 }
 
 // Parts returns the body of the last encoded frame.
@@ -40,10 +42,15 @@ func (e *Encoder) Parts() [][]byte { return e.parts }
 // Sums returns, for each content part, a function that gives the CRC32C of each 4 KiB block.
 func (e *Encoder) Sums() []func(block int) uint32 { return e.sums[:min(len(e.sums), len(e.parts))] }
 
+// Buffers returns what a caller must retain to use the parts later.
+func (e *Encoder) Buffers() []*sharedbuf.Buffer { return e.buffers }
+
 // Reset drops the references to the records of the last frame.
 func (e *Encoder) Reset() {
 	clear(e.parts)
 	clear(e.sums)
+	clear(e.buffers)
+	e.buffers = e.buffers[:0]
 	e.parts, e.sums, e.heads = append(e.parts[:0], nil), e.sums[:0], e.heads[:0]
 }
 
@@ -138,6 +145,9 @@ func (e *Encoder) record(name record.Name, records Source) (size int, err error)
 	}
 	at, fresh, ops := len(e.parts), 0, p.Record.Ops
 	size = len(p.Sealed)
+	if b := p.Record.Buffer; b != nil {
+		e.buffers = append(e.buffers, b)
+	}
 	e.parts = append(e.parts, nil, p.Sealed)
 	for i := range ops {
 		if ops[i].Fresh {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/cluster/internal/volumekey"
 	"github.com/remora-storage/remora/cluster/node/internal/certificates"
 	"github.com/remora-storage/remora/cluster/node/internal/reports"
@@ -45,6 +46,9 @@ func (s *Service) keeperHandler(k podsocket.Keeper) *Handler {
 	if k.Tenant == "" {
 		s.contacts.SetKeeper(k.Address)
 		wake(s.republish)
+		if old := s.keeperFormat.Swap(uint32(k.DiskFormat)); old != uint32(k.DiskFormat) {
+			s.notify()
+		}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -221,7 +225,17 @@ func (h *Handler) view(ctx context.Context) (view podsocket.View, err error) {
 	h.addOthers(&view)
 	s.addSpaceLimits(&view)
 	view.BackgroundRate = s.shares.BackgroundRate(h.process)
+	view.DiskFormat = s.diskFormat()
 	view.Requests = s.mailbox.For(h.podUID(), view.Volumes)
 	view.Certificate, err = h.certificate.Get(s.ca, h.self)
 	return view, err
+}
+
+// diskFormat returns the format for the node's disk directories. It converts none to a format that the
+// node's keeper cannot open, because the keeper takes over a directory when its pod has left.
+func (s *Service) diskFormat() diskdir.Format {
+	if s.cfg.DiskFormat > max(diskdir.Format(s.keeperFormat.Load()), diskdir.FormatSealsInMetadata) {
+		return 0
+	}
+	return s.cfg.DiskFormat
 }

@@ -1,0 +1,45 @@
+//go:build kube
+
+package kube
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/cachefs/store"
+)
+
+// TestDiskFormat lets a volume outgrow format 1, and then follows the steps before a rollback.
+func TestDiskFormat(t *testing.T) {
+	if !here.own {
+		t.Skip("reads the nodes' disks, which needs the cluster of `make cluster`")
+	}
+	s := newSpace(t)
+	class := s.storageClass("large", "volumeBindingMode: WaitForFirstConsumer")
+	s.apply(claim("large", class, "2Gi"))
+	s.mount("large")
+	sum := s.writeRandom("large", "/data/file", 1100)
+	s.inSync(s.bound("large"), 3)
+	s.until("format 2 on all nodes", func() bool { return s.sealFiles() == 3 })
+	s.requireSameReplicas(s.bound("large"))
+
+	s.configure("diskFormat: 1")
+	s.until("doctor to allow a rollback", func() bool {
+		out, _ := s.remora("doctor") // other findings may make it fail
+		return strings.Contains(out, "every replica has format 1")
+	})
+	require.Zero(t, s.sealFiles())
+	require.Equal(t, sum, s.readDirect("large", "/data/file"))
+	require.Zero(t, restarts(s.pod("large"), "remora"))
+	s.requireSameReplicas(s.bound("large"))
+}
+
+// sealFiles counts the namespace's replicas that have a seal file.
+func (s *space) sealFiles() int {
+	files, err := filepath.Glob(s.dataPath("*", s.name, "disk-*", "replicas", "*", store.SealFileName))
+	require.NoError(s.t, err)
+	return len(files)
+}

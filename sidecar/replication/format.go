@@ -1,0 +1,189 @@
+package replication
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/remora-storage/remora/cachefs/diskdir"
+	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/sidecar/replication/local"
+)
+
+// format converts a disk directory and its replicas while they are in use.
+//
+// For format 2, a replica that has outgrown Config.SealFileBytes raises the directory's format, creates
+// its seal file, and moves its seals there. For format 1, each replica moves its seals back and removes
+// the file, and the last one lowers the directory's format. A release that knows only format 1
+// therefore never opens a seal file. Replicas convert independently, because the messages between them
+// are the same in both formats.
+type format struct {
+	wanted atomic.Uint32 // a diskdir.Format
+	actual atomic.Uint32
+
+	mu sync.Mutex // held while the directory's format changes or a seal file is created
+}
+
+const (
+	// errorPause is the delay after a pass has failed.
+	errorPause = 10 * time.Minute
+	// moveSpace is the usable free space below which no seals are moved.
+	moveSpace = 16 << 20
+)
+
+// SetFormat sets the format to which the directory is converted in the background. Until it is called,
+// and for the zero value, the directory keeps its format.
+func (d *Disk) SetFormat(f diskdir.Format) {
+	if f > diskdir.NewestFormat {
+		f = diskdir.NewestFormat
+	}
+	if d.format.wanted.Swap(uint32(f)) == uint32(f) {
+		return
+	}
+	d.lowerFormat()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, g := range d.groups {
+		wake(g.convert)
+	}
+}
+
+// Format returns the directory's current format.
+func (d *Disk) Format() diskdir.Format { return diskdir.Format(d.format.actual.Load()) }
+
+func (d *Disk) wantedFormat() diskdir.Format { return diskdir.Format(d.format.wanted.Load()) }
+
+// loadFormat raises the directory's format if a replica needs that, which is the case if a crash has
+// undone the removal of a seal file.
+func (d *Disk) loadFormat() error {
+	needed, err := d.dir.NeededFormat()
+	if err != nil {
+		return err
+	}
+	return d.changeFormat(max(needed, d.dir.Format()))
+}
+
+// changeFormat must be called with d.format.mu held, or before the Disk is shared.
+func (d *Disk) changeFormat(to diskdir.Format) error {
+	from := d.dir.Format()
+	if err := d.dir.SetFormat(to); err != nil {
+		return err
+	}
+	if d.format.actual.Store(uint32(to)); from != to {
+		d.cfg.Logger.Info("changed the format of the disk directory", "dir", d.dir.Path(), "format", int(to))
+	}
+	return nil
+}
+
+// lowerFormat returns the directory to format 1 if that is wanted and possible.
+func (d *Disk) lowerFormat() {
+	if d.wantedFormat() != diskdir.FormatSealsInMetadata || d.Format() == diskdir.FormatSealsInMetadata {
+		return
+	}
+	d.format.mu.Lock()
+	defer d.format.mu.Unlock()
+	needed, err := d.dir.NeededFormat()
+	if err == nil {
+		err = d.changeFormat(needed)
+	}
+	if err != nil {
+		d.cfg.Logger.Error("cannot return the disk directory to format 1", "dir", d.dir.Path(), "err", err)
+	}
+}
+
+// useSealFile makes a store use a seal file.
+func (d *Disk) useSealFile(s *store.Store) error {
+	d.format.mu.Lock()
+	defer d.format.mu.Unlock()
+	if err := d.changeFormat(diskdir.FormatSealFile); err != nil {
+		return err
+	}
+	return s.SetSealFile(true)
+}
+
+// needsSealFile reports whether a store should have a seal file, and has none yet.
+func (d *Disk) needsSealFile(s *store.Store) bool {
+	return d.wantedFormat() == diskdir.FormatSealFile && !s.HasSealFile() && s.ContentBytes() >= d.cfg.SealFileBytes
+}
+
+// conversionPending reports whether the replica's seals are not where they belong.
+func (g *Group) conversionPending() bool {
+	s := g.Store()
+	return s != nil && (s.SealsToMove() || g.disk.needsSealFile(s))
+}
+
+// checkConversion wakes runConversion if it has work.
+func (g *Group) checkConversion() {
+	if g.conversionPending() {
+		wake(g.convert)
+	}
+}
+
+// runConversion converts the replica until ctx is canceled. It leaves the store to the apply loop for at
+// least half of the time.
+func (g *Group) runConversion(ctx context.Context) {
+	for ctx.Err() == nil {
+		start := time.Now()
+		moved, err := g.Convert()
+		g.replica.Pace(ctx, int64(moved.Blobs)*record.ChunkBlocks*record.SealSize)
+		var pause <-chan time.Time
+		changed := g.convert
+		switch {
+		case err != nil:
+			g.replica.Logger.Error("cannot move the replica's seals; retrying later", "err", err)
+			pause, changed = time.After(errorPause), nil
+		case moved.More:
+			pause, changed = time.After(time.Since(start)), nil
+		case g.conversionPending():
+			pause, changed = time.After(g.disk.cfg.MovePause), nil
+		}
+		select {
+		case <-ctx.Done():
+		case <-pause:
+		case <-changed:
+		}
+	}
+}
+
+// Convert does one step of the replica's conversion to the format of Disk.SetFormat. It is called in the
+// background, unless Config.Manual is set. An error that it returns has not stopped the replica.
+func (g *Group) Convert() (moved store.Moved, err error) {
+	g.apply.Change(func(s *store.Store) error {
+		if moved, err = g.convertStore(s); err != nil && s.Stopped() {
+			stopped := err
+			err = nil
+			return stopped
+		}
+		return nil
+	})
+	g.disk.lowerFormat()
+	if local.IsNoSpace(err) {
+		err = nil
+	}
+	return moved, err
+}
+
+func (g *Group) convertStore(s *store.Store) (moved store.Moved, err error) {
+	d, had := g.disk, s.HasSealFile()
+	if !had && !d.needsSealFile(s) {
+		return moved, nil
+	}
+	free, errFree := d.spare()
+	hasSpace := errFree != nil || free >= min(moveSpace, d.cfg.SealFileBytes)
+	switch wanted := d.wantedFormat(); {
+	case wanted == diskdir.FormatSealsInMetadata:
+		err = s.SetSealFile(false)
+	case wanted == diskdir.FormatSealFile && (had || hasSpace):
+		err = d.useSealFile(s)
+	}
+	if err != nil || !hasSpace {
+		return moved, err
+	}
+	moved, err = s.MoveSeals()
+	if has := s.HasSealFile(); has != had {
+		g.replica.Logger.Info("replica changed its format", "replica", local.Name(g.replica.ID), "seal_file", has)
+	}
+	return moved, err
+}
