@@ -3,6 +3,7 @@ package apply
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
@@ -19,11 +20,13 @@ func (a *Loop) Checkpoint() error {
 	a.mu.Lock()
 	a.checkpointing = true
 	a.mu.Unlock()
+	start := time.Now()
 	needed := a.log.Retention.NeededFrom()
 	at, err := a.replica.Store().Checkpoint()
 	if err != nil {
 		return err
 	}
+	a.writeback.checkpointed(time.Since(start))
 	return a.saveCheckpoint(at, needed)
 }
 

@@ -14,6 +14,7 @@ package apply
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -185,8 +186,11 @@ func (a *Loop) applyBatch(items []recordlog.Item) error {
 	last := items[len(items)-1].Index
 	a.log.Applied(last, items)
 	a.log.Retained.Flush()
+	if slices.ContainsFunc(items, func(it recordlog.Item) bool { return len(it.Placed) > 0 }) {
+		a.writeback.placed()
+	}
 	// Smoothing leaves a checkpoint no backlog to write in one burst.
-	if a.writeback.applied(unplacedBytes(items)) || a.replica.Smooth() {
+	if a.writeback.applied(unplacedBytes(items), a.replica.Store().HasSealFile()) || a.replica.Smooth() {
 		a.replica.Store().StartWriteback()
 	}
 	clear(items) // let the garbage collector free the records

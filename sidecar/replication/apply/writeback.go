@@ -1,22 +1,46 @@
 package apply
 
-import "github.com/remora-storage/remora/sidecar/replication/recordlog"
+import (
+	"time"
 
-// writebackBytes is the amount of applied content after which writeback starts.
-const writebackBytes = 128 << 10
+	"github.com/remora-storage/remora/sidecar/replication/recordlog"
+)
+
+const (
+	// writebackBytes is the amount of applied content after which steady writeback starts the next piece.
+	writebackBytes = 128 << 10
+	// After a slow checkpoint, writeback is steady for writebackCheckpoints.
+	slowCheckpoint       = time.Second
+	writebackCheckpoints = 256
+)
 
 // writeback decides when to start writing applied content to disk ahead of a checkpoint.
 //
-// A checkpoint after random writes would otherwise send thousands of blocks to the disk at once, and
-// every commit would queue behind them. On a slow disk, it would also stop the replica for seconds,
-// which the leader cannot distinguish from a hung disk.
+// A checkpoint after random writes sends thousands of blocks to the disk at once, and commits queue
+// behind them. Steady writeback spreads that work, at a cost in throughput. It is used:
+//
+//   - after a slow checkpoint, which the leader cannot distinguish from a hung disk;
+//   - while there is placed content, whose commits wait for the disk in any case;
+//   - with a seal file, whose pages double the writes of a checkpoint.
 type writeback struct {
-	unwritten int64 // bytes applied since the last writeback
+	checkpointsLeft int
+	unwritten       int64 // bytes applied since the last writeback or checkpoint
 }
 
+// checkpointed records the duration of a checkpoint.
+func (w *writeback) checkpointed(took time.Duration) {
+	w.unwritten, w.checkpointsLeft = 0, max(w.checkpointsLeft-1, 0)
+	if took >= slowCheckpoint {
+		w.checkpointsLeft = writebackCheckpoints
+	}
+}
+
+// placed records that content was placed.
+func (w *writeback) placed() { w.checkpointsLeft = max(w.checkpointsLeft, 2) }
+
 // applied counts newly applied bytes, and reports whether writeback should start now.
-func (w *writeback) applied(bytes int64) (start bool) {
-	if w.unwritten += bytes; w.unwritten < writebackBytes {
+func (w *writeback) applied(bytes int64, sealFile bool) (start bool) {
+	if w.unwritten += bytes; w.checkpointsLeft == 0 && !sealFile || w.unwritten < writebackBytes {
 		return false
 	}
 	w.unwritten = 0

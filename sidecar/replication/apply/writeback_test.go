@@ -2,18 +2,34 @@ package apply
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
 
-func TestWritebackStartsInSmallPieces(t *testing.T) {
+func TestWritebackStartsEarlyOnlyWhereCheckpointsHurt(t *testing.T) {
 	var w writeback
-	starts := 0
-	for range 32 << 20 / 4096 {
-		if w.applied(4096) {
-			starts++
+	sealFile := false
+	// cycle applies 32 MiB, takes a checkpoint, and returns how often writeback started.
+	cycle := func(checkpoint time.Duration) (starts int) {
+		for range 32 << 20 / 4096 {
+			if w.applied(4096, sealFile) {
+				starts++
+			}
 		}
+		w.checkpointed(checkpoint)
+		return starts
 	}
-	require.Equal(t, 32<<20/writebackBytes, starts)
-	require.False(t, w.applied(0), "an idle replica starts no writeback")
+	require.Zero(t, cycle(100*time.Millisecond))
+	require.Zero(t, cycle(3*time.Second))
+	for range writebackCheckpoints {
+		require.Equal(t, 256, cycle(100*time.Millisecond))
+	}
+	require.Zero(t, cycle(100*time.Millisecond))
+	w.placed()
+	require.Equal(t, 256, cycle(100*time.Millisecond))
+	require.Equal(t, 256, cycle(100*time.Millisecond))
+	require.Zero(t, cycle(100*time.Millisecond))
+	sealFile = true
+	require.Equal(t, 256, cycle(100*time.Millisecond))
 }
