@@ -252,11 +252,11 @@ func TestBadFilesAreRejectedWithoutChanges(t *testing.T) {
 		{"disk: the superblock is truncated", cut("disk-0/superblock", 100), status.Damaged, []string{path("disk-0/superblock"), "no superblock", fix}},
 		{"disk: the superblock is missing", remove("disk-0/superblock"), status.Failed, []string{path("disk-0"), "refusing to replace it with an empty one"}},
 		{"disk: the superblock of another volume", take("disk-0/superblock", "disk-0/superblock"), status.Failed, []string{"disk ID is", fix}},
-		{"disk: a newer version", newer("disk-0/superblock"), status.Damaged, []string{"version 2", "use the version that wrote it, or a newer one"}},
+		{"disk: a newer version", newer("disk-0/superblock"), status.Damaged, []string{"version 99", "use the version that wrote it, or a newer one"}},
 		{"replica: the superblock is corrupt", flip(super, 100, 4196), status.Damaged, []string{path(super), "superblock is corrupt", fix}},
 		{"replica: the superblock is missing", remove(super), status.Damaged, []string{path(replica), "has no superblock", fix}},
 		{"replica: the superblock of another volume", take(super, otherReplica+"/superblock"), status.Damaged, []string{"is a copy of replica", fix}},
-		{"replica: a newer version", newer(super), status.Damaged, []string{"version 2", "use the version that wrote it, or a newer one"}},
+		{"replica: a newer version", newer(super), status.Damaged, []string{"version 99", "use the version that wrote it, or a newer one"}},
 		{"replica: the directory is missing", remove(replica), status.Damaged, []string{path(replica), "has no superblock", fix}},
 		{"metadata: the MANIFEST is corrupt", flip(manifest, 30), status.Damaged, []string{filepath.Base(manifest), fix}},
 		{"metadata: the MANIFEST is empty", cut(manifest, 0), status.Damaged, []string{filepath.Base(manifest), fix}},
@@ -298,12 +298,12 @@ func TestBadFilesAreRejectedWithoutChanges(t *testing.T) {
 	}
 }
 
-// newerSuperblock increments the format version in both copies of a superblock.
+// newerSuperblock raises the format version in both copies of a superblock.
 func newerSuperblock(b []byte) []byte {
 	table := crc32.MakeTable(crc32.Castagnoli)
 	for off := 0; off < len(b); off += 4096 {
 		c := b[off : off+4096]
-		c[8]++
+		c[8] = 99
 		n := binary.LittleEndian.Uint32(c[20:])
 		binary.LittleEndian.PutUint32(c[28:], crc32.Update(crc32.Checksum(c[:28], table), table, c[32:32+n]))
 	}

@@ -111,7 +111,11 @@ func (d *Disk) needsSealFile(s *store.Store) bool {
 // conversionPending reports whether the replica's seals are not where they belong.
 func (g *Group) conversionPending() bool {
 	s := g.Store()
-	return s != nil && (s.SealsToMove() || g.disk.needsSealFile(s))
+	if s == nil {
+		return false
+	}
+	unwanted := s.HasSealFile() && g.disk.wantedFormat() == diskdir.FormatSealsInMetadata
+	return unwanted || s.SealsToMove() || g.disk.needsSealFile(s)
 }
 
 // checkConversion wakes runConversion if it has work.
@@ -148,13 +152,11 @@ func (g *Group) runConversion(ctx context.Context) {
 }
 
 // Convert does one step of the replica's conversion to the format of Disk.SetFormat. It is called in the
-// background, unless Config.Manual is set. An error that it returns has not stopped the replica.
+// background, unless Config.Manual is set. Only a failure of the store stops the replica.
 func (g *Group) Convert() (moved store.Moved, err error) {
 	g.apply.Change(func(s *store.Store) error {
 		if moved, err = g.convertStore(s); err != nil && s.Stopped() {
-			stopped := err
-			err = nil
-			return stopped
+			return err
 		}
 		return nil
 	})

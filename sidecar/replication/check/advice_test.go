@@ -23,7 +23,7 @@ func TestNewerFormat(t *testing.T) {
 		newer, path := s.copy(), filepath.Join(dir, "superblock")
 		b := read(t, newer.fs, path)
 		for _, page := range [][]byte{b[:4096], b[4096:]} { // see diskdir/FORMAT.md
-			page[8]++
+			page[8] = 99
 			table, body := crc32.MakeTable(crc32.Castagnoli), page[32:][:u64(page[20:])&0xffff]
 			binary.LittleEndian.PutUint32(page[28:], crc32.Update(crc32.Checksum(page[:28], table), table, body))
 		}

@@ -41,7 +41,7 @@ func TestBulkBroken(t *testing.T) {
 		crc := crcOf([]byte(of))
 		return string([]byte{byte(n), 0, 0, 0, 0, 0, 0, 0, byte(crc), byte(crc >> 8), byte(crc >> 16), byte(crc >> 24), 0, 0, 0, 0})
 	}
-	other := appendFrame(nil, Header{kindData, 8, 2, 1, nil}, []byte("other"))
+	other := appendFrame(nil, Header{kindData, 8, 2, 1, nil, nil}, []byte("other"))
 	part := frame(kindData, "part")
 	bad := bytes.Clone(part)
 	bad[headerBytes] ^= 1
@@ -61,7 +61,7 @@ func TestBulkBroken(t *testing.T) {
 		"wrong response":      {[][]byte{other}, "another request"},
 		"a frame":             {[][]byte{frame(5, "")}, "unexpected frame kind"},
 		"bad part":            {[][]byte{bad}, "checksum"},
-		"long part":           {[][]byte{appendHeader(nil, Header{kindData, 7, 2, 1, nil}, partBytes+1, 0)}, "allowed: 65536"},
+		"long part":           {[][]byte{appendHeader(nil, Header{kindData, 7, 2, 1, nil, nil}, partBytes+1, 0)}, "allowed: 65536"},
 		"noise":               {[][]byte{bytes.Repeat([]byte("noise"), 30)}, "bad frame magic"},
 		"bye":                 {[][]byte{part, frame(kindBye, "no\nmore")}, "no more"},
 		"failed":              {[][]byte{part, frame(kindFailed, "\x07\x00\x00\x00it is gone")}, "it is gone"},

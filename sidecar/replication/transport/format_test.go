@@ -36,17 +36,17 @@ func TestGoldenBytes(t *testing.T) {
 // FuzzFrames checks that any input yields frames or an error, that decoded frames re-encode to the
 // same bytes, and that no body exceeds the size limit.
 func FuzzFrames(f *testing.F) {
-	f.Add(appendFrame(appendFrame(nil, Header{1, 7, 1, 2, nil}, []byte("one")), Header{Kind: kindPing}), uint16(100))
-	f.Add(appendFrame(nil, Header{239, 1 << 63, 1, 2, nil}, make([]byte, 200)), uint16(199))
-	f.Add(appendHeader(nil, Header{1, 7, 1, 2, nil}, 1<<32-1, 0), uint16(65535))
+	f.Add(appendFrame(appendFrame(nil, Header{1, 7, 1, 2, nil, nil}, []byte("one")), Header{Kind: kindPing}), uint16(100))
+	f.Add(appendFrame(nil, Header{239, 1 << 63, 1, 2, nil, nil}, make([]byte, 200)), uint16(199))
+	f.Add(appendHeader(nil, Header{1, 7, 1, 2, nil, nil}, 1<<32-1, 0), uint16(65535))
 	f.Fuzz(func(t *testing.T, b []byte, maxBody uint16) {
 		again := readAll(t, b, int(maxBody))
 		require.True(t, bytes.HasPrefix(b, again))
 
 		// Put the input after a valid header, so that only the body checksum can reject it.
-		h := appendHeader(nil, Header{1, 7, 1, 2, nil}, len(b), 0)
+		h := appendHeader(nil, Header{1, 7, 1, 2, nil, nil}, len(b), 0)
 		require.Equal(t, len(b) == 0, len(readAll(t, append(h, b...), 1<<20)) > 0 || crcOf(b) == 0)
-		good := appendFrame(nil, Header{1, 7, 1, 2, nil}, b)
+		good := appendFrame(nil, Header{1, 7, 1, 2, nil, nil}, b)
 		require.Equal(t, len(b) <= int(maxBody), bytes.HasPrefix(readAll(t, good, int(maxBody)), good))
 	})
 }
@@ -73,11 +73,11 @@ func readAll(t *testing.T, b []byte, maxBody int) (again []byte) {
 
 // FuzzResponse checks that a bulk response succeeds only if it ends with a matching trailer.
 func FuzzResponse(f *testing.F) {
-	part := appendFrame(nil, Header{kindData, 7, 2, 1, nil}, []byte("part"))
+	part := appendFrame(nil, Header{kindData, 7, 2, 1, nil, nil}, []byte("part"))
 	le := binary.LittleEndian
 	trailer := le.AppendUint32(le.AppendUint32(le.AppendUint64(nil, 4), crcOf([]byte("part"))), 0)
-	f.Add(appendFrame(bytes.Clone(part), Header{kindEnd, 7, 2, 1, nil}, trailer))
-	f.Add(appendFrame(bytes.Clone(part), Header{kindFailed, 7, 2, 1, nil}, []byte("\x01\x00\x00\x00no")))
+	f.Add(appendFrame(bytes.Clone(part), Header{kindEnd, 7, 2, 1, nil, nil}, trailer))
+	f.Add(appendFrame(bytes.Clone(part), Header{kindFailed, 7, 2, 1, nil, nil}, []byte("\x01\x00\x00\x00no")))
 	f.Add(appendFrame(nil, Header{Kind: kindBye}, []byte("why\nnot")))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		a := &responseReader{t: &Transport{}, addr: "peer", ctx: t.Context(), request: testRequest,

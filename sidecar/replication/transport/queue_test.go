@@ -12,6 +12,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/internal/sharedbuf"
 )
 
 // split cuts a body into parts of random length, which may be empty.
@@ -79,7 +81,7 @@ func TestQueue(t *testing.T) {
 		}
 	}
 	for i := range 20000 {
-		h := Header{1, uint64(i), 1, 2, nil}
+		h := Header{1, uint64(i), 1, 2, nil, nil}
 		body := make([]byte, r.IntN(200))
 		if r.IntN(100) == 0 {
 			body = make([]byte, r.IntN(200<<10))
@@ -129,7 +131,7 @@ func TestLogRateLimit(t *testing.T) {
 func TestMetrics(t *testing.T) {
 	w := newWorld(t)
 	a, b := w.peer("db-0"), w.peer("db-1")
-	require.True(t, a.Send(b.Addr(), Header{1, 7, 1, 2, nil}, make([]byte, 1000)))
+	require.True(t, a.Send(b.Addr(), Header{1, 7, 1, 2, nil, nil}, make([]byte, 1000)))
 	b.frames(t, 1)
 	_, _ = rogue(t, b.Addr(), clientConfig(nil, protoFrames))
 	eventually(t, "refused", func() bool { return b.count.refused.get("handshake") == 1 })
@@ -153,4 +155,19 @@ func TestMetrics(t *testing.T) {
 	require.Equal(t, 1.0, got["remora_transport_refused_total handshake"])
 	require.Contains(t, got, "remora_transport_dropped_frames_total queue_full")
 	require.Greater(t, got["remora_transport_certificate_expiry_timestamp_seconds"], float64(time.Now().Unix()))
+}
+
+// TestSharedPartsAreRetainedUntilSent releases a part as soon as it is queued. A part that the
+// transport did not retain would be overwritten.
+func TestSharedPartsAreRetainedUntilSent(t *testing.T) {
+	q := newQueue(1<<20, time.Now())
+	part, buffer := sharedbuf.Get(lentBytes)
+	clear(part)
+	h := Header{Kind: 1, Buffers: []*sharedbuf.Buffer{buffer}}
+	require.Equal(t, dropNone, q.push(time.Now(), h, false, []byte("head"), part))
+	buffer.Release()
+	frames := q.take(nil)
+	require.Equal(t, [][]byte{make([]byte, lentBytes)}, frames[0].more)
+	release(frames)
+	require.Panics(t, buffer.Retain, "the transport still has a reference")
 }

@@ -59,6 +59,7 @@ func (p *peer) Receive(who Identity, f Frame) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	f.Body, f.Buffer = append([]byte(nil), f.Body...), nil
 	p.got, p.from = append(p.got, f), append(p.from, who)
 	close(p.arrived)
 	p.arrived = make(chan struct{})
@@ -214,9 +215,9 @@ func TestFramesArrive(t *testing.T) {
 	require.True(t, a.Send(b.Addr(), Header{Kind: 239, Group: 7, From: 1, To: 2}, big))
 	got := b.frames(t, 3)
 	require.Equal(t, []Frame{
-		{1, 7, 1, 2, []byte("one frame")},
-		{2, 1 << 63, 1 << 62, 2, nil},
-		{239, 7, 1, 2, big},
+		{1, 7, 1, 2, []byte("one frame"), nil},
+		{2, 1 << 63, 1 << 62, 2, nil, nil},
+		{239, 7, 1, 2, big, nil},
 	}, got)
 	require.Equal(t, a.id, b.from[0])
 	require.True(t, b.Send(a.Addr(), Header{Kind: 9, Group: 7, From: 2, To: 1}, []byte("back")))
