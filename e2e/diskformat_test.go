@@ -9,7 +9,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/internal/longtest"
 )
 
@@ -17,7 +16,7 @@ import (
 func (i *instance) awaitSealFiles(want int) {
 	i.t.Helper()
 	require.Eventually(i.t, func() bool {
-		files, _ := filepath.Glob(filepath.Join(i.dir, "nodes/*/*/disk-*/replicas/*", store.SealFileName))
+		files, _ := filepath.Glob(filepath.Join(i.dir, "nodes/*/*/disk-*/replicas/*", "seals"))
 		return len(files) == want
 	}, 3*time.Minute, 10*time.Millisecond, "want %d seal files", want)
 }

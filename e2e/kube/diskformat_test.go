@@ -8,8 +8,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/remora-storage/remora/cachefs/store"
 )
 
 // TestDiskFormat lets a volume outgrow format 1, and then follows the steps before a rollback.
@@ -39,7 +37,7 @@ func TestDiskFormat(t *testing.T) {
 
 // sealFiles counts the namespace's replicas that have a seal file.
 func (s *space) sealFiles() int {
-	files, err := filepath.Glob(s.dataPath("*", s.name, "disk-*", "replicas", "*", store.SealFileName))
+	files, err := filepath.Glob(s.dataPath("*", s.name, "disk-*", "replicas", "*", "seals"))
 	require.NoError(s.t, err)
 	return len(files)
 }
