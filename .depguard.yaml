@@ -9,7 +9,7 @@
 base:
   files: ["**/{api/v1alpha1,disk,telemetry,version,examples}/*.go",
     "**/{api/v1alpha1,disk,internal}/*/*.go",
-    "!**/{cmd,sidecar,replication,cluster,controller,node,tiering}/internal/**.go",
+    "!**/{cmd,sidecar,replication,cluster,controller,node,tiering,store}/internal/**.go",
     "!**/internal/podsocket/*.go", "!$test"]
   listMode: lax
   allow:
@@ -30,7 +30,8 @@ volume:
     github.com/remora-storage/remora/: import of a higher layer
 
 filesystem:
-  files: ["**/cachefs/*.go", "**/cachefs/*/*.go", "**/cachefs/*/*/*.go", "**/block/*.go", "!$test"]
+  files: ["**/cachefs/*.go", "**/cachefs/*/*.go", "**/cachefs/*/*/*.go", "**/cachefs/*/*/*/*.go",
+    "**/block/*.go", "!$test"]
   listMode: lax
   allow:
     - github.com/remora-storage/remora/cachefs
