@@ -415,10 +415,15 @@ func (c *trio) agree() {
 	}
 	var want map[string]string
 	for id, n := range c.nodes {
-		if n.group == nil || n.group.Store() == nil {
+		if n.group == nil || n.group.Status().Witness != nil {
 			continue
 		}
-		require.Eventually(c.t, func() bool { return n.group.Status().Applied >= last }, time.Minute, time.Millisecond, "node %d: %+v", id, n.group.Status().Group)
+		// A replica has no store during a state transfer.
+		applied := func() bool {
+			st := n.group.Status()
+			return st.Applied >= last && !st.ReplacingState && n.group.Store() != nil
+		}
+		require.Eventually(c.t, applied, time.Minute, time.Millisecond, "node %d: %+v", id, n.group.Status().Group)
 		if got := n.state(); want == nil {
 			want = got
 		} else {
@@ -476,7 +481,7 @@ func (n *node) unsynced(name string, size int) {
 	caller := &cachefs.Caller{}
 	a, err := n.fs1.Create(caller, meta.Root, name, cachefs.Node{Mode: syscall.S_IFREG | 0o600})
 	require.NoError(t, err)
-	content := bytes.Repeat([]byte(name+"|"), size/(len(name)+1)+1)[:size]
+	content := contentOf(name, size)
 	for off := 0; off < size; off += 1 << 20 {
 		_, err := n.fs1.Write(caller, a.Ino, uint64(off), content[off:min(size, off+1<<20)], false)
 		require.NoError(t, err)
@@ -490,7 +495,11 @@ func (n *node) check(name string, size int) {
 	got := make([]byte, size+1)
 	k, err := n.fs1.Read(&cachefs.Caller{}, a.Ino, 0, got)
 	require.NoError(t, err)
-	require.Equal(t, bytes.Repeat([]byte(name+"|"), size/(len(name)+1)+1)[:size], got[:k])
+	require.Equal(t, contentOf(name, size), got[:k])
+}
+
+func contentOf(name string, size int) []byte {
+	return bytes.Repeat([]byte(name+"|"), size/(len(name)+1)+1)[:size]
 }
 
 func TestThreeReplicas(t *testing.T) {
