@@ -33,7 +33,8 @@ type change struct {
 	chunks       []chunkChange
 	names        []nameChange
 	reservations []reservationChange
-	unwritten    int64 // the new value of FS.unwritten
+	unnamed      []Orphan // changes of clientTable.unnamed
+	unwritten    int64    // the new value of FS.unwritten
 	plaintext    []plaintext
 	spareSeals   []record.Seal // preallocated seals for the record
 	// keepsReservations is set if the next change frees the blocks that this one reserves.
@@ -64,7 +65,7 @@ func (fs *FS) begin(caller *Caller) *change {
 	k.rec = record.Record{Header: record.Header{
 		Kind:    record.Change,
 		Name:    record.Name{Epoch: fs.cfg.Epoch, Incarnation: fs.cfg.Incarnation, Seq: fs.seq + 1},
-		Session: fs.cfg.Session, Unique: caller.Unique, Time: t.UnixNano(),
+		Session: fs.cfg.Session, Unique: caller.Client.requestID(caller.Unique), Time: t.UnixNano(),
 	}, Muts: k.muts[:0], Ops: k.ops[:0]}
 	m.change = change{fs: fs, caller: caller, counters: fs.counters, unwritten: fs.unwritten, now: meta.TimeOf(t), began: caller.IO.Began(), rec: &k.rec, spareSeals: k.seals[:],
 		inodes: m.inodes[:0], chunks: m.chunks[:0], plaintext: m.plaintext[:0]}
@@ -122,6 +123,7 @@ func (c *change) deleteInode(ino meta.Ino) {
 	c.delete(meta.InodeKey(ino))
 	c.inodes = append(c.inodes, inodeChange{ino: ino, gone: true})
 	c.counters.Inodes--
+	c.forgetUnnamed(ino)
 }
 
 func (c *change) setChunk(id chunkID, ch meta.Chunk) {
@@ -192,12 +194,15 @@ func (c *change) commit(response []byte) error {
 
 // finishRecord adds the counters and the response to the record, and encrypts its blocks.
 func (c *change) finishRecord(response []byte) error {
+	if cl := c.caller.Client; cl != nil && cl.ended {
+		return ErrClientEnded
+	}
 	c.dropFullReservations()
 	if c.counters != c.fs.counters {
 		c.set(meta.CountersKey(), c.counters.Append(make([]byte, 0, 40)))
 	}
 	c.rec.Answer = response
-	c.rec.Answered = c.fs.delivered.take()
+	c.rec.Answered = append(c.fs.delivered.take(), c.rec.Answered...)
 	return c.seal()
 }
 
@@ -226,6 +231,7 @@ func (c *change) publish() {
 	c.refreshCaches()
 	c.refreshReservations()
 	c.refreshHighWater(first)
+	c.refreshClients()
 }
 
 func (c *change) refreshCaches() {

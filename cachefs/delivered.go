@@ -1,6 +1,7 @@
 package cachefs
 
 import (
+	"slices"
 	"sync"
 )
 
@@ -24,4 +25,11 @@ func (d *deliveredResponses) take() []uint64 {
 	d.uniques = nil
 	d.mu.Unlock()
 	return uniques
+}
+
+// remove undoes add.
+func (d *deliveredResponses) remove(uniques []uint64) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.uniques = slices.DeleteFunc(d.uniques, func(u uint64) bool { return slices.Contains(uniques, u) })
 }

@@ -15,6 +15,7 @@
 //   - A seal is the nonce, authentication tag and checksum of one block.
 //   - A session is one FUSE connection. It can outlive a process: the kernel then re-sends
 //     unanswered requests to the next process, which replies with the response saved in the record.
+//   - A client is one of the mounts of a shared volume (clients.go).
 //   - An orphan is an inode whose removal or truncation is not finished.
 //   - A reservation is space that fallocate has set aside for a file.
 //

@@ -84,9 +84,11 @@ type Config struct {
 	Keys        *seal.Keys // nil disables encryption
 	Epoch       record.Epoch
 	Incarnation record.Incarnation
-	Session     uint64 // identifies the FUSE connection
-	NewSession  bool   // the mount is new, so no file is still open from a previous process
-	Size        uint64 // limit on file data, in bytes
+	Session     uint64 // identifies the FUSE connection, or is SharedSession
+	// SoleClient limits a volume with SharedSession to one Client; see SetSoleClient.
+	SoleClient bool
+	NewSession bool   // the mount is new, so no file is still open from a previous process
+	Size       uint64 // limit on file data, in bytes
 	// Free estimates the free bytes on the underlying disks, for statfs. If it is nil, only Size
 	// applies.
 	Free func() int64
@@ -123,6 +125,11 @@ type Caller struct {
 	// Misses, if not nil, makes an operation return ErrFetchNeeded instead of waiting for a peer or
 	// the bucket.
 	Misses *Misses
+	// Client is the mount that sent the request, if the volume is shared. The FS then repeats the checks
+	// that one kernel cannot make for all mounts.
+	Client *Client
+	// Append makes the write of a Client begin at the end of the file, whatever its offset.
+	Append bool
 }
 
 // FS is the file system of one volume. It is safe for concurrent use. The package comment describes
@@ -131,7 +138,8 @@ type FS struct {
 	cfg Config
 
 	// changeMu serializes changes. Modifying a field below mu requires both locks, so either is
-	// enough to read it. nonces, edges, unfinished, keptZero and announcements need only changeMu.
+	// enough to read it. nonces, edges, unfinished, keptZero, announcements and clients need only
+	// changeMu.
 	changeMu sync.Mutex
 	mu       sync.RWMutex
 	seq      record.Seq // sequence number of the newest record
@@ -144,6 +152,7 @@ type FS struct {
 	unfinished    map[meta.Ino]bool
 	keptZero      map[meta.Ino]span   // see KeepZero
 	announcements map[meta.Ino][]byte // see setid.go
+	clients       clientTable
 	// highWater holds, for blobs that this process created, the block number after the highest
 	// block ever written.
 	highWater    map[record.BlobID]uint32
@@ -198,6 +207,9 @@ func Open(ctx context.Context, cfg Config, format bool) (*FS, error) {
 		cfg.RetryAfter = time.Second
 	}
 	fs := unopened(cfg)
+	if err := fs.chooseSession(); err != nil {
+		return nil, err
+	}
 	fs.fetches, fs.stop = context.WithCancel(context.WithoutCancel(ctx))
 	cfg.Log.OnApplied(fs.applied)
 	b, ok, err := cfg.State.Get(meta.CountersKey())
@@ -222,8 +234,16 @@ func Open(ctx context.Context, cfg Config, format bool) (*FS, error) {
 	if err := fs.loadReservations(); err != nil {
 		return nil, err
 	}
+	if err := fs.loadClients(); err != nil {
+		return nil, err
+	}
 	if err := fs.finishOrphans(); err != nil {
 		return nil, err
+	}
+	if cfg.Session == SharedSession {
+		if err := fs.adoptOrphans(); err != nil {
+			return nil, err
+		}
 	}
 	fs.reaper.workers.Go(fs.reaper.run)
 	return fs, nil
@@ -238,6 +258,7 @@ func unopened(cfg Config) *FS {
 		reservations:  map[meta.Ino]reservation{},
 		announcements: map[meta.Ino][]byte{},
 		keptZero:      map[meta.Ino]span{},
+		clients:       clientTable{bySlot: map[uint8]*Client{}, unnamed: map[meta.Ino]*Client{}, locks: map[meta.Ino]*fileLocks{}},
 		lostWrites:    lostWrites{files: map[meta.Ino]bool{}},
 		mappedFiles:   mappedFiles{files: map[meta.Ino]mappedFile{}},
 	}

@@ -149,6 +149,9 @@ func (fs *FS) Tmpfile(caller *Caller, parent meta.Ino, n Node) (Attr, error) {
 	if err != nil {
 		return Attr{}, err
 	}
+	if err := c.markUnnamed(ino); err != nil {
+		return Attr{}, err
+	}
 	in.Nlink = 0
 	c.set(meta.OrphanKey(ino), []byte{byte(meta.OrphanUnlinked)})
 	c.setInode(ino, in)
@@ -226,6 +229,8 @@ func (fs *FS) Link(caller *Caller, ino, parent meta.Ino, name string) (Attr, err
 		return Attr{}, syscall.EPERM
 	case in.Nlink >= MaxLinks:
 		return Attr{}, syscall.EMLINK
+	case in.Nlink == 0 && fs.otherKernels(caller) && fs.clients.unnamed[ino] != caller.Client:
+		return Attr{}, syscall.ENOENT // another client has unlinked the file, whose removal may have begun
 	}
 	if err := fs.view.checkFree(parent, name); err != nil {
 		return Attr{}, err
@@ -233,6 +238,7 @@ func (fs *FS) Link(caller *Caller, ino, parent meta.Ino, name string) (Attr, err
 	c := fs.begin(caller)
 	if in.Nlink == 0 {
 		c.delete(meta.OrphanKey(ino))
+		c.forgetUnnamed(ino)
 	}
 	in.Nlink++
 	in.Ctime = c.now

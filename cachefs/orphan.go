@@ -40,6 +40,10 @@ func (fs *FS) TookOver(known func(meta.Ino) bool) {
 func (fs *FS) removeOrphan(ino meta.Ino) error {
 	fs.changeMu.Lock()
 	defer fs.changeMu.Unlock()
+	return fs.removeOrphanLocked(ino)
+}
+
+func (fs *FS) removeOrphanLocked(ino meta.Ino) error {
 	in, err := fs.view.inode(ino)
 	if err != nil || in.Nlink > 0 {
 		return err

@@ -62,8 +62,8 @@ func (v *view) directories(inos ...meta.Ino) (dirs, error) {
 
 // Rename moves a name, replacing the destination, or exchanges two names. With RenameWhiteout, a
 // whiteout replaces the old name. Only a longer name or a whiteout requires free disk space, so
-// that applications can still replace a file atomically on a full disk. The kernel has already
-// checked that no directory is moved into itself.
+// that applications can still replace a file atomically on a full disk. Unless the volume is
+// shared, the kernel has already checked that no directory is moved into itself.
 func (fs *FS) Rename(caller *Caller, parent meta.Ino, name string, newParent meta.Ino, newName string, flags uint32) error {
 	if flags&^(RenameNoReplace|RenameExchange|RenameWhiteout) != 0 || flags&RenameExchange != 0 && flags != RenameExchange {
 		return syscall.EINVAL
@@ -97,6 +97,11 @@ func (fs *FS) Rename(caller *Caller, parent meta.Ino, name string, newParent met
 	case to.exists && from.d.Ino == to.d.Ino:
 		return nil // POSIX specifies a no-op if both names refer to the same file
 	}
+	if fs.otherKernels(caller) {
+		if err := fs.view.checkNoCycle(&from, &to, flags); err != nil {
+			return err
+		}
+	}
 	c := fs.begin(caller)
 	if flags&RenameExchange != 0 {
 		c.exchange(ds, &from, &to)
@@ -107,6 +112,27 @@ func (fs *FS) Rename(caller *Caller, parent meta.Ino, name string, newParent met
 		c.setInode(ino, *in)
 	}
 	return c.commit(nil)
+}
+
+// checkNoCycle returns EINVAL if a rename would move a directory below itself.
+func (v *view) checkNoCycle(from, to *renameEnd, flags uint32) error {
+	below := func(moved *renameEnd, dir meta.Ino) error {
+		for moved.isDir() && from.parent != to.parent && dir != meta.Root {
+			if dir == moved.d.Ino {
+				return syscall.EINVAL
+			}
+			in, err := v.inode(dir)
+			if err != nil {
+				return err
+			}
+			dir = in.Parent
+		}
+		return nil
+	}
+	if err := below(from, to.parent); err != nil || flags&RenameExchange == 0 {
+		return err
+	}
+	return below(to, from.parent)
 }
 
 func (c *change) replace(ds dirs, from, to *renameEnd, whiteout bool) error {

@@ -48,7 +48,12 @@ func (fs *FS) write(caller *Caller, ino meta.Ino, off uint64, data []byte, rule 
 	fs.changeMu.Lock()
 	defer fs.changeMu.Unlock()
 	in, err := fs.view.regular(ino)
-	if err == nil {
+	if err == nil && fs.otherKernels(caller) {
+		off, data, err = placeSharedWrite(caller, in.Size, off, data)
+	}
+	if err == nil && len(data) == 0 && caller.Stored {
+		return asked, nil
+	} else if err == nil {
 		in, err = fs.beforeGrowth(ino, in, off+uint64(len(data)))
 	}
 	if err != nil || len(data) == 0 {
@@ -84,6 +89,20 @@ func (fs *FS) write(caller *Caller, ino meta.Ino, off uint64, data []byte, rule 
 		return 0, err
 	}
 	return len(data), nil
+}
+
+// placeSharedWrite adjusts a client's write to the size of the file, which its kernel may not know.
+// Writeback does not extend a file that another client has truncated.
+func placeSharedWrite(caller *Caller, size, off uint64, data []byte) (uint64, []byte, error) {
+	switch {
+	case caller.Stored:
+		return off, data[:min(uint64(len(data)), size-min(off, size))], nil
+	case !caller.Append:
+		return off, data, nil
+	case size+uint64(len(data)) > MaxFileSize:
+		return 0, nil, syscall.EFBIG
+	}
+	return size, data, nil
 }
 
 // write adds data to the change: as inline data while the file is small, and as blocks otherwise.

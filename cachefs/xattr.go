@@ -25,6 +25,9 @@ func badXattr(name string) error {
 	return syscall.EOPNOTSUPP
 }
 
+// isHidden reports whether an attribute holds the file system's own state.
+func isHidden(name string) bool { return isReservation(name) || strings.HasPrefix(name, clientPrefix) }
+
 // xattrSELinux is the attribute for SELinux labels, which the kernel does not set on this file
 // system. If a file has no label, GetXattr returns EOPNOTSUPP, so that tools such as ls -l and cp
 // -a ask once instead of once per file.
@@ -47,7 +50,7 @@ func (fs *FS) GetXattr(ino meta.Ino, name string) ([]byte, error) {
 	ok := false
 	// Skip the lookup if possible: the kernel requests security.capability on the first write to
 	// every file.
-	if in.Flags&meta.FlagPlain == 0 && !isReservation(name) {
+	if in.Flags&meta.FlagPlain == 0 && !isHidden(name) {
 		b, ok, err = fs.view.get(meta.XattrKey(ino, name))
 	}
 	if err == nil && !ok {
@@ -70,7 +73,7 @@ func (fs *FS) ListXattr(ino meta.Ino) ([]string, error) {
 	var names []string
 	lower, upper := meta.XattrRange(ino)
 	err = fs.view.scan(lower, upper, func(key, _ []byte) (bool, error) {
-		if name := meta.XattrName(key); !isReservation(name) {
+		if name := meta.XattrName(key); !isHidden(name) {
 			names = append(names, name)
 		}
 		return true, nil
@@ -142,7 +145,7 @@ func (v *view) listFits(ino meta.Ino, name string) error {
 	size := len(name) + 1
 	lower, upper := meta.XattrRange(ino)
 	err := v.scan(lower, upper, func(key, _ []byte) (bool, error) {
-		if name := meta.XattrName(key); !isReservation(name) {
+		if name := meta.XattrName(key); !isHidden(name) {
 			size += len(name) + 1
 		}
 		return true, nil
@@ -164,7 +167,7 @@ func (fs *FS) RemoveXattr(caller *Caller, ino meta.Ino, name string) error {
 	key := meta.XattrKey(ino, name)
 	if _, exists, err := fs.view.get(key); err != nil {
 		return err
-	} else if !exists || isReservation(name) {
+	} else if !exists || isHidden(name) {
 		if isACL(name) {
 			return nil // local file systems also report success for a missing ACL
 		}

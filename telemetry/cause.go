@@ -63,6 +63,8 @@ func (io *IO) waitedFor() cause {
 			b[causeThrottle] += d
 		case StageLimit:
 			b[causeLimit] += d
+		case StageRemote:
+			b[causePeer] += d
 		case StageShare:
 			b[causeShare] += d
 		case StageJournal, StageDisk:

@@ -159,12 +159,14 @@ const (
 	StageThrottle       // delayed by flow control for a lagging follower
 	StageLimit          // delayed by the volume's I/O limits
 	StageShare          // delayed by the tenant's fair share of a saturated disk
+	StageRemote         // waiting for the keeper that owns a shared volume
 	numStages
 )
 
 var stageNames = [numStages]string{
 	StageOther: "other", StageQueue: "queue", StageOverlay: "overlay", StageJournal: "journal", StageCommit: "commit", StageFetch: "fetch",
 	StageDisk: "disk", StageStall: "cpu_stall", StageThrottle: "throttle", StageLimit: "limit", StageShare: "fair_share",
+	StageRemote: "remote",
 }
 
 // String returns the name of the child span, such as "journal".

@@ -102,3 +102,25 @@ func (io *IO) LeaveTrace() {
 		io.rec.ref, io.rec.parent, io.sampled = io.v.r.ids.next(), 0, false
 	}
 }
+
+// Parent is the span of a request, in the form in which a remote mount sends it to the volume's owner.
+// The zero value refers to no span.
+type Parent struct {
+	TraceHi, TraceLo, Span uint64
+	Sampled                bool // the application's trace is sampled
+}
+
+// AsParent returns the request's span, for Adopt in another process.
+func (io *IO) AsParent() Parent {
+	if io == nil {
+		return Parent{}
+	}
+	return Parent{io.rec.ref.traceHi, io.rec.ref.traceLo, io.rec.ref.span, io.sampled}
+}
+
+// Adopt makes the request a child of p. It must be called before Ref.
+func (io *IO) Adopt(p Parent) {
+	if io != nil && p.Span != 0 {
+		io.rec.ref.traceHi, io.rec.ref.traceLo, io.rec.parent, io.sampled = p.TraceHi, p.TraceLo, p.Span, p.Sampled
+	}
+}

@@ -71,3 +71,20 @@ func (s *Store) Answer(session, unique uint64) ([]byte, bool) {
 	b, ok := s.responses.first[unique]
 	return b, ok
 }
+
+// Answers returns all saved responses of the given session, by request ID.
+func (s *Store) Answers(session uint64) map[uint64][]byte {
+	s.applyMu.Lock()
+	defer s.applyMu.Unlock()
+	if s.responses.session != session {
+		return nil
+	}
+	return maps.Clone(s.responses.first)
+}
+
+// AnswerSession returns the session whose responses are saved, or 0 if no record has had a session.
+func (s *Store) AnswerSession() uint64 {
+	s.applyMu.Lock()
+	defer s.applyMu.Unlock()
+	return s.responses.session
+}

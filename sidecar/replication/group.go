@@ -88,6 +88,16 @@ func (g *Group) Wait(_ context.Context, seq record.Seq) (telemetry.SpanRef, erro
 	return g.log.Owner.Wait(seq)
 }
 
+// Confirm returns nil once a quorum has shown that this owner is current; see recordlog.Owner.Confirm.
+func (g *Group) Confirm(ctx context.Context) error { return g.log.Owner.Confirm(ctx) }
+
+// Fail stops the replica, because its disk has failed.
+func (g *Group) Fail(err error) { _ = g.log.Fail(err) } // returns err
+
+// Rescue has the other replicas accept the owner's remaining records after its replica has failed. It returns
+// nil once they have all of them.
+func (g *Group) Rescue(ctx context.Context) error { return g.verifier.Rescue(ctx) }
+
 // OnApplied registers a callback that receives each batch of records after the store has applied
 // it.
 func (g *Group) OnApplied(applied func([]*record.Record)) { g.apply.OnApplied(applied) }

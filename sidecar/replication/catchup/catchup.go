@@ -4,11 +4,11 @@
 //     metadata with the leader's.
 //   - Filler rebuilds missing content and repairs corrupt content. It also runs scrubs, which read
 //     all content and verify its checksums.
-//   - Verifier compares the digests of all replicas.
+//   - Verifier compares the digests of all replicas. It also hands the records of an owner whose replica
+//     has failed to the others.
 //   - Server serves the corresponding requests of peers.
 //
-// The inputs are the responses to bulk requests (package wire). The package never proposes a
-// record, and no fsync waits for it.
+// The inputs are the responses to bulk requests (package wire). No fsync waits for this package.
 package catchup
 
 import (

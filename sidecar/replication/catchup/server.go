@@ -38,6 +38,10 @@ func (s *Server) Serve(ctx context.Context, request []byte, w io.Writer) error {
 		return s.sendPosition(w)
 	case request[0] == wire.BulkLastIndex:
 		return binary.Write(w, binary.LittleEndian, s.Log.Status().Last)
+	case request[0] == wire.BulkAccepted:
+		s.Log.Rest.Wake() // the group must notice that its leader has failed
+		_, err := w.Write(s.Log.Position().Acceptance.Append(nil))
+		return err
 	case request[0] == wire.BulkLog:
 		return s.sendLog(ctx, request, w)
 	case s.Replica.IsWitness():

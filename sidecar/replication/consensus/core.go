@@ -59,6 +59,7 @@ type Core struct {
 	hints     commitHints
 	proposals proposals
 	delayed   delayed
+	probes    probes
 
 	stream    stream
 	out       []Message
@@ -149,6 +150,9 @@ func (c *Core) Step(m Message) error {
 		return nil
 	case m.Ack != nil:
 		c.stream.acked(m.From, *m.Ack, c)
+		return nil
+	case m.Probe != nil:
+		c.probes.step(c, m.From, *m.Probe)
 		return nil
 	}
 	return errors.New("empty message from a peer")

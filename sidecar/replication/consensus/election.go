@@ -24,6 +24,7 @@ func (c *Core) Tick() {
 		}
 	}
 	c.stream.tick(c)
+	c.probes.tick(c)
 	c.hints.sample(c)
 }
 

@@ -45,6 +45,7 @@ type Message struct {
 	Raft     *pb.Message
 	Propose  *Propose
 	Ack      *Ack
+	Probe    *Probe
 }
 
 // Propose asks the leader to append records to the log, in the given order.
@@ -56,8 +57,8 @@ type Ack struct {
 	Tail  record.Acceptance // acceptance state at the end of the leader's log
 }
 
-// proposeBatch is the maximum number of records in one Propose.
-const proposeBatch = 64
+// ProposeBatch is the maximum number of records in one Propose.
+const ProposeBatch = 64
 
 // stream is the queue of records that the owner has acknowledged to the application, but that the
 // group has not yet accepted.
@@ -107,7 +108,7 @@ func (c *Core) flush() {
 		return
 	}
 	for s.next < end {
-		n := min(end-s.next, proposeBatch)
+		n := min(end-s.next, ProposeBatch)
 		part := append([]Entry(nil), s.entries[s.next:s.next+n]...)
 		c.out = append(c.out, Message{To: c.leader, From: c.id, Propose: &Propose{part}})
 		s.next += n
@@ -188,6 +189,9 @@ func (c *Core) Unaccepted() (n int, elapsed uint64) {
 	}
 	return len(c.stream.entries), c.ticks - c.stream.moved
 }
+
+// Queued returns a copy of the owner's records that are waiting to be accepted.
+func (c *Core) Queued() []Entry { return append([]Entry(nil), c.stream.entries...) }
 
 // Fenced reports whether another owner has taken over, so that some queued records can never be
 // accepted.

@@ -111,8 +111,8 @@ func (o *Owner) AppendAndPublish(r *record.Record, span telemetry.SpanRef, publi
 // endAppend releases the pin of beginAppend.
 func (o *Owner) endAppend() {
 	o.appending = 0
-	if o.supersededByNewerEpoch() {
-		o.log.changed.Broadcast() // wake StillToApply, which waits for this append
+	if o.supersededByNewerEpoch() || o.log.replica.Err() != nil {
+		o.log.changed.Broadcast() // wake StillToApply and LastRecord, which wait for this append
 	}
 }
 

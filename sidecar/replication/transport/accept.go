@@ -67,7 +67,11 @@ func (t *Transport) refuse(nc net.Conn, err error) {
 
 // serve performs the handshake on an accepted connection and then serves the negotiated protocol.
 func (t *Transport) serve(ctx context.Context, nc net.Conn) {
-	c, err := t.handshake(ctx, nc, true, protoFrames, protoBulk, protoCaller, protoFramesBack, protoBulkBack)
+	protocols := []string{protoFrames, protoBulk, protoCaller, protoFramesBack, protoBulkBack}
+	if t.cfg.ServeStream != nil {
+		protocols = append(protocols, protoRemote)
+	}
+	c, err := t.handshake(ctx, nc, true, protocols...)
 	if err != nil {
 		if ctx.Err() == nil {
 			t.refuse(nc, err)
@@ -76,7 +80,9 @@ func (t *Transport) serve(ctx context.Context, nc net.Conn) {
 		return
 	}
 	t.markSeen(c.peer)
-	if protocol := c.ConnectionState().NegotiatedProtocol; protocol != protoFramesBack && protocol != protoBulkBack {
+	if protocol := c.ConnectionState().NegotiatedProtocol; protocol == protoRemote {
+		t.serveStream(ctx, c)
+	} else if protocol != protoFramesBack && protocol != protoBulkBack {
 		t.serveConn(ctx, c)
 	} else if !t.calledBack(c, protocol) {
 		_ = nc.Close()

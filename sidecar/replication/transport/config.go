@@ -83,6 +83,9 @@ type Config struct {
 	// Lost, if set, is called when an outbound frame connection ends, usually because the peer
 	// process has exited.
 	Lost func(addr string)
+	// ServeStream, if set, serves a connection of DialStream, which is closed when it returns. It must
+	// authorize the peer, of which the transport checks only the tenant.
+	ServeStream func(context.Context, Stream)
 
 	MaxFrame    int           // maximum body size, the same on all peers; 0 means 32 MiB
 	QueueBytes  int           // queue limit per peer, which a single frame may exceed; 0 means 16 MiB

@@ -30,6 +30,7 @@ const (
 	BulkLastIndex = 12 // the last index in the log
 	BulkOrigin    = 13 // the snapshot that the volume is being restored from
 	BulkPresent   = 14 // which blocks of many chunks the replica has
+	BulkAccepted  = 15 // the acceptance state at the commit index
 )
 
 // Status codes in the first byte of the response to BulkContent.

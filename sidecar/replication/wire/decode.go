@@ -26,6 +26,8 @@ func (d Decoder) Decode(kind uint8, from uint64, body []byte) (consensus.Message
 		m.Propose = r.propose()
 	case FrameAck:
 		m.Ack = r.ack()
+	case FrameProbe:
+		m.Probe = r.probe()
 	default:
 		r.err = malformed("unknown frame kind %d; the peer may run a newer version", kind)
 	}
@@ -203,4 +205,16 @@ func (r *reader) u32() uint32 {
 		return le.Uint32(b)
 	}
 	return 0
+}
+
+const probeSize = 17
+
+func (r *reader) probe() *consensus.Probe {
+	b := r.b
+	if len(b) != probeSize || b[0] > 1 {
+		r.err = malformed("invalid probe of %d bytes", len(b))
+		return nil
+	}
+	r.b = nil
+	return &consensus.Probe{Response: b[0] == 1, Term: le.Uint64(b[1:]), Round: le.Uint64(b[9:])}
 }

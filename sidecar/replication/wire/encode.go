@@ -182,3 +182,12 @@ func (e *Encoder) head(n int) []byte {
 	e.heads = slices.Grow(e.heads, n)[:from+n]
 	return e.heads[from : from+n : from+n]
 }
+
+// EncodeProbe returns the body of a probe frame.
+func EncodeProbe(p consensus.Probe) []byte {
+	b := make([]byte, 1, probeSize)
+	if p.Response {
+		b[0] = 1
+	}
+	return le.AppendUint64(le.AppendUint64(b, p.Term), p.Round)
+}

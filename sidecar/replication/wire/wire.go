@@ -23,6 +23,7 @@ const (
 	FramePropose uint8 = 2
 	FrameAck     uint8 = 3
 	FrameReport  uint8 = 4
+	FrameProbe   uint8 = 5
 )
 
 // messageBytes is the maximum size of the payloads in one frame, unless a single record is larger.
