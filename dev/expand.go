@@ -29,7 +29,10 @@ type podSpec struct {
 }
 
 // object returns the name of the Volume object for one of the pod's volumes.
-func (p *podSpec) object(volume string) string { return volume + "-" + p.name }
+func (p *podSpec) object(volume string) string {
+	v, _ := p.spec.Find(volume)
+	return cmp.Or(v.SharedVolume, volume+"-"+p.name)
+}
 
 // podGroup holds the pods of one workload.
 type podGroup struct {
@@ -138,7 +141,7 @@ func unique(groups []podGroup) error {
 			pods[p.title] = true
 			for _, v := range p.spec.Volumes {
 				key := p.namespace + "/" + p.object(v.Name)
-				if other := volumes[key]; other != "" {
+				if other := volumes[key]; other != "" && v.SharedVolume == "" {
 					return fmt.Errorf("pods %s and %s would both have the Volume %s; rename the volume of one", other, p.title, key)
 				}
 				volumes[key] = p.title

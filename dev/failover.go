@@ -53,7 +53,9 @@ func (s *supervisor) recordNodeFailure(ctx context.Context, node, by string, kee
 			continue
 		}
 		_, failed := authority.Modify(ctx, s.volumeStore(o.Namespace), o.Name, func(o *v1alpha1.Volume) error {
-			if transition.SetLost(o, node, !keep); o.OwnerNode == node && o.DesiredReplicas() > 1 {
+			if transition.SetLost(o, node, !keep); o.KeeperOwned() {
+				return nil // another replica takes over
+			} else if o.OwnerNode == node && o.DesiredReplicas() > 1 {
 				transition.BringTo(o, by, func(other string) bool { return other == node }) // as the node plugin does
 			} else if o.OwnerNode == node {
 				o.OwnerNode = by

@@ -50,7 +50,8 @@ func (s *supervisor) groupPods(ctx context.Context, namespace string) (all []gro
 			if o, err := s.volumeStore(namespace).Get(ctx, listed.Name); err == nil && o.Phase == v1alpha1.VolumeReady {
 				listed.ID, listed.KeyID = pack.Volume(o.UID), o.KeyID
 			}
-			d.Volumes = append(d.Volumes, group.Volume{Volume: listed, InPod: v.Name, RecoveryKey: v.Bucket.RecoveryKey})
+			d.Volumes = append(d.Volumes, group.Volume{Volume: listed, InPod: v.Name, RecoveryKey: v.Bucket.RecoveryKey,
+				Shared: v.SharedVolume != ""})
 		}
 		all = append(all, d)
 	}
@@ -121,7 +122,7 @@ func (m machine) lockPod(ctx context.Context, pod string) (io.Closer, error) {
 func (m machine) Call(ctx context.Context, pod string, r snapshotapi.Request) (snapshotapi.Reply, error) {
 	var b bytes.Buffer
 	route := r.Route()
-	err := call(ctx, m.layout.sidecar(title(m.namespace, pod)), route.Method, route.Path, &b)
+	err := call(ctx, m.layout.sidecar(m.layout.snapshotServer(ctx, m.namespace, pod, r.Volume)), route.Method, route.Path, &b)
 	if unanswered, ok := errors.AsType[*url.Error](err); ok {
 		return snapshotapi.Reply{}, unanswered.Err
 	} else if err != nil {

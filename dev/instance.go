@@ -57,6 +57,9 @@ func (p *pod) newInstance(ctx context.Context) (*instance, error) {
 	if err := p.s.ensureVolumes(ctx, want); err != nil {
 		return nil, err
 	}
+	if err := p.s.joinShared(ctx, want, i.uid); err != nil {
+		return nil, err
+	}
 	if err := p.s.certify(ctx, p.title, place{want.node, p.namespace}, p.name); err != nil {
 		return nil, err
 	}

@@ -81,8 +81,12 @@ func (c *clusterView) addPod(p *podSpec) *corev1.Pod {
 	for _, v := range p.spec.Volumes {
 		names = append(names, v.Name)
 		for _, o := range c.subjects {
-			if o.Namespace == p.namespace && o.Name == p.object(v.Name) {
-				o.Labels[spec.Domain+"/volume"], pod.UID = v.Name, types.UID(o.Status.OwnerUID)
+			if o.Namespace != p.namespace || o.Name != p.object(v.Name) {
+				continue
+			}
+			o.Labels[spec.Domain+"/volume"], pod.UID = v.Name, cmp.Or(types.UID(o.Status.OwnerUID), pod.UID)
+			if i := slices.IndexFunc(o.Status.Clients, func(c v1alpha1.Client) bool { return c.Pod == p.name }); i >= 0 {
+				pod.UID = types.UID(o.Status.Clients[i].UID)
 			}
 		}
 	}

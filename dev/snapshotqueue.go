@@ -80,7 +80,7 @@ func (s *supervisor) passSnapshots(r *http.Request) (json.RawMessage, error) {
 				path = "/snapshots/status?"
 			}
 			var b bytes.Buffer
-			err := call(r.Context(), s.layout.sidecar(p.title), r.Method, path+query.Encode(), &b)
+			err := call(r.Context(), s.layout.sidecar(s.layout.snapshotServer(r.Context(), p.namespace, p.name, o.Name)), r.Method, path+query.Encode(), &b)
 			return b.Bytes(), err
 		}
 	}

@@ -37,6 +37,8 @@ type supervisor struct {
 	// changing is held while the set of nodes changes and during reconciliation, so that no keeper
 	// starts on a failing node. Acquire it after pod.life.
 	changing sync.Mutex
+	// joining serializes joinShared, which a failover calls while it holds changing.
+	joining sync.Mutex
 
 	mu     sync.Mutex
 	placed *podPlacement

@@ -85,11 +85,13 @@ func writeReplicas(w io.Writer, r status.Report, leads map[string]string) error 
 		fmt.Fprintf(t, "%s%s\t%s\n", head, volume, replicaLine(&c, leads[volume]))
 		head = ""
 	}
+	listed := map[string]bool{} // several pods can mount a shared volume
 	for _, p := range r.Pods {
 		for _, v := range p.Volumes {
-			for _, c := range v.Replicas {
-				if len(v.Replicas) > 1 {
-					line(tenant(&p)+v.Volume, c)
+			if volume := tenant(&p) + v.Volume; len(v.Replicas) > 1 && !listed[volume] {
+				listed[volume] = true
+				for _, c := range v.Replicas {
+					line(volume, c)
 				}
 			}
 		}
@@ -134,7 +136,12 @@ func replicaLine(c *status.Replica, leader string) string {
 // otherwise the namespace and a dot. Different tenants may have volumes of the same name.
 func tenant(p *status.Pod) string {
 	for _, v := range p.Volumes {
-		return strings.TrimSuffix(p.Name, strings.TrimPrefix(v.Volume, v.Name+"-"))
+		if !v.Remote {
+			return strings.TrimSuffix(p.Name, strings.TrimPrefix(v.Volume, v.Name+"-"))
+		}
+	}
+	if len(p.Volumes) > 0 { // the name of a shared volume does not include that of the pod
+		return p.Name[:strings.IndexByte(p.Name, '.')+1]
 	}
 	return strings.TrimSuffix(p.Name, keeperName(p.Node))
 }

@@ -50,6 +50,9 @@ func (s *supervisor) ensureVolumes(ctx context.Context, p *podSpec) error {
 		return err
 	}
 	for _, v := range p.spec.Volumes {
+		if v.HasRemoteMount() { // see joinShared
+			continue
+		}
 		name := p.object(v.Name)
 		_, err := s.volumeStore(p.namespace).Get(ctx, name)
 		if errors.Is(err, authority.ErrNotFound) {
@@ -78,6 +81,7 @@ func (s *supervisor) makeVolume(ctx context.Context, p *podSpec, name string, v 
 		return err
 	}
 	o.Class, o.Size, o.OwnerNode, o.Replicas = v.Class, v.Size, p.node, v.Replicas
+	o.Shared, o.Remote, o.Grouped = v.SharedVolume != "", v.Remote, v.Replicas < 2
 	c := s.view(ctx, nil, o)
 	c.subjects[0].Spec.Witness = v.Witness
 	if _, err := c.change(&o, 0); err != nil {
@@ -91,9 +95,10 @@ func (s *supervisor) makeVolume(ctx context.Context, p *podSpec, name string, v 
 func (s *supervisor) bringReplica(ctx context.Context, p *podSpec, name string) error {
 	nodes := s.nodes()
 	_, err := authority.Modify(ctx, s.volumeStore(p.namespace), name, func(o *v1alpha1.Volume) error {
-		if !o.UsesReplicaGroup() || o.OwnerNode == p.node && slices.Contains(o.Nodes, p.node) {
+		if !o.UsesReplicaGroup() || !o.Remote && o.OwnerNode == p.node && slices.Contains(o.Nodes, p.node) {
 			return authority.ErrUnchanged
 		}
+		o.Remote, o.Clients, o.OwnerSettings = false, nil, ""
 		transition.BringTo(o, p.node, func(node string) bool { return !slices.Contains(nodes, node) })
 		return nil
 	})
@@ -109,7 +114,8 @@ func (s *supervisor) certify(ctx context.Context, title string, at place, pod st
 
 func volumesAt(list []v1alpha1.Volume, at place) (names []string) {
 	for _, o := range list {
-		if o.Namespace == at.namespace && o.UsesReplicaGroup() && (slices.Contains(o.Nodes, at.node) || transition.HasMember(&o, at.node)) {
+		hasClient := slices.ContainsFunc(o.Clients, func(c v1alpha1.Client) bool { return c.Node == at.node })
+		if o.Namespace == at.namespace && o.UsesReplicaGroup() && (hasClient || slices.Contains(o.Nodes, at.node) || transition.HasMember(&o, at.node)) {
 			names = append(names, o.Name)
 		}
 	}
@@ -256,6 +262,11 @@ func (s *supervisor) forgetOwners(ctx context.Context) error {
 	}
 	var errs []error
 	for _, o := range s.objects(ctx) {
+		if o.KeeperOwned() { // its pods of the last run have ended
+			_, err := authority.Modify(ctx, s.volumeStore(o.Namespace), o.Name, func(o *v1alpha1.Volume) error { o.Clients = nil; return nil })
+			errs = append(errs, err)
+			continue
+		}
 		if !o.UsesReplicaGroup() || o.OwnerNode == "" || run[o.Namespace+"/"+o.Name] {
 			continue
 		}

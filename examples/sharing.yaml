@@ -3,7 +3,7 @@
 # in the VolumeClass named default.
 apiVersion: storage.k8s.io/v1
 kind: StorageClass
-metadata: {name: remora-shared}
+metadata: {name: remora-one-node}
 provisioner: csi.remora.dev
 volumeBindingMode: WaitForFirstConsumer
 allowVolumeExpansion: true
@@ -13,7 +13,7 @@ apiVersion: v1
 kind: PersistentVolumeClaim
 metadata: {name: uploads}
 spec:
-  storageClassName: remora-shared
+  storageClassName: remora-one-node
   accessModes: [ReadWriteMany]
   resources: {requests: {storage: 20Gi}}
 ---

@@ -8,6 +8,7 @@ spec:
   replicas: 1
   durability: fsync # or write, for applications that do not call fsync
   restore: lazy # or full, which makes a pod wait until its restored volume is downloaded
+  locality: required # or preferred, to let pods run on nodes without a replica
   directIO: serial # or concurrent, for applications that use O_DIRECT with libaio or io_uring
   sealing: "off"
   minSize: 64Mi

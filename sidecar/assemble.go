@@ -23,6 +23,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/internal/pace"
 	"github.com/remora-storage/remora/sidecar/internal/restorer"
 	"github.com/remora-storage/remora/sidecar/internal/sysmon"
+	"github.com/remora-storage/remora/sidecar/remote"
 	"github.com/remora-storage/remora/sidecar/replication"
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/telemetry"
@@ -42,14 +43,17 @@ type sidecar struct {
 	reporter *host.Reporter
 	backup   *backup.Service
 	volumes  []*volume
-	readers  []*volume                // the volumes of ReadOnlyMany claims, which are not in volumes
+	readers  []*volume // the volumes of ReadOnlyMany claims, which are not in volumes
+	remotes  []*volume // the remote mounts, which are not in volumes either
+	shared   *sharedVolumes
 	lacks    atomic.Pointer[[]string] // features that the node lacks, as reported by the node plugin
 
-	background *pace.Background
-	damper     *sysmon.Damper
-	blocks     *blockMetrics
-	diskUsage  diskUsage
-	flusher    bool // result of block.BecomeFlusher
+	background    *pace.Background
+	damper        *sysmon.Damper
+	blocks        *blockMetrics
+	sharedMetrics *remote.Metrics
+	diskUsage     diskUsage
+	flusher       bool // result of block.BecomeFlusher
 }
 
 // newSidecar creates the parts of a sidecar and connects them. It opens no disk and no mount. The
@@ -71,6 +75,7 @@ func newSidecar(cfg Config) (_ *sidecar, err error) {
 	if cfg.Mode == ModeDev {
 		s.disks.SetFormat(cfg.DiskFormat)
 	}
+	s.shared, s.sharedMetrics = newSharedVolumes(s), remote.NewMetrics()
 	s.host = host.New(s.hostConfig())
 	s.reporter = s.host.Reporter()
 	if cfg.relayed() {
@@ -78,9 +83,12 @@ func newSidecar(cfg Config) (_ *sidecar, err error) {
 	}
 	s.backup = backup.New(s.backupConfig())
 	for _, v := range s.cfg.Volumes {
-		if v.Bucket.ReadOnly {
+		switch {
+		case v.HasRemoteMount():
+			s.remotes = append(s.remotes, s.newBoundVolume(v))
+		case v.Bucket.ReadOnly:
 			s.readers = append(s.readers, s.newVolume(v))
-		} else {
+		default:
 			s.volumes = append(s.volumes, s.newVolume(v))
 		}
 	}
@@ -88,12 +96,16 @@ func newSidecar(cfg Config) (_ *sidecar, err error) {
 	if err := errors.Join(registry.Register(s.disks), registry.Register(s.reporter)); err != nil {
 		return nil, errors.Join(err, s.closeTrace())
 	}
-	registry.MustRegister(syncs, spaceMetrics{s}, ship.Collector(s.backup.Shippers), s.blocks, usageMetrics{s}, limitMetrics{s})
+	registry.MustRegister(syncs, spaceMetrics{s}, ship.Collector(s.backup.Shippers), s.blocks, usageMetrics{s}, limitMetrics{s},
+		s.sharedMetrics)
 	return s, nil
 }
 
-// allVolumes returns the pod's volumes, including the read-only ones.
-func (s *sidecar) allVolumes() []*volume { return slices.Concat(s.volumes, s.readers) }
+// allVolumes returns the pod's volumes, including the read-only and remote ones.
+func (s *sidecar) allVolumes() []*volume { return slices.Concat(s.volumes, s.readers, s.remotes) }
+
+// owned returns the volumes whose file systems this process has, or is about to open.
+func (s *sidecar) owned() []*volume { return slices.Concat(s.volumes, s.shared.owned()) }
 
 func (s *sidecar) hostConfig() host.Config {
 	cfg := &s.cfg
@@ -105,6 +117,7 @@ func (s *sidecar) hostConfig() host.Config {
 		Attach: func(g *replication.Group, o *v1alpha1.Volume, r *diskdir.Replica, keys *seal.Keys) {
 			s.backup.Attach(g, o, r, keys) // s.backup is created after the host
 		},
+		Shared: s.shared.set, SharedTrace: s.sharedTrace, ServeRemote: s.shared.serve,
 		Advise: cfg.withCommand, Trace: s.trace, Registry: s.trace.Registry(), FS: cfg.fs, Rand: cfg.rand, Logger: cfg.Logger,
 	}
 }
@@ -119,13 +132,19 @@ func (s *sidecar) backupConfig() backup.Config {
 	}
 }
 
-func (s *sidecar) newVolume(requested spec.Volume) *volume {
+// newBoundVolume returns a volume without the parts that need a replica or a bucket.
+func (s *sidecar) newBoundVolume(requested spec.Volume) *volume {
 	cfg := &s.cfg
 	v := &volume{s: s, spec: requested, state: status.Pending, limiter: pace.NewVolume()}
 	v.binding = binding.New(binding.Config{
 		Spec: requested, Name: cfg.volumeName(requested), Tenant: cfg.Namespace, Node: cfg.Node,
 		Objects: s.auth, Plugin: s.pluginIf(cfg.inCluster()), KeyDir: cfg.keyDir(), Rand: cfg.rand, Logger: cfg.Logger,
 	})
+	return v
+}
+
+func (s *sidecar) newVolume(requested spec.Volume) *volume {
+	cfg, v := &s.cfg, s.newBoundVolume(requested)
 	v.backup = s.backup.Add(v.binding, v)
 	v.restorer = restorer.New(&restorer.Config{
 		Tenant: cfg.Namespace, Node: cfg.Node, Disks: cfg.Disks, InCluster: cfg.inCluster(),

@@ -101,11 +101,11 @@ func (v *volume) mountDisk(ctx context.Context) error {
 	for {
 		err := v.formatOnce(ctx)
 		if err == nil {
-			before, size := v.device.Load().Failures(), v.binding.Object().Size
+			before, size := v.diskFailures(), v.binding.Object().Size
 			if err = v.RunDiskOp(ctx, block.Mount); err == nil || block.Is(err, block.NoDirtyLimit) {
 				v.growth.size.Store(size)
 			}
-			err = unlessUnreadable(err, v.device.Load().Failures()-before)
+			err = unlessUnreadable(err, v.diskFailures()-before)
 		}
 		switch {
 		case block.Is(err, block.NotGrown), block.Is(err, block.NoDirtyLimit):
@@ -116,7 +116,7 @@ func (v *volume) mountDisk(ctx context.Context) error {
 			log.Info("block volume mounted", "ioFlusher", v.s.flusher)
 			v.markFSGroupApplied()
 			return nil
-		case v.group.Status().Err != nil: // the replica has stopped, so the fsck result is meaningless
+		case v.group != nil && v.group.Status().Err != nil: // the replica has stopped, so the fsck result is meaningless
 			return v.group.Status().Err
 		case block.Is(err, block.Damaged) || !errors.As(err, new(*block.Error)):
 			return err
@@ -133,7 +133,18 @@ func (v *volume) mountDisk(ctx context.Context) error {
 	}
 }
 
+// diskFailures returns the number of the disk's requests that have failed in this process.
+func (v *volume) diskFailures() uint64 {
+	if d := v.remoteDisk.Load(); d != nil {
+		return d.Failures()
+	}
+	return v.device.Load().Failures()
+}
+
 func (v *volume) formatOnce(ctx context.Context) error {
+	if d := v.remoteDisk.Load(); d != nil {
+		return v.formatRemoteOnce(ctx, d)
+	}
 	have, err := v.fs.DiskType()
 	if err == nil && have == meta.DiskUnformatted {
 		if err = v.RunDiskOp(ctx, block.Format); err == nil {
@@ -160,7 +171,7 @@ func (v *volume) RunDiskOp(ctx context.Context, op block.Op) (err error) {
 	case block.Thaw:
 		defer v.growth.setFrozen(false)
 	}
-	r.Dirty = block.DirtyLimit(os.DirFS("/")) / int64(len(v.s.volumes))
+	r.Dirty = block.DirtyLimit(os.DirFS("/")) / int64(len(v.s.volumes)+len(v.s.remotes))
 	defer v.limiter.Suspend()() // a format, a check or a freeze must not run into its timeout
 	end := v.s.blocks.begin(ctx, o.Name, op)
 	defer func() { end(err) }()
@@ -197,15 +208,15 @@ func (s *sidecar) untilUnmounted(ctx context.Context) (_ context.Context, stop f
 }
 
 func (s *sidecar) hasDisks() bool {
-	return slices.ContainsFunc(s.volumes, func(v *volume) bool { return v.spec.FSType != "" })
+	return slices.ContainsFunc(s.allVolumes(), func(v *volume) bool { return v.spec.FSType != "" })
 }
 
 func (s *sidecar) unmountDisks(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, unmountTimeout)
 	defer cancel()
 	var all sync.WaitGroup
-	for _, v := range s.volumes {
-		if v.device.Load() == nil {
+	for _, v := range s.allVolumes() {
+		if v.device.Load() == nil && v.remoteDisk.Load() == nil {
 			continue
 		}
 		all.Go(func() {
@@ -218,12 +229,14 @@ func (s *sidecar) unmountDisks(ctx context.Context) {
 	all.Wait()
 }
 
-// HasDevice implements backup.Mount.
-func (v *volume) HasDevice() bool { return v.device.Load() != nil }
+// HasDevice implements backup.Mount. A keeper cannot freeze the file system of a remote mount.
+func (v *volume) HasDevice() bool { return v.device.Load() != nil && v.client != nil }
 
 func (v *volume) blockStatus() *status.Block {
 	d := v.device.Load()
-	if d == nil {
+	if v.remoteDisk.Load() != nil {
+		return &status.Block{FSType: v.spec.FSType}
+	} else if d == nil {
 		return nil
 	}
 	return &status.Block{FSType: v.spec.FSType, Discarded: d.Discarded()}

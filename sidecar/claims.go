@@ -9,20 +9,22 @@ import (
 
 	"github.com/remora-storage/remora/internal/backoff"
 	"github.com/remora-storage/remora/internal/podsocket"
+	"github.com/remora-storage/remora/webhook/spec"
 )
 
 // ErrRestart is returned by Run after a clean shutdown if the pod has become the owner of a volume
-// that another pod's sidecar served. The caller must start a new sidecar process at once, because
-// application I/O is blocked meanwhile.
-var ErrRestart = errors.New("the pod has taken over a volume, so the sidecar must restart")
+// that another pod's sidecar served, or a mount has become remote or was replaced. The caller must start
+// a new sidecar process at once, because application I/O is blocked meanwhile.
+var ErrRestart = errors.New("the pod has taken over or remounted a volume, so the sidecar must restart")
 
 // standbyInterval is how often a sidecar checks whether it must take over a shared volume.
 const standbyInterval = 250 * time.Millisecond
 
 // addClaims gets the pod's claims from the node plugin, and adds those that this sidecar must serve
-// to c.Volumes.
+// to c.Volumes. It also marks the volumes that the plugin has given a remote mount.
 func (c *Config) addClaims(ctx context.Context) error {
-	if !c.Claims {
+	mayBeRemote := func(v spec.Volume) bool { return v.MayBeRemote }
+	if !c.Claims && (c.Mode != ModeNode || !slices.ContainsFunc(c.Volumes, mayBeRemote)) {
 		return nil
 	}
 	pod, err := c.plugin().Pod(ctx)
@@ -40,6 +42,9 @@ func (c *Config) addClaims(ctx context.Context) error {
 		default:
 			c.Volumes = append(c.Volumes, v)
 		}
+	}
+	for i := range c.Volumes {
+		c.Volumes[i].Remote = slices.Contains(pod.Remote, c.Volumes[i].Name)
 	}
 	return nil
 }

@@ -193,7 +193,9 @@ func checkWritable(dir string) error {
 
 // volumeName returns the name of the Volume object for one of the pod's volumes.
 func (c *Config) volumeName(v spec.Volume) string {
-	if name, ok := c.names[v.Name]; ok {
+	if v.SharedVolume != "" {
+		return v.SharedVolume
+	} else if name, ok := c.names[v.Name]; ok {
 		return name
 	}
 	return v.Name + "-" + c.Pod
@@ -204,14 +206,14 @@ func (c *Config) diskPath(name string) string { return filepath.Join(c.Disks, na
 
 // relayed reports whether buckets are reached through the node's keeper.
 func (c *Config) relayed() bool {
-	hasBucket := func(v spec.Volume) bool { return v.Bucket.Class != "" }
+	hasBucket := func(v spec.Volume) bool { return v.Bucket.Class != "" && !v.Remote }
 	return c.Mode == ModeNode && (c.Keeper || slices.ContainsFunc(c.Volumes, hasBucket))
 }
 
 // owns reports whether the named Volume belongs to this pod, or will after a takeover.
 func (c *Config) owns(volume string) bool {
 	return slices.Contains(c.standby, volume) ||
-		slices.ContainsFunc(c.Volumes, func(v spec.Volume) bool { return c.volumeName(v) == volume })
+		slices.ContainsFunc(c.Volumes, func(v spec.Volume) bool { return !v.HasRemoteMount() && c.volumeName(v) == volume })
 }
 
 // keyDir returns the directory of the key files in dev mode.

@@ -28,6 +28,11 @@ func (v *volume) pendingFSGroup() fsgroup.Rule {
 	rule := fsgroup.Rule{GID: v.s.cfg.FSGroup, Policy: v.s.cfg.FSGroupPolicy}
 	if rule == (fsgroup.Rule{}) || v.skipsFSGroup() {
 		return fsgroup.Rule{}
+	} else if v.hosted == nil { // a remote mount has no directory
+		if v.groupApplied.Load() || v.client.State != holder.Fresh {
+			return fsgroup.Rule{}
+		}
+		return rule
 	}
 	f, err := v.s.cfg.fs.Open(filepath.Join(v.hosted.Path(), fsGroupFile))
 	if err != nil {
@@ -43,7 +48,7 @@ func (v *volume) pendingFSGroup() fsgroup.Rule {
 // markFSGroupApplied writes fsGroupFile. The file is not synced: after a power failure the pod
 // starts over with its init containers, and the kubelet would repeat the walk as well.
 func (v *volume) markFSGroupApplied() {
-	if v.pendingFSGroup() == (fsgroup.Rule{}) {
+	if v.groupApplied.Store(true); v.pendingFSGroup() == (fsgroup.Rule{}) {
 		return
 	}
 	f, err := v.s.cfg.fs.Create(filepath.Join(v.hosted.Path(), fsGroupFile), disk.Category)
@@ -63,10 +68,19 @@ func (v *volume) applyFSGroup(ctx context.Context) error {
 	if v.spec.FSType != "" || v.client.State != holder.Fresh {
 		return nil
 	}
-	w := groupWalk{fs: v.fs, rule: v.pendingFSGroup()}
+	complete, err := v.walkFSGroup(ctx, v.pendingFSGroup())
+	if complete {
+		v.markFSGroupApplied()
+	}
+	return err
+}
+
+// walkFSGroup applies a rule to all files, if the root directory shows that it must.
+func (v *volume) walkFSGroup(ctx context.Context, rule fsgroup.Rule) (complete bool, _ error) {
+	w := groupWalk{fs: v.fs, rule: rule}
 	root, err := v.fs.Attr(meta.Root)
 	if err != nil || w.rule == (fsgroup.Rule{}) {
-		return err
+		return false, err
 	}
 	if w.rule.NeedsWalk(root.GID, root.Mode) {
 		log, start := v.s.cfg.Logger.With("volume", v.binding.Name(), "fsGroup", w.rule.GID), time.Now()
@@ -77,14 +91,13 @@ func (v *volume) applyFSGroup(ctx context.Context) error {
 		switch {
 		case errors.Is(err, syscall.ENOSPC): // start the pod anyway, so that files can be deleted
 			log.Warn("fsGroup was applied to some files only; free disk space and restart the pod", "err", err)
-			return nil
+			return false, nil
 		case err != nil:
-			return fmt.Errorf("apply fsGroup %d: %w", w.rule.GID, err)
+			return false, fmt.Errorf("apply fsGroup %d: %w", w.rule.GID, err)
 		}
 		log.Info("fsGroup applied", "changed", w.changed, "duration", time.Since(start))
 	}
-	v.markFSGroupApplied()
-	return nil
+	return true, nil
 }
 
 // groupWalk applies a rule to a tree, children before their directory. The log keeps its records in

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/block"
+	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/internal/backoff"
 	"github.com/remora-storage/remora/sidecar/status"
 )
@@ -58,7 +59,15 @@ func (v *volume) grow(ctx context.Context, size int64) (grown bool, _ error) {
 	v.binding.RaiseSize(size)
 	if v.spec.FSType == "" {
 		return true, nil
+	} else if v.client == nil { // the client grows the disk, at the latest when it next mounts it
+		file, err := v.fs.Attr(v.device.Load().Ino())
+		return file.Size >= uint64(size)/record.BlockSize*record.BlockSize, err
 	}
+	return v.growDisk(ctx)
+}
+
+// growDisk grows the disk of a block volume to the size in its binding.
+func (v *volume) growDisk(ctx context.Context) (grown bool, _ error) {
 	v.growth.mu.Lock()
 	defer v.growth.mu.Unlock()
 	if v.growth.frozen || v.status().State != status.Mounted {

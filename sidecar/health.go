@@ -24,12 +24,16 @@ func (s *sidecar) reportHealth(ctx context.Context) {
 func (s *sidecar) health() health.Process {
 	p := s.reporter.Health()
 	p.Background, _ = s.background.Totals()
+	p.Remote = map[string]health.Usage{}
+	for _, v := range s.remotes {
+		p.Remote[v.binding.Name()] = v.usage()
+	}
 	for i := range p.Replicas {
 		r := &p.Replicas[i]
 		r.Recalled, r.Independent = s.backup.Recalled(r.Volume, r.ID), s.backup.Independent(r.Volume, r.ID)
 		r.Download = s.backup.Download(r.Volume, r.ID)
 	}
-	for _, v := range s.volumes {
+	for _, v := range s.owned() {
 		st, usage, log := v.status(), v.usage(), v.backup.LogHealth()
 		for i := range p.Replicas {
 			if r := &p.Replicas[i]; r.Volume == st.Volume {

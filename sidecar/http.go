@@ -92,7 +92,7 @@ func (s *sidecar) readyz(w http.ResponseWriter, r *http.Request) {
 	}
 	for _, v := range s.allVolumes() {
 		if st := v.status(); st.State != status.Mounted {
-			http.Error(w, "volume "+st.Volume+" is "+st.State, http.StatusServiceUnavailable)
+			http.Error(w, strings.TrimSuffix("volume "+st.Volume+" is "+st.State+": "+st.OwnerError, ": "), http.StatusServiceUnavailable)
 			return
 		}
 	}
@@ -123,7 +123,11 @@ func (s *sidecar) status(w http.ResponseWriter, r *http.Request) {
 		p.Lacks = *lacks
 	}
 	for _, v := range s.allVolumes() {
-		p.Volumes = append(p.Volumes, v.backup.WithBucketStatus(r.Context(), v.status()))
+		st := v.status()
+		if v.backup != nil {
+			st = v.backup.WithBucketStatus(r.Context(), st)
+		}
+		p.Volumes = append(p.Volumes, st)
 	}
 	w.Header().Set("Content-Type", "application/json")
 	_ = json.NewEncoder(w).Encode(p) // the client may have disconnected
@@ -164,6 +168,13 @@ func (v *volume) status() status.Volume {
 		Size: uint64(object.Size), Replicas: []status.Replica{}, Block: v.blockStatus()}
 	if settings := v.settings.Load(); settings != nil {
 		st.Durability, st.DirectIO = string(settings.Durability()), string(settings.DirectIO())
+	}
+	if owner := v.remote.Load(); owner != nil {
+		usage := v.s.diskUsage.get(v)
+		st.Remote, st.Used, st.Size = true, usage.UsedBytes, max(st.Size, usage.Bytes)
+		if err := owner.Err(); err != nil {
+			st.OwnerError = err.Error()
+		}
 	}
 	replicaState := status.Offline
 	if v.ready {

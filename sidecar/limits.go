@@ -71,7 +71,7 @@ func (m limitMetrics) Collect(ch chan<- prometheus.Metric) {
 			}
 		}
 	}
-	for _, v := range m.s.volumes {
+	for _, v := range m.s.owned() {
 		r, st := v.limiter.Rates(), v.status()
 		for d, rate := range map[*prometheus.Desc]int64{limitIOPS: r.Requests, limitBandwidth: r.Bytes, fairShare: r.Share} {
 			if rate > 0 && st.State == status.Mounted {

@@ -11,6 +11,7 @@ import (
 	"github.com/remora-storage/remora/block"
 	"github.com/remora-storage/remora/sidecar/internal/disks"
 	"github.com/remora-storage/remora/sidecar/internal/host"
+	"github.com/remora-storage/remora/sidecar/remote"
 	"github.com/remora-storage/remora/sidecar/replication/transport"
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/telemetry"
@@ -20,7 +21,7 @@ import (
 // can only be described, not collected; docs/metrics.md is generated from the descriptions.
 func Metrics() []prometheus.Collector {
 	return []prometheus.Collector{(*disks.Set)(nil), (*host.Reporter)(nil), spaceMetrics{}, usageMetrics{}, newBlockMetrics(nil),
-		limitMetrics{}, disks.NewSyncHistogram(), (*transport.Transport)(nil)}
+		limitMetrics{}, disks.NewSyncHistogram(), (*transport.Transport)(nil), remote.NewMetrics()}
 }
 
 var (
@@ -38,7 +39,7 @@ func (spaceMetrics) Describe(ch chan<- *prometheus.Desc) { ch <- volumeSize; ch 
 
 // Collect sends the capacity and usage of each mounted volume.
 func (c spaceMetrics) Collect(ch chan<- prometheus.Metric) {
-	for _, v := range c.s.volumes {
+	for _, v := range c.s.owned() {
 		if st := v.status(); st.State == status.Mounted {
 			ch <- prometheus.MustNewConstMetric(volumeSize, prometheus.GaugeValue, float64(st.Size), st.Volume)
 			ch <- prometheus.MustNewConstMetric(volumeUsed, prometheus.GaugeValue, float64(st.Used), st.Volume)
@@ -70,7 +71,7 @@ func (usageMetrics) Describe(ch chan<- *prometheus.Desc) {
 
 // Collect sends the file system usage of each mounted volume whose usage is known.
 func (m usageMetrics) Collect(ch chan<- prometheus.Metric) {
-	for _, v := range m.s.volumes {
+	for _, v := range m.s.owned() {
 		u, st := v.usage(), v.status()
 		if u.Bytes == 0 || st.State != status.Mounted {
 			continue

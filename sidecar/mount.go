@@ -6,11 +6,9 @@ import (
 	"fmt"
 	"io/fs"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/remora-storage/remora/sidecar/internal/disks"
-	"github.com/remora-storage/remora/sidecar/replication/journal"
 	"github.com/remora-storage/remora/sidecar/replication/recordlog"
 	"github.com/remora-storage/remora/sidecar/session"
 	"github.com/remora-storage/remora/sidecar/session/holder"
@@ -56,6 +54,9 @@ func (v *volume) attachWithRetry(ctx context.Context, path string) (*holder.Clie
 // remountIfStale has the volume remounted if writes that applications saw succeed on the current
 // mount have been lost.
 func (v *volume) remountIfStale(ctx context.Context) error {
+	if v.client == nil { // the owner of a shared volume acknowledges only accepted records
+		return nil
+	}
 	lost := v.group.LostAnswers()
 	elsewhere, err := v.servedByOtherReplica()
 	if err != nil || lost == 0 && !elsewhere || v.client.State == holder.Fresh {
@@ -86,6 +87,9 @@ func (v *volume) servedByOtherReplica() (bool, error) {
 
 // recordSession stores the ID of the current FUSE session in the replica's directory.
 func (v *volume) recordSession() error {
+	if v.client == nil {
+		return nil
+	}
 	name := sessionName(v.client.SessionID)
 	if have, err := disks.ReadSession(v.s.cfg.fs, v.hosted.Path()); err == nil && have == name {
 		return nil
@@ -111,17 +115,6 @@ func (v *volume) mount(context.Context) error {
 	settings.ConcurrentDirectIO = v.session.ConcurrentDirectIO()
 	v.settings.Store(&settings)
 	return nil
-}
-
-// diskFailed reports whether the disk has stopped the local replica of a volume that has others. The
-// sidecar then restarts, and the controller moves the pod if the disk stays unusable.
-func (v *volume) diskFailed() bool {
-	if v.s.cfg.Mode != ModeNode || len(v.s.cluster.Assigned(v.binding.Name()).Members) < 3 {
-		return false
-	}
-	err := v.group.Status().Err
-	_, ofJournal := errors.AsType[*journal.FailedError](err)
-	return ofJournal || errors.Is(err, syscall.EROFS)
 }
 
 // errHolderGone reports that the mount's holder has exited. A new holder may be about to mount the

@@ -3,9 +3,11 @@ package sidecar
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
+	"slices"
 
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/telemetry"
@@ -42,7 +44,7 @@ func (s *sidecar) volumeHandler(answer func(*volume, *http.Request) (any, error)
 		var result any
 		name := r.FormValue("volume")
 		err := fmt.Errorf("volume %q is not mounted in this pod", name)
-		for _, v := range s.volumes {
+		for _, v := range slices.Concat(s.volumes, s.remotes) {
 			if st := v.status(); st.Volume == name && st.State == status.Mounted {
 				result, err = answer(v, r)
 			}
@@ -83,7 +85,17 @@ func samplingOf(t spec.Trace) (telemetry.Sampling, error) {
 }
 
 func (v *volume) listSnapshots(r *http.Request) (any, error) {
+	if v.backup == nil {
+		return nil, errRemoteMount
+	}
 	return v.backup.ListSnapshots(r.Context(), v.keys)
 }
 
-func (v *volume) verifyCold(r *http.Request) (any, error) { return v.backup.VerifyCold(r) }
+func (v *volume) verifyCold(r *http.Request) (any, error) {
+	if v.backup == nil {
+		return nil, errRemoteMount
+	}
+	return v.backup.VerifyCold(r)
+}
+
+var errRemoteMount = errors.New("the volume has a remote mount, so the pod's sidecar does not use its bucket")

@@ -21,6 +21,8 @@ type tasks struct {
 //   - Every process hosts the replicas that are assigned to it.
 //   - In a cluster, it exchanges settings, reports and snapshot requests with the node plugin.
 //   - A keeper also creates the clones that use no bucket.
+//   - A process with a replica may own a volume that has remote mounts (shared.go).
+//   - A client serves a remote mount.
 //   - A reader serves a ReadOnlyMany claim from the bucket.
 //   - A guest stands by for a claim that another pod's sidecar serves.
 //   - An owner restores, opens and serves the pod's writable volumes.
@@ -45,6 +47,7 @@ func (s *sidecar) serve(ctx context.Context) error {
 		t.Go(func() { s.damper.Run(ctx) })
 	}
 	s.host.Start(ctx)
+	s.startRemotes(ctx, t)
 	served := make(chan struct{})
 	defer close(served)
 	t.Go(func() {
@@ -85,6 +88,16 @@ func (s *sidecar) startReaders(ctx context.Context, t *tasks) {
 	}
 }
 
+func (s *sidecar) startRemotes(ctx context.Context, t *tasks) {
+	for _, v := range s.remotes {
+		t.Go(func() {
+			if err := v.serveRemote(ctx); err != nil {
+				t.stop(fmt.Errorf("volume %s: %w", v.binding.Name(), err))
+			}
+		})
+	}
+}
+
 func (s *sidecar) startGuest(ctx context.Context, t *tasks) {
 	if len(s.cfg.standby) > 0 {
 		t.Go(func() { t.stop(s.awaitTakeover(ctx)) })
@@ -106,6 +119,7 @@ func (s *sidecar) serveAsOwner(ctx context.Context, t *tasks) error {
 		t.Go(func() { v.measureDisk(ctx) })
 		t.Go(func() { v.followSize(ctx) })
 		t.Go(func() { v.followLimits(ctx) })
+		t.Go(func() { v.followDisk(ctx) })
 		serving.Go(func() {
 			if err := v.bringUpDisk(ctx); err != nil {
 				t.stop(err)

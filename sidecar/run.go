@@ -3,6 +3,7 @@ package sidecar
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/remora-storage/remora/block"
 	"github.com/remora-storage/remora/sidecar/internal/failure"
@@ -38,7 +39,9 @@ func Run(ctx context.Context, cfg Config) error {
 	if err != nil {
 		return errors.Join(err, s.closeTrace())
 	}
-	err = s.serve(ctx)
+	if err = s.serve(ctx); err != nil && s.continueRemotely(ctx) {
+		err = fmt.Errorf("%w: %w", ErrRestart, err)
+	}
 	if closeErr := s.close(); err == nil {
 		err = closeErr
 	} else if closeErr != nil && errors.Is(err, ErrRestart) {
@@ -66,7 +69,9 @@ func (s *sidecar) close() error {
 		v.close()
 		leftOpen = leftOpen || v.leftOpen
 	}
-	errs = append(errs, s.host.Close())
+	errs = append(errs, s.host.Close()) // also ends the ownership of shared volumes
+	s.shared.stop()
+	s.shared.running.Wait()
 	if leftOpen { // a replica is still writing to its disk directory
 		return errors.Join(errs...)
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/internal/backoff"
+	"github.com/remora-storage/remora/sidecar/remote"
 	"github.com/remora-storage/remora/sidecar/session/holder"
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/volume/health"
@@ -20,8 +21,8 @@ const (
 	measureRetry = time.Minute
 )
 
-// diskUsage holds the last measurement of each block volume. Only the holder can take one, because
-// the sidecar does not see the file system on the disk.
+// diskUsage holds the last measurement of each volume whose file system the sidecar does not see. The
+// holder measures a block volume, and the owner that of a remote mount.
 type diskUsage struct {
 	mu       sync.Mutex
 	measured map[*volume]health.Usage
@@ -44,7 +45,7 @@ func (d *diskUsage) set(v *volume, usage health.Usage) {
 
 // usage returns how full the volume is, or the zero Usage while that is unknown.
 func (v *volume) usage() health.Usage {
-	if v.spec.FSType != "" {
+	if v.spec.FSType != "" || v.remote.Load() != nil {
 		return v.s.diskUsage.get(v)
 	}
 	fs := v.FS()
@@ -66,7 +67,7 @@ func (v *volume) measureDisk(ctx context.Context) {
 	var measuredAt uint64 // log index of the last measurement
 	for wait := time.Second; backoff.Sleep(ctx, wait); {
 		st := v.status()
-		if st.State != status.Mounted || st.CommittedIndex == measuredAt {
+		if st.State != status.Mounted || st.CommittedIndex == measuredAt && !st.Remote {
 			continue
 		}
 		wait = measureEvery
@@ -80,5 +81,21 @@ func (v *volume) measureDisk(ctx context.Context) {
 		}
 		measuredAt = st.CommittedIndex
 		v.s.diskUsage.set(v, health.Usage(usage))
+	}
+}
+
+// measureRemote keeps the usage of a remote mount current until ctx ends or owner is closed. Its
+// requests also make an idle mount notice that its owner is gone.
+func (v *volume) measureRemote(ctx context.Context, owner *remote.Client) {
+	for wait := time.Duration(0); backoff.Sleep(ctx, wait); wait = measureEvery {
+		reply, err := owner.Do(&remote.Request{Args: remote.Args{Op: remote.OpStatfs}})
+		if err != nil {
+			return
+		}
+		if s, err := reply.Statfs(); err == nil && v.spec.FSType != "" { // measureDisk finds the usage
+			v.followRemoteSize(ctx, int64(s.Size))
+		} else if err == nil {
+			v.s.diskUsage.set(v, health.Usage{Bytes: s.Size, UsedBytes: min(s.Used, s.Size), Inodes: s.Inodes, UsedInodes: s.Files})
+		}
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/internal/host"
 	"github.com/remora-storage/remora/sidecar/internal/pace"
 	"github.com/remora-storage/remora/sidecar/internal/restorer"
+	"github.com/remora-storage/remora/sidecar/remote"
 	"github.com/remora-storage/remora/sidecar/replication"
 	"github.com/remora-storage/remora/sidecar/session"
 	"github.com/remora-storage/remora/sidecar/session/holder"
@@ -47,16 +48,18 @@ type volume struct {
 	backup   *backup.Volume
 	restorer *restorer.Volume
 
-	keys    *seal.Keys // nil if the volume is not encrypted
-	group   *replication.Group
-	hosted  *host.Replica // the local replica, which the host opens and closes
-	fs      *cachefs.FS
-	device  atomic.Pointer[cachefs.Device] // set once a block volume is open
-	client  *holder.Client
-	session *session.Session
-	trace   *telemetry.VolumeRecorder
-	growth  growth
-	limiter *pace.Volume
+	keys       *seal.Keys // nil if the volume is not encrypted
+	group      *replication.Group
+	hosted     *host.Replica // the local replica, which the host opens and closes
+	fs         *cachefs.FS
+	device     atomic.Pointer[cachefs.Device] // set once a block volume is open
+	client     *holder.Client                 // nil in the owner of a shared volume
+	remote     atomic.Pointer[remote.Client]  // set for a remote mount
+	remoteDisk atomic.Pointer[remote.Disk]    // replaces device on a remote mount
+	session    *session.Session
+	trace      *telemetry.VolumeRecorder
+	growth     growth
+	limiter    *pace.Volume
 
 	settings atomic.Pointer[health.Settings] // set once the session has started
 
@@ -64,7 +67,10 @@ type volume struct {
 	state string // a volume state of package status
 	ready bool   // group and fs are set and no longer change
 
-	leftOpen bool // close timed out on requests in flight and left everything open
+	groupApplied atomic.Bool // this process has applied fsGroup to the disk of a remote mount
+
+	beganEpoch bool // the replica's log has been given an Owner record
+	leftOpen   bool // close timed out on requests in flight and left everything open
 }
 
 // FS implements backup.Mount.
@@ -187,6 +193,7 @@ func (v *volume) takeOwnership(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	v.beganEpoch = true
 	if err := v.group.BeginEpoch(ctx, owner); err != nil {
 		return fmt.Errorf("begin ownership epoch %d: %w", owner.Name.Epoch, err)
 	}
@@ -197,9 +204,14 @@ func (v *volume) takeOwnership(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	session, fresh := uint64(cachefs.SharedSession), false
+	if v.client != nil {
+		session, fresh = v.client.SessionID, v.client.State == holder.Fresh
+	}
 	fs, err := cachefs.Open(ctx, cachefs.Config{
 		Log: log, State: v.group.Store(), Source: v.group, Keys: v.keys, Epoch: owner.Name.Epoch, Incarnation: owner.Name.Incarnation,
-		Session: v.client.SessionID, NewSession: v.client.State == holder.Fresh, Size: uint64(v.binding.Object().Size), Free: v.group.Free,
+		Session: session, SoleClient: v.binding.Object().Remote, NewSession: fresh,
+		Size: uint64(v.binding.Object().Size), Free: v.group.Free,
 		Now: v.s.cfg.now, Logger: v.s.cfg.Logger.With("volume", v.binding.Name()),
 	}, v.binding.Object().Phase == v1alpha1.VolumeBootstrapping)
 	if err != nil {
@@ -227,7 +239,9 @@ func (v *volume) takeEpoch(ctx context.Context) (err error) {
 	}
 	return v.binding.Modify(ctx, func(o *v1alpha1.Volume) {
 		transition.NextEpoch(o, uint64(newest))
-		o.OwnerPod, o.OwnerUID, o.OwnerNode = v.s.cfg.Pod, v.s.cfg.PodUID, v.s.cfg.Node
+		if o.OwnerNode = v.s.cfg.Node; !o.KeeperOwned() {
+			o.OwnerPod, o.OwnerUID = v.s.cfg.Pod, v.s.cfg.PodUID
+		}
 		o.Size = max(o.Size, v.spec.Size)
 	})
 }

@@ -38,6 +38,16 @@ func Concerned(o *v1alpha1.VolumeObject) []string {
 	return slices.DeleteFunc(slices.Compact(nodes), func(node string) bool { return node == "" })
 }
 
+// Watchers returns the nodes that must know a volume: those that it concerns, and those of its clients.
+func Watchers(o *v1alpha1.VolumeObject) []string {
+	nodes := Concerned(o)
+	for _, c := range o.Status.Clients {
+		nodes = append(nodes, c.Node)
+	}
+	slices.Sort(nodes)
+	return slices.Compact(nodes)
+}
+
 // NewObject returns the object for a new volume, without an owner. replicas is the desired number;
 // two replicas always have a witness.
 func NewObject(namespace, name, class string, size int64, replicas int) *v1alpha1.VolumeObject {
@@ -78,7 +88,7 @@ func Store(o *v1alpha1.VolumeObject, v v1alpha1.Volume, now time.Time) {
 // Label updates the object's node labels; see NodeLabel.
 func Label(o *v1alpha1.VolumeObject) {
 	maps.DeleteFunc(o.Labels, func(key, _ string) bool { return strings.HasPrefix(key, nodeLabelPrefix) })
-	for _, node := range Concerned(o) {
+	for _, node := range Watchers(o) {
 		metav1.SetMetaDataLabel(&o.ObjectMeta, NodeLabel(node), "")
 	}
 }
@@ -147,8 +157,10 @@ func Restore(o, seen *v1alpha1.VolumeObject, now time.Time) {
 	if compareMembers(&o.Status, &seen.Status) < 0 {
 		seen = seen.DeepCopy()
 		v = seen.Volume()
-		v.OwnerPod, v.OwnerUID, v.OwnerNode = live.OwnerPod, live.OwnerUID, live.OwnerNode
-		v.AssignedNode, v.AssignedDisk = live.AssignedNode, live.AssignedDisk
+		// The node plugins add the clients that a shared volume lacks. A mount never stops being remote.
+		if !v.Shared && (!v.Remote || v.OwnerUID != live.OwnerUID) {
+			takeOwner(&v, &live)
+		}
 		o.Spec.Replicas, o.Status.AcceptedLosses = seen.Spec.Replicas, seen.Status.AcceptedLosses
 		if v.Phase == v1alpha1.VolumePending {
 			restorePending(o, seen, &v)

@@ -34,6 +34,7 @@ func Acquire(v *v1alpha1.Volume, by Owner, disk string, unavailable []string) {
 	}
 	v.OwnerPod, v.OwnerUID, v.OwnerNode = by.Pod, by.UID, by.Node
 	v.AssignedNode, v.AssignedDisk = by.Node, disk
+	v.Remote, v.Clients, v.OwnerSettings = false, nil, ""
 }
 
 // NextEpoch advances the epoch by one. If the log contains a newer epoch than the object, it also
@@ -48,5 +49,5 @@ func NextEpoch(v *v1alpha1.Volume, inLog uint64) {
 // FailingOver reports whether the node of the volume's owner has been found unusable, so that the
 // next pod replaces the owner on another node.
 func FailingOver(o *v1alpha1.VolumeObject) bool {
-	return o.Status.OwnerUID != "" && slices.Contains(o.Status.Avoid, o.Status.OwnerNode)
+	return o.Status.OwnerUID != "" && slices.Contains(o.Status.Avoid, o.PodNode())
 }

@@ -14,8 +14,8 @@ import (
 type Server struct {
 	Node  string
 	Disk  string // the disk directory assigned to the process for this volume
-	Owner bool
-	Size  int64 // the volume size with which the owner's pod was admitted
+	Owner bool   // the owner's sidecar, or any keeper of a volume with remote mounts
+	Size  int64  // the volume size with which the owner's pod was admitted
 	// Cloner marks the keeper that creates the first replica of a clone, and so chooses its key.
 	Cloner bool
 }
@@ -33,6 +33,9 @@ var replicaID = regexp.MustCompile(`^[0-9a-f]{16}$`)
 // refers to another node or disk directory.
 func Permit(was, now v1alpha1.Volume, by Server) error {
 	allowed := was.Clone()
+	if was.KeeperOwned() && !MayOwn(&was, by.Node) {
+		by.Owner = false
+	}
 	if err := permitMembers(&was, &now, by); err != nil {
 		return err
 	}
@@ -64,10 +67,19 @@ func Permit(was, now v1alpha1.Volume, by Server) error {
 	return nil
 }
 
+// MayOwn reports whether the keeper on a node may own a volume with remote mounts: on the first node
+// of a new volume, and afterward with any replica that stores content.
+func MayOwn(v *v1alpha1.Volume, node string) bool {
+	if v.Phase == v1alpha1.VolumePending {
+		return v.OwnerNode == node
+	}
+	return slices.ContainsFunc(v.Members, func(m v1alpha1.Member) bool { return m.Node == node && !m.Witness && !m.Lost })
+}
+
 // Equal reports whether two volumes are equal, treating empty and nil lists alike.
 func Equal(a, b v1alpha1.Volume) bool {
-	lists := slices.Equal(a.Members, b.Members) && slices.Equal(a.Nodes, b.Nodes)
-	a.Members, a.Nodes, b.Members, b.Nodes = nil, nil, nil, nil
+	lists := slices.Equal(a.Members, b.Members) && slices.Equal(a.Nodes, b.Nodes) && slices.Equal(a.Clients, b.Clients)
+	a.Members, a.Nodes, a.Clients, b.Members, b.Nodes, b.Clients = nil, nil, nil, nil, nil, nil
 	return lists && reflect.DeepEqual(a, b)
 }
 

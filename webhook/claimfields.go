@@ -43,7 +43,7 @@ func (w *work) checkClaims(t corev1.PodTemplateSpec, s spec.Spec) {
 	old := readStatus(t.Annotations)
 	users := map[string]string{} // maps claim names to pod volume names
 	for _, v := range s.Volumes {
-		if v.Replaces != spec.SourceClaim {
+		if v.Replaces != spec.SourceClaim || v.SharedVolume != "" {
 			continue
 		}
 		_, classNamed := t.Annotations[v.Name+"."+spec.Domain+"/"+spec.AttrClass]

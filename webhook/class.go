@@ -18,7 +18,7 @@ var (
 	classFields = []string{"apiVersion", "kind", "metadata", "spec"}
 	specFields  = []string{"replicas", "witness", "durability", "sealing", "engine", "minSize", "maxSize", "defaultSize", "sidecar", "trace", "snapshots",
 		"reclaim", "keepFor", "nodeSelector", "witnessNodeSelector", "failover", "evictAbove", "evictAfter", "ship", "shipKeep", "bucket", "directIO",
-		"limits", "namespaces", "diskTags", "restore"}
+		"limits", "namespaces", "diskTags", "restore", "locality"}
 	limitFields    = []string{"iops", "bandwidth"}
 	bucketFields   = []string{"url", "secret", "identity", "recoveryKey", "retiredKey"}
 	snapshotFields = []string{"keep"}
@@ -73,6 +73,7 @@ func readClass(root *yaml.Node) (spec.Class, []spec.Problem) {
 	v.ClusterPolicy = v1alpha1.ClusterPolicy{
 		Reclaim:      v1alpha1.Reclaim(r.text("spec.reclaim", s)),
 		KeepFor:      r.text("spec.keepFor", s),
+		Locality:     v1alpha1.Locality(r.text("spec.locality", s)),
 		NodeSelector: r.textsByKey("spec.nodeSelector", s),
 		Failover:     v1alpha1.Failover(r.text("spec.failover", s)),
 		Limits:       r.limits(r.mapping("spec.limits", s)),

@@ -21,6 +21,9 @@ import (
 // shippedStorageClass is the StorageClass that Remora's manifests define.
 const shippedStorageClass = "remora"
 
+// shippedSharedClass is the StorageClass that they define for ReadWriteMany claims.
+const shippedSharedClass = "remora-shared"
+
 // decodeInto decodes a node, and reports whether that succeeded. Invalid claims and StorageClasses
 // are left for Kubernetes to reject.
 func decodeInto[T any](n *yaml.Node, into *T) bool {
@@ -86,7 +89,12 @@ func (w *work) annotateClaims() {
 		settings := spec.ClaimSettings{Parameters: sc.Parameters, Annotations: claim.Annotations,
 			Size: spec.RequestedBytes(*claim.Spec.Resources.Requests.Storage())}
 		annotations, problems := settings.PodAnnotations(c.volume, w.classes, w.unnamedClass(pod))
-		if w.problems = append(append(w.problems, problems...), w.sharedInDev(c)...); len(w.problems) > 0 {
+		if c.name != "" && pvc.Shared(&claim.Spec) && sc.Parameters[spec.ParameterSharing] == spec.SharingCluster {
+			w.devShared[c.volume] = c.name
+		} else {
+			problems = append(problems, w.sharedInDev(c)...)
+		}
+		if w.problems = append(w.problems, problems...); len(w.problems) > 0 {
 			continue
 		}
 		listed = append(listed, c.volume)
@@ -97,6 +105,20 @@ func (w *work) annotateClaims() {
 			set(target, key, stringNode(annotations[key]))
 		}
 	}
+}
+
+// markShared gives remote mounts to the volumes of devShared. In dev mode, so does a class with locality
+// "preferred" and a nodeSelector, because no node has labels.
+func (w *work) markShared(s spec.Spec) (problems []spec.Problem) {
+	for i := range s.Volumes {
+		v := &s.Volumes[i]
+		if v.SharedVolume = w.devShared[v.Name]; v.SharedVolume != "" && v.Bucket.From != "" {
+			problems = append(problems, spec.Problem{Key: spec.Domain + "/" + spec.AttrFrom, Value: v.Bucket.From, HasValue: true,
+				What: "cannot restore a ReadWriteMany claim in dev mode", Fix: "restore into a ReadWriteOnce claim, or use a cluster"})
+		}
+		v.Remote = w.options.Mode == Dev && v.MayBeRemote && v.SharedVolume == "" && v.Bucket.From == "" && !w.classes[v.Class].Selects(nil)
+	}
+	return problems
 }
 
 // sharedInDev rejects a claim that several pods mount, because each would get a separate volume.
@@ -114,7 +136,7 @@ func (w *work) sharedInDev(c podClaim) []spec.Problem {
 	}
 	return []spec.Problem{{Key: "persistentVolumeClaim.claimName", Value: c.name, HasValue: true,
 		What: "is shared with " + cmp.Or(other, "other pods of this workload"), Allowed: "one pod per claim in dev mode",
-		Fix: "keep one of the pods in the input, or use a cluster, where pods can share a claim"}}
+		Fix: "use a ReadWriteMany claim of the StorageClass " + shippedSharedClass + ", keep one of the pods in the input, or use a cluster"}}
 }
 
 // mappingAt returns the mapping under a key, and creates it if the key is missing or null.

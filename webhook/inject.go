@@ -71,7 +71,8 @@ type Result struct {
 // input data is not modified, but the Result may share memory with it.
 func Inject(files []File, o Options) (Result, error) {
 	in := injector{options: o, classes: spec.BuiltIn(), result: Result{Files: slices.Clone(files)}, claimObjects: map[string]*yaml.Node{}, usersOfClaim: map[string][]object{}}
-	in.storageClasses = map[string]storagev1.StorageClass{shippedStorageClass: {Provisioner: pvc.Driver}}
+	in.storageClasses = map[string]storagev1.StorageClass{shippedStorageClass: {Provisioner: pvc.Driver},
+		shippedSharedClass: {Provisioner: pvc.Driver, Parameters: map[string]string{spec.ParameterSharing: spec.SharingCluster}}}
 	_, in.hasDefault = o.Classes[spec.DefaultClass]
 	maps.Copy(in.classes, o.Classes)
 	docs := make([][]*document, len(files))
@@ -274,8 +275,9 @@ func (in *injector) document(f File, d *document) (changed bool) {
 	for _, o := range objects(d.root) {
 		k, ok := kindOf(o)
 		var devClaims []string
+		devShared := map[string]string{}
 		if ok && in.options.Mode == Dev && d.err == nil {
-			w := work{injector: in, object: o, kind: k}
+			w := work{injector: in, object: o, kind: k, devShared: devShared}
 			w.annotateClaims()
 			devClaims = w.devClaims
 			in.bad(f, d, o.name(), w.problems...)
@@ -299,7 +301,7 @@ func (in *injector) document(f File, d *document) (changed bool) {
 			problems = append(problems, duplicateProblem(d, twice))
 		}
 		if len(problems) == 0 {
-			w := work{injector: in, object: o, kind: k, devClaims: devClaims}
+			w := work{injector: in, object: o, kind: k, devClaims: devClaims, devShared: devShared}
 			w.run()
 			changed = changed || w.changed
 			problems = w.problems

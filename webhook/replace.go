@@ -234,7 +234,7 @@ func (w *work) sharedWith(claim string) string {
 func (w *work) shared(t corev1.PodTemplateSpec, s spec.Spec, pods int) {
 	for _, v := range s.Volumes {
 		i := indexVolume(t.Spec.Volumes, v.Name)
-		if i < 0 || t.Spec.Volumes[i].PersistentVolumeClaim == nil && t.Spec.Volumes[i].NFS == nil || v.Replaces == "" {
+		if i < 0 || t.Spec.Volumes[i].PersistentVolumeClaim == nil && t.Spec.Volumes[i].NFS == nil || v.Replaces == "" || v.SharedVolume != "" {
 			continue
 		}
 		if slices.Contains(claims(w.node), v.Name) {

@@ -24,6 +24,8 @@ type work struct {
 	changed  bool
 	// devClaims lists the pod volumes whose annotations dev mode has derived from a claim.
 	devClaims []string
+	// devShared holds the claim of each such volume that is shared across nodes.
+	devShared map[string]string
 }
 
 // run parses, checks and patches the object, as outlined in the package comment.
@@ -48,7 +50,7 @@ func (w *work) run() {
 		w.sizes(node, annotations)
 		s, problems = spec.Parse(annotations, w.classes, w.unnamedClass(node))
 		w.addClaimSizeHints(node, problems)
-		problems = append(problems, checkFrom(s, w.options.Mode)...)
+		problems = slices.Concat(problems, checkFrom(s, w.options.Mode), w.markShared(s))
 	}
 	s = s.WithProvisioned(w.options.Provisioned, w.classes)
 	for _, p := range unquoted {

@@ -104,6 +104,8 @@ type ClusterStatus struct {
 	Limits IOLimits `json:"limits,omitzero"`
 	// DiskTags is diskTags of the class, by which nodes choose the disk for a new replica.
 	DiskTags []string `json:"diskTags,omitempty"`
+	// Locality is locality of the class, if that is "preferred".
+	Locality Locality `json:"locality,omitempty"`
 	// Move is the move of a healthy replica that is in progress, if any.
 	// +optional
 	Move Move `json:"move,omitzero"`
@@ -163,6 +165,11 @@ type ClusterPolicy struct {
 	// means 24h.
 	// +kubebuilder:validation:Pattern=`^([0-9]{1,5}[hms])+$`
 	KeepFor string `json:"keepFor,omitempty"`
+	// Locality determines whether a pod needs a replica on its own node. Empty means "required". With
+	// "preferred", a pod gets a remote mount on a node that NodeSelector excludes or that has no suitable
+	// disk, and continues on one if its disk fails.
+	// +kubebuilder:validation:Enum=required;preferred
+	Locality Locality `json:"locality,omitempty"`
 	// NodeSelector selects the nodes for replicas other than the one on the pod's node.
 	NodeSelector map[string]string `json:"nodeSelector,omitempty"`
 	// WitnessNodeSelector selects the nodes for witnesses, instead of NodeSelector. These nodes get no

@@ -30,6 +30,8 @@ type VolumeObject struct {
 // +kubebuilder:validation:XValidation:rule="(has(self.witness) && self.witness) == (has(oldSelf.witness) && oldSelf.witness) || (has(self.witness) && self.witness ? !has(oldSelf.replicas) || oldSelf.replicas == 1 : has(self.replicas) && self.replicas == 1)",message="a witness can only be added to a volume with one replica, and only be removed together with the second replica: set replicas to 1 first"
 // +kubebuilder:validation:XValidation:rule="!has(oldSelf.claim) || has(self.claim)",message="the Volume belongs to a PersistentVolumeClaim, and spec.claim cannot be removed; if a Remora component sent this update, upgrade it"
 // +kubebuilder:validation:XValidation:rule="(has(self.readOnly) && self.readOnly) == (has(oldSelf.readOnly) && oldSelf.readOnly)",message="readOnly cannot change: clone the claim with another access mode"
+// +kubebuilder:validation:XValidation:rule="has(self.sharing) == has(oldSelf.sharing)",message="sharing cannot change: clone the claim with another StorageClass; if a Remora component sent this update, upgrade it"
+// +kubebuilder:validation:XValidation:rule="!has(self.sharing) || !has(self.fs)",message="sharing: cluster requires mode filesystem"
 type VolumeObjectSpec struct {
 	// Class is the name of the volume's VolumeClass.
 	Class string `json:"class"`
@@ -77,6 +79,9 @@ type VolumeObjectSpec struct {
 	// ReadOnly marks the volume of a ReadOnlyMany claim. It has no replicas and no owner, and each
 	// pod reads the snapshot in From.
 	ReadOnly bool `json:"readOnly,omitempty"`
+	// Sharing is "cluster" for the volume of a ReadWriteMany claim that pods on any node can mount.
+	// +kubebuilder:validation:Enum=cluster
+	Sharing Sharing `json:"sharing,omitempty"`
 }
 
 // ID returns the volume's permanent ID, which is the UID of its first Volume object.
@@ -121,6 +126,16 @@ type VolumeObjectStatus struct {
 	RestoredFrom string `json:"restoredFrom,omitempty"`
 	// EvictAfterSeconds is evictAfter of the class, once it applies to the volume.
 	EvictAfterSeconds int64 `json:"evictAfterSeconds,omitempty"`
+	// Remote means that the pod in OwnerPod has a remote mount, and is the only client. A keeper then owns
+	// the volume, and OwnerNode is that keeper's node.
+	Remote bool `json:"remote,omitempty"`
+	// Clients lists the pods with remote mounts. It may include pods that have just ended.
+	// +kubebuilder:validation:MaxItems=128
+	Clients []Client `json:"clients,omitempty"`
+	// OwnerSettings holds the settings of the class with which a keeper serves remote mounts, as they
+	// were when the newest pod started.
+	// +kubebuilder:validation:MaxLength=8192
+	OwnerSettings string `json:"ownerSettings,omitempty"`
 }
 
 // Volume converts the object to the form that sidecars use.
@@ -133,6 +148,7 @@ func (o *VolumeObject) Volume() Volume {
 		AssignedNode: o.Status.AssignedNode, AssignedDisk: o.Status.AssignedDisk, FSType: o.Status.FSType,
 		EvictAbove: o.Status.EvictAbove, RestoredFrom: o.Status.RestoredFrom,
 		EvictAfter: time.Duration(o.Status.EvictAfterSeconds) * time.Second,
+		Shared:     o.Shared(), Clients: o.Status.Clients, OwnerSettings: o.Status.OwnerSettings, Remote: o.Status.Remote,
 	}
 }
 
@@ -140,8 +156,14 @@ func (o *VolumeObject) Volume() Volume {
 func (o *VolumeObject) Set(v Volume) {
 	o.APIVersion, o.Kind = APIVersion, KindVolume
 	o.Spec.Class, o.Spec.Size = v.Class, v.Size
+	if v.Shared {
+		o.Spec.Sharing = SharingCluster
+	}
 	if v.OwnerUID != o.Status.OwnerUID {
 		o.Status.Summary.Pod, o.Status.Summary.Node = v.OwnerPod, v.OwnerNode
+		if v.Remote && len(v.Clients) > 0 {
+			o.Status.Summary.Node = v.Clients[0].Node
+		}
 	}
 	defer o.summarize()
 	o.Status = VolumeObjectStatus{
@@ -151,5 +173,6 @@ func (o *VolumeObject) Set(v Volume) {
 		Incarnation: v.Incarnation, OwnerPod: v.OwnerPod, OwnerUID: v.OwnerUID, OwnerNode: v.OwnerNode,
 		AssignedNode: v.AssignedNode, AssignedDisk: v.AssignedDisk, FSType: v.FSType, EvictAbove: v.EvictAbove,
 		RestoredFrom: v.RestoredFrom, EvictAfterSeconds: int64(v.EvictAfter / time.Second),
+		Clients: v.Clients, OwnerSettings: v.OwnerSettings, Remote: v.Remote,
 	}
 }

@@ -72,6 +72,13 @@ type Volume struct {
 	// RestoredFrom is the value of the "from" annotation at creation, or empty. While the volume is
 	// Pending, a value means that a restore has begun and the volume must not start empty.
 	RestoredFrom string `json:"restoredFrom,omitempty"`
+	// Shared means that a keeper owns the volume. OwnerNode is then that keeper's node, and there is no
+	// owner pod. Clients and OwnerSettings are those of VolumeObjectStatus.
+	Shared        bool     `json:"shared,omitempty"`
+	Clients       []Client `json:"clients,omitempty"`
+	OwnerSettings string   `json:"ownerSettings,omitempty"`
+	// Remote is that of VolumeObjectStatus.
+	Remote bool `json:"remote,omitempty"`
 }
 
 // Member is one replica of a volume.

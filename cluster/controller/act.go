@@ -109,6 +109,11 @@ func (c *controller) request(ctx context.Context, a rules.Action) error {
 	case rules.Create:
 		return c.create(ctx, o)
 	case rules.Update:
+		if v, ok := o.(*v1alpha1.VolumeObject); ok && v.KeeperOwned() {
+			if err := keepLiveClients(ctx, c.live, v); err != nil {
+				return err
+			}
+		}
 		// Validate strictly, because an outdated CRD would silently drop new fields.
 		return c.live.Update(ctx, o, client.FieldValidation(metav1.FieldValidationStrict))
 	case rules.UpdateStatus:

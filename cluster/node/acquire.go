@@ -57,14 +57,17 @@ type slot struct {
 	missing   bool                     // none of the Volumes exists
 	busy      *refusal                 // set if another live pod owns one of the Volumes
 	elsewhere error                    // set if a Volume's only replica is on another node
+	remote    []string                 // for each Volume, the result of whyRemote
 }
+
+func (s *slot) isRemote(i int) bool { return i < len(s.remote) && s.remote[i] != "" }
 
 func (ad *admitter) tryAcquire(ctx context.Context, id acquirer, slots []string, want []spec.Volume) (*admission, error) {
 	var here, missing *slot
 	var busy *refusal
 	var elsewhere error
 	for _, name := range slots {
-		s, err := ad.readSlot(ctx, id.podID, name, want)
+		s, err := ad.readSlot(ctx, id, name, want)
 		if err != nil {
 			return nil, err
 		}
@@ -99,7 +102,7 @@ func (ad *admitter) tryAcquire(ctx context.Context, id acquirer, slots []string,
 }
 
 // readSlot reads the Volumes of a slot and classifies the slot.
-func (ad *admitter) readSlot(ctx context.Context, id podID, name string, want []spec.Volume) (*slot, error) {
+func (ad *admitter) readSlot(ctx context.Context, id acquirer, name string, want []spec.Volume) (*slot, error) {
 	s := &slot{name: name, missing: true}
 	for _, v := range want {
 		o, err := ad.readVolume(ctx, id.Namespace, v.Name+"-"+name)
@@ -112,7 +115,7 @@ func (ad *admitter) readSlot(ctx context.Context, id podID, name string, want []
 		}
 		s.objects, s.missing = append(s.objects, o), false
 		s.near = s.near || volume.HasMember(new(o.Volume()), ad.cfg.Node)
-		switch owner, err := liveOwner(ctx, ad.cfg.API, id, o); {
+		switch owner, err := liveOwner(ctx, ad.cfg.API, id.podID, o); {
 		case err != nil:
 			return nil, err
 		case o.Status.OwnerUID == id.UID:
@@ -123,7 +126,7 @@ func (ad *admitter) readSlot(ctx context.Context, id podID, name string, want []
 					"a volume at a time, so this pod starts after the other is deleted "+
 					"(a Deployment needs strategy Recreate)", o.Name, o.Status.OwnerPod)}
 		}
-		if node := volume.Bound(new(o.Volume())); node != "" && node != ad.cfg.Node {
+		if node := volume.Bound(new(o.Volume())); node != "" && node != ad.cfg.Node && !ad.mayBeRemote(id.pod, v) {
 			s.elsewhere = ad.elsewhere(o, node)
 		}
 		if o.Spec.Claim != "" && o.Status.OwnerUID != id.UID {
@@ -169,8 +172,13 @@ func livePod(ctx context.Context, api Objects, id podID) (*corev1.Pod, error) {
 // missing. After a failure, the pod keeps the Volumes already acquired, and the next attempt finds
 // them.
 func (ad *admitter) acquireSlot(ctx context.Context, id acquirer, s *slot, want []spec.Volume) (*admission, error) {
+	s.remote = make([]string, len(want))
 	for i, v := range want {
-		if err := ad.check(ctx, id.Namespace, s.objects[i], v); err != nil {
+		var err error
+		if s.remote[i], err = ad.whyRemote(ctx, id.pod, s.objects[i], v); err != nil {
+			return nil, err
+		}
+		if err := ad.check(ctx, id.Namespace, s.objects[i], v, s.isRemote(i)); err != nil {
 			return nil, err
 		}
 		if err := ad.checkRestored(ctx, id.pod, s.objects[i], v, v.Name+"-"+s.name); err != nil {
@@ -202,7 +210,9 @@ func (ad *admitter) acquireSlot(ctx context.Context, id acquirer, s *slot, want 
 		}
 		recordRequest(o, v)
 		recordReplacedClaim(o, id.replacedClaims[v.Name])
-		if o, err = ad.acquireVolume(ctx, id, o, disks[i]); err != nil {
+		granted := admitted{Volume: v.Name, Name: o.Name, Size: max(v.Size, o.Spec.Size), Disk: disks[i], Local: isLocal(v),
+			Block: v.Mode == spec.ModeBlock, StartsEmpty: v.Bucket.From == "", Remote: s.isRemote(i), OwnerSettings: ad.settingsIfRemote(v)}
+		if o, err = ad.acquireAs(ctx, id, o, granted, s.remote[i]); err != nil {
 			// Reuse the directories only after a definite rejection. After other errors, the write
 			// may have succeeded.
 			if errors.Is(err, kube.ErrRefused) {
@@ -210,7 +220,7 @@ func (ad *admitter) acquireSlot(ctx context.Context, id acquirer, s *slot, want 
 			}
 			return nil, err
 		}
-		if err := checkDisk(v, disks[i]); err != nil {
+		if err := checkDisk(v, disks[i]); err != nil && !granted.Remote {
 			return nil, status.Errorf(codes.Internal, "Volume %s: %v", o.Name, err)
 		}
 		if s.objects[i] == nil {
@@ -219,11 +229,19 @@ func (ad *admitter) acquireSlot(ctx context.Context, id acquirer, s *slot, want 
 			}
 		}
 		ad.warnOfClass(id.podID, o, v)
-		a.Volumes = append(a.Volumes, admitted{Volume: v.Name, Name: o.Name, Size: max(v.Size, o.Spec.Size), Disk: disks[i],
-			Local: isLocal(v), Block: v.Mode == spec.ModeBlock, Replica: volume.HasMember(new(o.Volume()), ad.cfg.Node),
-			StartsEmpty: v.Bucket.From == ""})
+		granted.Replica = !granted.Remote && volume.HasMember(new(o.Volume()), ad.cfg.Node)
+		a.Volumes = append(a.Volumes, granted)
 	}
 	return a, nil
+}
+
+// acquireAs makes the pod the owner of a Volume, with a replica on this node or with a remote mount.
+func (ad *admitter) acquireAs(ctx context.Context, by acquirer, o *v1alpha1.VolumeObject, v admitted, whyRemote string,
+) (*v1alpha1.VolumeObject, error) {
+	if v.Remote {
+		return ad.acquireRemotely(ctx, by, o, v, whyRemote)
+	}
+	return ad.acquireVolume(ctx, by, o, v.Disk)
 }
 
 func isLocal(v spec.Volume) bool { return v.Engine == v1alpha1.EngineLocal }
@@ -250,7 +268,7 @@ func (ad *admitter) newObject(namespace, slot string, v spec.Volume, disk string
 }
 
 // check returns an error if the pod may not use the Volume as requested. o is nil for a new Volume.
-func (ad *admitter) check(ctx context.Context, namespace string, o *v1alpha1.VolumeObject, v spec.Volume) error {
+func (ad *admitter) check(ctx context.Context, namespace string, o *v1alpha1.VolumeObject, v spec.Volume, remote bool) error {
 	if err := ad.checkMode(o, v); err != nil {
 		return err
 	}
@@ -261,14 +279,16 @@ func (ad *admitter) check(ctx context.Context, namespace string, o *v1alpha1.Vol
 		return refuse("VolumeDeleted", codes.FailedPrecondition, "the only replica of Volume %s was deleted on "+
 			"request, with all its data; to start with an empty volume of the same name: "+
 			"kubectl delete volumes.remora.dev %[1]s", o.Name)
+	case o != nil && o.Shared(): // the pod needs no replica
+		return nil
 	case o != nil && new(o.Volume()).UsesReplicaGroup() && ad.replicas == nil:
 		return refuse("VolumeRefused", codes.FailedPrecondition, "Volume %s has replicas on other nodes, which "+
 			"requires node mode and the keeper DaemonSet; apply the manifests of this version", o.Name)
-	case o != nil && new(o.Volume()).UsesReplicaGroup() && ad.replicas.Missing(o):
+	case o != nil && !remote && new(o.Volume()).UsesReplicaGroup() && ad.replicas.Missing(o):
 		return refuse("DiskMissing", codes.FailedPrecondition, "the replica of Volume %s is missing from this "+
 			"node's disk: mount and list that disk again (see kubectl remora doctor); otherwise the replica is "+
 			"rebuilt, provided that the other replicas have a quorum", o.Name)
-	case o != nil && volume.FinishingDiskChange(new(o.Volume()), ad.cfg.Node):
+	case o != nil && !remote && volume.FinishingDiskChange(new(o.Volume()), ad.cfg.Node):
 		return refuse("ReplicaMoving", codes.Unavailable, "the replica of Volume %s on this node is finishing a move "+
 			"to another disk; the pod starts afterwards", o.Name)
 	case o == nil:

@@ -44,6 +44,10 @@ type admitted struct {
 	// StartsEmpty is true if the pod names no snapshot to restore the volume from. It is false in the
 	// state of an older plugin, whose pod may be in the middle of a restore.
 	StartsEmpty bool `json:"startsEmpty,omitempty"`
+	// Remote means that the pod, or the pod whose guest it is, has a remote mount of a volume that is not
+	// shared across nodes. OwnerSettings is not empty if it may get one.
+	Remote        bool   `json:"remote,omitempty"`
+	OwnerSettings string `json:"ownerSettings,omitempty"`
 }
 
 // admission describes the volumes that a pod has been granted. It is immutable.
@@ -114,7 +118,7 @@ func (a *admission) byName(name string) (admitted, bool) {
 func (a *admission) disks() []string {
 	var names []string
 	for _, v := range a.Volumes {
-		if !v.Local && !v.readOnly() && !slices.Contains(names, v.Disk) {
+		if !v.Local && !v.diskless() && !v.Remote && !slices.Contains(names, v.Disk) {
 			names = append(names, v.Disk)
 		}
 	}

@@ -24,11 +24,13 @@ type disks []string
 func (ad *admitter) chooseDisks(ctx context.Context, namespace string, s *slot, want []spec.Volume) (disks, error) {
 	dd, chosen := ad.disks, make(disks, len(want))
 	for i, o := range s.objects {
-		chosen[i] = dd.diskHere(o)
+		if !s.isRemote(i) {
+			chosen[i] = dd.diskHere(o)
+		}
 	}
 	added := map[string]int64{} // bytes by directory, which the node's records do not show yet
 	for i, o := range s.objects {
-		if chosen[i] != "" {
+		if chosen[i] != "" || s.isRemote(i) {
 			continue
 		}
 		r, err := ad.diskRequest(ctx, namespace, o, want[i])
@@ -83,7 +85,8 @@ func (ad *admitter) explainNoDisk(v spec.Volume, err error) error {
 		return err
 	}
 	return refuse("NoSuitableDisk", codes.ResourceExhausted, "volume %q of %s and class %s, on node %s: %v; fix: run the "+
-		"pod on another node, request less, or correct the class's diskTags or the node's disks",
+		"pod on another node, request less, correct the class's diskTags or the node's disks, or give the class "+
+		"locality: preferred",
 		v.Name, v1alpha1.FormatSize(v.Size), v.Class, ad.cfg.Node, err)
 }
 

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"sync"
 	"time"
@@ -93,11 +94,23 @@ func (r *eventRecorder) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case e := <-r.queue:
-			err := r.cfg.API.Record(ctx, r.cfg.Node, e)
+			err := r.record(ctx, e)
 			if r.recorded(e, err != nil); err != nil {
 				r.metrics.eventsDropped.Inc()
 				r.cfg.Logger.Warn("cannot record a Kubernetes event", "reason", e.Reason, "pod", e.Pod, "err", err)
 			}
+		}
+	}
+}
+
+// record writes an event, and retries after a timeout. The events of a partition are reported when it
+// ends, while the connection to the API server may still be unusable.
+func (r *eventRecorder) record(ctx context.Context, e kube.Event) error {
+	const attempts = 5
+	for attempt := 1; ; attempt++ {
+		err := r.cfg.API.Record(ctx, r.cfg.Node, e)
+		if attempt == attempts || ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded) {
+			return err
 		}
 	}
 }

@@ -46,9 +46,9 @@ func (ad *admitter) join(ctx context.Context, id podID, pod *corev1.Pod, c bound
 		terminating: !slices.ContainsFunc(users, func(p *corev1.Pod) bool { return p.DeletionTimestamp == nil })}
 	why, holder := "", ad.pods.holderOf(id.Namespace, o.Name)
 	switch {
-	case o.Status.OwnerNode != ad.cfg.Node && volume.FailingOver(o):
+	case o.PodNode() != ad.cfg.Node && volume.FailingOver(o):
 		why = "that node has failed, so this pod starts after the pods there are deleted; if they stay, see their events"
-	case o.Status.OwnerNode != ad.cfg.Node:
+	case o.PodNode() != ad.cfg.Node:
 		why = "only pods on that node can share it, so this pod starts after they are deleted; " +
 			"if this pod has a controller and may run on that node, it is recreated there"
 	case busy.terminating || pvc.Exclusive(&c.object.Spec):
@@ -66,7 +66,7 @@ func (ad *admitter) join(ctx context.Context, id podID, pod *corev1.Pod, c bound
 		return true, nil
 	}
 	busy.err = status.Errorf(codes.FailedPrecondition, "claim %s is in use by pod %s on node %s; %s",
-		c.Claim, users[len(users)-1].Name, o.Status.OwnerNode, why)
+		c.Claim, users[len(users)-1].Name, o.PodNode(), why)
 	return false, busy
 }
 

@@ -87,11 +87,13 @@ func (n *node) transferOwnership(ctx context.Context, from, to podID, v admitted
 		} else if readErr != nil {
 			return false, readErr
 		}
-		if uid := o.Status.OwnerUID; uid != from.UID && uid != to.UID || n.disks.diskHere(o) != v.Disk {
+		v.Remote = o.Status.Remote // the owner's disk may have failed since the guest was admitted
+		if uid := o.Status.OwnerUID; uid != from.UID && uid != to.UID ||
+			v.Remote && v.OwnerSettings == "" || !v.Remote && n.disks.diskHere(o) != v.Disk {
 			return false, nil
 		}
 		if _, err = n.admitter.pruneGuests(ctx, to, o); err == nil {
-			_, err = n.admitter.acquireVolume(ctx, acquirer{podID: to, namespaceUID: o.Status.NamespaceUID}, o, v.Disk)
+			_, err = n.admitter.acquireAs(ctx, acquirer{podID: to, namespaceUID: o.Status.NamespaceUID}, o, v, "")
 		}
 		if !errors.Is(err, kube.ErrConflict) {
 			break

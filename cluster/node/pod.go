@@ -51,6 +51,8 @@ type pod struct {
 	ended   bool                // all of the pod's containers have exited
 	noHeir  bool                // no guest can take over the remaining mounts
 	dirty   bool                // serving has changes that are not in the state file yet
+	// readmitted is when the pod was last added to the clients of a shared volume that had lost it.
+	readmitted time.Time
 }
 
 // mounted is a FUSE mount of a pod.
@@ -200,7 +202,7 @@ func (n *node) fence(p *pod, name string) {
 }
 
 func (n *node) fencePod(other *pod, name string, by podID) {
-	if v, _ := other.admission.Load().byName(name); v.Claim.Standby || v.readOnly() {
+	if v, _ := other.admission.Load().byName(name); v.Claim.Standby || v.diskless() {
 		return // the mount is being handed over, or the volume has no owner
 	}
 	other.live.Lock()

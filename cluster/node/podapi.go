@@ -29,7 +29,7 @@ func refused(format string, args ...any) error {
 func knownOp(op string) string {
 	switch podsocket.Op(op) {
 	case podsocket.OpNames, podsocket.OpGet, podsocket.OpUpdate, podsocket.OpKey, podsocket.OpWatch, podsocket.OpReport,
-		podsocket.OpRelay, podsocket.OpSourceKey, podsocket.OpRestored, podsocket.OpRespond:
+		podsocket.OpRelay, podsocket.OpSourceKey, podsocket.OpRestored, podsocket.OpRespond, podsocket.OpContinue:
 		return op
 	}
 	return "other"
@@ -38,7 +38,8 @@ func knownOp(op string) string {
 // mayReachAPIServer reports whether an operation can cause a request to the API server although the
 // node has a ledger.
 func mayReachAPIServer(op podsocket.Op) bool {
-	return op == podsocket.OpUpdate || op == podsocket.OpKey || op == podsocket.OpSourceKey || op == podsocket.OpRestored
+	return op == podsocket.OpUpdate || op == podsocket.OpKey || op == podsocket.OpSourceKey || op == podsocket.OpRestored ||
+		op == podsocket.OpContinue
 }
 
 // Pod returns the information that the sidecar needs at startup.
@@ -52,6 +53,9 @@ func (d *podAPI) Pod(context.Context) (podsocket.Pod, error) {
 	for _, v := range a.Volumes {
 		if names[v.Volume] = v.Name; v.Claim.PV != "" {
 			p.Claims = append(p.Claims, v.Claim.Claim)
+		}
+		if d.n.isRemote(d.p.id, v) {
+			p.Remote = append(p.Remote, v.Volume)
 		}
 	}
 	for _, l := range d.n.limitations() {

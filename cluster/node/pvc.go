@@ -28,6 +28,8 @@ type admittedClaim struct {
 	Since time.Time `json:"since"`
 	// Retired means that the pod has handed the volume over, and must not get it back.
 	Retired bool `json:"retired,omitempty"`
+	// Remote means that the volume is shared across nodes, and the pod is one of its clients.
+	Remote bool `json:"remote,omitempty"`
 	// Source is the ID of the volume whose snapshot a ReadOnlyMany claim shows.
 	Source string `json:"source,omitempty"`
 }
@@ -111,7 +113,7 @@ func (ad *admitter) readmit(ctx context.Context, id podID, was admitted) (admitt
 		return was, cmp.Or(err, status.Errorf(codes.FailedPrecondition, "claim %s is no longer bound", was.Claim.Name))
 	}
 	now, err := ad.admitClaim(ctx, acquirer{podID: id, namespaceUID: string(namespace.UID)}, pod, claims[i])
-	if err == nil && now.Disk != was.Disk {
+	if err == nil && (now.Disk != was.Disk || now.Remote != was.Remote) {
 		err = refuse("DiskMissing", codes.FailedPrecondition, "the replica of Volume %s was replaced while "+
 			"this pod was starting; delete the pod so that its controller recreates it", was.Name)
 	}
@@ -127,34 +129,61 @@ func (ad *admitter) tryAdmitClaim(ctx context.Context, id acquirer, pod *corev1.
 	if err != nil {
 		return admitted{}, err
 	}
-	if o.Spec.ReadOnly {
-		return ad.admitReader(id.podID, pod, c, o, v)
+	if o.Spec.ReadOnly || o.Shared() {
+		if err := ad.check(ctx, o.Namespace, o, v, false); err != nil {
+			return admitted{}, err
+		} else if o.Spec.ReadOnly {
+			return ad.admitReader(id.podID, pod, c, o, v)
+		}
+		return ad.admitClient(ctx, id.podID, pod, c, o, v)
+	}
+	return ad.admitUser(ctx, id, pod, c, o, v)
+}
+
+// admitUser makes a pod the owner or a guest of the Volume of a claim.
+func (ad *admitter) admitUser(ctx context.Context, id acquirer, pod *corev1.Pod, c boundClaim, o *v1alpha1.VolumeObject, v spec.Volume,
+) (admitted, error) {
+	why, err := ad.whyRemote(ctx, pod, o, v)
+	if err != nil {
+		return admitted{}, err
+	} else if node := volume.Bound(new(o.Volume())); node != "" && node != ad.cfg.Node && why == "" {
+		return admitted{}, ad.elsewhere(o, node)
+	} else if err := ad.check(ctx, o.Namespace, o, v, why != ""); err != nil {
+		return admitted{}, err
 	}
 	guest, err := ad.join(ctx, id.podID, pod, c, o)
 	if err != nil {
 		return admitted{}, err
+	} else if guest && o.Status.Remote != (why != "") { // a guest uses whatever mount the owner has
+		if why = ""; o.Status.Remote {
+			why = "the pod is a guest"
+		}
 	}
-	want := []spec.Volume{v}
-	disks, err := ad.chooseDisks(ctx, id.Namespace, &slot{objects: []*v1alpha1.VolumeObject{o}}, want)
+	s, want := &slot{objects: []*v1alpha1.VolumeObject{o}, remote: []string{why}}, []spec.Volume{v}
+	disks, err := ad.chooseDisks(ctx, id.Namespace, s, want)
 	if err != nil {
 		return admitted{}, err
-	}
-	if err := checkDisk(v, disks[0]); err != nil {
+	} else if err := checkDisk(v, disks[0]); err != nil && why == "" {
 		return admitted{}, status.Errorf(codes.Internal, "Volume %s: %v", o.Name, err)
+	}
+	claim := podsocket.NewClaim(v)
+	claim.Standby, claim.SkipFSGroup = guest, guest || c.ReadOnly
+	granted := admitted{Volume: v.Name, Name: o.Name, Size: o.Spec.Size, Disk: disks[0], Block: v.Mode == spec.ModeBlock,
+		Claim: admittedClaim{Claim: claim, PV: c.pv, Since: time.Now()}, StartsEmpty: v.Bucket.From == "",
+		Remote: why != "", OwnerSettings: ad.settingsIfRemote(v)}
+	if granted.Remote {
+		granted.OwnerSettings = ownerSettings(v) // the class of a guest may have changed
 	}
 	if guest {
 		err = ad.recordGuest(ctx, id.podID, o)
-	} else if o, err = ad.acquireVolume(ctx, id, o, disks[0]); errors.Is(err, kube.ErrRefused) {
+	} else if o, err = ad.acquireAs(ctx, id, o, granted, why); errors.Is(err, kube.ErrRefused) {
 		ad.disks.returnUnassigned(id.Namespace, want, disks)
 	}
 	if err != nil {
 		return admitted{}, err
 	}
-	claim := podsocket.NewClaim(v)
-	claim.Standby, claim.SkipFSGroup = guest, guest || c.ReadOnly
-	return admitted{Volume: v.Name, Name: o.Name, Size: o.Spec.Size, Disk: disks[0], Block: v.Mode == spec.ModeBlock,
-		Replica: volume.HasMember(new(o.Volume()), ad.cfg.Node), Claim: admittedClaim{Claim: claim, PV: c.pv, Since: time.Now()},
-		StartsEmpty: v.Bucket.From == ""}, nil
+	granted.Replica = !granted.Remote && volume.HasMember(new(o.Volume()), ad.cfg.Node)
+	return granted, nil
 }
 
 // volumeOf returns the Volume that a claim's PersistentVolume names. It never creates one, because a
@@ -175,9 +204,6 @@ func (ad *admitter) volumeOf(ctx context.Context, c boundClaim) (*v1alpha1.Volum
 		return nil, refuse("VolumeRefused", codes.FailedPrecondition, "Volume %s does not have the data of %v yet; "+
 			"refusing to start with an empty volume: see the claim's events", o.Name, o.Status.Source)
 	}
-	if node := volume.Bound(new(o.Volume())); node != "" && node != ad.cfg.Node {
-		return nil, ad.elsewhere(o, node)
-	}
 	return o, nil
 }
 
@@ -193,5 +219,5 @@ func (ad *admitter) settingsOf(ctx context.Context, pod *corev1.Pod, c boundClai
 		return v, refuse("VolumeRefused", codes.FailedPrecondition, "claim %s: %v", c.Claim, problems[0])
 	}
 	v.Claim, v.Bucket.Lazy, v.Bucket.ReadOnly = c.Claim, o.Status.Source.ID != "", o.Spec.ReadOnly
-	return v, cmp.Or(ad.checkIDMap(pod, []spec.Volume{v}), ad.check(ctx, o.Namespace, o, v))
+	return v, ad.checkIDMap(pod, []spec.Volume{v})
 }

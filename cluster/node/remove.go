@@ -58,8 +58,8 @@ type deleteRequest struct {
 // deleteRequested deletes each disk directory in which all replicas are labeled for deletion. A
 // restarted plugin can resume after any of the three steps:
 //
-//  1. Check that the directory is unused: no live pod owns one of its Volumes, and no pod on this
-//     node has it mounted.
+//  1. Check that the directory is unused: its Volumes have no live owner pod and no clients, and no
+//     pod on this node has it mounted.
 //  2. Set the Volumes' phase to Deleted by compare-and-swap. No pod can acquire them afterwards, and
 //     a concurrent acquisition makes this step fail.
 //  3. Delete the directory, and then the label.
@@ -171,6 +171,9 @@ func (d *replicaDeleter) inUse(ctx context.Context, tenant *host.Dir, requests [
 		}
 		if owner != nil {
 			return fmt.Sprintf("pod %s still uses Volume %s", o.volume.Status.OwnerPod, o.volume.Name), nil
+		}
+		if clients := o.volume.Status.Clients; len(clients) > 0 {
+			return fmt.Sprintf("pod %s still uses Volume %s", clients[0].Pod, o.volume.Name), nil
 		}
 	}
 	if d.pods.usesDisk(requests[0].volume.Namespace, requests[0].disk) {

@@ -50,7 +50,8 @@ func (n *node) openReplicas() (err error) {
 	n.cfg.Keys = keys
 	n.replicas, err = replicas.Open(replicas.Config{
 		Node: n.cfg.Node, Root: n.cfg.Root, Namespace: c.Namespace, Pod: c.Pod, Address: c.Address, API: c.API,
-		Pods: podsOf{n}, Disks: disksOf{n}, Key: n.key, Event: n.events.enqueue, Logger: n.cfg.Logger,
+		Pods: podsOf{n}, Readmit: n.readmitClient, Continue: n.continueRemotely,
+		Disks: disksOf{n}, Key: n.key, Event: n.events.enqueue, Logger: n.cfg.Logger,
 		EnsureKey: keys.ensure, PrefetchKey: keys.prefetch, CacheDir: c.KeyCache, Read: n.cfg.API.Read, Trace: n.spans,
 		KeepFree: n.space.keepFree, DataDisks: n.disks.data, Budgets: n.cfg.Budgets, KeyService: c.KeyService,
 		BackgroundRate: c.BackgroundRate, SyncTarget: c.SyncTarget, MinShare: c.MinShare, DiskFormat: c.DiskFormat,
@@ -77,9 +78,12 @@ func (p *pod) replicationPod() replicas.Pod {
 			if v.readOnly() {
 				replicationPod.Sources[v.Name] = v.Claim.Source
 				continue
+			} else if v.shared() {
+				replicationPod.Shared = append(replicationPod.Shared, v.Name)
+				continue
 			}
 			replicationPod.Volumes[v.Name] = replicas.PodVolume{Disk: v.Disk, Size: v.Size, Guest: v.Claim.Standby,
-				StartsEmpty: v.StartsEmpty}
+				StartsEmpty: v.StartsEmpty, Remote: v.Remote}
 		}
 	}
 	return replicationPod

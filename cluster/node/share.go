@@ -103,7 +103,7 @@ func (n *node) overtakeOwner(guest *pod, v admitted) (others []admitted) {
 	defer owner.mu.Unlock()
 	if _, mounted := owner.admission.Load().find(func(v admitted) bool {
 		_, shared := guest.admission.Load().byName(v.Name)
-		return shared && !v.readOnly() && (owner.mounts[v.Volume] != nil || owner.shareOf(v.Volume).Target != "")
+		return shared && !v.diskless() && (owner.mounts[v.Volume] != nil || owner.shareOf(v.Volume).Target != "")
 	}); mounted || owner.gone {
 		return nil
 	}

@@ -114,7 +114,7 @@ func (d *diagnosis) notFailedOver(pod *corev1.Pod) *cause {
 
 // onNode explains a scheduled pod whose claims and Volumes show no problem.
 func (d *diagnosis) onNode(pod *corev1.Pod) *cause {
-	if c := cmp.Or(d.noPlugin(pod), d.refusal(pod), d.unopenedVolumes(pod), d.sidecarFailure(pod)); c != nil {
+	if c := cmp.Or(d.noPlugin(pod), d.refusal(pod), d.unopenedVolumes(pod), d.sidecarFailure(pod), d.ownerUnreachable(pod)); c != nil {
 		return c
 	}
 	failure := d.newest(pod, nodeEventLifetime, oneOf("FailedMount", "FailedAttachVolume", "FailedCreatePodSandBox"))
@@ -207,7 +207,7 @@ func (d *diagnosis) admitted(pod *corev1.Pod) bool {
 	for _, claim := range d.claimsOf(pod) {
 		o := d.Bound[nameOf(claim)]
 		guest := o != nil && slices.Contains(o.Status.Guests, v1alpha1.Guest{Pod: pod.Name, UID: string(pod.UID)})
-		if !guest {
+		if client := o != nil && isClient(pod, o); !guest && !client {
 			wanted++
 		}
 	}

@@ -73,6 +73,9 @@ func (d *diagnosis) unschedulable(pod *corev1.Pod, claims []*corev1.PersistentVo
 func (d *diagnosis) pinned(pod *corev1.Pod, nodes []string, scheduler string) *cause {
 	why := "its volumes"
 	for _, o := range d.volumesOf(pod) {
+		if o.Shared() || o.Status.Locality == v1alpha1.LocalityPreferred { // restricts no pod
+			continue
+		}
 		if slices.Contains(nodes, volume.Bound(new(o.Volume()))) {
 			why = "the only replica of Volume " + o.Name
 		} else if users := d.usersOf(o); len(users) > 0 {

@@ -67,7 +67,7 @@ func (d *diagnosis) ownPodNotStopped(pod *corev1.Pod) *cause {
 		return warns(logs, "it has no shutdown permit yet; keepers that share volumes stop one at a time")
 	case "remora-node":
 		for _, o := range d.Volumes {
-			if o.Status.OwnerNode == node && o.Status.FSType != "" && d.InUse(o) {
+			if o.PodNode() == node && o.Status.FSType != "" && d.InUse(o) {
 				if c := d.noQuorum(o, node); c != nil {
 					return c.prefixed("a block volume in namespace %s cannot finish its writes: ", o.Namespace)
 				}
@@ -81,7 +81,7 @@ func (d *diagnosis) ownPodNotStopped(pod *corev1.Pod) *cause {
 // voter is not in sync or has a full disk.
 func (d *diagnosis) withoutPermit(node string) (volumes []*v1alpha1.VolumeObject) {
 	for _, o := range d.Volumes {
-		kept := volume.HasMember(new(o.Volume()), node) && (o.Status.OwnerNode != node || !d.InUse(o))
+		kept := volume.HasMember(new(o.Volume()), node) && !d.HoldsReplica(o, node)
 		behind := func(m v1alpha1.Member) bool {
 			replica := d.Replica(o, m)
 			return m.Node != node && m.Votes() && (replica.State != status.InSync || replica.Full)

@@ -43,6 +43,9 @@ func (d *diagnosis) usersOf(o *v1alpha1.VolumeObject) (users []*corev1.Pod) {
 			users = append(users, pod)
 		}
 	}
+	if o.Shared() {
+		users = append(users, d.Users(o)...)
+	}
 	return users
 }
 
@@ -61,7 +64,8 @@ func (d *diagnosis) unusableVolumes(pod *corev1.Pod, claims []*corev1.Persistent
 			}
 			continue
 		}
-		if c := cmp.Or(d.deletedVolume(o), d.classOfClaim(o), d.inUse(pod, o), d.elsewhere(pod, o)); c != nil {
+		if c := cmp.Or(d.deletedVolume(o), d.classOfClaim(o), d.inUse(pod, o), d.elsewhere(pod, o),
+			clientLimit(pod, o)); c != nil {
 			return c
 		}
 	}
@@ -92,7 +96,7 @@ func (d *diagnosis) classOfClaim(o *v1alpha1.VolumeObject) *cause {
 // inUse explains a pod that must wait for another pod of the same volume.
 func (d *diagnosis) inUse(pod *corev1.Pod, o *v1alpha1.VolumeObject) *cause {
 	users := d.usersOf(o)
-	if len(users) == 0 || o.Spec.ReadOnly {
+	if len(users) == 0 || o.Spec.ReadOnly || o.Shared() {
 		return nil
 	}
 	user, what := users[0], "Volume "+o.Name
@@ -118,8 +122,8 @@ func (d *diagnosis) inUse(pod *corev1.Pod, o *v1alpha1.VolumeObject) *cause {
 
 // elsewhere explains a pod that was scheduled away from the only replica of its volume.
 func (d *diagnosis) elsewhere(pod *corev1.Pod, o *v1alpha1.VolumeObject) *cause {
-	node := volume.Bound(new(o.Volume()))
-	if node == "" || pod.Spec.NodeName == "" || pod.Spec.NodeName == node {
+	node := volume.Pins(o)
+	if node == "" || o.Status.Remote && o.Status.OwnerUID == string(pod.UID) || pod.Spec.NodeName == "" || pod.Spec.NodeName == node {
 		return nil
 	}
 	fix := "delete this pod, and let the next one run on node " + node
@@ -141,6 +145,12 @@ func (d *diagnosis) unopenedVolumes(pod *corev1.Pod) *cause {
 		return c
 	}
 	for _, o := range volumes {
+		if o.KeeperOwned() {
+			if c := d.notAttached(pod, o); c != nil {
+				return c
+			}
+			continue
+		}
 		c := cmp.Or(d.failedReplica(pod, o), d.noQuorum(o, pod.Spec.NodeName), d.notBootstrapped(pod, o),
 			d.failingOwner(pod, o), d.restoring(pod, o))
 		if c != nil {
@@ -220,11 +230,21 @@ func (d *diagnosis) notBootstrapped(pod *corev1.Pod, o *v1alpha1.VolumeObject) *
 	if o.Status.Phase == v1alpha1.VolumeReady || !new(o.Volume()).UsesReplicaGroup() || o.Status.OwnerUID != string(pod.UID) {
 		return nil
 	}
+	return d.noReplicas(o, pod.Spec.NodeName)
+}
+
+// noReplicas explains a new volume whose keepers have not created its replicas. A pod's sidecar creates
+// the replica on ofPod, which may be empty.
+func (d *diagnosis) noReplicas(o *v1alpha1.VolumeObject, ofPod string) *cause {
 	if c := d.noController(); c != nil {
 		return c.prefixed("the new Volume %s has no replicas yet, and ", o.Name)
 	}
-	for _, node := range o.Status.Nodes {
-		if report := d.Nodes[node].Report; node != pod.Spec.NodeName && (report == nil || !report.Keeper) {
+	nodes := o.Status.Nodes
+	if len(nodes) == 0 && o.KeeperOwned() && o.Status.OwnerNode != "" {
+		nodes = []string{o.Status.OwnerNode}
+	}
+	for _, node := range nodes {
+		if report := d.Nodes[node].Report; node != ofPod && (report == nil || !report.Keeper) {
 			return stops(fmt.Sprintf("see why: kubectl -n %s get pods -o wide --field-selector spec.nodeName=%s",
 				d.OwnNamespace, node),
 				"the new Volume %s waits for a replica on node %s, whose keeper or node plugin does not respond", o.Name, node)

@@ -12,6 +12,7 @@
 //	pods.go       pods that do not start, and which step they have reached
 //	claims.go     claims that are not bound
 //	volumes.go    Volumes that a pod cannot mount
+//	shared.go     Volumes that are shared across nodes
 //	sidecar.go    sidecars that fail
 //	scheduling.go pods that Remora restricts to unavailable nodes
 //	workloads.go  pods that cannot be created

@@ -70,7 +70,7 @@ func renderFile(path string, to output) error {
 		return err
 	}
 	values["mode"], values["certificate"], values["networkPolicies"] = to.mode, to.certificate, true
-	parsed, err := template.New(filepath.Base(path)).Option("missingkey=error").Funcs(template.FuncMap{"toJson": toJSON}).
+	parsed, err := template.New(filepath.Base(path)).Option("missingkey=error").Funcs(template.FuncMap{"toJson": toJSON, "lookup": lookupNothing}).
 		ParseFiles(path, chartDir+"templates/_helpers.tpl")
 	if err != nil {
 		return err
@@ -99,3 +99,6 @@ func copyCRDs() error {
 	}
 	return errors.Join(os.WriteFile(chartDir+"crds/remora.yaml", all, 0o644), os.WriteFile(schemaFile, []byte(allowed), 0o644))
 }
+
+// lookupNothing is Helm's lookup without a cluster.
+func lookupNothing(_, _, _, _ string) map[string]string { return nil }

@@ -42,6 +42,11 @@ func valuesWith(t *testing.T, given map[string]any) map[string]any {
 // execute renders one template as Helm would. It implements only the Helm functions that the chart
 // uses. volumes are the Volume objects in the cluster.
 func execute(text string, values map[string]any, volumes ...node) (string, error) {
+	return executeIn(map[string]node{"CustomResourceDefinition": {"spec": nil}, "Volume": {"items": volumes}}, text, values)
+}
+
+// executeIn is execute for a cluster in which lookup returns the given result for each kind.
+func executeIn(cluster map[string]node, text string, values map[string]any) (string, error) {
 	var refused error
 	parsed, err := template.New("chart").Option("missingkey=error").Funcs(template.FuncMap{
 		"toJson": toJSON,
@@ -56,7 +61,7 @@ func execute(text string, values map[string]any, volumes ...node) (string, error
 			}
 			return string(b)
 		},
-		"lookup":        func(_, _, _, _ string) node { return node{"items": volumes} },
+		"lookup":        func(_, kind, _, _ string) node { return cluster[kind] },
 		"sha256sum":     func(s string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(s))) },
 		"contains":      func(part, s string) bool { return strings.Contains(s, part) },
 		"hasPrefix":     func(prefix, s string) bool { return strings.HasPrefix(s, prefix) },
@@ -159,6 +164,20 @@ func TestValues(t *testing.T) {
 	notes, err := execute(readTemplate(t, "NOTES.txt"), valuesWith(t, nil))
 	require.NoError(t, err)
 	require.Contains(t, notes, "kubectl -n remora-system rollout status daemonset/remora-node")
+}
+
+func TestSharedStorageClass(t *testing.T) {
+	const id = "StorageClass /remora-shared"
+	text := readTemplate(t, "claims.yaml")
+	require.Equal(t, map[string]any{"sharing": "cluster"}, render(t, text, nil)[id]["parameters"])
+	require.NotContains(t, render(t, text, node{"sharedStorageClass": false}), id)
+	require.Empty(t, schemaErrors(t, node{"sharedStorageClass": false}))
+	// An earlier example created this name with sharing: node, and parameters are immutable.
+	for sharing, rendered := range map[string]bool{"node": false, "cluster": true} {
+		out, err := executeIn(map[string]node{"StorageClass": {"parameters": node{"sharing": sharing}}}, text, valuesWith(t, nil))
+		require.NoError(t, err)
+		require.Equal(t, rendered, strings.Contains(out, "name: remora-shared"), sharing)
+	}
 }
 
 func TestKeeperValues(t *testing.T) {

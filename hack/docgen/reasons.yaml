@@ -30,6 +30,7 @@
     RestoredWithDataLoss: "[Some data](restore-and-clone.md#missing-or-corrupt-objects) could not be restored."
     RestoredWithoutData: A [backup tool](restore-and-clone.md#velero) restored the workload, but not its data. The pod waits instead of starting empty.
     SettingNotApplied: A setting is [not in effect](volume-classes.md#settings-that-are-not-in-effect). The message gives the cause and the fix.
+    TooManyClients: The shared volume is at its [limit](shared-volumes.md#limits) of pods.
     VolumeAborted, VolumeMountedAnew: See [I/O errors](#applications-get-io-errors).
     VolumeReadOnly: The claim is [ReadOnlyMany](persistent-volume-claims.md#readers-on-any-node), so writes fail. Mount it with `readOnly`.
     VolumeBusy: Like a Multi-Attach error of other drivers. Another pod uses the volume, and this pod [cannot share it](persistent-volume-claims.md#share-a-claim). Wait, or delete that pod.
@@ -38,9 +39,10 @@
     ReplicaMoving: The replica on the pod's node is finishing a [move to another disk](placement.md#move-a-replica). Wait.
     VolumeClassDiffers: The class annotation differs from the Volume's `spec.class`. Patch the Volume.
     VolumeElsewhere: The only replica is on another node. When that node is available, delete the pod.
-    VolumeFenced: Another pod took over the volume. Delete this pod.
+    VolumeFenced: Another pod took over the volume, or this pod lost its locks on a [shared volume](shared-volumes.md#failures). Delete this pod.
     VolumeMissing: The Volume of a claim was deleted. [Recover it](persistent-volume-claims.md#delete-and-recover), or delete the claim.
     VolumeRefused: The request conflicts with the class, the Volume or another user of the claim. Follow the message.
+    VolumeRemote: The pod has a [remote mount](remote-mounts.md). As a warning, it means that the disk of the pod's replica has failed.
     VolumeUnlimited: "Without project quotas, an `engine: local` volume can exceed its size."
     Injected, Skipped, SidecarUpgraded, VolumeCreated, VolumeRestored, VolumeTakenOver: Informational.
 
@@ -56,6 +58,7 @@
 - title: Volume events and conditions
   reasons:
     CannotResize: The replica count cannot change. Follow the message.
+    ClientLost: A pod of a [shared volume](shared-volumes.md#failures) is on a lost node, and loses its locks.
     CloneFailed: A keeper cannot copy the replica of a [clone's](restore-and-clone.md#restore-or-clone) source, and retries. The message gives the cause.
     ColdBucketChanged, EvictionBlocked: See [cold data](#cold-data-is-unreadable).
     ColdDataRecalled, EvictionDisabled, EvictionEnabled: The volume follows a change of its class's [eviction limits](cold-data.md). A restored volume gets `ColdDataRecalled` once it no longer needs its source.

@@ -48,8 +48,10 @@ type Outcome struct {
 	// DataLoss is set if the volume was restored without some of its data.
 	DataLoss bool `json:"dataLoss,omitempty"`
 	// ColdRead is set, together with Failed, if the failure is a read of cold data and not a restore.
-	ColdRead bool   `json:"coldRead,omitempty"`
-	Message  string `json:"message"`
+	ColdRead bool `json:"coldRead,omitempty"`
+	// Fenced is set, together with Failed, if the owner of a shared volume has ended the pod's mount.
+	Fenced  bool   `json:"fenced,omitempty"`
+	Message string `json:"message"`
 }
 
 // Request is a snapshot request from the controller to a sidecar. It stays in the View as long as

@@ -1,6 +1,10 @@
 package podsocket
 
-import "github.com/remora-storage/remora/webhook/spec"
+import (
+	"encoding/json"
+
+	"github.com/remora-storage/remora/webhook/spec"
+)
 
 // Claim is a pod volume that belongs to a PersistentVolumeClaim. The sidecar gets it from the node
 // plugin, because the claim may not exist yet when the sidecar's immutable arguments are written.
@@ -27,4 +31,19 @@ func (c Claim) Volume() (spec.Volume, error) {
 	v, err := spec.ParseVolumeFlag(c.Flag)
 	v.Claim, v.Bucket, v.TracePolicy = c.Name, c.Bucket, c.TracePolicy
 	return v, err
+}
+
+// OwnerSettings encodes the settings of a volume for status.ownerSettings, as a Claim in JSON.
+func OwnerSettings(v spec.Volume) string {
+	text, _ := json.Marshal(NewClaim(v)) // a Claim always encodes
+	return string(text)
+}
+
+// ParseOwnerSettings is the inverse of OwnerSettings.
+func ParseOwnerSettings(text string) (spec.Volume, error) {
+	var c Claim
+	if err := json.Unmarshal([]byte(text), &c); err != nil {
+		return spec.Volume{}, err
+	}
+	return c.Volume()
 }

@@ -25,7 +25,8 @@ type Client struct {
 // Pod returns the information that the sidecar needs at startup.
 func (c Client) Pod(ctx context.Context) (Pod, error) {
 	a, err := callWithRetry[podResponse](ctx, c, c.envelope(OpNames))
-	return Pod{Names: a.Names, KeepFree: max(a.KeepFree, 0), Lacks: a.Lacks, Claims: a.Claims, Workflow: a.Workflow}, err
+	return Pod{Names: a.Names, KeepFree: max(a.KeepFree, 0), Lacks: a.Lacks, Claims: a.Claims, Workflow: a.Workflow,
+		Remote: a.Remote}, err
 }
 
 // Get reads a volume. It returns volume.ErrNoSuchVolume if the volume does not exist.
@@ -87,6 +88,12 @@ func (c Client) Bucket(ctx context.Context, class string) (Bucket, error) {
 func (c Client) SourceKey(ctx context.Context, name string, source Source) ([]byte, error) {
 	a, err := callWithRetry[keyResponse](ctx, c, sourceKeyRequest{c.envelope(OpSourceKey), name, source})
 	return a.Key, err
+}
+
+// ContinueRemotely implements ContinueHandler.
+func (c Client) ContinueRemotely(ctx context.Context, name string) error {
+	_, err := callWithRetry[result](ctx, c, volumeRequest{c.envelope(OpContinue), name})
+	return err
 }
 
 // Restored reports the outcome of a restore to the node plugin. It does not retry.

@@ -20,6 +20,11 @@ func Dispatch(ctx context.Context, h Handler, op string, line []byte) (any, erro
 			return dispatchReplica(ctx, h, op, line)
 		}
 		return nil, holder.Reject(holder.CodeUnsupported, "op %q: replicated volumes are not supported on this socket", op)
+	case OpContinue:
+		if h, ok := h.(ContinueHandler); ok {
+			return serve(line, func(r volumeRequest) (response, error) { return result{}, h.ContinueRemotely(ctx, r.Volume) })
+		}
+		return nil, holder.Reject(holder.CodeUnsupported, "op %q: remote mounts require node mode and the keeper DaemonSet", op)
 	case OpRelay, OpBucket, OpSourceKey, OpRestored, OpRespond:
 		if h, ok := h.(BucketHandler); ok {
 			return dispatchBucket(ctx, h, op, line)
@@ -57,7 +62,8 @@ func dispatchVolume(ctx context.Context, h Handler, op Op, line []byte) (respons
 	case OpNames:
 		return serve(line, func(Envelope) (response, error) {
 			p, err := h.Pod(ctx)
-			return podResponse{Names: p.Names, KeepFree: p.KeepFree, Lacks: p.Lacks, Claims: p.Claims, Workflow: p.Workflow}, err
+			return podResponse{Names: p.Names, KeepFree: p.KeepFree, Lacks: p.Lacks, Claims: p.Claims, Workflow: p.Workflow,
+				Remote: p.Remote}, err
 		})
 	case OpGet:
 		return serve(line, func(r volumeRequest) (response, error) {

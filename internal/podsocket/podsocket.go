@@ -21,6 +21,7 @@ type Pod struct {
 	Lacks    []string           // one sentence for each feature that the node lacks, with the fix
 	Claims   []Claim            // Names includes them
 	Workflow telemetry.Workflow // the trace of the pod's start; zero after a sidecar restart
+	Remote   []string           // the pod's names of the volumes of which it is the only remote client
 }
 
 // Handler is the node plugin's side of the protocol for one pod. It gives access only to that pod's
@@ -35,6 +36,13 @@ type Handler interface {
 	// Key returns the volume's encryption key, and creates a key for a volume that has no data yet.
 	// It may return ErrRefused.
 	Key(ctx context.Context, name string) ([]byte, error)
+}
+
+// ContinueHandler is a Handler whose pod can continue on a remote mount.
+type ContinueHandler interface {
+	// ContinueRemotely makes a keeper the owner of one of the pod's volumes. The replica group must have
+	// accepted every change of the pod's mount. It is idempotent, and may return ErrRefused.
+	ContinueRemotely(ctx context.Context, name string) error
 }
 
 // ErrRefused reports that the node plugin has rejected a request. Retrying does not help.

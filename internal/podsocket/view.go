@@ -23,6 +23,8 @@ type View struct {
 	Certificate string            `json:"certificate,omitempty"` // PEM, including the private key
 	Roots       string            `json:"roots,omitempty"`       // PEM: the CAs of the volumes' nodes
 	Requests    []Request         `json:"requests,omitempty"`
+	// Shared holds, for each shared volume that the pod mounts, the addresses of the keepers that could own it.
+	Shared map[string][]string `json:"shared,omitempty"`
 	// Tenants lists the tenants that need a keeper process. The keeper's parent process, which
 	// starts those processes, receives only this list and Disks.
 	Tenants []string `json:"tenants,omitempty"`
@@ -58,6 +60,8 @@ type Assigned struct {
 	Share int64 `json:"share,omitempty"`
 	// Smooth means that the replica must avoid bursts of disk I/O, because they delay other tenants.
 	Smooth bool `json:"smooth,omitempty"`
+	// DiskFailed means that the disk of a pod's replica has failed the node's probe.
+	DiskFailed bool `json:"diskFailed,omitempty"`
 	// CloneOf names the volume from whose local replica a keeper must create this volume's first one.
 	CloneOf string `json:"cloneOf,omitempty"`
 }

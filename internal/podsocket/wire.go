@@ -23,6 +23,7 @@ const (
 	OpKey          Op = "key"          // volumeRequest, keyResponse
 	OpWatch        Op = "watch"        // watchRequest, viewResponse
 	OpReport       Op = "report"       // reportRequest, result
+	OpContinue     Op = "continue"     // volumeRequest, result
 	OpRelay        Op = "relay"        // Envelope, relayResponse
 	OpBucket       Op = "bucket"       // bucketRequest, bucketResponse
 	OpSourceKey    Op = "sourceKey"    // sourceKeyRequest, keyResponse
@@ -109,6 +110,7 @@ type podResponse struct {
 	Lacks    []string           `json:"lacks,omitempty"`
 	Claims   []Claim            `json:"claims,omitempty"`
 	Workflow telemetry.Workflow `json:"workflow,omitzero"`
+	Remote   []string           `json:"remote,omitempty"`
 }
 
 type volumeResponse struct {

@@ -18,3 +18,12 @@ provisioner: csi.remora.dev
 volumeBindingMode: WaitForFirstConsumer
 reclaimPolicy: Delete
 allowVolumeExpansion: true
+---
+apiVersion: storage.k8s.io/v1
+kind: StorageClass
+metadata: {name: remora-shared, labels: {app.kubernetes.io/component: copies}}
+provisioner: csi.remora.dev
+volumeBindingMode: WaitForFirstConsumer
+reclaimPolicy: Delete
+allowVolumeExpansion: true
+parameters: {sharing: cluster}

@@ -170,6 +170,15 @@ spec:
                     minimum: 100
                     type: integer
                 type: object
+              locality:
+                description: |-
+                  Locality determines whether a pod needs a replica on its own node. Empty means "required". With
+                  "preferred", a pod gets a remote mount on a node that NodeSelector excludes or that has no suitable
+                  disk, and continues on one if its disk fails.
+                enum:
+                - required
+                - preferred
+                type: string
               maxSize:
                 description: MaxSize is the largest size that a volume may request.
                   Empty means no bound.

@@ -29,6 +29,8 @@ rebalance: pressure
 # Whether the scheduler keeps the first pod of a claim off nodes without space. Set it to false for a
 # Cluster Autoscaler that then adds no node for such a pod (docs/node-pools.md).
 storageCapacity: true
+# Whether to install the StorageClass remora-shared, for ReadWriteMany claims (docs/shared-volumes.md).
+sharedStorageClass: true
 # Whether pods with claims get one SELinux level per namespace, unless they set their own. Set it to true
 # if the container runtime enforces SELinux, except on OpenShift (docs/install.md#selinux).
 selinuxLevels: false

@@ -13,20 +13,22 @@ import (
 // cachefs.Device.
 type deviceWorker struct {
 	*worker
-	device *cachefs.Device
+	device Device
 }
 
 // handler returns the file system implementation that serves the worker's requests.
 func (w *worker) handler() fuse.RawFileSystem {
-	if w.s.cfg.Device == nil {
+	if m := w.s.remote; m != nil {
+		return remoteWorker{w.RawFileSystem, w, m.inodes}
+	} else if w.s.cfg.disk() == nil {
 		return w
 	}
-	return deviceWorker{w, w.s.cfg.Device}
+	return deviceWorker{w, w.s.cfg.disk()}
 }
 
 // sync serves an fsync, which for a block volume is a flush of the disk.
 func (w *worker) sync(ctx context.Context) error {
-	if d := w.s.cfg.Device; d != nil {
+	if d := w.s.cfg.disk(); d != nil {
 		return d.Flush(ctx, w.caller.IO)
 	}
 	return w.fs.Sync(ctx, &w.caller)

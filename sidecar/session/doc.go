@@ -23,6 +23,9 @@
 //  4. The worker writes the reply to the descriptor. If the request created a record, the worker
 //     then calls cachefs.FS.AnswerWritten.
 //
+// For a shared volume, steps 2 and 3 are replaced by a request to the owner (remote.go). Any other remote
+// mount takes these steps with a remote.View in the place of cachefs (filesystem.go).
+//
 // # Surviving a process crash
 //
 // The first process reads INIT, stores the request and its reply with the holder, and only then
@@ -34,9 +37,9 @@
 // Before Linux 6.9 the kernel cannot resend requests. Requests are then read into a memory file
 // that the holder keeps, where the successor finds them (FORMAT.md).
 //
-// Node IDs are inode numbers and file handles are always 0, so the kernel's identifiers are valid
-// in every process.
+// Node IDs are inode numbers and file handles are 0 or request IDs, so the kernel's identifiers
+// are valid in every process.
 //
 // Each worker has its own ProtocolServer, so that its RawFileSystem knows the current request
-// without a lookup. INTERRUPT affects only requests that wait for a fetch.
+// without a lookup. INTERRUPT affects only requests that wait for a fetch or a lock.
 package session

@@ -174,11 +174,15 @@ func (w *worker) Lseek(_ <-chan struct{}, in *fuse.LseekIn, out *fuse.LseekOut) 
 }
 
 func (w *worker) StatFs(_ <-chan struct{}, _ *fuse.InHeader, out *fuse.StatfsOut) fuse.Status {
-	s := w.fs.Statfs()
+	usage, err := w.fs.Usage()
+	*out = statfsOut(usage)
+	return w.status(err)
+}
+
+func statfsOut(s cachefs.Statfs) fuse.StatfsOut {
 	free := (s.Size - min(s.Used, s.Size)) / record.BlockSize
-	*out = fuse.StatfsOut{Blocks: s.Size / record.BlockSize, Bfree: free, Bavail: s.Avail / record.BlockSize, Files: s.Inodes, Ffree: s.Inodes - min(s.Files, s.Inodes),
+	return fuse.StatfsOut{Blocks: s.Size / record.BlockSize, Bfree: free, Bavail: s.Avail / record.BlockSize, Files: s.Inodes, Ffree: s.Inodes - min(s.Files, s.Inodes),
 		Bsize: record.BlockSize, Frsize: record.BlockSize, NameLen: cachefs.MaxName}
-	return fuse.OK
 }
 
 func (w *worker) GetXAttr(_ <-chan struct{}, h *fuse.InHeader, name string, dst []byte) (uint32, fuse.Status) {
@@ -198,11 +202,14 @@ func (w *worker) xattr(b []byte, err error, dst []byte) (uint32, fuse.Status) {
 
 func (w *worker) ListXAttr(_ <-chan struct{}, h *fuse.InHeader, dst []byte) (uint32, fuse.Status) {
 	names, err := w.fs.ListXattr(meta.Ino(h.NodeId))
-	var b []byte
+	return w.xattr(xattrList(h, names), err, dst)
+}
+
+func xattrList(h *fuse.InHeader, names []string) (b []byte) {
 	for _, n := range readableNames(h, names) {
 		b = append(append(b, n...), 0)
 	}
-	return w.xattr(b, err, dst)
+	return b
 }
 
 func (w *worker) SetXAttr(_ <-chan struct{}, in *fuse.SetXAttrIn, name string, data []byte) fuse.Status {
@@ -213,11 +220,14 @@ func (w *worker) SetXAttr(_ <-chan struct{}, in *fuse.SetXAttrIn, name string, d
 	if w.refusedACL(name) {
 		return fuse.Status(syscall.EOPNOTSUPP)
 	}
-	flags := in.Flags
+	return w.once(func() error { return w.fs.SetXattr(&w.caller, meta.Ino(in.NodeId), name, data, w.xattrFlags(in)) })
+}
+
+func (w *worker) xattrFlags(in *fuse.SetXAttrIn) uint32 {
 	if w.s.flags&fuse.CAP_SETXATTR_EXT != 0 && in.SetXAttrFlags&fuse.SETXATTR_ACL_KILL_SGID != 0 {
-		flags |= cachefs.XattrKillSgid
+		return in.Flags | cachefs.XattrKillSgid
 	}
-	return w.once(func() error { return w.fs.SetXattr(&w.caller, meta.Ino(in.NodeId), name, data, flags) })
+	return in.Flags
 }
 
 func (w *worker) RemoveXAttr(_ <-chan struct{}, h *fuse.InHeader, name string) fuse.Status {

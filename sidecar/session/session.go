@@ -19,6 +19,7 @@ import (
 
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/sidecar/remote"
 	"github.com/remora-storage/remora/telemetry"
 )
 
@@ -76,16 +77,19 @@ type Config struct {
 	Init, Reply []byte // INIT exchange of a previous process; nil for a new connection
 	// Ask is the command line of a helper that calls Ask with descriptor 3, stdin and stdout. If it
 	// is nil, this process sends writeback notifications itself.
-	Ask       []string
-	Requests  *os.File // the file that a previous process passed to KeepRequests; may be nil
-	NoResend  bool     // do not request HAS_RESEND, to simulate a kernel before 6.9
-	Limits    string   // directory of the FUSE sysctls; empty means /proc/sys/fs/fuse
-	Volume    string
-	Device    *cachefs.Device // set only for a block volume
-	Snapshots Snapshots       // may be nil
-	Limiter   Limiter         // may be nil
-	Trace     *telemetry.VolumeRecorder
-	Logger    *slog.Logger
+	Ask          []string
+	Requests     *os.File // the file that a previous process passed to KeepRequests; may be nil
+	NoResend     bool     // do not request HAS_RESEND, to simulate a kernel before 6.9
+	Limits       string   // directory of the FUSE sysctls; empty means /proc/sys/fs/fuse
+	Volume       string
+	Device       *cachefs.Device // set only for a block volume
+	Remote       *remote.Client  // set only for the mount of a shared volume; Stop closes it
+	Sole         *remote.Mount   // set only for any other remote mount; Stop closes it
+	RemoteDevice Device          // replaces Device if Sole is set
+	Snapshots    Snapshots       // may be nil
+	Limiter      Limiter         // may be nil
+	Trace        *telemetry.VolumeRecorder
+	Logger       *slog.Logger
 	// SyncWrites delays the reply to each change until a quorum of replicas has the change on disk.
 	SyncWrites bool
 	// ConcurrentDirectIO makes a new connection of a file system volume negotiate FUSE_ASYNC_DIO.
@@ -104,10 +108,12 @@ type Config struct {
 
 // Session serves one FUSE connection.
 type Session struct {
-	cfg  Config
-	fs   *cachefs.FS
-	opts fuse.MountOptions
-	init []byte
+	cfg    Config
+	fs     *cachefs.FS
+	remote *remoteMount // nil unless Config.Remote is set
+	spare  sync.Pool    // of the workers that serve a remote mount outside the pool
+	opts   fuse.MountOptions
+	init   []byte
 	// flags are the flags of the INIT reply. They are set before the first request is served and
 	// last for the life of the connection, so a successor adopts them.
 	flags uint64
@@ -154,7 +160,7 @@ var ErrOtherFlags = errors.New("the FUSE connection was negotiated by an incompa
 	"restart the pod to remount")
 
 // Start negotiates or takes over the connection and begins to serve it. Call Stop to end the
-// session. If fs is nil, cfg.Snapshots serves the whole mount.
+// session. If fs is nil, cfg.Sole, cfg.Remote or else cfg.Snapshots serves the whole mount.
 func Start(cfg Config, fs *cachefs.FS) (*Session, error) {
 	s := &Session{cfg: cfg, fs: fs, init: cfg.Init, done: make(chan struct{}), notifier: notifier{command: cfg.Ask, fd: cfg.FD}}
 	s.requests.pageSize = os.Getpagesize()
@@ -165,11 +171,16 @@ func Start(cfg Config, fs *cachefs.FS) (*Session, error) {
 		ExtraCapabilities: capabilities, EnableSymlinkCaching: true,
 		Logger: log.New(logWriter{cfg.Logger}, "", 0),
 	}
-	if cfg.Device != nil || cfg.ConcurrentDirectIO {
+	if cfg.disk() != nil || cfg.ConcurrentDirectIO {
 		s.opts.ExtraCapabilities |= fuse.CAP_ASYNC_DIO
 	}
 	if cfg.NoResend {
 		s.opts.ExtraCapabilities &^= fuse.CAP_HAS_RESEND
+	}
+	if cfg.Remote != nil {
+		s.useRemote()
+	} else if cfg.Sole != nil {
+		s.cfg.RestartError = remote.ErrClosed
 	}
 	var first *worker
 	var err error
@@ -182,6 +193,9 @@ func Start(cfg Config, fs *cachefs.FS) (*Session, error) {
 		return nil, err
 	}
 	s.pool.base, s.pool.timer = baseWorkers(), time.AfterFunc(time.Hour, s.checkStuck)
+	if s.remote != nil {
+		cfg.Remote.OnOrphans(s.unusedOrphans)
+	}
 	return s, s.begin(first)
 }
 
@@ -215,11 +229,13 @@ func (s *Session) begin(first *worker) error {
 // resume starts w on a request that a previous process had read. pool.mu must be held.
 func (s *Session) resume(w *worker, l leftover) (err error) {
 	w.size, w.leftover = l.size, true
-	if !syncs(l.opcode) && !changes(l.opcode) && !slices.Contains([]uint32{opGetattr, opLseek, opRead}, l.opcode) {
+	if !s.forwards() && !syncs(l.opcode) && !changes(l.opcode) && !slices.Contains([]uint32{opGetattr, opLseek, opRead}, l.opcode) {
 		return s.join(w, &l)
 	}
 	if w.in, err = s.requests.load(l); err == nil {
-		w.out, w.aside = make([]byte, smallReply), true
+		if w.out, w.aside = make([]byte, smallReply), true; s.forwards() {
+			w.leavePool()
+		}
 		go w.loop()
 	}
 	return err
@@ -253,8 +269,8 @@ func (s *Session) negotiate() (*worker, error) {
 	if err := s.cfg.Connection.StoreInit(s.init, reply); err != nil {
 		return nil, fmt.Errorf("store FUSE INIT with the holder: %w", err)
 	}
-	if s.fs != nil {
-		s.fs.AskKernel(s.known)
+	if fs := s.fileSystem(nil); fs != nil {
+		fs.AskKernel(s.known)
 	}
 	if err := s.write(withMaxBackground(withIDMap(s.init, reply))); err != nil {
 		return nil, fmt.Errorf("reply to FUSE INIT: %w", err)
@@ -284,8 +300,8 @@ func (s *Session) takeOver() (*worker, error) {
 	if err != nil {
 		return nil, fmt.Errorf("recover pending FUSE requests: %w", err)
 	}
-	if s.fs != nil {
-		s.fs.TookOver(s.known)
+	if fs := s.fileSystem(nil); fs != nil {
+		fs.TookOver(s.known)
 	}
 	s.tookOver = time.Now()
 	s.cfg.Logger.Info("took over the FUSE connection of the previous sidecar", "volume", s.cfg.Volume)
@@ -375,7 +391,11 @@ func replyFlags(reply []byte) uint64 {
 // fetch, to a successor. The descriptor stays open.
 func (s *Session) Stop() {
 	s.notifier.close()
-	s.stopping.Store(true)
+	if s.stopping.Store(true); s.remote != nil {
+		s.remote.client.Close() // the requests that wait for the owner are left to the successor
+	} else if s.cfg.Sole != nil {
+		s.cfg.Sole.Close()
+	}
 	s.inFlight.Lock()
 	defer s.inFlight.Unlock()
 	s.end(nil)

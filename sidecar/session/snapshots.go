@@ -61,7 +61,7 @@ const snapshotReads = 8
 // for the bucket and must not delay requests for the volume.
 func (w *worker) toSnapshots() (err error) {
 	s := w.s
-	later := &worker{s: s, fs: s.fs, size: w.size, aside: true, late: true, out: make([]byte, smallReply),
+	later := &worker{s: s, fs: s.fileSystem(nil), size: w.size, aside: true, late: true, out: make([]byte, smallReply),
 		server: fuse.NewProtocolServer(s.cfg.Snapshots, &s.opts)}
 	later.bufMu.Lock()
 	later.server.HandleRequest([][]byte{s.init}, [][]byte{later.out}) // replay INIT, as newWorker does

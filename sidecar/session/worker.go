@@ -21,7 +21,7 @@ import (
 type worker struct {
 	fuse.RawFileSystem // returns ENOSYS for operations that worker does not implement
 	s                  *Session
-	fs                 *cachefs.FS
+	fs                 fileSystem // nil for a shared or a read-only volume
 	server             *fuse.ProtocolServer
 	caller             cachefs.Caller
 	misses             cachefs.Misses
@@ -56,7 +56,8 @@ const smallReply = 1024
 // newWorker creates a worker without buffers and replays INIT into its ProtocolServer. It also
 // returns the worker's INIT reply.
 func (s *Session) newWorker() (w *worker, reply []byte, err error) {
-	w = &worker{RawFileSystem: fuse.NewDefaultRawFileSystem(), s: s, fs: s.fs, wake: make(chan struct{}, 1)}
+	w = &worker{RawFileSystem: fuse.NewDefaultRawFileSystem(), s: s, wake: make(chan struct{}, 1)}
+	w.fs = s.fileSystem(&w.caller)
 	w.bufMu.Lock()
 	w.server = fuse.NewProtocolServer(w.handler(), &s.opts)
 	reply = make([]byte, smallReply)
@@ -134,6 +135,7 @@ func (w *worker) serve() error {
 	if w.size < inHeaderSize {
 		return fmt.Errorf("FUSE request too short: %d bytes", w.size)
 	}
+	w.caller = cachefs.Caller{} // the previous request's span has ended
 	if off, err := w.deferRequest(); off || err != nil {
 		return err
 	}
@@ -176,7 +178,7 @@ func (w *worker) serve() error {
 		// execute the change again.
 		w.s.requests.complete(&w.in)
 		if w.caller.Changed {
-			w.fs.AnswerWritten(w.caller.Unique)
+			w.replyDelivered()
 		}
 	}
 	w.caller.IO.End(errno)
@@ -259,7 +261,7 @@ func (w *worker) replyStatus(unique uint64, status fuse.Status) int {
 // finished and only the status must be sent.
 func (w *worker) prepare(opcode uint32, node uint64) (status fuse.Status, done bool) {
 	switch {
-	case w.fs == nil: // a read-only volume has no log to wait for
+	case w.fs == nil: // a read-only or a shared volume has no log to wait for
 	case syncs(opcode):
 		if opcode == opFsync {
 			if err := w.fs.MappedWriteError(meta.Ino(node)); err != nil {

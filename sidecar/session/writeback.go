@@ -48,12 +48,16 @@ func (w *worker) pagesToAwait(in []byte) pages {
 func (w *worker) deferRequest() (bool, error) {
 	if w.late {
 		return false, nil
+	} else if w.s.remote != nil {
+		return w.deferRemote()
 	}
 	if w.fs == nil || w.s.cfg.Snapshots != nil && targetsSnapshots(w.in.b[:w.size]) {
 		return true, w.toSnapshots()
 	}
 	p := w.pagesToAwait(w.in.b[:w.size])
-	if p.from == p.to {
+	if p.from == p.to && w.s.forwards() {
+		return w.deferRemote()
+	} else if p.from == p.to {
 		return false, nil
 	}
 	later, _, err := w.s.newWorker()

@@ -85,6 +85,10 @@ type Volume struct {
 	// class. They are empty until the volume is mounted.
 	Durability string `json:"durability,omitempty"` // fsync or write
 	DirectIO   string `json:"directIO,omitempty"`   // serial or concurrent
+	// Remote is set for a remote mount of a shared volume. OwnerError then says why the sidecar is not
+	// connected to the owner, if it is not.
+	Remote     bool   `json:"remote,omitempty"`
+	OwnerError string `json:"ownerError,omitempty"`
 	// InBucket is how many bytes of Used are only in the bucket, not on the disk of the pod's node.
 	InBucket uint64 `json:"inBucket,omitempty"`
 	// Tiering is set if the volume evicts, or is being restored lazily.

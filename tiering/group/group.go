@@ -45,6 +45,8 @@ type Volume struct {
 	inventory.Volume
 	InPod       string // name of the volume in the pod's spec
 	RecoveryKey string
+	// Shared means that other pods may list the volume too, and that a keeper takes its snapshots.
+	Shared bool `json:",omitempty"`
 }
 
 // Runtime provides access to pods. Its methods are called concurrently and must return when their
@@ -81,6 +83,7 @@ func Select(s v1alpha1.SnapshotSpec, pods []Pod) (chosen []Pod, _ error) {
 		return nil, err
 	}
 	var known, containers []string
+	taken := map[string]bool{}
 	for _, p := range pods {
 		if !selector.Matches(labels.Set(p.Labels)) {
 			continue
@@ -90,6 +93,11 @@ func Select(s v1alpha1.SnapshotSpec, pods []Pod) (chosen []Pod, _ error) {
 			return len(s.Volumes) > 0 && !slices.Contains(s.Volumes, v.Name) && !slices.Contains(s.Volumes, v.InPod)
 		})
 		if len(p.Volumes) > 0 {
+			// A volume that is shared across nodes is part of its first pod, but all of them run the hooks.
+			p.Volumes = slices.DeleteFunc(p.Volumes, func(v Volume) bool { return taken[v.Name] && v.Shared })
+			for _, v := range p.Volumes {
+				taken[v.Name] = true
+			}
 			chosen, containers = append(chosen, p), append(containers, p.Containers...)
 		}
 	}

@@ -74,6 +74,8 @@ type Process struct {
 	Isolated string `json:"isolated,omitempty"`
 	// Background is the bytes that the process's rebuilds, scrubs and uploads have transferred.
 	Background int64 `json:"background,omitempty"`
+	// Remote is the usage of the volumes of which a sidecar has remote mounts, by volume.
+	Remote map[string]Usage `json:"remote,omitempty"`
 }
 
 // MinShare is the lowest rate, in bytes per second, to which a saturated disk limits a volume.

@@ -37,6 +37,21 @@ func Ready(pod string, nodes ...string) *v1alpha1.VolumeObject {
 	return o
 }
 
+// Shared returns the Ready volume "data-www" of the claim "www" in namespace "shop", which is shared
+// across nodes. It has voters on n1, n2 and n3, and the keeper on n1 owns it.
+func Shared(clients ...v1alpha1.Client) *v1alpha1.VolumeObject {
+	o := Ready("www", "n1", "n2", "n3")
+	o.Spec.Claim, o.Spec.Sharing = "www", v1alpha1.SharingCluster
+	v := o.Volume()
+	v.OwnerPod, v.OwnerUID, v.AssignedNode, v.AssignedDisk = "", "", "", ""
+	v.Clients, v.OwnerSettings = clients, "{}"
+	volume.Store(o, v, time.Time{})
+	return o
+}
+
+// Client returns a client whose UID equals the name of its pod.
+func Client(pod, node string) v1alpha1.Client { return v1alpha1.Client{Pod: pod, UID: pod, Node: node} }
+
 // API is a fake API server that stores at most one Volume. It is not safe for concurrent use.
 type API struct {
 	Object *v1alpha1.VolumeObject

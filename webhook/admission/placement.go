@@ -105,12 +105,14 @@ func (p *placement) claimed(ctx context.Context, pod *corev1.Pod) (all []restric
 		if c.volume == nil {
 			continue
 		}
-		p.found = append(p.found, c.volume)
+		if p.found = append(p.found, c.volume); c.volume.Shared() {
+			continue
+		}
 		// The controller replaces a pod whose pin is outdated, but nothing would recreate a bare pod.
 		if !awaitsReplicas(c.volume) || metav1.GetControllerOf(pod) != nil {
 			all = append(all, restriction{c.Volume, nodesOf(c.volume, v1alpha1.EngineReplicated)})
 		}
-		if !c.exclusive && c.volume.Status.OwnerNode != "" {
+		if !c.exclusive && c.volume.PodNode() != "" {
 			if err := p.followUsers(ctx, pod, c); err != nil {
 				return nil, err
 			}
@@ -121,9 +123,9 @@ func (p *placement) claimed(ctx context.Context, pod *corev1.Pod) (all []restric
 
 // followUsers directs a pod to the node on which a claim is in use, unless the pod cannot run there.
 func (p *placement) followUsers(ctx context.Context, pod *corev1.Pod, c podClaim) error {
-	st, cohort := &c.volume.Status, ""
-	if slices.Contains(st.Avoid, st.OwnerNode) || !p.mayRunOn(ctx, pod, st.OwnerNode) {
-		cohort = webhook.CohortAwayFrom(st.OwnerNode)
+	st, node, cohort := &c.volume.Status, c.volume.PodNode(), ""
+	if slices.Contains(st.Avoid, node) || !p.mayRunOn(ctx, pod, node) {
+		cohort = webhook.CohortAwayFrom(node)
 	} else {
 		// A guest keeps the volume on the owner's node, also while the owner terminates.
 		for _, guest := range append([]v1alpha1.Guest{ownerOf(c.volume)}, st.Guests...) {
@@ -134,7 +136,7 @@ func (p *placement) followUsers(ctx context.Context, pod *corev1.Pod, c podClaim
 				continue
 			}
 			if cohort = webhook.CohortOf(user, c.shared); user.DeletionTimestamp == nil {
-				p.beside = st.OwnerNode
+				p.beside = node
 				break
 			}
 		}
@@ -276,11 +278,11 @@ func (p *placement) user(ctx context.Context, namespace string, user v1alpha1.Gu
 	return pod, nil
 }
 
-// nodesOf returns the node that holds a volume's only replica, if any. A volume without a replica
-// can still be created on any node. For the local engine, the assigned node is the only record of
+// nodesOf returns the node to which a volume's only replica restricts its pods, if any. A volume without
+// a replica can still be created on any node. For the local engine, the assigned node is the only record of
 // where the data is.
 func nodesOf(v *v1alpha1.VolumeObject, engine v1alpha1.Engine) []string {
-	node := volume.Bound(new(v.Volume()))
+	node := volume.Pins(v)
 	if engine == v1alpha1.EngineLocal {
 		node = cmp.Or(node, v.Status.AssignedNode)
 	}
@@ -297,7 +299,9 @@ func awaitsReplicas(v *v1alpha1.VolumeObject) bool {
 func (p *placement) preference() webhook.Preference {
 	preferred, avoided := sets.New[string](), sets.New[string]()
 	for _, v := range p.found {
-		if volume.Bound(new(v.Volume())) != "" && !awaitsReplicas(v) {
+		if v.Shared() { // its pods can run anywhere
+			continue
+		} else if volume.Pins(v) != "" && !awaitsReplicas(v) {
 			return webhook.Preference{Shared: p.shared, Cohorts: p.cohorts}
 		}
 		avoided.Insert(v.Status.Avoid...)

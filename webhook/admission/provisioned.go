@@ -156,11 +156,12 @@ func (l claimLookup) unbound(ctx context.Context, storageClass string, claim *co
 	class := cmp.Or(sc.Parameters[spec.AttrClass], l.defaultClass)
 	restores := claim.Annotations[spec.Domain+"/"+spec.AttrFrom] != "" || claim.Spec.DataSource != nil || claim.Spec.DataSourceRef != nil
 	return &podClaim{Provisioned: spec.Provisioned{Class: class, Replicas: l.classes[class].Replicas, Restores: restores},
-		shared: nameIfShared(claim)}, nil
+		shared: nameIfShared(claim, sc.Parameters[spec.ParameterSharing] == spec.SharingCluster)}, nil
 }
 
-func nameIfShared(claim *corev1.PersistentVolumeClaim) string {
-	if pvc.Shared(&claim.Spec) {
+// nameIfShared returns the name of a claim whose pods must be scheduled together, and otherwise "".
+func nameIfShared(claim *corev1.PersistentVolumeClaim, acrossNodes bool) string {
+	if pvc.Shared(&claim.Spec) && !acrossNodes {
 		return claim.Name
 	}
 	return ""
@@ -170,7 +171,7 @@ func nameIfShared(claim *corev1.PersistentVolumeClaim) string {
 // pod still gets its sidecar, and the node plugin reports the cause.
 func (l claimLookup) bound(ctx context.Context, claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume) (*podClaim, error) {
 	c := &podClaim{Provisioned: spec.Provisioned{Class: l.defaultClass, Restores: true}, exclusive: pvc.Exclusive(&claim.Spec),
-		shared: nameIfShared(claim)}
+		shared: nameIfShared(claim, false)}
 	handle, invalid := pvc.HandleIn(pv, l.namespace)
 	if invalid != nil {
 		return c, nil //nolint:nilerr // see above
@@ -181,6 +182,7 @@ func (l claimLookup) bound(ctx context.Context, claim *corev1.PersistentVolumeCl
 	} else if err != nil {
 		return nil, err
 	}
+	c.shared = nameIfShared(claim, o.Shared())
 	c.volume, c.Class, c.Replicas = o, o.Spec.Class, max(o.Spec.Replicas, o.Status.Replicas, 1)
 	c.Restores = o.Spec.From != "" && o.Status.Phase == v1alpha1.VolumePending
 	return c, nil

@@ -142,11 +142,11 @@ func warnOfClassChange(old, now spec.Class, r *updateCheck) {
 			c.Bucket.RecoveryKey = ""
 		}
 		return []any{c.Resources, c.Trace, c.Allowed, c.TracePolicy, c.Ship, c.ShipKeep, c.Bucket, c.SyncWrites,
-			c.ConcurrentDirectIO}
+			c.ConcurrentDirectIO, c.MayBeRemote}
 	}
 	if !reflect.DeepEqual(forPods(old), forPods(now)) {
-		r.warn("spec.sidecar, trace, bucket, ship, shipKeep, durability, directIO: running pods keep the old " +
-			"settings; fix: restart their workloads")
+		r.warn("spec.sidecar, trace, bucket, ship, shipKeep, durability, directIO, locality: running pods keep " +
+			"the old settings; fix: restart their workloads")
 	}
 }
 

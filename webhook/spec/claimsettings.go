@@ -13,11 +13,12 @@ import (
 // parameters are AttrClass, AttrMode, AttrFS and ParameterSharing.
 const ParameterKeepFor = "keepFor"
 
-// ParameterSharing is the StorageClass parameter that allows ReadWriteMany. Its only value is
-// SharingNode, with which all pods of a claim run on one node.
+// ParameterSharing is the StorageClass parameter that allows ReadWriteMany. With SharingNode,
+// all pods of such a claim run on one node. With SharingCluster, they can run on any node.
 const (
 	ParameterSharing = "sharing"
 	SharingNode      = "node"
+	SharingCluster   = string(v1alpha1.SharingCluster)
 )
 
 // FlagClaims is the sidecar argument that makes it also serve the pod's claims.
@@ -59,6 +60,11 @@ func (s ClaimSettings) Volume(name string, classes Classes, defaultClass string)
 			What: "uses the local engine, which does not support claims", Allowed: "classes with the replicated engine",
 			Fix: "choose another class, or request the volume with pod annotations"})
 	}
+	if s.Parameters[ParameterSharing] == SharingCluster && v.Mode == ModeBlock {
+		problems = append(problems, Problem{Key: "parameters." + ParameterSharing, Value: SharingCluster, HasValue: true,
+			What: "is not supported in mode block, because only one kernel can mount " + v.FSType, Allowed: "mode filesystem",
+			Fix: "use mode filesystem, or sharing: node"})
+	}
 	return v, problems
 }
 
@@ -85,8 +91,9 @@ func (s ClaimSettings) asAnnotations(volume string) (annotations map[string]stri
 			bad("parameters."+name, value, "is an unknown parameter", strings.Join(claimParameters(), ", "),
 				didYouMean(name, claimParameters(), "remove the parameter"))
 		case name == ParameterSharing:
-			if value != SharingNode {
-				bad("parameters."+name, value, "is not supported", SharingNode, "use node, or remove the parameter")
+			if value != SharingNode && value != SharingCluster {
+				bad("parameters."+name, value, "is not supported", SharingCluster+", "+SharingNode,
+					didYouMean(value, []string{SharingCluster, SharingNode}, "use one of them, or remove the parameter"))
 			}
 		case name != ParameterKeepFor:
 			annotations[volumeKey(volume, name)] = value

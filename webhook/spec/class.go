@@ -69,6 +69,10 @@ type Class struct {
 	// Namespaces may create volumes of the class; see CheckNamespace. DiskTags are the tags that the
 	// disk of each replica must have.
 	Namespaces, DiskTags []string
+	// MayBeRemote is set for locality "preferred".
+	MayBeRemote bool
+	// NodeSelector and WitnessNodeSelector are those of the VolumeClass; see Selects.
+	NodeSelector, WitnessNodeSelector map[string]string
 }
 
 // Classes maps class names to classes.
@@ -118,6 +122,7 @@ func NewClass(name string, s v1alpha1.VolumeClassSpec) (Class, []Problem) {
 	}
 	ps = append(ps, c.setDurability(s)...)
 	ps = append(ps, c.setDirectIO(s)...)
+	ps = append(ps, c.setLocality(s)...)
 	ps = append(ps, checkClusterPolicy(s.ClusterPolicy)...)
 	ps = append(ps, c.setSealing(s.Sealing)...)
 	ps = append(ps, c.setEngine(s)...)

@@ -139,6 +139,14 @@ type Volume struct {
 	// Claim is the name of the PersistentVolumeClaim that the volume is provisioned for, or empty.
 	// It is not in Flag.
 	Claim string
+	// SharedVolume is the name of the Volume object if it is shared across nodes, so that the pod has a
+	// remote mount. It is in Flag, so that a release without remote mounts refuses the volume.
+	SharedVolume string
+	// MayBeRemote is set for locality "preferred". It is in Flag for the same reason.
+	MayBeRemote bool
+	// Remote means that the pod is the only client of a remote mount. Only dev mode puts it in Flag. In a
+	// cluster, the node plugin tells the sidecar.
+	Remote bool
 }
 
 // Mode is how a volume is presented to the pod.
@@ -188,6 +196,14 @@ func (v Volume) Flag() string {
 	}
 	if v.ShipKeep > 0 {
 		flag += ",shipKeep=" + v.ShipKeep.String()
+	}
+	if v.SharedVolume != "" {
+		flag += ",shared=" + v.SharedVolume
+	}
+	if v.Remote {
+		flag += ",locality=" + localityRemote
+	} else if v.MayBeRemote {
+		flag += ",locality=" + string(v1alpha1.LocalityPreferred)
 	}
 	return flag + limitsFlag(v.Limits)
 }
@@ -267,11 +283,17 @@ func (v *Volume) setFlag(key, value string) (err error) {
 		v.Ship, err = positiveDuration(value)
 	case "shipKeep":
 		v.ShipKeep, err = positiveDuration(value)
+	case "locality":
+		err = v.setLocalityFlag(value)
+	case "shared":
+		if v.SharedVolume = value; len(validation.IsDNS1123Subdomain(value)) > 0 {
+			err = fmt.Errorf("shared %q is not the name of a Volume", value)
+		}
 	case "trace":
 		v.Trace, err = ParseTrace(value)
 	default:
 		err = fmt.Errorf("unknown key %q; allowed: name, size, class, replicas, sealing, trace, evictAbove, ship, "+
-			"shipKeep, fs, durability, directIO, iops, bandwidth", key)
+			"shipKeep, fs, durability, directIO, iops, bandwidth, shared, locality", key)
 	}
 	return err
 }

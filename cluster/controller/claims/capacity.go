@@ -42,7 +42,12 @@ func (p *pass) publishCapacity() {
 			if p.Nodes[node].Report == nil { // keep the object while a node plugin restarts
 				continue
 			}
-			now := capacityOf(p.Nodes[node], sc.Name, p.VolumeClasses[cmp.Or(sc.Parameters[spec.AttrClass], p.DefaultClass)])
+			class := p.VolumeClasses[cmp.Or(sc.Parameters[spec.AttrClass], p.DefaultClass)]
+			now := capacityOf(p.Nodes[node], sc.Name, class)
+			if class.MayBeRemote {
+				unlimited := templateCapacity(sc.Name) // the volume can be on any node
+				now.Capacity, now.MaximumVolumeSize = unlimited.Capacity, unlimited.MaximumVolumeSize
+			}
 			now.ObjectMeta = rules.OwnedBy(owner, name, map[string]string{labelDriver: sc.Provisioner})
 			p.updateCapacity(old, now)
 		}

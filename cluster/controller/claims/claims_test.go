@@ -49,7 +49,7 @@ func TestUnsupportedClaimsGetAnEvent(t *testing.T) {
 		`spec.accessModes: "ReadWriteMany"`:                   func(_ *world, c *claim) { c.Spec.AccessModes[0] = corev1.ReadWriteMany },
 		`"ReadOnlyMany": needs a dataSource`:                  func(_ *world, c *claim) { c.Spec.AccessModes[0] = corev1.ReadOnlyMany },
 		"ReadOnlyMany alone":                                  func(_ *world, c *claim) { c.Spec.AccessModes = append(c.Spec.AccessModes, corev1.ReadOnlyMany) },
-		`parameters.sharing: "cluster"`:                       parameter("sharing", "cluster"),
+		`parameters.sharing: "zone"`:                          parameter("sharing", "zone"),
 		`"prod": needs a dataSource`:                          func(_ *world, c *claim) { c.Annotations[v1alpha1.AnnotationSourceNamespace] = "prod" },
 		"discarded by the API server":                         func(_ *world, c *claim) { c.Labels = map[string]string{LabelSourceDropped: ""} },
 		`spec.volumeMode: "Block"`:                            func(_ *world, c *claim) { c.Spec.VolumeMode = new(corev1.PersistentVolumeBlock) },

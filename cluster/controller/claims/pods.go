@@ -49,9 +49,9 @@ func (p *pass) explainColocation() {
 		}
 		for _, use := range pvc.Uses(pod) {
 			key := pod.Namespace + "/" + use.Claim
-			if o := p.Bound[key]; o != nil && pvc.Shared(&p.claims[key].Spec) && p.InUse(o) && !volume.FailingOver(o) {
+			if o := p.Bound[key]; o != nil && !o.Shared() && pvc.Shared(&p.claims[key].Spec) && p.InUse(o) && !volume.FailingOver(o) {
 				p.warn(pod, "VolumeBusy", "claim %s is in use on node %s, and all pods of a ReadWriteMany claim must run on "+
-					"one node; fix: let this pod run there, or stop the others", use.Claim, o.Status.OwnerNode)
+					"one node; fix: let this pod run there, or stop the others", use.Claim, o.PodNode())
 			}
 		}
 	}

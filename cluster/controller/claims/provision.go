@@ -66,7 +66,9 @@ func (p *pass) provision(c *corev1.PersistentVolumeClaim) {
 	case o == nil:
 		if p.admit(c, nameFor(c), v.Size, "ProvisioningFailed") {
 			o = p.newVolume(c, v, source, sc.Parameters[spec.ParameterKeepFor])
-			o.Spec.Limits = limits
+			if o.Spec.Limits = limits; pvc.Shared(&c.Spec) && sc.Parameters[spec.ParameterSharing] == spec.SharingCluster {
+				o.Spec.Sharing = v1alpha1.SharingCluster
+			}
 			p.write(rules.Create, o)
 		}
 	case o.DeletionTimestamp == nil && o.Labels[pvc.LabelUID] == "": // it was undeleted
@@ -120,7 +122,7 @@ func unsupported(c *corev1.PersistentVolumeClaim, sc *storagev1.StorageClass) (p
 	}
 	if pvc.Shared(&c.Spec) && sc.Parameters[spec.ParameterSharing] == "" {
 		bad("spec.accessModes", string(corev1.ReadWriteMany), "ReadWriteOnce, ReadWriteOncePod, ReadOnlyMany",
-			recreate+"with a StorageClass that has the parameter sharing: node, which keeps its pods on one node")
+			recreate+"with the StorageClass remora-shared, or another that has the parameter sharing: cluster or node")
 	}
 	if pvc.ReadOnly(&c.Spec) && len(c.Spec.AccessModes) > 1 {
 		bad("spec.accessModes", fmt.Sprint(c.Spec.AccessModes), "ReadOnlyMany alone, because it shows a snapshot", recreate+"with one mode")
@@ -158,7 +160,7 @@ const abandonedAfter = time.Minute
 // got their PV. It never deletes a Volume that a pod has used, or that was undeleted.
 func (p *pass) deleteAbandoned() {
 	for _, o := range p.Volumes {
-		unused := o.Spec.Claim != "" && o.Status.OwnerUID == "" &&
+		unused := o.Spec.Claim != "" && !o.HadPod() &&
 			(o.Status.Phase == v1alpha1.VolumePending || o.Status.Source.Volume != "")
 		if !unused || o.DeletionTimestamp != nil || len(p.naming[pvc.HandleOf(o).String()]) > 0 ||
 			p.Now.Sub(o.CreationTimestamp.Time) < abandonedAfter {

@@ -80,5 +80,5 @@ const annotationSelectedNode = "volume.kubernetes.io/selected-node"
 func hasData(o *v1alpha1.VolumeObject) bool {
 	only, wanted := volume.Bound(new(o.Volume())), o.Status.Source.Node
 	// The selected node may have been lost, and with it the reason to wait for a replica there.
-	return !o.AwaitsSource() && (only == "" || only == wanted || !slices.Contains(o.Status.Nodes, wanted))
+	return !o.AwaitsSource() && (volume.Pins(o) == "" || only == "" || only == wanted || !slices.Contains(o.Status.Nodes, wanted))
 }

@@ -61,8 +61,11 @@ func (p *pass) reconcileDeletion(o *v1alpha1.VolumeObject) bool {
 	case volume.IsPlaceholder(o): // has no data
 		p.do(Update, released, Event{})
 	case p.InUse(o):
-		p.do(Notify, o, warning("DeletionWaits",
-			"the volume is in use by pod %s and will be deleted after that pod", o.Status.OwnerPod))
+		pod := o.Status.OwnerPod
+		if users := p.Users(o); len(users) > 0 {
+			pod = users[0].Name
+		}
+		p.do(Notify, o, warning("DeletionWaits", "the volume is in use by pod %s and will be deleted after that pod", pod))
 		return false
 	case !slices.ContainsFunc(p.Tombstones, func(m *corev1.ConfigMap) bool { return m.Name == record.Name }):
 		p.do(Create, record, Event{})

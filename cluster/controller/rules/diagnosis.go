@@ -101,7 +101,7 @@ func (s *State) Diagnose(o *v1alpha1.VolumeObject, m v1alpha1.Member) Diagnosis 
 			"read the error in the ReplicaFailed event: kubectl -n %s describe volumes.remora.dev %s", o.Namespace, o.Name)
 	case !new(o.Volume()).UsesReplicaGroup():
 		return Diagnosis{Node: m.Node} // a single-replica volume is not served while it has no pod
-	case m.Node == o.Status.OwnerNode && s.Owner(o) != nil:
+	case m.Node == o.Status.OwnerNode && s.localOwner(o) != nil:
 		return found(CauseNoSidecar, "is not served by the sidecar of pod "+o.Status.OwnerPod,
 			"check the sidecar: kubectl -n %s describe pod %s", o.Namespace, o.Status.OwnerPod)
 	}

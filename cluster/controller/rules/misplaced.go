@@ -57,7 +57,7 @@ func (p *pass) brokenRule(o *v1alpha1.VolumeObject, node string) (reason, why st
 	if n.Object == nil {
 		return "", "" // the condition Copies reports it
 	}
-	if why := p.unselected(n, o, as); why != "" && node != o.Status.OwnerNode {
+	if why := p.unselected(n, o, as); why != "" && (node != o.Status.OwnerNode || o.KeeperOwned()) {
 		return ReasonNotSelected, "is on a node that is " + why
 	}
 	for _, zone := range p.candidatesFor(o, as).zones {
@@ -116,7 +116,7 @@ func (p *pass) placementCondition(o *v1alpha1.VolumeObject) (_ metav1.Condition,
 // prospect tells whether a misplacement will be corrected.
 func (p *pass) prospect(o *v1alpha1.VolumeObject, m misplacement) string {
 	switch {
-	case m.node == o.Status.OwnerNode && p.InUse(o):
+	case p.HoldsReplica(o, m.node):
 		return "it cannot move while pod " + o.Status.OwnerPod + " runs there"
 	case !p.Rebalance.Moves():
 		return "it stays there because rebalancing is off"

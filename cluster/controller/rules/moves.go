@@ -51,7 +51,7 @@ func (p *pass) checkMove(o *v1alpha1.VolumeObject, m v1alpha1.Move) error {
 		return fmt.Errorf("node %q has no replica of the volume; allowed: %s", m.From, cmp.Or(strings.Join(nodes, ", "), "none yet"))
 	case len(nodes) == 1:
 		return fmt.Errorf("the replica on %s is the only one, and stays with its pod; fix: set spec.replicas of the Volume to 3", m.From)
-	case m.From == o.Status.OwnerNode && p.InUse(o):
+	case p.HoldsReplica(o, m.From):
 		return fmt.Errorf("pod %s uses the replica on %s; fix: move the pod, and its replica follows", o.Status.OwnerPod, m.From)
 	case to.Object == nil:
 		return fmt.Errorf("there is no node %q; fix: choose one from kubectl get nodes", m.To)

@@ -20,6 +20,9 @@ import (
 // is rescheduled.
 const blockedPodTimeout = 2 * time.Minute
 
+// continueTimeout is how long a pod whose disk has failed gets to continue on a remote mount.
+const continueTimeout = 45 * time.Second
+
 func (p *pass) reconcilePods() {
 	// Delete webhook pods on suspect nodes. Otherwise the API server would call them to admit the
 	// replacements for that node's pods.
@@ -120,7 +123,8 @@ func (p *pass) undeletable(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) st
 func (p *pass) failOver(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) {
 	node := pod.Spec.NodeName
 	notAvoided := func(o *v1alpha1.VolumeObject) bool {
-		return begun(o) && slices.Contains(o.Status.Nodes, node) && !slices.Contains(o.Status.Avoid, node)
+		used := slices.Contains(o.Status.Nodes, node) || o.Status.Remote && o.PodNode() == node
+		return begun(o) && used && !slices.Contains(o.Status.Avoid, node)
 	}
 	why, outcome := p.immovable(pod, volumes), "its replacement will find all synced data on another node"
 	if !isRecreated(pod) {
@@ -162,7 +166,7 @@ func (p *pass) manualFailover(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject)
 func (p *pass) moveBlockedPod(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) {
 	node := pod.Spec.NodeName
 	for _, o := range volumes {
-		if owner := p.Owner(o); o.Spec.Claim != "" && owner != nil && owner != pod && !IsGuest(o, pod) {
+		if owner := p.Owner(o); o.KeeperOwned() || o.Spec.Claim != "" && owner != nil && owner != pod && !IsGuest(o, pod) {
 			continue // the pod is waiting for the owner, not for its node
 		}
 		v := o.Volume()
@@ -178,7 +182,9 @@ func (p *pass) moveBlockedPod(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject)
 			return m.Node != node && !m.Witness && p.inSync(o, m) && !p.Replica(o, m).Full
 		})
 		timeout := blockedPodTimeout
-		if p.onFailedDisk(m) {
+		if p.onFailedDisk(m) && o.Status.Locality == v1alpha1.LocalityPreferred {
+			timeout = continueTimeout
+		} else if p.onFailedDisk(m) {
 			timeout = joinTimeout
 		}
 		if why != "" && elsewhere && (!p.Replica(o, m).Full || len(p.choose(o, asReplica, v.Nodes, 1)) > 0) &&
@@ -223,7 +229,7 @@ func (p *pass) pinOutdated(pod *corev1.Pod, claimed []*v1alpha1.VolumeObject) bo
 		return false
 	}
 	return !slices.ContainsFunc(claimed, func(o *v1alpha1.VolumeObject) bool {
-		return volume.Bound(new(o.Volume())) == pinned[0] || o.Status.OwnerNode == pinned[0] && p.InUse(o)
+		return volume.Pins(o) == pinned[0] || o.PodNode() == pinned[0] && p.InUse(o)
 	})
 }
 

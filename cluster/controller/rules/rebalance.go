@@ -38,7 +38,7 @@ func (p *pass) nextMove() Move {
 			continue
 		}
 		for _, m := range p.misplacements(o) {
-			if m.node == o.Status.OwnerNode && (m.aboutZones() && p.Nodes[m.node].zone() != "" || p.InUse(o)) {
+			if m.node == o.Status.OwnerNode && !o.KeeperOwned() && (m.aboutZones() && p.Nodes[m.node].zone() != "" || p.InUse(o)) {
 				continue // if the pod's node shares its zone, the other replica moves
 			}
 			if move := p.correction(o, m, occupied); move.To != "" {
@@ -150,7 +150,7 @@ func (p *pass) movableFrom(u DiskUsage, occupied map[string]bool) (all []Move) {
 		directory := o.Namespace + "/" + member.Disk
 		m := byDirectory[directory]
 		m.From, m.Volumes, m.Bytes = u.Node, append(m.Volumes, o), m.Bytes+p.content(o, kindOn(o, u.Node))
-		if byDirectory[directory] = m; member.Witness || !p.isAtRest(o, occupied) || u.Node == o.Status.OwnerNode && p.InUse(o) {
+		if byDirectory[directory] = m; member.Witness || !p.isAtRest(o, occupied) || p.HoldsReplica(o, u.Node) {
 			fixed[directory] = true
 		}
 	}

@@ -63,9 +63,16 @@ func (p *pass) reconcileVolume(was *v1alpha1.VolumeObject) {
 	if o.Status.DiskTags = slices.Clone(class.DiskTags); !EngineLocal(o) {
 		o.Status.Limits = o.Spec.Limits.Or(class.Limits).Within(p.MaxLimits)
 	}
+	if o.Status.Locality = ""; class.Locality == v1alpha1.LocalityPreferred {
+		o.Status.Locality = class.Locality
+	}
 	v := o.Volume()
 	v = v.Clone()
-	event := p.reconcileReplicas(o, &v)
+	var event Event
+	if v.KeeperOwned() {
+		event = p.reconcileKeeperOwned(o, &v)
+	}
+	event = cmp.Or(p.reconcileReplicas(o, &v), event)
 	if event.Reason == "" && slices.Contains(p.move.Volumes, was) {
 		event = p.startMove(o, &v, p.move.Move, p.move.Why)
 	}
@@ -161,7 +168,7 @@ func (p *pass) acceptLoss(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
 // followOwner adds a replica on the owner's node if that node has none. This happens when an etcd
 // restore brings a pod back to a node whose replica has since been replaced.
 func (p *pass) followOwner(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
-	if !v.UsesReplicaGroup() || p.Owner(o) == nil || slices.Contains(v.Nodes, v.OwnerNode) || p.Nodes[v.OwnerNode].Report == nil {
+	if !v.UsesReplicaGroup() || p.localOwner(o) == nil || slices.Contains(v.Nodes, v.OwnerNode) || p.Nodes[v.OwnerNode].Report == nil {
 		return Event{}
 	}
 	volume.BringTo(v, v.OwnerNode, func(node string) bool { return p.suspect[node] })
@@ -174,7 +181,7 @@ func (p *pass) followOwner(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
 func (p *pass) rebuildMissing(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
 	for _, m := range v.Members {
 		// A running pod cannot switch to another disk, so moveBlockedPod goes first.
-		if p.onFailedDisk(m) && (m.Node == v.OwnerNode && p.InUse(o) ||
+		if p.onFailedDisk(m) && (p.HoldsReplica(o, m.Node) ||
 			len(p.Nodes[m.Node].UsableDisks(p.tagsFor(o, kindOn(o, m.Node)))) == 0) {
 			continue
 		}
@@ -252,7 +259,7 @@ func (s *State) poolIsCordoned(o *v1alpha1.VolumeObject) bool {
 func (p *pass) replaceReplica(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
 	for _, node := range v.Nodes {
 		why, due := p.problem(o, node)
-		if !due || p.suspended || !p.Majority(o) || node == v.OwnerNode && p.Owner(o) != nil {
+		if !due || p.suspended || !p.Majority(o) || node == v.OwnerNode && p.localOwner(o) != nil {
 			continue
 		}
 		if by := p.choose(o, kindOn(o, node), without(v.Nodes, node), 1, node); len(by) == 0 {

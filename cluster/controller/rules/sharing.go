@@ -41,7 +41,7 @@ func (p *pass) reunite(pod *corev1.Pod, claimed []*v1alpha1.VolumeObject) bool {
 		return false
 	}
 	for _, o := range claimed {
-		owner, node := p.Owner(o), o.Status.OwnerNode
+		owner, node := p.Owner(o), o.PodNode()
 		if owner == nil || !Ready(owner) || node == pod.Spec.NodeName || slices.Contains(o.Status.Avoid, node) ||
 			len(webhook.VolumesOf(pod.Annotations)) > 0 || !webhook.MayRunOn(pod, p.Nodes[node].Object) {
 			continue

@@ -132,7 +132,7 @@ func (p *pass) grow(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) bool {
 // cannotResize returns why a volume's replica count cannot change even if nodes are available, or
 // "" if it can.
 func (p *pass) cannotResize(o *v1alpha1.VolumeObject) string {
-	v, pod := o.Volume(), p.Owner(o)
+	v, pod := o.Volume(), p.localOwner(o)
 	switch err := volume.CheckResize(&v); {
 	case err != nil:
 		return err.Error()

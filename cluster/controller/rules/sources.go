@@ -12,15 +12,17 @@ import (
 )
 
 // KeeperNodes returns the nodes on which a keeper serves a voting data replica of a volume. Replicas
-// that are in sync come first.
+// that are in sync come first, and the owner of a shared volume before them.
 func (s *State) KeeperNodes(o *v1alpha1.VolumeObject) []string {
 	if o.Status.Phase != v1alpha1.VolumeReady || !new(o.Volume()).UsesReplicaGroup() {
 		return nil
 	}
 	var best, others []string
 	for _, m := range o.Status.Members {
-		switch ofPod := m.Node == o.Status.OwnerNode; {
+		switch ofPod := m.Node == o.Status.OwnerNode && !o.KeeperOwned(); {
 		case !m.Votes() || m.Witness || !working(s.Replica(o, m)) || ofPod && s.InUse(o):
+		case s.inSync(o, m) && o.KeeperOwned() && m.Node == o.Status.OwnerNode:
+			best = slices.Insert(best, 0, m.Node)
 		case s.inSync(o, m) && !ofPod: // the last pod's directory stays reserved for a while
 			best = append(best, m.Node)
 		default:

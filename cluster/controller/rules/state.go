@@ -160,10 +160,11 @@ func restoreInstead(o *v1alpha1.VolumeObject) string {
 	return advice
 }
 
-// InUse reports whether the owner or a guest of a volume exists and has not ended.
+// InUse reports whether the owner, a guest or a client of a volume exists and has not ended.
 func (s *State) InUse(o *v1alpha1.VolumeObject) bool {
 	pods := s.index().pods
-	return pods[o.Status.OwnerUID] != nil || slices.ContainsFunc(o.Status.Guests, func(g v1alpha1.Guest) bool { return pods[g.UID] != nil })
+	return pods[o.Status.OwnerUID] != nil || slices.ContainsFunc(o.Status.Guests, func(g v1alpha1.Guest) bool { return pods[g.UID] != nil }) ||
+		slices.ContainsFunc(o.Status.Clients, func(c v1alpha1.Client) bool { return pods[c.UID] != nil })
 }
 
 // IsGuest reports whether a pod shares a volume that another pod's sidecar serves.

@@ -67,7 +67,7 @@ func (p *pass) splitSteady() (due, skipped []*v1alpha1.VolumeObject) {
 		}
 		h.lastPass = p.passes
 		_, lookedUp := p.Orphans[o.UID] // known for this pass only
-		steady := p.healthy[o] && h.steadyAt != "" && h.steadyAt == o.ResourceVersion
+		steady := p.healthy[o] && h.steadyAt != "" && h.steadyAt == o.ResourceVersion && len(o.Status.Clients) == 0
 		if steady && !lookedUp && !p.inRotation(i) && !slices.Contains(p.move.Volumes, o) {
 			skipped = append(skipped, o)
 		} else {

@@ -108,6 +108,10 @@ func (p *pass) updateOwner(o *v1alpha1.VolumeObject) (changed bool) {
 	summary, before := &o.Status.Summary, o.Status.Summary
 	if pod := p.Owner(o); pod != nil {
 		summary.Pod, summary.Node = pod.Name, pod.Spec.NodeName
+	} else if clients := o.Status.Clients; len(clients) > 0 && o.Shared() {
+		if summary.Pod, summary.Node = clients[0].Pod, o.Status.OwnerNode; len(clients) > 1 {
+			summary.Pod += fmt.Sprintf(",+%d", len(clients)-1)
+		}
 	} else if p.lasted(ownerGoneAfter, fact{"owner gone", string(o.UID), o.Status.OwnerUID}) {
 		summary.Pod, summary.Node = "", ""
 	}
@@ -130,9 +134,12 @@ func (p *pass) formatOfAll(o *v1alpha1.VolumeObject) (format int) {
 func (p *pass) avoid(o *v1alpha1.VolumeObject) (nodes []string) {
 	v := o.Volume()
 	for _, node := range v.Nodes {
-		if p.suspect[node] || p.failing(o, memberOn(&v, node)) != "" && p.Majority(o, node) {
+		if p.suspect[node] || !v.KeeperOwned() && p.failing(o, memberOn(&v, node)) != "" && p.Majority(o, node) {
 			nodes = append(nodes, node)
 		}
+	}
+	if node := o.PodNode(); v.Remote && p.suspect[node] && !slices.Contains(nodes, node) {
+		nodes = append(nodes, node)
 	}
 	return nodes
 }
@@ -188,7 +195,7 @@ func (p *pass) copiesCondition(o *v1alpha1.VolumeObject) metav1.Condition {
 		if m := memberOn(&v, node); reason != ReasonEvacuating && m.Replica != "" && !p.Drained(node) && p.failing(o, m) == "" {
 			why = cmp.Or(p.Diagnose(o, m).Text, why)
 		}
-		if due && node == v.OwnerNode && p.Owner(o) != nil {
+		if due && node == v.OwnerNode && p.localOwner(o) != nil {
 			why += ", and is not replaced while pod " + v.OwnerPod + " runs there"
 		} else if due {
 			why += ", and is waiting for a replacement node (" + p.otherNodes(o, kindOn(o, node)) + ")"

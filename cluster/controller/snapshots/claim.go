@@ -32,7 +32,10 @@ func (p *pods) chooseClaim(ctx context.Context, s v1alpha1.SnapshotSpec) (_ []gr
 		return nil, "", fmt.Errorf("claim %s has no bucket: give class %s a spec.bucket, and restart the claim's pods", s.Claim, class)
 	}
 	chosen := []group.Pod{p.ownerOf(inventory.Member{Volume: s.Claim, ID: pack.Volume(o.ID())}, class)}
-	if state := p.State(); !state.InUse(o) && len(s.Hooks.Before)+len(s.Hooks.After) == 0 {
+	hooks := len(s.Hooks.Before)+len(s.Hooks.After) > 0
+	if o.KeeperOwned() && hooks {
+		return p.chooseClients(s, o, chosen[0].Volumes[0])
+	} else if state := p.State(); (o.KeeperOwned() || !state.InUse(o)) && !hooks {
 		nodes, err := datasource.KeeperNodes(ctx, p.Live, state, o)
 		if err != nil {
 			return nil, "", transientError{err}
@@ -47,6 +50,24 @@ func (p *pods) chooseClaim(ctx context.Context, s v1alpha1.SnapshotSpec) (_ []gr
 	p.replica = replicaAddress{pod.Spec.NodeName, o.Name}
 	chosen, err := group.Select(s, chosen) // checks the hooks
 	return chosen, class, err
+}
+
+// chooseClients is chooseClaim for a volume that is shared across nodes. The hooks run in all of its pods.
+func (p *pods) chooseClients(s v1alpha1.SnapshotSpec, o *v1alpha1.VolumeObject, v group.Volume) (chosen []group.Pod, class string, _ error) {
+	v.Shared = true
+	for _, c := range o.Status.Clients {
+		if pod := p.byName[c.Pod]; pod != nil && string(pod.UID) == c.UID && pod.Status.Phase == corev1.PodRunning && pod.DeletionTimestamp == nil {
+			d := p.describe(pod)
+			d.Volumes = []group.Volume{v}
+			chosen = append(chosen, d)
+		}
+	}
+	if len(chosen) == 0 {
+		return nil, "", notRunning("no pod of claim %s is running", s.Claim)
+	}
+	p.replica = replicaAddress{o.Status.OwnerNode, o.Name}
+	chosen, err := group.Select(s, chosen)
+	return chosen, o.Spec.Class, err
 }
 
 // resumeClaim restores p.replica from the status of a Snapshot.

@@ -90,8 +90,8 @@ func (p *pods) describe(pod *corev1.Pod) group.Pod {
 		if o == nil || o.Spec.ReadOnly || o.Status.OwnerUID != string(pod.UID) && p.hasOwner(o) {
 			continue // a shared claim is part of its owner's pod
 		}
-		v := group.Volume{InPod: use.Volume, RecoveryKey: p.classes[o.Spec.Class].Bucket.RecoveryKey}
-		if v.Name = use.Claim; o.Status.OwnerUID == string(pod.UID) && o.Status.Phase == v1alpha1.VolumeReady {
+		v := group.Volume{InPod: use.Volume, RecoveryKey: p.classes[o.Spec.Class].Bucket.RecoveryKey, Shared: o.Shared()}
+		if v.Name = use.Claim; (o.Status.OwnerUID == string(pod.UID) || v.Shared) && o.Status.Phase == v1alpha1.VolumeReady {
 			v.ID, v.KeyID = pack.Volume(o.ID()), o.Status.KeyID
 		}
 		d.Volumes = append(d.Volumes, v)
@@ -153,6 +153,11 @@ func (p *pods) choose(ctx context.Context, s v1alpha1.SnapshotSpec) (chosen []gr
 	}
 	for _, d := range chosen {
 		pod := p.byName[d.Name]
+		// A further client of a shared volume lists no volume, but runs the hooks.
+		if len(d.Volumes) == 0 && len(s.Hooks.Before)+len(s.Hooks.After) > 0 &&
+			(pod.Status.Phase != corev1.PodRunning || pod.DeletionTimestamp != nil) {
+			return nil, "", notRunning("pod %s is not running", pod.Name)
+		}
 		for _, v := range d.Volumes {
 			own := p.classOf(pod, v)
 			switch class = cmp.Or(class, own); {
@@ -232,6 +237,9 @@ func (p *pods) Call(ctx context.Context, name string, r snapshotapi.Request) (sn
 	if node != "" {
 		r.Volume = p.replica.volume
 		p.keepServed(ctx)
+	} else if o := p.keeperOwned(r.Volume); o != nil {
+		node, r.Volume = o.Status.OwnerNode, o.Name
+		query.Set("volume", o.Name)
 	} else if pod := p.podsOf(p.namespace).byName[name]; pod != nil {
 		node, query = pod.Spec.NodeName, url.Values{"pod": {string(pod.UID)}}
 	} else {
@@ -291,4 +299,18 @@ func (p *pods) Undisturbed(ctx context.Context, name string) error {
 		return fmt.Errorf("a container of pod %s has exited or restarted since the hooks began", name)
 	}
 	return nil
+}
+
+// keeperOwned returns the Volume of a claim, or else the annotated Volume of that name, if a keeper owns it.
+func (p *pods) keeperOwned(name string) *v1alpha1.VolumeObject {
+	o := p.bound[p.namespace+"/"+name]
+	for _, annotated := range p.volumes {
+		if o == nil && annotated.Name == name {
+			o = annotated
+		}
+	}
+	if o == nil || !o.KeeperOwned() {
+		return nil
+	}
+	return o
 }

@@ -40,7 +40,7 @@ func (r Record) Volume(owner bool) v1alpha1.Volume {
 	if owner {
 		v.Epoch -= r.unused()
 		v.Incarnation -= uint32(r.unused())
-		v.Generation = v.Generation<<32 + v.Epoch
+		v.Generation = podsocket.OwnerGeneration(v.Generation, v.Epoch)
 	}
 	return v
 }

@@ -40,7 +40,7 @@ func (l *Ledger) Observe(ctx context.Context, o *v1alpha1.VolumeObject) error {
 
 // accept records an object, unless the record has a newer version, which accept returns instead.
 func (l *Ledger) accept(o *v1alpha1.VolumeObject) (newer *v1alpha1.VolumeObject, _ error) {
-	concerned := slices.Contains(volume.Concerned(o), l.cfg.Node)
+	concerned := slices.Contains(volume.Watchers(o), l.cfg.Node)
 	err := l.UpdateRecord(o, func(r *Record) error {
 		switch {
 		case r.Object != nil && volume.Behind(o, r.Object):

@@ -40,15 +40,19 @@ func examineBuckets(problems map[string]string) (all []doctor.Finding) {
 // there is none.
 func (c *Cluster) restoreProblem(ctx context.Context, o *v1alpha1.VolumeObject) (problem string) {
 	var events corev1.EventList
+	about := o.Status.OwnerUID
+	if o.KeeperOwned() { // a keeper restores the volume, and records its events on the Volume
+		about = string(o.UID)
+	}
 	if o.Status.Phase != v1alpha1.VolumePending || c.objects.List(ctx, &events, client.InNamespace(o.Namespace),
-		client.MatchingFields{"reason": health.ReasonRestoreFailed, "involvedObject.uid": o.Status.OwnerUID}) != nil {
+		client.MatchingFields{"reason": health.ReasonRestoreFailed, "involvedObject.uid": about}) != nil {
 		return ""
 	}
 	slices.SortStableFunc(events.Items, func(a, b corev1.Event) int {
 		return a.LastTimestamp.Compare(b.LastTimestamp.Time)
 	})
 	for _, e := range events.Items {
-		if relatedVolume(e) == o.Name {
+		if o.KeeperOwned() || relatedVolume(e) == o.Name {
 			why := strings.TrimPrefix(e.Message, "Volume "+o.Name+": ")
 			problem = fmt.Sprint("its restore has failed and is being retried: ", why)
 		}

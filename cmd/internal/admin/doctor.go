@@ -80,8 +80,8 @@ func (c *Cluster) examineData(ctx context.Context, s *rules.State) []doctor.Find
 		}
 		return found.Status.UpdateRevision
 	})
-	return slices.Concat(copies, examineBuckets(c.bucketProblems(ctx)), c.examineKeyService(ctx, s),
-		examineDiskFormat(s))
+	return slices.Concat(copies, examineClients(ctx, s, c.ownerError), examineBuckets(c.bucketProblems(ctx)),
+		c.examineKeyService(ctx, s), examineDiskFormat(s))
 }
 
 // rollsOut reports whether a StatefulSet replaces a pod by itself when its template changes.
@@ -187,7 +187,7 @@ func (e *examination) pod(pod *corev1.Pod, unreachable []corev1.Event, revision 
 			r := e.Replica(o, m)
 			return m.Node == o.Status.OwnerNode && r.State == status.InSync && r.Leader != ""
 		}
-		return o.Status.OwnerUID == string(pod.UID) && !e.Settled(o) && slices.ContainsFunc(o.Status.Nodes, hasKeeper) &&
+		return o.Status.OwnerUID == string(pod.UID) && !o.Status.Remote && !e.Settled(o) && slices.ContainsFunc(o.Status.Nodes, hasKeeper) &&
 			!slices.ContainsFunc(o.Status.Members, hasLeader)
 	}
 	if slices.ContainsFunc(unreachable, func(event corev1.Event) bool { return event.InvolvedObject.UID == pod.UID }) &&

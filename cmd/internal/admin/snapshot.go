@@ -175,6 +175,8 @@ func (c *Cluster) DiffSnapshots(ctx context.Context, volume, older, newer string
 	o, err := c.volumeOrClaim(ctx, volume)
 	if err != nil {
 		return err
+	} else if o.KeeperOwned() {
+		return fmt.Errorf("volume %s is shared across nodes or mounted remotely, so no pod's sidecar can read its snapshots; %s", volume, alternative)
 	}
 	s, err := c.sidecars(o.Namespace)
 	if err != nil {

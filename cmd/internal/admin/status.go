@@ -43,6 +43,15 @@ type VolumeStatus struct {
 	Tiering *status.Tiering `json:"tiering,omitempty"`
 	// Download is set until all replicas have the content of a lazy restore.
 	Download *status.Download `json:"download,omitempty"`
+	// Sharing is "cluster" for a volume that is shared across nodes. Pod is then empty, and Node is the
+	// node of the keeper that owns the volume, or empty if no keeper does.
+	Sharing v1alpha1.Sharing `json:"sharing,omitempty"`
+	// Clients lists the pods that mount a shared volume.
+	Clients []v1alpha1.Client `json:"clients,omitempty"`
+	// Remote is set if the volume's one pod has a remote mount. ServerNode is then the node of the keeper that
+	// owns the volume, or empty if no keeper does.
+	Remote     bool   `json:"remote,omitempty"`
+	ServerNode string `json:"serverNode,omitempty"`
 
 	tiered     bool  // the volume may have cold data
 	tieringErr error // why the sidecar's tiering figures are missing
@@ -124,6 +133,11 @@ func statusOf(o *v1alpha1.VolumeObject, s *rules.State) VolumeStatus {
 	} else if st.Summary.Size != "" { // older releases write no summary
 		v.Pod, v.Node = st.Summary.Pod, st.Summary.Node
 	}
+	if o.Shared() {
+		v.setShared(o, s)
+	} else if st.Remote {
+		v.setRemote(o, s)
+	}
 	current := *o
 	current.Status.Copies, current.Status.Conditions = v.Copies, conditions
 	v.State = current.State()
@@ -152,6 +166,9 @@ func statusOf(o *v1alpha1.VolumeObject, s *rules.State) VolumeStatus {
 		}
 	}
 	advice := "; kubectl logs -n " + v.Namespace + " " + v.Pod + " -c remora shows the cause"
+	if o.KeeperOwned() {
+		advice = "; the log of the keeper on node " + st.OwnerNode + " shows the cause"
+	}
 	if v.Log != nil && v.Log.Failing {
 		v.Problems = append(v.Problems, "shipping its log to the bucket fails"+advice)
 	}
@@ -202,8 +219,13 @@ func (c *Cluster) printStatus(all []VolumeStatus) error {
 			replicas = append(replicas, text)
 		}
 		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", v.Namespace, withClaim(v.Name, v.Claim),
-			v1alpha1.FormatSize(v.Size), cmp.Or(v.Used, "-"), cmp.Or(v.Pod, "-"), cmp.Or(v.Node, "-"), cmp.Or(v.Copies, "-"),
+			v1alpha1.FormatSize(v.Size), cmp.Or(v.Used, "-"), cmp.Or(v.podColumn(), "-"), cmp.Or(v.Node, "-"), cmp.Or(v.Copies, "-"),
 			cmp.Or(v.Durability, "-"), cmp.Or(v.DirectIO, "-"), strings.Join(replicas, ", "))
+		if v.Sharing != "" {
+			notes = append(notes, v.Namespace+"/"+v.Name+": "+v.describeSharing())
+		} else if v.Remote {
+			notes = append(notes, v.Namespace+"/"+v.Name+": remote mount, served by the keeper on "+cmp.Or(v.ServerNode, "no node"))
+		}
 		if v.Download != nil {
 			notes = append(notes, v.Namespace+"/"+v.Name+": "+v.Download.String())
 		}

@@ -77,6 +77,12 @@ func (c *Cluster) addTiering(ctx context.Context, all []VolumeStatus) {
 }
 
 func readTiering(ctx context.Context, s *portforward.Sidecars, pod, volume string) (*status.Tiering, error) {
+	v, err := readVolume(ctx, s, pod, volume)
+	return v.Tiering, err
+}
+
+// readVolume returns what a pod's sidecar reports about a volume, which is zero if it reports nothing.
+func readVolume(ctx context.Context, s *portforward.Sidecars, pod, volume string) (status.Volume, error) {
 	var report status.Pod
 	b, err := s.Get(ctx, pod, "/status")
 	if err == nil {
@@ -84,10 +90,10 @@ func readTiering(ctx context.Context, s *portforward.Sidecars, pod, volume strin
 	}
 	for _, v := range report.Volumes {
 		if v.Volume == volume {
-			return v.Tiering, err
+			return v, err
 		}
 	}
-	return nil, err
+	return status.Volume{}, err
 }
 
 // Warm downloads the cold data of a volume or claim, or of a path in it, to the node of its pod.
@@ -95,6 +101,9 @@ func (c *Cluster) Warm(ctx context.Context, name, path string) error {
 	o, err := c.volumeOrClaim(ctx, name)
 	if err != nil {
 		return err
+	} else if o.KeeperOwned() {
+		return fmt.Errorf("volume %s is shared across nodes or mounted remotely, so no pod's sidecar can warm it; "+
+			"read the files in one of its pods instead", name)
 	}
 	s, err := c.sidecars(o.Namespace)
 	if err != nil {

@@ -32,6 +32,7 @@ func (e *examination) volume(o *v1alpha1.VolumeObject) {
 			e.add(doctor.Warns, about, d.String(), cmp.Or(d.Fix, replacedAutomatically))
 		}
 	}
+	e.shared(o, about)
 	e.placement(o, about)
 }
 
@@ -75,7 +76,7 @@ func (e *examination) fix(o *v1alpha1.VolumeObject, c metav1.Condition) string {
 		if e.Nodes[node].Removing() {
 			return "an autoscaler has tainted " + node + " for removal; add a node if none can take the replica"
 		}
-		if node == o.Status.OwnerNode && e.Owner(o) != nil {
+		if node == o.PodNode() && e.Owner(o) != nil && !o.Status.Remote {
 			return "move the pod: kubectl drain " + node + " --ignore-daemonsets --delete-emptydir-data; " +
 				"or cancel: kubectl remora evacuate " + node + " --cancel"
 		}

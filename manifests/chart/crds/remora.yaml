@@ -665,6 +665,15 @@ spec:
                     minimum: 100
                     type: integer
                 type: object
+              locality:
+                description: |-
+                  Locality determines whether a pod needs a replica on its own node. Empty means "required". With
+                  "preferred", a pod gets a remote mount on a node that NodeSelector excludes or that has no suitable
+                  disk, and continues on one if its disk fails.
+                enum:
+                - required
+                - preferred
+                type: string
               maxSize:
                 description: MaxSize is the largest size that a volume may request.
                   Empty means no bound.
@@ -984,6 +993,12 @@ spec:
                   Replicas is the desired number of replicas. It can be changed while the volume is in use. If
                   it is omitted, the volume keeps its current number.
                 type: integer
+              sharing:
+                description: Sharing is "cluster" for the volume of a ReadWriteMany
+                  claim that pods on any node can mount.
+                enum:
+                - cluster
+                type: string
               size:
                 description: Size is the capacity in bytes.
                 format: int64
@@ -1024,6 +1039,11 @@ spec:
                 mode'
               rule: (has(self.readOnly) && self.readOnly) == (has(oldSelf.readOnly)
                 && oldSelf.readOnly)
+            - message: 'sharing cannot change: clone the claim with another StorageClass;
+                if a Remora component sent this update, upgrade it'
+              rule: has(self.sharing) == has(oldSelf.sharing)
+            - message: 'sharing: cluster requires mode filesystem'
+              rule: '!has(self.sharing) || !has(self.fs)'
           status:
             description: 'VolumeObjectStatus is the shared state of a volume: its
               members, epoch and owner.'
@@ -1042,6 +1062,33 @@ spec:
                   to mount the volume.
                 items:
                   type: string
+                type: array
+              clients:
+                description: Clients lists the pods with remote mounts. It may include
+                  pods that have just ended.
+                items:
+                  description: Client is a pod that has a remote mount of a volume.
+                  properties:
+                    continued:
+                      description: Continued is set for a mount that used a replica
+                        on its own node until that disk failed.
+                      type: boolean
+                    lost:
+                      description: Lost is set while the pod's node is lost. The owner
+                        then releases the pod's locks.
+                      type: boolean
+                    node:
+                      type: string
+                    pod:
+                      type: string
+                    uid:
+                      type: string
+                  required:
+                  - node
+                  - pod
+                  - uid
+                  type: object
+                maxItems: 128
                 type: array
               cold:
                 description: Cold names the bucket that holds the volume's cold data.
@@ -1241,6 +1288,9 @@ spec:
                     minimum: 100
                     type: integer
                 type: object
+              locality:
+                description: Locality is locality of the class, if that is "preferred".
+                type: string
               members:
                 items:
                   description: Member is one replica of a volume.
@@ -1300,11 +1350,22 @@ spec:
                 type: string
               ownerPod:
                 type: string
+              ownerSettings:
+                description: |-
+                  OwnerSettings holds the settings of the class with which a keeper serves remote mounts, as they
+                  were when the newest pod started.
+                maxLength: 8192
+                type: string
               ownerUID:
                 type: string
               phase:
                 description: Phase is the lifecycle phase of a volume.
                 type: string
+              remote:
+                description: |-
+                  Remote means that the pod in OwnerPod has a remote mount, and is the only client. A keeper then owns
+                  the volume, and OwnerNode is that keeper's node.
+                type: boolean
               replicas:
                 type: integer
               restoredFrom:

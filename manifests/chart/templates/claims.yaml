@@ -18,4 +18,18 @@ provisioner: csi.remora.dev
 volumeBindingMode: WaitForFirstConsumer
 reclaimPolicy: Delete
 allowVolumeExpansion: true
+{{- /* An administrator may have created a class of this name, whose parameters are immutable. */}}
+{{- $existing := lookup "storage.k8s.io/v1" "StorageClass" "" "remora-shared" }}
+{{- $free := or (not $existing) (eq (toJson (index $existing "parameters")) `{"sharing":"cluster"}`) }}
+{{- if and $free (ne (toJson .Values.sharedStorageClass) "false") }}
+---
+apiVersion: storage.k8s.io/v1
+kind: StorageClass
+metadata: {name: remora-shared, labels: {app.kubernetes.io/component: copies}}
+provisioner: csi.remora.dev
+volumeBindingMode: WaitForFirstConsumer
+reclaimPolicy: Delete
+allowVolumeExpansion: true
+parameters: {sharing: cluster}
+{{- end }}
 {{- end }}

@@ -16,6 +16,8 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -86,7 +88,9 @@ type Service struct {
 	unavailable error // why there is no bucket
 	tiers       cold.Tiers
 	queues      snapshot.Queues
-	volumes     []*Volume // the pod's own volumes
+
+	mu      sync.Mutex
+	volumes []*Volume // those that the process owns; never modified in place
 }
 
 // New returns a Service and registers its metrics. New does not fail if the bucket is missing or
@@ -131,7 +135,7 @@ func (s *Service) useBucket(end bucket.Endpoint, name string) {
 func (s *Service) bucketOf(key string) string {
 	id, _ := pack.VolumeOf(key)
 	has := func(o v1alpha1.Volume) bool { return o.UID != "" && string(id) == o.UID || key == "key/"+o.KeyID }
-	for _, v := range s.volumes {
+	for _, v := range s.owned() {
 		if has(v.binding.Object()) {
 			return s.refOfVolume(v.binding.Name())
 		}
@@ -177,7 +181,7 @@ func (s *Service) relayedBucket(name string, cfg bucket.Config) *bucket.Bucket {
 
 // ownVolume returns the pod's volume that is bound to the named Volume object, or nil.
 func (s *Service) ownVolume(name string) *Volume {
-	for _, v := range s.volumes {
+	for _, v := range s.owned() {
 		if v.binding.Name() == name {
 			return v
 		}
@@ -187,7 +191,7 @@ func (s *Service) ownVolume(name string) *Volume {
 
 // requestedVolume is like ownVolume, but also accepts the name of a PersistentVolumeClaim.
 func (s *Service) requestedVolume(name string) *Volume {
-	for _, v := range s.volumes {
+	for _, v := range s.owned() {
 		if v.spec.Claim == name && name != "" {
 			return cmp.Or(s.ownVolume(name), v)
 		}
@@ -197,10 +201,15 @@ func (s *Service) requestedVolume(name string) *Volume {
 
 // ReleaseHolds ends all write holds. Call it before closing the volumes.
 func (s *Service) ReleaseHolds() {
-	for _, v := range s.volumes {
-		if h := v.held.Load(); h != nil {
-			h.release()
-		}
+	for _, v := range s.owned() {
+		v.ReleaseHold()
+	}
+}
+
+// ReleaseHold ends the volume's write hold, if it has one.
+func (v *Volume) ReleaseHold() {
+	if h := v.held.Load(); h != nil {
+		h.release()
 	}
 }
 
@@ -228,12 +237,27 @@ type Volume struct {
 	downloadPaused atomic.Bool // see PauseDownload
 }
 
-// Add registers one of the pod's own volumes. All calls to Add must precede any other use of the
-// Service.
+// Add registers a volume that the process owns.
 func (s *Service) Add(c *binding.Volume, m Mount) *Volume {
 	v := &Volume{s: s, spec: c.Spec(), binding: c, mount: m}
-	s.volumes = append(s.volumes, v)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.volumes = append(slices.Clip(s.volumes), v)
 	return v
+}
+
+// Remove undoes Add, for a shared volume that the process no longer owns.
+func (v *Volume) Remove() {
+	v.ReleaseHold()
+	v.s.mu.Lock()
+	defer v.s.mu.Unlock()
+	v.s.volumes = slices.DeleteFunc(slices.Clone(v.s.volumes), func(other *Volume) bool { return other == v })
+}
+
+func (s *Service) owned() []*Volume {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.volumes
 }
 
 // Unavailable returns why no bucket is configured, or nil if there is one.

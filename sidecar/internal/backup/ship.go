@@ -128,7 +128,7 @@ func (v *Volume) ShipStatus() *status.Log {
 // Shippers returns the active log shippers, by volume name.
 func (s *Service) Shippers() map[string]*ship.Shipper {
 	all := map[string]*ship.Shipper{}
-	for _, v := range s.volumes {
+	for _, v := range s.owned() {
 		if l := v.shipped.Load(); l != nil {
 			all[v.binding.Name()] = l.shipper
 		}

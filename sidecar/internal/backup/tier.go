@@ -27,7 +27,7 @@ func (s *Service) Attach(g *replication.Group, o *v1alpha1.Volume, r *diskdir.Re
 	if s.bucket == nil || err != nil {
 		return
 	}
-	if v := s.ownVolume(o.Name); s.cfg.Relay != nil && v != nil && v.spec.Bucket.Class == "" && !usesBucket(g.Store(), s.cfg.FS) {
+	if v := s.ownVolume(o.Name); s.cfg.Relay != nil && v != nil && !o.KeeperOwned() && v.spec.Bucket.Class == "" && !usesBucket(g.Store(), s.cfg.FS) {
 		return
 	}
 	cfg := s.tierConfig(g, o)

@@ -91,7 +91,7 @@ func (c *Cache) Watch(ctx context.Context, changed func()) error {
 // Route returns the address at which a member is served. That is the volume's pod if the pod runs
 // on the member's node and is connected, and otherwise the keeper of that node.
 func (c *Cache) Route(net *transport.Transport, o *v1alpha1.Volume, m *v1alpha1.Member) string {
-	if m.Node == o.OwnerNode {
+	if m.Node == o.OwnerNode && !o.Remote {
 		if addr := net.Caller(m.Node, o.OwnerPod, o.Name); addr != "" {
 			return addr
 		}
@@ -106,7 +106,7 @@ func AuthorizePeer(p identity.Identity, o *v1alpha1.Volume, m *v1alpha1.Member) 
 	switch {
 	case p.Node != m.Node:
 		return fmt.Errorf("replica %s of volume %s is on node %s, not on %q", m.Replica, o.Name, m.Node, p.Node)
-	case !p.Keeper && (p.Node != o.OwnerNode || p.Pod != o.OwnerPod):
+	case !p.Keeper && (o.Remote || p.Node != o.OwnerNode || p.Pod != o.OwnerPod):
 		return fmt.Errorf("volume %s belongs to pod %s on node %s, not to pod %s on node %s",
 			o.Name, o.OwnerPod, o.OwnerNode, p.Pod, p.Node)
 	}

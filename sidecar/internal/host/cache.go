@@ -10,6 +10,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cachefs/diskdir"
+	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/sidecar/authority"
 	"github.com/remora-storage/remora/sidecar/replication/members"
 	transition "github.com/remora-storage/remora/volume"
@@ -81,7 +82,7 @@ func (c *volumeCache) put(o v1alpha1.Volume) {
 }
 
 func (c *volumeCache) putLocked(o v1alpha1.Volume) {
-	if known, ok := c.objects[o.Name]; ok && known.UID == o.UID && known.Generation > o.Generation {
+	if known, ok := c.objects[o.Name]; ok && known.UID == o.UID && podsocket.Newer(known.Generation, o.Generation) {
 		return
 	}
 	c.objects[o.Name] = o
@@ -107,7 +108,7 @@ func (c *volumeCache) refresh(ctx context.Context) error {
 		c.all = all
 	}
 	for _, o := range all {
-		if o.UsesReplicaGroup() || c.cfg.Owns(o.Name) {
+		if o.UsesReplicaGroup() || o.KeeperOwned() || c.cfg.Owns(o.Name) {
 			c.putLocked(o)
 		}
 	}
@@ -151,7 +152,7 @@ func (c *volumeCache) isUnreserved(disk string) bool {
 	defer c.mu.Unlock()
 	for i := range c.all {
 		o := &c.all[i]
-		if c.cfg.Owns(o.Name) || o.UsesReplicaGroup() && (o.OwnerNode != c.cfg.Node || c.cfg.Keeper) {
+		if c.cfg.Owns(o.Name) || o.KeeperOwned() || o.UsesReplicaGroup() && (o.OwnerNode != c.cfg.Node || c.cfg.Keeper) {
 			continue
 		}
 		if slices.ContainsFunc(o.Members, func(m v1alpha1.Member) bool { return m.Node == c.cfg.Node && m.Disk == disk && !m.Lost }) {

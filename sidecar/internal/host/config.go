@@ -20,6 +20,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/internal/disks"
 	"github.com/remora-storage/remora/sidecar/internal/pace"
 	"github.com/remora-storage/remora/sidecar/replication"
+	"github.com/remora-storage/remora/sidecar/replication/transport"
 	"github.com/remora-storage/remora/telemetry"
 	transition "github.com/remora-storage/remora/volume"
 )
@@ -52,6 +53,12 @@ type Config struct {
 	// Attach is called with each data replica that has been opened, before the replica is used.
 	// Witnesses and parked replicas are skipped.
 	Attach func(*replication.Group, *v1alpha1.Volume, *diskdir.Replica, *seal.Keys)
+	// Shared, if not nil, is called regularly with the shared volumes that have or need a replica here.
+	Shared func(volumes []string)
+	// SharedTrace returns the span recorder for a replica of a shared volume. It may be nil.
+	SharedTrace func(*v1alpha1.Volume) *telemetry.VolumeRecorder
+	// ServeRemote serves the connection of a remote mount; see transport.Config.ServeStream.
+	ServeRemote func(context.Context, transport.Stream)
 	// Advise adds the command that fixes an error to its message, before the error is shown.
 	Advise func(error) error
 

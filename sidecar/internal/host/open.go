@@ -80,8 +80,12 @@ func (op *opener) openGroup(ctx context.Context, r *Replica, what opening) (host
 			peers.Founders = append(peers.Founders, uint64(id))
 		}
 	}
+	trace := op.traceOf(r.volume)
+	if what.object.KeeperOwned() && !r.witness && op.cfg.SharedTrace != nil {
+		trace = op.cfg.SharedTrace(&what.object)
+	}
 	g, err := what.disk.Disk.OpenGroup(replication.GroupConfig{Replica: what.replica, Keys: what.keys,
-		Trace: op.traceOf(r.volume), Logger: op.cfg.Logger.With("volume", r.volume), Peers: peers})
+		Trace: trace, Logger: op.cfg.Logger.With("volume", r.volume), Peers: peers})
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("%w; %w", err, failure.ErrRestartRequired), what.replica.Close())
 	}

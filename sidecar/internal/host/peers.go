@@ -78,7 +78,7 @@ func (p *peers) openTransport(ctx context.Context) (network, error) {
 func (p *peers) newTransport(ctx context.Context) (*transport.Transport, error) {
 	if p.cfg.Cluster != nil {
 		return transport.Open(ctx, transport.Config{Listener: p.cfg.Listener, TLS: p.cfg.Cluster.Credentials.TLS,
-			Self: identity.Identity{Tenant: p.cfg.Tenant, Pod: p.cfg.Pod}, Handler: p, Lost: p.lost,
+			Self: identity.Identity{Tenant: p.cfg.Tenant, Pod: p.cfg.Pod}, Handler: p, Lost: p.lost, ServeStream: p.cfg.ServeRemote,
 			Logger: p.cfg.Logger})
 	}
 	files, err := identity.Open(identity.FilesConfig{Dir: strings.TrimPrefix(p.cfg.Identity, "file:"), Logger: p.cfg.Logger})
@@ -90,7 +90,7 @@ func (p *peers) newTransport(ctx context.Context) (*transport.Transport, error) 
 		return nil, fmt.Errorf("--identity %s is the certificate of %s, but this pod is %s/%s", p.cfg.Identity, self, p.cfg.Tenant, p.cfg.Pod)
 	}
 	return transport.Open(ctx, transport.Config{Listen: "127.0.0.1:0", TLS: files.TLS, Self: self,
-		Handler: p, Lost: p.lost, Logger: p.cfg.Logger})
+		Handler: p, Lost: p.lost, ServeStream: p.cfg.ServeRemote, Logger: p.cfg.Logger})
 }
 
 // transport returns the transport, or nil if it has not been opened.
@@ -139,7 +139,7 @@ func (p *peers) lost(addr string) {
 		o, members := p.volumes.withMembers(r.volume)
 		for id, m := range members {
 			pod := transport.CallerAddr(m.Node, o.OwnerPod)
-			if id != r.id && (addr == pod || addr == p.address(net, &o, &m)) {
+			if id != r.id && (addr == pod && !o.Remote || addr == p.address(net, &o, &m)) {
 				gone[r] = uint64(id)
 			}
 		}

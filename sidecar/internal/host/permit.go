@@ -90,7 +90,7 @@ func (p *shutdownPermit) serveHTTP(w http.ResponseWriter, q *http.Request) {
 	defer cancel()
 	err := p.acquire(func(r *Replica, voter diskdir.ID) error {
 		o, _ := p.volumes.get(r.volume)
-		if net := p.peers.transport(); net == nil || net.Caller(o.OwnerNode, o.OwnerPod, o.Name) == "" {
+		if net := p.peers.transport(); net == nil || net.Caller(o.OwnerNode, o.OwnerPod, o.Name) == "" && len(o.Clients) == 0 {
 			return nil // no running pod depends on this replica
 		}
 		group, err := diskdir.ParseID(o.Group)

@@ -57,6 +57,7 @@ func (h *Host) poll(ctx context.Context) {
 	}
 	h.errs.report("", err)
 	h.applyView()
+	h.reopenSpent()
 	h.errs.forget(h.volumes.prune())
 	all := h.volumes.list()
 	if err == nil {
@@ -68,6 +69,7 @@ func (h *Host) poll(ctx context.Context) {
 		}
 	}
 	h.closeRemoved()
+	h.announceShared(all)
 	if h.cfg.Cluster != nil {
 		h.park(h.cfg.Cluster.View())
 	}
@@ -150,7 +152,7 @@ func (h *Host) needsReplica(o *v1alpha1.Volume) bool {
 		return o.Phase != v1alpha1.VolumePending // while Pending, JoinOwn joins and records the key ID
 	}
 	// In a cluster, a keeper's view omits a volume while the volume's pod is on this node.
-	leftToPod := o.OwnerNode == h.cfg.Node && (h.cfg.Cluster == nil || o.Phase == v1alpha1.VolumePending)
+	leftToPod := o.OwnerNode == h.cfg.Node && (h.cfg.Cluster == nil && !o.KeeperOwned() || o.Phase == v1alpha1.VolumePending)
 	return !leftToPod && h.cfg.Disks.Lookup(h.cfg.hostDisk(o)) != nil
 }
 

@@ -23,14 +23,16 @@ import (
 // Replica is a replica that this process serves, for one of the pod's own volumes or for another
 // pod.
 type Replica struct {
-	volume   string
-	id       diskdir.ID
-	witness  bool
-	survivor bool // opened as the sole survivor after a loss of quorum
-	disk     *disks.Directory
-	path     string        // the replica's directory
-	done     chan struct{} // closed when opening has succeeded or failed
-	left     atomic.Bool   // see KeepOpen
+	volume      string
+	id          diskdir.ID
+	witness     bool
+	survivor    bool // opened as the sole survivor after a loss of quorum
+	disk        *disks.Directory
+	path        string                // the replica's directory
+	done        chan struct{}         // closed when opening has succeeded or failed
+	left        atomic.Bool           // see KeepOpen
+	spent       atomic.Pointer[error] // see Host.Reopen
+	beforeClose atomic.Pointer[func()]
 
 	verifying string // latest verification request that was started; used only by poll
 	verdict   atomic.Pointer[health.Verdict]
@@ -103,6 +105,12 @@ func (r *Replica) Group() *replication.Group {
 // open until the process exits.
 func (r *Replica) KeepOpen() { r.left.Store(true) }
 
+// BeforeClose sets a function that Close calls first.
+func (r *Replica) BeforeClose(stopOwner func()) { r.beforeClose.Store(&stopOwner) }
+
+// Spent reports whether the replica is closing, or waits to be reopened.
+func (r *Replica) Spent() bool { return r.spent.Load() != nil }
+
 // retryAfter is the delay before another attempt to open a replica.
 const retryAfter = 5 * time.Second
 
@@ -157,6 +165,10 @@ func (r *Replica) status() memberStatus {
 // Close closes the replica. If the replica is still being opened, Close waits for that first.
 func (r *Replica) Close() error {
 	<-r.done
+	r.spent.CompareAndSwap(nil, new(errors.New("the replica is closing")))
+	if stopOwner := r.beforeClose.Load(); stopOwner != nil {
+		(*stopOwner)()
+	}
 	group := r.open()
 	if group == nil || r.left.Load() {
 		return nil

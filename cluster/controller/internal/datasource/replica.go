@@ -70,7 +70,7 @@ func KeeperNodes(ctx context.Context, live client.Client, s *rules.State, o *v1a
 	switch v := o.Volume(); {
 	case v.Phase != v1alpha1.VolumeReady:
 		return nil, fmt.Errorf("claim %s has no replica yet; fix: start a pod on it", o.Spec.Claim)
-	case v.DesiredReplicas() == 1 && s.InUse(o):
+	case v.DesiredReplicas() == 1 && s.InUse(o) && !o.KeeperOwned():
 		return nil, fmt.Errorf("pod %s uses the only replica of claim %s; fix: stop the pod, or set spec.replicas of "+
 			"Volume %s to 3", v.OwnerPod, o.Spec.Claim, o.Name)
 	case !v.UsesReplicaGroup():

@@ -190,5 +190,5 @@ func (r *Volumes) startEmpty(ctx context.Context, o *v1alpha1.VolumeObject) erro
 
 // NeverWritten reports whether a Volume, as just read from the API server, is certain to be empty.
 func NeverWritten(o *v1alpha1.VolumeObject) bool {
-	return o.Status.Phase == v1alpha1.VolumePending && o.Status.OwnerUID == "" && o.Spec.From == "" && !o.AwaitsSource()
+	return o.Status.Phase == v1alpha1.VolumePending && !o.HadPod() && o.Spec.From == "" && !o.AwaitsSource()
 }

@@ -88,7 +88,7 @@ func Releasable(s *rules.State) map[pvc.Handle]bool {
 
 // releasable reports whether a Volume has been mounted, and no longer needs its dataSource.
 func releasable(o *v1alpha1.VolumeObject) bool {
-	mounted := o.Status.Phase == v1alpha1.VolumeReady && o.Status.OwnerUID != ""
+	mounted := o.Status.Phase == v1alpha1.VolumeReady && o.HadPod()
 	return o.Status.Source.Kind != "" && mounted && !needs.ReadsSource(o)
 }
 

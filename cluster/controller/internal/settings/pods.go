@@ -13,7 +13,10 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-const replacePod = "recreate the pod, or run kubectl rollout restart on its workload"
+const (
+	replacePod = "recreate the pod, or run kubectl rollout restart on its workload"
+	ownSidecar = "the pod's sidecar"
+)
 
 // unservedPod warns of a pod that writes to its placeholder volumes, usually emptyDirs.
 func (c *check) unservedPod(pod *corev1.Pod) {
@@ -94,7 +97,7 @@ func (c *check) annotatedVolume(pod *corev1.Pod, has, want spec.Volume) {
 		c.notApplied(pod, "the annotation "+want.Setting(spec.AttrFrom), "it applies only when a volume is created",
 			"restore into a new volume, or remove the annotation")
 	}
-	c.compare(pod, "volume "+want.Name, has.Settings(), want)
+	c.compare(pod, ownSidecar, "volume "+want.Name, has.Settings(), want)
 }
 
 func (c *check) editedAnnotation(pod *corev1.Pod, key string) {
@@ -107,22 +110,27 @@ func (c *check) editedAnnotation(pod *corev1.Pod, key string) {
 func (c *check) claimedVolume(pod *corev1.Pod, o *v1alpha1.VolumeObject, claim *corev1.PersistentVolumeClaim) {
 	has := c.Settings(o)
 	class, known := c.VolumeClasses[o.Spec.Class]
-	if has == nil || !known || o.Status.OwnerUID != string(pod.UID) {
+	if has == nil || !known || !slices.Contains(c.Users(o), pod) {
 		return
 	}
 	class.MinSize, class.MaxSize = spec.MinSize, spec.MaxSize // the bounds applied when the size was set
 	want, problems := spec.SettingsOf(o, claim.Annotations).Volume(claim.Name, spec.Classes{class.Name: class}, class.Name)
 	if len(problems) == 0 { // otherwise the claim gets the event
-		c.compare(pod, "claim "+claim.Name, *has, want)
+		server := ownSidecar
+		if o.KeeperOwned() {
+			server = "a keeper"
+		}
+		c.compare(pod, server, "claim "+claim.Name, *has, want)
 	}
 }
 
-// compare warns of each setting in which a served volume differs from the wanted one.
-func (c *check) compare(pod *corev1.Pod, volume string, has health.Settings, wanted spec.Volume) {
+// compare warns of each setting in which a served volume differs from the wanted one. server
+// names the process that serves the volume.
+func (c *check) compare(pod *corev1.Pod, server, volume string, has health.Settings, wanted spec.Volume) {
 	want := wanted.Settings()
 	differs := func(field string, value, inEffect any) {
 		c.notApplied(pod, ofClass(wanted.Class, field, value),
-			fmt.Sprintf("the pod's sidecar opened %s with %s: %v", volume, field, inEffect), replacePod)
+			fmt.Sprintf("%s opened %s with %s: %v", server, volume, field, inEffect), replacePod)
 	}
 	if has.SyncWrites != want.SyncWrites {
 		differs("durability", want.Durability(), has.Durability())

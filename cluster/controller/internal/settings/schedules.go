@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 
@@ -44,26 +45,28 @@ func (c *check) schedules() {
 func (c *check) candidates() map[string][]candidate {
 	all := map[string][]candidate{}
 	for _, o := range c.Volumes {
-		pod := c.Owner(o)
-		if pod == nil {
-			continue
+		for _, pod := range c.Users(o) {
+			all[o.Namespace] = append(all[o.Namespace], candidateOf(o, pod))
 		}
-		inPod := o.Labels[spec.Domain+"/volume"]
-		v := candidate{names: []string{cmp.Or(o.Spec.Claim, o.Name), inPod}, labels: pod.Labels, class: o.Spec.Class}
-		for _, use := range pvc.Uses(pod) {
-			if use.Claim == o.Spec.Claim {
-				v.names = append(v.names, use.Volume)
-			}
-		}
-		// The bucket of an annotated volume comes from the class that the pod names.
-		for _, injected := range spec.InjectedVolumes(pod) {
-			if injected.Name == inPod {
-				v.class = injected.Class
-			}
-		}
-		all[o.Namespace] = append(all[o.Namespace], v)
 	}
 	return all
+}
+
+func candidateOf(o *v1alpha1.VolumeObject, pod *corev1.Pod) candidate {
+	inPod := o.Labels[spec.Domain+"/volume"]
+	v := candidate{names: []string{cmp.Or(o.Spec.Claim, o.Name), inPod}, labels: pod.Labels, class: o.Spec.Class}
+	for _, use := range pvc.Uses(pod) {
+		if use.Claim == o.Spec.Claim {
+			v.names = append(v.names, use.Volume)
+		}
+	}
+	// The bucket of an annotated volume comes from the class that the pod names.
+	for _, injected := range spec.InjectedVolumes(pod) {
+		if injected.Name == inPod {
+			v.class = injected.Class
+		}
+	}
+	return v
 }
 
 // selectedClasses returns the sorted classes of the volumes that a schedule selects.

@@ -209,3 +209,15 @@ func TestSettingsThatNeedNoEvent(t *testing.T) {
 		require.Empty(t, w.events(t), name)
 	}
 }
+
+func TestSettingsOfASharedVolume(t *testing.T) {
+	w := newWorld(t)
+	w.www.Spec.Sharing, w.www.Status.OwnerPod, w.www.Status.OwnerUID = v1alpha1.SharingCluster, "", ""
+	w.www.Status.Clients = []v1alpha1.Client{volumetest.Client("web", "n2")}
+	require.Empty(t, w.events(t))
+	class("claimed", func(c *spec.Class) { c.SyncWrites = true })(w)
+	w.addSchedule(v1alpha1.SnapshotSpec{Volumes: []string{"root"}})
+	events := fmt.Sprint(w.events(t))
+	require.Contains(t, events, "a keeper opened claim www with durability: fsync")
+	require.Contains(t, events, "it selects volumes of VolumeClass claimed, which has no bucket")
+}

@@ -35,7 +35,7 @@ func (ob *Observer) followFailovers(s *rules.State, lostSince func(node string) 
 		}
 	}
 	for _, o := range s.Volumes {
-		owner, node := o.Status.OwnerUID, o.Status.OwnerNode
+		owner, node := o.Status.OwnerUID, o.PodNode()
 		if lost := waiting[o.ID()]; lost != owner && ob.failovers[lost] != nil {
 			ob.failovers[lost].successor, ob.failovers[lost].volumes = owner, nil
 		}

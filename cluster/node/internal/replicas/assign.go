@@ -89,6 +89,9 @@ func (s *Service) namedBy(r ledger.Record) []string {
 // wanted reports whether a volume has, or should have, an active replica on this node.
 func (s *Service) wanted(r ledger.Record) bool {
 	v := r.Object.Volume()
+	if v.KeeperOwned() && !v.UsesReplicaGroup() && v.AssignedNode != s.cfg.Node && !volume.HasMember(&v, s.cfg.Node) {
+		return false // the node only has a client of a new volume
+	}
 	return !r.Retired && v.Phase != v1alpha1.VolumeDeleted &&
 		(volume.WantedOn(&v, s.cfg.Node) || volume.HasMember(&v, s.cfg.Node))
 }
@@ -102,7 +105,7 @@ func (s *Service) assign() {
 	missing, byDir := map[string]bool{}, map[Dir][]*v1alpha1.VolumeObject{}
 	for i, r := range records {
 		s.warnOfShare(r)
-		if v := r.Object.Volume(); !v.UsesReplicaGroup() && !r.Object.ClonedOn(s.cfg.Node) {
+		if v := r.Object.Volume(); !v.UsesReplicaGroup() && !v.KeeperOwned() && !r.Object.ClonedOn(s.cfg.Node) {
 			// Keepers never serve single-replica volumes. A directory of engine local contains no
 			// replica to check for.
 			if v.Phase == v1alpha1.VolumeReady && !strings.HasPrefix(s.diskOf(r), "local-") {
@@ -154,6 +157,8 @@ func (s *Service) dirsOfPods(pods []Pod, records []ledger.Record) map[Dir]bool {
 			if r, known := s.ledger.Find(p.Namespace, name); known && r.Object.Status.OwnerUID != p.UID {
 				s.cfg.Pods.Fence(p.UID, r.Object)
 				continue
+			} else if s.isRemote(&p, name) {
+				continue
 			}
 			dirs[Dir{p.Namespace, given.Disk}] = true
 			s.Reserve(Dir{p.Namespace, given.Disk})
@@ -164,7 +169,7 @@ func (s *Service) dirsOfPods(pods []Pod, records []ledger.Record) map[Dir]bool {
 	maps.DeleteFunc(s.reserved, func(_ Dir, at time.Time) bool { return time.Since(at) >= PodGrace })
 	for _, r := range records {
 		st, dir := &r.Object.Status, Dir{r.Object.Namespace, s.diskOf(r)}
-		if _, reserved := s.reserved[dir]; st.OwnerNode == s.cfg.Node && (reserved || st.Phase == v1alpha1.VolumePending) {
+		if _, reserved := s.reserved[dir]; st.OwnerNode == s.cfg.Node && !r.Object.KeeperOwned() && (reserved || st.Phase == v1alpha1.VolumePending) {
 			dirs[dir] = true
 		}
 	}
@@ -286,6 +291,9 @@ func (s *Service) raiseQuotas(pods []Pod) {
 	for _, p := range pods {
 		admitted, now := map[Dir]int64{}, map[Dir]int64{}
 		for name, given := range p.Volumes {
+			if given.Remote {
+				continue
+			}
 			dir, size := Dir{p.Namespace, given.Disk}, given.Size
 			if r, known := s.ledger.Find(p.Namespace, name); known && !strings.HasPrefix(dir.Name, "local-") {
 				size = max(size, r.Object.Spec.Size)

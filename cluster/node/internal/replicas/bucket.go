@@ -85,36 +85,55 @@ func (h *Handler) checkSource(ctx context.Context, name, id string) error {
 	if err != nil {
 		return err
 	}
-	restores := by.Owner && r.Object.Status.Phase == v1alpha1.VolumePending && !h.pod.Volumes[name].StartsEmpty
+	restores := by.Owner && r.Object.Status.Phase == v1alpha1.VolumePending
+	if h.pod == nil {
+		annotated, _ := podsocket.ParseOwnerSettings(r.Object.Status.OwnerSettings) // zero after an error
+		restores = restores && r.Object.Spec.From+annotated.Bucket.From != "" && r.Object.Status.OwnerNode == by.Node
+	} else {
+		restores = restores && !h.pod.Volumes[name].StartsEmpty
+	}
 	if declared := cmp.Or(r.Object.Status.Source.ID, id); !restores || id != declared || len(validation.IsDNS1123Label(id)) > 0 {
 		return podsocket.Refusef("Volume %s is not being restored from %q", name, id)
 	}
 	return nil
 }
 
-// Restored implements podsocket.BucketHandler.
+// Restored implements podsocket.BucketHandler. A keeper's outcome is an event of the Volume.
 func (h *Handler) Restored(name string, o podsocket.Outcome) {
-	if h.pod == nil {
-		if r, known := h.s.ledger.Find(h.self.Tenant, name); known && r.Object.ClonedOn(h.s.cfg.Node) {
-			h.s.volumeEvent(r.Object, true, "CloneFailed", "node %s cannot copy %v, retrying: %s",
-				h.s.cfg.Node, r.Object.Status.Source, o.Message)
+	warning, reason := o.Failed || o.Skipped || o.DataLoss, reasonOf(o)
+	if h.pod != nil {
+		e := kube.Event{Namespace: h.pod.Namespace, Pod: h.pod.Name, UID: h.pod.UID, Warning: warning, Reason: reason,
+			Message: "Volume " + name + ": " + o.Message}
+		if slices.Contains(h.self.Volumes, name) {
+			e.Related = name
 		}
+		h.s.cfg.Event(e)
 		return
 	}
-	e := kube.Event{Namespace: h.pod.Namespace, Pod: h.pod.Name, UID: h.pod.UID,
-		Warning: o.Failed || o.Skipped || o.DataLoss, Reason: "VolumeRestored", Message: "Volume " + name + ": " + o.Message}
-	if slices.Contains(h.self.Volumes, name) {
-		e.Related = name
+	switch r, known := h.s.ledger.Find(h.self.Tenant, name); {
+	case !known:
+	case r.Object.ClonedOn(h.s.cfg.Node):
+		h.s.volumeEvent(r.Object, true, "CloneFailed", "node %s cannot copy %v, retrying: %s",
+			h.s.cfg.Node, r.Object.Status.Source, o.Message)
+	case r.Object.KeeperOwned():
+		h.s.volumeEvent(r.Object, warning, reason, "%s", o.Message)
 	}
+}
+
+func reasonOf(o podsocket.Outcome) (reason string) {
 	switch {
+	case o.Fenced:
+		reason = "VolumeFenced"
 	case o.ColdRead:
-		e.Reason = "ColdReadFailed"
+		reason = "ColdReadFailed"
 	case o.Failed:
-		e.Reason = health.ReasonRestoreFailed
+		reason = health.ReasonRestoreFailed
 	case o.Skipped:
-		e.Reason = "RestoreSkipped"
+		reason = "RestoreSkipped"
 	case o.DataLoss:
-		e.Reason = "RestoredWithDataLoss"
+		reason = "RestoredWithDataLoss"
+	default:
+		reason = "VolumeRestored"
 	}
-	h.s.cfg.Event(e)
+	return reason
 }

@@ -37,8 +37,10 @@ type Handler struct {
 
 // PodHandler returns the handler for a pod's sidecar. about supplies the result of Handler.Pod.
 func (s *Service) PodHandler(p Pod, about func(context.Context) (podsocket.Pod, error)) *Handler {
+	volumes := slices.AppendSeq(slices.Clone(p.Shared), maps.Keys(p.Volumes))
+	slices.Sort(volumes)
 	return &Handler{s: s, pod: &p, about: about, process: &reports.Process{Tenant: p.Namespace},
-		self: identity.Identity{Tenant: p.Namespace, Pod: p.Name, Volumes: slices.Sorted(maps.Keys(p.Volumes))}}
+		self: identity.Identity{Tenant: p.Namespace, Pod: p.Name, Volumes: volumes}}
 }
 
 // keeperHandler returns the handler for one of the keeper's processes.
@@ -76,7 +78,7 @@ func (h *Handler) Pod(ctx context.Context) (podsocket.Pod, error) { return h.abo
 // names returns the names of the volumes that are assigned to the process.
 func (h *Handler) names() []string {
 	if h.pod != nil {
-		return h.self.Volumes
+		return slices.DeleteFunc(slices.Collect(maps.Keys(h.pod.Volumes)), func(name string) bool { return h.s.isRemote(h.pod, name) })
 	}
 	h.s.mu.Lock()
 	defer h.s.mu.Unlock()
@@ -95,7 +97,8 @@ func (h *Handler) read(ctx context.Context, name string) (r ledger.Record, by vo
 	case err != nil:
 		return r, by, err
 	case h.pod == nil:
-		return r, volume.Server{Node: h.s.cfg.Node, Disk: h.s.diskOf(r), Cloner: r.Object.ClonedOn(h.s.cfg.Node)}, nil
+		return r, volume.Server{Node: h.s.cfg.Node, Disk: h.s.diskOf(r), Cloner: r.Object.ClonedOn(h.s.cfg.Node),
+			Owner: r.Object.KeeperOwned() && !r.Object.AwaitsSource()}, nil
 	case r.Object.Status.OwnerUID != h.pod.UID:
 		return r, by, fmt.Errorf("%w: Volume %s now belongs to pod %s (%s)",
 			podsocket.ErrRefused, name, r.Object.Status.OwnerPod, r.Object.Status.OwnerUID)
@@ -133,6 +136,9 @@ func (h *Handler) Key(ctx context.Context, name string) ([]byte, error) {
 	r, by, err := h.read(ctx, name)
 	if err != nil {
 		return nil, err
+	}
+	if r.Object.KeeperOwned() {
+		by.Owner = by.Owner && volume.MayOwn(new(r.Object.Volume()), by.Node)
 	}
 	dataHere := func(m v1alpha1.Member) bool { return m.Node == by.Node && !m.Witness }
 	if !by.Owner && !by.Cloner && !slices.ContainsFunc(r.Object.Status.Members, dataHere) {
@@ -202,7 +208,8 @@ func (h *Handler) view(ctx context.Context) (view podsocket.View, err error) {
 		share := s.shares.Share(v.Namespace, by.Disk)
 		view.Volumes = append(view.Volumes, podsocket.Assigned{Volume: v, Disk: by.Disk,
 			Verify: r.Object.Annotations[v1alpha1.AnnotationVerify], RebuildRate: r.Object.Spec.RebuildRate,
-			Cold: r.Object.Status.Cold, Limits: r.Object.Status.Limits, Share: share.Rate, Smooth: share.Smooth})
+			Cold: r.Object.Status.Cold, Limits: r.Object.Status.Limits, Share: share.Rate, Smooth: share.Smooth,
+			DiskFailed: h.pod != nil && s.onFailedDisk(by.Disk)})
 		assigned := &view.Volumes[len(view.Volumes)-1]
 		if by.Cloner {
 			assigned.CloneOf = r.Object.Status.Source.Volume
@@ -218,7 +225,11 @@ func (h *Handler) view(ctx context.Context) (view podsocket.View, err error) {
 				view.Keepers[node] = nodes[node].Keeper
 			}
 		}
+		for _, c := range v.Clients { // the keeper trusts their nodes, and reports their silence
+			view.Keepers[c.Node] = nodes[c.Node].Keeper
+		}
 	}
+	h.addOwners(&view)
 	for _, node := range slices.Sorted(maps.Keys(view.Keepers)) {
 		view.Roots += nodes[node].Authority
 	}

@@ -40,7 +40,13 @@ func (h *Handler) Report(p health.Process) {
 				"writes are blocked (see the sidecar's log). If a NetworkPolicy selects this pod, add this rule: " +
 				health.EgressRule(s.cfg.Namespace)})
 	}
-	p.Replicas = own
+	remote := map[string]health.Usage{}
+	for _, name := range h.self.Volumes { // unlike names, these include the remote mounts
+		if r, known := s.ledger.Find(h.self.Tenant, name); known && p.Remote[name].Bytes > 0 {
+			remote[r.Object.ID()] = p.Remote[name]
+		}
+	}
+	p.Replicas, p.Remote = own, remote
 	s.reports.Put(h.process, p)
 }
 

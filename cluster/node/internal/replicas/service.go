@@ -70,10 +70,15 @@ type Pod struct {
 	// Sources holds, for each of the pod's read-only Volumes, the ID of the volume whose snapshot it
 	// shows. These Volumes are not in Volumes.
 	Sources map[string]string
+	// Shared lists the pod's Volumes that are shared across nodes. They are not in Volumes either.
+	Shared []string
 }
 
 // PodVolume is the disk directory and size that a pod was granted for a volume.
 type PodVolume struct {
+	// Remote means that the pod was admitted with a remote mount, and has no Disk. See Service.isRemote.
+	Remote bool
+
 	Disk string
 	Size int64
 	// Guest means that another pod owns the volume, and this pod only shares its mount.
@@ -102,6 +107,12 @@ type Disks interface {
 
 // Config configures a Service. All fields are required.
 type Config struct {
+	// Readmit adds a running pod, given by its UID, to the clients of a volume again. It must not
+	// block. If Readmit is nil, a pod that a Volume has lost stays without access.
+	Readmit func(pod, volume string)
+	// Continue implements podsocket.ContinueHandler for a pod, given by its UID.
+	Continue func(ctx context.Context, pod, volume string) error
+
 	Node      string
 	Root      string // the data directory, which holds the disk directories
 	Namespace string // the namespace in which Remora is installed
@@ -195,7 +206,7 @@ func Open(cfg Config) (*Service, error) {
 // peers returns the nodes that share a volume with this node.
 func (s *Service) peers() (nodes []string) {
 	for _, r := range s.ledger.All() {
-		nodes = append(nodes, volume.Concerned(r.Object)...)
+		nodes = append(nodes, volume.Watchers(r.Object)...)
 	}
 	return nodes
 }

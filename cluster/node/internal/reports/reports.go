@@ -54,7 +54,7 @@ type Store struct {
 	latest map[*Process]Report
 }
 
-// Put stores a report, in which Replica.Volume must be the volume's ID. It drops expired reports.
+// Put stores a report, in which volumes must be named by their IDs. It drops expired reports.
 func (s *Store) Put(from *Process, p health.Process) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -86,6 +86,9 @@ func (s *Store) All() map[*Process]Report {
 // Usage returns how full a tenant's volume is, or the zero Usage if no sidecar reports it.
 func (s *Store) Usage(tenant, id string) health.Usage {
 	for p, r := range s.All() {
+		if usage, ok := r.Remote[id]; ok && p.Tenant == tenant && r.Fresh() {
+			return usage
+		}
 		for _, replica := range r.Replicas {
 			if p.Tenant == tenant && replica.Volume == id && replica.Usage.Bytes > 0 && r.Fresh() {
 				return replica.Usage

@@ -1,0 +1,81 @@
+package waiting
+
+import (
+	"cmp"
+	"fmt"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/volume/health"
+	"github.com/remora-storage/remora/webhook"
+)
+
+func isClient(pod *corev1.Pod, o *v1alpha1.VolumeObject) bool {
+	return new(o.Volume()).Client(string(pod.UID)) != nil
+}
+
+// clientLimit explains a scheduled pod that cannot become a client, because the volume has too many.
+func clientLimit(pod *corev1.Pod, o *v1alpha1.VolumeObject) *cause {
+	if len(o.Status.Clients) < v1alpha1.MaxClients || pod.Spec.NodeName == "" {
+		return nil
+	}
+	return stops("run fewer pods, or divide them among several claims",
+		"claim %s is mounted by %d pods, which is the limit", o.Spec.Claim, len(o.Status.Clients))
+}
+
+// notAttached explains a client that waits because no keeper owns its shared volume.
+func (d *diagnosis) notAttached(pod *corev1.Pod, o *v1alpha1.VolumeObject) *cause {
+	if !isClient(pod, o) {
+		return nil
+	}
+	if o.Status.Phase != v1alpha1.VolumeReady {
+		return cmp.Or(d.noReplicas(o, ""), d.notCreated(o))
+	}
+	if c := d.noQuorum(o, ""); c != nil { // the pod's sidecar serves no replica
+		return c
+	}
+	if down := d.OwnerDown(o); down != nil {
+		return warns(cmp.Or(down.Fix, d.keeperLog(o)), "no keeper owns Volume %s: %v, and no other keeper "+
+			"has taken over yet", o.Name, down)
+	}
+	return nil
+}
+
+// notCreated explains a new shared volume whose keepers respond. They record their errors on the Volume.
+func (d *diagnosis) notCreated(o *v1alpha1.VolumeObject) *cause {
+	if e := d.newest(o, controllerEventLifetime, oneOf("TooFewNodes")); e != nil && o.Status.OwnerNode == "" {
+		return stops("add a node that suits the class, or lift the restrictions that the message names",
+			"the new Volume %s: %s", o.Name, e.Message)
+	}
+	if e := d.newest(o, nodeEventLifetime, oneOf(health.ReasonRestoreFailed)); e != nil {
+		return fromEvent(e).prefixed("the new Volume %s: ", o.Name)
+	}
+	if from := cmp.Or(o.Status.RestoredFrom, o.Spec.From); from != "" && o.Status.Phase == v1alpha1.VolumePending {
+		return warns("wait, or "+d.keeperLog(o), "Volume %s is being restored from %s", o.Name, from)
+	}
+	return nil
+}
+
+// ownerUnreachable explains a client whose running sidecar does not become ready, although its shared
+// volume shows no problem. Only the sidecar knows the error, so this is the last cause to consider.
+func (d *diagnosis) ownerUnreachable(pod *corev1.Pod) *cause {
+	running := sidecarStatus(pod).State.Running
+	if running == nil || d.age(running.StartedAt) < Grace {
+		return nil
+	}
+	for _, o := range d.volumesOf(pod) {
+		if isClient(pod, o) && o.Status.Phase == v1alpha1.VolumeReady {
+			return warns(fmt.Sprintf("read the error: kubectl -n %s logs %s -c %s; if a NetworkPolicy selects the pod, add %s",
+				pod.Namespace, pod.Name, webhook.ContainerName, health.EgressRule(d.OwnNamespace)),
+				"its sidecar is not ready, and may be unable to reach the keeper on node %s, which owns Volume %s",
+				o.Status.OwnerNode, o.Name)
+		}
+	}
+	return nil
+}
+
+func (d *diagnosis) keeperLog(o *v1alpha1.VolumeObject) string {
+	return fmt.Sprintf("read the keepers' logs: kubectl -n %s logs -l %s=remora-keeper --prefix --tail=-1 | grep %s",
+		d.OwnNamespace, labelName, o.Name)
+}

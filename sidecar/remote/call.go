@@ -1,0 +1,172 @@
+package remote
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"syscall"
+
+	"github.com/remora-storage/remora/cachefs"
+	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/internal/sharedbuf"
+	"github.com/remora-storage/remora/telemetry"
+)
+
+// call is a request that the server is serving.
+type call struct {
+	*Request
+	c      *connection
+	id     uint64 // the frame ID, which the reply repeats
+	ctx    context.Context
+	wait   context.Context // ends the wait for a lock; nil if the request may not wait
+	cost   int64
+	buffer *sharedbuf.Buffer // holds the data of the request or of the reply
+
+	fs     *cachefs.FS
+	caller cachefs.Caller
+	reply  Reply
+}
+
+// class determines what an operation waits for.
+type class uint8
+
+const (
+	readsContent class = iota // may be served by an owner that was confirmed recently
+	readsNames                // needs a confirmation; see rule 2
+	changes                   // waits for limits and flow control, and needs a record or a confirmation
+	changesLocks              // like changes, but is never delayed
+)
+
+// operation describes how the server handles an Op.
+type operation struct {
+	traced  telemetry.Op
+	class   class
+	execute func(*call) error
+	// recall fills in the reply to a retry from the saved response. If it is nil, there is nothing to fill in.
+	recall func(k *call, saved []byte) error
+}
+
+// run executes a call and waits until it may be replied to. An error means that it must get no reply.
+func (k *call) run(io *telemetry.IO) error {
+	s, op := k.c.s, &operations[k.Op]
+	k.fs = s.cfg.FS
+	k.caller = cachefs.Caller{Unique: k.Unique, UID: k.UID, GID: k.GID, IO: io, Client: k.c.client.Load()}
+	failure := k.executeOnce(op)
+	if err := k.ctx.Err(); err != nil {
+		return err
+	} else if k.Op != opAttach && errors.Is(failure, cachefs.ErrClientEnded) {
+		return failure // the client learns that when it attaches again
+	}
+	k.describe(op, failure)
+	if err := s.awaitAccepted(k.ctx, &k.caller); err != nil {
+		return err
+	}
+	mayBeStale := op.class == readsContent || s.cfg.Sole && k.Op != opAttach
+	if !k.reply.Saved && (!mayBeStale || !s.recentlyConfirmed()) {
+		return s.confirm(k.ctx)
+	}
+	return nil
+}
+
+// executeOnce executes the operation, unless an earlier attempt has changed the volume.
+func (k *call) executeOnce(op *operation) error {
+	cl := k.caller.Client
+	if cl == nil {
+		return op.execute(k)
+	}
+	k.fs.Delivered(cl, k.delivered)
+	if saved, ok := cl.SavedResponse(k.Unique); ok {
+		k.caller.Demoted = true // the first reply may have said so
+		if op.recall == nil {
+			return nil
+		}
+		return op.recall(k, saved)
+	}
+	if !validName(k.Name, k.Op) || !validName(k.ToName, k.Op) {
+		return syscall.EINVAL
+	}
+	if err := k.admit(op); err != nil {
+		return err
+	}
+	err := k.executeWithFetches(op)
+	if errors.Is(err, syscall.ENOSPC) && !k.caller.Changed && k.c.s.orphans.awaitRemoval(k.ctx) {
+		err = k.executeWithFetches(op) // a file that was just deleted has freed its space
+	}
+	return err
+}
+
+// validName rejects the names of directory entries that no kernel sends.
+func validName(name string, op Op) bool {
+	isXattr := op >= OpGetXattr && op <= OpRemoveXattr
+	return !strings.Contains(name, "\x00") && (isXattr || !strings.Contains(name, "/") && (op == OpLookup || name != "." && name != ".."))
+}
+
+// admit waits for the volume's I/O limits and, before a change, for the log.
+func (k *call) admit(op *operation) error {
+	if limiter := k.c.s.cfg.Limiter; limiter != nil && limiter.Limited() && (op.class == changes || k.Op == OpRead) {
+		bytes := int64(0)
+		if k.Op == OpRead || k.Op == OpWrite {
+			bytes = int64(len(k.Data)) + int64(min(k.Length, MaxData))
+		}
+		limiter.Wait(k.ctx.Done(), k.caller.IO, bytes, op.class == changes)
+	}
+	if op.class == changes {
+		k.fs.Throttle(k.caller.IO)
+		if err := k.fs.Admit(); err != nil {
+			return err
+		}
+	}
+	return k.ctx.Err()
+}
+
+// executeWithFetches repeats an operation until it has the blocks that it needs. The end of the
+// connection ends the wait.
+func (k *call) executeWithFetches(op *operation) error {
+	k.caller.Misses = &cachefs.Misses{}
+	for {
+		err := op.execute(k)
+		if !k.caller.Misses.Pending() {
+			return err
+		}
+		if k.fs.Fetch(k.ctx, &k.caller); k.ctx.Err() != nil {
+			return k.ctx.Err()
+		}
+	}
+}
+
+// describe completes the reply.
+func (k *call) describe(op *operation, failure error) {
+	r, cl := &k.reply, k.caller.Client
+	r.Demoted = k.caller.Demoted
+	if cl != nil {
+		_, r.Saved = cl.SavedResponse(k.Unique)
+		r.Locked = op.class == changesLocks && k.fs.HoldsLocks(cl, k.Ino)
+	}
+	if failure == nil {
+		return
+	}
+	errno, known := errors.AsType[syscall.Errno](failure)
+	switch {
+	case errors.Is(failure, cachefs.ErrClientEnded):
+		errno = errnoEnded
+	case errors.Is(failure, cachefs.ErrTooManyClients):
+		errno = errnoTooMany
+	case !known || errno == syscall.EIO:
+		errno = syscall.EIO
+		k.c.s.cfg.Logger.Error("request failed", "op", op.traced.String(), "inode", k.Ino, "pod", k.c.pod, "err", failure)
+	case errno == syscall.ENOENT && !k.c.s.cfg.Sole && (k.removed(k.Ino) && k.Op != OpLink || k.removed(k.ToIno)):
+		errno = syscall.ESTALE // the kernel then looks up the directory's name again
+	}
+	r.Errno, r.Data, r.Ino = uint32(errno), nil, 0
+}
+
+// The errors of opAttach.
+const (
+	errnoEnded   = syscall.ESHUTDOWN
+	errnoTooMany = syscall.EUSERS
+)
+
+func (k *call) removed(dir meta.Ino) bool {
+	a, err := k.fs.Attr(dir)
+	return err == nil && a.Nlink == 0
+}

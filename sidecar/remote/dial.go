@@ -1,0 +1,95 @@
+package remote
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+)
+
+// These are the shortest and the longest interval between two attempts to reach the same replica.
+const (
+	firstRedial = 50 * time.Millisecond
+	lastRedial  = time.Second
+)
+
+// listingTimeout is how long a sole client retries while the owner's copy of the Volume does not list it.
+const listingTimeout = 30 * time.Second
+
+// dialed is the outcome of one attempt to reach a replica.
+type dialed struct {
+	address string
+	f       *framer
+	err     error
+}
+
+// findOwner dials the volume's replicas until one welcomes the client. Each is dialed independently, so
+// that a node that does not respond delays no other. The attempts also make the replicas elect an owner.
+func (c *Client) findOwner(isNew bool) (*link, error) {
+	ctx, cancel := context.WithCancel(c.ctx)
+	defer cancel()
+	results, dialing, failures := make(chan dialed), map[string]bool{}, map[string]error{}
+	began, next := time.Now(), time.NewTimer(0)
+	defer next.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case <-next.C:
+			next.Reset(min(firstRedial+time.Since(began)/20, lastRedial))
+			addresses := c.cfg.Addresses()
+			maps.DeleteFunc(failures, func(address string, _ error) bool { return !slices.Contains(addresses, address) })
+			for _, address := range addresses {
+				if !dialing[address] {
+					dialing[address] = true
+					c.running.Go(func() { c.dial(ctx, address, results) })
+				}
+			}
+			c.noteFailure(noOwner(addresses, failures))
+		case r := <-results:
+			if r.err == nil {
+				return newLink(c.ctx, r.address, r.f, c.unusedOf), nil
+			} else if errors.Is(r.err, ErrUnlisted) && !isNew && (!c.cfg.Sole || time.Since(began) > listingTimeout) {
+				return nil, fmt.Errorf("%w: %w", ErrFenced, r.err)
+			}
+			dialing[r.address], failures[r.address] = false, r.err
+		}
+	}
+}
+
+// dial completes its handshake even after ctx has ended, because the peer would count and log a failure.
+// It then sends no hello, which would close the connection that is in use.
+func (c *Client) dial(ctx context.Context, address string, results chan<- dialed) {
+	limited, cancel := context.WithTimeout(c.ctx, dialTimeout)
+	defer cancel()
+	r := dialed{address: address}
+	conn, err := c.cfg.Dial(limited, address)
+	if r.err = err; err == nil && ctx.Err() != nil {
+		_ = conn.Close()
+		return
+	} else if err == nil {
+		defer context.AfterFunc(ctx, cancel)()
+		r.f, r.err = greet(limited, conn, c.cfg.Volume, c.cfg.Pod)
+	}
+	select {
+	case results <- r:
+	case <-ctx.Done():
+		if r.err == nil {
+			_ = conn.Close()
+		}
+	}
+}
+
+// noOwner describes why no replica has welcomed the client yet.
+func noOwner(addresses []string, failures map[string]error) error {
+	if len(addresses) == 0 {
+		return errors.New("the volume has no replica with a known address yet")
+	}
+	err := errors.New("cannot reach the owner of the volume")
+	for _, address := range slices.Sorted(maps.Keys(failures)) {
+		err = fmt.Errorf("%w; %s: %w", err, address, failures[address])
+	}
+	return err
+}

@@ -1,0 +1,155 @@
+package remote
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/remora-storage/remora/cachefs/meta"
+)
+
+// link is the client's end of one connection.
+type link struct {
+	address string
+	f       *framer
+	unused  func([]meta.Ino) []meta.Ino
+
+	ctx       context.Context // its cause is why the connection has ended
+	close     context.CancelCauseFunc
+	done      chan struct{} // closed when the reader no longer writes to the buffers of requests
+	watched   sync.WaitGroup
+	answering atomic.Bool // a question about orphans is being answered
+
+	mu      sync.Mutex
+	lastID  uint64
+	pending map[uint64]*exchange
+	silent  int // consecutive checks at which requests were pending and no frame had arrived
+}
+
+// exchange is a request that waits for its reply.
+type exchange struct {
+	into    []byte
+	reply   Reply
+	replied chan struct{}
+}
+
+func newLink(ctx context.Context, address string, f *framer, unused func([]meta.Ino) []meta.Ino) *link {
+	l := &link{address: address, f: f, unused: unused, done: make(chan struct{}), pending: map[uint64]*exchange{}}
+	l.ctx, l.close = context.WithCancelCause(ctx)
+	l.watched.Go(l.watch)
+	go func() {
+		defer close(l.done)
+		l.close(l.read())
+	}()
+	return l
+}
+
+func (l *link) ended() bool { return l.ctx.Err() != nil }
+
+// wait returns why the connection has ended.
+func (l *link) wait() error {
+	<-l.done
+	l.watched.Wait()
+	return context.Cause(l.ctx)
+}
+
+// watch closes the connection if the owner is silent while requests are pending. It counts checks instead
+// of measuring time, so that a sidecar that was frozen first reads what has arrived.
+func (l *link) watch() {
+	defer l.f.conn.Close()
+	tick := time.NewTicker(heartbeatEvery)
+	defer tick.Stop()
+	for {
+		select {
+		case <-l.ctx.Done():
+			return
+		case <-tick.C:
+		}
+		l.mu.Lock()
+		if l.silent++; len(l.pending) == 0 {
+			l.silent = 0
+		} else if l.silent > int(silenceTimeout/heartbeatEvery) {
+			l.close(fmt.Errorf("the owner has not responded for %v", silenceTimeout))
+		}
+		l.mu.Unlock()
+	}
+}
+
+// roundTrip sends a request and waits for its reply. After an error, the connection has ended.
+func (l *link) roundTrip(r *Request) (Reply, error) {
+	e := &exchange{into: r.Into, replied: make(chan struct{})}
+	l.mu.Lock()
+	l.lastID++
+	id := l.lastID
+	l.pending[id] = e
+	l.mu.Unlock()
+	_ = l.f.send(kindRequest, id, r.appendHead, r.Data) // a failure ends the reader
+	for interrupt := r.Interrupt; ; interrupt = nil {
+		select {
+		case <-e.replied:
+			return e.reply, nil
+		case <-l.done:
+			return Reply{}, context.Cause(l.ctx)
+		case <-interrupt:
+			_ = l.f.send(kindInterrupt, id, nil, nil)
+		}
+	}
+}
+
+// read dispatches the owner's frames until the connection fails.
+func (l *link) read() error {
+	for {
+		fr, err := l.f.next()
+		if err != nil {
+			return err
+		}
+		l.mu.Lock()
+		e := l.pending[fr.id]
+		l.silent = 0
+		l.mu.Unlock()
+		if fr.kind == kindReply && e != nil {
+			err = l.receiveReply(&fr, e)
+		} else {
+			err = l.receiveOther(&fr)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+func (l *link) receiveReply(fr *frame, e *exchange) (err error) {
+	if e.reply.Data, err = l.f.data(fr, e.into); err != nil {
+		return err
+	}
+	d := &decoder{b: fr.head}
+	if decode(d, &e.reply.Result); d.err != nil {
+		return d.err
+	}
+	l.mu.Lock()
+	delete(l.pending, fr.id)
+	l.mu.Unlock()
+	close(e.replied)
+	return nil
+}
+
+func (l *link) receiveOther(fr *frame) error {
+	if _, err := l.f.data(fr, nil); err != nil || fr.kind == kindHeartbeat {
+		return err
+	} else if fr.kind != kindOrphans {
+		return fmt.Errorf("%w: unexpected frame of kind %d", ErrMalformed, fr.kind)
+	}
+	d := &decoder{b: fr.head}
+	inos, round := numbers[meta.Ino](d), fr.id
+	if d.err == nil && !l.answering.Swap(true) { // otherwise the owner asks again
+		go func() { // ends when the kernel has responded, which may need the next connection
+			defer l.answering.Store(false)
+			if unused := l.unused(inos); len(unused) > 0 {
+				_ = l.f.send(kindUnused, round, func(b []byte) []byte { return appendNumbers(b, unused) }, nil)
+			}
+		}()
+	}
+	return d.err
+}

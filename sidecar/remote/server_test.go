@@ -1,0 +1,155 @@
+package remote
+
+import (
+	"context"
+	"strconv"
+	"sync"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus/testutil"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/cachefs"
+	"github.com/remora-storage/remora/cachefs/meta"
+)
+
+// withTwoPods runs a test with two pods and a file.
+func withTwoPods(t *testing.T, test func(t *testing.T, a, b *pod, file meta.Ino)) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 1)
+		a, b := w.addPod("a"), w.addPod("b")
+		test(t, a, b, a.create("file", syscall.S_IFREG))
+	})
+}
+
+func (p *pod) cutOff() {
+	p.unreachable.Store(true)
+	p.connection((*pipeEnd).partition)
+}
+
+// TestPartitionedLockHolder checks that silence alone releases no lock, and that a holder that was fenced
+// cannot write.
+func TestPartitionedLockHolder(t *testing.T) {
+	withTwoPods(t, func(t *testing.T, a, b *pod, file meta.Ino) {
+		require.NoError(t, a.do(lockRequest(OpSetLock, file, cachefs.WriteLock, 1, 0)).Err())
+		a.cutOff()
+		written, locked := make(chan error), make(chan error)
+		go func() {
+			_, err := a.try(Request{Args: Args{Op: OpWrite, Ino: file}, Data: []byte("late")})
+			written <- err
+		}()
+		time.Sleep(time.Minute)
+		require.ErrorIs(t, b.do(lockRequest(OpSetLock, file, cachefs.WriteLock, 1, 0)).Err(), syscall.EAGAIN)
+		go func() { locked <- b.do(lockRequest(OpWaitLock, file, cachefs.WriteLock, 1, 0)).Err() }()
+
+		a.w.setStanding(a.name, Lost)
+		require.NoError(t, <-locked)
+		a.unreachable.Store(false)
+		require.ErrorIs(t, <-written, ErrFenced)
+		require.Empty(t, b.do(Request{Args: Args{Op: OpRead, Ino: file, Length: 10}}).Data)
+		require.InDelta(t, 1, testutil.ToFloat64(a.w.metrics.fenced), 0)
+	})
+}
+
+func TestLostClientWithoutLocksResumes(t *testing.T) {
+	withTwoPods(t, func(t *testing.T, a, b *pod, file meta.Ino) {
+		a.w.setStanding(a.name, Lost)
+		a.w.setStanding(b.name, Lost)
+		time.Sleep(lostGrace - time.Second)
+		a.w.setStanding(a.name, Listed)
+		time.Sleep(2 * time.Second)
+		require.NoError(t, a.do(Request{Args: Args{Op: OpGetAttr, Ino: file}}).Err())
+		_, err := b.try(Request{Args: Args{Op: OpGetAttr, Ino: file}})
+		require.ErrorIs(t, err, ErrFenced)
+	})
+}
+
+func TestLockWaitIsInterrupted(t *testing.T) {
+	withTwoPods(t, func(t *testing.T, a, b *pod, file meta.Ino) {
+		require.NoError(t, a.do(lockRequest(OpSetLock, file, cachefs.ReadLock, 1, 0)).Err())
+		signal, stop := context.WithTimeout(t.Context(), time.Minute)
+		defer stop()
+		r := lockRequest(OpWaitLock, file, cachefs.WriteLock, 1, 0)
+		r.Interrupt = signal.Done()
+		require.ErrorIs(t, b.do(r).Err(), syscall.EINTR)
+		require.Zero(t, testutil.CollectAndCount(a.w.metrics.retries), "heartbeats keep the connection")
+
+		require.NoError(t, a.do(lockRequest(OpFlush, file, cachefs.Unlock, 1, 0)).Err())
+		require.NoError(t, a.do(lockRequest(OpSetLock, file, cachefs.WriteLock, 2, 0)).Err(), "the wait took no lock")
+	})
+}
+
+// TestFloodOfLocks checks the limits on held locks and on waits, and that they affect only one client.
+func TestFloodOfLocks(t *testing.T) {
+	withTwoPods(t, func(t *testing.T, a, b *pod, file meta.Ino) {
+		held := uint64(0)
+		for ; a.do(lockRequest(OpSetLock, file, cachefs.WriteLock, 1, 2*held)).Errno == 0; held++ {
+			require.Less(t, held, uint64(1024))
+		}
+		require.ErrorIs(t, a.do(lockRequest(OpSetLock, file, cachefs.WriteLock, 1, 2*held)).Err(), syscall.ENOLCK)
+		require.NoError(t, b.do(lockRequest(OpSetLock, file, cachefs.WriteLock, 1, 1)).Err())
+
+		signal, interrupt := context.WithCancel(t.Context())
+		wait := lockRequest(OpWaitLock, file, cachefs.WriteLock, 1, 0)
+		wait.Interrupt = signal.Done()
+		var waiters sync.WaitGroup
+		for range maxWaits {
+			waiters.Go(func() { assert.ErrorIs(t, b.do(wait).Err(), syscall.EINTR) })
+		}
+		time.Sleep(time.Second)
+		require.ErrorIs(t, b.do(wait).Err(), syscall.ENOLCK)
+		b.create("other", syscall.S_IFREG)
+		interrupt()
+		waiters.Wait()
+	})
+}
+
+func TestClientLimit(t *testing.T) {
+	withTwoPods(t, func(t *testing.T, a, b *pod, _ meta.Ino) {
+		for i := range cachefs.MaxClients - 2 {
+			a.w.addPod(strconv.Itoa(i))
+		}
+		extra := a.w.startPod("extra")
+		limited, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		require.ErrorIs(t, extra.client.Load().AwaitOwner(limited), cachefs.ErrTooManyClients)
+		a.create("other", syscall.S_IFREG)
+
+		a.w.setStanding(b.name, Unlisted)
+		extra.create("admitted", syscall.S_IFREG)
+	})
+}
+
+// TestUnlinkedFileStaysWhileInUse checks that a file is removed only after the last client that may
+// have it open has said otherwise, also after a failover.
+func TestUnlinkedFileStaysWhileInUse(t *testing.T) {
+	withTwoPods(t, func(t *testing.T, a, b *pod, file meta.Ino) {
+		all := func(inos []meta.Ino) []meta.Ino { return inos }
+		a.client.Load().OnOrphans(all)
+		require.NoError(t, b.do(Request{Args: Args{Op: OpLookup, Ino: meta.Root}, Name: "file"}).Err())
+		require.NoError(t, a.do(Request{Args: Args{Op: OpUnlink, Ino: meta.Root}, Name: "file"}).Err())
+		stat := Request{Args: Args{Op: OpGetAttr, Ino: file}}
+		for range 2 {
+			time.Sleep(time.Minute)
+			require.NoError(t, b.do(stat).Err())
+			a.w.owner().kill()
+			a.w.takeOver()
+		}
+		b.client.Load().OnOrphans(all)
+		time.Sleep(time.Minute)
+		require.ErrorIs(t, b.do(stat).Err(), syscall.ESTALE)
+	})
+}
+
+func TestInvalidNames(t *testing.T) {
+	withTwoPods(t, func(t *testing.T, a, _ *pod, _ meta.Ino) {
+		for _, name := range []string{"", ".", "..", "a/b", "a\x00"} {
+			r := Request{Args: Args{Op: OpCreate, Ino: meta.Root, Mode: syscall.S_IFREG}, Name: name}
+			require.ErrorIs(t, a.do(r).Err(), syscall.EINVAL, "%q", name)
+		}
+	})
+}

@@ -1,0 +1,161 @@
+package session
+
+import (
+	"strings"
+	"syscall"
+
+	"github.com/hanwen/go-fuse/v2/fuse"
+
+	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/sidecar/remote"
+	"github.com/remora-storage/remora/telemetry"
+)
+
+func onInode(op remote.Op, h *fuse.InHeader) *remote.Request { return inDirectory(op, h, "") }
+
+func (r remoteWorker) attr(q *remote.Request, out *fuse.AttrOut) fuse.Status {
+	reply, status := r.do(q)
+	out.SetTimeout(remoteCacheTime)
+	fillRemoteAttr(reply.Attr(), &out.Attr)
+	return status
+}
+
+func (r remoteWorker) GetAttr(_ <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
+	return r.attr(onInode(remote.OpGetAttr, &in.InHeader), out)
+}
+
+func (r remoteWorker) SetAttr(_ <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
+	q := onInode(remote.OpSetAttr, &in.InHeader)
+	q.Data = remote.EncodeSetAttr(setAttr(in))
+	return r.attr(q, out)
+}
+
+// handle describes a file that the current request opens. The request's ID is a file handle that no
+// sidecar of the mount uses again. Appends bypass the page cache, because the owner chooses their offset.
+func (r remoteWorker) handle(flags uint32) fuse.OpenOut {
+	out := fuse.OpenOut{Fh: r.w.caller.Unique}
+	if flags&syscall.O_APPEND != 0 {
+		out.OpenFlags = fuse.FOPEN_DIRECT_IO
+	}
+	return out
+}
+
+// Open needs no request to the owner, because the kernel has just looked up the file.
+func (r remoteWorker) Open(_ <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
+	*out = r.handle(in.Flags)
+	r.w.s.remote.ahead.drop()
+	current, err := r.inodes.open(meta.Ino(in.NodeId), out.Fh, r.w.s.known)
+	if current {
+		out.OpenFlags |= fuse.FOPEN_KEEP_CACHE
+	}
+	return r.w.status(err)
+}
+
+func (r remoteWorker) Read(_ <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.ReadResult, fuse.Status) {
+	r.w.caller.IO.SetRange(int64(in.Offset), int(in.Size))
+	q := onInode(remote.OpRead, &in.InHeader)
+	q.Offset, q.Length, q.Into = in.Offset, uint64(len(buf)), buf
+	reply, status := r.do(q)
+	if !status.Ok() {
+		return nil, status
+	}
+	return fuse.ReadResultData(reply.Data), fuse.OK
+}
+
+func (r remoteWorker) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (uint32, fuse.Status) {
+	r.w.caller.IO.SetRange(int64(in.Offset), len(data))
+	q := onInode(remote.OpWrite, &in.InHeader)
+	q.Offset, q.Data = in.Offset, data
+	if in.WriteFlags&writeCache != 0 {
+		q.Flags = remote.WriteStored
+	} else if in.Flags&syscall.O_APPEND != 0 {
+		q.Flags = remote.WriteAppend
+	}
+	if in.WriteFlags&writeKillSuidgid != 0 {
+		q.Flags |= remote.WriteKillSetID
+	}
+	reply, status := r.do(q)
+	if q.Flags&remote.WriteStored != 0 && reply.Errno != 0 {
+		r.w.s.remote.lostWrites.Store(in.NodeId, true)
+	}
+	return uint32(reply.Value), status
+}
+
+// Fsync has nothing to wait for, because each write was durable before its reply. It fails for a file
+// that has lost the writeback of a mapped page.
+func (r remoteWorker) Fsync(_ <-chan struct{}, in *fuse.FsyncIn) fuse.Status {
+	if _, lost := r.w.s.remote.lostWrites.Load(in.NodeId); lost {
+		return fuse.EIO
+	}
+	return fuse.OK
+}
+
+func (r remoteWorker) Fallocate(_ <-chan struct{}, in *fuse.FallocateIn) fuse.Status {
+	r.w.caller.IO.SetRange(int64(in.Offset), int(in.Length))
+	q := onInode(remote.OpFallocate, &in.InHeader)
+	q.Mode, q.Offset, q.Length = in.Mode, in.Offset, in.Length
+	return r.status(q)
+}
+
+func (r remoteWorker) CopyFileRange(_ <-chan struct{}, in *fuse.CopyFileRangeIn) (uint32, fuse.Status) {
+	r.w.caller.IO.SetRange(int64(in.OffIn), int(in.Len))
+	q := onInode(remote.OpCopyRange, &in.InHeader)
+	q.Offset, q.ToIno, q.ToOffset, q.Length = in.OffIn, meta.Ino(in.NodeIdOut), in.OffOut, in.Len
+	q.Flags = uint32(r.w.s.pageSize())
+	reply, status := r.do(q)
+	return uint32(reply.Value), status
+}
+
+func (r remoteWorker) Lseek(_ <-chan struct{}, in *fuse.LseekIn, out *fuse.LseekOut) fuse.Status {
+	q := onInode(remote.OpSeek, &in.InHeader)
+	q.Offset, q.Flags = in.Offset, in.Whence
+	reply, status := r.do(q)
+	out.Offset = reply.Value
+	return status
+}
+
+func (r remoteWorker) StatFs(_ <-chan struct{}, h *fuse.InHeader, out *fuse.StatfsOut) fuse.Status {
+	reply, status := r.do(onInode(remote.OpStatfs, h))
+	if !status.Ok() {
+		return status
+	}
+	s, err := reply.Statfs()
+	*out = statfsOut(s)
+	return r.w.status(err)
+}
+
+// GetXAttr responds by itself if the latest attributes show that there is no such attribute. The kernel
+// asks for the ACL and the capabilities of a file after each refresh of its attributes.
+func (r remoteWorker) GetXAttr(_ <-chan struct{}, h *fuse.InHeader, name string, dst []byte) (uint32, fuse.Status) {
+	flags, known := r.inodes.flags(meta.Ino(h.NodeId))
+	noACL := flags&(meta.FlagAccessACL|meta.FlagDefaultACL) == 0
+	if known && (noACL && strings.HasPrefix(name, "system.posix_acl_") || flags&meta.FlagPlain != 0 && name == "security.capability") {
+		return 0, fuse.ENODATA
+	}
+	reply, status := r.do(inDirectory(remote.OpGetXattr, h, name))
+	if !status.Ok() {
+		return 0, status
+	}
+	return r.w.xattr(reply.Data, nil, dst)
+}
+
+func (r remoteWorker) ListXAttr(_ <-chan struct{}, h *fuse.InHeader, dst []byte) (uint32, fuse.Status) {
+	reply, status := r.do(onInode(remote.OpListXattr, h))
+	if !status.Ok() {
+		return 0, status
+	}
+	return r.w.xattr(xattrList(h, reply.Names()), nil, dst)
+}
+
+func (r remoteWorker) SetXAttr(cancel <-chan struct{}, in *fuse.SetXAttrIn, name string, data []byte) fuse.Status {
+	if name == telemetry.TraceparentXattr || r.w.refusedACL(name) { // neither reaches the volume
+		return r.w.SetXAttr(cancel, in, name, data)
+	}
+	q := inDirectory(remote.OpSetXattr, &in.InHeader, name)
+	q.Data, q.Flags = data, r.w.xattrFlags(in)
+	return r.status(q)
+}
+
+func (r remoteWorker) RemoveXAttr(_ <-chan struct{}, h *fuse.InHeader, name string) fuse.Status {
+	return r.status(inDirectory(remote.OpRemoveXattr, h, name))
+}

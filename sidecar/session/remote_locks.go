@@ -1,0 +1,76 @@
+package session
+
+import (
+	"sync"
+
+	"github.com/hanwen/go-fuse/v2/fuse"
+
+	"github.com/remora-storage/remora/cachefs"
+	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/sidecar/remote"
+)
+
+func lockRequest(op remote.Op, in *fuse.LkIn) *remote.Request {
+	q := onInode(op, &in.InHeader)
+	q.Lock = cachefs.Lock{Start: in.Lk.Start, End: in.Lk.End, Owner: in.Owner, Handle: in.Fh, PID: in.Lk.Pid,
+		Type: cachefs.LockType(in.Lk.Typ), Flock: in.LkFlags&fuse.LK_FLOCK != 0}
+	return q
+}
+
+func (r remoteWorker) GetLk(_ <-chan struct{}, in *fuse.LkIn, out *fuse.LkOut) fuse.Status {
+	reply, status := r.do(lockRequest(remote.OpTestLock, in))
+	out.Lk = fuse.FileLock{Start: reply.Lock.Start, End: reply.Lock.End, Typ: uint32(reply.Lock.Type), Pid: reply.Lock.PID}
+	return status
+}
+
+func (r remoteWorker) SetLk(_ <-chan struct{}, in *fuse.LkIn) fuse.Status {
+	return r.lock(lockRequest(remote.OpSetLock, in))
+}
+
+// SetLkw waits at the owner. A signal ends the wait, unless the lock has been granted.
+func (r remoteWorker) SetLkw(_ <-chan struct{}, in *fuse.LkIn) fuse.Status {
+	q, interrupt := lockRequest(remote.OpWaitLock, in), make(chan struct{})
+	q.Interrupt = interrupt
+	defer r.w.s.interrupts.watch(r.w.caller.Unique, sync.OnceFunc(func() { close(interrupt) }))()
+	return r.lock(q)
+}
+
+// lock forwards a change of locks. If it grants one, and the file has changed since the kernel cached
+// it, the reply waits until the kernel has dropped its attributes and pages. Before it gives up a write lock,
+// the kernel writes back what was stored through memory maps, as it does by itself at a close.
+func (r remoteWorker) lock(q *remote.Request) fuse.Status {
+	r.inodes.awaitReleases(q.Ino)
+	if q.Lock.Type != cachefs.WriteLock && r.inodes.mayBeWriteLocked(q.Ino) && !r.w.s.writeBack(wholeFile(q.Ino)) {
+		return r.w.status(remote.ErrClosed)
+	}
+	reply, status := r.do(q)
+	if status.Ok() && (q.Lock.Type == cachefs.WriteLock || !reply.Locked) {
+		r.inodes.setWriteLocked(q.Ino, reply.Locked)
+	}
+	if status.Ok() && reply.Ino != 0 {
+		r.w.beforeReply = func() bool {
+			return r.inodes.refresh(q.Ino, func() bool { return r.w.s.writeBack(wholeFile(q.Ino)) })
+		}
+	}
+	return status
+}
+
+// Flush releases the fcntl locks of a process that closes any descriptor of the file.
+func (r remoteWorker) Flush(_ <-chan struct{}, in *fuse.FlushIn) fuse.Status {
+	q := onInode(remote.OpFlush, &in.InHeader)
+	if q.Lock.Owner = in.LockOwner; !r.w.s.remote.client.MayHoldLocks(q.Ino) {
+		return fuse.OK
+	}
+	return r.status(q)
+}
+
+// Release releases the flock and open file description locks of a file that was closed for the last time.
+func (r remoteWorker) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
+	ino := meta.Ino(in.NodeId)
+	defer r.inodes.close(ino, in.Fh)
+	if q := onInode(remote.OpRelease, &in.InHeader); r.w.s.remote.client.MayHoldLocks(ino) {
+		defer r.inodes.beginRelease(ino)()
+		q.Lock.Handle = in.Fh
+		_ = r.status(q) // RELEASE cannot fail, but it can be left to the next sidecar
+	}
+}

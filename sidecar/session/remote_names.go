@@ -1,0 +1,152 @@
+package session
+
+import (
+	"syscall"
+	"time"
+
+	"github.com/hanwen/go-fuse/v2/fuse"
+
+	"github.com/remora-storage/remora/cachefs"
+	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/sidecar/remote"
+)
+
+const (
+	// remoteCacheTime is how long the kernel keeps attributes and the names of directories.
+	remoteCacheTime = time.Second
+	// remoteBlockSize is the st_blksize of a remote mount. Applications that choose their buffers by it
+	// then need fewer commits.
+	remoteBlockSize = 128 << 10
+	// lastEntry marks the offset of a listing's last entry, which saves the request that would find no more.
+	lastEntry = 1 << 62
+)
+
+func fillRemoteAttr(a *cachefs.Attr, out *fuse.Attr) {
+	fillAttr(a, out)
+	out.Blksize = remoteBlockSize
+}
+
+// entry forwards a request that gives the kernel an inode. If handle is not 0, it also opens the inode.
+func (r remoteWorker) entry(q *remote.Request, handle uint64, out *fuse.EntryOut) fuse.Status {
+	defer r.inodes.beginNaming().Done()
+	if len(q.Name) > cachefs.MaxName {
+		return fuse.Status(syscall.ENAMETOOLONG)
+	}
+	reply, status := r.do(q)
+	if !status.Ok() {
+		return status
+	}
+	r.inodes.named(reply.Ino, handle, false)
+	return r.fillEntry(reply.Attr(), q.Ino, out)
+}
+
+func (r remoteWorker) fillEntry(a *cachefs.Attr, dir meta.Ino, out *fuse.EntryOut) fuse.Status {
+	r.w.found(a, uint64(dir))
+	out.NodeId, out.Generation = uint64(a.Ino), 1
+	if out.SetAttrTimeout(remoteCacheTime); a.Mode&syscall.S_IFMT == syscall.S_IFDIR {
+		out.SetEntryTimeout(remoteCacheTime)
+	}
+	fillRemoteAttr(a, &out.Attr)
+	return fuse.OK
+}
+
+func inDirectory(op remote.Op, h *fuse.InHeader, name string) *remote.Request {
+	return &remote.Request{Args: remote.Args{Op: op, Ino: meta.Ino(h.NodeId)}, Name: name}
+}
+
+func (r remoteWorker) Lookup(_ <-chan struct{}, h *fuse.InHeader, name string, out *fuse.EntryOut) fuse.Status {
+	if r.lookupAhead(meta.Ino(h.NodeId), name, out) {
+		return fuse.OK
+	}
+	return r.entry(inDirectory(remote.OpLookup, h, name), 0, out)
+}
+
+func (r remoteWorker) Forget(node, _ uint64) { r.inodes.forget(meta.Ino(node)) }
+
+func creation(op remote.Op, h *fuse.InHeader, name string, n cachefs.Node) *remote.Request {
+	return remote.Creation(op, meta.Ino(h.NodeId), name, n)
+}
+
+func (r remoteWorker) Mknod(_ <-chan struct{}, in *fuse.MknodIn, name string, out *fuse.EntryOut) fuse.Status {
+	n := cachefs.Node{Mode: in.Mode, Umask: r.w.umask(in.Umask), Rdev: in.Rdev}
+	return r.entry(creation(remote.OpCreate, &in.InHeader, name, n), 0, out)
+}
+
+func (r remoteWorker) Mkdir(_ <-chan struct{}, in *fuse.MkdirIn, name string, out *fuse.EntryOut) fuse.Status {
+	n := cachefs.Node{Mode: in.Mode&0o7777 | syscall.S_IFDIR, Umask: r.w.umask(in.Umask)}
+	return r.entry(creation(remote.OpCreate, &in.InHeader, name, n), 0, out)
+}
+
+func (r remoteWorker) Symlink(_ <-chan struct{}, h *fuse.InHeader, target, name string, out *fuse.EntryOut) fuse.Status {
+	return r.entry(creation(remote.OpCreate, h, name, cachefs.Node{Mode: syscall.S_IFLNK | 0o777, Target: target}), 0, out)
+}
+
+// Create returns ESTALE if another client has created the name since the kernel's lookup. The kernel then
+// repeats the lookup, and checks the permissions of that file.
+func (r remoteWorker) Create(_ <-chan struct{}, in *fuse.CreateIn, name string, out *fuse.CreateOut) fuse.Status {
+	out.OpenOut = r.handle(in.Flags)
+	status := r.entry(creation(remote.OpCreate, &in.InHeader, name, r.w.regular(in)), out.Fh, &out.EntryOut)
+	if status == fuse.Status(syscall.EEXIST) && in.Flags&syscall.O_EXCL == 0 {
+		return fuse.Status(syscall.ESTALE)
+	}
+	return status
+}
+
+func (r remoteWorker) Tmpfile(_ <-chan struct{}, in *fuse.CreateIn, out *fuse.CreateOut) fuse.Status {
+	out.OpenOut = r.handle(in.Flags)
+	return r.entry(creation(remote.OpTmpfile, &in.InHeader, "", r.w.regular(in)), out.Fh, &out.EntryOut)
+}
+
+func (r remoteWorker) Link(_ <-chan struct{}, in *fuse.LinkIn, name string, out *fuse.EntryOut) fuse.Status {
+	return r.entry(&remote.Request{Args: remote.Args{Op: remote.OpLink, Ino: meta.Ino(in.Oldnodeid), ToIno: meta.Ino(in.NodeId)},
+		Name: name}, 0, out)
+}
+
+func (r remoteWorker) Unlink(_ <-chan struct{}, h *fuse.InHeader, name string) fuse.Status {
+	return r.status(inDirectory(remote.OpUnlink, h, name))
+}
+
+func (r remoteWorker) Rmdir(_ <-chan struct{}, h *fuse.InHeader, name string) fuse.Status {
+	return r.status(inDirectory(remote.OpRmdir, h, name))
+}
+
+func (r remoteWorker) Rename(_ <-chan struct{}, in *fuse.RenameIn, name, newName string) fuse.Status {
+	q := inDirectory(remote.OpRename, &in.InHeader, name)
+	q.ToIno, q.ToName, q.Flags = meta.Ino(in.Newdir), newName, in.Flags
+	return r.status(q)
+}
+
+func (r remoteWorker) Readlink(_ <-chan struct{}, h *fuse.InHeader) ([]byte, fuse.Status) {
+	reply, status := r.do(onInode(remote.OpReadlink, h))
+	return reply.Data, status
+}
+
+// OpenDir sets no flags, so that the kernel does not cache listings.
+func (remoteWorker) OpenDir(<-chan struct{}, *fuse.OpenIn, *fuse.OpenOut) fuse.Status { return fuse.OK }
+
+func (r remoteWorker) ReadDir(_ <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList) fuse.Status {
+	if in.Offset&lastEntry != 0 {
+		r.w.s.listings.end(in.NodeId, in.Offset>>slotShift%listingSlots)
+		return fuse.OK
+	}
+	l, q := listing{s: r.w.s, dir: in.NodeId, after: in.Offset % (1 << slotShift)}, onInode(remote.OpReadDir, &in.InHeader)
+	q.Offset, q.Length = l.after, uint64(in.Size)
+	reply, status := r.do(q)
+	entries, err := reply.Entries()
+	if !status.Ok() || err != nil {
+		return max(status, r.w.status(err))
+	}
+	l.slot, l.limit = r.w.s.listings.limit(in.NodeId, in.Offset, reply.Value)
+	defer l.finish()
+	r.w.s.remote.ahead.listed(meta.Ino(in.NodeId), in.Offset == 0, entries)
+	for i, e := range entries {
+		name, ok := l.entry(e)
+		if reply.End && i == len(entries)-1 {
+			name.Off |= lastEntry
+		}
+		if !ok || !out.AddDirEntry(name) {
+			break
+		}
+	}
+	return fuse.OK
+}
