@@ -268,6 +268,13 @@ failover: ## measure the time from node failure to remount, ROUNDS times, for a 
 	go build -o bin/bench ./e2e/bench
 	bin/bench failover -rounds $(or $(ROUNDS),20) -size $(or $(SIZE),10) -files $(or $(FILES),0) -changed $(or $(CHANGED),0)
 
+.PHONY: bench-shared
+bench-shared: ## compare a shared volume with GlusterFS and ceph-fuse, each with three replicas, with one client and with three; needs an idle machine (ROUNDS=5, SYSTEMS=remora,gluster,ceph, BENCH='-files 3000 -size 960')
+	@hack/scripts/need bench
+	@$(MAKE) build
+	go build -o bin/bench ./e2e/bench
+	bin/bench shared -rounds $(or $(ROUNDS),5) $(if $(SYSTEMS),-systems $(SYSTEMS)) $(BENCH)
+
 bench-commit: ## benchmark a three-replica commit without FUSE against three bare logs (ROUNDS=3, FOR=3s, PEERS=tmpfs or disk; COUNT=1 counts instructions, context switches and allocations)
 	go test ./e2e/bench/commit -run '^TestCommit$$' -v -count=1 -timeout 1h -args -rounds $(or $(ROUNDS),3) -for $(or $(FOR),3s) -peers $(or $(PEERS),tmpfs) -depths 1,4,16 $(if $(COUNT),-instructions)
 

@@ -73,13 +73,6 @@ func startUnlimited(t *testing.T) *instance {
 	return start(t, dir, statefulSet(1, "40Gi"), "--sidecar-arg=--rebuild-rate=100Gi")
 }
 
-// within returns a view of the instance that reports to a subtest.
-func (i *instance) within(t *testing.T) *instance {
-	view := *i
-	view.t = t
-	return &view
-}
-
 // removeEach removes the entries of a directory concurrently. On a disk that is mounted with
 // discard, deleting an arena waits for one request for each small file in it.
 func removeEach(t *testing.T, dir string) {

@@ -142,3 +142,10 @@ func (i *instance) killSidecar(pod string) {
 	require.NoError(i.t, syscall.Kill(pid, syscall.SIGKILL))
 	i.served(pod, pid)
 }
+
+// within returns a view of the instance that reports to a subtest.
+func (i *instance) within(t *testing.T) *instance {
+	view := *i
+	view.t = t
+	return &view
+}

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/remora-storage/remora/e2e/internal/sharedload"
 	"github.com/remora-storage/remora/e2e/supervisor"
 )
 
@@ -52,6 +53,10 @@ func workers() supervisor.Workers {
 		"probe":            probe,
 		"random":           randomIO,
 		"sgid":             trySetGroupID,
+		"share":            sharedload.Main,
+		"share-follow":     followFile,
+		"share-map":        countInMap,
+		"share-sweep":      replaceDuringSweep,
 		"silence":          killBeforeResponse,
 		"stream":           streamFiles,
 		"stream-some":      streamSome,

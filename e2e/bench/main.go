@@ -15,7 +15,8 @@
 // failure (see rig.go). It cannot ensure that the machine is otherwise idle, so rely on the ratios
 // rather than on absolute values.
 //
-// workloads.go lists all workloads. To add a workload, add an entry there.
+// workloads.go lists all workloads. To add a workload, add an entry there. `bench shared`
+// (shared.go) compares a ReadWriteMany volume with GlusterFS and CephFS.
 package main
 
 import (
@@ -40,6 +41,9 @@ func main() {
 	}
 	if len(os.Args) > 1 && os.Args[1] == "failover" {
 		exit(failover(os.Args[2:]))
+	}
+	if len(os.Args) > 1 && os.Args[1] == "shared" {
+		exit(shared(os.Args[2:]))
 	}
 	cfg, err := parse(os.Args[1:])
 	if errors.Is(err, flag.ErrHelp) {

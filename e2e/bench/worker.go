@@ -39,6 +39,8 @@ func worker(args []string) error {
 		return work(args[1], func(a touchArgs) (any, error) { return touch(a) })
 	case "change":
 		return work(args[1], func(a changeArgs) (any, error) { return nil, change(a) })
+	case "shared":
+		return work(args[1], func(a sharedArgs) (any, error) { return runShared(a) })
 	case "sync":
 		return work(args[1], func(dirs []string) (any, error) { return nil, syncDirs(dirs) })
 	}

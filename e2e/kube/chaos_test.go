@@ -65,9 +65,11 @@ func TestChaos(t *testing.T) {
 	faults, actions := newDeck(random, selectedFaults(t)), newDeck(random, chaosActions())
 	// Whatever the first kind is, any two features occur together in three of four combinations.
 	first := random.IntN(16)
-	for _, flipped := range []int{0b0000, 0b0111, 0b1011, 0b1100} {
+	for _, flipped := range []int{0b0000, 0b0111, 0b1011} {
 		c.start(kindOf(first ^ flipped))
 	}
+	c.start(kindOf(first ^ 0b1100).through(remoteMount))
+	c.start(kindOf(first).through(sharedMount))
 	c.verify(c.workloads...)
 	c.awaitRedundancy()
 	c.began = time.Now()
@@ -90,9 +92,12 @@ func newChaos(t *testing.T) *chaos {
 	c.backedClass(c.bucket, "keepFor: 1h,")
 	c.class(c.volumeClass(true), fmt.Sprintf(`{replicas: 3, keepFor: 1h, evictAbove: 16Mi,
 bucket: {url: %q, secret: %s, recoveryKey: %s}}`, c.bucket.url, c.name, c.bucket.public))
-	for _, k := range []workloadKind{{}, {block: true}, {cold: true}, {block: true, cold: true}} {
-		c.storageClass(strings.TrimPrefix(c.storageClassOf(k), c.name+"-"),
-			fmt.Sprintf("parameters: {class: %s, mode: %s}", c.volumeClass(k.cold), either(k.block, "block", "filesystem")))
+	c.class(c.remoteClass(), fmt.Sprintf(`{%s keepFor: 1h, bucket: {url: %q, secret: %s, recoveryKey: %s}}`,
+		witnessedRemotely, c.bucket.url, c.name, c.bucket.public))
+	for _, k := range []workloadKind{{}, {block: true}, {cold: true}, {block: true, cold: true}, {mount: remoteMount},
+		{mount: remoteMount, block: true}, {mount: sharedMount}, {mount: sharedMount, cold: true}} {
+		c.storageClass(strings.TrimPrefix(c.storageClassOf(k), c.name+"-"), fmt.Sprintf("parameters: {class: %s, mode: %s, sharing: %s}",
+			c.classOf(k), either(k.block, "block", "filesystem"), either(k.mount == sharedMount, "cluster", "node")))
 	}
 	return c
 }
@@ -133,12 +138,12 @@ func (c *chaos) round(random *rand.Rand, f fault, actions *deck[action]) {
 	}
 }
 
-// awaitRedundancy waits until every volume has three replicas in sync.
+// awaitRedundancy waits until every volume has three members in sync.
 func (c *chaos) awaitRedundancy() {
 	for _, w := range c.workloads {
 		c.await("three replicas of "+w.String(), func() bool {
 			status := c.object(w.volume).Status
-			if status.Copies != "3/3" || len(status.Members) != 3 {
+			if status.Copies != either(w.mount == remoteMount, "2/2", "3/3") || len(status.Members) != 3 {
 				return false
 			}
 			out, _ := c.remora("status", w.volume)

@@ -16,7 +16,7 @@ import (
 )
 
 // The chaos test keeps the number of workloads within these bounds.
-const minWorkloads, maxWorkloads = 3, 5
+const minWorkloads, maxWorkloads = 3, 6
 
 // action is something that a user does in the chaos test. A fault may be in progress, so an action
 // retries its steps, and returns once its effect is complete.
@@ -78,12 +78,21 @@ func (c *chaos) start(k workloadKind) *workload {
 	return w
 }
 
-func (c *chaos) create(_ *workload, random *rand.Rand) { c.verify(c.start(kindOf(random.IntN(16)))) }
+func (c *chaos) create(_ *workload, random *rand.Rand) {
+	mounts := []mountKind{localMount, localMount, remoteMount, sharedMount}
+	c.verify(c.start(kindOf(random.IntN(16)).through(mounts[random.IntN(len(mounts))])))
+}
 
 func (c *chaos) delete(w *workload, _ *rand.Rand) { c.remove(w) }
 
 // move deletes the pod of a workload, and does not wait for its successor.
 func (c *chaos) move(w *workload, _ *rand.Rand) {
+	if w.mount == remoteMount {
+		c.undeploy(w)
+		w.atReplica = !w.atReplica
+		c.mustApply(c.manifest(w))
+		return
+	}
 	c.must("delete", "pods", "-l", "app="+w.name, "--wait=false")
 }
 
@@ -123,7 +132,7 @@ func (c *chaos) retain(w *workload, _ *rand.Rand) {
 	c.must("delete", "pvc", w.name, "--ignore-not-found", "--wait=false")
 	c.awaitAbsent("pvc", w.name)
 	c.must("patch", "pv", pv, "--type=merge", "-p", `{"spec":{"claimRef":null}}`)
-	c.mustApply(withSpec(claim(w.name, fmt.Sprintf("%q", *class), w.size()), "volumeName: "+pv))
+	c.mustApply(withSpec(w.claimIn(fmt.Sprintf("%q", *class)), "volumeName: "+pv))
 	c.mustApply(c.manifest(w))
 	c.verify(w)
 }
@@ -163,7 +172,7 @@ func (c *chaos) toggleEviction(*workload, *rand.Rand) {
 // It is a dry run, because the API server admits the deletion while the webhook is down.
 func (c *chaos) deleteClass(w *workload, _ *rand.Rand) {
 	c.retry("the refusal to delete a class", func() error {
-		_, err := c.try("delete", "volumeclass", c.volumeClass(w.cold), "--dry-run=server")
+		_, err := c.try("delete", "volumeclass", c.classOf(w.workloadKind), "--dry-run=server")
 		if err == nil {
 			return errors.New("the deletion was admitted")
 		}
@@ -179,8 +188,8 @@ func (c *chaos) rotateRecoveryKey(*workload, *rand.Rand) {
 	out, err := exec.Command(filepath.Join(c.k.root, "bin", "remora"), "key", "new", file).Output()
 	require.NoError(c.t, err)
 	public := strings.TrimSpace(string(out))
-	for _, cold := range []bool{false, true} {
-		c.must("patch", "volumeclass", c.volumeClass(cold), "--type=merge", "-p",
+	for _, class := range []string{c.volumeClass(false), c.volumeClass(true), c.remoteClass()} {
+		c.must("patch", "volumeclass", class, "--type=merge", "-p",
 			fmt.Sprintf(`{"spec":{"bucket":{"recoveryKey":%q,"retiredKey":%q}}}`, public, c.bucket.public))
 	}
 	c.bucket.public, c.recoveryKeys = public, append(c.recoveryKeys, file)

@@ -17,11 +17,31 @@ import (
 )
 
 // workloadKind is a combination of the features that the chaos test runs side by side.
-type workloadKind struct{ postgres, claim, block, cold bool }
+type workloadKind struct {
+	postgres, claim, block, cold bool
+	mount                        mountKind
+}
+
+// mountKind is how the pods of a workload reach its volume.
+type mountKind string
+
+const (
+	localMount  mountKind = "replica"
+	remoteMount mountKind = "remote" // the pod alternates between a node with a replica and that of the witness
+	sharedMount mountKind = "shared"
+)
+
+// through returns the nearest kind that can have the given mounts.
+func (k workloadKind) through(m mountKind) workloadKind {
+	if k.mount = m; m == sharedMount {
+		k.postgres, k.claim, k.block = false, true, false
+	}
+	return k
+}
 
 func (k workloadKind) String() string {
 	return strings.Join([]string{either(k.postgres, "postgres", "writer"), either(k.claim, "claim", "annotated"),
-		either(k.block, "block", "filesystem"), either(k.cold, "cold", "local")}, "/")
+		either(k.block, "block", "filesystem"), either(k.cold, "cold", "local"), string(k.mount)}, "/")
 }
 
 func either[T any](first bool, a, b T) T {
@@ -32,7 +52,9 @@ func either[T any](first bool, a, b T) T {
 }
 
 // kindOf returns the kind that the low four bits of n select.
-func kindOf(n int) workloadKind { return workloadKind{n&1 != 0, n&2 != 0, n&4 != 0, n&8 != 0} }
+func kindOf(n int) workloadKind {
+	return workloadKind{n&1 != 0, n&2 != 0, n&4 != 0, n&8 != 0, localMount}
+}
 
 // workload is an application with one volume. Its claim, if it has one, has the same name.
 type workload struct {
@@ -41,6 +63,7 @@ type workload struct {
 	volume    string // the name of the Volume
 	mebibytes int
 	from      string // the annotation "from" of a restored annotated volume
+	atReplica bool   // a workload with remoteMount currently runs on a node with a replica
 	history   *ledger.History
 	client    *ledgerClient
 	stop      func() // stops the client
@@ -80,10 +103,13 @@ env: [{name: POD_UID, valueFrom: {fieldRef: {fieldPath: metadata.uid}}}]}`, eith
 	if !w.claim {
 		volumes = "volumes: [{name: data, emptyDir: {}}],"
 		annotations = fmt.Sprintf("remora.dev/volumes: data, data.remora.dev/class: %s, data.remora.dev/size: %s, data.remora.dev/mode: %s",
-			c.volumeClass(w.cold), w.size(), either(w.block, "block", "filesystem"))
+			c.classOf(w.workloadKind), w.size(), either(w.block, "block", "filesystem"))
 		if w.from != "" {
 			annotations += ", data.remora.dev/from: '" + w.from + "'"
 		}
+	}
+	if w.mount == remoteMount {
+		volumes += selectNode(either(w.atReplica, "n1", "n3"))
 	}
 	// The toleration stands in for the five minutes that other clusters wait before they evict the
 	// pods of a lost node.
@@ -95,12 +121,22 @@ tolerations: [{operator: Exists, effect: NoExecute}], %[4]s, %[5]s containers: [
 
 func (c *chaos) volumeClass(cold bool) string { return c.name + either(cold, "-cold", "") }
 
-func (c *chaos) storageClassOf(k workloadKind) string {
-	return c.name + "-" + either(k.cold, "cold", "local") + either(k.block, "-block", "")
+// remoteClass is the class of all workloads with remoteMount. It evicts nothing.
+func (c *chaos) remoteClass() string { return c.name + "-remote" }
+
+func (c *chaos) classOf(k workloadKind) string {
+	return either(k.mount == remoteMount, c.remoteClass(), c.volumeClass(k.cold))
 }
 
-func (c *chaos) claimOf(w *workload) string {
-	return claim(w.name, c.storageClassOf(w.workloadKind), w.size())
+func (c *chaos) storageClassOf(k workloadKind) string {
+	return c.name + "-" + either(k.mount == remoteMount, "remote", either(k.cold, "cold", "local")) + either(k.block, "-block", "") +
+		either(k.mount == sharedMount, "-shared", "")
+}
+
+func (c *chaos) claimOf(w *workload) string { return w.claimIn(c.storageClassOf(w.workloadKind)) }
+
+func (w *workload) claimIn(class string) string {
+	return either(w.mount == sharedMount, sharedAcrossNodes, claim)(w.name, class, w.size())
 }
 
 // newWorkload returns a workload with an empty volume, which does not exist in the cluster yet.

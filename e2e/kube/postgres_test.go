@@ -87,19 +87,25 @@ func TestClaimThroughput(t *testing.T) {
 	s.apply(claim("pg", "remora", "8Gi"))
 	s.apply(barePod("claim", "", usesClaim("pg")+node, postgresServer()))
 	s.apply(barePod("annotated", annotated("data"), node, postgresServer()))
-	names, rates := []string{"claim", "annotated"}, map[string][]string{}
+	names := []string{"claim", "annotated"}
 	for _, name := range names {
 		s.initPostgres(s.ready(name))
 	}
 	s.inSync(s.bound("pg"), 3)
 	s.inSync("data-annotated", 3)
+	t.Log("FIGURE transactions per second in each round:", s.comparePgbench(names...))
+}
+
+// comparePgbench returns the transactions per second of each pod, in alternating rounds.
+func (s *space) comparePgbench(names ...string) map[string][]string {
+	rates := map[string][]string{}
 	for range 6 {
 		for _, name := range names {
 			rate := regexp.MustCompile(`tps = (\d+)`).FindStringSubmatch(s.postgres(s.pod(name), "pgbench", "-n", "-c4", "-T6"))
-			require.NotNil(t, rate, "pgbench reported no rate")
+			require.NotNil(s.t, rate, "pgbench reported no rate")
 			rates[name] = append(rates[name], rate[1])
 		}
 		slices.Reverse(names)
 	}
-	t.Log("FIGURE transactions per second in each round:", rates)
+	return rates
 }

@@ -114,10 +114,7 @@ func TestClaimedStatefulSet(t *testing.T) {
 
 	s.expand("data-db-0", "2Gi")
 	require.Equal(t, 2048, s.mebibytes("db-0", "writer"))
-	s.until("the kubelet's statistics", func() bool {
-		out, _ := s.try("get", "--raw", "/api/v1/nodes/"+p.Spec.NodeName+"/proxy/metrics")
-		return strings.Contains(out, `kubelet_volume_stats_capacity_bytes{namespace="`+s.name+`",persistentvolumeclaim="data-db-0"}`)
-	})
+	s.awaitKubeletStats(p.Spec.NodeName, "data-db-0")
 
 	s.clusterCommand("node-kill", p.Spec.NodeName)
 	acknowledged, _ := progress(s.logOnNode(p, "writer"))
@@ -316,4 +313,11 @@ func TestClaimSnapshot(t *testing.T) {
 	start("db", "@monday")
 	require.Equal(t, sum, s.inPod("db-0", "md5sum /data/file"))
 	s.requireSameReplicas(s.bound("data-db-0"))
+}
+
+func (s *space) awaitKubeletStats(node, claim string) {
+	s.until("the kubelet's statistics", func() bool {
+		out, _ := s.try("get", "--raw", "/api/v1/nodes/"+node+"/proxy/metrics")
+		return strings.Contains(out, `kubelet_volume_stats_capacity_bytes{namespace="`+s.name+`",persistentvolumeclaim="`+claim+`"}`)
+	})
 }

@@ -70,7 +70,7 @@ func newStorageSuite(t *testing.T) storageSuite {
 	b, s := newBackup(t), storageSuite{newFaultySpace(t), program, env}
 	s.backedClass(b, "keepFor: 0s,")
 	s.apply(`{apiVersion: storage.k8s.io/v1, kind: StorageClass, metadata: {name: e2e-conformance}, provisioner: csi.remora.dev,
-volumeBindingMode: WaitForFirstConsumer, allowVolumeExpansion: true, parameters: {class: ` + s.name + "}}")
+volumeBindingMode: WaitForFirstConsumer, allowVolumeExpansion: true, parameters: {sharing: cluster, class: ` + s.name + "}}")
 	s.deleteAfterTest("storageclass", "e2e-conformance")
 
 	files, err := busyboxFiles(t.Context())

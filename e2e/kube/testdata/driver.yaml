@@ -17,3 +17,4 @@ DriverInfo:
     snapshotDataSource: true
     pvcDataSource: true
     capReadOnlyMany: true
+    RWX: true

@@ -4,12 +4,16 @@ package main
 import (
 	"fmt"
 	"os"
+
+	"github.com/remora-storage/remora/e2e/internal/sharedload"
 )
 
 func main() {
-	commands := map[string]func([]string) error{"writer": writer, "wait": wait, "fill": fill, "lock": lock, "blocks": blocks}
+	commands := map[string]func([]string) error{"writer": writer, "wait": wait, "fill": fill, "lock": lock, "blocks": blocks,
+		"share": sharedload.Main, "append": appendLocked}
 	if len(os.Args) < 2 || commands[os.Args[1]] == nil {
-		fmt.Fprintln(os.Stderr, "usage: tools writer DIR [-records N] | fill DIR MIB FILES | lock FILE [-hold] | blocks DIR ADDRESS | wait")
+		fmt.Fprintln(os.Stderr, "usage: tools writer DIR [-records N] | fill DIR MIB FILES | lock FILE [-hold] | blocks DIR ADDRESS | "+
+			"share DIR ... | append FILE LINE | wait")
 		os.Exit(2)
 	}
 	if err := commands[os.Args[1]](os.Args[2:]); err != nil {

@@ -1,0 +1,63 @@
+package e2e
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// countInMap increments the first byte of a file 50 times, through a memory map and under a lock.
+func countInMap(args []string) error {
+	f, err := os.OpenFile(args[0], os.O_RDWR, 0)
+	if err != nil {
+		return err
+	}
+	page, err := unix.Mmap(int(f.Fd()), 0, 4096, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+	lock := func(kind int16) error {
+		for {
+			if err := unix.FcntlFlock(f.Fd(), unix.F_SETLKW, &unix.Flock_t{Type: kind}); !errors.Is(err, unix.EINTR) {
+				return err
+			}
+		}
+	}
+	for n := 0; n < 50 && err == nil; n++ {
+		if err = lock(unix.F_WRLCK); err == nil {
+			page[0]++
+			err = lock(unix.F_UNLCK)
+		}
+	}
+	return errors.Join(err, f.Close())
+}
+
+// followFile keeps a file open, and prints its first three bytes whenever they have changed, twice.
+func followFile(args []string) error {
+	f, err := os.Open(args[0])
+	var now, before [3]byte
+	for changes := 0; changes < 2 && err == nil; time.Sleep(100 * time.Millisecond) {
+		if _, err = f.ReadAt(now[:], 0); now != before {
+			fmt.Printf("%s\n", now)
+			before, changes = now, changes+1
+		}
+	}
+	return err
+}
+
+// replaceDuringSweep calls stat for half of the files in a directory. It then replaces the next file through
+// another mount, and prints what the first mount reads there.
+func replaceDuringSweep(args []string) error {
+	dir, elsewhere := args[0], args[1]
+	entries, err := os.ReadDir(dir)
+	for _, e := range entries[:len(entries)/2] {
+		_, failed := e.Info()
+		err = errors.Join(err, failed)
+	}
+	next, replacement := entries[len(entries)/2].Name(), filepath.Join(elsewhere, "replacement")
+	err = errors.Join(err, os.WriteFile(replacement, []byte("new"), 0o644), os.Rename(replacement, filepath.Join(elsewhere, next)))
+	content, failed := os.ReadFile(filepath.Join(dir, next))
+	fmt.Println(string(content))
+	return errors.Join(err, failed)
+}
