@@ -79,16 +79,16 @@ func (s *sim) look() {
 
 func (s *sim) lookAt(l *simLife) {
 	g := l.group
-	failed, core, wasAlone := g.replica.Err(), g.core(), l.wasAlone
+	failed, wasAlone := g.replica.Err(), l.wasAlone
 	queue, checkpoint := g.apply.Pending()
 	l.wasAlone = g.log.Alone()
 	if wasAlone && !l.wasAlone {
 		s.note("node %d lets others join", l.n.id)
 		s.worked("replicas that let others join while they were open", 1)
 	}
-	if _, term := core.Leader(); core.Leads() {
+	if st := g.log.Status(); st.Leads {
 		s.mu.Lock()
-		l.part.oracle.led(term, l.n.id)
+		l.part.oracle.led(st.Term, l.n.id)
 		s.mu.Unlock()
 	}
 	if errors.Is(failed, recordlog.ErrMounted) {
