@@ -60,11 +60,17 @@ func (w *world) installClasses() {
 		w.setBucket(class, url)
 		w.setPolicy(class)
 		w.admin.classes = append(w.admin.classes, class)
+		parameters := map[string]string{spec.AttrClass: class.Name}
+		if w.sharesAcrossNodes(class.Name) {
+			parameters[spec.ParameterSharing] = spec.SharingCluster
+		} else if w.remote {
+			class.Spec.Locality = v1alpha1.LocalityPreferred
+		}
 		if !w.applyClass(nil, class) {
 			panic("the webhook refuses a new class")
 		}
 		w.create(&storagev1.StorageClass{ObjectMeta: named("", class.Name), Provisioner: pvc.Driver,
-			Parameters:        map[string]string{spec.AttrClass: class.Name},
+			Parameters:        parameters,
 			VolumeBindingMode: new(oneOf(w, storagev1.VolumeBindingImmediate, storagev1.VolumeBindingWaitForFirstConsumer))})
 	}
 }

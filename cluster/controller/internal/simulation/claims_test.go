@@ -26,10 +26,14 @@ func (w *world) isFull() bool {
 }
 
 func (w *world) newClaim(namespace, class string, size int64) *corev1.PersistentVolumeClaim {
+	mode := corev1.ReadWriteOnce
+	if w.sharesAcrossNodes(class) {
+		mode = corev1.ReadWriteMany
+	}
 	return &corev1.PersistentVolumeClaim{
 		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: w.newName("claim"), Finalizers: []string{claimProtection}},
 		Spec: corev1.PersistentVolumeClaimSpec{StorageClassName: &class,
-			AccessModes: []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce},
+			AccessModes: []corev1.PersistentVolumeAccessMode{mode},
 			Resources:   corev1.VolumeResourceRequirements{Requests: pvc.Storage(size)}}}
 }
 
@@ -182,7 +186,7 @@ func (w *world) writeSomewhere() bool {
 func (w *world) write(pod *corev1.Pod, o *v1alpha1.VolumeObject) bool {
 	g, p := w.groupOf(o), &w.promises
 	next := version(len(p.writes))
-	if !w.commitState(o, state{next, g.epoch}) {
+	if o.KeeperOwned() && w.servingKeeper(o) == nil || !w.commitState(o, state{next, g.epoch}) {
 		return false
 	}
 	w.node(pod.Spec.NodeName).observe(o) // a sidecar learns of a new size from its node

@@ -28,6 +28,7 @@
 //	kubernetes   Kubernetes' controllers and scheduler; snapshotter is its snapshot-controller
 //	controller   runs and kills the controller, and schedules its tasks
 //	node         node plugins; kubelet starts pods, and replication stands in for Raft
+//	remote       admits clients, and has keepers own their volumes
 //	sidecar      takes and uploads snapshots; cold restores and evicts
 //	bucket       buckets; keys is the key service
 //	actions      the table of actions, which are in claims, snapshots, admin and faults

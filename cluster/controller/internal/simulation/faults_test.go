@@ -13,6 +13,7 @@ import (
 	policyv1 "k8s.io/api/policy/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/volume"
 )
 
@@ -183,6 +184,11 @@ func (w *world) loseCatalog() bool {
 	}
 	must(b.objects.Delete(w.ctx, id.Catalogue()))
 	w.log("the catalog of %s is lost", id)
+	for number := range c.Numbers {
+		if !slices.ContainsFunc(c.Snapshots, func(s pack.Snapshot) bool { return s.Number == number }) {
+			w.promises.unlisted[snapshotRef{b, id, number}] = true
+		}
+	}
 	w.admin.lost = append(w.admin.lost, catalogOnFile{b, id, strings.TrimPrefix(c.Volume, b.namespace+"/"), key})
 	return true
 }

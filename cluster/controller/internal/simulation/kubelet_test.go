@@ -66,6 +66,8 @@ func (n *node) startPod(pod *corev1.Pod) bool {
 	switch owner := n.mounts[types.UID(o.Status.OwnerUID)]; {
 	case o.Spec.ReadOnly:
 		m.open = n.openSnapshot(pod, o)
+	case o.Shared() || o.Status.Remote && owner == m:
+		m.open = m.open || n.openRemote(pod, o)
 	case owner != m:
 		if !m.open && owner != nil && owner.open {
 			m.open = true
@@ -100,14 +102,16 @@ func (n *node) admit(pod *corev1.Pod, o *v1alpha1.VolumeObject) *v1alpha1.Volume
 		return nil
 	case o.Spec.ReadOnly:
 		return o
+	case o.Shared():
+		return n.admitClient(pod, o)
 	}
-	if only := volume.Bound(new(o.Volume())); only != "" && only != n.name || volume.FinishingDiskChange(new(o.Volume()), n.name) {
+	if only := volume.Bound(new(o.Volume())); only != "" && only != n.name && !w.mayBeRemote(o) || volume.FinishingDiskChange(new(o.Volume()), n.name) {
 		return nil
 	}
 	others := slices.DeleteFunc(w.usersOf(o), func(user *corev1.Pod) bool { return user.UID == pod.UID })
 	isGuest := slices.Contains(o.Status.Guests, self)
 	switch {
-	case len(others) > 0 && o.Status.OwnerNode != n.name:
+	case len(others) > 0 && o.PodNode() != n.name:
 		return nil
 	case len(others) == 0 || o.Status.OwnerUID == self.UID || isGuest && string(others[0].UID) != o.Status.OwnerUID:
 		return edit(w, o, func(o *v1alpha1.VolumeObject) {
@@ -125,9 +129,12 @@ func (n *node) admit(pod *corev1.Pod, o *v1alpha1.VolumeObject) *v1alpha1.Volume
 
 func (n *node) claimVolume(pod *corev1.Pod, o *v1alpha1.VolumeObject) {
 	v := new(o.Volume()).Clone()
-	volume.Acquire(&v, volume.Owner{Pod: pod.Name, UID: string(pod.UID), Node: n.name}, "disk-0",
-		volume.Dispensable(o, n.name, n.w.nodeObject))
-	volume.AdvanceEpoch(&v, volume.Grant)
+	if by := (volume.Owner{Pod: pod.Name, UID: string(pod.UID), Node: n.name}); n.mountsRemotely(pod, o) {
+		volume.AcquireRemotely(&v, by, ownerSettings)
+	} else {
+		volume.Acquire(&v, by, "disk-0", volume.Dispensable(o, n.name, n.w.nodeObject))
+		volume.AdvanceEpoch(&v, volume.Grant)
+	}
 	volume.Store(o, v, n.now())
 }
 

@@ -144,13 +144,13 @@ func (w *world) inject(pod *corev1.Pod) {
 			sidecar.Env = []corev1.EnvVar{{Name: spec.BucketVariable, Value: `{"data":{"class":"` + class.Name + `"}}`}}
 		}
 	}
-	if o := w.volumeOfPod(pod); o != nil {
+	if o := w.volumeOfPod(pod); o != nil && !o.Shared() {
 		repels := func(node string) bool { return !webhook.MayRunOn(pod, w.nodeObject(node)) }
-		if only := volume.Bound(new(o.Volume())); only != "" {
+		if only := volume.Pins(o); only != "" {
 			status.Nodes = []string{only}
 		} else if status.Avoided = slices.DeleteFunc(slices.Clone(o.Status.Avoid), repels); len(w.usersOf(o)) > 0 &&
-			!repels(o.Status.OwnerNode) && !slices.Contains(o.Status.Avoid, o.Status.OwnerNode) {
-			status.Nodes = []string{o.Status.OwnerNode}
+			!repels(o.PodNode()) && !slices.Contains(o.Status.Avoid, o.PodNode()) {
+			status.Nodes = []string{o.PodNode()}
 		}
 	}
 	text, err := json.Marshal(status)
@@ -275,10 +275,11 @@ func (w *world) chooseNode(pod *corev1.Pod, claim *corev1.PersistentVolumeClaim)
 			len(status.Nodes) > 0 && !slices.Contains(status.Nodes, n.Name) {
 			continue
 		}
-		if claim != nil && claim.Annotations[annotationSelectedNode] == n.Name && (o == nil || o.Status.OwnerUID == "") {
+		if claim != nil && claim.Annotations[annotationSelectedNode] == n.Name && (o == nil || !o.HadPod()) {
 			return n.Name
 		}
-		if open = append(open, n.Name); o != nil && volume.HasMember(new(o.Volume()), n.Name) && w.chance(80) {
+		if open = append(open, n.Name); o != nil && volume.HasMember(new(o.Volume()), n.Name) && w.chance(80) &&
+			(!w.remote || w.chance(30)) {
 			preferred = append(preferred, n.Name)
 		}
 	}

@@ -128,6 +128,7 @@ func (n *node) turn() {
 			n.deleteGarbage(r)
 			n.join(r)
 			n.cloneReplica(r)
+			n.runOwner(r)
 			n.runSidecar(r)
 		}
 	}
@@ -248,7 +249,8 @@ func (n *node) join(r *record) {
 	if v.UsesReplicaGroup() && slices.Contains(v.Nodes, n.name) && !volume.HasMember(&v, n.name) && (!pending ||
 		v.OwnerNode != n.name) {
 		n.addReplica(r, &replica{filled: pending}, "")
-	} else if old, next := volume.DiskChange(&v, n.name); old != nil && next == nil && n.mounts[types.UID(v.OwnerUID)] == nil {
+	} else if old, next := volume.DiskChange(&v, n.name); old != nil && next == nil &&
+		(v.Remote || n.mounts[types.UID(v.OwnerUID)] == nil) {
 		n.w.count("outcome: a replica changes disks")
 		n.addReplica(r, &replica{onSecondDisk: health.DiskID(old.Disk) == ""}, "")
 	}
@@ -334,7 +336,7 @@ func (n *node) reportReplica(o *v1alpha1.VolumeObject, m v1alpha1.Member) (r hea
 		return r
 	}
 	r.State, r.Format, r.Size = report.Syncing, v1alpha1.FormatCold, o.Spec.Size
-	if n.mounts[types.UID(o.Status.OwnerUID)] != nil {
+	if o.KeeperOwned() && n.w.servingKeeper(o) == n || !o.KeeperOwned() && n.mounts[types.UID(o.Status.OwnerUID)] != nil {
 		r.Usage = health.Usage{Bytes: uint64(o.Spec.Size), UsedBytes: uint64(contentOf(o))}
 	}
 	if n.w.hasQuorum(o) {

@@ -67,6 +67,8 @@ func TestPlantedBugs(t *testing.T) {
 			replace(controller+"claims/provision.go", "!unused || o.DeletionTimestamp != nil", "!unused || o.DeletionTimestamp == nil")}},
 		{"a PersistentVolume that is deleted first leaks its Volume", "no object remains", []planted.Edit{
 			replace(controller+"claims/reclaim.go", "released && !p.deleteVolume(pv)", "released && pv.DeletionTimestamp == nil && !p.deleteVolume(pv)")}},
+		{"the cache of pods decides that a client is gone", "stays a client", []planted.Edit{
+			replace(controller+"clients.go", "!hasEnded(ctx, live, update.Namespace, c)", "false")}},
 		{"a clone starts empty", "no claim gets an empty", []planted.Edit{
 			replace(datasource+"replica.go", `v.AssignedNode == "" && NeverWritten(from)`, `v.AssignedNode == "" && from != nil`)}},
 	} {

@@ -32,6 +32,8 @@ type promises struct {
 	forfeited map[string]bool
 	// retained holds the handles of the volumes that outlive their claims.
 	retained map[string]bool
+	// unlisted holds the superseded uploads and deleted snapshots that the repair of a catalog may list again.
+	unlisted map[snapshotRef]bool
 
 	restored  bool                // etcd has been restored
 	pinsStay  bool                // etcd has been restored, or an event has reported a pin that must be removed by hand
@@ -45,7 +47,7 @@ func newPromises() promises {
 	return promises{writes: []write{{}}, latest: map[string]version{}, expected: map[string]version{},
 		discarded: map[string]bool{}, forfeited: map[string]bool{}, keepsKeys: map[string]bool{},
 		classesOf: map[string][]string{}, abandoned: map[string]bool{}, retained: map[string]bool{},
-		writtenTo: map[string]string{}}
+		writtenTo: map[string]string{}, unlisted: map[snapshotRef]bool{}}
 }
 
 // expectedIn returns the version that a claim's Volume must include. If a Volume is deleted before

@@ -23,6 +23,7 @@ type group struct {
 	voters    []v1alpha1.Member
 	confIndex uint64
 	changedAt time.Time // when the voters last changed
+	keeper    *node     // whose keeper last took ownership; may be nil
 }
 
 // replica is a replica on a node's disk.

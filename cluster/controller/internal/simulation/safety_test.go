@@ -33,6 +33,7 @@ func invariants() []property {
 		{"every stored Snapshot can be read", (*world).checkSnapshots},
 		{"every listed snapshot can be read", (*world).checkInventories},
 		{"a later snapshot never holds an earlier state", (*world).checkOrder},
+		{"a pod that runs stays a client", (*world).checkClients},
 	}
 }
 
@@ -303,7 +304,8 @@ func (w *world) checkInventories() error {
 	return nil
 }
 
-// checkOrder checks what eviction relies on when it moves a pin to the newest snapshot.
+// checkOrder checks what eviction relies on when it moves a pin to the newest snapshot. A superseded
+// upload that a repair lists is never the newest, so a later one may hold an earlier state.
 func (w *world) checkOrder() error {
 	for _, b := range w.buckets {
 		for _, id := range b.volumes {
@@ -315,7 +317,7 @@ func (w *world) checkOrder() error {
 				ref := snapshotRef{b, id, entry.Number}
 				if s, err := ref.read(); err == nil && !w.promises.includes(s.version, previous) {
 					return fmt.Errorf("snapshot %v has version %d, and follows version %d", ref, s.version, previous)
-				} else if err == nil {
+				} else if err == nil && !w.promises.unlisted[ref] {
 					previous = s.version
 				}
 			}

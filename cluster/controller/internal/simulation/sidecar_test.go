@@ -126,7 +126,7 @@ func (n *node) freeze(o *v1alpha1.VolumeObject, req snapshotapi.Request) snapsho
 		size: o.Spec.Size, time: n.now().UTC(), uploadAt: n.w.sometime()}
 	if o.Status.Cold.Bound() {
 		f.bucket = volume.ColdBucket(o.Status.Cold)
-	} else if m := n.mounts[types.UID(o.Status.OwnerUID)]; m != nil {
+	} else if m := n.mounts[types.UID(o.Status.OwnerUID)]; m != nil && !o.KeeperOwned() {
 		f.bucket = volume.BucketRef(m.class)
 	}
 	n.w.log("%s freezes version %d of %s as %s", n.name, f.version, o.Name, f.name)
