@@ -136,14 +136,16 @@ func (s *sidecar) status(w http.ResponseWriter, r *http.Request) {
 // warm serves POST /warm?volume=NAME[&path=PATH]; see status.Warming.
 func (s *sidecar) warm(w http.ResponseWriter, r *http.Request) {
 	name := r.FormValue("volume")
+	refusal := "the volume is not mounted in pod " + s.cfg.Pod + "; retry when the pod is ready"
 	for _, v := range s.volumes {
-		if st := v.status(); st.Volume == name && st.State == status.Mounted {
+		if st := v.status(); st.Volume == name && v.spec.HasRemoteMount() {
+			refusal = "pod " + s.cfg.Pod + " has a remote mount of the volume, which cannot be warmed; read the files instead"
+		} else if st.Volume == name && st.State == status.Mounted {
 			v.backup.ServeWarm(w, r)
 			return
 		}
 	}
-	_ = json.NewEncoder(w).Encode(status.Warming{ // the client may have disconnected
-		Error: "the volume is not mounted in pod " + s.cfg.Pod + "; retry when the pod is ready"})
+	_ = json.NewEncoder(w).Encode(status.Warming{Error: refusal}) // the client may have disconnected
 }
 
 // diffSnapshots serves POST /snapshots/diff?volume=NAME&from=A&to=B; see browse.WriteChanges.

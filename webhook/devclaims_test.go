@@ -65,6 +65,7 @@ func TestDevModeRejectsClaims(t *testing.T) {
 		{"{name: tmp, ephemeral: {", "{name: tmp, persistentVolumeClaim: {claimName: web}, x: {", "is shared with StatefulSet"},
 		{"fs: xfs", "fss: xfs", "is an unknown parameter"},
 		{"storageClassName: disks", "storageClassName: disks, dataSource: {kind: PersistentVolumeClaim, name: a}", "use a cluster"},
+		{"storageClassName: disks", "storageClassName: disks, volumeMode: Block", "spec.volumeMode"},
 		{"storage: 2Gi", "storage: 7Ei", "spec.resources.requests.storage"},
 	} {
 		_, err := Inject([]File{{"in", []byte(strings.Replace(claimsInput, c.old, c.with, 1))}}, Options{Mode: Dev})

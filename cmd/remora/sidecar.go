@@ -107,7 +107,8 @@ These standard OpenTelemetry variables configure the export of traces and metric
 	f := c.Flags()
 	f.StringVar(&cfg.Mode, "mode", "dev", "component that creates the mounts: dev, node (the node plugin) or privileged (remora hold)")
 	f.StringArrayVar(&volumes, "volume", nil,
-		"volume to serve: name=NAME,size=BYTES,class=CLASS,replicas=N,sealing=on|off,trace=TRACE[,fs=ext4|xfs][,shared=VOLUME] (repeatable)")
+		"volume to serve: name=NAME,size=BYTES,class=CLASS,replicas=N,sealing=on|off,trace=TRACE[,fs=ext4|xfs]"+
+			"[,shared=VOLUME][,locality=preferred] (repeatable)")
 	f.BoolVar(&cfg.Claims, "claims", false, "also serve the pod's PersistentVolumeClaims of Remora's StorageClasses (node mode)")
 	f.Uint32Var(&cfg.FSGroup, "fs-group", 0, "the pod's fsGroup, applied to every file in its volumes; "+
 		spec.FSGroupPolicyVariable+" holds its fsGroupChangePolicy")
