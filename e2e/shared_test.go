@@ -69,7 +69,8 @@ func TestShared(t *testing.T) {
 		name string
 		run  func(*instance)
 	}{
-		{"visibility", sharedVisibility}, {"caches", sharedCaches}, {"programs", sharedPrograms}, {"faults", sharedFaults},
+		{"visibility", sharedVisibility}, {"caches", sharedCaches}, {"programs", sharedPrograms},
+		{"write-behind", sharedWriteBehind}, {"faults", sharedFaults},
 	} {
 		t.Run(step.name, func(t *testing.T) { step.run(i.within(t)) })
 	}

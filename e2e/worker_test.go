@@ -54,6 +54,8 @@ func workers() supervisor.Workers {
 		"random":           randomIO,
 		"sgid":             trySetGroupID,
 		"share":            sharedload.Main,
+		"share-behind":     writeWithoutQuorum,
+		"share-late-error": failBehind,
 		"share-follow":     followFile,
 		"share-map":        countInMap,
 		"share-sweep":      replaceDuringSweep,

@@ -15,12 +15,15 @@ import (
 // call is a request that the server is serving.
 type call struct {
 	*Request
-	c      *connection
-	id     uint64 // the frame ID, which the reply repeats
-	ctx    context.Context
-	wait   context.Context // ends the wait for a lock; nil if the request may not wait
-	cost   int64
-	buffer *sharedbuf.Buffer // holds the data of the request or of the reply
+	c         *connection
+	id        uint64 // the frame ID, which the reply repeats
+	ctx       context.Context
+	wait      context.Context // ends the wait for a lock; nil if the request may not wait
+	cost      int64
+	unreserve func()            // returns the cost to the budget
+	buffer    *sharedbuf.Buffer // holds the data of the request or of the reply
+	// If the call is a write in order, it waits until after is closed, and closes executed. after may be nil.
+	after, executed chan struct{}
 
 	fs     *cachefs.FS
 	caller cachefs.Caller
@@ -51,7 +54,13 @@ func (k *call) run(io *telemetry.IO) error {
 	s, op := k.c.s, &operations[k.Op]
 	k.fs = s.cfg.FS
 	k.caller = cachefs.Caller{Unique: k.Unique, UID: k.UID, GID: k.GID, IO: io, Client: k.c.client.Load()}
+	if k.after != nil {
+		<-k.after
+	}
 	failure := k.executeOnce(op)
+	if k.executed != nil {
+		close(k.executed)
+	}
 	if err := k.ctx.Err(); err != nil {
 		return err
 	} else if k.Op != opAttach && errors.Is(failure, cachefs.ErrClientEnded) {
@@ -103,12 +112,12 @@ func validName(name string, op Op) bool {
 
 // admit waits for the volume's I/O limits and, before a change, for the log.
 func (k *call) admit(op *operation) error {
-	if limiter := k.c.s.cfg.Limiter; limiter != nil && limiter.Limited() && (op.class == changes || k.Op == OpRead) {
+	if k.c.s.limited() && (op.class == changes || k.Op == OpRead) {
 		bytes := int64(0)
 		if k.Op == OpRead || k.Op == OpWrite {
 			bytes = int64(len(k.Data)) + int64(min(k.Length, MaxData))
 		}
-		limiter.Wait(k.ctx.Done(), k.caller.IO, bytes, op.class == changes)
+		k.c.s.cfg.Limiter.Wait(k.ctx.Done(), k.caller.IO, bytes, op.class == changes)
 	}
 	if op.class == changes {
 		k.fs.Throttle(k.caller.IO)

@@ -53,12 +53,13 @@ const (
 
 // Client is the sidecar's end of a remote mount. It is safe for concurrent use.
 type Client struct {
-	cfg     ClientConfig
-	ctx     context.Context // its cause is ErrClosed or ErrFenced
-	end     context.CancelCauseFunc
-	running sync.WaitGroup
-	window  *semaphore.Weighted
-	locked  lockedFiles
+	cfg      ClientConfig
+	ctx      context.Context // its cause is ErrClosed or ErrFenced
+	end      context.CancelCauseFunc
+	running  sync.WaitGroup
+	window   *semaphore.Weighted
+	locked   lockedFiles
+	pipeline pipeline
 
 	mu        sync.Mutex
 	link      *link         // nil while there is no attached connection

@@ -35,6 +35,8 @@ type connection struct {
 	busy    chan struct{} // wakes the heartbeats
 	asking  atomic.Bool   // a frame of kindOrphans is being written
 
+	lastInOrder chan struct{} // executed of the latest write in order; only the reader uses it
+
 	mu    sync.Mutex
 	waits map[uint64]context.CancelFunc // ends each pending OpWaitLock, by frame ID
 }
@@ -112,12 +114,19 @@ func (c *connection) receiveRequest(fr *frame) error {
 	if err := c.window.Acquire(c.ctx, k.cost); err != nil {
 		return err
 	}
+	if k.unreserve, err = c.reserve(k.cost); err != nil {
+		return err
+	}
 	r.Data, k.buffer = sharedbuf.Get(fr.dataBytes)
 	if _, err := c.f.data(fr, r.Data); err != nil {
+		k.unreserve()
 		return err
 	}
 	if r.Op == OpWaitLock {
 		c.beginWait(k)
+	} else if r.Op == OpWrite && r.Flags&writeInOrder != 0 {
+		k.after, k.executed = c.lastInOrder, make(chan struct{})
+		c.lastInOrder = k.executed
 	}
 	select {
 	case c.idle <- k:
@@ -164,6 +173,7 @@ func (c *connection) work(k *call) {
 func (c *connection) complete(k *call) {
 	defer c.pending.Add(-1)
 	defer c.window.Release(k.cost)
+	defer k.unreserve()
 	defer func() { k.buffer.Release() }()
 	if k.wait != nil {
 		defer c.endWait(k)

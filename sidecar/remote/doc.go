@@ -26,5 +26,5 @@
 //     before it welcomes the next. A request thus never runs beside its own retry.
 //
 // The Server bounds the memory, the lock waits and the saved responses of each client, and never waits
-// for one client on behalf of another.
+// for one client on behalf of another, except briefly for the memory of large requests (budget.go).
 package remote

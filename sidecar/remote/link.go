@@ -30,9 +30,19 @@ type link struct {
 
 // exchange is a request that waits for its reply.
 type exchange struct {
+	id      uint64
 	into    []byte
 	reply   Reply
 	replied chan struct{}
+}
+
+func (e *exchange) hasReply() bool {
+	select {
+	case <-e.replied:
+		return true
+	default:
+		return false
+	}
 }
 
 func newLink(ctx context.Context, address string, f *framer, unused func([]meta.Ino) []meta.Ino) *link {
@@ -78,24 +88,33 @@ func (l *link) watch() {
 }
 
 // roundTrip sends a request and waits for its reply. After an error, the connection has ended.
-func (l *link) roundTrip(r *Request) (Reply, error) {
+func (l *link) roundTrip(r *Request) (Reply, error) { return l.awaitReply(l.start(r), r.Interrupt) }
+
+// start sends a request.
+func (l *link) start(r *Request) *exchange {
 	e := &exchange{into: r.Into, replied: make(chan struct{})}
 	l.mu.Lock()
 	l.lastID++
-	id := l.lastID
-	l.pending[id] = e
+	e.id = l.lastID
+	l.pending[e.id] = e
 	l.mu.Unlock()
-	_ = l.f.send(kindRequest, id, r.appendHead, r.Data) // a failure ends the reader
-	for interrupt := r.Interrupt; ; interrupt = nil {
+	_ = l.f.send(kindRequest, e.id, r.appendHead, r.Data) // a failure ends the reader
+	return e
+}
+
+func (l *link) awaitReply(e *exchange, interrupt <-chan struct{}) (Reply, error) {
+	for ; !e.hasReply(); interrupt = nil {
 		select {
 		case <-e.replied:
-			return e.reply, nil
 		case <-l.done:
-			return Reply{}, context.Cause(l.ctx)
+			if !e.hasReply() {
+				return Reply{}, context.Cause(l.ctx)
+			}
 		case <-interrupt:
-			_ = l.f.send(kindInterrupt, id, nil, nil)
+			_ = l.f.send(kindInterrupt, e.id, nil, nil)
 		}
 	}
+	return e.reply, nil
 }
 
 // read dispatches the owner's frames until the connection fails.

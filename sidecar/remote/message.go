@@ -63,10 +63,12 @@ func (op Op) InDirectory() bool {
 
 // Flags of OpWrite.
 const (
-	WriteAppend    = 1 << iota // the owner chooses the offset
-	WriteStored                // writeback of a memory mapping
-	WriteKillSetID             // the caller may not keep set-ID bits
-	writeWhole                 // see cachefs.Caller.Whole
+	WriteAppend      = 1 << iota // the owner chooses the offset
+	WriteStored                  // writeback of a memory mapping
+	WriteKillSetID               // the caller may not keep set-ID bits
+	writeWhole                   // see cachefs.Caller.Whole
+	WriteReportSpace             // the reply's Limit is the free space for each client, or 0 while I/O is limited
+	writeInOrder                 // executed after the connection's previous write with this flag
 )
 
 // readDirAttrs is the flag of OpReadDir that adds the attributes to each entry.

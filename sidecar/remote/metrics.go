@@ -5,8 +5,8 @@ import "github.com/prometheus/client_golang/prometheus"
 // Metrics holds the metrics of the shared volumes that a process owns or mounts. It is a
 // prometheus.Collector.
 type Metrics struct {
-	clients, lockWaits, orphans, connected *prometheus.GaugeVec
-	takeovers, fenced, retries             *prometheus.CounterVec
+	clients, lockWaits, orphans, connected   *prometheus.GaugeVec
+	takeovers, fenced, retries, writesBehind *prometheus.CounterVec
 }
 
 // NewMetrics returns Metrics without any series.
@@ -18,18 +18,19 @@ func NewMetrics() *Metrics {
 		return prometheus.NewCounterVec(prometheus.CounterOpts{Name: "remora_shared_" + name, Help: help}, []string{"volume"})
 	}
 	return &Metrics{
-		clients:   gauge("clients", "Mounts of a shared volume. Only its owner reports it."),
-		lockWaits: gauge("lock_waits", "Requests that wait at the owner for a file lock."),
-		orphans:   gauge("orphans", "Deleted files whose space is not free yet, because a client may have them open."),
-		connected: gauge("connected", "1 while a pod's sidecar is connected to the owner of a shared volume, otherwise 0."),
-		takeovers: counter("takeovers_total", "Times that this process has become the owner of a shared volume."),
-		fenced:    counter("fenced_total", "Clients on lost nodes that the owner has ended."),
-		retries:   counter("retries_total", "Requests that a sidecar has sent again because its connection to the owner ended."),
+		clients:      gauge("clients", "Mounts of a shared volume. Only its owner reports it."),
+		lockWaits:    gauge("lock_waits", "Requests that wait at the owner for a file lock."),
+		orphans:      gauge("orphans", "Deleted files whose space is not free yet, because a client may have them open."),
+		connected:    gauge("connected", "1 while a pod's sidecar is connected to the owner of a shared volume, otherwise 0."),
+		takeovers:    counter("takeovers_total", "Times that this process has become the owner of a shared volume."),
+		fenced:       counter("fenced_total", "Clients on lost nodes that the owner has ended."),
+		retries:      counter("retries_total", "Requests that a sidecar has sent again because its connection to the owner ended."),
+		writesBehind: counter("writes_behind_total", "Writes that returned before the owner had committed them."),
 	}
 }
 
 func (m *Metrics) all() []prometheus.Collector {
-	return []prometheus.Collector{m.clients, m.lockWaits, m.orphans, m.connected, m.takeovers, m.fenced, m.retries}
+	return []prometheus.Collector{m.clients, m.lockWaits, m.orphans, m.connected, m.takeovers, m.fenced, m.retries, m.writesBehind}
 }
 
 // Describe implements prometheus.Collector.

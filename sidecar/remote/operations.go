@@ -216,6 +216,9 @@ func (k *call) write() error {
 	}
 	n, err := k.fs.Write(&k.caller, k.Ino, k.Offset, k.Data, k.Flags&WriteKillSetID != 0)
 	k.reply.Value = uint64(n)
+	if k.Flags&WriteReportSpace != 0 && !k.c.s.limited() {
+		k.reply.Limit = k.fs.Statfs().Avail / uint64(max(len(k.fs.Clients()), 1))
+	}
 	return err
 }
 

@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/internal/backoff"
 	"github.com/remora-storage/remora/internal/fsgroup"
@@ -72,6 +74,7 @@ type Server struct {
 	serving   sync.WaitGroup
 	confirmed atomic.Pointer[time.Time] // start of the latest successful confirmation
 	orphans   *orphans
+	budget    *semaphore.Weighted
 
 	// attaching is held while a client is added or ended. It is taken before mu.
 	attaching sync.Mutex
@@ -86,6 +89,7 @@ func NewServer(ctx context.Context, cfg ServerConfig) *Server {
 	s := &Server{cfg: cfg, connections: map[string]*connection{}, lostSince: map[*cachefs.Client]time.Time{}}
 	s.ctx, s.fail = context.WithCancelCause(ctx)
 	s.confirmed.Store(&time.Time{})
+	s.budget = semaphore.NewWeighted(budget)
 	s.orphans = newOrphans(cfg.FS, cfg.Sole, s.connectionOf, cfg.Logger)
 	return s
 }

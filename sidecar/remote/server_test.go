@@ -153,3 +153,21 @@ func TestInvalidNames(t *testing.T) {
 		}
 	})
 }
+
+// TestStalledClientsReturnTheirBudget has more clients stop in the middle of a large write than the budget allows.
+func TestStalledClientsReturnTheirBudget(t *testing.T) {
+	withTwoPods(t, func(t *testing.T, a, _ *pod, file meta.Ino) {
+		r := Request{Args: Args{Op: OpWrite, Ino: file}}
+		header := le.AppendUint64(append([]byte(magic), version, byte(kindRequest), 0, 0), 1)
+		header = le.AppendUint32(le.AppendUint32(le.AppendUint32(header, uint32(len(r.appendHead(nil)))), MaxData), 0)
+		for i := range budget / MaxData {
+			a.w.addPod(strconv.Itoa(i)).connection(func(e *pipeEnd) { assert.NoError(t, e.Write(r.appendHead(header))) })
+		}
+		time.Sleep(time.Second)
+		began := time.Now()
+		a.create("small requests do not wait", syscall.S_IFREG)
+		require.Less(t, time.Since(began), time.Second)
+		require.NoError(t, a.do(Request{Args: Args{Op: OpRead, Ino: file, Length: MaxData}}).Err())
+		require.InDelta(t, budgetTime-time.Second, time.Since(began), float64(time.Second))
+	})
+}

@@ -21,6 +21,7 @@ import (
 //     current attributes. It keeps the names of directories, and attributes, for remoteCacheTime.
 //   - The kernel drops cached pages when it sees another size or mtime. OPEN and a lock also drop them
 //     after any other change (remoteinodes.go).
+//   - A stream of writes does not wait for its commits (writebehind.go).
 //   - Almost every request waits for the network. One worker of the pool therefore never waits, but
 //     hands its request to a worker outside the pool. That also applies to a sole client.
 
@@ -30,6 +31,7 @@ type remoteMount struct {
 	inodes  *remoteInodes
 	ahead   lookahead
 	removed removedDirs
+	behind  *writeBehind
 	// lostWrites is the set of node IDs for which the writeback of a mapped page has failed.
 	lostWrites sync.Map
 }
@@ -47,7 +49,7 @@ const (
 
 // useRemote prepares a session, before it has workers, to serve a remote mount.
 func (s *Session) useRemote() {
-	s.remote = &remoteMount{client: s.cfg.Remote, inodes: newRemoteInodes(s.cfg.Init != nil)}
+	s.remote = &remoteMount{client: s.cfg.Remote, inodes: newRemoteInodes(s.cfg.Init != nil), behind: newWriteBehind()}
 	s.cfg.RestartError = remote.ErrClosed
 	s.opts.EnableLocks, s.opts.ExplicitDataCacheControl = true, false
 	s.opts.DisabledCapabilities = fuse.CAP_READDIRPLUS // the kernel would look up each file again anyway
@@ -58,11 +60,13 @@ func (s *Session) forwards() bool { return s.remote != nil || s.cfg.Sole != nil 
 
 // needsOwner reports whether a request of a remote mount may wait for the owner.
 func (s *Session) needsOwner(in []byte) bool {
-	switch opcode(in) {
-	case opForget, opBatchForget, opInterrupt, opFsync, opFsyncdir, opOpen, opOpendir, opReleasedir:
+	switch ino := meta.Ino(binary.LittleEndian.Uint64(in[16:])); opcode(in) {
+	case opForget, opBatchForget, opInterrupt, opFsyncdir, opOpen, opOpendir, opReleasedir:
 		return false
+	case opFsync:
+		return s.remote != nil && s.remote.behind.isPending(ino)
 	case opFlush, opRelease:
-		return s.remote != nil && s.remote.client.MayHoldLocks(meta.Ino(binary.LittleEndian.Uint64(in[16:])))
+		return s.remote != nil && (s.remote.client.MayHoldLocks(ino) || s.remote.behind.isPending(ino))
 	}
 	return true
 }
@@ -121,6 +125,7 @@ func (r remoteWorker) do(q *remote.Request) (remote.Reply, fuse.Status) {
 	if q.Op.Changes() {
 		defer w.s.remote.ahead.drop()
 	}
+	w.s.remote.behind.await()
 	reply, err := w.s.remote.client.Do(q)
 	if w.caller.IO.Delayed(telemetry.StageRemote); err != nil {
 		return reply, w.status(err)

@@ -74,20 +74,31 @@ func (r remoteWorker) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (u
 	if in.WriteFlags&writeKillSuidgid != 0 {
 		q.Flags |= remote.WriteKillSetID
 	}
+	behind := r.w.s.remote.behind
+	if err := behind.failure(q.Ino, in.Fh); err != nil && q.Flags&remote.WriteStored == 0 {
+		return 0, r.w.status(err)
+	}
+	from, early := r.extendStream(in)
+	if from != nil {
+		q.Flags |= remote.WriteReportSpace
+	}
+	if early {
+		return uint32(len(data)), r.w.status(r.writeBehind(q, in.Fh, from))
+	}
 	reply, status := r.do(q)
-	if q.Flags&remote.WriteStored != 0 && reply.Errno != 0 {
+	if behind.report(from, &reply); q.Flags&remote.WriteStored != 0 && reply.Errno != 0 {
 		r.w.s.remote.lostWrites.Store(in.NodeId, true)
 	}
 	return uint32(reply.Value), status
 }
 
-// Fsync has nothing to wait for, because each write was durable before its reply. It fails for a file
-// that has lost the writeback of a mapped page.
+// Fsync waits only for write-behind, because any other write was durable before its reply. It fails for a
+// file that has lost the writeback of a mapped page.
 func (r remoteWorker) Fsync(_ <-chan struct{}, in *fuse.FsyncIn) fuse.Status {
 	if _, lost := r.w.s.remote.lostWrites.Load(in.NodeId); lost {
 		return fuse.EIO
 	}
-	return fuse.OK
+	return r.w.status(r.flushWrites(meta.Ino(in.NodeId), 0))
 }
 
 func (r remoteWorker) Fallocate(_ <-chan struct{}, in *fuse.FallocateIn) fuse.Status {

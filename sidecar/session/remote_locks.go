@@ -55,13 +55,17 @@ func (r remoteWorker) lock(q *remote.Request) fuse.Status {
 	return status
 }
 
-// Flush releases the fcntl locks of a process that closes any descriptor of the file.
+// Flush waits for write-behind, and releases the fcntl locks of a process that closes any descriptor of the
+// file.
 func (r remoteWorker) Flush(_ <-chan struct{}, in *fuse.FlushIn) fuse.Status {
 	q := onInode(remote.OpFlush, &in.InHeader)
-	if q.Lock.Owner = in.LockOwner; !r.w.s.remote.client.MayHoldLocks(q.Ino) {
-		return fuse.OK
+	failure := r.flushWrites(q.Ino, in.Fh)
+	if q.Lock.Owner = in.LockOwner; r.w.s.remote.client.MayHoldLocks(q.Ino) {
+		if status := r.status(q); !status.Ok() {
+			return status
+		}
 	}
-	return r.status(q)
+	return r.w.status(failure)
 }
 
 // Release releases the flock and open file description locks of a file that was closed for the last time.
@@ -73,4 +77,6 @@ func (r remoteWorker) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
 		q.Lock.Handle = in.Fh
 		_ = r.status(q) // RELEASE cannot fail, but it can be left to the next sidecar
 	}
+	_ = r.w.status(r.flushWrites(ino, in.Fh))
+	r.w.s.remote.behind.release(in.Fh, &r.w.s.requests)
 }

@@ -21,10 +21,13 @@ const (
 //
 // If the kernel cannot resend requests (before Linux 6.9), the buffers are slots of a memory file
 // that the holder keeps (FORMAT.md), so that a successor finds the requests that were pending when
-// this process died. Otherwise, the buffers are private memory.
+// this process died. Otherwise, the buffers are private memory. The mount of a shared volume also
+// has the file for its write-behind (savedwrite.go).
 type requests struct {
-	file     *os.File // the request file; nil if the kernel can resend requests
-	pageSize int      // the kernel's page size, in bytes
+	file     *os.File     // the request file; may be nil
+	resends  bool         // the kernel can resend requests, so the file has only saved writes
+	saved    []savedWrite // the writes that adopt has found
+	pageSize int          // the kernel's page size, in bytes
 
 	mu    sync.Mutex
 	slots int   // number of slots in the file
@@ -52,9 +55,12 @@ const (
 	asidePageLimit = 32 << 20
 )
 
+// inFile reports whether pending requests are kept in the request file.
+func (r *requests) inFile() bool { return r.file != nil && !r.resends }
+
 // buffer allocates a buffer that is large enough for any request.
 func (r *requests) buffer() (buffer, error) {
-	if r.file == nil {
+	if !r.inFile() {
 		b, err := newBuffer(slotSize)
 		return buffer{b: b, slot: -1}, err
 	}
@@ -99,7 +105,7 @@ func (r *requests) open(slot int) (buffer, error) {
 
 // full reports whether setting aside a request of this size would exceed a limit.
 func (r *requests) full(size int) bool {
-	if r.file != nil && r.asides.Load()*int64(r.pageSize) >= asidePageLimit {
+	if r.inFile() && r.asides.Load()*int64(r.pageSize) >= asidePageLimit {
 		return true
 	}
 	return r.asides.Load() >= asideCount || r.asideBytes.Load()+int64(size) > asideLimit
@@ -108,7 +114,7 @@ func (r *requests) full(size int) bool {
 // setAside copies a request out of the buffer that it was read into.
 func (r *requests) setAside(request []byte) (buffer, error) {
 	b := buffer{b: bytes.Clone(request), slot: -1, aside: true}
-	if r.file != nil {
+	if r.inFile() {
 		var err error
 		if b.slot, err = r.slot(); err != nil {
 			return buffer{}, err

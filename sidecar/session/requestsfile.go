@@ -44,7 +44,7 @@ type leftover struct {
 }
 
 // adopt takes over the request file of a previous process and returns the requests that are still
-// pending, without duplicates. It frees the memory of all other slots.
+// pending, without duplicates. It keeps the saved writes, and frees the memory of all other slots.
 func (r *requests) adopt(f *os.File, awaited func(unique uint64) bool) ([]leftover, error) {
 	slots, err := countSlots(f)
 	if err != nil {
@@ -57,9 +57,13 @@ func (r *requests) adopt(f *os.File, awaited func(unique uint64) bool) ([]leftov
 		if !r.usable(slot) {
 			continue
 		}
-		head := make([]byte, inHeaderSize)
+		head := make([]byte, binary.Size(savedHeader{}))
 		if _, err := f.ReadAt(head, slotAt(slot)); err != nil {
 			return nil, fmt.Errorf("FUSE request file: %w", err)
+		}
+		if w, ok := parseSaved(slot, head); ok {
+			r.saved = append(r.saved, w)
+			continue
 		}
 		size, unique := parseSlot(head)
 		if size > 0 && !seen[unique] && awaited(unique) {

@@ -292,10 +292,14 @@ func (s *Session) takeOver() (*worker, error) {
 	if !canServe(s.cfg.Reply, reply) {
 		return nil, ErrOtherFlags
 	}
-	if s.flags&fuse.CAP_HAS_RESEND != 0 {
-		err = s.notify(notifyResend, nil)
-	} else {
+	if s.requests.resends = s.flags&fuse.CAP_HAS_RESEND != 0; !s.requests.resends || s.remote != nil && s.cfg.Requests != nil {
 		s.leftover, err = s.requests.adopt(s.cfg.Requests, s.awaited)
+	}
+	if err == nil && s.requests.resends {
+		err = s.notify(notifyResend, nil)
+	}
+	if err == nil && s.remote != nil {
+		err = s.resumeWrites()
 	}
 	if err != nil {
 		return nil, fmt.Errorf("recover pending FUSE requests: %w", err)
@@ -308,16 +312,20 @@ func (s *Session) takeOver() (*worker, error) {
 	return w, s.cfg.Connection.Ready()
 }
 
-// keepRequests sets up a request file that the holder keeps, if the kernel cannot resend requests.
+// keepRequests sets up a request file that the holder keeps, if the kernel cannot resend requests or the
+// volume is shared.
 func (s *Session) keepRequests() {
-	if s.flags&fuse.CAP_HAS_RESEND != 0 {
+	if s.requests.resends = s.flags&fuse.CAP_HAS_RESEND != 0; s.requests.resends && s.remote == nil {
 		return
 	}
 	f, err := newRequestsFile()
 	if err == nil {
 		err = s.cfg.Connection.KeepRequests(f)
 	}
-	if err != nil {
+	if err != nil && s.requests.resends {
+		s.cfg.Logger.Warn("write-behind is off, because the mount holder does not store writes", "volume", s.cfg.Volume, "err", err)
+		return
+	} else if err != nil {
 		s.cfg.Logger.Warn("a sidecar crash will remount the volume and break open files, because the kernel cannot "+
 			"resend FUSE requests (before Linux 6.9) and the mount holder does not store them; "+
 			"upgrade the holder (remora node, remora dev)", "volume", s.cfg.Volume, "err", err)
@@ -398,6 +406,9 @@ func (s *Session) Stop() {
 	}
 	s.inFlight.Lock()
 	defer s.inFlight.Unlock()
+	if s.remote != nil {
+		s.remote.behind.await() // the successor will use the request file
+	}
 	s.end(nil)
 }
 

@@ -30,8 +30,9 @@ type worker struct {
 	// beforeReply, if set, waits for the kernel before the reply is sent. It returns false if the
 	// session is stopping.
 	beforeReply func() bool
-	resent      bool // a previous process had already read the request
-	late        bool // the request has already been deferred
+	afterReply  func() // if set, it is called when the kernel has the reply
+	resent      bool   // a previous process had already read the request
+	late        bool   // the request has already been deferred
 	err         error
 	wake        chan struct{} // unparks the worker
 
@@ -142,7 +143,7 @@ func (w *worker) serve() error {
 	le, in := binary.LittleEndian, w.in.b
 	opcode, unique, node := le.Uint32(in[4:]), le.Uint64(in[8:]), le.Uint64(in[16:])
 	w.resent = w.resent || unique&resendBit != 0
-	w.err, w.async, w.grows, w.beforeReply = nil, asyncWrite{}, 0, nil
+	w.err, w.async, w.grows, w.beforeReply, w.afterReply = nil, asyncWrite{}, 0, nil, nil
 	w.caller = cachefs.Caller{Unique: unique &^ resendBit, UID: le.Uint32(in[24:]), GID: le.Uint32(in[28:])}
 	w.misses, w.caller.Misses = cachefs.Misses{}, &w.misses
 	w.caller.IO = w.s.cfg.Trace.Begin(opOf(opcode), w.caller.Unique, node)
@@ -179,6 +180,8 @@ func (w *worker) serve() error {
 		w.s.requests.complete(&w.in)
 		if w.caller.Changed {
 			w.replyDelivered()
+		} else if w.afterReply != nil {
+			w.afterReply()
 		}
 	}
 	w.caller.IO.End(errno)

@@ -1,0 +1,84 @@
+package remote
+
+import (
+	"context"
+	"slices"
+	"sync"
+)
+
+// pipeline holds the writes that a Client has started and that have no reply yet. The Client sends them in
+// order on each connection, and the Server executes them in that order, so a file never has a later write
+// without the earlier ones. They still share commits, because none waits for the reply to another.
+type pipeline struct {
+	// sending is held while writes are sent or removed. It guards the link and the exchange of each write.
+	sending sync.Mutex
+
+	mu     sync.Mutex
+	writes []*PendingWrite // oldest first
+}
+
+// PendingWrite is a write that was started.
+type PendingWrite struct {
+	c        *Client
+	r        *Request
+	link     *link // the latest connection on which it was sent, or nil
+	exchange *exchange
+}
+
+// StartWrite adds a write to the pipeline, once the window has space for it. The caller must call Wait, and
+// keep r unchanged until that has returned. The only errors are ErrClosed and ErrFenced.
+func (c *Client) StartWrite(r *Request) (*PendingWrite, error) {
+	if c.window.Acquire(c.ctx, cost(&r.Args, len(r.Data))) != nil {
+		return nil, context.Cause(c.ctx)
+	}
+	r.Flags, r.delivered = r.Flags|writeInOrder, c.takeDelivered()
+	w := &PendingWrite{c: c, r: r}
+	c.pipeline.mu.Lock()
+	defer c.pipeline.mu.Unlock()
+	c.pipeline.writes = append(c.pipeline.writes, w)
+	c.cfg.Metrics.writesBehind.WithLabelValues(c.cfg.Volume).Inc()
+	return w, nil
+}
+
+// Wait is like Client.Do.
+func (w *PendingWrite) Wait() (Reply, error) {
+	c := w.c
+	defer c.window.Release(cost(&w.r.Args, len(w.r.Data)))
+	defer c.pipeline.remove(w)
+	for {
+		current, err := c.await(c.ctx)
+		if err != nil {
+			return Reply{}, err
+		}
+		if l, e := c.pipeline.sendUpTo(w, current); l != nil {
+			if reply, err := l.awaitReply(e, nil); err == nil {
+				return reply, nil
+			}
+			c.cfg.Metrics.retries.WithLabelValues(c.cfg.Volume).Inc()
+		}
+	}
+}
+
+// sendUpTo sends last and the writes before it, unless they were sent on this connection or have a reply.
+// It returns where last was sent. That is another connection, or none, if l has ended.
+func (p *pipeline) sendUpTo(last *PendingWrite, l *link) (*link, *exchange) {
+	p.sending.Lock()
+	defer p.sending.Unlock()
+	p.mu.Lock()
+	writes := slices.Clone(p.writes[:slices.Index(p.writes, last)+1])
+	p.mu.Unlock()
+	for _, w := range writes {
+		if !l.ended() && (w.link == nil || w.link != l && !w.exchange.hasReply()) {
+			w.link, w.exchange = l, l.start(w.r)
+		}
+	}
+	return last.link, last.exchange
+}
+
+func (p *pipeline) remove(w *PendingWrite) {
+	p.sending.Lock()
+	defer p.sending.Unlock()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.writes = slices.DeleteFunc(p.writes, func(other *PendingWrite) bool { return other == w })
+}
