@@ -198,7 +198,7 @@ func (c *comparison) startRig(ctx context.Context, name, manifest string) ([]str
 
 func (c *comparison) startRemora(ctx context.Context, name string) ([]string, error) {
 	mounts, err := c.startRig(ctx, name, "e2e/bench/shared.yaml")
-	if err == nil {
+	if err == nil && c.cfg.pgbench {
 		c.databases = append(c.databases, side{name: name, dir: mounts[0]})
 	}
 	return mounts, err
