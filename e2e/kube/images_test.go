@@ -26,13 +26,21 @@ const (
 	postgresImage = "remora.test/postgres:1"
 )
 
-// buildImages writes an archive that contains the test images.
-func buildImages(ctx context.Context, root, archive string) error {
-	tools := filepath.Join(filepath.Dir(archive), "e2e-tools")
+// buildTools builds the program in e2e/kube/tools.
+func buildTools(ctx context.Context, root, tools string) error {
 	build := exec.CommandContext(ctx, "go", "build", "-trimpath", "-buildvcs=false", "-o", tools, "./e2e/kube/tools")
 	build.Dir, build.Env = root, append(os.Environ(), "CGO_ENABLED=0")
 	if output, err := build.CombinedOutput(); err != nil {
 		return fmt.Errorf("%w\n%s", err, output)
+	}
+	return nil
+}
+
+// buildImages writes an archive that contains the test images.
+func buildImages(ctx context.Context, root, archive string) error {
+	tools := filepath.Join(filepath.Dir(archive), "e2e-tools")
+	if err := buildTools(ctx, root, tools); err != nil {
+		return err
 	}
 	base, err := busyboxFiles(ctx)
 	if err != nil {
