@@ -72,6 +72,13 @@ ifneq ($(shell git status --porcelain >/dev/null 2>&1 && echo yes),yes)
 export GOFLAGS := $(GOFLAGS) -buildvcs=false
 endif
 
+# These targets compile as `make build` does, so that the dependencies are compiled once for all of
+# them. Only the race detector needs another build.
+STATIC := sim sim-cluster test-slow test-report cluster e2e e2e-short vet staticcheck errorlint arrows vulns generate \
+	workflows readme
+$(STATIC): export CGO_ENABLED := 0
+$(STATIC): export GOFLAGS := $(GOFLAGS) -trimpath
+
 # The commit that `remora version` prints when go build embeds no VCS information: in a linked
 # worktree, with -buildvcs=false, and in the image. Empty if git is unavailable.
 STAMP = $(addprefix -X github.com/remora-storage/remora/version.stamp=,$(shell git describe --always --dirty --abbrev=40 --exclude='*' 2>/dev/null))
@@ -133,9 +140,13 @@ test-all: ## run make test, then make test-long
 
 test-long: ## run the long tests that make test skips (RACE=-race)
 	@hack/scripts/need test
+	@$(MAKE) test-slow $(if $(RACE),CGO_ENABLED=1)
+	$(call gotest,test-built,$(BUILT),-race)
+
+.PHONY: test-slow
+test-slow:
 	@for program in kube-apiserver versitygw; do go run ./e2e/cluster/binaries/build $$program >/dev/null; done
 	$(call gotest,test-slow,$$(go run ./e2e/testreport long packages),$(RACE) -run "$$(go run ./e2e/testreport long pattern)")
-	$(call gotest,test-built,$(BUILT),-race)
 
 # The parts of `make test-nightly`. The nightly workflow runs each one in its own job.
 NIGHTLY := nightly-race nightly-replication nightly-sim nightly-sim-cluster nightly-tiering crash planted powercut fsx storm \

@@ -64,11 +64,6 @@ func (p Program) names() []string {
 	return nil
 }
 
-// static reports whether the binary is linked without the C library, so that it runs in any image.
-func (p Program) static() bool {
-	return p == StorageSuite || p == Agnhost || p == CNPG || p == SnapshotController || p == Karpenter
-}
-
 func (p Program) source() string {
 	switch p {
 	case APIServer:
@@ -204,10 +199,7 @@ func build(ctx context.Context, sources, out string, p Program) error {
 	}
 	cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-buildvcs=false", "-ldflags", flags, "-o", out, p.source())
 	cmd.Dir = sources
-	cmd.Env = append(os.Environ(), "GOWORK=off")
-	if p.static() {
-		cmd.Env = append(cmd.Env, "CGO_ENABLED=0")
-	}
+	cmd.Env = append(os.Environ(), "GOWORK=off", "CGO_ENABLED=0") // so that it runs in any image
 	var output bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &output, &output
 	if err := cmd.Run(); err != nil {
