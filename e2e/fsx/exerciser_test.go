@@ -42,6 +42,8 @@ type openFile struct {
 	held                     []byte // a long-lived shared memory map, which may have dirty pages
 	model                    *content
 	allocated                int64 // upper bound on the pages reserved by fallocate
+	// dirtyTail is the end of the page in which bytes were last stored past the end of the file, or 0.
+	dirtyTail int64
 }
 
 // exerciser runs random operations on two files and checks them against their models.
