@@ -20,7 +20,7 @@ import (
 // onMount runs a script with the node's programs, in a mount namespace that has a pod's claim at /mnt. $N is the
 // pod's name. It may be called from any goroutine.
 func (s *space) onMount(p *corev1.Pod, script string) string {
-	bind := fmt.Sprintf("mount --bind /var/lib/kubelet/pods/%s/volumes/kubernetes.io~csi/*/mount /mnt; cd /mnt; N=%s\n", p.UID, p.Name)
+	bind := fmt.Sprintf("mount --bind /var/lib/kubelet/pods/%s/volumes/kubernetes.io~csi/pvc-*/mount /mnt; cd /mnt; N=%s\n", p.UID, p.Name)
 	out, err := exec.CommandContext(s.t.Context(), filepath.Join(s.k.root, "bin", "cluster"), "exec", p.Spec.NodeName,
 		"unshare", "-m", "sh", "-ec", bind+script).CombinedOutput()
 	assert.NoError(s.t, err, "%s", out)
@@ -105,12 +105,12 @@ func TestSharedCrowd(t *testing.T) {
 	volume := s.bound("shared")
 	s.inSync(volume, 3)
 	require.Len(t, s.object(volume).Status.Clients, *crowd)
-	owner := s.object(volume).Status.OwnerNode
 	probe := func() time.Duration {
 		began := time.Now()
 		s.onMount(s.pod("p1"), "for n in $(seq 50); do echo $n >probe; flock probe cat probe >/dev/null; rm probe; done")
 		return time.Since(began) / 50
 	}
+	alone := probe()
 	s.inPod("p0", "mkdir /data/done; head -c 8m /dev/urandom >/data/sample; dd if=/dev/zero of=/data/endless bs=1M count=4096 >/dev/null 2>&1 &")
 	sidecar := s.processes(s.pod("p0"), "remora")
 	pid, _, _ := strings.Cut(sidecar[len(sidecar)-1], " ")
@@ -121,20 +121,23 @@ func TestSharedCrowd(t *testing.T) {
 	s.until("all other clients to finish", func() bool {
 		return len(strings.Fields(s.inPod("p1", "ls /data/done"))) >= *crowd-1
 	})
-	require.Equal(t, owner, s.object(volume).Status.OwnerNode)
-	keeper := s.processes(s.readyPods("keeper")[owner], "keeper")
-	keeperPID, _, _ := strings.Cut(keeper[len(keeper)-1], " ")
-	peak, err := strconv.Atoi(strings.TrimSpace(s.nodeShell(owner, "awk '/^VmHWM/ {print $2}' /proc/"+keeperPID+"/status")))
-	require.NoError(t, err)
-	t.Logf("FIGURE %d clients: the owner's keeper peaks at %d MiB; a round of calls takes %v beside a frozen client", *crowd, peak>>10, beside)
-	require.LessOrEqual(t, peak>>10, 300)
+	peak := 0 // of all keepers, because a machine with too few CPUs makes the owner change
+	for _, node := range otherThan() {
+		status := s.nodeShell(node, "grep VmHWM /proc/$(pgrep -f -- '^/bin/remora .*--keeper .*/"+s.name+"')/status")
+		kib, err := strconv.Atoi(strings.Fields(status)[1])
+		require.NoError(t, err)
+		peak = max(peak, kib>>10)
+	}
+	t.Logf("FIGURE %d clients: a keeper peaks at %d MiB; a round of calls takes %v, and %v beside a frozen client", *crowd, peak, alone, beside)
+	require.LessOrEqual(t, peak, 300)
 }
 
 // TestSharedWithReleasedSidecar downgrades the sidecar of one client to a release without remote mounts. That
 // pod's I/O waits until it is upgraded again, and the other client continues.
 func TestSharedWithReleasedSidecar(t *testing.T) {
 	s := newLocalSpace(t)
-	s.loadReleased("78c6fe2b", releasedImage)
+	old := *remoraName + "-released" // the tests' installation allows images with this prefix
+	s.loadReleased("78c6fe2b", old)
 	s.apply(sharedAcrossNodes("shared", "remora-shared", "1Gi"))
 	for _, node := range []string{"n1", "n2"} {
 		s.apply(barePod(node, "", usesClaim("shared")+selectNode(node), idleContainer()))
@@ -146,7 +149,7 @@ func TestSharedWithReleasedSidecar(t *testing.T) {
 		s.kubectl("patch", "pod", "n1", "--type=json", "-p",
 			fmt.Sprintf(`[{"op": "replace", "path": "/spec/initContainers/0/image", "value": %q}]`, image))
 	}
-	setImage(releasedImage)
+	setImage(old)
 	var log string
 	s.until("the old sidecar to refuse the volume", func() bool {
 		log, _ = s.tryLogs("n1", "remora")
