@@ -3,6 +3,9 @@ package waiting
 import (
 	"cmp"
 	"fmt"
+	"math"
+	"slices"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -73,6 +76,26 @@ func (d *diagnosis) ownerUnreachable(pod *corev1.Pod) *cause {
 		}
 	}
 	return nil
+}
+
+// fencedClients reports the ready pods that still run a container from before their mount was fenced. A container
+// that has restarted because of the fence can be slightly older than the event.
+func (d *diagnosis) fencedClients() {
+	const eventDelay = 5 * time.Second
+	for _, pod := range d.Pods {
+		e := d.newest(pod, math.MaxInt64, oneOf("VolumeFenced"))
+		if e == nil || MayWait(pod) {
+			continue
+		}
+		isOlder := func(c corev1.ContainerStatus) bool {
+			return c.State.Running != nil && lastSeen(e).Sub(c.State.Running.StartedAt.Time) > eventDelay
+		}
+		if i := slices.IndexFunc(pod.Status.ContainerStatuses, isOlder); i >= 0 {
+			d.report(about("pod", pod), warns(fmt.Sprintf("kubectl -n %s delete pod %s", pod.Namespace, pod.Name),
+				"container %s may still have a mount that was fenced %v ago, on which all calls fail",
+				pod.Status.ContainerStatuses[i].Name, d.Now.Sub(lastSeen(e)).Round(time.Second)))
+		}
+	}
 }
 
 func (d *diagnosis) keeperLog(o *v1alpha1.VolumeObject) string {

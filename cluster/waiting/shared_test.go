@@ -30,7 +30,16 @@ func TestPodsOfSharedClaims(t *testing.T) {
 	shared := func(name string, change func(*world, *corev1.Pod, *v1alpha1.VolumeObject), want ...string) scenario {
 		return when(name, func(w *world) { pod, o := w.sharedClaim(); change(w, pod, o) }, want...)
 	}
+	fenced := func(containerAge time.Duration) func(*world, *corev1.Pod, *v1alpha1.VolumeObject) {
+		return func(w *world, pod *corev1.Pod, _ *v1alpha1.VolumeObject) {
+			w.warn(running(pod), "VolumeFenced", "released its locks")
+			pod.Status.ContainerStatuses = []corev1.ContainerStatus{{Name: "app",
+				State: corev1.ContainerState{Running: &corev1.ContainerStateRunning{StartedAt: *w.ago(containerAge)}}}}
+		}
+	}
 	check(t,
+		shared("fenced", fenced(time.Minute), "warns pod shop/web: container app may still have a mount that was fenced"),
+		shared("fenced and restarted", fenced(2*time.Second)),
 		shared("not admitted yet", func(_ *world, _ *corev1.Pod, o *v1alpha1.VolumeObject) { o.Status.Clients = o.Status.Clients[:1] }),
 		shared("outdated refusal", func(w *world, pod *corev1.Pod, _ *v1alpha1.VolumeObject) { w.warn(pod, "VolumeRefused", "earlier") }),
 		shared("one replica elsewhere", func(_ *world, _ *corev1.Pod, o *v1alpha1.VolumeObject) {

@@ -130,6 +130,7 @@ func Diagnose(o *Objects) []finding.Finding {
 			d.reportHeld("pod", pod, pod.Namespace, d.whyNotStopped(pod))
 		}
 	}
+	d.fencedClients()
 	d.unusedClaims()
 	d.missingClasses()
 	d.workloads()

@@ -126,6 +126,10 @@ func TestSharedNodeLoss(t *testing.T) {
 	s.clusterCommand("node-resume", cut)
 	s.until("an error in the old holder", func() bool { return strings.Contains(s.logOnNode(holder, "app"), "ended") })
 	s.awaitEvent("holder", "VolumeFenced", "released its locks")
+	s.until("doctor to name the fenced pod", func() bool {
+		out, _ := s.remora("doctor")
+		return strings.Contains(out, "delete pod holder")
+	})
 	require.Equal(t, []string{"holder", "waiter"}, slices.Compact(strings.Fields(s.inPod(others[1], "cat /data/guarded"))))
 	s.waitForHealthyCluster()
 	s.kubectl("delete", "pod", "holder", "waiter", cut, "--timeout=2m")
