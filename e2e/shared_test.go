@@ -75,6 +75,8 @@ func TestShared(t *testing.T) {
 		t.Run(step.name, func(t *testing.T) { step.run(i.within(t)) })
 	}
 	i.inSync("db-0")
+	refusal, _ := i.supervised.Command(time.Minute, "warm", "common", "--dir", i.dir)
+	require.Contains(t, string(refusal), "has a remote mount")
 	i.dev("fail-node", i.pod("db-1").Node).run(2 * time.Minute)
 	require.Equal(t, "new!\n", i.inSharedPod(1, "cat file").run(time.Minute))
 	i.stop()

@@ -138,9 +138,9 @@ func (s *sidecar) warm(w http.ResponseWriter, r *http.Request) {
 	name := r.FormValue("volume")
 	refusal := "the volume is not mounted in pod " + s.cfg.Pod + "; retry when the pod is ready"
 	for _, v := range s.volumes {
-		if st := v.status(); st.Volume == name && v.spec.HasRemoteMount() {
+		if v.binding.Name() == name && v.spec.HasRemoteMount() {
 			refusal = "pod " + s.cfg.Pod + " has a remote mount of the volume, which cannot be warmed; read the files instead"
-		} else if st.Volume == name && st.State == status.Mounted {
+		} else if st := v.status(); st.Volume == name && st.State == status.Mounted {
 			v.backup.ServeWarm(w, r)
 			return
 		}

@@ -89,7 +89,7 @@ func (s ClaimSettings) asAnnotations(volume string) (annotations map[string]stri
 		switch value := s.Parameters[name]; {
 		case !slices.Contains(claimParameters(), name):
 			bad("parameters."+name, value, "is an unknown parameter", strings.Join(claimParameters(), ", "),
-				didYouMean(name, claimParameters(), "remove the parameter"))
+				didYouMean(name, claimParameters(), "remove the parameter; other settings belong in the VolumeClass"))
 		case name == ParameterSharing:
 			if value != SharingNode && value != SharingCluster {
 				bad("parameters."+name, value, "is not supported", SharingCluster+", "+SharingNode,

@@ -168,6 +168,9 @@ func checkReplicas(n int) []Problem {
 		p.What, p.Fix = "exceeds the maximum number of replicas", "use 5"
 	default:
 		p.What, p.Fix = "is even, so it tolerates no more failures than one replica fewer", fmt.Sprintf("use %d", n+1)
+		if n == 2 {
+			p.Fix += ", or add witness: true"
+		}
 	}
 	return []Problem{p}
 }

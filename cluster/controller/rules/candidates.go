@@ -49,8 +49,10 @@ func (s *State) unselected(n Node, o *v1alpha1.VolumeObject, as kind) string {
 		return labels.ValidatedSetSelector(selector).Matches(labels.Set(n.Object.Labels))
 	}
 	switch witnesses := s.Classes[o.Spec.Class].WitnessNodeSelector; {
-	case n.Object == nil || !matches(s.selectorFor(o, as)):
+	case n.Object == nil:
 		return "not selected by the class"
+	case !matches(s.selectorFor(o, as)):
+		return fmt.Sprintf("not selected by the class %s (%s)", o.Spec.Class, labels.Set(s.selectorFor(o, as)))
 	case as == asReplica && len(witnesses) > 0 && matches(witnesses):
 		return "reserved for witnesses by the class"
 	}

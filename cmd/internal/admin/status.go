@@ -223,8 +223,10 @@ func (c *Cluster) printStatus(all []VolumeStatus) error {
 			cmp.Or(v.Durability, "-"), cmp.Or(v.DirectIO, "-"), strings.Join(replicas, ", "))
 		if v.Sharing != "" {
 			notes = append(notes, v.Namespace+"/"+v.Name+": "+v.describeSharing())
+		} else if v.Remote && v.ServerNode == "" {
+			notes = append(notes, v.Namespace+"/"+v.Name+": remote mount, which no keeper serves; see kubectl remora doctor")
 		} else if v.Remote {
-			notes = append(notes, v.Namespace+"/"+v.Name+": remote mount, served by the keeper on "+cmp.Or(v.ServerNode, "no node"))
+			notes = append(notes, v.Namespace+"/"+v.Name+": remote mount, served by the keeper on "+v.ServerNode)
 		}
 		if v.Download != nil {
 			notes = append(notes, v.Namespace+"/"+v.Name+": "+v.Download.String())
