@@ -12,19 +12,23 @@ import (
 
 // TestPlantedInSharedVolumes removes one safeguard at a time, and checks that the simulation fails.
 func TestPlantedInSharedVolumes(t *testing.T) {
-	const dir = "sidecar/remote/"
+	const dir, unordered = "sidecar/remote/", "writes are executed in any order"
 	for name, edit := range map[string]planted.Edit{
 		"a read does not wait for the records that it has seen": {File: dir + "call.go",
 			Old: "\tif err := s.awaitAccepted(", New: "\tif !k.reply.Saved && k.Op != opAttach {\n\t} else if err := s.awaitAccepted("},
 		"a replaced owner replies to lookups":    {File: dir + "call.go", Old: "return s.confirm(k.ctx)", New: "return nil"},
 		"a request runs beside its retry":        {File: dir + "server.go", Old: "if previous != nil {", New: "if previous != nil && false {"},
-		"writes are executed in any order":       {File: dir + "call.go", Old: "if k.after != nil {", New: "if false {"},
+		unordered:                                {File: dir + "call.go", Old: "if k.after != nil {", New: "if false {"},
 		"a directory is moved below itself":      {File: "cachefs/rename.go", Old: "if fs.otherKernels(caller) {", New: "if false {"},
 		"a new owner has no saved responses":     {File: "cachefs/clients.go", Old: "cl.saved[id] = response\n\t\t}\n", New: "_ = response\n\t\t}\n"},
 		"a new owner does not know of the locks": {File: "cachefs/clients.go", Old: "\t\tt.setLocks(meta.Ino(ino), cl, locks)\n", New: ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			out := planted.Run(t, "../..", []planted.Edit{edit}, ".", "-run", "^Test(Simulation|PipelineKeepsItsOrder)$", "-failfast", "-seeds", "2000")
+			test := "^TestSimulation$"
+			if name == unordered {
+				test = "^TestPipelineKeepsItsOrder$"
+			}
+			out := planted.Run(t, "../..", []planted.Edit{edit}, ".", "-run", test, "-seeds", "2000")
 			require.Regexp(t, `seed \d+: (the history is not linearizable|an append was lost or repeated)`, out)
 		})
 	}

@@ -68,6 +68,7 @@ func TestPlantedBugs(t *testing.T) {
 		{"a PersistentVolume that is deleted first leaks its Volume", "no object remains", []planted.Edit{
 			replace(controller+"claims/reclaim.go", "released && !p.deleteVolume(pv)", "released && pv.DeletionTimestamp == nil && !p.deleteVolume(pv)")}},
 		{"the cache of pods decides that a client is gone", "stays a client", []planted.Edit{
+			replace(controller+"rules/clients.go", "clientGoneAfter = 5 * time.Second", "clientGoneAfter = 0"),
 			replace(controller+"clients.go", "!hasEnded(ctx, live, update.Namespace, c)", "false")}},
 		{"a clone starts empty", "no claim gets an empty", []planted.Edit{
 			replace(datasource+"replica.go", `v.AssignedNode == "" && NeverWritten(from)`, `v.AssignedNode == "" && from != nil`)}},
