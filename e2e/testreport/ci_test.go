@@ -38,6 +38,10 @@ func TestCIPassesOnlyIfEveryStageDoes(t *testing.T) {
 
 	for _, stage := range stages {
 		_, out, err = runCI(t, "[ $1 != "+stage+" ]")
+		if stage == "-k" { // only fills the caches for make check
+			require.NoError(t, err, out)
+			continue
+		}
 		require.Error(t, err, "%s failed\n%s", stage, out)
 	}
 }
