@@ -137,10 +137,11 @@ func (s *sidecar) status(w http.ResponseWriter, r *http.Request) {
 func (s *sidecar) warm(w http.ResponseWriter, r *http.Request) {
 	name := r.FormValue("volume")
 	refusal := "the volume is not mounted in pod " + s.cfg.Pod + "; retry when the pod is ready"
+	if slices.ContainsFunc(s.remotes, func(v *volume) bool { return v.binding.Name() == name }) {
+		refusal = "pod " + s.cfg.Pod + " has a remote mount of the volume, which cannot be warmed; read the files instead"
+	}
 	for _, v := range s.volumes {
-		if v.binding.Name() == name && v.spec.HasRemoteMount() {
-			refusal = "pod " + s.cfg.Pod + " has a remote mount of the volume, which cannot be warmed; read the files instead"
-		} else if st := v.status(); st.Volume == name && st.State == status.Mounted {
+		if st := v.status(); st.Volume == name && st.State == status.Mounted {
 			v.backup.ServeWarm(w, r)
 			return
 		}
