@@ -91,9 +91,11 @@ BUILT := ./cluster/controller ./webhook/admission ./e2e/cluster/apiserver ./tier
 SMALL := -kills=3 -rounds=1 -pods=10 -crowd=20
 SHARDS := 13
 
-# The packages with planted bugs, and all build tags of the module's tests.
-PLANTED = $(addprefix ./,$(sort $(dir $(shell grep -rl --include='*_test.go' '^//go:build planted' */))))
-TAGS = $(shell grep -rh --include='*_test.go' '^//go:build' */ | cut -d' ' -f2- | grep -oE '[a-z0-9]+' | sort -u | paste -sd,)
+# The packages with planted bugs, and all build tags of the module's tests. bin can contain the
+# sources of a release.
+SOURCES = $(filter-out bin/,$(wildcard */))
+PLANTED = $(addprefix ./,$(sort $(dir $(shell grep -rl --include='*_test.go' '^//go:build planted' $(SOURCES)))))
+TAGS = $(shell grep -rh --include='*_test.go' '^//go:build' $(SOURCES) | cut -d' ' -f2- | grep -oE '[a-z0-9]+' | sort -u | paste -sd,)
 
 .PHONY: help build dev image release cluster cluster-down e2e e2e-short conformance stores test test-all test-long test-nightly test-report check bench bench-commit bench-tiering bench-catchup bench-small-files failover extremes posix storm fsx replication crash planted sim sim-cluster chaos powercut block realwork admission kernels fuzz clean
 
