@@ -89,10 +89,6 @@ func (w *work) annotateClaims() {
 		settings := spec.ClaimSettings{Parameters: sc.Parameters, Annotations: claim.Annotations,
 			Size: spec.RequestedBytes(*claim.Spec.Resources.Requests.Storage())}
 		annotations, problems := settings.PodAnnotations(c.volume, w.classes, w.unnamedClass(pod))
-		if mode := claim.Spec.VolumeMode; mode != nil && *mode != corev1.PersistentVolumeFilesystem {
-			problems = append(problems, spec.Problem{Key: "spec.volumeMode", Value: string(*mode), HasValue: true, What: "is not supported",
-				Allowed: "Filesystem", Fix: "remove volumeMode; for ext4 or XFS, use a StorageClass with the parameter mode: block"})
-		}
 		if c.name != "" && pvc.Shared(&claim.Spec) && sc.Parameters[spec.ParameterSharing] == spec.SharingCluster {
 			w.devShared[c.volume] = c.name
 		} else {
