@@ -16,7 +16,7 @@ import (
 )
 
 // startShared starts the pods db-0, db-1 and db-2, which mount one claim with three replicas.
-func startShared(t *testing.T) *instance {
+func startShared(t *testing.T, flags ...string) *instance {
 	t.Helper()
 	needRoot(t)
 	i := start(t, filepath.Join(tempDir(t), "dev"), `
@@ -39,7 +39,7 @@ spec:
     spec:
       containers: [{name: app, image: app, volumeMounts: [{name: data, mountPath: /data}]}]
       volumes: [{name: data, persistentVolumeClaim: {claimName: common}}]
-`)
+`, flags...)
 	i.inSync("db-0")
 	return i
 }

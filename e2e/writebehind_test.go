@@ -9,14 +9,24 @@ import (
 	"path/filepath"
 	"strconv"
 	"syscall"
+	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
+
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 // streamChunk is long enough for the next write to be written behind.
 const streamChunk = 256 << 10
+
+// TestWriteBehindWithoutResend is for kernels whose pending requests share the request file with the saved writes.
+func TestWriteBehindWithoutResend(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	sharedWriteBehind(startShared(t, "--sidecar-arg=--no-resend"))
+}
 
 // sharedWriteBehind checks that a write that returns before its commit survives its sidecar, is flushed by an
 // unlock, and reports its failure.
