@@ -38,6 +38,10 @@ type Config struct {
 
 	CAFile string // PEM file of CAs to trust in addition to the system's
 
+	// Address is the HOST:PORT to connect to instead of the URL's host, which TLS still verifies. No
+	// proxy is then used.
+	Address string
+
 	Stall time.Duration // timeout for a connection that transfers no data; 0 means 30 s
 }
 
@@ -88,7 +92,7 @@ type location struct {
 	lookup         minio.BucketLookupType
 }
 
-const forms = "use https://HOST/BUCKET, http://HOST:PORT/BUCKET/PREFIX, s3://BUCKET or gs://BUCKET"
+const forms = "use https://HOST/BUCKET, http://HOST:PORT/BUCKET/PREFIX, s3://BUCKET, gs://BUCKET or azure://ACCOUNT/CONTAINER"
 
 func parse(text string) (location, error) {
 	u, err := url.Parse(text)

@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -9,11 +10,20 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/url"
 	"os"
 	"sync/atomic"
 	"syscall"
 	"time"
 )
+
+// NewTransport returns the transport that an Endpoint with this configuration would use, for the clients
+// of other object stores.
+func NewTransport(cfg Config) (*http.Transport, error) {
+	u, _ := url.Parse(cfg.URL) // only errors mention the location
+	u = cmp.Or(u, &url.URL{})
+	return newTransport(cfg.withDefaults(), location{secure: true, host: u.Host, bucket: u.Path})
+}
 
 // newTransport returns a transport whose connections time out only when no data is transferred. A
 // slow connection stays open as long as it makes progress.
@@ -26,12 +36,15 @@ func newTransport(cfg Config, p location) (*http.Transport, error) {
 		TLSHandshakeTimeout: min(cfg.Stall, 10*time.Second),
 		DisableCompression:  true, // packs are already compressed, and their length is known
 		DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
-			c, err := dialer.DialContext(ctx, network, address)
+			c, err := dialer.DialContext(ctx, network, cmp.Or(cfg.Address, address))
 			if err != nil {
 				return nil, err
 			}
 			return &idleTimeoutConn{Conn: c, stall: cfg.Stall, plain: !p.secure}, nil
 		},
+	}
+	if cfg.Address != "" {
+		t.Proxy = nil
 	}
 	if p.secure {
 		t.TLSClientConfig = &tls.Config{MinVersion: tls.VersionTLS12}
