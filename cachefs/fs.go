@@ -206,6 +206,9 @@ func Open(ctx context.Context, cfg Config, format bool) (*FS, error) {
 	if cfg.RetryAfter == 0 {
 		cfg.RetryAfter = time.Second
 	}
+	if err := meta.CheckNotReverting(cfg.State.Get); err != nil {
+		return nil, err
+	}
 	fs := unopened(cfg)
 	if err := fs.chooseSession(); err != nil {
 		return nil, err

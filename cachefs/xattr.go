@@ -26,7 +26,9 @@ func badXattr(name string) error {
 }
 
 // isHidden reports whether an attribute holds the file system's own state.
-func isHidden(name string) bool { return isReservation(name) || strings.HasPrefix(name, clientPrefix) }
+func isHidden(name string) bool {
+	return isReservation(name) || strings.HasPrefix(name, clientPrefix) || isRevertAttribute(name)
+}
 
 // xattrSELinux is the attribute for SELinux labels, which the kernel does not set on this file
 // system. If a file has no label, GetXattr returns EOPNOTSUPP, so that tools such as ls -l and cp

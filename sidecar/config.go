@@ -39,7 +39,7 @@ import (
 	"github.com/remora-storage/remora/internal/fsgroup"
 	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/telemetry"
-	"github.com/remora-storage/remora/tiering/bucket/s3"
+	"github.com/remora-storage/remora/tiering/bucket/connect"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
@@ -83,8 +83,8 @@ type Config struct {
 	// WitnessBytes limits the records that a witness retains for an unavailable replica. 0 means
 	// 256 MiB.
 	WitnessBytes int64
-	Bucket       s3.Config    // bucket for snapshots; an empty URL disables them
-	Logger       *slog.Logger // required
+	Bucket       connect.Config // bucket for snapshots; an empty URL disables them
+	Logger       *slog.Logger   // required
 
 	// FSGroup and FSGroupPolicy are the pod's fsGroup and fsGroupChangePolicy. Both are zero if the
 	// pod has no fsGroup.

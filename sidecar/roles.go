@@ -21,7 +21,8 @@ type tasks struct {
 //   - Every process hosts the replicas that are assigned to it.
 //   - In a cluster, it exchanges settings, reports and snapshot requests with the node plugin.
 //   - A keeper also creates the clones that use no bucket.
-//   - A process with a replica may own a volume that has remote mounts (shared.go).
+//   - A process with a replica may own a volume that has remote mounts (shared.go), and may revert one
+//     (revert.go).
 //   - A client serves a remote mount.
 //   - A reader serves a ReadOnlyMany claim from the bucket.
 //   - A guest stands by for a claim that another pod's sidecar serves.

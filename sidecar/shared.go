@@ -142,7 +142,7 @@ func (v *sharedVolume) run(ctx context.Context) {
 	for {
 		if acted, err := v.act(ctx); err != nil && ctx.Err() == nil {
 			v.why.Store(&err)
-			v.s.cfg.Logger.Warn("cannot serve a shared volume, retrying", "volume", v.name, "err", err)
+			v.s.cfg.Logger.Warn("cannot serve or revert a volume, retrying", "volume", v.name, "err", err)
 			retry.Wait(ctx)
 		} else if acted {
 			v.why.Store(nil)
@@ -171,7 +171,9 @@ func (v *sharedVolume) noteSought() {
 
 func (v *sharedVolume) act(ctx context.Context) (acted bool, _ error) {
 	o, _ := v.s.host.Object(v.name)
-	if o.OwnerSettings == "" { // the volume has never had a pod
+	if o.Reverting() {
+		return v.revertIfLeader(ctx, &o)
+	} else if o.OwnerSettings == "" { // the volume has never had a pod
 		return false, nil
 	} else if v.s.host.CreatesFirst(&o) {
 		return true, v.createFirst(ctx, &o)

@@ -77,8 +77,25 @@ func (sv *sharedVolume) own(ctx context.Context, o *v1alpha1.Volume, r *host.Rep
 		return err
 	}
 	defer v.backup.Remove()
-	v.hosted, v.keys, v.group, v.trace = r, r.Keys(), r.Group(), sv.s.sharedTrace(o)
+	v.trace = sv.s.sharedTrace(o)
 	v.trace.SetClaim(v.spec.Claim)
+	return sv.hold(ctx, v, r, func(ctx context.Context, _ context.CancelCauseFunc) error {
+		err := v.openShared(ctx)
+		if err == nil {
+			why := sv.serveClients(ctx, &sharedOwner{volume: v})
+			sv.s.cfg.Logger.Info("no longer the owner of a shared volume", "volume", sv.name, "why", why)
+			sv.s.host.Reopen(r, why)
+		} else if v.beganEpoch {
+			sv.s.host.Reopen(r, err)
+		}
+		v.close()
+		return err
+	})
+}
+
+// hold gives a volume an open replica, and calls use with a context that ends when the replica closes.
+func (sv *sharedVolume) hold(ctx context.Context, v *volume, r *host.Replica, use func(context.Context, context.CancelCauseFunc) error) error {
+	v.hosted, v.keys, v.group = r, r.Keys(), r.Group()
 	held, release, err := v.group.Hold(ctx)
 	if err != nil {
 		return err
@@ -95,15 +112,7 @@ func (sv *sharedVolume) own(ctx context.Context, o *v1alpha1.Volume, r *host.Rep
 		case <-time.After(handoverTimeout):
 		}
 	})
-	if err = v.openShared(ctx); err == nil {
-		why := sv.serveClients(ctx, &sharedOwner{volume: v})
-		sv.s.cfg.Logger.Info("no longer the owner of a shared volume", "volume", sv.name, "why", why)
-		sv.s.host.Reopen(r, why)
-	} else if v.beganEpoch {
-		sv.s.host.Reopen(r, err)
-	}
-	v.close()
-	return err
+	return use(ctx, stop)
 }
 
 // openShared is the part of open that needs no mount.
@@ -170,6 +179,8 @@ func (o *sharedOwner) awaitEnd(ctx context.Context) error {
 			return st.Err
 		case uint64(st.Acceptance.Epoch) > opened.Epoch:
 			return recordlog.ErrFenced
+		case now.Reverting():
+			return errors.New("the volume is about to be reverted")
 		case now.OwnerSettings != opened.OwnerSettings && now.OwnerSettings != "" && !o.hasSettings(now.OwnerSettings):
 			return errSettingsChanged
 		}

@@ -177,43 +177,49 @@ func (v *volume) joinGroup(ctx context.Context) error {
 	return nil
 }
 
-// takeOwnership recovers the previous owner's writes, begins a new epoch and opens the file system.
-func (v *volume) takeOwnership(ctx context.Context) error {
-	n, err := v.group.Recover(ctx)
-	if err != nil {
-		return fmt.Errorf("recover the previous sidecar's acknowledged writes: %w", err)
+// beginEpoch recovers the previous owner's writes and begins a new epoch. It returns the settings of a
+// file system without a mount, and the number of recovered records.
+func (v *volume) beginEpoch(ctx context.Context) (cfg cachefs.Config, recovered int, err error) {
+	if recovered, err = v.group.Recover(ctx); err != nil {
+		return cfg, 0, fmt.Errorf("recover the previous sidecar's acknowledged writes: %w", err)
 	}
 	if err := v.remountIfStale(ctx); err != nil {
-		return err
+		return cfg, 0, err
 	}
 	if err := v.takeEpoch(ctx); err != nil {
-		return fmt.Errorf("acquire the next ownership epoch: %w", err)
+		return cfg, 0, fmt.Errorf("acquire the next ownership epoch: %w", err)
 	}
 	owner, err := v.ownerRecord()
 	if err != nil {
-		return err
+		return cfg, 0, err
 	}
 	v.beganEpoch = true
 	if err := v.group.BeginEpoch(ctx, owner); err != nil {
-		return fmt.Errorf("begin ownership epoch %d: %w", owner.Name.Epoch, err)
+		return cfg, 0, fmt.Errorf("begin ownership epoch %d: %w", owner.Name.Epoch, err)
+	}
+	return cachefs.Config{
+		Log: v.group, State: v.group.Store(), Source: v.group, Keys: v.keys, Epoch: owner.Name.Epoch, Incarnation: owner.Name.Incarnation,
+		Session: cachefs.SharedSession, SoleClient: v.binding.Object().Remote, Size: uint64(v.binding.Object().Size), Free: v.group.Free,
+		Now: v.s.cfg.now, Logger: v.s.cfg.Logger.With("volume", v.binding.Name()),
+	}, recovered, nil
+}
+
+// takeOwnership begins a new epoch and opens the file system.
+func (v *volume) takeOwnership(ctx context.Context) error {
+	cfg, n, err := v.beginEpoch(ctx)
+	if err != nil {
+		return err
 	}
 	if err := v.backup.CheckTier(ctx, v.group.Store()); err != nil {
 		return err
 	}
-	log, err := v.backup.WrapLog(v.group, v.keys)
-	if err != nil {
+	if cfg.Log, err = v.backup.WrapLog(v.group, v.keys); err != nil {
 		return err
 	}
-	session, fresh := uint64(cachefs.SharedSession), false
 	if v.client != nil {
-		session, fresh = v.client.SessionID, v.client.State == holder.Fresh
+		cfg.Session, cfg.NewSession = v.client.SessionID, v.client.State == holder.Fresh
 	}
-	fs, err := cachefs.Open(ctx, cachefs.Config{
-		Log: log, State: v.group.Store(), Source: v.group, Keys: v.keys, Epoch: owner.Name.Epoch, Incarnation: owner.Name.Incarnation,
-		Session: session, SoleClient: v.binding.Object().Remote, NewSession: fresh,
-		Size: uint64(v.binding.Object().Size), Free: v.group.Free,
-		Now: v.s.cfg.now, Logger: v.s.cfg.Logger.With("volume", v.binding.Name()),
-	}, v.binding.Object().Phase == v1alpha1.VolumeBootstrapping)
+	fs, err := cachefs.Open(ctx, cfg, v.binding.Object().Phase == v1alpha1.VolumeBootstrapping)
 	if err != nil {
 		return fmt.Errorf("open file system: %w", err)
 	}
@@ -223,7 +229,7 @@ func (v *volume) takeOwnership(ctx context.Context) error {
 	if err := v.recordSession(); err != nil {
 		return fmt.Errorf("record the FUSE session ID: %w", err)
 	}
-	v.s.cfg.Logger.Info("volume is open", "volume", v.binding.Name(), "epoch", owner.Name.Epoch,
+	v.s.cfg.Logger.Info("volume is open", "volume", v.binding.Name(), "epoch", cfg.Epoch,
 		"recovered", n, "index", v.group.Status().Applied, "settings", v.spec.Flag())
 	return v.binding.MarkReady(ctx)
 }
@@ -238,7 +244,9 @@ func (v *volume) takeEpoch(ctx context.Context) (err error) {
 		}
 	}
 	return v.binding.Modify(ctx, func(o *v1alpha1.Volume) {
-		transition.NextEpoch(o, uint64(newest))
+		if transition.NextEpoch(o, uint64(newest)); o.Reverting() {
+			return
+		}
 		if o.OwnerNode = v.s.cfg.Node; !o.KeeperOwned() {
 			o.OwnerPod, o.OwnerUID = v.s.cfg.Pod, v.s.cfg.PodUID
 		}

@@ -114,6 +114,7 @@ func Revived(gone *v1alpha1.VolumeObject) *v1alpha1.VolumeObject {
 	if class := gone.Annotations[v1alpha1.AnnotationBucketClass]; class != "" {
 		metav1.SetMetaDataAnnotation(&o.ObjectMeta, v1alpha1.AnnotationBucketClass, class)
 	}
+	SetReverts(o, gone.Reverts())
 	o.Status.Conditions, o.Status.Copies, o.Status.Avoid = nil, "", nil
 	Store(o, v, time.Time{})
 	Protect(o)
@@ -124,7 +125,7 @@ func Revived(gone *v1alpha1.VolumeObject) *v1alpha1.VolumeObject {
 // released PersistentVolume of its claim, which may still exist, deletes it again.
 func Undeleted(gone *v1alpha1.VolumeObject) *v1alpha1.VolumeObject {
 	o := Revived(gone)
-	o.Spec.Reclaim = v1alpha1.ReclaimRetain
+	o.Spec.Reclaim, o.Status.HandedOverTo = v1alpha1.ReclaimRetain, ""
 	delete(o.Labels, pvc.LabelUID) // the controller assigns it again if the claim exists
 	return o
 }
@@ -153,6 +154,7 @@ func Behind(o, seen *v1alpha1.VolumeObject) bool {
 // epochs come from seen, because the Raft log was not rolled back. The owner is kept, because the
 // pods were restored from the same backup.
 func Restore(o, seen *v1alpha1.VolumeObject, now time.Time) {
+	restoreRevert(o, seen)
 	live, v := o.Volume(), o.Volume()
 	if compareMembers(&o.Status, &seen.Status) < 0 {
 		seen = seen.DeepCopy()

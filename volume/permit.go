@@ -14,7 +14,7 @@ import (
 type Server struct {
 	Node  string
 	Disk  string // the disk directory assigned to the process for this volume
-	Owner bool   // the owner's sidecar, or any keeper of a volume with remote mounts
+	Owner bool   // the owner's sidecar, or any keeper of a volume with remote mounts or a RevertTask
 	Size  int64  // the volume size with which the owner's pod was admitted
 	// Cloner marks the keeper that creates the first replica of a clone, and so chooses its key.
 	Cloner bool
@@ -24,7 +24,7 @@ type Server struct {
 const (
 	maxMembers = 16
 	maxLeap    = 1 << 20
-	maxFrom    = 1024 // maximum length of RestoredFrom in bytes
+	maxFrom    = 1024 // maximum length of RestoredFrom and of a revert's error, in bytes
 )
 
 var replicaID = regexp.MustCompile(`^[0-9a-f]{16}$`)
@@ -33,7 +33,7 @@ var replicaID = regexp.MustCompile(`^[0-9a-f]{16}$`)
 // refers to another node or disk directory.
 func Permit(was, now v1alpha1.Volume, by Server) error {
 	allowed := was.Clone()
-	if was.KeeperOwned() && !MayOwn(&was, by.Node) {
+	if (was.KeeperOwned() || was.Reverting()) && !MayOwn(&was, by.Node) {
 		by.Owner = false
 	}
 	if err := permitMembers(&was, &now, by); err != nil {
@@ -96,6 +96,9 @@ func permitOwner(allowed, was, now *v1alpha1.Volume, by Server) {
 	}
 	if now.Size > was.Size && now.Size <= by.Size {
 		allowed.Size = now.Size
+	}
+	if was.Reverting() && len(now.Revert.Report.Error) <= maxFrom {
+		allowed.Revert.Report = now.Revert.Report
 	}
 	if now.OwnerNode == by.Node {
 		allowed.OwnerNode = by.Node

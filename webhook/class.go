@@ -1,6 +1,7 @@
 package webhook
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -20,7 +21,7 @@ var (
 		"reclaim", "keepFor", "nodeSelector", "witnessNodeSelector", "failover", "evictAbove", "evictAfter", "ship", "shipKeep", "bucket", "directIO",
 		"limits", "namespaces", "diskTags", "restore", "locality"}
 	limitFields    = []string{"iops", "bandwidth"}
-	bucketFields   = []string{"url", "secret", "identity", "recoveryKey", "retiredKey"}
+	bucketFields   = []string{"url", "secret", "identity", "recoveryKey", "retiredKey", "local"}
 	snapshotFields = []string{"keep"}
 	sidecarFields  = []string{"resources"}
 	resourceFields = []string{"requests", "limits"}
@@ -88,6 +89,7 @@ func readClass(root *yaml.Node) (spec.Class, []spec.Problem) {
 	v.Bucket = v1alpha1.BucketSpec{URL: r.text("spec.bucket.url", bucket), Secret: r.text("spec.bucket.secret", bucket),
 		RecoveryKey: r.text("spec.bucket.recoveryKey", bucket), RetiredKey: r.text("spec.bucket.retiredKey", bucket),
 		Identity: v1alpha1.BucketIdentity(r.text("spec.bucket.identity", bucket))}
+	v.Bucket.Local = *cmp.Or(r.flag("spec.bucket.local", bucket), new(false))
 	c, problems := spec.NewClass(text(root, "metadata", "name"), v)
 	return c, append(r.problems, problems...)
 }

@@ -99,6 +99,17 @@ type ClusterStatus struct {
 	// Independent is set once every replica of a lazily restored volume has reported that it no longer
 	// reads the snapshot that the volume was restored from. That snapshot is kept until then.
 	Independent bool `json:"independent,omitempty"`
+	// ImportedFrom is the volumeHandle of the claim's PersistentVolume, if that names a Volume of another
+	// namespace whose data was copied into this one.
+	ImportedFrom string `json:"importedFrom,omitempty"`
+	// HandedOverTo is the namespace that has imported the volume. Its PersistentVolume then no longer
+	// keeps this Volume.
+	HandedOverTo string `json:"handedOverTo,omitempty"`
+	// Reverts counts the requests to revert the volume, including those that failed.
+	Reverts int `json:"reverts,omitempty"`
+	// Revert describes the latest revert.
+	// +optional
+	Revert RevertStatus `json:"revert,omitzero"`
 	// Limits are the I/O limits in effect, from the spec, the class and the installation.
 	// +optional
 	Limits IOLimits `json:"limits,omitzero"`

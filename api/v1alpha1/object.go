@@ -90,6 +90,8 @@ func (o *VolumeObject) ID() string { return cmp.Or(o.Status.ID, string(o.UID)) }
 // VolumeObjectStatus is the shared state of a volume: its members, epoch and owner.
 // +kubebuilder:validation:XValidation:rule="!has(oldSelf.phase) || oldSelf.phase != 'Ready' || has(self.phase) && self.phase in ['Ready', 'Deleted']",message="a Ready volume cannot return to an earlier phase: empty replicas would be mistaken for its content"
 // +kubebuilder:validation:XValidation:rule="!has(oldSelf.epoch) || has(self.epoch) && self.epoch >= oldSelf.epoch",message="the epoch cannot decrease: two owners would get the same epoch"
+// +kubebuilder:validation:XValidation:rule="!has(oldSelf.revert) || !has(oldSelf.revert.phase) || !(oldSelf.revert.phase in ['Saving', 'Verifying', 'Writing']) || has(self.revert)",message="the volume is being reverted, and status.revert cannot be removed; if a Remora component sent this update, upgrade it"
+// +kubebuilder:validation:XValidation:rule="!has(oldSelf.importedFrom) || has(self.importedFrom)",message="status.importedFrom cannot be removed; if a Remora component sent this update, upgrade it"
 type VolumeObjectStatus struct {
 	// ID identifies the volume to its replicas and its encryption key. It is preserved when the
 	// object is restored from a backup.
@@ -149,6 +151,7 @@ func (o *VolumeObject) Volume() Volume {
 		EvictAbove: o.Status.EvictAbove, RestoredFrom: o.Status.RestoredFrom,
 		EvictAfter: time.Duration(o.Status.EvictAfterSeconds) * time.Second,
 		Shared:     o.Shared(), Clients: o.Status.Clients, OwnerSettings: o.Status.OwnerSettings, Remote: o.Status.Remote,
+		Revert: o.RevertTask(),
 	}
 }
 
@@ -164,6 +167,9 @@ func (o *VolumeObject) Set(v Volume) {
 		if v.Remote && len(v.Clients) > 0 {
 			o.Status.Summary.Node = v.Clients[0].Node
 		}
+	}
+	if task := o.RevertTask(); v.Reverting() && task.ID == v.Revert.ID && task.Phase == v.Revert.Phase {
+		o.Status.Revert.Keeper = v.Revert.Report
 	}
 	defer o.summarize()
 	o.Status = VolumeObjectStatus{

@@ -23,14 +23,14 @@ const (
 )
 
 // BucketSpec names the bucket that stores the snapshots of a class's volumes.
-// +kubebuilder:validation:XValidation:rule="has(self.secret) || has(self.identity)",message="set secret, or identity for a cloud identity"
+// +kubebuilder:validation:XValidation:rule="has(self.local) && self.local || has(self.secret) || has(self.identity)",message="set secret, or identity for a cloud identity"
+// +kubebuilder:validation:XValidation:rule="has(self.local) && self.local || has(self.url)",message="set url, or local for the bucket in the cluster"
 type BucketSpec struct {
-	// URL of the bucket: https://HOST/BUCKET, http://HOST:PORT/BUCKET/PREFIX, s3://BUCKET or
-	// gs://BUCKET. Dev mode uses its own bucket instead.
-	// +kubebuilder:validation:Required
+	// URL of the bucket: https://HOST/BUCKET, http://HOST:PORT/BUCKET/PREFIX, s3://BUCKET,
+	// gs://BUCKET or azure://ACCOUNT/CONTAINER. Dev mode uses its own bucket instead.
 	URL string `json:"url,omitempty"`
 	// Secret names the Secret in Remora's namespace that has the keys AWS_ACCESS_KEY_ID and
-	// AWS_SECRET_ACCESS_KEY.
+	// AWS_SECRET_ACCESS_KEY, or AZURE_STORAGE_KEY.
 	Secret string `json:"secret,omitempty"`
 	// RecoveryKey is a public key, as printed by "remora key new". Volume keys are encrypted with
 	// it and stored in the bucket. It is required unless sealing is off.
@@ -39,8 +39,11 @@ type BucketSpec struct {
 	// from the bucket once they are also encrypted with RecoveryKey.
 	RetiredKey string `json:"retiredKey,omitempty"`
 	// Identity makes the keepers use their cloud identity instead of keys. Secret is then optional.
-	// +kubebuilder:validation:Enum=aws;gcp
+	// +kubebuilder:validation:Enum=aws;gcp;azure
 	Identity BucketIdentity `json:"identity,omitempty"`
+	// Local selects the bucket that the Helm value localBucket installs. It replaces URL and Secret, and
+	// makes RecoveryKey optional.
+	Local bool `json:"local,omitempty"`
 }
 
 // BucketIdentity names the cloud that issues temporary bucket credentials to the keepers.
@@ -48,8 +51,9 @@ type BucketIdentity string
 
 // Bucket identities.
 const (
-	BucketIdentityAWS BucketIdentity = "aws" // IRSA, EKS Pod Identity or the EC2 instance role
-	BucketIdentityGCP BucketIdentity = "gcp" // GKE workload identity
+	BucketIdentityAWS   BucketIdentity = "aws"   // IRSA, EKS Pod Identity or the EC2 instance role
+	BucketIdentityGCP   BucketIdentity = "gcp"   // GKE workload identity
+	BucketIdentityAzure BucketIdentity = "azure" // Microsoft Entra Workload ID
 )
 
 // Snapshot is a point-in-time backup of one or more volumes.
@@ -64,7 +68,7 @@ type Snapshot struct {
 
 // SnapshotSpec selects the volumes of a snapshot and the hooks that run around it.
 type SnapshotSpec struct {
-	// Selector selects pods in the namespace. If it is omitted, volumes or claim is required.
+	// Selector selects pods in the namespace. If it is omitted, volumes, claim or claims is required.
 	Selector *metav1.LabelSelector `json:"selector,omitempty"`
 	// Volumes lists volumes of the selected pods, either by Volume name (data-db-0) or by the name
 	// in each pod (data). Default: all.
@@ -72,10 +76,21 @@ type SnapshotSpec struct {
 	// Claim names one PersistentVolumeClaim, which no pod needs to use. It replaces selector and
 	// volumes.
 	Claim string `json:"claim,omitempty"`
+	// Claims is like Claim for several claims, which are captured at one point in time. It also accepts
+	// the names of Volumes.
+	Claims []string `json:"claims,omitempty"`
 	// Hooks run commands before and after the snapshot. They require permission to exec into the
 	// pods of the namespace.
 	// +optional
 	Hooks Hooks `json:"hooks,omitzero"`
+}
+
+// AllClaims returns Claim and Claims as one list.
+func (s *SnapshotSpec) AllClaims() []string {
+	if s.Claim == "" {
+		return s.Claims
+	}
+	return append([]string{s.Claim}, s.Claims...)
 }
 
 // Hooks are commands that run sequentially in each pod.
@@ -150,7 +165,7 @@ type SnapshotVolume struct {
 	Number uint64 `json:"number,omitempty"`
 	// Bytes is the size of the volume's content.
 	Bytes int64 `json:"bytes,omitempty"`
-	// Node is the node that takes the snapshot of spec.claim.
+	// Node is the node that takes the snapshot of spec.claim or spec.claims.
 	Node string `json:"node,omitempty"`
 }
 

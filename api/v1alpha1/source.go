@@ -4,6 +4,9 @@ const (
 	// AnnotationCloneTo on a namespace lists the other namespaces that may clone its claims and
 	// restore its VolumeSnapshots, separated by commas. An entry that ends in * matches a prefix.
 	AnnotationCloneTo = Group + "/clone-to"
+	// AnnotationHandOverTo on a namespace lists, in the same way, the namespaces that may import its
+	// volumes when an administrator binds their PersistentVolumes there.
+	AnnotationHandOverTo = Group + "/hand-over-to"
 	// AnnotationSourceNamespace on a claim names the namespace of its dataSource.
 	AnnotationSourceNamespace = Group + "/source-namespace"
 )
@@ -15,6 +18,7 @@ type SourceKind string
 const (
 	SourceClaim          SourceKind = "PersistentVolumeClaim"
 	SourceVolumeSnapshot SourceKind = "VolumeSnapshot"
+	SourceVolume         SourceKind = "Volume" // that of ClusterStatus.ImportedFrom
 )
 
 // SourceStatus tracks the dataSource of a claim, from provisioning until the volume no longer

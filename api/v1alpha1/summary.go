@@ -13,7 +13,8 @@ type Summary struct {
 	// Size is spec.size as a quantity, such as 8Gi.
 	Size string `json:"size,omitempty"`
 	// State is Pending, Ready, Degraded (it works with fewer replicas than wanted), Unavailable (no
-	// quorum is confirmed), Terminating or Deleted. Unlike the phase, it follows the replicas' health.
+	// quorum is confirmed), Reverting, Terminating or Deleted. Unlike the phase, it follows the replicas'
+	// health.
 	State State `json:"state,omitempty"`
 	// Pod is the pod that uses the volume. Unlike ownerPod, it is empty once that pod has ended.
 	Pod string `json:"pod,omitempty"`
@@ -32,6 +33,7 @@ const (
 	StateReady       State = "Ready"
 	StateDegraded    State = "Degraded"
 	StateUnavailable State = "Unavailable"
+	StateReverting   State = "Reverting"
 	StateTerminating State = "Terminating"
 	StateDeleted     State = "Deleted"
 )
@@ -52,6 +54,8 @@ func (o *VolumeObject) State() State {
 	// During the lazy restore of an older release, a volume is ready although no replica is in sync.
 	case inSync == "0" && !st.Cold.Bound() || apimeta.IsStatusConditionFalse(st.Conditions, ConditionReady):
 		return StateUnavailable
+	case st.Revert.Active():
+		return StateReverting
 	case inSync != wanted || apimeta.IsStatusConditionFalse(st.Conditions, ConditionCopies):
 		return StateDegraded
 	}

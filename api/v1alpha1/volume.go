@@ -79,6 +79,8 @@ type Volume struct {
 	OwnerSettings string   `json:"ownerSettings,omitempty"`
 	// Remote is that of VolumeObjectStatus.
 	Remote bool `json:"remote,omitempty"`
+	// Revert is set while a keeper must verify or write the snapshot that the volume is reverted to.
+	Revert RevertTask `json:"revert,omitzero"`
 }
 
 // Member is one replica of a volume.

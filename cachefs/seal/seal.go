@@ -79,6 +79,14 @@ func New(key []byte, tenant string) (*Keys, error) {
 	return k, nil
 }
 
+// Copy returns Keys for the same volume that know no salts. It returns nil if encryption is disabled.
+func (k *Keys) Copy() *Keys {
+	if k == nil {
+		return nil
+	}
+	return &Keys{key: k.key, id: k.id, suffix: k.suffix, subs: map[record.Incarnation]cipher.AEAD{}}
+}
+
 // ID returns a fingerprint of 16 hexadecimal digits that identifies the key without revealing it.
 // It returns "" if encryption is disabled.
 func (k *Keys) ID() string {

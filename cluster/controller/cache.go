@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	groupv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumegroupsnapshot/v1"
+
 	snapv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumesnapshot/v1"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -29,7 +31,8 @@ import (
 // NewClient returns a client for the built-in Kubernetes kinds and Remora's kinds.
 func NewClient(cfg *rest.Config) (client.Client, error) {
 	kinds := kruntime.NewScheme()
-	if err := errors.Join(scheme.AddToScheme(kinds), v1alpha1.AddToScheme(kinds), snapv1.AddToScheme(kinds)); err != nil {
+	if err := errors.Join(scheme.AddToScheme(kinds), v1alpha1.AddToScheme(kinds), snapv1.AddToScheme(kinds),
+		groupv1.AddToScheme(kinds)); err != nil {
 		return nil, err
 	}
 	return client.New(cfg, client.Options{Scheme: kinds})

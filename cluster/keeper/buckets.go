@@ -16,6 +16,8 @@ import (
 	"github.com/remora-storage/remora/internal/identity"
 	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/tiering/bucket"
+	"github.com/remora-storage/remora/tiering/bucket/azure"
+	"github.com/remora-storage/remora/tiering/bucket/connect"
 	"github.com/remora-storage/remora/tiering/bucket/emulated"
 	"github.com/remora-storage/remora/tiering/bucket/s3"
 	"github.com/remora-storage/remora/volume"
@@ -68,7 +70,7 @@ func (b *buckets) open(ctx context.Context, class string) (bucket.Endpoint, erro
 			return nil, fmt.Errorf("%w: read class %s: %w", bucket.ErrUnavailable, class, err)
 		case err != nil: // keep the cached configuration while the API server is unavailable
 		case config.URL != c.config.URL || config.Secret != c.config.Secret || config.Identity != c.config.Identity ||
-			!maps.Equal(config.Variables, c.config.Variables):
+			config.Address != c.config.Address || !maps.Equal(config.Variables, c.config.Variables):
 			c.config, c.end, c.full = config, nil, nil
 		default:
 			c.config.Namespaces = config.Namespaces
@@ -140,14 +142,17 @@ func (f fullBucket) Put(context.Context, string, bucket.Body, bucket.Condition) 
 }
 
 func (b *buckets) connect(class string, from podsocket.Bucket) (listingEndpoint, error) {
-	cfg := s3.FromEnvironment(func(name string) string {
+	cfg := connect.FromEnvironment(func(name string) string {
 		if from.Identity != "" && name == "AWS_REGION" && from.Variables["AWS_DEFAULT_REGION"] == "" {
 			return cmp.Or(from.Variables[name], os.Getenv(name)) // EKS sets the cluster's region
 		}
 		return from.Variables[name]
 	}, from.URL)
-	cfg.Identity = s3.Identity(from.Identity)
+	cfg.Identity, cfg.Address = s3.Identity(from.Identity), from.Address
 	cfg.CredentialsFix = "correct AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY in the Secret " + from.Secret
+	if cfg.AzureKey != "" {
+		cfg.CredentialsFix = "correct " + azure.KeyVariable + " in the Secret " + from.Secret
+	}
 	// The Secret's value holds the certificates themselves, not a path.
 	if pem := cfg.CAFile; pem != "" {
 		cfg.CAFile = filepath.Join(b.dir, "ca-"+class)
@@ -155,7 +160,7 @@ func (b *buckets) connect(class string, from podsocket.Bucket) (listingEndpoint,
 			return nil, err
 		}
 	}
-	end, err := s3.New(cfg)
+	end, err := connect.Open(cfg)
 	if err != nil {
 		return nil, err
 	}

@@ -113,6 +113,9 @@ func (ad *admitter) readSlot(ctx context.Context, id acquirer, name string, want
 		if err != nil {
 			return nil, unavailable("read Volume "+v.Name+"-"+name, err)
 		}
+		if err := checkRevert(o, id.UID); err != nil { // another slot could be a new, empty volume
+			return nil, err
+		}
 		s.objects, s.missing = append(s.objects, o), false
 		s.near = s.near || volume.HasMember(new(o.Volume()), ad.cfg.Node)
 		switch owner, err := liveOwner(ctx, ad.cfg.API, id.podID, o); {

@@ -130,6 +130,7 @@ type refusal struct {
 	reason      string // the event's reason
 	err         error  // carries a gRPC status code
 	terminating bool   // the volume's current pod is being deleted, so a retry may succeed
+	brief       bool   // the cause usually ends within a minute
 }
 
 func (r *refusal) Error() string { return r.err.Error() }
@@ -245,7 +246,8 @@ func (ad *admitter) admitAnnotated(ctx context.Context, by acquirer, pod *corev1
 // up to 2 minutes, after each failure.
 const predecessorTimeout = time.Minute
 
-// admitWithRetry calls admit, and retries while the volume's previous pod is terminating.
+// admitWithRetry calls admit, and retries while the volume's previous pod is terminating, or the
+// refusal is brief.
 func (ad *admitter) admitWithRetry(ctx context.Context, id podID) (*admission, error) {
 	ctx, cancel := context.WithTimeout(ctx, predecessorTimeout)
 	defer cancel()
@@ -253,13 +255,16 @@ func (ad *admitter) admitWithRetry(ctx context.Context, id podID) (*admission, e
 	for {
 		a, err := ad.admit(ctx, id)
 		var why *refusal
-		if !errors.As(err, &why) || !why.terminating {
+		if !errors.As(err, &why) || !why.terminating && !why.brief {
 			return a, err
 		}
 		select {
 		case <-ad.quit:
 			return nil, err
 		case <-ctx.Done():
+			if why.brief {
+				return nil, err
+			}
 			return nil, refuse(why.reason, codes.FailedPrecondition, "%s; the previous pod is terminating but "+
 				"still existed after %v: check why its containers have not stopped",
 				status.Convert(why.err).Message(), predecessorTimeout)

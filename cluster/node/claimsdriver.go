@@ -43,7 +43,7 @@ func (d claimsDriver) NodeGetVolumeStats(_ context.Context, r *csi.NodeGetVolume
 	}
 	var u health.Usage
 	if d.replicas != nil {
-		u = d.replicas.Usage(handle.Namespace, handle.ID)
+		u = d.replicas.Usage(handle)
 	}
 	if u.Bytes == 0 {
 		return nil, status.Errorf(codes.NotFound, "no sidecar on this node reports the usage of Volume %s", handle.Name)

@@ -72,7 +72,7 @@ func (ad *admitter) boundClaims(ctx context.Context, pod *corev1.Pod) (all []bou
 		case !pvc.Ours(pv):
 			continue
 		}
-		if c.handle, err = pvc.HandleIn(pv, pod.Namespace); err != nil {
+		if c.handle, err = pvc.Resolve(pv); err != nil {
 			return nil, refuse("VolumeRefused", codes.PermissionDenied, "claim %s: %v", use.Claim, err)
 		}
 		all = append(all, c)
@@ -126,7 +126,7 @@ func (ad *admitter) tryAdmitClaim(ctx context.Context, id acquirer, pod *corev1.
 		return admitted{}, err
 	}
 	v, err := ad.settingsOf(ctx, pod, c, o)
-	if err != nil {
+	if err = cmp.Or(err, checkRevert(o, id.UID)); err != nil {
 		return admitted{}, err
 	}
 	if o.Spec.ReadOnly || o.Shared() {
@@ -189,17 +189,23 @@ func (ad *admitter) admitUser(ctx context.Context, id acquirer, pod *corev1.Pod,
 // volumeOf returns the Volume that a claim's PersistentVolume names. It never creates one, because a
 // bound claim must not get an empty volume.
 func (ad *admitter) volumeOf(ctx context.Context, c boundClaim) (*v1alpha1.VolumeObject, error) {
-	o, err := ad.readVolume(ctx, c.handle.Namespace, c.handle.Name)
+	o, err := ad.readVolume(ctx, c.object.Namespace, c.handle.Name)
 	switch {
 	case err != nil && !errors.Is(err, kube.ErrNotFound):
 		return nil, unavailable("read Volume "+c.handle.Name, err)
-	case err != nil || o.ID() != c.handle.ID:
+	case c.handle.Namespace != c.object.Namespace && (err != nil || !c.handle.Names(o)):
+		return nil, refuse("VolumeRefused", codes.PermissionDenied, "claim %s is bound to a Volume of namespace %s, and "+
+			"has not imported it; see the claim's events", c.Claim, c.handle.Namespace)
+	case err != nil || !c.handle.Names(o):
 		return nil, refuse("VolumeMissing", codes.FailedPrecondition, "claim %s is bound to Volume %s with ID %s, "+
 			"which does not exist; refusing to start with an empty volume; fix: kubectl remora undelete -n %s %[3]s, "+
 			"or delete the claim to start over", c.Claim, c.handle.Name, c.handle.ID, c.handle.Namespace)
 	case o.Labels[pvc.LabelUID] != string(c.object.UID):
 		return nil, refuse("VolumeRefused", codes.FailedPrecondition, "Volume %s does not belong to claim %s; the "+
 			"controller assigns it unless another PersistentVolume names it: see the claim's events", o.Name, c.Claim)
+	case o.AwaitsSource() && o.Status.ImportedFrom != "":
+		return nil, &refusal{reason: "VolumeImporting", brief: true, err: status.Errorf(codes.FailedPrecondition,
+			"claim %s is importing the data of %v, and the pod starts afterward; see the claim's events", c.Claim, o.Status.Source)}
 	case o.AwaitsSource():
 		return nil, refuse("VolumeRefused", codes.FailedPrecondition, "Volume %s does not have the data of %v yet; "+
 			"refusing to start with an empty volume: see the claim's events", o.Name, o.Status.Source)

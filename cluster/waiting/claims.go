@@ -127,7 +127,7 @@ func (d *diagnosis) unusableClass(name string) *cause {
 func (d *diagnosis) awaitedSource(claim *corev1.PersistentVolumeClaim, o *v1alpha1.VolumeObject) *cause {
 	source := o.Status.Source
 	resolved := source.ID != "" || source.Volume != "" || source.Class != ""
-	if err := pvc.CheckGrant(source.Namespace, d.Namespaces[source.Namespace], claim.Namespace); err != nil && source.ID == "" {
+	if err := pvc.CheckSource(source.Kind, source.Namespace, d.Namespaces[source.Namespace], claim.Namespace); err != nil && source.ID == "" {
 		return fromMessage(finding.Stops, fmt.Sprintf("dataSource %v: %v", source, err), "")
 	}
 	if source.Kind == v1alpha1.SourceClaim && !resolved && d.Bound[source.Namespace+"/"+source.Name] == nil {

@@ -57,6 +57,11 @@ func (d *diagnosis) unusableVolumes(pod *corev1.Pod, claims []*corev1.Persistent
 		}
 	}
 	for _, o := range d.volumesOf(pod) {
+		if claim := d.claims[o.Namespace+"/"+o.Spec.Claim]; claim != nil && o.AwaitsSource() && o.Status.ImportedFrom != "" {
+			return d.awaitedSource(claim, o).prefixed("claim %s: ", claim.Name)
+		} else if !volume.AdmitsDuringRevert(o, string(pod.UID)) {
+			return d.reverting(o)
+		}
 		if slices.Contains(d.usersOf(o), pod) || o.Status.OwnerUID == string(pod.UID) {
 			// After an etcd restore, the owner itself can be scheduled again, to another node.
 			if c := d.elsewhere(pod, o); c != nil {

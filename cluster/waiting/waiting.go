@@ -22,6 +22,7 @@
 package waiting
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -136,6 +137,7 @@ func Diagnose(o *Objects) []finding.Finding {
 	d.workloads()
 	d.deletions()
 	d.drains()
+	d.reverts()
 	return d.findings
 }
 
@@ -224,8 +226,10 @@ func (d *diagnosis) controllerLog(name string) string {
 // volumeOf returns the Volume that a PersistentVolume names, or nil.
 func (d *diagnosis) volumeOf(pv *corev1.PersistentVolume) *v1alpha1.VolumeObject {
 	h, err := pvc.ParseHandle(pv.Spec.CSI.VolumeHandle)
-	if o := d.volumes[h.Namespace+"/"+h.Name]; err == nil && o != nil && o.ID() == h.ID {
-		return o
+	for _, namespace := range []string{cmp.Or(pv.Spec.ClaimRef, &corev1.ObjectReference{}).Namespace, h.Namespace} {
+		if o := d.volumes[namespace+"/"+h.Name]; err == nil && o != nil && h.Names(o) {
+			return o
+		}
 	}
 	return nil
 }

@@ -15,7 +15,7 @@ import (
 
 func snapshotCommand() *cobra.Command {
 	return snapshotcli.Tree(snapshotCreateCommand(), snapshotListCommand(), snapshotShowCommand(), snapshotDiffCommand(),
-		snapshotDeleteCommand(), restoreCommand())
+		snapshotDeleteCommand(), restoreCommand(), snapshotRevertCommand())
 }
 
 // connection is the cluster that a command of package snapshotcli works on.

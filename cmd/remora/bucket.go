@@ -21,7 +21,7 @@ func bucketCommand() *cobra.Command {
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(bucketLsCommand(), bucketVerifyCommand(), bucketRepairCommand(), bucketGCCommand(),
-		bucketMountCommand())
+		bucketMountCommand(), bucketServeCommand())
 	return cmd
 }
 

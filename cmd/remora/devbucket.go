@@ -9,8 +9,8 @@ import (
 
 	"github.com/remora-storage/remora/dev"
 	"github.com/remora-storage/remora/tiering/bucket"
+	"github.com/remora-storage/remora/tiering/bucket/connect"
 	"github.com/remora-storage/remora/tiering/bucket/emulated"
-	"github.com/remora-storage/remora/tiering/bucket/s3"
 )
 
 // devBucket opens the bucket at url with credentials from the environment. It returns nil if url is
@@ -19,7 +19,7 @@ func devBucket(url string) (*dev.Bucket, error) {
 	if url == "" {
 		return nil, nil
 	}
-	end, err := s3.New(s3.FromEnvironment(os.Getenv, url))
+	end, err := connect.Open(connect.FromEnvironment(os.Getenv, url))
 	if err != nil {
 		return nil, fmt.Errorf("--bucket: %w", err)
 	}

@@ -16,13 +16,14 @@ func bucketEnvironment(environ []string) ([]string, error) {
 		name, value, _ := strings.Cut(variable, "=")
 		var paths []string
 		switch name {
-		case "HOME", "AWS_SHARED_CREDENTIALS_FILE", "AWS_CONFIG_FILE", "AWS_CA_BUNDLE", "SSL_CERT_FILE":
+		case "HOME", "AWS_SHARED_CREDENTIALS_FILE", "AWS_CONFIG_FILE", "AWS_CA_BUNDLE", "SSL_CERT_FILE",
+			"AZURE_FEDERATED_TOKEN_FILE":
 			paths = []string{value}
 		case "SSL_CERT_DIR":
 			paths = filepath.SplitList(value)
 		case "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "http_proxy", "https_proxy", "no_proxy":
 		default:
-			if !strings.HasPrefix(name, "AWS_") {
+			if !strings.HasPrefix(name, "AWS_") && !strings.HasPrefix(name, "AZURE_") {
 				continue
 			}
 		}

@@ -19,7 +19,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/heap"
 	"github.com/remora-storage/remora/sidecar/session"
 	"github.com/remora-storage/remora/telemetry"
-	"github.com/remora-storage/remora/tiering/bucket/s3"
+	"github.com/remora-storage/remora/tiering/bucket/connect"
 	"github.com/remora-storage/remora/version"
 	"github.com/remora-storage/remora/webhook/spec"
 )
@@ -80,7 +80,7 @@ These standard OpenTelemetry variables configure the export of traces and metric
 			}
 			cfg.Pod, cfg.Namespace = os.Getenv("POD_NAME"), os.Getenv("POD_NAMESPACE")
 			cfg.PodUID, cfg.Node = os.Getenv("POD_UID"), os.Getenv("NODE_NAME")
-			cfg.Bucket = s3.FromEnvironment(os.Getenv, bucketURL)
+			cfg.Bucket = connect.FromEnvironment(os.Getenv, bucketURL)
 			cfg.Ask = []string{"/proc/self/exe", askKernel}
 			var unread error
 			if cfg.Telemetry, unread = telemetry.FromEnvironment(os.Getenv); unread != nil {

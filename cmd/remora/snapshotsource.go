@@ -15,8 +15,8 @@ import (
 	"github.com/remora-storage/remora/cmd/internal/progress"
 	"github.com/remora-storage/remora/dev"
 	"github.com/remora-storage/remora/tiering/bucket"
+	"github.com/remora-storage/remora/tiering/bucket/connect"
 	"github.com/remora-storage/remora/tiering/bucket/emulated"
-	"github.com/remora-storage/remora/tiering/bucket/s3"
 	"github.com/remora-storage/remora/tiering/bucketrepair"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
@@ -182,14 +182,14 @@ func (o *sourceFlags) rawKey() ([]byte, error) {
 }
 
 func (o *sourceFlags) open(ctx context.Context) (*bucket.Bucket, error) {
-	cfg := s3.FromEnvironment(os.Getenv, o.bucket)
+	cfg := connect.FromEnvironment(os.Getenv, o.bucket)
 	if o.bucket == "" {
 		a, err := dev.AccessOf(ctx, o.dir)
 		if err != nil {
 			return nil, fmt.Errorf("%w; or specify the bucket with --bucket URL", err)
 		}
 		adoptConnectionSettings(a.Variables)
-		cfg = s3.FromEnvironment(func(name string) string {
+		cfg = connect.FromEnvironment(func(name string) string {
 			for _, v := range a.Variables {
 				if value, ok := strings.CutPrefix(v, name+"="); ok {
 					return value
@@ -198,7 +198,7 @@ func (o *sourceFlags) open(ctx context.Context) (*bucket.Bucket, error) {
 			return ""
 		}, a.URL)
 	}
-	end, err := s3.New(cfg)
+	end, err := connect.Open(cfg)
 	if err != nil {
 		return nil, fmt.Errorf("--bucket: %w", err)
 	}
@@ -208,7 +208,7 @@ func (o *sourceFlags) open(ctx context.Context) (*bucket.Bucket, error) {
 
 // countedEndpoint reports downloaded bytes to a progress line.
 type countedEndpoint struct {
-	*s3.Endpoint
+	connect.Endpoint
 	line *progress.Line
 }
 

@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -19,44 +20,77 @@ import (
 	"github.com/remora-storage/remora/volume"
 )
 
+// veleroServer is a Velero server that runs on this machine.
+type veleroServer struct {
+	*space  // the server's namespace
+	program string
+	stop    func()
+}
+
 // startVelero runs a Velero server on this machine, and returns a function that runs its client.
 func (s *space) startVelero(flags ...string) (velero func(args ...string) string) {
-	t, plugins, namespace := s.t, s.t.TempDir(), s.name+"-server"
+	v := s.installVelero()
+	v.run("backup-location", "create", "default", "--default", "--provider=remora.dev/files", "--bucket=b", "--config=dir="+s.t.TempDir())
+	v.serve(flags...)
+	return v.run
+}
+
+// installVelero creates the namespace and the CRDs of a server.
+func (s *space) installVelero() *veleroServer {
+	t := s.t
 	program, err := binaries.BackupTool(t.Context(), os.Stderr)
 	require.NoError(t, err)
-	require.NoError(t, os.Symlink(program, filepath.Join(plugins, "files")))
-	command := func(args ...string) *exec.Cmd {
-		cmd := exec.CommandContext(t.Context(), program, args...)
-		cmd.Env = []string{"KUBECONFIG=" + s.k.config, "VELERO_NAMESPACE=" + namespace, "HOME=" + t.TempDir(),
-			// No cloud provider is configured. These keep the SDKs on this machine all the same.
-			"AWS_EC2_METADATA_DISABLED=true", "GCE_METADATA_HOST=127.0.0.1:1", "MSI_ENDPOINT=http://127.0.0.1:1"}
-		return cmd
-	}
-	velero = func(args ...string) string {
-		out, err := command(args...).CombinedOutput()
-		require.NoError(t, err, "velero %v: %s", args, out)
-		return string(out)
-	}
-	s.kubectl("create", "namespace", namespace)
+	v := &veleroServer{space: &space{t: t, k: s.k, name: s.name + "-server"}, program: program}
+	s.kubectl("create", "namespace", v.name)
 	s.deleteAfterTest("crd", "--selector=component=velero")
-	s.deleteAfterTest("namespace", namespace)
-	t.Cleanup(func() { // the server has exited, so it cannot remove the finalizer of a restore
-		_, _ = s.k.run(context.WithoutCancel(t.Context()), "", "-n", namespace, "patch", "restores.velero.io", "r",
-			"--type=merge", "-p", `{"metadata":{"finalizers":null}}`)
+	s.deleteAfterTest("namespace", v.name)
+	t.Cleanup(func() { // the server has exited, so it cannot remove the finalizers of restores
+		ctx := context.WithoutCancel(t.Context())
+		all, _ := s.k.run(ctx, "", "-n", v.name, "get", "restores.velero.io", "-o=name")
+		for _, restore := range strings.Fields(all) {
+			_, _ = s.k.run(ctx, "", "-n", v.name, "patch", restore, "--type=merge", "-p", `{"metadata":{"finalizers":null}}`)
+		}
 	})
 	// A restore reads the server's image from this Deployment.
-	_, err = s.k.run(t.Context(), "", "-n", namespace, "create", "deployment", "velero", "--image=velero", "--replicas=0")
-	require.NoError(t, err)
-	velero("install", "--crds-only")
-	velero("backup-location", "create", "default", "--default", "--provider=remora.dev/files", "--bucket=b", "--config=dir="+t.TempDir())
-	server := command("server", "--plugin-dir="+plugins, "--metrics-address=127.0.0.1:0", "--profiler-address=127.0.0.1:0",
-		"--log-level=error")
-	server.Args = append(server.Args, flags...)
+	v.kubectl("create", "deployment", "velero", "--image="+veleroImage, "--replicas=0")
+	v.run("install", "--crds-only")
+	return v
+}
+
+// No cloud provider is configured. These variables keep the SDKs on this machine all the same.
+var noMetadataServers = []string{"AWS_EC2_METADATA_DISABLED=true", "GCE_METADATA_HOST=127.0.0.1:1", "MSI_ENDPOINT=http://127.0.0.1:1"}
+
+func (v *veleroServer) command(ctx context.Context, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, v.program, args...)
+	cmd.Env = append([]string{"KUBECONFIG=" + v.k.config, "VELERO_NAMESPACE=" + v.name, "HOME=" + v.t.TempDir()}, noMetadataServers...)
+	return cmd
+}
+
+// run runs Velero's client.
+func (v *veleroServer) run(args ...string) string {
+	v.t.Helper()
+	ctx, cancel := context.WithTimeout(v.t.Context(), 2**waitTimeout)
+	defer cancel()
+	out, err := v.command(ctx, args...).CombinedOutput()
+	require.NoError(v.t, err, "velero %v: %s", args, out)
+	return string(out)
+}
+
+// serve starts the server, and waits until its backup location is available.
+func (v *veleroServer) serve(flags ...string) {
+	t, plugins := v.t, v.t.TempDir()
+	require.NoError(t, os.Symlink(v.program, filepath.Join(plugins, "files")))
+	ctx, cancel := context.WithCancel(t.Context())
+	server := v.command(ctx, append([]string{"server", "--plugin-dir=" + plugins, "--metrics-address=127.0.0.1:0",
+		"--profiler-address=127.0.0.1:0", "--log-level=error"}, flags...)...)
 	server.Stdout, server.Stderr, server.WaitDelay = t.Output(), t.Output(), time.Second
 	require.NoError(t, server.Start())
-	t.Cleanup(func() { _ = server.Wait() })
-	s.until("the backup location", func() bool { return strings.Contains(velero("backup-location", "get"), "Available") })
-	return velero
+	v.stop = sync.OnceFunc(func() {
+		cancel()
+		_ = server.Wait() // it was killed
+	})
+	t.Cleanup(v.stop)
+	v.until("the backup location", func() bool { return strings.Contains(v.run("backup-location", "get"), "Available") })
 }
 
 // TestVeleroRestore restores a deleted namespace with Velero. No pod may start on an empty volume,

@@ -56,7 +56,8 @@ func runSnapshotController(t *testing.T) *exec.Cmd {
 	_, err = here.runProgram(t.Context(), here.kubectl, "", "apply", "--server-side", "-k", crds)
 	require.NoError(t, err)
 	s.until("the VolumeSnapshot CRDs", func() bool {
-		_, err := s.try("apply", "-f", filepath.Join(here.root, "manifests", "volumesnapshotclass.yaml"))
+		_, err := s.try("apply", "-f", filepath.Join(here.root, "manifests", "volumesnapshotclass.yaml"),
+			"-f", filepath.Join(here.root, "manifests", "volumegroupsnapshotclass.yaml"))
 		return err == nil
 	})
 	// If its cache is stale after an API server outage, the controller leaves its finalizer on a

@@ -28,7 +28,7 @@ type output struct{ file, mode, certificate string }
 
 func outputOf(name string) (_ output, rendered bool) {
 	switch name {
-	case "checks.yaml", "classes.yaml": // these apply only to values that a user sets
+	case "checks.yaml", "classes.yaml", "localbucket.yaml": // these apply only to values that a user sets
 		return output{}, false
 	case "certificate.yaml":
 		return output{"overlays/cert-manager/certificate.yaml", "node", "cert-manager"}, true

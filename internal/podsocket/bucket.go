@@ -27,9 +27,11 @@ type BucketHandler interface {
 type Bucket struct {
 	URL       string            `json:"url"`
 	Secret    string            `json:"secret"`    // NAMESPACE/NAME of the Secret, for messages
-	Variables map[string]string `json:"variables"` // AWS_* environment variables
+	Variables map[string]string `json:"variables"` // AWS_* and AZURE_* environment variables
 	// Identity is the class's bucket.identity. If it is set, Secret may be empty.
 	Identity string `json:"identity,omitempty"`
+	// Address is the HOST:PORT of the local bucket's Service. It is empty for other buckets.
+	Address string `json:"address,omitempty"`
 	// Namespaces is the class's spec.namespaces. If it is empty, all namespaces may use the class.
 	Namespaces []string `json:"namespaces,omitempty"`
 }

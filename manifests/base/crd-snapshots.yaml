@@ -62,6 +62,13 @@ spec:
                   Claim names one PersistentVolumeClaim, which no pod needs to use. It replaces selector and
                   volumes.
                 type: string
+              claims:
+                description: |-
+                  Claims is like Claim for several claims, which are captured at one point in time. It also accepts
+                  the names of Volumes.
+                items:
+                  type: string
+                type: array
               hooks:
                 description: |-
                   Hooks run commands before and after the snapshot. They require permission to exec into the
@@ -123,7 +130,7 @@ spec:
                 type: object
               selector:
                 description: Selector selects pods in the namespace. If it is omitted,
-                  volumes or claim is required.
+                  volumes, claim or claims is required.
                 properties:
                   matchExpressions:
                     description: matchExpressions is a list of label selector requirements.
@@ -219,7 +226,8 @@ spec:
                     name:
                       type: string
                     node:
-                      description: Node is the node that takes the snapshot of spec.claim.
+                      description: Node is the node that takes the snapshot of spec.claim
+                        or spec.claims.
                       type: string
                     number:
                       description: Number is the N in NAME@N. It is set once the snapshot
@@ -307,6 +315,13 @@ spec:
                   Claim names one PersistentVolumeClaim, which no pod needs to use. It replaces selector and
                   volumes.
                 type: string
+              claims:
+                description: |-
+                  Claims is like Claim for several claims, which are captured at one point in time. It also accepts
+                  the names of Volumes.
+                items:
+                  type: string
+                type: array
               hooks:
                 description: |-
                   Hooks run commands before and after the snapshot. They require permission to exec into the
@@ -404,7 +419,7 @@ spec:
                 type: string
               selector:
                 description: Selector selects pods in the namespace. If it is omitted,
-                  volumes or claim is required.
+                  volumes, claim or claims is required.
                 properties:
                   matchExpressions:
                     description: matchExpressions is a list of label selector requirements.

@@ -69,7 +69,13 @@ spec:
                     enum:
                     - aws
                     - gcp
+                    - azure
                     type: string
+                  local:
+                    description: |-
+                      Local selects the bucket that the Helm value localBucket installs. It replaces URL and Secret, and
+                      makes RecoveryKey optional.
+                    type: boolean
                   recoveryKey:
                     description: |-
                       RecoveryKey is a public key, as printed by "remora key new". Volume keys are encrypted with
@@ -83,19 +89,19 @@ spec:
                   secret:
                     description: |-
                       Secret names the Secret in Remora's namespace that has the keys AWS_ACCESS_KEY_ID and
-                      AWS_SECRET_ACCESS_KEY.
+                      AWS_SECRET_ACCESS_KEY, or AZURE_STORAGE_KEY.
                     type: string
                   url:
                     description: |-
-                      URL of the bucket: https://HOST/BUCKET, http://HOST:PORT/BUCKET/PREFIX, s3://BUCKET or
-                      gs://BUCKET. Dev mode uses its own bucket instead.
+                      URL of the bucket: https://HOST/BUCKET, http://HOST:PORT/BUCKET/PREFIX, s3://BUCKET,
+                      gs://BUCKET or azure://ACCOUNT/CONTAINER. Dev mode uses its own bucket instead.
                     type: string
-                required:
-                - url
                 type: object
                 x-kubernetes-validations:
                 - message: set secret, or identity for a cloud identity
-                  rule: has(self.secret) || has(self.identity)
+                  rule: has(self.local) && self.local || has(self.secret) || has(self.identity)
+                - message: set url, or local for the bucket in the cluster
+                  rule: has(self.local) && self.local || has(self.url)
               defaultSize:
                 description: DefaultSize applies if a pod specifies no size. Empty
                   means that pods must specify one.

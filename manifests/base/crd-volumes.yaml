@@ -422,6 +422,11 @@ spec:
                   - uid
                   type: object
                 type: array
+              handedOverTo:
+                description: |-
+                  HandedOverTo is the namespace that has imported the volume. Its PersistentVolume then no longer
+                  keeps this Volume.
+                type: string
               id:
                 description: |-
                   ID identifies the volume to its replicas and its encryption key. It is preserved when the
@@ -431,6 +436,11 @@ spec:
                 x-kubernetes-validations:
                 - message: the volume ID is immutable
                   rule: self == oldSelf
+              importedFrom:
+                description: |-
+                  ImportedFrom is the volumeHandle of the claim's PersistentVolume, if that names a Volume of another
+                  namespace whose data was copied into this one.
+                type: string
               incarnation:
                 format: int64
                 type: integer
@@ -541,6 +551,72 @@ spec:
                 type: integer
               restoredFrom:
                 type: string
+              revert:
+                description: Revert describes the latest revert.
+                properties:
+                  id:
+                    description: ID is the same for all volumes that are reverted
+                      together.
+                    type: string
+                  keeper:
+                    description: Keeper is the report of the keeper that verifies
+                      or writes this volume.
+                    properties:
+                      done:
+                        description: Done is set once the keeper has completed the
+                          phase.
+                        type: boolean
+                      error:
+                        description: Error is why the last attempt failed.
+                        maxLength: 1024
+                        type: string
+                      unusable:
+                        description: Unusable is set if Error means that the snapshot
+                          is missing or corrupt.
+                        type: boolean
+                    type: object
+                  message:
+                    description: Message explains what the revert is waiting for,
+                      or why it failed.
+                    type: string
+                  phase:
+                    description: Phase is Waiting, Saving, Verifying, Writing, Succeeded
+                      or Failed.
+                    type: string
+                  request:
+                    description: Request is the value of the annotation remora.dev/revert.
+                    type: string
+                  safety:
+                    description: Safety names the Snapshot that holds the data from
+                      before the revert.
+                    type: string
+                  volumes:
+                    description: |-
+                      Volumes lists the volumes that are reverted together. The first has the annotation, and its phase
+                      decides for all.
+                    items:
+                      description: RevertVolume is one of the volumes of a revert.
+                      properties:
+                        id:
+                          type: string
+                        name:
+                          type: string
+                        number:
+                          description: Number is the number of the volume's snapshot.
+                            For a point in time, it is that of the base.
+                          format: int64
+                          type: integer
+                      required:
+                      - id
+                      - name
+                      - number
+                      type: object
+                    type: array
+                type: object
+              reverts:
+                description: Reverts counts the requests to revert the volume, including
+                  those that failed.
+                type: integer
               source:
                 description: Source is the claim's dataSource, for as long as the
                   volume depends on it.
@@ -594,7 +670,8 @@ spec:
                   state:
                     description: |-
                       State is Pending, Ready, Degraded (it works with fewer replicas than wanted), Unavailable (no
-                      quorum is confirmed), Terminating or Deleted. Unlike the phase, it follows the replicas' health.
+                      quorum is confirmed), Reverting, Terminating or Deleted. Unlike the phase, it follows the replicas'
+                      health.
                     type: string
                 type: object
               survivor:
@@ -624,6 +701,13 @@ spec:
                 && self.phase in [''Ready'', ''Deleted'']'
             - message: 'the epoch cannot decrease: two owners would get the same epoch'
               rule: '!has(oldSelf.epoch) || has(self.epoch) && self.epoch >= oldSelf.epoch'
+            - message: the volume is being reverted, and status.revert cannot be removed;
+                if a Remora component sent this update, upgrade it
+              rule: '!has(oldSelf.revert) || !has(oldSelf.revert.phase) || !(oldSelf.revert.phase
+                in [''Saving'', ''Verifying'', ''Writing'']) || has(self.revert)'
+            - message: status.importedFrom cannot be removed; if a Remora component
+                sent this update, upgrade it
+              rule: '!has(oldSelf.importedFrom) || has(self.importedFrom)'
         required:
         - spec
         type: object

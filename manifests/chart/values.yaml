@@ -104,6 +104,15 @@ keeperProxy: {}
 controllerArgs: []
 # Additional flags for the webhook (docs/privileged.md), such as [--kubelet-dir=/var/lib/kubelet].
 webhookArgs: []
+# A bucket inside the cluster, so that snapshots need no object store (docs/local-bucket.md). The
+# classes replicated and witnessed then use it, and so does a class named default in `classes`.
+localBucket:
+  enabled: false
+  size: 100Gi
+  storageClass: ""             # such as that of a NAS; if empty, Remora stores the bucket
+  accessMode: ReadWriteOncePod # ReadWriteOnce for a StorageClass without a CSI driver
+  replicas: 3                  # of the bucket's volume, if Remora stores it
+  recoveryKey: ""              # from `remora key new`, to restore without this cluster's keys
 # VolumeClasses to create, as a map from name to spec (docs/volume-classes.md). The class "default"
 # applies to volumes that do not specify a class. For example:
 #   default: {replicas: 3, defaultSize: 10Gi, maxSize: 100Gi}

@@ -1,8 +1,8 @@
 // Package browse reads files directly from snapshots, without a restore. It implements the
 // .snapshots directory of a mount, ReadOnlyMany volumes, copies of snapshots, `remora bucket mount`
-// and `remora snapshot diff`.
+// and `remora snapshot diff`, and provides the target of a revert.
 //
-// It needs no disk and never writes to the source. It therefore pins nothing: a snapshot that is
+// It needs a disk only to replay a log, and never writes to the source. It therefore pins nothing: a snapshot that is
 // deleted while it is being browsed stays readable until its objects are garbage collected.
 package browse
 

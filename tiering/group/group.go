@@ -47,6 +47,8 @@ type Volume struct {
 	RecoveryKey string
 	// Shared means that other pods may list the volume too, and that a keeper takes its snapshots.
 	Shared bool `json:",omitempty"`
+	// Idle means that no pod uses the volume, so it needs no hold. The caller must confirm that after Take.
+	Idle bool `json:",omitempty"`
 }
 
 // Runtime provides access to pods. Its methods are called concurrently and must return when their

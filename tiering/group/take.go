@@ -100,7 +100,9 @@ func (s *Snapshot) hold(ctx context.Context, holds []snapshotapi.Result) error {
 		return err
 	}
 	return s.each(func(p part) (err error) {
-		holds[p.index], err = s.request(ctx, p, snapshotapi.Request{Op: snapshotapi.Hold, Limit: holdLimit})
+		if !p.Idle {
+			holds[p.index], err = s.request(ctx, p, snapshotapi.Request{Op: snapshotapi.Hold, Limit: holdLimit})
+		}
 		return err
 	})
 }

@@ -10,15 +10,16 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// A managed group belongs to a VolumeSnapshot or a clone, so retention neither counts nor deletes it.
-// Its name is one of these prefixes, followed by the UID of its owner.
+// A managed group belongs to a VolumeSnapshot, a VolumeGroupSnapshot or a clone, so retention neither
+// counts nor deletes it. Its name is one of these prefixes, followed by the UID of its owner.
 const (
-	ContentPrefix = "snapcontent-" // the data of a VolumeSnapshot
-	ClonePrefix   = "clone-"       // the temporary snapshot of a cloned claim
-	CopyPrefix    = "copy-"        // a snapshot that was copied from another namespace or bucket
+	ContentPrefix      = "snapcontent-"      // the data of a VolumeSnapshot
+	GroupContentPrefix = "groupsnapcontent-" // the data of a VolumeGroupSnapshot
+	ClonePrefix        = "clone-"            // the temporary snapshot of a cloned claim
+	CopyPrefix         = "copy-"             // a snapshot that was copied from another namespace or bucket
 )
 
-var managedName = regexp.MustCompile(`^(` + ContentPrefix + `|` + ClonePrefix + `|` + CopyPrefix +
+var managedName = regexp.MustCompile(`^(` + ContentPrefix + `|` + GroupContentPrefix + `|` + ClonePrefix + `|` + CopyPrefix +
 	`)[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`)
 
 // Managed reports whether name is that of a managed group.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/diskdir"
+	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/store"
 )
 
@@ -45,7 +46,7 @@ func (q *Queue) Clone(ctx context.Context, dir *diskdir.Dir, p Place) (diskdir.I
 }
 
 func (p *Place) stageClone(from image, at store.Checkpoint) (err error) {
-	if err := p.remove(p.Staging(), "meta", "arena"); err != nil {
+	if err := cmp.Or(meta.CheckNotReverting(from.Get), p.remove(p.Staging(), "meta", "arena")); err != nil {
 		return err
 	}
 	needs := from.q.cfg.Replica.Store().Counts()

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/restore"
@@ -77,6 +78,11 @@ func (q *Queue) Freeze(ctx context.Context, r Request, m FreezeHooks) (st Status
 			return err
 		}
 		f, err := q.cfg.Replica.Freeze(ctx, func() (l store.Label, err error) {
+			if !r.Automatic { // eviction must continue during a revert
+				if err := meta.CheckNotReverting(s.Get); err != nil {
+					return l, err
+				}
+			}
 			l = store.Label{Name: r.Name, Time: q.cfg.Upload.Now().UTC(), Expendable: r.Schedule != "", Note: note}
 			if l.Name == "" {
 				l.Name = q.nameAt(l)

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"syscall"
 
+	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/disk"
@@ -48,6 +49,9 @@ func (p *Place) stage(ctx context.Context, s *restore.Snapshot, check func(*stor
 		return err
 	}
 	defer func() { err = errors.Join(err, to.Close()) }()
+	if err := meta.CheckNotReverting(to.Get); err != nil {
+		return fmt.Errorf("snapshot %d was taken automatically while %w; fix: restore another one", s.Number, err)
+	}
 	if check != nil {
 		if err := check(to); err != nil {
 			return err

@@ -41,11 +41,13 @@ func (s *Set) addContent(c *snapv1.VolumeSnapshotContent) {
 		return
 	}
 	ref := c.Spec.VolumeSnapshotRef
-	by := Dependent{Kind: KindContent, Name: c.Name, VolumeSnapshot: ref.Namespace + "/" + ref.Name}
-	need := Snapshot{By: by, Namespace: h.Namespace, Class: h.Class, Group: h.Name, Unresolved: true}
-	s.Snapshots = append(s.Snapshots, need)
+	s.addHandle(Dependent{Kind: KindContent, Name: c.Name, VolumeSnapshot: ref.Namespace + "/" + ref.Name}, h, ContentReady(c))
+}
+
+func (s *Set) addHandle(by Dependent, h pvc.SnapshotHandle, ready bool) {
+	s.Snapshots = append(s.Snapshots, Snapshot{By: by, Namespace: h.Namespace, Class: h.Class, Group: h.Name, Unresolved: true})
 	// A content that has never found its snapshot must not keep a wrong URL from being corrected.
-	if ContentReady(c) {
+	if ready {
 		s.Classes = append(s.Classes, Class{By: by, Name: h.Class, Use: UseSnapshot})
 	}
 }

@@ -12,7 +12,10 @@ package needs
 
 import (
 	"fmt"
+	"strings"
 	"time"
+
+	groupv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumegroupsnapshot/v1"
 
 	snapv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumesnapshot/v1"
 
@@ -22,10 +25,11 @@ import (
 
 // Objects is the input of Derive. A Set covers only the objects that it was derived from.
 type Objects struct {
-	Volumes    []*v1alpha1.VolumeObject
-	Tombstones []volume.Tombstone
-	Contents   []snapv1.VolumeSnapshotContent // of any driver
-	Snapshots  []v1alpha1.Snapshot
+	Volumes       []*v1alpha1.VolumeObject
+	Tombstones    []volume.Tombstone
+	Contents      []snapv1.VolumeSnapshotContent       // of any driver
+	GroupContents []groupv1.VolumeGroupSnapshotContent // of any driver
+	Snapshots     []v1alpha1.Snapshot
 	// Buckets maps each existing class, including the built-in ones, to the URL of its bucket, which
 	// may be empty. It affects only Set.Keys.
 	Buckets map[string]string
@@ -56,6 +60,9 @@ func Derive(from Objects) *Set {
 	for i := range from.Contents {
 		s.addContent(&from.Contents[i])
 	}
+	for i := range from.GroupContents {
+		s.addGroupContent(&from.GroupContents[i])
+	}
 	for i := range from.Snapshots {
 		s.addKeysOfSnapshot(&from.Snapshots[i])
 	}
@@ -64,6 +71,7 @@ func Derive(from Objects) *Set {
 
 func (s *Set) addVolume(by Dependent, o *v1alpha1.VolumeObject) {
 	s.addSource(by, o)
+	s.addRevert(by, o)
 	s.addKeysOfVolume(by, o)
 	s.addClassesOfVolume(by, o)
 }
@@ -73,11 +81,12 @@ type Kind string
 
 // The kinds of objects that need something.
 const (
-	KindVolume    Kind = "Volume"
-	KindTombstone Kind = "the deleted Volume" // it can still be undeleted
-	KindPurged    Kind = "any snapshots of Volume"
-	KindContent   Kind = "VolumeSnapshotContent"
-	KindSnapshot  Kind = "Snapshot"
+	KindVolume       Kind = "Volume"
+	KindTombstone    Kind = "the deleted Volume" // it can still be undeleted
+	KindPurged       Kind = "any snapshots of Volume"
+	KindContent      Kind = "VolumeSnapshotContent"
+	KindGroupContent Kind = "VolumeGroupSnapshotContent"
+	KindSnapshot     Kind = "Snapshot"
 )
 
 // Dependent is an object that needs a snapshot, a key or a class.
@@ -91,10 +100,16 @@ type Dependent struct {
 	VolumeSnapshot string
 }
 
+// IsContent reports whether the object is the content of a VolumeSnapshot or a VolumeGroupSnapshot.
+func (d Dependent) IsContent() bool { return d.Kind == KindContent || d.Kind == KindGroupContent }
+
+// boundKind returns the kind of the object that a content is bound to.
+func (d Dependent) boundKind() string { return strings.TrimSuffix(string(d.Kind), "Content") }
+
 // String names the object in a message.
 func (d Dependent) String() string {
-	if d.Kind == KindContent {
-		return fmt.Sprintf("%s %s (VolumeSnapshot %s)", d.Kind, d.Name, d.VolumeSnapshot)
+	if d.IsContent() {
+		return fmt.Sprintf("%s %s (%s %s)", d.Kind, d.Name, d.boundKind(), d.VolumeSnapshot)
 	}
 	return fmt.Sprintf("%s %s/%s", d.Kind, d.Namespace, d.Name)
 }
@@ -105,8 +120,8 @@ func (d Dependent) Removal() string {
 	case KindTombstone:
 		return fmt.Sprintf("wait until the volume can no longer be undeleted, which is after %s and once no "+
 			"PersistentVolume names it", d.Until.UTC().Format(time.RFC3339))
-	case KindContent:
-		return fmt.Sprintf("delete VolumeSnapshot %s and VolumeSnapshotContent %s first", d.VolumeSnapshot, d.Name)
+	case KindContent, KindGroupContent:
+		return fmt.Sprintf("delete %s %s and %s %s first", d.boundKind(), d.VolumeSnapshot, d.Kind, d.Name)
 	}
 	return fmt.Sprintf("if %v is no longer needed, delete it first", d)
 }

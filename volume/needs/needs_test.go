@@ -5,6 +5,7 @@ import (
 	"errors"
 	"testing"
 
+	groupv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumegroupsnapshot/v1"
 	snapv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumesnapshot/v1"
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
@@ -74,7 +75,7 @@ func TestASnapshotNeedsTheKeysOfItsVolumes(t *testing.T) {
 // TestReadMissesNoVolume deletes or undeletes a volume before each request of Read.
 func TestReadMissesNoVolume(t *testing.T) {
 	kinds := runtime.NewScheme()
-	require.NoError(t, errors.Join(corev1.AddToScheme(kinds), v1alpha1.AddToScheme(kinds), snapv1.AddToScheme(kinds)))
+	require.NoError(t, errors.Join(corev1.AddToScheme(kinds), v1alpha1.AddToScheme(kinds), snapv1.AddToScheme(kinds), groupv1.AddToScheme(kinds)))
 	o := volumetest.Ready("db-0", "n1")
 	o.Finalizers = nil
 	tombstone := volume.Tombstone{Volume: o}.ConfigMap("")
@@ -99,7 +100,7 @@ func TestReadMissesNoVolume(t *testing.T) {
 
 func TestACorruptTombstoneAffectsOnlyItsNamespace(t *testing.T) {
 	kinds := runtime.NewScheme()
-	require.NoError(t, errors.Join(corev1.AddToScheme(kinds), v1alpha1.AddToScheme(kinds), snapv1.AddToScheme(kinds)))
+	require.NoError(t, errors.Join(corev1.AddToScheme(kinds), v1alpha1.AddToScheme(kinds), snapv1.AddToScheme(kinds), groupv1.AddToScheme(kinds)))
 	tombstone := volume.Tombstone{Volume: volumetest.Ready("db-0", "n1")}.ConfigMap("")
 	tombstone.Data = nil
 	api := fake.NewClientBuilder().WithScheme(kinds).WithObjects(tombstone).Build()

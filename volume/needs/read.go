@@ -4,6 +4,9 @@ import (
 	"context"
 	"fmt"
 
+	groupv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumegroupsnapshot/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
 	snapv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumesnapshot/v1"
 	corev1 "k8s.io/api/core/v1"
 	apimeta "k8s.io/apimachinery/pkg/api/meta"
@@ -14,7 +17,7 @@ import (
 )
 
 // Read lists the Volumes and tombstones of a namespace, or of all if namespace is empty, and all
-// VolumeSnapshotContents. live must not be a cache. Read fails if it cannot read one of those objects,
+// snapshot contents. live must not be a cache. Read fails if it cannot read one of those objects,
 // because that object could need anything.
 func Read(ctx context.Context, live client.Reader, namespace string) (Objects, error) {
 	o, err := readVolumes(ctx, live, namespace)
@@ -25,7 +28,12 @@ func Read(ctx context.Context, live client.Reader, namespace string) (Objects, e
 	if err := live.List(ctx, &contents); client.IgnoreNotFound(err) != nil && !apimeta.IsNoMatchError(err) {
 		return o, fmt.Errorf("list VolumeSnapshotContents: %w", err)
 	}
-	o.Contents = contents.Items
+	// Without the permission, which older manifests lack, the controller takes no group snapshots either.
+	var groups groupv1.VolumeGroupSnapshotContentList
+	if err := live.List(ctx, &groups); client.IgnoreNotFound(err) != nil && !apimeta.IsNoMatchError(err) && !apierrors.IsForbidden(err) {
+		return o, fmt.Errorf("list VolumeGroupSnapshotContents: %w", err)
+	}
+	o.Contents, o.GroupContents = contents.Items, groups.Items
 	return o, nil
 }
 

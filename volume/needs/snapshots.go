@@ -23,6 +23,8 @@ type Snapshot struct {
 	// Unresolved means that By has yet to look the snapshot up, so its group must stay listed.
 	// Otherwise the group may be deleted, and only the data must stay.
 	Unresolved bool
+	// Revert means that By is being reverted to the snapshot, or that the snapshot can undo its revert.
+	Revert bool
 }
 
 // Member identifies one volume's snapshot in a snapshot group.
@@ -50,6 +52,8 @@ func (s Snapshot) Explain() string {
 	switch {
 	case s.By.Kind != KindVolume:
 		return fmt.Sprintf("%v needs it; fix: %s", s.By, s.By.Removal())
+	case s.Revert:
+		return fmt.Sprintf("%v is being reverted; fix: wait for the revert, or cancel it", s.By)
 	case s.Unresolved:
 		return fmt.Sprintf("%v has yet to be restored from it; fix: start a pod on that volume, or %s", s.By, s.By.Removal())
 	}
@@ -79,6 +83,27 @@ func (s *Set) addSource(by Dependent, o *v1alpha1.VolumeObject) {
 	}
 	if need.Group != "" || need.Number != 0 {
 		s.Snapshots = append(s.Snapshots, need)
+	}
+}
+
+// addRevert adds the target and the safety snapshot of an unfinished revert.
+func (s *Set) addRevert(by Dependent, o *v1alpha1.VolumeObject) {
+	revert := &o.Status.Revert
+	if !revert.Active() {
+		return
+	}
+	s.Classes = append(s.Classes, Class{By: by, Name: o.Spec.Class, Use: UseSnapshot})
+	need := Snapshot{By: by, Namespace: o.Namespace, Class: o.Spec.Class, Unresolved: true, Revert: true}
+	for _, v := range revert.Volumes {
+		need.Volume, need.Number = v.ID, v.Number
+		s.Snapshots = append(s.Snapshots, need)
+	}
+	need.Volume, need.Number = "", 0
+	target, _ := revert.Target()
+	for _, need.Group = range []string{target, revert.Safety} {
+		if need.Group != "" {
+			s.Snapshots = append(s.Snapshots, need)
+		}
 	}
 }
 

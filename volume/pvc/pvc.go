@@ -54,18 +54,32 @@ func Ours(pv *corev1.PersistentVolume) bool {
 	return pv.Spec.CSI != nil && pv.Spec.CSI.Driver == Driver
 }
 
-// HandleIn returns the handle of one of Remora's PVs, for use by a claim in the given namespace.
-// Administrators can write PVs by hand, so the handle may name another tenant's Volume.
-func HandleIn(pv *corev1.PersistentVolume, namespace string) (Handle, error) {
+// Names reports whether a PV with this handle refers to a Volume: directly, or because the Volume has
+// imported the data. An imported Volume has the same name, in the namespace of the PV's claim.
+func (h Handle) Names(o *v1alpha1.VolumeObject) bool {
+	return HandleOf(o) == h || o.Name == h.Name && o.Status.ImportedFrom == h.String()
+}
+
+// Resolve returns the handle of one of Remora's PVs. The Volume of its claim is the one that has the
+// handle's name in the claim's namespace, and only if Handle.Names accepts it. Administrators can write
+// PVs by hand, so the handle itself may name another tenant's Volume.
+func Resolve(pv *corev1.PersistentVolume) (Handle, error) {
 	h, err := ParseHandle(pv.Spec.CSI.VolumeHandle)
-	if err == nil && h.Namespace != namespace {
-		err = fmt.Errorf("volumeHandle %q names a Volume of namespace %s; allowed: Volumes of the claim's "+
-			"namespace, %s; fix: create the claim in namespace %[2]s, or copy the files", h, h.Namespace, namespace)
-	}
 	if err != nil {
 		return Handle{}, fmt.Errorf("PersistentVolume %s: %w", pv.Name, err)
 	}
 	return h, nil
+}
+
+// HandleIn is like Resolve, but refuses a handle of another namespace.
+//
+// Deprecated: use Resolve, which also works for imported volumes.
+func HandleIn(pv *corev1.PersistentVolume, namespace string) (Handle, error) {
+	h, err := Resolve(pv)
+	if err == nil && h.Namespace != namespace {
+		return Handle{}, fmt.Errorf("PersistentVolume %s names a Volume of namespace %s, not %s", pv.Name, h.Namespace, namespace)
+	}
+	return h, err
 }
 
 // NewPersistentVolume returns a PV for a stored Volume, reserved for a claim. The PV has no node

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"testing"
 
+	groupv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumegroupsnapshot/v1"
 	snapv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumesnapshot/v1"
 	"github.com/stretchr/testify/require"
 	admissionv1 "k8s.io/api/admission/v1"
@@ -26,7 +27,7 @@ import (
 // empty url deletes the class. It returns the refusal, or "".
 func changeClass(t *testing.T, existing client.Object, name, url, movedTo string) string {
 	scheme := runtime.NewScheme()
-	require.NoError(t, errors.Join(corev1.AddToScheme(scheme), v1alpha1.AddToScheme(scheme), snapv1.AddToScheme(scheme)))
+	require.NoError(t, errors.Join(corev1.AddToScheme(scheme), v1alpha1.AddToScheme(scheme), snapv1.AddToScheme(scheme), groupv1.AddToScheme(scheme)))
 	api := fake.NewClientBuilder().WithScheme(scheme).WithObjects(existing).Build()
 	class := func(url string) []byte {
 		return fmt.Appendf(nil, `{"metadata": {"name": %q, "annotations": {"remora.dev/bucket-moved": %q}},

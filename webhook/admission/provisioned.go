@@ -172,7 +172,7 @@ func nameIfShared(claim *corev1.PersistentVolumeClaim, acrossNodes bool) string 
 func (l claimLookup) bound(ctx context.Context, claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume) (*podClaim, error) {
 	c := &podClaim{Provisioned: spec.Provisioned{Class: l.defaultClass, Restores: true}, exclusive: pvc.Exclusive(&claim.Spec),
 		shared: nameIfShared(claim, false)}
-	handle, invalid := pvc.HandleIn(pv, l.namespace)
+	handle, invalid := pvc.Resolve(pv)
 	if invalid != nil {
 		return c, nil //nolint:nilerr // see above
 	}

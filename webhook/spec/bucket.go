@@ -85,6 +85,7 @@ func BucketUsesOf(pod *corev1.Pod) (uses map[string]BucketUse) {
 }
 
 func (c *Class) setBucket(b v1alpha1.BucketSpec) (ps []Problem) {
+	b = b.WithDefaults()
 	c.Bucket = b
 	if b == (v1alpha1.BucketSpec{}) {
 		return nil
@@ -96,31 +97,32 @@ func (c *Class) setBucket(b v1alpha1.BucketSpec) (ps []Problem) {
 	if c.Engine == v1alpha1.EngineLocal {
 		bad("", "is set, but the local engine does not support buckets", "no bucket", "remove it")
 	}
-	const forms = "https://HOST/BUCKET, http://HOST:PORT/BUCKET/PREFIX, s3://BUCKET or gs://BUCKET"
+	const forms = "https://HOST/BUCKET, http://HOST:PORT/BUCKET/PREFIX, s3://BUCKET, gs://BUCKET or azure://ACCOUNT/CONTAINER"
 	switch u, err := url.Parse(b.URL); {
+	case b.Local:
+		ps = append(ps, c.checkLocalBucket()...)
 	case b.URL == "" && b.Secret == "" && b.Identity == "": // dev mode needs neither a URL nor a Secret
 	case b.URL != "" && !strings.Contains(b.URL, "://"):
 		bad(".url", "has no scheme", forms, "prefix the URL with https:// or http://")
-	case err != nil || u.Host == "" || !slices.Contains([]string{"http", "https", "s3", "gs"}, u.Scheme) ||
+	case err != nil || u.Host == "" || !slices.Contains([]string{"http", "https", "s3", "gs", "azure"}, u.Scheme) ||
 		u.Scheme != "s3" && u.Scheme != "gs" && strings.Trim(u.Path, "/") == "":
 		bad(".url", "is not a valid bucket URL", forms, "use one of the allowed forms")
 	case u.User != nil:
 		bad(".url", "contains credentials, but all users can read a VolumeClass", forms, "move them to the Secret")
 	case u.Query().Has("identity"):
 		bad(".url", "has the parameter identity", forms, "use spec.bucket.identity")
-	case b.Identity != "" && b.Identity != v1alpha1.BucketIdentityAWS && b.Identity != v1alpha1.BucketIdentityGCP:
-		bad(".identity", "is not a known identity", "aws, gcp", "use aws on EKS or EC2, and gcp on GKE")
-	case b.Identity != "" && (b.Identity == v1alpha1.BucketIdentityGCP) !=
-		(u.Scheme == "gs" || strings.HasSuffix(u.Hostname(), ".googleapis.com")):
-		bad(".identity", "does not match the URL", "gcp for gs:// URLs, aws for others", "correct one of them")
+	case !slices.Contains([]v1alpha1.BucketIdentity{"", v1alpha1.BucketIdentityAWS, v1alpha1.BucketIdentityGCP, v1alpha1.BucketIdentityAzure}, b.Identity):
+		bad(".identity", "is not a known identity", "aws, gcp, azure", "use aws on EKS or EC2, gcp on GKE, and azure on AKS")
+	case b.Identity != "" && b.Identity != identityFor(u):
+		bad(".identity", "does not match the URL", "gcp for gs:// URLs, azure for azure:// URLs, aws for others", "correct one of them")
 	case b.Identity != "" && b.Secret == "":
 	case len(validation.IsDNS1123Subdomain(b.Secret)) > 0:
 		bad(".secret", "is missing or is not a valid name", "the name of a Secret in Remora's namespace",
-			"create a Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or set spec.bucket.identity")
+			"create a Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or with AZURE_STORAGE_KEY, or set spec.bucket.identity")
 	}
 	const public = "the public key that `remora key new` prints"
 	switch _, err := recoverykey.ParsePublic(b.RecoveryKey); {
-	case b.RecoveryKey == "" && c.Sealing == v1alpha1.SealingOff:
+	case b.RecoveryKey == "" && (c.Sealing == v1alpha1.SealingOff || b.Local):
 	case b.RecoveryKey == "":
 		bad(".recoveryKey", "is missing, so the snapshots could not be decrypted if the cluster is lost", public,
 			"add the public key")
@@ -135,6 +137,35 @@ func (c *Class) setBucket(b v1alpha1.BucketSpec) (ps []Problem) {
 		bad(".retiredKey", "is not a public recovery key", public, "copy the class's previous recoveryKey")
 	case b.RecoveryKey == "" || strings.TrimSpace(b.RetiredKey) == strings.TrimSpace(b.RecoveryKey):
 		bad(".retiredKey", "has no successor", "a key other than recoveryKey", "set recoveryKey to a new key")
+	}
+	return ps
+}
+
+// identityFor returns the identity of the cloud that a bucket URL belongs to.
+func identityFor(u *url.URL) v1alpha1.BucketIdentity {
+	switch {
+	case u.Scheme == "gs" || strings.HasSuffix(u.Hostname(), ".googleapis.com"):
+		return v1alpha1.BucketIdentityGCP
+	case u.Scheme == "azure" || strings.HasSuffix(u.Hostname(), ".blob.core.windows.net"):
+		return v1alpha1.BucketIdentityAzure
+	}
+	return v1alpha1.BucketIdentityAWS
+}
+
+// checkLocalBucket validates a class with spec.bucket.local.
+func (c *Class) checkLocalBucket() (ps []Problem) {
+	bad := func(what, allowed, fix string) {
+		ps = append(ps, Problem{Key: "spec.bucket.local", What: what, Allowed: allowed, Fix: fix})
+	}
+	if b := c.Bucket; b.URL != v1alpha1.LocalBucketURL || b.Secret != v1alpha1.LocalBucketName || b.Identity != "" {
+		bad("is combined with url, secret or identity", "either the local bucket or another one", "remove local, or those fields")
+	}
+	if c.Name == v1alpha1.LocalBucketName {
+		bad("would make the local bucket depend on itself, because this class stores it", "no bucket, or another one", "remove it")
+	}
+	if c.EvictAbove > 0 || c.EvictAfter > 0 {
+		bad("is combined with evictAbove or evictAfter, which would make reads depend on the bucket's only pod",
+			"eviction to an object store", "remove those fields, or use spec.bucket.url")
 	}
 	return ps
 }

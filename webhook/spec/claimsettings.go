@@ -106,9 +106,11 @@ func (s ClaimSettings) asAnnotations(volume string) (annotations map[string]stri
 	for _, attr := range claimAttrs() {
 		known = append(known, Domain+"/"+attr)
 	}
-	known = append(known, v1alpha1.AnnotationSourceNamespace)
+	// These have no equivalent on a pod.
+	claimsOnly := []string{v1alpha1.AnnotationSourceNamespace, v1alpha1.AnnotationRevert, v1alpha1.AnnotationRevertWith}
+	known = append(known, claimsOnly...)
 	for _, key := range slices.Sorted(maps.Keys(s.Annotations)) {
-		if key == v1alpha1.AnnotationSourceNamespace { // has no equivalent on a pod
+		if slices.Contains(claimsOnly, key) {
 			continue
 		}
 		if slices.Contains(known, key) {

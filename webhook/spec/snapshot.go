@@ -32,16 +32,16 @@ func CheckSnapshot(s v1alpha1.SnapshotSpec) (ps []Problem) {
 	if _, err := metav1.LabelSelectorAsSelector(s.Selector); err != nil {
 		selector.What = "is not a selector: " + oneLine(err.Error())
 		ps = append(ps, selector)
-	} else if s.Claim != "" && (s.Selector != nil || len(s.Volumes) > 0) {
-		ps = append(ps, Problem{Key: "spec.claim", Value: s.Claim, HasValue: true, What: "is combined with selector or volumes",
+	} else if claims := s.AllClaims(); len(claims) > 0 && (s.Selector != nil || len(s.Volumes) > 0) {
+		ps = append(ps, Problem{Key: "spec.claim", Value: strings.Join(claims, ","), HasValue: true, What: "is combined with selector or volumes",
 			Allowed: "either a claim, or pods and their volumes", Fix: "list the claim in spec.volumes instead"})
-	} else if s.Selector == nil && len(s.Volumes) == 0 && s.Claim == "" {
+	} else if s.Selector == nil && len(s.Volumes) == 0 && len(claims) == 0 {
 		selector.What = "is missing, and so is spec.volumes"
 		ps = append(ps, selector)
 	}
-	for _, name := range s.Volumes {
-		if len(validation.IsDNS1123Subdomain(name)) > 0 {
-			ps = append(ps, Problem{Key: "spec.volumes", Value: name, HasValue: true, What: "is not a valid volume name",
+	for i, name := range slices.Concat(s.Volumes, s.Claims) {
+		if key := map[bool]string{true: "spec.volumes", false: "spec.claims"}[i < len(s.Volumes)]; len(validation.IsDNS1123Subdomain(name)) > 0 {
+			ps = append(ps, Problem{Key: key, Value: name, HasValue: true, What: "is not a valid volume name",
 				Allowed: "volumes of the same namespace", Fix: `use, for example, "data-db-0"`})
 		}
 	}

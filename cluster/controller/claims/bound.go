@@ -18,16 +18,20 @@ func (p *pass) reconcileBound(pv *corev1.PersistentVolume, c *corev1.PersistentV
 	if c.Spec.VolumeName != pv.Name || c.DeletionTimestamp != nil || p.Namespaces[c.Namespace] == nil {
 		return
 	}
-	handle, err := pvc.HandleIn(pv, c.Namespace)
+	handle, err := pvc.Resolve(pv)
 	switch o := p.volumeOf(pv); {
 	case err != nil:
 		p.warn(c, "VolumeRefused", "%v", err)
+	case o == nil && handle.Namespace != c.Namespace:
+		p.startImport(handle, pv, c)
 	case o == nil:
 		p.revive(handle, c)
 	case o.DeletionTimestamp != nil:
 	case o.Labels[pvc.LabelUID] != string(c.UID):
 		p.reassign(o, pv, c)
+	case o.Status.ImportedFrom != "" && o.AwaitsSource():
 	default:
+		p.finishImport(o)
 		if from, ok := c.Annotations[spec.Domain+"/"+spec.AttrFrom]; ok && from != o.Spec.From {
 			outcome := "keeps its data; fix: restore into a new claim, or remove the annotation"
 			if o.Status.Phase == v1alpha1.VolumePending {
@@ -58,7 +62,7 @@ func (p *pass) reassign(o *v1alpha1.VolumeObject, pv *corev1.PersistentVolume, c
 		return its != nil && string(its.UID) == o.Labels[pvc.LabelUID]
 	}
 	switch {
-	case slices.ContainsFunc(p.naming[pv.Spec.CSI.VolumeHandle], current):
+	case slices.ContainsFunc(p.naming[pvc.HandleOf(o).String()], current):
 		p.warn(c, "VolumeRefused", "PersistentVolume %s names Volume %s, which belongs to claim %s; fix: use that "+
 			"claim, and delete this claim and its PersistentVolume", pv.Name, o.Name, o.Spec.Claim)
 	case rules.EngineLocal(o):

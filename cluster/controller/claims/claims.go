@@ -6,6 +6,7 @@
 //	provision.go  a new claim gets a Volume, and then a PV
 //	source.go     with a dataSource, the PV waits until the Volume has its data
 //	bound.go      a Volume is assigned to the claim that its PV is bound to
+//	imports.go    a PV that is bound in another namespace gets a copy of its Volume there
 //	expand.go     a claim's request grows its Volume
 //	budget.go     both need a reservation in their namespace's budget first
 //	attributes.go a claim's VolumeAttributesClass sets the I/O limits of its Volume
@@ -71,6 +72,11 @@ func newPass(s *State) *pass {
 		p.pvs[pv.Name] = pv
 		p.naming[pv.Spec.CSI.VolumeHandle] = append(p.naming[pv.Spec.CSI.VolumeHandle], pv)
 	}
+	for _, o := range s.Volumes {
+		if from, own := o.Status.ImportedFrom, pvc.HandleOf(o).String(); from != "" {
+			p.naming[own] = append(p.naming[own], p.naming[from]...)
+		}
+	}
 	return p
 }
 
@@ -78,11 +84,12 @@ func newPass(s *State) *pass {
 func (s *State) Link() {
 	p := newPass(s)
 	s.Bound, s.Named = map[string]*v1alpha1.VolumeObject{}, map[string]bool{}
+	s.BoundClaims = map[string]*corev1.PersistentVolumeClaim{}
 	for _, pv := range s.PVs {
 		s.Named[pv.Spec.CSI.VolumeHandle] = true
 		if c := p.claimOf(pv); c != nil {
 			if o := p.volumeOf(pv); o != nil {
-				s.Bound[c.Namespace+"/"+c.Name] = o
+				s.Bound[c.Namespace+"/"+c.Name], s.BoundClaims[c.Namespace+"/"+c.Name] = o, c
 			}
 		}
 	}
@@ -127,8 +134,8 @@ func (p *pass) claimOf(pv *corev1.PersistentVolume) *corev1.PersistentVolumeClai
 // volumeOf returns the Volume that a PV with a claimRef names, or nil if there is none in the claim's
 // namespace.
 func (p *pass) volumeOf(pv *corev1.PersistentVolume) *v1alpha1.VolumeObject {
-	h, err := pvc.HandleIn(pv, pv.Spec.ClaimRef.Namespace)
-	if o := p.volumes[h.Namespace+"/"+h.Name]; err == nil && o != nil && o.ID() == h.ID {
+	h, err := pvc.Resolve(pv)
+	if o := p.volumes[pv.Spec.ClaimRef.Namespace+"/"+h.Name]; err == nil && o != nil && h.Names(o) {
 		return o
 	}
 	return nil

@@ -33,6 +33,9 @@ func (p *pass) provision(c *corev1.PersistentVolumeClaim) {
 	} else if ref := c.Spec.DataSourceRef; hasPopulator(c) {
 		p.do(rules.Notify, c, "AwaitingPopulator", "waiting for the volume populator of %s.%s to fill the claim", ref.Kind, *ref.APIGroup)
 		return
+	} else if awaitsDataMover(c) {
+		p.do(rules.Notify, c, "AwaitingPopulator", "waiting for Velero's data mover to fill a volume and bind it to the claim")
+		return
 	}
 	sc := p.StorageClasses[i]
 	settings := spec.ClaimSettings{Parameters: sc.Parameters, Annotations: c.Annotations,
@@ -55,6 +58,9 @@ func (p *pass) provision(c *corev1.PersistentVolumeClaim) {
 			"claim; fix: kubectl label namespace %[1]s %s/injection=enabled", c.Namespace, spec.Domain)
 	case o == nil && class.CheckNamespace(c.Namespace) != nil:
 		p.warn(c, "ProvisioningFailed", "StorageClass %s: %v", sc.Name, class.CheckNamespace(c.Namespace))
+	case c.Namespace == v1alpha1.LocalBucketName && class.Bucket.URL == v1alpha1.LocalBucketURL:
+		p.warn(c, "ProvisioningFailed", "StorageClass %s has VolumeClass %s, which uses the local bucket, so the bucket would "+
+			"depend on itself; fix: unset the Helm value localBucket.storageClass, and delete this claim", sc.Name, v.Class)
 	case c.Annotations[annotationProvisioner] != pvc.Driver:
 	case o == nil && v.Bucket.From != "" && v.Bucket.Class == "":
 		p.warn(c, "ProvisioningFailed", "annotation %s/%s: %q: class %s has no bucket to restore from; fix: add spec.bucket "+

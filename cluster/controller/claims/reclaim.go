@@ -40,7 +40,7 @@ func (p *pass) deleteVolume(pv *corev1.PersistentVolume) (done bool) {
 	} else if o == nil {
 		o = p.leftBehindBy(pv)
 	}
-	if o == nil || len(p.naming[pv.Spec.CSI.VolumeHandle]) > 1 {
+	if o == nil || len(p.naming[pvc.HandleOf(o).String()]) > 1 {
 		return true
 	}
 	if o.DeletionTimestamp == nil {

@@ -13,7 +13,6 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/needs"
-	"github.com/remora-storage/remora/volume/pvc"
 )
 
 // updateOrphaned maintains the Orphaned condition, which records since when the workload of a
@@ -110,7 +109,7 @@ func (p *pass) reconcileTombstones() {
 				p.do(Delete, m, Event{})
 			}
 		case !t.Purge:
-			if t.Purge = p.Now.After(t.Until) && !p.Named[pvc.HandleOf(t.Volume).String()]; t.Purge {
+			if t.Purge = p.Now.After(t.Until) && !p.keptByPV(t.Volume); t.Purge {
 				p.do(Update, t.ConfigMap(m.ResourceVersion), Event{})
 			} else {
 				p.warnSuccessor(t, neighbors)

@@ -11,6 +11,24 @@ import (
 	"github.com/remora-storage/remora/webhook"
 )
 
+// VolumeNamed returns the Volume of the bound claim with a name, or else the Volume with that name, or nil.
+func (s *State) VolumeNamed(namespace, name string) *v1alpha1.VolumeObject {
+	if o := s.Bound[namespace+"/"+name]; o != nil {
+		return o
+	}
+	for _, o := range s.Volumes {
+		if o.Namespace == namespace && o.Name == name {
+			return o
+		}
+	}
+	return nil
+}
+
+// keptByPV reports whether a PersistentVolume still needs the data of a Volume.
+func (s *State) keptByPV(o *v1alpha1.VolumeObject) bool {
+	return o.Status.HandedOverTo == "" && (s.Named[pvc.HandleOf(o).String()] || s.Named[o.Status.ImportedFrom])
+}
+
 // KeeperNodes returns the nodes on which a keeper serves a voting data replica of a volume. Replicas
 // that are in sync come first, and the owner of a shared volume before them.
 func (s *State) KeeperNodes(o *v1alpha1.VolumeObject) []string {

@@ -36,6 +36,8 @@ type State struct {
 	// of all PersistentVolumes.
 	Bound map[string]*v1alpha1.VolumeObject
 	Named map[string]bool
+	// BoundClaims holds the claims of Bound, under the same keys.
+	BoundClaims map[string]*corev1.PersistentVolumeClaim
 
 	Contacts   []*corev1.ConfigMap
 	Tombstones []*corev1.ConfigMap

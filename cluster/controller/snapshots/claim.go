@@ -1,59 +1,98 @@
 package snapshots
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/internal/datasource"
+	"github.com/remora-storage/remora/cluster/controller/internal/protection"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/group"
 	"github.com/remora-storage/remora/tiering/inventory"
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-// A Snapshot with spec.claim addresses a replica instead of a pod. The node plugin delivers its
-// requests to whichever process serves that replica, so the pod may start or end during the upload.
+// A Snapshot of claims addresses replicas instead of pods. The node plugin delivers its requests to
+// whichever process serves a replica, so a pod may start or end during the upload.
 
 // replicaAddress names the replica of a Volume on a node.
 type replicaAddress struct{ node, volume string }
 
-// chooseClaim is like choose, for spec.claim. It sets p.replica.
-func (p *pods) chooseClaim(ctx context.Context, s v1alpha1.SnapshotSpec) (_ []group.Pod, class string, _ error) {
-	o := p.bound[p.namespace+"/"+s.Claim]
-	if o == nil {
-		return nil, "", transientError{fmt.Errorf("claim %s does not exist, is not bound, or belongs to another driver", s.Claim)}
-	}
-	if class = o.Spec.Class; p.classes[class].Bucket.URL == "" {
-		return nil, "", fmt.Errorf("claim %s has no bucket: give class %s a spec.bucket, and restart the claim's pods", s.Claim, class)
-	}
-	chosen := []group.Pod{p.ownerOf(inventory.Member{Volume: s.Claim, ID: pack.Volume(o.ID())}, class)}
-	hooks := len(s.Hooks.Before)+len(s.Hooks.After) > 0
-	if o.KeeperOwned() && hooks {
-		return p.chooseClients(s, o, chosen[0].Volumes[0])
-	} else if state := p.State(); (o.KeeperOwned() || !state.InUse(o)) && !hooks {
-		nodes, err := datasource.KeeperNodes(ctx, p.Live, state, o)
-		if err != nil {
-			return nil, "", transientError{err}
+// chooseClaims is like choose, for spec.claim and spec.claims. It sets p.replicas and p.idle.
+func (p *pods) chooseClaims(ctx context.Context, s v1alpha1.SnapshotSpec) (chosen []group.Pod, class string, _ error) {
+	var first string
+	for _, name := range s.AllClaims() {
+		o := p.State().VolumeNamed(p.namespace, name)
+		if o == nil {
+			return nil, "", transientError{fmt.Errorf("claim %s does not exist, is not bound, or belongs to another driver", name)}
 		}
-		p.replica = replicaAddress{nodes[0], o.Name}
-		return chosen, class, nil
+		first, class = cmp.Or(first, name), cmp.Or(class, o.Spec.Class)
+		switch url := p.classes[o.Spec.Class].Bucket.URL; {
+		case url == "":
+			return nil, "", fmt.Errorf("claim %s has no bucket: give class %s a spec.bucket, and restart the claim's pods", name, o.Spec.Class)
+		case url != p.classes[class].Bucket.URL:
+			return nil, "", fmt.Errorf("claims %s and %s use different buckets, but all volumes of a snapshot must use the same bucket", first, name)
+		case o.RevertTask().ID != "":
+			return nil, "", transientError{fmt.Errorf("claim %s is being reverted", name)}
+		case slices.ContainsFunc(slices.Collect(maps.Values(p.replicas)), func(a replicaAddress) bool { return a.volume == o.Name }):
+			continue
+		}
+		more, err := p.chooseClaim(ctx, name, o, len(s.Hooks.Before)+len(s.Hooks.After) > 0)
+		if err != nil {
+			return nil, "", err
+		}
+		chosen = mergePods(chosen, more)
 	}
-	pod := p.byName[o.Status.OwnerPod]
-	if !p.hasOwner(o) || pod.Status.Phase != corev1.PodRunning || pod.DeletionTimestamp != nil {
-		return nil, "", notRunning("the pod of claim %s is not running", s.Claim)
-	}
-	p.replica = replicaAddress{pod.Spec.NodeName, o.Name}
 	chosen, err := group.Select(s, chosen) // checks the hooks
 	return chosen, class, err
 }
 
+// mergePods adds pods to a list, or only their volumes if the list has them.
+func mergePods(all, more []group.Pod) []group.Pod {
+	for _, d := range more {
+		if i := slices.IndexFunc(all, func(other group.Pod) bool { return other.Name == d.Name }); i >= 0 {
+			all[i].Volumes = append(all[i].Volumes, d.Volumes...)
+		} else {
+			all = append(all, d)
+		}
+	}
+	return all
+}
+
+// chooseClaim returns the pods in which the hooks for one volume run, each with only that volume.
+func (p *pods) chooseClaim(ctx context.Context, name string, o *v1alpha1.VolumeObject, hooks bool) ([]group.Pod, error) {
+	d := p.ownerOf(inventory.Member{Volume: name, ID: pack.Volume(o.ID())}, o.Spec.Class)
+	name = d.Volumes[0].Name
+	if o.KeeperOwned() && hooks {
+		return p.chooseClients(o, d.Volumes[0])
+	} else if state := p.State(); (o.KeeperOwned() || !state.InUse(o)) && !hooks {
+		nodes, err := datasource.KeeperNodes(ctx, p.Live, state, o)
+		if err != nil {
+			return nil, transientError{err}
+		}
+		if p.replicas[name], d.Volumes[0].Idle = (replicaAddress{nodes[0], o.Name}), !state.InUse(o); d.Volumes[0].Idle {
+			p.idle = append(p.idle, o)
+		}
+		return []group.Pod{d}, nil
+	}
+	pod := p.byName[o.Status.OwnerPod]
+	if !p.hasOwner(o) || pod.Status.Phase != corev1.PodRunning || pod.DeletionTimestamp != nil {
+		return nil, notRunning("the pod of claim %s is not running", name)
+	}
+	p.replicas[name] = replicaAddress{pod.Spec.NodeName, o.Name}
+	return []group.Pod{d}, nil
+}
+
 // chooseClients is chooseClaim for a volume that is shared across nodes. The hooks run in all of its pods.
-func (p *pods) chooseClients(s v1alpha1.SnapshotSpec, o *v1alpha1.VolumeObject, v group.Volume) (chosen []group.Pod, class string, _ error) {
+func (p *pods) chooseClients(o *v1alpha1.VolumeObject, v group.Volume) (chosen []group.Pod, _ error) {
 	v.Shared = true
 	for _, c := range o.Status.Clients {
 		if pod := p.byName[c.Pod]; pod != nil && string(pod.UID) == c.UID && pod.Status.Phase == corev1.PodRunning && pod.DeletionTimestamp == nil {
@@ -63,18 +102,38 @@ func (p *pods) chooseClients(s v1alpha1.SnapshotSpec, o *v1alpha1.VolumeObject, 
 		}
 	}
 	if len(chosen) == 0 {
-		return nil, "", notRunning("no pod of claim %s is running", s.Claim)
+		return nil, notRunning("no pod of claim %s is running", v.Name)
 	}
-	p.replica = replicaAddress{o.Status.OwnerNode, o.Name}
-	chosen, err := group.Select(s, chosen)
-	return chosen, o.Spec.Class, err
+	p.replicas[v.Name] = replicaAddress{o.Status.OwnerNode, o.Name}
+	return chosen, nil
 }
 
-// resumeClaim restores p.replica from the status of a Snapshot.
+// checkIdle returns an error unless the volumes that were frozen without a hold have had no pod since they
+// were chosen. Otherwise the members of a group could have different points in time.
+func (p *pods) checkIdle(ctx context.Context) error {
+	if len(p.replicas) < 2 {
+		return nil
+	}
+	for _, was := range p.idle {
+		now := &v1alpha1.VolumeObject{}
+		if err := p.Live.Get(ctx, client.ObjectKeyFromObject(was), now); err != nil {
+			return err
+		}
+		users, err := protection.Users(ctx, p.Live, now)
+		if err != nil {
+			return err
+		} else if len(users) > 0 || now.Status.OwnerUID != was.Status.OwnerUID {
+			return fmt.Errorf("a pod has started on Volume %s during the snapshot; take another one", was.Name)
+		}
+	}
+	return nil
+}
+
+// resumeClaim restores an entry of p.replicas from the status of a Snapshot.
 func (p *pods) resumeClaim(v v1alpha1.SnapshotVolume) {
 	for _, o := range p.volumes {
 		if v.Node != "" && o.ID() == v.ID {
-			p.replica = replicaAddress{v.Node, o.Name}
+			p.replicas[v.Name] = replicaAddress{v.Node, o.Name}
 		}
 	}
 }
@@ -83,7 +142,7 @@ func (p *pods) resumeClaim(v v1alpha1.SnapshotVolume) {
 // group shares the snapshot that the claim starts from, or has no member if the claim starts empty.
 func (r *runner) storeUnmounted(ctx context.Context, s *v1alpha1.Snapshot) (bool, error) {
 	state := r.State()
-	cached := state.Bound[s.Namespace+"/"+s.Spec.Claim]
+	cached := state.VolumeNamed(s.Namespace, s.Spec.Claim)
 	// An empty snapshot must not make a schedule prune those of an earlier claim with this name.
 	if cached == nil || cached.Status.Phase != v1alpha1.VolumePending || s.Labels[v1alpha1.LabelSchedule] != "" ||
 		state.Classes[cached.Spec.Class].Bucket.URL == "" {
@@ -126,9 +185,9 @@ func (r *runner) addUnmounted(ctx context.Context, s *v1alpha1.Snapshot) error {
 }
 
 // keepServed hands a single replica to the keeper if its pod has ended, so that the upload continues.
-func (p *pods) keepServed(ctx context.Context) {
+func (p *pods) keepServed(ctx context.Context, volume string) {
 	var o v1alpha1.VolumeObject
-	if p.Cached.Get(ctx, client.ObjectKey{Namespace: p.namespace, Name: p.replica.volume}, &o) == nil {
+	if p.Cached.Get(ctx, client.ObjectKey{Namespace: p.namespace, Name: volume}, &o) == nil {
 		_, _ = datasource.KeeperNodes(ctx, p.Live, p.State(), &o) // repeated with the next request
 	}
 }

@@ -41,7 +41,8 @@ type pods struct {
 	byName    map[string]*corev1.Pod
 	volumes   []*v1alpha1.VolumeObject
 	bound     map[string]*v1alpha1.VolumeObject // see rules.State.Bound
-	replica   replicaAddress                    // zero unless the Snapshot has spec.claim
+	replicas  map[string]replicaAddress         // by the name of the member; empty unless the Snapshot names claims
+	idle      []*v1alpha1.VolumeObject          // those of the claims that no pod uses
 }
 
 // transientError is an error that may resolve itself when pods start.
@@ -53,7 +54,8 @@ func notRunning(format string, args ...any) error {
 
 func (r *runner) podsOf(namespace string) *pods {
 	s := r.State()
-	p := &pods{runner: r, namespace: namespace, classes: s.Classes, bound: s.Bound, byName: map[string]*corev1.Pod{}}
+	p := &pods{runner: r, namespace: namespace, classes: s.Classes, bound: s.Bound, byName: map[string]*corev1.Pod{},
+		replicas: map[string]replicaAddress{}}
 	for _, pod := range s.Pods {
 		if pod.Namespace == namespace {
 			p.byName[pod.Name] = pod
@@ -131,6 +133,7 @@ func (p *pods) ownerOf(m inventory.Member, class string) (d group.Pod) {
 	}
 	if i := slices.IndexFunc(d.Volumes, func(own group.Volume) bool { return own.ID == m.ID }); i >= 0 {
 		v = d.Volumes[i]
+		v.Name = m.Volume
 	}
 	// The pod may have been replaced by one whose class has no bucket.
 	v.RecoveryKey = cmp.Or(v.RecoveryKey, p.classes[class].Bucket.RecoveryKey)
@@ -140,8 +143,8 @@ func (p *pods) ownerOf(m inventory.Member, class string) (d group.Pod) {
 
 // choose returns the pods and volumes that a Snapshot selects, and a class that names their bucket.
 func (p *pods) choose(ctx context.Context, s v1alpha1.SnapshotSpec) (chosen []group.Pod, class string, err error) {
-	if s.Claim != "" {
-		return p.chooseClaim(ctx, s)
+	if len(s.AllClaims()) > 0 {
+		return p.chooseClaims(ctx, s)
 	}
 	for _, name := range slices.Sorted(maps.Keys(p.byName)) {
 		if d := p.describe(p.byName[name]); len(d.Volumes) > 0 {
@@ -233,10 +236,11 @@ func (p *pods) readWorkload(ctx context.Context, workload string) (*int32, label
 // pod on the same node continues an upload.
 func (p *pods) Call(ctx context.Context, name string, r snapshotapi.Request) (snapshotapi.Reply, error) {
 	readbudget.Release(ctx) // an upload can take hours
-	node, query := p.replica.node, url.Values{"tenant": {p.namespace}, "volume": {p.replica.volume}}
+	replica := p.replicas[r.Volume]
+	node, query := replica.node, url.Values{"tenant": {p.namespace}, "volume": {replica.volume}}
 	if node != "" {
-		r.Volume = p.replica.volume
-		p.keepServed(ctx)
+		r.Volume = replica.volume
+		p.keepServed(ctx, replica.volume)
 	} else if o := p.keeperOwned(r.Volume); o != nil {
 		node, r.Volume = o.Status.OwnerNode, o.Name
 		query.Set("volume", o.Name)

@@ -23,6 +23,7 @@ import (
 	"github.com/remora-storage/remora/cluster/controller/internal/colddata"
 	"github.com/remora-storage/remora/cluster/controller/internal/datasource"
 	"github.com/remora-storage/remora/cluster/controller/internal/keyrotation"
+	"github.com/remora-storage/remora/cluster/controller/internal/revert"
 	"github.com/remora-storage/remora/cluster/controller/internal/workers"
 	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/internal/readbudget"
@@ -39,8 +40,8 @@ const (
 )
 
 // Run waits for the first State, and then runs the reconcilers until ctx is canceled. They include
-// those of packages datasource, colddata and keyrotation, which share its access to the buckets and its
-// memory budget.
+// those of packages datasource, revert, colddata and keyrotation, which share its access to the buckets
+// and its memory budget.
 func Run(ctx context.Context, cfg Config) error {
 	r := &runner{Config: cfg, imports: newStateSource(locationsInUse), memory: readbudget.New()}
 	defer r.Metrics.lastSuccess.Reset()
@@ -53,6 +54,7 @@ func Run(ctx context.Context, cfg Config) error {
 	rotations := newStateSource(keyrotation.Pending)
 	sources := newStateSource(datasource.Pending)
 	releases := newStateSource(datasource.Releasable)
+	reverts := newStateSource(revert.Pending)
 	all, ctx := errgroup.WithContext(ctx)
 	start := sync.OnceFunc(func() {
 		all.Go(func() error { return run(ctx, r, "snapshot", snapshotWorkers, r.reconcileSnapshot, r.snapshotEvents()) })
@@ -63,6 +65,8 @@ func Run(ctx context.Context, cfg Config) error {
 		all.Go(func() error { return purges.run(ctx, r, "purge", otherWorkers, longestRetry, cold.ReconcilePurge) })
 		all.Go(func() error { return rotations.run(ctx, r, "rotate", otherWorkers, keyrotation.Every, keys.Reconcile) })
 		all.Go(func() error { return r.runContents(ctx) })
+		all.Go(func() error { return r.runGroupContents(ctx) })
+		all.Go(func() error { return run(ctx, r, "revert", otherWorkers, r.reverter().Reconcile, reverts) })
 		all.Go(func() error {
 			return run(ctx, r, "source", snapshotWorkers, datasource.NewVolumes(r.dataSourceConfig()).Reconcile, sources, releases)
 		})
@@ -75,11 +79,16 @@ func Run(ctx context.Context, cfg Config) error {
 			r.state.Store(s)
 			start()
 			for _, observe := range []func(*rules.State){r.imports.observe, checks.observe, unpins.observe, purges.observe,
-				rotations.observe, sources.observe, releases.observe} {
+				rotations.observe, sources.observe, releases.observe, reverts.observe} {
 				observe(s)
 			}
 		}
 	}
+}
+
+func (r *runner) reverter() *revert.Reconciler {
+	return &revert.Reconciler{Config: revert.Config{Live: r.Live, Cached: r.Cached, State: r.State, Inventory: r.inventoryOf,
+		Record: r.Record, Spans: r.Spans}}
 }
 
 func (r *runner) coldData() *colddata.Reconciler {

@@ -173,7 +173,7 @@ func (r *runner) take(ctx context.Context, o *v1alpha1.Snapshot) (*group.Snapsho
 	for _, p := range chosen {
 		for _, v := range p.Volumes {
 			o.Status.Volumes = append(o.Status.Volumes,
-				v1alpha1.SnapshotVolume{Name: v.Name, ID: string(v.ID), Time: metav1.Now(), Node: pods.replica.node})
+				v1alpha1.SnapshotVolume{Name: v.Name, ID: string(v.ID), Time: metav1.Now(), Node: pods.replicas[v.Name].node})
 		}
 	}
 	if err := r.save(ctx, o, v1alpha1.SnapshotTaking); err != nil {
@@ -184,11 +184,18 @@ func (r *runner) take(ctx context.Context, o *v1alpha1.Snapshot) (*group.Snapsho
 	if err = telemetry.Step(ctx, "snapshot.take", g.Take); g.Held > 0 {
 		r.Metrics.held.Observe(g.Held.Seconds())
 	}
+	if err == nil {
+		if err = pods.checkIdle(ctx); err != nil {
+			g.Discard(ctx)
+		}
+	}
 	if err != nil {
 		return nil, r.fail(ctx, o, err)
 	}
 	setStatus(&o.Status, g.Group)
-	o.Status.Volumes[0].Node = pods.replica.node
+	for i, v := range o.Status.Volumes {
+		o.Status.Volumes[i].Node = pods.replicas[v.Name].node
+	}
 	if err = r.save(ctx, o, v1alpha1.SnapshotUploading); err != nil {
 		g.Discard(ctx)
 	}

@@ -2,6 +2,9 @@ package snapshots
 
 import (
 	"context"
+	"strings"
+
+	groupv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumegroupsnapshot/v1"
 
 	snapv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumesnapshot/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -37,6 +40,11 @@ func (r *runner) tenantOf(ctx context.Context, key any) string {
 func (r *runner) tenantOfObject(ctx context.Context, key client.ObjectKey) string {
 	switch key.Namespace {
 	case "":
+		if strings.HasPrefix(key.Name, pvc.GroupContentPrefix) {
+			var group groupv1.VolumeGroupSnapshotContent
+			_ = r.Cached.Get(ctx, key, &group) // a missing content belongs to no tenant
+			return group.Spec.VolumeGroupSnapshotRef.Namespace
+		}
 		var content snapv1.VolumeSnapshotContent
 		if r.Cached.Get(ctx, key, &content) == nil {
 			return content.Spec.VolumeSnapshotRef.Namespace

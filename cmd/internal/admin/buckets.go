@@ -11,6 +11,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/cmd/internal/doctor"
 	"github.com/remora-storage/remora/volume/health"
 )
@@ -34,6 +35,23 @@ func examineBuckets(problems map[string]string) (all []doctor.Finding) {
 		all = append(all, f)
 	}
 	return all
+}
+
+// examineLocalBucket reminds the administrator of what the local bucket does not protect against.
+func examineLocalBucket(s *rules.State) []doctor.Finding {
+	var classes []string
+	for _, name := range slices.Sorted(maps.Keys(s.Classes)) {
+		if s.Classes[name].Bucket.Local {
+			classes = append(classes, name)
+		}
+	}
+	if len(classes) == 0 {
+		return nil
+	}
+	f := doctor.Finding{Level: doctor.Warns, About: "local bucket",
+		Text: "it is not an off-site backup: the snapshots of the classes " + strings.Join(classes, ", ") + " are stored at this site",
+		Fix:  "for data that must survive the loss of the cluster, use a class with spec.bucket.url, or Velero (docs/local-bucket.md)"}
+	return []doctor.Finding{f}
 }
 
 // restoreProblem returns the most recent restore error of a volume that is still pending, or "" if

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	groupv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumegroupsnapshot/v1"
 	snapv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumesnapshot/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/util/validation"
@@ -59,7 +60,7 @@ func (c *Cluster) listSnapshots(ctx context.Context, volume string) ([]foundSnap
 		o.ManagedFields = nil
 		if i := slices.IndexFunc(o.Status.Volumes, isMember); i >= 0 {
 			all = append(all, foundSnapshot{&o, o.Status.Volumes[i]})
-		} else if volume == "" || len(o.Status.Volumes) == 0 && (o.Spec.Claim == volume || slices.Contains(o.Spec.Volumes, volume)) {
+		} else if volume == "" || len(o.Status.Volumes) == 0 && (slices.Contains(o.Spec.AllClaims(), volume) || slices.Contains(o.Spec.Volumes, volume)) {
 			all = append(all, foundSnapshot{Snapshot: &o})
 		}
 	}
@@ -99,14 +100,22 @@ func (c *Cluster) findSnapshot(ctx context.Context, reference string) (found fou
 		strings.Join(choices, " or "))
 }
 
-// snapshotName translates the name of a VolumeSnapshot into that of its Snapshot. It returns numbers,
-// the names of Snapshots, and names that it cannot look up unchanged.
+// snapshotName translates the name of a VolumeSnapshot or VolumeGroupSnapshot into that of its Snapshot.
+// It returns numbers, the names of Snapshots, and names that it cannot look up unchanged.
 func (c *Cluster) snapshotName(ctx context.Context, name string) string {
 	var s snapv1.VolumeSnapshot
+	var group groupv1.VolumeGroupSnapshot
 	key := client.ObjectKey{Namespace: c.Namespace, Name: name}
-	if _, err := strconv.ParseUint(name, 10, 64); err == nil ||
-		!apierrors.IsNotFound(c.objects.Get(ctx, key, &v1alpha1.Snapshot{})) || c.objects.Get(ctx, key, &s) != nil {
+	if _, err := strconv.ParseUint(name, 10, 64); err == nil || !apierrors.IsNotFound(c.objects.Get(ctx, key, &v1alpha1.Snapshot{})) {
+		return name
+	} else if c.objects.Get(ctx, key, &s) == nil {
+		if s.Status == nil || s.Status.VolumeGroupSnapshotName == nil {
+			return inventory.ContentPrefix + string(s.UID)
+		}
+		key.Name = *s.Status.VolumeGroupSnapshotName
+	}
+	if c.objects.Get(ctx, key, &group) != nil {
 		return name
 	}
-	return inventory.ContentPrefix + string(s.UID)
+	return inventory.GroupContentPrefix + string(group.UID)
 }

@@ -1,6 +1,7 @@
 # The capabilities that Remora declares to Kubernetes' external storage suite.
 StorageClass: {FromExistingClassName: e2e-conformance} # like remora, with a bucket
 SnapshotClass: {FromName: true}
+GroupSnapshotClass: {FromName: true}
 DriverInfo:
   Name: csi.remora.dev
   SupportedSizeRange: {Min: 1Gi}
@@ -15,6 +16,7 @@ DriverInfo:
     readWriteOncePod: true
     capacity: true
     snapshotDataSource: true
+    groupSnapshot: true
     pvcDataSource: true
     capReadOnlyMany: true
     RWX: true

@@ -63,6 +63,13 @@ spec:
                   Claim names one PersistentVolumeClaim, which no pod needs to use. It replaces selector and
                   volumes.
                 type: string
+              claims:
+                description: |-
+                  Claims is like Claim for several claims, which are captured at one point in time. It also accepts
+                  the names of Volumes.
+                items:
+                  type: string
+                type: array
               hooks:
                 description: |-
                   Hooks run commands before and after the snapshot. They require permission to exec into the
@@ -124,7 +131,7 @@ spec:
                 type: object
               selector:
                 description: Selector selects pods in the namespace. If it is omitted,
-                  volumes or claim is required.
+                  volumes, claim or claims is required.
                 properties:
                   matchExpressions:
                     description: matchExpressions is a list of label selector requirements.
@@ -220,7 +227,8 @@ spec:
                     name:
                       type: string
                     node:
-                      description: Node is the node that takes the snapshot of spec.claim.
+                      description: Node is the node that takes the snapshot of spec.claim
+                        or spec.claims.
                       type: string
                     number:
                       description: Number is the N in NAME@N. It is set once the snapshot
@@ -308,6 +316,13 @@ spec:
                   Claim names one PersistentVolumeClaim, which no pod needs to use. It replaces selector and
                   volumes.
                 type: string
+              claims:
+                description: |-
+                  Claims is like Claim for several claims, which are captured at one point in time. It also accepts
+                  the names of Volumes.
+                items:
+                  type: string
+                type: array
               hooks:
                 description: |-
                   Hooks run commands before and after the snapshot. They require permission to exec into the
@@ -405,7 +420,7 @@ spec:
                 type: string
               selector:
                 description: Selector selects pods in the namespace. If it is omitted,
-                  volumes or claim is required.
+                  volumes, claim or claims is required.
                 properties:
                   matchExpressions:
                     description: matchExpressions is a list of label selector requirements.
@@ -564,7 +579,13 @@ spec:
                     enum:
                     - aws
                     - gcp
+                    - azure
                     type: string
+                  local:
+                    description: |-
+                      Local selects the bucket that the Helm value localBucket installs. It replaces URL and Secret, and
+                      makes RecoveryKey optional.
+                    type: boolean
                   recoveryKey:
                     description: |-
                       RecoveryKey is a public key, as printed by "remora key new". Volume keys are encrypted with
@@ -578,19 +599,19 @@ spec:
                   secret:
                     description: |-
                       Secret names the Secret in Remora's namespace that has the keys AWS_ACCESS_KEY_ID and
-                      AWS_SECRET_ACCESS_KEY.
+                      AWS_SECRET_ACCESS_KEY, or AZURE_STORAGE_KEY.
                     type: string
                   url:
                     description: |-
-                      URL of the bucket: https://HOST/BUCKET, http://HOST:PORT/BUCKET/PREFIX, s3://BUCKET or
-                      gs://BUCKET. Dev mode uses its own bucket instead.
+                      URL of the bucket: https://HOST/BUCKET, http://HOST:PORT/BUCKET/PREFIX, s3://BUCKET,
+                      gs://BUCKET or azure://ACCOUNT/CONTAINER. Dev mode uses its own bucket instead.
                     type: string
-                required:
-                - url
                 type: object
                 x-kubernetes-validations:
                 - message: set secret, or identity for a cloud identity
-                  rule: has(self.secret) || has(self.identity)
+                  rule: has(self.local) && self.local || has(self.secret) || has(self.identity)
+                - message: set url, or local for the bucket in the cluster
+                  rule: has(self.local) && self.local || has(self.url)
               defaultSize:
                 description: DefaultSize applies if a pod specifies no size. Empty
                   means that pods must specify one.
@@ -1251,6 +1272,11 @@ spec:
                   - uid
                   type: object
                 type: array
+              handedOverTo:
+                description: |-
+                  HandedOverTo is the namespace that has imported the volume. Its PersistentVolume then no longer
+                  keeps this Volume.
+                type: string
               id:
                 description: |-
                   ID identifies the volume to its replicas and its encryption key. It is preserved when the
@@ -1260,6 +1286,11 @@ spec:
                 x-kubernetes-validations:
                 - message: the volume ID is immutable
                   rule: self == oldSelf
+              importedFrom:
+                description: |-
+                  ImportedFrom is the volumeHandle of the claim's PersistentVolume, if that names a Volume of another
+                  namespace whose data was copied into this one.
+                type: string
               incarnation:
                 format: int64
                 type: integer
@@ -1370,6 +1401,72 @@ spec:
                 type: integer
               restoredFrom:
                 type: string
+              revert:
+                description: Revert describes the latest revert.
+                properties:
+                  id:
+                    description: ID is the same for all volumes that are reverted
+                      together.
+                    type: string
+                  keeper:
+                    description: Keeper is the report of the keeper that verifies
+                      or writes this volume.
+                    properties:
+                      done:
+                        description: Done is set once the keeper has completed the
+                          phase.
+                        type: boolean
+                      error:
+                        description: Error is why the last attempt failed.
+                        maxLength: 1024
+                        type: string
+                      unusable:
+                        description: Unusable is set if Error means that the snapshot
+                          is missing or corrupt.
+                        type: boolean
+                    type: object
+                  message:
+                    description: Message explains what the revert is waiting for,
+                      or why it failed.
+                    type: string
+                  phase:
+                    description: Phase is Waiting, Saving, Verifying, Writing, Succeeded
+                      or Failed.
+                    type: string
+                  request:
+                    description: Request is the value of the annotation remora.dev/revert.
+                    type: string
+                  safety:
+                    description: Safety names the Snapshot that holds the data from
+                      before the revert.
+                    type: string
+                  volumes:
+                    description: |-
+                      Volumes lists the volumes that are reverted together. The first has the annotation, and its phase
+                      decides for all.
+                    items:
+                      description: RevertVolume is one of the volumes of a revert.
+                      properties:
+                        id:
+                          type: string
+                        name:
+                          type: string
+                        number:
+                          description: Number is the number of the volume's snapshot.
+                            For a point in time, it is that of the base.
+                          format: int64
+                          type: integer
+                      required:
+                      - id
+                      - name
+                      - number
+                      type: object
+                    type: array
+                type: object
+              reverts:
+                description: Reverts counts the requests to revert the volume, including
+                  those that failed.
+                type: integer
               source:
                 description: Source is the claim's dataSource, for as long as the
                   volume depends on it.
@@ -1423,7 +1520,8 @@ spec:
                   state:
                     description: |-
                       State is Pending, Ready, Degraded (it works with fewer replicas than wanted), Unavailable (no
-                      quorum is confirmed), Terminating or Deleted. Unlike the phase, it follows the replicas' health.
+                      quorum is confirmed), Reverting, Terminating or Deleted. Unlike the phase, it follows the replicas'
+                      health.
                     type: string
                 type: object
               survivor:
@@ -1453,6 +1551,13 @@ spec:
                 && self.phase in [''Ready'', ''Deleted'']'
             - message: 'the epoch cannot decrease: two owners would get the same epoch'
               rule: '!has(oldSelf.epoch) || has(self.epoch) && self.epoch >= oldSelf.epoch'
+            - message: the volume is being reverted, and status.revert cannot be removed;
+                if a Remora component sent this update, upgrade it
+              rule: '!has(oldSelf.revert) || !has(oldSelf.revert.phase) || !(oldSelf.revert.phase
+                in [''Saving'', ''Verifying'', ''Writing'']) || has(self.revert)'
+            - message: status.importedFrom cannot be removed; if a Remora component
+                sent this update, upgrade it
+              rule: '!has(oldSelf.importedFrom) || has(self.importedFrom)'
         required:
         - spec
         type: object

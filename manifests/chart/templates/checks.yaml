@@ -66,3 +66,14 @@ name ends in a hash of its disk's path. */}}
     {{- fail (printf "otelEnv.%s would not reach the sidecars; fix: set otlpEndpoint instead" $name) }}
   {{- end }}
 {{- end }}
+{{- with .Values.localBucket }}{{ if .enabled }}
+  {{- if ne $.Values.mode "node" }}
+    {{- fail "localBucket needs the keepers, which are not installed in mode \"privileged\"; fix: disable it, or set mode to \"node\"" }}
+  {{- else if eq $.Release.Namespace "remora-bucket" }}
+    {{- fail "localBucket needs the namespace remora-bucket for itself; fix: install Remora in remora-system" }}
+  {{- else if hasKey ($.Values.classes | default dict) "remora-bucket" }}
+    {{- fail "classes.remora-bucket is reserved for the claim of localBucket; fix: rename the class, or set localBucket.replicas" }}
+  {{- else if has .storageClass (list "remora" "remora-shared") }}
+    {{- fail (printf "localBucket.storageClass %q would make the bucket depend on itself, because that class stores its snapshots in the bucket; fix: leave the value empty to store the bucket on Remora" .storageClass) }}
+  {{- end }}
+{{- end }}{{ end }}

@@ -24,7 +24,8 @@ spec:
   updateStrategy: {type: RollingUpdate, rollingUpdate: {maxUnavailable: 0, maxSurge: 1}}
   template:
     metadata:
-      labels: {app.kubernetes.io/name: remora-keeper, app.kubernetes.io/part-of: remora}
+      labels: {app.kubernetes.io/name: remora-keeper, app.kubernetes.io/part-of: remora
+        {{- with .Values.keeperServiceAccountAnnotations }}{{ if index . "azure.workload.identity/client-id" }}, azure.workload.identity/use: "true"{{ end }}{{ end }}}
       # The pod must run until the node's replicas have moved.
       annotations: {cluster-autoscaler.kubernetes.io/enable-ds-eviction: "false"}
     spec:

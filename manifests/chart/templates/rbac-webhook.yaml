@@ -16,6 +16,7 @@ rules:
 - {apiGroups: [storage.k8s.io], resources: [storageclasses], verbs: [get, list]}
 # To keep a VolumeClass whose bucket holds a VolumeSnapshot.
 - {apiGroups: [snapshot.storage.k8s.io], resources: [volumesnapshotcontents], verbs: [list]}
+- {apiGroups: [groupsnapshot.storage.k8s.io], resources: [volumegroupsnapshotcontents], verbs: [list]}
 # To add no affinity to a node on which the pod cannot run.
 - {apiGroups: [""], resources: [nodes], verbs: [get]}
 # To predict which of a workload's numbered volumes will be free for a new pod.

@@ -32,10 +32,10 @@ import (
 	"github.com/remora-storage/remora/sidecar/internal/disks"
 	"github.com/remora-storage/remora/telemetry"
 	"github.com/remora-storage/remora/tiering/bucket"
+	"github.com/remora-storage/remora/tiering/bucket/connect"
 	"github.com/remora-storage/remora/tiering/bucket/emulated"
 	"github.com/remora-storage/remora/tiering/bucket/observed"
 	"github.com/remora-storage/remora/tiering/bucket/relay"
-	"github.com/remora-storage/remora/tiering/bucket/s3"
 	"github.com/remora-storage/remora/tiering/cold"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/snapshot"
@@ -51,7 +51,7 @@ type Config struct {
 	KeyDir    string // directory of the key files in dev mode
 
 	// Bucket is the bucket to connect to directly. It is ignored if Relay is set.
-	Bucket s3.Config
+	Bucket connect.Config
 	// Relay is the node plugin, if buckets are reached through the node's keeper. Otherwise it is nil.
 	Relay *podsocket.Client
 	// Cluster is the node plugin's view. It is required if Relay is set.
@@ -114,7 +114,7 @@ func (s *Service) openBucket() {
 		}
 		return
 	}
-	end, err := s3.New(s.cfg.Bucket)
+	end, err := connect.Open(s.cfg.Bucket)
 	if err != nil {
 		s.unavailable = fmt.Errorf("--bucket: %w", err)
 		s.cfg.Logger.Error("invalid bucket configuration; serving volumes with snapshots disabled", "err", s.unavailable)

@@ -30,6 +30,9 @@ func (s *Service) Attach(g *replication.Group, o *v1alpha1.Volume, r *diskdir.Re
 	if v := s.ownVolume(o.Name); s.cfg.Relay != nil && v != nil && !o.KeeperOwned() && v.spec.Bucket.Class == "" && !usesBucket(g.Store(), s.cfg.FS) {
 		return
 	}
+	if err := s.cfg.FS.RemoveAll(filepath.Join(r.Path(), revertStaging)); err != nil {
+		s.cfg.Logger.Warn("cannot remove the files of an interrupted revert", "volume", o.Name, "err", err)
+	}
 	cfg := s.tierConfig(g, o)
 	cfg.ID, cfg.Dir = r.Info().Replica.String(), r.Path()
 	cfg.Catalogue = &catalogue.Client{Bucket: s.bucketFor(o.Name), Volume: id, Keys: keys, Now: s.cfg.Now}

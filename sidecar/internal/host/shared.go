@@ -13,11 +13,12 @@ import (
 // No pod's sidecar owns a volume with remote mounts. The Host serves its replicas like any others, and the
 // methods below let the process own the volume, or connect to its owner.
 
-// announceShared passes the shared volumes that have or need a replica on this node to Config.Shared.
+// announceShared passes the shared volumes that have or need a replica on this node to Config.Shared,
+// and those that are being reverted.
 func (h *Host) announceShared(all []v1alpha1.Volume) {
 	var names []string
 	for i := range all {
-		if o := &all[i]; o.KeeperOwned() && (h.cfg.concerns(o) || o.OwnerNode == h.cfg.Node) {
+		if o := &all[i]; o.KeeperOwned() && (h.cfg.concerns(o) || o.OwnerNode == h.cfg.Node) || o.Reverting() && h.cfg.Keeper {
 			names = append(names, o.Name)
 		}
 	}

@@ -62,7 +62,9 @@ func (c *content) chunk(k meta.Key, value []byte) error {
 			ch.Birth.Epoch, ch.Birth.Seq, ch.Last.Epoch, ch.Last.Seq)
 	}
 	in := c.inodes[k.Ino]
-	if in == nil {
+	if c.reverting {
+		return nil
+	} else if in == nil {
 		return errors.New("belongs to an inode that does not exist")
 	}
 	in.found += n

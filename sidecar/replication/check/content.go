@@ -3,6 +3,7 @@ package check
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
 
@@ -15,17 +16,18 @@ import (
 // chunks, orphans, extended attributes, counters, and finally the replica's local keys.
 type content struct {
 	*replicaCheck
-	ctx      context.Context
-	path     string // the metadata directory
-	inodes   map[meta.Ino]*inode
-	owners   map[record.BlobID]*chunk
-	blobs    map[record.BlobID]*blob
-	slots    map[uint32]record.BlobID
-	counters *meta.Counters
-	applied  *store.Checkpoint
-	keys     int
-	partial  bool // the replica is being rebuilt, so blocks may be missing
-	absent   int  // number of chunks with missing blocks
+	ctx       context.Context
+	path      string // the metadata directory
+	inodes    map[meta.Ino]*inode
+	owners    map[record.BlobID]*chunk
+	blobs     map[record.BlobID]*blob
+	slots     map[uint32]record.BlobID
+	counters  *meta.Counters
+	applied   *store.Checkpoint
+	keys      int
+	partial   bool // the replica is being rebuilt, so blocks may be missing
+	reverting bool // the metadata mixes two states, so files and directories are not checked
+	absent    int  // number of chunks with missing blocks
 
 	dir      meta.Ino               // the directory whose names are being scanned
 	names    map[uint64]meta.Dirent // entries of dir, by cookie
@@ -43,6 +45,9 @@ type content struct {
 func (r *replicaCheck) content(ctx context.Context) error {
 	c := &content{replicaCheck: r, ctx: ctx, path: filepath.Join(r.path, "meta"), inodes: map[meta.Ino]*inode{},
 		owners: map[record.BlobID]*chunk{}, blobs: map[record.BlobID]*blob{}, slots: map[uint32]record.BlobID{}}
+	if c.reverting = errors.Is(meta.CheckNotReverting(r.store.Get), meta.ErrReverting); c.reverting {
+		r.note(c.path, "metadata", "", "a revert is unfinished, so only blocks are checked; a keeper resumes it")
+	}
 	err := r.store.Scan([]byte{0}, bytes.Repeat([]byte{0xff}, 16), c.key)
 	if ctx.Err() != nil {
 		return ctx.Err()
@@ -58,8 +63,10 @@ func (r *replicaCheck) content(ctx context.Context) error {
 		c.checkApplied()
 		return nil
 	}
-	c.checkInodes()
-	c.checkCounters()
+	if !c.reverting {
+		c.checkInodes()
+		c.checkCounters()
+	}
 	c.checkApplied()
 	c.checkBlobs()
 	return c.arena()
@@ -86,6 +93,9 @@ func (c *content) key(key, value []byte) error {
 // replicated processes a key that is the same on all replicas. It returns an error if the entry is
 // invalid.
 func (c *content) replicated(k meta.Key, value []byte) error {
+	if c.reverting && k.Kind != meta.KeyChunk && k.Kind != meta.KeyCounters {
+		return nil
+	}
 	switch k.Kind {
 	case meta.KeyInode:
 		return c.inode(k.Ino, value)

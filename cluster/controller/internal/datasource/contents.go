@@ -3,6 +3,7 @@ package datasource
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"reflect"
@@ -76,15 +77,12 @@ func (r *Contents) advance(ctx context.Context, c *snapv1.VolumeSnapshotContent)
 	h, err := needs.HandleOfContent(c)
 	if err != nil {
 		return err
+	} else if h.Class == "" && metav1.HasAnnotation(c.ObjectMeta, needs.AnnotationGroupMember) {
+		return nil // Kubernetes' snapshot-controller is about to set the handle
 	} else if h.Class == "" {
 		return r.take(ctx, c, h)
-	}
-	var o v1alpha1.Snapshot
-	switch err := r.Cached.Get(ctx, client.ObjectKey{Namespace: h.Namespace, Name: h.Name}, &o); {
-	case client.IgnoreNotFound(err) != nil || o.Status.Phase == v1alpha1.SnapshotUploading:
+	} else if uploading, err := r.isUploading(ctx, h); uploading || err != nil {
 		return err
-	case o.Status.Phase == v1alpha1.SnapshotFailed:
-		return fmt.Errorf("the upload has failed; fix: create a new VolumeSnapshot. Cause: %s", o.Status.Message)
 	}
 	s, err := r.open(ctx, h)
 	if err != nil {
@@ -103,25 +101,47 @@ func (r *Contents) advance(ctx context.Context, c *snapv1.VolumeSnapshotContent)
 
 // take requests the Snapshot of a content, and records its handle once the volume is frozen.
 func (r *Contents) take(ctx context.Context, c *snapv1.VolumeSnapshotContent, h pvc.SnapshotHandle) error {
-	of, err := pvc.ParseHandle(*cmp.Or(c.Spec.Source.VolumeHandle, new("")))
-	if err = cmp.Or(err, r.checkClass(ctx, c)); err != nil {
+	o, err := r.backedVolume(ctx, h.Namespace, *cmp.Or(c.Spec.Source.VolumeHandle, new("")))
+	if err = cmp.Or(r.checkClass(ctx, c), err); err != nil {
 		return err
 	}
-	var o v1alpha1.VolumeObject
-	switch err := r.Cached.Get(ctx, client.ObjectKey{Namespace: h.Namespace, Name: of.Name}, &o); {
-	case client.IgnoreNotFound(err) != nil:
-		return err
-	case pvc.HandleOf(&o) != of:
-		return fmt.Errorf("the Volume %s does not exist in namespace %s; see the claim's events", of, h.Namespace)
-	case r.bucketURL(o.Spec.Class) == "":
-		return fmt.Errorf("VolumeClass %s of claim %s has no bucket to store the snapshot in; fix: add spec.bucket to the "+
-			"class, and restart the claim's pods", o.Spec.Class, o.Spec.Claim)
-	}
-	st, err := r.ensureSnapshot(ctx, client.ObjectKey{Namespace: h.Namespace, Name: h.Name}, o.Spec.Claim)
+	st, err := r.ensureSnapshot(ctx, client.ObjectKey{Namespace: h.Namespace, Name: h.Name}, v1alpha1.SnapshotSpec{Claim: o.Spec.Claim})
 	if h.Class = st.Class; st.Phase == v1alpha1.SnapshotUploading || st.Phase == v1alpha1.SnapshotStored {
 		c.Status.SnapshotHandle, c.Status.CreationTime, c.Status.RestoreSize = new(h.String()), new(st.Time.UnixNano()), new(o.Spec.Size)
 	}
 	return err
+}
+
+// backedVolume returns the Volume that a volumeHandle names in a namespace. It must have a bucket.
+func (c *Config) backedVolume(ctx context.Context, namespace, handle string) (*v1alpha1.VolumeObject, error) {
+	of, err := pvc.ParseHandle(handle)
+	if err != nil {
+		return nil, err
+	}
+	o := &v1alpha1.VolumeObject{}
+	switch err := c.Cached.Get(ctx, client.ObjectKey{Namespace: namespace, Name: of.Name}, o); {
+	case client.IgnoreNotFound(err) != nil:
+		return nil, err
+	case !of.Names(o):
+		return nil, fmt.Errorf("the Volume %s does not exist in namespace %s; see the claim's events", of, namespace)
+	case c.bucketURL(o.Spec.Class) == "":
+		return nil, fmt.Errorf("VolumeClass %s of claim %s has no bucket to store the snapshot in; fix: set the Helm value "+
+			"localBucket.enabled, or add spec.bucket to the class; then restart the claim's pods", o.Spec.Class, o.Spec.Claim)
+	}
+	return o, nil
+}
+
+// isUploading reports whether a frozen snapshot has yet to reach the bucket. It fails if it never will.
+func (c *Config) isUploading(ctx context.Context, h pvc.SnapshotHandle) (bool, error) {
+	var o v1alpha1.Snapshot
+	err := c.Cached.Get(ctx, client.ObjectKey{Namespace: h.Namespace, Name: h.Name}, &o)
+	switch {
+	case o.Status.Phase == v1alpha1.SnapshotFailed:
+		return false, fmt.Errorf("the upload has failed; fix: take a new snapshot. Cause: %s", o.Status.Message)
+	case o.Status.Phase == v1alpha1.SnapshotUploading && o.Status.EffectiveReason() == v1alpha1.SnapshotBucketFull:
+		return true, errors.New(o.Status.Message)
+	}
+	return o.Status.Phase == v1alpha1.SnapshotUploading, client.IgnoreNotFound(err)
 }
 
 func (r *Contents) checkClass(ctx context.Context, c *snapv1.VolumeSnapshotContent) error {
@@ -145,7 +165,7 @@ func (r *Contents) delete(ctx context.Context, c *snapv1.VolumeSnapshotContent) 
 	// An invalid handle names no data.
 	if h, invalid := needs.HandleOfContent(c); invalid == nil {
 		err := r.unpin(ctx, c, h)
-		if err == nil && c.Spec.DeletionPolicy == snapv1.VolumeSnapshotContentDelete {
+		if err == nil && c.Spec.DeletionPolicy == snapv1.VolumeSnapshotContentDelete && h.Member == "" {
 			err = r.deleteSnapshot(ctx, h)
 		}
 		if err != nil {
@@ -159,17 +179,24 @@ func (r *Contents) delete(ctx context.Context, c *snapv1.VolumeSnapshotContent) 
 
 // setError puts an error into the status, and records each new one as an event of the VolumeSnapshot.
 func (r *Contents) setError(ctx context.Context, c *snapv1.VolumeSnapshotContent, err error) {
-	if err == nil {
-		c.Status.Error = nil
-		return
+	if replaceError(&c.Status.Error, err) {
+		r.event(ctx, c, rules.Event{Warning: true, Reason: "SnapshotFailed", Message: *c.Status.Error.Message})
 	}
-	text, was := fmt.Sprintf("%.900s", err), c.Status.Error
+}
+
+// replaceError updates the error in the status of a content, and reports whether it has stored a new one.
+func replaceError(status **snapv1.VolumeSnapshotError, err error) bool {
+	if err == nil {
+		*status = nil
+		return false
+	}
+	text, was := fmt.Sprintf("%.900s", err), *status
 	// Messages of the bucket may differ in each attempt, and each update triggers the next attempt.
 	if was != nil && (reflect.DeepEqual(was.Message, &text) || was.Time != nil && time.Since(was.Time.Time) < retakeAfter) {
-		return
+		return false
 	}
-	c.Status.Error = &snapv1.VolumeSnapshotError{Message: &text, Time: new(metav1.Now())}
-	r.event(ctx, c, rules.Event{Warning: true, Reason: "SnapshotFailed", Message: text})
+	*status = &snapv1.VolumeSnapshotError{Message: &text, Time: new(metav1.Now())}
+	return true
 }
 
 // event records an event on the VolumeSnapshot of a content.

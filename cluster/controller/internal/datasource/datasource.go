@@ -1,6 +1,7 @@
 // Package datasource implements VolumeSnapshots and the dataSource of claims for the controller.
 //
 //	contents.go  a VolumeSnapshotContent gets a Snapshot, and deletes it
+//	groupcontents.go  so does a VolumeGroupSnapshotContent
 //	volumes.go   a new Volume pins the snapshot that it starts from, and releases it later
 //	pins.go      those pins, and contentpins.go those of contents, return after a catalog repair
 //	resolve.go   which snapshot that is, and whether the Volume may use it
@@ -16,6 +17,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"strings"
 	"time"
 
 	"go.opentelemetry.io/otel/trace"
@@ -70,29 +72,40 @@ type stored struct {
 
 func (s stored) browser() *browse.Browser { return browse.New(browse.Config{Catalogue: s.catalog}) }
 
-// open looks a snapshot up in its bucket, or returns catalogue.ErrNoSnapshot.
-func (c *Config) open(ctx context.Context, h pvc.SnapshotHandle) (s stored, _ error) {
+// group looks a snapshot group up in its bucket, or returns catalogue.ErrNoSnapshot.
+func (c *Config) group(ctx context.Context, h pvc.SnapshotHandle) (*inventory.Group, error) {
 	if c.bucketURL(h.Class) == "" {
-		return s, fmt.Errorf("snapshot %s: VolumeClass %s does not exist or has no bucket; fix: recreate the class with "+
+		return nil, fmt.Errorf("snapshot %s: VolumeClass %s does not exist or has no bucket; fix: recreate the class with "+
 			"the bucket that holds the snapshot", h, h.Class)
 	}
-	in := c.Inventory(h.Namespace, h.Class)
-	inv, err := in.Read(ctx)
+	inv, err := c.Inventory(h.Namespace, h.Class).Read(ctx)
 	if err != nil {
-		return s, err
+		return nil, err
 	}
-	g := inv.Group(h.Name)
+	if g := inv.Group(h.Name); g != nil && !g.Deleting {
+		return g, nil
+	}
+	return nil, fmt.Errorf("%w: %s was deleted from the bucket, or never reached it", catalogue.ErrNoSnapshot, h)
+}
+
+// open is like group, for the snapshot of one volume.
+func (c *Config) open(ctx context.Context, h pvc.SnapshotHandle) (s stored, _ error) {
+	g, err := c.group(ctx, h)
 	switch {
-	case g == nil || g.Deleting:
-		return s, fmt.Errorf("%w: %s was deleted from the bucket, or never reached it", catalogue.ErrNoSnapshot, h)
+	case err != nil:
+		return s, err
+	case h.Member != "":
 	case len(g.Members) == 0:
 		return stored{time: g.Time}, nil
 	case len(g.Members) > 1:
-		return s, fmt.Errorf("snapshot %s contains %d volumes; allowed: one; fix: restore each with the annotation %s/%s",
-			h, len(g.Members), spec.Domain, spec.AttrFrom)
+		return s, fmt.Errorf("snapshot %s contains %d volumes; allowed: one; fix: add /VOLUME-ID to the handle, or restore "+
+			"each with the annotation %s/%s", h, len(g.Members), spec.Domain, spec.AttrFrom)
+	default:
+		h.Member = string(g.Members[0].ID)
 	}
-	if s.catalog, _, err = in.FindGroup(ctx, string(g.Members[0].ID), g.Name); err == nil {
-		s.manifest, err = s.catalog.Manifest(ctx, g.Members[0].Number)
+	var n pack.Number
+	if s.catalog, n, err = c.Inventory(h.Namespace, h.Class).FindGroup(ctx, h.Member, g.Name); err == nil {
+		s.manifest, err = s.catalog.Manifest(ctx, n)
 	}
 	if s.time = g.Time; s.manifest != nil { // a caller may wait for hours, and needs only the summary
 		s.manifest.Packs, s.manifest.Pages = nil, nil
@@ -108,13 +121,13 @@ const (
 	reportPendingAfter = 30 * time.Second
 )
 
-// ensureSnapshot requests the Snapshot of a claim, and returns its status. If the Snapshot has failed or
+// ensureSnapshot requests the Snapshot of claims, and returns its status. If the Snapshot has failed or
 // cannot begin, it returns the reason, and a later call requests a new one.
-func (c *Config) ensureSnapshot(ctx context.Context, key client.ObjectKey, claim string) (st v1alpha1.SnapshotStatus, _ error) {
-	o := &v1alpha1.Snapshot{}
+func (c *Config) ensureSnapshot(ctx context.Context, key client.ObjectKey, of v1alpha1.SnapshotSpec) (st v1alpha1.SnapshotStatus, _ error) {
+	o, claim := &v1alpha1.Snapshot{}, strings.Join(of.AllClaims(), ", ")
 	switch err := c.Cached.Get(ctx, key, o); {
 	case apierrors.IsNotFound(err):
-		o.Namespace, o.Name, o.Spec.Claim = key.Namespace, key.Name, claim
+		o.Namespace, o.Name, o.Spec = key.Namespace, key.Name, of
 		// An outdated CRD would drop spec.claim.
 		return st, client.IgnoreAlreadyExists(c.Live.Create(ctx, o, client.FieldValidation(metav1.FieldValidationStrict)))
 	case err != nil:

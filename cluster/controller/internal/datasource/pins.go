@@ -49,6 +49,9 @@ func (r *Volumes) repin(ctx context.Context, o *v1alpha1.VolumeObject, from need
 		return nil
 	}
 	for _, need := range needs.Derive(from).Snapshots {
+		if need.Revert { // its keeper has a pin
+			continue
+		}
 		in := r.Inventory(need.Namespace, need.Class)
 		added, err := in.EnsurePin(ctx, pack.Volume(need.Volume), pack.Number(need.Number), ownPin(o), o.Spec.Claim)
 		if err != nil {

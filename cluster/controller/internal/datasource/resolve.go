@@ -14,6 +14,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/tiering/inventory"
 	"github.com/remora-storage/remora/volume/needs"
 	"github.com/remora-storage/remora/volume/pvc"
@@ -44,7 +45,7 @@ func (r *Volumes) resolve(ctx context.Context, o *v1alpha1.VolumeObject) error {
 			return client.IgnoreNotFound(err)
 		}
 	}
-	st, err := r.ensureSnapshot(ctx, key, source.Name)
+	st, err := r.ensureSnapshot(ctx, key, v1alpha1.SnapshotSpec{Claim: source.Name})
 	if st.Phase == v1alpha1.SnapshotStored {
 		return r.use(ctx, o, h)
 	} else if st.Phase == v1alpha1.SnapshotUploading && st.Message != "" {
@@ -61,7 +62,7 @@ func temporarySnapshot(o *v1alpha1.VolumeObject) pvc.SnapshotHandle {
 func (r *Volumes) checkGrant(ctx context.Context, from string, to *v1alpha1.VolumeObject) error {
 	var namespace corev1.Namespace
 	err := r.Cached.Get(ctx, client.ObjectKey{Name: from}, &namespace)
-	return cmp.Or(client.IgnoreNotFound(err), pvc.CheckGrant(from, &namespace, to.Namespace))
+	return cmp.Or(client.IgnoreNotFound(err), pvc.CheckSource(to.Status.Source.Kind, from, &namespace, to.Namespace))
 }
 
 // handleOfVolumeSnapshot reads from the API server, because a cache cannot start without the CRDs.
@@ -95,7 +96,11 @@ func (r *Volumes) handleOfVolumeSnapshot(ctx context.Context, source v1alpha1.So
 func (r *Volumes) chooseMethod(ctx context.Context, o *v1alpha1.VolumeObject) error {
 	source := &o.Status.Source
 	from := r.State().Bound[source.Namespace+"/"+source.Name]
-	if from == nil {
+	if source.Kind == v1alpha1.SourceVolume {
+		if from = r.State().VolumeNamed(source.Namespace, source.Name); from == nil || pvc.HandleOf(from).String() != o.Status.ImportedFrom {
+			return fmt.Errorf("the Volume was deleted before it was copied; fix: kubectl remora undelete -n %s %s", source.Namespace, source.Name)
+		}
+	} else if from == nil {
 		return errors.New("the claim does not exist, is not bound yet, or belongs to another driver; allowed: bound claims of " +
 			pvc.Driver + "; fix: start a pod on it, or recreate this claim with another dataSource")
 	}
@@ -112,7 +117,10 @@ func (r *Volumes) chooseMethod(ctx context.Context, o *v1alpha1.VolumeObject) er
 		source.Volume = from.Name
 	}
 	err := r.update(ctx, o, o.Volume())
-	if err == nil && o.Status.Source.Class != "" {
+	if err == nil && o.Status.Source.Kind == v1alpha1.SourceVolume {
+		r.event(ctx, o, rules.Event{Reason: "VolumeImporting", Message: fmt.Sprintf("copying the data of %v under a new key; "+
+			"pods start afterward", o.Status.Source)})
+	} else if err == nil && o.Status.Source.Class != "" {
 		r.progress(ctx, o, "uploading the changes of claim %s as Snapshot %s", o.Status.Source.Name, temporarySnapshot(o).Name)
 	}
 	return err
@@ -159,6 +167,8 @@ func (r *Volumes) use(ctx context.Context, o *v1alpha1.VolumeObject, h pvc.Snaps
 	s, err := r.open(ctx, h)
 	if err != nil {
 		return err
+	} else if from, _ := pvc.ParseHandle(o.Status.ImportedFrom); from.ID != "" && !r.isOf(s, from) {
+		return fmt.Errorf("snapshot %s was taken of a claim that has the name of the Volume; fix: delete that claim and the snapshot", h)
 	} else if s.manifest == nil {
 		return r.startEmpty(ctx, o)
 	}
@@ -173,6 +183,15 @@ func (r *Volumes) use(ctx context.Context, o *v1alpha1.VolumeObject, h pvc.Snaps
 	}
 	o.Status.Source.ID, o.Status.Source.Number = string(s.catalog.Volume), uint64(s.manifest.Number)
 	return r.update(ctx, o, o.Volume())
+}
+
+// isOf reports whether a snapshot has the data of a Volume, which may not have been mounted yet.
+func (r *Volumes) isOf(s stored, h pvc.Handle) bool {
+	if s.catalog != nil && string(s.catalog.Volume) == h.ID {
+		return true
+	}
+	o := r.State().VolumeNamed(h.Namespace, h.Name)
+	return o != nil && o.ID() == h.ID && o.Status.Phase == v1alpha1.VolumePending
 }
 
 // startEmpty turns o into an ordinary new volume, because its source had never been mounted.

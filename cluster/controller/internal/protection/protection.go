@@ -37,7 +37,7 @@ func (g *Guard) CheckName(ctx context.Context, group string) error {
 // they have also restored.
 func (g *Guard) CheckGroup(ctx context.Context, group *inventory.Group) error {
 	applies := func(n needs.Snapshot) bool {
-		return n.Unresolved && (n.By.Kind != needs.KindContent || !inventory.Managed(group.Name))
+		return n.Unresolved && (!n.By.IsContent() || !inventory.Managed(group.Name))
 	}
 	for _, m := range group.Members {
 		if err := g.check(ctx, inventory.ErrInUse, member(group.Name, m), applies); err != nil {
@@ -49,7 +49,7 @@ func (g *Guard) CheckGroup(ctx context.Context, group *inventory.Group) error {
 
 // CheckMember implements inventory.Guard.
 func (g *Guard) CheckMember(ctx context.Context, group string, m inventory.Member) error {
-	ofVolume := func(n needs.Snapshot) bool { return n.By.Kind != needs.KindContent }
+	ofVolume := func(n needs.Snapshot) bool { return !n.By.IsContent() }
 	return g.check(ctx, catalogue.ErrPinned, member(group, m), ofVolume)
 }
 

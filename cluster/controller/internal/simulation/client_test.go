@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 
+	groupv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumegroupsnapshot/v1"
 	snapv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumesnapshot/v1"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -94,7 +95,7 @@ type liveClient struct {
 
 var kinds = sync.OnceValue(func() *runtime.Scheme {
 	s := runtime.NewScheme()
-	must(errors.Join(scheme.AddToScheme(s), v1alpha1.AddToScheme(s), snapv1.AddToScheme(s)))
+	must(errors.Join(scheme.AddToScheme(s), v1alpha1.AddToScheme(s), snapv1.AddToScheme(s), groupv1.AddToScheme(s)))
 	return s
 })
 

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"log/slog"
+	"net"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -90,19 +91,37 @@ func (s *Source) read(ctx context.Context, ref volume.BucketRef) (b podsocket.Bu
 	b = podsocket.Bucket{URL: named.URL, Secret: s.cfg.Namespace + "/" + named.Secret, Variables: map[string]string{},
 		Identity: string(named.Identity), Namespaces: class.Spec.Namespaces}
 	for key, value := range data {
-		if strings.HasPrefix(key, "AWS_") {
+		if strings.HasPrefix(key, "AWS_") || key == azureKey {
 			b.Variables[key] = strings.TrimSpace(string(value))
 		}
 	}
 	noKeys := b.Variables["AWS_ACCESS_KEY_ID"] == "" || b.Variables["AWS_SECRET_ACCESS_KEY"] == ""
-	if err == nil && named.Identity != "" && data == nil {
+	noKeys = noKeys && b.Variables[azureKey] == ""
+	if err == nil && named.URL == v1alpha1.LocalBucketURL {
+		b.Address, err = s.localAddress(ctx, name, noKeys)
+	} else if err == nil && named.Identity != "" && data == nil {
 		err = podsocket.Refusef("class %s names the Secret %s, which is missing or empty; create it, or remove spec.bucket.secret",
 			name, b.Secret)
 	} else if err == nil && named.Identity == "" && noKeys {
-		err = podsocket.Refusef("class %s needs the Secret %s in namespace %s, with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
-			name, named.Secret, s.cfg.Namespace)
+		err = podsocket.Refusef("class %s needs the Secret %s in namespace %s, with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, "+
+			"or with %s for Azure", name, named.Secret, s.cfg.Namespace, azureKey)
 	}
 	return b, err
+}
+
+const azureKey = "AZURE_STORAGE_KEY"
+
+// localAddress returns the address of the local bucket's Service, which spares keepers the cluster's DNS.
+func (s *Source) localAddress(ctx context.Context, class string, noKeys bool) (_ string, err error) {
+	var service struct{ Spec struct{ ClusterIP string } }
+	if !noKeys { // otherwise the permission to read the Service is missing too
+		const name = v1alpha1.LocalBucketName
+		_, err = s.cfg.Read(ctx, "/api/v1/namespaces/"+name+"/services/"+name, &service)
+	}
+	if err == nil && service.Spec.ClusterIP == "" {
+		err = podsocket.Refusef("class %s uses the local bucket, which is not installed; set the Helm value localBucket.enabled", class)
+	}
+	return net.JoinHostPort(service.Spec.ClusterIP, "443"), err
 }
 
 // file returns the path of a cache entry. Namespaces cannot begin with an underscore, so the

@@ -98,7 +98,7 @@ func (h *Handler) read(ctx context.Context, name string) (r ledger.Record, by vo
 		return r, by, err
 	case h.pod == nil:
 		return r, volume.Server{Node: h.s.cfg.Node, Disk: h.s.diskOf(r), Cloner: r.Object.ClonedOn(h.s.cfg.Node),
-			Owner: r.Object.KeeperOwned() && !r.Object.AwaitsSource()}, nil
+			Owner: r.Object.KeeperOwned() && !r.Object.AwaitsSource() || r.Object.RevertTask().ID != ""}, nil
 	case r.Object.Status.OwnerUID != h.pod.UID:
 		return r, by, fmt.Errorf("%w: Volume %s now belongs to pod %s (%s)",
 			podsocket.ErrRefused, name, r.Object.Status.OwnerPod, r.Object.Status.OwnerUID)
@@ -137,7 +137,7 @@ func (h *Handler) Key(ctx context.Context, name string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if r.Object.KeeperOwned() {
+	if h.pod == nil {
 		by.Owner = by.Owner && volume.MayOwn(new(r.Object.Volume()), by.Node)
 	}
 	dataHere := func(m v1alpha1.Member) bool { return m.Node == by.Node && !m.Witness }

@@ -13,6 +13,7 @@ import (
 	"github.com/remora-storage/remora/cluster/node/kube"
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/volume/health"
+	"github.com/remora-storage/remora/volume/pvc"
 )
 
 // Report stores the process's health report, and records an event for each error in it. Entries for
@@ -52,7 +53,14 @@ func (h *Handler) Report(p health.Process) {
 
 // Usage returns how full a tenant's volume is according to its sidecar on this node, or the zero
 // Usage if no sidecar reports it.
-func (s *Service) Usage(namespace, id string) health.Usage { return s.reports.Usage(namespace, id) }
+func (s *Service) Usage(h pvc.Handle) health.Usage {
+	for _, r := range s.ledger.All() {
+		if r.Object.Name == h.Name && r.Object.Status.ImportedFrom == h.String() {
+			return s.reports.Usage(r.Object.Namespace, r.Object.ID())
+		}
+	}
+	return s.reports.Usage(h.Namespace, h.ID)
+}
 
 // Health returns the node's health report.
 func (s *Service) Health() health.Node {

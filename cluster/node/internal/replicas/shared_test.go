@@ -8,6 +8,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/volume/health"
+	"github.com/remora-storage/remora/volume/pvc"
 	"github.com/remora-storage/remora/volume/volumetest"
 )
 
@@ -61,7 +62,7 @@ func TestAClientReportsTheUsageOfItsRemoteMounts(t *testing.T) {
 	w.share(volumetest.Client("web", "n1"))
 	report := health.Process{Remote: map[string]health.Usage{"data-db-0": {Bytes: 7}}}
 	w.s.PodHandler(Pod{Namespace: "shop", Name: "other", UID: "other"}, nil).Report(report)
-	require.Zero(t, w.s.Usage("shop", w.Object.ID()))
+	require.Zero(t, w.s.Usage(pvc.Handle{Namespace: "shop", ID: w.Object.ID()}))
 	w.s.PodHandler(remotePod, nil).Report(report)
-	require.EqualValues(t, 7, w.s.Usage("shop", w.Object.ID()).Bytes)
+	require.EqualValues(t, 7, w.s.Usage(pvc.Handle{Namespace: "shop", ID: w.Object.ID()}).Bytes)
 }

@@ -1,0 +1,105 @@
+package claims
+
+import (
+	"fmt"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/volume"
+	"github.com/remora-storage/remora/volume/pvc"
+	"github.com/remora-storage/remora/webhook/spec"
+)
+
+// A Volume cannot leave its namespace, which is part of its encryption, its directories and its place in
+// the bucket. If its PV is bound to a claim elsewhere, as Velero's data mover does, the claim gets a Volume
+// of the same name with a copy of the data. The source is deleted once that copy is pinned.
+
+// annotationBoundByController is set on a PV by Kubernetes if nobody has reserved the PV for its claim.
+const annotationBoundByController = "pv.kubernetes.io/bound-by-controller"
+
+// labelDataMover is the key of the selector with which Velero keeps a claim from being provisioned.
+const labelDataMover = "velero.io/dynamic-pv-restore"
+
+func awaitsDataMover(c *corev1.PersistentVolumeClaim) bool {
+	return c.Spec.Selector != nil && c.Spec.Selector.MatchLabels[labelDataMover] != ""
+}
+
+// startImport creates the Volume for a claim whose PV has the handle h of another namespace.
+func (p *pass) startImport(h pvc.Handle, pv *corev1.PersistentVolume, c *corev1.PersistentVolumeClaim) {
+	from := p.volumes[h.Namespace+"/"+h.Name]
+	if from != nil && from.ID() != h.ID {
+		from = nil
+	}
+	if (from == nil || from.Status.HandedOverTo == c.Namespace) && p.reviveImported(h, c) {
+		return
+	}
+	if err := p.checkImport(h, from, pv, c); err != nil {
+		p.warn(c, "VolumeRefused", "PersistentVolume %s names Volume %s of namespace %s: %v", pv.Name, h.Name, h.Namespace, err)
+	} else if p.admit(c, h.Name, from.Spec.Size, "VolumeRefused") {
+		settings := spec.Volume{Class: from.Spec.Class, Size: from.Spec.Size, Replicas: max(from.Spec.Replicas, 1), FSType: from.Spec.FS}
+		o := p.newVolume(c, settings, v1alpha1.SourceStatus{Kind: v1alpha1.SourceVolume, Namespace: h.Namespace, Name: h.Name}, from.Spec.KeepFor)
+		o.Name, o.Spec.Sharing, o.Status.ImportedFrom = h.Name, from.Spec.Sharing, h.String()
+		p.write(rules.Create, o)
+	}
+}
+
+// reviveImported handles a claim whose imported Volume has been deleted, and reports whether that is so.
+func (p *pass) reviveImported(h pvc.Handle, c *corev1.PersistentVolumeClaim) bool {
+	for _, m := range p.Tombstones {
+		if t, err := p.Tombstone(m); err == nil && t.Volume.Namespace == c.Namespace && h.Names(t.Volume) {
+			p.revive(pvc.HandleOf(t.Volume), c)
+			return true
+		}
+	}
+	return false
+}
+
+// checkImport returns why a claim cannot import a Volume, which is nil if it does not exist.
+func (p *pass) checkImport(h pvc.Handle, from *v1alpha1.VolumeObject, pv *corev1.PersistentVolume, c *corev1.PersistentVolumeClaim) error {
+	if err := pvc.CheckHandOver(h.Namespace, p.Namespaces[h.Namespace], c.Namespace); err != nil {
+		return err
+	}
+	switch {
+	case metav1.HasAnnotation(pv.ObjectMeta, annotationBoundByController):
+		return fmt.Errorf("no administrator has chosen this claim for it; fix: if the claim may have the data, remove the "+
+			"annotation %s from the PersistentVolume", annotationBoundByController)
+	case from == nil || from.DeletionTimestamp != nil || from.Status.HandedOverTo != "":
+		return fmt.Errorf("that Volume was deleted or handed over; fix: kubectl remora undelete -n %s %s", h.Namespace, h.ID)
+	case p.hasClaim(from) || p.InUse(from) || len(p.naming[h.String()]) > 1:
+		return fmt.Errorf("it still has a pod, a claim or another PersistentVolume; fix: delete claim %s/%s", h.Namespace, from.Spec.Claim)
+	case from.Spec.ReadOnly || from.AwaitsSource() || p.volumes[c.Namespace+"/"+h.Name] != nil:
+		return fmt.Errorf("it has no data of its own, or namespace %s has a Volume of that name; fix: clone a claim instead", c.Namespace)
+	case p.Classes[from.Spec.Class].Bucket.URL == "":
+		return fmt.Errorf("its data is copied through a bucket, and class %s has none; fix: add spec.bucket to the class", from.Spec.Class)
+	case !p.optedIn(c.Namespace):
+		return fmt.Errorf("this namespace has not opted in; fix: kubectl label namespace %s %s/injection=enabled", c.Namespace, spec.Domain)
+	}
+	class := p.VolumeClasses[from.Spec.Class]
+	return class.CheckNamespace(c.Namespace)
+}
+
+// hasClaim reports whether the claim that a Volume belongs to exists.
+func (p *pass) hasClaim(o *v1alpha1.VolumeObject) bool {
+	c := p.claims[o.Namespace+"/"+o.Spec.Claim]
+	return c != nil && string(c.UID) == o.Labels[pvc.LabelUID]
+}
+
+// finishImport takes the next step in deleting the source of an imported Volume that has its data. It
+// spares a source that someone has undeleted or claimed.
+func (p *pass) finishImport(o *v1alpha1.VolumeObject) {
+	h, err := pvc.ParseHandle(o.Status.ImportedFrom)
+	from := p.volumes[h.Namespace+"/"+h.Name]
+	switch {
+	case err != nil || o.AwaitsSource() || from == nil || from.ID() != h.ID || from.DeletionTimestamp != nil:
+	case volume.IsRevived(from) || p.hasClaim(from) || p.InUse(from) || len(p.naming[h.String()]) > 1:
+	case from.Status.HandedOverTo == "":
+		from = from.DeepCopy()
+		from.Status.HandedOverTo = o.Namespace
+		p.write(rules.Update, from)
+	default:
+		p.do(rules.Delete, from, "VolumeReclaimed", "deleting the volume because namespace %s has imported it", o.Namespace)
+	}
+}

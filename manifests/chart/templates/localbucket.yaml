@@ -1,0 +1,129 @@
+{{- with .Values.localBucket }}{{ if .enabled }}
+{{- /* The bucket inside the cluster (docs/local-bucket.md). An upgrade keeps the credentials and the certificate. */}}
+{{- $host := "remora-bucket.remora-bucket.svc" }}
+{{- $secret := (lookup "v1" "Secret" "remora-bucket" "remora-bucket-server").data }}
+{{- if not $secret }}
+  {{- $tls := genSelfSignedCert $host (list "127.0.0.1") (list $host "localhost") 36500 }}
+  {{- $secret = dict "tls.crt" (b64enc $tls.Cert) "tls.key" (b64enc $tls.Key) "AWS_ACCESS_KEY_ID" (randAlphaNum 20 | b64enc) "AWS_SECRET_ACCESS_KEY" (randAlphaNum 40 | b64enc) }}
+{{- end }}
+{{- $labels := dict "app.kubernetes.io/name" "remora-bucket" }}
+apiVersion: v1
+kind: Namespace
+metadata:
+  name: remora-bucket
+  labels: {remora.dev/injection: enabled}
+  annotations: {helm.sh/resource-policy: keep}
+---
+apiVersion: v1
+kind: Secret
+metadata: {name: remora-bucket-server, namespace: remora-bucket}
+data: {{ toJson $secret }}
+---
+apiVersion: v1
+kind: Secret
+metadata: {name: remora-bucket, namespace: {{ $.Release.Namespace }}}
+data:
+  AWS_ACCESS_KEY_ID: {{ $secret.AWS_ACCESS_KEY_ID }}
+  AWS_SECRET_ACCESS_KEY: {{ $secret.AWS_SECRET_ACCESS_KEY }}
+  AWS_CA_BUNDLE: {{ index $secret "tls.crt" }}
+{{- if not .storageClass }}
+---
+# The class of the bucket's own claim has no bucket.
+apiVersion: remora.dev/v1alpha1
+kind: VolumeClass
+metadata: {name: remora-bucket, annotations: {helm.sh/resource-policy: keep}}
+spec: {replicas: {{ .replicas | default 3 }}, namespaces: [remora-bucket]}
+---
+apiVersion: storage.k8s.io/v1
+kind: StorageClass
+metadata: {name: remora-bucket, annotations: {helm.sh/resource-policy: keep}}
+provisioner: csi.remora.dev
+volumeBindingMode: WaitForFirstConsumer
+reclaimPolicy: Delete
+allowVolumeExpansion: true
+parameters: {class: remora-bucket}
+{{- end }}
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: remora-bucket, namespace: remora-bucket, annotations: {helm.sh/resource-policy: keep}}
+spec:
+  accessModes: [{{ .accessMode | default "ReadWriteOncePod" }}]
+  storageClassName: {{ .storageClass | default "remora-bucket" | toJson }}
+  resources: {requests: {storage: {{ .size | default "100Gi" }}}}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: remora-bucket, namespace: remora-bucket, labels: {{ toJson $labels }}}
+spec:
+  selector: {{ toJson $labels }}
+  ports: [{name: s3, port: 443, targetPort: s3}]
+---
+# Node plugins look up the Service's address, so that snapshots do not depend on the cluster's DNS.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {name: remora-node, namespace: remora-bucket}
+rules: [{apiGroups: [""], resources: [services], resourceNames: [remora-bucket], verbs: [get]}]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {name: remora-node, namespace: remora-bucket}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: remora-node}
+subjects: [{kind: ServiceAccount, name: remora-node, namespace: {{ $.Release.Namespace }}}]
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: remora-bucket, namespace: remora-bucket, labels: {{ toJson $labels }}}
+spec:
+  serviceName: remora-bucket
+  podManagementPolicy: Parallel # so that an update also replaces a pod that is not ready
+  selector: {matchLabels: {{ toJson $labels }}}
+  template:
+    metadata:
+      labels: {{ toJson $labels }}
+      annotations: {checksum/certificate: {{ index $secret "tls.crt" | sha256sum | toJson }}}
+    spec:
+      automountServiceAccountToken: false
+      {{- with $.Values.imagePullSecrets }}
+      imagePullSecrets: {{ toJson . }}
+      {{- end }}
+      nodeSelector: {kubernetes.io/os: linux}
+      securityContext: {runAsNonRoot: true, runAsUser: 65534, runAsGroup: 65534, fsGroup: 65534, fsGroupChangePolicy: OnRootMismatch, seccompProfile: {type: RuntimeDefault}}
+      containers:
+      - name: bucket
+        image: {{ $.Values.image }}
+        args: [bucket, serve, --dir=/data, "--listen=:9446", "--metrics-listen=:9447", --tls-cert=/tls/tls.crt, --tls-key=/tls/tls.key]
+        env:
+        - {name: AWS_ACCESS_KEY_ID, valueFrom: {secretKeyRef: {name: remora-bucket-server, key: AWS_ACCESS_KEY_ID}}}
+        - {name: AWS_SECRET_ACCESS_KEY, valueFrom: {secretKeyRef: {name: remora-bucket-server, key: AWS_SECRET_ACCESS_KEY}}}
+        {{- template "remora.otelEnv" $ }}
+        ports: [{name: s3, containerPort: 9446}, {name: bucket-metrics, containerPort: 9447}]
+        readinessProbe: {httpGet: {path: /healthz, port: bucket-metrics}, periodSeconds: 2}
+        resources: {requests: {cpu: 50m, memory: 64Mi}}
+        securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
+        volumeMounts: [{name: data, mountPath: /data}, {name: tls, mountPath: /tls, readOnly: true}]
+      volumes:
+      - {name: data, persistentVolumeClaim: {claimName: remora-bucket}}
+      - {name: tls, secret: {secretName: remora-bucket-server}}
+{{- $classes := list (list "snapshot.storage.k8s.io/v1" "VolumeSnapshotClass" "snapshot") (list "groupsnapshot.storage.k8s.io/v1" "VolumeGroupSnapshotClass" "groupsnapshot") }}
+{{- range $classes }}
+{{- $api := index . 0 }}{{ $kind := index . 1 }}
+{{- if $.Capabilities.APIVersions.Has (printf "%s/%s" $api $kind) }}
+{{- /* An administrator may have created the class from manifests/. */}}
+{{- $existing := lookup $api $kind "" "remora" }}
+{{- if or (not $existing) (eq (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $existing) $.Release.Name) }}
+---
+apiVersion: {{ $api }}
+kind: {{ $kind }}
+metadata:
+  name: remora
+  annotations: {helm.sh/resource-policy: keep, {{ index . 2 }}.storage.kubernetes.io/is-default-class: "true"}
+  {{- if eq $kind "VolumeSnapshotClass" }}
+  labels: {velero.io/csi-volumesnapshot-class: "true"}
+  {{- end }}
+driver: csi.remora.dev
+deletionPolicy: Delete
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}{{ end }}

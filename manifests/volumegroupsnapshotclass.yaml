@@ -1,0 +1,9 @@
+# The VolumeGroupSnapshotClass for Remora's claims (docs/snapshots.md#volumegroupsnapshots). It is not part of the
+# installation, because it needs the group CRDs of Kubernetes' snapshot-controller.
+apiVersion: groupsnapshot.storage.k8s.io/v1
+kind: VolumeGroupSnapshotClass
+metadata:
+  name: remora
+  annotations: {groupsnapshot.storage.kubernetes.io/is-default-class: "true"}
+driver: csi.remora.dev
+deletionPolicy: Delete

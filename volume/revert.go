@@ -1,0 +1,79 @@
+package volume
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+)
+
+// RevertRequest is the value of v1alpha1.AnnotationRevert.
+type RevertRequest struct {
+	Target string // the name of a snapshot, or a time in RFC 3339
+	Number int
+}
+
+// String returns TARGET/N.
+func (r RevertRequest) String() string { return r.Target + "/" + strconv.Itoa(r.Number) }
+
+// ParseRevertRequest is the inverse of RevertRequest.String.
+func ParseRevertRequest(text string) (RevertRequest, error) {
+	target, number, _ := strings.Cut(text, "/")
+	n, err := strconv.Atoi(number)
+	_, notTime := time.Parse(time.RFC3339Nano, target)
+	if r := (RevertRequest{target, n}); err == nil && n > 0 && (notTime == nil || len(validation.IsDNS1123Subdomain(target)) == 0) {
+		return r, nil
+	}
+	return RevertRequest{}, fmt.Errorf("invalid %s %.100q; allowed: SNAPSHOT/N, or TIME/N with a time such as "+
+		"2026-03-01T14:05:00Z; fix: use kubectl remora snapshot revert", v1alpha1.AnnotationRevert, text)
+}
+
+// SetReverts records how many requests to revert a volume have been handled.
+func SetReverts(o *v1alpha1.VolumeObject, n int) {
+	if o.Status.Reverts = n; n > 0 {
+		metav1.SetMetaDataAnnotation(&o.ObjectMeta, v1alpha1.AnnotationReverts, strconv.Itoa(n))
+	}
+}
+
+// Evict takes a volume from its former pods before a revert. A node plugin fences a pod that still runs
+// although its object is gone, because the owner's UID no longer matches.
+func Evict(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) {
+	if o.Status.Guests, v.Clients = nil, nil; v.OwnerUID != "" {
+		v.OwnerUID = "reverted"
+	}
+}
+
+// Users returns the pods that a Volume names as its owner, guests and clients. They may have ended.
+func Users(o *v1alpha1.VolumeObject) []v1alpha1.Guest {
+	all := append([]v1alpha1.Guest{{Pod: o.Status.OwnerPod, UID: o.Status.OwnerUID}}, o.Status.Guests...)
+	for _, c := range o.Status.Clients {
+		all = append(all, v1alpha1.Guest{Pod: c.Pod, UID: c.UID})
+	}
+	return slices.DeleteFunc(all, func(g v1alpha1.Guest) bool { return g.Pod == "" })
+}
+
+// AdmitsDuringRevert reports whether the revert of a volume, if any, lets a pod mount it. The pods that
+// it waits for may still restart and take over from each other.
+func AdmitsDuringRevert(o *v1alpha1.VolumeObject, podUID string) bool {
+	st := &o.Status
+	uses := st.OwnerUID == podUID || new(o.Volume()).Client(podUID) != nil ||
+		slices.ContainsFunc(st.Guests, func(g v1alpha1.Guest) bool { return g.UID == podUID })
+	return !st.Revert.Active() || st.Revert.Phase == v1alpha1.RevertWaiting && uses
+}
+
+// restoreRevert is the part of Restore that keeps a revert from being repeated or left unfinished.
+func restoreRevert(o, seen *v1alpha1.VolumeObject) {
+	SetReverts(o, max(o.Reverts(), seen.Reverts()))
+	if seen.Status.Epoch <= o.Status.Epoch && seen.Status.Generation <= o.Status.Generation {
+		return
+	}
+	if seen.Status.Revert.Phase != "" {
+		o.Status.Revert = *seen.Status.Revert.DeepCopy()
+	}
+}
