@@ -240,7 +240,7 @@ e2e-cgroup2: ## test kills, OOM kills and memory limits on a cgroup v2 node in Q
 conformance: ## run Kubernetes' external storage suite in the cluster of make cluster; the first run builds the suite, which takes minutes (ARGS='-suite-focus=subPath')
 	@$(MAKE) e2e RUN='-run "^Test(ExternalStorage|ExclusiveClaim)"'
 
-stores: ## test real object stores from PATH: MinIO, SeaweedFS, Garage, rclone, Ceph RGW and versitygw (RUN='-run TestStores/garage')
+stores: ## test real object stores from PATH: MinIO, SeaweedFS, Garage, rclone, Ceph RGW, versitygw and Azurite (RUN='-run TestStores/garage')
 	@hack/scripts/need dev
 	go test -tags stores ./e2e -count=1 -v -timeout 1h $(or $(RUN),-run '^TestStores$$')
 

@@ -14,6 +14,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/container"
+
+	"github.com/remora-storage/remora/tiering/bucket/azure"
+	"github.com/remora-storage/remora/tiering/bucket/connect"
+
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/stretchr/testify/assert"
@@ -30,19 +35,21 @@ import (
 func TestStores(t *testing.T) {
 	needRoot(t)
 	for name, serve := range map[string]func(*store){"versitygw": (*store).versitygw, "minio": (*store).minio,
-		"seaweedfs": (*store).seaweedFS, "garage": (*store).garage, "rclone": (*store).rclone, "ceph": (*store).ceph} {
+		"seaweedfs": (*store).seaweedFS, "garage": (*store).garage, "rclone": (*store).rclone, "ceph": (*store).ceph,
+		"azurite": (*store).azurite} {
 		t.Run(name, func(t *testing.T) {
 			// Garage prescribes the form of the keys.
 			s := &store{t: t, dir: tempDir(t), access: fmt.Sprintf("GK%x", rand.Text()[:12]),
 				secret: fmt.Sprintf("%x", (rand.Text() + rand.Text())[:32])}
 			s.port = s.freePort()
 			serve(s)
-			url, end := s.createBucket()
+			url, end := s.open()
 			t.Log("conditions are emulated:", end.Emulates())
 			t.Run("conformance", func(t *testing.T) { s.deviations.Run(t, end) })
 			t.Run("volume", func(t *testing.T) {
 				t.Setenv("AWS_ACCESS_KEY_ID", s.access)
 				t.Setenv("AWS_SECRET_ACCESS_KEY", s.secret)
+				t.Setenv(azure.KeyVariable, s.secret)
 				snapshotEvictCollectRestore(t, &localBucket{flag: "--bucket=" + url})
 			})
 		})
@@ -76,6 +83,7 @@ type store struct {
 	port, access, secret string
 	env                  []string
 	deviations           buckettest.Deviations
+	url                  string // of the bucket, if the server has no S3 API to create it
 }
 
 func loopback(port string) string { return "127.0.0.1:" + port }
@@ -131,20 +139,43 @@ func (s *store) write(name, format string, args ...any) string {
 	return filepath.Join(s.dir, name)
 }
 
-// createBucket waits until the server has a bucket that passes the check.
-func (s *store) createBucket() (url string, end *emulated.Endpoint) {
+// open waits until the server has a bucket that passes the check.
+func (s *store) open() (url string, end *emulated.Endpoint) {
+	if url = s.url; url == "" {
+		url = s.createBucket()
+	}
+	raw, err := connect.Open(connect.Config{Config: s3.Config{URL: url, AccessKey: s.access, SecretKey: s.secret}, AzureKey: s.secret})
+	require.NoError(s.t, err)
+	end = emulated.New(raw)
+	require.NoError(s.t, bucket.New(end, bucket.Config{}).Check(s.t.Context()))
+	return url, end
+}
+
+func (s *store) createBucket() (url string) {
 	client, err := minio.New(loopback(s.port), &minio.Options{Region: "us-east-1", MaxRetries: 1,
 		Creds: credentials.NewStaticV4(s.access, s.secret, "")})
 	require.NoError(s.t, err)
 	require.EventuallyWithT(s.t, func(t *assert.CollectT) {
 		require.NoError(t, client.MakeBucket(s.t.Context(), "volumes", minio.MakeBucketOptions{}))
 	}, time.Minute, 100*time.Millisecond)
-	url = "http://" + loopback(s.port) + "/volumes"
-	raw, err := s3.New(s3.Config{URL: url, AccessKey: s.access, SecretKey: s.secret})
+	return "http://" + loopback(s.port) + "/volumes"
+}
+
+// azurite starts Microsoft's emulator of Azure Blob Storage. The secret is also valid base64.
+func (s *store) azurite() {
+	s.env = []string{"PATH=" + os.Getenv("PATH"), "AZURITE_ACCOUNTS=remora:" + s.secret}
+	s.start("azurite-blob", "--blobHost=127.0.0.1", "--blobPort="+s.port, "--location="+s.mkdir("objects"), "--silent",
+		"--disableTelemetry", "--skipApiVersionCheck")
+	service := "http://" + loopback(s.port) + "/remora"
+	key, err := container.NewSharedKeyCredential("remora", s.secret)
 	require.NoError(s.t, err)
-	end = emulated.New(raw)
-	require.NoError(s.t, bucket.New(end, bucket.Config{}).Check(s.t.Context()))
-	return url, end
+	client, err := container.NewClientWithSharedKeyCredential(service+"/volumes", key, nil)
+	require.NoError(s.t, err)
+	require.EventuallyWithT(s.t, func(t *assert.CollectT) {
+		_, err := client.Create(s.t.Context(), nil)
+		require.NoError(t, err)
+	}, time.Minute, 100*time.Millisecond)
+	s.url = "azure://remora/volumes/prefix?endpoint=" + service
 }
 
 func (s *store) versitygw() {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/finding"
+	"github.com/remora-storage/remora/volume/health"
 	"github.com/remora-storage/remora/volume/pvc"
 	"github.com/remora-storage/remora/webhook"
 	"github.com/remora-storage/remora/webhook/spec"
@@ -148,7 +149,11 @@ func (d *diagnosis) awaitedSource(claim *corev1.PersistentVolumeClaim, o *v1alph
 		return fromEvent(failure)
 	}
 	if from := d.Bound[source.Namespace+"/"+source.Name]; from != nil && source.Kind == v1alpha1.SourceClaim {
-		if download, _ := d.Download(from); download != nil {
+		failure := cmp.Or(d.newest(from, nodeEventLifetime, oneOf(health.ReasonRestoreFailed)),
+			d.newest(d.BoundClaims[source.Namespace+"/"+source.Name], controllerEventLifetime, oneOf("PinFailed")))
+		if failure != nil && from.Status.Phase == v1alpha1.VolumePending {
+			return fromEvent(failure).prefixed("its dataSource %v has no data yet: ", source)
+		} else if download, _ := d.Download(from); download != nil {
 			return warns(fmt.Sprintf("wait; to follow the progress: kubectl remora status -n %s %s", source.Namespace, source.Name),
 				"its dataSource %v is itself still %v", source, download)
 		}

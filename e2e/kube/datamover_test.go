@@ -21,7 +21,7 @@ const veleroImage = "remora.test/velero:1"
 
 // restoreHelper stands in for the init container that waits until Velero has filled a pod's volumes.
 const restoreHelper = `#!/bin/sh
-for dir in /restores/*; do until [ -e "$dir/.velero/$1" ]; do sleep 1; done; rm -r "$dir/.velero"; done
+for dir in /restores/*; do until [ -e "$dir/.velero/$1" ]; do sleep 1; done; done
 `
 
 // startDataMover runs Velero with its node agents. Backups are stored in dir, and their data in repository.

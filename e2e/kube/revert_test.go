@@ -21,7 +21,7 @@ import (
 var revertLarge = flag.Int("revert-large", 10, "GiB of the larger volume in TestRevertTime")
 
 // fingerprint is a script that prints one checksum of the names and the content below /data.
-const fingerprint = `cd /data; { find . | sort; find . -type f | sort | xargs cat; } | md5sum`
+const fingerprint = `cd /data; { find . | grep -v .velero | sort; find . -type f | sort | xargs cat; } | md5sum`
 
 // fingerprinter is a container that saves the fingerprint of its volume as soon as it starts.
 func fingerprinter() string {

@@ -205,6 +205,13 @@ func (*log) Wait(context.Context, record.Seq) (ref telemetry.SpanRef, err error)
 
 // own opens the clone's file system as the volume's next owner.
 func (c *clone) own() *cachefs.FS {
+	fs, err := cachefs.Open(c.t.Context(), c.nextOwner(), false)
+	require.NoError(c.t, err)
+	return fs
+}
+
+// nextOwner begins a new epoch.
+func (c *clone) nextOwner() cachefs.Config {
 	last := c.store.Position().Acceptance
 	name := record.Name{Epoch: last.Epoch + 1, Incarnation: last.Incarnation + 1}
 	salt := make([]byte, 8+seal.SaltSize)
@@ -213,10 +220,8 @@ func (c *clone) own() *cachefs.FS {
 	l := &log{store: c.store}
 	require.NoError(c.t, l.Append(&record.Record{Header: record.Header{Kind: record.Owner, Name: name},
 		Muts: []record.Mutation{{Key: meta.SaltKey(uint32(name.Incarnation)), Value: salt}}}, telemetry.SpanRef{}))
-	fs, err := cachefs.Open(c.t.Context(), cachefs.Config{Log: l, State: c.store, Keys: c.cfg.Keys, Epoch: name.Epoch, Incarnation: name.Incarnation,
-		Session: 1, NewSession: true, Size: 1 << 30, Now: time.Now, Logger: c.cfg.Logger}, false)
-	require.NoError(c.t, err)
-	return fs
+	return cachefs.Config{Log: l, State: c.store, Keys: c.cfg.Keys, Epoch: name.Epoch, Incarnation: name.Incarnation,
+		Session: 1, NewSession: true, Size: 1 << 30, Now: time.Now, Logger: c.cfg.Logger}
 }
 
 func at(i record.Index) func(*restore.Snapshot) record.Index {

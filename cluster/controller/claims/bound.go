@@ -61,7 +61,11 @@ func (p *pass) reassign(o *v1alpha1.VolumeObject, pv *corev1.PersistentVolume, c
 		its := p.claimOf(other)
 		return its != nil && string(its.UID) == o.Labels[pvc.LabelUID]
 	}
-	switch {
+	switch imported := p.importOf(o); {
+	case imported != nil:
+		p.warn(c, "VolumeRefused", "namespace %s has begun to import Volume %s, and would miss new writes; fix: bind "+
+			"PersistentVolume %s there again, or delete the copy: kubectl -n %[1]s delete volumes.remora.dev %[2]s",
+			imported.Namespace, o.Name, pv.Name)
 	case slices.ContainsFunc(p.naming[pvc.HandleOf(o).String()], current):
 		p.warn(c, "VolumeRefused", "PersistentVolume %s names Volume %s, which belongs to claim %s; fix: use that "+
 			"claim, and delete this claim and its PersistentVolume", pv.Name, o.Name, o.Spec.Claim)

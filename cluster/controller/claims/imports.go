@@ -103,3 +103,14 @@ func (p *pass) finishImport(o *v1alpha1.VolumeObject) {
 		p.do(rules.Delete, from, "VolumeReclaimed", "deleting the volume because namespace %s has imported it", o.Namespace)
 	}
 }
+
+// importOf returns the Volume that is to replace o in another namespace, or nil.
+func (p *pass) importOf(o *v1alpha1.VolumeObject) *v1alpha1.VolumeObject {
+	handle := pvc.HandleOf(o).String()
+	for _, other := range p.Volumes {
+		if other.Status.ImportedFrom == handle && !volume.IsRevived(o) {
+			return other
+		}
+	}
+	return nil
+}

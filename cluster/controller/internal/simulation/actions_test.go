@@ -34,6 +34,7 @@ const (
 	keys
 	machines
 	etcd
+	reverts // and groups
 	endOfTopics
 
 	everywhere topic = endOfTopics - 1
@@ -46,17 +47,22 @@ func actions() []action {
 		{"create an annotated workload", user, 2, lifecycle | classes | keys, (*world).createAnnotated},
 		{"write", user, 6, everywhere, (*world).writeSomewhere},
 		{"start or stop a workload", user, 4, everywhere, (*world).scaleWorkload},
-		{"restart a pod", user, 2, machines | etcd, (*world).restartPod},
+		{"restart a pod", user, 2, machines | etcd | reverts, (*world).restartPod},
 		{"grow a claim", user, 5, lifecycle | sources, (*world).growClaim},
 		{"change the number of replicas", user, 2, machines, (*world).changeReplicas},
 		{"share a claim", user, 3, lifecycle | machines, (*world).shareClaim},
 		{"clone a claim", user, 6, sources | repairs | keys | machines | etcd, (*world).cloneClaim},
 		{"take a VolumeSnapshot", user, 5, sources | repairs | classes | etcd, (*world).takeVolumeSnapshot},
-		{"take a Snapshot", user, 8, retention | classes | keys | etcd, (*world).takeSnapshot},
+		{"take a Snapshot", user, 8, retention | classes | keys | etcd | reverts, (*world).takeSnapshot},
 		{"create or delete a schedule", user, 3, retention, (*world).toggleSchedule},
 		{"bind a content to a Snapshot", user, 8, retention, (*world).bindContent},
 		{"restore a VolumeSnapshot", user, 10, retention | sources | repairs | classes | etcd, (*world).restoreVolumeSnapshot},
 		{"restore a Snapshot", user, 6, retention | keys | machines, (*world).restoreSnapshot},
+		{"take a VolumeGroupSnapshot", user, 8, reverts, (*world).takeGroupSnapshot},
+		{"delete a VolumeGroupSnapshot", user, 1, reverts, (*world).deleteGroupSnapshot},
+		{"revert to a snapshot", user, 12, reverts, (*world).revertVolumes},
+		{"cancel a revert", user, 1, reverts, (*world).cancelRevert},
+		{"hand a volume over", user, 3, lifecycle | sources, (*world).handOver},
 		{"retain a PersistentVolume", user, 3, lifecycle, (*world).retainVolume},
 		{"claim an existing Volume", user, 6, everywhere, (*world).claimExisting},
 		{"undelete a Volume", user, 3, lifecycle | sources | etcd, (*world).undelete},
@@ -65,7 +71,7 @@ func actions() []action {
 		{"delete a workload", user, 1, lifecycle, (*world).deleteWorkload},
 		{"delete a Volume", user, 1, lifecycle | classes, (*world).deleteVolume},
 		{"delete a VolumeSnapshot", user, 5, sources | repairs | classes | etcd, (*world).deleteSomeVolumeSnapshot},
-		{"delete a Snapshot", user, 2, retention | sources, (*world).deleteSnapshot},
+		{"delete a Snapshot", user, 2, retention | sources | reverts, (*world).deleteSnapshot},
 
 		{"change a class", user, 2, classes | retention, (*world).changeClass},
 		{"change the bucket of a class", user, 3, classes | keys, (*world).changeBucket},

@@ -175,9 +175,10 @@ func (w *world) restartPod() bool {
 
 func (w *world) writeSomewhere() bool {
 	pod := w.pickRunningPod()
-	if pod == nil {
-		return false
-	}
+	return pod != nil && w.tryWrite(pod)
+}
+
+func (w *world) tryWrite(pod *corev1.Pod) bool {
 	o, n := w.volumeOfPod(pod), w.node(pod.Spec.NodeName)
 	return o != nil && !o.Spec.ReadOnly && n != nil && n.mounts[pod.UID] != nil && n.mounts[pod.UID].open && w.write(pod, o)
 }
@@ -186,11 +187,11 @@ func (w *world) writeSomewhere() bool {
 func (w *world) write(pod *corev1.Pod, o *v1alpha1.VolumeObject) bool {
 	g, p := w.groupOf(o), &w.promises
 	next := version(len(p.writes))
-	if o.KeeperOwned() && w.servingKeeper(o) == nil || !w.commitState(o, state{next, g.epoch}) {
+	if o.KeeperOwned() && w.servingKeeper(o) == nil || w.isHeld(o) || !w.commitState(o, state{next, g.epoch}) {
 		return false
 	}
 	w.node(pod.Spec.NodeName).observe(o) // a sidecar learns of a new size from its node
-	p.writes = append(p.writes, write{parent: p.latest[o.ID()], size: o.Spec.Size})
+	p.writes = append(p.writes, write{parent: p.latest[o.ID()], size: o.Spec.Size, volume: o.ID()})
 	p.latest[o.ID()], p.expected[dataName(pod)], p.writtenTo[dataName(pod)] = next, next, o.ID()
 	w.log("%s writes version %d", pod.Name, next)
 	return true
@@ -227,7 +228,7 @@ func (w *world) deleteBoundPV() bool {
 }
 
 func (w *world) pvsOf(o *v1alpha1.VolumeObject) []*corev1.PersistentVolume {
-	handle := pvc.HandleOf(o).String()
+	handle := cmp.Or(o.Status.ImportedFrom, pvc.HandleOf(o).String())
 	return where(w.api.objects, func(pv *corev1.PersistentVolume) bool { return pv.Spec.CSI.VolumeHandle == handle })
 }
 
@@ -235,7 +236,7 @@ func (w *world) pvsOf(o *v1alpha1.VolumeObject) []*corev1.PersistentVolume {
 func (w *world) claimExisting() bool {
 	o := pick(w, func(o *v1alpha1.VolumeObject) bool {
 		pvs := w.pvsOf(o)
-		if len(pvs) == 1 && w.claim(o.Namespace, pvs[0].Spec.ClaimRef.Name) != nil {
+		if len(pvs) == 1 && w.claim(pvs[0].Spec.ClaimRef.Namespace, pvs[0].Spec.ClaimRef.Name) != nil || w.isHandedOver(pvc.HandleOf(o)) {
 			return false
 		}
 		return o.Spec.Claim != "" && !o.AwaitsSource() && (len(pvs) == 0 && volume.IsRevived(o) || len(pvs) == 1 &&

@@ -32,6 +32,7 @@
 //	sidecar      takes and uploads snapshots; cold restores and evicts
 //	bucket       buckets; keys is the key service
 //	actions      the table of actions, which are in claims, snapshots, admin and faults
+//	reverts      the actions and invariants of reverts; groups and imports are alike
 //	safety       the invariants, which compare the cluster with promises
 //	liveness     steps 4 and 5; placement has the actions and invariants of moves
 //

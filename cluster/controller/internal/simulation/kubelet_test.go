@@ -93,7 +93,7 @@ func (n *node) admit(pod *corev1.Pod, o *v1alpha1.VolumeObject) *v1alpha1.Volume
 	case n.mounts[pod.UID] != nil && o.Status.OwnerUID == self.UID:
 		return o
 	case claim != nil && (o.Labels[pvc.LabelUID] != string(claim.UID) || w.class(o.Spec.Class) == nil),
-		o.AwaitsSource():
+		o.AwaitsSource(), !volume.AdmitsDuringRevert(o, self.UID):
 		return nil
 	case deleting(o) && n.mounts[pod.UID] == nil:
 		if claim != nil {

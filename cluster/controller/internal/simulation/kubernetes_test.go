@@ -190,7 +190,7 @@ func (w *world) volumeOf(h pvc.Handle) *v1alpha1.VolumeObject {
 
 func (w *world) volumeOfPod(pod *corev1.Pod) *v1alpha1.VolumeObject {
 	if name := claimOf(&pod.Spec); name != "" {
-		return w.volumeOf(w.handleOfClaim(w.claim(pod.Namespace, name)))
+		return w.volumeOfClaim(w.claim(pod.Namespace, name))
 	}
 	return find[*v1alpha1.VolumeObject](w.api.objects, pod.Namespace, annotatedVolume+"-"+pod.Name)
 }

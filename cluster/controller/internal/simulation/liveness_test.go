@@ -1,11 +1,14 @@
 package simulation
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
+
+	groupv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumegroupsnapshot/v1"
 
 	snapv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumesnapshot/v1"
 	appsv1 "k8s.io/api/apps/v1"
@@ -227,6 +230,9 @@ func (w *world) deleteEverything() {
 	removeAll[*corev1.PersistentVolumeClaim](w, nil)
 	removeAll[*snapv1.VolumeSnapshot](w, nil)
 	removeAll(w, w.isUnbound)
+	for c := range each[*groupv1.VolumeGroupSnapshotContent](w.api.objects) {
+		w.releaseGroupContent(c)
+	}
 	removeAll(w, func(pv *corev1.PersistentVolume) bool {
 		return pv.Status.Phase == corev1.VolumeReleased && retains(pv)
 	})
@@ -276,7 +282,7 @@ func (w *world) leftToUsers(o *v1alpha1.VolumeObject) bool {
 		return true
 	}
 	return len(w.pvsOf(o)) == 0 && w.claim(o.Namespace, o.Spec.Claim) == nil &&
-		(w.promises.retained[pvc.HandleOf(o).String()] || volume.IsRevived(o) || w.promises.restored)
+		(w.promises.retained[cmp.Or(o.Status.ImportedFrom, pvc.HandleOf(o).String())] || volume.IsRevived(o) || w.promises.restored)
 }
 
 // exists returns an error if there is an object of a kind.
@@ -303,7 +309,8 @@ func (w *world) checkNoObjects() error {
 		}
 	}
 	if !w.promises.pinsStay {
-		errs = append(errs, exists[*snapv1.VolumeSnapshot](w), exists[*snapv1.VolumeSnapshotContent](w), exists[*v1alpha1.Snapshot](w))
+		errs = append(errs, exists[*snapv1.VolumeSnapshot](w), exists[*snapv1.VolumeSnapshotContent](w), exists[*v1alpha1.Snapshot](w),
+			exists[*groupv1.VolumeGroupSnapshotContent](w))
 	}
 	return errors.Join(errs...)
 }

@@ -129,6 +129,7 @@ func (n *node) turn() {
 			n.join(r)
 			n.cloneReplica(r)
 			n.runOwner(r)
+			n.runRevert(r)
 			n.runSidecar(r)
 		}
 	}

@@ -70,6 +70,14 @@ func TestPlantedBugs(t *testing.T) {
 		{"the cache of pods decides that a client is gone", "stays a client", []planted.Edit{
 			replace(controller+"rules/clients.go", "clientGoneAfter = 5 * time.Second", "clientGoneAfter = 0"),
 			replace(controller+"clients.go", "!hasEnded(ctx, live, update.Namespace, c)", "false")}},
+		{"a revert does not wait for its safety snapshot", "can be undone", []planted.Edit{
+			replace(controller+"internal/revert/phases.go", "v1alpha1.RevertSaving), nil", "v1alpha1.RevertVerifying), nil")}},
+		{"a pod is admitted during a revert", "revert", []planted.Edit{
+			replace("volume/revert.go", "st.Revert.Phase == v1alpha1.RevertWaiting && uses", "st.Revert.Phase == v1alpha1.RevertWriting || uses")}},
+		{"a group is frozen without holds", "one point in time", []planted.Edit{
+			replace("tiering/group/take.go", "if len(holds) > 1 {", "if len(holds) > 2 {")}},
+		{"an import needs no grant", "without a grant", []planted.Edit{
+			replace("volume/pvc/source.go", "checkAnnotation(v1alpha1.AnnotationHandOverTo,", "checkAnnotation(v1alpha1.AnnotationCloneTo,")}},
 		{"a clone starts empty", "no claim gets an empty", []planted.Edit{
 			replace(datasource+"replica.go", `v.AssignedNode == "" && NeverWritten(from)`, `v.AssignedNode == "" && from != nil`)}},
 	} {

@@ -14,6 +14,7 @@ type version int
 type write struct {
 	parent version
 	size   int64 // of the volume, which the write may have filled
+	volume string
 }
 
 // promises is what users have been acknowledged, and what they have given up.
@@ -35,6 +36,9 @@ type promises struct {
 	// unlisted holds the superseded uploads and deleted snapshots that the repair of a catalog may list again.
 	unlisted map[snapshotRef]bool
 
+	// reverted holds the requests that have been carried out, and imported the handles that have been imported.
+	reverted, imported map[string]bool
+
 	restored  bool                // etcd has been restored
 	pinsStay  bool                // etcd has been restored, or an event has reported a pin that must be removed by hand
 	prunes    bool                // a class has had snapshots.keep
@@ -47,6 +51,7 @@ func newPromises() promises {
 	return promises{writes: []write{{}}, latest: map[string]version{}, expected: map[string]version{},
 		discarded: map[string]bool{}, forfeited: map[string]bool{}, keepsKeys: map[string]bool{},
 		classesOf: map[string][]string{}, abandoned: map[string]bool{}, retained: map[string]bool{},
+		reverted: map[string]bool{}, imported: map[string]bool{},
 		writtenTo: map[string]string{}, unlisted: map[snapshotRef]bool{}}
 }
 

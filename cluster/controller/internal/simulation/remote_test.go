@@ -56,7 +56,7 @@ func (w *world) mayBeRemote(o *v1alpha1.VolumeObject) bool {
 func (n *node) runOwner(r *record) {
 	w, v := n.w, r.object.Volume()
 	switch {
-	case !v.KeeperOwned() || v.OwnerSettings == "" || !volume.MayOwn(&v, n.name):
+	case !v.KeeperOwned() || v.Reverting() || v.OwnerSettings == "" || !volume.MayOwn(&v, n.name):
 	case v.Phase != v1alpha1.VolumePending:
 		if w.servingKeeper(r.object) == nil {
 			n.takeOwnership(r)

@@ -24,6 +24,9 @@ type group struct {
 	confIndex uint64
 	changedAt time.Time // when the voters last changed
 	keeper    *node     // whose keeper last took ownership; may be nil
+	hold      writeHold
+	// These are the IDs of the unfinished and of the last completed revert, and the last safety snapshot.
+	reverting, reverted, safety string
 }
 
 // replica is a replica on a node's disk.

@@ -34,6 +34,9 @@ func invariants() []property {
 		{"every listed snapshot can be read", (*world).checkInventories},
 		{"a later snapshot never holds an earlier state", (*world).checkOrder},
 		{"a pod that runs stays a client", (*world).checkClients},
+		{"a revert that has begun can be completed", (*world).checkReverts},
+		{"the members of a group have one point in time", (*world).checkGroupContents},
+		{"no volume is imported without a grant", (*world).checkImports},
 	}
 }
 
@@ -49,6 +52,9 @@ func (w *world) checkMount(pod *corev1.Pod, o *v1alpha1.VolumeObject, found vers
 	w.count("outcome: a pod mounts its volume")
 	w.log("%s mounts version %d of %s", pod.Name, found, o.Name)
 	p.latest[o.ID()] = found
+	if w.groupOf(o).reverting != "" && !p.restored {
+		w.violate("no pod sees a partly reverted volume", fmt.Errorf("pod %s mounts Volume %s", pod.Name, o.Name))
+	}
 	if want := p.expected[dataName(pod)]; !p.includes(found, want) && !p.forfeited[o.ID()] {
 		w.violate("no claim gets an empty or outdated volume", fmt.Errorf("pod %s finds version %d, not %d", pod.Name,
 			found, want))
@@ -103,7 +109,7 @@ func (w *world) checkVolumesExist() error {
 		ref := pv.Spec.ClaimRef
 		claim := w.claim(ref.Namespace, ref.Name)
 		kept := claim != nil && claim.UID == ref.UID || retains(pv)
-		if o := w.volumeOf(h); kept && (o == nil || deleting(o)) && !p.discarded[h.ID] && !p.forfeited[h.ID] {
+		if o := w.volumeOf(h); kept && (o == nil || deleting(o)) && !w.isHandedOver(h) && !p.discarded[h.ID] && !p.forfeited[h.ID] {
 			return fmt.Errorf("the Volume of PersistentVolume %s was deleted", pv.Name)
 		}
 	}

@@ -11,12 +11,14 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
 	logrecord "github.com/remora-storage/remora/cachefs/record"
 	cachestore "github.com/remora-storage/remora/cachefs/store"
@@ -25,6 +27,7 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/upload"
 	"github.com/remora-storage/remora/volume"
+	"github.com/remora-storage/remora/volume/pvc"
 )
 
 // frozenState is a snapshot in a replica's upload queue.
@@ -84,6 +87,8 @@ func (n *node) serve(namespace string, req snapshotapi.Request) (snapshotapi.Rep
 	}
 	i := slices.IndexFunc(p.frozen, func(f *frozenState) bool { return f.name == req.Name })
 	switch {
+	case req.Op == snapshotapi.Hold, req.Op == snapshotapi.Release:
+		return n.hold(o, req), nil
 	case req.Op == snapshotapi.Create && i >= 0 && !p.frozen[i].stored && !p.frozen[i].failed:
 		return refusal(http.StatusConflict, errors.New("the name is taken")), nil
 	case req.Op == snapshotapi.Create:
@@ -119,8 +124,17 @@ func (f *frozenState) result() snapshotapi.Result {
 
 func (n *node) freeze(o *v1alpha1.VolumeObject, req snapshotapi.Request) snapshotapi.Reply {
 	p, err := n.freezable(o)
+	if g := n.w.groupOf(o); req.Hold != "" && (!n.w.isHeld(o) || g.hold.id != req.Hold) {
+		err = errors.New("the hold has ended")
+	} else if g.reverting != "" {
+		err = cachefs.ErrReverting
+	} else if req.Hold != "" {
+		g.hold = writeHold{}
+	}
 	if err != nil {
 		return refusal(http.StatusInternalServerError, err)
+	} else if strings.HasPrefix(req.Name, pvc.GroupContentPrefix) {
+		defer n.w.writeDuringGroup()
 	}
 	f := &frozenState{state: p.state, name: req.Name, schedule: req.Schedule, bucket: volume.BucketRef(o.Spec.Class),
 		size: o.Spec.Size, time: n.now().UTC(), uploadAt: n.w.sometime()}

@@ -95,8 +95,9 @@ func (w *world) stepDuration() time.Duration {
 func (w *world) install() {
 	for _, name := range []string{"shop", "lab"} {
 		w.create(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name,
-			Labels:      map[string]string{spec.Domain + "/injection": "enabled"},
-			Annotations: map[string]string{v1alpha1.AnnotationCloneTo: "*"}}})
+			Labels: map[string]string{spec.Domain + "/injection": "enabled"},
+			Annotations: map[string]string{v1alpha1.AnnotationCloneTo: "*",
+				v1alpha1.AnnotationHandOverTo: map[string]string{grantor: "*"}[name]}}})
 	}
 	w.create(&policyv1.PodDisruptionBudget{ObjectMeta: named(system, rules.Guard)})
 	own := &corev1.Pod{ObjectMeta: named(system, controllerPod), Spec: corev1.PodSpec{Containers: []corev1.Container{{}}}}
@@ -132,6 +133,7 @@ func (w *world) turn() {
 		w.replicate(o)
 	}
 	w.runAdmin()
+	w.restartRevertedPods()
 	w.startPass()
 }
 
