@@ -16,6 +16,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/remora-storage/remora/api/v1alpha1"
+
 	"github.com/stretchr/testify/require"
 )
 
@@ -30,6 +32,7 @@ var (
 // goroutine injects the fault of the round, and each workload has a goroutine for its client.
 type chaos struct {
 	*space
+	mover        *space // the namespace from which volumes are imported
 	bucket       *backup
 	seed         uint64
 	began        time.Time
@@ -90,6 +93,9 @@ func newChaos(t *testing.T) *chaos {
 	t.Logf("seed %d; repeat with: make chaos SEED=%[1]d", c.seed)
 	c.space, c.recoveryKeys = newFaultySpace(t), []string{c.bucket.keyFile}
 	c.backedClass(c.bucket, "keepFor: 1h,")
+	c.mover = c.neighbor("mover")
+	c.mover.annotateNamespace(v1alpha1.AnnotationHandOverTo, c.name)
+	c.annotateNamespace(v1alpha1.AnnotationCloneTo, c.mover.name)
 	c.class(c.volumeClass(true), fmt.Sprintf(`{replicas: 3, keepFor: 1h, evictAbove: 16Mi,
 bucket: {url: %q, secret: %s, recoveryKey: %s}}`, c.bucket.url, c.name, c.bucket.public))
 	c.class(c.remoteClass(), fmt.Sprintf(`{%s keepFor: 1h, bucket: {url: %q, secret: %s, recoveryKey: %s}}`,

@@ -28,6 +28,7 @@ const maxSnapshots = 3
 // and otherwise a Snapshot.
 type chaosSnapshot struct {
 	name      string
+	group     string // the VolumeGroupSnapshot of a member
 	source    *workload
 	mebibytes int
 	history   *ledger.History
@@ -91,8 +92,13 @@ func (c *chaos) deleteAnySnapshot(_ *workload, random *rand.Rand) {
 
 // deleteSnapshot requests the deletion of a snapshot, which volumes may still be reading.
 func (c *chaos) deleteSnapshot(s *chaosSnapshot) {
-	c.snapshots = slices.DeleteFunc(c.snapshots, func(other *chaosSnapshot) bool { return other == s })
-	if s.source.claim {
+	c.snapshots = slices.DeleteFunc(c.snapshots, func(other *chaosSnapshot) bool {
+		return other == s || s.group != "" && other.group == s.group
+	})
+	if s.group != "" {
+		c.must("delete", "volumegroupsnapshot", s.group, "--ignore-not-found", "--wait=false")
+		return
+	} else if s.source.claim {
 		c.must("delete", "volumesnapshot", s.name, "--ignore-not-found", "--wait=false")
 		return
 	}

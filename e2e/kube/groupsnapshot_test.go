@@ -19,27 +19,33 @@ import (
 
 var groupRounds = flag.Int("group-rounds", 20, "group snapshots that TestGroupSnapshotsOfPostgres restores")
 
-// requestGroupSnapshot creates a VolumeGroupSnapshot of the claims with the label group=label.
-func (s *space) requestGroupSnapshot(name, label string) {
-	s.apply(fmt.Sprintf(`{apiVersion: groupsnapshot.storage.k8s.io/v1, kind: VolumeGroupSnapshot, metadata: {name: %s},
-spec: {source: {selector: {matchLabels: {group: %s}}}}}`, name, label))
+// groupSnapshot returns a VolumeGroupSnapshot of the claims with the label group=label.
+func groupSnapshot(name, label string) string {
+	return fmt.Sprintf(`{apiVersion: groupsnapshot.storage.k8s.io/v1, kind: VolumeGroupSnapshot, metadata: {name: %s},
+spec: {source: {selector: {matchLabels: {group: %s}}}}}`, name, label)
 }
 
-// groupSnapshot takes a VolumeGroupSnapshot, and returns the name of each claim's VolumeSnapshot.
-func (s *space) groupSnapshot(name, label string, claims int) map[string]string {
+// groupSnapshot takes a VolumeGroupSnapshot, and returns its readyMembers.
+func (s *space) groupSnapshot(name, label string, claims int) (members map[string]string) {
 	s.t.Helper()
-	s.requestGroupSnapshot(name, label)
-	members := map[string]string{}
+	s.apply(groupSnapshot(name, label))
 	s.until("the members of VolumeGroupSnapshot "+name, func() bool {
-		var all snapv1.VolumeSnapshotList
-		_ = s.k.objects.List(s.t.Context(), &all, client.InNamespace(s.name)) // retried
-		for _, o := range all.Items {
-			if st := o.Status; st != nil && *cmp.Or(st.VolumeGroupSnapshotName, new("")) == name && *cmp.Or(st.ReadyToUse, new(false)) {
-				members[*cmp.Or(o.Spec.Source.PersistentVolumeClaimName, new(""))] = o.Name
-			}
-		}
+		members = s.readyMembers(name)
 		return len(members) == claims
 	})
+	return members
+}
+
+// readyMembers returns the names of a group's ready VolumeSnapshots, by claim.
+func (s *space) readyMembers(group string) map[string]string {
+	members := map[string]string{}
+	var all snapv1.VolumeSnapshotList
+	_ = s.k.objects.List(s.t.Context(), &all, client.InNamespace(s.name)) // the caller retries
+	for _, o := range all.Items {
+		if st := o.Status; st != nil && *cmp.Or(st.VolumeGroupSnapshotName, new("")) == group && *cmp.Or(st.ReadyToUse, new(false)) {
+			members[*cmp.Or(o.Spec.Source.PersistentVolumeClaimName, new(""))] = o.Name
+		}
+	}
 	return members
 }
 
@@ -139,7 +145,7 @@ func TestGroupsOfMixedClaims(t *testing.T) {
 	s.apply(claim("elsewhere", s.storageClass("elsewhere", "parameters: {class: "+s.name+"}"), "1Gi"))
 	s.kubectl("label", "pvc", "elsewhere", "group=mixed")
 	s.bound("elsewhere")
-	s.requestGroupSnapshot("across", "mixed")
+	s.apply(groupSnapshot("across", "mixed"))
 	s.awaitEvent("across", "SnapshotFailed", "use different buckets")
 	s.kubectl("delete", "volumegroupsnapshot/across", "pvc/elsewhere", "--timeout=2m")
 }

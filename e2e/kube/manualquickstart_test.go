@@ -39,29 +39,21 @@ func (sh terminal) wrap(script string) string {
 func TestManualQuickstart(t *testing.T) {
 	u := newOperator(newFaultySpace(t))
 	sh := terminal{filepath.Join(t.TempDir(), "variables")}
-	u.reinstallAfterTest()
+	t.Cleanup(u.uninstallChart)
 	u.useKustomization(*remoraName)
 	u.system("delete", "crd", "volumes.remora.dev") // first, because the controller removes the finalizers
 	u.system("delete", "-k", u.dir, "--ignore-not-found")
-	u.dir, u.env = u.k.root, append(u.env, "IMAGE="+*remoraName)
+	helmDir := filepath.Dir(u.program("helm", "kubernetes-helm")) // the last variable is PATH
+	u.dir, u.env = u.k.root, append(u.env, u.env[len(u.env)-1]+":"+helmDir, "IMAGE="+*remoraName)
 	t.Cleanup(func() { u.undoQuickstart(sh) })
 
-	sh.run(u.step("Quickstart", "BUCKET="))
 	sh.run(u.step("Quickstart", "EXAMPLES="))
-	sh.run(u.step("In the test cluster", "BUCKET="))
-	sh.run(u.step("In the test cluster", "versitygw"))
-	sh.run(u.step("In the test cluster", "mktemp"))
-	sh.run(u.step("In the test cluster", "--port"))
 	sh.run(u.step("In the test cluster", "EXAMPLES="))
 	sh.run(u.step("In the test cluster", "sed -i"))
 
 	sh.run(u.step("1. Install Remora", "PATH"))
-	sh.run(u.step("1. Install Remora", "kustomize"))
-	sh.run(u.step("1. Install Remora", "rollout status"))
-
-	sh.run(u.step("2. Configure the bucket", "create secret"))
-	sh.run(u.step("2. Configure the bucket", "key new"))
-	sh.run(u.step("2. Configure the bucket", "VolumeClass"))
+	sh.run(u.step("1. Install Remora", "helm install"))
+	require.Contains(t, sh.run(u.step("2. Check the installation", "doctor")), "not an off-site backup")
 
 	sh.run(u.step("3. Run PostgreSQL on a claim", "create namespace"))
 	sh.run(u.step("3. Run PostgreSQL on a claim", "label"))
@@ -85,21 +77,18 @@ func TestManualQuickstart(t *testing.T) {
 	sh.run(u.step("5. Take a snapshot and restore it", "remora restore"))
 	sh.run(u.step("5. Take a snapshot and restore it", "apply"))
 	sh.run(u.step("5. Take a snapshot and restore it", "rollout status"))
-	require.Regexp(t, `(?m)^ +1000$`, sh.run(u.step("5. Take a snapshot and restore it", "SELECT")))
+	require.Regexp(t, `(?m)^ +1000$`, sh.run(u.step("5. Take a snapshot and restore it", "SELECT count")))
+	sh.run(u.step("5. Take a snapshot and restore it", "snapshot revert"))
+	require.Regexp(t, `(?m)^ +1000$`, sh.run(u.step("5. Take a snapshot and restore it", "until")))
 
 	sh.run(u.step("6. Use annotations instead of a claim", "apply"))
 	sh.run(u.step("6. Use annotations instead of a claim", "rollout status"))
 	require.Contains(t, sh.run(u.step("6. Use annotations instead of a claim", "get volumes")), "data-annotated-0")
 
 	sh.run(u.step("7. Clean up", "delete namespace"))
-	sh.run(u.step("7. Clean up", "delete volumeclass"))
-	sh.run(u.step("7. Clean up", "delete secret"))
-	sh.run(u.step("7. Clean up", "rm "))
-	sh.run(u.step("In the test cluster", "kill $S3_PID"))
 }
 
-// undoQuickstart removes what a failed TestManualQuickstart leaves behind. Other tests would otherwise
-// find a default class whose bucket is gone.
+// undoQuickstart removes what a failed TestManualQuickstart leaves behind.
 func (u *operator) undoQuickstart(sh terminal) {
 	if !u.t.Failed() {
 		return
@@ -109,10 +98,7 @@ func (u *operator) undoQuickstart(sh terminal) {
 	u.t.Log(u.k.state(ctx, "demo"))
 	cmd := exec.CommandContext(ctx, "bash", "-c", sh.wrap(`
 		[ -z "$NODE" ] || bin/cluster node-up $NODE
-		kubectl delete --ignore-not-found --timeout=2m namespace/demo volumeclass/replicated
-		kubectl -n remora-system delete --ignore-not-found secret bucket
-		[ -z "$S3_PID" ] || kill $S3_PID
-		[ -z "$PUBLIC_KEY" ] || rm -f bin/recovery.key`))
+		kubectl delete --ignore-not-found --timeout=2m namespace/demo`))
 	cmd.Dir, cmd.Env = u.dir, u.env
 	out, err := cmd.CombinedOutput()
 	u.t.Logf("cleanup: %v\n%s", err, out)

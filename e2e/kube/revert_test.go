@@ -3,11 +3,12 @@
 package kube
 
 import (
+	"encoding/json"
 	"flag"
 	"fmt"
 	"os"
 	"regexp"
-	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -154,15 +155,16 @@ func TestRevertSurvivesNodeLoss(t *testing.T) {
 	read := b.packBytes.Load()
 	s.until("a part of the revert", func() bool { return b.packBytes.Load() > read+32<<20 })
 	b.bandwidth.Store(rate.NewLimiter(1<<20, 1<<20))
-	o := s.object(volume)
-	require.False(t, o.Status.Revert.Keeper.Done)
 	require.Equal(t, corev1.PodPending, s.pod(p.Name).Status.Phase)
-	s.clusterCommand("node-kill", o.Status.OwnerNode)
+	lost := s.revertLog(volume, "starting").node
+	s.clusterCommand("node-kill", lost)
 	b.bandwidth.Store(nil)
 
 	s.awaitRevert(volume, v1alpha1.RevertSucceeded)
-	require.NotEqual(t, o.Status.OwnerNode, s.object(volume).Status.OwnerNode)
-	s.clusterCommand("node-up", o.Status.OwnerNode)
+	rest := s.revertLog(volume, "completed")
+	require.NotEqual(t, lost, rest.node)
+	require.Less(t, rest.Bytes, 96<<20, "the revert must resume, not start over")
+	s.clusterCommand("node-up", lost)
 	_, seen := s.seenAtStart(p)
 	require.Equal(t, want, seen)
 	s.requireSameReplicas(volume)
@@ -197,7 +199,7 @@ func TestRevertTime(t *testing.T) {
 			s.mustRemora("snapshot", "revert", c.name, "--restart")
 			cases[i].took = append(cases[i].took, time.Since(began))
 			s.podAfter(p)
-			written := s.revertedBytes(p.Spec.NodeName, s.bound("data-"+p.Name))
+			written := s.revertLog(s.bound("data-"+p.Name), "completed").Bytes
 			require.GreaterOrEqual(t, written, c.mebibytes<<20)
 			require.LessOrEqual(t, written, c.mebibytes<<20*3/2)
 		}
@@ -207,13 +209,27 @@ func TestRevertTime(t *testing.T) {
 	}
 }
 
-// revertedBytes returns the bytes that a keeper has logged for the last revert of a volume.
-func (s *space) revertedBytes(node, volume string) int {
-	log := s.logOnNode(s.readyPods("keeper")[node], "keeper")
-	all := regexp.MustCompile(`volume=`+volume+` phase=Writing bytes=(\d+).*`).FindAllStringSubmatch(log, -1)
-	require.NotEmpty(s.t, all, tail(log, 20))
-	s.t.Log(all[len(all)-1][0])
-	n, err := strconv.Atoi(all[len(all)-1][1])
-	require.NoError(s.t, err)
-	return n
+// revertEntry is a keeper's log entry about a revert.
+type revertEntry struct {
+	Time               time.Time
+	Msg, Volume, Phase string
+	Bytes              int
+	Took               time.Duration
+	node               string
+}
+
+// revertLog returns the newest entry about the phase Writing whose message has a prefix.
+func (s *space) revertLog(volume, prefix string) (newest revertEntry) {
+	for node, keeper := range s.readyPods("keeper") {
+		for _, text := range regexp.MustCompile(`\{.*of a revert.*`).FindAllString(s.logOnNode(keeper, "keeper"), -1) {
+			e := revertEntry{node: node}
+			require.NoError(s.t, json.Unmarshal([]byte(text), &e))
+			if e.Volume == volume && e.Phase == string(v1alpha1.RevertWriting) && strings.HasPrefix(e.Msg, prefix) && e.Time.After(newest.Time) {
+				newest = e
+			}
+		}
+	}
+	require.NotEmpty(s.t, newest.node)
+	s.t.Logf("%s: %s, phase=Writing, %d bytes, %v", newest.node, newest.Msg, newest.Bytes, newest.Took)
+	return newest
 }

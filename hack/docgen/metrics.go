@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/remora-storage/remora/tiering/bucket/server"
+
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/remora-storage/remora/cluster/controller"
@@ -50,7 +52,7 @@ func registered() (map[string]metric, error) {
 		}
 	}
 	all := map[string]metric{}
-	for _, c := range append(append(sidecar.Metrics(), observed.Metrics()...), &cold.Tiers{}, ship.Collector(nil),
+	for _, c := range append(slices.Concat(sidecar.Metrics(), observed.Metrics(), server.Metrics()), &cold.Tiers{}, ship.Collector(nil),
 		&snapshot.Queues{}, r.Registry(), node.Metrics(), keeper.Metrics(), controller.Metrics(), admission.Metrics()) {
 		if err := describe(c, kinds, all); err != nil {
 			return nil, err

@@ -36,7 +36,14 @@ func WithTarget(ctx context.Context, s *restore.Snapshot, staging store.Config, 
 	if err != nil {
 		return err
 	}
-	return errors.Join(use(replayedTarget{replayed, staging.Keys, base}), replayed.Close())
+	at, err := replayed.EndReplay()
+	if err == nil {
+		err = replayed.Reclaim(at.Index, false)
+	}
+	if err == nil {
+		err = use(replayedTarget{replayed, staging.Keys, base})
+	}
+	return errors.Join(err, replayed.Close())
 }
 
 // storedTarget implements cachefs.RevertTarget for a snapshot in the bucket.

@@ -33,3 +33,12 @@ spec:
     # Label the replicas that a keeper serves with their tenant's namespace, so that they are
     # grouped with the replica in the pod.
     metricRelabelings: [{sourceLabels: [tenant], regex: (.+), targetLabel: namespace}]
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata: {name: remora-bucket, namespace: remora-system}
+spec:
+  jobLabel: app.kubernetes.io/name
+  namespaceSelector: {matchNames: [remora-bucket]}
+  selector: {matchLabels: {app.kubernetes.io/name: remora-bucket}}
+  podMetricsEndpoints: [{port: bucket-metrics}]

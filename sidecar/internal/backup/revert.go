@@ -50,6 +50,7 @@ func (v *Volume) Revert(ctx context.Context, task v1alpha1.RevertTask, with *cac
 
 func (v *Volume) revertTo(ctx context.Context, task v1alpha1.RevertTask, with *cachefs.Reverter, to cachefs.RevertTarget) error {
 	began := time.Now()
+	v.s.cfg.Logger.Info("starting a phase of a revert", "volume", v.binding.Name(), "phase", task.Phase)
 	var counts cachefs.RevertCounts
 	err := meta.CheckNotReverting(to.Get)
 	if err == nil && task.Phase == v1alpha1.RevertVerifying {

@@ -280,7 +280,7 @@ func (w *world) isSuperseded(s *v1alpha1.Snapshot) bool {
 	return slices.ContainsFunc(w.buckets, func(b *tenantBucket) bool {
 		return slices.ContainsFunc(b.everListed, func(g inventory.Group) bool {
 			return g.Name != s.Name && !inventory.Managed(g.Name) && g.Schedule == s.Labels[v1alpha1.LabelSchedule] &&
-				len(g.Members) > 0 && string(g.Members[0].ID) == v.ID && uint64(g.Members[0].Number) >= v.Number
+				slices.ContainsFunc(g.Members, func(m inventory.Member) bool { return string(m.ID) == v.ID && uint64(m.Number) >= v.Number })
 		})
 	})
 }
