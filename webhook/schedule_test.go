@@ -52,6 +52,12 @@ func TestSchedulesBucketsAndFrom(t *testing.T) {
 	require.NoError(t, err)
 	_, err = inject("secret: credentials", "identity: aws")
 	require.NoError(t, err)
+	_, err = inject(`s3://volumes", secret: credentials`, `azure://account/volumes", identity: azure`)
+	require.NoError(t, err)
+	const external = `url: "s3://volumes", secret: credentials, recoveryKey: PUBLIC`
+	local, err := inject(external, "local: true")
+	require.NoError(t, err)
+	require.Equal(t, "backed", spec.BucketUsesOf(&corev1.Pod{Spec: local.Workloads[0].Template.Spec})["data"].Class)
 	result, err := inject("", "")
 	require.NoError(t, err)
 	read, err := json.Marshal(result.Schedules[0].Spec)
@@ -83,6 +89,11 @@ func TestSchedulesBucketsAndFrom(t *testing.T) {
 		{"s3://volumes", "https://host", "is not a valid bucket URL"},
 		{"s3://", "s3://user:" + private + "@", "contains credentials"},
 		{"secret: credentials", "identity: irsa", "is not a known identity"},
+		{"s3://volumes", "azure://account", "is not a valid bucket URL"},
+		{"secret: credentials", "identity: azure", "does not match the URL"},
+		{"secret: credentials", "local: true", "is combined with url"},
+		{external + "}", "local: true}\n  evictAbove: 1Gi", "is combined with evictAbove"},
+		{external, "local: maybe", "spec.bucket.local"},
 		{"secret: credentials", "identity: gcp", "does not match the URL"},
 		{"s3://volumes", "s3://volumes?identity=aws", "use spec.bucket.identity"},
 		{"secret: credentials,", "", "spec.bucket.secret: is missing"},

@@ -142,7 +142,7 @@ func (w *world) take(a rules.Action) (kind string) {
 }
 
 func apply[T metav1.Object](w *world, list *[]T, verb rules.Verb, o T) {
-	i := slices.IndexFunc(*list, func(other T) bool { return other.GetName() == o.GetName() })
+	i := slices.IndexFunc(*list, func(other T) bool { return other.GetName() == o.GetName() && other.GetNamespace() == o.GetNamespace() })
 	require.Equal(w.t, verb == rules.Create, i < 0, "%s %s", verb, o.GetName())
 	switch verb {
 	case rules.Create:

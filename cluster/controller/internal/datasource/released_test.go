@@ -63,7 +63,7 @@ func TestReleasedClusterState(t *testing.T) {
 func takeOver(t *testing.T, r *recording) {
 	w, ctx := r.restore(t), t.Context()
 	for i, o := range r.Volumes {
-		handle, err := pvc.HandleIn(r.PersistentVolumes[i], o.Namespace)
+		handle, err := pvc.Resolve(r.PersistentVolumes[i])
 		require.NoError(t, err)
 		require.Equal(t, pvc.HandleOf(o), handle)
 		require.Equal(t, r.ColdBuckets[i], volume.ColdBucket(o.Status.Cold))

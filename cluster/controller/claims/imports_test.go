@@ -1,0 +1,69 @@
+package claims
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+)
+
+// handedOverWorld has a PV of namespace shop that is bound to a claim in namespace lab.
+func handedOverWorld(t *testing.T) *world {
+	w := newBoundWorld(t)
+	w.Classes = map[string]v1alpha1.VolumeClassSpec{w.Volumes[0].Spec.Class: {}}
+	class := w.Classes[w.Volumes[0].Spec.Class]
+	class.Bucket.URL = "s3://volumes"
+	w.Classes[w.Volumes[0].Spec.Class] = class
+	w.Namespaces["lab"] = w.Namespaces["shop"].DeepCopy()
+	w.Namespaces["shop"].Annotations = map[string]string{v1alpha1.AnnotationHandOverTo: "lab"}
+	w.Claims = nil
+	w.bindTo("lab")
+	return w
+}
+
+func (w *world) bindTo(namespace string) {
+	c := w.addClaim("restored")
+	c.Namespace, c.Spec.VolumeName = namespace, w.PVs[0].Name
+	w.PVs[0].Spec.ClaimRef = &corev1.ObjectReference{Namespace: namespace, Name: c.Name, UID: c.UID}
+}
+
+func TestAnImportNeedsAGrantAndAReservation(t *testing.T) {
+	for text, change := range map[string]func(*world){
+		"has not granted its data": func(w *world) {
+			w.Namespaces["shop"].Annotations = map[string]string{v1alpha1.AnnotationCloneTo: "*"}
+		},
+		"no administrator has chosen": func(w *world) {
+			metav1.SetMetaDataAnnotation(&w.PVs[0].ObjectMeta, annotationBoundByController, "yes")
+		},
+		"has none":         func(w *world) { w.Classes = nil },
+		"has not opted in": func(w *world) { w.Namespaces["lab"].Labels = nil },
+	} {
+		w := handedOverWorld(t)
+		change(w)
+		require.Empty(t, w.settle())
+		require.Contains(t, w.events["VolumeRefused"], text)
+	}
+}
+
+func TestAnImportDeletesItsSourceLast(t *testing.T) {
+	w := handedOverWorld(t)
+	w.settle()
+	require.Len(t, w.Volumes, 2)
+	require.True(t, w.Volumes[1].AwaitsSource())
+
+	// The source must not change while it is being copied.
+	importing := w.Claims
+	w.Claims = nil
+	w.bindTo("shop")
+	w.settle()
+	require.Contains(t, w.events["VolumeRefused"], "has begun to import")
+
+	w.Claims, w.PVs[0].Spec.ClaimRef = importing, &corev1.ObjectReference{Namespace: "lab", Name: "restored", UID: importing[0].UID}
+	w.Volumes[1].Spec.From = "copy@1"
+	w.settle()
+	require.Len(t, w.Volumes, 1)
+	require.Equal(t, "lab", w.Volumes[0].Namespace)
+}
