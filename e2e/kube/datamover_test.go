@@ -117,8 +117,8 @@ func TestVeleroDataMover(t *testing.T) {
 
 	v.annotateNamespace(v1alpha1.AnnotationHandOverTo, "*")
 	s.ready("db-0")
+	s.mount("unused") // Velero restores a claim with WaitForFirstConsumer only for a pod
 	v.until("the restore", func() bool { return strings.Contains(v.run("restore", "get"), "Completed") })
-	s.mount("unused")
 	for pod, sum := range sums {
 		require.Equal(t, sum, s.inPod(pod, fingerprint), pod)
 	}

@@ -116,7 +116,8 @@ func TestGroupSnapshotsOfPostgres(t *testing.T) {
 	s.mustRemora("snapshot", "revert", "group-0", "--restart")
 	s.apply(splitPostgres("db"))
 	require.Equal(t, transactions[0], s.requireConsistentPostgres("db"))
-	s.kubectl("delete", "volumegroupsnapshots,snapshots.remora.dev", "--all", "--timeout=3m")
+	s.mustRemora("snapshot", "delete", s.object(s.bound("db-data")).Status.Revert.Safety)
+	s.kubectl("delete", "volumegroupsnapshots", "--all", "--timeout=3m")
 	s.until("the snapshots to leave the bucket", func() bool { return len(b.packs(t)) == 0 })
 }
 

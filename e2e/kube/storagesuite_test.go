@@ -37,7 +37,7 @@ const excludedCases = `should provision storage with any volume data source|` +
 // more shard runs all remaining cases.
 var suiteShards = []string{
 	`\] subPath should support `, `\] (multiVolume|fsgroupchangepolicy) `, `\] (volume-expand|volumes|volumeIO) `, `\] ephemeral `,
-	`\] provisioning `, `\] snapshottable`,
+	`\] provisioning `, `\] snapshottable`, `\] volumegroupsnapshot`,
 }
 
 // suiteCase is the result of one case in Ginkgo's JSON report.

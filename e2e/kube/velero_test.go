@@ -4,6 +4,7 @@ package kube
 
 import (
 	"context"
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -42,19 +43,31 @@ func (s *space) installVelero() *veleroServer {
 	require.NoError(t, err)
 	v := &veleroServer{space: &space{t: t, k: s.k, name: s.name + "-server"}, program: program}
 	s.kubectl("create", "namespace", v.name)
-	s.deleteAfterTest("crd", "--selector=component=velero")
-	s.deleteAfterTest("namespace", v.name)
-	t.Cleanup(func() { // the server has exited, so it cannot remove the finalizers of restores
-		ctx := context.WithoutCancel(t.Context())
-		all, _ := s.k.run(ctx, "", "-n", v.name, "get", "restores.velero.io", "-o=name")
-		for _, restore := range strings.Fields(all) {
-			_, _ = s.k.run(ctx, "", "-n", v.name, "patch", restore, "--type=merge", "-p", `{"metadata":{"finalizers":null}}`)
-		}
-	})
+	t.Cleanup(v.uninstall)
 	// A restore reads the server's image from this Deployment.
 	v.kubectl("create", "deployment", "velero", "--image="+veleroImage, "--replicas=0")
 	v.run("install", "--crds-only")
 	return v
+}
+
+// uninstall deletes the namespace and the CRDs. The server has exited, so it cannot remove its finalizers.
+func (v *veleroServer) uninstall() {
+	ctx := context.WithoutCancel(v.t.Context())
+	if v.t.Failed() {
+		work, _ := v.k.run(ctx, "", "-n", v.name, "get", "-o=wide", "datauploads,datadownloads")
+		v.t.Log(work, v.k.state(ctx, v.name))
+		if *keep {
+			return
+		}
+	}
+	_, _ = v.k.run(ctx, "", "-n", v.name, "delete", "daemonset", "--all") // it may not exist
+	all, _ := v.k.run(ctx, "", "-n", v.name, "get", "restores.velero.io,datauploads,datadownloads,podvolumebackups,podvolumerestores", "-o=name")
+	for _, object := range strings.Fields(all) {
+		_, _ = v.k.run(ctx, "", "-n", v.name, "patch", object, "--type=merge", "-p", `{"metadata":{"finalizers":null}}`)
+	}
+	_, errNamespace := v.k.run(ctx, "", "delete", "namespace", v.name, "--timeout=3m")
+	_, err := v.k.run(ctx, "", "delete", "crd", "--selector=component=velero", "--timeout=1m")
+	require.NoError(v.t, errors.Join(errNamespace, err))
 }
 
 // No cloud provider is configured. These variables keep the SDKs on this machine all the same.

@@ -154,7 +154,7 @@ func TestARetainedVolumeGoesToTheNextClaim(t *testing.T) {
 }
 
 func TestAHandWrittenPVTakesNoVolumeAway(t *testing.T) {
-	for want, namespace := range map[string]string{"belongs to claim data": "shop", "names a Volume of namespace shop": "other"} {
+	for want, namespace := range map[string]string{"belongs to claim data": "shop", "has not granted its data to namespace other": "other"} {
 		w := newBoundWorld(t)
 		w.Namespaces["other"] = w.Namespaces["shop"]
 		thief := w.addClaim("thief")

@@ -133,6 +133,10 @@ func (r *GroupContents) checkClass(ctx context.Context, c *groupv1.VolumeGroupSn
 	}
 	var class groupv1.VolumeGroupSnapshotClass
 	err := r.Live.Get(ctx, client.ObjectKey{Name: *c.Spec.VolumeGroupSnapshotClassName}, &class)
+	// Kubernetes' storage suite repeats the deletion policy as a parameter.
+	if class.Parameters["deletionPolicy"] == string(class.DeletionPolicy) {
+		delete(class.Parameters, "deletionPolicy")
+	}
 	if len(class.Parameters) > 0 {
 		return fmt.Errorf("VolumeGroupSnapshotClass %s has the parameters %v; allowed: none; fix: remove them, and set the "+
 			"bucket in the claims' VolumeClass", class.Name, slices.Sorted(maps.Keys(class.Parameters)))
