@@ -107,6 +107,7 @@ func TestVeleroDataMover(t *testing.T) {
 	s := &space{t: t, k: here, name: namespace}
 	t.Cleanup(s.deleteNamespace)
 	s.deleteAfterTest("namespace", "e2e-new-cluster")
+	s.deleteAfterTest("namespace", namespace+"-server") // Velero recreates it, empty
 	v := outer.startDataMover(dir, repository)
 	v.changeStorageClass(oldClass, class)
 	v.until("the backup", func() bool { return strings.Contains(v.run("backup", "get"), "Completed") })

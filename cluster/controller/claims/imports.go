@@ -2,6 +2,7 @@ package claims
 
 import (
 	"fmt"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -25,6 +26,13 @@ const labelDataMover = "velero.io/dynamic-pv-restore"
 
 func awaitsDataMover(c *corev1.PersistentVolumeClaim) bool {
 	return c.Spec.Selector != nil && c.Spec.Selector.MatchLabels[labelDataMover] != ""
+}
+
+// filledByDataMover reports whether c is the data mover's temporary claim, which has the labels of the
+// restored one.
+func filledByDataMover(c *corev1.PersistentVolumeClaim) bool {
+	owner := metav1.GetControllerOfNoCopy(c)
+	return owner != nil && owner.Kind == "DataDownload" && strings.HasPrefix(owner.APIVersion, "velero.io/")
 }
 
 // startImport creates the Volume for a claim whose PV has the handle h of another namespace.

@@ -3,6 +3,8 @@ package claims
 import (
 	"testing"
 
+	"github.com/remora-storage/remora/volume"
+
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -66,4 +68,14 @@ func TestAnImportDeletesItsSourceLast(t *testing.T) {
 	w.settle()
 	require.Len(t, w.Volumes, 1)
 	require.Equal(t, "lab", w.Volumes[0].Namespace)
+}
+
+func TestTheDataMoverGetsAnEmptyVolume(t *testing.T) {
+	w := newWorld(t)
+	c := w.addClaim("temporary")
+	c.Labels = map[string]string{volume.LabelRestored: "r"}
+	require.Empty(t, w.settle())
+	c.OwnerReferences = []metav1.OwnerReference{{APIVersion: "velero.io/v2alpha1", Kind: "DataDownload", Controller: new(true)}}
+	w.settle()
+	require.Len(t, w.PVs, 1)
 }

@@ -93,7 +93,7 @@ func (p *pass) awaitsData(c *corev1.PersistentVolumeClaim) bool {
 	restored := volume.Restored(c) || slices.ContainsFunc(p.Volumes, func(o *v1alpha1.VolumeObject) bool {
 		return o.Spec.Claim == c.Name && o.Namespace == c.Namespace && volume.IsPlaceholder(o)
 	})
-	if !restored {
+	if !restored || filledByDataMover(c) {
 		return false
 	}
 	for _, pod := range p.Pods {
