@@ -17,6 +17,10 @@ func TestVolumeObjectCarriesEveryField(t *testing.T) {
 	populate(t, reflect.ValueOf(&v).Elem(), new(0))
 	v.EvictAfter *= time.Second // the object stores whole seconds
 	var o VolumeObject
+	// A task is derived from the controller's status, of which keepers change only the report.
+	v.Revert.Phase, v.Revert.Time = RevertWriting, "2026-03-01T14:05:00Z"
+	o.Status.Revert = RevertStatus{ID: v.Revert.ID, Phase: RevertWriting, Request: v.Revert.Time + "/1",
+		Volumes: []RevertVolume{{ID: v.UID, Number: v.Revert.Number}}}
 	o.Name, o.Namespace, o.UID = v.Name, v.Namespace, types.UID(v.UID)
 	o.Set(v)
 	require.Equal(t, v, o.Volume())

@@ -194,8 +194,8 @@ func (ad *admitter) volumeOf(ctx context.Context, c boundClaim) (*v1alpha1.Volum
 	case err != nil && !errors.Is(err, kube.ErrNotFound):
 		return nil, unavailable("read Volume "+c.handle.Name, err)
 	case c.handle.Namespace != c.object.Namespace && (err != nil || !c.handle.Names(o)):
-		return nil, refuse("VolumeRefused", codes.PermissionDenied, "claim %s is bound to a Volume of namespace %s, and "+
-			"has not imported it; see the claim's events", c.Claim, c.handle.Namespace)
+		return nil, refuse("VolumeRefused", codes.PermissionDenied, "claim %s has a PersistentVolume that names a Volume of "+
+			"namespace %s, and has not imported it; see the claim's events", c.Claim, c.handle.Namespace)
 	case err != nil || !c.handle.Names(o):
 		return nil, refuse("VolumeMissing", codes.FailedPrecondition, "claim %s is bound to Volume %s with ID %s, "+
 			"which does not exist; refusing to start with an empty volume; fix: kubectl remora undelete -n %s %[3]s, "+

@@ -3,8 +3,6 @@ package main
 import (
 	"bytes"
 	"cmp"
-	"crypto/sha256"
-	"crypto/x509"
 	"encoding/base64"
 	"encoding/json"
 	"encoding/pem"
@@ -14,11 +12,11 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
-	"regexp"
-	"strconv"
 	"strings"
 	"testing"
 	"text/template"
+
+	"github.com/Masterminds/sprig/v3"
 
 	"github.com/stretchr/testify/require"
 	jsonpatch "gopkg.in/evanphx/json-patch.v4"
@@ -39,8 +37,7 @@ func valuesWith(t *testing.T, given map[string]any) map[string]any {
 	return values
 }
 
-// execute renders one template as Helm would. It implements only the Helm functions that the chart
-// uses. volumes are the Volume objects in the cluster.
+// execute renders one template as Helm would. volumes are the Volume objects in the cluster.
 func execute(text string, values map[string]any, volumes ...node) (string, error) {
 	return executeIn(map[string]node{"CustomResourceDefinition": {"spec": nil}, "Volume": {"items": volumes}}, text, values)
 }
@@ -48,44 +45,23 @@ func execute(text string, values map[string]any, volumes ...node) (string, error
 // executeIn is execute for a cluster in which lookup returns the given result for each kind.
 func executeIn(cluster map[string]node, text string, values map[string]any) (string, error) {
 	var refused error
-	parsed, err := template.New("chart").Option("missingkey=error").Funcs(template.FuncMap{
-		"toJson": toJSON,
-		"int":    func(v any) (int, error) { return strconv.Atoi(fmt.Sprint(v)) },
+	parsed, err := template.New("chart").Option("missingkey=error").Funcs(sprig.TxtFuncMap()).Funcs(template.FuncMap{
 		"fail":   func(why string) (string, error) { refused = errors.New(why); return "", refused },
-		"b64enc": func(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) },
-		// Like Helm's b64dec, this function returns the error text if the input is invalid.
-		"b64dec": func(s string) string {
-			b, err := base64.StdEncoding.DecodeString(s)
-			if err != nil {
-				return err.Error()
-			}
-			return string(b)
-		},
-		"lookup":        func(_, kind, _, _ string) node { return cluster[kind] },
-		"sha256sum":     func(s string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(s))) },
-		"contains":      func(part, s string) bool { return strings.Contains(s, part) },
-		"hasPrefix":     func(prefix, s string) bool { return strings.HasPrefix(s, prefix) },
-		"regexMatch":    regexp.MatchString,
-		"genPrivateKey": func(kind string) string { return kind },
-		"buildCustomCert": func(certificate, _ string) (*x509.Certificate, error) {
-			text, err := base64.StdEncoding.DecodeString(certificate)
-			if err != nil {
-				return nil, err
-			}
-			block, _ := pem.Decode(text)
-			if block == nil {
-				return nil, errors.New("unable to decode certificate")
-			}
-			return x509.ParseCertificate(block.Bytes)
-		},
+		"lookup": func(_, kind, _, _ string) node { return cluster[kind] },
 	}).Parse(text)
 	if err != nil {
 		return "", err
 	}
 	var out bytes.Buffer
-	err = parsed.Execute(&out, map[string]any{"Values": values, "Release": map[string]any{"Namespace": "remora-system"}})
+	err = parsed.Execute(&out, map[string]any{"Values": values, "Release": node{"Name": "remora", "Namespace": "remora-system"},
+		"Capabilities": node{"APIVersions": allAPIs{}}})
 	return out.String(), cmp.Or(refused, err)
 }
+
+// allAPIs is Helm's .Capabilities.APIVersions for a cluster that has every CRD.
+type allAPIs struct{}
+
+func (allAPIs) Has(string) bool { return true }
 
 // render renders a template with the given values and returns the objects by ID.
 func render(t *testing.T, text string, given map[string]any) map[string]map[string]any {

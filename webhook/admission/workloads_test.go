@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -143,7 +144,7 @@ func TestExamples(t *testing.T) {
 	require.NoError(t, err)
 	require.GreaterOrEqual(t, len(files), 4)
 	for _, file := range files {
-		if name := filepath.Base(file); name == "cloudnativepg.yaml" || name == "clone.yaml" {
+		if slices.Contains([]string{"cloudnativepg.yaml", "clone.yaml", "group-snapshot.yaml"}, filepath.Base(file)) {
 			continue // These need other projects' CRDs. Tests in e2e/kube check them.
 		}
 		// Use one namespace per file, because some examples share object names.

@@ -14,7 +14,7 @@
     {{- end }}
   {{- end }}
   {{- range $name, $spec := pick $classes "default" "replicated" "witnessed" }}
-    {{- if and (not $spec.bucket) (ne ($spec.engine | default "") "local") }}{{ $_ := set $spec "bucket" $bucket }}{{ end }}
+    {{- if and (not (get $spec "bucket")) (ne (get $spec "engine") "local") }}{{ $_ := set $spec "bucket" $bucket }}{{ end }}
   {{- end }}
 {{- end }}{{ end }}
 {{- range $name, $spec := $classes }}

@@ -1,7 +1,7 @@
 {{- with .Values.localBucket }}{{ if .enabled }}
 {{- /* The bucket inside the cluster (docs/local-bucket.md). An upgrade keeps the credentials and the certificate. */}}
 {{- $host := "remora-bucket.remora-bucket.svc" }}
-{{- $secret := (lookup "v1" "Secret" "remora-bucket" "remora-bucket-server").data }}
+{{- $secret := get (lookup "v1" "Secret" "remora-bucket" "remora-bucket-server") "data" }}
 {{- if not $secret }}
   {{- $tls := genSelfSignedCert $host (list "127.0.0.1") (list $host "localhost") 36500 }}
   {{- $secret = dict "tls.crt" (b64enc $tls.Cert) "tls.key" (b64enc $tls.Key) "AWS_ACCESS_KEY_ID" (randAlphaNum 20 | b64enc) "AWS_SECRET_ACCESS_KEY" (randAlphaNum 40 | b64enc) }}

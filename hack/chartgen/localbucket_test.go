@@ -1,0 +1,47 @@
+package main
+
+import (
+	"fmt"
+	"maps"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func localBucket(t *testing.T, changes node) node {
+	values := valuesWith(t, nil)["localBucket"].(node)
+	maps.Copy(values, changes)
+	values["enabled"] = true
+	return values
+}
+
+func bucketTemplates(t *testing.T) string {
+	return readTemplate(t, "localbucket.yaml") + readTemplate(t, "classes.yaml")
+}
+
+func TestLocalBucket(t *testing.T) {
+	given := node{"localBucket": localBucket(t, nil), "classes": node{"default": node{"replicas": 1}, "fast": node{"replicas": 1},
+		"witnessed": node{"bucket": node{"url": "s3://volumes"}}}}
+	require.Empty(t, schemaErrors(t, given))
+	all := render(t, bucketTemplates(t), given)
+	for name, local := range map[string]bool{"default": true, "replicated": true, "witnessed": false, "fast": false, "remora-bucket": false} {
+		require.Contains(t, all, "VolumeClass /"+name)
+		require.Equal(t, local, strings.Contains(fmt.Sprint(all["VolumeClass /"+name]), "local:true"), name)
+	}
+	require.NotContains(t, fmt.Sprint(all["Secret remora-system/remora-bucket"]), "tls.key")
+
+	onNAS := render(t, bucketTemplates(t), node{"localBucket": localBucket(t, node{"storageClass": "nfs"})})
+	require.NotContains(t, onNAS, "StorageClass /remora-bucket")
+	require.Contains(t, fmt.Sprint(onNAS["PersistentVolumeClaim remora-bucket/remora-bucket"]), "storageClassName:nfs")
+
+	_, err := execute(readTemplate(t, "checks.yaml"), valuesWith(t, node{"localBucket": localBucket(t, node{"storageClass": "remora"})}))
+	require.ErrorContains(t, err, "depend on itself")
+}
+
+func TestAzureIdentityLabelsTheKeepers(t *testing.T) {
+	const keeper, label = "DaemonSet remora-system/remora-keeper", "azure.workload.identity/use:true"
+	require.NotContains(t, fmt.Sprint(render(t, allTemplates(t), nil)[keeper]), label)
+	given := node{"keeperServiceAccountAnnotations": node{"azure.workload.identity/client-id": "id"}}
+	require.Contains(t, fmt.Sprint(render(t, allTemplates(t), given)[keeper]), label)
+}
