@@ -17,7 +17,7 @@ func localBucket(t *testing.T, changes node) node {
 }
 
 func bucketTemplates(t *testing.T) string {
-	return readTemplate(t, "localbucket.yaml") + readTemplate(t, "classes.yaml")
+	return readTemplate(t, "_helpers.tpl") + readTemplate(t, "localbucket.yaml") + readTemplate(t, "classes.yaml")
 }
 
 func TestLocalBucket(t *testing.T) {
