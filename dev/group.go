@@ -20,6 +20,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/snapshotapi"
 	"github.com/remora-storage/remora/tiering/bucket"
+	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/group"
 	"github.com/remora-storage/remora/tiering/inventory"
 	"github.com/remora-storage/remora/tiering/pack"
@@ -30,7 +31,8 @@ func KeysDir(dir, namespace string) string { return layout(dir).keys(namespace) 
 
 // Inventory returns a client for a namespace's inventory in the bucket, which uses the keys in dir.
 func Inventory(dir, namespace string, b *bucket.Bucket) *inventory.Client {
-	return &inventory.Client{Bucket: b, Tenant: namespace, Key: inventory.KeysIn(KeysDir(dir, namespace))}
+	return &inventory.Client{Bucket: b, Tenant: namespace, Key: inventory.KeysIn(KeysDir(dir, namespace)),
+		Writer: func(id pack.Volume) catalogue.Writer { return WriterIn(dir, namespace, id) }}
 }
 
 // groupPods returns the pods of a namespace as candidates for a snapshot group. A volume that was

@@ -23,8 +23,9 @@ type RestoreTarget struct {
 	dir, title string
 	known      Known
 	from       *restore.Snapshot
-	resume     string // the command line that resumes the restore
-	home       Home   // set by Begin
+	resume     string    // the command line that resumes the restore
+	home       Home      // set by Begin
+	promoted   *promoted // nil unless the volume continues one of another site
 }
 
 // NewRestoreTarget returns the destination for a restore to the volume with this title, or an error
@@ -63,7 +64,7 @@ func (t *RestoreTarget) Check(ctx context.Context) error {
 // checkKeyUnused rejects a key file that an earlier volume of the same name left behind. In the
 // bucket, that key points to the earlier volume's snapshots.
 func (t *RestoreTarget) checkKeyUnused(ctx context.Context, b *bucket.Bucket) error {
-	if t.known.Key == "" {
+	if t.known.Key == "" || t.promoted != nil {
 		return nil
 	}
 	keys, err := ReadKey(t.known.Key, t.known.Namespace)
@@ -88,22 +89,26 @@ func (t *RestoreTarget) Begin(context.Context) (_ provision.PendingVolume, err e
 	if err != nil {
 		return nil, err
 	}
-	return &pendingVolume{home: t.home, from: t.from, running: running}, nil
+	return &pendingVolume{home: t.home, from: t.from, running: running, promoted: t.promoted}, nil
 }
 
 // pendingVolume implements provision.PendingVolume.
 type pendingVolume struct {
-	home    Home
-	from    *restore.Snapshot
-	running *Restore
-	object  v1alpha1.Volume // set by Place, stored by Commit
+	home     Home
+	from     *restore.Snapshot
+	running  *Restore
+	object   v1alpha1.Volume // set by Place, stored by Commit
+	promoted *promoted
 }
 
 // restoreCacheBytes bounds the metadata cache of a restore. The store's default is sized for a sidecar.
 const restoreCacheBytes = 128 << 20
 
 func (p *pendingVolume) Place(_ context.Context, encrypted bool) (place provision.Target, err error) {
-	if p.object, err = authority.New(p.home.Namespace, p.home.Name); err != nil {
+	if p.object, err = authority.New(p.home.Namespace, p.home.Name); err == nil && p.promoted != nil {
+		err = p.promoted.adopt(&p.object, p.from.Volume(), p.home.Key)
+	}
+	if err != nil {
 		return place, err
 	}
 	place.Place = snapshot.Place{FS: disk.OS, Disks: p.home.Disks, Tenant: p.home.Namespace, Volume: p.object.Name,
@@ -121,8 +126,8 @@ func (p *pendingVolume) Place(_ context.Context, encrypted bool) (place provisio
 
 func (p *pendingVolume) Commit(ctx context.Context, r provision.Replica) error {
 	o, s := p.object, p.from
-	o.Class, o.Size, o.KeyID, o.Phase = s.Class, s.Size, r.KeyID, v1alpha1.VolumeReady
-	o.Epoch, o.Incarnation = uint64(s.Position.Epoch), uint32(s.Position.Incarnation)
+	o.Class, o.Size, o.KeyID, o.Phase = s.Class, max(o.Size, s.Size), r.KeyID, v1alpha1.VolumeReady
+	o.Epoch, o.Incarnation = max(o.Epoch, uint64(s.Position.Epoch)), max(o.Incarnation, uint32(s.Position.Incarnation))
 	o.Members = []v1alpha1.Member{{Replica: r.ID.String(), Node: p.home.Node, Disk: r.Disk, Role: v1alpha1.RoleVoter}}
 	_, err := p.home.Objects.Update(ctx, o)
 	return err

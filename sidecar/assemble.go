@@ -125,6 +125,7 @@ func (s *sidecar) hostConfig() host.Config {
 func (s *sidecar) backupConfig() backup.Config {
 	cfg := &s.cfg
 	return backup.Config{
+		Disks:  s.cfg.Disks,
 		Tenant: cfg.Namespace, Node: cfg.Node, InCluster: cfg.inCluster(), KeyDir: cfg.keyDir(),
 		Bucket: cfg.Bucket, Relay: s.pluginIf(cfg.relayed()), Cluster: s.cluster, Objects: s.auth, Host: s.host,
 		Pace:  s.background.Pace,

@@ -149,6 +149,7 @@ func (sv *sharedVolume) serveClients(ctx context.Context, o *sharedOwner) error 
 		Confirm: o.confirm, Standing: o.standing, ApplyFSGroup: o.applyFSGroup, Limiter: o.limiter,
 		Trace: o.trace, Metrics: metrics, Logger: sv.s.cfg.Logger.With("volume", sv.name),
 	})
+	o.backup.StartFence(ctx.Done())
 	o.backup.StartShipping(ctx)
 	if o.spec.FSType == "" { // otherwise followSize finds out
 		o.growth.size.Store(int64(o.fs.Capacity().Size))

@@ -126,7 +126,10 @@ func (v *volume) openAndMount(ctx context.Context, sampling telemetry.Sampling) 
 	}
 	if err != nil {
 		v.setState(failure.State(err))
-	} else if err = telemetry.Step(ctx, "volume.mount", v.mount); err != nil {
+		return err
+	}
+	v.backup.StartFence(nil) // at a shutdown, the kernel keeps blocked requests for the next sidecar
+	if err = telemetry.Step(ctx, "volume.mount", v.mount); err != nil {
 		v.setState(status.Failed)
 	}
 	return err

@@ -138,6 +138,7 @@ func compareMembers(a, b *v1alpha1.VolumeObjectStatus) int {
 	phases := []v1alpha1.Phase{
 		v1alpha1.VolumePending, v1alpha1.VolumeBootstrapping, v1alpha1.VolumeReady, v1alpha1.VolumeDeleted}
 	return cmp.Or(
+		cmp.Compare(a.Standby.Demotions, b.Standby.Demotions),
 		cmp.Compare(a.AcceptedLosses, b.AcceptedLosses),
 		cmp.Compare(slices.Index(phases, a.Phase), slices.Index(phases, b.Phase)),
 		cmp.Compare(a.ConfIndex, b.ConfIndex),
@@ -160,10 +161,13 @@ func Restore(o, seen *v1alpha1.VolumeObject, now time.Time) {
 		seen = seen.DeepCopy()
 		v = seen.Volume()
 		// The node plugins add the clients that a shared volume lacks. A mount never stops being remote.
-		if !v.Shared && (!v.Remote || v.OwnerUID != live.OwnerUID) {
+		if !v.Shared && !seen.Status.Standby.Inactive() && (!v.Remote || v.OwnerUID != live.OwnerUID) {
 			takeOwner(&v, &live)
 		}
 		o.Spec.Replicas, o.Status.AcceptedLosses = seen.Spec.Replicas, seen.Status.AcceptedLosses
+		if seen.Status.Standby.Role != "" {
+			o.Status.Standby, o.Status.Independent = seen.Status.Standby, seen.Status.Independent
+		}
 		if v.Phase == v1alpha1.VolumePending {
 			restorePending(o, seen, &v)
 		}

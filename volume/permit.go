@@ -58,6 +58,9 @@ func Permit(was, now v1alpha1.Volume, by Server) error {
 	if by.Cloner && now.Epoch == was.Epoch+1 { // each attempt fences the previous one
 		AdvanceEpoch(&allowed, 1)
 	}
+	if by.Cloner && len(now.Standby.Report.Error) <= maxFrom {
+		allowed.Standby.Report = now.Standby.Report
+	}
 	if by.Owner {
 		permitOwner(&allowed, &was, &now, by)
 	}

@@ -41,8 +41,8 @@ func SetReverts(o *v1alpha1.VolumeObject, n int) {
 	}
 }
 
-// Evict takes a volume from its former pods before a revert. A node plugin fences a pod that still runs
-// although its object is gone, because the owner's UID no longer matches.
+// Evict takes a volume from its former pods before a revert or a demotion. A node plugin fences a pod that
+// still runs although its object is gone, because the owner's UID no longer matches.
 func Evict(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) {
 	if o.Status.Guests, v.Clients = nil, nil; v.OwnerUID != "" {
 		v.OwnerUID = "reverted"

@@ -19,7 +19,8 @@ var (
 	classFields = []string{"apiVersion", "kind", "metadata", "spec"}
 	specFields  = []string{"replicas", "witness", "durability", "sealing", "engine", "minSize", "maxSize", "defaultSize", "sidecar", "trace", "snapshots",
 		"reclaim", "keepFor", "nodeSelector", "witnessNodeSelector", "failover", "evictAbove", "evictAfter", "ship", "shipKeep", "bucket", "directIO",
-		"limits", "namespaces", "diskTags", "restore", "locality"}
+		"limits", "namespaces", "diskTags", "restore", "locality", "standby"}
+	standbyFields  = []string{"warm", "lease"}
 	limitFields    = []string{"iops", "bandwidth"}
 	bucketFields   = []string{"url", "secret", "identity", "recoveryKey", "retiredKey", "local"}
 	snapshotFields = []string{"keep"}
@@ -67,6 +68,11 @@ func readClass(root *yaml.Node) (spec.Class, []spec.Problem) {
 		Ship:        r.text("spec.ship", s),
 		ShipKeep:    r.text("spec.shipKeep", s),
 		Snapshots:   v1alpha1.SnapshotPolicy{Keep: keep},
+	}
+	if standby := r.mapping("spec.standby", s); standby != nil {
+		r.fields("spec.standby.", standby, standbyFields)
+		v.Standby = &v1alpha1.StandbyPolicy{Warm: *cmp.Or(r.flag("spec.standby.warm", standby), new(false)),
+			Lease: r.text("spec.standby.lease", standby)}
 	}
 	if names := r.flag("spec.trace.directoryNames", trace); names != nil {
 		v.Trace.DirectoryNames = *names

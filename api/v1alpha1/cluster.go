@@ -110,6 +110,9 @@ type ClusterStatus struct {
 	// Revert describes the latest revert.
 	// +optional
 	Revert RevertStatus `json:"revert,omitzero"`
+	// Standby is the role of this cluster, if other clusters can have the volume, too.
+	// +optional
+	Standby StandbyStatus `json:"standby,omitzero"`
 	// Limits are the I/O limits in effect, from the spec, the class and the installation.
 	// +optional
 	Limits IOLimits `json:"limits,omitzero"`

@@ -88,10 +88,11 @@ type VolumeObjectSpec struct {
 func (o *VolumeObject) ID() string { return cmp.Or(o.Status.ID, string(o.UID)) }
 
 // VolumeObjectStatus is the shared state of a volume: its members, epoch and owner.
-// +kubebuilder:validation:XValidation:rule="!has(oldSelf.phase) || oldSelf.phase != 'Ready' || has(self.phase) && self.phase in ['Ready', 'Deleted']",message="a Ready volume cannot return to an earlier phase: empty replicas would be mistaken for its content"
+// +kubebuilder:validation:XValidation:rule="!has(oldSelf.phase) || oldSelf.phase != 'Ready' || has(self.phase) && self.phase in ['Ready', 'Deleted'] || has(self.standby) && has(self.standby.demotions) && (!has(oldSelf.standby) || !has(oldSelf.standby.demotions) || self.standby.demotions > oldSelf.standby.demotions)",message="a Ready volume cannot return to an earlier phase: empty replicas would be mistaken for its content"
 // +kubebuilder:validation:XValidation:rule="!has(oldSelf.epoch) || has(self.epoch) && self.epoch >= oldSelf.epoch",message="the epoch cannot decrease: two owners would get the same epoch"
 // +kubebuilder:validation:XValidation:rule="!has(oldSelf.revert) || !has(oldSelf.revert.phase) || !(oldSelf.revert.phase in ['Saving', 'Verifying', 'Writing']) || has(self.revert)",message="the volume is being reverted, and status.revert cannot be removed; if a Remora component sent this update, upgrade it"
 // +kubebuilder:validation:XValidation:rule="!has(oldSelf.importedFrom) || has(self.importedFrom)",message="status.importedFrom cannot be removed; if a Remora component sent this update, upgrade it"
+// +kubebuilder:validation:XValidation:rule="!has(oldSelf.standby) || !has(oldSelf.standby.role) || has(self.standby)",message="another cluster may have this volume, and status.standby cannot be removed; if a Remora component sent this update, upgrade it"
 type VolumeObjectStatus struct {
 	// ID identifies the volume to its replicas and its encryption key. It is preserved when the
 	// object is restored from a backup.
@@ -151,7 +152,7 @@ func (o *VolumeObject) Volume() Volume {
 		EvictAbove: o.Status.EvictAbove, RestoredFrom: o.Status.RestoredFrom,
 		EvictAfter: time.Duration(o.Status.EvictAfterSeconds) * time.Second,
 		Shared:     o.Shared(), Clients: o.Status.Clients, OwnerSettings: o.Status.OwnerSettings, Remote: o.Status.Remote,
-		Revert: o.RevertTask(),
+		Revert: o.RevertTask(), Standby: o.Status.Standby.Keeper,
 	}
 }
 
@@ -171,6 +172,7 @@ func (o *VolumeObject) Set(v Volume) {
 	if task := o.RevertTask(); v.Reverting() && task.ID == v.Revert.ID && task.Phase == v.Revert.Phase {
 		o.Status.Revert.Keeper = v.Revert.Report
 	}
+	o.Status.Standby.Keeper.Report = v.Standby.Report
 	defer o.summarize()
 	o.Status = VolumeObjectStatus{
 		ID: o.ID(), ClusterStatus: o.Status.ClusterStatus,

@@ -46,13 +46,13 @@ type SourceStatus struct {
 // String returns KIND NAMESPACE/NAME.
 func (s SourceStatus) String() string { return string(s.Kind) + " " + s.Namespace + "/" + s.Name }
 
-// AwaitsSource reports whether the volume has a dataSource whose data is not secured yet. No pod may
-// mount it, because it would start empty.
+// AwaitsSource reports whether the volume has a dataSource whose data is not secured yet, or is a
+// standby. No pod may mount it, because it would start empty.
 func (o *VolumeObject) AwaitsSource() bool {
-	return o.Status.Source.Kind != "" && o.Spec.From == "" && o.Status.Phase != VolumeReady
+	return o.Status.Source.Kind != "" && o.Spec.From == "" && o.Status.Phase != VolumeReady || o.IsStandby()
 }
 
 // ClonedOn reports whether the keeper on a node has the task of creating the volume's first replica.
 func (o *VolumeObject) ClonedOn(node string) bool {
-	return o.AwaitsSource() && o.Status.Source.Volume != "" && o.Status.AssignedNode == node
+	return o.AwaitsSource() && (o.Status.Source.Volume != "" || o.IsStandby()) && o.Status.AssignedNode == node
 }

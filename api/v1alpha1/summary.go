@@ -13,8 +13,8 @@ type Summary struct {
 	// Size is spec.size as a quantity, such as 8Gi.
 	Size string `json:"size,omitempty"`
 	// State is Pending, Ready, Degraded (it works with fewer replicas than wanted), Unavailable (no
-	// quorum is confirmed), Reverting, Terminating or Deleted. Unlike the phase, it follows the replicas'
-	// health.
+	// quorum is confirmed), Reverting, Terminating, Deleted, or standby.role unless that is Active.
+	// Unlike the phase, it follows the replicas' health.
 	State State `json:"state,omitempty"`
 	// Pod is the pod that uses the volume. Unlike ownerPod, it is empty once that pod has ended.
 	Pod string `json:"pod,omitempty"`
@@ -47,6 +47,8 @@ func (o *VolumeObject) State() State {
 		return StateTerminating
 	case st.Phase == VolumeDeleted:
 		return StateDeleted
+	case st.Standby.Inactive():
+		return State(st.Standby.Role)
 	case o.Spec.ReadOnly && o.Spec.From != "":
 		return StateReady
 	case st.Phase != VolumeReady:

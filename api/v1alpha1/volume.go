@@ -81,6 +81,8 @@ type Volume struct {
 	Remote bool `json:"remote,omitempty"`
 	// Revert is set while a keeper must verify or write the snapshot that the volume is reverted to.
 	Revert RevertTask `json:"revert,omitzero"`
+	// Standby is set while a keeper has work to do for a standby.
+	Standby StandbyTask `json:"standby,omitzero"`
 }
 
 // Member is one replica of a volume.

@@ -83,6 +83,8 @@ type VolumeClassSpec struct {
 	// ShipKeep is how far back a point-in-time restore can reach. Empty means 24h.
 	ShipKeep string `json:"shipKeep,omitempty"`
 
+	// Standby lets other clusters follow the volumes. It needs Ship, and may be empty.
+	Standby *StandbyPolicy `json:"standby,omitempty"`
 	// Snapshots configures the retention of snapshots in the bucket.
 	// +optional
 	Snapshots SnapshotPolicy `json:"snapshots,omitzero"`

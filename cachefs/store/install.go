@@ -39,6 +39,10 @@ const installBatch = 1 << 20
 // that refer to those slots, so the journal must prove that these frames are durable before Install
 // begins.
 func Install(cfg Config, at Checkpoint, next func() (key, value []byte, err error)) error {
+	return new(install).into(cfg, at, next)
+}
+
+func (in *install) into(cfg Config, at Checkpoint, next func() (key, value []byte, err error)) error {
 	if err := removeFrozen(cfg); err != nil {
 		return fmt.Errorf("install state transfer: %w", err)
 	}
@@ -46,7 +50,7 @@ func Install(cfg Config, at Checkpoint, next func() (key, value []byte, err erro
 	if err != nil {
 		return fmt.Errorf("install state transfer: %w", err)
 	}
-	in := &install{db: db, batch: db.pebble.NewBatch()}
+	in.db, in.batch = db, db.pebble.NewBatch()
 	err = in.run(at, next)
 	batchErr, failed := in.batch.Close(), db.failure()
 	db.beginClose()
@@ -96,6 +100,7 @@ type install struct {
 	dropped int
 	empty   bool                        // the store had no data, so no chunk needs a lookup
 	revised map[record.BlobID]residency // final residency of the saved blobs, written by finish
+	reuse   *comparison                 // nil except in Reinstall
 }
 
 func (in *install) run(at Checkpoint, next func() (key, value []byte, err error)) error {
@@ -205,6 +210,13 @@ func (in *install) keep(w *Want) error {
 		}
 		beyond := r.present.Without(w.Blocks)
 		current := r.last == w.Last && beyond.IsZero()
+		if in.reuse != nil && (!current || in.reuse.Verify) {
+			same, err := in.keepEqual(w, r, current)
+			if err != nil {
+				return err
+			}
+			absent, current = absent.Without(same), false
+		}
 		if current {
 			if current, err = in.usable(w.Blob, &r); err != nil {
 				return err

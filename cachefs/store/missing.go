@@ -195,6 +195,7 @@ func (in *install) takeMissing(key, value []byte) error {
 	if err != nil || r == nil || present.IsZero() {
 		return err
 	}
+	in.absent -= int64(present.Count()) * record.BlockSize
 	return in.reduce(&w, *r, present)
 }
 
@@ -248,6 +249,5 @@ func (in *install) reduce(w *Want, r residency, present meta.Bitmap) error {
 	r.last = w.Last
 	in.revised[w.Blob] = r
 	in.saved++
-	in.absent -= int64(present.Count()) * record.BlockSize
 	return in.set(keptKey(w.Blob), chunkOf(w))
 }

@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	apimeta "k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/cluster/controller/claims"
@@ -39,7 +40,9 @@ func (c *controller) observeClaims(ctx context.Context, from client.Reader, s *r
 		StorageClasses: slices.DeleteFunc(sorted(classes.Items),
 			func(sc *storagev1.StorageClass) bool { return sc.Provisioner != pvc.Driver })}
 	for _, ns := range sorted(namespaces.Items) {
-		cs.Namespaces[ns.Name] = ns
+		if cs.Namespaces[ns.Name] = ns; ns.Name == metav1.NamespaceSystem {
+			s.Site = string(ns.UID)
+		}
 	}
 	if err := c.observeLimits(ctx, from, cs); err != nil {
 		return nil, err

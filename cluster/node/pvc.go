@@ -203,6 +203,8 @@ func (ad *admitter) volumeOf(ctx context.Context, c boundClaim) (*v1alpha1.Volum
 	case o.Labels[pvc.LabelUID] != string(c.object.UID):
 		return nil, refuse("VolumeRefused", codes.FailedPrecondition, "Volume %s does not belong to claim %s; the "+
 			"controller assigns it unless another PersistentVolume names it: see the claim's events", o.Name, c.Claim)
+	case o.Status.Standby.Inactive():
+		return nil, checkSite(o)
 	case o.AwaitsSource() && o.Status.ImportedFrom != "":
 		return nil, &refusal{reason: "VolumeImporting", brief: true, err: status.Errorf(codes.FailedPrecondition,
 			"claim %s is importing the data of %v, and the pod starts afterward; see the claim's events", c.Claim, o.Status.Source)}

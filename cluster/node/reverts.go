@@ -8,6 +8,15 @@ import (
 	"github.com/remora-storage/remora/volume"
 )
 
+// checkSite refuses a volume that is not active in this cluster.
+func checkSite(o *v1alpha1.VolumeObject) error {
+	if !o.Status.Standby.Inactive() {
+		return nil
+	}
+	why, fix := volume.ExplainInactive(o)
+	return refuse("VolumeIsStandby", codes.FailedPrecondition, "%s; fix: %s", why, fix)
+}
+
 // checkRevert refuses a pod a volume that is being reverted.
 func checkRevert(o *v1alpha1.VolumeObject, podUID string) error {
 	if volume.AdmitsDuringRevert(o, podUID) {

@@ -88,6 +88,8 @@ func (d *diagnosis) whyUnbound(claim *corev1.PersistentVolumeClaim) *cause {
 	o := d.volumes[claim.Namespace+"/pvc-"+string(claim.UID)]
 	if o != nil && o.Status.Source.Kind != "" {
 		return d.awaitedSource(claim, o)
+	} else if o != nil && o.IsStandby() {
+		return d.standbyProblem(o)
 	}
 	// The controller's flags, such as the default budget, show only in its events.
 	if c := fromEvent(d.newest(claim, controllerEventLifetime, fromRemora)); c != nil && o == nil {

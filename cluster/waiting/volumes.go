@@ -59,6 +59,8 @@ func (d *diagnosis) unusableVolumes(pod *corev1.Pod, claims []*corev1.Persistent
 	for _, o := range d.volumesOf(pod) {
 		if claim := d.claims[o.Namespace+"/"+o.Spec.Claim]; claim != nil && o.AwaitsSource() && o.Status.ImportedFrom != "" {
 			return d.awaitedSource(claim, o).prefixed("claim %s: ", claim.Name)
+		} else if o.Status.Standby.Inactive() {
+			return inactive(o)
 		} else if !volume.AdmitsDuringRevert(o, string(pod.UID)) {
 			return d.reverting(o)
 		}

@@ -138,6 +138,7 @@ func Diagnose(o *Objects) []finding.Finding {
 	d.deletions()
 	d.drains()
 	d.reverts()
+	d.standbys()
 	return d.findings
 }
 

@@ -13,10 +13,11 @@ import (
 	"github.com/remora-storage/remora/cmd/internal/admin"
 	"github.com/remora-storage/remora/cmd/internal/observe"
 	"github.com/remora-storage/remora/cmd/internal/portforward"
+	"github.com/remora-storage/remora/cmd/internal/ui"
 	"github.com/remora-storage/remora/sidecar/status"
 )
 
-func observeCommands() (top, trace, ui *cobra.Command) {
+func observeCommands() (top, trace, page *cobra.Command) {
 	return observe.Commands("kubectl remora", &clusterTarget{})
 }
 
@@ -72,6 +73,16 @@ func (s withReplicaStatus) Status(ctx context.Context) (status.Report, error) {
 		}
 	}
 	return report, err
+}
+
+// Standbys implements ui.Standbys.
+func (s withReplicaStatus) Standbys(ctx context.Context) (rows []ui.Standby, _ error) {
+	all, err := s.cluster.Standbys(ctx, admin.Selection{})
+	for _, r := range all {
+		rows = append(rows, ui.Standby{Claim: r.Claim, Role: string(r.Role), ActiveSite: r.ActiveSite, Until: r.Until(), Lag: r.Lag(),
+			LocalCopy: r.LocalCopy, Message: r.Message})
+	}
+	return rows, err
 }
 
 func setReplicaStatus(v *status.Volume, known []admin.VolumeStatus) {

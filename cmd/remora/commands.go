@@ -19,6 +19,7 @@ func userCommands() []*cobra.Command {
 		warmCommand(),
 		snapshotCommand(),
 		restoreCommand(),
+		standbyCommand(),
 		bucketCommand(),
 		keyCommand(),
 		checkCommand(),

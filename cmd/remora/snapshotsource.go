@@ -67,6 +67,14 @@ func parseSnapshot(text string) (string, pack.Number, error) {
 // source returns a catalog client for the named volume. It identifies the volume by --id, by its
 // Volume object in the dev directory, or by its key.
 func (o *sourceFlags) source(ctx context.Context, name string) (*catalogue.Client, error) {
+	source, err := o.identify(ctx, name)
+	if source != nil {
+		source.Writer = dev.WriterIn(o.dir, o.tenant, source.Volume)
+	}
+	return source, err
+}
+
+func (o *sourceFlags) identify(ctx context.Context, name string) (*catalogue.Client, error) {
 	known, err := dev.Lookup(ctx, o.dir, name)
 	if err != nil {
 		return nil, err

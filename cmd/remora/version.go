@@ -40,6 +40,7 @@ func formats() []format {
 		{"store (Pebble)", fmt.Sprintf("%d to %d", uint64(store.OldestFormat), uint64(store.NewestFormat)), fmt.Sprint(uint64(store.FormatVersion))},
 		same("sealed file", sealfs.FormatVersion),
 		same("bucket", pack.FormatVersion),
+		same("catalog with standby", pack.SiteFormatVersion),
 		same("between sidecars", strings.Join(transport.Protocols(), ", ")),
 		same("Kubernetes API", v1alpha1.Group+"/"+v1alpha1.Version),
 	}

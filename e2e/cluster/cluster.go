@@ -31,14 +31,27 @@ const (
 // node is the number of a node. `cluster up` starts nodes 1 to 3, and node 4 is a spare.
 type node int
 
-func names() []string { return []string{"n1", "n2", "n3", "n4", "n5", "n6"} }
+func (c cluster) names() (all []string) {
+	for _, n := range c.nodes() {
+		all = append(all, n.String())
+	}
+	return all
+}
 
-func nodes() []node { return []node{1, 2, 3, 4, 5, 6} }
+// secondNode is the only node of the second cluster.
+const secondNode node = 7
 
-func defaultNodes() []node { return nodes()[:3] }
+func (c cluster) nodes() []node {
+	if c.second {
+		return []node{secondNode}
+	}
+	return []node{1, 2, 3, 4, 5, 6}
+}
 
-func nodeOf(name string) (node, bool) {
-	for _, n := range nodes() {
+func (c cluster) defaultNodes() []node { return c.nodes()[:min(3, len(c.nodes()))] }
+
+func (c cluster) nodeOf(name string) (node, bool) {
+	for _, n := range c.nodes() {
 		if n.String() == name {
 			return n, true
 		}
@@ -46,12 +59,12 @@ func nodeOf(name string) (node, bool) {
 	return 0, false
 }
 
-func nodesOf(args []string) ([]node, error) {
+func (c cluster) nodesOf(args []string) ([]node, error) {
 	var all []node
 	for _, name := range args {
-		n, ok := nodeOf(name)
+		n, ok := c.nodeOf(name)
 		if !ok {
-			return nil, fmt.Errorf("unknown node %q; allowed: %s", name, strings.Join(names(), ", "))
+			return nil, fmt.Errorf("unknown node %q; allowed: %s", name, strings.Join(c.names(), ", "))
 		}
 		all = append(all, n)
 	}
@@ -65,7 +78,21 @@ func (n node) netns() string   { return "remora-" + n.String() }
 func (n node) link() string    { return "remora-" + n.String() }
 
 // cluster is the test cluster whose state is stored in dir.
-type cluster struct{ dir string }
+type cluster struct {
+	dir string
+	// second marks another control plane with one node, on the bridge of the first cluster.
+	second bool
+}
+
+func (c cluster) secondCluster() cluster { return cluster{dir: c.dir + "-second", second: true} }
+
+// port returns this cluster's equivalent of a port of the first cluster.
+func (c cluster) port(first int) int {
+	if c.second {
+		return first + 1
+	}
+	return first
+}
 
 func open() (cluster, error) {
 	if os.Geteuid() != 0 {
@@ -82,7 +109,7 @@ func (c cluster) path(names ...string) string {
 func (c cluster) kubeconfig() string { return c.path("pki", "admin.kubeconfig") }
 
 func (c cluster) apiserver() apiserver.Config {
-	return apiserver.Config{Dir: c.dir, Host: hostAddress, Port: port, EtcdPort: 23790, EtcdPeerPort: 23800,
+	return apiserver.Config{Dir: c.dir, Host: hostAddress, Port: c.port(port), EtcdPort: c.port(23790), EtcdPeerPort: c.port(23800),
 		Services: services, FirstService: firstService, Nodes: true,
 		// Pods tolerate a lost node for only ten seconds, after the ten seconds that detection
 		// takes, so that tests do not wait for minutes.

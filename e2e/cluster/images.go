@@ -43,12 +43,12 @@ func (c cluster) pauseImage(ctx context.Context) error {
 // existing tag is moved to the new image. A node in a VM keeps the images that it had before.
 func (c cluster) load(ctx context.Context, archives []string) error {
 	results := make(chan error)
-	up := slices.DeleteFunc(nodes(), func(n node) bool {
-		return c.alive(n.vm()) || !c.alive(n.String()) && !slices.Contains(defaultNodes(), n)
+	up := slices.DeleteFunc(c.nodes(), func(n node) bool {
+		return c.alive(n.vm()) || !c.alive(n.String()) && !slices.Contains(c.defaultNodes(), n)
 	})
 	if len(archives) > 0 && strings.HasPrefix(archives[0], "--node=") {
 		var err error
-		if up, err = nodesOf([]string{strings.TrimPrefix(archives[0], "--node=")}); err != nil {
+		if up, err = c.nodesOf([]string{strings.TrimPrefix(archives[0], "--node=")}); err != nil {
 			return err
 		}
 		archives = archives[1:]

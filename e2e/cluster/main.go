@@ -27,7 +27,7 @@ func main() {
 }
 
 const commands = "up, down, load, node-up, node-kill, node-cut, node-freeze, node-resume, node-vm, api-down, api-up, " +
-	"etcd-save, etcd-restore, exec, env"
+	"etcd-save, etcd-restore, exec, env, or second and one of these"
 
 func run(ctx context.Context, args []string) error {
 	if len(args) == 0 {
@@ -36,6 +36,9 @@ func run(ctx context.Context, args []string) error {
 	c, err := open()
 	if err != nil {
 		return err
+	}
+	if args[0] == "second" && len(args) > 1 {
+		c, args = c.secondCluster(), args[1:]
 	}
 	command, args := args[0], args[1:]
 	switch command {
@@ -58,12 +61,12 @@ func run(ctx context.Context, args []string) error {
 		return nil
 	}
 	if len(args) == 0 {
-		return fmt.Errorf("%s: missing node name; allowed: %s", command, strings.Join(names(), ", "))
+		return fmt.Errorf("%s: missing node name; allowed: %s", command, strings.Join(c.names(), ", "))
 	}
-	n, ok := nodeOf(args[0])
+	n, ok := c.nodeOf(args[0])
 	switch {
 	case !ok:
-		return fmt.Errorf("unknown node %q; allowed: %s", args[0], strings.Join(names(), ", "))
+		return fmt.Errorf("unknown node %q; allowed: %s", args[0], strings.Join(c.names(), ", "))
 	case command == "node-up":
 		return c.nodeUp(ctx, n)
 	case command == "node-vm" && len(args) != 2:
@@ -74,7 +77,7 @@ func run(ctx context.Context, args []string) error {
 		return fmt.Errorf("%s is not supported for %s, which runs in a VM; a shell listens on the socket %s",
 			command, n, c.path("nodes", n.vm(), "shell"))
 	case command == "node-kill":
-		all, err := nodesOf(args)
+		all, err := c.nodesOf(args)
 		if err != nil {
 			return err
 		}

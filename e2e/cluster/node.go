@@ -34,7 +34,7 @@ func (c cluster) nodeUp(ctx context.Context, n node) error {
 	if c.alive(n.String()) || c.alive(n.vm()) {
 		return nil
 	}
-	if err := n.network(ctx); err != nil {
+	if err := c.network(ctx, n); err != nil {
 		return err
 	}
 	for _, h := range hierarchies() {
@@ -66,7 +66,7 @@ func (c cluster) nodeUp(ctx context.Context, n node) error {
 
 // network creates a node's network namespace, with a link to the bridge and routes to the pods of
 // the other nodes.
-func (n node) network(ctx context.Context) error {
+func (c cluster) network(ctx context.Context, n node) error {
 	if _, err := os.Stat("/run/netns/" + n.netns()); err == nil {
 		return nil
 	}
@@ -79,7 +79,7 @@ func (n node) network(ctx context.Context) error {
 		in + "route add default via " + hostAddress,
 		"route replace " + n.pods() + " via " + n.address() + " dev " + bridge,
 	}
-	for _, m := range nodes() {
+	for _, m := range c.nodes() {
 		if m != n {
 			lines = append(lines, in+"route add "+m.pods()+" via "+m.address())
 		}

@@ -37,7 +37,7 @@ func (c cluster) up(ctx context.Context) error {
 	if err := c.pauseImage(ctx); err != nil {
 		return err
 	}
-	for _, n := range defaultNodes() {
+	for _, n := range c.defaultNodes() {
 		if err := c.nodeUp(ctx, n); err != nil {
 			return fmt.Errorf("%s: %w", n, err)
 		}
@@ -45,7 +45,7 @@ func (c cluster) up(ctx context.Context) error {
 	if err := c.nodesReady(ctx); err != nil {
 		return fmt.Errorf("nodes: %w; logs are in %s", err, c.path("log"))
 	}
-	logStep("3 nodes ready")
+	logStep("nodes ready")
 	fmt.Printf("export KUBECONFIG=%s\n", c.kubeconfig())
 	return nil
 }
@@ -78,7 +78,7 @@ func (c cluster) control(ctx context.Context) error {
 	if err := c.controllerManager(10 * time.Second); err != nil {
 		return err
 	}
-	return c.component("kube-scheduler", "--secure-port=10359")
+	return c.component("kube-scheduler", fmt.Sprint("--secure-port=", c.port(10359)))
 }
 
 // controllerManager starts kube-controller-manager, which marks a node as lost once the node has
@@ -86,7 +86,8 @@ func (c cluster) control(ctx context.Context) error {
 func (c cluster) controllerManager(grace time.Duration) error {
 	p := func(name string) string { return c.path("pki", name) }
 	return c.component("kube-controller-manager",
-		"--secure-port=10357", "--root-ca-file="+p("ca.crt"), "--service-account-private-key-file="+p("sa.key"),
+		fmt.Sprint("--secure-port=", c.port(10357)),
+		"--root-ca-file="+p("ca.crt"), "--service-account-private-key-file="+p("sa.key"),
 		"--use-service-account-credentials=true", "--cluster-signing-cert-file="+p("ca.crt"), "--cluster-signing-key-file="+p("ca.key"),
 		"--allocate-node-cidrs=false", "--cluster-cidr="+podRange,
 		"--node-monitor-period=2s", "--node-monitor-grace-period="+grace.String())
@@ -118,7 +119,7 @@ func (c cluster) keys() error {
 	kubeconfig("kube-controller-manager", "system:kube-controller-manager")
 	kubeconfig("kube-scheduler", "system:kube-scheduler")
 	kubeconfig("kube-proxy", "system:kube-proxy", "system:node-proxier")
-	for _, n := range nodes() {
+	for _, n := range c.nodes() {
 		user := "system:node:" + n.String()
 		kubeconfig("kubelet-"+n.String(), user, "system:nodes")
 		err = errors.Join(err, ca.IssueTo(cfg.PKI(), "kubelet-"+n.String(), user, []string{"system:nodes"}, n.String(), n.address()))
@@ -134,7 +135,7 @@ func (c cluster) nodesReady(ctx context.Context) error {
 	err := until(ctx, 3*time.Minute, func() bool {
 		out, err := c.kubectl(ctx, "get", "nodes", `-o=jsonpath={range .items[*]}{.metadata.name}={.status.conditions[?(@.type=="Ready")].status} {end}`)
 		last = fmt.Sprint(out, err)
-		return strings.Count(out, "=True") >= len(defaultNodes())
+		return strings.Count(out, "=True") >= len(c.defaultNodes())
 	})
 	if err != nil {
 		return fmt.Errorf("%w (%s)", err, last)
@@ -146,13 +147,16 @@ func (c cluster) nodesReady(ctx context.Context) error {
 // the cluster's data. It keeps the binaries and images.
 func (c cluster) down(ctx context.Context) error {
 	var errs []error
-	for _, n := range nodes() {
+	if !c.second {
+		errs = append(errs, c.secondCluster().down(ctx))
+	}
+	for _, n := range c.nodes() {
 		errs = append(errs, c.kill(n.vm(), false), c.stopNode(ctx, n), c.disk(n).cutPower())
 	}
 	for _, name := range []string{"kube-scheduler", "kube-controller-manager", "kube-apiserver", "etcd"} {
 		errs = append(errs, c.kill(name, true))
 	}
-	for _, n := range nodes() {
+	for _, n := range c.nodes() {
 		if _, err := os.Stat("/run/netns/" + n.netns()); err == nil {
 			errs = append(errs, runEach(ctx, "ip", "netns del "+n.netns()))
 		}
@@ -160,7 +164,7 @@ func (c cluster) down(ctx context.Context) error {
 		_, _ = output(ctx, "ip", "link", "del", n.link())
 		errs = append(errs, c.removeCgroups(n))
 	}
-	if _, err := output(ctx, "ip", "link", "show", bridge); err == nil {
+	if _, err := output(ctx, "ip", "link", "show", bridge); err == nil && !c.second {
 		errs = append(errs, runEach(ctx, "ip", "link del "+bridge))
 	}
 	if err := errors.Join(errs...); err != nil {

@@ -37,6 +37,7 @@ type backup struct {
 	packBytes                            atomic.Int64                 // bytes downloaded from packs
 	archived                             atomic.Bool                  // packs cannot be read, as after a lifecycle rule has archived them
 	bandwidth                            atomic.Pointer[rate.Limiter] // of all pack downloads; nil means no limit
+	intercept                            atomic.Pointer[func(w http.ResponseWriter, r *http.Request, next http.Handler)]
 	dir                                  string
 }
 
@@ -104,6 +105,8 @@ func newBackup(t *testing.T) *backup {
 		} else if readsPack(r) && b.archived.Load() {
 			w.WriteHeader(http.StatusForbidden)
 			_, _ = w.Write([]byte("<Error><Code>InvalidObjectState</Code></Error>"))
+		} else if intercept := b.intercept.Load(); intercept != nil {
+			(*intercept)(w, r, proxy)
 		} else {
 			proxy.ServeHTTP(w, r)
 		}

@@ -51,10 +51,15 @@ func (s *space) readyMembers(group string) map[string]string {
 
 // splitPostgres returns a pod with its data on the claim NAME-data, and its WAL on the claim NAME-wal.
 func splitPostgres(name string) string {
-	server := strings.NewReplacer("initdb ", "initdb -X /wal/pg ", "volumeMounts: [", "volumeMounts: [{name: wal, mountPath: /wal}, ",
+	volumes, server := splitServer(name)
+	return barePod(name, "", volumes, server)
+}
+
+func splitServer(name string) (volumes, server string) {
+	server = strings.NewReplacer("initdb ", "initdb -X /wal/pg ", "volumeMounts: [", "volumeMounts: [{name: wal, mountPath: /wal}, ",
 		"exec postgres", "chmod 700 /data/pg; exec postgres -c shared_buffers=1MB").Replace(postgresServer())
-	return barePod(name, "", fmt.Sprintf(`volumes: [{name: data, persistentVolumeClaim: {claimName: %s-data}},
-{name: wal, persistentVolumeClaim: {claimName: %[1]s-wal}}],`, name), server)
+	return fmt.Sprintf(`volumes: [{name: data, persistentVolumeClaim: {claimName: %s-data}},
+{name: wal, persistentVolumeClaim: {claimName: %[1]s-wal}}],`, name), server
 }
 
 // requireConsistentPostgres checks the pages, the indexes and pgbench's balances, and returns the number

@@ -64,6 +64,8 @@ type Assigned struct {
 	DiskFailed bool `json:"diskFailed,omitempty"`
 	// CloneOf names the volume from whose local replica a keeper must create this volume's first one.
 	CloneOf string `json:"cloneOf,omitempty"`
+	// Site is the ID of this cluster, once the volume's catalog may name it.
+	Site string `json:"site,omitempty"`
 }
 
 // Disks returns the disk directories of the volume that the process serves.

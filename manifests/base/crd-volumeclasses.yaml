@@ -293,6 +293,20 @@ spec:
                     minimum: 1
                     type: integer
                 type: object
+              standby:
+                description: Standby lets other clusters follow the volumes. It needs
+                  Ship, and may be empty.
+                properties:
+                  lease:
+                    description: |-
+                      Lease, such as "60s", pauses writes when the bucket has been unavailable for that long, so that two
+                      sites never acknowledge writes at the same time. Empty means no lease.
+                    type: string
+                  warm:
+                    description: Warm keeps a copy on one node of the standby site,
+                      so that a promotion downloads almost nothing.
+                    type: boolean
+                type: object
               trace:
                 description: Trace sets the default and the allowed values of <volume>.remora.dev/trace.
                 properties:

@@ -61,6 +61,9 @@ func (r *repair) rebuild(ctx context.Context, old *pack.Catalogue) (*pack.Catalo
 	if err := r.addGroups(ctx, c); err != nil {
 		return nil, err
 	}
+	if slices.Contains(r.objects.other, r.Source.Volume.SiteMarker()) || old.Site != nil {
+		c.Site = &pack.Site{State: pack.SiteUnknown, Since: r.now} // an outdated catalog may name a former site
+	}
 	return c, r.addLogs(ctx, c, manifests)
 }
 
@@ -81,7 +84,7 @@ func (r *repair) entry(m *pack.Manifest, old *pack.Catalogue) pack.Snapshot {
 		}
 	}
 	s.Pins = slices.DeleteFunc(known.PinsAt(r.now), func(p pack.Pin) bool {
-		return p.ID == pack.LogPin || p.ID == catalogue.RepairPin
+		return p.ID == pack.LogPin || p.ID == pack.SitePin || p.ID == catalogue.RepairPin
 	})
 	if r.Hold > 0 {
 		s.Pins = append(s.Pins, pack.Pin{ID: catalogue.RepairPin, For: r.Name, Until: r.now.Add(r.Hold)})

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/remora-storage/remora/cachefs/seal"
@@ -24,6 +25,9 @@ type Client struct {
 	Volume pack.Volume
 	Keys   *seal.Keys       // volume keys; nil if the volume is unencrypted
 	Now    func() time.Time // nil means time.Now
+	Writer Writer           // matters only if the catalog has a site
+	// LastManifest, if set, keeps the manifest that was read last, for a client that polls.
+	LastManifest *atomic.Pointer[pack.Manifest]
 }
 
 func (cl *Client) now() time.Time {
@@ -81,6 +85,21 @@ const maxTries = 100
 
 // Manifest reads the manifest of a stored snapshot.
 func (cl *Client) Manifest(ctx context.Context, n pack.Number) (*pack.Manifest, error) {
+	if cl.LastManifest == nil {
+		return cl.readManifest(ctx, n)
+	}
+	m := cl.LastManifest.Load()
+	if m == nil || m.Number != n {
+		var err error
+		if m, err = cl.readManifest(ctx, n); err != nil {
+			return nil, err
+		}
+		cl.LastManifest.Store(m)
+	}
+	return new(*m), nil // callers advance its time and position
+}
+
+func (cl *Client) readManifest(ctx context.Context, n pack.Number) (*pack.Manifest, error) {
 	b, _, err := cl.Bucket.GetAll(ctx, cl.Volume.Manifest(n), pack.MaxDocument)
 	if err != nil {
 		return nil, err
@@ -115,8 +134,19 @@ var errDone = errors.New("nothing to change")
 
 // edit applies change to the catalog with a conditional write. If another writer got there first,
 // change is called again. It may then find its own update already applied, because the response to
-// a PUT can be lost.
+// a PUT can be lost. If another site has the volume, edit returns ErrOtherSite.
 func (cl *Client) edit(ctx context.Context, change func(*pack.Catalogue) error) error {
+	return cl.editUnfenced(ctx, func(c *pack.Catalogue) error {
+		if err := cl.Writer.Check(c.Site); err != nil {
+			return err
+		}
+		return change(c)
+	})
+}
+
+// editUnfenced is like edit, for changes that every site may make. Only the active site removes the
+// snapshots that have expired.
+func (cl *Client) editUnfenced(ctx context.Context, change func(*pack.Catalogue) error) error {
 	key := cl.Volume.Catalogue()
 	for range maxTries {
 		c, tag, err := cl.read(ctx)
@@ -138,7 +168,9 @@ func (cl *Client) edit(ctx context.Context, change func(*pack.Catalogue) error) 
 			}
 			return refusal
 		}
-		cl.removeAutomatic(c)
+		if cl.Writer.Check(c.Site) == nil {
+			cl.removeAutomatic(c)
+		}
 		cl.condemn(c)
 		cl.condemnSegments(c, segments)
 		b, err := c.Seal(key, cl.Keys, rand.Reader)

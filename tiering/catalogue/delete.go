@@ -73,6 +73,9 @@ func (cl *Client) removeWithLog(c *pack.Catalogue, s *pack.Snapshot) {
 	if s == c.Base() || len(c.Snapshots) == 1 {
 		endChain(c)
 	}
+	if c.Site != nil && c.Site.Start.Number == s.Number {
+		cl.clearStart(c)
+	}
 	cl.remove(c, s.Number)
 }
 
@@ -83,6 +86,8 @@ func (cl *Client) InUse(c *pack.Catalogue, p pack.Pin) error {
 	case p.ID == pack.LogPin:
 		return fmt.Errorf("%w: the shipped log of %s builds on it, and it is deleted automatically after shipKeep; "+
 			"to delete it now and lose point-in-time restores based on it, add --force", ErrPinned, p.For)
+	case p.ID == pack.SitePin:
+		return fmt.Errorf("%w: the next site of %s starts from it; promote a standby and run its pod; %s", ErrPinned, p.For, gone)
 	case p.ID == RepairPin:
 		// the form that CLI commands accept
 		volume := strings.Replace(strings.TrimPrefix(c.Volume, "default/"), "/", ".", 1)

@@ -36,7 +36,7 @@ func (cl *Client) PinForever(ctx context.Context, n pack.Number, id, volume stri
 
 func (cl *Client) pin(ctx context.Context, n pack.Number, p pack.Pin) error {
 	renews := false
-	err := cl.edit(ctx, func(c *pack.Catalogue) error {
+	err := cl.editUnfenced(ctx, func(c *pack.Catalogue) error {
 		s, err := Stored(c, n)
 		if err == nil {
 			others := cl.otherPins(s, p.ID)
@@ -71,10 +71,16 @@ func (cl *Client) Unpin(ctx context.Context, n pack.Number, id string) error {
 
 // UnpinMatching removes the pins of a snapshot whose IDs match.
 func (cl *Client) UnpinMatching(ctx context.Context, n pack.Number, matches func(id string) bool) error {
-	return cl.edit(ctx, func(c *pack.Catalogue) error {
+	return cl.editUnfenced(ctx, func(c *pack.Catalogue) error {
 		s := c.Find(n)
 		if s == nil {
 			return errDone
+		}
+		foreign := cl.Writer.Check(c.Site)
+		if foreign != nil && !slices.ContainsFunc(s.Pins, func(p pack.Pin) bool { return matches(p.ID) }) {
+			return errDone
+		} else if foreign != nil && matches(GroupPin+s.Name) {
+			return foreign
 		}
 		s.Pins = slices.DeleteFunc(s.PinsAt(cl.now()), func(p pack.Pin) bool { return matches(p.ID) })
 		return nil

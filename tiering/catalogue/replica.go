@@ -70,7 +70,7 @@ func (m *Move) dropRemoved(ctx context.Context, c *pack.Catalogue) error {
 // A removed replica that is still running pins a snapshot again. That endangers no data, but the
 // snapshot is never deleted unless DropReplicaPins is also called after the replica has stopped.
 func (cl *Client) DropReplicaPins(ctx context.Context, replicas []string) error {
-	err := cl.edit(ctx, func(c *pack.Catalogue) error {
+	err := cl.editUnfenced(ctx, func(c *pack.Catalogue) error {
 		if !dropPins(c, func(replica string) bool { return slices.Contains(replicas, replica) }) {
 			return errDone
 		}

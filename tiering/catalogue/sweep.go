@@ -120,6 +120,9 @@ func (s *sweep) record(ctx context.Context, current pack.Garbage) error {
 // edits.
 func (cl *Client) readExpired(ctx context.Context, o SweepOptions) (*pack.Catalogue, error) {
 	c, _, err := cl.read(ctx)
+	if err == nil && !o.DryRun {
+		err = cl.Writer.Check(c.Site)
+	}
 	if err != nil || !slices.ContainsFunc(c.Snapshots, func(s pack.Snapshot) bool { return cl.expired(c, s) }) {
 		return c, err
 	}

@@ -177,6 +177,9 @@ func (cl *Client) Commit(ctx context.Context, m *pack.Manifest, used uint32) (pa
 		}
 		entry.Automatic, entry.Name, entry.Schedule = s.Automatic, s.Name, s.Schedule
 		*s = entry
+		if c.Site != nil && m.Position.Epoch > c.Site.Epoch {
+			cl.clearStart(c)
+		}
 		if m.Position.Epoch > c.Shipping.Owner.Epoch { // the new owner might not ship its log at all
 			endChain(c)
 			cl.retireBases(c)

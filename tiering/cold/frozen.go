@@ -6,6 +6,7 @@ import (
 	"errors"
 
 	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
@@ -28,6 +29,23 @@ func (t *Tier) InOrigin(absent store.Want) (meta.Bitmap, error) {
 		return absent.Blocks, nil
 	}
 	return t.cfg.Replica.Store().Unchanged(absent.Blob, absent.Blocks, at)
+}
+
+// OriginSeals returns the seals of a frozen state's absent blocks, if the origin is one of the volume's own
+// snapshots, as after the promotion of a standby. The caller must hold the store (see Replica.Hold).
+func (t *Tier) OriginSeals(ctx context.Context, st *store.FrozenState, absent store.Want) ([]record.Seal, error) {
+	o := t.origin.Load()
+	if o == nil || o.Volume != t.cfg.Catalogue.Volume {
+		return nil, nil
+	}
+	from, err := o.open(ctx, t.cfg.Replica.Store())
+	if err != nil {
+		return nil, err
+	}
+	if absent.Blocks, err = st.Unchanged(absent.Blob, absent.Blocks, changeOf(from)); err != nil {
+		return nil, err
+	}
+	return from.Seals(ctx, absent)
 }
 
 func changeOf(s *restore.Snapshot) meta.Change {

@@ -29,6 +29,13 @@ type Guard interface {
 // checkGroup returns ErrInUse if a group must not be marked as Deleting. sources corresponds to
 // g.Members.
 func (c *Client) checkGroup(ctx context.Context, g *Group, sources []*catalogue.Client) error {
+	for _, source := range sources {
+		if err := checkSite(ctx, source); errors.Is(err, catalogue.ErrOtherSite) {
+			return fmt.Errorf("%w: %w; fix: delete it at the active site", ErrInUse, err)
+		} else if err != nil {
+			return err
+		}
+	}
 	if g.Deleting {
 		return nil
 	}
@@ -52,6 +59,14 @@ func (c *Client) checkGroup(ctx context.Context, g *Group, sources []*catalogue.
 			return fmt.Errorf("%w: %s has pinned %s, possibly from another cluster; fix: delete that content or, if it no "+
 				"longer exists, first run remora snapshot delete %s@%d --force", ErrInUse, p.For, g.Name, m.Volume, m.Number)
 		}
+	}
+	return nil
+}
+
+// checkSite is like source.CheckSite, but leaves a catalog that needs a repair to the step that uses it.
+func checkSite(ctx context.Context, source *catalogue.Client) error {
+	if err := source.CheckSite(ctx); !errors.Is(err, catalogue.ErrNeedsRepair) {
+		return err
 	}
 	return nil
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/remora-storage/remora/internal/readbudget"
 	"github.com/remora-storage/remora/tiering/bucket"
+	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
@@ -84,6 +85,8 @@ type Client struct {
 	Key func(ctx context.Context, v Volume, wrapped [][]byte) ([]byte, error)
 	// Guard is consulted before a snapshot is deleted. If it is nil, only pins prevent a deletion.
 	Guard Guard
+	// Writer returns the identity with which a catalog is updated. Nil means one that belongs to no site.
+	Writer func(pack.Volume) catalogue.Writer
 }
 
 const (

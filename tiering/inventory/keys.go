@@ -88,6 +88,9 @@ func (e noKeyError) Unwrap() error { return e.error }
 // Open looks up a volume's key and returns a client for its catalog.
 func (c *Client) Open(ctx context.Context, v Volume) (*catalogue.Client, error) {
 	source := &catalogue.Client{Bucket: c.Bucket, Volume: v.ID}
+	if c.Writer != nil {
+		source.Writer = c.Writer(v.ID)
+	}
 	if _, err := pack.ParseVolume(string(v.ID)); err != nil || v.KeyID == "" {
 		return source, err
 	}

@@ -69,6 +69,9 @@ func (c *Client) unpinEverywhere(ctx context.Context, matches func(pin string) b
 		} else if err != nil {
 			return err
 		}
+		if matches(string(v.ID)) && source.Writer.Check(all.Site) != nil { // the active site's pins match, too
+			continue
+		}
 		for _, s := range all.Snapshots {
 			if slices.ContainsFunc(s.Pins, func(p pack.Pin) bool { return matches(p.ID) }) {
 				err = errors.Join(err, source.UnpinMatching(ctx, s.Number, matches))
@@ -86,7 +89,7 @@ func (c *Client) unpinEverywhere(ctx context.Context, matches func(pin string) b
 func (c *Client) deleteMatching(ctx context.Context, source *catalogue.Client, v Volume, matches func(pack.Snapshot) bool,
 ) error {
 	all, err := source.Catalogue(ctx)
-	if err != nil {
+	if err != nil || source.Writer.Check(all.Site) != nil { // the volume continues at another site
 		return err
 	}
 	var replicas []string

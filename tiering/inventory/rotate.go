@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/internal/recoverykey"
+	"github.com/remora-storage/remora/tiering/catalogue"
 )
 
 // Rotate moves all volumes from one public recovery key to another, and returns how many it moved. A
@@ -27,7 +27,9 @@ func (c *Client) Rotate(ctx context.Context, retired, current string) (rotated i
 		if !slices.Contains(v.RecoveryKeys, from.ID()) {
 			continue
 		}
-		if err := c.rotate(ctx, v, from.ID(), current); err != nil {
+		if err := c.rotate(ctx, v, from.ID(), current); errors.Is(err, catalogue.ErrOtherSite) {
+			continue // that site rotates the key
+		} else if err != nil {
 			errs.add(fmt.Errorf("volume %s: %w", v.Name, err))
 		} else {
 			rotated++
@@ -38,12 +40,15 @@ func (c *Client) Rotate(ctx context.Context, retired, current string) (rotated i
 
 // rotate stores and lists the new wrapped key before it deletes the old one.
 func (c *Client) rotate(ctx context.Context, v Volume, retiredID, current string) error {
-	key, err := c.Key(ctx, v, nil)
+	source, err := c.Open(ctx, Volume{Name: v.Name, ID: v.ID, KeyID: v.KeyID}) // without its wrapped keys
 	if err != nil {
 		return err
 	}
-	if keys, err := seal.New(key, c.Tenant); err != nil || keys.ID() != v.KeyID {
+	if source.Keys == nil || source.Keys.ID() != v.KeyID {
 		return errors.New("the stored key is not the one that encrypts its snapshots")
+	}
+	if err := checkSite(ctx, source); err != nil {
+		return err
 	}
 	if err := c.Register(ctx, v, current); err != nil {
 		return err

@@ -23,6 +23,7 @@ type Catalogue struct {
 	Packs     []Held     `json:"packs"`     // oldest first
 	Garbage   []Garbage  `json:"garbage,omitempty"`
 	Shipping  Shipping   `json:"shipping,omitzero"`
+	Site      *Site      `json:"site,omitempty"` // nil unless the volume can have standbys
 }
 
 // Held is a range of packs that snapshots need, or that an upload has reserved. A snapshot inherits
@@ -136,7 +137,11 @@ func (c *Catalogue) Seal(object string, keys *seal.Keys, random io.Reader) ([]by
 	if err := c.check(); err != nil {
 		return nil, fmt.Errorf("write %s: %w", object, err)
 	}
-	return sealDocument(object, catalogueMagic, c, keys, random)
+	b, err := sealDocument(object, catalogueMagic, c, keys, random)
+	if err == nil && c.Site != nil {
+		b[4] = SiteFormatVersion
+	}
+	return b, err
 }
 
 // OpenCatalogue decrypts and decodes the output of Catalogue.Seal. It overwrites b.
@@ -149,6 +154,8 @@ func OpenCatalogueWithin(ctx context.Context, object string, b []byte, keys *sea
 	c := &Catalogue{}
 	if err := openDocument(ctx, object, catalogueMagic, b, keys, c); err != nil {
 		return nil, err
+	} else if (b[4] == SiteFormatVersion) != (c.Site != nil) { // the header is not authenticated
+		return nil, fmt.Errorf("%w: %s has format version %d, which does not match its content", ErrDamaged, object, b[4])
 	}
 	return c, nil
 }

@@ -133,9 +133,13 @@ func checkHead(object string, magic [4]byte, head []byte) (key string, err error
 	if len(head) < HeadSize || [4]byte(head) != magic {
 		return "", fmt.Errorf("%w: %s has an invalid header %x", ErrDamaged, object, head[:min(len(head), 8)])
 	}
-	if v := head[4]; v > FormatVersion {
+	newest := byte(FormatVersion)
+	if magic == catalogueMagic {
+		newest = SiteFormatVersion
+	}
+	if v := head[4]; v > newest {
 		return "", fmt.Errorf("%w: %s has format version %d, but the highest supported version is %d",
-			ErrNewer, object, v, FormatVersion)
+			ErrNewer, object, v, newest)
 	}
 	if head[4] == 0 || [3]byte(head[5:8]) != [3]byte{} {
 		return "", fmt.Errorf("%w: %s has an invalid header %x", ErrDamaged, object, head[:8])

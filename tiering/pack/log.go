@@ -39,6 +39,10 @@ type Log struct {
 	Segments
 	Stored uint32    `json:"stored"` // segments below this number are known to exist
 	Since  time.Time `json:"since"`  // earliest point in time that can be restored
+	// Until and Last are the time and the record at which a promotion has ended the log, within its last
+	// segment. Otherwise they are zero.
+	Until time.Time  `json:"until,omitzero"`
+	Last  record.Seq `json:"last,omitempty"`
 }
 
 // LogPin is the ID of the pin that retains a base snapshot of the shipped log.

@@ -84,6 +84,9 @@ func (b *Backup) setOrigin(ctx context.Context, p *snapshot.Place) error {
 	}
 	p.Origin = &pack.Origin{Bucket: lazy.Bucket, Volume: s.Volume(), Number: s.Number, Tenant: lazy.Tenant, Key: lazy.Key,
 		Pin: p.UID, Epoch: s.Position.Epoch, Seq: s.Position.Seq - s.Records}
+	if s.Volume() == pack.Volume(p.UID) { // each site of a volume needs its own pin
+		p.Origin.Pin = pack.OriginPin(s.Volume(), p.Group.String())
+	}
 	p.MustFit = lazy.MustFit
 	return nil
 }

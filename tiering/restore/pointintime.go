@@ -33,7 +33,7 @@ func Windows(ctx context.Context, source *catalogue.Client, c *pack.Catalogue) (
 	for i, base := range bases {
 		l := segments{source, base.Log}
 		from = cmp.Or(from, l.Since)
-		if i+1 < len(bases) && bases[i+1].Log.Epoch == l.Epoch && bases[i+1].Log.First < l.End {
+		if i+1 < len(bases) && l.continuedBy(bases[i+1]) {
 			continue
 		}
 		last, err := l.last(ctx)
@@ -117,6 +117,13 @@ func Latest(ctx context.Context, source *catalogue.Client) (*Snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
+	return latest(ctx, source, c)
+}
+
+func latest(ctx context.Context, source *catalogue.Client, c *pack.Catalogue) (*Snapshot, error) {
+	if c.Site != nil && c.Site.Start.Number != 0 {
+		return started(ctx, source, c)
+	}
 	newest, err := find(ctx, source, c, 0)
 	bases := c.Bases()
 	if err != nil || len(bases) == 0 {
@@ -127,11 +134,7 @@ func Latest(ctx context.Context, source *catalogue.Client) (*Snapshot, error) {
 	if newest.Position.Epoch > l.Epoch {
 		return newest, nil
 	}
-	last, err := l.last(ctx)
-	if err != nil {
-		return nil, err
-	}
-	end, err := l.snapshotAt(ctx, base.Number, last, pack.Forever)
+	end, err := endOfLog(ctx, source, base)
 	if err == nil && newest.Position.Epoch == l.Epoch && newest.Position.Seq >= end.Position.Seq {
 		return newest, nil
 	}

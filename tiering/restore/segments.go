@@ -42,13 +42,26 @@ func (l segments) last(ctx context.Context) (uint32, error) {
 
 func (l segments) summary(ctx context.Context, n uint32) (s pack.Summary, err error) {
 	err = retryCorrupt(func() (err error) {
-		head := make([]byte, pack.SegmentHead)
-		if _, _, err = l.source.Bucket.Get(ctx, l.key(n), head, 0); err == nil {
-			s, err = pack.OpenSummary(l.key(n), head, l.source.Keys)
-		}
+		s, err = l.summaryOnce(ctx, n)
 		return err
 	})
 	return s, err
+}
+
+func (l segments) summaryOnce(ctx context.Context, n uint32) (s pack.Summary, err error) {
+	head := make([]byte, pack.SegmentHead)
+	if _, _, err = l.source.Bucket.Get(ctx, l.key(n), head, 0); err == nil {
+		s, err = pack.OpenSummary(l.key(n), head, l.source.Keys)
+	}
+	if err == nil && !l.Until.IsZero() && n == l.End-1 {
+		s.Last, s.Until = l.Last, l.Until
+	}
+	return s, err
+}
+
+// continuedBy reports whether the log of the next base follows without a gap.
+func (l segments) continuedBy(next *pack.Snapshot) bool {
+	return next.Log.Epoch == l.Epoch && next.Log.First < l.End
 }
 
 // read calls visit with the records of segment n. After a corrupt download, it starts again from
@@ -66,11 +79,16 @@ func (l segments) read(ctx context.Context, n uint32, visit func([]*record.Recor
 // firstReaching returns the first segment that extends to time t, or an earlier corrupt segment. It
 // returns last+1 if there is none.
 func (l segments) firstReaching(ctx context.Context, t time.Time, last uint32) (uint32, error) {
+	return l.firstAfter(ctx, last, func(s pack.Summary) bool { return s.Until.Before(t) })
+}
+
+// firstAfter is like firstReaching, for the first segment that is not early.
+func (l segments) firstAfter(ctx context.Context, last uint32, early func(pack.Summary) bool) (uint32, error) {
 	from, to := l.First, last+1
 	for from < to {
 		n := from + (to-from)/2
 		switch s, err := l.summary(ctx, n); {
-		case err == nil && s.Until.Before(t):
+		case err == nil && early(s):
 			from = n + 1
 		case err == nil || IsDamage(err):
 			to = n

@@ -1,6 +1,7 @@
 package ship
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -47,7 +48,7 @@ func (s *Shipper) Cut(ctx context.Context, force bool) error {
 	switch current := whole && settled; {
 	case err != nil:
 		return err
-	case current && (e.writer != nil || force || e.next == e.chain || now.Sub(e.until) >= heartbeat):
+	case current && (e.writer != nil || force || e.next == e.chain || now.Sub(e.until) >= cmp.Or(s.cfg.Heartbeat, heartbeat)):
 		e.advanceTime(now)
 	case current:
 		s.noteCaughtUp(now)

@@ -21,6 +21,8 @@ type Config struct {
 	Store     upload.Source
 	Every     time.Duration // interval between segments while the volume is being written
 	Keep      time.Duration // how far back point-in-time restores reach; 0 means one day
+	// Heartbeat is the interval between the empty segments of an idle volume; 0 means one minute.
+	Heartbeat time.Duration
 	// Settle returns nil once Take has received every record that the replica group had committed
 	// at the time of the call.
 	Settle func(context.Context) error

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/cachefs"
+	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/tiering/restore"
 )
@@ -50,6 +51,14 @@ func (im image) ExportTo(w store.Want, old store.Content) (store.Content, error)
 		return c, errCold
 	}
 	return c, fmt.Errorf("%d blocks: %w", w.Blocks.Count(), errors.Join(errLost, errCold, errPeers))
+}
+
+// AbsentSeals returns the seals of those absent blocks that one of the volume's own snapshots has.
+func (im image) AbsentSeals(absent store.Want) ([]record.Seal, error) {
+	if im.q.cfg.Cold == nil {
+		return nil, nil
+	}
+	return im.q.cfg.Cold.OriginSeals(im.ctx, im.FrozenState, absent)
 }
 
 // Read calls read with the queued snapshot that was taken at the given time. It returns

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/internal/snapshotapi"
 	"github.com/remora-storage/remora/tiering/bucket"
@@ -36,6 +37,7 @@ type Replica interface {
 // Cold gives access to the replica's blocks that are only in the bucket. cold.Tier implements it.
 type Cold interface {
 	InOrigin(absent store.Want) (meta.Bitmap, error)
+	OriginSeals(ctx context.Context, st *store.FrozenState, absent store.Want) ([]record.Seal, error)
 	ReadFrozen(ctx context.Context, st *store.FrozenState, w store.Want) (store.Content, error)
 	Evicts() bool
 	Wake()

@@ -133,13 +133,11 @@ func (p *Place) move(at store.Checkpoint, dir *diskdir.Dir, id diskdir.ID) (err 
 		return err
 	}
 	defer func() { err = errors.Join(err, replica.Close()) }()
-	if err := p.remove(p.Staging(), installedFile); err != nil {
+	if err := p.remove(p.Staging(), installedFile, followedFile); err != nil {
 		return err
 	}
-	for _, name := range []string{"meta", "arena"} {
-		if err := p.FS.Rename(filepath.Join(p.Staging(), name), filepath.Join(replica.Path(), name)); err != nil {
-			return err
-		}
+	if err := p.moveStore(context.Background(), p.Staging(), replica.Path()); err != nil {
+		return err
 	}
 	if p.Origin != nil {
 		b, err := p.Origin.Seal(p.Keys, p.Rand)
@@ -150,6 +148,5 @@ func (p *Place) move(at store.Checkpoint, dir *diskdir.Dir, id diskdir.ID) (err 
 			return err
 		}
 	}
-	return errors.Join(disk.SyncDir(p.FS, replica.Path()), disk.SyncDir(p.FS, p.Staging()),
-		replica.SaveCheckpoint(at, 0)) // the replica has no journal records yet
+	return replica.SaveCheckpoint(at, 0) // the replica has no journal records yet
 }

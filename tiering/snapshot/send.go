@@ -122,7 +122,7 @@ func (q *Queue) failed(j *job, err error) {
 		j.lostAttempts = 0
 	}
 	refused := errors.Is(err, upload.ErrNotOwner) || errors.Is(err, catalogue.ErrSuperseded) ||
-		errors.Is(err, upload.ErrOvertaken)
+		errors.Is(err, upload.ErrOvertaken) || errors.Is(err, catalogue.ErrOtherSite)
 	if !j.request.Automatic && (refused || j.lostAttempts >= maxLostAttempts) {
 		j.frozen.Abort(err)
 	}

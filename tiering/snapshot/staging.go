@@ -13,6 +13,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/disk"
+	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/restore"
 )
 
@@ -64,8 +65,7 @@ func (p *Place) stage(ctx context.Context, s *restore.Snapshot, check func(*stor
 	if err := to.Reclaim(restoredIndex, true); err != nil { // frees what an earlier run wrote after its last checkpoint
 		return err
 	}
-	missing := s.Blocks*record.BlockSize - to.Counts().ResidentBytes
-	if err := p.checkFreeWithJournal(missing+missing/64, "content"); err != nil { // the extra 1/64 is for the seals
+	if err := p.checkFreeForContent(s, to); err != nil {
 		return err
 	}
 	if p.Origin != nil {
@@ -119,17 +119,16 @@ func (p *Place) completeWithout(ctx context.Context, s *restore.Snapshot, to *st
 // openStaged opens the store left by an earlier restore of the same snapshot, or installs the
 // metadata from scratch.
 func (p *Place) openStaged(ctx context.Context, s *restore.Snapshot) (*store.Store, error) {
+	if s.Volume() == pack.Volume(p.UID) { // a standby is being promoted
+		return p.openFollowed(ctx, s)
+	}
 	dir := p.Staging()
 	cfg := p.stagingConfig()
 	what := fmt.Sprintf("%s@%d %+v %s\n", s.Volume(), s.Number, s.Position, p.Keys.ID())
 	if p.read(filepath.Join(dir, installedFile)) != what {
-		needs := int64(0)
-		for _, page := range s.Pages {
-			needs += 2 * int64(page.Length) // Pebble compresses less, and rewrites files when it compacts
-		}
 		err := p.remove(dir, installedFile, "meta", "arena")
 		if err == nil {
-			err = p.checkFreeWithJournal(needs, "metadata")
+			err = p.checkFreeForMetadata(s)
 		}
 		if err == nil {
 			_, err = s.Install(ctx, cfg, restoredIndex)
@@ -151,6 +150,19 @@ func (p *Place) openStaged(ctx context.Context, s *restore.Snapshot) (*store.Sto
 // openBytes is the free space required to open a store. Pebble panics if the disk is full at that
 // point.
 const openBytes = 1 << 20
+
+func (p *Place) checkFreeForMetadata(s *restore.Snapshot) error {
+	needs := int64(0)
+	for _, page := range s.Pages {
+		needs += 2 * int64(page.Length) // Pebble compresses less, and rewrites files when it compacts
+	}
+	return p.checkFreeWithJournal(needs, "metadata")
+}
+
+func (p *Place) checkFreeForContent(s *restore.Snapshot, to *store.Store) error {
+	missing := s.Blocks*record.BlockSize - to.Counts().ResidentBytes
+	return p.checkFreeWithJournal(missing+missing/64, "content") // the extra 1/64 is for the seals
+}
 
 // checkFreeWithJournal is like checkFree but also requires space for the journal, without which the
 // volume would not mount.

@@ -41,7 +41,7 @@ func (u *Upload) changes(ctx context.Context, after []byte) (wants []store.Want,
 		}
 		w := store.Want{Ino: k.Ino, Chunk: k.Number, Blob: row.Blob, Last: row.Last}
 		if later(row.Last, u.since) {
-			if w.Blocks, err = u.changed(row.Blob, row.Blocks); err != nil {
+			if w.Blocks, err = u.changed(w, row.Blocks); err != nil {
 				return err
 			}
 		}
@@ -64,9 +64,9 @@ func (u *Upload) changes(ctx context.Context, after []byte) (wants []store.Want,
 	return wants, next, err
 }
 
-// changed returns the subset of a blob's blocks that were written after u.since. Blocks that have
-// no seal in this store count as changed.
-func (u *Upload) changed(id record.BlobID, blocks meta.Bitmap) (changed meta.Bitmap, err error) {
+// changed returns the subset of a chunk's blocks that were written after u.since. Blocks whose seals
+// are unknown count as changed. w identifies the chunk, and has no blocks.
+func (u *Upload) changed(w store.Want, blocks meta.Bitmap) (changed meta.Bitmap, err error) {
 	if u.since == (meta.Change{}) {
 		return blocks, nil
 	}
@@ -79,9 +79,9 @@ func (u *Upload) changed(id record.BlobID, blocks meta.Bitmap) (changed meta.Bit
 			first++
 			continue
 		}
-		seals, err := u.cfg.Store.Seals(id, first, n)
+		seals, err := u.cfg.Store.Seals(w.Blob, first, n)
 		if absent := new(store.AbsentError); errors.As(err, &absent) {
-			changed.Set(absent.Block)
+			w.Blocks.Set(absent.Block)
 			blocks.Clear(absent.Block)
 			continue // retry the rest of the run
 		}
@@ -99,7 +99,11 @@ func (u *Upload) changed(id record.BlobID, blocks meta.Bitmap) (changed meta.Bit
 		}
 		first += n
 	}
-	return changed, nil
+	older, err := u.absentSeals(w) // these precede the owner
+	for block := range older {
+		w.Blocks.Clear(block)
+	}
+	return changed.Or(w.Blocks), err
 }
 
 // later reports whether change a comes after change b.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
@@ -39,11 +40,12 @@ func (u *Upload) usageCheckDue(base *pack.Manifest) (bool, error) {
 		died, bytes = died+int64(p.Blocks), bytes+p.Size
 	}
 	lower, upper := meta.ChunkRange()
-	err := u.cfg.Store.Scan(lower, upper, func(_, value []byte) error {
+	err := u.cfg.Store.Scan(lower, upper, func(key, value []byte) error {
 		row, err := meta.DecodeChunk(value)
 		var changed meta.Bitmap
 		if err == nil && later(row.Last, u.since) {
-			changed, err = u.changed(row.Blob, row.Blocks)
+			k, _ := meta.ParseKey(key) // changes reports an invalid key
+			changed, err = u.changed(store.Want{Ino: k.Ino, Chunk: k.Number, Blob: row.Blob}, row.Blocks)
 		}
 		died -= int64(row.Blocks.Without(changed).Count())
 		return err

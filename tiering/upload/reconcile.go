@@ -221,13 +221,15 @@ func (u *Upload) row(p *pack.Part) (meta.Chunk, error) {
 // store. A replica that is still being rebuilt has no seals for its missing blocks, so those blocks
 // are uploaded again.
 func (u *Upload) unchanged(p *pack.Part, of meta.Bitmap) (same meta.Bitmap, err error) {
-	for _, was := range p.Names() {
+	names, missing := p.Names(), store.Want{Ino: p.Ino, Chunk: p.Chunk, Blob: p.Blob}
+	for _, was := range names {
 		if !of.Has(was.Block) {
 			continue
 		}
 		absent := new(store.AbsentError)
 		seals, err := u.cfg.Store.Seals(p.Blob, was.Block, 1)
 		if errors.As(err, &absent) {
+			missing.Blocks.Set(was.Block)
 			continue
 		} else if err != nil {
 			return same, err
@@ -236,5 +238,11 @@ func (u *Upload) unchanged(p *pack.Part, of meta.Bitmap) (same meta.Bitmap, err 
 			same.Set(was.Block)
 		}
 	}
-	return same, nil
+	known, err := u.absentSeals(missing)
+	for _, was := range names {
+		if s, ok := known[was.Block]; ok && pack.SameWrite(&s, &was) && s.CRC == was.CRC {
+			same.Set(was.Block)
+		}
+	}
+	return same, err
 }

@@ -23,6 +23,25 @@ type Source interface {
 // prefetcher is a Source that can start several reads at once; see store.FrozenState.Prefetch.
 type prefetcher interface{ Prefetch([]store.Want) }
 
+// lazySource is a Source that may know the seals of blocks that it has not downloaded yet.
+type lazySource interface {
+	AbsentSeals(absent store.Want) ([]record.Seal, error)
+}
+
+// absentSeals returns the known seals of absent blocks, by block.
+func (u *Upload) absentSeals(absent store.Want) (map[uint32]record.Seal, error) {
+	lazy, ok := u.cfg.Store.(lazySource)
+	if !ok || absent.IsZero() {
+		return nil, nil
+	}
+	seals, err := lazy.AbsentSeals(absent)
+	byBlock := make(map[uint32]record.Seal, len(seals))
+	for _, s := range seals {
+		byBlock[s.Block] = s
+	}
+	return byBlock, err
+}
+
 // ErrMissingBlocks means that blocks to upload are missing from the store or corrupt.
 var ErrMissingBlocks = errors.New("this replica has missing or corrupt blocks")
 

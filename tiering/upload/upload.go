@@ -31,6 +31,7 @@ type Config struct {
 	Class  string     // class of the volume
 	Size   int64      // volume size in bytes; 0 means unlimited
 	Full   bool       // upload everything instead of only the changes
+	Writer catalogue.Writer
 	// Unrelated means that the earlier uploads were of another history, so the upload neither reuses
 	// nor has to follow them. It must not be set for a volume that has replicas.
 	Unrelated bool
@@ -55,7 +56,7 @@ type Config struct {
 
 // Catalogue returns a client for the volume's catalog.
 func (c *Config) Catalogue() *catalogue.Client {
-	return &catalogue.Client{Bucket: c.Bucket, Volume: c.Volume, Keys: c.Keys, Now: c.Now}
+	return &catalogue.Client{Bucket: c.Bucket, Volume: c.Volume, Keys: c.Keys, Now: c.Now, Writer: c.Writer}
 }
 
 // Upload is a snapshot upload in progress. It is not safe for concurrent use. After an error, only

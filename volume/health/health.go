@@ -53,6 +53,8 @@ type Log struct {
 	Until   int64 `json:"until,omitempty"`
 	Gap     bool  `json:"gap"`
 	Failing bool  `json:"failing"`
+	// Fenced means that the owner acknowledges no writes, because it cannot confirm that its site is active.
+	Fenced bool `json:"fenced,omitempty"`
 }
 
 // Verdict is the result of a verification requested with v1alpha1.AnnotationVerify.

@@ -14,6 +14,8 @@ type Settings struct {
 	Bucket             bool          `json:"bucket,omitempty"` // the sidecar can use the class's bucket
 	Ship               time.Duration `json:"ship,omitempty"`
 	ShipKeep           time.Duration `json:"shipKeep,omitempty"`
+	Standby            bool          `json:"standby,omitempty"`
+	Lease              time.Duration `json:"lease,omitempty"`
 	// Trace is a checksum of the initial sampling rule and the trace policy.
 	Trace uint32 `json:"trace,omitempty"`
 }

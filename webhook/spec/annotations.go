@@ -222,7 +222,7 @@ func (p *parser) volume(name string) {
 	}
 	v.Replicas, v.Witness = class.Replicas, class.Witness
 	v.KeepSnapshots, v.EvictAbove = class.KeepSnapshots, class.EvictAbove
-	v.Ship, v.ShipKeep = class.Ship, class.ShipKeep
+	v.Ship, v.ShipKeep, v.Standby = class.Ship, class.ShipKeep, class.Standby
 	if class.MaxSize < MaxSize {
 		v.MaxSize = class.MaxSize
 	}

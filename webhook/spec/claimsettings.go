@@ -72,6 +72,10 @@ func (s ClaimSettings) Volume(name string, classes Classes, defaultClass string)
 // named pod volume with an equal Remora volume.
 func (s ClaimSettings) PodAnnotations(name string, classes Classes, defaultClass string) (map[string]string, []Problem) {
 	v, problems := s.Volume(name, classes, defaultClass)
+	if of, given := s.Annotations[v1alpha1.AnnotationStandbyOf]; given {
+		problems = append(problems, Problem{Key: v1alpha1.AnnotationStandbyOf, Value: of, HasValue: true, What: "needs the controller",
+			Allowed: "claims in a cluster", Fix: "in dev mode, remove it and run remora standby promote"})
+	}
 	annotations, _ := s.asAnnotations(name)
 	annotations[volumeKey(name, AttrSize)] = formatSize(v.Size)
 	annotations[volumeKey(name, AttrClass)] = v.Class
@@ -107,7 +111,8 @@ func (s ClaimSettings) asAnnotations(volume string) (annotations map[string]stri
 		known = append(known, Domain+"/"+attr)
 	}
 	// These have no equivalent on a pod.
-	claimsOnly := []string{v1alpha1.AnnotationSourceNamespace, v1alpha1.AnnotationRevert, v1alpha1.AnnotationRevertWith}
+	claimsOnly := []string{v1alpha1.AnnotationSourceNamespace, v1alpha1.AnnotationRevert, v1alpha1.AnnotationRevertWith,
+		v1alpha1.AnnotationStandbyOf}
 	known = append(known, claimsOnly...)
 	for _, key := range slices.Sorted(maps.Keys(s.Annotations)) {
 		if slices.Contains(claimsOnly, key) {

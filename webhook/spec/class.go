@@ -58,6 +58,7 @@ type Class struct {
 	// Ship is the interval at which the log is uploaded to the bucket, and zero disables log
 	// shipping. ShipKeep is the retention of the shipped log, and zero means one day.
 	Ship, ShipKeep time.Duration
+	Standby        Standby
 	// Bucket is the object store for snapshots.
 	Bucket v1alpha1.BucketSpec
 	// FullRestore makes a pod wait until all content of a restored volume is downloaded.
@@ -135,6 +136,7 @@ func NewClass(name string, s v1alpha1.VolumeClassSpec) (Class, []Problem) {
 	ps = append(ps, c.setEvictAbove(s.EvictAbove)...)
 	ps = append(ps, c.setEvictAfter(s.EvictAfter)...)
 	ps = append(ps, c.setShip(s)...)
+	ps = append(ps, c.setStandby(s)...)
 	ps = append(ps, c.setBucket(s.Bucket)...)
 	ps = append(ps, c.setRestore(s.Restore)...)
 	return c, ps

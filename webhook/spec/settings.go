@@ -23,6 +23,8 @@ func (v Volume) Settings() health.Settings {
 		Bucket:             v.Bucket.Class != "",
 		Ship:               v.Ship,
 		ShipKeep:           v.ShipKeep,
+		Standby:            v.Standby.Enabled,
+		Lease:              v.Standby.Lease,
 		Trace:              crc32.ChecksumIEEE([]byte(trace)),
 	}
 }

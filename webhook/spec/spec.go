@@ -109,6 +109,7 @@ type Volume struct {
 	// Ship is the interval at which the log is uploaded to the bucket, and zero disables log
 	// shipping. ShipKeep is the retention of the shipped log, and zero means one day.
 	Ship, ShipKeep time.Duration
+	Standby        Standby
 	// Bucket is passed to the sidecar in BucketVariable, not in Flag.
 	Bucket BucketUse
 	// MaxSize is the maximum size of the class, or zero if the class sets none. It is not in Flag.
@@ -197,6 +198,9 @@ func (v Volume) Flag() string {
 	if v.ShipKeep > 0 {
 		flag += ",shipKeep=" + v.ShipKeep.String()
 	}
+	if v.Standby.Enabled { // a sidecar that does not know the fence rejects the key
+		flag += ",standby=" + v.Standby.String()
+	}
 	if v.SharedVolume != "" {
 		flag += ",shared=" + v.SharedVolume
 	}
@@ -281,6 +285,8 @@ func (v *Volume) setFlag(key, value string) (err error) {
 		}
 	case "ship":
 		v.Ship, err = positiveDuration(value)
+	case "standby":
+		v.Standby, err = parseStandby(value)
 	case "shipKeep":
 		v.ShipKeep, err = positiveDuration(value)
 	case "locality":
@@ -293,7 +299,7 @@ func (v *Volume) setFlag(key, value string) (err error) {
 		v.Trace, err = ParseTrace(value)
 	default:
 		err = fmt.Errorf("unknown key %q; allowed: name, size, class, replicas, sealing, trace, evictAbove, ship, "+
-			"shipKeep, fs, durability, directIO, iops, bandwidth, shared, locality", key)
+			"shipKeep, fs, durability, directIO, iops, bandwidth, shared, locality, standby", key)
 	}
 	return err
 }

@@ -40,6 +40,10 @@ func (p *pass) reconcileBound(pv *corev1.PersistentVolume, c *corev1.PersistentV
 			p.warn(c, "RestoreSkipped", "%s/%s %q applies only when a claim is provisioned, so the claim %s",
 				spec.Domain, spec.AttrFrom, from, outcome)
 		}
+		if of, ok := c.Annotations[v1alpha1.AnnotationStandbyOf]; ok && o.Status.Standby.Role == "" {
+			p.warn(c, "StandbyRefused", "%s %q applies only when a claim is provisioned, so this claim is not a standby; fix: "+
+				"create a new claim with the annotation", v1alpha1.AnnotationStandbyOf, of)
+		}
 		if !p.modify(o, pv, c) {
 			p.expand(o, pv, c)
 		}

@@ -43,7 +43,8 @@ func (p *pass) provision(c *corev1.PersistentVolumeClaim) {
 	v, problems := settings.Volume("claim", p.VolumeClasses, p.DefaultClass)
 	limits, ofLimits := p.limitsOf(c)
 	source, ofSource := sourceOf(c, v)
-	problems = slices.Concat(unsupported(c, sc), problems, ofLimits, ofSource)
+	problems = slices.Concat(unsupported(c, sc), problems, ofLimits, ofSource, checkStandby(c, v, source))
+	standbyOf, standby := c.Annotations[v1alpha1.AnnotationStandbyOf]
 	if source.Kind != "" {
 		v.Bucket.From = ""
 	}
@@ -61,11 +62,11 @@ func (p *pass) provision(c *corev1.PersistentVolumeClaim) {
 	case c.Namespace == v1alpha1.LocalBucketName && class.Bucket.URL == v1alpha1.LocalBucketURL:
 		p.warn(c, "ProvisioningFailed", "StorageClass %s has VolumeClass %s, which uses the local bucket, so the bucket would "+
 			"depend on itself; fix: unset the Helm value localBucket.storageClass, and delete this claim", sc.Name, v.Class)
-	case c.Annotations[annotationProvisioner] != pvc.Driver:
+	case c.Annotations[annotationProvisioner] != pvc.Driver && !standby: // a standby follows without a pod
 	case o == nil && v.Bucket.From != "" && v.Bucket.Class == "":
 		p.warn(c, "ProvisioningFailed", "annotation %s/%s: %q: class %s has no bucket to restore from; fix: add spec.bucket "+
 			"to the class, or use the class that the snapshot was taken with", spec.Domain, spec.AttrFrom, v.Bucket.From, v.Class)
-	case o == nil && v.Bucket.From == "" && source.Kind == "" && p.awaitsData(c):
+	case o == nil && v.Bucket.From == "" && source.Kind == "" && !standby && p.awaitsData(c):
 		p.warn(c, volume.ReasonRestoredWithoutData, "a backup tool restored the claim, but not its data; fix: annotate the "+
 			"claim with %s/from=@latest to restore a snapshot, and delete its pod. To recover the deleted volume or to start empty, see "+
 			"docs/restore-and-clone.md#velero", spec.Domain)
@@ -75,8 +76,13 @@ func (p *pass) provision(c *corev1.PersistentVolumeClaim) {
 			if o.Spec.Limits = limits; pvc.Shared(&c.Spec) && sc.Parameters[spec.ParameterSharing] == spec.SharingCluster {
 				o.Spec.Sharing = v1alpha1.SharingCluster
 			}
+			if standby {
+				volume.ImportStandby(o, standbyOf)
+			}
 			p.write(rules.Create, o)
 		}
+	case o.DeletionTimestamp == nil && o.Status.Standby.Role == v1alpha1.SiteImporting && o.Status.Standby.Of != standbyOf:
+		p.write(rules.Delete, o) // the annotation was corrected
 	case o.DeletionTimestamp == nil && o.Labels[pvc.LabelUID] == "": // it was undeleted
 		o = o.DeepCopy()
 		p.assign(o, c)
@@ -169,7 +175,7 @@ func (p *pass) deleteAbandoned() {
 		unused := o.Spec.Claim != "" && !o.HadPod() &&
 			(o.Status.Phase == v1alpha1.VolumePending || o.Status.Source.Volume != "")
 		if !unused || o.DeletionTimestamp != nil || len(p.naming[pvc.HandleOf(o).String()]) > 0 ||
-			p.Now.Sub(o.CreationTimestamp.Time) < abandonedAfter {
+			p.Now.Sub(o.CreationTimestamp.Time) < abandonedAfter && o.Status.Standby.Role != v1alpha1.SiteImporting {
 			continue
 		}
 		if volume.IsRevived(o) && !volume.IsPlaceholder(o) {

@@ -8,6 +8,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/volume"
@@ -78,7 +79,30 @@ const annotationSelectedNode = "volume.kubernetes.io/selected-node"
 // hasData reports whether the first pod of a new Volume would find the data of its dataSource, if it
 // has one.
 func hasData(o *v1alpha1.VolumeObject) bool {
+	if o.IsStandby() { // it admits no pod before its promotion
+		return o.Status.Standby.Role != v1alpha1.SiteImporting
+	}
 	only, wanted := volume.Bound(new(o.Volume())), o.Status.Source.Node
 	// The selected node may have been lost, and with it the reason to wait for a replica there.
 	return !o.AwaitsSource() && (volume.Pins(o) == "" || only == "" || only == wanted || !slices.Contains(o.Status.Nodes, wanted))
+}
+
+// checkStandby validates the annotation that makes a claim a standby.
+func checkStandby(c *corev1.PersistentVolumeClaim, v spec.Volume, source v1alpha1.SourceStatus) []spec.Problem {
+	of, given := c.Annotations[v1alpha1.AnnotationStandbyOf]
+	p := spec.Problem{Key: v1alpha1.AnnotationStandbyOf, Value: of, HasValue: true}
+	switch {
+	case !given:
+		return nil
+	case len(validation.IsDNS1123Subdomain(of)) > 0:
+		p.What, p.Allowed, p.Fix = "is not a name", "the name of a claim at the active site, or a volume ID", "use, for example, data-db-0"
+	case source.Kind != "" || v.Bucket.From != "":
+		p.What, p.Allowed, p.Fix = "is combined with a dataSource or a restore", "one of them", "recreate the claim without the other"
+	case !v.Standby.Enabled || v.Bucket.Class == "":
+		p.What, p.Allowed = "is set, but class "+v.Class+" cannot have standbys", "a class with spec.bucket, spec.ship and spec.standby"
+		p.Fix = "use the same class as at the active site"
+	default:
+		return nil
+	}
+	return []spec.Problem{p}
 }

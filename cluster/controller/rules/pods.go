@@ -166,8 +166,9 @@ func (p *pass) manualFailover(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject)
 func (p *pass) moveBlockedPod(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) {
 	node := pod.Spec.NodeName
 	for _, o := range volumes {
-		if owner := p.Owner(o); o.KeeperOwned() || o.Status.Revert.Active() && owner != pod || o.Spec.Claim != "" && owner != nil && owner != pod && !IsGuest(o, pod) {
-			continue // the pod is waiting for the owner or a revert, not for its node
+		if owner := p.Owner(o); o.KeeperOwned() || o.Status.Standby.Inactive() || o.Status.Revert.Active() && owner != pod ||
+			o.Spec.Claim != "" && owner != nil && owner != pod && !IsGuest(o, pod) {
+			continue // the pod is waiting for the owner, a promotion or a revert, not for its node
 		}
 		v := o.Volume()
 		m := memberOn(&v, node)

@@ -52,7 +52,7 @@ func (p *pass) reconcileVolume(was *v1alpha1.VolumeObject) {
 	if was.Status.KeyID != "" && !p.KeptKeys[was.ID()] {
 		p.do(KeepKey, was, Event{})
 	}
-	if p.reconcileDeletion(was) {
+	if p.reconcileDeletion(was) || was.Status.Standby.Role == v1alpha1.SiteImporting { // an update would fix its ID
 		return
 	}
 	o := was.DeepCopy()
@@ -101,6 +101,9 @@ func (p *pass) reconcileVolume(was *v1alpha1.VolumeObject) {
 // account adds a volume to the load of each of its nodes, except those in counted.
 func (p *pass) account(o *v1alpha1.VolumeObject, counted []string) {
 	v, slot := o.Volume(), siblings(o)
+	if node := v.AssignedNode; o.IsStandby() && node != "" {
+		p.load[node], p.slots[slot] = health.AddSizes(p.load[node], onDisk(o, v.Size)), append(p.slots[slot], node)
+	}
 	for _, node := range volume.Nodes(&v) {
 		if slices.Contains(counted, node) {
 			continue
@@ -130,6 +133,9 @@ func memberOn(v *v1alpha1.Volume, node string) v1alpha1.Member {
 }
 
 func (p *pass) reconcileReplicas(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
+	if v.Phase == v1alpha1.VolumePending && o.IsStandby() {
+		return p.placeStandby(o, v)
+	}
 	if v.Phase == v1alpha1.VolumePending && v.UsesReplicaGroup() {
 		return p.place(o, v)
 	}
@@ -281,10 +287,10 @@ func without(nodes []string, node string) []string {
 func (p *pass) busy(node string) bool { return p.rebuilds[node] >= maxRebuilds }
 
 // condemnGarbage approves the deletion of replicas that left the volume at least GarbageAfter ago.
-// It does so only while the volume is fully in sync, when their data cannot be needed. It reports
-// whether it changed the object.
+// It does so only while the volume is fully in sync or a standby, when their data cannot be needed.
+// It reports whether it changed the object.
 func (p *pass) condemnGarbage(o *v1alpha1.VolumeObject) bool {
-	if len(o.Status.Garbage) == 0 || !p.Settled(o) {
+	if len(o.Status.Garbage) == 0 || !p.Settled(o) && !o.IsStandby() {
 		return false
 	}
 	// Garbage on a cordoned node is the only record that the remaining replicas are part of an old pool.
@@ -293,7 +299,8 @@ func (p *pass) condemnGarbage(o *v1alpha1.VolumeObject) bool {
 	}
 	var kept []v1alpha1.Garbage
 	for _, g := range o.Status.Garbage {
-		if !g.Due && p.Now.Sub(g.Since.Time) >= p.GarbageAfter {
+		task := o.Status.Standby.Keeper
+		if seed := g.Replica == task.SeedReplica && !task.Report.Ready; !g.Due && !seed && p.Now.Sub(g.Since.Time) >= p.GarbageAfter {
 			g.Due = true
 			requestUnpin(o, g.Replica)
 		}

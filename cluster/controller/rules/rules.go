@@ -12,6 +12,7 @@
 //
 //	nodes.go     detection of lost nodes, from two failure signals
 //	sizing.go    the first placement, and scaling
+//	standby.go   the node of a standby
 //	replicas.go  replacement, accept-loss and garbage
 //	misplaced.go the rules of placement that a volume's replicas break
 //	rebalance.go which healthy replica should move next; moves.go carries that out

@@ -47,6 +47,8 @@ type State struct {
 	// Orphans records whether a Volume's workload is gone. It has entries only for recently checked
 	// Volumes whose reclaim policy is Delete.
 	Orphans map[types.UID]bool
+	// Site identifies the cluster to its standbys. It is the UID of the namespace kube-system.
+	Site string
 	// Uninstalling is true while the Volume CRD, and with it every Volume, is being deleted.
 	Uninstalling bool
 	// AtPodLimit reports whether a node has as many pods as its kubelet admits. It may be nil.
@@ -201,6 +203,9 @@ func (s *State) Reclaim(o *v1alpha1.VolumeObject) v1alpha1.Reclaim {
 }
 
 func (s *State) keepFor(o *v1alpha1.VolumeObject) time.Duration {
+	if o.IsStandby() { // its data is in the bucket
+		return 0
+	}
 	if d, err := time.ParseDuration(cmp.Or(o.Spec.KeepFor, s.Classes[o.Spec.Class].KeepFor)); err == nil && d >= 0 {
 		return d
 	}

@@ -18,7 +18,9 @@ import (
 	"github.com/remora-storage/remora/internal/recoverykey"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/bucket/relay"
+	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/inventory"
+	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/health"
 	"github.com/remora-storage/remora/webhook/spec"
@@ -48,6 +50,9 @@ func (r *runner) openBucket(at location) *bucket.Bucket {
 // inventory returns a client for one operation. Its deletions spare what the cluster needs.
 func (r *runner) inventory(at location) *inventory.Client {
 	return &inventory.Client{Tenant: at.namespace, Bucket: r.openBucket(at), Guard: protection.NewGuard(r.Live, at.namespace),
+		Writer: func(pack.Volume) catalogue.Writer {
+			return catalogue.Writer{SiteID: pack.SiteID{Cluster: r.State().Site}}
+		},
 		Key: func(ctx context.Context, v inventory.Volume, wrapped [][]byte) ([]byte, error) {
 			return r.key(ctx, at.namespace, string(v.ID), wrapped)
 		}}

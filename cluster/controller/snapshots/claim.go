@@ -40,6 +40,8 @@ func (p *pods) chooseClaims(ctx context.Context, s v1alpha1.SnapshotSpec) (chose
 			return nil, "", fmt.Errorf("claim %s has no bucket: give class %s a spec.bucket, and restart the claim's pods", name, o.Spec.Class)
 		case url != p.classes[class].Bucket.URL:
 			return nil, "", fmt.Errorf("claims %s and %s use different buckets, but all volumes of a snapshot must use the same bucket", first, name)
+		case o.IsStandby() || o.Status.Standby.Role == v1alpha1.SiteSuperseded:
+			return nil, "", fmt.Errorf("claim %s is not active at this site: take the snapshot at the active site", name)
 		case o.RevertTask().ID != "":
 			return nil, "", transientError{fmt.Errorf("claim %s is being reverted", name)}
 		case slices.ContainsFunc(slices.Collect(maps.Values(p.replicas)), func(a replicaAddress) bool { return a.volume == o.Name }):

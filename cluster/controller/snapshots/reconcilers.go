@@ -24,6 +24,7 @@ import (
 	"github.com/remora-storage/remora/cluster/controller/internal/datasource"
 	"github.com/remora-storage/remora/cluster/controller/internal/keyrotation"
 	"github.com/remora-storage/remora/cluster/controller/internal/revert"
+	"github.com/remora-storage/remora/cluster/controller/internal/standby"
 	"github.com/remora-storage/remora/cluster/controller/internal/workers"
 	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/internal/readbudget"
@@ -40,12 +41,13 @@ const (
 )
 
 // Run waits for the first State, and then runs the reconcilers until ctx is canceled. They include
-// those of packages datasource, revert, colddata and keyrotation, which share its access to the buckets
-// and its memory budget.
+// those of packages datasource, revert, standby, colddata and keyrotation, which share its access to the
+// buckets and its memory budget.
 func Run(ctx context.Context, cfg Config) error {
 	r := &runner{Config: cfg, imports: newStateSource(locationsInUse), memory: readbudget.New()}
 	defer r.Metrics.lastSuccess.Reset()
 	defer r.Metrics.bucketUp.Reset()
+	defer r.Metrics.standby.State.Store(nil)
 	cold := r.coldData()
 	keys := keyrotation.New(keyrotation.Config{State: r.State, Inventory: r.inventoryOf, Record: r.recordClassEvent})
 	checks := newStateSource(bucketSettings)
@@ -55,6 +57,7 @@ func Run(ctx context.Context, cfg Config) error {
 	sources := newStateSource(datasource.Pending)
 	releases := newStateSource(datasource.Releasable)
 	reverts := newStateSource(revert.Pending)
+	standbys, promotions := newStateSource(standby.Pending), newStateSource(standby.Requested)
 	all, ctx := errgroup.WithContext(ctx)
 	start := sync.OnceFunc(func() {
 		all.Go(func() error { return run(ctx, r, "snapshot", snapshotWorkers, r.reconcileSnapshot, r.snapshotEvents()) })
@@ -68,6 +71,9 @@ func Run(ctx context.Context, cfg Config) error {
 		all.Go(func() error { return r.runGroupContents(ctx) })
 		all.Go(func() error { return run(ctx, r, "revert", otherWorkers, r.reverter().Reconcile, reverts) })
 		all.Go(func() error {
+			return run(ctx, r, "standby", snapshotWorkers, r.standbys().Reconcile, standbys, promotions)
+		})
+		all.Go(func() error {
 			return run(ctx, r, "source", snapshotWorkers, datasource.NewVolumes(r.dataSourceConfig()).Reconcile, sources, releases)
 		})
 	})
@@ -77,9 +83,10 @@ func Run(ctx context.Context, cfg Config) error {
 			return all.Wait()
 		case s := <-cfg.States:
 			r.state.Store(s)
+			r.Metrics.standby.State.Store(s)
 			start()
 			for _, observe := range []func(*rules.State){r.imports.observe, checks.observe, unpins.observe, purges.observe,
-				rotations.observe, sources.observe, releases.observe, reverts.observe} {
+				rotations.observe, sources.observe, releases.observe, reverts.observe, standbys.observe, promotions.observe} {
 				observe(s)
 			}
 		}
@@ -89,6 +96,11 @@ func Run(ctx context.Context, cfg Config) error {
 func (r *runner) reverter() *revert.Reconciler {
 	return &revert.Reconciler{Config: revert.Config{Live: r.Live, Cached: r.Cached, State: r.State, Inventory: r.inventoryOf,
 		Record: r.Record, Spans: r.Spans}}
+}
+
+func (r *runner) standbys() *standby.Reconciler {
+	return &standby.Reconciler{Config: standby.Config{Live: r.Live, Cached: r.Cached, Namespace: r.Namespace, State: r.State,
+		Inventory: r.inventoryOf, Keys: r.Keys, Record: r.Record, Spans: r.Spans}}
 }
 
 func (r *runner) coldData() *colddata.Reconciler {

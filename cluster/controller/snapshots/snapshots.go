@@ -24,6 +24,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/cache"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
+	"github.com/remora-storage/remora/cluster/controller/internal/standby"
 	"github.com/remora-storage/remora/cluster/controller/internal/workers"
 	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/cluster/internal/volumekey"
@@ -68,11 +69,13 @@ type Metrics struct {
 	lastSuccess *prometheus.GaugeVec
 	bucketUp    *prometheus.GaugeVec
 	held        prometheus.Histogram
+	standby     *standby.Metrics
 }
 
 // NewMetrics creates the metrics and registers them with r.
 func NewMetrics(r prometheus.Registerer) Metrics {
 	m := Metrics{
+		standby: &standby.Metrics{},
 		lastSuccess: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "remora_controller_schedule_last_success_timestamp_seconds",
 			Help: "Time of a SnapshotSchedule's newest stored snapshot, or the schedule's creation time if it has none."},
@@ -83,7 +86,7 @@ func NewMetrics(r prometheus.Registerer) Metrics {
 			Help:    "Longest time for which a snapshot of several volumes blocked their writes.",
 			Buckets: []float64{.01, .03, .1, .3, 1, 3, 10}}),
 	}
-	r.MustRegister(m.lastSuccess, m.bucketUp, m.held)
+	r.MustRegister(m.lastSuccess, m.bucketUp, m.held, m.standby)
 	return m
 }
 

@@ -169,6 +169,9 @@ func statusOf(o *v1alpha1.VolumeObject, s *rules.State) VolumeStatus {
 	if o.KeeperOwned() {
 		advice = "; the log of the keeper on node " + st.OwnerNode + " shows the cause"
 	}
+	if v.Log != nil && v.Log.Fenced {
+		v.Problems = append(v.Problems, "its writes are stopped, because the bucket does not confirm that this site is active"+advice)
+	}
 	if v.Log != nil && v.Log.Failing {
 		v.Problems = append(v.Problems, "shipping its log to the bucket fails"+advice)
 	}

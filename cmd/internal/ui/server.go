@@ -29,6 +29,14 @@ type Sidecars interface {
 	Status(ctx context.Context) (status.Report, error)
 }
 
+// Standbys is an optional interface of Sidecars, for the claims that exist in several clusters.
+type Standbys interface {
+	Standbys(ctx context.Context) ([]Standby, error)
+}
+
+// Standby is one row of the standby panel, formatted for display.
+type Standby struct{ Claim, Role, ActiveSite, Until, Lag, LocalCopy, Message string }
+
 // Config configures a Server.
 type Config struct {
 	Sidecars  Sidecars
@@ -95,6 +103,7 @@ type view struct {
 	Problem           error
 	Overview          overview
 	Detail            *detail
+	Standbys          []Standby
 }
 
 func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
@@ -111,6 +120,9 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 		if v.Detail, v.Problem = s.detail(r.Context(), v.Overview, v.Name); v.Problem != nil {
 			code = http.StatusNotFound
 		}
+	}
+	if source, ok := s.cfg.Sidecars.(Standbys); ok && v.Name == "" {
+		v.Standbys, _ = source.Standbys(r.Context()) // the user may lack the permission to list Volumes
 	}
 	var b bytes.Buffer
 	if err := s.templates.Execute(&b, v); err != nil {

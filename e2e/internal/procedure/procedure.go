@@ -21,10 +21,10 @@ type Command struct {
 // Commands are the commands of some pages, in order.
 type Commands []Command
 
-// Read returns the commands of the quickstart, and of the pages about upgrades and operations.
+// Read returns the commands of the quickstart, and of the pages about upgrades, operations and standbys.
 // root is the repository.
 func Read(root string) (all Commands, _ error) {
-	for _, page := range []string{"docs/quickstart.md", "docs/upgrade.md", "docs/operations.md"} {
+	for _, page := range []string{"docs/quickstart.md", "docs/upgrade.md", "docs/operations.md", "docs/standby.md"} {
 		text, err := os.ReadFile(filepath.Join(root, page))
 		if err != nil {
 			return nil, err

@@ -210,3 +210,20 @@ tests:
     exp_alerts:
     - exp_labels: {severity: warning, volume: bad}
       exp_annotations: {summary: "At the current growth rate, volume bad will be full within a day."}
+- interval: 1m
+  input_series:
+  - {series: 'remora_standby_lag_seconds{claim="bad"}', values: 0+60x10}
+  - {series: 'remora_standby_lag_seconds{claim="good"}', values: 0+60x3 5x7}
+  - {series: 'remora_standby_role{claim="bad", role="Superseded"}', values: 1x10}
+  - {series: 'remora_standby_role{claim="good", role="Standby"}', values: 1x10}
+  alert_rule_test:
+  - alertname: RemoraStandbyBehind
+    eval_time: 6m
+    exp_alerts:
+    - exp_labels: {severity: warning, claim: bad}
+      exp_annotations: {summary: "The standby bad is more than two minutes behind. Its active site is down, cannot ship its log, or has no pod."}
+  - alertname: RemoraVolumeSuperseded
+    eval_time: 6m
+    exp_alerts:
+    - exp_labels: {severity: warning, claim: bad, role: Superseded}
+      exp_annotations: {summary: "Another site has taken over bad. This site neither serves nor follows it until it is demoted."}

@@ -803,6 +803,20 @@ spec:
                     minimum: 1
                     type: integer
                 type: object
+              standby:
+                description: Standby lets other clusters follow the volumes. It needs
+                  Ship, and may be empty.
+                properties:
+                  lease:
+                    description: |-
+                      Lease, such as "60s", pauses writes when the bucket has been unavailable for that long, so that two
+                      sites never acknowledge writes at the same time. Empty means no lease.
+                    type: string
+                  warm:
+                    description: Warm keeps a copy on one node of the standby site,
+                      so that a promotion downloads almost nothing.
+                    type: boolean
+                type: object
               trace:
                 description: Trace sets the default and the allowed values of <volume>.remora.dev/trace.
                 properties:
@@ -1500,6 +1514,115 @@ spec:
                       keeper on status.assignedNode copies.
                     type: string
                 type: object
+              standby:
+                description: Standby is the role of this cluster, if other clusters
+                  can have the volume, too.
+                properties:
+                  accepted:
+                    description: Accepted is the request that is being carried out.
+                    type: string
+                  activeSite:
+                    description: ActiveSite, ActiveToken and ActiveState describe
+                      the site that the bucket names.
+                    type: string
+                  activeState:
+                    type: string
+                  activeToken:
+                    type: string
+                  demotions:
+                    description: Demotions counts how often the volume has given up
+                      its replicas.
+                    type: integer
+                  finalSnapshot:
+                    description: FinalSnapshot names the Snapshot of a demotion.
+                    type: string
+                  keeper:
+                    description: Keeper is the task of the keeper on status.assignedNode.
+                    properties:
+                      promote:
+                        description: Promote means that the keeper creates the first
+                          replica.
+                        type: boolean
+                      report:
+                        description: Report is written by the keeper.
+                        properties:
+                          error:
+                            maxLength: 1024
+                            type: string
+                          ready:
+                            description: Ready means that the seed is no longer needed,
+                              and that a warm copy is complete.
+                            type: boolean
+                        type: object
+                      seedDisk:
+                        type: string
+                      seedReplica:
+                        description: SeedReplica and SeedDisk name the former replica
+                          that the local copy starts from.
+                        type: string
+                      warm:
+                        description: Warm means that the keeper maintains a local
+                          copy.
+                        type: boolean
+                    type: object
+                  lagSeconds:
+                    description: LagSeconds was the time since RecoverableUntil at
+                      the last update, or 0 if the volume was released.
+                    format: int64
+                    type: integer
+                  message:
+                    description: Message explains what the volume is waiting for.
+                    type: string
+                  of:
+                    description: Of is the value of the claim's annotation remora.dev/standby-of.
+                    type: string
+                  promotedEpoch:
+                    description: PromotedEpoch was status.epoch at the end of the
+                      last promotion.
+                    format: int64
+                    type: integer
+                  recoverableUntil:
+                    description: RecoverableUntil is a time up to which a promotion
+                      keeps every write that fsync has acknowledged.
+                    format: date-time
+                    type: string
+                  refusal:
+                    description: Refusal is why that request has had no effect.
+                    type: string
+                  replaces:
+                    description: Replaces is the token that a promotion replaces.
+                    type: string
+                  request:
+                    description: Request is the latest value of the annotation remora.dev/standby
+                      that named the right generation.
+                    type: string
+                  role:
+                    description: Role is Importing, Standby, Promoting, Active, Demoting
+                      or Superseded.
+                    type: string
+                  site:
+                    description: Site identifies this cluster. It is the UID of the
+                      namespace kube-system.
+                    type: string
+                  windows:
+                    description: Windows lists the newest intervals in which any point
+                      in time can be promoted, oldest first.
+                    items:
+                      description: RecoveryWindow is an interval without a gap in
+                        the shipped log.
+                      properties:
+                        from:
+                          format: date-time
+                          type: string
+                        until:
+                          format: date-time
+                          type: string
+                      required:
+                      - from
+                      - until
+                      type: object
+                    type: array
+                type: object
               summary:
                 description: Summary is what `kubectl get volumes` prints.
                 properties:
@@ -1520,8 +1643,8 @@ spec:
                   state:
                     description: |-
                       State is Pending, Ready, Degraded (it works with fewer replicas than wanted), Unavailable (no
-                      quorum is confirmed), Reverting, Terminating or Deleted. Unlike the phase, it follows the replicas'
-                      health.
+                      quorum is confirmed), Reverting, Terminating, Deleted, or standby.role unless that is Active.
+                      Unlike the phase, it follows the replicas' health.
                     type: string
                 type: object
               survivor:
@@ -1548,7 +1671,9 @@ spec:
             - message: 'a Ready volume cannot return to an earlier phase: empty replicas
                 would be mistaken for its content'
               rule: '!has(oldSelf.phase) || oldSelf.phase != ''Ready'' || has(self.phase)
-                && self.phase in [''Ready'', ''Deleted'']'
+                && self.phase in [''Ready'', ''Deleted''] || has(self.standby) &&
+                has(self.standby.demotions) && (!has(oldSelf.standby) || !has(oldSelf.standby.demotions)
+                || self.standby.demotions > oldSelf.standby.demotions)'
             - message: 'the epoch cannot decrease: two owners would get the same epoch'
               rule: '!has(oldSelf.epoch) || has(self.epoch) && self.epoch >= oldSelf.epoch'
             - message: the volume is being reverted, and status.revert cannot be removed;
@@ -1558,6 +1683,9 @@ spec:
             - message: status.importedFrom cannot be removed; if a Remora component
                 sent this update, upgrade it
               rule: '!has(oldSelf.importedFrom) || has(self.importedFrom)'
+            - message: another cluster may have this volume, and status.standby cannot
+                be removed; if a Remora component sent this update, upgrade it
+              rule: '!has(oldSelf.standby) || !has(oldSelf.standby.role) || has(self.standby)'
         required:
         - spec
         type: object

@@ -124,6 +124,17 @@ spec:
       labels: {severity: warning}
       annotations:
         summary: The log of volume {{ $labels.volume }} is not being uploaded to the bucket. Recent writes would be lost if all of the volume's nodes failed.
+    - alert: RemoraStandbyBehind
+      expr: remora_standby_lag_seconds > 120
+      for: 2m
+      labels: {severity: warning}
+      annotations:
+        summary: The standby {{ $labels.claim }} is more than two minutes behind. Its active site is down, cannot ship its log, or has no pod.
+    - alert: RemoraVolumeSuperseded
+      expr: remora_standby_role{role="Superseded"} == 1
+      labels: {severity: warning}
+      annotations:
+        summary: Another site has taken over {{ $labels.claim }}. This site neither serves nor follows it until it is demoted.
     - alert: RemoraSpansLost
       expr: rate(remora_trace_spans_dropped_total[5m]) > 0
       for: 10m

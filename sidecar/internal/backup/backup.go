@@ -48,6 +48,7 @@ type Config struct {
 	Tenant    string // namespace of the pod
 	Node      string // node that runs this process
 	InCluster bool   // false in dev mode
+	Disks     string // parent of the tenant's disk directories
 	KeyDir    string // directory of the key files in dev mode
 
 	// Bucket is the bucket to connect to directly. It is ignored if Relay is set.

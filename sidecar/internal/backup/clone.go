@@ -17,34 +17,53 @@ import (
 )
 
 // RunClones creates the first replica of each clone that is assigned to this keeper, from the local
-// replica of its source. It returns when ctx is canceled.
+// replica of its source, and does the work for standbys. It returns when ctx is canceled.
 func (s *Service) RunClones(ctx context.Context) {
 	var work sync.WaitGroup
 	defer work.Wait()
 	type task struct {
+		of   firstReplicaTask
 		stop context.CancelFunc
 		done chan struct{}
 	}
-	for running := map[string]task{}; backoff.Sleep(ctx, bindingPoll); {
+	for running := map[string]task{}; backoff.Sleep(ctx, bindingPoll/4); {
 		for name, t := range running {
-			if s.cfg.Cluster.Assigned(name).CloneOf == "" {
+			if taskOf(s.cfg.Cluster.Assigned(name)) != t.of {
 				t.stop()
 				<-t.done
 				delete(running, name)
 			}
 		}
 		for _, a := range s.cfg.Cluster.View().Volumes {
-			if _, started := running[a.Name]; a.CloneOf != "" && !started {
+			if _, started := running[a.Name]; taskOf(a) != (firstReplicaTask{}) && !started {
 				ctx, stop := context.WithCancel(ctx)
-				t := task{stop, make(chan struct{})}
+				t := task{taskOf(a), stop, make(chan struct{})}
 				running[a.Name] = t
 				work.Go(func() {
 					defer close(t.done)
-					s.cloneWithRetry(ctx, a.Name)
+					if a.CloneOf != "" {
+						s.cloneWithRetry(ctx, a.Name)
+					} else {
+						s.runStandby(ctx, a.Volume)
+					}
 				})
 			}
 		}
 	}
+}
+
+// firstReplicaTask is the work for a volume without replicas. If it changes, the work starts over.
+type firstReplicaTask struct {
+	cloneOf, group string
+	standby        v1alpha1.StandbyTask // without its report
+}
+
+// taskOf returns zero if a volume needs no such work.
+func taskOf(a podsocket.Assigned) firstReplicaTask {
+	if a.Standby.Report = (v1alpha1.StandbyReport{}); a.CloneOf == "" && a.Standby == (v1alpha1.StandbyTask{}) {
+		return firstReplicaTask{}
+	}
+	return firstReplicaTask{a.CloneOf, a.Group, a.Standby}
 }
 
 func (s *Service) cloneWithRetry(ctx context.Context, name string) {
@@ -65,7 +84,7 @@ func (s *Service) clone(ctx context.Context, a podsocket.Assigned) error {
 	if err != nil {
 		return fmt.Errorf("the keeper does not serve the source: %w", err)
 	}
-	err = provision.Run(ctx, &provision.Clone{Of: q}, &cloneTarget{s: s, name: a.Name, source: a.CloneOf})
+	err = provision.Run(ctx, &provision.Clone{Of: q}, &cloneTarget{s: s, name: a.Name, source: a.CloneOf, group: a.Group})
 	if errors.Is(err, errCloned) {
 		return nil
 	}
@@ -75,11 +94,12 @@ func (s *Service) clone(ctx context.Context, a podsocket.Assigned) error {
 // errCloned means that an earlier attempt has created the clone's first replica.
 var errCloned = errors.New("the clone already has its first replica")
 
-// cloneTarget is the Pending volume of a clone. It implements provision.Destination and
-// provision.PendingVolume.
+// cloneTarget is the Pending volume of a clone or a standby. It implements provision.Destination
+// and provision.PendingVolume.
 type cloneTarget struct {
 	s            *Service
 	name, source string
+	group        string          // a standby gets another group if its promotion is replaced
 	object       v1alpha1.Volume // set by Begin
 }
 
@@ -114,13 +134,14 @@ func (c *cloneTarget) Place(ctx context.Context, encrypted bool) (t provision.Ta
 		}
 	}
 	t, err = c.s.Target(ctx, c.object, keys)
+	t.FSType = c.object.FSType
 	t.CheckFrozen = func(ctx context.Context) error { return c.s.checkCloneSize(ctx, c.source, c.object.Size) }
 	return t, err
 }
 
 func (c *cloneTarget) Commit(ctx context.Context, r provision.Replica) error {
 	_, err := c.s.cfg.Host.Modify(ctx, c.name, func(o *v1alpha1.Volume) error {
-		if !c.s.JoinFirst(o, r) {
+		if o.Group != c.group || !c.s.JoinFirst(o, r) {
 			return authority.ErrUnchanged
 		}
 		return nil

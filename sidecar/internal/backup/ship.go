@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/remora-storage/remora/cachefs"
@@ -29,6 +30,10 @@ type shippedLog struct {
 	shipper *ship.Shipper
 	stop    context.CancelFunc // nil until the shipper is started
 	running sync.WaitGroup
+
+	catalog *catalogue.Client
+	gate    atomic.Pointer[gate] // nil without StartFence
+	fencing sync.WaitGroup
 }
 
 // OnApplied registers a callback for applied records, and also passes the records to the shipper.
@@ -48,13 +53,20 @@ func (v *Volume) WrapLog(g *replication.Group, keys *seal.Keys) (cachefs.Log, er
 	o, s := v.binding.Object(), v.s
 	logger := s.cfg.Logger.With("volume", o.Name)
 	id, err := pack.ParseVolume(o.UID)
-	if err = errors.Join(err, s.unavailable); err != nil {
+	if err = errors.Join(err, s.unavailable); err != nil && v.spec.Standby.Enabled {
+		return nil, fmt.Errorf("the class sets standby, but %w", err)
+	} else if err != nil {
 		logger.Warn("log shipping is disabled although the class sets ship", "err", err)
 		return g, nil
 	}
+	catalog := &catalogue.Client{Bucket: s.bucket, Volume: id, Keys: keys, Now: s.cfg.Now, Writer: writerOf(&o)}
+	var heartbeat time.Duration
+	if v.spec.Standby.Enabled {
+		heartbeat = standbyHeartbeat - time.Second // the tick that ends the interval may come early
+	}
 	shipper, err := ship.New(ship.Config{
-		Catalogue: &catalogue.Client{Bucket: s.bucket, Volume: id, Keys: keys, Now: s.cfg.Now},
-		Name:      o.Namespace + "/" + o.Name, Store: g.Store(), Every: v.spec.Ship, Keep: v.spec.ShipKeep,
+		Catalogue: catalog, Heartbeat: heartbeat,
+		Name: o.Namespace + "/" + o.Name, Store: g.Store(), Every: v.spec.Ship, Keep: v.spec.ShipKeep,
 		Now: s.cfg.Now, Rand: s.cfg.Rand, Logger: logger, Settle: g.Settle,
 		Snapshot: func(ctx context.Context) error {
 			_, err := v.snapshot(ctx, snapshot.Request{Automatic: true})
@@ -67,7 +79,7 @@ func (v *Volume) WrapLog(g *replication.Group, keys *seal.Keys) (cachefs.Log, er
 	if err != nil {
 		return nil, fmt.Errorf("set up log shipping: %w", err)
 	}
-	v.shipped.Store(&shippedLog{Group: g, shipper: shipper})
+	v.shipped.Store(&shippedLog{Group: g, shipper: shipper, catalog: catalog})
 	return v.shipped.Load(), nil
 }
 
@@ -83,7 +95,11 @@ func (v *Volume) StartShipping(ctx context.Context) {
 // StopShipping stops log shipping and tries to upload the last segment.
 func (v *Volume) StopShipping() {
 	l := v.shipped.Load()
-	if l == nil || l.stop == nil {
+	if l == nil {
+		return
+	}
+	defer l.stopFence()
+	if l.stop == nil {
 		return
 	}
 	l.stop()
@@ -119,8 +135,8 @@ func (v *Volume) ShipStatus() *status.Log {
 	}
 	st := l.shipper.Status()
 	log := &status.Log{Since: st.Since, Until: st.Until, Queued: uint64(st.Queued), Gap: st.Gap, Gaps: uint64(st.Gaps)}
-	if st.Err != nil {
-		log.Error = st.Err.Error()
+	if err := errors.Join(v.FenceErr(), st.Err); err != nil {
+		log.Error = err.Error()
 	}
 	return log
 }

@@ -59,5 +59,5 @@ func (v *Volume) LogHealth() *health.Log {
 		return nil
 	}
 	return &health.Log{Since: max(l.Since.Unix()+1, 0), Until: max(l.Until.Unix(), 0),
-		Gap: l.Gap != "", Failing: l.Error != "" || v.s.unavailable != nil}
+		Gap: l.Gap != "", Failing: l.Error != "" || v.s.unavailable != nil, Fenced: v.FenceErr() != nil}
 }

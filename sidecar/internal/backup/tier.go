@@ -35,7 +35,7 @@ func (s *Service) Attach(g *replication.Group, o *v1alpha1.Volume, r *diskdir.Re
 	}
 	cfg := s.tierConfig(g, o)
 	cfg.ID, cfg.Dir = r.Info().Replica.String(), r.Path()
-	cfg.Catalogue = &catalogue.Client{Bucket: s.bucketFor(o.Name), Volume: id, Keys: keys, Now: s.cfg.Now}
+	cfg.Catalogue = &catalogue.Client{Bucket: s.bucketFor(o.Name), Volume: id, Keys: keys, Now: s.cfg.Now, Writer: writerOf(o)}
 	t, err := cold.Open(cfg)
 	if err != nil {
 		cfg.Logger.Error("cannot read the data that a lazy restore has not downloaded yet; restore the volume again", "err", err)

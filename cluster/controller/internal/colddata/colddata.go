@@ -98,10 +98,12 @@ func (r *Reconciler) dropPins(ctx context.Context, o *v1alpha1.VolumeObject, pin
 	if err := source.DropReplicaPins(ctx, pins); err != nil {
 		return err
 	}
-	switch {
-	case slices.Contains(pins, o.ID()):
-		return inv.ReleaseSource(ctx, v.ID)
-	case o.Status.RestoredFrom != "":
+	if slices.Contains(pins, o.ID()) {
+		if err := inv.ReleaseSource(ctx, v.ID); err != nil || !o.Status.Standby.Inactive() {
+			return err
+		}
+	}
+	if o.Status.RestoredFrom != "" {
 		return inv.ReleaseSourceOf(ctx, v.ID, pins)
 	}
 	return nil
@@ -120,7 +122,13 @@ func (r *Reconciler) ReconcilePurge(ctx context.Context, key client.ObjectKey) (
 	ctx, span := r.startSpan(ctx, "controller.purge", t.Volume)
 	defer func() { telemetry.End(span, err) }()
 	inv, v := r.inventoryOf(t.Volume)
-	if err = inv.Release(ctx, v, t.Volume.Status.RestoredFrom != ""); err == nil {
+	if t.Volume.Status.Standby.Inactive() { // Release leaves the catalog of another site alone
+		err = r.dropPins(ctx, t.Volume, pinsOfSite(t.Volume))
+	}
+	if err == nil {
+		err = inv.Release(ctx, v, t.Volume.Status.RestoredFrom != "")
+	}
+	if err == nil {
 		err = inv.Retire(ctx) // the deletions that the volume's pins have delayed
 	}
 	if err != nil {
@@ -128,6 +136,18 @@ func (r *Reconciler) ReconcilePurge(ctx context.Context, key client.ObjectKey) (
 	}
 	t.Volume.Status.Cold = v1alpha1.ColdStatus{}
 	return r.cfg.Live.Update(ctx, t.ConfigMap(m.ResourceVersion))
+}
+
+// pinsOfSite returns the IDs under which this cluster may have pinned the snapshots of a volume.
+func pinsOfSite(o *v1alpha1.VolumeObject) []string {
+	pins := append([]string{o.Status.Group}, o.Status.Cold.Unpin...)
+	for _, m := range o.Status.Members {
+		pins = append(pins, m.Replica)
+	}
+	for _, g := range o.Status.Garbage {
+		pins = append(pins, g.Replica)
+	}
+	return pins
 }
 
 func (r *Reconciler) inventoryOf(o *v1alpha1.VolumeObject) (*inventory.Client, inventory.Volume) {

@@ -18,6 +18,7 @@ import (
 	"github.com/remora-storage/remora/tiering/inventory"
 	"github.com/remora-storage/remora/volume/needs"
 	"github.com/remora-storage/remora/volume/pvc"
+	"github.com/remora-storage/remora/webhook/spec"
 )
 
 // resolve takes the next step toward recording in status.source where a volume's data comes from.
@@ -108,6 +109,11 @@ func (r *Volumes) chooseMethod(ctx context.Context, o *v1alpha1.VolumeObject) er
 		return err
 	}
 	switch {
+	case from.IsStandby():
+		return fmt.Errorf("the claim is a standby; fix: instead of a dataSource, use the annotation %s/%s: %s@latest",
+			spec.Domain, spec.AttrFrom, from.ID())
+	case from.Status.Standby.Role == v1alpha1.SiteSuperseded && !o.Spec.ReadOnly && from.Namespace == o.Namespace:
+		source.Volume = from.Name // it may not store snapshots
 	case r.bucketURL(from.Spec.Class) != "" && r.bucketURL(o.Spec.Class) != "":
 		source.Class = from.Spec.Class
 	case o.Spec.ReadOnly || from.Spec.ReadOnly || from.Namespace != o.Namespace:
@@ -126,17 +132,17 @@ func (r *Volumes) chooseMethod(ctx context.Context, o *v1alpha1.VolumeObject) er
 	return err
 }
 
-func (r *Volumes) encrypts(class string) bool {
-	return r.State().Classes[class].Sealing != v1alpha1.SealingOff
+func encrypts(s *rules.State, class string) bool {
+	return s.Classes[class].Sealing != v1alpha1.SealingOff
 }
 
-// checkFitOfVolume is checkFit for the current properties of a source Volume.
+// checkFitOfVolume is CheckFit for the current properties of a source Volume.
 func (r *Volumes) checkFitOfVolume(o, from *v1alpha1.VolumeObject) error {
-	return r.checkFit(o, from.Spec.Size, cmp.Or(from.Status.FSType, from.Spec.FS), r.encrypts(from.Spec.Class))
+	return CheckFit(r.State(), o, from.Spec.Size, cmp.Or(from.Status.FSType, from.Spec.FS), encrypts(r.State(), from.Spec.Class))
 }
 
-// checkFit returns an error if a volume cannot hold a source with the given properties.
-func (r *Volumes) checkFit(o *v1alpha1.VolumeObject, size int64, fsType string, encrypted bool) error {
+// CheckFit returns an error if a volume cannot hold a source with the given properties.
+func CheckFit(s *rules.State, o *v1alpha1.VolumeObject, size int64, fsType string, encrypted bool) error {
 	mode := func(fsType string) string {
 		if fsType == "" {
 			return "mode filesystem"
@@ -150,7 +156,7 @@ func (r *Volumes) checkFit(o *v1alpha1.VolumeObject, size int64, fsType string, 
 			v1alpha1.FormatSize(size), v1alpha1.FormatSize(o.Spec.Size))
 	case fsType != o.Spec.FS && (fsType != meta.DiskUnformatted || o.Spec.FS == ""):
 		return fmt.Errorf("the source has %s, but the claim has %s; %s", mode(fsType), mode(o.Spec.FS), sameClass)
-	case encrypted != r.encrypts(o.Spec.Class):
+	case encrypted != encrypts(s, o.Spec.Class):
 		return fmt.Errorf("the source and VolumeClass %s differ in sealing; %s", o.Spec.Class, sameClass)
 	}
 	return nil
@@ -173,7 +179,7 @@ func (r *Volumes) use(ctx context.Context, o *v1alpha1.VolumeObject, h pvc.Snaps
 		return r.startEmpty(ctx, o)
 	}
 	fsType, err := s.browser().FSType(ctx, s.manifest.Number)
-	if err = cmp.Or(err, r.checkFit(o, s.manifest.Size, fsType, s.catalog.Keys != nil)); err != nil {
+	if err = cmp.Or(err, CheckFit(r.State(), o, s.manifest.Size, fsType, s.catalog.Keys != nil)); err != nil {
 		return err
 	}
 	if h.Namespace != o.Namespace || r.bucketURL(h.Class) != r.bucketURL(o.Spec.Class) {

@@ -122,6 +122,8 @@ func (p planner) volumesOf(ctx context.Context, leader *v1alpha1.VolumeObject) (
 
 func (p planner) checkVolume(o, leader *v1alpha1.VolumeObject) error {
 	switch url := p.state.Classes[o.Spec.Class].Bucket.URL; {
+	case o.Status.Standby.Inactive():
+		return errors.New("is not active at this site; fix: revert it at the active site")
 	case o.Spec.ReadOnly:
 		return errors.New("is ReadOnlyMany, and never changes; fix: create a claim from the other snapshot")
 	case o.DeletionTimestamp != nil || o.Status.Phase != v1alpha1.VolumeReady:

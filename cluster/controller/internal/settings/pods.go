@@ -141,6 +141,9 @@ func (c *check) compare(pod *corev1.Pod, server, volume string, has health.Setti
 			fmt.Sprintf("%s was mounted with directIO: %s", volume, has.DirectIO()),
 			"stop all pods that use the volume, and start them again")
 	}
+	if has.Standby != want.Standby || has.Lease != want.Lease {
+		differs("standby", spec.Standby{Enabled: want.Standby, Lease: want.Lease}, spec.Standby{Enabled: has.Standby, Lease: has.Lease})
+	}
 	if has.Ship != want.Ship {
 		differs("ship", want.Ship, has.Ship)
 	} else if has.ShipKeep != want.ShipKeep {

@@ -89,6 +89,9 @@ func (s *Service) namedBy(r ledger.Record) []string {
 // wanted reports whether a volume has, or should have, an active replica on this node.
 func (s *Service) wanted(r ledger.Record) bool {
 	v := r.Object.Volume()
+	if r.Object.IsStandby() && v.AssignedNode != s.cfg.Node {
+		return false // the node only has garbage
+	}
 	if v.KeeperOwned() && !v.UsesReplicaGroup() && v.AssignedNode != s.cfg.Node && !volume.HasMember(&v, s.cfg.Node) {
 		return false // the node only has a client of a new volume
 	}

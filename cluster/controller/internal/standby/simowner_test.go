@@ -1,0 +1,156 @@
+package standby_test
+
+import (
+	"cmp"
+	"context"
+	crand "crypto/rand"
+	"encoding/binary"
+	"errors"
+	"syscall"
+	"time"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cachefs"
+	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/cachefs/seal"
+	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/telemetry"
+	"github.com/remora-storage/remora/tiering/pack"
+	"github.com/remora-storage/remora/tiering/ship"
+	"github.com/remora-storage/remora/tiering/site"
+	"github.com/remora-storage/remora/tiering/upload"
+	"github.com/remora-storage/remora/volume"
+)
+
+// owner is the sidecar of a site's pod. It implements cachefs.Log without a journal.
+type owner struct {
+	store   *store.Store
+	fs      *cachefs.FS
+	file    meta.Ino
+	shipper *ship.Shipper
+	fence   *site.Fence
+	pending []*record.Record
+	applied func([]*record.Record)
+}
+
+func (o *owner) Append(r *record.Record, _ telemetry.SpanRef) error {
+	o.pending = append(o.pending, r)
+	return nil
+}
+
+func (o *owner) OnApplied(applied func([]*record.Record)) { o.applied = applied }
+func (*owner) Admit() error                               { return nil }
+func (*owner) Room(int64) error                           { return nil }
+
+func (o *owner) Wait(context.Context, record.Seq) (none telemetry.SpanRef, err error) {
+	for _, r := range o.pending {
+		err = errors.Join(err, o.apply(r))
+	}
+	o.applied(o.pending)
+	o.shipper.Take(o.pending)
+	o.pending = nil
+	return none, err
+}
+
+func (o *owner) apply(r *record.Record) error {
+	return o.store.Apply([]store.Entry{{Index: o.store.Position().Index + 1, Record: r}})
+}
+
+// beginEpoch writes an owner's first record. A site that was replaced may have had so many pods that it takes
+// the very epoch that its successor does.
+func (c *cluster) beginEpoch(o *owner) record.Name {
+	c.modify(func(v *v1alpha1.Volume) {
+		if !c.calm && c.oneIn(2) {
+			volume.AdvanceEpoch(v, max(uint64(c.stored().Site.Epoch), v.Epoch)-v.Epoch)
+		}
+		volume.AdvanceEpoch(v, 1)
+		v.OwnerPod, v.OwnerUID = "db-0", "pod"
+	})
+	st, salt := &c.object.Status, make([]byte, 8+seal.SaltSize)
+	name := record.Name{Epoch: record.Epoch(st.Epoch), Incarnation: record.Incarnation(st.Incarnation)}
+	meta.PutEpoch(salt, name.Epoch)
+	binary.BigEndian.PutUint64(salt[8:], c.rng.Uint64())
+	c.must(o.apply(&record.Record{Header: record.Header{Kind: record.Owner, Name: name}, Muts: []record.Mutation{{Key: meta.SaltKey(st.Incarnation), Value: salt}}}))
+	return name
+}
+
+func (c *cluster) startPod() {
+	r, ctx := c.replica, c.t.Context()
+	o, catalog, booted := &owner{store: r.Store}, c.catalog(r.keys), time.Now()
+	name, rate := c.beginEpoch(o), .85+.3*c.rng.Float64()
+	o.fence = &site.Fence{Lease: c.lease, Clock: func() time.Duration { return 1 + time.Duration(rate*float64(time.Since(booted))) },
+		Confirm: func(ctx context.Context) error { return catalog.Confirm(ctx, pack.SiteSettings{Lease: c.lease}) }}
+	var err error
+	o.shipper, err = ship.New(ship.Config{Catalogue: catalog, Store: r.Store, Every: time.Second, Now: c.now, Rand: crand.Reader, Logger: quiet,
+		Names: 4, BaseSegments: 6, Keep: 5 * time.Minute, Settle: func(context.Context) error { return nil },
+		Observe: func(ctx context.Context, _ string, work func(context.Context) error) error { return work(ctx) }})
+	c.must(err)
+	o.fs, err = cachefs.Open(ctx, cachefs.Config{Log: o, State: r.Store, Keys: r.keys, Epoch: name.Epoch, Incarnation: name.Incarnation,
+		Size: 1 << 30, Now: c.now, Logger: quiet}, name.Epoch == 1)
+	c.must(err)
+	file, err := o.fs.Lookup(meta.Root, "file")
+	if name.Epoch == 1 {
+		file, err = o.fs.Create(&cachefs.Caller{}, meta.Root, "file", cachefs.Node{Mode: syscall.S_IFREG | 0o600})
+	}
+	c.must(errors.Join(err, o.fs.Sync(ctx, &cachefs.Caller{})))
+	o.file, c.owner = file.Ino, o
+	c.note(c, "start a pod", nil)
+}
+
+// stopPod ends the pod without shipping its last writes.
+func (c *cluster) stopPod() {
+	if c.owner != nil {
+		c.owner.fs.Close()
+		c.owner = nil
+	}
+}
+
+func (c *cluster) write() {
+	o, r := c.owner, c.replica
+	if o.fence.Err() != nil {
+		return
+	}
+	time.Sleep(time.Millisecond)
+	slot, number := c.rng.IntN(slots), uint32(len(c.versions))
+	_, err := o.fs.Write(&cachefs.Caller{}, o.file, offsetOf(slot), binary.BigEndian.AppendUint32(nil, number), false)
+	c.must(errors.Join(err, o.fs.Sync(c.t.Context(), &cachefs.Caller{})))
+	next := version{content: c.versions[r.head].content, parent: r.head, time: time.Now()}
+	next.content[slot], r.head = number, number
+	c.versions = append(c.versions, next)
+	c.note(c, "write", nil)
+	c.require(c.lease == 0 || r == c.line, oneWriter, "%s has acknowledged write %d", c.name, number)
+}
+
+// runOwner renews the lease, writes and ships. Amid faults, it skips some of that.
+func (c *cluster) runOwner() {
+	o, needsBase := c.owner, false
+	flush := func(ctx context.Context) (err error) {
+		if err = errors.Join(o.shipper.Cut(ctx, true), o.shipper.Send(ctx)); err == nil {
+			needsBase, err = o.shipper.Rebase(ctx)
+		}
+		return err
+	}
+	crashed := (c.calm || c.oneIn(3) || errors.Is(o.fence.Err(), site.ErrLeaseExpired)) && c.process("renew", interleaved, o.fence.Renew)
+	for range 1 + c.rng.IntN(3) {
+		c.write()
+	}
+	if !crashed && (c.calm || c.oneIn(2)) {
+		crashed = c.process("ship", interleaved, flush)
+	}
+	if !crashed && needsBase {
+		crashed = c.process("base snapshot", atomically, func(ctx context.Context) error {
+			_, err := c.upload(ctx, true)
+			return cmp.Or(err, flush(ctx))
+		})
+	}
+	if crashed {
+		c.stopPod()
+	}
+}
+
+func (c *cluster) upload(ctx context.Context, automatic bool) (pack.Snapshot, error) {
+	r := c.replica
+	return upload.Run(ctx, upload.Config{Bucket: c.bucket, Volume: volumeID, Keys: r.keys, Writer: c.catalog(nil).Writer, Automatic: automatic,
+		Store: r.Store, FS: c.disk, Dir: r.Dir(), Rand: crand.Reader, Now: c.now, Logger: quiet, Names: 2})
+}

@@ -1,0 +1,164 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/volume"
+)
+
+// Switchover is a request to promote or demote claims.
+type Switchover struct {
+	Selection
+	Action volume.SiteAction
+	At     time.Time     // only with volume.ForcePromote; zero means the newest time that all claims cover
+	Wait   time.Duration // for each step
+}
+
+// Switch requests a promotion or a demotion for one claim after another, and then waits for all. If two sites
+// race, one of them is refused the first claim and leaves the others alone.
+func (c *Cluster) Switch(ctx context.Context, r Switchover) error {
+	all, err := c.selectVolumes(ctx, r.Selection)
+	if err != nil {
+		return err
+	}
+	for _, o := range all {
+		if row := standbyStatusOf(o, time.Now()); row.Role == "" || row.Role == v1alpha1.SiteImporting {
+			return fmt.Errorf("%s is neither a standby nor active: %s", row.Claim, cmp.Or(row.Message, "it is being imported"))
+		}
+	}
+	if r.Action == volume.ForcePromote {
+		if r.At, err = c.announceLoss(all, r.At); err != nil {
+			return err
+		}
+	}
+	for _, o := range all {
+		if err := c.requestSwitch(ctx, o, r); err != nil {
+			return fmt.Errorf("%s: %w", claimOrName(o), err)
+		}
+	}
+	want := v1alpha1.SiteActive
+	if r.Action == volume.Demote || r.Action == volume.Discard {
+		want = v1alpha1.SiteStandby
+	}
+	for _, o := range all {
+		if err := c.awaitSwitch(ctx, o, r.Wait, func(now *v1alpha1.VolumeObject) bool { return now.Status.Standby.Role == want }); err != nil {
+			return fmt.Errorf("%s: %w", claimOrName(o), err)
+		}
+		c.printLine("%s: %s", claimOrName(o), want)
+	}
+	return nil
+}
+
+// announceLoss prints what a forced promotion keeps, and returns its time. Zero means the newest state.
+func (c *Cluster) announceLoss(all []*v1alpha1.VolumeObject, at time.Time) (_ time.Time, err error) {
+	lossy := slices.DeleteFunc(slices.Clone(all), func(o *v1alpha1.VolumeObject) bool { return !o.IsStandby() || o.Status.Standby.Released() })
+	if at.IsZero() && len(lossy) > 0 && len(all) > 1 {
+		if at, err = commonTime(all); err != nil {
+			return at, err
+		}
+	}
+	for _, o := range lossy {
+		if until := cmp.Or(at, standbyStatusOf(o, time.Now()).RecoverableUntil); !until.IsZero() {
+			c.printLine("%s: writes after %s (%v ago) can be lost", claimOrName(o), until.UTC().Format(time.RFC3339Nano), time.Since(until).Round(time.Second))
+		}
+	}
+	return at, nil
+}
+
+// maxSpread is how far the common time of several claims may precede the newest time of one of them.
+const maxSpread = 2 * time.Minute
+
+// commonTime returns the newest time that all volumes can be promoted to. If the last request has promoted some
+// of them, it returns the time of that request.
+func commonTime(all []*v1alpha1.VolumeObject) (common time.Time, _ error) {
+	var newest time.Time
+	var ends []string
+	for _, o := range all {
+		s := &o.Status.Standby
+		if r, _ := volume.ParseSiteRequest(s.Request); !r.At.IsZero() && s.Refusal == "" && s.Role != v1alpha1.SiteStandby {
+			return r.At, nil
+		}
+		for _, w := range s.Windows {
+			lacks := func(other *v1alpha1.VolumeObject) bool {
+				return !slices.ContainsFunc(other.Status.Standby.Windows, func(its v1alpha1.RecoveryWindow) bool {
+					return !its.From.After(w.Until.Time) && !w.Until.After(its.Until.Time)
+				})
+			}
+			if w.Until.After(common) && !slices.ContainsFunc(all, lacks) {
+				common = w.Until.Time
+			}
+			if w.Until.After(newest) {
+				newest = w.Until.Time
+			}
+		}
+		ends = append(ends, claimOrName(o)+": "+standbyStatusOf(o, newest).Until())
+	}
+	const separately = "promote them one by one if they need not be consistent"
+	if common.IsZero() {
+		return common, fmt.Errorf("the claims have no recent time in common (%s); fix: choose an earlier one with --at, or %s",
+			strings.Join(ends, ", "), separately)
+	} else if newest.Sub(common) > maxSpread {
+		return common, fmt.Errorf("the common time of the claims discards %v of shipped writes (%s); fix: confirm it with --at %s, or %s",
+			newest.Sub(common).Round(time.Second), strings.Join(ends, ", "), common.UTC().Format(time.RFC3339Nano), separately)
+	}
+	return common, nil
+}
+
+// requestSwitch annotates a Volume until the controller has answered. For a promotion, it also waits until the
+// bucket names this site.
+func (c *Cluster) requestSwitch(ctx context.Context, seen *v1alpha1.VolumeObject, r Switchover) error {
+	sent := ""
+	answered, err := await(ctx, r.Wait, func() (bool, error) {
+		o, err := c.volume(ctx, seen.Name)
+		switch {
+		case err != nil || sent != "" && o.Status.Standby.Request == sent:
+			return true, err
+		case sent != "" && o.Annotations[v1alpha1.AnnotationStandby] == sent:
+			return false, nil
+		case r.Action == volume.ForcePromote && o.Status.Standby.ActiveToken != seen.Status.Standby.ActiveToken:
+			return true, errors.New("the active site has just changed; fix: check kubectl remora standby status")
+		}
+		sent = volume.SiteRequest{Action: r.Action, Generation: o.Status.Generation, At: r.At}.String()
+		return false, c.annotate(ctx, o, v1alpha1.AnnotationStandby, sent)
+	})
+	if err != nil {
+		return err
+	} else if !answered {
+		return errors.New("the controller has not answered the request; fix: see kubectl remora doctor")
+	}
+	return c.awaitSwitch(ctx, seen, r.Wait, func(o *v1alpha1.VolumeObject) bool {
+		return o.Status.Standby.Role != v1alpha1.SitePromoting || o.Status.Standby.ActiveToken == o.Status.Group
+	})
+}
+
+// awaitSwitch prints the progress of a request until done, or until the request is refused.
+func (c *Cluster) awaitSwitch(ctx context.Context, o *v1alpha1.VolumeObject, limit time.Duration, done func(*v1alpha1.VolumeObject) bool) error {
+	shown := ""
+	ended, err := await(ctx, limit, func() (bool, error) {
+		now, err := c.volume(ctx, o.Name)
+		if err != nil {
+			return false, err
+		}
+		switch s := &now.Status.Standby; {
+		case s.Refusal != "" || s.Role == v1alpha1.SiteSuperseded:
+			return false, errors.New(cmp.Or(s.Refusal, standbyStatusOf(now, time.Now()).Message))
+		case done(now):
+			return true, nil
+		case s.Message != "" && s.Message != shown:
+			shown = s.Message
+			c.printLine("%s: %s", claimOrName(o), shown)
+		}
+		return false, nil
+	})
+	if err == nil && !ended {
+		err = fmt.Errorf("not finished after %v, but the controller continues; see kubectl remora standby status", limit)
+	}
+	return err
+}
