@@ -155,6 +155,12 @@ func policyOf(item *unstructured.Unstructured) (class v1alpha1.VolumeClassSpec, 
 	class.EvictAfter, _ = fields["evictAfter"].(string)
 	sealing, _ := fields["sealing"].(string)
 	class.Sealing = v1alpha1.Sealing(sealing)
+	class.Ship, _ = fields["ship"].(string)
+	if standby, set := fields["standby"].(map[string]any); set {
+		class.Standby = &v1alpha1.StandbyPolicy{}
+		class.Standby.Warm, _ = standby["warm"].(bool)
+		class.Standby.Lease, _ = standby["lease"].(string)
+	}
 	if size, set := fields["evictAbove"]; set {
 		class.EvictAbove = fmt.Sprint(size)
 	}

@@ -100,8 +100,10 @@ func newChaos(t *testing.T) *chaos {
 bucket: {url: %q, secret: %s, recoveryKey: %s}}`, c.bucket.url, c.name, c.bucket.public))
 	c.class(c.remoteClass(), fmt.Sprintf(`{%s keepFor: 1h, bucket: {url: %q, secret: %s, recoveryKey: %s}}`,
 		witnessedRemotely, c.bucket.url, c.name, c.bucket.public))
+	c.class(c.standbyClass(), fmt.Sprintf(`{replicas: 3, keepFor: 1h, ship: 2s, standby: {warm: true},
+bucket: {url: %q, secret: %s, recoveryKey: %s}}`, c.bucket.url, c.name, c.bucket.public))
 	for _, k := range []workloadKind{{}, {block: true}, {cold: true}, {block: true, cold: true}, {mount: remoteMount},
-		{mount: remoteMount, block: true}, {mount: sharedMount}, {mount: sharedMount, cold: true}} {
+		{mount: remoteMount, block: true}, {mount: sharedMount}, {mount: sharedMount, cold: true}, {standby: true}, {standby: true, block: true}} {
 		c.storageClass(strings.TrimPrefix(c.storageClassOf(k), c.name+"-"), fmt.Sprintf("parameters: {class: %s, mode: %s, sharing: %s}",
 			c.classOf(k), either(k.block, "block", "filesystem"), either(k.mount == sharedMount, "cluster", "node")))
 	}

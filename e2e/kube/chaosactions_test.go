@@ -45,6 +45,7 @@ func chaosActions() []action {
 		{"revert", nil, (*chaos).revert},
 		{"group-snapshot", hasClaim, (*chaos).groupSnapshot},
 		{"import", hasClaim, (*chaos).importClone},
+		{"switchover", nil, (*chaos).switchOver},
 		{"delete-snapshot", hasSnapshots, (*chaos).deleteAnySnapshot},
 		{"repair-bucket", (*chaos).hasStoredSnapshot, (*chaos).repairBucket},
 		{"change-class", nil, (*chaos).toggleEviction},
@@ -191,7 +192,7 @@ func (c *chaos) rotateRecoveryKey(*workload, *rand.Rand) {
 	out, err := exec.Command(filepath.Join(c.k.root, "bin", "remora"), "key", "new", file).Output()
 	require.NoError(c.t, err)
 	public := strings.TrimSpace(string(out))
-	for _, class := range []string{c.volumeClass(false), c.volumeClass(true), c.remoteClass()} {
+	for _, class := range []string{c.volumeClass(false), c.volumeClass(true), c.remoteClass(), c.standbyClass()} {
 		c.must("patch", "volumeclass", class, "--type=merge", "-p",
 			fmt.Sprintf(`{"spec":{"bucket":{"recoveryKey":%q,"retiredKey":%q}}}`, public, c.bucket.public))
 	}

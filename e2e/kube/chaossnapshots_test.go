@@ -172,6 +172,9 @@ func (c *chaos) repairBucket(w *workload, _ *rand.Rand) {
 	c.retry("the repair of "+w.name, func() error {
 		return c.inBucket("bucket", "repair", c.name+"."+w.volume, "--key", key, "--hold", "3m")
 	})
+	if w.standby {
+		c.standby(w, "promote", "--force")
+	}
 }
 
 // inBucket runs the remora binary on the objects of the test's namespace.

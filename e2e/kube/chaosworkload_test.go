@@ -18,6 +18,7 @@ import (
 
 // workloadKind is a combination of the features that the chaos test runs side by side.
 type workloadKind struct {
+	standby                      bool // its class ships the log, and is fenced
 	postgres, claim, block, cold bool
 	mount                        mountKind
 }
@@ -41,7 +42,7 @@ func (k workloadKind) through(m mountKind) workloadKind {
 
 func (k workloadKind) String() string {
 	return strings.Join([]string{either(k.postgres, "postgres", "writer"), either(k.claim, "claim", "annotated"),
-		either(k.block, "block", "filesystem"), either(k.cold, "cold", "local"), string(k.mount)}, "/")
+		either(k.block, "block", "filesystem"), either(k.cold, "cold", "local"), string(k.mount)}, "/") + either(k.standby, "/standby", "")
 }
 
 func either[T any](first bool, a, b T) T {
@@ -53,7 +54,7 @@ func either[T any](first bool, a, b T) T {
 
 // kindOf returns the kind that the low four bits of n select.
 func kindOf(n int) workloadKind {
-	return workloadKind{n&1 != 0, n&2 != 0, n&4 != 0, n&8 != 0, localMount}
+	return workloadKind{false, n&1 != 0, n&2 != 0, n&4 != 0, n&8 != 0, localMount}
 }
 
 // workload is an application with one volume. Its claim, if it has one, has the same name.
@@ -125,12 +126,15 @@ func (c *chaos) volumeClass(cold bool) string { return c.name + either(cold, "-c
 func (c *chaos) remoteClass() string { return c.name + "-remote" }
 
 func (c *chaos) classOf(k workloadKind) string {
+	if k.standby {
+		return c.standbyClass()
+	}
 	return either(k.mount == remoteMount, c.remoteClass(), c.volumeClass(k.cold))
 }
 
 func (c *chaos) storageClassOf(k workloadKind) string {
 	return c.name + "-" + either(k.mount == remoteMount, "remote", either(k.cold, "cold", "local")) + either(k.block, "-block", "") +
-		either(k.mount == sharedMount, "-shared", "")
+		either(k.mount == sharedMount, "-shared", "") + either(k.standby, "-standby", "")
 }
 
 func (c *chaos) claimOf(w *workload) string { return w.claimIn(c.storageClassOf(w.workloadKind)) }

@@ -1,0 +1,34 @@
+package e2e
+
+import (
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/internal/longtest"
+)
+
+// TestForcedPromotion takes a volume over from a dev directory that keeps running.
+func TestForcedPromotion(t *testing.T) {
+	longtest.Skip(t)
+	needRoot(t)
+	bucket, manifest := memoryBucket(t), withClass("{ship: 1s, standby: {lease: 10s}}")
+	east := start(t, filepath.Join(tempDir(t), "east"), manifest, bucket)
+	sum := east.inVolume("dd if=/dev/urandom of=file bs=1M count=4 conv=fsync status=none; md5sum file")
+	east.waitForShippedLog(time.Now())
+
+	dir := filepath.Join(tempDir(t), "west")
+	promote := []string{"standby", "promote", "data-db-0", "--dir", dir, "--key", filepath.Join(east.dir, "keys", "default", "data-db-0.key"), bucket}
+	require.Contains(t, east.commandOutput(promote...), "was not demoted")
+	require.Contains(t, east.commandOutput(append(promote, "--force")...), "promoted, with the writes up to")
+	require.Contains(t, east.inVolume("mkdir late 2>&1 || true"), "Input/output error")
+	require.Equal(t, sum, east.inVolume("md5sum file"), "the old site keeps its data")
+	require.Contains(t, east.commandOutput("snapshot", "delete", "data-db-0@1", "--force"), "this site may not change")
+
+	west := start(t, dir, manifest, bucket)
+	require.Equal(t, sum, west.inVolume("md5sum file; mkdir new; sync ."))
+	west.waitForShippedLog(time.Now())
+	require.Contains(t, west.commandOutput("bucket", "verify", "data-db-0"), "<nil>")
+}
