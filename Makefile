@@ -40,7 +40,7 @@ MINUTES ?= 30
 # How many power cuts `make powercut` simulates on ext4.
 IMAGES ?= 1000
 SEED ?=
-# The first seed of `make sim` and `make sim-cluster`.
+# The first seed of `make sim`, `make sim-cluster` and `make sim-standby`.
 FROM ?= 1
 # The tests that `make realwork` runs.
 WORK ?= TestTrees|TestGitOfATree|TestRsync|TestLinuxBuild|TestPostgresRegression|TestLSM
@@ -74,7 +74,7 @@ endif
 
 # These targets compile as `make build` does, so that the dependencies are compiled once for all of
 # them. Only the race detector needs another build.
-STATIC := sim sim-cluster test-slow test-report cluster e2e e2e-short vet staticcheck errorlint arrows vulns generate \
+STATIC := sim sim-cluster sim-standby test-slow test-report cluster e2e e2e-short vet staticcheck errorlint arrows vulns generate \
 	workflows readme
 $(STATIC): export CGO_ENABLED := 0
 $(STATIC): export GOFLAGS := $(GOFLAGS) -trimpath
@@ -97,7 +97,7 @@ SOURCES = $(filter-out bin/,$(wildcard */))
 PLANTED = $(addprefix ./,$(sort $(dir $(shell grep -rl --include='*_test.go' '^//go:build planted' $(SOURCES)))))
 TAGS = $(shell grep -rh --include='*_test.go' '^//go:build' $(SOURCES) | cut -d' ' -f2- | grep -oE '[a-z0-9]+' | sort -u | paste -sd,)
 
-.PHONY: help build dev image release cluster cluster-down e2e e2e-short conformance stores test test-all test-long test-nightly test-report check bench bench-commit bench-tiering bench-catchup bench-small-files failover extremes posix storm fsx replication crash planted sim sim-cluster chaos powercut block realwork admission kernels fuzz clean
+.PHONY: help build dev image release cluster cluster-down e2e e2e-short conformance stores test test-all test-long test-nightly test-report check bench bench-commit bench-tiering bench-catchup bench-small-files failover extremes posix storm fsx replication crash planted sim sim-cluster sim-standby chaos powercut block realwork admission kernels fuzz clean
 
 help: ## list the targets
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z0-9-]+):.*## /make \1|/' | column -t -s '|' 2>/dev/null || \
@@ -176,6 +176,7 @@ nightly-sim-cluster:
 
 nightly-tiering:
 	go test ./tiering/catalogue ./tiering/cold ./tiering/ship ./tiering/group -count=1 -timeout 12h -args -seeds=1000
+	$(MAKE) sim-standby SEEDS=10000 FROM=$$(date +%s)
 
 nightly-chaos:
 	$(MAKE) chaos MINUTES=120
@@ -269,6 +270,11 @@ sim-cluster: ## simulate the control plane of SEEDS clusters with random user ac
 		{ echo 'make sim-cluster: SEEDS=$(SEEDS) FROM=$(FROM) SEED=$(SEED): want whole numbers of at least 1: make sim-cluster SEEDS=500 FROM=1' >&2; exit 2; }
 	go test ./cluster/controller/internal/simulation -run '^TestSimulation$$' -v -count=1 -timeout 24h -args -seeds $(SEEDS) -from $(FROM) \
 		$(if $(SEED),-seed $(SEED)) $(if $(filter-out 0,$(TWICE)),-twice) $(ARGS)
+
+sim-standby: ## simulate SEEDS volumes with standbys at three sites, starting at seed FROM (SEEDS=1 prints the actions)
+	@[[ '$(SEEDS)' =~ ^[1-9][0-9]*$$ && '$(FROM)' =~ ^[1-9][0-9]*$$ ]] || \
+		{ echo 'make sim-standby: SEEDS=$(SEEDS) FROM=$(FROM): want whole numbers of at least 1: make sim-standby SEEDS=500 FROM=1' >&2; exit 2; }
+	go test ./cluster/controller/internal/standby -run '^TestSimulation$$' -v -count=1 -timeout 24h -args -seeds $(SEEDS) -from $(FROM)
 
 posix: ## check POSIX conformance of names, modes, owners, timestamps and errors on ext4, XFS, a volume, and a volume whose sidecar is killed
 	@hack/scripts/need test

@@ -3,7 +3,7 @@
 package kube
 
 import (
-	"crypto/rand"
+	"math/rand/v2"
 	"slices"
 )
 
