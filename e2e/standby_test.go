@@ -1,12 +1,14 @@
 package e2e
 
 import (
+	"os/exec"
 	"path/filepath"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/hack/programs"
 	"github.com/remora-storage/remora/internal/longtest"
 )
 
@@ -31,4 +33,20 @@ func TestForcedPromotion(t *testing.T) {
 	require.Equal(t, sum, west.inVolume("md5sum file; mkdir new; sync ."))
 	west.waitForShippedLog(time.Now())
 	require.Contains(t, west.commandOutput("bucket", "verify", "data-db-0"), "<nil>")
+}
+
+// TestReleasedVersionsRefuseAFencedCatalog checks that a release that does not know the fence cannot ignore it.
+func TestReleasedVersionsRefuseAFencedCatalog(t *testing.T) {
+	longtest.Skip(t)
+	needRoot(t)
+	b := newLocalBucket(t)
+	i := startProgram(t, programs.Remora, filepath.Join(tempDir(t), "dev"), withClass("{ship: 1s, standby: {}}"), b.flag)
+	i.waitForShippedLog(time.Now())
+	eachBucketRelease(t, func(t *testing.T, old string) {
+		cmd := exec.CommandContext(t.Context(), old, "snapshot", "delete", "data-db-0@1", "--force", "--dir", i.dir, b.flag)
+		cmd.Env = localCredentials
+		out, err := cmd.CombinedOutput()
+		require.Error(t, err)
+		require.Contains(t, string(out), "format version 2")
+	})
 }

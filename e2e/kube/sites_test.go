@@ -145,7 +145,7 @@ func (s *sites) setUpStandby() {
 	s.west.apply(splitDatabase())
 	s.west.awaitEvent("db-0", "VolumeIsStandby", "promote")
 	s.west.catchUp()
-	require.Regexp(s.t, `db-data +Standby`, s.step("Set up a standby", "status").run())
+	require.Regexp(s.t, `db-data +Standby`, s.step("Set up a standby", "standby status").run())
 }
 
 // volumes returns the Volumes of the database.

@@ -360,6 +360,13 @@ func TestGolden(t *testing.T) {
 	}), nil)
 	require.NoError(t, err)
 	require.Equal(t, sampleCatalogue(), c)
+	c, err = OpenCatalogue(volume.Catalogue(), golden("catalog-with-site", func() []byte {
+		b, err := sampleFencedCatalog().Seal(volume.Catalogue(), nil, random(3))
+		require.NoError(t, err)
+		return b
+	}), nil)
+	require.NoError(t, err)
+	require.Equal(t, sampleFencedCatalog(), c)
 	p, err := OpenPointer(golden("pointer", func() []byte {
 		b, err := Pointer{Volume: volume}.Seal(k, random(4))
 		require.NoError(t, err)

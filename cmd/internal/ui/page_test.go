@@ -153,3 +153,19 @@ func TestBadConfig(t *testing.T) {
 	_, err = ui.Open(ui.Config{Listen: "127.0.0.1:0", Jaeger: "localhost:16686"})
 	require.ErrorContains(t, err, "use for example http://localhost:16686")
 }
+
+// standbySite has a standby, and therefore no pods.
+type standbySite struct{ pod }
+
+func (*standbySite) Pods(context.Context) ([]string, error) { return nil, nil }
+
+func (*standbySite) Standbys(context.Context) ([]ui.Standby, error) {
+	return []ui.Standby{{Claim: "db-data", Role: "Standby", Until: "12:00:00", Lag: "7s", Message: markup}}, nil
+}
+
+func TestStandbyPanel(t *testing.T) {
+	s, err := ui.Open(ui.Config{Sidecars: &standbySite{}, Listen: "127.0.0.1:0"})
+	require.NoError(t, err)
+	defer s.Close()
+	require.Regexp(t, `(?s)db-data.*Standby.*7s<small>recoverable until 12:00:00`, get(t, s.URL, 200, "standby"))
+}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"runtime"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -61,7 +62,7 @@ type world struct {
 func TestSimulation(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(800))
 	counts := map[string]int{}
-	synctest.Test(t, func(t *testing.T) {
+	withSimulatedTime(t, func(t *testing.T) {
 		for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
 			newWorld(t, seed, counts).run()
 		}
@@ -69,6 +70,14 @@ func TestSimulation(t *testing.T) {
 	for _, name := range slices.Sorted(maps.Keys(counts)) {
 		t.Logf("%8d %s", counts[name], name)
 	}
+}
+
+// withSimulatedTime is like synctest.Test. Two collections first empty the pools of zstd encoders, whose channels
+// belong to the previous test.
+func withSimulatedTime(t *testing.T, test func(*testing.T)) {
+	runtime.GC()
+	runtime.GC()
+	synctest.Test(t, test)
 }
 
 func newWorld(t *testing.T, seed uint64, counts map[string]int) *world {
