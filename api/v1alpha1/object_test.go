@@ -21,6 +21,8 @@ func TestVolumeObjectCarriesEveryField(t *testing.T) {
 	v.Revert.Phase, v.Revert.Time = RevertWriting, "2026-03-01T14:05:00Z"
 	o.Status.Revert = RevertStatus{ID: v.Revert.ID, Phase: RevertWriting, Request: v.Revert.Time + "/1",
 		Volumes: []RevertVolume{{ID: v.UID, Number: v.Revert.Number}}}
+	o.Status.Standby.Keeper = v.Standby
+	o.Status.Standby.Keeper.Report = StandbyReport{}
 	o.Name, o.Namespace, o.UID = v.Name, v.Namespace, types.UID(v.UID)
 	o.Set(v)
 	require.Equal(t, v, o.Volume())

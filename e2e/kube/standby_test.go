@@ -47,7 +47,7 @@ func TestManualStandby(t *testing.T) {
 	for _, part := range []string{"data", "wal"} {
 		s.east.apply(fromClaim(claim("rescued-"+part, plain, "16Gi"), "db-"+part))
 	}
-	s.east.apply(splitPostgres("rescued"))
+	s.east.until("the webhook", func() bool { return s.east.tryApply(splitPostgres("rescued")) == nil })
 	s.east.requireConsistentPostgres("rescued")
 	s.east.requireCommits(s.east.ready("rescued"), acked.numbers)
 	s.east.kubectl("delete", "pod/rescued", "pvc/rescued-data", "pvc/rescued-wal", "--wait=false")
@@ -70,6 +70,10 @@ func (s *sites) switchOver(from, to *site) {
 		s.examples = append(slices.Clone(examples), "east", "west", "west", "east")
 		defer func() { s.examples = examples }()
 	}
+	// The measurement starts at a snapshot, once the local copy, which stays 30 s behind, has reached it.
+	from.mustRemora("snapshot", "create", "db-data")
+	from.mustRemora("snapshot", "create", "db-wal")
+	time.Sleep(40 * time.Second)
 	to.catchUp()
 	p, before := from.serving(), from.blockSums()
 	up, down := from.uploaded.Load()+to.uploaded.Load(), from.downloaded.Load()+to.downloaded.Load()
@@ -127,7 +131,7 @@ func (s *sites) disaster() (acked commitLog, r recovery) {
 	stop := s.east.load(p, 200)
 	s.east.until("transactions", s.east.moreTransactions(p, 2000))
 	s.west.catchUp()
-	lag, cut := s.west.lag(), time.Now()
+	recoverable := time.Now().Add(-s.west.lag())
 	s.clusterCommand(append([]string{"node-kill"}, allNodes...)...)
 	s.clusterCommand("api-down")
 	s.t.Cleanup(func() { require.NoError(s.t, s.k.cluster(context.Background(), "api-up")) })
@@ -144,9 +148,10 @@ func (s *sites) disaster() (acked commitLog, r recovery) {
 	})
 	r.took = time.Since(began)
 	kept := len(acked.numbers)
+	lag := acked.times[kept-1].Sub(recoverable) // when the power failed
 	if i := slices.Index(acked.numbers, strings.TrimSpace(string(newest))); i >= 0 && i+1 < kept {
 		r.lost, kept = acked.times[kept-1].Sub(acked.times[i]), i+1
-		require.True(s.t, acked.times[kept].After(cut.Add(-lag)), "a commit before the recoverable time is lost")
+		require.True(s.t, acked.times[kept].After(recoverable), "a commit before the recoverable time is lost")
 	}
 	s.t.Logf("FIGURE forced promotion: PostgreSQL answers after %v, without %v of commits; the lag was %v", r.took, r.lost, lag)
 	s.west.requireCommits(p, acked.numbers[:kept])
