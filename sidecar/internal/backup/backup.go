@@ -135,7 +135,9 @@ func (s *Service) useBucket(end bucket.Endpoint, name string) {
 // key contains the ID of a volume or of a volume's encryption key.
 func (s *Service) bucketOf(key string) string {
 	id, _ := pack.VolumeOf(key)
-	has := func(o v1alpha1.Volume) bool { return o.UID != "" && string(id) == o.UID || key == "key/"+o.KeyID }
+	has := func(o v1alpha1.Volume) bool {
+		return o.UID != "" && string(id) == o.UID || key == pack.PointerKeyOf(o.KeyID) || key == pack.Volume(o.UID).Marker()
+	}
 	for _, v := range s.owned() {
 		if has(v.binding.Object()) {
 			return s.refOfVolume(v.binding.Name())
