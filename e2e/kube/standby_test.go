@@ -180,6 +180,7 @@ func TestStandbyRecoveryTime(t *testing.T) {
 func TestStandbyLease(t *testing.T) {
 	s := newSites(t, "replicas: 3, standby: {lease: 10s}", 2)
 	s.east.writeRandom("db-0", "/data/incompressible", 64)
+	s.east.mustRemora("snapshot", "create", "db-data")
 	s.refuseBadStandbys()
 	s.setUpStandby()
 	p := s.east.serving()
