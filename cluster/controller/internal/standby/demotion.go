@@ -128,19 +128,24 @@ func (s *step) becomeStandby(message string) {
 }
 
 // chooseSeed returns the replica that the standby's local copy starts from, or zero. The volumes of one pod
-// tend to choose the same node.
+// tend to choose the same node. The replica need not be reported as in sync, because a seed is verified.
 func (s *step) chooseSeed() (none v1alpha1.Member) {
-	st, nodes := &s.o.Status, s.state.KeeperNodes(s.o)
-	if len(nodes) == 0 || st.EvictAbove+st.EvictAfterSeconds > 0 {
+	st := &s.o.Status
+	usable := slices.DeleteFunc(slices.Clone(st.Members), func(m v1alpha1.Member) bool {
+		report := s.state.Nodes[m.Node].Report
+		return !m.Votes() || m.Lost || m.Witness || report == nil || !report.Keeper
+	})
+	if len(usable) == 0 || st.EvictAbove+st.EvictAfterSeconds > 0 {
 		return none
-	} else if len(nodes) > 1 { // the keeper may not have the last pod's directory yet
-		nodes = slices.DeleteFunc(nodes, func(node string) bool { return node == st.OwnerNode })
 	}
-	slices.Sort(nodes)
-	for _, m := range st.Members {
-		if m.Node == cmp.Or(nodes...) && m.Votes() && !m.Lost && !m.Witness {
-			return m
+	inSync := s.state.KeeperNodes(s.o)
+	rank := func(m v1alpha1.Member) int {
+		if !slices.Contains(inSync, m.Node) {
+			return 2
+		} else if m.Node == st.OwnerNode { // the keeper may not have the last pod's directory yet
+			return 1
 		}
+		return 0
 	}
-	return none
+	return slices.MinFunc(usable, func(a, b v1alpha1.Member) int { return cmp.Or(rank(a)-rank(b), cmp.Compare(a.Node, b.Node)) })
 }

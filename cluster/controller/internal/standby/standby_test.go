@@ -73,3 +73,15 @@ func TestTheLagGrowsWithoutTheBucket(t *testing.T) {
 		require.NotEmpty(t, west.object.Status.Standby.Message)
 	})
 }
+
+func TestADemotionKeepsAReplicaThatIsNotReportedYet(t *testing.T) {
+	withSites(t, func(t *testing.T, w *world, east, _ *cluster) {
+		state, replica := east.state(), east.object.Status.Members[0].Replica
+		clear(state.Nodes["n1"].Report.Replicas)
+		east.controller.State = func() *rules.State { return state }
+		east.stopPod()
+		east.request(volume.Demote, time.Time{})
+		w.settle()
+		require.Equal(t, replica, east.object.Status.Standby.Keeper.SeedReplica)
+	})
+}
