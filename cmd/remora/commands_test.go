@@ -24,7 +24,7 @@ func TestHelpGroupsCommands(t *testing.T) {
 		}
 		return names
 	}
-	require.Equal(t, strings.Fields("bucket check dev doctor dump help inject key restore snapshot status top trace "+
+	require.Equal(t, strings.Fields("bucket check dev doctor dump help inject key restore snapshot standby status top trace "+
 		"ui verify version warm"), listedUnder(commandgroup.UserTitle))
 	require.Equal(t, strings.Fields("controller hold keeper node sidecar webhook"),
 		listedUnder(commandgroup.ComponentTitle))

@@ -25,6 +25,7 @@ import (
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
 	"github.com/remora-storage/remora/tiering/catalogue"
+	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/snapshot"
 	"github.com/remora-storage/remora/tiering/upload"
 )
@@ -174,7 +175,7 @@ func TestSnapshotDelete(t *testing.T) {
 	require.Equal(t, []string{"key/" + b.cfg.Keys.ID(), "v/uid/catalogue"}, b.end.Keys())
 
 	newer := bytes.Clone(before)
-	newer[4]++
+	newer[4] = pack.SiteFormatVersion + 1
 	b.replace("v/uid/catalogue", newer)
 	b.fails("written by a newer version of remora", "bucket", "gc", volume)
 }

@@ -71,7 +71,8 @@ func (s *sites) switchOver(from, to *site) {
 		defer func() { s.examples = examples }()
 	}
 	// The measurement starts at a snapshot, once the local copy, which stays 30 s behind, has reached it.
-	from.mustRemora("snapshot", "create", "db-data")
+	baseline := fmt.Sprint("baseline-", time.Now().Unix())
+	from.mustRemora("snapshot", "create", "db-data", "--name", baseline)
 	from.mustRemora("snapshot", "create", "db-wal")
 	time.Sleep(40 * time.Second)
 	to.catchUp()
@@ -99,6 +100,8 @@ func (s *sites) switchOver(from, to *site) {
 		}
 	}
 	to.requireCommits(p, acked.numbers)
+	to.until("the snapshots of the previous site", func() bool { return strings.Contains(to.mustRemora("snapshot", "list", "db-data"), baseline) })
+	to.mustRemora("snapshot", "delete", baseline)
 	s.t.Logf("FIGURE switchover in %v: %d KiB changed, %d KiB uploaded, %d KiB downloaded", took, changed>>10, up>>10, down>>10)
 	require.LessOrEqual(s.t, max(up, down), changed*3/2)
 }

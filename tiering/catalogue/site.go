@@ -24,8 +24,8 @@ import (
 var (
 	ErrOtherSite   = errors.New("this site may not change the volume's objects in the bucket")
 	ErrSiteUnknown = errors.New("on the site that has the current data, run standby promote --force")
-	ErrNoSite      = errors.New("the volume is not fenced, because its pod runs without spec.standby or with an older " +
-		"release; fix: at the active site, finish the upgrade, add spec.standby to the class, and restart the pod")
+	ErrNoSite      = errors.New("the volume is not fenced, because its pod has not started, lacks spec.standby or has an " +
+		"older release; fix: at the active site, finish the upgrade, add spec.standby to the class, and restart the pod")
 	ErrNotReleased = errors.New("the volume was not demoted")
 	ErrLostRace    = errors.New("another standby was promoted first")
 )

@@ -86,9 +86,15 @@ func (r *runner) key(ctx context.Context, tenant, id string, wrapped [][]byte) (
 	return recoverykey.UnwrapAny(s.Data, tenant, id, wrapped)
 }
 
-// locationsInUse returns the bucket locations for which a pod currently has a volume.
+// locationsInUse returns the bucket locations for which a pod currently has an annotated volume, or to which
+// another site may have added snapshots of an active volume.
 func locationsInUse(s *rules.State) map[location]bool {
 	locations := map[location]bool{}
+	for _, o := range s.Volumes {
+		if o.Status.Standby.Role == v1alpha1.SiteActive && s.Classes[o.Spec.Class].Bucket.URL != "" && o.DeletionTimestamp == nil {
+			locations[location{o.Namespace, o.Spec.Class}] = true
+		}
+	}
 	for _, pod := range s.Pods {
 		for _, use := range spec.BucketUsesOf(pod) {
 			if s.Classes[use.Class].Bucket.URL != "" && pod.DeletionTimestamp == nil {

@@ -99,8 +99,13 @@ func (r *runner) reverter() *revert.Reconciler {
 }
 
 func (r *runner) standbys() *standby.Reconciler {
+	record := func(ctx context.Context, o rules.Object, e rules.Event) {
+		if r.Record(ctx, o, e); e.Reason == standby.ReasonPromoted { // list the snapshots of the previous site
+			r.imports.repeat(func(at location) bool { return at.namespace == o.GetNamespace() })
+		}
+	}
 	return &standby.Reconciler{Config: standby.Config{Live: r.Live, Cached: r.Cached, Namespace: r.Namespace, State: r.State,
-		Inventory: r.inventoryOf, Keys: r.Keys, Record: r.Record, Spans: r.Spans}}
+		Inventory: r.inventoryOf, Keys: r.Keys, Record: record, Spans: r.Spans}}
 }
 
 func (r *runner) coldData() *colddata.Reconciler {

@@ -149,7 +149,10 @@ func (c *Cluster) followRevert(ctx context.Context, o *v1alpha1.VolumeObject, te
 		}
 		return !s.Active(), err
 	})
-	if err != nil {
+	if !ended && ctx.Err() != nil {
+		return fmt.Errorf("the command was interrupted, but the revert continues; to cancel it: kubectl remora snapshot revert "+
+			"--cancel %s -n %s", claimOrName(o), c.Namespace)
+	} else if err != nil {
 		return err
 	} else if !ended {
 		return fmt.Errorf("the revert has not ended after %v, and continues; to see why: kubectl remora doctor", r.Wait)

@@ -226,8 +226,8 @@ func (c *Cluster) DeleteSnapshot(ctx context.Context, name string) error {
 		o.Annotations = nil
 		err := c.objects.Get(ctx, client.ObjectKeyFromObject(o), o)
 		if err == nil && o.UID == uid && o.Annotations[v1alpha1.AnnotationDeleteData] == "" {
-			return false, fmt.Errorf("%s was not deleted, because a VolumeSnapshotContent uses it; fix: first delete the "+
-				"objects that kubectl events -n %s --for snapshots.remora.dev/%s names", name, o.Namespace, o.Name)
+			return false, fmt.Errorf("%s was not deleted, because a VolumeSnapshotContent uses it, a revert needs it, or another "+
+				"site is active; fix: see kubectl events -n %s --for snapshots.remora.dev/%s", name, o.Namespace, o.Name)
 		}
 		if o.UID == uid && o.Status.Message != reported {
 			reported = o.Status.Message

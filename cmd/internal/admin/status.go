@@ -165,6 +165,9 @@ func statusOf(o *v1alpha1.VolumeObject, s *rules.State) VolumeStatus {
 			v.Problems = append(v.Problems, condition.Message)
 		}
 	}
+	if st.Standby.Role == v1alpha1.SiteSuperseded {
+		v.Problems = append(v.Problems, "another site has superseded it; see kubectl remora standby status")
+	}
 	advice := "; kubectl logs -n " + v.Namespace + " " + v.Pod + " -c remora shows the cause"
 	if o.KeeperOwned() {
 		advice = "; the log of the keeper on node " + st.OwnerNode + " shows the cause"

@@ -40,7 +40,7 @@ func (c *Cluster) Switch(ctx context.Context, r Switchover) error {
 	}
 	for _, o := range all {
 		if err := c.requestSwitch(ctx, o, r); err != nil {
-			return fmt.Errorf("%s: %w", claimOrName(o), err)
+			return withClaim(o, err)
 		}
 	}
 	want := v1alpha1.SiteActive
@@ -49,11 +49,19 @@ func (c *Cluster) Switch(ctx context.Context, r Switchover) error {
 	}
 	for _, o := range all {
 		if err := c.awaitSwitch(ctx, o, r.Wait, func(now *v1alpha1.VolumeObject) bool { return now.Status.Standby.Role == want }); err != nil {
-			return fmt.Errorf("%s: %w", claimOrName(o), err)
+			return withClaim(o, err)
 		}
 		c.printLine("%s: %s", claimOrName(o), want)
 	}
 	return nil
+}
+
+// withClaim prefixes an error with the name of a volume's claim, unless it starts with that name.
+func withClaim(o *v1alpha1.VolumeObject, err error) error {
+	if strings.HasPrefix(err.Error(), claimOrName(o)+" ") {
+		return err
+	}
+	return fmt.Errorf("%s: %w", claimOrName(o), err)
 }
 
 // announceLoss prints what a forced promotion keeps, and returns its time. Zero means the newest state.
@@ -66,7 +74,8 @@ func (c *Cluster) announceLoss(all []*v1alpha1.VolumeObject, at time.Time) (_ ti
 	}
 	for _, o := range lossy {
 		if until := cmp.Or(at, standbyStatusOf(o, time.Now()).RecoverableUntil); !until.IsZero() {
-			c.printLine("%s: writes after %s (%v ago) can be lost", claimOrName(o), until.UTC().Format(time.RFC3339Nano), time.Since(until).Round(time.Second))
+			c.printLine("%s: writes after %s (%v ago) can be lost", claimOrName(o), until.UTC().Format(time.RFC3339Nano),
+				max(0, time.Since(until)).Round(time.Second))
 		}
 	}
 	return at, nil

@@ -38,7 +38,8 @@ func (s *step) checkDemotion(ctx context.Context) error {
 	case s.o.Status.Source.Kind != "":
 		return fmt.Errorf("%s still depends on %v; fix: wait for its download", s.name(), s.o.Status.Source)
 	case clone >= 0:
-		return fmt.Errorf("claim %s is being cloned from %s; fix: wait until it is bound", s.state.Volumes[clone].Spec.Claim, s.name())
+		return fmt.Errorf("claim %s is being cloned from %s; fix: wait until it is bound, or delete it and retry in a minute",
+			s.state.Volumes[clone].Spec.Claim, s.name())
 	}
 	return nil
 }
@@ -79,6 +80,9 @@ func (s *step) demote(ctx context.Context) error {
 	switch {
 	case apierrors.IsNotFound(err):
 		final.Namespace, final.Name, final.Spec.Claim = s.o.Namespace, s.status.FinalSnapshot, s.o.Name
+		if bound := s.state.VolumeNamed(s.o.Namespace, s.o.Spec.Claim); bound != nil && bound.UID == s.o.UID {
+			final.Spec.Claim = s.o.Spec.Claim // the name that other sites know
+		}
 		return s.Live.Create(ctx, final, client.FieldValidation(metav1.FieldValidationStrict))
 	case err != nil:
 		return err

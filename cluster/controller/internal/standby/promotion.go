@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
@@ -28,7 +29,10 @@ func (s *step) beginPromotion(ctx context.Context, r volume.SiteRequest) error {
 	case c.Site.Token != seen && c.Site.Token != s.token && r.Action == volume.ForcePromote:
 		err = fmt.Errorf("%w: %v; fix: check kubectl remora standby status", catalogue.ErrLostRace, c.Site)
 	case !r.At.IsZero(): // an unavailable time must not fence the active site
-		_, err = restore.At(ctx, s.catalog, r.At)
+		if _, err = restore.At(ctx, s.catalog, r.At); err != nil {
+			cause, _, _ := strings.Cut(err.Error(), "; ") // without the advice for a restore
+			err = fmt.Errorf("%s; fix: choose another time, or omit --at", cause)
+		}
 	}
 	if err != nil {
 		return err
