@@ -12,7 +12,7 @@ const (
 	// that Remora writes, a manifest of 32 MiB, has fewer.
 	MaxEntries = 1_200_000
 	// EntryBytes is the size of the largest struct that a list entry decodes to.
-	EntryBytes = 176
+	EntryBytes = 208
 
 	maxDepth = 64
 )
