@@ -8,7 +8,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/remora-storage/remora/hack/programs"
 	"github.com/remora-storage/remora/internal/longtest"
 )
 
