@@ -1,5 +1,22 @@
 # Standbys for the claims of a database in another cluster. Apply this in a namespace of the same name,
-# before the workload. See docs/standby.md.
+# before the workload. See docs/standby.md. Both clusters need these classes, with your bucket:
+#
+#   apiVersion: remora.dev/v1alpha1
+#   kind: VolumeClass
+#   metadata: {name: mirrored}
+#   spec:
+#     replicas: 3
+#     ship: 5s
+#     standby: {warm: true}
+#     bucket: {url: "https://HOST/BUCKET", secret: bucket, recoveryKey: remora-public-...}
+#   ---
+#   apiVersion: storage.k8s.io/v1
+#   kind: StorageClass
+#   metadata: {name: mirrored}
+#   provisioner: csi.remora.dev
+#   volumeBindingMode: WaitForFirstConsumer
+#   allowVolumeExpansion: true
+#   parameters: {class: mirrored}
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:

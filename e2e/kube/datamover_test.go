@@ -113,12 +113,17 @@ func TestVeleroDataMover(t *testing.T) {
 	v.until("the backup", func() bool { return strings.Contains(v.run("backup", "get"), "Completed") })
 	s.createNamespace()
 	v.run("restore", "create", "r", "--from-backup", "b")
+	// A node agent does nothing else while a claim with WaitForFirstConsumer waits for its pod.
+	s.until("a pod for the unused claim", func() bool {
+		_, err := s.try("get", "pvc/unused")
+		return err == nil && s.tryApply(barePod("unused", "", usesClaim("unused"), idleContainer())) == nil
+	})
 	s.awaitEvent("data-db-0", "VolumeRefused", v1alpha1.AnnotationHandOverTo)
 	require.Equal(t, corev1.PodPending, s.pod("db-0").Status.Phase)
 
 	v.annotateNamespace(v1alpha1.AnnotationHandOverTo, "*")
 	s.ready("db-0")
-	s.mount("unused") // Velero restores a claim with WaitForFirstConsumer only for a pod
+	s.ready("unused")
 	v.until("the restore", func() bool { return strings.Contains(v.run("restore", "get"), "Completed") })
 	for pod, sum := range sums {
 		require.Equal(t, sum, s.inPod(pod, fingerprint), pod)

@@ -20,9 +20,9 @@ import (
 )
 
 var (
-	standbyScale = flag.Int("standby-scale", 69, "pgbench's scale in TestStandbyRecoveryTime; 69 is 1 GiB")
-	standbyWarm  = flag.Bool("standby-warm", true, "whether the standby of TestStandbyRecoveryTime is warm")
-	standbyFor   = flag.Duration("standby-for", 3*time.Minute, "duration of TestStandbyLag")
+	standbySize = flag.Int("standby-size", 1, "size of the database in TestStandbyRecoveryTime, in GiB")
+	standbyWarm = flag.Bool("standby-warm", true, "whether the standby of TestStandbyRecoveryTime is warm")
+	standbyFor  = flag.Duration("standby-for", 3*time.Minute, "duration of TestStandbyLag")
 )
 
 // TestManualStandby follows docs/standby.md with PostgreSQL and a warm standby.
@@ -171,7 +171,9 @@ func (s *sites) powerOn() {
 
 // TestStandbyRecoveryTime measures a forced promotion of a larger database. It needs an idle machine.
 func TestStandbyRecoveryTime(t *testing.T) {
-	s := newSites(t, fmt.Sprintf("replicas: 1, standby: {warm: %t}", *standbyWarm), *standbyScale)
+	// With this fill factor, each unit of the scale has 130 MiB.
+	s := newSites(t, fmt.Sprintf("replicas: 1, standby: {warm: %t}", *standbyWarm), 8**standbySize, "--fillfactor=10")
+	t.Log("FIGURE the database has", s.east.postgres(s.east.serving(), "psql", "-Atc", "select pg_size_pretty(pg_database_size(current_database()))"))
 	s.setUpStandby()
 	_, r := s.disaster()
 	s.powerOn()
