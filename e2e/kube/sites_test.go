@@ -62,7 +62,7 @@ func startSecondCluster(t *testing.T) *kube {
 }
 
 // newSites starts PostgreSQL at east, with pgbench's tables at a scale. settings are those of the class.
-func newSites(t *testing.T, settings string, scale int, pgbenchFlags ...string) *sites {
+func newSites(t *testing.T, settings string, scale int) *sites {
 	b, first := newBackup(t), newFaultySpace(t)
 	second := &space{t: t, k: startSecondCluster(t), name: first.name}
 	second.createNamespace()
@@ -88,7 +88,7 @@ func newSites(t *testing.T, settings string, scale int, pgbenchFlags ...string) 
 	s.east.apply(regexp.MustCompile(`(?m)^  annotations:.*$`).ReplaceAllString(claims, ""))
 	s.east.apply(splitDatabase())
 	p := s.east.serving()
-	s.east.postgres(p, "pgbench", append(pgbenchFlags, "-i", "-q", "-s", strconv.Itoa(scale))...)
+	s.east.postgres(p, "pgbench", "-i", "-q", "-s", strconv.Itoa(scale))
 	s.east.postgres(p, "psql", "-c", "create extension amcheck", "-c", "checkpoint")
 	return s
 }

@@ -20,7 +20,7 @@ import (
 )
 
 var (
-	standbySize = flag.Int("standby-size", 1, "size of the database in TestStandbyRecoveryTime, in GiB")
+	standbySize = flag.Int("standby-size", 1, "content of the volume in TestStandbyRecoveryTime, in GiB")
 	standbyWarm = flag.Bool("standby-warm", true, "whether the standby of TestStandbyRecoveryTime is warm")
 	standbyFor  = flag.Duration("standby-for", 3*time.Minute, "duration of TestStandbyLag")
 )
@@ -169,11 +169,14 @@ func (s *sites) powerOn() {
 	s.waitForHealthyCluster()
 }
 
-// TestStandbyRecoveryTime measures a forced promotion of a larger database. It needs an idle machine.
+// TestStandbyRecoveryTime measures a forced promotion of a volume that is filled with copies of a table.
 func TestStandbyRecoveryTime(t *testing.T) {
-	// With this fill factor, each unit of the scale has 130 MiB.
-	s := newSites(t, fmt.Sprintf("replicas: 1, standby: {warm: %t}", *standbyWarm), 8**standbySize, "--fillfactor=10")
-	t.Log("FIGURE the database has", s.east.postgres(s.east.serving(), "psql", "-Atc", "select pg_size_pretty(pg_database_size(current_database()))"))
+	s := newSites(t, fmt.Sprintf("replicas: 1, standby: {warm: %t}", *standbyWarm), 5)
+	table := s.east.postgres(s.east.serving(), "psql", "-Atc", "select pg_relation_filepath('pgbench_accounts')")
+	for i := range *standbySize { // the table has 64 MiB
+		s.east.inPod("db-0", fmt.Sprintf("for j in $(seq 16); do dd if=/data/pg/%s of=/data/copy-%d-$j bs=1M conv=fsync; done", table, i))
+	}
+	t.Log("FIGURE MiB in the volume:", s.east.inPod("db-0", "du -sm /data"))
 	s.setUpStandby()
 	_, r := s.disaster()
 	s.powerOn()
