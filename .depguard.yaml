@@ -109,7 +109,7 @@ cmd:
 no-kubernetes:
   files: ["**/{cachefs,block,disk,telemetry}/*.go", "**/{cachefs,disk}/*/*.go",
     "**/sidecar/{replication,session,status}/**.go",
-    "**/tiering/{pack,catalogue,upload,restore,snapshot,browse,cold,ship,bucket}/*.go", "!$test"]
+    "**/tiering/{pack,catalogue,upload,restore,snapshot,browse,cold,ship,site,bucket}/*.go", "!$test"]
   listMode: lax
   deny:
     k8s.io/: the data path does not depend on Kubernetes
@@ -118,7 +118,7 @@ no-kubernetes:
 no-direct-io:
   files: ["**/cachefs/*.go", "**/cachefs/{record,meta,seal,store}/*.go",
     "**/replication/{journal,consensus,members,wire,internal/flow}/*.go",
-    "**/tiering/{pack,catalogue,upload,restore,snapshot,browse,cold,ship,bucket}/*.go", "!$test"]
+    "**/tiering/{pack,catalogue,upload,restore,snapshot,browse,cold,ship,site,bucket}/*.go", "!$test"]
   listMode: lax
   deny:
     os$: use package disk, so that faults can be injected
