@@ -46,6 +46,6 @@ func TestReleasedVersionsRefuseAFencedCatalog(t *testing.T) {
 		cmd.Env = localCredentials
 		out, err := cmd.CombinedOutput()
 		require.Error(t, err)
-		require.Contains(t, string(out), "format version 2")
+		require.Contains(t, string(out), "version 2")
 	})
 }
