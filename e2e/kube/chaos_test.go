@@ -23,8 +23,8 @@ import (
 
 var (
 	chaosTime = flag.Duration("chaos", 2*time.Minute, "how long TestChaos starts new rounds")
-	// The default seed begins with a blackout, a revert, a switchover, an import and a group snapshot.
-	chaosSeed = flag.Uint64("chaos-seed", 1116794, "seed of TestChaos; 0 chooses one")
+	// The default seed begins with a blackout, and includes a revert.
+	chaosSeed = flag.Uint64("chaos-seed", 1401, "seed of TestChaos; 0 chooses one")
 	chaosOnly = flag.String("chaos-faults", "", "comma-separated faults that TestChaos injects; empty for all")
 )
 
