@@ -192,12 +192,15 @@ func TestRevertTime(t *testing.T) {
 	}{{name: "small", mebibytes: 10}, {name: "large", mebibytes: 10}, {name: "large", mebibytes: 10 * *revertLarge}}
 	for round := range 5 {
 		for i, c := range cases {
-			p := s.ready(c.name + "-0")
+			// The blocks of the previous revert would count as changed since an older snapshot.
+			p, target := s.ready(c.name+"-0"), fmt.Sprintf("%s-%d-%d", c.name, round, i)
+			s.mustRemora("snapshot", "create", "data-"+p.Name, "--name", target)
 			s.fio(p.Name, fmt.Sprintf("--size=%dg --io_size=%dm --rw=randwrite --bs=64k --direct=1 --end_fsync=1 --randseed=%d",
 				sizes[c.name], c.mebibytes, round+1))
 			began := time.Now()
-			s.mustRemora("snapshot", "revert", c.name, "--restart")
+			s.mustRemora("snapshot", "revert", target, "--restart")
 			cases[i].took = append(cases[i].took, time.Since(began))
+			t.Logf("round %d, %d MiB in %d GiB: %v", round, c.mebibytes, sizes[c.name], cases[i].took[round])
 			s.podAfter(p)
 			written := s.revertLog(s.bound("data-"+p.Name), "completed").Bytes
 			require.GreaterOrEqual(t, written, c.mebibytes<<20)
