@@ -16,6 +16,7 @@ import (
 // one FUSE connection. It is safe for concurrent use.
 type Disk struct {
 	target string
+	raw    bool // see raw.go
 	log    *slog.Logger
 
 	turn   chan struct{} // semaphore that serializes operations
@@ -61,13 +62,19 @@ func Adopt(target, volume string, log *slog.Logger) *Disk {
 }
 
 func newDisk(target, volume string, log *slog.Logger) *Disk {
+	d := idleDisk(target, volume, log)
+	go weekly(volume, d.released, d.trim)
+	return d
+}
+
+// idleDisk returns a Disk without a weekly trim.
+func idleDisk(target, volume string, log *slog.Logger) *Disk {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
 	d := &Disk{target: target, log: log.With("volume", volume), turn: make(chan struct{}, 1),
 		released: make(chan struct{}), helpers: map[*helper]bool{}}
 	d.release = sync.OnceFunc(func() { close(d.released) })
-	go weekly(volume, d.released, d.trim)
 	return d
 }
 
@@ -141,7 +148,7 @@ func (d *Disk) start(r Request) (*helper, error) {
 	if d.helpers == nil {
 		return nil, errors.New("the block volume is closed")
 	}
-	h, err := startHelper(job{Request: r, Target: d.target})
+	h, err := startHelper(job{Request: r, Target: d.target, Raw: d.raw})
 	if err == nil {
 		d.helpers[h] = true
 	}
@@ -182,7 +189,7 @@ func weekly(name string, stop <-chan struct{}, work func()) {
 // Release stops the weekly trim and leaves all mounts in place for the next holder.
 func (d *Disk) Release() { d.release() }
 
-// Close kills the helpers and calls Clear. The FUSE connection must have been aborted.
+// Close kills the helpers and calls Clear or ClearRaw. The FUSE connection must have been aborted.
 func (d *Disk) Close() error {
 	d.release()
 	d.mu.Lock()
@@ -191,6 +198,9 @@ func (d *Disk) Close() error {
 	d.mu.Unlock()
 	for h := range helpers {
 		h.kill()
+	}
+	if d.raw {
+		return ClearRaw(d.target)
 	}
 	return Clear(d.target)
 }

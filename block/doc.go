@@ -13,6 +13,8 @@
 //  5. Unmount writes all data back while the sidecar is still serving. Close cleans up when no
 //     sidecar is serving.
 //
+// A raw disk has no file system, and the pod gets the loop device itself (raw.go).
+//
 // Invariants:
 //
 //   - A disk has at most one loop device, because the device holds a lock on the file. The device

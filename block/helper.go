@@ -26,6 +26,7 @@ const (
 type job struct {
 	Request
 	Target string `json:"target"`
+	Raw    bool   `json:"raw,omitempty"`
 }
 
 // reply is the result of a job.
@@ -42,6 +43,9 @@ func RunHelper(in io.Reader, out io.Writer) error {
 		return fmt.Errorf("read the job from the holder: %w", err)
 	}
 	replies := json.NewEncoder(out)
+	if j.Raw {
+		return replies.Encode(reply{Failure: AsError(j.runRaw())})
+	}
 	var usage Usage
 	var err error
 	switch j.Op {

@@ -22,15 +22,23 @@ const (
 	loopControlMinor = 237
 )
 
-// openBacking opens the disk's backing file and extends it to at least size bytes. It never follows
-// a symbolic link, because the directory is served by an untrusted tenant's sidecar.
-func openBacking(target string, size int64) (*os.File, error) {
-	path := filepath.Join(BackingDir(target), meta.DiskName)
-	fd, err := unix.Open(path, unix.O_RDWR|unix.O_DIRECT|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
+// openDirect opens a backing file. It never follows a symbolic link, because the directory is served by an
+// untrusted tenant's sidecar.
+func openDirect(path string, access int) (*os.File, error) {
+	fd, err := unix.Open(path, access|unix.O_DIRECT|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return nil, fmt.Errorf("open %s: %w", path, err)
 	}
-	f := os.NewFile(uintptr(fd), path)
+	return os.NewFile(uintptr(fd), path), nil
+}
+
+// openBacking opens the disk's backing file and extends it to at least size bytes.
+func openBacking(target string, size int64) (*os.File, error) {
+	path := filepath.Join(BackingDir(target), meta.DiskName)
+	f, err := openDirect(path, unix.O_RDWR)
+	if err != nil {
+		return nil, err
+	}
 	info, err := f.Stat()
 	switch size -= size % blockSize; {
 	case err != nil:
@@ -71,11 +79,6 @@ func retry(while error, limit time.Duration, try func() error) error {
 // attach attaches a loop device to the disk of target. The kernel detaches the device once it is
 // neither open nor mounted.
 func attach(target string, size int64) (device *os.File, err error) {
-	control, err := openNode("loop-control", unix.S_IFCHR, unix.Mkdev(miscMajor, loopControlMinor))
-	if err != nil {
-		return nil, noLoop(err)
-	}
-	defer control.Close()
 	backing, err := openBacking(target, size)
 	if err != nil {
 		return nil, err
@@ -84,8 +87,22 @@ func attach(target string, size int64) (device *os.File, err error) {
 	if err := lock(backing); err != nil {
 		return nil, err
 	}
-	config := unix.LoopConfig{Fd: uint32(backing.Fd()), Size: blockSize,
-		Info: unix.LoopInfo64{Flags: unix.LO_FLAGS_AUTOCLEAR | unix.LO_FLAGS_DIRECT_IO}}
+	if device, err = attachFile(backing, blockSize, unix.LO_FLAGS_AUTOCLEAR|unix.LO_FLAGS_DIRECT_IO); err != nil {
+		return nil, err
+	} else if err := checkSize(device, size); err != nil {
+		return nil, errors.Join(err, device.Close())
+	}
+	return device, nil
+}
+
+// attachFile attaches a free loop device to a file. The device is read-only if the file is.
+func attachFile(backing *os.File, sectorBytes, flags uint32) (device *os.File, _ error) {
+	control, err := openNode("loop-control", unix.S_IFCHR, unix.Mkdev(miscMajor, loopControlMinor))
+	if err != nil {
+		return nil, noLoop(err)
+	}
+	defer control.Close()
+	config := unix.LoopConfig{Fd: uint32(backing.Fd()), Size: sectorBytes, Info: unix.LoopInfo64{Flags: flags}}
 	err = retry(unix.EBUSY, 10*time.Second, func() error { // another process may take the free device first
 		n, err := unix.IoctlRetInt(int(control.Fd()), unix.LOOP_CTL_GET_FREE)
 		if err != nil {
@@ -102,7 +119,7 @@ func attach(target string, size int64) (device *os.File, err error) {
 	if err != nil {
 		return nil, noLoop(err)
 	}
-	if err := errors.Join(enableFlushes(device), checkSize(device, size)); err != nil {
+	if err := enableFlushes(device); err != nil {
 		return nil, errors.Join(err, device.Close())
 	}
 	tune(device)
@@ -157,6 +174,9 @@ func noLoop(err error) error {
 // have left. In that mode the kernel drops all flushes, so fsync would not be durable.
 func enableFlushes(device *os.File) error {
 	const want = "write back\n"
+	if readOnly, err := unix.IoctlGetUint32(int(device.Fd()), unix.BLKROGET); err != nil || readOnly != 0 {
+		return err
+	}
 	path := queueFile(device, "write_cache")
 	if have, err := os.ReadFile(path); err != nil || string(have) == want {
 		return err

@@ -1,6 +1,7 @@
 package block
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -46,15 +47,15 @@ func DirtyLimit(root fs.FS) int64 {
 	return 0
 }
 
-// limitDirty limits the dirty pages of the mounted disk. A value of 0 removes the limit, which the
-// next user of the loop device would otherwise inherit.
-func limitDirty(root *os.File, bytes int64) error {
+// limitDirty limits the dirty pages of a disk, given as its device or its root directory. A value of 0
+// removes the limit, which the next user of the loop device would otherwise inherit.
+func limitDirty(disk *os.File, bytes int64) error {
 	var st unix.Stat_t
-	if err := unix.Fstat(int(root.Fd()), &st); err != nil {
+	if err := unix.Fstat(int(disk.Fd()), &st); err != nil {
 		return err
 	}
 	set := func(name string, value int64) error {
-		file := fmt.Sprintf("/sys/class/bdi/%d:%d/%s", loopMajor, unix.Minor(st.Dev), name)
+		file := fmt.Sprintf("/sys/class/bdi/%d:%d/%s", loopMajor, unix.Minor(cmp.Or(st.Rdev, st.Dev)), name)
 		return os.WriteFile(file, strconv.AppendInt(nil, value, 10), 0)
 	}
 	if bytes > 0 {
@@ -66,4 +67,14 @@ func limitDirty(root *os.File, bytes int64) error {
 	}
 	_, _ = set("strict_limit", 0), set("max_ratio", 100) // if these writes fail, no limit could have been set
 	return nil
+}
+
+// withoutDirtyLimit explains an error of limitDirty. It returns nil for nil.
+func withoutDirtyLimit(err error) error {
+	if err == nil {
+		return nil
+	}
+	return errorf(NoDirtyLimit, "cannot limit the volume's dirty pages, so writes may hang at a memory limit "+
+		"that applications share with the sidecar; fix: use cgroup v2, set a memory limit for each container, "+
+		"or use Linux 6.2 with a /sys that the node plugin can write: %v", err)
 }

@@ -139,14 +139,19 @@ func Shutdown(target string) {
 // Clear calls Shutdown and removes all mounts at target.
 func Clear(target string) error {
 	Shutdown(target)
+	err := unmountAll(target)
+	// In privileged mode this fails, because the directory is in a read-only mount. It disappears
+	// with that mount.
+	_ = unix.Rmdir(BackingDir(target))
+	return err
+}
+
+func unmountAll(target string) error {
 	mounts, err := mountsAt(target)
 	for range mounts {
 		if err := unix.Unmount(target, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW); err != nil {
 			return fmt.Errorf("unmount %s: %w", target, err)
 		}
 	}
-	// In privileged mode this fails, because the directory is in a read-only mount. It disappears
-	// with that mount.
-	_ = unix.Rmdir(BackingDir(target))
 	return err
 }

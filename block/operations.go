@@ -89,12 +89,7 @@ func (j job) mount() error {
 			return errorf(NotGrown, "cannot grow %s to %d bytes while it is mounted: %v; fix: restart the pod",
 				fs.name, j.Size, err)
 		}
-		if unbounded != nil {
-			return errorf(NoDirtyLimit, "cannot limit the volume's dirty pages, so writes may hang at a memory limit "+
-				"that applications share with the sidecar; fix: use cgroup v2, set a memory limit for each container, "+
-				"or use Linux 6.2 with a /sys that the node plugin can write: %v", unbounded)
-		}
-		return nil
+		return withoutDirtyLimit(unbounded)
 	})
 }
 

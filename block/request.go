@@ -23,8 +23,9 @@ const (
 )
 
 const (
-	opTrim  Op = "trim"
-	opCheck Op = "check"
+	opAttach Op = "attach"
+	opTrim   Op = "trim"
+	opCheck  Op = "check"
 )
 
 // Request describes one operation on a disk.

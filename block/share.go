@@ -15,17 +15,14 @@ var ErrNotMounted = errors.New("the disk's file system is not mounted yet")
 // placeholder and the file system. A holder can then Adopt the volume at either path. After an
 // error, the caller must remove the mounts at to and at BackingDir(to).
 func Share(from, to string) error {
-	if err := os.Mkdir(BackingDir(to), 0o700); err != nil && !errors.Is(err, os.ErrExist) {
+	if err := shareBacking(from, to); err != nil {
 		return err
-	}
-	if err := unix.Mount(BackingDir(from), BackingDir(to), "", unix.MS_BIND, ""); err != nil {
-		return fmt.Errorf("bind %s: %w", BackingDir(to), err)
 	}
 	if err := mountPlaceholder(to); err != nil {
 		return err
 	}
-	if err := unix.Mount(from, to, "", unix.MS_BIND, ""); err != nil {
-		return fmt.Errorf("bind %s: %w", to, err)
+	if err := bind(from, to); err != nil {
+		return err
 	}
 	if !IsMounted(to) {
 		return ErrNotMounted
@@ -37,4 +34,18 @@ func Share(from, to string) error {
 func IsMounted(target string) bool {
 	m, _ := mountOf(target) // nil after an error
 	return m != nil
+}
+
+func shareBacking(from, to string) error {
+	if err := os.Mkdir(BackingDir(to), 0o700); err != nil && !errors.Is(err, os.ErrExist) {
+		return err
+	}
+	return bind(BackingDir(from), BackingDir(to))
+}
+
+func bind(from, to string) error {
+	if err := unix.Mount(from, to, "", unix.MS_BIND, ""); err != nil {
+		return fmt.Errorf("bind %s: %w", to, err)
+	}
+	return nil
 }

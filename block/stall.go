@@ -52,11 +52,13 @@ func deviceOf(target string) string {
 	if m, _ := mountOf(target); m != nil {
 		return fmt.Sprintf("/sys/dev/block/%d:%d", m.Major, m.Minor)
 	}
-	files, _ := filepath.Glob("/sys/block/loop*/loop/backing_file") // the pattern is valid
-	for _, file := range files {
-		backing, _ := os.ReadFile(file) // the device may have been detached meanwhile
-		if strings.TrimSpace(string(backing)) == filepath.Join(BackingDir(target), meta.DiskName) {
-			return filepath.Dir(filepath.Dir(file))
+	if IsRaw(target) {
+		return rawDevice(target)
+	}
+	devices, _ := filepath.Glob("/sys/block/loop*") // the pattern is valid
+	for _, device := range devices {
+		if backingFile(device) == filepath.Join(BackingDir(target), meta.DiskName) {
+			return device
 		}
 	}
 	return ""
@@ -92,7 +94,7 @@ func (d *Disk) Drain(served bool, limit time.Duration) error {
 		return nil
 	}
 	unmounting := slices.ContainsFunc(helpers, func(h *helper) bool { return h.op == Unmount })
-	if m, _ := mountOf(d.target); m != nil && served && !unmounting {
+	if m, _ := mountOf(d.target); (m != nil || d.raw) && served && !unmounting {
 		return nil
 	}
 	ctx, stop := UntilStalled(context.Background(), d.target, limit)

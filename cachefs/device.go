@@ -3,6 +3,7 @@ package cachefs
 import (
 	"context"
 	"errors"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -18,10 +19,12 @@ import (
 //
 // Unlike file operations, Device does not maintain timestamps or set-ID bits, and does not save
 // responses. A re-sent request is executed again. That is safe for a disk, because the kernel does
-// not send an order-dependent request for the same blocks until the first request has completed.
+// not send an order-dependent request for the same blocks until the first request has completed. Another
+// kernel may, so a remote client's request does get a saved response if it has an ID.
 type Device struct {
 	fs        *FS
 	ino       meta.Ino
+	extending sync.Mutex
 	discarded atomic.Uint64
 	failures  atomic.Uint64
 	fullSince atomic.Pointer[time.Time] // when the disk became full; nil after a successful write
@@ -32,6 +35,18 @@ func (fs *FS) Device(ino meta.Ino) *Device { return &Device{fs: fs, ino: ino} }
 
 // Ino returns the inode number of the backing file.
 func (d *Device) Ino() meta.Ino { return d.ino }
+
+// Extend grows the disk to the size of the volume, in whole blocks. It never shrinks the disk.
+func (d *Device) Extend() error {
+	d.extending.Lock()
+	defer d.extending.Unlock()
+	size := d.fs.Capacity().Size / record.BlockSize * record.BlockSize
+	file, err := d.fs.Attr(d.ino)
+	if err == nil && file.Size < size {
+		_, err = d.fs.SetAttr(&Caller{}, d.ino, SetAttr{Size: &size})
+	}
+	return err
+}
 
 // Read reads into dst starting at off, and stops at the end of the device.
 func (d *Device) Read(span *telemetry.IO, off uint64, dst []byte) (int, error) {
@@ -64,7 +79,7 @@ func (d *Device) Write(span *telemetry.IO, off uint64, data []byte) error {
 // WriteFor is like Write, and uses the IO and Misses of caller.
 func (d *Device) WriteFor(caller *Caller, off uint64, data []byte) error {
 	for f := (fetcher{fs: d.fs, caller: caller}); ; {
-		switch err := d.write(caller.IO, off, data); {
+		switch err := d.write(changer(caller), off, data); {
 		case err == nil:
 			d.fullSince.Store(nil)
 			return nil
@@ -77,7 +92,15 @@ func (d *Device) WriteFor(caller *Caller, off uint64, data []byte) error {
 	}
 }
 
-func (d *Device) write(span *telemetry.IO, off uint64, data []byte) error {
+// changer returns the caller in whose name a request changes the disk.
+func changer(caller *Caller) *Caller {
+	if caller.Client != nil && caller.Unique != 0 {
+		return caller
+	}
+	return &Caller{IO: caller.IO}
+}
+
+func (d *Device) write(caller *Caller, off uint64, data []byte) error {
 	fs := d.fs
 	if err := fs.cfg.Log.Room(int64(len(data))); err != nil {
 		return err
@@ -91,7 +114,7 @@ func (d *Device) write(span *telemetry.IO, off uint64, data []byte) error {
 	if off > in.Size || uint64(len(data)) > min(in.Size-off, record.ChunkSize) {
 		return syscall.EINVAL
 	}
-	c, before := fs.begin(&Caller{IO: span}), in
+	c, before := fs.begin(caller), in
 	if err := c.write(d.ino, &in, off, data); err != nil {
 		return err
 	}
@@ -119,7 +142,7 @@ func (d *Device) Discard(span *telemetry.IO, off, n uint64) error {
 // DiscardFor is like Discard, and uses the IO and Misses of caller.
 func (d *Device) DiscardFor(caller *Caller, off, n uint64) error {
 	for f := (fetcher{fs: d.fs, caller: caller}); ; {
-		switch err := d.discard(caller.IO, off, n); {
+		switch err := d.discard(changer(caller), off, n); {
 		case err == nil:
 			return nil
 		case !d.waitForSpace(err):
@@ -130,7 +153,7 @@ func (d *Device) DiscardFor(caller *Caller, off, n uint64) error {
 	}
 }
 
-func (d *Device) discard(span *telemetry.IO, off, n uint64) error {
+func (d *Device) discard(caller *Caller, off, n uint64) error {
 	fs := d.fs
 	fs.changeMu.Lock()
 	defer fs.changeMu.Unlock()
@@ -139,7 +162,7 @@ func (d *Device) discard(span *telemetry.IO, off, n uint64) error {
 		return err
 	}
 	before := fs.counters.Used
-	err = fs.punch(&Caller{IO: span}, d.ino, off, off+min(n, in.Size-off), false)
+	err = fs.punch(caller, d.ino, off, off+min(n, in.Size-off), false)
 	d.discarded.Add(before - fs.counters.Used)
 	return err
 }

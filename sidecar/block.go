@@ -27,6 +27,8 @@ import (
 //     volume Mounted.
 //  4. unmountDisks runs at shutdown. The sidecar keeps serving until the kernel has written back
 //     all dirty data.
+//
+// For a raw disk, step 2 extends the file instead of formatting it, and step 3 gives the device that size.
 
 const (
 	mountRetryInterval = 5 * time.Second // delay between mount attempts
@@ -146,10 +148,23 @@ func (v *volume) formatOnce(ctx context.Context) error {
 		return v.formatRemoteOnce(ctx, d)
 	}
 	have, err := v.fs.DiskType()
+	if err == nil && have == meta.DiskUnformatted && !v.spec.Raw() {
+		err = v.RunDiskOp(ctx, block.Format)
+	}
+	if err != nil {
+		return err
+	}
+	return v.markFormatted(ctx)
+}
+
+// markFormatted records the type of the disk, unless that was done before. It first extends a raw disk.
+func (v *volume) markFormatted(ctx context.Context) error {
+	have, err := v.fs.DiskType()
+	if err == nil && v.spec.Raw() {
+		err = v.device.Load().Extend()
+	}
 	if err == nil && have == meta.DiskUnformatted {
-		if err = v.RunDiskOp(ctx, block.Format); err == nil {
-			err = v.fs.SetDiskType(ctx, v.spec.FSType)
-		}
+		err = v.fs.SetDiskType(ctx, v.spec.FSType)
 	}
 	if err != nil {
 		return err
@@ -171,7 +186,7 @@ func (v *volume) RunDiskOp(ctx context.Context, op block.Op) (err error) {
 	case block.Thaw:
 		defer v.growth.setFrozen(false)
 	}
-	r.Dirty = block.DirtyLimit(os.DirFS("/")) / int64(len(v.s.volumes)+len(v.s.remotes))
+	r.Dirty = block.DirtyLimit(os.DirFS("/")) / int64(max(len(v.s.volumes)+len(v.s.remotes), 1))
 	defer v.limiter.Suspend()() // a format, a check or a freeze must not run into its timeout
 	end := v.s.blocks.begin(ctx, o.Name, op)
 	defer func() { end(err) }()
@@ -229,8 +244,20 @@ func (s *sidecar) unmountDisks(ctx context.Context) {
 	all.Wait()
 }
 
-// HasDevice implements backup.Mount. A keeper cannot freeze the file system of a remote mount.
-func (v *volume) HasDevice() bool { return v.device.Load() != nil && v.client != nil }
+// HasDevice implements backup.Mount. A keeper cannot freeze the file system of a remote mount, and
+// nobody that on a raw disk.
+func (v *volume) HasDevice() bool { return v.device.Load() != nil && v.client != nil && !v.spec.Raw() }
+
+// lostDevice reports whether err means that only a new pod can use a raw disk again. The process then keeps
+// serving its other volumes.
+func (v *volume) lostDevice(err error) bool {
+	if !holder.IsDeviceLost(err) {
+		return false
+	}
+	v.setState(status.Failed)
+	v.s.cfg.Logger.Error("volume is not mounted", "volume", v.binding.Name(), "state", status.Failed, "err", err)
+	return true
+}
 
 func (v *volume) blockStatus() *status.Block {
 	d := v.device.Load()

@@ -26,7 +26,7 @@ const fsGroupFile = "fsgroup"
 // pendingFSGroup returns the pod's rule, or the zero Rule if it has been applied already.
 func (v *volume) pendingFSGroup() fsgroup.Rule {
 	rule := fsgroup.Rule{GID: v.s.cfg.FSGroup, Policy: v.s.cfg.FSGroupPolicy}
-	if rule == (fsgroup.Rule{}) || v.skipsFSGroup() {
+	if rule == (fsgroup.Rule{}) || v.skipsFSGroup() || v.spec.Raw() {
 		return fsgroup.Rule{}
 	} else if v.hosted == nil { // a remote mount has no directory
 		if v.groupApplied.Load() || v.client.State != holder.Fresh {

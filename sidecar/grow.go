@@ -73,6 +73,11 @@ func (v *volume) growDisk(ctx context.Context) (grown bool, _ error) {
 	if v.growth.frozen || v.status().State != status.Mounted {
 		return false, nil
 	}
+	if v.spec.Raw() {
+		if err := v.formatOnce(ctx); err != nil {
+			return false, err
+		}
+	}
 	if err := v.RunDiskOp(ctx, block.Mount); err != nil && !block.Is(err, block.NoDirtyLimit) {
 		return false, err
 	}

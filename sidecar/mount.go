@@ -59,12 +59,15 @@ func (v *volume) remountIfStale(ctx context.Context) error {
 	}
 	lost := v.group.LostAnswers()
 	elsewhere, err := v.servedByOtherReplica()
-	if err != nil || lost == 0 && !elsewhere || v.client.State == holder.Fresh {
+	if err != nil || lost == 0 && !elsewhere || v.client.Unused() {
 		return err
 	}
+	outcome := "remounting, so applications with open files get ENOTCONN and must be restarted"
+	if v.spec.Raw() {
+		outcome = "failing the device"
+	}
 	v.s.cfg.Logger.Error("unsynced writes were lost before they reached a quorum (another owner took over, "+
-		"or their replica was marked lost); remounting, so applications with open files get ENOTCONN "+
-		"and must be restarted", "volume", v.binding.Name(), "records", lost)
+		"or their replica was marked lost); "+outcome, "volume", v.binding.Name(), "records", lost)
 	if err := errors.Join(v.client.Lost(), v.client.Close()); err != nil {
 		return err
 	}
@@ -105,8 +108,8 @@ func (v *volume) mount(context.Context) error {
 		FD: v.client.FD, Connection: v.client, Init: v.client.Init, Reply: v.client.Reply, Requests: v.client.Requests, NoResend: v.s.cfg.NoResend,
 		Ask: v.s.cfg.Ask, Device: v.device.Load(), Snapshots: v.backup.SnapshotView(), SyncWrites: v.spec.SyncWrites,
 		ConcurrentDirectIO: v.spec.ConcurrentDirectIO, RestartError: recordlog.ErrMounted, Limiter: v.limiter,
-		DiskFailed: v.diskFailed,
-		Volume:     v.binding.Name(), Trace: v.trace, Logger: v.s.cfg.Logger,
+		DiskFailed: v.diskFailed, Raw: v.spec.Raw(),
+		Volume: v.binding.Name(), Trace: v.trace, Logger: v.s.cfg.Logger,
 	}, v.fs)
 	if err != nil {
 		return err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/remora-storage/remora/block"
 	"github.com/remora-storage/remora/sidecar/session"
 	"github.com/remora-storage/remora/sidecar/status"
 )
@@ -27,10 +28,13 @@ func (v *volume) serveReadOnly(ctx context.Context) error {
 	}
 	v.session, err = session.Start(session.Config{
 		FD: v.client.FD, Connection: v.client, Init: v.client.Init, Reply: v.client.Reply, Requests: v.client.Requests,
-		NoResend: v.s.cfg.NoResend, Snapshots: v.backup.ReadOnlyView(source),
+		NoResend: v.s.cfg.NoResend, Snapshots: v.backup.ReadOnlyView(source), Raw: v.spec.Raw(),
 		Volume: v.binding.Name(), Trace: v.trace, Logger: v.s.cfg.Logger,
 	}, nil)
-	if err != nil {
+	if err == nil && v.spec.Raw() {
+		err = v.RunDiskOp(ctx, block.Mount)
+	}
+	if err != nil && !block.Is(err, block.NoDirtyLimit) {
 		return err
 	}
 	v.setState(status.Mounted)

@@ -14,7 +14,6 @@ import (
 	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/sidecar/remote"
 	"github.com/remora-storage/remora/sidecar/session"
-	"github.com/remora-storage/remora/sidecar/session/holder"
 	"github.com/remora-storage/remora/sidecar/status"
 )
 
@@ -36,7 +35,7 @@ func (v *volume) serveRemote(ctx context.Context) (err error) {
 	}
 	owner := v.connect()
 	defer owner.Close()
-	if v.remote.Store(owner); v.client.State == holder.Fresh && !v.awaitOwner(ctx, owner) {
+	if v.remote.Store(owner); v.client.Unused() && !v.awaitOwner(ctx, owner) {
 		return nil
 	}
 	serving, stop := context.WithCancelCause(ctx)
@@ -80,7 +79,7 @@ func (v *volume) startRemote(owner *remote.Client) (err error) {
 		FD: v.client.FD, Connection: v.client, Init: v.client.Init, Reply: v.client.Reply, Requests: v.client.Requests,
 		NoResend: v.s.cfg.NoResend, Ask: v.s.cfg.Ask, Volume: v.binding.Name(), Trace: v.trace, Logger: v.s.cfg.Logger,
 	}
-	if !v.spec.Remote {
+	if cfg.Raw = v.spec.Raw(); !v.spec.Remote && !cfg.Raw {
 		cfg.Remote = owner
 	} else if cfg.Sole, cfg.ConcurrentDirectIO = remote.NewMount(owner), v.spec.ConcurrentDirectIO; v.spec.FSType != "" {
 		if cfg.RemoteDevice, err = v.openRemoteDisk(cfg.Sole); err != nil {
@@ -114,7 +113,7 @@ func (v *volume) openRemoteDisk(m *remote.Mount) (*remote.Disk, error) {
 // formatRemoteOnce is formatOnce for a remote mount, whose owner keeps the records.
 func (v *volume) formatRemoteOnce(ctx context.Context, d *remote.Disk) error {
 	have, err := d.Type()
-	if err == nil && have == meta.DiskUnformatted {
+	if err == nil && have == meta.DiskUnformatted && !v.spec.Raw() {
 		err = v.RunDiskOp(ctx, block.Format)
 	}
 	if err != nil {
@@ -143,7 +142,7 @@ func (v *volume) connect() *remote.Client {
 		rule = fsgroup.Rule{}
 	}
 	return remote.NewClient(remote.ClientConfig{
-		Volume: name, Pod: cfg.PodUID, Session: v.client.SessionID, New: v.client.State == holder.Fresh, FSGroup: rule,
+		Volume: name, Pod: cfg.PodUID, Session: v.client.SessionID, New: v.client.Unused(), FSGroup: rule,
 		Sole:      v.spec.Remote,
 		Addresses: func() []string { return v.s.host.OwnerAddresses(name) },
 		Dial: func(ctx context.Context, address string) (remote.Conn, error) {

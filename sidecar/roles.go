@@ -82,7 +82,7 @@ func (s *sidecar) startKeeper(ctx context.Context, t *tasks) {
 func (s *sidecar) startReaders(ctx context.Context, t *tasks) {
 	for _, v := range s.readers {
 		t.Go(func() {
-			if err := v.serveReadOnly(ctx); err != nil {
+			if err := v.serveReadOnly(ctx); err != nil && !v.lostDevice(err) {
 				t.stop(fmt.Errorf("volume %s: %w", v.binding.Name(), err))
 			}
 		})
@@ -92,7 +92,7 @@ func (s *sidecar) startReaders(ctx context.Context, t *tasks) {
 func (s *sidecar) startRemotes(ctx context.Context, t *tasks) {
 	for _, v := range s.remotes {
 		t.Go(func() {
-			if err := v.serveRemote(ctx); err != nil {
+			if err := v.serveRemote(ctx); err != nil && !v.lostDevice(err) {
 				t.stop(fmt.Errorf("volume %s: %w", v.binding.Name(), err))
 			}
 		})
@@ -116,6 +116,10 @@ func (s *sidecar) serveAsOwner(ctx context.Context, t *tasks) error {
 	s.cfg.Logger.Info("all volumes are served", "pod", s.cfg.Pod, "volumes", len(s.volumes))
 	var serving sync.WaitGroup
 	for _, v := range s.volumes {
+		if v.session == nil { // its device is lost, and a restart would not help
+			serving.Go(func() { <-ctx.Done() })
+			continue
+		}
 		t.Go(func() { v.backup.Register(ctx) })
 		t.Go(func() { v.measureDisk(ctx) })
 		t.Go(func() { v.followSize(ctx) })
@@ -147,7 +151,7 @@ func (s *sidecar) openVolumes(ctx context.Context) error {
 	}
 	for _, v := range s.volumes {
 		err := v.open(ctx)
-		if err == nil {
+		if err == nil || v.lostDevice(err) {
 			continue
 		}
 		state := failure.State(err)

@@ -12,7 +12,6 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cachefs"
-	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/internal/backoff"
 	"github.com/remora-storage/remora/internal/fsgroup"
 	"github.com/remora-storage/remora/internal/podsocket"
@@ -230,15 +229,4 @@ func (o *sharedOwner) standing(pod string) remote.Standing {
 func (o *sharedOwner) applyFSGroup(ctx context.Context, rule fsgroup.Rule) error {
 	_, err := o.walkFSGroup(ctx, rule)
 	return err
-}
-
-func (o *sharedOwner) markFormatted(ctx context.Context) error {
-	have, err := o.fs.DiskType()
-	if err == nil && have == meta.DiskUnformatted {
-		err = o.fs.SetDiskType(ctx, o.spec.FSType)
-	}
-	if err != nil {
-		return err
-	}
-	return o.binding.MarkFormatted(ctx)
 }

@@ -61,7 +61,7 @@ func (v *volume) usage() health.Usage {
 // process, so it is skipped while nothing is written to the disk. The kernel commits any change of
 // the file system within 35 seconds.
 func (v *volume) measureDisk(ctx context.Context) {
-	if v.spec.FSType == "" {
+	if v.spec.FSType == "" || v.spec.Raw() {
 		return
 	}
 	var measuredAt uint64 // log index of the last measurement

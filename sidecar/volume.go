@@ -220,7 +220,7 @@ func (v *volume) takeOwnership(ctx context.Context) error {
 		return err
 	}
 	if v.client != nil {
-		cfg.Session, cfg.NewSession = v.client.SessionID, v.client.State == holder.Fresh
+		cfg.Session, cfg.NewSession = v.client.SessionID, v.client.Unused()
 	}
 	fs, err := cachefs.Open(ctx, cfg, v.binding.Object().Phase == v1alpha1.VolumeBootstrapping)
 	if err != nil {

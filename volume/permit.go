@@ -106,7 +106,7 @@ func permitOwner(allowed, was, now *v1alpha1.Volume, by Server) {
 	if now.OwnerNode == by.Node {
 		allowed.OwnerNode = by.Node
 	}
-	if was.FSType == "" && (now.FSType == "ext4" || now.FSType == "xfs") {
+	if was.FSType == "" && (now.FSType == "ext4" || now.FSType == "xfs" || now.FSType == v1alpha1.FSNone) {
 		allowed.FSType = now.FSType
 	}
 }

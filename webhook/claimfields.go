@@ -219,7 +219,7 @@ func (c *claimCheck) access(s *corev1.PersistentVolumeClaimSpec) {
 		}
 	}
 	if mode := s.VolumeMode; mode != nil && *mode != corev1.PersistentVolumeFilesystem {
-		c.refuse("spec.volumeMode", string(*mode), "is not supported: a pod mounts a Remora volume as a file system",
+		c.refuse("spec.volumeMode", string(*mode), "is not supported: an annotated volume is mounted as a file system",
 			"Filesystem", "use Filesystem")
 	}
 }

@@ -31,7 +31,7 @@ type VolumeObject struct {
 // +kubebuilder:validation:XValidation:rule="!has(oldSelf.claim) || has(self.claim)",message="the Volume belongs to a PersistentVolumeClaim, and spec.claim cannot be removed; if a Remora component sent this update, upgrade it"
 // +kubebuilder:validation:XValidation:rule="(has(self.readOnly) && self.readOnly) == (has(oldSelf.readOnly) && oldSelf.readOnly)",message="readOnly cannot change: clone the claim with another access mode"
 // +kubebuilder:validation:XValidation:rule="has(self.sharing) == has(oldSelf.sharing)",message="sharing cannot change: clone the claim with another StorageClass; if a Remora component sent this update, upgrade it"
-// +kubebuilder:validation:XValidation:rule="!has(self.sharing) || !has(self.fs)",message="sharing: cluster requires mode filesystem"
+// +kubebuilder:validation:XValidation:rule="!has(self.sharing) || !has(self.fs) || self.fs == 'none'",message="sharing: cluster requires mode filesystem or a raw device"
 type VolumeObjectSpec struct {
 	// Class is the name of the volume's VolumeClass.
 	Class string `json:"class"`
@@ -69,8 +69,8 @@ type VolumeObjectSpec struct {
 	// +kubebuilder:validation:MaxLength=253
 	Claim string `json:"claim,omitempty"`
 	// FS is the file system with which a claim's volume is formatted in block mode. It is empty in
-	// filesystem mode.
-	// +kubebuilder:validation:Enum=ext4;xfs
+	// filesystem mode, and "none" for a raw device.
+	// +kubebuilder:validation:Enum=ext4;xfs;none
 	FS string `json:"fs,omitempty"`
 	// From is the snapshot or point in time from which a claim's volume is restored at its first
 	// mount.
@@ -184,3 +184,9 @@ func (o *VolumeObject) Set(v Volume) {
 		Clients: v.Clients, OwnerSettings: v.OwnerSettings, Remote: v.Remote,
 	}
 }
+
+// FSNone is the file system of a raw device, which a claim requests with volumeMode: Block.
+const FSNone = "none"
+
+// Raw reports whether pods get the volume as a block device.
+func (o *VolumeObject) Raw() bool { return o.Spec.FS == FSNone }

@@ -62,7 +62,7 @@ type Volume struct {
 	// newest pod. They are only set in a cluster.
 	AssignedNode string `json:"assignedNode,omitempty"`
 	AssignedDisk string `json:"assignedDisk,omitempty"`
-	// FSType is the file system of a block volume, ext4 or xfs. The owner sets it once, after the
+	// FSType is the file system of a block volume: ext4, xfs or none. The owner sets it once, after the
 	// writes of mkfs are in the log. It is empty for a FUSE volume and before formatting.
 	FSType string `json:"fsType,omitempty"`
 	// EvictAbove is how many bytes of content each replica keeps on its disk. 0 means no limit.

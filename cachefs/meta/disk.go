@@ -11,4 +11,6 @@ const (
 	// DiskUnformatted means that mkfs has never completed, so the disk has never held application
 	// data.
 	DiskUnformatted = "unformatted"
+	// DiskRaw means that applications get the disk itself. Remora never interprets its content.
+	DiskRaw = "none"
 )

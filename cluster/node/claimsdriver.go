@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/remora-storage/remora/block"
 	"github.com/remora-storage/remora/volume/health"
 	"github.com/remora-storage/remora/volume/pvc"
 )
@@ -40,6 +41,13 @@ func (d claimsDriver) NodeGetVolumeStats(_ context.Context, r *csi.NodeGetVolume
 	handle, err := pvc.ParseHandle(r.GetVolumeId())
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
+	}
+	if t, err := d.cfg.parseTarget(r.GetVolumePath()); err == nil && t.raw { // only its application knows the usage
+		size, err := block.RawSize(t.path)
+		if err != nil {
+			return nil, status.Error(codes.NotFound, err.Error())
+		}
+		return &csi.NodeGetVolumeStatsResponse{Usage: []*csi.VolumeUsage{{Unit: csi.VolumeUsage_BYTES, Total: size}}}, nil
 	}
 	var u health.Usage
 	if d.replicas != nil {

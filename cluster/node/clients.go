@@ -48,7 +48,7 @@ func (ad *admitter) admitClient(ctx context.Context, id podID, pod *corev1.Pod, 
 		}
 	}
 	claim := podsocket.NewClaim(spec.Volume{Name: v.Name, Size: v.Size, Class: v.Class, Replicas: v.Replicas, Sealing: v.Sealing,
-		Trace: v.Trace, TracePolicy: v.TracePolicy, Claim: v.Claim, SharedVolume: o.Name})
+		Trace: v.Trace, TracePolicy: v.TracePolicy, Claim: v.Claim, SharedVolume: o.Name, Mode: v.Mode, FSType: v.FSType})
 	claim.SkipFSGroup = c.ReadOnly
 	return admitted{Volume: v.Name, Name: o.Name, Size: o.Spec.Size,
 		Claim: admittedClaim{Claim: claim, PV: c.pv, Since: time.Now(), Remote: true}}, ad.replicas.Ledger().Observe(ctx, o)

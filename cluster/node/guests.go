@@ -61,7 +61,9 @@ func (ad *admitter) join(ctx context.Context, id podID, pod *corev1.Pod, c bound
 	case holder == nil:
 		why = "this pod starts after the other has mounted it as a claim"
 	default:
-		ad.warnOfFSGroup(id, c.Claim, pod, owner)
+		if !o.Raw() {
+			ad.warnOfFSGroup(id, c.Claim, pod, owner)
+		}
 		ad.warnOfSELinuxLevel(id, c.Claim, pod, o)
 		return true, nil
 	}

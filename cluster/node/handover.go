@@ -44,6 +44,10 @@ func (n *node) handOver(ctx context.Context, from *pod, volume string) error {
 	}
 	var staying, leaving []*pod
 	for _, g := range n.pods.guestsOf(from.id.Namespace, v.Name) {
+		its, _ := g.admission.Load().byName(v.Name)
+		if m := from.mounts[volume].mount; m.Raw() && (m.DeviceLost() || g.shareOf(its.Volume).Connection != m.Connection()) {
+			continue // only a new pod can get a working device
+		}
 		pod, err := n.cfg.API.Pod(ctx, g.id.Namespace, g.id.Name)
 		switch ending, ended := terminationState(pod, err, g.id.UID); {
 		case err != nil && !errors.Is(err, kube.ErrNotFound):

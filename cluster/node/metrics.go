@@ -13,6 +13,7 @@ type metrics struct {
 	asked         *prometheus.CounterVec
 	aborted       prometheus.Counter
 	remade        prometheus.Counter
+	devicesLost   prometheus.Counter
 	handovers     prometheus.Counter
 	noQuota       prometheus.Counter
 	eventsDropped prometheus.Counter
@@ -43,6 +44,7 @@ func newMetrics(pods *podTable, disk *spaceMonitor) *metrics {
 			"Mounts aborted because no sidecar served them for --hang-budget. Applications get I/O errors."),
 		remade: counter("remade_mounts_total",
 			"Volumes remounted after their FUSE connection closed. The containers that use them must be restarted."),
+		devicesLost: counter("lost_devices_total", "Pods that must be recreated because a raw device has failed for good."),
 		handovers: counter("handovers_total",
 			"Shared claims that another pod on the node took over when their owner ended."),
 		noQuota: counter("unlimited_directories_total",
@@ -62,7 +64,7 @@ func newMetrics(pods *podTable, disk *spaceMonitor) *metrics {
 		})
 	}
 	m.registry.MustRegister(m.calls, m.pause, m.asked, m.aborted, m.remade, m.handovers, m.noQuota, m.eventsDropped,
-		m.eventsLimited, m.saturated,
+		m.eventsLimited, m.saturated, m.devicesLost,
 		gauge("mounts", "FUSE mounts of pods on this node.", func(*serving) bool { return true }),
 		gauge("unserved_mounts", "Mounts whose sidecar has exited. Application I/O blocks until it restarts.",
 			func(s *serving) bool { return s.served && !s.now && !s.aborted }),

@@ -33,6 +33,7 @@ type pod struct {
 	id        podID
 	admission atomic.Pointer[admission]
 	replaces  atomic.Pointer[string] // UID of the pod whose failover this pod completes
+	losing    sync.Once              // see loseDevice
 
 	mu     sync.Mutex
 	mounts map[string]*mounted // by the volume's name in the pod spec
@@ -43,14 +44,15 @@ type pod struct {
 	served sync.WaitGroup
 	gone   bool // the pod was removed from the podTable
 
-	live    sync.Mutex
-	serving map[string]*serving // same keys as mounts
-	shares  map[string]share    // by name in the pod spec; changed only while mu is also held
-	asking  bool                // pollTermination is running
-	ending  bool                // the pod is terminating
-	ended   bool                // all of the pod's containers have exited
-	noHeir  bool                // no guest can take over the remaining mounts
-	dirty   bool                // serving has changes that are not in the state file yet
+	live       sync.Mutex
+	serving    map[string]*serving // same keys as mounts
+	shares     map[string]share    // by name in the pod spec; changed only while mu is also held
+	asking     bool                // pollTermination is running
+	ending     bool                // the pod is terminating
+	ended      bool                // all of the pod's containers have exited
+	noHeir     bool                // no guest can take over the remaining mounts
+	dirty      bool                // serving has changes that are not in the state file yet
+	deviceLost bool                // see loseDevice
 	// readmitted is when the pod was last added to the clients of a shared volume that had lost it.
 	readmitted time.Time
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/remora-storage/remora/block"
 	"github.com/remora-storage/remora/cluster/node/host"
+	"github.com/remora-storage/remora/sidecar/session"
 	"github.com/remora-storage/remora/sidecar/session/holder"
 )
 
@@ -115,7 +116,7 @@ func (p *pod) volumeAt(path string) string {
 }
 
 // prepareTarget removes any mounts at the target path, creates the directory if needed, and opens
-// it.
+// it. For a raw device, it creates a file, and opens its parent.
 func (n *node) prepareTarget(t target) (*host.Dir, error) {
 	if err := n.clear(t.path); err != nil {
 		return nil, status.Errorf(codes.Internal, "remove leftover mounts at the target path: %v", err)
@@ -126,7 +127,10 @@ func (n *node) prepareTarget(t target) (*host.Dir, error) {
 	}
 	defer kubelet.Close()
 	parent, err := kubelet.Open(t.parent)
-	if errors.Is(err, os.ErrNotExist) {
+	if errors.Is(err, os.ErrNotExist) && t.raw {
+		return nil, refuse("KubeletApart", codes.FailedPrecondition, "the node plugin cannot see the kubelet's directory for raw "+
+			"devices; fix: mount %s/%s in the DaemonSet, as the manifests of this version do", n.cfg.KubeletDir, devicesDir)
+	} else if errors.Is(err, os.ErrNotExist) {
 		return nil, refuse("KubeletApart", codes.FailedPrecondition, "the node plugin cannot see the directory "+
 			"that the kubelet created for the volume: %s differs between the node and the kubelet; set "+
 			"--kubelet-dir and the DaemonSet's mounts to the kubelet's --root-dir, and if the kubelet runs in a "+
@@ -136,7 +140,12 @@ func (n *node) prepareTarget(t target) (*host.Dir, error) {
 		return nil, status.Errorf(codes.Internal, "open the target path: %v", err)
 	}
 	defer parent.Close()
-	d, err := parent.Ensure(targetName, 0o750, 0, 0)
+	var d *host.Dir
+	if !t.raw {
+		d, err = parent.Ensure(targetName, 0o750, 0, 0)
+	} else if err = parent.CreateFile(t.uid); err == nil {
+		d, err = parent.Open(".")
+	}
 	if err != nil {
 		return nil, status.Errorf(codes.Internal, "open the target path: %v", err)
 	}
@@ -170,8 +179,11 @@ func (n *node) publishMount(p *pod, q request, a *admission) error {
 		return refuse("NotInjected", codes.PermissionDenied, "volume %q is not served by the pod's sidecar", q.target.volume)
 	}
 	n.fence(p, v.Name)
-	m, err := holder.Open(q.target.path, holder.MountOptions{Volume: v.Name, AllowOther: true, Block: v.Block,
-		ReadOnly: v.readOnly(), Log: n.cfg.Logger})
+	options := holder.MountOptions{Volume: v.Name, AllowOther: true, Block: v.Block, ReadOnly: v.readOnly(), Log: n.cfg.Logger}
+	if q.target.raw {
+		options.Block, options.Raw = true, session.Stub
+	}
+	m, err := holder.Open(q.target.path, options)
 	if err != nil {
 		return status.Error(codes.Internal, err.Error())
 	}
@@ -275,5 +287,11 @@ func (n *node) removeTarget(t target) error {
 		return fmt.Errorf("open the target path: %w", err)
 	}
 	defer parent.Close()
+	if t.raw { // the file stays while FUSE is mounted, because it shows that there is a device to detach
+		if err := parent.Remove(block.BackingDir(t.uid)); err != nil {
+			return err
+		}
+		return parent.RemoveFile(t.uid)
+	}
 	return errors.Join(parent.Remove(block.BackingDir(targetName)), parent.Remove(targetName))
 }

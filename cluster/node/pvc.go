@@ -203,6 +203,9 @@ func (ad *admitter) volumeOf(ctx context.Context, c boundClaim) (*v1alpha1.Volum
 	case o.Labels[pvc.LabelUID] != string(c.object.UID):
 		return nil, refuse("VolumeRefused", codes.FailedPrecondition, "Volume %s does not belong to claim %s; the "+
 			"controller assigns it unless another PersistentVolume names it: see the claim's events", o.Name, c.Claim)
+	case o.Raw() != pvc.Raw(&c.object.Spec):
+		return nil, refuse("VolumeRefused", codes.FailedPrecondition, "claim %s has another volumeMode than Volume %s, which cannot "+
+			"be converted; fix: retain the PersistentVolume, and recreate it and the claim with volumeMode: %s", c.Claim, o.Name, *pvc.ModeOf(o))
 	case o.Status.Standby.Inactive():
 		return nil, checkSite(o)
 	case o.AwaitsSource() && o.Status.ImportedFrom != "":

@@ -50,7 +50,7 @@ func (n *node) openReplicas() (err error) {
 	n.cfg.Keys = keys
 	n.replicas, err = replicas.Open(replicas.Config{
 		Node: n.cfg.Node, Root: n.cfg.Root, Namespace: c.Namespace, Pod: c.Pod, Address: c.Address, API: c.API,
-		Pods: podsOf{n}, Readmit: n.readmitClient, Continue: n.continueRemotely,
+		Pods: podsOf{n}, Readmit: n.readmitClient, Continue: n.continueRemotely, LostDevices: n.pods.lostDevices,
 		Disks: disksOf{n}, Key: n.key, Event: n.events.enqueue, Logger: n.cfg.Logger,
 		EnsureKey: keys.ensure, PrefetchKey: keys.prefetch, CacheDir: c.KeyCache, Read: n.cfg.API.Read, Trace: n.spans,
 		KeepFree: n.space.keepFree, DataDisks: n.disks.data, Budgets: n.cfg.Budgets, KeyService: c.KeyService,

@@ -143,7 +143,7 @@ func (n *node) refreshShares(p *pod) {
 	for volume, s := range shares {
 		v, _ := p.admission.Load().byVolume(volume)
 		m := n.pods.servedMount(p.id.Namespace, v.Name)
-		if m == nil || m.Connection() == s.Connection || v.Claim.Retired || !p.mu.TryLock() {
+		if m == nil || m.Raw() || m.Connection() == s.Connection || v.Claim.Retired || !p.mu.TryLock() {
 			continue
 		}
 		if !p.gone && p.shareOf(volume) == s && n.rebind(p, v, m, s.Target) {

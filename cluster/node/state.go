@@ -16,12 +16,13 @@ import (
 // directory>/state/<uid>.json. The file is not synced, because a node reboot also removes the
 // mounts that it describes.
 type state struct {
-	Pod       podID                 `json:"pod"`
-	Admission *admission            `json:"admission,omitempty"`
-	Mounts    map[string]mountState `json:"mounts,omitempty"`
-	Disks     string                `json:"disks,omitempty"`
-	Locals    map[string]string     `json:"locals,omitempty"`
-	Shares    map[string]share      `json:"shares,omitempty"`
+	Pod        podID                 `json:"pod"`
+	Admission  *admission            `json:"admission,omitempty"`
+	Mounts     map[string]mountState `json:"mounts,omitempty"`
+	Disks      string                `json:"disks,omitempty"`
+	Locals     map[string]string     `json:"locals,omitempty"`
+	Shares     map[string]share      `json:"shares,omitempty"`
+	DeviceLost bool                  `json:"deviceLost,omitempty"`
 }
 
 type mountState struct {
@@ -38,7 +39,7 @@ func (n *node) save(p *pod) error {
 	for volume, m := range p.mounts {
 		s.Mounts[volume] = mountState{Target: m.target, Name: m.name, Served: p.serving[volume].served}
 	}
-	p.dirty = false
+	p.dirty, s.DeviceLost = false, p.deviceLost
 	p.live.Unlock()
 	b, err := json.MarshalIndent(s, "", "  ")
 	if err != nil {
@@ -93,6 +94,9 @@ func (n *node) recoverPod(file string) error {
 	p := n.pods.lockPod(s.Pod)
 	defer n.release(p)
 	p.admission.Store(s.Admission)
+	p.live.Lock()
+	p.deviceLost = s.DeviceLost
+	p.live.Unlock()
 	for volume, m := range s.Mounts {
 		v, _ := s.Admission.byVolume(volume)
 		mount, err := holder.Adopt(m.Target, holder.MountOptions{Volume: m.Name, AllowOther: true, ReadOnly: v.readOnly(), Log: n.cfg.Logger})

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"path/filepath"
 	"regexp"
 	"strings"
 
@@ -42,15 +43,18 @@ const (
 
 // target is a parsed CSI target path:
 // <kubelet>/pods/<uid>/volumes/kubernetes.io~csi/<volume>/mount. For a claim, <volume> is the name
-// of the PersistentVolume.
+// of the PersistentVolume. That of a raw device is the file <kubelet>/<devicesDir>/<volume>/<uid>.
 type target struct {
 	path   string
 	parent string // relative to the kubelet's directory
 	uid    string
 	volume string
+	raw    bool
 }
 
-// targetName is the last element of every target path.
+const devicesDir = "plugins/kubernetes.io/csi/volumeDevices/publish"
+
+// targetName is the last element of the target path of a file system.
 const targetName = "mount"
 
 var podUID = regexp.MustCompile(`^[0-9A-Za-z][0-9A-Za-z-]{0,127}$`)
@@ -63,17 +67,23 @@ func (c *Config) parseTarget(path string) (target, error) {
 	if !ok {
 		return bad("is not below the kubelet's directory " + c.KubeletDir + "; set --kubelet-dir to the kubelet's --root-dir")
 	}
-	parts := strings.Split(rel, "/")
-	if len(parts) != 6 || parts[0] != "pods" || parts[2] != "volumes" || parts[3] != "kubernetes.io~csi" || parts[5] != targetName {
+	t := target{path: path, parent: filepath.Dir(rel)}
+	device, raw := strings.CutPrefix(rel, devicesDir+"/")
+	switch parts := strings.Split(rel, "/"); {
+	case raw:
+		t.volume, t.uid, t.raw = strings.Cut(device, "/")
+	case len(parts) != 6 || parts[0] != "pods" || parts[2] != "volumes" || parts[3] != "kubernetes.io~csi" || parts[5] != targetName:
 		return bad("is not pods/<uid>/volumes/kubernetes.io~csi/<volume>/mount")
+	default:
+		t.uid, t.volume = parts[1], parts[4]
 	}
-	if !podUID.MatchString(parts[1]) {
+	if !podUID.MatchString(t.uid) {
 		return bad("contains an invalid pod UID")
 	}
-	if len(validation.IsDNS1123Subdomain(parts[4])) > 0 {
+	if len(validation.IsDNS1123Subdomain(t.volume)) > 0 {
 		return bad("contains an invalid volume name")
 	}
-	return target{path: path, parent: strings.Join(parts[:5], "/"), uid: parts[1], volume: parts[4]}, nil
+	return t, nil
 }
 
 // podID identifies a pod, as reported by the kubelet.
@@ -118,15 +128,17 @@ func (c *Config) parseRequest(r *csi.NodePublishVolumeRequest, driver string) (r
 	bad := func(format string, args ...any) (request, error) {
 		return request{}, status.Errorf(codes.InvalidArgument, format, args...)
 	}
-	switch {
+	switch device := r.GetVolumeCapability().GetBlock() != nil; {
 	case q.pod.Name == "" || q.pod.Namespace == "" || q.pod.UID == "":
 		return bad("the request has no pod information: CSIDriver %s needs podInfoOnMount: true", driver)
 	case len(validation.IsDNS1123Label(q.pod.Namespace)) > 0 || len(validation.IsDNS1123Subdomain(q.pod.Name)) > 0:
 		return bad("invalid pod name %q or namespace %q", q.pod.Name, q.pod.Namespace)
 	case q.pod.UID != t.uid:
 		return bad("target path %q belongs to pod %s, not to %s", t.path, t.uid, q.pod.UID)
-	case r.GetVolumeCapability().GetBlock() != nil:
+	case device && driver != pvc.Driver:
 		return bad("volumes of driver %s are file systems, not block devices", driver)
+	case device != t.raw:
+		return bad("target path %q does not match the access type; block devices are published below %s", t.path, devicesDir)
 	}
 	return q, nil
 }

@@ -26,6 +26,7 @@ func (n *node) watch(ctx context.Context) {
 		for _, p := range n.pods.allPods() {
 			n.watchPod(ctx, p)
 			n.refreshShares(p)
+			n.watchDevices(p)
 		}
 	}
 }
@@ -81,6 +82,9 @@ func (n *node) abort(p *pod, volume string, s *serving, waited time.Duration) {
 	}
 	n.cfg.Logger.Warn("aborted a mount after waiting too long for its sidecar",
 		"namespace", p.id.Namespace, "pod", p.id.Name, "volume", s.name, "waited", waited, "ending", p.ending)
+	if s.mount.Raw() && !p.ending { // watchDevices reports it
+		return
+	}
 	n.events.podEvent(p.id, true, "VolumeAborted", fmt.Sprintf("volume %s (Volume %s) was aborted because no sidecar "+
 		"has served it for %v. Applications now get I/O errors instead of blocking; when the sidecar "+
 		"(container %s) is running again, restart the containers that use the volume",

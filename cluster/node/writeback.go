@@ -42,6 +42,9 @@ func (n *node) endMount(p *pod, volume string) error {
 	if served {
 		writeBack(s.mount, n.cfg.EndBudget, n.cfg.Logger)
 	}
+	if s != nil && s.mount.Raw() {
+		n.loseShares(s.mount)
+	}
 	return p.remove(volume)
 }
 

@@ -28,7 +28,9 @@ func (d *diagnosis) whyNotStarted(pod *corev1.Pod) *cause {
 	if pod.Spec.NodeName != "" && d.Nodes[pod.Spec.NodeName].Down() {
 		return d.notFailedOver(pod)
 	}
-	if pod.Status.Phase == corev1.PodRunning {
+	if d.DeviceLost(pod) { // see devices
+		return nil
+	} else if pod.Status.Phase == corev1.PodRunning {
 		return d.sidecarFailure(pod).prefixed("cannot use its volumes: ")
 	}
 	if pastRemora(pod) {
@@ -117,7 +119,7 @@ func (d *diagnosis) onNode(pod *corev1.Pod) *cause {
 	if c := cmp.Or(d.noPlugin(pod), d.refusal(pod), d.unopenedVolumes(pod), d.sidecarFailure(pod), d.ownerUnreachable(pod)); c != nil {
 		return c
 	}
-	failure := d.newest(pod, nodeEventLifetime, oneOf("FailedMount", "FailedAttachVolume", "FailedCreatePodSandBox"))
+	failure := d.newest(pod, nodeEventLifetime, oneOf("FailedMount", "FailedMapVolume", "FailedAttachVolume", "FailedCreatePodSandBox"))
 	switch {
 	case failure != nil && !begun(sidecarStatus(pod)) && !d.concernsRemora(pod, failure):
 		return nil

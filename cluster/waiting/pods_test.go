@@ -25,7 +25,7 @@ func TestPendingClaims(t *testing.T) {
 			w.DefaultClass, w.InvalidClasses = "fast", map[string]error{"fast": errors.New("spec.replicas: is even; fix: use 3")}
 		}, pending+"VolumeClass fast is invalid: spec.replicas: is even; fix: use 3$"),
 		when("restricted VolumeClass", func(w *world) { w.claim(); restrict(w) }, pending+".*not available in namespace shop.*fix: choose another"),
-		when("unsupported", func(w *world) { w.claim().Spec.VolumeMode = new(corev1.PersistentVolumeBlock) }, pending+".*spec.volumeMode.*fix: recreate"),
+		when("unsupported", func(w *world) { w.claim().Spec.Selector = &metav1.LabelSelector{} }, pending+".*spec.selector.*fix: recreate"),
 		when("not opted in", func(w *world) { w.claim(); w.Namespaces["shop"].Labels = nil }, pending+".*fix: kubectl label namespace shop"),
 		when("budget of the namespace", func(w *world) {
 			w.claim()

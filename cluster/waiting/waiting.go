@@ -13,6 +13,7 @@
 //	claims.go     claims that are not bound
 //	volumes.go    Volumes that a pod cannot mount
 //	shared.go     Volumes that are shared across nodes
+//	devices.go    raw devices
 //	sidecar.go    sidecars that fail
 //	scheduling.go pods that Remora restricts to unavailable nodes
 //	workloads.go  pods that cannot be created
@@ -132,6 +133,7 @@ func Diagnose(o *Objects) []finding.Finding {
 		}
 	}
 	d.fencedClients()
+	d.devices()
 	d.unusedClaims()
 	d.missingClasses()
 	d.workloads()

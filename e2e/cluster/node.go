@@ -121,6 +121,7 @@ func (c cluster) nodeKill(ctx context.Context, nodes ...node) error {
 // stopNode kills unshare and with it its child, which is PID 1 of the node. All of the node's
 // processes die, and its mounts disappear.
 func (c cluster) stopNode(ctx context.Context, n node) error {
+	devices := c.openRawDevices(n)
 	if err := c.kill(n.String(), false); err != nil {
 		return err
 	}
@@ -129,7 +130,7 @@ func (c cluster) stopNode(ctx context.Context, n node) error {
 	}
 	// Otherwise, cAdvisor in the next kubelet spends 3 s on each stale cgroup, and no pod starts in
 	// the meantime.
-	return c.removePodCgroups(n)
+	return errors.Join(c.removePodCgroups(n), detachDevices(devices))
 }
 
 // processes returns the PIDs in the cgroups of a node's pods.

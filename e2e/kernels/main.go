@@ -44,6 +44,7 @@ func (d *dev) checks(kills int) []check {
 		{"unnamed files (O_TMPFILE)", "6.1", makeUnnamed},
 		{"nested containers (overlayfs on the volume)", "", worker("overlay", volume+"/overlay", "1")},
 		{"node plugin mounts", "", run(disk+"/host.test", "-test.run", "^(TestShow|TestFlags|TestPathsStayBelow)$", "-test.timeout", "5m")},
+		{"raw devices", "", run(disk+"/session.test", "-test.run", "^TestRaw", "-test.timeout", "5m")},
 		{"ID-mapped mounts (hostUsers: false)", "6.12", worker("idmapped", volume+"/idmapped", disk+"/mapped")},
 		{"I/O resumes without FUSE_NOTIFY_RESEND", "", func() (string, error) { return d.killWithoutResend(kills) }},
 		{"FUSE, ext4 and XFS volumes of the previous VMs", "", d.exchange},

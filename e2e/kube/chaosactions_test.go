@@ -75,7 +75,7 @@ func (c *chaos) act(random *rand.Rand, a action) {
 
 // start creates a workload with an empty volume.
 func (c *chaos) start(k workloadKind) *workload {
-	w := c.newWorkload(k)
+	w := c.newWorkload(either(*chaosRaw, k.asDevice(), k))
 	c.logf("start %s", w)
 	c.deploy(w, c.claimOf(w))
 	c.startClient(w)
@@ -84,7 +84,8 @@ func (c *chaos) start(k workloadKind) *workload {
 
 func (c *chaos) create(_ *workload, random *rand.Rand) {
 	mounts := []mountKind{localMount, localMount, remoteMount, sharedMount}
-	c.verify(c.start(kindOf(random.IntN(16)).through(mounts[random.IntN(len(mounts))])))
+	k := kindOf(random.IntN(16)).through(mounts[random.IntN(len(mounts))])
+	c.verify(c.start(either(random.IntN(3) == 0, k.asDevice(), k)))
 }
 
 func (c *chaos) delete(w *workload, _ *rand.Rand) { c.remove(w) }

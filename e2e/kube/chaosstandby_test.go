@@ -16,7 +16,7 @@ func (c *chaos) switchOver(like *workload, _ *rand.Rand) {
 	if i := slices.IndexFunc(c.workloads, func(w *workload) bool { return w.standby && w.claim }); i >= 0 {
 		w = c.workloads[i]
 	} else {
-		w = c.start(workloadKind{postgres: like.postgres, block: like.block, claim: true, standby: true, mount: localMount})
+		w = c.start(workloadKind{postgres: like.postgres, block: like.block, raw: like.raw, claim: true, standby: true, mount: localMount})
 	}
 	c.verify(w)
 	c.await("the fence of "+w.name, func() bool {

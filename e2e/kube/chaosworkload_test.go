@@ -21,6 +21,7 @@ type workloadKind struct {
 	standby                      bool // its class ships the log, and is fenced
 	postgres, claim, block, cold bool
 	mount                        mountKind
+	raw                          bool
 }
 
 // mountKind is how the pods of a workload reach its volume.
@@ -40,9 +41,19 @@ func (k workloadKind) through(m mountKind) workloadKind {
 	return k
 }
 
+// asDevice returns the nearest kind that has a raw device.
+func (k workloadKind) asDevice() workloadKind {
+	k.raw, k.postgres, k.claim, k.block = true, false, true, false
+	return k
+}
+
+// inMode adapts a manifest to the kind's volumeMode.
+func (k workloadKind) inMode(manifest string) string { return either(k.raw, raw(manifest), manifest) }
+
 func (k workloadKind) String() string {
 	return strings.Join([]string{either(k.postgres, "postgres", "writer"), either(k.claim, "claim", "annotated"),
-		either(k.block, "block", "filesystem"), either(k.cold, "cold", "local"), string(k.mount)}, "/") + either(k.standby, "/standby", "")
+		either(k.raw, "raw", either(k.block, "block", "filesystem")), either(k.cold, "cold", "local"),
+		string(k.mount)}, "/") + either(k.standby, "/standby", "")
 }
 
 func either[T any](first bool, a, b T) T {
@@ -54,7 +65,7 @@ func either[T any](first bool, a, b T) T {
 
 // kindOf returns the kind that the low four bits of n select.
 func kindOf(n int) workloadKind {
-	return workloadKind{false, n&1 != 0, n&2 != 0, n&4 != 0, n&8 != 0, localMount}
+	return workloadKind{false, n&1 != 0, n&2 != 0, n&4 != 0, n&8 != 0, localMount, false}
 }
 
 // workload is an application with one volume. Its claim, if it has one, has the same name.
@@ -117,7 +128,7 @@ env: [{name: POD_UID, valueFrom: {fieldRef: {fieldPath: metadata.uid}}}]}`, eith
 	return fmt.Sprintf(`{apiVersion: apps/v1, kind: %[1]s, metadata: {name: %[2]s}, spec: {selector: {matchLabels: {app: %[2]s}},
 template: {metadata: {labels: {app: %[2]s}, annotations: {%[3]s}}, spec: {terminationGracePeriodSeconds: 5,
 tolerations: [{operator: Exists, effect: NoExecute}], %[4]s, %[5]s containers: [%[6]s]}}}}`,
-		either(w.shares(), "Deployment", "StatefulSet"), w.name, annotations, podSecurity, volumes, container)
+		either(w.shares(), "Deployment", "StatefulSet"), w.name, annotations, podSecurity, volumes, w.inMode(container))
 }
 
 func (c *chaos) volumeClass(cold bool) string { return c.name + either(cold, "-cold", "") }
@@ -140,7 +151,7 @@ func (c *chaos) storageClassOf(k workloadKind) string {
 func (c *chaos) claimOf(w *workload) string { return w.claimIn(c.storageClassOf(w.workloadKind)) }
 
 func (w *workload) claimIn(class string) string {
-	return either(w.mount == sharedMount, sharedAcrossNodes, claim)(w.name, class, w.size())
+	return w.inMode(either(w.mount == sharedMount, sharedAcrossNodes, claim)(w.name, class, w.size()))
 }
 
 // newWorkload returns a workload with an empty volume, which does not exist in the cluster yet.

@@ -255,7 +255,6 @@ func TestBadClaims(t *testing.T) {
 		{"typo", claim("typo", s.storageClass("typo", "parameters: {clas: default}"), "1Gi"), "unknown parameter"},
 		{"options", claim("options", s.storageClass("options", "mountOptions: [noatime]"), "1Gi"), "mountOptions"},
 		{"many", with("many", "accessModes: [ReadWriteMany]"), "ReadWriteMany"},
-		{"raw", with("raw", once+"volumeMode: Block"), "volumeMode"},
 		{"selector", with("selector", once+"selector: {matchLabels: {a: b}}"), "spec.selector"},
 		{"huge", claim("huge", "remora", "7Ei"), "spec.resources.requests.storage"},
 	}

@@ -178,6 +178,11 @@ func TestStandbyRecoveryTime(t *testing.T) {
 	}
 	t.Log("FIGURE MiB in the volume:", s.east.inPod("db-0", "du -sm /data"))
 	s.setUpStandby()
+	s.west.until("the local copy, which stays 30 s behind, to have the bulk load", func() bool {
+		before := s.west.downloaded.Load()
+		time.Sleep(45 * time.Second)
+		return s.west.downloaded.Load()-before < 8<<20
+	})
 	_, r := s.disaster()
 	s.powerOn()
 	require.LessOrEqual(t, r.lost, 10*time.Second)

@@ -26,6 +26,8 @@ import (
 
 var suiteFocus = flag.String("suite-focus", "", "regular expression that selects cases of the external storage suite; empty runs all")
 
+var suiteSkip = flag.String("suite-skip", "", "regular expression that excludes cases of the external storage suite")
+
 // driverCases matches the storage cases. The suite's binary also links tests of the kubelet.
 const driverCases = `External Storage .*`
 
@@ -144,6 +146,11 @@ func TestExternalStorage(t *testing.T) {
 	}
 	if *suiteFocus != "" {
 		shards = [][]string{{"-ginkgo.focus=" + driverCases + "(" + *suiteFocus + ")"}}
+	}
+	for i := range shards {
+		if *suiteSkip != "" {
+			shards[i] = append(shards[i], "-ginkgo.skip="+*suiteSkip)
+		}
 	}
 	results, errs := make([][]suiteCase, len(shards)), make([]error, len(shards))
 	var running sync.WaitGroup

@@ -101,10 +101,11 @@ spec:
               fs:
                 description: |-
                   FS is the file system with which a claim's volume is formatted in block mode. It is empty in
-                  filesystem mode.
+                  filesystem mode, and "none" for a raw device.
                 enum:
                 - ext4
                 - xfs
+                - none
                 type: string
               keepFor:
                 description: |-
@@ -213,8 +214,8 @@ spec:
             - message: 'sharing cannot change: clone the claim with another StorageClass;
                 if a Remora component sent this update, upgrade it'
               rule: has(self.sharing) == has(oldSelf.sharing)
-            - message: 'sharing: cluster requires mode filesystem'
-              rule: '!has(self.sharing) || !has(self.fs)'
+            - message: 'sharing: cluster requires mode filesystem or a raw device'
+              rule: '!has(self.sharing) || !has(self.fs) || self.fs == ''none'''
           status:
             description: 'VolumeObjectStatus is the shared state of a volume: its
               members, epoch and owner.'

@@ -56,9 +56,11 @@ spec:
         - {name: registry, mountPath: /var/lib/kubelet/plugins_registry}
         - {name: root, mountPath: /var/lib/remora, mountPropagation: HostToContainer}
         - {name: keys, mountPath: /run/remora}
+        - {name: devices, mountPath: /var/lib/kubelet/plugins/kubernetes.io/csi/volumeDevices/publish, mountPropagation: Bidirectional}
       volumes:
       - {name: pods, hostPath: {path: /var/lib/kubelet/pods, type: Directory}}
       - {name: plugin, hostPath: {path: /var/lib/kubelet/plugins/remora.dev, type: DirectoryOrCreate}}
       - {name: registry, hostPath: {path: /var/lib/kubelet/plugins_registry, type: Directory}}
       - {name: root, hostPath: {path: /var/lib/remora, type: DirectoryOrCreate}}
       - {name: keys, emptyDir: {medium: Memory}}
+      - {name: devices, hostPath: {path: /var/lib/kubelet/plugins/kubernetes.io/csi/volumeDevices/publish, type: DirectoryOrCreate}}

@@ -68,7 +68,7 @@ kubeletDir: /var/lib/kubelet
 # The kubelet's eviction thresholds, in the syntax of its --eviction-hard flag. Volumes leave that
 # much disk space free. If empty, the node plugin reads the thresholds from the kubelet.
 evictionHard: ""
-# Whether nodes allow volumes in block mode. Set it to false for untrusted tenants: in block mode,
+# Whether nodes allow block mode and raw devices. Set it to false for untrusted tenants: in block mode,
 # the node's kernel parses a disk that the tenant's sidecar serves.
 blockVolumes: true
 # The port of the webhook pods. If a firewall separates the control plane from the nodes, as in

@@ -70,7 +70,7 @@ func (k *call) run(io *telemetry.IO) error {
 	if err := s.awaitAccepted(k.ctx, &k.caller); err != nil {
 		return err
 	}
-	mayBeStale := op.class == readsContent || s.cfg.Sole && k.Op != opAttach
+	mayBeStale := op.class == readsContent && !k.onDisk() || s.cfg.Sole && k.Op != opAttach
 	if !k.reply.Saved && (!mayBeStale || !s.recentlyConfirmed()) {
 		return s.confirm(k.ctx)
 	}

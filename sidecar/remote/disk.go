@@ -10,8 +10,7 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// Disk has the methods of cachefs.Device for a sole client. Its requests have no IDs, because they may be
-// executed twice. It is safe for concurrent use.
+// Disk has the methods of cachefs.Device for a client. It is safe for concurrent use.
 type Disk struct {
 	m        *Mount
 	ino      meta.Ino
@@ -34,6 +33,7 @@ func (d *Disk) Type() (string, error) {
 }
 
 // MarkFormatted has the owner record, in the log and in the Volume object, that the disk has a file system.
+// The owner extends a raw disk to the size of the volume.
 func (d *Disk) MarkFormatted() error {
 	return errorOf(d.m.View(&cachefs.Caller{}).query(request(opSetDiskType, d.ino, "")))
 }
@@ -57,12 +57,20 @@ func (d *Disk) ReadFor(c *cachefs.Caller, off uint64, dst []byte) (int, error) {
 }
 
 func (d *Disk) WriteFor(c *cachefs.Caller, off uint64, data []byte) error {
-	return d.count(errorOf(d.m.View(c).query(&Request{Args: Args{Op: OpWrite, Ino: d.ino, Offset: off}, Data: data})))
+	return d.change(c, &Request{Args: Args{Op: OpWrite, Ino: d.ino, Offset: off}, Data: data})
 }
 
 func (d *Disk) DiscardFor(c *cachefs.Caller, off, n uint64) error {
-	return d.count(errorOf(d.m.View(c).query(&Request{Args: Args{Op: OpFallocate, Ino: d.ino, Mode: cachefs.FallocPunchHole,
-		Offset: off, Length: n}})))
+	return d.change(c, &Request{Args: Args{Op: OpFallocate, Ino: d.ino, Mode: cachefs.FallocPunchHole, Offset: off, Length: n}})
+}
+
+// change forwards a write or a discard. That of a sole client may be executed twice. On a shared disk, a
+// repetition could overwrite the newer write of another client.
+func (d *Disk) change(c *cachefs.Caller, q *Request) error {
+	if d.m.client.cfg.Sole {
+		return d.count(errorOf(d.m.View(c).query(q)))
+	}
+	return d.count(errorOf(d.m.View(c).change(c, q)))
 }
 
 // Flush returns nil, because each write was durable before its reply.

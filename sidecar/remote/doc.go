@@ -21,7 +21,8 @@
 //  1. A reply waits until every record that it could have observed is accepted. That includes reads and
 //     errors. A client could otherwise learn an inode number that a failover gives to another file.
 //  2. A reply about names or locks that wrote no record also waits until a quorum has confirmed that the
-//     owner is current. A replaced owner therefore cannot hide a change.
+//     owner is current. A replaced owner therefore cannot hide a change. That includes the reads of a
+//     shared raw disk, whose clients coordinate without names or locks.
 //  3. A client has one live connection. The Server closes the previous one, and waits for its requests,
 //     before it welcomes the next. A request thus never runs beside its own retry.
 //

@@ -34,7 +34,7 @@ type Mount struct {
 	keptZero map[meta.Ino][2]uint64
 }
 
-// NewMount returns the Mount of a client with ClientConfig.Sole.
+// NewMount returns the Mount of a client with ClientConfig.Sole, or of a client that uses only a Disk.
 func NewMount(client *Client) *Mount {
 	return &Mount{client: client, unnamed: map[meta.Ino]bool{}, mapped: map[meta.Ino]bool{}, lost: map[meta.Ino]bool{},
 		keptZero: map[meta.Ino][2]uint64{}}

@@ -28,6 +28,7 @@ type world struct {
 	metrics *Metrics
 	running sync.WaitGroup
 	sole    bool        // the volume is not shared
+	disk    meta.Ino    // if not 0, new owners serve this file as a raw disk
 	stalls  atomic.Bool // some steps take far longer than the others
 
 	mu       sync.Mutex
@@ -76,8 +77,12 @@ func (w *world) takeOver() {
 	require.NoError(w.t, err)
 	ctx, kill := context.WithCancel(w.t.Context())
 	metrics, _ := w.metrics.Own("volume")
+	var device *cachefs.Device
+	if w.disk != 0 {
+		device = fs.Device(w.disk)
+	}
 	o := &owner{kill: kill, server: NewServer(ctx, ServerConfig{FS: fs, Confirm: log.confirm, Standing: w.standingOf,
-		Sole: w.sole, Metrics: metrics, Logger: logger})}
+		Sole: w.sole, Device: device, Metrics: metrics, Logger: logger})}
 	w.running.Go(func() {
 		defer fs.Close()
 		if err := o.server.Run(); !errors.Is(err, errReplaced) {

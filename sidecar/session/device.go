@@ -22,6 +22,8 @@ func (w *worker) handler() fuse.RawFileSystem {
 		return remoteWorker{w.RawFileSystem, w, m.inodes}
 	} else if w.s.cfg.disk() == nil {
 		return w
+	} else if w.s.cfg.Raw {
+		return newRawWorker(deviceWorker{w, w.s.cfg.disk()})
 	}
 	return deviceWorker{w, w.s.cfg.disk()}
 }
@@ -38,6 +40,10 @@ func (w deviceWorker) Read(cancel <-chan struct{}, in *fuse.ReadIn, buf []byte) 
 	if meta.Ino(in.NodeId) != w.device.Ino() {
 		return w.worker.Read(cancel, in, buf)
 	}
+	return w.readDisk(in, buf)
+}
+
+func (w deviceWorker) readDisk(in *fuse.ReadIn, buf []byte) (fuse.ReadResult, fuse.Status) {
 	w.caller.IO.SetRange(int64(in.Offset), int(in.Size))
 	n, err := w.device.ReadFor(&w.caller, in.Offset, buf)
 	if err != nil {
@@ -50,15 +56,27 @@ func (w deviceWorker) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byt
 	if meta.Ino(in.NodeId) != w.device.Ino() {
 		return w.worker.Write(cancel, in, data)
 	}
+	return w.writeDisk(in, data)
+}
+
+func (w deviceWorker) writeDisk(in *fuse.WriteIn, data []byte) (uint32, fuse.Status) {
 	w.caller.IO.SetRange(int64(in.Offset), len(data))
 	return uint32(len(data)), w.status(w.device.WriteFor(&w.caller, in.Offset, data))
 }
 
 // Fallocate serves the loop device's discard and write-zeroes operations.
 func (w deviceWorker) Fallocate(cancel <-chan struct{}, in *fuse.FallocateIn) fuse.Status {
-	if meta.Ino(in.NodeId) != w.device.Ino() || in.Mode&(cachefs.FallocPunchHole|cachefs.FallocZeroRange) == 0 {
+	if meta.Ino(in.NodeId) != w.device.Ino() || !discards(in) {
 		return w.worker.Fallocate(cancel, in)
 	}
+	return w.discard(in)
+}
+
+func discards(in *fuse.FallocateIn) bool {
+	return in.Mode&(cachefs.FallocPunchHole|cachefs.FallocZeroRange) != 0
+}
+
+func (w deviceWorker) discard(in *fuse.FallocateIn) fuse.Status {
 	w.caller.IO.SetRange(int64(in.Offset), int(in.Length))
 	return w.status(w.device.DiscardFor(&w.caller, in.Offset, in.Length))
 }

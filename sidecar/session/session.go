@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"log"
 	"log/slog"
 	"os"
@@ -83,13 +82,15 @@ type Config struct {
 	Limits       string   // directory of the FUSE sysctls; empty means /proc/sys/fs/fuse
 	Volume       string
 	Device       *cachefs.Device // set only for a block volume
-	Remote       *remote.Client  // set only for the mount of a shared volume; Stop closes it
+	Remote       *remote.Client  // set only for the mount of a shared file system; Stop closes it
 	Sole         *remote.Mount   // set only for any other remote mount; Stop closes it
 	RemoteDevice Device          // replaces Device if Sole is set
 	Snapshots    Snapshots       // may be nil
 	Limiter      Limiter         // may be nil
 	Trace        *telemetry.VolumeRecorder
 	Logger       *slog.Logger
+	// Raw means that the mount has only a disk, and that Stub has negotiated the connection (raw.go).
+	Raw bool
 	// SyncWrites delays the reply to each change until a quorum of replicas has the change on disk.
 	SyncWrites bool
 	// ConcurrentDirectIO makes a new connection of a file system volume negotiate FUSE_ASYNC_DIO.
@@ -159,9 +160,7 @@ func CanTakeOver(reply []byte, requests *os.File) bool {
 var ErrOtherFlags = errors.New("the FUSE connection was negotiated by an incompatible version of Remora: " +
 	"restart the pod to remount")
 
-// Start negotiates or takes over the connection and begins to serve it. Call Stop to end the
-// session. If fs is nil, cfg.Sole, cfg.Remote or else cfg.Snapshots serves the whole mount.
-func Start(cfg Config, fs *cachefs.FS) (*Session, error) {
+func newSession(cfg Config, fs *cachefs.FS) *Session {
 	s := &Session{cfg: cfg, fs: fs, init: cfg.Init, done: make(chan struct{}), notifier: notifier{command: cfg.Ask, fd: cfg.FD}}
 	s.requests.pageSize = os.Getpagesize()
 	s.snapshotReads = make(chan struct{}, snapshotReads)
@@ -171,7 +170,7 @@ func Start(cfg Config, fs *cachefs.FS) (*Session, error) {
 		ExtraCapabilities: capabilities, EnableSymlinkCaching: true,
 		Logger: log.New(logWriter{cfg.Logger}, "", 0),
 	}
-	if cfg.disk() != nil || cfg.ConcurrentDirectIO {
+	if cfg.disk() != nil || cfg.Raw || cfg.ConcurrentDirectIO {
 		s.opts.ExtraCapabilities |= fuse.CAP_ASYNC_DIO
 	}
 	if cfg.NoResend {
@@ -182,8 +181,19 @@ func Start(cfg Config, fs *cachefs.FS) (*Session, error) {
 	} else if cfg.Sole != nil {
 		s.cfg.RestartError = remote.ErrClosed
 	}
+	return s
+}
+
+// Start negotiates or takes over the connection and begins to serve it. Call Stop to end the
+// session. If fs is nil, cfg.Sole, cfg.Remote or else cfg.Snapshots serves the whole mount.
+func Start(cfg Config, fs *cachefs.FS) (_ *Session, err error) {
+	if cfg.Raw && cfg.Snapshots != nil {
+		if cfg.Snapshots, err = newRawSnapshot(cfg.Snapshots); err != nil {
+			return nil, err
+		}
+	}
+	s := newSession(cfg, fs)
 	var first *worker
-	var err error
 	if cfg.Init == nil {
 		first, err = s.negotiate()
 	} else {
@@ -239,99 +249,6 @@ func (s *Session) resume(w *worker, l leftover) (err error) {
 		go w.loop()
 	}
 	return err
-}
-
-// negotiate replies to the kernel's INIT request. It stores the exchange with the holder first,
-// because a successor could not determine whether the kernel received the reply.
-func (s *Session) negotiate() (*worker, error) {
-	buf, err := newBuffer(slotSize)
-	if err != nil {
-		return nil, err
-	}
-	defer freeBuffer(buf)
-	n, err := s.read(buf)
-	if err != nil {
-		return nil, fmt.Errorf("read FUSE INIT: %w", err)
-	}
-	if binary.LittleEndian.Uint32(buf[4:]) != opInit {
-		return nil, fmt.Errorf("first FUSE request has opcode %d, want INIT", binary.LittleEndian.Uint32(buf[4:]))
-	}
-	s.init = bytes.Clone(buf[:n])
-	s.avoidRequestTimeout()
-	w, reply, err := s.newWorker()
-	if err != nil {
-		return nil, err
-	}
-	setTimeout(reply)
-	s.flags = replyFlags(reply)
-	s.checkFlags()
-	s.keepRequests()
-	if err := s.cfg.Connection.StoreInit(s.init, reply); err != nil {
-		return nil, fmt.Errorf("store FUSE INIT with the holder: %w", err)
-	}
-	if fs := s.fileSystem(nil); fs != nil {
-		fs.AskKernel(s.known)
-	}
-	if err := s.write(withMaxBackground(withIDMap(s.init, reply))); err != nil {
-		return nil, fmt.Errorf("reply to FUSE INIT: %w", err)
-	}
-	return w, s.cfg.Connection.Ready()
-}
-
-// takeOver continues serving the connection of a previous process. That process may have been an
-// older version that negotiated fewer capabilities, in which case this session uses only those.
-func (s *Session) takeOver() (*worker, error) {
-	s.flags = replyFlags(s.cfg.Reply)
-	s.opts.DisabledCapabilities = ^s.flags
-	s.opts.ExtraCapabilities |= s.flags & (fuse.CAP_REQUEST_TIMEOUT | fuse.CAP_ASYNC_DIO)
-	s.bufferedReads.unknown = true
-	w, reply, err := s.newWorker()
-	if err != nil {
-		return nil, err
-	}
-	if !canServe(s.cfg.Reply, reply) {
-		return nil, ErrOtherFlags
-	}
-	if s.requests.resends = s.flags&fuse.CAP_HAS_RESEND != 0; !s.requests.resends || s.remote != nil && s.cfg.Requests != nil {
-		s.leftover, err = s.requests.adopt(s.cfg.Requests, s.awaited)
-	}
-	if err == nil && s.requests.resends {
-		err = s.notify(notifyResend, nil)
-	}
-	if err == nil && s.remote != nil {
-		err = s.resumeWrites()
-	}
-	if err != nil {
-		return nil, fmt.Errorf("recover pending FUSE requests: %w", err)
-	}
-	if fs := s.fileSystem(nil); fs != nil {
-		fs.TookOver(s.known)
-	}
-	s.tookOver = time.Now()
-	s.cfg.Logger.Info("took over the FUSE connection of the previous sidecar", "volume", s.cfg.Volume)
-	return w, s.cfg.Connection.Ready()
-}
-
-// keepRequests sets up a request file that the holder keeps, if the kernel cannot resend requests or the
-// volume is shared.
-func (s *Session) keepRequests() {
-	if s.requests.resends = s.flags&fuse.CAP_HAS_RESEND != 0; s.requests.resends && s.remote == nil {
-		return
-	}
-	f, err := newRequestsFile()
-	if err == nil {
-		err = s.cfg.Connection.KeepRequests(f)
-	}
-	if err != nil && s.requests.resends {
-		s.cfg.Logger.Warn("write-behind is off, because the mount holder does not store writes", "volume", s.cfg.Volume, "err", err)
-		return
-	} else if err != nil {
-		s.cfg.Logger.Warn("a sidecar crash will remount the volume and break open files, because the kernel cannot "+
-			"resend FUSE requests (before Linux 6.9) and the mount holder does not store them; "+
-			"upgrade the holder (remora node, remora dev)", "volume", s.cfg.Volume, "err", err)
-		return
-	}
-	s.requests.file = f
 }
 
 // awaited reports whether the kernel is still waiting for the reply to a request. It probes with a

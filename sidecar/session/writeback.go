@@ -35,6 +35,7 @@ func (w *worker) pagesToAwait(in []byte) pages {
 	le := binary.LittleEndian
 	p := pages{node: le.Uint64(in[16:])}
 	switch op, body := opcode(in), in[inHeaderSize:]; {
+	case w.s.cfg.Raw: // nothing maps its file
 	case op == opGetattr:
 		p.from, p.to = w.fs.Mapped(meta.Ino(p.node))
 	case op == opLseek && len(body) >= 24: // fuse_lseek_in: fh, offset, whence

@@ -114,7 +114,7 @@ type Outage struct {
 // Block describes the device of a block volume. For such a volume, Volume.Used counts the bytes
 // that were written to the device and not discarded.
 type Block struct {
-	FSType    string `json:"fsType"`    // ext4 or xfs
+	FSType    string `json:"fsType"`    // ext4, xfs, or none for a raw device
 	Discarded uint64 `json:"discarded"` // bytes that trims have freed since the sidecar started
 }
 

@@ -53,7 +53,13 @@ func (p *Place) createIn(dir *diskdir.Dir, stage func() (store.Checkpoint, error
 // early, while the user can still choose another snapshot.
 func checkMode(staged *store.Store, fsType string) error {
 	value, _, err := staged.Get(meta.XattrKey(meta.Root, meta.XattrDisk))
-	if have := string(value); err == nil && have != fsType && have != meta.DiskUnformatted {
+	switch have := string(value); {
+	case err != nil || have == fsType || have == meta.DiskUnformatted:
+	case have == meta.DiskRaw:
+		err = errors.New("the snapshot contains a raw device; fix: restore it to a claim with volumeMode: Block")
+	case fsType == meta.DiskRaw:
+		err = fmt.Errorf("the snapshot contains %s, not a raw device; fix: restore it to a claim without volumeMode", cmp.Or(have, "files"))
+	default:
 		err = fmt.Errorf("the snapshot contains %s, but the pod requests %s: choose another snapshot, or change "+
 			"the volume's mode and fs",
 			cmp.Or(have, "files"), cmp.Or(fsType, "files"))

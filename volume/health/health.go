@@ -102,6 +102,8 @@ type Node struct {
 	// the volumes whose replica on the node still needs format 2.
 	DiskFormat  int      `json:"diskFormat,omitempty"`
 	Unconverted []string `json:"unconverted,omitempty"`
+	// LostDevices has the UIDs of the pods with a raw device that has failed for good.
+	LostDevices []string `json:"lostDevices,omitempty"`
 }
 
 // ReplicaKey identifies a replica uniquely on a node. The replica ID alone is not enough, because a

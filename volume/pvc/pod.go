@@ -13,23 +13,24 @@ type Use struct {
 	// name.
 	Claim    string
 	ReadOnly bool
+	Device   bool                                  // a container has the claim in its volumeDevices
 	Template *corev1.PersistentVolumeClaimTemplate // set for a generic ephemeral volume
 }
 
 // Uses returns the claims that the pod's containers use. Like the kubelet, it ignores claims that
 // no container refers to, and counts a claim that two pod volumes name once.
 func Uses(pod *corev1.Pod) (all []Use) {
-	referenced := map[string]bool{}
+	referenced, devices := map[string]bool{}, map[string]bool{}
 	for _, c := range slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers) {
 		for _, m := range c.VolumeMounts {
 			referenced[m.Name] = true
 		}
 		for _, d := range c.VolumeDevices {
-			referenced[d.Name] = true
+			referenced[d.Name], devices[d.Name] = true, true
 		}
 	}
 	for _, v := range pod.Spec.Volumes {
-		use := Use{Volume: v.Name}
+		use := Use{Volume: v.Name, Device: devices[v.Name]}
 		switch {
 		case !referenced[v.Name]:
 			continue

@@ -97,6 +97,7 @@ func NewPersistentVolume(name string, o *v1alpha1.VolumeObject, claim *corev1.Pe
 		Spec: corev1.PersistentVolumeSpec{
 			Capacity:                      Storage(o.Spec.Size),
 			AccessModes:                   claim.Spec.AccessModes,
+			VolumeMode:                    ModeOf(o),
 			StorageClassName:              Class(claim),
 			PersistentVolumeReclaimPolicy: policy,
 			VolumeAttributesClassName:     attributesClass,
@@ -149,4 +150,17 @@ func Shared(claim *corev1.PersistentVolumeClaimSpec) bool {
 // ReadOnly reports whether a claim shows a snapshot to pods on any node.
 func ReadOnly(claim *corev1.PersistentVolumeClaimSpec) bool {
 	return slices.Contains(claim.AccessModes, corev1.ReadOnlyMany)
+}
+
+// Raw reports whether a claim requests a block device.
+func Raw(claim *corev1.PersistentVolumeClaimSpec) bool {
+	return claim.VolumeMode != nil && *claim.VolumeMode == corev1.PersistentVolumeBlock
+}
+
+// ModeOf returns the volumeMode that the claim and the PV of a Volume must have.
+func ModeOf(o *v1alpha1.VolumeObject) *corev1.PersistentVolumeMode {
+	if o.Raw() {
+		return new(corev1.PersistentVolumeBlock)
+	}
+	return new(corev1.PersistentVolumeFilesystem)
 }

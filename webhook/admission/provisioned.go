@@ -72,7 +72,7 @@ func (h *pods) provisionedClaims(ctx context.Context, req admission.Request) (al
 		}
 		// In a user namespace, the sidecar cannot start without a disk directory for each claim.
 		if c != nil && (c.Class != "" || !spec.UserNamespace(&pod.Spec)) {
-			c.Volume = use.Volume
+			c.Volume, c.Restores = use.Volume, c.Restores || use.Device
 			all = append(all, *c)
 		}
 	}

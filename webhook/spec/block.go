@@ -66,12 +66,34 @@ func (p *parser) diskSize(v *Volume) {
 	}
 }
 
+// Raw reports whether the pod gets the volume as a block device.
+func (v Volume) Raw() bool { return v.FSType == v1alpha1.FSNone }
+
+// makeRaw turns the volume of a claim into a raw device.
+func (v *Volume) makeRaw() (problems []Problem) {
+	if v.Mode, v.FSType = ModeBlock, v1alpha1.FSNone; v.Size > maxDisk {
+		problems = append(problems, Problem{Key: "spec.resources.requests.storage", Value: formatSize(v.Size), HasValue: true,
+			What: "is too large for a raw device", Allowed: "at most " + formatSize(maxDisk), Fix: "use several claims"})
+	}
+	return problems
+}
+
+// DeviceSize rounds the requested size of a raw device up to whole blocks, so that an image of that size fits.
+func DeviceSize(requested int64) int64 {
+	const blockSize = 4096
+	return (requested + blockSize - 1) / blockSize * blockSize
+}
+
 // CheckMode returns a Problem if the mode or file system that v requests differs from that of the
 // existing Volume named object. fsType is that Volume's file system in block mode, or empty in
 // filesystem mode.
 func (v Volume) CheckMode(object, fsType string) error {
 	if v.FSType == fsType {
 		return nil
+	}
+	if v.Raw() || fsType == v1alpha1.FSNone {
+		return Problem{Key: "spec.volumeMode", What: "Volume " + object + " cannot be converted between a raw device and a file system",
+			Allowed: "the mode in which its data was written", Fix: "use a claim with that volumeMode (docs/raw-devices.md)"}
 	}
 	p := Problem{Key: volumeKey(v.Name, AttrMode), Value: string(v.Mode), HasValue: true}
 	has := "a block volume with " + fsType

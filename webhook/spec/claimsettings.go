@@ -37,6 +37,7 @@ type ClaimSettings struct {
 	Parameters  map[string]string // of the StorageClass
 	Annotations map[string]string // of the claim
 	Size        int64             // in bytes
+	Raw         bool              // the claim has volumeMode: Block, which overrides the parameters mode and fs
 }
 
 // Volume validates the settings, and returns the volume that a pod would mount under the given
@@ -49,6 +50,11 @@ func (s ClaimSettings) Volume(name string, classes Classes, defaultClass string)
 	if !given {
 		class = defaultClass
 	}
+	if s.Raw {
+		s.Size = DeviceSize(s.Size)
+		delete(annotations, volumeKey(placeholder, AttrMode))
+		delete(annotations, volumeKey(placeholder, AttrFS))
+	}
 	annotations[volumeKey(placeholder, AttrSize)] = formatSize(max(s.Size, MinSize, classes[class].MinSize))
 	parsed, invalid := Parse(annotations, classes, defaultClass)
 	for _, p := range invalid {
@@ -60,7 +66,9 @@ func (s ClaimSettings) Volume(name string, classes Classes, defaultClass string)
 			What: "uses the local engine, which does not support claims", Allowed: "classes with the replicated engine",
 			Fix: "choose another class, or request the volume with pod annotations"})
 	}
-	if s.Parameters[ParameterSharing] == SharingCluster && v.Mode == ModeBlock {
+	if s.Raw {
+		problems = append(problems, v.makeRaw()...)
+	} else if s.Parameters[ParameterSharing] == SharingCluster && v.Mode == ModeBlock {
 		problems = append(problems, Problem{Key: "parameters." + ParameterSharing, Value: SharingCluster, HasValue: true,
 			What: "is not supported in mode block, because only one kernel can mount " + v.FSType, Allowed: "mode filesystem",
 			Fix: "use mode filesystem, or sharing: node"})
@@ -146,7 +154,8 @@ func inClaimTerms(p Problem, volume string) Problem {
 // SettingsOf returns the settings of a claim whose Volume exists. The Volume has the settings that
 // were fixed at its creation, and the claim's annotations supply the others.
 func SettingsOf(o *v1alpha1.VolumeObject, annotations map[string]string) ClaimSettings {
-	s := ClaimSettings{Parameters: map[string]string{AttrClass: o.Spec.Class}, Annotations: map[string]string{}, Size: o.Spec.Size}
+	s := ClaimSettings{Parameters: map[string]string{AttrClass: o.Spec.Class}, Annotations: map[string]string{}, Size: o.Spec.Size,
+		Raw: o.Raw()}
 	for _, fs := range []string{o.Spec.FS, o.Status.FSType} {
 		if fs != "" {
 			s.Parameters[AttrMode], s.Parameters[AttrFS] = string(ModeBlock), fs
@@ -169,7 +178,8 @@ type Provisioned struct {
 	// Class is the VolumeClass. It is empty if the claim does not exist yet or has no StorageClass
 	// yet, so that it may turn out to belong to another driver.
 	Class string `json:"class,omitempty"`
-	// Restores is true if the first mount may have to wait for a restore.
+	// Restores is true if the first mount may have to wait for a restore. It is also true for a raw device,
+	// which needs the same startup probe: a container that started too early would find it empty.
 	Restores bool `json:"restores,omitempty"`
 	// Replicas is the number of replicas, or zero if that is unknown.
 	Replicas int `json:"-"`

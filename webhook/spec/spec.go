@@ -264,8 +264,8 @@ func (v *Volume) setFlag(key, value string) (err error) {
 		}
 	case "fs":
 		v.Mode, v.FSType = ModeBlock, value
-		if !slices.Contains(fileSystems(), value) {
-			err = fmt.Errorf("fs %q is not %q or %q", value, Ext4, XFS)
+		if !slices.Contains(fileSystems(), value) && !v.Raw() {
+			err = fmt.Errorf("fs %q is not %q, %q or %q", value, Ext4, XFS, v1alpha1.FSNone)
 		}
 	case "durability":
 		v.SyncWrites = value == string(v1alpha1.DurabilityWrite)

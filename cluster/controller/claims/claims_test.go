@@ -52,7 +52,6 @@ func TestUnsupportedClaimsGetAnEvent(t *testing.T) {
 		`parameters.sharing: "zone"`:                          parameter("sharing", "zone"),
 		`"prod": needs a dataSource`:                          func(_ *world, c *claim) { c.Annotations[v1alpha1.AnnotationSourceNamespace] = "prod" },
 		"discarded by the API server":                         func(_ *world, c *claim) { c.Labels = map[string]string{LabelSourceDropped: ""} },
-		`spec.volumeMode: "Block"`:                            func(_ *world, c *claim) { c.Spec.VolumeMode = new(corev1.PersistentVolumeBlock) },
 		"spec.selector":                                       func(_ *world, c *claim) { c.Spec.Selector = &metav1.LabelSelector{} },
 		"spec.resources.requests.storage":                     func(_ *world, c *claim) { c.Spec.Resources.Requests = storage("100E") },
 		`remora.dev/trace: "loud"`:                            func(_ *world, c *claim) { c.Annotations["remora.dev/trace"] = "loud" },

@@ -19,6 +19,10 @@ import (
 func (p *pass) expand(o *v1alpha1.VolumeObject, pv *corev1.PersistentVolume, c *corev1.PersistentVolumeClaim) {
 	request, capacity := *c.Spec.Resources.Requests.Storage(), c.Status.Capacity.Storage()
 	resizing := slices.ContainsFunc(c.Status.Conditions, isResizing)
+	size := spec.RequestedBytes(request)
+	if o.Raw() {
+		size = spec.DeviceSize(size)
+	}
 	switch problem := spec.CheckExpansion(o, request, p.VolumeClasses); {
 	case c.Status.Phase != corev1.ClaimBound:
 	case pv.Spec.Capacity.Storage().Cmp(*capacity) < 0:
@@ -28,19 +32,19 @@ func (p *pass) expand(o *v1alpha1.VolumeObject, pv *corev1.PersistentVolume, c *
 	case problem != nil:
 		p.warn(c, "VolumeResizeFailed", "%v", problem)
 	case request.Cmp(*capacity) <= 0:
-	case spec.RequestedBytes(request) > o.Spec.Size && !p.mayGrow(o, c, spec.RequestedBytes(request)):
+	case size > o.Spec.Size && !p.mayGrow(o, c, size):
 	case !resizing || c.Status.AllocatedResources != nil && c.Status.AllocatedResources.Storage().Cmp(request) < 0:
 		// A ResourceQuota charges the allocated size, even if the request is lowered after the Volume has
 		// grown. Before Kubernetes 1.32, the API server drops that field.
 		c = c.DeepCopy()
-		c.Status.AllocatedResources = pvc.Storage(max(spec.RequestedBytes(request), o.Spec.Size))
+		c.Status.AllocatedResources = pvc.Storage(max(size, o.Spec.Size))
 		c.Status.Conditions = append(slices.DeleteFunc(c.Status.Conditions, isResizing), corev1.PersistentVolumeClaimCondition{
 			Type: corev1.PersistentVolumeClaimResizing, Status: corev1.ConditionTrue, LastTransitionTime: metav1.NewTime(p.Now)})
 		p.do(rules.UpdateStatus, c, "Resizing", "growing Volume %s to %s", o.Name, &request)
-	case spec.RequestedBytes(request) > o.Spec.Size:
+	case size > o.Spec.Size:
 		o = o.DeepCopy()
 		v := o.Volume()
-		v.Size = spec.RequestedBytes(request)
+		v.Size = size
 		volume.Store(o, v, p.Now)
 		p.write(rules.Update, o)
 	case p.hasGrown(o):

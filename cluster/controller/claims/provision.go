@@ -38,7 +38,7 @@ func (p *pass) provision(c *corev1.PersistentVolumeClaim) {
 		return
 	}
 	sc := p.StorageClasses[i]
-	settings := spec.ClaimSettings{Parameters: sc.Parameters, Annotations: c.Annotations,
+	settings := spec.ClaimSettings{Parameters: sc.Parameters, Annotations: c.Annotations, Raw: pvc.Raw(&c.Spec),
 		Size: spec.RequestedBytes(*c.Spec.Resources.Requests.Storage())}
 	v, problems := settings.Volume("claim", p.VolumeClasses, p.DefaultClass)
 	limits, ofLimits := p.limitsOf(c)
@@ -138,10 +138,6 @@ func unsupported(c *corev1.PersistentVolumeClaim, sc *storagev1.StorageClass) (p
 	}
 	if pvc.ReadOnly(&c.Spec) && len(c.Spec.AccessModes) > 1 {
 		bad("spec.accessModes", fmt.Sprint(c.Spec.AccessModes), "ReadOnlyMany alone, because it shows a snapshot", recreate+"with one mode")
-	}
-	if mode := c.Spec.VolumeMode; mode != nil && *mode != corev1.PersistentVolumeFilesystem {
-		bad("spec.volumeMode", string(*mode), "Filesystem",
-			recreate+"without volumeMode; for ext4 or XFS, use a StorageClass with the parameter mode: block")
 	}
 	if c.Spec.Selector != nil {
 		bad("spec.selector", metav1.FormatLabelSelector(c.Spec.Selector), "no selector",

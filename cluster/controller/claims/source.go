@@ -63,7 +63,7 @@ func sourceOf(c *corev1.PersistentVolumeClaim, v spec.Volume) (source v1alpha1.S
 		bad("spec.dataSource", value, "is not supported", kinds, "with such a dataSource")
 	case v.Bucket.From != "" && !volume.Restored(c):
 		bad("spec.dataSource", value, "is combined with the annotation "+spec.Domain+"/"+spec.AttrFrom, "one of them", "without the other")
-	case v.FSType != "" && pvc.ReadOnly(&c.Spec):
+	case v.FSType != "" && !v.Raw() && pvc.ReadOnly(&c.Spec):
 		bad("spec.accessModes", string(corev1.ReadOnlyMany), "is not supported in mode block", "mode filesystem", "with ReadWriteOnce")
 	}
 	// A backup tool replaces the dataSource with its own snapshot, but keeps the original annotations.

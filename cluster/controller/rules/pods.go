@@ -39,6 +39,10 @@ func (p *pass) reconcilePods() {
 		volumes[owner] = append(volumes[owner], o)
 	}
 	for i, pod := range p.Pods {
+		if p.DeviceLost(pod) && metav1.GetControllerOfNoCopy(pod) != nil && !p.lost[pod.Spec.NodeName] {
+			p.do(Delete, pod, warning("PodReplaced", "deleted the pod because it has lost a raw device; its replacement finds all flushed data"))
+			continue
+		}
 		claimed, _ := p.ClaimsOf(pod)
 		serving := pod.Spec.NodeName != "" && Ready(pod) && !p.lost[pod.Spec.NodeName]
 		if serving && pod.Annotations[annotationDoNotDisrupt]+pod.Annotations[annotationSafeToEvict] != "" && p.inRotation(i) {
@@ -61,6 +65,13 @@ func (p *pass) reconcilePods() {
 		}
 	}
 	p.rollSidecars(volumes)
+}
+
+// DeviceLost reports whether a pod that has not ended has a raw device that has failed for good.
+func (s *State) DeviceLost(pod *corev1.Pod) bool {
+	report := s.Nodes[pod.Spec.NodeName].Report
+	return report != nil && slices.Contains(report.LostDevices, string(pod.UID)) && pod.DeletionTimestamp == nil &&
+		pod.Status.Phase != corev1.PodSucceeded && pod.Status.Phase != corev1.PodFailed
 }
 
 // Ready reports whether a pod is ready and is not being deleted.

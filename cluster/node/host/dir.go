@@ -87,11 +87,26 @@ func (d *Dir) Ensure(name string, mode uint32, uid, gid int) (*Dir, error) {
 }
 
 // Remove removes the empty directory name. A missing directory is not an error.
-func (d *Dir) Remove(name string) error {
+func (d *Dir) Remove(name string) error { return d.unlink(name, unix.AT_REMOVEDIR) }
+
+// RemoveFile is like Remove for a file.
+func (d *Dir) RemoveFile(name string) error { return d.unlink(name, 0) }
+
+// CreateFile creates an empty file, and replaces any file or symbolic link of that name.
+func (d *Dir) CreateFile(name string) error {
+	if err := d.RemoveFile(name); err != nil {
+		return err
+	} else if err := unix.Mknodat(d.fd(), name, unix.S_IFREG|0o600, 0); err != nil {
+		return fmt.Errorf("create %s: %w", filepath.Join(d.path, name), err)
+	}
+	return nil
+}
+
+func (d *Dir) unlink(name string, flags int) error {
 	if err := checkName(name); err != nil {
 		return err
 	}
-	err := unix.Unlinkat(d.fd(), name, unix.AT_REMOVEDIR)
+	err := unix.Unlinkat(d.fd(), name, flags)
 	if err != nil && !errors.Is(err, unix.ENOENT) {
 		return fmt.Errorf("remove %s: %w", filepath.Join(d.path, name), err)
 	}

@@ -32,6 +32,7 @@ type restoreSource struct {
 	from          string // value of the annotation remora.dev/from
 	storageClass  string
 	size, content int64 // in bytes
+	volumeMode    *corev1.PersistentVolumeMode
 	accessModes   []corev1.PersistentVolumeAccessMode
 }
 
@@ -77,7 +78,7 @@ func (c *Cluster) createRestoredClaim(ctx context.Context, name, class string, s
 	err := c.objects.Create(ctx, &corev1.PersistentVolumeClaim{
 		ObjectMeta: metav1.ObjectMeta{Namespace: c.Namespace, Name: name,
 			Annotations: map[string]string{spec.Domain + "/" + spec.AttrFrom: source.from}},
-		Spec: corev1.PersistentVolumeClaimSpec{StorageClassName: &class, AccessModes: source.accessModes,
+		Spec: corev1.PersistentVolumeClaimSpec{StorageClassName: &class, AccessModes: source.accessModes, VolumeMode: source.volumeMode,
 			Resources: corev1.VolumeResourceRequirements{Requests: pvc.Storage(size)}}})
 	if apierrors.IsAlreadyExists(err) {
 		return fmt.Errorf("--to %s: %w, and a restore never changes an existing claim; fix: choose another name", name, err)
@@ -105,7 +106,7 @@ func (c *Cluster) findRestoreSource(ctx context.Context, reference string) (rest
 		return s, err
 	}
 	exists := err == nil
-	if s.size = o.Spec.Size; o.Spec.Claim != "" {
+	if s.size, s.volumeMode = o.Spec.Size, pvc.ModeOf(o); o.Spec.Claim != "" {
 		var claim corev1.PersistentVolumeClaim
 		if err := c.objects.Get(ctx, client.ObjectKey{Namespace: c.Namespace, Name: o.Spec.Claim}, &claim); err == nil {
 			if s.storageClass = pvc.Class(&claim); !pvc.ReadOnly(&claim.Spec) {

@@ -7,6 +7,7 @@ DriverInfo:
   SupportedSizeRange: {Min: 1Gi}
   Capabilities:
     persistence: true
+    block: true
     exec: true
     fsGroup: true
     multipods: true

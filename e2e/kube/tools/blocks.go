@@ -20,12 +20,15 @@ import (
 const blockSize = 4096
 
 // blocks serves the file DIR/blocks at ADDRESS until it receives SIGTERM. A client outside the
-// cluster writes the file, and keeps the ledger of what was acknowledged.
+// cluster writes the file, and keeps the ledger of what was acknowledged. DIR may instead be a device.
 func blocks(args []string) error {
 	if len(args) != 2 {
 		return errors.New("want the arguments DIR and ADDRESS")
 	}
 	path := filepath.Join(args[0], "blocks")
+	if info, err := os.Stat(args[0]); err == nil && !info.IsDir() {
+		path = args[0]
+	}
 	file, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY, 0o660)
 	if err != nil {
 		return err

@@ -88,6 +88,7 @@ spec:
         - {name: registry, mountPath: {{ .Values.kubeletDir }}/plugins_registry}
         - {name: root, mountPath: {{ .Values.dataDir }}, mountPropagation: HostToContainer}
         - {name: keys, mountPath: /run/remora}
+        - {name: devices, mountPath: {{ .Values.kubeletDir }}/plugins/kubernetes.io/csi/volumeDevices/publish, mountPropagation: Bidirectional}
         {{- template "remora.diskMounts" . }}
         {{- if or (.Values.keyService).tokenSecret (.Values.keyService).caSecret }}
         - {name: key-service, mountPath: /key-service, readOnly: true}
@@ -98,6 +99,7 @@ spec:
       - {name: registry, hostPath: {path: {{ .Values.kubeletDir }}/plugins_registry, type: Directory}}
       - {name: root, hostPath: {path: {{ .Values.dataDir }}, type: DirectoryOrCreate}}
       - {name: keys, emptyDir: {medium: Memory}}
+      - {name: devices, hostPath: {path: {{ .Values.kubeletDir }}/plugins/kubernetes.io/csi/volumeDevices/publish, type: DirectoryOrCreate}}
       {{- template "remora.diskVolumes" . }}
       {{- if or (.Values.keyService).tokenSecret (.Values.keyService).caSecret }}
       {{- template "remora.keyServiceVolume" .Values.keyService }}

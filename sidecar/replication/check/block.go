@@ -6,6 +6,7 @@ import (
 
 	"github.com/remora-storage/remora/block"
 	"github.com/remora-storage/remora/cachefs"
+	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/store"
 )
 
@@ -14,6 +15,9 @@ func (r *replicaCheck) fileSystem(ctx context.Context) error {
 	const what = "file system"
 	fsType, disk, err := cachefs.ViewDisk(r.store, r.keys)
 	if err == nil && disk == nil {
+		return nil
+	} else if fsType == meta.DiskRaw {
+		r.note(r.path, what, fsType, "not checked: the content of a raw device belongs to its application")
 		return nil
 	}
 	if err == nil {

@@ -40,7 +40,8 @@ func Adopt(target string, o MountOptions) (*Mount, error) {
 	m.connection, m.orphan = entry.minor, true
 	m.abort, _ = openAbort(entry.minor)
 	if m.opts.Block {
-		m.disk = block.Adopt(m.target, o.Volume, o.Log)
+		m.raw = block.IsRaw(m.target)
+		m.adoptDisk()
 	}
 	return m, nil
 }
@@ -50,6 +51,7 @@ func Adopt(target string, o MountOptions) (*Mount, error) {
 func (m *Mount) Release() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.endStub()
 	if m.abort != nil {
 		m.abort.Close()
 		m.abort = nil

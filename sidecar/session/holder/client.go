@@ -25,7 +25,7 @@ const responseTimeout = 10 * time.Second
 type Client struct {
 	FD        int    // blocking, close-on-exec descriptor of /dev/fuse; closed by Close
 	SessionID uint64 // identifies the FUSE connection; request IDs restart when it changes
-	State     State  // if Fresh, read INIT from FD; if Ready, adopt Init and Reply
+	State     State  // if Fresh, read INIT from FD; otherwise, adopt Init and Reply
 	Init      []byte // the kernel's INIT request; nil if Fresh
 	Reply     []byte // the reply to INIT; nil if Fresh
 	// Requests is the request file (see KeepRequests), or nil if the holder has none. Close closes
@@ -40,6 +40,9 @@ type Client struct {
 	mu   sync.Mutex
 	link *link // connection to the holder; replaced by Offer
 }
+
+// Unused reports whether no sidecar had served the connection before Attach.
+func (c *Client) Unused() bool { return c.State == Fresh || c.State == Stubbed }
 
 // link is one connection to the holder.
 type link struct {

@@ -69,7 +69,7 @@ func (s *Server) doDisk(ctx context.Context, c *conn, r request) error {
 	if err != nil {
 		return err
 	}
-	if s.cfg.DiskSize != nil {
+	if s.cfg.DiskSize != nil && !disk.Raw() { // no tool reads a raw disk, and its sidecar sets the size
 		r.Disk.Size = s.cfg.DiskSize(r.Volume)
 	}
 	// A sidecar cannot distinguish pod termination from its own upgrade, so the holder decides
@@ -119,10 +119,21 @@ func (m *Mount) point() string {
 // openDisk sets up the disk of a block volume. It must run after FUSE is mounted, because Adopt and
 // Sweep locate the other mounts through the FUSE mount. m.mu must be held.
 func (m *Mount) openDisk() (err error) {
-	if m.opts.Block {
+	if m.raw {
+		return m.openRaw()
+	} else if m.opts.Block {
 		m.disk, err = block.Open(m.target, m.opts.Volume, m.opts.Log)
 	}
 	return err
+}
+
+// adoptDisk takes over the disk at the target. m.mu must be held.
+func (m *Mount) adoptDisk() {
+	if m.raw {
+		m.disk = block.AdoptRaw(m.target, m.opts.Volume, m.opts.Log)
+	} else {
+		m.disk = block.Adopt(m.target, m.opts.Volume, m.opts.Log)
+	}
 }
 
 func (m *Mount) makePoint() error {

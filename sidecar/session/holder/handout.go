@@ -17,7 +17,10 @@ func (m *Mount) send(u *net.UnixConn, requests bool) (remade bool, err error) {
 	if m.fd < 0 && !m.orphan {
 		return false, ErrClosed
 	}
-	if m.orphan || m.lost || m.handed && m.state != Ready {
+	if m.endStub(); m.orphan || m.lost || m.handed && m.state != Ready && m.state != Stubbed {
+		if m.raw {
+			return false, m.loseDevice()
+		}
 		if err := errors.Join(m.teardown(), m.mount()); err != nil {
 			return true, err
 		}
@@ -39,7 +42,7 @@ func (m *Mount) send(u *net.UnixConn, requests bool) (remade bool, err error) {
 func (m *Mount) storeInit(init, reply []byte) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.state == Ready {
+	if m.state == Ready || m.state == Stubbed {
 		return Reject(CodeInvalid, "FUSE INIT has already been negotiated; use the stored reply")
 	}
 	if len(init) == 0 || len(reply) == 0 {

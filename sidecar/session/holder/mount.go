@@ -23,6 +23,7 @@ type State string
 const (
 	Fresh        State = "Fresh"        // INIT has not been replied to
 	Initialising State = "Initialising" // INIT and its reply are stored; the kernel may not have the reply
+	Stubbed      State = "Stubbed"      // like Ready, but only the Stub of a raw disk has served the connection
 	Ready        State = "Ready"        // the kernel has the reply, and later sidecars adopt it
 )
 
@@ -43,6 +44,8 @@ type MountOptions struct {
 	// Block mounts the file system on the volume's disk at the target. FUSE is then mounted next to
 	// the target and is accessible only to root.
 	Block bool
+	// Raw, if set together with Block, publishes the disk itself. The target must then be a file.
+	Raw Stub
 	// ReadOnly makes the kernel fail all changes with EROFS.
 	ReadOnly bool
 	Log      *slog.Logger // logs failures of a block volume's weekly trim; may be nil
@@ -52,6 +55,7 @@ type MountOptions struct {
 type Mount struct {
 	target string
 	opts   MountOptions
+	raw    bool
 
 	mu         sync.Mutex
 	fd         int      // descriptor of /dev/fuse; -1 after Close
@@ -68,6 +72,7 @@ type Mount struct {
 	reply      []byte
 	requests   int         // descriptor of the request file, or -1
 	disk       *block.Disk // set only for a block volume; replaced with the connection
+	stopStub   func()      // set while the Stub is running
 }
 
 // Open mounts a new FUSE connection at target, which must be an existing directory. Until a sidecar
@@ -100,7 +105,7 @@ func newMount(target string, o MountOptions) (*Mount, error) {
 	if o.ReadAhead == 0 {
 		o.ReadAhead = 1024
 	}
-	return &Mount{target: filepath.Join(parent, filepath.Base(abs)), opts: o, fd: -1, requests: -1}, nil
+	return &Mount{target: filepath.Join(parent, filepath.Base(abs)), opts: o, raw: o.Raw != nil, fd: -1, requests: -1}, nil
 }
 
 // mount creates a new FUSE connection and mounts it. m.mu must be held.
@@ -108,14 +113,9 @@ func (m *Mount) mount() error {
 	if _, mounted, err := topmost(m.target); err != nil || mounted {
 		return errors.Join(err, fmt.Errorf("mount %s: something is already mounted there; fix: umount %[1]s", m.target))
 	}
-	if err := refuseSymlink(m.target); err != nil {
+	if err := m.inspectTarget(); err != nil {
 		return err
 	}
-	below, err := os.ReadDir(m.target)
-	if err != nil {
-		return fmt.Errorf("mount %s: %w", m.target, err)
-	}
-	m.hidden = len(below)
 	if err := m.makePoint(); err != nil {
 		return err
 	}
@@ -147,6 +147,22 @@ func (m *Mount) mount() error {
 	if err := m.openDisk(); err != nil {
 		return errors.Join(err, m.teardown())
 	}
+	return nil
+}
+
+// inspectTarget checks the directory that is about to be mounted over. m.mu must be held.
+func (m *Mount) inspectTarget() error {
+	if m.raw {
+		return nil
+	}
+	if err := refuseSymlink(m.target); err != nil {
+		return err
+	}
+	below, err := os.ReadDir(m.target)
+	if err != nil {
+		return fmt.Errorf("mount %s: %w", m.target, err)
+	}
+	m.hidden = len(below)
 	return nil
 }
 
@@ -283,6 +299,8 @@ func (m *Mount) Remount() error {
 	defer m.mu.Unlock()
 	if m.fd < 0 && !m.orphan {
 		return fmt.Errorf("remount %s: %w", m.target, ErrClosed)
+	} else if m.raw {
+		return m.loseDevice()
 	}
 	if err := m.teardown(); err != nil {
 		return err
@@ -303,7 +321,11 @@ func (m *Mount) Close() error {
 
 // teardown aborts the connection and releases its mounts and descriptors. m.mu must be held.
 func (m *Mount) teardown() error {
-	err := errors.Join(m.abortLocked(), detach(m.point()))
+	m.endStub()
+	err := m.abortLocked()
+	if !m.raw || m.disk == nil { // a raw disk finds its device through the FUSE mount, and removes that last
+		err = errors.Join(err, detach(m.point()))
+	}
 	if m.abort != nil {
 		m.abort.Close()
 		m.abort = nil

@@ -18,15 +18,18 @@ func (m *Mount) Share(target string) (connection uint32, err error) {
 	switch {
 	case m.fd < 0 && !m.orphan:
 		return 0, ErrClosed
-	case m.opts.Block && !block.IsMounted(m.target):
+	case m.opts.Block && !m.raw && !block.IsMounted(m.target):
 		return 0, block.ErrNotMounted
 	}
 	if err := Unshare(target); err != nil {
 		return 0, err
 	}
-	if m.opts.Block {
+	switch {
+	case m.raw:
+		err = block.ShareRaw(m.target, target)
+	case m.opts.Block:
 		err = block.Share(m.target, target)
-	} else {
+	default:
 		err = unix.Mount(m.target, target, "", unix.MS_BIND, "")
 	}
 	if err != nil {
@@ -37,6 +40,9 @@ func (m *Mount) Share(target string) (connection uint32, err error) {
 
 // Unshare lazily unmounts whatever is at a target, without aborting its FUSE connection.
 func Unshare(target string) error {
+	if block.IsRaw(target) {
+		return block.ClearRaw(target)
+	}
 	for _, path := range []string{target, block.BackingDir(target)} {
 		for {
 			if _, mounted, err := topmost(path); err != nil {
@@ -81,14 +87,16 @@ func (m *Mount) MoveTo(target string) error {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if there != m.connection {
+	if there != m.connection && m.raw {
+		return m.loseDevice()
+	} else if there != m.connection {
 		err = errors.Join(m.teardown(), Unshare(moved.target))
 		m.target = moved.target
 		return errors.Join(err, m.mount())
 	}
 	if m.target = moved.target; m.disk != nil {
 		m.disk.Release()
-		m.disk = block.Adopt(m.target, m.opts.Volume, m.opts.Log)
+		m.adoptDisk()
 	}
 	return nil
 }

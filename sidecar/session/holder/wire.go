@@ -31,7 +31,7 @@ type response struct {
 	Error    string `json:"error,omitempty"`
 	Code     Code   `json:"code,omitempty"`    // classifies Error
 	Session  string `json:"session,omitempty"` // hexadecimal session ID
-	State    State  `json:"state,omitempty"`   // Fresh or Ready
+	State    State  `json:"state,omitempty"`   // Fresh, Stubbed or Ready
 	Init     []byte `json:"init,omitempty"`
 	Reply    []byte `json:"reply,omitempty"`
 	Requests bool   `json:"requests,omitempty"` // the request file follows the FUSE descriptor
@@ -62,6 +62,7 @@ const (
 	CodeUnknownVolume Code = "unknownVolume" // the pod has no such mount
 	CodeBusy          Code = "busy"          // another sidecar serves the mount
 	CodeStaleSession  Code = "staleSession"  // the FUSE connection has been replaced
+	CodeDeviceLost    Code = "deviceLost"    // a raw disk cannot be served again
 	CodeFailed        Code = "failed"        // any other error
 )
 

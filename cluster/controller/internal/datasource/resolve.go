@@ -154,6 +154,10 @@ func CheckFit(s *rules.State, o *v1alpha1.VolumeObject, size int64, fsType strin
 	case size > o.Spec.Size:
 		return fmt.Errorf("the source has %s, but the claim requests %s; fix: recreate the claim with at least %[1]s",
 			v1alpha1.FormatSize(size), v1alpha1.FormatSize(o.Spec.Size))
+	case fsType == v1alpha1.FSNone && !o.Raw():
+		return errors.New("the source is a raw device, but the claim has volumeMode Filesystem; fix: recreate the claim with volumeMode: Block")
+	case fsType != o.Spec.FS && fsType != meta.DiskUnformatted && o.Raw():
+		return fmt.Errorf("the source has %s, but the claim has volumeMode Block; fix: recreate the claim without volumeMode", mode(fsType))
 	case fsType != o.Spec.FS && (fsType != meta.DiskUnformatted || o.Spec.FS == ""):
 		return fmt.Errorf("the source has %s, but the claim has %s; %s", mode(fsType), mode(o.Spec.FS), sameClass)
 	case encrypted != encrypts(s, o.Spec.Class):

@@ -32,7 +32,7 @@ func (w *world) newClaim(namespace, class string, size int64) *corev1.Persistent
 	}
 	return &corev1.PersistentVolumeClaim{
 		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: w.newName("claim"), Finalizers: []string{claimProtection}},
-		Spec: corev1.PersistentVolumeClaimSpec{StorageClassName: &class,
+		Spec: corev1.PersistentVolumeClaimSpec{StorageClassName: &class, VolumeMode: w.volumeMode(),
 			AccessModes: []corev1.PersistentVolumeAccessMode{mode},
 			Resources:   corev1.VolumeResourceRequirements{Requests: pvc.Storage(size)}}}
 }
@@ -246,7 +246,7 @@ func (w *world) claimExisting() bool {
 		return false
 	}
 	claim := w.newClaim(o.Namespace, o.Spec.Class, o.Spec.Size)
-	if claim.Spec.VolumeName = w.newName("pv"); o.Spec.ReadOnly {
+	if claim.Spec.VolumeName, claim.Spec.VolumeMode = w.newName("pv"), pvc.ModeOf(o); o.Spec.ReadOnly {
 		claim.Spec.AccessModes = []corev1.PersistentVolumeAccessMode{corev1.ReadOnlyMany}
 	}
 	pvs := w.pvsOf(o)

@@ -26,6 +26,7 @@ func (w *world) handOver() bool {
 	}
 	w.remove(old)
 	claim := w.newClaim(map[string]string{"shop": "lab", "lab": "shop"}[old.Namespace], *old.Spec.StorageClassName, requestOf(old))
+	claim.Spec.VolumeMode = old.Spec.VolumeMode
 	claim.Spec.VolumeName = old.Spec.VolumeName
 	w.submit(claim, w.promises.expectedIn(o))
 	edit(w, w.pvsOf(o)[0], func(pv *corev1.PersistentVolume) {

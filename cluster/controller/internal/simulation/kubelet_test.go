@@ -23,6 +23,7 @@ const annotationClass = annotatedVolume + "." + spec.Domain + "/" + spec.AttrCla
 // mount is a pod that the node plugin has admitted.
 type mount struct {
 	open  bool   // the application can use the volume
+	lost  bool   // its raw device has failed for good
 	class string // through which the sidecar stores snapshots
 }
 
@@ -48,7 +49,9 @@ func (n *node) runKubelet() {
 // startPod takes the next steps in starting a pod, and reports whether its volume is mounted.
 func (n *node) startPod(pod *corev1.Pod) bool {
 	o, m := n.w.volumeOfPod(pod), n.mounts[pod.UID]
-	if m != nil && m.open && (o == nil || o.Spec.ReadOnly || o.Status.OwnerUID == string(pod.UID)) {
+	if n.w.losesDevice(o, m) {
+		return false
+	} else if m != nil && m.open && (o == nil || o.Spec.ReadOnly || o.Status.OwnerUID == string(pod.UID)) {
 		return true
 	}
 	if o = n.admit(pod, o); o == nil {

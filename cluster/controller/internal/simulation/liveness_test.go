@@ -52,6 +52,7 @@ func (w *world) eventually(timeout time.Duration, push func(), properties ...pro
 func (w *world) awaitPods() {
 	w.eventually(20*time.Minute, func() {},
 		property{"every pod starts, or doctor names the cause", (*world).checkPods},
+		property{"a pod that has lost its device is replaced", (*world).checkDevices},
 		property{"a finished restore leaves no pin", (*world).checkRestorePins})
 	for range w.waitingPods() {
 		w.count("outcome: doctor explains a pod")

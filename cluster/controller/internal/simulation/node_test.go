@@ -308,7 +308,7 @@ func (n *node) warn(about client.Object, reason string, err error) {
 // report returns the node plugin's health report.
 func (n *node) report() *health.Node {
 	all := &health.Node{Keeper: true, Free: 1 << 40, KeyService: n.w.keyService.enabled, Disks: n.reportDisks(),
-		Replicas: map[string]health.Replica{}, Silent: map[string]time.Duration{}}
+		Replicas: map[string]health.Replica{}, Silent: map[string]time.Duration{}, LostDevices: n.lostDevices()}
 	for _, r := range n.records {
 		all.Volumes = append(all.Volumes, r.object.ID())
 		o := n.w.volumeOfRecord(r)

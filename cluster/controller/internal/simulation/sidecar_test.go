@@ -167,7 +167,7 @@ func (n *node) upload(r *record, f *frozenState) error {
 	cfg := upload.Config{Bucket: n.w.nodeBucket(o.Namespace, f.bucket), Volume: pack.Volume(o.ID()),
 		Name: o.Namespace + "/" + o.Name, Keys: sealKeys(r.key, o.Namespace), Class: o.Spec.Class, Size: f.size,
 		Automatic: f.name == "", SnapshotName: f.name, Schedule: f.schedule, Time: f.time, Names: 1,
-		Store: image{f.state, o.ID()}, FS: vfs.NewMem(), Rand: rand.Reader, Now: n.now, Logger: slog.New(slog.DiscardHandler)}
+		Store: image{f.state, o.ID(), o.Raw()}, FS: vfs.NewMem(), Rand: rand.Reader, Now: n.now, Logger: slog.New(slog.DiscardHandler)}
 	c, err := cfg.Catalogue().Catalogue(ctx)
 	if err == nil && c.Newest() != nil {
 		if newest, unreadable := cfg.Catalogue().Manifest(ctx, c.Newest().Number); unreadable == nil {
@@ -184,6 +184,7 @@ func (n *node) upload(r *record, f *frozenState) error {
 type image struct {
 	state
 	volume string
+	raw    bool
 }
 
 func versionKey() []byte { return meta.XattrKey(meta.Root, "user.version") }
@@ -197,6 +198,8 @@ func (im image) Position() cachestore.Checkpoint {
 func (im image) Get(key []byte) ([]byte, bool, error) {
 	if bytes.Equal(key, versionKey()) {
 		return strconv.AppendInt(nil, int64(im.version), 10), true, nil
+	} else if bytes.Equal(key, diskKey()) {
+		return []byte(meta.DiskRaw), im.raw, nil
 	}
 	epoch := uint64(binary.BigEndian.Uint32(key[1:]))
 	salt := sha256.Sum256(append([]byte(im.volume), key...))
@@ -205,6 +208,9 @@ func (im image) Get(key []byte) ([]byte, bool, error) {
 
 func (im image) Each(visit func(key, value []byte) error) error {
 	keys := [][]byte{versionKey(), meta.SaltKey(uint32(im.epoch))}
+	if im.raw {
+		keys = append(keys, diskKey())
+	}
 	slices.SortFunc(keys, bytes.Compare)
 	for _, key := range keys {
 		value, _, _ := im.Get(key)

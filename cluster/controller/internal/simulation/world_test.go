@@ -37,6 +37,7 @@ type world struct {
 	calm      bool // the faults have ended
 	calmSince time.Time
 	remote    bool // pods get remote mounts; see remoteEvery
+	raw       bool // most claims request raw devices
 
 	api        apiServer
 	tombstones map[*corev1.ConfigMap]volume.Tombstone // decoded
@@ -54,7 +55,7 @@ type world struct {
 func newWorld(seed uint64, counts map[string]int, events io.Writer) *world {
 	w := &world{ctx: context.Background(), began: time.Now(), counts: counts, events: events,
 		api: apiServer{objects: store{}}, tombstones: map[*corev1.ConfigMap]volume.Tombstone{},
-		groups: map[string]*group{}, promises: newPromises(), remote: seed%remoteEvery == 0}
+		groups: map[string]*group{}, promises: newPromises(), remote: seed%remoteEvery == 0, raw: seed%rawEvery == 0}
 	w.rng, w.arrived, w.settle = rand.New(rand.NewPCG(seed, 49)), make(chan struct{}, 1), w.settleController
 	return w
 }

@@ -68,6 +68,9 @@ func (s *Service) Health() health.Node {
 	_, n.Keeper = s.contacts.Keeper()
 	n.KeyService, n.DiskFormat = s.cfg.KeyService, int(s.cfg.DiskFormat)
 	s.addDisks(&n)
+	if s.cfg.LostDevices != nil {
+		n.LostDevices = s.cfg.LostDevices()
+	}
 	for _, r := range s.ledger.All() {
 		n.Volumes = append(n.Volumes, r.Object.ID())
 		if s.cfg.DiskFormat == diskdir.FormatSealsInMetadata && s.hasSealFile(r.Object) {

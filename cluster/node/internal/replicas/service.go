@@ -107,6 +107,8 @@ type Disks interface {
 
 // Config configures a Service. All fields are required.
 type Config struct {
+	// LostDevices returns health.Node.LostDevices. It may be nil.
+	LostDevices func() []string
 	// Readmit adds a running pod, given by its UID, to the clients of a volume again. It must not
 	// block. If Readmit is nil, a pod that a Volume has lost stays without access.
 	Readmit func(pod, volume string)
