@@ -61,6 +61,8 @@ type world struct {
 
 func TestSimulation(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(800))
+	// Pools keep closed stores alive for one more collection, so each heap target would be a multiple of the last.
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(1 << 30))
 	counts := map[string]int{}
 	withSimulatedTime(t, func(t *testing.T) {
 		for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
