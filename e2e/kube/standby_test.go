@@ -201,7 +201,7 @@ func TestStandbyLease(t *testing.T) {
 	s.east.cutOff.Store(true)
 	s.east.awaitDoctor("writes to db-wal are stopped")
 	s.east.cutOff.Store(false)
-	s.east.until("writes to resume", s.east.moreTransactions(p, 100))
+	s.east.until("writes to resume", s.east.moreTransactions(s.east.serving(), 100))
 	s.west.catchUp()
 
 	s.east.cutOff.Store(true)

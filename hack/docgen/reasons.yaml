@@ -6,6 +6,8 @@
   reasons:
     BudgetExceeded, BudgetInvalid: The volume does not fit the namespace's [budget](tenants.md#budgets), or that annotation is invalid.
     ColdReadFailed: See [cold data](#cold-data-is-unreadable).
+    DeviceHeld: The node has [activated the content](raw-devices.md#prepare-the-nodes) of a raw device.
+    DeviceLost: A raw device has [failed for good](raw-devices.md#a-lost-device).
     DiskDamaged, DiskFailed: See [A block volume fails](#a-block-volume-fails).
     DiskMissing: The node's data disk is unmounted or was replaced. Mount it.
     DiskNearlyFull: Writes get `ENOSPC`. Free space on the node.
@@ -24,7 +26,7 @@
     PodMoved: The pod was deleted to reschedule it, usually because its local replica failed.
     PodNotFailedOver: The node is lost, but the pod [cannot move](replication.md#failover). Follow the message.
     PodRescheduled: The pod's claim is in use on another node, so the pod was deleted to be recreated there.
-    PodReplaced: The pod had a claim but no sidecar, so it was deleted to be recreated.
+    PodReplaced: The pod had a claim but no sidecar, or had lost a raw device, so it was deleted to be recreated.
     RestoreFailed: See [A snapshot or restore fails](#a-snapshot-or-restore-fails).
     RestoreSkipped: "`from` was ignored because the volume exists."
     RestoredWithDataLoss: "[Some data](restore-and-clone.md#missing-or-corrupt-objects) could not be restored."

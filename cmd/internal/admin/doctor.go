@@ -43,7 +43,8 @@ func (c *Cluster) Examine(ctx context.Context) []doctor.Finding {
 	if !installed {
 		return examineWaiting(ctx, from, s)
 	}
-	return append(c.examineData(ctx, s), examineWaiting(ctx, from, s)...)
+	// examineWaiting links the claims that examineMachines needs.
+	return slices.Concat(c.examineData(ctx, s), examineWaiting(ctx, from, s), examineMachines(ctx, c.objects, s))
 }
 
 func unreadable(about string, err error) []doctor.Finding {
@@ -81,7 +82,7 @@ func (c *Cluster) examineData(ctx context.Context, s *rules.State) []doctor.Find
 		return found.Status.UpdateRevision
 	})
 	return slices.Concat(copies, examineClients(ctx, s, c.ownerError), examineBuckets(c.bucketProblems(ctx)),
-		examineLocalBucket(s), c.examineKeyService(ctx, s), examineDiskFormat(s), examineMachines(ctx, c.objects, s))
+		examineLocalBucket(s), c.examineKeyService(ctx, s), examineDiskFormat(s))
 }
 
 // rollsOut reports whether a StatefulSet replaces a pod by itself when its template changes.
