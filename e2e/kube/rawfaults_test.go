@@ -8,12 +8,14 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
 
 	"github.com/remora-storage/remora/internal/backoff"
 )
@@ -53,11 +55,13 @@ func TestRawDeviceUnderFaults(t *testing.T) {
 	reconnected(1)
 
 	s.reinstallAfterTest()
-	s.system("set", "image", "daemonset/remora-node", "daemonset/remora-keeper", "*="+nextImage())
-	require.NoError(t, s.k.rolledOut(t.Context()))
+	u := newOperator(s)
+	u.useKustomization(nextImage())
+	u.step("1. Upgrade the CRDs and system components", "-k .").run()
+	u.step("1. Upgrade the CRDs and system components", "rollout status").run()
 	reconnected(2)
 	before := restarts(s.pod("db-0"), "remora")
-	s.kubectl("set", "image", "pod/db-0", "remora="+nextImage())
+	s.until("the new webhook", func() bool { _, err := s.try("set", "image", "pod/db-0", "remora="+nextImage()); return err == nil })
 	s.until("the new sidecar", func() bool { return restarts(s.pod("db-0"), "remora") > before })
 	advance()
 	advance()
@@ -104,8 +108,8 @@ func probeDevices(t *testing.T) (stop func() time.Duration) {
 	return func() time.Duration { cancel(); running.Wait(); return longest }
 }
 
-// TestRawDevicesLeaveNothing creates and deletes -pods pods, five at a time. The sidecars of every other batch
-// have no image.
+// TestRawDevicesLeaveNothing creates and deletes -pods pods, five at a time. Every other batch gets its devices,
+// but no sandbox and so no sidecar.
 func TestRawDevicesLeaveNothing(t *testing.T) {
 	const batch = 5
 	s, before := newFaultySpace(t), rawLoops()
@@ -116,15 +120,12 @@ func TestRawDevicesLeaveNothing(t *testing.T) {
 		s.apply(raw(claim(name, "remora", "16Mi")))
 		// Each device must be new, or have what the last pod of its claim wrote without a flush.
 		check := `set -e; [ $(blockdev --getsize64 /data) = 16777216 ]; echo "found:$(head -c 2 /data | tr -d '\0')."; hostname >/data; exec tools wait`
-		manifests = append(manifests, raw(barePod(name, "", usesClaim(name)+" schedulingGates: [{name: image}],", shell("app", "data", check))))
+		manifests = append(manifests, raw(barePod(name, "", usesClaim(name), shell("app", "data", check))))
 	}
 	for round := range max(*pods/batch, 3) {
 		starts := round%2 == 0
-		s.apply(strings.Join(manifests, "\n---\n"))
-		if !starts {
-			s.kubectl("set", "image", "pods", "--all", "remora=INVALID")
-		}
-		s.kubectl("patch", "pods", "p0", "p1", "p2", "p3", "p4", "--type=merge", "-p", `{"spec":{"schedulingGates":null}}`)
+		invalid := either(starts, "", "sysctls: [{name: net.ipv4.ip_local_port_range, value: invalid}], ")
+		s.apply(strings.ReplaceAll(strings.Join(manifests, "\n---\n"), "runAsNonRoot:", invalid+"runAsNonRoot:"))
 		for i := range batch {
 			name := fmt.Sprint("p", i)
 			if starts {
@@ -133,8 +134,10 @@ func TestRawDevicesLeaveNothing(t *testing.T) {
 				require.Contains(t, s.logs(name, "app"), "found:"+either(round == 0, "", name)+".")
 				continue
 			}
-			s.until("the sidecar to fail", func() bool { return strings.Contains(s.pod(name).Status.String(), "InvalidImageName") })
-			require.Empty(t, containerID(s.pod(name), "app"))
+			uid := s.pod(name).UID
+			s.until("the sandbox to fail", func() bool {
+				return slices.ContainsFunc(s.eventsOf(s.name, "FailedCreatePodSandBox"), func(e corev1.Event) bool { return e.InvolvedObject.UID == uid })
+			})
 		}
 		require.GreaterOrEqual(t, len(rawLoops()), 2*batch)
 		s.kubectl("delete", "pods", "--all")
