@@ -94,7 +94,7 @@ func (j job) expose(device *os.File) error {
 	}
 	defer backing.Close()
 	want := max(uint64(j.Size)/blockSize, 1)
-	if readOnly { // a snapshot keeps its own size
+	if readOnly { // it may show a snapshot, which keeps its own size
 		want, err = 1, unix.Statx(int(backing.Fd()), "", unix.AT_EMPTY_PATH|unix.AT_STATX_FORCE_SYNC, unix.STATX_SIZE, new(unix.Statx_t))
 	} else { // the kernel ignores the size in the reply to a stat that overlaps a write
 		err = backing.Truncate(j.Size)

@@ -51,7 +51,8 @@ func (ad *admitter) admitClient(ctx context.Context, id podID, pod *corev1.Pod, 
 		Trace: v.Trace, TracePolicy: v.TracePolicy, Claim: v.Claim, SharedVolume: o.Name, Mode: v.Mode, FSType: v.FSType})
 	claim.SkipFSGroup = c.ReadOnly
 	return admitted{Volume: v.Name, Name: o.Name, Size: o.Spec.Size,
-		Claim: admittedClaim{Claim: claim, PV: c.pv, Since: time.Now(), Remote: true}}, ad.replicas.Ledger().Observe(ctx, o)
+			Claim: admittedClaim{Claim: claim, PV: c.pv, Since: time.Now(), Remote: true, ReadOnly: c.ReadOnly}},
+		ad.replicas.Ledger().Observe(ctx, o)
 }
 
 // ownerSettings returns the same text for all pods of a volume. The owner takes the size from the Volume.

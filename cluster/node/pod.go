@@ -129,11 +129,12 @@ func (n *node) serve(p *pod) error {
 	// Requests that never reach the API server have a higher rate limit.
 	local := rate.NewLimiter(20*podAPIRate, 20*podAPIBurst)
 	server := holder.NewServer(holder.Config{
-		Log:        n.cfg.Logger.With("namespace", p.id.Namespace, "pod", p.id.Name),
-		Notify:     func(e holder.Event) { n.notify(p, e) },
-		Ending:     func(ctx context.Context) bool { return limit.Allow() && !n.pods.hasGuests(p) && n.podIsDone(ctx, p) },
-		DiskSize:   func(volume string) int64 { return n.diskSize(p, volume) },
-		DiskFailed: func(volume string, err *block.Error) { n.diskFailed(p, volume, err) },
+		Log:         n.cfg.Logger.With("namespace", p.id.Namespace, "pod", p.id.Name),
+		Notify:      func(e holder.Event) { n.notify(p, e) },
+		Ending:      func(ctx context.Context) bool { return limit.Allow() && !n.pods.hasGuests(p) && n.podIsDone(ctx, p) },
+		AwaitGuests: func(ctx context.Context, volume string) bool { return n.awaitLeavingGuests(ctx, p, volume, limit) },
+		DiskSize:    func(volume string) int64 { return n.diskSize(p, volume) },
+		DiskFailed:  func(volume string, err *block.Error) { n.diskFailed(p, volume, err) },
 		Other: func(ctx context.Context, op string, line []byte) (any, error) {
 			n.metrics.asked.WithLabelValues(knownOp(op)).Inc()
 			limit := limit

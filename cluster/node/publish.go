@@ -182,6 +182,7 @@ func (n *node) publishMount(p *pod, q request, a *admission) error {
 	options := holder.MountOptions{Volume: v.Name, AllowOther: true, Block: v.Block, ReadOnly: v.readOnly(), Log: n.cfg.Logger}
 	if q.target.raw {
 		options.Block, options.Raw = true, session.Stub
+		options.ReadOnly = options.ReadOnly || v.Claim.ReadOnly // the runtime does not restrict a privileged container
 	}
 	m, err := holder.Open(q.target.path, options)
 	if err != nil {

@@ -30,6 +30,8 @@ type admittedClaim struct {
 	Retired bool `json:"retired,omitempty"`
 	// Remote means that the volume is shared across nodes, and the pod is one of its clients.
 	Remote bool `json:"remote,omitempty"`
+	// ReadOnly means that such a client has requested the claim with readOnly.
+	ReadOnly bool `json:"readOnly,omitempty"`
 	// Source is the ID of the volume whose snapshot a ReadOnlyMany claim shows.
 	Source string `json:"source,omitempty"`
 }
@@ -206,6 +208,9 @@ func (ad *admitter) volumeOf(ctx context.Context, c boundClaim) (*v1alpha1.Volum
 	case o.Raw() != pvc.Raw(&c.object.Spec):
 		return nil, refuse("VolumeRefused", codes.FailedPrecondition, "claim %s has another volumeMode than Volume %s, which cannot "+
 			"be converted; fix: retain the PersistentVolume, and recreate it and the claim with volumeMode: %s", c.Claim, o.Name, *pvc.ModeOf(o))
+	case o.Raw() != c.Device: // the kubelet would never start the pod, which would keep the volume from others
+		return nil, refuse("VolumeRefused", codes.InvalidArgument, "claim %s has volumeMode %s; fix: list volume %s in volumeDevices "+
+			"for Block, and in volumeMounts for Filesystem", c.Claim, *pvc.ModeOf(o), c.Volume)
 	case o.Status.Standby.Inactive():
 		return nil, checkSite(o)
 	case o.AwaitsSource() && o.Status.ImportedFrom != "":

@@ -1,11 +1,17 @@
 package node
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
+	"time"
+
+	"golang.org/x/time/rate"
+	corev1 "k8s.io/api/core/v1"
 
 	"github.com/remora-storage/remora/block"
+	"github.com/remora-storage/remora/internal/backoff"
 	"github.com/remora-storage/remora/sidecar/session/holder"
 )
 
@@ -32,6 +38,32 @@ func (n *node) watchDevices(p *pod) {
 				"(docs/raw-devices.md#prepare-the-nodes)", n.cfg.Node, strings.Join(holders, ", "), volume))
 		}
 	}
+}
+
+// awaitLeavingGuests implements holder.Config.AwaitGuests. The sidecar of a guest that is terminating may exit
+// before it has taken over, and nothing would flush the guest's last writes. limit paces the API requests.
+func (n *node) awaitLeavingGuests(ctx context.Context, p *pod, volume string, limit *rate.Limiter) (found bool) {
+	const interval = 200 * time.Millisecond
+	v, _ := p.admission.Load().byVolume(volume)
+	for n.pods.holderOf(p.id.Namespace, v.Name) == p && n.pods.servedMount(p.id.Namespace, v.Name) != nil {
+		running := false
+		for _, g := range n.pods.guestsOf(p.id.Namespace, v.Name) {
+			if limit.Wait(ctx) != nil {
+				return false
+			}
+			pod, err := n.cfg.API.Pod(ctx, g.id.Namespace, g.id.Name)
+			if ending, _ := terminationState(pod, err, g.id.UID); !ending {
+				return found // it takes over, with the device's page cache
+			}
+			// A pod's own sidecar does not count, because it may be waiting here for another volume.
+			found, running = true, running || err == nil && string(pod.UID) == g.id.UID &&
+				slices.ContainsFunc(pod.Status.ContainerStatuses, func(c corev1.ContainerStatus) bool { return c.State.Running != nil })
+		}
+		if !running || !backoff.Sleep(ctx, interval) {
+			return found
+		}
+	}
+	return false
 }
 
 // loseShares calls loseDevice for the guests of a raw device.

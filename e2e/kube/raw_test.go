@@ -67,11 +67,19 @@ func TestRawDevice(t *testing.T) {
 	require.Equal(t, sum, s.deviceSum("guest"))
 
 	sum = s.fillDevice("guest", "")
-	s.kubectl("delete", "pod", "guest")
+	s.kubectl("delete", "pod", "guest", "--grace-period=60")
 	s.attach("next", "disk", selectNode(otherThan(p.Spec.NodeName)[0]))
 	require.Equal(t, sum, s.deviceSum("next"))
 	s.inPod("next", "blkdiscard /data")
 	require.EqualValues(t, 32<<20, s.tierOf("next").Block.Discarded)
+
+	late := shell("app", "data", "trap 'sleep 0.3; echo farewell >/data; exit' TERM; echo started; sleep 1000 & wait")
+	s.apply(raw(barePod("late", "", usesClaim("disk"), late)))
+	s.ready("late")
+	s.until("the trap", func() bool { return s.logs("late", "app") != "" })
+	s.kubectl("delete", "pod", "late", "next", "--grace-period=30")
+	s.attach("last", "disk", "")
+	require.Equal(t, "farewell", s.inPod("last", "head -c 8 /data"), "the write of a guest that ended just after its owner")
 	require.Empty(t, s.eventsOf(s.name, "DeviceLost"))
 }
 
@@ -128,8 +136,14 @@ func TestRawDeviceAcrossNodes(t *testing.T) {
 	s.expand("disk", "128Mi")
 	s.until("both devices to grow", func() bool { return s.deviceSize("n1")+s.deviceSize("n2") == 256<<20 })
 	sum := s.fillDevice("n2", "")
-	s.kubectl("delete", "pod", "n2")
+	s.kubectl("delete", "pod", "n2", "--grace-period=60")
 	require.Equal(t, sum, s.deviceSum("n1"))
+
+	s.apply(barePod("mistake", "", usesClaim("disk"), idleContainer()))
+	s.attach("reader", "disk, readOnly: true", "")
+	require.Equal(t, sum, s.deviceSum("reader"))
+	require.Equal(t, "1\n", s.inPod("reader", "blockdev --getro /data"))
+	s.awaitEvent("mistake", "VolumeRefused", "in volumeDevices")
 }
 
 // TestLostRawDevice aborts the FUSE connections of a pod with a controller, and of two without.

@@ -74,10 +74,14 @@ func (s *Server) doDisk(ctx context.Context, c *conn, r request) error {
 	}
 	// A sidecar cannot distinguish pod termination from its own upgrade, so the holder decides
 	// whether to unmount.
-	if r.Disk.Op == block.Unmount && (s.cfg.Ending == nil || !s.cfg.Ending(ctx)) {
+	exiting := r.Disk.Op == block.Unmount
+	if exiting && (s.cfg.Ending == nil || !s.cfg.Ending(ctx)) {
 		r.Disk.Op = block.Sync
 	}
 	failure := block.AsError(disk.Do(ctx, r.Disk))
+	if exiting && failure == nil && disk.Raw() && s.cfg.AwaitGuests != nil && s.cfg.AwaitGuests(ctx, r.Volume) {
+		failure = block.AsError(disk.Do(ctx, r.Disk))
+	}
 	if ctx.Err() != nil {
 		return c.Close() // without a response, the sidecar retries with the next holder
 	}

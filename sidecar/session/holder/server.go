@@ -46,6 +46,9 @@ type Config struct {
 	// Ending reports whether the pod is terminating and starts no more containers, in which case a
 	// sidecar may unmount its disk. If Ending is nil, the disk is only synced.
 	Ending func(context.Context) bool
+	// AwaitGuests, if set, waits for the other pods of a raw disk that are ending together with this one, and
+	// reports whether there were any. The disk is then flushed again.
+	AwaitGuests func(ctx context.Context, volume string) bool
 	// DiskSize returns the size of a block volume as admitted for the pod. If DiskSize is nil, the
 	// size in the sidecar's request is used.
 	DiskSize func(volume string) int64
