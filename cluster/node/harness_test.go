@@ -196,6 +196,9 @@ func (r *rig) eventually(what string, ok func() bool) {
 
 // target returns the kubelet's target path for a volume of a pod.
 func (r *rig) target(p *corev1.Pod, volume string) string {
+	if volume == pvName && len(p.Spec.Containers) > 0 && len(p.Spec.Containers[0].VolumeDevices) > 0 {
+		return filepath.Join(r.cfg.KubeletDir, "plugins/kubernetes.io/csi/volumeDevices/publish", volume, string(p.UID))
+	}
 	return filepath.Join(r.cfg.KubeletDir, "pods", string(p.UID), "volumes/kubernetes.io~csi", volume, "mount")
 }
 

@@ -71,6 +71,9 @@ func (r *rig) publishClaim(p *corev1.Pod) error {
 	ctx, cancel := context.WithTimeout(r.t.Context(), waitTimeout)
 	defer cancel()
 	request := publishRequest(target, p, map[string]string{"csi.storage.k8s.io/ephemeral": "false"})
+	if filepath.Base(target) == string(p.UID) {
+		request.VolumeCapability.AccessType = &csi.VolumeCapability_Block{Block: &csi.VolumeCapability_BlockVolume{}}
+	}
 	_, err = csi.NewNodeClient(conn).NodePublishVolume(ctx, request, grpc.WaitForReady(true))
 	return err
 }
@@ -104,6 +107,8 @@ func TestAClaimGetsOnlyItsOwnVolume(t *testing.T) {
 		},
 		"invalid volumeHandle":         func(b boundClaim) { b.pv.Spec.CSI.VolumeHandle = "../x" },
 		"does not belong to claim web": func(b boundClaim) { b.volume.Labels = nil },
+		"another volumeMode":           func(b boundClaim) { b.volume.Spec.FS = v1alpha1.FSNone },
+		"in volumeDevices":             asDevice,
 		"is not bound yet":             func(b boundClaim) { b.pv.Spec.ClaimRef.UID = "earlier" },
 		"is being deleted":             func(b boundClaim) { b.volume.DeletionTimestamp = new(metav1.Now()) },
 	} {

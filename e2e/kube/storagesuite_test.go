@@ -89,7 +89,11 @@ volumeBindingMode: WaitForFirstConsumer, allowVolumeExpansion: true, parameters:
 		switch repository, _, _ := strings.Cut(path.Base(name), ":"); repository {
 		case "agnhost":
 			images = append(images, localImage(name, "/agnhost", files...))
-		case "busybox", "nginx", "glibc-dns-testing": // the storage cases use only their shells
+		case "glibc-dns-testing": // the block cases need GNU dd, and the shell of busybox prefers its own
+			gnu := slices.DeleteFunc(slices.Clone(files), func(f image.File) bool { return f.Path == "/bin/sh" || f.Path == "/bin/dd" })
+			images = append(images, localImage(name, "", append(gnu, image.File{Path: "/bin/sh", Mode: 0o755, From: "/bin/bash"},
+				image.File{Path: "/bin/dd", Mode: 0o755, From: "/bin/dd"})...))
+		case "busybox", "nginx": // the storage cases use only their shells
 			images = append(images, localImage(name, "", files...))
 		case "pause":
 			pause := localImage(name, "/agnhost", files...)

@@ -37,6 +37,8 @@ func TestPlantedBugs(t *testing.T) {
 				return added
 			}
 			// unpin drops`)}},
+		{"a pod keeps its lost device", "lost its device is replaced", []planted.Edit{
+			replace(controller+"rules/pods.go", "if p.DeviceLost(pod) &&", "if false &&")}},
 		{"the pin of an unmounted claim stays lost", "can be read", []planted.Edit{noGuard,
 			replace(datasource+"pins.go", `o.Status.Source.ID == ""`, "true")}},
 		{"a key is dropped although snapshots need it", "can be read", []planted.Edit{
