@@ -33,7 +33,7 @@ func TestPodsOfAStatefulSetStartOneAfterAnother(t *testing.T) {
 	require.NotNil(t, r.pod("db-1").PID)
 	require.NoError(t, r.checkMount("db-0"))
 	require.NoError(t, r.checkMount("db-1"))
-	require.Contains(t, r.out.String(), filepath.Join(dir, "pods", "db-1", "data"))
+	r.waitOutput(filepath.Join(dir, "pods", "db-1", "data"))
 	require.Equal(t, "node-1", r.pod("db-1").Node)
 }
 
@@ -102,7 +102,7 @@ func TestSupervisorKilled(t *testing.T) {
 
 	again := start(t, dir, set("db", "default", 1))
 	again.waitReady()
-	require.Contains(t, again.out.String(), "stale FUSE mount left by a killed supervisor")
+	again.waitOutput("stale FUSE mount left by a killed supervisor")
 	require.NoError(t, again.checkMount("db-0"))
 	require.Len(t, mountsBelow(t, dir), 1)
 }
@@ -116,7 +116,7 @@ func TestStopDetachesBusyMount(t *testing.T) {
 	require.NoError(t, busy.Start())
 	defer func() { _ = busy.Process.Kill(); _ = busy.Wait() }()
 	r.stop()
-	require.Contains(t, r.out.String(), fmt.Sprintf("pids=%d\n", busy.Process.Pid))
+	r.waitOutput(fmt.Sprintf("pids=%d\n", busy.Process.Pid))
 }
 
 func TestStopWithUnresponsiveSidecar(t *testing.T) {

@@ -24,7 +24,7 @@ func TestWarnsOfFilesHiddenByMount(t *testing.T) {
 	r = start(t, dir, set("db", "default", 1))
 	r.waitReady()
 	require.Equal(t, 1, strings.Count(r.out.String(), warning), "%s", r.out)
-	require.Contains(t, r.out.String(), "entries=1")
+	r.waitOutput("entries=1")
 	r.stop()
 	require.FileExists(t, filepath.Join(dir, "pods", "db-0", "data", "lost"))
 }

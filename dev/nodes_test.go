@@ -77,7 +77,7 @@ func TestKeeperHandsOverToPod(t *testing.T) {
 	release()
 	r.waitReady()
 	r.processes("db-0@node-0", "db-1@node-1", "keeper-node-2@node-2")
-	require.Contains(t, r.out.String(), "stopping keeper so that a pod can take over")
+	r.waitOutput("stopping keeper so that a pod can take over")
 	r.stop()
 
 	// While the workload is scaled to zero, keepers serve its replicas. When the pods return, they

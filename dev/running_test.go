@@ -132,6 +132,12 @@ func (r *running) waitReady() {
 	})
 }
 
+// waitOutput waits for text in the output, which may arrive later than what it reports.
+func (r *running) waitOutput(text string) {
+	r.t.Helper()
+	r.eventually("output "+text, func() bool { return strings.Contains(r.out.String(), text) })
+}
+
 func (r *running) eventually(what string, ok func() bool) {
 	r.t.Helper()
 	for end := time.Now().Add(limit); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {

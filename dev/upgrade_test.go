@@ -112,7 +112,7 @@ func TestHangBudget(t *testing.T) {
 	r.eventually("a line in the log", func() bool {
 		return strings.Contains(r.out.String(), "no sidecar served the volume within the hang budget")
 	})
-	require.Contains(t, r.out.String(), "volume=data-db-0")
+	r.waitOutput("volume=data-db-0")
 	release()
 	r.pid("db-0", pid)
 	require.NoError(t, r.checkMount("db-0"))
@@ -129,6 +129,6 @@ func TestUnresponsiveSidecarIsRestarted(t *testing.T) {
 	require.NoError(t, syscall.Kill(pid, syscall.SIGSTOP))
 	require.NoError(t, r.checkMount("db-0"))
 	require.NotEqual(t, pid, r.pid("db-0", pid))
-	require.Contains(t, r.out.String(), "sidecar is running but not responding")
+	r.waitOutput("sidecar is running but not responding")
 	require.NotContains(t, r.out.String(), "no sidecar served the volume")
 }
