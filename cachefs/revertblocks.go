@@ -12,7 +12,7 @@ import (
 	"github.com/remora-storage/remora/internal/panics"
 )
 
-// revertDownloads is how many chunks a revert downloads concurrently, and keeps in memory.
+// revertDownloads is how many chunks a revert downloads concurrently, while it writes as many others.
 const revertDownloads = 16
 
 // chunkDifference is a chunk that differs from the target. A blob of 0 means that it is a hole.
@@ -89,20 +89,27 @@ func (r *revert) writeBlocks(all []difference) error {
 		return err
 	}
 	chunks = slices.DeleteFunc(chunks, func(d chunkDifference) bool { return d.want.Blob == 0 })
+	var downloaded []chunkDifference
 	for batch := range slices.Chunk(chunks, revertDownloads) {
 		var downloads panics.Group
 		for i := range batch {
 			downloads.Go(func() error { return r.download(&batch[i]) })
 		}
-		if err := downloads.Wait(); err != nil {
+		if err := cmp.Or(r.writeChunks(downloaded), downloads.Wait()); err != nil {
 			return err
 		}
-		for i := range batch {
-			if err := r.writeChunk(&batch[i]); err != nil {
-				return err
-			}
-			batch[i].data = nil
+		downloaded = batch
+	}
+	return r.writeChunks(downloaded)
+}
+
+// writeChunks writes downloaded chunks in order, and releases their data.
+func (r *revert) writeChunks(chunks []chunkDifference) error {
+	for i := range chunks {
+		if err := r.writeChunk(&chunks[i]); err != nil {
+			return err
 		}
+		chunks[i].data = nil
 	}
 	return nil
 }

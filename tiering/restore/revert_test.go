@@ -133,6 +133,31 @@ func TestRevertReplacesAnUnfinishedOne(t *testing.T) {
 	})
 }
 
+// TestRevertOfManyChunks needs several batches of downloads, and crashes while one of them is in progress.
+func TestRevertOfManyChunks(t *testing.T) {
+	const chunks = 40
+	rng := mrand.New(mrand.NewPCG(2, 55))
+	m := newMachine(t, rng, faulty.New())
+	m.cfg.PackBlocks = 4096
+	ino := m.large("file", record.BlockSize)
+	var were []string
+	for range 2 {
+		for chunk := range chunks {
+			m.overwrite(ino, chunk, 0, 1)
+		}
+		_, err := m.try()
+		require.NoError(t, err)
+		were = append(were, replicationtest.DescribeFS(t, m.Volume()))
+	}
+	require.NotEqual(t, were[0], were[1])
+	r := newRevertible(m, rng)
+	_, err := r.revert("id", 1, 5)
+	require.ErrorIs(t, err, errCrash)
+	_, err = r.revert("id", 1, -1)
+	require.NoError(t, err)
+	r.requireState(were[0])
+}
+
 // TestRevertWritesOnlyTheDifference changes the same blocks in a volume, and in one of ten times its size.
 func TestRevertWritesOnlyTheDifference(t *testing.T) {
 	const changed = 4 * 8 * record.BlockSize
