@@ -172,6 +172,9 @@ func (s *Service) dirsOfPods(pods []Pod, records []ledger.Record) map[Dir]bool {
 	maps.DeleteFunc(s.reserved, func(_ Dir, at time.Time) bool { return time.Since(at) >= PodGrace })
 	for _, r := range records {
 		st, dir := &r.Object.Status, Dir{r.Object.Namespace, s.diskOf(r)}
+		if st.Revert.Active() && st.Revert.Phase != v1alpha1.RevertWaiting {
+			continue // the next pod waits for the keeper
+		}
 		if _, reserved := s.reserved[dir]; st.OwnerNode == s.cfg.Node && !r.Object.KeeperOwned() && (reserved || st.Phase == v1alpha1.VolumePending) {
 			dirs[dir] = true
 		}

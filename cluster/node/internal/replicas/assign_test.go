@@ -39,6 +39,21 @@ func TestTheKeeperLeavesANewReplicaToThePod(t *testing.T) {
 	})
 }
 
+func TestARevertEndsTheReservationForTheNextPod(t *testing.T) {
+	for phase, want := range map[v1alpha1.RevertPhase][]string{
+		v1alpha1.RevertWaiting: nil, v1alpha1.RevertSaving: {"disk-0"}, v1alpha1.RevertSucceeded: nil,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newWorld(t)
+			w.Object.Status.Revert.Phase, w.pods = phase, []Pod{owner}
+			w.Change(func(*v1alpha1.Volume) {}) // gives the object a new version
+			require.Empty(t, w.kept(), phase)
+			w.pods = nil
+			require.Equal(t, want, w.kept(), phase)
+		})
+	}
+}
+
 func TestTheKeeperReplacesTheLostReplicaOfAPod(t *testing.T) {
 	w := newWorld(t)
 	w.pods = []Pod{owner}
