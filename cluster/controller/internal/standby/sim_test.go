@@ -205,7 +205,7 @@ func (w *world) settle() {
 	}
 }
 
-// recover makes one site active and the others standbys, and then switches over.
+// recover makes one site active and the others standbys, and then switches back and forth.
 func (w *world) recover() {
 	isActive := func(c *cluster) bool { return c.role() == v1alpha1.SiteActive }
 	for _, c := range w.sites {
@@ -231,11 +231,29 @@ func (w *world) recover() {
 	next := w.sites[(i+1+w.rng.IntN(2))%3]
 	lag, known := next.object.StandbyLag(time.Now())
 	w.require(known && lag < 2*time.Minute+w.maxSkew, live, "the lag is %v", lag)
-	w.sites[i].write()
-	w.sites[i].stopPod()
-	w.sites[i].request(volume.Demote, time.Time{})
+	w.switchOver(w.sites[i], next, w.settle)
+	w.switchOver(next, w.sites[i], w.sites[i].startWithoutShipping)
+	w.switchOver(w.sites[i], next, w.settle)
+}
+
+// switchOver hands over a volume that has an unshipped write. complete carries out the promotion.
+func (w *world) switchOver(from, to *cluster, complete func()) {
+	from.write()
+	from.stopPod()
+	from.request(volume.Demote, time.Time{})
 	w.settle()
-	next.request(volume.Promote, time.Time{})
-	w.settle()
-	w.require(isActive(next), live, "%s: %+v", next.name, next.object.Status.Standby)
+	to.request(volume.Promote, time.Time{})
+	complete()
+	w.require(to.role() == v1alpha1.SiteActive, live, "%s: %+v", to.name, to.object.Status.Standby)
+}
+
+// startWithoutShipping completes a promotion, and starts a pod. The bucket then has nothing of this site.
+func (c *cluster) startWithoutShipping() {
+	for round := 0; c.owner == nil; round++ {
+		c.require(round < 20, live, "%s: %+v", c.name, c.object.Status.Standby)
+		time.Sleep(10 * time.Second)
+		c.reconcile()
+		c.runNode()
+	}
+	c.must(c.owner.fence.Renew(c.t.Context()))
 }
