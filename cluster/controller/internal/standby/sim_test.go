@@ -233,7 +233,31 @@ func (w *world) recover() {
 	w.require(known && lag < 2*time.Minute+w.maxSkew, live, "the lag is %v", lag)
 	w.switchOver(w.sites[i], next, w.settle)
 	w.switchOver(next, w.sites[i], w.sites[i].startWithoutShipping)
-	w.switchOver(w.sites[i], next, w.settle)
+	if w.switchOver(w.sites[i], next, w.settle); w.lease == 0 {
+		w.shareEpoch(next, w.sites[i])
+	}
+}
+
+// shareEpoch lets a site and its forced successor write different records under one name. The first site then
+// takes the volume back, and must not keep its own write.
+func (w *world) shareEpoch(first, second *cluster) {
+	first.stopPod()
+	time.Sleep(time.Hour)
+	second.request(volume.ForcePromote, time.Time{})
+	second.startWithoutShipping()
+	first.modify(func(v *v1alpha1.Volume) { volume.AdvanceEpoch(v, uint64(first.stored().Site.Epoch)-v.Epoch) })
+	first.startPod()
+	for _, c := range []*cluster{first, second} {
+		c.write()
+		c.stopPod()
+	}
+	second.request(volume.Demote, time.Time{})
+	first.reconcile()
+	first.request(volume.Discard, time.Time{})
+	w.settle()
+	first.request(volume.Promote, time.Time{})
+	w.settle()
+	w.require(first.role() == v1alpha1.SiteActive, live, "%s: %+v", first.name, first.object.Status.Standby)
 }
 
 // switchOver hands over a volume that has an unshipped write. complete carries out the promotion.
