@@ -144,8 +144,8 @@ func TestExamples(t *testing.T) {
 	require.NoError(t, err)
 	require.GreaterOrEqual(t, len(files), 4)
 	for _, file := range files {
-		if slices.Contains([]string{"cloudnativepg.yaml", "clone.yaml", "group-snapshot.yaml"}, filepath.Base(file)) {
-			continue // These need other projects' CRDs. Tests in e2e/kube check them.
+		if slices.Contains([]string{"cloudnativepg.yaml", "clone.yaml", "group-snapshot.yaml", "kubevirt.yaml"}, filepath.Base(file)) {
+			continue // These need other projects' CRDs. Tests in e2e/kube check all but the last.
 		}
 		// Use one namespace per file, because some examples share object names.
 		ns := k.namespace(t, "pod-security.kubernetes.io/enforce", "baseline")
