@@ -52,6 +52,8 @@ type VolumeStatus struct {
 	// owns the volume, or empty if no keeper does.
 	Remote     bool   `json:"remote,omitempty"`
 	ServerNode string `json:"serverNode,omitempty"`
+	// Raw is set if pods get the volume as a block device, whose usage is unknown.
+	Raw bool `json:"raw,omitempty"`
 
 	tiered     bool  // the volume may have cold data
 	tieringErr error // why the sidecar's tiering figures are missing
@@ -109,7 +111,8 @@ func (c *Cluster) Status(ctx context.Context, names []string, asJSON bool) error
 func statusOf(o *v1alpha1.VolumeObject, s *rules.State) VolumeStatus {
 	st := &o.Status
 	v := VolumeStatus{Namespace: o.Namespace, Name: o.Name, Claim: o.Spec.Claim, Pod: st.OwnerPod, Node: st.AssignedNode,
-		Size: o.Spec.Size, Used: st.Used, UsedInodes: st.UsedInodes, Copies: st.Copies, Replicas: []status.Replica{}, Problems: []string{}}
+		Size: o.Spec.Size, Used: st.Used, UsedInodes: st.UsedInodes, Copies: st.Copies, Raw: o.Raw(),
+		Replicas: []status.Replica{}, Problems: []string{}}
 	conditions := st.Conditions
 	if s != nil {
 		conditions = s.Conditions(o)
@@ -225,7 +228,7 @@ func (c *Cluster) printStatus(all []VolumeStatus) error {
 			replicas = append(replicas, text)
 		}
 		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", v.Namespace, withClaim(v.Name, v.Claim),
-			v1alpha1.FormatSize(v.Size), cmp.Or(v.Used, "-"), cmp.Or(v.podColumn(), "-"), cmp.Or(v.Node, "-"), cmp.Or(v.Copies, "-"),
+			v1alpha1.FormatSize(v.Size), v.usedColumn(), cmp.Or(v.podColumn(), "-"), cmp.Or(v.Node, "-"), cmp.Or(v.Copies, "-"),
 			cmp.Or(v.Durability, "-"), cmp.Or(v.DirectIO, "-"), strings.Join(replicas, ", "))
 		if v.Sharing != "" {
 			notes = append(notes, v.Namespace+"/"+v.Name+": "+v.describeSharing())
@@ -256,4 +259,11 @@ func (c *Cluster) printStatus(all []VolumeStatus) error {
 		fmt.Fprintln(table, "\n"+strings.Join(notes, "\n"))
 	}
 	return table.Flush()
+}
+
+func (v VolumeStatus) usedColumn() string {
+	if v.Raw {
+		return "(raw)"
+	}
+	return cmp.Or(v.Used, "-")
 }

@@ -33,3 +33,19 @@ func TestStatusShowsTheSettingsInEffect(t *testing.T) {
 	s.Pods = nil
 	require.Empty(t, statusOf(o, s).Durability, "a report outlives its pod by a few seconds")
 }
+
+func TestStatusMarksRawDevices(t *testing.T) {
+	s := healthy()
+	o := s.Volumes[0]
+	for _, raw := range []bool{false, true} {
+		if raw {
+			o.Spec.FS = v1alpha1.FSNone
+		}
+		var table strings.Builder
+		require.NoError(t, (&Cluster{Out: &table}).printStatus([]VolumeStatus{statusOf(o, s)}))
+		require.Equal(t, raw, strings.Contains(table.String(), " (raw) "), table.String())
+		text, err := json.Marshal(statusOf(o, s))
+		require.NoError(t, err)
+		require.Equal(t, raw, strings.Contains(string(text), `"raw":true`), string(text))
+	}
+}
