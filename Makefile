@@ -74,8 +74,8 @@ endif
 
 # These targets compile as `make build` does, so that the dependencies are compiled once for all of
 # them. Only the race detector needs another build.
-STATIC := sim sim-cluster sim-standby test-slow test-report cluster e2e e2e-short vet staticcheck errorlint arrows vulns generate \
-	workflows readme
+STATIC := sim sim-cluster sim-standby test-binaries test-slow test-report cluster e2e e2e-short vet staticcheck errorlint arrows \
+	vulns generate workflows readme
 $(STATIC): export CGO_ENABLED := 0
 $(STATIC): export GOFLAGS := $(GOFLAGS) -trimpath
 
@@ -145,9 +145,12 @@ test-long: ## run the long tests that make test skips (RACE=-race)
 	@$(MAKE) test-slow $(if $(RACE),CGO_ENABLED=1)
 	$(call gotest,test-built,$(BUILT),-race)
 
-.PHONY: test-slow
+.PHONY: test-binaries test-slow
+test-binaries: # for CI: build the outside programs that test-long and e2e-short need
+	@go run ./e2e/cluster/binaries/build kube-apiserver versitygw kube snapshot-controller >/dev/null
+
 test-slow:
-	@for program in kube-apiserver versitygw; do go run ./e2e/cluster/binaries/build $$program >/dev/null; done
+	@go run ./e2e/cluster/binaries/build kube-apiserver versitygw >/dev/null
 	$(call gotest,test-slow,$$(go run ./e2e/testreport long packages),$(RACE) -run "$$(go run ./e2e/testreport long pattern)")
 
 # The parts of `make test-nightly`. The nightly workflow runs each one in its own job.

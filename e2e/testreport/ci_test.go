@@ -38,7 +38,7 @@ func TestCIPassesOnlyIfEveryStageDoes(t *testing.T) {
 
 	for _, stage := range stages {
 		_, out, err = runCI(t, "[ $1 != "+stage+" ]")
-		if stage == "-k" { // only fills the caches for make check
+		if stage == "-k" { // only fills caches for later stages
 			require.NoError(t, err, out)
 			continue
 		}

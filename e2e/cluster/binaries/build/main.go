@@ -1,6 +1,5 @@
-// Command build builds the named Kubernetes binaries unless they are cached, and prints their
-// directory. With the single argument versitygw or jaeger, it builds that binary and prints its
-// path.
+// Command build builds the named binaries unless they are cached. For each, it prints the binary's
+// path, or its directory if it is part of Kubernetes.
 package main
 
 import (
@@ -12,34 +11,28 @@ import (
 )
 
 func main() {
-	if len(os.Args) == 2 && binaries.Program(os.Args[1]) == binaries.VersityGW {
-		program, err := binaries.Bucket(context.Background(), os.Stderr)
-		end(program, err)
-		return
-	}
-	if len(os.Args) == 2 && binaries.Program(os.Args[1]) == binaries.Jaeger {
-		end(binaries.TraceStore(context.Background(), os.Stderr))
-		return
-	}
-	var programs []binaries.Program
-	for _, a := range os.Args[1:] {
-		switch p := binaries.Program(a); p {
-		case binaries.APIServer, binaries.Kube:
-			programs = append(programs, p)
-		default:
-			fmt.Fprintf(os.Stderr, "build: unknown binary %q; allowed: %s and %s, or only %s, or only jaeger\n",
-				a, binaries.APIServer, binaries.Kube, binaries.VersityGW)
-			os.Exit(2)
+	for _, name := range os.Args[1:] {
+		path, err := build(context.Background(), binaries.Program(name))
+		if err != nil {
+			fmt.Fprintln(os.Stderr, "build:", err)
+			os.Exit(1)
 		}
+		fmt.Println(path)
 	}
-	dir, err := binaries.Dir(context.Background(), os.Stderr, programs...)
-	end(dir, err)
 }
 
-func end(path string, err error) {
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "build:", err)
-		os.Exit(1)
+func build(ctx context.Context, p binaries.Program) (path string, err error) {
+	switch p {
+	case binaries.APIServer, binaries.Kube:
+		return binaries.Dir(ctx, os.Stderr, p)
+	case binaries.VersityGW:
+		return binaries.Bucket(ctx, os.Stderr)
+	case binaries.Jaeger:
+		return binaries.TraceStore(ctx, os.Stderr)
+	case binaries.SnapshotController:
+		path, _, err = binaries.Snapshotter(ctx, os.Stderr)
+		return path, err
 	}
-	fmt.Println(path)
+	return "", fmt.Errorf("unknown binary %q; allowed: %s, %s, %s, %s and %s", p,
+		binaries.APIServer, binaries.Kube, binaries.VersityGW, binaries.Jaeger, binaries.SnapshotController)
 }
