@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/volume/health"
 	"github.com/remora-storage/remora/webhook"
 )
@@ -27,9 +28,9 @@ func clientLimit(pod *corev1.Pod, o *v1alpha1.VolumeObject) *cause {
 		"claim %s is mounted by %d pods, which is the limit", o.Spec.Claim, len(o.Status.Clients))
 }
 
-// notAttached explains a client that waits because no keeper owns its shared volume.
+// notAttached explains a client, or a guest of its remote mount, that waits because no keeper owns the volume.
 func (d *diagnosis) notAttached(pod *corev1.Pod, o *v1alpha1.VolumeObject) *cause {
-	if !isClient(pod, o) {
+	if !isClient(pod, o) && !rules.IsGuest(o, pod) {
 		return nil
 	}
 	if o.Status.Phase != v1alpha1.VolumeReady {

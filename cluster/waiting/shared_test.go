@@ -64,6 +64,14 @@ func TestPodsOfSharedClaims(t *testing.T) {
 			o.Status.Phase, o.Status.Nodes, o.Status.Members = v1alpha1.VolumePending, nil, nil
 			w.Nodes["n1"].Report.Keeper = false
 		}, "stops"+web+"the new Volume data-old waits for a replica on node n1"),
+		shared("guest of a remote mount", func(w *world, pod *corev1.Pod, o *v1alpha1.VolumeObject) {
+			first := o.Status.Clients[0]
+			pod.Spec.NodeName, o.Spec.Sharing = first.Node, ""
+			o.Status.Remote, o.Status.OwnerPod, o.Status.OwnerUID = true, first.Pod, first.UID
+			o.Status.Clients, o.Status.Guests = o.Status.Clients[:1], []v1alpha1.Guest{{Pod: pod.Name, UID: string(pod.UID)}}
+			clear(w.Nodes["n2"].Report.Replicas)
+			clear(w.Nodes["n3"].Report.Replicas)
+		}, "stops"+web+"Volume data-old has no quorum"),
 		shared("failed restore", func(w *world, _ *corev1.Pod, o *v1alpha1.VolumeObject) {
 			o.Status.Phase = v1alpha1.VolumePending
 			w.warn(o, health.ReasonRestoreFailed, "no such snapshot")
