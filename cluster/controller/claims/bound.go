@@ -30,6 +30,8 @@ func (p *pass) reconcileBound(pv *corev1.PersistentVolume, c *corev1.PersistentV
 	case o.Labels[pvc.LabelUID] != string(c.UID):
 		p.reassign(o, pv, c)
 	case o.Status.ImportedFrom != "" && o.AwaitsSource():
+	case lacksImportMark(o, pv):
+		p.markImported(o, pv)
 	default:
 		p.finishImport(o)
 		if from, ok := c.Annotations[spec.Domain+"/"+spec.AttrFrom]; ok && from != o.Spec.From {

@@ -21,6 +21,10 @@ import (
 // annotationBoundByController is set on a PV by Kubernetes if nobody has reserved the PV for its claim.
 const annotationBoundByController = "pv.kubernetes.io/bound-by-controller"
 
+// annotationImportedAs on a PV is the handle of the Volume that has imported its data. The source is
+// outdated from then on, so the PV is never imported again, even if someone undeletes the source.
+const annotationImportedAs = v1alpha1.Group + "/imported-as"
+
 // labelDataMover is the key of the selector with which Velero keeps a claim from being provisioned.
 const labelDataMover = "velero.io/dynamic-pv-restore"
 
@@ -41,10 +45,12 @@ func (p *pass) startImport(h pvc.Handle, pv *corev1.PersistentVolume, c *corev1.
 	if from != nil && from.ID() != h.ID {
 		from = nil
 	}
-	if (from == nil || from.Status.HandedOverTo == c.Namespace) && p.reviveImported(h, c) {
-		return
-	}
-	if err := p.checkImport(h, from, pv, c); err != nil {
+	if imported, ok := p.earlierImport(h, pv, c.Namespace); ok && imported.Namespace == c.Namespace {
+		p.revive(imported, c)
+	} else if ok {
+		p.warn(c, "VolumeRefused", "namespace %s has imported PersistentVolume %s, which is possible only once; "+
+			"fix: bind it to a claim there, and clone that claim", imported.Namespace, pv.Name)
+	} else if err := p.checkImport(h, from, pv, c); err != nil {
 		p.warn(c, "VolumeRefused", "PersistentVolume %s names Volume %s of namespace %s: %v", pv.Name, h.Name, h.Namespace, err)
 	} else if p.admit(c, h.Name, from.Spec.Size, "VolumeRefused") {
 		settings := spec.Volume{Class: from.Spec.Class, Size: from.Spec.Size, Replicas: max(from.Spec.Replicas, 1), FSType: from.Spec.FS}
@@ -54,15 +60,30 @@ func (p *pass) startImport(h pvc.Handle, pv *corev1.PersistentVolume, c *corev1.
 	}
 }
 
-// reviveImported handles a claim whose imported Volume has been deleted, and reports whether that is so.
-func (p *pass) reviveImported(h pvc.Handle, c *corev1.PersistentVolumeClaim) bool {
+// earlierImport returns the Volume that has received the data of a PV with the handle h, if any has. That
+// Volume may have been deleted before the PV was annotated.
+func (p *pass) earlierImport(h pvc.Handle, pv *corev1.PersistentVolume, namespace string) (pvc.Handle, bool) {
+	if imported, err := pvc.ParseHandle(pv.Annotations[annotationImportedAs]); err == nil {
+		return imported, true
+	}
 	for _, m := range p.Tombstones {
-		if t, err := p.Tombstone(m); err == nil && t.Volume.Namespace == c.Namespace && h.Names(t.Volume) {
-			p.revive(pvc.HandleOf(t.Volume), c)
-			return true
+		t, err := p.Tombstone(m) // package rules reports the error
+		if err == nil && t.Volume.Namespace == namespace && h.Names(t.Volume) && !t.Volume.AwaitsSource() {
+			return pvc.HandleOf(t.Volume), true
 		}
 	}
-	return false
+	return pvc.Handle{}, false
+}
+
+// lacksImportMark reports whether a PV still needs annotationImportedAs for its Volume.
+func lacksImportMark(o *v1alpha1.VolumeObject, pv *corev1.PersistentVolume) bool {
+	return o.Status.ImportedFrom != "" && pv.Annotations[annotationImportedAs] != pvc.HandleOf(o).String()
+}
+
+func (p *pass) markImported(o *v1alpha1.VolumeObject, pv *corev1.PersistentVolume) {
+	pv = pv.DeepCopy()
+	metav1.SetMetaDataAnnotation(&pv.ObjectMeta, annotationImportedAs, pvc.HandleOf(o).String())
+	p.write(rules.Update, pv)
 }
 
 // checkImport returns why a claim cannot import a Volume, which is nil if it does not exist.

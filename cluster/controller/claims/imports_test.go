@@ -3,13 +3,12 @@ package claims
 import (
 	"testing"
 
-	"github.com/remora-storage/remora/volume"
-
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/volume"
 )
 
 // handedOverWorld has a PV of namespace shop that is bound to a claim in namespace lab.
@@ -68,6 +67,39 @@ func TestAnImportDeletesItsSourceLast(t *testing.T) {
 	w.settle()
 	require.Len(t, w.Volumes, 1)
 	require.Equal(t, "lab", w.Volumes[0].Namespace)
+}
+
+// TestAnUndeletedSourceIsNotImportedAgain deletes the imported Volume, which has the only current data.
+func TestAnUndeletedSourceIsNotImportedAgain(t *testing.T) {
+	for _, evidence := range []string{"tombstone", "annotation"} {
+		w := handedOverWorld(t)
+		w.settle()
+		source, imported := w.Volumes[0], w.Volumes[1]
+		imported.Spec.From = "copy@1"
+		if evidence == "tombstone" {
+			w.Tombstones = append(w.Tombstones, volume.Tombstone{Volume: imported}.ConfigMap(""))
+		} else {
+			w.settle()
+		}
+		w.Volumes = []*v1alpha1.VolumeObject{volume.Undeleted(source)}
+		require.Empty(t, w.settle(), evidence)
+		require.Contains(t, w.events["VolumeMissing"], "undelete -n lab "+imported.ID(), evidence)
+	}
+}
+
+func TestAThirdNamespaceCannotImportTheOutdatedSource(t *testing.T) {
+	w := handedOverWorld(t)
+	w.Namespaces["shop"].Annotations[v1alpha1.AnnotationHandOverTo] = "*"
+	w.Namespaces["third"] = w.Namespaces["lab"].DeepCopy()
+	w.settle()
+	source := w.Volumes[0]
+	w.Volumes[1].Spec.From = "copy@1"
+	w.settle()
+
+	w.Claims, w.Volumes = nil, append(w.Volumes, volume.Undeleted(source))
+	w.bindTo("third")
+	require.Empty(t, w.settle())
+	require.Contains(t, w.events["VolumeRefused"], "namespace lab has imported")
 }
 
 func TestTheDataMoverGetsAnEmptyVolume(t *testing.T) {
