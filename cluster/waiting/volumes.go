@@ -257,8 +257,8 @@ func (d *diagnosis) noReplicas(o *v1alpha1.VolumeObject, ofPod string) *cause {
 				"the new Volume %s waits for a replica on node %s, whose keeper or node plugin does not respond", o.Name, node)
 		}
 	}
-	for _, found := range d.Diagnoses(o) {
-		if found.Cause == rules.CauseDiskMissing {
+	for _, m := range o.Status.Members { // the pod's own replica is a learner if the pod has moved
+		if found := d.Diagnose(o, m); found.Cause == rules.CauseDiskMissing && (m.Votes() || m.Node == ofPod) {
 			return stops(found.Fix, "the new Volume %s: %v", o.Name, found)
 		}
 	}
