@@ -161,7 +161,7 @@ func Restore(o, seen *v1alpha1.VolumeObject, now time.Time) {
 		seen = seen.DeepCopy()
 		v = seen.Volume()
 		// The node plugins add the clients that a shared volume lacks. A mount never stops being remote.
-		if !v.Shared && !seen.Status.Standby.Inactive() && (!v.Remote || v.OwnerUID != live.OwnerUID) {
+		if !v.Shared && !seen.Status.Standby.Inactive() && (!v.Remote || v.Client(live.OwnerUID) == nil) {
 			takeOwner(&v, &live)
 		}
 		o.Spec.Replicas, o.Status.AcceptedLosses = seen.Spec.Replicas, seen.Status.AcceptedLosses

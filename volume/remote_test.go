@@ -41,6 +41,10 @@ func TestRemoteMountsAndEtcdRestores(t *testing.T) {
 	volume.Restore(restored, next, time.Time{})
 	require.True(t, restored.Status.Remote, "the pods come from the same backup")
 	require.Equal(t, "n1", restored.PodNode())
+
+	restored = continued.DeepCopy()
+	volume.Restore(restored, changed(continued, func(v *v1alpha1.Volume) { v.Clients = nil }), time.Time{})
+	require.Equal(t, "n1", restored.PodNode(), "the pod had ended, and the restore has brought it back")
 }
 
 func TestASidecarCannotMakeItsMountRemote(t *testing.T) {
