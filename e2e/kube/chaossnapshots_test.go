@@ -125,7 +125,7 @@ func (c *chaos) slowDownloads(random *rand.Rand) {
 // restore starts a new workload from a snapshot, whose source may have been deleted.
 func (c *chaos) restore(s *chaosSnapshot, cold bool) {
 	w := c.newWorkload(s.source.workloadKind)
-	w.cold, w.mebibytes, w.from = cold, s.mebibytes, s.source.volume+"@"+s.name
+	w.cold, w.mebibytes, w.from = cold && !w.standby, s.mebibytes, s.source.volume+"@"+s.name
 	w.history = s.history.Fork(s.history.Acknowledged())
 	c.logf("restore %s of %s as %s", s.name, s.source.name, w)
 	c.deploy(w, fromSnapshot(c.claimOf(w), s.name))
@@ -135,7 +135,7 @@ func (c *chaos) restore(s *chaosSnapshot, cold bool) {
 
 func (c *chaos) clone(source *workload, random *rand.Rand) {
 	w := c.newWorkload(source.workloadKind)
-	w.cold, w.mebibytes = random.IntN(2) == 0, source.mebibytes
+	w.cold, w.mebibytes = random.IntN(2) == 0 && !w.standby, source.mebibytes
 	c.logf("clone %s as %s", source.name, w)
 	c.slowDownloads(random)
 	since := source.history.Acknowledged()
