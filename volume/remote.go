@@ -32,6 +32,12 @@ func Pins(o *v1alpha1.VolumeObject) string {
 	return Bound(new(o.Volume()))
 }
 
+// OnlyMountedOn reports whether a node can know a volume only as a client, because other nodes have all of
+// its replicas. A tombstone does not wait for such a node, which can therefore miss the volume's deletion.
+func OnlyMountedOn(o *v1alpha1.VolumeObject, node string) bool {
+	return o.KeeperOwned() && len(o.Status.Members) > 0 && !HasMember(new(o.Volume()), node)
+}
+
 // takeOwner copies the fields that say which pod and process use a volume.
 func takeOwner(v, from *v1alpha1.Volume) {
 	v.OwnerPod, v.OwnerUID, v.OwnerNode = from.OwnerPod, from.OwnerUID, from.OwnerNode

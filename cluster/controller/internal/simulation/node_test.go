@@ -192,7 +192,7 @@ func (n *node) resolveGone(r *record) (purge bool) {
 			return t.Purge
 		}
 	}
-	if r.deleted || w.api.objects.current(r.object) != nil || !n.ensureKey(r) {
+	if r.deleted || volume.OnlyMountedOn(r.object, n.name) || w.api.objects.current(r.object) != nil || !n.ensureKey(r) {
 		return false
 	}
 	w.count("effect: a node recreates a Volume")

@@ -169,6 +169,23 @@ func TestOnlyATombstoneDeletes(t *testing.T) {
 	require.Empty(t, w.s.Health().Volumes)
 }
 
+// TestAClientDoesNotRecreateAPurgedVolume has a node that was down for as long as the tombstone existed.
+func TestAClientDoesNotRecreateAPurgedVolume(t *testing.T) {
+	w := newWorld(t)
+	w.Change(func(v *v1alpha1.Volume) {
+		volume.AcquireRemotely(v, volume.Owner{Pod: "db-0", UID: "db-0", Node: "n1"}, "{}")
+		v.Members, v.Nodes, v.OwnerNode = v.Members[1:], v.Nodes[1:], "n2"
+	})
+	w.Object.Status.Garbage = nil
+	w.kept()
+	w.Object = nil
+	w.kept()
+	require.Nil(t, w.Object)
+
+	require.NoError(t, w.s.Revive(t.Context(), "shop", "data-db-0"))
+	require.NotNil(t, w.Object, "without proof of a deletion, a pod must not get an empty volume")
+}
+
 func TestPodReportsOnlyItsOwnReplicas(t *testing.T) {
 	w := newWorld(t)
 	says := func(id string) health.Replica {

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"k8s.io/apimachinery/pkg/types"
+
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/node/kube"
 	"github.com/remora-storage/remora/cluster/node/ledger"
@@ -20,7 +22,7 @@ const sweepEvery = 20 * time.Second
 // sweep handles Volume objects that have disappeared, and deletes the replicas whose deletion the
 // controller has approved.
 func (s *Service) sweep(ctx context.Context) error {
-	purged, err := s.resolveGone(ctx, func(*v1alpha1.VolumeObject) bool { return true })
+	purged, err := s.resolveGone(ctx, nil)
 	return errors.Join(err, s.deleteUnlisted(), s.deleteCondemned(ctx, purged))
 }
 
@@ -76,14 +78,17 @@ func (s *Service) Revive(ctx context.Context, namespace, name string) error {
 	if err := s.ledger.Refresh(ctx, namespace, name); err != nil {
 		return err
 	}
-	_, err := s.resolveGone(ctx, func(o *v1alpha1.VolumeObject) bool { return o.Namespace == namespace && o.Name == name })
+	_, err := s.resolveGone(ctx, &types.NamespacedName{Namespace: namespace, Name: name})
 	return err
 }
 
-// resolveGone looks for a tombstone for each missing object that match selects, and recreates the
-// objects that have none. It returns the volumes whose data must be purged.
-func (s *Service) resolveGone(ctx context.Context, match func(*v1alpha1.VolumeObject) bool) (purged []*v1alpha1.VolumeObject, _ error) {
-	gone := slices.DeleteFunc(s.ledger.All(), func(r ledger.Record) bool { return !r.Gone || !match(r.Object) })
+// resolveGone looks for a tombstone for each missing object, or only for the one that a pod has requested,
+// and recreates the objects that have none. Without a request, it leaves that to the nodes of the replicas.
+// It returns the volumes whose data must be purged.
+func (s *Service) resolveGone(ctx context.Context, requested *types.NamespacedName) (purged []*v1alpha1.VolumeObject, _ error) {
+	gone := slices.DeleteFunc(s.ledger.All(), func(r ledger.Record) bool {
+		return !r.Gone || requested != nil && (r.Object.Namespace != requested.Namespace || r.Object.Name != requested.Name)
+	})
 	if len(gone) == 0 {
 		return nil, nil
 	}
@@ -104,7 +109,9 @@ func (s *Service) resolveGone(ctx context.Context, match func(*v1alpha1.VolumeOb
 			return t.Of(r.Object) && (t.Volume.UID == r.Object.UID || !volume.Behind(t.Volume, r.Object))
 		})
 		if i < 0 {
-			errs = append(errs, s.revive(ctx, r))
+			if requested != nil || !volume.OnlyMountedOn(r.Object, s.cfg.Node) {
+				errs = append(errs, s.revive(ctx, r))
+			}
 			continue
 		}
 		errs = append(errs, s.ledger.UpdateRecord(r.Object, func(r *ledger.Record) error {
