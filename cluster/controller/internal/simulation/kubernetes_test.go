@@ -218,7 +218,7 @@ func (w *world) syncClaim(claim *corev1.PersistentVolumeClaim) {
 		return
 	}
 	for pv := range each[*corev1.PersistentVolume](w.api.objects) {
-		if pv.Spec.ClaimRef.UID == claim.UID && !deleting(pv) {
+		if pv.Spec.ClaimRef.UID == claim.UID && (!deleting(pv) || claim.Spec.VolumeName == pv.Name) {
 			edit(w, pv, func(pv *corev1.PersistentVolume) { pv.Status.Phase = corev1.VolumeBound })
 			edit(w, claim, func(c *corev1.PersistentVolumeClaim) {
 				c.Spec.VolumeName, c.Status.Phase, c.Status.Capacity = pv.Name, corev1.ClaimBound, pv.Spec.Capacity.DeepCopy()
