@@ -133,11 +133,12 @@ func (p *pass) finishImport(o *v1alpha1.VolumeObject) {
 	}
 }
 
-// importOf returns the Volume that is to replace o in another namespace, or nil.
+// importOf returns the Volume that is to replace o in another namespace, or nil. An undeleted source
+// is kept, and can be claimed again once it has been copied.
 func (p *pass) importOf(o *v1alpha1.VolumeObject) *v1alpha1.VolumeObject {
 	handle := pvc.HandleOf(o).String()
 	for _, other := range p.Volumes {
-		if other.Status.ImportedFrom == handle && !volume.IsRevived(o) {
+		if other.Status.ImportedFrom == handle && (other.AwaitsSource() || !volume.IsRevived(o)) {
 			return other
 		}
 	}

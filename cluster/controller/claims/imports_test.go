@@ -69,6 +69,18 @@ func TestAnImportDeletesItsSourceLast(t *testing.T) {
 	require.Equal(t, "lab", w.Volumes[0].Namespace)
 }
 
+func TestAnUndeletedSourceCannotBeClaimedDuringItsImport(t *testing.T) {
+	w := handedOverWorld(t)
+	w.Volumes[0] = volume.Undeleted(w.Volumes[0])
+	w.settle()
+	require.Len(t, w.Volumes, 2)
+
+	w.Claims = nil
+	w.bindTo("shop")
+	w.settle()
+	require.Contains(t, w.events["VolumeRefused"], "has begun to import")
+}
+
 // TestAnUndeletedSourceIsNotImportedAgain deletes the imported Volume, which has the only current data.
 func TestAnUndeletedSourceIsNotImportedAgain(t *testing.T) {
 	for _, evidence := range []string{"tombstone", "annotation"} {
