@@ -195,6 +195,13 @@ func (s *space) logOnNode(p *corev1.Pod, container string) string {
 	return string(text)
 }
 
+// latestLogOnNode is logOnNode for a container that may have restarted.
+func (s *space) latestLogOnNode(p *corev1.Pod, container string) string {
+	path := filepath.Join(filepath.Dir(s.logPath(p, container)), fmt.Sprint(restarts(p, container), ".log"))
+	text, _ := os.ReadFile(path) // the file may not exist yet
+	return string(text)
+}
+
 func (s *space) logPath(p *corev1.Pod, container string) string {
 	return s.nodePath(p.Spec.NodeName, "pods", fmt.Sprintf("%s_%s_%s", p.Namespace, p.Name, p.UID), container, "0.log")
 }

@@ -224,7 +224,7 @@ type revertEntry struct {
 // revertLog returns the newest entry about the phase Writing whose message has a prefix.
 func (s *space) revertLog(volume, prefix string) (newest revertEntry) {
 	for node, keeper := range s.readyPods("keeper") {
-		for _, text := range regexp.MustCompile(`\{.*of a revert.*`).FindAllString(s.logOnNode(keeper, "keeper"), -1) {
+		for _, text := range regexp.MustCompile(`\{.*of a revert.*`).FindAllString(s.latestLogOnNode(keeper, "keeper"), -1) {
 			e := revertEntry{node: node}
 			require.NoError(s.t, json.Unmarshal([]byte(text), &e))
 			if e.Volume == volume && e.Phase == string(v1alpha1.RevertWriting) && strings.HasPrefix(e.Msg, prefix) && e.Time.After(newest.Time) {
