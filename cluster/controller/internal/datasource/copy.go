@@ -70,7 +70,7 @@ func (r *Volumes) copy(ctx context.Context, o *v1alpha1.VolumeObject, from store
 			}
 		}}
 	if from.catalog.Keys != nil {
-		if to.Keys, err = r.ensureKey(ctx, h); err != nil {
+		if to.Keys, err = r.keysOfCopy(ctx, in, h); err != nil {
 			return err
 		}
 	}
@@ -87,8 +87,26 @@ func (r *Volumes) copy(ctx context.Context, o *v1alpha1.VolumeObject, from store
 		Members: []inventory.Member{{Volume: h.Name, ID: to.Volume, Time: s.Time, Number: s.Number, Bytes: s.Bytes}}})
 }
 
-// ensureKey returns the keys of a copy. Like the key of every volume that has had snapshots, its
-// Secret is never deleted.
+// keysOfCopy returns the keys of a copy. A copy that has begun never gets a new key, even if a restore
+// of etcd has lost its Secret, because the new Secret would hide the wrapped key in the bucket.
+func (r *Volumes) keysOfCopy(ctx context.Context, in *inventory.Client, h pvc.SnapshotHandle) (*seal.Keys, error) {
+	inv, err := in.Read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	begun := inv.Volume(pack.Volume(h.Name))
+	if begun == nil || begun.KeyID == "" {
+		return r.ensureKey(ctx, h)
+	}
+	catalog, err := in.Open(ctx, *begun)
+	if err != nil {
+		return nil, fmt.Errorf("read the key of the unfinished copy (a new claim would not need it): %w", err)
+	}
+	return catalog.Keys, nil
+}
+
+// ensureKey returns the keys of a new copy. Like the key of every volume that has had snapshots,
+// its Secret is never deleted.
 func (r *Volumes) ensureKey(ctx context.Context, h pvc.SnapshotHandle) (*seal.Keys, error) {
 	key := make([]byte, 32)
 	_, _ = rand.Read(key) // never fails (crypto/rand)

@@ -16,6 +16,8 @@ import (
 	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/inventory"
+	"github.com/remora-storage/remora/tiering/pack"
+	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/pvc"
 )
 
@@ -37,6 +39,27 @@ func TestACopyWhoseListingWasInterruptedIsDeleted(t *testing.T) {
 	require.NoError(t, w.Live.Delete(ctx, o))
 	require.NoError(t, r.deleteCopy(ctx, o))
 	require.Zero(t, w.packs("staging"))
+}
+
+func TestAnUnfinishedCopyKeepsItsKeyWithoutItsSecret(t *testing.T) {
+	w, ctx := newWorld(t), t.Context()
+	r, in, h := NewVolumes(w.Config), w.Inventory("staging", ""), copyOf(w.addVolume("staging"))
+	first, err := r.keysOfCopy(ctx, in, h)
+	require.NoError(t, err)
+	require.NoError(t, in.Register(ctx, inventory.Volume{Name: h.Name, ID: pack.Volume(h.Name), KeyID: first.ID()}, ""))
+	secret := get(w, v1alpha1.KeysNamespace, volume.KeySecret(h.Name), &corev1.Secret{})
+	require.NoError(t, w.Live.Delete(ctx, secret))
+
+	errNoRecoveryKey := errors.New("no recovery key")
+	in.Key = func(context.Context, inventory.Volume, [][]byte) ([]byte, error) { return nil, errNoRecoveryKey }
+	_, err = r.keysOfCopy(ctx, in, h)
+	require.ErrorIs(t, err, errNoRecoveryKey)
+	require.Empty(t, get(w, secret.Namespace, secret.Name, &corev1.Secret{}).Name)
+
+	in.Key = func(context.Context, inventory.Volume, [][]byte) ([]byte, error) { return w.Keys.Read(ctx, secret) }
+	recovered, err := r.keysOfCopy(ctx, in, h)
+	require.NoError(t, err)
+	require.Equal(t, first.ID(), recovered.ID())
 }
 
 // An inventory follows its class to another bucket, even between the steps of one operation.

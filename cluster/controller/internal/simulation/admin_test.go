@@ -2,7 +2,6 @@ package simulation
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -21,7 +20,6 @@ import (
 	"github.com/remora-storage/remora/internal/recoverykey"
 	"github.com/remora-storage/remora/tiering/bucketrepair"
 	"github.com/remora-storage/remora/tiering/catalogue"
-	"github.com/remora-storage/remora/tiering/inventory"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/volume/pvc"
 	remorawebhook "github.com/remora-storage/remora/webhook/admission"
@@ -243,10 +241,7 @@ func (w *world) repair(c catalogOnFile, hold time.Duration) {
 	_, err := bucketrepair.Run(w.ctx, bucketrepair.Config{Tenant: c.in.namespace, Name: c.name, Hold: hold,
 		Source: &catalogue.Client{Bucket: c.in.direct, Volume: c.volume, Keys: sealKeys(c.key, c.in.namespace)}})
 	w.log("repaired %s with a hold of %v:%s", c.volume, hold, c.in.describe(c.volume.Catalogue()))
-	// A restore of etcd can lose the key of an unfinished copy, which then gets another one.
-	if !w.promises.restored || !strings.HasPrefix(string(c.volume), inventory.CopyPrefix) || !errors.Is(err, pack.ErrWrongKey) {
-		w.violate("a lost catalog can be repaired", err)
-	}
+	w.violate("a lost catalog can be repaired", err)
 	w.changed = true
 }
 
