@@ -24,7 +24,7 @@ import (
 var (
 	chaosTime = flag.Duration("chaos", 2*time.Minute, "how long TestChaos starts new rounds")
 	// The default seed begins with a blackout, and includes a revert.
-	chaosSeed = flag.Uint64("chaos-seed", 1401, "seed of TestChaos; 0 chooses one")
+	chaosSeed = flag.Uint64("chaos-seed", 69171762, "seed of TestChaos; 0 chooses one")
 	chaosRaw  = flag.Bool("chaos-raw", false, "give all workloads of TestChaos raw devices, instead of some of those that it adds")
 	chaosOnly = flag.String("chaos-faults", "", "comma-separated faults that TestChaos injects; empty for all")
 )

@@ -76,10 +76,14 @@ func (c *chaos) act(random *rand.Rand, a action) {
 // start creates a workload with an empty volume.
 func (c *chaos) start(k workloadKind) *workload {
 	w := c.newWorkload(either(*chaosRaw, k.asDevice(), k))
+	c.launch(w)
+	return w
+}
+
+func (c *chaos) launch(w *workload) {
 	c.logf("start %s", w)
 	c.deploy(w, c.claimOf(w))
 	c.startClient(w)
-	return w
 }
 
 func (c *chaos) create(_ *workload, random *rand.Rand) {

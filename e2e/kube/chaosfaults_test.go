@@ -43,6 +43,7 @@ func chaosFaults() []fault {
 		{name: "replace-node", inject: (*chaos).replaceNode, failsNodes: true, alone: true},
 		{name: "restore-etcd", inject: (*chaos).restoreEtcd, failsNodes: true, alone: true},
 		{name: "visiting-node", inject: (*chaos).visitingNode, alone: true},
+		{name: "cut-conversion", inject: (*chaos).cutConversion, failsNodes: true, alone: true},
 		{name: "drain", inject: (*chaos).drainNode},
 		{name: "api-outage", inject: (*chaos).apiOutage},
 		{name: "bucket-outage", inject: (*chaos).bucketOutage},
@@ -111,6 +112,29 @@ func (c *chaos) visitingNode(target faultTarget) error {
 	}
 	c.removeNode(visitor)
 	return err
+}
+
+// cutConversion fills a new volume until its replicas begin to convert to disk format 2, and then
+// causes a blackout. The replicas keep that format without the filler, so later rounds exercise it.
+func (c *chaos) cutConversion(target faultTarget) error {
+	w := c.newWorkload(workloadKind{claim: true, mount: localMount})
+	w.mebibytes = 2048
+	c.launch(w)
+	c.verify(w)
+	c.awaitRedundancy()
+	before := c.sealFiles()
+	c.must("exec", w.resource(), "-c", "app", "--", "dd", "if=/dev/urandom", "of=/data/filler", "bs=1M", "count=1030", "conv=fsync")
+	c.await("a replica of "+w.name+" to get a seal file", func() bool {
+		return slices.ContainsFunc(c.sealFiles(), func(file string) bool { return !slices.Contains(before, file) })
+	})
+	if err := c.blackout(target); err != nil {
+		return err
+	}
+	c.verify(w)
+	c.awaitRedundancy()
+	c.must("exec", w.resource(), "-c", "app", "--", "sh", "-c", "cat /data/filler >/dev/null")
+	c.must("exec", w.resource(), "-c", "app", "--", "rm", "-f", "/data/filler")
+	return nil
 }
 
 // replaceNode replaces a node with a new one that has the same name and an empty disk.

@@ -21,7 +21,7 @@ func TestDiskFormat(t *testing.T) {
 	s.mount("large")
 	sum := s.writeRandom("large", "/data/file", 1100)
 	s.inSync(s.bound("large"), 3)
-	s.until("format 2 on all nodes", func() bool { return s.sealFiles() == 3 })
+	s.until("format 2 on all nodes", func() bool { return len(s.sealFiles()) == 3 })
 	s.requireSameReplicas(s.bound("large"))
 
 	s.configure("diskFormat: 1")
@@ -29,15 +29,15 @@ func TestDiskFormat(t *testing.T) {
 		out, _ := s.remora("doctor") // other findings may make it fail
 		return strings.Contains(out, "every replica has format 1")
 	})
-	require.Zero(t, s.sealFiles())
+	require.Empty(t, s.sealFiles())
 	require.Equal(t, sum, s.readDirect("large", "/data/file"))
 	require.Zero(t, restarts(s.pod("large"), "remora"))
 	s.requireSameReplicas(s.bound("large"))
 }
 
-// sealFiles counts the namespace's replicas that have a seal file.
-func (s *space) sealFiles() int {
+// sealFiles returns the seal files of the namespace's replicas.
+func (s *space) sealFiles() []string {
 	files, err := filepath.Glob(s.dataPath("*", s.name, "disk-*", "replicas", "*", "seals"))
 	require.NoError(s.t, err)
-	return len(files)
+	return files
 }
