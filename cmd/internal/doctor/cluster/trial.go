@@ -75,7 +75,8 @@ func (p *checker) callFix(message string) string {
 		return "the webhook's Service is missing: " + reinstall
 	case has("deadline exceeded", "timeout", "Timeout", "no route to host") && p.webhookReady:
 		return fmt.Sprintf("the webhook is ready, but the API server cannot reach it: allow the control plane to reach "+
-			"port %d of its pods (private clusters have a firewall there), and check NetworkPolicies in %s", p.webhookPort, p.namespace)
+			"port %d of its pods (private clusters have a firewall there), and check NetworkPolicies in %s; "+
+			"if only some requests fail, check the CPU load of its nodes", p.webhookPort, p.namespace)
 	}
 	return "check the webhook's pods: " + pods
 }
