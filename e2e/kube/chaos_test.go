@@ -7,7 +7,9 @@ import (
 	"flag"
 	"fmt"
 	"maps"
+	"math"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -91,7 +93,8 @@ func newChaos(t *testing.T) *chaos {
 	for c.seed == 0 {
 		c.seed = rand.Uint64N(1e9)
 	}
-	t.Logf("seed %d; repeat with: make chaos SEED=%[1]d", c.seed)
+	t.Logf("seed %d; repeat with: make chaos SEED=%[1]d MINUTES=%.0f ARGS='-chaos-faults=%s -chaos-raw=%t'",
+		c.seed, math.Ceil(chaosTime.Minutes()), *chaosOnly, *chaosRaw)
 	c.space, c.recoveryKeys = newFaultySpace(t), []string{c.bucket.keyFile}
 	c.backedClass(c.bucket, "keepFor: 1h,")
 	c.mover = c.neighbor("mover")
@@ -213,6 +216,9 @@ func (c *chaos) failStuck(what string) {
 	c.t.Helper()
 	for _, w := range c.workloads {
 		c.t.Logf("%s, Volume %s: the client's latest error is %v", w, w.volume, w.client.lastErr.Load())
+	}
+	if load, err := os.ReadFile("/proc/loadavg"); err == nil {
+		c.logf("load average: %s", load)
 	}
 	status, _ := c.remora("status")
 	diagnosis, _ := c.remora("doctor") // fails if it finds a problem

@@ -51,14 +51,14 @@ type ledgerClient struct {
 	filled  int          // number of blocks that the first pass has written
 	recheck atomic.Bool  // asks for a check of all data
 	checked atomic.Bool  // the data was checked and then written to, since the last recheck
-	lastErr atomic.Value // the text of the latest error
+	lastErr atomic.Value // the text and time of the latest error
 }
 
 func (l *ledgerClient) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		err := l.session(ctx)
 		l.checked.Store(false)
-		l.lastErr.Store(fmt.Sprint(err))
+		l.lastErr.Store(fmt.Sprintf("%v (at %s)", err, time.Now().Format(time.TimeOnly)))
 		switch {
 		case errors.Is(err, errCorrupt):
 			l.c.violate(fmt.Errorf("%s: %w", l.w, err))

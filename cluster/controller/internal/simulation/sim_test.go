@@ -49,6 +49,9 @@ func TestSimulation(t *testing.T) {
 		}
 	}
 	fmt.Printf("seeds %d to %d:\n%s", first, first+n-1, formatCounts(counts))
+	if *twice && !t.Failed() {
+		fmt.Println("both runs of each seed had the same events")
+	}
 }
 
 // TestASeedReplaysExactly compares the events of two runs of each seed.
