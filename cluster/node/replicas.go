@@ -142,6 +142,14 @@ func (n disksOf) Replicas(d replicas.Dir) (ids []string, _ error) {
 	return slices.DeleteFunc(ids, func(name string) bool { return !replicaID.MatchString(name) }), err
 }
 
+func (n disksOf) Files(d replicas.Dir, replica string) (names []string, _ error) {
+	err := n.inTenant(d, func(tenant *host.Dir) (err error) {
+		names, err = tenant.Names(d.Name + "/replicas/" + replica)
+		return err
+	})
+	return names, err
+}
+
 func (n disksOf) HandToKeeper(d replicas.Dir, bytes int64) error {
 	return n.inTenant(d, func(tenant *host.Dir) error {
 		dir, err := tenant.Ensure(d.Name, 0o700, SidecarUID, SidecarUID)

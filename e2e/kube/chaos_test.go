@@ -186,7 +186,8 @@ func (c *chaos) finish() {
 	}
 	c.await("all replicas to be deleted", func() bool {
 		left, err := filepath.Glob(c.dataPath("*", c.name, "*", "replicas", "*"))
-		c.pending(fmt.Sprint(left))
+		files, _ := filepath.Glob(c.dataPath("*", c.name, "*", "replicas", "*", "*")) // the pattern is valid
+		c.pending(fmt.Sprint(left, " with the files ", files))
 		return err == nil && len(left) == 0
 	})
 }

@@ -4,6 +4,7 @@ package kube
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -138,6 +139,10 @@ func TestUndelete(t *testing.T) {
 	s.mustRemora("undelete", "data-db-0")
 	s.requireRecovered(first.ID())
 
+	// A keeper that dies while it creates a replica leaves one that no Volume lists.
+	stray := s.dataPath(first.Status.Members[0].Node, s.name, first.Status.Members[0].Disk, "replicas", "0123456789abcdef")
+	require.NoError(t, os.Mkdir(stray, 0o755))
+	require.NoError(t, os.WriteFile(stray+"/superblock", nil, 0o644))
 	require.NoError(t, s.setSpec("data-db-0", `{"reclaim":"Delete","keepFor":"1s"}`))
 	s.stopDatabase()
 	s.until("the volume key to be deleted", func() bool {

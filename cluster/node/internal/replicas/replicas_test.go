@@ -3,6 +3,7 @@ package replicas
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -34,6 +35,7 @@ type world struct {
 	fenced     []string
 	limits     []int64
 	disks      map[string][]string
+	empty      []string // the replicas that have never been opened
 	tombstones []corev1.ConfigMap
 	namespace  corev1.Namespace
 	read       kube.ReadFunc
@@ -46,6 +48,13 @@ func (w *world) Replicas(d Dir) ([]string, error)           { return w.disks[d.N
 func (w *world) HandToKeeper(Dir, int64) error              { return nil }
 func (w *world) Limit(_ Dir, bytes int64) error             { w.limits = append(w.limits, bytes); return nil }
 func (w *world) Remove(d Dir) error                         { delete(w.disks, d.Name); return nil }
+
+func (w *world) Files(_ Dir, replica string) ([]string, error) {
+	if slices.Contains(w.empty, replica) {
+		return []string{"superblock", "session", "retired"}, nil
+	}
+	return []string{"superblock", "arena", "meta"}, nil
+}
 
 func (w *world) Namespace(context.Context, string) (*corev1.Namespace, error) {
 	return &w.namespace, nil
@@ -136,6 +145,22 @@ func TestGarbageIsDeletedByReplicaID(t *testing.T) {
 	require.Empty(t, w.disks)
 	require.Empty(t, w.Object.Status.Garbage)
 	require.Empty(t, w.s.ledger.All())
+}
+
+func TestAReplicaThatNeverJoinedDoesNotBlockADeletion(t *testing.T) {
+	w, other := newWorld(t), volumetest.Replica("n8")
+	w.Change(func(v *v1alpha1.Volume) { v.Members, v.Nodes, v.AssignedNode = v.Members[1:], v.Nodes[1:], "n2" })
+	w.disks["disk-0"], w.empty = []string{here, other}, []string{other}
+	st := &w.Object.Status
+	st.Garbage[0].Due = true
+	st.Garbage = append(st.Garbage, v1alpha1.Garbage{Replica: other, Node: "n1", Disk: "disk-0"})
+	w.Change(func(*v1alpha1.Volume) {})
+	w.kept()
+	require.NotEmpty(t, w.disks, "a listed replica without a store may be a witness")
+	w.Object.Status.Garbage = w.Object.Status.Garbage[:1]
+	w.Change(func(*v1alpha1.Volume) {})
+	w.kept()
+	require.Empty(t, w.disks)
 }
 
 func TestOnlyATombstoneDeletes(t *testing.T) {

@@ -96,6 +96,8 @@ type Disks interface {
 	Create(datadisk.Request) (string, error)
 	// Replicas lists the replica IDs in a directory. A missing directory has none.
 	Replicas(Dir) ([]string, error)
+	// Files lists the names in the directory of one replica.
+	Files(d Dir, replica string) ([]string, error)
 	// HandToKeeper gives the keeper access to a directory, with a quota for volumes of the given
 	// total size.
 	HandToKeeper(d Dir, bytes int64) error

@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/cluster/node/kube"
 	"github.com/remora-storage/remora/cluster/node/ledger"
 	"github.com/remora-storage/remora/volume"
@@ -193,7 +194,8 @@ func (s *Service) deleteCondemned(ctx context.Context, purged []*v1alpha1.Volume
 	deleted := map[Dir]bool{}
 	for dir, ids := range condemned {
 		have, err := s.cfg.Disks.Replicas(dir)
-		if needed[dir] || slices.ContainsFunc(have, func(id string) bool { return !slices.Contains(ids, id) }) {
+		mustStay := func(id string) bool { return !slices.Contains(ids, id) && !s.neverJoined(dir, id, records) }
+		if needed[dir] || slices.ContainsFunc(have, mustStay) {
 			continue
 		}
 		if err == nil {
@@ -206,6 +208,16 @@ func (s *Service) deleteCondemned(ctx context.Context, purged []*v1alpha1.Volume
 		errs = append(errs, s.forget(ctx, r, deleted, slices.Contains(purged, r.Object)))
 	}
 	return errors.Join(errs...)
+}
+
+// neverJoined reports whether a replica has no store, and no volume lists it. A process leaves such a
+// replica behind if it dies after creating the replica, and before adding it to the Volume.
+func (s *Service) neverJoined(dir Dir, id string, records []ledger.Record) bool {
+	if slices.ContainsFunc(records, func(r ledger.Record) bool { return s.replicasHere(r.Object)[id] != "" }) {
+		return false
+	}
+	files, err := s.cfg.Disks.Files(dir, id)
+	return err == nil && !slices.ContainsFunc(files, diskdir.MayHoldContent)
 }
 
 // forget removes deleted replicas from a volume's object, or drops the record of a purged volume.
