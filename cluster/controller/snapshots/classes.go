@@ -27,6 +27,8 @@ const (
 	checkTimeout = 10 * time.Second
 )
 
+var errLocalBucket = errors.New("the local bucket is unusable")
+
 // settingsKey identifies the bucket settings of all classes, so that a change triggers a check.
 type settingsKey uint32
 
@@ -45,12 +47,13 @@ func bucketsOf(s *rules.State) map[string]v1alpha1.BucketSpec {
 }
 
 // checkBuckets tests the bucket of each class, so that a misconfiguration is found before the first
-// snapshot.
+// snapshot. It fails if the local bucket is unusable, so that it is retried within seconds: that bucket
+// always starts after the controller, because it needs a volume.
 func (r *runner) checkBuckets(ctx context.Context, _ settingsKey) error {
 	var mu sync.Mutex
 	var checks panics.Group
-	problems := map[string]string{}
-	for class := range bucketsOf(r.State()) {
+	problems, buckets := map[string]string{}, bucketsOf(r.State())
+	for class := range buckets {
 		checks.Go(func() error {
 			problem := r.checkBucket(ctx, class)
 			mu.Lock()
@@ -64,12 +67,15 @@ func (r *runner) checkBuckets(ctx context.Context, _ settingsKey) error {
 		return ctx.Err()
 	}
 	r.Metrics.bucketUp.Reset()
+	var retry error
 	for class, problem := range problems {
 		if up := r.Metrics.bucketUp.WithLabelValues(class); problem == "" {
 			up.Set(1)
+		} else if buckets[class].Local {
+			retry = fmt.Errorf("%w: %s", errLocalBucket, problem)
 		}
 	}
-	return r.publish(ctx, problems)
+	return errors.Join(r.publish(ctx, problems), retry)
 }
 
 // checkBucket reads an object that never exists. This also tests writes, because the keeper checks
