@@ -129,7 +129,8 @@ func (s *space) deleteNamespace() {
 	uids := s.uids(ctx)
 	_, err := s.k.run(ctx, "", "delete", "namespace", s.name, "--timeout=240s")
 	if err != nil {
-		s.t.Errorf("the namespace is stuck: %v\n%s", err, s.k.state(ctx, s.name))
+		why, _ := s.k.run(ctx, "", "get", "namespace", s.name, "-o=jsonpath={.status.conditions[*].message}")
+		s.t.Errorf("the namespace is stuck: %v\n%s\n%s", err, why, s.k.state(ctx, s.name))
 		return
 	}
 	if len(uids) == 0 {

@@ -89,6 +89,7 @@ func TestRawSnapshots(t *testing.T) {
 	startSnapshotController(t)
 	_, s := newColdSpace(t, "keepFor: 0s, evictAbove: 16Mi,")
 	class := s.immediate("now", "")
+	s = s.neighbor("app") // the deletion of its VolumeSnapshot needs the class and the bucket's Secret
 	s.apply(raw(claim("source", class, "64Mi")))
 	s.attach("source", "source", "")
 	sum := s.fillDevice("source", "conv=fsync")
@@ -121,7 +122,6 @@ func TestRawSnapshots(t *testing.T) {
 	s.mount("files")
 	s.apply(raw(fromClaim(claim("as-device", class, "64Mi"), "files")))
 	s.awaitEvent("as-device", "ProvisioningFailed", "recreate the claim without volumeMode")
-	s.kubectl("delete", "volumesnapshot", "first", "--wait=false")
 }
 
 func TestRawDeviceAcrossNodes(t *testing.T) {
