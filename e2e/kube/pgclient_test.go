@@ -37,7 +37,9 @@ func postgresClient(ctx context.Context, p *corev1.Pod, program string, args ...
 // postgres runs a client program and returns its output. It fails the test on an error.
 func (s *space) postgres(p *corev1.Pod, program string, args ...string) string {
 	s.t.Helper()
-	out, err := postgresClient(s.t.Context(), p, program, args...).CombinedOutput()
+	cmd := postgresClient(s.t.Context(), p, program, args...)
+	cmd.Env = append(cmd.Env, "PGCONNECT_TIMEOUT=60") // this call is not retried, and the machine may be busy
+	out, err := cmd.CombinedOutput()
 	require.NoError(s.t, err, "%s", out)
 	return strings.TrimSpace(string(out))
 }
