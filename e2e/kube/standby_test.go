@@ -254,7 +254,8 @@ func (s *sites) refuseBadStandbys() {
 	s.step("Set up a standby", "delete secret").run()
 }
 
-// TestStandbyLag samples the lag once a second, while the sidecar is killed 12 times and its node fails once.
+// TestStandbyLag samples the lag once a second, while the sidecar is killed up to 12 times and its node
+// fails once.
 func TestStandbyLag(t *testing.T) {
 	s := newSites(t, "replicas: 3, standby: {warm: true}", 10)
 	s.setUpStandby()
@@ -283,6 +284,7 @@ func TestStandbyLag(t *testing.T) {
 		stop = s.east.load(p, 30)
 	}
 	sampler.Wait()
+	s.east.until("transactions", s.east.moreTransactions(p, 100)) // the failover may have only just ended
 	acked := stop()
 	slices.Sort(lags)
 	t.Logf("FIGURE lag in %d samples: median %v, worst %v", len(lags), lags[len(lags)/2], lags[len(lags)-1])
