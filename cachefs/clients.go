@@ -268,9 +268,11 @@ func (fs *FS) otherKernels(caller *Caller) bool { return caller.Client != nil &&
 // or to the volume that this one was restored or cloned from.
 func (fs *FS) loadClients() error {
 	lower := meta.XattrKey(meta.Root, clientPrefix)
+	fs.changeMu.Lock()
 	err := fs.view.scan(lower, append(slices.Clone(lower), 0xff), func(key, value []byte) (bool, error) {
 		return true, fs.clients.load(string(key[len(lower):]), value)
 	})
+	fs.changeMu.Unlock()
 	if err != nil {
 		return err
 	}
