@@ -164,16 +164,7 @@ func TestCorruptOnlyReplica(t *testing.T) {
 func TestCorruptLastReplica(t *testing.T) {
 	c := newWrittenTrio(t)
 	n := c.nodes[1]
-	c.mu.Lock()
-	c.copies = 1
-	for i := range c.object {
-		if c.object[i].ID != 1 {
-			c.object[i].Role = members.Leaving
-		}
-	}
-	c.mu.Unlock()
-	n.file("shrinks", 3000)
-	c.voters(n, 1)
+	c.shrinkTo(n, func() { n.file("shrinks", 3000) })
 	n.file("one", 3000)
 	n.crash() // crash before the next checkpoint
 	require.NotZero(t, n.rotMeta(""))

@@ -54,16 +54,7 @@ func TestGrowAndShrink(t *testing.T) {
 	c.agree()
 	n.own(false) // move the owner to node 1, because the owner's replica is never removed
 
-	c.mu.Lock()
-	c.copies = 1
-	for i := range c.object {
-		if c.object[i].ID != 1 {
-			c.object[i].Role = members.Leaving
-		}
-	}
-	c.mu.Unlock()
-	n.file("shrinks", 300_000)
-	c.voters(n, 1)
+	c.shrinkTo(n, func() { n.file("shrinks", 300_000) })
 	c.nodes[2].stop()
 	c.nodes[3].stop()
 	n.file("one", 300_000)
@@ -106,22 +97,10 @@ func TestGrowsWhileOpen(t *testing.T) {
 		c.voters(n, 1, others[0], others[1])
 		n.file(fmt.Sprintf("three-%d", round), 300_000)
 		c.agree()
-		c.mu.Lock()
-		c.copies = 1
-		for i := range c.object {
-			if c.object[i].ID != 1 {
-				c.object[i].Role = members.Leaving
-			}
-		}
-		c.mu.Unlock()
-		n.file(fmt.Sprintf("shrinks-%d", round), 300_000)
-		c.voters(n, 1)
+		c.shrinkTo(n, func() { n.file(fmt.Sprintf("shrinks-%d", round), 300_000) })
 		for _, id := range others {
 			c.nodes[id].stop()
 		}
-		c.mu.Lock()
-		c.object = c.object[:1]
-		c.mu.Unlock()
 	}
 	n.crash()
 	n.start(nil)
@@ -130,6 +109,23 @@ func TestGrowsWhileOpen(t *testing.T) {
 		n.check(name, 300_000)
 	}
 	n.check("large", 3<<20)
+}
+
+// shrinkTo removes all members but n while write runs. It returns once they have left the Volume object, which
+// is when their keepers would stop. Until then, n may forget the change in a crash and need their votes.
+func (c *trio) shrinkTo(n *node, write func()) {
+	c.t.Helper()
+	c.mu.Lock()
+	c.copies = 1
+	for i := range c.object {
+		if c.object[i].ID != n.id {
+			c.object[i].Role = members.Leaving
+		}
+	}
+	c.mu.Unlock()
+	write()
+	c.voters(n, n.id)
+	require.Eventually(c.t, func() bool { return len(c.members()) == 1 }, time.Minute, time.Millisecond)
 }
 
 // voters waits until a node sees exactly the wanted voters. Meanwhile it marks rebuilt learners as
