@@ -108,7 +108,9 @@ exec postgres -D /data/pg -k /tmp -h '*' -c dynamic_shared_memory_type=mmap -c c
 	-c shared_buffers=2MB -c max_wal_size=8MB -c min_wal_size=2MB -c recovery_init_sync_method=syncfs`
 
 func (c *chaos) manifest(w *workload) string {
+	// Without a CPU request, initdb can starve for minutes on a busy machine.
 	container := fmt.Sprintf(`{name: app, image: %s, command: [sh, -c, %q], %s, volumeMounts: [{name: data, mountPath: /data}],
+resources: {requests: {cpu: 50m}},
 env: [{name: POD_UID, valueFrom: {fieldRef: {fieldPath: metadata.uid}}}]}`, either(w.postgres, postgresImage, toolsImage),
 		either(w.postgres, chaosPostgres, "exec tools blocks /data :"+blocksPort), restricted)
 	annotations, volumes := "", usesClaim(w.name)
