@@ -69,7 +69,7 @@ func newServer(cfg Config) (*server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("webhook: %w", err)
 	}
-	return &server{cfg: cfg, spans: spans, cluster: k, owners: owners, after: time.After, listen: net.Listen}, nil
+	return &server{cfg: cfg, spans: spans, cluster: k, owners: owners, drain: newDrain(), after: time.After, listen: net.Listen}, nil
 }
 
 // newCluster creates the API server clients: a cache for classes and Volumes, and a direct client
@@ -94,12 +94,12 @@ func newCluster(cfg Config) (cluster.Cluster, error) {
 
 // server holds the state of one call of Run.
 type server struct {
-	cfg      Config
-	spans    *telemetry.Recorder
-	cluster  cluster.Cluster
-	owners   spec.Reader
-	draining atomic.Bool
-	serving  atomic.Bool
+	cfg     Config
+	spans   *telemetry.Recorder
+	cluster cluster.Cluster
+	owners  spec.Reader
+	drain   drain
+	serving atomic.Bool
 	// after is time.After. Tests replace it.
 	after func(time.Duration) <-chan time.Time
 	// listen is net.Listen. Tests replace it.
@@ -118,11 +118,7 @@ func (s *server) run(ctx context.Context) error {
 		case <-inner.Done():
 			return nil
 		}
-		s.draining.Store(true)
-		select {
-		case <-s.after(s.cfg.Drain):
-		case <-inner.Done():
-		}
+		s.drain.run(inner, s.cfg.Drain, s.after)
 		stop()
 		return nil
 	})
@@ -165,10 +161,12 @@ func (s *server) serve(ctx context.Context, group *errgroup.Group) error {
 		}
 	}
 	h := &http.Server{
-		Handler: s.mux(), ReadHeaderTimeout: 10 * time.Second, ReadTimeout: 30 * time.Second, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 64 << 10,
+		Handler:           s.drain.endConnections(s.mux()),
+		ReadHeaderTimeout: 10 * time.Second, ReadTimeout: 30 * time.Second, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 64 << 10,
 		TLSConfig: &tls.Config{MinVersion: tls.VersionTLS12, GetCertificate: certificate},
 	}
 	s.start(ctx, group, h, func() error { return h.ServeTLS(l, "", "") })
+	group.Go(func() error { s.drain.closeIdle(ctx, h); return nil })
 	s.serving.Store(true)
 	s.cfg.Logger.Info("serving admissions", "address", l.Addr().String(), "mode", string(s.cfg.Mode), "revision", s.cfg.Inject.Revision, "platformUser", s.cfg.Inject.PlatformUser)
 	return nil
@@ -283,7 +281,7 @@ func (s *server) plain(ctx context.Context, group *errgroup.Group) error {
 // requested.
 func (s *server) readyz(w http.ResponseWriter, _ *http.Request) {
 	switch {
-	case s.draining.Load():
+	case s.drain.hasBegun():
 		http.Error(w, "draining", http.StatusServiceUnavailable)
 	case !s.serving.Load():
 		http.Error(w, "reading classes and volumes", http.StatusServiceUnavailable)

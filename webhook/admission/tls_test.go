@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"bufio"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -200,7 +201,7 @@ func TestClockSkew(t *testing.T) {
 }
 
 // TestHealth checks that the server is ready once it serves admission requests, becomes unready
-// when shutdown is requested, and keeps serving while it drains.
+// when shutdown is requested, and ends old connections but serves new ones while it drains.
 func TestHealth(t *testing.T) {
 	k := realCluster(t)
 	plain, err := net.Listen("tcp", "127.0.0.1:0")
@@ -216,7 +217,7 @@ func TestHealth(t *testing.T) {
 	s, err := newServer(cfg)
 	require.NoError(t, err)
 	s.after = func(d time.Duration) <-chan time.Time {
-		if d != time.Hour {
+		if d != cfg.Drain/2 {
 			return time.After(0)
 		}
 		return drained
@@ -250,12 +251,38 @@ func TestHealth(t *testing.T) {
 	_, text := get("/metrics")
 	require.Contains(t, text, "remora_trace_spans_created_total")
 	require.Contains(t, text, "process_resident_memory_bytes")
+	busy, idle := dialWebhook(t, l), dialWebhook(t, l)
+	require.True(t, keepsAlive(t, busy))
+	require.True(t, keepsAlive(t, idle))
 	cancel()
 	ready(http.StatusServiceUnavailable)
-	_, err = serial(t, l.Addr().String(), "127.0.0.1", k.server.CA, nil)
-	require.NoError(t, err, "the webhook keeps serving while it drains")
+	require.False(t, keepsAlive(t, busy))
+	drained <- time.Time{} // halfway
+	_, err = idle.Read(make([]byte, 1))
+	require.ErrorIs(t, err, io.EOF)
+	require.False(t, keepsAlive(t, dialWebhook(t, l)))
 	close(drained)
 	require.NoError(t, <-ended)
+}
+
+// dialWebhook opens a connection for HTTP/1.1, which the API server uses for a Service.
+func dialWebhook(t *testing.T, l net.Listener) net.Conn {
+	dialer := tls.Dialer{Config: &tls.Config{InsecureSkipVerify: true}}
+	conn, err := dialer.DialContext(t.Context(), "tcp", l.Addr().String())
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = conn.Close() })
+	require.NoError(t, conn.SetDeadline(time.Now().Add(time.Minute)))
+	return conn
+}
+
+// keepsAlive sends a request, and reports whether the response allows another on the same connection.
+func keepsAlive(t *testing.T, conn net.Conn) bool {
+	_, err := io.WriteString(conn, "HEAD / HTTP/1.1\r\nHost: webhook\r\n\r\n")
+	require.NoError(t, err)
+	response, err := http.ReadResponse(bufio.NewReader(conn), &http.Request{Method: http.MethodHead})
+	require.NoError(t, err)
+	require.NoError(t, response.Body.Close())
+	return !response.Close
 }
 
 // TestConfig checks that an invalid configuration is reported at startup.
