@@ -119,12 +119,16 @@ func (c *restoredTrio) write(owner *node, at, size int) {
 
 // read checks the first mib MiB of the file.
 func (c *restoredTrio) read(owner *node, mib int) {
-	got := make([]byte, record.ChunkSize)
-	for at := 0; at < mib<<20; at += len(got) {
-		_, err := owner.fs1.Read(&cachefs.Caller{}, c.ino, uint64(at), got)
-		require.NoError(c.t, err)
-		require.True(c.t, bytes.Equal(c.want[at:at+len(got)], got), "wrong data at offset %d", at)
+	for at := 0; at < mib<<20; at += record.ChunkSize {
+		c.readChunk(owner, at)
 	}
+}
+
+func (c *restoredTrio) readChunk(owner *node, at int) {
+	got := make([]byte, record.ChunkSize)
+	_, err := owner.fs1.Read(&cachefs.Caller{}, c.ino, uint64(at), got)
+	require.NoError(c.t, err)
+	require.True(c.t, bytes.Equal(c.want[at:at+len(got)], got), "wrong data at offset %d", at)
 }
 
 // addLearners adds nodes 2 and 3 to the Volume object, and starts them.
@@ -161,7 +165,10 @@ func TestARestoreSurvivesTheLossOfItsFirstNode(t *testing.T) {
 	c.write(first, 7<<20+100, 100)
 	c.grow()
 	c.write(first, 9<<20, 3*record.BlockSize) // and this one from the log
-	c.read(first, 4)
+	// Reading backward starts no read-ahead, which would make the amounts below depend on timing.
+	for at := 3 << 20; at >= 0; at -= record.ChunkSize {
+		c.readChunk(first, at)
+	}
 	for _, n := range c.nodes {
 		require.Greater(t, n.group.FillStatus().AbsentBytes, int64(restoredMiB<<20/2), "node %d votes without the content", n.id)
 	}
