@@ -20,7 +20,8 @@ type Edit struct{ File, Old, New string }
 // Run runs go test with the edits applied and returns its output. File paths are relative to root.
 // With -short, it only checks that the edits apply, and skips the test.
 func Run(t *testing.T, root string, edits []Edit, args ...string) string {
-	args = append([]string{"test", "-overlay", Overlay(t, root, edits), "-vet=off", "-count=1"}, args...)
+	// On a busy machine, 1,000 seeds of a simulation take longer than the default timeout.
+	args = append([]string{"test", "-overlay", Overlay(t, root, edits), "-vet=off", "-count=1", "-timeout=1h"}, args...)
 	out, err := exec.CommandContext(t.Context(), "go", args...).CombinedOutput()
 	t.Logf("go test: %v", err)
 	return string(out)
