@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -97,6 +98,9 @@ func (v *veleroServer) serve(flags ...string) {
 	server := v.command(ctx, append([]string{"server", "--plugin-dir=" + plugins, "--metrics-address=127.0.0.1:0",
 		"--profiler-address=127.0.0.1:0", "--log-level=error"}, flags...)...)
 	server.Stdout, server.Stderr, server.WaitDelay = t.Output(), t.Output(), time.Second
+	// The plugins are child processes, which do not exit when the server is killed.
+	server.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+	server.Cancel = func() error { return syscall.Kill(-server.Process.Pid, syscall.SIGKILL) }
 	require.NoError(t, server.Start())
 	v.stop = sync.OnceFunc(func() {
 		cancel()
