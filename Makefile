@@ -125,8 +125,9 @@ test-traces: ## test tracing with Jaeger: seven causes of latency, span overhead
 
 # $(call gotest,NAME,PACKAGES,FLAGS) runs tests, and then lists the slowest and the skipped ones.
 # Results are never cached: the cache does not know about the binaries that tests build and run.
+# `make check` runs vet, which would analyze all dependencies again for the race build.
 define gotest
-go tool gotestsum --format pkgname --format-hide-empty-pkg --hide-summary=skipped --jsonfile bin/$(1).json --packages "$(2)" -- -count=1 -timeout $(TESTTIME) $(3)
+go tool gotestsum --format pkgname --format-hide-empty-pkg --hide-summary=skipped --jsonfile bin/$(1).json --packages "$(2)" -- -vet=off -count=1 -timeout $(TESTTIME) $(3)
 @go run ./e2e/testreport run bin/$(1).json
 endef
 
@@ -373,6 +374,19 @@ check: ## run gofmt, vet, staticcheck and errorlint with all build tags; check i
 	@failed=; for step in $(STEPS); do echo "check: $$step"; $(MAKE) $$step || failed="$$failed $$step"; done; \
 	if [ -n "$$failed" ]; then echo "check: FAILED:$$failed (run one alone: make STEP)" >&2; exit 1; fi; echo "check: ok"
 
+# CI runs `make check` in two parts. The first runs beside the cluster tests, which often leave the
+# CPUs idle. The steps in EXCLUSIVE cannot: they rewrite source files or have timeouts.
+EXCLUSIVE := vulns generate readme
+.PHONY: ci-untimed ci-exclusive
+
+ci-untimed:
+	$(MAKE) sim SEEDS=150
+	$(MAKE) sim-cluster SEEDS=300
+	$(MAKE) check STEPS='$(filter-out $(EXCLUSIVE),$(STEPS))'
+
+ci-exclusive:
+	$(MAKE) check STEPS='$(EXCLUSIVE)'
+
 fmt:
 	@out=$$(git ls-files -z --cached --others --exclude-standard '*.go' | xargs -0 -r ls -d 2>/dev/null | \
 		xargs -r "$$(go env GOROOT)/bin/gofmt" -l); \
@@ -395,7 +409,7 @@ arrows:
 
 # Checks that the text that each planted bug replaces occurs exactly once.
 patterns:
-	@go test -race -tags planted $(PLANTED) -short -run '^TestPlanted'
+	@go test -race -vet=off -tags planted $(PLANTED) -short -run '^TestPlanted'
 
 apidiff:
 	@hack/scripts/apidiff
@@ -418,7 +432,7 @@ workflows:
 # Checks the links, commands and tables (flags, annotations, metrics, event reasons) in the docs. It
 # uses -race to reuse the packages that `make test` has compiled.
 docs:
-	@go test -race ./cmd/remora ./webhook/spec ./hack/docgen ./e2e/interface ./e2e/internal/procedure \
+	@go test -race -vet=off ./cmd/remora ./webhook/spec ./hack/docgen ./e2e/interface ./e2e/internal/procedure \
 		-run '^Test(Links|NamedPages|ReleasedPages|NoLinksToStubs|Commands|Flags|(Class)?Documented|MetricsPage|ReasonsPage|ProceduresAreTested)$$'
 
 # Runs the README's single-machine commands in a clone of this tree. Needs root and /dev/fuse.

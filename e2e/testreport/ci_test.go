@@ -34,11 +34,11 @@ func runCI(t *testing.T, makeScript string, env ...string) (targets []string, ou
 func TestCIPassesOnlyIfEveryStageDoes(t *testing.T) {
 	stages, out, err := runCI(t, "")
 	require.NoError(t, err, out)
-	require.Subset(t, stages, []string{"test", "check", "sim", "test-long", "e2e-short", "test-report"})
+	require.Subset(t, stages, []string{"test", "test-long", "ci-untimed", "e2e-short", "ci-exclusive", "test-report"})
 
 	for _, stage := range stages {
 		_, out, err = runCI(t, "[ $1 != "+stage+" ]")
-		if stage == "-k" { // only fills caches for later stages
+		if stage == "test-binaries" { // only fills caches for later stages
 			require.NoError(t, err, out)
 			continue
 		}
@@ -48,7 +48,8 @@ func TestCIPassesOnlyIfEveryStageDoes(t *testing.T) {
 
 func TestCIFailsOnAnUnfinishedStage(t *testing.T) {
 	for name, c := range map[string]struct{ script, budget string }{
-		"hangs":                    {"[ $1 != sim ] || exec sleep 600", "2"},
+		"hangs":                    {"[ $1 != test-long ] || exec sleep 600", "2"},
+		"hangs in the background":  {"[ $1 != ci-untimed ] || exec sleep 600", "2"},
 		"exits with 0 when killed": {"trap 'exit 0' TERM; [ $1 != e2e-short ] || { sleep 600 & wait; }", "2"},
 		"never starts":             {"", "0"},
 	} {
