@@ -227,14 +227,12 @@ func offset(slot uint32, block uint32) int64 {
 	return int64(slot)*record.ChunkSize + int64(block)*record.BlockSize
 }
 
-// write writes whole blocks. During replay, it punches them first. The previous process may have
-// crashed on a disk error, after which ext4 (observed on Linux 6.18) can cache pages for blocks
-// that it still considers unwritten. Rewriting such pages syncs without an error but reads back as
-// zeros after the next mount. A crash between the punch and the write loses nothing, because the
+// write writes whole blocks. During replay, it may punch them first, because the previous process may
+// have crashed on a disk error. A crash between the punch and the write loses nothing, because the
 // journal has the replayed data.
 func (a *arena) write(slot, block uint32, data []byte) error {
 	if a.replaying() {
-		if err := a.punch(slot, block, uint32(len(data)/record.BlockSize)); err != nil {
+		if err := disk.PrepareRewrite(a.file, offset(slot, block), int64(len(data))); err != nil {
 			return err
 		}
 	} else if err := a.clean(a.file, slot); err != nil {

@@ -120,7 +120,7 @@ type Checkpoint struct {
 // replay rewrites only the blocks whose stored seal still matches the record, because an older
 // record must not overwrite newer data. A slot freed at index i is reused only after a checkpoint
 // at or above i. No slot is reused before the checkpoint that ends replay; until then, new blobs
-// extend the arena. Replay punches blocks before it writes them (see arena.write).
+// extend the arena. Replay may punch blocks before it writes them (see arena.write).
 //
 // The lock order is applyMu, blobs.mu, arena.mu. frozen.mu is also taken after applyMu and before
 // arena.mu.
