@@ -4,12 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math/bits"
 	"path/filepath"
+	"slices"
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/seal/sealfs"
 )
 
@@ -82,9 +83,9 @@ func (s *Store) usedSlots() (used []uint32, end int64, err error) {
 
 // end returns the arena offset at which the blob's last present block ends.
 func (r *residency) end() int64 {
-	for b := uint32(record.ChunkBlocks); b > 0; b-- {
-		if r.present.Has(b - 1) {
-			return offset(r.slot, b)
+	for i, word := range slices.Backward(r.present[:]) {
+		if word != 0 {
+			return offset(r.slot, uint32(64*i+bits.Len64(word)))
 		}
 	}
 	return 0
