@@ -28,7 +28,8 @@ type queue struct {
 	chunk     []byte    // the partly filled last buffer of using; nil at the start of a batch
 	using     [][]byte  // buffers of the queued frames
 	lent      [][]byte  // buffers of the batch being sent, until the next take
-	spare     [][]byte  // sent buffers available for reuse
+	spare     [][]byte  // sent buffers available for reuse, least recently used first
+	copied    int       // bytes that were copied into buffers since the last call of dropSpare
 	chunks    int       // buffer counter, used to detect contiguous frames
 	downUntil time.Time // the peer is considered unreachable until this time
 	touched   time.Time // time of the last push
@@ -183,6 +184,7 @@ func (q *queue) append(h Header, size int, parts [][]byte) {
 		q.chunks++
 	}
 	at := len(q.chunk)
+	q.copied += size
 	q.chunk = appendFrame(q.chunk, h, parts...)
 	h.Sums, h.Buffers = nil, nil // owned by the caller
 	q.frames = append(q.frames, queued{h: h, b: q.chunk[at:], chunk: q.chunks})
@@ -200,9 +202,8 @@ func (q *queue) buffer(size int) []byte {
 	if best < 0 {
 		return make([]byte, 0, (size+chunkBytes-1)/chunkBytes*chunkBytes)
 	}
-	b, last := q.spare[best], len(q.spare)-1
-	q.spare[best], q.spare[last] = q.spare[last], nil
-	q.spare = q.spare[:last]
+	b := q.spare[best]
+	q.spare = slices.Delete(q.spare, best, best+1)
 	return b
 }
 
@@ -214,15 +215,13 @@ func (q *queue) take(used []queued) []queued {
 	frames := q.frames
 	clear(used)
 	q.frames, q.bytes = used[:0], 0
+	q.spare = append(q.spare, q.lent...)
 	kept := 0
-	for _, b := range q.spare {
-		kept += cap(b)
-	}
-	for _, b := range q.lent {
+	for i, b := range slices.Backward(q.spare) {
 		if kept += cap(b); kept > keptBytes {
+			q.spare = slices.Delete(q.spare, 0, i+1)
 			break
 		}
-		q.spare = append(q.spare, b[:0])
 	}
 	clear(q.lent)
 	q.lent, q.using, q.chunk = q.using, q.lent[:0], nil
@@ -230,11 +229,14 @@ func (q *queue) take(used []queued) []queued {
 	return frames
 }
 
-// dropSpare frees the spare buffers.
+// dropSpare frees the spare buffers, unless the queue has been busy since the last call.
 func (q *queue) dropSpare() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.spare = nil
+	if q.copied < chunkBytes {
+		q.spare = nil
+	}
+	q.copied = 0
 }
 
 // drop empties the queue and rejects new frames until downUntil. It returns the number of dropped

@@ -48,6 +48,7 @@ func TestBuffersAreReused(t *testing.T) {
 		}
 		taken = q.take(taken)
 		require.Len(t, taken, 2)
+		q.dropSpare() // a busy queue keeps its buffers
 		for _, f := range taken {
 			seen[&f.b[0]] = true
 		}
@@ -60,6 +61,21 @@ func TestBuffersAreReused(t *testing.T) {
 	for _, b := range q.spare {
 		require.LessOrEqual(t, cap(b), keptBytes)
 	}
+}
+
+func TestLargerBuffersReplaceUnusedOnes(t *testing.T) {
+	q := newQueue(64<<20, time.Now())
+	send := func(frames, bytes int) *byte {
+		for range frames {
+			require.Equal(t, dropNone, q.push(time.Now(), Header{Kind: 1}, true, make([]byte, bytes)))
+		}
+		taken := q.take(nil)
+		defer q.take(taken)
+		return &taken[0].b[0]
+	}
+	send(keptBytes/chunkBytes, chunkBytes-headerBytes)
+	first := send(1, 2*chunkBytes)
+	require.Same(t, first, send(1, 2*chunkBytes))
 }
 
 // TestQueue pushes and takes random frames and compares the output with a simple model.
