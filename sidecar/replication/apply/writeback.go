@@ -12,6 +12,8 @@ const (
 	// After a slow checkpoint, writeback is steady for writebackCheckpoints.
 	slowCheckpoint       = time.Second
 	writebackCheckpoints = 256
+	// After content was placed, writeback is steady for this many pieces.
+	placedPieces = 16
 )
 
 // writeback decides when to start writing applied content to disk ahead of a checkpoint.
@@ -20,10 +22,11 @@ const (
 // behind them. Steady writeback spreads that work, at a cost in throughput. It is used:
 //
 //   - after a slow checkpoint, which the leader cannot distinguish from a hung disk;
-//   - while there is placed content, whose commits wait for the disk in any case;
+//   - while content is being placed, because those commits wait for the disk in any case;
 //   - with a seal file, whose pages double the writes of a checkpoint.
 type writeback struct {
 	checkpointsLeft int
+	piecesLeft      int
 	unwritten       int64 // bytes applied since the last writeback or checkpoint
 }
 
@@ -36,14 +39,15 @@ func (w *writeback) checkpointed(took time.Duration) {
 }
 
 // placed records that content was placed.
-func (w *writeback) placed() { w.checkpointsLeft = max(w.checkpointsLeft, 2) }
+func (w *writeback) placed() { w.piecesLeft = placedPieces }
 
 // applied counts newly applied bytes, and reports whether writeback should start now.
 func (w *writeback) applied(bytes int64, sealFile bool) (start bool) {
-	if w.unwritten += bytes; w.checkpointsLeft == 0 && !sealFile || w.unwritten < writebackBytes {
+	steady := w.checkpointsLeft > 0 || w.piecesLeft > 0 || sealFile
+	if w.unwritten += bytes; !steady || w.unwritten < writebackBytes {
 		return false
 	}
-	w.unwritten = 0
+	w.unwritten, w.piecesLeft = 0, max(w.piecesLeft-1, 0)
 	return true
 }
 

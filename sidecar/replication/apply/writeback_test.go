@@ -27,8 +27,7 @@ func TestWritebackStartsEarlyOnlyWhereCheckpointsHurt(t *testing.T) {
 	}
 	require.Zero(t, cycle(100*time.Millisecond))
 	w.placed()
-	require.Equal(t, 256, cycle(100*time.Millisecond))
-	require.Equal(t, 256, cycle(100*time.Millisecond))
+	require.Equal(t, placedPieces, cycle(100*time.Millisecond))
 	require.Zero(t, cycle(100*time.Millisecond))
 	sealFile = true
 	require.Equal(t, 256, cycle(100*time.Millisecond))
