@@ -4,9 +4,9 @@
 // process may therefore allocate Headroom bytes between collections, and an idle process returns
 // that memory to the kernel.
 //
-// When the process is idle, the collector behaves as with debug.SetGCPercent(IdlePercent). Under
-// load, the heap may exceed the live data by Headroom or by 50%, whichever is more. The package
-// does not limit memory use, which depends on the live data.
+// A large heap consists mostly of file data and cached metadata, which a collection does not scan.
+// It may therefore grow only by the size of what is scanned, between minPercent and IdlePercent, or
+// by Headroom if that is more. The package does not limit memory use, which depends on the live data.
 package heap
 
 import (
@@ -18,8 +18,10 @@ import (
 )
 
 const (
-	// IdlePercent is the percentage by which the heap of an idle process grows between collections.
+	// IdlePercent is the percentage by which the small heap of an idle process grows between collections.
 	IdlePercent = 50
+	// minPercent is the least percentage by which any heap may grow.
+	minPercent = 15
 	// Headroom is how many bytes a busy process may allocate between collections.
 	Headroom = 16 << 20
 	// A process is busy after busyStreak consecutive collections, each within busyInterval of the
@@ -40,6 +42,7 @@ type tuner struct {
 	streak    int        // consecutive collections within busyInterval of each other
 	percent   int        // current GC percentage
 	idleTimer *time.Timer
+	busy      bool
 	stopped   bool
 	before    int // GC percentage to restore on stop
 }
@@ -84,25 +87,27 @@ func (k *tuner) collected() {
 		k.streak = 0
 	}
 	k.last = now
-	if k.streak < busyStreak && k.percent == IdlePercent {
-		return
+	want := percent(sizes())
+	if k.busy = k.busy || k.streak >= busyStreak; k.busy {
+		k.idleTimer.Reset(idleAfter)
+	} else {
+		want = min(want, IdlePercent)
 	}
-	k.idleTimer.Reset(idleAfter)
 	// Ignore small increases, because the live size fluctuates and SetGCPercent briefly stops the
 	// world.
-	if want := percent(live()); want < k.percent || want > k.percent+k.percent/4 {
+	if want < k.percent || want > k.percent+k.percent/4 {
 		k.set(want)
 	}
 }
 
-// onIdle restores IdlePercent and returns free memory to the kernel. It runs after idleAfter
+// onIdle ends a busy period and returns free memory to the kernel. It runs after idleAfter
 // without a collection.
 func (k *tuner) onIdle() {
 	k.mu.Lock()
-	quiet := !k.stopped && k.percent != IdlePercent
+	quiet := !k.stopped && k.busy
 	if quiet {
-		k.set(IdlePercent)
-		k.streak = 0
+		k.set(min(k.percent, IdlePercent))
+		k.busy, k.streak = false, 0
 	}
 	k.mu.Unlock()
 	if quiet {
@@ -115,17 +120,19 @@ func (k *tuner) set(percent int) {
 	debug.SetGCPercent(percent)
 }
 
-// percent returns the GC percentage that lets a heap with the given live size grow by Headroom.
-func percent(live uint64) int {
-	return max(IdlePercent, int(100*Headroom/max(live, minHeap)))
+// percent returns the GC percentage of a busy process.
+func percent(live, scanned uint64) int {
+	live = max(live, minHeap)
+	return int(max(100*Headroom/live, min(100*scanned/live, IdlePercent), minPercent))
 }
 
-// live returns the number of bytes that the last collection found in use.
-func live() uint64 {
-	sample := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+// sizes returns the number of bytes that the last collection found in use, and the number that a
+// collection scans for pointers.
+func sizes() (live, scanned uint64) {
+	sample := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/total:bytes"}}
 	metrics.Read(sample)
-	if sample[0].Value.Kind() != metrics.KindUint64 {
-		return minHeap
+	if sample[0].Value.Kind() != metrics.KindUint64 || sample[1].Value.Kind() != metrics.KindUint64 {
+		return minHeap, minHeap
 	}
-	return sample[0].Value.Uint64()
+	return sample[0].Value.Uint64(), sample[1].Value.Uint64()
 }

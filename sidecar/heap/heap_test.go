@@ -12,10 +12,13 @@ import (
 
 func TestPercent(t *testing.T) {
 	for _, row := range []struct {
-		live uint64
-		want int
-	}{{0, 400}, {1 << 20, 400}, {4 << 20, 400}, {8 << 20, 200}, {32 << 20, 50}, {1 << 30, 50}} {
-		require.Equal(t, row.want, percent(row.live), "%d bytes", row.live)
+		live, scanned uint64 // MiB
+		want          int
+	}{
+		{0, 0, 400}, {1, 1, 400}, {4, 4, 400}, {8, 1, 200}, {32, 1, 50}, {64, 1, 25},
+		{1000, 1, 15}, {1000, 300, 30}, {1000, 900, 50},
+	} {
+		require.Equal(t, row.want, percent(row.live<<20, row.scanned<<20), "%+v", row)
 	}
 }
 
@@ -56,4 +59,18 @@ func TestTune(t *testing.T) {
 	require.Eventually(t, func() bool { return percentNow() == IdlePercent }, time.Minute, 50*time.Millisecond, "the idle setting is not restored")
 	stop()
 	require.Equal(t, IdlePercent, percentNow())
+}
+
+func TestLargeHeapOfDataGrowsLess(t *testing.T) {
+	defer Tune()()
+	await := func(reached func(percent int) bool) {
+		require.Eventually(t, func() bool {
+			runtime.GC()
+			return reached(percentNow())
+		}, time.Minute, 2*busyInterval)
+	}
+	sink = make([]byte, 256<<20)
+	await(func(percent int) bool { return percent == minPercent })
+	sink = nil
+	await(func(percent int) bool { return percent >= IdlePercent })
 }
