@@ -58,6 +58,9 @@ func TestDiskFormatMigration(t *testing.T) {
 	i = startProgram(t, programs.Remora, dir, manifest, "--sidecar-arg=--disk-format=1")
 	i.awaitSealFiles(0)
 	i.stop()
+	require.NotNil(t, find(readSpans(t, filepath.Join(dir, "traces", "db-0.jsonl")), func(s span) bool {
+		return s.Name == "volume.convert" && s.number(t, "remora.convert.chunks") > 0
+	}), "the conversion has no span")
 	i = startProgram(t, old, dir, manifest)
 	i.inSync("db-0")
 	require.Equal(t, want, sum())

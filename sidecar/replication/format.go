@@ -6,10 +6,13 @@ import (
 	"sync/atomic"
 	"time"
 
+	"go.opentelemetry.io/otel/attribute"
+
 	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/sidecar/replication/local"
+	"github.com/remora-storage/remora/telemetry"
 )
 
 // format converts a disk directory and its replicas while they are in use.
@@ -125,21 +128,16 @@ func (g *Group) checkConversion() {
 	}
 }
 
-// runConversion converts the replica until ctx is canceled. It leaves the store to the apply loop for at
-// least half of the time.
+// runConversion converts the replica until ctx is canceled.
 func (g *Group) runConversion(ctx context.Context) {
 	for ctx.Err() == nil {
-		start := time.Now()
-		moved, err := g.Convert()
-		g.replica.Pace(ctx, int64(moved.Blobs)*record.ChunkBlocks*record.SealSize)
+		err := g.convertPass(ctx)
 		var pause <-chan time.Time
 		changed := g.convert
 		switch {
 		case err != nil:
 			g.replica.Logger.Error("cannot move the replica's seals; retrying later", "err", err)
 			pause, changed = time.After(errorPause), nil
-		case moved.More:
-			pause, changed = time.After(time.Since(start)), nil
 		case g.conversionPending():
 			pause, changed = time.After(g.disk.cfg.MovePause), nil
 		}
@@ -149,6 +147,29 @@ func (g *Group) runConversion(ctx context.Context) {
 		case <-changed:
 		}
 	}
+}
+
+// convertPass makes one pass over the replica's blobs. It leaves the store to the apply loop for at least
+// half of the time. A pass that finds no work has no span.
+func (g *Group) convertPass(ctx context.Context) (err error) {
+	span, blobs := g.replica.StartSpan("volume.convert"), 0
+	for moved := (store.Moved{More: true}); moved.More && err == nil && ctx.Err() == nil; {
+		start := time.Now()
+		moved, err = g.Convert()
+		blobs += moved.Blobs
+		g.replica.Pace(ctx, int64(moved.Blobs)*record.ChunkBlocks*record.SealSize)
+		if moved.More {
+			select {
+			case <-ctx.Done():
+			case <-time.After(time.Since(start)):
+			}
+		}
+	}
+	if blobs > 0 || err != nil {
+		span.SetAttributes(attribute.Int("remora.convert.chunks", blobs))
+		telemetry.End(span, err)
+	}
+	return err
 }
 
 // Convert does one step of the replica's conversion to the format of Disk.SetFormat. It is called in the

@@ -201,7 +201,8 @@ func (op *opener) peersOf(ctx context.Context, volume string, replica *diskdir.R
 	}
 }
 
-// startSpan starts a span of a replica's catch-up. For a learner, it is part of the rebuild's trace.
+// startSpan starts a span of a replica's background work. For a learner, it is part of the rebuild's
+// trace.
 func (op *opener) startSpan(volume, replica, name string) trace.Span {
 	ctx := context.Background()
 	o, _ := op.volumes.get(volume)

@@ -18,9 +18,6 @@ import (
 	"io"
 	"slices"
 
-	"go.opentelemetry.io/otel/trace"
-	"go.opentelemetry.io/otel/trace/noop"
-
 	"github.com/remora-storage/remora/sidecar/replication/apply"
 	"github.com/remora-storage/remora/sidecar/replication/local"
 	"github.com/remora-storage/remora/sidecar/replication/recordlog"
@@ -69,12 +66,4 @@ func (c *Config) bulkRequest(ctx context.Context, peer uint64, request []byte, s
 		return nil, fmt.Errorf("%w: empty response to a bulk request", wire.ErrMessage)
 	}
 	return response.Bytes(), nil
-}
-
-// startSpan starts the span of one step of catching up.
-func (c *Config) startSpan(name string) trace.Span {
-	if c.Replica.Peers.Span == nil {
-		return noop.Span{}
-	}
-	return c.Replica.Peers.Span(name)
 }

@@ -149,7 +149,7 @@ func (f *Filler) attemptBesideOrigin(ctx context.Context, s *store.Store, at met
 // traced records a pass as a span, unless it fetched nothing: such passes are repeated ten times a
 // second for as long as no peer is available.
 func (f *Filler) traced(name string, s *store.Store, pass func() error) error {
-	span, before := f.startSpan(name), s.Counts().FilledBytes
+	span, before := f.Replica.StartSpan(name), s.Counts().FilledBytes
 	err := pass()
 	if fetched := s.Counts().FilledBytes - before; fetched > 0 {
 		span.SetAttributes(attribute.Int64("remora.rebuild.bytes", fetched))

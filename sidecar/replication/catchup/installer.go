@@ -128,7 +128,7 @@ func (in *Installer) catchUp(ctx context.Context) error {
 	if self != nil && self.Role == members.Learner && self.Filled {
 		return errCountsAsFilled
 	}
-	span := in.startSpan("rebuild.state_transfer")
+	span := in.Replica.StartSpan("rebuild.state_transfer")
 	err := in.transferState(ctx, leader)
 	if telemetry.End(span, err); err != nil {
 		return err

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"go.opentelemetry.io/otel/trace"
+	"go.opentelemetry.io/otel/trace/noop"
 
 	"github.com/remora-storage/remora/internal/sharedbuf"
 	"github.com/remora-storage/remora/sidecar/replication/members"
@@ -54,7 +55,7 @@ type PeersConfig struct {
 	Pace func(ctx context.Context, n int64)
 	// Smooth, if set, reports whether the replica must avoid bursts of disk I/O. It must not block.
 	Smooth func() bool
-	// Span, if set, starts the span of one step of catching up.
+	// Span, if set, starts the span of one step of catching up or of a conversion.
 	Span func(name string) trace.Span
 	// RetainBytes limits the log that a leader keeps on disk for followers that lag. 0 means 4 GiB or
 	// a quarter of the volume's content, whichever is more; less than 0 means none.
@@ -95,4 +96,12 @@ func (c PeersConfig) withDefaults() PeersConfig {
 		c.After = func(d time.Duration, f func()) { time.AfterFunc(d, f) }
 	}
 	return c
+}
+
+// StartSpan calls PeersConfig.Span, if it is set.
+func (r *Replica) StartSpan(name string) trace.Span {
+	if r.Peers.Span == nil {
+		return noop.Span{}
+	}
+	return r.Peers.Span(name)
 }
