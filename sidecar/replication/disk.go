@@ -31,6 +31,9 @@ type Config struct {
 	MaxUnapplied    int64  // unapplied bytes per group above which Admit blocks; 0 means 32 MiB
 	CheckpointBytes int64  // journal growth between checkpoints; 0 means 32 MiB
 	MemTableBytes   uint64 // size of the metadata store's memtable; 0 means 4 MiB
+	// ReplayTime is about how long a restart may spend applying records. Slow records cause earlier
+	// checkpoints, and make Admit block sooner. 0 means 1.2 s, or no limit if Manual is set.
+	ReplayTime time.Duration
 	// PlaceBytes is the size from which new content is written directly to the arena instead of
 	// through the journal. 0 means 128 KiB, and a negative value disables direct placement.
 	PlaceBytes int64
@@ -61,6 +64,9 @@ func (c Config) withDefaults() Config {
 	c.ReserveBytes = cmp.Or(c.ReserveBytes, 16<<20)
 	c.SealFileBytes = cmp.Or(c.SealFileBytes, 1<<30)
 	c.MovePause = cmp.Or(c.MovePause, 10*time.Second)
+	if !c.Manual {
+		c.ReplayTime = cmp.Or(c.ReplayTime, 1200*time.Millisecond)
+	}
 	return c
 }
 

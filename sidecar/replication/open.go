@@ -100,7 +100,7 @@ func (d *Disk) newGroup(cfg GroupConfig) *Group {
 	g.apply = apply.New(apply.Config{
 		Replica: g.replica, Log: g.log, JournalEnd: d.journal.End, DiskRoom: d.spare,
 		OnOpened: g.startCatchUp, OnChanged: g.checkConversion,
-		Delay: d.cfg.ApplyDelay, CheckpointBytes: d.cfg.CheckpointBytes,
+		Delay: d.cfg.ApplyDelay, CheckpointBytes: d.cfg.CheckpointBytes, ReplayTime: d.cfg.ReplayTime,
 	})
 	parts := catchup.Config{Replica: g.replica, Log: g.log, Apply: g.apply, FreeSpace: d.left, TakeSpace: d.takeSpace,
 		Received: g.countReceived}

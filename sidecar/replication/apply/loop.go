@@ -40,6 +40,7 @@ type Config struct {
 
 	Delay           time.Duration // maximum time that a record waits for its batch to fill
 	CheckpointBytes int64         // journal growth between checkpoints
+	ReplayTime      time.Duration // see replayBudget; 0 means no limit
 }
 
 // Loop applies the committed records of one replica. It implements recordlog.Applier.
@@ -68,6 +69,7 @@ type Loop struct {
 	checkpointing    bool         // a checkpoint is in progress
 	checkpointedAt   journal.LSN  // end of the journal at the last checkpoint
 	giveBack         giveBack
+	budget           replayBudget
 
 	snapshots  []snapshotRequest
 	applyingTo record.Index // last index that was applied or is being applied
@@ -75,7 +77,7 @@ type Loop struct {
 
 // New returns a loop that does nothing until Replay and Run are called.
 func New(cfg Config) *Loop {
-	a := &Loop{cfg: cfg, replica: cfg.Replica, log: cfg.Log}
+	a := &Loop{cfg: cfg, replica: cfg.Replica, log: cfg.Log, budget: replayBudget{total: cfg.ReplayTime}}
 	a.work, a.changed = sync.NewCond(&a.mu), sync.NewCond(&a.mu)
 	a.delay = time.AfterFunc(time.Hour, a.Flush)
 	a.delay.Stop()
@@ -195,7 +197,7 @@ func (a *Loop) applyBatch(items []recordlog.Item) error {
 	}
 	clear(items) // let the garbage collector free the records
 	took := time.Since(start)
-	if a.SinceCheckpoint() >= a.cfg.CheckpointBytes || a.replica.Store().Pending() >= maxPending || a.requestIsOverdue(last) {
+	if a.chargeBatch(len(items), took) || a.replica.Store().Pending() >= maxPending || a.requestIsOverdue(last) {
 		if err := a.Checkpoint(); err != nil {
 			return err
 		}

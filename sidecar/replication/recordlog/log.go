@@ -40,6 +40,8 @@ type Applier interface {
 	Discard(upTo record.Index) (bytes int64)
 	// ApplyNow disables the batching delay until done is called.
 	ApplyNow() (done func())
+	// Backlogged reports whether the owner must wait for the queue to shrink.
+	Backlogged() bool
 	// RequestCheckpoint schedules a checkpoint.
 	RequestCheckpoint()
 	// HasReader reports whether a file system is reading the store.

@@ -61,7 +61,8 @@ func (o *Owner) Admit() error {
 func (o *Owner) congested() bool {
 	l := o.log
 	_, stalledTicks := l.core.Unaccepted()
-	return o.unaccepted > l.cfg.MaxUnaccepted || l.unapplied > l.cfg.MaxUnapplied || stalledTicks >= stallTicks
+	return o.unaccepted > l.cfg.MaxUnaccepted || l.unapplied > l.cfg.MaxUnapplied || stalledTicks >= stallTicks ||
+		l.applier.Backlogged()
 }
 
 // Append writes the record's payload frame to the journal, after which the record survives a
