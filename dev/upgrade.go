@@ -41,9 +41,19 @@ func (s *supervisor) upgrade(ctx context.Context, title, path string) (pause tim
 	if err != nil && k == nil {
 		return 0, err
 	}
-	staged, err := s.stage(ctx, cmp.Or(path, s.exe))
+	path = cmp.Or(path, s.exe)
+	staged, err := s.stage(ctx, path)
 	if err != nil {
 		return 0, fmt.Errorf("pod %s was not changed: %w", title, err)
+	}
+	var at place
+	if k != nil {
+		at = k.at
+	} else {
+		at = place{node: p.wanted().node, namespace: p.namespace}
+	}
+	if err := s.checkDiskFormat(ctx, staged, at); err != nil {
+		return 0, fmt.Errorf("pod %s was not changed: --binary %s: %w", title, path, err)
 	}
 	if k != nil {
 		return k.restart(ctx, staged)

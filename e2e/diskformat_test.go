@@ -55,6 +55,16 @@ func TestDiskFormatMigration(t *testing.T) {
 	require.Error(t, refusal.wait(5*time.Minute))
 	require.Contains(t, refusal.out.String(), "format version 2")
 
+	i = startProgram(t, programs.Remora, dir, manifest)
+	i.inSync("db-0")
+	for _, pod := range []string{"keeper-node-1", "db-0"} {
+		downgrade := i.upgrade(pod, "--binary", old).start()
+		require.Error(t, downgrade.wait(time.Minute))
+		require.Contains(t, downgrade.out.String(), "opens only disk format 1")
+	}
+	i.upgrade("db-0").run(time.Minute)
+	i.stop()
+
 	i = startProgram(t, programs.Remora, dir, manifest, "--sidecar-arg=--disk-format=1")
 	i.awaitSealFiles(0)
 	i.stop()

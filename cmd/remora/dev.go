@@ -201,6 +201,6 @@ The manifests are also reloaded, so a larger volume size takes effect without a 
 	}
 	cmd.Flags().StringVar(&dir, "dir", defaultDir, runningDirUsage)
 	cmd.Flags().StringVar(&binary, "binary", "",
-		"`PATH` of the new binary (default: the file now at the path of the running binary)")
+		"`PATH` of the new binary (default: the file now at the path from which remora dev was started)")
 	return cmd
 }

@@ -1,0 +1,45 @@
+package dev
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/remora-storage/remora/cachefs/diskdir"
+	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/disk"
+)
+
+// checkDiskFormat returns an error if a binary cannot open the replicas of a place. Switching to it
+// would block I/O for the whole hang budget.
+func (s *supervisor) checkDiskFormat(ctx context.Context, binary string, at place) error {
+	disks := s.layout.disks(at.node, at.namespace)
+	files, _ := fs.Glob(os.DirFS(disks), "*/replicas/*/"+store.SealFileName) // the pattern is valid
+	for _, file := range files {
+		replica := filepath.Join(disks, filepath.Dir(file))
+		if diskdir.IsRetired(disk.OS, replica) {
+			continue
+		}
+		if !s.knowsOnlyFormat1(ctx, binary) {
+			return nil
+		}
+		return fmt.Errorf("opens only disk format 1, but %s has format 2; "+
+			"convert the replicas back first (docs/upgrade.md#disk-format-2)", replica)
+	}
+	return nil
+}
+
+// knowsOnlyFormat1 reports whether a binary lists its formats, and none for disk directories.
+func (s *supervisor) knowsOnlyFormat1(ctx context.Context, binary string) bool {
+	ctx, cancel := context.WithTimeout(ctx, helpTimeout)
+	defer cancel()
+	type format struct{ Name string }
+	var version struct{ Formats []format }
+	out, err := s.spawner.Try(ctx, binary, "version", "-o", "json")
+	return err == nil && json.Unmarshal(out, &version) == nil &&
+		!slices.Contains(version.Formats, format{"disk directory"})
+}
