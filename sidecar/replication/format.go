@@ -130,8 +130,13 @@ func (g *Group) checkConversion() {
 
 // runConversion converts the replica until ctx is canceled.
 func (g *Group) runConversion(ctx context.Context) {
-	for ctx.Err() == nil {
-		err := g.convertPass(ctx)
+	for logged := false; ctx.Err() == nil; {
+		blobs, err := g.convertPass(ctx)
+		// Later passes are routine, for example after a snapshot.
+		if blobs > 0 && err == nil && ctx.Err() == nil && !logged {
+			g.replica.Logger.Info("finished moving the replica's seals", "replica", local.Name(g.replica.ID), "chunks", blobs)
+			logged = true
+		}
 		var pause <-chan time.Time
 		changed := g.convert
 		switch {
@@ -151,8 +156,8 @@ func (g *Group) runConversion(ctx context.Context) {
 
 // convertPass makes one pass over the replica's blobs. It leaves the store to the apply loop for at least
 // half of the time. A pass that finds no work has no span.
-func (g *Group) convertPass(ctx context.Context) (err error) {
-	span, blobs := g.replica.StartSpan("volume.convert"), 0
+func (g *Group) convertPass(ctx context.Context) (blobs int, err error) {
+	span := g.replica.StartSpan("volume.convert")
 	for moved := (store.Moved{More: true}); moved.More && err == nil && ctx.Err() == nil; {
 		start := time.Now()
 		moved, err = g.Convert()
@@ -169,7 +174,7 @@ func (g *Group) convertPass(ctx context.Context) (err error) {
 		span.SetAttributes(attribute.Int("remora.convert.chunks", blobs))
 		telemetry.End(span, err)
 	}
-	return err
+	return blobs, err
 }
 
 // Convert does one step of the replica's conversion to the format of Disk.SetFormat. It is called in the
