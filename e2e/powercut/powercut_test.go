@@ -1,6 +1,7 @@
 package powercut
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -167,7 +168,8 @@ func (l *lab) points(log *diskLog, notes *replicationtest.Notes, count int) []in
 func (l *lab) check(t *testing.T, image string, notes *replicationtest.Notes, at int64) bool {
 	dir := filepath.Join(filepath.Dir(image), "check")
 	m, err := l.fs.mount(image, dir, false)
-	if broken(err) {
+	// Newer kernels replay XFS's log onto a torn directory block, and then report its invalid structure.
+	if broken(err) || l.fs.name == xfs.name && errors.Is(err, unix.EUCLEAN) {
 		l.tally.images--
 		l.tally.broken++
 		return false
