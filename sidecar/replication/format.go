@@ -130,11 +130,11 @@ func (g *Group) checkConversion() {
 
 // runConversion converts the replica until ctx is canceled.
 func (g *Group) runConversion(ctx context.Context) {
-	for logged := false; ctx.Err() == nil; {
+	for moved, logged := 0, false; ctx.Err() == nil; {
 		blobs, err := g.convertPass(ctx)
 		// Later passes are routine, for example after a snapshot.
-		if blobs > 0 && err == nil && ctx.Err() == nil && !logged {
-			g.replica.Logger.Info("finished moving the replica's seals", "replica", local.Name(g.replica.ID), "chunks", blobs)
+		if moved += blobs; moved > 0 && !logged && ctx.Err() == nil && !g.conversionPending() {
+			g.replica.Logger.Info("finished moving the replica's seals", "replica", local.Name(g.replica.ID), "chunks", moved)
 			logged = true
 		}
 		var pause <-chan time.Time
