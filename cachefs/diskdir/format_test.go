@@ -45,6 +45,26 @@ func TestFormatChangesBothCopies(t *testing.T) {
 	require.Equal(t, [2]Format{1, 1}, copyFormats(t, d))
 }
 
+// TestTornFormatChange tears the first write of a format change in the middle of the header.
+func TestTornFormatChange(t *testing.T) {
+	for from, to := range map[Format]Format{1: 2, 2: 1} {
+		fs := faultfs.New(mrand.New(mrand.NewPCG(1, 1)))
+		d := openForFormat(t, fs)
+		require.NoError(t, d.SetFormat(from))
+		next := d.block.generation + 1
+		page, err := encodeSuper(diskMagic, to, next, d.super)
+		require.NoError(t, err)
+		_, err = d.block.file.WriteAt(page[:superHeader/2], int64(next%2)*copySize)
+		require.NoError(t, err)
+		require.NoError(t, d.Close())
+
+		d = openForFormat(t, fs)
+		require.Equal(t, from, d.Format())
+		require.Equal(t, [2]Format{from, from}, copyFormats(t, d), "the torn copy is repaired")
+		require.NoError(t, d.Close())
+	}
+}
+
 func TestNeededFormat(t *testing.T) {
 	fs := faultfs.New(mrand.New(mrand.NewPCG(1, 1)))
 	d := openForFormat(t, fs)

@@ -40,11 +40,10 @@ func Run(image disk.FS, dir string, key []byte) (check.Report, error) {
 	return report, err
 }
 
-// isTornSector reports whether a finding is about one copy of a replica's superblock. Unlike a real
-// disk, faultfs tears writes within a sector, which the check rightly takes for corruption.
+// isTornSector reports whether a finding is about one copy of a superblock. Unlike a real disk,
+// faultfs tears writes within a sector, which the check rightly takes for corruption.
 func isTornSector(f check.Finding) bool {
-	return f.What == "superblock" && strings.Contains(f.Path, "/replicas/") &&
-		strings.HasSuffix(f.Means, "is valid and is used")
+	return f.What == "superblock" && strings.HasSuffix(f.Means, "is valid and is used")
 }
 
 // withKey serves one key under every name that ends in .key, so that a real disk needs no key file.
