@@ -3,6 +3,7 @@ package cachefs
 import (
 	"bytes"
 	"math/rand/v2"
+	"strconv"
 	"syscall"
 	"testing"
 
@@ -83,6 +84,49 @@ func TestCopyRange(t *testing.T) {
 	}
 	for i := range inos {
 		require.True(t, bytes.Equal(model[i], content(t, fs, inos[i])), "file %d", i)
+	}
+}
+
+// TestCopyIntoSmallFile copies holes and data to every range between the boundaries of a small file.
+// A hole that crosses the end of the file zeroes and extends it in one record.
+func TestCopyIntoSmallFile(t *testing.T) {
+	bounds := []uint64{0, 500, 1000, InlineMax, InlineMax + 1, record.BlockSize, 2 * record.BlockSize}
+	fs, _ := newFS(t, 1<<30)
+	files := 0
+	create := func(off uint64, data []byte) meta.Ino {
+		files++
+		a, err := fs.Create(&Caller{}, meta.Root, strconv.Itoa(files), Node{Mode: syscall.S_IFREG | 0o644})
+		require.NoError(t, err)
+		_, err = fs.Write(&Caller{}, a.Ino, off, data, false)
+		require.NoError(t, err)
+		return a.Ino
+	}
+	const holeSize = 2 * record.BlockSize
+	from := create(holeSize, bytes.Repeat([]byte("n"), holeSize))
+	source := content(t, fs, from)
+	check := func(size, off, start, end uint64, reserved bool) {
+		want := bytes.Repeat([]byte("o"), int(size))
+		to := create(0, want)
+		if reserved {
+			require.NoError(t, fs.Fallocate(&Caller{}, to, FallocKeepSize, 0, record.BlockSize))
+		}
+		n, err := fs.CopyRange(&Caller{}, from, off, to, start, end-start)
+		require.NoError(t, err)
+		require.EqualValues(t, end-start, n)
+		want = append(want, make([]byte, max(size, end)-size)...)
+		copy(want[start:end], source[off:])
+		require.True(t, bytes.Equal(want, content(t, fs, to)),
+			"copy from offset %d to [%d, %d) of %d bytes, reserved: %t", off, start, end, size, reserved)
+	}
+	for _, size := range bounds[1:] {
+		for i, start := range bounds {
+			for _, end := range bounds[i+1:] {
+				for _, reserved := range []bool{false, true} {
+					check(size, 0, start, end, reserved)
+					check(size, holeSize, start, end, reserved)
+				}
+			}
+		}
 	}
 }
 

@@ -97,7 +97,7 @@ func (c *change) resizeInline(ino meta.Ino, in *meta.Inode, size uint64) error {
 	var old []byte
 	if in.Flags&meta.FlagInline != 0 {
 		var err error
-		if old, err = c.fs.view.inline(ino); err != nil {
+		if old, err = c.inline(ino); err != nil {
 			return err
 		}
 	}

@@ -2,6 +2,7 @@ package cachefs
 
 import (
 	"errors"
+	"slices"
 	"syscall"
 
 	"github.com/remora-storage/remora/cachefs/meta"
@@ -131,7 +132,7 @@ func (c *change) writeInline(ino meta.Ino, in *meta.Inode, off uint64, data []by
 	var old []byte
 	if in.Flags&meta.FlagInline != 0 {
 		var err error
-		if old, err = c.fs.view.inline(ino); err != nil {
+		if old, err = c.inline(ino); err != nil {
 			return err
 		}
 	}
@@ -148,12 +149,22 @@ func (c *change) writeInline(ino meta.Ino, in *meta.Inode, off uint64, data []by
 	return nil
 }
 
+// inline returns the data of a small file, including this change's modifications.
+func (c *change) inline(ino meta.Ino) ([]byte, error) {
+	for _, m := range slices.Backward(c.rec.Muts) {
+		if slices.Equal(m.Key, meta.InlineKey(ino)) {
+			return m.Value, nil
+		}
+	}
+	return c.fs.view.inline(ino)
+}
+
 // spill moves a file's inline data into blocks as part of this change.
 func (c *change) spill(ino meta.Ino, in *meta.Inode) error {
 	if in.Flags&meta.FlagInline == 0 {
 		return nil
 	}
-	old, err := c.fs.view.inline(ino)
+	old, err := c.inline(ino)
 	if err != nil {
 		return err
 	}
