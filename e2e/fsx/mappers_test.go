@@ -16,8 +16,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// seedsPerRun is the number of files that one set of mappers works through.
-const seedsPerRun = 250
+// These limits on the work of one set of mappers let it finish within -work-time.
+const maxSeedsPerRun, maxOpsPerRun = 250, 100_000
 
 // mapRun describes the files of one set of mappers, one for each seed.
 type mapRun struct {
@@ -196,6 +196,7 @@ func verifyMapped(args []string) error {
 func exerciseMappers(t *testing.T, dir string, k *killer) {
 	t.Helper()
 	from, total := first(t), uint64(*seeds)
+	seedsPerRun := uint64(min(maxSeedsPerRun, max(1, maxOpsPerRun/max(1, *ops))))
 	for done := uint64(0); done < total; done += seedsPerRun {
 		r := mapRun{dir: dir, first: from + done, count: min(seedsPerRun, total-done), rounds: max(1, *ops/mappers)}
 		kill := k.i != nil && done/seedsPerRun%2 == 0
@@ -207,6 +208,7 @@ func exerciseMappers(t *testing.T, dir string, k *killer) {
 			k.remount()
 		}
 		run(t, programs.Self, append([]string{"worker", "verifymapped"}, r.args()...)...)
+		t.Logf("%d seeds done", done+r.count)
 	}
 	t.Logf("%d operations on %d seeds, %v", *seeds**ops, *seeds, k)
 }
