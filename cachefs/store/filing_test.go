@@ -134,6 +134,27 @@ func TestConversionResumesAfterARestart(t *testing.T) {
 	require.Equal(t, 2, r.moveSeals())
 }
 
+// TestReplayKeepsFrozenSeals replays a punch that includes an empty group. That group is then the only
+// filed one of its page, but the frozen state needs the others.
+func TestReplayKeepsFrozenSeals(t *testing.T) {
+	v, _, r := withChunks(t, 1, false)
+	punch := func(blocks int) {
+		v.punch(v.inos[0], 0, blocks*record.BlockSize)
+		v.applyAll()
+		r.apply(v, v.log.end())
+	}
+	punch(sealfile.GroupSeals)
+	_, was := r.freeze("before")
+	punch(store.SealPageBlocks)
+	_, err := r.store.Checkpoint() // flushes the metadata; the position is not saved, as in a crash
+	require.NoError(t, err)
+	require.NoError(t, r.store.Close())
+
+	r.open(v, v.log.end())
+	require.Zero(t, was.countMissing(t, r.store.Frozen()[0]))
+	r.scrub(0)
+}
+
 func TestSmallFilesKeepTheirSealsInPebble(t *testing.T) {
 	v, owner, _ := withChunks(t, 0, false)
 	v.write(v.inos[0], 0, 2*record.BlockSize)

@@ -61,7 +61,8 @@ func (s *Store) repairSeals(ops []redoOp) error {
 				return err
 			}
 			if r != nil && r.filed.Groups != 0 {
-				repair = &sealfile.Repair{Location: r.location(o.Blob), Filed: r.filed.Groups, Present: r.present}
+				repair = &sealfile.Repair{Location: r.location(o.Blob), Filed: r.filed.Groups, Present: r.present,
+					Shared: s.sealsAreShared()}
 				all = append(all, repair)
 			}
 			byBlob[o.Blob] = repair

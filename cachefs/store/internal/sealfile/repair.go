@@ -14,6 +14,9 @@ type Repair struct {
 	Location
 	Filed   Groups      // the groups in the blob's Index
 	Present meta.Bitmap // the blocks that have a seal according to the metadata
+	// Shared means that an earlier state of the store reads the file, including groups that are no
+	// longer in Filed. The file has not changed since that state's checkpoint.
+	Shared bool
 
 	changed Groups
 	written meta.Bitmap
@@ -58,7 +61,7 @@ func (f *File) Repair(all []*Repair) error {
 	var punch []pageNumber
 	for _, r := range all {
 		for page := range BlobPages {
-			if r.restores(page) {
+			if !r.Shared && r.restores(page) {
 				punch = append(punch, r.page(page))
 			} else {
 				f.Prefetch(r.Location, r.changed&PageGroups(page))
