@@ -236,6 +236,7 @@ func TestCrashWhileFrozen(t *testing.T) {
 				require.NoError(t, c.store.Close())
 			})
 		}
+		require.NoError(t, a.store.Close())
 	}
 	t.Logf("%d crash points, %d frozen states compared after them", taken, states)
 }
