@@ -39,7 +39,8 @@ func TestSharedPrograms(t *testing.T) {
 	s.onMount(pods[0], `git init -q --bare -b main bare; sqlite3 db 'create table t(pod, n); insert into t values (0, 0)'
 		mkdir src; for n in $(seq 30); do echo "int f$n(void) { return $n; }" >src/$n.c; done
 		(echo '#include <stdio.h>'; seq -f 'int f%g(void);' 30; echo "int main(void) { printf(\"%d\", $(seq -s+ -f 'f%g()' 30)); }") >src/0.c
-		printf 'VPATH = ../src\nCC = ccache gcc\nsum: $(addsuffix .o,$(shell seq 0 30))\n\t$(CC) -o $@ $^\n' >src/Makefile`)
+		printf 'VPATH = ../src\nCC = ccache gcc\nsum: $(addsuffix .o,$(shell seq 0 30))\n\t$(CC) -o $@ $^\n' >src/Makefile
+		echo 0 >count`)
 	var running sync.WaitGroup
 	for _, p := range pods {
 		running.Go(func() {
@@ -52,19 +53,30 @@ func TestSharedPrograms(t *testing.T) {
 				until git push -q ../bare main 2>/dev/null; do git pull -q --rebase ../bare main || sleep 0.1; done; done`)
 		})
 		running.Go(func() {
-			assert.Equal(t, "465465", s.onMount(p, `export CCACHE_DIR=/mnt/ccache
-				for n in 1 2; do mkdir build-$N-$n; make -s -j4 -C build-$N-$n -f ../src/Makefile; build-$N-$n/sum; done`))
+			assert.Equal(t, "465465", s.onMount(p, `export CCACHE_DIR=/mnt/ccache CCACHE_LOGFILE=$(mktemp)
+				for n in 1 2; do mkdir build-$N-$n; make -s -j4 -C build-$N-$n -f ../src/Makefile; build-$N-$n/sum; done
+				cp $CCACHE_LOGFILE ccache-$N.log; rm $CCACHE_LOGFILE`))
+		})
+		running.Go(func() { // counts as ccache does, but never breaks the lock
+			s.onMount(p, `for n in $(seq 30); do until ln -s $N count.lock 2>/dev/null; do sleep 0.05; done
+				read c <count; echo $((c+1)) >count.$N; mv count.$N count; rm count.lock; done`)
 		})
 	}
 	running.Wait()
 	require.Equal(t, "ok\n91|90\n9\n", s.onMount(pods[1], `sqlite3 db 'pragma integrity_check; select count(distinct n), max(n) from t'
 		git -C bare fsck --no-dangling --no-progress; git -C bare ls-tree --name-only main | wc -l`))
-	var compiled, hits int
-	_, err := fmt.Sscan(s.onMount(pods[2], `CCACHE_DIR=/mnt/ccache ccache --print-stats |
-		awk '/^(direct|preprocessed)_cache_hit/ {hits += $2} /^cache_miss/ {misses = $2} END {print hits + misses, hits}'`), &compiled, &hits)
-	require.NoError(t, err)
-	require.Equal(t, 6*31, compiled, "ccache counts under a lock")
-	require.GreaterOrEqual(t, hits, 3*31)
+	require.Equal(t, "90\n", s.onMount(pods[2], "cat count"))
+
+	log := s.onMount(pods[2], "cat ccache-*.log")
+	require.GreaterOrEqual(t, strings.Count(log, "Result: direct_cache_hit")+strings.Count(log, "Result: preprocessed_cache_hit"), 3*31)
+	counted := s.onMount(pods[2], `CCACHE_DIR=/mnt/ccache ccache --print-stats |
+		awk '/^((direct|preprocessed)_cache_hit|cache_miss)/ {n += $2} END {printf "%d", n}'`)
+	// ccache breaks a lock after two seconds, so it can lose counts on a busy machine.
+	if broken := strings.Count(log, "] Breaking "); broken > 0 {
+		t.Logf("ccache broke %d locks, and counted %s of %d compilations", broken, counted, 6*31)
+		return
+	}
+	require.Equal(t, strconv.Itoa(6*31), counted, "ccache counts under a lock")
 }
 
 // TestRemoteConformance runs package conformance on a shared claim, and on a remote mount of an ordinary one.
