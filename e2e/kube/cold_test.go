@@ -63,6 +63,12 @@ func (s *space) writeRandom(pod, file string, mebibytes int) (sum string) {
 		file, mebibytes))
 }
 
+// writeUnread is like writeRandom, but does not read the file.
+func (s *space) writeUnread(pod, file string, mebibytes int) (sum string) {
+	return s.inPod(pod, fmt.Sprintf(`set -o pipefail; { dd if=/dev/urandom bs=1M count=%d | tee /dev/fd/3 |
+		dd of=%s bs=1M iflag=fullblock conv=fsync; } 3>&1 2>/dev/null | md5sum`, mebibytes, file))
+}
+
 func (s *space) patchClass(spec string) error {
 	_, err := s.try("patch", "volumeclass", s.name, "--type=merge", "-p", `{"spec":`+spec+"}")
 	return err
@@ -109,7 +115,8 @@ func TestColdData(t *testing.T) {
 			parallel(t)
 			b, s := newColdSpace(t, "evictAbove: 16Mi,")
 			p, name := s.startCold(kind)
-			sum := s.writeRandom(p.Name, "/data/file", 160)
+			// Replicas prefetch what the pod reads, which would count as a download of the rebuild.
+			sum := s.writeUnread(p.Name, "/data/file", 160)
 			s.awaitCold(p.Name, 144*mebibyte)
 			require.Equal(t, b.url, s.object(name).Status.Cold.Bucket)
 			s.replaceReplicas(b, name, 144*mebibyte)
