@@ -58,7 +58,8 @@ func TestSharedPrograms(t *testing.T) {
 				cp $CCACHE_LOGFILE ccache-$N.log; rm $CCACHE_LOGFILE`))
 		})
 		running.Go(func() { // counts as ccache does, but never breaks the lock
-			s.onMount(p, `for n in $(seq 30); do until ln -s $N count.lock 2>/dev/null; do sleep 0.05; done
+			s.onMount(p, `for n in $(seq 30); do
+				until ln -s $N count.lock 2>/dev/null; do [ $((retries += 1)) -lt 12000 ]; sleep 0.05; done
 				read c <count; echo $((c+1)) >count.$N; mv count.$N count; rm count.lock; done`)
 		})
 	}
