@@ -24,7 +24,7 @@ func TestCrashPoints(t *testing.T) {
 	start, found := time.Now(), &replicationtest.Found{}
 	s := first
 	for ; found.Points < *points && len(found.Violations) == 0; s++ {
-		found.Add(replicationtest.Crashes{Seed: s, Points: *points - found.Points}.Run(t))
+		found.Add(replicationtest.Crashes{Seed: s, Points: *points - found.Points, StopEarly: true}.Run(t))
 		if *seed != 0 {
 			break
 		}
