@@ -74,8 +74,8 @@ endif
 
 # These targets compile as `make build` does, so that the dependencies are compiled once for all of
 # them. Only the race detector needs another build.
-STATIC := sim sim-cluster sim-standby test-binaries test-slow test-report cluster e2e e2e-short vet staticcheck errorlint arrows \
-	vulns generate workflows readme
+STATIC := sim sim-cluster sim-standby test-binaries test-slow test-report cluster e2e e2e-short e2e-cgroup2 vet staticcheck \
+	errorlint arrows vulns generate workflows readme
 $(STATIC): export CGO_ENABLED := 0
 $(STATIC): export GOFLAGS := $(GOFLAGS) -trimpath
 
@@ -156,7 +156,7 @@ test-slow:
 
 # The parts of `make test-nightly`. The nightly workflow runs each one in its own job.
 NIGHTLY := nightly-race nightly-replication nightly-sim nightly-sim-cluster nightly-tiering crash planted powercut fsx storm \
-	replication block fuzz stores conformance nightly-chaos $(addprefix nightly-e2e-,$(shell seq $(SHARDS)))
+	replication block fuzz stores conformance nightly-chaos $(addprefix nightly-e2e-,$(shell seq $(SHARDS))) e2e-cgroup2
 .PHONY: nightly-parts $(filter-out nightly-e2e-%,$(NIGHTLY))
 
 test-nightly: ## run everything that CI runs only in part: all cluster tests, chaos, object stores, and the randomized tests at full size; takes many hours
