@@ -25,6 +25,10 @@ const annotationBoundByController = "pv.kubernetes.io/bound-by-controller"
 // outdated from then on, so the PV is never imported again, even if someone undeletes the source.
 const annotationImportedAs = v1alpha1.Group + "/imported-as"
 
+// labelSourceClaim on an imported Volume is the UID of its source's last claim when the import began. Unlike an
+// annotation, a label survives undeletion.
+const labelSourceClaim = v1alpha1.Group + "/source-claim-uid"
+
 // labelDataMover is the key of the selector with which Velero keeps a claim from being provisioned.
 const labelDataMover = "velero.io/dynamic-pv-restore"
 
@@ -41,10 +45,7 @@ func filledByDataMover(c *corev1.PersistentVolumeClaim) bool {
 
 // startImport creates the Volume for a claim whose PV has the handle h of another namespace.
 func (p *pass) startImport(h pvc.Handle, pv *corev1.PersistentVolume, c *corev1.PersistentVolumeClaim) {
-	from := p.volumes[h.Namespace+"/"+h.Name]
-	if from != nil && from.ID() != h.ID {
-		from = nil
-	}
+	from := p.importSource(h.String())
 	if imported, ok := p.earlierImport(h, pv, c.Namespace); ok && imported.Namespace == c.Namespace {
 		p.revive(imported, c)
 	} else if ok {
@@ -56,8 +57,29 @@ func (p *pass) startImport(h pvc.Handle, pv *corev1.PersistentVolume, c *corev1.
 		settings := spec.Volume{Class: from.Spec.Class, Size: from.Spec.Size, Replicas: max(from.Spec.Replicas, 1), FSType: from.Spec.FS}
 		o := p.newVolume(c, settings, v1alpha1.SourceStatus{Kind: v1alpha1.SourceVolume, Namespace: h.Namespace, Name: h.Name}, from.Spec.KeepFor)
 		o.Name, o.Spec.Sharing, o.Status.ImportedFrom = h.Name, from.Spec.Sharing, h.String()
+		metav1.SetMetaDataLabel(&o.ObjectMeta, labelSourceClaim, from.Labels[pvc.LabelUID])
 		p.write(rules.Create, o)
 	}
+}
+
+// importSource returns the Volume that has a handle as its own, or nil.
+func (p *pass) importSource(handle string) *v1alpha1.VolumeObject {
+	h, err := pvc.ParseHandle(handle)
+	if from := p.volumes[h.Namespace+"/"+h.Name]; err == nil && from != nil && from.ID() == h.ID {
+		return from
+	}
+	return nil
+}
+
+// outdatedImport reports whether the source of an imported Volume has had another claim since the import began,
+// and so may have newer data. That is possible while the imported Volume is deleted.
+func (p *pass) outdatedImport(o *v1alpha1.VolumeObject) bool {
+	then, recorded := o.Labels[labelSourceClaim]
+	if !recorded {
+		return false
+	}
+	from := p.importSource(o.Status.ImportedFrom)
+	return from != nil && from.Labels[pvc.LabelUID] != "" && from.Labels[pvc.LabelUID] != then
 }
 
 // earlierImport returns the Volume that has received the data of a PV with the handle h, if any has. That
@@ -68,7 +90,8 @@ func (p *pass) earlierImport(h pvc.Handle, pv *corev1.PersistentVolume, namespac
 	}
 	for _, m := range p.Tombstones {
 		t, err := p.Tombstone(m) // package rules reports the error
-		if err == nil && t.Volume.Namespace == namespace && h.Names(t.Volume) && !t.Volume.AwaitsSource() {
+		if err == nil && t.Volume.Namespace == namespace && h.Names(t.Volume) && !t.Volume.AwaitsSource() &&
+			!p.outdatedImport(t.Volume) {
 			return pvc.HandleOf(t.Volume), true
 		}
 	}
@@ -119,11 +142,9 @@ func (p *pass) hasClaim(o *v1alpha1.VolumeObject) bool {
 // finishImport takes the next step in deleting the source of an imported Volume that has its data. It
 // spares a source that someone has undeleted or claimed.
 func (p *pass) finishImport(o *v1alpha1.VolumeObject) {
-	h, err := pvc.ParseHandle(o.Status.ImportedFrom)
-	from := p.volumes[h.Namespace+"/"+h.Name]
-	switch {
-	case err != nil || o.AwaitsSource() || from == nil || from.ID() != h.ID || from.DeletionTimestamp != nil:
-	case volume.IsRevived(from) || p.hasClaim(from) || p.InUse(from) || len(p.naming[h.String()]) > 1:
+	switch from := p.importSource(o.Status.ImportedFrom); {
+	case o.AwaitsSource() || from == nil || from.DeletionTimestamp != nil || p.outdatedImport(o):
+	case volume.IsRevived(from) || p.hasClaim(from) || p.InUse(from) || len(p.naming[o.Status.ImportedFrom]) > 1:
 	case from.Status.HandedOverTo == "":
 		from = from.DeepCopy()
 		from.Status.HandedOverTo = o.Namespace

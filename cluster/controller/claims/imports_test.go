@@ -9,6 +9,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/volume"
+	"github.com/remora-storage/remora/volume/pvc"
 )
 
 // handedOverWorld has a PV of namespace shop that is bound to a claim in namespace lab.
@@ -96,6 +97,53 @@ func TestAnUndeletedSourceIsNotImportedAgain(t *testing.T) {
 		w.Volumes = []*v1alpha1.VolumeObject{volume.Undeleted(source)}
 		require.Empty(t, w.settle(), evidence)
 		require.Contains(t, w.events["VolumeMissing"], "undelete -n lab "+imported.ID(), evidence)
+	}
+}
+
+// abandonedImport returns a deleted copy. Its source has been claimed since, and is handed over again.
+func abandonedImport(t *testing.T) (*world, *v1alpha1.VolumeObject) {
+	w := handedOverWorld(t)
+	w.settle()
+	abandoned := w.Volumes[1]
+	abandoned.Spec.From = "copy@1"
+	w.Claims, w.Volumes = nil, w.Volumes[:1]
+	w.bindTo("shop")
+	w.settle()
+	require.EqualValues(t, w.Claims[0].UID, w.Volumes[0].Labels[pvc.LabelUID])
+	w.Claims = nil
+	w.bindTo("lab")
+	return w, abandoned
+}
+
+func TestAnOutdatedImportIsNotAssigned(t *testing.T) {
+	w, abandoned := abandonedImport(t)
+	w.Volumes = append(w.Volumes, volume.Undeleted(abandoned))
+	require.Empty(t, w.settle())
+	require.Contains(t, w.events["VolumeRefused"], "is an outdated copy")
+}
+
+func TestAnOutdatedImportStartsOver(t *testing.T) {
+	w, abandoned := abandonedImport(t)
+	w.Tombstones = append(w.Tombstones, volume.Tombstone{Volume: abandoned}.ConfigMap(""))
+	w.settle()
+	require.Len(t, w.Volumes, 2)
+	require.True(t, w.Volumes[1].AwaitsSource())
+}
+
+// TestAnOutdatedImportKeepsItsSource covers the PVs that name the copy itself, which may have its own writes.
+func TestAnOutdatedImportKeepsItsSource(t *testing.T) {
+	for _, by := range []string{"handle", "annotation"} {
+		w, abandoned := abandonedImport(t)
+		if handle := pvc.HandleOf(abandoned).String(); by == "handle" {
+			w.PVs[0].Spec.CSI.VolumeHandle = handle
+		} else {
+			metav1.SetMetaDataAnnotation(&w.PVs[0].ObjectMeta, annotationImportedAs, handle)
+		}
+		w.Volumes = append(w.Volumes, volume.Undeleted(abandoned))
+		w.settle()
+		require.Len(t, w.Volumes, 2, by)
+		require.Empty(t, w.Volumes[0].Status.HandedOverTo, by)
+		require.EqualValues(t, w.Claims[0].UID, w.Volumes[1].Labels[pvc.LabelUID], by)
 	}
 }
 
