@@ -126,8 +126,19 @@ func Revived(gone *v1alpha1.VolumeObject) *v1alpha1.VolumeObject {
 func Undeleted(gone *v1alpha1.VolumeObject) *v1alpha1.VolumeObject {
 	o := Revived(gone)
 	o.Spec.Reclaim, o.Status.HandedOverTo = v1alpha1.ReclaimRetain, ""
+	if uid := o.Labels[pvc.LabelUID]; uid != "" {
+		o.Labels[labelFormerClaim] = uid
+	}
 	delete(o.Labels, pvc.LabelUID) // the controller assigns it again if the claim exists
 	return o
+}
+
+// labelFormerClaim on an undeleted Volume is the UID of its last claim before the deletion.
+const labelFormerClaim = v1alpha1.Group + "/former-claim-uid"
+
+// LastClaimUID returns the UID of the claim that a Volume was last assigned to, or "" if unknown.
+func LastClaimUID(o *v1alpha1.VolumeObject) string {
+	return cmp.Or(o.Labels[pvc.LabelUID], o.Labels[labelFormerClaim])
 }
 
 // IsRevived reports whether an object replaces an earlier one for the same volume.

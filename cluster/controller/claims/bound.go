@@ -72,7 +72,8 @@ func (p *pass) reassign(o *v1alpha1.VolumeObject, pv *corev1.PersistentVolume, c
 		p.warn(c, "VolumeRefused", "namespace %s has begun to import Volume %s, and would miss new writes; fix: bind "+
 			"PersistentVolume %s there again, or delete the copy: kubectl -n %[1]s delete volumes.remora.dev %[2]s",
 			imported.Namespace, o.Name, pv.Name)
-	case pv.Spec.CSI.VolumeHandle == o.Status.ImportedFrom && lacksImportMark(o, pv) && p.outdatedImport(o):
+	case pv.Spec.CSI.VolumeHandle == o.Status.ImportedFrom && lacksImportMark(o, pv) &&
+		outdatedImport(o, p.importSource(o.Status.ImportedFrom)):
 		p.warn(c, "VolumeRefused", "Volume %s is an outdated copy, because namespace %s has claimed its source since "+
 			"the import began; fix: delete the copy, which restarts the import: kubectl -n %s delete volumes.remora.dev %[1]s",
 			o.Name, o.Status.Source.Namespace, o.Namespace)

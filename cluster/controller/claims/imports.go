@@ -57,7 +57,7 @@ func (p *pass) startImport(h pvc.Handle, pv *corev1.PersistentVolume, c *corev1.
 		settings := spec.Volume{Class: from.Spec.Class, Size: from.Spec.Size, Replicas: max(from.Spec.Replicas, 1), FSType: from.Spec.FS}
 		o := p.newVolume(c, settings, v1alpha1.SourceStatus{Kind: v1alpha1.SourceVolume, Namespace: h.Namespace, Name: h.Name}, from.Spec.KeepFor)
 		o.Name, o.Spec.Sharing, o.Status.ImportedFrom = h.Name, from.Spec.Sharing, h.String()
-		metav1.SetMetaDataLabel(&o.ObjectMeta, labelSourceClaim, from.Labels[pvc.LabelUID])
+		metav1.SetMetaDataLabel(&o.ObjectMeta, labelSourceClaim, volume.LastClaimUID(from))
 		p.write(rules.Create, o)
 	}
 }
@@ -71,15 +71,26 @@ func (p *pass) importSource(handle string) *v1alpha1.VolumeObject {
 	return nil
 }
 
-// outdatedImport reports whether the source of an imported Volume has had another claim since the import began,
-// and so may have newer data. That is possible while the imported Volume is deleted.
-func (p *pass) outdatedImport(o *v1alpha1.VolumeObject) bool {
-	then, recorded := o.Labels[labelSourceClaim]
-	if !recorded {
-		return false
+// recoverableSource is like importSource, but also finds a Volume that can be undeleted.
+func (p *pass) recoverableSource(handle string) *v1alpha1.VolumeObject {
+	if from := p.importSource(handle); from != nil {
+		return from
 	}
-	from := p.importSource(o.Status.ImportedFrom)
-	return from != nil && from.Labels[pvc.LabelUID] != "" && from.Labels[pvc.LabelUID] != then
+	for _, m := range p.Tombstones {
+		t, err := p.Tombstone(m) // package rules reports the error
+		if err == nil && !t.Purge && pvc.HandleOf(t.Volume).String() == handle {
+			return t.Volume
+		}
+	}
+	return nil
+}
+
+// outdatedImport reports whether the source of an imported Volume has had another claim since the
+// import began, and so may have newer data. That is possible while the imported Volume is deleted.
+// The source may be nil.
+func outdatedImport(o, source *v1alpha1.VolumeObject) bool {
+	then, recorded := o.Labels[labelSourceClaim]
+	return recorded && source != nil && volume.LastClaimUID(source) != "" && volume.LastClaimUID(source) != then
 }
 
 // earlierImport returns the Volume that has received the data of a PV with the handle h, if any has. That
@@ -91,7 +102,7 @@ func (p *pass) earlierImport(h pvc.Handle, pv *corev1.PersistentVolume, namespac
 	for _, m := range p.Tombstones {
 		t, err := p.Tombstone(m) // package rules reports the error
 		if err == nil && t.Volume.Namespace == namespace && h.Names(t.Volume) && !t.Volume.AwaitsSource() &&
-			!p.outdatedImport(t.Volume) {
+			!outdatedImport(t.Volume, p.recoverableSource(h.String())) {
 			return pvc.HandleOf(t.Volume), true
 		}
 	}
@@ -143,7 +154,7 @@ func (p *pass) hasClaim(o *v1alpha1.VolumeObject) bool {
 // spares a source that someone has undeleted or claimed.
 func (p *pass) finishImport(o *v1alpha1.VolumeObject) {
 	switch from := p.importSource(o.Status.ImportedFrom); {
-	case o.AwaitsSource() || from == nil || from.DeletionTimestamp != nil || p.outdatedImport(o):
+	case o.AwaitsSource() || from == nil || from.DeletionTimestamp != nil || outdatedImport(o, from):
 	case volume.IsRevived(from) || p.hasClaim(from) || p.InUse(from) || len(p.naming[o.Status.ImportedFrom]) > 1:
 	case from.Status.HandedOverTo == "":
 		from = from.DeepCopy()

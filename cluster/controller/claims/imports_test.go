@@ -171,3 +171,19 @@ func TestTheDataMoverGetsAnEmptyVolume(t *testing.T) {
 	w.settle()
 	require.Len(t, w.PVs, 1)
 }
+
+func TestAnImportStaysOutdatedIfItsSourceIsDeleted(t *testing.T) {
+	w, abandoned := abandonedImport(t)
+	source := w.Volumes[0]
+	w.Volumes = nil
+	for _, o := range []*v1alpha1.VolumeObject{abandoned, source} {
+		w.Tombstones = append(w.Tombstones, volume.Tombstone{Volume: o}.ConfigMap(""))
+	}
+	require.Empty(t, w.settle())
+	require.Contains(t, w.events["VolumeRefused"], "undelete -n shop "+source.ID())
+
+	w.Volumes, w.Tombstones = append(w.Volumes, volume.Undeleted(volume.Undeleted(source))), w.Tombstones[:1]
+	w.settle()
+	require.Len(t, w.Volumes, 2)
+	require.True(t, w.Volumes[1].AwaitsSource(), "the import starts over")
+}
