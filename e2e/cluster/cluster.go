@@ -145,6 +145,8 @@ func (c cluster) daemon(name, program string, args ...string) error {
 	defer func() { _ = log.Close() }()
 	cmd := exec.Command(program, args...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = "/", log, log
+	// Less garbage collection leaves more CPU time for the tests. Containers do not inherit this.
+	cmd.Env = append([]string{"GOGC=400"}, os.Environ()...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("%s: %w", name, err)

@@ -45,6 +45,7 @@ func (k *kube) run(ctx context.Context, stdin string, args ...string) (string, e
 func (k *kube) runProgram(ctx context.Context, program, stdin string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Env = append(os.Environ(), "KUBECONFIG="+k.config, "PATH="+filepath.Join(k.root, "bin")+":"+os.Getenv("PATH"))
+	cmd.Env = append(cmd.Env, "GOGC=1000") // kubectl would collect garbage several times as it starts
 	if strings.HasPrefix(stdin, "{") {
 		stdin = "---\n" + stdin // before 1.33, kubectl parses YAML that starts with "{" as JSON
 	}
