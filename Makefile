@@ -79,6 +79,12 @@ STATIC := sim sim-cluster sim-standby test-binaries test-slow test-report cluste
 $(STATIC): export CGO_ENABLED := 0
 $(STATIC): export GOFLAGS := $(GOFLAGS) -trimpath
 
+# These targets spend much of their time on garbage collection, so they trade memory for CPU time.
+sim sim-cluster apidiff: export GOGC ?= 400
+
+# By default, every process with the race detector sleeps for a second before it exits.
+export GORACE ?= atexit_sleep_ms=0
+
 # The commit that `remora version` prints when go build embeds no VCS information: in a linked
 # worktree, with -buildvcs=false, and in the image. Empty if git is unavailable.
 STAMP = $(addprefix -X github.com/remora-storage/remora/version.stamp=,$(shell git describe --always --dirty --abbrev=40 --exclude='*' 2>/dev/null))
@@ -377,7 +383,12 @@ check: ## run gofmt, vet, staticcheck and errorlint with all build tags; check i
 # CI runs `make check` in two parts. The first runs beside the cluster tests, which often leave the
 # CPUs idle. The steps in EXCLUSIVE cannot: they rewrite source files or have timeouts.
 EXCLUSIVE := vulns generate readme
-.PHONY: ci-untimed ci-exclusive
+.PHONY: ci-prebuild ci-untimed ci-exclusive
+
+# With -export, go list compiles the packages and their tests, but does not link them.
+ci-prebuild:
+	go list -race -export -deps -test ./... >/dev/null
+	$(MAKE) test-binaries
 
 ci-untimed:
 	$(MAKE) sim SEEDS=150

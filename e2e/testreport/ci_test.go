@@ -38,7 +38,7 @@ func TestCIPassesOnlyIfEveryStageDoes(t *testing.T) {
 
 	for _, stage := range stages {
 		_, out, err = runCI(t, "[ $1 != "+stage+" ]")
-		if stage == "test-binaries" { // only fills caches for later stages
+		if stage == "ci-prebuild" { // only fills caches for later stages
 			require.NoError(t, err, out)
 			continue
 		}
