@@ -34,7 +34,7 @@ func TestBlockVolume(t *testing.T) {
 
 			system := &space{t: t, k: s.k, name: "remora-system"}
 			plugin := system.ready(system.pluginOn(p.Spec.NodeName))
-			system.kill(plugin, "node")
+			system.killContainer(plugin, "node")
 			s.until("the plugin's return", func() bool {
 				return strings.Contains(s.logs("db-0", "remora"), "reconnected to the node plugin")
 			})

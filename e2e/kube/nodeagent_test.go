@@ -140,6 +140,7 @@ done | sort -k 2n,2 -k 1n,1`, id))
 }
 
 // kill sends SIGKILL to the container's youngest process, which is the one that serves requests.
+// For the node plugin, use killContainer: its youngest process may be a short-lived mount helper.
 func (s *space) kill(p *corev1.Pod, container string) {
 	s.t.Helper()
 	all := s.processes(p, container)

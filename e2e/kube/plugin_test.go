@@ -27,7 +27,7 @@ func TestPlugin(t *testing.T) {
 		plugin := system.pluginOn(p.Spec.NodeName)
 		node := system.ready(plugin)
 		before := restarts(node, "node")
-		system.kill(node, "node")
+		system.killContainer(node, "node")
 		s.until("the plugin's restart", func() bool { return restarts(system.pod(plugin), "node") > before })
 		system.ready(plugin)
 		s.restartSidecar("db-0")

@@ -51,7 +51,7 @@ func TestRawDeviceUnderFaults(t *testing.T) {
 		advance()
 	}
 	system := &space{t: t, k: s.k, name: "remora-system"}
-	system.kill(system.ready(system.pluginOn(p.Spec.NodeName)), "node")
+	system.killContainer(system.ready(system.pluginOn(p.Spec.NodeName)), "node")
 	reconnected(1)
 
 	s.reinstallAfterTest()
