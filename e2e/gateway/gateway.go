@@ -1,5 +1,6 @@
 // Package gateway runs a local S3 server with one bucket, for tests and `make dev`. The server is
-// versitygw, which runs as a child process and is built by e2e/cluster/binaries.
+// either Remora's own, which runs in this process, or versitygw, which supports other S3 clients too.
+// versitygw runs as a child process and is built by e2e/cluster/binaries.
 package gateway
 
 import (
@@ -18,12 +19,20 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/remora-storage/remora/tiering/bucket/dir"
 )
+
+// addressFile is the file in Config.Dir that holds the address of the latest server.
+const addressFile = "address"
 
 // Config configures a Gateway.
 type Config struct {
 	Dir    string // data directory, created if missing
 	Bucket string // name of the bucket
+	// PreferOwn selects Remora's own server for a new directory. That server ignores the fields below.
+	// An existing directory always keeps its server.
+	PreferOwn bool
 
 	Certificate, Key string // paths of PEM files; if set, the server uses TLS
 	Versions         string // directory for old object versions; "" disables versioning
@@ -33,11 +42,14 @@ type Config struct {
 type Gateway struct {
 	URL         string // URL of the bucket
 	Credentials string // path of the credentials file, in the format of ~/.aws/credentials
+	Own         bool   // the directory is for Remora's own server; see ServeOwn
 
 	cfg            Config
 	address        string
 	reserved       *os.File // bound socket that reserves address until Serve
 	access, secret string
+	store          *dir.Store // set if this gateway runs Remora's own server
+	stop           func()     // set once a server has started
 	cmd            *exec.Cmd
 	exited         chan struct{} // closed when the process has exited
 	stderr         bytes.Buffer  // read only after the process has exited
@@ -62,17 +74,21 @@ func New(cfg Config) (*Gateway, error) {
 	if err := os.MkdirAll(filepath.Dir(filepath.Clean(cfg.Dir)), 0o755); err != nil {
 		return nil, err
 	}
-	for _, dir := range []string{filepath.Join(cfg.Dir, "objects", cfg.Bucket), filepath.Join(cfg.Dir, "attributes")} {
-		if err := os.MkdirAll(dir, 0o700); err != nil {
+	g := &Gateway{cfg: cfg, Credentials: filepath.Join(cfg.Dir, "credentials"), Own: cfg.usesOwnServer()}
+	dirs, open := []string{filepath.Join(versityDir, cfg.Bucket), "attributes"}, g.chooseAddress
+	if g.Own {
+		dirs, open = []string{ownDir}, g.openOwn
+	}
+	for _, name := range dirs {
+		if err := os.MkdirAll(filepath.Join(cfg.Dir, name), 0o700); err != nil {
 			return nil, err
 		}
 	}
-	g := &Gateway{cfg: cfg, Credentials: filepath.Join(cfg.Dir, "credentials")}
-	if err := g.chooseAddress(); err != nil {
+	if err := open(); err != nil {
 		return nil, err
 	}
 	scheme := "http"
-	if cfg.Certificate != "" {
+	if cfg.Certificate != "" && !g.Own {
 		scheme = "https"
 	}
 	g.URL = scheme + "://" + g.address + "/" + cfg.Bucket
@@ -91,7 +107,7 @@ func (g *Gateway) chooseAddress() error {
 	if err := syscall.SetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1); err != nil {
 		return err
 	}
-	file := filepath.Join(g.cfg.Dir, "address")
+	file := filepath.Join(g.cfg.Dir, addressFile)
 	address := &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}
 	if last, err := os.ReadFile(file); err == nil {
 		// Reuse the previous port. If parsing fails, the port stays 0 and the kernel chooses one.
@@ -142,7 +158,7 @@ func (g *Gateway) Serve(ctx context.Context, program string) error {
 	if g.cfg.Versions != "" {
 		args = append(args, "--versioning-dir", g.cfg.Versions)
 	}
-	g.cmd = exec.Command(program, append(args, filepath.Join(g.cfg.Dir, "objects"))...)
+	g.cmd = exec.Command(program, append(args, filepath.Join(g.cfg.Dir, versityDir))...)
 	g.cmd.Env = []string{"ROOT_ACCESS_KEY_ID=" + g.access, "ROOT_SECRET_ACCESS_KEY=" + g.secret}
 	g.cmd.Stdout, g.cmd.Stderr = io.Discard, &g.stderr
 	// Use a separate process group, so that Ctrl-C does not stop the server while its clients are
@@ -163,6 +179,7 @@ func (g *Gateway) Serve(ctx context.Context, program string) error {
 	if err := <-started; err != nil {
 		return err
 	}
+	g.stop = g.terminate
 	if err := g.waitHealthy(ctx, healthy); err != nil {
 		g.Close()
 		return fmt.Errorf("versitygw at %s: %w: %s", g.address, err, bytes.TrimSpace(g.stderr.Bytes()))
@@ -201,11 +218,16 @@ func (g *Gateway) waitHealthy(ctx context.Context, path string) error {
 }
 
 // Close stops the server and waits for it to exit.
-func (g *Gateway) Close() {
+func (g *Gateway) Close() { g.stop() }
+
+// stopTimeout is how long requests may continue after Close is called.
+const stopTimeout = 10 * time.Second
+
+func (g *Gateway) terminate() {
 	_ = g.cmd.Process.Signal(syscall.SIGTERM) // fails if the process has already exited
 	select {
 	case <-g.exited:
-	case <-time.After(10 * time.Second):
+	case <-time.After(stopTimeout):
 		_ = g.cmd.Process.Kill()
 		<-g.exited
 	}

@@ -36,3 +36,19 @@ func TestOnlyTheBucketIsPrivate(t *testing.T) {
 		require.Equal(t, mode, info.Mode().Perm(), path)
 	}
 }
+
+// TestSecondGatewaySharesOwnServer covers a command that uses the bucket while `make dev` runs.
+func TestSecondGatewaySharesOwnServer(t *testing.T) {
+	cfg := Config{Dir: t.TempDir(), Bucket: "volumes", PreferOwn: true}
+	first, err := New(cfg)
+	require.NoError(t, err)
+	require.NoError(t, first.ServeOwn())
+	defer first.Close()
+	for range 2 { // closing a second gateway must leave the server running
+		second, err := New(cfg)
+		require.NoError(t, err)
+		require.NoError(t, second.ServeOwn())
+		require.Equal(t, first.URL, second.URL)
+		second.Close()
+	}
+}

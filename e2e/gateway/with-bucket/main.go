@@ -1,11 +1,14 @@
 // Command with-bucket runs a command together with a local S3 bucket:
 //
-//	with-bucket DIR COMMAND ARGUMENT...
+//	with-bucket [--own] DIR COMMAND ARGUMENT...
 //
 // DIR holds the bucket's objects and credentials. An argument equal to "BUCKET" is replaced with
-// the bucket's URL, and AWS_SHARED_CREDENTIALS_FILE points to the credentials. The command starts
-// immediately, while the bucket may take minutes to become available if the server must be built
-// first. The server stops after the command exits.
+// the bucket's URL, and AWS_SHARED_CREDENTIALS_FILE points to the credentials. The server stops after
+// the command exits.
+//
+// With --own, a new DIR gets Remora's own server, which needs no build but supports only the requests
+// that Remora sends. Otherwise it gets versitygw, which may take minutes to build while the command
+// already runs. An existing DIR keeps its server, with or without the flag.
 package main
 
 import (
@@ -27,11 +30,16 @@ import (
 )
 
 func main() {
-	if len(os.Args) < 3 {
-		fmt.Fprintln(os.Stderr, "usage: with-bucket DIR COMMAND ARGUMENT...")
+	args := os.Args[1:]
+	own := len(args) > 0 && args[0] == "--own"
+	if own {
+		args = args[1:]
+	}
+	if len(args) < 2 {
+		fmt.Fprintln(os.Stderr, "usage: with-bucket [--own] DIR COMMAND ARGUMENT...")
 		os.Exit(2)
 	}
-	err := run(os.Args[1], os.Args[2:])
+	err := run(args[0], own, args[1:])
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.Exited() {
 		os.Exit(exit.ExitCode()) // the command has already printed its error
 	}
@@ -41,16 +49,23 @@ func main() {
 	}
 }
 
-func run(dir string, command []string) error {
+func run(dir string, own bool, command []string) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return err
 	}
-	g, err := gateway.New(gateway.Config{Dir: dir, Bucket: "volumes"})
+	g, err := gateway.New(gateway.Config{Dir: dir, Bucket: "volumes", PreferOwn: own})
 	if err != nil {
 		return err
+	}
+	if g.Own {
+		if err := g.ServeOwn(); err != nil {
+			return fmt.Errorf("cannot start the bucket server: %w", err)
+		}
+		defer g.Close()
+		return wait(g, command)
 	}
 	served := make(chan bool)
 	go func() {
@@ -68,7 +83,7 @@ func run(dir string, command []string) error {
 	return err
 }
 
-// serve builds the server if needed and starts it. The build runs at low priority, so that it does
+// serve builds versitygw if needed and starts it. The build runs at low priority, so that it does
 // not slow down the command.
 func serve(ctx context.Context, g *gateway.Gateway) error {
 	type built struct {

@@ -14,16 +14,32 @@ import (
 	"github.com/remora-storage/remora/tiering/bucket/s3"
 )
 
-// TestRun checks that the bucket is usable while the command runs, and that its objects persist
-// across runs.
+// TestRun checks that a directory that versitygw wrote keeps its server and its objects, even with --own.
 func TestRun(t *testing.T) {
+	dir := runRounds(t, false, false, true)
+	require.FileExists(t, filepath.Join(dir, "objects", "volumes", "key"))
+	require.NoDirExists(t, filepath.Join(dir, "local"))
+}
+
+// TestOwnServer checks that a new directory needs no build with --own, nor later without the flag.
+func TestOwnServer(t *testing.T) {
+	cache := filepath.Join(t.TempDir(), "cache")
+	t.Setenv("REMORA_CLUSTER_CACHE", cache)
+	dir := runRounds(t, true, true, false)
+	require.FileExists(t, filepath.Join(dir, "local", "objects", "key+"))
+	require.NoDirExists(t, cache)
+}
+
+// runRounds runs a command once for each value of --own, and returns the bucket's directory. The
+// bucket must be usable while the command runs, and its objects must persist across runs.
+func runRounds(t *testing.T, own ...bool) string {
 	t.Setenv("AWS_ACCESS_KEY_ID", "of another bucket")
 	dir := filepath.Join(t.TempDir(), "bucket")
-	for round := range 2 {
+	for round := range own {
 		envFile, end := filepath.Join(t.TempDir(), "told"), filepath.Join(t.TempDir(), "end")
 		ended := make(chan error)
 		go func() {
-			ended <- run(dir, []string{"sh", "-c", `echo "$0 $AWS_SHARED_CREDENTIALS_FILE $AWS_ACCESS_KEY_ID" >$1.new; mv $1.new $1; while [ ! -e $2 ]; do sleep .05; done; exit 3`,
+			ended <- run(dir, own[round], []string{"sh", "-c", `echo "$0 $AWS_SHARED_CREDENTIALS_FILE $AWS_ACCESS_KEY_ID" >$1.new; mv $1.new $1; while [ ! -e $2 ]; do sleep .05; done; exit 3`,
 				"BUCKET", envFile, end})
 		}()
 		require.Eventually(t, func() bool { return exists(envFile) }, time.Minute, 10*time.Millisecond)
@@ -48,6 +64,7 @@ func TestRun(t *testing.T) {
 		require.ErrorAs(t, <-ended, &exit)
 		require.Equal(t, 3, exit.ExitCode())
 	}
+	return dir
 }
 
 func exists(file string) bool {
