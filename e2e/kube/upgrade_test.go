@@ -7,6 +7,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -17,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/e2e/supervisor"
 )
 
 // released is the commit that the upgrade starts from. The default is the first release, 0.1.0, which
@@ -131,28 +133,30 @@ func (s *space) successor(name, image string) {
 	require.Positive(s.t, s.waitForResume(name))
 }
 
-// loadReleased extracts the released commit into bin/e2e-released/tree, builds its image and loads
-// the image on the nodes.
+// loadReleased extracts the released commit into bin/e2e-released/tree, builds its image unless it
+// is cached, and loads the image on the nodes.
 func (s *space) loadReleased(commit, image string) {
 	s.t.Helper()
-	dir := filepath.Join(s.k.root, "bin", "e2e-released")
-	tree, archive := filepath.Join(dir, "tree"), filepath.Join(dir, "image.tar")
+	release, err := supervisor.FindRelease(s.t.Context(), commit)
+	require.NoError(s.t, err)
+	tree := filepath.Join(s.k.root, "bin", "e2e-released", "tree")
 	require.NoError(s.t, os.RemoveAll(tree))
 	require.NoError(s.t, os.MkdirAll(tree, 0o755))
-	run := func(workDir string, args ...string) {
-		cmd := exec.CommandContext(s.t.Context(), args[0], args[1:]...)
-		cmd.Dir = workDir
-		out, err := cmd.CombinedOutput()
-		require.NoError(s.t, err, "%v: %s; the clone must have the history of that commit: git fetch --unshallow", args, out)
-	}
-	run(s.k.root, "git", "-c", "safe.directory=*", "archive", "-o", filepath.Join(dir, "tree.tar"), commit)
-	run(tree, "tar", "-xf", filepath.Join(dir, "tree.tar"))
+	require.NoError(s.t, release.Extract(s.t.Context(), tree))
 	cache := filepath.Join(s.k.root, ".cache") // has the Debian packages of the image
 	require.NoError(s.t, errors.Join(os.MkdirAll(cache, 0o755), os.Symlink(cache, filepath.Join(tree, ".cache"))))
 	builder := "./hack/image/build"
 	if _, err := os.Stat(filepath.Join(tree, builder)); err != nil {
 		builder = "./manifests/image/build" // the image builder's path in older releases
 	}
-	run(tree, "go", "run", builder, "-name", image, "-arch", runtime.GOARCH, "-o", archive)
+	archive, err := release.Cached(url.QueryEscape(image)+".tar", func(path string) error {
+		cmd := exec.CommandContext(s.t.Context(), "go", "run", builder, "-name", image, "-arch", runtime.GOARCH, "-o", path)
+		cmd.Dir = tree
+		if out, err := cmd.CombinedOutput(); err != nil {
+			return fmt.Errorf("%w: %s", err, out)
+		}
+		return nil
+	})
+	require.NoError(s.t, err)
 	require.NoError(s.t, s.k.cluster(s.t.Context(), "load", archive))
 }
