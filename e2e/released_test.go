@@ -1,72 +1,43 @@
 package e2e
 
 import (
-	"errors"
 	"fmt"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/e2e/supervisor"
 	"github.com/remora-storage/remora/internal/longtest"
 )
 
 // release is a released commit. Every later binary must open the data that the release stored, and
 // must replicate with it.
-type release struct {
-	commit string
-	build  func() (binary string, err error) // builds once for all tests
-}
+type release string
 
-var (
+const (
 	// firstRelease has file volumes and replication.
-	firstRelease = newRelease("422d8e985fabaddabd2e92e9b972e4e5045a221f")
+	firstRelease release = "422d8e985fabaddabd2e92e9b972e4e5045a221f"
 	// tieringRelease adds block volumes and everything that uses a bucket.
-	tieringRelease = newRelease("05cf93a0362c3011d9b95b98d44ed808ee78d911")
+	tieringRelease release = "05cf93a0362c3011d9b95b98d44ed808ee78d911"
 	// claimsRelease adds claims, clones, eviction by age and keys that a key service wraps.
-	claimsRelease = newRelease("78c6fe2bca50310ecb3d949e01be16bcdd9bfbcc")
+	claimsRelease release = "78c6fe2bca50310ecb3d949e01be16bcdd9bfbcc"
+	// sharingRelease adds disk format 2, shared volumes, standbys, raw disks and the local bucket.
+	sharingRelease release = "4be76229dad39e36418a299f5562557ca6ef6a71"
 )
 
-func newRelease(commit string) release {
-	return release{commit, sync.OnceValues(func() (string, error) { return buildCommit(commit) })}
-}
-
-// buildCommit builds the remora binary of a commit in this repository's history.
-func buildCommit(commit string) (program string, err error) {
-	dir := filepath.Join(programs.Base, "released-"+commit[:7])
-	archive, program := dir+".tar", filepath.Join(dir, "remora")
-	// Set safe.directory, because the tests may run as a user who does not own the clone.
-	git := func(args ...string) error {
-		return command("", "git", append([]string{"-c", "safe.directory=*"}, args...)...)
-	}
-	if err := git("cat-file", "-e", commit+"^{commit}"); err != nil {
-		return "", fmt.Errorf("this clone lacks commit %s, which the test builds; run `git fetch --unshallow origin` "+
-			"(or `git fetch origin %s`) and rerun the test: %w", commit, commit, err)
-	}
-	return program, errors.Join(os.Mkdir(dir, 0o755), git("-C", "..", "archive", "-o", archive, commit), command(dir, "tar", "-xf", archive),
-		command(dir, "env", "CGO_ENABLED=0", "go", "build", "-trimpath", "-buildvcs=false", "-o", program, "./cmd/remora"))
-}
-
-func command(dir, name string, args ...string) error {
-	cmd := exec.Command(name, args...)
-	cmd.Dir = dir
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("%s: %w\n%s", strings.Join(cmd.Args, " "), err, out)
-	}
-	return nil
-}
+// releases lists all releases, oldest first.
+var releases = []release{firstRelease, tieringRelease, claimsRelease, sharingRelease}
 
 func (r release) binary(t *testing.T) string {
 	t.Helper()
 	needRoot(t)
-	program, err := r.build()
+	program, err := supervisor.Released(t.Context(), string(r))
 	require.NoError(t, err)
 	return program
 }
@@ -76,17 +47,22 @@ func releasedProgram(t *testing.T) string { return firstRelease.binary(t) }
 
 // eachRelease runs a test with the binary of each release, in parallel.
 func eachRelease(t *testing.T, test func(t *testing.T, old string)) {
-	eachOf(t, []release{firstRelease, tieringRelease, claimsRelease}, test)
+	eachOf(t, releases, test)
 }
 
 // eachBucketRelease is like eachRelease, for the releases that support buckets and block volumes.
 func eachBucketRelease(t *testing.T, test func(t *testing.T, old string)) {
-	eachOf(t, []release{tieringRelease, claimsRelease}, test)
+	eachSince(t, tieringRelease, test)
+}
+
+// eachSince is like eachRelease, for the release that added a feature and all later ones.
+func eachSince(t *testing.T, first release, test func(t *testing.T, old string)) {
+	eachOf(t, releases[slices.Index(releases, first):], test)
 }
 
 func eachOf(t *testing.T, releases []release, test func(t *testing.T, old string)) {
 	for _, r := range releases {
-		t.Run(r.commit[:7], func(t *testing.T) {
+		t.Run(string(r[:7]), func(t *testing.T) {
 			t.Parallel()
 			test(t, r.binary(t))
 		})

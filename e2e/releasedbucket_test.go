@@ -130,8 +130,9 @@ func TestReleasedVolumesAndSnapshots(t *testing.T) {
 		{tieringRelease, "ext4", "stopped", 1}, {tieringRelease, "ext4", "killed", 3},
 		{tieringRelease, "xfs", "stopped", 3}, {tieringRelease, "xfs", "killed", 1},
 		{claimsRelease, "", "killed", 1}, {claimsRelease, "ext4", "stopped", 1}, {claimsRelease, "xfs", "killed", 3},
+		{sharingRelease, "", "killed", 1}, {sharingRelease, "ext4", "killed", 3},
 	} {
-		t.Run(fmt.Sprintf("%.7s-%s-%s-%d", c.commit, cmp.Or(c.fs, "files"), c.ending, c.replicas), func(t *testing.T) {
+		t.Run(fmt.Sprintf("%.7s-%s-%s-%d", c.release, cmp.Or(c.fs, "files"), c.ending, c.replicas), func(t *testing.T) {
 			t.Parallel()
 			releasedVolume(t, c.binary(t), c.fs, c.replicas, endings[c.ending])
 		})

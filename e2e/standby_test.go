@@ -41,7 +41,7 @@ func TestReleasedVersionsRefuseAFencedCatalog(t *testing.T) {
 	b := newLocalBucket(t)
 	i := startProgram(t, programs.Remora, filepath.Join(tempDir(t), "dev"), withClass("{ship: 1s, standby: {}}"), b.flag)
 	i.waitForShippedLog(time.Now())
-	eachBucketRelease(t, func(t *testing.T, old string) {
+	eachOf(t, []release{tieringRelease, claimsRelease}, func(t *testing.T, old string) {
 		cmd := exec.CommandContext(t.Context(), old, "snapshot", "delete", "data-db-0@1", "--force", "--dir", i.dir, b.flag)
 		cmd.Env = localCredentials
 		out, err := cmd.CombinedOutput()

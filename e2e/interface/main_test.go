@@ -97,6 +97,7 @@ func TestReleased(t *testing.T) {
 		{"422d8e9", func(list string) string { return threeCopies(moved.Replace(list)) }, first},
 		{"05cf93a", moved.Replace, all},
 		{"78c6fe2b", strings.Clone, all},
+		{"4be76229", strings.Clone, all},
 	} {
 		t.Run(release.commit, func(t *testing.T) {
 			b, err := os.ReadFile("released/" + release.commit + ".txt")

@@ -60,19 +60,25 @@ func (s *space) configure(values string) {
 	s.awaitOldPods()
 }
 
-var releasedWithChart = flag.String("released-chart", "78c6fe2b",
-	"Git commit of the release that TestUpgradeFromReleasedChart upgrades from; 05cf93a or later")
+var releasedWithChart = flag.String("released-chart", "78c6fe2b,4be76229",
+	"comma-separated Git commits of the releases that TestUpgradeFromReleasedChart upgrades from; 05cf93a or later")
 
-// TestUpgradeFromReleasedChart upgrades the chart of the latest release under load, and rolls it back.
+// TestUpgradeFromReleasedChart upgrades the chart of each recent release under load, and rolls it back.
 // Each version's controller must also be able to take a snapshot with the other version's sidecar.
 func TestUpgradeFromReleasedChart(t *testing.T) {
 	if !here.own {
 		t.Skip("reinstalls Remora and loads images, which needs the cluster of `make cluster`")
 	}
+	for commit := range strings.SplitSeq(*releasedWithChart, ",") {
+		t.Run(commit, func(t *testing.T) { upgradeFromChart(t, commit) })
+	}
+}
+
+func upgradeFromChart(t *testing.T, commit string) {
 	const image, chart, releasedChart = "remora:released", "manifests/chart", "bin/e2e-released/tree/manifests/chart"
 	s := newSpace(t)
 	s.helm("lint", "--strict", "--kube-version", binaries.Version, chart)
-	s.loadReleased(*releasedWithChart, image)
+	s.loadReleased(commit, image)
 	s.system("delete", "crd", "volumes.remora.dev") // first, because the controller removes the finalizers
 	s.system("delete", "-k", filepath.Join(s.k.root, "bin", "e2e-kustomize"), "--ignore-not-found")
 	t.Cleanup(func() {
