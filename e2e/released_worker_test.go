@@ -162,3 +162,32 @@ func data(path string) (string, error) {
 		ranges += fmt.Sprintf(" %d-%d", from, at)
 	}
 }
+
+// useOperations is a worker that uses each kind of change once in an empty directory, and the
+// queries that inventory does not use.
+func useOperations(args []string) error {
+	if err := os.Chdir(args[0]); err != nil {
+		return err
+	}
+	fd, err := unix.Open(".", unix.O_TMPFILE|unix.O_RDWR, 0o600)
+	if err != nil {
+		return err
+	}
+	from, to := int64(1), int64(1<<33)
+	_, errWrite := unix.Write(fd, []byte(strings.Repeat("content", 100_000)))
+	_, errCopy := unix.CopyFileRange(fd, &from, fd, &to, 10_000, 0)
+	return errors.Join(errWrite, errCopy,
+		unix.Fallocate(fd, unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, 5000, 100_000),
+		unix.Linkat(fd, "", unix.AT_FDCWD, "first", unix.AT_EMPTY_PATH),
+		unix.FcntlFlock(uintptr(fd), unix.F_GETLK, &unix.Flock_t{Type: unix.F_WRLCK}),
+		unix.FcntlFlock(uintptr(fd), unix.F_SETLK, &unix.Flock_t{Type: unix.F_WRLCK}),
+		unix.Fstatfs(fd, &unix.Statfs_t{}), unix.Fsync(fd), unix.Close(fd),
+		os.Link("first", "second"), unix.Unlink("first"), os.Rename("second", "renamed"),
+		os.Symlink("renamed", "symlink"), os.Mkdir("directory", 0o750), os.Mkdir("removed", 0o700), unix.Rmdir("removed"),
+		unix.Mknod("character", unix.S_IFCHR|0o640, int(unix.Mkdev(1, 3))),
+		os.Chown("renamed", 1000, 2000), os.Chmod("renamed", 0o654),
+		unix.Setxattr("directory", "system.posix_acl_default", accessList(), 0),
+		unix.Setxattr("renamed", "user.kept", []byte("value"), 0),
+		unix.Setxattr("renamed", "user.removed", nil, 0), unix.Removexattr("renamed", "user.removed"),
+	)
+}

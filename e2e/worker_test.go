@@ -36,6 +36,7 @@ func workers() supervisor.Workers {
 		"large-directory":  largeDirectory,
 		"inventory":        inventory,
 		"kinds":            makeKinds,
+		"operations":       useOperations,
 		"ledger":           keepLedger,
 		"list":             listWhileItChanges,
 		"load":             makeLoad,

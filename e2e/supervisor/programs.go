@@ -19,6 +19,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/block"
 )
 
 // Programs holds the binaries that tests run, and the directory for their files.
@@ -36,10 +38,14 @@ type Workers map[string]func(args []string) error
 //
 // If the test binary is invoked as "worker NAME ARGS...", Main runs that worker instead. A worker
 // prints its result to standard output. An error is printed to standard error and sets the exit
-// code to 1.
+// code to 1. Main also runs the block helper, which a holder in the test process starts.
 func Main(m *testing.M, name, source string, p *Programs, workers Workers) (code int) {
 	if len(os.Args) > 2 && os.Args[1] == "worker" {
 		return workers.do(os.Args[2], os.Args[3:])
+	}
+	if len(os.Args) > 1 && os.Args[1] == block.HelperCommand {
+		helper := func([]string) error { return block.RunHelper(os.Stdin, os.Stdout) }
+		return Workers{block.HelperCommand: helper}.do(block.HelperCommand, nil)
 	}
 	code, err := p.run(m, name, source)
 	if err != nil {
