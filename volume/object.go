@@ -159,7 +159,7 @@ func compareMembers(a, b *v1alpha1.VolumeObjectStatus) int {
 // Behind reports whether o is older than a previously seen version of the same Volume.
 func Behind(o, seen *v1alpha1.VolumeObject) bool {
 	return compareMembers(&o.Status, &seen.Status) < 0 || o.Status.Epoch < seen.Status.Epoch ||
-		o.Status.Generation < seen.Status.Generation || o.Spec.Size < seen.Spec.Size
+		o.Status.Generation < seen.Status.Generation || o.Spec.Size < seen.Spec.Size || revertBehind(o, seen)
 }
 
 // Restore repairs an object that is Behind because etcd was restored from a backup. Members and
@@ -167,6 +167,7 @@ func Behind(o, seen *v1alpha1.VolumeObject) bool {
 // pods were restored from the same backup.
 func Restore(o, seen *v1alpha1.VolumeObject, now time.Time) {
 	restoreRevert(o, seen)
+	restoreSource(o, seen)
 	live, v := o.Volume(), o.Volume()
 	if compareMembers(&o.Status, &seen.Status) < 0 {
 		seen = seen.DeepCopy()
@@ -194,6 +195,19 @@ func Restore(o, seen *v1alpha1.VolumeObject, now time.Time) {
 	}
 	o.Status.Generation = max(o.Status.Generation, seen.Status.Generation)
 	Store(o, v, now)
+}
+
+// restoreSource recovers which snapshot a volume has pinned as its dataSource, and whether the volume still
+// reads it. The controller could otherwise never remove the pin. If the source has been released since the
+// backup, the controller releases it again, which also deletes the restored Snapshot object.
+func restoreSource(o, seen *v1alpha1.VolumeObject) {
+	if o.Status.Source.Kind == "" {
+		return
+	}
+	if o.Status.Source.ID == "" && seen.Status.Source.ID != "" {
+		o.Status.Source = seen.Status.Source
+	}
+	o.Status.Independent = o.Status.Independent || seen.Status.Independent
 }
 
 // restorePending resolves the conflicts between a backup and the members v of a volume without data.

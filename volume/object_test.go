@@ -24,3 +24,19 @@ func TestAnEtcdRestoreLetsANewVolumeStart(t *testing.T) {
 	require.False(t, backup.AwaitsSource(), "a clone cannot become the first of three members")
 	require.False(t, volume.Behind(backup, seen))
 }
+
+func TestAnEtcdRestoreKeepsThePinnedSource(t *testing.T) {
+	backup := volume.NewObject("shop", "data", "replicated", 1<<30, 3)
+	backup.Status.Source = v1alpha1.SourceStatus{Kind: v1alpha1.SourceClaim, Name: "original"}
+	pinned := backup.DeepCopy()
+	pinned.Status.Phase, pinned.Status.Source.ID, pinned.Status.Source.Number = v1alpha1.VolumeReady, "id", 3
+	volume.Restore(backup, pinned, time.Now())
+	require.Equal(t, pinned.Status.Source, backup.Status.Source)
+	require.False(t, backup.Status.Independent)
+
+	released := pinned.DeepCopy()
+	released.Status.Source, released.Status.Independent, released.Status.Generation = v1alpha1.SourceStatus{}, true, 9
+	volume.Restore(backup, released, time.Now())
+	require.Equal(t, pinned.Status.Source, backup.Status.Source, "the controller must release it again")
+	require.True(t, backup.Status.Independent)
+}

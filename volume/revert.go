@@ -67,13 +67,25 @@ func AdmitsDuringRevert(o *v1alpha1.VolumeObject, podUID string) bool {
 	return !st.Revert.Active() || st.Revert.Phase == v1alpha1.RevertWaiting && uses
 }
 
+// RevertPrecedes reports whether a and b describe the same revert, and a has an earlier phase. Failed
+// precedes Writing, because a revert that has begun to write must be completed.
+func RevertPrecedes(a, b *v1alpha1.RevertStatus) bool {
+	phases := []v1alpha1.RevertPhase{v1alpha1.RevertWaiting, v1alpha1.RevertSaving, v1alpha1.RevertVerifying,
+		v1alpha1.RevertFailed, v1alpha1.RevertWriting, v1alpha1.RevertSucceeded}
+	return a.ID == b.ID && slices.Index(phases, a.Phase) < slices.Index(phases, b.Phase)
+}
+
+// revertBehind is the part of Behind that concerns reverts. The generation is not enough, because the
+// repair by a node with an outdated record increases it too.
+func revertBehind(o, seen *v1alpha1.VolumeObject) bool {
+	return o.Reverts() < seen.Reverts() || RevertPrecedes(&o.Status.Revert, &seen.Status.Revert)
+}
+
 // restoreRevert is the part of Restore that keeps a revert from being repeated or left unfinished.
 func restoreRevert(o, seen *v1alpha1.VolumeObject) {
+	older := o.Status.Epoch < seen.Status.Epoch || o.Status.Generation < seen.Status.Generation || revertBehind(o, seen)
+	if s := &seen.Status.Revert; older && s.Phase != "" && !RevertPrecedes(s, &o.Status.Revert) {
+		o.Status.Revert = *s.DeepCopy()
+	}
 	SetReverts(o, max(o.Reverts(), seen.Reverts()))
-	if seen.Status.Epoch <= o.Status.Epoch && seen.Status.Generation <= o.Status.Generation {
-		return
-	}
-	if seen.Status.Revert.Phase != "" {
-		o.Status.Revert = *seen.Status.Revert.DeepCopy()
-	}
 }
