@@ -138,3 +138,15 @@ func TestACloneOfAGrownSourceIsRefused(t *testing.T) {
 	require.Empty(t, w.settle(o).Status.AssignedNode)
 	require.Contains(t, w.events, "at least 3Gi")
 }
+
+func TestASourceIsReleasedAfterEtcdHasLostTheFirstPod(t *testing.T) {
+	w := newWorld(t)
+	o := w.settle(w.addVolume("prod"))
+	o.Status.Phase, o.Status.RestoredFrom = v1alpha1.VolumeReady, o.Spec.From
+	w.save(o)
+	o = w.settle(o)
+	require.NotZero(t, o.Status.Source)
+	o.Status.Independent = true
+	w.save(o)
+	require.Zero(t, w.settle(o).Status.Source)
+}

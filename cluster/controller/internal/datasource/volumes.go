@@ -88,7 +88,8 @@ func Releasable(s *rules.State) map[pvc.Handle]bool {
 
 // releasable reports whether a Volume has been mounted, and no longer needs its dataSource.
 func releasable(o *v1alpha1.VolumeObject) bool {
-	mounted := o.Status.Phase == v1alpha1.VolumeReady && o.HadPod()
+	// A restore of etcd can lose the record of the first pod, but not that of its restore.
+	mounted := o.Status.Phase == v1alpha1.VolumeReady && (o.HadPod() || o.Status.RestoredFrom != "")
 	return o.Status.Source.Kind != "" && mounted && !needs.ReadsSource(o)
 }
 
