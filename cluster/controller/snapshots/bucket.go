@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"slices"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -160,6 +162,29 @@ func (r *runner) importGroup(ctx context.Context, at location, g inventory.Group
 		return client.IgnoreAlreadyExists(err)
 	}
 	return r.saveImported(ctx, at, o, g)
+}
+
+// lookupTimeout limits how long an unavailable bucket delays the failure of a Snapshot.
+const lookupTimeout = 5 * time.Second
+
+// storedEarlier returns the group that was stored for a Snapshot before etcd was restored, or nil if none
+// is found. Only the names that the controller derives from unique IDs identify such a group. With any other
+// name, the group may hold the older data of a former Snapshot.
+func (r *runner) storedEarlier(ctx context.Context, o *v1alpha1.Snapshot) *inventory.Group {
+	isSafety := func(v *v1alpha1.VolumeObject) bool {
+		return v.Namespace == o.Namespace && v.Status.Revert.Safety == o.Name
+	}
+	if o.Status.Class == "" || !inventory.Managed(o.Name) && !slices.ContainsFunc(r.State().Volumes, isSafety) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	if inv, err := r.inventoryOf(o.Namespace, o.Status.Class).Read(ctx); err == nil {
+		if g := inv.Group(o.Name); g != nil && !g.Deleting {
+			return g
+		}
+	}
+	return nil
 }
 
 func (r *runner) saveImported(ctx context.Context, at location, o *v1alpha1.Snapshot, g inventory.Group) error {

@@ -134,7 +134,12 @@ func (r *runner) save(ctx context.Context, o *v1alpha1.Snapshot, phase v1alpha1.
 	}
 }
 
+// fail marks a Snapshot as failed, unless an earlier attempt has stored it.
 func (r *runner) fail(ctx context.Context, o *v1alpha1.Snapshot, why error) error {
+	if g := r.storedEarlier(ctx, o); g != nil {
+		o.Status.Reason, o.Status.Message = "", ""
+		return r.saveImported(ctx, location{o.Namespace, o.Status.Class}, o, *g)
+	}
 	o.Status = v1alpha1.SnapshotStatus{Phase: o.Status.Phase, Message: message(why)}
 	if !errors.Is(why, errSnapshotDeleted) {
 		r.warn(context.WithoutCancel(ctx), o, "SnapshotFailed", why)
