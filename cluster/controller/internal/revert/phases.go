@@ -13,6 +13,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/internal/protection"
 	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/volume"
 )
 
 // lead returns the next step of a revert, given its first volume.
@@ -42,6 +43,21 @@ func (p planner) lead(ctx context.Context, o *v1alpha1.VolumeObject) (step, erro
 		return p.save(ctx, all)
 	}
 	return p.awaitKeepers(all), nil
+}
+
+// catchUp gives a leader the phase of a follower that is ahead of it, which only a restore of etcd causes.
+// The follower may have begun to write, so the revert must neither go back nor be canceled.
+func (p planner) catchUp(ctx context.Context, leader *v1alpha1.VolumeObject) (step, error) {
+	s := &leader.Status.Revert
+	for _, v := range s.Volumes[1:] {
+		m, err := p.member(ctx, leader.Namespace, v)
+		if err != nil {
+			return nil, err
+		} else if m != nil && m.Status.Revert.Active() && volume.RevertPrecedes(s, &m.Status.Revert) {
+			return p.advance(leader, m.Status.Revert.Phase), nil
+		}
+	}
+	return nil, nil
 }
 
 // mayAdopt reports whether a volume with the status have may take the leader's status. A volume joins only
@@ -127,6 +143,13 @@ func (p planner) save(ctx context.Context, all []*v1alpha1.VolumeObject) (step, 
 	case apierrors.IsNotFound(err):
 		safety.ObjectMeta = metav1.ObjectMeta{Namespace: leader.Namespace, Name: name}
 		for _, o := range all {
+			// The snapshot starts from the State, and would mistake the eviction of the owner for a new pod.
+			stale := func(known *v1alpha1.VolumeObject) bool {
+				return known.UID == o.UID && known.Status.OwnerUID != o.Status.OwnerUID
+			}
+			if len(all) > 1 && slices.ContainsFunc(p.state.Volumes, stale) {
+				return nil, nil
+			}
 			safety.Spec.Claims = append(safety.Spec.Claims, userName(p.state, o))
 		}
 		return func(ctx context.Context) error {

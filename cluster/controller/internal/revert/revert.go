@@ -145,6 +145,11 @@ func (p planner) member(ctx context.Context, namespace string, v v1alpha1.Revert
 func (p planner) plan(ctx context.Context, o *v1alpha1.VolumeObject) (step, error) {
 	s, request := &o.Status.Revert, requestOf(p.state, o)
 	leads := s.Active() && s.Volumes[0].ID == o.ID()
+	if leads && s.Phase != v1alpha1.RevertWriting {
+		if next, err := p.catchUp(ctx, o); next != nil || err != nil {
+			return next, err
+		}
+	}
 	if leads && request != s.Request && s.Phase != v1alpha1.RevertWriting {
 		return p.end(o, v1alpha1.RevertFailed, "it was canceled, because its annotation was removed or changed"), nil
 	} else if next := p.answer(o, request); next != nil {
