@@ -98,6 +98,7 @@ func actions() []action {
 		{"the API server is flaky", fault, 1, anywhere, (*world).disturbAPI},
 		{"etcd is backed up", fault, 4, etcd, (*world).backUpEtcd},
 		{"etcd is restored", fault, 4, etcd, (*world).restoreEtcd},
+		{"etcd is restored during a revert", fault, 4, reverts, (*world).restoreDuringRevert},
 		{"a clock is skewed", fault, 1, anywhere, (*world).skewClock},
 		{"the bucket is down", fault, 1, anywhere, (*world).stopBucket},
 		{"the bucket is flaky", fault, 1, anywhere, (*world).disturbBucket},

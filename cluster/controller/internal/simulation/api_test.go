@@ -139,6 +139,7 @@ func (w *world) commit(o client.Object, removed bool) {
 		w.api.revision++
 		o.SetResourceVersion(strconv.Itoa(w.api.revision))
 		truncateTimes(o)
+		w.rollback.noteStored(o)
 		if v, ok := o.(*v1alpha1.VolumeObject); ok {
 			w.promises.noteUse(v.ID(), v.Spec.Class)
 			w.noteImport(v)

@@ -305,7 +305,9 @@ func asUnstructured(class *v1alpha1.VolumeClass) *unstructured.Unstructured {
 func (w *world) recordEvent(e *corev1.Event) {
 	w.log("    event %s on %s: %s", e.Reason, e.InvolvedObject.Name, e.Message)
 	w.count("event: " + e.Reason)
-	w.promises.pinsStay = w.promises.pinsStay || e.Reason == "PinFailed" && strings.Contains(e.Message, "stays pinned")
+	if e.Reason == "PinFailed" && strings.Contains(e.Message, "stays pinned") {
+		w.promises.staysPinned[e.InvolvedObject.Name] = true
+	}
 	if e.Type == corev1.EventTypeWarning {
 		w.api.warnings = append(w.api.warnings, e)
 	} else if e.Reason == "KeysRewrapped" {

@@ -33,6 +33,8 @@
 //	bucket       buckets; keys is the key service
 //	actions      the table of actions, which are in claims, snapshots, admin and faults
 //	reverts      the actions and invariants of reverts; groups and imports are alike
+//	etcd         restores etcd, and exempts each affected object until its repair
+//	stranded     the pins and objects that only an administrator can remove
 //	safety       the invariants, which compare the cluster with promises
 //	liveness     steps 4 and 5; placement has the actions and invariants of moves
 //

@@ -1,7 +1,6 @@
 package simulation
 
 import (
-	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -14,7 +13,6 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/tiering/pack"
-	"github.com/remora-storage/remora/volume"
 )
 
 // faults holds the time at which each lasting fault ends.
@@ -23,13 +21,6 @@ type faults struct {
 
 	volumesStale time.Time // when the last stall of the cache of Volumes ends
 	backup       *backup
-}
-
-// backup is a backup of etcd, and what users could expect when it was taken.
-type backup struct {
-	objects    store
-	expected   map[string]version
-	minVersion int // of the transit key
 }
 
 // strikes decides whether a request fails during a period of flakiness.
@@ -191,76 +182,6 @@ func (w *world) loseCatalog() bool {
 	}
 	w.admin.lost = append(w.admin.lost, catalogOnFile{b, id, strings.TrimPrefix(c.Volume, b.namespace+"/"), key})
 	return true
-}
-
-func (w *world) backUpEtcd() bool {
-	if w.faults.backup != nil && w.chance(70) {
-		return false
-	}
-	w.faults.backup = &backup{maps.Clone(w.api.objects), maps.Clone(w.promises.expected), w.keyService.minVersion}
-	return true
-}
-
-// restoreEtcd follows docs/operations.md: all nodes run while they repair the Volumes. The
-// administrator allows the versions of the transit key that the backup needs.
-func (w *world) restoreEtcd() bool {
-	b := w.faults.backup
-	if b == nil || w.pickNode(func(n *node) bool { return !n.up }) != nil {
-		return false
-	}
-	w.checkSafety()
-	w.forfeitChangesSince(b)
-	w.restartController(w.between(time.Second, 20*time.Second))
-	w.log("etcd goes back to its backup")
-	before := w.api.objects
-	w.api.objects, w.api.warnings, w.faults.backup = b.objects, nil, nil
-	w.keyService.minVersion, w.admin.rewrapped = min(w.keyService.minVersion, b.minVersion), ""
-	for _, n := range w.nodes {
-		n.syncRecords()
-	}
-	for s := range each[*corev1.Secret](before) {
-		if id := strings.TrimPrefix(s.Name, volume.KeySecret("")); keySecret(w.api.objects, id) == nil {
-			w.promises.forfeited[id] = true
-		}
-	}
-	for _, g := range w.groups { // the order has no effect
-		g.changedAt = time.Now()
-	}
-	return true
-}
-
-// forfeitChangesSince withdraws the promises that a backup cannot keep: those for data that was
-// deleted since, and for data whose Volume or class it does not have.
-func (w *world) forfeitChangesSince(b *backup) {
-	p, now := &w.promises, w.api.objects
-	p.restored, p.pinsStay, p.expected = true, true, b.expected
-	for _, s := range []store{now, b.objects} {
-		for o := range each[*v1alpha1.VolumeObject](s) {
-			was, is := find[*v1alpha1.VolumeObject](b.objects, o.Namespace, o.Name), find[*v1alpha1.VolumeObject](now,
-				o.Namespace, o.Name)
-			if was == nil || is == nil || is.Status.Phase == v1alpha1.VolumePending && len(is.Status.Nodes) > 0 ||
-				was.UID != is.UID || deleting(is) ||
-				urlOf(b.objects, o.Spec.Class) != urlOf(now, o.Spec.Class) {
-				p.forfeited[o.ID()] = true
-			}
-		}
-		for m, t := range w.eachTombstone(s) {
-			if kept := find[*corev1.ConfigMap](now, m.Namespace, m.Name); kept != b.objects.current(m) {
-				p.forfeited[t.Volume.ID()] = true
-			}
-		}
-	}
-	for c := range each[*snapv1.VolumeSnapshotContent](b.objects) {
-		if is := find[*snapv1.VolumeSnapshotContent](now, "", c.Name); is == nil || deleting(is) ||
-			urlOf(b.objects, handleOf(is).Class) != urlOf(now, handleOf(is).Class) {
-			p.forfeited[c.Name] = true
-		}
-	}
-	for s := range each[*v1alpha1.Snapshot](b.objects) {
-		if now.current(s) == nil {
-			p.discarded[s.Name] = true
-		}
-	}
 }
 
 func urlOf(s store, class string) string {

@@ -103,12 +103,15 @@ func (w *world) writeDuringGroup() {
 // An application may have made the second depend on the first.
 func (w *world) checkGroupContents() error {
 	for c := range each[*groupv1.VolumeGroupSnapshotContent](w.api.objects) {
-		if !needs.GroupContentReady(c) || w.promises.forfeited[c.Name] || w.promises.restored {
+		if !needs.GroupContentReady(c) || w.promises.forfeited[c.Name] {
 			continue
 		}
 		b, g := w.findGroup(c.Spec.VolumeGroupSnapshotRef.Namespace, c.Name)
 		if g == nil || len(g.Members) != 2 {
 			return fmt.Errorf("the group of content %s is not in the bucket", c.Name)
+		}
+		if w.rollback.keys[string(g.Members[0].ID)] || w.rollback.keys[string(g.Members[1].ID)] {
+			continue
 		}
 		var versions [2]version
 		for i, m := range g.Members {

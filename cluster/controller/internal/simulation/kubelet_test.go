@@ -39,6 +39,7 @@ func (n *node) runKubelet() {
 			continue
 		}
 		present[pod.UID] = true
+		delete(w.rollback.clients, pod.UID)
 		if running := pod.Namespace == system || n.startPod(pod); running != (pod.Status.Phase == corev1.PodRunning) {
 			edit(w, pod, func(pod *corev1.Pod) { setRunning(pod, running) })
 		}

@@ -153,7 +153,7 @@ func (w *world) checkRestorePins() error {
 			reads := func(m v1alpha1.Member) bool { r := w.running(o, m); return r == nil || r.origin != nil || !r.filled }
 			ofVolume := pack.IsOriginPin(strings.TrimPrefix(pin.ID, "source/"), pack.Volume(o.ID()))
 			if ofVolume && o.Status.Phase == v1alpha1.VolumeReady &&
-				w.hasQuorum(o) && !slices.ContainsFunc(o.Status.Members, reads) && !w.promises.restored {
+				w.hasQuorum(o) && !slices.ContainsFunc(o.Status.Members, reads) && !w.isStrandedPin(ref, pin) {
 				return fmt.Errorf("%v still has the pin %s of Volume %s", ref, pin.ID, o.Name)
 			}
 		}
@@ -252,7 +252,7 @@ func (w *world) deleteEverything() {
 	if exists[*v1alpha1.VolumeObject](w) != nil {
 		return
 	}
-	if len(where(w.api.objects, func(m *corev1.ConfigMap) bool { _, is := w.tombstoneIn(m); return is })) == 0 {
+	if w.checkNoTombstones() == nil {
 		w.restoreClasses()
 		w.forceDeletions()
 	}
@@ -268,9 +268,10 @@ func (w *world) deleteEverything() {
 	}
 	w.admin.held = nil
 	for s := range each[*v1alpha1.Snapshot](w.api.objects) {
-		// The controller deletes the temporary snapshots of clones, unless their class has changed.
-		temporary := strings.HasPrefix(s.Name, inventory.ClonePrefix) || strings.HasPrefix(s.Name, inventory.CopyPrefix)
-		if !temporary || len(w.promises.abandoned) > 0 {
+		// The controller deletes the temporary snapshots of a clone, unless its class has changed or etcd
+		// has lost it.
+		clone := strings.TrimPrefix(strings.TrimPrefix(s.Name, inventory.ClonePrefix), inventory.CopyPrefix)
+		if clone == s.Name || len(w.promises.abandoned) > 0 || w.rollback.hasLost(clone) {
 			w.requestDeletion(s)
 		}
 	}
@@ -283,35 +284,38 @@ func (w *world) leftToUsers(o *v1alpha1.VolumeObject) bool {
 		return true
 	}
 	return len(w.pvsOf(o)) == 0 && w.claim(o.Namespace, o.Spec.Claim) == nil &&
-		(w.promises.retained[cmp.Or(o.Status.ImportedFrom, pvc.HandleOf(o).String())] || volume.IsRevived(o) || w.promises.restored)
+		(w.promises.retained[cmp.Or(o.Status.ImportedFrom, pvc.HandleOf(o).String())] || volume.IsRevived(o) ||
+			w.rollback.unbound[o.ID()])
 }
 
-// exists returns an error if there is an object of a kind.
+// exists returns an error if there is an object of a kind that is not stranded.
 func exists[T client.Object](w *world) error {
 	for o := range each[T](w.api.objects) {
-		return fmt.Errorf("%s: %s finalizers=%v", nameOf(o), w.describe(o), o.GetFinalizers())
+		if !w.isStranded(o) {
+			return fmt.Errorf("%s: %s finalizers=%v", nameOf(o), w.describe(o), o.GetFinalizers())
+		}
 	}
 	return nil
 }
 
-// checkNoObjects excuses, after a restore of etcd, the objects whose deletion depends on what is
-// newer than the backup: pins, keys, and the nodes' records of deletions.
-func (w *world) checkNoObjects() error {
-	errs := []error{exists[*corev1.PersistentVolumeClaim](w), exists[*corev1.PersistentVolume](w), exists[*v1alpha1.VolumeObject](w)}
-	for m, t := range w.eachTombstone(w.api.objects) {
-		mayBeStuck := t.Volume.Status.Source.Kind != "" || t.Volume.Status.Cold.Bound() || w.promises.forfeited[t.Volume.ID()]
-		if !w.promises.restored || !t.Purge || !mayBeStuck {
-			errs = append(errs, fmt.Errorf("%s: %s", nameOf(m), w.describe(m)))
+func (w *world) checkNoTombstones() error {
+	for m := range w.eachTombstone(w.api.objects) {
+		if !w.isStranded(m) {
+			return fmt.Errorf("%s: %s", nameOf(m), w.describe(m))
 		}
 	}
+	return nil
+}
+
+func (w *world) checkNoObjects() error {
+	errs := []error{exists[*corev1.PersistentVolumeClaim](w), exists[*corev1.PersistentVolume](w),
+		exists[*v1alpha1.VolumeObject](w), w.checkNoTombstones(), exists[*snapv1.VolumeSnapshot](w),
+		exists[*snapv1.VolumeSnapshotContent](w), exists[*v1alpha1.Snapshot](w),
+		exists[*groupv1.VolumeGroupSnapshotContent](w)}
 	for pod := range each[*corev1.Pod](w.api.objects) {
 		if pod.Name != controllerPod {
 			errs = append(errs, errors.New(nameOf(pod)))
 		}
-	}
-	if !w.promises.pinsStay {
-		errs = append(errs, exists[*snapv1.VolumeSnapshot](w), exists[*snapv1.VolumeSnapshotContent](w), exists[*v1alpha1.Snapshot](w),
-			exists[*groupv1.VolumeGroupSnapshotContent](w))
 	}
 	return errors.Join(errs...)
 }
@@ -319,7 +323,7 @@ func (w *world) checkNoObjects() error {
 func (w *world) checkNoReplicas() error {
 	for _, n := range w.nodes {
 		for _, r := range n.records {
-			if len(r.replicas) > 0 && !(w.promises.restored && w.promises.forfeited[r.object.ID()]) {
+			if len(r.replicas) > 0 && !w.rollback.hasLost(r.object.ID()) {
 				return fmt.Errorf("%s has a replica of %s", n.name, r.object.Name)
 			}
 		}
@@ -334,7 +338,7 @@ func (w *world) checkNoKeys() error {
 	for s := range each[*corev1.Secret](w.api.objects) {
 		id := strings.TrimPrefix(s.Name, volume.KeySecret(""))
 		mayHaveSnapshots := slices.ContainsFunc(p.classesOf[id], func(class string) bool { return p.keepsKeys[class] })
-		if !mayHaveSnapshots && !strings.HasPrefix(id, inventory.CopyPrefix) && !(p.restored && p.forfeited[id]) {
+		if !mayHaveSnapshots && !strings.HasPrefix(id, inventory.CopyPrefix) && !w.rollback.hasLost(id) {
 			return errors.New(nameOf(s))
 		}
 	}
@@ -344,9 +348,6 @@ func (w *world) checkNoKeys() error {
 // checkNoPins allows the pin of a group that the next deletion in its namespace removes, and of one
 // whose cleanup has been reported to need a repair of the catalog.
 func (w *world) checkNoPins() error {
-	if w.promises.pinsStay {
-		return nil
-	}
 	return w.eachPin(func(ref snapshotRef, pin pack.Pin) error {
 		name, ofGroup := strings.CutPrefix(pin.ID, catalogue.GroupPin)
 		reported := func(e *corev1.Event) bool {
@@ -354,7 +355,7 @@ func (w *world) checkNoPins() error {
 				strings.Contains(e.Message, "remora bucket repair")
 		}
 		if g := ref.in.inventory().Group(name); ofGroup && (g != nil && g.Deleting ||
-			slices.ContainsFunc(w.api.warnings, reported)) {
+			slices.ContainsFunc(w.api.warnings, reported)) || w.isStrandedPin(ref, pin) {
 			return nil
 		}
 		return fmt.Errorf("%v has the pin %s", ref, pin.ID)

@@ -134,7 +134,7 @@ func (w *world) followMoves() error {
 		if w.moves.current[o.ID()] = m; o.Annotations[v1alpha1.AnnotationMove] != "" {
 			delete(w.moves.current, o.ID())
 		}
-		if m.To == "" || !w.hasQuorum(o) || w.promises.forfeited[o.ID()] {
+		if m.To == "" || !w.hasQuorum(o) || w.isLost(o.ID()) {
 			continue
 		}
 		if w.moves.last = time.Now(); m == known || !seen {

@@ -76,6 +76,11 @@ func TestPlantedBugs(t *testing.T) {
 			replace(controller+"internal/revert/phases.go", "v1alpha1.RevertSaving), nil", "v1alpha1.RevertVerifying), nil")}},
 		{"a pod is admitted during a revert", "revert", []planted.Edit{
 			replace("volume/revert.go", "st.Revert.Phase == v1alpha1.RevertWaiting && uses", "st.Revert.Phase == v1alpha1.RevertWriting || uses")}},
+		{"a restore of etcd leaves a revert unfinished", "revert", []planted.Edit{
+			replace("volume/revert.go", "o.Status.Revert = *s.DeepCopy()", "")}},
+		{"a restore of etcd repeats a revert", "one request reverts once", []planted.Edit{
+			replace("volume/revert.go", "SetReverts(o, max(o.Reverts(), seen.Reverts()))", ""),
+			replace("volume/revert.go", "o.Reverts() < seen.Reverts() || ", "")}},
 		{"a group is frozen without holds", "one point in time", []planted.Edit{
 			replace("tiering/group/take.go", "if len(holds) > 1 {", "if len(holds) > 2 {")}},
 		{"an import needs no grant", "without a grant", []planted.Edit{

@@ -39,8 +39,9 @@ type promises struct {
 	// reverted holds the requests that have been carried out, and imported the handles that have been imported.
 	reverted, imported map[string]bool
 
-	restored  bool                // etcd has been restored
-	pinsStay  bool                // etcd has been restored, or an event has reported a pin that must be removed by hand
+	// staysPinned holds the names of the contents for which an event has reported that their pin stays.
+	staysPinned map[string]bool
+
 	prunes    bool                // a class has had snapshots.keep
 	keepsKeys map[string]bool     // classes that have had a bucket, or have been deleted
 	classesOf map[string][]string // the classes that each volume and its pods have had, by its ID
@@ -51,7 +52,7 @@ func newPromises() promises {
 	return promises{writes: []write{{}}, latest: map[string]version{}, expected: map[string]version{},
 		discarded: map[string]bool{}, forfeited: map[string]bool{}, keepsKeys: map[string]bool{},
 		classesOf: map[string][]string{}, abandoned: map[string]bool{}, retained: map[string]bool{},
-		reverted: map[string]bool{}, imported: map[string]bool{},
+		reverted: map[string]bool{}, imported: map[string]bool{}, staysPinned: map[string]bool{},
 		writtenTo: map[string]string{}, unlisted: map[snapshotRef]bool{}}
 }
 

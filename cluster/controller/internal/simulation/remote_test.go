@@ -114,16 +114,20 @@ func (n *node) openRemote(pod *corev1.Pod, o *v1alpha1.VolumeObject) bool {
 }
 
 // checkClients checks that the controller removes no client whose pod runs, which would release its locks.
-// A restore of etcd may lose any client, until its node adds it again.
 func (w *world) checkClients() error {
-	for pod := range each[*corev1.Pod](w.api.objects) {
-		n := w.node(pod.Spec.NodeName)
-		if w.promises.restored || n == nil || n.mounts[pod.UID] == nil {
-			continue
-		}
-		if o := w.volumeOfPod(pod); o != nil && o.Shared() && new(o.Volume()).Client(string(pod.UID)) == nil {
-			return fmt.Errorf("Volume %s does not list pod %s", o.Name, pod.Name)
+	for _, pod := range where(w.api.objects, w.isUnlistedClient) {
+		if !w.rollback.clients[pod.UID] {
+			return fmt.Errorf("Volume %s does not list pod %s", w.volumeOfPod(pod).Name, pod.Name)
 		}
 	}
 	return nil
+}
+
+// isUnlistedClient reports whether a pod has been admitted to a shared Volume that does not list it.
+func (w *world) isUnlistedClient(pod *corev1.Pod) bool {
+	if n := w.node(pod.Spec.NodeName); n == nil || n.mounts[pod.UID] == nil {
+		return false
+	}
+	o := w.volumeOfPod(pod)
+	return o != nil && o.Shared() && new(o.Volume()).Client(string(pod.UID)) == nil
 }

@@ -29,7 +29,7 @@ func (w *world) revertVolumes() bool {
 	}
 	claim := w.claim(s.Namespace, s.Status.Volumes[0].Name)
 	o := w.volumeOfClaim(claim)
-	if o == nil {
+	if o == nil || o.Status.Revert.Active() && w.chance(80) { // a new request cancels the current one
 		return false
 	}
 	var with []string
@@ -49,6 +49,31 @@ func (w *world) cancelRevert() bool {
 		edit(w, claim, func(c *corev1.PersistentVolumeClaim) { delete(c.Annotations, v1alpha1.AnnotationRevert) })
 	}
 	return claim != nil
+}
+
+// restoreDuringRevert requests a revert, and then backs etcd up and restores it, each after a random
+// number of turns. Independent actions would rarely meet within the few turns that a revert takes.
+func (w *world) restoreDuringRevert() bool {
+	if w.faults.backup != nil || w.pickNode(func(n *node) bool { return !n.up }) != nil || !w.revertVolumes() {
+		return false
+	}
+	w.runTurns(oneOf(w, 0, w.rng.IntN(8)))
+	w.log("etcd is backed up")
+	w.backUpEtcd()
+	w.runTurns(1 + w.rng.IntN(16))
+	return w.restoreEtcd()
+}
+
+// runTurns runs up to n turns. It tends to stop while a volume is partly reverted.
+func (w *world) runTurns(n int) {
+	partial := func(o *v1alpha1.VolumeObject) bool { return w.groupOf(o).reverting != "" }
+	for range n {
+		w.turn()
+		w.sleep(w.between(time.Second, 8*time.Second))
+		if w.checkSafety(); pick(w, partial) != nil && w.chance(60) {
+			return
+		}
+	}
 }
 
 // restartRevertedPods deletes the pods that a revert waits for.
@@ -104,7 +129,7 @@ func (n *node) finishRevert(r *record, id string) {
 	n.modify(r, func(v *v1alpha1.Volume) { volume.AdvanceEpoch(v, volume.Grant) })
 	o, next := r.object, version(len(p.writes))
 	request := o.ID() + "/" + o.Status.Revert.Request + "/" + o.Status.Revert.Volumes[0].ID
-	if p.reverted[request] && !p.restored {
+	if p.reverted[request] {
 		w.violate("one request reverts once", fmt.Errorf("Volume %s is reverted again for %s", o.Name, o.Status.Revert.Request))
 	}
 	p.writes = append(p.writes, write{parent: g.version, size: p.writes[g.version].size, volume: o.ID()})
@@ -120,7 +145,7 @@ func (n *node) finishRevert(r *record, id string) {
 // volume.
 func (w *world) checkRevertMayBegin(o *v1alpha1.VolumeObject) error {
 	g, s := w.groupOf(o), &o.Status.Revert
-	if g.reverting != "" || g.safety == s.Safety || w.promises.restored { // it replaces another revert
+	if g.reverting != "" || g.safety == s.Safety { // it replaces another revert
 		return nil
 	}
 	g.safety = s.Safety
@@ -144,7 +169,7 @@ func (w *world) checkRevertMayBegin(o *v1alpha1.VolumeObject) error {
 func (w *world) checkReverts() error {
 	for o := range each[*v1alpha1.VolumeObject](w.api.objects) {
 		s, g := &o.Status.Revert, w.groupOf(o)
-		if w.promises.restored || w.promises.forfeited[o.ID()] || deleting(o) {
+		if w.isLost(o.ID()) || deleting(o) {
 			continue
 		} else if g.reverting != "" && s.Phase != v1alpha1.RevertWriting {
 			return fmt.Errorf("Volume %s is partly reverted, but its phase is %q", o.Name, s.Phase)

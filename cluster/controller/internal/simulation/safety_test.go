@@ -41,6 +41,7 @@ func invariants() []property {
 }
 
 func (w *world) checkSafety() {
+	w.noteRepairs()
 	for _, p := range invariants() {
 		w.violate(p.name, p.check(w))
 	}
@@ -52,10 +53,10 @@ func (w *world) checkMount(pod *corev1.Pod, o *v1alpha1.VolumeObject, found vers
 	w.count("outcome: a pod mounts its volume")
 	w.log("%s mounts version %d of %s", pod.Name, found, o.Name)
 	p.latest[o.ID()] = found
-	if w.groupOf(o).reverting != "" && !p.restored {
+	if w.groupOf(o).reverting != "" {
 		w.violate("no pod sees a partly reverted volume", fmt.Errorf("pod %s mounts Volume %s", pod.Name, o.Name))
 	}
-	if want := p.expected[dataName(pod)]; !p.includes(found, want) && !p.forfeited[o.ID()] {
+	if want := p.expected[dataName(pod)]; !p.includes(found, want) && !w.isLost(o.ID()) {
 		w.violate("no claim gets an empty or outdated volume", fmt.Errorf("pod %s finds version %d, not %d", pod.Name,
 			found, want))
 	}
@@ -84,7 +85,7 @@ func (w *world) checkDrain(n *node) error {
 				left++
 			}
 		}
-		if concerned && o.Status.Phase == v1alpha1.VolumeReady && left <= len(voters)/2 && !w.promises.forfeited[o.ID()] {
+		if concerned && o.Status.Phase == v1alpha1.VolumeReady && left <= len(voters)/2 && !w.isLost(o.ID()) {
 			return fmt.Errorf("without %s, Volume %s has %d of %d voters", n.name, o.Name, left, len(voters))
 		}
 	}
@@ -109,12 +110,12 @@ func (w *world) checkVolumesExist() error {
 		ref := pv.Spec.ClaimRef
 		claim := w.claim(ref.Namespace, ref.Name)
 		kept := claim != nil && claim.UID == ref.UID || retains(pv)
-		if o := w.volumeOf(h); kept && (o == nil || deleting(o)) && !w.isHandedOver(h) && !p.discarded[h.ID] && !p.forfeited[h.ID] {
+		if o := w.volumeOf(h); kept && (o == nil || deleting(o)) && !w.isHandedOver(h) && !p.discarded[h.ID] && !w.isLost(h.ID) {
 			return fmt.Errorf("the Volume of PersistentVolume %s was deleted", pv.Name)
 		}
 	}
 	for o := range each[*v1alpha1.VolumeObject](w.api.objects) {
-		if o.Spec.Claim == "" && deleting(o) && w.workloadOfVolume(o) != nil && !p.forfeited[o.ID()] {
+		if o.Spec.Claim == "" && deleting(o) && w.workloadOfVolume(o) != nil && !w.isLost(o.ID()) {
 			return fmt.Errorf("Volume %s was deleted under its workload", o.Name)
 		}
 	}
@@ -144,10 +145,14 @@ func (w *world) checkTombstones() error {
 
 // checkReadable checks that a pod could get a volume's data, once all nodes run.
 func (w *world) checkReadable(o *v1alpha1.VolumeObject) error {
-	p := &w.promises
-	if p.forfeited[o.ID()] {
+	if w.isLost(o.ID()) {
 		return nil
 	}
+	return w.checkData(o)
+}
+
+// checkData is checkReadable without the exemption of a lost volume.
+func (w *world) checkData(o *v1alpha1.VolumeObject) error {
 	if o.Status.Phase == v1alpha1.VolumePending {
 		if o.Status.Source.Kind == "" || o.Spec.From == "" {
 			return nil
@@ -156,7 +161,7 @@ func (w *world) checkReadable(o *v1alpha1.VolumeObject) error {
 		number, err := strconv.Atoi(text)
 		must(err)
 		source := snapshotRef{w.bucket(o.Status.Cold.Bucket, o.Namespace), pack.Volume(id), pack.Number(number)}
-		return w.checkReachable(o.Spec.Class, source, p.expectedIn(o))
+		return w.checkReachable(o.Spec.Class, source, w.promises.expectedIn(o))
 	}
 	key, err := w.storedKey(o.ID())
 	if err == nil && sealKeys(key, o.Namespace).ID() != o.Status.KeyID {
@@ -198,7 +203,7 @@ func (w *world) checkReachable(class string, ref snapshotRef, want version) erro
 }
 
 func (w *world) checkSnapshot(ref snapshotRef, want version) error {
-	if w.promises.restored && w.promises.forfeited[string(ref.volume)] {
+	if w.rollback.hasLost(string(ref.volume)) {
 		return nil
 	}
 	s, err := ref.read()
@@ -316,7 +321,7 @@ func (w *world) checkOrder() error {
 	for _, b := range w.buckets {
 		for _, id := range b.volumes {
 			c, previous := b.catalog(id), version(0)
-			if c == nil || len(c.Snapshots) < 2 || w.groups[string(id)] == nil || w.promises.forfeited[string(id)] {
+			if c == nil || len(c.Snapshots) < 2 || w.groups[string(id)] == nil || w.isLost(string(id)) {
 				continue
 			}
 			for _, entry := range c.Snapshots {

@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"flag"
 	"fmt"
@@ -18,7 +19,7 @@ import (
 )
 
 var (
-	seeds     = flag.Uint64("seeds", 10, "number of seeds to run")
+	seeds     = flag.Uint64("seeds", 0, "number of seeds to run (default 10, or 1 with -short)")
 	from      = flag.Uint64("from", 1, "first seed")
 	seed      = flag.Uint64("seed", 0, "run only this seed, and print its events")
 	twice     = flag.Bool("twice", false, "run each seed twice, and compare the hashes of its events")
@@ -27,7 +28,7 @@ var (
 
 // TestSimulation runs the seeds that the flags select, and stops at the first violation.
 func TestSimulation(t *testing.T) {
-	first, n, events := *from, *seeds, io.Writer(nil)
+	first, n, events := *from, cmp.Or(*seeds, unlessShort(10)), io.Writer(nil)
 	if *seed != 0 {
 		first, n, events = *seed, 1, os.Stdout
 	}
@@ -56,11 +57,19 @@ func TestSimulation(t *testing.T) {
 
 // TestASeedReplaysExactly compares the events of two runs of each seed.
 func TestASeedReplaysExactly(t *testing.T) {
-	for s := range uint64(3) {
+	for s := range unlessShort(3) {
 		if err := runTwice(t, s+1, map[string]int{}); err != nil {
 			t.Fatalf("seed %d: %v", s+1, err)
 		}
 	}
+}
+
+// unlessShort returns a default number of seeds, which is 1 with -short.
+func unlessShort(n uint64) uint64 {
+	if testing.Short() {
+		return 1
+	}
+	return n
 }
 
 // tuneRuntime saves CPU time: only one goroutine runs at a time, and the live heap is small.

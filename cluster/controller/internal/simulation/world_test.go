@@ -49,13 +49,15 @@ type world struct {
 	faults     faults
 	admin      admin
 	promises   promises
+	rollback   rollback
 	moves      moves
 }
 
 func newWorld(seed uint64, counts map[string]int, events io.Writer) *world {
 	w := &world{ctx: context.Background(), began: time.Now(), counts: counts, events: events,
 		api: apiServer{objects: store{}}, tombstones: map[*corev1.ConfigMap]volume.Tombstone{},
-		groups: map[string]*group{}, promises: newPromises(), remote: seed%remoteEvery == 0, raw: seed%rawEvery == 0}
+		groups: map[string]*group{}, promises: newPromises(), rollback: newRollback(),
+		remote: seed%remoteEvery == 0, raw: seed%rawEvery == 0}
 	w.rng, w.arrived, w.settle = rand.New(rand.NewPCG(seed, 49)), make(chan struct{}, 1), w.settleController
 	return w
 }
