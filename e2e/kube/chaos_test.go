@@ -46,7 +46,7 @@ type chaos struct {
 	evicts       bool     // the class of the cold workloads has its limit
 	reason       string   // why the current wait has not ended
 
-	errorsAllowed                atomic.Bool // a node has failed, so an application may get errors
+	excuses                      excuses
 	writes, acknowledged, checks atomic.Uint64
 	violation                    atomic.Pointer[error]
 
@@ -82,6 +82,7 @@ func TestChaos(t *testing.T) {
 	for round := uint64(1); time.Since(c.began) < *chaosTime; round++ {
 		c.round(rand.New(rand.NewPCG(c.seed, round)), faults.draw(), actions)
 		c.verify(c.workloads...)
+		c.endExcuses()
 	}
 	c.logf("no more faults")
 	c.finish()
@@ -119,7 +120,6 @@ func (c *chaos) round(random *rand.Rand, f fault, actions *deck[action]) {
 	target := faultTarget{node: allNodes[random.IntN(len(allNodes))], lasts: time.Duration(5+random.IntN(25)) * time.Second}
 	delay := time.Duration(random.IntN(4000)) * time.Millisecond
 	inject := func() {
-		c.errorsAllowed.Store(f.failsNodes)
 		c.logf("fault %s (%s, %v)", f.name, target.node, target.lasts.Round(time.Second))
 		if err := f.inject(c, target); err != nil {
 			c.violate(fmt.Errorf("fault %s: %w", f.name, err))

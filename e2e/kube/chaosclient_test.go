@@ -56,23 +56,23 @@ type ledgerClient struct {
 
 func (l *ledgerClient) run(ctx context.Context) {
 	for ctx.Err() == nil {
-		err := l.session(ctx)
+		p := l.c.podOf(l.w)
+		err := l.session(ctx, p)
 		l.checked.Store(false)
 		l.lastErr.Store(fmt.Sprintf("%v (at %s)", err, time.Now().Format(time.TimeOnly)))
 		switch {
 		case errors.Is(err, errCorrupt):
 			l.c.violate(fmt.Errorf("%s: %w", l.w, err))
 			return
-		case errors.Is(err, errIO) && !l.c.errorsAllowed.Load():
-			l.c.violate(fmt.Errorf("%s, although no node has failed: %w", l.w, err))
+		case errors.Is(err, errIO) && !l.c.excuses.cover(p):
+			l.c.violate(fmt.Errorf("%s, although the pod's node has not failed: %w", l.w, err))
 		}
 		pause(ctx, time.Second)
 	}
 }
 
-// session connects to the workload's newest pod, and writes until the first error.
-func (l *ledgerClient) session(ctx context.Context) error {
-	p := l.c.podOf(l.w)
+// session connects to a pod of the workload, which may be nil, and writes until the first error.
+func (l *ledgerClient) session(ctx context.Context, p *corev1.Pod) error {
 	if p == nil || p.Status.PodIP == "" {
 		return errors.New("no pod is running")
 	}

@@ -22,7 +22,7 @@ type fault struct {
 	// inject causes the failure, and ends it before it returns. Unless alone is set, it runs beside the
 	// test's goroutine, and must neither fail the test nor access the workloads.
 	inject func(*chaos, faultTarget) error
-	// failsNodes allows applications to get errors. Other faults may only delay them.
+	// failsNodes makes the round wait until all nodes run Remora again.
 	failsNodes bool
 	// alone makes the fault wait until all replicas are in sync, and suspends the users.
 	alone bool
@@ -78,6 +78,7 @@ func (c *chaos) control(args ...string) error { return c.k.cluster(c.t.Context()
 
 func nodeFault(begin, end string) func(*chaos, faultTarget) error {
 	return func(c *chaos, target faultTarget) error {
+		c.excuse(target.node)
 		if err := c.control(begin, target.node); err != nil {
 			return err
 		}
@@ -88,6 +89,7 @@ func nodeFault(begin, end string) func(*chaos, faultTarget) error {
 
 // blackout cuts the power of all nodes at once, so that only synced data survives.
 func (c *chaos) blackout(faultTarget) error {
+	c.excuse(allNodes...)
 	errs := []error{c.control(append([]string{"node-kill"}, allNodes...)...)}
 	for _, node := range allNodes {
 		errs = append(errs, c.control("node-up", node))
@@ -139,6 +141,7 @@ func (c *chaos) cutConversion(target faultTarget) error {
 
 // replaceNode replaces a node with a new one that has the same name and an empty disk.
 func (c *chaos) replaceNode(target faultTarget) error {
+	c.excuse(target.node)
 	c.clusterCommand("node-kill", target.node)
 	c.must("delete", "node", target.node, "--ignore-not-found")
 	c.must("delete", "pods", "-A", "--force", "--field-selector", "spec.nodeName="+target.node)
@@ -155,6 +158,7 @@ func (c *chaos) restoreEtcd(faultTarget) error {
 	c.clusterCommand("etcd-save")
 	c.must("delete", "pods", "--all")
 	c.verify(c.workloads...)
+	c.excuse(allNodes...)
 	c.clusterCommand("etcd-restore")
 	for _, node := range allNodes {
 		c.clusterCommand("node-kill", node)
