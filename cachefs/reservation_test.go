@@ -12,6 +12,7 @@ import (
 
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 // TestReservationsPersist checks that space reserved by fallocate counts as used and remains
@@ -86,6 +87,7 @@ func TestReservationsPersist(t *testing.T) {
 
 // TestRunSet checks that a set and its stored pages track added and removed blocks.
 func TestRunSet(t *testing.T) {
+	longtest.Skip(t)
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	r := rand.New(rand.NewPCG(seed, 0))
@@ -136,6 +138,7 @@ func TestRunSet(t *testing.T) {
 }
 
 func TestRunSetIsBounded(t *testing.T) {
+	longtest.Skip(t)
 	var set runSet
 	for n := uint64(0); ; n++ {
 		edit, ok := set.edit(run{2 * n, 2*n + 1}, true, 2)
@@ -185,6 +188,7 @@ func (f spaceFile) hasBlocks(want uint64, why string) {
 // TestManyReservedRanges checks that a file can reserve many separate ranges, that a new owner finds
 // them, and that the size of a record does not grow with their number.
 func TestManyReservedRanges(t *testing.T) {
+	longtest.Skip(t)
 	const ranges = 10_000
 	fs, log := openSlow(t, false)
 	f := newSpaceFile(t, fs, "pieces")

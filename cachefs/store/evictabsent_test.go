@@ -12,6 +12,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 // evictAll evicts every block of a replica.
@@ -54,6 +55,7 @@ func (r *replica) recall(from *replica) {
 // or behind, and crashes it at random points. Each block must then be absent, correct, or evicted
 // with the correct seal.
 func TestCrashWhileEvictingAbsent(t *testing.T) {
+	longtest.Skip(t)
 	eachSeed(t, func(t *testing.T, rng *rand.Rand) {
 		v, a := newVolume(t, rng)
 		defer v.fs.Close()

@@ -15,6 +15,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/store/internal/sealfile"
 	"github.com/remora-storage/remora/disk"
 	"github.com/remora-storage/remora/disk/faultfs"
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 const sealPath, arenaPath = "r/" + store.SealFileName, "r/arena"
@@ -170,6 +171,7 @@ func TestSmallFilesKeepTheirSealsInPebble(t *testing.T) {
 
 // TestOneReadFindsASeal checks that the cost of finding a seal does not depend on the size of the volume.
 func TestOneReadFindsASeal(t *testing.T) {
+	longtest.Skip(t)
 	for _, chunks := range []int{6, 60} {
 		v, _, r := withChunks(t, chunks, false)
 		r.restart(v)
@@ -326,6 +328,7 @@ func TestFreedSealsReturnTheirSpace(t *testing.T) {
 // TestCrashWhileConverted crashes a replica that applies records, takes checkpoints, serves Snapshots and
 // converts between the formats. After each crash, it must equal its peer.
 func TestCrashWhileConverted(t *testing.T) {
+	longtest.Skip(t)
 	eachSeed(t, func(t *testing.T, rng *rand.Rand) {
 		v, owner := newVolume(t, rng)
 		r := newReplica(t, rng, v.key)

@@ -24,6 +24,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/disk"
 	"github.com/remora-storage/remora/disk/faultfs"
+	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/telemetry"
 )
 
@@ -34,7 +35,7 @@ var (
 
 // eachSeed runs a test once per seed, with the seed in the subtest's name.
 func eachSeed(t *testing.T, test func(t *testing.T, rng *rand.Rand)) {
-	for i := range *seeds {
+	for i := range longtest.Seeds(*seeds) {
 		s := uint64(i + 1)
 		if *seed != 0 {
 			s = *seed

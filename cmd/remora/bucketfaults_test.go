@@ -13,6 +13,7 @@ import (
 
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/inventory"
 	"github.com/remora-storage/remora/tiering/restore"
@@ -42,6 +43,7 @@ func TestPackCorruptedOnTheServerLosesOnlyNearbyData(t *testing.T) {
 }
 
 func TestDerivedObjectsCorruptedOnTheServer(t *testing.T) {
+	longtest.Skip(t)
 	b := withOneFile(t, 20<<10)
 	listed := inventory.Volume{Name: "data-db-0", ID: b.cfg.Volume, KeyID: b.cfg.Keys.ID()}
 	require.NoError(t, b.inventory().Register(t.Context(), listed, ""))

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 const mountinfo = `22 1 253:0 / / rw,relatime - ext4 /dev/vda rw
@@ -119,6 +121,7 @@ remora_fuse_request_duration_seconds_count{op="write",volume="b"} 1e+06
 // TestOperations checks that each operation works on the files that the earlier operations leave
 // behind, and removes what later operations do not expect.
 func TestOperations(t *testing.T) {
+	longtest.Skip(t)
 	dir, titles := t.TempDir(), map[string]bool{}
 	for i, op := range operations() {
 		require.False(t, titles[op.title], op.title)

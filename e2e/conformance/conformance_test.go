@@ -11,11 +11,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
+
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 // TestRuler calibrates the suite by running it on reference file systems, ext4 and XFS. A failure
 // here is a bug in the suite or in its table of explanations.
 func TestRuler(t *testing.T) {
+	longtest.Skip(t)
 	for _, fs := range []struct {
 		name, size string
 		mkfs       []string

@@ -12,6 +12,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"sigs.k8s.io/yaml"
+
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 // monitoring is the directory of the alerts and the dashboard. They are tested in this package
@@ -19,6 +21,7 @@ import (
 const monitoring = "../../manifests/components/monitoring/"
 
 func TestAlerts(t *testing.T) {
+	longtest.Skip(t)
 	var rule struct{ Spec json.RawMessage }
 	require.NoError(t, yaml.Unmarshal(read(t, monitoring+"alerts.yaml"), &rule))
 	var spec struct {
@@ -42,6 +45,7 @@ func TestAlerts(t *testing.T) {
 }
 
 func TestDashboard(t *testing.T) {
+	longtest.Skip(t)
 	var dashboard struct {
 		Panels []struct{ Targets []struct{ Expr string } }
 	}

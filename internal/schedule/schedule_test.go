@@ -7,12 +7,15 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 // TestAYear runs a schedule through 2027, including both DST changes and a ten-day controller
 // outage. After each snapshot, the retained set must equal the policy applied to all snapshots ever
 // taken.
 func TestAYear(t *testing.T) {
+	longtest.Skip(t)
 	zone, err := time.LoadLocation("Europe/Berlin")
 	require.NoError(t, err)
 	s, err := Parse("0 * * * *", zone, Keep{Hourly: 24, Daily: 7, Weekly: 4, Monthly: 6})

@@ -10,12 +10,14 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 // TestPipelineKeepsItsOrder starts appends without waiting for them, while owners are replaced and
 // connections fail. The file must have each of them once, in that order.
 func TestPipelineKeepsItsOrder(t *testing.T) {
-	for seed := range *seeds {
+	for seed := range longtest.Seeds(*seeds) {
 		synctest.Test(t, func(t *testing.T) {
 			s := &simulation{world: newWorld(t, seed)}
 			p := s.addPod("writer")

@@ -17,6 +17,7 @@ import (
 
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 var seeds = flag.Uint64("seeds", 10, "number of simulations")
@@ -43,7 +44,7 @@ type simulation struct {
 // sidecars are killed and connections fail. A seed does not fix the order of goroutines.
 func TestSimulation(t *testing.T) {
 	calls, owners := 0, 0
-	for seed := range *seeds {
+	for seed := range longtest.Seeds(*seeds) {
 		synctest.Test(t, func(t *testing.T) {
 			s := &simulation{world: newWorld(t, seed)}
 			s.run()

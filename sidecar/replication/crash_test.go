@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
 )
 
@@ -18,7 +19,7 @@ var (
 // acknowledged operation must survive. After a power failure, a prefix of the history must survive
 // that includes everything fsync acknowledged.
 func TestCrashes(t *testing.T) {
-	for i := range *seeds {
+	for i := range longtest.Seeds(*seeds) {
 		s := uint64(i + 1)
 		if *seed != 0 {
 			s = *seed

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
 )
 
@@ -17,6 +18,7 @@ var points = flag.Int("points", 300, "crash points of TestCrashPoints")
 // TestCrashPoints crashes random histories at every sync and at many other disk calls, including
 // during recovery.
 func TestCrashPoints(t *testing.T) {
+	longtest.Skip(t)
 	first := uint64(1)
 	if *seed != 0 {
 		first = *seed

@@ -46,6 +46,7 @@ var (
 //
 // The story of a run is its trace of events. The same seed must always produce the same story.
 func TestSimulation(t *testing.T) {
+	*simSeeds = longtest.Seeds(*simSeeds)
 	start, total := time.Now(), newSimTotal()
 	switch {
 	case *simSeed != 0:

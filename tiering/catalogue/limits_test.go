@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
+	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/internal/readbudget"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
@@ -87,6 +88,7 @@ func TestInterruptedSweepsFinish(t *testing.T) {
 // TestEditsOfLargeCatalogsAreNotQuadratic edits a catalog whose lists all refer to each other. No
 // deadline can interrupt that computation.
 func TestEditsOfLargeCatalogsAreNotQuadratic(t *testing.T) {
+	longtest.Skip(t)
 	const n = 30_000
 	c := &pack.Catalogue{Numbers: 2 * n}
 	for i := range uint32(n) {

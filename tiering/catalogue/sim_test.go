@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/internal/faketime"
+	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
 	"github.com/remora-storage/remora/tiering/catalogue"
@@ -44,7 +45,7 @@ var errDead = errors.New("the process is dead")
 // in this test have dummy content; package restore has the tests with real stores.
 func TestSimulation(t *testing.T) {
 	counts := map[string]int{}
-	for n := *seed; n < *seed+*seeds; n++ {
+	for n := *seed; n < *seed+longtest.Seeds(*seeds); n++ {
 		faketime.Test(t, func(t *testing.T) {
 			defer func() {
 				if t.Failed() {
@@ -57,7 +58,7 @@ func TestSimulation(t *testing.T) {
 			w.run()
 		})
 	}
-	t.Log(*seeds, "seeds:", counts)
+	t.Log(longtest.Seeds(*seeds), "seeds:", counts)
 }
 
 // world is a bucket, the processes that use it, and the guarantees that they were given.

@@ -17,6 +17,7 @@ import (
 
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/sidecar/replication/check/checktest"
 	"github.com/remora-storage/remora/tiering/browse"
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
@@ -30,7 +31,7 @@ import (
 // match the volume at its point in time both on disk and in the bucket.
 func TestFrozenSimulation(t *testing.T) {
 	var seen frozenTally
-	for seed := *firstSeed; seed < *firstSeed+*seeds && !t.Failed(); seed++ {
+	for seed := *firstSeed; seed < *firstSeed+longtest.Seeds(*seeds) && !t.Failed(); seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { newFrozenSim(newWorld(t, seed), &seen).run() })
 	}
 	t.Logf("%+v", seen)

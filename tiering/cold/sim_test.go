@@ -16,6 +16,7 @@ import (
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/sidecar/replication/check/checktest"
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
 	"github.com/remora-storage/remora/tiering/catalogue"
@@ -35,7 +36,7 @@ var (
 // collected in the end.
 func TestSimulation(t *testing.T) {
 	var seen tally
-	for seed := *firstSeed; seed < *firstSeed+*seeds && !t.Failed(); seed++ {
+	for seed := *firstSeed; seed < *firstSeed+longtest.Seeds(*seeds) && !t.Failed(); seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { simulate(newWorld(t, seed), &seen) })
 	}
 	t.Logf("%+v", seen)

@@ -22,6 +22,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cachefs/seal"
+	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/internal/recoverykey"
 	"github.com/remora-storage/remora/internal/schedule"
 	"github.com/remora-storage/remora/internal/snapshotapi"
@@ -235,6 +236,7 @@ func TestSteps(t *testing.T) {
 // TestFaults injects faults into the bucket, the sidecars and the hooks. Every listed group must be
 // complete, and the newest groups that were reported as stored must be listed.
 func TestFaults(t *testing.T) {
+	longtest.Skip(t)
 	keep, err := schedule.Parse("@hourly", time.UTC, schedule.Keep{Last: 2})
 	require.NoError(t, err)
 	stored, failed := 0, 0

@@ -22,6 +22,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/disk"
 	"github.com/remora-storage/remora/disk/faultfs"
+	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
 	"github.com/remora-storage/remora/telemetry"
 	"github.com/remora-storage/remora/tiering/bucket"
@@ -39,7 +40,7 @@ var (
 )
 
 func eachSeed(t *testing.T, test func(t *testing.T, rng *mrand.Rand)) {
-	for i := range *seeds {
+	for i := range longtest.Seeds(*seeds) {
 		s := uint64(i + 1)
 		if *seed != 0 {
 			s = *seed

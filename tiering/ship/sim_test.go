@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/restore"
@@ -29,7 +30,7 @@ type tally struct{ Owners, Gaps, Windows, Restored, Refused int }
 // be restorable, and all garbage must be collected in the end.
 func TestSimulation(t *testing.T) {
 	var seen tally
-	for seed := *firstSeed; seed < *firstSeed+*seeds && !t.Failed(); seed++ {
+	for seed := *firstSeed; seed < *firstSeed+longtest.Seeds(*seeds) && !t.Failed(); seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			s := &sim{seen: &seen, volume: newVolume(t, seed, ship.Config{Keep: time.Hour,
 				QueueBytes: 8 << 10 << (seed % 7), Names: 1 + uint32(seed%4), BaseSegments: 3 + uint32(seed%5)})}

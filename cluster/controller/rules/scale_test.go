@@ -11,6 +11,7 @@ import (
 	policyv1 "k8s.io/api/policy/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/volume/health"
 )
@@ -76,6 +77,7 @@ func BenchmarkPass(b *testing.B) {
 
 // The memory that a pass allocates stands in for its time, which a test cannot measure reliably.
 func TestPassIsLinear(t *testing.T) {
+	longtest.Skip(t)
 	for state, change := range wholePool {
 		allocated := func(nodes int) float64 {
 			w, pass := largeWorld(nodes)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/remora-storage/remora/disk"
 	"github.com/remora-storage/remora/disk/faultfs"
+	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/sidecar/replication/check"
 	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
 )
@@ -120,7 +121,7 @@ func write(t testing.TB, fs disk.FS, path string, b []byte) {
 // TestCleanHistories checks that a disk written by Remora has no findings, wherever a crash
 // interrupts it.
 func TestCleanHistories(t *testing.T) {
-	eachSeed(t, *seeds, func(t *testing.T, rng *rand.Rand) {
+	eachSeed(t, longtest.Seeds(*seeds), func(t *testing.T, rng *rand.Rand) {
 		h := replicationtest.NewMemHistory(t, rng)
 		defer func() { h.Stop() }()
 		images := 0

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/sidecar/replication/check"
 )
 
@@ -30,7 +31,7 @@ func lines(s, prefix string) (n int) {
 }
 
 func TestDump(t *testing.T) {
-	eachSeed(t, *seeds, func(t *testing.T, rng *rand.Rand) {
+	eachSeed(t, longtest.Seeds(*seeds), func(t *testing.T, rng *rand.Rand) {
 		s := makeSpecimen(t, rng, rng.IntN(2) == 0)
 		before := tree(t, s.fs, s.h.Root())
 		text, err := dump(t, s, check.DumpConfig{})
@@ -60,7 +61,7 @@ func TestDump(t *testing.T) {
 // TestDumpOfCorruptJournal checks that Dump prints all frames before the corruption and one line
 // that locates it.
 func TestDumpOfCorruptJournal(t *testing.T) {
-	eachSeed(t, *seeds, func(t *testing.T, rng *rand.Rand) {
+	eachSeed(t, longtest.Seeds(*seeds), func(t *testing.T, rng *rand.Rand) {
 		s := makeSpecimen(t, rng, true)
 		whole, err := dump(t, s, check.DumpConfig{Journal: true, Records: true})
 		require.NoError(t, err)
@@ -83,7 +84,7 @@ func TestDumpOfCorruptJournal(t *testing.T) {
 // TestDumpNeverPanics flips random bits and checks that Dump always produces output and never
 // panics.
 func TestDumpNeverPanics(t *testing.T) {
-	eachSeed(t, *seeds, func(t *testing.T, rng *rand.Rand) {
+	eachSeed(t, longtest.Seeds(*seeds), func(t *testing.T, rng *rand.Rand) {
 		s := makeSpecimen(t, rng, true)
 		for _, kind := range []string{"superblock", "journal", "sst", "manifest", "other"} {
 			for range *flips / 5 {

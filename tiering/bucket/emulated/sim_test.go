@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
@@ -20,6 +21,7 @@ import (
 // ever grow, a write must be visible when it is acknowledged and never if it is refused, and a read
 // must return a state that the object had during the read.
 func TestSimulationOfARegister(t *testing.T) {
+	longtest.Skip(t)
 	counts := simulate(t, func(w *world) {
 		r := &appenders{world: w}
 		if w.rng.IntN(3) == 0 { // the object was copied from a store with conditional writes
@@ -100,6 +102,7 @@ func (r *appenders) check() {
 // pin and delete snapshots and collect garbage without a grace period. A committed snapshot must
 // keep its catalog entry and its objects until it is deleted, and a pinned one cannot be deleted.
 func TestSimulationOfTwoOwners(t *testing.T) {
+	longtest.Skip(t)
 	counts := simulate(t, func(w *world) {
 		v := &owners{world: w, needs: map[pack.Number][]string{}, content: map[string]string{},
 			doomed: map[pack.Number]bool{}, catalog: &pack.Catalogue{}}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/tiering/bucket/buckettest"
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
 )
@@ -16,7 +17,7 @@ func TestConformance(t *testing.T) { buckettest.Run(t, faulty.New()) }
 // TestRequestsFail injects transient errors and lost responses, and checks that retries hide them
 // from the caller.
 func TestRequestsFail(t *testing.T) {
-	for seed := range *seeds {
+	for seed := range longtest.Seeds(*seeds) {
 		synctest.Test(t, func(t *testing.T) {
 			t.Logf("seed %d", seed)
 			end := faulty.New()

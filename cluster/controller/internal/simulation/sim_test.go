@@ -16,6 +16,7 @@ import (
 	"testing/cryptotest"
 
 	"github.com/remora-storage/remora/internal/faketime"
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 var (
@@ -28,7 +29,7 @@ var (
 
 // TestSimulation runs the seeds that the flags select, and stops at the first violation.
 func TestSimulation(t *testing.T) {
-	first, n, events := *from, cmp.Or(*seeds, unlessShort(10)), io.Writer(nil)
+	first, n, events := *from, cmp.Or(*seeds, longtest.Seeds[uint64](10)), io.Writer(nil)
 	if *seed != 0 {
 		first, n, events = *seed, 1, os.Stdout
 	}
@@ -57,19 +58,11 @@ func TestSimulation(t *testing.T) {
 
 // TestASeedReplaysExactly compares the events of two runs of each seed.
 func TestASeedReplaysExactly(t *testing.T) {
-	for s := range unlessShort(3) {
+	for s := range longtest.Seeds[uint64](3) {
 		if err := runTwice(t, s+1, map[string]int{}); err != nil {
 			t.Fatalf("seed %d: %v", s+1, err)
 		}
 	}
-}
-
-// unlessShort returns a default number of seeds, which is 1 with -short.
-func unlessShort(n uint64) uint64 {
-	if testing.Short() {
-		return 1
-	}
-	return n
 }
 
 // tuneRuntime saves CPU time: only one goroutine runs at a time, and the live heap is small.

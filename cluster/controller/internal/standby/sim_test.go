@@ -16,6 +16,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cachefs/seal"
+	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
 	"github.com/remora-storage/remora/volume"
 )
@@ -65,7 +66,7 @@ func TestSimulation(t *testing.T) {
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(1 << 30))
 	counts := map[string]int{}
 	withSimulatedTime(t, func(t *testing.T) {
-		for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
+		for seed := *firstSeed; seed < *firstSeed+longtest.Seeds(*seeds); seed++ {
 			newWorld(t, seed, counts).run()
 		}
 	})
