@@ -79,23 +79,6 @@ func (s *space) restartSidecarContainer(name string) {
 	s.served(name)
 }
 
-// TestClaimThroughput runs pgbench on a claim and on an annotated volume, in alternating rounds. Both
-// pods run on one node, with three replicas.
-func TestClaimThroughput(t *testing.T) {
-	s := newSpace(t)
-	node := " nodeSelector: {kubernetes.io/hostname: " + s.someNode() + "},"
-	s.apply(claim("pg", "remora", "8Gi"))
-	s.apply(barePod("claim", "", usesClaim("pg")+node, postgresServer()))
-	s.apply(barePod("annotated", annotated("data"), node, postgresServer()))
-	names := []string{"claim", "annotated"}
-	for _, name := range names {
-		s.initPostgres(s.ready(name))
-	}
-	s.inSync(s.bound("pg"), 3)
-	s.inSync("data-annotated", 3)
-	t.Log("FIGURE transactions per second in each round:", s.comparePgbench(names...))
-}
-
 // comparePgbench returns the transactions per second of each pod, in alternating rounds.
 func (s *space) comparePgbench(names ...string) map[string][]string {
 	rates := map[string][]string{}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -132,11 +133,25 @@ func (s *space) podOf(label string, not ...string) (name string) {
 	return name
 }
 
-// TestDeployment checks that a rollout with the strategy Recreate gives the new pod the old pod's
-// volume.
-func TestDeployment(t *testing.T) {
+// TestWorkloadKinds runs its subtests at once in one namespace, so that they share its keepers and its
+// deletion.
+func TestWorkloadKinds(t *testing.T) {
 	parallel(t)
 	s := newSpace(t)
+	var subtests sync.WaitGroup
+	for name, test := range map[string]func(*testing.T, *space){
+		"Deployment": testDeployment, "Job": testJob, "BarePod": testBarePod,
+	} {
+		subtests.Go(func() {
+			t.Run(name, func(t *testing.T) { test(t, &space{t: t, k: s.k, name: s.name}) })
+		})
+	}
+	subtests.Wait()
+}
+
+// testDeployment checks that a rollout with the strategy Recreate gives the new pod the old pod's
+// volume.
+func testDeployment(t *testing.T, s *space) {
 	s.apply(`{apiVersion: apps/v1, kind: Deployment, metadata: {name: web}, spec: {replicas: 1, strategy: {type: Recreate}, selector: {matchLabels: {app: web}},
 		template: ` + podTemplate("{app: web}", writerContainer("data")) + `}}`)
 	first := s.podOf("app=web")
@@ -148,11 +163,9 @@ func TestDeployment(t *testing.T) {
 	require.Positive(t, s.waitForResume(second))
 }
 
-// TestJob checks that a Job completes even though its sidecar never exits by itself. The second run
+// testJob checks that a Job completes even though its sidecar never exits by itself. The second run
 // of a CronJob must find the data of the first run.
-func TestJob(t *testing.T) {
-	parallel(t)
-	s := newSpace(t)
+func testJob(t *testing.T, s *space) {
 	spec := `{template: {metadata: {` + annotated("data") + `}, spec: {restartPolicy: Never, ` + podSecurity + `, volumes: [{name: data, emptyDir: {}}], containers: [` +
 		writerContainer("data", "-records", `"100"`) + `]}}}`
 	s.apply(`{apiVersion: batch/v1, kind: Job, metadata: {name: once}, spec: ` + spec + `}`)
@@ -166,11 +179,9 @@ func TestJob(t *testing.T) {
 	}
 }
 
-// TestBarePod checks that a pod with two volumes finds its data after it is deleted and recreated,
+// testBarePod checks that a pod with two volumes finds its data after it is deleted and recreated,
 // and that its init container can use a volume.
-func TestBarePod(t *testing.T) {
-	parallel(t)
-	s := newSpace(t)
+func testBarePod(t *testing.T, s *space) {
 	pod := barePod("p", annotated("data", "logs"), "initContainers: ["+shell("prepare", "data", "echo prepared >> /data/prepared")+"],",
 		writerContainer("data"), shell("other", "logs", "cat /data/mark; echo first > /data/mark; exec tools wait"))
 	s.apply(pod)

@@ -72,7 +72,7 @@ func TestParseGuarantees(t *testing.T) {
 func TestEveryTestIsInOneShard(t *testing.T) {
 	tests, err := Tests(root)
 	require.NoError(t, err)
-	require.Subset(t, tests, []Test{{"TestNodeLost", false}, {"TestBarePod", true}})
+	require.Subset(t, tests, []Test{{"TestNodeLost", false}, {"TestWorkloadKinds", true}})
 	var want []string
 	for _, test := range tests {
 		want = append(want, test.Name)
