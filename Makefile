@@ -60,11 +60,14 @@ ARCH ?= amd64,arm64
 VERSION ?=
 # The timeout for the tests of one package.
 TESTTIME ?= 30m
-# RACE=-race enables the race detector in `make test-long`, which makes randomized tests five times
-# slower.
+# RACE=-race enables the race detector in `make test` and `make test-long`. It makes randomized tests
+# five times slower.
 RACE ?=
-# How often `make e2e` retries a failed test. No other test is ever retried.
+# How often `make e2e` reruns a failed test, to show whether it is flaky. The run fails in any case.
 RETRIES ?= 0
+# The part of the rotated tests that `make test-long` and `make e2e-short` run, from 1 to 8. Without
+# it, they run all parts.
+TURN ?=
 
 # Git cannot read a checkout that belongs to another user. Build without VCS information in that
 # case.
@@ -74,13 +77,16 @@ endif
 
 # These targets compile as `make build` does, so that the dependencies are compiled once for all of
 # them. Only the race detector needs another build.
-STATIC := sim sim-cluster sim-standby test-binaries test-slow test-report cluster e2e e2e-short e2e-cgroup2 vet staticcheck \
-	errorlint arrows vulns generate workflows readme
+STATIC := sim sim-cluster sim-standby test test-binaries test-slow test-built test-report cluster e2e e2e-short \
+	e2e-cgroup2 ci-prebuild lint vet patterns vulns generate workflows docs readme
 $(STATIC): export CGO_ENABLED := 0
 $(STATIC): export GOFLAGS := $(GOFLAGS) -trimpath
 
 # These targets spend much of their time on garbage collection, so they trade memory for CPU time.
-sim sim-cluster apidiff: export GOGC ?= 400
+sim sim-cluster build test-binaries ci-prebuild lint apidiff: export GOGC ?= 400
+
+# go test links without debug information, so the race build need not generate any.
+RACE_FLAGS := -race -gcflags=all=-dwarf=false
 
 # By default, every process with the race detector sleeps for a second before it exits.
 export GORACE ?= atexit_sleep_ms=0
@@ -92,6 +98,11 @@ STAMP = $(addprefix -X github.com/remora-storage/remora/version.stamp=,$(shell g
 # `make test` defers these packages, and the tests marked by internal/longtest, to `make test-long`.
 # The packages need a binary that takes minutes to build: a Kubernetes API server or an S3 gateway.
 BUILT := ./cluster/controller ./webhook/admission ./e2e/cluster/apiserver ./tiering/bucket/s3 ./e2e/gateway/with-bucket
+# It also defers the black-box tests.
+BLACKBOX = $(shell CGO_ENABLED=0 go run -trimpath ./e2e/testreport long blackbox)
+# The short tests of these packages run outside binaries, whose changes Go's test cache cannot detect.
+UNCACHED := ./cluster/node ./dev ./block ./e2e/bench ./e2e/conformance ./e2e/testreport \
+	./examples ./hack/release ./sidecar/session/holder
 
 # The sizes at which CI and the nightly shards run the cluster tests, and the number of those shards.
 SMALL := -kills=3 -rounds=1 -pods=10 -crowd=20
@@ -117,7 +128,7 @@ build: ## build bin/remora and bin/remora-cluster (the Kubernetes components, al
 dev: ## run an annotated StatefulSet and an S3 bucket locally, without Kubernetes (DIR=, F=, BUCKET=URL of an existing bucket); Ctrl-C stops it
 	@hack/scripts/need dev
 	@$(MAKE) build ALSO=$(if $(BUCKET),,./e2e/gateway/with-bucket)
-	exec $(if $(BUCKET),,bin/with-bucket $(DIR)/bucket) bin/remora dev --dir $(DIR) --ui $(UI) $(FLAGS) --bucket $(or $(BUCKET),BUCKET) $(foreach f,$(F),-f $(f))
+	exec $(if $(BUCKET),,bin/with-bucket --own $(DIR)/bucket) bin/remora dev --dir $(DIR) --ui $(UI) $(FLAGS) --bucket $(or $(BUCKET),BUCKET) $(foreach f,$(F),-f $(f))
 
 .PHONY: traces test-traces
 traces: ## run make dev and export its spans to a local Jaeger; the first run builds Jaeger, which takes minutes
@@ -129,40 +140,60 @@ test-traces: ## test tracing with Jaeger: seven causes of latency, span overhead
 	@hack/scripts/need test-traces
 	go test -tags traces ./e2e -count=1 -v -timeout 2h $(or $(RUN),-run '^TestTraces')
 
-# $(call gotest,NAME,PACKAGES,FLAGS) runs tests, and then lists the slowest and the skipped ones.
-# Results are never cached: the cache does not know about the binaries that tests build and run.
-# `make check` runs vet, which would analyze all dependencies again for the race build.
-define gotest
-go tool gotestsum --format pkgname --format-hide-empty-pkg --hide-summary=skipped --jsonfile bin/$(1).json --packages "$(2)" -- -vet=off -count=1 -timeout $(TESTTIME) $(3)
-@go run ./e2e/testreport run bin/$(1).json
-endef
+# $(call gotest,NAME,PACKAGES,RACE,FLAGS) runs tests, and writes the results to bin/NAME.json.
+# Many tests wait, so there is one more package at a time than there are CPUs. `make check` runs vet.
+gotest = gotestsum=$$(go tool -n gotestsum); $(if $(3),CGO_ENABLED=1) $$gotestsum --format pkgname --format-hide-empty-pkg \
+	--hide-summary=skipped --jsonfile bin/$(1).json --packages "$(2)" -- \
+	-p $$(($$(nproc) + 1)) -vet=off -timeout $(TESTTIME) $(if $(3),$(RACE_FLAGS)) $(4)
 
-test: ## run all tests except the long ones, with the race detector (PKG=, RUN=)
+# These flags bypass the test cache, and record the CPU time of each package.
+FRESH = -count=1 -exec "'$(CURDIR)/hack/scripts/timed'"
+
+# $(call except,PACKAGES) lists all other packages.
+except = $$(go list ./... | grep -vE '/remora($(subst $() ,|,$(1:.%=%)))$$')
+
+test: ## run the short tests; unchanged packages keep their results (PKG=, RUN=, RACE=-race)
 	@hack/scripts/need test
-	@$(MAKE) build
-	$(call gotest,test,$(if $(filter ./...,$(PKG)),$$(go list ./... | grep -vE '($(subst $() ,|,$(BUILT:.%=%)))$$'),$(PKG)),-race \
-		$(or $(RUN),-short))
+ifneq ($(PKG),./...)
+	@$(call gotest,test,$(PKG),$(RACE),$(FRESH) $(or $(RUN),-short))
+	@go run ./e2e/testreport run bin/test.json
+else ifneq ($(filter true,$(CI))$(RUN),)
+	@$(call gotest,test,$(call except,$(BUILT) $(if $(RUN),,$(BLACKBOX))),$(RACE),$(FRESH) $(or $(RUN),-short))
+	@go run ./e2e/testreport run bin/test.json
+else
+	@$(call gotest,test,$(call except,$(BUILT) $(BLACKBOX) $(UNCACHED)),$(RACE),-short)
+	@$(call gotest,test-uncached,$(UNCACHED),$(RACE),$(FRESH) -short)
+	@go run ./e2e/testreport run bin/test.json bin/test-uncached.json
+endif
 
-test-all: ## run make test, then make test-long
-	@$(MAKE) test PKG=./... RUN=
+test-all: ## run make test with the race detector, then make test-long
+	@$(MAKE) test PKG=./... RUN= RACE=-race
 	@$(MAKE) test-long
 
-test-long: ## run the long tests that make test skips (RACE=-race)
+test-long: ## run the tests that make test skips or shortens (RACE=-race, TURN=)
 	@hack/scripts/need test
-	@$(MAKE) test-slow $(if $(RACE),CGO_ENABLED=1)
-	$(call gotest,test-built,$(BUILT),-race)
+	@$(MAKE) test-slow
+	@$(MAKE) test-built
 
-.PHONY: test-binaries test-slow
+.PHONY: test-binaries test-slow test-built
 test-binaries: # for CI: build the outside programs that test-long and e2e-short need
 	@go run ./e2e/cluster/binaries/build kube-apiserver versitygw kube snapshot-controller >/dev/null
 
 test-slow:
+	@go run ./e2e/testreport long rotated $(TURN)
+	@go run ./e2e/cluster/binaries/build versitygw >/dev/null
+	@$(call gotest,test-slow,$$(go run ./e2e/testreport long packages),$(RACE),$(FRESH) -run "$$(go run ./e2e/testreport long pattern $(TURN))")
+	@go run ./e2e/testreport run bin/test-slow.json
+
+test-built:
 	@go run ./e2e/cluster/binaries/build kube-apiserver versitygw >/dev/null
-	$(call gotest,test-slow,$$(go run ./e2e/testreport long packages),$(RACE) -run "$$(go run ./e2e/testreport long pattern)")
+	@$(call gotest,test-built,$(BUILT),-race,$(FRESH))
+	@go run ./e2e/testreport run bin/test-built.json
 
 # The parts of `make test-nightly`. The nightly workflow runs each one in its own job.
 NIGHTLY := nightly-race nightly-replication nightly-sim nightly-sim-cluster nightly-tiering crash planted powercut fsx storm \
-	replication block fuzz stores conformance nightly-chaos $(addprefix nightly-e2e-,$(shell seq $(SHARDS))) e2e-cgroup2
+	replication block fuzz stores conformance nightly-chaos $(addprefix nightly-e2e-,$(shell seq $(SHARDS))) e2e-cgroup2 \
+	test-traces realwork kernels vet
 .PHONY: nightly-parts $(filter-out nightly-e2e-%,$(NIGHTLY))
 
 test-nightly: ## run everything that CI runs only in part: all cluster tests, chaos, object stores, and the randomized tests at full size; takes many hours
@@ -176,7 +207,7 @@ nightly-race:
 
 nightly-replication:
 	go test ./sidecar/replication -count=1 -timeout 12h -args -seeds=12 -points=1000 -sim=30
-	go test ./sidecar/replication/journal -count=1 -timeout 12h -args -seeds=100
+	go test ./sidecar/replication/journal ./sidecar/remote -count=1 -timeout 12h -args -seeds=100
 
 nightly-sim:
 	$(MAKE) sim SEEDS=10000 FROM=$$(date +%s)
@@ -186,6 +217,7 @@ nightly-sim-cluster:
 
 nightly-tiering:
 	go test ./tiering/catalogue ./tiering/cold ./tiering/ship ./tiering/group -count=1 -timeout 12h -args -seeds=1000
+	go test ./tiering/restore -count=1 -timeout 12h -args -seeds=100
 	$(MAKE) sim-standby SEEDS=10000 FROM=$$(date +%s)
 
 nightly-chaos:
@@ -195,6 +227,7 @@ nightly-e2e-%:
 	$(MAKE) e2e SHARD=$*/$(SHARDS) ARGS='$(SMALL)'
 
 test-report: # for CI: verify that every test that `make test` deferred has passed in another run
+	@go run ./e2e/testreport times bin/test*.json $(wildcard bin/e2e.json) >bin/package-times.txt
 	@go run ./e2e/testreport all bin/test*.json $(wildcard bin/e2e.json)
 
 image: ## build bin/remora-image.tar, a reproducible multi-architecture image, without Docker (IMAGE=, ARCH=)
@@ -214,24 +247,25 @@ cluster-down: ## stop and remove the local cluster; only the cached binaries rem
 	@go build -o bin/cluster ./e2e/cluster
 	bin/cluster down
 
+E2E_TAGS := kube
+
 e2e: ## run the Kubernetes end-to-end tests on the cluster in KUBECONFIG, or else on that of `make cluster` (RUN='-run TestStatefulSet', ARGS='-kills=3', SHARD=1/18)
 	@[[ -z '$(SHARD)' ]] || { [[ '$(SHARD)' =~ ^([1-9][0-9]*)/([1-9][0-9]*)$$ ]] && (( BASH_REMATCH[1] <= BASH_REMATCH[2] )); } || \
 		{ echo 'make e2e: SHARD=$(SHARD): want i/n, with i from 1 to n: make e2e SHARD=1/18' >&2; exit 2; }
 	@hack/scripts/need cluster
 	@[ -n "$${KUBECONFIG:-}" ] || $(MAKE) cluster
 	@$(MAKE) build image ARCH=$$(go env GOARCH) IMAGE=remora:dev,remora:dev-next
-	go vet -tags kube ./e2e/kube/...
 	go tool gotestsum --format standard-verbose --jsonfile bin/e2e.json --rerun-fails=$(RETRIES) --packages ./e2e/kube -- \
-		-tags kube -count=1 -timeout 24h $(RUN) -args $(if $(SHARD),-shard=$(SHARD)) $(ARGS)
+		-tags $(E2E_TAGS) -vet=off -count=1 -timeout 24h $(RUN) -args $(if $(SHARD),-shard=$(SHARD)) $(ARGS)
 	@go run ./e2e/testreport run bin/e2e.json
 
 # make -n runs every line that names the variable MAKE itself.
 MAKE_UNLESS_DRY = $(MAKE)
 
-e2e-short: ## run the CI subset of make e2e on a new local cluster, then remove the cluster; fails if the cluster does not start
+e2e-short: ## run the CI subset of make e2e on a new local cluster, then remove the cluster; fails if the cluster does not start (TURN=)
 	@hack/scripts/need cluster
 	@go build -o bin/cluster ./e2e/cluster
-	@unset KUBECONFIG; trap 'bin/cluster down' EXIT; bin/cluster down; bin/cluster up; $(MAKE_UNLESS_DRY) e2e RUN= ARGS='-ci $(SMALL)'
+	@unset KUBECONFIG; trap 'bin/cluster down' EXIT; bin/cluster down; bin/cluster up; $(MAKE_UNLESS_DRY) e2e RUN= ARGS='-ci $(if $(TURN),-turn=$(TURN)) $(SMALL)'
 
 chaos: ## run applications in the cluster of make cluster for MINUTES, with random user actions and faults, and check every acknowledged write (SEED=)
 	@[[ '$(MINUTES)' =~ ^[1-9][0-9]*$$ && '$(SEED)' =~ ^[0-9]*$$ ]] || \
@@ -272,19 +306,19 @@ planted: ## inject known bugs into the code, one at a time, and verify that the 
 sim: ## simulate SEEDS replica groups with all fault types, starting at seed FROM (SEED= replays one seed and prints its events; TWICE=1 checks determinism)
 	@[[ '$(SEEDS)' =~ ^[1-9][0-9]*$$ && '$(FROM)$(SEED)' =~ ^[0-9]+$$ ]] || \
 		{ echo 'make sim: SEEDS=$(SEEDS) FROM=$(FROM) SEED=$(SEED): want numbers, of seeds at least 1: make sim SEEDS=500 FROM=1' >&2; exit 2; }
-	go test ./sidecar/replication -run '^TestSimulation$$' -v -count=1 -timeout 24h -args -sim $(SEEDS) -sim-from $(FROM) \
+	go test ./sidecar/replication -run '^TestSimulation$$' -vet=off -v -count=1 -timeout 24h -args -sim $(SEEDS) -sim-from $(FROM) \
 		$(if $(SEED),-sim-seed $(SEED)) $(if $(TWICE),-sim-twice)
 
 sim-cluster: ## simulate the control plane of SEEDS clusters with random user actions and faults, starting at seed FROM (SEED= replays one seed and prints its events; TWICE=1 checks determinism)
 	@[[ '$(SEEDS)' =~ ^[1-9][0-9]*$$ && '$(FROM)' =~ ^[1-9][0-9]*$$ && '$(SEED)' =~ ^([1-9][0-9]*)?$$ ]] || \
 		{ echo 'make sim-cluster: SEEDS=$(SEEDS) FROM=$(FROM) SEED=$(SEED): want whole numbers of at least 1: make sim-cluster SEEDS=500 FROM=1' >&2; exit 2; }
-	go test ./cluster/controller/internal/simulation -run '^TestSimulation$$' -v -count=1 -timeout 24h -args -seeds $(SEEDS) -from $(FROM) \
+	go test ./cluster/controller/internal/simulation -run '^TestSimulation$$' -vet=off -v -count=1 -timeout 24h -args -seeds $(SEEDS) -from $(FROM) \
 		$(if $(SEED),-seed $(SEED)) $(if $(filter-out 0,$(TWICE)),-twice) $(ARGS)
 
 sim-standby: ## simulate SEEDS volumes with standbys at three sites, starting at seed FROM (SEEDS=1 prints the actions)
 	@[[ '$(SEEDS)' =~ ^[1-9][0-9]*$$ && '$(FROM)' =~ ^[1-9][0-9]*$$ ]] || \
 		{ echo 'make sim-standby: SEEDS=$(SEEDS) FROM=$(FROM): want whole numbers of at least 1: make sim-standby SEEDS=500 FROM=1' >&2; exit 2; }
-	go test ./cluster/controller/internal/standby -run '^TestSimulation$$' -v -count=1 -timeout 24h -args -seeds $(SEEDS) -from $(FROM)
+	go test ./cluster/controller/internal/standby -run '^TestSimulation$$' -vet=off -v -count=1 -timeout 24h -args -seeds $(SEEDS) -from $(FROM)
 
 posix: ## check POSIX conformance of names, modes, owners, timestamps and errors on ext4, XFS, a volume, and a volume whose sidecar is killed
 	@hack/scripts/need test
@@ -303,6 +337,10 @@ bench-shared: ## compare a shared volume with GlusterFS and ceph-fuse, each with
 	@$(MAKE) build
 	go build -o bin/bench ./e2e/bench
 	bin/bench shared -rounds $(or $(ROUNDS),5) $(if $(SYSTEMS),-systems $(SYSTEMS)) $(BENCH)
+
+.PHONY: bench-cluster
+bench-cluster: ## measure pod starts, admission, claims and raw devices in the cluster of make cluster; needs an idle machine (RUN='-run TestRawSpeed', ARGS=)
+	@$(MAKE) e2e E2E_TAGS=kube,bench RUN='$(or $(RUN),-run "^Test(StartTime|Admission|ClaimThroughput|RawSpeed)")'
 
 bench-commit: ## benchmark a three-replica commit without FUSE against three bare logs (ROUNDS=3, FOR=3s, PEERS=tmpfs or disk; COUNT=1 counts instructions, context switches and allocations)
 	go test ./e2e/bench/commit -run '^TestCommit$$' -v -count=1 -timeout 1h -args -rounds $(or $(ROUNDS),3) -for $(or $(FOR),3s) -peers $(or $(PEERS),tmpfs) -depths 1,4,16 $(if $(COUNT),-instructions)
@@ -372,8 +410,8 @@ clean: ## remove build output; keeps the data of `make dev`
 
 # --- make check (each step is also a target) ------------------------------------------------------
 
-STEPS := fmt vet staticcheck errorlint arrows patterns apidiff vulns tidy generate workflows docs readme
-.PHONY: $(STEPS)
+STEPS := fmt lint patterns apidiff vulns tidy generate workflows docs readme
+.PHONY: $(STEPS) vet staticcheck errorlint arrows
 
 check: ## run gofmt, vet, staticcheck and errorlint with all build tags; check import layers, planted bugs, Go API compatibility, vulnerabilities, go mod tidy, generated files, workflows, docs and README commands
 	@hack/scripts/need check
@@ -387,7 +425,7 @@ EXCLUSIVE := vulns generate readme
 
 # With -export, go list compiles the packages and their tests, but does not link them.
 ci-prebuild:
-	go list -race -export -deps -test ./... >/dev/null
+	CGO_ENABLED=1 go list $(RACE_FLAGS) -export -deps -test ./... >/dev/null
 	$(MAKE) test-binaries
 
 ci-untimed:
@@ -403,24 +441,20 @@ fmt:
 		xargs -r "$$(go env GOROOT)/bin/gofmt" -l); \
 	if [ -n "$$out" ]; then echo "not gofmt'ed: run gofmt -w on"; echo "$$out"; exit 1; fi
 
+# Runs the analyzers of go vet, staticcheck and errorlint, and checks the import layers of
+# docs/architecture.md.
+lint:
+	@go run ./hack/lint -tags $(TAGS) ./...
+
+staticcheck errorlint arrows: lint
+
+# The toolchain's own version of the analyzers.
 vet:
 	@go vet -tags $(TAGS) ./...
 
-staticcheck:
-	@go tool staticcheck -tags $(TAGS) ./...
-
-errorlint:
-	@GOFLAGS="$(GOFLAGS) -tags=$(TAGS)" go tool go-errorlint ./...
-
-# Checks the import layers of docs/architecture.md. If depguard cannot read its configuration, it
-# falls back to a default and passes, so that case is treated as a failure.
-arrows:
-	@out=$$(go tool depguard ./... 2>&1) && status=0 || status=$$?; [ -z "$$out" ] || echo "$$out"; \
-	case "$$out" in *"default configuration"*) status=1;; esac; exit $$status
-
 # Checks that the text that each planted bug replaces occurs exactly once.
 patterns:
-	@go test -race -vet=off -tags planted $(PLANTED) -short -run '^TestPlanted'
+	@go test -vet=off -tags planted $(PLANTED) -short -run '^TestPlanted'
 
 apidiff:
 	@hack/scripts/apidiff
@@ -440,13 +474,11 @@ generate:
 workflows:
 	@go tool actionlint
 
-# Checks the links, commands and tables (flags, annotations, metrics, event reasons) in the docs. It
-# uses -race to reuse the packages that `make test` has compiled.
+# Checks the links, commands and tables (flags, annotations, metrics, event reasons) in the docs.
 docs:
-	@go test -race -vet=off ./cmd/remora ./webhook/spec ./hack/docgen ./e2e/interface ./e2e/internal/procedure \
+	@go test -vet=off ./cmd/remora ./webhook/spec ./hack/docgen ./e2e/interface ./e2e/internal/procedure \
 		-run '^Test(Links|NamedPages|ReleasedPages|NoLinksToStubs|Commands|Flags|(Class)?Documented|MetricsPage|ReasonsPage|ProceduresAreTested)$$'
 
 # Runs the README's single-machine commands in a clone of this tree. Needs root and /dev/fuse.
 readme:
-	@go vet -tags readme ./e2e/readme
-	@go test -tags readme ./e2e/readme -count=1 -timeout 15m
+	@go test -vet=off -tags readme ./e2e/readme -count=1 -timeout 15m

@@ -26,8 +26,10 @@ jobs:
           fetch-depth: 0 # the compatibility tests build the released commits
       - uses: ./.github/actions/setup
       - run: .ci/run
-      - if: failure()
+      - if: always()
         uses: actions/upload-artifact@v4
         with:
           name: results
-          path: bin/*.json
+          path: |
+            bin/*.json
+            bin/*-times.txt

@@ -16,11 +16,13 @@ import (
 // selection holds the flags that choose a part of the suite.
 type selection struct {
 	ci    bool
+	turn  suite.Turn
 	shard suite.Shard
 }
 
 func (s *selection) register() {
 	flag.BoolVar(&s.ci, "ci", false, "run the tests that are bold in docs/testing.md, unless -run is set")
+	flag.Var(&s.turn, "turn", "with -ci, run only the core tests and part `i` of the others")
 	flag.Var(&s.shard, "shard", "run part `i/n` of the suite, unless -run is set")
 }
 
@@ -32,8 +34,10 @@ func (s *selection) names(ctx context.Context) ([]string, error) {
 		return nil, err
 	case s.ci && s.shard.Count > 0:
 		return nil, errors.New("-ci and -shard cannot be combined")
+	case !s.ci && s.turn > 0:
+		return nil, errors.New("-turn needs -ci")
 	case s.ci:
-		return suite.InCI(root)
+		return s.turn.Names(root)
 	case s.shard.Count > 0:
 		return s.shard.Names(root)
 	}
@@ -59,6 +63,7 @@ func (s *selection) apply(ctx context.Context) error {
 		return flag.Set("test.list", "^$")
 	}
 	if len(names) > 0 && !given["test.run"] {
+		fmt.Println("selected cluster tests:", names)
 		return errors.Join(err, flag.Set("test.run", suite.Pattern(names)))
 	}
 	return err

@@ -25,7 +25,7 @@ func runCI(t *testing.T, makeScript string, env ...string) (targets []string, ou
 		require.NoError(t, os.WriteFile(filepath.Join(root, name), []byte(text), 0o755))
 	}
 	cmd := exec.CommandContext(t.Context(), "bash", filepath.Join(root, ".ci", "run"))
-	cmd.Env = append(env, "PATH="+filepath.Join(root, "fake")+":"+os.Getenv("PATH"))
+	cmd.Env = append(env, "TURN=1", "PATH="+filepath.Join(root, "fake")+":"+os.Getenv("PATH"))
 	out, err := cmd.CombinedOutput()
 	started, _ := os.ReadFile(filepath.Join(root, "targets")) // absent if no stage started
 	return strings.Fields(string(started)), string(out), err
@@ -34,7 +34,7 @@ func runCI(t *testing.T, makeScript string, env ...string) (targets []string, ou
 func TestCIPassesOnlyIfEveryStageDoes(t *testing.T) {
 	stages, out, err := runCI(t, "")
 	require.NoError(t, err, out)
-	require.Subset(t, stages, []string{"test", "test-long", "ci-untimed", "e2e-short", "ci-exclusive", "test-report"})
+	require.Subset(t, stages, []string{"test", "test-slow", "test-built", "ci-untimed", "e2e-short", "ci-exclusive", "test-report"})
 
 	for _, stage := range stages {
 		_, out, err = runCI(t, "[ $1 != "+stage+" ]")
@@ -48,7 +48,7 @@ func TestCIPassesOnlyIfEveryStageDoes(t *testing.T) {
 
 func TestCIFailsOnAnUnfinishedStage(t *testing.T) {
 	for name, c := range map[string]struct{ script, budget string }{
-		"hangs":                    {"[ $1 != test-long ] || exec sleep 600", "2"},
+		"hangs":                    {"[ $1 != test-slow ] || exec sleep 600", "2"},
 		"hangs in the background":  {"[ $1 != ci-untimed ] || exec sleep 600", "2"},
 		"exits with 0 when killed": {"trap 'exit 0' TERM; [ $1 != e2e-short ] || { sleep 600 & wait; }", "2"},
 		"never starts":             {"", "0"},

@@ -1,10 +1,13 @@
 // Command testreport verifies that a test run is complete.
 //
-//	testreport run FILE        summarizes one run, given as the output of go test -json
-//	testreport all FILE...     fails unless every test that -short deferred has passed in some run
-//	testreport durations FILE  records how long the tests of e2e/kube took, in a run with all subtests
-//	testreport long packages   lists the packages with tests that call longtest.Skip
-//	testreport long pattern    prints the -run pattern that selects those tests
+//	testreport run FILE...          summarizes one run, given as the output of go test -json
+//	testreport all FILE...          fails unless every test that -short deferred has passed in some run
+//	testreport times FILE...        prints the wall and CPU time of every package
+//	testreport durations FILE       records how long the tests of e2e/kube took, in a run with all subtests
+//	testreport long packages        lists the packages of make test-long
+//	testreport long blackbox        lists the packages that only make test-long runs
+//	testreport long pattern [TURN]  prints the -run pattern that selects the long tests
+//	testreport long rotated [TURN]  lists those of them that CI rotates
 //
 // A test that started but did not finish is a failure. With CI=true, so is a skipped test, unless
 // package longtest deferred it: CI has root, FUSE and every tool that the tests need.
@@ -15,7 +18,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"strings"
 )
 
 func main() {
@@ -27,7 +29,7 @@ func main() {
 
 func run(out io.Writer, args []string, strict bool) error {
 	switch {
-	case len(args) == 2 && args[0] == "run":
+	case len(args) > 1 && args[0] == "run":
 		results, err := readResults(args[1:])
 		if err != nil {
 			return err
@@ -46,17 +48,18 @@ func run(out io.Writer, args []string, strict bool) error {
 			return err
 		}
 		return results.updateDurations(".")
-	case len(args) == 2 && args[0] == "long" && (args[1] == "packages" || args[1] == "pattern"):
-		packages, tests, err := findLongTests(os.DirFS("."))
+	case len(args) > 1 && args[0] == "times":
+		results, err := readResults(args[1:])
 		if err != nil {
 			return err
 		}
-		if args[1] == "packages" {
-			_, err = fmt.Fprintln(out, strings.Join(packages, " "))
-		} else {
-			_, err = fmt.Fprintf(out, "^(%s)$\n", strings.Join(tests, "|"))
-		}
-		return err
+		writeUsage(out, results.packages, len(results.packages))
+		return nil
+	case (len(args) == 2 || len(args) == 3) && args[0] == "long":
+		return printLong(out, os.DirFS("."), args[1:])
 	}
-	return errors.New("usage: testreport run FILE | all FILE... | durations FILE | long packages | long pattern")
+	return errUsage
 }
+
+var errUsage = errors.New("usage: testreport run FILE... | all FILE... | times FILE... | durations FILE | " +
+	"long packages | long blackbox | long pattern [TURN] | long rotated [TURN]")

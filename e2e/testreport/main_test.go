@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"io"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/e2e/internal/suite"
 	"github.com/remora-storage/remora/internal/longtest"
 )
 
@@ -45,6 +47,7 @@ func TestOneRun(t *testing.T) {
 		"skipped":    {lines: []string{"TestA pass", "TestB skip needs root"}, inCI: errIncomplete},
 		"failed":     {[]string{"TestA pass", "TestB fail"}, errIncomplete, errIncomplete},
 		"unfinished": {[]string{"TestA pass", "TestB pause"}, errIncomplete, errIncomplete},
+		"retried":    {[]string{"TestA fail", "TestA pass"}, errIncomplete, errIncomplete},
 		"empty":      {nil, errIncomplete, errIncomplete},
 	} {
 		args := []string{"run", writeRun(t, c.lines...)}
@@ -70,19 +73,42 @@ func TestDeferredTestsMustPassLater(t *testing.T) {
 	require.NoError(t, all(long, short))
 	require.ErrorIs(t, all(short, long, broken), errIncomplete)
 	require.ErrorIs(t, all(short, broken, long), errIncomplete, "a pass in another stage must not hide a failure")
-
-	var out strings.Builder
-	require.NoError(t, run(&out, []string{"all", writeRun(t, "TestA fail", "TestA pass")}, true))
-	require.Contains(t, out.String(), "flaky test, passed only on a retry: a.TestA")
 }
 
 func TestFindLongTests(t *testing.T) {
 	long := &fstest.MapFile{Data: []byte("package p\nfunc TestLong(t *T) { longtest.Skip(t) }\nfunc TestShort(t *T) {}")}
-	packages, tests, err := findLongTests(fstest.MapFS{
-		"a/b/x_test.go": long, ".remora-dev/x_test.go": long,
+	found, err := findLongTests(fstest.MapFS{
+		"a/b/x_test.go": long, ".remora-dev/x_test.go": long, "bin/x_test.go": long,
 		"c/x_test.go": {Data: []byte("package c\nfunc TestOther(t *T) { t.Skip() }")},
+		"d/x_test.go": {Data: []byte("package d\nfunc TestRandom(t *T) { eachSeed() }")},
+		"d/y_test.go": {Data: []byte("package d\nfunc eachSeed() { longtest.Seeds(9) }")},
+		"e2e/x_test.go": {Data: []byte(`package e2e
+			func TestMain(m *M) { supervisor.Main() }
+			func TestMount(t *T) { mount() }
+			func TestFaults(t *T) { longtest.Skip(t) }`)},
 	})
 	require.NoError(t, err)
-	require.Equal(t, []string{"./a/b"}, packages)
-	require.Equal(t, []string{"TestLong"}, tests)
+	require.Equal(t, longTests{
+		packages: []string{"./a/b", "./d", "./e2e"},
+		fixed:    []string{"TestLong", "TestRandom", "TestMount"},
+		rotated:  []string{"TestFaults"},
+	}, found)
+}
+
+func TestTurnsCoverEveryLongTest(t *testing.T) {
+	long := longTests{rotated: strings.Fields("a b c d e f g h i")}
+	var covered []string
+	for turn := suite.Turn(1); turn <= blackBoxTurns; turn++ {
+		covered = append(covered, long.rotatedIn(turn)...)
+	}
+	require.ElementsMatch(t, long.rotated, covered)
+	require.Equal(t, long.rotated, long.rotatedIn(0))
+}
+
+func TestCPUTimeOfAPackage(t *testing.T) {
+	out, err := exec.Command("../../hack/scripts/timed", "bash", "-c", "for i in {1..50000}; do :; done; false").CombinedOutput()
+	require.Error(t, err, "the exit status must be passed on")
+	used := usage{}.plus(event{Output: string(out)}).plus(event{Elapsed: 3})
+	require.Positive(t, used.cpu, "%s", out)
+	require.EqualValues(t, 3, used.wall)
 }

@@ -25,18 +25,18 @@ const (
 	deferred   outcome = "deferred" // skipped by package longtest
 )
 
-// result is the last outcome of one test.
+// result is the outcome of one test. A failure is final: a test that has found wrong data must not
+// pass on a retry.
 type result struct {
 	outcome    outcome
 	seconds    float64
 	lastOutput string // for a skipped test, the skip reason
-	retried    bool   // the test failed and was run again
 }
 
 // results holds the results of one or more runs. Tests are keyed by "package.Test".
 type results struct {
 	tests    map[string]*result
-	packages map[string]float64 // elapsed seconds per package
+	packages map[string]usage
 }
 
 // event is one line of `go test -json`; see `go doc test2json`.
@@ -46,7 +46,7 @@ type event struct {
 }
 
 func readResults(files []string) (*results, error) {
-	all := &results{tests: map[string]*result{}, packages: map[string]float64{}}
+	all := &results{tests: map[string]*result{}, packages: map[string]usage{}}
 	for _, name := range files {
 		f, err := os.Open(name)
 		if err != nil {
@@ -81,16 +81,20 @@ func (r *results) read(from io.Reader) error {
 func (r *results) add(e event) {
 	pkg := strings.TrimPrefix(e.Package, "github.com/remora-storage/remora/")
 	if e.Test == "" {
-		r.packages[pkg] += e.Elapsed
+		r.packages[pkg] = r.packages[pkg].plus(e)
 		return
 	}
 	name := pkg + "." + e.Test
 	if r.tests[name] == nil {
 		r.tests[name] = &result{outcome: unfinished}
 	}
-	switch test := r.tests[name]; e.Action {
+	test := r.tests[name]
+	if test.outcome == failed {
+		return
+	}
+	switch e.Action {
 	case "run":
-		*test = result{outcome: unfinished, retried: test.retried || test.outcome == failed}
+		*test = result{outcome: unfinished}
 	case "output":
 		text := strings.TrimSpace(e.Output)
 		if text != "" && !strings.HasPrefix(text, "---") && !strings.HasPrefix(text, "===") {
@@ -119,7 +123,7 @@ func (r *results) summarize(out io.Writer) {
 			topLevel[name] = test.seconds
 		}
 	}
-	fmt.Fprintln(out, "slowest packages:", slowest(r.packages, 5))
+	writeUsage(out, r.packages, 10)
 	fmt.Fprintln(out, "slowest tests:", slowest(topLevel, 12))
 	for _, name := range r.with(skipped) {
 		fmt.Fprintf(out, "skipped: %s: %s\n", name, r.tests[name].lastOutput)
@@ -167,13 +171,8 @@ func (r *results) checkRun(strict bool) error {
 	return r.require(failed, unfinished)
 }
 
-// checkAll checks the combined results of all CI runs, and lists the tests that needed a retry.
+// checkAll checks the combined results of all CI runs.
 func (r *results) checkAll(out io.Writer) error {
-	for _, name := range r.with(passed) {
-		if r.tests[name].retried {
-			fmt.Fprintln(out, "flaky test, passed only on a retry:", name)
-		}
-	}
 	fmt.Fprintf(out, "%d passed, %d failed\n", len(r.with(passed)), len(r.with(failed, unfinished, skipped, deferred)))
 	return r.require(failed, unfinished, skipped, deferred)
 }

@@ -197,7 +197,12 @@ func build(ctx context.Context, sources, out string, p Program) error {
 		flags += fmt.Sprintf(" -X %[1]s.gitVersion=%[2]s -X %[1]s.gitMajor=%[3]s -X %[1]s.gitMinor=%[4]s -X %[1]s.gitTreeState=clean -X %[1]s.gitCommit=unknown",
 			pkg, Version, version[0], version[1])
 	}
-	cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-buildvcs=false", "-ldflags", flags, "-o", out, p.source())
+	args := []string{"build", "-trimpath", "-buildvcs=false", "-ldflags", flags, "-o", out}
+	if p == APIServer || p == Kube {
+		// The linker drops the debug information, and Remora's build shares none of these packages.
+		args = append(args, "-gcflags=k8s.io/...=-dwarf=false")
+	}
+	cmd := exec.CommandContext(ctx, "go", append(args, p.source())...)
 	cmd.Dir = sources
 	cmd.Env = append(os.Environ(), "GOWORK=off", "CGO_ENABLED=0") // so that it runs in any image
 	var output bytes.Buffer
