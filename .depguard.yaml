@@ -1,4 +1,4 @@
-# Import rules, checked by `make arrows`. They apply to all files except tests.
+# Import rules, checked by `make lint`. They apply to all files except tests.
 #
 # depguard matches absolute file paths. The globs therefore list directory depths instead of ending
 # in **, which would match every file of a clone below a directory such as /home/me/dev. Imports are
