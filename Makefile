@@ -65,7 +65,7 @@ TESTTIME ?= 30m
 RACE ?=
 # How often `make e2e` reruns a failed test, to show whether it is flaky. The run fails in any case.
 RETRIES ?= 0
-# The part of the rotated tests that `make test-long` and `make e2e-short` run, from 1 to 8. Without
+# The part of the rotated tests that test-long, test-race and e2e-short run, from 1 to 8. Without
 # it, they run all parts.
 TURN ?=
 
@@ -77,7 +77,7 @@ endif
 
 # These targets compile as `make build` does, so that the dependencies are compiled once for all of
 # them. Only the race detector needs another build.
-STATIC := sim sim-cluster sim-standby test test-binaries test-slow test-built test-report cluster e2e e2e-short \
+STATIC := sim sim-cluster sim-standby test test-binaries test-slow test-built test-race test-report cluster e2e e2e-short \
 	e2e-cgroup2 ci-prebuild lint vet patterns vulns generate workflows docs readme
 $(STATIC): export CGO_ENABLED := 0
 $(STATIC): export GOFLAGS := $(GOFLAGS) -trimpath
@@ -166,8 +166,8 @@ else
 	@go run ./e2e/testreport run bin/test.json bin/test-uncached.json
 endif
 
-test-all: ## run make test with the race detector, then make test-long
-	@$(MAKE) test PKG=./... RUN= RACE=-race
+test-all: ## run make test, then make test-long (RACE=-race)
+	@$(MAKE) test PKG=./... RUN=
 	@$(MAKE) test-long
 
 test-long: ## run the tests that make test skips or shortens (RACE=-race, TURN=)
@@ -175,7 +175,7 @@ test-long: ## run the tests that make test skips or shortens (RACE=-race, TURN=)
 	@$(MAKE) test-slow
 	@$(MAKE) test-built
 
-.PHONY: test-binaries test-slow test-built
+.PHONY: test-binaries test-slow test-built test-race
 test-binaries: # for CI: build the outside programs that test-long and e2e-short need
 	@go run ./e2e/cluster/binaries/build kube-apiserver versitygw kube snapshot-controller >/dev/null
 
@@ -187,8 +187,17 @@ test-slow:
 
 test-built:
 	@go run ./e2e/cluster/binaries/build kube-apiserver versitygw >/dev/null
-	@$(call gotest,test-built,$(BUILT),-race,$(FRESH))
+	@$(call gotest,test-built,$(BUILT),$(RACE),$(FRESH))
 	@go run ./e2e/testreport run bin/test-built.json
+
+# The packages of the data path, or with TURN every second one. They do not import client-go, whose
+# race build takes minutes.
+RACED = $$(go list ./{block,cachefs,disk,sidecar,telemetry,tiering}/... | grep -v /bucket/s3 $(if $(TURN),| awk 'NR % 2 == $(TURN) % 2'))
+
+test-race: ## run the short tests of the data path with the race detector (TURN=)
+	@hack/scripts/need test
+	@$(call gotest,test-race,$(RACED),-race,$(FRESH) -short)
+	@go run ./e2e/testreport run bin/test-race.json
 
 # The parts of `make test-nightly`. The nightly workflow runs each one in its own job.
 NIGHTLY := nightly-race nightly-replication nightly-sim nightly-sim-cluster nightly-tiering crash planted powercut fsx storm \
@@ -203,7 +212,7 @@ nightly-parts:
 	@echo $(NIGHTLY)
 
 nightly-race:
-	$(MAKE) test-long RACE=-race TESTTIME=3h
+	$(MAKE) test-all RACE=-race TESTTIME=3h
 
 nightly-replication:
 	go test ./sidecar/replication -count=1 -timeout 12h -args -seeds=12 -points=1000 -sim=30
@@ -425,7 +434,7 @@ EXCLUSIVE := vulns generate readme
 
 # With -export, go list compiles the packages and their tests, but does not link them.
 ci-prebuild:
-	CGO_ENABLED=1 go list $(RACE_FLAGS) -export -deps -test ./... >/dev/null
+	CGO_ENABLED=1 go list $(RACE_FLAGS) -export -deps -test $(RACED) >/dev/null
 	$(MAKE) test-binaries
 
 ci-untimed:

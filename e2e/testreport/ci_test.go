@@ -34,7 +34,7 @@ func runCI(t *testing.T, makeScript string, env ...string) (targets []string, ou
 func TestCIPassesOnlyIfEveryStageDoes(t *testing.T) {
 	stages, out, err := runCI(t, "")
 	require.NoError(t, err, out)
-	require.Subset(t, stages, []string{"test", "test-slow", "test-built", "ci-untimed", "e2e-short", "ci-exclusive", "test-report"})
+	require.Subset(t, stages, []string{"test", "test-slow", "test-built", "test-race", "ci-untimed", "e2e-short", "ci-exclusive", "test-report"})
 
 	for _, stage := range stages {
 		_, out, err = runCI(t, "[ $1 != "+stage+" ]")

@@ -20,9 +20,6 @@ import (
 // blackBoxPackages test Remora in child processes, on real mounts and devices.
 const blackBoxPackages = "./e2e ./e2e/fsx ./e2e/powercut"
 
-// blackBoxTurns is the number of turns in which each long black-box test runs once.
-const blackBoxTurns = suite.Turns / 2
-
 // longTests are the tests of `make test-long`.
 type longTests struct {
 	packages []string
@@ -56,7 +53,7 @@ func findLongTests(tree fs.FS) (long longTests, err error) {
 // rotatedIn returns the rotated tests that run in a turn.
 func (l longTests) rotatedIn(turn suite.Turn) (names []string) {
 	for i, name := range l.rotated {
-		if turn == 0 || i%blackBoxTurns == int(turn)%blackBoxTurns {
+		if turn == 0 || i%suite.Turns+1 == int(turn) {
 			names = append(names, name)
 		}
 	}
@@ -126,7 +123,8 @@ func (g callGraph) add(file *ast.File) {
 		if f, ok := decl.(*ast.FuncDecl); ok && f.Recv == nil {
 			for node := range ast.Preorder(f) {
 				if call, ok := node.(*ast.CallExpr); ok {
-					g[f.Name.Name] = append(g[f.Name.Name], types.ExprString(call.Fun))
+					callee, _, _ := strings.Cut(types.ExprString(call.Fun), "[") // without type arguments
+					g[f.Name.Name] = append(g[f.Name.Name], callee)
 				}
 			}
 		}

@@ -81,7 +81,7 @@ func TestFindLongTests(t *testing.T) {
 		"a/b/x_test.go": long, ".remora-dev/x_test.go": long, "bin/x_test.go": long,
 		"c/x_test.go": {Data: []byte("package c\nfunc TestOther(t *T) { t.Skip() }")},
 		"d/x_test.go": {Data: []byte("package d\nfunc TestRandom(t *T) { eachSeed() }")},
-		"d/y_test.go": {Data: []byte("package d\nfunc eachSeed() { longtest.Seeds(9) }")},
+		"d/y_test.go": {Data: []byte("package d\nfunc eachSeed() { longtest.Seeds[int](9) }")},
 		"e2e/x_test.go": {Data: []byte(`package e2e
 			func TestMain(m *M) { supervisor.Main() }
 			func TestMount(t *T) { mount() }
@@ -98,7 +98,7 @@ func TestFindLongTests(t *testing.T) {
 func TestTurnsCoverEveryLongTest(t *testing.T) {
 	long := longTests{rotated: strings.Fields("a b c d e f g h i")}
 	var covered []string
-	for turn := suite.Turn(1); turn <= blackBoxTurns; turn++ {
+	for turn := suite.Turn(1); turn <= suite.Turns; turn++ {
 		covered = append(covered, long.rotatedIn(turn)...)
 	}
 	require.ElementsMatch(t, long.rotated, covered)
