@@ -85,14 +85,17 @@ func (c *Cluster) announceLoss(all []*v1alpha1.VolumeObject, at time.Time) (_ ti
 const maxSpread = 2 * time.Minute
 
 // commonTime returns the newest time that all volumes can be promoted to. If the last request has promoted some
-// of them, it returns the time of that request.
+// of them, it returns the time of that request. maxSpread applies to that time too, because the request
+// may belong to an unrelated, earlier promotion.
 func commonTime(all []*v1alpha1.VolumeObject) (common time.Time, _ error) {
-	var newest time.Time
+	var newest, requested time.Time
 	var ends []string
 	for _, o := range all {
 		s := &o.Status.Standby
 		if r, _ := volume.ParseSiteRequest(s.Request); !r.At.IsZero() && s.Refusal == "" && s.Role != v1alpha1.SiteStandby {
-			return r.At, nil
+			requested = cmp.Or(requested, r.At)
+			ends = append(ends, claimOrName(o)+": already promoted to "+r.At.UTC().Format(time.RFC3339))
+			continue
 		}
 		for _, w := range s.Windows {
 			lacks := func(other *v1alpha1.VolumeObject) bool {
@@ -110,7 +113,7 @@ func commonTime(all []*v1alpha1.VolumeObject) (common time.Time, _ error) {
 		ends = append(ends, claimOrName(o)+": "+standbyStatusOf(o, newest).Until())
 	}
 	const separately = "promote them one by one if they need not be consistent"
-	if common.IsZero() {
+	if common = cmp.Or(requested, common); common.IsZero() {
 		return common, fmt.Errorf("the claims have no recent time in common (%s); fix: choose an earlier one with --at, or %s",
 			strings.Join(ends, ", "), separately)
 	} else if newest.Sub(common) > maxSpread {

@@ -34,6 +34,8 @@ func TestCommonTime(t *testing.T) {
 		"the earlier end":             {a: covering(0, 50), b: covering(10, 45), want: 45},
 		"one ends in the other's gap": {a: covering(0, 30, 48, 50), b: covering(10, 45), want: 30},
 		"an interrupted command":      {a: covering(0, 50), b: promoted, want: 7},
+		"an earlier promotion":        {a: covering(0, 21607), b: promoted, refusal: "discards 6h0m0s"},
+		"the same, listed first":      {a: promoted, b: covering(0, 21607), refusal: "discards 6h0m0s"},
 		"no overlap":                  {a: covering(0, 5), b: covering(10, 45), refusal: "no recent time in common"},
 		"one is far behind":           {a: covering(0, 5), b: covering(0, 600), refusal: "discards 9m55s"},
 	} {
