@@ -104,6 +104,11 @@ func growSizeCommand(o *v1alpha1.VolumeObject, patchVolume string) string {
 	if o.Spec.Claim == "" {
 		return fmt.Sprintf(`%s'{"spec":{"size":%d}}'`, patchVolume, rules.LargerSize(o))
 	}
+	if o.Namespace == v1alpha1.LocalBucketName && o.Spec.Claim == v1alpha1.LocalBucketName {
+		// Helm owns this claim. After a patch, every upgrade would fail while trying to shrink it.
+		return "helm upgrade RELEASE CHART -n NAMESPACE --reuse-values --set localBucket.size=" +
+			v1alpha1.FormatSize(rules.LargerSize(o))
+	}
 	return fmt.Sprintf(`kubectl -n %s patch pvc %s -p '{"spec":{"resources":{"requests":{"storage":%q}}}}'`,
 		o.Namespace, o.Spec.Claim, v1alpha1.FormatSize(rules.LargerSize(o)))
 }
