@@ -39,6 +39,16 @@ func TestLocalBucket(t *testing.T) {
 	require.ErrorContains(t, err, "depend on itself")
 }
 
+func TestLocalBucketIsNotPruned(t *testing.T) {
+	all := render(t, bucketTemplates(t), node{"localBucket": localBucket(t, nil)})
+	for _, kind := range []string{"Namespace ", "VolumeClass ", "StorageClass ", "PersistentVolumeClaim remora-bucket"} {
+		for _, annotation := range []string{"helm.sh/resource-policy:keep",
+			"argocd.argoproj.io/sync-options:Prune=false,Delete=false", "kustomize.toolkit.fluxcd.io/prune:disabled"} {
+			require.Contains(t, fmt.Sprint(all[kind+"/remora-bucket"]), annotation, kind)
+		}
+	}
+}
+
 func TestAzureIdentityLabelsTheKeepers(t *testing.T) {
 	const keeper, label = "DaemonSet remora-system/remora-keeper", "azure.workload.identity/use:true"
 	require.NotContains(t, fmt.Sprint(render(t, allTemplates(t), nil)[keeper]), label)

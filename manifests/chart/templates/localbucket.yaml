@@ -6,13 +6,15 @@
   {{- $tls := genSelfSignedCert $host (list "127.0.0.1") (list $host "localhost") 36500 }}
   {{- $secret = dict "tls.crt" (b64enc $tls.Cert) "tls.key" (b64enc $tls.Key) "AWS_ACCESS_KEY_ID" (randAlphaNum 20 | b64enc) "AWS_SECRET_ACCESS_KEY" (randAlphaNum 40 | b64enc) }}
 {{- end }}
+{{- /* Neither Helm, Argo CD nor Flux may delete the objects that hold the snapshots. */}}
+{{- $keep := `helm.sh/resource-policy: keep, argocd.argoproj.io/sync-options: "Prune=false,Delete=false", kustomize.toolkit.fluxcd.io/prune: disabled` }}
 {{- $labels := dict "app.kubernetes.io/name" "remora-bucket" }}
 apiVersion: v1
 kind: Namespace
 metadata:
   name: remora-bucket
   labels: {remora.dev/injection: enabled}
-  annotations: {helm.sh/resource-policy: keep}
+  annotations: { {{- $keep -}} }
 ---
 apiVersion: v1
 kind: Secret
@@ -31,12 +33,12 @@ data:
 # The class of the bucket's own claim has no bucket.
 apiVersion: remora.dev/v1alpha1
 kind: VolumeClass
-metadata: {name: remora-bucket, annotations: {helm.sh/resource-policy: keep}}
+metadata: {name: remora-bucket, annotations: { {{- $keep -}} }}
 spec: {replicas: {{ .replicas | default 3 }}, namespaces: [remora-bucket]}
 ---
 apiVersion: storage.k8s.io/v1
 kind: StorageClass
-metadata: {name: remora-bucket, annotations: {helm.sh/resource-policy: keep}}
+metadata: {name: remora-bucket, annotations: { {{- $keep -}} }}
 provisioner: csi.remora.dev
 volumeBindingMode: WaitForFirstConsumer
 reclaimPolicy: Delete
@@ -46,7 +48,7 @@ parameters: {class: remora-bucket}
 ---
 apiVersion: v1
 kind: PersistentVolumeClaim
-metadata: {name: remora-bucket, namespace: remora-bucket, annotations: {helm.sh/resource-policy: keep}}
+metadata: {name: remora-bucket, namespace: remora-bucket, annotations: { {{- $keep -}} }}
 spec:
   accessModes: [{{ .accessMode | default "ReadWriteOncePod" }}]
   storageClassName: {{ .storageClass | default "remora-bucket" | toJson }}
@@ -117,7 +119,7 @@ apiVersion: {{ $api }}
 kind: {{ $kind }}
 metadata:
   name: remora
-  annotations: {helm.sh/resource-policy: keep, {{ index . 2 }}.storage.kubernetes.io/is-default-class: "true"}
+  annotations: { {{- $keep }}, {{ index . 2 }}.storage.kubernetes.io/is-default-class: "true"}
   {{- if eq $kind "VolumeSnapshotClass" }}
   labels: {velero.io/csi-volumesnapshot-class: "true"}
   {{- end }}
