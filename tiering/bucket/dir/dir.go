@@ -9,6 +9,7 @@
 //     synced before its first use.
 //
 // After a failed sync of a directory, all requests fail, because the visible state may not be durable.
+// They also do after the loss of the mount, because only a restarted container gets the new one.
 package dir
 
 import (
@@ -82,10 +83,10 @@ func Open(fs disk.FS, root string) (*Store, error) {
 // Close unlocks the directory. No request may be in progress.
 func (s *Store) Close() error { return s.lock.Close() }
 
-// Failed returns a channel that is closed after a failed sync. Err then describes the failure.
+// Failed returns a channel that is closed after a failed sync or the loss of the mount.
 func (s *Store) Failed() <-chan struct{} { return s.failed }
 
-// Err returns nil unless a sync has failed.
+// Err returns why the channel of Failed was closed, or nil.
 func (s *Store) Err() error {
 	select {
 	case <-s.failed:
@@ -134,7 +135,7 @@ func (s *Store) put(ctx context.Context, key string, body bucket.Body, check fun
 	h := header{size: body.Size, sum: body.CRC32C}
 	_, _ = rand.Read(h.tag[:]) // never fails
 	temp := path.Join(s.root, tempDir, string(h.etag()))
-	err := classify(s.write(temp, h, body))
+	err := s.classify(s.write(temp, h, body))
 	if err == nil {
 		err = s.locked(ctx, key, func(file string) error {
 			if err := check(file); err != nil {
@@ -227,7 +228,7 @@ func (s *Store) Get(ctx context.Context, key string, p []byte, offset int64, sam
 	if errors.Is(err, io.EOF) {
 		err = nil
 	}
-	return n, o.Info, classify(err)
+	return n, o.Info, s.classify(err)
 }
 
 // Head implements bucket.Endpoint.
@@ -265,9 +266,9 @@ func (s *Store) locked(ctx context.Context, key string, do func(file string) err
 	if err := cmp.Or(ctx.Err(), s.Err()); err != nil {
 		return err
 	} else if err := s.settle(path.Dir(file)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return classify(err)
+		return s.classify(err)
 	}
-	return classify(do(file))
+	return s.classify(do(file))
 }
 
 // settle syncs a directory and its parents, unless this process has done so before.
@@ -288,19 +289,28 @@ func (s *Store) settle(dir string) error {
 
 func (s *Store) syncDir(dir string) error {
 	if err := disk.SyncDir(s.fs, dir); err != nil {
-		s.fail.Do(func() {
-			s.failure = fmt.Errorf("%w: cannot sync %s: %s", bucket.ErrUnavailable, dir, err.Error())
-			close(s.failed)
-		})
+		s.stop("cannot sync "+dir, err)
 	}
 	return s.Err()
 }
 
-// classify wraps an error of the file system in an error of package bucket.
-func classify(err error) error {
+// stop makes all further requests fail.
+func (s *Store) stop(what string, cause error) {
+	s.fail.Do(func() {
+		s.failure = fmt.Errorf("%w: %s: %s", bucket.ErrUnavailable, what, cause.Error())
+		close(s.failed)
+	})
+}
+
+// classify wraps an error of the file system in an error of package bucket. It stops the store if
+// the mount is lost.
+func (s *Store) classify(err error) error {
 	switch _, system := errors.AsType[syscall.Errno](err); {
 	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
 		return fmt.Errorf("%w: %w", bucket.ErrNoRoom, err)
+	case errors.Is(err, syscall.ENOTCONN), errors.Is(err, syscall.ESTALE):
+		s.stop("lost the mount of "+s.root, err)
+		return s.Err()
 	case system:
 		return fmt.Errorf("%w: %w", bucket.ErrUnavailable, err)
 	}

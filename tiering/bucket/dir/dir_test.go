@@ -118,6 +118,18 @@ func TestAFailedSyncStopsTheStore(t *testing.T) {
 	<-s.Failed()
 }
 
+func TestALostMountStopsTheStore(t *testing.T) {
+	for errno, stops := range map[syscall.Errno]bool{syscall.ENOTCONN: true, syscall.ESTALE: true, syscall.EIO: false} {
+		fs := newDisk(t)
+		s := open(t, fs)
+		require.NoError(t, put(t, s, "a", "old"))
+		fs.Watch(&faultfs.Hooks{Before: func(*faultfs.Op) error { return errno }})
+		_, err := s.Head(t.Context(), "a")
+		require.ErrorIs(t, err, bucket.ErrUnavailable, errno)
+		require.Equal(t, stops, s.Err() != nil, errno)
+	}
+}
+
 func TestOnlyOneServer(t *testing.T) {
 	fs := newDisk(t)
 	first := open(t, fs)

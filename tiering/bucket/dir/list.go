@@ -26,7 +26,7 @@ func (s *Store) List(ctx context.Context, folder, token string) (page []bucket.O
 		folder += "/"
 	}
 	if err := s.walk(ctx, folder, token, &page); err != nil {
-		return nil, "", classify(err)
+		return nil, "", s.classify(err)
 	} else if len(page) == PageSize {
 		next = page[PageSize-1].Key
 	}

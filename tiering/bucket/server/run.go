@@ -32,7 +32,7 @@ type Config struct {
 // shutdownTimeout is how long requests may continue after the context has ended.
 const shutdownTimeout = 10 * time.Second
 
-// Run serves a directory until ctx ends or a sync fails.
+// Run serves a directory until ctx ends, a sync fails or the mount is lost.
 func Run(ctx context.Context, cfg Config) error {
 	store, err := dir.Open(disk.OS, cfg.Dir)
 	if err != nil {
