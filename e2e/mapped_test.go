@@ -6,6 +6,20 @@ import (
 	"time"
 )
 
+// TestMappedHolesOnASharedVolume is like TestMappedHoles, within one pod of a shared volume.
+func TestMappedHolesOnASharedVolume(t *testing.T) {
+	t.Parallel()
+	i := startShared(t)
+	c := i.worker("", "map-holes", i.mount("db-0")).dialog()
+	c.expect("mapped")
+	c.send("go on")
+	for range 3 {
+		time.Sleep(200 * time.Millisecond) // let the worker run between kills
+		i.killSidecar("db-0")
+	}
+	c.ok(2 * time.Minute)
+}
+
 // TestMappedHoles checks that SEEK_DATA and SEEK_HOLE, which cp and tar -S use, report dirty pages
 // of a shared memory map as data before writeback. The test uses more files than the sidecar has
 // workers, and kills and upgrades the sidecar meanwhile. It runs with and without the kernel's

@@ -1,11 +1,13 @@
 package session
 
 import (
+	"math"
 	"strings"
 	"syscall"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 
+	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/sidecar/remote"
 	"github.com/remora-storage/remora/telemetry"
@@ -117,7 +119,28 @@ func (r remoteWorker) CopyFileRange(_ <-chan struct{}, in *fuse.CopyFileRangeIn)
 	return uint32(reply.Value), status
 }
 
+// Lseek reports a hole only after the kernel has written back what this pod has stored there through
+// memory maps.
 func (r remoteWorker) Lseek(_ <-chan struct{}, in *fuse.LseekIn, out *fuse.LseekOut) fuse.Status {
+	unseen := pages{node: in.NodeId, from: in.Offset, to: math.MaxInt64}
+	switch status := r.seek(in, out); {
+	case status == fuse.Status(syscall.ENXIO) && in.Whence == cachefs.SeekData: // a hole may reach the end
+	case !status.Ok():
+		return status
+	case in.Whence == cachefs.SeekHole: // writeback can fill this hole, and then the next ones matter
+		unseen.from = out.Offset
+	case out.Offset == in.Offset:
+		return fuse.OK
+	default:
+		unseen.to = out.Offset
+	}
+	if !r.w.s.writeBack(unseen) {
+		return r.w.status(remote.ErrClosed)
+	}
+	return r.seek(in, out)
+}
+
+func (r remoteWorker) seek(in *fuse.LseekIn, out *fuse.LseekOut) fuse.Status {
 	q := onInode(remote.OpSeek, &in.InHeader)
 	q.Offset, q.Flags = in.Offset, in.Whence
 	reply, status := r.do(q)
