@@ -335,6 +335,7 @@ func (r *rig) metric(name string) float64 {
 			return v
 		}
 	}
+	_ = lines.Err() // as after a failed request, the metric is unknown
 	return -1
 }
 

@@ -1,6 +1,10 @@
 package conformance
 
-import "golang.org/x/sys/unix"
+import (
+	"errors"
+
+	"golang.org/x/sys/unix"
+)
 
 // class is a permission class: the relation of a user to a file, as its owner, as a member of its
 // group, or as neither.
@@ -73,10 +77,10 @@ func accessDirectory(c *check) {
 // clear removes the file or empty directory at path, if it exists.
 func clear(path string) error {
 	err := unix.Unlink(path)
-	if err == unix.EISDIR {
+	if errors.Is(err, unix.EISDIR) {
 		err = unix.Rmdir(path)
 	}
-	if err == unix.ENOENT {
+	if errors.Is(err, unix.ENOENT) {
 		err = nil
 	}
 	return err

@@ -192,7 +192,7 @@ func Ask(fd int, in io.Reader, out io.Writer) error {
 	for {
 		b := make([]byte, messageBytes)
 		if _, err := io.ReadFull(in, b); err != nil {
-			if err == io.EOF { //nolint:errorlint // ReadFull returns io.EOF unwrapped
+			if errors.Is(err, io.EOF) {
 				return nil
 			}
 			return err

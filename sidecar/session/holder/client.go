@@ -212,6 +212,7 @@ func (l *link) read() {
 			return
 		}
 	}
+	_ = lines.Err() // callers treat a failed connection like a closed one
 }
 
 // StoreInit stores the INIT request and its reply with the holder. The reply must not be written to

@@ -120,7 +120,7 @@ func TestRequestFileMustBeMemfd(t *testing.T) {
 	}
 	lines := bufio.NewScanner(conn)
 	for range 2 {
-		require.True(t, lines.Scan())
+		require.True(t, lines.Scan(), lines.Err())
 		var a struct{ Error string }
 		require.NoError(t, json.Unmarshal(lines.Bytes(), &a))
 		require.NotEmpty(t, a.Error)

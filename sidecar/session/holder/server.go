@@ -183,6 +183,7 @@ func (s *Server) handle(ctx context.Context, u *net.UnixConn) {
 			}
 		}
 	}
+	_ = lines.Err() // a killed sidecar resets its connection, which is like a close
 }
 
 // do executes one request and sends the response, or returns the reason for rejecting the request.
