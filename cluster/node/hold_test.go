@@ -16,6 +16,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/node"
 	"github.com/remora-storage/remora/cluster/node/host"
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 // container simulates the privileged sidecar container of one pod: its private directories, and its
@@ -104,6 +105,7 @@ func TestKubeletInSeparateContainer(t *testing.T) {
 // TestHold covers a pod's lifecycle in privileged mode. Each process is killed and restarted, as
 // remora-init would do, while an application writes. After both are stopped, only the data remains.
 func TestHold(t *testing.T) {
+	longtest.Skip(t)
 	r := newHoldRig(t)
 	p := r.privileged("db-0")
 	c := r.container(p)
@@ -151,6 +153,7 @@ func TestHold(t *testing.T) {
 // pod's next container remounts the volume and records an event, and after the pod is deleted,
 // another pod's container cleans up.
 func TestHoldKilledContainer(t *testing.T) {
+	longtest.Skip(t)
 	r := newHoldRig(t)
 	p := r.privileged("db-0")
 	c := r.container(p)

@@ -11,12 +11,14 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/cluster/node"
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 // TestPluginRestarts checks that killing or stopping the plugin does not disturb a writing
 // application. The sidecar returns its descriptor to the new plugin, so the sidecar can then
 // restart too.
 func TestPluginRestarts(t *testing.T) {
+	longtest.Skip(t)
 	r := newRig(t, nil)
 	p := r.api.pod("default", "db-0", "n1", []string{"data"}, nil)
 	r.publishAll(p)
@@ -161,6 +163,7 @@ func TestEndingPod(t *testing.T) {
 // because the kubelet would block on it. While any container runs, a terminating pod can still get
 // a new sidecar.
 func TestEndedPod(t *testing.T) {
+	longtest.Skip(t)
 	r := newRig(t, func(c *node.Config) { c.HangBudget, c.EndBudget = time.Hour, time.Hour })
 	running := corev1.ContainerState{Running: &corev1.ContainerStateRunning{}}
 	terminated := corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{}}
