@@ -43,7 +43,13 @@ func TestUsageIsThatOfTheFileSystem(t *testing.T) {
 		return u
 	}
 	empty := usage()
-	require.ErrorIs(t, os.WriteFile(d.target+"/file", make([]byte, 16<<20), 0o600), unix.ENOSPC)
+	// A large write can fail while megabytes are free, because the kernel reserves whole folios.
+	file, err := os.Create(d.target + "/file")
+	for block := make([]byte, 4096); err == nil; {
+		_, err = file.Write(block)
+	}
+	require.NoError(t, file.Close())
+	require.ErrorIs(t, err, unix.ENOSPC)
 	full := usage()
 	require.Greater(t, full.UsedBytes, full.Bytes/100*95)
 	require.Equal(t, empty.UsedInodes+1, full.UsedInodes)
