@@ -43,7 +43,7 @@ func (r *revert) compare(lower, upper []byte) (all []difference, next []byte, er
 	var have, want window
 	r.fs.mu.RLock()
 	err = r.fs.view.scan(lower, upper, func(key, value []byte) (bool, error) {
-		return isRevertKey(key) || have.add(key, value), nil
+		return isKeptKey(key) || have.add(key, value), nil
 	})
 	r.fs.mu.RUnlock()
 	if err != nil {
@@ -53,7 +53,7 @@ func (r *revert) compare(lower, upper []byte) (all []difference, next []byte, er
 		upper = have.end
 	}
 	err = ignoreStop(r.to.Scan(lower, upper, func(key, value []byte) error {
-		if isRevertKey(key) || strings.HasPrefix(rootAttribute(key), clientPrefix) || want.add(key, value) {
+		if isKeptKey(key) || strings.HasPrefix(rootAttribute(key), clientPrefix) || want.add(key, value) {
 			return nil
 		}
 		return errStop
@@ -95,10 +95,11 @@ func rootAttribute(key []byte) string {
 	return ""
 }
 
-func isRevertKey(key []byte) bool { return isRevertAttribute(rootAttribute(key)) }
+func isKeptKey(key []byte) bool { return outlastsRevert(rootAttribute(key)) }
 
-func isRevertAttribute(name string) bool {
-	return name == meta.XattrRevert || name == meta.XattrReverted
+// outlastsRevert reports whether a revert neither copies nor removes an attribute of the root.
+func outlastsRevert(name string) bool {
+	return name == meta.XattrRevert || name == meta.XattrReverted || name == xattrSuperseded
 }
 
 // successor returns the smallest key that is greater than key.

@@ -27,7 +27,7 @@ func badXattr(name string) error {
 
 // isHidden reports whether an attribute holds the file system's own state.
 func isHidden(name string) bool {
-	return isReservation(name) || strings.HasPrefix(name, clientPrefix) || isRevertAttribute(name)
+	return isReservation(name) || strings.HasPrefix(name, clientPrefix) || outlastsRevert(name)
 }
 
 // xattrSELinux is the attribute for SELinux labels, which the kernel does not set on this file

@@ -20,6 +20,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/recordlog"
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/telemetry"
+	"github.com/remora-storage/remora/tiering/site"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
@@ -43,6 +44,7 @@ var (
 type sharedOwner struct {
 	*volume
 	server *remote.Server
+	fence  *site.Fence // nil unless the volume has standbys
 }
 
 // newSharedVolume returns a volume with the settings that the newest pod has recorded in the object. The
@@ -79,9 +81,12 @@ func (sv *sharedVolume) own(ctx context.Context, o *v1alpha1.Volume, r *host.Rep
 	v.trace = sv.s.sharedTrace(o)
 	v.trace.SetClaim(v.spec.Claim)
 	return sv.hold(ctx, v, r, func(ctx context.Context, _ context.CancelCauseFunc) error {
-		err := v.openShared(ctx)
+		owner, err := &sharedOwner{volume: v}, v.openShared(ctx)
 		if err == nil {
-			why := sv.serveClients(ctx, &sharedOwner{volume: v})
+			owner.fence, err = v.backup.StartFence()
+		}
+		if err == nil {
+			why := sv.serveClients(ctx, owner)
 			sv.s.cfg.Logger.Info("no longer the owner of a shared volume", "volume", sv.name, "why", why)
 			sv.s.host.Reopen(r, why)
 		} else if v.beganEpoch {
@@ -146,9 +151,8 @@ func (sv *sharedVolume) serveClients(ctx context.Context, o *sharedOwner) error 
 	o.server = remote.NewServer(ctx, remote.ServerConfig{
 		FS: o.fs, Sole: o.binding.Object().Remote, Device: o.device.Load(), Formatted: o.markFormatted,
 		Confirm: o.confirm, Standing: o.standing, ApplyFSGroup: o.applyFSGroup, Limiter: o.limiter,
-		Trace: o.trace, Metrics: metrics, Logger: sv.s.cfg.Logger.With("volume", sv.name),
+		Fence: o.fence.Await, Trace: o.trace, Metrics: metrics, Logger: sv.s.cfg.Logger.With("volume", sv.name),
 	})
-	o.backup.StartFence(ctx.Done())
 	o.backup.StartShipping(ctx)
 	if o.spec.FSType == "" { // otherwise followSize finds out
 		o.growth.size.Store(int64(o.fs.Capacity().Size))

@@ -124,11 +124,13 @@ func (v *volume) openAndMount(ctx context.Context, sampling telemetry.Sampling) 
 	if err == nil {
 		err = telemetry.Step(ctx, "volume.fs_group", v.applyFSGroup)
 	}
+	if err == nil {
+		err = v.backup.FenceLog()
+	}
 	if err != nil {
 		v.setState(failure.State(err))
 		return err
 	}
-	v.backup.StartFence(nil) // at a shutdown, the kernel keeps blocked requests for the next sidecar
 	if err = telemetry.Step(ctx, "volume.mount", v.mount); err != nil {
 		v.setState(status.Failed)
 	}

@@ -49,6 +49,8 @@ type operation struct {
 	recall func(k *call, saved []byte) error
 }
 
+func (op Op) changesVolume() bool { return op < numOps && operations[op].class == changes }
+
 // run executes a call and waits until it may be replied to. An error means that it must get no reply.
 func (k *call) run(io *telemetry.IO) error {
 	s, op := k.c.s, &operations[k.Op]
@@ -69,6 +71,13 @@ func (k *call) run(io *telemetry.IO) error {
 	k.describe(op, failure)
 	if err := s.awaitAccepted(k.ctx, &k.caller); err != nil {
 		return err
+	}
+	if failure == nil { // a commit can take longer than the lease
+		if err := k.passFence(); k.ctx.Err() != nil {
+			return k.ctx.Err()
+		} else if err != nil {
+			k.describe(op, err)
+		}
 	}
 	mayBeStale := op.class == readsContent && !k.onDisk() || s.cfg.Sole && k.Op != opAttach
 	if !k.reply.Saved && (!mayBeStale || !s.recentlyConfirmed()) {
@@ -121,11 +130,22 @@ func (k *call) admit(op *operation) error {
 	}
 	if op.class == changes {
 		k.fs.Throttle(k.caller.IO)
-		if err := k.fs.Admit(); err != nil {
+		if err := k.passFence(); err != nil {
+			return err
+		} else if err := k.fs.Admit(); err != nil {
 			return err
 		}
 	}
 	return k.ctx.Err()
+}
+
+// passFence applies ServerConfig.Fence to a change. opSetDiskType is exempt, because every sidecar of
+// a block volume sends it when it starts.
+func (k *call) passFence() error {
+	if fence := k.c.s.cfg.Fence; fence != nil && k.Op.changesVolume() && k.Op != opSetDiskType {
+		return fence(k.ctx)
+	}
+	return nil
 }
 
 // executeWithFetches repeats an operation until it has the blocks that it needs. The end of the

@@ -8,8 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/semaphore"
-
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/internal/backoff"
@@ -57,7 +55,7 @@ type Client struct {
 	ctx      context.Context // its cause is ErrClosed or ErrFenced
 	end      context.CancelCauseFunc
 	running  sync.WaitGroup
-	window   *semaphore.Weighted
+	window   clientWindow
 	locked   lockedFiles
 	pipeline pipeline
 
@@ -71,7 +69,7 @@ type Client struct {
 
 // NewClient starts to connect to the volume's owner. The caller must call Close.
 func NewClient(cfg ClientConfig) *Client {
-	c := &Client{cfg: cfg, window: semaphore.NewWeighted(window), linked: make(chan struct{})}
+	c := &Client{cfg: cfg, window: newClientWindow(), linked: make(chan struct{})}
 	c.ctx, c.end = context.WithCancelCause(context.Background())
 	c.running.Go(c.run)
 	return c
@@ -128,11 +126,11 @@ func (c *Client) Delivered(unique uint64) {
 // Do sends a request until an owner has replied. The request takes effect once. The only errors are
 // ErrClosed and ErrFenced; that of the call is in the Reply.
 func (c *Client) Do(r *Request) (reply Reply, err error) {
-	if n := cost(&r.Args, len(r.Data)); r.Op != OpWaitLock {
-		if c.window.Acquire(c.ctx, n) != nil {
+	if r.Op != OpWaitLock {
+		if c.window.acquire(c.ctx, r) != nil {
 			return reply, context.Cause(c.ctx)
 		}
-		defer c.window.Release(n)
+		defer c.window.release(r)
 	}
 	if r.Op >= OpSetLock && r.Op <= OpRelease {
 		end := c.locked.begin(r.Ino)

@@ -43,8 +43,9 @@ const (
 
 	// Each request takes its data, and at least minCost, from the client's window until it has a reply.
 	// That bounds the memory that a client can occupy in the server.
-	window  = 4 * MaxData
-	minCost = window / 64
+	window       = changeWindow + MaxData
+	changeWindow = 4 * MaxData // the part of its window that a client uses for changes
+	minCost      = changeWindow / 64
 	// maxWaits limits the lock waits of a client, which do not count toward its window.
 	maxWaits = 1024
 

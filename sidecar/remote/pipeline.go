@@ -28,7 +28,7 @@ type PendingWrite struct {
 // StartWrite adds a write to the pipeline, once the window has space for it. The caller must call Wait, and
 // keep r unchanged until that has returned. The only errors are ErrClosed and ErrFenced.
 func (c *Client) StartWrite(r *Request) (*PendingWrite, error) {
-	if c.window.Acquire(c.ctx, cost(&r.Args, len(r.Data))) != nil {
+	if c.window.acquire(c.ctx, r) != nil {
 		return nil, context.Cause(c.ctx)
 	}
 	r.Flags, r.delivered = r.Flags|writeInOrder, c.takeDelivered()
@@ -43,7 +43,7 @@ func (c *Client) StartWrite(r *Request) (*PendingWrite, error) {
 // Wait is like Client.Do.
 func (w *PendingWrite) Wait() (Reply, error) {
 	c := w.c
-	defer c.window.Release(cost(&w.r.Args, len(w.r.Data)))
+	defer c.window.release(w.r)
 	defer c.pipeline.remove(w)
 	for {
 		current, err := c.await(c.ctx)

@@ -46,6 +46,9 @@ type ServerConfig struct {
 	// Confirm returns nil once a quorum has shown that this owner was current when the call began. An
 	// error other than that of ctx ends the Server.
 	Confirm func(context.Context) error
+	// Fence blocks while the owner must not acknowledge changes, and returns an error if it never may
+	// again. Reads and locks do not pass it. It may be nil.
+	Fence func(context.Context) error
 	// Standing looks up a pod by its UID. It must reflect at least the version of the Volume object in
 	// which this owner took its epoch.
 	Standing func(pod string) Standing

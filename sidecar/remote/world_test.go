@@ -27,9 +27,10 @@ type world struct {
 	quorum  quorum
 	metrics *Metrics
 	running sync.WaitGroup
-	sole    bool        // the volume is not shared
-	disk    meta.Ino    // if not 0, new owners serve this file as a raw disk
-	stalls  atomic.Bool // some steps take far longer than the others
+	sole    bool                        // the volume is not shared
+	disk    meta.Ino                    // if not 0, new owners serve this file as a raw disk
+	fence   func(context.Context) error // of new owners; may be nil
+	stalls  atomic.Bool                 // some steps take far longer than the others
 
 	mu       sync.Mutex
 	rand     *rand.Rand
@@ -82,7 +83,7 @@ func (w *world) takeOver() {
 		device = fs.Device(w.disk)
 	}
 	o := &owner{kill: kill, server: NewServer(ctx, ServerConfig{FS: fs, Confirm: log.confirm, Standing: w.standingOf,
-		Sole: w.sole, Device: device, Metrics: metrics, Logger: logger})}
+		Sole: w.sole, Device: device, Fence: w.fence, Metrics: metrics, Logger: logger})}
 	w.running.Go(func() {
 		defer fs.Close()
 		if err := o.server.Run(); !errors.Is(err, errReplaced) {

@@ -1,6 +1,7 @@
 package ship
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -38,12 +39,16 @@ func (s *Shipper) Send(ctx context.Context) error {
 	s.mu.Lock()
 	waiting := slices.Clone(s.segments)
 	s.mu.Unlock()
-	for _, next := range waiting {
+	for i, next := range waiting {
 		err := s.cfg.Observe(ctx, "ship", func(ctx context.Context) error { return s.put(ctx, next) })
+		last := i == len(waiting)-1
+		if s.cfg.Confirm != nil && (last && err == nil || errors.Is(err, catalogue.ErrOtherSite)) {
+			err = cmp.Or(s.cfg.Confirm(ctx), err)
+		}
 		if err != nil {
 			return err
 		}
-		s.sent(next)
+		s.sent(next, last || s.cfg.Confirm == nil)
 	}
 	return nil
 }
@@ -66,7 +71,7 @@ func (s *Shipper) put(ctx context.Context, next *segment) error {
 	return err
 }
 
-func (s *Shipper) sent(done *segment) {
+func (s *Shipper) sent(done *segment, confirmed bool) {
 	d := &s.sender
 	d.content += done.content
 	if d.base.Number == 0 || done.n-d.base.Log.First >= s.cfg.BaseSegments ||
@@ -76,7 +81,7 @@ func (s *Shipper) sent(done *segment) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.segments, s.queued, done.bytes = s.segments[1:], s.queued-int64(cap(done.bytes)), nil
-	if d.base.Number != 0 {
+	if d.base.Number != 0 && confirmed {
 		s.until, s.caughtUp = done.Until, done.Until
 	}
 }

@@ -26,6 +26,9 @@ type Config struct {
 	// Settle returns nil once Take has received every record that the replica group had committed
 	// at the time of the call.
 	Settle func(context.Context) error
+	// Confirm returns nil if no standby had been promoted when the call began. A segment counts as
+	// shipped only after that, because its upload succeeds at a replaced site too. It may be nil.
+	Confirm func(context.Context) error
 	// Snapshot takes and uploads an automatic snapshot.
 	Snapshot func(context.Context) error
 	// Observe wraps the operation ship with tracing and metrics.

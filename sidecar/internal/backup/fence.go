@@ -2,51 +2,23 @@ package backup
 
 import (
 	"context"
-	"errors"
+	"fmt"
 	"time"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cachefs/record"
-	"github.com/remora-storage/remora/sidecar/replication/recordlog"
 	"github.com/remora-storage/remora/telemetry"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/site"
 )
 
-const (
-	// standbyHeartbeat limits the lag that a standby reports for an idle volume.
-	standbyHeartbeat = 10 * time.Second
-	leasePoll        = 20 * time.Millisecond
-)
+// standbyHeartbeat limits the lag that a standby reports for an idle volume.
+const standbyHeartbeat = 10 * time.Second
 
 // writerOf returns the identity with which the processes that serve a volume update its catalog.
 func writerOf(o *v1alpha1.Volume) catalogue.Writer {
 	return catalogue.Writer{SiteID: pack.SiteID{Token: o.Group}}
-}
-
-// gate holds back the changes and acknowledgments of an owner whose site may have been replaced.
-type gate struct {
-	site.Fence
-	aborted <-chan struct{}
-	stop    context.CancelFunc
-}
-
-// await blocks while the lease is expired. g may be nil.
-func (g *gate) await(ctx context.Context) error {
-	for g != nil {
-		if err := g.Err(); !errors.Is(err, site.ErrLeaseExpired) {
-			return err
-		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-g.aborted:
-			return recordlog.ErrFenced
-		case <-time.After(leasePoll):
-		}
-	}
-	return nil
 }
 
 // Admit implements cachefs.Log.
@@ -54,36 +26,77 @@ func (l *shippedLog) Admit() error {
 	if err := l.Group.Admit(); err != nil {
 		return err
 	}
-	return l.gate.Load().await(context.Background())
+	return l.gate.Load().Await(context.Background())
 }
 
 // Wait implements cachefs.Log. It checks the lease last, because a commit can take longer than the lease.
 func (l *shippedLog) Wait(ctx context.Context, seq record.Seq) (telemetry.SpanRef, error) {
 	commit, err := l.Group.Wait(ctx, seq)
 	if err == nil {
-		err = l.gate.Load().await(ctx)
+		err = l.gate.Load().Await(ctx)
 	}
 	return commit, err
 }
 
-// StartFence makes the owner of a volume with standbys watch its site until StopShipping. Call it before
-// serving requests. Those that wait for the lease fail once aborted, which may be nil, is closed.
-func (v *Volume) StartFence(aborted <-chan struct{}) {
+// FenceLog is StartFence for the owner of a local mount. The volume's log then applies the fence to
+// changes and to fsync. At a shutdown, the kernel keeps paused requests for the next sidecar.
+func (v *Volume) FenceLog() error {
+	fence, err := v.StartFence()
+	if fence != nil {
+		v.shipped.Load().gate.Store(fence)
+	}
+	return err
+}
+
+// StartFence makes the owner of a volume with standbys watch its site until StopShipping. Call it
+// before StartShipping and before serving requests. It returns nil for other volumes.
+func (v *Volume) StartFence() (*site.Fence, error) {
 	l := v.shipped.Load()
 	if l == nil || !v.spec.Standby.Enabled {
-		return
+		return nil, nil
+	}
+	fs, token := v.mount.FS(), l.catalog.Writer.Token
+	confirm := func(ctx context.Context) error { return v.confirmSite(ctx, *l.catalog) }
+	fence := &site.Fence{
+		Lease: v.spec.Standby.Lease, Clock: site.Uptime, Logger: v.s.cfg.Logger.With("volume", v.binding.Name()),
+		Confirm:  func(ctx context.Context) error { return v.Observe(ctx, "confirm_site", confirm) },
+		Recorded: func() (bool, error) { return fs.Superseded(token) },
+		Record: func(ctx context.Context) error {
+			return abandonOnCancel(ctx, func() error {
+				seq, err := fs.MarkSuperseded(token)
+				if err == nil {
+					_, err = l.Group.Wait(ctx, seq)
+				}
+				return err
+			})
+		},
+	}
+	if err := fence.Load(); err != nil {
+		return nil, fmt.Errorf("check whether another site was promoted: %w", err)
 	}
 	ctx, stop := context.WithCancel(context.Background())
-	confirm := func(ctx context.Context) error { return v.confirmSite(ctx, *l.catalog) }
-	g := &gate{aborted: aborted, stop: stop, Fence: site.Fence{Lease: v.spec.Standby.Lease, Clock: site.Uptime,
-		Confirm: func(ctx context.Context) error { return v.Observe(ctx, "confirm_site", confirm) }}}
-	l.gate.Store(g)
-	l.fencing.Go(func() { g.Run(ctx, v.s.cfg.Logger.With("volume", v.binding.Name())) })
+	l.cancelFence = stop
+	l.fence.Store(fence)
+	l.fencing.Go(func() { fence.Run(ctx) })
+	return fence, nil
+}
+
+// abandonOnCancel waits for a commit until ctx is canceled. Without a quorum, the commit itself
+// blocks until the replica is closed.
+func abandonOnCancel(ctx context.Context, commit func() error) error {
+	done := make(chan error, 1)
+	go func() { done <- commit() }()
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 func (l *shippedLog) stopFence() {
-	if g := l.gate.Load(); g != nil {
-		g.stop()
+	if l.fence.Load() != nil {
+		l.cancelFence()
 		l.fencing.Wait()
 	}
 }
@@ -100,8 +113,8 @@ func (v *Volume) confirmSite(ctx context.Context, catalog catalogue.Client) erro
 
 // FenceErr returns why the volume's site does not let it acknowledge writes now, or nil.
 func (v *Volume) FenceErr() error {
-	if l := v.shipped.Load(); l != nil && l.gate.Load() != nil {
-		return l.gate.Load().Err()
+	if l := v.shipped.Load(); l != nil && l.fence.Load() != nil {
+		return l.fence.Load().Err()
 	}
 	return nil
 }

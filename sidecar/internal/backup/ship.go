@@ -16,6 +16,7 @@ import (
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/ship"
+	"github.com/remora-storage/remora/tiering/site"
 	"github.com/remora-storage/remora/tiering/snapshot"
 )
 
@@ -31,9 +32,11 @@ type shippedLog struct {
 	stop    context.CancelFunc // nil until the shipper is started
 	running sync.WaitGroup
 
-	catalog *catalogue.Client
-	gate    atomic.Pointer[gate] // nil without StartFence
-	fencing sync.WaitGroup
+	catalog     *catalogue.Client
+	fence       atomic.Pointer[site.Fence] // nil without StartFence
+	gate        atomic.Pointer[site.Fence] // nil without FenceLog
+	cancelFence context.CancelFunc
+	fencing     sync.WaitGroup
 }
 
 // OnApplied registers a callback for applied records, and also passes the records to the shipper.
@@ -61,11 +64,13 @@ func (v *Volume) WrapLog(g *replication.Group, keys *seal.Keys) (cachefs.Log, er
 	}
 	catalog := &catalogue.Client{Bucket: s.bucket, Volume: id, Keys: keys, Now: s.cfg.Now, Writer: writerOf(&o)}
 	var heartbeat time.Duration
+	var confirm func(context.Context) error
 	if v.spec.Standby.Enabled {
+		confirm = func(ctx context.Context) error { return v.shipped.Load().fence.Load().Renew(ctx) }
 		heartbeat = standbyHeartbeat - time.Second // the tick that ends the interval may come early
 	}
 	shipper, err := ship.New(ship.Config{
-		Catalogue: catalog, Heartbeat: heartbeat,
+		Catalogue: catalog, Heartbeat: heartbeat, Confirm: confirm,
 		Name: o.Namespace + "/" + o.Name, Store: g.Store(), Every: v.spec.Ship, Keep: v.spec.ShipKeep,
 		Now: s.cfg.Now, Rand: s.cfg.Rand, Logger: logger, Settle: g.Settle,
 		Snapshot: func(ctx context.Context) error {
@@ -107,11 +112,8 @@ func (v *Volume) StopShipping() {
 	ctx, cancel := context.WithTimeout(context.Background(), lastSegmentTimeout)
 	defer cancel()
 	syncing, synced := context.WithTimeout(ctx, lastSegmentTimeout/2)
-	go func() { // without quorum, Sync blocks until the replica is closed
-		defer synced()
-		_ = v.mount.FS().Sync(syncing, &cachefs.Caller{})
-	}()
-	<-syncing.Done()
+	defer synced()
+	_ = abandonOnCancel(syncing, func() error { return v.mount.FS().Sync(syncing, &cachefs.Caller{}) })
 	if err := l.shipper.Flush(ctx); err != nil {
 		v.s.cfg.Logger.Warn("cannot upload the last log segment before shutdown", "volume", v.binding.Name(), "err", err)
 	}
@@ -135,7 +137,10 @@ func (v *Volume) ShipStatus() *status.Log {
 	}
 	st := l.shipper.Status()
 	log := &status.Log{Since: st.Since, Until: st.Until, Queued: uint64(st.Queued), Gap: st.Gap, Gaps: uint64(st.Gaps)}
-	if err := errors.Join(v.FenceErr(), st.Err); err != nil {
+	if fenced := v.FenceErr(); errors.Is(fenced, catalogue.ErrOtherSite) {
+		// The new site may have continued from any earlier time.
+		return &status.Log{Queued: log.Queued, Gaps: log.Gaps, Error: fenced.Error()}
+	} else if err := errors.Join(fenced, st.Err); err != nil {
 		log.Error = err.Error()
 	}
 	return log

@@ -27,6 +27,10 @@ func TestPlantedBugs(t *testing.T) {
 		{"the lag ignores the segment's time", truthfulLag, "tiering/restore/standby.go", "= s.Until, n", "= s.Until.Add(5*time.Second), n"},
 		{"a demotion discards", keptWrites, here + "request.go", "r.Action == volume.Discard &&", "!promotes &&"},
 		{"a promotion ignores the lease", oneWriter, "tiering/site/promotion.go", "lease + lease/4", "lease/8"},
+		{"a new owner reopens the fence", staysClosed, "tiering/site/fence.go", "if recorded {", "if recorded && false {"},
+		{"writes fail before the fence is durable", staysClosed, "tiering/site/fence.go",
+			"f.Record(ctx); err != nil {", "f.Record(ctx); err != nil {\nf.close()"},
+		{"an upload counts as shipped", truthfulLog, "tiering/ship/send.go", "last && err == nil || ", ""},
 		{"the generation is not checked", onRequest, here + "request.go", "r.Generation != s.o.Status.Generation", "false"},
 	} {
 		t.Run(bug.name, func(t *testing.T) {

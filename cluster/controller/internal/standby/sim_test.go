@@ -38,6 +38,8 @@ const (
 	truthfulLag = "a promotion restores the reported time"
 	keptWrites  = "unshipped writes are deleted only with --discard"
 	oneWriter   = "with a lease, two sites never acknowledge writes at once"
+	staysClosed = "a site that has refused a write acknowledges none"
+	truthfulLog = "the old site never reports as shipped what the new one lacks"
 	onRequest   = "a reapplied request never promotes"
 	live        = "the sites recover after the faults"
 )
@@ -58,6 +60,8 @@ type world struct {
 	sites    []*cluster
 	versions []version // by the number of their write; 0 is the empty volume
 	line     *replica  // of the newest site that has restored the volume
+
+	timeChosen bool // a user has requested a promotion to a point in time
 }
 
 func TestSimulation(t *testing.T) {

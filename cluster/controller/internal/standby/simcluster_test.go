@@ -183,6 +183,7 @@ func (c *cluster) modify(change func(*v1alpha1.Volume)) {
 
 func (c *cluster) request(action volume.SiteAction, at time.Time) {
 	s, text := &c.object.Status.Standby, volume.SiteRequest{Action: action, Generation: c.object.Status.Generation, At: at}.String()
+	c.timeChosen = c.timeChosen || !at.IsZero()
 	// A promotion that is under way may be discarding writes on purpose.
 	if s.Role == v1alpha1.SiteStandby && s.RecoverableUntil != nil && s.ActiveState == string(pack.SiteActive) {
 		c.reported[text] = cmp.Or(at, s.RecoverableUntil.Time)

@@ -48,6 +48,10 @@ type replica struct {
 	super *diskdir.Replica
 	keys  *seal.Keys
 	head  uint32 // its newest version
+
+	refused   bool      // an owner has failed a write, because the site was replaced
+	shipped   time.Time // the end of the log that an owner has reported, without the site's clock skew
+	continued *uint32   // the version from which the next site continues, unless a user chose a time
 }
 
 func (c *cluster) place() (snapshot.Place, *diskdir.Dir) {
@@ -198,5 +202,9 @@ func (c *cluster) checkPromotion() {
 	}
 	c.require(n == head, oneHistory, "%s continues from write %d, which was abandoned", c.name, head)
 	c.note(c, fmt.Sprintf("promotion (forced %t, with loss %t)", forced, head != c.line.head), nil)
+	if !c.timeChosen {
+		c.line.continued = &head
+		c.checkShipped(c.line)
+	}
 	c.replica.head, c.line = head, c.replica
 }

@@ -6,6 +6,7 @@ import (
 	crand "crypto/rand"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"syscall"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/telemetry"
+	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/ship"
 	"github.com/remora-storage/remora/tiering/site"
@@ -75,15 +77,44 @@ func (c *cluster) beginEpoch(o *owner) record.Name {
 	return name
 }
 
+// newFence returns a fence whose clock runs at a random rate, and whose process can crash before it
+// has recorded that the site was replaced.
+func (c *cluster) newFence(o *owner, catalog *catalogue.Client) *site.Fence {
+	booted, rate := time.Now(), .85+.3*c.rng.Float64()
+	return &site.Fence{
+		Lease: c.lease, Logger: quiet,
+		Clock:    func() time.Duration { return 1 + time.Duration(rate*float64(time.Since(booted))) },
+		Confirm:  func(ctx context.Context) error { return catalog.Confirm(ctx, pack.SiteSettings{Lease: c.lease}) },
+		Recorded: func() (bool, error) { return o.fs.Superseded(catalog.Writer.Token) },
+		Record: func(ctx context.Context) error {
+			if c.link.dies() || !c.calm && c.oneIn(4) {
+				return errors.New("no quorum")
+			}
+			_, err := o.fs.MarkSuperseded(catalog.Writer.Token)
+			return errors.Join(err, o.fs.Sync(ctx, &cachefs.Caller{}))
+		},
+	}
+}
+
+// replaceOwner starts another owner, which gets a write before the bucket has responded to it. The
+// bucket may also stay unavailable.
+func (c *cluster) replaceOwner() {
+	c.stopPod()
+	c.cutOff = c.cutOff || c.oneIn(4)
+	c.startPod()
+	c.note(c, fmt.Sprintf("replace the owner (fenced %t, bucket down %t)", c.replica.refused, c.cutOff), nil)
+	c.write()
+}
+
 func (c *cluster) startPod() {
 	r, ctx := c.replica, c.t.Context()
-	o, catalog, booted := &owner{store: r.Store}, c.catalog(r.keys), time.Now()
-	name, rate := c.beginEpoch(o), .85+.3*c.rng.Float64()
-	o.fence = &site.Fence{Lease: c.lease, Clock: func() time.Duration { return 1 + time.Duration(rate*float64(time.Since(booted))) },
-		Confirm: func(ctx context.Context) error { return catalog.Confirm(ctx, pack.SiteSettings{Lease: c.lease}) }}
+	o, catalog := &owner{store: r.Store}, c.catalog(r.keys)
+	name := c.beginEpoch(o)
+	o.fence = c.newFence(o, catalog)
 	var err error
 	o.shipper, err = ship.New(ship.Config{Catalogue: catalog, Store: r.Store, Every: time.Second, Now: c.now, Rand: crand.Reader, Logger: quiet,
-		Names: 4, BaseSegments: 6, Keep: 5 * time.Minute, Settle: func(context.Context) error { return nil },
+		Names: 4, BaseSegments: 6, Keep: 5 * time.Minute, Confirm: o.fence.Renew,
+		Settle:  func(context.Context) error { return nil },
 		Observe: func(ctx context.Context, _ string, work func(context.Context) error) error { return work(ctx) }})
 	c.must(err)
 	o.fs, err = cachefs.Open(ctx, cachefs.Config{Log: o, State: r.Store, Keys: r.keys, Epoch: name.Epoch, Incarnation: name.Incarnation,
@@ -93,7 +124,7 @@ func (c *cluster) startPod() {
 	if name.Epoch == 1 {
 		file, err = o.fs.Create(&cachefs.Caller{}, meta.Root, "file", cachefs.Node{Mode: syscall.S_IFREG | 0o600})
 	}
-	c.must(errors.Join(err, o.fs.Sync(ctx, &cachefs.Caller{})))
+	c.must(errors.Join(err, o.fs.Sync(ctx, &cachefs.Caller{}), o.fence.Load()))
 	o.file, c.owner = file.Ino, o
 	c.note(c, "start a pod", nil)
 }
@@ -108,9 +139,11 @@ func (c *cluster) stopPod() {
 
 func (c *cluster) write() {
 	o, r := c.owner, c.replica
-	if o.fence.Err() != nil {
+	if err := o.fence.Err(); err != nil {
+		r.refused = r.refused || errors.Is(err, catalogue.ErrOtherSite)
 		return
 	}
+	c.require(!r.refused, staysClosed, "%s acknowledges a write", c.name)
 	time.Sleep(time.Millisecond)
 	slot, number := c.rng.IntN(slots), uint32(len(c.versions))
 	_, err := o.fs.Write(&cachefs.Caller{}, o.file, offsetOf(slot), binary.BigEndian.AppendUint32(nil, number), false)
@@ -144,8 +177,21 @@ func (c *cluster) runOwner() {
 			return cmp.Or(err, flush(ctx))
 		})
 	}
+	if until := o.shipper.Status().Until; !until.IsZero() {
+		c.replica.shipped = until.Add(time.Since(c.now()))
+		c.checkShipped(c.replica)
+	}
 	if crashed {
 		c.stopPod()
+	} else if !c.calm && !c.object.Status.Standby.Inactive() && (c.replica.refused || c.oneIn(10)) {
+		c.replaceOwner()
+	}
+}
+
+// checkShipped compares what a replaced site has reported with the state that its successor has.
+func (c *cluster) checkShipped(r *replica) {
+	for n := r.head; r.continued != nil && n > *r.continued; n = c.versions[n].parent {
+		c.require(c.versions[n].time.After(r.shipped), truthfulLog, "write %d is reported as shipped", n)
 	}
 }
 
