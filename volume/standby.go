@@ -20,6 +20,7 @@ const (
 	ForcePromote SiteAction = "force-promote"
 	Demote       SiteAction = "demote"
 	Discard      SiteAction = "discard"
+	Forget       SiteAction = "forget"
 )
 
 // SiteRequest is the value of v1alpha1.AnnotationStandby.
@@ -46,15 +47,19 @@ func ParseSiteRequest(text string) (r SiteRequest, err error) {
 	if r.Generation, err = strconv.ParseUint(generation, 10, 64); err == nil && timed {
 		r.At, err = time.Parse(time.RFC3339Nano, at)
 	}
-	if err != nil || r.Action != ForcePromote && (timed || !slices.Contains([]SiteAction{Promote, Demote, Discard}, r.Action)) {
-		return SiteRequest{}, fmt.Errorf("invalid %s %.100q; allowed: promote/N, force-promote/N[/TIME], demote/N or discard/N, "+
-			"where N is status.generation; fix: use kubectl remora standby", v1alpha1.AnnotationStandby, text)
+	if err != nil || r.Action != ForcePromote && (timed || !slices.Contains([]SiteAction{Promote, Demote, Discard, Forget}, r.Action)) {
+		return SiteRequest{}, fmt.Errorf("invalid %s %.100q; allowed: promote/N, force-promote/N[/TIME], demote/N, discard/N "+
+			"or forget/N, where N is status.generation; fix: use kubectl remora standby", v1alpha1.AnnotationStandby, text)
 	}
 	return r, nil
 }
 
 // restoredFromStandby keeps the sidecar of any release from starting a standby empty.
 const restoredFromStandby = "standby"
+
+// RestoredFromUpload is status.restoredFrom of a clone whose keeper uploads a superseded volume as the
+// clone's first snapshot.
+const RestoredFromUpload = "upload"
 
 // ImportStandby makes a new object the standby of the claim or volume ID of another cluster.
 func ImportStandby(o *v1alpha1.VolumeObject, of string) {

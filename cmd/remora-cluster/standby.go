@@ -26,7 +26,7 @@ active site can use it. Promotion is never automatic.`,
 		Args:    cobra.NoArgs,
 		RunE:    func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
-	c.AddCommand(standbyStatusCommand(), promoteCommand(), demoteCommand())
+	c.AddCommand(standbyStatusCommand(), promoteCommand(), demoteCommand(), forgetCommand())
 	return c
 }
 
@@ -71,7 +71,8 @@ func promoteCommand() *cobra.Command {
 		Long: `Make this cluster the active site. After a demotion at the other site, nothing is lost.
 
 With --force, the other site is fenced, and the writes that it has not shipped are lost. Several claims
-then continue from the newest time that all of them cover.
+then continue from the newest time that all of them cover. What the bucket has after that time can be
+restored into a new claim for shipKeep.
 
 Pods that wait for the claims are deleted if a controller recreates them.`,
 		Example: "  kubectl remora standby promote data-db-0 -n shop\n  kubectl remora standby promote -l app=db --force",
@@ -108,6 +109,27 @@ A claim that another site has taken over by force needs --discard. Clone it firs
 	return inCluster(c, func(ctx context.Context, in *admin.Cluster, _ []string) error {
 		if *discard {
 			r.Action = volume.Discard
+		}
+		return in.Switch(ctx, r)
+	})
+}
+
+func forgetCommand() *cobra.Command {
+	r := admin.Switchover{Action: volume.Forget}
+	c := &cobra.Command{
+		Use:   "forget (CLAIM... | -l LABELS) --discard",
+		Short: "Release the snapshots that a destroyed site has pinned",
+		Long: `The replicas of a superseded site pin the snapshot that holds their cold data, until the claim is
+demoted there. If that cluster is gone, run this command at the active site to release the snapshot.
+
+It applies to all former sites. One that still exists can no longer read or clone its cold data.`,
+		Example: "  kubectl remora standby forget -l app=db --discard -n shop",
+	}
+	switchFlags(c, &r)
+	discard := c.Flags().Bool("discard", false, "confirm that no former site's data is needed")
+	return inCluster(c, func(ctx context.Context, in *admin.Cluster, _ []string) error {
+		if !*discard {
+			return errors.New("former sites lose their cold data; fix: if none of them is needed, add --discard")
 		}
 		return in.Switch(ctx, r)
 	})

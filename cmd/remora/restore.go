@@ -139,7 +139,7 @@ func (r *restoreFlags) find(ctx context.Context, name string, number pack.Number
 	case r.at == nil:
 		return restore.Latest(ctx, source)
 	}
-	return restore.At(ctx, source, *r.at)
+	return restore.AtOrAbandoned(ctx, source, *r.at)
 }
 
 // backup returns the source of the restore of s.

@@ -150,7 +150,7 @@ func (o *sourceFlags) list(ctx context.Context, name string) (listed, error) {
 	for i := range c.Snapshots {
 		all.Snapshots = append(all.Snapshots, entryOf(&c.Snapshots[i]))
 	}
-	all.Log, err = restore.Windows(ctx, source, c)
+	all.Log, err = restore.WindowsWithAbandoned(ctx, source, c)
 	return all, err
 }
 

@@ -77,7 +77,7 @@ func (r *repair) entry(m *pack.Manifest, old *pack.Catalogue) pack.Snapshot {
 	known := cmp.Or(old.Find(m.Number), &pack.Snapshot{})
 	s := pack.Snapshot{Number: m.Number, Phase: pack.Stored, Time: m.Time, Bytes: m.Blocks * record.BlockSize,
 		Name: cmp.Or(m.Name, known.Name), Schedule: cmp.Or(m.Schedule, known.Schedule),
-		Automatic: m.Automatic || known.Automatic}
+		Automatic: m.Automatic || known.Automatic, Revert: m.Revert}
 	for _, p := range m.Packs {
 		if p.ID.Upload == m.Number {
 			s.Sent += p.Size

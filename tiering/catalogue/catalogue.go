@@ -203,7 +203,8 @@ func (cl *Client) removeAutomatic(c *pack.Catalogue) {
 
 // expired reports whether s is an automatic snapshot that nothing needs any more.
 func (cl *Client) expired(c *pack.Catalogue, s pack.Snapshot) bool {
-	return s.Automatic && s.Phase == pack.Stored && s.Number != c.Newest().Number && len(s.PinsAt(cl.now())) == 0
+	return s.Automatic && s.Phase == pack.Stored && s.Number != c.Newest().Number && s.Number != c.Latest().Number &&
+		len(s.PinsAt(cl.now())) == 0
 }
 
 // condemn marks the packs that no snapshot holds as garbage.
@@ -226,12 +227,12 @@ func (cl *Client) remove(c *pack.Catalogue, n pack.Number) {
 }
 
 // Stored returns the entry of snapshot n if it can be restored, and otherwise an error that
-// explains why not. If n is 0, it returns the newest stored snapshot.
+// explains why not. If n is 0, it returns pack.Catalogue.Latest.
 func Stored(c *pack.Catalogue, n pack.Number) (*pack.Snapshot, error) {
 	s, why := c.Find(n), ""
 	switch {
 	case n == 0 && c.Newest() != nil:
-		return c.Newest(), nil
+		return c.Latest(), nil
 	case n == 0 || c.Numbers == 0:
 		return nil, errNone
 	case s != nil && s.Phase == pack.Stored:

@@ -96,6 +96,11 @@ func (cl *Client) InUse(c *pack.Catalogue, p pack.Pin) error {
 			"with remora bucket repair %s --hold 0", ErrPinned, p.Until.Format(time.RFC3339), volume)
 	case p.ID == GroupPin+p.For:
 		return fmt.Errorf("%w: it belongs to a snapshot group; run remora snapshot group delete %s", ErrPinned, p.For)
+	case p.ID == RevertPin:
+		return fmt.Errorf("%w: %s is being reverted to a point in time that builds on it; wait for the revert", ErrPinned, p.For)
+	case p.Former:
+		return fmt.Errorf("%w: a former site of %s reads from it; demote the volume there or, if that cluster is gone, "+
+			"run kubectl remora standby forget (in dev mode, add --force)", ErrPinned, p.For)
 	case p.Replica != "":
 		return fmt.Errorf("%w: %s has cold data that exists only in this snapshot; take a newer snapshot and "+
 			"retry in a minute; %s", ErrPinned, p.For, gone)

@@ -34,6 +34,17 @@ func (cl *Client) PinForever(ctx context.Context, n pack.Number, id, volume stri
 	return cl.pin(ctx, n, pack.Pin{ID: id, For: volume, Until: pack.Forever})
 }
 
+// RevertPin is the ID of the pin that PinForRevert adds.
+const RevertPin = "revert"
+
+// revertLease outlasts a long outage of the controller or the bucket.
+const revertLease = 7 * 24 * time.Hour
+
+// PinForRevert is like Pin, for the target of a revert.
+func (cl *Client) PinForRevert(ctx context.Context, n pack.Number, volume string) error {
+	return cl.pin(ctx, n, pack.Pin{ID: RevertPin, For: volume, Until: cl.now().Add(revertLease)})
+}
+
 func (cl *Client) pin(ctx context.Context, n pack.Number, p pack.Pin) error {
 	renews := false
 	err := cl.editUnfenced(ctx, func(c *pack.Catalogue) error {

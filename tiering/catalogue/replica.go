@@ -31,7 +31,7 @@ func (cl *Client) MovePin(ctx context.Context, m Move) error {
 		if err := m.dropRemoved(ctx, c); err != nil {
 			return err
 		}
-		dropPins(c, func(replica string) bool { return replica == m.Replica })
+		dropPins(c, func(p pack.Pin) bool { return p.Replica == m.Replica })
 		if m.To == 0 {
 			return nil
 		}
@@ -60,7 +60,7 @@ func (m *Move) dropRemoved(ctx context.Context, c *pack.Catalogue) error {
 	if !slices.Contains(members, m.Replica) {
 		return fmt.Errorf("replica %s is not a member of the volume", m.Replica)
 	}
-	dropPins(c, func(replica string) bool { return !slices.Contains(members, replica) })
+	dropPins(c, func(p pack.Pin) bool { return !p.Former && !slices.Contains(members, p.Replica) })
 	return nil
 }
 
@@ -71,7 +71,7 @@ func (m *Move) dropRemoved(ctx context.Context, c *pack.Catalogue) error {
 // snapshot is never deleted unless DropReplicaPins is also called after the replica has stopped.
 func (cl *Client) DropReplicaPins(ctx context.Context, replicas []string) error {
 	err := cl.editUnfenced(ctx, func(c *pack.Catalogue) error {
-		if !dropPins(c, func(replica string) bool { return slices.Contains(replicas, replica) }) {
+		if !dropPins(c, func(p pack.Pin) bool { return slices.Contains(replicas, p.Replica) }) {
 			return errDone
 		}
 		return nil
@@ -83,11 +83,11 @@ func (cl *Client) DropReplicaPins(ctx context.Context, replicas []string) error 
 }
 
 // dropPins removes the pins of the replicas that match, and reports whether there were any.
-func dropPins(c *pack.Catalogue, match func(replica string) bool) (dropped bool) {
+func dropPins(c *pack.Catalogue, match func(pack.Pin) bool) (dropped bool) {
 	for i := range c.Snapshots {
 		s := &c.Snapshots[i]
 		before := len(s.Pins)
-		s.Pins = slices.DeleteFunc(s.Pins, func(p pack.Pin) bool { return p.Replica != "" && match(p.Replica) })
+		s.Pins = slices.DeleteFunc(s.Pins, func(p pack.Pin) bool { return p.Replica != "" && match(p) })
 		dropped = dropped || len(s.Pins) < before
 	}
 	return dropped

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/remora-storage/remora/tiering/bucket"
@@ -165,7 +166,8 @@ type LogEnd struct {
 }
 
 // Activate completes the client's Claim. The volume continues from start, and the log after end is
-// abandoned, including the segments that the previous site has yet to upload.
+// abandoned, including the segments that the previous site has yet to upload. It stays restorable
+// into a new volume.
 func (cl *Client) Activate(ctx context.Context, start pack.Start, end LogEnd) error {
 	return cl.editSite(ctx, func(c *pack.Catalogue) error {
 		if c.Site.Is(cl.Writer.Token, pack.SiteActive) {
@@ -174,16 +176,58 @@ func (cl *Client) Activate(ctx context.Context, start pack.Start, end LogEnd) er
 			return fmt.Errorf("%w: %v", ErrLostRace, c.Site)
 		}
 		endChain(c)
-		for _, base := range c.Bases() {
-			if base.Number == end.Base {
-				base.Log = end.Log
-			} else if base.Number > end.Base {
-				base.Log, base.Pins = pack.Log{}, cl.otherPins(base, pack.LogPin)
-			}
-		}
+		cl.abandon(c, start, end)
+		cl.markFormerPins(c)
 		c.Site.State, c.Site.Lease = pack.SiteActive, 0
 		return cl.setStart(c, start)
 	})
+}
+
+// abandon ends the log, and retains everything after that point for Shipping.Keep.
+func (cl *Client) abandon(c *pack.Catalogue, start pack.Start, end LogEnd) {
+	retain := func(s *pack.Snapshot) {
+		pin := pack.Pin{ID: pack.LogPin, For: c.Volume, Until: cl.now().Add(c.Shipping.Keep)}
+		s.Pins = append(cl.otherPins(s, pack.LogPin), pin)
+	}
+	for _, base := range c.Bases() {
+		if base.Number < end.Base {
+			continue
+		}
+		retain(base)
+		if base.Abandoned, base.Log = cmp.Or(base.Abandoned, base.Log), (pack.Log{}); base.Number == end.Base {
+			base.Log = end.Log
+		}
+	}
+	if s := c.Latest(); s != nil && s.Automatic && s.Number > start.Number {
+		retain(s)
+	}
+}
+
+// markFormerPins marks the pins of the volume's replicas. The site that is being promoted has none yet.
+func (cl *Client) markFormerPins(c *pack.Catalogue) {
+	for _, s := range c.Snapshots {
+		for i, p := range s.Pins {
+			s.Pins[i].Former = p.Replica != "" || pack.IsOriginPin(p.ID, cl.Volume)
+		}
+	}
+}
+
+// DropFormerPins removes the pins of all sites that were replaced, and returns their number. Any replica
+// that such a site still has may lose its cold data.
+func (cl *Client) DropFormerPins(ctx context.Context) (dropped int, _ error) {
+	err := cl.edit(ctx, func(c *pack.Catalogue) error {
+		found := 0
+		for i, s := range c.Snapshots {
+			c.Snapshots[i].Pins = slices.DeleteFunc(s.Pins, func(p pack.Pin) bool { return p.Former })
+			found += len(s.Pins) - len(c.Snapshots[i].Pins)
+		}
+		if found == 0 {
+			return errDone
+		}
+		dropped = found
+		return nil
+	})
+	return dropped, err
 }
 
 // Reclaim makes the client's site the active one of a rebuilt catalog.

@@ -160,7 +160,7 @@ func (cl *Client) UnfinishedHolder(ctx context.Context, minBytes int64) (*pack.S
 // Commit marks a snapshot as stored, or returns ErrSuperseded. The manifest and packs must already
 // be in the bucket. used is the number of reserved pack names that the upload has written.
 func (cl *Client) Commit(ctx context.Context, m *pack.Manifest, used uint32) (pack.Snapshot, error) {
-	entry := pack.Snapshot{Number: m.Number, Phase: pack.Stored, Time: m.Time}
+	entry := pack.Snapshot{Number: m.Number, Phase: pack.Stored, Time: m.Time, Revert: m.Revert}
 	entry.Bytes = m.Blocks * record.BlockSize
 	named := map[pack.ID]bool{}
 	for _, p := range m.Packs {

@@ -59,7 +59,7 @@ func (t *Tier) pinnedByOthers(c *pack.Catalogue) (replicas []string) {
 	}
 	for _, s := range c.Snapshots {
 		for _, p := range s.Pins {
-			if p.Replica != "" && p.Replica != t.cfg.ID {
+			if p.Replica != "" && p.Replica != t.cfg.ID && !p.Former {
 				replicas = append(replicas, p.Replica)
 			}
 		}

@@ -95,6 +95,8 @@ type Pin struct {
 	// Replica is the replica that has evicted blocks to the snapshot. It is empty if the pin
 	// belongs to something else, such as another volume.
 	Replica string `json:"replica,omitempty"`
+	// Former marks the pin of a replica whose site has since been replaced.
+	Former bool `json:"former,omitempty"`
 }
 
 // Forever is the expiry time of a pin that never expires.
@@ -107,6 +109,15 @@ type Phase string
 const (
 	Uploading Phase = "uploading" // the manifest is absent or not yet committed
 	Stored    Phase = "stored"
+)
+
+// RevertState marks the automatic snapshots that a revert stores.
+type RevertState string
+
+// The states of a revert. These strings are stored in the bucket.
+const (
+	RevertPartial  RevertState = "partial"  // the snapshot only holds cold data, and cannot be restored
+	RevertComplete RevertState = "complete" // the snapshot is the result of a revert
 )
 
 // Snapshot is the catalog entry of one snapshot.
@@ -124,6 +135,9 @@ type Snapshot struct {
 	Name     string `json:"name,omitempty"`
 	Schedule string `json:"schedule,omitempty"` // schedule that created the snapshot and sets its retention
 	Log      Log    `json:"log,omitzero"`
+	// Abandoned is Log as it was before a promotion shortened or removed it.
+	Abandoned Log         `json:"abandoned,omitzero"`
+	Revert    RevertState `json:"revert,omitempty"`
 }
 
 // PinsAt returns the pins that have not expired at the given time.
@@ -267,6 +281,16 @@ func (c *Catalogue) Newest() *Snapshot {
 		}
 	}
 	return nil
+}
+
+// Latest is like Newest, but skips partly reverted states unless there is no other.
+func (c *Catalogue) Latest() *Snapshot {
+	for i, s := range slices.Backward(c.Snapshots) {
+		if s.Phase == Stored && s.Revert != RevertPartial {
+			return &c.Snapshots[i]
+		}
+	}
+	return c.Newest()
 }
 
 // PinnedBy returns the number of the snapshot that the replica has pinned, or 0.

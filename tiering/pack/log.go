@@ -60,7 +60,7 @@ type Shipping struct {
 // HeldSegments returns all segment ranges that are needed or reserved. The ranges may overlap.
 func (c *Catalogue) HeldSegments() []Segments {
 	held := []Segments{c.Shipping.Held}
-	for _, s := range c.Bases() {
+	for _, s := range append(c.Bases(), c.Abandoned().Bases()...) {
 		held = append(held, s.Log.Segments)
 	}
 	return held
@@ -76,6 +76,18 @@ func (c *Catalogue) Bases() (bases []*Snapshot) {
 	return bases
 }
 
+// Abandoned returns a catalog with only the bases whose logs a promotion has ended, and with those logs
+// in full. It must not be stored.
+func (c *Catalogue) Abandoned() *Catalogue {
+	before := &Catalogue{}
+	for _, s := range c.Snapshots {
+		if s.Log = s.Abandoned; s.Log != (Log{}) {
+			before.Snapshots = append(before.Snapshots, s)
+		}
+	}
+	return before
+}
+
 // Base returns the base snapshot of the newest chain, or nil if the chain has none.
 func (c *Catalogue) Base() *Snapshot {
 	for _, s := range c.Bases() {
@@ -87,7 +99,7 @@ func (c *Catalogue) Base() *Snapshot {
 }
 
 func (c *Catalogue) checkLog() error {
-	for _, s := range c.Bases() {
+	for _, s := range append(c.Bases(), c.Abandoned().Bases()...) {
 		if l := s.Log; s.Phase != Stored || l.First >= l.Stored || l.Stored > l.End {
 			return fmt.Errorf("snapshot %d has an invalid log segment range %+v", s.Number, l)
 		}

@@ -42,10 +42,11 @@ type Manifest struct {
 
 	// The remaining fields duplicate the catalog entry so that the catalog can be rebuilt. Older
 	// manifests do not have them.
-	Volume    string `json:"volume,omitempty"`
-	Name      string `json:"name,omitempty"`
-	Schedule  string `json:"schedule,omitempty"`
-	Automatic bool   `json:"automatic,omitempty"`
+	Volume    string      `json:"volume,omitempty"`
+	Name      string      `json:"name,omitempty"`
+	Schedule  string      `json:"schedule,omitempty"`
+	Automatic bool        `json:"automatic,omitempty"`
+	Revert    RevertState `json:"revert,omitempty"`
 }
 
 // Page locates a metadata page within a pack.

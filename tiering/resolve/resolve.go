@@ -36,7 +36,7 @@ func From(ctx context.Context, c *inventory.Client, name string, from spec.From,
 	histories := make([]history, len(volumes.Open))
 	for i, v := range volumes.Open {
 		histories[i].Namesake = v
-		if histories[i].windows, err = restore.Windows(ctx, v.Source, v.Catalogue); err != nil {
+		if histories[i].windows, err = restore.WindowsWithAbandoned(ctx, v.Source, v.Catalogue); err != nil {
 			return nil, err
 		}
 	}
@@ -84,9 +84,9 @@ type history struct {
 // end returns the time of the volume's newest state in the bucket. The newest snapshot may be days
 // older than the shipped log.
 func (h history) end() time.Time {
-	end := h.Catalogue.Newest().Time
+	end := h.Catalogue.Latest().Time
 	for _, w := range h.windows {
-		if w.Until.After(end) {
+		if w.Until.After(end) && !w.Abandoned {
 			end = w.Until
 		}
 	}
@@ -99,7 +99,7 @@ func atTime(ctx context.Context, name string, histories []history, t time.Time) 
 	var windows []restore.Window
 	for _, h := range histories {
 		windows = append(windows, h.windows...)
-		if s, err := restore.At(ctx, h.Source, t); err == nil {
+		if s, err := restore.AtOrAbandoned(ctx, h.Source, t); err == nil {
 			found = s
 			choices = append(choices, fmt.Sprintf("%s@%s (its log ends at %s)", s.Volume(), restore.FormatTime(t),
 				restore.FormatTime(h.end().Truncate(time.Second))))

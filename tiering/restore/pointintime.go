@@ -24,6 +24,8 @@ func FormatTime(t time.Time) string { return t.Local().Format(time.RFC3339Nano) 
 type Window struct {
 	From  time.Time `json:"from"`
 	Until time.Time `json:"until"`
+	// Abandoned marks writes that the volume no longer has, because a standby was promoted without them.
+	Abandoned bool `json:"abandoned,omitempty"`
 }
 
 // Windows returns the restorable intervals of a catalog, oldest first. It does not check for
@@ -47,7 +49,7 @@ func Windows(ctx context.Context, source *catalogue.Client, c *pack.Catalogue) (
 		if err != nil && !IsDamage(err) {
 			return nil, err
 		}
-		all, from = append(all, Window{from, cmp.Or(s.Until, l.Since)}), time.Time{}
+		all, from = append(all, Window{From: from, Until: cmp.Or(s.Until, l.Since)}), time.Time{}
 	}
 	return all, nil
 }
@@ -60,6 +62,17 @@ func At(ctx context.Context, source *catalogue.Client, t time.Time) (*Snapshot, 
 	if err != nil {
 		return nil, err
 	}
+	if s, err := findTime(ctx, source, c, t); !errors.Is(err, ErrTimeUnavailable) {
+		return s, err
+	}
+	windows, err := Windows(ctx, source, c)
+	if err != nil {
+		return nil, err
+	}
+	return nil, TimeUnavailable(windows, t)
+}
+
+func findTime(ctx context.Context, source *catalogue.Client, c *pack.Catalogue, t time.Time) (*Snapshot, error) {
 	for _, base := range slices.Backward(c.Bases()) {
 		l := segments{source, base.Log}
 		if l.Since.After(t) {
@@ -76,11 +89,7 @@ func At(ctx context.Context, source *catalogue.Client, t time.Time) (*Snapshot, 
 		}
 		break
 	}
-	windows, err := Windows(ctx, source, c)
-	if err != nil {
-		return nil, err
-	}
-	return nil, TimeUnavailable(windows, t)
+	return nil, ErrTimeUnavailable
 }
 
 // TimeUnavailable returns the ErrTimeUnavailable for a time outside all windows, which may be in

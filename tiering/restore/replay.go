@@ -131,5 +131,5 @@ func (l segments) verify(ctx context.Context, base pack.Number) (*Window, error)
 	if err := s.records(ctx, l.source.Keys, func([]*record.Record) error { return nil }); err != nil {
 		return nil, err
 	}
-	return &Window{l.Since, s.Time}, nil
+	return &Window{From: l.Since, Until: s.Time}, nil
 }

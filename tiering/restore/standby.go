@@ -90,9 +90,12 @@ const tailBases = 4
 type Tail struct{ read map[pack.Number]uint32 }
 
 // Windows returns the newest restorable intervals, oldest first. Each ends at a segment that it has just
-// read.
+// read. After a revert, the only interval is its result, because the end of the old log would undo it.
 func (t *Tail) Windows(ctx context.Context, source *catalogue.Client, c *pack.Catalogue) (all []Window, _ error) {
 	bases, from, read := c.Bases(), time.Time{}, map[pack.Number]uint32{}
+	if s := c.Latest(); s != nil && s.Revert == pack.RevertComplete && (c.Site == nil || c.Site.Start.Number == 0) {
+		return []Window{{From: s.Time, Until: s.Time}}, nil
+	}
 	bases = bases[max(0, len(bases)-tailBases):]
 	for i, base := range bases {
 		l := segments{source, base.Log}

@@ -18,22 +18,13 @@ import (
 // volume in dir, encrypted with p.Keys. It needs no bucket. An interrupted clone starts over, from a
 // later point in time.
 func (q *Queue) Clone(ctx context.Context, dir *diskdir.Dir, p Place) (diskdir.ID, error) {
-	q.uploading.Lock() // keeps the frozen state from being uploaded
-	defer q.uploading.Unlock()
-	// An automatic snapshot that a crash leaves behind is dropped after one upload attempt.
-	st, err := q.Freeze(ctx, Request{Automatic: true}, FreezeHooks{})
-	if err != nil {
-		return 0, err
-	}
-	defer func() { _ = q.Cancel(st.Name) }() // fails if the state is gone or the replica is closing
-	if p.CheckFrozen != nil {
-		if err := p.CheckFrozen(ctx); err != nil {
-			return 0, err
-		}
-	}
 	id, err := p.createIn(dir, func() (at store.Checkpoint, _ error) {
-		err := q.Read(ctx, st.Time, func(im cachefs.Image) error {
-			from := im.(image)
+		err := q.withFrozen(ctx, func(from image) error {
+			if p.CheckFrozen != nil {
+				if err := p.CheckFrozen(ctx); err != nil {
+					return err
+				}
+			}
 			at = store.Checkpoint{Index: restoredIndex, Acceptance: from.Position().Acceptance}
 			return p.stageClone(from, at)
 		})
@@ -43,6 +34,19 @@ func (q *Queue) Clone(ctx context.Context, dir *diskdir.Dir, p Place) (diskdir.I
 		return 0, errors.Join(err, p.FS.RemoveAll(p.Staging()))
 	}
 	return id, nil
+}
+
+// withFrozen calls read with the current state of the queue's replica.
+func (q *Queue) withFrozen(ctx context.Context, read func(image) error) error {
+	q.uploading.Lock() // keeps the frozen state from being uploaded
+	defer q.uploading.Unlock()
+	// An automatic snapshot that a crash leaves behind is dropped after one upload attempt.
+	st, err := q.Freeze(ctx, Request{Automatic: true}, FreezeHooks{})
+	if err != nil {
+		return err
+	}
+	defer func() { _ = q.Cancel(st.Name) }() // fails if the state is gone or the replica is closing
+	return q.Read(ctx, st.Time, func(im cachefs.Image) error { return read(im.(image)) })
 }
 
 func (p *Place) stageClone(from image, at store.Checkpoint) (err error) {

@@ -15,6 +15,9 @@ import (
 	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/disk/faultfs"
 	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
+	"github.com/remora-storage/remora/tiering/bucket"
+	"github.com/remora-storage/remora/tiering/bucket/faulty"
+	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/snapshot"
 )
 
@@ -59,4 +62,39 @@ func TestClone(t *testing.T) {
 		place.FS = fs.Image(mrand.New(mrand.NewPCG(seed, 6)), faultfs.LoseAll, nil)
 		requireServes(t, place, "node/disk-0", id, key, was)
 	}
+}
+
+// TestUploadClone copies a replica to the catalog of another volume, after an interrupted attempt.
+func TestUploadClone(t *testing.T) {
+	h := replicationtest.NewMemHistory(t, mrand.New(mrand.NewPCG(5, 5)))
+	defer h.Stop()
+	for range 80 {
+		h.Step()
+	}
+	require.NotNil(t, h.Key())
+	key, cfg, calls := bytes.Repeat([]byte{7}, seal.KeySize), uploadOf(t, h, bucket.New(faulty.New(), bucket.Config{})), 0
+	interrupted, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	cfg.PackBlocks, cfg.Throttle = 8, func() {
+		if calls++; calls == 3 {
+			interrupt()
+		}
+	}
+	q := snapshot.NewQueue(snapshot.Config{Replica: h.Group(), Upload: cfg,
+		AwaitCommitted: func(ctx context.Context) error { return h.Volume().Sync(ctx, &cachefs.Caller{}) }})
+	to := &catalogue.Client{Bucket: cfg.Bucket, Volume: "other", Keys: keysOf(t, key)}
+	_, err := q.UploadClone(interrupted, to, "clone", snapshot.Request{})
+	require.ErrorIs(t, err, context.Canceled)
+	s, err := q.UploadClone(t.Context(), to, "clone", snapshot.Request{})
+	require.NoError(t, err)
+	_, err = q.Catalogue().Catalogue(t.Context())
+	require.ErrorIs(t, err, catalogue.ErrNoSnapshot, "a superseded source may not write its own catalog")
+
+	place := snapshot.Place{FS: replicationtest.NewDisk(t, 1), Tenant: "tenant", Volume: "clone", UID: "other", Group: 3,
+		Keys: keysOf(t, key), Rand: rand.Reader, Logger: cfg.Logger}
+	dir, err := diskdir.Open(place.FS, "node/disk-0", "tenant", snapshot.SegmentBytes, rand.Reader)
+	require.NoError(t, err)
+	id, err := snapshot.CreateReplicaIn(t.Context(), s, dir, place, "")
+	require.NoError(t, errors.Join(err, dir.Close()))
+	requireServes(t, place, "node/disk-0", id, key, h.Now())
 }

@@ -22,8 +22,8 @@ import (
 //  3. For any other state, it installs that state's base, and keeps the blocks that are the same.
 //  4. At a promotion, CreateReplicaIn takes a last such step, and turns the store into a replica.
 //
-// The store has no journal. After a crash in step 2 or 3, step 3 verifies all blocks. The store is only a
-// cache of the bucket, so it is discarded if it fails.
+// The store has no journal. After a crash while blocks are written, step 3 verifies all blocks. The store
+// is only a cache of the bucket, so it is discarded if it fails.
 
 // followedFile holds a followed in JSON. Without it, the staging directory counts as empty.
 const followedFile = "followed"
@@ -35,6 +35,8 @@ type followed struct {
 	// Base is the installed snapshot. It is 0 while the store may differ from its state at Checkpoint.
 	Base     pack.Number `json:"base,omitempty"`
 	Complete bool        `json:"complete,omitempty"`
+	// Intact means that only the metadata may differ from that state, because step 3 was interrupted.
+	Intact bool `json:"intact,omitempty"`
 	// Site is the token of the site that wrote a seed, until another state has been installed.
 	Site string `json:"site,omitempty"`
 }
@@ -143,15 +145,16 @@ func (p *Place) reinstall(ctx context.Context, s *restore.Snapshot, f followed) 
 			f = followed{}
 		}
 	}
+	intact := f.Base != 0 || f.Intact
 	if f.Volume == "" {
 		err = p.discardFollowed()
 	} else {
-		err = p.saveFollowed(followed{Checkpoint: f.Checkpoint, Site: f.Site})
+		err = p.saveFollowed(followed{Checkpoint: f.Checkpoint, Site: f.Site, Intact: intact})
 	}
 	if err = cmp.Or(err, p.checkFreeForMetadata(s)); err != nil {
 		return none, err
 	}
 	cfg := p.stagingConfig()
 	cfg.Checkpoint = f.Checkpoint
-	return s.Reinstall(ctx, cfg, restoredIndex, f.Base == 0)
+	return s.Reinstall(ctx, cfg, restoredIndex, !intact)
 }

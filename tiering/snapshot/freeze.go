@@ -25,6 +25,7 @@ type Request struct {
 	Keep      int    `json:"keep,omitempty"`      // snapshots to retain; see catalogue.Client.Prune
 	Class     string `json:"class,omitempty"`     // class of the volume
 	Size      int64  `json:"size,omitempty"`      // volume size in bytes
+	Reverted  bool   `json:"reverted,omitempty"`  // see upload.Config
 	// Traceparent makes the upload part of the requester's trace, also after a restart.
 	Traceparent string `json:"traceparent,omitempty"`
 }

@@ -74,7 +74,7 @@ func (q *Queue) send(ctx context.Context, s *store.Store, f *store.Frozen, r Req
 	}
 	cfg := q.cfg.Upload
 	cfg.SnapshotName, cfg.Time, cfg.Schedule = f.Name, f.Time, r.Schedule
-	cfg.Full, cfg.Automatic, cfg.Class, cfg.Size = r.Full, r.Automatic, r.Class, r.Size
+	cfg.Full, cfg.Automatic, cfg.Class, cfg.Size, cfg.Reverted = r.Full, r.Automatic, r.Class, r.Size, r.Reverted
 	// Automatic snapshots are never throttled: writes are waiting for free space, or the shipped
 	// log has a gap.
 	if !r.Automatic {

@@ -3,6 +3,7 @@ package upload
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/remora-storage/remora/cachefs/meta"
@@ -49,6 +50,13 @@ func (u *Upload) scanPages(ctx context.Context) (*pack.Manifest, error) {
 		Class: u.cfg.Class, Size: u.cfg.Size,
 		Volume: u.cfg.Name, Name: u.cfg.SnapshotName, Schedule: u.cfg.Schedule, Automatic: u.cfg.Automatic,
 		Position: pack.Position{Index: at.Index, Owner: owner, Seq: at.Acceptance.Last}}
+	if err := meta.CheckNotReverting(u.cfg.Store.Get); errors.Is(err, meta.ErrReverting) {
+		m.Revert = pack.RevertPartial
+	} else if err != nil {
+		return nil, err
+	} else if u.cfg.Reverted {
+		m.Revert = pack.RevertComplete
+	}
 	cut := pack.Pages{}
 	chunks, _ := meta.ChunkRange()
 	err = u.cfg.Store.Each(func(key, value []byte) error {

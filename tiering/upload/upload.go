@@ -37,6 +37,7 @@ type Config struct {
 	Unrelated bool
 	// Automatic marks a snapshot that no user requested, such as one that allows eviction.
 	Automatic bool
+	Reverted  bool // the snapshot is the result of a revert
 	// SnapshotName and Schedule are recorded in the catalog. Both may be empty.
 	SnapshotName, Schedule string
 	Time                   time.Time // point in time of the snapshot; zero means the upload time

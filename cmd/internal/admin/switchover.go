@@ -51,7 +51,11 @@ func (c *Cluster) Switch(ctx context.Context, r Switchover) error {
 		if err := c.awaitSwitch(ctx, o, r.Wait, func(now *v1alpha1.VolumeObject) bool { return now.Status.Standby.Role == want }); err != nil {
 			return withClaim(o, err)
 		}
-		c.printLine("%s: %s", claimOrName(o), want)
+		if r.Action == volume.Forget {
+			c.printLine("%s: the pins of former sites are released", claimOrName(o))
+		} else {
+			c.printLine("%s: %s", claimOrName(o), want)
+		}
 	}
 	return nil
 }

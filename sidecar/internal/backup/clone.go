@@ -12,7 +12,10 @@ import (
 	"github.com/remora-storage/remora/internal/backoff"
 	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/tiering/catalogue"
+	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/provision"
+	"github.com/remora-storage/remora/tiering/snapshot"
 	"github.com/remora-storage/remora/volume"
 )
 
@@ -84,11 +87,33 @@ func (s *Service) clone(ctx context.Context, a podsocket.Assigned) error {
 	if err != nil {
 		return fmt.Errorf("the keeper does not serve the source: %w", err)
 	}
-	err = provision.Run(ctx, &provision.Clone{Of: q}, &cloneTarget{s: s, name: a.Name, source: a.CloneOf, group: a.Group})
+	var from provision.Source = &provision.Clone{Of: q}
+	if a.RestoredFrom == volume.RestoredFromUpload {
+		if from, err = s.uploadClone(ctx, q, a); err != nil {
+			return fmt.Errorf("copy the source to the bucket: %w", err)
+		}
+	}
+	err = provision.Run(ctx, from, &cloneTarget{s: s, name: a.Name, source: a.CloneOf, group: a.Group})
 	if errors.Is(err, errCloned) {
 		return nil
 	}
 	return err
+}
+
+// uploadClone stores the source of a clone in the clone's own catalog, for a lazy restore.
+func (s *Service) uploadClone(ctx context.Context, source *snapshot.Queue, a podsocket.Assigned) (_ provision.Source, err error) {
+	lazy := &provision.Lazy{Bucket: a.Cold.Bucket, Tenant: s.cfg.Tenant}
+	to := &catalogue.Client{Bucket: s.bucketFor(a.Name), Volume: pack.Volume(a.UID), Now: s.cfg.Now}
+	if source.Catalogue().Keys != nil {
+		if lazy.Key, err = s.cfg.Relay.Key(ctx, a.Name); err != nil {
+			return nil, err
+		} else if to.Keys, err = seal.New(lazy.Key, s.cfg.Tenant); err != nil {
+			return nil, err
+		}
+	}
+	stored, err := source.UploadClone(ctx, to, a.Namespace+"/"+a.Name, snapshot.Request{Class: a.Class, Size: a.Size})
+	return &provision.Backup{Snapshot: stored, Name: a.Name,
+		Lazy: func(context.Context) (*provision.Lazy, error) { return lazy, nil }}, err
 }
 
 // errCloned means that an earlier attempt has created the clone's first replica.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
@@ -17,6 +18,7 @@ import (
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/restore"
+	"github.com/remora-storage/remora/tiering/snapshot"
 )
 
 // revertStaging is the directory of a replica in which the log of a point in time is replayed.
@@ -24,6 +26,34 @@ const revertStaging = "revert"
 
 // Revert carries out one phase of the volume's revert. keys and dir are those of its replica.
 func (v *Volume) Revert(ctx context.Context, task v1alpha1.RevertTask, with *cachefs.Reverter, keys *seal.Keys, dir string) error {
+	if err := v.revertPhase(ctx, task, with, keys, dir); err != nil || task.Phase != v1alpha1.RevertWriting {
+		return err
+	}
+	err := v.storeReverted(ctx)
+	if errors.Is(err, bucket.ErrNoRoom) || errors.Is(err, catalogue.ErrOtherSite) { // retries would keep the volume down
+		v.s.cfg.Logger.Warn("cannot store the result of a revert; the latest state in the bucket precedes the revert",
+			"volume", v.binding.Name(), "err", err)
+	} else if err != nil {
+		return fmt.Errorf("store the result of the revert: %w", err)
+	}
+	return nil
+}
+
+// storeReverted makes the reverted state the latest one in the bucket, because a revert ships no log. It
+// skips a volume that has only the snapshots that users take, who could not delete this one.
+func (v *Volume) storeReverted(ctx context.Context) error {
+	q, err := v.snapshotQueue()
+	if err != nil {
+		return err
+	}
+	c, err := q.Catalogue().Catalogue(ctx)
+	if err == nil && (c.Site != nil || slices.ContainsFunc(c.Snapshots, func(s pack.Snapshot) bool { return s.Automatic })) {
+		_, err = v.snapshot(ctx, snapshot.Request{Automatic: true, Reverted: true})
+	}
+	return err
+}
+
+func (v *Volume) revertPhase(ctx context.Context, task v1alpha1.RevertTask, with *cachefs.Reverter, keys *seal.Keys, dir string) error {
 	if done, err := with.Completed(task.ID); done || err != nil {
 		return err
 	} else if err := v.s.unavailable; err != nil {

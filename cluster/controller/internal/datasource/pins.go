@@ -49,7 +49,7 @@ func (r *Volumes) repin(ctx context.Context, o *v1alpha1.VolumeObject, from need
 		return nil
 	}
 	for _, need := range needs.Derive(from).Snapshots {
-		if need.Revert { // its keeper has a pin
+		if need.Revert { // package revert maintains that pin
 			continue
 		}
 		in := r.Inventory(need.Namespace, need.Class)

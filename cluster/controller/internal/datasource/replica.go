@@ -11,7 +11,10 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/tiering/inventory"
+	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/volume"
+	"github.com/remora-storage/remora/webhook/spec"
 )
 
 // cloneReplica takes the next step of a clone without a bucket. The keeper on status.assignedNode
@@ -20,6 +23,9 @@ import (
 func (r *Volumes) cloneReplica(ctx context.Context, o *v1alpha1.VolumeObject) error {
 	v := o.Volume()
 	if v.Phase == v1alpha1.VolumeBootstrapping {
+		if err := r.registerUpload(ctx, o); err != nil {
+			return err
+		}
 		v.Phase, v.AssignedNode = v1alpha1.VolumeReady, ""
 		volume.Grow(&v, nil)
 		if node := o.Status.Source.Node; node != "" {
@@ -44,6 +50,7 @@ func (r *Volumes) cloneReplica(ctx context.Context, o *v1alpha1.VolumeObject) er
 		if err := r.checkFitOfVolume(o, from); err != nil {
 			return err
 		}
+		r.chooseUpload(o, &v, from)
 	}
 	nodes, err := KeeperNodes(ctx, r.Live, r.State(), from)
 	if err != nil || slices.Contains(nodes, v.AssignedNode) {
@@ -58,6 +65,29 @@ func (r *Volumes) cloneReplica(ctx context.Context, o *v1alpha1.VolumeObject) er
 			v.AssignedNode, from.Spec.Claim, o.Name)
 	}
 	return err
+}
+
+// chooseUpload has the keeper copy a source with cold data to the bucket, because the source may be larger
+// than any disk. That requires a clone whose class evicts too.
+func (r *Volumes) chooseUpload(o *v1alpha1.VolumeObject, v *v1alpha1.Volume, from *v1alpha1.VolumeObject) {
+	class := r.State().Classes[o.Spec.Class]
+	if !from.Status.Cold.Bound() || class.Bucket.URL == "" || !spec.EvictionOf(class).Enabled() {
+		return
+	}
+	v.RestoredFrom = volume.RestoredFromUpload
+	if cold := &o.Status.Cold; !cold.Bound() {
+		cold.Class, cold.Bucket = o.Spec.Class, class.Bucket.URL
+	}
+	volume.Protect(o)
+}
+
+// registerUpload lists such a clone in the bucket, with its wrapped key, before its claim is bound.
+func (r *Volumes) registerUpload(ctx context.Context, o *v1alpha1.VolumeObject) error {
+	if o.Status.RestoredFrom != volume.RestoredFromUpload {
+		return nil
+	}
+	listed := inventory.Volume{Name: o.Spec.Claim, ID: pack.Volume(o.ID()), KeyID: o.Status.KeyID}
+	return r.Inventory(o.Namespace, o.Spec.Class).Register(ctx, listed, r.State().Classes[o.Spec.Class].Bucket.RecoveryKey)
 }
 
 // KeeperNodes returns the nodes whose keepers can freeze a volume, best first, or why there is none

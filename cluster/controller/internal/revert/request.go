@@ -60,6 +60,9 @@ func (p planner) accept(ctx context.Context, o *v1alpha1.VolumeObject, text stri
 	if err == nil {
 		s.Volumes, err = p.findSnapshots(ctx, &s, all)
 	}
+	for i := 0; i < len(all) && err == nil; i++ {
+		err = p.pinTarget(ctx, all[i], &s)
+	}
 	if err != nil && (ctx.Err() != nil || bucket.Temporary(err) || errors.Is(err, inventory.ErrKeyLookup) || errors.As(err, new(readError))) {
 		if last, _ := p.answered.Swap(pvc.HandleOf(o), text); last != text {
 			p.Record(ctx, annotated(p.state, o), rules.Event{Warning: true, Reason: ReasonFailed,
@@ -194,7 +197,7 @@ func baseOf(ctx context.Context, in *inventory.Client, text string, o *v1alpha1.
 	if err != nil {
 		return 0, err
 	}
-	source, err := in.Open(ctx, inventory.Volume{Name: o.Name, ID: pack.Volume(o.ID()), KeyID: o.Status.KeyID})
+	source, err := catalogOf(ctx, in, o)
 	if err != nil {
 		return 0, err
 	}

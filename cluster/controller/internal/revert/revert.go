@@ -15,6 +15,7 @@ package revert
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -58,6 +59,7 @@ type Config struct {
 type Reconciler struct {
 	Config
 	answered sync.Map // pvc.Handle to the last value of the annotation that has had an event
+	pinned   sync.Map // pvc.Handle to the time of the last renewal of its pin
 }
 
 // Pending returns the volumes that have a request or an unfinished revert. Reconcile asks to be called
@@ -111,8 +113,10 @@ func (r *Reconciler) Reconcile(ctx context.Context, h pvc.Handle) (reconcile.Res
 		return reconcile.Result{}, err
 	} else if o == nil || !o.Status.Revert.Active() && requestOf(p.state, o) == "" && !Pending(p.state)[h] {
 		r.answered.Delete(h)
+		r.pinned.Delete(h)
 		return reconcile.Result{}, nil
 	}
+	errPin := r.renewPin(ctx, o)
 	next, err := p.plan(ctx, o)
 	if next != nil {
 		p.from, next = r.Live, nil
@@ -125,7 +129,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, h pvc.Handle) (reconcile.Res
 		err = next(ctx)
 		telemetry.End(span, err)
 	}
-	return reconcile.Result{RequeueAfter: pollEvery}, err
+	return reconcile.Result{RequeueAfter: pollEvery}, errors.Join(err, errPin)
 }
 
 // get returns a copy of a Volume, or nil if it no longer exists.
@@ -175,6 +179,9 @@ func (p planner) write(o *v1alpha1.VolumeObject, e rules.Event) step {
 		}
 		if e.Reason != "" {
 			p.Record(ctx, annotated(p.state, o), e)
+		}
+		if !o.Status.Revert.Active() {
+			p.releasePin(ctx, o)
 		}
 		return nil
 	}

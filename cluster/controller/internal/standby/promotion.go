@@ -121,3 +121,17 @@ func (s *step) reclaim(ctx context.Context) error {
 	}
 	return catalog.Reclaim(ctx)
 }
+
+// forget releases the snapshots that the replicas of former sites have pinned.
+func (s *step) forget(ctx context.Context) error {
+	if s.status.Role != v1alpha1.SiteActive {
+		return fmt.Errorf("%s has the role %s; allowed: Active; fix: run the command at the active site", s.name(), s.status.Role)
+	}
+	catalog, err := s.open(ctx)
+	if err != nil {
+		return err
+	}
+	dropped, err := catalog.DropFormerPins(ctx)
+	s.event = rules.Event{Reason: ReasonForgotten, Message: fmt.Sprintf("released %d pins of former sites", dropped)}
+	return err
+}

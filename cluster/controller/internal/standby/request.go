@@ -43,6 +43,8 @@ func (s *step) refuse(why error) {
 func (s *step) accept(ctx context.Context, r volume.SiteRequest) error {
 	promotes := r.Action == volume.Promote || r.Action == volume.ForcePromote
 	switch role := s.status.Role; {
+	case r.Action == volume.Forget:
+		return s.forget(ctx)
 	case promotes && role == v1alpha1.SiteStandby,
 		r.Action == volume.ForcePromote && role == v1alpha1.SitePromoting && s.o.Status.Phase == v1alpha1.VolumePending:
 		return s.beginPromotion(ctx, r)

@@ -49,6 +49,7 @@ const (
 	ReasonPromoted   = "VolumePromoted"
 	ReasonSuperseded = "VolumeSuperseded"
 	ReasonRefused    = "StandbyRefused"
+	ReasonForgotten  = "FormerSitesForgotten"
 )
 
 const (
