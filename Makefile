@@ -70,8 +70,8 @@ RETRIES ?= 0
 TURN ?=
 
 # Git cannot read a checkout that belongs to another user. Build without VCS information in that
-# case.
-ifneq ($(shell git status --porcelain >/dev/null 2>&1 && echo yes),yes)
+# case. A lock file would change the time of .git, and so invalidate the tests that list the checkout.
+ifneq ($(shell git --no-optional-locks status --porcelain >/dev/null 2>&1 && echo yes),yes)
 export GOFLAGS := $(GOFLAGS) -buildvcs=false
 endif
 

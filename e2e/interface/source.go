@@ -57,7 +57,8 @@ func read(root string) (*source, error) {
 			return err
 		}
 		if d.IsDir() {
-			if rel != "." && (strings.HasPrefix(d.Name(), ".") || d.Name() == "testdata" || d.Name() == "e2e" || strings.HasSuffix(d.Name(), "test")) {
+			if rel != "." && (strings.HasPrefix(d.Name(), ".") || d.Name() == "testdata" || d.Name() == "e2e" ||
+				rel == "bin" || strings.HasSuffix(d.Name(), "test")) {
 				return filepath.SkipDir
 			}
 			return nil
