@@ -168,7 +168,7 @@ func (m *Medium) pread(b []byte, off int64) (int, error) {
 		switch {
 		case errors.Is(err, unix.EINTR):
 		case err != nil:
-			return 0, fmt.Errorf("read %d bytes at offset %d with direct I/O: %w", len(b), off, err)
+			return 0, &os.PathError{Op: "read", Path: fmt.Sprintf("%d bytes at offset %d with direct I/O", len(b), off), Err: err}
 		case n%alignment != 0 || n == 0:
 			return n, io.EOF
 		default:

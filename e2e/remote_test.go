@@ -13,6 +13,9 @@ import (
 	"github.com/remora-storage/remora/internal/longtest"
 )
 
+// remoteSettings are the settings of a class whose pods have remote mounts in dev mode.
+const remoteSettings = "locality: preferred, nodeSelector: {pool: storage}"
+
 // startRemote starts the pod db-0 of the example for a diskless pool, which has a remote mount in dev mode.
 func startRemote(t *testing.T, mode string) *instance {
 	t.Helper()

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -34,8 +33,6 @@ const (
 	continueTimeout = 30 * time.Second
 	// diskCheckEvery is how often the node plugin's verdict on the disk is read from the view.
 	diskCheckEvery = 500 * time.Millisecond
-	// probeFile, in the replica's directory, is written to find out whether the disk works.
-	probeFile = "probe"
 )
 
 var errDiskFailed = errors.New("the replica's disk has failed")
@@ -58,20 +55,11 @@ func (v *volume) diskFailed() bool {
 	} else if !v.spec.MayBeRemote {
 		return false
 	}
-	if err = v.probeDisk(); err == nil || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
+	if err = disk.Probe(v.s.cfg.fs, v.hosted.Path()); err == nil || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 		return false
 	}
 	v.group.Fail(fmt.Errorf("%w: %w", errDiskFailed, err))
 	return true
-}
-
-func (v *volume) probeDisk() error {
-	f, err := v.s.cfg.fs.Create(filepath.Join(v.hosted.Path(), probeFile), disk.Category)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write([]byte{0})
-	return errors.Join(err, f.Sync(), f.Close())
 }
 
 // followDisk stops the replica of an idle volume once the node plugin finds its disk failed, so that the mount

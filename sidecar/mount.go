@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/remora-storage/remora/disk"
 	"github.com/remora-storage/remora/sidecar/internal/disks"
 	"github.com/remora-storage/remora/sidecar/replication/recordlog"
 	"github.com/remora-storage/remora/sidecar/session"
@@ -84,6 +85,8 @@ func (v *volume) servedByOtherReplica() (bool, error) {
 	have, err := disks.ReadSession(v.s.cfg.fs, v.hosted.Path())
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
+	} else if errors.Is(disk.MarkBadSector(v.s.cfg.fs, v.hosted.Path(), err), disk.ErrBadSector) {
+		return true, nil // nothing proves that this replica has all writes
 	}
 	return have != sessionName(v.client.SessionID), err
 }
@@ -108,7 +111,7 @@ func (v *volume) mount(context.Context) error {
 		FD: v.client.FD, Connection: v.client, Init: v.client.Init, Reply: v.client.Reply, Requests: v.client.Requests, NoResend: v.s.cfg.NoResend,
 		Ask: v.s.cfg.Ask, Device: v.device.Load(), Snapshots: v.backup.SnapshotView(), SyncWrites: v.spec.SyncWrites,
 		ConcurrentDirectIO: v.spec.ConcurrentDirectIO, RestartError: recordlog.ErrMounted, Limiter: v.limiter,
-		DiskFailed: v.diskFailed, Raw: v.spec.Raw(),
+		DiskFailed: func() bool { return v.diskFailed() || v.group.AwaitsRepair() }, Raw: v.spec.Raw(),
 		Volume: v.binding.Name(), Trace: v.trace, Logger: v.s.cfg.Logger,
 	}, v.fs)
 	if err != nil {

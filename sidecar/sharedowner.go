@@ -151,7 +151,8 @@ func (sv *sharedVolume) serveClients(ctx context.Context, o *sharedOwner) error 
 	o.server = remote.NewServer(ctx, remote.ServerConfig{
 		FS: o.fs, Sole: o.binding.Object().Remote, Device: o.device.Load(), Formatted: o.markFormatted,
 		Confirm: o.confirm, Standing: o.standing, ApplyFSGroup: o.applyFSGroup, Limiter: o.limiter,
-		Fence: o.fence.Await, Trace: o.trace, Metrics: metrics, Logger: sv.s.cfg.Logger.With("volume", sv.name),
+		Fence: o.fence.Await, AwaitsRepair: o.group.AwaitsRepair,
+		Trace: o.trace, Metrics: metrics, Logger: sv.s.cfg.Logger.With("volume", sv.name),
 	})
 	o.backup.StartShipping(ctx)
 	if o.spec.FSType == "" { // otherwise followSize finds out

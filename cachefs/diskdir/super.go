@@ -135,8 +135,8 @@ func openSuper(fs disk.FS, dir string, magic [8]byte, v any) (*superblock, error
 	if s.file, err = fs.OpenReadWrite(s.path, disk.Category); err != nil {
 		return nil, err
 	}
-	b := make([]byte, 2*copySize)
-	if _, err := s.file.ReadAt(b, 0); err != nil && !errors.Is(err, io.EOF) {
+	b, err := s.readCopies(fs)
+	if err != nil {
 		return nil, errors.Join(fmt.Errorf("read %s: %w", s.path, err), s.close())
 	}
 	var best []byte
@@ -162,6 +162,21 @@ func openSuper(fs disk.FS, dir string, magic [8]byte, v any) (*superblock, error
 		return nil, errors.Join(&NotOursError{s.path, err.Error(), false}, s.close())
 	}
 	return s, nil
+}
+
+// readCopies returns both copies. If only one of them is in a bad sector, it reads as zeros.
+func (s *superblock) readCopies(fs disk.FS) ([]byte, error) {
+	b, unreadable := make([]byte, 2*copySize), false
+	for off := 0; off < len(b); off += copySize {
+		_, err := s.file.ReadAt(b[off:off+copySize], int64(off))
+		if err = disk.MarkBadSector(fs, filepath.Dir(s.path), err); errors.Is(err, disk.ErrBadSector) && !unreadable {
+			unreadable = true
+			clear(b[off : off+copySize])
+		} else if err != nil && !errors.Is(err, io.EOF) {
+			return nil, err
+		}
+	}
+	return b, nil
 }
 
 // save overwrites the older copy with v and syncs it.

@@ -60,7 +60,7 @@ func (c *blobCache) getAhead(id record.BlobID, first, count uint32, ahead *arena
 	}
 	// A change to another group of the page also causes a mismatch, so only get can report one.
 	if err != nil && !errors.Is(err, sealfile.ErrMismatch) {
-		return nil, err
+		return nil, c.db.checkSealError(err)
 	}
 	return c.get(id, first, count)
 }

@@ -182,9 +182,9 @@ func (c *blobCache) unloaded(o *record.BlockOp) (at sealfile.Location, groups se
 // checkSealError classifies an error from reading the seal file, like checkReadError.
 func (db *metaDB) checkSealError(err error) error {
 	if errors.Is(err, sealfile.ErrMismatch) {
-		return db.checkReadError(fmt.Errorf("%w: %w", ErrCorrupt, err))
+		err = fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
-	return err
+	return db.checkReadError(err)
 }
 
 // HasSealFile reports whether the store has a seal file, which releases that know only disk format 1

@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"context"
 	"math/rand/v2"
+	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -250,6 +252,34 @@ func TestScrubReadsSealsFromTheDisk(t *testing.T) {
 	_, err := r.store.Scrub(t.Context(), nil, 0, func(store.Want) error { return nil })
 	require.ErrorIs(t, err, sealfile.ErrMismatch)
 	require.True(t, r.store.Stopped(), "a state transfer must repair the replica")
+}
+
+func TestUnreadableSealsAreRepairedOnlyOnAWorkingDisk(t *testing.T) {
+	v, owner, r := withChunks(t, 3, false)
+	r.restart(v)
+	r.store.MayBeReplaced()
+	var rewritten, writable atomic.Bool
+	r.fs.Watch(&faultfs.Hooks{Before: func(op *faultfs.Op) error {
+		switch badPage := strings.HasSuffix(op.Path, sealPath) && op.Off < 4096 && !rewritten.Load(); {
+		case badPage && op.Kind == faultfs.Punch:
+			rewritten.Store(true)
+		case badPage && (op.Kind == faultfs.Read || op.Kind == faultfs.Write), op.Kind == faultfs.Create && !writable.Load():
+			return syscall.EIO
+		}
+		return nil
+	}})
+	for _, works := range []bool{false, true} {
+		writable.Store(works)
+		_, err := r.store.Scrub(t.Context(), nil, 0, func(store.Want) error { return nil })
+		require.ErrorIs(t, err, syscall.EIO)
+		require.Equal(t, works, r.store.Stopped(), "%v", err)
+	}
+	require.NoError(t, r.store.Close())
+	require.NoError(t, r.install(owner))
+	r.open(v, owner.store.Position().Index)
+	require.Equal(t, record.ChunkBlocks, r.requirePart(owner))
+	r.complete(owner)
+	r.requireSeals(0, 3*record.ChunkBlocks)
 }
 
 func TestMissingSealFileIsCorruption(t *testing.T) {

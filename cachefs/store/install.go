@@ -54,7 +54,7 @@ func (in *install) into(cfg Config, at Checkpoint, next func() (key, value []byt
 	err = in.run(at, next)
 	batchErr, failed := in.batch.Close(), db.failure()
 	db.beginClose()
-	err = markCorruption(errors.Join(err, batchErr, failed, db.close()))
+	err = markCorruption(disk.MarkBadSector(cfg.FS, cfg.Dir, errors.Join(err, batchErr, failed, db.close())))
 	if err == nil {
 		err = disk.SyncDir(cfg.FS, cfg.Dir)
 	}
@@ -243,10 +243,11 @@ func (in *install) usable(id record.BlobID, r *residency) (bool, error) {
 	if !atOrBefore(r.last, lastChange(in.db.cfg.Checkpoint.Acceptance)) {
 		return false, nil
 	}
-	err := in.db.seals.Verify(r.location(id), r.filed)
-	if errors.Is(err, sealfile.ErrMismatch) {
+	err := disk.MarkBadSector(in.db.cfg.FS, in.db.cfg.Dir, in.db.seals.Verify(r.location(id), r.filed))
+	if errors.Is(err, sealfile.ErrMismatch) || errors.Is(err, disk.ErrBadSector) {
 		in.db.cfg.Logger.Error("seals are corrupt; the data of this blob will be fetched again", "err", err)
-		return false, nil
+		// A later write to part of an unreadable page would fail, because the kernel reads the page first.
+		return false, in.db.seals.release(slotRun{first: r.slot, count: 1})
 	}
 	return err == nil, err
 }

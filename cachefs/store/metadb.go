@@ -120,7 +120,7 @@ func openMeta(cfg Config) (*metaDB, error) {
 	var err error
 	if db.pebble, err = pebble.Open(dir, options); err != nil {
 		db.cache.Unref()
-		return nil, fmt.Errorf("open metadata of %s: %w", cfg.Dir, openError(options, dir, err))
+		return nil, fmt.Errorf("open metadata of %s: %w", cfg.Dir, openError(options, dir, db.markBadSector(err)))
 	}
 	if db.seals, err = openFiling(db); err != nil {
 		defer db.cache.Unref()
@@ -136,7 +136,7 @@ func openMeta(cfg Config) (*metaDB, error) {
 // checkReadError classifies an error from a Pebble read. It stops the store if the error is
 // corruption and a peer can replace the state.
 func (db *metaDB) checkReadError(err error) error {
-	if err = markCorruption(err); db.replaceable.Load() && errors.Is(err, ErrCorrupt) {
+	if err = markCorruption(db.markBadSector(err)); db.replaceable.Load() && errors.Is(err, ErrCorrupt) {
 		_ = db.fail(fmt.Errorf("metadata: %w", err)) // the reader receives the original error
 	}
 	return err

@@ -12,14 +12,24 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/remora-storage/remora/cachefs/seal/sealfs"
+	"github.com/remora-storage/remora/disk"
 )
 
-// markCorruption wraps err in ErrCorrupt if err indicates corrupt or missing metadata files.
+// markCorruption wraps err in ErrCorrupt if err indicates corrupt, unreadable or missing metadata files.
 func markCorruption(err error) error {
-	if pebble.IsCorruptionError(err) || errors.Is(err, pebble.ErrDBDoesNotExist) || errors.Is(err, sealfs.ErrCorrupt) {
+	if pebble.IsCorruptionError(err) || errors.Is(err, pebble.ErrDBDoesNotExist) || errors.Is(err, sealfs.ErrCorrupt) ||
+		errors.Is(err, disk.ErrBadSector) {
 		return fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
 	return err
+}
+
+// markBadSector is disk.MarkBadSector for a store that a peer can replace. Nothing can repair any other.
+func (db *metaDB) markBadSector(err error) error {
+	if !db.replaceable.Load() {
+		return err
+	}
+	return disk.MarkBadSector(db.cfg.FS, db.cfg.Dir, err)
 }
 
 // openError classifies an error from opening the metadata in dir. A missing file counts as

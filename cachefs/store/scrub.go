@@ -2,12 +2,10 @@ package store
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
-	"github.com/remora-storage/remora/cachefs/store/internal/sealfile"
 )
 
 // Scrub verifies the checksum of every block in the arena, bypassing the page cache if possible
@@ -72,7 +70,8 @@ func (s *Store) scrub(ctx context.Context, w *Want, pace *pacer, found func(Want
 	return pace.wait(ctx, bytes)
 }
 
-// scrubSeals verifies a blob's pages of the seal file on the disk. A mismatch is corrupt metadata.
+// scrubSeals verifies a blob's pages of the seal file on the disk. A mismatch or an unreadable page is
+// corrupt metadata.
 func (s *Store) scrubSeals(id record.BlobID) error {
 	verify := func() error {
 		s.blobs.mu.Lock()
@@ -85,8 +84,8 @@ func (s *Store) scrubSeals(id record.BlobID) error {
 		s.blobs.mu.Unlock()
 		return s.db.seals.Verify(r.location(id), r.filed)
 	}
-	if err := verify(); !errors.Is(err, sealfile.ErrMismatch) {
-		return err
+	if verify() == nil {
+		return nil
 	}
 	s.applyMu.Lock() // the page may have changed during the read
 	defer s.applyMu.Unlock()

@@ -69,6 +69,10 @@ func (k *call) run(io *telemetry.IO) error {
 		return failure // the client learns that when it attaches again
 	}
 	k.describe(op, failure)
+	if k.reply.Errno == uint32(syscall.EIO) && s.cfg.AwaitsRepair != nil && s.cfg.AwaitsRepair() {
+		s.fail(failure)
+		return failure
+	}
 	if err := s.awaitAccepted(k.ctx, &k.caller); err != nil {
 		return err
 	}

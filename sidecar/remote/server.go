@@ -49,6 +49,9 @@ type ServerConfig struct {
 	// Fence blocks while the owner must not acknowledge changes, and returns an error if it never may
 	// again. Reads and locks do not pass it. It may be nil.
 	Fence func(context.Context) error
+	// AwaitsRepair reports whether the owner's replica is corrupt, and another can take over. A request that
+	// fails with EIO then gets no reply, and the Server ends. It may be nil.
+	AwaitsRepair func() bool
 	// Standing looks up a pod by its UID. It must reflect at least the version of the Volume object in
 	// which this owner took its epoch.
 	Standing func(pod string) Standing

@@ -2,6 +2,7 @@ package replication
 
 import (
 	"context"
+	"errors"
 	"io"
 	"sync"
 	"sync/atomic"
@@ -93,6 +94,15 @@ func (g *Group) Confirm(ctx context.Context) error { return g.log.Owner.Confirm(
 
 // Fail stops the replica, because its disk has failed.
 func (g *Group) Fail(err error) { _ = g.log.Fail(err) } // returns err
+
+// AwaitsRepair reports whether the replica has stopped with corrupt metadata, which a state transfer replaces
+// when it is next opened. A request that has just failed can then succeed with the next owner.
+func (g *Group) AwaitsRepair() bool {
+	if s := g.Store(); s != nil && s.Stopped() {
+		_ = g.apply.AwaitNewCheckpoint(g.ctx) // fails with the store's error, which marks the replica
+	}
+	return errors.Is(g.replica.Err(), local.ErrReplace)
+}
 
 // Rescue has the other replicas accept the owner's remaining records after its replica has failed. It returns
 // nil once they have all of them.

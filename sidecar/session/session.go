@@ -99,8 +99,8 @@ type Config struct {
 	// RestartError, if not nil, is an error after which this process restarts and can serve the
 	// volume again. A request that fails with it gets no reply, so that the successor executes it.
 	RestartError error
-	// DiskFailed, if not nil, reports whether the local disk has failed and other replicas can take
-	// over. A request that then fails with EIO or EROFS gets no reply either.
+	// DiskFailed, if not nil, reports whether the local disk has failed or is corrupt, and other replicas
+	// can take over. A request that then fails with EIO or EROFS gets no reply either.
 	DiskFailed func() bool
 	// InterruptAfter is how long a request waits for a fetch before a signal can end it with EINTR.
 	// 0 means 10 s.

@@ -120,7 +120,7 @@ func (d *Set) Corruption(name string) error {
 // recordCorruption remembers err if it reports corruption, because reading the journal again would
 // fail in the same way. It returns err.
 func (d *Set) recordCorruption(name string, err error) error {
-	if failure.Corrupt(err) {
+	if err = disk.MarkBadSector(d.cfg.FS, d.path(name), err); failure.Corrupt(err) {
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		if d.corrupt == nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/remora-storage/remora/block"
 	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/disk"
 	"github.com/remora-storage/remora/sidecar/replication/journal"
 	"github.com/remora-storage/remora/sidecar/replication/local"
 	"github.com/remora-storage/remora/sidecar/status"
@@ -30,7 +31,7 @@ func State(err error) string {
 		return status.Damaged
 	case errors.Is(err, local.ErrReplace):
 		return status.Failed // the next start repairs the replica by state transfer
-	case errors.Is(err, store.ErrCorrupt) || errors.As(err, &damage) || errors.As(err, &foreign):
+	case errors.Is(err, store.ErrCorrupt) || errors.Is(err, disk.ErrBadSector) || errors.As(err, &damage) || errors.As(err, &foreign):
 		return status.Damaged
 	}
 	return status.Failed

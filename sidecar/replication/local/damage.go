@@ -8,6 +8,7 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/disk"
 	"github.com/remora-storage/remora/sidecar/replication/members"
 )
 
@@ -25,7 +26,9 @@ var ErrReplace = errors.New("a peer's state takes the place of the damaged one a
 // and a peer that stays in the group has the state. It returns err, which also wraps ErrReplace if
 // the replica was marked. The caller must not use the store or save a checkpoint afterward.
 func (r *Replica) MarkIfDamaged(err error) error {
-	if r.IsWitness() || !errors.Is(err, store.ErrCorrupt) || r.FS.Failure() != nil {
+	err = disk.MarkBadSector(r.FS, r.Dir.Path(), err)
+	corrupt := errors.Is(err, store.ErrCorrupt) || errors.Is(err, disk.ErrBadSector)
+	if r.IsWitness() || !corrupt || r.FS.Failure() != nil {
 		return err
 	}
 	state := r.Dir.GroupState()

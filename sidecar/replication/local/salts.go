@@ -100,7 +100,7 @@ func (r *Replica) loadSalts() error {
 		return nil
 	}
 	if err != nil {
-		return err
+		return disk.MarkBadSector(r.FS, r.Dir.Path(), err)
 	}
 	body := len(b) - 4
 	if body < len(saltMagic) || string(b[:len(saltMagic)]) != saltMagic ||
