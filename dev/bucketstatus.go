@@ -9,6 +9,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"time"
 
@@ -20,7 +21,7 @@ import (
 func writeBucket(w io.Writer, r status.Report) {
 	space := "\n"
 	for _, p := range r.Pods {
-		for _, v := range p.Volumes {
+		for _, v := range slices.Concat(p.Volumes, p.Owned) {
 			for _, note := range bucketNotes(&v) {
 				fmt.Fprintf(w, "%s%s: %s\n", space, tenant(&p)+v.Volume, note)
 				space = ""

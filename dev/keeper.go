@@ -202,7 +202,7 @@ func (k *keeper) report(ctx context.Context) status.Pod {
 		k.known = &fresh
 	}
 	if k.known != nil && k.known.pid == pid && time.Since(k.known.at) < statusTTL && k.known.Hosted != nil {
-		r.Hosted = k.known.Hosted
+		r.Hosted, r.Owned = k.known.Hosted, k.known.Owned
 	}
 	return r
 }

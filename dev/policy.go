@@ -34,7 +34,8 @@ type clusterView struct {
 // newClusterView describes live nodes, and the health of the subjects' replicas on them. A node
 // that is not listed counts as deleted.
 func newClusterView(nodes []string, hosted map[string]status.Hosted, subjects ...v1alpha1.Volume) *clusterView {
-	c := &clusterView{State: rules.State{Now: time.Now(), Nodes: map[string]rules.Node{}}}
+	c := &clusterView{State: rules.State{Now: time.Now(), Nodes: map[string]rules.Node{},
+		Bound: map[string]*v1alpha1.VolumeObject{}}}
 	for _, name := range nodes {
 		c.Nodes[name] = rules.Node{Object: &corev1.Node{}, Report: &health.Node{Keeper: true, Free: math.MaxInt64,
 			Replicas: map[string]health.Replica{}, Silent: map[string]time.Duration{}}}
@@ -55,7 +56,9 @@ func (c *clusterView) addVolume(v v1alpha1.Volume) *v1alpha1.VolumeObject {
 		Labels: map[string]string{v1alpha1.LabelSlot: cmp.Or(v.OwnerPod, v.Name)}}}
 	o.Set(v.Clone())
 	o.Spec.Replicas, o.Spec.Witness = v.DesiredReplicas(), v.Witness != ""
-	c.Volumes = append(c.Volumes, o)
+	if c.Volumes = append(c.Volumes, o); v.Shared {
+		o.Spec.Claim, c.Bound[v.Namespace+"/"+v.Name] = v.Name, o
+	}
 	return o
 }
 
@@ -79,7 +82,12 @@ func (c *clusterView) addPod(p *podSpec) *corev1.Pod {
 		OwnerReferences: []metav1.OwnerReference{{Kind: "StatefulSet", Controller: new(true)}}}}
 	var names []string
 	for _, v := range p.spec.Volumes {
-		names = append(names, v.Name)
+		if v.SharedVolume == "" {
+			names = append(names, v.Name)
+		} else {
+			pod.Spec.Volumes = append(pod.Spec.Volumes, corev1.Volume{Name: v.Name, VolumeSource: corev1.VolumeSource{
+				PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: v.SharedVolume}}})
+		}
 		for _, o := range c.subjects {
 			if o.Namespace != p.namespace || o.Name != p.object(v.Name) {
 				continue

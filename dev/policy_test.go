@@ -38,6 +38,16 @@ func TestRulesDecideTheFailover(t *testing.T) {
 	assert.Contains(t, refused.Message, "has no in-sync quorum")
 }
 
+func TestThePodOfASharedVolumeFailsOver(t *testing.T) {
+	v, hosted := threeReplicas()
+	v.Name, v.Shared, v.OwnerPod, v.OwnerUID = "media", true, "", ""
+	v.Clients = []v1alpha1.Client{{Pod: "web-0", UID: "uid", Node: "a"}}
+	pod := &podSpec{namespace: "default", name: "web-0", node: "a"}
+	pod.spec.Volumes = []spec.Volume{{Name: "data", SharedVolume: "media"}}
+	a := newClusterView([]string{"b", "c", "d"}, hosted, v).failover(pod)
+	assert.Equal(t, rules.ForceDelete, a.Verb, a.Message)
+}
+
 func TestRulesReplaceOnlyDeletedNodes(t *testing.T) {
 	v, hosted := threeReplicas()
 	awaited := newClusterView([]string{"a", "b", "d"}, hosted, v)

@@ -91,7 +91,7 @@ func (p *pod) report(ctx context.Context) status.Pod {
 		r.Volumes = append(r.Volumes, p.reportVolume(ctx, v.Name, silent))
 	}
 	if silent == "" {
-		r.Hosted = p.lastHosted()
+		r.Hosted, r.Owned = p.lastHosted()
 	}
 	return r
 }
@@ -132,6 +132,8 @@ func (p *pod) reportVolume(ctx context.Context, name, silent string) status.Volu
 	if known && silent != "" && v.State != status.MajorityLost {
 		v.State = silent
 	}
+	wanted, _ := p.wanted().spec.Find(name)
+	v.Remote = v.Remote || wanted.HasRemoteMount()
 	v.Name, v.Volume, v.Mount = name, p.object(name), p.s.layout.mount(p.title, name)
 	// Allocate a new slice, so that the JSON is never null and the cached status is not modified.
 	replicas := make([]status.Replica, 0, len(v.Replicas))
@@ -148,13 +150,13 @@ func (p *pod) reportVolume(ctx context.Context, name, silent string) status.Volu
 	return v
 }
 
-func (p *pod) lastHosted() []status.Hosted {
+func (p *pod) lastHosted() ([]status.Hosted, []status.Volume) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.known == nil || p.known.Hosted == nil {
-		return []status.Hosted{}
+		return []status.Hosted{}, nil
 	}
-	return p.known.Hosted
+	return p.known.Hosted, p.known.Owned
 }
 
 func (p *pod) cachedVolume(name string) (status.Volume, bool) {

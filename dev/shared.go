@@ -59,6 +59,10 @@ func acquireRemotely(o *v1alpha1.Volume, v spec.Volume, by transition.Owner) err
 // addClient replaces the client of a pod's previous instance.
 func addClient(o *v1alpha1.Volume, v spec.Volume, c v1alpha1.Client) error {
 	o.Clients = slices.DeleteFunc(o.Clients, func(other v1alpha1.Client) bool { return other.Pod == c.Pod })
+	if !o.Shared && o.OwnerUID == "" && len(o.Members) == 1 { // it was restored or promoted, and has had no pod
+		o.Shared, o.OwnerPod = true, ""
+		transition.Grow(o, nil)
+	}
 	if !o.Shared {
 		return errors.New("the volume exists and is not shared; rename the claim")
 	} else if len(o.Clients) >= v1alpha1.MaxClients {

@@ -19,11 +19,18 @@ import (
 func startShared(t *testing.T, flags ...string) *instance {
 	t.Helper()
 	needRoot(t)
-	i := start(t, filepath.Join(tempDir(t), "dev"), `
+	i := start(t, filepath.Join(tempDir(t), "dev"), sharedClaim("{replicas: 3}"), flags...)
+	i.inSync("db-0")
+	return i
+}
+
+// sharedClaim returns the manifest of startShared, with the spec of its class.
+func sharedClaim(class string) string {
+	return `
 apiVersion: remora.dev/v1alpha1
 kind: VolumeClass
 metadata: {name: default}
-spec: {replicas: 3}
+spec: ` + class + `
 ---
 apiVersion: v1
 kind: PersistentVolumeClaim
@@ -39,9 +46,7 @@ spec:
     spec:
       containers: [{name: app, image: app, volumeMounts: [{name: data, mountPath: /data}]}]
       volumes: [{name: data, persistentVolumeClaim: {claimName: common}}]
-`, flags...)
-	i.inSync("db-0")
-	return i
+`
 }
 
 // inSharedPod prepares a script that runs in the mount of one of the pods of startShared. $N is the number

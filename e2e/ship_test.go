@@ -30,7 +30,7 @@ func (i *instance) waitForShippedLog(t time.Time) {
 	require.Eventually(i.t, func() bool {
 		var all struct {
 			Pods []struct {
-				Volumes []struct {
+				Volumes, Owned []struct {
 					Log struct {
 						Until time.Time
 						Gap   string
@@ -40,8 +40,10 @@ func (i *instance) waitForShippedLog(t time.Time) {
 		}
 		require.NoError(i.t, json.Unmarshal(i.statusJSON(), &all))
 		for _, p := range all.Pods {
-			for _, v := range p.Volumes {
-				return v.Log.Gap == "" && v.Log.Until.After(t)
+			for _, v := range append(p.Volumes, p.Owned...) {
+				if !v.Log.Until.IsZero() {
+					return v.Log.Gap == "" && v.Log.Until.After(t)
+				}
 			}
 		}
 		return false

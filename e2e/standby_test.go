@@ -34,6 +34,39 @@ func TestForcedPromotion(t *testing.T) {
 	require.Contains(t, west.commandOutput("bucket", "verify", "data-db-0"), "<nil>")
 }
 
+// TestFenceOfEachKind restarts a replaced site with a bucket that does not know of the promotion, so that only
+// the replicas do.
+func TestFenceOfEachKind(t *testing.T) {
+	longtest.Skip(t)
+	needRoot(t)
+	const class = "replicas: 3, ship: 1s, standby: {}"
+	for kind, k := range map[string]struct{ volume, manifest string }{
+		"ordinary": {"data-db-0", withClass("{" + class + "}")},
+		"remote":   {"data-db-0", withClass("{" + class + ", " + remoteSettings + "}")},
+		"shared":   {"common", sharedClaim("{" + class + "}")},
+	} {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			bucket, dir := memoryBucket(t), filepath.Join(tempDir(t), "west")
+			east := start(t, filepath.Join(tempDir(t), "east"), k.manifest, bucket)
+			east.inVolume("echo kept >file; sync file")
+			east.waitForShippedLog(time.Now())
+			require.Contains(t, east.commandOutput("status"), k.volume+": the log is shipped up to")
+			require.Contains(t, east.commandOutput("standby", "promote", k.volume, "--force", "--dir", dir, bucket,
+				"--key", filepath.Join(east.dir, "keys", "default", k.volume+".key")), "promoted")
+			east.inVolume("while touch late; do sleep 0.1; done")
+			require.NotContains(t, east.commandOutput("status"), "shipped up to")
+			east.stop()
+
+			east = start(t, east.dir, k.manifest, memoryBucket(t))
+			require.Contains(t, east.inVolume("mkdir later 2>&1 || true"), "Input/output error")
+			require.Equal(t, "kept\n", east.inVolume("cat file"))
+			east.stop()
+			require.Equal(t, "kept\n", start(t, dir, k.manifest, bucket).inVolume("mkdir new; sync .; cat file"))
+		})
+	}
+}
+
 // TestReleasedVersionsRefuseAFencedCatalog checks that a release that does not know the fence cannot ignore it.
 func TestReleasedVersionsRefuseAFencedCatalog(t *testing.T) {
 	longtest.Skip(t)

@@ -129,6 +129,9 @@ func (s *sidecar) status(w http.ResponseWriter, r *http.Request) {
 		}
 		p.Volumes = append(p.Volumes, st)
 	}
+	for _, v := range s.shared.owned() {
+		p.Owned = append(p.Owned, v.backup.WithBucketStatus(r.Context(), v.status()))
+	}
 	w.Header().Set("Content-Type", "application/json")
 	_ = json.NewEncoder(w).Encode(p) // the client may have disconnected
 }

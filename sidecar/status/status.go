@@ -64,6 +64,8 @@ type Pod struct {
 	// Hosted lists the replicas of replicated volumes that the process serves, including those of
 	// its own volumes.
 	Hosted []Hosted `json:"hosted"`
+	// Owned lists the volumes that the process serves to remote mounts, with their state in the bucket.
+	Owned []Volume `json:"owned,omitempty"`
 	// Lacks lists features that the node cannot provide to the pod, each as a sentence with the
 	// fix.
 	Lacks []string `json:"lacks,omitempty"`
