@@ -80,6 +80,7 @@ func checkGuards(c *cluster) {
 	require.NoError(c.t, create(func(*corev1.Pod) {}))
 	require.NoError(c.t, create(func(p *corev1.Pod) { // as an older controller creates it during an upgrade
 		p.Name, p.Annotations, p.Spec.Containers[0].Image = "remora-guard-n1", nil, "remora:old"
+		p.Spec.ServiceAccountName = "remora-controller"
 		p.Spec.Tolerations = []corev1.Toleration{{Operator: corev1.TolerationOpExists}}
 	}))
 	require.NoError(c.t, create(func(p *corev1.Pod) { // as OpenShift and injectors of agents change it

@@ -21,9 +21,10 @@ spec:
     message: >-
       in its own namespace, the controller may only create and update guard pods; allowed: the name remora-guard-NODE
       with the label app.kubernetes.io/name=remora-guard
-  - expression: "object.spec.?serviceAccountName.orValue('') == 'remora-controller'"
+  # An older controller gives guards its own account until the upgrade has replaced it.
+  - expression: "object.spec.?serviceAccountName.orValue('') in ['remora-guard', 'remora-controller']"
     reason: Forbidden
-    message: a guard pod must use the service account remora-controller
+    message: a guard pod must use the service account remora-guard
   - expression: >-
       !object.spec.?hostNetwork.orValue(false) && !object.spec.?hostPID.orValue(false) && !object.spec.?hostIPC.orValue(false) &&
       variables.containers.all(c, c.?ports.orValue([]).all(port, port.?hostPort.orValue(0) == 0)) &&

@@ -16,7 +16,7 @@ import (
 // maintainGuard creates, updates or deletes the guard of a node. It returns the guard if that stays.
 func (p *pass) maintainGuard(node string, owner *policyv1.PodDisruptionBudget, annotate bool) (guard *corev1.Pod) {
 	n, guards, needed := p.Nodes[node], p.index().guards[node], len(p.index().volumesOn[node]) > 0
-	current := slices.IndexFunc(guards, func(pod *corev1.Pod) bool { return !toleratesAll(pod) })
+	current := slices.IndexFunc(guards, func(pod *corev1.Pod) bool { return !outdatedGuard(pod) })
 	for i, pod := range guards {
 		ended := pod.Status.Phase == corev1.PodFailed || pod.Status.Phase == corev1.PodSucceeded
 		if !needed || ended || current >= 0 && i != current && Ready(guards[current]) {
@@ -43,11 +43,9 @@ func (p *pass) maintainGuard(node string, owner *policyv1.PodDisruptionBudget, a
 	return guard
 }
 
-// toleratesAll recognizes the guards of older releases. Karpenter ignores pods that tolerate its
-// taint, so these guards are replaced.
-func toleratesAll(pod *corev1.Pod) bool {
-	return slices.Contains(pod.Spec.Tolerations, corev1.Toleration{Operator: corev1.TolerationOpExists})
-}
+// outdatedGuard recognizes the guards of older releases, which have the controller's service account. A
+// kubelet can request a token for the account of any of its pods, so these guards are replaced.
+func outdatedGuard(pod *corev1.Pod) bool { return pod.Spec.ServiceAccountName != Guard }
 
 const (
 	annotationSafeToEvict  = "cluster-autoscaler.kubernetes.io/safe-to-evict"
@@ -109,10 +107,11 @@ func guardLabels() map[string]string {
 	return map[string]string{labelName: Guard, "app.kubernetes.io/part-of": "remora"}
 }
 
-// guardName returns a short pod name that is unique for a node name of any length.
+// guardName returns a short pod name that is unique for a node name of any length. It differs from
+// the name of an outdated guard, which stays until its replacement is ready.
 func guardName(node string) string {
 	host, _, _ := strings.Cut(node, ".")
-	return fmt.Sprintf("%s-%.39s-%.5x", Guard, host, sha256.Sum256([]byte(node)))
+	return fmt.Sprintf("%s-%.39s-%.5x", Guard, host, sha256.Sum256([]byte(Guard+"/"+node)))
 }
 
 // newGuard returns a pod that bypasses the scheduler, so only NoExecute taints affect it.
@@ -126,7 +125,7 @@ func (p *pass) newGuard(node string, owner *policyv1.PodDisruptionBudget) *corev
 func (p *pass) newIdlePod(name string, owner *policyv1.PodDisruptionBudget) *corev1.Pod {
 	own := p.Self.Spec.DeepCopy()
 	return &corev1.Pod{ObjectMeta: OwnedBy(owner, name, guardLabels()), Spec: corev1.PodSpec{
-		ImagePullSecrets: own.ImagePullSecrets, ServiceAccountName: own.ServiceAccountName, AutomountServiceAccountToken: new(false),
+		ImagePullSecrets: own.ImagePullSecrets, ServiceAccountName: Guard, AutomountServiceAccountToken: new(false),
 		SecurityContext: own.SecurityContext, TerminationGracePeriodSeconds: new(int64(1)),
 		Containers: []corev1.Container{{Name: "guard", Image: own.Containers[0].Image,
 			Command: []string{"/bin/remora-init", "wait"}, SecurityContext: own.Containers[0].SecurityContext}},

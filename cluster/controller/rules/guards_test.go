@@ -54,12 +54,13 @@ func TestAutoscalersKeepTheNodeOfASingleReplica(t *testing.T) {
 func TestGuardOfAnOlderReleaseIsReplacedWithoutAGap(t *testing.T) {
 	w := newWorld(t, 3)
 	old := w.guard("n2")
-	old.Name, old.Spec.Tolerations = "remora-guard-n2", []corev1.Toleration{{Operator: corev1.TolerationOpExists}}
+	old.Name, old.Spec.ServiceAccountName = "remora-guard-n2", "remora-controller"
 	for range 3 {
 		w.run(time.Second)
 		require.NotNil(t, w.guard("n2"))
 	}
 	require.NotContains(t, w.OwnPods, old)
+	require.Equal(t, "remora-guard", w.guard("n2").Spec.ServiceAccountName)
 }
 
 func TestGuardDisplacesNoPod(t *testing.T) {

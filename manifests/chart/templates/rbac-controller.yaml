@@ -6,6 +6,12 @@ apiVersion: v1
 kind: ServiceAccount
 metadata: {name: remora-controller, namespace: {{ .Release.Namespace }}, labels: {app.kubernetes.io/component: copies}}
 ---
+# The guard pods run on every storage node, so their account has no permissions.
+apiVersion: v1
+kind: ServiceAccount
+metadata: {name: remora-guard, namespace: {{ .Release.Namespace }}, labels: {app.kubernetes.io/component: copies}}
+automountServiceAccountToken: false
+---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata: {name: remora-controller, labels: {app.kubernetes.io/component: copies}}
