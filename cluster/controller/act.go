@@ -19,6 +19,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/internal/panics"
 	"github.com/remora-storage/remora/telemetry"
 )
 
@@ -84,7 +85,7 @@ func (c *controller) execute(ctx context.Context, a rules.Action) bool {
 		semconv.K8SNamespaceName(a.Object.GetNamespace()), telemetry.ObjectKey.String(a.Object.GetName()),
 		telemetry.ReasonKey.String(a.Reason)))
 	defer span.End()
-	err, outcome := c.request(ctx, a), "done"
+	err, outcome := panics.Catch(func() error { return c.request(ctx, a) }), "done"
 	switch {
 	case apierrors.IsConflict(err) || apierrors.IsAlreadyExists(err) || apierrors.IsNotFound(err):
 		outcome = "outdated"

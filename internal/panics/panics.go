@@ -5,12 +5,26 @@ package panics
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"runtime/debug"
 	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
 )
+
+// ErrPanic is wrapped by the error that Catch returns for a panic.
+var ErrPanic = errors.New("the task panicked")
+
+// Catch calls f, and turns its panic into an error with the stack.
+func Catch(f func() error) (err error) {
+	defer func() {
+		if cause := recover(); cause != nil {
+			err = fmt.Errorf("%w: %v\n%s", ErrPanic, cause, debug.Stack())
+		}
+	}()
+	return f()
+}
 
 // Group is like errgroup.Group, but Wait panics if a function has. The zero value is ready to use.
 type Group struct {

@@ -154,3 +154,15 @@ func TestLazyRestoreIsDegraded(t *testing.T) {
 	w.reports[o.Status.Members[0].Node] = replica(status.Offline)
 	require.Contains(t, w.run(time.Minute), ReasonNoMajority)
 }
+
+func TestATombstoneOfAnOlderReleaseGetsItsNamespaceLabel(t *testing.T) {
+	w := newWorld(t, 3)
+	deleted := w.Volumes[0].DeepCopy()
+	deleted.Name, deleted.UID, deleted.Status.ID = "deleted", "deleted", ""
+	old := volume.Tombstone{Volume: deleted, Until: w.Now.Add(time.Hour)}.ConfigMap("")
+	delete(old.Labels, volume.LabelKeyNamespace)
+	w.Tombstones = append(w.Tombstones, old)
+	w.run(2 * time.Second)
+	require.Equal(t, deleted.Namespace, w.Tombstones[0].Labels[volume.LabelKeyNamespace])
+	require.Equal(t, old.Data, w.Tombstones[0].Data)
+}

@@ -109,7 +109,8 @@ func (p *pass) reconcileTombstones() {
 				p.do(Delete, m, Event{})
 			}
 		case !t.Purge:
-			if t.Purge = p.Now.After(t.Until) && !p.keptByPV(t.Volume); t.Purge {
+			unlabeled := m.Labels[volume.LabelKeyNamespace] == "" // its corruption would affect all namespaces
+			if t.Purge = p.Now.After(t.Until) && !p.keptByPV(t.Volume); t.Purge || unlabeled {
 				p.do(Update, t.ConfigMap(m.ResourceVersion), Event{})
 			} else {
 				p.warnSuccessor(t, neighbors)

@@ -27,6 +27,7 @@ import (
 	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/cluster/internal/volumekey"
 	"github.com/remora-storage/remora/internal/backoff"
+	"github.com/remora-storage/remora/internal/panics"
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/health"
 	"github.com/remora-storage/remora/volume/needs"
@@ -83,8 +84,11 @@ func Run(ctx context.Context, cfg Config) {
 			continue
 		}
 		wait = checkEvery
-		outcome := r.round(ctx, s)
-		if ctx.Err() != nil {
+		var outcome rules.Event
+		if err := panics.Catch(func() error { outcome = r.round(ctx, s); return nil }); err != nil {
+			cfg.Logger.Error("cannot check the key service, retrying", "err", err)
+			continue
+		} else if ctx.Err() != nil {
 			return
 		}
 		if outcome != r.outcome && s.Self != nil {

@@ -185,3 +185,17 @@ func TestAProblemIsPublishedUntilItEnds(t *testing.T) {
 	require.Contains(t, problem(true), "sealed")
 	require.Empty(t, problem(false))
 }
+
+func TestAPanicEndsOnlyItsRound(t *testing.T) {
+	w := newWorld(t)
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	w.State = func() *rules.State { return &w.state }
+	w.Live = interceptor.NewClient(w.Live.(client.WithWatch), interceptor.Funcs{
+		List: func(context.Context, client.WithWatch, client.ObjectList, ...client.ListOption) error {
+			stop()
+			panic("a bug")
+		}})
+	w.Cached = w.Live
+	require.NotPanics(t, func() { Run(ctx, w.Config) })
+}

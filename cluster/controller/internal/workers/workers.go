@@ -14,7 +14,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime/debug"
 	"sync"
 	"time"
 
@@ -22,6 +21,7 @@ import (
 	"k8s.io/client-go/util/workqueue"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 
+	"github.com/remora-storage/remora/internal/panics"
 	"github.com/remora-storage/remora/internal/readbudget"
 )
 
@@ -39,7 +39,7 @@ const (
 var ErrDeadline = errors.New("the task exceeded its deadline")
 
 // ErrPanic means that a task has panicked.
-var ErrPanic = errors.New("the task panicked")
+var ErrPanic = panics.ErrPanic
 
 // Config configures a pool. All fields are required.
 type Config[K comparable] struct {
@@ -136,13 +136,12 @@ func (p *pool[K]) process(ctx context.Context, namespace string, key K) {
 	}
 }
 
-func (p *pool[K]) reconcile(ctx context.Context, key K) (_ reconcile.Result, err error) {
-	defer func() {
-		if cause := recover(); cause != nil {
-			err = fmt.Errorf("%w: %v\n%s", ErrPanic, cause, debug.Stack())
-		}
-	}()
-	return p.Reconcile(ctx, key)
+func (p *pool[K]) reconcile(ctx context.Context, key K) (result reconcile.Result, _ error) {
+	err := panics.Catch(func() (err error) {
+		result, err = p.Reconcile(ctx, key)
+		return err
+	})
+	return result, err
 }
 
 func (p *pool[K]) deadlineOf(key K) time.Duration {
