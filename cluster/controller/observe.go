@@ -164,6 +164,9 @@ func policyOf(item *unstructured.Unstructured) (class v1alpha1.VolumeClassSpec, 
 	if size, set := fields["evictAbove"]; set {
 		class.EvictAbove = fmt.Sprint(size)
 	}
+	if replicas, set, _ := unstructured.NestedInt64(fields, "replicas"); set {
+		class.Replicas = new(int(replicas))
+	}
 	if keep, set, _ := unstructured.NestedInt64(fields, "snapshots", "keep"); set {
 		class.Snapshots.Keep = new(int(keep))
 	}

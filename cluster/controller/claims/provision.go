@@ -80,6 +80,9 @@ func (p *pass) provision(c *corev1.PersistentVolumeClaim) {
 				volume.ImportStandby(o, standbyOf)
 			}
 			p.write(rules.Create, o)
+			if v.Class == spec.DefaultClass && v.Replicas == 1 && volume.ImplicitSingleReplica(p.Classes) {
+				p.warn(c, "SingleReplica", "%s; fix: %s", volume.WhyImplicitSingleReplica, volume.FixImplicitSingleReplica)
+			}
 		}
 	case o.DeletionTimestamp == nil && o.Status.Standby.Role == v1alpha1.SiteImporting && o.Status.Standby.Of != standbyOf:
 		p.write(rules.Delete, o) // the annotation was corrected

@@ -22,6 +22,7 @@ import (
 	"github.com/remora-storage/remora/cmd/internal/doctor"
 	"github.com/remora-storage/remora/internal/identity"
 	"github.com/remora-storage/remora/sidecar/status"
+	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/health"
 	"github.com/remora-storage/remora/volume/placement"
 )
@@ -144,6 +145,9 @@ func examine(s *rules.State, unreachable []corev1.Event, revision func(pod *core
 	e.downloads()
 	e.coldData()
 	e.diskTags()
+	if volume.ImplicitSingleReplica(s.Classes) {
+		e.add(doctor.Warns, "class default", volume.WhyImplicitSingleReplica, volume.FixImplicitSingleReplica)
+	}
 	e.fullDisks()
 	return e.findings
 }
