@@ -40,7 +40,7 @@ func TestColdFiles(t *testing.T) {
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
 	class := "---\n{apiVersion: remora.dev/v1alpha1, kind: VolumeClass, metadata: {name: default}, " +
 		"spec: {evictAbove: 16Mi}}\n"
-	dev := programs.Start(t, filepath.Join(tempDir(t), "dev"), fmt.Sprintf(manifest, encrypted)+class,
+	dev := programs.Start(t, filepath.Join(tempDir(t), "dev"), encrypted+class,
 		"--bucket="+server.URL+"/volumes")
 	i := &instance{t: t, dir: dev.Dir, mount: dev.Mount("db-0"), out: dev.Out, supervised: dev}
 	run(t, "sh", "-ec", "cd "+i.mount+"; touch kept; setfattr -n user.remora.keep kept; "+

@@ -1,7 +1,6 @@
 package fsx
 
 import (
-	"fmt"
 	"path/filepath"
 	"regexp"
 	"strconv"
@@ -16,7 +15,7 @@ import (
 
 const startLimit = supervisor.StartLimit
 
-const manifest = `
+const annotated = `
 apiVersion: remora.dev/v1alpha1
 kind: VolumeClass
 metadata: {name: unsealed}
@@ -27,24 +26,47 @@ kind: VolumeClass
 metadata: {name: concurrent}
 spec: {directIO: concurrent}
 ---
+apiVersion: remora.dev/v1alpha1
+kind: VolumeClass
+metadata: {name: remote}
+spec: {replicas: 3, locality: preferred, nodeSelector: {pool: storage}}
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: {name: db}
 spec:
   replicas: 1
   template:
-    metadata:
-      annotations: {remora.dev/volumes: data, data.remora.dev/size: 8Gi%s}
     spec:
       containers:
       - {name: app, image: app, volumeMounts: [{name: data, mountPath: /data}]}
+    metadata:
+      annotations:
+        remora.dev/volumes: data
+        data.remora.dev/size: 8Gi
 `
 
-// These annotations select the volume's class when inserted into manifest.
+// These manifests give the pod db-0 a volume of each kind.
 const (
-	encrypted   = ", data.remora.dev/class: default"
-	unencrypted = ", data.remora.dev/class: unsealed"
-	concurrent  = ", data.remora.dev/class: concurrent"
+	encrypted   = annotated + "        data.remora.dev/class: default\n"
+	unencrypted = annotated + "        data.remora.dev/class: unsealed\n"
+	concurrent  = annotated + "        data.remora.dev/class: concurrent\n"
+	remoteMount = annotated + "        data.remora.dev/class: remote\n"
+	sharedClaim = `
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: common}
+spec: {storageClassName: remora-shared, accessModes: [ReadWriteMany], resources: {requests: {storage: 8Gi}}}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: db}
+spec:
+  template:
+    spec:
+      containers: [{name: app, image: app, volumeMounts: [{name: data, mountPath: /data}]}]
+      volumes: [{name: data, persistentVolumeClaim: {claimName: common}}]
+`
 )
 
 // instance is a `remora dev` process with one volume, which belongs to one test.
@@ -58,10 +80,10 @@ type instance struct {
 
 // startDev starts `remora dev` and waits until its volume is mounted. The process is stopped when
 // the test ends.
-func startDev(t *testing.T, annotations string) *instance {
+func startDev(t *testing.T, manifest string) *instance {
 	t.Helper()
 	supervisor.Need(t)
-	dev := programs.Start(t, filepath.Join(tempDir(t), "dev"), fmt.Sprintf(manifest, annotations))
+	dev := programs.Start(t, filepath.Join(tempDir(t), "dev"), manifest)
 	return &instance{t: t, dir: dev.Dir, mount: dev.Mount("db-0"), out: dev.Out, supervised: dev}
 }
 
@@ -94,7 +116,7 @@ func (i *instance) check() {
 	i.stop()
 	out, err := i.command(10*time.Minute, "check", i.dir)
 	require.NoError(i.t, err, "remora check: %s", out)
-	require.Contains(i.t, string(out), "checked 1 replica: 0 findings")
+	require.Regexp(i.t, `checked [13] replicas?: 0 findings`, string(out))
 }
 
 // status holds the sidecar's PID and the volume's used bytes, as reported by `remora status`.
@@ -106,7 +128,7 @@ type status struct {
 func (i *instance) status() status {
 	i.t.Helper()
 	all := i.supervised.Status(i.t)
-	require.Len(i.t, all.Pods, 1)
+	require.NotEmpty(i.t, all.Pods)
 	require.Len(i.t, all.Pods[0].Volumes, 1)
 	return status{all.Pods[0].PID, all.Pods[0].Volumes[0].Used}
 }

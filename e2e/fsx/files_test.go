@@ -99,10 +99,10 @@ func ruler(t *testing.T, workRole, verifyRole string) {
 }
 
 // volume runs the workers on a volume, and kills the sidecar during every second batch.
-func volume(t *testing.T, annotations, workRole, verifyRole string) {
+func volume(t *testing.T, manifest, workRole, verifyRole string) {
 	t.Helper()
 	t.Parallel()
-	i := startDev(t, annotations)
+	i := startDev(t, manifest)
 	used := i.status().Used
 	k := newKiller(i, rand.Uint64())
 	batches(t, batch{dir: i.mount, place: "volume", workRole: workRole, verifyRole: verifyRole}, func(b *batch, n int) {
@@ -124,6 +124,16 @@ func volume(t *testing.T, annotations, workRole, verifyRole string) {
 func TestFiles(t *testing.T) {
 	longtest.Skip(t)
 	volume(t, encrypted, "exercise", "verify")
+}
+
+// TestRemoteMounts is TestFiles, TestLanes and TestMappers on the two kinds of remote mounts.
+func TestRemoteMounts(t *testing.T) {
+	longtest.Skip(t)
+	for kind, manifest := range map[string]string{"sole": remoteMount, "shared": sharedClaim} {
+		t.Run(kind+"-files", func(t *testing.T) { volume(t, manifest, "exercise", "verify") })
+		t.Run(kind+"-lanes", func(t *testing.T) { volume(t, manifest, "drive", "verifylanes") })
+		t.Run(kind+"-mappers", func(t *testing.T) { mappedVolume(t, manifest) })
+	}
 }
 
 // TestConcurrentDirectIO is TestFiles and TestLanes in a class with directIO: concurrent.

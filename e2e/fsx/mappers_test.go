@@ -215,9 +215,11 @@ func exerciseMappers(t *testing.T, dir string, k *killer) {
 
 // TestMappers has several processes store to one mapped file while they write, copy, truncate,
 // allocate, zero, punch and seek in it, at unaligned offsets.
-func TestMappers(t *testing.T) {
+func TestMappers(t *testing.T) { mappedVolume(t, encrypted) }
+
+func mappedVolume(t *testing.T, manifest string) {
 	t.Parallel()
-	i := startDev(t, encrypted)
+	i := startDev(t, manifest)
 	used := i.status().Used
 	exerciseMappers(t, i.mount, newKiller(i, rand.Uint64()))
 	i.waitUntilEmpty(used)

@@ -18,6 +18,7 @@ import (
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
 	"github.com/remora-storage/remora/tiering/catalogue"
+	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/snapshot"
 )
 
@@ -64,6 +65,19 @@ func TestClone(t *testing.T) {
 	}
 }
 
+// refusing is a bucket that refuses one object.
+type refusing struct {
+	*faulty.Endpoint
+	key string
+}
+
+func (r refusing) Put(ctx context.Context, key string, b bucket.Body, c bucket.Condition) (bucket.ETag, error) {
+	if key == r.key {
+		return "", bucket.ErrDenied
+	}
+	return r.Endpoint.Put(ctx, key, b, c)
+}
+
 // TestUploadClone copies a replica to the catalog of another volume, after an interrupted attempt.
 func TestUploadClone(t *testing.T) {
 	h := replicationtest.NewMemHistory(t, mrand.New(mrand.NewPCG(5, 5)))
@@ -72,19 +86,13 @@ func TestUploadClone(t *testing.T) {
 		h.Step()
 	}
 	require.NotNil(t, h.Key())
-	key, cfg, calls := bytes.Repeat([]byte{7}, seal.KeySize), uploadOf(t, h, bucket.New(faulty.New(), bucket.Config{})), 0
-	interrupted, interrupt := context.WithCancel(t.Context())
-	defer interrupt()
-	cfg.PackBlocks, cfg.Throttle = 8, func() {
-		if calls++; calls == 3 {
-			interrupt()
-		}
-	}
+	objects := refusing{faulty.New(), pack.Volume("other").Manifest(1)}
+	key, cfg := bytes.Repeat([]byte{7}, seal.KeySize), uploadOf(t, h, bucket.New(objects, bucket.Config{}))
 	q := snapshot.NewQueue(snapshot.Config{Replica: h.Group(), Upload: cfg,
 		AwaitCommitted: func(ctx context.Context) error { return h.Volume().Sync(ctx, &cachefs.Caller{}) }})
 	to := &catalogue.Client{Bucket: cfg.Bucket, Volume: "other", Keys: keysOf(t, key)}
-	_, err := q.UploadClone(interrupted, to, "clone", snapshot.Request{})
-	require.ErrorIs(t, err, context.Canceled)
+	_, err := q.UploadClone(t.Context(), to, "clone", snapshot.Request{})
+	require.ErrorIs(t, err, bucket.ErrDenied)
 	s, err := q.UploadClone(t.Context(), to, "clone", snapshot.Request{})
 	require.NoError(t, err)
 	_, err = q.Catalogue().Catalogue(t.Context())
