@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"math/rand/v2"
+	"os"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -264,7 +265,7 @@ func TestUnreadableSealsAreRepairedOnlyOnAWorkingDisk(t *testing.T) {
 		case badPage && op.Kind == faultfs.Punch:
 			rewritten.Store(true)
 		case badPage && (op.Kind == faultfs.Read || op.Kind == faultfs.Write), op.Kind == faultfs.Create && !writable.Load():
-			return syscall.EIO
+			return &os.PathError{Op: op.Kind.String(), Path: op.Path, Err: syscall.EIO}
 		}
 		return nil
 	}})
