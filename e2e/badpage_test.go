@@ -109,7 +109,10 @@ func (b *badPages) directoryOf(m v1alpha1.Member) string {
 
 func (b *badPages) try(t *testing.T, file badFile, onOwner bool) {
 	i, o := b.within(t), b.object()
-	m := o.Members[slices.IndexFunc(o.Members, func(m v1alpha1.Member) bool { return (m.Node == o.OwnerNode) == onOwner })]
+	m := o.Members[slices.IndexFunc(o.Members, func(m v1alpha1.Member) bool {
+		// A pod's sidecar reopens a follower only after a minute.
+		return (m.Node == o.OwnerNode) == onOwner && (onOwner || m.Pod != "db-0")
+	})]
 	const use = "md5sum <&3; date >small; sync small"
 	app := i.program("", nil, "sh", "-ec", `cd "$0"; exec 3<file; echo open; read go; `+use, i.mount("db-0")).dialog()
 	app.expect("open")
