@@ -147,7 +147,7 @@ func (b *badPages) damage(t *testing.T, m v1alpha1.Member, file badFile) (remain
 		content, err := os.ReadFile(path)
 		require.NoError(t, err)
 		zeros := len(content) - len(bytes.TrimLeft(content, "\x00"))
-		if zeros == len(content) {
+		if zeros == len(content) || zeros > 0 && file.pages != nil { // a spare journal segment has no header
 			continue
 		} else if file.pages == nil {
 			file.pages = []int{zeros / baddisk.PageBytes}

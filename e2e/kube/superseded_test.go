@@ -21,7 +21,7 @@ func (s *space) supersede(b *backup, claim string) {
 	keys, err := filepath.Glob(filepath.Join(dir, "keys", s.name, "*@"+s.object(s.bound(claim)).ID()+".key"))
 	require.NoError(s.t, err)
 	require.Len(s.t, keys, 1)
-	b.run(s.t, s.name, "standby", "promote", s.name+"."+claim, "--force", "--key", keys[0], "--dir", s.t.TempDir())
+	b.run(s.t, s.name, "standby", "promote", s.name+"."+s.bound(claim), "--force", "--key", keys[0], "--dir", s.t.TempDir())
 }
 
 // TestSupersededClaims saves the unshipped writes of each kind of claim, and takes the claims back.
