@@ -53,7 +53,9 @@ func bucketNotes(v *status.Volume) (notes []string) {
 	} else if l.Gaps > 0 {
 		notes = append(notes, fmt.Sprint("gaps in the shipped log: ", l.Gaps, "; see remora snapshot list"))
 	}
-	if l.Error != "" && v.BucketOutage == nil {
+	if l.Superseded {
+		notes = append(notes, "SUPERSEDED: writes fail, because another site was promoted; see docs/standby.md")
+	} else if l.Error != "" && v.BucketOutage == nil {
 		notes = append(notes, "log shipping fails: "+l.Error)
 	}
 	return notes

@@ -52,8 +52,10 @@ func TestFenceOfEachKind(t *testing.T) {
 			east.inVolume("echo kept >file; sync file")
 			east.waitForShippedLog(time.Now())
 			require.Contains(t, east.commandOutput("status"), k.volume+": the log is shipped up to")
-			require.Contains(t, east.commandOutput("standby", "promote", k.volume, "--force", "--dir", dir, bucket,
-				"--key", filepath.Join(east.dir, "keys", "default", k.volume+".key")), "promoted")
+			key := "--key=" + filepath.Join(east.dir, "keys", "default", k.volume+".key")
+			// The promoted volume is then not in the first disk directory.
+			require.Contains(t, east.commandOutput("restore", k.volume, "--to", "data-other-0", "--dir", dir, bucket, key), "<nil>")
+			require.Contains(t, east.commandOutput("standby", "promote", k.volume, "--force", "--dir", dir, bucket, key), "promoted")
 			east.inVolume("while touch late; do sleep 0.1; done")
 			require.NotContains(t, east.commandOutput("status"), "shipped up to")
 			east.stop()
@@ -61,6 +63,7 @@ func TestFenceOfEachKind(t *testing.T) {
 			east = start(t, east.dir, k.manifest, memoryBucket(t))
 			require.Contains(t, east.inVolume("mkdir later 2>&1 || true"), "Input/output error")
 			require.Equal(t, "kept\n", east.inVolume("cat file"))
+			require.Contains(t, east.commandOutput("status"), k.volume+": SUPERSEDED")
 			east.stop()
 			require.Equal(t, "kept\n", start(t, dir, k.manifest, bucket).inVolume("mkdir new; sync .; cat file"))
 		})

@@ -124,13 +124,19 @@ func (v *volume) mountDisk(ctx context.Context) error {
 			return err
 		}
 		v.setState(status.Failed)
-		log.Error("cannot mount block volume, retrying", "err", err, "retry", mountRetryInterval)
+		var retry <-chan time.Time
+		if v.backup != nil && v.backup.Superseded() {
+			log.Error("cannot mount block volume, because a mount writes and another site was promoted; see docs/standby.md")
+		} else {
+			log.Error("cannot mount block volume, retrying", "err", err, "retry", mountRetryInterval)
+			retry = time.After(mountRetryInterval)
+		}
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-v.session.Done():
 			return err
-		case <-time.After(mountRetryInterval):
+		case <-retry:
 		}
 	}
 }

@@ -47,7 +47,10 @@ func promoteInDev(ctx context.Context, out io.Writer, flags *sourceFlags, p *sit
 	if err != nil {
 		return err
 	} else if source.Writer.Token != "" { // the directory has the volume, so only a rebuilt catalog needs this
-		return source.Reclaim(ctx)
+		if err = source.Reclaim(ctx); errors.Is(err, catalogue.ErrOtherSite) {
+			err = fmt.Errorf("%w; fix: to take the volume back, promote it into a new --dir", err)
+		}
+		return err
 	}
 	var key []byte
 	if source.Keys != nil {

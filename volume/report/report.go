@@ -46,4 +46,6 @@ type Log struct {
 	Gap    string    `json:"gap"`            // why current writes are not being shipped; empty if they are
 	Gaps   uint64    `json:"gaps"`           // number of gaps since the sidecar started
 	Error  string    `json:"error"`          // error of the upload that is being retried
+	// Superseded means that writes fail, because a standby was promoted in place of this site.
+	Superseded bool `json:"superseded,omitempty"`
 }

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -118,3 +119,6 @@ func (v *Volume) FenceErr() error {
 	}
 	return nil
 }
+
+// Superseded reports whether the volume's writes fail for good, because another site was promoted.
+func (v *Volume) Superseded() bool { return errors.Is(v.FenceErr(), catalogue.ErrOtherSite) }

@@ -137,10 +137,10 @@ func (v *Volume) ShipStatus() *status.Log {
 	}
 	st := l.shipper.Status()
 	log := &status.Log{Since: st.Since, Until: st.Until, Queued: uint64(st.Queued), Gap: st.Gap, Gaps: uint64(st.Gaps)}
-	if fenced := v.FenceErr(); errors.Is(fenced, catalogue.ErrOtherSite) {
+	if v.Superseded() {
 		// The new site may have continued from any earlier time.
-		return &status.Log{Queued: log.Queued, Gaps: log.Gaps, Error: fenced.Error()}
-	} else if err := errors.Join(fenced, st.Err); err != nil {
+		return &status.Log{Queued: log.Queued, Gaps: log.Gaps, Error: v.FenceErr().Error(), Superseded: true}
+	} else if err := errors.Join(v.FenceErr(), st.Err); err != nil {
 		log.Error = err.Error()
 	}
 	return log

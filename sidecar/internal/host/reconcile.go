@@ -120,8 +120,9 @@ func (h *Host) openDisksOf(o *v1alpha1.Volume) {
 	if h.cfg.Cluster != nil && h.cfg.Keeper {
 		names = new(h.cfg.Cluster.Assigned(o.Name)).Disks()
 	}
+	servesMembers := h.cfg.Cluster == nil && (h.cfg.Owns(o.Name) || h.cfg.Keeper || o.KeeperOwned())
 	for i := range o.Members {
-		if m := &o.Members[i]; m.Node == h.cfg.Node && !m.Lost && !slices.Contains(names, m.Disk) && (h.cfg.Owns(o.Name) || h.cfg.Keeper) && h.cfg.Cluster == nil {
+		if m := &o.Members[i]; servesMembers && m.Node == h.cfg.Node && !m.Lost && !slices.Contains(names, m.Disk) {
 			names = append(names, m.Disk)
 		}
 	}
