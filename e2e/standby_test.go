@@ -46,7 +46,6 @@ func TestFenceOfEachKind(t *testing.T) {
 		"shared":   {"common", sharedClaim("{" + class + "}")},
 	} {
 		t.Run(kind, func(t *testing.T) {
-			t.Parallel()
 			bucket, dir := memoryBucket(t), filepath.Join(tempDir(t), "west")
 			east := start(t, filepath.Join(tempDir(t), "east"), k.manifest, bucket)
 			east.inVolume("echo kept >file; sync file")
