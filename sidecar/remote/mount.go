@@ -34,7 +34,8 @@ type Mount struct {
 	keptZero map[meta.Ino][2]uint64
 }
 
-// NewMount returns the Mount of a client with ClientConfig.Sole, or of a client that uses only a Disk.
+// NewMount returns the Mount of a client with ClientConfig.Sole, or of a client that uses only a Disk
+// or the methods for mapped pages.
 func NewMount(client *Client) *Mount {
 	return &Mount{client: client, unnamed: map[meta.Ino]bool{}, mapped: map[meta.Ino]bool{}, lost: map[meta.Ino]bool{},
 		keptZero: map[meta.Ino][2]uint64{}}
@@ -114,8 +115,10 @@ func (m *Mount) keepsZero(ino meta.Ino) bool {
 	return keeps
 }
 
-// beginWriteback applies KeepZero to data that the kernel writes back at off.
-func (m *Mount) beginWriteback(ino meta.Ino, off uint64, data []byte) {
+// BeginWriteback applies KeepZero to data that the kernel writes back at off. The caller must call end
+// once the write has its reply.
+func (m *Mount) BeginWriteback(ino meta.Ino, off uint64, data []byte) (end func()) {
+	m.writingBack.RLock()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if len(m.mapped) >= maxMapped {
@@ -125,6 +128,7 @@ func (m *Mount) beginWriteback(ino meta.Ino, off uint64, data []byte) {
 	if from, to := max(m.keptZero[ino][0], off), min(m.keptZero[ino][1], off+uint64(len(data))); from < to {
 		clear(data[from-off : to-off])
 	}
+	return m.writingBack.RUnlock
 }
 
 func (m *Mount) mark(set map[meta.Ino]bool, ino meta.Ino) {

@@ -177,9 +177,7 @@ func (v View) Write(c *cachefs.Caller, ino meta.Ino, off uint64, data []byte, ki
 	}
 	if c.Stored {
 		q.Flags |= WriteStored
-		v.writingBack.RLock()
-		defer v.writingBack.RUnlock()
-		v.beginWriteback(ino, off, data)
+		defer v.BeginWriteback(ino, off, data)()
 	}
 	reply, err := v.change(c, q)
 	if c.Stored && reply.Errno != 0 {

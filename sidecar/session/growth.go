@@ -82,9 +82,14 @@ func (w *worker) noteGrowth(node, size uint64) bool {
 	if err != nil || size <= a.Size && !w.resent {
 		return false
 	}
+	w.markGrowing(node)
+	return true
+}
+
+// markGrowing implements step 1 without knowing the size, which costs a shared mount a round trip.
+func (w *worker) markGrowing(node uint64) {
 	w.grows = node
 	w.s.growths.set(node, time.Time{})
-	return true
 }
 
 // holdNewSize implements step 3 for a GETATTR whose attributes were just read.

@@ -28,6 +28,7 @@ import (
 // remoteMount is the state of a session with Config.Remote.
 type remoteMount struct {
 	client  *remote.Client
+	mapped  *remote.Mount // tracks the writeback of mapped pages
 	inodes  *remoteInodes
 	ahead   lookahead
 	removed removedDirs
@@ -49,7 +50,8 @@ const (
 
 // useRemote prepares a session, before it has workers, to serve a remote mount.
 func (s *Session) useRemote() {
-	s.remote = &remoteMount{client: s.cfg.Remote, inodes: newRemoteInodes(s.cfg.Init != nil), behind: newWriteBehind()}
+	s.remote = &remoteMount{client: s.cfg.Remote, mapped: remote.NewMount(s.cfg.Remote),
+		inodes: newRemoteInodes(s.cfg.Init != nil), behind: newWriteBehind()}
 	s.cfg.RestartError = remote.ErrClosed
 	s.opts.EnableLocks, s.opts.ExplicitDataCacheControl = true, false
 	s.opts.DisabledCapabilities = fuse.CAP_READDIRPLUS // the kernel would look up each file again anyway

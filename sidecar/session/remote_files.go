@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"math"
 	"strings"
 	"syscall"
@@ -23,12 +24,17 @@ func (r remoteWorker) attr(q *remote.Request, out *fuse.AttrOut) fuse.Status {
 }
 
 func (r remoteWorker) GetAttr(_ <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
+	defer r.w.holdNewSize(in, &out.Attr)
 	return r.attr(onInode(remote.OpGetAttr, &in.InHeader), out)
 }
 
 func (r remoteWorker) SetAttr(_ <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
 	q := onInode(remote.OpSetAttr, &in.InHeader)
 	q.Data = remote.EncodeSetAttr(setAttr(in))
+	if in.Valid&fuse.FATTR_SIZE != 0 && in.Size > 0 { // see growth.go
+		r.w.markGrowing(in.NodeId)
+		defer r.w.s.known(q.Ino) // expires the cached attributes
+	}
 	return r.attr(q, out)
 }
 
@@ -70,8 +76,12 @@ func (r remoteWorker) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (u
 	q.Offset, q.Data = in.Offset, data
 	if in.WriteFlags&writeCache != 0 {
 		q.Flags = remote.WriteStored
+		defer r.w.s.remote.mapped.BeginWriteback(q.Ino, in.Offset, data)()
 	} else if in.Flags&syscall.O_APPEND != 0 {
 		q.Flags = remote.WriteAppend
+	}
+	if in.WriteFlags&writeCache == 0 && r.w.s.remote.mapped.WasMapped(q.Ino) {
+		r.w.markGrowing(in.NodeId)
 	}
 	if in.WriteFlags&writeKillSuidgid != 0 {
 		q.Flags |= remote.WriteKillSetID
@@ -107,7 +117,21 @@ func (r remoteWorker) Fallocate(_ <-chan struct{}, in *fuse.FallocateIn) fuse.St
 	r.w.caller.IO.SetRange(int64(in.Offset), int(in.Length))
 	q := onInode(remote.OpFallocate, &in.InHeader)
 	q.Mode, q.Offset, q.Length = in.Mode, in.Offset, in.Length
-	return r.status(q)
+	if in.Mode&cachefs.FallocKeepSize == 0 {
+		r.w.markGrowing(in.NodeId)
+	}
+	partial := r.w.s.partialPages(in)
+	if len(partial) == 0 {
+		return r.status(q)
+	}
+	release := r.w.s.remote.mapped.KeepZero(q.Ino, in.Offset, in.Offset+in.Length)
+	status := r.status(q)
+	if status.Ok() && r.w.resent { // see zeroPartialPages; a request without an ID is always executed
+		q.Unique = 0
+		reply, err := r.w.s.remote.client.Do(q)
+		status = r.w.status(cmp.Or(err, reply.Err()))
+	}
+	return r.w.dropZeroed(status, partial, release)
 }
 
 func (r remoteWorker) CopyFileRange(_ <-chan struct{}, in *fuse.CopyFileRangeIn) (uint32, fuse.Status) {
@@ -115,6 +139,7 @@ func (r remoteWorker) CopyFileRange(_ <-chan struct{}, in *fuse.CopyFileRangeIn)
 	q := onInode(remote.OpCopyRange, &in.InHeader)
 	q.Offset, q.ToIno, q.ToOffset, q.Length = in.OffIn, meta.Ino(in.NodeIdOut), in.OffOut, in.Len
 	q.Flags = uint32(r.w.s.pageSize())
+	r.w.markGrowing(in.NodeIdOut)
 	reply, status := r.do(q)
 	return uint32(reply.Value), status
 }

@@ -46,9 +46,14 @@ func (s *Session) partialPages(in *fuse.FallocateIn) (partial []pages) {
 func (w *worker) zeroPartialPages(in *fuse.FallocateIn, partial []pages) fuse.Status {
 	ino := meta.Ino(in.NodeId)
 	release := w.fs.KeepZero(ino, in.Offset, in.Offset+in.Length)
-	if err := w.fs.Fallocate(&w.caller, ino, in.Mode, in.Offset, in.Length); err != nil {
+	return w.dropZeroed(w.status(w.fs.Fallocate(&w.caller, ino, in.Mode, in.Offset, in.Length)), partial, release)
+}
+
+// dropZeroed drops the partial pages of a fallocate request before its reply, and then ends KeepZero.
+func (w *worker) dropZeroed(status fuse.Status, partial []pages, release func()) fuse.Status {
+	if !status.Ok() {
 		release()
-		return w.status(err)
+		return status
 	}
 	w.beforeReply = func() bool {
 		for _, p := range partial {
