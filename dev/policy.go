@@ -87,6 +87,7 @@ func (c *clusterView) addPod(p *podSpec) *corev1.Pod {
 		} else {
 			pod.Spec.Volumes = append(pod.Spec.Volumes, corev1.Volume{Name: v.Name, VolumeSource: corev1.VolumeSource{
 				PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: v.SharedVolume}}})
+			pod.Spec.Containers = append(pod.Spec.Containers, corev1.Container{VolumeMounts: []corev1.VolumeMount{{Name: v.Name}}})
 		}
 		for _, o := range c.subjects {
 			if o.Namespace != p.namespace || o.Name != p.object(v.Name) {
