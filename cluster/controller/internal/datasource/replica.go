@@ -74,7 +74,7 @@ func (r *Volumes) chooseUpload(o *v1alpha1.VolumeObject, v *v1alpha1.Volume, fro
 	if !from.Status.Cold.Bound() || class.Bucket.URL == "" || !spec.EvictionOf(class).Enabled() {
 		return
 	}
-	v.RestoredFrom = volume.RestoredFromUpload
+	v.RestoredFrom, v.FSType = volume.RestoredFromUpload, o.Spec.FS
 	if cold := &o.Status.Cold; !cold.Bound() {
 		cold.Class, cold.Bucket = o.Spec.Class, class.Bucket.URL
 	}
