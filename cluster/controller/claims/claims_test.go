@@ -317,7 +317,7 @@ func TestAClaimIsWarnedOfAnImplicitSingleReplica(t *testing.T) {
 		w.DefaultClass, w.Classes = "default", map[string]v1alpha1.VolumeClassSpec{"default": {Replicas: replicas}}
 		w.addClaim("data")
 		w.settle()
-		require.Equal(t, 1, w.Volumes[0].Spec.Replicas)
+		require.Equal(t, "default", w.Volumes[0].Spec.Class)
 		require.Equal(t, replicas == nil, w.events["SingleReplica"] != "")
 	}
 }
