@@ -98,7 +98,7 @@ func deleteCommands(name string, corrupt []restore.Verdict, c *pack.Catalogue) (
 		// An automatic snapshot without a log is deleted after the next snapshot anyway.
 		if user != "" {
 			needed = append(needed, fmt.Sprintf("@%d (%s)", v.Number, user))
-		} else if !s.Automatic || s.Log != (pack.Log{}) || s.Abandoned != (pack.Log{}) {
+		} else if !s.Automatic || s.Log != (pack.Log{}) {
 			commands = append(commands, command)
 		}
 	}

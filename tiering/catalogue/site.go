@@ -189,13 +189,17 @@ func (cl *Client) abandon(c *pack.Catalogue, start pack.Start, end LogEnd) {
 		pin := pack.Pin{ID: pack.LogPin, For: c.Volume, Until: cl.now().Add(c.Shipping.Keep)}
 		s.Pins = append(cl.otherPins(s, pack.LogPin), pin)
 	}
+	c.Site.Abandoned = slices.DeleteFunc(c.Site.Abandoned, func(a pack.AbandonedLog) bool { return c.Find(a.Base) == nil })
 	for _, base := range c.Bases() {
 		if base.Number < end.Base {
 			continue
 		}
 		retain(base)
-		if base.Abandoned, base.Log = cmp.Or(base.Abandoned, base.Log), (pack.Log{}); base.Number == end.Base {
+		c.Site.Abandoned = append(c.Site.Abandoned, pack.AbandonedLog{Base: base.Number, Log: base.Log})
+		if base.Number == end.Base {
 			base.Log = end.Log
+		} else {
+			base.Log = pack.Log{}
 		}
 	}
 	if s := c.Latest(); s != nil && s.Automatic && s.Number > start.Number {

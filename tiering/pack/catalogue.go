@@ -112,12 +112,12 @@ const (
 )
 
 // RevertState marks the automatic snapshots that a revert stores.
-type RevertState string
+type RevertState uint8
 
-// The states of a revert. These strings are stored in the bucket.
+// The states of a revert. These numbers are stored in the bucket.
 const (
-	RevertPartial  RevertState = "partial"  // the snapshot only holds cold data, and cannot be restored
-	RevertComplete RevertState = "complete" // the snapshot is the result of a revert
+	RevertPartial  RevertState = 1 // the snapshot only holds cold data, and cannot be restored
+	RevertComplete RevertState = 2 // the snapshot is the result of a revert
 )
 
 // Snapshot is the catalog entry of one snapshot.
@@ -130,14 +130,12 @@ type Snapshot struct {
 	Pins   []Pin     `json:"pins,omitempty"`
 	// Automatic marks a snapshot that Remora took on its own, for example to allow eviction. Such a
 	// snapshot is deleted once it is neither pinned nor the newest.
-	Automatic bool `json:"automatic,omitempty"`
+	Automatic bool        `json:"automatic,omitempty"`
+	Revert    RevertState `json:"revert,omitempty"`
 
 	Name     string `json:"name,omitempty"`
 	Schedule string `json:"schedule,omitempty"` // schedule that created the snapshot and sets its retention
 	Log      Log    `json:"log,omitzero"`
-	// Abandoned is Log as it was before a promotion shortened or removed it.
-	Abandoned Log         `json:"abandoned,omitzero"`
-	Revert    RevertState `json:"revert,omitempty"`
 }
 
 // PinsAt returns the pins that have not expired at the given time.

@@ -67,6 +67,7 @@ func TestLimitsAdmitWhatWritersProduce(t *testing.T) {
 	}{
 		{Snapshot{Number: 1, Phase: Stored, Time: at}, 1, unsafe.Sizeof(Snapshot{})},
 		{Pin{ID: "a", Until: at}, 1, unsafe.Sizeof(Pin{})},
+		{AbandonedLog{}, 1, unsafe.Sizeof(AbandonedLog{})},
 		{Held{}, 1, unsafe.Sizeof(Held{})},
 		{Garbage{Manifest: 1, Since: at}, 1, unsafe.Sizeof(Garbage{})},
 		{Info{Size: HeadSize, Head: make([]byte, HeadSize), Chunks: Chunks{First: [2]uint64{1}}}, 5, unsafe.Sizeof(Info{})},

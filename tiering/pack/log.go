@@ -79,9 +79,17 @@ func (c *Catalogue) Bases() (bases []*Snapshot) {
 // Abandoned returns a catalog with only the bases whose logs a promotion has ended, and with those logs
 // in full. It must not be stored.
 func (c *Catalogue) Abandoned() *Catalogue {
-	before := &Catalogue{}
+	before, logs := &Catalogue{}, map[Number]Log{}
+	if c.Site == nil {
+		return before
+	}
+	for _, a := range c.Site.Abandoned {
+		if _, longer := logs[a.Base]; !longer { // a second promotion may have shortened the log further
+			logs[a.Base] = a.Log
+		}
+	}
 	for _, s := range c.Snapshots {
-		if s.Log = s.Abandoned; s.Log != (Log{}) {
+		if s.Log = logs[s.Number]; s.Log != (Log{}) {
 			before.Snapshots = append(before.Snapshots, s)
 		}
 	}

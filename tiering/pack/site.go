@@ -54,6 +54,14 @@ type Site struct {
 	Start Start `json:"start,omitzero"`
 	// Former lists the latest sites before this one, oldest first.
 	Former []FormerSite `json:"former,omitempty"`
+	// Abandoned lists the logs that promotions have shortened or removed.
+	Abandoned []AbandonedLog `json:"abandoned,omitempty"`
+}
+
+// AbandonedLog is the log of a base as it was before a promotion. It expires with that base.
+type AbandonedLog struct {
+	Base Number `json:"base"`
+	Log  Log    `json:"log"`
 }
 
 // Start is a stored snapshot, or the end of its log.

@@ -23,7 +23,7 @@ func TestPlantedBugs(t *testing.T) {
 		{"a demotion skips its final snapshot", lossless, here + "demotion.go", " && s.o.Status.Epoch == s.status.PromotedEpoch", ""},
 		{"a seed's epochs are not checked", oneHistory, "tiering/pack/site.go", "epoch <= f.Next", "true"},
 		{"a seed is not verified", oneHistory, "tiering/snapshot/follow.go", "restoredIndex, !intact)", "restoredIndex, false)"},
-		{"the old log is not ended", oneHistory, "tiering/catalogue/site.go", "base.Log = end.Log", "base.Log = base.Abandoned"},
+		{"the old log is not ended", oneHistory, "tiering/catalogue/site.go", "base.Log = end.Log", "_ = base"},
 		{"the lag ignores the segment's time", truthfulLag, "tiering/restore/standby.go", "= s.Until, n", "= s.Until.Add(5*time.Second), n"},
 		{"a demotion discards", keptWrites, here + "request.go", "r.Action == volume.Discard &&", "!promotes &&"},
 		{"a promotion ignores the lease", oneWriter, "tiering/site/promotion.go", "lease + lease/4", "lease/8"},
