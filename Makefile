@@ -69,8 +69,12 @@ RETRIES ?= 0
 # it, they run all parts.
 TURN ?=
 
+# The go command runs git status. Its lock file would change the time of .git, and so invalidate the
+# cached results of the tests that list the checkout.
+export GIT_OPTIONAL_LOCKS := 0
+
 # Git cannot read a checkout that belongs to another user. Build without VCS information in that
-# case. A lock file would change the time of .git, and so invalidate the tests that list the checkout.
+# case.
 ifneq ($(shell git --no-optional-locks status --porcelain >/dev/null 2>&1 && echo yes),yes)
 export GOFLAGS := $(GOFLAGS) -buildvcs=false
 endif
