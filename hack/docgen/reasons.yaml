@@ -53,6 +53,8 @@
     AwaitingPopulator: The claim's `dataSourceRef` needs a [volume populator](persistent-volume-claims.md#volume-populators). If nothing happens, install it.
     ProvisioningFailed: The claim or its StorageClass has an [unsupported setting](persistent-volume-claims.md#settings), or its [dataSource](restore-and-clone.md#restore-or-clone) is unusable. Follow the message.
     StandbyPlaced, StandbyRefused, VolumeIsStandby, VolumePromoted, VolumeSuperseded: The role of a [standby](standby.md) or of its active site. Pods and Volumes get some of these events too.
+    FormerSitesForgotten: The pins of former sites were [released](standby.md#failback).
+    SingleReplica: Set `replicas` in the [VolumeClass](volume-classes.md) `default`.
     RevertFailed, RevertSkipped, VolumeReverted, VolumeReverting: The progress of a [revert](revert.md). Pods, and Volumes without a claim, get these events too.
     VolumeImporting: The claim [imports](restore-and-clone.md#the-data-mover) a volume of another namespace, and its pods wait.
     PinFailed, PinRestored: The pin on the claim's source cannot be confirmed, or was lost and is back. Follow the message, which may ask for a [repair](offline-tools.md#repair-a-bucket).
