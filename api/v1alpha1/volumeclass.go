@@ -41,9 +41,17 @@ type VolumeClassSpec struct {
 	// +kubebuilder:validation:Enum=fsync;write
 	Durability Durability `json:"durability,omitempty"`
 	// DirectIO determines whether one thread can have several O_DIRECT requests in flight. Empty
-	// means "serial". Block volumes always behave as with "concurrent".
+	// means "concurrent", unless the volume reads from a bucket. Block volumes always behave as with
+	// "concurrent".
 	// +kubebuilder:validation:Enum=serial;concurrent
 	DirectIO DirectIO `json:"directIO,omitempty"`
+	// PeerReads determines when reads go to other replicas. Empty means "whenSlow".
+	// +kubebuilder:validation:Enum=whenSlow;whenBusy
+	PeerReads PeerReads `json:"peerReads,omitempty"`
+	// RemoteWrites determines when a write returns on a remote mount of a class with locality
+	// "preferred". Empty means "durable".
+	// +kubebuilder:validation:Enum=durable;pipelined
+	RemoteWrites RemoteWrites `json:"remoteWrites,omitempty"`
 	// Sealing determines whether blocks are encrypted and authenticated. Empty means "on". With
 	// "off", blocks only have a CRC32C checksum.
 	// +kubebuilder:validation:Enum=on;off
@@ -158,6 +166,28 @@ const (
 	// DirectIOConcurrent serves requests at the application's queue depth. Signals do not interrupt
 	// them.
 	DirectIOConcurrent DirectIO = "concurrent"
+)
+
+// PeerReads determines when the owner of a volume reads from other replicas.
+type PeerReads string
+
+// Values of PeerReads.
+const (
+	// PeerReadsWhenSlow uses other replicas only while the owner's disk is slow even without load.
+	PeerReadsWhenSlow PeerReads = "whenSlow"
+	// PeerReadsWhenBusy also uses them while the owner's disk is saturated.
+	PeerReadsWhenBusy PeerReads = "whenBusy"
+)
+
+// RemoteWrites determines when a write to a remote mount returns.
+type RemoteWrites string
+
+// Values of RemoteWrites.
+const (
+	// RemoteWritesDurable makes every write wait for a quorum of disks.
+	RemoteWritesDurable RemoteWrites = "durable"
+	// RemoteWritesPipelined makes only fsync(2) wait, as on a local mount.
+	RemoteWritesPipelined RemoteWrites = "pipelined"
 )
 
 // Sealing determines whether blocks are encrypted (AES-256-GCM) or only checksummed (CRC32C).

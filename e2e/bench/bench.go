@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"time"
@@ -21,19 +22,24 @@ type side struct {
 	metrics func(context.Context) (requests, error)
 	// fio, if set, replaces fio and drives another storage system, so only fio workloads can run.
 	fio     string
-	dataGiB int64 // see variant
+	dataGiB int64    // see variant
+	only    []string // see variant
 }
 
 // runs reports whether a workload can run on the side.
-func (s side) runs(w workload) bool { return s.fio == "" || w.fio }
+func (s side) runs(w workload) bool {
+	return (s.fio == "" || w.fio) && (s.only == nil || slices.Contains(s.only, w.name))
+}
 
 // bench holds the state of a benchmark run.
 type bench struct {
-	cfg   Config
-	dir   string       // working directory; holds both sides on one disk
-	rig   *rig         // serves the measured volume; nil with -target
-	rigs  []*rig       // all running rigs
-	floor *floorDaemon // nil without -floor
+	cfg      Config
+	dir      string       // working directory; holds both sides on one disk
+	rig      *rig         // serves the measured volume; nil with -target
+	rigs     []*rig       // all running rigs
+	floor    *floorDaemon // nil without -floor
+	hardware *hardware    // nil unless it is emulated
+	commands []*exec.Cmd  // other storage systems on that hardware
 	// sides holds the baseline, the volume and, with -floor, -mode block or -also, further sides.
 	sides []side
 	// requests holds the volume's FUSE requests per operation, in the order of measurement.
@@ -99,6 +105,12 @@ func (b *bench) makeDir() error {
 
 func (b *bench) makeSides(ctx context.Context) error {
 	plain := side{name: "plain", dir: filepath.Join(b.dir, "plain")}
+	if b.cfg.emulates() {
+		if err := b.startHardware(ctx); err != nil {
+			return err
+		}
+		plain.dir = filepath.Join(b.hardware.disks[0], "plain")
+	}
 	if err := os.Mkdir(plain.dir, 0o755); err != nil {
 		return err
 	}
@@ -198,6 +210,7 @@ func (b *bench) close() error {
 	if b.floor != nil {
 		err = errors.Join(err, b.floor.close())
 	}
+	err = errors.Join(err, b.stopHardware())
 	mounts, mountErr := fuseMounts(b.dir)
 	err = errors.Join(err, mountErr, b.unmountPeers())
 	if len(mounts) > 0 || b.cfg.Keep {
@@ -258,7 +271,7 @@ func (b *bench) rounds(ctx context.Context, report *Report) error {
 	}
 	for _, w := range chosen(b.cfg) {
 		for _, s := range b.sides {
-			if w.prepare == nil || s.fio != "" || broken[w.name] || ctx.Err() != nil {
+			if w.prepare == nil || s.fio != "" || !s.runs(w) || broken[w.name] || ctx.Err() != nil {
 				continue
 			}
 			start := time.Now()
@@ -295,7 +308,9 @@ func (b *bench) rounds(ctx context.Context, report *Report) error {
 // GB/s afterward. Without the warm-up, only the first side would pay that cost. The measured run
 // reuses the pages that the warm-up run frees.
 func (b *bench) measure(ctx context.Context, w workload, s side) (sample, error) {
-	if w.warm {
+	if w.startsServer {
+		return w.measure(ctx, b, s)
+	} else if w.warm {
 		if _, err := w.measure(ctx, b, s); err != nil {
 			return nil, err
 		}
@@ -306,7 +321,7 @@ func (b *bench) measure(ctx context.Context, w workload, s side) (sample, error)
 	var got sample
 	err := b.countRequests(ctx, s, w.counts, func() (float64, error) {
 		var err error
-		got, err = w.measure(ctx, b, s)
+		got, err = b.hardware.delayed(func() (sample, error) { return w.measure(ctx, b, s) })
 		return got[operationsDone], err
 	})
 	return got, err

@@ -22,6 +22,9 @@ func (b *bench) dropPageCache(ctx context.Context) error {
 	if b.dir != "" {
 		dirs = append(dirs, b.dir)
 	}
+	if b.hardware != nil {
+		dirs = append(dirs, b.hardware.disks...)
+	}
 	if err := b.worker(ctx, "sync", dirs, nil); err != nil {
 		return err
 	}

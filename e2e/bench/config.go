@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/remora-storage/remora/e2e/bench/device"
 )
 
 // Config configures a benchmark run.
@@ -25,6 +27,9 @@ type Config struct {
 	Peers    string        // where peers store data: disk, or tmpfs to emulate separate disks
 	Target   string        // directory to measure instead of a volume; empty starts `remora dev`
 	Floor    bool          // whether to measure package floor as a third side
+	RTT      time.Duration // round trip of the emulated network; see hardware.go
+	Disk     device.Speed  // of each emulated disk
+	Isolated bool          // whether this process is the child of runIsolated
 	Only     []string      // workloads to run; empty means all that are not marked extra
 	All      bool          // whether to run the extra workloads as well
 	Rounds   int           // number of measurements of each workload on each side
@@ -68,6 +73,10 @@ func parse(args []string) (Config, error) {
 		cfg.Also = append(cfg.Also, v)
 		return err
 	})
+	flags.DurationVar(&cfg.RTT, "rtt", 0, "emulate a network with this round trip, such as 4ms, and one disk in memory for each replica")
+	flags.DurationVar(&cfg.Disk.Latency, "disk-latency", 0, "latency of each request to an emulated disk, such as 4ms")
+	diskMiBs := flags.Int64("disk-mibs", 0, "bandwidth of each emulated disk in MiB/s; 0 means no limit")
+	flags.BoolVar(&cfg.Isolated, "isolated", false, "internal: the process runs in its own namespaces")
 	only := flags.String("only", "", "comma-separated workloads to run: "+strings.Join(names(), ","))
 	flags.BoolVar(&cfg.All, "all", false, "also run the workloads that are skipped by default")
 	flags.IntVar(&cfg.Rounds, "rounds", 3, "number of measurements of each workload on each side")
@@ -77,6 +86,7 @@ func parse(args []string) (Config, error) {
 	if err := flags.Parse(args); err != nil {
 		return cfg, err
 	}
+	cfg.Disk.BytesPerSecond = *diskMiBs * mib
 	cfg.Timed = time.Duration(*seconds * float64(time.Second))
 	if cfg.rival() != "" {
 		cfg.Volume = "e2e/bench/replication.yaml"
@@ -126,7 +136,7 @@ func (cfg Config) validate(rest []string) error {
 	if len(rest) > 0 {
 		return fmt.Errorf("unexpected argument %q: only flags are accepted, see -help", rest[0])
 	}
-	if err := cfg.validateMode(); err != nil {
+	if err := errors.Join(cfg.validateMode(), cfg.validateHardware()); err != nil {
 		return err
 	}
 	if !slices.Contains([]int{0, 1, 3}, cfg.Replicas) {

@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -133,15 +135,18 @@ type fioLatency struct {
 	Percentile map[string]float64 `json:"percentile"`
 }
 
-// fio runs one fio job group in the side's directory. The sample contains iops, mib_s, latencies
+// fio measures fio's first job group in the side's directory. The sample contains iops, mib_s, latencies
 // and, for a volume, the sidecar's cost per operation. If run is 0, the job runs until it has
 // transferred its full size.
 func (b *bench) fio(ctx context.Context, s side, run time.Duration, args ...string) (sample, error) {
-	args = append([]string{"--name=bench", "--directory=" + s.dir, "--ioengine=psync", "--group_reporting",
-		"--output-format=json"}, args...)
-	if run > 0 {
-		args = append(args, fmt.Sprintf("--runtime=%dms", run.Milliseconds()))
+	common := []string{"--directory=" + s.dir, "--ioengine=psync", "--group_reporting", "--output-format=json"}
+	if !slices.ContainsFunc(args, func(arg string) bool { return strings.HasPrefix(arg, "--name=") }) {
+		common = slices.Insert(common, 0, "--name=bench")
 	}
+	if run > 0 {
+		common = append(common, fmt.Sprintf("--runtime=%dms", run.Milliseconds()))
+	}
+	args = append(common, args...)
 	before := b.readCost(ctx, s)
 	out, err := b.run(ctx, run+2*time.Minute, exec.Command(cmp.Or(s.fio, "fio"), args...))
 	if err != nil {
@@ -152,8 +157,8 @@ func (b *bench) fio(ctx context.Context, s side, run time.Duration, args ...stri
 	if err := json.Unmarshal(out, &report); err != nil {
 		return nil, fmt.Errorf("parse fio report %.200q: %w", out, err)
 	}
-	if len(report.Jobs) != 1 || report.Jobs[0].Error != 0 {
-		return nil, fmt.Errorf("fio report %.200q: want exactly one job and no error", out)
+	if len(report.Jobs) == 0 || report.Jobs[0].Error != 0 {
+		return nil, fmt.Errorf("fio report %.200q: want a job without an error", out)
 	}
 	job := report.Jobs[0]
 	direction := job.Read

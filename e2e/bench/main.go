@@ -45,6 +45,9 @@ func main() {
 	if len(os.Args) > 1 && os.Args[1] == "shared" {
 		exit(shared(os.Args[2:]))
 	}
+	if len(os.Args) > 1 && os.Args[1] == "device" {
+		exit(serveDevice(os.Args[2:]))
+	}
 	cfg, err := parse(os.Args[1:])
 	if errors.Is(err, flag.ErrHelp) {
 		return
@@ -53,7 +56,11 @@ func main() {
 		exit(err)
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
-	err = Run(ctx, cfg)
+	if cfg.emulates() && !cfg.Isolated {
+		err = runIsolated(ctx, append([]string{"-isolated"}, os.Args[1:]...))
+	} else {
+		err = Run(ctx, cfg)
+	}
 	stop()
 	exit(err)
 }

@@ -139,21 +139,27 @@ func pgBench(clients int) func(context.Context, *bench, side) (sample, error) {
 		if err != nil {
 			return nil, err
 		}
-		var out []byte
+		var got sample
 		err = p.with(ctx, func() error {
-			out, err = b.run(ctx, b.cfg.Timed+2*time.Minute, p.command("pgbench", "-n", "-c", strconv.Itoa(clients), "-j", "2",
-				"-T", strconv.Itoa(int(max(b.cfg.Timed, 5*time.Second).Seconds()))))
+			got, err = p.pgbench(ctx, "-c", strconv.Itoa(clients), "-j", "2")
 			return err
 		})
-		if err != nil {
-			return nil, err
-		}
-		found, done := tps.FindSubmatch(out), transactions.FindSubmatch(out)
-		if found == nil || done == nil {
-			return nil, fmt.Errorf("pgbench: no tps or transaction count in output %.300q", out)
-		}
-		value, err := strconv.ParseFloat(string(found[1]), 64)
-		count, countErr := strconv.ParseFloat(string(done[1]), 64)
-		return sample{"tps": value, operationsDone: count}, errors.Join(err, countErr)
+		return got, err
 	}
+}
+
+// pgbench measures the running server.
+func (p *postgres) pgbench(ctx context.Context, args ...string) (sample, error) {
+	timed := max(p.bench.cfg.Timed, 5*time.Second)
+	out, err := p.bench.run(ctx, timed+2*time.Minute, p.command("pgbench", append(args, "-n", "-T", strconv.Itoa(int(timed.Seconds())))...))
+	if err != nil {
+		return nil, err
+	}
+	found, done := tps.FindSubmatch(out), transactions.FindSubmatch(out)
+	if found == nil || done == nil {
+		return nil, fmt.Errorf("pgbench: no tps or transaction count in output %.300q", out)
+	}
+	value, err := strconv.ParseFloat(string(found[1]), 64)
+	count, countErr := strconv.ParseFloat(string(done[1]), 64)
+	return sample{"tps": value, operationsDone: count}, errors.Join(err, countErr)
 }

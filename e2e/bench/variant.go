@@ -21,16 +21,22 @@ type variant struct {
 	name       string
 	binary     string // build of remora; empty means -remora
 	block      bool
-	replicas   int                 // 0 keeps the class of the manifest
-	durability v1alpha1.Durability // empty means the class's default
-	directIO   v1alpha1.DirectIO   // empty means the class's default
-	dataGiB    int64               // file size of the workloads sr and sw; 0 means smallData
-	fio        string              // replacement for fio; the side then has no volume
+	replicas   int                   // 0 keeps the class of the manifest
+	durability v1alpha1.Durability   // empty means the class's default
+	directIO   v1alpha1.DirectIO     // empty means the class's default
+	peerReads  v1alpha1.PeerReads    // empty means the class's default
+	remote     v1alpha1.RemoteWrites // if set, the pod has a remote mount
+	command    string                // mounts another storage system; the side then has no volume
+	only       []string              // the workloads that run on this side; nil means all
+	dataGiB    int64                 // file size of the workloads sr and sw; 0 means smallData
+	fio        string                // replacement for fio; the side then has no volume
 }
 
 const alsoHelp = "measure another side in the same rounds, as NAME:KEY=VALUE,...; may be repeated. " +
 	"It inherits -mode and -replicas. Keys: " +
-	"mode=block, replicas=N, durability=write, directIO=concurrent, binary=PATH (another build of remora), " +
+	"mode=block, replicas=N, durability=write, directIO=serial or concurrent, peerReads=whenBusy, " +
+	"remoteWrites=durable or pipelined (a remote mount), only=WORKLOAD+WORKLOAD, binary=PATH (another build of remora), " +
+	"command=PATH (gets a directory and the emulated disks, and mounts another storage system there until SIGTERM), " +
 	"data=GiB (file size of the workloads sr and sw), and fio=PATH (a program that takes fio's options, " +
 	"drives another storage system and prints fio's JSON report)"
 
@@ -63,8 +69,20 @@ func (v *variant) set(setting string) error {
 		v.block = true
 	case setting == "durability=write":
 		v.durability = v1alpha1.Durability(value)
-	case setting == "directIO=concurrent":
+	case setting == "directIO=concurrent" || setting == "directIO=serial":
 		v.directIO = v1alpha1.DirectIO(value)
+	case setting == "peerReads=whenBusy":
+		v.peerReads = v1alpha1.PeerReads(value)
+	case setting == "remoteWrites=durable" || setting == "remoteWrites=pipelined":
+		v.remote = v1alpha1.RemoteWrites(value)
+	case key == "only":
+		v.only = strings.Split(value, "+")
+		if slices.ContainsFunc(v.only, func(name string) bool { return !slices.Contains(names(), name) }) {
+			return fmt.Errorf("must be workloads joined by +, from %s", strings.Join(names(), ", "))
+		}
+	case key == "command" && value != "":
+		v.command = value
+		return checkExecutable(value)
 	case key == "replicas" && (n == 1 || n == 3):
 		v.replicas = n
 	case key == "data" && n >= 1:
@@ -76,8 +94,8 @@ func (v *variant) set(setting string) error {
 		v.fio = value
 		return checkExecutable(value)
 	default:
-		return errors.New("must be mode=block, durability=write, directIO=concurrent, replicas=1 or 3, data=GiB, " +
-			"binary=PATH or fio=PATH")
+		return errors.New("must be mode=block, durability=write, directIO=serial or concurrent, peerReads=whenBusy, " +
+			"remoteWrites=durable or pipelined, replicas=1 or 3, data=GiB, only=WORKLOADS, command=PATH, binary=PATH or fio=PATH")
 	}
 	return nil
 }
@@ -98,7 +116,9 @@ func (v variant) inherit(cfg Config) variant {
 }
 
 // hasClass reports whether the variant needs a VolumeClass of its own.
-func (v variant) hasClass() bool { return v.replicas > 0 || v.durability != "" || v.directIO != "" }
+func (v variant) hasClass() bool {
+	return v.replicas > 0 || v.durability != "" || v.directIO != "" || v.peerReads != "" || v.remote != ""
+}
 
 // configOf returns the configuration with which `remora dev` serves a variant. If the variant
 // changes the volume, configOf writes a modified manifest.
@@ -146,6 +166,15 @@ func (v variant) apply(manifest []byte, fs string) ([]byte, error) {
 	if v.directIO != "" {
 		class += fmt.Sprintf("  directIO: %s\n", v.directIO)
 	}
+	if v.peerReads != "" {
+		class += fmt.Sprintf("  peerReads: %s\n", v.peerReads)
+	}
+	if v.remote != "" { // the nodes of remora dev have no labels
+		class += "  locality: preferred\n  nodeSelector: {pool: storage}\n"
+	}
+	if v.remote == v1alpha1.RemoteWritesPipelined { // earlier builds do not have the field
+		class += "  remoteWrites: pipelined\n"
+	}
 	manifest = regexp.MustCompile(`(?m)^ +\S+\.remora\.dev/class:.*\n`).ReplaceAll(manifest, nil)
 	return append([]byte(class+"---\n"), size.ReplaceAll(manifest, []byte("${1}class: bench\n$0"))...), nil
 }
@@ -154,6 +183,9 @@ func (v variant) apply(manifest []byte, fs string) ([]byte, error) {
 func (b *bench) startVariant(ctx context.Context, v variant) (*rig, error) {
 	cfg, err := b.configOf(v)
 	if err != nil {
+		return nil, err
+	}
+	if err := b.placeNodes(ctx, filepath.Join(b.dir, v.name)); err != nil {
 		return nil, err
 	}
 	r, err := startRig(ctx, cfg, filepath.Join(b.dir, v.name), b.logf)
@@ -167,13 +199,15 @@ func (b *bench) startVariant(ctx context.Context, v variant) (*rig, error) {
 // sideOf starts a variant and returns its side. Its FUSE requests are not counted.
 func (b *bench) sideOf(ctx context.Context, v variant) (side, error) {
 	if v.fio != "" {
-		return side{name: v.name, dir: b.dir, fio: v.fio}, nil
+		return side{name: v.name, dir: b.dir, fio: v.fio, only: v.only}, nil
+	} else if v.command != "" {
+		return b.startCommand(ctx, v)
 	}
 	r, err := b.startVariant(ctx, v)
 	if err != nil {
 		return side{}, err
 	}
 	s, err := b.volume(ctx, r, v.name, "data")
-	s.metrics, s.dataGiB = nil, v.dataGiB
+	s.metrics, s.dataGiB, s.only = nil, v.dataGiB, v.only
 	return s, err
 }

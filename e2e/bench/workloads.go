@@ -10,6 +10,10 @@ type workload struct {
 	name string
 	// extra workloads run only with -all or when named in -only.
 	extra bool
+	// latency workloads are the default on emulated hardware, and the others are the default without it.
+	latency bool
+	// startsServer means that measure calls bench.measureCold once its server is running.
+	startsServer bool
 	// warm requests a discarded warm-up run before each measurement; see bench.measure.
 	warm bool
 	// fio means that the workload also runs on a side that only has a replacement for fio.
@@ -44,7 +48,7 @@ type row struct {
 // workloads returns all workloads. Their sizes are chosen so that the default set takes less
 // than ten minutes.
 func workloads() []workload {
-	return slices.Concat(writes(), replication(), reads(), sizes(), metadata(), databases(), trees())
+	return slices.Concat(writes(), replication(), reads(), sizes(), metadata(), databases(), trees(), latencyWorkloads())
 }
 
 func writes() []workload {
@@ -156,6 +160,6 @@ func chosen(cfg Config) []workload {
 		if len(cfg.Only) > 0 {
 			return !slices.Contains(cfg.Only, w.name)
 		}
-		return w.extra && !cfg.All || w.name == "tree" && cfg.Linux == ""
+		return w.extra && !cfg.All || w.latency != cfg.emulates() || w.name == "tree" && cfg.Linux == ""
 	})
 }
