@@ -24,6 +24,10 @@ const (
 // Fallocate implements fallocate(2). A plain allocation writes no data: it checks that the disk has
 // enough free space and then reserves that space within the volume's size limit.
 func (fs *FS) Fallocate(caller *Caller, ino meta.Ino, mode uint32, off, n uint64) error {
+	if mode&(FallocPunchHole|FallocZeroRange) != 0 {
+		fs.preloadEdge(ino, off)
+		fs.preloadEdge(ino, off+n)
+	}
 	for f := (fetcher{fs: fs, caller: caller}); ; {
 		err := fs.fallocate(caller, ino, mode, off, n)
 		if err != nil {

@@ -17,6 +17,7 @@ type Attr struct {
 
 // Attr returns the attributes of an inode, as for stat(2).
 func (fs *FS) Attr(ino meta.Ino) (Attr, error) {
+	fs.preloadInode(ino)
 	fs.mu.RLock()
 	defer fs.mu.RUnlock()
 	in, err := fs.view.inode(ino)
@@ -55,7 +56,8 @@ func (fs *FS) SetAttr(caller *Caller, ino meta.Ino, s SetAttr) (Attr, error) {
 }
 
 func (fs *FS) setAttr(caller *Caller, ino meta.Ino, s SetAttr) (Attr, error) {
-	if s.Size != nil {
+	if fs.preloadInode(ino); s.Size != nil {
+		fs.preloadEdge(ino, *s.Size)
 		if err := fs.checkSpaceToGrow(ino, *s.Size); err != nil {
 			return Attr{}, err
 		}

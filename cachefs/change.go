@@ -39,6 +39,9 @@ type change struct {
 	spareSeals   []record.Seal // preallocated seals for the record
 	// keepsReservations is set if the next change frees the blocks that this one reserves.
 	keepsReservations bool
+	// mayLoad is set if the operation is repeated after an unloadedError, with the block in loaded.
+	mayLoad bool
+	loaded  []loadedBlock
 }
 
 type nameChange struct {
@@ -237,6 +240,9 @@ func (c *change) publish() {
 func (c *change) refreshCaches() {
 	fs := c.fs
 	for _, i := range c.inodes {
+		if old, cached := fs.view.cache.inode(i.ino); !cached || old.Size != i.node.Size {
+			*fs.resizes.of(i.ino) = fs.seq
+		}
 		fs.reaper.setLinked(i.ino, i.gone || i.node.Nlink > 0)
 		if i.gone {
 			fs.view.cache.deleteInode(i.ino)

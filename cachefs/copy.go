@@ -21,7 +21,7 @@ const maxHole = chunksPerRecord * record.ChunkSize
 // not be included, as with read(2) followed by write(2).
 func (fs *FS) CopyRange(caller *Caller, from meta.Ino, off uint64, to meta.Ino, toOff, n uint64) (int, error) {
 	for f := (fetcher{fs: fs, caller: caller}); ; {
-		done, err := fs.copyRange(caller, from, off, to, toOff, n)
+		done, err := fs.copyRange(&f, from, off, to, toOff, n)
 		if err != nil {
 			if err = f.fetch(err); err == nil {
 				continue
@@ -31,7 +31,8 @@ func (fs *FS) CopyRange(caller *Caller, from meta.Ino, off uint64, to meta.Ino, 
 	}
 }
 
-func (fs *FS) copyRange(caller *Caller, from meta.Ino, off uint64, to meta.Ino, toOff, n uint64) (int, error) {
+func (fs *FS) copyRange(f *fetcher, from meta.Ino, off uint64, to meta.Ino, toOff, n uint64) (int, error) {
+	caller := f.caller
 	if toOff >= MaxFileSize {
 		return 0, syscall.EFBIG
 	}
@@ -61,11 +62,11 @@ func (fs *FS) copyRange(caller *Caller, from meta.Ino, off uint64, to meta.Ino, 
 		return fs.copyHole(caller, to, toOff, n)
 	}
 	buf := make([]byte, n)
-	got, err := fs.read(from, off, buf)
+	got, err := fs.read(caller.IO, from, off, buf)
 	if err != nil || got == 0 {
 		return 0, err
 	}
-	return fs.write(caller, to, toOff, buf[:got], setIDByCaller, int(asked))
+	return fs.write(f, to, toOff, buf[:got], setIDByCaller, int(asked))
 }
 
 // segment returns the length of the run of data, or of the hole, that starts at off. The length is

@@ -79,7 +79,7 @@ func (d *Device) Write(span *telemetry.IO, off uint64, data []byte) error {
 // WriteFor is like Write, and uses the IO and Misses of caller.
 func (d *Device) WriteFor(caller *Caller, off uint64, data []byte) error {
 	for f := (fetcher{fs: d.fs, caller: caller}); ; {
-		switch err := d.write(changer(caller), off, data); {
+		switch err := d.write(changer(caller), off, data, f.loaded); {
 		case err == nil:
 			d.fullSince.Store(nil)
 			return nil
@@ -100,13 +100,13 @@ func changer(caller *Caller) *Caller {
 	return &Caller{IO: caller.IO}
 }
 
-func (d *Device) write(caller *Caller, off uint64, data []byte) error {
+func (d *Device) write(caller *Caller, off uint64, data []byte, loaded []loadedBlock) error {
 	fs := d.fs
 	if err := fs.cfg.Log.Room(int64(len(data))); err != nil {
 		return err
 	}
-	fs.changeMu.Lock()
-	defer fs.changeMu.Unlock()
+	fs.lockForWrite(caller, d.ino, off, len(data))
+	defer fs.unlockAfterWrite(len(data))
 	in, err := fs.view.inode(d.ino)
 	if err != nil {
 		return err
@@ -115,6 +115,7 @@ func (d *Device) write(caller *Caller, off uint64, data []byte) error {
 		return syscall.EINVAL
 	}
 	c, before := fs.begin(caller), in
+	c.mayLoad, c.loaded = true, loaded
 	if err := c.write(d.ino, &in, off, data); err != nil {
 		return err
 	}
@@ -155,6 +156,7 @@ func (d *Device) DiscardFor(caller *Caller, off, n uint64) error {
 
 func (d *Device) discard(caller *Caller, off, n uint64) error {
 	fs := d.fs
+	fs.preloadRange(d.ino, off, 1)
 	fs.changeMu.Lock()
 	defer fs.changeMu.Unlock()
 	in, err := fs.view.inode(d.ino)

@@ -90,12 +90,17 @@ func (fs *FS) fetchPending(ctx context.Context, io *telemetry.IO, m *Misses) {
 type fetcher struct {
 	fs     *FS
 	caller *Caller
+	loaded []loadedBlock
 	own    Misses // used if the caller has no Misses
 }
 
 // fetch fetches the blocks that err reports as missing, or leaves that to a caller that has Misses.
 // It returns nil if the operation should be retried, and otherwise the operation's error.
 func (f *fetcher) fetch(err error) error {
+	if block, ok := errors.AsType[*unloadedError](err); ok {
+		f.loaded = append(f.loaded, f.fs.loadBlock(f.caller, block.id))
+		return nil
+	}
 	blocks, ok := errors.AsType[*missingBlocksError](err)
 	if f.fs.cfg.Source == nil || !ok {
 		return err

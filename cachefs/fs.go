@@ -81,6 +81,7 @@ type Config struct {
 	Log         Log
 	State       State
 	Source      Source     // if nil, missing blocks are reported as corruption
+	Replicas    Replicas   // if nil, all blocks are read from State
 	Keys        *seal.Keys // nil disables encryption
 	Epoch       record.Epoch
 	Incarnation record.Incarnation
@@ -147,6 +148,7 @@ type FS struct {
 	counters meta.Counters
 	view     view
 	edges    edges
+	resizes  resizes
 	// unfinished holds the files that still have chunks past EOF because the disk filled up during
 	// a truncation.
 	unfinished    map[meta.Ino]bool
@@ -160,6 +162,7 @@ type FS struct {
 	unwritten    int64 // total number of reserved blocks that have no data yet
 
 	// Each of the following parts has its own lock.
+	streams     streams
 	lostWrites  lostWrites
 	readToEnd   inodeSet // see MayBeMapped
 	mappedFiles mappedFiles
@@ -169,7 +172,8 @@ type FS struct {
 	fetches context.Context // context for calls to the Source, as requests have none; canceled by Close
 	stop    context.CancelFunc
 
-	held atomic.Pointer[chan struct{}] // set while HoldWrites blocks new writes
+	appliedBatches atomic.Uint64                 // number of calls of applied; changes only while mu is held
+	held           atomic.Pointer[chan struct{}] // set while HoldWrites blocks new writes
 }
 
 // lock excludes both changes and reads.
@@ -296,6 +300,10 @@ func (fs *FS) Sync(ctx context.Context, c *Caller) error {
 	fs.mu.RLock()
 	seq := fs.seq
 	fs.mu.RUnlock()
+	return fs.syncTo(ctx, c, seq)
+}
+
+func (fs *FS) syncTo(ctx context.Context, c *Caller, seq record.Seq) error {
 	start := telemetry.Now()
 	commit, err := fs.cfg.Log.Wait(ctx, seq)
 	c.IO.Committed(start, uint64(seq), commit)
@@ -322,6 +330,29 @@ func (fs *FS) Throttle(io *telemetry.IO) {
 	}
 }
 
+// writeWindow is a Log that limits the large writes in flight. Each call of BeginWrite, which may block
+// briefly, is followed by one of EndWrite. The caller must not hold any lock.
+type writeWindow interface {
+	BeginWrite(bytes int) (waited bool)
+	EndWrite(bytes int)
+}
+
+// lockForWrite acquires changeMu for a write of n bytes at off, after everything that may wait.
+func (fs *FS) lockForWrite(caller *Caller, ino meta.Ino, off uint64, n int) {
+	fs.preloadRange(ino, off, n)
+	if log, ok := fs.cfg.Log.(writeWindow); ok && log.BeginWrite(n) {
+		caller.IO.Delayed(telemetry.StageQueue)
+	}
+	fs.changeMu.Lock()
+}
+
+func (fs *FS) unlockAfterWrite(n int) {
+	fs.changeMu.Unlock()
+	if log, ok := fs.cfg.Log.(writeWindow); ok {
+		log.EndWrite(n)
+	}
+}
+
 // HoldWrites makes Admit block until release is called. release must be called exactly once, and
 // only one hold may be active at a time. Reads, fsync and operations that were already admitted
 // continue.
@@ -338,6 +369,7 @@ func (fs *FS) HoldWrites() (release func()) {
 func (fs *FS) applied(records []*record.Record) {
 	fs.lock()
 	defer fs.unlock()
+	fs.appliedBatches.Add(1)
 	for _, r := range records {
 		if r.Name.Epoch == fs.cfg.Epoch && r.Name.Incarnation == fs.cfg.Incarnation {
 			fs.view.over.drop(r)

@@ -117,7 +117,7 @@ func (fs *FS) CompareCached(ino meta.Ino, off uint64, cached []byte) {
 		return
 	}
 	stored := make([]byte, len(cached))
-	n, err := fs.read(ino, off, stored)
+	n, err := fs.read(nil, ino, off, stored)
 	if err != nil || bytes.Equal(stored[:n], cached[:n]) {
 		return
 	}

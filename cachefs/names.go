@@ -16,6 +16,7 @@ func (fs *FS) Lookup(parent meta.Ino, name string) (Attr, error) {
 	if len(name) > MaxName {
 		return Attr{}, syscall.ENAMETOOLONG
 	}
+	fs.preloadName(parent, name)
 	fs.mu.RLock()
 	defer fs.mu.RUnlock()
 	ino := parent
@@ -101,6 +102,8 @@ func (fs *FS) Create(caller *Caller, parent meta.Ino, name string, n Node) (Attr
 	if err := fs.admitName(name); err != nil {
 		return Attr{}, err
 	}
+	fs.preloadInode(parent)
+	fs.preloadName(parent, name)
 	fs.changeMu.Lock()
 	defer fs.changeMu.Unlock()
 	dir, err := fs.view.directory(parent)
@@ -266,6 +269,8 @@ func (fs *FS) remove(caller *Caller, parent meta.Ino, name string, wantDir bool)
 	if len(name) > MaxName {
 		return syscall.ENAMETOOLONG
 	}
+	fs.preloadInode(parent)
+	fs.preloadName(parent, name)
 	fs.changeMu.Lock()
 	defer fs.changeMu.Unlock()
 	dir, err := fs.view.directory(parent)

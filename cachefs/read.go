@@ -8,13 +8,15 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/internal/sharedbuf"
+	"github.com/remora-storage/remora/telemetry"
 )
 
 // Read reads into dst starting at off, and returns the number of bytes read before EOF. The rest of
 // dst may be overwritten.
 func (fs *FS) Read(caller *Caller, ino meta.Ino, off uint64, dst []byte) (int, error) {
+	fs.readAhead(ino, off, len(dst))
 	for f := (fetcher{fs: fs, caller: caller}); ; {
-		n, err := fs.read(ino, off, dst)
+		n, err := fs.read(caller.IO, ino, off, dst)
 		caller.IO.ReadDisk()
 		if err != nil {
 			if err = f.fetch(err); err == nil {
@@ -25,11 +27,12 @@ func (fs *FS) Read(caller *Caller, ino meta.Ino, off uint64, dst []byte) (int, e
 	}
 }
 
-func (fs *FS) read(ino meta.Ino, off uint64, dst []byte) (int, error) {
+func (fs *FS) read(io *telemetry.IO, ino meta.Ino, off uint64, dst []byte) (int, error) {
+	fs.preloadRange(ino, off, len(dst))
 	var seen *store.Extent
 	cache, _ := fs.cfg.State.(sealCache)
 	for {
-		p := plan{cache: cache}
+		p := plan{cache: cache, io: io}
 		fs.mu.RLock()
 		n, err := p.read(fs, ino, off, dst)
 		fs.mu.RUnlock()
@@ -78,6 +81,7 @@ type sealCache interface {
 
 // plan lists the blocks that a read must still load after FS.mu is released.
 type plan struct {
+	io     *telemetry.IO
 	pieces []piece
 	err    error
 	// If cache is set, blocks whose seals are not in it go to uncached instead of pieces. A read that
@@ -213,14 +217,14 @@ func (p *plan) blocks(fs *FS, id chunkID, blob record.BlobID, first, count uint3
 func (p *plan) fill(fs *FS) *missingBlocksError {
 	for i := range p.pieces {
 		pc := &p.pieces[i]
-		if err := pc.fill(fs); err != nil {
+		if err := pc.fill(fs, p.io); err != nil {
 			return &missingBlocksError{id: pc.id, first: pc.at.First, count: uint32(len(pc.at.Seals)), at: &pc.at, cause: err}
 		}
 	}
 	return nil
 }
 
-func (pc *piece) fill(fs *FS) error {
+func (pc *piece) fill(fs *FS, io *telemetry.IO) error {
 	whole := max(len(pc.at.Seals), 1) * record.BlockSize
 	buf := pc.dst
 	if len(buf) != whole {
@@ -233,7 +237,7 @@ func (pc *piece) fill(fs *FS) error {
 		pc.held.Release()
 		err = fs.cfg.Keys.OpenBlock(pc.over.seal, buf)
 	case pc.absent == nil:
-		err = fs.cfg.State.Read(pc.at, buf)
+		err = fs.readExtent(io, pc.at, buf)
 	case !fs.cfg.Source.(Prefetcher).ReadPrefetched(pc.id.ino, pc.id.index, pc.at, buf):
 		err = pc.absent
 	}

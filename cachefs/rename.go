@@ -73,6 +73,10 @@ func (fs *FS) Rename(caller *Caller, parent meta.Ino, name string, newParent met
 			return err
 		}
 	}
+	fs.preloadInode(parent)
+	fs.preloadInode(newParent)
+	fs.preloadName(parent, name)
+	fs.preloadName(newParent, newName)
 	fs.changeMu.Lock()
 	defer fs.changeMu.Unlock()
 	ds, err := fs.view.directories(parent, newParent)

@@ -21,7 +21,7 @@ func (fs *FS) Write(caller *Caller, ino meta.Ino, off uint64, data []byte, killS
 		rule = clearSetID
 	}
 	for f := (fetcher{fs: fs, caller: caller}); ; {
-		n, err := fs.write(caller, ino, off, data, rule, len(data))
+		n, err := fs.write(&f, ino, off, data, rule, len(data))
 		if err != nil {
 			if err = f.fetch(err); err == nil {
 				continue
@@ -35,7 +35,8 @@ func (fs *FS) Write(caller *Caller, ino meta.Ino, off uint64, data []byte, killS
 }
 
 // write implements Write. asked is the length of the original request, of which data is a prefix.
-func (fs *FS) write(caller *Caller, ino meta.Ino, off uint64, data []byte, rule setIDRule, asked int) (int, error) {
+func (fs *FS) write(f *fetcher, ino meta.Ino, off uint64, data []byte, rule setIDRule, asked int) (int, error) {
+	caller := f.caller
 	if off >= MaxFileSize && len(data) > 0 {
 		return 0, syscall.EFBIG
 	}
@@ -46,8 +47,8 @@ func (fs *FS) write(caller *Caller, ino meta.Ino, off uint64, data []byte, rule 
 	if err := fs.cfg.Log.Room(int64(len(data))); err != nil {
 		return 0, err
 	}
-	fs.changeMu.Lock()
-	defer fs.changeMu.Unlock()
+	fs.lockForWrite(caller, ino, off, len(data))
+	defer fs.unlockAfterWrite(len(data))
 	in, err := fs.view.regular(ino)
 	if err == nil && fs.otherKernels(caller) {
 		off, data, err = placeSharedWrite(caller, in.Size, off, data)
@@ -64,6 +65,7 @@ func (fs *FS) write(caller *Caller, ino meta.Ino, off uint64, data []byte, rule 
 		fs.keptZero[ino].clear(off, data)
 	}
 	c := fs.begin(caller)
+	c.mayLoad, c.loaded = true, f.loaded
 	if hasSetID(&in) && (rule == clearSetID || rule == setIDByCaller && fs.losesSetID(caller, ino, &in)) {
 		// For an Unknown caller, only an announcement shows that the kernel's group check failed.
 		c.killSuidGid(&in, caller.GID == Unknown && !fs.announced(ino, &in))
@@ -240,6 +242,9 @@ func (c *change) readBlock(id chunkID, ch *meta.Chunk, block uint32, dst []byte)
 	if b := c.fs.edges.get(blockID{ch.Blob, block}); b != nil {
 		copy(dst, b)
 		return nil
+	}
+	if used, err := c.useLoaded(blockID{ch.Blob, block}, dst); used || err != nil {
+		return err
 	}
 	p := plan{}
 	p.blocks(c.fs, id, ch.Blob, block, 1, 0, dst)

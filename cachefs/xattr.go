@@ -37,6 +37,7 @@ const xattrSELinux = "security.selinux"
 
 // GetXattr returns an extended attribute.
 func (fs *FS) GetXattr(ino meta.Ino, name string) ([]byte, error) {
+	fs.preloadInode(ino)
 	fs.mu.RLock()
 	defer fs.mu.RUnlock()
 	in, err := fs.view.inode(ino)

@@ -44,6 +44,7 @@ func (s *Store) Apply(entries []Entry) error {
 		return err
 	}
 	s.batches.Add(1)
+	s.arena.load.Used()
 	entries, err := s.redo(entries)
 	if err == nil && len(entries) > 0 {
 		err = s.apply(entries)
@@ -59,6 +60,7 @@ func (s *Store) Apply(entries []Entry) error {
 
 // apply applies entries that Pebble does not have yet.
 func (s *Store) apply(entries []Entry) error {
+	s.loadBlobs(entries)
 	s.prefetchSeals(entries)
 	s.preserve(entries)
 	batch := s.db.pebble.NewBatch()
@@ -322,6 +324,7 @@ func (s *Store) Checkpoint() (Checkpoint, error) {
 	if err := s.failure(); err != nil {
 		return Checkpoint{}, err
 	}
+	s.arena.writeback.Drain()
 	s.arena.placed.applied.Store(false)
 	if err := s.arena.sync(); err != nil {
 		return Checkpoint{}, s.fail(fmt.Errorf("checkpoint: %w", err))

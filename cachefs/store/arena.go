@@ -8,9 +8,12 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/disk"
 	"github.com/remora-storage/remora/disk/aio"
+	"github.com/remora-storage/remora/internal/diskload"
 	"github.com/remora-storage/remora/internal/sharedbuf"
 )
 
@@ -25,6 +28,11 @@ type arena struct {
 	seals    *filing            // its slots are released together with those of the arena
 	placed   placedRanges
 	freed    freedSpace // guarded by Store.applyMu
+
+	// These fields are set by pace, and may be nil.
+	load      *diskload.Disk
+	flusher   *diskload.Flusher
+	writeback *diskload.Writeback
 
 	// These fields are set by noteFreed and can be read without a lock.
 	reclaimable atomic.Bool  // Reclaim would free space after a checkpoint
@@ -242,6 +250,9 @@ func (a *arena) write(slot, block uint32, data []byte) error {
 	if _, err := a.file.WriteAt(data, offset(slot, block)); err != nil {
 		return fmt.Errorf("write arena slot %d block %d: %w", slot, block, err)
 	}
+	if a.load.HasLatency() {
+		a.writeback.Add(diskload.Range{Off: offset(slot, block), Len: int64(len(data))})
+	}
 	return nil
 }
 
@@ -291,14 +302,22 @@ func (a *arena) syncPlaced() error {
 	if whole {
 		return a.sync()
 	}
+	var syncs errgroup.Group
+	if a.load == nil { // simulations need a fixed order
+		syncs.SetLimit(1)
+	}
 	for _, r := range runs {
-		if err := disk.SyncRange(a.direct, offset(r.first, 0), int64(r.count)*record.ChunkSize); err != nil {
-			return fmt.Errorf("sync arena: %w", err)
-		}
+		syncs.Go(func() error { return disk.SyncRange(a.direct, offset(r.first, 0), int64(r.count)*record.ChunkSize) })
+	}
+	if err := syncs.Wait(); err != nil {
+		return fmt.Errorf("sync arena: %w", err)
 	}
 	return nil
 }
 
 func (a *arena) close() error {
+	if a.writeback.Discard(); a.flusher != nil {
+		a.flusher.Close()
+	}
 	return errors.Join(a.async.Close(), a.uncached.Close(), a.medium.Close(), a.file.Close())
 }

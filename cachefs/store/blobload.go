@@ -2,6 +2,8 @@ package store
 
 import (
 	"errors"
+	"slices"
+	"sync"
 
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store/internal/sealfile"
@@ -166,4 +168,32 @@ func (b *blob) addSeals(groups sealfile.Groups, values *sealValues) {
 		}
 	}
 	b.loaded |= groups
+}
+
+// concurrentLoads is the number of blobs that loadBlobs reads at a time.
+const concurrentLoads = 32
+
+// loadBlobs caches the residencies and the seals that entries will change, if the disk has latency. Applying the
+// entries would read them one after another.
+func (s *Store) loadBlobs(entries []Entry) {
+	if !s.arena.load.HasLatency() {
+		return
+	}
+	var missing []*record.BlockOp
+	for _, e := range entries {
+		for i := 0; e.Record != nil && i < len(e.Record.Ops); i++ {
+			if o := &e.Record.Ops[i]; !o.Fresh && !s.SealsInMemory(o.Blob, o.First, o.Count) {
+				missing = append(missing, o)
+			}
+		}
+	}
+	var loads sync.WaitGroup
+	for part := range slices.Chunk(missing, len(missing)/concurrentLoads+1) {
+		loads.Go(func() {
+			for _, o := range part {
+				_, _ = s.Seals(o.Blob, o.First, o.Count) // applying the operation reports any error
+			}
+		})
+	}
+	loads.Wait()
 }

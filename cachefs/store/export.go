@@ -28,7 +28,7 @@ func (s *Store) Export(w Want) (Content, error) { return s.exportTo(w, Content{}
 // to applications.
 func (s *Store) ExportTo(w Want, old Content) (Content, error) {
 	if w.Bytes() == record.ChunkSize {
-		return s.exportTo(w, old, s.arena.medium)
+		return s.exportTo(w, old, pacedReader{s.arena, s.arena.medium})
 	}
 	return s.exportTo(w, old, s.arena.file)
 }
@@ -65,7 +65,7 @@ func (s *Store) ExportAll(wants []Want, visit func(Want, Content, error) error) 
 	defer s.exportBuffers.Put(buf)
 	for i, l := range all {
 		if l.err == nil {
-			l.c, l.err = s.readExport(wants[i], l.c, l.slot, buf[:], s.arena.file)
+			l.c, l.err = s.readExport(wants[i], l.c, l.slot, buf[:], pacedReader{s.arena, s.arena.file})
 		}
 		if err := visit(wants[i], l.c, l.err); err != nil {
 			return err
@@ -167,7 +167,7 @@ func (s *Store) exportSeals(w *Want, seals []record.Seal, pick func(*blob) meta.
 	if w.Blocks.Without(meta.BitmapOf(0, sealGroup)) == (meta.Bitmap{}) {
 		count = sealGroup // for a small file, one lookup is cheaper than a scan
 	}
-	b, err := s.blobs.get(w.Blob, 0, count)
+	b, err := s.blobs.getUnlocking(w.Blob, 0, count)
 	if err != nil || b == nil {
 		return c, 0, err
 	}

@@ -201,7 +201,7 @@ func (s *Store) fillArena(c *Content, row *Want, b *blob, take, bad meta.Bitmap)
 				err = s.arena.preallocate(b.slot, blocks[i], uint32(n))
 			}
 			if err == nil {
-				err = s.arena.place(b.slot, blocks[i], c.Data[i*record.BlockSize:(i+n)*record.BlockSize], c.Awaited)
+				err = s.arena.fill(b.slot, blocks[i], c.Data[i*record.BlockSize:(i+n)*record.BlockSize], c.Awaited)
 			}
 			if err != nil {
 				if !isNoSpace(err) {
@@ -268,6 +268,7 @@ func (s *Store) fillBlob(c *Content, b *blob, take, bad meta.Bitmap) {
 // in Pebble. It is cheaper than a checkpoint because it does not flush Pebble, so the blocks are
 // not durable yet.
 func (s *Store) SaveFilled() error {
+	s.arena.writeback.Drain()
 	if err := s.syncArena(s.arena.sync); err != nil { // writes most of the data without blocking Apply
 		return err
 	}

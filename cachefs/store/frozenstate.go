@@ -194,7 +194,7 @@ func (st *FrozenState) readArena(h *frozenChunk, wanted meta.Bitmap, dst *[recor
 			arena = st.f.s.arena.medium
 		}
 		// Blocks that cannot be read count as corrupt.
-		got, _ := arena.ReadAt(dst[first][:n*record.BlockSize], offset(h.blob.slot, first))
+		got, _ := pacedReader{st.f.s.arena, arena}.ReadAt(dst[first][:n*record.BlockSize], offset(h.blob.slot, first))
 		read = read.Or(meta.BitmapOf(first, uint32(got/record.BlockSize)))
 	}
 	return read, err

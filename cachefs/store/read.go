@@ -8,6 +8,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/seal"
+	"github.com/remora-storage/remora/internal/diskload"
 )
 
 // Extent is a run of blocks in a blob, with their location in the arena and their expected seals.
@@ -115,11 +116,33 @@ func (e *Extent) fill(b *blob, evicted bool) error {
 // decrypts them. It returns ErrStale if a block fails its checksum, which means either a concurrent
 // write or corruption. A second ErrStale for the same seals means corruption.
 func (s *Store) Read(e Extent, dst []byte) error {
+	s.arena.load.Used()
 	if err := s.arena.read(e.slot, e.First, dst); errors.Is(err, io.EOF) {
 		return fmt.Errorf("%w: the arena ends before slot %d block %d", ErrCorrupt, e.slot, e.First)
 	} else if err != nil {
 		return err
 	}
+	return s.Decrypt(e, dst)
+}
+
+// InPageCache reports whether Read would not wait for the disk.
+func (s *Store) InPageCache(e Extent) bool {
+	return diskload.Cached(s.arena.file, diskload.Range{Off: offset(e.slot, e.First), Len: int64(len(e.Seals)) * record.BlockSize})
+}
+
+// ReadStored reads the blocks of e as they are stored, without verifying them. It keeps the kernel from
+// reading ahead, because other replicas may be reading the next blocks.
+func (s *Store) ReadStored(e Extent, dst []byte) error {
+	if s.arena.load.Used(); s.InPageCache(e) {
+		return s.arena.read(e.slot, e.First, dst)
+	}
+	_, err := s.arena.medium.ReadAt(dst, offset(e.slot, e.First))
+	return err
+}
+
+// Decrypt verifies and decrypts the blocks of e in dst, which may come from ReadStored on any replica. Its
+// errors are those of Read.
+func (s *Store) Decrypt(e Extent, dst []byte) error {
 	if read := s.onRead.Load(); read != nil {
 		(*read)(e.Blob, meta.BitmapOf(e.First, uint32(len(e.Seals))))
 	}

@@ -96,7 +96,7 @@ func (s *Store) scrubSeals(id record.BlobID) error {
 // block is corrupt, was just overwritten, or was overwritten before a crash (see unapplied).
 func (s *Store) suspect(w *Want) (bytes int64, suspect bool, err error) {
 	s.blobs.mu.Lock()
-	b, err := s.blobs.get(w.Blob, 0, record.ChunkBlocks)
+	b, err := s.blobs.getUnlocking(w.Blob, 0, record.ChunkBlocks)
 	if err != nil || b == nil {
 		s.blobs.mu.Unlock()
 		return 0, false, err
@@ -116,7 +116,7 @@ func (s *Store) suspect(w *Want) (bytes int64, suspect bool, err error) {
 			n++
 		}
 		run := buf[:n*record.BlockSize]
-		if _, err := s.arena.medium.ReadAt(run, offset(slot, blocks[i])); err != nil {
+		if _, err := s.arena.load.Transfer(run, offset(slot, blocks[i]), s.arena.medium.ReadAt); err != nil {
 			suspect = true
 		}
 		for k := 0; k < n && !suspect; k++ {

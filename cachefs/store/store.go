@@ -40,6 +40,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/disk"
+	"github.com/remora-storage/remora/internal/diskload"
 )
 
 // ErrCorrupt is wrapped by all errors that mean that this replica's data differs from what was
@@ -90,6 +91,8 @@ type Config struct {
 	// Smooth reports whether large writes must avoid delaying the disk's other users, at the cost of
 	// throughput. It may be nil.
 	Smooth func() bool
+	// Load paces checkpoints, scrubs, rebuilds and uploads. It may be nil.
+	Load   *diskload.Disk
 	Logger *slog.Logger
 }
 
@@ -219,6 +222,7 @@ func (s *Store) load() error {
 		return err
 	}
 	s.arena.smooth = s.cfg.Smooth
+	s.arena.pace(s.cfg.Load)
 	s.writes.arena = s.arena
 	if err := s.loadEvictions(); err != nil {
 		return err
