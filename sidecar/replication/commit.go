@@ -1,7 +1,10 @@
 package replication
 
 import (
+	"cmp"
 	"errors"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/remora-storage/remora/sidecar/replication/journal"
@@ -27,6 +30,7 @@ func (d *Disk) commitOnce(groups []*Group) {
 	lsn, err := d.Sync()
 	end := telemetry.Now()
 	d.syncSpeed.observe(start, end)
+	d.load.Synced(time.Duration(end - start))
 	if d.cfg.OnSync != nil {
 		d.cfg.OnSync(time.Duration(end - start))
 	}
@@ -40,19 +44,29 @@ func (d *Disk) commitOnce(groups []*Group) {
 	}
 }
 
-// Sync makes everything durable that was appended before the call. It first syncs the content that
-// was placed directly in arenas, and then the journal.
+// Sync makes everything durable that was appended before the call. The journal and the content that was
+// placed directly in arenas are synced concurrently.
 func (d *Disk) Sync() (journal.LSN, error) {
 	end := d.journal.End()
 	d.mu.Lock()
 	groups := d.groups
 	d.mu.Unlock()
+	var arenas []func() error
 	for _, g := range groups {
-		if err := g.log.SyncPlaced(); err != nil {
-			return 0, err
+		if g.log.PlacedIsSynced() {
+			continue
+		}
+		syncPlaced := sync.OnceValue(g.log.SyncPlaced)
+		if arenas = append(arenas, syncPlaced); !d.cfg.Manual {
+			go func() { _ = syncPlaced() }() // the second call waits for the result
 		}
 	}
-	return d.journal.SyncTo(end)
+	return d.journal.SyncBeside(end, func() (err error) {
+		for _, syncPlaced := range arenas {
+			err = cmp.Or(err, syncPlaced())
+		}
+		return cmp.Or(err, d.fs.Failure()) // a concurrent caller may have run the sync that failed
+	})
 }
 
 // maxCommitRounds limits the consecutive commits that one caller of CommitOrLeave runs on behalf of
@@ -70,7 +84,11 @@ func (d *Disk) CommitOrLeave() {
 		return
 	}
 	d.committing = true
-	for turn := 0; turn == 0 || d.wanted && (turn < maxCommitRounds || d.cfg.Manual); turn++ {
+	rounds := maxCommitRounds
+	if d.load.HasLatency() { // a handoff costs the caller less than another sync
+		rounds = 1
+	}
+	for turn := 0; turn == 0 || d.wanted && (turn < rounds || d.cfg.Manual); turn++ {
 		d.wanted = false
 		d.commitLocked()
 	}
@@ -126,7 +144,7 @@ func (d *Disk) Commit() {
 	if !d.commitOwed.Swap(false) {
 		return
 	}
-	if d.syncSpeed.slow.Load() {
+	if d.syncSpeed.slow.Load() || d.load.HasLatency() {
 		d.RequestCommit(true)
 		return
 	}
@@ -152,20 +170,31 @@ func wake(c chan struct{}) {
 	}
 }
 
-// background commits the records that have no waiter, and preallocates the journal's next segment.
+// commitDelay returns how long a record without a waiter stays uncommitted. While ext4 writes its own journal
+// for a sync of the arena, it accepts no direct writes, so frequent commits leave a disk with latency idle.
+func (d *Disk) commitDelay() time.Duration {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.load.HasLatency() && slices.ContainsFunc(d.groups, func(g *Group) bool { return !g.log.PlacedIsSynced() }) {
+		return 5 * d.cfg.MaxDelay
+	}
+	return d.cfg.MaxDelay
+}
+
+// background commits the records that have no waiter.
 func (d *Disk) background() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
-		if err := d.journal.Prepare(); err != nil && !errors.Is(err, journal.ErrNoSpace) {
-			return // the journal has failed; every Append and Wait reports the error
+		if !d.journal.Prepared() {
+			wake(d.prepare)
 		}
 		select {
 		case <-d.done:
 			return
 		case <-d.kick:
 		}
-		timer.Reset(d.cfg.MaxDelay)
+		timer.Reset(d.commitDelay())
 		select {
 		case <-d.done:
 			return
@@ -176,5 +205,19 @@ func (d *Disk) background() {
 		// commit.
 		d.armed.Store(false)
 		d.CommitAndWait()
+	}
+}
+
+// prepareSegments preallocates the journal's next segment, which takes as long as hundreds of commits.
+func (d *Disk) prepareSegments() {
+	for {
+		select {
+		case <-d.done:
+			return
+		case <-d.prepare:
+		}
+		if err := d.journal.Prepare(); err != nil && !errors.Is(err, journal.ErrNoSpace) {
+			return // the journal has failed; every Append and Wait reports the error
+		}
 	}
 }

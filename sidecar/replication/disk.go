@@ -14,6 +14,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/disk"
 	"github.com/remora-storage/remora/disk/failstop"
+	"github.com/remora-storage/remora/internal/diskload"
 	"github.com/remora-storage/remora/sidecar/replication/journal"
 	"github.com/remora-storage/remora/sidecar/replication/recovery"
 )
@@ -92,9 +93,11 @@ type Disk struct {
 
 	commitOwed atomic.Bool // frames were delivered since the last call of Commit
 	syncSpeed  syncSpeed
-	armed      atomic.Bool   // a background commit is scheduled
-	kick       chan struct{} // schedules a background commit
-	now        chan struct{} // starts the scheduled commit without delay
+	load       *diskload.Disk // nil with Config.Manual
+	prepare    chan struct{}  // wakes prepareSegments
+	armed      atomic.Bool    // a background commit is scheduled
+	kick       chan struct{}  // schedules a background commit
+	now        chan struct{}  // starts the scheduled commit without delay
 	done       chan struct{}
 	wg         sync.WaitGroup
 }
@@ -105,9 +108,12 @@ func OpenDisk(cfg Config, dir *diskdir.Dir) (*Disk, error) {
 		kick: make(chan struct{}, 1), now: make(chan struct{}, 1), done: make(chan struct{})}
 	d.ended = sync.NewCond(&d.mu)
 	d.fs = failstop.New(cfg.FS)
+	if !cfg.Manual {
+		d.load, d.prepare = diskload.New(), make(chan struct{}, 1)
+	}
 	var err error
 	d.journal, err = journal.Open(journal.Options{FS: d.fs, Dir: dir.JournalDir(), DiskID: dir.DiskID(),
-		SegmentBytes: dir.SegmentBytes(), Rand: cfg.Rand, Logger: cfg.Logger,
+		SegmentBytes: dir.SegmentBytes(), Rand: cfg.Rand, Logger: cfg.Logger, Load: d.load,
 		Arena: d.found.Arena(d.fs, dir.Path(), func() {})}, d.found.Visit)
 	if err != nil {
 		return nil, fmt.Errorf("open journal: %w", err)
@@ -117,6 +123,7 @@ func OpenDisk(cfg Config, dir *diskdir.Dir) (*Disk, error) {
 	}
 	if !d.cfg.Manual {
 		d.wg.Go(d.background)
+		d.wg.Go(d.prepareSegments)
 	}
 	return d, nil
 }

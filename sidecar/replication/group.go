@@ -71,6 +71,18 @@ func (g *Group) Admit() error {
 	return g.log.Owner.Admit()
 }
 
+// BeginWrite blocks while a large write would delay commits too much, and reports whether it blocked.
+func (g *Group) BeginWrite(bytes int) (waited bool) {
+	return !g.disk.cfg.Manual && g.log.Owner.BeginWrite(bytes)
+}
+
+// EndWrite completes a call of BeginWrite.
+func (g *Group) EndWrite(bytes int) {
+	if !g.disk.cfg.Manual {
+		g.log.Owner.EndWrite(bytes)
+	}
+}
+
 // Append writes the next record to the journal, without syncing it.
 func (g *Group) Append(r *record.Record, span telemetry.SpanRef) error {
 	return g.log.Owner.Append(r, span)
@@ -115,6 +127,14 @@ func (g *Group) OnApplied(applied func([]*record.Record)) { g.apply.OnApplied(ap
 // Fetch retrieves missing or corrupt content from a peer or from the tier.
 func (g *Group) Fetch(ctx context.Context, ino meta.Ino, chunk uint64, first, n uint32) error {
 	return g.filler.Fetch(ctx, ino, chunk, first, n)
+}
+
+// Peers returns the other members that store content.
+func (g *Group) Peers() []uint64 { return g.filler.Peers() }
+
+// ReadPeer reads stored blocks from a peer; see catchup.Filler.ReadPeer.
+func (g *Group) ReadPeer(ctx context.Context, peer uint64, at store.Extent, dst []byte) (found bool, _ error) {
+	return g.filler.ReadPeer(ctx, peer, at, dst)
 }
 
 // The following methods serve the transport.

@@ -91,10 +91,10 @@ func (d *Disk) newGroup(cfg GroupConfig) *Group {
 		Dir: cfg.Replica, FS: d.fs, Keys: cfg.Keys, Peers: *cfg.Peers, Logger: cfg.Logger,
 		StoreOptions: store.Config{
 			Rand: d.cfg.Rand, MemTableBytes: d.cfg.MemTableBytes, Offline: d.cfg.Manual, OnFull: g.stalled,
-			Smooth: cfg.Peers.Smooth, MinFiledBlocks: d.cfg.MinFiledBlocks},
+			Smooth: cfg.Peers.Smooth, Load: d.load, MinFiledBlocks: d.cfg.MinFiledBlocks},
 	})
 	g.log = recordlog.New(recordlog.Config{
-		Replica: g.replica, Journal: d.journal, Disk: d, Trace: cfg.Trace, OnCommit: cfg.Committed,
+		Replica: g.replica, Journal: d.journal, Disk: d, Load: d.load, Trace: cfg.Trace, OnCommit: cfg.Committed,
 		MaxUnaccepted: d.cfg.MaxUnaccepted, MaxUnapplied: d.cfg.MaxUnapplied, PlaceBytes: d.cfg.PlaceBytes,
 	})
 	g.apply = apply.New(apply.Config{

@@ -45,6 +45,8 @@ func TestPlantedBugs(t *testing.T) {
 			{journal + "open.go", "\treturn f.SyncData()\n", "\treturn nil\n"}}},
 		{"the journal is synced without the arena content that its frames refer to", points, []edit{
 			{core + "recordlog/placer.go", "\tif err := l.replica.Store().SyncPlaced(); err != nil {\n", "\tif err := error(nil); err != nil {\n"}}},
+		{"a commit is acknowledged before the concurrent sync of the arena", points, []edit{
+			{core + "commit.go", "\t\t\terr = cmp.Or(err, syncPlaced())\n", "\t\t\t_ = syncPlaced\n"}}},
 		{"recovery does not verify the arena content that frames refer to", points, []edit{
 			{journal + "walk.go", "; err != nil || !good {\n", "; err != nil || !good && false {\n"}}},
 		{"the seal file is not repaired from the journal", points, []edit{

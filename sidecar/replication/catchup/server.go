@@ -58,6 +58,8 @@ func (s *Server) Serve(ctx context.Context, request []byte, w io.Writer) error {
 		return s.sendState(ctx, request, w)
 	case wire.BulkContent:
 		return s.sendContent(ctx, request[1:], w)
+	case wire.BulkBlocks:
+		return s.sendBlocks(request, w)
 	case wire.BulkContents:
 		return s.sendContents(ctx, request[1:], w)
 	case wire.BulkEvicted:

@@ -8,6 +8,8 @@ import (
 	"sync"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/remora-storage/remora/internal/diskload"
 )
 
 // Options configures a journal.
@@ -15,11 +17,12 @@ type Options struct {
 	// FS must allow SyncData concurrently with WriteAt on the same file. vfs.Default and vfs.MemFS
 	// do; vfs.WithDiskHealthChecks panics.
 	FS           vfs.FS
-	Dir          string   // created if missing; the caller must lock it against other processes
-	DiskID       [16]byte // ID of the disk directory; files with another ID are rejected
-	SegmentBytes int64    // a multiple of 4096, at least 64 KiB; 0 means 16 MiB
-	MaxFree      int      // segment files that Release keeps for reuse; 0 means 4, negative means none
-	Arena        Arena    // verifies the content of KindPlaced frames; nil skips verification
+	Dir          string         // created if missing; the caller must lock it against other processes
+	DiskID       [16]byte       // ID of the disk directory; files with another ID are rejected
+	SegmentBytes int64          // a multiple of 4096, at least 64 KiB; 0 means 16 MiB
+	MaxFree      int            // segment files that Release keeps for reuse; 0 means 4, negative means none
+	Arena        Arena          // verifies the content of KindPlaced frames; nil skips verification
+	Load         *diskload.Disk // paces the creation of segments; may be nil
 	Rand         io.Reader
 	Logger       *slog.Logger // nil disables logging
 }

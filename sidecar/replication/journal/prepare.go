@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/remora-storage/remora/disk"
+	"github.com/remora-storage/remora/internal/diskload"
 )
 
 // Prepare creates the next segment if it does not exist yet, so that Append does not have to. It is
@@ -40,6 +41,13 @@ func (j *Journal) Prepare() error {
 	defer j.mu.Unlock()
 	j.ready = s
 	return nil
+}
+
+// Prepared reports whether Prepare has nothing to do.
+func (j *Journal) Prepared() bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.ready != nil && j.torn == 0
 }
 
 func (j *Journal) prepare(seq uint64) (*segment, error) {
@@ -124,6 +132,7 @@ func (j *Journal) create(seq uint64) (vfs.File, error) {
 		return nil, j.noSpaceOr("prepare", name, err)
 	}
 	if err = zeroFill(f, j.o.SegmentBytes); err == nil {
+		j.flushSteadily(f)
 		if err = f.Sync(); err != nil {
 			f.Close()
 			return nil, j.fail("prepare", name, err)
@@ -140,6 +149,22 @@ func (j *Journal) create(seq uint64) (vfs.File, error) {
 		return nil, j.noSpaceOr("prepare", name, err)
 	}
 	return f, nil
+}
+
+// flushSteadily writes a new segment to the disk in small pieces, so that commits do not queue behind all of
+// it. The pieces grow as needed to finish before the current segment is full.
+func (j *Journal) flushSteadily(f vfs.File) {
+	flusher := j.o.Load.OpenFlusher(f)
+	if flusher == nil {
+		return
+	}
+	defer flusher.Close()
+	for off := int64(0); off < j.o.SegmentBytes && j.o.Load.HasLatency(); {
+		used := int64(j.End()) % j.o.SegmentBytes
+		n := max(diskload.PieceBytes, used+used/8-off)
+		flusher.Flush(diskload.Range{Off: off, Len: n})
+		off += n
+	}
 }
 
 // Release frees the segments whose frames all end at or below the given LSN. The caller must no

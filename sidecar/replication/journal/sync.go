@@ -1,5 +1,9 @@
 package journal
 
+import (
+	"cmp"
+)
+
 // span pairs a segment with the end of its frames at the start of a sync.
 type span struct {
 	s   *segment
@@ -16,17 +20,24 @@ func (j *Journal) Sync() (LSN, error) { return j.SyncTo(j.End()) }
 // have synced the arena content that these frames reference. Later frames may become durable too,
 // but do not count as synced.
 func (j *Journal) SyncTo(want LSN) (LSN, error) {
+	return j.SyncBeside(want, func() error { return nil })
+}
+
+// SyncBeside is like SyncTo, but the arena content may still be being synced. It calls awaitContent once,
+// after its own syncs, and no frame counts as synced unless that returns nil.
+func (j *Journal) SyncBeside(want LSN, awaitContent func() error) (LSN, error) {
 	j.syncing.Lock()
 	defer j.syncing.Unlock()
 	spans, synced, err := j.unsynced(want)
-	if err != nil {
+	for i := 0; i < len(spans) && err == nil; i++ {
+		if err = spans[i].s.file.SyncData(); err != nil {
+			err = j.fail("sync", spans[i].s.name, err)
+		}
+	}
+	if err := cmp.Or(err, awaitContent()); err != nil {
 		return 0, err
 	}
-	// Sync in order: a frame counts as synced only if everything before it is synced.
 	for _, sp := range spans {
-		if err := sp.s.file.SyncData(); err != nil {
-			return 0, j.fail("sync", sp.s.name, err)
-		}
 		if synced, err = j.publish(sp); err != nil {
 			return 0, err
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication/consensus"
 	"github.com/remora-storage/remora/sidecar/replication/journal"
 	"github.com/remora-storage/remora/sidecar/replication/wire"
+	"github.com/remora-storage/remora/telemetry"
 )
 
 // Receive processes a frame from a peer. It retains buffer, which holds body, or takes ownership of body
@@ -147,6 +148,7 @@ func (l *Log) takeCommitted(done []consensus.Committed) {
 	}
 	l.committed = items[len(items)-1].Index
 	l.Owner.unaccepted -= own.bytes
+	l.Owner.bulk.accepted(own.last, telemetry.Now())
 	l.Owner.wakeReached()
 	l.spans.committed(items, own, l.core.Alone())
 	if l.replica.IsWitness() { // a witness has no store to apply records to

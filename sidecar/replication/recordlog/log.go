@@ -4,6 +4,7 @@ import (
 	"sync"
 
 	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/internal/diskload"
 	"github.com/remora-storage/remora/sidecar/replication/consensus"
 	"github.com/remora-storage/remora/sidecar/replication/internal/spool"
 	"github.com/remora-storage/remora/sidecar/replication/journal"
@@ -55,6 +56,7 @@ type Config struct {
 	Replica *local.Replica
 	Journal *journal.Journal
 	Disk    Disk
+	Load    *diskload.Disk // may be nil
 	Trace   *telemetry.VolumeRecorder
 	// OnCommit, if set, is called for every committed entry, with the log's lock held.
 	OnCommit func(index record.Index, term uint64, r *record.Record)

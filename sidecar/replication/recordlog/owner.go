@@ -28,8 +28,10 @@ type Owner struct {
 	fenced     error
 	lost       int // number of acknowledged records that were discarded
 	waiters    []*waiter
+	bulk       bulkWindow
 
 	// The following fields do not need the log's lock.
+	bulkTurn    sync.Mutex // held by the first caller of BeginWrite; taken before the log's lock
 	idleWaiters sync.Pool
 	wokeMany    atomic.Bool // the last commit that woke any waiter woke more than one
 }
@@ -98,7 +100,12 @@ func (o *Owner) AppendAndPublish(r *record.Record, span telemetry.SpanRef, publi
 		o.endAppend()
 		l.Throttle.charge(it.Size())
 		l.core.AppendToBatch(o.track(it))
-		much = o.unaccepted > l.cfg.MaxUnaccepted/4
+		if l.IsLarge(r.DataBytes()) {
+			o.bulk.appendedLarge(largeWrite{r.Name.Seq, it.Size()}, o.unaccepted, it.since)
+		} else {
+			o.bulk.smallChanges = true
+		}
+		much = o.unaccepted > l.cfg.MaxUnaccepted/4 && !l.cfg.Load.HasLatency()
 		sendNow = !l.core.Alone() && l.IsLarge(r.DataBytes())
 	})
 	if sendNow { // so that the peers receive a large record while the previous one is being synced

@@ -16,7 +16,7 @@ import (
 // to an arena slot, and the journal frame only refers to that slot. This is safe for these reasons:
 //
 //  1. The blocks are fresh: no durable state refers to them, whether or not the record commits.
-//  2. Disk.Sync syncs those slots before the journal, and only then does the frame count as synced.
+//  2. Disk.Sync syncs those slots and the journal, and only then does the frame count as synced.
 //  3. Recovery verifies the content of all frames that no sync mark covers, and ends the log at the
 //     first mismatch. A sync mark is a journal position that a later frame records as synced.
 //  4. The content must therefore not change until a durable sync mark covers its frame.
@@ -124,6 +124,15 @@ func (p *placer) endangers(items []Item, syncMark journal.LSN, hasPeers bool) bo
 		}
 	}
 	return items == nil && len(p.unmarked) > 0
+}
+
+// PlacedIsSynced reports whether SyncPlaced would return at once.
+func (l *Log) PlacedIsSynced() bool {
+	if !l.placer.syncing.TryLock() {
+		return false
+	}
+	defer l.placer.syncing.Unlock()
+	return !l.placer.unsynced.Load()
 }
 
 // SyncPlaced makes all content durable that was placed before the call. It waits for any concurrent

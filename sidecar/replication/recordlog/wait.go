@@ -47,6 +47,9 @@ func (o *Owner) Wait(seq record.Seq) (telemetry.SpanRef, error) {
 			// soon. Yield, so that one sync and one message cover all of them.
 			runtime.Gosched()
 		}
+		if o.log.cfg.Load.HasLatency() { // the peers need not wait for a local sync in progress
+			o.log.Propose()
+		}
 		o.log.cfg.Disk.CommitOrLeave()
 	}
 	for {
@@ -80,6 +83,7 @@ func (o *Owner) check(w *waiter, tried bool) (ref telemetry.SpanRef, done bool, 
 	o.waiters = slices.DeleteFunc(o.waiters, func(other *waiter) bool { return other == w })
 	if !done {
 		o.waiters = append(o.waiters, w)
+		o.bulk.awaited(w.seq, o.unaccepted, telemetry.Now())
 		o.log.core.EndBatch()
 	}
 	return o.log.spans.newest, done, err

@@ -16,6 +16,9 @@ import (
 // bulkIdle is how long an idle bulk connection is kept for reuse.
 const bulkIdle = 30 * time.Second
 
+// urgentPerPeer is the number of concurrent requests with Request.Urgent, in addition to Config.BulkPerPeer.
+const urgentPerPeer = 16
+
 // ErrClosed is returned by calls on a closed transport.
 var ErrClosed = errors.New("transport: closed")
 
@@ -41,7 +44,7 @@ func code(err error) uint32 {
 
 // bulkPeer is the pool of bulk connections to one address.
 type bulkPeer struct {
-	slots chan struct{} // semaphore with one element per request in flight
+	slots, urgent chan struct{} // semaphores with one element per request in flight
 
 	mu     sync.Mutex // guards the fields below; taken after Transport.mu
 	idle   []*bulkConn
@@ -71,13 +74,17 @@ func (t *Transport) Bulk(ctx context.Context, addr string, r Request) (io.ReadCl
 	if err != nil {
 		return nil, err
 	}
+	slots := p.slots
+	if r.Urgent {
+		slots = p.urgent
+	}
 	select {
-	case p.slots <- struct{}{}:
+	case slots <- struct{}{}:
 	case <-ctx.Done():
 		return nil, fmt.Errorf("bulk request to %s: waiting for one of %d requests in flight to finish: %w",
-			addr, t.cfg.BulkPerPeer, ctx.Err())
+			addr, cap(slots), ctx.Err())
 	}
-	a := &responseReader{t: t, p: p, addr: addr, ctx: ctx, request: r}
+	a := &responseReader{t: t, p: p, slots: slots, addr: addr, ctx: ctx, request: r}
 	if err := a.sendRequest(); err != nil {
 		a.end(err)
 		if !errors.Is(err, errComplete) {
@@ -95,7 +102,7 @@ func (t *Transport) bulkPeer(addr string) (*bulkPeer, error) {
 	}
 	p := t.bulk[addr]
 	if p == nil {
-		p = &bulkPeer{slots: make(chan struct{}, t.cfg.BulkPerPeer)}
+		p = &bulkPeer{slots: make(chan struct{}, t.cfg.BulkPerPeer), urgent: make(chan struct{}, urgentPerPeer)}
 		t.bulk[addr] = p
 	}
 	return p, nil
@@ -105,6 +112,7 @@ func (t *Transport) bulkPeer(addr string) (*bulkPeer, error) {
 type responseReader struct {
 	t       *Transport
 	p       *bulkPeer
+	slots   chan struct{} // the semaphore that the request has entered
 	addr    string
 	ctx     context.Context // scoped to this one request
 	request Request
@@ -253,7 +261,7 @@ func (a *responseReader) end(err error) {
 	default:
 		a.drop()
 	}
-	<-a.p.slots
+	<-a.slots
 }
 
 func (a *responseReader) drop() {

@@ -294,7 +294,7 @@ func TestBulkOutlastsTheHandshakeTimeout(t *testing.T) {
 		_, err := io.WriteString(w, "late")
 		return err
 	}
-	r, err := a.Transport.Bulk(t.Context(), b.Addr(), Request{1, 7, 1, 2, nil})
+	r, err := a.Transport.Bulk(t.Context(), b.Addr(), Request{Kind: 1, Group: 7, From: 1, To: 2, Body: nil})
 	require.NoError(t, err)
 	defer r.Close()
 	response, err := io.ReadAll(r)

@@ -37,7 +37,7 @@ func (t *Transport) serveBulk(ctx context.Context, c *conn) error {
 		if err != nil {
 			return err
 		}
-		if err := t.serveRequest(ctx, c, peek, w, Request{h.Kind, h.Group, h.From, h.To, body}); err != nil {
+		if err := t.serveRequest(ctx, c, peek, w, Request{Kind: h.Kind, Group: h.Group, From: h.From, To: h.To, Body: body}); err != nil {
 			return err
 		}
 	}

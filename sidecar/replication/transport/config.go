@@ -44,6 +44,8 @@ type Request struct {
 	Kind            uint8
 	Group, From, To uint64
 	Body            []byte
+	// Urgent means that an application waits for the response. It is not sent to the peer.
+	Urgent bool
 }
 
 // Handler authorizes peers and processes their frames and requests. Its methods are called

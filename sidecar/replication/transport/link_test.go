@@ -259,7 +259,7 @@ func TestPeerIsGivenMoreVolumes(t *testing.T) {
 	}
 	b.bulk = func(_ context.Context, _ Request, w io.Writer) error { return nil }
 	fetch := func(group uint64) error {
-		r, err := a.Transport.Bulk(t.Context(), b.Addr(), Request{1, group, 1, 2, nil})
+		r, err := a.Transport.Bulk(t.Context(), b.Addr(), Request{Kind: 1, Group: group, From: 1, To: 2, Body: nil})
 		if err == nil {
 			_, err = io.Copy(io.Discard, r)
 		}
@@ -440,7 +440,7 @@ func TestCloseLeaksNoGoroutines(t *testing.T) {
 		a.Send("127.0.0.1:1", Header{1, 7, 1, 2, nil, nil})
 	}
 	b.bulk = func(_ context.Context, _ Request, w io.Writer) error { return endless(w) }
-	r, err := a.Transport.Bulk(t.Context(), b.Addr(), Request{1, 7, 1, 2, nil})
+	r, err := a.Transport.Bulk(t.Context(), b.Addr(), Request{Kind: 1, Group: 7, From: 1, To: 2, Body: nil})
 	require.NoError(t, err)
 	conn, _ := w.dialAs(member("db-9"), b.Addr(), protoFrames)
 	require.NoError(t, a.Close())
@@ -450,7 +450,7 @@ func TestCloseLeaksNoGoroutines(t *testing.T) {
 	require.NoError(t, b.Close())
 	require.NoError(t, b.Close(), "a second Close does nothing")
 	require.False(t, a.Send(b.Addr(), Header{1, 7, 1, 2, nil, nil}))
-	_, err = a.Transport.Bulk(t.Context(), b.Addr(), Request{1, 7, 1, 2, nil})
+	_, err = a.Transport.Bulk(t.Context(), b.Addr(), Request{Kind: 1, Group: 7, From: 1, To: 2, Body: nil})
 	require.ErrorIs(t, err, ErrClosed)
 	_ = conn.Close()
 	eventually(t, "goroutines", func() bool {

@@ -281,7 +281,7 @@ func TestWrongPodAtAnAddress(t *testing.T) {
 	a.Send(otherPod.Addr(), Header{1, 7, 1, 2, nil, nil}, []byte("secret"))
 	eventually(t, "dropped", func() bool { return a.count.dropped[dropRefused].Load() == 1 })
 	a.waitForLog(t, "not authorized for them")
-	_, err := a.Transport.Bulk(t.Context(), otherPod.Addr(), Request{1, 7, 1, 2, []byte("secret")})
+	_, err := a.Transport.Bulk(t.Context(), otherPod.Addr(), Request{Kind: 1, Group: 7, From: 1, To: 2, Body: []byte("secret")})
 	require.ErrorContains(t, err, "replica 2 is not there")
 
 	require.True(t, a.Send(b.Addr(), Header{1, 7, 1, 3, nil, nil}, []byte("for another")))

@@ -31,6 +31,7 @@ const (
 	BulkOrigin    = 13 // the snapshot that the volume is being restored from
 	BulkPresent   = 14 // which blocks of many chunks the replica has
 	BulkAccepted  = 15 // the acceptance state at the commit index
+	BulkBlocks    = 16 // stored blocks, for a read by an application
 )
 
 // Status codes in the first byte of the response to BulkContent.

@@ -1,0 +1,90 @@
+package replication_test
+
+import (
+	"context"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/cachefs"
+	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/disk/faultfs"
+)
+
+// TestACommitWaitsForOneSync blocks either sync of a commit with placed content. The other one must run
+// meanwhile, and must not acknowledge the commit by itself.
+func TestACommitWaitsForOneSync(t *testing.T) {
+	for blocked, other := range map[string]string{"arena": "journal", "journal": "arena"} {
+		t.Run(blocked, func(t *testing.T) {
+			n := newTrio(t, 1).nodes[1]
+			n.own(true)
+			n.file("f", 0)
+			file, err := n.fs1.Lookup(meta.Root, "f")
+			require.NoError(t, err)
+			gate := make(chan struct{})
+			release := sync.OnceFunc(func() { close(gate) })
+			defer release()
+			var otherSynced, acknowledged atomic.Bool
+			n.fs.(*faultfs.FS).Watch(&faultfs.Hooks{Before: func(op *faultfs.Op) error {
+				if op.Kind == faultfs.Sync && strings.Contains(op.Path, blocked) {
+					<-gate
+				} else if op.Kind == faultfs.Sync && strings.Contains(op.Path, other) {
+					otherSynced.Store(true)
+				}
+				return nil
+			}})
+			_, err = n.fs1.Write(&cachefs.Caller{}, file.Ino, 0, make([]byte, 256<<10), false)
+			require.NoError(t, err)
+			go func() { acknowledged.Store(n.fs1.Sync(t.Context(), &cachefs.Caller{}) == nil) }()
+			require.Eventually(t, otherSynced.Load, 20*time.Second, time.Millisecond, "the syncs are serial")
+			require.Never(t, acknowledged.Load, 100*time.Millisecond, time.Millisecond)
+			release()
+			require.Eventually(t, acknowledged.Load, 20*time.Second, time.Millisecond)
+		})
+	}
+}
+
+// TestPeersServeOnlyTheSameBlocks reads from a peer whose apply loop is paused, as during a checkpoint.
+func TestPeersServeOnlyTheSameBlocks(t *testing.T) {
+	c := newTrio(t, 1, 2, 3)
+	n := c.nodes[1]
+	n.own(true)
+	n.file("f", 64<<10)
+	c.agree()
+	file, err := n.fs1.Lookup(meta.Root, "f")
+	require.NoError(t, err)
+	local := n.group.Store()
+	chunk, err := local.Absent(file.Ino, 0)
+	require.NoError(t, err)
+	at, err := local.Locate(chunk.Blob, 2, 3)
+	require.NoError(t, err)
+	require.ElementsMatch(t, []uint64{2, 3}, n.group.Peers())
+
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	got := make([]byte, 3*record.BlockSize)
+	require.NoError(t, c.nodes[2].group.Still(ctx, func(*store.Store) error {
+		found, err := n.group.ReadPeer(ctx, 2, at, got)
+		assert.True(t, found)
+		return err
+	}))
+	require.NoError(t, local.Decrypt(at, got))
+	require.Equal(t, contentOf("f", 64<<10)[2*record.BlockSize:][:len(got)], got)
+
+	at.Seals[1].Seq++
+	for _, at := range []store.Extent{at, {Blob: at.Blob + 1, Seals: at.Seals}} {
+		found, err := n.group.ReadPeer(ctx, 2, at, got)
+		require.NoError(t, err)
+		require.False(t, found)
+	}
+	at.First = record.ChunkBlocks - 1
+	_, err = n.group.ReadPeer(ctx, 2, at, got)
+	require.Error(t, err)
+}
