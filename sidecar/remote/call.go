@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
@@ -62,6 +63,7 @@ func (k *call) run(io *telemetry.IO) error {
 	failure := k.executeOnce(op)
 	if k.executed != nil {
 		close(k.executed)
+		k.awaitBatch()
 	}
 	if err := k.ctx.Err(); err != nil {
 		return err
@@ -73,7 +75,7 @@ func (k *call) run(io *telemetry.IO) error {
 		s.fail(failure)
 		return failure
 	}
-	if err := s.awaitAccepted(k.ctx, &k.caller); err != nil {
+	if err := s.awaitAccepted(k); err != nil {
 		return err
 	}
 	if failure == nil { // a commit can take longer than the lease
@@ -88,6 +90,31 @@ func (k *call) run(io *telemetry.IO) error {
 		return s.confirm(k.ctx)
 	}
 	return nil
+}
+
+// batchTime limits how long a write in order delays its commit for those behind it.
+const batchTime = 3 * time.Millisecond
+
+// awaitBatch lets the small writes that have already arrived share the commit of this one. A commit for each
+// would take most of the owner's CPU time.
+func (k *call) awaitBatch() {
+	if last := *k.c.lastInOrder.Load(); last != k.executed && len(k.Data) <= minCost {
+		select {
+		case <-last:
+		case <-time.After(batchTime):
+		}
+	}
+}
+
+// syncObserved waits for the records that the reply could reveal.
+func (k *call) syncObserved() error {
+	switch {
+	case k.reply.Errno == 0 && k.Op == OpRead:
+		return k.fs.SyncRead(k.ctx, &k.caller, k.Ino, k.Offset, len(k.reply.Data))
+	case k.reply.Errno == 0 && k.Op == OpGetAttr:
+		return k.fs.SyncAttr(k.ctx, &k.caller, k.Ino)
+	}
+	return k.fs.Sync(k.ctx, &k.caller)
 }
 
 // executeOnce executes the operation, unless an earlier attempt has changed the volume.

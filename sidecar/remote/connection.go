@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -35,14 +36,14 @@ type connection struct {
 	busy    chan struct{} // wakes the heartbeats
 	asking  atomic.Bool   // a frame of kindOrphans is being written
 
-	lastInOrder chan struct{} // executed of the latest write in order; only the reader uses it
+	lastInOrder atomic.Pointer[chan struct{}] // executed of the latest write in order
 
 	mu    sync.Mutex
 	waits map[uint64]context.CancelFunc // ends each pending OpWaitLock, by frame ID
 }
 
 // idleWorkers is the number of a connection's goroutines that are kept, with their grown stacks.
-const idleWorkers = 4
+const idleWorkers = changeWindow / minCost
 
 func newConnection(s *Server, h *Hello) *connection {
 	c := &connection{s: s, pod: h.Pod, f: h.f, done: make(chan struct{}), idle: make(chan *call),
@@ -125,8 +126,10 @@ func (c *connection) receiveRequest(fr *frame) error {
 	if r.Op == OpWaitLock {
 		c.beginWait(k)
 	} else if r.Op == OpWrite && r.Flags&writeInOrder != 0 {
-		k.after, k.executed = c.lastInOrder, make(chan struct{})
-		c.lastInOrder = k.executed
+		k.executed = make(chan struct{})
+		if last := c.lastInOrder.Swap(new(k.executed)); last != nil {
+			k.after = *last
+		}
 	}
 	select {
 	case c.idle <- k:
@@ -185,7 +188,11 @@ func (c *connection) complete(k *call) {
 		c.close()
 		return
 	}
-	_ = c.f.send(kindReply, k.id, func(b []byte) []byte { return encode(b, &k.reply.Result) }, k.reply.Data) // closes on failure
+	_ = c.f.queue(kindReply, k.id, func(b []byte) []byte { return encode(b, &k.reply.Result) }, k.reply.Data) // closes on failure
+	if k.executed != nil {
+		runtime.Gosched() // the replies of one commit share a packet
+	}
+	_ = c.f.flush()
 	io.End(int32(k.reply.Errno))
 }
 

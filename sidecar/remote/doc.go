@@ -20,6 +20,7 @@
 //
 //  1. A reply waits until every record that it could have observed is accepted. That includes reads and
 //     errors. A client could otherwise learn an inode number that a failover gives to another file.
+//     A read observes only its chunks and the size of its file, and a stat only its inode.
 //  2. A reply about names or locks that wrote no record also waits until a quorum has confirmed that the
 //     owner is current. A replaced owner therefore cannot hide a change. That includes the reads of a
 //     shared raw disk, whose clients coordinate without names or locks.

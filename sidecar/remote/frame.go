@@ -2,6 +2,7 @@ package remote
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -82,30 +83,51 @@ type framer struct {
 	in   []byte
 
 	mu  sync.Mutex
-	out []byte
+	out []byte // frames that are queued
 }
 
 func newFramer(conn Conn) *framer { return &framer{conn: conn, r: bufio.NewReaderSize(conn, 4096)} }
 
 // send writes a frame, whose head appendHead supplies. After an error the connection is closed.
 func (f *framer) send(k kind, id uint64, appendHead func([]byte) []byte, data []byte) error {
+	return cmp.Or(f.queue(k, id, appendHead, data), f.flush())
+}
+
+// queue is like send, but may leave a small frame to the next flush, so that several share a packet.
+func (f *framer) queue(k kind, id uint64, appendHead func([]byte) []byte, data []byte) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	b := le.AppendUint64(append(append(f.out[:0], magic...), version, byte(k), 0, 0), id)
-	if b = append(b, make([]byte, 12)...); appendHead != nil {
-		b = appendHead(b)
+	start := len(f.out)
+	f.out = le.AppendUint64(append(append(f.out, magic...), version, byte(k), 0, 0), id)
+	if f.out = append(f.out, make([]byte, 12)...); appendHead != nil {
+		f.out = appendHead(f.out)
 	}
+	b := f.out[start:]
 	le.PutUint32(b[16:], uint32(len(b)-headerSize))
 	le.PutUint32(b[20:], uint32(len(data)))
 	le.PutUint32(b[24:], crc32.Update(crc32.Update(crc32.Checksum(b[:24], castagnoli), castagnoli, b[headerSize:]), castagnoli, data))
-	var err error
-	if len(data) <= 8<<10 { // one TLS record and one system call
-		b = append(b, data...)
-		err = f.conn.Write(b)
-	} else {
-		err = f.conn.Write(b, data)
+	if len(data) > 8<<10 {
+		return f.write(f.out, data)
+	} else if f.out = append(f.out, data...); len(f.out) >= minCost {
+		return f.write(f.out)
 	}
-	if f.out = b; err != nil {
+	return nil
+}
+
+// flush writes the queued frames.
+func (f *framer) flush() error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if len(f.out) == 0 {
+		return nil
+	}
+	return f.write(f.out)
+}
+
+// write sends parts that begin with f.out. f.mu must be held.
+func (f *framer) write(parts ...[]byte) error {
+	err := f.conn.Write(parts...)
+	if f.out = f.out[:0]; err != nil {
 		_ = f.conn.Close()
 	}
 	return err

@@ -88,9 +88,13 @@ func (l *link) watch() {
 }
 
 // roundTrip sends a request and waits for its reply. After an error, the connection has ended.
-func (l *link) roundTrip(r *Request) (Reply, error) { return l.awaitReply(l.start(r), r.Interrupt) }
+func (l *link) roundTrip(r *Request) (Reply, error) {
+	e := l.start(r)
+	_ = l.f.flush() // a failure ends the reader
+	return l.awaitReply(e, r.Interrupt)
+}
 
-// start sends a request.
+// start queues a request for the next flush.
 func (l *link) start(r *Request) *exchange {
 	e := &exchange{into: r.Into, replied: make(chan struct{})}
 	l.mu.Lock()
@@ -98,7 +102,7 @@ func (l *link) start(r *Request) *exchange {
 	e.id = l.lastID
 	l.pending[e.id] = e
 	l.mu.Unlock()
-	_ = l.f.send(kindRequest, e.id, r.appendHead, r.Data) // a failure ends the reader
+	_ = l.f.queue(kindRequest, e.id, r.appendHead, r.Data) // a failure ends the reader
 	return e
 }
 

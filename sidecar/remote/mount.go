@@ -21,6 +21,7 @@ const (
 // Mount is the state of a sole client that concerns its own kernel. It is safe for concurrent use.
 type Mount struct {
 	client *Client
+	do     func(*Request) (Reply, error)
 
 	// creating is held for reading from the request for an O_TMPFILE file until the file is in unnamed.
 	creating sync.RWMutex
@@ -37,9 +38,16 @@ type Mount struct {
 // NewMount returns the Mount of a client with ClientConfig.Sole, or of a client that uses only a Disk
 // or the methods for mapped pages.
 func NewMount(client *Client) *Mount {
-	return &Mount{client: client, unnamed: map[meta.Ino]bool{}, mapped: map[meta.Ino]bool{}, lost: map[meta.Ino]bool{},
-		keptZero: map[meta.Ino][2]uint64{}}
+	return &Mount{client: client, do: client.Do, unnamed: map[meta.Ino]bool{}, mapped: map[meta.Ino]bool{},
+		lost: map[meta.Ino]bool{}, keptZero: map[meta.Ino][2]uint64{}}
 }
+
+// Client returns the mount's Client.
+func (m *Mount) Client() *Client { return m.client }
+
+// Intercept makes all Views and Disks send their requests through do, in the place of Client.Do. No request
+// may be in flight.
+func (m *Mount) Intercept(do func(*Request) (Reply, error)) { m.do = do }
 
 // Close closes the Client.
 func (m *Mount) Close() { m.client.Close() }

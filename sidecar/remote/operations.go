@@ -3,6 +3,7 @@ package remote
 import (
 	"cmp"
 	"errors"
+	"math"
 	"strings"
 	"syscall"
 
@@ -212,6 +213,9 @@ func (k *call) write() error {
 	k.caller.Stored, k.caller.Append = k.Flags&WriteStored != 0, k.Flags&WriteAppend != 0
 	if k.caller.Whole = k.Flags&writeWhole != 0; k.onDisk() {
 		k.reply.Value = uint64(len(k.Data))
+		if k.Flags&WriteReportSpace != 0 && !k.c.s.limited() {
+			k.reply.Limit = math.MaxInt64 // a disk never outgrows its volume
+		}
 		return k.c.s.cfg.Device.WriteFor(&k.caller, k.Offset, k.Data)
 	}
 	n, err := k.fs.Write(&k.caller, k.Ino, k.Offset, k.Data, k.Flags&WriteKillSetID != 0)

@@ -2,6 +2,7 @@ package remote
 
 import (
 	"context"
+	"runtime"
 	"slices"
 	"sync"
 )
@@ -45,12 +46,13 @@ func (w *PendingWrite) Wait() (Reply, error) {
 	c := w.c
 	defer c.window.release(w.r)
 	defer c.pipeline.remove(w)
+	runtime.Gosched() // writes that are ready share a packet
 	for {
 		current, err := c.await(c.ctx)
 		if err != nil {
 			return Reply{}, err
 		}
-		if l, e := c.pipeline.sendUpTo(w, current); l != nil {
+		if l, e := c.pipeline.send(w, current); l != nil {
 			if reply, err := l.awaitReply(e, nil); err == nil {
 				return reply, nil
 			}
@@ -59,20 +61,24 @@ func (w *PendingWrite) Wait() (Reply, error) {
 	}
 }
 
-// sendUpTo sends last and the writes before it, unless they were sent on this connection or have a reply.
-// It returns where last was sent. That is another connection, or none, if l has ended.
-func (p *pipeline) sendUpTo(last *PendingWrite, l *link) (*link, *exchange) {
+// send sends all writes, unless they were sent on this connection or have a reply.
+// It returns where own was sent. That is another connection, or none, if l has ended.
+func (p *pipeline) send(own *PendingWrite, l *link) (*link, *exchange) {
 	p.sending.Lock()
 	defer p.sending.Unlock()
+	if own.link == l {
+		return l, own.exchange
+	}
 	p.mu.Lock()
-	writes := slices.Clone(p.writes[:slices.Index(p.writes, last)+1])
+	writes := slices.Clone(p.writes)
 	p.mu.Unlock()
 	for _, w := range writes {
 		if !l.ended() && (w.link == nil || w.link != l && !w.exchange.hasReply()) {
 			w.link, w.exchange = l, l.start(w.r)
 		}
 	}
-	return last.link, last.exchange
+	_ = l.f.flush() // a failure ends the reader
+	return own.link, own.exchange
 }
 
 func (p *pipeline) remove(w *PendingWrite) {

@@ -196,13 +196,13 @@ func (s *Server) confirm(ctx context.Context) error {
 func (s *Server) recentlyConfirmed() bool { return time.Since(*s.confirmed.Load()) < heartbeatEvery }
 
 // awaitAccepted implements rule 1. A change that is visible cannot be undone, so ENOSPC is retried.
-func (s *Server) awaitAccepted(ctx context.Context, caller *cachefs.Caller) error {
-	err := s.cfg.FS.Sync(ctx, caller)
+func (s *Server) awaitAccepted(k *call) error {
+	err := k.syncObserved()
 	for errors.Is(err, syscall.ENOSPC) {
-		if !backoff.Sleep(ctx, fullRetry) {
-			return ctx.Err()
+		if !backoff.Sleep(k.ctx, fullRetry) {
+			return k.ctx.Err()
 		}
-		err = s.cfg.FS.Sync(ctx, caller)
+		err = k.syncObserved()
 	}
 	if err != nil {
 		s.fail(fmt.Errorf("commit: %w", err))

@@ -19,7 +19,7 @@ type View struct {
 // query forwards a call that changes nothing, or that may be executed twice.
 func (v View) query(q *Request) (Reply, error) {
 	q.UID, q.GID, q.Parent = v.caller.UID, v.caller.GID, v.caller.IO.AsParent()
-	reply, err := v.client.Do(q)
+	reply, err := v.do(q)
 	if v.caller.IO.Delayed(telemetry.StageRemote); err != nil {
 		return Reply{}, err
 	}

@@ -30,7 +30,11 @@ func (w *worker) handler() fuse.RawFileSystem {
 
 // sync serves an fsync, which for a block volume is a flush of the disk.
 func (w *worker) sync(ctx context.Context) error {
-	if d := w.s.cfg.disk(); d != nil {
+	if w.s.cfg.Sole != nil {
+		return w.syncSole()
+	} else if w.s.cfg.Device != nil && w.s.cfg.SyncWrites {
+		return nil // a flush covers only completed writes, and each was durable before its reply
+	} else if d := w.s.cfg.disk(); d != nil {
 		return d.Flush(ctx, w.caller.IO)
 	}
 	return w.fs.Sync(ctx, &w.caller)
@@ -61,6 +65,9 @@ func (w deviceWorker) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byt
 
 func (w deviceWorker) writeDisk(in *fuse.WriteIn, data []byte) (uint32, fuse.Status) {
 	w.caller.IO.SetRange(int64(in.Offset), len(data))
+	if started, err := w.pipeline(in, w.device.Ino(), data); started {
+		return uint32(len(data)), w.status(err)
+	}
 	return uint32(len(data)), w.status(w.device.WriteFor(&w.caller, in.Offset, data))
 }
 

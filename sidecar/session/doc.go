@@ -9,7 +9,8 @@
 //
 //  1. A worker reads a request from the descriptor. If no other worker is left reading, and the
 //     request may wait for a disk or all workers have been busy for a while, the pool adds a worker
-//     (pool.go). A request whose reply depends on dirty memory-mapped pages is deferred until the
+//     (pool.go). If it is full, the request runs outside the pool (handoff.go).
+//     A request whose reply depends on dirty memory-mapped pages is deferred until the
 //     kernel has sent them (writeback.go).
 //  2. Reads and changes wait for the volume's I/O limits (limiter.go). An fsync waits until the log
 //     has committed all records, and a change waits until the log admits it. If any of that takes
@@ -24,7 +25,8 @@
 //     then calls cachefs.FS.AnswerWritten.
 //
 // For a shared volume, steps 2 and 3 are replaced by a request to the owner (remote.go). Any other remote
-// mount takes these steps with a remote.View in the place of cachefs (filesystem.go).
+// mount takes these steps with a remote.View in the place of cachefs (filesystem.go), and may pipeline
+// its writes (pipelined.go).
 //
 // # Surviving a process crash
 //

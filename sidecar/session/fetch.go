@@ -97,34 +97,3 @@ func (i *interrupts) watch(unique uint64, notify func()) (stop func()) {
 		delete(i.watchers, unique)
 	}
 }
-
-// replyBuffers bounds the memory of the reads outside the pool, which all resume at once when an
-// outage ends.
-type replyBuffers struct {
-	slots chan struct{} // semaphore
-	spare sync.Pool     // of *[]byte
-}
-
-// borrowReplyBuffer makes w.out large enough for the reply to a read. It may wait for other reads,
-// but never for their fetches.
-func (w *worker) borrowReplyBuffer() {
-	if len(w.out) >= outHeader+replyBytes(w.in.b) {
-		return
-	}
-	r := &w.s.replies
-	r.slots <- struct{}{}
-	if w.borrowed, _ = r.spare.Get().(*[]byte); w.borrowed == nil {
-		w.borrowed = new(make([]byte, slotSize))
-	}
-	w.out = *w.borrowed
-}
-
-// returnReplyBuffer undoes borrowReplyBuffer, if the worker has borrowed a buffer.
-func (w *worker) returnReplyBuffer() {
-	if w.borrowed == nil {
-		return
-	}
-	w.s.replies.spare.Put(w.borrowed)
-	w.borrowed, w.out = nil, make([]byte, smallReply)
-	<-w.s.replies.slots
-}

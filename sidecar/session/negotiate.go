@@ -76,15 +76,16 @@ func (s *Session) takeOver() (*worker, error) {
 	if !canServe(s.cfg.Reply, reply) {
 		return nil, ErrOtherFlags
 	}
-	if s.requests.resends = s.flags&fuse.CAP_HAS_RESEND != 0; s.cfg.Raw && s.cfg.Requests == nil {
-		s.keepRequests() // the stub leaves no request behind
-	} else if !s.requests.resends || s.remote != nil && s.cfg.Requests != nil {
+	if s.requests.resends = s.flags&fuse.CAP_HAS_RESEND != 0; s.cfg.Requests == nil &&
+		(s.cfg.Raw || s.requests.resends && s.cfg.PipelineWrites) {
+		s.keepRequests() // neither a stub nor a local mount leaves anything behind
+	} else if !s.requests.resends || s.forwards() && s.cfg.Requests != nil {
 		s.leftover, err = s.requests.adopt(s.cfg.Requests, s.awaited)
 	}
 	if err == nil && s.requests.resends {
 		err = s.notify(notifyResend, nil)
 	}
-	if err == nil && s.remote != nil {
+	if err == nil && s.forwards() {
 		err = s.resumeWrites()
 	}
 	if err != nil {
@@ -101,9 +102,9 @@ func (s *Session) takeOver() (*worker, error) {
 }
 
 // keepRequests sets up a request file that the holder keeps, if the kernel cannot resend requests or the
-// volume is shared.
+// mount has write-behind.
 func (s *Session) keepRequests() {
-	if s.requests.resends = s.flags&fuse.CAP_HAS_RESEND != 0; s.requests.resends && s.remote == nil {
+	if s.requests.resends = s.flags&fuse.CAP_HAS_RESEND != 0; s.requests.resends && s.remote == nil && !s.cfg.PipelineWrites {
 		return
 	}
 	f, err := newRequestsFile()

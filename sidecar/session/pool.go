@@ -1,13 +1,17 @@
 package session
 
 import (
+	"encoding/binary"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
+
+	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// maxWorkers limits the number of requests that are served concurrently, not counting those that
-// wait for the log or for a fetch.
+// maxWorkers limits the workers of the pool, which have large buffers. Further requests run outside
+// the pool (handoff.go).
 const maxWorkers = 8
 
 // stuckAfter is how long all workers may be busy without progress before the pool tries to add a
@@ -49,24 +53,27 @@ type pool struct {
 
 // onRequest is called by a worker that has read a request. If no other worker is left reading, it
 // adds one or schedules a check.
-func (s *Session) onRequest(opcode uint32) {
+func (s *Session) onRequest(in []byte) {
 	c := &s.pool
 	if c.waiting.Add(-1) > 0 {
 		return
 	}
-	if (c.active.Load() < c.base || waits(opcode)) && s.grow() {
+	if (c.active.Load() < c.base || s.waits(in)) && s.grow() {
 		return
 	}
 	s.watch(stuckAfter)
 }
 
-// waits reports whether requests with this opcode often wait for a disk.
-func waits(opcode uint32) bool {
-	switch opcode {
-	case opRead, opFsync, opFsyncdir:
-		return true
+// waits reports whether requests like this one often wait for a disk. A write does if it must be durable,
+// or needs the old content of a block.
+func (s *Session) waits(in []byte) bool {
+	const writeInSize = 40 // fuse_write_in: fh, offset, size, write_flags, lock_owner, flags
+	if op := opcode(in); op != opWrite || len(in) < inHeaderSize+writeInSize {
+		return op == opRead || syncs(op)
 	}
-	return false
+	le, body := binary.LittleEndian, in[inHeaderSize:]
+	partial := (le.Uint32(body[8:])|le.Uint32(body[16:]))%record.BlockSize != 0
+	return partial || s.cfg.SyncWrites || le.Uint32(body[32:])&syscall.O_DSYNC != 0
 }
 
 // grow makes sure that a worker is waiting for requests, by unparking or starting one. It returns

@@ -127,6 +127,9 @@ func (w *worker) write(in *fuse.WriteIn, data []byte) (int, error) {
 	if !w.caller.Stored && w.fs.WasMapped(ino) {
 		w.noteGrowth(in.NodeId, in.Offset+uint64(len(data)))
 	}
+	if started, err := w.pipeline(in, ino, data); started {
+		return len(data), err
+	}
 	return w.fs.Write(&w.caller, ino, in.Offset, data, in.WriteFlags&writeKillSuidgid != 0)
 }
 

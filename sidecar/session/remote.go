@@ -32,7 +32,6 @@ type remoteMount struct {
 	inodes  *remoteInodes
 	ahead   lookahead
 	removed removedDirs
-	behind  *writeBehind
 	// lostWrites is the set of node IDs for which the writeback of a mapped page has failed.
 	lostWrites sync.Map
 }
@@ -51,7 +50,8 @@ const (
 // useRemote prepares a session, before it has workers, to serve a remote mount.
 func (s *Session) useRemote() {
 	s.remote = &remoteMount{client: s.cfg.Remote, mapped: remote.NewMount(s.cfg.Remote),
-		inodes: newRemoteInodes(s.cfg.Init != nil), behind: newWriteBehind()}
+		inodes: newRemoteInodes(s.cfg.Init != nil)}
+	s.behind = newWriteBehind(s.cfg.Remote)
 	s.cfg.RestartError = remote.ErrClosed
 	s.opts.EnableLocks, s.opts.ExplicitDataCacheControl = true, false
 	s.opts.DisabledCapabilities = fuse.CAP_READDIRPLUS // the kernel would look up each file again anyway
@@ -63,12 +63,12 @@ func (s *Session) forwards() bool { return s.remote != nil || s.cfg.Sole != nil 
 // needsOwner reports whether a request of a remote mount may wait for the owner.
 func (s *Session) needsOwner(in []byte) bool {
 	switch ino := meta.Ino(binary.LittleEndian.Uint64(in[16:])); opcode(in) {
-	case opForget, opBatchForget, opInterrupt, opFsyncdir, opOpen, opOpendir, opReleasedir:
+	case opForget, opBatchForget, opInterrupt, opOpen, opOpendir, opReleasedir:
 		return false
-	case opFsync:
-		return s.remote != nil && s.remote.behind.isPending(ino)
+	case opFsync, opFsyncdir:
+		return s.behind.hasPending()
 	case opFlush, opRelease:
-		return s.remote != nil && (s.remote.client.MayHoldLocks(ino) || s.remote.behind.isPending(ino))
+		return s.remote != nil && (s.remote.client.MayHoldLocks(ino) || s.behind.isPending(ino))
 	}
 	return true
 }
@@ -80,37 +80,7 @@ func (w *worker) deferRemote() (deferred bool, err error) {
 	if opcode(in) != opSetlkw && (s.pool.waiting.Load() > 0 || !s.needsOwner(in) || s.requests.full(w.size)) {
 		return false, nil
 	}
-	later, _ := s.spare.Get().(*worker)
-	if later == nil {
-		if later, _, err = s.newWorker(); err != nil {
-			return false, err
-		}
-	}
-	if later.in, err = s.requests.setAside(in); err != nil {
-		return false, err
-	}
-	s.requests.complete(&w.in) // the copy now represents the request
-	later.size, later.resent = w.size, w.resent
-	later.leavePool()
-	go func() { // ends with the request, or when the session stops
-		if later.serveOne(nil) {
-			later.in = buffer{}
-			s.spare.Put(later)
-		}
-	}()
-	return true, nil
-}
-
-// leavePool gives the worker of a remote mount a buffer for the reply to its one request. A read borrows
-// its own.
-func (w *worker) leavePool() {
-	n := smallReply
-	if opcode(w.in.b) != opRead {
-		n += replyBytes(w.in.b)
-	}
-	if w.aside, w.late = true, true; len(w.out) < n {
-		w.out = make([]byte, n)
-	}
+	return true, w.handOff()
 }
 
 // remoteWorker is the RawFileSystem of a worker on a remote mount.
@@ -127,7 +97,7 @@ func (r remoteWorker) do(q *remote.Request) (remote.Reply, fuse.Status) {
 	if q.Op.Changes() {
 		defer w.s.remote.ahead.drop()
 	}
-	w.s.remote.behind.await()
+	w.s.behind.await()
 	reply, err := w.s.remote.client.Do(q)
 	if w.caller.IO.Delayed(telemetry.StageRemote); err != nil {
 		return reply, w.status(err)

@@ -86,7 +86,7 @@ func (r remoteWorker) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (u
 	if in.WriteFlags&writeKillSuidgid != 0 {
 		q.Flags |= remote.WriteKillSetID
 	}
-	behind := r.w.s.remote.behind
+	behind := r.w.s.behind
 	if err := behind.failure(q.Ino, in.Fh); err != nil && q.Flags&remote.WriteStored == 0 {
 		return 0, r.w.status(err)
 	}

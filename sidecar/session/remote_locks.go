@@ -78,5 +78,5 @@ func (r remoteWorker) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
 		_ = r.status(q) // RELEASE cannot fail, but it can be left to the next sidecar
 	}
 	_ = r.w.status(r.flushWrites(ino, in.Fh))
-	r.w.s.remote.behind.release(in.Fh, &r.w.s.requests)
+	r.w.s.behind.release(in.Fh, &r.w.s.requests)
 }

@@ -21,8 +21,8 @@ const (
 //
 // If the kernel cannot resend requests (before Linux 6.9), the buffers are slots of a memory file
 // that the holder keeps (FORMAT.md), so that a successor finds the requests that were pending when
-// this process died. Otherwise, the buffers are private memory. The mount of a shared volume also
-// has the file for its write-behind (savedwrite.go).
+// this process died. Otherwise, the buffers are private memory. A remote mount also
+// has the file if it uses write-behind (savedwrite.go).
 type requests struct {
 	file     *os.File     // the request file; may be nil
 	resends  bool         // the kernel can resend requests, so the file has only saved writes

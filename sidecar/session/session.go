@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
@@ -96,6 +97,8 @@ type Config struct {
 	// ConcurrentDirectIO makes a new connection of a file system volume negotiate FUSE_ASYNC_DIO.
 	// A thread can then have several direct requests in flight, but a signal cannot interrupt them.
 	ConcurrentDirectIO bool
+	// PipelineWrites lets the writes to Sole return before they are durable (pipelined.go).
+	PipelineWrites bool
 	// RestartError, if not nil, is an error after which this process restarts and can serve the
 	// volume again. A request that fails with it gets no reply, so that the successor executes it.
 	RestartError error
@@ -109,12 +112,14 @@ type Config struct {
 
 // Session serves one FUSE connection.
 type Session struct {
-	cfg    Config
-	fs     *cachefs.FS
-	remote *remoteMount // nil unless Config.Remote is set
-	spare  sync.Pool    // of the workers that serve a remote mount outside the pool
-	opts   fuse.MountOptions
-	init   []byte
+	cfg      Config
+	fs       *cachefs.FS
+	remote   *remoteMount // nil unless Config.Remote is set
+	behind   *writeBehind // nil for a local mount
+	space    freeSpace    // used only with Config.PipelineWrites
+	handoffs chan handoff // to the idle workers outside the pool
+	opts     fuse.MountOptions
+	init     []byte
 	// flags are the flags of the INIT reply. They are set before the first request is served and
 	// last for the life of the connection, so a successor adopts them.
 	flags uint64
@@ -124,7 +129,7 @@ type Session struct {
 
 	snapshotReads chan struct{} // semaphore that limits concurrent reads below .snapshots
 
-	replies       replyBuffers
+	replies       *semaphore.Weighted // of replyBudget
 	interrupts    interrupts
 	bufferedReads bufferedReads
 	listings      listings
@@ -164,7 +169,7 @@ func newSession(cfg Config, fs *cachefs.FS) *Session {
 	s := &Session{cfg: cfg, fs: fs, init: cfg.Init, done: make(chan struct{}), notifier: notifier{command: cfg.Ask, fd: cfg.FD}}
 	s.requests.pageSize = os.Getpagesize()
 	s.snapshotReads = make(chan struct{}, snapshotReads)
-	s.replies.slots = make(chan struct{}, maxWorkers)
+	s.replies, s.handoffs = semaphore.NewWeighted(replyBudget), make(chan handoff)
 	s.opts = fuse.MountOptions{
 		MaxWrite: maxRequest, MaxReadAhead: maxRequest, MaxBackground: storedBackground, ExplicitDataCacheControl: true,
 		ExtraCapabilities: capabilities, EnableSymlinkCaching: true,
@@ -179,7 +184,7 @@ func newSession(cfg Config, fs *cachefs.FS) *Session {
 	if cfg.Remote != nil {
 		s.useRemote()
 	} else if cfg.Sole != nil {
-		s.cfg.RestartError = remote.ErrClosed
+		s.useSole()
 	}
 	return s
 }
@@ -239,13 +244,13 @@ func (s *Session) begin(first *worker) error {
 // resume starts w on a request that a previous process had read. pool.mu must be held.
 func (s *Session) resume(w *worker, l leftover) (err error) {
 	w.size, w.leftover = l.size, true
-	if !s.forwards() && !syncs(l.opcode) && !changes(l.opcode) && !slices.Contains([]uint32{opGetattr, opLseek, opRead}, l.opcode) {
+	mayWait := syncs(l.opcode) || changes(l.opcode) || slices.Contains([]uint32{opGetattr, opLseek, opRead}, l.opcode)
+	if !s.forwards() && !mayWait && len(s.pool.all) < maxWorkers {
 		return s.join(w, &l)
 	}
 	if w.in, err = s.requests.load(l); err == nil {
-		if w.out, w.aside = make([]byte, smallReply), true; s.forwards() {
-			w.leavePool()
-		}
+		w.leavePool()
+		w.late = s.forwards()
 		go w.loop()
 	}
 	return err
@@ -319,12 +324,13 @@ func (s *Session) Stop() {
 	if s.stopping.Store(true); s.remote != nil {
 		s.remote.client.Close() // the requests that wait for the owner are left to the successor
 	} else if s.cfg.Sole != nil {
+		s.drainWrites()
 		s.cfg.Sole.Close()
 	}
 	s.inFlight.Lock()
 	defer s.inFlight.Unlock()
-	if s.remote != nil {
-		s.remote.behind.await() // the successor will use the request file
+	if s.forwards() {
+		s.behind.await() // the successor will use the request file
 	}
 	s.end(nil)
 }

@@ -30,7 +30,7 @@ type worker struct {
 	// beforeReply, if set, waits for the kernel before the reply is sent. It returns false if the
 	// session is stopping.
 	beforeReply func() bool
-	afterReply  func() // if set, it is called when the kernel has the reply
+	afterReply  func() // if set, it replaces replyDelivered
 	resent      bool   // a previous process had already read the request
 	late        bool   // the request has already been deferred
 	err         error
@@ -41,10 +41,10 @@ type worker struct {
 	bufMu    sync.Mutex
 	in       buffer
 	out      []byte
-	size     int     // length of the request in the buffer
-	leftover bool    // the buffer holds a request from a previous process
-	aside    bool    // the worker is outside the pool and exits after this request
-	borrowed *[]byte // the buffer from Session.replies that out refers to, or nil
+	size     int  // length of the request in the buffer
+	leftover bool // the buffer holds a request from a previous process
+	aside    bool // the worker is outside the pool and exits after this request
+	borrowed borrowedReply
 	// waits counts the worker's waits, and looked is its value at the pool's last check. long is
 	// set if that check found the same wait as the check before; see mark.
 	waits, looked uint64
@@ -79,7 +79,7 @@ func (w *worker) loop() {
 	for yielder := (sysmon.Yielder{}); ; yielder.Yield() {
 		err := w.next()
 		if err == nil && !w.aside {
-			s.onRequest(opcode(w.in.b[:w.size]))
+			s.onRequest(w.in.b[:w.size])
 		}
 		if !w.serveOne(err) || w.aside || !s.awaitTurn(w) {
 			return
@@ -178,10 +178,10 @@ func (w *worker) serve() error {
 		// Clear the slot first. Once cachefs has forgotten the saved reply, a successor would
 		// execute the change again.
 		w.s.requests.complete(&w.in)
-		if w.caller.Changed {
-			w.replyDelivered()
-		} else if w.afterReply != nil {
+		if w.afterReply != nil {
 			w.afterReply()
+		} else if w.caller.Changed {
+			w.replyDelivered()
 		}
 	}
 	w.caller.IO.End(errno)

@@ -59,7 +59,7 @@ func (w *worker) deferRequest() (bool, error) {
 	if p.from == p.to && w.s.forwards() {
 		return w.deferRemote()
 	} else if p.from == p.to {
-		return false, nil
+		return w.deferLocal()
 	}
 	later, _, err := w.s.newWorker()
 	if err == nil {

@@ -3,6 +3,7 @@ package session
 import (
 	"cmp"
 	"errors"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -35,13 +36,27 @@ const (
 
 // writeBehind is the state of a mount's write-behind.
 type writeBehind struct {
+	client   *remote.Client
 	starting sync.Mutex // held while a write is saved and started
 
 	mu      sync.Mutex
 	streams map[meta.Ino]*stream
-	pending map[meta.Ino]int // number of writes without a reply from the owner
-	last    chan struct{}    // closed when the latest write and all earlier ones have ended; may be nil
-	failed  []savedWrite     // at most one for each handle
+	pending []*pendingWrite // oldest first
+	failed  []savedWrite    // at most one for each handle
+}
+
+// pendingWrite is a write that has not ended. The client's window limits their number.
+type pendingWrite struct {
+	ino      meta.Ino
+	from, to uint64
+	ended    chan struct{} // closed when this write and all earlier ones have ended
+}
+
+// await returns when the write has ended. w may be nil.
+func (w *pendingWrite) await() {
+	if w != nil {
+		<-w.ended
+	}
 }
 
 // stream is the latest run of consecutive writes to a file.
@@ -50,8 +65,8 @@ type stream struct {
 	ampleAt          time.Time // when the owner last reported ample space; zero if it has reported less since
 }
 
-func newWriteBehind() *writeBehind {
-	return &writeBehind{streams: map[meta.Ino]*stream{}, pending: map[meta.Ino]int{}}
+func newWriteBehind(client *remote.Client) *writeBehind {
+	return &writeBehind{client: client, streams: map[meta.Ino]*stream{}}
 }
 
 // extend records a write. It returns the write's stream if that is long enough, and whether the write may
@@ -82,21 +97,24 @@ func (b *writeBehind) report(s *stream, reply *remote.Reply) {
 	}
 }
 
-// await returns when all writes that were started have ended.
-func (b *writeBehind) await() {
-	b.mu.Lock()
-	last := b.last
-	b.mu.Unlock()
-	if last != nil {
-		<-last
-	}
-}
-
-func (b *writeBehind) isPending(ino meta.Ino) bool {
+// newest returns the latest pending write to a range of a file, or to any file if ino is 0. It may be nil.
+func (b *writeBehind) newest(ino meta.Ino, from, to uint64) *pendingWrite {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.pending[ino] > 0
+	for _, w := range slices.Backward(b.pending) {
+		if ino == 0 || w.ino == ino && w.from < to && from < w.to {
+			return w
+		}
+	}
+	return nil
 }
+
+// await returns when all writes that were started have ended.
+func (b *writeBehind) await() { b.newest(0, 0, 0).await() }
+
+func (b *writeBehind) hasPending() bool { return b.newest(0, 0, 0) != nil }
+
+func (b *writeBehind) isPending(ino meta.Ino) bool { return b.newest(ino, 0, math.MaxUint64) != nil }
 
 // flush ends a file's stream, and waits for its writes. It returns the error of any of them that went through
 // the handle, or through any handle if that is 0.
@@ -110,11 +128,12 @@ func (b *writeBehind) flush(ino meta.Ino, handle uint64) error {
 	return b.failure(ino, handle)
 }
 
+// failure returns the error of a failed write. An ino or a handle of 0 matches all.
 func (b *writeBehind) failure(ino meta.Ino, handle uint64) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, w := range b.failed {
-		if w.Ino == ino && (handle == 0 || w.Handle == handle) {
+		if (ino == 0 || w.Ino == ino) && (handle == 0 || w.Handle == handle) {
 			return syscall.Errno(w.Errno)
 		}
 	}
@@ -143,23 +162,29 @@ func (b *writeBehind) release(handle uint64, file *requests) {
 }
 
 // begin counts a write as pending. end must be called when it has ended, and waits for the earlier ones.
-func (b *writeBehind) begin(ino meta.Ino) (end func()) {
+// Calls must be serialized.
+func (b *writeBehind) begin(saved *savedWrite) (end func()) {
+	earlier := b.newest(0, 0, 0)
+	w := &pendingWrite{saved.Ino, saved.Offset, saved.Offset + uint64(saved.Size), make(chan struct{})}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	earlier, done := b.last, make(chan struct{})
-	b.last = done
-	b.pending[ino]++
+	b.pending = append(b.pending, w)
 	return func() {
-		if earlier != nil {
-			<-earlier
-		}
+		earlier.await()
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		if b.pending[ino]--; b.pending[ino] == 0 {
-			delete(b.pending, ino)
-		}
-		close(done)
+		b.pending = b.pending[1:]
+		close(w.ended)
 	}
+}
+
+// clientError returns why the client has ended, if it has. The writes that were pending then have no reply, so a
+// request that has waited for them is left to a successor, or fails.
+func (b *writeBehind) clientError() error {
+	if err := b.client.Err(); errors.Is(err, remote.ErrClosed) || errors.Is(err, remote.ErrFenced) {
+		return err
+	}
+	return nil
 }
 
 // extendStream is writeBehind.extend for the writes that may be part of a stream. A resent one may have been
@@ -169,15 +194,22 @@ func (r remoteWorker) extendStream(in *fuse.WriteIn) (_ *stream, behind bool) {
 	if r.w.s.requests.file == nil || r.w.resent || in.Flags&waits != 0 || in.WriteFlags&writeCache != 0 {
 		return nil, false
 	}
-	return r.w.s.remote.behind.extend(in)
+	return r.w.s.behind.extend(in)
 }
 
-// writeBehind saves and starts the current write.
+// writeBehind saves and starts the current write, which is part of a stream.
 func (r remoteWorker) writeBehind(q *remote.Request, handle uint64, from *stream) error {
 	w, s := r.w, r.w.s
 	s.remote.ahead.drop()
-	s.remote.behind.starting.Lock()
-	defer s.remote.behind.starting.Unlock()
+	s.behind.starting.Lock()
+	defer s.behind.starting.Unlock()
+	return w.writeBehind(q, handle, func(reply *remote.Reply) { s.behind.report(from, reply) })
+}
+
+// writeBehind saves and starts the current write, and later passes the owner's reply to replied.
+// writeBehind.starting must be held.
+func (w *worker) writeBehind(q *remote.Request, handle uint64, replied func(*remote.Reply)) error {
+	s := w.s
 	saved := savedWrite{savedHeader: savedHeader{Size: uint32(len(q.Data)), Tag: savedTag, Unique: w.caller.Unique, Ino: q.Ino,
 		Handle: handle, Offset: q.Offset, UID: w.caller.UID, GID: w.caller.GID, Flags: q.Flags}}
 	if err := s.requests.save(&saved, q.Data); err != nil {
@@ -191,13 +223,13 @@ func (r remoteWorker) writeBehind(q *remote.Request, handle uint64, from *stream
 	var steps atomic.Int32
 	w.afterReply = func() {
 		if steps.Add(1) == 2 {
-			s.remote.client.Delivered(saved.Unique)
+			s.behind.client.Delivered(saved.Unique)
 		}
 	}
 	committed := w.afterReply
 	return s.startWrite(saved, request, func(reply *remote.Reply) {
 		buffer.Release()
-		if s.remote.behind.report(from, reply); reply.Saved {
+		if replied(reply); reply.Saved {
 			committed()
 		}
 	})
@@ -206,11 +238,11 @@ func (r remoteWorker) writeBehind(q *remote.Request, handle uint64, from *stream
 // startWrite sends a saved write in the background. ended is called when the owner has replied, and a
 // successor would not send the write again.
 func (s *Session) startWrite(w savedWrite, q *remote.Request, ended func(*remote.Reply)) error {
-	pending, err := s.remote.client.StartWrite(q)
+	pending, err := s.behind.client.StartWrite(q)
 	if err != nil {
 		return err
 	}
-	end := s.remote.behind.begin(w.Ino)
+	end := s.behind.begin(&w)
 	go func() { // ends with the reply, or when the client is closed; Stop waits for it
 		defer end()
 		if reply, err := pending.Wait(); err == nil && s.settle(w, &reply) == nil {
@@ -228,11 +260,12 @@ func (s *Session) settle(w savedWrite, reply *remote.Reply) error {
 	if reply.Demoted { // see worker.demote
 		s.known(w.Ino)
 	}
-	if w.Errno == 0 {
+	// The file of a sole client is removed only when nothing can read it anymore.
+	if w.Errno == 0 || s.cfg.Sole != nil && syscall.Errno(w.Errno) == syscall.ESTALE {
 		return s.requests.empty(w.slot)
 	}
 	go s.writeBack(wholeFile(w.Ino)) // ends when the kernel has dropped the data that the volume does not have
-	if !s.remote.behind.fail(w) {
+	if !s.behind.fail(w) {
 		return s.requests.empty(w.slot)
 	}
 	s.cfg.Logger.Error("a write failed after it had returned; the application gets the error at its next write, fsync or close",
@@ -246,7 +279,7 @@ func (s *Session) resumeWrites() error {
 	slices.SortFunc(s.requests.saved, func(a, b savedWrite) int { return cmp.Compare(a.Unique, b.Unique) })
 	for _, w := range s.requests.saved {
 		if w.Errno != 0 {
-			s.remote.behind.fail(w)
+			s.behind.fail(w)
 			continue
 		}
 		data, err := s.requests.savedData(&w)
@@ -260,13 +293,8 @@ func (s *Session) resumeWrites() error {
 	return nil
 }
 
-// flushWrites is writeBehind.flush for the current request. Writes that were pending when the client ended have
-// no reply, so the request is then left to a successor, or fails.
+// flushWrites is writeBehind.flush for the current request.
 func (r remoteWorker) flushWrites(ino meta.Ino, handle uint64) error {
-	m := r.w.s.remote
-	err := m.behind.flush(ino, handle)
-	if ended := m.client.Err(); errors.Is(ended, remote.ErrClosed) || errors.Is(ended, remote.ErrFenced) {
-		return ended
-	}
-	return err
+	err := r.w.s.behind.flush(ino, handle)
+	return cmp.Or(r.w.s.behind.clientError(), err)
 }
