@@ -144,7 +144,7 @@ func checkKeys(t *testing.T, report map[string]any, when string) {
 		require.IsType(t, []any{}, p["hosted"], when)
 		for _, v := range list(p["volumes"]) {
 			if v["state"] == "Mounted" {
-				require.Equal(t, []any{"fsync", "serial"}, []any{v["durability"], v["directIO"]}, when)
+				require.Equal(t, []any{"fsync", "concurrent"}, []any{v["durability"], v["directIO"]}, when)
 			}
 			delete(v, "durability") // both are omitted until a sidecar has mounted the volume
 			delete(v, "directIO")

@@ -169,8 +169,16 @@ func mixedVersionReplicas(t *testing.T, old string) {
 	}{{"forward", old, programs.Remora, false}, {"back", programs.Remora, old, true}} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			i := startProgram(t, c.from, filepath.Join(dir, c.name), replicated(1))
+			// These releases do not know concurrent direct I/O, so they can return only to their own mounts.
+			ownMount := c.to == old && (old == releases[0].binary(t) || old == tieringRelease.binary(t))
+			i := startProgram(t, map[bool]string{false: c.from, true: old}[ownMount], filepath.Join(dir, c.name), replicated(1))
 			i.inSync("db-0")
+			for _, pod := range []string{"keeper-node-1", "keeper-node-2", "db-0"} {
+				if ownMount {
+					i.upgrade(pod, "--binary", c.from).run(time.Minute)
+					i.inSync("db-0")
+				}
+			}
 			tree := filepath.Join(i.mount("db-0"), "tree")
 			i.program("", nil, "mkdir", tree).run(time.Minute)
 			i.worker("", "tree", tree, "1").run(time.Minute)

@@ -7,6 +7,7 @@ metadata: {name: anywhere}
 spec:
   replicas: 3
   locality: preferred
+  remoteWrites: pipelined # only fsync waits for a quorum, as on a local mount
   nodeSelector: {example.com/pool: storage}
 ---
 apiVersion: apps/v1

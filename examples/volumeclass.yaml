@@ -9,7 +9,8 @@ spec:
   durability: fsync # or write, for applications that do not call fsync
   restore: lazy # or full, which makes a pod wait until its restored volume is downloaded
   locality: required # or preferred, to let pods run on nodes without a replica
-  directIO: serial # or concurrent, for applications that use O_DIRECT with libaio or io_uring
+  directIO: concurrent # or serial, with which a signal can end an O_DIRECT read
+  peerReads: whenSlow # or whenBusy, to read from all replicas while the local disk is saturated
   sealing: "off"
   minSize: 64Mi
   maxSize: 10Gi

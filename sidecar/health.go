@@ -2,18 +2,26 @@ package sidecar
 
 import (
 	"context"
+	"os"
+	"time"
 
 	"github.com/remora-storage/remora/internal/backoff"
+	"github.com/remora-storage/remora/sidecar/internal/cpulimit"
 	"github.com/remora-storage/remora/volume/health"
 )
 
 // reportHealth periodically sends the health of this process's replicas to the node plugin, until
 // ctx is canceled.
 func (s *sidecar) reportHealth(ctx context.Context) {
+	cpu := cpulimit.New(os.DirFS("/"))
 	for backoff.Sleep(ctx, health.Every) {
+		throttled := cpu.Sample(time.Now())
+		s.trace.SetThrottled(throttled)
 		if s.cluster.HasView() {
+			report := s.health()
+			report.Throttled = throttled
 			limited, cancel := context.WithTimeout(ctx, health.Every)
-			_ = s.cluster.Report(limited, s.health()) // if the plugin is unavailable, a later report reaches it
+			_ = s.cluster.Report(limited, report) // if the plugin is unavailable, a later report reaches it
 			cancel()
 		}
 	}

@@ -43,18 +43,20 @@ var (
 	smoothing = prometheus.NewDesc("remora_replica_smoothing",
 		"1 while the replica writes in small pieces for the sake of other tenants on its disk. Absent otherwise.",
 		[]string{"volume"}, nil)
+	peerReadBytes = prometheus.NewDesc("remora_volume_peer_read_bytes_total",
+		"Bytes that were read from other replicas, because the owner's disk was slow or busy.", []string{"volume"}, nil)
 	backgroundBytes = prometheus.NewDesc("remora_background_bytes_total",
 		"Bytes that rebuilds, scrubs and uploads have transferred.", nil, nil)
 	backgroundWait = prometheus.NewDesc("remora_background_wait_seconds_total",
 		"Time that rebuilds, scrubs and uploads have waited for the node's background budget.", nil, nil)
 )
 
-// limitMetrics is a prometheus.Collector for I/O limits, fair shares and background work.
+// limitMetrics is a prometheus.Collector for I/O limits, fair shares, peer reads and background work.
 type limitMetrics struct{ s *sidecar }
 
 // Describe implements prometheus.Collector.
 func (limitMetrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{limitIOPS, limitBandwidth, fairShare, smoothing, backgroundBytes, backgroundWait} {
+	for _, d := range []*prometheus.Desc{limitIOPS, limitBandwidth, fairShare, smoothing, peerReadBytes, backgroundBytes, backgroundWait} {
 		ch <- d
 	}
 }
@@ -73,6 +75,9 @@ func (m limitMetrics) Collect(ch chan<- prometheus.Metric) {
 	}
 	for _, v := range m.s.owned() {
 		r, st := v.limiter.Rates(), v.status()
+		if reader := v.reader.Load(); reader != nil && st.State == status.Mounted {
+			ch <- prometheus.MustNewConstMetric(peerReadBytes, prometheus.CounterValue, float64(reader.PeerBytes()), st.Volume)
+		}
 		for d, rate := range map[*prometheus.Desc]int64{limitIOPS: r.Requests, limitBandwidth: r.Bytes, fairShare: r.Share} {
 			if rate > 0 && st.State == status.Mounted {
 				ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, float64(rate), st.Volume)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/disk"
+	"github.com/remora-storage/remora/sidecar/internal/backup"
 	"github.com/remora-storage/remora/sidecar/internal/disks"
 	"github.com/remora-storage/remora/sidecar/replication/recordlog"
 	"github.com/remora-storage/remora/sidecar/session"
@@ -110,7 +111,7 @@ func (v *volume) mount(context.Context) error {
 	v.session, err = session.Start(session.Config{
 		FD: v.client.FD, Connection: v.client, Init: v.client.Init, Reply: v.client.Reply, Requests: v.client.Requests, NoResend: v.s.cfg.NoResend,
 		Ask: v.s.cfg.Ask, Device: v.device.Load(), Snapshots: v.backup.SnapshotView(), SyncWrites: v.spec.SyncWrites,
-		ConcurrentDirectIO: v.spec.ConcurrentDirectIO, RestartError: recordlog.ErrMounted, Limiter: v.limiter,
+		ConcurrentDirectIO: v.concurrentDirectIO(), RestartError: recordlog.ErrMounted, Limiter: v.limiter,
 		DiskFailed: func() bool { return v.diskFailed() || v.group.AwaitsRepair() }, Raw: v.spec.Raw(),
 		Volume: v.binding.Name(), Trace: v.trace, Logger: v.s.cfg.Logger,
 	}, v.fs)
@@ -121,6 +122,17 @@ func (v *volume) mount(context.Context) error {
 	settings.ConcurrentDirectIO = v.session.ConcurrentDirectIO()
 	v.settings.Store(&settings)
 	return nil
+}
+
+// concurrentDirectIO reports whether a new mount runs the direct requests of one thread concurrently. No signal
+// ends such a request, so that is not the default if reads may wait for a bucket.
+func (v *volume) concurrentDirectIO() bool {
+	if v.spec.ConcurrentDirectIO || v.spec.SerialDirectIO || v.spec.Eviction().Enabled() {
+		return v.spec.ConcurrentDirectIO
+	} else if v.spec.Remote {
+		return v.spec.Bucket.From == "" // only the owner knows whether the download is complete
+	}
+	return !backup.UsesBucket(v.group.Store(), v.s.cfg.fs)
 }
 
 // errHolderGone reports that the mount's holder has exited. A new holder may be about to mount the

@@ -18,6 +18,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/internal/failure"
 	"github.com/remora-storage/remora/sidecar/internal/host"
 	"github.com/remora-storage/remora/sidecar/internal/pace"
+	"github.com/remora-storage/remora/sidecar/internal/reads"
 	"github.com/remora-storage/remora/sidecar/internal/restorer"
 	"github.com/remora-storage/remora/sidecar/remote"
 	"github.com/remora-storage/remora/sidecar/replication"
@@ -53,6 +54,7 @@ type volume struct {
 	hosted     *host.Replica // the local replica, which the host opens and closes
 	fs         *cachefs.FS
 	device     atomic.Pointer[cachefs.Device] // set once a block volume is open
+	reader     atomic.Pointer[reads.Reader]   // set once this process owns the volume
 	client     *holder.Client                 // nil in the owner of a shared volume
 	remote     atomic.Pointer[remote.Client]  // set for a remote mount
 	remoteDisk atomic.Pointer[remote.Disk]    // replaces device on a remote mount
@@ -221,6 +223,9 @@ func (v *volume) takeOwnership(ctx context.Context) error {
 	if cfg.Log, err = v.backup.WrapLog(v.group, v.keys); err != nil {
 		return err
 	}
+	reader := reads.New(reads.Config{Store: v.group.Store(), Group: v.group, WhenBusy: v.spec.BalanceReads, Logger: cfg.Logger})
+	v.reader.Store(reader)
+	cfg.Replicas = reader
 	if v.client != nil {
 		cfg.Session, cfg.NewSession = v.client.SessionID, v.client.Unused()
 	}

@@ -18,10 +18,11 @@ type Activity struct {
 	WaitedFor map[string]time.Duration `json:"waitedForNanos"`
 	Peers     map[string]PeerActivity  `json:"peers"` // keyed by node name
 
-	Rule        string              `json:"rule"`         // the sampling rule
-	Stalled     time.Duration       `json:"stalledNanos"` // time the process was starved of CPU
-	Directories []DirectoryActivity `json:"directories"`  // busiest directory first
-	History     []Buckets           `json:"history"`      // latencies per HistoryStep, newest last
+	Rule        string              `json:"rule"`                       // the sampling rule
+	Stalled     time.Duration       `json:"stalledNanos"`               // time the process was starved of CPU
+	Throttled   int                 `json:"throttledPercent,omitempty"` // see SetThrottled
+	Directories []DirectoryActivity `json:"directories"`                // busiest directory first
+	History     []Buckets           `json:"history"`                    // latencies per HistoryStep, newest last
 }
 
 // PeerActivity holds the acknowledgment latencies of one peer.
@@ -30,6 +31,10 @@ type PeerActivity struct {
 	Sync      Buckets       `json:"sync"`
 	Silent    time.Duration `json:"silentNanos"` // time since the peer's last response
 }
+
+// SetThrottled records the percentage of the recent scheduling periods in which the process reached its CPU
+// limit.
+func (r *Recorder) SetThrottled(percent int) { r.throttled.Store(int32(percent)) }
 
 // ServeActivity handles GET /activity and returns the Activity of every volume as JSON.
 func (r *Recorder) ServeActivity(w http.ResponseWriter, _ *http.Request) {
@@ -48,7 +53,7 @@ func (v *VolumeRecorder) activity() Activity {
 		Volume: v.name, Uptime: time.Duration(now - v.began), InFlight: v.inFlight(), Ops: map[string]Buckets{},
 		Errors: map[string]uint64{}, WaitedFor: map[string]time.Duration{}, Peers: map[string]PeerActivity{},
 		Rule: v.sampling.Load().String(), Stalled: v.r.stalls.stalled(), Directories: directories,
-		History: v.recentSteps(),
+		History: v.recentSteps(), Throttled: int(v.r.throttled.Load()),
 	}
 	if claim := v.claim.Load(); claim != nil {
 		a.Claim = *claim

@@ -16,6 +16,8 @@ import (
 
 // Recorder owns the ring, the exporter and the metrics of a process. It is safe for concurrent use.
 type Recorder struct {
+	throttled atomic.Int32 // see SetThrottled
+
 	now        func() int64
 	skew       func() int64 // offset from now to the wall clock
 	nodes      func(volume string) map[uint64]string

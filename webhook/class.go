@@ -19,7 +19,7 @@ var (
 	classFields = []string{"apiVersion", "kind", "metadata", "spec"}
 	specFields  = []string{"replicas", "witness", "durability", "sealing", "engine", "minSize", "maxSize", "defaultSize", "sidecar", "trace", "snapshots",
 		"reclaim", "keepFor", "nodeSelector", "witnessNodeSelector", "failover", "evictAbove", "evictAfter", "ship", "shipKeep", "bucket", "directIO",
-		"limits", "namespaces", "diskTags", "restore", "locality", "standby"}
+		"limits", "namespaces", "diskTags", "restore", "locality", "standby", "peerReads", "remoteWrites"}
 	standbyFields  = []string{"warm", "lease"}
 	limitFields    = []string{"iops", "bandwidth"}
 	bucketFields   = []string{"url", "secret", "identity", "recoveryKey", "retiredKey", "local"}
@@ -52,22 +52,24 @@ func readClass(root *yaml.Node) (spec.Class, []spec.Problem) {
 	r.fields("spec.snapshots.", snapshots, snapshotFields)
 	keep := r.integer("spec.snapshots.keep", snapshots, "1 or more", "use, for example, 7")
 	v := v1alpha1.VolumeClassSpec{
-		Replicas:    r.integer("spec.replicas", s, "1, 3, 5", "use 1"),
-		Witness:     r.flag("spec.witness", s),
-		Durability:  v1alpha1.Durability(r.text("spec.durability", s)),
-		DirectIO:    v1alpha1.DirectIO(r.text("spec.directIO", s)),
-		Sealing:     v1alpha1.Sealing(r.text("spec.sealing", s)),
-		Engine:      v1alpha1.Engine(r.text("spec.engine", s)),
-		Sidecar:     v1alpha1.SidecarPolicy{Resources: r.resources("spec.sidecar.resources", sidecar)},
-		MinSize:     r.text("spec.minSize", s),
-		MaxSize:     r.text("spec.maxSize", s),
-		DefaultSize: r.text("spec.defaultSize", s),
-		Trace:       v1alpha1.TracePolicy{Default: r.text("spec.trace.default", trace), Allowed: r.texts("spec.trace.allowed", trace)},
-		EvictAbove:  r.text("spec.evictAbove", s),
-		EvictAfter:  r.text("spec.evictAfter", s),
-		Ship:        r.text("spec.ship", s),
-		ShipKeep:    r.text("spec.shipKeep", s),
-		Snapshots:   v1alpha1.SnapshotPolicy{Keep: keep},
+		Replicas:     r.integer("spec.replicas", s, "1, 3, 5", "use 1"),
+		Witness:      r.flag("spec.witness", s),
+		Durability:   v1alpha1.Durability(r.text("spec.durability", s)),
+		DirectIO:     v1alpha1.DirectIO(r.text("spec.directIO", s)),
+		PeerReads:    v1alpha1.PeerReads(r.text("spec.peerReads", s)),
+		RemoteWrites: v1alpha1.RemoteWrites(r.text("spec.remoteWrites", s)),
+		Sealing:      v1alpha1.Sealing(r.text("spec.sealing", s)),
+		Engine:       v1alpha1.Engine(r.text("spec.engine", s)),
+		Sidecar:      v1alpha1.SidecarPolicy{Resources: r.resources("spec.sidecar.resources", sidecar)},
+		MinSize:      r.text("spec.minSize", s),
+		MaxSize:      r.text("spec.maxSize", s),
+		DefaultSize:  r.text("spec.defaultSize", s),
+		Trace:        v1alpha1.TracePolicy{Default: r.text("spec.trace.default", trace), Allowed: r.texts("spec.trace.allowed", trace)},
+		EvictAbove:   r.text("spec.evictAbove", s),
+		EvictAfter:   r.text("spec.evictAfter", s),
+		Ship:         r.text("spec.ship", s),
+		ShipKeep:     r.text("spec.shipKeep", s),
+		Snapshots:    v1alpha1.SnapshotPolicy{Keep: keep},
 	}
 	if standby := r.mapping("spec.standby", s); standby != nil {
 		r.fields("spec.standby.", standby, standbyFields)

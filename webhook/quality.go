@@ -1,6 +1,7 @@
 package webhook
 
 import (
+	"fmt"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 
@@ -24,7 +25,7 @@ func resources(s spec.Spec, p *corev1.PodSpec) corev1.ResourceRequirements {
 		return r
 	}
 	same := corev1.ResourceList{}
-	for name, busy := range busySidecar(s) {
+	for name, busy := range busySidecar(s, p) {
 		limit, limited := r.Limits[name]
 		if request := r.Requests[name]; !limited {
 			if limit = busy; request.Cmp(limit) > 0 {
@@ -38,14 +39,28 @@ func resources(s spec.Spec, p *corev1.PodSpec) corev1.ResourceRequirements {
 
 // busySidecar returns the resources that a sidecar needs under load, including memory for log data
 // that waits to be shipped to the bucket.
-func busySidecar(s spec.Spec) corev1.ResourceList {
+func busySidecar(s spec.Spec, p *corev1.PodSpec) corev1.ResourceList {
 	memory := resource.MustParse("256Mi")
 	for _, v := range s.Served() {
 		if v.Ship > 0 {
 			memory.Add(resource.MustParse("128Mi"))
 		}
 	}
-	return corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("500m"), corev1.ResourceMemory: memory}
+	return corev1.ResourceList{corev1.ResourceCPU: sidecarCPU(p), corev1.ResourceMemory: memory}
+}
+
+// sidecarCPU returns a quarter of the CPUs of a Guaranteed pod's application, from half a CPU to four. It
+// avoids whole numbers, for which the kubelet's static CPU policy would reserve cores, or reject the pod.
+func sidecarCPU(p *corev1.PodSpec) resource.Quantity {
+	var application int64
+	for i := range p.Containers {
+		application += p.Containers[i].Resources.Limits.Cpu().MilliValue()
+	}
+	milli := min(max(application/4, 500), 4000)
+	if milli%1000 == 0 {
+		milli -= 10
+	}
+	return resource.MustParse(fmt.Sprintf("%dm", milli))
 }
 
 // guaranteed reports whether every container except the sidecar has CPU and memory limits that

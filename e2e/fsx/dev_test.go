@@ -23,8 +23,13 @@ spec: {sealing: "off"}
 ---
 apiVersion: remora.dev/v1alpha1
 kind: VolumeClass
-metadata: {name: concurrent}
-spec: {directIO: concurrent}
+metadata: {name: serial}
+spec: {directIO: serial}
+---
+apiVersion: remora.dev/v1alpha1
+kind: VolumeClass
+metadata: {name: pipelined}
+spec: {replicas: 3, locality: preferred, nodeSelector: {pool: storage}, remoteWrites: pipelined, peerReads: whenBusy}
 ---
 apiVersion: remora.dev/v1alpha1
 kind: VolumeClass
@@ -50,7 +55,8 @@ spec:
 const (
 	encrypted   = annotated + "        data.remora.dev/class: default\n"
 	unencrypted = annotated + "        data.remora.dev/class: unsealed\n"
-	concurrent  = annotated + "        data.remora.dev/class: concurrent\n"
+	serial      = annotated + "        data.remora.dev/class: serial\n"
+	pipelined   = annotated + "        data.remora.dev/class: pipelined\n"
 	remoteMount = annotated + "        data.remora.dev/class: remote\n"
 	sharedClaim = `
 apiVersion: v1

@@ -126,21 +126,21 @@ func TestFiles(t *testing.T) {
 	volume(t, encrypted, "exercise", "verify")
 }
 
-// TestRemoteMounts is TestFiles, TestLanes and TestMappers on the two kinds of remote mounts.
+// TestRemoteMounts is TestFiles, TestLanes and TestMappers on each kind of remote mount.
 func TestRemoteMounts(t *testing.T) {
 	longtest.Skip(t)
-	for kind, manifest := range map[string]string{"sole": remoteMount, "shared": sharedClaim} {
+	for kind, manifest := range map[string]string{"sole": remoteMount, "pipelined": pipelined, "shared": sharedClaim} {
 		t.Run(kind+"-files", func(t *testing.T) { volume(t, manifest, "exercise", "verify") })
 		t.Run(kind+"-lanes", func(t *testing.T) { volume(t, manifest, "drive", "verifylanes") })
 		t.Run(kind+"-mappers", func(t *testing.T) { mappedVolume(t, manifest) })
 	}
 }
 
-// TestConcurrentDirectIO is TestFiles and TestLanes in a class with directIO: concurrent.
-func TestConcurrentDirectIO(t *testing.T) {
+// TestSerialDirectIO is TestFiles and TestLanes in a class with directIO: serial.
+func TestSerialDirectIO(t *testing.T) {
 	longtest.Skip(t)
-	t.Run("files", func(t *testing.T) { volume(t, concurrent, "exercise", "verify") })
-	t.Run("lanes", func(t *testing.T) { volume(t, concurrent, "drive", "verifylanes") })
+	t.Run("files", func(t *testing.T) { volume(t, serial, "exercise", "verify") })
+	t.Run("lanes", func(t *testing.T) { volume(t, serial, "drive", "verifylanes") })
 }
 
 // TestFilesRuler is TestFiles on a plain directory.

@@ -103,7 +103,8 @@ func newChaos(t *testing.T) *chaos {
 	c.annotateNamespace(v1alpha1.AnnotationCloneTo, c.mover.name)
 	c.class(c.volumeClass(true), fmt.Sprintf(`{replicas: 3, keepFor: 1h, evictAbove: 16Mi,
 bucket: {url: %q, secret: %s, recoveryKey: %s}}`, c.bucket.url, c.name, c.bucket.public))
-	c.class(c.remoteClass(), fmt.Sprintf(`{%s keepFor: 1h, bucket: {url: %q, secret: %s, recoveryKey: %s}}`,
+	c.class(c.remoteClass(), fmt.Sprintf(`{%s keepFor: 1h, remoteWrites: pipelined, peerReads: whenBusy,
+bucket: {url: %q, secret: %s, recoveryKey: %s}}`,
 		witnessedRemotely, c.bucket.url, c.name, c.bucket.public))
 	c.class(c.standbyClass(), fmt.Sprintf(`{replicas: 3, keepFor: 1h, ship: 2s, standby: {warm: true},
 bucket: {url: %q, secret: %s, recoveryKey: %s}}`, c.bucket.url, c.name, c.bucket.public))

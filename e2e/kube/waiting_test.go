@@ -128,25 +128,25 @@ func TestSettingsNotInEffect(t *testing.T) {
 		})
 		require.Regexp(t, durability+" +"+directIO, s.mustRemora("status"))
 	}
-	inEffect("fsync", "serial")
+	inEffect("fsync", "concurrent")
 	s.awaitEvent("early", "NotInjected", "is not in effect")
 	require.Empty(t, s.eventsOf(s.name, "SettingNotApplied"))
 
-	require.NoError(t, s.patchClass(`{"durability":"write","directIO":"concurrent","replicas":3}`))
+	require.NoError(t, s.patchClass(`{"durability":"write","directIO":"serial","replicas":3}`))
 	s.apply(`{apiVersion: remora.dev/v1alpha1, kind: SnapshotSchedule, metadata: {name: yearly},
 spec: {schedule: "@yearly", selector: {matchLabels: {app: db}}, keep: {last: 1}}}`)
 	for _, pod := range []string{"db-0", "www"} {
 		s.awaitEvent(pod, "SettingNotApplied", "durability: write")
-		s.awaitEvent(pod, "SettingNotApplied", "directIO: concurrent")
+		s.awaitEvent(pod, "SettingNotApplied", "directIO: serial")
 	}
 	s.awaitEvent("data-db-0", "SettingNotApplied", "replicas: 3")
 	s.awaitEvent("yearly", "SettingNotApplied", "has no bucket")
-	inEffect("fsync", "serial")
+	inEffect("fsync", "concurrent")
 
 	s.kubectl("delete", "pod", "db-0", "www")
 	s.mount("www")
-	inEffect("write", "concurrent")
+	inEffect("write", "serial")
 	sidecar := s.kubectl("get", "--raw", "/api/v1/namespaces/"+s.name+"/pods/www:9440/proxy/status")
-	require.True(t, strings.Contains(sidecar, `"durability":"write","directIO":"concurrent"`), sidecar)
+	require.True(t, strings.Contains(sidecar, `"durability":"write","directIO":"serial"`), sidecar)
 	s.kubectl("delete", "statefulsets,pods,pvc,volumes.remora.dev", "--all")
 }

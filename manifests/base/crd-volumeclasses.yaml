@@ -109,7 +109,8 @@ spec:
               directIO:
                 description: |-
                   DirectIO determines whether one thread can have several O_DIRECT requests in flight. Empty
-                  means "serial". Block volumes always behave as with "concurrent".
+                  means "concurrent", unless the volume reads from a bucket. Block volumes always behave as with
+                  "concurrent".
                 enum:
                 - serial
                 - concurrent
@@ -208,12 +209,27 @@ spec:
                 description: NodeSelector selects the nodes for replicas other than
                   the one on the pod's node.
                 type: object
+              peerReads:
+                description: PeerReads determines when reads go to other replicas.
+                  Empty means "whenSlow".
+                enum:
+                - whenSlow
+                - whenBusy
+                type: string
               reclaim:
                 description: Reclaim determines what happens to a volume after its
                   workload is deleted. Empty means Retain.
                 enum:
                 - Retain
                 - Delete
+                type: string
+              remoteWrites:
+                description: |-
+                  RemoteWrites determines when a write returns on a remote mount of a class with locality
+                  "preferred". Empty means "durable".
+                enum:
+                - durable
+                - pipelined
                 type: string
               replicas:
                 description: Replicas is the number of synchronous replicas. Unset

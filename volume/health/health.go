@@ -78,7 +78,13 @@ type Process struct {
 	Background int64 `json:"background,omitempty"`
 	// Remote is the usage of the volumes of which a sidecar has remote mounts, by volume.
 	Remote map[string]Usage `json:"remote,omitempty"`
+	// Throttled is the percentage of the last minute's scheduling periods in which the process's container
+	// reached its CPU limit.
+	Throttled int `json:"throttled,omitempty"`
 }
+
+// NotableThrottling is the value of Process.Throttled from which users are warned.
+const NotableThrottling = 10
 
 // MinShare is the lowest rate, in bytes per second, to which a saturated disk limits a volume.
 const MinShare = 1 << 20
@@ -102,6 +108,8 @@ type Node struct {
 	// the volumes whose replica on the node still needs format 2.
 	DiskFormat  int      `json:"diskFormat,omitempty"`
 	Unconverted []string `json:"unconverted,omitempty"`
+	// Throttled has Process.Throttled of each sidecar for which it is notable, by the UID of its pod.
+	Throttled map[string]int `json:"throttled,omitempty"`
 	// LostDevices has the UIDs of the pods with a raw device that has failed for good.
 	LostDevices []string `json:"lostDevices,omitempty"`
 }

@@ -11,6 +11,8 @@ import (
 type Settings struct {
 	SyncWrites         bool          `json:"syncWrites,omitempty"`
 	ConcurrentDirectIO bool          `json:"concurrentDirectIO,omitempty"`
+	BalanceReads       bool          `json:"balanceReads,omitempty"`
+	PipelineWrites     bool          `json:"pipelineWrites,omitempty"`
 	Bucket             bool          `json:"bucket,omitempty"` // the sidecar can use the class's bucket
 	Ship               time.Duration `json:"ship,omitempty"`
 	ShipKeep           time.Duration `json:"shipKeep,omitempty"`
@@ -34,4 +36,20 @@ func (s Settings) DirectIO() v1alpha1.DirectIO {
 		return v1alpha1.DirectIOConcurrent
 	}
 	return v1alpha1.DirectIOSerial
+}
+
+// PeerReads returns BalanceReads as the value of a class's peerReads.
+func (s Settings) PeerReads() v1alpha1.PeerReads {
+	if s.BalanceReads {
+		return v1alpha1.PeerReadsWhenBusy
+	}
+	return v1alpha1.PeerReadsWhenSlow
+}
+
+// RemoteWrites returns PipelineWrites as the value of a class's remoteWrites.
+func (s Settings) RemoteWrites() v1alpha1.RemoteWrites {
+	if s.PipelineWrites {
+		return v1alpha1.RemoteWritesPipelined
+	}
+	return v1alpha1.RemoteWritesDurable
 }

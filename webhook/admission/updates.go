@@ -142,10 +142,11 @@ func warnOfClassChange(old, now spec.Class, r *updateCheck) {
 			c.Bucket.RecoveryKey = ""
 		}
 		return []any{c.Resources, c.Trace, c.Allowed, c.TracePolicy, c.Ship, c.ShipKeep, c.Bucket, c.SyncWrites,
-			c.ConcurrentDirectIO, c.MayBeRemote, c.Standby}
+			c.ConcurrentDirectIO, c.SerialDirectIO, c.BalanceReads, c.PipelineWrites, c.MayBeRemote, c.Standby}
 	}
 	if !reflect.DeepEqual(forPods(old), forPods(now)) {
-		r.warn("spec.sidecar, trace, bucket, ship, shipKeep, standby, durability, directIO, locality: running pods keep " +
+		r.warn("spec.sidecar, trace, bucket, ship, shipKeep, standby, durability, directIO, peerReads, " +
+			"remoteWrites, locality: running pods keep " +
 			"the old settings; fix: restart their workloads")
 	}
 }

@@ -37,6 +37,12 @@ type Class struct {
 	SyncWrites bool
 	// ConcurrentDirectIO is set for directIO "concurrent".
 	ConcurrentDirectIO bool
+	// SerialDirectIO is set for directIO "serial". If neither is set, the sidecar chooses.
+	SerialDirectIO bool
+	// BalanceReads is set for peerReads "whenBusy".
+	BalanceReads bool
+	// PipelineWrites is set for remoteWrites "pipelined".
+	PipelineWrites bool
 	// Resources are the sidecar's requests and limits. They are empty if the class sets none.
 	Resources corev1.ResourceRequirements
 	// DefaultSize is in bytes. Zero means that the pod must specify a size.
@@ -123,6 +129,8 @@ func NewClass(name string, s v1alpha1.VolumeClassSpec) (Class, []Problem) {
 	}
 	ps = append(ps, c.setDurability(s)...)
 	ps = append(ps, c.setDirectIO(s)...)
+	ps = append(ps, c.setPeerReads(s)...)
+	ps = append(ps, c.setRemoteWrites(s)...)
 	ps = append(ps, c.setLocality(s)...)
 	ps = append(ps, checkClusterPolicy(s.ClusterPolicy)...)
 	ps = append(ps, c.setSealing(s.Sealing)...)

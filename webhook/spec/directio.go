@@ -13,6 +13,7 @@ func (c *Class) setDirectIO(s v1alpha1.VolumeClassSpec) []Problem {
 		p.Allowed, p.Fix = "no directIO", "remove it"
 	case s.DirectIO == v1alpha1.DirectIOSerial || s.DirectIO == v1alpha1.DirectIOConcurrent:
 		c.ConcurrentDirectIO = s.DirectIO == v1alpha1.DirectIOConcurrent
+		c.SerialDirectIO = !c.ConcurrentDirectIO
 		return nil
 	default:
 		p.What, p.Allowed = "is unknown", `"serial", "concurrent"`

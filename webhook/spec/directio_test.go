@@ -17,7 +17,7 @@ func TestDirectIOReachesTheSidecar(t *testing.T) {
 		parsed, err := ParseVolumeFlag(v.Flag())
 		require.NoError(t, err)
 		require.Equal(t, want, parsed.ConcurrentDirectIO, directIO)
-		if !want {
+		if directIO == "" {
 			require.NotContains(t, v.Flag(), "directIO", "released sidecars reject the key")
 		}
 	}

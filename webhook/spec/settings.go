@@ -19,7 +19,9 @@ func (v Volume) Settings() health.Settings {
 	}
 	return health.Settings{
 		SyncWrites:         v.SyncWrites,
-		ConcurrentDirectIO: v.ConcurrentDirectIO || v.Mode == ModeBlock,
+		ConcurrentDirectIO: v.ConcurrentDirectIO || v.Mode == ModeBlock || !v.SerialDirectIO && !v.Eviction().Enabled(),
+		BalanceReads:       v.BalanceReads,
+		PipelineWrites:     v.PipelineWrites,
 		Bucket:             v.Bucket.Class != "",
 		Ship:               v.Ship,
 		ShipKeep:           v.ShipKeep,

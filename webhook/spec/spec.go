@@ -122,6 +122,12 @@ type Volume struct {
 	SyncWrites bool
 	// ConcurrentDirectIO is set for directIO "concurrent".
 	ConcurrentDirectIO bool
+	// SerialDirectIO is set for directIO "serial". If neither is set, the sidecar chooses.
+	SerialDirectIO bool
+	// BalanceReads is set for peerReads "whenBusy".
+	BalanceReads bool
+	// PipelineWrites is set for remoteWrites "pipelined".
+	PipelineWrites bool
 	// Limits are the I/O limits of the class. In node mode, the sidecar follows the Volume's status
 	// instead, so that they can change.
 	Limits v1alpha1.IOLimits
@@ -188,6 +194,14 @@ func (v Volume) Flag() string {
 	}
 	if v.ConcurrentDirectIO {
 		flag += ",directIO=" + string(v1alpha1.DirectIOConcurrent)
+	} else if v.SerialDirectIO {
+		flag += ",directIO=" + string(v1alpha1.DirectIOSerial)
+	}
+	if v.BalanceReads {
+		flag += ",peerReads=" + string(v1alpha1.PeerReadsWhenBusy)
+	}
+	if v.PipelineWrites {
+		flag += ",remoteWrites=" + string(v1alpha1.RemoteWritesPipelined)
 	}
 	if v.EvictAbove > 0 {
 		flag += fmt.Sprintf(",evictAbove=%d", v.EvictAbove)
@@ -268,15 +282,14 @@ func (v *Volume) setFlag(key, value string) (err error) {
 			err = fmt.Errorf("fs %q is not %q, %q or %q", value, Ext4, XFS, v1alpha1.FSNone)
 		}
 	case "durability":
-		v.SyncWrites = value == string(v1alpha1.DurabilityWrite)
-		if !v.SyncWrites && value != string(v1alpha1.DurabilityFsync) {
-			err = fmt.Errorf("durability %q is not %q or %q", value, v1alpha1.DurabilityFsync, v1alpha1.DurabilityWrite)
-		}
+		v.SyncWrites, err = parseChoice(key, value, v1alpha1.DurabilityFsync, v1alpha1.DurabilityWrite)
 	case "directIO":
-		v.ConcurrentDirectIO = value == string(v1alpha1.DirectIOConcurrent)
-		if !v.ConcurrentDirectIO && value != string(v1alpha1.DirectIOSerial) {
-			err = fmt.Errorf("directIO %q is not %q or %q", value, v1alpha1.DirectIOSerial, v1alpha1.DirectIOConcurrent)
-		}
+		v.ConcurrentDirectIO, err = parseChoice(key, value, v1alpha1.DirectIOSerial, v1alpha1.DirectIOConcurrent)
+		v.SerialDirectIO = !v.ConcurrentDirectIO
+	case "peerReads":
+		v.BalanceReads, err = parseChoice(key, value, v1alpha1.PeerReadsWhenSlow, v1alpha1.PeerReadsWhenBusy)
+	case "remoteWrites":
+		v.PipelineWrites, err = parseChoice(key, value, v1alpha1.RemoteWritesDurable, v1alpha1.RemoteWritesPipelined)
 	case "iops", "bandwidth":
 		err = v.setLimitFlag(key, value)
 	case "evictAbove":
@@ -299,7 +312,7 @@ func (v *Volume) setFlag(key, value string) (err error) {
 		v.Trace, err = ParseTrace(value)
 	default:
 		err = fmt.Errorf("unknown key %q; allowed: name, size, class, replicas, sealing, trace, evictAbove, ship, "+
-			"shipKeep, fs, durability, directIO, iops, bandwidth, shared, locality, standby", key)
+			"shipKeep, fs, durability, directIO, peerReads, remoteWrites, iops, bandwidth, shared, locality, standby", key)
 	}
 	return err
 }

@@ -8,11 +8,12 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/telemetry"
+	"github.com/remora-storage/remora/volume/health"
 )
 
 // Finding describes a problem with a volume.
 type Finding struct {
-	Cause string `json:"cause"`          // a value of remora.waited_for, or full, hang or peer_silent
+	Cause string `json:"cause"`          // a value of remora.waited_for, or full, hang, cpu_limit or peer_silent
 	Node  string `json:"node,omitempty"` // node of the affected peer
 	Text  string `json:"text"`
 }
@@ -55,10 +56,14 @@ func (v Volume) findings(interval, slowTime time.Duration) []Finding {
 		}
 		all = append(all, Finding{Cause: "hang", Text: text})
 	}
-	starved := false
+	starved := v.Throttled >= health.NotableThrottling
+	if starved {
+		all = append(all, Finding{Cause: "cpu_limit", Text: fmt.Sprintf("the sidecar was throttled by its CPU limit in %d%% of "+
+			"the recent scheduling periods: raise sidecar.resources in the VolumeClass", v.Throttled)})
+	}
 	if causes := v.Causes(); len(causes) > 0 && 4*slowTime.Seconds()*v.WaitedFor[causes[0]] >= interval.Seconds() {
 		all = append(all, Finding{Cause: causes[0], Text: cmp.Or(causeTexts[causes[0]], causes[0])})
-		starved = causes[0] == "cpu"
+		starved = starved || causes[0] == "cpu"
 	} else if len(causes) > 0 && (causes[0] == "limit" || causes[0] == "fair_share") { // many short waits
 		all = append(all, Finding{Cause: causes[0], Text: causeTexts[causes[0]]})
 	}

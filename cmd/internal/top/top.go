@@ -46,7 +46,8 @@ type Volume struct {
 
 	Findings    []Finding           `json:"findings"`
 	Directories []Directory         `json:"directories"`
-	Stalled     time.Duration       `json:"stalledNanos"` // time for which the sidecar was starved of CPU
+	Stalled     time.Duration       `json:"stalledNanos"`               // time for which the sidecar was starved of CPU
+	Throttled   int                 `json:"throttledPercent,omitempty"` // see health.Process
 	Rule        string              `json:"rule"`
 	History     []telemetry.Buckets `json:"-"`
 }
@@ -120,7 +121,7 @@ func between(pod string, before, now telemetry.Activity) Volume {
 		Pod: pod, Volume: now.Volume, Claim: now.Claim, InFlight: now.InFlight,
 		WaitedFor: shares(before.WaitedFor, now.WaitedFor),
 		Errors:    map[string]uint64{}, Ops: []Op{}, Peers: []Peer{}, Directories: directories(before, now),
-		Stalled: now.Stalled - before.Stalled, Rule: now.Rule, History: now.History,
+		Stalled: now.Stalled - before.Stalled, Throttled: now.Throttled, Rule: now.Rule, History: now.History,
 	}
 	var slowTime time.Duration
 	for errno, n := range now.Errors {

@@ -27,7 +27,7 @@ func (s *Service) Attach(g *replication.Group, o *v1alpha1.Volume, r *diskdir.Re
 	if s.bucket == nil || err != nil {
 		return
 	}
-	if v := s.ownVolume(o.Name); s.cfg.Relay != nil && v != nil && !o.KeeperOwned() && v.spec.Bucket.Class == "" && !usesBucket(g.Store(), s.cfg.FS) {
+	if v := s.ownVolume(o.Name); s.cfg.Relay != nil && v != nil && !o.KeeperOwned() && v.spec.Bucket.Class == "" && !UsesBucket(g.Store(), s.cfg.FS) {
 		return
 	}
 	if err := s.cfg.FS.RemoveAll(filepath.Join(r.Path(), revertStaging)); err != nil {
@@ -96,8 +96,8 @@ func (s *Service) tierConfig(g *replication.Group, o *v1alpha1.Volume) cold.Conf
 	return cfg
 }
 
-// usesBucket reports whether some of a store's blocks are only in a bucket. The store may be nil.
-func usesBucket(s *store.Store, fs disk.FS) bool {
+// UsesBucket reports whether some of a store's blocks are only in a bucket. The store may be nil.
+func UsesBucket(s *store.Store, fs disk.FS) bool {
 	if s == nil {
 		return false
 	}
@@ -124,7 +124,7 @@ func (v *Volume) CheckTier(ctx context.Context, s *store.Store) error {
 		}
 		return err
 	}
-	if usesBucket(s, v.s.cfg.FS) {
+	if UsesBucket(s, v.s.cfg.FS) {
 		return fmt.Errorf("some of the volume's data exists only in a bucket, but %w", unavailable)
 	}
 	if v.spec.Eviction().Enabled() {

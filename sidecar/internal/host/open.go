@@ -18,6 +18,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/replication"
 	"github.com/remora-storage/remora/sidecar/replication/members"
 	"github.com/remora-storage/remora/sidecar/replication/transport"
+	"github.com/remora-storage/remora/sidecar/replication/wire"
 	"github.com/remora-storage/remora/telemetry"
 )
 
@@ -176,7 +177,8 @@ func (op *opener) peersOf(ctx context.Context, volume string, replica *diskdir.R
 		},
 		Fetch: func(ctx context.Context, from uint64, request []byte) (io.ReadCloser, error) {
 			head := header(bulkKind, from)
-			return op.peers.bulk(ctx, volume, transport.Request{Kind: head.Kind, Group: head.Group, From: head.From, To: head.To, Body: request})
+			return op.peers.bulk(ctx, volume, transport.Request{Kind: head.Kind, Group: head.Group, From: head.From, To: head.To,
+				Body: request, Urgent: request[0] == wire.BulkBlocks})
 		},
 		Members:     func() []members.Member { return op.volumes.wantedMembers(volume) },
 		Node:        func(replica uint64) string { return op.volumes.nodeOf(volume, replica) },

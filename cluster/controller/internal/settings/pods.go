@@ -97,7 +97,19 @@ func (c *check) annotatedVolume(pod *corev1.Pod, has, want spec.Volume) {
 		c.notApplied(pod, "the annotation "+want.Setting(spec.AttrFrom), "it applies only when a volume is created",
 			"restore into a new volume, or remove the annotation")
 	}
-	c.compare(pod, ownSidecar, "volume "+want.Name, has.Settings(), want)
+	settings := has.Settings()
+	if setsDirectIO(want) && !setsDirectIO(has) { // the sidecar has chosen, and earlier releases chose serial
+		for _, o := range c.Volumes {
+			if o.Status.OwnerUID == string(pod.UID) && o.Spec.Class == has.Class && o.Status.FSType == "" && c.Settings(o) != nil {
+				settings.ConcurrentDirectIO = c.Settings(o).ConcurrentDirectIO
+			}
+		}
+	}
+	c.compare(pod, ownSidecar, "volume "+want.Name, settings, want)
+}
+
+func setsDirectIO(v spec.Volume) bool {
+	return v.FSType == "" && (v.ConcurrentDirectIO || v.SerialDirectIO)
 }
 
 func (c *check) editedAnnotation(pod *corev1.Pod, key string) {
@@ -135,7 +147,13 @@ func (c *check) compare(pod *corev1.Pod, server, volume string, has health.Setti
 	if has.SyncWrites != want.SyncWrites {
 		differs("durability", want.Durability(), has.Durability())
 	}
-	if has.ConcurrentDirectIO != want.ConcurrentDirectIO {
+	if has.BalanceReads != want.BalanceReads {
+		differs("peerReads", want.PeerReads(), has.PeerReads())
+	}
+	if has.PipelineWrites != want.PipelineWrites {
+		differs("remoteWrites", want.RemoteWrites(), has.RemoteWrites())
+	}
+	if has.ConcurrentDirectIO != want.ConcurrentDirectIO && setsDirectIO(wanted) {
 		// A guest inherits the FUSE connection, so a rolling update would keep the old mode.
 		c.notApplied(pod, ofClass(wanted.Class, "directIO", want.DirectIO()),
 			fmt.Sprintf("%s was mounted with directIO: %s", volume, has.DirectIO()),

@@ -39,7 +39,7 @@ type Handler struct {
 func (s *Service) PodHandler(p Pod, about func(context.Context) (podsocket.Pod, error)) *Handler {
 	volumes := slices.AppendSeq(slices.Clone(p.Shared), maps.Keys(p.Volumes))
 	slices.Sort(volumes)
-	return &Handler{s: s, pod: &p, about: about, process: &reports.Process{Tenant: p.Namespace},
+	return &Handler{s: s, pod: &p, about: about, process: &reports.Process{Tenant: p.Namespace, Pod: p.UID},
 		self: identity.Identity{Tenant: p.Namespace, Pod: p.Name, Volumes: volumes}}
 }
 

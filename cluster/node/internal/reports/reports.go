@@ -15,6 +15,7 @@ import (
 type Process struct {
 	Tenant string
 	Keeper bool
+	Pod    string // UID of a sidecar's pod
 }
 
 // Report is the latest report of a process, and what the process did since the one before.
@@ -98,8 +99,8 @@ func (s *Store) Usage(tenant, id string) health.Usage {
 	return health.Usage{}
 }
 
-// Merge returns a node's report with Replicas and Silent set. If two processes report a replica, the
-// newer report wins.
+// Merge returns a node's report with Replicas, Silent and Throttled set. If two processes report a
+// replica, the newer report wins.
 func (s *Store) Merge() health.Node {
 	n := health.Node{Replicas: map[string]health.Replica{}, Silent: map[string]time.Duration{}}
 	all := s.All()
@@ -112,6 +113,12 @@ func (s *Store) Merge() health.Node {
 		for _, replica := range r.Replicas {
 			replica.Written = 0
 			n.Replicas[health.ReplicaKey(replica.Volume, replica.ID)] = replica
+		}
+		if !p.Keeper && r.Throttled >= health.NotableThrottling {
+			if n.Throttled == nil {
+				n.Throttled = map[string]int{}
+			}
+			n.Throttled[p.Pod] = min(r.Throttled, 100)
 		}
 		if !p.Keeper { // a tenant's pod is not trusted to report a silent node
 			continue
