@@ -3,7 +3,6 @@ package replication
 import (
 	"cmp"
 	"errors"
-	"slices"
 	"sync"
 	"time"
 
@@ -170,17 +169,6 @@ func wake(c chan struct{}) {
 	}
 }
 
-// commitDelay returns how long a record without a waiter stays uncommitted. While ext4 writes its own journal
-// for a sync of the arena, it accepts no direct writes, so frequent commits leave a disk with latency idle.
-func (d *Disk) commitDelay() time.Duration {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.load.HasLatency() && slices.ContainsFunc(d.groups, func(g *Group) bool { return !g.log.PlacedIsSynced() }) {
-		return 5 * d.cfg.MaxDelay
-	}
-	return d.cfg.MaxDelay
-}
-
 // background commits the records that have no waiter.
 func (d *Disk) background() {
 	timer := time.NewTimer(0)
@@ -194,7 +182,7 @@ func (d *Disk) background() {
 			return
 		case <-d.kick:
 		}
-		timer.Reset(d.commitDelay())
+		timer.Reset(d.cfg.MaxDelay)
 		select {
 		case <-d.done:
 			return

@@ -105,7 +105,7 @@ func (o *Owner) AppendAndPublish(r *record.Record, span telemetry.SpanRef, publi
 		} else {
 			o.bulk.smallChanges = true
 		}
-		much = o.unaccepted > l.cfg.MaxUnaccepted/4 && !l.cfg.Load.HasLatency()
+		much = o.unaccepted > l.cfg.MaxUnaccepted/4
 		sendNow = !l.core.Alone() && l.IsLarge(r.DataBytes())
 	})
 	if sendNow { // so that the peers receive a large record while the previous one is being synced
