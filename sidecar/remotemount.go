@@ -91,6 +91,9 @@ func (v *volume) startRemote(owner *remote.Client) (err error) {
 		return err
 	}
 	if v.spec.Remote {
+		settings := v.spec.Settings()
+		settings.SyncWrites, settings.ConcurrentDirectIO = !cfg.PipelineWrites, v.session.ConcurrentDirectIO()
+		v.settings.Store(&settings)
 		v.trace.SetTree(v.session, v.spec.DirectoryNames())
 	}
 	if v.setState(status.Recovering); v.spec.FSType == "" { // a block volume becomes Mounted in bringUpDisk

@@ -23,11 +23,12 @@ import (
 //  1. An fsync, and any change that is not written behind, first waits for the writes that have returned. The
 //     volume thus remains a prefix of its history.
 //  2. A read waits only for the writes that it overlaps, and a stat for those of its file.
-//  3. The kernel does not report when a file is closed. A write that fails after it has returned is therefore
-//     final for the mount, like a failed commit: every later change and fsync fails.
-//  4. A session that stops first waits for its writes, because the pod may be ending.
+//  3. An fsync covers all files. A write that fails after it has returned is therefore final for the mount,
+//     like a failed commit: every later change and fsync fails.
+//  4. The request file ends with the pod. A close therefore waits for the writes of its file, and a session
+//     that stops waits for all writes.
 
-// drainTimeout limits the wait of rule 4. A successor sends the remaining writes.
+// drainTimeout limits the wait of a session that stops. A successor sends the remaining writes.
 const drainTimeout = 4 * time.Second
 
 // freeSpace is what a sole client knows about the free space of its volume.
@@ -156,9 +157,19 @@ func (s *Session) lostWrite() error {
 	return nil
 }
 
-// drainWrites implements rule 4.
+// closeFile implements rule 4 for a close.
+func (s *Session) closeFile(ino meta.Ino) error {
+	err := s.behind.flush(ino, 0)
+	return cmp.Or(s.behind.clientError(), err)
+}
+
+// drainWrites implements rule 4 for Stop.
 func (s *Session) drainWrites() {
-	defer time.AfterFunc(drainTimeout, s.cfg.Sole.Close).Stop()
+	defer time.AfterFunc(drainTimeout, func() {
+		s.cfg.Logger.Error("stopping with unsynced writes that have not reached a quorum; they are lost unless another "+
+			"sidecar takes over this mount", "volume", s.cfg.Volume, "waited", drainTimeout)
+		s.cfg.Sole.Close()
+	}).Stop()
 	s.space.addAllocating(1)
 	s.behind.starting.Lock()
 	defer s.behind.starting.Unlock()

@@ -249,3 +249,17 @@ func TestStopWaitsForPipelinedWrites(t *testing.T) {
 	m.session.Stop()
 	require.EqualValues(t, 9, m.blocksAtOwner())
 }
+
+func TestCloseWaitsForPipelinedWrites(t *testing.T) {
+	const opFlush = 25
+	m := startSole(t, 1<<30)
+	other := m.mknod("other")
+	m.log.commit.Lock()
+	m.writeBehind(1)
+	m.send(opFlush, other, [3]uint64{})
+	require.NoError(t, m.expectReplies(1))
+	m.send(opFlush, m.file, [3]uint64{})
+	m.requireSilence()
+	m.log.commit.Unlock()
+	require.NoError(t, m.expectReplies(1))
+}

@@ -87,8 +87,13 @@ func setAttr(in *fuse.SetAttrIn) cachefs.SetAttr {
 func (w *worker) Open(<-chan struct{}, *fuse.OpenIn, *fuse.OpenOut) fuse.Status { return fuse.ENOSYS }
 
 // Flush returns ENOSYS, after which the kernel stops sending FLUSH. There is nothing to flush,
-// because writes are already in the journal.
-func (w *worker) Flush(<-chan struct{}, *fuse.FlushIn) fuse.Status { return fuse.ENOSYS }
+// because writes are already in the journal, unless they are pipelined.
+func (w *worker) Flush(_ <-chan struct{}, in *fuse.FlushIn) fuse.Status {
+	if !w.s.cfg.PipelineWrites || w.s.cfg.disk() != nil {
+		return fuse.ENOSYS
+	}
+	return w.status(w.s.closeFile(meta.Ino(in.NodeId)))
+}
 
 func (w *worker) Read(_ <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.ReadResult, fuse.Status) {
 	w.caller.IO.SetRange(int64(in.Offset), int(in.Size))

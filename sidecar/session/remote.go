@@ -68,7 +68,7 @@ func (s *Session) needsOwner(in []byte) bool {
 	case opFsync, opFsyncdir:
 		return s.behind.hasPending()
 	case opFlush, opRelease:
-		return s.remote != nil && (s.remote.client.MayHoldLocks(ino) || s.behind.isPending(ino))
+		return s.remote != nil && s.remote.client.MayHoldLocks(ino) || s.behind.isPending(ino)
 	}
 	return true
 }

@@ -19,7 +19,7 @@ func (c *Class) setPeerReads(s v1alpha1.VolumeClassSpec) []Problem {
 		return nil
 	default:
 		p.What, p.Allowed = "is unknown", `"whenSlow", "whenBusy"`
-		p.Fix = didYouMean(p.Value, []string{"whenSlow", "whenBusy"}, `use "whenBusy", or omit the field`)
+		p.Fix = didYouMean(p.Value, []string{"whenSlow", "whenBusy"}, `use "whenSlow" for the fewest reads from peers, or "whenBusy"`)
 	}
 	return []Problem{p}
 }
