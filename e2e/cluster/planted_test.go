@@ -24,8 +24,8 @@ func TestPlantedInCluster(t *testing.T) {
 	require.NoError(t, err)
 	overlay := planted.Overlay(t, absolute, []planted.Edit{{
 		File: "sidecar/replication/journal/sync.go",
-		Old:  "if err := sp.s.file.SyncData(); err != nil {",
-		New:  "if err := error(nil); err != nil {",
+		Old:  "if err = spans[i].s.file.SyncData(); err != nil {",
+		New:  "if err = error(nil); err != nil {",
 	}})
 	t.Chdir(root)
 	run := func(program string, args ...string) (string, error) {

@@ -13,8 +13,8 @@ const (
 	spareTime   = 100 * time.Millisecond
 	// replyBudget limits the memory for the replies to reads outside the pool, in bytes. Each of them counts
 	// as at least minReplyCost, which also limits their number.
-	replyBudget  = 16 << 20
-	minReplyCost = 32 << 10
+	replyBudget  = 8 << 20
+	minReplyCost = 16 << 10
 )
 
 // deferLocal hands a request to a worker outside the pool if it would block the last reader of a pool that

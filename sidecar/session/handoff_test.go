@@ -78,7 +78,7 @@ func TestEveryRequestReachesTheDisk(t *testing.T) {
 }
 
 func TestLargeReadsStayWithinTheirBudget(t *testing.T) {
-	const requests, inPool, inBudget = 256, 8, 15
+	const requests, inPool, inBudget = 256, 8, 7
 	k, d, files := startSlowDisk(t, false, 1)
 	for range requests {
 		k.sendRead(files[0], 0, 1<<20)

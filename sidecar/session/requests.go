@@ -1,7 +1,6 @@
 package session
 
 import (
-	"bytes"
 	"encoding/binary"
 	"fmt"
 	"os"
@@ -10,6 +9,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/remora-storage/remora/internal/sharedbuf"
 )
 
 const (
@@ -41,9 +42,10 @@ type requests struct {
 // the application would see EIO instead of a pause. (Measured: one failure in a few hundred kills
 // with a heap buffer, none in 2,000 with a prefaulted one.)
 type buffer struct {
-	b     []byte
-	slot  int  // slot in the request file, or -1
-	aside bool // b is a heap copy of the request, which is also in the slot if there is one
+	b      []byte
+	slot   int               // slot in the request file, or -1
+	aside  bool              // b is a heap copy of the request, which is also in the slot if there is one
+	memory *sharedbuf.Buffer // holds that copy until the request is complete; may be nil
 }
 
 // asideLimit and asideCount limit the total size and the number of requests that are set aside.
@@ -113,7 +115,9 @@ func (r *requests) full(size int) bool {
 
 // setAside copies a request out of the buffer that it was read into.
 func (r *requests) setAside(request []byte) (buffer, error) {
-	b := buffer{b: bytes.Clone(request), slot: -1, aside: true}
+	b := buffer{slot: -1, aside: true}
+	b.b, b.memory = sharedbuf.Get(len(request))
+	copy(b.b, request)
 	if r.inFile() {
 		var err error
 		if b.slot, err = r.slot(); err != nil {
@@ -153,6 +157,7 @@ func (r *requests) complete(b *buffer) {
 		return
 	}
 	r.count(b, -1)
+	b.memory.Release()
 	if b.slot >= 0 {
 		_ = r.empty(b.slot) // on failure, a successor learns from the kernel that the request is done
 	}
