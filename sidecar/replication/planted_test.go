@@ -45,8 +45,6 @@ func TestPlantedBugs(t *testing.T) {
 			{journal + "open.go", "\treturn f.SyncData()\n", "\treturn nil\n"}}},
 		{"the journal is synced without the arena content that its frames refer to", points, []edit{
 			{core + "recordlog/placer.go", "\tif err := l.replica.Store().SyncPlaced(); err != nil {\n", "\tif err := error(nil); err != nil {\n"}}},
-		{"a commit is acknowledged before the concurrent sync of the arena", points, []edit{
-			{core + "commit.go", "\t\t\terr = cmp.Or(err, syncPlaced())\n", "\t\t\t_ = syncPlaced\n"}}},
 		{"recovery does not verify the arena content that frames refer to", points, []edit{
 			{journal + "walk.go", "; err != nil || !good {\n", "; err != nil || !good && false {\n"}}},
 		{"the seal file is not repaired from the journal", points, []edit{
@@ -90,6 +88,14 @@ func TestPlantedInPlacer(t *testing.T) {
 	const test = "TestOverwrittenPlacedContentSurvives"
 	noMark := edit{"sidecar/replication/recordlog/placer.go", "\treturn l.writeSyncMark()\n", "\treturn nil\n"}
 	require.Contains(t, runPlanted(t, "./replicationtest", test, []edit{noMark}), "--- FAIL: "+test)
+}
+
+// TestPlantedInConcurrentSyncs acknowledges a commit while its arena is still being synced. A sync in memory ends
+// too soon for random crash points to find that.
+func TestPlantedInConcurrentSyncs(t *testing.T) {
+	const test = "TestACommitWaitsForOneSync"
+	early := edit{"sidecar/replication/commit.go", "err = cmp.Or(err, syncPlaced())", "_ = syncPlaced"}
+	require.Contains(t, runPlanted(t, ".", test, []edit{early}), "--- FAIL: "+test+"/arena")
 }
 
 // runPlanted runs a test with the edits applied, and returns its output.
