@@ -149,7 +149,8 @@ func (i *instance) kill(pid int, again bool) int {
 	require.NoError(i.t, syscall.Kill(pid, syscall.SIGKILL))
 	if again {
 		if next := i.status().PID; next != nil && *next != pid {
-			_ = syscall.Kill(*next, syscall.SIGKILL) // the process may have exited
+			pid = *next                            // it may have begun to serve, and exists until it is reaped
+			_ = syscall.Kill(pid, syscall.SIGKILL) // the process may have exited
 		}
 	}
 	for deadline := time.Now().Add(startLimit); time.Now().Before(deadline); time.Sleep(2 * time.Millisecond) {
@@ -157,7 +158,7 @@ func (i *instance) kill(pid int, again bool) int {
 		if len(all) <= before {
 			continue
 		}
-		if next, err := strconv.Atoi(all[len(all)-1][1]); err == nil && syscall.Kill(next, 0) == nil {
+		if next, err := strconv.Atoi(all[len(all)-1][1]); err == nil && next != pid && syscall.Kill(next, 0) == nil {
 			return next
 		}
 	}
