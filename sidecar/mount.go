@@ -129,7 +129,7 @@ func (v *volume) mount(context.Context) error {
 func (v *volume) concurrentDirectIO() bool {
 	if v.spec.ConcurrentDirectIO || v.spec.SerialDirectIO || v.spec.Eviction().Enabled() {
 		return v.spec.ConcurrentDirectIO
-	} else if v.spec.Remote {
+	} else if v.remote.Load() != nil {
 		return v.spec.Bucket.From == "" // only the owner knows whether the download is complete
 	}
 	return !backup.UsesBucket(v.group.Store(), v.s.cfg.fs)
