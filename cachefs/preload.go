@@ -15,7 +15,12 @@ import (
 // preload reads a key from the store. If the value is still the newest, it passes it to keep, with FS.mu held
 // for reading. Otherwise, the store has at least cached the key's page.
 func (fs *FS) preload(key []byte, keep func(value []byte, found bool)) {
+	fs.mu.RLock()
 	batches := fs.appliedBatches.Load()
+	_, _, inOverlay := fs.view.over.get(key)
+	if fs.mu.RUnlock(); inOverlay {
+		return
+	}
 	value, found, err := fs.cfg.State.Get(key)
 	fs.mu.RLock()
 	defer fs.mu.RUnlock()
