@@ -88,3 +88,31 @@ func TestPeersServeOnlyTheSameBlocks(t *testing.T) {
 	_, err = n.group.ReadPeer(ctx, 2, at, got)
 	require.Error(t, err)
 }
+
+// TestBulkWritesLeaveSpaceForCommits pauses the apply loop, as a checkpoint does, under more writes than
+// Config.MaxUnapplied allows.
+func TestBulkWritesLeaveSpaceForCommits(t *testing.T) {
+	const writes, size, half = 640, 64 << 10, 16 << 20
+	n := newTrio(t, 1).nodes[1]
+	n.own(true)
+	n.file("f", 0)
+	file, err := n.fs1.Lookup(meta.Root, "f")
+	require.NoError(t, err)
+	var writers sync.WaitGroup
+	var early atomic.Int64 // bytes that were written before any wait could time out
+	data := make([]byte, size)
+	require.NoError(t, n.group.Still(t.Context(), func(*store.Store) error {
+		began := time.Now()
+		for i := range uint64(writes) {
+			writers.Go(func() {
+				_, err := n.fs1.Write(&cachefs.Caller{}, file.Ino, i*size, data, false)
+				if assert.NoError(t, err); time.Since(began) < 2*time.Second {
+					early.Add(size)
+				}
+			})
+		}
+		writers.Wait()
+		return nil
+	}))
+	require.LessOrEqual(t, early.Load(), int64(half+size))
+}

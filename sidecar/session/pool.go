@@ -115,7 +115,7 @@ func (s *Session) join(w *worker, l *leftover) (err error) {
 		w.in, err = s.requests.buffer()
 	}
 	if err == nil {
-		w.out, err = newBuffer(slotSize)
+		w.out, err = mapBuffer(slotSize, 0) // small replies touch few of its pages
 	}
 	if err != nil {
 		return err

@@ -164,8 +164,11 @@ func (r *requests) complete(b *buffer) {
 }
 
 // newBuffer allocates memory whose pages are all faulted in.
-func newBuffer(size int) ([]byte, error) {
-	b, err := unix.Mmap(-1, 0, size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS|unix.MAP_POPULATE)
+func newBuffer(size int) ([]byte, error) { return mapBuffer(size, unix.MAP_POPULATE) }
+
+// mapBuffer allocates memory outside the Go heap, with additional flags for mmap.
+func mapBuffer(size, flags int) ([]byte, error) {
+	b, err := unix.Mmap(-1, 0, size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS|flags)
 	if err != nil {
 		return nil, fmt.Errorf("allocate FUSE request buffer: %w", err)
 	}

@@ -13,6 +13,10 @@ const (
 	// minWindowLatency keeps fast hardware from trading throughput for a few milliseconds.
 	minWindowLatency = int64(5 * time.Millisecond)
 	minWindowBytes   = 512 << 10
+
+	// backlogWriteBytes is the size from which a write waits in reserveBacklog, for up to backlogTimeout.
+	backlogWriteBytes = 32 << 10
+	backlogTimeout    = 2 * time.Second
 )
 
 // bulkWindow limits the large writes in flight while small changes are being committed. The log is ordered,
@@ -87,14 +91,43 @@ func (w *bulkWindow) full(now int64) bool {
 	return now < w.contendedUntil && w.bytes > size
 }
 
-// BeginWrite blocks while a write of the given size would delay commits too much. It admits at least one
-// write per contentionTime. The caller must hold no lock, and must call EndWrite once the record is appended
-// or has failed.
+// BeginWrite blocks while a write of the given size would delay commits too much. The caller must hold no
+// lock, and must call EndWrite once the record is appended or has failed.
 func (o *Owner) BeginWrite(bytes int) (waited bool) {
-	l := o.log
-	if !l.IsLarge(bytes) {
-		return false
+	if bytes >= backlogWriteBytes {
+		waited = o.reserveBacklog(int64(bytes))
 	}
+	return o.log.IsLarge(bytes) && o.enterWindow(bytes) || waited
+}
+
+// reserveBacklog waits until a write fits into half of Config.MaxUnapplied. That bounds the memory of many
+// concurrent writers, which have all passed Admit, and leaves the other half to commits during a checkpoint.
+// A longer stall than backlogTimeout is left to Admit, where waiting writes do not delay reads.
+func (o *Owner) reserveBacklog(bytes int64) (waited bool) {
+	l, end := o.log, time.Now().Add(backlogTimeout)
+	o.backlogTurn.Lock()
+	defer o.backlogTurn.Unlock()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	full := func() bool {
+		return l.unapplied+o.reserved > l.cfg.MaxUnapplied/2 && time.Now().Before(end) &&
+			o.err() == nil && !l.replica.Closing() && !l.replica.Stalled()
+	}
+	if waited = full(); waited {
+		defer time.AfterFunc(time.Until(end), l.Wake).Stop()
+		defer l.applier.ApplyNow()()
+		l.cfg.Disk.RequestCommit(true)
+	}
+	for full() {
+		l.changed.Wait()
+	}
+	o.reserved += bytes
+	return waited
+}
+
+// enterWindow waits for the bulkWindow. It admits at least one write per contentionTime.
+func (o *Owner) enterWindow(bytes int) (waited bool) {
+	l := o.log
 	o.bulkTurn.Lock()
 	defer o.bulkTurn.Unlock()
 	l.mu.Lock()
@@ -113,10 +146,18 @@ func (o *Owner) BeginWrite(bytes int) (waited bool) {
 
 // EndWrite completes a call of BeginWrite.
 func (o *Owner) EndWrite(bytes int) {
-	if l := o.log; l.IsLarge(bytes) {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		o.bulk.bytes -= int64(bytes)
-		l.changed.Broadcast()
+	l := o.log
+	reserved, large := bytes >= backlogWriteBytes, l.IsLarge(bytes)
+	if !reserved && !large {
+		return
 	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if reserved {
+		o.reserved -= int64(bytes)
+	}
+	if large {
+		o.bulk.bytes -= int64(bytes)
+	}
+	l.changed.Broadcast()
 }

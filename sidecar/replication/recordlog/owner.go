@@ -29,9 +29,11 @@ type Owner struct {
 	lost       int // number of acknowledged records that were discarded
 	waiters    []*waiter
 	bulk       bulkWindow
+	reserved   int64 // bytes of the writes between reserveBacklog and EndWrite
 
 	// The following fields do not need the log's lock.
-	bulkTurn    sync.Mutex // held by the first caller of BeginWrite; taken before the log's lock
+	bulkTurn    sync.Mutex // held by the first caller of enterWindow; taken before the log's lock
+	backlogTurn sync.Mutex // the same for reserveBacklog
 	idleWaiters sync.Pool
 	wokeMany    atomic.Bool // the last commit that woke any waiter woke more than one
 }
