@@ -28,18 +28,24 @@ type Mount struct {
 	// writingBack is held for reading during a writeback, so that none from before KeepZero is executed after it.
 	writingBack sync.RWMutex
 
-	mu       sync.Mutex
-	unnamed  map[meta.Ino]bool // O_TMPFILE files that the kernel may not have received yet
-	mapped   map[meta.Ino]bool // files that the kernel has written back
-	lost     map[meta.Ino]bool // files of which it has failed to write back a page
-	keptZero map[meta.Ino][2]uint64
+	mu      sync.Mutex
+	unnamed map[meta.Ino]bool // O_TMPFILE files that the kernel may not have received yet
+	mapped  map[meta.Ino]bool // files that the kernel has written back
+	lost    map[meta.Ino]bool // files of which it has failed to write back a page
+	kept    map[meta.Ino]keptRange
+}
+
+// keptRange is the content that a change in progress gives to the bytes [from, to).
+type keptRange struct {
+	from, to uint64
+	data     []byte // nil means zeros
 }
 
 // NewMount returns the Mount of a client with ClientConfig.Sole, or of a client that uses only a Disk
 // or the methods for mapped pages.
 func NewMount(client *Client) *Mount {
 	return &Mount{client: client, do: client.Do, unnamed: map[meta.Ino]bool{}, mapped: map[meta.Ino]bool{},
-		lost: map[meta.Ino]bool{}, keptZero: map[meta.Ino][2]uint64{}}
+		lost: map[meta.Ino]bool{}, kept: map[meta.Ino]keptRange{}}
 }
 
 // Client returns the mount's Client.
@@ -106,25 +112,39 @@ func (m *Mount) MappedWriteError(ino meta.Ino) error {
 func (m *Mount) KeepZero(ino meta.Ino, from, to uint64) (release func()) {
 	m.writingBack.Lock()
 	defer m.writingBack.Unlock()
+	return m.keep(ino, keptRange{from: from, to: to})
+}
+
+// KeepWritten is like KeepZero for the data of a write, which must not change until release or the file's
+// next call.
+func (m *Mount) KeepWritten(ino meta.Ino, off uint64, data []byte) (release func()) {
+	if m.WasMapped(ino) { // writes to other files need not wait for writebacks
+		m.writingBack.Lock()
+		defer m.writingBack.Unlock()
+	}
+	return m.keep(ino, keptRange{off, off + uint64(len(data)), data})
+}
+
+func (m *Mount) keep(ino meta.Ino, r keptRange) (release func()) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.keptZero[ino] = [2]uint64{from, to}
+	m.kept[ino] = r
 	return func() {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		delete(m.keptZero, ino)
+		delete(m.kept, ino)
 	}
 }
 
 func (m *Mount) keepsZero(ino meta.Ino) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	_, keeps := m.keptZero[ino]
-	return keeps
+	r, keeps := m.kept[ino]
+	return keeps && r.data == nil
 }
 
-// BeginWriteback applies KeepZero to data that the kernel writes back at off. The caller must call end
-// once the write has its reply.
+// BeginWriteback applies KeepZero and KeepWritten to data that the kernel writes back at off. The caller
+// must call end once the write has its reply.
 func (m *Mount) BeginWriteback(ino meta.Ino, off uint64, data []byte) (end func()) {
 	m.writingBack.RLock()
 	m.mu.Lock()
@@ -133,8 +153,11 @@ func (m *Mount) BeginWriteback(ino meta.Ino, off uint64, data []byte) (end func(
 		clear(m.mapped)
 	}
 	m.mapped[ino] = true
-	if from, to := max(m.keptZero[ino][0], off), min(m.keptZero[ino][1], off+uint64(len(data))); from < to {
+	kept := m.kept[ino]
+	if from, to := max(kept.from, off), min(kept.to, off+uint64(len(data))); from < to && kept.data == nil {
 		clear(data[from-off : to-off])
+	} else if from < to {
+		copy(data[from-off:to-off], kept.data[from-kept.from:])
 	}
 	return m.writingBack.RUnlock
 }

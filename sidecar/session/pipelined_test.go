@@ -63,9 +63,10 @@ func (c pipeConn) Write(parts ...[]byte) error {
 	return err
 }
 
-// soleMount is a remote mount with pipelined writes, and its owner.
-type soleMount struct {
+// remoteMount is a remote mount and its owner. A sole client has pipelined writes.
+type remoteMount struct {
 	*kernel
+	sole    bool // otherwise, the volume is shared
 	log     ownerLog
 	owner   *cachefs.FS
 	server  *remote.Server
@@ -74,18 +75,20 @@ type soleMount struct {
 	file    uint64 // has one block
 }
 
-func startSole(t *testing.T, size uint64) *soleMount {
-	m := &soleMount{}
+func startSole(t *testing.T, size uint64) *remoteMount { return startRemote(t, size, true) }
+
+func startRemote(t *testing.T, size uint64, sole bool) *remoteMount {
+	m := &remoteMount{sole: sole}
 	m.connect(t)
 	var err error
 	m.owner, err = cachefs.Open(t.Context(), cachefs.Config{Log: &m.log, State: &m.log, Epoch: 1, Incarnation: 1, Size: size,
-		Session: cachefs.SharedSession, SoleClient: true, Now: time.Now, Logger: m.cfg.Logger}, true)
+		Session: cachefs.SharedSession, SoleClient: sole, Now: time.Now, Logger: m.cfg.Logger}, true)
 	require.NoError(t, err)
 	t.Cleanup(m.owner.Close)
 	metrics, _ := remote.NewMetrics().Own("v")
-	m.server = remote.NewServer(t.Context(), remote.ServerConfig{FS: m.owner, Sole: true, Metrics: metrics, Logger: m.cfg.Logger,
+	m.server = remote.NewServer(t.Context(), remote.ServerConfig{FS: m.owner, Sole: sole, Metrics: metrics, Logger: m.cfg.Logger,
 		Confirm: func(context.Context) error { return nil }, Standing: func(string) remote.Standing { return remote.Listed }})
-	m.cfg.PipelineWrites = true
+	m.cfg.PipelineWrites = sole
 	m.init(allFlags)
 	m.start()
 	require.NoError(t, m.expectReplies(1))
@@ -96,14 +99,14 @@ func startSole(t *testing.T, size uint64) *soleMount {
 	return m
 }
 
-func (m *soleMount) connect(t *testing.T) {
+func (m *remoteMount) connect(t *testing.T) {
 	k, cfg, unused := connect(t)
 	unused.Close()
 	m.kernel, m.cfg = k, cfg
 	t.Cleanup(func() { require.NoError(t, unix.Close(k.fd)) })
 }
 
-func (m *soleMount) start() {
+func (m *remoteMount) start() {
 	ctx := m.t.Context()
 	dial := func(context.Context, string) (remote.Conn, error) {
 		client, server := net.Pipe()
@@ -114,20 +117,24 @@ func (m *soleMount) start() {
 		}()
 		return pipeConn{client}, nil
 	}
-	m.cfg.Sole = remote.NewMount(remote.NewClient(remote.ClientConfig{Volume: "v", Pod: "p", Session: 7, New: m.cfg.Init == nil,
-		Sole: true, Addresses: func() []string { return []string{"owner"} }, Dial: dial, Metrics: remote.NewMetrics(), Logger: m.cfg.Logger}))
-	m.t.Cleanup(m.cfg.Sole.Close)
+	client := remote.NewClient(remote.ClientConfig{Volume: "v", Pod: "p", Session: 7, New: m.cfg.Init == nil,
+		Sole: m.sole, Addresses: func() []string { return []string{"owner"} }, Dial: dial, Metrics: remote.NewMetrics(), Logger: m.cfg.Logger})
+	if m.t.Cleanup(client.Close); m.sole {
+		m.cfg.Sole = remote.NewMount(client)
+	} else {
+		m.cfg.Remote = client
+	}
 	var err error
 	m.session, err = session.Start(m.cfg, nil)
 	require.NoError(m.t, err)
 }
 
-func (m *soleMount) writeBlock(off uint64) {
+func (m *remoteMount) writeBlock(off uint64) {
 	m.send(16, m.file, [2]uint64{1: off}, [2]uint32{record.BlockSize}, [2]uint64{}, coldContent(6)[:record.BlockSize])
 }
 
 // writeBehind writes a block to each of the next n chunks, which must not wait for the owner.
-func (m *soleMount) writeBehind(n uint64) {
+func (m *remoteMount) writeBehind(n uint64) {
 	m.t.Helper()
 	for i := range n {
 		m.writeBlock((i + 1) * record.ChunkSize)
@@ -135,13 +142,13 @@ func (m *soleMount) writeBehind(n uint64) {
 	}
 }
 
-func (m *soleMount) requireSilence() {
+func (m *remoteMount) requireSilence() {
 	m.t.Helper()
 	replies, _ := unix.Poll([]unix.PollFd{{Fd: int32(m.fd), Events: unix.POLLIN}}, 50)
 	require.LessOrEqual(m.t, replies, 0) // a signal gives -1
 }
 
-func (m *soleMount) blocksAtOwner() uint64 {
+func (m *remoteMount) blocksAtOwner() uint64 {
 	a, _ := m.owner.Attr(meta.Ino(m.file))
 	return a.Blocks
 }
@@ -166,14 +173,14 @@ func TestRequestsObservePipelinedWrites(t *testing.T) {
 	const size = record.ChunkSize + record.BlockSize
 	le := binary.LittleEndian
 	for name, c := range map[string]struct {
-		send   func(*soleMount)
+		send   func(*remoteMount)
 		result func([]byte) uint64
 		want   uint64
 	}{
-		"read":   {func(m *soleMount) { m.sendRead(m.file, record.ChunkSize, 1) }, func(b []byte) uint64 { return uint64(b[0]) }, 7},
-		"hole":   {func(m *soleMount) { m.sendRead(m.file, 8192, 5) }, func(b []byte) uint64 { return uint64(len(b)) }, 5},
-		"stat":   {func(m *soleMount) { m.send(3, m.file, [4]uint32{}) }, func(b []byte) uint64 { return le.Uint64(b[24:]) }, size},
-		"lookup": {func(m *soleMount) { m.send(1, 1, "file") }, func(b []byte) uint64 { return le.Uint64(b[48:]) }, size},
+		"read":   {func(m *remoteMount) { m.sendRead(m.file, record.ChunkSize, 1) }, func(b []byte) uint64 { return uint64(b[0]) }, 7},
+		"hole":   {func(m *remoteMount) { m.sendRead(m.file, 8192, 5) }, func(b []byte) uint64 { return uint64(len(b)) }, 5},
+		"stat":   {func(m *remoteMount) { m.send(3, m.file, [4]uint32{}) }, func(b []byte) uint64 { return le.Uint64(b[24:]) }, size},
+		"lookup": {func(m *remoteMount) { m.send(1, 1, "file") }, func(b []byte) uint64 { return le.Uint64(b[48:]) }, size},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := startSole(t, 1<<30)
@@ -199,7 +206,7 @@ func TestWritesToANearlyFullVolumeAreNotPipelined(t *testing.T) {
 }
 
 // restart replaces the session by one without pipelined writes, after its client has been closed.
-func (m *soleMount) restart() {
+func (m *remoteMount) restart() {
 	m.session.Stop()
 	h, unique := m.cfg.Connection.(*holder), m.unique
 	m.connect(m.t)
@@ -207,7 +214,7 @@ func (m *soleMount) restart() {
 	m.start()
 }
 
-func (m *soleMount) fsyncResult() syscall.Errno {
+func (m *remoteMount) fsyncResult() syscall.Errno {
 	m.fsync()
 	errno, _ := m.replyAfterNotifications()
 	return errno

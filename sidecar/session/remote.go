@@ -27,11 +27,12 @@ import (
 
 // remoteMount is the state of a session with Config.Remote.
 type remoteMount struct {
-	client  *remote.Client
-	mapped  *remote.Mount // tracks the writeback of mapped pages
-	inodes  *remoteInodes
-	ahead   lookahead
-	removed removedDirs
+	client     *remote.Client
+	mapped     *remote.Mount // tracks the writeback of mapped pages
+	inodes     *remoteInodes
+	ahead      lookahead
+	removed    removedDirs
+	overtaking overtakingReads
 	// lostWrites is the set of node IDs for which the writeback of a mapped page has failed.
 	lostWrites sync.Map
 }

@@ -63,6 +63,9 @@ func (r remoteWorker) Read(_ <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse
 	r.w.caller.IO.SetRange(int64(in.Offset), int(in.Size))
 	q := onInode(remote.OpRead, &in.InHeader)
 	q.Offset, q.Length, q.Into = in.Offset, uint64(len(buf)), buf
+	if in.Flags&(syscall.O_DIRECT|syscall.O_APPEND) == 0 { // the reply fills cached pages
+		defer r.w.s.remote.overtaking.beginRead(r.access(in.NodeId, in.Offset, len(buf)))()
+	}
 	reply, status := r.do(q)
 	if !status.Ok() {
 		return nil, status
@@ -79,6 +82,8 @@ func (r remoteWorker) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (u
 		defer r.w.s.remote.mapped.BeginWriteback(q.Ino, in.Offset, data)()
 	} else if in.Flags&syscall.O_APPEND != 0 {
 		q.Flags = remote.WriteAppend
+	} else if in.Flags&syscall.O_DIRECT == 0 {
+		defer r.protectWrite(in, data)()
 	}
 	if in.WriteFlags&writeCache == 0 && r.w.s.remote.mapped.WasMapped(q.Ino) {
 		r.w.markGrowing(in.NodeId)
@@ -131,7 +136,7 @@ func (r remoteWorker) Fallocate(_ <-chan struct{}, in *fuse.FallocateIn) fuse.St
 		reply, err := r.w.s.remote.client.Do(q)
 		status = r.w.status(cmp.Or(err, reply.Err()))
 	}
-	return r.w.dropZeroed(status, partial, release)
+	return r.w.dropKept(status, partial, release)
 }
 
 func (r remoteWorker) CopyFileRange(_ <-chan struct{}, in *fuse.CopyFileRangeIn) (uint32, fuse.Status) {

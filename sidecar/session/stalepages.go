@@ -46,11 +46,11 @@ func (s *Session) partialPages(in *fuse.FallocateIn) (partial []pages) {
 func (w *worker) zeroPartialPages(in *fuse.FallocateIn, partial []pages) fuse.Status {
 	ino := meta.Ino(in.NodeId)
 	release := w.fs.KeepZero(ino, in.Offset, in.Offset+in.Length)
-	return w.dropZeroed(w.status(w.fs.Fallocate(&w.caller, ino, in.Mode, in.Offset, in.Length)), partial, release)
+	return w.dropKept(w.status(w.fs.Fallocate(&w.caller, ino, in.Mode, in.Offset, in.Length)), partial, release)
 }
 
-// dropZeroed drops the partial pages of a fallocate request before its reply, and then ends KeepZero.
-func (w *worker) dropZeroed(status fuse.Status, partial []pages, release func()) fuse.Status {
+// dropKept drops pages before the reply, and then ends KeepZero or KeepWritten.
+func (w *worker) dropKept(status fuse.Status, partial []pages, release func()) fuse.Status {
 	if !status.Ok() {
 		release()
 		return status
@@ -58,7 +58,7 @@ func (w *worker) dropZeroed(status fuse.Status, partial []pages, release func())
 	w.beforeReply = func() bool {
 		for _, p := range partial {
 			if !w.s.writeBack(p) {
-				return false // the range stays zero until the successor repeats the request
+				return false // the range is kept until the successor repeats the request
 			}
 		}
 		release()
