@@ -175,6 +175,12 @@ func (g *Group) Bulk(ctx context.Context, request []byte, w io.Writer) error {
 // Gone reports that a peer's process has exited or that its connection was closed.
 func (g *Group) Gone(peer uint64) { g.log.Step(func(core *consensus.Core) { core.Gone(peer) }) }
 
+// ClaimLeadership requests the leadership for this replica, because writers cannot reach the leader.
+func (g *Group) ClaimLeadership() { g.log.Step((*consensus.Core).Claim) }
+
+// Liveness returns whether the owner's writes complete, and which links and disks hold them up.
+func (g *Group) Liveness() recordlog.Liveness { return g.log.Liveness() }
+
 // The following methods serve readers of the store.
 
 // Store returns the replica's store. It returns nil for a witness and during a state transfer.

@@ -20,28 +20,32 @@ const simRecoveryTimeout = 2 * time.Minute
 func (s *sim) heal() {
 	s.note("all faults are over")
 	s.mu.Lock()
-	s.healing = true
+	s.healing, s.quorum = true, nil
 	for _, l := range s.links {
-		l.cut = false
+		l.cut, l.failure = false, linkWorks
 	}
 	s.mu.Unlock()
 	for _, n := range s.nodes {
-		n.freeze(0)
-		n.slow.Store(0)
-		n.fullSpeed()
-		s.space(n)
-		s.comeBack(n)
-		if l := n.life; l != nil {
-			l.mu.Lock()
-			l.crashAt, l.failIn = 0, 0
-			l.mu.Unlock()
-		}
+		s.healNode(n)
 	}
 	s.plan.restart, s.plan.fsync, s.plan.applyLag = 10*time.Millisecond, 0.3, 5*time.Millisecond
 	s.converge(func() {
 		s.worked("groups that converged under writes", 1)
 		s.drill(s.finish)
 	})
+}
+
+func (s *sim) healNode(n *simNode) {
+	n.freeze(0)
+	n.slow.Store(0)
+	n.fullSpeed()
+	s.space(n)
+	s.comeBack(n)
+	if l := n.life; l != nil {
+		l.mu.Lock()
+		l.crashAt, l.failIn = 0, 0
+		l.mu.Unlock()
+	}
 }
 
 // await calls then as soon as why returns "". It is a violation if that takes longer than timeout.

@@ -16,6 +16,7 @@ import (
 // simLink is a one-way network link between two nodes.
 type simLink struct {
 	cut         bool
+	failure     linkFailure // outlasts the random faults
 	sent, asked uint64
 	last        time.Time // arrival of the last message
 	busy        time.Time // when a slow link will have sent its backlog
@@ -46,7 +47,7 @@ func (l *simLife) send(to uint64, kind uint8, parts ...[]byte) {
 	link.sent++
 	rng := mrand.New(mrand.NewPCG(mix(s.seed, from, to), link.sent))
 	s.work["messages"]++
-	if link.cut {
+	if link.cut || link.failure.drops(len(body), rng) {
 		s.faults["message cut off"]++
 		return
 	}
@@ -135,7 +136,7 @@ func (s *sim) ask(by, of uint64, request []byte) (io.Reader, error) {
 	if n != nil {
 		life = n.life
 	}
-	cut := there.cut || back.cut
+	cut := there.cut || back.cut || there.failure != linkWorks || back.failure != linkWorks
 	s.mu.Unlock()
 	if cut || life == nil || life.alone || !life.opened.Load() || life.closing.Load() || n.thaws() > 0 {
 		return nil, errors.New("no connection")

@@ -124,7 +124,7 @@ func (s *sim) setup() {
 		s.ticks(n)
 		s.fillSoon(n)
 	}
-	s.after(s.plan.duration, s.heal)
+	s.after(s.plan.duration, s.afterFaults)
 	s.after(50*time.Millisecond, s.owners)
 	s.after(s.plan.faultEvery, s.faultSoon)
 	s.after(time.Second, s.verifySoon)
@@ -350,6 +350,7 @@ func (l *simProcess) before(op *faultfs.Op) error {
 	if op.Kind == faultfs.Read || op.Kind == faultfs.Open || l.dead.Load() {
 		return nil
 	}
+	ofSegment := op.Kind == faultfs.Sync && l.isSegment(op.Path)
 	exits := meta && l.s.plan.disks > 1 && l.exitsOnFullDisk(op)
 	l.mu.Lock()
 	l.ops++
@@ -365,7 +366,7 @@ func (l *simProcess) before(op *faultfs.Op) error {
 		fails = l.failIn == 0
 	}
 	slow, first := time.Duration(0), false
-	if op.Kind == faultfs.Sync && strings.HasSuffix(op.Path, ".seg") && !l.applying.Load() && !fails {
+	if ofSegment && !l.applying.Load() && !fails {
 		if !l.n.replacingState() {
 			slow = l.s.plan.syncTime/2 + time.Duration(l.rng.Int64N(int64(l.s.plan.syncTime)))
 			if l.n.slow.Load() > 0 {
@@ -390,6 +391,15 @@ func (l *simProcess) before(op *faultfs.Op) error {
 		op.Part = -int(slow) // a negative Part makes afterCall sleep
 	}
 	return nil
+}
+
+// isSegment reports whether an open file is a segment of the journal. It keeps the name with which it was created.
+func (l *simProcess) isSegment(name string) bool {
+	if created, ok := strings.CutSuffix(name, ".tmp"); ok {
+		_, err := l.fs.Stat(created + ".seg")
+		return err == nil
+	}
+	return strings.HasSuffix(name, ".seg")
 }
 
 // replacingState reports whether the node's replica is receiving a state transfer.

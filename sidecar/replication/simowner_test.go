@@ -205,6 +205,7 @@ func (o *simOwner) sync() {
 		if _, err := l.group.Wait(context.Background(), name.Seq); err != nil {
 			return
 		}
+		l.reportDecided()
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if !l.dead.Load() {
@@ -380,7 +381,7 @@ func (s *sim) owners() {
 func (s *sim) takeOver() {
 	n := s.nodes[s.rng.IntN(len(s.nodes))]
 	l := n.life
-	if l == nil || !l.opened.Load() || l.closing.Load() || n.thaws() > 0 || n.witness {
+	if l == nil || !l.opened.Load() || l.closing.Load() || n.thaws() > 0 || n.witness || s.quorum != nil && !slices.Contains(s.quorum, n.id) {
 		return
 	}
 	if l.owned { // a process hosts only one owner, so restart it first

@@ -99,6 +99,26 @@ func TestPlantedInDrills(t *testing.T) {
 	}
 }
 
+// TestPlantedInRemedies removes each remedy for a gray failure, or makes it unsafe.
+func TestPlantedInRemedies(t *testing.T) {
+	const core, stalls = "sidecar/replication/", "writes through a healthy quorum"
+	for _, bug := range []struct {
+		name, test, violation string
+		edit                  edit
+	}{
+		{"the owner never requests an election", "Links", stalls, edit{core + "consensus/links.go", "\t\tk.replaceLeader(c)\n", ""}},
+		{"link checks are small", "Links", stalls, edit{core + "wire/linkcheck.go", "16 << 10", "128"}},
+		{"a witness returns the leadership", "Links", stalls, edit{core + "consensus/links.go", "return k.avoided", "return nil"}},
+		{"commits wait for a slow disk", "ASlowDisk", stalls, edit{core + "recordlog/commit.go", "\tl.liveness.acknowledgeDecided()\n", ""}},
+		{"a slow disk is bypassed without a quorum", "ASlowDisk", "acknowledged record",
+			edit{core + "consensus/bypass.go", "min(c.log.hard.Commit, c.log.last())", "c.log.last()"}},
+	} {
+		t.Run(bug.name, func(t *testing.T) {
+			require.Regexp(t, "VIOLATION.*"+bug.violation, runPlanted(t, ".", "TestSimulationOf"+bug.test, []edit{bug.edit}))
+		})
+	}
+}
+
 // requireSimulationFinds returns the first violation with the edits applied. Without edits, there
 // must be none.
 func requireSimulationFinds(t *testing.T, edits []edit, args ...string) string {

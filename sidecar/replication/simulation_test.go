@@ -120,10 +120,7 @@ func (total *simTotal) run(t *testing.T, seed uint64, trace bool) {
 }
 
 func (total *simTotal) runAs(t *testing.T, seed uint64, trace, all bool) {
-	var out io.Writer
-	if trace {
-		out = os.Stdout
-	}
+	out := traceIf(trace)
 	s := simulate(t, seed, out, all)
 	s.checkImages()
 	if *simTwice {
@@ -138,6 +135,13 @@ func (total *simTotal) runAs(t *testing.T, seed uint64, trace, all bool) {
 	if len(s.violations) > 0 || trace || *simStories {
 		fmt.Printf("seed %d: %d violations, story %016x, faults %s\n", seed, len(s.violations), s.story.Sum64(), countsOf(s.faults))
 	}
+}
+
+func traceIf(wanted bool) io.Writer {
+	if wanted {
+		return os.Stdout
+	}
+	return nil
 }
 
 // firstDifference describes the first line in which two stories differ.
@@ -209,13 +213,31 @@ type sim struct {
 
 	incarnations uint32
 
+	afterFaults func()   // runs when the random faults end
+	quorum      []uint64 // if set, owners start only on these nodes
+
 	drillWrites bool         // a drill writes instead of the random workload
 	stateDelay  atomic.Int64 // additional duration of each state transfer
 }
 
 // simulate runs one seed. If all is false, it omits the features that simPlan.drawLater selects, so
 // that the seeds in simRegressionSeeds keep their stories.
-func simulate(t *testing.T, seed uint64, trace io.Writer, all bool) (s *sim) {
+func simulate(t *testing.T, seed uint64, trace io.Writer, all bool) *sim {
+	return simulateWith(t, seed, trace, func(s *sim) {
+		s.plan.replaceNode = mix(seed, 5)%3 == 0
+		// A small log forces state transfers after outages.
+		s.plan.logBytes = []int64{0, 4 << 10, 64 << 10}[mix(seed, 6)%3]
+		if s.plan.disks = *simDisks; all {
+			s.plan.drawLater(seed)
+		}
+		if s.afterFaults = s.heal; all && mix(seed, 60)%2 == 0 {
+			s.afterFaults = s.healQuorum
+		}
+	})
+}
+
+// simulateWith lets prepare adjust the plan of a seed, and set afterFaults.
+func simulateWith(t *testing.T, seed uint64, trace io.Writer, prepare func(*sim)) (s *sim) {
 	old := rand.Reader
 	rand.Reader = &simReader{r: mrand.New(mrand.NewPCG(seed, 99))} // Raft draws its election timeouts from it
 	defer func() {
@@ -231,12 +253,7 @@ func simulate(t *testing.T, seed uint64, trace io.Writer, all bool) (s *sim) {
 			wake: make(chan struct{}, 1), links: map[[2]uint64]*simLink{}, faults: map[string]int{}, work: map[string]int{}}
 		s.oracle = newSimOracle(s)
 		s.plan = drawPlan(s.rng)
-		s.plan.replaceNode = mix(seed, 5)%3 == 0
-		// A small log forces state transfers after outages.
-		s.plan.logBytes = []int64{0, 4 << 10, 64 << 10}[mix(seed, 6)%3]
-		if s.plan.disks = *simDisks; all {
-			s.plan.drawLater(seed)
-		}
+		prepare(s)
 		s.run()
 		s.lasted = time.Since(s.begin)
 		s.end()

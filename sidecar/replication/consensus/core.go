@@ -60,6 +60,8 @@ type Core struct {
 	proposals proposals
 	delayed   delayed
 	probes    probes
+	links     links
+	bypass    bypass
 
 	stream    stream
 	out       []Message
@@ -88,6 +90,7 @@ func New(cfg Config) (*Core, error) {
 		history: cfg.Terms, logger: cfg.Logger}
 	c.delayed = delayed{held: map[uint64]*pb.Message{}, owners: map[uint64]uint64{}}
 	c.hints.candidateLast, c.presentUntil = map[uint64]uint64{}, map[uint64]uint64{}
+	c.links.peers = map[uint64]link{}
 	c.log = memory{initial: cfg.Members, base: cfg.Index, term: cfg.Term, entries: cfg.Entries, snapshot: c.snapshot}
 	hard := cfg.Hard
 	hard.Commit = min(max(hard.Commit, cfg.Index), c.log.last())
@@ -128,6 +131,7 @@ func (c *Core) Step(m Message) error {
 			return fmt.Errorf("a Raft message of type %s is not allowed from a peer", t)
 		}
 		c.hints.observe(c, m.Raft)
+		c.links.observe(c, m.Raft)
 		c.presentUntil[m.Raft.From] = c.ticks + presentTicks
 		// The commit index in a heartbeat never exceeds the index that this replica has
 		// acknowledged, so a higher value proves that entries were lost.
@@ -150,6 +154,9 @@ func (c *Core) Step(m Message) error {
 		return nil
 	case m.Ack != nil:
 		c.stream.acked(m.From, *m.Ack, c)
+		return nil
+	case m.LinkCheck != nil:
+		c.links.step(c, m.From, *m.LinkCheck)
 		return nil
 	case m.Probe != nil:
 		c.probes.step(c, m.From, *m.Probe)

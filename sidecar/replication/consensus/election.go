@@ -26,6 +26,8 @@ func (c *Core) Tick() {
 	c.stream.tick(c)
 	c.probes.tick(c)
 	c.hints.sample(c)
+	c.links.tick(c)
+	c.bypass.tick(c)
 }
 
 // expireLeader makes a learner forget a leader that has been silent for long. A voter does so when it
@@ -78,7 +80,7 @@ func campaignDelay(voters []uint64, id uint64) uint64 {
 	return uint64(2 + 2*rank)
 }
 
-// Transfer starts a leadership transfer to another voter, if this replica is the leader.
+// Transfer starts a leadership transfer to a voter. A follower may name only itself.
 func (c *Core) Transfer(to uint64) {
 	if !c.Alone() {
 		c.raw.TransferLeader(to)

@@ -17,6 +17,7 @@ type commitHints struct {
 	leaderCommit  leaderCommit
 	period        period
 	candidateLast map[uint64]uint64 // last log index of each peer that requested a vote
+	keep          keepHint
 }
 
 // leaderCommit is the highest commit index that a leader has reported in its term.
@@ -41,6 +42,7 @@ func (k *commitHints) annotate(c *Core, m *pb.Message) {
 	le := binary.LittleEndian
 	switch m.Type {
 	case pb.MsgHeartbeat:
+		m.Index = c.firstToKeep()
 		if len(m.Context) == 0 {
 			m.Context = le.AppendUint64(make([]byte, 0, commitBytes), c.raw.BasicStatus().HardState.Commit)
 		}
@@ -61,6 +63,9 @@ func (k *commitHints) observe(c *Core, m *pb.Message) {
 	case pb.MsgHeartbeat:
 		if len(m.Context) == commitBytes {
 			commit = binary.LittleEndian.Uint64(m.Context)
+		}
+		if m.Term >= k.keep.term {
+			k.keep = keepHint{m.Term, m.Index}
 		}
 		// Also drop any context that a newer version added, or Raft would echo it in the response.
 		m.Context = nil

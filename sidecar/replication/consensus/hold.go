@@ -80,7 +80,8 @@ func (d *delayed) sendHeld(c *Core, to uint64, out *Output) {
 func (d *delayed) late(c *Core, to uint64) bool {
 	m := c.Members()
 	return c.leads && d.fastest != 0 && to != d.fastest && len(m.Voters) == 3 && len(m.VotersOutgoing) == 0 &&
-		slices.Contains(m.Voters, to) && slices.Contains(m.Voters, d.fastest) && !d.ownerElsewhere(c, to)
+		slices.Contains(m.Voters, to) && slices.Contains(m.Voters, d.fastest) && !d.ownerElsewhere(c, to) &&
+		!c.BypassesDisk()
 }
 
 // ownerElsewhere reports whether a peer hosts the volume's owner, judging by its recent proposals.

@@ -91,3 +91,17 @@ func (c *Core) membersAt(index uint64) *pb.ConfState {
 	}
 	return conf
 }
+
+// isQuorum reports whether the voters that count are a quorum, in both halves of a joint consensus.
+func (c *Core) isQuorum(counts func(id uint64) bool) bool {
+	majority := func(voters []uint64) bool {
+		n := 0
+		for _, id := range voters {
+			if counts(id) {
+				n++
+			}
+		}
+		return len(voters) == 0 || n > len(voters)/2
+	}
+	return majority(c.Members().Voters) && majority(c.Members().VotersOutgoing)
+}

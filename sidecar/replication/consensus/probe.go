@@ -66,16 +66,7 @@ func (p *probes) advance(c *Core) {
 }
 
 func (p *probes) hasQuorum(c *Core) bool {
-	quorum := func(voters []uint64) bool {
-		n := 0
-		for _, id := range voters {
-			if id == c.id || p.term == c.term && slices.Contains(p.responded, id) {
-				n++
-			}
-		}
-		return len(voters) == 0 || n > len(voters)/2
-	}
-	return quorum(c.Members().Voters) && quorum(c.Members().VotersOutgoing)
+	return c.isQuorum(func(id uint64) bool { return id == c.id || p.term == c.term && slices.Contains(p.responded, id) })
 }
 
 func (p *probes) send(c *Core, to []uint64) {

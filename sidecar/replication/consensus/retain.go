@@ -3,6 +3,7 @@ package consensus
 import (
 	"go.etcd.io/raft/v3"
 	pb "go.etcd.io/raft/v3/raftpb"
+	"slices"
 
 	"github.com/remora-storage/remora/cachefs/record"
 )
@@ -65,6 +66,24 @@ func (c *Core) SilentTicks(peer uint64) int {
 	return int(c.ticks + presentTicks - max(c.presentUntil[peer], presentTicks))
 }
 
+// keepHint is the index from which the leader of a term wants its followers to keep their logs; 0 for none.
+type keepHint struct{ term, from uint64 }
+
+// firstToKeep returns the first index that a voter lacks, unless this leader hosts the owner. A follower may have
+// to take over for an owner that this leader cannot reach, and a state transfer would restart that owner.
+func (c *Core) firstToKeep() (from uint64) {
+	if c.proposals.proposer == c.id {
+		return 0
+	}
+	from = c.log.last() + 1
+	c.EachFollower(func(id, match uint64) {
+		if slices.Contains(c.Members().Voters, id) {
+			from = min(from, match+1)
+		}
+	})
+	return from
+}
+
 // Compact discards the log up to an applied index, except for entries that a follower still needs.
 // For unavailable followers it keeps no more than most entries. An available follower that lags or
 // is receiving a state transfer pins the entries it needs, until the driver calls Forget.
@@ -81,6 +100,10 @@ func (c *Core) Compact(applied uint64, most int) {
 				absent = min(absent, p.Match)
 			}
 		})
+	} else if keep := c.hints.keep; !c.leads && keep.term < c.term {
+		absent = 0
+	} else if !c.leads && keep.from != 0 {
+		absent = min(absent, keep.from-1)
 	}
 	if last := c.log.last(); last > uint64(most) {
 		absent = max(absent, min(applied, last-uint64(most)))

@@ -27,7 +27,7 @@ func TestLogIsRetainedDuringStateTransfer(t *testing.T) {
 		}
 	}
 	absent := func(m Message) bool { return m.To == 3 }
-	copying := func(m Message) bool { return m.To == 3 && m.Raft.Type == pb.MsgSnap }
+	copying := func(m Message) bool { return m.To == 3 && m.Raft != nil && m.Raft.Type == pb.MsgSnap }
 
 	write(2*presentTicks, absent)
 	write(ElectionTicks, copying)

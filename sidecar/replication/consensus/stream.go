@@ -41,11 +41,12 @@ func DecodeName(b []byte) (record.Kind, record.Name, error) {
 
 // Message is a message from one replica of the group to another. Exactly one pointer is set.
 type Message struct {
-	To, From uint64
-	Raft     *pb.Message
-	Propose  *Propose
-	Ack      *Ack
-	Probe    *Probe
+	To, From  uint64
+	Raft      *pb.Message
+	Propose   *Propose
+	Ack       *Ack
+	Probe     *Probe
+	LinkCheck *LinkCheck
 }
 
 // Propose asks the leader to append records to the log, in the given order.
@@ -86,7 +87,7 @@ func (c *Core) EndBatch() { c.stream.batched = 0 }
 // one, and all replicas would sync continuously for records that nobody waits for.
 func (c *Core) AppendToBatch(e Entry) {
 	c.stream.batched++
-	if len(c.stream.entries) == 0 {
+	if c.Undecided() == 0 {
 		c.stream.moved = c.ticks
 	}
 	c.stream.push(e)

@@ -33,7 +33,7 @@ const followTicks = 100
 // write would take an extra hop through this leader.
 func (p *Planner) followOwner(v *View) Step {
 	owner, peer := v.Proposer, v.Peers[v.Proposer]
-	if owner == v.ID || !v.votes(owner) || peer.Lagging || peer.Match+Near < v.Last {
+	if owner == v.ID || !v.votes(owner) || peer.Lagging || peer.Match+Near < v.Last || slices.Contains(v.Avoided, owner) {
 		return Step{}
 	}
 	if p.followed != 0 && v.Tick-p.followed < followTicks {

@@ -82,6 +82,7 @@ type View struct {
 	Incomplete bool     // this replica is missing content, or is about to begin a state transfer
 	Serving    bool     // this replica is sending a state transfer
 	OutOfSpace []uint64 // members that receive no records because their disks are full
+	Avoided    []uint64 // voters under whose leadership writes would stall
 }
 
 func (v *View) votes(id uint64) bool  { return slices.Contains(v.Voters, id) }

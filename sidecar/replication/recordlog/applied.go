@@ -83,7 +83,7 @@ func (l *Log) AwaitApplied(ctx context.Context) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	defer l.applier.ApplyNow()()
-	for to := l.committed; l.replica.Applied() < to; {
+	for to := max(l.committed, l.liveness.decided); l.replica.Applied() < to; {
 		if l.replica.Stopped() || ctx.Err() != nil {
 			return errors.Join(local.ErrUnavailable, l.replica.Err(), ctx.Err())
 		}

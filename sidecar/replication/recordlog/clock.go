@@ -24,6 +24,7 @@ func (l *Log) Tick() {
 	l.Room.tick()
 	l.Throttle.tick()
 	l.ticks++
+	l.liveness.tick()
 	if l.ticks%reviewTicks == 0 || l.ticks%jointTicks == 0 && l.core.Joint() {
 		l.Membership.review()
 		l.Membership.reportToLeader()

@@ -3,6 +3,7 @@ package recordlog
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/internal/sharedbuf"
@@ -54,6 +55,7 @@ func (l *Log) Receive(kind uint8, from uint64, body []byte, buffer *sharedbuf.Bu
 			return false, nil
 		}
 		l.spans.responded(m.Raft, l.committed)
+		l.liveness.observe(m.Raft)
 		l.Room.observe(m.Raft)
 		l.Throttle.observe(m.Raft)
 		l.sender.acknowledged(m.Raft)
@@ -86,6 +88,7 @@ func (l *Log) Synced(lsn journal.LSN, start, end int64) {
 	l.mu.Lock()
 	defer l.unlock()
 	l.spans.synced(start, end, l.core.Alone())
+	l.liveness.syncedLocally(time.Duration(end - start))
 	n, unsynced := 0, l.writer.unsynced
 	for ; n < len(unsynced) && unsynced[n].end <= lsn; n++ {
 		if h := unsynced[n].write.Hard; h != nil {
@@ -118,6 +121,7 @@ func (l *Log) process() {
 	if l.Membership.announcement() != before {
 		l.Membership.announce()
 	}
+	l.liveness.acknowledgeDecided()
 	l.spans.watchGroup(l.core)
 	l.Owner.checkFence()
 	l.late.schedule()

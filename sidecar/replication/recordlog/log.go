@@ -92,6 +92,8 @@ type Log struct {
 	spans   spans
 	late    lateAppends
 
+	liveness liveness
+
 	committed  record.Index
 	acceptance record.Acceptance // acceptance state at the index committed
 	installed  record.Index      // entries up to this index are already in the store and are skipped
@@ -112,7 +114,7 @@ func New(cfg Config) *Log {
 	l.writer.log, l.sender.log, l.Owner.log, l.Retention.log, l.Witness.log = l, l, l, l, l
 	l.Membership = Membership{log: l, planner: members.NewPlanner()}
 	l.Room = Room{log: l, here: wire.Unlimited, plan: newSpacePlan()}
-	l.late.log = l
+	l.late.log, l.liveness.log = l, l
 	l.sender.windows = map[uint64]*window{}
 	l.Retained.log = l
 	l.Retained.spool = spool.New(r.FS, r.FS.PathJoin(r.Dir.Path(), "retained.tmp"), spoolSegmentFactor*r.Peers.LogBytes)

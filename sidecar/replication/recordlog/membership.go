@@ -35,6 +35,7 @@ func (m *Membership) view() *members.View {
 		Base: l.core.Base(), Applied: uint64(l.replica.Applied()), Proposer: l.core.Proposer(),
 		Demoted: conf.LearnersNext, AutoLeave: conf.AutoLeave, Alone: l.core.Alone(),
 		Incomplete: l.Restore.incomplete(), Serving: l.Restore.serving > 0, OutOfSpace: l.Room.plan.excluded,
+		Avoided: l.core.Avoided(),
 	}
 	v.Delivered, _ = l.core.Delivered()
 	if copies := l.replica.Peers.Copies; copies != nil {

@@ -55,17 +55,19 @@ func (o *Owner) Admit() error {
 			l.cfg.Disk.RequestCommit(true)
 		}
 		done := l.applier.ApplyNow()
+		l.liveness.admitting++
 		l.changed.Wait()
+		l.liveness.admitting--
 		done()
 	}
+	l.liveness.admitTicks = 0
 	return o.err()
 }
 
 // congested reports whether too much data is in flight or the group is making no progress.
 func (o *Owner) congested() bool {
 	l := o.log
-	_, stalledTicks := l.core.Unaccepted()
-	return o.unaccepted > l.cfg.MaxUnaccepted || l.unapplied > l.cfg.MaxUnapplied || stalledTicks >= stallTicks ||
+	return o.unaccepted > l.cfg.MaxUnaccepted || l.unapplied > l.cfg.MaxUnapplied || l.core.Undecided() >= stallTicks ||
 		l.applier.Backlogged()
 }
 

@@ -26,6 +26,8 @@ import (
 type placer struct {
 	replica *local.Replica
 	least   int64 // Config.PlaceBytes
+	// paused is set while the disk is slow, because placing waits for the disk and the journal does not.
+	paused atomic.Bool
 
 	syncing  sync.Mutex  // held during a sync of the arena; acquired before Log.mu
 	unsynced atomic.Bool // content was placed since the last sync
@@ -52,7 +54,7 @@ func (p *placer) place(it *Item) (inFrame []journal.Placement, err error) {
 	var placed []store.Placement
 	for i := range it.Record.Ops {
 		o := &it.Record.Ops[i]
-		if !o.Fresh || !p.takes(len(o.Data)) || p.replica.ReplacingState() {
+		if !o.Fresh || !p.takes(len(o.Data)) || p.replica.ReplacingState() || p.paused.Load() {
 			continue
 		}
 		slot, err := p.replica.Store().Place(o, it.Record.Buffer)

@@ -36,6 +36,8 @@ func (s *sender) send(messages []consensus.Message) {
 			s.sendPropose(m.To, m.Propose.Entries)
 		case m.Ack != nil:
 			s.sendFrame(m.To, wire.FrameAck, wire.EncodeAck(*m.Ack))
+		case m.LinkCheck != nil:
+			s.sendFrame(m.To, wire.FrameLinkCheck, wire.EncodeLinkCheck(*m.LinkCheck))
 		case m.Probe != nil:
 			s.sendFrame(m.To, wire.FrameProbe, wire.EncodeProbe(*m.Probe))
 		}

@@ -41,6 +41,9 @@ func (o *Owner) Wait(seq record.Seq) (telemetry.SpanRef, error) {
 				return ref, err
 			}
 		}
+	} else if o.log.liveness.bypassing.Load() { // the caller must not wait in the local sync
+		o.log.Propose()
+		o.log.cfg.Disk.RequestCommit(true)
 	} else {
 		if o.wokeMany.Load() {
 			// The goroutines that were woken together with this one will append their next records
@@ -93,6 +96,9 @@ func (o *Owner) check(w *waiter, tried bool) (ref telemetry.SpanRef, done bool, 
 // incarnation, because other owners use the same sequence numbers.
 func (o *Owner) reached(seq record.Seq) bool {
 	a := o.log.acceptance
+	if early := &o.log.liveness; early.decided > o.log.committed {
+		a = early.acceptance
+	}
 	return a.Last >= seq && a.Epoch == o.name.Epoch && a.Incarnation == o.name.Incarnation
 }
 

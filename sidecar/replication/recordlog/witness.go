@@ -2,6 +2,7 @@ package recordlog
 
 import (
 	"fmt"
+	"slices"
 
 	pb "go.etcd.io/raft/v3/raftpb"
 
@@ -47,7 +48,9 @@ func (w *Witness) tick() {
 	l, m := w.log, &w.log.Membership
 	if l.core.Leads() && l.ticks%consensus.HeartbeatTicks == 0 {
 		v := m.view()
-		near := func(id uint64) bool { return v.Peers[id].Match+members.Near >= v.Last }
+		near := func(id uint64) bool {
+			return v.Peers[id].Match+members.Near >= v.Last && !slices.Contains(v.Avoided, id)
+		}
 		m.take(v, members.Successor(v, near))
 	}
 	if l.ticks%members.ReportTicks != 0 || l.replica.Peers.Members == nil {

@@ -15,7 +15,7 @@ type Decoder struct {
 	Witness bool       // leave records encrypted, and decode only their headers
 }
 
-// Decode decodes a FrameRaft, FramePropose or FrameAck. The payloads alias body.
+// Decode decodes any frame but a FrameReport. The payloads alias body.
 func (d Decoder) Decode(kind uint8, from uint64, body []byte) (consensus.Message, []Payload, error) {
 	m := consensus.Message{From: from, To: d.Self}
 	r := reader{Decoder: d, b: body}
@@ -28,6 +28,8 @@ func (d Decoder) Decode(kind uint8, from uint64, body []byte) (consensus.Message
 		m.Ack = r.ack()
 	case FrameProbe:
 		m.Probe = r.probe()
+	case FrameLinkCheck:
+		m.LinkCheck = r.linkCheck()
 	default:
 		r.err = malformed("unknown frame kind %d; the peer may run a newer version", kind)
 	}

@@ -19,11 +19,12 @@ import (
 
 // Kinds of frames. The numbers are part of the wire format; FORMAT.md specifies the bodies.
 const (
-	FrameRaft    uint8 = 1
-	FramePropose uint8 = 2
-	FrameAck     uint8 = 3
-	FrameReport  uint8 = 4
-	FrameProbe   uint8 = 5
+	FrameRaft      uint8 = 1
+	FramePropose   uint8 = 2
+	FrameAck       uint8 = 3
+	FrameReport    uint8 = 4
+	FrameProbe     uint8 = 5
+	FrameLinkCheck uint8 = 6
 )
 
 // messageBytes is the maximum size of the payloads in one frame, unless a single record is larger.
