@@ -97,7 +97,7 @@ func newSidecar(cfg Config) (_ *sidecar, err error) {
 		return nil, errors.Join(err, s.closeTrace())
 	}
 	registry.MustRegister(syncs, spaceMetrics{s}, ship.Collector(s.backup.Shippers), s.blocks, usageMetrics{s}, limitMetrics{s},
-		s.sharedMetrics)
+		blockedMetrics{s}, s.sharedMetrics)
 	return s, nil
 }
 

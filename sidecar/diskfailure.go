@@ -35,7 +35,10 @@ const (
 	diskCheckEvery = 500 * time.Millisecond
 )
 
-var errDiskFailed = errors.New("the replica's disk has failed")
+var (
+	errDiskFailed = errors.New("the replica's disk has failed")
+	errDiskSlow   = fmt.Errorf("%w: it is far slower than those of the other replicas", errDiskFailed)
+)
 
 // hasPeersToTakeOver reports whether the volume can have a quorum without its local replica.
 func (v *volume) hasPeersToTakeOver() bool {
@@ -63,11 +66,13 @@ func (v *volume) diskFailed() bool {
 }
 
 // followDisk stops the replica of an idle volume once the node plugin finds its disk failed, so that the mount
-// continues before the controller moves the pod.
+// continues before the controller moves the pod. It does the same if the disk stays slow.
 func (v *volume) followDisk(ctx context.Context) {
 	for v.spec.MayBeRemote && v.s.cluster != nil && backoff.Sleep(ctx, diskCheckEvery) {
 		if v.s.cluster.Assigned(v.binding.Name()).DiskFailed && v.hasPeersToTakeOver() {
 			v.group.Fail(errDiskFailed)
+		} else if v.hosted.DiskIsUnfit() && !v.s.saturatesDisk() {
+			v.group.Fail(errDiskSlow)
 		}
 	}
 }

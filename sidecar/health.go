@@ -3,6 +3,7 @@ package sidecar
 import (
 	"context"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/remora-storage/remora/internal/backoff"
@@ -36,8 +37,14 @@ func (s *sidecar) health() health.Process {
 	for _, v := range s.remotes {
 		p.Remote[v.binding.Name()] = v.usage()
 	}
+	for _, stall := range s.blocked() {
+		p.Blocked = append(p.Blocked, stall.Blocked)
+	}
 	for i := range p.Replicas {
 		r := &p.Replicas[i]
+		if found := r.Obstacles; found != nil && s.saturatesDisk() {
+			found.Disks = slices.DeleteFunc(found.Disks, func(d health.SlowDisk) bool { return d.Node == s.cfg.Node })
+		}
 		r.Recalled, r.Independent = s.backup.Recalled(r.Volume, r.ID), s.backup.Independent(r.Volume, r.ID)
 		r.Download = s.backup.Download(r.Volume, r.ID)
 	}

@@ -21,7 +21,7 @@ import (
 // can only be described, not collected; docs/metrics.md is generated from the descriptions.
 func Metrics() []prometheus.Collector {
 	return []prometheus.Collector{(*disks.Set)(nil), (*host.Reporter)(nil), spaceMetrics{}, usageMetrics{}, newBlockMetrics(nil),
-		limitMetrics{}, disks.NewSyncHistogram(), (*transport.Transport)(nil), remote.NewMetrics()}
+		limitMetrics{}, blockedMetrics{}, disks.NewSyncHistogram(), (*transport.Transport)(nil), remote.NewMetrics()}
 }
 
 var (

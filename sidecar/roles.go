@@ -48,6 +48,7 @@ func (s *sidecar) serve(ctx context.Context) error {
 		t.Go(func() { s.damper.Run(ctx) })
 	}
 	s.host.Start(ctx)
+	t.Go(func() { s.traceBlocked(ctx) })
 	s.startRemotes(ctx, t)
 	served := make(chan struct{})
 	defer close(served)

@@ -45,6 +45,8 @@ type sharedVolume struct {
 	stop   context.CancelFunc
 	sought chan struct{} // signaled when a client finds no owner here
 
+	candidacy remote.Candidacy
+
 	owner atomic.Pointer[sharedOwner]
 	why   atomic.Pointer[error] // why the latest attempt to create or own the volume has failed
 
@@ -117,11 +119,28 @@ func (v *sharedVolume) serve(ctx context.Context, h *remote.Hello, peer transpor
 	case v.sought <- struct{}{}:
 	default:
 	}
+	if len(h.Unreachable) > 0 && v.authorize(h.Pod, peer) == nil {
+		v.claimFor(v.s.host.NodesAt(v.name, h.Unreachable))
+	}
 	why := fmt.Errorf("node %s does not own the volume", v.s.cfg.Node)
 	if failure := v.why.Load(); failure != nil {
 		why = fmt.Errorf("%w: %w", why, *failure)
 	}
 	h.Refuse(why)
+}
+
+// claimFor brings the leadership here if a client keeps failing to reach the leader's node.
+func (v *sharedVolume) claimFor(unreachable []string) {
+	for _, r := range v.s.host.Open(v.name) {
+		st := r.Group().Status()
+		raft, node := st.Group, v.s.reporter.NodesOf(v.name)[st.Group.Leader]
+		eligible := st.Witness == nil && !raft.Leads && slices.Contains(raft.Voters, raft.ID) && !r.Spent() &&
+			!slices.Contains(unreachable, v.s.cfg.Node)
+		if eligible && slices.Contains(unreachable, node) && v.candidacy.Complaint(raft.ID, raft.Leader, raft.Voters) {
+			v.s.cfg.Logger.Warn("a client cannot reach the owner; taking over", "volume", v.name, "peer", node)
+			r.Group().ClaimLeadership()
+		}
+	}
 }
 
 // authorize returns an error unless the peer is the client with the given pod UID.

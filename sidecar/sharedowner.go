@@ -168,6 +168,7 @@ func (sv *sharedVolume) serveClients(ctx context.Context, o *sharedOwner) error 
 		why := o.awaitEnd(ctx)
 		stop(why)
 		sv.owner.Store(nil)
+		sv.candidacy.Resigned()
 		o.backup.ReleaseHold()
 		sv.s.host.Reopen(o.hosted, why) // closing the log unblocks the requests that have no quorum
 	})
@@ -184,6 +185,8 @@ func (o *sharedOwner) awaitEnd(ctx context.Context) error {
 			return st.Err
 		case uint64(st.Acceptance.Epoch) > opened.Epoch:
 			return recordlog.ErrFenced
+		case o.hosted.DiskIsUnfit() && !o.s.saturatesDisk():
+			return errDiskSlow
 		case now.Reverting():
 			return errors.New("the volume is about to be reverted")
 		case now.OwnerSettings != opened.OwnerSettings && now.OwnerSettings != "" && !o.hasSettings(now.OwnerSettings):

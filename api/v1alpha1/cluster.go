@@ -49,7 +49,7 @@ const (
 
 // Types of a Volume's conditions.
 const (
-	ConditionReady      = "Ready"      // a quorum of members is in sync
+	ConditionReady      = "Ready"      // a quorum of members is in sync, and writes are not blocked
 	ConditionCopies     = "Copies"     // the volume has the desired number of replicas
 	ConditionRoom       = "Room"       // no replica is on a full disk
 	ConditionFreeSpace  = "FreeSpace"  // less than 80% of its bytes and inodes are used

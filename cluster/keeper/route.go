@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/remora-storage/remora/tiering/bucket/relay"
+	"github.com/remora-storage/remora/volume/health"
 )
 
 // These limits bound the resources that an unauthenticated peer can tie up.
@@ -65,9 +66,14 @@ func (k *keeper) handOver(conn *net.TCPConn) (outcome string) {
 	if err != nil || conn.SetReadDeadline(time.Now().Add(helloTimeout)) != nil {
 		return "no_hello"
 	}
-	name := serverName(peekRecord(raw))
+	hello := peekRecord(raw)
+	name := serverName(hello)
 	if name == "" {
 		return "no_hello"
+	}
+	if name == health.EchoService && conn.SetWriteDeadline(time.Now().Add(helloTimeout)) == nil {
+		_, _ = io.CopyN(conn, conn, int64(len(hello))) // the peer notices a failure
+		return "echoed"
 	}
 	if name == relay.Service {
 		return k.toRelay(conn)

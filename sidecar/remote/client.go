@@ -65,6 +65,9 @@ type Client struct {
 	why       error         // why the latest attempt to connect has failed
 	delivered []uint64
 	unused    func([]meta.Ino) []meta.Ino
+
+	lostAt      time.Time // see Disconnected; zero while there is a link
+	unreachable []string  // replaced, never modified
 }
 
 // NewClient starts to connect to the volume's owner. The caller must call Close.
@@ -191,14 +194,14 @@ func (c *Client) run() {
 		c.cfg.Logger.Info("connected to the owner of the volume", "peer", l.address, "after", time.Since(began))
 		connected.Set(1)
 		c.mu.Lock()
-		c.link, c.why = l, nil
+		c.link, c.why, c.lostAt = l, nil, time.Time{}
 		close(c.linked)
 		c.linked = make(chan struct{})
 		c.mu.Unlock()
 		err := l.wait()
 		connected.Set(0)
 		c.mu.Lock()
-		c.link = nil
+		c.link, c.lostAt, c.unreachable = nil, time.Now(), nil
 		c.mu.Unlock()
 		if c.ctx.Err() == nil {
 			c.cfg.Logger.Info("lost the connection to the owner of the volume", "peer", l.address, "err", err)

@@ -57,7 +57,7 @@ func (c *connection) close() { c.cancel() }
 
 // serve welcomes the client, and reads its frames until the connection ends.
 func (c *connection) serve() error {
-	if err := c.f.send(kindWelcome, 0, nil, nil); err != nil {
+	if err := c.f.send(kindWelcome, 0, nil, make([]byte, greetingPadding)); err != nil {
 		return err
 	}
 	c.requests.Go(c.sendHeartbeats)

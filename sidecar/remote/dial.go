@@ -41,6 +41,7 @@ func (c *Client) findOwner(isNew bool) (*link, error) {
 			next.Reset(min(firstRedial+time.Since(began)/20, lastRedial))
 			addresses := c.cfg.Addresses()
 			maps.DeleteFunc(failures, func(address string, _ error) bool { return !slices.Contains(addresses, address) })
+			c.noteUnreachable(failures)
 			for _, address := range addresses {
 				if !dialing[address] {
 					dialing[address] = true
@@ -59,6 +60,28 @@ func (c *Client) findOwner(isNew bool) (*link, error) {
 	}
 }
 
+func (c *Client) noteUnreachable(failures map[string]error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.unreachable = slices.DeleteFunc(slices.Sorted(maps.Keys(failures)), func(address string) bool {
+		return errors.Is(failures[address], errRefused) || errors.Is(failures[address], ErrUnlisted)
+	})
+	if c.lostAt.IsZero() && len(c.unreachable) > 0 {
+		c.lostAt = time.Now()
+	}
+}
+
+// Disconnected returns how long the Client has had no owner, and the addresses that it cannot reach. The time
+// for which a new mount has merely been refused does not count.
+func (c *Client) Disconnected() (d time.Duration, unreachable []string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.lostAt.IsZero() || c.ctx.Err() != nil {
+		return 0, nil
+	}
+	return time.Since(c.lostAt), c.unreachable
+}
+
 // dial completes its handshake even after ctx has ended, because the peer would count and log a failure.
 // It then sends no hello, which would close the connection that is in use.
 func (c *Client) dial(ctx context.Context, address string, results chan<- dialed) {
@@ -71,7 +94,8 @@ func (c *Client) dial(ctx context.Context, address string, results chan<- dialed
 		return
 	} else if err == nil {
 		defer context.AfterFunc(ctx, cancel)()
-		r.f, r.err = greet(limited, conn, c.cfg.Volume, c.cfg.Pod)
+		_, unreachable := c.Disconnected()
+		r.f, r.err = greet(limited, conn, c.cfg.Volume, c.cfg.Pod, unreachable...)
 	}
 	select {
 	case results <- r:

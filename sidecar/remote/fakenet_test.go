@@ -23,7 +23,8 @@ type pipeEnd struct {
 	cancel context.CancelFunc
 	peer   *pipeEnd
 	delay  func() time.Duration
-	muted  atomic.Bool // later writes, and the close, do not reach the peer
+	muted  atomic.Bool          // later writes, and the close, do not reach the peer
+	drops  func(bytes int) bool // may be nil; a dropped write mutes the end, as in TCP
 
 	in     chan packet
 	unread []byte
@@ -59,13 +60,17 @@ func (e *pipeEnd) Read(b []byte) (int, error) {
 }
 
 func (e *pipeEnd) Write(parts ...[]byte) error {
+	data := bytes.Join(parts, nil)
+	if e.drops != nil && e.drops(len(data)) {
+		e.muted.Store(true)
+	}
 	if e.ctx.Err() != nil {
 		return net.ErrClosed
 	} else if e.muted.Load() {
 		return nil
 	}
 	select {
-	case e.peer.in <- packet{due: time.Now().Add(e.delay()), data: bytes.Join(parts, nil)}:
+	case e.peer.in <- packet{due: time.Now().Add(e.delay()), data: data}:
 		return nil
 	default:
 		return io.ErrShortWrite // the peer accepts no data

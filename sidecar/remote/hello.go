@@ -10,6 +10,12 @@ import (
 // helloTimeout limits the wait for the first frame of a connection.
 const helloTimeout = 5 * time.Second
 
+// greetingPadding is the data of a hello and of its response. It exceeds a jumbo frame, so that a client does not
+// settle on a link that drops only full packets.
+const greetingPadding = 16 << 10
+
+var errRefused = errors.New("refused")
+
 // ErrUnlisted means that the Volume object does not list a pod as a client.
 var ErrUnlisted = errors.New("the Volume does not list the pod in status.clients")
 
@@ -20,6 +26,8 @@ const refusalUnlisted = 1
 type Hello struct {
 	Volume string // name of the Volume object
 	Pod    string // UID of the client's pod, as the client states it
+	// Unreachable has the addresses at which the client gets neither a welcome nor a refusal.
+	Unreachable []string
 
 	f *framer
 }
@@ -36,6 +44,9 @@ func ReadHello(conn Conn) (*Hello, error) {
 	}
 	d := &decoder{b: fr.head}
 	h.Volume, h.Pod = d.string(), d.string()
+	for len(d.b) > 0 && d.err == nil {
+		h.Unreachable = append(h.Unreachable, d.string())
+	}
 	return h, d.err
 }
 
@@ -45,13 +56,19 @@ func (h *Hello) Refuse(why error) {
 	if errors.Is(why, ErrUnlisted) {
 		id = refusalUnlisted
 	}
-	_ = h.f.send(kindRefusal, id, func(b []byte) []byte { return append(b, why.Error()...) }, nil) // the client may be gone
+	head := func(b []byte) []byte { return append(b, why.Error()...) }
+	_ = h.f.send(kindRefusal, id, head, make([]byte, greetingPadding)) // the client may be gone
 }
 
 // greet sends the hello on a new connection, and waits for the welcome.
-func greet(ctx context.Context, conn Conn, volume, pod string) (*framer, error) {
+func greet(ctx context.Context, conn Conn, volume, pod string, unreachable ...string) (*framer, error) {
 	stop, f := context.AfterFunc(ctx, func() { _ = conn.Close() }), newFramer(conn)
-	err := f.send(kindHello, 0, func(b []byte) []byte { return appendString(appendString(b, volume), pod) }, nil)
+	err := f.send(kindHello, 0, func(b []byte) []byte {
+		for _, s := range append([]string{volume, pod}, unreachable...) {
+			b = appendString(b, s)
+		}
+		return b
+	}, make([]byte, greetingPadding))
 	var fr frame
 	if err == nil {
 		fr, err = f.nextWhole()
@@ -65,7 +82,7 @@ func greet(ctx context.Context, conn Conn, volume, pod string) (*framer, error) 
 	case fr.kind == kindRefusal && fr.id == refusalUnlisted:
 		err = ErrUnlisted
 	default:
-		err = fmt.Errorf("refused: %.200q", fr.head)
+		err = fmt.Errorf("%w: %.200q", errRefused, fr.head)
 	}
 	_ = conn.Close()
 	return nil, err

@@ -33,3 +33,18 @@ func TestPlantedInSharedVolumes(t *testing.T) {
 		})
 	}
 }
+
+// TestPlantedInRemedies removes each part of the remedy for an owner that a client cannot reach.
+func TestPlantedInRemedies(t *testing.T) {
+	const dir = "sidecar/remote/"
+	for name, edit := range map[string]planted.Edit{
+		"a client does not complain":      {File: dir + "dial.go", Old: "\t\t\tc.noteUnreachable(failures)\n", New: ""},
+		"greetings are small":             {File: dir + "hello.go", Old: "16 << 10", New: "0"},
+		"the previous owner claims first": {File: dir + "candidacy.go", Old: "\tc.owned = time.Now()\n", New: ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			out := planted.Run(t, "../..", []planted.Edit{edit}, ".", "-run", "^Test(SimulationOfLinks|OwnershipSettles)")
+			require.Regexp(t, "writes do not resume|has moved in vain", out)
+		})
+	}
+}

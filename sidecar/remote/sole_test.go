@@ -51,7 +51,7 @@ func afterLocalOwner(t *testing.T, test func(t *testing.T, w *world, open meta.I
 // mount returns a pod of a volume that is not shared.
 func (w *world) mount(name string, session uint64, standing Standing, isNew bool) *pod {
 	w.setStanding(name, standing)
-	p := &pod{w: w, name: name, session: session}
+	p := &pod{w: w, name: name, session: session, addresses: w.addresses, dial: w.dial}
 	p.startSidecar(isNew)
 	w.t.Cleanup(func() { p.client.Load().Close() })
 	return p

@@ -151,6 +151,8 @@ type pod struct {
 	w           *world
 	name        string
 	session     uint64
+	addresses   func() []string
+	dial        func(address string) (*pipeEnd, error)
 	unique      atomic.Uint64
 	unreachable atomic.Bool // new connections fail
 	client      atomic.Pointer[Client]
@@ -164,11 +166,15 @@ func (w *world) addPod(name string) *pod {
 }
 
 func (w *world) startPod(name string) *pod {
-	w.setStanding(name, Listed)
-	p := &pod{w: w, name: name, session: 7}
-	p.startSidecar(true)
-	w.t.Cleanup(func() { p.client.Load().Close() })
+	p := &pod{w: w, name: name, session: 7, addresses: w.addresses, dial: w.dial}
+	p.start()
 	return p
+}
+
+func (p *pod) start() {
+	p.w.setStanding(p.name, Listed)
+	p.startSidecar(true)
+	p.w.t.Cleanup(func() { p.client.Load().Close() })
 }
 
 func (p *pod) startSidecar(isNew bool) {
@@ -176,10 +182,10 @@ func (p *pod) startSidecar(isNew bool) {
 		if p.unreachable.Load() {
 			return nil, syscall.EHOSTUNREACH
 		}
-		return p.w.dial(address)
+		return p.dial(address)
 	}
 	p.client.Store(NewClient(ClientConfig{Volume: "volume", Pod: p.name, Session: p.session, New: isNew, Sole: p.w.sole, Dial: dial,
-		Addresses: p.w.addresses, Metrics: p.w.metrics, Logger: slog.New(slog.DiscardHandler)}))
+		Addresses: p.addresses, Metrics: p.w.metrics, Logger: slog.New(slog.DiscardHandler)}))
 }
 
 // connection calls fault with the pod's end of its connection, if it has one.

@@ -18,6 +18,8 @@ type Contact struct {
 	Keeper    string // HOST:PORT of the keeper
 	Plugin    string // HOST:PORT at which the plugin serves its report
 	Pod       string // name of the plugin's pod
+	// Blocked has the entries of Node.Blocked for which the node is cut off, as JSON. It is usually empty.
+	Blocked string `json:"-"`
 }
 
 // ContactName returns the name of a node's Contact ConfigMap.
@@ -26,12 +28,16 @@ func ContactName(node string) string { return "node." + node }
 // ParseContact decodes a Contact from the name and data of its ConfigMap.
 func ParseContact(name string, data map[string]string) Contact {
 	return Contact{Node: strings.TrimPrefix(name, ContactName("")),
-		Authority: data["authority"], Keeper: data["keeper"], Plugin: data["plugin"], Pod: data["pod"]}
+		Authority: data["authority"], Keeper: data["keeper"], Plugin: data["plugin"], Pod: data["pod"], Blocked: data["blocked"]}
 }
 
 // Data encodes the contact as ConfigMap data; see ParseContact.
 func (c Contact) Data() map[string]string {
-	return map[string]string{"authority": c.Authority, "keeper": c.Keeper, "plugin": c.Plugin, "pod": c.Pod}
+	data := map[string]string{"authority": c.Authority, "keeper": c.Keeper, "plugin": c.Plugin, "pod": c.Pod}
+	if c.Blocked != "" {
+		data["blocked"] = c.Blocked
+	}
+	return data
 }
 
 // PluginTenant is the tenant name in a node plugin's certificate. It is not a valid namespace name,

@@ -44,6 +44,10 @@ type Replica struct {
 	// Written is the bytes of records that the replica has committed since it was opened. Only the
 	// node plugin receives it.
 	Written int64 `json:"written,omitempty"`
+	// Obstacles is nil if there are none.
+	Obstacles *Obstacles `json:"obstacles,omitempty"`
+	// ChecksLinks means that the replica responds to link checks, which older releases do not.
+	ChecksLinks bool `json:"checksLinks,omitempty"`
 }
 
 // Log is the progress of log shipping. It is report.Log without the messages, which may contain
@@ -80,7 +84,8 @@ type Process struct {
 	Remote map[string]Usage `json:"remote,omitempty"`
 	// Throttled is the percentage of the last minute's scheduling periods in which the process's container
 	// reached its CPU limit.
-	Throttled int `json:"throttled,omitempty"`
+	Throttled int       `json:"throttled,omitempty"`
+	Blocked   []Blocked `json:"blocked,omitempty"`
 }
 
 // NotableThrottling is the value of Process.Throttled from which users are warned.
@@ -111,7 +116,8 @@ type Node struct {
 	// Throttled has Process.Throttled of each sidecar for which it is notable, by the UID of its pod.
 	Throttled map[string]int `json:"throttled,omitempty"`
 	// LostDevices has the UIDs of the pods with a raw device that has failed for good.
-	LostDevices []string `json:"lostDevices,omitempty"`
+	LostDevices []string  `json:"lostDevices,omitempty"`
+	Blocked     []Blocked `json:"blocked,omitempty"`
 }
 
 // ReplicaKey identifies a replica uniquely on a node. The replica ID alone is not enough, because a

@@ -43,6 +43,10 @@ var (
 		"Disk space of the log that a leader retains for followers that are unavailable or lag.")
 	replicaUnreleased = describeReplica("unreleased_bytes",
 		"Bytes of deleted data that the replica has not returned to its disk yet.")
+	replicaFailedLinks = describeReplica("failed_links",
+		"Members with which the replica has overdue work, and cannot exchange messages of a real size.")
+	replicaSlowDisks = describeReplica("slow_disks",
+		"Members whose disks the leader has found to sync at least ten times as slowly as those of a quorum.")
 	replicaAbsent = describeReplica("absent_bytes",
 		"Bytes of missing blocks that the replica still has to fetch from peers.")
 )
@@ -52,7 +56,7 @@ func (*Reporter) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		replicaBad, replicaHealed, replicaUnhealed, replicaScrubbed, replicaFilled, replicaAbsent, replicaRoom,
 		replicaReplaced, replicasGivenUp, replicaKept, volumeCopies,
-		replicaInSync, replicaBehind, replicaLeads, replicaRetained, replicaUnreleased,
+		replicaInSync, replicaBehind, replicaLeads, replicaRetained, replicaUnreleased, replicaFailedLinks, replicaSlowDisks,
 	} {
 		ch <- d
 	}
@@ -90,6 +94,9 @@ func (rep *Reporter) Collect(ch chan<- prometheus.Metric) {
 			ch <- prometheus.MustNewConstMetric(d, kind, float64(n), r.volume, r.id.String())
 		}
 		send(replicaReplaced, prometheus.GaugeValue, int64(gauge(g.Status().Replaced)))
+		liveness := g.Liveness()
+		send(replicaFailedLinks, prometheus.GaugeValue, int64(len(liveness.FailedLinks)))
+		send(replicaSlowDisks, prometheus.GaugeValue, int64(len(liveness.SlowDisks)))
 		send(replicaBad, prometheus.CounterValue, st.BadBlocks)
 		send(replicaHealed, prometheus.CounterValue, st.HealedBlocks)
 		send(replicaUnhealed, prometheus.GaugeValue, st.Unhealed)

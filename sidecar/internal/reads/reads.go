@@ -69,6 +69,13 @@ func New(cfg Config) *Reader { return &Reader{cfg: cfg, selector: selector{whenB
 // PeerBytes returns the number of bytes that peers have supplied.
 func (r *Reader) PeerBytes() int64 { return r.peerBytes.Load() }
 
+// Saturates reports whether the volume's own reads may be what makes the local disk slow.
+func (r *Reader) Saturates() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.selector.saturates(time.Now())
+}
+
 // UsesPeers implements cachefs.Replicas.
 func (r *Reader) UsesPeers() bool {
 	r.mu.Lock()

@@ -57,6 +57,7 @@ type selector struct {
 	probing      bool
 	probed       time.Time
 	trustedUntil time.Time
+	queuedAt     time.Time // when the local reads in flight last explained more than lateAfter
 }
 
 // setPeers keeps the measurements of the peers that remain.
@@ -113,6 +114,9 @@ func (s *selector) begin(from *source, bytes int, now time.Time) ticket {
 	}
 	from.reads, from.bytes = from.reads+1, from.bytes+bytes
 	allowed := lateAfter + time.Duration(from.reads)*perRequest + time.Duration(from.bytes)*perMiB>>20
+	if from == &s.local && allowed > 2*lateAfter {
+		s.queuedAt = now
+	}
 	return ticket{from, bytes, now, allowed}
 }
 
@@ -132,6 +136,12 @@ func (s *selector) end(t ticket, failed bool, now time.Time) {
 	if s.late, s.lateEnded = s.late+1, now; s.late == lateReads {
 		s.becomeSlow(took, now)
 	}
+}
+
+// saturates reports whether the local disk has recently had a long queue of reads, or has recovered as soon as
+// they stopped.
+func (s *selector) saturates(now time.Time) bool {
+	return now.Sub(s.queuedAt) < forgetAfter || now.Before(s.trustedUntil)
 }
 
 // beginProbe reports whether the caller must time a small read of the slow disk, and pass the result to endProbe.

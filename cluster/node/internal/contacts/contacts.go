@@ -5,6 +5,7 @@ package contacts
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"log/slog"
 	"maps"
@@ -50,6 +51,7 @@ type Book struct {
 	contacts   map[string]health.Contact // replaced, never modified
 	keeper     string                    // address of this node's keeper
 	keeperSeen time.Time
+	blocked    string // see health.Contact
 }
 
 // Open returns a Book with the contacts that a previous plugin process saved.
@@ -75,6 +77,18 @@ func (b *Book) SetKeeper(address string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.keeper, b.keeperSeen = address, time.Now()
+}
+
+// SetBlocked sets the reports that Publish adds to the contact, and reports whether they have changed.
+func (b *Book) SetBlocked(all []health.Blocked) (changed bool) {
+	var text []byte
+	if len(all) > 0 {
+		text, _ = json.Marshal(all) // consists only of strings
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	changed, b.blocked = b.blocked != string(text), string(text)
+	return changed
 }
 
 // Keeper returns the last known address of this node's keeper, and whether SetKeeper was called recently.
@@ -132,6 +146,7 @@ func (b *Book) ofPeers() map[string]health.Contact {
 	peers := map[string]health.Contact{}
 	for _, node := range nodes {
 		if c, known := b.contacts[node]; known {
+			c.Blocked = "" // only for the controller
 			peers[node] = c
 		}
 	}
@@ -156,7 +171,7 @@ func (b *Book) Save(context.Context) error {
 func (b *Book) Publish(ctx context.Context) error {
 	own := health.Contact{Node: b.cfg.Node, Authority: b.cfg.CA.Roots(), Plugin: b.cfg.Address, Pod: b.cfg.Pod}
 	b.mu.Lock()
-	own.Keeper = b.keeper
+	own.Keeper, own.Blocked = b.keeper, b.blocked
 	written := b.contacts[b.cfg.Node] == own
 	b.mu.Unlock()
 	if written {

@@ -33,6 +33,7 @@ func (h *Handler) Report(p health.Process) {
 			replica.Download = h.reportDownload(r.Object, &replica)
 		}
 		replica.Volume, replica.Error, replica.Disk = r.Object.ID(), "", s.replicasHere(r.Object)[replica.ID]
+		replica.Obstacles = ownObstacles(r.Object, replica.Obstacles)
 		own = append(own, replica)
 	}
 	if p.Isolated != "" && h.pod != nil {
@@ -47,7 +48,7 @@ func (h *Handler) Report(p health.Process) {
 			remote[r.Object.ID()] = p.Remote[name]
 		}
 	}
-	p.Replicas, p.Remote = own, remote
+	p.Replicas, p.Remote, p.Blocked = own, remote, h.ownBlocked(p.Blocked, slices.Concat(names, h.self.Volumes))
 	s.reports.Put(h.process, p)
 }
 
@@ -67,6 +68,7 @@ func (s *Service) Health() health.Node {
 	n := s.reports.Merge()
 	_, n.Keeper = s.contacts.Keeper()
 	n.KeyService, n.DiskFormat = s.cfg.KeyService, int(s.cfg.DiskFormat)
+	n.Blocked = s.blocked()
 	s.addDisks(&n)
 	if s.cfg.LostDevices != nil {
 		n.LostDevices = s.cfg.LostDevices()

@@ -17,6 +17,7 @@ import (
 	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/internal/snapshotapi"
 	"github.com/remora-storage/remora/volume"
+	"github.com/remora-storage/remora/volume/health"
 )
 
 const longestRetry = 5 * time.Second
@@ -52,6 +53,7 @@ func (s *Service) Run(ctx context.Context) error {
 	repeat("watch Volumes", nil, time.Second, s.watchVolumes)
 	repeat("watch node contacts", nil, time.Second, s.contacts.Watch)
 	repeat("publish this node's contact", s.republish, 5*time.Second, s.contacts.Publish)
+	repeat("test the links of blocked volumes", nil, health.Every, s.testLinks)
 	repeat("assign disk directories", s.reassign, PodGrace/2, func(context.Context) error { s.assign(); return nil })
 	repeat("save the addresses of peers", s.resave, sweepEvery, s.contacts.Save)
 	repeat("cache volume keys", nil, prefetchEvery, s.prefetchKeys)

@@ -176,6 +176,7 @@ type Service struct {
 	keepers  map[string]*Handler // by tenant; "" is the keeper's parent process
 	kept     map[string][]string // names of the volumes that keepers serve, by tenant
 	missing  map[string]bool     // keys of the replicas that are missing from this node's disk
+	cutOff   []string            // the nodes that have failed the last testLinks
 	reserved map[Dir]time.Time   // when a pod last used or reserved the directory
 	// prepared holds the volume bytes for which each directory was handed to the keeper. Only assign
 	// replaces it.

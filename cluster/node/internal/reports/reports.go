@@ -3,6 +3,7 @@
 package reports
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"sync"
@@ -97,6 +98,19 @@ func (s *Store) Usage(tenant, id string) health.Usage {
 		}
 	}
 	return health.Usage{}
+}
+
+// Blocked returns the blocked volumes of all processes, in a stable order.
+func (s *Store) Blocked() (all []health.Blocked) {
+	for _, r := range s.All() {
+		if r.Fresh() {
+			all = append(all, r.Blocked...)
+		}
+	}
+	slices.SortFunc(all, func(a, b health.Blocked) int {
+		return cmp.Or(cmp.Compare(a.Volume, b.Volume), cmp.Compare(a.Pod, b.Pod))
+	})
+	return all
 }
 
 // Merge returns a node's report with Replicas, Silent and Throttled set. If two processes report a
