@@ -75,7 +75,13 @@ const (
 
 	passEvery = 500 * time.Millisecond // a Volume change also triggers a pass
 	passPause = 10 * time.Millisecond
+
+	// handOverEvery limits how often the Lease changes hands if both controllers are isolated.
+	handOverEvery = time.Minute
 )
+
+// ErrIsolated ends the session of a leader that should leave the Lease to the other controller.
+var ErrIsolated = errors.New("most node plugins are unreachable from this pod; handing over the leader election Lease")
 
 type controller struct {
 	cfg     Config
@@ -87,7 +93,7 @@ type controller struct {
 
 	keys *volumekey.Service // nil without a key service
 
-	uninstallCheckedAt, attributesMissingAt time.Time
+	uninstallCheckedAt, attributesMissingAt, handedOverAt time.Time
 
 	settings settings.Checker
 
@@ -120,13 +126,17 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	}
 	defer stop()
 	for {
+		pause := retryPeriod
 		if err := c.session(ctx); ctx.Err() == nil {
 			cfg.Logger.Warn("restarting the controller's caches and leader election", "err", err)
+			if c.metrics.leader.Set(0); errors.Is(err, ErrIsolated) {
+				pause = leaseDuration
+			}
 		}
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-time.After(retryPeriod):
+		case <-time.After(pause):
 		}
 	}
 }

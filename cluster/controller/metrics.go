@@ -29,6 +29,7 @@ type metrics struct {
 	volumes  *prometheus.GaugeVec
 	passes   prometheus.Histogram
 	silent   prometheus.Gauge
+	blocked  prometheus.Gauge
 
 	misplaced *prometheus.GaugeVec
 	moves     prometheus.Gauge
@@ -57,19 +58,21 @@ func newMetrics() metrics {
 		leader: prometheus.NewGauge(prometheus.GaugeOpts{Name: "remora_controller_leader",
 			Help: "1 if this controller pod is the leader, otherwise 0."}),
 		volumes: prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "remora_controller_volumes",
-			Help: "Volumes by state: pending, healthy, degraded (not all replicas in sync) or unavailable (no quorum)."},
+			Help: "Volumes by state: pending, healthy, degraded (not all replicas in sync) or unavailable (no quorum, or blocked)."},
 			[]string{"state"}),
 		passes: prometheus.NewHistogram(prometheus.HistogramOpts{Name: "remora_controller_pass_duration_seconds",
 			Help:    "Time to read the cached state of the cluster and decide on actions. A failover takes two passes.",
 			Buckets: []float64{.01, .05, .1, .2, .5, 1, 5}}),
 		silent: prometheus.NewGauge(prometheus.GaugeOpts{Name: "remora_controller_silent_nodes",
 			Help: "Registered nodes whose node plugin does not respond."}),
+		blocked: prometheus.NewGauge(prometheus.GaugeOpts{Name: "remora_controller_blocked_volumes",
+			Help: "Volumes whose writes make no progress in some pod, although a quorum is in sync."}),
 		misplaced: prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "remora_controller_misplaced_volumes",
 			Help: "Volumes whose condition Placement is false, by its reason."}, []string{"reason"}),
 		moves: prometheus.NewGauge(prometheus.GaugeOpts{Name: "remora_controller_moves",
 			Help: "Moves of healthy replicas that are in progress."}),
 	}
-	m.registry.MustRegister(m.actions, m.leader, m.volumes, m.silent, m.passes, m.misplaced, m.moves)
+	m.registry.MustRegister(m.actions, m.leader, m.volumes, m.silent, m.blocked, m.passes, m.misplaced, m.moves)
 	m.snapshots, m.keys, m.budgets = snapshots.NewMetrics(m.registry), rewrap.NewMetrics(m.registry), &budgetMetrics{}
 	m.registry.MustRegister(m.budgets)
 	return m
@@ -104,12 +107,16 @@ func (m *budgetMetrics) Collect(ch chan<- prometheus.Metric) {
 
 func (m metrics) observe(s *rules.State, leads bool) {
 	counts := map[string]float64{"pending": 0, "healthy": 0, "degraded": 0, "unavailable": 0}
+	var blocked float64
 	for _, o := range s.Volumes {
 		switch conditions := o.Status.Conditions; {
 		case len(conditions) == 0:
 			counts["pending"]++
 		case apimeta.IsStatusConditionFalse(conditions, v1alpha1.ConditionReady):
 			counts["unavailable"]++
+			if apimeta.FindStatusCondition(conditions, v1alpha1.ConditionReady).Reason == rules.ReasonBlocked {
+				blocked++
+			}
 		case apimeta.IsStatusConditionFalse(conditions, v1alpha1.ConditionCopies):
 			counts["degraded"]++
 		default:
@@ -130,6 +137,7 @@ func (m metrics) observe(s *rules.State, leads bool) {
 		leader = 1
 	}
 	m.silent.Set(silent)
+	m.blocked.Set(blocked)
 	m.leader.Set(leader)
 }
 

@@ -117,6 +117,10 @@ func (p *passes) pass(ctx context.Context) (time.Duration, error) {
 		default: // a failover must not wait for snapshots
 		}
 		p.act(ctx, p.decider, append(actions, p.checkSettings(ctx, p.cached, withClaims)...))
+		if p.decider.ShouldHandOver() && time.Since(p.handedOverAt) >= handOverEvery {
+			p.handedOverAt = time.Now()
+			return elapsed, ErrIsolated
+		}
 	}
 	return elapsed, nil
 }

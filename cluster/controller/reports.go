@@ -51,7 +51,7 @@ func (r *reports) attach(ctx context.Context, s *rules.State) {
 	polls, asked := map[health.Contact]*poll{}, true
 	for _, m := range s.Contacts {
 		contact := health.ParseContact(m.Name, m.Data)
-		contact.Keeper = ""
+		contact.Keeper, contact.Blocked = "", ""
 		n, exists := s.Nodes[contact.Node]
 		if !exists {
 			continue

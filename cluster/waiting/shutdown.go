@@ -28,7 +28,7 @@ func (d *diagnosis) whyNotStopped(pod *corev1.Pod) *cause {
 		return nil
 	}
 	if d.Nodes[node].Down() {
-		return d.notFailedOver(pod)
+		return cmp.Or(d.notFailedOver(pod), d.unconfirmedEnd(pod))
 	}
 	if c := d.noPlugin(pod); c != nil {
 		return c.prefixed("its volumes cannot be unmounted: ")
@@ -43,6 +43,19 @@ func (d *diagnosis) whyNotStopped(pod *corev1.Pod) *cause {
 	}
 	return warns(d.whereToLook(pod), "its grace period ended %v ago, and its volumes may still be mounted on node %s",
 		d.age(*pod.DeletionTimestamp), node)
+}
+
+// unconfirmedEnd explains a deleted pod whose kubelet cannot reach the API server. The pod may still be writing,
+// so it is not failed over.
+func (d *diagnosis) unconfirmedEnd(pod *corev1.Pod) *cause {
+	node, volumes := pod.Spec.NodeName, d.volumesOf(pod)
+	stranded := func(o *v1alpha1.VolumeObject) bool { return !d.Majority(o, node) }
+	if pod.DeletionTimestamp == nil || !d.Nodes[node].Down() || len(volumes) == 0 || slices.ContainsFunc(volumes, stranded) {
+		return nil
+	}
+	return stops(fmt.Sprintf("restore the link from %s to the API server, or power the node off, which fails its pods over; "+
+		"or fence the pod, which loses its unsynced writes: kubectl -n %s delete pod %s --force", node, pod.Namespace, pod.Name),
+		"node %s does not reach the API server, so the end of pod %s cannot be confirmed, and its successor waits", node, pod.Name)
 }
 
 // kubeletDone reports whether the kubelet has unmounted a pod's volumes and confirmed its deletion.

@@ -119,7 +119,9 @@ func (d *diagnosis) inUse(pod *corev1.Pod, o *v1alpha1.VolumeObject) *cause {
 		fix = fmt.Sprintf("run this pod on node %s, where it can share the claim, or stop pod %s",
 			user.Spec.NodeName, user.Name)
 	}
-	if user.DeletionTimestamp != nil {
+	if c := d.unconfirmedEnd(user); c != nil {
+		return c.prefixed("%s is in use: ", what)
+	} else if user.DeletionTimestamp != nil {
 		return warns(fmt.Sprintf("wait, or see why that pod does not stop: kubectl -n %s describe pod %s",
 			user.Namespace, user.Name), "%s is in use by the terminating pod %s on node %s",
 			what, user.Name, user.Spec.NodeName)

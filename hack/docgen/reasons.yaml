@@ -22,9 +22,10 @@
     NotInjected: The sidecar is missing or modified, usually because the pod is older than its namespace's label. Save what the pod has written, and recreate it.
     NotOptedIn: Label the namespace `remora.dev/injection=enabled`.
     PeersUnreachable: Allow egress to port 9442 in `remora-system`.
-    PodFailedOver: The node was lost, so the pod was force-deleted.
+    PodFailedOver: The node was lost or [cut off](gray-failures.md#when-a-pod-is-moved), so the pod was force-deleted.
     PodMoved: The pod was deleted to reschedule it, usually because its local replica failed.
     PodNotFailedOver: The node is lost, but the pod [cannot move](replication.md#failover). Follow the message.
+    PodNotMoved: A volume does not work on this node, but the pod [cannot move](gray-failures.md#when-a-pod-is-moved). Run `doctor`.
     PodRescheduled: The pod's claim is in use on another node, so the pod was deleted to be recreated there.
     PodReplaced: The pod had a claim but no sidecar, or had lost a raw device, so it was deleted to be recreated.
     RestoreFailed: See [A snapshot or restore fails](#a-snapshot-or-restore-fails).
@@ -80,6 +81,7 @@
     LossAccepted, LossNotAccepted: The result of `kubectl remora accept-loss`.
     MoveAborted, MoveRefused: A replica [stays where it is](placement.md#move-a-replica). The message gives the cause.
     DiskNotTagged, DiskOvercommitted, NodeNotSelected, NodesCordoned, ZoneShared, ZoneUnknown: A replica breaks a [rule of placement](placement.md#the-rules).
+    Blocked: Writes make no progress although a quorum is in sync. See [gray failures](gray-failures.md).
     NoMajority: Quorum is lost, so writes block. See [Operations](operations.md#recover-from-a-lost-quorum).
     NodeSilent: The pod's node is not responding. Webhook pods on that node are deleted with this reason.
     ReplicaDeleted, ReplicaNotDeleted: The result of deleting a replica's data.
@@ -101,6 +103,8 @@
     DeletionRefused: "Snapshot: the snapshot's data is still needed. The message names the object that needs it."
     NodeRequested: "Guard pod: it asks an [autoscaler](node-pools.md#nodes-for-replicas) for a node."
     DrainWaits: "Guard pod: run `kubectl remora drain-check NODE`."
+    ControllerIsolated: "Controller: it cannot reach most node plugins. Check its node's network, and TCP port 9444."
+    ZoneLost: "Controller: [a whole zone](gray-failures.md#zones) appears lost. Delete nodes that will not return."
     FailoverSuspended: "Controller: over a third of the nodes appear lost. Delete nodes that will not return."
     GuardMissing: "Node: the node is at its pod limit, so no guard protects its [drain](operations.md#drain-a-node). Move a pod away."
     KeyKept: "ConfigMap: a volume was purged, but its key is [kept](snapshots.md#what-is-never-deleted) for snapshots."

@@ -28,6 +28,8 @@ const (
 	CauseFailed                    // the replica has stopped with an error
 	CauseNoSidecar                 // the pod's sidecar should serve the replica but does not
 	CauseNoKeeper                  // the node's keeper should serve the replica but does not
+	CauseLinkFailed                // the replica is running, but its leader cannot reach it; see Obstructed
+	CauseSlowDisk                  // the replica is running on a slow disk; see Obstructed
 )
 
 // Diagnosis describes a replica that does not serve its volume. Events, `kubectl remora status`,
@@ -152,6 +154,9 @@ func (s *State) noQuorum(o *v1alpha1.VolumeObject) metav1.Condition {
 	}
 	for _, d := range s.Diagnoses(o) {
 		lines = append(lines, d.String())
+	}
+	if s.quorumWith(o, CauseNone) {
+		lines = append(lines, s.describeBlockages(o)...)
 	}
 	return fails(v1alpha1.ConditionReady, ReasonNoMajority, "%s", strings.Join(lines, "; ")+SeeDoctor)
 }

@@ -1,12 +1,14 @@
 package rules
 
 import (
+	"encoding/json"
 	"maps"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/volume/health"
 )
 
 // index holds the lookups without which a pass would be quadratic in the size of the cluster.
@@ -15,6 +17,8 @@ type index struct {
 	pods      map[string]*corev1.Pod   // by UID
 	guards    map[string][]*corev1.Pod // by node, without those that are terminating
 	spares    []*corev1.Pod
+	plugins   map[string]bool                     // the nodes with a ready node plugin
+	blocked   map[string][]health.Blocked         // from the contacts, by node
 	volumesOn map[string][]*v1alpha1.VolumeObject // the Ready volumes that have a replica on each node
 }
 
@@ -27,7 +31,14 @@ func (s *State) index() *index {
 		return s.indexed
 	}
 	x := &index{nodes: slices.Sorted(maps.Keys(s.Nodes)), pods: make(map[string]*corev1.Pod, len(s.Pods)),
-		guards: map[string][]*corev1.Pod{}, volumesOn: map[string][]*v1alpha1.VolumeObject{}}
+		guards: map[string][]*corev1.Pod{}, volumesOn: map[string][]*v1alpha1.VolumeObject{},
+		plugins: make(map[string]bool, len(s.Nodes)), blocked: map[string][]health.Blocked{}}
+	for _, m := range s.Contacts {
+		var blocked []health.Blocked
+		if c := health.ParseContact(m.Name, m.Data); c.Blocked != "" && json.Unmarshal([]byte(c.Blocked), &blocked) == nil {
+			x.blocked[c.Node] = blocked
+		}
+	}
 	for _, pod := range s.Pods {
 		x.pods[string(pod.UID)] = pod
 	}
@@ -36,6 +47,8 @@ func (s *State) index() *index {
 			x.spares = append(x.spares, pod)
 		} else if pod.Labels[labelName] == Guard && pod.DeletionTimestamp == nil {
 			x.guards[pod.Spec.NodeName] = append(x.guards[pod.Spec.NodeName], pod)
+		} else if pod.Labels[labelName] == "remora-node" && Ready(pod) {
+			x.plugins[pod.Spec.NodeName] = true
 		}
 	}
 	for _, o := range s.Volumes {

@@ -18,16 +18,7 @@ const minSilence = 10 * time.Second
 func (p *pass) classifyNodes() {
 	p.suspect, p.lost = map[string]bool{}, map[string]bool{}
 	silence := map[string]time.Duration{}
-	stale, doubtful := 0, 0
-	for name, n := range p.Nodes {
-		if p.leaseStale(name, p.LostAfter) {
-			stale++
-		}
-		// Use a shorter limit, because nodes that failed together renewed their Leases at different
-		// times.
-		if p.leaseStale(name, p.LostAfter*6/10) {
-			doubtful++
-		}
+	for _, n := range p.Nodes {
 		if n.Report == nil {
 			continue
 		}
@@ -38,12 +29,7 @@ func (p *pass) classifyNodes() {
 		}
 	}
 	p.forgetContacts()
-	if p.suspended = stale > 0 && 3*doubtful > len(p.Nodes); p.suspended {
-		if p.Self != nil {
-			p.do(Notify, p.Self, warning("FailoverSuspended", "more than a third of the nodes appear lost, which suggests "+
-				"a network or control plane failure, so no pods are failed over and no replicas are replaced. "+
-				"For each node that is permanently gone: kubectl delete node NAME"))
-		}
+	if p.findOutage(); p.suspended {
 		return
 	}
 	for name, silent := range silence {
@@ -54,10 +40,14 @@ func (p *pass) classifyNodes() {
 			}
 			// Followers do not exchange messages, so silence alone does not make a healthy node
 			// suspect.
-			p.suspect[name] = p.lost[name] || p.Nodes[name].Report == nil && p.leaseStale(name, p.LostAfter*6/10)
+			p.suspect[name] = p.lost[name] || p.Nodes[name].Report == nil && p.leaseStale(name, p.doubtfulAfter())
 		}
 	}
 }
+
+// doubtfulAfter is shorter than LostAfter, because nodes that failed together renewed their Leases at different
+// times.
+func (c *Config) doubtfulAfter() time.Duration { return c.LostAfter * 6 / 10 }
 
 // LostSince returns when a node was declared lost, or the zero time if it is not lost.
 func (d *Decider) LostSince(node string) time.Time { return d.since[fact{what: "lost", of: node}] }

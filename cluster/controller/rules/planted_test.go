@@ -20,6 +20,8 @@ func TestPlantedBugs(t *testing.T) {
 		{"two servers of one directory", "TestADirectoryHasOneServer", "cluster/node/internal/replicas/assign.go", "!ofPods[dir]", "true"},
 		{"a force deletion on one failure signal", "TestFailoverNeedsTwoSignals", "cluster/controller/rules/nodes.go",
 			"silent >= min(minSilence, p.LostAfter/2)", "silent >= 0"},
+		{"a force deletion on the pod's report alone", "TestABlockedPodIsMovedOnlyIfThatHelps", "cluster/controller/rules/rescue.go",
+			" && (link != nil || !local)", ""},
 		{"a guard that can always be evicted", "TestGuardsAreEvictedOneAtATime", "cluster/controller/rules/guards.go", "len(p.Blocking(node)) == 0", "true"},
 		{"an epoch issued twice", "TestNoEpochTwice", "cluster/node/ledger/epochs.go", "r.Grant != read.Grant || ", ""},
 		{"two shutdown permits at once", "TestOneShutdownPermitAtATime", "sidecar/internal/host/permit.go",

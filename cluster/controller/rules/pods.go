@@ -60,6 +60,7 @@ func (p *pass) reconcilePods() {
 			p.retryUnscheduled(pod, claimed)
 		case p.lost[node]:
 			p.failOver(pod, own)
+		case p.rescuePod(pod, own):
 		case pod.DeletionTimestamp == nil && !p.reunite(pod, claimed):
 			p.moveBlockedPod(pod, own)
 		}

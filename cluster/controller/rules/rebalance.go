@@ -29,7 +29,7 @@ type Move struct {
 // A move involves only nodes that take part in no rebuild, so it delays no repair. It builds the new
 // replica before the old one leaves, and never reduces the zone spread.
 func (p *pass) nextMove() Move {
-	if !p.Rebalance.Moves() || p.suspended {
+	if !p.Rebalance.Moves() || p.suspended || p.lostZone != "" {
 		return Move{}
 	}
 	occupied := p.occupiedNodes()

@@ -24,6 +24,8 @@ const (
 	// responsive node, before the replica is replaced.
 	goneAfter   = time.Minute
 	maxRebuilds = 2 // concurrent rebuilds per target node
+	// obstructedFor is how long no replica is rebalanced to a node whose link or disk has cost it one.
+	obstructedFor = 45 * time.Minute
 )
 
 // reconcileVolumes makes at most one change to each volume, starting with the volumes that have the
@@ -53,6 +55,9 @@ func (p *pass) reconcileVolume(was *v1alpha1.VolumeObject) {
 		p.do(KeepKey, was, Event{})
 	}
 	if p.reconcileDeletion(was) || was.Status.Standby.Role == v1alpha1.SiteImporting { // an update would fix its ID
+		return
+	}
+	if p.isolated {
 		return
 	}
 	o := was.DeepCopy()
@@ -239,6 +244,8 @@ func (p *pass) problem(o *v1alpha1.VolumeObject, node string) (why string, due b
 		why, wait = drainedText, p.DrainedAfter
 	case !working(p.Replica(o, m)):
 		why = "is unavailable"
+	case p.Obstructed(o, m).Cause != CauseNone:
+		why = obstructedText
 	default:
 		return "", false
 	}
@@ -247,9 +254,10 @@ func (p *pass) problem(o *v1alpha1.VolumeObject, node string) (why string, due b
 
 // These problems of a replica also decide the reason of a condition.
 const (
-	cordonedText = "is on a cordoned node, as most of the volume's replicas are or were"
-	drainedText  = "is on a drained node"
-	stuckText    = "is stuck"
+	cordonedText   = "is on a cordoned node, as most of the volume's replicas are or were"
+	drainedText    = "is on a drained node"
+	stuckText      = "is stuck"
+	obstructedText = "is held up by its network or its disk"
 )
 
 // poolIsCordoned reports whether so many of a volume's nodes are cordoned that they cannot all be
@@ -265,7 +273,7 @@ func (s *State) poolIsCordoned(o *v1alpha1.VolumeObject) bool {
 func (p *pass) replaceReplica(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
 	for _, node := range v.Nodes {
 		why, due := p.problem(o, node)
-		if !due || p.suspended || !p.Majority(o) || node == v.OwnerNode && p.localOwner(o) != nil {
+		if !due || p.suspended || p.awaitsZone(node) || !p.Majority(o) || node == v.OwnerNode && p.localOwner(o) != nil {
 			continue
 		}
 		if by := p.choose(o, kindOn(o, node), without(v.Nodes, node), 1, node); len(by) == 0 {
@@ -274,6 +282,9 @@ func (p *pass) replaceReplica(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Even
 			volume.Replace(v, node, by[0], false)
 			// The next pass may choose this node for another replica, which must not be due at once.
 			delete(p.seen, fact{why, string(o.UID), node})
+			if why == obstructedText { // the evidence ends with the replica, and a rebalance could return it at once
+				p.aborted[node], why = p.Now.Add(obstructedFor-retryMoveAfter), p.Obstructed(o, memberOn(v, node)).Text
+			}
 			return normal("CopyExchanged", "the replica on %s %s; rebuilding a replacement on node %s", node, why, by[0])
 		}
 	}

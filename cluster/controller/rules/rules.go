@@ -11,6 +11,8 @@
 // controllers do no harm.
 //
 //	nodes.go     detection of lost nodes, from two failure signals
+//	outages.go   lost zones, mass failures, and an isolated controller
+//	blocked.go   blocked writes, failed links and slow disks; rescue.go moves their pods
 //	sizing.go    the first placement, and scaling
 //	standby.go   the node of a standby
 //	replicas.go  replacement, accept-loss and garbage
@@ -126,6 +128,9 @@ type Decider struct {
 	rolling *rollout
 	planned time.Time            // when a move was last looked for
 	aborted map[string]time.Time // when a move to each node was aborted
+	rescues map[placeOf]rescue
+
+	handOver bool // see ShouldHandOver
 
 	passes    int
 	histories map[types.UID]*history
@@ -140,7 +145,7 @@ type fact struct {
 // New returns a Decider with no history.
 func New(cfg Config) *Decider {
 	return &Decider{Config: cfg, deleted: map[string]time.Time{}, aborted: map[string]time.Time{},
-		histories: map[types.UID]*history{}}
+		histories: map[types.UID]*history{}, rescues: map[placeOf]rescue{}}
 }
 
 // pass holds the state of one call of Decide.
@@ -150,8 +155,10 @@ type pass struct {
 	seen    map[fact]time.Time
 	actions []Action
 
-	suspect, lost map[string]bool  // sets of node names
-	suspended     bool             // too many nodes appear lost, so failover is suspended
+	suspect, lost map[string]bool // sets of node names
+	suspended     bool            // too many nodes appear lost, so failover is suspended
+	isolated      bool            // most reports are missing because of this controller; implies suspended
+	lostZone      string
 	load          map[string]int64 // bytes placed on each node
 	rebuilds      map[string]int   // rebuilds in progress on each node
 	candidates    map[string]candidates
@@ -176,10 +183,15 @@ func (d *Decider) Decide(s *State) []Action {
 	maps.DeleteFunc(d.deleted, func(_ string, at time.Time) bool { return s.Now.Sub(at) >= d.FailoverEvery })
 	maps.DeleteFunc(d.aborted, func(_ string, at time.Time) bool { return s.Now.Sub(at) >= retryMoveAfter })
 	p := d.newPass(s)
-	p.reconcilePods()
+	p.reviewRescues()
+	if !p.isolated {
+		p.reconcilePods()
+	}
 	p.guardNodes()
 	p.reconcileVolumes()
-	p.maintainSpares()
+	if !p.isolated {
+		p.maintainSpares()
+	}
 	p.reconcileTombstones()
 	d.since = p.seen
 	return p.actions

@@ -40,10 +40,10 @@ func (p *pass) findHealthy() map[*v1alpha1.VolumeObject]bool {
 			m := &o.Status.Members[i]
 			if ok = m.Role == v1alpha1.RoleVoter && !m.Lost && usable[m.Node] != nil; ok {
 				r := usable[m.Node].Replica(o.ID(), m.Replica)
-				ok = r.State == status.InSync && !r.Full
+				ok = r.State == status.InSync && !r.Full && r.Obstacles == nil
 			}
 		}
-		healthy[o] = ok
+		healthy[o] = ok && len(p.Blockages(o)) == 0
 	}
 	return healthy
 }
@@ -85,7 +85,7 @@ func (p *pass) reconcileWithHistory(o *v1alpha1.VolumeObject) {
 	p.reconcileVolume(o)
 	h.since, h.steadyAt = p.seen, ""
 	p.since, p.seen = since, seen
-	if p.healthy[o] && len(p.actions) == actions {
+	if p.healthy[o] && len(p.actions) == actions && !p.isolated && len(o.Status.Avoid) == 0 {
 		h.steadyAt = o.ResourceVersion
 	}
 }

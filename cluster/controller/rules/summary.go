@@ -24,7 +24,7 @@ const (
 	ownerGoneAfter = 5 * time.Second
 )
 
-// ReasonNoMajority is the reason of the condition Ready while it is false.
+// ReasonNoMajority is the reason of the condition Ready while no quorum is in sync.
 const ReasonNoMajority = "NoMajority"
 
 // Reasons of the condition Copies.
@@ -82,12 +82,15 @@ func (p *pass) summarize(o *v1alpha1.VolumeObject) (event Event) {
 	if c, settled := p.placementCondition(o); settled {
 		conditions = append(conditions, c)
 	}
-	if !ready && !p.lasted(degradedGrace, fact{what: "no majority", of: string(o.UID)}) {
+	// A process reports that it is blocked only after a grace period of its own.
+	blocked := conditions[0].Reason == ReasonBlocked
+	if !ready && !blocked && !p.lasted(degradedGrace, fact{what: "no majority", of: string(o.UID)}) {
 		// Omit Ready for now. Every failover briefly loses quorum while a replica moves between
 		// processes.
 		conditions = conditions[1:]
 	}
-	urgent := recovered || !slices.Equal(avoid, st.Avoid)
+	urgent := recovered || blocked && !apimeta.IsStatusConditionFalse(st.Conditions, v1alpha1.ConditionReady) ||
+		!slices.Equal(avoid, st.Avoid)
 	if bad && !p.lasted(degradedGrace, fact{"unwell", string(o.UID), o.ResourceVersion}) && !urgent {
 		return event
 	}
@@ -141,6 +144,11 @@ func (p *pass) avoid(o *v1alpha1.VolumeObject) (nodes []string) {
 	if node := o.PodNode(); v.Remote && p.suspect[node] && !slices.Contains(nodes, node) {
 		nodes = append(nodes, node)
 	}
+	for _, node := range p.rescuedFrom(o) {
+		if !slices.Contains(nodes, node) {
+			nodes = append(nodes, node)
+		}
+	}
 	return nodes
 }
 
@@ -164,6 +172,9 @@ func (s *State) Conditions(o *v1alpha1.VolumeObject) []metav1.Condition {
 
 func (s *State) readyCondition(o *v1alpha1.VolumeObject) metav1.Condition {
 	if s.Majority(o) || s.commitsAlone(o) || !new(o.Volume()).UsesReplicaGroup() && s.replicasInSync(o) == 1 {
+		if lines := s.describeBlockages(o); len(lines) > 0 {
+			return fails(v1alpha1.ConditionReady, ReasonBlocked, "%s", strings.Join(lines, "; ")+SeeDoctor)
+		}
 		return holds(v1alpha1.ConditionReady, "Majority")
 	}
 	return s.noQuorum(o)
@@ -193,10 +204,12 @@ func (p *pass) copiesCondition(o *v1alpha1.VolumeObject) metav1.Condition {
 			reason = ReasonEvacuating
 		}
 		if m := memberOn(&v, node); reason != ReasonEvacuating && m.Replica != "" && !p.Drained(node) && p.failing(o, m) == "" {
-			why = cmp.Or(p.Diagnose(o, m).Text, why)
+			why = cmp.Or(p.Diagnose(o, m).Text, p.Obstructed(o, m).Text, why)
 		}
 		if due && node == v.OwnerNode && p.localOwner(o) != nil {
 			why += ", and is not replaced while pod " + v.OwnerPod + " runs there"
+		} else if due && p.awaitsZone(node) {
+			why += ", and is not replaced while all of zone " + p.lostZone + " is lost, unless you delete the Node"
 		} else if due {
 			why += ", and is waiting for a replacement node (" + p.otherNodes(o, kindOn(o, node)) + ")"
 		}

@@ -36,6 +36,7 @@ type world struct {
 	listed   map[string][]health.Disk    // by node; the disks of its --disk flags
 	unheard  string                      // a healthy node from which no keeper receives traffic
 	reasons  []string                    // reasons of the events in the last run
+	blocked  []health.Blocked            // reported by n1
 	reported map[Event]bool
 	taken    []Action
 }
@@ -96,6 +97,9 @@ func (w *world) report(name string) *health.Node {
 			r.Silent[m.Node] = w.Now.Sub(cmp.Or(w.off[m.Node], w.Now))
 			r.Replicas[health.ReplicaKey(o.ID(), m.Replica)] = cmp.Or(w.reports[m.Replica], w.reports[name], replica(status.InSync))
 		}
+	}
+	if name == "n1" {
+		r.Blocked = w.blocked
 	}
 	if w.unheard != "" {
 		r.Silent[w.unheard] = time.Hour

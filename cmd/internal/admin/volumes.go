@@ -19,7 +19,7 @@ func (e *examination) volume(o *v1alpha1.VolumeObject) {
 	about, before := aboutVolume(o), len(e.findings)
 	for _, c := range e.Conditions(o) {
 		level := doctor.Warns
-		if c.Type == v1alpha1.ConditionReady && !e.Unconfirmed(o) {
+		if c.Type == v1alpha1.ConditionReady && (c.Reason == rules.ReasonBlocked || !e.Unconfirmed(o)) {
 			level = doctor.Stops
 		}
 		if c.Message != "" {
@@ -30,6 +30,11 @@ func (e *examination) volume(o *v1alpha1.VolumeObject) {
 	if len(e.findings) == before && o.Status.Phase == v1alpha1.VolumeReady {
 		for _, d := range e.Diagnoses(o) {
 			e.add(doctor.Warns, about, d.String(), cmp.Or(d.Fix, replacedAutomatically))
+		}
+		for _, m := range o.Status.Members {
+			if d := e.Obstructed(o, m); d.Cause != rules.CauseNone {
+				e.add(doctor.Warns, about, d.String(), d.Fix)
+			}
 		}
 	}
 	e.shared(o, about)
@@ -53,6 +58,9 @@ func (e *examination) fix(o *v1alpha1.VolumeObject, c metav1.Condition) string {
 	patch := fmt.Sprintf("kubectl -n %s patch volumes.remora.dev %s --type=merge -p ", o.Namespace, o.Name)
 	switch c.Type {
 	case v1alpha1.ConditionReady:
+		if c.Reason == rules.ReasonBlocked {
+			return e.BlockedFix(o)
+		}
 		return cmp.Or(e.QuorumFix(o), events)
 	case v1alpha1.ConditionFreeSpace:
 		return "to increase the size, if the class allows that: " + growSizeCommand(o, patch)
@@ -125,7 +133,9 @@ func (e *examination) degradedFix(o *v1alpha1.VolumeObject) string {
 	fixes := rules.Fixes(e.Diagnoses(o))
 	for _, m := range o.Status.Members {
 		r, report := e.Replica(o, m), e.Nodes[m.Node].Report
-		switch {
+		switch d := e.Obstructed(o, m); {
+		case d.Cause != rules.CauseNone:
+			fixes = append(fixes, d.Fix)
 		case !e.degrades(o, m):
 		case e.Drained(m.Node):
 			fixes = append(fixes, "when its maintenance is over: kubectl uncordon "+m.Node)

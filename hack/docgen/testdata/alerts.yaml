@@ -4,6 +4,20 @@ rule_files: [rules.json]
 tests:
 - interval: 1m
   input_series:
+  - {series: 'remora_volume_blocked_seconds{volume="bad"}', values: 0 20 80}
+  - {series: 'remora_volume_blocked_seconds{volume="good"}', values: 0 1 12}
+  - {series: 'remora_controller_blocked_volumes', values: 0 1 1}
+  alert_rule_test:
+  - alertname: RemoraVolumeBlocked
+    eval_time: 2m
+    exp_alerts:
+    - exp_labels: {severity: critical, volume: bad}
+      exp_annotations: &blocked
+        summary: The writes to a volume make no progress. Run kubectl remora doctor, which names the pod, and the link or disk.
+    - exp_labels: {severity: critical}
+      exp_annotations: *blocked
+- interval: 1m
+  input_series:
   - {series: 'remora_fuse_oldest_request_seconds{volume="bad"}', values: 0 6 66}
   - {series: 'remora_fuse_oldest_request_seconds{volume="good"}', values: 0 1 6}
   alert_rule_test:

@@ -32,6 +32,11 @@ spec:
         nodeTaintsPolicy: Honor
         matchLabelKeys: [pod-template-hash]
         labelSelector: {matchLabels: {app.kubernetes.io/name: remora-controller}}
+      - maxSkew: 1
+        topologyKey: topology.kubernetes.io/zone
+        whenUnsatisfiable: ScheduleAnyway
+        matchLabelKeys: [pod-template-hash]
+        labelSelector: {matchLabels: {app.kubernetes.io/name: remora-controller}}
       securityContext: {runAsNonRoot: true, runAsUser: 65534, runAsGroup: 65534, seccompProfile: {type: RuntimeDefault}}
       containers:
       - name: controller

@@ -12,6 +12,13 @@ spec:
       labels: {severity: critical}
       annotations:
         summary: A request to volume {{ $labels.volume }} is stuck. Check the volume's replicas and the node's disk.
+    - alert: RemoraVolumeBlocked
+      # A node that is cut off cannot be scraped, but reports to the controller through the API server.
+      expr: remora_volume_blocked_seconds > 10 or max(remora_controller_blocked_volumes) > 0
+      for: 10s
+      labels: {severity: critical}
+      annotations:
+        summary: The writes to a volume make no progress. Run kubectl remora doctor, which names the pod, and the link or disk.
     - alert: RemoraSidecarSilent
       expr: up{job="remora-sidecar"} == 0
       for: 2m

@@ -102,7 +102,7 @@ func (c *informers) renewLeases() {
 	var leases []client.Object
 	for _, n := range c.w.nodes {
 		renewed := n.downSince
-		if n.up {
+		if n.up && !n.noAPI {
 			renewed = n.now()
 		}
 		leases = append(leases, &coordinationv1.Lease{ObjectMeta: named(corev1.NamespaceNodeLease, n.name),

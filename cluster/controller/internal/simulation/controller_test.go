@@ -69,6 +69,9 @@ func (w *world) startController() {
 		err := controller.Lead(c.ctx, cfg, in)
 		if c.await(c.ctx, "exit", 0) == nil {
 			w.log("the controller's session has ended: %v", err)
+			if errors.Is(err, controller.ErrIsolated) { // the next one runs elsewhere
+				w.faults.controllerIsolated = false
+			}
 			w.restartController(2 * time.Second)
 		}
 	}()
@@ -121,7 +124,7 @@ func (c *incarnation) reports(ctx context.Context) map[string]*health.Node {
 	}
 	reports := map[string]*health.Node{}
 	for _, n := range c.w.nodes {
-		if n.up {
+		if n.up && !n.isolated && !c.w.faults.controllerIsolated {
 			reports[n.name] = n.report()
 		}
 	}

@@ -8,7 +8,8 @@
 //     turn, the controller makes a pass, and simulated time advances while its tasks run.
 //  3. The safety invariants are checked before every step.
 //  4. The faults end. Every pod must start, or doctor must name the cause. Replicas must spread over
-//     the zones and come to rest. Sometimes the whole node pool is then replaced.
+//     the zones and come to rest. Sometimes a gray failure follows, which lasts until it has been
+//     remedied, or the whole node pool is replaced.
 //  5. The users delete everything, and nothing may remain.
 //
 // The controller is the real one (controller.Lead), with its goroutines and timers, in a synctest
@@ -36,6 +37,7 @@
 //	etcd         restores etcd, and exempts each affected object until its repair
 //	stranded     the pins and objects that only an administrator can remove
 //	safety       the invariants, which compare the cluster with promises
+//	gray         lost zones, and failed links and disks beside a healthy quorum
 //	liveness     steps 4 and 5; placement has the actions and invariants of moves
 //
 // To add an action or a fault, write a method of world that reports whether it had an effect, and

@@ -21,6 +21,8 @@ type faults struct {
 
 	volumesStale time.Time // when the last stall of the cache of Volumes ends
 	backup       *backup
+
+	controllerIsolated bool
 }
 
 // strikes decides whether a request fails during a period of flakiness.

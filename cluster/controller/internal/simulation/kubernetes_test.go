@@ -72,7 +72,7 @@ func (w *world) syncNodeObjects() {
 	}
 	for _, n := range w.nodes {
 		want := corev1.NodeSpec{Unschedulable: !n.cordonedSince.IsZero() || n.cordonedOnly}
-		if !n.up && time.Since(n.downSince) > 40*time.Second {
+		if (!n.up || n.noAPI) && time.Since(n.downSince) > 40*time.Second {
 			want.Taints = append(want.Taints, corev1.Taint{Key: corev1.TaintNodeUnreachable,
 				Effect: corev1.TaintEffectNoSchedule})
 		}
@@ -152,6 +152,8 @@ func (w *world) inject(pod *corev1.Pod) {
 			!repels(o.PodNode()) && !slices.Contains(o.Status.Avoid, o.PodNode()) {
 			status.Nodes = []string{o.PodNode()}
 		}
+	} else if o != nil {
+		status.Avoided = o.Status.Avoid
 	}
 	text, err := json.Marshal(status)
 	must(err)

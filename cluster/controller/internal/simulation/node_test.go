@@ -34,6 +34,7 @@ type node struct {
 	cordonedOnly        bool  // it is cordoned, and nothing drains it
 	otherFiles          int64 // bytes on the first disk that are not replicas
 	hasSecondDisk       bool
+	gray
 
 	records []*record            // on the disk
 	mounts  map[types.UID]*mount // by pod
@@ -116,7 +117,10 @@ func (r *record) replica(id string) *replica {
 }
 
 func (n *node) turn() {
-	if name := health.ContactName(n.name); find[*corev1.ConfigMap](n.w.api.objects, system, name) == nil {
+	name := health.ContactName(n.name)
+	if contact := find[*corev1.ConfigMap](n.w.api.objects, system, name); contact != nil {
+		n.publishBlocked(contact)
+	} else {
 		n.w.create(&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: system, Name: name,
 			Labels: map[string]string{health.LabelContact: ""}}})
 	}
@@ -333,6 +337,8 @@ func (n *node) reportReplica(o *v1alpha1.VolumeObject, m v1alpha1.Member) (r hea
 	if p == nil {
 		if n.record(o.ID()).replica(m.Replica) == nil {
 			r.State = report.Missing
+		} else if !n.replicates() {
+			r.State = report.Syncing
 		}
 		return r
 	}
@@ -341,7 +347,10 @@ func (n *node) reportReplica(o *v1alpha1.VolumeObject, m v1alpha1.Member) (r hea
 		r.Usage = health.Usage{Bytes: uint64(o.Spec.Size), UsedBytes: uint64(contentOf(o))}
 	}
 	if n.w.hasQuorum(o) {
-		r.Leader = g.voters[0].Replica
+		runs := func(m v1alpha1.Member) bool { return n.w.running(o, m) != nil }
+		if r.Leader = g.voters[slices.IndexFunc(g.voters, runs)].Replica; r.Leader == m.Replica {
+			r.Obstacles = n.w.obstacles(o)
+		}
 		if p.filled && p.state == g.state {
 			r.State = report.InSync
 		}

@@ -85,6 +85,20 @@ func TestPlantedBugs(t *testing.T) {
 			replace("tiering/group/take.go", "if len(holds) > 1 {", "if len(holds) > 2 {")}},
 		{"an import needs no grant", "without a grant", []planted.Edit{
 			replace("volume/pvc/source.go", "checkAnnotation(v1alpha1.AnnotationHandOverTo,", "checkAnnotation(v1alpha1.AnnotationCloneTo,")}},
+		{"a lost zone suspends failover", "writes resume", []planted.Edit{
+			replace(controller+"rules/outages.go", "len(lost) == 1 &&", "len(lost) == 9 &&")}},
+		{"a lost zone is rebuilt", "is not rebuilt", []planted.Edit{
+			replace(controller+"rules/replicas.go", " || p.awaitsZone(node)", "")}},
+		{"an isolated pod stays", "writes resume", []planted.Edit{
+			replace(controller+"rules/blocked.go", "s.index().blocked[node]", "nil")}},
+		{"a pod stays on a slow disk", "writes resume", []planted.Edit{
+			replace(controller+"rules/rescue.go", "disk.Failed", "false")}},
+		{"an unreachable replica stays", "replica is replaced", []planted.Edit{
+			replace(controller+"rules/replicas.go", "p.Obstructed(o, m).Cause != CauseNone", "false")}},
+		{"an isolated controller keeps its Lease", "hands over", []planted.Edit{
+			replace(controller+"passes.go", "p.decider.ShouldHandOver()", "false")}},
+		{"an isolated controller places volumes", "missing reports", []planted.Edit{
+			replace(controller+"rules/replicas.go", "if p.isolated {", "if false {")}},
 		{"a clone starts empty", "no claim gets an empty", []planted.Edit{
 			replace(datasource+"replica.go", `v.AssignedNode == "" && NeverWritten(from)`, `v.AssignedNode == "" && from != nil`)}},
 	} {

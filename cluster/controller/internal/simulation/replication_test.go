@@ -75,7 +75,7 @@ func (w *world) onDisk(id string, m v1alpha1.Member) *replica {
 func (w *world) running(o *v1alpha1.VolumeObject, m v1alpha1.Member) *replica {
 	n := w.node(m.Node)
 	r := n.record(o.ID())
-	if r == nil || !n.up || r.key == nil || o.Status.Replicas <= 1 && !o.Status.Grouped &&
+	if r == nil || !n.up || !n.replicates() || r.key == nil || o.Status.Replicas <= 1 && !o.Status.Grouped &&
 		n.mounts[types.UID(o.Status.OwnerUID)] == nil {
 		return nil
 	}

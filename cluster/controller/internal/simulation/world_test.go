@@ -76,7 +76,7 @@ func (w *world) run() error {
 		w.turn()
 		w.sleep(w.stepDuration())
 	}
-	for _, phase := range []func(){w.endFaults, w.awaitPods, w.awaitPlacement, w.replacePool, w.awaitEmptyCluster} {
+	for _, phase := range []func(){w.endFaults, w.awaitPods, w.awaitPlacement, w.surviveGrayFailure, w.replacePool, w.awaitEmptyCluster} {
 		if w.violation == nil {
 			phase()
 		}
@@ -128,7 +128,7 @@ func (w *world) turn() {
 	w.runKubernetes()
 	w.runSnapshotter()
 	for _, n := range w.nodes {
-		if n.up && (w.calm || w.chance(85)) {
+		if n.up && !n.noAPI && (w.calm || w.chance(85)) {
 			n.turn()
 		}
 	}
