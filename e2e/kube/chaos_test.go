@@ -68,7 +68,7 @@ func TestChaos(t *testing.T) {
 	c := newChaos(t)
 	defer c.report()
 	random := rand.New(rand.NewPCG(c.seed, 0))
-	faults, actions := newDeck(random, selectedFaults(t)), newDeck(random, chaosActions())
+	faultOf, actions := faultsInTurn(random, c.seed, selectedFaults(t)), newDeck(random, chaosActions())
 	// Whatever the first kind is, any two features occur together in three of four combinations.
 	first := random.IntN(16)
 	for _, flipped := range []int{0b0000, 0b0111, 0b1011} {
@@ -80,7 +80,7 @@ func TestChaos(t *testing.T) {
 	c.awaitRedundancy()
 	c.began = time.Now()
 	for round := uint64(1); time.Since(c.began) < *chaosTime; round++ {
-		c.round(rand.New(rand.NewPCG(c.seed, round)), faults.draw(), actions)
+		c.round(rand.New(rand.NewPCG(c.seed, round)), faultOf(round), actions)
 		c.verify(c.workloads...)
 		c.endExcuses()
 	}
@@ -127,6 +127,10 @@ func (c *chaos) round(random *rand.Rand, f fault, actions *deck[action]) {
 			return
 		}
 		c.count("fault", f.name)
+	}
+	if f.gray {
+		c.waitForHealthyCluster()
+		c.awaitSteadyPods()
 	}
 	if f.alone {
 		c.awaitRedundancy()

@@ -51,6 +51,7 @@ type ledgerClient struct {
 	filled  int          // number of blocks that the first pass has written
 	recheck atomic.Bool  // asks for a check of all data
 	checked atomic.Bool  // the data was checked and then written to, since the last recheck
+	wroteAt atomic.Int64 // when the last write was acknowledged, in Unix nanoseconds
 	lastErr atomic.Value // the text and time of the latest error
 }
 
@@ -138,6 +139,7 @@ func (l *ledgerClient) write(ctx context.Context, conn connection) error {
 	}
 	l.w.history.Acknowledge()
 	l.c.acknowledged.Add(1)
+	l.wroteAt.Store(time.Now().UnixNano())
 	return nil
 }
 

@@ -5,6 +5,7 @@ package kube
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"slices"
 	"strings"
@@ -26,6 +27,7 @@ type fault struct {
 	failsNodes bool
 	// alone makes the fault wait until all replicas are in sync, and suspends the users.
 	alone bool
+	gray  bool // see grayFaults
 }
 
 // faultTarget holds the random choices for a fault. A fault may ignore them.
@@ -56,7 +58,7 @@ func chaosFaults() []fault {
 
 // selectedFaults returns the faults that -chaos-faults names.
 func selectedFaults(t *testing.T) []fault {
-	all := chaosFaults()
+	all := append(chaosFaults(), grayFaults()...)
 	if *chaosOnly == "" {
 		return all
 	}
@@ -71,6 +73,17 @@ func selectedFaults(t *testing.T) []fault {
 		selected = append(selected, all[i])
 	}
 	return selected
+}
+
+// faultsInTurn returns a function that draws the fault of a round. Every third is gray, if both kinds are selected.
+func faultsInTurn(random *rand.Rand, seed uint64, all []fault) func(round uint64) fault {
+	of := func(gray bool) []fault {
+		return slices.DeleteFunc(slices.Clone(all), func(f fault) bool { return f.gray != gray })
+	}
+	total, gray := newDeck(random, of(false)), newDeck(rand.New(rand.NewPCG(0, seed)), of(true))
+	return func(round uint64) fault {
+		return either(len(total.all) == 0 || round%3 == 0 && len(gray.all) > 0, gray, total).draw()
+	}
 }
 
 // control runs bin/cluster.
