@@ -116,3 +116,32 @@ func TestBulkWritesLeaveSpaceForCommits(t *testing.T) {
 	}))
 	require.LessOrEqual(t, early.Load(), int64(half+size))
 }
+
+// TestCommitsBypassAHungDisk also checks that a snapshot waits for the records that were acknowledged that way.
+func TestCommitsBypassAHungDisk(t *testing.T) {
+	c := newTrio(t, 1, 2, 3)
+	n := c.nodes[1]
+	n.own(true)
+	n.file("before", 0)
+	c.agree()
+	gate := make(chan struct{})
+	release := sync.OnceFunc(func() { close(gate) })
+	defer release()
+	var hung, acknowledged, frozen atomic.Bool
+	n.fs.(*faultfs.FS).Watch(&faultfs.Hooks{Before: func(op *faultfs.Op) error {
+		if op.Kind == faultfs.Sync {
+			hung.Store(true)
+			<-gate
+		}
+		return nil
+	}})
+	require.NoError(t, n.fs1.Barrier())
+	require.Eventually(t, hung.Load, 20*time.Second, time.Millisecond)
+	go func() { acknowledged.Store(n.fs1.Sync(t.Context(), &cachefs.Caller{}) == nil) }()
+	require.Eventually(t, acknowledged.Load, 20*time.Second, time.Millisecond)
+
+	go func() { frozen.Store(n.group.Still(t.Context(), func(*store.Store) error { return nil }) == nil) }()
+	require.Never(t, frozen.Load, 200*time.Millisecond, time.Millisecond, "the store lacks a synced record")
+	release()
+	require.Eventually(t, frozen.Load, 20*time.Second, time.Millisecond)
+}

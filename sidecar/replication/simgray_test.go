@@ -54,6 +54,7 @@ func TestSimulationOfLinks(t *testing.T) {
 		s := simulateScenario(t, n, witness, func(s *sim) {
 			s.withLeader(leader, func() { s.breakLinks(broken, failure) })
 		})
+		assert.Zero(t, s.work["owners that fell behind"], "VIOLATION: the owner has restarted; replay with -sim-seed %d", n)
 		assert.Empty(t, s.violations, "links %06b, leader %d, failure %d, witness %t; replay with -sim-seed %d", broken, leader, failure, witness, n)
 	}
 }
@@ -104,15 +105,19 @@ func (s *sim) withLeader(id uint64, then func()) {
 	}, then)
 }
 
-// breakLinks breaks the links that the bits select. Without a quorum for the owner, only safety is checked.
-func (s *sim) breakLinks(bits uint64, failure linkFailure) {
+// setLinks breaks the links that the bits select, and restores the others.
+func (s *sim) setLinks(bits uint64, failure linkFailure) {
 	s.note("links %06b fail", bits)
 	s.mu.Lock()
 	for i, ends := range [][2]uint64{{1, 2}, {2, 1}, {1, 3}, {3, 1}, {2, 3}, {3, 2}} {
 		s.link(ends[0], ends[1]).failure = failure * linkFailure(bits>>i&1)
 	}
 	s.mu.Unlock()
-	if bits&0b11 == 0 || bits&0b1100 == 0 {
+}
+
+// breakLinks requires progress after setLinks. Without a quorum for the owner, only safety is checked.
+func (s *sim) breakLinks(bits uint64, failure linkFailure) {
+	if s.setLinks(bits, failure); bits&0b11 == 0 || bits&0b1100 == 0 {
 		s.awaitWrites(resumeTicks*s.plan.tick, s.heal)
 	} else {
 		s.after(resumeTicks/2*s.plan.tick, s.heal)
@@ -217,4 +222,22 @@ func (l *simLife) reportDecided() {
 			l.s.work["entries acknowledged ahead of the local disk"]++
 		}
 	})
+}
+
+// TestSimulationOfAHealingPartition restores the owner's link to the leader shortly after its other link.
+func TestSimulationOfAHealingPartition(t *testing.T) {
+	tuneRuntime(t)
+	s := simulateScenario(t, 1, false, func(s *sim) {
+		s.withLeader(2, func() {
+			s.setLinks(0b1111, linkDown)
+			s.after(200*s.plan.tick, func() { s.setLinks(0b11, linkDown) })
+			s.after(250*s.plan.tick, func() {
+				if !s.node(2).life.group.log.Status().Leads {
+					s.violate("the owner has replaced the leader too early")
+				}
+				s.heal()
+			})
+		})
+	})
+	require.Empty(t, s.violations)
 }

@@ -42,7 +42,7 @@ func (k *commitHints) annotate(c *Core, m *pb.Message) {
 	le := binary.LittleEndian
 	switch m.Type {
 	case pb.MsgHeartbeat:
-		m.Index = c.firstToKeep()
+		m.Index = c.firstToKeep(m.To)
 		if len(m.Context) == 0 {
 			m.Context = le.AppendUint64(make([]byte, 0, commitBytes), c.raw.BasicStatus().HardState.Commit)
 		}

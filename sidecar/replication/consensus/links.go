@@ -53,7 +53,7 @@ type links struct {
 	peers     map[uint64]link
 	allUntil  uint64 // all links are checked until this tick
 	campaigns int    // requested during the current stall
-	nextAt    uint64 // earliest tick of the next campaign
+	nextAt    uint64 // tick of the next campaign; 0 while none would help
 
 	owner      uint64 // the peer that last reported a stall
 	avoided    []uint64
@@ -119,10 +119,10 @@ func (k *links) tick(c *Core) {
 	}
 	stalled := c.Undecided()
 	if stalled < overdueTicks {
-		k.campaigns = 0
+		k.campaigns, k.nextAt = 0, 0
 	}
 	k.sendChecks(c, stalled >= overdueTicks || c.ticks < k.allUntil)
-	if stalled >= overdueTicks+linkTimeout && c.ticks >= k.nextAt {
+	if stalled >= overdueTicks {
 		k.replaceLeader(c)
 	}
 }
@@ -206,6 +206,11 @@ func (k *links) replaceLeader(c *Core) {
 		}
 	}
 	if _, suits := reports[c.leader]; suits || len(reports) == 0 || len(reports) == len(voters) {
+		k.nextAt = 0
+		return
+	}
+	// At the end of a partition, the links return one by one.
+	if k.nextAt = cmp.Or(k.nextAt, c.ticks+linkTimeout); c.ticks < k.nextAt {
 		return
 	}
 	candidates := slices.SortedFunc(maps.Keys(reports), func(a, b uint64) int {

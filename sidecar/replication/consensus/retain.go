@@ -69,18 +69,23 @@ func (c *Core) SilentTicks(peer uint64) int {
 // keepHint is the index from which the leader of a term wants its followers to keep their logs; 0 for none.
 type keepHint struct{ term, from uint64 }
 
-// firstToKeep returns the first index that a voter lacks, unless this leader hosts the owner. A follower may have
-// to take over for an owner that this leader cannot reach, and a state transfer would restart that owner.
-func (c *Core) firstToKeep() (from uint64) {
-	if c.proposals.proposer == c.id {
-		return 0
-	}
-	from = c.log.last() + 1
-	c.EachFollower(func(id, match uint64) {
-		if slices.Contains(c.Members().Voters, id) {
-			from = min(from, match+1)
+// firstToKeep returns the first index that the owner's replica may lack, or 0 if that is of no use to a follower.
+// The follower may have to take over for an owner that this leader cannot reach, and a state transfer would
+// restart that owner.
+func (c *Core) firstToKeep(follower uint64) (from uint64) {
+	switch owner := c.proposals.proposer; owner {
+	case c.id, follower:
+	case 0: // an owner that has been cut off since it led lacks only the empty entries of later leaders
+		for from = c.log.last() + 1; from > c.log.base+1 && len(c.log.entries[from-c.log.base-2].Data) == 0; {
+			from--
 		}
-	})
+	default:
+		c.EachFollower(func(id, match uint64) {
+			if id == owner && slices.Contains(c.Members().Voters, id) {
+				from = match + 1
+			}
+		})
+	}
 	return from
 }
 
@@ -103,7 +108,7 @@ func (c *Core) Compact(applied uint64, most int) {
 	} else if keep := c.hints.keep; !c.leads && keep.term < c.term {
 		absent = 0
 	} else if !c.leads && keep.from != 0 {
-		absent = min(absent, keep.from-1)
+		present = min(present, keep.from-1)
 	}
 	if last := c.log.last(); last > uint64(most) {
 		absent = max(absent, min(applied, last-uint64(most)))
