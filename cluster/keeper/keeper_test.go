@@ -28,7 +28,7 @@ func TestConnectionsGoToTheirTenant(t *testing.T) {
 	require.NoError(t, err)
 	defer l.Close()
 	for want, sent := range map[string][]byte{"handed_over": hello("shop"), "unknown_tenant": hello("other"),
-		"process_away": hello("down"), "no_hello": []byte("GET / HTTP/1.0\r\n\r\n")} {
+		"echoed": hello("echo.remora.dev"), "process_away": hello("down"), "no_hello": []byte("GET / HTTP/1.0\r\n\r\n")} {
 		peer, err := net.Dial("tcp", l.Addr().String())
 		require.NoError(t, err)
 		conn, err := l.Accept()

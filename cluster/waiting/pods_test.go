@@ -189,6 +189,11 @@ func TestPodsOnNodes(t *testing.T) {
 			w.warn(w.pod("db"), "PodNotFailedOver", "node n1 is lost. Bring the node back; or force it")
 			w.down("n1")
 		}, "stops pod shop/db: node n1 is lost; fix: bring the node back; or force it"),
+		when("node without the API server", func(w *world) {
+			w.volume("db", "n1", "n2", "n3")
+			running(w.pod("db")).DeletionTimestamp = w.ago(time.Minute)
+			w.down("n1")
+		}, "stops pod shop/db: node n1 does not reach the API server.*power the node off.*delete pod db --force"),
 		when("only the kubelet knows", func(w *world) {
 			pod := w.pod("db")
 			pod.CreationTimestamp = *w.ago(time.Hour)

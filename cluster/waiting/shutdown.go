@@ -28,7 +28,7 @@ func (d *diagnosis) whyNotStopped(pod *corev1.Pod) *cause {
 		return nil
 	}
 	if d.Nodes[node].Down() {
-		return cmp.Or(d.notFailedOver(pod), d.unconfirmedEnd(pod))
+		return d.notFailedOver(pod)
 	}
 	if c := d.noPlugin(pod); c != nil {
 		return c.prefixed("its volumes cannot be unmounted: ")

@@ -128,6 +128,8 @@ func Diagnose(o *Objects) []finding.Finding {
 	for _, pod := range o.Unready {
 		if pod.DeletionTimestamp == nil {
 			d.report(about("pod", pod), d.whyNotStarted(pod))
+		} else if c := d.unconfirmedEnd(pod); c != nil && d.overdue(pod) && d.notFailedOver(pod) == nil {
+			d.report(about("pod", pod), c) // a StatefulSet has no successor that could be reported
 		} else {
 			d.reportHeld("pod", pod, pod.Namespace, d.whyNotStopped(pod))
 		}
@@ -209,9 +211,15 @@ func (d *diagnosis) isReady(c component) bool { return slices.ContainsFunc(d.own
 // noController returns a cause if no controller can take the next step.
 func (d *diagnosis) noController() *cause {
 	controller := component{name: "remora-controller"}
+	works := func(pod *corev1.Pod) bool {
+		return rules.Ready(pod) && d.newest(pod, controllerEventLifetime, oneOf("ControllerIsolated")) == nil
+	}
 	switch {
-	case d.isReady(controller):
+	case slices.ContainsFunc(d.own[controller], works):
 		return nil
+	case d.isReady(controller):
+		return stops("allow TCP port 9444 from the controller's pods to the node plugins (docs/replication.md#network)",
+			"no controller reaches most of the node plugins")
 	case len(d.own[controller]) == 0:
 		return stops("install Remora again, or scale up the Deployment remora-controller (docs/install.md)",
 			"Remora's controller is not running")

@@ -121,8 +121,8 @@ func (p *pass) prospect(o *v1alpha1.VolumeObject, m misplacement) string {
 	case !p.Rebalance.Moves():
 		return "it stays there because rebalancing is off"
 	case !p.aborted[p.correction(o, m, nil).To].IsZero():
-		return fmt.Sprintf("it moves when rebalancing retries node %s, %v after a move there was aborted",
-			p.correction(o, m, nil).To, retryMoveAfter)
+		return fmt.Sprintf("it moves when rebalancing retries node %s, %v after a move there was aborted, or %v after "+
+			"its link or disk failed", p.correction(o, m, nil).To, retryMoveAfter, obstructedFor)
 	case p.correction(o, m, nil).To != "":
 		return "it moves once the volume is in sync, and its nodes have no other rebuild"
 	}

@@ -205,6 +205,9 @@ func (p *pass) copiesCondition(o *v1alpha1.VolumeObject) metav1.Condition {
 		}
 		if m := memberOn(&v, node); reason != ReasonEvacuating && m.Replica != "" && !p.Drained(node) && p.failing(o, m) == "" {
 			why = cmp.Or(p.Diagnose(o, m).Text, p.Obstructed(o, m).Text, why)
+			if leader, link := p.failedLink(o, node); link != nil && p.Diagnose(o, m).Cause == CausePluginSilent {
+				why += ", and cannot be reached from node " + leader
+			}
 		}
 		if due && node == v.OwnerNode && p.localOwner(o) != nil {
 			why += ", and is not replaced while pod " + v.OwnerPod + " runs there"

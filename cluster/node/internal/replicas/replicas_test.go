@@ -222,6 +222,16 @@ func TestPodReportsOnlyItsOwnReplicas(t *testing.T) {
 	require.Empty(t, w.s.Health().Silent)
 }
 
+func TestPodReportsOnlyItsOwnBlockages(t *testing.T) {
+	w := newWorld(t)
+	claimed := health.Blocked{Volume: "data-db-0", Pod: "other", Unreachable: []string{"n2", "n9"}, CutOff: []string{"n2"}}
+	links := []health.FailedLink{{Node: "n2"}, {Node: "n2"}, {Node: "n9"}}
+	w.s.PodHandler(owner, nil).Report(health.Process{Blocked: []health.Blocked{claimed, claimed, {Volume: "other"}},
+		Replicas: []health.Replica{{Hosted: status.Hosted{Volume: "data-db-0", ID: here}, Obstacles: &health.Obstacles{Links: links}}}})
+	require.Equal(t, []health.Blocked{{Volume: "uid-db-0", Pod: owner.UID, Unreachable: []string{"n2"}, CutOff: []string{}}}, w.s.Health().Blocked)
+	require.Equal(t, links[:1], w.s.Health().Replicas["uid-db-0/"+here].Obstacles.Links)
+}
+
 func TestMissingKeyBlocksEmptyReplacement(t *testing.T) {
 	w := newWorld(t)
 	w.Object.Status.NamespaceUID = "" // older versions did not set this field
