@@ -65,6 +65,8 @@ func TestIsolatedNode(t *testing.T) {
 	require.Error(t, err)
 	require.Contains(t, diagnosis+err.Error(), "pod db-0 on node "+node+" are blocked, because it cannot reach "+strings.Join(others, " and "))
 	require.Contains(t, s.logs("db-0", "remora"), "writes are blocked")
+	_, metrics := s.scrape(p.Status.PodIP+":9440", "")
+	require.Regexp(t, `remora_volume_blocked_seconds{.*} \d\d`, metrics)
 
 	s.kubectl(append([]string{"uncordon"}, others...)...)
 	next := s.podAfter(p)
@@ -72,6 +74,39 @@ func TestIsolatedNode(t *testing.T) {
 	s.waitForWrites(next)
 	s.drop(node)
 	s.requireSameReplicas("data-db-0")
+}
+
+// TestSlowDisks lets a backlog grow on the disk of each kind of owner. Only an ordinary volume's pod must move.
+func TestSlowDisks(t *testing.T) {
+	c := newChaos(t)
+	for _, mount := range []mountKind{localMount, remoteMount, sharedMount} {
+		w := c.newWorkload(workloadKind{claim: true, mount: mount})
+		w.atReplica = true
+		c.launch(w)
+		c.verify(w)
+		c.awaitRedundancy()
+		before := c.podOf(w)
+		c.leaveSlowDisk(w)
+		require.Equal(t, mount == localMount, c.podOf(w).UID != before.UID, w.String())
+		c.awaitRedundancy()
+		require.Contains(t, c.mustRemora("verify", w.volume), "all replicas are the same")
+		c.remove(w)
+	}
+}
+
+func (c *chaos) leaveSlowDisk(w *workload) {
+	node, began := c.object(w.volume).Status.OwnerNode, time.Now()
+	if w.mount == localMount {
+		c.excuse(node)
+		defer c.endExcuses()
+	}
+	defer c.throttleDisk(node, 0)
+	c.throttleDisk(node, 4)
+	c.must("exec", w.resource(), "-c", "app", "--", "sh", "-c", `(for i in $(seq 100); do
+dd if=/dev/zero of=/data/bulk bs=1M count=4 conv=fsync,notrunc; sleep 0.2; done) >/dev/null 2>&1 &`)
+	c.await(w.String()+" to leave "+node, func() bool { return c.object(w.volume).Status.OwnerNode != node })
+	c.verify(w)
+	c.logf("FIGURE %s has left its slow disk after %v", w, time.Since(began).Round(time.Second))
 }
 
 // TestNoFalseAlarms slows everything down alike, beside a node that could take pods and replicas.
