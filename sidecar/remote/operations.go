@@ -31,7 +31,7 @@ var operations = [numOps]operation{
 	OpRead:        {telemetry.OpRead, readsContent, (*call).read, nil},
 	OpWrite:       {telemetry.OpWrite, changes, (*call).write, (*call).recallSize},
 	OpFallocate:   {telemetry.OpFallocate, changes, (*call).fallocate, nil},
-	OpCopyRange:   {telemetry.OpCopyFileRange, changes, (*call).copyRange, (*call).recallSize},
+	OpCopyRange:   {telemetry.OpCopyFileRange, changes, (*call).copyRange, (*call).recallCopied},
 	OpSeek:        {telemetry.OpLseek, readsContent, (*call).seek, nil},
 	OpStatfs:      {telemetry.OpStatfs, readsContent, (*call).statfs, nil},
 	OpGetXattr:    {telemetry.OpGetxattr, readsContent, (*call).getXattr, nil},
@@ -245,6 +245,11 @@ func (k *call) copyRange() error {
 	n, err := k.fs.CopyRange(&k.caller, k.Ino, k.Offset, k.ToIno, k.ToOffset, min(k.Length, MaxData))
 	k.reply.Value = uint64(n)
 	return err
+}
+
+func (k *call) recallCopied(saved []byte) error {
+	k.reply.Value = uint64(cachefs.AnswerSize(saved, int(min(k.Length, MaxData))))
+	return nil
 }
 
 func (k *call) seek() (err error) {

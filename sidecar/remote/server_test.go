@@ -171,3 +171,18 @@ func TestStalledClientsReturnTheirBudget(t *testing.T) {
 		require.InDelta(t, budgetTime-time.Second, time.Since(began), float64(time.Second))
 	})
 }
+
+// A result of 0 would look like the end of the source.
+func TestARepeatedCopyReturnsItsSize(t *testing.T) {
+	withTwoPods(t, func(t *testing.T, a, _ *pod, file meta.Ino) {
+		a.do(Request{Args: Args{Op: OpWrite, Ino: file}, Data: []byte("data")})
+		to := a.create("copy", syscall.S_IFREG)
+		for length, want := range map[uint64]uint64{3: 3, 4: 4, 1 << 30: 4} {
+			for range 2 {
+				reply, err := a.client.Load().Do(&Request{Args: Args{Op: OpCopyRange, Unique: 100 * length, Ino: file, ToIno: to, Length: length}})
+				require.NoError(t, err)
+				require.Equal(t, want, reply.Value)
+			}
+		}
+	})
+}
