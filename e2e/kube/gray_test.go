@@ -76,6 +76,19 @@ func TestIsolatedNode(t *testing.T) {
 	s.requireSameReplicas("data-db-0")
 }
 
+// TestLossyNode drops a quarter of the packets of the pod's node, so that a few commits still succeed.
+func TestLossyNode(t *testing.T) {
+	s := newFaultySpace(t)
+	p := s.startDatabase()
+	node, began := p.Spec.NodeName, time.Now()
+	defer s.drop(node)
+	s.drop(node, between("numgen random mod 4 == 0", otherThan(node)...)...)
+	next := s.podAfter(p)
+	require.NotEqual(t, node, next.Spec.NodeName)
+	s.waitForWrites(next)
+	t.Logf("FIGURE writes have resumed after %v", time.Since(began).Round(time.Second))
+}
+
 // TestSlowDisks lets a backlog grow on the disk of each kind of owner. Only an ordinary volume's pod must move.
 func TestSlowDisks(t *testing.T) {
 	c := newChaos(t)

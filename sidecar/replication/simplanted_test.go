@@ -108,7 +108,7 @@ func TestPlantedInRemedies(t *testing.T) {
 	}{
 		{"the owner never requests an election", "Links", stalls, edit{core + "consensus/links.go", "\t\tk.replaceLeader(c)\n", ""}},
 		{"link checks are small", "Links", stalls, edit{core + "wire/linkcheck.go", "16 << 10", "128"}},
-		{"a witness returns the leadership", "Links", stalls, edit{core + "consensus/links.go", "return k.avoided", "return nil"}},
+		{"a witness returns the leadership", "Links", stalls, edit{core + "consensus/links.go", "slices.Concat(k.avoided, c.failedPeers())", "c.failedPeers()"}},
 		{"followers discard what the owner lacks", "Links", "owner has restarted", edit{core + "consensus/hints.go", "c.firstToKeep(m.To)", "0"}},
 		{"an election has no hysteresis", "AHealingPartition", "too early", edit{core + "consensus/links.go", "k.nextAt, c.ticks+linkTimeout)", "k.nextAt, c.ticks)"}},
 		{"commits wait for a slow disk", "ASlowDisk", stalls, edit{core + "recordlog/commit.go", "\tl.liveness.acknowledgeDecided()\n", ""}},

@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
 )
 
 // Many nodes that seem to fail at once have one of three causes:
@@ -16,7 +18,7 @@ import (
 func (p *pass) findOutage() {
 	type count struct{ nodes, doubtful, stale int }
 	var all count
-	zones, reached, unreached := map[string]count{}, 0, 0
+	zones, reached, unreached, flaky := map[string]count{}, 0, 0, 0
 	for name, n := range p.Nodes {
 		if n.tainted(corev1.TaintNodeOutOfService) { // an administrator has confirmed its loss
 			continue
@@ -30,9 +32,13 @@ func (p *pass) findOutage() {
 		case p.leaseStale(name, p.doubtfulAfter()):
 			z.doubtful, all.doubtful = z.doubtful+1, all.doubtful+1
 		case n.Report != nil:
-			reached++
+			if reached++; p.Now.Sub(p.missed[name]) < p.doubtfulAfter()/2 {
+				flaky++
+			} else {
+				delete(p.missed, name)
+			}
 		case p.index().plugins[name]:
-			unreached++
+			unreached, p.missed[name] = unreached+1, p.Now
 		}
 		zones[n.zone()] = z
 	}
@@ -50,7 +56,8 @@ func (p *pass) findOutage() {
 	p.suspended, p.isolated = all.stale > 0 && 3*all.doubtful > all.nodes, unreached > reached
 	// Until then, the unreached nodes may be dead ones whose Leases still look current.
 	confirmed := p.isolated && p.lasted(p.doubtfulAfter(), fact{what: "isolated"})
-	p.handOver = confirmed && p.hasStandby()
+	lossy := unreached+flaky > reached-flaky && p.lasted(2*p.doubtfulAfter(), fact{what: "lossy"})
+	p.handOver = (confirmed || lossy) && p.hasStandby()
 	switch {
 	case p.Self == nil:
 	case p.suspended:
@@ -81,4 +88,14 @@ func (d *Decider) ShouldHandOver() bool { return d.handOver }
 func (p *pass) awaitsZone(node string) bool {
 	n := p.Nodes[node]
 	return p.lostZone != "" && n.zone() == p.lostZone && !n.evacuating() && !n.tainted(corev1.TaintNodeOutOfService)
+}
+
+// lostNeighbors returns the nodes of the lost zone that the scheduler still uses, if a volume has a pod there.
+func (p *pass) lostNeighbors(o *v1alpha1.VolumeObject) []string {
+	inZone := func(node string) bool { return p.lostZone != "" && p.Nodes[node].zone() == p.lostZone }
+	leaves := func(c v1alpha1.Client) bool { return inZone(c.Node) && p.suspect[c.Node] }
+	if !leaves(v1alpha1.Client{Node: o.PodNode()}) && !slices.ContainsFunc(o.Status.Clients, leaves) {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(p.index().nodes), func(node string) bool { return !inZone(node) || p.Nodes[node].Down() })
 }

@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -104,6 +105,7 @@ func TestALostZoneFailsOverWithoutARebuild(t *testing.T) {
 	w.run(5 * time.Second)
 	w.switchOff("n5")
 	require.Subset(t, w.run(30*time.Second), []string{"ZoneLost", "PodFailedOver"})
+	require.Equal(t, []string{"n1", "n5"}, w.Volumes[0].Status.Avoid)
 	require.NotContains(t, w.run(2*time.Hour), "CopyExchanged")
 	delete(w.Nodes, "n1")
 	require.Contains(t, w.run(2*time.Minute), "CopyExchanged")
@@ -136,4 +138,13 @@ func TestAnIsolatedControllerDecidesNothing(t *testing.T) {
 	w.OwnPods = append(w.OwnPods, own("remora-controller", "n1"))
 	w.run(time.Second)
 	require.True(t, w.decider.ShouldHandOver())
+
+	clear(w.off)
+	w.run(time.Minute)
+	require.False(t, w.decider.ShouldHandOver())
+	for i := range 30 {
+		w.off = map[string]time.Time{fmt.Sprint("n", 1+i%3): w.Now}
+		w.run(time.Second)
+	}
+	require.True(t, w.decider.ShouldHandOver(), "a third of the polls fail")
 }

@@ -130,7 +130,8 @@ type Decider struct {
 	aborted map[string]time.Time // when a move to each node was aborted
 	rescues map[placeOf]rescue
 
-	handOver bool // see ShouldHandOver
+	missed   map[string]time.Time // when the report of a live node was last missing
+	handOver bool                 // see ShouldHandOver
 
 	passes    int
 	histories map[types.UID]*history
@@ -145,7 +146,7 @@ type fact struct {
 // New returns a Decider with no history.
 func New(cfg Config) *Decider {
 	return &Decider{Config: cfg, deleted: map[string]time.Time{}, aborted: map[string]time.Time{},
-		histories: map[types.UID]*history{}, rescues: map[placeOf]rescue{}}
+		histories: map[types.UID]*history{}, rescues: map[placeOf]rescue{}, missed: map[string]time.Time{}}
 }
 
 // pass holds the state of one call of Decide.

@@ -144,7 +144,7 @@ func (p *pass) avoid(o *v1alpha1.VolumeObject) (nodes []string) {
 	if node := o.PodNode(); v.Remote && p.suspect[node] && !slices.Contains(nodes, node) {
 		nodes = append(nodes, node)
 	}
-	for _, node := range p.rescuedFrom(o) {
+	for _, node := range slices.Concat(p.rescuedFrom(o), p.lostNeighbors(o)) {
 		if !slices.Contains(nodes, node) {
 			nodes = append(nodes, node)
 		}

@@ -23,6 +23,10 @@ const (
 	overdueTicks = 20 // ticks without progress or a response, after which checks begin
 	// linkTimeout is how long a link may pass no check before it counts as failed.
 	linkTimeout = 60
+	// A link that loses many packets passes some checks. It stays failed for suspectTicks, unless it passes
+	// promptChecks in a row, each within checkTicks.
+	suspectTicks = 200
+	promptChecks = 3
 	// avoidTicks is how long leadership does not return to a voter at which the owner has stalled.
 	avoidTicks = 1200
 	// claimTicks is how long a replica keeps the leadership that it has claimed.
@@ -43,9 +47,11 @@ type LinkCheck struct {
 
 // link is what a replica has measured of one peer. All times are ticks, and 0 means never.
 type link struct {
-	responded uint64    // last response to a heartbeat
-	since     uint64    // start of the current series of checks
-	response  LinkCheck // to the newest check that has passed
+	responded   uint64    // last response to a heartbeat
+	since       uint64    // start of the current series of checks
+	response    LinkCheck // to the newest check that has passed
+	prompt      int       // consecutive checks that have passed within checkTicks
+	failedUntil uint64
 }
 
 // links is the state of the link checks.
@@ -54,6 +60,9 @@ type links struct {
 	allUntil  uint64 // all links are checked until this tick
 	campaigns int    // requested during the current stall
 	nextAt    uint64 // tick of the next campaign; 0 while none would help
+
+	// A stall begins with an overdue record, and ends when none has waited for checkTicks during linkTimeout.
+	stallBegan, stallEnds uint64
 
 	owner      uint64 // the peer that last reported a stall
 	avoided    []uint64
@@ -71,7 +80,7 @@ type FailedLink struct {
 // FailedLinks returns the links that have passed no recent check, in the order of their peers.
 func (c *Core) FailedLinks() (failed []FailedLink) {
 	for id, l := range c.links.peers {
-		if l.since != 0 && c.ticks >= max(l.since, l.response.Tick)+linkTimeout {
+		if c.ticks < l.failedUntil {
 			failed = append(failed, FailedLink{id, c.SilentTicks(id) < linkTimeout})
 		}
 	}
@@ -91,10 +100,29 @@ func (c *Core) Avoided() []uint64 {
 	case c.ticks < k.claimUntil:
 		return c.Members().Voters
 	case c.ticks < k.avoidUntil && c.SilentTicks(k.owner) < linkTimeout:
-		return k.avoided
+		return slices.Concat(k.avoided, c.failedPeers())
 	}
-	return nil
+	return c.failedPeers()
 }
+
+func (c *Core) failedPeers() (ids []uint64) {
+	for _, l := range c.FailedLinks() {
+		ids = append(ids, l.Peer)
+	}
+	return ids
+}
+
+// Stalled returns the number of ticks for which the owner has made no progress, or only the little that failed
+// links allow.
+func (c *Core) Stalled() uint64 {
+	k := &c.links
+	if k.stalled(c) && !c.isQuorum(func(id uint64) bool { return c.ticks >= k.peers[id].failedUntil }) {
+		return c.ticks - k.stallBegan
+	}
+	return c.Undecided()
+}
+
+func (k *links) stalled(c *Core) bool { return c.ticks < k.stallEnds }
 
 // peers returns the other members, in ascending order.
 func (c *Core) peers() []uint64 {
@@ -114,15 +142,17 @@ func (k *links) observe(c *Core, m *pb.Message) {
 }
 
 func (k *links) tick(c *Core) {
+	switch waited := c.Undecided(); {
+	case k.stalled(c) && waited >= checkTicks:
+		k.stallEnds = c.ticks + linkTimeout
+	case waited >= overdueTicks:
+		k.stallBegan, k.stallEnds, k.campaigns, k.nextAt = c.ticks-waited, c.ticks+linkTimeout, 0, 0
+	}
 	if c.ticks%checkTicks != 0 || c.Alone() {
 		return
 	}
-	stalled := c.Undecided()
-	if stalled < overdueTicks {
-		k.campaigns, k.nextAt = 0, 0
-	}
-	k.sendChecks(c, stalled >= overdueTicks || c.ticks < k.allUntil)
-	if stalled >= overdueTicks {
+	k.sendChecks(c, k.stalled(c) || c.ticks < k.allUntil)
+	if k.stalled(c) {
 		k.replaceLeader(c)
 	}
 }
@@ -141,7 +171,11 @@ func (k *links) sendChecks(c *Core, all bool) {
 		l := k.peers[id]
 		if l.since = cmp.Or(l.since, c.ticks); !all && !slices.Contains(overdue, id) {
 			l.since = 0
-		} else if all || c.ticks < l.responded+overdueTicks { // otherwise even heartbeats fail
+		} else if c.ticks >= max(l.since, l.response.Tick)+linkTimeout {
+			l.failedUntil, l.prompt = c.ticks+suspectTicks, 0
+		}
+		// A link on which even heartbeats fail needs no check.
+		if all || (l.since != 0 || c.ticks < l.failedUntil) && c.ticks < l.responded+overdueTicks {
 			k.send(c, id, LinkCheck{Tick: c.ticks})
 		}
 		k.peers[id] = l
@@ -155,17 +189,15 @@ func (k *links) send(c *Core, to uint64, m LinkCheck) {
 
 // describe sets the fields of m that describe this replica.
 func (k *links) describe(c *Core, m *LinkCheck) {
-	m.Stalled, m.Term, m.Last = c.Undecided() >= overdueTicks, c.term, c.log.last()
+	m.Stalled, m.Term, m.Last = k.stalled(c), c.term, c.log.last()
 	m.LastTerm, _ = c.log.Term(m.Last)
 	m.Quorum = c.isQuorum(func(id uint64) bool { return id == c.id || k.works(c, id) })
-	for _, l := range c.FailedLinks() {
-		m.Failed = append(m.Failed, l.Peer)
-	}
+	m.Failed = c.failedPeers()
 }
 
 func (k *links) works(c *Core, peer uint64) bool {
 	passed := k.peers[peer].response.Tick
-	return passed != 0 && c.ticks < passed+linkTimeout
+	return passed != 0 && c.ticks < passed+linkTimeout && c.ticks >= k.peers[peer].failedUntil
 }
 
 // step processes a request or a response. A replica that was removed gets no response, so that its
@@ -177,7 +209,11 @@ func (k *links) step(c *Core, from uint64, m LinkCheck) {
 	if l := k.peers[from]; !m.Response {
 		k.send(c, from, LinkCheck{Response: true, Tick: m.Tick})
 	} else if l.response.Tick < m.Tick && m.Tick <= c.ticks { // an earlier process had another clock
-		l.response = m
+		if l.response, l.prompt = m, l.prompt+1; c.ticks > m.Tick+checkTicks {
+			l.prompt = 0
+		} else if l.prompt >= promptChecks {
+			l.failedUntil = 0
+		}
 		k.peers[from] = l
 	}
 	if !m.Stalled {

@@ -50,7 +50,7 @@ func (l *Log) Liveness() Liveness {
 	now := Liveness{FailedLinks: l.core.FailedLinks(), SlowDisks: l.liveness.disks.Slow()}
 	// Writes to a full disk fail instead, and a state transfer is progress.
 	if l.writer.noSpace == nil && !l.replica.Stalled() && (!l.replica.ReplacingState() || len(now.FailedLinks) > 0) {
-		ticks := max(int(l.core.Undecided()), l.liveness.admitTicks)
+		ticks := max(int(l.core.Stalled()), l.liveness.admitTicks)
 		now.Blocked = time.Duration(ticks) * max(l.replica.Peers.Tick, 0)
 	}
 	return now

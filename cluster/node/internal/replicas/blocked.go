@@ -2,13 +2,18 @@ package replicas
 
 import (
 	"context"
+	"maps"
 	"slices"
+	"time"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/node/internal/reach"
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/health"
 )
+
+// cutOffFor is how long a failed test counts, because a link that loses many packets passes some.
+const cutOffFor = 15 * time.Second
 
 // ownBlocked returns at most one entry for each of the named volumes, with only that volume's nodes.
 func (h *Handler) ownBlocked(reported []health.Blocked, names []string) (own []health.Blocked) {
@@ -46,13 +51,13 @@ func intersect(a, b []string) []string {
 	return slices.DeleteFunc(slices.Sorted(slices.Values(a)), func(s string) bool { return !slices.Contains(b, s) })
 }
 
-// blocked returns the node's blocked volumes, with the result of the last testLinks.
+// blocked returns the node's blocked volumes, with the recent results of testLinks.
 func (s *Service) blocked() []health.Blocked {
 	all := s.reports.Blocked()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i := range all {
-		all[i].CutOff = intersect(all[i].Unreachable, s.cutOff)
+		all[i].CutOff = intersect(all[i].Unreachable, slices.Collect(maps.Keys(s.cutOff)))
 	}
 	return all
 }
@@ -70,7 +75,10 @@ func (s *Service) testLinks(ctx context.Context) error {
 	}
 	cutOff := reach.Unreachable(ctx, keepers)
 	s.mu.Lock()
-	s.cutOff = cutOff
+	for _, node := range cutOff {
+		s.cutOff[node] = time.Now()
+	}
+	maps.DeleteFunc(s.cutOff, func(_ string, at time.Time) bool { return time.Since(at) > cutOffFor })
 	s.mu.Unlock()
 	if s.contacts.SetBlocked(slices.DeleteFunc(s.blocked(), func(b health.Blocked) bool { return len(b.CutOff) == 0 })) {
 		wake(s.republish)

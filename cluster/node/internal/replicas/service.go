@@ -172,12 +172,12 @@ type Service struct {
 	keeperFormat atomic.Uint32
 
 	mu       sync.Mutex
-	changed  chan struct{}       // closed and replaced whenever a view may have changed
-	keepers  map[string]*Handler // by tenant; "" is the keeper's parent process
-	kept     map[string][]string // names of the volumes that keepers serve, by tenant
-	missing  map[string]bool     // keys of the replicas that are missing from this node's disk
-	cutOff   []string            // the nodes that have failed the last testLinks
-	reserved map[Dir]time.Time   // when a pod last used or reserved the directory
+	changed  chan struct{}        // closed and replaced whenever a view may have changed
+	keepers  map[string]*Handler  // by tenant; "" is the keeper's parent process
+	kept     map[string][]string  // names of the volumes that keepers serve, by tenant
+	missing  map[string]bool      // keys of the replicas that are missing from this node's disk
+	cutOff   map[string]time.Time // when each node has last failed testLinks
+	reserved map[Dir]time.Time    // when a pod last used or reserved the directory
 	// prepared holds the volume bytes for which each directory was handed to the keeper. Only assign
 	// replaces it.
 	prepared map[Dir]int64
@@ -187,6 +187,7 @@ type Service struct {
 func Open(cfg Config) (*Service, error) {
 	s := &Service{cfg: cfg, changed: make(chan struct{}), resave: make(chan struct{}, 1),
 		reassign: make(chan struct{}, 1), resweep: make(chan struct{}, 1), republish: make(chan struct{}, 1),
+		cutOff:   map[string]time.Time{},
 		reserved: map[Dir]time.Time{}, keepers: map[string]*Handler{}, reports: &reports.Store{}}
 	var err error
 	s.ledger, err = ledger.Open(ledger.Config{
