@@ -2,6 +2,7 @@ package rules
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -18,7 +19,8 @@ import (
 // after the replicas have tried other leaders and owners (docs/decisions/0072).
 
 const (
-	// rescueAfter is how long the evidence against a node must hold.
+	// rescueAfter is by how much the time with evidence against a node must exceed the time without. A link that
+	// loses many packets works now and then.
 	rescueAfter = 20 * time.Second
 	// avoidFor is how long the next pod avoids the node. The evidence ends with the old pod.
 	avoidFor = 2 * time.Minute
@@ -38,11 +40,37 @@ type rescue struct {
 	at  time.Time // when the pod was last seen there
 }
 
+// evidence is the balance against a pod's node, as of the last pass that found it unfit.
+type evidence struct {
+	balance time.Duration
+	at      time.Time
+}
+
+// addEvidence records that a pod's node is unfit in this pass, and returns the new balance.
+func (p *pass) addEvidence(pod *corev1.Pod) time.Duration {
+	e, known := p.evidence[pod.UID]
+	if elapsed := p.Now.Sub(e.at); known && e.at.Equal(p.lastPass) {
+		e.balance += elapsed
+	} else {
+		e.balance = max(e.balance-elapsed, 0)
+	}
+	p.evidence[pod.UID] = evidence{min(e.balance, rescueAfter), p.Now}
+	return e.balance
+}
+
 // unfit returns why a pod's volume would work on another node but does not on this one, or "". blocked means
 // that the pod could not finish its writes if it were given time.
 func (p *pass) unfit(pod *corev1.Pod, o *v1alpha1.VolumeObject) (why string, blocked bool) {
 	node, local := pod.Spec.NodeName, p.localOwner(o) == pod || !o.KeeperOwned() && IsGuest(o, pod)
 	_, link := p.failedLink(o, node)
+	_, found := p.obstacles(o)
+	impaired := []string{node}
+	for _, l := range found.Links {
+		impaired = append(impaired, l.Node)
+	}
+	if !p.Majority(o, impaired...) { // the other nodes are no better
+		return "", false
+	}
 	for _, b := range p.blockagesOn(o, node) {
 		if b.User != pod && (b.User == nil || !IsGuest(o, pod)) {
 			continue
@@ -88,6 +116,7 @@ func (p *pass) rescuedFrom(o *v1alpha1.VolumeObject) (nodes []string) {
 
 // reviewRescues prolongs the rescues whose pods are terminating, and forgets those that were canceled or are old.
 func (p *pass) reviewRescues() {
+	maps.DeleteFunc(p.evidence, func(_ types.UID, e evidence) bool { return p.lastPass.Sub(e.at) > e.balance })
 	for place, r := range p.rescues {
 		switch pod := p.index().pods[string(r.pod)]; {
 		case pod != nil && pod.DeletionTimestamp != nil:
@@ -112,7 +141,7 @@ func (p *pass) rescuePod(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) bool
 		if why == "" || p.suspended {
 			continue
 		}
-		if !p.lasted(rescueAfter, fact{what: "unfit", of: string(pod.UID)}) {
+		if p.addEvidence(pod) < rescueAfter {
 			return true
 		}
 		place := placeOf{o.UID, pod.Spec.NodeName}

@@ -47,15 +47,32 @@ func TestABlockedPodIsMovedOnlyIfThatHelps(t *testing.T) {
 		"the fault follows the pod": func(w *world) { w.blocked[0].CutOff = nil },
 		"another leader would do":   func(w *world) { w.blocked[0].CutOff = []string{"n2"} },
 		"the leader reaches it":     func(w *world) { w.lead("n2", health.Obstacles{}) },
-		"no quorum elsewhere":       func(w *world) { w.reports["n3"] = replica(status.Syncing) },
-		"no other node accepts it":  func(w *world) { w.Pods[0].Spec.NodeSelector = map[string]string{"only": "here"} },
-		"an earlier pod's report":   func(w *world) { w.blocked[0].Pod = "other" },
+		"all links are bad": func(w *world) {
+			w.lead("n2", health.Obstacles{Links: []health.FailedLink{{Node: "n1"}, {Node: "n3"}}})
+		},
+		"no quorum elsewhere":      func(w *world) { w.reports["n3"] = replica(status.Syncing) },
+		"no other node accepts it": func(w *world) { w.Pods[0].Spec.NodeSelector = map[string]string{"only": "here"} },
+		"an earlier pod's report":  func(w *world) { w.blocked[0].Pod = "other" },
 	} {
 		w := newBlockedWorld(t)
 		change(w)
 		w.run(10 * time.Minute)
 		require.Len(t, w.Pods, 1, name)
 		require.Empty(t, w.Volumes[0].Status.Avoid, name)
+	}
+}
+
+func TestAPodIsMovedIfItIsBlockedMostOfTheTime(t *testing.T) {
+	for seconds, pods := range map[time.Duration]int{6: 1, 14: 0} {
+		w := newBlockedWorld(t)
+		blocked := w.blocked
+		for range 20 {
+			w.blocked = blocked
+			w.run(seconds * time.Second)
+			w.blocked = nil
+			w.run((20 - seconds) * time.Second)
+		}
+		require.Len(t, w.Pods, pods, "blocked for %d of 20 s", seconds)
 	}
 }
 

@@ -130,6 +130,8 @@ type Decider struct {
 	aborted map[string]time.Time // when a move to each node was aborted
 	rescues map[placeOf]rescue
 
+	evidence map[types.UID]evidence // by pod
+	lastPass time.Time
 	missed   map[string]time.Time // when the report of a live node was last missing
 	handOver bool                 // see ShouldHandOver
 
@@ -146,7 +148,8 @@ type fact struct {
 // New returns a Decider with no history.
 func New(cfg Config) *Decider {
 	return &Decider{Config: cfg, deleted: map[string]time.Time{}, aborted: map[string]time.Time{},
-		histories: map[types.UID]*history{}, rescues: map[placeOf]rescue{}, missed: map[string]time.Time{}}
+		histories: map[types.UID]*history{}, rescues: map[placeOf]rescue{}, missed: map[string]time.Time{},
+		evidence: map[types.UID]evidence{}}
 }
 
 // pass holds the state of one call of Decide.
@@ -194,7 +197,7 @@ func (d *Decider) Decide(s *State) []Action {
 		p.maintainSpares()
 	}
 	p.reconcileTombstones()
-	d.since = p.seen
+	d.since, d.lastPass = p.seen, s.Now
 	return p.actions
 }
 

@@ -63,6 +63,7 @@ type links struct {
 
 	// A stall begins with an overdue record, and ends when none has waited for checkTicks during linkTimeout.
 	stallBegan, stallEnds uint64
+	cutOffAt              uint64 // the last tick at which failed links left no quorum
 
 	owner      uint64 // the peer that last reported a stall
 	avoided    []uint64
@@ -115,8 +116,7 @@ func (c *Core) failedPeers() (ids []uint64) {
 // Stalled returns the number of ticks for which the owner has made no progress, or only the little that failed
 // links allow.
 func (c *Core) Stalled() uint64 {
-	k := &c.links
-	if k.stalled(c) && !c.isQuorum(func(id uint64) bool { return c.ticks >= k.peers[id].failedUntil }) {
+	if k := &c.links; k.stalled(c) && k.cutOffAt > k.stallBegan && c.ticks < k.cutOffAt+suspectTicks {
 		return c.ticks - k.stallBegan
 	}
 	return c.Undecided()
@@ -152,6 +152,9 @@ func (k *links) tick(c *Core) {
 		return
 	}
 	k.sendChecks(c, k.stalled(c) || c.ticks < k.allUntil)
+	if !c.isQuorum(func(id uint64) bool { return c.ticks >= k.peers[id].failedUntil }) {
+		k.cutOffAt = c.ticks
+	}
 	if k.stalled(c) {
 		k.replaceLeader(c)
 	}

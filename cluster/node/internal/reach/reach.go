@@ -17,18 +17,25 @@ import (
 	"github.com/remora-storage/remora/volume/health"
 )
 
-// Timeout is how long a keeper has to respond.
-const Timeout = 3 * time.Second
+// A keeper must respond several times within the timeout, because a link that loses many packets often passes one test.
+const (
+	timeout = 3 * time.Second
+	rounds  = 4
+)
 
 // Unreachable tests keepers concurrently, given their addresses by node. It returns the sorted nodes that fail.
 func Unreachable(ctx context.Context, keepers map[string]string) (nodes []string) {
-	ctx, cancel := context.WithTimeout(ctx, Timeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var tests sync.WaitGroup
 	var mu sync.Mutex
 	for node, address := range keepers {
 		tests.Go(func() {
-			if !echoes(ctx, address) {
+			passed := 0
+			for passed < rounds && echoes(ctx, address) {
+				passed++
+			}
+			if passed < rounds {
 				mu.Lock()
 				defer mu.Unlock()
 				nodes = append(nodes, node)

@@ -21,9 +21,9 @@ func TestUnreachable(t *testing.T) {
 		t.Cleanup(func() { _ = l.Close() })
 		keepers[node] = l.Addr().String()
 		go func() {
-			if c, err := l.Accept(); err == nil {
-				defer c.Close()
+			for c, err := l.Accept(); err == nil; c, err = l.Accept() {
 				serve(c)
+				_ = c.Close()
 			}
 		}()
 	}
