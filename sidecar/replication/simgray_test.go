@@ -120,8 +120,12 @@ func leavesQuorum(bits uint64) bool { return bits&0b11 == 0 || bits&0b1100 == 0 
 
 // breakLinks requires progress after setLinks. Without a quorum for the owner, only safety is checked.
 func (s *sim) breakLinks(bits uint64, failure linkFailure) {
+	timeout := resumeTicks * s.plan.tick
+	if failure == linkDropsMost { // writes trickle instead of pausing, so the evidence takes longer
+		timeout *= 2
+	}
 	if s.setLinks(bits, failure); leavesQuorum(bits) {
-		s.awaitWrites(resumeTicks*s.plan.tick, s.heal)
+		s.awaitWrites(timeout, s.heal)
 	} else {
 		s.after(resumeTicks/2*s.plan.tick, s.heal)
 	}
@@ -234,7 +238,7 @@ func TestSimulationOfAHealingPartition(t *testing.T) {
 		s.withLeader(2, func() {
 			s.setLinks(0b1111, linkDown)
 			s.after(200*s.plan.tick, func() { s.setLinks(0b11, linkDown) })
-			s.after(270*s.plan.tick, func() {
+			s.after(290*s.plan.tick, func() {
 				if !s.node(2).life.group.log.Status().Leads {
 					s.violate("the owner has replaced the leader too early")
 				}

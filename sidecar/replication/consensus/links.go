@@ -27,6 +27,8 @@ const (
 	// promptChecks in a row, each within checkTicks.
 	suspectTicks = 200
 	promptChecks = 3
+	// maxDeficit is by how many the lost checks of a link may outnumber those that pass.
+	maxDeficit = 7
 	// avoidTicks is how long leadership does not return to a voter at which the owner has stalled.
 	avoidTicks = 1200
 	// claimTicks is how long a replica keeps the leadership that it has claimed.
@@ -51,7 +53,17 @@ type link struct {
 	since       uint64    // start of the current series of checks
 	response    LinkCheck // to the newest check that has passed
 	prompt      int       // consecutive checks that have passed within checkTicks
+	deficit     int       // see maxDeficit; a check in flight counts as lost
 	failedUntil uint64
+}
+
+func (l *link) passed(response LinkCheck, now uint64) {
+	if l.prompt++; now > response.Tick+checkTicks || response.Tick != l.response.Tick+checkTicks {
+		l.prompt = 0
+	} else if l.prompt >= promptChecks {
+		l.failedUntil = 0
+	}
+	l.response, l.deficit = response, max(l.deficit-2, 0)
 }
 
 // links is the state of the link checks.
@@ -173,13 +185,14 @@ func (k *links) sendChecks(c *Core, all bool) {
 	for _, id := range peers {
 		l := k.peers[id]
 		if l.since = cmp.Or(l.since, c.ticks); !all && !slices.Contains(overdue, id) {
-			l.since = 0
-		} else if c.ticks >= max(l.since, l.response.Tick)+linkTimeout {
+			l.since, l.deficit = 0, 0
+		} else if c.ticks >= max(l.since, l.response.Tick)+linkTimeout || l.deficit == maxDeficit {
 			l.failedUntil, l.prompt = c.ticks+suspectTicks, 0
 		}
 		// A link on which even heartbeats fail needs no check.
 		if all || (l.since != 0 || c.ticks < l.failedUntil) && c.ticks < l.responded+overdueTicks {
 			k.send(c, id, LinkCheck{Tick: c.ticks})
+			l.deficit = min(l.deficit+1, maxDeficit)
 		}
 		k.peers[id] = l
 	}
@@ -212,11 +225,7 @@ func (k *links) step(c *Core, from uint64, m LinkCheck) {
 	if l := k.peers[from]; !m.Response {
 		k.send(c, from, LinkCheck{Response: true, Tick: m.Tick})
 	} else if l.response.Tick < m.Tick && m.Tick <= c.ticks { // an earlier process had another clock
-		if l.response, l.prompt = m, l.prompt+1; c.ticks > m.Tick+checkTicks {
-			l.prompt = 0
-		} else if l.prompt >= promptChecks {
-			l.failedUntil = 0
-		}
+		l.passed(m, c.ticks)
 		k.peers[from] = l
 	}
 	if !m.Stalled {
