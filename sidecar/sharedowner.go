@@ -87,7 +87,7 @@ func (sv *sharedVolume) own(ctx context.Context, o *v1alpha1.Volume, r *host.Rep
 		}
 		if err == nil {
 			why := sv.serveClients(ctx, owner)
-			sv.s.cfg.Logger.Info("no longer the owner of a shared volume", "volume", sv.name, "why", why)
+			sv.s.cfg.Logger.Info("no longer serving a volume to remote clients", "volume", sv.name, "why", why)
 			sv.s.host.Reopen(r, why)
 		} else if v.beganEpoch {
 			sv.s.host.Reopen(r, err)

@@ -17,7 +17,8 @@ func (c *Class) setDirectIO(s v1alpha1.VolumeClassSpec) []Problem {
 		return nil
 	default:
 		p.What, p.Allowed = "is unknown", `"serial", "concurrent"`
-		p.Fix = didYouMean(p.Value, []string{"serial", "concurrent"}, `use "concurrent", or omit the field`)
+		p.Fix = didYouMean(p.Value, []string{"serial", "concurrent"},
+			`use "serial" for one request per thread, or "concurrent"`)
 	}
 	return []Problem{p}
 }

@@ -25,9 +25,9 @@ func TestDirectIOReachesTheSidecar(t *testing.T) {
 
 func TestBadDirectIO(t *testing.T) {
 	for fix, s := range map[string]v1alpha1.VolumeClassSpec{
-		`use "serial"`:                        {DirectIO: "seriall"},
-		`use "concurrent", or omit the field`: {DirectIO: "true"},
-		"remove it":                           {DirectIO: "concurrent", Engine: v1alpha1.EngineLocal},
+		`use "serial"`: {DirectIO: "seriall"},
+		`use "serial" for one request per thread, or "concurrent"`: {DirectIO: "true"},
+		"remove it": {DirectIO: "concurrent", Engine: v1alpha1.EngineLocal},
 	} {
 		_, problems := NewClass("own", s)
 		require.Len(t, problems, 1)
