@@ -110,7 +110,7 @@ UNCACHED := ./cluster/node ./dev ./block ./e2e/bench ./e2e/conformance ./e2e/tes
 
 # The sizes at which CI and the nightly shards run the cluster tests, and the number of those shards.
 SMALL := -kills=3 -rounds=1 -pods=10 -crowd=20
-SHARDS := 18
+SHARDS := 20
 
 # The packages with planted bugs, and all build tags of the module's tests. bin can contain the
 # sources of a release.
@@ -262,9 +262,9 @@ cluster-down: ## stop and remove the local cluster; only the cached binaries rem
 
 E2E_TAGS := kube
 
-e2e: ## run the Kubernetes end-to-end tests on the cluster in KUBECONFIG, or else on that of `make cluster` (RUN='-run TestStatefulSet', ARGS='-kills=3', SHARD=1/18)
+e2e: ## run the Kubernetes end-to-end tests on the cluster in KUBECONFIG, or else on that of `make cluster` (RUN='-run TestStatefulSet', ARGS='-kills=3', SHARD=1/20)
 	@[[ -z '$(SHARD)' ]] || { [[ '$(SHARD)' =~ ^([1-9][0-9]*)/([1-9][0-9]*)$$ ]] && (( BASH_REMATCH[1] <= BASH_REMATCH[2] )); } || \
-		{ echo 'make e2e: SHARD=$(SHARD): want i/n, with i from 1 to n: make e2e SHARD=1/18' >&2; exit 2; }
+		{ echo 'make e2e: SHARD=$(SHARD): want i/n, with i from 1 to n: make e2e SHARD=1/20' >&2; exit 2; }
 	@hack/scripts/need cluster
 	@[ -n "$${KUBECONFIG:-}" ] || $(MAKE) cluster
 	@$(MAKE) build image ARCH=$$(go env GOARCH) IMAGE=remora:dev,remora:dev-next

@@ -16,7 +16,7 @@ const (
 	// tests mostly wait.
 	Parallelism = 4
 	// Shards is the number of shards that keeps each one within 30 minutes.
-	Shards = 18
+	Shards = 20
 	// DurationsFile holds the measured durations, relative to the module's root.
 	DurationsFile = Dir + "/testdata/durations.txt"
 	// unmeasured is the assumed duration of a test that DurationsFile does not list.
