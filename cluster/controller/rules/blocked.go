@@ -91,7 +91,8 @@ func (s *State) BlockedFix(o *v1alpha1.VolumeObject) string {
 }
 
 func linkFix(from, to string) string {
-	return fmt.Sprintf("repair the network from %s to %s: check routes, the MTU, and firewalls for TCP port %d", from, to, v1alpha1.PeerPort)
+	return fmt.Sprintf("repair the network from %s to %s: check routes, the MTU, and firewalls for TCP port %d, "+
+		"in both directions", from, to, v1alpha1.PeerPort)
 }
 
 // moveFix completes a fix with the commands that move a pod, which may be nil.

@@ -111,7 +111,7 @@ func (p *pass) undeletable(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) st
 	case otherClaims:
 		return "it has a PersistentVolumeClaim of another driver, which Remora cannot fence"
 	case !p.deleted[nameOf(pod)].IsZero():
-		return fmt.Sprintf("a pod with the same name was moved less than %v ago", p.FailoverEvery)
+		return fmt.Sprintf("a pod with the same name was moved less than %v ago (--failover-every)", p.FailoverEvery)
 	case pod.Status.Phase == corev1.PodPending && !slices.ContainsFunc(volumes, begun):
 		return "" // the pod has no data yet
 	case p.readsOnly(pod):

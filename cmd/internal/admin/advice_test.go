@@ -131,14 +131,17 @@ func TestAdviceAndStatusNameTheDiskOfAReplica(t *testing.T) {
 func TestANetworkPolicyIsBlamedOnlyWhileTheSidecarIsCutOff(t *testing.T) {
 	for name, c := range map[string]struct {
 		n1, others string
+		cutOff     []string // the nodes that the node plugin cannot reach either
 		findings   int
 	}{
-		"cut off":               {status.Syncing, status.InSync, 1},
-		"the event is old":      {status.InSync, status.Syncing, 0},
-		"the disks are missing": {status.Syncing, status.Missing, 0},
+		"cut off":               {status.Syncing, status.InSync, nil, 1},
+		"the event is old":      {status.InSync, status.Syncing, nil, 0},
+		"the disks are missing": {status.Syncing, status.Missing, nil, 0},
+		"the node is cut off":   {status.Syncing, status.InSync, []string{"n2", "n3"}, 0},
 	} {
 		s := healthy()
 		reports(c.n1)(s, "n1")
+		s.Nodes["n1"].Report.Blocked = []health.Blocked{{Volume: s.Volumes[0].ID(), Pod: "db-0", CutOff: c.cutOff}}
 		reports(c.others)(s, "n2")
 		reports(c.others)(s, "n3")
 		e := &examination{State: s}

@@ -181,12 +181,18 @@ func (e *examination) node(c health.Contact) {
 func (e *examination) pod(pod *corev1.Pod, unreachable []corev1.Event, revision func(*corev1.Pod, string) string) {
 	about := "pod " + pod.Namespace + "/" + pod.Name
 	// An event can outlive its cause, so check that the pod is still cut off. A NetworkPolicy is a
-	// plausible cause only if a keeper is running.
+	// plausible cause only if a keeper is running, and the pod's node reaches it.
 	cutOff := func(o *v1alpha1.VolumeObject) bool {
+		byNode := func(node string) bool {
+			return slices.ContainsFunc(e.Blockages(o), func(b rules.Blockage) bool {
+				return b.User == pod && slices.Contains(b.CutOff, node)
+			})
+		}
 		hasKeeper := func(node string) bool {
 			stopped := func(d rules.Diagnosis) bool { return d.Node == node }
 			report := e.Nodes[node].Report
-			return node != o.Status.OwnerNode && report != nil && report.Keeper && !slices.ContainsFunc(e.Diagnoses(o), stopped)
+			return node != o.Status.OwnerNode && report != nil && report.Keeper &&
+				!slices.ContainsFunc(e.Diagnoses(o), stopped) && !byNode(node)
 		}
 		hasLeader := func(m v1alpha1.Member) bool {
 			r := e.Replica(o, m)
