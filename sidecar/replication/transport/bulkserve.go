@@ -17,7 +17,7 @@ func (t *Transport) serveBulk(ctx context.Context, c *conn) error {
 	c.setTimeout(t.cfg.BulkStall)
 	peek := bufio.NewReaderSize(c, 4096)
 	r := &frameReader{r: peek, maxBody: t.cfg.MaxFrame}
-	w := &responseWriter{c: c}
+	w := &responseWriter{send: c.write}
 	for {
 		c.sock.dead, c.sock.last = t.cfg.IdleAfter, time.Time{}
 		h, err := r.next()
@@ -85,8 +85,8 @@ func (t *Transport) serveRequest(ctx context.Context, c *conn, peek *bufio.Reade
 
 // responseWriter splits the response that a handler writes into frames.
 type responseWriter struct {
-	c *conn
-	h Header
+	send func(...[]byte) error // does not retain its argument
+	h    Header
 
 	// mu guards the fields below. It is held during network writes, which is harmless because every
 	// waiter needs the same connection.
@@ -123,16 +123,21 @@ func (a *responseWriter) Write(p []byte) (n int, err error) {
 
 // part sends the buffered data as one frame.
 func (a *responseWriter) part() {
-	body := a.buf[headerBytes:]
+	if frame := a.frame(); a.err == nil {
+		a.err = a.send(frame)
+	}
+}
+
+// frame empties the buffer, and returns its data as a frame that is valid until the next Write.
+func (a *responseWriter) frame() []byte {
+	frame, body := a.buf, a.buf[headerBytes:]
 	crc := crc32.Checksum(body, castagnoli)
 	a.total += uint64(len(body))
 	a.crc = crc32.Update(a.crc, castagnoli, body)
 	a.h.Kind = kindData
 	appendHeader(a.buf[:0], a.h, len(body), crc)
-	if a.err == nil {
-		a.err = a.c.write(a.buf)
-	}
 	a.buf, a.sent = a.buf[:headerBytes], true
+	return frame
 }
 
 // keepAlive sends the buffered data, or an empty data frame, on each tick if nothing was sent since
@@ -153,12 +158,14 @@ func (a *responseWriter) keepAlive(tick <-chan time.Time, stop <-chan struct{}) 
 	}
 }
 
-// end sends the remaining data and the trailer, or the handler's error if it failed.
+// end sends the remaining data and the trailer, or the handler's error if it failed. Data and trailer
+// share one write, because TCP pacing can delay a second packet by half a round trip.
 func (a *responseWriter) end(failed error) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	var last []byte
 	if failed == nil && len(a.buf) > headerBytes {
-		a.part()
+		last = a.frame()
 	}
 	if a.err != nil {
 		return a.err
@@ -166,9 +173,9 @@ func (a *responseWriter) end(failed error) error {
 	le := binary.LittleEndian
 	if failed != nil {
 		a.h.Kind = kindFailed
-		return a.c.write(appendFrame(nil, a.h, le.AppendUint32(nil, code(failed)), []byte(clip(failed.Error()))))
+		return a.send(appendFrame(nil, a.h, le.AppendUint32(nil, code(failed)), []byte(clip(failed.Error()))))
 	}
 	a.h.Kind = kindEnd
 	trailer := le.AppendUint32(le.AppendUint64(nil, a.total), a.crc)
-	return a.c.write(appendFrame(nil, a.h, le.AppendUint32(trailer, 0)))
+	return a.send(appendFrame(last, a.h, le.AppendUint32(trailer, 0)))
 }
