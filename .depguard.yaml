@@ -9,15 +9,13 @@
 base:
   files: ["**/{api/v1alpha1,disk,telemetry,version,examples}/*.go",
     "**/{api/v1alpha1,disk,internal}/*/*.go",
-    "!**/{cmd,sidecar,replication,cluster,controller,node,tiering,store}/internal/**.go",
-    "!**/internal/podsocket/*.go", "!$test"]
+    "!**/{cmd,sidecar,replication,cluster,controller,node,tiering,store}/internal/**.go", "!$test"]
   listMode: lax
   allow:
     - github.com/remora-storage/remora/api/
     - github.com/remora-storage/remora/disk
     - github.com/remora-storage/remora/internal/
   deny:
-    github.com/remora-storage/remora/internal/podsocket: import of a higher layer
     github.com/remora-storage/remora/: import of a higher layer
 
 volume:
@@ -39,7 +37,6 @@ filesystem:
     - github.com/remora-storage/remora/internal/
     - github.com/remora-storage/remora/telemetry
   deny:
-    github.com/remora-storage/remora/internal/podsocket: import of a higher layer
     github.com/remora-storage/remora/: import of a higher layer
     go.etcd.io/: the file system does not depend on Raft
 
@@ -53,7 +50,6 @@ webhook:
     github.com/remora-storage/remora/dev: import of a higher layer
     github.com/remora-storage/remora/cluster: import of a higher layer
     github.com/remora-storage/remora/sidecar: import of a higher layer
-    github.com/remora-storage/remora/internal/podsocket: import of a higher layer
     github.com/remora-storage/remora/tiering: import of a higher layer
 
 tiering:
@@ -66,11 +62,9 @@ tiering:
     github.com/remora-storage/remora/dev: import of a higher layer
     github.com/remora-storage/remora/cluster: import of a higher layer
     github.com/remora-storage/remora/sidecar: import of a higher layer
-    github.com/remora-storage/remora/internal/podsocket: import of a higher layer
 
 sidecar:
-  files: ["**/sidecar/*.go", "**/sidecar/*/*.go", "**/sidecar/*/*/*.go", "**/sidecar/*/*/*/*.go",
-    "**/internal/podsocket/*.go", "!$test"]
+  files: ["**/sidecar/*.go", "**/sidecar/*/*.go", "**/sidecar/*/*/*.go", "**/sidecar/*/*/*/*.go", "!$test"]
   listMode: lax
   deny:
     github.com/remora-storage/remora/e2e: import of a higher layer

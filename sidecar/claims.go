@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/internal/backoff"
-	"github.com/remora-storage/remora/internal/podsocket"
+	"github.com/remora-storage/remora/sidecar/podsocket"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
@@ -17,8 +17,8 @@ import (
 // a new sidecar process at once, because application I/O is blocked meanwhile.
 var ErrRestart = errors.New("the pod has taken over or remounted a volume, so the sidecar must restart")
 
-// standbyInterval is how often a sidecar checks whether it must take over a shared volume.
-const standbyInterval = 250 * time.Millisecond
+// takeoverInterval is how often a sidecar checks whether it must take over a claim from another pod.
+const takeoverInterval = 250 * time.Millisecond
 
 // addClaims gets the pod's claims from the node plugin, and adds those that this sidecar must serve
 // to c.Volumes. It also marks the volumes that the plugin has given a remote mount.
@@ -36,9 +36,9 @@ func (c *Config) addClaims(ctx context.Context) error {
 		switch v, err := claim.Volume(); {
 		case err != nil:
 			return fmt.Errorf("claim %s: %w", claim.Name, err)
-		case claim.Standby:
+		case claim.Guest:
 			c.Logger.Info("another pod's sidecar serves the claim, standing by", "claim", claim.Name)
-			c.standby = append(c.standby, pod.Names[v.Name])
+			c.guestOf = append(c.guestOf, pod.Names[v.Name])
 		default:
 			c.Volumes = append(c.Volumes, v)
 		}
@@ -54,11 +54,11 @@ func (c *Config) addClaims(ctx context.Context) error {
 func (s *sidecar) awaitTakeover(ctx context.Context) error {
 	plugin := s.cfg.plugin()
 	plugin.Waiting = nil
-	for backoff.Sleep(ctx, standbyInterval) {
+	for backoff.Sleep(ctx, takeoverInterval) {
 		pod, _ := plugin.Pod(ctx) // retries while the plugin is unavailable
 		for _, was := range s.cfg.claims {
-			owned := func(now podsocket.Claim) bool { return now.Name == was.Name && !now.Standby }
-			if was.Standby && slices.ContainsFunc(pod.Claims, owned) {
+			owned := func(now podsocket.Claim) bool { return now.Name == was.Name && !now.Guest }
+			if was.Guest && slices.ContainsFunc(pod.Claims, owned) {
 				s.cfg.Logger.Info("taking over a claim from a pod that has ended", "claim", was.Name)
 				return ErrRestart
 			}

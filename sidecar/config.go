@@ -37,7 +37,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/disk"
 	"github.com/remora-storage/remora/internal/fsgroup"
-	"github.com/remora-storage/remora/internal/podsocket"
+	"github.com/remora-storage/remora/sidecar/podsocket"
 	"github.com/remora-storage/remora/telemetry"
 	"github.com/remora-storage/remora/tiering/bucket/connect"
 	"github.com/remora-storage/remora/webhook/spec"
@@ -104,7 +104,7 @@ type Config struct {
 	// volume without an entry uses the name <volume>-<pod>.
 	names   map[string]string
 	claims  []podsocket.Claim
-	standby []string // names of the claims' Volumes that another pod's sidecar serves
+	guestOf []string // names of the claims' Volumes that another pod's sidecar serves
 
 	fs   disk.FS
 	rand io.Reader
@@ -212,7 +212,7 @@ func (c *Config) relayed() bool {
 
 // owns reports whether the named Volume belongs to this pod, or will after a takeover.
 func (c *Config) owns(volume string) bool {
-	return slices.Contains(c.standby, volume) ||
+	return slices.Contains(c.guestOf, volume) ||
 		slices.ContainsFunc(c.Volumes, func(v spec.Volume) bool { return !v.HasRemoteMount() && c.volumeName(v) == volume })
 }
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/remora-storage/remora/internal/podsocket"
+	"github.com/remora-storage/remora/sidecar/podsocket"
 )
 
 // plugin returns a client for the node plugin.

@@ -11,7 +11,7 @@ import (
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/internal/fsgroup"
-	"github.com/remora-storage/remora/internal/podsocket"
+	"github.com/remora-storage/remora/sidecar/podsocket"
 	"github.com/remora-storage/remora/sidecar/remote"
 	"github.com/remora-storage/remora/sidecar/session"
 	"github.com/remora-storage/remora/sidecar/status"

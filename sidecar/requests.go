@@ -6,9 +6,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/internal/snapshotapi"
 	"github.com/remora-storage/remora/sidecar/internal/backup"
+	"github.com/remora-storage/remora/sidecar/podsocket"
 	"github.com/remora-storage/remora/telemetry"
 )
 

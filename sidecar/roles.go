@@ -101,7 +101,7 @@ func (s *sidecar) startRemotes(ctx context.Context, t *tasks) {
 }
 
 func (s *sidecar) startGuest(ctx context.Context, t *tasks) {
-	if len(s.cfg.standby) > 0 {
+	if len(s.cfg.guestOf) > 0 {
 		t.Go(func() { t.stop(s.awaitTakeover(ctx)) })
 	}
 }

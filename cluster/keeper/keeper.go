@@ -32,7 +32,7 @@ import (
 
 	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/internal/backoff"
-	"github.com/remora-storage/remora/internal/podsocket"
+	"github.com/remora-storage/remora/sidecar/podsocket"
 	"github.com/remora-storage/remora/telemetry"
 	"github.com/remora-storage/remora/volume/health"
 )

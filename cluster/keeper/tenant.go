@@ -21,7 +21,7 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/internal/backoff"
-	"github.com/remora-storage/remora/internal/podsocket"
+	"github.com/remora-storage/remora/sidecar/podsocket"
 	"github.com/remora-storage/remora/sidecar/session/holder"
 )
 

@@ -10,7 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/internal/podsocket"
+	"github.com/remora-storage/remora/sidecar/podsocket"
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/webhook/spec"
 )
@@ -85,7 +85,7 @@ func (n *node) readmitClient(uid, name string) {
 	p.live.Lock()
 	defer p.live.Unlock()
 	v, admitted := p.admission.Load().byName(name)
-	if !admitted || v.Claim.Standby || p.ending || time.Since(p.readmitted) < readmitEvery {
+	if !admitted || v.Claim.Guest || p.ending || time.Since(p.readmitted) < readmitEvery {
 		return
 	}
 	p.readmitted = time.Now()

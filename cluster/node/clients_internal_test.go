@@ -18,7 +18,7 @@ import (
 	"github.com/remora-storage/remora/cluster/node/internal/datadisk"
 	"github.com/remora-storage/remora/cluster/node/internal/replicas"
 	"github.com/remora-storage/remora/cluster/node/kube"
-	"github.com/remora-storage/remora/internal/podsocket"
+	"github.com/remora-storage/remora/sidecar/podsocket"
 	"github.com/remora-storage/remora/volume/volumetest"
 	"github.com/remora-storage/remora/webhook/spec"
 )

@@ -139,7 +139,7 @@ func (t *podTable) holderOf(namespace, name string) (latest *pod) {
 	var since time.Time
 	for _, p := range t.allPods() {
 		v, ok := p.admission.Load().byName(name)
-		if ok && p.id.Namespace == namespace && v.Claim.PV != "" && !v.Claim.Standby && !v.Claim.Since.Before(since) {
+		if ok && p.id.Namespace == namespace && v.Claim.PV != "" && !v.Claim.Guest && !v.Claim.Since.Before(since) {
 			latest, since = p, v.Claim.Since
 		}
 	}
@@ -154,7 +154,7 @@ func (t *podTable) overtaken(o *v1alpha1.VolumeObject) bool {
 		return false
 	}
 	v, _ := p.admission.Load().byName(o.Name)
-	return v.Claim.Standby && !v.Claim.Retired && p.shareOf(v.Volume).Target == ""
+	return v.Claim.Guest && !v.Claim.Retired && p.shareOf(v.Volume).Target == ""
 }
 
 // guestsOf returns the pods that have a bind mount of a Volume and could take it over, in the order
@@ -163,7 +163,7 @@ func (t *podTable) guestsOf(namespace, name string) (guests []*pod) {
 	since := map[*pod]time.Time{}
 	for _, p := range t.allPods() {
 		v, ok := p.admission.Load().byName(name)
-		if ok && p.id.Namespace == namespace && v.Claim.Standby && !v.Claim.Retired && p.shareOf(v.Volume).Target != "" {
+		if ok && p.id.Namespace == namespace && v.Claim.Guest && !v.Claim.Retired && p.shareOf(v.Volume).Target != "" {
 			guests, since[p] = append(guests, p), v.Claim.Since
 		}
 	}

@@ -72,7 +72,7 @@ func (n *node) handOver(ctx context.Context, from *pod, volume string) error {
 		return fmt.Errorf("pod %s no longer uses the volume", to.id.Name)
 	}
 	// Stand by first. A pod that is recorded as the owner of another pod's Volume is fenced.
-	from.changeClaim(volume, func(c *admittedClaim) { c.Standby, c.Retired = true, true })
+	from.changeClaim(volume, func(c *admittedClaim) { c.Guest, c.Retired = true, true })
 	owned, err := n.transferOwnership(ctx, from.id, to.id, next)
 	if err != nil || !owned {
 		from.changeClaim(volume, func(c *admittedClaim) { *c = v.Claim })
@@ -114,7 +114,7 @@ func (n *node) moveMount(from, to *pod, was, next admitted) error {
 	err := m.mount.MoveTo(target)
 	to.add(next.Volume, &mounted{target: target, name: m.name, mount: m.mount}, true)
 	to.setShare(next.Volume, share{})
-	to.changeClaim(next.Volume, func(c *admittedClaim) { c.Standby, c.Since = false, time.Now() })
+	to.changeClaim(next.Volume, func(c *admittedClaim) { c.Guest, c.Since = false, time.Now() })
 	if n.replicas != nil {
 		n.replicas.Reassign()
 	}

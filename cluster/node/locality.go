@@ -11,7 +11,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/node/internal/datadisk"
-	"github.com/remora-storage/remora/internal/podsocket"
+	"github.com/remora-storage/remora/sidecar/podsocket"
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/webhook/spec"
 )
@@ -139,7 +139,7 @@ func (n *node) continueRemotely(ctx context.Context, uid, name string) error {
 		return podsocket.Refusef("the pod has no volumes")
 	}
 	v, _ := p.admission.Load().byName(name)
-	if v.OwnerSettings == "" || v.Claim.Standby {
+	if v.OwnerSettings == "" || v.Claim.Guest {
 		return podsocket.Refusef("the pod does not serve Volume %q with locality: preferred", name)
 	} else if v.Remote {
 		return nil

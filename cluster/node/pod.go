@@ -14,7 +14,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/remora-storage/remora/block"
-	"github.com/remora-storage/remora/internal/podsocket"
+	"github.com/remora-storage/remora/sidecar/podsocket"
 	"github.com/remora-storage/remora/sidecar/session/holder"
 )
 
@@ -205,7 +205,7 @@ func (n *node) fence(p *pod, name string) {
 }
 
 func (n *node) fencePod(other *pod, name string, by podID) {
-	if v, _ := other.admission.Load().byName(name); v.Claim.Standby || v.diskless() {
+	if v, _ := other.admission.Load().byName(name); v.Claim.Guest || v.diskless() {
 		return // the mount is being handed over, or the volume has no owner
 	}
 	other.live.Lock()

@@ -14,7 +14,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/node/kube"
 	"github.com/remora-storage/remora/internal/apipath"
-	"github.com/remora-storage/remora/internal/podsocket"
+	"github.com/remora-storage/remora/sidecar/podsocket"
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/pvc"
 	"github.com/remora-storage/remora/webhook/spec"
@@ -169,7 +169,7 @@ func (ad *admitter) admitUser(ctx context.Context, id acquirer, pod *corev1.Pod,
 		return admitted{}, status.Errorf(codes.Internal, "Volume %s: %v", o.Name, err)
 	}
 	claim := podsocket.NewClaim(v)
-	claim.Standby, claim.SkipFSGroup = guest, guest || c.ReadOnly
+	claim.Guest, claim.SkipFSGroup = guest, guest || c.ReadOnly
 	granted := admitted{Volume: v.Name, Name: o.Name, Size: o.Spec.Size, Disk: disks[0], Block: v.Mode == spec.ModeBlock,
 		Claim: admittedClaim{Claim: claim, PV: c.pv, Since: time.Now()}, StartsEmpty: v.Bucket.From == "",
 		Remote: why != "", OwnerSettings: ad.settingsIfRemote(v)}

@@ -13,7 +13,7 @@ import (
 	"github.com/remora-storage/remora/cluster/node/internal/datadisk"
 	"github.com/remora-storage/remora/cluster/node/internal/keepersocket"
 	"github.com/remora-storage/remora/cluster/node/internal/replicas"
-	"github.com/remora-storage/remora/internal/podsocket"
+	"github.com/remora-storage/remora/sidecar/podsocket"
 )
 
 // Cluster holds the settings that the plugin needs for volumes with replicas on several nodes.
@@ -82,7 +82,7 @@ func (p *pod) replicationPod() replicas.Pod {
 				replicationPod.Shared = append(replicationPod.Shared, v.Name)
 				continue
 			}
-			replicationPod.Volumes[v.Name] = replicas.PodVolume{Disk: v.Disk, Size: v.Size, Guest: v.Claim.Standby,
+			replicationPod.Volumes[v.Name] = replicas.PodVolume{Disk: v.Disk, Size: v.Size, Guest: v.Claim.Guest,
 				StartsEmpty: v.StartsEmpty, Remote: v.Remote}
 		}
 	}

@@ -64,7 +64,7 @@ func (n *node) publishClaim(ctx context.Context, p *pod, q request) error {
 			"PersistentVolume %s; delete the pod so that its controller recreates it", p.id.Namespace, p.id.Name, q.target.volume)
 	}
 	q.target.volume = v.Volume
-	if v.Claim.Standby && n.pods.servedMount(p.id.Namespace, v.Name) == nil { // the owner may have ended
+	if v.Claim.Guest && n.pods.servedMount(p.id.Namespace, v.Name) == nil { // the owner may have ended
 		for _, claim := range append(n.overtakeOwner(p, v), v) {
 			again, err := n.admitter.readmit(ctx, p.id, claim)
 			if err != nil {
@@ -74,7 +74,7 @@ func (n *node) publishClaim(ctx context.Context, p *pod, q request) error {
 		}
 		v, _ = p.admission.Load().byVolume(v.Volume)
 	}
-	if !v.Claim.Standby {
+	if !v.Claim.Guest {
 		return n.publishMount(p, q, p.admission.Load())
 	}
 	// Do not wait here: the kubelet runs one call at a time for a PersistentVolume.
@@ -108,8 +108,8 @@ func (n *node) overtakeOwner(guest *pod, v admitted) (others []admitted) {
 		return nil
 	}
 	for _, mine := range guest.admission.Load().Volumes {
-		if theirs, _ := owner.admission.Load().byName(mine.Name); mine.Claim.Standby && n.pods.holderOf(guest.id.Namespace, mine.Name) == owner {
-			owner.changeClaim(theirs.Volume, func(c *admittedClaim) { c.Standby, c.SkipFSGroup = true, true })
+		if theirs, _ := owner.admission.Load().byName(mine.Name); mine.Claim.Guest && n.pods.holderOf(guest.id.Namespace, mine.Name) == owner {
+			owner.changeClaim(theirs.Volume, func(c *admittedClaim) { c.Guest, c.SkipFSGroup = true, true })
 			if mine.Volume != v.Volume {
 				others = append(others, mine)
 			}

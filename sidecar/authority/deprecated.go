@@ -1,6 +1,6 @@
 package authority
 
-import "github.com/remora-storage/remora/internal/podsocket"
+import "github.com/remora-storage/remora/sidecar/podsocket"
 
 // Types of the node plugin's protocol.
 //

@@ -9,7 +9,7 @@ import (
 
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/internal/backoff"
-	"github.com/remora-storage/remora/internal/podsocket"
+	"github.com/remora-storage/remora/sidecar/podsocket"
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/tiering/cold"
 	"github.com/remora-storage/remora/webhook/spec"

@@ -12,7 +12,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/backoff"
 	"github.com/remora-storage/remora/internal/identity"
-	"github.com/remora-storage/remora/internal/podsocket"
+	"github.com/remora-storage/remora/sidecar/podsocket"
 	"github.com/remora-storage/remora/sidecar/replication/transport"
 )
 

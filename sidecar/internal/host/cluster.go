@@ -8,8 +8,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/sidecar/internal/disks"
+	"github.com/remora-storage/remora/sidecar/podsocket"
 )
 
 // applyView acts on the node plugin's view in a cluster. A keeper closes the disk directories that

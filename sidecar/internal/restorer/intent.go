@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/internal/podsocket"
+	"github.com/remora-storage/remora/sidecar/podsocket"
 	"github.com/remora-storage/remora/tiering/snapshot"
 	"github.com/remora-storage/remora/webhook/spec"
 )

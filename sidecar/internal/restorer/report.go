@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/remora-storage/remora/disk"
-	"github.com/remora-storage/remora/internal/podsocket"
+	"github.com/remora-storage/remora/sidecar/podsocket"
 	"github.com/remora-storage/remora/tiering/restore"
 	"github.com/remora-storage/remora/tiering/snapshot"
 	"github.com/remora-storage/remora/webhook/spec"

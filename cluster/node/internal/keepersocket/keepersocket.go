@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/cluster/node/ledger"
-	"github.com/remora-storage/remora/internal/podsocket"
+	"github.com/remora-storage/remora/sidecar/podsocket"
 	"github.com/remora-storage/remora/sidecar/session/holder"
 )
 

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/internal/snapshotapi"
+	"github.com/remora-storage/remora/sidecar/podsocket"
 	"github.com/remora-storage/remora/telemetry"
 )
 

@@ -13,8 +13,8 @@ import (
 	"github.com/remora-storage/remora/cluster/node/internal/certificates"
 	"github.com/remora-storage/remora/cluster/node/kube"
 	"github.com/remora-storage/remora/internal/identity"
-	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/internal/recoverykey"
+	"github.com/remora-storage/remora/sidecar/podsocket"
 	"github.com/remora-storage/remora/tiering/bucket/relay"
 	"github.com/remora-storage/remora/volume/health"
 )

@@ -20,7 +20,7 @@ import (
 	"github.com/remora-storage/remora/cluster/node/kube"
 	"github.com/remora-storage/remora/cluster/node/ledger"
 	"github.com/remora-storage/remora/internal/identity"
-	"github.com/remora-storage/remora/internal/podsocket"
+	"github.com/remora-storage/remora/sidecar/podsocket"
 	"github.com/remora-storage/remora/volume"
 )
 

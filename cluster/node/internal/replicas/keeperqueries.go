@@ -7,7 +7,7 @@ import (
 
 	"github.com/remora-storage/remora/cluster/node/kube"
 	"github.com/remora-storage/remora/cluster/node/ledger"
-	"github.com/remora-storage/remora/internal/podsocket"
+	"github.com/remora-storage/remora/sidecar/podsocket"
 )
 
 // BucketBudget implements podsocket.KeeperHandler.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/remora-storage/remora/internal/podsocket"
+	"github.com/remora-storage/remora/sidecar/podsocket"
 	"github.com/remora-storage/remora/volume"
 )
 

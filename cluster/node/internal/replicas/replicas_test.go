@@ -16,7 +16,7 @@ import (
 	"github.com/remora-storage/remora/cluster/node/internal/fairshare"
 	"github.com/remora-storage/remora/cluster/node/internal/shares"
 	"github.com/remora-storage/remora/cluster/node/kube"
-	"github.com/remora-storage/remora/internal/podsocket"
+	"github.com/remora-storage/remora/sidecar/podsocket"
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/health"

@@ -14,8 +14,8 @@ import (
 	"github.com/remora-storage/remora/cluster/node/internal/mailbox"
 	"github.com/remora-storage/remora/cluster/node/kube"
 	"github.com/remora-storage/remora/internal/backoff"
-	"github.com/remora-storage/remora/internal/podsocket"
 	"github.com/remora-storage/remora/internal/snapshotapi"
+	"github.com/remora-storage/remora/sidecar/podsocket"
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/health"
 )

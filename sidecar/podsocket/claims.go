@@ -13,9 +13,9 @@ type Claim struct {
 	Flag        string            `json:"flag"` // see spec.Volume.Flag
 	Bucket      spec.BucketUse    `json:"bucket,omitzero"`
 	TracePolicy *spec.TracePolicy `json:"tracePolicy,omitempty"`
-	// Standby means that another pod's sidecar serves the volume. The node plugin clears it when it
+	// Guest means that another pod's sidecar serves the volume. The node plugin clears it when it
 	// makes this pod the owner.
-	Standby bool `json:"standby,omitempty"`
+	Guest bool `json:"standby,omitempty"`
 	// SkipFSGroup means that the pod's fsGroup does not apply, because the pod only reads the volume
 	// or found it in use.
 	SkipFSGroup bool `json:"skipFSGroup,omitempty"`

@@ -30,7 +30,7 @@ var (
 		Group: "0000000000000001", KeyID: "k1", Phase: v1alpha1.VolumeReady, Epoch: 3, Incarnation: 3, OwnerPod: "db-0", OwnerUID: "p1",
 		Members: []v1alpha1.Member{{Replica: "00000000000000a1", Node: "n1", Disk: "disk-0", Role: v1alpha1.RoleVoter}}}
 	pod = Pod{Names: map[string]string{"data": "pvc-1"}, KeepFree: 4096, Lacks: []string{"no quotas"}, Workflow: telemetry.PodStart("p1"),
-		Claims: []Claim{{Name: "data", Flag: "name=data,size=1073741824", Bucket: spec.BucketUse{Class: "backed"}, Standby: true}}}
+		Claims: []Claim{{Name: "data", Flag: "name=data,size=1073741824", Bucket: spec.BucketUse{Class: "backed"}, Guest: true}}}
 	view = View{Version: "v2", Volumes: []Assigned{{Volume: object, Disk: "disk-0", Share: 1 << 20, CloneOf: "source"}},
 		Keepers: map[string]string{"n2": "10.0.0.2:9442"}, Certificate: "PEM", Roots: "PEM", Left: []string{"u0/00000000000000a0"},
 		Requests: []Request{{ID: "r1", Route: snapshotapi.Route{Method: "GET", Path: "/snapshots/status"}}}}
