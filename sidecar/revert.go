@@ -3,8 +3,6 @@ package sidecar
 import (
 	"context"
 	"errors"
-	"fmt"
-	"strings"
 	"sync"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
@@ -13,6 +11,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/authority"
 	"github.com/remora-storage/remora/sidecar/internal/backup"
 	"github.com/remora-storage/remora/sidecar/internal/host"
+	transition "github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
@@ -22,23 +21,27 @@ import (
 
 var errRevertChanged = errors.New("the revert has been canceled or replaced")
 
-// sameTask reports whether two tasks differ at most in their reports.
-func sameTask(a, b v1alpha1.RevertTask) bool { return a.ID == b.ID && a.Phase == b.Phase }
+// hasTask reports whether a volume still has the given task.
+func hasTask(o v1alpha1.Volume, task transition.Task) bool {
+	current, _ := transition.TaskOf(&o, "")
+	return current == task
+}
 
-// revertIfLeader carries out the volume's RevertTask, if that falls to this process.
+// revertIfLeader carries out the current phase of the volume's revert, if that falls to this process.
 func (sv *sharedVolume) revertIfLeader(ctx context.Context, o *v1alpha1.Volume) (acted bool, _ error) {
-	if o.Revert.Report.Done {
+	task, report := transition.TaskOf(o, "")
+	if report.Done {
 		return false, nil
 	}
 	for _, r := range sv.s.host.Open(sv.name) {
 		if r.Group().Wake(); sv.mustOwn(o, r) {
-			return true, sv.revert(ctx, o, r)
+			return true, sv.revert(ctx, o, task, r)
 		}
 	}
 	return false, nil
 }
 
-func (sv *sharedVolume) revert(ctx context.Context, o *v1alpha1.Volume, r *host.Replica) error {
+func (sv *sharedVolume) revert(ctx context.Context, o *v1alpha1.Volume, task transition.Task, r *host.Replica) error {
 	v := sv.s.newVolume(spec.Volume{Name: o.Name, SharedVolume: o.Name, Class: o.Class, Size: o.Size,
 		Bucket: spec.BucketUse{Class: o.Class}})
 	v.binding.Set(*o)
@@ -49,14 +52,14 @@ func (sv *sharedVolume) revert(ctx context.Context, o *v1alpha1.Volume, r *host.
 		defer stop(nil)
 		watcher.Go(func() {
 			for backoff.Sleep(ctx, ownerCheckEvery) {
-				if now, _ := sv.s.host.Object(sv.name); !sameTask(now.Revert, o.Revert) {
+				if now, _ := sv.s.host.Object(sv.name); !hasTask(now, task) {
 					stop(errRevertChanged)
 				}
 			}
 		})
-		err := v.revert(ctx, o.Revert)
+		err := v.revert(ctx, task)
 		if ctx.Err() == nil {
-			err = errors.Join(err, v.reportRevert(ctx, o.Revert, err))
+			err = errors.Join(err, v.reportRevert(ctx, task, err))
 		}
 		if v.beganEpoch {
 			sv.s.host.Reopen(r, errors.New("a phase of a revert has ended"))
@@ -66,7 +69,7 @@ func (sv *sharedVolume) revert(ctx context.Context, o *v1alpha1.Volume, r *host.
 }
 
 // revert takes ownership, and carries out one phase of a revert.
-func (v *volume) revert(ctx context.Context, task v1alpha1.RevertTask) error {
+func (v *volume) revert(ctx context.Context, task transition.Task) error {
 	limited, cancel := context.WithTimeout(ctx, takeoverTimeout)
 	defer cancel()
 	cfg, _, err := v.beginEpoch(limited)
@@ -74,7 +77,7 @@ func (v *volume) revert(ctx context.Context, task v1alpha1.RevertTask) error {
 		return err
 	}
 	o := v.binding.Object()
-	if v.s.host.Observe(o); !sameTask(o.Revert, task) {
+	if v.s.host.Observe(o); !hasTask(o, task) {
 		return errRevertChanged
 	}
 	cfg.Session = uint64(cfg.Epoch) // any new session discards the responses that were saved for the last mount
@@ -89,16 +92,13 @@ func (v *volume) revert(ctx context.Context, task v1alpha1.RevertTask) error {
 }
 
 // reportRevert records the outcome of an attempt in the Volume object.
-func (v *volume) reportRevert(ctx context.Context, task v1alpha1.RevertTask, failure error) error {
-	report := v1alpha1.RevertReport{Done: failure == nil, Unusable: backup.Unusable(failure)}
-	if failure != nil {
-		report.Error = fmt.Sprintf("node %s: %.700s", v.s.cfg.Node, strings.ReplaceAll(failure.Error(), "\n", "; "))
-	}
+func (v *volume) reportRevert(ctx context.Context, task transition.Task, failure error) error {
+	report := transition.NewReport(v.s.cfg.Node, failure)
+	report.Unusable = backup.Unusable(failure)
 	_, err := v.s.host.Modify(ctx, v.binding.Name(), func(o *v1alpha1.Volume) error {
-		if !sameTask(o.Revert, task) || o.Revert.Report.Done || o.Revert.Report == report {
+		if !transition.SetReport(o, task, report) {
 			return authority.ErrUnchanged
 		}
-		o.Revert.Report = report
 		return nil
 	})
 	return err

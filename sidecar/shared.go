@@ -14,6 +14,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/internal/host"
 	"github.com/remora-storage/remora/sidecar/remote"
 	"github.com/remora-storage/remora/sidecar/replication/transport"
+	transition "github.com/remora-storage/remora/volume"
 )
 
 const (
@@ -190,7 +191,7 @@ func (v *sharedVolume) noteSought() {
 
 func (v *sharedVolume) act(ctx context.Context) (acted bool, _ error) {
 	o, _ := v.s.host.Object(v.name)
-	if o.Reverting() {
+	if transition.OwnedForRevert(&o) {
 		return v.revertIfLeader(ctx, &o)
 	} else if o.OwnerSettings == "" { // the volume has never had a pod
 		return false, nil

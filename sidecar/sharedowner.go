@@ -21,6 +21,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/telemetry"
 	"github.com/remora-storage/remora/tiering/site"
+	transition "github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
@@ -187,7 +188,7 @@ func (o *sharedOwner) awaitEnd(ctx context.Context) error {
 			return recordlog.ErrFenced
 		case o.hosted.DiskIsUnfit() && !o.s.saturatesDisk():
 			return errDiskSlow
-		case now.Reverting():
+		case transition.OwnedForRevert(&now):
 			return errors.New("the volume is about to be reverted")
 		case now.OwnerSettings != opened.OwnerSettings && now.OwnerSettings != "" && !o.hasSettings(now.OwnerSettings):
 			return errSettingsChanged

@@ -254,7 +254,7 @@ func (v *volume) takeEpoch(ctx context.Context) (err error) {
 		}
 	}
 	return v.binding.Modify(ctx, func(o *v1alpha1.Volume) {
-		if transition.NextEpoch(o, uint64(newest)); o.Reverting() {
+		if transition.NextEpoch(o, uint64(newest)); transition.OwnedForRevert(o) {
 			return
 		}
 		if o.OwnerNode = v.s.cfg.Node; !o.KeeperOwned() {

@@ -11,4 +11,13 @@
 //     Shrink). The Raft leader makes the change in the log and records it in the object (Announce).
 //  4. If the object falls behind the log, as after an etcd restore, it is repaired from the state
 //     that nodes have persisted (Restore).
+//
+// Operations, such as clones, reverts and promotions, keep their own state in the object, and do not
+// read each other's. `make lint` enforces that. They share one model:
+//
+//	activity.go   ActivityOf derives who serves a volume, and its states
+//	admission.go  one table admits, queues or refuses a request in each state
+//	operation.go  describes any operation in the same way, for users
+//	task.go       the one type of work that keepers get, and their report
+//	released.go   translates to and from the released fields
 package volume

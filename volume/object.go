@@ -59,6 +59,9 @@ func NewObject(namespace, name, class string, size int64, replicas int) *v1alpha
 	return o
 }
 
+// SetSource makes a new object wait for the data of a dataSource, unless that is zero.
+func SetSource(o *v1alpha1.VolumeObject, source v1alpha1.SourceStatus) { o.Status.Source = source }
+
 // NewID returns a random, nonzero ID for a replica or a replica group, as 16 hexadecimal digits.
 func NewID() string {
 	var b [8]byte
@@ -79,6 +82,7 @@ func Store(o *v1alpha1.VolumeObject, v v1alpha1.Volume, now time.Time) {
 	})
 	v.Generation = o.Status.Generation + 1
 	o.Set(v)
+	ShowOperation(o)
 	Label(o)
 	if v.UsesReplicaGroup() {
 		Protect(o)
@@ -115,7 +119,7 @@ func Revived(gone *v1alpha1.VolumeObject) *v1alpha1.VolumeObject {
 		metav1.SetMetaDataAnnotation(&o.ObjectMeta, v1alpha1.AnnotationBucketClass, class)
 	}
 	SetReverts(o, gone.Reverts())
-	o.Status.Conditions, o.Status.Copies, o.Status.Avoid = nil, "", nil
+	o.Status.Conditions, o.Status.Copies, o.Status.Avoid, o.Status.ObservedGeneration = nil, "", nil, 0
 	Store(o, v, time.Time{})
 	Protect(o)
 	return o

@@ -41,14 +41,6 @@ func SetReverts(o *v1alpha1.VolumeObject, n int) {
 	}
 }
 
-// Evict takes a volume from its former pods before a revert or a demotion. A node plugin fences a pod that
-// still runs although its object is gone, because the owner's UID no longer matches.
-func Evict(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) {
-	if o.Status.Guests, v.Clients = nil, nil; v.OwnerUID != "" {
-		v.OwnerUID = "reverted"
-	}
-}
-
 // Users returns the pods that a Volume names as its owner, guests and clients. They may have ended.
 func Users(o *v1alpha1.VolumeObject) []v1alpha1.Guest {
 	all := append([]v1alpha1.Guest{{Pod: o.Status.OwnerPod, UID: o.Status.OwnerUID}}, o.Status.Guests...)
@@ -56,15 +48,6 @@ func Users(o *v1alpha1.VolumeObject) []v1alpha1.Guest {
 		all = append(all, v1alpha1.Guest{Pod: c.Pod, UID: c.UID})
 	}
 	return slices.DeleteFunc(all, func(g v1alpha1.Guest) bool { return g.Pod == "" })
-}
-
-// AdmitsDuringRevert reports whether the revert of a volume, if any, lets a pod mount it. The pods that
-// it waits for may still restart and take over from each other.
-func AdmitsDuringRevert(o *v1alpha1.VolumeObject, podUID string) bool {
-	st := &o.Status
-	uses := st.OwnerUID == podUID || new(o.Volume()).Client(podUID) != nil ||
-		slices.ContainsFunc(st.Guests, func(g v1alpha1.Guest) bool { return g.UID == podUID })
-	return !st.Revert.Active() || st.Revert.Phase == v1alpha1.RevertWaiting && uses
 }
 
 // RevertPrecedes reports whether a and b describe the same revert, and a has an earlier phase. Failed
@@ -88,4 +71,9 @@ func restoreRevert(o, seen *v1alpha1.VolumeObject) {
 		o.Status.Revert = *s.DeepCopy()
 	}
 	SetReverts(o, max(o.Reverts(), seen.Reverts()))
+}
+
+// DiscardRevert ends any revert of a volume that gives up its replicas.
+func DiscardRevert(o *v1alpha1.VolumeObject) {
+	o.Status.Revert = v1alpha1.RevertStatus{Message: "the volume was demoted"}
 }

@@ -1,7 +1,6 @@
 package volume
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -54,18 +53,13 @@ func ParseSiteRequest(text string) (r SiteRequest, err error) {
 	return r, nil
 }
 
-// restoredFromStandby keeps the sidecar of any release from starting a standby empty.
-const restoredFromStandby = "standby"
-
-// RestoredFromUpload is status.restoredFrom of a clone whose keeper uploads a superseded volume as the
-// clone's first snapshot.
-const RestoredFromUpload = "upload"
-
 // ImportStandby makes a new object the standby of the claim or volume ID of another cluster.
 func ImportStandby(o *v1alpha1.VolumeObject, of string) {
 	o.Status.Standby = v1alpha1.StandbyStatus{Role: v1alpha1.SiteImporting, Of: of}
-	o.Status.Replicas, o.Status.RestoredFrom, o.Spec.From = 0, restoredFromStandby, ""
-	o.Set(o.Volume())
+	o.Status.Replicas, o.Spec.From = 0, ""
+	v := o.Volume()
+	forbidEmptyStart(&v)
+	o.Set(v)
 }
 
 // BecomeStandby turns all replicas of a volume into garbage. The keeper on the node of seed, unless that is
@@ -80,20 +74,14 @@ func BecomeStandby(o *v1alpha1.VolumeObject, seed v1alpha1.Member, now time.Time
 	}
 	st.Independent, st.Guests, st.Move, st.Avoid, st.Conditions = false, nil, v1alpha1.Move{}, nil, nil
 	st.Copies, st.Used, st.UsedInodes = "", "", ""
-	Store(o, v1alpha1.Volume{Class: was.Class, Size: was.Size, Group: NewID(), KeyID: was.KeyID, Epoch: was.Epoch,
-		Incarnation: was.Incarnation, FSType: was.FSType, RestoredFrom: restoredFromStandby, AssignedNode: seed.Node}, now)
+	v := v1alpha1.Volume{Class: was.Class, Size: was.Size, Group: NewID(), KeyID: was.KeyID, Epoch: was.Epoch,
+		Incarnation: was.Incarnation, FSType: was.FSType}
+	forbidEmptyStart(&v)
+	SetWorker(&v, seed.Node)
+	Store(o, v, now)
 }
 
-// ExplainInactive returns why this site admits no pod to a volume, and what a user can do.
-func ExplainInactive(o *v1alpha1.VolumeObject) (why, fix string) {
-	s, command := &o.Status.Standby, "kubectl remora standby -n "+o.Namespace
-	name := cmp.Or(o.Spec.Claim, o.Name)
-	switch s.Role {
-	case v1alpha1.SiteSuperseded:
-		return fmt.Sprintf("%s was superseded, and may have writes that site %.8s lacks", name, s.ActiveSite),
-			fmt.Sprintf("clone the claim to keep those writes, and then run %s demote --discard %s", command, name)
-	case v1alpha1.SiteStandby:
-		return fmt.Sprintf("%s is a standby", name), fmt.Sprintf("to use it here, run %s promote %s", command, name)
-	}
-	return fmt.Sprintf("%s has the role %s", name, s.Role), "wait, or see " + command + " status"
+// FollowsOther reports whether a new standby is still looking for another volume than the given one.
+func FollowsOther(o *v1alpha1.VolumeObject, of string) bool {
+	return o.Status.Standby.Role == v1alpha1.SiteImporting && o.Status.Standby.Of != of
 }

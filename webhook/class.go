@@ -16,7 +16,7 @@ import (
 // The known fields of a VolumeClass. Unknown fields are rejected so that no setting is ignored
 // silently.
 var (
-	classFields = []string{"apiVersion", "kind", "metadata", "spec"}
+	classFields = []string{"apiVersion", "kind", "metadata", "spec", "status"}
 	specFields  = []string{"replicas", "witness", "durability", "sealing", "engine", "minSize", "maxSize", "defaultSize", "sidecar", "trace", "snapshots",
 		"reclaim", "keepFor", "nodeSelector", "witnessNodeSelector", "failover", "evictAbove", "evictAfter", "ship", "shipKeep", "bucket", "directIO",
 		"limits", "namespaces", "diskTags", "restore", "locality", "standby", "peerReads", "remoteWrites"}

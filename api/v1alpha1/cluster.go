@@ -58,6 +58,10 @@ const (
 	ConditionOrphaned   = "Orphaned"   // the workload is gone and reclaim is Delete
 )
 
+// ConditionBucketUsable of a VolumeClass is true if its bucket has passed the last check. Every kind also
+// has ConditionReady.
+const ConditionBucketUsable = "BucketUsable"
+
 // Reclaim determines what happens to a volume after its workload is deleted.
 type Reclaim string
 
@@ -78,6 +82,13 @@ const (
 
 // ClusterStatus is the part of a Volume's status that only the controller and node plugins use.
 type ClusterStatus struct {
+	// ObservedGeneration is the metadata.generation that the controller has acted on. A change of the
+	// status advances both.
+	ObservedGeneration int64 `json:"observedGeneration,omitempty"`
+	// Operation is the clone, import, restore, revert, move, promotion or demotion in progress.
+	// +optional
+	Operation Operation `json:"operation,omitzero"`
+
 	// NamespaceUID distinguishes the volume's namespace from a later namespace with the same name.
 	NamespaceUID string `json:"namespaceUID,omitempty"`
 	// Workload is the KIND/NAME of the workload that creates the volume's pods. It is empty for
@@ -155,16 +166,22 @@ type Move struct {
 
 // Guest is a pod that uses a volume which another pod's sidecar serves.
 type Guest struct {
+	// Pod is the name of the pod.
 	Pod string `json:"pod"`
+	// UID is the UID of the pod.
 	UID string `json:"uid"`
 }
 
 // Garbage is a replica that was removed from its replica group and awaits deletion.
 type Garbage struct {
-	Replica string      `json:"replica"`
-	Node    string      `json:"node"`
-	Disk    string      `json:"disk"`
-	Since   metav1.Time `json:"since"`
+	// Replica is the replica ID.
+	Replica string `json:"replica"`
+	// Node is the node that stores the replica.
+	Node string `json:"node"`
+	// Disk is the disk directory on that node.
+	Disk string `json:"disk"`
+	// Since is when the replica left the group.
+	Since metav1.Time `json:"since"`
 	// Due is set by the controller when the node may delete the replica.
 	Due bool `json:"due,omitempty"`
 }

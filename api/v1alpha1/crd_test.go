@@ -36,7 +36,11 @@ func TestDefinitionHasAllFields(t *testing.T) {
 	require.Equal(t, want, have)
 }
 
-type schema struct{ Properties map[string]schema }
+type schema struct {
+	Description string
+	Properties  map[string]schema
+	Items       *schema
+}
 
 func (s schema) fields(path string) []string {
 	all := []string{path}
@@ -65,6 +69,44 @@ func fieldsOf(t reflect.Type, path string) []string {
 	case reflect.Map:
 		if strings.Contains(path, ".resources.") {
 			all = append(all, path+".cpu", path+".memory")
+		}
+	}
+	return all
+}
+
+// TestEveryKindFollowsTheConventions checks the descriptions that kubectl explain prints, and the
+// fields that kubectl wait reads.
+func TestEveryKindFollowsTheConventions(t *testing.T) {
+	text, err := os.ReadFile("../../manifests/chart/crds/remora.yaml")
+	require.NoError(t, err)
+	kinds := 0
+	for document := range strings.SplitSeq(string(text), "\n---\n") {
+		var crd struct {
+			Spec struct {
+				Names    struct{ Kind string }
+				Versions []struct {
+					Schema struct{ OpenAPIV3Schema schema }
+				}
+			}
+		}
+		require.NoError(t, yaml.Unmarshal([]byte(document), &crd))
+		for _, version := range crd.Spec.Versions {
+			root, kind := version.Schema.OpenAPIV3Schema, crd.Spec.Names.Kind
+			require.Subset(t, root.fields(kind), []string{kind + ".status.observedGeneration", kind + ".status.conditions"})
+			require.Equal(t, []string{kind + ".metadata"}, root.undescribed(kind))
+			kinds++
+		}
+	}
+	require.Equal(t, 4, kinds)
+}
+
+func (s schema) undescribed(path string) (all []string) {
+	if s.Items != nil {
+		return s.Items.undescribed(path)
+	}
+	for name, below := range s.Properties {
+		if all = append(all, below.undescribed(path+"."+name)...); below.Description == "" {
+			all = append(all, path+"."+name)
 		}
 	}
 	return all

@@ -29,7 +29,7 @@ func (o *SnapshotSchedule) DeepCopyObject() runtime.Object { return o.DeepCopy()
 
 // DeepCopyObject implements runtime.Object.
 func (c *VolumeClass) DeepCopyObject() runtime.Object {
-	return &VolumeClass{c.TypeMeta, *c.ObjectMeta.DeepCopy(), *c.Spec.DeepCopy()}
+	return &VolumeClass{c.TypeMeta, *c.ObjectMeta.DeepCopy(), *c.Spec.DeepCopy(), *c.Status.DeepCopy()}
 }
 
 // DeepCopyObject implements runtime.Object.

@@ -23,6 +23,9 @@ type VolumeObject struct {
 
 	Spec   VolumeObjectSpec   `json:"spec"`
 	Status VolumeObjectStatus `json:"status,omitempty"`
+
+	// Received is the JSON that the object was decoded from, if that has fields of a newer release.
+	Received string `json:"-"`
 }
 
 // VolumeObjectSpec is the desired state of a volume.
@@ -102,30 +105,55 @@ type VolumeObjectStatus struct {
 
 	ClusterStatus `json:",inline"`
 
+	// Generation counts the changes of the members, the owner and the operations. Requests such as
+	// accept-loss name it. It is unrelated to metadata.generation.
 	// +optional
-	Generation uint64   `json:"generation"`
-	Group      string   `json:"group,omitempty"`
-	KeyID      string   `json:"keyID,omitempty"`
-	Phase      Phase    `json:"phase,omitempty"`
-	Replicas   int      `json:"replicas,omitempty"`
-	Grouped    bool     `json:"grouped,omitempty"`
-	Nodes      []string `json:"nodes,omitempty"`
-	Witness    string   `json:"witness,omitempty"`
+	Generation uint64 `json:"generation"`
+	// Group is the ID of the Raft group. For a volume with standbys, it is also this site's token.
+	Group string `json:"group,omitempty"`
+	// KeyID identifies the encryption key. It is empty if encryption is off, or no key has been
+	// chosen yet.
+	KeyID string `json:"keyID,omitempty"`
+	// Phase is empty until the first replicas exist, and then Bootstrapping, Ready or Deleted.
+	Phase Phase `json:"phase,omitempty"`
+	// Replicas is the number of replicas that the volume is being brought to. 0 means 1.
+	Replicas int `json:"replicas,omitempty"`
+	// Grouped is set if the volume uses the multi-replica protocol even with one replica.
+	Grouped bool `json:"grouped,omitempty"`
+	// Nodes lists the desired nodes of the replicas and the witness.
+	Nodes []string `json:"nodes,omitempty"`
+	// Witness is the node of the witness, if there is one.
+	Witness string `json:"witness,omitempty"`
+	// Members lists the replicas that exist. The Raft leader records membership changes here.
 	// +listType=map
 	// +listMapKey=replica
-	Members   []Member `json:"members,omitempty"`
-	ConfIndex uint64   `json:"confIndex,omitempty"`
-	Survivor  string   `json:"survivor,omitempty"`
-	Epoch     uint64   `json:"epoch,omitempty"`
+	Members []Member `json:"members,omitempty"`
+	// ConfIndex is the log index of the newest membership change that Members reflects.
+	ConfIndex uint64 `json:"confIndex,omitempty"`
+	// Survivor is the replica that continues alone after an administrator accepted data loss.
+	Survivor string `json:"survivor,omitempty"`
+	// Epoch is the highest epoch that has been granted to an owner.
+	Epoch uint64 `json:"epoch,omitempty"`
+	// Incarnation is the highest incarnation that has been granted to an owner's process.
 	// +kubebuilder:validation:Format=int64
-	Incarnation  uint32 `json:"incarnation,omitempty"`
-	OwnerPod     string `json:"ownerPod,omitempty"`
-	OwnerUID     string `json:"ownerUID,omitempty"`
-	OwnerNode    string `json:"ownerNode,omitempty"`
+	Incarnation uint32 `json:"incarnation,omitempty"`
+	// OwnerPod is the pod that was last granted the volume. It may have ended.
+	OwnerPod string `json:"ownerPod,omitempty"`
+	// OwnerUID is the UID of that pod, or a value that matches no pod after the volume was taken
+	// from it.
+	OwnerUID string `json:"ownerUID,omitempty"`
+	// OwnerNode is the node of the sidecar or keeper that owns the volume.
+	OwnerNode string `json:"ownerNode,omitempty"`
+	// AssignedNode is the node of the newest pod. While the volume has no replica, it can instead
+	// be the node whose keeper creates the first one.
 	AssignedNode string `json:"assignedNode,omitempty"`
+	// AssignedDisk is the disk directory that was assigned to the newest pod.
 	AssignedDisk string `json:"assignedDisk,omitempty"`
-	FSType       string `json:"fsType,omitempty"`
-	EvictAbove   int64  `json:"evictAbove,omitempty"`
+	// FSType is the file system of a formatted block volume: ext4, xfs, or none for a raw device.
+	FSType string `json:"fsType,omitempty"`
+	// EvictAbove is how many bytes of content each replica keeps on its disk. 0 means no limit.
+	EvictAbove int64 `json:"evictAbove,omitempty"`
+	// RestoredFrom is not empty if the volume must not start empty. It usually names a snapshot.
 	RestoredFrom string `json:"restoredFrom,omitempty"`
 	// EvictAfterSeconds is evictAfter of the class, once it applies to the volume.
 	EvictAfterSeconds int64 `json:"evictAfterSeconds,omitempty"`

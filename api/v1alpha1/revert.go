@@ -55,8 +55,10 @@ type RevertStatus struct {
 
 // RevertVolume is one of the volumes of a revert.
 type RevertVolume struct {
+	// Name is the name of the Volume.
 	Name string `json:"name"`
-	ID   string `json:"id"`
+	// ID is its status.id.
+	ID string `json:"id"`
 	// Number is the number of the volume's snapshot. For a point in time, it is that of the base.
 	Number uint64 `json:"number"`
 }

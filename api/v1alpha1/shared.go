@@ -13,8 +13,11 @@ const MaxClients = 128
 
 // Client is a pod that has a remote mount of a volume.
 type Client struct {
-	Pod  string `json:"pod"`
-	UID  string `json:"uid"`
+	// Pod is the name of the pod.
+	Pod string `json:"pod"`
+	// UID is the UID of the pod.
+	UID string `json:"uid"`
+	// Node is the node of the pod.
 	Node string `json:"node"`
 	// Lost is set while the pod's node is lost. The owner then releases the pod's locks.
 	Lost bool `json:"lost,omitempty"`

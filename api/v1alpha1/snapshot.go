@@ -152,14 +152,24 @@ type SnapshotStatus struct {
 	// Crash.
 	Consistency string `json:"consistency,omitempty"`
 	// Class names the VolumeClass whose bucket stores the snapshot.
-	Class   string           `json:"class,omitempty"`
+	Class string `json:"class,omitempty"`
+	// Volumes lists the volumes that the snapshot captures.
 	Volumes []SnapshotVolume `json:"volumes,omitempty"`
+	// ObservedGeneration is the metadata.generation that the status describes.
+	ObservedGeneration int64 `json:"observedGeneration,omitempty"`
+	// Conditions has Ready, which is true once the snapshot is stored.
+	// +listType=map
+	// +listMapKey=type
+	Conditions []metav1.Condition `json:"conditions,omitempty"`
 }
 
 // SnapshotVolume is one volume's part of a Snapshot.
 type SnapshotVolume struct {
-	Name string      `json:"name"`
-	ID   string      `json:"id"`
+	// Name is the name of the claim or the Volume.
+	Name string `json:"name"`
+	// ID is status.id of the Volume.
+	ID string `json:"id"`
+	// Time is when the volume was frozen.
 	Time metav1.Time `json:"time"`
 	// Number is the N in NAME@N. It is set once the snapshot is stored.
 	Number uint64 `json:"number,omitempty"`
@@ -215,10 +225,18 @@ type SnapshotScheduleStatus struct {
 	// Message explains why the schedule creates no snapshots, or why none has reached the bucket
 	// since the last successful one.
 	Message string `json:"message,omitempty"`
+	// LastScheduleTime is the scheduled time of the newest Snapshot.
 	// +optional
 	LastScheduleTime metav1.Time `json:"lastScheduleTime,omitzero"`
+	// LastSuccessfulTime is the time of the newest stored Snapshot.
 	// +optional
 	LastSuccessfulTime metav1.Time `json:"lastSuccessfulTime,omitzero"`
+	// ObservedGeneration is the metadata.generation that the status describes.
+	ObservedGeneration int64 `json:"observedGeneration,omitempty"`
+	// Conditions has Ready, which is false if the schedule is invalid or its last snapshot has failed.
+	// +listType=map
+	// +listMapKey=type
+	Conditions *[]metav1.Condition `json:"conditions,omitempty"` // a pointer keeps the struct comparable
 }
 
 // List is a list of Snapshots or SnapshotSchedules.

@@ -24,18 +24,21 @@ const (
 // SourceStatus tracks the dataSource of a claim, from provisioning until the volume no longer
 // depends on it.
 type SourceStatus struct {
-	// Kind, Namespace and Name identify the dataSource.
-	Kind      SourceKind `json:"kind,omitempty"`
-	Namespace string     `json:"namespace,omitempty"`
-	Name      string     `json:"name,omitempty"`
+	// Kind is PersistentVolumeClaim, VolumeSnapshot, or Volume for an import.
+	Kind SourceKind `json:"kind,omitempty"`
+	// Namespace is the namespace of the dataSource.
+	Namespace string `json:"namespace,omitempty"`
+	// Name is the name of the dataSource.
+	Name string `json:"name,omitempty"`
 	// Node is the node that the scheduler has selected for the first pod, if any.
 	Node string `json:"node,omitempty"`
 
 	// Class is the VolumeClass whose bucket holds the temporary snapshot of a cloned claim.
 	Class string `json:"class,omitempty"`
-	// ID and Number identify the snapshot that the volume reads, in the volume's own bucket and
+	// ID is the volume whose snapshot this volume reads, in the volume's own bucket and
 	// namespace. spec.from is set once that snapshot is pinned.
-	ID     string `json:"id,omitempty"`
+	ID string `json:"id,omitempty"`
+	// Number is the number of that snapshot.
 	Number uint64 `json:"number,omitempty"`
 
 	// Volume is set instead for a clone without a bucket. It names the Volume whose replica the

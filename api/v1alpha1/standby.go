@@ -50,9 +50,11 @@ type StandbyStatus struct {
 	Of string `json:"of,omitempty"`
 	// Site identifies this cluster. It is the UID of the namespace kube-system.
 	Site string `json:"site,omitempty"`
-	// ActiveSite, ActiveToken and ActiveState describe the site that the bucket names.
-	ActiveSite  string `json:"activeSite,omitempty"`
+	// ActiveSite is the site that the bucket names.
+	ActiveSite string `json:"activeSite,omitempty"`
+	// ActiveToken is the token of that site.
 	ActiveToken string `json:"activeToken,omitempty"`
+	// ActiveState is the state of that site: active, released, promoting or unknown.
 	ActiveState string `json:"activeState,omitempty"`
 	// RecoverableUntil is a time up to which a promotion keeps every write that fsync has acknowledged.
 	RecoverableUntil *metav1.MicroTime `json:"recoverableUntil,omitempty"`
@@ -82,7 +84,9 @@ type StandbyStatus struct {
 
 // RecoveryWindow is an interval without a gap in the shipped log.
 type RecoveryWindow struct {
-	From  metav1.MicroTime `json:"from"`
+	// From is the start of the interval.
+	From metav1.MicroTime `json:"from"`
+	// Until is the end of the interval.
 	Until metav1.MicroTime `json:"until"`
 }
 
@@ -92,9 +96,10 @@ type StandbyTask struct {
 	Warm bool `json:"warm,omitempty"`
 	// Promote means that the keeper creates the first replica.
 	Promote bool `json:"promote,omitempty"`
-	// SeedReplica and SeedDisk name the former replica that the local copy starts from.
+	// SeedReplica is the former replica that the local copy starts from.
 	SeedReplica string `json:"seedReplica,omitempty"`
-	SeedDisk    string `json:"seedDisk,omitempty"`
+	// SeedDisk is the disk directory of that replica.
+	SeedDisk string `json:"seedDisk,omitempty"`
 	// Report is written by the keeper.
 	// +optional
 	Report StandbyReport `json:"report,omitzero"`
@@ -104,6 +109,7 @@ type StandbyTask struct {
 type StandbyReport struct {
 	// Ready means that the seed is no longer needed, and that a warm copy is complete.
 	Ready bool `json:"ready,omitempty"`
+	// Error is why the last step failed.
 	// +kubebuilder:validation:MaxLength=1024
 	Error string `json:"error,omitempty"`
 }

@@ -87,15 +87,24 @@ type Volume struct {
 
 // Member is one replica of a volume.
 type Member struct {
-	Replica string `json:"replica"` // replica ID, 16 hexadecimal digits
-	Node    string `json:"node"`
-	Disk    string `json:"disk"`              // disk directory on the node
-	Role    string `json:"role"`              // voter, learner or leaving
-	Pod     string `json:"pod,omitempty"`     // the pod or keeper that serves the replica
-	Address string `json:"address,omitempty"` // HOST:PORT, written by the serving process
-	Filled  bool   `json:"filled,omitempty"`  // a learner has been fully rebuilt and verified
-	Lost    bool   `json:"lost,omitempty"`    // the replica's disk is permanently lost
-	Witness bool   `json:"witness,omitempty"` // the member votes, but stores no content
+	// Replica is the replica ID, 16 hexadecimal digits.
+	Replica string `json:"replica"`
+	// Node is the node that stores the replica.
+	Node string `json:"node"`
+	// Disk is the disk directory on that node.
+	Disk string `json:"disk"`
+	// Role is voter, learner (being rebuilt) or leaving (being replaced).
+	Role string `json:"role"`
+	// Pod is the pod or keeper that serves the replica.
+	Pod string `json:"pod,omitempty"`
+	// Address is the HOST:PORT of the serving process.
+	Address string `json:"address,omitempty"`
+	// Filled is set once a learner has been fully rebuilt and verified.
+	Filled bool `json:"filled,omitempty"`
+	// Lost is set if the replica's disk is permanently lost.
+	Lost bool `json:"lost,omitempty"`
+	// Witness is set if the member votes, but stores no content.
+	Witness bool `json:"witness,omitempty"`
 }
 
 // DesiredReplicas returns the desired number of replicas.

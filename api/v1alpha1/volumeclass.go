@@ -21,7 +21,19 @@ type VolumeClass struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata,omitempty"`
 
-	Spec VolumeClassSpec `json:"spec"`
+	Spec   VolumeClassSpec   `json:"spec"`
+	Status VolumeClassStatus `json:"status,omitzero"`
+}
+
+// VolumeClassStatus is the observed state of a class, written by the controller.
+type VolumeClassStatus struct {
+	// ObservedGeneration is the metadata.generation that the status describes.
+	ObservedGeneration int64 `json:"observedGeneration,omitempty"`
+	// Conditions has Ready, which is true if the class is valid and its bucket is usable. A class with a
+	// bucket also has BucketUsable.
+	// +listType=map
+	// +listMapKey=type
+	Conditions []metav1.Condition `json:"conditions,omitempty"`
 }
 
 // VolumeClassSpec holds the settings that a class fixes (replicas, durability, encryption) and the

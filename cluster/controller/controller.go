@@ -1,8 +1,9 @@
 // Package controller implements `remora controller`. In each pass it reads the cluster's state
 // (observe.go) and the nodes' health reports (reports.go), lets packages rules and claims decide
-// on actions, and performs them (act.go).
+// on actions, and performs them (act.go). Slow work, such as snapshots, reverts and promotions, runs
+// beside the passes (reconcilers.go).
 //
-// Both controller pods observe the cluster, so that after a takeover the standby already knows how
+// Both controller pods observe the cluster, so that after a takeover the other pod already knows how
 // long a node has been unresponsive. Only the holder of the leader election Lease acts. After an
 // API server outage, the controller discards all state and reads it again, because no node could
 // renew its Lease during the outage, and etcd may have been restored. Volume I/O never waits for
@@ -111,9 +112,11 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	// Disable client-side rate limiting. The number of workers and the API server's priority and
 	// fairness limit the load.
 	c.cfg.REST.QPS = -1
-	if c.live, err = NewClient(c.cfg.REST); err != nil {
+	live, err := NewClient(c.cfg.REST)
+	if err != nil {
 		return err
 	}
+	c.live = volumeWriter{live}
 	if c.keys, err = volumekey.New(cfg.KeyService); err != nil {
 		return err
 	}
@@ -176,7 +179,7 @@ func (c *controller) session(ctx context.Context) error {
 		case <-time.After(passEvery):
 		}
 	}
-	return p.run(ctx, snapshots.Connections{})
+	return p.run(ctx, Connections{})
 }
 
 // elect takes part in leader election until ctx is canceled or the Lease is lost.

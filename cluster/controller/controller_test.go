@@ -130,6 +130,8 @@ func TestTheAPIServerRefuses(t *testing.T) {
 	}
 	o.Status.OwnerPod = "other"
 	c.refuses("is managed by Remora", func() error { return c.Update(ctx, o.DeepCopy(), client.DryRunAll) })
+	gitOps := c.as(rest.ImpersonationConfig{UserName: "system:serviceaccount:flux-system:remora-controller", Groups: []string{"system:masters"}})
+	require.ErrorContains(t, gitOps.Update(ctx, o.DeepCopy(), client.DryRunAll), "is managed by Remora")
 	require.NoError(t, plugin.Update(ctx, o))
 
 	c.refuses("of its own node", func() error { return plugin.Create(ctx, entry(health.Contact{Node: "n2"})) })

@@ -9,7 +9,6 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/cluster/controller/rules"
-	"github.com/remora-storage/remora/cluster/controller/snapshots"
 	"github.com/remora-storage/remora/cluster/internal/volumekey"
 	"github.com/remora-storage/remora/volume/health"
 )
@@ -25,13 +24,13 @@ type Environment struct {
 	Reports func(context.Context) map[string]*health.Node
 	// Pause returns when the next pass is due, or its context is canceled.
 	Pause func(context.Context)
-	snapshots.Connections
+	Connections
 }
 
 // Lead runs one session of a controller that is the leader, until it fails or ctx is canceled. It
 // performs the actions of a pass one at a time.
 func Lead(ctx context.Context, cfg Config, in Environment) error {
-	c := &controller{cfg: cfg, live: in.Live, keys: in.Keys, metrics: newMetrics(), workers: 1, quiet: map[attempt]time.Time{}}
+	c := &controller{cfg: cfg, live: volumeWriter{in.Live}, keys: in.Keys, metrics: newMetrics(), workers: 1, quiet: map[attempt]time.Time{}}
 	if err := c.ensureKeysNamespace(ctx); err != nil {
 		return err
 	}

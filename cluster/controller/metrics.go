@@ -14,11 +14,14 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/claims"
+	"github.com/remora-storage/remora/cluster/controller/internal/bucketcheck"
 	"github.com/remora-storage/remora/cluster/controller/internal/rewrap"
+	"github.com/remora-storage/remora/cluster/controller/internal/standby"
 	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/cluster/controller/snapshots"
 	"github.com/remora-storage/remora/cluster/internal/scrapeauth"
 	"github.com/remora-storage/remora/cluster/internal/scrapeauth/review"
+	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/health"
 )
 
@@ -36,6 +39,8 @@ type metrics struct {
 
 	snapshots snapshots.Metrics
 	keys      rewrap.Metrics
+	bucketUp  *prometheus.GaugeVec
+	standbys  *standby.Metrics
 	budgets   *budgetMetrics
 }
 
@@ -74,7 +79,8 @@ func newMetrics() metrics {
 	}
 	m.registry.MustRegister(m.actions, m.leader, m.volumes, m.silent, m.blocked, m.passes, m.misplaced, m.moves)
 	m.snapshots, m.keys, m.budgets = snapshots.NewMetrics(m.registry), rewrap.NewMetrics(m.registry), &budgetMetrics{}
-	m.registry.MustRegister(m.budgets)
+	m.bucketUp, m.standbys = bucketcheck.NewMetric(m.registry), &standby.Metrics{}
+	m.registry.MustRegister(m.budgets, m.standbys)
 	return m
 }
 
@@ -150,7 +156,7 @@ func (m metrics) observePlacement(s *rules.State) {
 				counts[c.Reason]++
 			}
 		}
-		if o.Status.Move.To != "" {
+		if volume.ActivityOf(o).Is(volume.Moving) {
 			moves++
 		}
 	}

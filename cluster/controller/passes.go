@@ -16,7 +16,6 @@ import (
 	"github.com/remora-storage/remora/cluster/controller/internal/rewrap"
 	"github.com/remora-storage/remora/cluster/controller/internal/workflows"
 	"github.com/remora-storage/remora/cluster/controller/rules"
-	"github.com/remora-storage/remora/cluster/controller/snapshots"
 	"github.com/remora-storage/remora/telemetry"
 )
 
@@ -38,7 +37,7 @@ type passes struct {
 	workloads map[types.UID]time.Time // see findOrphans
 
 	leads   atomic.Bool
-	led     chan *rules.State // to package snapshots
+	led     chan *rules.State // to the reconcilers
 	lastLed atomic.Pointer[rules.State]
 
 	// The caller of newPasses sets these. pause waits for the next pass, given the duration of the
@@ -58,17 +57,13 @@ func (c *controller) newPasses(ctx context.Context, cached cache.Cache, changed 
 	return p, observePods(ctx, cached, p.observer)
 }
 
-// run runs passes, and the reconcilers of snapshots and keys, until one fails or ctx is canceled.
-func (p *passes) run(ctx context.Context, through snapshots.Connections) error {
+// run runs passes, and the reconcilers, until one fails or ctx is canceled.
+func (p *passes) run(ctx context.Context, through Connections) error {
 	var running sync.WaitGroup
 	defer running.Wait()
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
-	running.Go(func() {
-		end(snapshots.Run(ctx, snapshots.Config{Live: p.live, Cached: p.cached, REST: p.cfg.REST, Namespace: p.cfg.Namespace,
-			States: p.led, Record: p.recordEvent, Metrics: p.metrics.snapshots, Spans: p.spans, Logger: p.cfg.Logger,
-			Keys: p.keys, Schedules: p.cfg.Schedules, Connections: through}))
-	})
+	running.Go(func() { end(p.runReconcilers(ctx, through)) })
 	running.Go(func() {
 		rewrap.Run(ctx, rewrap.Config{Service: p.keys, Live: p.live, Cached: p.cached,
 			Namespaces: [2]string{p.cfg.Namespace, v1alpha1.KeysNamespace},
@@ -114,7 +109,7 @@ func (p *passes) pass(ctx context.Context) (time.Duration, error) {
 		p.lastLed.Store(state)
 		select {
 		case p.led <- state:
-		default: // a failover must not wait for snapshots
+		default: // a failover must not wait for the reconcilers
 		}
 		p.act(ctx, p.decider, append(actions, p.checkSettings(ctx, p.cached, withClaims)...))
 		if p.decider.ShouldHandOver() && time.Since(p.handedOverAt) >= handOverEvery {

@@ -20,6 +20,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/controller/internal/access"
+	"github.com/remora-storage/remora/cluster/controller/internal/loops"
 	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/cluster/controller/snapshots"
 	"github.com/remora-storage/remora/telemetry"
@@ -94,11 +96,12 @@ func TestSchedulesWithoutNodes(t *testing.T) {
 	states := make(chan *rules.State, 1)
 	states <- &rules.State{Pods: []*corev1.Pod{pod}}
 	running.Go(func() {
-		err := snapshots.Run(ctx, snapshots.Config{Live: own, Cached: cached, Spans: spans, Logger: slog.New(slog.DiscardHandler),
-			States:  states,
+		set := &loops.Set{Cached: cached, Logger: slog.New(slog.DiscardHandler)}
+		snapshots.AddLoops(set, snapshots.Config{Live: own, Cached: cached, Spans: spans, Logger: set.Logger,
+			State: set.State, Access: &access.Client{Live: own, State: set.State},
 			Record:  func(context.Context, rules.Object, rules.Event) {},
 			Metrics: snapshots.NewMetrics(prometheus.NewRegistry())})
-		assert.NoError(t, err)
+		assert.NoError(t, set.Run(ctx, states))
 	})
 	messages := map[string]string{}
 	c.until("the status messages are set", func() bool {

@@ -113,7 +113,7 @@ func (ad *admitter) readSlot(ctx context.Context, id acquirer, name string, want
 		if err != nil {
 			return nil, unavailable("read Volume "+v.Name+"-"+name, err)
 		}
-		if err := cmp.Or(checkSite(o), checkRevert(o, id.UID)); err != nil { // another slot could be a new, empty volume
+		if err := checkOperations(o, id.UID); err != nil { // another slot could be a new, empty volume
 			return nil, err
 		}
 		s.objects, s.missing = append(s.objects, o), false

@@ -124,11 +124,14 @@ func (ad *admitter) readmit(ctx context.Context, id podID, was admitted) (admitt
 
 func (ad *admitter) tryAdmitClaim(ctx context.Context, id acquirer, pod *corev1.Pod, c boundClaim) (admitted, error) {
 	o, err := ad.volumeOf(ctx, c)
+	if err == nil {
+		err = checkOperations(o, id.UID)
+	}
 	if err != nil {
 		return admitted{}, err
 	}
 	v, err := ad.settingsOf(ctx, pod, c, o)
-	if err = cmp.Or(err, checkRevert(o, id.UID)); err != nil {
+	if err != nil {
 		return admitted{}, err
 	}
 	if o.Spec.ReadOnly || o.Shared() {
@@ -211,14 +214,6 @@ func (ad *admitter) volumeOf(ctx context.Context, c boundClaim) (*v1alpha1.Volum
 	case o.Raw() != c.Device: // the kubelet would never start the pod, which would keep the volume from others
 		return nil, refuse("VolumeRefused", codes.InvalidArgument, "claim %s has volumeMode %s; fix: list volume %s in volumeDevices "+
 			"for Block, and in volumeMounts for Filesystem", c.Claim, *pvc.ModeOf(o), c.Volume)
-	case o.Status.Standby.Inactive():
-		return nil, checkSite(o)
-	case o.AwaitsSource() && o.Status.ImportedFrom != "":
-		return nil, &refusal{reason: "VolumeImporting", brief: true, err: status.Errorf(codes.FailedPrecondition,
-			"claim %s is importing the data of %v, and the pod starts afterward; see the claim's events", c.Claim, o.Status.Source)}
-	case o.AwaitsSource():
-		return nil, refuse("VolumeRefused", codes.FailedPrecondition, "Volume %s does not have the data of %v yet; "+
-			"refusing to start with an empty volume: see the claim's events", o.Name, o.Status.Source)
 	}
 	return o, nil
 }
@@ -234,6 +229,6 @@ func (ad *admitter) settingsOf(ctx context.Context, pod *corev1.Pod, c boundClai
 	if len(problems) > 0 {
 		return v, refuse("VolumeRefused", codes.FailedPrecondition, "claim %s: %v", c.Claim, problems[0])
 	}
-	v.Claim, v.Bucket.Lazy, v.Bucket.ReadOnly = c.Claim, o.Status.Source.ID != "", o.Spec.ReadOnly
+	v.Claim, v.Bucket.Lazy, v.Bucket.ReadOnly = c.Claim, volume.ActivityOf(o).Origin.Volume != "", o.Spec.ReadOnly
 	return v, ad.checkIDMap(pod, []spec.Volume{v})
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/sidecar/podsocket"
+	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
@@ -31,5 +32,5 @@ func (ad *admitter) admitReader(id podID, pod *corev1.Pod, c boundClaim, o *v1al
 			`"Read-only file system"; fix: set readOnly on the mount, or use a ReadWriteOnce clone of the claim`, c.Claim))
 	}
 	return admitted{Volume: v.Name, Name: o.Name, Size: o.Spec.Size,
-		Claim: admittedClaim{Claim: podsocket.NewClaim(v), PV: c.pv, Since: time.Now(), Source: o.Status.Source.ID}}, nil
+		Claim: admittedClaim{Claim: podsocket.NewClaim(v), PV: c.pv, Since: time.Now(), Source: volume.ActivityOf(o).Origin.Volume}}, nil
 }

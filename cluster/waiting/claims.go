@@ -10,7 +10,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/finding"
-	"github.com/remora-storage/remora/volume/health"
+	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/pvc"
 	"github.com/remora-storage/remora/webhook"
 	"github.com/remora-storage/remora/webhook/spec"
@@ -86,9 +86,9 @@ func (d *diagnosis) whyUnbound(claim *corev1.PersistentVolumeClaim) *cause {
 		return c
 	}
 	o := d.volumes[claim.Namespace+"/pvc-"+string(claim.UID)]
-	if o != nil && o.Status.Source.Kind != "" {
+	if o != nil && volume.ActivityOf(o).Is(volume.WithSource) {
 		return d.awaitedSource(claim, o)
-	} else if o != nil && o.IsStandby() {
+	} else if o != nil && volume.ActivityOf(o).Is(volume.WithoutReplicas) {
 		return d.standbyProblem(o)
 	}
 	// The controller's flags, such as the default budget, show only in its events.
@@ -124,44 +124,6 @@ func (d *diagnosis) unusableClass(name string) *cause {
 	}
 	return stops("create the VolumeClass "+name+"; if it has existed before, with its earlier engine, sealing and bucket",
 		"VolumeClass %s does not exist", name)
-}
-
-// awaitedSource explains a claim whose Volume does not have the data of its dataSource yet.
-func (d *diagnosis) awaitedSource(claim *corev1.PersistentVolumeClaim, o *v1alpha1.VolumeObject) *cause {
-	source := o.Status.Source
-	resolved := source.ID != "" || source.Volume != "" || source.Class != ""
-	if err := pvc.CheckSource(source.Kind, source.Namespace, d.Namespaces[source.Namespace], claim.Namespace); err != nil && source.ID == "" {
-		return fromMessage(finding.Stops, fmt.Sprintf("dataSource %v: %v", source, err), "")
-	}
-	if source.Kind == v1alpha1.SourceClaim && !resolved && d.Bound[source.Namespace+"/"+source.Name] == nil {
-		return stops("create the source claim and let a pod bind it, or recreate this claim with another dataSource",
-			"its dataSource %v does not exist, is not bound, or belongs to another driver", source)
-	}
-	if c := d.noQuorum(o, ""); c != nil { // a clone waits for a replica on its pod's node
-		return c
-	}
-	// Progress does not withdraw an earlier failure, but most failures precede the resolution.
-	lifetime := controllerEventLifetime
-	if resolved {
-		lifetime = nodeEventLifetime
-	}
-	failure := cmp.Or(d.newest(o, nodeEventLifetime, oneOf("CloneFailed")),
-		d.newest(claim, lifetime, oneOf("ProvisioningFailed")))
-	if failure != nil {
-		return fromEvent(failure)
-	}
-	if from := d.Bound[source.Namespace+"/"+source.Name]; from != nil && source.Kind == v1alpha1.SourceClaim {
-		failure := cmp.Or(d.newest(from, nodeEventLifetime, oneOf(health.ReasonRestoreFailed)),
-			d.newest(d.BoundClaims[source.Namespace+"/"+source.Name], controllerEventLifetime, oneOf("PinFailed")))
-		if failure != nil && from.Status.Phase == v1alpha1.VolumePending {
-			return fromEvent(failure).prefixed("its dataSource %v has no data yet: ", source)
-		} else if download, _ := d.Download(from); download != nil {
-			return warns(fmt.Sprintf("wait; to follow the progress: kubectl remora status -n %s %s", source.Namespace, source.Name),
-				"its dataSource %v is itself still %v", source, download)
-		}
-	}
-	return warns(fmt.Sprintf("wait; to follow the progress: kubectl -n %s describe pvc %s", claim.Namespace, claim.Name),
-		"the data of its dataSource %v is still being copied", source)
 }
 
 // missingClasses reports each class that existing Volumes name and that is unusable. Their pods keep

@@ -29,8 +29,8 @@ func (d *diagnosis) standbyProblem(o *v1alpha1.VolumeObject) *cause {
 	ship, _ := time.ParseDuration(d.Classes[o.Spec.Class].Ship) // 0 if it is unset
 	switch lag, known := o.StandbyLag(d.Now); {
 	case s.Role == v1alpha1.SiteSuperseded:
-		why, fix := volume.ExplainInactive(o)
-		return stops(fix, "%s", why)
+		refusal := volume.ActivityOf(o).Admit(volume.ToMount)
+		return stops(refusal.Fix, "%s", refusal.Why)
 	case slices.ContainsFunc(o.Status.Members, func(m v1alpha1.Member) bool { return cmp.Or(d.Replica(o, m).Log, &health.Log{}).Fenced }):
 		return stops("restore access to the bucket; if no standby will be promoted, you can instead remove standby.lease from the "+
 			"class and restart the pod", "writes to %s are stopped, because the bucket does not confirm that this site is active", name)
@@ -45,10 +45,4 @@ func (d *diagnosis) standbyProblem(o *v1alpha1.VolumeObject) *cause {
 		return warns("at the active site, run kubectl remora status; a volume without a pod ships nothing", "the standby %s %s", name, what)
 	}
 	return nil
-}
-
-// inactive explains why a pod cannot use a volume at this site.
-func inactive(o *v1alpha1.VolumeObject) *cause {
-	why, fix := volume.ExplainInactive(o)
-	return warns(fix, "%s", why)
 }

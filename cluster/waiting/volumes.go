@@ -57,12 +57,13 @@ func (d *diagnosis) unusableVolumes(pod *corev1.Pod, claims []*corev1.Persistent
 		}
 	}
 	for _, o := range d.volumesOf(pod) {
-		if claim := d.claims[o.Namespace+"/"+o.Spec.Claim]; claim != nil && o.AwaitsSource() && o.Status.ImportedFrom != "" {
+		switch blocked, claim := volume.ActivityOf(o).AdmitPod(string(pod.UID)), d.claims[o.Namespace+"/"+o.Spec.Claim]; {
+		case blocked.Cause == volume.Importing && claim != nil:
 			return d.awaitedSource(claim, o).prefixed("claim %s: ", claim.Name)
-		} else if o.Status.Standby.Inactive() {
-			return inactive(o)
-		} else if !volume.AdmitsDuringRevert(o, string(pod.UID)) {
+		case blocked.Cause&volume.Reverting != 0:
 			return d.reverting(o)
+		case blocked.Cause&volume.Inactive != 0:
+			return warns(blocked.Fix, "%s", blocked.Why)
 		}
 		if slices.Contains(d.usersOf(o), pod) || o.Status.OwnerUID == string(pod.UID) {
 			// After an etcd restore, the owner itself can be scheduled again, to another node.

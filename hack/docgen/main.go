@@ -3,6 +3,7 @@
 //   - docs/metrics.md, from the metrics that Remora's binaries register with Prometheus
 //   - the event reasons in docs/troubleshooting.md, from the source code and reasons.yaml
 //   - docs/defaults.md, from the binaries' flags and the chart's values.yaml
+//   - the table in docs/volume-operations.md, from package volume
 //
 // `make check` runs it through go generate, and fails if a page changes.
 package main
@@ -13,6 +14,9 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strings"
+
+	"github.com/remora-storage/remora/volume"
 )
 
 //go:generate go run . ../..
@@ -43,6 +47,7 @@ func run(args []string) error {
 	return errors.Join(
 		rewrite(filepath.Join(root, "docs/metrics.md"), func(page string) (string, error) { return renderTables(page, metrics) }),
 		rewrite(filepath.Join(root, "docs/troubleshooting.md"), from.render),
+		rewrite(filepath.Join(root, "docs/volume-operations.md"), from.render),
 		rewrite(filepath.Join(root, "docs/defaults.md"), from.render))
 }
 
@@ -66,7 +71,7 @@ type sources struct {
 }
 
 // generated matches a marker with its kind and argument, and the generated text that follows it.
-var generated = regexp.MustCompile(`(?s)(<!-- (reasons|values|flags)(?:: ([^>]*))? -->)\n.*?<!-- end -->`)
+var generated = regexp.MustCompile(`(?s)(<!-- (reasons|values|flags|operations)(?:: ([^>]*))? -->)\n.*?<!-- end -->`)
 
 // render regenerates the text between each marker of a page and the next `<!-- end -->`.
 func (s sources) render(page string) (string, error) {
@@ -87,8 +92,21 @@ func (s sources) table(kind, argument string) (string, error) {
 	switch kind {
 	case "reasons":
 		return reasonTables(reasonDescriptions, s.listing.reasons())
+	case "operations":
+		return operationTable(), nil
 	case "values":
 		return valueTable(s.values)
 	}
 	return flagTable(s.listing, argument)
+}
+
+// operationTable shows which requests a volume admits in each state.
+func operationTable() string {
+	var lines []string
+	for i, row := range volume.Matrix() {
+		if lines = append(lines, "| "+strings.Join(row, " | ")+" |"); i == 0 {
+			lines = append(lines, strings.Repeat("|---", len(row))+"|")
+		}
+	}
+	return strings.Join(lines, "\n")
 }

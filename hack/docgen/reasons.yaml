@@ -93,7 +93,8 @@
     VolumeDeleted: The Volume or its only replica was deleted. The message says whether data is kept.
     VolumeFillingUp, VolumeAlmostFull: See [Operations](operations.md#a-volume-is-filling-up).
     WorkloadGone, VolumeReclaimed: The reclaim policy `Delete` will delete, or is deleting, the volume.
-    EnoughSpace, Heard, InSync, Majority, Placed, Room: Healthy conditions.
+    BucketNotChecked, Invalid: A class or a schedule is [not ready](volume-operations.md#wait-for-an-object).
+    EnoughSpace, Heard, InSync, Majority, Placed, ReadOnly, Room, Scheduled, Suspended, Valid: Healthy conditions.
 
 - title: Other events
   reasons:

@@ -1,6 +1,6 @@
-// Command lint runs the analyzers of go vet, staticcheck, errorlint and depguard in staticcheck's
-// driver, which loads each package once and caches the results. Run it in the module's root
-// directory. It accepts the flags of staticcheck.
+// Command lint runs the analyzers of go vet, staticcheck, errorlint, depguard and operations.go in
+// staticcheck's driver, which loads each package once and caches the results. Run it in the module's
+// root directory. It accepts the flags of staticcheck.
 package main
 
 import (
@@ -32,7 +32,7 @@ func main() {
 	cmd.AddAnalyzers(slices.Concat(simple.Analyzers, staticcheck.Analyzers, stylecheck.Analyzers)...)
 	cmd.AddAnalyzers(unused.Analyzer)
 	cmd.AddBareAnalyzers(vet.Suite...)
-	cmd.AddBareAnalyzers(errorlint.NewAnalyzer(), imports)
+	cmd.AddBareAnalyzers(errorlint.NewAnalyzer(), imports, operationState())
 	cmd.Run()
 }
 

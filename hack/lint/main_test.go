@@ -1,12 +1,19 @@
 package main
 
 import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"go/types"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/tools/go/analysis"
 
 	"github.com/remora-storage/remora/internal/longtest"
 )
@@ -22,6 +29,30 @@ func unused(err error) bool {
 	panic(err)
 }
 `
+
+func TestOperationsKeepTheirStateToThemselves(t *testing.T) {
+	const api = `package v1alpha1
+type ClusterStatus struct{ Revert, Move, Copies int }
+type Status struct{ ClusterStatus }
+type Other struct{ Revert int }
+func use(st *Status, o Other) int { return st.Revert + st.Move + st.Copies + o.Revert }`
+	files := token.NewFileSet()
+	f, err := parser.ParseFile(files, "a.go", api, 0)
+	require.NoError(t, err)
+	info := &types.Info{Selections: map[*ast.SelectorExpr]*types.Selection{}}
+	_, err = new(types.Config).Check(module+"api/v1alpha1", files, []*ast.File{f}, info)
+	require.NoError(t, err)
+	for file, want := range map[string][]string{
+		"cluster/node/pvc.go":                          {"ClusterStatus.Revert", "ClusterStatus.Move"},
+		"cluster/controller/internal/revert/phases.go": {"ClusterStatus.Move"},
+		"cluster/controller/rules/moves.go":            {"ClusterStatus.Revert"},
+	} {
+		var found []string
+		report := func(d analysis.Diagnostic) { found = append(found, strings.Fields(d.Message)[0]) }
+		checkOperations(&analysis.Pass{TypesInfo: info, Report: report}, f, path.Dir(file), file)
+		require.Equal(t, want, found, file)
+	}
+}
 
 func TestEveryLinterReports(t *testing.T) {
 	longtest.Skip(t)

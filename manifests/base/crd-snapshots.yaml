@@ -193,6 +193,67 @@ spec:
               class:
                 description: Class names the VolumeClass whose bucket stores the snapshot.
                 type: string
+              conditions:
+                description: Conditions has Ready, which is true once the snapshot
+                  is stored.
+                items:
+                  description: Condition contains details for one aspect of the current
+                    state of this API Resource.
+                  properties:
+                    lastTransitionTime:
+                      description: |-
+                        lastTransitionTime is the last time the condition transitioned from one status to another.
+                        This should be when the underlying condition changed.  If that is not known, then using the time when the API field changed is acceptable.
+                      format: date-time
+                      type: string
+                    message:
+                      description: |-
+                        message is a human readable message indicating details about the transition.
+                        This may be an empty string.
+                      maxLength: 32768
+                      type: string
+                    observedGeneration:
+                      description: |-
+                        observedGeneration represents the .metadata.generation that the condition was set based upon.
+                        For instance, if .metadata.generation is currently 12, but the .status.conditions[x].observedGeneration is 9, the condition is out of date
+                        with respect to the current state of the instance.
+                      format: int64
+                      minimum: 0
+                      type: integer
+                    reason:
+                      description: |-
+                        reason contains a programmatic identifier indicating the reason for the condition's last transition.
+                        Producers of specific condition types may define expected values and meanings for this field,
+                        and whether the values are considered a guaranteed API.
+                        The value should be a CamelCase string.
+                        This field may not be empty.
+                      maxLength: 1024
+                      minLength: 1
+                      pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
+                      type: string
+                    status:
+                      description: status of the condition, one of True, False, Unknown.
+                      enum:
+                      - "True"
+                      - "False"
+                      - Unknown
+                      type: string
+                    type:
+                      description: type of condition in CamelCase or in foo.example.com/CamelCase.
+                      maxLength: 316
+                      pattern: ^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
               consistency:
                 description: |-
                   Consistency is Application if there were before hooks and all hooks succeeded, otherwise
@@ -202,6 +263,11 @@ spec:
                 description: Message explains what the snapshot is waiting for, or
                   why it failed.
                 type: string
+              observedGeneration:
+                description: ObservedGeneration is the metadata.generation that the
+                  status describes.
+                format: int64
+                type: integer
               phase:
                 description: Phase is Pending, Taking, Uploading, Stored or Failed.
                 type: string
@@ -214,6 +280,7 @@ spec:
                 format: date-time
                 type: string
               volumes:
+                description: Volumes lists the volumes that the snapshot captures.
                 items:
                   description: SnapshotVolume is one volume's part of a Snapshot.
                   properties:
@@ -222,8 +289,10 @@ spec:
                       format: int64
                       type: integer
                     id:
+                      description: ID is status.id of the Volume.
                       type: string
                     name:
+                      description: Name is the name of the claim or the Volume.
                       type: string
                     node:
                       description: Node is the node that takes the snapshot of spec.claim
@@ -235,6 +304,7 @@ spec:
                       format: int64
                       type: integer
                     time:
+                      description: Time is when the volume was frozen.
                       format: date-time
                       type: string
                   required:
@@ -488,10 +558,74 @@ spec:
             description: SnapshotScheduleStatus is the observed state of a schedule,
               written by the controller.
             properties:
+              conditions:
+                description: Conditions has Ready, which is false if the schedule
+                  is invalid or its last snapshot has failed.
+                items:
+                  description: Condition contains details for one aspect of the current
+                    state of this API Resource.
+                  properties:
+                    lastTransitionTime:
+                      description: |-
+                        lastTransitionTime is the last time the condition transitioned from one status to another.
+                        This should be when the underlying condition changed.  If that is not known, then using the time when the API field changed is acceptable.
+                      format: date-time
+                      type: string
+                    message:
+                      description: |-
+                        message is a human readable message indicating details about the transition.
+                        This may be an empty string.
+                      maxLength: 32768
+                      type: string
+                    observedGeneration:
+                      description: |-
+                        observedGeneration represents the .metadata.generation that the condition was set based upon.
+                        For instance, if .metadata.generation is currently 12, but the .status.conditions[x].observedGeneration is 9, the condition is out of date
+                        with respect to the current state of the instance.
+                      format: int64
+                      minimum: 0
+                      type: integer
+                    reason:
+                      description: |-
+                        reason contains a programmatic identifier indicating the reason for the condition's last transition.
+                        Producers of specific condition types may define expected values and meanings for this field,
+                        and whether the values are considered a guaranteed API.
+                        The value should be a CamelCase string.
+                        This field may not be empty.
+                      maxLength: 1024
+                      minLength: 1
+                      pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
+                      type: string
+                    status:
+                      description: status of the condition, one of True, False, Unknown.
+                      enum:
+                      - "True"
+                      - "False"
+                      - Unknown
+                      type: string
+                    type:
+                      description: type of condition in CamelCase or in foo.example.com/CamelCase.
+                      maxLength: 316
+                      pattern: ^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
               lastScheduleTime:
+                description: LastScheduleTime is the scheduled time of the newest
+                  Snapshot.
                 format: date-time
                 type: string
               lastSuccessfulTime:
+                description: LastSuccessfulTime is the time of the newest stored Snapshot.
                 format: date-time
                 type: string
               message:
@@ -499,6 +633,11 @@ spec:
                   Message explains why the schedule creates no snapshots, or why none has reached the bucket
                   since the last successful one.
                 type: string
+              observedGeneration:
+                description: ObservedGeneration is the metadata.generation that the
+                  status describes.
+                format: int64
+                type: integer
             type: object
         required:
         - spec

@@ -32,6 +32,9 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - jsonPath: .status.conditions[?(@.type=="Ready")].status
+      name: Ready
+      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
@@ -276,11 +279,13 @@ spec:
                             anyOf:
                             - type: integer
                             - type: string
+                            description: CPU is a number of CPUs, such as 500m.
                             x-kubernetes-int-or-string: true
                           memory:
                             anyOf:
                             - type: integer
                             - type: string
+                            description: Memory is a number of bytes, such as 256Mi.
                             x-kubernetes-int-or-string: true
                         type: object
                       requests:
@@ -290,11 +295,13 @@ spec:
                             anyOf:
                             - type: integer
                             - type: string
+                            description: CPU is a number of CPUs, such as 500m.
                             x-kubernetes-int-or-string: true
                           memory:
                             anyOf:
                             - type: integer
                             - type: string
+                            description: Memory is a number of bytes, such as 256Mi.
                             x-kubernetes-int-or-string: true
                         type: object
                     type: object
@@ -362,9 +369,82 @@ spec:
                   other replicas of the class.
                 type: object
             type: object
+          status:
+            description: VolumeClassStatus is the observed state of a class, written
+              by the controller.
+            properties:
+              conditions:
+                description: |-
+                  Conditions has Ready, which is true if the class is valid and its bucket is usable. A class with a
+                  bucket also has BucketUsable.
+                items:
+                  description: Condition contains details for one aspect of the current
+                    state of this API Resource.
+                  properties:
+                    lastTransitionTime:
+                      description: |-
+                        lastTransitionTime is the last time the condition transitioned from one status to another.
+                        This should be when the underlying condition changed.  If that is not known, then using the time when the API field changed is acceptable.
+                      format: date-time
+                      type: string
+                    message:
+                      description: |-
+                        message is a human readable message indicating details about the transition.
+                        This may be an empty string.
+                      maxLength: 32768
+                      type: string
+                    observedGeneration:
+                      description: |-
+                        observedGeneration represents the .metadata.generation that the condition was set based upon.
+                        For instance, if .metadata.generation is currently 12, but the .status.conditions[x].observedGeneration is 9, the condition is out of date
+                        with respect to the current state of the instance.
+                      format: int64
+                      minimum: 0
+                      type: integer
+                    reason:
+                      description: |-
+                        reason contains a programmatic identifier indicating the reason for the condition's last transition.
+                        Producers of specific condition types may define expected values and meanings for this field,
+                        and whether the values are considered a guaranteed API.
+                        The value should be a CamelCase string.
+                        This field may not be empty.
+                      maxLength: 1024
+                      minLength: 1
+                      pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
+                      type: string
+                    status:
+                      description: status of the condition, one of True, False, Unknown.
+                      enum:
+                      - "True"
+                      - "False"
+                      - Unknown
+                      type: string
+                    type:
+                      description: type of condition in CamelCase or in foo.example.com/CamelCase.
+                      maxLength: 316
+                      pattern: ^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              observedGeneration:
+                description: ObservedGeneration is the metadata.generation that the
+                  status describes.
+                format: int64
+                type: integer
+            type: object
         required:
         - spec
         type: object
     served: true
     storage: true
-    subresources: {}
+    subresources:
+      status: {}

@@ -55,6 +55,10 @@ spec:
       name: Phase
       priority: 1
       type: string
+    - jsonPath: .status.operation.kind
+      name: Operation
+      priority: 1
+      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
@@ -226,8 +230,13 @@ spec:
                   from one replica. ConfIndex restarts each time.
                 type: integer
               assignedDisk:
+                description: AssignedDisk is the disk directory that was assigned
+                  to the newest pod.
                 type: string
               assignedNode:
+                description: |-
+                  AssignedNode is the node of the newest pod. While the volume has no replica, it can instead
+                  be the node whose keeper creates the first one.
                 type: string
               avoid:
                 description: Avoid lists nodes on which the next pod would be unable
@@ -250,10 +259,13 @@ spec:
                         then releases the pod's locks.
                       type: boolean
                     node:
+                      description: Node is the node of the pod.
                       type: string
                     pod:
+                      description: Pod is the name of the pod.
                       type: string
                     uid:
+                      description: UID is the UID of the pod.
                       type: string
                   required:
                   - node
@@ -343,6 +355,8 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               confIndex:
+                description: ConfIndex is the log index of the newest membership change
+                  that Members reflects.
                 format: int64
                 type: integer
               copies:
@@ -356,9 +370,13 @@ spec:
                   type: string
                 type: array
               epoch:
+                description: Epoch is the highest epoch that has been granted to an
+                  owner.
                 format: int64
                 type: integer
               evictAbove:
+                description: EvictAbove is how many bytes of content each replica
+                  keeps on its disk. 0 means no limit.
                 format: int64
                 type: integer
               evictAfterSeconds:
@@ -371,6 +389,8 @@ spec:
                   can read. No member writes a newer one.
                 type: integer
               fsType:
+                description: 'FSType is the file system of a formatted block volume:
+                  ext4, xfs, or none for a raw device.'
                 type: string
               garbage:
                 description: Garbage lists replicas that are no longer members but
@@ -380,16 +400,20 @@ spec:
                     group and awaits deletion.
                   properties:
                     disk:
+                      description: Disk is the disk directory on that node.
                       type: string
                     due:
                       description: Due is set by the controller when the node may
                         delete the replica.
                       type: boolean
                     node:
+                      description: Node is the node that stores the replica.
                       type: string
                     replica:
+                      description: Replica is the replica ID.
                       type: string
                     since:
+                      description: Since is when the replica left the group.
                       format: date-time
                       type: string
                   required:
@@ -400,11 +424,18 @@ spec:
                   type: object
                 type: array
               generation:
+                description: |-
+                  Generation counts the changes of the members, the owner and the operations. Requests such as
+                  accept-loss name it. It is unrelated to metadata.generation.
                 format: int64
                 type: integer
               group:
+                description: Group is the ID of the Raft group. For a volume with
+                  standbys, it is also this site's token.
                 type: string
               grouped:
+                description: Grouped is set if the volume uses the multi-replica protocol
+                  even with one replica.
                 type: boolean
               guests:
                 description: |-
@@ -415,8 +446,10 @@ spec:
                     sidecar serves.
                   properties:
                     pod:
+                      description: Pod is the name of the pod.
                       type: string
                     uid:
+                      description: UID is the UID of the pod.
                       type: string
                   required:
                   - pod
@@ -443,6 +476,8 @@ spec:
                   namespace whose data was copied into this one.
                 type: string
               incarnation:
+                description: Incarnation is the highest incarnation that has been
+                  granted to an owner's process.
                 format: int64
                 type: integer
               independent:
@@ -451,6 +486,9 @@ spec:
                   reads the snapshot that the volume was restored from. That snapshot is kept until then.
                 type: boolean
               keyID:
+                description: |-
+                  KeyID identifies the encryption key. It is empty if encryption is off, or no key has been
+                  chosen yet.
                 type: string
               limits:
                 description: Limits are the I/O limits in effect, from the spec, the
@@ -474,26 +512,41 @@ spec:
                 description: Locality is locality of the class, if that is "preferred".
                 type: string
               members:
+                description: Members lists the replicas that exist. The Raft leader
+                  records membership changes here.
                 items:
                   description: Member is one replica of a volume.
                   properties:
                     address:
+                      description: Address is the HOST:PORT of the serving process.
                       type: string
                     disk:
+                      description: Disk is the disk directory on that node.
                       type: string
                     filled:
+                      description: Filled is set once a learner has been fully rebuilt
+                        and verified.
                       type: boolean
                     lost:
+                      description: Lost is set if the replica's disk is permanently
+                        lost.
                       type: boolean
                     node:
+                      description: Node is the node that stores the replica.
                       type: string
                     pod:
+                      description: Pod is the pod or keeper that serves the replica.
                       type: string
                     replica:
+                      description: Replica is the replica ID, 16 hexadecimal digits.
                       type: string
                     role:
+                      description: Role is voter, learner (being rebuilt) or leaving
+                        (being replaced).
                       type: string
                     witness:
+                      description: Witness is set if the member votes, but stores
+                        no content.
                       type: boolean
                   required:
                   - disk
@@ -525,12 +578,54 @@ spec:
                   a later namespace with the same name.
                 type: string
               nodes:
+                description: Nodes lists the desired nodes of the replicas and the
+                  witness.
                 items:
                   type: string
                 type: array
+              observedGeneration:
+                description: |-
+                  ObservedGeneration is the metadata.generation that the controller has acted on. A change of the
+                  status advances both.
+                format: int64
+                type: integer
+              operation:
+                description: Operation is the clone, import, restore, revert, move,
+                  promotion or demotion in progress.
+                properties:
+                  cancel:
+                    description: Cancel is the command that cancels the operation.
+                    type: string
+                  cancelable:
+                    description: Cancelable is true while the operation can be canceled.
+                    type: boolean
+                  kind:
+                    description: Kind is Clone, Import, Restore, Revert, Move, Follow,
+                      Promote or Demote.
+                    type: string
+                  phase:
+                    description: Phase names the current step.
+                    type: string
+                  progress:
+                    description: Progress is the number of the current step and the
+                      number of steps, such as "2/4".
+                    type: string
+                  target:
+                    description: Target is the dataSource, snapshot, time or node
+                      that the operation is about.
+                    type: string
+                  waitingFor:
+                    description: WaitingFor is what must happen before the next step,
+                      or the error that is being retried.
+                    type: string
+                type: object
               ownerNode:
+                description: OwnerNode is the node of the sidecar or keeper that owns
+                  the volume.
                 type: string
               ownerPod:
+                description: OwnerPod is the pod that was last granted the volume.
+                  It may have ended.
                 type: string
               ownerSettings:
                 description: |-
@@ -539,9 +634,13 @@ spec:
                 maxLength: 8192
                 type: string
               ownerUID:
+                description: |-
+                  OwnerUID is the UID of that pod, or a value that matches no pod after the volume was taken
+                  from it.
                 type: string
               phase:
-                description: Phase is the lifecycle phase of a volume.
+                description: Phase is empty until the first replicas exist, and then
+                  Bootstrapping, Ready or Deleted.
                 type: string
               remote:
                 description: |-
@@ -549,8 +648,12 @@ spec:
                   the volume, and OwnerNode is that keeper's node.
                 type: boolean
               replicas:
+                description: Replicas is the number of replicas that the volume is
+                  being brought to. 0 means 1.
                 type: integer
               restoredFrom:
+                description: RestoredFrom is not empty if the volume must not start
+                  empty. It usually names a snapshot.
                 type: string
               revert:
                 description: Revert describes the latest revert.
@@ -599,8 +702,10 @@ spec:
                       description: RevertVolume is one of the volumes of a revert.
                       properties:
                         id:
+                          description: ID is its status.id.
                           type: string
                         name:
+                          description: Name is the name of the Volume.
                           type: string
                         number:
                           description: Number is the number of the volume's snapshot.
@@ -628,21 +733,25 @@ spec:
                     type: string
                   id:
                     description: |-
-                      ID and Number identify the snapshot that the volume reads, in the volume's own bucket and
+                      ID is the volume whose snapshot this volume reads, in the volume's own bucket and
                       namespace. spec.from is set once that snapshot is pinned.
                     type: string
                   kind:
-                    description: Kind, Namespace and Name identify the dataSource.
+                    description: Kind is PersistentVolumeClaim, VolumeSnapshot, or
+                      Volume for an import.
                     type: string
                   name:
+                    description: Name is the name of the dataSource.
                     type: string
                   namespace:
+                    description: Namespace is the namespace of the dataSource.
                     type: string
                   node:
                     description: Node is the node that the scheduler has selected
                       for the first pod, if any.
                     type: string
                   number:
+                    description: Number is the number of that snapshot.
                     format: int64
                     type: integer
                   volume:
@@ -659,12 +768,14 @@ spec:
                     description: Accepted is the request that is being carried out.
                     type: string
                   activeSite:
-                    description: ActiveSite, ActiveToken and ActiveState describe
-                      the site that the bucket names.
+                    description: ActiveSite is the site that the bucket names.
                     type: string
                   activeState:
+                    description: 'ActiveState is the state of that site: active, released,
+                      promoting or unknown.'
                     type: string
                   activeToken:
+                    description: ActiveToken is the token of that site.
                     type: string
                   demotions:
                     description: Demotions counts how often the volume has given up
@@ -684,6 +795,7 @@ spec:
                         description: Report is written by the keeper.
                         properties:
                           error:
+                            description: Error is why the last step failed.
                             maxLength: 1024
                             type: string
                           ready:
@@ -692,10 +804,11 @@ spec:
                             type: boolean
                         type: object
                       seedDisk:
+                        description: SeedDisk is the disk directory of that replica.
                         type: string
                       seedReplica:
-                        description: SeedReplica and SeedDisk name the former replica
-                          that the local copy starts from.
+                        description: SeedReplica is the former replica that the local
+                          copy starts from.
                         type: string
                       warm:
                         description: Warm means that the keeper maintains a local
@@ -749,9 +862,11 @@ spec:
                         the shipped log.
                       properties:
                         from:
+                          description: From is the start of the interval.
                           format: date-time
                           type: string
                         until:
+                          description: Until is the end of the interval.
                           format: date-time
                           type: string
                       required:
@@ -785,6 +900,8 @@ spec:
                     type: string
                 type: object
               survivor:
+                description: Survivor is the replica that continues alone after an
+                  administrator accepted data loss.
                 type: string
               used:
                 description: |-
@@ -796,6 +913,7 @@ spec:
                   is in use.
                 type: string
               witness:
+                description: Witness is the node of the witness, if there is one.
                 type: string
               workload:
                 description: |-

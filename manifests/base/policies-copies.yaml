@@ -1,5 +1,6 @@
 # Generated from manifests/chart/templates/policies-copies.yaml by go generate; change that file.
-# Users other than service accounts may change the spec of a Volume, but not its status.
+# Only the controller and the node plugins may change the status of a Volume. A restore creates the
+# object, or adds a status to one that has none.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata: {name: volume-status.remora.dev, labels: {app.kubernetes.io/component: copies}}
@@ -7,7 +8,10 @@ spec:
   matchConstraints:
     resourceRules: [{apiGroups: [remora.dev], apiVersions: ["*"], operations: [UPDATE], resources: [volumes]}]
   matchConditions:
-  - {name: a-person, expression: "!request.userInfo.username.startsWith('system:serviceaccount:')"}
+  - name: not-remora
+    expression: >-
+      !(request.userInfo.username in ['system:serviceaccount:remora-system:remora-controller',
+      'system:serviceaccount:remora-system:remora-node'])
   validations:
   - expression: "!has(oldObject.status) || has(object.status) && object.status == oldObject.status"
     message: >-

@@ -5,6 +5,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cachefs/diskdir"
+	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/health"
 )
 
@@ -66,6 +67,12 @@ type Assigned struct {
 	CloneOf string `json:"cloneOf,omitempty"`
 	// Site is the ID of this cluster, once the volume's catalog may name it.
 	Site string `json:"site,omitempty"`
+}
+
+// Task returns the keeper's work for the volume's operation.
+func (a *Assigned) Task() volume.Task {
+	task, _ := volume.TaskOf(&a.Volume, a.CloneOf)
+	return task
 }
 
 // Disks returns the disk directories of the volume that the process serves.

@@ -48,7 +48,7 @@ func (w Writer) Check(site *pack.Site) error {
 	case w.Token == "" && w.Cluster == site.Cluster && site.State != pack.SitePromoting:
 		return nil
 	}
-	return fmt.Errorf("%w: %v", ErrOtherSite, site)
+	return fmt.Errorf("%w: %v; fix: do that at the active site, or see standby status", ErrOtherSite, site)
 }
 
 // CheckSite returns ErrOtherSite unless the client may update the catalog.

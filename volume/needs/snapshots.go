@@ -62,11 +62,8 @@ func (s Snapshot) Explain() string {
 }
 
 // ReadsSource reports whether a Volume may have data that exists only in the snapshot that it was
-// restored from. Only a volume that is bound to a bucket is restored lazily.
-func ReadsSource(o *v1alpha1.VolumeObject) bool {
-	lazy := o.Status.Source.ID != "" || o.Status.RestoredFrom != "" && o.Status.Cold.Bound()
-	return lazy && !o.Status.Independent
-}
+// restored from.
+func ReadsSource(o *v1alpha1.VolumeObject) bool { return volume.ActivityOf(o).ReadsSnapshot() }
 
 // addSource adds the snapshot that a volume is restored from.
 func (s *Set) addSource(by Dependent, o *v1alpha1.VolumeObject) {

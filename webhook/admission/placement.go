@@ -291,7 +291,7 @@ func nodesOf(v *v1alpha1.VolumeObject, engine v1alpha1.Engine) []string {
 
 // awaitsReplicas reports whether a clone or restore is still building its other replicas.
 func awaitsReplicas(v *v1alpha1.VolumeObject) bool {
-	return v.Status.Source.Kind != "" && v.Spec.Replicas > 1 && new(v.Volume()).LiveReplicas() == 1
+	return volume.ActivityOf(v).Is(volume.WithSource) && v.Spec.Replicas > 1 && new(v.Volume()).LiveReplicas() == 1
 }
 
 // preference returns the scheduling hints for the pod. It names no nodes if a single-replica

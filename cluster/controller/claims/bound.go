@@ -29,7 +29,7 @@ func (p *pass) reconcileBound(pv *corev1.PersistentVolume, c *corev1.PersistentV
 	case o.DeletionTimestamp != nil:
 	case o.Labels[pvc.LabelUID] != string(c.UID):
 		p.reassign(o, pv, c)
-	case o.Status.ImportedFrom != "" && o.AwaitsSource():
+	case volume.ActivityOf(o).Is(volume.Importing):
 	case lacksImportMark(o, pv):
 		p.markImported(o, pv)
 	default:
@@ -42,7 +42,7 @@ func (p *pass) reconcileBound(pv *corev1.PersistentVolume, c *corev1.PersistentV
 			p.warn(c, "RestoreSkipped", "%s/%s %q applies only when a claim is provisioned, so the claim %s",
 				spec.Domain, spec.AttrFrom, from, outcome)
 		}
-		if of, ok := c.Annotations[v1alpha1.AnnotationStandbyOf]; ok && o.Status.Standby.Role == "" {
+		if of, ok := c.Annotations[v1alpha1.AnnotationStandbyOf]; ok && !volume.ActivityOf(o).Fenced {
 			p.warn(c, "StandbyRefused", "%s %q applies only when a claim is provisioned, so this claim is not a standby; fix: "+
 				"create a new claim with the annotation", v1alpha1.AnnotationStandbyOf, of)
 		}
@@ -76,7 +76,7 @@ func (p *pass) reassign(o *v1alpha1.VolumeObject, pv *corev1.PersistentVolume, c
 		outdatedImport(o, p.importSource(o.Status.ImportedFrom)):
 		p.warn(c, "VolumeRefused", "Volume %s is an outdated copy, because namespace %s has claimed its source since "+
 			"the import began; fix: delete the copy, which restarts the import: kubectl -n %s delete volumes.remora.dev %[1]s",
-			o.Name, o.Status.Source.Namespace, o.Namespace)
+			o.Name, volume.ActivityOf(o).Origin.Namespace, o.Namespace)
 	case slices.ContainsFunc(p.naming[pvc.HandleOf(o).String()], current):
 		p.warn(c, "VolumeRefused", "PersistentVolume %s names Volume %s, which belongs to claim %s; fix: use that "+
 			"claim, and delete this claim and its PersistentVolume", pv.Name, o.Name, o.Spec.Claim)

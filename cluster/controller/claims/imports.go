@@ -1,6 +1,7 @@
 package claims
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -101,7 +102,7 @@ func (p *pass) earlierImport(h pvc.Handle, pv *corev1.PersistentVolume, namespac
 	}
 	for _, m := range p.Tombstones {
 		t, err := p.Tombstone(m) // package rules reports the error
-		if err == nil && t.Volume.Namespace == namespace && h.Names(t.Volume) && !t.Volume.AwaitsSource() &&
+		if err == nil && t.Volume.Namespace == namespace && h.Names(t.Volume) && !lacksData(t.Volume) &&
 			!outdatedImport(t.Volume, p.recoverableSource(h.String())) {
 			return pvc.HandleOf(t.Volume), true
 		}
@@ -133,7 +134,7 @@ func (p *pass) checkImport(h pvc.Handle, from *v1alpha1.VolumeObject, pv *corev1
 		return fmt.Errorf("that Volume was deleted or handed over; fix: kubectl remora undelete -n %s %s", h.Namespace, h.ID)
 	case p.hasClaim(from) || p.InUse(from) || len(p.naming[h.String()]) > 1:
 		return fmt.Errorf("it still has a pod, a claim or another PersistentVolume; fix: delete claim %s/%s", h.Namespace, from.Spec.Claim)
-	case from.Spec.ReadOnly || from.AwaitsSource() || p.volumes[c.Namespace+"/"+h.Name] != nil:
+	case from.Spec.ReadOnly || p.volumes[c.Namespace+"/"+h.Name] != nil:
 		return fmt.Errorf("it has no data of its own, or namespace %s has a Volume of that name; fix: clone a claim instead", c.Namespace)
 	case p.Classes[from.Spec.Class].Bucket.URL == "":
 		return fmt.Errorf("its data is copied through a bucket, and class %s has none; fix: add spec.bucket to the class", from.Spec.Class)
@@ -141,7 +142,7 @@ func (p *pass) checkImport(h pvc.Handle, from *v1alpha1.VolumeObject, pv *corev1
 		return fmt.Errorf("this namespace has not opted in; fix: kubectl label namespace %s %s/injection=enabled", c.Namespace, spec.Domain)
 	}
 	class := p.VolumeClasses[from.Spec.Class]
-	return class.CheckNamespace(c.Namespace)
+	return cmp.Or(volume.ActivityOf(from).Admit(volume.ToHandOver).Err(), class.CheckNamespace(c.Namespace))
 }
 
 // hasClaim reports whether the claim that a Volume belongs to exists.
@@ -154,7 +155,7 @@ func (p *pass) hasClaim(o *v1alpha1.VolumeObject) bool {
 // spares a source that someone has undeleted or claimed.
 func (p *pass) finishImport(o *v1alpha1.VolumeObject) {
 	switch from := p.importSource(o.Status.ImportedFrom); {
-	case o.AwaitsSource() || from == nil || from.DeletionTimestamp != nil || outdatedImport(o, from):
+	case lacksData(o) || from == nil || from.DeletionTimestamp != nil || outdatedImport(o, from):
 	case volume.IsRevived(from) || p.hasClaim(from) || p.InUse(from) || len(p.naming[o.Status.ImportedFrom]) > 1:
 	case from.Status.HandedOverTo == "":
 		from = from.DeepCopy()
@@ -170,7 +171,7 @@ func (p *pass) finishImport(o *v1alpha1.VolumeObject) {
 func (p *pass) importOf(o *v1alpha1.VolumeObject) *v1alpha1.VolumeObject {
 	handle := pvc.HandleOf(o).String()
 	for _, other := range p.Volumes {
-		if other.Status.ImportedFrom == handle && (other.AwaitsSource() || !volume.IsRevived(o)) {
+		if other.Status.ImportedFrom == handle && (lacksData(other) || !volume.IsRevived(o)) {
 			return other
 		}
 	}

@@ -79,12 +79,13 @@ func (p *pass) provision(c *corev1.PersistentVolumeClaim) {
 			if standby {
 				volume.ImportStandby(o, standbyOf)
 			}
+			rules.Introduce(o, p.Now)
 			p.write(rules.Create, o)
 			if v.Class == spec.DefaultClass && v.Replicas == 1 && volume.ImplicitSingleReplica(p.Classes) {
 				p.warn(c, "SingleReplica", "%s; fix: %s", volume.WhyImplicitSingleReplica, volume.FixImplicitSingleReplica)
 			}
 		}
-	case o.DeletionTimestamp == nil && o.Status.Standby.Role == v1alpha1.SiteImporting && o.Status.Standby.Of != standbyOf:
+	case o.DeletionTimestamp == nil && volume.FollowsOther(o, standbyOf):
 		p.write(rules.Delete, o) // the annotation was corrected
 	case o.DeletionTimestamp == nil && o.Labels[pvc.LabelUID] == "": // it was undeleted
 		o = o.DeepCopy()
@@ -156,7 +157,9 @@ func (p *pass) newVolume(c *corev1.PersistentVolumeClaim, v spec.Volume, source 
 	if owner := metav1.GetControllerOf(c); keepFor == "" && owner != nil && owner.APIVersion == "v1" && owner.Kind == "Pod" {
 		o.Spec.KeepFor = "0s" // a generic ephemeral volume
 	}
-	if o.Status.Source, o.Spec.ReadOnly = source, pvc.ReadOnly(&c.Spec); o.Spec.From == "" && source.Kind == "" { // a restored volume gets its other replicas after the restore
+	o.Spec.ReadOnly = pvc.ReadOnly(&c.Spec)
+	volume.SetSource(o, source)
+	if o.Spec.From == "" && source.Kind == "" { // a restored volume gets its other replicas after the restore
 		o.Status.Replicas = o.Spec.Replicas
 	}
 	p.assign(o, c)
@@ -171,10 +174,10 @@ const abandonedAfter = time.Minute
 // got their PV. It never deletes a Volume that a pod has used, or that was undeleted.
 func (p *pass) deleteAbandoned() {
 	for _, o := range p.Volumes {
-		unused := o.Spec.Claim != "" && !o.HadPod() &&
-			(o.Status.Phase == v1alpha1.VolumePending || o.Status.Source.Volume != "")
+		a := volume.ActivityOf(o)
+		unused := o.Spec.Claim != "" && !o.HadPod() && (o.Status.Phase == v1alpha1.VolumePending || a.Origin.Local)
 		if !unused || o.DeletionTimestamp != nil || len(p.naming[pvc.HandleOf(o).String()]) > 0 ||
-			p.Now.Sub(o.CreationTimestamp.Time) < abandonedAfter && o.Status.Standby.Role != v1alpha1.SiteImporting {
+			p.Now.Sub(o.CreationTimestamp.Time) < abandonedAfter && !a.Is(volume.Following) {
 			continue
 		}
 		if volume.IsRevived(o) && !volume.IsPlaceholder(o) {

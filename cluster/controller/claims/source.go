@@ -79,12 +79,13 @@ const annotationSelectedNode = "volume.kubernetes.io/selected-node"
 // hasData reports whether the first pod of a new Volume would find the data of its dataSource, if it
 // has one.
 func hasData(o *v1alpha1.VolumeObject) bool {
-	if o.IsStandby() { // it admits no pod before its promotion
-		return o.Status.Standby.Role != v1alpha1.SiteImporting
+	a := volume.ActivityOf(o)
+	if a.Is(volume.WithoutReplicas) { // it admits no pod before its promotion
+		return !a.Is(volume.Following)
 	}
-	only, wanted := volume.Bound(new(o.Volume())), o.Status.Source.Node
+	only, wanted := volume.Bound(new(o.Volume())), a.Origin.Node
 	// The selected node may have been lost, and with it the reason to wait for a replica there.
-	return !o.AwaitsSource() && (volume.Pins(o) == "" || only == "" || only == wanted || !slices.Contains(o.Status.Nodes, wanted))
+	return !a.Is(volume.AwaitingData) && (volume.Pins(o) == "" || only == "" || only == wanted || !slices.Contains(o.Status.Nodes, wanted))
 }
 
 // checkStandby validates the annotation that makes a claim a standby.
@@ -106,3 +107,6 @@ func checkStandby(c *corev1.PersistentVolumeClaim, v spec.Volume, source v1alpha
 	}
 	return []spec.Problem{p}
 }
+
+// lacksData reports whether a pod would find a Volume empty, although it is not meant to be.
+func lacksData(o *v1alpha1.VolumeObject) bool { return volume.ActivityOf(o).Is(volume.AwaitingData) }

@@ -132,7 +132,7 @@ const noKeeper = "without a responding keeper"
 
 // siblings returns a key that is the same for the volumes that should be on the same nodes.
 func siblings(o *v1alpha1.VolumeObject) string {
-	if o.Status.Standby.Role != "" && !o.HadPod() { // any of them may be needed by one pod
+	if volume.ActivityOf(o).Fenced && !o.HadPod() { // any of them may be needed by one pod
 		return o.Namespace + "/standby/"
 	}
 	if o.Spec.Claim != "" && o.Status.OwnerUID != "" {

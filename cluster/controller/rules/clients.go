@@ -62,7 +62,7 @@ func (s *State) OwnerDown(o *v1alpha1.VolumeObject) *Diagnosis {
 func (p *pass) reconcileKeeperOwned(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
 	event := p.reconcileClients(o, v)
 	switch {
-	case o.AwaitsSource():
+	case volume.ActivityOf(o).Is(volume.AwaitingData):
 	case v.Phase == v1alpha1.VolumePending:
 		if refusal := p.chooseFirstNode(o, v); refusal.Reason != "" {
 			return refusal

@@ -106,7 +106,7 @@ func (p *pass) whyNoEviction(o *v1alpha1.VolumeObject) Event {
 
 // recalled reports whether no replica of a volume, current or removed, needs the bucket any more.
 func (p *pass) recalled(o *v1alpha1.VolumeObject) bool {
-	return len(o.Status.Garbage)+len(o.Status.Cold.Unpin) == 0 && o.Status.Source.ID == "" && p.Settled(o) &&
+	return len(o.Status.Garbage)+len(o.Status.Cold.Unpin) == 0 && volume.ActivityOf(o).Origin.Volume == "" && p.Settled(o) &&
 		!slices.ContainsFunc(o.Status.Members, func(m v1alpha1.Member) bool {
 			r := p.Replica(o, m)
 			return r.Format < v1alpha1.FormatCold || !m.Witness && !r.Recalled

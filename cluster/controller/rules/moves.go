@@ -2,6 +2,7 @@ package rules
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -43,10 +44,11 @@ func (s *State) CheckMove(o *v1alpha1.VolumeObject, m v1alpha1.Move) error {
 
 func (p *pass) checkMove(o *v1alpha1.VolumeObject, m v1alpha1.Move) error {
 	nodes, as, to := volume.Nodes(new(o.Volume())), kindOn(o, m.From), p.Nodes[m.To]
-	switch {
-	case o.Status.Move.To != "":
-		return fmt.Errorf("the volume's replica on %s is still moving to %s; fix: wait, and see kubectl remora status -n %s",
-			o.Status.Move.From, o.Status.Move.To, o.Namespace)
+	switch err := volume.ActivityOf(o).Admit(volume.ToMove).Err(); {
+	case err != nil:
+		return err
+	case o.Status.Phase != v1alpha1.VolumeReady:
+		return errors.New("the volume has no replicas yet; fix: start a pod on it")
 	case !slices.Contains(nodes, m.From):
 		return fmt.Errorf("node %q has no replica of the volume; allowed: %s", m.From, cmp.Or(strings.Join(nodes, ", "), "none yet"))
 	case len(nodes) == 1:
@@ -154,7 +156,10 @@ func (p *pass) followMove(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
 	}
 	old, next := memberOn(v, m.From), memberOn(v, m.To)
 	if old.Role != v1alpha1.RoleLeaving || slices.Contains(v.Nodes, m.From) || !slices.Contains(v.Nodes, m.To) {
-		o.Status.Move = v1alpha1.Move{}
+		if o.Status.Move = (v1alpha1.Move{}); m.From != "" && m.From == v.OwnerNode && old.Role == v1alpha1.RoleVoter && p.localOwner(o) != nil {
+			return warning(ReasonMoveAborted, "pod %s has started on node %s, so the replica stays there; fix: move the pod, and "+
+				"its replica follows", v.OwnerPod, m.From)
+		}
 		return Event{}
 	}
 	why, _ := p.problem(o, m.To)

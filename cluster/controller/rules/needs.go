@@ -6,6 +6,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/needs"
 	"github.com/remora-storage/remora/webhook/spec"
 )
@@ -60,7 +61,7 @@ func (s *State) noteIndependence(o *v1alpha1.VolumeObject) bool {
 		}
 	}
 	o.Status.Independent = len(replicas) > 0
-	if o.Status.Independent && o.Status.Source.ID == "" {
+	if o.Status.Independent && volume.ActivityOf(o).Origin.Volume == "" {
 		requestUnpin(o, o.ID()) // replicas that have pinned the source may be gone
 	}
 	return o.Status.Independent

@@ -178,7 +178,8 @@ func (p *pass) manualFailover(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject)
 func (p *pass) moveBlockedPod(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) {
 	node := pod.Spec.NodeName
 	for _, o := range volumes {
-		if owner := p.Owner(o); o.KeeperOwned() || o.Status.Standby.Inactive() || o.Status.Revert.Active() && owner != pod ||
+		a, owner := volume.ActivityOf(o), p.Owner(o)
+		if o.KeeperOwned() || a.Is(volume.Inactive) || a.Is(volume.Reverting) && owner != pod ||
 			o.Spec.Claim != "" && owner != nil && owner != pod && !IsGuest(o, pod) {
 			continue // the pod is waiting for the owner, a promotion or a revert, not for its node
 		}

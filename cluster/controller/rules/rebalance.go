@@ -62,7 +62,7 @@ func (p *pass) occupiedNodes() map[string]bool {
 			m := memberOn(new(o.Volume()), node)
 			return m.Replica == "" || !m.Votes() && working(p.Replica(o, m)) && p.failing(o, m) == ""
 		}
-		if !p.healthy[o] && (o.Status.Move.To != "" || slices.ContainsFunc(o.Status.Nodes, building)) && p.Majority(o) {
+		if !p.healthy[o] && (volume.ActivityOf(o).Is(volume.Moving) || slices.ContainsFunc(o.Status.Nodes, building)) && p.Majority(o) {
 			for _, m := range o.Status.Members {
 				occupied[m.Node] = true
 			}
@@ -77,7 +77,8 @@ func (p *pass) occupiedNodes() map[string]bool {
 // isAtRest reports whether a volume is replicated and in sync, and nothing else is about to change it.
 func (p *pass) isAtRest(o *v1alpha1.VolumeObject, occupied map[string]bool) bool {
 	st := &o.Status
-	return p.healthy[o] && len(st.Nodes) > 1 && o.DeletionTimestamp == nil && st.Move == v1alpha1.Move{} &&
+	return p.healthy[o] && len(st.Nodes) > 1 && o.DeletionTimestamp == nil &&
+		volume.ActivityOf(o).Admit(volume.ToMove).Verdict == volume.Admit &&
 		(o.Spec.Replicas == 0 || o.Spec.Replicas >= st.Replicas) &&
 		!slices.ContainsFunc(st.Nodes, func(node string) bool { return occupied[node] && p.aborted[node].IsZero() })
 }

@@ -54,7 +54,7 @@ func (p *pass) reconcileVolume(was *v1alpha1.VolumeObject) {
 	if was.Status.KeyID != "" && !p.KeptKeys[was.ID()] {
 		p.do(KeepKey, was, Event{})
 	}
-	if p.reconcileDeletion(was) || was.Status.Standby.Role == v1alpha1.SiteImporting { // an update would fix its ID
+	if p.reconcileDeletion(was) || volume.ActivityOf(was).Is(volume.Following) { // an update would fix its ID
 		return
 	}
 	if p.isolated {
@@ -92,7 +92,8 @@ func (p *pass) reconcileVolume(was *v1alpha1.VolumeObject) {
 	p.updateOrphaned(o)
 	o.Set(o.Volume()) // gives a Volume of an older version its ID and labels
 	volume.Label(o)
-	if o.Status.Generation != was.Status.Generation || v.Phase == v1alpha1.VolumeReady && !reflect.DeepEqual(o.Status, was.Status) ||
+	outdated := p.present(o)
+	if o.Status.Generation != was.Status.Generation || v.Phase == v1alpha1.VolumeReady && !reflect.DeepEqual(o.Status, was.Status) || outdated ||
 		o.Spec != was.Spec || !maps.Equal(o.Labels, was.Labels) || len(o.Finalizers)+len(o.Annotations) != len(was.Finalizers)+len(was.Annotations) {
 		p.do(Update, o, event)
 	} else if event.Reason != "" {
@@ -106,7 +107,8 @@ func (p *pass) reconcileVolume(was *v1alpha1.VolumeObject) {
 // account adds a volume to the load of each of its nodes, except those in counted.
 func (p *pass) account(o *v1alpha1.VolumeObject, counted []string) {
 	v, slot := o.Volume(), siblings(o)
-	if node := v.AssignedNode; o.IsStandby() && node != "" {
+	if a := volume.ActivityOf(o); a.Is(volume.WithoutReplicas) && a.Worker != "" {
+		node := a.Worker
 		p.load[node], p.slots[slot] = health.AddSizes(p.load[node], onDisk(o, v.Size)), append(p.slots[slot], node)
 	}
 	for _, node := range volume.Nodes(&v) {
@@ -138,7 +140,12 @@ func memberOn(v *v1alpha1.Volume, node string) v1alpha1.Member {
 }
 
 func (p *pass) reconcileReplicas(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
-	if v.Phase == v1alpha1.VolumePending && o.IsStandby() {
+	if v.Phase != v1alpha1.VolumeReady {
+		if refusal := p.requestedMove(o, v); refusal.Reason != "" { // it must not take effect much later
+			return refusal
+		}
+	}
+	if v.Phase == v1alpha1.VolumePending && volume.ActivityOf(o).Is(volume.WithoutReplicas) {
 		return p.placeStandby(o, v)
 	}
 	if v.Phase == v1alpha1.VolumePending && v.UsesReplicaGroup() {
@@ -301,7 +308,7 @@ func (p *pass) busy(node string) bool { return p.rebuilds[node] >= maxRebuilds }
 // It does so only while the volume is fully in sync or a standby, when their data cannot be needed.
 // It reports whether it changed the object.
 func (p *pass) condemnGarbage(o *v1alpha1.VolumeObject) bool {
-	if len(o.Status.Garbage) == 0 || !p.Settled(o) && !o.IsStandby() {
+	if len(o.Status.Garbage) == 0 || !p.Settled(o) && !volume.ActivityOf(o).Is(volume.WithoutReplicas) {
 		return false
 	}
 	// Garbage on a cordoned node is the only record that the remaining replicas are part of an old pool.
@@ -310,8 +317,7 @@ func (p *pass) condemnGarbage(o *v1alpha1.VolumeObject) bool {
 	}
 	var kept []v1alpha1.Garbage
 	for _, g := range o.Status.Garbage {
-		task := o.Status.Standby.Keeper
-		if seed := g.Replica == task.SeedReplica && !task.Report.Ready; !g.Due && !seed && p.Now.Sub(g.Since.Time) >= p.GarbageAfter {
+		if !g.Due && g.Replica != volume.ActivityOf(o).Seed && p.Now.Sub(g.Since.Time) >= p.GarbageAfter {
 			g.Due = true
 			requestUnpin(o, g.Replica)
 		}

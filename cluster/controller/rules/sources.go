@@ -52,7 +52,7 @@ func (s *State) KeeperNodes(o *v1alpha1.VolumeObject) []string {
 
 // AwaitsSourceRelease reports whether a purged volume may still pin its dataSource in a bucket.
 func (s *State) AwaitsSourceRelease(t volume.Tombstone) bool {
-	return t.Purge && t.Volume.Status.Source.Kind != "" && s.Classes[t.Volume.Spec.Class].Bucket.URL != "" &&
+	return t.Purge && volume.ActivityOf(t.Volume).Is(volume.WithSource) && s.Classes[t.Volume.Spec.Class].Bucket.URL != "" &&
 		!slices.ContainsFunc(s.Volumes, t.Of) && !s.onAnyNode(t)
 }
 

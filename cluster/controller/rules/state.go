@@ -156,7 +156,7 @@ var ErrOnlyIncomplete = errors.New("the only running replicas were still being r
 // restoreInstead returns the advice for a volume that no replica can continue.
 func restoreInstead(o *v1alpha1.VolumeObject) string {
 	advice := "restore a snapshot to a new volume (docs/restore-and-clone.md)"
-	if from := o.Status.Source; from.Kind != "" {
+	if from := volume.ActivityOf(o).Origin; from.Kind != "" {
 		advice += fmt.Sprintf("; this one was created from %v", from)
 	} else if from := o.Status.RestoredFrom; from != "" {
 		advice += fmt.Sprintf("; this one was restored from %q", from)
@@ -203,7 +203,7 @@ func (s *State) Reclaim(o *v1alpha1.VolumeObject) v1alpha1.Reclaim {
 }
 
 func (s *State) keepFor(o *v1alpha1.VolumeObject) time.Duration {
-	if o.IsStandby() { // its data is in the bucket
+	if volume.ActivityOf(o).Is(volume.WithoutReplicas) { // its data is in the bucket
 		return 0
 	}
 	if d, err := time.ParseDuration(cmp.Or(o.Spec.KeepFor, s.Classes[o.Spec.Class].KeepFor)); err == nil && d >= 0 {

@@ -3,89 +3,21 @@ package snapshots
 import (
 	"context"
 	"errors"
-	"fmt"
-	"net/url"
 	"slices"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/cluster/controller/internal/protection"
 	"github.com/remora-storage/remora/cluster/controller/rules"
-	"github.com/remora-storage/remora/cluster/internal/volumekey"
-	"github.com/remora-storage/remora/internal/identity"
-	"github.com/remora-storage/remora/internal/recoverykey"
-	"github.com/remora-storage/remora/tiering/bucket"
-	"github.com/remora-storage/remora/tiering/bucket/relay"
-	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/inventory"
-	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/volume"
-	"github.com/remora-storage/remora/volume/health"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// relay returns a bucket client that goes through any node's keeper, because the controller has no
-// bucket credentials.
-func (r *runner) relay(at location) *relay.Client {
-	access := func(ctx context.Context) (a identity.Access, _ error) {
-		for name, n := range r.State().Nodes { // map iteration picks a random node
-			if n.Report != nil && n.Report.Keeper {
-				return callPlugin[identity.Access](ctx, r, name, health.RelayPath, url.Values{"tenant": {at.namespace}})
-			}
-		}
-		return a, errors.New("no node has a keeper")
-	}
-	return relay.NewClient(access, func(string) string { return at.class })
-}
-
-func (r *runner) openBucket(at location) *bucket.Bucket {
-	if r.OpenBucket != nil {
-		return r.OpenBucket(at.namespace, at.class)
-	}
-	return bucket.New(r.relay(at), bucket.Config{})
-}
-
-// inventory returns a client for one operation. Its deletions spare what the cluster needs.
 func (r *runner) inventory(at location) *inventory.Client {
-	return &inventory.Client{Tenant: at.namespace, Bucket: r.openBucket(at), Guard: protection.NewGuard(r.Live, at.namespace),
-		Writer: func(pack.Volume) catalogue.Writer {
-			return catalogue.Writer{SiteID: pack.SiteID{Cluster: r.State().Site}}
-		},
-		Key: func(ctx context.Context, v inventory.Volume, wrapped [][]byte) ([]byte, error) {
-			return r.key(ctx, at.namespace, string(v.ID), wrapped)
-		}}
-}
-
-func (r *runner) inventoryOf(namespace, class string) *inventory.Client {
-	return r.inventory(location{namespace, class})
-}
-
-// key returns the key of a tenant's volume. The ID is untrusted, because it comes from the bucket,
-// which the tenant's sidecars write to.
-func (r *runner) key(ctx context.Context, tenant, id string, wrapped [][]byte) ([]byte, error) {
-	for _, namespace := range []string{r.Namespace, v1alpha1.KeysNamespace} {
-		var s corev1.Secret
-		err := r.Live.Get(ctx, client.ObjectKey{Namespace: namespace, Name: volume.KeySecret(id)}, &s)
-		if client.IgnoreNotFound(err) != nil {
-			return nil, fmt.Errorf("%w: %w", inventory.ErrKeyLookup, err)
-		} else if s.Labels[volume.LabelKeyNamespace] == tenant {
-			key, err := r.Keys.Read(ctx, &s)
-			if errors.Is(err, volumekey.ErrService) {
-				err = fmt.Errorf("%w: %w", inventory.ErrKeyLookup, err)
-			}
-			return key, err
-		}
-	}
-	var s corev1.Secret
-	err := r.Live.Get(ctx, client.ObjectKey{Namespace: r.Namespace, Name: recoverykey.Secret}, &s)
-	if client.IgnoreNotFound(err) != nil {
-		return nil, err
-	}
-	return recoverykey.UnwrapAny(s.Data, tenant, id, wrapped)
+	return r.Access.Inventory(at.namespace, at.class)
 }
 
 // locationsInUse returns the bucket locations for which a pod currently has an annotated volume, or to which
@@ -93,7 +25,8 @@ func (r *runner) key(ctx context.Context, tenant, id string, wrapped [][]byte) (
 func locationsInUse(s *rules.State) map[location]bool {
 	locations := map[location]bool{}
 	for _, o := range s.Volumes {
-		if o.Status.Standby.Role == v1alpha1.SiteActive && s.Classes[o.Spec.Class].Bucket.URL != "" && o.DeletionTimestamp == nil {
+		if a := volume.ActivityOf(o); a.Fenced && !a.Is(volume.Inactive) &&
+			s.Classes[o.Spec.Class].Bucket.URL != "" && o.DeletionTimestamp == nil {
 			locations[location{o.Namespace, o.Spec.Class}] = true
 		}
 	}
@@ -172,14 +105,14 @@ const lookupTimeout = 5 * time.Second
 // name, the group may hold the older data of a former Snapshot.
 func (r *runner) storedEarlier(ctx context.Context, o *v1alpha1.Snapshot) *inventory.Group {
 	isSafety := func(v *v1alpha1.VolumeObject) bool {
-		return v.Namespace == o.Namespace && v.Status.Revert.Safety == o.Name
+		return v.Namespace == o.Namespace && volume.ActivityOf(v).Safety == o.Name
 	}
 	if o.Status.Class == "" || !inventory.Managed(o.Name) && !slices.ContainsFunc(r.State().Volumes, isSafety) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	if inv, err := r.inventoryOf(o.Namespace, o.Status.Class).Read(ctx); err == nil {
+	if inv, err := r.Access.Inventory(o.Namespace, o.Status.Class).Read(ctx); err == nil {
 		if g := inv.Group(o.Name); g != nil && !g.Deleting {
 			return g
 		}

@@ -18,6 +18,7 @@ import (
 	"github.com/remora-storage/remora/tiering/group"
 	"github.com/remora-storage/remora/tiering/inventory"
 	"github.com/remora-storage/remora/tiering/pack"
+	"github.com/remora-storage/remora/volume"
 )
 
 // A Snapshot of claims addresses replicas instead of pods. The node plugin delivers its requests to
@@ -35,15 +36,16 @@ func (p *pods) chooseClaims(ctx context.Context, s v1alpha1.SnapshotSpec) (chose
 			return nil, "", transientError{fmt.Errorf("claim %s does not exist, is not bound, or belongs to another driver", name)}
 		}
 		first, class = cmp.Or(first, name), cmp.Or(class, o.Spec.Class)
+		d := p.admit(ctx, o)
 		switch url := p.classes[o.Spec.Class].Bucket.URL; {
 		case url == "":
 			return nil, "", fmt.Errorf("claim %s has no bucket: give class %s a spec.bucket, and restart the claim's pods", name, o.Spec.Class)
 		case url != p.classes[class].Bucket.URL:
 			return nil, "", fmt.Errorf("claims %s and %s use different buckets, but all volumes of a snapshot must use the same bucket", first, name)
-		case o.IsStandby() || o.Status.Standby.Role == v1alpha1.SiteSuperseded:
-			return nil, "", fmt.Errorf("claim %s is not active at this site: take the snapshot at the active site", name)
-		case o.RevertTask().ID != "":
-			return nil, "", transientError{fmt.Errorf("claim %s is being reverted", name)}
+		case d.Verdict == volume.Refuse:
+			return nil, "", d.Err()
+		case d.Verdict == volume.Queue:
+			return nil, "", transientError{d.Err()}
 		case slices.ContainsFunc(slices.Collect(maps.Values(p.replicas)), func(a replicaAddress) bool { return a.volume == o.Name }):
 			continue
 		}
@@ -55,6 +57,14 @@ func (p *pods) chooseClaims(ctx context.Context, s v1alpha1.SnapshotSpec) (chose
 	}
 	chosen, err := group.Select(s, chosen) // checks the hooks
 	return chosen, class, err
+}
+
+// admit decides on the cached version of a Volume, which may be newer than that of the last pass.
+func (p *pods) admit(ctx context.Context, o *v1alpha1.VolumeObject) volume.Decision {
+	if cached := new(v1alpha1.VolumeObject); p.Cached.Get(ctx, client.ObjectKeyFromObject(o), cached) == nil {
+		o = cached
+	}
+	return volume.ActivityOf(o).Admit(volume.ToSnapshot)
 }
 
 // mergePods adds pods to a list, or only their volumes if the list has them.
@@ -155,8 +165,8 @@ func (r *runner) storeUnmounted(ctx context.Context, s *v1alpha1.Snapshot) (bool
 		return false, err
 	}
 	g := inventory.Group{Name: s.Name, Time: s.CreationTimestamp.UTC(), Consistency: inventory.Crash}
-	if from := o.Status.Source; from.ID != "" && o.Status.Phase == v1alpha1.VolumePending {
-		g.Members = []inventory.Member{{Volume: s.Spec.Claim, ID: pack.Volume(from.ID), Number: pack.Number(from.Number), Time: g.Time}}
+	if from := volume.ActivityOf(o).Origin; from.Volume != "" && o.Status.Phase == v1alpha1.VolumePending {
+		g.Members = []inventory.Member{{Volume: s.Spec.Claim, ID: pack.Volume(from.Volume), Number: pack.Number(from.Number), Time: g.Time}}
 	} else if !datasource.NeverWritten(o) {
 		return false, nil
 	}

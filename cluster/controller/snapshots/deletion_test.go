@@ -168,7 +168,7 @@ func TestAPurgeFinishesTheDeletionsThatColdDataHasDelayed(t *testing.T) {
 
 func TestAPinIsNotForgottenWhileTheKeyServiceIsDown(t *testing.T) {
 	w, ctx := newWorld(t), t.Context()
-	w.Keys = volumekey.NewInProcess("transit/remora", func(context.Context, string, string) (string, error) {
+	w.Access.Keys = volumekey.NewInProcess("transit/remora", func(context.Context, string, string) (string, error) {
 		return "", volumekey.ErrService
 	})
 	w.create(&corev1.Secret{Data: map[string][]byte{"wrapped": []byte("vault:v1:key")}, ObjectMeta: metav1.ObjectMeta{

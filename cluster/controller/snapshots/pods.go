@@ -28,7 +28,6 @@ import (
 	"github.com/remora-storage/remora/tiering/group"
 	"github.com/remora-storage/remora/tiering/inventory"
 	"github.com/remora-storage/remora/tiering/pack"
-	"github.com/remora-storage/remora/volume/health"
 	"github.com/remora-storage/remora/volume/pvc"
 	"github.com/remora-storage/remora/webhook/spec"
 )
@@ -252,13 +251,7 @@ func (p *pods) Call(ctx context.Context, name string, r snapshotapi.Request) (sn
 	if r.Op == snapshotapi.Status { // polling would bury the other spans
 		ctx = trace.ContextWithSpanContext(ctx, trace.SpanContext{})
 	}
-	if p.CallSidecar != nil {
-		return p.CallSidecar(ctx, node, p.namespace, r)
-	}
-	route := r.Route()
-	query.Set("method", route.Method)
-	query.Set("path", route.Path)
-	return callPlugin[snapshotapi.Reply](ctx, p.runner, node, health.SidecarPath, query)
+	return p.Access.Sidecar(ctx, node, p.namespace, query, r)
 }
 
 // Exec runs a command in a container, like kubectl exec. The namespace must have granted the
@@ -276,7 +269,7 @@ func (p *pods) Exec(ctx context.Context, pod, container string, command []string
 	}
 	if err != nil && ctx.Err() == nil && p.mayNotExec(ctx) {
 		err = fmt.Errorf("hooks are not enabled in this namespace; fix: kubectl create rolebinding remora-hooks -n %s "+
-			"--clusterrole=remora-hooks --serviceaccount=%s:remora-controller", p.namespace, p.Namespace)
+			"--clusterrole=remora-hooks --serviceaccount=%s:remora-controller", p.namespace, p.Access.Namespace)
 	}
 	return err
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
@@ -88,10 +89,10 @@ func (r *runner) followSchedule(ctx context.Context, o *v1alpha1.SnapshotSchedul
 	r.pruneIfFull(ctx, o, made)
 	latest, failed := lastProblem(made)
 	if err != nil {
-		latest, failed = message(err), true
+		latest, failed = rules.OneLine(err), true
 	}
 	status.Message = cmp.Or(latest, note)
-	if status != o.Status {
+	if status = withReady(o, status, len(problems) > 0, failed); !equality.Semantic.DeepEqual(status, o.Status) {
 		next := o.DeepCopy()
 		next.Status = status
 		if err := r.Live.Status().Update(ctx, next); err != nil {

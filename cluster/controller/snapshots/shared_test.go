@@ -67,7 +67,7 @@ func TestASharedClaimIsTakenOnceByItsOwner(t *testing.T) {
 		require.Equal(t, c.want, volumeCounts(chosen), name)
 
 		var called string
-		p.CallSidecar = func(_ context.Context, node, _ string, r snapshotapi.Request) (snapshotapi.Reply, error) {
+		p.Access.CallSidecar = func(_ context.Context, node, _ string, r snapshotapi.Request) (snapshotapi.Reply, error) {
 			called = node + " " + r.Volume
 			return snapshotapi.Reply{}, nil
 		}

@@ -49,7 +49,12 @@ func (r *runner) reconcileSnapshot(ctx context.Context, req reconcile.Request) (
 	o := &v1alpha1.Snapshot{}
 	err := r.Cached.Get(ctx, req.NamespacedName, o)
 	if o.Status.Phase == "" && volume.Restored(o) { // the bucket has its status
-		r.imports.repeat(func(at location) bool { return at.namespace == o.Namespace })
+		r.listAgain(o.Namespace)
+	}
+	if err == nil && finished(o) && !deleteRequested(o) && lacksReady(o) {
+		o = o.DeepCopy()
+		setReady(o)
+		err = r.Live.Status().Update(ctx, o)
 	}
 	if err != nil || finished(o) && !deleteRequested(o) {
 		return reconcile.Result{}, client.IgnoreNotFound(err)
@@ -127,7 +132,9 @@ func (r *runner) save(ctx context.Context, o *v1alpha1.Snapshot, phase v1alpha1.
 			return fmt.Errorf("snapshot %s was changed concurrently; its phase is now %s", o.Name, now.Status.Phase)
 		}
 		o.Status.Phase = phase
+		o.Status.Conditions = now.Status.Conditions
 		now.Status = o.Status
+		setReady(&now)
 		if err := r.Live.Status().Update(ctx, &now); !apierrors.IsConflict(err) {
 			return err
 		}
@@ -140,7 +147,7 @@ func (r *runner) fail(ctx context.Context, o *v1alpha1.Snapshot, why error) erro
 		o.Status.Reason, o.Status.Message = "", ""
 		return r.saveImported(ctx, location{o.Namespace, o.Status.Class}, o, *g)
 	}
-	o.Status = v1alpha1.SnapshotStatus{Phase: o.Status.Phase, Message: message(why)}
+	o.Status = v1alpha1.SnapshotStatus{Phase: o.Status.Phase, Message: rules.OneLine(why)}
 	if !errors.Is(why, errSnapshotDeleted) {
 		r.warn(context.WithoutCancel(ctx), o, "SnapshotFailed", why)
 	}
@@ -169,7 +176,7 @@ func (r *runner) take(ctx context.Context, o *v1alpha1.Snapshot) (*group.Snapsho
 	case ctx.Err() != nil:
 		return nil, ctx.Err()
 	case errors.As(err, new(transientError)) && time.Since(o.CreationTimestamp.Time) < podWaitTimeout:
-		o.Status.Message = message(err)
+		o.Status.Message = rules.OneLine(err)
 		return nil, cmp.Or(r.save(ctx, o, v1alpha1.SnapshotPending), err)
 	case err != nil:
 		return nil, r.fail(ctx, o, err)
@@ -250,7 +257,7 @@ func (r *runner) groupOf(ctx context.Context, o *v1alpha1.Snapshot, in *pods) *g
 		Warn: func(err error) {
 			r.warn(ctx, o, "SnapshotWarning", err)
 			if !hasLastingWarning(o) {
-				o.Status.Reason, o.Status.Message = reasonOf(err), message(err)
+				o.Status.Reason, o.Status.Message = reasonOf(err), rules.OneLine(err)
 			} else if errors.Is(err, group.ErrWaiting) {
 				o.Status.Reason = reasonOf(err) // a schedule prunes if the bucket is full
 			}
@@ -326,14 +333,14 @@ func (r *runner) delete(ctx context.Context, o *v1alpha1.Snapshot) error {
 	err := r.deleteObject(ctx, o)
 	// List the namespace's buckets again. The Snapshot may have failed because its name was taken,
 	// and kept the group with that name from being imported.
-	r.imports.repeat(func(at location) bool { return at.namespace == o.Namespace })
+	r.listAgain(o.Namespace)
 	return err
 }
 
 // deferDeletion reports why a Snapshot's data is still in the bucket, and returns an error so that
 // the Snapshot is reconciled again.
 func (r *runner) deferDeletion(ctx context.Context, o *v1alpha1.Snapshot, why error) error {
-	o.Status.Reason, o.Status.Message = v1alpha1.SnapshotDeletionPending, "deletion is pending: "+message(why)
+	o.Status.Reason, o.Status.Message = v1alpha1.SnapshotDeletionPending, "deletion is pending: "+rules.OneLine(why)
 	return cmp.Or(r.save(ctx, o, o.Status.Phase), why)
 }
 

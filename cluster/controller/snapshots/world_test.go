@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -21,6 +22,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/controller/internal/access"
+	"github.com/remora-storage/remora/cluster/controller/internal/colddata"
+	"github.com/remora-storage/remora/cluster/controller/internal/loops"
 	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
@@ -37,6 +41,7 @@ var shop = location{namespace: "shop", class: "backed"}
 type world struct {
 	*runner
 	t       *testing.T
+	state   atomic.Pointer[rules.State]
 	catalog *catalogue.Client
 	now     time.Time
 	events  map[string]string // the messages of each reason
@@ -56,10 +61,12 @@ func newWorld(t *testing.T) *world {
 	api := fake.NewClientBuilder().WithScheme(kinds).WithObjectTracker(tracker).WithStatusSubresource(&v1alpha1.Snapshot{}).Build()
 	b := bucket.New(faulty.New(), bucket.Config{})
 	w := &world{t: t, catalog: &catalogue.Client{Bucket: b, Volume: "id"}, now: time.Unix(1e9, 0), events: map[string]string{}}
-	w.runner = &runner{imports: newStateSource(locationsInUse), Config: Config{
-		Live: api, Cached: directCache{Reader: api}, Logger: slog.New(slog.DiscardHandler),
-		Connections: Connections{OpenBucket: func(_, _ string) *bucket.Bucket { return b }},
-		Record:      func(_ context.Context, _ rules.Object, e rules.Event) { w.events[e.Reason] += e.Message }}}
+	state := func() *rules.State { return w.state.Load() }
+	w.runner = &runner{imports: loops.NewTrigger(&loops.Set{}, locationsInUse), Config: Config{
+		Live: api, Cached: directCache{Reader: api}, Logger: slog.New(slog.DiscardHandler), State: state,
+		Access: &access.Client{Live: api, State: state,
+			Connections: access.Connections{OpenBucket: func(_, _ string) *bucket.Bucket { return b }}},
+		Record: func(_ context.Context, _ rules.Object, e rules.Event) { w.events[e.Reason] += e.Message }}}
 	class := v1alpha1.VolumeClassSpec{}
 	class.Bucket.URL, class.Snapshots.Keep = "s3://b", new(1)
 	w.state.Store(&rules.State{Classes: map[string]v1alpha1.VolumeClassSpec{shop.class: class}})
@@ -147,4 +154,8 @@ func lazyRestore(from string) *v1alpha1.VolumeObject {
 	o.Status.Phase, o.Status.RestoredFrom = v1alpha1.VolumeReady, from
 	o.Status.Cold = v1alpha1.ColdStatus{Class: shop.class, Bucket: "s3://b"}
 	return o
+}
+
+func (w *world) coldData() *colddata.Reconciler {
+	return colddata.New(colddata.Config{Live: w.Live, Cached: w.Cached, State: w.State, Inventory: w.Access.Inventory})
 }

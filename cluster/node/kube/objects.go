@@ -13,6 +13,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/apipath"
+	"github.com/remora-storage/remora/volume"
 )
 
 // Pod returns a pod, or ErrNotFound.
@@ -54,7 +55,7 @@ func (c *Client) CreateVolume(ctx context.Context, v *v1alpha1.VolumeObject) (*v
 // UpdateVolume updates a Volume. It returns ErrConflict if the Volume has changed since it was
 // read.
 func (c *Client) UpdateVolume(ctx context.Context, v *v1alpha1.VolumeObject) (*v1alpha1.VolumeObject, error) {
-	return classify(c.volumes(v.Namespace).Update(ctx, v.DeepCopy(), metav1.UpdateOptions{FieldValidation: strict}))
+	return classify(c.volumes(v.Namespace).Update(ctx, volume.ForUpdate(v), metav1.UpdateOptions{FieldValidation: strict}))
 }
 
 // Volumes are validated strictly, because an outdated CRD would silently drop new fields.

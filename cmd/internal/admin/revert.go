@@ -51,9 +51,8 @@ func (c *Cluster) Revert(ctx context.Context, r RevertRequest) error {
 	if s := &leader.Status.Revert; s.Active() && s.Volumes[0].ID == leader.ID() && strings.HasPrefix(s.Request, target+"/") &&
 		len(s.Volumes) == len(all) {
 		return c.followRevert(ctx, leader, s.Request, r)
-	} else if s.Active() && s.Phase != v1alpha1.RevertWriting {
-		return fmt.Errorf("%s is being reverted already (%s); fix: wait, or run kubectl remora snapshot revert --cancel %s -n %s",
-			claimOrName(leader), s.Request, claimOrName(leader), c.Namespace)
+	} else if err := volume.ActivityOf(leader).Admit(volume.ToRevert).Err(); err != nil && s.Phase != v1alpha1.RevertWriting {
+		return err
 	}
 	var with []string
 	for _, o := range all[1:] {

@@ -52,8 +52,7 @@ func standbyStatusOf(o *v1alpha1.VolumeObject, now time.Time) StandbyStatus {
 	case s.Role == "":
 		row.Message = "the volume needs a class with spec.standby, a first mount, and this release on all of its nodes"
 	case s.Role == v1alpha1.SiteSuperseded:
-		why, fix := volume.ExplainInactive(o)
-		row.Message = why + "; fix: " + fix
+		row.Message = volume.ActivityOf(o).Admit(volume.ToMount).Err().Error()
 	case s.Released():
 		row.ActiveSite = "none (demoted)"
 	case s.ActiveSite != "" && s.ActiveSite == s.Site:
@@ -64,8 +63,8 @@ func standbyStatusOf(o *v1alpha1.VolumeObject, now time.Time) StandbyStatus {
 			row.RecoverableUntil = s.RecoverableUntil.Time
 		}
 	}
-	switch node := o.Status.AssignedNode; {
-	case !o.IsStandby() || node == "":
+	switch node := volume.ActivityOf(o).Worker; {
+	case node == "" || !o.IsStandby():
 	case !s.Keeper.Report.Ready:
 		row.LocalCopy = "updating on " + node
 	case s.Keeper.Warm:

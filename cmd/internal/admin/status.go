@@ -18,6 +18,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/sidecar/status"
+	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/health"
 )
 
@@ -54,6 +55,8 @@ type VolumeStatus struct {
 	ServerNode string `json:"serverNode,omitempty"`
 	// Raw is set if pods get the volume as a block device, whose usage is unknown.
 	Raw bool `json:"raw,omitempty"`
+	// Operation is status.operation of the Volume.
+	Operation v1alpha1.Operation `json:"operation,omitzero"`
 
 	tiered     bool  // the volume may have cold data
 	tieringErr error // why the sidecar's tiering figures are missing
@@ -168,7 +171,8 @@ func statusOf(o *v1alpha1.VolumeObject, s *rules.State) VolumeStatus {
 			v.Problems = append(v.Problems, condition.Message)
 		}
 	}
-	if st.Standby.Role == v1alpha1.SiteSuperseded {
+	activity := volume.ActivityOf(o)
+	if v.Operation = activity.Operation(); activity.Is(volume.Superseded) {
 		v.Problems = append(v.Problems, "another site has superseded it; see kubectl remora standby status")
 	}
 	advice := "; kubectl logs -n " + v.Namespace + " " + v.Pod + " -c remora shows the cause"
@@ -236,6 +240,9 @@ func (c *Cluster) printStatus(all []VolumeStatus) error {
 			notes = append(notes, v.Namespace+"/"+v.Name+": remote mount, which no keeper serves; see kubectl remora doctor")
 		} else if v.Remote {
 			notes = append(notes, v.Namespace+"/"+v.Name+": remote mount, served by the keeper on "+v.ServerNode)
+		}
+		if v.Operation.Kind != "" {
+			notes = append(notes, v.Namespace+"/"+v.Name+": "+v.Operation.String())
 		}
 		if v.Download != nil {
 			notes = append(notes, v.Namespace+"/"+v.Name+": "+v.Download.String())

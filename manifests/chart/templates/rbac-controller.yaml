@@ -20,7 +20,7 @@ rules:
 - {apiGroups: [remora.dev], resources: [volumeclasses], verbs: [list, watch]}
 - {apiGroups: [remora.dev], resources: [snapshots], verbs: [get, list, watch, create, patch, delete]}
 - {apiGroups: [remora.dev], resources: [snapshotschedules], verbs: [list, watch]}
-- {apiGroups: [remora.dev], resources: [snapshots/status, snapshotschedules/status], verbs: [update]}
+- {apiGroups: [remora.dev], resources: [snapshots/status, snapshotschedules/status, volumeclasses/status], verbs: [update]}
 - {apiGroups: [""], resources: [nodes], verbs: [list, watch]}
 - {apiGroups: [coordination.k8s.io], resources: [leases], verbs: [list, watch]}
 # To provision, expand and reclaim the volumes of claims.

@@ -25,48 +25,35 @@ func (s *Service) RunClones(ctx context.Context) {
 	var work sync.WaitGroup
 	defer work.Wait()
 	type task struct {
-		of   firstReplicaTask
+		of   volume.Task
 		stop context.CancelFunc
 		done chan struct{}
 	}
 	for running := map[string]task{}; backoff.Sleep(ctx, bindingPoll/4); {
 		for name, t := range running {
-			if taskOf(s.cfg.Cluster.Assigned(name)) != t.of {
+			if a := s.cfg.Cluster.Assigned(name); a.Task() != t.of {
 				t.stop()
 				<-t.done
 				delete(running, name)
 			}
 		}
 		for _, a := range s.cfg.Cluster.View().Volumes {
-			if _, started := running[a.Name]; taskOf(a) != (firstReplicaTask{}) && !started {
+			of := a.Task()
+			if _, started := running[a.Name]; of.Kind != volume.NoTask && !of.Reverts() && !started {
 				ctx, stop := context.WithCancel(ctx)
-				t := task{taskOf(a), stop, make(chan struct{})}
+				t := task{of, stop, make(chan struct{})}
 				running[a.Name] = t
 				work.Go(func() {
 					defer close(t.done)
-					if a.CloneOf != "" {
+					if of.Kind == volume.CloneReplica {
 						s.cloneWithRetry(ctx, a.Name)
 					} else {
-						s.runStandby(ctx, a.Volume)
+						s.runStandby(ctx, a.Volume, of)
 					}
 				})
 			}
 		}
 	}
-}
-
-// firstReplicaTask is the work for a volume without replicas. If it changes, the work starts over.
-type firstReplicaTask struct {
-	cloneOf, group string
-	standby        v1alpha1.StandbyTask // without its report
-}
-
-// taskOf returns zero if a volume needs no such work.
-func taskOf(a podsocket.Assigned) firstReplicaTask {
-	if a.Standby.Report = (v1alpha1.StandbyReport{}); a.CloneOf == "" && a.Standby == (v1alpha1.StandbyTask{}) {
-		return firstReplicaTask{}
-	}
-	return firstReplicaTask{a.CloneOf, a.Group, a.Standby}
 }
 
 func (s *Service) cloneWithRetry(ctx context.Context, name string) {
@@ -83,17 +70,18 @@ func (s *Service) cloneWithRetry(ctx context.Context, name string) {
 }
 
 func (s *Service) clone(ctx context.Context, a podsocket.Assigned) error {
-	q, err := s.awaitQueue(ctx, a.CloneOf)
+	task := a.Task()
+	q, err := s.awaitQueue(ctx, task.Source)
 	if err != nil {
 		return fmt.Errorf("the keeper does not serve the source: %w", err)
 	}
 	var from provision.Source = &provision.Clone{Of: q}
-	if a.RestoredFrom == volume.RestoredFromUpload {
+	if task.ThroughBucket {
 		if from, err = s.uploadClone(ctx, q, a); err != nil {
 			return fmt.Errorf("copy the source to the bucket: %w", err)
 		}
 	}
-	err = provision.Run(ctx, from, &cloneTarget{s: s, name: a.Name, source: a.CloneOf, group: a.Group})
+	err = provision.Run(ctx, from, &cloneTarget{s: s, name: a.Name, source: task.Source, group: a.Group})
 	if errors.Is(err, errCloned) {
 		return nil
 	}

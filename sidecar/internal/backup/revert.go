@@ -19,14 +19,15 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/restore"
 	"github.com/remora-storage/remora/tiering/snapshot"
+	"github.com/remora-storage/remora/volume"
 )
 
 // revertStaging is the directory of a replica in which the log of a point in time is replayed.
 const revertStaging = "revert"
 
 // Revert carries out one phase of the volume's revert. keys and dir are those of its replica.
-func (v *Volume) Revert(ctx context.Context, task v1alpha1.RevertTask, with *cachefs.Reverter, keys *seal.Keys, dir string) error {
-	if err := v.revertPhase(ctx, task, with, keys, dir); err != nil || task.Phase != v1alpha1.RevertWriting {
+func (v *Volume) Revert(ctx context.Context, task volume.Task, with *cachefs.Reverter, keys *seal.Keys, dir string) error {
+	if err := v.revertPhase(ctx, task, with, keys, dir); err != nil || task.Kind != volume.WriteRevert {
 		return err
 	}
 	err := v.storeReverted(ctx)
@@ -53,18 +54,18 @@ func (v *Volume) storeReverted(ctx context.Context) error {
 	return err
 }
 
-func (v *Volume) revertPhase(ctx context.Context, task v1alpha1.RevertTask, with *cachefs.Reverter, keys *seal.Keys, dir string) error {
+func (v *Volume) revertPhase(ctx context.Context, task volume.Task, with *cachefs.Reverter, keys *seal.Keys, dir string) error {
 	if done, err := with.Completed(task.ID); done || err != nil {
 		return err
 	} else if err := v.s.unavailable; err != nil {
 		return err
 	}
-	operation := map[v1alpha1.RevertPhase]string{v1alpha1.RevertVerifying: "verify_revert", v1alpha1.RevertWriting: "revert"}[task.Phase]
+	operation := map[volume.TaskKind]string{volume.VerifyRevert: "verify_revert", volume.WriteRevert: "revert"}[task.Kind]
 	return v.Observe(ctx, operation, func(ctx context.Context) error {
 		name, cfg := v.binding.Name(), &v.s.cfg
 		source := &catalogue.Client{Bucket: v.s.bucketFor(name), Volume: pack.Volume(v.binding.Object().UID), Keys: keys.Copy(), Now: cfg.Now}
 		// The controller keeps the snapshot anyway. A full bucket takes no pin, but can be read.
-		if release, err := source.Hold(ctx, pack.Number(task.Number), name); err == nil {
+		if release, err := source.Hold(ctx, pack.Number(task.Snapshot), name); err == nil {
 			defer release()
 		} else if !errors.Is(err, bucket.ErrNoRoom) {
 			return err
@@ -78,26 +79,29 @@ func (v *Volume) revertPhase(ctx context.Context, task v1alpha1.RevertTask, with
 	})
 }
 
-func (v *Volume) revertTo(ctx context.Context, task v1alpha1.RevertTask, with *cachefs.Reverter, to cachefs.RevertTarget) error {
-	began := time.Now()
-	v.s.cfg.Logger.Info("starting a phase of a revert", "volume", v.binding.Name(), "phase", task.Phase)
+func (v *Volume) revertTo(ctx context.Context, task volume.Task, with *cachefs.Reverter, to cachefs.RevertTarget) error {
+	began, phase := time.Now(), v1alpha1.RevertWriting
+	if task.Kind == volume.VerifyRevert {
+		phase = v1alpha1.RevertVerifying
+	}
+	v.s.cfg.Logger.Info("starting a phase of a revert", "volume", v.binding.Name(), "phase", phase)
 	var counts cachefs.RevertCounts
 	err := meta.CheckNotReverting(to.Get)
-	if err == nil && task.Phase == v1alpha1.RevertVerifying {
+	if err == nil && task.Kind == volume.VerifyRevert {
 		counts, err = with.Verify(ctx, to)
 	} else if err == nil {
 		counts, err = with.Revert(ctx, task.ID, to)
 	}
 	if err == nil {
-		v.s.cfg.Logger.Info("completed a phase of a revert", "volume", v.binding.Name(), "phase", task.Phase,
+		v.s.cfg.Logger.Info("completed a phase of a revert", "volume", v.binding.Name(), "phase", phase,
 			"bytes", counts.Bytes, "keys", counts.Keys, "took", time.Since(began))
 	}
 	return err
 }
 
-func findTarget(ctx context.Context, source *catalogue.Client, task v1alpha1.RevertTask) (*restore.Snapshot, error) {
+func findTarget(ctx context.Context, source *catalogue.Client, task volume.Task) (*restore.Snapshot, error) {
 	if task.Time == "" {
-		return restore.Find(ctx, source, pack.Number(task.Number))
+		return restore.Find(ctx, source, pack.Number(task.Snapshot))
 	}
 	at, err := time.Parse(time.RFC3339Nano, task.Time)
 	if err != nil {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -20,15 +19,17 @@ import (
 	"github.com/remora-storage/remora/tiering/provision"
 	"github.com/remora-storage/remora/tiering/site"
 	"github.com/remora-storage/remora/tiering/snapshot"
+	"github.com/remora-storage/remora/volume"
 )
 
 // followEvery is the pause between two steps of a warm standby, which keeps no store open meanwhile.
 const followEvery = 10 * time.Second
 
-// standby is a keeper's work on one v1alpha1.StandbyTask.
+// standby is a keeper's work on one task of a standby.
 type standby struct {
 	s        *Service
 	object   v1alpha1.Volume // as of the start of the task
+	task     volume.Task
 	manifest atomic.Pointer[pack.Manifest]
 	key      []byte // nil until it has been read, and for an unencrypted volume
 	seeded   bool
@@ -36,21 +37,21 @@ type standby struct {
 
 // runStandby maintains the local copy of a standby, or creates its first replica, and reports the outcome in
 // the Volume object.
-func (s *Service) runStandby(ctx context.Context, o v1alpha1.Volume) {
-	w, operation := &standby{s: s, object: o, seeded: o.Standby.SeedReplica == ""}, "follow"
-	if o.Standby.Promote {
+func (s *Service) runStandby(ctx context.Context, o v1alpha1.Volume, task volume.Task) {
+	w, operation := &standby{s: s, object: o, task: task, seeded: task.SeedReplica == ""}, "follow"
+	if task.Kind == volume.PromoteCopy {
 		operation = "promote"
 	}
 	retry := backoff.Exponential{First: 500 * time.Millisecond, Max: 30 * time.Second, Jitter: true}
 	for pause := time.Duration(0); backoff.Sleep(ctx, pause); {
 		err := s.observed.Do(ctx, o.Name, operation, w.step)
-		if ctx.Err() != nil || err == nil && o.Standby.Promote {
+		if ctx.Err() != nil || err == nil && task.Kind == volume.PromoteCopy {
 			return
 		}
 		if err = errors.Join(err, w.report(ctx, err)); err != nil {
 			s.cfg.Logger.Warn("cannot update a standby, retrying", "volume", o.Name, "err", err)
 			pause = retry.Next()
-		} else if pause = followEvery; o.Standby.Warm {
+		} else if pause = followEvery; task.Warm {
 			retry.Reset()
 		} else {
 			return
@@ -74,8 +75,8 @@ func (w *standby) step(ctx context.Context) error {
 	}
 	source := &catalogue.Client{Bucket: w.s.bucketFor(o.Name), Volume: pack.Volume(o.UID), Keys: keys.Copy(), Now: w.s.cfg.Now,
 		Writer: writerOf(o), LastManifest: &w.manifest}
-	if !o.Standby.Promote {
-		return t.Follow(ctx, source, o.Standby.Warm)
+	if w.task.Kind == volume.FollowBucket {
+		return t.Follow(ctx, source, w.task.Warm)
 	}
 	start, err := site.Start(ctx, source)
 	if err != nil {
@@ -106,7 +107,7 @@ func (w *standby) seed(ctx context.Context, p *snapshot.Place) error {
 	if w.seeded {
 		return nil
 	}
-	task := w.object.Standby
+	task := w.task
 	id, err := diskdir.ParseID(task.SeedReplica)
 	if err == nil {
 		err = p.Seed(ctx, filepath.Join(w.s.cfg.Disks, filepath.Base(task.SeedDisk)), id)
@@ -120,15 +121,10 @@ func (w *standby) seed(ctx context.Context, p *snapshot.Place) error {
 }
 
 func (w *standby) report(ctx context.Context, failure error) error {
-	report := v1alpha1.StandbyReport{Ready: failure == nil}
-	if failure != nil {
-		report.Error = fmt.Sprintf("node %s: %.700s", w.s.cfg.Node, strings.ReplaceAll(failure.Error(), "\n", "; "))
-	}
 	_, err := w.s.cfg.Host.Modify(ctx, w.object.Name, func(o *v1alpha1.Volume) error {
-		if o.Group != w.object.Group || o.Standby.Report == report {
+		if !volume.SetReport(o, w.task, volume.NewReport(w.s.cfg.Node, failure)) {
 			return authority.ErrUnchanged
 		}
-		o.Standby.Report = report
 		return nil
 	})
 	return err

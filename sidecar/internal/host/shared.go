@@ -18,7 +18,7 @@ import (
 func (h *Host) announceShared(all []v1alpha1.Volume) {
 	var names []string
 	for i := range all {
-		if o := &all[i]; o.KeeperOwned() && (h.cfg.concerns(o) || o.OwnerNode == h.cfg.Node) || o.Reverting() && h.cfg.Keeper {
+		if o := &all[i]; o.KeeperOwned() && (h.cfg.concerns(o) || o.OwnerNode == h.cfg.Node) || transition.OwnedForRevert(o) && h.cfg.Keeper {
 			names = append(names, o.Name)
 		}
 	}

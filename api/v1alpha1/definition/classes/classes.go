@@ -16,16 +16,19 @@ import (
 // VolumeClass is a named set of volume settings, defined by an administrator. A pod selects a class
 // with the annotation VOLUME.remora.dev/class.
 // +kubebuilder:resource:categories=remora,scope=Cluster
+// +kubebuilder:subresource:status
 // +kubebuilder:printcolumn:name=Engine,type=string,JSONPath=.spec.engine
 // +kubebuilder:printcolumn:name=Replicas,type=integer,JSONPath=.spec.replicas
 // +kubebuilder:printcolumn:name="Default size",type=string,JSONPath=.spec.defaultSize
 // +kubebuilder:printcolumn:name="Max size",type=string,JSONPath=.spec.maxSize
 // +kubebuilder:printcolumn:name=Age,type=date,JSONPath=.metadata.creationTimestamp
+// +kubebuilder:printcolumn:name=Ready,type=string,JSONPath=`.status.conditions[?(@.type=="Ready")].status`
 type VolumeClass struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata,omitempty"`
 
-	Spec Spec `json:"spec"`
+	Spec   Spec                       `json:"spec"`
+	Status v1alpha1.VolumeClassStatus `json:"status,omitempty"`
 }
 
 // Spec holds the settings of a class.
@@ -48,6 +51,8 @@ type Resources struct {
 
 // Quantities are amounts of CPU and memory.
 type Quantities struct {
-	CPU    intstr.IntOrString `json:"cpu,omitempty"`
+	// CPU is a number of CPUs, such as 500m.
+	CPU intstr.IntOrString `json:"cpu,omitempty"`
+	// Memory is a number of bytes, such as 256Mi.
 	Memory intstr.IntOrString `json:"memory,omitempty"`
 }

@@ -99,7 +99,7 @@ func (r *Reconciler) dropPins(ctx context.Context, o *v1alpha1.VolumeObject, pin
 		return err
 	}
 	if slices.Contains(pins, o.ID()) {
-		if err := inv.ReleaseSource(ctx, v.ID); err != nil || !o.Status.Standby.Inactive() {
+		if err := inv.ReleaseSource(ctx, v.ID); err != nil || !volume.ActivityOf(o).Is(volume.Inactive) {
 			return err
 		}
 	}
@@ -122,7 +122,7 @@ func (r *Reconciler) ReconcilePurge(ctx context.Context, key client.ObjectKey) (
 	ctx, span := r.startSpan(ctx, "controller.purge", t.Volume)
 	defer func() { telemetry.End(span, err) }()
 	inv, v := r.inventoryOf(t.Volume)
-	if t.Volume.Status.Standby.Inactive() { // Release leaves the catalog of another site alone
+	if volume.ActivityOf(t.Volume).Is(volume.Inactive) { // Release leaves the catalog of another site alone
 		err = r.dropPins(ctx, t.Volume, pinsOfSite(t.Volume))
 	}
 	if err == nil {

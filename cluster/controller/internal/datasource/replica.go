@@ -17,7 +17,7 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// cloneReplica takes the next step of a clone without a bucket. The keeper on status.assignedNode
+// cloneReplica takes the next step of a clone without a bucket. The keeper on the worker node
 // copies its replica of the source and joins the volume. The other replicas are then rebuilt from that
 // one.
 func (r *Volumes) cloneReplica(ctx context.Context, o *v1alpha1.VolumeObject) error {
@@ -26,15 +26,15 @@ func (r *Volumes) cloneReplica(ctx context.Context, o *v1alpha1.VolumeObject) er
 		if err := r.registerUpload(ctx, o); err != nil {
 			return err
 		}
-		v.Phase, v.AssignedNode = v1alpha1.VolumeReady, ""
-		volume.Grow(&v, nil)
+		volume.CompleteFirstReplica(&v)
 		if node := o.Status.Source.Node; node != "" {
 			volume.BringTo(&v, node, func(string) bool { return false })
 		}
 		return r.update(ctx, o, v)
 	}
 	from, key, reader := &v1alpha1.VolumeObject{}, client.ObjectKey{Namespace: o.Namespace, Name: o.Status.Source.Volume}, r.Cached
-	if v.AssignedNode == "" { // the cache could show a source as empty that no longer is
+	worker := volume.Worker(&v)
+	if worker == "" { // the cache could show a source as empty that no longer is
 		reader = r.Live
 	}
 	switch err := reader.Get(ctx, key, from); {
@@ -43,9 +43,9 @@ func (r *Volumes) cloneReplica(ctx context.Context, o *v1alpha1.VolumeObject) er
 			"this claim", key.Namespace, key.Name)
 	case err != nil:
 		return err
-	case v.AssignedNode == "" && NeverWritten(from):
+	case worker == "" && NeverWritten(from):
 		return r.startEmpty(ctx, o)
-	case v.AssignedNode == "":
+	case worker == "":
 		// The source may have grown while its pod ran. From here on, the keeper checks the size.
 		if err := r.checkFitOfVolume(o, from); err != nil {
 			return err
@@ -53,16 +53,17 @@ func (r *Volumes) cloneReplica(ctx context.Context, o *v1alpha1.VolumeObject) er
 		r.chooseUpload(o, &v, from)
 	}
 	nodes, err := KeeperNodes(ctx, r.Live, r.State(), from)
-	if err != nil || slices.Contains(nodes, v.AssignedNode) {
+	if err != nil || slices.Contains(nodes, worker) {
 		return err
 	}
-	if v.AssignedNode = nodes[0]; slices.Contains(nodes, o.Status.Source.Node) {
-		v.AssignedNode = o.Status.Source.Node
+	if worker = nodes[0]; slices.Contains(nodes, o.Status.Source.Node) {
+		worker = o.Status.Source.Node
 	}
+	volume.SetWorker(&v, worker)
 	volume.AdvanceEpoch(&v, from.Status.Epoch-min(v.Epoch, from.Status.Epoch))
 	if err = r.update(ctx, o, v); err == nil {
 		r.progress(ctx, o, "node %s is copying its replica of claim %s; failures are events of Volume %s",
-			v.AssignedNode, from.Spec.Claim, o.Name)
+			worker, from.Spec.Claim, o.Name)
 	}
 	return err
 }
@@ -74,7 +75,8 @@ func (r *Volumes) chooseUpload(o *v1alpha1.VolumeObject, v *v1alpha1.Volume, fro
 	if !from.Status.Cold.Bound() || class.Bucket.URL == "" || !spec.EvictionOf(class).Enabled() {
 		return
 	}
-	v.RestoredFrom, v.FSType = volume.RestoredFromUpload, o.Spec.FS
+	volume.CloneThroughBucket(v)
+	v.FSType = o.Spec.FS
 	if cold := &o.Status.Cold; !cold.Bound() {
 		cold.Class, cold.Bucket = o.Spec.Class, class.Bucket.URL
 	}
@@ -83,7 +85,7 @@ func (r *Volumes) chooseUpload(o *v1alpha1.VolumeObject, v *v1alpha1.Volume, fro
 
 // registerUpload lists such a clone in the bucket, with its wrapped key, before its claim is bound.
 func (r *Volumes) registerUpload(ctx context.Context, o *v1alpha1.VolumeObject) error {
-	if o.Status.RestoredFrom != volume.RestoredFromUpload {
+	if !volume.ClonedThroughBucket(new(o.Volume())) {
 		return nil
 	}
 	listed := inventory.Volume{Name: o.Spec.Claim, ID: pack.Volume(o.ID()), KeyID: o.Status.KeyID}

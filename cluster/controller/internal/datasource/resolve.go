@@ -16,9 +16,9 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/tiering/inventory"
+	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/needs"
 	"github.com/remora-storage/remora/volume/pvc"
-	"github.com/remora-storage/remora/webhook/spec"
 )
 
 // resolve takes the next step toward recording in status.source where a volume's data comes from.
@@ -38,6 +38,13 @@ func (r *Volumes) resolve(ctx context.Context, o *v1alpha1.VolumeObject) error {
 		return r.chooseMethod(ctx, o)
 	}
 	h := temporarySnapshot(o)
+	if r.needsOtherMethod(ctx, o) {
+		if err := r.deleteSnapshot(ctx, h); err != nil {
+			return err
+		}
+		o.Status.Source.Class = ""
+		return r.update(ctx, o, o.Volume())
+	}
 	key := client.ObjectKey{Namespace: h.Namespace, Name: h.Name}
 	// The Snapshot is also missing after its release, which the cached Volume may not show yet.
 	if apierrors.IsNotFound(r.Cached.Get(ctx, key, &v1alpha1.Snapshot{})) {
@@ -53,6 +60,15 @@ func (r *Volumes) resolve(ctx context.Context, o *v1alpha1.VolumeObject) error {
 		return errors.New(st.Message)
 	}
 	return err
+}
+
+// needsOtherMethod reports whether the temporary snapshot of a clone has failed, and its source no longer
+// admits another one, for example because it has been superseded since.
+func (r *Volumes) needsOtherMethod(ctx context.Context, o *v1alpha1.VolumeObject) bool {
+	h, s := temporarySnapshot(o), &v1alpha1.Snapshot{}
+	from := r.State().VolumeNamed(h.Namespace, o.Status.Source.Name)
+	return from != nil && volume.ActivityOf(from).Admit(volume.ToSnapshot).Verdict == volume.Refuse &&
+		r.Cached.Get(ctx, client.ObjectKey{Namespace: h.Namespace, Name: h.Name}, s) == nil && s.Status.Phase == v1alpha1.SnapshotFailed
 }
 
 // temporarySnapshot returns the snapshot that is taken to clone a claim.
@@ -108,11 +124,13 @@ func (r *Volumes) chooseMethod(ctx context.Context, o *v1alpha1.VolumeObject) er
 	if err := r.checkFitOfVolume(o, from); err != nil {
 		return err
 	}
-	switch {
-	case from.IsStandby():
-		return fmt.Errorf("the claim is a standby; fix: instead of a dataSource, use the annotation %s/%s: %s@latest",
-			spec.Domain, spec.AttrFrom, from.ID())
-	case from.Status.Standby.Role == v1alpha1.SiteSuperseded && !o.Spec.ReadOnly && from.Namespace == o.Namespace:
+	switch a := volume.ActivityOf(from); {
+	case a.Admit(volume.ToClone).Verdict != volume.Admit:
+		return a.Admit(volume.ToClone).Err()
+	case a.Is(volume.Superseded) && (o.Spec.ReadOnly || from.Namespace != o.Namespace):
+		return errors.New("the claim was superseded, so only a writable claim of its own namespace can clone it; fix: " +
+			"clone it there first, and use that clone as the dataSource")
+	case a.Is(volume.Superseded):
 		source.Volume = from.Name // it may not store snapshots
 	case r.bucketURL(from.Spec.Class) != "" && r.bucketURL(o.Spec.Class) != "":
 		source.Class = from.Spec.Class
@@ -219,5 +237,6 @@ func (r *Volumes) startEmpty(ctx context.Context, o *v1alpha1.VolumeObject) erro
 
 // NeverWritten reports whether a Volume, as just read from the API server, is certain to be empty.
 func NeverWritten(o *v1alpha1.VolumeObject) bool {
-	return o.Status.Phase == v1alpha1.VolumePending && !o.HadPod() && o.Spec.From == "" && !o.AwaitsSource()
+	return o.Status.Phase == v1alpha1.VolumePending && !o.HadPod() && o.Spec.From == "" &&
+		!volume.ActivityOf(o).Is(volume.AwaitingData)
 }

@@ -105,7 +105,7 @@ func (r *Volumes) Reconcile(ctx context.Context, h pvc.Handle) (reconcile.Result
 	case o.Status.Source.Kind == "":
 		r.reported.Delete(h)
 		return reconcile.Result{}, nil
-	case o.AwaitsSource() && o.DeletionTimestamp == nil:
+	case volume.ActivityOf(o).Is(volume.Cloning|volume.Importing) && o.DeletionTimestamp == nil:
 		err := r.prepare(ctx, o)
 		r.warn(ctx, o, "ProvisioningFailed", err)
 		return reconcile.Result{RequeueAfter: prepareEvery}, err

@@ -87,3 +87,6 @@ func sameKey(a, b string) bool {
 	second, errB := recoverykey.ParsePublic(b)
 	return errA == nil && errB == nil && first.ID() == second.ID()
 }
+
+// Tenant returns the namespace whose workers the rotation uses.
+func (r Rotation) Tenant() string { return r.Namespace }

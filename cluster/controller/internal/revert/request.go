@@ -116,7 +116,9 @@ func (p planner) volumesOf(ctx context.Context, leader *v1alpha1.VolumeObject) (
 		return all, checkReplacement(s, all)
 	}
 	for _, o := range all {
-		if err := p.checkVolume(o, leader); err != nil {
+		if err := volume.ActivityOf(o).Admit(volume.ToRevert).Err(); err != nil {
+			return nil, err
+		} else if err := p.checkVolume(o, leader); err != nil {
 			return nil, fmt.Errorf("volume %s %w", userName(p.state, o), err)
 		}
 	}
@@ -125,13 +127,11 @@ func (p planner) volumesOf(ctx context.Context, leader *v1alpha1.VolumeObject) (
 
 func (p planner) checkVolume(o, leader *v1alpha1.VolumeObject) error {
 	switch url := p.state.Classes[o.Spec.Class].Bucket.URL; {
-	case o.Status.Standby.Inactive():
-		return errors.New("is not active at this site; fix: revert it at the active site")
 	case o.Spec.ReadOnly:
 		return errors.New("is ReadOnlyMany, and never changes; fix: create a claim from the other snapshot")
 	case o.DeletionTimestamp != nil || o.Status.Phase != v1alpha1.VolumeReady:
 		return errors.New("has never been mounted, or is being deleted; fix: restore the snapshot to a new claim")
-	case o.Status.Revert.Active():
+	case o.Status.Revert.Active(): // only its own leader can replace it
 		return fmt.Errorf("is being reverted to %s; fix: wait for that revert", target(&o.Status.Revert))
 	case url == "":
 		return fmt.Errorf("has class %s, which has no bucket; fix: give the class the bucket that holds the snapshot", o.Spec.Class)

@@ -36,6 +36,8 @@ const (
 	etcd
 	reverts // and groups
 	endOfTopics
+	twoSites // only in the seeds with standbys
+	oneSite  // never in those
 
 	everywhere topic = endOfTopics - 1
 	anywhere   topic = 0 // a fault that half of all seeds have
@@ -73,9 +75,17 @@ func actions() []action {
 		{"delete a VolumeSnapshot", user, 5, sources | repairs | classes | etcd, (*world).deleteSomeVolumeSnapshot},
 		{"delete a Snapshot", user, 2, retention | sources | reverts, (*world).deleteSnapshot},
 
+		{"demote a claim", user, 8, twoSites, (*world).demote},
+		{"promote a claim", user, 8, twoSites, (*world).promote},
+		{"discard a superseded claim", user, 5, twoSites, (*world).discard},
+		{"create a standby", user, 1, twoSites, (*world).createStandby},
+		{"the other site takes a volume over", user, 6, twoSites, (*world).takeOverSomewhere},
+		{"the other site writes", user, 3, twoSites, (*world).writeElsewhere},
+		{"the other site releases a volume", user, 3, twoSites, (*world).releaseSomewhere},
+
 		{"change a class", user, 2, classes | retention, (*world).changeClass},
-		{"change the bucket of a class", user, 3, classes | keys, (*world).changeBucket},
-		{"delete or recreate a class", user, 4, classes | keys, (*world).toggleClass},
+		{"change the bucket of a class", user, 3, classes | keys | oneSite, (*world).changeBucket},
+		{"delete or recreate a class", user, 4, classes | keys | oneSite, (*world).toggleClass},
 		{"change the class of a workload", user, 3, classes | keys, (*world).changeWorkloadClass},
 		{"rotate the wrapping key", user, 6, keys, (*world).rotateWrappingKey},
 		{"rotate the recovery key", user, 1, keys, (*world).rotateRecoveryKey},
@@ -97,12 +107,12 @@ func actions() []action {
 		{"a watch stalls", fault, 3, anywhere, (*world).stallCache},
 		{"the API server is flaky", fault, 1, anywhere, (*world).disturbAPI},
 		{"etcd is backed up", fault, 4, etcd, (*world).backUpEtcd},
-		{"etcd is restored", fault, 4, etcd, (*world).restoreEtcd},
-		{"etcd is restored during a revert", fault, 4, reverts, (*world).restoreDuringRevert},
+		{"etcd is restored", fault, 4, etcd | oneSite, (*world).restoreEtcd},
+		{"etcd is restored during a revert", fault, 4, reverts | oneSite, (*world).restoreDuringRevert},
 		{"a clock is skewed", fault, 1, anywhere, (*world).skewClock},
 		{"the bucket is down", fault, 1, anywhere, (*world).stopBucket},
 		{"the bucket is flaky", fault, 1, anywhere, (*world).disturbBucket},
-		{"a catalog is lost", fault, 6, repairs, (*world).loseCatalog},
+		{"a catalog is lost", fault, 6, repairs | oneSite, (*world).loseCatalog},
 		{"the key service is down", fault, 1, keys, (*world).stopKeyService},
 	}
 }
@@ -121,7 +131,14 @@ func (w *world) chooseActions() (choices []action) {
 		topics = append(topics, t)
 	}
 	chosen := oneOf(w, topics...) | oneOf(w, 0, oneOf(w, topics...))
+	excluded := twoSites
+	if w.standbys {
+		chosen, excluded = twoSites|oneOf(w, reverts, sources, reverts|sources, chosen), oneSite
+	}
 	for _, a := range actions() {
+		if a.topics&excluded != 0 {
+			continue
+		}
 		if a.topics&chosen != 0 || a.topics == anywhere && w.chance(50) || w.chance(10) {
 			for range a.weight * oneOf(w, 1, 1, 3) {
 				choices = append(choices, a)

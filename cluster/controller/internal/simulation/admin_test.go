@@ -51,12 +51,16 @@ func newRecoveryKey() string {
 }
 
 // installClasses creates the VolumeClasses, each with a StorageClass of the same name.
-func (w *world) installClasses() {
+func (w *world) installClasses(adjust func(*v1alpha1.VolumeClass, *storagev1.StorageClass)) {
 	w.admin.recoveryKey = newRecoveryKey()
 	for _, url := range []string{oneOf(w, firstBucket, firstBucket, firstBucket, ""), oneOf(w, firstBucket, secondBucket, "")} {
 		class := &v1alpha1.VolumeClass{TypeMeta: metav1.TypeMeta{APIVersion: v1alpha1.APIVersion,
 			Kind: v1alpha1.KindVolumeClass},
 			ObjectMeta: named("", w.newName("class"))}
+		if w.standbys {
+			url = firstBucket
+			class.Spec.Ship, class.Spec.Standby = "30s", &v1alpha1.StandbyPolicy{}
+		}
 		w.setBucket(class, url)
 		w.setPolicy(class)
 		w.admin.classes = append(w.admin.classes, class)
@@ -66,12 +70,15 @@ func (w *world) installClasses() {
 		} else if w.remote {
 			class.Spec.Locality = v1alpha1.LocalityPreferred
 		}
+		storage := &storagev1.StorageClass{ObjectMeta: named("", class.Name), Provisioner: pvc.Driver, Parameters: parameters,
+			VolumeBindingMode: new(oneOf(w, storagev1.VolumeBindingImmediate, storagev1.VolumeBindingWaitForFirstConsumer))}
+		if adjust != nil {
+			adjust(class, storage)
+		}
 		if !w.applyClass(nil, class) {
 			panic("the webhook refuses a new class")
 		}
-		w.create(&storagev1.StorageClass{ObjectMeta: named("", class.Name), Provisioner: pvc.Driver,
-			Parameters:        parameters,
-			VolumeBindingMode: new(oneOf(w, storagev1.VolumeBindingImmediate, storagev1.VolumeBindingWaitForFirstConsumer))})
+		w.create(storage)
 	}
 }
 
@@ -89,6 +96,9 @@ func (w *world) setPolicy(class *v1alpha1.VolumeClass) {
 	if s.Bucket.URL != "" {
 		s.EvictAbove, s.Snapshots.Keep = oneOf(w, "", "", "", "1Gi"), oneOf(w, nil, new(1), new(2))
 		s.Restore = oneOf(w, "", "", v1alpha1.RestoreLazy, v1alpha1.RestoreFull)
+	}
+	if s.Standby != nil {
+		s.Standby = &v1alpha1.StandbyPolicy{Warm: s.EvictAbove == "" && w.chance(50)}
 	}
 }
 

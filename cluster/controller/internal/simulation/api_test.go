@@ -143,6 +143,7 @@ func (w *world) commit(o client.Object, removed bool) {
 		if v, ok := o.(*v1alpha1.VolumeObject); ok {
 			w.promises.noteUse(v.ID(), v.Spec.Class)
 			w.noteImport(v)
+			w.noteDemotion(v)
 		}
 	}
 	w.api.objects.apply(reflect.TypeOf(o), o, removed)
@@ -203,10 +204,11 @@ func (w *world) describe(object client.Object) string {
 	case *v1alpha1.VolumeObject:
 		st := &o.Status
 		return fmt.Sprintf("id=%.8s class=%s claim=%s size=%d phase=%s owner=%s@%s nodes=%v members=[%s] from=%q "+
-			"source=%s/%s/%s@%d cold=%v evict=%d independent=%t garbage=%d revert=%s", o.ID(), o.Spec.Class, o.Spec.Claim,
+			"source=%s/%s/%s@%d cold=%v evict=%d independent=%t garbage=%d revert=%s site=%s", o.ID(), o.Spec.Class, o.Spec.Claim,
 			o.Spec.Size>>30, st.Phase, st.OwnerPod, st.OwnerNode, st.Nodes, volume.Describe(new(o.Volume())), o.Spec.From,
 			st.Source.Name, st.Source.Class+st.Source.Volume, st.Source.ID, st.Source.Number, st.Cold, st.EvictAbove,
-			st.Independent, len(st.Garbage), st.Revert.Request+string(st.Revert.Phase)+st.Revert.Message)
+			st.Independent, len(st.Garbage), st.Revert.Request+string(st.Revert.Phase)+st.Revert.Message,
+			string(st.Standby.Role)+" "+st.Standby.Message)
 	case *v1alpha1.VolumeClass:
 		return fmt.Sprintf("replicas=%d bucket=%s evict=%s keepFor=%s", *o.Spec.Replicas, o.Spec.Bucket.URL,
 			o.Spec.EvictAbove, o.Spec.KeepFor)

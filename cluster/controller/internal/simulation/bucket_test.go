@@ -229,6 +229,7 @@ func (r snapshotRef) String() string {
 // storedSnapshot is what was read from the objects of a snapshot.
 type storedSnapshot struct {
 	version version
+	epoch   uint64
 	size    int64
 	key     []byte
 	packs   []string
@@ -276,7 +277,7 @@ func (r snapshotRef) download(keys *seal.Keys) (*storedSnapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &storedSnapshot{size: m.Size}
+	s := &storedSnapshot{size: m.Size, epoch: uint64(m.Position.Epoch)}
 	for _, p := range m.Packs {
 		s.packs = append(s.packs, r.volume.Pack(p.ID))
 	}

@@ -190,6 +190,7 @@ func (w *world) write(pod *corev1.Pod, o *v1alpha1.VolumeObject) bool {
 	if o.KeeperOwned() && w.servingKeeper(o) == nil || w.isHeld(o) || !w.commitState(o, state{next, g.epoch}) {
 		return false
 	}
+	w.violate("a released volume is not written", w.checkNotReleased(o))
 	w.node(pod.Spec.NodeName).observe(o) // a sidecar learns of a new size from its node
 	p.writes = append(p.writes, write{parent: p.latest[o.ID()], size: o.Spec.Size, volume: o.ID()})
 	p.latest[o.ID()], p.expected[dataName(pod)], p.writtenTo[dataName(pod)] = next, next, o.ID()
@@ -284,14 +285,18 @@ func (w *world) undelete() bool {
 
 func (w *world) deleteClaim() bool {
 	claim := pick[*corev1.PersistentVolumeClaim](w, nil)
-	if claim == nil {
-		return false
+	if claim != nil {
+		w.removeClaim(claim)
 	}
+	return claim != nil
+}
+
+// removeClaim deletes a claim and its workloads.
+func (w *world) removeClaim(claim *corev1.PersistentVolumeClaim) {
 	for _, set := range w.workloadsOf(claim) {
 		w.remove(set)
 	}
 	w.remove(claim)
-	return true
 }
 
 // deleteWorkload leaves a claim behind unless the workload owns it, and a Volume unless its class

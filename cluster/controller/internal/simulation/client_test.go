@@ -217,7 +217,8 @@ func validateUpdate(current, next client.Object) error {
 	case *v1alpha1.VolumeObject:
 		now := next.(*v1alpha1.VolumeObject)
 		if now.Spec.Size < was.Spec.Size || now.Status.Epoch < was.Status.Epoch ||
-			was.Status.Phase == v1alpha1.VolumeReady && now.Status.Phase != v1alpha1.VolumeReady {
+			was.Status.Phase == v1alpha1.VolumeReady && now.Status.Phase != v1alpha1.VolumeReady &&
+				now.Status.Standby.Demotions == was.Status.Standby.Demotions {
 			return apierrors.NewBadRequest("the size, epoch and phase of a Volume cannot go back")
 		}
 	case *corev1.Secret:

@@ -180,9 +180,7 @@ func (n *node) evict(r *record, p *replica) {
 
 // movePin moves a replica's pin to a snapshot of its own volume, or removes the pin if to is 0.
 func (n *node) movePin(r *record, p *replica, to pack.Number) error {
-	o := r.object
-	own := &catalogue.Client{Bucket: n.w.nodeBucket(o.Namespace, bucketOf(o)), Volume: pack.Volume(o.ID()),
-		Keys: sealKeys(r.key, o.Namespace), Now: n.now}
+	o, own := r.object, n.catalog(r, bucketOf(r.object))
 	c, err := own.Catalogue(n.w.ctx)
 	if err != nil {
 		return err

@@ -16,9 +16,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 
 	"github.com/remora-storage/remora/cluster/controller"
+	"github.com/remora-storage/remora/cluster/controller/internal/access"
 	"github.com/remora-storage/remora/cluster/controller/internal/workers"
 	"github.com/remora-storage/remora/cluster/controller/rules"
-	"github.com/remora-storage/remora/cluster/controller/snapshots"
 	"github.com/remora-storage/remora/internal/snapshotapi"
 	"github.com/remora-storage/remora/volume/health"
 )
@@ -64,7 +64,8 @@ func (w *world) startController() {
 			DrainedAfter: 3 * time.Minute, GarbageAfter: time.Minute, Rebalance: w.moves.policy}}
 	in := controller.Environment{Live: liveClient{incarnation: c}, NewCache: c.newCache, Keys: c.keys(),
 		Reports: c.reports, Pause: c.pause,
-		Connections: snapshots.Connections{OpenBucket: c.openBucket, CallSidecar: c.callSidecar, Schedule: c.add}}
+		Connections: controller.Connections{Schedule: c.add,
+			Connections: access.Connections{OpenBucket: c.openBucket, CallSidecar: c.callSidecar}}}
 	go func() {
 		err := controller.Lead(c.ctx, cfg, in)
 		if c.await(c.ctx, "exit", 0) == nil {
@@ -171,7 +172,7 @@ func (w *world) startPass() {
 
 // add implements workers.Scheduler.
 func (c *incarnation) add(t workers.Task) {
-	if t.Reconciler == "bucket-check" { // only tests the connection through a keeper
+	if t.Reconciler == "bucket-check" || t.Reconciler == "class-status" { // only report on the connection through a keeper
 		return
 	}
 	c.mu.Lock()

@@ -124,7 +124,7 @@ func (w *world) checkGroupContents() error {
 		w.counts["outcome: a ready group is checked"]++
 		for i, m := range g.Members {
 			for v := versions[i] + 1; v < versions[1-i]; v++ {
-				if w.promises.writes[v].volume == string(m.ID) {
+				if earlier := w.promises.writes[v]; earlier.volume == string(m.ID) && !earlier.unrelated {
 					return fmt.Errorf("content %s has version %d, but not the earlier version %d of %s", c.Name, versions[1-i], v, m.Volume)
 				}
 			}

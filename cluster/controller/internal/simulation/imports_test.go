@@ -21,10 +21,13 @@ func (w *world) handOver() bool {
 	if o == nil || o.Spec.ReadOnly || o.Status.ImportedFrom != "" || len(w.pvsOf(o)) != 1 || deleting(w.pvsOf(o)[0]) {
 		return false
 	}
-	for _, set := range w.workloadsOf(old) {
-		w.remove(set)
-	}
-	w.remove(old)
+	w.handOverClaim(old, o)
+	return true
+}
+
+// handOverClaim returns the new claim.
+func (w *world) handOverClaim(old *corev1.PersistentVolumeClaim, o *v1alpha1.VolumeObject) *corev1.PersistentVolumeClaim {
+	w.removeClaim(old)
 	claim := w.newClaim(map[string]string{"shop": "lab", "lab": "shop"}[old.Namespace], *old.Spec.StorageClassName, requestOf(old))
 	claim.Spec.VolumeMode = old.Spec.VolumeMode
 	claim.Spec.VolumeName = old.Spec.VolumeName
@@ -33,7 +36,7 @@ func (w *world) handOver() bool {
 		pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
 		pv.Spec.ClaimRef = &corev1.ObjectReference{Namespace: claim.Namespace, Name: claim.Name, UID: claim.UID}
 	})
-	return true
+	return claim
 }
 
 // volumeOfClaim returns the Volume that a claim is bound to or has imported, or nil. claim may be nil.

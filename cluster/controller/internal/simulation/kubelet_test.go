@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/health"
 	"github.com/remora-storage/remora/volume/pvc"
@@ -97,7 +98,7 @@ func (n *node) admit(pod *corev1.Pod, o *v1alpha1.VolumeObject) *v1alpha1.Volume
 	case n.mounts[pod.UID] != nil && o.Status.OwnerUID == self.UID:
 		return o
 	case claim != nil && (o.Labels[pvc.LabelUID] != string(claim.UID) || w.class(o.Spec.Class) == nil),
-		o.AwaitsSource(), !volume.AdmitsDuringRevert(o, self.UID):
+		volume.ActivityOf(o).AdmitPod(self.UID).Verdict != volume.Admit:
 		return nil
 	case deleting(o) && n.mounts[pod.UID] == nil:
 		if claim != nil {
@@ -201,13 +202,18 @@ func (n *node) openSnapshot(pod *corev1.Pod, o *v1alpha1.VolumeObject) bool {
 // task.
 func (n *node) cloneReplica(r *record) {
 	o := r.object
-	if !o.ClonedOn(n.name) || o.Status.Phase != v1alpha1.VolumePending {
+	_, cloneOf := volume.KeeperOn(o, n.name, "")
+	task, _ := volume.TaskOf(new(o.Volume()), cloneOf)
+	if task.Kind != volume.CloneReplica || o.Status.Phase != v1alpha1.VolumePending {
 		return
 	}
-	source := find[*v1alpha1.VolumeObject](n.w.api.objects, o.Namespace, o.Status.Source.Volume)
+	source := find[*v1alpha1.VolumeObject](n.w.api.objects, o.Namespace, task.Source)
 	_, err := n.freezable(source)
 	if err == nil {
 		err = n.loadKey(r, true)
+	}
+	if err == nil && n.w.groupOf(source).reverting != "" {
+		err = cachefs.ErrReverting
 	}
 	if err == nil && source.Spec.Size > o.Spec.Size {
 		err = fmt.Errorf("the source has grown to %d bytes", source.Spec.Size)
@@ -216,6 +222,9 @@ func (n *node) cloneReplica(r *record) {
 		n.warn(o, "CloneFailed", err)
 	} else if n.hasCopied(r) {
 		n.w.count("outcome: a replica is cloned")
+		if volume.ActivityOf(source).Is(volume.Superseded) {
+			n.w.count("outcome: a superseded volume is cloned")
+		}
 		n.addReplica(r, &replica{filled: true, state: n.w.groupOf(source).state}, sealKeys(r.key, o.Namespace).ID())
 	}
 }

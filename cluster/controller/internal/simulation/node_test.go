@@ -134,6 +134,7 @@ func (n *node) turn() {
 			n.cloneReplica(r)
 			n.runOwner(r)
 			n.runRevert(r)
+			n.runStandby(r)
 			n.runSidecar(r)
 		}
 	}
@@ -342,7 +343,7 @@ func (n *node) reportReplica(o *v1alpha1.VolumeObject, m v1alpha1.Member) (r hea
 		}
 		return r
 	}
-	r.State, r.Format, r.Size = report.Syncing, v1alpha1.FormatCold, o.Spec.Size
+	r.State, r.Format, r.Size = report.Syncing, v1alpha1.FormatStandby, o.Spec.Size
 	if o.KeeperOwned() && n.w.servingKeeper(o) == n || !o.KeeperOwned() && n.mounts[types.UID(o.Status.OwnerUID)] != nil {
 		r.Usage = health.Usage{Bytes: uint64(o.Spec.Size), UsedBytes: uint64(contentOf(o))}
 	}

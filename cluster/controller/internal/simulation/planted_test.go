@@ -23,7 +23,7 @@ func TestPlantedBugs(t *testing.T) {
 		simulation = controller + "internal/simulation/"
 	)
 	replace := func(file, old, new string) planted.Edit { return planted.Edit{File: file, Old: old, New: new} }
-	noGuard := replace(controller+"snapshots/bucket.go", "protection.NewGuard(r.Live, at.namespace)", `protection.NewGuard(r.Live, "other")`)
+	noGuard := replace(controller+"internal/access/access.go", "protection.NewGuard(c.Live, namespace)", `protection.NewGuard(c.Live, "other")`)
 	for _, bug := range []struct {
 		name, violates string
 		edits          []planted.Edit
@@ -75,7 +75,7 @@ func TestPlantedBugs(t *testing.T) {
 		{"a revert does not wait for its safety snapshot", "can be undone", []planted.Edit{
 			replace(controller+"internal/revert/phases.go", "v1alpha1.RevertSaving), nil", "v1alpha1.RevertVerifying), nil")}},
 		{"a pod is admitted during a revert", "revert", []planted.Edit{
-			replace("volume/revert.go", "st.Revert.Phase == v1alpha1.RevertWaiting && uses", "st.Revert.Phase == v1alpha1.RevertWriting || uses")}},
+			replace("volume/admission.go", `Writing", row{wait,`, `Writing", row{yes,`)}},
 		{"a restore of etcd leaves a revert unfinished", "revert", []planted.Edit{
 			replace("volume/revert.go", "o.Status.Revert = *s.DeepCopy()", "")}},
 		{"a restore of etcd repeats a revert", "one request reverts once", []planted.Edit{
@@ -99,8 +99,14 @@ func TestPlantedBugs(t *testing.T) {
 			replace(controller+"passes.go", "p.decider.ShouldHandOver()", "false")}},
 		{"an isolated controller places volumes", "missing reports", []planted.Edit{
 			replace(controller+"rules/replicas.go", "if p.isolated {", "if false {")}},
+		{"a demotion does not wait for a revert", "a demotion loses nothing", []planted.Edit{
+			replace(controller+"internal/standby/request.go", "case refusal != nil:", "case refusal != nil && role != v1alpha1.SiteActive:")}},
+		{"a demotion stores no final snapshot", "loses nothing", []planted.Edit{
+			replace(controller+"internal/standby/demotion.go", " && s.o.Status.Epoch == s.status.PromotedEpoch", "")}},
+		{"a superseded volume admits pods", "only the active site admits pods", []planted.Edit{
+			replace("volume/admission.go", `"superseded", row{no,`, `"superseded", row{yes,`)}},
 		{"a clone starts empty", "no claim gets an empty", []planted.Edit{
-			replace(datasource+"replica.go", `v.AssignedNode == "" && NeverWritten(from)`, `v.AssignedNode == "" && from != nil`)}},
+			replace(datasource+"replica.go", `worker == "" && NeverWritten(from)`, `worker == "" && from != nil`)}},
 	} {
 		t.Run(bug.name, func(t *testing.T) {
 			out := planted.Run(t, root, bug.edits, "-ldflags=-w", filepath.Join(root, simulation), "-run", "^TestSimulation$", "-seeds=1000")

@@ -15,6 +15,8 @@ type write struct {
 	parent version
 	size   int64 // of the volume, which the write may have filled
 	volume string
+	// unrelated is set for a write of the other site, and for one that was discarded.
+	unrelated bool
 }
 
 // promises is what users have been acknowledged, and what they have given up.

@@ -129,5 +129,5 @@ func (w *world) isUnlistedClient(pod *corev1.Pod) bool {
 		return false
 	}
 	o := w.volumeOfPod(pod)
-	return o != nil && o.Shared() && new(o.Volume()).Client(string(pod.UID)) == nil
+	return o != nil && o.Shared() && !volume.ActivityOf(o).Is(volume.Superseded) && new(o.Volume()).Client(string(pod.UID)) == nil
 }

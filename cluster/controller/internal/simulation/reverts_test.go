@@ -92,15 +92,16 @@ func (w *world) restartRevertedPods() {
 
 // runRevert takes the next step of a revert, if this node's keeper can. Writing takes two turns or more.
 func (n *node) runRevert(r *record) {
-	w, o, task := n.w, r.object, r.object.RevertTask()
-	if _, behind := n.freezable(o); task.ID == "" || task.Report.Done || behind != nil {
+	w, o := n.w, r.object
+	task, last := volume.TaskOf(new(o.Volume()), "")
+	if _, behind := n.freezable(o); !task.Reverts() || last.Done || behind != nil {
 		return
 	}
-	g, report := w.groupOf(o), v1alpha1.RevertReport{Done: true}
+	g, report := w.groupOf(o), volume.Report{Done: true}
 	b, err := w.resolve(o.Namespace, bucketOf(o))
 	var target *storedSnapshot
 	if err == nil && g.reverted != task.ID {
-		target, err = snapshotRef{b, pack.Volume(o.ID()), pack.Number(task.Number)}.readWith(r.key)
+		target, err = snapshotRef{b, pack.Volume(o.ID()), pack.Number(task.Snapshot)}.readWith(r.key)
 		report.Unusable = err != nil
 	}
 	switch {
@@ -108,7 +109,7 @@ func (n *node) runRevert(r *record) {
 		report.Done, report.Error = false, err.Error()
 	case time.Now().Before(w.faults.bucketDown):
 		return
-	case task.Phase == v1alpha1.RevertVerifying || g.reverted == task.ID:
+	case task.Kind == volume.VerifyRevert || g.reverted == task.ID:
 	case g.reverting != task.ID:
 		w.violate("a revert begins only when it can be undone", w.checkRevertMayBegin(o))
 		g.reverting = task.ID
@@ -119,8 +120,8 @@ func (n *node) runRevert(r *record) {
 	default:
 		return
 	}
-	if report != task.Report {
-		n.modify(r, func(v *v1alpha1.Volume) { v.Revert.Report = report })
+	if report != last {
+		n.modify(r, func(v *v1alpha1.Volume) { volume.SetReport(v, task, report) })
 	}
 }
 
@@ -136,6 +137,9 @@ func (n *node) finishRevert(r *record, id string) {
 	w.commitState(o, state{next, max(o.Status.Epoch, g.epoch) + 1})
 	p.latest[o.ID()], p.reverted[request], g.reverting, g.reverted = next, true, "", id
 	w.count("outcome: a volume is reverted")
+	if o.Status.Standby.PromotedEpoch > 0 {
+		w.count("outcome: a promoted volume is reverted")
+	}
 	if len(o.Status.Revert.Volumes) > 1 {
 		w.count("outcome: a volume is reverted with others")
 	}

@@ -56,6 +56,9 @@ func (w *world) checkMount(pod *corev1.Pod, o *v1alpha1.VolumeObject, found vers
 	if w.groupOf(o).reverting != "" {
 		w.violate("no pod sees a partly reverted volume", fmt.Errorf("pod %s mounts Volume %s", pod.Name, o.Name))
 	}
+	if role := o.Status.Standby.Role; role != "" && role != v1alpha1.SiteActive {
+		w.violate("only the active site admits pods", fmt.Errorf("pod %s mounts Volume %s in the role %s", pod.Name, o.Name, role))
+	}
 	if want := p.expected[dataName(pod)]; !p.includes(found, want) && !w.isLost(o.ID()) {
 		w.violate("no claim gets an empty or outdated volume", fmt.Errorf("pod %s finds version %d, not %d", pod.Name,
 			found, want))
@@ -153,6 +156,9 @@ func (w *world) checkReadable(o *v1alpha1.VolumeObject) error {
 
 // checkData is checkReadable without the exemption of a lost volume.
 func (w *world) checkData(o *v1alpha1.VolumeObject) error {
+	if o.IsStandby() {
+		return w.checkStandby(o)
+	}
 	if o.Status.Phase == v1alpha1.VolumePending {
 		if o.Status.Source.Kind == "" || o.Spec.From == "" {
 			return nil

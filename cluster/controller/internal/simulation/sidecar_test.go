@@ -53,6 +53,7 @@ func (n *node) runSidecar(r *record) {
 		} else if p := n.w.running(o, m); p != nil && o.Status.Phase == v1alpha1.VolumeReady {
 			n.uploadNext(r, p)
 			n.followBucket(r, p)
+			n.confirmSite(r, p)
 		}
 	}
 }
@@ -156,18 +157,30 @@ func (n *node) uploadNext(r *record, p *replica) {
 	}
 	f := p.frozen[i]
 	f.err, f.uploadAt = n.upload(r, f), time.Now().Add(5*time.Second)
-	f.stored, f.failed = f.err == nil, errors.Is(f.err, upload.ErrOvertaken) || errors.Is(f.err, upload.ErrNotOwner)
+	f.stored, f.failed = f.err == nil, errors.Is(f.err, upload.ErrOvertaken) || errors.Is(f.err, upload.ErrNotOwner) ||
+		errors.Is(f.err, catalogue.ErrOtherSite)
 	if f.failed {
 		n.w.count("outcome: an upload is overtaken")
 	}
 }
 
 func (n *node) upload(r *record, f *frozenState) error {
-	o, ctx := r.object, n.w.ctx
-	cfg := upload.Config{Bucket: n.w.nodeBucket(o.Namespace, f.bucket), Volume: pack.Volume(o.ID()),
-		Name: o.Namespace + "/" + o.Name, Keys: sealKeys(r.key, o.Namespace), Class: o.Spec.Class, Size: f.size,
+	return n.w.upload(r.object, n.catalog(r, f.bucket), f)
+}
+
+// catalog returns the client with which the node's processes reach a volume's catalog.
+func (n *node) catalog(r *record, ref volume.BucketRef) *catalogue.Client {
+	o := r.object
+	return &catalogue.Client{Bucket: n.w.nodeBucket(o.Namespace, ref), Volume: pack.Volume(o.ID()), Keys: sealKeys(r.key, o.Namespace),
+		Now: n.now, Writer: catalogue.Writer{SiteID: pack.SiteID{Token: o.Status.Group, Cluster: o.Status.Standby.Site}}}
+}
+
+func (w *world) upload(o *v1alpha1.VolumeObject, to *catalogue.Client, f *frozenState) error {
+	ctx := w.ctx
+	cfg := upload.Config{Bucket: to.Bucket, Volume: to.Volume, Writer: to.Writer,
+		Name: o.Namespace + "/" + o.Name, Keys: to.Keys, Class: o.Spec.Class, Size: f.size,
 		Automatic: f.name == "", SnapshotName: f.name, Schedule: f.schedule, Time: f.time, Names: 1,
-		Store: image{f.state, o.ID(), o.Raw()}, FS: vfs.NewMem(), Rand: rand.Reader, Now: n.now, Logger: slog.New(slog.DiscardHandler)}
+		Store: image{f.state, o.ID(), o.Spec.FS}, FS: vfs.NewMem(), Rand: rand.Reader, Now: to.Now, Logger: slog.New(slog.DiscardHandler)}
 	c, err := cfg.Catalogue().Catalogue(ctx)
 	if err == nil && c.Newest() != nil {
 		if newest, unreadable := cfg.Catalogue().Manifest(ctx, c.Newest().Number); unreadable == nil {
@@ -184,7 +197,7 @@ func (n *node) upload(r *record, f *frozenState) error {
 type image struct {
 	state
 	volume string
-	raw    bool
+	fs     string // empty in mode filesystem
 }
 
 func versionKey() []byte { return meta.XattrKey(meta.Root, "user.version") }
@@ -199,7 +212,7 @@ func (im image) Get(key []byte) ([]byte, bool, error) {
 	if bytes.Equal(key, versionKey()) {
 		return strconv.AppendInt(nil, int64(im.version), 10), true, nil
 	} else if bytes.Equal(key, diskKey()) {
-		return []byte(meta.DiskRaw), im.raw, nil
+		return []byte(im.fs), im.fs != "", nil
 	}
 	epoch := uint64(binary.BigEndian.Uint32(key[1:]))
 	salt := sha256.Sum256(append([]byte(im.volume), key...))
@@ -208,7 +221,7 @@ func (im image) Get(key []byte) ([]byte, bool, error) {
 
 func (im image) Each(visit func(key, value []byte) error) error {
 	keys := [][]byte{versionKey(), meta.SaltKey(uint32(im.epoch))}
-	if im.raw {
+	if im.fs != "" {
 		keys = append(keys, diskKey())
 	}
 	slices.SortFunc(keys, bytes.Compare)

@@ -16,12 +16,12 @@ import (
 )
 
 // A pin is stranded if only an administrator can remove it: a restore of etcd has lost its holder or the
-// key of its catalog, or an event has reported that it stays. An object is stranded if its deletion needs
-// a lost key, or the removal of a stranded pin.
+// key of its catalog, an event has reported that it stays, or another site has its volume. An object is
+// stranded if its deletion needs a lost key, another site, or the removal of a stranded pin.
 
 func (w *world) isStrandedPin(ref snapshotRef, pin pack.Pin) bool {
 	r := &w.rollback
-	if r.keys[string(ref.volume)] {
+	if r.keys[string(ref.volume)] || ref.isElsewhere() || pin.ID == pack.SitePin { // another site may start from it
 		return true
 	} else if name, ok := strings.CutPrefix(pin.ID, "content/"); ok {
 		return r.contents[name] || w.promises.staysPinned[name]
@@ -57,7 +57,7 @@ func (w *world) isStrandedSnapshot(ref snapshotRef) bool {
 	}
 	blocked := func(s pack.Snapshot) bool { return s.Number == ref.number && slices.ContainsFunc(s.Pins, blocks) }
 	c := ref.in.catalog(ref.volume)
-	return w.rollback.keys[string(ref.volume)] || c != nil && slices.ContainsFunc(c.Snapshots, blocked)
+	return w.rollback.keys[string(ref.volume)] || ref.isElsewhere() || c != nil && slices.ContainsFunc(c.Snapshots, blocked)
 }
 
 func (w *world) isStranded(object client.Object) bool {

@@ -10,6 +10,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	policyv1 "k8s.io/api/policy/v1"
+	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
@@ -38,6 +39,7 @@ type world struct {
 	calmSince time.Time
 	remote    bool // pods get remote mounts; see remoteEvery
 	raw       bool // most claims request raw devices
+	standbys  bool // another site shares the bucket; see standbyEvery
 
 	api        apiServer
 	tombstones map[*corev1.ConfigMap]volume.Tombstone // decoded
@@ -51,20 +53,27 @@ type world struct {
 	promises   promises
 	rollback   rollback
 	moves      moves
+	sites      map[string]*history // by volume ID
 }
 
 func newWorld(seed uint64, counts map[string]int, events io.Writer) *world {
 	w := &world{ctx: context.Background(), began: time.Now(), counts: counts, events: events,
 		api: apiServer{objects: store{}}, tombstones: map[*corev1.ConfigMap]volume.Tombstone{},
 		groups: map[string]*group{}, promises: newPromises(), rollback: newRollback(),
-		remote: seed%remoteEvery == 0, raw: seed%rawEvery == 0}
+		remote: seed%remoteEvery == 0, raw: seed%rawEvery == 0, standbys: seed%standbyEvery == 0,
+		sites: map[string]*history{}}
 	w.rng, w.arrived, w.settle = rand.New(rand.NewPCG(seed, 49)), make(chan struct{}, 1), w.settleController
 	return w
 }
 
 // run returns the first violation.
 func (w *world) run() error {
-	w.install()
+	w.install(nil)
+	w.createClaim()
+	for range 4 { // until its pod runs
+		w.turn()
+		w.sleep(time.Second)
+	}
 	choices := w.chooseActions()
 	for range steps {
 		if w.checkSafety(); w.violation != nil {
@@ -76,7 +85,7 @@ func (w *world) run() error {
 		w.turn()
 		w.sleep(w.stepDuration())
 	}
-	for _, phase := range []func(){w.endFaults, w.awaitPods, w.awaitPlacement, w.surviveGrayFailure, w.replacePool, w.awaitEmptyCluster} {
+	for _, phase := range []func(){w.endFaults, w.bringVolumesBack, w.awaitPods, w.awaitPlacement, w.surviveGrayFailure, w.replacePool, w.awaitEmptyCluster} {
 		if w.violation == nil {
 			phase()
 		}
@@ -94,8 +103,12 @@ func (w *world) stepDuration() time.Duration {
 	return w.between(time.Minute, 2*time.Minute)
 }
 
-// install creates a cluster with Remora, and starts the controller.
-func (w *world) install() {
+// install creates a cluster with Remora, and starts the controller. adjust, unless nil, overrides the
+// random choices for each class and its StorageClass.
+func (w *world) install(adjust func(*v1alpha1.VolumeClass, *storagev1.StorageClass)) {
+	if w.standbys {
+		w.create(&corev1.Namespace{ObjectMeta: named("", metav1.NamespaceSystem)})
+	}
 	for _, name := range []string{"shop", "lab"} {
 		w.create(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name,
 			Labels: map[string]string{spec.Domain + "/injection": "enabled"},
@@ -112,13 +125,8 @@ func (w *world) install() {
 	}
 	w.keyService = keyService{version: 1, minVersion: 1, enabled: w.chance(40)}
 	w.moves.policy = oneOf(w, placement.Pressure, placement.Even)
-	w.installClasses()
+	w.installClasses(adjust)
 	w.startController()
-	w.createClaim()
-	for range 4 { // until its pod runs
-		w.turn()
-		w.sleep(time.Second)
-	}
 }
 
 // turn lets Kubernetes and the nodes react to the current state, and then starts a pass of the

@@ -22,10 +22,6 @@ import (
 
 // checkDemotion returns an error unless the volume can do without its replicas.
 func (s *step) checkDemotion(ctx context.Context) error {
-	clone := slices.IndexFunc(s.state.Volumes, func(o *v1alpha1.VolumeObject) bool {
-		from := o.Status.Source
-		return o.AwaitsSource() && from.Kind == v1alpha1.SourceClaim && from.Namespace == s.o.Namespace && from.Name == s.o.Spec.Claim
-	})
 	switch users, err := protection.Users(ctx, s.Live, s.o); {
 	case err != nil:
 		return err
@@ -33,13 +29,6 @@ func (s *step) checkDemotion(ctx context.Context) error {
 		return fmt.Errorf("%s is in use by pod %s; fix: stop the workload first", s.name(), strings.Join(users, ", "))
 	case s.o.Spec.Claim == "":
 		return fmt.Errorf("only a claim can be a standby; fix: run kubectl remora claim -n %s %s NAME", s.o.Namespace, s.o.Name)
-	case s.o.Status.Revert.Active() && s.status.Role == v1alpha1.SiteActive:
-		return fmt.Errorf("%s is being reverted; fix: wait for that", s.name())
-	case s.o.Status.Source.Kind != "":
-		return fmt.Errorf("%s still depends on %v; fix: wait for its download", s.name(), s.o.Status.Source)
-	case clone >= 0:
-		return fmt.Errorf("claim %s is being cloned from %s; fix: wait until it is bound, or delete it and retry in a minute",
-			s.state.Volumes[clone].Spec.Claim, s.name())
 	}
 	return nil
 }
@@ -120,7 +109,7 @@ func (s *step) discard(ctx context.Context) error {
 	} else if _, err := s.readSite(ctx); err != nil { // otherwise the replicas may be the only copy
 		return err
 	}
-	s.o.Status.Revert = v1alpha1.RevertStatus{Message: "the volume was demoted"}
+	volume.DiscardRevert(s.o)
 	s.becomeStandby("the writes that the active site lacks were discarded")
 	return nil
 }

@@ -36,7 +36,7 @@ func (s *step) importVolume(ctx context.Context) error {
 	}
 	if err != nil {
 		err = fmt.Errorf("%s %q: %w", v1alpha1.AnnotationStandbyOf, s.status.Of, err)
-		s.event = rules.Event{Warning: true, Reason: "ProvisioningFailed", Message: oneLine(err)}
+		s.event = rules.Event{Warning: true, Reason: "ProvisioningFailed", Message: rules.OneLine(err)}
 		return err
 	}
 	s.o.Status.ID, s.o.Status.KeyID = string(found.Source.Volume), found.Source.Keys.ID()

@@ -78,8 +78,7 @@ func (s *step) supersedeOn(err error) error {
 	}
 	s.store(func(v *v1alpha1.Volume) { volume.Evict(s.o, v) })
 	s.setRole(v1alpha1.SiteSuperseded)
-	why, fix := volume.ExplainInactive(s.o)
-	s.event = rules.Event{Warning: true, Reason: ReasonSuperseded, Message: why + "; fix: " + fix}
+	s.event = rules.Event{Warning: true, Reason: ReasonSuperseded, Message: volume.ActivityOf(s.o).Admit(volume.ToMount).Err().Error()}
 	return nil
 }
 

@@ -57,6 +57,8 @@ func (s *step) promote(ctx context.Context) error {
 	case site.Refused(err):
 		if errors.Is(err, catalogue.ErrNotReleased) {
 			err = fmt.Errorf("%w; fix: demote it there or, if that site is lost, add --force", err)
+		} else if errors.Is(err, catalogue.ErrLostRace) {
+			err = fmt.Errorf("%w; fix: check kubectl remora standby status, and demote the volume there first", err)
 		}
 		s.status.Accepted, s.status.Keeper.Promote = "", false
 		s.store(func(v *v1alpha1.Volume) { v.Group = volume.NewID() }) // rejects the keeper's replica
@@ -105,10 +107,7 @@ func (s *step) finishPromotion() {
 	st := s.status
 	st.Accepted, st.Replaces, st.Keeper, st.PromotedEpoch = "", "", v1alpha1.StandbyTask{}, s.o.Status.Epoch
 	st.Windows, st.RecoverableUntil, st.ActiveState = nil, nil, string(pack.SiteActive)
-	s.store(func(v *v1alpha1.Volume) {
-		v.Phase, v.AssignedNode = v1alpha1.VolumeReady, ""
-		volume.Grow(v, nil)
-	})
+	s.store(volume.CompleteFirstReplica)
 	s.setRole(v1alpha1.SiteActive)
 	s.event = rules.Event{Reason: ReasonPromoted, Message: "this site is active, and pods can use the volume"}
 }

@@ -29,12 +29,12 @@ func (s *step) answer(ctx context.Context, text string) error {
 		}
 		return nil
 	}
-	s.event = rules.Event{Warning: true, Reason: ReasonRefused, Message: oneLine(err)}
+	s.event = rules.Event{Warning: true, Reason: ReasonRefused, Message: rules.OneLine(err)}
 	return nil
 }
 
 func (s *step) refuse(why error) {
-	s.status.Refusal = oneLine(why)
+	s.status.Refusal = rules.OneLine(why)
 	s.event = rules.Event{Warning: true, Reason: ReasonRefused, Message: s.status.Refusal}
 }
 
@@ -42,9 +42,19 @@ func (s *step) refuse(why error) {
 // the requested role.
 func (s *step) accept(ctx context.Context, r volume.SiteRequest) error {
 	promotes := r.Action == volume.Promote || r.Action == volume.ForcePromote
+	request := volume.ToDemote
+	if promotes {
+		request = volume.ToPromote
+	} else if r.Action == volume.Discard && s.status.Role != v1alpha1.SiteActive {
+		request = volume.ToDiscard
+	}
+	refusal := volume.ActivityOf(s.o, s.state.Volumes...).Admit(request).Err()
 	switch role := s.status.Role; {
 	case r.Action == volume.Forget:
 		return s.forget(ctx)
+	case role == v1alpha1.SiteStandby && !promotes:
+	case refusal != nil:
+		return refusal
 	case promotes && role == v1alpha1.SiteStandby,
 		r.Action == volume.ForcePromote && role == v1alpha1.SitePromoting && s.o.Status.Phase == v1alpha1.VolumePending:
 		return s.beginPromotion(ctx, r)
@@ -56,9 +66,6 @@ func (s *step) accept(ctx context.Context, r volume.SiteRequest) error {
 		return s.beginDemotion(ctx)
 	case r.Action == volume.Discard && role == v1alpha1.SiteSuperseded:
 		return s.discard(ctx)
-	case role == v1alpha1.SiteSuperseded, !promotes && role == v1alpha1.SitePromoting:
-		why, fix := volume.ExplainInactive(s.o)
-		return fmt.Errorf("%s; fix: %s", why, fix)
 	}
 	return nil
 }

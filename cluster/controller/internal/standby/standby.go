@@ -17,9 +17,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -144,9 +142,10 @@ func (r *Reconciler) Reconcile(ctx context.Context, key client.ObjectKey) (recon
 	s.status.Message = ""
 	failure := s.run(limited)
 	if failure != nil {
-		s.catalog, s.status.Message = nil, oneLine(failure) // the next client may use another keeper
+		s.catalog, s.status.Message = nil, rules.OneLine(failure) // the next client may use another keeper
 	}
 	s.updateLag(was)
+	volume.ShowOperation(s.o)
 	return reconcile.Result{RequeueAfter: s.again}, errors.Join(failure, s.write(ctx, was))
 }
 
@@ -242,7 +241,3 @@ func (s *step) replacePods(ctx context.Context, was *v1alpha1.VolumeObject) (err
 }
 
 func (s *step) name() string { return cmp.Or(s.o.Spec.Claim, s.o.Name) }
-
-func oneLine(err error) string {
-	return fmt.Sprintf("%.900s", strings.ReplaceAll(err.Error(), "\n", "; "))
-}

@@ -89,7 +89,7 @@ func (s *Service) namedBy(r ledger.Record) []string {
 // wanted reports whether a volume has, or should have, an active replica on this node.
 func (s *Service) wanted(r ledger.Record) bool {
 	v := r.Object.Volume()
-	if r.Object.IsStandby() && v.AssignedNode != s.cfg.Node {
+	if a := volume.ActivityOf(r.Object); a.Is(volume.WithoutReplicas) && a.Worker != s.cfg.Node {
 		return false // the node only has garbage
 	}
 	if v.KeeperOwned() && !v.UsesReplicaGroup() && v.AssignedNode != s.cfg.Node && !volume.HasMember(&v, s.cfg.Node) {
@@ -108,7 +108,7 @@ func (s *Service) assign() {
 	missing, byDir := map[string]bool{}, map[Dir][]*v1alpha1.VolumeObject{}
 	for i, r := range records {
 		s.warnOfShare(r)
-		if v := r.Object.Volume(); !v.UsesReplicaGroup() && !v.KeeperOwned() && !r.Object.ClonedOn(s.cfg.Node) {
+		if v := r.Object.Volume(); !v.UsesReplicaGroup() && !v.KeeperOwned() && volume.ActivityOf(r.Object).Worker != s.cfg.Node {
 			// Keepers never serve single-replica volumes. A directory of engine local contains no
 			// replica to check for.
 			if v.Phase == v1alpha1.VolumeReady && !strings.HasPrefix(s.diskOf(r), "local-") {
@@ -172,7 +172,7 @@ func (s *Service) dirsOfPods(pods []Pod, records []ledger.Record) map[Dir]bool {
 	maps.DeleteFunc(s.reserved, func(_ Dir, at time.Time) bool { return time.Since(at) >= PodGrace })
 	for _, r := range records {
 		st, dir := &r.Object.Status, Dir{r.Object.Namespace, s.diskOf(r)}
-		if st.Revert.Active() && st.Revert.Phase != v1alpha1.RevertWaiting {
+		if volume.ActivityOf(r.Object).Is(volume.Reverting &^ volume.RevertWaiting) {
 			continue // the next pod waits for the keeper
 		}
 		if _, reserved := s.reserved[dir]; st.OwnerNode == s.cfg.Node && !r.Object.KeeperOwned() && (reserved || st.Phase == v1alpha1.VolumePending) {

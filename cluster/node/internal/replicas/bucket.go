@@ -16,6 +16,7 @@ import (
 	"github.com/remora-storage/remora/internal/recoverykey"
 	"github.com/remora-storage/remora/sidecar/podsocket"
 	"github.com/remora-storage/remora/tiering/bucket/relay"
+	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/health"
 )
 
@@ -92,7 +93,7 @@ func (h *Handler) checkSource(ctx context.Context, name, id string) error {
 	} else {
 		restores = restores && !h.pod.Volumes[name].StartsEmpty
 	}
-	if declared := cmp.Or(r.Object.Status.Source.ID, id); !restores || id != declared || len(validation.IsDNS1123Label(id)) > 0 {
+	if declared := cmp.Or(volume.ActivityOf(r.Object).Origin.Volume, id); !restores || id != declared || len(validation.IsDNS1123Label(id)) > 0 {
 		return podsocket.Refusef("Volume %s is not being restored from %q", name, id)
 	}
 	return nil
@@ -112,9 +113,9 @@ func (h *Handler) Restored(name string, o podsocket.Outcome) {
 	}
 	switch r, known := h.s.ledger.Find(h.self.Tenant, name); {
 	case !known:
-	case r.Object.ClonedOn(h.s.cfg.Node):
+	case volume.ActivityOf(r.Object).Worker == h.s.cfg.Node:
 		h.s.volumeEvent(r.Object, true, "CloneFailed", "node %s cannot copy %v, retrying: %s",
-			h.s.cfg.Node, r.Object.Status.Source, o.Message)
+			h.s.cfg.Node, volume.ActivityOf(r.Object).Origin, o.Message)
 	case r.Object.KeeperOwned():
 		h.s.volumeEvent(r.Object, warning, reason, "%s", o.Message)
 	}

@@ -36,8 +36,8 @@ func (s *Service) sizeHere(o *v1alpha1.VolumeObject) int64 {
 // diskRequest describes a replica that the controller has placed on this node.
 func (s *Service) diskRequest(o *v1alpha1.VolumeObject) datadisk.Request {
 	r := datadisk.Request{Tenant: o.Namespace, Tags: o.Status.DiskTags, Bytes: s.sizeHere(o)}
-	if o.Status.Move.To == s.cfg.Node {
-		r.Path = o.Status.Move.Disk
+	if a := volume.ActivityOf(o); a.MoveTo == s.cfg.Node {
+		r.Path = a.MoveToDisk
 	}
 	tagged := func(d health.Disk) bool { return d.HasTags(r.Tags) }
 	if o.Status.Witness == s.cfg.Node && !slices.ContainsFunc(s.cfg.DataDisks.Report(nil), tagged) {

@@ -97,8 +97,8 @@ func (h *Handler) read(ctx context.Context, name string) (r ledger.Record, by vo
 	case err != nil:
 		return r, by, err
 	case h.pod == nil:
-		return r, volume.Server{Node: h.s.cfg.Node, Disk: h.s.diskOf(r), Cloner: r.Object.ClonedOn(h.s.cfg.Node),
-			Owner: r.Object.KeeperOwned() && !r.Object.AwaitsSource() || r.Object.RevertTask().ID != ""}, nil
+		by, _ = volume.KeeperOn(r.Object, h.s.cfg.Node, h.s.diskOf(r))
+		return r, by, nil
 	case r.Object.Status.OwnerUID != h.pod.UID:
 		return r, by, fmt.Errorf("%w: Volume %s now belongs to pod %s (%s)",
 			podsocket.ErrRefused, name, r.Object.Status.OwnerPod, r.Object.Status.OwnerUID)
@@ -141,10 +141,10 @@ func (h *Handler) Key(ctx context.Context, name string) ([]byte, error) {
 		by.Owner = by.Owner && volume.MayOwn(new(r.Object.Volume()), by.Node)
 	}
 	dataHere := func(m v1alpha1.Member) bool { return m.Node == by.Node && !m.Witness }
-	if !by.Owner && !by.Cloner && !slices.ContainsFunc(r.Object.Status.Members, dataHere) {
+	if !by.MayChooseKey() && !slices.ContainsFunc(r.Object.Status.Members, dataHere) {
 		return nil, fmt.Errorf("%w: Volume %s has no data replica on this node", podsocket.ErrRefused, name)
 	}
-	key, err := h.s.cfg.Key(ctx, r.Object.Volume(), by.Owner || by.Cloner)
+	key, err := h.s.cfg.Key(ctx, r.Object.Volume(), by.MayChooseKey())
 	if errors.Is(err, volumekey.ErrService) && ctx.Err() == nil {
 		e := kube.Event{Namespace: r.Object.Namespace, Pod: name, UID: string(r.Object.UID), Volume: true, Warning: true,
 			Reason: "KeyUnavailable", Message: fmt.Sprintf("node %s is waiting for the key of Volume %s: %v", h.s.cfg.Node, name, err)}
@@ -209,12 +209,10 @@ func (h *Handler) view(ctx context.Context) (view podsocket.View, err error) {
 		view.Volumes = append(view.Volumes, podsocket.Assigned{Volume: v, Disk: by.Disk,
 			Verify: r.Object.Annotations[v1alpha1.AnnotationVerify], RebuildRate: r.Object.Spec.RebuildRate,
 			Cold: r.Object.Status.Cold, Limits: r.Object.Status.Limits, Share: share.Rate, Smooth: share.Smooth,
-			DiskFailed: h.pod != nil && s.onFailedDisk(by.Disk), Site: r.Object.Status.Standby.Site})
+			DiskFailed: h.pod != nil && s.onFailedDisk(by.Disk), Site: volume.ActivityOf(r.Object).Site})
 		assigned := &view.Volumes[len(view.Volumes)-1]
-		if by.Cloner {
-			assigned.CloneOf = r.Object.Status.Source.Volume
-		}
 		if h.pod == nil {
+			_, assigned.CloneOf = volume.KeeperOn(r.Object, by.Node, by.Disk)
 			assigned.NextDisk = s.nextDiskOfKeeper(r)
 		}
 		if assigned.NextDisk != "" { // the two replicas communicate like those on different nodes

@@ -1,4 +1,4 @@
-package snapshots
+package loops
 
 import (
 	"context"
@@ -20,36 +20,38 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/internal/keyrotation"
 	"github.com/remora-storage/remora/cluster/controller/rules"
-	"github.com/remora-storage/remora/internal/readbudget"
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/pvc"
 	"github.com/remora-storage/remora/volume/volumetest"
 )
 
+type location struct{ namespace, class string }
+
+func (l location) Tenant() string { return l.namespace }
+
 func TestBlockedNamespaceLeavesWorkersForOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := &runner{Config: Config{Logger: slog.New(slog.DiscardHandler)}, memory: readbudget.New()}
+		set, states := &Set{Logger: slog.New(slog.DiscardHandler)}, make(chan *rules.State)
 		wanted, served := map[location]bool{}, make(chan location, 1)
-		for i := range 2 * otherWorkers {
+		for i := range 2 * FewWorkers {
 			wanted[location{"blocked", fmt.Sprint(i)}] = true
 		}
-		source := newStateSource(func(*rules.State) map[location]bool { return maps.Clone(wanted) })
-		source.observe(nil)
+		trigger := NewTrigger(set, func(*rules.State) map[location]bool { return maps.Clone(wanted) })
+		trigger.Poll("import", FewWorkers, 0, func(ctx context.Context, at location) error {
+			if at.namespace == "blocked" {
+				<-ctx.Done()
+			} else {
+				served <- at
+			}
+			return nil
+		})
 		var running sync.WaitGroup
 		t.Cleanup(running.Wait)
-		running.Go(func() {
-			assert.NoError(t, source.run(t.Context(), r, "import", otherWorkers, 0, func(ctx context.Context, at location) error {
-				if at.namespace == "blocked" {
-					<-ctx.Done()
-				} else {
-					served <- at
-				}
-				return nil
-			}))
-		})
+		running.Go(func() { assert.NoError(t, set.Run(t.Context(), states)) })
+		states <- &rules.State{}
 		synctest.Wait()
 		wanted[location{"shop", "backed"}] = true
-		source.observe(nil)
+		states <- &rules.State{}
 		synctest.Wait()
 		require.Len(t, served, 1)
 	})
@@ -69,7 +71,7 @@ func (objectsOfShop) Get(_ context.Context, _ client.ObjectKey, into client.Obje
 }
 
 func TestEveryTaskCountsForItsTenant(t *testing.T) {
-	r := &runner{Config: Config{Cached: objectsOfShop{}}}
+	r := &Set{Cached: objectsOfShop{}}
 	at, object := location{"shop", "backed"}, client.ObjectKey{Namespace: "shop", Name: "db"}
 	for _, key := range []any{at, keyrotation.Rotation{Namespace: "shop"}, pvc.Handle{Namespace: "shop"}, object, reconcile.Request{NamespacedName: object},
 		reconcile.Request{NamespacedName: client.ObjectKey{Name: "content"}}, client.ObjectKey{Namespace: v1alpha1.KeysNamespace, Name: "tombstone"}} {

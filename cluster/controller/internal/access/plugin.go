@@ -1,4 +1,4 @@
-package snapshots
+package access
 
 import (
 	"bytes"
@@ -23,28 +23,28 @@ import (
 )
 
 // callPlugin sends a request to a node plugin, authenticated as the controller.
-func callPlugin[T any](ctx context.Context, r *runner, node, path string, query url.Values) (result T, _ error) {
-	var access identity.Access
-	for _, m := range r.State().Contacts {
+func callPlugin[T any](ctx context.Context, c *Client, node, path string, query url.Values) (result T, _ error) {
+	var plugin identity.Access
+	for _, m := range c.State().Contacts {
 		if contact := health.ParseContact(m.Name, m.Data); contact.Node == node {
-			access = identity.Access{Address: contact.Plugin, Roots: contact.Authority}
+			plugin = identity.Access{Address: contact.Plugin, Roots: contact.Authority}
 		}
 	}
-	if access.Address == "" {
+	if plugin.Address == "" {
 		return result, fmt.Errorf("node %s has no registered node plugin", node)
 	}
-	token, err := r.ensureToken(ctx)
+	token, err := c.ensureToken(ctx)
 	if err != nil {
 		return result, err
 	}
-	target := url.URL{Scheme: "https", Host: access.Address, Path: path, RawQuery: query.Encode()}
+	target := url.URL{Scheme: "https", Host: plugin.Address, Path: path, RawQuery: query.Encode()}
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, target.String(), nil)
 	if err != nil {
 		return result, err
 	}
 	req.Header.Set("Authorization", "Bearer "+token)
 	req.Header.Set(telemetry.TraceparentHeader, telemetry.Traceparent(ctx))
-	verified, err := access.Client(health.PluginTenant)
+	verified, err := plugin.Client(health.PluginTenant)
 	if err != nil {
 		return result, err
 	}
@@ -61,27 +61,27 @@ func callPlugin[T any](ctx context.Context, r *runner, node, path string, query 
 	case http.StatusNotFound:
 		return result, fmt.Errorf("the node plugin on %s is too old to support snapshots; upgrade it", node)
 	case http.StatusForbidden:
-		r.token.Store(nil)
+		c.token.Store(nil)
 	}
 	return result, fmt.Errorf("request to the node plugin on %s: %s", node, bytes.TrimSpace(body))
 }
 
 // ensureToken returns the controller's token. On first use it creates the token, in a namespace
 // that only the node plugins and the controller can read.
-func (r *runner) ensureToken(ctx context.Context) (string, error) {
-	if token := r.token.Load(); token != nil {
+func (c *Client) ensureToken(ctx context.Context) (string, error) {
+	if token := c.token.Load(); token != nil {
 		return *token, nil
 	}
 	s := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.KeysNamespace, Name: health.TokenSecret},
 		Data: map[string][]byte{health.TokenField: []byte(rand.Text())}}
-	err := r.Live.Create(ctx, s)
+	err := c.Live.Create(ctx, s)
 	if apierrors.IsAlreadyExists(err) {
-		err = r.Live.Get(ctx, client.ObjectKeyFromObject(s), s)
+		err = c.Live.Get(ctx, client.ObjectKeyFromObject(s), s)
 	}
 	if err != nil {
 		return "", fmt.Errorf("create or read the controller token: %w", err)
 	}
 	token := string(s.Data[health.TokenField])
-	r.token.Store(&token)
+	c.token.Store(&token)
 	return token, nil
 }

@@ -1,4 +1,6 @@
-package snapshots
+// Package bucketcheck tests the bucket of each VolumeClass, and publishes the result as a metric, as
+// events and in the status of the class.
+package bucketcheck
 
 import (
 	"context"
@@ -9,12 +11,14 @@ import (
 	"sync"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/controller/internal/access"
+	"github.com/remora-storage/remora/cluster/controller/internal/loops"
 	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/internal/panics"
 	"github.com/remora-storage/remora/tiering/bucket"
@@ -26,6 +30,42 @@ const (
 	// checkTimeout is long enough to ride out the replacement of a keeper.
 	checkTimeout = 10 * time.Second
 )
+
+// Config holds the dependencies that the controller provides.
+type Config struct {
+	Live   client.Client
+	Cached client.Reader
+	Access *access.Client
+	State  func() *rules.State // the latest state of the cluster, read-only
+	Record func(ctx context.Context, class string, e rules.Event)
+	Up     *prometheus.GaugeVec // from NewMetric
+}
+
+// NewMetric creates the gauge of Config.Up, and registers it with r.
+func NewMetric(r prometheus.Registerer) *prometheus.GaugeVec {
+	up := prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "remora_controller_bucket_up",
+		Help: "1 if the bucket of a VolumeClass passed its last check, otherwise 0."}, []string{"class"})
+	r.MustRegister(up)
+	return up
+}
+
+type checker struct {
+	Config
+	results sync.Map // class name to result
+}
+
+// result is the outcome of a check. problem is empty if the bucket is usable.
+type result struct {
+	of      v1alpha1.BucketSpec
+	problem string
+}
+
+// AddLoops adds the loops that check the buckets and update the classes.
+func AddLoops(set *loops.Set, cfg Config) {
+	r := &checker{Config: cfg}
+	loops.NewTrigger(set, bucketSettings).Poll("bucket-check", 1, checkEvery, r.checkBuckets)
+	loops.NewTrigger(set, statusWanted).Poll("class-status", 1, statusEvery, r.updateClasses)
+}
 
 var errLocalBucket = errors.New("the local bucket is unusable")
 
@@ -49,7 +89,7 @@ func bucketsOf(s *rules.State) map[string]v1alpha1.BucketSpec {
 // checkBuckets tests the bucket of each class, so that a misconfiguration is found before the first
 // snapshot. It fails if the local bucket is unusable, so that it is retried within seconds: that bucket
 // always starts after the controller, because it needs a volume.
-func (r *runner) checkBuckets(ctx context.Context, _ settingsKey) error {
+func (r *checker) checkBuckets(ctx context.Context, _ settingsKey) error {
 	var mu sync.Mutex
 	var checks panics.Group
 	problems, buckets := map[string]string{}, bucketsOf(r.State())
@@ -66,10 +106,11 @@ func (r *runner) checkBuckets(ctx context.Context, _ settingsKey) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	r.Metrics.bucketUp.Reset()
+	r.Up.Reset()
 	var retry error
 	for class, problem := range problems {
-		if up := r.Metrics.bucketUp.WithLabelValues(class); problem == "" {
+		r.results.Store(class, result{buckets[class], problem})
+		if up := r.Up.WithLabelValues(class); problem == "" {
 			up.Set(1)
 		} else if buckets[class].Local {
 			retry = fmt.Errorf("%w: %s", errLocalBucket, problem)
@@ -80,10 +121,10 @@ func (r *runner) checkBuckets(ctx context.Context, _ settingsKey) error {
 
 // checkBucket reads an object that never exists. This also tests writes, because the keeper checks
 // a bucket by writing to it before first use.
-func (r *runner) checkBucket(ctx context.Context, class string) (problem string) {
+func (r *checker) checkBucket(ctx context.Context, class string) (problem string) {
 	ctx, cancel := context.WithTimeout(ctx, 2*checkTimeout)
 	defer cancel()
-	b := bucket.New(r.relay(location{r.Namespace, class}), bucket.Config{Patience: checkTimeout})
+	b := bucket.New(r.Access.Relay(r.Access.Namespace, class), bucket.Config{Patience: checkTimeout})
 	_, _, err := b.GetAll(ctx, "check", 1)
 	if err == nil || errors.Is(err, bucket.ErrNotFound) {
 		return ""
@@ -91,12 +132,12 @@ func (r *runner) checkBucket(ctx context.Context, class string) (problem string)
 	if inner := errors.Unwrap(err); inner != nil { // strip the object's name from the message
 		err = inner
 	}
-	return message(err)
+	return rules.OneLine(err)
 }
 
 // publish updates the ConfigMap health.BucketChecks if a result has changed, and then records
 // events on the affected classes.
-func (r *runner) publish(ctx context.Context, problems map[string]string) error {
+func (r *checker) publish(ctx context.Context, problems map[string]string) error {
 	m := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.KeysNamespace, Name: health.BucketChecks}}
 	err := client.IgnoreNotFound(r.Cached.Get(ctx, client.ObjectKeyFromObject(m), m))
 	before := m.Data
@@ -114,19 +155,10 @@ func (r *runner) publish(ctx context.Context, problems map[string]string) error 
 	}
 	for class, problem := range problems {
 		if problem != "" && before[class] == "" {
-			r.recordClassEvent(ctx, class, rules.Event{Warning: true, Reason: "BucketUnusable", Message: problem})
+			r.Record(ctx, class, rules.Event{Warning: true, Reason: "BucketUnusable", Message: problem})
 		} else if problem == "" && before[class] != "" {
-			r.recordClassEvent(ctx, class, rules.Event{Reason: "BucketUsable", Message: "the class's bucket is usable again"})
+			r.Record(ctx, class, rules.Event{Reason: "BucketUsable", Message: "the class's bucket is usable again"})
 		}
 	}
 	return nil
-}
-
-func (r *runner) recordClassEvent(ctx context.Context, name string, e rules.Event) {
-	class := &unstructured.Unstructured{}
-	class.SetAPIVersion(v1alpha1.APIVersion)
-	class.SetKind(v1alpha1.KindVolumeClass)
-	if r.Cached.Get(ctx, client.ObjectKey{Name: name}, class) == nil { // a deleted class gets no event
-		r.Record(ctx, class, e)
-	}
 }

@@ -1,0 +1,117 @@
+// Package access connects the controller to buckets, sidecars and keepers. The controller has no bucket
+// credentials and never connects to a pod, so every request goes through a node plugin or a keeper.
+package access
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"sync/atomic"
+
+	corev1 "k8s.io/api/core/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/controller/internal/protection"
+	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/cluster/internal/volumekey"
+	"github.com/remora-storage/remora/internal/identity"
+	"github.com/remora-storage/remora/internal/recoverykey"
+	"github.com/remora-storage/remora/internal/snapshotapi"
+	"github.com/remora-storage/remora/tiering/bucket"
+	"github.com/remora-storage/remora/tiering/bucket/relay"
+	"github.com/remora-storage/remora/tiering/catalogue"
+	"github.com/remora-storage/remora/tiering/inventory"
+	"github.com/remora-storage/remora/tiering/pack"
+	"github.com/remora-storage/remora/volume"
+	"github.com/remora-storage/remora/volume/health"
+)
+
+// Connections replaces the ways in which the controller reaches other processes. In a cluster, all
+// fields are nil.
+type Connections struct {
+	// OpenBucket returns a namespace's part of the bucket of a class, given as a volume.BucketRef. Nil
+	// means that requests go through a keeper.
+	OpenBucket func(namespace, class string) *bucket.Bucket
+	// CallSidecar sends a request to the process that serves a volume on a node. Nil means that it goes
+	// through the node plugin.
+	CallSidecar func(ctx context.Context, node, namespace string, r snapshotapi.Request) (snapshotapi.Reply, error)
+}
+
+// Client is safe for concurrent use.
+type Client struct {
+	Live      client.Client
+	Namespace string              // the namespace in which Remora is installed
+	State     func() *rules.State // the latest state of the cluster, read-only
+	Keys      *volumekey.Service  // nil without a key service
+	Connections
+
+	token atomic.Pointer[string]
+}
+
+// Relay returns a client for a namespace's part of the bucket of a class, through any node's keeper.
+func (c *Client) Relay(namespace, class string) *relay.Client {
+	access := func(ctx context.Context) (a identity.Access, _ error) {
+		for name, n := range c.State().Nodes { // map iteration picks a random node
+			if n.Report != nil && n.Report.Keeper {
+				return callPlugin[identity.Access](ctx, c, name, health.RelayPath, url.Values{"tenant": {namespace}})
+			}
+		}
+		return a, errors.New("no node has a keeper")
+	}
+	return relay.NewClient(access, func(string) string { return class })
+}
+
+func (c *Client) openBucket(namespace, class string) *bucket.Bucket {
+	if c.OpenBucket != nil {
+		return c.OpenBucket(namespace, class)
+	}
+	return bucket.New(c.Relay(namespace, class), bucket.Config{})
+}
+
+// Inventory returns a client for one operation. Its deletions spare what the cluster needs.
+func (c *Client) Inventory(namespace, class string) *inventory.Client {
+	return &inventory.Client{Tenant: namespace, Bucket: c.openBucket(namespace, class), Guard: protection.NewGuard(c.Live, namespace),
+		Writer: func(pack.Volume) catalogue.Writer {
+			return catalogue.Writer{SiteID: pack.SiteID{Cluster: c.State().Site}}
+		},
+		Key: func(ctx context.Context, v inventory.Volume, wrapped [][]byte) ([]byte, error) {
+			return c.key(ctx, namespace, string(v.ID), wrapped)
+		}}
+}
+
+// Sidecar sends a snapshot request to a sidecar or keeper on a node. to names a pod, or a tenant's volume.
+func (c *Client) Sidecar(ctx context.Context, node, namespace string, to url.Values, r snapshotapi.Request) (snapshotapi.Reply, error) {
+	if c.CallSidecar != nil {
+		return c.CallSidecar(ctx, node, namespace, r)
+	}
+	route := r.Route()
+	to.Set("method", route.Method)
+	to.Set("path", route.Path)
+	return callPlugin[snapshotapi.Reply](ctx, c, node, health.SidecarPath, to)
+}
+
+// key returns the key of a tenant's volume. The ID is untrusted, because it comes from the bucket,
+// which the tenant's sidecars write to.
+func (c *Client) key(ctx context.Context, tenant, id string, wrapped [][]byte) ([]byte, error) {
+	for _, namespace := range []string{c.Namespace, v1alpha1.KeysNamespace} {
+		var s corev1.Secret
+		err := c.Live.Get(ctx, client.ObjectKey{Namespace: namespace, Name: volume.KeySecret(id)}, &s)
+		if client.IgnoreNotFound(err) != nil {
+			return nil, fmt.Errorf("%w: %w", inventory.ErrKeyLookup, err)
+		} else if s.Labels[volume.LabelKeyNamespace] == tenant {
+			key, err := c.Keys.Read(ctx, &s)
+			if errors.Is(err, volumekey.ErrService) {
+				err = fmt.Errorf("%w: %w", inventory.ErrKeyLookup, err)
+			}
+			return key, err
+		}
+	}
+	var s corev1.Secret
+	err := c.Live.Get(ctx, client.ObjectKey{Namespace: c.Namespace, Name: recoverykey.Secret}, &s)
+	if client.IgnoreNotFound(err) != nil {
+		return nil, err
+	}
+	return recoverykey.UnwrapAny(s.Data, tenant, id, wrapped)
+}
