@@ -6,7 +6,7 @@
 //
 // A large heap consists mostly of file data and cached metadata, which a collection does not scan.
 // It may therefore grow only by the size of what is scanned, between minPercent and IdlePercent, or
-// by Headroom if that is more. The package does not limit memory use, which depends on the live data.
+// by its headroom if that is more. The package does not limit memory use, which depends on the live data.
 package heap
 
 import (
@@ -24,6 +24,8 @@ const (
 	minPercent = 15
 	// Headroom is how many bytes a busy process may allocate between collections.
 	Headroom = 16 << 20
+	// A heap of at least deepQueue bytes gets only half of Headroom, to keep the peak low.
+	deepQueue = 48 << 20
 	// A process is busy after busyStreak consecutive collections, each within busyInterval of the
 	// previous one. Startup alone does not reach that count.
 	busyInterval = 250 * time.Millisecond
@@ -123,7 +125,11 @@ func (k *tuner) set(percent int) {
 // percent returns the GC percentage of a busy process.
 func percent(live, scanned uint64) int {
 	live = max(live, minHeap)
-	return int(max(100*Headroom/live, min(100*scanned/live, IdlePercent), minPercent))
+	headroom := uint64(Headroom)
+	if live >= deepQueue {
+		headroom /= 2
+	}
+	return int(max(100*headroom/live, min(100*scanned/live, IdlePercent), minPercent))
 }
 
 // sizes returns the number of bytes that the last collection found in use, and the number that a

@@ -15,7 +15,7 @@ func TestPercent(t *testing.T) {
 		live, scanned uint64 // MiB
 		want          int
 	}{
-		{0, 0, 400}, {1, 1, 400}, {4, 4, 400}, {8, 1, 200}, {32, 1, 50}, {64, 1, 25},
+		{0, 0, 400}, {1, 1, 400}, {4, 4, 400}, {8, 1, 200}, {32, 1, 50}, {50, 1, 16}, {64, 1, 15},
 		{1000, 1, 15}, {1000, 300, 30}, {1000, 900, 50},
 	} {
 		require.Equal(t, row.want, percent(row.live<<20, row.scanned<<20), "%+v", row)

@@ -52,7 +52,7 @@ type buffer struct {
 // Beyond these limits, blocked requests keep their workers. In the request file, each request also
 // occupies at least one page, and asidePageLimit limits the total size of those pages.
 const (
-	asideLimit     = 16 << 20
+	asideLimit     = 8 << 20
 	asideCount     = 8192
 	asidePageLimit = 32 << 20
 )
