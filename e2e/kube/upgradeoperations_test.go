@@ -3,6 +3,7 @@
 package kube
 
 import (
+	"net/http"
 	"strings"
 	"testing"
 
@@ -12,8 +13,8 @@ import (
 	"github.com/remora-storage/remora/volume"
 )
 
-// TestUpgradeDuringOperations lets 4be76229 begin a revert, a clone and a demotion, which a slow bucket
-// holds up. After the upgrade, each must be shown in the same way, and finish.
+// TestUpgradeDuringOperations lets 4be76229 begin a revert, a clone and a demotion, which wait for
+// their uploads. After the upgrade, each must be shown in the same way, and finish.
 func TestUpgradeDuringOperations(t *testing.T) {
 	s, install := newReleasedSpace(t, "4be76229")
 	b := newBackup(t)
@@ -28,9 +29,15 @@ func TestUpgradeDuringOperations(t *testing.T) {
 		s.until("the fence of "+name, func() bool { return s.object(s.bound(name)).Status.Standby.ActiveToken != "" })
 	}
 	s.mustRemora("snapshot", "create", "reverted", "--name", "monday")
-	b.limitRate(32 << 10)
-	s.writeRandom("reverted", "/data/file", 24)
-	sums["clone"], sums["demoted"] = s.writeRandom("source", "/data/file", 24), s.writeRandom("demoted", "/data/file", 24)
+	b.intercept.Store(new(func(w http.ResponseWriter, r *http.Request, bucket http.Handler) {
+		if r.Method != http.MethodGet && r.Method != http.MethodHead && strings.Contains(r.URL.Path, "/pack/") {
+			w.WriteHeader(http.StatusServiceUnavailable)
+		} else {
+			bucket.ServeHTTP(w, r)
+		}
+	}))
+	s.writeRandom("reverted", "/data/file", 4)
+	sums["clone"], sums["demoted"] = s.writeRandom("source", "/data/file", 4), s.writeRandom("demoted", "/data/file", 4)
 	s.kubectl("delete", "pods", "--all")
 
 	s.kubectl("annotate", "pvc", "reverted", v1alpha1.AnnotationRevert+"=monday/1")
@@ -51,7 +58,7 @@ func TestUpgradeDuringOperations(t *testing.T) {
 		s.until(want, func() bool { return strings.Contains(s.object(name).Status.Operation.String(), want) })
 		require.Contains(t, s.mustRemora("status", name), want)
 	}
-	b.limitRate(0)
+	b.intercept.Store(nil)
 	s.awaitRevert(s.bound("reverted"), v1alpha1.RevertSucceeded)
 	s.until("the demotion", func() bool { return s.object(s.bound("demoted")).Status.Standby.Role == v1alpha1.SiteStandby })
 	s.mustRemora("standby", "promote", "demoted")
@@ -67,7 +74,7 @@ func TestUpgradeDuringOperations(t *testing.T) {
 // requireKindsReady checks kubectl wait on each kind, including a Snapshot that the release has stored.
 func (s *space) requireKindsReady() {
 	s.apply(`{apiVersion: remora.dev/v1alpha1, kind: SnapshotSchedule, metadata: {name: nightly},
-  spec: {claim: clone, schedule: "@daily", keep: {last: 1}}}`)
+  spec: {volumes: [clone], schedule: "@daily", keep: {last: 1}}}`)
 	name := "volumes.remora.dev/" + s.bound("clone")
 	s.kubectl("patch", name, "--type=merge", "-p", `{"spec":{"keepFor":"1s","future":"kept"}}`)
 	s.kubectl("wait", "--for=condition=Ready", "--timeout=2m", name, "snapshots.remora.dev/monday", "snapshotschedule/nightly",

@@ -14,6 +14,9 @@ const (
 	backlogPieces = 32
 )
 
+// The pages of one piece must fit into the bitmap of Writeback.dirty.
+const _ uint32 = 1 << (PieceBytes/pageBytes - 1)
+
 // Writeback writes the dirty pages of a file steadily, oldest first, so that the next sync does not send
 // them to the disk in one burst. It is safe for concurrent use. A nil *Writeback does nothing.
 type Writeback struct {

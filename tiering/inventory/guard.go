@@ -31,7 +31,7 @@ type Guard interface {
 func (c *Client) checkGroup(ctx context.Context, g *Group, sources []*catalogue.Client) error {
 	for _, source := range sources {
 		if err := checkSite(ctx, source); errors.Is(err, catalogue.ErrOtherSite) {
-			return fmt.Errorf("%w: %w; fix: delete it at the active site", ErrInUse, err)
+			return fmt.Errorf("%w: %w", ErrInUse, err)
 		} else if err != nil {
 			return err
 		}

@@ -2,6 +2,7 @@ package datasource
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/needs"
 	"github.com/remora-storage/remora/volume/pvc"
@@ -165,7 +167,11 @@ func (r *Volumes) release(ctx context.Context, o *v1alpha1.VolumeObject) error {
 			err = r.unpin(ctx, o)
 		}
 		if err == nil && r.bucketURL(source.Class) != "" {
-			err = r.deleteSnapshot(ctx, temporarySnapshot(o))
+			if err = r.deleteSnapshot(ctx, temporarySnapshot(o)); errors.Is(err, catalogue.ErrOtherSite) {
+				r.event(ctx, o, rules.Event{Warning: true, Reason: "DeletionRefused", Message: fmt.Sprintf("the temporary snapshot %s "+
+					"stays, because another site has taken over %v; fix: delete it at the active site", temporarySnapshot(o).Name, source)})
+				err = nil
+			}
 		}
 		if err == nil && source.Volume == "" {
 			err = r.deleteCopy(ctx, o)

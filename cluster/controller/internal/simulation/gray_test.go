@@ -17,6 +17,7 @@ import (
 
 // gray is how a node that is up has partly failed.
 type gray struct {
+	zoneLost bool // the end of an earlier crash or drain does not bring the node back
 	noAPI    bool // it reaches only the other nodes
 	isolated bool // it reaches only the API server
 	deaf     bool // it drops replication traffic
@@ -118,6 +119,7 @@ func (d *grayDrill) loseZone() {
 	d.begin("a zone is lost")
 	for _, n := range zone {
 		n.powerOff()
+		n.zoneLost = true
 	}
 	d.requireMoved()
 	d.pod, d.volume = d.current(), d.volumeOfPod(d.pod)

@@ -269,9 +269,12 @@ func (w *world) deleteEverything() {
 	w.admin.held = nil
 	for s := range each[*v1alpha1.Snapshot](w.api.objects) {
 		// The controller deletes the temporary snapshots of a clone, unless its class has changed or etcd
-		// has lost it.
+		// has lost it, or an event says that they stay.
 		clone := strings.TrimPrefix(strings.TrimPrefix(s.Name, inventory.ClonePrefix), inventory.CopyPrefix)
-		if clone == s.Name || len(w.promises.abandoned) > 0 || w.rollback.hasLost(clone) {
+		reported := func(e *corev1.Event) bool {
+			return e.Reason == "DeletionRefused" && strings.Contains(e.Message, s.Name+" stays")
+		}
+		if clone == s.Name || len(w.promises.abandoned) > 0 || w.rollback.hasLost(clone) || slices.ContainsFunc(w.api.warnings, reported) {
 			w.requestDeletion(s)
 		}
 	}

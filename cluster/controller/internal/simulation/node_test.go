@@ -84,7 +84,7 @@ func (n *node) powerOff() {
 }
 
 func (n *node) powerOn() {
-	if n.up || n.destroyed {
+	if n.up || n.destroyed || n.zoneLost {
 		return
 	}
 	n.w.log("%s is up", n.name)
@@ -319,6 +319,11 @@ func (n *node) report() *health.Node {
 		o := n.w.volumeOfRecord(r)
 		if o == nil {
 			continue
+		}
+		for _, c := range o.Status.Clients {
+			if peer := n.w.node(c.Node); peer != nil && !peer.up && volume.HasMember(new(o.Volume()), n.name) {
+				all.Silent[c.Node] = time.Since(peer.downSince)
+			}
 		}
 		for _, m := range o.Status.Members {
 			if peer := n.w.node(m.Node); peer == n && !m.Lost {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"errors"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -88,7 +89,7 @@ func (w *world) takeOver(o *v1alpha1.VolumeObject) bool {
 	next.other.Status.Group = volume.NewID()
 	catalog, released := w.otherCatalog(next), was.State == pack.SiteReleased
 	active, _, err := (&site.Promotion{Replaces: was.Token, Force: !released}).Step(w.ctx, catalog)
-	if site.Refused(err) {
+	if site.Refused(err) || errors.Is(err, catalogue.ErrNoSnapshot) { // a real volume keeps the base of its log
 		return false
 	}
 	must(err)

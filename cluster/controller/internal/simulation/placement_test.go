@@ -184,9 +184,6 @@ func (w *world) replacePool() {
 	if len(redundant) == 0 || !w.chance(30) {
 		return
 	}
-	for _, t := range w.eachTombstone(w.api.objects) { // the replicas of a deleted volume do not move
-		w.promises.forfeited[t.Volume.ID()] = true
-	}
 	w.log("THE NODE POOL IS REPLACED")
 	w.count("action: replace the node pool")
 	old := w.nodes
@@ -200,6 +197,9 @@ func (w *world) replacePool() {
 	w.nodes = slices.Concat(old, w.nodes)
 	for end := time.Now().Add(5 * time.Minute); time.Now().Before(end); w.sleep(oneOf(w, time.Second, 20*time.Second)) {
 		w.turn()
+	}
+	for _, t := range w.eachTombstone(w.api.objects) { // the replicas of a deleted volume do not move
+		w.promises.forfeited[t.Volume.ID()] = true
 	}
 	for _, n := range old {
 		n.powerOff()

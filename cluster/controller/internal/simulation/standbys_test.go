@@ -257,6 +257,9 @@ func (w *world) bringBack(o *v1alpha1.VolumeObject) {
 			if volume.ActivityOf(o, clone).Is(volume.BeingCloned) && time.Since(w.calmSince) > 5*time.Minute {
 				if claim := w.claim(clone.Namespace, clone.Spec.Claim); claim != nil {
 					w.removeClaim(claim)
+				} else { // it was undeleted
+					w.promises.discarded[clone.ID()] = true
+					w.remove(clone)
 				}
 			}
 		}

@@ -25,6 +25,8 @@ func (s *step) checkDemotion(ctx context.Context) error {
 	switch users, err := protection.Users(ctx, s.Live, s.o); {
 	case err != nil:
 		return err
+	case s.o.DeletionTimestamp != nil:
+		return fmt.Errorf("%s is being deleted; fix: to keep it, run kubectl remora undelete once it is gone", s.name())
 	case len(users) > 0:
 		return fmt.Errorf("%s is in use by pod %s; fix: stop the workload first", s.name(), strings.Join(users, ", "))
 	case s.o.Spec.Claim == "":
@@ -53,6 +55,10 @@ func (s *step) beginDemotion(ctx context.Context) error {
 
 // demote stores the final snapshot, and releases the volume. The replicas go only once the catalog shows that.
 func (s *step) demote(ctx context.Context) error {
+	if s.o.DeletionTimestamp != nil { // its tombstone may list the replicas already; an undelete continues from here
+		s.again = activeEvery
+		return nil
+	}
 	c, err := s.readSite(ctx)
 	if err != nil {
 		return err
