@@ -76,14 +76,21 @@ func (s *space) requireKindsReady() {
 	s.apply(`{apiVersion: remora.dev/v1alpha1, kind: SnapshotSchedule, metadata: {name: nightly},
   spec: {volumes: [clone], schedule: "@daily", keep: {last: 1}}}`)
 	name := "volumes.remora.dev/" + s.bound("clone")
-	s.kubectl("patch", name, "--type=merge", "-p", `{"spec":{"keepFor":"1s","future":"kept"}}`)
+	s.kubectl("patch", name, "--type=merge", "-p", `{"spec":{"keepFor":"1s"}}`)
+	s.patchAsController(name, `{"status":{"future":"kept"}}`)
 	s.kubectl("wait", "--for=condition=Ready", "--timeout=2m", name, "snapshots.remora.dev/monday", "snapshotschedule/nightly",
 		"volumeclass/"+s.name)
 	s.kubectl("delete", "pod", "clone")
 	s.mount("clone") // the node plugin updates the Volume
 	o := s.object(s.bound("clone"))
 	require.Equal(s.t, o.Generation, o.Status.ObservedGeneration)
-	require.Equal(s.t, "kept", s.kubectl("get", name, "-o", "jsonpath={.spec.future}"))
+	require.Equal(s.t, "kept", s.kubectl("get", name, "-o", "jsonpath={.status.future}"))
+}
+
+// patchAsController changes the status of a Volume, which the controller may update but not patch.
+func (s *space) patchAsController(name, patch string) {
+	s.kubectl("patch", name, "--type=merge", "-p", patch, "--as-group=system:masters",
+		"--as=system:serviceaccount:remora-system:remora-controller")
 }
 
 // requireReleasedWebhookAdmits rolls only the webhook back. It would reject a class with a status.

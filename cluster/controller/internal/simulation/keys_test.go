@@ -93,9 +93,14 @@ func (w *world) storedKey(id string) ([]byte, error) {
 
 // storeKey creates the Secret of a volume's key, like a node plugin.
 func (w *world) storeKey(o *v1alpha1.VolumeObject, key []byte) {
+	w.storeKeyWith(w.keyService.client(), o, key)
+}
+
+// storeKeyWith is storeKey with a given key service, which may be nil.
+func (w *world) storeKeyWith(service *volumekey.Service, o *v1alpha1.VolumeObject, key []byte) {
 	secret := &corev1.Secret{ObjectMeta: named(system, volume.KeySecret(o.ID()))}
 	secret.Labels = map[string]string{volume.LabelKeyNamespace: o.Namespace}
-	must(w.keyService.client().Write(w.ctx, secret, key))
+	must(service.Write(w.ctx, secret, key))
 	w.create(secret)
 }
 

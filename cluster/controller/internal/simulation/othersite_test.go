@@ -182,7 +182,7 @@ func (w *world) followNewVolume(class string) *corev1.PersistentVolumeClaim {
 	h.other, h.epoch, h.key = o, 1, make([]byte, 32)
 	_, err := rand.Read(h.key)
 	must(err)
-	w.storeKey(o, h.key) // in place of the recovery key
+	w.storeKeyWith(nil, o, h.key) // in place of the recovery key, which no key service protects
 	w.promises.noteUse(o.ID(), class)
 	catalog := w.otherCatalog(h)
 	listed := inventory.Volume{Name: claim.Name, ID: catalog.Volume, KeyID: catalog.Keys.ID()}

@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -41,7 +42,7 @@ func (n *node) admitClient(pod *corev1.Pod, o *v1alpha1.VolumeObject) *v1alpha1.
 func (n *node) mountsRemotely(pod *corev1.Pod, o *v1alpha1.VolumeObject) bool {
 	v := new(o.Volume())
 	if v.OwnerUID == string(pod.UID) {
-		return v.Remote
+		return v.Remote || cmp.Or(volume.Bound(v), n.name) != n.name // etcd was restored, and the pod scheduled again
 	}
 	return n.w.mayBeRemote(o) && !volume.HasMember(v, n.name) && (volume.Bound(v) != "" || n.w.chance(70))
 }

@@ -198,6 +198,16 @@ func (w *world) forgetDiscardedWrites(o *v1alpha1.VolumeObject, kept version) {
 			forget(s.Name)
 		}
 	}
+	for other := range each[*v1alpha1.VolumeObject](w.api.objects) {
+		if other.AwaitsSource() { // its claim may be gone
+			forget(other.Spec.Claim)
+		}
+	}
+	for c := range each[*snapv1.VolumeSnapshotContent](w.api.objects) {
+		if !contentReady(c) {
+			forget(c.Spec.VolumeSnapshotRef.Name)
+		}
+	}
 	for s := range each[*snapv1.VolumeSnapshot](w.api.objects) {
 		if !contentReady(w.contentOf(s)) {
 			forget(s.Name)
