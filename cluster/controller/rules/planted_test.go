@@ -4,6 +4,7 @@ package rules
 
 import (
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -48,7 +49,7 @@ func TestPlantedBugs(t *testing.T) {
 		{"a claim reports a size too early", "TestAClaimGrowsOnlyAfterItsFileSystem", "cluster/controller/claims/expand.go",
 			"!p.InUse(o)", "true"},
 		{"a clone binds without its data", "TestACloneIsBoundOnlyWithItsData", "cluster/controller/claims/source.go",
-			"!o.AwaitsSource() && ", ""},
+			"!a.Is(volume.AwaitingData) && ", ""},
 		{"a source is released during the restore", "TestASourceOutlivesItsVolumeSnapshot",
 			"cluster/controller/internal/datasource/volumes.go", " && !needs.ReadsSource(o)", ""},
 		{"a source is released without a report", "TestASourceIsReleasedOnlyOnTheReportsOfAllReplicas",
@@ -56,9 +57,9 @@ func TestPlantedBugs(t *testing.T) {
 		{"a lost pin stays lost", "TestALostPinComesBack", "cluster/controller/internal/datasource/pins.go",
 			`o.Status.Source.ID == ""`, "true"},
 		{"a missing pin permits a deletion", "TestADeletionWaitsForALazyRestoreWithoutItsPin",
-			"cluster/controller/snapshots/bucket.go", "protection.NewGuard(r.Live, at.namespace)", `protection.NewGuard(r.Live, "other")`},
-		{"retention ignores contents", "TestRetentionSparesWhatIsNeeded", "cluster/controller/snapshots/bucket.go",
-			"protection.NewGuard(r.Live, at.namespace)", `protection.NewGuard(r.Live, "other")`},
+			"cluster/controller/internal/access/access.go", "protection.NewGuard(c.Live, namespace)", `protection.NewGuard(c.Live, "other")`},
+		{"retention ignores contents", "TestRetentionSparesWhatIsNeeded", "cluster/controller/internal/access/access.go",
+			"protection.NewGuard(c.Live, namespace)", `protection.NewGuard(c.Live, "other")`},
 		{"a content's pin stays lost", "TestAContentHoldsOffTheRetentionOfOtherClusters",
 			"cluster/controller/internal/datasource/contentpins.go", "if inventory.Managed(need.Group) {", "if true {"},
 		{"a key is dropped with its class", "TestAKeyIsDroppedOnlyIfNoSnapshotCanNeedIt", "cluster/controller/rules/needs.go",
@@ -75,8 +76,9 @@ func TestPlantedBugs(t *testing.T) {
 			"r.checkGrant(ctx, h.Namespace, o)", "r.checkGrant(ctx, o.Namespace, o)"},
 	} {
 		t.Run(bug.name, func(t *testing.T) {
+			tests := strings.Replace(filepath.Dir(bug.file), "internal/access", "snapshots", 1)
 			out := planted.Run(t, root, []planted.Edit{{File: bug.file, Old: bug.old, New: bug.new}},
-				filepath.Join(root, filepath.Dir(bug.file)), "-run", bug.test)
+				filepath.Join(root, tests), "-run", bug.test)
 			require.Contains(t, out, "--- FAIL: "+bug.test)
 		})
 	}

@@ -204,7 +204,7 @@ func (p *pass) rebuildMissing(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Even
 			continue
 		}
 		if p.Replica(o, m).State == status.Missing && p.lasted(joinTimeout, fact{"missing", o.ID(), m.Replica}) &&
-			p.Majority(o, m.Node) && v.CanSpare(m.Replica) {
+			p.Majority(o, m.Node) && (v.CanSpare(m.Replica) || !m.Votes() && !m.Filled) { // such a learner cannot have begun to vote
 			why := "is missing from the disk of node " + m.Node
 			if p.onFailedDisk(m) {
 				why = fmt.Sprintf("on node %s is on a disk that is %s", m.Node, p.faultUnder(m).Describe())

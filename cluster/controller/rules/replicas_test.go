@@ -112,6 +112,17 @@ func TestMissingReplicaIsKeptWithoutQuorum(t *testing.T) {
 	require.Contains(t, w.run(time.Minute), "CopyLost")
 }
 
+func TestTheMissingSuccessorOfAnOnlyReplicaIsRebuilt(t *testing.T) {
+	w := newWorld(t, 3)
+	o := w.Volumes[0]
+	v := o.Volume()
+	v.Replicas, v.Grouped, v.Nodes, v.Members, v.OwnerNode = 1, true, []string{"n2"}, v.Members[:2], "n2"
+	v.Members[0].Role, v.Members[1].Role, v.Members[1].Filled = v1alpha1.RoleLeaving, v1alpha1.RoleLearner, false
+	o.Set(v)
+	w.reports["n2"] = replica(status.Missing)
+	require.Contains(t, w.run(time.Minute), "CopyLost")
+}
+
 func TestAcceptLoss(t *testing.T) {
 	w := newWorld(t, 3)
 	o := w.Volumes[0]

@@ -233,7 +233,7 @@ func (w *world) checkStandby(o *v1alpha1.VolumeObject) error {
 // isAway reports whether a volume that has a bound claim is not, or will not stay, active here.
 func (w *world) isAway(o *v1alpha1.VolumeObject) bool {
 	s := w.siteOf(o)
-	return !deleting(o) && !w.isLost(o.ID()) && o.Spec.Claim != "" &&
+	return !deleting(o) && (!w.isLost(o.ID()) || o.IsStandby()) && o.Spec.Claim != "" &&
 		(volume.ActivityOf(o).Is(volume.Inactive) || s != nil && !s.Is(o.Status.Group, pack.SiteActive))
 }
 

@@ -25,7 +25,7 @@ func TestPlantedBugs(t *testing.T) {
 		{"a seed is not verified", oneHistory, "tiering/snapshot/follow.go", "restoredIndex, !intact)", "restoredIndex, false)"},
 		{"the old log is not ended", oneHistory, "tiering/catalogue/site.go", "base.Log = end.Log", "_ = base"},
 		{"the lag ignores the segment's time", truthfulLag, "tiering/restore/standby.go", "= s.Until, n", "= s.Until.Add(5*time.Second), n"},
-		{"a demotion discards", keptWrites, here + "request.go", "r.Action == volume.Discard &&", "!promotes &&"},
+		{"a demotion discards", keptWrites, here + "request.go", "r.Action == volume.Discard && s.status", "!promotes && s.status"},
 		{"a promotion ignores the lease", oneWriter, "tiering/site/promotion.go", "lease + lease/4", "lease/8"},
 		{"a new owner reopens the fence", staysClosed, "tiering/site/fence.go", "if recorded {", "if recorded && false {"},
 		{"writes fail before the fence is durable", staysClosed, "tiering/site/fence.go",

@@ -64,7 +64,7 @@ func (s *step) accept(ctx context.Context, r volume.SiteRequest) error {
 		return s.cancelDemotion(ctx)
 	case !promotes && role == v1alpha1.SiteActive:
 		return s.beginDemotion(ctx)
-	case r.Action == volume.Discard && role == v1alpha1.SiteSuperseded:
+	case request == volume.ToDiscard && role == v1alpha1.SiteSuperseded:
 		return s.discard(ctx)
 	}
 	return nil
