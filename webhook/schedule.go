@@ -42,6 +42,10 @@ func (in *injector) readSnapshots(f File, d *document, o object) {
 	default:
 		s.Spec = r.schedule(fields)
 		_, problems = spec.NewSchedule(&s)
+		if claims := s.Spec.AllClaims(); len(claims) > 0 && in.options.Mode == Dev {
+			r.bad("spec.claim", stringNode(strings.Join(claims, ",")), "is not supported in dev mode", "selector and volumes",
+				"list the claim in spec.volumes instead")
+		}
 		in.result.Schedules = append(in.result.Schedules, s)
 	}
 	// Report only the parse errors, because validation would report the same fields as missing.
@@ -94,10 +98,10 @@ func (r *classReader) schedule(n *yaml.Node) v1alpha1.SnapshotScheduleSpec {
 }
 
 func (r *classReader) snapshot(n *yaml.Node, more ...string) v1alpha1.SnapshotSpec {
-	r.fields("spec.", n, append(more, "selector", "volumes", "hooks"))
+	r.fields("spec.", n, append(more, "selector", "volumes", "claim", "claims", "hooks"))
 	hooks := r.mapping("spec.hooks", n)
 	r.fields("spec.hooks.", hooks, []string{"before", "after"})
-	s := v1alpha1.SnapshotSpec{Volumes: r.texts("spec.volumes", n),
+	s := v1alpha1.SnapshotSpec{Volumes: r.texts("spec.volumes", n), Claim: r.text("spec.claim", n), Claims: r.texts("spec.claims", n),
 		Hooks: v1alpha1.Hooks{Before: r.hooks("spec.hooks.before", hooks), After: r.hooks("spec.hooks.after", hooks)}}
 	selector := r.mapping("spec.selector", n)
 	if selector == nil {

@@ -143,3 +143,17 @@ func TestLatestOfSeveralVolumes(t *testing.T) {
 		require.Len(t, w.Warnings(webhook.Dev), warnings, wal)
 	}
 }
+
+func TestAScheduleOfClaims(t *testing.T) {
+	for _, field := range []string{`"claim": "data"`, `"claims": ["data", "logs"]`} {
+		manifest := []byte(`{"apiVersion": "remora.dev/v1alpha1", "kind": "SnapshotSchedule", "metadata": {"name": "nightly"},
+"spec": {"schedule": "0 3 * * *", "keep": {"daily": 7}, ` + field + `}}`)
+		require.Empty(t, webhook.CheckSchedule(manifest))
+		files := []webhook.File{{Name: "f", Data: manifest}}
+		result, err := webhook.Inject(files, webhook.Options{Mode: webhook.Node})
+		require.NoError(t, err)
+		require.Contains(t, result.Schedules[0].Spec.AllClaims(), "data")
+		_, err = webhook.Inject(files, webhook.Options{Mode: webhook.Dev})
+		require.ErrorContains(t, err, "list the claim in spec.volumes")
+	}
+}
