@@ -33,7 +33,7 @@ func (p *pods) chooseClaims(ctx context.Context, s v1alpha1.SnapshotSpec) (chose
 	for _, name := range s.AllClaims() {
 		o := p.State().VolumeNamed(p.namespace, name)
 		if o == nil {
-			return nil, "", transientError{fmt.Errorf("claim %s does not exist, is not bound, or belongs to another driver", name)}
+			return nil, "", p.explainUnbound(name)
 		}
 		first, class = cmp.Or(first, name), cmp.Or(class, o.Spec.Class)
 		d := p.admit(ctx, o)
@@ -57,6 +57,17 @@ func (p *pods) chooseClaims(ctx context.Context, s v1alpha1.SnapshotSpec) (chose
 	}
 	chosen, err := group.Select(s, chosen) // checks the hooks
 	return chosen, class, err
+}
+
+// explainUnbound returns the error for a name that is neither a bound claim nor a Volume. The claim of
+// a new standby stays unbound until the bucket has its volume.
+func (p *pods) explainUnbound(claim string) error {
+	for _, o := range p.State().Volumes {
+		if a := volume.ActivityOf(o); o.Namespace == p.namespace && o.Spec.Claim == claim && a.Is(volume.Following) {
+			return a.Admit(volume.ToSnapshot).Err()
+		}
+	}
+	return transientError{fmt.Errorf("claim %s does not exist, is not bound, or belongs to another driver", claim)}
 }
 
 // admit decides on the cached version of a Volume, which may be newer than that of the last pass.
