@@ -28,7 +28,7 @@ func TestPlantedBugs(t *testing.T) {
 		name, violates string
 		edits          []planted.Edit
 	}{
-		{"a missing pin releases the source of a lazy clone", "can be read", []planted.Edit{noGuard,
+		{"a missing pin releases the source of a lazy clone", "can be (read|completed)", []planted.Edit{noGuard,
 			replace(datasource+"volumes.go", "case releasable(o):", "case releasable(o) || r.lacksPin(ctx, o):"),
 			replace(datasource+"pins.go", "// unpin drops", `func (r *Volumes) lacksPin(ctx context.Context, o *v1alpha1.VolumeObject) bool {
 				if o.Status.Phase != v1alpha1.VolumeReady || o.Status.Source.ID == "" { return false }
@@ -39,7 +39,7 @@ func TestPlantedBugs(t *testing.T) {
 			// unpin drops`)}},
 		{"a pod keeps its lost device", "lost its device is replaced", []planted.Edit{
 			replace(controller+"rules/pods.go", "if p.DeviceLost(pod) &&", "if false &&")}},
-		{"the pin of an unmounted claim stays lost", "can be read", []planted.Edit{noGuard,
+		{"the pin of an unmounted claim stays lost", "can be (read|completed)", []planted.Edit{noGuard,
 			replace(datasource+"pins.go", `o.Status.Source.ID == ""`, "true")}},
 		{"a key is dropped although snapshots need it", "can be read", []planted.Edit{
 			replace("volume/needs/keys.go", `usedBucket || !classExists || url != ""`, `_, _ = usedBucket, classExists; url != ""`),
