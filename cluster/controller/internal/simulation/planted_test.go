@@ -104,7 +104,8 @@ func TestPlantedBugs(t *testing.T) {
 		{"a demotion stores no final snapshot", "loses nothing", []planted.Edit{
 			replace(controller+"internal/standby/demotion.go", " && s.o.Status.Epoch == s.status.PromotedEpoch", "")}},
 		{"a superseded volume admits pods", "only the active site admits pods", []planted.Edit{
-			replace("volume/admission.go", `"superseded", row{no,`, `"superseded", row{yes,`)}},
+			replace("volume/admission.go", `"superseded", row{no,`, `"superseded", row{yes,`),
+			replace(controller+"internal/standby/observe.go", ".Err().Error()", ".Why")}},
 		{"a clone starts empty", "no claim gets an empty", []planted.Edit{
 			replace(datasource+"replica.go", `worker == "" && NeverWritten(from)`, `worker == "" && from != nil`)}},
 	} {

@@ -26,7 +26,7 @@ func (s *step) checkDemotion(ctx context.Context) error {
 	case err != nil:
 		return err
 	case s.o.DeletionTimestamp != nil:
-		return fmt.Errorf("%s is being deleted; fix: to keep it, run kubectl remora undelete once it is gone", s.name())
+		return s.errDeleted()
 	case len(users) > 0:
 		return fmt.Errorf("%s is in use by pod %s; fix: stop the workload first", s.name(), strings.Join(users, ", "))
 	case s.o.Spec.Claim == "":

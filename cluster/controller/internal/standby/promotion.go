@@ -24,6 +24,8 @@ func (s *step) beginPromotion(ctx context.Context, r volume.SiteRequest) error {
 	c, err := s.readSite(ctx)
 	switch {
 	case err != nil:
+	case s.o.DeletionTimestamp != nil: // it would fence the active site, and then disappear
+		err = s.errDeleted()
 	case s.class.Standby == nil:
 		err = fmt.Errorf("class %s has no spec.standby; fix: use the same class at both sites", s.o.Spec.Class)
 	case c.Site.Token != seen && c.Site.Token != s.token && r.Action == volume.ForcePromote:

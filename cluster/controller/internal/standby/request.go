@@ -38,6 +38,10 @@ func (s *step) refuse(why error) {
 	s.event = rules.Event{Warning: true, Reason: ReasonRefused, Message: s.status.Refusal}
 }
 
+func (s *step) errDeleted() error {
+	return fmt.Errorf("%s is being deleted; fix: to keep it, run kubectl remora undelete once it is gone", s.name())
+}
+
 // accept begins to carry out a request, or returns why not. It does nothing if the volume is on its way to
 // the requested role.
 func (s *step) accept(ctx context.Context, r volume.SiteRequest) error {

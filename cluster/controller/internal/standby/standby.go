@@ -24,6 +24,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -133,6 +134,9 @@ func (r *Reconciler) Reconcile(ctx context.Context, key client.ObjectKey) (recon
 	}
 	if err != nil {
 		r.sessions.Delete(key)
+		if apierrors.IsNotFound(err) && Pending(r.State())[key] { // an undelete before the next pass would trigger nothing
+			return reconcile.Result{RequeueAfter: activeEvery}, nil
+		}
 		return reconcile.Result{}, client.IgnoreNotFound(err)
 	}
 	s := &step{Reconciler: r, session: r.sessionOf(was), state: r.State(), o: was.DeepCopy(), again: activeEvery}
