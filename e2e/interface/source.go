@@ -104,7 +104,8 @@ func (s *source) add(dir string, f *ast.File) {
 			}
 			p.function(d.Name.Name, d.Type, d.Body)
 			if n := d.Name.Name; d.Recv != nil && (n == "MarshalText" || n == "MarshalJSON") {
-				p.text[typeName(d.Recv.List[0].Type)] = true
+				name := typeName(d.Recv.List[0].Type)
+				p.text[name] = name != "VolumeObject" // its marshaler writes all fields, and adds the unknown ones
 			}
 		}
 	}
