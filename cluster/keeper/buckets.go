@@ -141,6 +141,11 @@ func (f fullBucket) Put(context.Context, string, bucket.Body, bucket.Condition) 
 	return "", f.err
 }
 
+// CheckProtection implements bucket.ProtectionChecker. That check writes, too.
+func (f fullBucket) CheckProtection(context.Context) (bucket.Protection, error) {
+	return bucket.Protection{}, f.err
+}
+
 func (b *buckets) connect(class string, from podsocket.Bucket) (listingEndpoint, error) {
 	cfg := connect.FromEnvironment(func(name string) string {
 		if from.Identity != "" && name == "AWS_REGION" && from.Variables["AWS_DEFAULT_REGION"] == "" {

@@ -169,3 +169,16 @@ func TestReservedClassAcceptsOnlyItsTenantsWrites(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, bank.Delete(ctx, "v/1"))
 }
+
+func TestOnlyTheControllerChecksTheProtection(t *testing.T) {
+	r := newRelayRig(t)
+	p, err := bucket.CheckProtection(t.Context(), r.of(r.ca, "shop", "backed"))
+	require.ErrorIs(t, err, bucket.ErrDenied)
+	require.Equal(t, bucket.ProtectionUnknown, p.State)
+
+	controller := r.as(r.ca, identity.Identity{Tenant: "shop", Pod: relay.Service, Controller: true}, "backed")
+	p, err = bucket.CheckProtection(t.Context(), controller)
+	require.NoError(t, err)
+	require.Equal(t, bucket.Unprotected, p.State, "the bucket has no versioning")
+	require.Empty(t, r.objects.Keys())
+}

@@ -153,6 +153,9 @@ func (g *Gateway) Serve(ctx context.Context, program string) error {
 	if g.cfg.Certificate != "" {
 		args = append(args, "--cert", g.cfg.Certificate, "--key", g.cfg.Key)
 	}
+	if g.cfg.Versions != "" { // see AddUser
+		args = append(args, "--iam-dir", g.cfg.Dir)
+	}
 	// Store attributes in a directory, because not every file system supports extended attributes.
 	args = append(args, "posix", "--sidecar", filepath.Join(g.cfg.Dir, "attributes"))
 	if g.cfg.Versions != "" {

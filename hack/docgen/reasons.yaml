@@ -98,6 +98,7 @@
 
 - title: Other events
   reasons:
+    BucketProtected, BucketProtectionUnknown, BucketUnprotected: "VolumeClass: whether the bucket is [protected](bucket-recovery.md#check-the-protection) against the cluster's credentials."
     BucketUnusable, BucketUsable: "VolumeClass: the [bucket](#the-bucket-reports-errors) failed or recovered."
     DeletionPending: "Snapshot, in `status.reason`: deleting the data failed, and is retried."
     Warning: "Snapshot, in `status.reason`: `status.message` is a warning, such as a failed hook, that still applies after the upload."

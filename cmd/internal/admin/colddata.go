@@ -9,8 +9,7 @@ import (
 )
 
 // coldData reports the volumes whose class no longer names their bucket, and reminds the user to
-// protect the other buckets that hold cold data. Keepers do not need permission to read a bucket's
-// configuration, so the reminder is not a check.
+// protect the other buckets that hold cold data. examineProtection checks their versioning.
 func (e *examination) coldData() {
 	volumes := map[string]int{} // by bucket URL
 	for _, o := range e.Volumes {

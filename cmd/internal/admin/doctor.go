@@ -83,7 +83,7 @@ func (c *Cluster) examineData(ctx context.Context, s *rules.State) []doctor.Find
 		return found.Status.UpdateRevision
 	})
 	return slices.Concat(copies, examineClients(ctx, s, c.ownerError), examineBuckets(c.bucketProblems(ctx)),
-		examineLocalBucket(s), c.examineKeyService(ctx, s), examineDiskFormat(s), examineThrottling(s))
+		c.examineProtection(ctx), examineLocalBucket(s), c.examineKeyService(ctx, s), examineDiskFormat(s), examineThrottling(s))
 }
 
 // rollsOut reports whether a StatefulSet replaces a pod by itself when its template changes.

@@ -33,6 +33,11 @@ func (e *Endpoint) CheckStore(ctx context.Context, cfg bucket.Config) error {
 	return e.conclude(ctx, cfg, bucket.New(e.store, cfg).Check(ctx))
 }
 
+// CheckProtection implements bucket.ProtectionChecker.
+func (e *Endpoint) CheckProtection(ctx context.Context) (bucket.Protection, error) {
+	return bucket.CheckProtection(ctx, e.store)
+}
+
 // Emulates reports whether the last check found that the store does not enforce conditions.
 func (e *Endpoint) Emulates() bool { return e.support.Load() == absent }
 

@@ -26,7 +26,7 @@ var info = bucket.Info{Size: 4096, ETag: "e2", CRC32C: 7, Summed: true}
 // responseTo returns the header with which a keeper sends a result.
 func responseTo(info bucket.Info, err error) string {
 	w := httptest.NewRecorder()
-	(&Server{Observe: func(_, _ string) {}}).respond(w, "shop", info, nil, err)
+	(&Server{Observe: func(_, _ string) {}}).respond(w, "shop", response{Info: info}, nil, err)
 	return w.Header().Get(header)
 }
 

@@ -26,7 +26,7 @@ const (
 )
 
 type request struct {
-	Op     string      `json:"op"` // put, get, head or delete
+	Op     string      `json:"op"` // put, get, head, delete or protection
 	Class  string      `json:"class"`
 	Key    string      `json:"key"`
 	Same   bucket.ETag `json:"same,omitempty"`
@@ -39,6 +39,8 @@ type response struct {
 	Info  bucket.Info `json:"info"`
 	Kind  string      `json:"kind,omitempty"` // error kind; see kinds
 	Error string      `json:"error,omitempty"`
+
+	Protection bucket.Protection `json:"protection,omitzero"`
 }
 
 func (a response) err() error {

@@ -65,7 +65,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	r, valid := decodeRequest(req.Header.Get(header))
 	id, err := identity.FromCertificate(req.TLS.PeerCertificates[0])
 	if err != nil || !valid {
-		s.respond(w, id.Tenant, bucket.Info{}, nil, fmt.Errorf("%w: the keeper rejected an invalid request",
+		s.respond(w, id.Tenant, response{}, nil, fmt.Errorf("%w: the keeper rejected an invalid request",
 			bucket.ErrDenied))
 		return
 	}
@@ -82,15 +82,15 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		return
 	}
 	defer memory.Release(cost)
-	info, content, err := s.forward(req.Context(), id, r, req.Body)
+	a, content, err := s.forward(req.Context(), id, r, req.Body)
 	_, _ = io.Copy(io.Discard, req.Body) // a client that is still sending would miss the response
-	if kind := s.respond(w, id.Tenant, info, content, err); kind != "" {
+	if kind := s.respond(w, id.Tenant, a, content, err); kind != "" {
 		span.SetAttributes(semconv.ErrorTypeKey.String(kind))
 	}
 }
 
 func (s *Server) forward(ctx context.Context, caller identity.Identity, r request, body io.Reader,
-) (info bucket.Info, content []byte, _ error) {
+) (a response, content []byte, _ error) {
 	key := "tenant/" + caller.Tenant + "/" + r.Key
 	end, err := s.Open(ctx, r.Class)
 	if err == nil && r.Op == "put" && s.Authorize != nil {
@@ -100,28 +100,32 @@ func (s *Server) forward(ctx context.Context, caller identity.Identity, r reques
 		err = s.Admit(ctx, end, caller.Tenant, r.Class, r.Length, r.Same != "")
 	}
 	if err != nil {
-		return info, nil, err
+		return a, nil, err
 	}
 	switch r.Op {
 	case "put":
 		b := bucket.Body{Content: &stream{from: body}, Size: r.Length, CRC32C: r.CRC32C}
-		info.ETag, err = end.Put(ctx, key, b, bucket.Condition{Same: r.Same})
+		a.Info.ETag, err = end.Put(ctx, key, b, bucket.Condition{Same: r.Same})
 	case "get":
 		content = make([]byte, r.Length)
 		n, info, err := end.Get(ctx, key, content, r.Offset, r.Same)
-		return info, content[:n], err
+		return response{Info: info}, content[:n], err
 	case "head":
-		info, err = end.Head(ctx, key)
+		a.Info, err = end.Head(ctx, key)
 	case "delete":
 		err = end.Delete(ctx, key)
+	case "protection":
+		if !caller.Controller {
+			return a, nil, fmt.Errorf("%w: only the controller may check a bucket's protection", bucket.ErrDenied)
+		}
+		a.Protection, err = bucket.CheckProtection(ctx, end)
 	default:
 		err = fmt.Errorf("the keeper does not support the operation %q; upgrade the keeper", r.Op)
 	}
-	return info, nil, err
+	return a, nil, err
 }
 
-func (s *Server) respond(w http.ResponseWriter, tenant string, info bucket.Info, content []byte, err error) (kind string) {
-	a := response{Info: info}
+func (s *Server) respond(w http.ResponseWriter, tenant string, a response, content []byte, err error) (kind string) {
 	if err != nil {
 		a.Kind, a.Error = "other", err.Error()
 		for name, kind := range kinds() {

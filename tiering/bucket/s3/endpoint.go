@@ -27,11 +27,12 @@ import (
 
 // Endpoint implements bucket.Endpoint.
 type Endpoint struct {
-	cfg      Config
-	location location
-	client   minio.Core
-	creds    *credentials.Credentials
-	unquoted atomic.Bool // the server needs If-Match without quotes; see etag.go
+	cfg       Config
+	location  location
+	client    minio.Core
+	creds     *credentials.Credentials
+	transport http.RoundTripper // of client
+	unquoted  atomic.Bool       // the server needs If-Match without quotes; see etag.go
 }
 
 // New returns an endpoint for the configured bucket. It sends no request; use Bucket.Check to
@@ -72,8 +73,9 @@ func newEndpoint(cfg Config, p location, transport, issuer http.RoundTripper) (*
 	} else {
 		transport = unquoter{e, transport}
 	}
+	e.transport = proxyFilter{transport}
 	client, err := minio.NewCore(p.host, &minio.Options{
-		Creds: e.creds, Secure: p.secure, Transport: proxyFilter{transport}, Region: p.region, BucketLookup: p.lookup,
+		Creds: e.creds, Secure: p.secure, Transport: e.transport, Region: p.region, BucketLookup: p.lookup,
 		MaxRetries:      1,    // package bucket decides what is safe to retry
 		TrailingHeaders: true, // also required for a checksum in a regular header
 	})

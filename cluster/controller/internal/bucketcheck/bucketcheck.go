@@ -51,7 +51,8 @@ func NewMetric(r prometheus.Registerer) *prometheus.GaugeVec {
 
 type checker struct {
 	Config
-	results sync.Map // class name to result
+	results     sync.Map // class name to result
+	protections sync.Map // class name to protection
 }
 
 // result is the outcome of a check. problem is empty if the bucket is usable.
@@ -96,6 +97,9 @@ func (r *checker) checkBuckets(ctx context.Context, _ settingsKey) error {
 	for class := range buckets {
 		checks.Go(func() error {
 			problem := r.checkBucket(ctx, class)
+			if problem == "" {
+				r.checkProtection(ctx, class, buckets[class], r.Access.Relay(r.Access.Namespace, class))
+			}
 			mu.Lock()
 			defer mu.Unlock()
 			problems[class] = problem

@@ -60,7 +60,9 @@ func TestTheStatusFollowsTheCheck(t *testing.T) {
 			require.NoError(t, runtime.DefaultUnstructuredConverter.FromUnstructured(class.Object, &typed))
 			require.Equal(t, class.GetGeneration(), typed.Status.ObservedGeneration)
 			for _, c := range typed.Status.Conditions {
-				all = append(all, c.Type+"="+string(c.Status)+" "+c.Reason)
+				if c.Type != v1alpha1.ConditionBucketProtected {
+					all = append(all, c.Type+"="+string(c.Status)+" "+c.Reason)
+				}
 			}
 			return all
 		}

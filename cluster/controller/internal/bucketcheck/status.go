@@ -78,8 +78,10 @@ func (r *checker) setStatus(class *unstructured.Unstructured) error {
 	if bucket := bucketOf(class); bucket.URL != "" {
 		ready = r.bucketCondition(class.GetName(), bucket)
 		set(v1alpha1.ConditionBucketUsable, ready)
+		set(v1alpha1.ConditionBucketProtected, r.protectionOf(class.GetName(), bucket).condition())
 	} else {
 		apimeta.RemoveStatusCondition(&status.Conditions, v1alpha1.ConditionBucketUsable)
+		apimeta.RemoveStatusCondition(&status.Conditions, v1alpha1.ConditionBucketProtected)
 	}
 	if _, problems := webhook.ParseClass(text); len(problems) > 0 {
 		ready = metav1.Condition{Status: metav1.ConditionFalse, Reason: "Invalid", Message: rules.OneLine(spec.Join(problems))}

@@ -1,0 +1,196 @@
+package s3
+
+import (
+	"context"
+	"crypto/md5"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/hex"
+	"encoding/xml"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/lifecycle"
+	"github.com/minio/minio-go/v7/pkg/signer"
+
+	"github.com/remora-storage/remora/tiering/bucket"
+)
+
+// nullVersion is the version ID of an object that was written without versioning.
+const nullVersion = "null"
+
+// CheckProtection implements bucket.ProtectionChecker. A bucket is protected if all of this holds:
+//
+//  1. A new object gets a version ID.
+//  2. The server denies the deletion of versions.
+//  3. The server denies changes to the bucket's versioning, lifecycle rules and policy.
+//  4. The lifecycle rules keep old versions for a number of days, however many there are.
+func (e *Endpoint) CheckProtection(ctx context.Context) (bucket.Protection, error) {
+	if e.location.google {
+		return bucket.UncheckedStore(), nil
+	}
+	for _, check := range []func(context.Context) (*bucket.Protection, error){e.checkVersions, e.checkSettings} {
+		if flaw, err := check(ctx); err != nil {
+			return bucket.Protection{}, err
+		} else if flaw != nil {
+			return *flaw, nil
+		}
+	}
+	rules, err := e.client.GetBucketLifecycle(ctx, e.location.bucket)
+	switch code := minio.ToErrorResponse(err).Code; {
+	case code == "NoSuchLifecycleConfiguration" || code == "NotImplemented":
+		return retentionOf(nil, ""), nil
+	case accessDenied(err):
+		return *unknown("the credentials cannot read the lifecycle rules, which decide how long old versions are kept",
+			"allow s3:GetLifecycleConfiguration on the bucket"), nil
+	case err != nil:
+		return bucket.Protection{}, e.explain(ctx, err, bucket.Condition{})
+	}
+	return retentionOf(rules.Rules, e.location.prefix), nil
+}
+
+func unprotected(detail, fix string) *bucket.Protection {
+	return &bucket.Protection{State: bucket.Unprotected, Detail: detail, Fix: fix}
+}
+
+func unknown(detail, fix string) *bucket.Protection {
+	return &bucket.Protection{State: bucket.ProtectionUnknown, Detail: detail, Fix: fix}
+}
+
+// accessDenied reports whether a policy has refused a request. Status 403 alone can also mean a wrong
+// signature or clock.
+func accessDenied(err error) bool { return minio.ToErrorResponse(err).Code == "AccessDenied" }
+
+// checkVersions creates an object, and tries to delete its version. It returns nil if it finds no flaw.
+func (e *Endpoint) checkVersions(ctx context.Context) (*bucket.Protection, error) {
+	const fix = "deny s3:DeleteObjectVersion to these credentials"
+	key := "check/" + rand.Text() + "-version"
+	created, err := e.client.PutObject(ctx, e.location.bucket, e.object(key), strings.NewReader(key), int64(len(key)), "", "",
+		minio.PutObjectOptions{DisableContentSha256: true,
+			UserMetadata: map[string]string{checksumHeader: encodeSum(bucket.Sum([]byte(key)))}})
+	if err != nil {
+		return nil, e.explain(ctx, err, bucket.Condition{})
+	}
+	if created.VersionID == "" || created.VersionID == nullVersion {
+		_ = e.Delete(ctx, key) // Bucket.Check reports a failure to delete
+		return unprotected("versioning is off, suspended or not supported, so overwritten and deleted objects are lost",
+			"enable versioning on the bucket, or use a store that has it"), nil
+	}
+	remove := func(version string) error {
+		return e.client.RemoveObject(ctx, e.location.bucket, e.object(key), minio.RemoveObjectOptions{VersionID: version})
+	}
+	refusal := remove(created.VersionID)
+	if refusal == nil {
+		return unprotected("the credentials can delete old versions", fix), nil
+	}
+	defer func() { _ = e.Delete(ctx, key) }()
+	if err := e.explain(ctx, refusal, bucket.Condition{}); bucket.Temporary(err) {
+		return nil, err
+	}
+	// Object Lock also refuses, but only until a period after the upload ends, and snapshots need older
+	// packs. A version that does not exist has no lock, so its deletion tests only the permission.
+	switch err := remove(nullVersion); {
+	case accessDenied(err) && accessDenied(refusal):
+		return nil, nil
+	case err == nil || minio.ToErrorResponse(err).StatusCode == http.StatusNotFound:
+		return unprotected("the credentials can delete old versions once their Object Lock has expired", fix), nil
+	case accessDenied(err):
+		return nil, e.explain(ctx, refusal, bucket.Condition{})
+	default:
+		return nil, e.explain(ctx, err, bucket.Condition{})
+	}
+}
+
+// checkSettings tests the permissions that would let the credentials lift the protection. It returns nil
+// if it finds no flaw. S3 has no dry run, so each request has a body that no server can apply.
+func (e *Endpoint) checkSettings(ctx context.Context) (*bucket.Protection, error) {
+	for _, setting := range []struct{ name, action string }{
+		{"lifecycle", "s3:PutLifecycleConfiguration"}, {"versioning", "s3:PutBucketVersioning"}, {"policy", "s3:PutBucketPolicy"},
+	} {
+		response, err := e.putInvalidSetting(ctx, setting.name)
+		if err != nil {
+			return nil, e.explain(ctx, err, bucket.Condition{})
+		}
+		if accessDenied(response) || response.StatusCode == http.StatusNotImplemented {
+			continue
+		}
+		if response.StatusCode > http.StatusBadRequest {
+			return nil, e.explain(ctx, response, bucket.Condition{})
+		}
+		// The server may have parsed the body before it checked the permission.
+		return unknown(fmt.Sprintf("the credentials may be able to change the bucket's %s: the server responded to an "+
+			"invalid request with HTTP %d %s instead of AccessDenied", setting.name, response.StatusCode, response.Code),
+			"deny "+setting.action+" to these credentials"), nil
+	}
+	return nil, nil
+}
+
+// putInvalidSetting returns the response to a PUT of a bucket's setting that is neither XML nor JSON.
+// minio-go sends only well-formed settings.
+func (e *Endpoint) putInvalidSetting(ctx context.Context, setting string) (response minio.ErrorResponse, _ error) {
+	const body = "<permission check by Remora; invalid on purpose"
+	target, err := e.client.Presign(ctx, http.MethodPut, e.location.bucket, "", time.Minute, nil)
+	if err != nil {
+		return response, err
+	}
+	target.RawQuery = setting + "=" // policies can treat presigned requests differently
+	req, err := http.NewRequestWithContext(ctx, http.MethodPut, target.String(), strings.NewReader(body))
+	if err != nil {
+		return response, err
+	}
+	keys, err := e.client.GetCreds()
+	if err != nil {
+		return response, err
+	}
+	sha, sum := sha256.Sum256([]byte(body)), md5.Sum([]byte(body))
+	req.Header.Set("X-Amz-Content-Sha256", hex.EncodeToString(sha[:]))
+	req.Header.Set("Content-Md5", base64.StdEncoding.EncodeToString(sum[:]))
+	res, err := e.transport.RoundTrip(signer.SignV4(*req, keys.AccessKeyID, keys.SecretAccessKey, keys.SessionToken,
+		e.location.region))
+	if err != nil {
+		return response, err
+	}
+	defer res.Body.Close()
+	if err := xml.NewDecoder(io.LimitReader(res.Body, 64<<10)).Decode(&response); err != nil && !errors.Is(err, io.EOF) {
+		response = minio.ErrorResponse{} // not an S3 error
+	}
+	response.StatusCode = res.StatusCode
+	return response, nil
+}
+
+// retentionOf returns the protection that lifecycle rules leave for the objects under a prefix. It
+// assumes that filters for tags and sizes match.
+func retentionOf(rules []lifecycle.Rule, prefix string) bucket.Protection {
+	if prefix != "" {
+		prefix += "/"
+	}
+	days := 0
+	for _, r := range rules {
+		scope := r.Prefix + r.RuleFilter.Prefix + r.RuleFilter.And.Prefix // at most one is set
+		if r.Status != "Enabled" || !strings.HasPrefix(prefix, scope) && !strings.HasPrefix(scope, prefix) {
+			continue
+		}
+		old := r.NoncurrentVersionExpiration
+		if old.NoncurrentDays == 0 && old.NewerNoncurrentVersions > 0 || bool(r.Expiration.DeleteAll) ||
+			!r.AllVersionsExpiration.IsNull() {
+			return *unprotected(fmt.Sprintf("the lifecycle rule %q deletes versions regardless of when they were replaced", r.ID),
+				"let the rule expire only noncurrent versions, and only by NoncurrentDays")
+		}
+		for _, limit := range []int{int(old.NoncurrentDays), r.DelMarkerExpiration.Days} {
+			if limit > 0 && (days == 0 || limit < days) {
+				days = limit
+			}
+		}
+	}
+	detail := "the credentials cannot destroy old versions, which no lifecycle rule expires"
+	if days > 0 {
+		detail = fmt.Sprintf("the credentials cannot destroy the last %d day(s)", days)
+	}
+	return bucket.Protection{State: bucket.Protected, Detail: detail}
+}
