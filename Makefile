@@ -43,7 +43,7 @@ SEED ?=
 # The first seed of `make sim`, `make sim-cluster` and `make sim-standby`.
 FROM ?= 1
 # The tests that `make realwork` runs.
-WORK ?= TestTrees|TestGitOfATree|TestRsync|TestLinuxBuild|TestPostgresRegression|TestLSM
+WORK ?= TestTrees|TestGitOfATree|TestRsync|TestLinuxBuild|TestPostgresRegression|TestLSM|TestDeployments
 # The vulnerability database for `make check`, on machines that cannot reach the public one:
 # VULNDB=file:///srv/vulndb
 VULNDB ?=
@@ -345,7 +345,7 @@ failover: ## measure the time from node failure to remount, ROUNDS times, for a 
 	bin/bench failover -rounds $(or $(ROUNDS),20) -size $(or $(SIZE),10) -files $(or $(FILES),0) -changed $(or $(CHANGED),0)
 
 .PHONY: bench-shared
-bench-shared: ## compare a shared volume with GlusterFS and ceph-fuse, each with three replicas, with one client and with three; needs an idle machine (ROUNDS=5, SYSTEMS=remora,gluster,ceph, BENCH='-files 3000 -size 960')
+bench-shared: ## compare a shared volume with GlusterFS and ceph-fuse, each with three replicas, with one client and with three; needs an idle machine (ROUNDS=5, SYSTEMS=remora,gluster,ceph, BENCH='-rtt 4ms -rows git,wiki -other PATH')
 	@hack/scripts/need bench
 	@$(MAKE) build
 	go build -o bin/bench ./e2e/bench
@@ -400,7 +400,7 @@ block: ## test block volumes: KILLS sidecar kills and a fifth as many lost nodes
 	go test ./e2e -run '^TestBlock' -count=1 -v -timeout 12h -args -block-kills=$$(($(KILLS) / 2)) -block-losses=$$(($(KILLS) / 10)) -dirty=$(MINUTES)m
 	go test ./e2e/powercut -run '^TestPowerCutsBlock$$' -count=1 -v -timeout 6h -args -block-images=$$(($(IMAGES) / 2))
 
-realwork: ## run real workloads on a volume: untar, build, diff, git and rsync of Linux and PostgreSQL, PostgreSQL's test suite, an LSM tree (WORK=TestTrees)
+realwork: ## run real workloads on a volume: untar, build, diff, git and rsync of Linux and PostgreSQL, PostgreSQL's test suite, an LSM tree, deployments of DokuWiki (WORK=TestTrees)
 	@hack/scripts/need realwork
 	go vet -tags realwork ./e2e
 	go test -tags realwork ./e2e -run '^($(WORK))$$' -v -count=1 -timeout 4h -args -lsm=5000 \

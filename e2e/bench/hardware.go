@@ -66,20 +66,25 @@ func (b *bench) startHardware(ctx context.Context) error {
 	if err := prepareNamespaces(b.dir); err != nil {
 		return err
 	}
-	h := &hardware{images: filepath.Join(b.dir, "images")}
-	b.hardware = h
+	b.hardware = &hardware{images: filepath.Join(b.dir, "images")}
 	if err := unix.Mount("bench", b.dir, "tmpfs", 0, "mode=755"); err != nil {
 		return fmt.Errorf("mount tmpfs at %s: %w", b.dir, err)
-	} else if err := h.start(device.Speed{Latency: b.cfg.RTT / 2}); err != nil {
-		return err
 	}
-	// BBR would size its window for the round trip without delay, which it remembers for ten seconds.
-	err := b.shell(ctx, "mkdir %s && echo reno >/proc/sys/net/ipv4/tcp_congestion_control && "+
-		"iptables-legacy -w -A OUTPUT -o lo -p tcp -j NFQUEUE --queue-num 0", h.images)
+	err := errors.Join(os.Mkdir(b.hardware.images, 0o755), b.startNetwork(ctx))
 	for i := 0; i < emulatedDisks && err == nil; i++ {
 		err = b.startDisk(ctx, fmt.Sprint("disk_", i))
 	}
 	return err
+}
+
+// startNetwork passes all TCP packets of the namespace through an emulated link.
+func (b *bench) startNetwork(ctx context.Context) error {
+	if err := b.hardware.start(device.Speed{Latency: b.cfg.RTT / 2}); err != nil {
+		return err
+	}
+	// BBR would size its window for the round trip without delay, which it remembers for ten seconds.
+	return b.shell(ctx, "echo reno >/proc/sys/net/ipv4/tcp_congestion_control && "+
+		"iptables-legacy -w -A OUTPUT -o lo -p tcp -j NFQUEUE --queue-num 0")
 }
 
 func (b *bench) startDisk(ctx context.Context, name string) error {

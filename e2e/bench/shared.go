@@ -20,49 +20,6 @@ const (
 	sharedScript = "e2e/bench/shared.sh"
 )
 
-// sharedConfig configures `bench shared`, which compares a shared volume with GlusterFS and CephFS.
-type sharedConfig struct {
-	remora, dir, json string
-	isolated          string // working directory; set only in the child of runIsolated
-	systems           []string
-	rounds            int
-	files             int   // small files per measurement, divided among the clients
-	sizeMiB           int64 // sequential data per measurement, divided among the clients
-	pgbench, keep     bool
-}
-
-func parseShared(args []string) (cfg sharedConfig, err error) {
-	flags := flag.NewFlagSet("bench shared", flag.ContinueOnError)
-	flags.StringVar(&cfg.remora, "remora", "bin/remora", "path of the remora binary to measure")
-	flags.StringVar(&cfg.dir, "dir", "", "directory for the data of all systems (default: a new directory in /var/tmp)")
-	flags.StringVar(&cfg.json, "json", "bin/bench-shared.json", "file for the samples of all rounds; empty for none")
-	flags.StringVar(&cfg.isolated, "isolated", "", "internal to bench")
-	systems := flags.String("systems", "remora,gluster,ceph", "comma-separated systems to measure")
-	flags.IntVar(&cfg.rounds, "rounds", 5, "number of rounds")
-	flags.IntVar(&cfg.files, "files", 300, "number of 4 KiB files per measurement, divided among the clients")
-	flags.Int64Var(&cfg.sizeMiB, "size", 96, "MiB per sequential measurement, divided among the clients")
-	flags.BoolVar(&cfg.pgbench, "pgbench", true, "also run pgbench on the shared volume and on an ordinary volume")
-	flags.BoolVar(&cfg.keep, "keep", false, "keep the working directory, which contains the logs")
-	if err := flags.Parse(args); err != nil {
-		return cfg, err
-	}
-	if flags.NArg() > 0 {
-		return cfg, fmt.Errorf("shared: unexpected argument %q: only flags are accepted, see -help", flags.Arg(0))
-	}
-	cfg.systems = strings.Split(*systems, ",")
-	for i, name := range cfg.systems {
-		if !slices.Contains([]string{"remora", "gluster", "ceph"}, name) || slices.Contains(cfg.systems[:i], name) {
-			return cfg, fmt.Errorf("shared: -systems %q; allowed: remora, gluster and ceph, each at most once", *systems)
-		}
-	}
-	if cfg.rounds < 1 || cfg.files < sharedMounts || cfg.sizeMiB < sharedMounts {
-		return cfg, fmt.Errorf("shared: -rounds %d, -files %d, -size %d: -rounds must be at least 1, and the others at least %d",
-			cfg.rounds, cfg.files, cfg.sizeMiB, sharedMounts)
-	}
-	cfg.pgbench = cfg.pgbench && slices.Contains(cfg.systems, "remora")
-	return cfg, nil
-}
-
 // shared runs the subcommand `bench shared`:
 //
 //  1. It installs missing packages, creates the working directory and runs itself in new
@@ -82,7 +39,7 @@ func shared(args []string) (err error) {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
-	b := &bench{cfg: Config{Remora: cfg.remora, Dir: cfg.dir, Keep: cfg.keep}, dir: cfg.isolated,
+	b := &bench{cfg: Config{Remora: cfg.remora, Dir: cfg.dir, Keep: cfg.keep, RTT: cfg.rtt}, dir: cfg.isolated,
 		logf: func(format string, args ...any) { _, _ = fmt.Fprintf(os.Stderr, format+"\n", args...) }}
 	if cfg.isolated != "" {
 		if err := prepareNamespaces(b.dir); err != nil {
@@ -90,10 +47,11 @@ func shared(args []string) (err error) {
 		}
 		return (&comparison{bench: b, cfg: cfg}).run(ctx)
 	}
-	for _, name := range cfg.systems {
-		if name == "remora" {
-			continue
-		}
+	needed := slices.DeleteFunc(slices.Clone(cfg.systems), func(name string) bool { return cfg.binary(name) != "" })
+	for _, w := range cfg.trees() {
+		needed = append(needed, w.tree)
+	}
+	for _, name := range needed {
 		if _, err := b.run(ctx, 20*time.Minute, exec.Command(sharedScript, "install", name)); err != nil {
 			return fmt.Errorf("install %s: %w", name, err)
 		}
@@ -142,15 +100,19 @@ func (c *comparison) run(ctx context.Context) (err error) {
 		}
 	}
 	c.report.Files, c.report.SizeMiB, c.report.Took = c.cfg.files, c.cfg.sizeMiB, time.Since(started).Seconds()
+	c.report.RTT = c.cfg.rtt
 	return errors.Join(err, c.report.write(os.Stdout, c.cfg.json))
 }
 
 func (c *comparison) setUp(ctx context.Context) error {
 	b := c.bench
 	b.sides = []side{{name: "disk", dir: b.dir}} // for host and dropCaches
+	if err := c.delayNetwork(ctx); err != nil {
+		return err
+	}
 	for _, name := range c.cfg.systems {
 		start, began := c.startOther, time.Now()
-		if name == "remora" {
+		if c.cfg.binary(name) != "" {
 			start = c.startRemora
 		}
 		mounts, err := start(ctx, name)
@@ -164,16 +126,26 @@ func (c *comparison) setUp(ctx context.Context) error {
 		c.report.Systems = append(c.report.Systems, name)
 		b.logf("started %s in %.0f s", name, time.Since(began).Seconds())
 	}
-	if !c.cfg.pgbench {
-		return nil
+	if err := c.installTrees(ctx); err != nil || !c.cfg.pgbench {
+		return err
 	}
 	return c.setUpDatabases(ctx)
+}
+
+// delayNetwork prepares the network for -rtt. The requests of the web client are not delayed.
+func (c *comparison) delayNetwork(ctx context.Context) error {
+	if c.cfg.rtt == 0 {
+		return nil
+	}
+	c.bench.hardware = &hardware{}
+	return errors.Join(c.bench.shell(ctx, "for end in --sport --dport; do iptables-legacy -w -A OUTPUT -p tcp $end %s -j ACCEPT; done", wikiPort),
+		c.bench.startNetwork(ctx))
 }
 
 // startRig starts a rig for a manifest, and returns the mount points of the rig's pods.
 func (c *comparison) startRig(ctx context.Context, name, manifest string) ([]string, error) {
 	b := c.bench
-	r, err := startRig(ctx, Config{Remora: c.cfg.remora, Volume: manifest}, filepath.Join(b.dir, name), b.logf)
+	r, err := startRig(ctx, Config{Remora: c.cfg.binary(name), Volume: manifest}, filepath.Join(b.dir, name), b.logf)
 	if err != nil {
 		return nil, err
 	}
@@ -243,7 +215,13 @@ func (c *comparison) setUpDatabases(ctx context.Context) error {
 }
 
 func (c *comparison) round(ctx context.Context, round int) error {
+	if err := c.roundOfTrees(ctx, round); err != nil {
+		return err
+	}
 	for _, clients := range []int{1, sharedMounts} {
+		if !slices.Contains(c.cfg.rows, "files") {
+			break
+		}
 		for _, w := range sharedWorkloads() {
 			for i := range c.systems {
 				s := c.systems[(i+round)%len(c.systems)]
@@ -279,11 +257,19 @@ func (c *comparison) round(ctx context.Context, round int) error {
 
 // measure drops the kernel's caches, takes one sample and adds the sample to the report.
 func (c *comparison) measure(ctx context.Context, row sharedRow, system string, take func() (float64, error)) error {
-	start := time.Now()
 	if err := c.bench.dropCaches(ctx); err != nil {
 		return err
 	}
-	value, err := take()
+	return c.sample(row, system, take)
+}
+
+// sample takes one sample with the network's delay, and adds the sample to the report.
+func (c *comparison) sample(row sharedRow, system string, take func() (float64, error)) error {
+	start, value := time.Now(), 0.0
+	_, err := c.bench.hardware.delayed(func() (_ sample, err error) {
+		value, err = take()
+		return nil, err
+	})
 	if err != nil {
 		return fmt.Errorf("%s on %s, clients=%d: %w", row.Title, system, row.Clients, err)
 	}

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Installs and starts the file systems that `bench shared` compares with Remora:
-#     shared.sh install gluster|ceph       installs missing Debian packages
+#     shared.sh install SYSTEM|TREE        installs missing Debian packages
+#     shared.sh copy TREE DIR              creates DIR/TREE, which the repeated workloads read
 #     shared.sh start gluster|ceph DIR     keeps three replicas in DIR and mounts DIR/client-{0,1,2}
 # Only bench runs `start`, inside its namespaces (see namespace.go). The daemons exit with the PID
 # namespace. Both systems keep their default tuning, except where a comment explains a setting.
@@ -115,7 +116,47 @@ start_ceph() {
 	done
 }
 
+# make_files creates 3,000 files of about 1 KiB in 30 subdirectories of a directory.
+make_files() {
+	local d f
+	for d in {0..29}; do
+		mkdir -p "$1/d$d"
+		for f in {0..99}; do printf '%s %1000s\n' "$d" "$f" >"$1/d$d/f$f"; done
+	done
+}
+
+make_repository() {
+	make_files .
+	git init -q . && git add . && git -c user.name=bench -c user.email=bench@example.com commit -qm files && git gc -q
+}
+
+# make_wiki gathers what Debian spreads over three directories, without the translations.
+make_wiki() {
+	cp -rL /usr/share/dokuwiki/* /var/lib/dokuwiki/data .
+	cp -rL /etc/dokuwiki conf
+	rm inc/preload.php
+	find . -path '*/lang/*' -type d ! -name en -prune -exec rm -r {} +
+	echo '<?php $conf["savedir"] = "./data"; $conf["updatecheck"] = 0; $conf["useacl"] = 0;' >conf/local.php
+}
+
+# copy builds a tree on the local disk, and copies it.
+copy() {
+	local source
+	source=$(mktemp -d)
+	chmod 755 "$source"
+	(cd "$source" && "$@")
+	cp -a "$source" "$dir/$system"
+	rm -r "$source"
+}
+
 case "$action $system" in
+"install repository" | "install deep") install git ;;
+"install python") install python3-sympy ;;
+"install wiki") install php-cli php-xml dokuwiki ;;
+"copy repository") copy make_repository ;;
+"copy deep") copy make_files 2/3/4/5/6/7/8/9 ;;
+"copy python") copy cp -a /usr/lib/python3/dist-packages/{sympy,mpmath} . ;;
+"copy wiki") copy make_wiki ;;
 "install gluster") install iproute2 glusterfs-server glusterfs-client ;;
 "install ceph") install iproute2 ceph-mon ceph-mgr ceph-osd ceph-mds ceph-fuse ;;
 "start gluster" | "start ceph")
@@ -127,5 +168,5 @@ case "$action $system" in
 	ip address replace "$address/32" dev lo
 	"start_$system"
 	;;
-*) echo "usage: shared.sh install gluster|ceph" >&2; exit 2 ;;
+*) echo "usage: shared.sh install gluster|ceph|repository|deep|python|wiki" >&2; exit 2 ;;
 esac

@@ -10,18 +10,20 @@ import (
 	"strconv"
 	"strings"
 	"text/tabwriter"
+	"time"
 )
 
 // sharedReport is the result of `bench shared`, as written to the JSON file.
 type sharedReport struct {
-	Host     Host        `json:"host"`
-	Systems  []string    `json:"systems"`
-	Versions []string    `json:"versions"` // of GlusterFS and Ceph
-	Rounds   int         `json:"rounds"`   // completed rounds
-	Files    int         `json:"files"`
-	SizeMiB  int64       `json:"sizeMiB"`
-	Took     float64     `json:"seconds"`
-	Rows     []sharedRow `json:"rows"`
+	Host     Host          `json:"host"`
+	Systems  []string      `json:"systems"`
+	Versions []string      `json:"versions"` // of GlusterFS and Ceph
+	Rounds   int           `json:"rounds"`   // completed rounds
+	RTT      time.Duration `json:"rtt"`      // added to the network, in nanoseconds
+	Files    int           `json:"files"`
+	SizeMiB  int64         `json:"sizeMiB"`
+	Took     float64       `json:"seconds"`
+	Rows     []sharedRow   `json:"rows"`
 }
 
 // sharedRow holds the samples of one workload and number of clients.
@@ -74,9 +76,9 @@ func (r *sharedReport) table(out io.Writer) error {
 		return err
 	}
 	_, err := fmt.Fprintf(out, "\n%s\n%d rounds, %.0f s in total; median (lowest-highest) of the total of all clients; "+
-		"%d small files and %d MiB per measurement\n"+
-		"the kernel's caches are dropped before each measurement; files are listed and read through other clients\n",
-		strings.Join(append([]string{r.Host.String()}, r.Versions...), "\n"), r.Rounds, r.Took, r.Files, r.SizeMiB)
+		"%d small files and %d MiB per measurement; %v added to each round trip\n"+
+		"repeated workloads run with warm caches, and the others after drop_caches; files are listed and read through other clients\n",
+		strings.Join(append([]string{r.Host.String()}, r.Versions...), "\n"), r.Rounds, r.Took, r.Files, r.SizeMiB, r.RTT)
 	return err
 }
 

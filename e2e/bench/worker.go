@@ -41,6 +41,8 @@ func worker(args []string) error {
 		return work(args[1], func(a changeArgs) (any, error) { return nil, change(a) })
 	case "shared":
 		return work(args[1], func(a sharedArgs) (any, error) { return runShared(a) })
+	case "shared-tree":
+		return work(args[1], func(a treeRun) (any, error) { return runTree(a) })
 	case "sync":
 		return work(args[1], func(dirs []string) (any, error) { return nil, syncDirs(dirs) })
 	}
