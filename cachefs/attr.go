@@ -69,7 +69,7 @@ func (fs *FS) setAttr(caller *Caller, ino meta.Ino, s SetAttr) (Attr, error) {
 		return Attr{}, err
 	}
 	if s.Size != nil {
-		return fs.setAttrSize(caller, ino, in, s)
+		return fs.setAttrSize(caller, ino, in, s, nil)
 	}
 	c := fs.begin(caller)
 	if err := c.applyAttr(ino, &in, s); err != nil {

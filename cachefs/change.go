@@ -235,6 +235,7 @@ func (c *change) publish() {
 	c.refreshReservations()
 	c.refreshHighWater(first)
 	c.refreshClients()
+	c.report()
 }
 
 func (c *change) refreshCaches() {

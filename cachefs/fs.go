@@ -149,6 +149,7 @@ type FS struct {
 	view     view
 	edges    edges
 	resizes  resizes
+	observer changeObserver
 	// unfinished holds the files that still have chunks past EOF because the disk filled up during
 	// a truncation.
 	unfinished    map[meta.Ino]bool

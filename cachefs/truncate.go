@@ -15,7 +15,7 @@ const chunksPerRecord = 512
 // record that sets the size and marks the inode as an orphan, followed by bounded records that free
 // the chunks. After a crash in between, finishOrphans completes the truncate before the file is
 // accessible.
-func (fs *FS) setAttrSize(caller *Caller, ino meta.Ino, in meta.Inode, s SetAttr) (Attr, error) {
+func (fs *FS) setAttrSize(caller *Caller, ino meta.Ino, in meta.Inode, s SetAttr, response []byte) (Attr, error) {
 	if in.Mode&syscall.S_IFMT == syscall.S_IFDIR {
 		return Attr{}, syscall.EISDIR
 	}
@@ -50,7 +50,7 @@ func (fs *FS) setAttrSize(caller *Caller, ino meta.Ino, in meta.Inode, s SetAttr
 	if more && in.Nlink > 0 { // an unlinked file already has an orphan marker and keeps it
 		c.set(meta.OrphanKey(ino), []byte{byte(meta.OrphanTruncated)})
 	}
-	if err := c.commit(nil); err != nil {
+	if err := c.commit(response); err != nil {
 		return Attr{}, err
 	}
 	if !more {

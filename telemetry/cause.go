@@ -18,11 +18,12 @@ const (
 	causeThrottle              // flow control for a lagging follower
 	causeLimit                 // the volume's I/O limits
 	causeShare                 // the tenant's fair share of a saturated disk
+	causeClient                // a recall from a client of a shared volume
 	numCauses
 )
 
 var causeNames = [numCauses]string{"cpu", "queue", "disk", "peer_disk", "peer", "election", "fetch", "bucket", "throttle",
-	"limit", "fair_share"}
+	"limit", "fair_share", "client"}
 
 // breakdown divides the critical path of a request into nanoseconds per cause.
 type breakdown [numCauses]int64
@@ -65,6 +66,8 @@ func (io *IO) waitedFor() cause {
 			b[causeLimit] += d
 		case StageRemote:
 			b[causePeer] += d
+		case StageRecall:
+			b[causeClient] += d
 		case StageShare:
 			b[causeShare] += d
 		case StageJournal, StageDisk:

@@ -6,14 +6,14 @@ import (
 )
 
 // IO records one FUSE request in progress. It is used by one goroutine at a time and is recycled by
-// End. All methods are no-ops on a nil *IO. Except for Fetch, no method allocates, blocks on I/O or
+// End. All methods are no-ops on a nil *IO. Except for Fetch and WaitedForClient, no method allocates, blocks on I/O or
 // makes a system call.
 type IO struct {
 	v        *VolumeRecorder
 	progress progress
 	sampled  bool    // the caller's trace is sampled
 	waited   bool    // the wait field is valid
-	calls    []*Call // bucket requests made by the request's fetches
+	calls    []*Call // bucket requests made by the request's fetches, and its wait for a client
 	rec      record
 	wait     wait
 }

@@ -160,13 +160,14 @@ const (
 	StageLimit          // delayed by the volume's I/O limits
 	StageShare          // delayed by the tenant's fair share of a saturated disk
 	StageRemote         // waiting for the keeper that owns a shared volume
+	StageRecall         // waiting for a client of a shared volume to drop what it has cached
 	numStages
 )
 
 var stageNames = [numStages]string{
 	StageOther: "other", StageQueue: "queue", StageOverlay: "overlay", StageJournal: "journal", StageCommit: "commit", StageFetch: "fetch",
 	StageDisk: "disk", StageStall: "cpu_stall", StageThrottle: "throttle", StageLimit: "limit", StageShare: "fair_share",
-	StageRemote: "remote",
+	StageRemote: "remote", StageRecall: "recall",
 }
 
 // String returns the name of the child span, such as "journal".

@@ -1,0 +1,26 @@
+package telemetry_test
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/telemetry"
+)
+
+func TestRecallNamesItsClient(t *testing.T) {
+	rc := newReceiver(t)
+	r, err := telemetry.New(telemetry.Config{Service: "remora", Endpoint: rc.URL, Now: clock()})
+	require.NoError(t, err)
+	io := r.Volume("media", telemetry.Sampling{Mode: telemetry.SampleEvery}).Begin(telemetry.OpRename, 2, 1)
+	io.WaitedForClient("web-1")
+	io.End(0)
+	closeNow(t, r)
+	request, recall, client := rc.byName(t, "fuse.rename"), rc.byName(t, "recall"), rc.byName(t, "client")
+	require.Equal(t, request.SpanId, recall.ParentSpanId)
+	require.Equal(t, recall.SpanId, client.ParentSpanId)
+	require.Equal(t, request.TraceId, client.TraceId)
+	require.Equal(t, "remora.client.pod", client.Attributes[0].Key)
+	require.Equal(t, "web-1", client.Attributes[0].Value.GetStringValue())
+	requireSpanAccounting(t, r)
+}
