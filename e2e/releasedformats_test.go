@@ -117,6 +117,11 @@ func (i *instance) shareWithClient(binary, dir string) string {
 		i.inSharedPod(writer, fmt.Sprintf(`mkdir -p %s/$N; cd %[1]s/$N; %s worker operations .; sync .`,
 			dir, programs.Self)).run(time.Minute)
 	}
+	for _, pods := range [][2]int{{switched, other}, {other, switched}} { // only a current reader sees every change
+		if reader := pods[1]; (reader == switched) == (binary == programs.Remora) {
+			i.worker("", "share-changes", i.mount(fmt.Sprint("db-", pods[0])), i.mount(fmt.Sprint("db-", reader))).run(time.Minute)
+		}
+	}
 	inventory := i.sharedInventory(other, dir)
 	require.Equal(i.t, inventory, i.sharedInventory(switched, dir))
 	require.Equal(i.t, owner, i.sharedOwnerNode(), "the owner has moved, so the versions may not have been mixed")

@@ -74,8 +74,9 @@ func TestShared(t *testing.T) {
 		name string
 		run  func(*instance)
 	}{
-		{"visibility", sharedVisibility}, {"caches", sharedCaches}, {"programs", sharedPrograms},
-		{"write-behind", sharedWriteBehind}, {"faults", sharedFaults},
+		{"visibility", sharedVisibility}, {"caches", sharedCaches}, {"coherence", sharedCoherence},
+		{"programs", sharedPrograms},
+		{"write-behind", sharedWriteBehind}, {"faults", sharedFaults}, {"frozen reader", sharedFrozenReader},
 	} {
 		t.Run(step.name, func(t *testing.T) { step.run(i.within(t)) })
 	}
@@ -126,13 +127,11 @@ func sharedCaches(i *instance) {
 	inRemoved.send("")
 	inRemoved.expect("removed")
 
-	i.inSharedPod(0, "echo old >stamped; mkdir swept; cd swept; touch $(seq 10 50)").run(time.Minute)
+	i.inSharedPod(0, "echo old >stamped").run(time.Minute)
 	reader := i.worker("", "share-follow", in(1, "stamped")).dialog()
 	reader.expect("old")
 	i.inSharedPod(0, "touch -r stamped stamp; printf new | dd of=stamped conv=notrunc status=none; touch -r stamp stamped").run(time.Minute)
 	reader.expect("new")
-
-	require.Equal(t, "new\n", i.worker("", "share-sweep", in(1, "swept"), in(0, "swept")).run(time.Minute))
 }
 
 // sharedPrograms pushes to one git repository, and writes to one SQLite database, from three pods.

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -44,20 +43,4 @@ func followFile(args []string) error {
 		}
 	}
 	return err
-}
-
-// replaceDuringSweep calls stat for half of the files in a directory. It then replaces the next file through
-// another mount, and prints what the first mount reads there.
-func replaceDuringSweep(args []string) error {
-	dir, elsewhere := args[0], args[1]
-	entries, err := os.ReadDir(dir)
-	for _, e := range entries[:len(entries)/2] {
-		_, failed := e.Info()
-		err = errors.Join(err, failed)
-	}
-	next, replacement := entries[len(entries)/2].Name(), filepath.Join(elsewhere, "replacement")
-	err = errors.Join(err, os.WriteFile(replacement, []byte("new"), 0o644), os.Rename(replacement, filepath.Join(elsewhere, next)))
-	content, failed := os.ReadFile(filepath.Join(dir, next))
-	fmt.Println(string(content))
-	return errors.Join(err, failed)
 }

@@ -34,6 +34,7 @@ type sharedVolumes struct {
 	ctx     context.Context
 	stop    context.CancelFunc
 	running sync.WaitGroup
+	grants  remote.GrantTotal
 
 	mu     sync.Mutex
 	byName map[string]*sharedVolume

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"reflect"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.opentelemetry.io/otel/trace"
@@ -46,6 +47,8 @@ type sharedOwner struct {
 	*volume
 	server *remote.Server
 	fence  *site.Fence // nil unless the volume has standbys
+
+	caching atomic.Bool // the volume's format has reached v1alpha1.FormatCaching
 }
 
 // newSharedVolume returns a volume with the settings that the newest pod has recorded in the object. The
@@ -152,6 +155,7 @@ func (sv *sharedVolume) serveClients(ctx context.Context, o *sharedOwner) error 
 	o.server = remote.NewServer(ctx, remote.ServerConfig{
 		FS: o.fs, Sole: o.binding.Object().Remote, Device: o.device.Load(), Formatted: o.markFormatted,
 		Confirm: o.confirm, Standing: o.standing, ApplyFSGroup: o.applyFSGroup, Limiter: o.limiter,
+		Caching: o.allowsCaching, GrantTotal: &sv.s.shared.grants, PodName: o.podName,
 		Fence: o.fence.Await, AwaitsRepair: o.group.AwaitsRepair,
 		Trace: o.trace, Metrics: metrics, Logger: sv.s.cfg.Logger.With("volume", sv.name),
 	})
@@ -233,6 +237,24 @@ func (o *sharedOwner) standing(pod string) remote.Standing {
 		return remote.Lost
 	}
 	return remote.Listed
+}
+
+// allowsCaching implements remote.ServerConfig.Caching. Dev mode has no controller to set the format.
+func (o *sharedOwner) allowsCaching() bool {
+	if !o.s.cfg.inCluster() || o.caching.Load() {
+		return true
+	}
+	object, _ := o.s.host.Object(o.binding.Name())
+	o.caching.Store(object.Format >= v1alpha1.FormatCaching)
+	return o.caching.Load()
+}
+
+func (o *sharedOwner) podName(uid string) string {
+	object, _ := o.s.host.Object(o.binding.Name())
+	if c := object.Client(uid); c != nil {
+		return c.Pod
+	}
+	return uid
 }
 
 func (o *sharedOwner) applyFSGroup(ctx context.Context, rule fsgroup.Rule) error {

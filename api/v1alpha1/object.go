@@ -180,6 +180,7 @@ func (o *VolumeObject) Volume() Volume {
 		EvictAbove: o.Status.EvictAbove, RestoredFrom: o.Status.RestoredFrom,
 		EvictAfter: time.Duration(o.Status.EvictAfterSeconds) * time.Second,
 		Shared:     o.Shared(), Clients: o.Status.Clients, OwnerSettings: o.Status.OwnerSettings, Remote: o.Status.Remote,
+		Format: o.Status.Format,
 		Revert: o.RevertTask(), Standby: o.Status.Standby.Keeper,
 	}
 }

@@ -8,6 +8,10 @@ type Sharing string
 // SharingCluster makes a keeper the owner of a volume. Pods on any node forward their calls to it.
 const SharingCluster Sharing = "cluster"
 
+// FormatCaching is the first value of status.format at which every member that becomes the owner of a shared
+// volume waits for the leases of the previous owner, so that clients may cache metadata.
+const FormatCaching = 4
+
 // MaxClients is the number of pods that can mount a shared volume.
 const MaxClients = 128
 

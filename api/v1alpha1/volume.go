@@ -79,6 +79,8 @@ type Volume struct {
 	OwnerSettings string   `json:"ownerSettings,omitempty"`
 	// Remote is that of VolumeObjectStatus.
 	Remote bool `json:"remote,omitempty"`
+	// Format is that of VolumeObjectStatus. It is only set in a cluster.
+	Format int `json:"format,omitempty"`
 	// Revert is set while a keeper must verify or write the snapshot that the volume is reverted to.
 	Revert RevertTask `json:"revert,omitzero"`
 	// Standby is set while a keeper has work to do for a standby.

@@ -47,6 +47,8 @@ func (d *dev) checks(kills int) []check {
 		{"raw devices", "", run(disk+"/session.test", "-test.run", "^TestRaw", "-test.timeout", "5m")},
 		{"ID-mapped mounts (hostUsers: false)", "6.12", worker("idmapped", volume+"/idmapped", disk+"/mapped")},
 		{"I/O resumes without FUSE_NOTIFY_RESEND", "", func() (string, error) { return d.killWithoutResend(kills) }},
+		{"shared volumes: lookups, listings and opens are current", "", d.shared("share-changes", "share-rename", "share-create")},
+		{"shared volumes: O_APPEND that is set after the open", "6.6", d.shared("share-append")},
 		{"FUSE, ext4 and XFS volumes of the previous VMs", "", d.exchange},
 	}
 }

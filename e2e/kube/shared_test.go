@@ -4,6 +4,7 @@ package kube
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -74,6 +75,19 @@ func (w *sharedWriters) finish(killed int, pods ...string) {
 	w.t.Log("rounds:", strings.Fields(counted))
 }
 
+// requireCurrentCache checks that a pod caches a directory, and sees at once that another pod has rebuilt it.
+func (w *sharedWriters) requireCurrentCache() {
+	w.inPod("n1", "mkdir /data/site; echo old >/data/site/index")
+	hits := regexp.MustCompile(`remora_shared_cache_hits_total\S* [1-9]`)
+	w.until("hits in the cache", func() bool {
+		require.Equal(w.t, "old\n", w.inPod("n3", "cat /data/site/*"))
+		_, text := w.scrape(w.pod("n3").Status.PodIP+":9440", "")
+		return hits.MatchString(text)
+	})
+	w.inPod("n1", "rm -r /data/site; mkdir /data/site; echo new >/data/site/page")
+	require.Equal(w.t, "new\n", w.inPod("n3", "cat /data/site/*"))
+}
+
 // TestSharedAcrossNodes writes from three nodes while a sidecar is killed, the claim grows and the owner's
 // keeper is replaced.
 func TestSharedAcrossNodes(t *testing.T) {
@@ -81,6 +95,7 @@ func TestSharedAcrossNodes(t *testing.T) {
 	w := s.startSharedWriters()
 	s.kill(s.pod("n2"), "remora")
 	t.Log("pause after a killed sidecar:", w.advance(otherThan()...))
+	w.requireCurrentCache()
 	s.expand("shared", "2Gi")
 	require.Contains(t, s.inPod("n3", "df -m /data"), " 2048 ")
 	owner := w.owner()

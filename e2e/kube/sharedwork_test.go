@@ -106,7 +106,7 @@ func TestSharedCrowd(t *testing.T) {
 	class := classes.storageClass("crowd", "volumeBindingMode: WaitForFirstConsumer, parameters: {sharing: cluster, class: "+classes.name+"}")
 	s := classes.neighbor("app")
 	const work = "until [ -e /data/go ]; do sleep 3; done; dd if=/dev/zero of=/data/$HOSTNAME bs=1M count=12 conv=fsync && " +
-		"cat /data/sample >/dev/null && touch /data/done/$HOSTNAME; exec tools wait"
+		"cat /data/sample >/dev/null && ls -l /data/tree >/dev/null && touch /data/done/$HOSTNAME; exec tools wait"
 	manifest := sharedAcrossNodes("shared", class, "20Gi")
 	for n := range *crowd {
 		manifest += "\n---\n" + barePod(fmt.Sprint("p", n), "", usesClaim("shared")+selectNode(otherThan()[n%3]), shell("app", "data", work))
@@ -124,7 +124,7 @@ func TestSharedCrowd(t *testing.T) {
 		return time.Since(began) / 50
 	}
 	alone := probe()
-	s.inPod("p0", "mkdir /data/done; head -c 8m /dev/urandom >/data/sample; dd if=/dev/zero of=/data/endless bs=1M count=4096 >/dev/null 2>&1 &")
+	s.inPod("p0", "mkdir /data/done /data/tree; cd /data/tree; seq 300 | xargs touch; head -c 8m /dev/urandom >/data/sample; dd if=/dev/zero of=/data/endless bs=1M count=4096 >/dev/null 2>&1 &")
 	sidecar := s.processes(s.pod("p0"), "remora")
 	pid, _, _ := strings.Cut(sidecar[len(sidecar)-1], " ")
 	s.nodeShell("n1", "kill -STOP "+pid)

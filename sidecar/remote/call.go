@@ -29,6 +29,9 @@ type call struct {
 	fs     *cachefs.FS
 	caller cachefs.Caller
 	reply  Reply
+
+	granting bool       // the reply may carry grants
+	listed   []meta.Ino // the entries of a listing, if granting is set
 }
 
 // class determines what an operation waits for.
@@ -60,6 +63,8 @@ func (k *call) run(io *telemetry.IO) error {
 	if k.after != nil {
 		<-k.after
 	}
+	k.granting = k.getsGrants()
+	since := s.grants.Newest()
 	failure := k.executeOnce(op)
 	if k.executed != nil {
 		close(k.executed)
@@ -74,7 +79,10 @@ func (k *call) run(io *telemetry.IO) error {
 	if k.reply.Errno == uint32(syscall.EIO) && s.cfg.AwaitsRepair != nil && s.cfg.AwaitsRepair() {
 		s.fail(failure)
 		return failure
+	} else if k.granting {
+		k.grant(since)
 	}
+	revealed := k.revealed()
 	if err := s.awaitAccepted(k); err != nil {
 		return err
 	}
@@ -85,11 +93,23 @@ func (k *call) run(io *telemetry.IO) error {
 			k.describe(op, err)
 		}
 	}
-	mayBeStale := op.class == readsContent && !k.onDisk() || s.cfg.Sole && k.Op != opAttach
-	if !k.reply.Saved && (!mayBeStale || !s.recentlyConfirmed()) {
-		return s.confirm(k.ctx)
+	if !k.reply.Saved && (!k.trustsRecentConfirmation() || !s.recentlyConfirmed()) {
+		if err := s.confirm(k.ctx); err != nil {
+			return err
+		}
 	}
-	return nil
+	if k.Op == opAttach {
+		return nil
+	}
+	return s.awaitRecalls(k.ctx, revealed, io)
+}
+
+// trustsRecentConfirmation reports whether a call is exempt from rule 2 while Server.recentlyConfirmed holds.
+func (k *call) trustsRecentConfirmation() bool {
+	if k.Op == OpLookup || k.Op == OpReadDir || k.Op == opLookupAll {
+		return k.c.s.cfg.Sole || k.c.s.caches() // the next owner then waits for longer than the exemption lasts
+	}
+	return operations[k.Op].class == readsContent && !k.onDisk() || k.c.s.cfg.Sole && k.Op != opAttach
 }
 
 // batchTime limits how long a write in order delays its commit for those behind it.
@@ -215,7 +235,7 @@ func (k *call) describe(op *operation, failure error) {
 		errno = syscall.EIO
 		k.c.s.cfg.Logger.Error("request failed", "op", op.traced.String(), "inode", k.Ino, "pod", k.c.pod, "err", failure)
 	case errno == syscall.ENOENT && !k.c.s.cfg.Sole && (k.removed(k.Ino) && k.Op != OpLink || k.removed(k.ToIno)):
-		errno = syscall.ESTALE // the kernel then looks up the directory's name again
+		errno = syscall.ESTALE // the kernel of an earlier release's mount then looks up the directory's name again
 	}
 	r.Errno, r.Data, r.Ino = uint32(errno), nil, 0
 }

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/internal/backoff"
@@ -36,8 +38,11 @@ type ClientConfig struct {
 	// Addresses returns where the volume's replicas are served. It is called before each attempt to connect.
 	Addresses func() []string
 	Dial      func(ctx context.Context, address string) (Conn, error)
+	Clock     Clock // nil means the time since boot
 	Metrics   *Metrics
 	Logger    *slog.Logger
+
+	uncached bool // makes a test's client behave like that of an earlier release
 }
 
 const (
@@ -59,6 +64,8 @@ type Client struct {
 	locked   lockedFiles
 	pipeline pipeline
 
+	hits, requests prometheus.Counter
+
 	mu        sync.Mutex
 	link      *link         // nil while there is no attached connection
 	linked    chan struct{} // closed when link is next set
@@ -73,6 +80,7 @@ type Client struct {
 // NewClient starts to connect to the volume's owner. The caller must call Close.
 func NewClient(cfg ClientConfig) *Client {
 	c := &Client{cfg: cfg, window: newClientWindow(), linked: make(chan struct{})}
+	c.hits, c.requests = cfg.Metrics.hits.WithLabelValues(cfg.Volume), cfg.Metrics.requests.WithLabelValues(cfg.Volume)
 	c.ctx, c.end = context.WithCancelCause(context.Background())
 	c.running.Go(c.run)
 	return c
@@ -126,9 +134,41 @@ func (c *Client) Delivered(unique uint64) {
 	c.delivered = append(c.delivered, unique)
 }
 
-// Do sends a request until an owner has replied. The request takes effect once. The only errors are
-// ErrClosed and ErrFenced; that of the call is in the Reply.
+// cachingLink returns the connection whose cache may have the reply to a request, or nil.
+func (c *Client) cachingLink(r *Request) *link {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if l := c.link; l != nil && l.cache != nil && r.cacheable() && !l.ended() {
+		return l
+	}
+	return nil
+}
+
+// HasCached reports whether Cached would now return a reply without waiting.
+func (c *Client) HasCached(r *Request) (hit bool) {
+	if l := c.cachingLink(r); l != nil {
+		_, hit, _ = l.cache.get(r)
+	}
+	return hit
+}
+
+// Cached returns the reply that the owner would send, if the cache has it. It may wait briefly for a lease.
+func (c *Client) Cached(r *Request) (reply Reply, hit bool) {
+	if l := c.cachingLink(r); l != nil {
+		if reply, hit = l.cache.await(l.ctx, r); hit {
+			c.hits.Inc()
+		}
+	}
+	return reply, hit
+}
+
+// Do returns the reply to a request from the cache, or sends the request until an owner has replied. The request
+// takes effect once. The only errors are ErrClosed and ErrFenced; that of the call is in the Reply.
 func (c *Client) Do(r *Request) (reply Reply, err error) {
+	if reply, hit := c.Cached(r); hit {
+		return reply, nil
+	}
+	c.requests.Inc()
 	if r.Op != OpWaitLock {
 		if c.window.acquire(c.ctx, r) != nil {
 			return reply, context.Cause(c.ctx)
@@ -145,7 +185,7 @@ func (c *Client) Do(r *Request) (reply Reply, err error) {
 		if err != nil {
 			return reply, err
 		}
-		if reply, err = l.roundTrip(r); err == nil {
+		if reply, err = l.do(r); err == nil {
 			return reply, nil
 		}
 		c.cfg.Metrics.retries.WithLabelValues(c.cfg.Volume).Inc()
@@ -245,6 +285,9 @@ func (c *Client) attach(l *link, isNew bool) error {
 	if c.cfg.FSGroup != (fsgroup.Rule{}) {
 		r.Flags |= attachFSGroup
 	}
+	if !c.cfg.uncached {
+		r.Flags |= attachCaching
+	}
 	reply, err := l.roundTrip(r)
 	switch {
 	case err != nil:
@@ -255,6 +298,10 @@ func (c *Client) attach(l *link, isNew bool) error {
 		return cachefs.ErrTooManyClients
 	case reply.Errno != 0:
 		return fmt.Errorf("attach to the volume: %w", reply.Err())
+	}
+	if reply.Value != 0 {
+		l.cache = newLeasedCache(c.cfg.Clock.orBootTime())
+		c.running.Go(func() { c.control(l, reply.Value) })
 	}
 	d := &decoder{b: reply.Data}
 	c.locked.load(numbers[meta.Ino](d))

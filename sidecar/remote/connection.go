@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -15,6 +16,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/internal/backoff"
 	"github.com/remora-storage/remora/internal/sharedbuf"
+	"github.com/remora-storage/remora/sidecar/remote/internal/grants"
 )
 
 // connection is the server's end of one client's connection.
@@ -23,6 +25,8 @@ type connection struct {
 	pod    string
 	f      *framer
 	client atomic.Pointer[cachefs.Client] // set by opAttach
+	holder atomic.Pointer[grants.Holder]  // set by opAttach if the client caches
+	token  uint64                         // identifies this connection to its control connection
 
 	ctx      context.Context
 	cancel   context.CancelFunc
@@ -46,7 +50,7 @@ type connection struct {
 const idleWorkers = changeWindow / minCost
 
 func newConnection(s *Server, h *Hello) *connection {
-	c := &connection{s: s, pod: h.Pod, f: h.f, done: make(chan struct{}), idle: make(chan *call),
+	c := &connection{s: s, pod: h.Pod, f: h.f, token: rand.Uint64() | 1, done: make(chan struct{}), idle: make(chan *call),
 		window: semaphore.NewWeighted(window), busy: make(chan struct{}, 1), waits: map[uint64]context.CancelFunc{}}
 	c.ctx, c.cancel = context.WithCancel(s.ctx)
 	context.AfterFunc(c.ctx, func() { _ = h.f.conn.Close() })
@@ -188,7 +192,7 @@ func (c *connection) complete(k *call) {
 		c.close()
 		return
 	}
-	_ = c.f.queue(kindReply, k.id, func(b []byte) []byte { return encode(b, &k.reply.Result) }, k.reply.Data) // closes on failure
+	_ = c.f.queue(kindReply, k.id, k.reply.appendHead, k.reply.Data) // closes on failure
 	if k.executed != nil {
 		runtime.Gosched() // the replies of one commit share a packet
 	}
@@ -217,13 +221,15 @@ func (c *connection) sendHeartbeats() {
 	}
 }
 
-// ask sends the client a list of orphans, without waiting for it. It does nothing while the previous
-// list is still being written.
+// ask sends the client a list of orphans, without waiting for it. Their names must first have left all caches.
+// It does nothing while the previous list is still pending.
 func (c *connection) ask(round uint64, inos []meta.Ino) {
 	if !c.asking.Swap(true) {
 		go func() { // ends with the connection, and does not use the volume
 			defer c.asking.Store(false)
-			_ = c.f.send(kindOrphans, round, func(b []byte) []byte { return appendNumbers(b, inos) }, nil)
+			if c.s.awaitRecalls(c.ctx, c.s.grants.Newest(), nil) == nil {
+				_ = c.f.send(kindOrphans, round, func(b []byte) []byte { return appendNumbers(b, inos) }, nil)
+			}
 		}()
 	}
 }

@@ -25,6 +25,9 @@ type pipeEnd struct {
 	delay  func() time.Duration
 	muted  atomic.Bool          // later writes, and the close, do not reach the peer
 	drops  func(bytes int) bool // may be nil; a dropped write mutes the end, as in TCP
+	// onControl, if not nil, is called when the end begins a control connection.
+	onControl func()
+	stalled   atomic.Pointer[time.Time] // nothing is read until then
 
 	in     chan packet
 	unread []byte
@@ -45,7 +48,11 @@ func (e *pipeEnd) Read(b []byte) (int, error) {
 		select {
 		case <-e.ctx.Done():
 		case p := <-e.in:
-			if backoff.Sleep(e.ctx, time.Until(p.due)); p.data == nil {
+			backoff.Sleep(e.ctx, time.Until(p.due))
+			if until := e.stalled.Load(); until != nil {
+				backoff.Sleep(e.ctx, time.Until(*until))
+			}
+			if p.data == nil {
 				return 0, io.EOF
 			}
 			e.unread = p.data
@@ -61,6 +68,9 @@ func (e *pipeEnd) Read(b []byte) (int, error) {
 
 func (e *pipeEnd) Write(parts ...[]byte) error {
 	data := bytes.Join(parts, nil)
+	if e.onControl != nil && len(data) > headerSize && string(data[:4]) == magic && kind(data[5]) == kindControl {
+		e.onControl()
+	}
 	if e.drops != nil && e.drops(len(data)) {
 		e.muted.Store(true)
 	}
@@ -88,6 +98,9 @@ func (e *pipeEnd) partition() {
 	e.muted.Store(true)
 	e.peer.muted.Store(true)
 }
+
+// stall delays what this end receives during the next d.
+func (e *pipeEnd) stall(d time.Duration) { e.stalled.Store(new(time.Now().Add(d))) }
 
 // reset fails this end only. The peer still receives what was in flight.
 func (e *pipeEnd) reset() {

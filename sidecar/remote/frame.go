@@ -34,7 +34,18 @@ const (
 	kindInterrupt                 // to the server: end the wait for a lock
 	kindOrphans                   // to the client: which of these inodes are unused?
 	kindUnused                    // to the server: the response to kindOrphans
+
+	// The remaining kinds are those of a control connection, apart from its welcome or refusal.
+	kindControl  // to the server: like kindHello, with the token of a link
+	kindRenew    // to the server: a request for a lease
+	kindLease    // to the client: the response
+	kindRecall   // to the client: drop these inodes from the cache
+	kindRecalled // to the server: the acknowledgment
+	kindRelease  // to the server: the cache was dropped
 )
+
+// leaseRenewed is the frame ID of a kindLease that is not a refusal.
+const leaseRenewed = 1
 
 const (
 	magic      = "RMRC"

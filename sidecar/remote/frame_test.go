@@ -54,7 +54,13 @@ func TestFormat(t *testing.T) {
 		"000000000000000000000000000000000000000000000000040000000000000000000000000000000000000000000000"+
 		"0000000000000000000000000000",
 		hex.EncodeToString(encode(nil, &result)))
-	require.Equal(t, []int{67, 40}, []int{binary.Size(setAttrData{}), binary.Size(cachefs.Statfs{})})
+	require.Equal(t, []int{67, 40, 105}, []int{binary.Size(setAttrData{}), binary.Size(cachefs.Statfs{}), binary.Size(cachefs.Attr{})})
+
+	sent, received := Reply{Result: result, grants: []cachefs.Attr{{Ino: 13}, {Ino: 14}}}, Reply{}
+	require.Equal(t, encode(encode(encode(nil, &result), &sent.grants[0]), &sent.grants[1]), sent.appendHead(nil))
+	require.NoError(t, received.decodeHead(sent.appendHead(nil)))
+	require.Equal(t, sent, received)
+	require.Equal(t, []kind{10, 11, 12, 13, 14, 15}, []kind{kindControl, kindRenew, kindLease, kindRecall, kindRecalled, kindRelease})
 }
 
 func TestCorruptFrameIsRejected(t *testing.T) {

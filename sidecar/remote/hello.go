@@ -29,7 +29,8 @@ type Hello struct {
 	// Unreachable has the addresses at which the client gets neither a welcome nor a refusal.
 	Unreachable []string
 
-	f *framer
+	f     *framer
+	token uint64 // not 0 for a control connection
 }
 
 // ReadHello reads the first frame of an accepted connection.
@@ -39,6 +40,8 @@ func ReadHello(conn Conn) (*Hello, error) {
 	fr, err := h.f.nextWhole()
 	if err != nil {
 		return nil, err
+	} else if fr.kind == kindControl && fr.id != 0 {
+		h.token = fr.id
 	} else if fr.kind != kindHello {
 		return nil, fmt.Errorf("%w: the first frame has kind %d", ErrMalformed, fr.kind)
 	}
@@ -62,9 +65,13 @@ func (h *Hello) Refuse(why error) {
 
 // greet sends the hello on a new connection, and waits for the welcome.
 func greet(ctx context.Context, conn Conn, volume, pod string, unreachable ...string) (*framer, error) {
+	return greetAs(ctx, conn, kindHello, 0, append([]string{volume, pod}, unreachable...)...)
+}
+
+func greetAs(ctx context.Context, conn Conn, hello kind, id uint64, names ...string) (*framer, error) {
 	stop, f := context.AfterFunc(ctx, func() { _ = conn.Close() }), newFramer(conn)
-	err := f.send(kindHello, 0, func(b []byte) []byte {
-		for _, s := range append([]string{volume, pod}, unreachable...) {
+	err := f.send(hello, id, func(b []byte) []byte {
+		for _, s := range names {
 			b = appendString(b, s)
 		}
 		return b

@@ -15,6 +15,7 @@ type link struct {
 	address string
 	f       *framer
 	unused  func([]meta.Ino) []meta.Ino
+	cache   *leasedCache // nil unless the owner has offered grants; set before the link is used
 
 	ctx       context.Context // its cause is why the connection has ended
 	close     context.CancelCauseFunc
@@ -87,6 +88,17 @@ func (l *link) watch() {
 	}
 }
 
+// do is like roundTrip, and caches what the owner grants.
+func (l *link) do(r *Request) (Reply, error) {
+	if l.cache == nil || !r.cacheable() {
+		return l.roundTrip(r)
+	}
+	since := l.cache.begin()
+	reply, err := l.roundTrip(r)
+	l.cache.put(r, &reply, since)
+	return reply, err
+}
+
 // roundTrip sends a request and waits for its reply. After an error, the connection has ended.
 func (l *link) roundTrip(r *Request) (Reply, error) {
 	e := l.start(r)
@@ -147,9 +159,8 @@ func (l *link) receiveReply(fr *frame, e *exchange) (err error) {
 	if e.reply.Data, err = l.f.data(fr, e.into); err != nil {
 		return err
 	}
-	d := &decoder{b: fr.head}
-	if decode(d, &e.reply.Result); d.err != nil {
-		return d.err
+	if err := e.reply.decodeHead(fr.head); err != nil {
+		return err
 	}
 	l.mu.Lock()
 	delete(l.pending, fr.id)

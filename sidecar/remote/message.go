@@ -43,7 +43,7 @@ const (
 	OpWaitLock
 	OpFlush     // releases the fcntl locks of Lock.Owner
 	OpRelease   // releases the locks that were taken through Lock.Handle
-	OpLookupAll // looks up the NUL-separated names in Data
+	opLookupAll // looks up the NUL-separated names in Data; only clients of earlier releases send it
 
 	// The remaining operations mirror methods of cachefs.FS that only a sole client calls.
 	opMapped
@@ -56,9 +56,9 @@ const (
 // Changes reports whether the operation may change the volume or its locks.
 func (op Op) Changes() bool { return operations[op].class >= changes }
 
-// InDirectory reports whether the operation concerns a name in the directory Ino.
+// InDirectory reports whether the operation concerns the names in a directory.
 func (op Op) InDirectory() bool {
-	return op == OpLookup || op == OpCreate || op == OpUnlink || op == OpRmdir || op == OpRename
+	return op == OpLookup || op >= OpCreate && op <= OpReadDir
 }
 
 // Flags of OpWrite.
@@ -78,13 +78,21 @@ const readDirAttrs = 1
 const (
 	attachNew     = 1 << iota // the mount has never been served
 	attachFSGroup             // GID is the pod's fsGroup, and Name its policy
+	attachCaching             // the client can cache; the reply's Value is then the token for its control connection, or 0
+)
+
+// Flags of OpCreate, which make it open a regular file that exists; see cachefs.FS.OpenExisting.
+const (
+	CreateOrRead = 1 << iota
+	CreateOrWrite
+	CreateOrTruncate
 )
 
 // MaxData is the most that a request reads or writes.
 const MaxData = 1 << 20
 
-// MaxLookups is the number of names that OpLookupAll may have.
-const MaxLookups = 128
+// maxLookups is the number of names that opLookupAll may have.
+const maxLookups = 128
 
 // Args are the arguments of a Request that have a fixed size. FORMAT.md lists those of each operation.
 type Args struct {
@@ -134,7 +142,25 @@ type Result struct {
 // Reply is the outcome of a Request.
 type Reply struct {
 	Result
-	Data []byte
+	Data []byte // must not be modified, unless it is Request.Into
+
+	grants []cachefs.Attr // the inodes that the client may cache
+}
+
+func (r *Reply) appendHead(b []byte) []byte {
+	if b = encode(b, &r.Result); len(r.grants) > 0 {
+		b = encode(b, r.grants)
+	}
+	return b
+}
+
+func (r *Reply) decodeHead(head []byte) error {
+	d := &decoder{b: head}
+	for decode(d, &r.Result); len(d.b) > 0 && d.err == nil; {
+		r.grants = append(r.grants, cachefs.Attr{})
+		decode(d, &r.grants[len(r.grants)-1])
+	}
+	return d.err
 }
 
 // Attr returns the attributes in the reply.
@@ -267,6 +293,15 @@ func decodeSetAttr(b []byte) (cachefs.SetAttr, error) {
 	}, from.err
 }
 
+// entryHeader is the size of a listing's entry without its name.
+const entryHeader = 19
+
+// direntSize returns the space that an entry with a name of n bytes takes in a FUSE reply.
+func direntSize(n int) int {
+	const header, align = 24, 8
+	return (header + n + align - 1) / align * align
+}
+
 func appendEntry(b []byte, e meta.CookieEntry) []byte {
 	return appendString(append(le.AppendUint64(le.AppendUint64(b, e.Cookie), uint64(e.Ino)), e.Type), e.Name)
 }
@@ -274,16 +309,6 @@ func appendEntry(b []byte, e meta.CookieEntry) []byte {
 func (d *decoder) entry() meta.CookieEntry {
 	fixed := d.bytes(17)
 	return meta.CookieEntry{Cookie: le.Uint64(fixed), Ino: meta.Ino(le.Uint64(fixed[8:])), Type: fixed[16], Name: d.string()}
-}
-
-// Attrs decodes the reply to OpLookupAll. A name that was not found has inode 0.
-func (r *Reply) Attrs() (all []cachefs.Attr, _ error) {
-	d := &decoder{b: r.Data}
-	for len(d.b) > 0 && d.err == nil {
-		all = append(all, cachefs.Attr{})
-		decode(d, &all[len(all)-1])
-	}
-	return all, d.err
 }
 
 // Entries decodes the reply to OpReadDir.

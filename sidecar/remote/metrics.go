@@ -7,6 +7,9 @@ import "github.com/prometheus/client_golang/prometheus"
 type Metrics struct {
 	clients, lockWaits, orphans, connected   *prometheus.GaugeVec
 	takeovers, fenced, retries, writesBehind *prometheus.CounterVec
+
+	granted                                *prometheus.GaugeVec
+	hits, requests, recalls, expiredLeases *prometheus.CounterVec
 }
 
 // NewMetrics returns Metrics without any series.
@@ -26,11 +29,18 @@ func NewMetrics() *Metrics {
 		fenced:       counter("fenced_total", "Clients on lost nodes that the owner has ended."),
 		retries:      counter("retries_total", "Requests that a sidecar has sent again because its connection to the owner ended."),
 		writesBehind: counter("writes_behind_total", "Writes that returned before the owner had committed them."),
+
+		granted:       gauge("granted_inodes", "Inodes whose metadata a client may cache. Only the owner reports it."),
+		hits:          counter("cache_hits_total", "Requests that a sidecar has served from its cache of metadata."),
+		requests:      counter("requests_total", "Requests that a sidecar has sent to the owner, without retries and renewals."),
+		recalls:       counter("recalls_total", "Inodes that the owner has told a client to drop from its cache."),
+		expiredLeases: counter("expired_leases_total", "Times that requests have waited for the lease of an unresponsive client to expire."),
 	}
 }
 
 func (m *Metrics) all() []prometheus.Collector {
-	return []prometheus.Collector{m.clients, m.lockWaits, m.orphans, m.connected, m.takeovers, m.fenced, m.retries, m.writesBehind}
+	return []prometheus.Collector{m.clients, m.lockWaits, m.orphans, m.connected, m.takeovers, m.fenced, m.retries, m.writesBehind,
+		m.granted, m.hits, m.requests, m.recalls, m.expiredLeases}
 }
 
 // Describe implements prometheus.Collector.
@@ -49,23 +59,25 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 
 // VolumeMetrics are the series of one Server.
 type VolumeMetrics struct {
-	clients, lockWaits, orphans prometheus.Gauge
-	fenced                      prometheus.Counter
+	clients, lockWaits, orphans, granted prometheus.Gauge
+	fenced, recalls, expiredLeases       prometheus.Counter
 }
 
 // Own counts a takeover and returns the series for the volume's Server. release removes the gauges.
 func (m *Metrics) Own(volume string) (_ *VolumeMetrics, release func()) {
 	m.takeovers.WithLabelValues(volume).Inc()
 	v := &VolumeMetrics{clients: m.clients.WithLabelValues(volume), lockWaits: m.lockWaits.WithLabelValues(volume),
-		orphans: m.orphans.WithLabelValues(volume), fenced: m.fenced.WithLabelValues(volume)}
+		orphans: m.orphans.WithLabelValues(volume), fenced: m.fenced.WithLabelValues(volume), granted: m.granted.WithLabelValues(volume),
+		recalls: m.recalls.WithLabelValues(volume), expiredLeases: m.expiredLeases.WithLabelValues(volume)}
 	return v, func() {
-		for _, gauge := range []*prometheus.GaugeVec{m.clients, m.lockWaits, m.orphans} {
+		for _, gauge := range []*prometheus.GaugeVec{m.clients, m.lockWaits, m.orphans, m.granted} {
 			gauge.DeleteLabelValues(volume)
 		}
 	}
 }
 
-func (v *VolumeMetrics) observe(clients, orphans int) {
+func (v *VolumeMetrics) observe(clients, orphans, granted int) {
+	v.granted.Set(float64(granted))
 	v.clients.Set(float64(clients))
 	v.orphans.Set(float64(orphans))
 }

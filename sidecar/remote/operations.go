@@ -12,6 +12,7 @@ import (
 	"github.com/remora-storage/remora/internal/backoff"
 	"github.com/remora-storage/remora/internal/fsgroup"
 	"github.com/remora-storage/remora/internal/sharedbuf"
+	"github.com/remora-storage/remora/sidecar/remote/internal/grants"
 	"github.com/remora-storage/remora/telemetry"
 )
 
@@ -43,7 +44,7 @@ var operations = [numOps]operation{
 	OpWaitLock:    {telemetry.OpSetlk, changesLocks, (*call).setLock, (*call).recallLock},
 	OpFlush:       {telemetry.OpFlush, changesLocks, (*call).releaseLocks, nil},
 	OpRelease:     {telemetry.OpRelease, changesLocks, (*call).releaseLocks, nil},
-	OpLookupAll:   {telemetry.OpLookup, readsNames, (*call).lookupAll, nil},
+	opLookupAll:   {telemetry.OpLookup, readsNames, (*call).lookupAll, nil},
 
 	opMapped:        {telemetry.OpGetattr, readsContent, (*call).mapped, nil},
 	opCompareCached: {telemetry.OpGetattr, readsContent, (*call).compareCached, nil},
@@ -54,14 +55,23 @@ var operations = [numOps]operation{
 // attach takes the FUSE session in Offset, and returns the files on which the client holds locks.
 func (k *call) attach() error {
 	s := k.c.s
+	s.attaching.Lock()
 	cl, sole, err := s.attach(k.c.pod, k.Offset, k.Flags&attachNew != 0)
+	var holder *grants.Holder
+	if err == nil && s.cfg.mayCache() {
+		holder = s.grants.Attach(cl)
+	}
+	s.attaching.Unlock()
 	if err == nil && sole && k.Flags&attachFSGroup != 0 && s.cfg.ApplyFSGroup != nil {
 		err = s.cfg.ApplyFSGroup(k.ctx, fsgroup.Rule{GID: k.GID, Policy: fsgroup.Policy(k.Name)})
 	}
 	if err != nil {
 		return err
 	}
-	k.c.client.Store(cl)
+	if k.c.client.Store(cl); holder != nil && k.Flags&attachCaching != 0 {
+		k.c.holder.Store(holder)
+		k.reply.Value = k.c.token
+	}
 	k.reply.Data = appendNumbers(nil, k.fs.LockedFiles(cl))
 	return nil
 }
@@ -85,7 +95,7 @@ func (k *call) lookup() error {
 
 func (k *call) lookupAll() error {
 	names := strings.Split(string(k.Data), "\x00")
-	if len(names) > MaxLookups {
+	if len(names) > maxLookups {
 		return syscall.EINVAL
 	}
 	return k.c.s.orphans.introduce(k.caller.Client, func() (newest meta.Ino, _ error) {
@@ -129,7 +139,20 @@ func (k *call) create() error {
 	case k.Op == OpTmpfile:
 		return k.returnEntry(func() (cachefs.Attr, error) { return k.fs.Tmpfile(&k.caller, k.Ino, n) })
 	}
-	return k.returnEntry(func() (cachefs.Attr, error) { return k.fs.Create(&k.caller, k.Ino, k.Name, n) })
+	return k.returnEntry(func() (cachefs.Attr, error) { return k.createOrOpen(n) })
+}
+
+func (k *call) createOrOpen(n cachefs.Node) (cachefs.Attr, error) {
+	access := cachefs.Access{Read: k.Flags&CreateOrRead != 0, Write: k.Flags&CreateOrWrite != 0, Truncate: k.Flags&CreateOrTruncate != 0}
+	for {
+		a, err := k.fs.Create(&k.caller, k.Ino, k.Name, n)
+		if !errors.Is(err, syscall.EEXIST) || access == (cachefs.Access{}) {
+			return a, err
+		}
+		if a, err = k.fs.OpenExisting(&k.caller, k.Ino, k.Name, access); !errors.Is(err, syscall.ENOENT) {
+			return a, err
+		}
+	}
 }
 
 func validType(mode uint32) bool {
@@ -174,13 +197,15 @@ func (k *call) rename() error {
 
 // readDir returns the entries after the cookie in Offset that fit into a FUSE reply of Length bytes.
 func (k *call) readDir() error {
-	const direntHeader, entryOutSize, align = 24, 128, 8
+	const entryOutSize = 128
 	r, left := &k.reply, int(min(k.Length, minCost))
 	r.Value, r.End = k.fs.NextCookie(), true
 	add := func(e meta.CookieEntry) bool {
-		if left -= (direntHeader + len(e.Name) + align - 1) / align * align; left < 0 {
+		if left -= direntSize(len(e.Name)); left < 0 || len(k.listed) == maxGrantedPage {
 			r.End = false
 			return false
+		} else if k.granting && e.Name != "." && e.Name != ".." {
+			k.listed = append(k.listed, e.Ino)
 		}
 		r.Data = appendEntry(r.Data, e)
 		return true

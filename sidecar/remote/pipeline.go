@@ -37,6 +37,7 @@ func (c *Client) StartWrite(r *Request) (*PendingWrite, error) {
 	c.pipeline.mu.Lock()
 	defer c.pipeline.mu.Unlock()
 	c.pipeline.writes = append(c.pipeline.writes, w)
+	c.requests.Inc()
 	c.cfg.Metrics.writesBehind.WithLabelValues(c.cfg.Volume).Inc()
 	return w, nil
 }

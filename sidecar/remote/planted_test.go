@@ -16,7 +16,6 @@ func TestPlantedInSharedVolumes(t *testing.T) {
 	for name, edit := range map[string]planted.Edit{
 		"a read does not wait for the records that it has seen": {File: dir + "call.go",
 			Old: "\tif err := s.awaitAccepted(", New: "\tif !k.reply.Saved && k.Op != opAttach {\n\t} else if err := s.awaitAccepted("},
-		"a replaced owner replies to lookups":    {File: dir + "call.go", Old: "return s.confirm(k.ctx)", New: "return nil"},
 		"a request runs beside its retry":        {File: dir + "server.go", Old: "if previous != nil {", New: "if previous != nil && false {"},
 		unordered:                                {File: dir + "call.go", Old: "if k.after != nil {", New: "if false {"},
 		"a directory is moved below itself":      {File: "cachefs/rename.go", Old: "if fs.otherKernels(caller) {", New: "if false {"},
@@ -30,6 +29,31 @@ func TestPlantedInSharedVolumes(t *testing.T) {
 			}
 			out := planted.Run(t, "../..", []planted.Edit{edit}, ".", "-run", test, "-seeds", "2000")
 			require.Regexp(t, `seed \d+: (the history is not linearizable|an append was lost or repeated)`, out)
+		})
+	}
+}
+
+// TestPlantedInCaches removes one safeguard of the grants at a time, and checks that the simulation fails.
+func TestPlantedInCaches(t *testing.T) {
+	const dir, table, holder = "sidecar/remote/", "sidecar/remote/internal/grants/table.go", "sidecar/remote/internal/grants/holder.go"
+	const waits = "if k.Op == opAttach {\n\t\treturn nil"
+	for name, edits := range map[string][]planted.Edit{
+		"readers do not wait for recalls": {{File: dir + "call.go", Old: waits, New: "if !k.Op.Changes() {\n\t\treturn nil"}},
+		"a retry does not wait for recalls": {{File: dir + "call.go", Old: waits,
+			New: "if k.Op == opAttach || k.reply.Saved && !k.caller.Changed {\n\t\treturn nil"}},
+		"an overtaken reply is cached":    {{File: dir + "cache.go", Old: "if c.recalled.Of(a.Ino) <= since {", New: "if true {"}},
+		"a lease counts from its receipt": {{File: dir + "lease.go", Old: "c.renewal.began + grants.Lease", New: "c.now() + grants.Lease"}},
+		"a renewal overtakes a recall": {{File: holder, Old: "\tout := h.outbox\n",
+			New: "\tout := h.outbox\n\tif h.outbox.Renewal = NotAsked; len(h.pending) == 0 {\n\t\treturn Outbox{Renewal: out.Renewal}, h.state == open\n\t}\n"}},
+		"a closed connection ends a recall":   {{File: dir + "granting.go", Old: "holder.Close()", New: "holder.Release()"}},
+		"a new owner does not wait":           {{File: dir + "granting.go", Old: "s.grants.Inherit(cl)", New: "_ = cl"}},
+		"a replaced owner renews":             {{File: dir + "granting.go", Old: " && (s.recentlyConfirmed() || s.confirm(c.ctx) == nil)", New: ""}},
+		"a replaced owner replies to lookups": {{File: dir + "call.go", Old: "err := s.confirm(k.ctx);", New: "err := k.ctx.Err();"}},
+		"eviction sends no recall":            {{File: table, Old: "t.recall(other, t.changes.Newest()+1)", New: "t.forget(other)"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			out := planted.Run(t, "../..", edits, ".", "-run", "^TestSimulationOfCaches$", "-seeds", "2000")
+			require.Regexp(t, `seed \d+: the history is not linearizable`, out)
 		})
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/internal/backoff"
 	"github.com/remora-storage/remora/internal/fsgroup"
+	"github.com/remora-storage/remora/sidecar/remote/internal/grants"
 	"github.com/remora-storage/remora/telemetry"
 )
 
@@ -55,12 +56,21 @@ type ServerConfig struct {
 	// Standing looks up a pod by its UID. It must reflect at least the version of the Volume object in
 	// which this owner took its epoch.
 	Standing func(pod string) Standing
+	// PodName returns the name of a pod for logs and traces. It may be nil.
+	PodName func(uid string) string
+	// Caching reports whether every replica that can become the owner waits for the leases of this one. Clients
+	// otherwise cache nothing. If it is nil, they never do.
+	Caching    func() bool
+	GrantTotal *GrantTotal // may be nil
+	Clock      Clock       // nil means the time since boot
 	// ApplyFSGroup applies the fsGroup of a pod that finds no other client. It may be nil.
 	ApplyFSGroup func(context.Context, fsgroup.Rule) error
 	Limiter      Limiter                   // may be nil
 	Trace        *telemetry.VolumeRecorder // may be nil
 	Metrics      *VolumeMetrics
 	Logger       *slog.Logger
+
+	grantLimit int // see grants.Config.Limit
 }
 
 const (
@@ -78,7 +88,9 @@ type Server struct {
 	ctx       context.Context // ends with the Server; its cause is the result of Run
 	fail      context.CancelCauseFunc
 	serving   sync.WaitGroup
-	confirmed atomic.Pointer[time.Time] // start of the latest successful confirmation
+	now       Clock
+	confirmed atomic.Int64 // when the latest successful confirmation stops being recent
+	grants    *grants.Table
 	orphans   *orphans
 	budget    *semaphore.Weighted
 
@@ -90,11 +102,13 @@ type Server struct {
 	connections map[string]*connection // the newest connection of each pod
 }
 
-// NewServer returns a Server that serves until ctx is canceled or it fails. The caller must call Run.
+// NewServer returns a Server that serves until ctx is canceled or it fails. A quorum must have accepted a
+// record of its epoch. The caller must call Run.
 func NewServer(ctx context.Context, cfg ServerConfig) *Server {
 	s := &Server{cfg: cfg, connections: map[string]*connection{}, lostSince: map[*cachefs.Client]time.Time{}}
 	s.ctx, s.fail = context.WithCancelCause(ctx)
-	s.confirmed.Store(&time.Time{})
+	s.now = cfg.Clock.orBootTime()
+	s.startGrants()
 	s.budget = semaphore.NewWeighted(budget)
 	s.orphans = newOrphans(cfg.FS, cfg.Sole, s.connectionOf, cfg.Logger)
 	return s
@@ -107,18 +121,23 @@ func (s *Server) Run() error {
 		if err := errors.Join(s.reviewClients(), s.orphans.sweep(s.ctx)); err != nil && !errors.Is(err, syscall.ENOSPC) {
 			s.fail(err)
 		}
-		s.cfg.Metrics.observe(len(s.cfg.FS.Clients()), s.orphans.count())
+		s.cfg.Metrics.observe(len(s.cfg.FS.Clients()), s.orphans.count(), s.grants.Sweep())
 	}
 	s.mu.Lock() // Serve adds no connection after this
 	s.connections = nil
 	s.mu.Unlock()
 	s.serving.Wait()
+	s.grants.Close()
 	return context.Cause(s.ctx)
 }
 
 // Serve serves a connection until it ends. authorize verifies that the peer is the pod in the hello. It
 // is called only once this owner is known to be current, because ErrUnlisted is final for a client.
 func (s *Server) Serve(ctx context.Context, h *Hello, authorize func() error) {
+	if h.token != 0 {
+		s.serveControl(ctx, h, authorize)
+		return
+	}
 	c := newConnection(s, h)
 	defer c.close()
 	defer context.AfterFunc(ctx, c.close)()
@@ -181,19 +200,18 @@ func (s *Server) connectionOf(cl *cachefs.Client) *connection {
 
 // confirm implements rule 2.
 func (s *Server) confirm(ctx context.Context) error {
-	began := time.Now()
+	began := s.now()
 	err := s.cfg.Confirm(ctx)
 	if err == nil {
-		s.confirmed.Store(&began)
+		s.confirmed.Store(int64(began + grants.ConfirmedFor))
 	} else if ctx.Err() == nil && !errors.Is(err, syscall.ENOSPC) {
 		s.fail(fmt.Errorf("confirm the ownership: %w", err))
 	}
 	return err
 }
 
-// recentlyConfirmed reports whether a read may skip confirm. It only bounds how long a replaced owner
-// serves the old content of open files.
-func (s *Server) recentlyConfirmed() bool { return time.Since(*s.confirmed.Load()) < heartbeatEvery }
+// recentlyConfirmed reports whether a read or a renewal may skip confirm.
+func (s *Server) recentlyConfirmed() bool { return s.now() < time.Duration(s.confirmed.Load()) }
 
 // awaitAccepted implements rule 1. A change that is visible cannot be undone, so ENOSPC is retried.
 func (s *Server) awaitAccepted(k *call) error {
@@ -211,10 +229,8 @@ func (s *Server) awaitAccepted(k *call) error {
 }
 
 // attach returns the client of a pod's mount. A new mount ends the pod's previous one, and sole reports
-// that it is the only client.
-func (s *Server) attach(pod string, session uint64, isNew bool) (_ *cachefs.Client, sole bool, _ error) {
-	s.attaching.Lock()
-	defer s.attaching.Unlock()
+// that it is the only client. s.attaching must be held.
+func (s *Server) attach(pod string, session uint64, isNew bool) (_ *cachefs.Client, sole bool, err error) {
 	if s.cfg.Sole {
 		cl, err := s.attachSole(pod, session, isNew)
 		return cl, isNew, err
@@ -225,12 +241,15 @@ func (s *Server) attach(pod string, session uint64, isNew bool) (_ *cachefs.Clie
 		switch {
 		case cl.Pod == pod && cl.Session == session:
 			own = cl
-		case cl.Pod == pod && isNew || s.cfg.Standing(cl.Pod) == Unlisted:
-			if err := s.end(cl); err != nil {
-				return nil, false, err
-			}
-		default:
+		case cl.Pod == pod && isNew: // the pod's previous sidecar has ended, and its cache with it
+			err = s.end(cl)
+		case s.cfg.Standing(cl.Pod) != Unlisted:
 			others++
+		case s.grants.Revoke(cl): // otherwise reviewClients ends it
+			err = s.end(cl)
+		}
+		if err != nil {
+			return nil, false, err
 		}
 	}
 	if own != nil {
@@ -238,7 +257,7 @@ func (s *Server) attach(pod string, session uint64, isNew bool) (_ *cachefs.Clie
 	} else if !isNew {
 		return nil, false, cachefs.ErrClientEnded
 	}
-	own, err := s.cfg.FS.AddClient(pod, session)
+	own, err = s.cfg.FS.AddClient(pod, session)
 	return own, others == 0, err
 }
 
@@ -259,6 +278,8 @@ func (s *Server) reviewClients() error {
 		}
 		if standing == Listed || standing == Lost && len(s.cfg.FS.LockedFiles(cl)) == 0 && time.Since(s.lostSince[cl]) < lostGrace {
 			continue
+		} else if !s.grants.Revoke(cl) { // the next owner would not wait for the lease of a client that has ended
+			continue
 		}
 		if err := s.end(cl); err != nil {
 			return err
@@ -271,12 +292,13 @@ func (s *Server) reviewClients() error {
 	return nil
 }
 
-// end removes a client. s.attaching must be held.
+// end removes a client that no longer uses its cache. s.attaching must be held.
 func (s *Server) end(cl *cachefs.Client) error {
 	if err := s.cfg.FS.EndClient(cl); err != nil {
 		return fmt.Errorf("end the client of pod %s: %w", cl.Pod, err)
 	}
 	delete(s.lostSince, cl)
+	s.grants.Remove(cl)
 	if c := s.connectionOf(cl); c != nil {
 		c.close()
 	}

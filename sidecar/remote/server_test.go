@@ -28,7 +28,7 @@ func withTwoPods(t *testing.T, test func(t *testing.T, a, b *pod, file meta.Ino)
 
 func (p *pod) cutOff() {
 	p.unreachable.Store(true)
-	p.connection((*pipeEnd).partition)
+	p.connections((*pipeEnd).partition)
 }
 
 // TestPartitionedLockHolder checks that silence alone releases no lock, and that a holder that was fenced

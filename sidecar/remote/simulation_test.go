@@ -32,6 +32,8 @@ type simulation struct {
 	*world
 	pods   []*pod
 	log    meta.Ino
+	linked meta.Ino    // the file that gets hard links
+	names  meta.Ino    // the directory of the names 0 to 2
 	dirs   [3]meta.Ino // the root, and the two directories that are moved
 	tokens atomic.Uint32
 	clock  atomic.Int64 // orders calls and returns, which often have the same simulated time
@@ -47,22 +49,31 @@ func TestSimulation(t *testing.T) {
 	for seed := range longtest.Seeds(*seeds) {
 		synctest.Test(t, func(t *testing.T) {
 			s := &simulation{world: newWorld(t, seed)}
+			s.setUp(seed%3 == 1)
 			s.run()
-			require.True(t, porcupine.CheckOperations(model, s.history), "seed %d: the history is not linearizable", seed)
-			s.checkAppends(seed)
+			s.check(seed)
 			calls, owners = calls+len(s.history), owners+len(s.owners)
 		})
 	}
 	t.Logf("%d calls, %d owners", calls, owners)
 }
 
-func (s *simulation) run() {
+// setUp starts three pods. The clock of the first is as slow as allowed, and the last may be of an earlier release.
+func (s *simulation) setUp(withReleased bool) {
 	for i := range 3 {
-		s.pods = append(s.pods, s.addPod(strconv.Itoa(i)))
+		p := &pod{w: s.world, name: strconv.Itoa(i), session: 7, addresses: s.addresses, dial: s.dial, released: withReleased && i == 2}
+		if i == 0 {
+			p.slowBy = 9
+		}
+		p.start()
+		s.pods = append(s.pods, p)
 	}
 	first := s.pods[0]
-	s.log = first.create("log", syscall.S_IFREG)
+	s.log, s.linked, s.names = first.create("log", syscall.S_IFREG), first.create("linked", syscall.S_IFREG), first.create("names", syscall.S_IFDIR)
 	s.dirs = [...]meta.Ino{meta.Root, first.create("dir0", syscall.S_IFDIR), first.create("dir1", syscall.S_IFDIR)}
+}
+
+func (s *simulation) run() {
 	s.stalls.Store(true)
 	var running atomic.Int32
 	for id := range 2 * len(s.pods) {
@@ -105,34 +116,62 @@ func (s *simulation) record(p *pod, call step, r Request) *Reply {
 	reply := p.do(r)
 	s.historyMu.Lock()
 	defer s.historyMu.Unlock()
-	s.history = append(s.history, porcupine.Operation{Input: call, Call: began, Output: &reply.Result, Return: s.clock.Add(1)})
+	s.history = append(s.history, porcupine.Operation{Input: call, Call: began, Output: reply, Return: s.clock.Add(1)})
 	return reply
 }
 
 // act makes a random call on behalf of a process.
 func (s *simulation) act(p *pod, process uint64) {
-	name, to := s.intN(3), s.intN(3)
-	named := func(op Op, name string) Request {
-		return Request{Args: Args{Op: op, Ino: meta.Root, ToIno: meta.Root, Mode: syscall.S_IFREG}, Name: name, ToName: strconv.Itoa(to)}
+	switch n := s.intN(18); {
+	case n == 0:
+		s.lockAndUnlock(p, process)
+	case n < 9:
+		s.change(p)
+	default:
+		s.read(p)
 	}
-	switch s.intN(14) {
+}
+
+func (s *simulation) change(p *pod) {
+	name, to := s.intN(3), s.intN(3)
+	named := func(op Op) Request {
+		return Request{Args: Args{Op: op, Ino: s.names, ToIno: s.names, Mode: syscall.S_IFREG}, Name: strconv.Itoa(name), ToName: strconv.Itoa(to)}
+	}
+	switch s.intN(8) {
 	case 0:
-		s.record(p, createStep{name}, named(OpCreate, strconv.Itoa(name)))
+		s.record(p, createStep{name}, named(OpCreate))
 	case 1:
-		s.record(p, unlinkStep{name}, named(OpUnlink, strconv.Itoa(name)))
+		s.record(p, unlinkStep{name}, named(OpUnlink))
 	case 2:
-		s.record(p, renameStep{name, to}, named(OpRename, strconv.Itoa(name)))
-	case 3, 4, 5:
-		s.record(p, lookupStep{name}, named(OpLookup, strconv.Itoa(name)))
-	case 6, 7:
+		s.record(p, renameStep{name, to}, named(OpRename))
+	case 3:
+		s.record(p, linkStep{s.linked, name}, Request{Args: Args{Op: OpLink, Ino: s.linked, ToIno: s.names}, Name: strconv.Itoa(name)})
+	case 4:
+		s.moveDirectory(p)
+	case 5:
+		staged := fmt.Sprint("staged", s.clock.Add(1))
+		dir := p.do(Request{Args: Args{Op: OpCreate, Ino: meta.Root, Mode: syscall.S_IFDIR}, Name: staged}).Ino
+		s.record(p, replaceSiteStep{dir}, Request{Args: Args{Op: OpRename, Ino: meta.Root, ToIno: meta.Root}, Name: staged, ToName: "site"})
+	default:
 		token := le.AppendUint16(nil, uint16(s.tokens.Add(1)))
 		s.record(p, appendStep{}, Request{Args: Args{Op: OpWrite, Ino: s.log, Flags: WriteAppend}, Data: token})
-	case 8:
-		s.moveDirectory(p)
-	case 9:
-		s.lockAndUnlock(p, process)
+	}
+}
+
+func (s *simulation) read(p *pod) {
+	switch name := s.intN(3); s.intN(8) {
+	case 0:
+		s.record(p, sizeStep{}, lookup(meta.Root, "log"))
+	case 1:
+		s.record(p, sizeStep{}, getAttr(s.log))
+	case 2:
+		s.record(p, countLinksStep{s.linked}, getAttr(s.linked))
+	case 3:
+		s.record(p, listStep{}, readDir(s.names, 0))
+	case 4:
+		s.record(p, lookupSiteStep{}, lookup(meta.Root, "site"))
 	default:
-		s.record(p, sizeStep{}, named(OpLookup, "log"))
+		s.record(p, lookupStep{name}, lookup(s.names, strconv.Itoa(name)))
 	}
 }
 
@@ -154,8 +193,9 @@ func (s *simulation) lockAndUnlock(p *pod, process uint64) {
 	}
 }
 
-// checkAppends checks that the next owner has every token once.
-func (s *simulation) checkAppends(seed uint64) {
+// check checks the history, and that the next owner has every token once.
+func (s *simulation) check(seed uint64) {
+	require.True(s.t, porcupine.CheckOperations(model, s.history), "seed %d: the history is not linearizable", seed)
 	s.owner().kill()
 	s.takeOver()
 	data := s.addPod("reader").do(Request{Args: Args{Op: OpRead, Ino: s.log, Length: MaxData}}).Data

@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -23,14 +25,17 @@ import (
 // world is a shared volume with real Servers, Clients and file systems, and a simulated quorum and
 // network. It must run in a synctest bubble.
 type world struct {
-	t       *testing.T
-	quorum  quorum
-	metrics *Metrics
-	running sync.WaitGroup
-	sole    bool                        // the volume is not shared
-	disk    meta.Ino                    // if not 0, new owners serve this file as a raw disk
-	fence   func(context.Context) error // of new owners; may be nil
-	stalls  atomic.Bool                 // some steps take far longer than the others
+	t          *testing.T
+	quorum     quorum
+	metrics    *Metrics
+	running    sync.WaitGroup
+	sole       bool                        // the volume is not shared
+	disk       meta.Ino                    // if not 0, new owners serve this file as a raw disk
+	fence      func(context.Context) error // of new owners; may be nil
+	start      time.Time
+	grantLimit int         // of new owners
+	uncached   atomic.Bool // status.format is too low for grants
+	stalls     atomic.Bool // some steps take far longer than the others
 
 	mu       sync.Mutex
 	rand     *rand.Rand
@@ -50,10 +55,15 @@ func newWorld(t *testing.T, seed uint64) *world {
 }
 
 func newUnownedWorld(t *testing.T, seed uint64) *world {
-	w := &world{t: t, metrics: NewMetrics(), rand: rand.New(rand.NewPCG(seed, 0)), standing: map[string]Standing{}}
+	w := &world{t: t, start: time.Now(), metrics: NewMetrics(), rand: rand.New(rand.NewPCG(seed, 0)), standing: map[string]Standing{}}
 	w.quorum.delay = w.delay
 	t.Cleanup(w.running.Wait)
 	return w
+}
+
+// clock returns a Clock that runs at a percentage of the real rate.
+func (w *world) clock(percent time.Duration) Clock {
+	return func() time.Duration { return time.Since(w.start) * percent / 100 }
 }
 
 func (w *world) intN(n int) int {
@@ -83,7 +93,8 @@ func (w *world) takeOver() {
 		device = fs.Device(w.disk)
 	}
 	o := &owner{kill: kill, server: NewServer(ctx, ServerConfig{FS: fs, Confirm: log.confirm, Standing: w.standingOf,
-		Sole: w.sole, Device: device, Fence: w.fence, Metrics: metrics, Logger: logger})}
+		Sole: w.sole, Device: device, Fence: w.fence, Clock: w.clock(100), grantLimit: w.grantLimit,
+		Caching: func() bool { return !w.uncached.Load() }, Metrics: metrics, Logger: logger})}
 	w.running.Go(func() {
 		defer fs.Close()
 		if err := o.server.Run(); !errors.Is(err, errReplaced) {
@@ -154,7 +165,11 @@ type pod struct {
 	addresses   func() []string
 	dial        func(address string) (*pipeEnd, error)
 	unique      atomic.Uint64
-	unreachable atomic.Bool // new connections fail
+	unreachable atomic.Bool             // new connections fail
+	released    bool                    // the sidecar is of a release that does not cache
+	idleUntil   atomic.Int64            // see simulation.readMostly
+	slowBy      time.Duration           // percentage by which the pod's clock is slow
+	control     atomic.Pointer[pipeEnd] // the latest control connection
 	client      atomic.Pointer[Client]
 }
 
@@ -182,10 +197,15 @@ func (p *pod) startSidecar(isNew bool) {
 		if p.unreachable.Load() {
 			return nil, syscall.EHOSTUNREACH
 		}
-		return p.dial(address)
+		e, err := p.dial(address)
+		if err != nil {
+			return nil, err
+		}
+		e.onControl = func() { p.control.Store(e) }
+		return e, nil
 	}
 	p.client.Store(NewClient(ClientConfig{Volume: "volume", Pod: p.name, Session: p.session, New: isNew, Sole: p.w.sole, Dial: dial,
-		Addresses: p.addresses, Metrics: p.w.metrics, Logger: slog.New(slog.DiscardHandler)}))
+		Addresses: p.addresses, Clock: p.w.clock(100 - p.slowBy), uncached: p.released, Metrics: p.w.metrics, Logger: slog.New(slog.DiscardHandler)}))
 }
 
 // connection calls fault with the pod's end of its connection, if it has one.
@@ -198,9 +218,22 @@ func (p *pod) connection(fault func(*pipeEnd)) {
 	}
 }
 
+// controlConnection is like connection, for the latest control connection.
+func (p *pod) controlConnection(fault func(*pipeEnd)) {
+	if e := p.control.Load(); e != nil {
+		fault(e)
+	}
+}
+
+// connections calls fault for both connections.
+func (p *pod) connections(fault func(*pipeEnd)) {
+	p.controlConnection(fault)
+	p.connection(fault)
+}
+
 // killSidecar replaces the sidecar. The owner may not notice that the old connection has ended.
 func (p *pod) killSidecar() {
-	p.connection((*pipeEnd).reset)
+	p.connections((*pipeEnd).reset)
 	p.client.Load().Close()
 	p.startSidecar(false)
 }
@@ -235,4 +268,19 @@ func (p *pod) create(name string, kind uint32) meta.Ino {
 // lockRequest locks or unlocks one byte.
 func lockRequest(op Op, ino meta.Ino, kind cachefs.LockType, owner, at uint64) Request {
 	return Request{Args: Args{Op: op, Ino: ino, Lock: cachefs.Lock{Type: kind, Owner: owner, Start: at, End: at}}}
+}
+
+func lookup(dir meta.Ino, name string) Request {
+	return Request{Args: Args{Op: OpLookup, Ino: dir}, Name: name}
+}
+
+func getAttr(ino meta.Ino) Request { return Request{Args: Args{Op: OpGetAttr, Ino: ino}} }
+
+func readDir(dir meta.Ino, after uint64) Request {
+	return Request{Args: Args{Op: OpReadDir, Ino: dir, Offset: after, Length: 4096}}
+}
+
+// count returns a metric of the world's volume.
+func count(metric *prometheus.CounterVec) int {
+	return int(testutil.ToFloat64(metric.WithLabelValues("volume")))
 }

@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"encoding/binary"
 	"math"
+	"slices"
 	"sync"
 	"syscall"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
 
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/sidecar/remote"
@@ -17,12 +19,13 @@ import (
 // The mount of a shared volume has no fileSystem. Its workers forward requests to the volume's owner
 // (remote_*.go), and other kernels change the volume too:
 //
-//   - The kernel does not cache the names of files or missing names, so each open sends LOOKUP and gets
-//     current attributes. It keeps the names of directories, and attributes, for remoteCacheTime.
+//   - The kernel caches no names, because it cannot be made to drop one without the directory's lock. Each
+//     component of a path thus sends LOOKUP, which the cache of remote.Client usually serves. The kernel keeps
+//     attributes for remoteCacheTime, but LOOKUP and OPEN refresh them.
 //   - The kernel drops cached pages when it sees another size or mtime. OPEN and a lock also drop them
 //     after any other change (remoteinodes.go).
 //   - A stream of writes does not wait for its commits (writebehind.go).
-//   - Almost every request waits for the network. One worker of the pool therefore never waits, but
+//   - Almost every other request waits for the network. One worker of the pool therefore never waits, but
 //     hands its request to a worker outside the pool. That also applies to a sole client.
 
 // remoteMount is the state of a session with Config.Remote.
@@ -30,8 +33,6 @@ type remoteMount struct {
 	client     *remote.Client
 	mapped     *remote.Mount // tracks the writeback of mapped pages
 	inodes     *remoteInodes
-	ahead      lookahead
-	removed    removedDirs
 	overtaking overtakingReads
 	// lostWrites is the set of node IDs for which the writeback of a mapped page has failed.
 	lostWrites sync.Map
@@ -39,8 +40,10 @@ type remoteMount struct {
 
 // These opcodes of linux/fuse.h matter only on a remote mount.
 const (
+	opLookup      = 1
 	opOpen        = 14
 	opRelease     = 18
+	opGetxattr    = 22
 	opFlush       = 25
 	opOpendir     = 27
 	opReleasedir  = 29
@@ -51,7 +54,7 @@ const (
 // useRemote prepares a session, before it has workers, to serve a remote mount.
 func (s *Session) useRemote() {
 	s.remote = &remoteMount{client: s.cfg.Remote, mapped: remote.NewMount(s.cfg.Remote),
-		inodes: newRemoteInodes(s.cfg.Init != nil)}
+		inodes: newRemoteInodes(s.cfg.Init != nil, s.known)}
 	s.behind = newWriteBehind(s.cfg.Remote)
 	s.cfg.RestartError = remote.ErrClosed
 	s.opts.EnableLocks, s.opts.ExplicitDataCacheControl = true, false
@@ -64,14 +67,30 @@ func (s *Session) forwards() bool { return s.remote != nil || s.cfg.Sole != nil 
 // needsOwner reports whether a request of a remote mount may wait for the owner.
 func (s *Session) needsOwner(in []byte) bool {
 	switch ino := meta.Ino(binary.LittleEndian.Uint64(in[16:])); opcode(in) {
-	case opForget, opBatchForget, opInterrupt, opOpen, opOpendir, opReleasedir:
+	case opForget, opBatchForget, opInterrupt, opOpendir, opReleasedir:
 		return false
+	case opLookup, opGetattr, opOpen, opGetxattr:
+		return s.remote == nil && opcode(in) != opOpen || s.remote != nil && !s.hasCached(ino, in)
 	case opFsync, opFsyncdir:
 		return s.behind.hasPending()
 	case opFlush, opRelease:
 		return s.remote != nil && s.remote.client.MayHoldLocks(ino) || s.behind.isPending(ino)
 	}
 	return true
+}
+
+// hasCached reports whether a LOOKUP, GETATTR, OPEN or GETXATTR of a shared mount can be served at once.
+func (s *Session) hasCached(ino meta.Ino, in []byte) bool {
+	const getxattrIn = 8
+	q, body := remote.Request{Args: remote.Args{Op: remote.OpGetAttr, Ino: ino}}, in[inHeaderSize:]
+	if opcode(in) == opLookup {
+		q.Op, q.Name = remote.OpLookup, unix.ByteSliceToString(body)
+	} else if opcode(in) == opGetxattr && len(body) > getxattrIn {
+		if q.Op, q.Name = remote.OpGetXattr, unix.ByteSliceToString(body[getxattrIn:]); s.remote.inodes.lacksXattr(ino, q.Name) {
+			return true
+		}
+	}
+	return !s.behind.hasPending() && s.remote.client.HasCached(&q)
 }
 
 // deferRemote hands a request to a worker outside the pool if it would block the pool's last reader. A
@@ -91,35 +110,42 @@ type remoteWorker struct {
 	inodes             *remoteInodes
 }
 
+// ask returns the reply to a request, from the cache or the owner. It reflects the writes that have returned.
+func (r remoteWorker) ask(q *remote.Request) (remote.Reply, error) {
+	w, client := r.w, r.w.s.remote.client
+	written := w.s.behind.pendingFiles() // before the cache is read, because their recalls may still be due
+	if reply, hit := client.Cached(q); hit && !slices.Contains(written, cmp.Or(reply.Ino, q.Ino)) {
+		return reply, nil
+	}
+	q.Unique, q.UID, q.GID, q.Parent = w.caller.Unique, w.caller.UID, w.caller.GID, w.caller.IO.AsParent()
+	w.s.behind.await()
+	defer w.caller.IO.Delayed(telemetry.StageRemote)
+	return client.Do(q)
+}
+
 // do forwards the current request. If the reply has attributes, they are recorded.
 func (r remoteWorker) do(q *remote.Request) (remote.Reply, fuse.Status) {
 	w := r.w
-	q.Unique, q.UID, q.GID, q.Parent = w.caller.Unique, w.caller.UID, w.caller.GID, w.caller.IO.AsParent()
-	if q.Op.Changes() {
-		defer w.s.remote.ahead.drop()
-	}
-	w.s.behind.await()
-	reply, err := w.s.remote.client.Do(q)
-	if w.caller.IO.Delayed(telemetry.StageRemote); err != nil {
+	reply, err := r.ask(q)
+	if err != nil {
 		return reply, w.status(err)
 	}
 	w.caller.Changed = reply.Saved
 	if reply.Demoted { // see worker.demote
 		w.s.known(cmp.Or(q.ToIno, q.Ino))
 	}
-	if reply.Ino != 0 && r.inodes.observe(reply.Attr()) && !q.Op.Changes() {
+	if reply.Ino != 0 && r.inodes.observe(reply.Attr(), q.Op == remote.OpLookup) && !q.Op.Changes() {
 		go w.s.writeBack(wholeFile(reply.Ino)) // ends when the kernel has dropped the pages
 	}
-	if syscall.Errno(reply.Errno) == syscall.ESTALE && q.Op.InDirectory() && w.s.remote.removed.isRetry(q.Ino, w.pid()) {
+	if syscall.Errno(reply.Errno) == syscall.ESTALE && q.Op.InDirectory() { // it was removed
 		return reply, fuse.ENOENT
+	} else if reply.Saved && q.Op.InDirectory() {
+		r.inodes.expire(q.Ino, q.ToIno)
 	}
 	return reply, fuse.Status(syscall.Errno(reply.Errno))
 }
 
 func wholeFile(ino meta.Ino) pages { return pages{node: uint64(ino), to: math.MaxInt64} }
-
-// pid returns the thread that made the current request.
-func (w *worker) pid() uint32 { return binary.LittleEndian.Uint32(w.in.b[32:]) }
 
 // status forwards a request whose reply has no content.
 func (r remoteWorker) status(q *remote.Request) fuse.Status {

@@ -2,8 +2,8 @@ package session
 
 import (
 	"cmp"
+	"errors"
 	"math"
-	"strings"
 	"syscall"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
@@ -39,20 +39,30 @@ func (r remoteWorker) SetAttr(_ <-chan struct{}, in *fuse.SetAttrIn, out *fuse.A
 }
 
 // handle describes a file that the current request opens. The request's ID is a file handle that no
-// sidecar of the mount uses again. Appends bypass the page cache, because the owner chooses their offset.
+// sidecar of the mount uses again.
 func (r remoteWorker) handle(flags uint32) fuse.OpenOut {
 	out := fuse.OpenOut{Fh: r.w.caller.Unique}
-	if flags&syscall.O_APPEND != 0 {
+	if r.bypassesCache(flags) {
 		out.OpenFlags = fuse.FOPEN_DIRECT_IO
 	}
 	return out
 }
 
-// Open needs no request to the owner, because the kernel has just looked up the file.
+// bypassesCache reports whether a file with these flags of open(2) uses no cached pages. Appends must not, because
+// the owner chooses their offset, and the kernel would split them at page boundaries. O_APPEND can also be set
+// later, so that applies to all files that are only written, unless the kernel would then leave mappings stale.
+func (r remoteWorker) bypassesCache(flags uint32) bool {
+	return flags&syscall.O_APPEND != 0 || flags&syscall.O_ACCMODE == syscall.O_WRONLY && r.w.s.flags&fuse.CAP_DIRECT_IO_ALLOW_MMAP != 0
+}
+
+// Open gets the file's attributes, because no lookup precedes the open of a file that is bind-mounted.
 func (r remoteWorker) Open(_ <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
 	*out = r.handle(in.Flags)
-	r.w.s.remote.ahead.drop()
-	current, err := r.inodes.open(meta.Ino(in.NodeId), out.Fh, r.w.s.known)
+	reply, err := r.ask(onInode(remote.OpGetAttr, &in.InHeader))
+	if err = cmp.Or(err, reply.Err()); err != nil {
+		return r.w.status(err)
+	}
+	current, err := r.inodes.open(reply.Attr(), out.Fh)
 	if current {
 		out.OpenFlags |= fuse.FOPEN_KEEP_CACHE
 	}
@@ -88,6 +98,11 @@ func (r remoteWorker) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (u
 	if in.WriteFlags&writeCache == 0 && r.w.s.remote.mapped.WasMapped(q.Ino) {
 		r.w.markGrowing(in.NodeId)
 	}
+	if in.WriteFlags&writeCache == 0 && r.bypassesCache(in.Flags) {
+		if err := r.removeCapabilities(q.Ino); err != nil {
+			return 0, r.w.status(err)
+		}
+	}
 	if in.WriteFlags&writeKillSuidgid != 0 {
 		q.Flags |= remote.WriteKillSetID
 	}
@@ -107,6 +122,20 @@ func (r remoteWorker) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (u
 		r.w.s.remote.lostWrites.Store(in.NodeId, true)
 	}
 	return uint32(reply.Value), status
+}
+
+// removeCapabilities does for a write that bypasses the page cache what the kernel does before any other.
+func (r remoteWorker) removeCapabilities(ino meta.Ino) error {
+	if r.inodes.lacksXattr(ino, xattrCapability) {
+		return nil
+	}
+	// A request without an ID is always executed.
+	reply, err := r.w.s.remote.client.Do(&remote.Request{Args: remote.Args{Op: remote.OpRemoveXattr, Ino: ino}, Name: xattrCapability})
+	if err = cmp.Or(err, reply.Err()); err != nil && !errors.Is(err, syscall.ENODATA) {
+		return err
+	}
+	r.inodes.removedCapabilities(ino)
+	return nil
 }
 
 // Fsync waits only for write-behind, because any other write was durable before its reply. It fails for a
@@ -191,9 +220,7 @@ func (r remoteWorker) StatFs(_ <-chan struct{}, h *fuse.InHeader, out *fuse.Stat
 // GetXAttr responds by itself if the latest attributes show that there is no such attribute. The kernel
 // asks for the ACL and the capabilities of a file after each refresh of its attributes.
 func (r remoteWorker) GetXAttr(_ <-chan struct{}, h *fuse.InHeader, name string, dst []byte) (uint32, fuse.Status) {
-	flags, known := r.inodes.flags(meta.Ino(h.NodeId))
-	noACL := flags&(meta.FlagAccessACL|meta.FlagDefaultACL) == 0
-	if known && (noACL && strings.HasPrefix(name, "system.posix_acl_") || flags&meta.FlagPlain != 0 && name == "security.capability") {
+	if r.inodes.lacksXattr(meta.Ino(h.NodeId), name) {
 		return 0, fuse.ENODATA
 	}
 	reply, status := r.do(inDirectory(remote.OpGetXattr, h, name))

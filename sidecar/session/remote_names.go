@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// remoteCacheTime is how long the kernel keeps attributes and the names of directories.
+	// remoteCacheTime is how long the kernel keeps attributes. Without that, each read would send GETATTR.
 	remoteCacheTime = time.Second
 	// remoteBlockSize is the st_blksize of a remote mount. Applications that choose their buffers by it
 	// then need fewer commits.
@@ -36,16 +36,14 @@ func (r remoteWorker) entry(q *remote.Request, handle uint64, out *fuse.EntryOut
 	if !status.Ok() {
 		return status
 	}
-	r.inodes.named(reply.Ino, handle, false)
+	r.inodes.named(reply.Ino, handle)
 	return r.fillEntry(reply.Attr(), q.Ino, out)
 }
 
 func (r remoteWorker) fillEntry(a *cachefs.Attr, dir meta.Ino, out *fuse.EntryOut) fuse.Status {
 	r.w.found(a, uint64(dir))
 	out.NodeId, out.Generation = uint64(a.Ino), 1
-	if out.SetAttrTimeout(remoteCacheTime); a.Mode&syscall.S_IFMT == syscall.S_IFDIR {
-		out.SetEntryTimeout(remoteCacheTime)
-	}
+	out.SetAttrTimeout(remoteCacheTime)
 	fillRemoteAttr(a, &out.Attr)
 	return fuse.OK
 }
@@ -55,9 +53,6 @@ func inDirectory(op remote.Op, h *fuse.InHeader, name string) *remote.Request {
 }
 
 func (r remoteWorker) Lookup(_ <-chan struct{}, h *fuse.InHeader, name string, out *fuse.EntryOut) fuse.Status {
-	if r.lookupAhead(meta.Ino(h.NodeId), name, out) {
-		return fuse.OK
-	}
 	return r.entry(inDirectory(remote.OpLookup, h, name), 0, out)
 }
 
@@ -81,15 +76,34 @@ func (r remoteWorker) Symlink(_ <-chan struct{}, h *fuse.InHeader, target, name 
 	return r.entry(creation(remote.OpCreate, h, name, cachefs.Node{Mode: syscall.S_IFLNK | 0o777, Target: target}), 0, out)
 }
 
-// Create returns ESTALE if another client has created the name since the kernel's lookup. The kernel then
-// repeats the lookup, and checks the permissions of that file.
+// Create opens a file that another client has created since the kernel's lookup. If the owner cannot check its
+// permissions, Create returns ESTALE, after which the kernel repeats the lookup once.
 func (r remoteWorker) Create(_ <-chan struct{}, in *fuse.CreateIn, name string, out *fuse.CreateOut) fuse.Status {
 	out.OpenOut = r.handle(in.Flags)
-	status := r.entry(creation(remote.OpCreate, &in.InHeader, name, r.w.regular(in)), out.Fh, &out.EntryOut)
+	q := creation(remote.OpCreate, &in.InHeader, name, r.w.regular(in))
+	q.Flags = existingAccess(in.Flags)
+	status := r.entry(q, out.Fh, &out.EntryOut)
 	if status == fuse.Status(syscall.EEXIST) && in.Flags&syscall.O_EXCL == 0 {
 		return fuse.Status(syscall.ESTALE)
 	}
 	return status
+}
+
+// existingAccess converts the flags of open(2) to those of remote.OpCreate.
+func existingAccess(open uint32) (flags uint32) {
+	if open&syscall.O_EXCL != 0 {
+		return 0
+	}
+	if open&syscall.O_ACCMODE != syscall.O_WRONLY {
+		flags |= remote.CreateOrRead
+	}
+	if open&syscall.O_ACCMODE != syscall.O_RDONLY {
+		flags |= remote.CreateOrWrite
+	}
+	if open&syscall.O_TRUNC != 0 {
+		flags |= remote.CreateOrTruncate
+	}
+	return flags
 }
 
 func (r remoteWorker) Tmpfile(_ <-chan struct{}, in *fuse.CreateIn, out *fuse.CreateOut) fuse.Status {
@@ -138,7 +152,6 @@ func (r remoteWorker) ReadDir(_ <-chan struct{}, in *fuse.ReadIn, out *fuse.DirE
 	}
 	l.slot, l.limit = r.w.s.listings.limit(in.NodeId, in.Offset, reply.Value)
 	defer l.finish()
-	r.w.s.remote.ahead.listed(meta.Ino(in.NodeId), in.Offset == 0, entries)
 	for i, e := range entries {
 		name, ok := l.entry(e)
 		if reply.End && i == len(entries)-1 {

@@ -1,8 +1,8 @@
 package session
 
 import (
-	"encoding/binary"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 
@@ -10,12 +10,20 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 )
 
+// The kernel discards the attributes in a reply if it has applied others since the request began, even older ones.
+// Once for each version of an inode, LOOKUP or OPEN therefore expires the kernel's attributes, which discards all
+// replies in flight. GETATTR must not do that, because a read would then use the old size.
+
+const xattrCapability = "security.capability"
+
 // maxRemoteInodes limits the entries of remoteInodes. Losing an entry only costs the file's cached pages.
 const maxRemoteInodes = 1 << 16
 
 // remoteInodes tracks what the kernel of a remote mount knows about each inode.
 type remoteInodes struct {
 	inherited bool // a previous sidecar served the mount, so files may be open that are not counted
+	// expireAttr is Session.known.
+	expireAttr func(meta.Ino) (known bool)
 
 	mu       sync.Mutex
 	byIno    map[meta.Ino]*remoteInode
@@ -29,23 +37,32 @@ type remoteInode struct {
 	ctime, mtime meta.Time
 	size         uint64
 	flags        uint32
-	// changes counts the versions, and cached is its value when the kernel last dropped the file's pages.
-	changes, cached uint32
-	released        bool // the owner was told that the orphan is unused
-	early           bool // the latest lookup was served from the lookahead
-	writeLocked     bool // a write lock was granted since the file last had no locks
+	// changes counts the versions. cached is its value when the kernel last dropped the file's pages, and settled
+	// when the kernel could last have been left with older attributes.
+	changes, cached, settled uint32
+	expired                  bool // the kernel's attributes were expired, and it has been given none since
+	noCapabilities           bool // they were removed from this version
+	released                 bool // the owner was told that the orphan is unused
+	writeLocked              bool // a write lock was granted since the file last had no locks
 }
 
-func newRemoteInodes(inherited bool) *remoteInodes {
-	return &remoteInodes{inherited: inherited, byIno: map[meta.Ino]*remoteInode{}, opened: map[meta.Ino][]uint64{},
+func newRemoteInodes(inherited bool, expireAttr func(meta.Ino) bool) *remoteInodes {
+	return &remoteInodes{inherited: inherited, expireAttr: expireAttr, byIno: map[meta.Ino]*remoteInode{}, opened: map[meta.Ino][]uint64{},
 		naming: &sync.WaitGroup{}, releases: map[meta.Ino]chan struct{}{}}
 }
 
-// observe records attributes that the owner has sent. It reports whether an open file may have changed
+// observe records attributes that the kernel is about to get. It reports whether an open file may have changed
 // although its size and mtime have not, in which case the kernel would keep its pages.
-func (t *remoteInodes) observe(a *cachefs.Attr) (hidden bool) {
+func (t *remoteInodes) observe(a *cachefs.Attr, lookup bool) (hidden bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	in, hidden := t.record(a)
+	in.expired = lookup && t.settle(a.Ino, in)
+	return hidden
+}
+
+// record notes the version of an inode. t.mu must be held.
+func (t *remoteInodes) record(a *cachefs.Attr) (_ *remoteInode, hidden bool) {
 	in := t.byIno[a.Ino]
 	if in == nil {
 		for other := range t.byIno {
@@ -58,24 +75,31 @@ func (t *remoteInodes) observe(a *cachefs.Attr) (hidden bool) {
 		t.byIno[a.Ino] = in
 	}
 	if in.changes == 0 || in.ctime != a.Ctime || in.size != a.Size {
-		in.changes++
+		in.changes, in.noCapabilities = in.changes+1, false
 	}
 	hidden = in.ctime != a.Ctime && in.mtime == a.Mtime && in.size == a.Size && len(t.opened[a.Ino]) > 0
 	in.ctime, in.mtime, in.size, in.flags = a.Ctime, a.Mtime, a.Size, a.Flags
-	return hidden
+	return in, hidden
 }
 
-// observeEarly is like observe for attributes from the lookahead. It refuses those of a file that is open or
-// was given up, because the kernel may have newer ones.
-func (t *remoteInodes) observeEarly(a *cachefs.Attr) bool {
+// settle keeps the kernel from using older attributes than the latest. It reports whether it had to expire the
+// kernel's. t.mu must be held.
+func (t *remoteInodes) settle(ino meta.Ino, in *remoteInode) (expired bool) {
+	needed := in.settled != in.changes && !in.expired
+	in.settled = in.changes
+	return needed && t.expireAttr(ino)
+}
+
+// expire expires the kernel's attributes of inodes that this mount has changed, and that the kernel will ask for
+// anyway. Their next lookup then needs no GETATTR.
+func (t *remoteInodes) expire(inos ...meta.Ino) {
 	t.mu.Lock()
-	in := t.byIno[a.Ino]
-	usable := len(t.opened[a.Ino]) == 0 && (in == nil || !in.released)
-	t.mu.Unlock()
-	if usable {
-		t.observe(a)
+	defer t.mu.Unlock()
+	for _, ino := range inos {
+		if in := t.byIno[ino]; in != nil {
+			in.expired = t.expireAttr(ino)
+		}
 	}
-	return usable
 }
 
 // beginNaming must be called before a request that may give the kernel an inode. The caller must call
@@ -88,11 +112,11 @@ func (t *remoteInodes) beginNaming() *sync.WaitGroup {
 }
 
 // named records that the kernel gets an inode. If handle is not 0, the file is also open.
-func (t *remoteInodes) named(ino meta.Ino, handle uint64, early bool) {
+func (t *remoteInodes) named(ino meta.Ino, handle uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if in := t.byIno[ino]; in != nil {
-		in.released, in.early = false, early
+		in.released = false
 	}
 	if handle != 0 {
 		t.opened[ino] = append(t.opened[ino], handle)
@@ -105,33 +129,41 @@ func (t *remoteInodes) forget(ino meta.Ino) {
 	delete(t.byIno, ino)
 }
 
-// flags returns the flags of an inode, which are as recent as the kernel's attributes.
-func (t *remoteInodes) flags(ino meta.Ino) (flags uint32, known bool) {
+// lacksXattr reports whether an inode is known not to have an ACL or capabilities. That knowledge is as recent as
+// the kernel's attributes.
+func (t *remoteInodes) lacksXattr(ino meta.Ino, name string) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	switch in := t.byIno[ino]; {
+	case in == nil:
+		return false
+	case name == xattrCapability:
+		return in.flags&meta.FlagPlain != 0 || in.noCapabilities
+	default:
+		return in.flags&(meta.FlagAccessACL|meta.FlagDefaultACL) == 0 && strings.HasPrefix(name, "system.posix_acl_")
+	}
+}
+
+func (t *remoteInodes) removedCapabilities(ino meta.Ino) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if in := t.byIno[ino]; in != nil {
-		return in.flags, true
+		in.noCapabilities = true
 	}
-	return 0, false
 }
 
-// open records a file handle, and reports whether the kernel's cached pages are current. If the kernel
-// was given several versions, it may have kept the older attributes, so open calls expire.
-func (t *remoteInodes) open(ino meta.Ino, handle uint64, expire func(meta.Ino) bool) (current bool, _ error) {
+// open records a handle of a file with the given attributes, which the kernel does not get. It reports whether the
+// kernel's cached pages are current.
+func (t *remoteInodes) open(a *cachefs.Attr, handle uint64) (current bool, _ error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	in := t.byIno[ino]
-	if in != nil && (in.released || in.early) {
-		in.early = false
+	in, _ := t.record(a) // the kernel drops the pages of any changed file
+	if in.released && a.Nlink == 0 {
 		return false, syscall.ESTALE // the kernel looks up the name again
 	}
-	t.opened[ino] = append(t.opened[ino], handle)
-	if in == nil || in.changes > 1 && in.changes != in.cached {
-		expire(ino)
-	}
-	if in != nil {
-		current, in.cached = in.changes == in.cached, in.changes
-	}
+	t.opened[a.Ino] = append(t.opened[a.Ino], handle)
+	in.expired = t.settle(a.Ino, in) || in.expired
+	current, in.cached = in.changes == in.cached, in.changes
 	return current, nil
 }
 
@@ -204,55 +236,4 @@ func (t *remoteInodes) awaitReleases(ino meta.Ino) {
 	if done != nil {
 		<-done
 	}
-}
-
-// unusedOrphans returns those of some unlinked inodes that the owner may remove. The kernel keeps an
-// inode for as long as it caches a name of it, which no longer exists. It is therefore asked to drop
-// such inodes first. Before Linux 6.18 it cannot, and only the open files are known to be in use.
-func (s *Session) unusedOrphans(inos []meta.Ino) []meta.Ino {
-	t := s.remote.inodes
-	t.mu.Lock()
-	earlier := t.naming
-	t.naming = &sync.WaitGroup{}
-	t.mu.Unlock()
-	earlier.Wait()
-	inos = slices.DeleteFunc(inos, t.isOpen)
-	if canPrune := s.prune(inos); canPrune || t.inherited {
-		inos = slices.DeleteFunc(inos, s.known)
-	}
-	return slices.DeleteFunc(inos, func(ino meta.Ino) bool { return !t.release(ino) })
-}
-
-func (t *remoteInodes) isOpen(ino meta.Ino) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return len(t.opened[ino]) > 0
-}
-
-// release makes later opens of a file fail, unless it is open. It reports whether it did.
-func (t *remoteInodes) release(ino meta.Ino) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if len(t.opened[ino]) > 0 {
-		return false
-	} else if in := t.byIno[ino]; in != nil {
-		in.released = true
-	}
-	return true
-}
-
-// prune makes the kernel drop the unused ones of some inodes, and reports whether it supports that.
-func (s *Session) prune(inos []meta.Ino) bool {
-	const notifyPrune = 9
-	body := make([]byte, 16, 24) // count, padding, spare
-	if s.notify(notifyPrune, body) != nil {
-		return false
-	}
-	body[0] = 1
-	for _, ino := range inos {
-		if s.known(ino) {
-			s.notifyAndWait(notification(notifyPrune, binary.LittleEndian.AppendUint64(body, uint64(ino))), noLimit)
-		}
-	}
-	return true
 }

@@ -109,6 +109,18 @@ func (b *writeBehind) newest(ino meta.Ino, from, to uint64) *pendingWrite {
 	return nil
 }
 
+// pendingFiles returns the files that have pending writes.
+func (b *writeBehind) pendingFiles() (inos []meta.Ino) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, w := range b.pending {
+		if !slices.Contains(inos, w.ino) {
+			inos = append(inos, w.ino)
+		}
+	}
+	return inos
+}
+
 // await returns when all writes that were started have ended.
 func (b *writeBehind) await() { b.newest(0, 0, 0).await() }
 
@@ -200,7 +212,6 @@ func (r remoteWorker) extendStream(in *fuse.WriteIn) (_ *stream, behind bool) {
 // writeBehind saves and starts the current write, which is part of a stream.
 func (r remoteWorker) writeBehind(q *remote.Request, handle uint64, from *stream) error {
 	w, s := r.w, r.w.s
-	s.remote.ahead.drop()
 	s.behind.starting.Lock()
 	defer s.behind.starting.Unlock()
 	return w.writeBehind(q, handle, func(reply *remote.Reply) { s.behind.report(from, reply) })

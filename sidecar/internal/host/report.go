@@ -161,7 +161,7 @@ const isolatedAfter = 4 * time.Second
 // newestFormat is the newest version of the disk and wire formats, taken together, that this binary
 // supports. A release that raises the version must not write the new formats until status.format of
 // the Volume has reached it.
-const newestFormat = v1alpha1.FormatStandby
+const newestFormat = v1alpha1.FormatCaching
 
 // Health returns the health of the replicas and of the connections to other nodes. The caller adds
 // what only a volume's owner knows. Health requires Config.Cluster.

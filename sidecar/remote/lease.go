@@ -1,0 +1,207 @@
+package remote
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/internal/backoff"
+	"github.com/remora-storage/remora/sidecar/remote/internal/grants"
+)
+
+// renewEvery is how often a client that uses its cache renews its lease. It is also the longest that a hit waits
+// for a renewal.
+const renewEvery = 500 * time.Millisecond
+
+// leasedCache is the client's end of package grants: the cache of one link, and its lease. Recalls and renewals
+// use a second connection, the control connection, because requests can fill the first for seconds. Each
+// connection ends with the other.
+type leasedCache struct {
+	now    Clock
+	wanted chan struct{} // signals a new renewal
+
+	mu                sync.Mutex
+	cache             *cache // nil once it was dropped
+	leaseEnd, renewAt time.Duration
+	renewal           *renewal // nil unless one is in progress
+}
+
+type renewal struct {
+	began time.Duration
+	done  chan struct{}
+}
+
+func newLeasedCache(now Clock) *leasedCache {
+	return &leasedCache{now: now, cache: newCache(), wanted: make(chan struct{}, 1)}
+}
+
+// get returns the reply to a request from the cache. If only the lease is missing, it returns the renewal that is
+// worth waiting for, if any.
+func (c *leasedCache) get(r *Request) (_ Reply, hit bool, _ *renewal) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.cache == nil {
+		return Reply{}, false, nil
+	}
+	reply, cached := c.cache.get(r)
+	if !cached {
+		return Reply{}, false, nil
+	}
+	now := c.now()
+	if c.renewal == nil && now >= c.renewAt {
+		c.renewal = &renewal{began: now, done: make(chan struct{})}
+		c.wanted <- struct{}{} // the previous signal was received before its renewal ended
+	}
+	if now < c.leaseEnd {
+		return reply, true, nil
+	}
+	return Reply{}, false, c.renewal
+}
+
+// await is like get, but waits briefly for the lease.
+func (c *leasedCache) await(ctx context.Context, r *Request) (_ Reply, hit bool) {
+	reply, hit, pending := c.get(r)
+	if pending == nil {
+		return reply, hit
+	}
+	select {
+	case <-pending.done:
+		reply, hit, _ = c.get(r)
+	case <-time.After(pending.began + renewEvery - c.now()):
+	case <-ctx.Done():
+	}
+	return reply, hit
+}
+
+// begin must be called before a cacheable request is sent. Its result is for put.
+func (c *leasedCache) begin() (since grants.Change) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.cache == nil {
+		return 0
+	}
+	return c.cache.recalled.Newest()
+}
+
+func (c *leasedCache) put(r *Request, reply *Reply, since grants.Change) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.cache != nil && len(reply.grants) > 0 {
+		c.cache.put(r, reply, since)
+	}
+}
+
+func (c *leasedCache) recall(inos []meta.Ino) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.cache != nil {
+		c.cache.recall(inos)
+	}
+}
+
+// drop ends all use of the cache.
+func (c *leasedCache) drop() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.cache = nil
+}
+
+// endRenewal handles the owner's response.
+func (c *leasedCache) endRenewal(renewed bool) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.renewal == nil || len(c.wanted) > 0 {
+		return fmt.Errorf("%w: a lease that was not requested", ErrMalformed)
+	}
+	if c.renewAt = c.renewal.began + renewEvery; renewed {
+		c.leaseEnd = c.renewal.began + grants.Lease
+	}
+	close(c.renewal.done)
+	c.renewal = nil
+	return nil
+}
+
+// receive handles the owner's frames until the control connection fails. It waits for nothing else.
+func (c *leasedCache) receive(f *framer) error {
+	for {
+		fr, err := f.nextWhole()
+		switch {
+		case err != nil:
+		case fr.kind == kindLease:
+			err = c.endRenewal(fr.id == leaseRenewed)
+		case fr.kind == kindRecall:
+			d := &decoder{b: fr.head}
+			if c.recall(numbers[meta.Ino](d)); d.err != nil {
+				return d.err
+			}
+			err = f.send(kindRecalled, fr.id, nil, nil)
+		default:
+			err = fmt.Errorf("%w: unexpected frame of kind %d", ErrMalformed, fr.kind)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// renew sends renewals until ctx ends, or the owner does not respond to one. Like link.watch, it counts checks.
+func (c *leasedCache) renew(ctx context.Context, f *framer) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-c.wanted:
+		}
+		c.mu.Lock()
+		pending := c.renewal
+		c.mu.Unlock()
+		if err := f.send(kindRenew, 0, nil, nil); err != nil {
+			return err
+		}
+		for checks := 0; pending != nil; checks++ {
+			select {
+			case <-ctx.Done():
+				return ctx.Err()
+			case <-pending.done:
+				pending = nil
+			case <-time.After(heartbeatEvery):
+				if checks == int(silenceTimeout/heartbeatEvery) {
+					return fmt.Errorf("the owner has not responded to a renewal for %v", silenceTimeout)
+				}
+			}
+		}
+	}
+}
+
+// control runs the control connection of a link, and returns when the link has ended.
+func (c *Client) control(l *link, token uint64) {
+	f := c.dialControl(l, token)
+	if f == nil {
+		return
+	}
+	var reader sync.WaitGroup
+	reader.Go(func() { l.close(l.cache.receive(f)) })
+	l.close(l.cache.renew(l.ctx, f))
+	l.cache.drop()
+	_ = f.send(kindRelease, 0, nil, nil) // otherwise the lease expires
+	_ = f.conn.Close()
+	reader.Wait()
+}
+
+// dialControl returns nil if the link ends first. Until then, the mount works without its cache.
+func (c *Client) dialControl(l *link, token uint64) *framer {
+	for retry := (backoff.Exponential{First: firstRedial, Max: 10 * lastRedial, Jitter: true}); ; {
+		limited, cancel := context.WithTimeout(l.ctx, dialTimeout)
+		conn, err := c.cfg.Dial(limited, l.address)
+		var f *framer
+		if err == nil {
+			f, err = greetAs(limited, conn, kindControl, token, c.cfg.Volume, c.cfg.Pod)
+		}
+		if cancel(); err == nil || !retry.Wait(l.ctx) {
+			return f
+		}
+		c.cfg.Logger.Warn("cannot open the control connection; metadata is not cached, retrying", "peer", l.address, "err", err)
+	}
+}
