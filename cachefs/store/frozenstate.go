@@ -248,7 +248,7 @@ func (st *FrozenState) Verify(ctx context.Context) (bad, cold int, err error) {
 		absent, errThen := st.then.blobs.absent(&w)
 		evicted, errNow := st.f.s.blobs.evictedOf(&w)
 		unavailable := w.Blocks.Without(c.Blocks)
-		n := unavailable.And(absent.Or(evicted).Or(st.f.undo.of(w.Blob).evicted())).Count()
+		n := unavailable.And(absent.Or(evicted).Or(st.f.undo.evicted(w.Blob))).Count()
 		bad, cold = bad+unavailable.Count()-n, cold+n
 		return errors.Join(errThen, errNow)
 	})

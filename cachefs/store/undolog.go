@@ -39,13 +39,11 @@ const (
 	undoHeadSize = 16
 	undoSize     = 16
 	maxUndos     = 1023 // maximum number of entries per batch
-	// maxUndoBytes limits the size of an undo log, because its index needs 4 bytes of memory per
-	// block.
-	maxUndoBytes = 32 << 30
 )
 
 // undoLog is a file that preserves the overwritten blocks of a frozen state. It consists of
-// batches, each of which is synced before the next is written. It supports a single writer.
+// batches, each of which is synced before the next is written. It supports a single writer. Only
+// the disk limits its size.
 type undoLog struct {
 	fileBytes, slotBytes atomic.Int64
 
@@ -54,24 +52,32 @@ type undoLog struct {
 
 	using sync.RWMutex // held for reading during I/O, to exclude close
 	file  disk.File    // nil once closed
+	spill spillFile
 
 	mu    sync.Mutex // last in the lock order
 	blobs map[record.BlobID]changedBlocks
 	slots map[uint32]record.BlobID
 }
 
-// changedBlocks lists the blocks of a blob that have changed since the state was frozen.
-type changedBlocks struct {
-	blocks meta.Bitmap
-	places []uint32 // one per preserved block: page in the undo file << 8 | block number
+// evicted returns the changed blocks of a blob whose old data was not preserved because it had been
+// evicted.
+func (l *undoLog) evicted(id record.BlobID) meta.Bitmap {
+	l.using.RLock()
+	defer l.using.RUnlock()
+	of := l.of(id)
+	for _, r := range l.runs(of) {
+		_, first, count := r.decode()
+		of.blocks = of.blocks.Without(meta.BitmapOf(first, count))
+	}
+	return of.blocks
 }
 
-// evicted returns the changed blocks whose old data was not preserved because it had been evicted.
-func (u changedBlocks) evicted() meta.Bitmap {
-	for _, place := range u.places {
-		u.blocks.Clear(place & 0xff)
+// runs returns the runs of a blob, or none once the log is closed. l.using must be held.
+func (l *undoLog) runs(of changedBlocks) []undoRun {
+	if l.file == nil {
+		return nil
 	}
-	return u.blocks
+	return l.spill.runs(of)
 }
 
 func newUndoLog() *undoLog {
@@ -140,7 +146,7 @@ func (l *undoLog) open(on disk.FS, path string) (err error) {
 	if err != nil {
 		return err
 	}
-	l.file = file
+	l.file, l.spill = file, spillFile{fs: on, path: path + ".index"}
 	head := make([]byte, undoHeadBytes(maxUndos))
 	var last *undoBatch
 	for at := int64(0); ; at += int64(last.size()) {
@@ -153,7 +159,9 @@ func (l *undoLog) open(on disk.FS, path string) (err error) {
 			return l.adopt(last)
 		}
 		if last != nil {
-			l.index(last)
+			if err := l.index(last); err != nil {
+				return err
+			}
 		}
 		last = next
 	}
@@ -173,16 +181,16 @@ func (l *undoLog) adopt(last *undoBatch) error {
 	if n < len(b) || record.Checksum(b[undoHeadBytes(len(last.undos)):]) != last.sum {
 		return nil
 	}
-	l.index(last)
-	return l.file.SyncData()
+	return errors.Join(l.index(last), l.file.SyncData())
 }
 
-// index adds the batch at offset l.end to the in-memory index and advances l.end.
-func (l *undoLog) index(b *undoBatch) {
+// index adds the batch at offset l.end to the index and advances l.end.
+func (l *undoLog) index(b *undoBatch) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.fileBytes.Add(int64(b.size()))
 	l.end += int64(undoHeadBytes(len(b.undos)))
+	var previous record.BlobID // the blob of the last preserved block
 	for _, u := range b.undos {
 		if u.kind == undoSlot {
 			if l.slots[u.slot] == 0 { // count each slot once, as replay may free it again
@@ -195,12 +203,14 @@ func (l *undoLog) index(b *undoBatch) {
 		if u.kind == undoEvicted {
 			of.blocks = of.blocks.Or(meta.BitmapOf(u.block, u.slot))
 		} else {
-			of.blocks.Set(u.block)
-			of.places = append(of.places, uint32(l.end/record.BlockSize)<<8|u.block)
-			l.end += record.BlockSize
+			if err := of.add(u.block, l.end/record.BlockSize, u.blob == previous && len(of.runs) > 0, &l.spill); err != nil {
+				return err
+			}
+			previous, l.end = u.blob, l.end+record.BlockSize
 		}
 		l.blobs[u.blob] = of
 	}
+	return nil
 }
 
 // append writes a batch of up to maxUndos entries, with the current arena data of their blocks, and
@@ -210,8 +220,6 @@ func (l *undoLog) append(undos []undo, arena disk.File) error {
 	defer l.using.RUnlock()
 	if l.file == nil {
 		return ErrDropped
-	} else if l.end > maxUndoBytes {
-		return fmt.Errorf("more than %d GiB of the snapshot's data was overwritten", maxUndoBytes>>30)
 	}
 	b := &undoBatch{undos: undos}
 	l.buf = slices.Grow(l.buf[:0], b.size())[:b.size()]
@@ -227,8 +235,7 @@ func (l *undoLog) append(undos []undo, arena disk.File) error {
 	if err := l.file.SyncData(); err != nil {
 		return err
 	}
-	l.index(b)
-	return nil
+	return l.index(b)
 }
 
 // readOldBlocks reads the blocks of undo entries from the arena. It merges adjacent blocks, and
@@ -276,9 +283,13 @@ func (l *undoLog) read(id record.BlobID, dst *[record.ChunkBlocks][]byte) (read,
 	l.using.RLock()
 	defer l.using.RUnlock()
 	of := l.of(id)
-	for _, place := range of.places {
-		if block := place & 0xff; dst[block] != nil && l.file != nil {
-			if n, _ := l.file.ReadAt(dst[block], int64(place>>8)*record.BlockSize); n == record.BlockSize {
+	for _, r := range l.runs(of) {
+		page, first, count := r.decode()
+		for block := first; block < first+count; block, page = block+1, page+1 {
+			if dst[block] == nil {
+				continue
+			}
+			if n, _ := l.file.ReadAt(dst[block], page*record.BlockSize); n == record.BlockSize {
 				read.Set(block)
 			}
 		}
@@ -293,5 +304,5 @@ func (l *undoLog) close() error {
 	if l.file, l.buf = nil, nil; file == nil {
 		return nil
 	}
-	return file.Close()
+	return errors.Join(file.Close(), l.spill.close())
 }
