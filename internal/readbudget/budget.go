@@ -50,6 +50,7 @@ const (
 	Download  Kind = "download" // an object as it is stored
 	Catalog   Kind = "catalog"
 	Manifest  Kind = "manifest"
+	PackList  Kind = "pack list" // the packs of a paged manifest
 	Inventory Kind = "inventory"
 	Pages     Kind = "metadata pages" // the list of pages of an upload
 	Reuse     Kind = "reused packs"   // what an upload knows about the packs of an earlier one

@@ -39,7 +39,7 @@ func list(ctx context.Context, source *catalogue.Client) (*objects, error) {
 		o.encrypted = append(o.encrypted, object.Key)
 	})
 	slices.Sort(o.manifests)
-	slices.SortFunc(o.packs, comparePacks)
+	slices.SortFunc(o.packs, pack.ID.Compare)
 	slices.SortFunc(segments, func(a, b pack.Segments) int {
 		return cmp.Or(cmp.Compare(a.Epoch, b.Epoch), cmp.Compare(a.First, b.First))
 	})
@@ -51,10 +51,6 @@ func list(ctx context.Context, source *catalogue.Client) (*objects, error) {
 		}
 	}
 	return o, err
-}
-
-func comparePacks(a, b pack.ID) int {
-	return cmp.Or(cmp.Compare(a.Upload, b.Upload), cmp.Compare(a.N, b.N))
 }
 
 // highestNumber returns the highest snapshot number that has a manifest or pack.

@@ -53,7 +53,7 @@ func (r *repair) rebuild(ctx context.Context, old *pack.Catalogue) (*pack.Catalo
 		for _, p := range m.Packs {
 			lastHolder[p.ID] = n
 		}
-		m.Packs, m.Pages = nil, nil // these can take megabytes, and only the position is needed later
+		m.Packs, m.Pages, m.PackList = nil, nil, nil // these can take megabytes, and only the position is needed later
 		manifests = append(manifests, m)
 	}
 	r.addUnfinished(c, old, lastHolder)
@@ -77,7 +77,7 @@ func (r *repair) entry(m *pack.Manifest, old *pack.Catalogue) pack.Snapshot {
 	known := cmp.Or(old.Find(m.Number), &pack.Snapshot{})
 	s := pack.Snapshot{Number: m.Number, Phase: pack.Stored, Time: m.Time, Bytes: m.Blocks * record.BlockSize,
 		Name: cmp.Or(m.Name, known.Name), Schedule: cmp.Or(m.Schedule, known.Schedule),
-		Automatic: m.Automatic || known.Automatic, Revert: m.Revert}
+		Automatic: m.Automatic || known.Automatic, Revert: m.Revert, Paged: m.Paged() || known.Paged}
 	for _, p := range m.Packs {
 		if p.ID.Upload == m.Number {
 			s.Sent += p.Size
@@ -123,16 +123,11 @@ func (r *repair) addPacks(c *pack.Catalogue, lastHolder map[pack.ID]pack.Number)
 	for id := range lastHolder {
 		ids = append(ids, id)
 	}
-	slices.SortFunc(ids, comparePacks)
-	var ranges []pack.Held
-	for _, id := range slices.Compact(ids) {
-		if k := len(ranges) - 1; k >= 0 && ranges[k].Upload == id.Upload && ranges[k].End == id.N &&
-			ranges[k].Until == lastHolder[id] {
-			ranges[k].End++
-			continue
-		}
-		one := pack.Range{Upload: id.Upload, First: id.N, End: id.N + 1}
-		ranges = append(ranges, pack.Held{Range: one, Until: lastHolder[id]})
+	slices.SortFunc(ids, pack.ID.Compare)
+	ids = slices.Compact(ids)
+	ranges := rangesOf(ids, lastHolder, 0)
+	for shift := 2; len(ranges) > pack.MaxRanges && shift <= 32; shift += 2 {
+		ranges = rangesOf(ids, lastHolder, shift)
 	}
 	for _, h := range ranges {
 		if h.Until == 0 {
@@ -141,6 +136,25 @@ func (r *repair) addPacks(c *pack.Catalogue, lastHolder map[pack.ID]pack.Number)
 			c.Packs = append(c.Packs, h)
 		}
 	}
+}
+
+// rangesOf joins sorted packs into ranges. Consecutive packs whose numbers differ only in the lowest shift
+// bits are held as long as the longest-held of them; see pack.MaxRanges.
+func rangesOf(ids []pack.ID, lastHolder map[pack.ID]pack.Number, shift int) (ranges []pack.Held) {
+	for len(ids) > 0 {
+		first := ids[0]
+		h := pack.Held{Range: pack.Range{Upload: first.Upload, First: first.N, End: first.N}}
+		for ; len(ids) > 0 && ids[0] == (pack.ID{Upload: h.Upload, N: h.End}) && h.End>>shift == h.First>>shift; ids = ids[1:] {
+			h.End, h.Until = h.End+1, max(h.Until, lastHolder[ids[0]])
+		}
+		if k := len(ranges) - 1; k >= 0 && ranges[k].Upload == h.Upload && ranges[k].End == h.First &&
+			ranges[k].Until == h.Until {
+			ranges[k].End = h.End
+		} else {
+			ranges = append(ranges, h)
+		}
+	}
+	return ranges
 }
 
 // addGroups restores the names and pins of the members of group snapshots from the inventory.

@@ -46,19 +46,21 @@ func (r *repair) findReturned(ctx context.Context, c *pack.Catalogue) (returned 
 
 // hasPacks reports whether all packs of a manifest exist, and no sweep is about to delete one.
 func (r *repair) hasPacks(c *pack.Catalogue, m *pack.Manifest) bool {
-	due := slices.DeleteFunc(slices.Clone(c.Garbage), func(g pack.Garbage) bool {
-		return !g.Deleted && r.now.Before(g.Since.Add(catalogue.Grace-sweepMargin))
-	})
-	for _, p := range m.Packs {
-		_, exists := slices.BinarySearchFunc(r.objects.packs, p.ID, comparePacks)
-		swept := slices.ContainsFunc(due, func(g pack.Garbage) bool {
-			return g.Packs.Upload == p.ID.Upload && g.Packs.First <= p.ID.N && p.ID.N < g.Packs.End
-		})
-		if !exists || swept {
-			return false
+	swept := make([]bool, len(r.objects.packs))
+	for _, g := range c.Garbage {
+		if !g.Deleted && r.now.Before(g.Since.Add(catalogue.Grace-sweepMargin)) {
+			continue
+		}
+		first, _ := slices.BinarySearchFunc(r.objects.packs, pack.ID{Upload: g.Packs.Upload, N: g.Packs.First}, pack.ID.Compare)
+		end, _ := slices.BinarySearchFunc(r.objects.packs, pack.ID{Upload: g.Packs.Upload, N: g.Packs.End}, pack.ID.Compare)
+		for i := first; i < end; i++ {
+			swept[i] = true
 		}
 	}
-	return true
+	return !slices.ContainsFunc(m.Packs, func(p pack.Info) bool {
+		i, exists := slices.BinarySearchFunc(r.objects.packs, p.ID, pack.ID.Compare)
+		return !exists || swept[i]
+	})
 }
 
 // withoutManifest returns the snapshots that have garbage packs but no manifest in a rebuilt catalog.

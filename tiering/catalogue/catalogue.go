@@ -83,7 +83,7 @@ func (cl *Client) get(ctx context.Context) (*pack.Catalogue, bucket.ETag, error)
 // running forever.
 const maxTries = 100
 
-// Manifest reads the manifest of a stored snapshot.
+// Manifest reads the manifest of a stored snapshot, with all its packs.
 func (cl *Client) Manifest(ctx context.Context, n pack.Number) (*pack.Manifest, error) {
 	if cl.LastManifest == nil {
 		return cl.readManifest(ctx, n)
@@ -97,14 +97,6 @@ func (cl *Client) Manifest(ctx context.Context, n pack.Number) (*pack.Manifest, 
 		cl.LastManifest.Store(m)
 	}
 	return new(*m), nil // callers advance its time and position
-}
-
-func (cl *Client) readManifest(ctx context.Context, n pack.Number) (*pack.Manifest, error) {
-	b, _, err := cl.Bucket.GetAll(ctx, cl.Volume.Manifest(n), pack.MaxDocument)
-	if err != nil {
-		return nil, err
-	}
-	return pack.OpenManifestWithin(ctx, cl.Volume.Manifest(n), b, cl.Keys)
 }
 
 // Index reads the index of a pack.

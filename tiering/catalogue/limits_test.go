@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -63,9 +64,9 @@ func TestInterruptedSweepsFinish(t *testing.T) {
 		for sweeps := 1; ; sweeps++ {
 			require.LessOrEqual(t, sweeps, 3)
 			ctx, cancel := context.WithCancel(t.Context())
-			sent := 0
+			var sent atomic.Int64
 			end.onHead = func() {
-				if sent++; sent > requests {
+				if sent.Add(1) > requests {
 					cancel()
 				}
 			}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/remora-storage/remora/internal/panics"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/pack"
 )
@@ -64,10 +65,8 @@ type sweep struct {
 func (s *sweep) delete(ctx context.Context, g pack.Garbage) error {
 	for {
 		head, rest, more := g.Cut(sweepBatch)
-		for key := range head.Keys(s.cl.Volume) {
-			if err := s.cl.sweepObject(ctx, key, s.options, &s.Swept); err != nil {
-				return err
-			}
+		if err := s.deleteObjects(ctx, head); err != nil {
+			return err
 		}
 		s.done[head] = true
 		if s.names += head.Len(); s.names < sweepBatch {
@@ -78,6 +77,35 @@ func (s *sweep) delete(ctx context.Context, g pack.Garbage) error {
 		}
 		g = rest
 	}
+}
+
+// A sweep sends one more request at a time for every namesPerRequest names of an entry, up to
+// sweepRequests. One by one, the packs of a large volume would delay its next snapshot for hours.
+const namesPerRequest, sweepRequests = 128, 16
+
+func (s *sweep) deleteObjects(ctx context.Context, g pack.Garbage) error {
+	keys := slices.Collect(g.Keys(s.cl.Volume))
+	swept := make([]Swept, min(1+len(keys)/namesPerRequest, sweepRequests))
+	work := func(ctx context.Context, worker int) (err error) {
+		for i := worker; i < len(keys) && err == nil; i += len(swept) {
+			err = s.cl.sweepObject(ctx, keys[i], s.options, &swept[worker])
+		}
+		return err
+	}
+	var err error
+	if len(swept) == 1 {
+		err = work(ctx, 0)
+	} else {
+		workers, ctx := panics.WithContext(ctx)
+		for worker := range swept {
+			workers.Go(func() error { return work(ctx, worker) })
+		}
+		err = workers.Wait()
+	}
+	for _, part := range swept {
+		s.Objects, s.Bytes = s.Objects+part.Objects, s.Bytes+part.Bytes
+	}
+	return err
 }
 
 // record updates the finished entries in the catalog. Of the entry current, only the first batch may be

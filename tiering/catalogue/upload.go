@@ -45,16 +45,25 @@ type Begun struct {
 
 	BaseHasColdData bool // a replica has pinned Base
 	NewOwner        bool // another owner began the previous upload
+
+	Paged bool  // a snapshot has a paged manifest, so older releases already refuse the volume
+	Size  int64 // see pack.Catalogue.Size
 }
 
 // Begin allocates the next snapshot number. It supersedes any unfinished upload, even one of
-// another process.
+// another process. If the catalog is too large, it changes nothing and returns pack.ErrTooLarge.
 func (cl *Client) Begin(ctx context.Context, r Request) (b Begun, err error) {
 	err = cl.edit(ctx, func(c *pack.Catalogue) error {
 		if err := r.Admit(c.Owner); err != nil {
 			return err
 		}
-		b = Begun{Number: c.Numbers + 1, NewOwner: !c.Owner.Equal(r.Owner)}
+		b = Begun{Number: c.Numbers + 1, NewOwner: !c.Owner.Equal(r.Owner), Paged: c.Paged(), Size: c.Size()}
+		if b.Size > pack.MaxCatalog && !r.Full { // a full snapshot is the way to fewer ranges
+			return fmt.Errorf("%w: the catalog of %s takes %d KiB for %d snapshots, %d ranges of packs and %d of garbage; "+
+				"allowed: %d KiB; fix: take a snapshot with --full, delete older snapshots, and wait two days for "+
+				"garbage collection", pack.ErrTooLarge, c.Volume, b.Size>>10, len(c.Snapshots), len(c.Packs),
+				len(c.Garbage), pack.MaxCatalog>>10)
+		}
 		if err := cl.checkUnused(ctx, b.Number); err != nil {
 			return err
 		}
@@ -111,16 +120,12 @@ func (cl *Client) Reserve(ctx context.Context, n pack.Number, end uint32) error 
 // ReleaseUnused makes the upload of snapshot n release all inherited packs except those in used, or
 // returns ErrSuperseded. Deleting an older snapshot then frees the released packs.
 func (cl *Client) ReleaseUnused(ctx context.Context, n pack.Number, used []pack.Info) error {
-	named := map[pack.ID]bool{}
-	for _, p := range used {
-		named[p.ID] = true
-	}
 	return cl.edit(ctx, func(c *pack.Catalogue) error {
 		if s := c.Find(n); s == nil || s.Phase != pack.Uploading {
 			return ErrSuperseded
 		}
 		own := len(c.Packs) - 1
-		packs := append(release(c.Packs[:own], n, named), c.Packs[own])
+		packs := append(release(c.Packs[:own], n, used, pack.MaxRanges-len(c.Garbage)), c.Packs[own])
 		if slices.Equal(packs, c.Packs) {
 			return errDone
 		}
@@ -160,11 +165,10 @@ func (cl *Client) UnfinishedHolder(ctx context.Context, minBytes int64) (*pack.S
 // Commit marks a snapshot as stored, or returns ErrSuperseded. The manifest and packs must already
 // be in the bucket. used is the number of reserved pack names that the upload has written.
 func (cl *Client) Commit(ctx context.Context, m *pack.Manifest, used uint32) (pack.Snapshot, error) {
-	entry := pack.Snapshot{Number: m.Number, Phase: pack.Stored, Time: m.Time, Revert: m.Revert}
+	entry := pack.Snapshot{Number: m.Number, Phase: pack.Stored, Time: m.Time, Revert: m.Revert, Paged: m.Paged()}
 	entry.Bytes = m.Blocks * record.BlockSize
-	named := map[pack.ID]bool{}
 	for _, p := range m.Packs {
-		if named[p.ID] = true; p.ID.Upload == m.Number {
+		if p.ID.Upload == m.Number {
 			entry.Sent += p.Size
 		}
 	}
@@ -186,7 +190,7 @@ func (cl *Client) Commit(ctx context.Context, m *pack.Manifest, used uint32) (pa
 		}
 		own := &c.Packs[len(c.Packs)-1]
 		own.End = min(own.End, used)
-		c.Packs = release(c.Packs, m.Number, named)
+		c.Packs = release(c.Packs, m.Number, m.Packs, pack.MaxRanges-len(c.Garbage))
 		if i := slices.IndexFunc(m.Packs, func(p pack.Info) bool { return !c.Holds(m.Number, p.ID) }); i >= 0 {
 			return fmt.Errorf("snapshot %d references pack %v, which the catalogue does not retain for it",
 				m.Number, m.Packs[i].ID)
@@ -194,23 +198,4 @@ func (cl *Client) Commit(ctx context.Context, m *pack.Manifest, used uint32) (pa
 		return nil
 	})
 	return entry, err
-}
-
-// release makes the newest snapshot, n, release the packs that are not in named.
-func release(packs []pack.Held, n pack.Number, named map[pack.ID]bool) (after []pack.Held) {
-	for _, h := range packs {
-		for id := range h.IDs() {
-			until := h.Until
-			if until == n && !named[id] {
-				until = n - 1
-			}
-			if k := len(after) - 1; id.N > h.First && after[k].Until == until {
-				after[k].End++
-				continue
-			}
-			one := pack.Range{Upload: id.Upload, First: id.N, End: id.N + 1}
-			after = append(after, pack.Held{Range: one, Until: until})
-		}
-	}
-	return after
 }

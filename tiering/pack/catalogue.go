@@ -132,6 +132,7 @@ type Snapshot struct {
 	// snapshot is deleted once it is neither pinned nor the newest.
 	Automatic bool        `json:"automatic,omitempty"`
 	Revert    RevertState `json:"revert,omitempty"`
+	Paged     bool        `json:"paged,omitempty"` // the manifest has a pack list
 
 	Name     string `json:"name,omitempty"`
 	Schedule string `json:"schedule,omitempty"` // schedule that created the snapshot and sets its retention
@@ -150,10 +151,26 @@ func (c *Catalogue) Seal(object string, keys *seal.Keys, random io.Reader) ([]by
 		return nil, fmt.Errorf("write %s: %w", object, err)
 	}
 	b, err := sealDocument(object, catalogueMagic, c, keys, random)
-	if err == nil && c.Site != nil {
-		b[4] = SiteFormatVersion
+	if err == nil {
+		b[4] = c.version()
 	}
 	return b, err
+}
+
+// version returns the oldest format version that can express the catalog.
+func (c *Catalogue) version() byte {
+	switch {
+	case c.Paged():
+		return PagedCatalogVersion
+	case c.Site != nil:
+		return SiteFormatVersion
+	}
+	return FormatVersion
+}
+
+// Paged reports whether a snapshot has a paged manifest.
+func (c *Catalogue) Paged() bool {
+	return slices.ContainsFunc(c.Snapshots, func(s Snapshot) bool { return s.Paged })
 }
 
 // OpenCatalogue decrypts and decodes the output of Catalogue.Seal. It overwrites b.
@@ -166,8 +183,8 @@ func OpenCatalogueWithin(ctx context.Context, object string, b []byte, keys *sea
 	c := &Catalogue{}
 	if err := openDocument(ctx, object, catalogueMagic, b, keys, c); err != nil {
 		return nil, err
-	} else if (b[4] == SiteFormatVersion) != (c.Site != nil) { // the header is not authenticated
-		return nil, fmt.Errorf("%w: %s has format version %d, which does not match its content", ErrDamaged, object, b[4])
+	} else if err := checkVersion(object, b, c.version()); err != nil {
+		return nil, err
 	}
 	return c, nil
 }

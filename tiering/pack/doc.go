@@ -5,7 +5,8 @@
 //   - A frame is the unit of compression and encryption within an object.
 //   - A part is the set of blocks of one blob (the data of one file chunk) within a pack.
 //   - A page is a sorted run of metadata keys and values.
-//   - A manifest lists the packs and pages of one snapshot.
+//   - A manifest lists the packs and pages of one snapshot. A large one is paged: it keeps its
+//     packs in a pack list, which is stored in packs.
 //   - A segment is an object with consecutive records of the shipped log.
 //   - The catalog lists a volume's snapshots and the objects that they retain.
 //

@@ -26,7 +26,7 @@ type document interface{ check() error }
 func sealDocument(object string, magic [4]byte, v any, keys *seal.Keys, random io.Reader) ([]byte, error) {
 	content, err := json.Marshal(v)
 	if err == nil && len(content) > maxJSON {
-		err = fmt.Errorf("document of %d bytes exceeds the limit of %d bytes", len(content), maxJSON)
+		err = fmt.Errorf("%w: the document has %d bytes; allowed: %d", ErrTooLarge, len(content), maxJSON)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("write %s: %w", object, err)
@@ -72,6 +72,15 @@ func openDocument(ctx context.Context, object string, magic [4]byte, b []byte, k
 		return corrupt(errors.Join(invalid, err))
 	case err != nil:
 		return fmt.Errorf("read %s: %w", object, err)
+	}
+	return nil
+}
+
+// checkVersion compares the version in an object's header, which is not authenticated, with the version
+// that its content requires.
+func checkVersion(object string, head []byte, want byte) error {
+	if head[4] != want {
+		return fmt.Errorf("%w: %s has format version %d, which does not match its content", ErrDamaged, object, head[4])
 	}
 	return nil
 }

@@ -10,3 +10,6 @@ var ErrWrongKey = errors.New("object is encrypted with a different key")
 
 // ErrNewer means that a newer release wrote the object in a format that this release cannot read.
 var ErrNewer = errors.New("object was written by a newer version of remora; upgrade to read it")
+
+// ErrTooLarge means that a snapshot or a catalog would exceed a limit of the format. A retry cannot help.
+var ErrTooLarge = errors.New("size limit of the bucket format reached")

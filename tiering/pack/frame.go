@@ -134,8 +134,11 @@ func checkHead(object string, magic [4]byte, head []byte) (key string, err error
 		return "", fmt.Errorf("%w: %s has an invalid header %x", ErrDamaged, object, head[:min(len(head), 8)])
 	}
 	newest := byte(FormatVersion)
-	if magic == catalogueMagic {
-		newest = SiteFormatVersion
+	switch magic {
+	case catalogueMagic:
+		newest = PagedCatalogVersion
+	case manifestMagic:
+		newest = PagedFormatVersion
 	}
 	if v := head[4]; v > newest {
 		return "", fmt.Errorf("%w: %s has format version %d, but the highest supported version is %d",

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/remora-storage/remora/cachefs/record"
@@ -37,6 +38,8 @@ type Manifest struct {
 	// Packs lists the packs of the snapshot, oldest first. If a block is in several packs, the last
 	// pack has the current version.
 	Packs []Info `json:"packs"`
+	// PackList is set only in a paged manifest. Until LoadPackList, Packs then lacks the packs with blocks.
+	PackList []ListPage `json:"packList,omitempty"`
 	// DeadBlocks is how many blocks of Packs were known to be dead when an upload last read their indexes.
 	DeadBlocks int64 `json:"deadBlocks,omitempty"`
 
@@ -59,13 +62,42 @@ type Page struct {
 
 // Seal encodes and encrypts the manifest for storage under the given object key.
 func (m *Manifest) Seal(object string, keys *seal.Keys, random io.Reader) ([]byte, error) {
-	if err := m.check(); err != nil {
+	stored := m.stored()
+	err := stored.check()
+	if err == nil && m.Paged() {
+		err = m.checkListed()
+	}
+	if err != nil {
 		return nil, fmt.Errorf("write %s: %w", object, err)
 	}
-	return sealDocument(object, manifestMagic, m, keys, random)
+	b, err := sealDocument(object, manifestMagic, stored, keys, random)
+	if err == nil {
+		b[4] = m.version()
+	}
+	return b, err
 }
 
-// OpenManifest decrypts and decodes the output of Manifest.Seal. It overwrites b.
+func (m *Manifest) version() byte {
+	if m.Paged() {
+		return PagedFormatVersion
+	}
+	return FormatVersion
+}
+
+// Pack returns the entry of a pack, or nil.
+func (m *Manifest) Pack(id ID) *Info {
+	i, found := slices.BinarySearchFunc(m.Packs, id, func(p Info, id ID) int { return p.ID.Compare(id) })
+	if !found { // uploads sort the packs, but version 1 does not require it
+		i = slices.IndexFunc(m.Packs, func(p Info) bool { return p.ID == id })
+	}
+	if i < 0 {
+		return nil
+	}
+	return &m.Packs[i]
+}
+
+// OpenManifest decrypts and decodes the output of Manifest.Seal. It overwrites b. The
+// result needs LoadPackList before its packs are used.
 func OpenManifest(object string, b []byte, keys *seal.Keys) (*Manifest, error) {
 	return OpenManifestWithin(context.Background(), object, b, keys)
 }
@@ -74,6 +106,9 @@ func OpenManifest(object string, b []byte, keys *seal.Keys) (*Manifest, error) {
 func OpenManifestWithin(ctx context.Context, object string, b []byte, keys *seal.Keys) (*Manifest, error) {
 	m := &Manifest{}
 	if err := openDocument(ctx, object, manifestMagic, b, keys, m); err != nil {
+		return nil, err
+	}
+	if err := checkVersion(object, b, m.version()); err != nil {
 		return nil, err
 	}
 	return m, nil
@@ -88,8 +123,8 @@ func (m *Manifest) check() error {
 	packs := make(map[ID]int64, len(m.Packs))
 	for i := range m.Packs {
 		p := &m.Packs[i]
-		if p.Size < HeadSize || p.Size > MaxSize || len(p.Head) != HeadSize || p.Blocks < 0 || p.Blocks > MaxBlocks {
-			return fmt.Errorf("invalid manifest entry for pack %v: %d bytes, %d blocks", p.ID, p.Size, p.Blocks)
+		if err := p.check(); err != nil {
+			return err
 		}
 		if _, twice := packs[p.ID]; twice {
 			return fmt.Errorf("manifest lists pack %v twice", p.ID)
@@ -98,12 +133,24 @@ func (m *Manifest) check() error {
 	}
 	for i := range m.Pages {
 		p := &m.Pages[i]
-		if size, ok := packs[p.Pack]; !ok || p.Offset < HeadSize || p.Length <= 0 || int64(p.Length) > size || p.Offset > size-int64(p.Length) {
+		if !p.within(packs[p.Pack]) {
 			return fmt.Errorf("metadata page %d at offset %d of pack %v is outside the listed packs", i, p.Offset, p.Pack)
 		}
 		if len(p.Hash) != HashSize || len(p.First) == 0 || i > 0 && string(m.Pages[i-1].First) >= string(p.First) {
 			return fmt.Errorf("metadata page %d is invalid or out of order", i)
 		}
 	}
+	return m.checkPackList(packs)
+}
+
+func (p *Info) check() error {
+	if p.Size < HeadSize || p.Size > MaxSize || len(p.Head) != HeadSize || p.Blocks < 0 || p.Blocks > MaxBlocks {
+		return fmt.Errorf("invalid manifest entry for pack %v: %d bytes, %d blocks", p.ID, p.Size, p.Blocks)
+	}
 	return nil
+}
+
+// within reports whether the frame lies within a pack of the given size.
+func (p Place) within(size int64) bool {
+	return p.Offset >= HeadSize && p.Length > 0 && int64(p.Length) <= size && p.Offset <= size-int64(p.Length)
 }

@@ -27,10 +27,14 @@ func TestUploadWithinAMemoryBudget(t *testing.T) {
 		require.NoError(t, readbudget.Hold(ctx, readbudget.Catalog, readbudget.TenantBytes-1<<20-bytes))
 		return snapshot.Create(ctx, m.cfg, m.Group(), func(context.Context) error { return m.Sync() })
 	}
-	m.chunks("file", chunks)
+	file := m.chunks("file", chunks)
 	_, err := uploadWith(100)
 	require.ErrorIs(t, err, readbudget.ErrExhausted)
 	require.ErrorContains(t, err, string(readbudget.Pages))
+	m.uploadedBlocks()
+	for chunk := range chunks { // a chunk takes memory while its blocks are in several packs
+		m.overwrite(file, chunk, 0, 1)
+	}
 	m.uploadedBlocks()
 
 	for bytes, want := range map[int64]int{1 << 20: 0, 10 << 10: 8 * chunks} {

@@ -89,7 +89,7 @@ func (p *pages) read() error {
 	r := p.readers[page.Pack]
 	if r == nil {
 		var err error
-		if r, err = pack.NewReader(object, p.s.source.Keys, p.head(page.Pack)); err != nil {
+		if r, err = pack.NewReader(object, p.s.source.Keys, p.s.Pack(page.Pack).Head); err != nil {
 			return err
 		}
 		p.readers[page.Pack] = r
@@ -113,13 +113,4 @@ func (p *pages) contiguousBytes() int {
 		n += next[i].Length
 	}
 	return n
-}
-
-func (p *pages) head(id pack.ID) []byte {
-	for i := range p.s.Packs {
-		if p.s.Packs[i].ID == id {
-			return p.s.Packs[i].Head
-		}
-	}
-	return nil
 }

@@ -37,9 +37,12 @@ func (s *Snapshot) LocateReadable(ctx context.Context, w store.Want) ([]Piece, e
 }
 
 func (s *Snapshot) locate(ctx context.Context, w store.Want, pastLoss bool) (pieces []Piece, _ error) {
+	if s.tree.Load() == nil {
+		s.tree.Store(pack.NewChunkTree(s.Packs))
+	}
 	var packs []*pack.Info
-	for i := range slices.Backward(s.Packs) {
-		if p := &s.Packs[i]; p.Blocks > 0 && p.Chunks.MayHave(w.Ino, w.Chunk) && s.indexes.mayHave(p.ID, w.Blob) {
+	for p := range s.tree.Load().Packs(w.Ino, w.Chunk) {
+		if s.indexes.mayHave(p.ID, w.Blob) {
 			packs = append(packs, p)
 		}
 	}

@@ -34,6 +34,7 @@ type Snapshot struct {
 	log     segments
 	source  *catalogue.Client
 	indexes *indexes
+	tree    atomic.Pointer[pack.ChunkTree] // built on first use
 
 	packBytes, packBytesLeft atomic.Int64 // see FillProgress
 }

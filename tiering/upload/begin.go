@@ -22,7 +22,8 @@ var ErrNotOwner = errors.New("another owner of the volume uploads to this bucket
 func Begin(ctx context.Context, cfg Config) (*Upload, error) {
 	cfg.PackBlocks, cfg.Names = cmp.Or(cfg.PackBlocks, pack.MaxBlocks), cmp.Or(cfg.Names, 64)
 	u := &Upload{cfg: cfg, catalogue: cfg.Catalogue(), reserved: cfg.Names, pages: map[string]pack.Page{},
-		owners: map[record.Incarnation]pack.Owner{}}
+		listPages: map[string]pack.ListPage{}, owners: map[record.Incarnation]pack.Owner{}}
+	u.cfg.InlineBytes = min(cmp.Or(cfg.InlineBytes, pack.MaxManifest), pack.MaxManifest)
 	owner, err := u.newestOwner()
 	if err != nil {
 		return nil, err
@@ -36,10 +37,13 @@ func Begin(ctx context.Context, cfg Config) (*Upload, error) {
 			}
 			return Admit(cfg.Store, owner, last)
 		}})
+	if begun.Size > 0 {
+		u.report(Usage{CatalogLimit, begun.Size, pack.MaxCatalog, fixCatalog})
+	}
 	if err != nil {
 		return nil, err
 	}
-	u.number, u.base = begun.Number, begun.Base
+	u.number, u.base, u.paged = begun.Number, begun.Base, begun.Paged
 	if begun.Base == 0 || cfg.Full || begun.NewOwner {
 		err = u.writePointer(ctx)
 	}
@@ -49,6 +53,10 @@ func Begin(ctx context.Context, cfg Config) (*Upload, error) {
 	base, err := u.readBase(ctx, &begun)
 	if err != nil {
 		return u, err
+	}
+	u.basePages = len(base.Pages)
+	for _, p := range base.PackList { // unlike the pages in an index, these were just read intact
+		u.listPages[string(p.Hash)] = p
 	}
 	if err := checkOrder(base.Position, cfg.Store.Position()); err != nil || len(begun.Inherited) == 0 {
 		return u, err
@@ -116,7 +124,7 @@ func (u *Upload) inherit(ctx context.Context, begun catalogue.Begun, base *pack.
 	} else if due {
 		return u.reconcile(ctx, begun.Inherited, base)
 	}
-	u.packs, u.deadBlocks = slices.Clone(base.Packs), base.DeadBlocks
+	u.packs, u.deadBlocks = append(make([]pack.Info, 0, len(base.Packs)+int(u.cfg.Names)), base.Packs...), base.DeadBlocks
 	for _, p := range base.Pages {
 		u.pages[string(p.Hash)] = p
 	}

@@ -144,12 +144,20 @@ func (u *Upload) addAll(ctx context.Context, wants []store.Want) (err error) {
 	return err
 }
 
-// add decrypts the blocks of one chunk and appends them to the current pack.
-func (u *Upload) add(ctx context.Context, c *store.Content) (err error) {
+// decrypt replaces the blocks of one chunk with their plaintext.
+func (u *Upload) decrypt(c *store.Content) error {
 	for i := range c.Seals {
 		if err := u.cfg.Keys.OpenBlock(&c.Seals[i], c.Data[i*record.BlockSize:(i+1)*record.BlockSize]); err != nil {
 			return fmt.Errorf("%w: blob %d: %w", store.ErrCorrupt, c.Blob, err)
 		}
+	}
+	return nil
+}
+
+// add decrypts the blocks of one chunk and appends them to the current pack.
+func (u *Upload) add(ctx context.Context, c *store.Content) (err error) {
+	if err := u.decrypt(c); err != nil {
+		return err
 	}
 	if u.pack == nil {
 		if u.pack, err = u.newPack(); err != nil {

@@ -56,6 +56,13 @@ func (u *Upload) usageCheckDue(base *pack.Manifest) (bool, error) {
 // dropSparsePages removes the pages in sparse packs from u.pages, so that they are uploaded again,
 // and reports whether it found any. live is the list of all live pages.
 func (u *Upload) dropSparsePages(live []pack.Page) bool {
+	sparse := u.sparsePacks(live)
+	maps.DeleteFunc(u.pages, func(_ string, p pack.Page) bool { return sparse[p.Pack] })
+	return len(sparse) > 0
+}
+
+// sparsePacks returns the sparse ones among the packs that contain the live pages and no blocks.
+func (u *Upload) sparsePacks(live []pack.Page) map[pack.ID]bool {
 	bytes, count := map[pack.ID]int64{}, map[pack.ID]int{}
 	for _, p := range live {
 		bytes[p.Pack] += int64(p.Length)
@@ -68,6 +75,5 @@ func (u *Upload) dropSparsePages(live []pack.Page) bool {
 			sparse[p.ID] = true
 		}
 	}
-	maps.DeleteFunc(u.pages, func(_ string, p pack.Page) bool { return sparse[p.Pack] })
-	return len(sparse) > 0
+	return sparse
 }

@@ -24,18 +24,27 @@ func (u *Upload) manifest(ctx context.Context) (*pack.Manifest, error) {
 	if err != nil {
 		return nil, err
 	}
-	paged := map[pack.ID]bool{}
-	for i := range m.Pages {
-		paged[m.Pages[i].Pack] = true
-	}
-	m.Packs = slices.DeleteFunc(slices.Clone(u.packs), func(p pack.Info) bool { return p.Blocks == 0 && !paged[p.ID] })
+	m.Packs = u.usedPacks(m)
 	if m.DeadBlocks = u.deadBlocks; u.covered != nil { // this upload has read the indexes
 		m.DeadBlocks = -m.Blocks
 		for _, p := range m.Packs {
 			m.DeadBlocks += int64(p.Blocks)
 		}
 	}
-	return m, nil
+	return m, u.fit(ctx, m)
+}
+
+// usedPacks returns the packs that have blocks, or a page of m. It reuses the memory of m.Packs.
+func (u *Upload) usedPacks(m *pack.Manifest) []pack.Info {
+	paged := map[pack.ID]bool{}
+	for i := range m.Pages {
+		paged[m.Pages[i].Pack] = true
+	}
+	for i := range m.PackList {
+		paged[m.PackList[i].Pack] = true
+	}
+	all := append(slices.Grow(m.Packs[:0], len(u.packs)), u.packs...)
+	return slices.DeleteFunc(all, func(p pack.Info) bool { return p.Blocks == 0 && !paged[p.ID] })
 }
 
 // scanPages splits the metadata into pages and adds the new pages to packs. The returned manifest
@@ -98,19 +107,57 @@ func (u *Upload) page(ctx context.Context, m *pack.Manifest, page []byte) error 
 		m.Pages = append(m.Pages, known)
 		return nil
 	}
-	if u.pack == nil {
-		if u.pack, err = u.newPack(); err != nil {
-			return err
-		}
-	}
-	at, err := u.pack.Page(page)
+	id, at, err := u.addPage(ctx, page)
 	if err != nil {
 		return err
 	}
-	m.Pages = append(m.Pages, pack.Page{First: append([]byte(nil), key...), Hash: hash, Pack: u.pack.id, Place: at})
+	m.Pages = append(m.Pages, pack.Page{First: slices.Clone(key), Hash: hash, Pack: id, Place: at})
 	u.pages[string(hash)] = m.Pages[len(m.Pages)-1]
-	if !u.pack.Full() {
-		return nil
+	return nil
+}
+
+// addPage appends a page to the pending pack, and returns its location.
+func (u *Upload) addPage(ctx context.Context, page []byte) (id pack.ID, at pack.Place, err error) {
+	if u.pack == nil {
+		if u.pack, err = u.newPack(); err != nil {
+			return id, at, err
+		}
 	}
-	return u.sendPack(ctx)
+	id = u.pack.id
+	if at, err = u.pack.Page(page); err == nil && u.pack.Full() {
+		err = u.sendPack(ctx)
+	}
+	return id, at, err
+}
+
+// addPackList makes m a paged manifest, and uploads the list pages that the bucket does not have yet.
+// They get packs of their own, whose dead bytes are bounded as for metadata pages.
+func (u *Upload) addPackList(ctx context.Context, m *pack.Manifest) error {
+	var reused []pack.Page
+	for page := range pack.CutPackList(m.Packs) {
+		if p, ok := u.listPages[string(pack.HashPage(page))]; ok {
+			reused = append(reused, pack.Page{Pack: p.Pack, Place: p.Place})
+		}
+	}
+	sparse, usable := u.sparsePacks(reused), map[pack.ID]bool{}
+	for i := range u.packs {
+		if p := &u.packs[i]; p.Blocks == 0 && !sparse[p.ID] {
+			usable[p.ID] = true
+		}
+	}
+	for page, entries := range pack.CutPackList(m.Packs) {
+		hash := pack.HashPage(page)
+		p, ok := u.listPages[string(hash)]
+		if !ok || !usable[p.Pack] {
+			id, at, err := u.addPage(ctx, page)
+			if err != nil {
+				return err
+			}
+			p = pack.ListPage{Packs: entries, Hash: hash, Pack: id, Place: at}
+		}
+		m.PackList = append(m.PackList, p)
+	}
+	err := u.sendPack(ctx)
+	m.Packs = u.usedPacks(m)
+	return err
 }

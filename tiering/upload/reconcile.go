@@ -5,37 +5,15 @@ import (
 	"errors"
 	"io"
 	"iter"
-	"maps"
 	"slices"
 
 	"github.com/remora-storage/remora/cachefs/meta"
-	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/internal/panics"
 	"github.com/remora-storage/remora/internal/readbudget"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/pack"
 )
-
-// coverage describes which blocks of a blob the kept packs contain.
-type coverage struct {
-	any     meta.Bitmap // blocks in any version; a restore ignores older packs for these
-	current meta.Bitmap // subset of any whose newest version matches the store
-}
-
-// covered maps blobs to their coverage. To save memory, a nil value means that all blocks of the
-// blob are current, which is the common case.
-type covered map[record.BlobID]*coverage
-
-// toUpload returns the subset of a blob's blocks that must be uploaded.
-func (c covered) toUpload(id record.BlobID, blocks meta.Bitmap) meta.Bitmap {
-	if of, ok := c[id]; of != nil {
-		return blocks.Without(of.current)
-	} else if ok {
-		return meta.Bitmap{}
-	}
-	return blocks
-}
 
 // reconcile decides which of the inherited packs the snapshot uses.
 func (u *Upload) reconcile(ctx context.Context, names []pack.Range, base *pack.Manifest) error {
@@ -49,24 +27,21 @@ func (u *Upload) reconcile(ctx context.Context, names []pack.Range, base *pack.M
 		_, err = u.keepLive(ctx, u.packs, true)
 	}
 	if errors.Is(err, readbudget.ErrExhausted) { // uploading everything again takes less memory
-		u.covered, u.packs, u.pages = covered{}, nil, map[string]pack.Page{}
+		u.covered, u.packs, u.pages = newCovered(), nil, map[string]pack.Page{}
 		readbudget.Release(ctx, readbudget.Reuse)
 		return nil
 	}
 	return err
 }
 
-// These estimate the memory for an entry of Upload.covered, and for a page apart from its key.
-const (
-	coverageBytes = 128
-	pageBytes     = 384
-)
+// pageBytes estimates the memory for a page apart from its key.
+const pageBytes = 384
 
 // keepLive reads the indexes of packs, newest first as a restore does. It drops the packs that are
 // mostly dead and, if compact is set, also the sparse ones. The live blocks of dropped packs are
 // uploaded again. It returns the usage of the packs that it keeps.
 func (u *Upload) keepLive(ctx context.Context, packs []pack.Info, compact bool) (kept usage, _ error) {
-	u.covered, u.packs, u.pages = covered{}, nil, map[string]pack.Page{}
+	u.covered, u.packs, u.pages = newCovered(), nil, map[string]pack.Page{}
 	slices.Reverse(packs)
 	for info, read := range u.indexes(ctx, packs) {
 		index, err := read.index, read.err
@@ -85,12 +60,12 @@ func (u *Upload) keepLive(ctx context.Context, packs []pack.Info, compact bool) 
 			continue
 		}
 		kept = usage{kept.live + used.live, kept.total + used.total}
-		maps.Copy(u.covered, with)
+		u.covered.add(with)
 		for _, p := range index.Pages {
 			p.Pack = info.ID
 			u.pages[string(p.Hash)] = p
 		}
-		memory := int64(len(u.covered)*coverageBytes + len(u.pages)*pageBytes)
+		memory := u.covered.bytes() + int64(len(u.pages)*pageBytes)
 		if err := readbudget.Hold(ctx, readbudget.Reuse, memory); err != nil {
 			return kept, err
 		}
@@ -134,19 +109,25 @@ func (u *Upload) indexes(ctx context.Context, packs []pack.Info) iter.Seq2[pack.
 
 // find returns the size and header of each named pack that exists in the bucket.
 func (u *Upload) find(ctx context.Context, names []pack.Range, base *pack.Manifest) ([]pack.Info, error) {
-	known := map[pack.ID]pack.Info{}
-	for _, p := range base.Packs {
-		known[p.ID] = p
+	known := make(map[pack.ID]*pack.Info, len(base.Packs))
+	for i := range base.Packs {
+		known[base.Packs[i].ID] = &base.Packs[i]
 	}
-	var packs []pack.Info
+	packs := make([]pack.Info, 0, len(base.Packs))
 	for _, r := range names {
+		ended := false
 		for id := range r.IDs() {
-			p, ok := known[id]
-			if !ok {
+			var p pack.Info
+			if inBase := known[id]; inBase != nil {
+				p = *inBase
+			} else if ended {
+				continue
+			} else {
 				p = pack.Info{ID: id, Head: make([]byte, pack.HeadSize)}
 				_, object, err := u.cfg.Bucket.Get(ctx, u.cfg.Volume.Pack(id), p.Head, 0)
 				if errors.Is(err, bucket.ErrNotFound) || u.unusable(err) {
-					break // packs are uploaded in order, so later ones do not exist
+					ended = true // packs are uploaded in order, so later ones exist only if base has them
+					continue
 				} else if err != nil {
 					return nil, err
 				}
@@ -172,19 +153,19 @@ func (u *Upload) unusable(err error) bool {
 
 // compare returns the coverage that the pack's blobs will have if the pack is kept, and the usage
 // of the pack's blocks.
-func (u *Upload) compare(index *pack.Index) (with covered, used usage, err error) {
+func (u *Upload) compare(index *pack.Index) (with blobCoverage, used usage, err error) {
 	if known, err := u.owner(index.Owner.Incarnation); err != nil || !known.Equal(index.Owner) {
 		// The pack is from a diverged history, where the same seal names may identify different
 		// blocks.
 		return nil, used, err
 	}
-	with = covered{}
+	with = blobCoverage{}
 	for i := range index.Parts {
 		p, c := &index.Parts[i], coverage{}
 		used.total += index.StoredBytes(p, p.Blocks)
-		if newer, ok := u.covered[p.Blob]; newer != nil {
+		if newer := u.covered.partly[p.Blob]; newer != nil {
 			c = *newer
-		} else if ok {
+		} else if u.covered.complete(p.Blob) {
 			continue
 		}
 		row, err := u.row(p)

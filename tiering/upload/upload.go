@@ -51,8 +51,15 @@ type Config struct {
 	// Pace, if set, blocks until the upload may read another n bytes.
 	Pace func(ctx context.Context, n int64)
 
-	PackBlocks int    // block count at which a pack is full; 0 means the format's limit
-	Names      uint32 // number of pack names to reserve at a time; 0 means 64
+	// MayPage reports whether every replica of the volume can read a paged manifest. nil means false.
+	MayPage func() bool
+	// OnUsage, if set, receives the volume's usage of each limit whenever an upload has computed it.
+	OnUsage func(Usage)
+
+	// InlineBytes is the size of JSON above which a manifest is paged; 0 means pack.MaxManifest.
+	InlineBytes int64
+	PackBlocks  int    // block count at which a pack is full; 0 means the format's limit
+	Names       uint32 // number of pack names to reserve at a time; 0 means 64
 }
 
 // Catalogue returns a client for the volume's catalog.
@@ -68,11 +75,14 @@ type Upload struct {
 	base      pack.Number // the newest stored snapshot when the upload began
 	catalogue *catalogue.Client
 
-	deadBlocks  int64 // see pack.Manifest.DeadBlocks
-	listedBytes int64 // estimated memory of the new manifest's pages
+	basePages   int                      // number of metadata pages of base
+	listPages   map[string]pack.ListPage // pages of the pack list of base, by hash
+	paged       bool                     // the catalog already lists a paged manifest
+	deadBlocks  int64                    // see pack.Manifest.DeadBlocks
+	listedBytes int64                    // estimated memory of the new manifest's pages
 
 	since    meta.Change          // packs have all changes up to here, except gaps in covered
-	covered  covered              // nil unless reconcile has run
+	covered  *covered             // nil unless reconcile has run
 	packs    []pack.Info          // oldest first
 	pages    map[string]pack.Page // pages that the bucket has, by hash
 	next     uint32               // number of this upload's next pack
@@ -113,6 +123,9 @@ func (u *Upload) content(ctx context.Context) error {
 		if err == nil {
 			err = u.addAll(ctx, wants)
 		}
+		if err == nil {
+			err = u.checkPacks(0)
+		}
 		if err != nil {
 			return err
 		}
@@ -131,8 +144,12 @@ func (u *Upload) sendPack(ctx context.Context) error {
 	return u.sender.send(ctx, u, finished)
 }
 
-// Finish uploads and commits the snapshot, and returns its catalog entry.
+// Finish uploads and commits the snapshot, and returns its catalog entry. It returns
+// pack.ErrTooLarge as soon as it knows that the snapshot exceeds a limit.
 func (u *Upload) Finish(ctx context.Context) (pack.Snapshot, error) {
+	if err := u.checkLimits(ctx); err != nil {
+		return pack.Snapshot{}, err
+	}
 	if err := u.content(ctx); err != nil {
 		return pack.Snapshot{}, err
 	}
