@@ -35,11 +35,21 @@ func (s *supervisor) checkDiskFormat(ctx context.Context, binary string, at plac
 
 // knowsOnlyFormat1 reports whether a binary lists its formats, and none for disk directories.
 func (s *supervisor) knowsOnlyFormat1(ctx context.Context, binary string) bool {
+	names := s.formatsOf(ctx, binary)
+	return names != nil && !slices.Contains(names, "disk directory")
+}
+
+// formatsOf returns the names of the formats that a binary lists, or nil if it does not list any.
+func (s *supervisor) formatsOf(ctx context.Context, binary string) (names []string) {
 	ctx, cancel := context.WithTimeout(ctx, helpTimeout)
 	defer cancel()
-	type format struct{ Name string }
-	var version struct{ Formats []format }
+	var version struct{ Formats []struct{ Name string } }
 	out, err := s.spawner.Try(ctx, binary, "version", "-o", "json")
-	return err == nil && json.Unmarshal(out, &version) == nil &&
-		!slices.Contains(version.Formats, format{"disk directory"})
+	if err != nil || json.Unmarshal(out, &version) != nil {
+		return nil
+	}
+	for _, f := range version.Formats {
+		names = append(names, f.Name)
+	}
+	return names
 }

@@ -10,6 +10,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 )
 
@@ -55,10 +56,21 @@ func (s *supervisor) upgrade(ctx context.Context, title, path string) (pause tim
 	if err := s.checkDiskFormat(ctx, staged, at); err != nil {
 		return 0, fmt.Errorf("pod %s was not changed: --binary %s: %w", title, path, err)
 	}
-	if k != nil {
-		return k.restart(ctx, staged)
+	readsPaged := slices.Contains(s.formatsOf(ctx, staged), "paged manifest")
+	if !readsPaged {
+		if err := s.format.set(title, false); err != nil {
+			return 0, fmt.Errorf("pod %s was not changed: %w", title, err)
+		}
 	}
-	return p.upgrade(ctx, staged)
+	if k != nil {
+		pause, err = k.restart(ctx, staged)
+	} else {
+		pause, err = p.upgrade(ctx, staged)
+	}
+	if err == nil && readsPaged {
+		err = s.format.set(title, true)
+	}
+	return pause, err
 }
 
 // stage copies a binary to DIR/bin under a name derived from its hash, and checks that it is a

@@ -128,7 +128,7 @@ func (s *sidecar) backupConfig() backup.Config {
 		Disks:  s.cfg.Disks,
 		Tenant: cfg.Namespace, Node: cfg.Node, InCluster: cfg.inCluster(), KeyDir: cfg.keyDir(),
 		Bucket: cfg.Bucket, Relay: s.pluginIf(cfg.relayed()), Cluster: s.cluster, Objects: s.auth, Host: s.host,
-		Pace:  s.background.Pace,
+		Pace: s.background.Pace, FormatFile: cfg.FormatFile, InlineManifestBytes: cfg.InlineManifestBytes,
 		Trace: s.trace, FS: cfg.fs, Rand: cfg.rand, Now: cfg.now, Logger: cfg.Logger,
 	}
 }

@@ -71,6 +71,11 @@ type Config struct {
 	Holder    string // unix:PATH of the process that holds the mounts
 	Listen    string // unix:PATH or HOST:PORT for /readyz, /status and /metrics
 	NoResend  bool   // behave as on a kernel without FUSE_NOTIFY_RESEND; for tests
+	// FormatFile is the file that holds the equivalent of status.format in dev mode. If it is empty, the
+	// other replicas may be of any release.
+	FormatFile string
+	// InlineManifestBytes is the size above which a manifest is paged; 0 means the format's limit.
+	InlineManifestBytes int64
 	// SpareProcessors means that GOMAXPROCS exceeds the number of CPUs, so that a busy process can
 	// use a scheduler P to keep the Go runtime from polling.
 	SpareProcessors bool

@@ -14,6 +14,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cachefs/diskdir"
+	"github.com/remora-storage/remora/dev"
 	"github.com/remora-storage/remora/internal/fsgroup"
 	"github.com/remora-storage/remora/sidecar"
 	"github.com/remora-storage/remora/sidecar/heap"
@@ -80,6 +81,7 @@ These standard OpenTelemetry variables configure the export of traces and metric
 			}
 			cfg.Pod, cfg.Namespace = os.Getenv("POD_NAME"), os.Getenv("POD_NAMESPACE")
 			cfg.PodUID, cfg.Node = os.Getenv("POD_UID"), os.Getenv("NODE_NAME")
+			cfg.FormatFile = os.Getenv(dev.FormatVariable)
 			cfg.Bucket = connect.FromEnvironment(os.Getenv, bucketURL)
 			cfg.Ask = []string{"/proc/self/exe", askKernel}
 			var unread error
@@ -136,8 +138,9 @@ These standard OpenTelemetry variables configure the export of traces and metric
 	f.Var(&cfg.DiskFormat, "disk-format", "in dev mode, the format to which replicas are converted while in use: "+
 		"2, or 1 to keep or restore the ability to roll back (docs/upgrade.md)")
 	f.BoolVar(&cfg.NoResend, "no-resend", false, "behave as on a kernel without FUSE_NOTIFY_RESEND (before 6.9)")
-	// The flag is for tests. MarkHidden fails only for an unknown flag.
-	_ = f.MarkHidden("no-resend")
+	f.Int64Var(&cfg.InlineManifestBytes, "inline-manifest-bytes", 0, "size above which a manifest is paged; 0 means 32 MiB")
+	// These flags are for tests. MarkHidden fails only for an unknown flag.
+	_, _ = f.MarkHidden("no-resend"), f.MarkHidden("inline-manifest-bytes")
 	f.String("root", "", "in privileged mode, this container's path to the node's disk directories; "+
 		"read only by remora hold, which gets the same arguments")
 	f.StringVar(&logFormat, "log-format", "text", "log format: text or json")

@@ -175,7 +175,7 @@ func TestSnapshotDelete(t *testing.T) {
 	require.Equal(t, []string{"key/" + b.cfg.Keys.ID(), "v/uid/catalogue"}, b.end.Keys())
 
 	newer := bytes.Clone(before)
-	newer[4] = pack.SiteFormatVersion + 1
+	newer[4] = pack.PagedCatalogVersion + 1
 	b.replace("v/uid/catalogue", newer)
 	b.fails("written by a newer version of remora", "bucket", "gc", volume)
 }

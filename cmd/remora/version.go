@@ -41,6 +41,8 @@ func formats() []format {
 		same("sealed file", sealfs.FormatVersion),
 		same("bucket", pack.FormatVersion),
 		same("catalog with standby", pack.SiteFormatVersion),
+		same("paged manifest", pack.PagedFormatVersion),
+		same("catalog with paged manifest", pack.PagedCatalogVersion),
 		same("between sidecars", strings.Join(transport.Protocols(), ", ")),
 		same("Kubernetes API", v1alpha1.Group+"/"+v1alpha1.Version),
 	}

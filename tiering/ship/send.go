@@ -119,7 +119,7 @@ func (s *Shipper) adopt(ctx context.Context, c *pack.Catalogue) (snapshot bool, 
 	if entry.Number == 0 || s.isOutdated(entry.Number) || entry.Log != (pack.Log{}) && entry.Log.First < d.candidates[0].n {
 		return true, nil
 	}
-	m, err := s.cfg.Catalogue.Manifest(ctx, entry.Number)
+	m, err := s.cfg.Catalogue.Summary(ctx, entry.Number)
 	if err != nil || !m.Position.Equal(s.owner) || m.Position.Seq < d.candidates[0].After {
 		return !bucket.Temporary(err), err
 	}

@@ -68,7 +68,7 @@ const (
 type Status struct {
 	pack.Snapshot
 	Deleted []pack.Number `json:"deleted,omitempty"` // older snapshots pruned because of Request.Keep
-	Warning string        `json:"warning,omitempty"` // error that occurred after the snapshot was stored
+	Warning string        `json:"warning,omitempty"` // a limit is close, or cleanup failed
 	Error   string        `json:"error,omitempty"`   // why the snapshot is still waiting or has failed
 	// ErrorCode classifies Error.
 	ErrorCode snapshotapi.Code `json:"errorCode,omitempty"`
@@ -92,6 +92,7 @@ type Queue struct {
 	alert     chan struct{} // wakes the disk space check
 	ended     chan struct{} // closed when Run returns
 	uploading sync.Mutex
+	limits    limits
 
 	mu       sync.Mutex
 	jobs     []*job        // oldest first, including some finished jobs

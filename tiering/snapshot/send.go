@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/remora-storage/remora/cachefs/store"
@@ -73,6 +74,7 @@ func (q *Queue) send(ctx context.Context, s *store.Store, f *store.Frozen, r Req
 		return entry, err
 	}
 	cfg := q.cfg.Upload
+	cfg.OnUsage = q.limits.set
 	cfg.SnapshotName, cfg.Time, cfg.Schedule = f.Name, f.Time, r.Schedule
 	cfg.Full, cfg.Automatic, cfg.Class, cfg.Size, cfg.Reverted = r.Full, r.Automatic, r.Class, r.Size, r.Reverted
 	// Automatic snapshots are never throttled: writes are waiting for free space, or the shipped
@@ -106,7 +108,7 @@ func (q *Queue) sentBefore(ctx context.Context, f *store.Frozen) (none pack.Snap
 	}
 	// upload.Begin checks the order, too, but only after it has superseded another node's upload. It
 	// also decides what a manifest that cannot be read means.
-	newest, err := q.Catalogue().Manifest(ctx, c.Newest().Number)
+	newest, err := q.Catalogue().Summary(ctx, c.Newest().Number)
 	if err != nil {
 		return none, nil
 	}
@@ -122,7 +124,7 @@ func (q *Queue) failed(j *job, err error) {
 		j.lostAttempts = 0
 	}
 	refused := errors.Is(err, upload.ErrNotOwner) || errors.Is(err, catalogue.ErrSuperseded) ||
-		errors.Is(err, upload.ErrOvertaken) || errors.Is(err, catalogue.ErrOtherSite)
+		errors.Is(err, upload.ErrOvertaken) || errors.Is(err, catalogue.ErrOtherSite) || errors.Is(err, pack.ErrTooLarge)
 	if !j.request.Automatic && (refused || j.lostAttempts >= maxLostAttempts) {
 		j.frozen.Abort(err)
 	}
@@ -160,10 +162,15 @@ func (q *Queue) stored(ctx context.Context, j *job, st Status) {
 		_, err = q.Catalogue().Sweep(ctx, catalogue.SweepOptions{})
 		return err
 	})
-	if err != nil {
-		st.Warning = fmt.Sprint("the snapshot is stored, but cleanup failed and will be retried after the "+
-			"next snapshot: ", err)
+	warnings := q.limits.warnings()
+	for _, w := range warnings {
+		q.cfg.Upload.Logger.Warn("volume is close to a size limit of snapshots", "err", w)
 	}
+	if err != nil {
+		warnings = append(warnings, fmt.Sprint("the snapshot is stored, but cleanup failed and will be retried "+
+			"after the next snapshot: ", err))
+	}
+	st.Warning = strings.Join(warnings, "; ")
 	if !st.Automatic {
 		q.cfg.Upload.Logger.Info("snapshot is stored", "snapshot", uint64(st.Number), "name", st.Name,
 			"bytes", st.Bytes, "sent", st.Sent, "deleted", st.Deleted)

@@ -58,6 +58,9 @@ type Config struct {
 	// Cluster is the node plugin's view. It is required if Relay is set.
 	Cluster *clusterview.Cache
 
+	FormatFile          string // in dev mode, the file with the equivalent of status.format
+	InlineManifestBytes int64  // see upload.Config.InlineBytes
+
 	Objects authority.GetUpdater // the Volume store
 	Host    Host
 	// Pace blocks until an upload may read another n bytes. It may be nil.

@@ -34,6 +34,7 @@ func (s *Service) attachQueue(g *replication.Group, o *v1alpha1.Volume, dir stri
 		StoredFull: func(n pack.Number) { s.renewBase(name, n) },
 		Upload: upload.Config{Bucket: s.bucket, Volume: pack.Volume(o.UID), Name: o.Namespace + "/" + name,
 			Keys: keys, FS: s.cfg.FS, Dir: dir, Rand: s.cfg.Rand, Now: s.cfg.Now, Pace: s.cfg.Pace, Writer: writerOf(o),
+			MayPage: func() bool { return s.mayPage(name) }, InlineBytes: s.cfg.InlineManifestBytes,
 			Logger: s.cfg.Logger.With("volume", name)},
 		Observe: func(ctx context.Context, operation string, work func(context.Context) error) error {
 			return s.observed.Do(ctx, name, operation, work)

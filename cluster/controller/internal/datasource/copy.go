@@ -64,6 +64,7 @@ func (r *Volumes) copy(ctx context.Context, o *v1alpha1.VolumeObject, from store
 	in := r.Inventory(h.Namespace, h.Class)
 	to := upload.Config{Bucket: in.Bucket, Volume: pack.Volume(h.Name), Name: h.Namespace + "/" + h.Name, SnapshotName: h.Name,
 		FS: vfs.NewMem(), Rand: rand.Reader, Now: time.Now, Logger: r.Logger,
+		MayPage: func() bool { return true }, // only keepers and the sidecars of new pods read a copy
 		Throttle: func() {
 			if apierrors.IsNotFound(r.Cached.Get(ctx, client.ObjectKeyFromObject(o), &v1alpha1.VolumeObject{})) {
 				cancel()

@@ -105,11 +105,9 @@ func (c *Config) open(ctx context.Context, h pvc.SnapshotHandle) (s stored, _ er
 	}
 	var n pack.Number
 	if s.catalog, n, err = c.Inventory(h.Namespace, h.Class).FindGroup(ctx, h.Member, g.Name); err == nil {
-		s.manifest, err = s.catalog.Manifest(ctx, n)
+		s.manifest, err = s.catalog.Summary(ctx, n) // a caller may wait for hours
 	}
-	if s.time = g.Time; s.manifest != nil { // a caller may wait for hours, and needs only the summary
-		s.manifest.Packs, s.manifest.Pages = nil, nil
-	}
+	s.time = g.Time
 	return s, err
 }
 
