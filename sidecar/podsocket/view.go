@@ -67,8 +67,6 @@ type Assigned struct {
 	CloneOf string `json:"cloneOf,omitempty"`
 	// Site is the ID of this cluster, once the volume's catalog may name it.
 	Site string `json:"site,omitempty"`
-	// Format is status.format of the Volume: the newest format that all its replicas read.
-	Format int `json:"format,omitempty"`
 }
 
 // Task returns the keeper's work for the volume's operation.
