@@ -1,7 +1,6 @@
 package remote
 
 import (
-	"context"
 	"strconv"
 	"syscall"
 	"testing"
@@ -9,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/sidecar/remote/internal/grants"
 )
@@ -155,6 +155,20 @@ func TestFencingWaitsForTheLease(t *testing.T) {
 	})
 }
 
+// A pod on a lost node may still reach the owner.
+func TestABusyClientCannotEvadeFencing(t *testing.T) {
+	withTwoPods(t, func(t *testing.T, a, b *pod, file meta.Ino) {
+		require.NoError(t, b.do(lockRequest(OpSetLock, file, cachefs.WriteLock, 1, 0)).Err())
+		b.hold(file)
+		a.w.setStanding(b.name, Lost)
+		var err error
+		for began := time.Now(); err == nil && time.Since(began) < grants.OwnerLease; time.Sleep(time.Millisecond) {
+			_, err = b.try(getAttr(file))
+		}
+		require.ErrorIs(t, err, ErrFenced)
+	})
+}
+
 func TestMountWorksWithoutAControlConnection(t *testing.T) {
 	withTwoPods(t, func(t *testing.T, a, _ *pod, file meta.Ino) {
 		p, refusing := &pod{w: a.w, name: "c", session: 7, addresses: a.w.addresses}, time.Now().Add(time.Minute)
@@ -165,9 +179,7 @@ func TestMountWorksWithoutAControlConnection(t *testing.T) {
 		}
 		p.start()
 		require.Equal(t, 2, p.requests(getAttr(file), getAttr(file)))
-		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-		defer cancel()
-		<-ctx.Done()
+		time.Sleep(2 * time.Minute)
 		p.hold(file)
 	})
 }

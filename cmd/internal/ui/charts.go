@@ -108,7 +108,7 @@ func classOf(s, parent *telemetry.Span) string {
 		return "bucket"
 	}
 	return map[string]string{
-		"journal": "disk", "disk": "disk", "replicate": "peer", "election": "election", "fetch": "fetch",
+		"journal": "disk", "disk": "disk", "replicate": "peer", "recall": "peer", "election": "election", "fetch": "fetch",
 		"queue": "queue", "throttle": "throttle", "limit": "throttle", "fair_share": "throttle", "cpu_stall": "cpu", "overlay": "cpu",
 	}[s.Name]
 }

@@ -1,5 +1,6 @@
 // Package sharedload is a workload for several pods on one shared volume. In each round, a writer
-// increments a counter under a lock, appends a line to a log and delivers a mail by rename.
+// increments a counter under a lock, appends a line to a log and delivers a mail by rename. It also
+// checks that it sees the files that other writers have created under the lock.
 package sharedload
 
 import (
@@ -17,7 +18,8 @@ import (
 // Write runs rounds until the file "stop" exists. Every second it prints the completed rounds and the
 // longest of them in that second.
 func Write(dir, name string, out io.Writer) error {
-	if err := errors.Join(os.MkdirAll(filepath.Join(dir, "tmp"), 0o777), os.MkdirAll(filepath.Join(dir, "new"), 0o777)); err != nil {
+	if err := errors.Join(os.MkdirAll(filepath.Join(dir, "tmp"), 0o777), os.MkdirAll(filepath.Join(dir, "new"), 0o777),
+		os.MkdirAll(filepath.Join(dir, "marks"), 0o777)); err != nil {
 		return err
 	}
 	log, err := os.OpenFile(filepath.Join(dir, "log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o666)
@@ -89,10 +91,30 @@ func increment(path string, flock bool) (value int, err error) {
 	if errors.Is(err, io.EOF) {
 		value, err = strconv.Atoi("0" + string(b[:n]))
 	}
+	if err == nil && flock {
+		err = mark(filepath.Join(filepath.Dir(path), "marks"), value)
+	}
 	if err == nil {
 		_, err = f.WriteAt([]byte(strconv.Itoa(value+1)), 0)
 	}
 	return value + 1, err
+}
+
+// markEvery is far enough apart for the writers to cache the directory of the marks.
+const markEvery = 100
+
+// mark checks that the latest mark for a counter's value exists, although this pod may have cached it as missing.
+// It creates the next mark before the counter reaches it.
+func mark(dir string, value int) error {
+	name := func(n int) string { return filepath.Join(dir, strconv.Itoa(n)) }
+	latest := value / markEvery
+	if _, err := os.Stat(name(latest)); err != nil && latest > 0 {
+		return fmt.Errorf("the counter is %d, but its mark is not visible: %w", value, err)
+	} else if (value+1)%markEvery == 0 {
+		return os.WriteFile(name(latest+1), nil, 0o666)
+	}
+	_, _ = os.Stat(name(latest + 1)) // caches the missing name
+	return nil
 }
 
 // Check verifies the volume after all writers have ended. Each of the killed writers may have left one

@@ -186,7 +186,7 @@ func (t *Table) Attach(cl *cachefs.Client) *Holder {
 	return h
 }
 
-// Revoke stops the renewals of a client, and reports whether its lease has ended.
+// Revoke stops the renewals of a client, also on its next connection, and reports whether its lease has ended.
 func (t *Table) Revoke(cl *cachefs.Client) (ended bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -195,6 +195,7 @@ func (t *Table) Revoke(cl *cachefs.Client) (ended bool) {
 		return true
 	}
 	h.close()
+	h.penaltyEnd = t.cfg.Now() + Penalty // or a busy client could get a new lease before each call
 	return h.leaseEnd <= t.cfg.Now()
 }
 
