@@ -85,7 +85,7 @@ func TakeGroup(ctx context.Context, dir string, of v1alpha1.SnapshotSpec, s *gro
 		}
 		defer lock.Close()
 	}
-	s.Hooks, s.Runtime = of.Hooks, m
+	s.Hooks, s.Full, s.Runtime = of.Hooks, of.Full, m
 	return s.Take(ctx)
 }
 

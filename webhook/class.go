@@ -23,7 +23,7 @@ var (
 	standbyFields  = []string{"warm", "lease"}
 	limitFields    = []string{"iops", "bandwidth"}
 	bucketFields   = []string{"url", "secret", "identity", "recoveryKey", "retiredKey", "local"}
-	snapshotFields = []string{"keep"}
+	snapshotFields = []string{"keep", "schedule", "timeZone", "retention"}
 	sidecarFields  = []string{"resources"}
 	resourceFields = []string{"requests", "limits"}
 	traceFields    = []string{"default", "allowed", "directoryNames"}
@@ -48,9 +48,7 @@ func readClass(root *yaml.Node) (spec.Class, []spec.Problem) {
 	r.fields("spec.trace.", trace, traceFields)
 	sidecar := r.mapping("spec.sidecar", s)
 	r.fields("spec.sidecar.", sidecar, sidecarFields)
-	snapshots := r.mapping("spec.snapshots", s)
-	r.fields("spec.snapshots.", snapshots, snapshotFields)
-	keep := r.integer("spec.snapshots.keep", snapshots, "1 or more", "use, for example, 7")
+	snapshots := r.snapshotPolicy(r.mapping("spec.snapshots", s))
 	v := v1alpha1.VolumeClassSpec{
 		Replicas:     r.integer("spec.replicas", s, "1, 3, 5", "use 1"),
 		Witness:      r.flag("spec.witness", s),
@@ -69,7 +67,7 @@ func readClass(root *yaml.Node) (spec.Class, []spec.Problem) {
 		EvictAfter:   r.text("spec.evictAfter", s),
 		Ship:         r.text("spec.ship", s),
 		ShipKeep:     r.text("spec.shipKeep", s),
-		Snapshots:    v1alpha1.SnapshotPolicy{Keep: keep},
+		Snapshots:    snapshots,
 	}
 	if standby := r.mapping("spec.standby", s); standby != nil {
 		r.fields("spec.standby.", standby, standbyFields)

@@ -73,36 +73,57 @@ func CheckSchedule(data []byte) []spec.Problem {
 }
 
 func (r *classReader) schedule(n *yaml.Node) v1alpha1.SnapshotScheduleSpec {
-	rules := []string{"last", "hourly", "daily", "weekly", "monthly"}
-	keep := value("spec.keep", n)
-	if keep != nil && keep.Kind != yaml.MappingNode {
-		r.bad("spec.keep", keep, "is not a mapping of retention rules", strings.Join(rules, ", "), spec.KeepExample)
-	}
-	// Handle yearly separately, because the spelling suggestion would be hourly.
-	if years := get(keep, "yearly"); years != nil {
-		r.bad("spec.keep.yearly", years, "is an unknown field", strings.Join(rules, ", "), "use monthly, with 12 per year")
-	} else {
-		r.fields("spec.keep.", keep, rules)
-	}
-	count := func(field string) *v1alpha1.Count {
-		return (*v1alpha1.Count)(r.integer("spec.keep."+field, keep, "from 1 to 1000", "use, for example, 7"))
-	}
 	return v1alpha1.SnapshotScheduleSpec{
+		Keep:         r.retention("spec.keep", n, spec.KeepExample),
 		SnapshotSpec: r.snapshot(n, "schedule", "timeZone", "suspend", "keep"),
 		Schedule:     r.text("spec.schedule", n),
 		TimeZone:     r.text("spec.timeZone", n),
 		Suspend:      *cmp.Or(r.flag("spec.suspend", n), new(false)),
-		Keep: v1alpha1.Keep{Last: count("last"), Hourly: count("hourly"), Daily: count("daily"),
-			Weekly: count("weekly"), Monthly: count("monthly")},
 	}
 }
 
+// snapshotPolicy reads spec.snapshots of a VolumeClass.
+func (r *classReader) snapshotPolicy(n *yaml.Node) v1alpha1.SnapshotPolicy {
+	r.fields("spec.snapshots.", n, snapshotFields)
+	fix := "use, for example, 7"
+	if keep := value("keep", n); keep != nil && keep.Kind == yaml.MappingNode { // as in a SnapshotSchedule
+		fix = "rename it to retention, which takes the rules of a schedule"
+	}
+	return v1alpha1.SnapshotPolicy{
+		Keep:      r.integer("spec.snapshots.keep", n, "1 or more", fix),
+		Schedule:  r.text("spec.snapshots.schedule", n),
+		TimeZone:  r.text("spec.snapshots.timeZone", n),
+		Retention: r.retention("spec.snapshots.retention", n, spec.RetentionExample),
+	}
+}
+
+// retention reads the retention rules in a field of n. example is the fix for a value of another type.
+func (r *classReader) retention(key string, n *yaml.Node, example string) v1alpha1.Keep {
+	rules := []string{"last", "hourly", "daily", "weekly", "monthly"}
+	keep := value(key, n)
+	if keep != nil && keep.Kind != yaml.MappingNode {
+		r.bad(key, keep, "is not a mapping of retention rules", strings.Join(rules, ", "), example)
+	}
+	// Handle yearly separately, because the spelling suggestion would be hourly.
+	if years := get(keep, "yearly"); years != nil {
+		r.bad(key+".yearly", years, "is an unknown field", strings.Join(rules, ", "), "use monthly, with 12 per year")
+	} else {
+		r.fields(key+".", keep, rules)
+	}
+	count := func(field string) *v1alpha1.Count {
+		return (*v1alpha1.Count)(r.integer(key+"."+field, keep, "from 1 to 1000", "use, for example, 7"))
+	}
+	return v1alpha1.Keep{Last: count("last"), Hourly: count("hourly"), Daily: count("daily"),
+		Weekly: count("weekly"), Monthly: count("monthly")}
+}
+
 func (r *classReader) snapshot(n *yaml.Node, more ...string) v1alpha1.SnapshotSpec {
-	r.fields("spec.", n, append(more, "selector", "volumes", "claim", "claims", "hooks"))
+	r.fields("spec.", n, append(more, "selector", "volumes", "claim", "claims", "hooks", "full"))
 	hooks := r.mapping("spec.hooks", n)
 	r.fields("spec.hooks.", hooks, []string{"before", "after"})
 	s := v1alpha1.SnapshotSpec{Volumes: r.texts("spec.volumes", n), Claim: r.text("spec.claim", n), Claims: r.texts("spec.claims", n),
 		Hooks: v1alpha1.Hooks{Before: r.hooks("spec.hooks.before", hooks), After: r.hooks("spec.hooks.after", hooks)}}
+	s.Full = *cmp.Or(r.flag("spec.full", n), new(false))
 	selector := r.mapping("spec.selector", n)
 	if selector == nil {
 		return s

@@ -135,6 +135,10 @@ type ClusterStatus struct {
 	// +optional
 	Move Move `json:"move,omitzero"`
 
+	// Backup has the volume's newest recovery point, and the schedule that covers the volume.
+	// +optional
+	Backup BackupStatus `json:"backup,omitzero"`
+
 	// Format is the newest format version that all members can read. No member writes a newer one.
 	Format int `json:"format,omitempty"`
 	// Copies is the number of in-sync replicas and the desired number, such as "3/3".

@@ -12,7 +12,8 @@ const (
 	KindSnapshot         = "Snapshot"
 	KindSnapshotSchedule = "SnapshotSchedule"
 
-	// LabelSchedule names the SnapshotSchedule that created a Snapshot.
+	// LabelSchedule names the SnapshotSchedule that created a Snapshot. A value with a dot stands for the
+	// schedule of a VolumeClass, or for the volumes that a SnapshotSchedule snapshots outside its group.
 	LabelSchedule = Group + "/schedule"
 	// AnnotationImported marks a Snapshot object that was created for a snapshot found in the
 	// bucket. The controller does not take a new snapshot for such an object.
@@ -83,6 +84,8 @@ type SnapshotSpec struct {
 	// pods of the namespace.
 	// +optional
 	Hooks Hooks `json:"hooks,omitzero"`
+	// Full uploads all data, instead of reusing data that is already in the bucket.
+	Full bool `json:"full,omitempty"`
 }
 
 // AllClaims returns Claim and Claims as one list.

@@ -105,16 +105,27 @@ type VolumeClassSpec struct {
 
 	// Standby lets other clusters follow the volumes. It needs Ship, and may be empty.
 	Standby *StandbyPolicy `json:"standby,omitempty"`
-	// Snapshots configures the retention of snapshots in the bucket.
+	// Snapshots configures the schedule and the retention of snapshots.
 	// +optional
 	Snapshots SnapshotPolicy `json:"snapshots,omitzero"`
 }
 
-// SnapshotPolicy is the retention policy for the snapshots of a class's volumes.
+// SnapshotPolicy is the schedule and the retention policy for the snapshots of a class's volumes.
 type SnapshotPolicy struct {
-	// Keep is how many of a volume's newest snapshots are retained. Unset means all.
+	// Keep is how many of a volume's newest snapshots are retained, not counting scheduled ones. Unset
+	// means all.
 	// +kubebuilder:validation:Minimum=1
 	Keep *int `json:"keep,omitempty"`
+	// Schedule snapshots every volume of the class, in all namespaces. It uses CronJob syntax: "0 3 * * *",
+	// "@hourly", "@every 10m". Empty means never.
+	Schedule string `json:"schedule,omitempty"`
+	// TimeZone applies to the schedule and to the periods in retention, such as "Europe/Berlin".
+	// Default: UTC.
+	TimeZone string `json:"timeZone,omitempty"`
+	// Retention selects the scheduled snapshots that are retained for each volume. Unset means the last
+	// keep, and a schedule needs one of the two.
+	// +optional
+	Retention Keep `json:"retention,omitzero"`
 }
 
 // TracePolicy sets the default I/O tracing mode of a class, and the modes that users may choose.

@@ -167,8 +167,9 @@ func policyOf(item *unstructured.Unstructured) (class v1alpha1.VolumeClassSpec, 
 	if replicas, set, _ := unstructured.NestedInt64(fields, "replicas"); set {
 		class.Replicas = new(int(replicas))
 	}
-	if keep, set, _ := unstructured.NestedInt64(fields, "snapshots", "keep"); set {
-		class.Snapshots.Keep = new(int(keep))
+	var policy v1alpha1.SnapshotPolicy
+	if snapshots, _ := fields["snapshots"].(map[string]any); kruntime.DefaultUnstructuredConverter.FromUnstructured(snapshots, &policy) == nil {
+		class.Snapshots = policy
 	}
 	return class, err
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/remora-storage/remora/cluster/controller/internal/revert"
 	"github.com/remora-storage/remora/cluster/controller/internal/standby"
 	pools "github.com/remora-storage/remora/cluster/controller/internal/workers"
+	"github.com/remora-storage/remora/cluster/controller/orphans"
 	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/cluster/controller/snapshots"
 )
@@ -38,6 +39,9 @@ func (p *passes) runReconcilers(ctx context.Context, through Connections) error 
 	listAgain := snapshots.AddLoops(set, snapshots.Config{Live: p.live, Cached: p.cached, REST: p.cfg.REST, Access: peers,
 		State: set.State, Record: p.recordEvent, Metrics: p.metrics.snapshots, Spans: p.spans, Logger: p.cfg.Logger,
 		Schedules: p.cfg.Schedules})
+
+	orphans.AddLoop(set, orphans.Config{Live: p.live, Cached: p.cached, State: set.State, Inventory: peers.Inventory,
+		Spans: p.spans, Logger: p.cfg.Logger})
 
 	defer p.metrics.bucketUp.Reset()
 	bucketcheck.AddLoops(set, bucketcheck.Config{Live: p.live, Cached: p.cached, Access: peers, State: set.State,

@@ -9,13 +9,14 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/remora-storage/remora/cmd/internal/admin"
+	"github.com/remora-storage/remora/cmd/internal/doctor"
 	"github.com/remora-storage/remora/cmd/internal/progress"
 	"github.com/remora-storage/remora/cmd/internal/snapshotcli"
 )
 
 func snapshotCommand() *cobra.Command {
 	return snapshotcli.Tree(snapshotCreateCommand(), snapshotListCommand(), snapshotShowCommand(), snapshotDiffCommand(),
-		snapshotDeleteCommand(), restoreCommand(), snapshotRevertCommand())
+		snapshotDeleteCommand(), restoreCommand(), snapshotRevertCommand(), snapshotCoverageCommand())
 }
 
 // connection is the cluster that a command of package snapshotcli works on.
@@ -51,7 +52,7 @@ VOLUME.remora.dev/from: "@NAME".`,
 			wait = 0
 		}
 		if r.Group == nil {
-			return in.SnapshotVolume(c.Context(), r.Volume, r.Name, wait)
+			return in.SnapshotVolume(c.Context(), r.Volume, r.Name, r.Full, wait)
 		}
 		return in.CreateSnapshot(c.Context(), r.Name, *r.Group, wait)
 	})
@@ -62,16 +63,48 @@ VOLUME.remora.dev/from: "@NAME".`,
 
 func snapshotListCommand() *cobra.Command {
 	var in connection
-	var all bool
-	help := snapshotcli.Help{Example: "  kubectl remora snapshot list -n shop\n  kubectl remora snapshot list data-db-0 -n shop -o json"}
+	var all, deleted bool
+	help := snapshotcli.Help{
+		Long: `List the snapshots of a namespace, or those of a volume.
+
+If the namespace was deleted, the controller reads its snapshots from the buckets. That needs an
+administrator's permissions.`,
+		Example: `  kubectl remora snapshot list -n shop
+  kubectl remora snapshot list data-db-0 -n shop -o json
+  kubectl remora snapshot list --deleted-namespaces`,
+	}
 	c := snapshotcli.ListCommand(help, func(c *cobra.Command, volume string, asJSON bool) error {
-		if all {
+		if deleted {
+			return in.OrphanedSnapshots(c.Context(), volume, asJSON)
+		} else if all {
 			in.Namespace = ""
 		}
 		return in.Snapshots(c.Context(), volume, asJSON)
 	})
 	c.Flags().BoolVarP(&all, "all-namespaces", "A", false, "list snapshots in all namespaces")
-	return in.addTo(c)
+	c.Flags().BoolVar(&deleted, "deleted-namespaces", false, "list the snapshots that deleted namespaces have left in the buckets")
+	in.addTo(c).MarkFlagsMutuallyExclusive("deleted-namespaces", "namespace")
+	return c
+}
+
+func snapshotCoverageCommand() *cobra.Command {
+	c := &cobra.Command{Use: "coverage", Args: cobra.NoArgs, Short: "List the volumes that have no snapshot, or an overdue one",
+		Long: `List the volumes that have no stored snapshot, or whose scheduled snapshot is overdue, with the reason
+(docs/snapshots.md). It covers all namespaces, unless you name one. Volumes that have no data of their
+own, such as claims that were never mounted and standbys, are not counted.`,
+		Example: "  kubectl remora snapshot coverage\n  kubectl remora snapshot coverage -n shop --all -o json"}
+	everywhere := c.Flags().BoolP("all-namespaces", "A", false, "check all namespaces, which is the default without -n")
+	all := c.Flags().Bool("all", false, "also list the volumes whose snapshots are current")
+	output := c.Flags().StringP("output", "o", "text", "output `FORMAT`: text or json")
+	return inCluster(c, func(ctx context.Context, in *admin.Cluster, _ []string) error {
+		if err := doctor.CheckFormat(*output); err != nil {
+			return err
+		}
+		if *everywhere || !c.Flags().Changed("namespace") {
+			in.Namespace = ""
+		}
+		return in.Coverage(ctx, *all, *output == "json")
+	})
 }
 
 func snapshotShowCommand() *cobra.Command {
@@ -95,12 +128,33 @@ func snapshotDeleteCommand() *cobra.Command {
 	var in connection
 	help := snapshotcli.Help{
 		Long: `Delete a snapshot from the bucket. This cannot be undone. A snapshot of several volumes can only be
-deleted as a whole, by its NAME.`,
-		Example: "  kubectl remora snapshot delete monday -n shop\n  kubectl remora snapshot delete data-db-0@1 -n shop",
+deleted as a whole, by its NAME.
+
+An administrator can also delete the snapshots of a deleted namespace, by NAME or with --all. If
+another cluster uses the same bucket and has a namespace of that name, these are its snapshots too.`,
+		Example: `  kubectl remora snapshot delete monday -n shop
+  kubectl remora snapshot delete data-db-0@1 -n shop
+  kubectl remora snapshot delete --all -n former-shop`,
 	}
 	c := snapshotcli.DeleteCommand(help, func(c *cobra.Command, snapshot string) error {
 		return in.DeleteSnapshot(c.Context(), snapshot)
 	})
+	all := c.Flags().Bool("all", false, "delete all snapshots of the deleted namespace that -n names")
+	checkOne, deleteOne := c.Args, c.RunE
+	c.Args = func(c *cobra.Command, args []string) error {
+		if !*all {
+			return checkOne(c, args)
+		} else if len(args) > 0 || !c.Flags().Changed("namespace") {
+			return fmt.Errorf("--all needs the deleted namespace, and no snapshot: %s --all -n former-shop", c.CommandPath())
+		}
+		return nil
+	}
+	c.RunE = func(c *cobra.Command, args []string) error {
+		if *all {
+			return in.DeleteOrphanedSnapshots(c.Context())
+		}
+		return deleteOne(c, args)
+	}
 	return progress.Wrap(in.addTo(c), "deleting")
 }
 

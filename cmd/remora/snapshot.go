@@ -17,7 +17,6 @@ func snapshotCommand() *cobra.Command {
 
 func snapshotCreateCommand() *cobra.Command {
 	var g groupFlags
-	var full bool
 	help := snapshotcli.Help{
 		Long: `Take a snapshot of a volume and upload it to the bucket.
 
@@ -37,16 +36,15 @@ from the same point in time. Only a group can have hooks, and Ctrl-C cancels a g
 	cmd := snapshotcli.CreateCommand(help, func(cmd *cobra.Command, r snapshotcli.CreateRequest) error {
 		switch {
 		case r.Group == nil:
-			return createSnapshot(cmd, dev.Snapshots{Dir: g.dir, Volume: g.qualify(r.Volume)}, r.Name, full, r.NoWait)
-		case full || r.NoWait: // this process records a group in the bucket, after the uploads
-			return fmt.Errorf("--no-wait and --full are not allowed with -l or --volume in dev mode; remove the flag, "+
+			return createSnapshot(cmd, dev.Snapshots{Dir: g.dir, Volume: g.qualify(r.Volume)}, r.Name, r.Full, r.NoWait)
+		case r.NoWait: // this process records a group in the bucket, after the uploads
+			return fmt.Errorf("--no-wait is not allowed with -l or --volume in dev mode; remove the flag, "+
 				"or snapshot a single volume: remora snapshot create VOLUME --name %s", r.Name)
 		}
 		return g.createGroup(cmd, r.Name, *r.Group)
 	})
 	g.namespaceFlag(cmd)
 	cmd.Flags().StringVar(&g.dir, "dir", defaultDir, runningDirUsage)
-	cmd.Flags().BoolVar(&full, "full", false, "upload all data instead of reusing data that is already in the bucket")
 	return progress.Wrap(cmd, "taking the snapshot")
 }
 

@@ -91,7 +91,7 @@ func (s *Schedule) Due(last, now time.Time) (at time.Time, due bool) {
 
 // SnapshotName returns the name of the snapshot that a schedule takes at the given time.
 func SnapshotName(schedule string, at time.Time) string {
-	return schedule + at.UTC().Format("-20060102-150405")
+	return schedule + at.UTC().Format(stamp)
 }
 
 // Kept reports for each snapshot whether it is retained. times must be sorted oldest first.

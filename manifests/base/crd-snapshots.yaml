@@ -69,6 +69,10 @@ spec:
                 items:
                   type: string
                 type: array
+              full:
+                description: Full uploads all data, instead of reusing data that is
+                  already in the bucket.
+                type: boolean
               hooks:
                 description: |-
                   Hooks run commands before and after the snapshot. They require permission to exec into the
@@ -392,6 +396,10 @@ spec:
                 items:
                   type: string
                 type: array
+              full:
+                description: Full uploads all data, instead of reusing data that is
+                  already in the bucket.
+                type: boolean
               hooks:
                 description: |-
                   Hooks run commands before and after the snapshot. They require permission to exec into the

@@ -307,14 +307,57 @@ spec:
                     type: object
                 type: object
               snapshots:
-                description: Snapshots configures the retention of snapshots in the
-                  bucket.
+                description: Snapshots configures the schedule and the retention of
+                  snapshots.
                 properties:
                   keep:
-                    description: Keep is how many of a volume's newest snapshots are
-                      retained. Unset means all.
+                    description: |-
+                      Keep is how many of a volume's newest snapshots are retained, not counting scheduled ones. Unset
+                      means all.
                     minimum: 1
                     type: integer
+                  retention:
+                    description: |-
+                      Retention selects the scheduled snapshots that are retained for each volume. Unset means the last
+                      keep, and a schedule needs one of the two.
+                    minProperties: 1
+                    properties:
+                      daily:
+                        description: Count is a number of snapshots.
+                        maximum: 1000
+                        minimum: 1
+                        type: integer
+                      hourly:
+                        description: Count is a number of snapshots.
+                        maximum: 1000
+                        minimum: 1
+                        type: integer
+                      last:
+                        description: Count is a number of snapshots.
+                        maximum: 1000
+                        minimum: 1
+                        type: integer
+                      monthly:
+                        description: Count is a number of snapshots.
+                        maximum: 1000
+                        minimum: 1
+                        type: integer
+                      weekly:
+                        description: Count is a number of snapshots.
+                        maximum: 1000
+                        minimum: 1
+                        type: integer
+                    type: object
+                  schedule:
+                    description: |-
+                      Schedule snapshots every volume of the class, in all namespaces. It uses CronJob syntax: "0 3 * * *",
+                      "@hourly", "@every 10m". Empty means never.
+                    type: string
+                  timeZone:
+                    description: |-
+                      TimeZone applies to the schedule and to the periods in retention, such as "Europe/Berlin".
+                      Default: UTC.
+                    type: string
                 type: object
               standby:
                 description: Standby lets other clusters follow the volumes. It needs

@@ -59,6 +59,10 @@ spec:
       name: Operation
       priority: 1
       type: string
+    - jsonPath: .status.backup.recoveryPoint
+      name: Recovery point
+      priority: 1
+      type: date
     name: v1alpha1
     schema:
       openAPIV3Schema:
@@ -244,6 +248,45 @@ spec:
                 items:
                   type: string
                 type: array
+              backup:
+                description: Backup has the volume's newest recovery point, and the
+                  schedule that covers the volume.
+                properties:
+                  deadline:
+                    description: Deadline is the time after which the volume is overdue,
+                      unless it gets a newer recovery point.
+                    format: date-time
+                    type: string
+                  lastScheduleTime:
+                    description: |-
+                      LastScheduleTime is the scheduled time of the newest Snapshot that the class's schedule has
+                      requested. Before the first one, it is the time from which that schedule has covered the volume.
+                    format: date-time
+                    type: string
+                  message:
+                    description: Message explains why the schedules do not give the
+                      volume a newer recovery point.
+                    type: string
+                  recoveryPoint:
+                    description: RecoveryPoint is the point in time of the volume's
+                      newest stored snapshot.
+                    format: date-time
+                    type: string
+                  schedule:
+                    description: |-
+                      Schedule is the KIND/NAME of the VolumeClass or SnapshotSchedule that is due first. It is empty if
+                      no schedule covers the volume.
+                    type: string
+                  scheduledSince:
+                    description: ScheduledSince is the time from which any schedule
+                      has covered the volume.
+                    format: date-time
+                    type: string
+                  snapshot:
+                    description: Snapshot is the name of the Snapshot that has the
+                      recovery point.
+                    type: string
+                type: object
               clients:
                 description: Clients lists the pods with remote mounts. It may include
                   pods that have just ended.

@@ -40,6 +40,11 @@ type Pod struct {
 	Volumes    []Volume
 }
 
+// idle reports whether a pod only stands for volumes that nothing uses. No hook runs in such a pod.
+func (p Pod) idle() bool {
+	return len(p.Volumes) > 0 && !slices.ContainsFunc(p.Volumes, func(v Volume) bool { return !v.Idle })
+}
+
 // Volume describes one volume of a Pod.
 type Volume struct {
 	inventory.Volume
@@ -69,6 +74,7 @@ type Snapshot struct {
 
 	Pods      []Pod // the result of Select
 	Hooks     v1alpha1.Hooks
+	Full      bool // upload all data instead of the changes
 	Runtime   Runtime
 	Inventory *inventory.Client
 	// Warn receives errors that do not fail the snapshot, such as a failed after hook or a bucket

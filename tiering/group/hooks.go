@@ -41,7 +41,7 @@ func (s *Snapshot) runHook(ctx context.Context, when string, h v1alpha1.Hook) er
 	defer cancel()
 	var all panics.Group
 	for _, p := range s.Pods {
-		if h.Container != "" && !slices.Contains(p.Containers, h.Container) {
+		if p.idle() || h.Container != "" && !slices.Contains(p.Containers, h.Container) {
 			continue
 		}
 		all.Go(func() error {

@@ -37,7 +37,7 @@ func (s *Snapshot) Take(ctx context.Context) error {
 	}
 	prepared, errHooks := len(s.Hooks.Before) > 0, s.RunAfter(ctx)
 	for _, p := range s.Pods {
-		if prepared && errHooks == nil {
+		if prepared && errHooks == nil && !p.idle() {
 			errHooks = s.Runtime.Undisturbed(ctx, p.Name)
 		}
 	}
@@ -69,7 +69,7 @@ func (s *Snapshot) freeze(ctx context.Context) (err error) {
 	if err == nil {
 		err = s.each(func(p part) error {
 			a, err := s.request(ctx, p, snapshotapi.Request{Op: snapshotapi.Create,
-				Name: s.Name, Schedule: s.Schedule, Hold: holds[p.index].Hold})
+				Name: s.Name, Schedule: s.Schedule, Full: s.Full, Hold: holds[p.index].Hold})
 			s.Members[p.index].Time = a.Time
 			return err
 		})

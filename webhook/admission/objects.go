@@ -53,6 +53,10 @@ func classWarnings(class spec.Class) (all []string) {
 		all = append(all, "spec.snapshots.keep: no snapshots can be taken, because the class has no bucket; "+
 			"fix: add spec.bucket (docs/snapshots.md)")
 	}
+	if class.Scheduled.Schedule != "" && class.Bucket.URL == "" {
+		all = append(all, "spec.snapshots.schedule: no snapshots are taken, because the class has no bucket; "+
+			"fix: add spec.bucket (docs/snapshots.md)")
+	}
 	if (class.EvictAbove > 0 || class.EvictAfter > 0) && class.Bucket.URL == "" {
 		all = append(all, "spec.evictAbove, spec.evictAfter: all data stays on disk, because the class has no bucket; "+
 			"fix: add spec.bucket (docs/cold-data.md)")

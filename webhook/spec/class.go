@@ -56,6 +56,8 @@ type Class struct {
 	TracePolicy *TracePolicy
 	// KeepSnapshots is the number of snapshots retained per volume. Zero means all.
 	KeepSnapshots int
+	// Scheduled is spec.snapshots if that has a schedule, and otherwise zero; see NewClassSchedule.
+	Scheduled v1alpha1.SnapshotPolicy
 	// EvictAbove is the number of bytes of data that each replica keeps on its disk. Zero means no
 	// limit.
 	EvictAbove int64
@@ -141,6 +143,7 @@ func NewClass(name string, s v1alpha1.VolumeClassSpec) (Class, []Problem) {
 	ps = append(ps, c.setSizes(s)...)
 	ps = append(ps, c.setTrace(s.Trace)...)
 	ps = append(ps, c.setKeep(s.Snapshots.Keep)...)
+	ps = append(ps, c.setSchedule(s.Snapshots)...)
 	ps = append(ps, c.setEvictAbove(s.EvictAbove)...)
 	ps = append(ps, c.setEvictAfter(s.EvictAfter)...)
 	ps = append(ps, c.setShip(s)...)

@@ -76,38 +76,55 @@ const KeepExample = "write for example keep: {hourly: 24, daily: 7, weekly: 4}"
 func NewSchedule(o *v1alpha1.SnapshotSchedule) (*schedule.Schedule, []Problem) {
 	s := o.Spec
 	ps := CheckSnapshot(s.SnapshotSpec)
-	bad := func(key, value, what, allowed, fix string) {
-		ps = append(ps, Problem{Key: key, Value: value, HasValue: value != "", What: what, Allowed: allowed, Fix: fix})
-	}
 	if len(validation.IsDNS1123Label(o.Name)) > 0 {
-		bad("metadata.name", o.Name, "is not a DNS label", "at most 63 lowercase letters, digits and -",
-			`use, for example, "nightly"`)
+		ps = append(ps, Problem{Key: "metadata.name", Value: o.Name, HasValue: o.Name != "", What: "is not a DNS label",
+			Allowed: "at most 63 lowercase letters, digits and -", Fix: `use, for example, "nightly"`})
+	}
+	parsed, more := timing{prefix: "spec.", keepField: "keep", keepExample: KeepExample,
+		schedule: s.Schedule, zone: s.TimeZone, keep: s.Keep}.parse()
+	return parsed, append(ps, more...)
+}
+
+const (
+	maxCount      = 1000 // of each retention rule
+	scheduleForms = "minute, hour, day, month and weekday; @hourly, @daily, @weekly; @every 10m"
+)
+
+// timing holds the fields that a SnapshotSchedule and the schedule of a class have in common.
+type timing struct {
+	prefix, keepField, keepExample string // for problems
+	schedule, zone                 string
+	keep                           v1alpha1.Keep
+}
+
+func (t timing) parse() (_ *schedule.Schedule, ps []Problem) {
+	bad := func(field, value, what, allowed, fix string) {
+		ps = append(ps, Problem{Key: t.prefix + field, Value: value, HasValue: value != "", What: what, Allowed: allowed, Fix: fix})
 	}
 	count := func(field string, n *v1alpha1.Count) int {
 		if n == nil {
 			return 0
 		}
-		if *n < 1 || *n > 1000 {
-			bad("spec.keep."+field, fmt.Sprint(*n), "is out of range", "from 1 to 1000", "correct it, or omit the field")
+		if *n < 1 || *n > maxCount {
+			bad(t.keepField+"."+field, fmt.Sprint(*n), "is out of range", "from 1 to 1000", "correct it, or omit the field")
 		}
 		return int(*n)
 	}
-	k := s.Keep
+	k := t.keep
 	keep := schedule.Keep{Last: count("last", k.Last), Hourly: count("hourly", k.Hourly),
 		Daily: count("daily", k.Daily), Weekly: count("weekly", k.Weekly), Monthly: count("monthly", k.Monthly)}
 	if k == (v1alpha1.Keep{}) {
-		bad("spec.keep", "", "would keep no snapshot", "last, hourly, daily, weekly, monthly", KeepExample)
+		bad(t.keepField, "", "would keep no snapshot", "last, hourly, daily, weekly, monthly", t.keepExample)
 	}
-	zone, err := time.LoadLocation(s.TimeZone)
+	zone, err := time.LoadLocation(t.zone)
 	if err != nil || zone == time.Local {
 		zone = time.UTC
-		bad("spec.timeZone", s.TimeZone, "is not a time zone", "a name of the tz database",
+		bad("timeZone", t.zone, "is not a time zone", "a name of the tz database",
 			`use, for example, "Europe/Berlin", or omit the field for UTC`)
 	}
-	parsed, err := schedule.Parse(s.Schedule, zone, keep)
+	parsed, err := schedule.Parse(t.schedule, zone, keep)
 	if err != nil {
-		bad("spec.schedule", s.Schedule, err.Error(),
-			"minute, hour, day, month and weekday; @hourly, @daily, @weekly; @every 10m", `use, for example, "0 3 * * *"`)
+		bad("schedule", t.schedule, err.Error(), scheduleForms, `use, for example, "0 3 * * *"`)
 	}
 	return parsed, ps
 }

@@ -28,6 +28,7 @@ import (
 // +kubebuilder:printcolumn:name=Nodes,type=string,JSONPath=.status.summary.nodes,priority=1
 // +kubebuilder:printcolumn:name=Phase,type=string,JSONPath=.status.phase,priority=1
 // +kubebuilder:printcolumn:name=Operation,type=string,JSONPath=.status.operation.kind,priority=1
+// +kubebuilder:printcolumn:name="Recovery point",type=date,JSONPath=.status.backup.recoveryPoint,priority=1
 type Volume struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata,omitempty"`

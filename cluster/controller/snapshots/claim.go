@@ -14,11 +14,14 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/internal/datasource"
 	"github.com/remora-storage/remora/cluster/controller/internal/protection"
+	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/group"
 	"github.com/remora-storage/remora/tiering/inventory"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/volume"
+	"github.com/remora-storage/remora/webhook"
+	"github.com/remora-storage/remora/webhook/spec"
 )
 
 // A Snapshot of claims addresses replicas instead of pods. The node plugin delivers its requests to
@@ -35,11 +38,12 @@ func (p *pods) chooseClaims(ctx context.Context, s v1alpha1.SnapshotSpec) (chose
 		if o == nil {
 			return nil, "", p.explainUnbound(name)
 		}
-		first, class = cmp.Or(first, name), cmp.Or(class, o.Spec.Class)
+		own := bucketClass(p.State(), o)
+		first, class = cmp.Or(first, name), cmp.Or(class, own)
 		d := p.admit(ctx, o)
-		switch url := p.classes[o.Spec.Class].Bucket.URL; {
+		switch url := p.classes[own].Bucket.URL; {
 		case url == "":
-			return nil, "", fmt.Errorf("claim %s has no bucket: give class %s a spec.bucket, and restart the claim's pods", name, o.Spec.Class)
+			return nil, "", fmt.Errorf("claim %s has no bucket: give class %s a spec.bucket, and restart the claim's pods", name, own)
 		case url != p.classes[class].Bucket.URL:
 			return nil, "", fmt.Errorf("claims %s and %s use different buckets, but all volumes of a snapshot must use the same bucket", first, name)
 		case d.Verdict == volume.Refuse:
@@ -49,7 +53,7 @@ func (p *pods) chooseClaims(ctx context.Context, s v1alpha1.SnapshotSpec) (chose
 		case slices.ContainsFunc(slices.Collect(maps.Values(p.replicas)), func(a replicaAddress) bool { return a.volume == o.Name }):
 			continue
 		}
-		more, err := p.chooseClaim(ctx, name, o, len(s.Hooks.Before)+len(s.Hooks.After) > 0)
+		more, err := p.chooseClaim(ctx, name, o, hasHooks(s))
 		if err != nil {
 			return nil, "", err
 		}
@@ -107,11 +111,27 @@ func (p *pods) chooseClaim(ctx context.Context, name string, o *v1alpha1.VolumeO
 		return []group.Pod{d}, nil
 	}
 	pod := p.byName[o.Status.OwnerPod]
-	if !p.hasOwner(o) || pod.Status.Phase != corev1.PodRunning || pod.DeletionTimestamp != nil {
+	// A pod whose application cannot start is Pending, but its sidecar serves the volume.
+	if !p.hasOwner(o) || pod.DeletionTimestamp != nil || pod.Status.Phase != corev1.PodRunning && (hooks || !sidecarStarted(pod)) {
 		return nil, notRunning("the pod of claim %s is not running", name)
 	}
 	p.replicas[name] = replicaAddress{pod.Spec.NodeName, o.Name}
 	return []group.Pod{d}, nil
+}
+
+func sidecarStarted(pod *corev1.Pod) bool {
+	return slices.ContainsFunc(pod.Status.InitContainerStatuses, func(c corev1.ContainerStatus) bool {
+		return c.Name == webhook.ContainerName && c.State.Running != nil && c.Started != nil && *c.Started
+	})
+}
+
+// bucketClass returns the class whose bucket gets the snapshots of a volume. While a pod uses an
+// annotated volume, that is the class which the pod names.
+func bucketClass(s *rules.State, o *v1alpha1.VolumeObject) string {
+	if pod := s.Owner(o); pod != nil && o.Spec.Claim == "" {
+		return cmp.Or(spec.BucketUsesOf(pod)[o.Labels[spec.Domain+"/volume"]].Class, o.Spec.Class)
+	}
+	return o.Spec.Class
 }
 
 // chooseClients is chooseClaim for a volume that is shared across nodes. The hooks run in all of its pods.
@@ -133,8 +153,8 @@ func (p *pods) chooseClients(o *v1alpha1.VolumeObject, v group.Volume) (chosen [
 
 // checkIdle returns an error unless the volumes that were frozen without a hold have had no pod since they
 // were chosen. Otherwise the members of a group could have different points in time.
-func (p *pods) checkIdle(ctx context.Context) error {
-	if len(p.replicas) < 2 {
+func (p *pods) checkIdle(ctx context.Context, members int) error {
+	if members < 2 {
 		return nil
 	}
 	for _, was := range p.idle {

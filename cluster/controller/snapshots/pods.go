@@ -145,10 +145,16 @@ func (p *pods) choose(ctx context.Context, s v1alpha1.SnapshotSpec) (chosen []gr
 	if len(s.AllClaims()) > 0 {
 		return p.chooseClaims(ctx, s)
 	}
+	var waiting []*corev1.Pod
 	for _, name := range slices.Sorted(maps.Keys(p.byName)) {
-		if d := p.describe(p.byName[name]); len(d.Volumes) > 0 {
+		if pod := p.byName[name]; wholeNamespace(s) && pod.Status.Phase != corev1.PodRunning {
+			waiting = append(waiting, pod)
+		} else if d := p.describe(pod); len(d.Volumes) > 0 {
 			chosen = append(chosen, d)
 		}
+	}
+	if len(chosen) == 0 && len(waiting) > 0 {
+		return nil, "", notRunning("pod %s is not running", waiting[0].Name)
 	}
 	if chosen, err = group.Select(s, chosen); err != nil {
 		return nil, "", transientError{err}
@@ -156,8 +162,7 @@ func (p *pods) choose(ctx context.Context, s v1alpha1.SnapshotSpec) (chosen []gr
 	for _, d := range chosen {
 		pod := p.byName[d.Name]
 		// A further client of a shared volume lists no volume, but runs the hooks.
-		if len(d.Volumes) == 0 && len(s.Hooks.Before)+len(s.Hooks.After) > 0 &&
-			(pod.Status.Phase != corev1.PodRunning || pod.DeletionTimestamp != nil) {
+		if len(d.Volumes) == 0 && hasHooks(s) && (pod.Status.Phase != corev1.PodRunning || pod.DeletionTimestamp != nil) {
 			return nil, "", notRunning("pod %s is not running", pod.Name)
 		}
 		for _, v := range d.Volumes {
@@ -173,6 +178,9 @@ func (p *pods) choose(ctx context.Context, s v1alpha1.SnapshotSpec) (chosen []gr
 				return nil, "", notRunning("pod %s is not running", pod.Name)
 			}
 		}
+	}
+	if chosen, err = p.addWaiting(ctx, s, chosen, waiting, class); err != nil {
+		return nil, "", err
 	}
 	return chosen, class, p.checkWorkloads(ctx, s)
 }
@@ -200,6 +208,11 @@ func (p *pods) checkWorkloads(ctx context.Context, s v1alpha1.SnapshotSpec) erro
 			have[workload][pod.Name] = true
 		} else if len(s.Volumes) == 0 || slices.Contains(s.Volumes, o.Labels[spec.Domain+"/volume"]) {
 			incomplete[workload] = true // a pod is missing, or the workload was scaled down
+		}
+	}
+	for _, pod := range p.byName { // also count the pods that have never started, and so own no volume
+		if by := metav1.GetControllerOf(pod); wholeNamespace(s) && by != nil && have[by.Kind+"/"+by.Name] != nil {
+			have[by.Kind+"/"+by.Name][pod.Name] = true
 		}
 	}
 	maps.DeleteFunc(incomplete, func(_ string, check bool) bool { return !check })

@@ -36,9 +36,8 @@ func TestOnlyAFullBucketPrunesDuringAnUpload(t *testing.T) {
 			require.NoError(t, w.save(t.Context(), o, v1alpha1.SnapshotUploading))
 			w.groupOf(t.Context(), o, nil).Warn(c.warning)
 
-			schedule := &v1alpha1.SnapshotSchedule{ObjectMeta: metav1.ObjectMeta{UID: "schedule"}}
-			w.pruneIfFull(t.Context(), schedule, []*v1alpha1.Snapshot{w.snapshot("next")})
-			_, pruned := w.pruned.Load(schedule.UID)
+			w.pruneIfFull(t.Context(), "shop", "nightly", []*v1alpha1.Snapshot{w.snapshot("next")})
+			_, pruned := w.pruned.Load("shop/nightly")
 			require.Equal(t, c.prunes, pruned)
 		})
 	}

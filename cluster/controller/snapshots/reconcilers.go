@@ -16,12 +16,14 @@ import (
 	"github.com/remora-storage/remora/cluster/controller/internal/loops"
 )
 
-// AddLoops adds the reconcilers of Snapshots and schedules, and the one that lists the snapshots in the
-// buckets. The returned function has the buckets of a namespace listed again.
+// AddLoops adds the reconcilers of Snapshots, schedules and recovery points, and the one that lists the
+// snapshots in the buckets. The returned function has the buckets of a namespace listed again.
 func AddLoops(set *loops.Set, cfg Config) (listAgain func(namespace string)) {
 	r := &runner{Config: cfg, imports: loops.NewTrigger(set, locationsInUse)}
 	loops.Add(set, "snapshot", loops.ManyWorkers, r.reconcileSnapshot, r.snapshotEvents())
 	loops.Add(set, "schedule", loops.FewWorkers, r.reconcileSchedule, r.scheduleEvents()...)
+	loops.Add(set, "coverage", loops.FewWorkers, r.reconcileCoverage, r.coverageEvents(set)...)
+	set.Observe(cfg.Metrics.volumes.state.Store)
 	r.imports.Poll("import", loops.FewWorkers, 0, r.mirror)
 	return r.listAgain
 }

@@ -3,7 +3,6 @@ package snapshots
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
@@ -15,7 +14,6 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/internal/schedule"
-	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
@@ -86,7 +84,7 @@ func (r *runner) followSchedule(ctx context.Context, o *v1alpha1.SnapshotSchedul
 			}
 		}
 	}
-	r.pruneIfFull(ctx, o, made)
+	r.pruneIfFull(ctx, o.Namespace, o.Name, made)
 	latest, failed := lastProblem(made)
 	if err != nil {
 		latest, failed = rules.OneLine(err), true
@@ -140,65 +138,4 @@ func (r *runner) create(ctx context.Context, o *v1alpha1.SnapshotSchedule, at ti
 		_ = r.deleteObject(ctx, old) // retried with the next snapshot
 	}
 	return err
-}
-
-// pruneIfFull applies spec.keep once a minute while a snapshot of the schedule waits for space in the
-// bucket. Otherwise lowering spec.keep could not free any, because pruning follows a stored snapshot.
-func (r *runner) pruneIfFull(ctx context.Context, o *v1alpha1.SnapshotSchedule, made []*v1alpha1.Snapshot) {
-	i := slices.IndexFunc(made, func(s *v1alpha1.Snapshot) bool {
-		return s.Status.Phase == v1alpha1.SnapshotUploading && s.Status.EffectiveReason() == v1alpha1.SnapshotBucketFull
-	})
-	if i < 0 {
-		r.pruned.Delete(o.UID)
-		return
-	}
-	if last, ok := r.pruned.Load(o.UID); ok && time.Since(last.(time.Time)) < time.Minute {
-		return
-	}
-	r.pruned.Store(o.UID, time.Now())
-	if err := r.prune(ctx, made[i]); err != nil && ctx.Err() == nil {
-		r.Logger.Warn("cannot prune snapshots in a full bucket, retrying", "schedule", o.Name, "err", err)
-	}
-}
-
-// prune deletes the snapshots that the schedule of the given Snapshot no longer keeps.
-func (r *runner) prune(ctx context.Context, stored *v1alpha1.Snapshot) error {
-	var o v1alpha1.SnapshotSchedule
-	key := client.ObjectKey{Namespace: stored.Namespace, Name: stored.Labels[v1alpha1.LabelSchedule]}
-	if err := r.Cached.Get(ctx, key, &o); err != nil {
-		return client.IgnoreNotFound(err)
-	}
-	times, problems := spec.NewSchedule(&o)
-	if len(problems) > 0 || o.Spec.Suspend {
-		return nil
-	}
-	at := location{o.Namespace, stored.Status.Class}
-	deleted, err := r.inventory(at).Prune(ctx, o.Name, times, func(id pack.Volume) bool {
-		return slices.ContainsFunc(r.State().Volumes, func(v *v1alpha1.VolumeObject) bool { return v.ID() == string(id) })
-	})
-	if err != nil {
-		r.warn(ctx, &o, "PruneFailed", fmt.Errorf("cannot prune snapshots, retrying after the next snapshot: %w", err))
-	}
-	for _, name := range deleted {
-		r.Record(ctx, &o, rules.Event{Reason: "SnapshotDeleted", Message: name + " was pruned according to spec.keep"})
-	}
-	return r.mirror(ctx, at)
-}
-
-// pruneByClass applies snapshots.keep of the class after a Snapshot without a schedule is stored.
-func (r *runner) pruneByClass(ctx context.Context, stored *v1alpha1.Snapshot) error {
-	keep := r.State().Classes[stored.Status.Class].Snapshots.Keep
-	if keep == nil || *keep < 1 {
-		return nil
-	}
-	at := location{stored.Namespace, stored.Status.Class}
-	deleted, err := r.inventory(at).PruneUnscheduled(ctx, *keep)
-	if err != nil {
-		r.warn(ctx, stored, "PruneFailed", fmt.Errorf("cannot prune snapshots, retrying after the next snapshot: %w", err))
-	}
-	for _, name := range deleted {
-		r.Record(ctx, stored, rules.Event{Reason: "SnapshotDeleted",
-			Message: name + " was pruned according to snapshots.keep of class " + at.class})
-	}
-	return r.mirror(ctx, at)
 }

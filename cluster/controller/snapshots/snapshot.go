@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"go.opentelemetry.io/otel/trace"
-	"golang.org/x/sync/semaphore"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -150,6 +149,7 @@ func (r *runner) fail(ctx context.Context, o *v1alpha1.Snapshot, why error) erro
 	o.Status = v1alpha1.SnapshotStatus{Phase: o.Status.Phase, Message: rules.OneLine(why)}
 	if !errors.Is(why, errSnapshotDeleted) {
 		r.warn(context.WithoutCancel(ctx), o, "SnapshotFailed", why)
+		r.snapshotRest(ctx, o)
 	}
 	return r.save(ctx, o, v1alpha1.SnapshotFailed)
 }
@@ -161,14 +161,11 @@ func (r *runner) take(ctx context.Context, o *v1alpha1.Snapshot) (*group.Snapsho
 	if done, err := r.storeUnmounted(ctx, o); done || err != nil {
 		return nil, err
 	}
-	// Take one snapshot at a time per namespace, because one snapshot's after hook could undo
-	// another's before hook.
-	stored, _ := r.taking.LoadOrStore(o.Namespace, semaphore.NewWeighted(1))
-	turn := stored.(*semaphore.Weighted)
-	if err := turn.Acquire(ctx, 1); err != nil {
+	endTurn, err := r.awaitTurn(ctx, o)
+	if err != nil {
 		return nil, err
 	}
-	defer turn.Release(1)
+	defer endTurn()
 	defer workers.SuspendDeadline(ctx)() // an interruption would fail the snapshot
 	pods := r.podsOf(o.Namespace)
 	chosen, class, err := pods.choose(ctx, o.Spec)
@@ -181,6 +178,18 @@ func (r *runner) take(ctx context.Context, o *v1alpha1.Snapshot) (*group.Snapsho
 	case err != nil:
 		return nil, r.fail(ctx, o, err)
 	}
+	unlock, err := r.lockVolumes(o.Name, chosen)
+	if err != nil {
+		o.Status.Message = rules.OneLine(err)
+		return nil, cmp.Or(r.save(ctx, o, v1alpha1.SnapshotPending), err)
+	}
+	defer unlock()
+	return r.freeze(ctx, o, pods, chosen, class)
+}
+
+// freeze runs the hooks and freezes the chosen volumes.
+func (r *runner) freeze(ctx context.Context, o *v1alpha1.Snapshot, pods *pods, chosen []group.Pod, class string,
+) (_ *group.Snapshot, err error) {
 	o.Status.Class, o.Status.Message = class, ""
 	for _, p := range chosen {
 		for _, v := range p.Volumes {
@@ -197,7 +206,7 @@ func (r *runner) take(ctx context.Context, o *v1alpha1.Snapshot) (*group.Snapsho
 		r.Metrics.held.Observe(g.Held.Seconds())
 	}
 	if err == nil {
-		if err = pods.checkIdle(ctx); err != nil {
+		if err = pods.checkIdle(ctx, len(g.Members)); err != nil {
 			g.Discard(ctx)
 		}
 	}
@@ -222,6 +231,7 @@ func (r *runner) store(ctx context.Context, o *v1alpha1.Snapshot, g *group.Snaps
 		err = fmt.Errorf("VolumeClass %s was deleted or has lost its bucket; fix: restore spec.bucket, and take "+
 			"another snapshot", o.Status.Class)
 	default:
+		r.snapshotRest(ctx, o)
 		err = telemetry.Step(ctx, "snapshot.store", g.Store)
 	}
 	switch {
@@ -252,8 +262,9 @@ func (r *runner) store(ctx context.Context, o *v1alpha1.Snapshot, g *group.Snaps
 }
 
 func (r *runner) groupOf(ctx context.Context, o *v1alpha1.Snapshot, in *pods) *group.Snapshot {
-	return &group.Snapshot{Hooks: o.Spec.Hooks, Runtime: in, Inventory: r.inventory(location{o.Namespace, o.Status.Class}),
-		Group: inventory.Group{Name: o.Name, Schedule: o.Labels[v1alpha1.LabelSchedule]},
+	return &group.Snapshot{Hooks: o.Spec.Hooks, Full: o.Spec.Full, Runtime: in,
+		Inventory: r.inventory(location{o.Namespace, o.Status.Class}),
+		Group:     inventory.Group{Name: o.Name, Schedule: o.Labels[v1alpha1.LabelSchedule]},
 		Warn: func(err error) {
 			r.warn(ctx, o, "SnapshotWarning", err)
 			if !hasLastingWarning(o) {

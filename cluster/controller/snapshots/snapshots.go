@@ -5,12 +5,16 @@
 // deletes no data. A Snapshot's phase tells the next controller where to
 // resume. When idle, the package reads only the cache, and each bucket once a
 // minute.
+//
+// The schedule of a VolumeClass has no object in a namespace. coverage.go describes how it creates
+// Snapshots, and how each Volume gets its recovery point.
 package snapshots
 
 import (
 	"context"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -45,6 +49,7 @@ type Config struct {
 type Metrics struct {
 	lastSuccess *prometheus.GaugeVec
 	held        prometheus.Histogram
+	volumes     *volumeMetrics
 }
 
 // NewMetrics creates the metrics and registers them with r.
@@ -57,21 +62,27 @@ func NewMetrics(r prometheus.Registerer) Metrics {
 		held: prometheus.NewHistogram(prometheus.HistogramOpts{Name: "remora_controller_snapshot_hold_seconds",
 			Help:    "Longest time for which a snapshot of several volumes blocked their writes.",
 			Buckets: []float64{.01, .03, .1, .3, 1, 3, 10}}),
+		volumes: &volumeMetrics{},
 	}
-	r.MustRegister(m.lastSuccess, m.held)
+	r.MustRegister(m.lastSuccess, m.held, m.volumes)
 	return m
 }
 
 // Reset drops the series that only the leader may report.
-func (m Metrics) Reset() { m.lastSuccess.Reset() }
+func (m Metrics) Reset() {
+	m.lastSuccess.Reset()
+	m.volumes.state.Store(nil)
+}
 
 const requestTimeout = 10 * time.Second
 
 type runner struct {
 	Config
-	active  sync.Map // UID of a Snapshot that is being reconciled, to context.CancelCauseFunc
-	taking  sync.Map // namespace to *semaphore.Weighted
-	pruned  sync.Map // schedule UID to the time.Time of its last pruneIfFull
+	active  sync.Map                  // UID of a Snapshot that is being reconciled, to context.CancelCauseFunc
+	taking  sync.Map                  // namespace to *semaphore.Weighted
+	busy    sync.Map                  // ID of a volume that is being frozen, to the name of its Snapshot
+	pruned  sync.Map                  // namespace/series to the time.Time of its last pruneIfFull
+	led     atomic.Pointer[time.Time] // when this controller got its first State as the leader
 	imports *loops.Trigger[location]
 }
 

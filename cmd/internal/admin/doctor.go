@@ -45,7 +45,8 @@ func (c *Cluster) Examine(ctx context.Context) []doctor.Finding {
 		return examineWaiting(ctx, from, s)
 	}
 	// examineWaiting links the claims that examineMachines needs.
-	return slices.Concat(c.examineData(ctx, s), examineWaiting(ctx, from, s), examineMachines(ctx, c.objects, s))
+	return slices.Concat(c.examineData(ctx, s), examineCoverage(ctx, from, s), examineWaiting(ctx, from, s),
+		examineMachines(ctx, c.objects, s))
 }
 
 func unreadable(about string, err error) []doctor.Finding {

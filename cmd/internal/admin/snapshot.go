@@ -27,7 +27,7 @@ import (
 
 // SnapshotVolume is like CreateSnapshot for one Volume or claim. An empty name means the volume's
 // name followed by the current time.
-func (c *Cluster) SnapshotVolume(ctx context.Context, volume, name string, wait time.Duration) error {
+func (c *Cluster) SnapshotVolume(ctx context.Context, volume, name string, full bool, wait time.Duration) error {
 	o, err := c.volumeOrClaim(ctx, volume)
 	if apierrors.IsNotFound(err) {
 		return fmt.Errorf("%w; if %s is the snapshot's name, select pods with -l app=db, or volumes with "+
@@ -43,7 +43,9 @@ func (c *Cluster) SnapshotVolume(ctx context.Context, volume, name string, wait 
 	if err := spec.Join(spec.CheckSnapshotName(name)); err != nil {
 		return err
 	}
-	return c.CreateSnapshot(ctx, name, snapshotSpecOf(o), wait)
+	s := snapshotSpecOf(o)
+	s.Full = full
+	return c.CreateSnapshot(ctx, name, s, wait)
 }
 
 // snapshotSpecOf returns the spec of a Snapshot of one volume.
@@ -119,6 +121,9 @@ func memberName(v v1alpha1.SnapshotVolume) string {
 // first.
 func (c *Cluster) Snapshots(ctx context.Context, volume string, asJSON bool) error {
 	all, err := c.listSnapshots(ctx, volume)
+	if err == nil && len(all) == 0 && c.namespaceIsDeleted(ctx) {
+		return c.listOrphans(ctx, []string{c.Namespace}, volume, asJSON)
+	}
 	switch {
 	case err != nil:
 		return err
@@ -131,6 +136,10 @@ func (c *Cluster) Snapshots(ctx context.Context, volume string, asJSON bool) err
 		c.printLine("There are no Snapshots. Snapshots in a bucket appear once a pod in the namespace uses that bucket's class.")
 		return nil
 	}
+	return c.printSnapshots(all)
+}
+
+func (c *Cluster) printSnapshots(all []foundSnapshot) error {
 	t := tabwriter.NewWriter(c.Out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(t, "NAMESPACE\tNAME\tTIME\tPHASE\tCONSISTENCY\tVOLUMES\tMESSAGE")
 	for _, o := range all {
@@ -203,6 +212,9 @@ func (c *Cluster) DiffSnapshots(ctx context.Context, volume, older, newer string
 // DeleteSnapshot makes the controller delete a snapshot from the bucket, and waits for the
 // deletion. The name may be VOLUME@NAME or VOLUME@N if the snapshot includes no other volume.
 func (c *Cluster) DeleteSnapshot(ctx context.Context, name string) error {
+	if c.namespaceIsDeleted(ctx) {
+		return c.deleteOrphan(ctx, name)
+	}
 	o := &v1alpha1.Snapshot{ObjectMeta: metav1.ObjectMeta{Namespace: c.Namespace, Name: name}}
 	if strings.Contains(name, "@") {
 		found, err := c.findSnapshot(ctx, name)

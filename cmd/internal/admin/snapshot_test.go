@@ -28,7 +28,8 @@ func snapshotCluster(t *testing.T, out io.Writer) *Cluster {
 	o := &v1alpha1.VolumeObject{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "pvc-a", UID: "id",
 		Labels: map[string]string{pvc.LabelUID: "a"}}}
 	o.Spec.Claim, o.Spec.Size = "a", 1<<30
-	objects := []client.Object{o, &storagev1.StorageClass{ObjectMeta: metav1.ObjectMeta{Name: class}, Provisioner: pvc.Driver},
+	objects := []client.Object{o, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop"}},
+		&storagev1.StorageClass{ObjectMeta: metav1.ObjectMeta{Name: class}, Provisioner: pvc.Driver},
 		&corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "a", UID: "a"},
 			Spec: corev1.PersistentVolumeClaimSpec{StorageClassName: &class}}}
 	for name, members := range map[string][]v1alpha1.SnapshotVolume{
@@ -53,8 +54,8 @@ func TestSnapshotCreateListShow(t *testing.T) {
 	require.NotContains(t, out.String(), "single")
 	require.NoError(t, c.ShowSnapshot(t.Context(), "pvc-a@2", false))
 	require.Regexp(t, `volume +a@2, 512`, out.String())
-	require.ErrorContains(t, c.SnapshotVolume(t.Context(), "monday", "", 0), "select pods with -l")
-	require.NoError(t, c.SnapshotVolume(t.Context(), "pvc-a", "", 0))
+	require.ErrorContains(t, c.SnapshotVolume(t.Context(), "monday", "", false, 0), "select pods with -l")
+	require.NoError(t, c.SnapshotVolume(t.Context(), "pvc-a", "", false, 0))
 	require.NoError(t, c.Snapshots(t.Context(), "a", false))
 	require.Regexp(t, `pvc-a-\d{8}-\d{6} .* Pending`, out.String())
 }

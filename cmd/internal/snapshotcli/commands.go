@@ -54,6 +54,7 @@ type CreateRequest struct {
 	Volume string                 // empty for a group
 	Group  *v1alpha1.SnapshotSpec // nil for one volume
 	NoWait bool
+	Full   bool // also set in Group
 }
 
 // CreateCommand returns the command create.
@@ -70,6 +71,7 @@ func CreateCommand(h Help, run func(*cobra.Command, CreateRequest) error) *cobra
 	selection := groupflags.Add(cmd)
 	cmd.Flags().StringVar(&r.Name, "name", "", "`NAME` of the snapshot of VOLUME (default: derived from the current time in UTC)")
 	cmd.Flags().BoolVar(&r.NoWait, "no-wait", false, "exit without waiting for the upload")
+	cmd.Flags().BoolVar(&r.Full, "full", false, "upload all data instead of reusing data that is already in the bucket")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		isGroup, err := groupflags.IsGroup(cmd, args[0])
 		if err != nil {
@@ -83,7 +85,7 @@ func CreateCommand(h Help, run func(*cobra.Command, CreateRequest) error) *cobra
 		if err != nil {
 			return err
 		}
-		r.Name, r.Group = args[0], &group
+		r.Name, r.Group, group.Full = args[0], &group, r.Full
 		return run(cmd, r)
 	}
 	return cmd

@@ -124,6 +124,24 @@ tests:
     exp_alerts:
     - exp_labels: {severity: warning, tenant: shop, schedule: bad}
       exp_annotations: {summary: "Schedule bad has not stored a snapshot for more than a day. For the cause, run kubectl remora snapshot list -n shop."}
+- interval: 5m
+  input_series:
+  - {series: 'remora_controller_volume_recovery_point_timestamp_seconds{tenant="shop",volume="unscheduled"}', values: 0x330}
+  - {series: 'remora_controller_volume_recovery_point_timestamp_seconds{tenant="shop",volume="manual"}', values: 1x330}
+  - {series: 'remora_controller_volume_recovery_point_timestamp_seconds{tenant="shop",volume="weekly"}', values: 0x330}
+  - {series: 'remora_controller_volume_snapshot_deadline_timestamp_seconds{tenant="shop",volume="weekly"}', values: 604800x330}
+  - {series: 'remora_controller_volume_snapshot_deadline_timestamp_seconds{tenant="shop",volume="late"}', values: 93600x330}
+  alert_rule_test:
+  - alertname: RemoraSnapshotOverdue
+    eval_time: 27h
+    exp_alerts:
+    - exp_labels: {severity: warning, tenant: shop, volume: late}
+      exp_annotations: {summary: "The scheduled snapshot of volume late is overdue. For the cause, run kubectl remora snapshot coverage -n shop."}
+  - alertname: RemoraVolumeNotBackedUp
+    eval_time: 27h
+    exp_alerts:
+    - exp_labels: {severity: info, tenant: shop, volume: unscheduled}
+      exp_annotations: {summary: "Volume unscheduled in namespace shop has no snapshot, and no schedule covers it. Set snapshots.schedule in its VolumeClass."}
 - interval: 1m
   input_series:
   - {series: 'remora_controller_bucket_up{class="bad"}', values: 0x30}

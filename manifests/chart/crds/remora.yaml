@@ -70,6 +70,10 @@ spec:
                 items:
                   type: string
                 type: array
+              full:
+                description: Full uploads all data, instead of reusing data that is
+                  already in the bucket.
+                type: boolean
               hooks:
                 description: |-
                   Hooks run commands before and after the snapshot. They require permission to exec into the
@@ -393,6 +397,10 @@ spec:
                 items:
                   type: string
                 type: array
+              full:
+                description: Full uploads all data, instead of reusing data that is
+                  already in the bucket.
+                type: boolean
               hooks:
                 description: |-
                   Hooks run commands before and after the snapshot. They require permission to exec into the
@@ -956,14 +964,57 @@ spec:
                     type: object
                 type: object
               snapshots:
-                description: Snapshots configures the retention of snapshots in the
-                  bucket.
+                description: Snapshots configures the schedule and the retention of
+                  snapshots.
                 properties:
                   keep:
-                    description: Keep is how many of a volume's newest snapshots are
-                      retained. Unset means all.
+                    description: |-
+                      Keep is how many of a volume's newest snapshots are retained, not counting scheduled ones. Unset
+                      means all.
                     minimum: 1
                     type: integer
+                  retention:
+                    description: |-
+                      Retention selects the scheduled snapshots that are retained for each volume. Unset means the last
+                      keep, and a schedule needs one of the two.
+                    minProperties: 1
+                    properties:
+                      daily:
+                        description: Count is a number of snapshots.
+                        maximum: 1000
+                        minimum: 1
+                        type: integer
+                      hourly:
+                        description: Count is a number of snapshots.
+                        maximum: 1000
+                        minimum: 1
+                        type: integer
+                      last:
+                        description: Count is a number of snapshots.
+                        maximum: 1000
+                        minimum: 1
+                        type: integer
+                      monthly:
+                        description: Count is a number of snapshots.
+                        maximum: 1000
+                        minimum: 1
+                        type: integer
+                      weekly:
+                        description: Count is a number of snapshots.
+                        maximum: 1000
+                        minimum: 1
+                        type: integer
+                    type: object
+                  schedule:
+                    description: |-
+                      Schedule snapshots every volume of the class, in all namespaces. It uses CronJob syntax: "0 3 * * *",
+                      "@hourly", "@every 10m". Empty means never.
+                    type: string
+                  timeZone:
+                    description: |-
+                      TimeZone applies to the schedule and to the periods in retention, such as "Europe/Berlin".
+                      Default: UTC.
+                    type: string
                 type: object
               standby:
                 description: Standby lets other clusters follow the volumes. It needs
@@ -1158,6 +1209,10 @@ spec:
       name: Operation
       priority: 1
       type: string
+    - jsonPath: .status.backup.recoveryPoint
+      name: Recovery point
+      priority: 1
+      type: date
     name: v1alpha1
     schema:
       openAPIV3Schema:
@@ -1343,6 +1398,45 @@ spec:
                 items:
                   type: string
                 type: array
+              backup:
+                description: Backup has the volume's newest recovery point, and the
+                  schedule that covers the volume.
+                properties:
+                  deadline:
+                    description: Deadline is the time after which the volume is overdue,
+                      unless it gets a newer recovery point.
+                    format: date-time
+                    type: string
+                  lastScheduleTime:
+                    description: |-
+                      LastScheduleTime is the scheduled time of the newest Snapshot that the class's schedule has
+                      requested. Before the first one, it is the time from which that schedule has covered the volume.
+                    format: date-time
+                    type: string
+                  message:
+                    description: Message explains why the schedules do not give the
+                      volume a newer recovery point.
+                    type: string
+                  recoveryPoint:
+                    description: RecoveryPoint is the point in time of the volume's
+                      newest stored snapshot.
+                    format: date-time
+                    type: string
+                  schedule:
+                    description: |-
+                      Schedule is the KIND/NAME of the VolumeClass or SnapshotSchedule that is due first. It is empty if
+                      no schedule covers the volume.
+                    type: string
+                  scheduledSince:
+                    description: ScheduledSince is the time from which any schedule
+                      has covered the volume.
+                    format: date-time
+                    type: string
+                  snapshot:
+                    description: Snapshot is the name of the Snapshot that has the
+                      recovery point.
+                    type: string
+                type: object
               clients:
                 description: Clients lists the pods with remote mounts. It may include
                   pods that have just ended.

@@ -101,6 +101,18 @@ spec:
       labels: {severity: warning}
       annotations:
         summary: Schedule {{ $labels.schedule }} has not stored a snapshot for more than a day. For the cause, run kubectl remora snapshot list -n {{ $labels.tenant }}.
+    - alert: RemoraSnapshotOverdue
+      expr: time() > max by (tenant, volume) (remora_controller_volume_snapshot_deadline_timestamp_seconds)
+      for: 10m
+      labels: {severity: warning}
+      annotations:
+        summary: The scheduled snapshot of volume {{ $labels.volume }} is overdue. For the cause, run kubectl remora snapshot coverage -n {{ $labels.tenant }}.
+    - alert: RemoraVolumeNotBackedUp
+      expr: max by (tenant, volume) (remora_controller_volume_recovery_point_timestamp_seconds) == 0 unless on (tenant, volume) remora_controller_volume_snapshot_deadline_timestamp_seconds
+      for: 26h
+      labels: {severity: info}
+      annotations:
+        summary: Volume {{ $labels.volume }} in namespace {{ $labels.tenant }} has no snapshot, and no schedule covers it. Set snapshots.schedule in its VolumeClass.
     - alert: RemoraBucketUnusable
       expr: remora_controller_bucket_up == 0
       for: 10m

@@ -24,7 +24,7 @@ func (s *Service) callKeeper(ctx context.Context, r snapshotapi.Request) snapsho
 	case r.Op == snapshotapi.Create:
 		o := s.cfg.Cluster.Assigned(r.Volume)
 		return reply(q.Freeze(ctx, snapshot.Request{Name: r.Name, Schedule: r.Schedule, Class: o.Class, Size: o.Size,
-			Traceparent: telemetry.Traceparent(ctx)}, snapshot.FreezeHooks{}))
+			Full: r.Full, Traceparent: telemetry.Traceparent(ctx)}, snapshot.FreezeHooks{}))
 	case r.Op == snapshotapi.Status:
 		return reply(q.Status(ctx, r.Name))
 	case r.Op == snapshotapi.Cancel:

@@ -97,6 +97,9 @@ func (c *check) bucket(o *v1alpha1.VolumeObject, class spec.Class) {
 	if class.KeepSnapshots > 0 {
 		c.notApplied(o, ofClass(class.Name, "snapshots.keep", class.KeepSnapshots), cause, fix)
 	}
+	if class.Scheduled.Schedule != "" {
+		c.notApplied(o, ofClass(class.Name, "snapshots.schedule", class.Scheduled.Schedule), cause, fix)
+	}
 }
 
 func (c *check) diskTags(o *v1alpha1.VolumeObject, class spec.Class) {

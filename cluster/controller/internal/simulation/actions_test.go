@@ -57,6 +57,7 @@ func actions() []action {
 		{"take a VolumeSnapshot", user, 5, sources | repairs | classes | etcd, (*world).takeVolumeSnapshot},
 		{"take a Snapshot", user, 8, retention | classes | keys | etcd | reverts, (*world).takeSnapshot},
 		{"create or delete a schedule", user, 3, retention, (*world).toggleSchedule},
+		{"set or remove the schedule of a class", user, 2, retention, (*world).toggleClassSchedule},
 		{"bind a content to a Snapshot", user, 8, retention, (*world).bindContent},
 		{"restore a VolumeSnapshot", user, 10, retention | sources | repairs | classes | etcd, (*world).restoreVolumeSnapshot},
 		{"restore a Snapshot", user, 6, retention | keys | machines, (*world).restoreSnapshot},

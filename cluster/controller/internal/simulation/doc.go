@@ -34,6 +34,7 @@
 //	bucket       buckets; keys is the key service
 //	actions      the table of actions, which are in claims, snapshots, admin and faults
 //	reverts      the actions and invariants of reverts; groups and imports are alike
+//	coverage     the schedules of classes
 //	standbys     demotes and promotes claims; othersite is the cluster that shares their bucket
 //	pairs        is not random: it tries every ordered pair of operations on each kind of volume
 //	etcd         restores etcd, and exempts each affected object until its repair

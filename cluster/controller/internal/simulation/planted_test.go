@@ -37,6 +37,8 @@ func TestPlantedBugs(t *testing.T) {
 				return added
 			}
 			// unpin drops`)}},
+		{"a schedule omits unused volumes", "covers every volume", []planted.Edit{
+			replace(controller+"snapshots/classschedule.go", "return !volume.NeedsBackup(o) ||", "return !c.state.InUse(o) || !volume.NeedsBackup(o) ||")}},
 		{"a pod keeps its lost device", "lost its device is replaced", []planted.Edit{
 			replace(controller+"rules/pods.go", "if p.DeviceLost(pod) &&", "if false &&")}},
 		{"the pin of an unmounted claim stays lost", "can be (read|completed)", []planted.Edit{noGuard,

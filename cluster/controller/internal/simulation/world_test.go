@@ -85,7 +85,8 @@ func (w *world) run() error {
 		w.turn()
 		w.sleep(w.stepDuration())
 	}
-	for _, phase := range []func(){w.endFaults, w.bringVolumesBack, w.awaitPods, w.awaitPlacement, w.surviveGrayFailure, w.replacePool, w.awaitEmptyCluster} {
+	for _, phase := range []func(){w.endFaults, w.bringVolumesBack, w.awaitCoverage, w.awaitPods, w.awaitPlacement,
+		w.surviveGrayFailure, w.replacePool, w.awaitEmptyCluster} {
 		if w.violation == nil {
 			phase()
 		}

@@ -1,0 +1,181 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/controller/orphans"
+	"github.com/remora-storage/remora/volume"
+)
+
+const (
+	orphanListTimeout = 2 * time.Minute
+	orphansPerRequest = 20 // deletions, so that the command shows its progress
+)
+
+// namespaceIsDeleted reports whether the API server confirms that c.Namespace does not exist.
+func (c *Cluster) namespaceIsDeleted(ctx context.Context) bool {
+	return c.Namespace != "" && apierrors.IsNotFound(c.objects.Get(ctx, client.ObjectKey{Name: c.Namespace}, &corev1.Namespace{}))
+}
+
+// requestOrphans submits a request to the controller, and waits for the response.
+func (c *Cluster) requestOrphans(ctx context.Context, r orphans.Request) (response *orphans.Response, err error) {
+	m, limit := r.ConfigMap(), orphanListTimeout
+	if len(r.Delete) > 0 {
+		limit = orphans.Lifetime
+	}
+	if err := c.objects.Create(ctx, m); err != nil {
+		return nil, fmt.Errorf("namespace %s does not exist, and its snapshots are available only to an administrator: %w", r.Namespace, err)
+	}
+	defer func() { _ = c.objects.Delete(context.WithoutCancel(ctx), m) }() // otherwise the controller deletes it
+	responded, err := await(ctx, limit, func() (_ bool, err error) {
+		if err = c.objects.Get(ctx, client.ObjectKeyFromObject(m), m); err == nil {
+			response, err = orphans.ResponseOf(m)
+		}
+		return response != nil, err
+	})
+	if err == nil && !responded {
+		err = fmt.Errorf("the controller has not responded within %v; fix: check that it has this version, and run kubectl remora doctor", limit)
+	}
+	return response, err
+}
+
+func errorsOf(namespace string, r *orphans.Response) (err error) {
+	for _, text := range r.Errors {
+		err = errors.Join(err, fmt.Errorf("namespace %s: %s", namespace, text))
+	}
+	return err
+}
+
+// OrphanedSnapshots is like Snapshots for all deleted namespaces that have left a key or a tombstone.
+func (c *Cluster) OrphanedSnapshots(ctx context.Context, volumeName string, asJSON bool) error {
+	var names []string
+	for _, kind := range []string{"SecretList", "ConfigMapList"} {
+		list := metav1.PartialObjectMetadataList{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: kind}}
+		if err := c.objects.List(ctx, &list, client.InNamespace(v1alpha1.KeysNamespace), client.HasLabels{volume.LabelKeyNamespace}); err != nil {
+			return fmt.Errorf("find deleted namespaces: %w", err)
+		}
+		for _, o := range list.Items {
+			names = append(names, o.Labels[volume.LabelKeyNamespace])
+		}
+	}
+	var existing corev1.NamespaceList
+	if err := c.objects.List(ctx, &existing); err != nil {
+		return fmt.Errorf("find deleted namespaces: %w", err)
+	}
+	slices.Sort(names)
+	names = slices.DeleteFunc(slices.Compact(names), func(name string) bool {
+		return slices.ContainsFunc(existing.Items, func(n corev1.Namespace) bool { return n.Name == name })
+	})
+	return c.listOrphans(ctx, names, volumeName, asJSON)
+}
+
+// listOrphans prints the snapshots of deleted namespaces. It prints those that it has found even if it
+// returns an error.
+func (c *Cluster) listOrphans(ctx context.Context, namespaces []string, volumeName string, asJSON bool) (incomplete error) {
+	all := []foundSnapshot{}
+	for _, namespace := range namespaces {
+		r, err := c.requestOrphans(ctx, orphans.Request{Namespace: namespace})
+		if err != nil {
+			return err
+		}
+		if incomplete = errors.Join(incomplete, errorsOf(namespace, r)); r.More > 0 {
+			incomplete = errors.Join(incomplete, fmt.Errorf("namespace %s: %d newer snapshots are not listed; fix: delete some, "+
+				"or use remora snapshot group list with the bucket's credentials", namespace, r.More))
+		}
+		for _, s := range r.Snapshots {
+			o := orphanedSnapshot(namespace, s)
+			if volumeName == "" || slices.Contains(o.Spec.Volumes, volumeName) {
+				all = append(all, foundSnapshot{Snapshot: o})
+			}
+		}
+	}
+	switch {
+	case asJSON:
+		return errors.Join(c.printJSON(map[string]any{"snapshots": all}), incomplete)
+	case len(all) > 0:
+		return errors.Join(c.printSnapshots(all), incomplete)
+	case incomplete == nil && len(namespaces) == 1:
+		c.printLine("Namespace %s does not exist, and the buckets have no matching snapshots of it.", namespaces[0])
+	case incomplete == nil:
+		c.printLine("There are no snapshots of deleted namespaces.")
+	}
+	return incomplete
+}
+
+// orphanedSnapshot returns the object that a snapshot would have if its namespace existed.
+func orphanedSnapshot(namespace string, s orphans.Snapshot) *v1alpha1.Snapshot {
+	o := &v1alpha1.Snapshot{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: s.Name},
+		Status: v1alpha1.SnapshotStatus{Phase: v1alpha1.SnapshotStored, Time: metav1.NewTime(s.Time), Consistency: s.Consistency,
+			Class: s.Class, Message: "the namespace was deleted"}}
+	if s.Schedule != "" {
+		o.Labels = map[string]string{v1alpha1.LabelSchedule: s.Schedule}
+	}
+	if s.Deleting {
+		o.Status.Reason, o.Status.Message = v1alpha1.SnapshotDeletionPending, "deletion is pending: delete the snapshot again"
+	}
+	for _, m := range s.Members {
+		o.Spec.Volumes = append(o.Spec.Volumes, m.Volume)
+		o.Status.Volumes = append(o.Status.Volumes, v1alpha1.SnapshotVolume{Name: m.Volume, ID: string(m.ID),
+			Time: metav1.NewTime(m.Time), Number: uint64(m.Number), Bytes: m.Bytes})
+	}
+	return o
+}
+
+// deleteOrphan deletes one snapshot of a deleted namespace.
+func (c *Cluster) deleteOrphan(ctx context.Context, name string) error {
+	hint := "choose a NAME from kubectl remora snapshot list -n " + c.Namespace
+	if strings.Contains(name, "@") {
+		return fmt.Errorf("namespace %s does not exist, so %s cannot be resolved; fix: %s", c.Namespace, name, hint)
+	}
+	r, err := c.requestOrphans(ctx, orphans.Request{Namespace: c.Namespace, Delete: []string{name}})
+	if err != nil {
+		return err
+	} else if len(r.Deleted)+len(r.Errors) == 0 {
+		return fmt.Errorf("%w: %s, and namespace %s does not exist; fix: %s", errNoSnapshot, name, c.Namespace, hint)
+	} else if len(r.Deleted) > 0 {
+		c.printLine("%s is deleted", name)
+	}
+	return errorsOf(c.Namespace, r)
+}
+
+// DeleteOrphanedSnapshots deletes all snapshots of a deleted namespace, except those that are still needed.
+func (c *Cluster) DeleteOrphanedSnapshots(ctx context.Context) error {
+	if !c.namespaceIsDeleted(ctx) {
+		return fmt.Errorf("--all is allowed only for a deleted namespace, and %s exists or cannot be looked up; "+
+			"fix: delete its snapshots by name", c.Namespace)
+	}
+	request, tried, deleted := orphans.Request{Namespace: c.Namespace}, map[string]bool{}, 0
+	var failures orphans.Response
+	for {
+		r, err := c.requestOrphans(ctx, request)
+		if err != nil {
+			return err
+		}
+		for _, name := range r.Deleted {
+			c.printLine("%s is deleted", name)
+		}
+		deleted, failures.Errors, request.Delete = deleted+len(r.Deleted), append(failures.Errors, r.Errors...), nil
+		for _, s := range r.Snapshots {
+			if !tried[s.Name] && len(request.Delete) < orphansPerRequest {
+				tried[s.Name], request.Delete = true, append(request.Delete, s.Name)
+			}
+		}
+		if len(request.Delete) == 0 {
+			c.printLine("snapshots of namespace %s: %d deleted, %d remaining", c.Namespace, deleted, len(r.Snapshots)+r.More)
+			slices.Sort(failures.Errors)
+			failures.Errors = slices.Compact(failures.Errors)
+			return errorsOf(c.Namespace, &failures)
+		}
+	}
+}
