@@ -51,6 +51,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/webhook"
+	"github.com/remora-storage/remora/webhook/spec"
 )
 
 // Config configures Run.
@@ -85,6 +86,8 @@ type Config struct {
 	Links []string
 	// Schedules are the SnapshotSchedules in the manifests at startup. They are not reloaded.
 	Schedules []v1alpha1.SnapshotSchedule
+	// Classes are the VolumeClasses at startup. Only their schedules are read from here.
+	Classes spec.Classes
 	// AllowHooks permits the hooks of Schedules to run on this machine.
 	AllowHooks bool
 	// Bucket stores snapshots. Nil means no bucket.

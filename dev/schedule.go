@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/internal/backoff"
 	"github.com/remora-storage/remora/internal/schedule"
 	"github.com/remora-storage/remora/tiering/group"
 	"github.com/remora-storage/remora/tiering/inventory"
@@ -76,11 +77,6 @@ func (s *supervisor) checkFrom(ctx context.Context, p *podSpec, v spec.Volume) e
 // followSchedule takes the snapshots of a SnapshotSchedule from the time that up is closed until
 // ctx is done.
 func (s *supervisor) followSchedule(ctx context.Context, o v1alpha1.SnapshotSchedule, up <-chan struct{}) {
-	select {
-	case <-ctx.Done():
-		return
-	case <-up:
-	}
 	times, problems := spec.NewSchedule(&o)
 	// Injection has already rejected invalid schedules.
 	if len(problems) > 0 || o.Spec.Suspend {
@@ -88,43 +84,62 @@ func (s *supervisor) followSchedule(ctx context.Context, o v1alpha1.SnapshotSche
 	}
 	var uploads sync.WaitGroup
 	defer uploads.Wait()
+	s.whenDue(ctx, up, title(o.Namespace, o.Name), times, func(at time.Time) {
+		g, log := s.takeScheduled(ctx, o.Namespace, inventory.Group{Name: schedule.SnapshotName(o.Name, at), Schedule: o.Name}, o.Spec.SnapshotSpec)
+		if g != nil {
+			uploads.Go(func() { storeScheduled(ctx, g, log, func() ([]string, error) { return s.prune(ctx, g, times) }) })
+		}
+	})
+}
+
+// whenDue calls run at each scheduled time, from the time that up is closed until ctx is done.
+func (s *supervisor) whenDue(ctx context.Context, up <-chan struct{}, name string, times *schedule.Schedule, run func(at time.Time)) {
+	select {
+	case <-ctx.Done():
+		return
+	case <-up:
+	}
 	last := time.Now()
-	s.cfg.Log.Info("snapshots are scheduled", "schedule", title(o.Namespace, o.Name), "first", times.Next(last))
+	s.cfg.Log.Info("snapshots are scheduled", "schedule", name, "first", times.Next(last))
 	for ctx.Err() == nil {
-		at, due := times.Due(last, time.Now())
-		if !due {
-			select {
-			case <-ctx.Done():
-			// Wake up at least every minute, because timers pause while a laptop is suspended.
-			case <-time.After(min(time.Until(at), time.Minute)):
-			}
-			continue
+		if at, due := times.Due(last, time.Now()); due {
+			last = at
+			run(at)
+		} else { // wake up at least every minute, because timers pause while a laptop is suspended
+			backoff.Sleep(ctx, min(time.Until(at), time.Minute))
 		}
-		last = at
-		name := schedule.SnapshotName(o.Name, at)
-		log := s.cfg.Log.With("snapshot", title(o.Namespace, name))
-		g := &group.Snapshot{Group: inventory.Group{Name: name, Schedule: o.Name},
-			Inventory: Inventory(string(s.layout), o.Namespace, s.cfg.Bucket.Objects),
-			Warn:      func(err error) { log.Warn("non-fatal error during a scheduled snapshot", "err", err) }}
-		if err := TakeGroup(ctx, string(s.layout), o.Spec.SnapshotSpec, g); err != nil {
-			log.Error("cannot take a scheduled snapshot; skipping it", "err", err)
-			continue
-		}
-		uploads.Go(func() { s.storeScheduled(ctx, g, times, log) })
 	}
 }
 
-func (s *supervisor) storeScheduled(ctx context.Context, g *group.Snapshot, times *schedule.Schedule, log *slog.Logger) {
+// takeScheduled freezes a scheduled snapshot. It logs a failure, and then returns nil.
+func (s *supervisor) takeScheduled(ctx context.Context, namespace string, named inventory.Group, of v1alpha1.SnapshotSpec,
+) (*group.Snapshot, *slog.Logger) {
+	log := s.cfg.Log.With("snapshot", title(namespace, named.Name))
+	g := &group.Snapshot{Group: named, Inventory: Inventory(string(s.layout), namespace, s.cfg.Bucket.Objects),
+		Warn: func(err error) { log.Warn("non-fatal error during a scheduled snapshot", "err", err) }}
+	if err := TakeGroup(ctx, string(s.layout), of, g); err != nil {
+		log.Error("cannot take a scheduled snapshot; skipping it", "err", err)
+		return nil, log
+	}
+	return g, log
+}
+
+func storeScheduled(ctx context.Context, g *group.Snapshot, log *slog.Logger, prune func() (deleted []string, _ error)) {
 	if err := StoreGroup(ctx, g); err != nil {
 		log.Error("cannot upload a scheduled snapshot; discarding it", "err", err)
 		return
 	}
-	volumes, unread := s.volumeStore(g.Inventory.Tenant).List(ctx)
-	deleted, err := g.Inventory.Prune(ctx, g.Schedule, times, func(id pack.Volume) bool {
-		return unread != nil || slices.ContainsFunc(volumes, func(v v1alpha1.Volume) bool { return v.UID == string(id) })
-	})
+	deleted, err := prune()
 	log.Info("scheduled snapshot stored", "consistency", g.Consistency, "deleted", deleted)
 	if err != nil && ctx.Err() == nil {
 		log.Warn("cannot prune old snapshots; retrying after the next snapshot", "err", err)
 	}
+}
+
+// prune applies the retention of the SnapshotSchedule that has taken a group.
+func (s *supervisor) prune(ctx context.Context, g *group.Snapshot, times *schedule.Schedule) (deleted []string, _ error) {
+	volumes, unread := s.volumeStore(g.Inventory.Tenant).List(ctx)
+	return g.Inventory.Prune(ctx, g.Schedule, times, func(id pack.Volume) bool {
+		return unread != nil || slices.ContainsFunc(volumes, func(v v1alpha1.Volume) bool { return v.UID == string(id) })
+	})
 }

@@ -86,6 +86,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	for _, o := range cfg.Schedules {
 		scheduled.Go(func() { s.followSchedule(ctx, o, up) })
 	}
+	scheduled.Go(func() { s.followClassSchedules(ctx, up) })
 	<-ctx.Done()
 	s.cfg.Log.Info("stopping all pods")
 	// Wait before unmounting, because the after hooks of a snapshot need the mounts.

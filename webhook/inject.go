@@ -62,6 +62,8 @@ type Result struct {
 	Workloads []Workload
 	// Schedules are the SnapshotSchedules of the input.
 	Schedules []v1alpha1.SnapshotSchedule
+	// Classes are the built-in VolumeClasses, and those of the options and the input.
+	Classes spec.Classes
 	// Notes are informational messages that do not prevent injection.
 	Notes Errors
 }
@@ -97,6 +99,7 @@ func Inject(files []File, o Options) (Result, error) {
 		})
 		return Result{}, in.errors
 	}
+	in.result.Classes = in.classes
 	return in.result, nil
 }
 

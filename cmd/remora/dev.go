@@ -99,7 +99,7 @@ func runDev(cmd *cobra.Command, cfg dev.Config, page ui.Config, names []string) 
 	if err != nil {
 		return err
 	}
-	cfg.Workloads, cfg.Schedules = injected.Workloads, injected.Schedules
+	cfg.Workloads, cfg.Schedules, cfg.Classes = injected.Workloads, injected.Schedules, injected.Classes
 	cfg.Reload = func() ([]webhook.Workload, error) {
 		injected, err := load()
 		return injected.Workloads, err
