@@ -17,6 +17,9 @@ var (
 		[]string{"volume"}, nil)
 	abortedDesc = prometheus.NewDesc("remora_bucket_snapshots_given_up_total",
 		"Number of snapshots that were aborted or deleted before their upload completed.", []string{"volume"}, nil)
+	limitDesc = prometheus.NewDesc("remora_bucket_limit_usage_ratio",
+		"Fraction of a size limit (manifest, packs or catalog) that the volume used in the latest upload of this "+
+			"process. Above 1, snapshots and eviction stop.", []string{"volume", "limit"}, nil)
 )
 
 // Queues holds the snapshot queues of a process by volume name. It implements prometheus.Collector.
@@ -40,6 +43,7 @@ func (*Queues) Describe(to chan<- *prometheus.Desc) {
 	to <- waitingDesc
 	to <- frozenDesc
 	to <- abortedDesc
+	to <- limitDesc
 }
 
 // Collect implements prometheus.Collector.
@@ -48,6 +52,9 @@ func (qs *Queues) Collect(to chan<- prometheus.Metric) {
 		if s := q.cfg.Replica.Store(); s != nil {
 			to <- prometheus.MustNewConstMetric(waitingDesc, prometheus.GaugeValue, float64(len(s.Frozen())), volume)
 			to <- prometheus.MustNewConstMetric(frozenDesc, prometheus.GaugeValue, float64(s.FrozenBytes()), volume)
+		}
+		for _, u := range q.limits.all() {
+			to <- prometheus.MustNewConstMetric(limitDesc, prometheus.GaugeValue, u.Ratio(), volume, string(u.Limit))
 		}
 		q.mu.Lock()
 		aborted := q.aborted

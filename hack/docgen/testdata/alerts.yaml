@@ -178,6 +178,16 @@ tests:
       exp_annotations: {summary: "The key service is unusable, so new volumes and replicas cannot start. For the cause, run kubectl -n remora-system get events."}
 - interval: 1m
   input_series:
+  - {series: 'remora_bucket_limit_usage_ratio{volume="bad",limit="packs"}', values: 0.6 0.7}
+  - {series: 'remora_bucket_limit_usage_ratio{volume="good",limit="packs"}', values: 0.6 0.69}
+  alert_rule_test:
+  - alertname: RemoraSnapshotLimitNear
+    eval_time: 1m
+    exp_alerts:
+    - exp_labels: {severity: warning, volume: bad, limit: packs}
+      exp_annotations: {summary: "Volume bad is close to the packs limit of snapshots, above which snapshots and eviction stop. For the fix, see the log of its sidecar."}
+- interval: 1m
+  input_series:
   - {series: 'remora_bucket_log_lag_seconds{volume="bad"}', values: 0+60x30}
   - {series: 'remora_bucket_log_lag_seconds{volume="good"}', values: 0+60x14 5x15}
   alert_rule_test:

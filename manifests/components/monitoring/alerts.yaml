@@ -137,6 +137,11 @@ spec:
       labels: {severity: critical}
       annotations:
         summary: The key service is unusable, so new volumes and replicas cannot start. For the cause, run kubectl -n remora-system get events.
+    - alert: RemoraSnapshotLimitNear
+      expr: remora_bucket_limit_usage_ratio >= 0.7
+      labels: {severity: warning}
+      annotations:
+        summary: Volume {{ $labels.volume }} is close to the {{ $labels.limit }} limit of snapshots, above which snapshots and eviction stop. For the fix, see the log of its sidecar.
     - alert: RemoraLogNotShipped
       expr: remora_bucket_log_lag_seconds > 600
       for: 10m
