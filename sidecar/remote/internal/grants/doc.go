@@ -33,8 +33,9 @@ const (
 	// overdue is how long an unacknowledged recall must have lasted to count as a failure of its client. An
 	// idle client's lease can end while a recall is on its way.
 	overdue = Lease / 2
-	// quietTime is how long an inode must be unchanged after a recall before it is granted again.
-	quietTime = time.Second
+	// quietTime is how long an inode must be unchanged after a recall before it is granted again. It saves the
+	// recalls during a burst of changes. It is short, because every path through a directory needs its grant.
+	quietTime = 30 * time.Millisecond
 	// maxQueued limits the recalls that wait to be sent to one client. They fit into one frame.
 	maxQueued = 8192
 )
