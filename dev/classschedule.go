@@ -40,19 +40,19 @@ func (s *supervisor) followClassSchedules(ctx context.Context, up <-chan struct{
 	}
 }
 
-// workload holds the volumes that one scheduled snapshot has.
-type workload struct {
+// podVolumes holds the volumes that one scheduled snapshot has.
+type podVolumes struct {
 	namespace string
 	volumes   []string
 }
 
 // workloadsOf returns, by the title of a pod, the pod's volumes of a class and of other scheduled classes. A
 // shared volume belongs to its first pod.
-func (s *supervisor) workloadsOf(class string) map[string]workload {
-	all, taken := map[string]workload{}, map[string]bool{}
+func (s *supervisor) workloadsOf(class string) map[string]podVolumes {
+	all, taken := map[string]podVolumes{}, map[string]bool{}
 	for _, p := range s.pods() {
 		p := p.wanted()
-		w, due := workload{namespace: p.namespace}, false
+		w, due := podVolumes{namespace: p.namespace}, false
 		for _, v := range p.spec.Served() {
 			if name := p.object(v.Name); s.cfg.Classes[v.Class].Scheduled.Schedule != "" && !taken[title(p.namespace, name)] {
 				w.volumes, taken[title(p.namespace, name)], due = append(w.volumes, name), true, due || v.Class == class
@@ -65,7 +65,7 @@ func (s *supervisor) workloadsOf(class string) map[string]workload {
 	return all
 }
 
-func (s *supervisor) snapshotWorkload(ctx context.Context, series inventory.Series, at time.Time, w workload) {
+func (s *supervisor) snapshotWorkload(ctx context.Context, series inventory.Series, at time.Time, w podVolumes) {
 	name := schedule.Attempt{At: at}.Name(series.Name, slices.Min(w.volumes))
 	if !backoff.Sleep(ctx, series.Schedule.Stagger(at, title(w.namespace, w.volumes[0]))) {
 		return
