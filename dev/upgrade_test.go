@@ -41,7 +41,7 @@ func TestUpgrade(t *testing.T) {
 	r.waitReady()
 	before := r.pid("db-0", 0)
 	started := filepath.Join(t.TempDir(), "started")
-	path := binary(t, "[ $2 = --help ] || echo $POD_NAME >>"+started)
+	path := binary(t, "[ $1 = version ] || [ $2 = --help ] || echo $POD_NAME >>"+started)
 	pods, err := upgradeAll(r.dir, "", path)
 	require.NoError(t, err)
 	require.Equal(t, []string{"db-0", "db-1"}, pods)

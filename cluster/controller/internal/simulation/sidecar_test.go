@@ -213,6 +213,8 @@ func (im image) Get(key []byte) ([]byte, bool, error) {
 		return strconv.AppendInt(nil, int64(im.version), 10), true, nil
 	} else if bytes.Equal(key, diskKey()) {
 		return []byte(im.fs), im.fs != "", nil
+	} else if bytes.Equal(key, meta.CountersKey()) {
+		return nil, false, nil
 	}
 	epoch := uint64(binary.BigEndian.Uint32(key[1:]))
 	salt := sha256.Sum256(append([]byte(im.volume), key...))
