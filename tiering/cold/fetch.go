@@ -273,7 +273,7 @@ func (t *Tier) snapshot(ctx context.Context, n pack.Number) (*restore.Snapshot, 
 	if last != nil && last.Number == n {
 		return last, nil
 	}
-	m, err := t.cfg.Catalogue.Manifest(ctx, n)
+	m, err := t.manifests.read(ctx, t.cfg.Catalogue, n)
 	if err != nil {
 		return nil, err
 	} else if last != nil {

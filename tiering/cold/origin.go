@@ -24,6 +24,7 @@ import (
 type origin struct {
 	pack.Origin
 	source    *catalogue.Client
+	manifests manifestReads
 	snapshot  atomic.Pointer[restore.Snapshot]
 	confirmed bool        // this process has confirmed the pin; guarded by Tier.rounding
 	leaving   atomic.Bool // the pin may have been released on purpose; changed under Tier.rounding
@@ -87,7 +88,7 @@ var errNoOrigin = errors.New("the source volume was not found in this bucket; ch
 // open returns the origin snapshot, prepared for reading into the store s.
 func (o *origin) open(ctx context.Context, s *store.Store) (*restore.Snapshot, error) {
 	if o.snapshot.Load() == nil {
-		m, err := o.source.Manifest(ctx, o.Number)
+		m, err := o.manifests.read(ctx, o.source, o.Number)
 		if errors.Is(err, bucket.ErrNotFound) {
 			if _, errCatalogue := o.source.Catalogue(ctx); errors.Is(errCatalogue, catalogue.ErrNoSnapshot) {
 				err = fmt.Errorf("%w: %w", errNoOrigin, err)

@@ -55,6 +55,7 @@ func simulate(w *world, seen *tally) {
 	t, ctx := w.t, w.t.Context()
 	v := w.newVolume("source", w.rng.IntN(4) > 0)
 	v.log, v.packs = map[record.Index]store.Entry{}, 8<<w.rng.IntN(4)
+	v.inline = 1500 // manifests are paged above about five packs
 	s := &sim{volume: v.start(), seen: seen, follower: &follower{of: v, fs: w.newDisk()}, volumes: []*volume{v}}
 	s.follower.start()
 	defer func(f *follower) { require.NoError(t, f.store.Close()) }(s.follower)
@@ -67,7 +68,7 @@ func simulate(w *world, seen *tally) {
 	v.stop()
 
 	clone, lazy := w.newVolume("clone", v.key != nil), w.rng.IntN(4) > 0
-	clone.files, clone.packs = maps.Clone(v.files), v.packs
+	clone.files, clone.packs, clone.inline = maps.Clone(v.files), v.packs, v.inline
 	s.fail()
 	var done atomic.Bool
 	if fs := w.cutDuring(clone.fs, func() { done.Store(clone.restoreFrom(ctx, v, n, lazy) == nil) }); !done.Load() {

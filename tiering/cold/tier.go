@@ -75,7 +75,9 @@ type Config struct {
 
 // Tier manages the blocks of a replica that are only in the bucket. It is safe for concurrent use.
 type Tier struct {
-	cfg     Config
+	cfg       Config
+	manifests manifestReads // of this volume
+
 	origin  atomic.Pointer[origin]           // nil unless a lazy restore still needs its snapshot
 	reading atomic.Pointer[restore.Snapshot] // snapshot of this volume that fetches try first
 	watched atomic.Pointer[store.Store]      // store whose reads are being tracked

@@ -49,6 +49,7 @@ type volume struct {
 	peerHas atomic.Int64 // bytes used on another replica's 1 TiB disk
 	runs    bool         // whether the tier's background loop runs
 	packs   int          // blocks per pack
+	inline  int64        // see upload.Config.InlineBytes
 	queued  bool         // whether a queue owns the frozen states that survive a crash
 	files   files
 	// members returns the member list that a replica sees. If it is nil, so is Config.Members.
@@ -184,7 +185,7 @@ func (v *volume) settle() {
 func (v *volume) upload(ctx context.Context, automatic, full bool) (pack.Number, error) {
 	s, err := snapshot.Create(ctx, upload.Config{Bucket: v.bucket, Volume: v.id, Name: "tenant/" + string(v.id),
 		Keys: v.sealing, FS: v.fs, Dir: "disks", Rand: rand.Reader, Now: v.now, Logger: quiet, Names: 4,
-		PackBlocks: v.packs, Automatic: automatic, Full: full}, v.group, v.sync)
+		PackBlocks: v.packs, Automatic: automatic, Full: full, InlineBytes: v.inline, MayPage: func() bool { return true }}, v.group, v.sync)
 	return s.Number, err
 }
 
