@@ -52,6 +52,7 @@ func TestPagedManifests(t *testing.T) {
 	require.EqualValues(t, 1, snapshot("small"))
 	large := i.inVolume(fmt.Sprintf(overwriteFile, 1280))
 	require.EqualValues(t, 3, snapshot("large"))
+	require.Contains(t, i.mustRun("snapshot", "list", "data-db-0", "-o", "json", "--dir", i.dir), `"paged": true`)
 	i.waitForArenaSize(17)
 	i.dev("fail-node", i.pod("db-0").Node).run(2 * time.Minute)
 	require.Equal(t, large, i.inVolume(readFile), "after the failover")

@@ -38,6 +38,7 @@ type entry struct {
 
 	Automatic bool `json:"automatic,omitempty"` // taken for cold data or log shipping
 	Pinned    bool `json:"pinned,omitempty"`    // needed by a restore or a volume
+	Paged     bool `json:"paged,omitempty"`     // has a paged manifest, which older releases cannot read
 
 	Name     string `json:"name,omitempty"`
 	Schedule string `json:"schedule,omitempty"`
@@ -46,7 +47,7 @@ type entry struct {
 
 func entryOf(s *pack.Snapshot) entry {
 	return entry{s.Number, s.Phase, s.Time, s.Bytes, s.Sent, s.Automatic, len(s.PinsAt(time.Now())) > 0,
-		s.Name, s.Schedule, ""}
+		s.Paged, s.Name, s.Schedule, ""}
 }
 
 const outputUsage = "output `FORMAT`: text or json"

@@ -73,6 +73,23 @@ func TestManifestsArePagedOnlyWhenNeeded(t *testing.T) {
 	require.EqualValues(t, 1, end.Object(volume.Catalogue())[4], "older releases can use the volume again")
 }
 
+// TestRevertAcrossFormats reverts a volume with a random history between manifests of both versions.
+func TestRevertAcrossFormats(t *testing.T) {
+	eachSeed(t, func(t *testing.T, rng *mrand.Rand) {
+		m := newMachine(t, rng, faulty.New())
+		were := history(m, rng, 1)
+		m.cfg.PackBlocks, m.cfg.InlineBytes, m.cfg.MayPage = 8, 1, func() bool { return true }
+		were = append(were, history(m, rng, 2)...)
+		require.True(t, m.newest().Paged())
+		r := newRevertible(m, rng)
+		for _, n := range []pack.Number{1, 3, 2} {
+			_, err := r.revert("revert-"+n.String(), n, -1)
+			require.NoError(t, err)
+			r.requireState(were[n-1])
+		}
+	})
+}
+
 // TestOlderReplicasKeepManifestsInline checks the warning and the refusal of a volume that may not page.
 func TestOlderReplicasKeepManifestsInline(t *testing.T) {
 	mayPage := false

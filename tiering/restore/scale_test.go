@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
 
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
@@ -31,7 +32,7 @@ var tebibytes = flag.Float64("tebibytes", 0, "size of the larger volume of TestL
 // cost is what one operation on a large volume takes.
 type cost struct {
 	operation                           string
-	time                                time.Duration
+	time, cpu                           time.Duration
 	requests, sent, allocated, peakHeap int64
 }
 
@@ -151,6 +152,7 @@ func (v *largeVolume) measure(operation string, run func()) cost {
 	runtime.GC()
 	before, allocated := heap()
 	c, began, done := cost{operation: operation}, time.Now(), make(chan struct{})
+	cpu := cpuTime(v.t)
 	v.end.requests.Store(0)
 	v.end.sent.Store(0)
 	var sampling sync.WaitGroup
@@ -167,8 +169,15 @@ func (v *largeVolume) measure(operation string, run func()) cost {
 	})
 	func() { defer sampling.Wait(); defer close(done); run() }()
 	c.time, c.requests, c.sent = time.Since(began).Round(time.Millisecond), v.end.requests.Load(), v.end.sent.Load()
-	v.t.Logf("%d GiB, %s: %v, %d requests, %.1f MiB sent, %d MiB allocated, heap peaks at +%d MiB", v.chunks>>10,
-		operation, c.time, c.requests, float64(c.sent)/(1<<20), c.allocated>>20, c.peakHeap>>20)
+	c.cpu = (cpuTime(v.t) - cpu).Round(time.Millisecond)
+	v.t.Logf("%d GiB, %s: %v, %v of CPU, %d requests, %.1f MiB sent, %d MiB allocated, heap peaks at +%d MiB",
+		v.chunks>>10, operation, c.time, c.cpu, c.requests, float64(c.sent)/(1<<20), c.allocated>>20, c.peakHeap>>20)
 	v.costs = append(v.costs, c)
 	return c
+}
+
+func cpuTime(t *testing.T) time.Duration {
+	var now unix.Timespec
+	require.NoError(t, unix.ClockGettime(unix.CLOCK_PROCESS_CPUTIME_ID, &now))
+	return time.Duration(now.Nano())
 }
