@@ -40,10 +40,19 @@ func sharedCoherence(i *instance) {
 		requests = i.sharedMetric(1, "requests_total") - before
 	}
 	require.Greater(i.t, i.sharedMetric(1, "cache_hits_total"), 40.0)
+
+	// The kernel would keep the attributes of the working directory for a second.
+	watcher := i.inSharedPod(1, `cd walked; while read go; do stat -c %a .; done`).dialog()
+	defer watcher.kill()
+	for _, mode := range []string{"750", "711", "755"} {
+		i.inSharedPod(0, "chmod "+mode+" walked; sleep 0.3").run(time.Minute)
+		watcher.send("")
+		watcher.expect(mode)
+	}
 }
 
 // sharedFrozenReader freezes the sidecar of a pod that uses its cache. The others must continue, and that
-// pod must not see the old state afterward.
+// pod must not see the old state afterward. The owner's trace must name it.
 func sharedFrozenReader(i *instance) {
 	owner := 0
 	for i.pod(fmt.Sprint("db-", owner)).Node != i.sharedOwnerNode() {
@@ -59,9 +68,14 @@ func sharedFrozenReader(i *instance) {
 	defer i.signal(frozen, syscall.SIGCONT)
 	began := time.Now()
 	i.inSharedPod(owner, "echo new >staged; mv staged watched").run(time.Minute)
-	i.t.Log("the change took", time.Since(began))
+	took := time.Since(began)
+	i.t.Log("the change took", took)
 	i.signal(frozen, syscall.SIGCONT)
 	require.Equal(i.t, "new", strings.TrimSpace(i.inSharedPod(n, "cat watched").run(time.Minute)))
 	reader.ok(time.Minute)
 	require.Positive(i.t, i.sharedMetric(owner, "recalls_total"))
+	if took > time.Second && i.sharedMetric(owner, "expired_leases_total") > 0 { // a starved reader may have had no lease
+		traces, _ := i.supervised.Command(time.Minute, "trace", "--once", "--dir", i.dir)
+		require.Regexp(i.t, fmt.Sprint("recall .*pod=db-", n), string(traces))
+	}
 }

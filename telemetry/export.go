@@ -122,7 +122,7 @@ func (e *exporter) exportOne(ctx context.Context) bool {
 	}
 	b.volumes = e.r.volumeNames(b.volumes)
 	b.notes = e.r.takeNotes(b.records)
-	b.skew = e.r.skew()
+	b.skew, b.clients = e.r.skew(), &e.r.clients
 	e.payload = e.sink.encode(e.payload[:0], b)
 	taken, err := e.deliver(ctx)
 	count := &e.r.count

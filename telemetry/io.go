@@ -13,7 +13,7 @@ type IO struct {
 	progress progress
 	sampled  bool    // the caller's trace is sampled
 	waited   bool    // the wait field is valid
-	calls    []*Call // bucket requests made by the request's fetches, and its wait for a client
+	calls    []*Call // bucket requests made by the request's fetches
 	rec      record
 	wait     wait
 }

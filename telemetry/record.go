@@ -38,6 +38,7 @@ type record struct {
 	fetched    uint32  // size of the last fetch in bytes
 	stalled    uint32  // milliseconds of CPU starvation during a slow request
 	caller     uint32  // thread ID, or 0
+	client     uint32  // the pod of a StageRecall; see clientNames
 	weight     float32 // number of requests that this sample represents; 0 means 1
 	volume     uint32  // index in Recorder.volumes
 	errno      int32   // for a commit, -1 means an error without an errno

@@ -33,6 +33,8 @@ type Recorder struct {
 	sampler    headSampler
 	stopPush   func(context.Context) error // nil unless metrics are exported by OTLP
 
+	clients clientNames
+
 	notesMu sync.Mutex
 	notes   map[uint64]*note // data of queued Calls, by span ID
 

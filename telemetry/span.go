@@ -62,6 +62,7 @@ type batch struct {
 	volumes  []string                              // volume names, indexed by record.volume
 	nodes    func(volume string) map[uint64]string // Config.Nodes
 	peers    []peerNames                           // cache of the peer names used in this batch
+	clients  *clientNames
 	notes    map[uint64]*note
 	skew     int64 // wall clock correction added to every timestamp
 	spans    uint64
@@ -206,6 +207,8 @@ func (b *batch) describeStage(rec *record, n int, s *span) {
 	switch stage := rec.stageName[n]; {
 	case stage == StageCommit && rec.leftOut > 0:
 		s.addInt("remora.commit.parts_left_out", int64(rec.leftOut))
+	case stage == StageRecall:
+		s.addText("remora.client.pod", b.clients.name(rec.client))
 	case stage == StageFetch && !slices.Contains(rec.stageName[n+1:rec.stages], StageFetch):
 		s.addInt("remora.io.size", int64(rec.fetched))
 		if rec.peer != 0 {

@@ -46,7 +46,7 @@ func (r *Recorder) slowest(volume string, last time.Duration, n int) []Request {
 		slices.SortFunc(entries, func(a, b flightEntry) int { return cmp.Compare(b.rank, a.rank) })
 		entries = entries[:min(n, len(entries))]
 	}
-	b := batch{volumes: r.volumeNames(nil), nodes: r.nodes, skew: r.skew()}
+	b := batch{volumes: r.volumeNames(nil), nodes: r.nodes, clients: &r.clients, skew: r.skew()}
 	requests := make([]Request, len(entries))
 	for i := range entries {
 		requests[i] = entries[i].request(&b)

@@ -187,14 +187,17 @@ func (c *cache) charge(in *cachedInode, bytes int) {
 	in.bytes, c.bytes = in.bytes+bytes, c.bytes+bytes
 }
 
-// recall drops some inodes.
-func (c *cache) recall(inos []meta.Ino) {
+// recall drops some inodes, and returns the directories among them.
+func (c *cache) recall(inos []meta.Ino) (dirs []meta.Ino) {
 	c.recalled.Add(inos)
 	for _, ino := range inos {
 		if in := c.inodes[ino]; in != nil {
-			c.drop(in)
+			if c.drop(in); in.attr.Mode&syscall.S_IFMT == syscall.S_IFDIR {
+				dirs = append(dirs, ino)
+			}
 		}
 	}
+	return dirs
 }
 
 func (c *cache) drop(in *cachedInode) {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -65,6 +66,7 @@ type Client struct {
 	pipeline pipeline
 
 	hits, requests prometheus.Counter
+	recalled       atomic.Pointer[func(meta.Ino)] // see OnRecall
 
 	mu        sync.Mutex
 	link      *link         // nil while there is no attached connection

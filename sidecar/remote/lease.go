@@ -21,6 +21,7 @@ const renewEvery = 500 * time.Millisecond
 type leasedCache struct {
 	now    Clock
 	wanted chan struct{} // signals a new renewal
+	dirs   chan meta.Ino // recalled directories, for Client.OnRecall
 
 	mu                sync.Mutex
 	cache             *cache // nil once it was dropped
@@ -34,7 +35,7 @@ type renewal struct {
 }
 
 func newLeasedCache(now Clock) *leasedCache {
-	return &leasedCache{now: now, cache: newCache(), wanted: make(chan struct{}, 1)}
+	return &leasedCache{now: now, cache: newCache(), wanted: make(chan struct{}, 1), dirs: make(chan meta.Ino, 256)}
 }
 
 // get returns the reply to a request from the cache. If only the lease is missing, it returns the renewal that is
@@ -96,8 +97,14 @@ func (c *leasedCache) put(r *Request, reply *Reply, since grants.Change) {
 func (c *leasedCache) recall(inos []meta.Ino) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.cache != nil {
-		c.cache.recall(inos)
+	if c.cache == nil {
+		return
+	}
+	for _, dir := range c.cache.recall(inos) {
+		select {
+		case c.dirs <- dir:
+		default: // an acknowledgment must not wait
+		}
 	}
 }
 
@@ -181,13 +188,30 @@ func (c *Client) control(l *link, token uint64) {
 	if f == nil {
 		return
 	}
-	var reader sync.WaitGroup
-	reader.Go(func() { l.close(l.cache.receive(f)) })
+	var tasks sync.WaitGroup
+	tasks.Go(func() { l.close(l.cache.receive(f)) })
+	tasks.Go(func() { c.reportRecalls(l) })
 	l.close(l.cache.renew(l.ctx, f))
 	l.cache.drop()
 	_ = f.send(kindRelease, 0, nil, nil) // otherwise the lease expires
 	_ = f.conn.Close()
-	reader.Wait()
+	tasks.Wait()
+}
+
+// OnRecall sets a function that is called, on a best-effort basis, soon after a cached directory has changed.
+func (c *Client) OnRecall(changed func(dir meta.Ino)) { c.recalled.Store(&changed) }
+
+func (c *Client) reportRecalls(l *link) {
+	for {
+		select {
+		case <-l.ctx.Done():
+			return
+		case dir := <-l.cache.dirs:
+			if changed := c.recalled.Load(); changed != nil {
+				(*changed)(dir)
+			}
+		}
+	}
 }
 
 // dialControl returns nil if the link ends first. Until then, the mount works without its cache.

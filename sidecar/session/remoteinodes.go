@@ -90,8 +90,7 @@ func (t *remoteInodes) settle(ino meta.Ino, in *remoteInode) (expired bool) {
 	return needed && t.expireAttr(ino)
 }
 
-// expire expires the kernel's attributes of inodes that this mount has changed, and that the kernel will ask for
-// anyway. Their next lookup then needs no GETATTR.
+// expire expires the kernel's attributes of inodes that have changed. Their next lookup then needs no GETATTR.
 func (t *remoteInodes) expire(inos ...meta.Ino) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

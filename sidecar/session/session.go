@@ -210,6 +210,8 @@ func Start(cfg Config, fs *cachefs.FS) (_ *Session, err error) {
 	s.pool.base, s.pool.timer = baseWorkers(), time.AfterFunc(time.Hour, s.checkStuck)
 	if s.remote != nil {
 		cfg.Remote.OnOrphans(s.unusedOrphans)
+		// No lookup refreshes the permissions of the directory at which a path begins.
+		cfg.Remote.OnRecall(func(dir meta.Ino) { s.remote.inodes.expire(dir) })
 	}
 	return s, s.begin(first)
 }

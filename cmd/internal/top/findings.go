@@ -40,7 +40,7 @@ var causeTexts = map[string]string{
 	"throttle":   "writes are throttled so that a lagging replica stays in sync: check its node's disk, network and CPU",
 	"limit":      "requests wait for the volume's I/O limits: see status.limits of its Volume",
 	"fair_share": "writes are slowed to this namespace's fair share of a saturated disk",
-	"client":     "changes wait for a pod of the shared volume to drop its cache: the span \"client\" names the pod",
+	"client":     "changes wait for a pod of the shared volume to drop its cache: their traces name the pod",
 }
 
 // findings returns the problems that applications notice, followed by slow peers that the other

@@ -106,7 +106,7 @@ func tree(spans []*telemetry.Span, indent string) (text string) {
 // shown lists the span attributes that appear in text output, with their short names.
 var shown = [][2]string{
 	{"error.type", "error"}, {"remora.waited_for", "waited_for"}, {"file.inode", "inode"},
-	{"remora.io.size", "bytes"}, {"remora.caller.pid", "pid"}, {"k8s.node.name", "node"},
+	{"remora.io.size", "bytes"}, {"remora.caller.pid", "pid"}, {"k8s.node.name", "node"}, {"remora.client.pod", "pod"},
 	{"remora.peer.needed", "needed"}, {"remora.peer.late", "late"},
 	{"remora.commit.parts_left_out", "parts_left_out"}, {"remora.cpu.stalled_ms", "stalled_ms"},
 	{"remora.fetch.from_bucket", "from_bucket"},
