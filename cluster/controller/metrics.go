@@ -40,6 +40,7 @@ type metrics struct {
 	snapshots snapshots.Metrics
 	keys      rewrap.Metrics
 	bucketUp  *prometheus.GaugeVec
+	protected *prometheus.GaugeVec
 	standbys  *standby.Metrics
 	budgets   *budgetMetrics
 }
@@ -79,6 +80,7 @@ func newMetrics() metrics {
 	}
 	m.registry.MustRegister(m.actions, m.leader, m.volumes, m.silent, m.blocked, m.passes, m.misplaced, m.moves)
 	m.snapshots, m.keys, m.budgets = snapshots.NewMetrics(m.registry), rewrap.NewMetrics(m.registry), &budgetMetrics{}
+	m.protected = bucketcheck.NewProtectionMetric(m.registry)
 	m.bucketUp, m.standbys = bucketcheck.NewMetric(m.registry), &standby.Metrics{}
 	m.registry.MustRegister(m.budgets, m.standbys)
 	return m

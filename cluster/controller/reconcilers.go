@@ -44,8 +44,9 @@ func (p *passes) runReconcilers(ctx context.Context, through Connections) error 
 		Spans: p.spans, Logger: p.cfg.Logger})
 
 	defer p.metrics.bucketUp.Reset()
+	defer p.metrics.protected.Reset()
 	bucketcheck.AddLoops(set, bucketcheck.Config{Live: p.live, Cached: p.cached, Access: peers, State: set.State,
-		Record: p.recordClassEvent, Up: p.metrics.bucketUp})
+		Record: p.recordClassEvent, Up: p.metrics.bucketUp, Protection: p.metrics.protected})
 
 	datasource.AddLoops(set, p.cached, datasource.Config{Live: p.live, Cached: p.cached, State: set.State, Keys: p.keys,
 		Inventory: peers.Inventory, Record: p.recordEvent, Spans: p.spans, Logger: p.cfg.Logger})

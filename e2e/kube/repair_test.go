@@ -3,6 +3,7 @@
 package kube
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -17,11 +18,17 @@ import (
 // run runs the remora binary on a namespace's objects in the bucket.
 func (b *backup) run(t *testing.T, namespace string, args ...string) {
 	t.Helper()
+	require.NoError(t, b.try(t, namespace, args...))
+}
+
+func (b *backup) try(t *testing.T, namespace string, args ...string) error {
 	args = append(args, "--bucket", b.url+"/tenant/"+namespace)
 	cmd := exec.CommandContext(t.Context(), filepath.Join(here.root, "bin", "remora"), args...)
 	cmd.Env = []string{"AWS_ACCESS_KEY_ID=" + b.access, "AWS_SECRET_ACCESS_KEY=" + b.secret}
-	out, err := cmd.CombinedOutput()
-	require.NoError(t, err, "%s", out)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("%w: %s", err, out)
+	}
+	return nil
 }
 
 // loseAndRepairCatalog deletes the catalog of a claim's volume, and rebuilds it without a hold.

@@ -21,10 +21,11 @@ type Command struct {
 // Commands are the commands of some pages, in order.
 type Commands []Command
 
-// Read returns the commands of the quickstart, and of the pages about upgrades, operations and standbys.
-// root is the repository.
+// Read returns the commands of the quickstart, and of the pages about upgrades, operations, standbys
+// and the recovery of a bucket. root is the repository.
 func Read(root string) (all Commands, _ error) {
-	for _, page := range []string{"docs/quickstart.md", "docs/upgrade.md", "docs/operations.md", "docs/standby.md"} {
+	for _, page := range []string{"docs/quickstart.md", "docs/upgrade.md", "docs/operations.md", "docs/standby.md",
+		"docs/bucket-recovery.md"} {
 		text, err := os.ReadFile(filepath.Join(root, page))
 		if err != nil {
 			return nil, err
@@ -32,6 +33,14 @@ func Read(root string) (all Commands, _ error) {
 		all = append(all, Parse(page, string(text))...)
 	}
 	return all, nil
+}
+
+// BucketPolicy returns the policy that the manual prescribes for a cluster's credentials.
+func BucketPolicy(root string) (string, error) {
+	text, err := os.ReadFile(filepath.Join(root, "docs", "bucket.md"))
+	_, rest, _ := strings.Cut(string(text), "```json\n")
+	policy, _, _ := strings.Cut(rest, "```")
+	return policy, err
 }
 
 var (

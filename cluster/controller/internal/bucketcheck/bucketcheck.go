@@ -33,12 +33,13 @@ const (
 
 // Config holds the dependencies that the controller provides.
 type Config struct {
-	Live   client.Client
-	Cached client.Reader
-	Access *access.Client
-	State  func() *rules.State // the latest state of the cluster, read-only
-	Record func(ctx context.Context, class string, e rules.Event)
-	Up     *prometheus.GaugeVec // from NewMetric
+	Live       client.Client
+	Cached     client.Reader
+	Access     *access.Client
+	State      func() *rules.State // the latest state of the cluster, read-only
+	Record     func(ctx context.Context, class string, e rules.Event)
+	Up         *prometheus.GaugeVec // from NewMetric
+	Protection *prometheus.GaugeVec // from NewProtectionMetric
 }
 
 // NewMetric creates the gauge of Config.Up, and registers it with r.
@@ -111,9 +112,11 @@ func (r *checker) checkBuckets(ctx context.Context, _ settingsKey) error {
 		return ctx.Err()
 	}
 	r.Up.Reset()
+	r.Protection.Reset()
 	var retry error
 	for class, problem := range problems {
 		r.results.Store(class, result{buckets[class], problem})
+		r.Protection.WithLabelValues(class, string(r.protectionOf(class, buckets[class]).State)).Set(1)
 		if up := r.Up.WithLabelValues(class); problem == "" {
 			up.Set(1)
 		} else if buckets[class].Local {

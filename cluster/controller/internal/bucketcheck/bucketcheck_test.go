@@ -32,7 +32,8 @@ func newChecker(t *testing.T, bucket v1alpha1.BucketSpec) *checker {
 		return &rules.State{Classes: map[string]v1alpha1.VolumeClassSpec{"backed": {ClusterPolicy: v1alpha1.ClusterPolicy{Bucket: bucket}}}}
 	}
 	return &checker{Config: Config{Live: api, Cached: api, State: state, Access: &access.Client{Live: api, State: state},
-		Record: func(context.Context, string, rules.Event) {}, Up: NewMetric(prometheus.NewRegistry())}}
+		Record: func(context.Context, string, rules.Event) {}, Up: NewMetric(prometheus.NewRegistry()),
+		Protection: NewProtectionMetric(prometheus.NewRegistry())}}
 }
 
 func newClass() *unstructured.Unstructured {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
@@ -14,6 +15,14 @@ import (
 // protectionEvery is long, because each check leaves an old version and denied requests in the
 // store's audit log.
 const protectionEvery = time.Hour
+
+// NewProtectionMetric creates the gauge of Config.Protection, and registers it with r.
+func NewProtectionMetric(r prometheus.Registerer) *prometheus.GaugeVec {
+	g := prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "remora_controller_bucket_protection",
+		Help: "1 for the state of a VolumeClass's bucket: protected, unprotected or unknown."}, []string{"class", "state"})
+	r.MustRegister(g)
+	return g
+}
 
 // protection is the outcome of a check of a bucket's protection.
 type protection struct {
