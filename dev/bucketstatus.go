@@ -44,6 +44,11 @@ func bucketNotes(v *status.Volume) (notes []string) {
 	if v.SnapshotError != "" && v.BucketOutage == nil {
 		notes = append(notes, "a snapshot is waiting, because its upload fails: "+v.SnapshotError)
 	}
+	if v.BucketScrub != nil {
+		if text, fix := v.BucketScrub.Problem(); text != "" {
+			notes = append(notes, text+"; fix: "+fix)
+		}
+	}
 	l := cmp.Or(v.Log, &status.Log{})
 	if !l.Until.IsZero() {
 		notes = append(notes, "the log is shipped up to "+local(l.Until))

@@ -46,7 +46,7 @@ func (s *sidecar) health() health.Process {
 			found.Disks = slices.DeleteFunc(found.Disks, func(d health.SlowDisk) bool { return d.Node == s.cfg.Node })
 		}
 		r.Recalled, r.Independent = s.backup.Recalled(r.Volume, r.ID), s.backup.Independent(r.Volume, r.ID)
-		r.Download = s.backup.Download(r.Volume, r.ID)
+		r.Download, r.BucketScrub = s.backup.Download(r.Volume, r.ID), s.backup.BucketScrub(r.Volume)
 	}
 	for _, v := range s.owned() {
 		st, usage, log := v.status(), v.usage(), v.backup.LogHealth()

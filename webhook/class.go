@@ -19,8 +19,9 @@ var (
 	classFields = []string{"apiVersion", "kind", "metadata", "spec", "status"}
 	specFields  = []string{"replicas", "witness", "durability", "sealing", "engine", "minSize", "maxSize", "defaultSize", "sidecar", "trace", "snapshots",
 		"reclaim", "keepFor", "nodeSelector", "witnessNodeSelector", "failover", "evictAbove", "evictAfter", "ship", "shipKeep", "bucket", "directIO",
-		"limits", "namespaces", "diskTags", "restore", "locality", "standby", "peerReads", "remoteWrites"}
+		"limits", "namespaces", "diskTags", "restore", "locality", "standby", "peerReads", "remoteWrites", "bucketScrub"}
 	standbyFields  = []string{"warm", "lease"}
+	scrubFields    = []string{"every", "rate"}
 	limitFields    = []string{"iops", "bandwidth"}
 	bucketFields   = []string{"url", "secret", "identity", "recoveryKey", "retiredKey", "local"}
 	snapshotFields = []string{"keep", "schedule", "timeZone", "retention"}
@@ -90,6 +91,10 @@ func readClass(root *yaml.Node) (spec.Class, []spec.Problem) {
 
 		WitnessNodeSelector: r.textsByKey("spec.witnessNodeSelector", s),
 	}
+	scrub := r.mapping("spec.bucketScrub", s)
+	r.fields("spec.bucketScrub.", scrub, scrubFields)
+	v.BucketScrub = v1alpha1.BucketScrub{Every: r.text("spec.bucketScrub.every", scrub),
+		Rate: v1alpha1.Rate(r.text("spec.bucketScrub.rate", scrub))}
 	bucket := r.mapping("spec.bucket", s)
 	r.fields("spec.bucket.", bucket, bucketFields)
 	v.Bucket = v1alpha1.BucketSpec{URL: r.text("spec.bucket.url", bucket), Secret: r.text("spec.bucket.secret", bucket),

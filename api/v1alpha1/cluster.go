@@ -127,6 +127,9 @@ type ClusterStatus struct {
 	// Limits are the I/O limits in effect, from the spec, the class and the installation.
 	// +optional
 	Limits IOLimits `json:"limits,omitzero"`
+	// BucketScrub is bucketScrub of the class with its defaults, if the class has a bucket.
+	// +optional
+	BucketScrub BucketScrub `json:"bucketScrub,omitzero"`
 	// DiskTags is diskTags of the class, by which nodes choose the disk for a new replica.
 	DiskTags []string `json:"diskTags,omitempty"`
 	// Locality is locality of the class, if that is "preferred".
@@ -227,6 +230,10 @@ type ClusterPolicy struct {
 	// Bucket is where snapshots are stored. Pods created before it was set must be restarted.
 	// +optional
 	Bucket BucketSpec `json:"bucket,omitzero"`
+	// BucketScrub is the budget for verifying each volume's packs in the bucket. A change applies to
+	// running pods.
+	// +optional
+	BucketScrub BucketScrub `json:"bucketScrub,omitzero"`
 	// Restore determines whether a pod waits for the content of a volume that is restored from the
 	// bucket. Empty means "lazy".
 	// +kubebuilder:validation:Enum=lazy;full

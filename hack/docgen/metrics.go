@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/remora-storage/remora/tiering/bucket/server"
+	"github.com/remora-storage/remora/tiering/scrub"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -53,7 +54,7 @@ func registered() (map[string]metric, error) {
 	}
 	all := map[string]metric{}
 	for _, c := range append(slices.Concat(sidecar.Metrics(), observed.Metrics(), server.Metrics()), &cold.Tiers{}, ship.Collector(nil),
-		&snapshot.Queues{}, r.Registry(), node.Metrics(), keeper.Metrics(), controller.Metrics(), admission.Metrics()) {
+		&snapshot.Queues{}, &scrub.Scrubbers{}, r.Registry(), node.Metrics(), keeper.Metrics(), controller.Metrics(), admission.Metrics()) {
 		if err := describe(c, kinds, all); err != nil {
 			return nil, err
 		}

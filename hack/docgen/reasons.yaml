@@ -84,6 +84,7 @@
     Blocked: Writes make no progress although a quorum is in sync. See [gray failures](gray-failures.md).
     NoMajority: Quorum is lost, so writes block. See [Operations](operations.md#recover-from-a-lost-quorum).
     NodeSilent: The pod's node is not responding. Webhook pods on that node are deleted with this reason.
+    PackRepairFailed, PacksLost, PacksRepaired: The [bucket scrub](bucket-scrub.md#when-a-pack-is-lost) has found missing or corrupt packs.
     ReplicaDeleted, ReplicaNotDeleted: The result of deleting a replica's data.
     ReplicaFailed: A replica stopped or could not be created. Inspect the node's disk.
     Stuck: A replica's catch-up made no progress for 30 s. Check its disk and network.

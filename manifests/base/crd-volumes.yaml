@@ -287,6 +287,22 @@ spec:
                       recovery point.
                     type: string
                 type: object
+              bucketScrub:
+                description: BucketScrub is bucketScrub of the class with its defaults,
+                  if the class has a bucket.
+                properties:
+                  every:
+                    description: |-
+                      Every is the time from the start of one pass over all packs to the start of the next, such as
+                      "168h", or "never". Empty means 720h.
+                    pattern: ^(never|([0-9]{1,5}[hms])+)$
+                    type: string
+                  rate:
+                    description: Rate limits the bytes per second that are downloaded
+                      for each volume, such as "32Mi". Empty means 8Mi.
+                    pattern: ^[1-9][0-9]{0,5}[MG]i$
+                    type: string
+                type: object
               clients:
                 description: Clients lists the pods with remote mounts. It may include
                   pods that have just ended.

@@ -56,6 +56,8 @@ type Assigned struct {
 	Cold   v1alpha1.ColdStatus `json:"cold,omitzero"`   // from the Volume's status
 	Limits v1alpha1.IOLimits   `json:"limits,omitzero"` // from the Volume's status
 
+	BucketScrub v1alpha1.BucketScrub `json:"bucketScrub,omitzero"` // from the Volume's status
+
 	// Share is the bytes per second that the volume may write while its disk on this node is
 	// saturated. Zero means no limit.
 	Share int64 `json:"share,omitempty"`

@@ -99,6 +99,8 @@ type Volume struct {
 	Download *Download `json:"download,omitempty"`
 	// BucketOutage is set while requests to the bucket are failing.
 	BucketOutage *Outage `json:"bucketOutage,omitempty"`
+	// BucketScrub is set while the process verifies the volume's packs in the bucket.
+	BucketScrub *report.BucketScrub `json:"bucketScrub,omitempty"`
 	// SnapshotError is the upload error of the oldest pending snapshot.
 	SnapshotError string `json:"snapshotError,omitempty"`
 	// Log is set if the class enables log shipping.

@@ -40,6 +40,7 @@ type Begun struct {
 	// Inherited lists the packs that the upload may reuse, oldest first. Packs of unfinished
 	// uploads may not exist.
 	Inherited []pack.Range
+	Lost      []pack.ID   // packs among Inherited that the upload must not reuse, oldest first
 	Base      pack.Number // newest stored snapshot, or 0
 	Resumes   bool        // this upload replaces an unfinished one
 
@@ -64,6 +65,7 @@ func (cl *Client) Begin(ctx context.Context, r Request) (b Begun, err error) {
 				"garbage collection", pack.ErrTooLarge, c.Volume, b.Size>>10, len(c.Snapshots), len(c.Packs),
 				len(c.Garbage), pack.MaxCatalog>>10)
 		}
+		b.Lost = c.Scrub.Avoided(cl.now())
 		if err := cl.checkUnused(ctx, b.Number); err != nil {
 			return err
 		}

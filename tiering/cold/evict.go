@@ -202,6 +202,9 @@ func (r *round) evict(ctx context.Context, w store.Want, inUse func(store.Want) 
 	}
 	var stored meta.Bitmap
 	for _, p := range pieces {
+		if r.from == r.t.pinned && p.Pack.ID.In(r.t.lost) {
+			continue
+		}
 		if !r.checked[p.Pack.ID] {
 			if err := r.from.Check(ctx, p.Pack); err != nil {
 				return 0, false, err

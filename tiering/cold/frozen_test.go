@@ -69,7 +69,8 @@ func newFrozenSim(w *world, count *frozenTally) *frozenSim {
 func (v *volume) newQueue() *snapshot.Queue {
 	return snapshot.NewQueue(snapshot.Config{Replica: v.group, Cold: v.tier, Upload: upload.Config{
 		Bucket: v.bucket, Volume: v.id, Name: string(v.id), Keys: v.sealing, FS: v.fs, Dir: "disks",
-		Rand: rand.Reader, Now: v.now, Logger: quiet, Names: 4, PackBlocks: v.packs}})
+		Rand: rand.Reader, Now: v.now, Logger: quiet, Names: 4, PackBlocks: v.packs,
+		InlineBytes: v.inline, MayPage: func() bool { return v.inline > 0 }}})
 }
 
 func (s *frozenSim) run() {

@@ -23,6 +23,7 @@ func (t *Tier) repin(ctx context.Context, s *store.Store, evicting bool) error {
 	} else if err != nil {
 		return err
 	}
+	t.lost = c.Scrub.Lost
 	move := catalogue.Move{Replica: t.cfg.ID, From: c.PinnedBy(t.cfg.ID), Members: t.cfg.Members}
 	var to *restore.Snapshot
 	// A frozen state may need blocks that were evicted and have since been overwritten.

@@ -103,6 +103,7 @@ type Tier struct {
 	rounding sync.Mutex        // held for a whole round, including its requests
 	pinning  sync.Mutex        // keeps drop-behind from evicting while a pin is being moved
 	pinned   *restore.Snapshot // snapshot that this process has confirmed as pinned
+	lost     []pack.ID         // packs that were missing or corrupt at that time
 	unpinned atomic.Bool       // the last round neither found nor created a pin
 
 	background

@@ -24,6 +24,7 @@ type Catalogue struct {
 	Garbage   []Garbage  `json:"garbage,omitempty"`
 	Shipping  Shipping   `json:"shipping,omitzero"`
 	Site      *Site      `json:"site,omitempty"` // nil unless the volume can have standbys
+	Scrub     Scrub      `json:"scrub,omitzero"`
 }
 
 // Held is a range of packs that snapshots need, or that an upload has reserved. A snapshot inherits

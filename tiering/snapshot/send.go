@@ -89,6 +89,9 @@ func (q *Queue) send(ctx context.Context, s *store.Store, f *store.Frozen, r Req
 		entry, err = upload.Run(ctx, cfg)
 		return err
 	})
+	if errors.Is(err, errLost) {
+		err = errors.Join(err, q.Catalogue().PauseRepair(ctx))
+	}
 	return entry, err
 }
 

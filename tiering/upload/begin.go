@@ -115,7 +115,8 @@ func (u *Upload) readBase(ctx context.Context, begun *catalogue.Begun) (*pack.Ma
 // newest snapshot, that snapshot's position shows what has changed. After a change of owner, the
 // snapshot may contain records that the volume has since lost, so the blocks are compared instead.
 func (u *Upload) inherit(ctx context.Context, begun catalogue.Begun, base *pack.Manifest, owner pack.Owner) error {
-	if begun.Resumes || !base.Position.Equal(owner) {
+	u.lost = begun.Lost
+	if begun.Resumes || !base.Position.Equal(owner) || slices.ContainsFunc(base.Packs, u.isLost) {
 		return u.reconcile(ctx, begun.Inherited, base)
 	}
 	u.since = meta.Change{Epoch: base.Position.Epoch, Seq: base.Position.Seq}
@@ -130,3 +131,6 @@ func (u *Upload) inherit(ctx context.Context, begun catalogue.Begun, base *pack.
 	}
 	return nil
 }
+
+// isLost reports whether the bucket scrub has found a pack to be missing or corrupt.
+func (u *Upload) isLost(p pack.Info) bool { return p.ID.In(u.lost) }

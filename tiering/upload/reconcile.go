@@ -22,7 +22,7 @@ func (u *Upload) reconcile(ctx context.Context, names []pack.Range, base *pack.M
 	if err != nil {
 		return err
 	}
-	kept, err := u.keepLive(ctx, packs, false)
+	kept, err := u.keepLive(ctx, slices.DeleteFunc(packs, u.isLost), false)
 	if err == nil && kept.sparse() {
 		_, err = u.keepLive(ctx, u.packs, true)
 	}

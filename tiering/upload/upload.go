@@ -73,6 +73,7 @@ type Upload struct {
 	cfg       Config
 	number    pack.Number
 	base      pack.Number // the newest stored snapshot when the upload began
+	lost      []pack.ID   // see catalogue.Begun.Lost
 	catalogue *catalogue.Client
 
 	basePages   int                      // number of metadata pages of base

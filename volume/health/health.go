@@ -30,6 +30,8 @@ type Replica struct {
 	Format  int      `json:"format,omitempty"` // newest format version that the process reads
 	Verdict *Verdict `json:"verdict,omitempty"`
 	Log     *Log     `json:"log,omitempty"` // set by the owner if the class enables log shipping
+	// BucketScrub is set by the replica that verifies the volume's packs.
+	BucketScrub *report.BucketScrub `json:"bucketScrub,omitempty"`
 	// Usage is reported with the owner's replica while the volume is mounted.
 	Usage Usage `json:"usage,omitzero"`
 	// Size is the volume size, in bytes, to which the owner has grown the mounted file system.

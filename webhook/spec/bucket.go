@@ -35,6 +35,8 @@ type BucketUse struct {
 	AcceptDataLoss bool `json:"acceptDataLoss,omitempty"`
 	// EvictAfter is how long unused data stays on disk. Zero means no limit.
 	EvictAfter time.Duration `json:"evictAfter,omitempty"`
+	// Scrub is bucketScrub of the class. In a cluster, the Volume's status has the current value.
+	Scrub v1alpha1.BucketScrub `json:"scrub,omitzero"`
 	// Lazy means that From is the snapshot of a claim's dataSource. Older releases restore only those
 	// lazily, unless the class evicts.
 	Lazy bool `json:"lazy,omitempty"`
@@ -174,7 +176,7 @@ func (p *parser) bucket(v *Volume, class Class) {
 	key := volumeKey(v.Name, AttrFrom)
 	text, given := p.annotations[key]
 	v.Bucket = BucketUse{RecoveryKey: class.Bucket.RecoveryKey, From: text, EvictAfter: class.EvictAfter,
-		Full: given && class.FullRestore}
+		Full: given && class.FullRestore, Scrub: class.BucketScrub}
 	if class.Bucket.URL != "" {
 		v.Bucket.Class = class.Name
 	}

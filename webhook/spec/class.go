@@ -58,6 +58,8 @@ type Class struct {
 	KeepSnapshots int
 	// Scheduled is spec.snapshots if that has a schedule, and otherwise zero; see NewClassSchedule.
 	Scheduled v1alpha1.SnapshotPolicy
+	// BucketScrub is the budget for the verification of packs, without its defaults.
+	BucketScrub v1alpha1.BucketScrub
 	// EvictAbove is the number of bytes of data that each replica keeps on its disk. Zero means no
 	// limit.
 	EvictAbove int64
@@ -147,6 +149,7 @@ func NewClass(name string, s v1alpha1.VolumeClassSpec) (Class, []Problem) {
 	ps = append(ps, c.setEvictAbove(s.EvictAbove)...)
 	ps = append(ps, c.setEvictAfter(s.EvictAfter)...)
 	ps = append(ps, c.setShip(s)...)
+	ps = append(ps, c.setBucketScrub(s.BucketScrub)...)
 	ps = append(ps, c.setStandby(s)...)
 	ps = append(ps, c.setBucket(s.Bucket)...)
 	ps = append(ps, c.setRestore(s.Restore)...)

@@ -68,6 +68,11 @@ func (p *pass) reconcileVolume(was *v1alpha1.VolumeObject) {
 	if o.Status.DiskTags = slices.Clone(class.DiskTags); !EngineLocal(o) {
 		o.Status.Limits = o.Spec.Limits.Or(class.Limits).Within(p.MaxLimits)
 	}
+	if class.Bucket.URL != "" {
+		o.Status.BucketScrub = class.BucketScrub.WithDefaults()
+	} else if !o.Status.Cold.Bound() { // cold data outlives its class
+		o.Status.BucketScrub = v1alpha1.BucketScrub{}
+	}
 	if o.Status.Locality = ""; class.Locality == v1alpha1.LocalityPreferred {
 		o.Status.Locality = class.Locality
 	}

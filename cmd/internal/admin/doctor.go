@@ -148,6 +148,7 @@ func examine(s *rules.State, unreachable []corev1.Event, revision func(pod *core
 	}
 	e.downloads()
 	e.coldData()
+	e.bucketScrubs()
 	e.diskTags()
 	e.fullDisks()
 	return e.findings

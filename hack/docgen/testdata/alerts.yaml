@@ -269,3 +269,20 @@ tests:
     exp_alerts:
     - exp_labels: {severity: warning, claim: bad, role: Superseded}
       exp_annotations: {summary: "Another site has taken over bad. This site neither serves nor follows it until it is demoted."}
+- interval: 5m
+  input_series:
+  - {series: 'remora_bucket_lost_packs_total{volume="bad"}', values: 0x10 2x10}
+  - {series: 'remora_bucket_lost_packs_total{volume="good"}', values: 3x20}
+  - {series: 'remora_bucket_unrepaired_packs{volume="bad"}', values: 2x20}
+  - {series: 'remora_bucket_unrepaired_packs{volume="good"}', values: 0x15 1x5}
+  alert_rule_test:
+  - alertname: RemoraPacksLost
+    eval_time: 90m
+    exp_alerts:
+    - exp_labels: {severity: warning, volume: bad}
+      exp_annotations: {summary: "Packs of volume bad are missing or corrupt in the bucket. For the affected snapshots, run kubectl remora doctor."}
+  - alertname: RemoraSnapshotUsesLostPacks
+    eval_time: 90m
+    exp_alerts:
+    - exp_labels: {severity: critical, volume: bad}
+      exp_annotations: {summary: "The newest snapshot of volume bad cannot be restored completely. For the fix, run kubectl remora doctor."}

@@ -762,6 +762,23 @@ spec:
                   rule: has(self.local) && self.local || has(self.secret) || has(self.identity)
                 - message: set url, or local for the bucket in the cluster
                   rule: has(self.local) && self.local || has(self.url)
+              bucketScrub:
+                description: |-
+                  BucketScrub is the budget for verifying each volume's packs in the bucket. A change applies to
+                  running pods.
+                properties:
+                  every:
+                    description: |-
+                      Every is the time from the start of one pass over all packs to the start of the next, such as
+                      "168h", or "never". Empty means 720h.
+                    pattern: ^(never|([0-9]{1,5}[hms])+)$
+                    type: string
+                  rate:
+                    description: Rate limits the bytes per second that are downloaded
+                      for each volume, such as "32Mi". Empty means 8Mi.
+                    pattern: ^[1-9][0-9]{0,5}[MG]i$
+                    type: string
+                type: object
               defaultSize:
                 description: DefaultSize applies if a pod specifies no size. Empty
                   means that pods must specify one.
@@ -1435,6 +1452,22 @@ spec:
                   snapshot:
                     description: Snapshot is the name of the Snapshot that has the
                       recovery point.
+                    type: string
+                type: object
+              bucketScrub:
+                description: BucketScrub is bucketScrub of the class with its defaults,
+                  if the class has a bucket.
+                properties:
+                  every:
+                    description: |-
+                      Every is the time from the start of one pass over all packs to the start of the next, such as
+                      "168h", or "never". Empty means 720h.
+                    pattern: ^(never|([0-9]{1,5}[hms])+)$
+                    type: string
+                  rate:
+                    description: Rate limits the bytes per second that are downloaded
+                      for each volume, such as "32Mi". Empty means 8Mi.
+                    pattern: ^[1-9][0-9]{0,5}[MG]i$
                     type: string
                 type: object
               clients:

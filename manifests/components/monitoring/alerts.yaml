@@ -119,6 +119,17 @@ spec:
       labels: {severity: warning}
       annotations:
         summary: The bucket of class {{ $labels.class }} is unusable. For the cause, run kubectl remora doctor.
+    - alert: RemoraPacksLost
+      expr: increase(remora_bucket_lost_packs_total[6h]) > 0
+      labels: {severity: warning}
+      annotations:
+        summary: Packs of volume {{ $labels.volume }} are missing or corrupt in the bucket. For the affected snapshots, run kubectl remora doctor.
+    - alert: RemoraSnapshotUsesLostPacks
+      expr: remora_bucket_unrepaired_packs > 0
+      for: 1h
+      labels: {severity: critical}
+      annotations:
+        summary: The newest snapshot of volume {{ $labels.volume }} cannot be restored completely. For the fix, run kubectl remora doctor.
     - alert: RemoraDiskUnusable
       expr: remora_node_data_disk_usable == 0
       for: 5m

@@ -38,6 +38,7 @@ import (
 	"github.com/remora-storage/remora/tiering/bucket/relay"
 	"github.com/remora-storage/remora/tiering/cold"
 	"github.com/remora-storage/remora/tiering/pack"
+	"github.com/remora-storage/remora/tiering/scrub"
 	"github.com/remora-storage/remora/tiering/snapshot"
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/webhook/spec"
@@ -92,6 +93,7 @@ type Service struct {
 	unavailable error // why there is no bucket
 	tiers       cold.Tiers
 	queues      snapshot.Queues
+	scrubbers   scrub.Scrubbers
 
 	mu      sync.Mutex
 	volumes []*Volume // those that the process owns; never modified in place
@@ -128,7 +130,7 @@ func (s *Service) openBucket() {
 }
 
 func (s *Service) useBucket(end bucket.Endpoint, name string) {
-	s.cfg.Trace.Registry().MustRegister(&s.tiers, &s.queues)
+	s.cfg.Trace.Registry().MustRegister(&s.tiers, &s.queues, &s.scrubbers)
 	s.observed = observed.NewOperations(s.cfg.Trace)
 	s.endpoint = observed.New(end, name, s.cfg.Trace)
 	s.bucket = bucket.New(s.endpoint, bucket.Config{})

@@ -24,6 +24,7 @@ func (v *Volume) WithBucketStatus(ctx context.Context, st status.Volume) status.
 			st.SnapshotError = waiting[0].Error
 		}
 	}
+	st.BucketScrub = v.s.BucketScrub(v.binding.Name())
 	if t := v.s.tiers.Get(v.binding.Name()); t != nil {
 		st.Download = t.Download()
 	}

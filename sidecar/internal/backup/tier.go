@@ -41,6 +41,7 @@ func (s *Service) Attach(g *replication.Group, o *v1alpha1.Volume, r *diskdir.Re
 		cfg.Logger.Error("cannot read the data that a lazy restore has not downloaded yet; restore the volume again", "err", err)
 	}
 	s.attachQueue(g, o, r.Path(), keys, t)
+	s.attachScrubber(g, o.Name, cfg.Catalogue)
 	if s.tiers.Add(o.Name, t); s.cfg.Relay == nil {
 		g.AttachTier(t)
 		return

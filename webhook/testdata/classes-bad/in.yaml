@@ -90,3 +90,8 @@ apiVersion: remora.dev/v1alpha1
 kind: VolumeClass
 metadata: {name: local-write}
 spec: {engine: local, durability: write}
+---
+apiVersion: remora.dev/v1alpha1
+kind: VolumeClass
+metadata: {name: scrubbed}
+spec: {bucketScrub: {every: 7d, rate: 10MB, evry: 1h}}

@@ -32,6 +32,9 @@ func (h *Handler) Report(p health.Process) {
 		if replica.Download != nil {
 			replica.Download = h.reportDownload(r.Object, &replica)
 		}
+		if replica.BucketScrub != nil {
+			h.reportScrub(r.Object, &replica)
+		}
 		replica.Volume, replica.Error, replica.Disk = r.Object.ID(), "", s.replicasHere(r.Object)[replica.ID]
 		replica.Obstacles = ownObstacles(r.Object, replica.Obstacles)
 		own = append(own, replica)
