@@ -23,6 +23,7 @@ func TestVolumeObjectCarriesEveryField(t *testing.T) {
 		Volumes: []RevertVolume{{ID: v.UID, Number: v.Revert.Number}}}
 	o.Status.Standby.Keeper = v.Standby
 	o.Status.Standby.Keeper.Report = StandbyReport{}
+	o.Status.Format = v.Format // only the controller sets it
 	o.Name, o.Namespace, o.UID = v.Name, v.Namespace, types.UID(v.UID)
 	o.Set(v)
 	require.Equal(t, v, o.Volume())
