@@ -88,7 +88,7 @@ func (s *simulation) idle(p *pod) {
 }
 
 func (s *simulation) injectCacheFault(p *pod) {
-	switch s.intN(12) {
+	switch s.intN(13) {
 	case 0: // a frozen sidecar, except that it still serves hits
 		d := s.upTo(4000)
 		p.connections(func(e *pipeEnd) { e.stall(d) })
@@ -118,6 +118,8 @@ func (s *simulation) injectCacheFault(p *pod) {
 		}
 	case 7:
 		s.exhaustBudget(p, s.log)
+	case 10:
+		p.controlConnection(func(e *pipeEnd) { []*pipeEnd{e, e.peer}[s.intN(2)].reset() })
 	case 8, 9:
 		s.idle(p)
 	default:

@@ -140,7 +140,7 @@ func (c *Client) Delivered(unique uint64) {
 func (c *Client) cachingLink(r *Request) *link {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if l := c.link; l != nil && l.cache != nil && r.cacheable() && !l.ended() {
+	if l := c.link; l != nil && l.cache.Load() != nil && r.cacheable() && !l.ended() {
 		return l
 	}
 	return nil
@@ -149,7 +149,7 @@ func (c *Client) cachingLink(r *Request) *link {
 // HasCached reports whether Cached would now return a reply without waiting.
 func (c *Client) HasCached(r *Request) (hit bool) {
 	if l := c.cachingLink(r); l != nil {
-		_, hit, _ = l.cache.get(r)
+		_, hit, _ = l.cache.Load().get(r)
 	}
 	return hit
 }
@@ -157,7 +157,7 @@ func (c *Client) HasCached(r *Request) (hit bool) {
 // Cached returns the reply that the owner would send, if the cache has it. It may wait briefly for a lease.
 func (c *Client) Cached(r *Request) (reply Reply, hit bool) {
 	if l := c.cachingLink(r); l != nil {
-		if reply, hit = l.cache.await(l.ctx, r); hit {
+		if reply, hit = l.cache.Load().await(l.ctx, r); hit {
 			c.hits.Inc()
 		}
 	}
@@ -302,7 +302,6 @@ func (c *Client) attach(l *link, isNew bool) error {
 		return fmt.Errorf("attach to the volume: %w", reply.Err())
 	}
 	if reply.Value != 0 {
-		l.cache = newLeasedCache(c.cfg.Clock.orBootTime())
 		c.running.Go(func() { c.control(l, reply.Value) })
 	}
 	d := &decoder{b: reply.Data}

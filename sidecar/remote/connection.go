@@ -26,7 +26,9 @@ type connection struct {
 	f      *framer
 	client atomic.Pointer[cachefs.Client] // set by opAttach
 	holder atomic.Pointer[grants.Holder]  // set by opAttach if the client caches
-	token  uint64                         // identifies this connection to its control connection
+	// token identifies this connection in its upper half. Each control connection increments the lower.
+	token        uint64
+	controlToken uint64 // that of the latest control connection; guarded by s.mu
 
 	ctx      context.Context
 	cancel   context.CancelFunc
@@ -50,7 +52,7 @@ type connection struct {
 const idleWorkers = changeWindow / minCost
 
 func newConnection(s *Server, h *Hello) *connection {
-	c := &connection{s: s, pod: h.Pod, f: h.f, token: rand.Uint64() | 1, done: make(chan struct{}), idle: make(chan *call),
+	c := &connection{s: s, pod: h.Pod, f: h.f, token: uint64(rand.Uint32()|1) << 32, done: make(chan struct{}), idle: make(chan *call),
 		window: semaphore.NewWeighted(window), busy: make(chan struct{}, 1), waits: map[uint64]context.CancelFunc{}}
 	c.ctx, c.cancel = context.WithCancel(s.ctx)
 	context.AfterFunc(c.ctx, func() { _ = h.f.conn.Close() })

@@ -116,35 +116,35 @@ func (s *Server) awaitRecalls(ctx context.Context, change grants.Change, io *tel
 	return ctx.Err()
 }
 
-// serveControl serves the control connection of a link (lease.go).
+// serveControl serves the control connection of a link (lease.go). Its end leaves the link alone.
 func (s *Server) serveControl(ctx context.Context, h *Hello, authorize func() error) {
 	c, holder := s.openControl(h, authorize)
 	if c == nil {
-		h.Refuse(errors.New("the connection of this control connection has ended"))
+		h.Refuse(errors.New("the control connection belongs to no current connection"))
 		return
 	}
 	defer s.serving.Done()
-	defer context.AfterFunc(ctx, c.close)()
+	ctx, stop := context.WithCancel(ctx)
+	defer context.AfterFunc(c.ctx, stop)()
 	var tasks sync.WaitGroup
 	renewals := make(chan struct{}, 1)
 	err := h.f.send(kindWelcome, 0, nil, make([]byte, greetingPadding))
-	tasks.Go(func() { c.renewLeases(holder, renewals) })
+	tasks.Go(func() { s.renewLeases(ctx, holder, renewals) })
 	tasks.Go(func() {
-		c.sendRecalls(holder, h.f)
+		sendRecalls(ctx, holder, h.f)
 		holder.Close()
-		c.close()
 		time.AfterFunc(releaseTime, func() { _ = h.f.conn.Close() })
 	})
 	for err == nil {
 		err = receiveControl(h.f, holder, renewals)
 	}
-	c.close()
+	stop()
 	_ = h.f.conn.Close()
 	tasks.Wait()
 }
 
-// openControl finds the connection that a control connection belongs to. Unless that is nil, the caller must
-// call s.serving.Done.
+// openControl finds the connection that a control connection belongs to, and gives it a new holder. Unless that
+// is nil, the caller must call s.serving.Done. A hello that a later one has overtaken is refused.
 func (s *Server) openControl(h *Hello, authorize func() error) (*connection, *grants.Holder) {
 	if authorize() != nil {
 		return nil, nil
@@ -152,14 +152,17 @@ func (s *Server) openControl(h *Hello, authorize func() error) (*connection, *gr
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	c := s.connections[h.Pod]
-	if c == nil || c.token != h.token || c.holder.Load() == nil {
-		return nil, nil
-	} else if !c.holder.Load().Open() {
-		c.close() // the client has abandoned a control connection, and needs a new holder
+	if c == nil || c.holder.Load() == nil || h.token <= c.controlToken || h.token>>32 != c.token>>32 {
 		return nil, nil
 	}
+	holder := c.holder.Load().Reopen()
+	if holder == nil {
+		return nil, nil
+	}
+	c.controlToken = h.token
+	c.holder.Store(holder)
 	s.serving.Add(1)
-	return c, c.holder.Load()
+	return c, holder
 }
 
 // receiveControl handles one frame. It waits for nothing else.
@@ -180,22 +183,22 @@ func receiveControl(f *framer, holder *grants.Holder, renewals chan<- struct{}) 
 	return nil
 }
 
-func (c *connection) renewLeases(holder *grants.Holder, renewals <-chan struct{}) {
-	for s := c.s; ; {
+func (s *Server) renewLeases(ctx context.Context, holder *grants.Holder, renewals <-chan struct{}) {
+	for {
 		select {
-		case <-c.ctx.Done():
+		case <-ctx.Done():
 			return
 		case <-renewals:
-			holder.Renew(s.caches() && (s.recentlyConfirmed() || s.confirm(c.ctx) == nil))
+			holder.Renew(s.caches() && (s.recentlyConfirmed() || s.confirm(ctx) == nil))
 		}
 	}
 }
 
-// sendRecalls sends a holder's outbox until the holder or a connection is closed.
-func (c *connection) sendRecalls(holder *grants.Holder, f *framer) {
+// sendRecalls sends a holder's outbox until the holder is closed or ctx ends.
+func sendRecalls(ctx context.Context, holder *grants.Holder, f *framer) {
 	for {
 		select {
-		case <-c.ctx.Done():
+		case <-ctx.Done():
 			return
 		case <-holder.Ready():
 		}

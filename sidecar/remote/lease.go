@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/cachefs/meta"
-	"github.com/remora-storage/remora/internal/backoff"
 	"github.com/remora-storage/remora/sidecar/remote/internal/grants"
 )
 
@@ -15,9 +14,9 @@ import (
 // for a renewal.
 const renewEvery = 500 * time.Millisecond
 
-// leasedCache is the client's end of package grants: the cache of one link, and its lease. Recalls and renewals
-// use a second connection, the control connection, because requests can fill the first for seconds. Each
-// connection ends with the other.
+// leasedCache is the client's end of package grants: a cache and its lease. Recalls and renewals use a second
+// connection, the control connection, because requests can fill the first for seconds. The cache lasts as long as
+// that connection.
 type leasedCache struct {
 	now    Clock
 	wanted chan struct{} // signals a new renewal
@@ -179,53 +178,5 @@ func (c *leasedCache) renew(ctx context.Context, f *framer) error {
 				}
 			}
 		}
-	}
-}
-
-// control runs the control connection of a link, and returns when the link has ended.
-func (c *Client) control(l *link, token uint64) {
-	f := c.dialControl(l, token)
-	if f == nil {
-		return
-	}
-	var tasks sync.WaitGroup
-	tasks.Go(func() { l.close(l.cache.receive(f)) })
-	tasks.Go(func() { c.reportRecalls(l) })
-	l.close(l.cache.renew(l.ctx, f))
-	l.cache.drop()
-	_ = f.send(kindRelease, 0, nil, nil) // otherwise the lease expires
-	_ = f.conn.Close()
-	tasks.Wait()
-}
-
-// OnRecall sets a function that is called, on a best-effort basis, soon after a cached directory has changed.
-func (c *Client) OnRecall(changed func(dir meta.Ino)) { c.recalled.Store(&changed) }
-
-func (c *Client) reportRecalls(l *link) {
-	for {
-		select {
-		case <-l.ctx.Done():
-			return
-		case dir := <-l.cache.dirs:
-			if changed := c.recalled.Load(); changed != nil {
-				(*changed)(dir)
-			}
-		}
-	}
-}
-
-// dialControl returns nil if the link ends first. Until then, the mount works without its cache.
-func (c *Client) dialControl(l *link, token uint64) *framer {
-	for retry := (backoff.Exponential{First: firstRedial, Max: 10 * lastRedial, Jitter: true}); ; {
-		limited, cancel := context.WithTimeout(l.ctx, dialTimeout)
-		conn, err := c.cfg.Dial(limited, l.address)
-		var f *framer
-		if err == nil {
-			f, err = greetAs(limited, conn, kindControl, token, c.cfg.Volume, c.cfg.Pod)
-		}
-		if cancel(); err == nil || !retry.Wait(l.ctx) {
-			return f
-		}
-		c.cfg.Logger.Warn("cannot open the control connection; metadata is not cached, retrying", "peer", l.address, "err", err)
 	}
 }

@@ -184,6 +184,26 @@ func TestMountWorksWithoutAControlConnection(t *testing.T) {
 	})
 }
 
+func TestAFailedControlConnectionIsReplaced(t *testing.T) {
+	withTwoPods(t, func(t *testing.T, a, b *pod, file meta.Ino) {
+		b.hold(file)
+		before, err := b.client.Load().await(t.Context())
+		require.NoError(t, err)
+		b.controlConnection((*pipeEnd).reset)
+		time.Sleep(time.Second)
+		require.Equal(t, 1, b.requests(getAttr(file), getAttr(file)), "the new cache starts empty")
+		require.Less(t, a.timeToAppend(file), promptly)
+		require.False(t, before.ended())
+
+		s := a.w.owner().server
+		s.mu.Lock()
+		overtaken := &Hello{Pod: b.name, token: s.connections[b.name].token + 1}
+		s.mu.Unlock()
+		c, _ := s.openControl(overtaken, func() error { return nil })
+		require.Nil(t, c, "a late hello would end the recalls of a cache that is in use")
+	})
+}
+
 func TestCreateOpensAnExistingFile(t *testing.T) {
 	withTwoPods(t, func(t *testing.T, a, b *pod, file meta.Ino) {
 		open := &Request{Args: Args{Op: OpCreate, Unique: 1001, Ino: meta.Root, Mode: syscall.S_IFREG, Flags: CreateOrWrite | CreateOrTruncate}, Name: "file"}

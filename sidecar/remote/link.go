@@ -15,7 +15,7 @@ type link struct {
 	address string
 	f       *framer
 	unused  func([]meta.Ino) []meta.Ino
-	cache   *leasedCache // nil unless the owner has offered grants; set before the link is used
+	cache   atomic.Pointer[leasedCache] // that of the latest control connection, or nil
 
 	ctx       context.Context // its cause is why the connection has ended
 	close     context.CancelCauseFunc
@@ -90,12 +90,13 @@ func (l *link) watch() {
 
 // do is like roundTrip, and caches what the owner grants.
 func (l *link) do(r *Request) (Reply, error) {
-	if l.cache == nil || !r.cacheable() {
+	cache := l.cache.Load()
+	if cache == nil || !r.cacheable() {
 		return l.roundTrip(r)
 	}
-	since := l.cache.begin()
+	since := cache.begin()
 	reply, err := l.roundTrip(r)
-	l.cache.put(r, &reply, since)
+	cache.put(r, &reply, since)
 	return reply, err
 }
 

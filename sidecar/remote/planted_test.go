@@ -47,7 +47,7 @@ func TestPlantedInCaches(t *testing.T) {
 			New: "\tout := h.outbox\n\tif h.outbox.Renewal = NotAsked; len(h.pending) == 0 {\n\t\treturn Outbox{Renewal: out.Renewal}, h.state == open\n\t}\n"}},
 		"a closed connection ends a recall":   {{File: dir + "granting.go", Old: "holder.Close()", New: "holder.Release()"}},
 		"a new owner does not wait":           {{File: dir + "granting.go", Old: "s.grants.Inherit(cl)", New: "_ = cl"}},
-		"a replaced owner renews":             {{File: dir + "granting.go", Old: " && (s.recentlyConfirmed() || s.confirm(c.ctx) == nil)", New: ""}},
+		"a replaced owner renews":             {{File: dir + "granting.go", Old: " && (s.recentlyConfirmed() || s.confirm(ctx) == nil)", New: ""}},
 		"a replaced owner replies to lookups": {{File: dir + "call.go", Old: "err := s.confirm(k.ctx);", New: "err := k.ctx.Err();"}},
 		"eviction sends no recall":            {{File: table, Old: "t.recall(other, t.changes.Newest()+1)", New: "t.forget(other)"}},
 	} {

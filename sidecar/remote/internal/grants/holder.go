@@ -8,7 +8,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 )
 
-// Holder is the cache of one connection of a client. Its methods are safe for concurrent use.
+// Holder is one cache of a client. Its methods are safe for concurrent use.
 type Holder struct {
 	t      *Table
 	client *cachefs.Client
@@ -16,21 +16,13 @@ type Holder struct {
 	wake   chan struct{}
 
 	// The remaining fields are guarded by t.mu.
-	state                holderState
+	open                 bool // recalls can be sent; the lease may outlast that
 	hasGrants            bool
 	leaseEnd, penaltyEnd time.Duration
 	outbox               Outbox
 	pending              []recall      // oldest first
 	progress             chan struct{} // see Blocker; nil if nobody waits
 }
-
-type holderState uint8
-
-const (
-	attached holderState = iota
-	open                 // recalls can be sent
-	closed               // final; the lease may still last
-)
 
 // recall stands for the recalls of one change that one holder has not acknowledged.
 type recall struct {
@@ -57,15 +49,17 @@ type Outbox struct {
 	Renewal Renewal
 }
 
-// Open allows grants and leases. It returns false if the holder was opened or closed before.
-func (h *Holder) Open() bool {
+// Reopen replaces the holder with one that can get grants and leases. The client must have dropped its earlier
+// cache. Reopen returns nil if the holder was replaced or removed before.
+func (h *Holder) Reopen() *Holder {
 	h.t.mu.Lock()
 	defer h.t.mu.Unlock()
-	if h.state != attached {
-		return false
+	if h.t.holders[h.index] != h {
+		return nil
 	}
-	h.state = open
-	return true
+	next := h.t.replace(h.client)
+	next.open = true
+	return next
 }
 
 // Close ends grants and renewals for good. The current lease lasts.
@@ -76,7 +70,7 @@ func (h *Holder) Close() {
 }
 
 func (h *Holder) close() {
-	h.state, h.outbox = closed, Outbox{}
+	h.open, h.outbox = false, Outbox{}
 	h.signal()
 }
 
@@ -112,7 +106,7 @@ func (h *Holder) Eligible() bool {
 
 func (h *Holder) eligible(now time.Duration) bool {
 	h.expire(now)
-	return h.state == open && now >= h.penaltyEnd
+	return h.open && now >= h.penaltyEnd
 }
 
 // Grant grants those inodes that have not changed after since, and returns them in the same array. The
@@ -160,7 +154,7 @@ func (h *Holder) Take() (_ Outbox, isOpen bool) {
 	defer h.t.mu.Unlock()
 	out := h.outbox
 	h.outbox = Outbox{Count: out.Count}
-	return out, h.state == open
+	return out, h.open
 }
 
 // Acknowledge records that the client has dropped the inodes of its first count recalls.
@@ -180,7 +174,7 @@ func (h *Holder) queue(ino meta.Ino, before Change) {
 		h.close()
 	}
 	count := ^uint64(0) // a recall that is not sent cannot be acknowledged
-	if h.state == open {
+	if h.open {
 		h.outbox.Recalls = append(h.outbox.Recalls, ino)
 		h.outbox.Count++
 		count = h.outbox.Count

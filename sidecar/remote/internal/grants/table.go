@@ -173,11 +173,15 @@ func (t *Table) Inherit(cl *cachefs.Client) {
 	h.pending, t.owing = []recall{{deadline: h.leaseEnd}}, append(t.owing, h)
 }
 
-// Attach returns the holder for a client's new connection. The client has dropped its earlier cache, so its
+// Attach returns a closed holder for a client's new connection. The client has dropped its earlier cache, so its
 // recalls end.
 func (t *Table) Attach(cl *cachefs.Client) *Holder {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	return t.replace(cl)
+}
+
+func (t *Table) replace(cl *cachefs.Client) *Holder {
 	earlier := t.remove(cl)
 	h := t.add(cl)
 	if earlier != nil {

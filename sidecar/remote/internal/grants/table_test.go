@@ -14,8 +14,7 @@ import (
 // leased returns a table with one client that has a lease. Its clock stands still.
 func leased(total *Total) (*Table, *Holder) {
 	table := New(Config{Now: func() time.Duration { return time.Hour }, Total: total, Recalled: func() {}})
-	h := table.Attach(&cachefs.Client{Pod: "pod"})
-	h.Open()
+	h := table.Attach(&cachefs.Client{Pod: "pod"}).Reopen()
 	h.Renew(true)
 	return table, h
 }
