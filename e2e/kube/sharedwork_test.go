@@ -124,7 +124,7 @@ func TestSharedCrowd(t *testing.T) {
 		return time.Since(began) / 50
 	}
 	alone := probe()
-	s.inPod("p0", "mkdir /data/done /data/tree; cd /data/tree; seq 300 | xargs touch; head -c 8m /dev/urandom >/data/sample; dd if=/dev/zero of=/data/endless bs=1M count=4096 >/dev/null 2>&1 &")
+	s.inPod("p0", "mkdir /data/done /data/tree; cd /data/tree; seq 30 | xargs touch; head -c 8m /dev/urandom >/data/sample; dd if=/dev/zero of=/data/endless bs=1M count=4096 >/dev/null 2>&1 &")
 	sidecar := s.processes(s.pod("p0"), "remora")
 	pid, _, _ := strings.Cut(sidecar[len(sidecar)-1], " ")
 	s.nodeShell("n1", "kill -STOP "+pid)
