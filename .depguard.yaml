@@ -9,7 +9,7 @@
 base:
   files: ["**/{api/v1alpha1,disk,telemetry,version,examples}/*.go",
     "**/{api/v1alpha1,disk,internal}/*/*.go",
-    "!**/{cmd,sidecar,replication,cluster,controller,node,tiering,store}/internal/**.go", "!$test"]
+    "!**/{cmd,sidecar,remote,replication,cluster,controller,node,tiering,store}/internal/**.go", "!$test"]
   listMode: lax
   allow:
     - github.com/remora-storage/remora/api/

@@ -41,7 +41,7 @@ func TestUpgrade(t *testing.T) {
 	before := i.served("db-0", 0)
 
 	marker := filepath.Join(tempDir(t), "marker")
-	output := i.upgrade("--binary", wrapped(t, "[ $2 = --help ] || echo started >>"+marker, "")).run(time.Minute)
+	output := i.upgrade("--binary", wrapped(t, "[ $1 = version ] || [ $2 = --help ] || echo started >>"+marker, "")).run(time.Minute)
 	require.Regexp(t, `^pod db-0 upgraded: I/O paused for \d`, output)
 	t.Log(strings.TrimSpace(output))
 	unlinked.send("go on")
