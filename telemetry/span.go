@@ -207,7 +207,7 @@ func (b *batch) describeStage(rec *record, n int, s *span) {
 	switch stage := rec.stageName[n]; {
 	case stage == StageCommit && rec.leftOut > 0:
 		s.addInt("remora.commit.parts_left_out", int64(rec.leftOut))
-	case stage == StageRecall:
+	case stage == StageRecall && rec.client != 0:
 		s.addText("remora.client.pod", b.clients.name(rec.client))
 	case stage == StageFetch && !slices.Contains(rec.stageName[n+1:rec.stages], StageFetch):
 		s.addInt("remora.io.size", int64(rec.fetched))
