@@ -79,3 +79,18 @@ func sharedFrozenReader(i *instance) {
 		require.Regexp(i.t, fmt.Sprint("recall .*pod=db-", n), string(traces))
 	}
 }
+
+// sharedInheritedAppender checks that a write is one request, also to a file that an earlier sidecar has opened.
+func sharedInheritedAppender(i *instance) {
+	const writes = 100
+	appender := i.inSharedPod(1, fmt.Sprintf(`exec 3>>appended; cd /; echo open; read go; echo first >&3; echo resumed; read go
+		for n in $(seq %d); do echo $n >&3; done`, writes)).dialog()
+	appender.expect("open")
+	i.killSidecar("db-1")
+	appender.send("")
+	appender.expect("resumed")
+	before := i.sharedMetric(1, "requests_total")
+	appender.send("")
+	appender.ok(time.Minute)
+	require.InDelta(i.t, writes, i.sharedMetric(1, "requests_total")-before, writes/2)
+}

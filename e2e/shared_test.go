@@ -77,6 +77,7 @@ func TestShared(t *testing.T) {
 		{"visibility", sharedVisibility}, {"caches", sharedCaches}, {"coherence", sharedCoherence},
 		{"programs", sharedPrograms},
 		{"write-behind", sharedWriteBehind}, {"faults", sharedFaults}, {"frozen reader", sharedFrozenReader},
+		{"inherited appender", sharedInheritedAppender},
 	} {
 		t.Run(step.name, func(t *testing.T) { step.run(i.within(t)) })
 	}

@@ -70,7 +70,10 @@ func (s *Session) needsOwner(in []byte) bool {
 	case opForget, opBatchForget, opInterrupt, opOpendir, opReleasedir:
 		return false
 	case opLookup, opGetattr, opOpen, opGetxattr:
-		return s.remote == nil && opcode(in) != opOpen || s.remote != nil && !s.hasCached(ino, in)
+		if s.remote == nil { // a sole client has no cache, and its opens are local
+			return opcode(in) != opOpen
+		}
+		return !s.hasCached(ino, in)
 	case opFsync, opFsyncdir:
 		return s.behind.hasPending()
 	case opFlush, opRelease:

@@ -126,6 +126,13 @@ func (r remoteWorker) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (u
 
 // removeCapabilities does for a write that bypasses the page cache what the kernel does before any other.
 func (r remoteWorker) removeCapabilities(ino meta.Ino) error {
+	if !r.inodes.tracks(ino) { // an earlier sidecar has opened the file, and no write returns attributes
+		reply, err := r.ask(&remote.Request{Args: remote.Args{Op: remote.OpGetAttr, Ino: ino}})
+		if err = cmp.Or(err, reply.Err()); err != nil {
+			return err
+		}
+		r.inodes.observe(reply.Attr(), false)
+	}
 	if r.inodes.lacksXattr(ino, xattrCapability) {
 		return nil
 	}

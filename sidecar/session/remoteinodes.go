@@ -128,6 +128,12 @@ func (t *remoteInodes) forget(ino meta.Ino) {
 	delete(t.byIno, ino)
 }
 
+func (t *remoteInodes) tracks(ino meta.Ino) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.byIno[ino] != nil
+}
+
 // lacksXattr reports whether an inode is known not to have an ACL or capabilities. That knowledge is as recent as
 // the kernel's attributes.
 func (t *remoteInodes) lacksXattr(ino meta.Ino, name string) bool {
