@@ -40,6 +40,8 @@ rules:
 - {apiGroups: [authorization.k8s.io], resources: [subjectaccessreviews], verbs: [create]}
 # To fail pods over and to update sidecar images.
 - {apiGroups: [""], resources: [pods], verbs: [get, list, watch, patch, delete]}
+# To mark a failed-over pod as Failed, which a Job with a failure policy waits for.
+- {apiGroups: [""], resources: [pods/status], verbs: [patch]}
 - {apiGroups: [""], resources: [events], verbs: [create]}
 # To detect that a volume's workload was deleted, or that Remora is being uninstalled.
 - {apiGroups: [apps], resources: [statefulsets, deployments, daemonsets], verbs: [get]}
