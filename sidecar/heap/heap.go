@@ -96,8 +96,8 @@ func (k *tuner) collected() {
 		want = min(want, IdlePercent)
 	}
 	// Ignore small increases, because the live size fluctuates and SetGCPercent briefly stops the
-	// world.
-	if want < k.percent || want > k.percent+k.percent/4 {
+	// world. A process that is not busy collects rarely, and must return to IdlePercent exactly.
+	if want < k.percent || want > k.percent+k.percent/4 || !k.busy && want > k.percent {
 		k.set(want)
 	}
 }

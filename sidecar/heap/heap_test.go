@@ -74,3 +74,13 @@ func TestLargeHeapOfDataGrowsLess(t *testing.T) {
 	sink = nil
 	await(func(percent int) bool { return percent >= IdlePercent })
 }
+
+func TestIdleProcessRecoversFromASlightlyLowerPercentage(t *testing.T) {
+	defer debug.SetGCPercent(debug.SetGCPercent(IdlePercent - 5))
+	sink = nil
+	runtime.GC()
+	k := &tuner{percent: IdlePercent - 5, idleTimer: time.NewTimer(time.Hour), before: IdlePercent}
+	defer k.stop()
+	k.collected()
+	require.Equal(t, IdlePercent, percentNow())
+}
