@@ -53,6 +53,9 @@ func ready(address string, limit time.Duration) error {
 	}
 	for deadline := time.Now().Add(limit); ; time.Sleep(readyPause) {
 		response, err := getReadyz(family, to)
+		if inet, ok := to.(*syscall.SockaddrInet4); ok && !strings.HasPrefix(response, "HTTP/1.") {
+			response, err = retryUnredirected(inet.Port, response, err)
+		}
 		if errors.Is(err, syscall.EINTR) {
 			continue // a signal interrupts calls on a socket with a timeout; that is not a result
 		}
@@ -69,6 +72,16 @@ func ready(address string, limit time.Duration) error {
 			return errors.Join(fmt.Errorf("sidecar not ready after %s: %s", limit, strings.TrimSpace(body)), err)
 		}
 	}
+}
+
+// retryUnredirected repeats a failed request at another loopback address, and returns the first
+// result if that fails too. In the pod of a KubeVirt machine whose masquerade interface lists no
+// ports, all connections to 127.0.0.1 go to the guest.
+func retryUnredirected(port int, first string, firstErr error) (string, error) {
+	if response, err := getReadyz(syscall.AF_INET, &syscall.SockaddrInet4{Port: port, Addr: [4]byte{127, 0, 0, 2}}); err == nil {
+		return response, nil
+	}
+	return first, firstErr
 }
 
 // getReadyz sends GET /readyz and returns the raw HTTP response. It uses system calls directly,

@@ -72,3 +72,14 @@ func TestReady(t *testing.T) {
 		require.ErrorContains(t, ready(bad, time.Minute), "allowed: 1 to 65535")
 	}
 }
+
+func TestReadyWhenTheUsualLoopbackAddressIsRedirected(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.2:0")
+	require.NoError(t, err)
+	s := httptest.NewUnstartedServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	s.Listener.Close()
+	s.Listener = l
+	s.Start()
+	defer s.Close()
+	require.NoError(t, ready(strconv.Itoa(l.Addr().(*net.TCPAddr).Port), time.Second))
+}

@@ -119,15 +119,17 @@ spec: {group: kubevirt.io, scope: Namespaced, names: {kind: VirtualMachineInstan
 {name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}}]}}`)
 	s.deleteAfterTest("crd", "virtualmachineinstances.kubevirt.io")
 	const machine = `{apiVersion: kubevirt.io/v1, kind: VirtualMachineInstance, metadata: {name: vm}, spec: {
-domain: {devices: {interfaces: [{name: lan, bridge: {}}, {name: default, %s: {}}]}},
+domain: {devices: {interfaces: [{name: lan, bridge: {}}, {name: default, %s}]}},
 networks: [{name: lan, multus: {networkName: lan}}, {name: default, pod: {}}]}}`
-	s.until("the CRD", func() bool { return s.tryApply(fmt.Sprintf(machine, "bridge")) == nil })
+	s.until("the CRD", func() bool { return s.tryApply(fmt.Sprintf(machine, "bridge: {}")) == nil })
 	owner := fmt.Sprintf("ownerReferences: [{apiVersion: kubevirt.io/v1, kind: VirtualMachineInstance, name: vm, controller: true, uid: %s}]",
 		s.kubectl("get", "virtualmachineinstance", "vm", "-o=jsonpath={.metadata.uid}"))
 	s.apply(claim("disk", "remora", "64Mi") + "\n---\n" + barePod("launcher", owner, usesClaim("disk"), idleContainer()))
 	s.ready("launcher")
 	s.awaitDoctor("interface default has the binding bridge")
-	s.apply(fmt.Sprintf(machine, "masquerade"))
+	s.apply(fmt.Sprintf(machine, "masquerade: {}"))
+	s.awaitDoctor("interface default lists no ports")
+	s.apply(fmt.Sprintf(machine, "masquerade: {}, ports: [{port: 22}]"))
 	out, _ := s.remora("doctor") // other findings do not matter
 	require.NotContains(t, out, "virtual machine")
 }

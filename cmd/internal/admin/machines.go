@@ -28,8 +28,10 @@ type machine struct {
 }
 
 type machineInterface struct {
-	Name   string    `json:"name"`
-	Bridge *struct{} `json:"bridge"` // KubeVirt fills in its default binding when it admits the object
+	Name       string     `json:"name"`
+	Bridge     *struct{}  `json:"bridge"` // KubeVirt fills in its default binding when it admits the object
+	Masquerade *struct{}  `json:"masquerade"`
+	Ports      []struct{} `json:"ports"`
 }
 
 type machineNetwork struct {
@@ -45,6 +47,16 @@ func (m *machine) bridgedPodInterface() string {
 	for _, i := range m.Spec.Domain.Devices.Interfaces {
 		primary := func(n machineNetwork) bool { return n.Name == i.Name && (n.Pod != nil || n.Multus.Default) }
 		if i.Bridge != nil && slices.ContainsFunc(m.Spec.Networks, primary) {
+			return i.Name
+		}
+	}
+	return ""
+}
+
+// catchAllInterface returns the name of an interface that forwards all of the pod's ports to the guest, or "".
+func (m *machine) catchAllInterface() string {
+	for _, i := range m.Spec.Domain.Devices.Interfaces {
+		if i.Masquerade != nil && len(i.Ports) == 0 {
 			return i.Name
 		}
 	}
@@ -71,7 +83,13 @@ func examineMachines(ctx context.Context, objects client.Reader, s *rules.State)
 			findings = append(findings, doctor.Finding{Level: doctor.Stops, About: "virtual machine " + pod.Namespace + "/" + owner.Name,
 				Text: fmt.Sprintf("interface %s has the binding bridge, which gives the address of pod %s to the guest, so its "+
 					"sidecar cannot reach other replicas or the bucket", name, pod.Name),
-				Fix: "replace bridge: {} with masquerade: {} in that interface, and restart the machine (docs/virtual-machines.md)"})
+				Fix: "replace bridge: {} with masquerade: {} in that interface, list the guest's ports, and restart the " +
+					"machine (docs/virtual-machines.md)"})
+		} else if name := m.catchAllInterface(); name != "" {
+			findings = append(findings, doctor.Finding{Level: doctor.Warns, About: "virtual machine " + pod.Namespace + "/" + owner.Name,
+				Text: fmt.Sprintf("interface %s lists no ports, so the guest receives the requests for the status and "+
+					"metrics of the sidecar in pod %s", name, pod.Name),
+				Fix: "list the guest's ports in that interface, and restart the machine (docs/virtual-machines.md)"})
 		}
 	}
 	return findings
