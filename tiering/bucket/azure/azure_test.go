@@ -91,6 +91,18 @@ func TestWorkloadIdentity(t *testing.T) {
 	require.ErrorContains(t, err, "azure.workload.identity/client-id")
 }
 
+func TestABlobWithSnapshotsIsDeleted(t *testing.T) {
+	m := newMock(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("X-Ms-Delete-Snapshots") == "include" {
+			w.WriteHeader(http.StatusAccepted)
+			return
+		}
+		w.Header().Set("X-Ms-Error-Code", "SnapshotsPresent")
+		w.WriteHeader(http.StatusConflict)
+	})
+	require.NoError(t, m.connect(t, false).Delete(t.Context(), "key"))
+}
+
 func TestErrors(t *testing.T) {
 	m := newMock(t, func(w http.ResponseWriter, r *http.Request) {
 		status, code, _ := strings.Cut(path.Base(r.URL.Path), "-")

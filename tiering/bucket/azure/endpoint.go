@@ -21,6 +21,7 @@ import (
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/blob"
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/blockblob"
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/container"
+	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/bloberror"
 
 	"github.com/remora-storage/remora/tiering/bucket"
 )
@@ -169,7 +170,11 @@ func (e *Endpoint) Head(ctx context.Context, key string) (bucket.Info, error) {
 
 // Delete implements bucket.Endpoint.
 func (e *Endpoint) Delete(ctx context.Context, key string) error {
+	// An undelete revives the snapshots of a blob, which would make a plain deletion fail.
 	_, err := e.blob(key).Delete(ctx, nil)
+	if bloberror.HasCode(err, bloberror.SnapshotsPresent) {
+		_, err = e.blob(key).Delete(ctx, &blob.DeleteOptions{DeleteSnapshots: new(blob.DeleteSnapshotsOptionTypeInclude)})
+	}
 	if err = e.explain(ctx, err); errors.Is(err, bucket.ErrNotFound) {
 		return nil
 	}
