@@ -78,6 +78,9 @@ func (t thresholds) set(signal, value string) error {
 		if err != nil || !(percent >= 0 && percent <= 100) {
 			return fmt.Errorf("%s<%s: allowed: 0%% to 100%%, or a quantity like 10Gi", signal, value)
 		}
+		if percent == 100 { // the kubelet's way to disable a threshold
+			percent = 0
+		}
 		t[signal] = threshold{percent: percent}
 		return nil
 	}

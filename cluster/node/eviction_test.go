@@ -24,7 +24,7 @@ func TestEviction(t *testing.T) {
 		r.cfg.Kubelet = r.api.server.Listener.Addr().String()
 		r.start()
 	}
-	report("100%")
+	report("99.9%")
 	p := r.api.pod("default", "db-0", "n1", []string{"data"}, nil)
 	r.publishAll(p)
 	r.sidecar(p)
@@ -37,7 +37,7 @@ func TestEviction(t *testing.T) {
 	r.eventually("the event is recorded", func() bool { return contains(r.api.reasons("db-0"), "DiskNearlyFull") })
 	require.Positive(t, r.metric("remora_node_disk_kept_free_bytes"))
 
-	report("0%")
+	report("100%") // disables the threshold, as 0% does
 	r.eventually("the volume accepts writes", func() bool { return os.WriteFile(file, []byte("x"), 0o600) == nil })
 	require.Zero(t, r.metric("remora_node_disk_kept_free_bytes"))
 
