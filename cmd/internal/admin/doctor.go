@@ -45,8 +45,13 @@ func (c *Cluster) Examine(ctx context.Context) []doctor.Finding {
 		return examineWaiting(ctx, from, s)
 	}
 	// examineWaiting links the claims that examineMachines needs.
-	return slices.Concat(c.examineData(ctx, s), examineCoverage(ctx, from, s), examineWaiting(ctx, from, s),
+	findings := slices.Concat(c.examineData(ctx, s), examineCoverage(ctx, from, s), examineWaiting(ctx, from, s),
 		examineMachines(ctx, c.objects, s))
+	served, err := c.pods.Discovery().ServerGroups()
+	if err != nil {
+		return append(findings, unreadable("group snapshots", err)...)
+	}
+	return append(findings, examineGroupAPI(served)...)
 }
 
 func unreadable(about string, err error) []doctor.Finding {

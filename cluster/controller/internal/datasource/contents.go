@@ -167,6 +167,8 @@ func (r *Contents) delete(ctx context.Context, c *snapv1.VolumeSnapshotContent) 
 		err := r.unpin(ctx, c, h)
 		if err == nil && c.Spec.DeletionPolicy == snapv1.VolumeSnapshotContentDelete && h.Member == "" {
 			err = r.deleteSnapshot(ctx, h)
+		} else if err == nil && c.Spec.DeletionPolicy == snapv1.VolumeSnapshotContentDelete {
+			err = r.releaseMember(ctx, h)
 		}
 		if err != nil {
 			return fmt.Errorf("%w; to leave the data in the bucket instead, set deletionPolicy: Retain in "+

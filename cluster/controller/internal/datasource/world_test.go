@@ -86,7 +86,7 @@ func newWorld(t *testing.T) *world {
 					return w.Keys.Read(ctx, s)
 				}}
 		}}
-	w.upload()
+	w.upload("source", content)
 	w.create(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "prod"}})
 	w.create(&snapv1.VolumeSnapshot{ObjectMeta: metav1.ObjectMeta{Namespace: "prod", Name: "monday", UID: uid},
 		Status: &snapv1.VolumeSnapshotStatus{BoundVolumeSnapshotContentName: new(content)}})
@@ -95,8 +95,8 @@ func newWorld(t *testing.T) *world {
 	return w
 }
 
-// upload stores the snapshot. The history belongs to another tenant, so its snapshot is copied.
-func (w *world) upload() {
+// upload stores a volume's snapshot as a group. The history belongs to another tenant, so its snapshot is copied.
+func (w *world) upload(id pack.Volume, group string) {
 	t, ctx, in := w.t, w.t.Context(), w.Inventory("prod", "")
 	h := replicationtest.NewMemHistory(t, mrand.New(mrand.NewPCG(5, 5)))
 	defer h.Stop()
@@ -109,18 +109,18 @@ func (w *world) upload() {
 		owner, err := upload.OwnerOf(h.Group().Store(), i)
 		return owner.Salt, err
 	})
-	cfg := upload.Config{Bucket: bucket.New(faulty.New(), bucket.Config{}), Volume: "source", Keys: keys, Size: 2 << 30,
+	cfg := upload.Config{Bucket: bucket.New(faulty.New(), bucket.Config{}), Volume: id, Keys: keys, Size: 2 << 30,
 		FS: vfs.NewMem(), Rand: rand.Reader, Now: time.Now, Logger: w.Logger}
 	_, err = snapshot.Create(ctx, cfg, h.Group(), func(ctx context.Context) error { return h.Volume().Sync(ctx, &cachefs.Caller{}) })
 	require.NoError(t, err)
 	from := stored{catalog: cfg.Catalogue()}
 	cfg.Bucket, cfg.Name, w.files = in.Bucket, "prod/data", h.Now()
-	cfg.Keys, err = NewVolumes(w.Config).ensureKey(ctx, pvc.SnapshotHandle{Namespace: "prod", Name: "source"})
+	cfg.Keys, err = NewVolumes(w.Config).ensureKey(ctx, pvc.SnapshotHandle{Namespace: "prod", Name: string(id)})
 	require.NoError(t, err)
 	_, err = from.browser().Copy(ctx, 1, cfg)
 	require.NoError(t, err)
-	require.NoError(t, in.Register(ctx, inventory.Volume{Name: "data", ID: "source", KeyID: cfg.Keys.ID()}, ""))
-	require.NoError(t, in.Add(ctx, inventory.Group{Name: content, Time: time.Now(), Members: []inventory.Member{{ID: "source", Number: 1}}}))
+	require.NoError(t, in.Register(ctx, inventory.Volume{Name: "data", ID: id, KeyID: cfg.Keys.ID()}, ""))
+	require.NoError(t, in.Add(ctx, inventory.Group{Name: group, Time: time.Now(), Members: []inventory.Member{{ID: id, Number: 1}}}))
 }
 
 func (w *world) create(o client.Object) { require.NoError(w.t, w.Live.Create(w.t.Context(), o)) }
