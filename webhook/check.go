@@ -281,15 +281,11 @@ func (c *checker) platform() {
 		c.bad("spec.hostUsers", "false", "prevents a privileged sidecar from mounting volumes", "true",
 			"remove hostUsers, or use the node plugin (--mode=node)")
 	}
-	if c.mode == Dev || !c.spec.NeedsSidecar() || c.pod.HostNetwork {
+	if c.mode == Dev || c.pod.HostNetwork || c.spec.Port == 0 {
 		return
 	}
-	eachContainer(c.pod, func(list string, k *container) {
-		for _, p := range k.Ports {
-			if p.ContainerPort == Port && p.Protocol != corev1.ProtocolUDP && p.Protocol != corev1.ProtocolSCTP && !c.isSidecar(list, k) {
-				c.bad(fmt.Sprintf("spec.%s[%s].ports.containerPort", list, k.Name), strconv.Itoa(Port),
-					"is reserved for the sidecar", "another port", "choose another port for the container")
-			}
-		}
-	})
+	if name := declaringContainer(c.pod, c.spec.Port); name != "" {
+		c.bad(spec.KeyPort, strconv.Itoa(int(c.spec.Port)), "is a port of container "+name, "a port that no container declares",
+			"choose another port for the sidecar, or remove the annotation")
+	}
 }

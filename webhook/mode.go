@@ -42,6 +42,9 @@ const DefaultImage = "remora-storage/remora:0.1.0"
 type Config struct {
 	// Image is the sidecar image. Empty means DefaultImage.
 	Image string
+	// ImagePullSecrets names the Secrets with which Image is pulled. They are added to each pod with
+	// a sidecar, and must exist in the pod's namespace.
+	ImagePullSecrets []string
 	// OTLPEndpoint is the URL to which sidecars export traces. Empty disables the export.
 	OTLPEndpoint string
 	// OTLPVariables are OpenTelemetry environment variables for sidecars, as NAME=VALUE, such as
@@ -56,8 +59,8 @@ type Config struct {
 	// KubeletDir is the kubelet's root directory in privileged mode. Sidecars then mount its pods
 	// directory, so that containers can restart after a volume was remounted. Empty means that they do not.
 	KubeletDir string
-	// PlatformUser lets the cluster choose the sidecar's user ID in node mode. OpenShift assigns
-	// each namespace a range of user IDs and rejects all others.
+	// PlatformUser lets the cluster choose the sidecar's user ID and seccomp profile in node mode.
+	// OpenShift assigns each namespace a range of user IDs and rejects all others.
 	PlatformUser bool
 	// AllowedImages lists the images, besides Image, to which the sidecar of a running pod may be
 	// changed. An entry that ends in * matches by prefix.

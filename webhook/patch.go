@@ -36,6 +36,10 @@ type status struct {
 	Preference
 	// Annotations lists the keys of the injected annotations, other than the status itself.
 	Annotations []string `json:"annotations,omitempty"`
+	// PullSecrets lists the image pull secrets that the injector added.
+	PullSecrets []string `json:"pullSecrets,omitempty"`
+	// Port is the sidecar's port if it differs from the constant Port.
+	Port int32 `json:"port,omitempty"`
 	// Injector is Config.Revision.
 	Injector string `json:"injector,omitempty"`
 }
@@ -85,6 +89,7 @@ func Patch(t corev1.PodTemplateSpec, s spec.Spec, m Mode, cfg Config, live Live)
 	colocate(&out, live.Preference, old.Preference)
 	delete(out.Annotations, spec.KeyStatus)
 	held := append(blockNodeScaleDown(&out, s, m, old), bypassServiceMesh(&out, s, m, old)...)
+	pullSecrets := placePullSecrets(&out.Spec, s, cfg, old)
 	if s.Empty() {
 		return out
 	}
@@ -94,12 +99,16 @@ func Patch(t corev1.PodTemplateSpec, s spec.Spec, m Mode, cfg Config, live Live)
 	now := status{
 		Revision: Revision, Mode: m, Containers: []string{}, Added: added, Nodes: live.Nodes, Annotations: held, Injector: cfg.Revision,
 		Replaced: replaced(t.Spec, s, old), Claims: live.Claims, Preference: live.Preference, Provisioned: s.Provisioned,
+		PullSecrets: pullSecrets,
 	}
 	if s.NeedsSidecar() {
 		c := sidecar(s, m, cfg, &out.Spec)
 		granted.keep(&c)
 		out.Spec.InitContainers = append([]corev1.Container{c}, out.Spec.InitContainers...)
 		now.Containers = []string{ContainerName}
+		if port := choosePort(s, &out.Spec); port != Port && m != Dev && !out.Spec.HostNetwork {
+			now.Port = port
+		}
 	}
 	for _, v := range s.Volumes {
 		now.Volumes = append(now.Volumes, v.Name)
@@ -149,6 +158,20 @@ func placeVolumes(p *corev1.PodSpec, s spec.Spec, m Mode, cfg Config, old status
 		}
 	}
 	p.Volumes = volumes
+	return added
+}
+
+// placePullSecrets appends the pull secrets of the sidecar's image in place of those of an earlier
+// injection. It returns the names that the pod's author did not list.
+func placePullSecrets(p *corev1.PodSpec, s spec.Spec, cfg Config, old status) (added []string) {
+	p.ImagePullSecrets = slices.DeleteFunc(p.ImagePullSecrets, func(r corev1.LocalObjectReference) bool {
+		return slices.Contains(old.PullSecrets, r.Name)
+	})
+	for _, name := range cfg.ImagePullSecrets {
+		if r := (corev1.LocalObjectReference{Name: name}); s.NeedsSidecar() && !slices.Contains(p.ImagePullSecrets, r) {
+			p.ImagePullSecrets, added = append(p.ImagePullSecrets, r), append(added, name)
+		}
+	}
 	return added
 }
 

@@ -51,18 +51,17 @@ const (
 // privileged configures the sidecar for privileged mode. The container must run as root to mount,
 // regardless of the pod's security context. The process that serves the volumes drops those
 // privileges.
-func privileged(c *corev1.Container, pod *corev1.PodSpec) {
+func privileged(c *corev1.Container, pod *corev1.PodSpec, at statusAddress) {
 	yes, no, root := true, false, int64(0)
 	bidirectional := corev1.MountPropagationBidirectional
 	socket := "unix:" + PrivilegedSocket
-	listen, probeTarget := address(pod)
-	c.Args = append(c.Args, "--root="+RootPath, "--holder="+socket, "--authority="+socket, "--keys="+socket, "--listen="+listen)
+	c.Args = append(c.Args, "--root="+RootPath, "--holder="+socket, "--authority="+socket, "--keys="+socket, "--listen="+at.listen)
 	c.SecurityContext = &corev1.SecurityContext{Privileged: &yes, RunAsUser: &root, RunAsGroup: &root, RunAsNonRoot: &no}
 	c.VolumeMounts = append([]corev1.VolumeMount{
 		{Name: disksVolume, MountPath: RootPath, MountPropagation: &bidirectional},
 		{Name: tokenVolume, MountPath: tokenPath, ReadOnly: true},
 	}, statusMounts(pod)...)
-	c.StartupProbe, c.ReadinessProbe = startupProbe(probeTarget), readinessProbe(probeTarget)
+	c.StartupProbe, c.ReadinessProbe = startupProbe(at.probe), readinessProbe(at.probe)
 }
 
 // CheckRoot rejects an invalid Config.Root.

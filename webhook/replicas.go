@@ -4,12 +4,9 @@ import (
 	"cmp"
 	"reflect"
 	"slices"
-	"strconv"
-	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
@@ -119,27 +116,4 @@ func removeOnce[T any](list, ours []T) []T {
 		}
 	}
 	return append([]T(nil), list...)
-}
-
-// bypassServiceMesh excludes the peer port from service mesh proxies, so that the sidecar can reach
-// keepers before the proxy has started. It removes exclusions from an earlier injection that are no
-// longer needed, and returns the keys of the annotations that contain an injected port.
-func bypassServiceMesh(t *corev1.PodTemplateSpec, s spec.Spec, m Mode, old status) (added []string) {
-	port := strconv.Itoa(v1alpha1.PeerPort)
-	needed := m == Node && (len(s.Provisioned) > 0 ||
-		slices.ContainsFunc(s.Volumes, func(v spec.Volume) bool { return v.Replicas > 1 }))
-	for _, key := range []string{"config.linkerd.io/skip-outbound-ports", "traffic.sidecar.istio.io/excludeOutboundPorts"} {
-		ports := strings.FieldsFunc(t.Annotations[key], func(r rune) bool { return r == ',' || r == ' ' })
-		switch ours, has := slices.Contains(old.Annotations, key), slices.Contains(ports, port); {
-		case needed && !has:
-			t.Annotations[key], added = strings.Join(append(ports, port), ","), append(added, key)
-		case needed && ours:
-			added = append(added, key)
-		case ours:
-			if t.Annotations[key] = strings.Join(removeOnce(ports, []string{port}), ","); t.Annotations[key] == "" {
-				delete(t.Annotations, key)
-			}
-		}
-	}
-	return added
 }

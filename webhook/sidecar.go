@@ -25,22 +25,6 @@ const (
 	KeysPath    = "/remora/keys"
 )
 
-// Port is where the sidecar serves /readyz, /status and /metrics in node and privileged mode. With
-// hostNetwork, the port would be exposed on the node and usable by only one pod, so the sidecar
-// listens on statusSocket instead, which only its own container can reach.
-const Port = 9440
-
-const statusSocket = "unix:" + RunPath + "/sidecar.sock"
-
-// address returns the sidecar's status address in two forms: the value of its --listen flag, and
-// the argument with which remora-init probes it.
-func address(pod *corev1.PodSpec) (listen, probeTarget string) {
-	if pod.HostNetwork {
-		return statusSocket, statusSocket
-	}
-	return ":" + strconv.Itoa(Port), strconv.Itoa(Port)
-}
-
 // NodeSocket is the per-pod socket of the node plugin in node mode. It provides only that pod's
 // mounts, Volume objects and keys.
 const NodeSocket = DisksPath + "/run/node.sock"
@@ -89,18 +73,19 @@ func sidecar(s spec.Spec, m Mode, cfg Config, pod *corev1.PodSpec) corev1.Contai
 		c.Env = append(c.Env, corev1.EnvVar{Name: spec.FSGroupPolicyVariable, Value: string(policy)})
 	}
 	c.Args = append(c.Args, "--disks="+DisksPath)
+	at := statusAddressOf(s, pod)
 	switch m {
 	case Node:
-		node(&c, cfg, pod)
+		node(&c, cfg, pod, at)
 		if slices.ContainsFunc(s.Served(), func(v spec.Volume) bool { return v.Bucket.From != "" }) ||
 			slices.ContainsFunc(s.Provisioned, func(p spec.Provisioned) bool { return p.Restores }) {
-			awaitRestore(&c, pod)
+			awaitRestore(&c, at)
 		}
 		if spec.UserNamespace(pod) {
 			c.VolumeMounts = append(c.VolumeMounts, idMappedMounts(s)...)
 		}
 	case Privileged:
-		privileged(&c, pod)
+		privileged(&c, pod, at)
 		c.VolumeMounts = append(c.VolumeMounts, cfg.kubeletMounts()...)
 	case Dev:
 		dev(&c)
@@ -135,10 +120,9 @@ const nobodyID = 65534
 
 // node configures the sidecar for node mode. The container has no privileges and meets the
 // "restricted" Pod Security level.
-func node(c *corev1.Container, cfg Config, pod *corev1.PodSpec) {
+func node(c *corev1.Container, cfg Config, pod *corev1.PodSpec, at statusAddress) {
 	yes, no, id := true, false, int64(nobodyID)
-	listen, probeTarget := address(pod)
-	c.Args = append(c.Args, "--holder=unix:"+NodeSocket, "--authority=unix:"+NodeSocket, "--keys=unix:"+NodeSocket, "--listen="+listen)
+	c.Args = append(c.Args, "--holder=unix:"+NodeSocket, "--authority=unix:"+NodeSocket, "--keys=unix:"+NodeSocket, "--listen="+at.listen)
 	c.SecurityContext = &corev1.SecurityContext{
 		RunAsUser: &id, RunAsGroup: &id, RunAsNonRoot: &yes,
 		Privileged: &no, AllowPrivilegeEscalation: &no, ReadOnlyRootFilesystem: &yes,
@@ -146,11 +130,23 @@ func node(c *corev1.Container, cfg Config, pod *corev1.PodSpec) {
 		SeccompProfile: &corev1.SeccompProfile{Type: corev1.SeccompProfileTypeRuntimeDefault},
 	}
 	if cfg.PlatformUser {
-		c.SecurityContext.RunAsUser = nil
+		deferToPlatform(c.SecurityContext, pod)
 	}
 	c.VolumeMounts = append([]corev1.VolumeMount{{Name: disksVolume, MountPath: DisksPath}}, statusMounts(pod)...)
-	c.Lifecycle = waitForMountsHook(probeTarget)
-	c.ReadinessProbe = readinessProbe(probeTarget)
+	c.Lifecycle = waitForMountsHook(at.probe)
+	c.ReadinessProbe = readinessProbe(at.probe)
+}
+
+// deferToPlatform makes the sidecar fit whichever of OpenShift's SecurityContextConstraints admits
+// the pod. restricted-v2 assigns the user and the seccomp profile. anyuid allows no profile, and
+// requires MKNOD to be dropped by name.
+func deferToPlatform(sc *corev1.SecurityContext, pod *corev1.PodSpec) {
+	sc.SeccompProfile = nil
+	sc.Capabilities.Drop = append(sc.Capabilities.Drop, "MKNOD")
+	// A sidecar that inherited root would violate its runAsNonRoot.
+	if p := pod.SecurityContext; p == nil || p.RunAsUser == nil || *p.RunAsUser != 0 {
+		sc.RunAsUser = nil
+	}
 }
 
 // idMappedMounts returns separate mounts for the socket directory and each disk directory, so that
@@ -232,9 +228,8 @@ func startupProbe(probeTarget string) *corev1.Probe {
 // awaitRestore replaces the postStart hook with a startup probe that waits up to a week. A restore
 // can take hours, and while a hook runs, the kubelet neither serves the container's logs nor
 // deletes the pod.
-func awaitRestore(c *corev1.Container, pod *corev1.PodSpec) {
-	_, probeTarget := address(pod)
-	c.Lifecycle, c.StartupProbe = nil, startupProbe(probeTarget)
+func awaitRestore(c *corev1.Container, at statusAddress) {
+	c.Lifecycle, c.StartupProbe = nil, startupProbe(at.probe)
 	c.StartupProbe.FailureThreshold = 7 * 24 * 3600 / probePollSeconds
 }
 

@@ -149,6 +149,8 @@ func (v *verifier) securityContext(key string, have, want *corev1.SecurityContex
 	}
 	differs := func(h, w any) bool { return !reflect.ValueOf(w).IsNil() && !reflect.DeepEqual(h, w) }
 	added := have.Capabilities != nil && len(have.Capabilities.Add) > 0
+	// OpenShift adds names to the dropped capabilities, which changes nothing beside ALL.
+	kept := want.Capabilities != nil && (have.Capabilities == nil || !slices.Contains(have.Capabilities.Drop, "ALL"))
 	for name, bad := range map[string]bool{
 		"privileged":               differs(have.Privileged, want.Privileged),
 		"runAsUser":                differs(have.RunAsUser, want.RunAsUser),
@@ -156,7 +158,7 @@ func (v *verifier) securityContext(key string, have, want *corev1.SecurityContex
 		"runAsNonRoot":             differs(have.RunAsNonRoot, want.RunAsNonRoot),
 		"readOnlyRootFilesystem":   differs(have.ReadOnlyRootFilesystem, want.ReadOnlyRootFilesystem),
 		"allowPrivilegeEscalation": differs(have.AllowPrivilegeEscalation, want.AllowPrivilegeEscalation),
-		"capabilities":             added || differs(have.Capabilities, want.Capabilities),
+		"capabilities":             added || kept,
 		"seccompProfile":           differs(have.SeccompProfile, want.SeccompProfile),
 	} {
 		if bad {

@@ -41,7 +41,7 @@ annotations, and reports all errors at once.
 The TLS certificate is read from --tls-dir and reloaded when it changes. With --self-signed, the
 webhook generates its own.
 
-Paths: ` + strings.Join([]string{admission.PathMutatePods, admission.PathValidatePods,
+Paths: ` + strings.Join([]string{admission.PathMesh, admission.PathMutatePods, admission.PathValidatePods,
 			admission.PathMutateWorkloads, admission.PathValidateWorkloads}, ", "),
 		Example: "  remora webhook --tls-dir=/tls --image=registry.example.com/remora:1.0\n  remora webhook --self-signed --namespace=remora-system --kubeconfig ~/.kube/config",
 		Args:    cobra.NoArgs,
@@ -86,6 +86,8 @@ Paths: ` + strings.Join([]string{admission.PathMutatePods, admission.PathValidat
 	f.StringVar(&cfg.Inject.KubeletDir, "kubelet-dir", "", "in privileged mode, the kubelet's root directory; lets containers "+
 		"restart after their sidecar's container was killed (default: the pod must be deleted)")
 	f.StringVar(&cfg.Inject.Image, "image", program.Read().Image(webhook.DefaultImage), "sidecar image")
+	f.StringArrayVar(&cfg.Inject.ImagePullSecrets, "image-pull-secret", nil,
+		"`NAME` of a Secret for pulling the sidecar image, which must exist in each namespace with volumes (repeatable)")
 	f.StringArrayVar(&cfg.Inject.AllowedImages, "allow-image", nil,
 		"additional `IMAGE` that a running pod's sidecar may be changed to; a trailing * matches a prefix (repeatable)")
 	f.StringVar(&cfg.User, "sidecar-user", admission.UserAuto, "user that sidecars run as: "+admission.UserFixed+

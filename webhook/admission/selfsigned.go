@@ -82,13 +82,13 @@ func (s *selfSigned) reconcile(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("secret %s/%s: %w", s.Namespace, s.Secret, err)
 	}
-	mutating := &admissionregistrationv1.MutatingWebhookConfiguration{}
-	if err := s.client.Get(ctx, client.ObjectKey{Name: s.Configuration}, mutating); err != nil {
+	if err := s.publishToMutating(ctx, s.Configuration, caCert); err != nil {
 		return err
 	}
-	before := mutating.DeepCopy()
-	for i := range mutating.Webhooks {
-		mutating.Webhooks[i].ClientConfig.CABundle = caCert
+	// A canary has no configuration for meshes, and neither have the manifests of earlier releases.
+	err = s.publishToMutating(ctx, meshConfiguration(s.Configuration), caCert)
+	if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) {
+		err = nil
 	}
 	validating := &admissionregistrationv1.ValidatingWebhookConfiguration{}
 	if err := s.client.Get(ctx, client.ObjectKey{Name: s.Configuration}, validating); err != nil {
@@ -98,7 +98,20 @@ func (s *selfSigned) reconcile(ctx context.Context) error {
 	for i := range validating.Webhooks {
 		validating.Webhooks[i].ClientConfig.CABundle = caCert
 	}
-	return errors.Join(s.patch(ctx, mutating, before), s.patch(ctx, validating, beforeValidating))
+	return errors.Join(err, s.patch(ctx, validating, beforeValidating))
+}
+
+// publishToMutating writes the CA certificate into a MutatingWebhookConfiguration.
+func (s *selfSigned) publishToMutating(ctx context.Context, name string, caCert []byte) error {
+	mutating := &admissionregistrationv1.MutatingWebhookConfiguration{}
+	if err := s.client.Get(ctx, client.ObjectKey{Name: name}, mutating); err != nil {
+		return err
+	}
+	before := mutating.DeepCopy()
+	for i := range mutating.Webhooks {
+		mutating.Webhooks[i].ClientConfig.CABundle = caCert
+	}
+	return s.patch(ctx, mutating, before)
 }
 
 // patch updates a webhook configuration if its CA bundle has changed. It fails with a conflict if

@@ -36,6 +36,7 @@ import (
 // URL paths of the admission server. They must match the webhook configurations.
 const (
 	PathMutatePods        = "/mutate-pods"
+	PathMesh              = "/mesh"
 	PathValidatePods      = "/validate-pods"
 	PathMutateWorkloads   = "/mutate-workloads"
 	PathValidateWorkloads = "/validate-workloads"
@@ -242,6 +243,7 @@ func (s *server) mux() http.Handler {
 func handlers(o *observer, p *pods, w *workloads) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle(PathMutatePods, o.webhook("admission.mutate_pods", PathMutatePods, p.mutate))
+	mux.Handle(PathMesh, o.webhook("admission.mesh", PathMesh, p.excludeFromMesh))
 	mux.Handle(PathValidatePods, o.webhook("admission.validate_pods", PathValidatePods, p.validate))
 	mux.Handle(PathMutateWorkloads, o.webhook("admission.mutate_workloads", PathMutateWorkloads, w.mutate))
 	mux.Handle(PathValidateWorkloads, o.webhook("admission.validate_workloads", PathValidateWorkloads, w.validate))

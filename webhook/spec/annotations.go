@@ -3,6 +3,7 @@ package spec
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"k8s.io/apimachinery/pkg/util/validation"
@@ -122,7 +123,7 @@ func labelFix(name string) string {
 	return "use " + Quote(guess) + ", and rename the pod's volume to match"
 }
 
-func podKeys() []string { return []string{KeyVolumes, KeyInject} }
+func podKeys() []string { return []string{KeyVolumes, KeyInject, KeyPort} }
 
 func volumeAttrs() []string {
 	return []string{AttrSize, AttrClass, AttrMode, AttrFS, AttrAccess, AttrTrace, AttrReplaces, AttrFrom, AttrAcceptDataLoss}
@@ -142,6 +143,10 @@ func (p *parser) keys() {
 	_, listed := p.annotations[KeyVolumes]
 	for key, value := range p.annotations {
 		if !Ours(key) || key == KeyVolumes || key == KeyStatus {
+			continue
+		}
+		if key == KeyPort {
+			p.port(value)
 			continue
 		}
 		if key == KeyInject {
@@ -164,6 +169,16 @@ func (p *parser) keys() {
 				"one of the listed volumes: "+or(p.names, "the list is empty"), unlistedFix(name, p.names))
 		}
 	}
+}
+
+// port parses the sidecar's port. The sidecar is unprivileged, so it cannot bind a port below 1024.
+func (p *parser) port(text string) {
+	n, err := strconv.ParseUint(text, 10, 16)
+	if err != nil || n < 1024 {
+		p.bad(KeyPort, "is not a port that the sidecar can use", "1024 to 65535", `use a port that the pod does not use, such as "19440"`)
+		return
+	}
+	p.spec.Port = int32(n)
 }
 
 func unlistedFix(name string, names []string) string {

@@ -32,6 +32,8 @@ const (
 	KeyVolumes = Domain + "/volumes"
 	// KeyInject opts a pod out of injection when it is set to "false".
 	KeyInject = Domain + "/inject"
+	// KeyPort replaces the port on which the sidecar serves its status and metrics.
+	KeyPort = Domain + "/port"
 	// KeyStatus is written by the injector and records the changes that it made.
 	KeyStatus = Domain + "/status"
 )
@@ -61,6 +63,8 @@ type Spec struct {
 	Volumes []Volume
 	// Provisioned lists the pod's claims. Parse leaves it empty; see WithProvisioned.
 	Provisioned []Provisioned
+	// Port is the value of KeyPort, or zero.
+	Port int32
 	// classResources are the sidecar resources that the class of each volume sets.
 	classResources []corev1.ResourceRequirements
 }

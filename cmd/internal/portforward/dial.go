@@ -6,21 +6,17 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"strconv"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/tools/portforward"
 	"k8s.io/client-go/transport/spdy"
 	"k8s.io/streaming/pkg/httpstream"
-
-	"github.com/remora-storage/remora/webhook"
 )
 
-// dial connects to the sidecar of the pod whose name is the host part of address. Unlike
-// client-go's PortForwarder, it opens no local port, which other users of this machine could
-// connect to.
-func (s *Sidecars) dial(_ context.Context, _, address string) (net.Conn, error) {
-	pod, _, err := net.SplitHostPort(address)
+// Dial connects to a port of the pod whose name is the host part of address. Unlike client-go's
+// PortForwarder, it opens no local port, which other users of this machine could connect to.
+func (s *Sidecars) Dial(_ context.Context, _, address string) (net.Conn, error) {
+	pod, port, err := net.SplitHostPort(address)
 	if err != nil {
 		return nil, err
 	}
@@ -32,7 +28,7 @@ func (s *Sidecars) dial(_ context.Context, _, address string) (net.Conn, error) 
 	for _, kind := range []string{corev1.StreamTypeError, corev1.StreamTypeData} {
 		header := http.Header{}
 		header.Set(corev1.StreamType, kind)
-		header.Set(corev1.PortHeader, strconv.Itoa(webhook.Port))
+		header.Set(corev1.PortHeader, port)
 		header.Set(corev1.PortForwardRequestIDHeader, "0")
 		stream, err := tunnel.CreateStream(header)
 		if err != nil {

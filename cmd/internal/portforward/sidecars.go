@@ -48,6 +48,7 @@ type Sidecars struct {
 type pod struct {
 	name        string
 	hostNetwork bool
+	port        int32
 }
 
 // New returns a client for a namespace. It sends no requests.
@@ -57,7 +58,7 @@ func New(config *rest.Config, namespace string) (*Sidecars, error) {
 	config.NegotiatedSerializer = scheme.Codecs.WithoutConversion()
 	api, err := rest.RESTClientFor(config)
 	s := &Sidecars{config: config, api: api, namespace: namespace}
-	s.transport = &http.Transport{DialContext: s.dial, IdleConnTimeout: time.Minute}
+	s.transport = &http.Transport{DialContext: s.Dial, IdleConnTimeout: time.Minute}
 	return s, err
 }
 
@@ -78,7 +79,7 @@ func (s *Sidecars) list(ctx context.Context) ([]pod, error) {
 	for _, p := range all.Items {
 		for _, c := range p.Spec.InitContainers {
 			if c.Name == webhook.ContainerName {
-				s.pods = append(s.pods, pod{p.Name, p.Spec.HostNetwork})
+				s.pods = append(s.pods, pod{p.Name, p.Spec.HostNetwork, webhook.PortOf(p.Annotations)})
 			}
 		}
 	}
@@ -161,10 +162,14 @@ func (s *Sidecars) open(ctx context.Context, method, name, path string) (io.Read
 	if err != nil {
 		return nil, err
 	}
-	if slices.ContainsFunc(pods, func(p pod) bool { return p.name == name && p.hostNetwork }) {
+	target := pod{port: webhook.Port}
+	if i := slices.IndexFunc(pods, func(p pod) bool { return p.name == name }); i >= 0 {
+		target = pods[i]
+	}
+	if target.hostNetwork {
 		return nil, ErrHostNetwork
 	}
-	q, err := http.NewRequestWithContext(ctx, method, "http://"+url.PathEscape(name)+path, nil)
+	q, err := http.NewRequestWithContext(ctx, method, fmt.Sprintf("http://%s:%d%s", url.PathEscape(name), target.port, path), nil)
 	if err != nil {
 		return nil, err
 	}

@@ -17,6 +17,11 @@ spec:
     - {action: dropequal, sourceLabels: [__meta_kubernetes_pod_ip], targetLabel: __meta_kubernetes_pod_host_ip}
     - {sourceLabels: [__meta_kubernetes_pod_ip], regex: '([^:]+)', replacement: '$1:9440', targetLabel: __address__}
     - {sourceLabels: [__meta_kubernetes_pod_ip], regex: '(.*:.*)', replacement: '[$1]:9440', targetLabel: __address__}
+    # The status annotation has the port of a sidecar whose pod needs 9440 itself.
+    - sourceLabels: [__address__, __meta_kubernetes_pod_annotation_remora_dev_status]
+      regex: '(.*):9440;.*"port":(\d+).*'
+      replacement: '$1:$2'
+      targetLabel: __address__
     - {replacement: remora-sidecar, targetLabel: job}
 ---
 apiVersion: monitoring.coreos.com/v1

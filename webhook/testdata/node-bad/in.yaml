@@ -31,7 +31,7 @@ spec:
 ---
 apiVersion: v1
 kind: Pod
-metadata: {name: host, annotations: {remora.dev/volumes: data, data.remora.dev/size: 1Gi}}
+metadata: {name: host, annotations: {remora.dev/port: "9440", remora.dev/volumes: data, data.remora.dev/size: 1Gi}}
 spec:
   containers: [{name: app, ports: [{containerPort: 9440}, {containerPort: 9440, protocol: UDP}], volumeMounts: [{name: data, mountPath: /data}]}]
 ---
