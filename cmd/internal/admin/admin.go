@@ -9,11 +9,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strconv"
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
 	rbacv1 "k8s.io/api/rbac/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
@@ -24,7 +22,6 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller"
 	"github.com/remora-storage/remora/cluster/controller/rules"
-	"github.com/remora-storage/remora/volume/health"
 )
 
 // Cluster is an administrator's client for one Kubernetes cluster.
@@ -78,6 +75,9 @@ func (c *Cluster) state(ctx context.Context) (*rules.State, error) {
 	return c.readState(ctx, &pager{Reader: c.objects, system: system})
 }
 
+// State returns the cluster's objects with every node's health report.
+func (c *Cluster) State(ctx context.Context) (*rules.State, error) { return c.state(ctx) }
+
 func (c *Cluster) readState(ctx context.Context, from *pager) (*rules.State, error) {
 	s, err := controller.Read(ctx, from, from.system)
 	if err != nil {
@@ -88,36 +88,6 @@ func (c *Cluster) readState(ctx context.Context, from *pager) (*rules.State, err
 		s.Classes = classes
 	}
 	return s, c.fetchReports(ctx, s)
-}
-
-func (c *Cluster) fetchReports(ctx context.Context, s *rules.State) error {
-	ctx, cancel := context.WithTimeout(ctx, 4*time.Second)
-	defer cancel()
-	reports := make([]*health.Node, len(s.Contacts))
-	var asking errgroup.Group
-	for i, m := range s.Contacts {
-		asking.Go(func() error {
-			text, err := c.pods.CoreV1().Pods(m.Namespace).
-				ProxyGet("https", health.ParseContact(m.Name, m.Data).Pod, strconv.Itoa(health.Port), health.Path, nil).DoRaw(ctx)
-			switch {
-			case apierrors.IsForbidden(err):
-				return err
-			case err != nil:
-				// An unresponsive node is not an error. Its report stays nil.
-				return nil
-			}
-			return json.Unmarshal(text, &reports[i])
-		})
-	}
-	err := asking.Wait()
-	for i, m := range s.Contacts {
-		name := health.ParseContact(m.Name, nil).Node
-		if n, exists := s.Nodes[name]; exists {
-			n.Report = reports[i]
-			s.Nodes[name] = n
-		}
-	}
-	return err
 }
 
 func (c *Cluster) volume(ctx context.Context, name string) (*v1alpha1.VolumeObject, error) {

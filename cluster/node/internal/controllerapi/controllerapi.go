@@ -10,7 +10,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/http"
+	"net/netip"
 	"strings"
 	"sync"
 	"time"
@@ -55,11 +57,31 @@ func Serve(ctx context.Context, cfg Config) error {
 		ErrorLog:  slog.NewLogLogger(cfg.Logger.Handler(), slog.LevelDebug),
 		TLSConfig: &tls.Config{MinVersion: tls.VersionTLS13, GetCertificate: certificate}}
 	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
+	var forwarded sync.WaitGroup
+	forwarded.Go(func() { serveOnLoopback(server, cfg.Logger) })
 	err := server.ListenAndServeTLS("", "")
+	_ = server.Close()
+	forwarded.Wait()
 	if ctx.Err() != nil {
 		return nil
 	}
 	return fmt.Errorf("--report-address: %w", err)
+}
+
+// serveOnLoopback serves port-forwards, through which `kubectl remora` reads health reports if the API
+// server cannot reach pods. A port-forward connects to localhost instead of the pod's address.
+func serveOnLoopback(server *http.Server, log *slog.Logger) {
+	address, err := netip.ParseAddrPort(server.Addr)
+	if err != nil || address.Addr().IsLoopback() || address.Addr().IsUnspecified() {
+		return
+	}
+	l, err := net.Listen("tcp", netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), address.Port()).String())
+	if err != nil {
+		log.Warn("cannot serve health reports to port-forwards", "err", err)
+		return
+	}
+	defer l.Close()
+	_ = server.ServeTLS(l, "", "") // always fails once the server is closed
 }
 
 // Handler returns the routes. All but the health report require the controller's token.
