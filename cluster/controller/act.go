@@ -3,6 +3,7 @@ package controller
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"maps"
 	"reflect"
 	"time"
@@ -124,6 +125,14 @@ func (c *controller) request(ctx context.Context, a rules.Action) error {
 	case rules.Delete:
 		return c.live.Delete(ctx, o, same)
 	case rules.ForceDelete:
+		if pod, ok := o.(*corev1.Pod); ok && len(pod.Finalizers) > 0 {
+			// The deletion is still useful without the permission, as with outdated manifests.
+			if err := markDisrupted(ctx, c.live, pod); apierrors.IsForbidden(err) {
+				c.cfg.Logger.Warn("cannot mark a pod as failed; check the RBAC rules", "namespace", pod.Namespace, "name", pod.Name, "err", err)
+			} else if err != nil {
+				return err
+			}
+		}
 		return c.live.Delete(ctx, o, client.Preconditions{UID: same.UID}, client.GracePeriodSeconds(0))
 	case rules.KeepKey:
 		return c.keepKey(ctx, o.(*v1alpha1.VolumeObject))
@@ -131,6 +140,28 @@ func (c *controller) request(ctx context.Context, a rules.Action) error {
 		return c.dropKey(ctx, o.(*corev1.ConfigMap))
 	}
 	return nil
+}
+
+// markDisrupted gives a pod that is about to be force-deleted the status that Kubernetes' pod garbage
+// collector would give it. A finalizer keeps the pod, and a Job with a podFailurePolicy creates no
+// replacement until the pod has a terminal phase, which a lost kubelet never reports.
+func markDisrupted(ctx context.Context, live client.Client, pod *corev1.Pod) error {
+	if pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed {
+		return nil
+	}
+	type identity struct {
+		UID types.UID `json:"uid"` // fails the patch if a successor has taken the name
+	}
+	patch, err := json.Marshal(struct {
+		Metadata identity         `json:"metadata"`
+		Status   corev1.PodStatus `json:"status"`
+	}{identity{pod.UID}, corev1.PodStatus{Phase: corev1.PodFailed, Conditions: []corev1.PodCondition{{
+		Type: corev1.DisruptionTarget, Status: corev1.ConditionTrue, LastTransitionTime: metav1.Now(),
+		Reason: "PodFailedOver", Message: "Remora moves the pod's volumes to another node"}}}})
+	if err != nil {
+		return err
+	}
+	return live.Status().Patch(ctx, pod, client.RawPatch(types.StrategicMergePatchType, patch))
 }
 
 func (c *controller) record(ctx context.Context, a rules.Action) error {

@@ -105,6 +105,12 @@ func isRecreated(pod *corev1.Pod) bool {
 	return controller != nil && controller.Kind != "DaemonSet"
 }
 
+// runsToCompletion reports whether a pod belongs to a Job or a step of a workflow. Their controllers
+// count a deleted pod as a failure, even if it never started, so such a pod must be left to wait.
+func runsToCompletion(pod *corev1.Pod) bool {
+	return pod.Spec.RestartPolicy == corev1.RestartPolicyNever || pod.Spec.RestartPolicy == corev1.RestartPolicyOnFailure
+}
+
 // undeletable returns why a pod's volumes must stay on its node, or "" if they need not.
 func (p *pass) undeletable(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) string {
 	switch claimed, otherClaims := p.ClaimsOf(pod); {
@@ -241,6 +247,9 @@ func (p *pass) pinOutdated(pod *corev1.Pod, claimed []*v1alpha1.VolumeObject) bo
 	pinned := webhook.PinnedTo(pod.Annotations)
 	if len(pinned) != 1 || len(claimed) == 0 || len(webhook.VolumesOf(pod.Annotations)) > 0 || metav1.GetControllerOf(pod) == nil {
 		return false
+	}
+	if runsToCompletion(pod) && webhook.MayRunOn(pod, p.Nodes[pinned[0]].Object) {
+		return false // the pod starts when the node has capacity
 	}
 	return !slices.ContainsFunc(claimed, func(o *v1alpha1.VolumeObject) bool {
 		return volume.Pins(o) == pinned[0] || o.PodNode() == pinned[0] && p.InUse(o)

@@ -37,7 +37,8 @@ const reasonReunited = "PodRescheduled"
 // the webhook sends its successor there. It reports whether it did. A workload gets that once per
 // FailoverEvery, since its successor may be unable to follow.
 func (p *pass) reunite(pod *corev1.Pod, claimed []*v1alpha1.VolumeObject) bool {
-	if pod.Status.Phase != corev1.PodPending || !isRecreated(pod) || !p.deleted[string(metav1.GetControllerOf(pod).UID)].IsZero() {
+	if pod.Status.Phase != corev1.PodPending || !isRecreated(pod) || runsToCompletion(pod) ||
+		!p.deleted[string(metav1.GetControllerOf(pod).UID)].IsZero() {
 		return false
 	}
 	for _, o := range claimed {

@@ -62,6 +62,19 @@ func TestAPodOnTheWrongNodeIsRescheduled(t *testing.T) {
 	require.Empty(t, w.run(time.Minute), "the workload was just given a chance")
 }
 
+func TestAWaitingPodOfAJobIsNotDeleted(t *testing.T) {
+	for _, policy := range []corev1.RestartPolicy{corev1.RestartPolicyNever, corev1.RestartPolicyOnFailure} {
+		w := newSharedWorld(t)
+		pending := corev1.PodStatus{Phase: corev1.PodPending}
+		w.addSharer("apart", "n2", pending).Spec.RestartPolicy = policy
+		pinned := w.addSharer("pinned", "", pending)
+		pinned.Spec.RestartPolicy, pinned.Annotations[spec.KeyStatus] = policy, `{"nodes":["n4"]}`
+		require.Empty(t, w.run(time.Minute), "both pods can still start")
+		w.taint("n4", "example.com/retired")
+		require.Contains(t, w.run(time.Minute), "PodMoved", "the pinned pod can never start")
+	}
+}
+
 func TestAPodStopsAvoidingAnUnreachableNode(t *testing.T) {
 	w := newSharedWorld(t)
 	w.Pods = nil
