@@ -41,7 +41,7 @@ func rootCommand(binary string) *cobra.Command {
 	root.SetFlagErrorFunc(commandgroup.FlagError)
 	root.CompletionOptions.HiddenDefaultCmd = true
 	top, trace, ui := observeCommands()
-	user := append(adminCommands(), top, trace, ui, doctorCommand())
+	user := append(adminCommands(), top, trace, ui, doctorCommand(), selftestCommand())
 	if strings.HasPrefix(binary, "kubectl-") {
 		root.Short = "Inspect and manage Remora volumes in a Kubernetes cluster"
 		root.Annotations = map[string]string{cobra.CommandDisplayNameAnnotation: "kubectl remora"}
@@ -49,6 +49,6 @@ func rootCommand(binary string) *cobra.Command {
 		return root
 	}
 	commandgroup.Add(root, user,
-		[]*cobra.Command{webhookCommand(), nodeCommand(), controllerCommand(), holdCommand(), blockHelperCommand()})
+		[]*cobra.Command{webhookCommand(), nodeCommand(), controllerCommand(), holdCommand(), blockHelperCommand(), selftestProbeCommand()})
 	return root
 }

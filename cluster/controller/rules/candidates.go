@@ -114,18 +114,26 @@ func isTransient(t corev1.Taint) bool {
 
 // unsuitable returns why a node cannot take a new member of a volume of any size, or "" if it can.
 func (p *pass) unsuitable(name string, o *v1alpha1.VolumeObject, as kind) string {
-	n := p.Nodes[name]
-	switch why := p.unselected(n, o, as); {
+	return p.whyUnsuitable(p.Nodes[name], o, as, p.suspect[name])
+}
+
+// Unsuitable returns why a node cannot take a replica of a new volume of a class, or "" if it can.
+func (s *State) Unsuitable(node, class string) string {
+	return s.whyUnsuitable(s.Nodes[node], &v1alpha1.VolumeObject{Spec: v1alpha1.VolumeObjectSpec{Class: class}}, asReplica, false)
+}
+
+func (s *State) whyUnsuitable(n Node, o *v1alpha1.VolumeObject, as kind, suspect bool) string {
+	switch why := s.unselected(n, o, as); {
 	case why != "":
 		return why
 	case n.cordoned() || n.evacuating():
 		return "cordoned or evacuated"
-	case slices.ContainsFunc(n.Object.Spec.Taints, func(t corev1.Taint) bool { return p.repels(t, o, as) }):
+	case slices.ContainsFunc(n.Object.Spec.Taints, func(t corev1.Taint) bool { return s.repels(t, o, as) }):
 		return "tainted"
-	case n.Report == nil || !n.Report.Keeper || p.suspect[name]:
+	case n.Report == nil || !n.Report.Keeper || suspect:
 		return noKeeper
 	}
-	return n.lacksDisk(p.tagsFor(o, as))
+	return n.lacksDisk(s.tagsFor(o, as))
 }
 
 const noKeeper = "without a responding keeper"
