@@ -5,5 +5,6 @@ kind: VolumeGroupSnapshotClass
 metadata:
   name: remora
   annotations: {groupsnapshot.storage.kubernetes.io/is-default-class: "true"}
+  labels: {velero.io/csi-volumegroupsnapshot-class: "true"}
 driver: csi.remora.dev
 deletionPolicy: Delete

@@ -2,7 +2,7 @@
 // maintained in only one place. In the other direction, it copies the generated CRDs into the chart
 // and into values.schema.json. `go generate ./...` runs it.
 //
-// Templates that it renders may use only toJson and the functions of text/template.
+// Templates that it renders may use lookup and the functions of Sprig, but not Helm's others.
 package main
 
 //go:generate go -C ../.. run ./hack/chartgen
@@ -10,13 +10,13 @@ package main
 import (
 	"bytes"
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"text/template"
 
+	"github.com/Masterminds/sprig/v3"
 	"sigs.k8s.io/yaml"
 )
 
@@ -28,7 +28,7 @@ type output struct{ file, mode, certificate string }
 
 func outputOf(name string) (_ output, rendered bool) {
 	switch name {
-	case "checks.yaml", "classes.yaml", "localbucket.yaml": // these apply only to values that a user sets
+	case "checks.yaml", "classes.yaml", "localbucket.yaml", "opt-in.yaml": // these apply only to values that a user sets
 		return output{}, false
 	case "certificate.yaml":
 		return output{"overlays/cert-manager/certificate.yaml", "node", "cert-manager"}, true
@@ -58,11 +58,6 @@ func main() {
 	}
 }
 
-func toJSON(value any) (string, error) {
-	text, err := json.Marshal(value)
-	return string(text), err
-}
-
 func renderFile(path string, to output) error {
 	var values node
 	defaults, err := os.ReadFile(chartDir + "values.yaml")
@@ -70,8 +65,8 @@ func renderFile(path string, to output) error {
 		return err
 	}
 	values["mode"], values["certificate"], values["networkPolicies"] = to.mode, to.certificate, true
-	parsed, err := template.New(filepath.Base(path)).Option("missingkey=error").Funcs(template.FuncMap{"toJson": toJSON, "lookup": lookupNothing}).
-		ParseFiles(path, chartDir+"templates/_helpers.tpl")
+	parsed, err := template.New(filepath.Base(path)).Option("missingkey=error").Funcs(sprig.TxtFuncMap()).
+		Funcs(template.FuncMap{"lookup": lookupNothing}).ParseFiles(path, chartDir+"templates/_helpers.tpl")
 	if err != nil {
 		return err
 	}

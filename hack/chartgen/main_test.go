@@ -42,19 +42,24 @@ func execute(text string, values map[string]any, volumes ...node) (string, error
 	return executeIn(map[string]node{"CustomResourceDefinition": {"spec": nil}, "Volume": {"items": volumes}}, text, values)
 }
 
-// executeIn is execute for a cluster in which lookup returns the given result for each kind.
+// executeIn is execute for a cluster in which lookup returns the given result for each kind or ID.
 func executeIn(cluster map[string]node, text string, values map[string]any) (string, error) {
 	var refused error
 	parsed, err := template.New("chart").Option("missingkey=error").Funcs(sprig.TxtFuncMap()).Funcs(template.FuncMap{
-		"fail":   func(why string) (string, error) { refused = errors.New(why); return "", refused },
-		"lookup": func(_, kind, _, _ string) node { return cluster[kind] },
+		"fail": func(why string) (string, error) { refused = errors.New(why); return "", refused },
+		"lookup": func(_, kind, namespace, name string) node {
+			if object, ok := cluster[kind+" "+namespace+"/"+name]; ok {
+				return object
+			}
+			return cluster[kind]
+		},
 	}).Parse(text)
 	if err != nil {
 		return "", err
 	}
 	var out bytes.Buffer
 	err = parsed.Execute(&out, map[string]any{"Values": values, "Release": node{"Name": "remora", "Namespace": "remora-system"},
-		"Capabilities": node{"APIVersions": allAPIs{}}})
+		"Capabilities": node{"APIVersions": allAPIs{}, "KubeVersion": node{"Version": "v1.36.3"}}})
 	return out.String(), cmp.Or(refused, err)
 }
 

@@ -44,7 +44,7 @@ spec:
         - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
         ports: [{name: http, containerPort: 9446}]
         readinessProbe: {httpGet: {path: /healthz, port: http}, periodSeconds: 2}
-        resources: {requests: {cpu: 50m, memory: 64Mi}}
+        resources: {"requests":{"cpu":"50m","memory":"64Mi"}}
         securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
 ---
 # Keep one controller running. Without a controller, a node drain would never finish.

@@ -42,7 +42,7 @@ spec:
         - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
         ports: [{name: peers, containerPort: 9442}, {name: http, containerPort: 9445}]
         readinessProbe: {httpGet: {path: /healthz, port: http}, periodSeconds: 2}
-        resources: {"requests":{"cpu":"100m","memory":"128Mi"}}
+        resources: {"requests":{"cpu":"100m","memory":"192Mi"}}
         securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
         volumeMounts:
         - {name: root, mountPath: /var/lib/remora, mountPropagation: HostToContainer}

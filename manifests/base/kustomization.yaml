@@ -19,6 +19,7 @@ resources:
 - keeper.yaml
 - controller.yaml
 - injector
+- webhooks-mesh.yaml
 - policies.yaml
 - policies-copies.yaml
 - policies-accounts.yaml

@@ -1,7 +1,7 @@
 # The image for all Remora components, including the injected sidecars.
 image: remora-storage/remora:0.1.0
-# Image pull secrets in the release namespace, such as [{name: registry}]. Pods with sidecars need a
-# pull secret in their own namespace.
+# Image pull secrets in the release namespace, such as [{name: registry}]. Pods with sidecars get the
+# same names, and need Secrets of those names in their own namespace (docs/install.md#a-private-registry).
 imagePullSecrets: []
 # The component that mounts volumes: "node" for the node plugin (a DaemonSet), or "privileged" for
 # each pod's sidecar, in namespaces where an administrator allows it (docs/privileged.md).
@@ -29,6 +29,12 @@ rebalance: pressure
 # Whether the scheduler keeps the first pod of a claim off nodes without space. Set it to false for a
 # Cluster Autoscaler that then adds no node for such a pod (docs/node-pools.md).
 storageCapacity: true
+# Whether remora is the cluster's default StorageClass (docs/install.md#make-remora-the-default).
+defaultStorageClass: false
+# Whether new namespaces get the label remora.dev/injection=enabled, unless they are created with that
+# label. Needs Kubernetes 1.36. Remora's own namespaces, kube-* and openshift-* are always excluded.
+optInNewNamespaces: false
+optInExcludedNamespaces: []
 # Whether to install the StorageClass remora-shared, for ReadWriteMany claims (docs/shared-volumes.md).
 sharedStorageClass: true
 # Whether pods with claims get one SELinux level per namespace, unless they set their own. Set it to true
@@ -74,10 +80,15 @@ blockVolumes: true
 # The port of the webhook pods. If a firewall separates the control plane from the nodes, as in
 # private GKE clusters, choose a port that it allows, such as 10250.
 webhookPort: 9443
+# Whether the webhook listens on its nodes' addresses, for a control plane that cannot reach pods, as on
+# EKS with an overlay network. It then needs two nodes on which its three ports are free.
+webhookHostNetwork: false
+# The port of the webhook's health probes.
+webhookHealthPort: 8081
 # The ports on which the webhook and the node plugin serve /metrics.
 webhookMetricsPort: 8080
 nodeMetricsPort: 9441
-# Whether to create a NetworkPolicy for Remora's own pods (docs/replication.md#network).
+# Whether to create NetworkPolicies for Remora's own pods (docs/replication.md#network).
 networkPolicies: false
 # The OTLP endpoint to which all components and new sidecars export traces, such as
 # http://collector.observability:4318. If empty, traces are not exported.
@@ -85,14 +96,36 @@ otlpEndpoint: ""
 # OpenTelemetry variables of all components and new sidecars (docs/tracing.md), as strings, such as
 # {OTEL_METRICS_EXPORTER: otlp}. Anyone who can read a pod sees the values.
 otelEnv: {}
-# Resources and tolerations of the webhook and the node plugin. Volumes are only available on nodes
-# that run the node plugin.
+# Labels of every Deployment, DaemonSet and StatefulSet, and of their pods.
+commonLabels: {}
+# The pods of the webhook. A podAntiAffinity replaces the default one, which prefers different zones.
 webhookResources: {requests: {cpu: 20m, memory: 48Mi}}
+webhookNodeSelector: {}
+webhookAffinity: {}
 webhookTolerations: []
-nodeResources: {requests: {cpu: 20m, memory: 48Mi}}
+webhookPodLabels: {}
+webhookPodAnnotations: {}
+# The pods of the controller. It needs about 30Mi more for every 1,000 volumes. If controllerTolerations
+# is null, webhookTolerations applies.
+controllerResources: {requests: {cpu: 50m, memory: 64Mi}}
+controllerNodeSelector: {}
+controllerAffinity: {}
+controllerTolerations: null
+controllerPodLabels: {}
+controllerPodAnnotations: {}
+# The nodes that run the node plugin and a keeper. Only these can mount volumes or store replicas, so
+# evacuate a node before you exclude it. nodeAffinity has the format of a pod's affinity.nodeAffinity.
+nodeSelector: {}
+nodeAffinity: {}
 nodeTolerations: [{operator: Exists}]
-# Resources of the keepers. Keepers use nodeTolerations, and the controller uses webhookTolerations.
-keeperResources: {requests: {cpu: 100m, memory: 128Mi}}
+# The pods of the node plugin.
+nodeResources: {requests: {cpu: 20m, memory: 48Mi}}
+nodePodLabels: {}
+nodePodAnnotations: {}
+# The pods of the keepers. The request covers 200 idle volumes; see docs/benchmarks.md for busy ones.
+keeperResources: {requests: {cpu: 100m, memory: 192Mi}}
+keeperPodLabels: {}
+keeperPodAnnotations: {}
 # Annotations of the keepers' service account, for a cloud identity (docs/bucket.md#cloud-identities),
 # such as {eks.amazonaws.com/role-arn: "arn:aws:iam::111122223333:role/remora"}.
 keeperServiceAccountAnnotations: {}
@@ -113,6 +146,13 @@ localBucket:
   accessMode: ReadWriteOncePod # ReadWriteOnce for a StorageClass without a CSI driver
   replicas: 3                  # of the bucket's volume, if Remora stores it
   recoveryKey: ""              # from `remora key new`, to restore without this cluster's keys
+  # The pod of the bucket's server.
+  resources: {requests: {cpu: 50m, memory: 64Mi}}
+  nodeSelector: {}
+  affinity: {}
+  tolerations: []
+  podLabels: {}
+  podAnnotations: {}
 # VolumeClasses to create, as a map from name to spec (docs/volume-classes.md). The class "default"
 # applies to volumes that do not specify a class. For example:
 #   default: {replicas: 3, defaultSize: 10Gi, maxSize: 100Gi}

@@ -13,9 +13,32 @@
   {{- if eq .Values.certificate "secret" }}, caBundle: {{ .Values.caBundle }}{{ end }}
 {{- end }}
 
-{{- /* remora.injectCA continues the metadata of a webhook configuration. */}}
-{{- define "remora.injectCA" }}
-  {{- if eq .Values.certificate "cert-manager" }}, annotations: {cert-manager.io/inject-ca-from: {{ .Release.Namespace }}/remora-webhook}{{ end }}
+{{- /* remora.webhookAnnotations continues the metadata of a webhook configuration. Without the first
+annotation, AKS rewrites the namespace selectors, and every later upgrade fails with a conflict. */}}
+{{- define "remora.webhookAnnotations" }}, annotations: {admissions.enforcer/disabled: "true"
+  {{- if eq .Values.certificate "cert-manager" }}, cert-manager.io/inject-ca-from: {{ .Release.Namespace }}/remora-webhook{{ end }}}
+{{- end }}
+
+{{- /* remora.entries continues a flow mapping with the entries of a list of maps. The first map with a key
+wins. A map is nil if `helm upgrade --reuse-values` starts from a release that lacks the value. */}}
+{{- define "remora.entries" }}
+  {{- $all := dict }}
+  {{- range . }}{{ $all = merge $all (. | default dict) }}{{ end }}
+  {{- range $key, $value := $all }}, {{ toJson $key }}: {{ toJson $value }}{{ end }}
+{{- end }}
+
+{{- /* remora.nodeSelector continues a pod's spec. Its argument is the user's selector. */}}
+{{- define "remora.nodeSelector" }}
+      nodeSelector: {kubernetes.io/os: linux{{ template "remora.entries" (list (omit (. | default dict) "kubernetes.io/os")) }}}
+{{- end }}
+
+{{- /* remora.daemonPlacement continues the pod spec of the node plugin and of the keeper, which need each other. */}}
+{{- define "remora.daemonPlacement" }}
+      {{- template "remora.nodeSelector" .Values.nodeSelector }}
+      {{- with .Values.nodeAffinity }}
+      affinity: {nodeAffinity: {{ toJson . }}}
+      {{- end }}
+      tolerations: {{ toJson .Values.nodeTolerations }}
 {{- end }}
 
 {{- /* remora.sharedArgs continues the arguments of the node plugin and of the controller. */}}
@@ -73,3 +96,7 @@
       {{- end }}
       {{- end }}
 {{- end }}
+
+{{- /* remora.resources is the resources of the controller or the bucket. Releases without these values had
+the same requests, which `helm upgrade --reuse-values` keeps. */}}
+{{- define "remora.resources" }}{{ toJson (. | default (dict "requests" (dict "cpu" "50m" "memory" "64Mi"))) }}{{ end }}

@@ -58,8 +58,22 @@ name ends in a hash of its disk's path. */}}
 {{- if eq (int .Values.webhookPort) (int .Values.webhookMetricsPort) }}
   {{- fail (printf "webhookPort and webhookMetricsPort are both %d; fix: use two different ports" (int .Values.webhookPort)) }}
 {{- end }}
-{{- if or (eq (int .Values.webhookPort) 8081) (eq (int .Values.webhookMetricsPort) 8081) }}
-  {{- fail "port 8081 of the webhook pods is reserved for health probes; fix: choose another port for webhookPort and webhookMetricsPort" }}
+{{- $health := int (.Values.webhookHealthPort | default 8081) }}
+{{- $ports := list (int .Values.webhookPort) (int .Values.webhookMetricsPort) }}
+{{- if has $health $ports }}
+  {{- fail (printf "port %d of the webhook pods is webhookHealthPort; fix: choose another port for webhookPort and webhookMetricsPort" $health) }}
+{{- end }}
+{{- if and .Values.webhookHostNetwork (has 10250 (append $ports $health)) }}
+  {{- fail "with webhookHostNetwork, port 10250 belongs to the kubelet; fix: choose another port for the webhook, such as 9443" }}
+{{- end }}
+{{- $bucket := .Values.localBucket | default dict }}
+{{- range $name, $labels := merge (dict "localBucket.podLabels" (get $bucket "podLabels")) (pick .Values "commonLabels" "webhookPodLabels" "controllerPodLabels" "nodePodLabels" "keeperPodLabels") }}
+  {{- range $key, $_ := pick ($labels | default dict) "app.kubernetes.io/name" "app.kubernetes.io/part-of" "app.kubernetes.io/component" }}
+    {{- fail (printf "%s sets %s, by which Remora selects its own objects; fix: use another key" $name $key) }}
+  {{- end }}
+{{- end }}
+{{- if and .Values.defaultStorageClass (ne .Values.mode "node") }}
+  {{- fail "defaultStorageClass needs the StorageClass remora, which is not installed in mode \"privileged\"; fix: unset it, or set mode to \"node\"" }}
 {{- end }}
 {{- range $name, $value := .Values.otelEnv }}
   {{- if regexMatch "^OTEL_EXPORTER_OTLP_(TRACES_)?ENDPOINT$" $name }}

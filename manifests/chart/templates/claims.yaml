@@ -13,7 +13,8 @@ spec:
 ---
 apiVersion: storage.k8s.io/v1
 kind: StorageClass
-metadata: {name: remora, labels: {app.kubernetes.io/component: copies}}
+metadata: {name: remora, labels: {app.kubernetes.io/component: copies}
+  {{- if .Values.defaultStorageClass }}, annotations: {storageclass.kubernetes.io/is-default-class: "true"}{{ end }}}
 provisioner: csi.remora.dev
 volumeBindingMode: WaitForFirstConsumer
 reclaimPolicy: Delete

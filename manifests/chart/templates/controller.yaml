@@ -6,23 +6,29 @@ kind: Deployment
 metadata:
   name: remora-controller
   namespace: {{ .Release.Namespace }}
-  labels: {app.kubernetes.io/name: remora-controller, app.kubernetes.io/part-of: remora, app.kubernetes.io/component: copies}
+  labels: {app.kubernetes.io/name: remora-controller, app.kubernetes.io/part-of: remora, app.kubernetes.io/component: copies{{ template "remora.entries" (list .Values.commonLabels) }}}
 spec:
   replicas: 2
   selector: {matchLabels: {app.kubernetes.io/name: remora-controller}}
   template:
     metadata:
-      labels: {app.kubernetes.io/name: remora-controller, app.kubernetes.io/part-of: remora}
+      labels: {app.kubernetes.io/name: remora-controller, app.kubernetes.io/part-of: remora{{ template "remora.entries" (list .Values.controllerPodLabels .Values.commonLabels) }}}
+      {{- with .Values.controllerPodAnnotations }}
+      annotations: {{ toJson . }}
+      {{- end }}
     spec:
       serviceAccountName: remora-controller
       priorityClassName: system-cluster-critical
       {{- with .Values.imagePullSecrets }}
       imagePullSecrets: {{ toJson . }}
       {{- end }}
-      {{- with .Values.webhookTolerations }}
+      {{- with ternary .Values.controllerTolerations .Values.webhookTolerations (kindIs "slice" .Values.controllerTolerations) }}
       tolerations: {{ toJson . }}
       {{- end }}
-      nodeSelector: {kubernetes.io/os: linux}
+      {{- template "remora.nodeSelector" .Values.controllerNodeSelector }}
+      {{- with .Values.controllerAffinity }}
+      affinity: {{ toJson . }}
+      {{- end }}
       # Keep the two pods on different nodes if more than one node exists. Otherwise, no controller
       # would be left to detect the failure of their node.
       topologySpreadConstraints:
@@ -69,7 +75,7 @@ spec:
         {{- template "remora.otelEnv" . }}
         ports: [{name: http, containerPort: 9446}]
         readinessProbe: {httpGet: {path: /healthz, port: http}, periodSeconds: 2}
-        resources: {requests: {cpu: 50m, memory: 64Mi}}
+        resources: {{ template "remora.resources" .Values.controllerResources }}
         securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
       {{- if or (.Values.keyService).tokenSecret (.Values.keyService).caSecret }}
         volumeMounts: [{name: key-service, mountPath: /key-service, readOnly: true}]

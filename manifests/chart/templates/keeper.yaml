@@ -17,25 +17,24 @@ kind: DaemonSet
 metadata:
   name: remora-keeper
   namespace: {{ .Release.Namespace }}
-  labels: {app.kubernetes.io/name: remora-keeper, app.kubernetes.io/part-of: remora, app.kubernetes.io/component: copies}
+  labels: {app.kubernetes.io/name: remora-keeper, app.kubernetes.io/part-of: remora, app.kubernetes.io/component: copies{{ template "remora.entries" (list .Values.commonLabels) }}}
 spec:
   selector: {matchLabels: {app.kubernetes.io/name: remora-keeper}}
   # The new keeper starts and waits for the lock before the old keeper requests a shutdown permit.
   updateStrategy: {type: RollingUpdate, rollingUpdate: {maxUnavailable: 0, maxSurge: 1}}
   template:
     metadata:
-      labels: {app.kubernetes.io/name: remora-keeper, app.kubernetes.io/part-of: remora
+      labels: {app.kubernetes.io/name: remora-keeper, app.kubernetes.io/part-of: remora{{ template "remora.entries" (list .Values.keeperPodLabels .Values.commonLabels) }}
         {{- with .Values.keeperServiceAccountAnnotations }}{{ if index . "azure.workload.identity/client-id" }}, azure.workload.identity/use: "true"{{ end }}{{ end }}}
       # The pod must run until the node's replicas have moved.
-      annotations: {cluster-autoscaler.kubernetes.io/enable-ds-eviction: "false"}
+      annotations: {cluster-autoscaler.kubernetes.io/enable-ds-eviction: "false"{{ template "remora.entries" (list .Values.keeperPodAnnotations) }}}
     spec:
       serviceAccountName: remora-keeper
       priorityClassName: system-node-critical
       {{- with .Values.imagePullSecrets }}
       imagePullSecrets: {{ toJson . }}
       {{- end }}
-      nodeSelector: {kubernetes.io/os: linux}
-      tolerations: {{ toJson .Values.nodeTolerations }}
+      {{- template "remora.daemonPlacement" . }}
       terminationGracePeriodSeconds: 330 # --leave-wait plus time to shut down
       # The node plugin gives this group access to the tenants' directories. The type spc_t is
       # needed with SELinux, where each directory has the label of the last pod that used it.

@@ -73,23 +73,65 @@ metadata: {name: remora-node, namespace: remora-bucket}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: remora-node}
 subjects: [{kind: ServiceAccount, name: remora-node, namespace: {{ $.Release.Namespace }}}]
 ---
+# OpenShift's default constraint rejects the server's fixed user. Elsewhere, the role does not exist.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {name: remora-bucket-openshift, namespace: remora-bucket}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: "system:openshift:scc:nonroot-v2"}
+subjects: [{kind: ServiceAccount, name: default, namespace: remora-bucket}]
+{{- /* A pod can only use the pull secrets of its own namespace. An administrator's copy stays as it is. */}}
+{{- range $.Values.imagePullSecrets }}
+{{- $source := lookup "v1" "Secret" $.Release.Namespace .name }}
+{{- $existing := lookup "v1" "Secret" "remora-bucket" .name }}
+{{- if and $source (or (not $existing) (eq (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $existing) $.Release.Name)) }}
+---
+apiVersion: v1
+kind: Secret
+metadata: {name: {{ toJson .name }}, namespace: remora-bucket}
+type: {{ $source.type }}
+data: {{ toJson $source.data }}
+{{- end }}
+{{- end }}
+{{- if $.Values.networkPolicies }}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {name: remora-bucket, namespace: remora-bucket}
+spec:
+  podSelector: {matchLabels: {{ toJson $labels }}}
+  policyTypes: [Ingress, Egress]
+  ingress:
+  # S3 requests need the access key.
+  - ports: [{port: 9446}]
+  - from: [{namespaceSelector: {matchLabels: {remora.dev/metrics: allowed}}}]
+    ports: [{port: 9440}, {port: 9447}]
+  # The sidecar connects to the keepers, and to a collector, which has no fixed address.
+  egress: [{}]
+{{- end }}
+---
 apiVersion: apps/v1
 kind: StatefulSet
-metadata: {name: remora-bucket, namespace: remora-bucket, labels: {{ toJson $labels }}}
+metadata: {name: remora-bucket, namespace: remora-bucket, labels: {{ toJson (merge (dict) $labels ($.Values.commonLabels | default dict)) }}}
 spec:
   serviceName: remora-bucket
   podManagementPolicy: Parallel # so that an update also replaces a pod that is not ready
   selector: {matchLabels: {{ toJson $labels }}}
   template:
     metadata:
-      labels: {{ toJson $labels }}
-      annotations: {checksum/certificate: {{ index $secret "tls.crt" | sha256sum | toJson }}}
+      labels: {app.kubernetes.io/name: remora-bucket{{ template "remora.entries" (list .podLabels $.Values.commonLabels) }}}
+      annotations: {checksum/certificate: {{ index $secret "tls.crt" | sha256sum | toJson }}{{ template "remora.entries" (list .podAnnotations) }}}
     spec:
       automountServiceAccountToken: false
       {{- with $.Values.imagePullSecrets }}
       imagePullSecrets: {{ toJson . }}
       {{- end }}
-      nodeSelector: {kubernetes.io/os: linux}
+      {{- template "remora.nodeSelector" .nodeSelector }}
+      {{- with .affinity }}
+      affinity: {{ toJson . }}
+      {{- end }}
+      {{- with .tolerations }}
+      tolerations: {{ toJson . }}
+      {{- end }}
       securityContext: {runAsNonRoot: true, runAsUser: 65534, runAsGroup: 65534, fsGroup: 65534, fsGroupChangePolicy: OnRootMismatch, seccompProfile: {type: RuntimeDefault}}
       containers:
       - name: bucket
@@ -101,7 +143,7 @@ spec:
         {{- template "remora.otelEnv" $ }}
         ports: [{name: s3, containerPort: 9446}, {name: bucket-metrics, containerPort: 9447}]
         readinessProbe: {httpGet: {path: /healthz, port: bucket-metrics}, periodSeconds: 2}
-        resources: {requests: {cpu: 50m, memory: 64Mi}}
+        resources: {{ template "remora.resources" .resources }}
         securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
         volumeMounts: [{name: data, mountPath: /data}, {name: tls, mountPath: /tls, readOnly: true}]
       volumes:
@@ -120,9 +162,7 @@ kind: {{ $kind }}
 metadata:
   name: remora
   annotations: { {{- $keep }}, {{ index . 2 }}.storage.kubernetes.io/is-default-class: "true"}
-  {{- if eq $kind "VolumeSnapshotClass" }}
-  labels: {velero.io/csi-volumesnapshot-class: "true"}
-  {{- end }}
+  labels: {velero.io/csi-volume{{ index . 2 }}-class: "true"}
 driver: csi.remora.dev
 deletionPolicy: Delete
 {{- end }}

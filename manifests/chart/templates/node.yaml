@@ -6,23 +6,22 @@ kind: DaemonSet
 metadata:
   name: remora-node
   namespace: {{ .Release.Namespace }}
-  labels: {app.kubernetes.io/name: remora-node, app.kubernetes.io/part-of: remora}
+  labels: {app.kubernetes.io/name: remora-node, app.kubernetes.io/part-of: remora{{ template "remora.entries" (list .Values.commonLabels) }}}
 spec:
   selector: {matchLabels: {app.kubernetes.io/name: remora-node}}
   updateStrategy: {type: RollingUpdate, rollingUpdate: {maxUnavailable: 1}}
   template:
     metadata:
-      labels: {app.kubernetes.io/name: remora-node, app.kubernetes.io/part-of: remora}
+      labels: {app.kubernetes.io/name: remora-node, app.kubernetes.io/part-of: remora{{ template "remora.entries" (list .Values.nodePodLabels .Values.commonLabels) }}}
       # The pod must run until the node's replicas have moved.
-      annotations: {cluster-autoscaler.kubernetes.io/enable-ds-eviction: "false"}
+      annotations: {cluster-autoscaler.kubernetes.io/enable-ds-eviction: "false"{{ template "remora.entries" (list .Values.nodePodAnnotations) }}}
     spec:
       serviceAccountName: remora-node
       priorityClassName: system-node-critical
       {{- with .Values.imagePullSecrets }}
       imagePullSecrets: {{ toJson . }}
       {{- end }}
-      nodeSelector: {kubernetes.io/os: linux}
-      tolerations: {{ toJson .Values.nodeTolerations }}
+      {{- template "remora.daemonPlacement" . }}
       terminationGracePeriodSeconds: 30
       containers:
       - name: node

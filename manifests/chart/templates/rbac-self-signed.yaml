@@ -5,7 +5,7 @@ metadata: {name: remora-webhook-self-signed}
 rules:
 - apiGroups: [admissionregistration.k8s.io]
   resources: [mutatingwebhookconfigurations, validatingwebhookconfigurations]
-  resourceNames: [remora]
+  resourceNames: [remora, 00-remora-mesh]
   verbs: [get, patch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1

@@ -8,7 +8,7 @@
 # label remora.dev/revision (../../overlays/canary).
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingWebhookConfiguration
-metadata: {name: remora{{ template "remora.injectCA" . }}}
+metadata: {name: remora{{ template "remora.webhookAnnotations" . }}}
 webhooks:
 - name: pods.remora.dev
   admissionReviewVersions: [v1]
@@ -120,7 +120,7 @@ webhooks:
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingWebhookConfiguration
-metadata: {name: remora{{ template "remora.injectCA" . }}}
+metadata: {name: remora{{ template "remora.webhookAnnotations" . }}}
 webhooks:
 # This webhook does not exclude pods labeled remora.dev/inject=false. A pod that opts out but
 # declares its own sidecar or a volume of the Remora CSI driver must still be validated.

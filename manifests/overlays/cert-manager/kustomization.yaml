@@ -15,8 +15,8 @@ patches:
     - op: add
       path: /spec/template/spec/volumes
       value: [{name: tls, secret: {secretName: remora-webhook-tls, defaultMode: 0444}}]
-- target: {group: admissionregistration.k8s.io, name: remora}
+- target: {group: admissionregistration.k8s.io, name: remora|00-remora-mesh}
   patch: |
     - op: add
-      path: /metadata/annotations
-      value: {cert-manager.io/inject-ca-from: remora-system/remora-webhook}
+      path: /metadata/annotations/cert-manager.io~1inject-ca-from
+      value: remora-system/remora-webhook
