@@ -48,6 +48,7 @@ type sharedVolume struct {
 	sought chan struct{} // signaled when a client finds no owner here
 
 	candidacy remote.Candidacy
+	lobby     remote.Lobby
 
 	owner atomic.Pointer[sharedOwner]
 	why   atomic.Pointer[error] // why the latest attempt to create or own the volume has failed
@@ -113,16 +114,20 @@ func (all *sharedVolumes) serve(ctx context.Context, conn transport.Stream) {
 }
 
 func (v *sharedVolume) serve(ctx context.Context, h *remote.Hello, peer transport.Identity) {
+	if v.owner.Load() == nil {
+		select {
+		case v.sought <- struct{}{}:
+		default:
+		}
+		object, _ := v.s.host.Object(v.name)
+		if len(h.Unreachable) > 0 && v.authorize(h.Pod, peer) == nil {
+			v.claimFor(h.Pod, v.s.host.NodesAt(v.name, h.Unreachable), len(object.Clients))
+		}
+		v.lobby.Wait(ctx, len(object.Clients))
+	}
 	if o := v.owner.Load(); o != nil {
 		o.server.Serve(ctx, h, func() error { return v.authorize(h.Pod, peer) })
 		return
-	}
-	select {
-	case v.sought <- struct{}{}:
-	default:
-	}
-	if len(h.Unreachable) > 0 && v.authorize(h.Pod, peer) == nil {
-		v.claimFor(v.s.host.NodesAt(v.name, h.Unreachable))
 	}
 	why := fmt.Errorf("node %s does not own the volume", v.s.cfg.Node)
 	if failure := v.why.Load(); failure != nil {
@@ -132,13 +137,14 @@ func (v *sharedVolume) serve(ctx context.Context, h *remote.Hello, peer transpor
 }
 
 // claimFor brings the leadership here if a client keeps failing to reach the leader's node.
-func (v *sharedVolume) claimFor(unreachable []string) {
+func (v *sharedVolume) claimFor(pod string, unreachable []string, clients int) {
 	for _, r := range v.s.host.Open(v.name) {
 		st := r.Group().Status()
 		raft, node := st.Group, v.s.reporter.NodesOf(v.name)[st.Group.Leader]
 		eligible := st.Witness == nil && !raft.Leads && slices.Contains(raft.Voters, raft.ID) && !r.Spent() &&
 			!slices.Contains(unreachable, v.s.cfg.Node)
-		if eligible && slices.Contains(unreachable, node) && v.candidacy.Complaint(raft.ID, raft.Leader, raft.Voters) {
+		group := remote.Group{Self: raft.ID, Leader: raft.Leader, Voters: raft.Voters, Clients: clients}
+		if eligible && slices.Contains(unreachable, node) && v.candidacy.Complaint(pod, group) {
 			v.s.cfg.Logger.Warn("a client cannot reach the owner; taking over", "volume", v.name, "peer", node)
 			r.Group().ClaimLeadership()
 		}

@@ -165,6 +165,7 @@ func (sv *sharedVolume) serveClients(ctx context.Context, o *sharedOwner) error 
 	}
 	o.setState(status.Mounted)
 	sv.owner.Store(o)
+	sv.lobby.Open()
 	sv.why.Store(nil)
 	tasks.Go(func() { o.backup.Register(ctx) })
 	tasks.Go(func() { o.followSize(ctx) })

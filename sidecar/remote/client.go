@@ -47,8 +47,6 @@ type ClientConfig struct {
 }
 
 const (
-	// silenceTimeout is how long pending requests wait without any frame before the connection is dropped.
-	silenceTimeout = 3 * time.Second
 	// dialTimeout limits one attempt to reach a replica and be welcomed.
 	dialTimeout = 3 * time.Second
 	// maxDelivered limits the request IDs that one request reports.
@@ -64,6 +62,7 @@ type Client struct {
 	window   clientWindow
 	locked   lockedFiles
 	pipeline pipeline
+	silence  silences // used only by run
 
 	hits, requests prometheus.Counter
 	recalled       atomic.Pointer[func(meta.Ino)] // see OnRecall
@@ -241,6 +240,7 @@ func (c *Client) run() {
 		c.linked = make(chan struct{})
 		c.mu.Unlock()
 		err := l.wait()
+		c.silence.ended(l, err)
 		connected.Set(0)
 		c.mu.Lock()
 		c.link, c.lostAt, c.unreachable = nil, time.Now(), nil

@@ -15,6 +15,10 @@ const (
 	lastRedial  = time.Second
 )
 
+// promptDial is the longest handshake after which a client reports the replicas that it cannot reach. A
+// slower one shows that this keeper would be no better owner, usually because the client lacks CPU time.
+const promptDial = dialTimeout / 3
+
 // listingTimeout is how long a sole client retries while the owner's copy of the Volume does not list it.
 const listingTimeout = 30 * time.Second
 
@@ -51,7 +55,7 @@ func (c *Client) findOwner(isNew bool) (*link, error) {
 			c.noteFailure(noOwner(addresses, failures))
 		case r := <-results:
 			if r.err == nil {
-				return newLink(c.ctx, r.address, r.f, c.unusedOf), nil
+				return newLink(c.ctx, r.address, r.f, c.unusedOf, c.silence.at(r.address)), nil
 			} else if errors.Is(r.err, ErrUnlisted) && !isNew && (!c.cfg.Sole || time.Since(began) > listingTimeout) {
 				return nil, fmt.Errorf("%w: %w", ErrFenced, r.err)
 			}
@@ -87,7 +91,7 @@ func (c *Client) Disconnected() (d time.Duration, unreachable []string) {
 func (c *Client) dial(ctx context.Context, address string, results chan<- dialed) {
 	limited, cancel := context.WithTimeout(c.ctx, dialTimeout)
 	defer cancel()
-	r := dialed{address: address}
+	r, began := dialed{address: address}, time.Now()
 	conn, err := c.cfg.Dial(limited, address)
 	if r.err = err; err == nil && ctx.Err() != nil {
 		_ = conn.Close()
@@ -95,6 +99,9 @@ func (c *Client) dial(ctx context.Context, address string, results chan<- dialed
 	} else if err == nil {
 		defer context.AfterFunc(ctx, cancel)()
 		_, unreachable := c.Disconnected()
+		if time.Since(began) > promptDial {
+			unreachable = nil
+		}
 		r.f, r.err = greet(limited, conn, c.cfg.Volume, c.cfg.Pod, unreachable...)
 	}
 	select {

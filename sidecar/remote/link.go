@@ -14,6 +14,7 @@ import (
 type link struct {
 	address string
 	f       *framer
+	silence silenceLimit
 	unused  func([]meta.Ino) []meta.Ino
 	cache   atomic.Pointer[leasedCache] // that of the latest control connection, or nil
 
@@ -46,8 +47,8 @@ func (e *exchange) hasReply() bool {
 	}
 }
 
-func newLink(ctx context.Context, address string, f *framer, unused func([]meta.Ino) []meta.Ino) *link {
-	l := &link{address: address, f: f, unused: unused, done: make(chan struct{}), pending: map[uint64]*exchange{}}
+func newLink(ctx context.Context, address string, f *framer, unused func([]meta.Ino) []meta.Ino, silence silenceLimit) *link {
+	l := &link{address: address, f: f, silence: silence, unused: unused, done: make(chan struct{}), pending: map[uint64]*exchange{}}
 	l.ctx, l.close = context.WithCancelCause(ctx)
 	l.watched.Go(l.watch)
 	go func() {
@@ -81,8 +82,8 @@ func (l *link) watch() {
 		l.mu.Lock()
 		if l.silent++; len(l.pending) == 0 {
 			l.silent = 0
-		} else if l.silent > int(silenceTimeout/heartbeatEvery) {
-			l.close(fmt.Errorf("the owner has not responded for %v", silenceTimeout))
+		} else if limit := l.silence.now(); l.silent > int(limit/heartbeatEvery) {
+			l.close(fmt.Errorf("%w for %v", errSilent, limit))
 		}
 		l.mu.Unlock()
 	}

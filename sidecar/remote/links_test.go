@@ -22,6 +22,7 @@ type topology struct {
 	*world
 	candidacies [3]Candidacy
 	file        meta.Ino
+	handshake   time.Duration // how long each dial takes
 
 	linksMu sync.Mutex
 	leader  int
@@ -62,6 +63,7 @@ func (n *topology) elect(keeper int) {
 func (n *topology) addPodOn(node int) *pod {
 	p := &pod{w: n.world, name: strconv.Itoa(node), session: 7, addresses: func() []string { return []string{"0", "1", "2"} }}
 	p.dial = func(address string) (*pipeEnd, error) {
+		time.Sleep(n.handshake)
 		keeper, err := strconv.Atoi(address)
 		client, server := newPipe(n.t.Context(), n.delay)
 		client.drops, server.drops = n.drops(node, keeper), n.drops(keeper, node)
@@ -95,7 +97,8 @@ func (n *topology) serve(keeper int, conn *pipeEnd) {
 		return
 	}
 	reaches := func(k int) bool { return !slices.Contains(h.Unreachable, strconv.Itoa(k)) }
-	if follows && reaches(keeper) && !reaches(leader) && n.candidacies[keeper].Complaint(uint64(keeper), uint64(leader), []uint64{0, 1, 2}) {
+	group := Group{Self: uint64(keeper), Leader: uint64(leader), Voters: []uint64{0, 1, 2}}
+	if follows && reaches(keeper) && !reaches(leader) && n.candidacies[keeper].Complaint(h.Pod, group) {
 		n.elect(keeper)
 	}
 	h.Refuse(errors.New("not the owner"))
