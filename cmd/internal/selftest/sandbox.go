@@ -15,6 +15,8 @@ import (
 	networkingv1 "k8s.io/api/networking/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/intstr"
 	"k8s.io/apimachinery/pkg/util/rand"
@@ -67,11 +69,7 @@ func (b *sandbox) create(ctx context.Context) error {
 		return fmt.Errorf("create namespace %s: %w", b.name, err)
 	}
 	b.exists = true
-	class := &v1alpha1.VolumeClass{ObjectMeta: metav1.ObjectMeta{Name: b.name,
-		OwnerReferences: []metav1.OwnerReference{{APIVersion: "v1", Kind: "Namespace", Name: b.name, UID: namespace.UID}}}}
-	class.Spec.Engine, class.Spec.Reclaim, class.Spec.KeepFor = v1alpha1.EngineLocal, v1alpha1.ReclaimDelete, "0s"
-	class.Spec.Namespaces, class.Spec.DiskTags = []string{b.name}, b.plan.settings.DiskTags
-	if err := b.objects.Create(ctx, class); err != nil {
+	if err := b.createClass(ctx, namespace.UID); err != nil {
 		return fmt.Errorf("create VolumeClass %s: %w", b.name, err)
 	}
 	if _, err := b.api.NetworkingV1().NetworkPolicies(b.name).Create(ctx, b.networkPolicy(), metav1.CreateOptions{}); err != nil {
@@ -86,6 +84,29 @@ func (b *sandbox) create(ctx context.Context) error {
 		_, err := b.api.CoreV1().ServiceAccounts(b.name).Get(ctx, "default", metav1.GetOptions{})
 		return err
 	})
+}
+
+// class returns the sandbox's VolumeClass without its spec. The kind has no type in the client's scheme.
+func (b *sandbox) class() *unstructured.Unstructured {
+	class := &unstructured.Unstructured{}
+	class.SetAPIVersion(v1alpha1.APIVersion)
+	class.SetKind(v1alpha1.KindVolumeClass)
+	class.SetName(b.name)
+	return class
+}
+
+// createClass makes the namespace the owner of the class, so that deleting the namespace cleans up after a
+// killed run.
+func (b *sandbox) createClass(ctx context.Context, namespace types.UID) (err error) {
+	var settings v1alpha1.VolumeClassSpec
+	settings.Engine, settings.Reclaim, settings.KeepFor = v1alpha1.EngineLocal, v1alpha1.ReclaimDelete, "0s"
+	settings.Namespaces, settings.DiskTags = []string{b.name}, b.plan.settings.DiskTags
+	class := b.class()
+	class.SetOwnerReferences([]metav1.OwnerReference{{APIVersion: "v1", Kind: "Namespace", Name: b.name, UID: namespace}})
+	if class.Object["spec"], err = runtime.DefaultUnstructuredConverter.ToUnstructured(&settings); err != nil {
+		return err
+	}
+	return b.objects.Create(ctx, class)
 }
 
 // networkPolicy admits what a namespace with volumes must admit, and the probes' tests of each other.
@@ -137,7 +158,7 @@ func (b *sandbox) remove(ctx context.Context) error {
 	if err == nil && b.plan.settings.Bucket.URL != "" {
 		err = poll(ctx, func() error { return b.admin.DeleteOrphanedSnapshots(ctx) })
 	}
-	return errors.Join(err, b.delete(ctx, &v1alpha1.VolumeClass{ObjectMeta: metav1.ObjectMeta{Name: b.name}}))
+	return errors.Join(err, b.delete(ctx, b.class()))
 }
 
 // disableRetention makes the deletion of the namespace's volumes final. pending names one of its
