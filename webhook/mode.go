@@ -50,6 +50,8 @@ type Config struct {
 	// OTLPVariables are OpenTelemetry environment variables for sidecars, as NAME=VALUE, such as
 	// headers or a protocol. Anyone who can read a pod can read them.
 	OTLPVariables []string
+	// LogLevel is the log level of sidecars: debug, info, warn or error. Empty means info.
+	LogLevel string
 	// Revision names a non-default injector, such as a canary. It is recorded in the status
 	// annotation.
 	Revision string

@@ -64,8 +64,8 @@ func (v *verifier) sidecar(want corev1.Container, cfg Config) {
 	}
 	for _, e := range want.Env {
 		// An older webhook that runs alongside this one during an upgrade does not set these
-		// variables.
-		if e.Name == spec.TracePolicyVariable || e.Name == spec.FSGroupPolicyVariable {
+		// variables, or sets another log level.
+		if e.Name == spec.TracePolicyVariable || e.Name == spec.FSGroupPolicyVariable || e.Name == spec.LogLevelVariable {
 			continue
 		}
 		if !slices.ContainsFunc(have.Env, func(h corev1.EnvVar) bool { return h.Name == e.Name && sameSource(h, e) }) {

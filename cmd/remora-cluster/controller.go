@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"log/slog"
 	"os"
 	"time"
 	_ "time/tzdata" // for the time zones of schedules: the image has none
@@ -14,6 +13,7 @@ import (
 
 	"github.com/remora-storage/remora/cluster/controller"
 	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/cmd/internal/logflags"
 	"github.com/remora-storage/remora/internal/kubeconfig"
 	"github.com/remora-storage/remora/telemetry"
 	program "github.com/remora-storage/remora/version"
@@ -22,7 +22,8 @@ import (
 // controllerCommand returns the command that the Deployment remora-controller runs.
 func controllerCommand() *cobra.Command {
 	cfg := controller.Config{Config: rules.Defaults(), Pod: os.Getenv("POD_NAME")}
-	var kubeconfigPath, logFormat string
+	var kubeconfigPath string
+	var logging logflags.Flags
 	c := &cobra.Command{
 		Use:   "controller",
 		Short: "Run the controller, which places replicas and moves pods off lost nodes",
@@ -33,11 +34,11 @@ the I/O path. The Deployment remora-controller runs this command.
 The standard OTEL_* variables configure the export of traces and metrics (docs/tracing.md).`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			format, err := telemetry.ParseLogFormat(logFormat)
+			logger, err := logging.Logger()
 			if err != nil {
 				return err
 			}
-			cfg.Logger = telemetry.Logger(os.Stderr, format, slog.LevelInfo)
+			cfg.Logger = logger
 			log.SetLogger(logr.FromSlogHandler(cfg.Logger.Handler()))
 			klog.SetSlogLogger(cfg.Logger)
 			cfg.Telemetry = telemetry.ForComponent("remora-controller", os.Environ(), program.Read().Labels(), cfg.Logger)
@@ -77,6 +78,6 @@ The standard OTEL_* variables configure the export of traces and metrics (docs/t
 	f.StringVar(&cfg.Namespace, "namespace", "remora-system", "namespace in which Remora is installed")
 	f.StringVar(&cfg.Listen, "listen", ":9446", "HOST:PORT on which to serve /healthz and /metrics; empty disables them")
 	f.StringVar(&kubeconfigPath, "kubeconfig", "", "path to a kubeconfig file; empty uses the in-cluster configuration")
-	f.StringVar(&logFormat, "log-format", "json", "log format: text or json")
+	logging.Add(c, telemetry.LogJSON)
 	return c
 }

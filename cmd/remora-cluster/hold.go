@@ -2,13 +2,13 @@ package main
 
 import (
 	"errors"
-	"log/slog"
 	"os"
 
 	"github.com/spf13/cobra"
 
 	"github.com/remora-storage/remora/cluster/node"
 	"github.com/remora-storage/remora/cluster/node/kube"
+	"github.com/remora-storage/remora/cmd/internal/logflags"
 	"github.com/remora-storage/remora/telemetry"
 	program "github.com/remora-storage/remora/version"
 	"github.com/remora-storage/remora/webhook"
@@ -23,7 +23,8 @@ const holdDir = "/remora/hold"
 func holdCommand() *cobra.Command {
 	cfg := node.Config{KubeletDir: holdDir}
 	var h node.Held
-	var kubeconfig, logFormat string
+	var kubeconfig string
+	var logging logflags.Flags
 	c := &cobra.Command{
 		Use:   "hold",
 		Short: "Create and hold the mounts of one pod in privileged mode",
@@ -37,14 +38,14 @@ The command receives the sidecar's arguments and ignores flags that are not list
 		Args:               cobra.ArbitraryArgs,
 		FParseErrWhitelist: cobra.FParseErrWhitelist{UnknownFlags: true},
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			format, err := telemetry.ParseLogFormat(logFormat)
+			logger, err := logging.Logger()
 			if err != nil {
 				return err
 			}
 			if cfg.Root == "" || h.Disks == "" {
 				return errors.New("--root and --disks are required; the injector sets them")
 			}
-			cfg.Logger = telemetry.Logger(os.Stderr, format, slog.LevelInfo)
+			cfg.Logger = logger
 			cfg.Version, cfg.Node = program.Read().Version, os.Getenv("NODE_NAME")
 			h.Namespace, h.Pod, h.UID = os.Getenv("POD_NAMESPACE"), os.Getenv("POD_NAME"), os.Getenv("POD_UID")
 			// The path exists only if the injector was given --kubelet-dir.
@@ -67,6 +68,6 @@ The command receives the sidecar's arguments and ignores flags that are not list
 		"how long I/O waits on a mount that has no sidecar before it fails (default 10m)")
 	f.DurationVar(&cfg.EndBudget, "end-budget", 0, "like --hang-budget, for a terminating pod (default 10s)")
 	f.StringVar(&kubeconfig, "kubeconfig", "", "path to a kubeconfig file; empty uses the in-cluster configuration")
-	f.StringVar(&logFormat, "log-format", "text", "log format: text or json")
+	logging.Add(c, telemetry.LogText)
 	return c
 }

@@ -3,7 +3,6 @@ package main
 import (
 	"errors"
 	"fmt"
-	"log/slog"
 	"net"
 	"os"
 	"strconv"
@@ -15,6 +14,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/cluster/node"
 	"github.com/remora-storage/remora/cluster/node/kube"
+	"github.com/remora-storage/remora/cmd/internal/logflags"
 	"github.com/remora-storage/remora/telemetry"
 	program "github.com/remora-storage/remora/version"
 	"github.com/remora-storage/remora/volume/health"
@@ -25,7 +25,8 @@ func nodeCommand() *cobra.Command {
 	var cfg node.Config
 	var keyService node.KeyService
 	cluster := node.Cluster{BackgroundRate: 400 << 20, DiskFormat: diskdir.NewestFormat}
-	var kubeconfig, namespace, logFormat string
+	var kubeconfig, namespace string
+	var logging logflags.Flags
 	c := &cobra.Command{
 		Use:   "node",
 		Short: "Run the CSI node plugin, which mounts volumes for a node's pods",
@@ -41,11 +42,11 @@ docs/install.md#requirements for the other requirements.
 The standard OTEL_* variables configure the export of traces and metrics (docs/tracing.md).`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			format, err := telemetry.ParseLogFormat(logFormat)
+			logger, err := logging.Logger()
 			if err != nil {
 				return err
 			}
-			cfg.Logger = telemetry.Logger(os.Stderr, format, slog.LevelInfo)
+			cfg.Logger = logger
 			cfg.Version = program.Read().Version
 			cfg.Telemetry = telemetry.ForComponent("remora-node", os.Environ(), program.Read().Labels(), cfg.Logger)
 			client, err := kube.New(kubeconfig, "remora-node/"+cfg.Version)
@@ -121,7 +122,7 @@ The standard OTEL_* variables configure the export of traces and metrics (docs/t
 	addKeyServiceFlags(c, &keyService)
 	f.StringVar(&namespace, "namespace", "remora-system", "namespace of the Secrets that hold the volume keys")
 	f.StringVar(&kubeconfig, "kubeconfig", "", "path to a kubeconfig file; empty uses the in-cluster configuration")
-	f.StringVar(&logFormat, "log-format", "json", "log format: text or json")
+	logging.Add(c, telemetry.LogJSON)
 	return c
 }
 

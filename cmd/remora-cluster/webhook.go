@@ -13,6 +13,7 @@ import (
 	"k8s.io/client-go/rest"
 	ctrllog "sigs.k8s.io/controller-runtime/pkg/log"
 
+	"github.com/remora-storage/remora/cmd/internal/logflags"
 	"github.com/remora-storage/remora/internal/kubeconfig"
 	"github.com/remora-storage/remora/telemetry"
 	program "github.com/remora-storage/remora/version"
@@ -23,12 +24,13 @@ import (
 // webhookCommand returns the command that the Deployment remora-webhook runs.
 func webhookCommand() *cobra.Command {
 	var (
-		cfg                             admission.Config
-		mode, logFormat, kubeconfigPath string
-		otlp                            string
-		selfSigned, inherit             bool
+		cfg                  admission.Config
+		mode, kubeconfigPath string
+		otlp                 string
+		selfSigned, inherit  bool
 	)
 	own := admission.SelfSigned{}
+	var logging logflags.Flags
 	c := &cobra.Command{
 		Use:   "webhook",
 		Short: "Run the admission webhook, which injects sidecars into pods",
@@ -46,11 +48,11 @@ Paths: ` + strings.Join([]string{admission.PathMesh, admission.PathMutatePods, a
 		Example: "  remora webhook --tls-dir=/tls --image=registry.example.com/remora:1.0\n  remora webhook --self-signed --namespace=remora-system --kubeconfig ~/.kube/config",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			format, err := telemetry.ParseLogFormat(logFormat)
+			logger, err := logging.Logger()
 			if err != nil {
 				return err
 			}
-			cfg.Logger = telemetry.Logger(os.Stderr, format, slog.LevelInfo)
+			cfg.Logger, cfg.Inject.LogLevel = logger, logging.Level()
 			ctrllog.SetLogger(logr.FromSlogHandler(cfg.Logger.Handler()))
 			if cfg.Mode, err = webhook.ParseMode(mode); err != nil {
 				return fmt.Errorf("--mode: %w", err)
@@ -119,7 +121,7 @@ Paths: ` + strings.Join([]string{admission.PathMesh, admission.PathMutatePods, a
 	f.DurationVar(&cfg.Drain, "drain", 5*time.Second,
 		"how long to keep serving after SIGTERM, so that the API server can stop sending requests")
 	f.StringVar(&kubeconfigPath, "kubeconfig", "", "kubeconfig `FILE` (default: $KUBECONFIG, or the pod's service account)")
-	f.StringVar(&logFormat, "log-format", "text", "log format: text or json")
+	logging.Add(c, telemetry.LogText)
 	return c
 }
 

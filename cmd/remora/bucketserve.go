@@ -2,11 +2,11 @@ package main
 
 import (
 	"errors"
-	"log/slog"
 	"os"
 
 	"github.com/spf13/cobra"
 
+	"github.com/remora-storage/remora/cmd/internal/logflags"
 	"github.com/remora-storage/remora/telemetry"
 	"github.com/remora-storage/remora/tiering/bucket/server"
 	"github.com/remora-storage/remora/version"
@@ -14,6 +14,7 @@ import (
 
 func bucketServeCommand() *cobra.Command {
 	var cfg server.Config
+	var logging logflags.Flags
 	cmd := &cobra.Command{
 		Use:   "serve --dir DIR",
 		Short: "Serve a directory as a bucket",
@@ -36,7 +37,11 @@ only after syncing it, and supports only the S3 requests that Remora sends.`,
 			case cfg.Listen == "":
 				return errors.New("--listen is empty; allowed: HOST:PORT; fix: use, for example, :9446")
 			}
-			cfg.Bucket, cfg.Logger = "local", telemetry.Logger(os.Stderr, telemetry.LogText, slog.LevelInfo)
+			logger, err := logging.Logger()
+			if err != nil {
+				return err
+			}
+			cfg.Bucket, cfg.Logger = "local", logger
 			cfg.Telemetry = telemetry.ForComponent("remora-bucket", os.Environ(), version.Read().Labels(), cfg.Logger)
 			return server.Run(cmd.Context(), cfg)
 		},
@@ -47,5 +52,6 @@ only after syncing it, and supports only the S3 requests that Remora sends.`,
 	f.StringVar(&cfg.MetricsListen, "metrics-listen", "", "`ADDRESS` of /metrics and /healthz (default: none)")
 	f.StringVar(&cfg.CertFile, "tls-cert", "", "`FILE` of the TLS certificate, in PEM (default: no TLS)")
 	f.StringVar(&cfg.KeyFile, "tls-key", "", "`FILE` of the certificate's private key, in PEM")
+	logging.Add(cmd, telemetry.LogText)
 	return cmd
 }

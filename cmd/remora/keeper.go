@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"log/slog"
 	"net"
 	"os"
 	"path/filepath"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/keeper"
+	"github.com/remora-storage/remora/cmd/internal/logflags"
 	"github.com/remora-storage/remora/sidecar"
 	"github.com/remora-storage/remora/telemetry"
 	"github.com/remora-storage/remora/version"
@@ -22,7 +22,7 @@ import (
 // keeperCommand returns the command that the DaemonSet remora-keeper runs.
 func keeperCommand() *cobra.Command {
 	var cfg keeper.Config
-	var logFormat string
+	var logging logflags.Flags
 	c := &cobra.Command{
 		Use:   "keeper",
 		Short: "Run the keeper, which serves a node's replicas of pods on other nodes",
@@ -34,7 +34,7 @@ On SIGTERM, the keeper delays its shutdown until all volumes in use keep quorum 
 The standard OTEL_* variables configure the export of traces and metrics (docs/tracing.md).`,
 		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			format, err := telemetry.ParseLogFormat(logFormat)
+			logger, err := logging.Logger()
 			if err != nil {
 				return err
 			}
@@ -42,8 +42,8 @@ The standard OTEL_* variables configure the export of traces and metrics (docs/t
 			if err != nil {
 				return err
 			}
-			cfg.Logger = telemetry.Logger(os.Stderr, format, slog.LevelInfo)
-			cfg.Command, cfg.Env = []string{self, "sidecar", "--log-format=" + logFormat}, os.Environ()
+			cfg.Logger = logger
+			cfg.Command, cfg.Env = append([]string{self, "sidecar"}, logging.Args()...), os.Environ()
 			cfg.Address = cmp.Or(cfg.Address, net.JoinHostPort(os.Getenv("POD_IP"), strconv.Itoa(v1alpha1.PeerPort)))
 			cfg.Telemetry = telemetry.ForComponent("remora-keeper", os.Environ(), version.Read().Labels(), cfg.Logger)
 			return keeper.Run(cmd.Context(), cfg)
@@ -60,7 +60,7 @@ The standard OTEL_* variables configure the export of traces and metrics (docs/t
 		"maximum time to delay shutdown while volumes need this keeper for quorum")
 	f.BoolVar(&cfg.PublicMetrics, "public-tenant-metrics", false,
 		"serve the metrics of all namespaces without a bearer token (docs/metrics.md)")
-	f.StringVar(&logFormat, "log-format", "json", "log format: text or json")
+	logging.Add(c, telemetry.LogJSON)
 	return c
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
 	"os/signal"
 	"strings"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cachefs/diskdir"
+	"github.com/remora-storage/remora/cmd/internal/logflags"
 	"github.com/remora-storage/remora/dev"
 	"github.com/remora-storage/remora/internal/fsgroup"
 	"github.com/remora-storage/remora/sidecar"
@@ -46,7 +46,8 @@ func restart(ctx context.Context) error {
 func sidecarCommand() *cobra.Command {
 	var cfg sidecar.Config
 	var volumes []string
-	var logFormat, bucketURL string
+	var bucketURL string
+	var logging logflags.Flags
 	c := &cobra.Command{
 		Use:   "sidecar",
 		Short: "Run the sidecar, which serves the volumes of one pod",
@@ -58,11 +59,11 @@ These standard OpenTelemetry variables configure the export of traces and metric
 ` + variables(),
 		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			format, err := telemetry.ParseLogFormat(logFormat)
+			logger, err := logging.Logger()
 			if err != nil {
 				return err
 			}
-			cfg.Logger = telemetry.Logger(os.Stderr, format, slog.LevelInfo)
+			cfg.Logger = logger
 			for _, v := range volumes {
 				parsed, err := spec.ParseVolumeFlag(v)
 				if err != nil {
@@ -143,6 +144,6 @@ These standard OpenTelemetry variables configure the export of traces and metric
 	_, _ = f.MarkHidden("no-resend"), f.MarkHidden("inline-manifest-bytes")
 	f.String("root", "", "in privileged mode, this container's path to the node's disk directories; "+
 		"read only by remora hold, which gets the same arguments")
-	f.StringVar(&logFormat, "log-format", "text", "log format: text or json")
+	logging.Add(c, telemetry.LogText)
 	return c
 }

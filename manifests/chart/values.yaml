@@ -90,6 +90,8 @@ webhookMetricsPort: 8080
 nodeMetricsPort: 9441
 # Whether to create NetworkPolicies for Remora's own pods (docs/replication.md#network).
 networkPolicies: false
+# The least severe messages that all components and new sidecars log: debug, info, warn or error.
+logLevel: info
 # The OTLP endpoint to which all components and new sidecars export traces, such as
 # http://collector.observability:4318. If empty, traces are not exported.
 otlpEndpoint: ""

@@ -1,5 +1,8 @@
 {{- /* remora.otelEnv continues the list of a container's environment variables. */}}
 {{- define "remora.otelEnv" }}
+        {{- if ne (or .Values.logLevel "info") "info" }}
+        - {name: REMORA_LOG_LEVEL, value: {{ .Values.logLevel }}}
+        {{- end }}
         {{- with .Values.otlpEndpoint }}
         - {name: OTEL_EXPORTER_OTLP_ENDPOINT, value: {{ toJson . }}}
         {{- end }}
