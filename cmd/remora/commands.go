@@ -38,6 +38,7 @@ func componentCommands() []*cobra.Command {
 		controllerCommand(),
 		holdCommand(),
 		askKernelCommand(),
+		transferCommand(),
 		blockHelperCommand(),
 	}
 }
