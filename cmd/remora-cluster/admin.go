@@ -17,7 +17,7 @@ import (
 func adminCommands() []*cobra.Command {
 	return []*cobra.Command{statusCommand(), verifyCommand(), drainCheckCommand(), evacuateCommand(),
 		rebalanceCommand(), moveCommand(), claimCommand(), undeleteCommand(), adoptCommand(), acceptLossCommand(), snapshotCommand(), restoreCommand(),
-		standbyCommand(), warmCommand()}
+		standbyCommand(), warmCommand(), migrateCommand()}
 }
 
 // kubectlFlags adds kubectl's --kubeconfig, --context and --namespace flags to c.

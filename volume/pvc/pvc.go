@@ -164,3 +164,9 @@ func ModeOf(o *v1alpha1.VolumeObject) *corev1.PersistentVolumeMode {
 	}
 	return new(corev1.PersistentVolumeFilesystem)
 }
+
+// ManageOnlyVolumeName is a merge patch that releases the kubectl plugin's ownership of the other
+// fields of a claim that it has created. Helm and other users of server-side apply would otherwise get
+// a conflict when they change the size.
+const ManageOnlyVolumeName = `{"metadata":{"managedFields":[{"manager":"kubectl-remora","operation":"Update",
+"apiVersion":"v1","fieldsType":"FieldsV1","fieldsV1":{"f:spec":{"f:volumeName":{}}}}]}}`

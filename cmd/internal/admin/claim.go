@@ -112,17 +112,12 @@ func (c *Cluster) freePV(ctx context.Context, o *v1alpha1.VolumeObject, claim st
 	}
 }
 
-// manageOnlyVolumeName releases this command's ownership of a claim's other fields. Helm and other
-// users of server-side apply would otherwise get a conflict when they change the size.
-const manageOnlyVolumeName = `{"metadata":{"managedFields":[{"manager":"kubectl-remora","operation":"Update",
-"apiVersion":"v1","fieldsType":"FieldsV1","fieldsV1":{"f:spec":{"f:volumeName":{}}}}]}}`
-
 // createClaim creates a claim, or reads it if an earlier call has created it.
 func (c *Cluster) createClaim(ctx context.Context, claim *corev1.PersistentVolumeClaim) error {
 	pv := claim.Spec.VolumeName
 	err := c.objects.Create(ctx, claim)
 	if err == nil {
-		return c.objects.Patch(ctx, claim, client.RawPatch(types.MergePatchType, []byte(manageOnlyVolumeName)))
+		return c.objects.Patch(ctx, claim, client.RawPatch(types.MergePatchType, []byte(pvc.ManageOnlyVolumeName)))
 	} else if !apierrors.IsAlreadyExists(err) {
 		return err
 	}
