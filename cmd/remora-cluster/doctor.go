@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/spf13/cobra"
@@ -8,14 +9,23 @@ import (
 	"github.com/remora-storage/remora/cmd/internal/admin"
 	"github.com/remora-storage/remora/cmd/internal/doctor"
 	"github.com/remora-storage/remora/cmd/internal/doctor/cluster"
+	"github.com/remora-storage/remora/cmd/internal/progress"
 )
 
 // doctorCommand implements both `kubectl remora doctor` and `remora doctor --kubeconfig`.
 func doctorCommand() *cobra.Command {
 	c := &cobra.Command{Use: "doctor", Args: cobra.NoArgs,
-		Short: "Check the installation, nodes and volumes for problems and suggest fixes"}
+		Short: "Check the installation, nodes and volumes for problems and suggest fixes",
+		Long: `Check the installation, nodes and volumes for problems, and suggest a fix for each.
+
+With --bundle, the command also writes an archive for a bug report: objects, events, reports, Remora's
+logs and slow traces. It omits Secrets, keys, the environments, commands and logs of applications, and
+the names of files (docs/troubleshooting.md#report-a-bug). With --namespace, it has only the pods, claims
+and volumes of that namespace, and Remora's own pods.`,
+		Example: "  kubectl remora doctor\n  kubectl remora doctor --bundle remora.tar.gz -n shop"}
+	bundle := c.Flags().String("bundle", "", "also write an archive for a bug report to `FILE`, such as remora.tar.gz")
 	output := c.Flags().StringP("output", "o", "text", "output `FORMAT`: text or json")
-	return inCluster(c, func(ctx context.Context, in *admin.Cluster, _ []string) error {
+	inCluster(c, func(ctx context.Context, in *admin.Cluster, _ []string) error {
 		if err := doctor.CheckFormat(*output); err != nil {
 			return err
 		}
@@ -27,6 +37,14 @@ func doctorCommand() *cobra.Command {
 		if len(all) > 1 {
 			all = append(all, in.Examine(ctx)...)
 		}
-		return doctor.Report(in.Out, *output, all)
+		verdict := doctor.Report(in.Out, *output, all)
+		if !c.Flags().Changed("bundle") {
+			return verdict
+		}
+		if !c.Flags().Changed("namespace") {
+			in.Namespace = ""
+		}
+		return cmp.Or(writeBundle(ctx, in, *bundle, all, c.ErrOrStderr()), verdict)
 	})
+	return progress.Wrap(c, "checking")
 }
