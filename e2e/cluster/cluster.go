@@ -15,17 +15,12 @@ import (
 
 	"github.com/remora-storage/remora/e2e/cluster/apiserver"
 	"github.com/remora-storage/remora/e2e/cluster/binaries"
+	"github.com/remora-storage/remora/e2e/cluster/variant"
 )
 
-// Network addresses of the cluster. They exist only in network namespaces on this host, and no
-// packets are forwarded outside the host.
 const (
-	bridge       = "remora0"
-	hostAddress  = "10.250.0.1" // on the bridge; the control plane listens on this address
-	services     = "10.252.0.0/16"
-	firstService = "10.252.0.1"
-	podRange     = "10.251.0.0/16"
-	port         = 6443
+	bridge = "remora0"
+	port   = 6443
 )
 
 // node is the number of a node. `cluster up` starts nodes 1 to 3, and node 4 is a spare.
@@ -48,7 +43,12 @@ func (c cluster) nodes() []node {
 	return []node{1, 2, 3, 4, 5, 6}
 }
 
-func (c cluster) defaultNodes() []node { return c.nodes()[:min(3, len(c.nodes()))] }
+func (c cluster) defaultNodes() []node {
+	if c.variant.Strict {
+		return c.nodes()[:taintedNode]
+	}
+	return c.nodes()[:min(3, len(c.nodes()))]
+}
 
 func (c cluster) nodeOf(name string) (node, bool) {
 	for _, n := range c.nodes() {
@@ -71,20 +71,25 @@ func (c cluster) nodesOf(args []string) ([]node, error) {
 	return all, nil
 }
 
-func (n node) String() string  { return "n" + strconv.Itoa(int(n)) }
-func (n node) address() string { return fmt.Sprintf("10.250.0.1%d", n) }
-func (n node) pods() string    { return fmt.Sprintf("10.251.%d.0/24", n) }
-func (n node) netns() string   { return "remora-" + n.String() }
-func (n node) link() string    { return "remora-" + n.String() }
+func (n node) String() string { return "n" + strconv.Itoa(int(n)) }
+func (n node) netns() string  { return "remora-" + n.String() }
+func (n node) link() string   { return "remora-" + n.String() }
+
+func (c cluster) address(n node) string { return c.net().Node(int(n)) }
+func (c cluster) pods(n node) string    { return c.net().PodsOf(int(n)) }
 
 // cluster is the test cluster whose state is stored in dir.
 type cluster struct {
-	dir string
+	dir     string
+	variant variant.Variant
 	// second marks another control plane with one node, on the bridge of the first cluster.
 	second bool
 }
 
-func (c cluster) secondCluster() cluster { return cluster{dir: c.dir + "-second", second: true} }
+func (c cluster) secondCluster() cluster {
+	c.dir, c.second, c.variant.Strict = c.dir+"-second", true, false
+	return c
+}
 
 // port returns this cluster's equivalent of a port of the first cluster.
 func (c cluster) port(first int) int {
@@ -99,7 +104,12 @@ func open() (cluster, error) {
 		return cluster{}, errors.New("the test cluster needs root privileges; run as root, or set KUBECONFIG to an existing cluster")
 	}
 	cache, err := binaries.Cache()
-	return cluster{dir: filepath.Join(cache, "state")}, err
+	if err != nil {
+		return cluster{}, err
+	}
+	c := cluster{dir: filepath.Join(cache, "state")}
+	c.variant, err = variant.Read(c.dir)
+	return c, err
 }
 
 func (c cluster) path(names ...string) string {
@@ -109,11 +119,15 @@ func (c cluster) path(names ...string) string {
 func (c cluster) kubeconfig() string { return c.path("pki", "admin.kubeconfig") }
 
 func (c cluster) apiserver() apiserver.Config {
-	return apiserver.Config{Dir: c.dir, Host: hostAddress, Port: c.port(port), EtcdPort: c.port(23790), EtcdPeerPort: c.port(23800),
-		Services: services, FirstService: firstService, Nodes: true,
+	cfg := apiserver.Config{Dir: c.dir, Host: c.net().Host, Port: c.port(port), EtcdPort: c.port(23790), EtcdPeerPort: c.port(23800),
+		Services: c.net().Services, FirstService: c.net().FirstService, Nodes: true,
 		// Pods tolerate a lost node for only ten seconds, after the ten seconds that detection
 		// takes, so that tests do not wait for minutes.
 		Args: []string{"--default-not-ready-toleration-seconds=10", "--default-unreachable-toleration-seconds=10"}}
+	if c.variant.Strict {
+		cfg.Args = append(cfg.Args, "--admission-control-config-file="+c.path("run", "admission.yaml"))
+	}
+	return cfg
 }
 
 // kubectl runs kubectl as the cluster administrator.

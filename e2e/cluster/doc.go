@@ -2,6 +2,9 @@
 // end-to-end tests:
 //
 //	cluster up                      build missing binaries and start whatever is not running
+//	  --strict                      with the restrictions of a hardened cluster (strict.go)
+//	  --ipv6                        with only IPv6 addresses
+//	  --kubernetes=DIRECTORY        with the binaries of another Kubernetes release
 //	cluster down                    stop and remove everything except the cached binaries
 //	cluster load [--node=N] TAR...  import images into every node, or into one
 //	cluster node-up NODE            power a node on

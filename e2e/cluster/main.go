@@ -9,6 +9,8 @@ import (
 	"os/signal"
 	"strings"
 	"syscall"
+
+	"github.com/remora-storage/remora/e2e/cluster/variant"
 )
 
 func main() {
@@ -43,6 +45,9 @@ func run(ctx context.Context, args []string) error {
 	command, args := args[0], args[1:]
 	switch command {
 	case "up":
+		if c, err = c.withFlags(args); err != nil {
+			return err
+		}
 		return c.up(ctx)
 	case "down":
 		return c.down(ctx)
@@ -71,6 +76,8 @@ func run(ctx context.Context, args []string) error {
 		return c.nodeUp(ctx, n)
 	case command == "node-vm" && len(args) != 2:
 		return errors.New("usage: cluster node-vm NODE KERNEL_DIRECTORY")
+	case command == "node-vm" && c.variant != variant.Variant{}:
+		return errors.New("node-vm needs the default cluster; fix: run `cluster down`, and `cluster up` without flags")
 	case command == "node-vm":
 		return c.nodeVM(ctx, n, args[1], cmp.Or(os.Getenv("ACCEL"), "tcg"))
 	case c.alive(n.vm()):

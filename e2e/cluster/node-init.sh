@@ -3,6 +3,7 @@
 #
 # This script is PID 1 of a test node and runs in the node's namespaces (node.go). It sets up the
 # node's mounts, then starts containerd, the kubelet and kube-proxy. Killing it kills the node.
+# The variables in capitals, except SLOWDOWN, come from nodeEnvironment in variants.go.
 set -eu
 trap 'echo "node-init.sh: line $LINENO: status $?"' ERR
 state=$1 name=$2 address=$3 pods=$4 cgroup=$5
@@ -68,7 +69,7 @@ portmap=', {"type": "portmap", "capabilities": {"portMappings": true}}'
 cat >/etc/cni/net.d/10-remora.conflist <<END
 {"cniVersion": "1.0.0", "name": "remora", "plugins": [
  {"type": "bridge", "bridge": "cni0", "isGateway": true, "ipMasq": false, "hairpinMode": true,
-  "ipam": {"type": "host-local", "ranges": [[{"subnet": "$pods"}]], "routes": [{"dst": "0.0.0.0/0"}]}}$portmap]}
+  "ipam": {"type": "host-local", "ranges": [[{"subnet": "$pods"}]], "routes": [{"dst": "$DEFAULT_ROUTE"}]}}$portmap]}
 END
 # restrict_oom_score_adj is set because, without CAP_SYS_RESOURCE, a pod sandbox cannot be given its
 # negative OOM score adjustment.
@@ -97,7 +98,8 @@ disabled_plugins = ["io.containerd.snapshotter.v1.btrfs", "io.containerd.snapsho
 [plugins."io.containerd.internal.v1.opt"]
   path = "/var/lib/containerd/opt"
 END
-containerd --config /run/containerd.toml >>"$state/log/$name-containerd.log" 2>&1 &
+# The strict cluster's registry has a certificate from the cluster's CA.
+SSL_CERT_FILE=$pki/ca.crt containerd --config /run/containerd.toml >>"$state/log/$name-containerd.log" 2>&1 &
 for _ in {1..600}; do ctr version >/dev/null 2>&1 && break || sleep 0.1; done
 for tar in "$state"/images/*.tar; do
 	mark=$mine/imported-$(basename "$tar")-$(stat -c %Y-%s "$tar")
@@ -109,13 +111,13 @@ done
 cat >/run/kubelet.yaml <<END
 apiVersion: kubelet.config.k8s.io/v1beta1
 kind: KubeletConfiguration
-address: $address
+address: "$address"
 authentication: {anonymous: {enabled: false}, webhook: {enabled: true}, x509: {clientCAFile: $pki/ca.crt}}
 authorization: {mode: Webhook}
 tlsCertFile: $pki/kubelet-$name.crt
 tlsPrivateKeyFile: $pki/kubelet-$name.key
 resolvConf: /run/resolv.conf
-clusterDNS: [10.252.0.10] # no DNS server runs, but without an address every pod gets a warning
+clusterDNS: ["$DNS"] # no DNS server runs, but without an address every pod gets a warning
 clusterDomain: cluster.local
 containerRuntimeEndpoint: unix:///run/containerd/containerd.sock
 cgroupDriver: cgroupfs
@@ -126,6 +128,7 @@ failSwapOn: false
 healthzBindAddress: 127.0.0.1
 readOnlyPort: 0
 maxPods: 220
+registerWithTaints: [$TAINTS]
 nodeStatusUpdateFrequency: $((4 * slowdown))s
 nodeLeaseDurationSeconds: $((8 * slowdown))
 syncFrequency: 10s
@@ -136,22 +139,22 @@ evictionHard: {memory.available: 100Mi, nodefs.available: 50Mi, imagefs.availabl
 imageGCHighThresholdPercent: 100
 imageGCLowThresholdPercent: 99
 END
-"$state/bin/kubelet" --config=/run/kubelet.yaml --kubeconfig="$pki/kubelet-$name.kubeconfig" --hostname-override="$name" \
+"$KUBELET" --config=/run/kubelet.yaml --kubeconfig="$pki/kubelet-$name.kubeconfig" --hostname-override="$name" \
 	--node-ip="$address" --root-dir=/var/lib/kubelet --housekeeping-interval=$((10 * slowdown))s \
 	--v=2 >>"$state/log/$name-kubelet.log" 2>&1 &
 # The zero values keep kube-proxy from changing the host's conntrack settings.
 cat >/run/kube-proxy.yaml <<END
 apiVersion: kubeproxy.config.k8s.io/v1alpha1
 kind: KubeProxyConfiguration
-mode: nftables
+mode: $PROXY_MODE
 hostnameOverride: $name
 healthzBindAddress: 127.0.0.1:10256
 metricsBindAddress: 127.0.0.1:10249
-clusterCIDR: 10.251.0.0/16
+clusterCIDR: "$POD_RANGE"
 clientConnection: {kubeconfig: $pki/kube-proxy.kubeconfig}
 conntrack: {maxPerCore: 0, min: 0, tcpEstablishedTimeout: 0s, tcpCloseWaitTimeout: 0s}
 END
-"$state/bin/kube-proxy" --config=/run/kube-proxy.yaml --v=1 >>"$state/log/$name-kube-proxy.log" 2>&1 &
+"$KUBE_PROXY" --config=/run/kube-proxy.yaml --v=1 >>"$state/log/$name-kube-proxy.log" 2>&1 &
 
 while :; do # reap children forever, because the node dies if PID 1 exits
 	wait -n || echo "a process of node $name exited with status $?"

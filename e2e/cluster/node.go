@@ -59,9 +59,9 @@ func (c cluster) nodeUp(ctx context.Context, n node) error {
 	if err := os.WriteFile(script, nodeInit, 0o755); err != nil {
 		return err
 	}
-	return c.daemon(n.String(), "nsenter", "--net=/run/netns/"+n.netns(),
+	return c.daemon(n.String(), "env", append(c.nodeEnvironment(n), "nsenter", "--net=/run/netns/"+n.netns(),
 		"unshare", "--mount", "--uts", "--ipc", "--pid", "--fork", "--kill-child", "--propagation", "private",
-		"/bin/bash", script, c.dir, n.String(), n.address(), n.pods(), c.cgroup(n))
+		"/bin/bash", script, c.dir, n.String(), c.address(n), c.pods(n), c.cgroup(n))...)
 }
 
 // network creates a node's network namespace, with a link to the bridge and routes to the pods of
@@ -75,19 +75,26 @@ func (c cluster) network(ctx context.Context, n node) error {
 		"netns add " + n.netns(),
 		"link add " + n.link() + " type veth peer name eth0 netns " + n.netns(),
 		"link set " + n.link() + " master " + bridge + " up",
-		in + "link set lo up", in + "addr add " + n.address() + "/24 dev eth0", in + "link set eth0 up",
-		in + "route add default via " + hostAddress,
-		"route replace " + n.pods() + " via " + n.address() + " dev " + bridge,
+		in + "link set lo up", in + "addr add " + c.addressArgs(c.address(n), "eth0"), in + "link set eth0 up",
+		in + "route add default via " + c.net().Host,
+		"route replace " + c.pods(n) + " via " + c.address(n) + " dev " + bridge,
 	}
 	for _, m := range c.nodes() {
 		if m != n {
-			lines = append(lines, in+"route add "+m.pods()+" via "+m.address())
+			lines = append(lines, in+"route add "+c.pods(m)+" via "+c.address(m))
 		}
 	}
 	if err := runEach(ctx, "ip", lines...); err != nil {
 		return err
 	}
-	return runEach(ctx, "nsenter", "--net=/run/netns/"+n.netns()+" sysctl -qw net.ipv4.ip_forward=1")
+	forwarding := "net.ipv4.ip_forward=1"
+	if c.variant.IPv6 {
+		forwarding = "net.ipv6.conf.all.forwarding=1"
+	}
+	if err := runEach(ctx, "nsenter", "--net=/run/netns/"+n.netns()+" sysctl -qw "+forwarding); err != nil || !c.variant.Strict {
+		return err
+	}
+	return c.restrictNode(ctx, n)
 }
 
 // cgroup returns the name of the cgroup of a node's pods. Clusters with different directories can

@@ -24,6 +24,9 @@ func (c cluster) up(ctx context.Context) error {
 			return err
 		}
 	}
+	if err := errors.Join(c.variant.Write(c.dir), os.WriteFile(c.path("run", "admission.yaml"), []byte(podSecurity), 0o644)); err != nil {
+		return err
+	}
 	_ = os.Remove(c.path("bin"))
 	if err := os.Symlink(bin, c.path("bin")); err != nil {
 		return err
@@ -46,6 +49,12 @@ func (c cluster) up(ctx context.Context) error {
 		return fmt.Errorf("nodes: %w; logs are in %s", err, c.path("log"))
 	}
 	logStep("nodes ready")
+	if c.variant.Strict {
+		if err := errors.Join(c.startRegistry(ctx), c.enforcePolicies(ctx)); err != nil {
+			return fmt.Errorf("restrictions: %w; logs are in %s", err, c.path("log"))
+		}
+		logStep("restrictions in place")
+	}
 	fmt.Printf("export KUBECONFIG=%s\n", c.kubeconfig())
 	return nil
 }
@@ -55,7 +64,7 @@ func (c cluster) control(ctx context.Context) error {
 	if _, err := output(ctx, "ip", "link", "show", bridge); err != nil {
 		// Without its own MAC address, a bridge changes it when a node's link is replaced.
 		if err := runEach(ctx, "ip", "link add "+bridge+" address 02:00:0a:fa:00:01 type bridge",
-			"addr add "+hostAddress+"/24 dev "+bridge, "link set "+bridge+" up"); err != nil {
+			"addr add "+c.addressArgs(c.net().Host, bridge), "link set "+bridge+" up"); err != nil {
 			return err
 		}
 	}
@@ -66,7 +75,7 @@ func (c cluster) control(ctx context.Context) error {
 	if err := c.daemon("etcd", c.path("bin", "etcd"), cfg.EtcdArgs()...); err != nil {
 		return err
 	}
-	if err := c.daemon("kube-apiserver", c.path("bin", "kube-apiserver"), cfg.ServerArgs()...); err != nil {
+	if err := c.daemon("kube-apiserver", c.program("kube-apiserver"), cfg.ServerArgs()...); err != nil {
 		return err
 	}
 	if err := until(ctx, 2*time.Minute, func() bool {
@@ -89,7 +98,7 @@ func (c cluster) controllerManager(grace time.Duration) error {
 		fmt.Sprint("--secure-port=", c.port(10357)),
 		"--root-ca-file="+p("ca.crt"), "--service-account-private-key-file="+p("sa.key"),
 		"--use-service-account-credentials=true", "--cluster-signing-cert-file="+p("ca.crt"), "--cluster-signing-key-file="+p("ca.key"),
-		"--allocate-node-cidrs=false", "--cluster-cidr="+podRange,
+		"--allocate-node-cidrs=false", "--cluster-cidr="+c.net().Pods,
 		"--node-monitor-period=2s", "--node-monitor-grace-period="+grace.String())
 }
 
@@ -98,7 +107,7 @@ func (c cluster) controllerManager(grace time.Duration) error {
 func (c cluster) component(name string, args ...string) error {
 	const supervisor = `while :; do setpriv --pdeathsig KILL "$@"; sleep 1; done`
 	k := c.path("pki", name+".kubeconfig")
-	args = append([]string{"-c", supervisor, name, c.path("bin", name)}, args...)
+	args = append([]string{"-c", supervisor, name, c.program(name)}, args...)
 	return c.daemon(name, "sh", append(args, "--kubeconfig="+k, "--authentication-kubeconfig="+k,
 		"--authorization-kubeconfig="+k, "--bind-address=127.0.0.1", "--leader-elect=false", "--v=1")...)
 }
@@ -122,7 +131,7 @@ func (c cluster) keys() error {
 	for _, n := range c.nodes() {
 		user := "system:node:" + n.String()
 		kubeconfig("kubelet-"+n.String(), user, "system:nodes")
-		err = errors.Join(err, ca.IssueTo(cfg.PKI(), "kubelet-"+n.String(), user, []string{"system:nodes"}, n.String(), n.address()))
+		err = errors.Join(err, ca.IssueTo(cfg.PKI(), "kubelet-"+n.String(), user, []string{"system:nodes"}, n.String(), c.address(n)))
 	}
 	if err != nil {
 		return err
@@ -153,7 +162,7 @@ func (c cluster) down(ctx context.Context) error {
 	for _, n := range c.nodes() {
 		errs = append(errs, c.kill(n.vm(), false), c.stopNode(ctx, n), c.disk(n).cutPower())
 	}
-	for _, name := range []string{"kube-scheduler", "kube-controller-manager", "kube-apiserver", "etcd"} {
+	for _, name := range []string{"deny-by-default", "registry", "kube-scheduler", "kube-controller-manager", "kube-apiserver", "etcd"} {
 		errs = append(errs, c.kill(name, true))
 	}
 	for _, n := range c.nodes() {
@@ -170,7 +179,7 @@ func (c cluster) down(ctx context.Context) error {
 	if err := errors.Join(errs...); err != nil {
 		return err // keep the data for debugging
 	}
-	for _, d := range []string{"nodes", "etcd", "etcd-saved", "pki", "run", "log"} {
+	for _, d := range []string{"nodes", "etcd", "etcd-saved", "pki", "registry", "run", "log"} {
 		errs = append(errs, os.RemoveAll(c.path(d)))
 	}
 	return errors.Join(errs...)

@@ -4,8 +4,10 @@ package apiserver
 
 import (
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
+	"strconv"
 
 	"github.com/remora-storage/remora/e2e/cluster/pki"
 )
@@ -35,7 +37,7 @@ type Config struct {
 func (c Config) PKI() string { return filepath.Join(c.Dir, "pki") }
 
 // URL returns the base URL of the API server.
-func (c Config) URL() string { return fmt.Sprintf("https://%s:%d", c.Host, c.Port) }
+func (c Config) URL() string { return "https://" + net.JoinHostPort(c.Host, strconv.Itoa(c.Port)) }
 
 // Keys generates the keys and certificates of the control plane, and returns the cluster CA.
 func (c Config) Keys() (*pki.CA, error) {

@@ -51,6 +51,10 @@ const (
 	Karpenter Program = "karpenter"
 	// SnapshotController is Kubernetes' controller for VolumeSnapshots. See Snapshotter.
 	SnapshotController Program = "snapshot-controller"
+	// NetworkPolicies is kube-network-policies. See PolicyEngine.
+	NetworkPolicies Program = "kube-network-policies"
+	// Istio is Istio's sidecar injector. See MeshInjector.
+	Istio Program = "istio"
 )
 
 // names returns the additional names of a multi-call binary, which are created as symlinks.
@@ -68,8 +72,10 @@ func (p Program) source() string {
 	switch p {
 	case APIServer:
 		return "./apiserver"
-	case certManager, StorageSuite, OTelCollector, Velero, Karpenter:
+	case certManager, StorageSuite, OTelCollector, Velero, Karpenter, Istio:
 		return "."
+	case NetworkPolicies:
+		return "sigs.k8s.io/kube-network-policies/cmd"
 	case Agnhost:
 		return "k8s.io/kubernetes/test/images/agnhost"
 	case CNPG:

@@ -92,6 +92,23 @@ func Snapshotter(ctx context.Context, progress io.Writer) (program, crds string,
 	return program, filepath.Join(dir, "config", "crd"), err
 }
 
+// PolicyEngine returns the path of kube-network-policies, and builds it from the module
+// e2e/cluster/networkpolicies if needed.
+func PolicyEngine(ctx context.Context, progress io.Writer) (program string, err error) {
+	return tool(ctx, progress, NetworkPolicies, "e2e/cluster/networkpolicies")
+}
+
+// MeshInjector returns the path of Istio's sidecar injector and the directory of istiod's Helm chart.
+// It builds the binary from the module e2e/cluster/istio if needed.
+func MeshInjector(ctx context.Context, progress io.Writer) (program, chart string, err error) {
+	const module = "e2e/cluster/istio"
+	if program, err = tool(ctx, progress, Istio, module, "main.go"); err != nil {
+		return "", "", err
+	}
+	dir, err := dependency(ctx, module, "istio.io/istio")
+	return program, filepath.Join(dir, "manifests", "charts", "istio-control", "istio-discovery"), err
+}
+
 // tool returns the path of a binary from a module that consists of go.mod, go.sum and the given
 // files. It builds the binary if needed.
 func tool(ctx context.Context, progress io.Writer, p Program, module string, files ...string) (string, error) {
