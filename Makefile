@@ -82,7 +82,7 @@ endif
 # These targets compile as `make build` does, so that the dependencies are compiled once for all of
 # them. Only the race detector needs another build.
 STATIC := sim sim-cluster sim-standby test test-binaries test-slow test-built test-race test-report cluster e2e e2e-short \
-	e2e-cgroup2 ci-prebuild lint vet patterns vulns generate workflows docs readme
+	e2e-cgroup2 e2e-strict e2e-ipv6 e2e-oldest ci-prebuild lint vet patterns vulns generate workflows docs readme
 $(STATIC): export CGO_ENABLED := 0
 $(STATIC): export GOFLAGS := $(GOFLAGS) -trimpath
 
@@ -206,7 +206,7 @@ test-race: ## run the short tests of the data path with the race detector (TURN=
 # The parts of `make test-nightly`. The nightly workflow runs each one in its own job.
 NIGHTLY := nightly-race nightly-replication nightly-sim nightly-sim-cluster nightly-tiering crash planted powercut fsx storm \
 	replication block fuzz stores conformance nightly-chaos $(addprefix nightly-e2e-,$(shell seq $(SHARDS))) e2e-cgroup2 \
-	test-traces realwork kernels vet
+	e2e-strict e2e-ipv6 e2e-oldest test-traces realwork kernels vet
 .PHONY: nightly-parts $(filter-out nightly-e2e-%,$(NIGHTLY))
 
 test-nightly: ## run everything that CI runs only in part: all cluster tests, chaos, object stores, and the randomized tests at full size; takes many hours
@@ -284,6 +284,27 @@ chaos: ## run applications in the cluster of make cluster for MINUTES, with rand
 	@[[ '$(MINUTES)' =~ ^[1-9][0-9]*$$ && '$(SEED)' =~ ^[0-9]*$$ ]] || \
 		{ echo 'make chaos: MINUTES=$(MINUTES) SEED=$(SEED): want whole numbers, and at least 1 minute: make chaos MINUTES=30 SEED=7' >&2; exit 2; }
 	@$(MAKE) e2e RUN='-run ^TestChaos' ARGS='-chaos=$(MINUTES)m -chaos-seed=$(or $(SEED),0) $(ARGS)'
+
+# $(call IN_VARIANT,FLAGS) is the start of a recipe line that runs in a new cluster, and then removes it.
+IN_VARIANT = go build -o bin/cluster ./e2e/cluster; unset KUBECONFIG; trap 'bin/cluster down' EXIT; bin/cluster down; bin/cluster up $(1);
+CORE_TESTS = $(MAKE_UNLESS_DRY) e2e RUN='$(or $(RUN),-run "^Test(ClaimedStatefulSet|ClaimSnapshot|SharedAcrossNodes)\b")' ARGS='$(SMALL) $(ARGS)'
+# The release of Kubernetes that `make e2e-oldest` installs from conda-forge.
+OLDEST ?= 1.29.4
+
+.PHONY: e2e-strict e2e-ipv6 e2e-oldest
+e2e-strict: ## run the quickstart in a new local cluster with Pod Security, default-deny NetworkPolicies, a private registry, a firewall and Istio's injector, then remove the cluster
+	@hack/scripts/need cluster
+	@hack/scripts/need strict
+	$(call IN_VARIANT,--strict) $(MAKE_UNLESS_DRY) e2e E2E_TAGS=kube,strict RUN='$(or $(RUN),-run "^TestStrict\b")'
+
+e2e-ipv6: ## run the core cluster tests in a new local cluster that has only IPv6 addresses, then remove the cluster (RUN=)
+	@hack/scripts/need cluster
+	$(call IN_VARIANT,--ipv6) $(CORE_TESTS)
+
+e2e-oldest: ## run the core cluster tests in a new local cluster with an old Kubernetes, then remove the cluster; needs micromamba (OLDEST=1.30.3, RUN=)
+	@hack/scripts/need cluster
+	[ -e .cache/kubernetes-$(OLDEST) ] || micromamba create -q -y -p $(CURDIR)/.cache/kubernetes-$(OLDEST) -c conda-forge kubernetes-server=$(OLDEST)
+	$(call IN_VARIANT,--kubernetes=$(CURDIR)/.cache/kubernetes-$(OLDEST)/bin) $(CORE_TESTS)
 
 .PHONY: e2e-cgroup2
 e2e-cgroup2: ## test kills, OOM kills and memory limits on a cgroup v2 node in QEMU, in a new local cluster, then remove the cluster (ACCEL=kvm)

@@ -21,6 +21,8 @@ spec:
     spec:
       securityContext:
         runAsUser: 999
+        runAsNonRoot: true
+        seccompProfile: {type: RuntimeDefault}
       containers:
         - name: postgres
           image: postgres:15
@@ -30,6 +32,9 @@ spec:
             - |
               [ -e "$PGDATA/PG_VERSION" ] || initdb -U postgres -A trust --no-locale -E UTF8
               exec postgres -k /tmp -c listen_addresses=
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities: {drop: [ALL]}
           env:
             - {name: PGDATA, value: /data/pg}
             - {name: PGHOST, value: /tmp}

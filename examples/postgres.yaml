@@ -17,8 +17,18 @@ spec:
       annotations:
         kubectl.kubernetes.io/default-container: postgres
     spec:
+      # The quickstart powers off the pod's node, which must not have the only API server.
+      affinity:
+        nodeAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              preference:
+                matchExpressions:
+                  - {key: node-role.kubernetes.io/control-plane, operator: DoesNotExist}
       securityContext:
         runAsUser: 999
+        runAsNonRoot: true
+        seccompProfile: {type: RuntimeDefault}
       containers:
         - name: postgres
           image: postgres:15
@@ -28,6 +38,9 @@ spec:
             - |
               [ -e "$PGDATA/PG_VERSION" ] || initdb -U postgres -A trust --no-locale -E UTF8
               exec postgres -k /tmp -c listen_addresses=
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities: {drop: [ALL]}
           env:
             - {name: PGDATA, value: /data/pg}
             - {name: PGHOST, value: /tmp}

@@ -78,7 +78,7 @@ func newBackup(t *testing.T) *backup {
 	credentials, err := os.ReadFile(g.Credentials)
 	require.NoError(t, err)
 	values := regexp.MustCompile(`= *(\S+)`).FindAllStringSubmatch(string(credentials), 2)
-	l, err := net.Listen("tcp", "10.250.0.1:0") // the bridge of the test cluster
+	l, err := net.Listen("tcp", net.JoinHostPort(here.bridgeAddress(), "0"))
 	require.NoError(t, err)
 	b := &backup{url: "http://" + l.Addr().String() + "/volumes", access: values[0][1], secret: values[1][1],
 		dir: dir, keyFile: filepath.Join(t.TempDir(), "recovery.key")}

@@ -32,7 +32,7 @@ type tracing struct {
 }
 
 func freeAddress(t *testing.T, host string) (address, port string) {
-	l, err := net.Listen("tcp", host+":0")
+	l, err := net.Listen("tcp", net.JoinHostPort(host, "0"))
 	require.NoError(t, err)
 	defer l.Close()
 	return l.Addr().String(), strconv.Itoa(l.Addr().(*net.TCPAddr).Port)
@@ -46,8 +46,8 @@ func startTracing(t *testing.T) *tracing {
 	jaeger, pages := freeAddress(t, "127.0.0.1")
 	intake, otlp := freeAddress(t, "127.0.0.1")
 	c := &tracing{t: t, jaeger: jaeger, log: filepath.Join(t.TempDir(), "collector.log")}
-	c.grpc, _ = freeAddress(t, "10.250.0.1")
-	c.http, _ = freeAddress(t, "10.250.0.1")
+	c.grpc, _ = freeAddress(t, here.bridgeAddress())
+	c.http, _ = freeAddress(t, here.bridgeAddress())
 	log, err := os.Create(c.log)
 	require.NoError(t, err)
 	defer log.Close()

@@ -34,7 +34,7 @@ type keyService struct {
 
 func (s *space) startKeyService() *keyService {
 	v := &keyService{s: s, program: s.program("vault", "vault"), dir: s.t.TempDir()}
-	listen, _ := freeAddress(s.t, "10.250.0.1")
+	listen, _ := freeAddress(s.t, here.bridgeAddress())
 	v.address = "http://" + listen
 	require.NoError(s.t, os.WriteFile(filepath.Join(v.dir, "config.hcl"), fmt.Appendf(nil, `disable_mlock = true
 storage "file" { path = "data" }

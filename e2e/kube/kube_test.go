@@ -16,12 +16,15 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 	corev1client "k8s.io/client-go/kubernetes/typed/core/v1"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/cluster/controller"
+	"github.com/remora-storage/remora/e2e/cluster/variant"
 )
 
 // kube gives administrator access to the cluster under test.
@@ -30,6 +33,9 @@ type kube struct {
 	objects               client.Client // faster than kubectl, for polling
 	rest                  *rest.Config
 	core                  corev1client.CoreV1Interface // for logs and exec
+	variant               variant.Variant              // of the cluster that bin/cluster runs
+	stateDir              string                       // the directory of that cluster
+	lacksPolicies         bool                         // before 1.30, Kubernetes has no ValidatingAdmissionPolicies
 	own                   bool                         // bin/cluster runs the cluster, so tests can power off nodes
 }
 
@@ -263,6 +269,12 @@ func (k *kube) connect() (err error) {
 	if k.core, err = corev1client.NewForConfig(k.rest); err != nil {
 		return err
 	}
-	k.objects, err = controller.NewClient(k.rest)
+	if k.objects, err = controller.NewClient(k.rest); err != nil {
+		return err
+	}
+	_, err = k.objects.RESTMapper().RESTMapping(schema.GroupKind{Group: "admissionregistration.k8s.io", Kind: "ValidatingAdmissionPolicy"}, "v1")
+	if k.lacksPolicies = meta.IsNoMatchError(err); k.lacksPolicies {
+		return nil
+	}
 	return err
 }

@@ -17,6 +17,7 @@ import (
 	ctrllog "sigs.k8s.io/controller-runtime/pkg/log"
 
 	"github.com/remora-storage/remora/e2e/cluster/binaries"
+	"github.com/remora-storage/remora/e2e/cluster/variant"
 )
 
 var (
@@ -83,6 +84,10 @@ func setUp(ctx context.Context) (*kube, error) {
 	own := filepath.Join(cache, "state", "pki", "admin.kubeconfig")
 	if k.config == "" || k.config == own {
 		k.config, k.own, k.kubectl = own, true, filepath.Join(cache, "state", "bin", "kubectl")
+		k.stateDir = filepath.Join(cache, "state")
+		if k.variant, err = variant.Read(k.stateDir); err != nil {
+			return nil, err
+		}
 		archive := filepath.Join(root, "bin", "e2e-images.tar")
 		if err := os.MkdirAll(filepath.Dir(archive), 0o755); err != nil {
 			return nil, err
@@ -90,14 +95,18 @@ func setUp(ctx context.Context) (*kube, error) {
 		if err := buildImages(ctx, root, archive); err != nil {
 			return nil, fmt.Errorf("images of the tests: %w", err)
 		}
-		if err := k.cluster(ctx, "load", archive, filepath.Join(root, "bin", "remora-image.tar")); err != nil {
+		load := []string{"load", archive}
+		if !k.variant.Strict { // whose nodes must pull Remora's image
+			load = append(load, filepath.Join(root, "bin", "remora-image.tar"))
+		}
+		if err := k.cluster(ctx, load...); err != nil {
 			return nil, err
 		}
 	}
 	if err := k.connect(); err != nil {
 		return nil, err
 	}
-	if !*installed {
+	if k.installs() {
 		_, none := k.run(ctx, "", "get", "namespace", "remora-system")
 		if err := k.install(ctx, "self-signed"); err != nil {
 			return nil, fmt.Errorf("install: %w\n%s", err, k.state(ctx, "remora-system"))
@@ -113,6 +122,13 @@ func setUp(ctx context.Context) (*kube, error) {
 	return k, k.startNodeAgents(ctx)
 }
 
+// installs reports whether the suite installs Remora. In the strict cluster, TestStrict does that as a
+// user would.
+func (k *kube) installs() bool { return !*installed && !k.variant.Strict }
+
+// bridgeAddress returns the address at which the pods of the local cluster reach this machine.
+func (k *kube) bridgeAddress() string { return k.variant.Network().Host }
+
 // install applies an overlay from manifests/overlays with the image under test, and waits for the
 // rollout.
 func (k *kube) install(ctx context.Context, overlay string) error {
@@ -126,7 +142,7 @@ func (k *kube) installFrom(ctx context.Context, dir, overlay, image string) erro
 		return err
 	}
 	dir = filepath.Join(k.root, dir)
-	if err := writeKustomization(dir, overlay, image); err != nil {
+	if err := k.writeKustomization(dir, overlay, image); err != nil {
 		return err
 	}
 	// Server-side apply preserves the CA bundle, which the webhook writes into its own
@@ -138,7 +154,7 @@ func (k *kube) installFrom(ctx context.Context, dir, overlay, image string) erro
 }
 
 // writeKustomization writes a kustomization with an image and the tests' short timeouts to dir.
-func writeKustomization(dir, overlay, image string) error {
+func (k *kube) writeKustomization(dir, overlay, image string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
@@ -158,6 +174,9 @@ patches:
     - {op: add, path: /spec/template/spec/containers/0/args/-, value: --failover-every=5s}
     - {op: add, path: /spec/template/spec/containers/0/args/-, value: --garbage-after=5s}
 `, overlay, name, tag, "--image="+image, "--allow-image="+image+"*", lostAfter)
+	if k.lacksPolicies {
+		text += "- {target: {kind: ValidatingAdmissionPolicy.*}, patch: '{$patch: delete, apiVersion: v1, kind: Any, metadata: {name: any}}'}\n"
+	}
 	return os.WriteFile(filepath.Join(dir, "kustomization.yaml"), []byte(text), 0o644)
 }
 
@@ -184,7 +203,7 @@ func (k *kube) rolledOut(ctx context.Context) error {
 }
 
 func (k *kube) tearDown(ctx context.Context) error {
-	if !*installed {
+	if k.installs() {
 		if _, err := k.run(ctx, "", "delete", "crd", "volumes.remora.dev", "--ignore-not-found", "--timeout=240s"); err != nil {
 			return err
 		}

@@ -121,7 +121,7 @@ func (s *space) reinstallAfterTest() {
 func (u *operator) useKustomization(image string) {
 	overlay, err := filepath.Rel(u.dir, filepath.Join(u.k.root, "manifests", "overlays", "self-signed"))
 	require.NoError(u.t, err)
-	require.NoError(u.t, writeKustomization(u.dir, overlay, image))
+	require.NoError(u.t, u.k.writeKustomization(u.dir, overlay, image))
 }
 
 // startAgain starts the database, which must find its data.

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/e2e/cluster/variant"
 )
 
 // terminal runs steps as if they were typed into one shell: a variable that one sets is visible to the
@@ -38,13 +40,20 @@ func (sh terminal) wrap(script string) string {
 // without Remora to the cleanup.
 func TestManualQuickstart(t *testing.T) {
 	u := newOperator(newFaultySpace(t))
-	sh := terminal{filepath.Join(t.TempDir(), "variables")}
 	t.Cleanup(u.uninstallChart)
 	u.useKustomization(*remoraName)
 	u.system("delete", "crd", "volumes.remora.dev") // first, because the controller removes the finalizers
 	u.system("delete", "-k", u.dir, "--ignore-not-found")
+	u.followQuickstart(*remoraName)
+}
+
+// followQuickstart runs the quickstart in a cluster without Remora, and leaves Remora installed. In the strict
+// cluster, it also runs the steps for a private registry and for default-deny policies.
+func (u *operator) followQuickstart(image string) {
+	t, strict := u.t, u.k.variant.Strict
+	sh := terminal{filepath.Join(t.TempDir(), "variables")}
 	helmDir := filepath.Dir(u.program("helm", "kubernetes-helm")) // the last variable is PATH
-	u.dir, u.env = u.k.root, append(u.env, u.env[len(u.env)-1]+":"+helmDir, "IMAGE="+*remoraName)
+	u.dir, u.env = u.k.root, append(u.env, u.env[len(u.env)-1]+":"+helmDir, "IMAGE="+image, "AUTH="+variant.RegistryAuth(u.k.stateDir))
 	t.Cleanup(func() { u.undoQuickstart(sh) })
 
 	sh.run(u.step("Quickstart", "EXAMPLES="))
@@ -52,12 +61,21 @@ func TestManualQuickstart(t *testing.T) {
 	sh.run(u.step("In the test cluster", "sed -i"))
 
 	sh.run(u.step("1. Install Remora", "PATH"))
+	sh.run(u.step("1. Install Remora", "namespace.yaml"))
+	if strict {
+		sh.run(u.step("1. Install Remora", "create secret"))
+		sh.run(u.step("1. Install Remora", "SETTINGS="))
+	}
 	sh.run(u.step("1. Install Remora", "helm install"))
 	require.Contains(t, sh.run(u.step("2. Check the installation", "doctor")), "not an off-site backup")
 
 	sh.run(u.step("3. Run PostgreSQL on a claim", "create namespace"))
 	sh.run(u.step("3. Run PostgreSQL on a claim", "label"))
-	sh.run(u.step("3. Run PostgreSQL on a claim", "apply"))
+	if strict {
+		sh.run(u.step("3. Run PostgreSQL on a claim", "create secret"))
+		sh.run(u.step("3. Run PostgreSQL on a claim", "network-policy.yaml"))
+	}
+	sh.run(u.step("3. Run PostgreSQL on a claim", "postgres.yaml"))
 	sh.run(u.step("3. Run PostgreSQL on a claim", "rollout status"))
 	sh.run(u.step("3. Run PostgreSQL on a claim", "CREATE TABLE"))
 	sh.run(u.step("3. Run PostgreSQL on a claim", "3/3"))

@@ -36,6 +36,9 @@ func (s *space) metricsToken() string {
 // scrape gets /metrics from a pod of the local cluster. The token may be empty.
 func (s *space) scrape(address, token string) (code int, body string) {
 	s.t.Helper()
+	if i := strings.LastIndex(address, ":"); s.k.variant.IPv6 {
+		address = "[" + address[:i] + "]" + address[i:]
+	}
 	request, err := http.NewRequestWithContext(s.t.Context(), http.MethodGet, "http://"+address+"/metrics", nil)
 	require.NoError(s.t, err)
 	if token != "" {

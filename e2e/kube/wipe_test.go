@@ -128,7 +128,7 @@ func (s *space) waitForClassEvent(reason, text string) {
 // and reports when an old version was written.
 func (s *space) startMinIO() *backup {
 	t, dir := s.t, s.t.TempDir()
-	l, err := net.Listen("tcp", "10.250.0.1:0") // the bridge of the test cluster
+	l, err := net.Listen("tcp", net.JoinHostPort(here.bridgeAddress(), "0"))
 	require.NoError(t, err)
 	require.NoError(t, l.Close())
 	b := &backup{url: "http://" + l.Addr().String() + "/volumes", access: "administrator", secret: rand.Text(),
