@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"strconv"
 	"strings"
 	"syscall"
 
@@ -24,6 +25,10 @@ import (
 	"github.com/remora-storage/remora/version"
 	"github.com/remora-storage/remora/webhook/spec"
 )
+
+// inlineManifestBytes is the default of --inline-manifest-bytes. The linker sets it in the image of a cluster
+// test, where the arguments of sidecars and keepers cannot be changed.
+var inlineManifestBytes string
 
 // variables formats the names of the supported OpenTelemetry environment variables for the help
 // text.
@@ -139,7 +144,8 @@ These standard OpenTelemetry variables configure the export of traces and metric
 	f.Var(&cfg.DiskFormat, "disk-format", "in dev mode, the format to which replicas are converted while in use: "+
 		"2, or 1 to keep or restore the ability to roll back (docs/upgrade.md)")
 	f.BoolVar(&cfg.NoResend, "no-resend", false, "behave as on a kernel without FUSE_NOTIFY_RESEND (before 6.9)")
-	f.Int64Var(&cfg.InlineManifestBytes, "inline-manifest-bytes", 0, "size above which a manifest is paged; 0 means 32 MiB")
+	inlineBytes, _ := strconv.ParseInt(inlineManifestBytes, 10, 64) // 0 if unset
+	f.Int64Var(&cfg.InlineManifestBytes, "inline-manifest-bytes", inlineBytes, "size above which a manifest is paged; 0 means 32 MiB")
 	// These flags are for tests. MarkHidden fails only for an unknown flag.
 	_, _ = f.MarkHidden("no-resend"), f.MarkHidden("inline-manifest-bytes")
 	f.String("root", "", "in privileged mode, this container's path to the node's disk directories; "+
