@@ -120,7 +120,7 @@ func (t *test) checkPermissions(ctx context.Context) error {
 	for _, need := range []authorizationv1.ResourceAttributes{
 		{Verb: "create", Resource: "namespaces"}, {Verb: "delete", Resource: "namespaces"},
 		{Verb: "create", Resource: "pods"}, {Verb: "create", Resource: "pods", Subresource: "portforward"},
-		{Verb: "patch", Resource: "persistentvolumes"},
+		{Verb: "patch", Resource: "persistentvolumes"}, {Verb: "deletecollection", Resource: "secrets"},
 		{Verb: "patch", Group: v1alpha1.Group, Resource: "volumes"},
 		{Verb: "create", Group: v1alpha1.Group, Resource: "volumeclasses"}, {Verb: "delete", Group: v1alpha1.Group, Resource: "volumeclasses"},
 	} {

@@ -28,6 +28,7 @@ import (
 	"github.com/remora-storage/remora/cmd/internal/admin"
 	"github.com/remora-storage/remora/cmd/internal/portforward"
 	"github.com/remora-storage/remora/internal/backoff"
+	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/pvc"
 	"github.com/remora-storage/remora/webhook/spec"
 )
@@ -145,7 +146,7 @@ func (b *sandbox) warnings(ctx context.Context) string {
 }
 
 // remove deletes the namespace, and what would outlive it: data that is kept for an undelete, retained
-// PersistentVolumes, snapshots and the class.
+// PersistentVolumes, snapshots, keys and the class.
 func (b *sandbox) remove(ctx context.Context) error {
 	namespace := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: b.name}}
 	err := poll(ctx, func() error {
@@ -158,7 +159,23 @@ func (b *sandbox) remove(ctx context.Context) error {
 	if err == nil && b.plan.settings.Bucket.URL != "" {
 		err = poll(ctx, func() error { return b.admin.DeleteOrphanedSnapshots(ctx) })
 	}
+	if err == nil {
+		err = poll(ctx, func() error { return b.deleteKeys(ctx) })
+	}
 	return errors.Join(err, b.delete(ctx, b.class()))
+}
+
+// deleteKeys deletes the keys that the controller keeps in case a bucket has snapshots. It fails while a
+// tombstone shows that some data is not purged yet, which needs its key.
+func (b *sandbox) deleteKeys(ctx context.Context) error {
+	keys, own := client.InNamespace(v1alpha1.KeysNamespace), client.MatchingLabels{volume.LabelKeyNamespace: b.name}
+	var tombstones corev1.ConfigMapList
+	if err := b.objects.List(ctx, &tombstones, keys, own); err != nil {
+		return err
+	} else if len(tombstones.Items) > 0 {
+		return fmt.Errorf("the data of %d volumes is not purged yet", len(tombstones.Items))
+	}
+	return b.objects.DeleteAllOf(ctx, &corev1.Secret{}, keys, own)
 }
 
 // disableRetention makes the deletion of the namespace's volumes final. pending names one of its
