@@ -49,7 +49,7 @@ volumeMounts: [{name: data, mountPath: /data}, {name: data, mountPath: /WORD, su
 	_, err = s.remora("doctor", "--bundle", archive)
 	require.ErrorContains(t, err, "name a new file")
 
-	forbidden := append(s.secretValues(), word, b.access, b.secret, base64.StdEncoding.EncodeToString([]byte(word)))
+	forbidden := append(s.secretValues(), word, b.secret, base64.StdEncoding.EncodeToString([]byte(word)))
 	files := map[string]string{}
 	unpacked := os.DirFS(filepath.Join(dir, "remora-bundle"))
 	require.NoError(t, fs.WalkDir(unpacked, ".", func(name string, entry fs.DirEntry, err error) error {

@@ -17,7 +17,11 @@ import (
 	"github.com/remora-storage/remora/volume/pvc"
 )
 
-const container = "transfer"
+const (
+	container = "transfer"
+	// settingsKey is the annotation with podSettings. The webhook rejects unknown ones in Remora's domain.
+	settingsKey = "kubectl-remora/settings"
+)
 
 // podName returns the name of the pod of the current phase.
 func (s *state) podName() string {
@@ -63,7 +67,7 @@ func (s *state) newPod() *corev1.Pod {
 		spec.Tolerations = []corev1.Toleration{{Operator: corev1.TolerationOpExists}}
 	}
 	return &corev1.Pod{Spec: spec, ObjectMeta: metav1.ObjectMeta{Namespace: s.Namespace, Name: s.podName(),
-		Labels: map[string]string{key: s.ID}, Annotations: map[string]string{key: s.podSettings()}}}
+		Labels: map[string]string{key: s.ID}, Annotations: map[string]string{settingsKey: s.podSettings()}}}
 }
 
 // podSettings describes the settings that may change while a migration continues. Webhooks can change
@@ -95,7 +99,7 @@ func (s *state) runPod(ctx context.Context) *step {
 		return s.podFailed(pod, 1, pod.Status.Message)
 	case state.Running != nil:
 		return &step{text: strings.ToLower(string(s.Phase)) + ": " + s.progress(ctx), running: true}
-	case pod.Annotations[key] != s.podSettings():
+	case pod.Annotations[settingsKey] != s.podSettings():
 		return s.remove(pod, "pod")
 	}
 	return wait("waiting for pod %s to start%s", pod.Name, s.lastWarning(ctx, pod))
