@@ -122,13 +122,14 @@ func testDefaultClass(t *testing.T) {
 	s.inSync(s.bound("data-db-0"), 3)
 }
 
-// testWebhookHostNetwork starts a pod with a claim while the control plane can reach no pod address.
+// testWebhookHostNetwork starts a pod with a claim while the control plane cannot reach the webhook at a pod address.
 func testWebhookHostNetwork(t *testing.T) {
 	s := newSpace(t)
 	s.addPullSecret()
 	s.allowReplication()
 	route := func(verb string) error {
-		return exec.CommandContext(context.WithoutCancel(t.Context()), "ip", "rule", verb, "to", s.k.variant.Network().Pods, "unreachable").Run()
+		return exec.CommandContext(context.WithoutCancel(t.Context()), "ip", "rule", verb, "to", s.k.variant.Network().Pods,
+			"ipproto", "tcp", "dport", "9443", "unreachable").Run()
 	}
 	t.Cleanup(func() { s.setValues("webhookHostNetwork=false") })
 	require.NoError(t, route("add"))
