@@ -39,12 +39,13 @@ type cost struct {
 // largeVolume is a synthetic volume whose snapshots are in a hollow bucket.
 type largeVolume struct {
 	*synthetic
-	t       *testing.T
-	end     *hollowBucket
-	source  *catalogue.Client
-	cfg     upload.Config
-	samples []uint64 // the chunks that can be read
-	costs   []cost
+	t         *testing.T
+	end       *hollowBucket
+	source    *catalogue.Client
+	cfg       upload.Config
+	samples   []uint64 // the chunks that can be read
+	costs     []cost
+	listPages int64
 }
 
 // TestLargeVolumes runs the operations on snapshots for two synthetic volumes, and checks that their
@@ -55,14 +56,19 @@ func TestLargeVolumes(t *testing.T) {
 	if *tebibytes > 0 {
 		size, inline = int64(*tebibytes*(1<<40)), 0
 	}
-	small, large := costsOf(t, size/10, inline), costsOf(t, size, inline)
-	for i, c := range large {
-		require.LessOrEqual(t, c.requests, 11*small[i].requests, c.operation)
-		require.LessOrEqual(t, c.allocated, 13*small[i].allocated, c.operation)
+	small, large := measureVolume(t, size/10, inline), measureVolume(t, size, inline)
+	// An inline manifest has its pack list in one request. A repair reads the list pages twice.
+	var paging int64
+	if small.listPages == 0 {
+		paging = 2 * large.listPages
+	}
+	for i, c := range large.costs {
+		require.LessOrEqual(t, c.requests, 11*small.costs[i].requests+paging, c.operation)
+		require.LessOrEqual(t, c.allocated, 13*small.costs[i].allocated, c.operation)
 	}
 }
 
-func costsOf(t *testing.T, size, inlineBytes int64) []cost {
+func measureVolume(t *testing.T, size, inlineBytes int64) *largeVolume {
 	v := &largeVolume{t: t, synthetic: newSynthetic(size)}
 	v.samples = []uint64{0, v.chunks/2 + 1, v.chunks - 1}
 	v.end, v.source = storeBlocks(t, v.synthetic, v.samples)
@@ -85,7 +91,7 @@ func costsOf(t *testing.T, size, inlineBytes int64) []cost {
 	require.NoError(t, v.source.Bucket.List(t.Context(), volume.Prefix(), func(o bucket.Object) {
 		require.Equal(t, volume.Catalogue(), o.Key)
 	}))
-	return v.costs
+	return &largeVolume{costs: v.costs, listPages: v.listPages}
 }
 
 func (v *largeVolume) snapshot() {
@@ -115,6 +121,7 @@ func (v *largeVolume) restoreLazily() {
 	s, err := restore.Find(t.Context(), v.source, 0)
 	require.NoError(t, err)
 	t.Logf("%d packs, %d pages of metadata and %d of the pack list", len(s.Packs), len(s.Pages), len(s.PackList))
+	v.listPages = int64(len(s.PackList))
 	c := &clone{t: t, cfg: store.Config{FS: disk.OS, Dir: t.TempDir(), Rand: rand.Reader, Logger: v.cfg.Logger, Bulk: true}}
 	c.cfg.Checkpoint, err = s.Install(t.Context(), c.cfg, 1)
 	require.NoError(t, err)
