@@ -16,7 +16,7 @@ import (
 
 // TestMigrateTree moves a tree with owners, ACLs, extended attributes, hard links and holes from a local
 // volume to Remora and to another local volume, and rolls that back. The command is killed after each of
-// its writes.
+// its writes. The last target is ext4 on a block volume.
 func TestMigrateTree(t *testing.T) {
 	parallel(t)
 	s := newMigrationSpace(t)
@@ -49,6 +49,10 @@ func TestMigrateTree(t *testing.T) {
 	s.kubectl("patch", "pv", volume, "-p", deleteWhenReleased)
 	s.gone("pv", volume)
 	s.gone("volumes.remora.dev", volume)
+
+	_, err = s.migrate("files", s.storageClass("ext4", "volumeBindingMode: WaitForFirstConsumer, parameters: {mode: block}"))
+	require.NoError(t, err)
+	require.Equal(t, want, s.asRoot("files", "test -d /data/lost+found; tools tree /data"))
 }
 
 // TestMigratePostgres moves the claim of a StatefulSet to Remora and back, with a kill after each write.
@@ -171,10 +175,17 @@ func TestMigrateRefusals(t *testing.T) {
 
 	_, err := s.migrate("files", "remora-shared", "--node", otherThan(source.node)[0], "--timeout", "20s")
 	require.ErrorContains(t, err, "--cancel")
-	t.Log(err, s.mustRemora("migrate", "files", "--cancel"))
+	t.Log(err)
+	out, _ := s.remora("doctor") // other tests can cause findings
+	require.Contains(t, out, "claim "+s.name+"/files: its migration to class remora-shared is in phase Copying")
+	s.apply(barePod("unscheduled", "", usesClaim("files")+" nodeName: "+source.node+",", idleContainer()))
+	s.awaitEvent("unscheduled", "FailedMount", "files")
+	require.Equal(t, corev1.PodPending, s.pod("unscheduled").Status.Phase, "a pod that bypasses the scheduler is fenced too")
+	s.kubectl("delete", "pod", "unscheduled")
+	s.mustRemora("migrate", "files", "--cancel")
 	require.Equal(t, uid, s.claim("files").UID)
 
-	out, err := s.migrate("files", "remora-shared")
+	out, err = s.migrate("files", "remora-shared")
 	require.NoError(t, err)
 	t.Log(out)
 	s.requireOnly("files", "remora-shared Delete")

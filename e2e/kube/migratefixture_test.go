@@ -96,9 +96,8 @@ containers: [{name: app, image: %s, command: [sh, -ec, %q], volumeMounts: [{name
 	return out
 }
 
-// migrate runs kubectl remora migrate with the image under test.
 func (s *space) migrate(claim, class string, more ...string) (string, error) {
-	return s.remora(append([]string{"migrate", claim, "--to", class, "--image", *remoraName}, more...)...)
+	return s.remora(append([]string{"migrate", claim, "--to", class}, more...)...)
 }
 
 // interrupted runs kubectl remora migrate through a proxy that kills it after each write, before it
@@ -140,7 +139,7 @@ contexts: [{name: a, context: {cluster: a, namespace: %s}}], clusters: [{name: a
 
 // migrateInterrupted migrates a claim, with a kill after each write.
 func (s *space) migrateInterrupted(claim, class string, after func(write string)) error {
-	_, err := s.interrupted(after, claim, "--to", class, "--image", *remoraName)
+	_, err := s.interrupted(after, claim, "--to", class)
 	return err
 }
 

@@ -46,7 +46,7 @@ func (c *Cluster) Examine(ctx context.Context) []doctor.Finding {
 	}
 	// examineWaiting links the claims that examineMachines needs.
 	findings := slices.Concat(c.examineData(ctx, s), examineCoverage(ctx, from, s), examineWaiting(ctx, from, s),
-		examineMachines(ctx, c.objects, s))
+		examineMachines(ctx, c.objects, s), c.examineMigrations(ctx))
 	served, err := c.pods.Discovery().ServerGroups()
 	if err != nil {
 		return append(findings, unreadable("group snapshots", err)...)

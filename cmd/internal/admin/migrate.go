@@ -7,6 +7,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/remora-storage/remora/cmd/internal/doctor"
 	"github.com/remora-storage/remora/cmd/internal/migration"
 )
 
@@ -22,4 +23,12 @@ func (c *Cluster) Migration(claim string, limit time.Duration) *migration.Migrat
 	}
 	return &migration.Migration{Client: c.objects, LastLine: lastLine, System: c.system, Out: c.Out,
 		Namespace: c.Namespace, Claim: claim, Timeout: limit}
+}
+
+func (c *Cluster) examineMigrations(ctx context.Context) []doctor.Finding {
+	findings, err := migration.Unfinished(ctx, c.objects)
+	if err != nil {
+		return unreadable("migrations", err)
+	}
+	return findings
 }

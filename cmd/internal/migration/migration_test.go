@@ -141,9 +141,17 @@ func TestFailedPods(t *testing.T) {
 		require.ErrorContains(w, w.run(toRemora(), 0), "To continue: kubectl remora migrate -n shop data-db-0 --to remora")
 		require.ErrorContains(w, w.run(migrate(Request{Class: "static"}), 0), "already being migrated to class remora")
 		require.ErrorContains(w, w.run(rollback(sourceName), 0), "unfinished migration")
+		findings, err := Unfinished(w.Context(), w.api)
+		require.NoError(w, err)
+		require.Len(w, findings, 1)
+		require.Contains(w, findings[0].Fix, "migrate -n shop data-db-0 --to remora")
+
 		w.exitStatus = 0
 		require.NoError(w, w.run(toRemora(), 0))
 		w.requireUsable("remora")
+		findings, err = Unfinished(w.Context(), w.api)
+		require.NoError(w, err)
+		require.Empty(w, findings)
 	})
 }
 
@@ -160,6 +168,7 @@ func TestCancelRetainsAVolumeThatExistedBefore(t *testing.T) {
 		}
 		require.ErrorContains(w, w.run(migrate(Request{Class: "static"}), 0), "canceled")
 		w.requireUsable("old")
+		require.NotNil(w, w.pv("static"), "the volume was deleted")
 		require.Equal(w, corev1.VolumeReleased, w.pv("static").Status.Phase)
 	})
 }

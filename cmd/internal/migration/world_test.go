@@ -142,9 +142,6 @@ func (w *world) settle() {
 // tick lets each controller act once. Claims come first, so they see the phase that a PV had before its
 // last change, like a cache that lags.
 func (w *world) tick() {
-	if w.recreates && w.claim(claimName) == nil {
-		w.create(newClaim())
-	}
 	pvs, claims, pods := w.list()
 	for _, c := range claims.Items {
 		w.syncClaim(&c, pvs.Items)
@@ -247,7 +244,10 @@ func (w *world) run(do action, killAfter int) error {
 		if w.runApplication(); w.afterWrite != nil {
 			w.afterWrite()
 		}
-		if w.eager {
+		if w.recreates && w.claim(claimName) == nil {
+			w.create(newClaim())
+			w.tick()
+		} else if w.eager {
 			w.tick()
 		}
 		if writes == killAfter {
