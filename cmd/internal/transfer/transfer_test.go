@@ -20,7 +20,20 @@ func newTransfer(t *testing.T) *Transfer {
 	}
 	source := t.TempDir()
 	require.NoError(t, sampletree.Create(source))
-	return &Transfer{Source: source, Target: t.TempDir(), ID: "a"}
+	return &Transfer{Source: source, Target: newTarget(t), ID: "a"}
+}
+
+// newTarget prefers a directory in memory, because a copy syncs the whole file system of its target.
+func newTarget(t *testing.T) string {
+	dir, err := os.MkdirTemp("/dev/shm", "transfer-")
+	if err != nil {
+		return t.TempDir()
+	}
+	t.Cleanup(func() { require.NoError(t, os.RemoveAll(dir)) })
+	if unix.Setxattr(dir, "user.probe", nil, 0) != nil || unix.Removexattr(dir, "user.probe") != nil { // before Linux 6.6
+		return t.TempDir()
+	}
+	return dir
 }
 
 func (t *Transfer) again() *Transfer { return &Transfer{Source: t.Source, Target: t.Target, ID: t.ID} }
@@ -48,7 +61,8 @@ func TestCopyResumesAtEveryPoint(t *testing.T) {
 	c := newTransfer(t)
 	want := describe(t, c.Source)
 	for checks := 0; ; checks++ {
-		c.Target = t.TempDir()
+		require.NoError(t, os.RemoveAll(c.Target))
+		c.Target = newTarget(t)
 		require.NoError(t, os.Mkdir(filepath.Join(c.Target, "lost+found"), 0o700))
 		err := c.again().Copy(&countdown{t.Context(), checks})
 		if err != nil {
@@ -91,7 +105,7 @@ func TestCompareFindsEveryDifference(t *testing.T) {
 		`"sparse" has other content`:    "f=sparse; printf X | dd of=$f bs=1 seek=4000000 conv=notrunc" + keepTime,
 		`"hole" has 1 bytes`:            "f=hole; truncate -s 1 $f" + keepTime,
 		`"large" belongs to 1:`:         "chown 1 large",
-		`"." has mode`:                  "chmod 700 .",
+		`"." has mode`:                  "chmod 711 .",
 		`has another modification time`: "touch large",
 		`has other hard links`:          "cp -a link copy; mv copy link",
 		`"symlink" points to`:           "f=symlink; ln -sfn x $f; chown -h 7:8 $f" + keepTime,
