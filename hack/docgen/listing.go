@@ -43,3 +43,11 @@ func (l listing) reasons() (names []string) {
 	}
 	return names
 }
+
+// keys returns the keys of all labels, annotations, finalizers and taints, without their domain.
+func (l listing) keys() (names []string) {
+	for _, e := range l.entries("key remora.dev/") {
+		names = append(names, e.name)
+	}
+	return names
+}

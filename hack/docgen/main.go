@@ -4,6 +4,9 @@
 //   - the event reasons in docs/troubleshooting.md, from the source code and reasons.yaml
 //   - docs/defaults.md, from the binaries' flags and the chart's values.yaml
 //   - the table in docs/volume-operations.md, from package volume
+//   - docs/reference/resources.md, from the CRDs
+//   - docs/reference/labels-and-annotations.md, from the source code and keys.yaml
+//   - docs/reference/commands.md, from the binaries' help
 //
 // `make check` runs it through go generate, and fails if a page changes.
 package main
@@ -44,7 +47,16 @@ func run(args []string) error {
 	if from.listing, err = listInterface(root); err != nil {
 		return err
 	}
+	if from.crds, err = os.ReadFile(filepath.Join(root, "manifests/chart/crds/remora.yaml")); err != nil {
+		return err
+	}
+	if from.commands, err = listCommands(root); err != nil {
+		return err
+	}
 	return errors.Join(
+		rewrite(filepath.Join(root, "docs/reference/resources.md"), from.render),
+		rewrite(filepath.Join(root, "docs/reference/labels-and-annotations.md"), from.render),
+		rewrite(filepath.Join(root, "docs/reference/commands.md"), from.render),
 		rewrite(filepath.Join(root, "docs/metrics.md"), func(page string) (string, error) { return renderTables(page, metrics) }),
 		rewrite(filepath.Join(root, "docs/troubleshooting.md"), from.render),
 		rewrite(filepath.Join(root, "docs/volume-operations.md"), from.render),
@@ -64,14 +76,16 @@ func rewrite(path string, render func(page string) (string, error)) error {
 	return os.WriteFile(path, []byte(text), 0o644)
 }
 
-// sources are the inputs of the tables of reasons, flags and Helm values.
+// sources are the inputs of the tables, apart from those of metrics.
 type sources struct {
-	listing listing
-	values  []byte // the chart's values.yaml
+	listing  listing
+	values   []byte // the chart's values.yaml
+	crds     []byte // the chart's CRDs
+	commands []command
 }
 
 // generated matches a marker with its kind and argument, and the generated text that follows it.
-var generated = regexp.MustCompile(`(?s)(<!-- (reasons|values|flags|operations)(?:: ([^>]*))? -->)\n.*?<!-- end -->`)
+var generated = regexp.MustCompile(`(?s)(<!-- (reasons|values|flags|operations|fields|keys|commands)(?:: ([^>]*))? -->)\n.*?<!-- end -->`)
 
 // render regenerates the text between each marker of a page and the next `<!-- end -->`.
 func (s sources) render(page string) (string, error) {
@@ -94,6 +108,12 @@ func (s sources) table(kind, argument string) (string, error) {
 		return reasonTables(reasonDescriptions, s.listing.reasons())
 	case "operations":
 		return operationTable(), nil
+	case "fields":
+		return fieldTables(s.crds, argument)
+	case "keys":
+		return keyTables(keyDescriptions, s.listing.keys())
+	case "commands":
+		return commandTable(s.commands, argument)
 	case "values":
 		return valueTable(s.values)
 	}

@@ -1,0 +1,184 @@
+# The keys below remora.dev/, for docs/reference/labels-and-annotations.md. Links are relative to that page.
+- title: On namespaces
+  keys:
+    injection:
+      kind: label
+      text: '`enabled` [opts the namespace in](../components.md#which-pods-are-injected).'
+    privileged:
+      kind: label
+      text: '`allowed` permits sidecars in [privileged mode](../privileged.md).'
+    revision:
+      kind: label
+      text: 'Selects a [second webhook](../components.md#webhook), such as `canary`. Also on pods and workloads.'
+      unlisted: true
+    metrics:
+      kind: label
+      text: '`allowed` lets the namespace''s pods scrape Remora through its [NetworkPolicy](../replication.md#network).'
+      unlisted: true
+    budget:
+      kind: annotation
+      text: 'The [total size](../tenants.md) of the namespace''s volumes.'
+    bucket-budget:
+      kind: annotation
+      text: 'What the namespace [may store](../tenants.md) in each bucket.'
+    clone-to:
+      kind: annotation
+      text: 'The namespaces that may [clone its claims and restore its VolumeSnapshots](../restore-and-clone.md#copy-to-another-namespace).'
+    hand-over-to:
+      kind: annotation
+      text: 'The namespaces that may [import its volumes](../restore-and-clone.md#the-data-mover).'
+    adopt:
+      kind: annotation
+      text: 'The Volumes that nodes may recreate from the data of an earlier namespace with this name. Set it with `kubectl remora adopt`.'
+    abandon:
+      kind: annotation
+      text: 'The IDs of volumes that nodes must not recreate.'
+- title: On pods and pod templates
+  keys:
+    volumes:
+      kind: annotation
+      text: 'The pod''s [annotated volumes](../annotations.md). That page also lists the keys `VOLUME.remora.dev/...`.'
+    inject:
+      kind: annotation or label
+      text: '`"false"` opts the pod out. As a label, it also bypasses the webhook.'
+    port:
+      kind: annotation
+      text: 'The [sidecar''s port](../components.md#the-sidecars-port).'
+- title: On claims
+  keys:
+    trace:
+      kind: annotation
+      text: 'The volume''s [sampling rule](../tracing.md#sampling).'
+    from:
+      kind: annotation
+      text: 'The snapshot or time from which a new claim is [restored](../restore-and-clone.md#restore-a-volume).'
+    accept-data-loss:
+      kind: annotation
+      text: '`"true"` completes that restore despite missing or corrupt objects.'
+    source-namespace:
+      kind: annotation
+      text: 'The [namespace of the claim''s `dataSource`](../restore-and-clone.md#copy-to-another-namespace).'
+    standby-of:
+      kind: annotation
+      text: 'The claim or volume ID in another cluster that a new claim follows as a [standby](../standby.md).'
+    revert:
+      kind: annotation
+      text: 'Requests a [revert](../revert.md). Also on Volumes.'
+    revert-with:
+      kind: annotation
+      text: 'Further claims or Volumes that are reverted together with this one.'
+- title: On Volumes
+  keys:
+    verify:
+      kind: annotation
+      text: 'Each new value requests a comparison of the replicas, as `kubectl remora verify` does. A value that starts with `scrub` also reads all content.'
+    move:
+      kind: annotation
+      text: '`FROM TO` or `FROM TO:DISK` [moves a replica](../placement.md#move-a-replica).'
+    standby:
+      kind: annotation
+      text: 'Requests a promotion or a demotion of a [standby](../standby.md).'
+    accept-loss:
+      kind: annotation
+      text: 'Continues from one replica after a [lost quorum](../operations.md#recover-from-a-lost-quorum), which loses data. Set it with `kubectl remora accept-loss`.'
+    delete-replica:
+      kind: label
+      text: 'The ID of the replica that the node must [delete](../disks.md#delete-a-single-replica-volume).'
+- title: On other objects
+  keys:
+    evacuate:
+      kind: taint of a node
+      text: 'Moves all replicas off the node. Set it with `kubectl remora evacuate`.'
+    bucket-moved:
+      kind: annotation of a VolumeClass
+      text: 'Confirms that the snapshots were copied to this URL, so that `bucket.url` may change to it.'
+    delete-data:
+      kind: annotation of a Snapshot
+      text: '`"true"` deletes the snapshot from the bucket, and then the object. Set it with `kubectl remora snapshot delete`.'
+- title: Set by Remora
+  keys:
+    status:
+      kind: annotation of a pod
+      text: 'What the injector has added.'
+    claims-checked:
+      kind: label of a StatefulSet
+      text: 'Its replaced claim templates have passed the checks of the webhook.'
+    volume:
+      kind: label of a Volume
+      text: 'The name of the annotated volume in its pod.'
+    slot:
+      kind: label of a Volume
+      text: 'The pod, or the position in a workload, whose volumes share a disk directory.'
+    claim-uid:
+      kind: label of a Volume
+      text: 'The UID of its claim.'
+    former-claim-uid:
+      kind: label of a Volume
+      text: 'The UID of the last claim before the Volume was deleted and undeleted.'
+    source-claim-uid:
+      kind: label of a Volume
+      text: 'The UID of the source''s claim when an import began.'
+    requested-size:
+      kind: annotation of a Volume
+      text: 'The size in bytes that its latest pod requested.'
+    replaces-claim:
+      kind: annotation of a Volume
+      text: 'The claim of another driver that the Volume replaces.'
+    bucket-class:
+      kind: annotation of a Volume
+      text: 'The first class through which the volume could store snapshots. The volume''s key then outlives it.'
+    reverts:
+      kind: annotation of a Volume
+      text: 'A copy of `status.reverts`, which an older release would drop.'
+    data:
+      kind: finalizer of a Volume
+      text: 'Keeps a deleted Volume until its pod is gone and the deletion can be undone.'
+    imported-as:
+      kind: annotation of a PersistentVolume
+      text: 'The Volume that has imported its data into another namespace.'
+    schedule:
+      kind: label of a Snapshot
+      text: 'The schedule that created it.'
+    imported:
+      kind: annotation of a Snapshot
+      text: 'The object was created for a snapshot that was found in the bucket.'
+    released-members:
+      kind: annotation of a Snapshot
+      text: 'The members of a [group](../snapshots.md#volumegroupsnapshots) whose contents were deleted with the policy `Delete`.'
+    may-go:
+      kind: label of a guard pod
+      text: 'The pod may be evicted, so its node may be drained.'
+    spare:
+      kind: label of a guard pod
+      text: 'The pod makes an autoscaler add a node for replicas.'
+    namespace:
+      kind: label of a key Secret
+      text: 'The namespace of the key''s volume.'
+    volume-key:
+      kind: type of a Secret
+      text: 'The Secret holds a volume''s key.'
+    contact:
+      kind: label of a ConfigMap
+      text: 'The ConfigMap has the addresses and the CA of a node.'
+    deleted:
+      kind: label of a ConfigMap
+      text: 'The ConfigMap is the tombstone of a deleted Volume.'
+    reservations:
+      kind: label of a ConfigMap
+      text: 'The ConfigMap reserves parts of a namespace''s budget for new volumes.'
+    snapshot-request:
+      kind: label of a ConfigMap
+      text: 'The ConfigMap asks the controller for the snapshots of a deleted namespace.'
+    selftest:
+      kind: label of a namespace
+      text: 'The namespace belongs to a [self-test](../selftest.md).'
+      unlisted: true
+    migration:
+      kind: label and annotation
+      text: 'The ID of a [migration](../migrating.md) on its PersistentVolume, claims and pods, and its state on the PersistentVolume.'
+# The names of event sources, and labels that exist only in the controller's cache.
+- keys:
+    node: {}
+    webhook: {}
+    read: {}
+    source-dropped: {}
