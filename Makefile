@@ -58,6 +58,9 @@ IMAGE ?= remora:dev
 ARCH ?= amd64,arm64
 # The version that `make release` builds, such as v0.2.0.
 VERSION ?=
+# The image repository and the download URL that a release names.
+REPOSITORY ?=
+DOWNLOADS ?=
 # The timeout for the tests of one package.
 TESTTIME ?= 30m
 # RACE=-race enables the race detector in `make test` and `make test-long`. It makes randomized tests
@@ -247,9 +250,10 @@ image: ## build bin/remora-image.tar, a reproducible multi-architecture image, w
 	@hack/scripts/need build
 	go run ./hack/image/build -name $(IMAGE) -arch $(ARCH) -ldflags "$(STAMP)" -o bin/remora-image.tar
 
-release: ## build a reproducible release in bin/release: binaries, image, Helm chart, manifests, SBOM and checksums (VERSION=v0.2.0, ARCH=)
+release: ## build a reproducible release in bin/release: binaries, image, Helm chart, manifests, krew manifest, SBOM and checksums (VERSION=v0.2.0, ARCH=, REPOSITORY=, DOWNLOADS=)
 	@hack/scripts/need build
-	go run ./hack/release -version '$(VERSION)' -arch '$(ARCH)' -o bin/release
+	go run ./hack/release -version '$(VERSION)' -arch '$(ARCH)' -o bin/release \
+		$(if $(REPOSITORY),-repository '$(REPOSITORY)') $(if $(DOWNLOADS),-downloads '$(DOWNLOADS)')
 
 cluster: ## start a local three-node Kubernetes cluster; the first run builds Kubernetes from its Go modules, which takes minutes
 	@hack/scripts/need cluster

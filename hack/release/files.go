@@ -83,8 +83,8 @@ func (r release) manifests(dir string) error {
 	return r.tarball(filepath.Join(dir, r.name("-manifests.tar.gz")), all)
 }
 
-// tree reads the source directory from, skipping Go files, and replaces the image tag with the
-// release's tag. The returned files keep their relative paths, under the directory to.
+// tree reads the source directory from, skipping Go files, and replaces the image with the
+// release's image. The returned files keep their relative paths, under the directory to.
 func (r release) tree(from, to string) ([]file, error) {
 	var files []file
 	top, images := filepath.Join(r.root, from), 0
@@ -96,10 +96,10 @@ func (r release) tree(from, to string) ([]file, error) {
 		if err != nil {
 			return err
 		}
-		const image = "remora-storage/remora:"
+		const image = defaultRepository + ":"
 		images += strings.Count(string(data), image+treeVersion)
 		below, err := filepath.Rel(top, path)
-		files = append(files, file{name: to + "/" + filepath.ToSlash(below), data: []byte(strings.ReplaceAll(string(data), image+treeVersion, image+r.tag()))})
+		files = append(files, file{name: to + "/" + filepath.ToSlash(below), data: []byte(strings.ReplaceAll(string(data), image+treeVersion, r.image()))})
 		return err
 	})
 	if err == nil && images == 0 && from != "manifests/components" && from != "manifests/overlays" {

@@ -1,5 +1,5 @@
 // Command release builds the artifacts of a release: static binaries, the image, the Helm chart,
-// the manifests, an SBOM and checksums. The same commit and Go version produce the same bytes in
+// the manifests, a krew manifest, an SBOM and checksums. The same commit and Go version produce the same bytes in
 // any directory:
 //
 //	go run ./hack/release -version v1.2.3 -arch amd64,arm64 -o bin/release
@@ -25,14 +25,17 @@ func main() {
 	version := flag.String("version", "", "version to release, such as v1.2.3 or v1.2.3-rc.1")
 	archs := flag.String("arch", "amd64,arm64", "comma-separated architectures (GOARCH values)")
 	out := flag.String("o", "bin/release", "output directory; an earlier release in it is replaced")
+	var to destination
+	flag.StringVar(&to.repository, "repository", defaultRepository, "image repository that the chart and the manifests name")
+	flag.StringVar(&to.downloads, "downloads", defaultDownloads, "URL below which the files of each version are offered, for the krew manifest")
 	flag.Parse()
-	if err := run(*version, *archs, *out); err != nil {
+	if err := run(*version, *archs, *out, to); err != nil {
 		fmt.Fprintln(os.Stderr, "release:", err)
 		os.Exit(1)
 	}
 }
 
-func run(version, architectures, out string) error {
+func run(version, architectures, out string, to destination) error {
 	archs, err := programs.ParseArchitectures(architectures)
 	if err != nil {
 		return err
@@ -41,7 +44,8 @@ func run(version, architectures, out string) error {
 	if err != nil {
 		return err
 	}
-	if err := replaceable(out); err != nil {
+	r.destination = to
+	if err := errors.Join(to.check(), replaceable(out)); err != nil {
 		return err
 	}
 	if len(r.changes) > 0 {
@@ -108,7 +112,7 @@ func (r release) make(dir string, archs []string) error {
 	if err != nil {
 		return err
 	}
-	i := image.Image{Name: "remora-storage/remora:" + r.tag()}
+	i := image.Image{Name: r.image()}
 	for _, arch := range archs {
 		if err := r.archive(dir, built, arch, texts); err != nil {
 			return err
@@ -130,15 +134,17 @@ func (r release) make(dir string, archs []string) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(r.chart(dir), r.manifests(dir), r.writeSBOM(dir, modules, packages...)); err != nil {
+	if err := errors.Join(r.chart(dir), r.manifests(dir), r.krewManifest(dir, archs), r.writeSBOM(dir, modules, packages...)); err != nil {
 		return err
 	}
 	return checksums(dir)
 }
 
+func (r release) archiveName(arch string) string { return r.name("-linux-" + arch) }
+
 // archive writes the archive of the binaries and licenses for one architecture.
 func (r release) archive(dir, built, arch string, texts []file) error {
-	top := r.name("-linux-" + arch)
+	top := r.archiveName(arch)
 	files := make([]file, 0, len(texts)+3)
 	for _, t := range texts {
 		files = append(files, file{name: top + "/" + t.name, data: t.data})

@@ -81,9 +81,11 @@ func TestInvalidArgumentsFailEarly(t *testing.T) {
 	out := t.TempDir()
 	precious := filepath.Join(out, "precious")
 	require.NoError(t, os.WriteFile(precious, nil, 0o644))
-	require.EqualError(t, run("v0.2.0", "amd64,riscv64", out), `architecture "riscv64" is not supported; allowed: amd64, arm64; fix: ARCH=amd64,arm64`)
-	require.ErrorContains(t, run("v0.2.0", "amd64,amd64", out), "listed twice")
-	require.ErrorContains(t, run("0.2.0", "amd64", out), "is not a semantic version")
+	require.EqualError(t, run("v0.2.0", "amd64,riscv64", out, testRelease().destination), `architecture "riscv64" is not supported; allowed: amd64, arm64; fix: ARCH=amd64,arm64`)
+	require.ErrorContains(t, run("v0.2.0", "amd64,amd64", out, testRelease().destination), "listed twice")
+	require.ErrorContains(t, run("0.2.0", "amd64", out, testRelease().destination), "is not a semantic version")
+	require.ErrorContains(t, destination{"example.org/remora:1", defaultDownloads}.check(), "without a tag")
+	require.ErrorContains(t, destination{"localhost:5000/a/remora", "files"}.check(), "an HTTP or HTTPS URL")
 	require.ErrorContains(t, replaceable(out), "is not empty and is not an earlier release")
 	require.FileExists(t, precious)
 	require.NoError(t, replaceable(filepath.Join(out, "new")))
@@ -92,7 +94,8 @@ func TestInvalidArgumentsFailEarly(t *testing.T) {
 }
 
 func testRelease() release {
-	return release{root: "../..", version: "v7.8.9", commit: strings.Repeat("a", 40), time: time.Unix(1_800_000_000, 0).UTC()}
+	return release{root: "../..", version: "v7.8.9", commit: strings.Repeat("a", 40), time: time.Unix(1_800_000_000, 0).UTC(),
+		destination: destination{defaultRepository, defaultDownloads}}
 }
 
 // unpacked returns the content of each file in a .tar.gz archive, by name.
@@ -145,6 +148,24 @@ func TestChartAndManifests(t *testing.T) {
 			require.NotEqual(t, ".go", filepath.Ext(name))
 		}
 	}
+}
+
+// TestArtifactsNameTheirDestination checks the image in the chart, and the archive in the krew manifest.
+func TestArtifactsNameTheirDestination(t *testing.T) {
+	dir, r := t.TempDir(), testRelease()
+	r.destination = destination{"registry.example.com/storage/remora", "https://files.example.com/"}
+	require.NoError(t, r.chart(dir))
+	require.Contains(t, unpacked(t, filepath.Join(dir, "remora-7.8.9.tgz"))["remora/values.yaml"], "\nimage: registry.example.com/storage/remora:7.8.9\n")
+
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "remora-7.8.9-linux-arm64.tar.gz"), []byte("abc"), 0o644))
+	require.NoError(t, r.krewManifest(dir, []string{"arm64"}))
+	text, err := os.ReadFile(filepath.Join(dir, "remora-7.8.9-krew.yaml"))
+	require.NoError(t, err)
+	require.Contains(t, string(text), `arch: arm64}}
+    uri: https://files.example.com/v7.8.9/remora-7.8.9-linux-arm64.tar.gz
+    sha256: "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad"
+    bin: remora-7.8.9-linux-arm64/remora-cluster
+`)
 }
 
 // TestSBOM checks that the SBOM follows CycloneDX: references resolve, components have package

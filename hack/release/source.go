@@ -17,6 +17,7 @@ type release struct {
 	commit  string
 	time    time.Time // commit time, the only timestamp in the artifacts
 	changes []string  // the first few paths with uncommitted changes
+	destination
 }
 
 // semantic matches a semver.org version with the prefix "v". Build metadata is not allowed, because
@@ -76,6 +77,8 @@ func (r release) number() string { return strings.TrimPrefix(r.version, "v") }
 
 // tag returns the version as an image tag, which cannot contain "+".
 func (r release) tag() string { return strings.ReplaceAll(r.number(), "+", "_") }
+
+func (r release) image() string { return r.repository + ":" + r.tag() }
 
 func (r release) name(rest string) string { return "remora-" + r.number() + rest }
 
