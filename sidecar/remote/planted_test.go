@@ -44,7 +44,7 @@ func TestPlantedInCaches(t *testing.T) {
 		"an overtaken reply is cached":    {{File: dir + "cache.go", Old: "if c.recalled.Of(a.Ino) <= since {", New: "if true {"}},
 		"a lease counts from its receipt": {{File: dir + "lease.go", Old: "c.renewal.began + grants.Lease", New: "c.now() + grants.Lease"}},
 		"a renewal overtakes a recall": {{File: holder, Old: "\tout := h.outbox\n",
-			New: "\tout := h.outbox\n\tif h.outbox.Renewal = NotAsked; len(h.pending) == 0 {\n\t\treturn Outbox{Renewal: out.Renewal}, h.state == open\n\t}\n"}},
+			New: "\tout := h.outbox\n\tif h.outbox.Renewal = NotAsked; len(h.pending) == 0 {\n\t\treturn Outbox{Renewal: out.Renewal}, h.open\n\t}\n"}},
 		"a closed connection ends a recall":   {{File: dir + "granting.go", Old: "holder.Close()", New: "holder.Release()"}},
 		"a new owner does not wait":           {{File: dir + "granting.go", Old: "s.grants.Inherit(cl)", New: "_ = cl"}},
 		"a replaced owner renews":             {{File: dir + "granting.go", Old: " && (s.recentlyConfirmed() || s.confirm(ctx) == nil)", New: ""}},
