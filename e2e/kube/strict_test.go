@@ -37,7 +37,7 @@ func privateImage() string { return here.variant.Network().Registry() + "/" + *r
 // pushImage copies Remora's image to the cluster's registry, and returns its name there.
 func pushImage(t *testing.T) string {
 	push := exec.CommandContext(t.Context(), "skopeo", "copy", "--all", "--authfile", variant.RegistryAuth(here.stateDir),
-		"oci-archive:bin/remora-image.tar", "docker://"+privateImage())
+		"oci-archive:bin/remora-image.tar:"+*remoraName, "docker://"+privateImage())
 	push.Dir, push.Env = here.root, append(os.Environ(), "SSL_CERT_FILE="+filepath.Join(here.stateDir, "pki", "ca.crt"))
 	out, err := push.CombinedOutput()
 	require.NoError(t, err, "%s", out)
