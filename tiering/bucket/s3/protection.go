@@ -30,12 +30,14 @@ const nullVersion = "null"
 //  1. A new object gets a version ID.
 //  2. The server denies the deletion of versions.
 //  3. The server denies changes to the bucket's versioning, lifecycle rules and policy.
-//  4. The lifecycle rules keep old versions for a number of days, however many there are.
+//  4. The lifecycle rules expire no current object, and keep old versions for a number of days, however many
+//     there are.
+//  5. No part of the prefix is excluded from versioning, as far as the credentials can see.
 func (e *Endpoint) CheckProtection(ctx context.Context) (bucket.Protection, error) {
 	if e.location.google {
 		return bucket.UncheckedStore(), nil
 	}
-	for _, check := range []func(context.Context) (*bucket.Protection, error){e.checkVersions, e.checkSettings} {
+	for _, check := range []func(context.Context) (*bucket.Protection, error){e.checkVersions, e.checkSettings, e.checkExclusions} {
 		if flaw, err := check(ctx); err != nil {
 			return bucket.Protection{}, err
 		} else if flaw != nil {
@@ -131,6 +133,30 @@ func (e *Endpoint) checkSettings(ctx context.Context) (*bucket.Protection, error
 	return nil, nil
 }
 
+// checkExclusions looks for prefixes that MinIO excludes from versioning. It returns nil if it finds none, which
+// includes that the credentials may not read the setting.
+func (e *Endpoint) checkExclusions(ctx context.Context) (*bucket.Protection, error) {
+	settings, err := e.client.GetBucketVersioning(ctx, e.location.bucket)
+	if err := e.explain(ctx, err, bucket.Condition{}); bucket.Temporary(err) {
+		return nil, err
+	}
+	for _, excluded := range settings.ExcludedPrefixes {
+		if literal, _, _ := strings.Cut(excluded.Prefix, "*"); overlaps(literal, e.location.prefix) {
+			return unprotected(fmt.Sprintf("objects below %q are excluded from versioning", excluded.Prefix),
+				"remove that prefix from the bucket's versioning settings"), nil
+		}
+	}
+	return nil, nil
+}
+
+// overlaps reports whether a key can both start with scope and be in the directory prefix.
+func overlaps(scope, prefix string) bool {
+	if prefix != "" {
+		prefix += "/"
+	}
+	return strings.HasPrefix(prefix, scope) || strings.HasPrefix(scope, prefix)
+}
+
 // putInvalidSetting returns the response to a PUT of a bucket's setting that is neither XML nor JSON.
 // minio-go sends only well-formed settings.
 func (e *Endpoint) putInvalidSetting(ctx context.Context, setting string) (response minio.ErrorResponse, _ error) {
@@ -167,13 +193,10 @@ func (e *Endpoint) putInvalidSetting(ctx context.Context, setting string) (respo
 // retentionOf returns the protection that lifecycle rules leave for the objects under a prefix. It
 // assumes that filters for tags and sizes match.
 func retentionOf(rules []lifecycle.Rule, prefix string) bucket.Protection {
-	if prefix != "" {
-		prefix += "/"
-	}
 	days := 0
 	for _, r := range rules {
 		scope := r.Prefix + r.RuleFilter.Prefix + r.RuleFilter.And.Prefix // at most one is set
-		if r.Status != "Enabled" || !strings.HasPrefix(prefix, scope) && !strings.HasPrefix(scope, prefix) {
+		if r.Status != "Enabled" || !overlaps(scope, prefix) {
 			continue
 		}
 		old := r.NoncurrentVersionExpiration
@@ -181,6 +204,11 @@ func retentionOf(rules []lifecycle.Rule, prefix string) bucket.Protection {
 			!r.AllVersionsExpiration.IsNull() {
 			return *unprotected(fmt.Sprintf("the lifecycle rule %q deletes versions regardless of when they were replaced", r.ID),
 				"let the rule expire only noncurrent versions, and only by NoncurrentDays")
+		}
+		tagged := !r.RuleFilter.Tag.IsEmpty() || len(r.RuleFilter.And.Tags) > 0 // Remora tags no object
+		if !tagged && (r.Expiration.Days > 0 || !r.Expiration.Date.IsZero()) {
+			return *unprotected(fmt.Sprintf("the lifecycle rule %q expires current objects, which snapshots need for as long as "+
+				"their content is unchanged", r.ID), "let the rule expire only noncurrent versions")
 		}
 		for _, limit := range []int{int(old.NoncurrentDays), r.DelMarkerExpiration.Days} {
 			if limit > 0 && (days == 0 || limit < days) {

@@ -74,6 +74,9 @@ func TestProtectionResponses(t *testing.T) {
 		return "<LifecycleConfiguration>" + strings.Join(all, "") + "</LifecycleConfiguration>"
 	}
 	refusal := func(code string) string { return "<Error><Code>" + code + "</Code></Error>" }
+	excluding := func(prefix string) string {
+		return "<VersioningConfiguration><ExcludedPrefixes><Prefix>" + prefix + "</Prefix></ExcludedPrefixes></VersioningConfiguration>"
+	}
 	month := rule("Enabled", "", old("NoncurrentDays", 30))
 	for _, c := range []struct {
 		request string
@@ -87,6 +90,9 @@ func TestProtectionResponses(t *testing.T) {
 		{"GET lifecycle=", 200, rules(month, rule("Enabled", "eastern/", old("NoncurrentDays", 1)),
 			rule("Disabled", "", old("NoncurrentDays", 2))), bucket.Protected, "the last 30 day"},
 		{"GET lifecycle=", 200, rules(rule("Enabled", "ea", old("NewerNoncurrentVersions", 3))), bucket.Unprotected, `rule "r"`},
+		{"GET lifecycle=", 200, rules(month, rule("Enabled", "", "<Expiration><Days>7</Days></Expiration>")), bucket.Unprotected, "current objects"},
+		{"GET versioning=", 200, excluding("east/tenant/*"), bucket.Unprotected, "excluded from versioning"},
+		{"GET versioning=", 200, excluding("eastern/*"), bucket.Protected, "the last 30 day"},
 		{"GET lifecycle=", 403, refusal("AccessDenied"), bucket.ProtectionUnknown, "allow s3:GetLifecycleConfiguration"},
 		{"PUT lifecycle=", 400, refusal("MalformedXML"), bucket.ProtectionUnknown, "deny s3:PutLifecycleConfiguration"},
 		{"PUT policy=", 403, refusal("SignatureDoesNotMatch"), bucket.ProtectionUnknown, "the check failed"},
