@@ -95,6 +95,7 @@ own, such as claims that were never mounted and standbys, are not counted.`,
 		Example: "  kubectl remora snapshot coverage\n  kubectl remora snapshot coverage -n shop --all -o json"}
 	everywhere := c.Flags().BoolP("all-namespaces", "A", false, "check all namespaces, which is the default without -n")
 	all := c.Flags().Bool("all", false, "also list the volumes whose snapshots are current")
+	exitCode := c.Flags().Bool("exit-code", false, "exit with 1 unless every volume has a current snapshot")
 	output := c.Flags().StringP("output", "o", "text", "output `FORMAT`: text or json")
 	return inCluster(c, func(ctx context.Context, in *admin.Cluster, _ []string) error {
 		if err := doctor.CheckFormat(*output); err != nil {
@@ -103,7 +104,11 @@ own, such as claims that were never mounted and standbys, are not counted.`,
 		if *everywhere || !c.Flags().Changed("namespace") {
 			in.Namespace = ""
 		}
-		return in.Coverage(ctx, *all, *output == "json")
+		uncovered, err := in.Coverage(ctx, *all, *output == "json")
+		if err == nil && *exitCode && uncovered > 0 {
+			return fmt.Errorf("%d volume(s) have no current snapshot", uncovered)
+		}
+		return err
 	})
 }
 

@@ -67,7 +67,7 @@ func (r *verifyReport) newSnapshotStep(name string) string {
 	if r.inDevDir {
 		return step
 	}
-	return step + " if the volume still exists (in a cluster, restart its pod and take a snapshot instead)"
+	return step + " if the volume still exists (in a cluster: `kubectl remora snapshot create --full CLAIM`)"
 }
 
 // deleteCommands returns the commands that delete the corrupt snapshots, which depend on their pins.

@@ -52,5 +52,9 @@ func TestLostPacksAreUploadedAgain(t *testing.T) {
 	s.kubectl("delete", "pod", "source")
 	require.NoError(t, os.Remove(filepath.Join(packs, "1-1")))
 	awaitDoctor("its newest snapshot uses 1 missing or corrupt pack")
+	require.Regexp(t, "source +Corrupt", s.mustRemora("snapshot", "coverage"))
+	_, err = s.remora("snapshot", "coverage", "--exit-code")
+	require.Error(t, err)
+	require.Contains(t, s.mustRemora("snapshot", "show", "source@tuesday"), "missing or corrupt in the bucket")
 	restores("wednesday")
 }

@@ -1,6 +1,13 @@
 package admin
 
-import "github.com/remora-storage/remora/cmd/internal/doctor"
+import (
+	"context"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/cmd/internal/doctor"
+	"github.com/remora-storage/remora/volume/report"
+)
 
 // bucketScrubs reports the volumes with lost packs, and those whose packs are not verified in time.
 func (e *examination) bucketScrubs() {
@@ -16,4 +23,37 @@ func (e *examination) bucketScrubs() {
 			}
 		}
 	}
+}
+
+// scrubResults maps the IDs of volumes with lost packs to what their replicas report.
+type scrubResults map[string]report.BucketScrub
+
+func scrubResultsOf(s *rules.State) scrubResults {
+	all := scrubResults{}
+	for _, o := range s.Volumes {
+		for _, m := range o.Status.Members {
+			if scrub := s.Replica(o, m).BucketScrub; scrub != nil && scrub.Lost+scrub.Damaged > 0 {
+				all[o.ID()] = *scrub
+			}
+		}
+	}
+	return all
+}
+
+// scrubResults returns nothing for a user who may not read the nodes' reports.
+func (c *Cluster) scrubResults(ctx context.Context) scrubResults {
+	s, err := c.state(ctx)
+	if err != nil {
+		return nil
+	}
+	return scrubResultsOf(s)
+}
+
+// warning returns why the snapshot of a volume may not restore completely, or "".
+func (r scrubResults) warning(v v1alpha1.SnapshotVolume) string {
+	if scrub := r[v.ID]; scrub.Lost == 0 && (scrub.Damaged == 0 || v.Number > scrub.NewestDamaged) {
+		return ""
+	}
+	return memberName(v) + " may use packs that are missing or corrupt in the bucket; reads of their data would fail " +
+		"with EIO (docs/bucket-scrub.md)"
 }

@@ -22,6 +22,7 @@ import (
 const (
 	coverageNone    = "None"    // no snapshot is stored
 	coverageOverdue = "Overdue" // the newest snapshot is older than its schedule allows
+	coverageCorrupt = "Corrupt" // the newest snapshot uses packs that the bucket has lost
 	coverageCurrent = "Current"
 )
 
@@ -33,15 +34,16 @@ type volumeCoverage struct {
 	Class     string `json:"class"`
 	State     string `json:"state"`
 	v1alpha1.BackupStatus
+	id string
 }
 
 // coverageOf returns the backup state of the volumes that have data. classes is nil if it is unknown.
 func coverageOf(volumes []*v1alpha1.VolumeObject, classes map[string]v1alpha1.VolumeClassSpec, now time.Time) (all []volumeCoverage) {
 	for _, o := range volumes {
-		if !volume.NeedsBackup(o) {
+		if !volume.NeedsBackup(o) || o.Spec.Class == v1alpha1.LocalBucketName { // which holds the backups
 			continue
 		}
-		v := volumeCoverage{o.Namespace, o.Name, o.Spec.Claim, o.Spec.Class, coverageCurrent, o.Status.Backup}
+		v := volumeCoverage{o.Namespace, o.Name, o.Spec.Claim, o.Spec.Class, coverageCurrent, o.Status.Backup, o.ID()}
 		overdue := v.Overdue(now)
 		if v.RecoveryPoint.IsZero() {
 			v.State = coverageNone
@@ -70,28 +72,43 @@ func coverageOf(volumes []*v1alpha1.VolumeObject, classes map[string]v1alpha1.Vo
 	return all
 }
 
-// Coverage prints the volumes that have no stored snapshot or an overdue one, or all volumes.
-func (c *Cluster) Coverage(ctx context.Context, showAll, asJSON bool) error {
+// markCorrupt corrects the state of the volumes whose newest snapshot would not restore.
+func markCorrupt(all []volumeCoverage, scrubs scrubResults) {
+	for i, v := range all {
+		if scrub := scrubs[v.id]; scrub.Lost > 0 && v.State != coverageNone {
+			text, fix := scrub.Problem()
+			all[i].State, all[i].Message = coverageCorrupt, text+"; fix: "+fix
+		}
+	}
+}
+
+// Coverage prints the volumes whose newest snapshot is missing, overdue or corrupt, or all volumes. It returns
+// the number of the former.
+func (c *Cluster) Coverage(ctx context.Context, showAll, asJSON bool) (uncovered int, _ error) {
 	var list v1alpha1.VolumeObjectList
 	from := &pager{Reader: c.objects}
 	if err := from.List(ctx, &list, client.InNamespace(c.Namespace)); apierrors.IsForbidden(err) && c.Namespace == "" {
-		return fmt.Errorf("%w; fix: name your namespace with -n", err)
+		return 0, fmt.Errorf("%w; fix: name your namespace with -n", err)
 	} else if err != nil {
-		return err
+		return 0, err
+	}
+	if len(list.Items) == 0 && c.namespaceIsDeleted(ctx) {
+		return 0, fmt.Errorf("namespace %s does not exist; fix: choose one from kubectl get namespaces", c.Namespace)
 	}
 	classes, err := controller.ReadClasses(ctx, from)
 	if err != nil {
 		classes = nil // they only refine the messages
 	}
 	all, counts := coverageOf(pointers(list.Items), classes, time.Now()), map[string]int{}
+	markCorrupt(all, c.scrubResults(ctx))
 	listed := []volumeCoverage{}
 	for _, v := range all {
 		if counts[v.State]++; showAll || v.State != coverageCurrent {
 			listed = append(listed, v)
 		}
 	}
-	if asJSON {
-		return c.printJSON(map[string]any{"volumes": listed})
+	if uncovered = len(all) - counts[coverageCurrent]; asJSON {
+		return uncovered, c.printJSON(map[string]any{"volumes": listed})
 	}
 	t := tabwriter.NewWriter(c.Out, 0, 0, 2, ' ', 0)
 	if len(listed) > 0 {
@@ -104,8 +121,9 @@ func (c *Cluster) Coverage(ctx context.Context, showAll, asJSON bool) error {
 		}
 		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\n", v.Namespace, cmp.Or(v.Claim, v.Volume), v.State, point, cmp.Or(v.Schedule, "-"), v.Message)
 	}
-	fmt.Fprintf(t, "Volumes: %d current, %d overdue, %d without a snapshot.\n", counts[coverageCurrent], counts[coverageOverdue], counts[coverageNone])
-	return t.Flush()
+	fmt.Fprintf(t, "Volumes: %d current, %d overdue, %d corrupt, %d without a snapshot.\n",
+		counts[coverageCurrent], counts[coverageOverdue], counts[coverageCorrupt], counts[coverageNone])
+	return uncovered, t.Flush()
 }
 
 // maxCoverageFindings limits the volumes that doctor names, because one cause can affect thousands.

@@ -32,7 +32,9 @@ func TestCoverageAndItsFindings(t *testing.T) {
 		require.NoError(t, c.objects.Create(t.Context(), o))
 		s.Volumes = append(s.Volumes, o)
 	}
-	require.NoError(t, c.Coverage(t.Context(), false, false))
+	uncovered, err := c.Coverage(t.Context(), false, false)
+	require.NoError(t, err)
+	require.Positive(t, uncovered)
 	require.Regexp(t, `data-late +Overdue +\S+Z +VolumeClass/a +a snapshot was expected by`, out.String())
 	require.Regexp(t, `data-new +None +- +VolumeClass/a +the first snapshot is expected by`, out.String())
 	require.Regexp(t, `data-omitted +None +- +- +no pod uses`, out.String())
@@ -47,4 +49,15 @@ func TestCoverageAndItsFindings(t *testing.T) {
 		"shop/data-omitted has no snapshot: no pod uses"} {
 		require.Contains(t, fmt.Sprint(findings), want)
 	}
+}
+
+func TestLostPacksAreShownWithTheSnapshots(t *testing.T) {
+	scrubs := scrubResults{"lost": {Lost: 1}, "repaired": {Damaged: 1, NewestDamaged: 4}}
+	rows := []volumeCoverage{{id: "lost", State: coverageCurrent}, {id: "repaired", State: coverageCurrent}}
+	markCorrupt(rows, scrubs)
+	require.Equal(t, []string{coverageCorrupt, coverageCurrent}, []string{rows[0].State, rows[1].State})
+	require.NotEmpty(t, scrubs.warning(v1alpha1.SnapshotVolume{ID: "lost", Number: 9}))
+	require.NotEmpty(t, scrubs.warning(v1alpha1.SnapshotVolume{ID: "repaired", Number: 4}))
+	require.Empty(t, scrubs.warning(v1alpha1.SnapshotVolume{ID: "repaired", Number: 5}))
+	require.Empty(t, scrubs.warning(v1alpha1.SnapshotVolume{ID: "intact", Number: 1}))
 }

@@ -143,6 +143,9 @@ func (c *Cluster) findRestoreSource(ctx context.Context, reference string) (rest
 		return s, fmt.Errorf("snapshot %s is empty, because claim %s had never been mounted; fix: create an ordinary claim",
 			found.Name, found.Spec.Claim)
 	}
+	if text := c.scrubResults(ctx).warning(found.member); text != "" {
+		c.printLine("warning: %s", text)
+	}
 	// Unlike a number, the snapshot's name stays unambiguous if the volume is recreated.
 	s.from, s.content = found.member.Name+"@"+found.Name, found.member.Bytes
 	return s, nil

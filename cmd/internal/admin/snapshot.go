@@ -153,7 +153,10 @@ func (c *Cluster) printSnapshots(all []foundSnapshot) error {
 // ShowSnapshot prints the Snapshot that NAME, VOLUME@NAME or VOLUME@N refers to.
 func (c *Cluster) ShowSnapshot(ctx context.Context, reference string, asJSON bool) error {
 	o, err := c.findSnapshot(ctx, reference)
-	if err != nil {
+	if errors.Is(err, errNoSnapshot) && c.namespaceIsDeleted(ctx) {
+		return fmt.Errorf("namespace %s does not exist, so its snapshots have no objects to show; fix: use kubectl remora "+
+			"snapshot list -n %[1]s -o json", c.Namespace)
+	} else if err != nil {
 		return err
 	} else if asJSON {
 		return c.printJSON(o)
@@ -162,8 +165,12 @@ func (c *Cluster) ShowSnapshot(ctx context.Context, reference string, asJSON boo
 	fmt.Fprintf(t, "name\t%s\ntime\t%s\nphase\t%s\nconsistency\t%s\nschedule\t%s\nclass\t%s\n", o.Name,
 		o.time().Format(time.RFC3339), cmp.Or(o.Status.Phase, v1alpha1.SnapshotPending),
 		cmp.Or(o.Status.Consistency, "-"), cmp.Or(o.Labels[v1alpha1.LabelSchedule], "-"), cmp.Or(o.Status.Class, "-"))
+	scrubs := c.scrubResults(ctx)
 	for _, v := range o.Status.Volumes {
 		fmt.Fprintf(t, "volume\t%s, %s\n", memberName(v), status.FormatBytes(uint64(v.Bytes)))
+		if text := scrubs.warning(v); text != "" {
+			fmt.Fprintf(t, "warning\t%s\n", text)
+		}
 	}
 	if o.Status.Message != "" {
 		fmt.Fprintf(t, "message\t%s\n", o.Status.Message)
