@@ -84,11 +84,23 @@ func (s *supervisor) followSchedule(ctx context.Context, o v1alpha1.SnapshotSche
 	}
 	var uploads sync.WaitGroup
 	defer uploads.Wait()
+	// Concurrent prunes would delete the same snapshots, and retry each other's updates of the inventory.
+	// A new snapshot also waits for a prune, so that snapshots are not added faster than they are deleted.
+	var pruning sync.Mutex
 	s.whenDue(ctx, up, title(o.Namespace, o.Name), times, func(at time.Time) {
+		pruning.Lock()
 		g, log := s.takeScheduled(ctx, o.Namespace, inventory.Group{Name: schedule.SnapshotName(o.Name, at), Schedule: o.Name}, o.Spec.SnapshotSpec)
-		if g != nil {
-			uploads.Go(func() { storeScheduled(ctx, g, log, func() ([]string, error) { return s.prune(ctx, g, times) }) })
+		pruning.Unlock()
+		if g == nil {
+			return
 		}
+		uploads.Go(func() {
+			storeScheduled(ctx, g, log, func() ([]string, error) {
+				pruning.Lock()
+				defer pruning.Unlock()
+				return s.prune(ctx, g, times)
+			})
+		})
 	})
 }
 
