@@ -15,7 +15,7 @@ func TestAdviceSparesSnapshotsInUse(t *testing.T) {
 	deletion := fmt.Sprintf("snapshot delete %s@%d --force", backedVolume, base.Number)
 	b.replace(b.cfg.Volume.Segment(base.Log.Epoch, base.Log.Stored-1), []byte("corrupt"))
 	b.fails(deletion, "bucket", "verify", backedVolume)
-	b.fails("in a cluster, restart its pod", "bucket", "verify", backedVolume)
+	b.fails("kubectl remora snapshot create --full", "bucket", "verify", backedVolume)
 
 	require.NoError(t, b.cfg.Catalogue().PinForever(t.Context(), base.Number, "clone", "copy-0"))
 	_, advice := b.run("bucket", "verify", backedVolume)
