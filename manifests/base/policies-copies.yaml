@@ -13,7 +13,12 @@ spec:
       !(request.userInfo.username in ['system:serviceaccount:remora-system:remora-controller',
       'system:serviceaccount:remora-system:remora-node'])
   validations:
-  - expression: "!has(oldObject.status) || has(object.status) && object.status == oldObject.status"
+  # In privileged mode, a pod maintains its own Volumes. It is root on its node anyway.
+  - expression: >-
+      !has(oldObject.status) || has(object.status) && object.status == oldObject.status ||
+      request.userInfo.username.startsWith('system:serviceaccount:' + request.namespace + ':') &&
+      has(namespaceObject.metadata.labels) && 'remora.dev/privileged' in namespaceObject.metadata.labels &&
+      namespaceObject.metadata.labels['remora.dev/privileged'] == 'allowed'
     message: >-
       the status of a Volume is managed by Remora, and an incorrect status can cause data loss; allowed: spec.size,
       spec.replicas, spec.reclaim, spec.keepFor, spec.limits; for other changes, see kubectl remora --help
