@@ -57,6 +57,9 @@ func (c *controller) act(ctx context.Context, decider *rules.Decider, actions []
 			continue
 		}
 		c.quiet[this] = now.Add(again)
+		if a.Reason == rules.ReasonIsolated {
+			c.isolation = &this
+		}
 		taken++
 		all.Go(func() error { done[i] = c.execute(ctx, a); return nil })
 	}
@@ -66,6 +69,29 @@ func (c *controller) act(ctx context.Context, decider *rules.Decider, actions []
 			decider.Done(a, now)
 		}
 	}
+}
+
+// endIsolation records that a controller that has reported its isolation reaches the node plugins
+// again. The Lease cannot show that, because an isolated controller keeps it if no other controller
+// is ready.
+func (c *controller) endIsolation(ctx context.Context, self *corev1.Pod) {
+	retry := attempt{verb: rules.Notify, about: rules.ReasonReconnected}
+	if c.isolation == nil || self == nil || time.Now().Before(c.quiet[retry]) {
+		return
+	}
+	// Report the next isolation without delay. A request that fails may still have created the
+	// event.
+	delete(c.quiet, *c.isolation)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	e := rules.Event{Reason: rules.ReasonReconnected, Message: "this controller reaches the node plugins again"}
+	if err := c.record(ctx, rules.Action{Object: self, Event: e}); err != nil {
+		c.cfg.Logger.Warn("cannot record a Kubernetes event", "reason", e.Reason, "err", err)
+		c.quiet[retry] = time.Now().Add(actionInterval)
+		return
+	}
+	c.cfg.Logger.Info("node plugins are reachable again")
+	c.isolation = nil
 }
 
 // recordEvent records an event without changing the object.

@@ -91,6 +91,9 @@ type controller struct {
 	metrics metrics
 	workers int                   // how many actions run concurrently
 	quiet   map[attempt]time.Time // time before which each action is not repeated
+	// isolation is the last ControllerIsolated event, until its end is recorded. It outlives a
+	// session, because an isolated leader ends its session to hand over.
+	isolation *attempt
 
 	keys *volumekey.Service // nil without a key service
 

@@ -117,5 +117,8 @@ func (p *passes) pass(ctx context.Context) (time.Duration, error) {
 			return elapsed, ErrIsolated
 		}
 	}
+	if p.decider.Connected() { // also without the Lease, which an isolated controller hands over
+		p.endIsolation(ctx, state.Self)
+	}
 	return elapsed, nil
 }

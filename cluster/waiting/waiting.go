@@ -4,7 +4,8 @@
 // It looks for the cause of each wait in this order:
 //
 //  1. In the objects themselves, because an event can expire or outlive its cause.
-//  2. In recent warning events, for what only a node or a bucket can know.
+//  2. In recent warning events, for what only a node or a bucket can know. An event is ignored once
+//     an object, a health report or a later event shows that its cause has ended.
 //  3. If Remora has the next step and the wait is long, it names where to look.
 //
 // An object that has only just begun to wait, or that waits for something else, gets no finding.
@@ -65,6 +66,8 @@ type Objects struct {
 	Keys map[string]bool
 	// Warnings lists the events of type Warning.
 	Warnings []*corev1.Event
+	// Reconnections lists the events with rules.ReasonReconnected, which are of type Normal.
+	Reconnections []*corev1.Event
 	// MissingPods holds, for each built-in workload, how many more pods it should have.
 	MissingPods map[types.UID]int32
 	Snapshots   []*v1alpha1.Snapshot
@@ -211,9 +214,7 @@ func (d *diagnosis) isReady(c component) bool { return slices.ContainsFunc(d.own
 // noController returns a cause if no controller can take the next step.
 func (d *diagnosis) noController() *cause {
 	controller := component{name: "remora-controller"}
-	works := func(pod *corev1.Pod) bool {
-		return rules.Ready(pod) && d.newest(pod, controllerEventLifetime, oneOf("ControllerIsolated")) == nil
-	}
+	works := func(pod *corev1.Pod) bool { return rules.Ready(pod) && !d.isolated(pod) }
 	switch {
 	case slices.ContainsFunc(d.own[controller], works):
 		return nil
@@ -226,6 +227,22 @@ func (d *diagnosis) noController() *cause {
 	}
 	return stops("see why: kubectl -n "+d.OwnNamespace+" describe pods -l "+labelName+"=remora-controller",
 		"no controller pod is ready")
+}
+
+// isolated reports whether a controller has reported its isolation, and has neither reconnected nor
+// restarted since. A restarted controller reports an isolation that persists again.
+func (d *diagnosis) isolated(pod *corev1.Pod) bool {
+	e := d.newest(pod, controllerEventLifetime, oneOf(rules.ReasonIsolated))
+	if e == nil {
+		return false
+	}
+	reconnected := func(r *corev1.Event) bool { return r.InvolvedObject.UID == pod.UID && lastSeen(r).After(lastSeen(e)) }
+	predates := func(c corev1.ContainerStatus) bool {
+		return c.State.Running == nil || !c.State.Running.StartedAt.After(lastSeen(e))
+	}
+	// The restart of only one container, such as a service mesh's proxy, proves nothing.
+	restarted := len(pod.Status.ContainerStatuses) > 0 && !slices.ContainsFunc(pod.Status.ContainerStatuses, predates)
+	return !restarted && !slices.ContainsFunc(d.Reconnections, reconnected)
 }
 
 // controllerLog is the fix for a step of the controller that fails for an unknown reason.

@@ -107,6 +107,7 @@
     NodeRequested: "Guard pod: it asks an [autoscaler](node-pools.md#nodes-for-replicas) for a node."
     DrainWaits: "Guard pod: run `kubectl remora drain-check NODE`."
     ControllerIsolated: "Controller: it cannot reach most node plugins. Check its node's network, and TCP port 9444."
+    ControllerReconnected: "Controller: it reaches the node plugins again after `ControllerIsolated`."
     ZoneLost: "Controller: [a whole zone](gray-failures.md#zones) appears lost. Delete nodes that will not return."
     FailoverSuspended: "Controller: over a third of the nodes appear lost. Delete nodes that will not return."
     GuardMissing: "Node: the node is at its pod limit, so no guard protects its [drain](operations.md#drain-a-node). Move a pod away."

@@ -14,7 +14,13 @@ import (
 //   - The control plane or the whole network has failed. Nothing is failed over or rebuilt.
 //   - This controller is isolated. It draws no conclusion from the missing reports, and hands over its Lease.
 
-// findOutage sets lostZone, suspended and isolated.
+// These are the reasons of the events on a controller's pod that begin and end its isolation.
+const (
+	ReasonIsolated    = "ControllerIsolated"
+	ReasonReconnected = "ControllerReconnected"
+)
+
+// findOutage sets lostZone, suspended, isolated, connected and handOver.
 func (p *pass) findOutage() {
 	type count struct{ nodes, doubtful, stale int }
 	var all count
@@ -56,7 +62,9 @@ func (p *pass) findOutage() {
 	p.suspended, p.isolated = all.stale > 0 && 3*all.doubtful > all.nodes, unreached > reached
 	// Until then, the unreached nodes may be dead ones whose Leases still look current.
 	confirmed := p.isolated && p.lasted(p.doubtfulAfter(), fact{what: "isolated"})
-	lossy := unreached+flaky > reached-flaky && p.lasted(2*p.doubtfulAfter(), fact{what: "lossy"})
+	unreliable := unreached+flaky > reached-flaky
+	lossy := unreliable && p.lasted(2*p.doubtfulAfter(), fact{what: "lossy"})
+	p.connected = reached > 0 && !unreliable && p.lasted(p.doubtfulAfter(), fact{what: "connected"})
 	p.handOver = (confirmed || lossy) && p.hasStandby()
 	switch {
 	case p.Self == nil:
@@ -65,7 +73,7 @@ func (p *pass) findOutage() {
 			"a network or control plane failure, so no pods are failed over and no replicas are replaced. "+
 			"For each node that is permanently gone: kubectl delete node NAME"))
 	case confirmed:
-		p.do(Notify, p.Self, warning("ControllerIsolated", "most node plugins are running, but cannot be reached from "+
+		p.do(Notify, p.Self, warning(ReasonIsolated, "most node plugins are running, but cannot be reached from "+
 			"node %s, so this controller places and moves nothing. Check the network, and TCP port 9444", p.Self.Spec.NodeName))
 	case p.lostZone != "" && zones[p.lostZone].stale > 0:
 		p.do(Notify, p.Self, warning("ZoneLost", "all nodes of zone %s appear lost. Their pods are failed over, but their "+
@@ -83,6 +91,10 @@ func (p *pass) hasStandby() bool {
 
 // ShouldHandOver reports whether the last pass has found this controller isolated, and another one ready.
 func (d *Decider) ShouldHandOver() bool { return d.handOver }
+
+// Connected reports whether this controller has reliably reached the node plugins in its recent
+// passes. A new Decider is neither connected nor isolated.
+func (d *Decider) Connected() bool { return d.connected }
 
 // awaitsZone reports whether a node's replicas are kept until its zone returns.
 func (p *pass) awaitsZone(node string) bool {

@@ -152,16 +152,28 @@ func TestAnIsolatedControllerDecidesNothing(t *testing.T) {
 	require.Equal(t, []string{"ControllerIsolated"}, w.run(time.Hour))
 	require.Empty(t, w.Volumes[1].Status.Nodes)
 	require.False(t, w.decider.ShouldHandOver(), "no other controller runs")
+	require.False(t, w.decider.Connected())
 	w.OwnPods = append(w.OwnPods, own("remora-controller", "n1"))
 	w.run(time.Second)
 	require.True(t, w.decider.ShouldHandOver())
 
 	clear(w.off)
+	w.run(time.Second)
+	require.False(t, w.decider.Connected(), "one successful poll is not enough")
 	w.run(time.Minute)
 	require.False(t, w.decider.ShouldHandOver())
+	require.True(t, w.decider.Connected())
 	for i := range 30 {
 		w.off = map[string]time.Time{fmt.Sprint("n", 1+i%3): w.Now}
 		w.run(time.Second)
 	}
 	require.True(t, w.decider.ShouldHandOver(), "a third of the polls fail")
+	require.False(t, w.decider.Connected())
+
+	w.OwnPods = nil
+	for node := range w.Nodes {
+		w.off[node] = w.Now
+	}
+	w.run(time.Minute)
+	require.False(t, w.decider.Connected(), "no node plugin runs")
 }

@@ -130,10 +130,11 @@ type Decider struct {
 	aborted map[string]time.Time // when a move to each node was aborted
 	rescues map[placeOf]rescue
 
-	evidence map[types.UID]evidence // by pod
-	lastPass time.Time
-	missed   map[string]time.Time // when the report of a live node was last missing
-	handOver bool                 // see ShouldHandOver
+	evidence  map[types.UID]evidence // by pod
+	lastPass  time.Time
+	missed    map[string]time.Time // when the report of a live node was last missing
+	handOver  bool                 // see ShouldHandOver
+	connected bool                 // see Connected
 
 	passes    int
 	histories map[types.UID]*history

@@ -32,7 +32,8 @@ import (
 func readWaiting(ctx context.Context, from *pager, s *rules.State) (*waiting.Objects, error) {
 	o := &waiting.Objects{State: &claims.State{State: s, OwnNamespace: from.system}, Unready: from.unready}
 	for _, read := range []func(context.Context, client.Reader, *waiting.Objects) error{
-		readClaims, readStorageClasses, readVolumeClasses, readSnapshots, readWarnings, readMissingPods,
+		readClaims, readStorageClasses, readVolumeClasses, readSnapshots, readWarnings, readReconnections,
+		readMissingPods,
 	} {
 		if err := read(ctx, from, o); err != nil {
 			return nil, err
@@ -121,6 +122,18 @@ func readWarnings(ctx context.Context, from client.Reader, o *waiting.Objects) e
 	var events corev1.EventList
 	err := from.List(ctx, &events, client.MatchingFields{"type": corev1.EventTypeWarning})
 	o.Warnings = pointers(events.Items)
+	return err
+}
+
+// readReconnections lists the events that end a controller's isolation, unless none was isolated.
+func readReconnections(ctx context.Context, from client.Reader, o *waiting.Objects) error {
+	if !slices.ContainsFunc(o.Warnings, func(e *corev1.Event) bool { return e.Reason == rules.ReasonIsolated }) {
+		return nil
+	}
+	var events corev1.EventList
+	err := from.List(ctx, &events, client.InNamespace(o.OwnNamespace),
+		client.MatchingFields{"reason": rules.ReasonReconnected})
+	o.Reconnections = pointers(events.Items)
 	return err
 }
 
