@@ -118,6 +118,11 @@ func TestPodsOnNodes(t *testing.T) {
 	admitted := func(w *world) (*corev1.Pod, *v1alpha1.VolumeObject) {
 		return w.pod("db"), w.volume("db", "n1", "n2", "n3")
 	}
+	unopened := func(w *world) *corev1.Pod {
+		pod, _ := admitted(w)
+		clear(w.Nodes["n1"].Report.Replicas)
+		return pod
+	}
 	successor := func(w *world, nodes ...string) *v1alpha1.VolumeObject {
 		w.pod("db")
 		o := w.volume("db", nodes...)
@@ -143,7 +148,7 @@ func TestPodsOnNodes(t *testing.T) {
 		when("replica elsewhere", func(w *world) { successor(w, "n2") }, db+".*only replica of Volume data-db is on node n2"),
 		when("owner scheduled again", func(w *world) { w.pod("db"); w.volume("db", "n2") }, db+".*only replica of Volume data-db is on node n2"),
 		when("no key", func(w *world) { admitted(w); clear(w.Keys) }, db+"the encryption key .*fix: restore the Secret"),
-		when("key service", func(w *world) { p, _ := admitted(w); w.warn(p, "KeyUnavailable", "sealed") }, db+"sealed; fix: restore access"),
+		when("key service", func(w *world) { w.warn(unopened(w), "KeyUnavailable", "sealed") }, db+"sealed; fix: restore access"),
 		when("blocked port", func(w *world) { p, _ := admitted(w); w.warn(p, "PeersUnreachable", "") }, db+".*NetworkPolicy"),
 		when("own replica lost", func(w *world) { _, o := admitted(w); o.Status.Members[0].Lost = true; w.down("n2") },
 			db+"Volume data-db has no quorum: .*declared lost.*fix: bring node n2 back"),
@@ -172,6 +177,7 @@ func TestPodsOnNodes(t *testing.T) {
 		when("guest of an owner that fails", func(w *world) {
 			_, o := w.boundClaim()
 			o.Status.Guests = []v1alpha1.Guest{{Pod: "web", UID: "web"}}
+			clear(w.Nodes["n1"].Report.Replicas)
 			w.warn(w.claimPod("old", "www"), health.ReasonRestoreFailed, "no such snapshot")
 			w.claimPod("web", "www")
 		}, "stops pod shop/old: .*no such snapshot", "stops pod shop/web: .*pod old must mount the shared claim www first, but: no such snapshot"),
@@ -180,7 +186,7 @@ func TestPodsOnNodes(t *testing.T) {
 			sidecar(p, starting())
 			o.Status.Phase, o.Status.RestoredFrom = v1alpha1.VolumePending, "@monday"
 		}, "warns pod shop/db: .*being restored from @monday; fix: wait"),
-		when("restore fails", func(w *world) { p, _ := admitted(w); w.warn(p, "RestoreFailed", "no snapshot") }, db+"no snapshot; fix: correct"),
+		when("restore fails", func(w *world) { w.warn(unopened(w), "RestoreFailed", "no snapshot") }, db+"no snapshot; fix: correct"),
 		when("sidecar image", func(w *world) { sidecar(w.pod("db"), waitingFor("ImagePullBackOff")) }, db+"the image remora:1 of its sidecar"),
 		when("sidecar crashes", func(w *world) { sidecar(w.pod("db"), crashed("Error")) }, db+".*exit code 2; fix: .*-c remora --previous"),
 		when("sidecar of a running pod", func(w *world) { sidecar(w.pod("db"), crashed("OOMKilled")).Status.Phase = corev1.PodRunning },

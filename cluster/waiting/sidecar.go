@@ -3,12 +3,15 @@ package waiting
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/finding"
 	"github.com/remora-storage/remora/volume/health"
+	"github.com/remora-storage/remora/volume/report"
 	"github.com/remora-storage/remora/webhook"
 )
 
@@ -48,11 +51,38 @@ func hookOfSidecar(e *corev1.Event) bool {
 
 // sidecarEvent returns the newest error that a pod's sidecar has reported while opening its volumes.
 func (d *diagnosis) sidecarEvent(pod *corev1.Pod) *cause {
-	e := d.newest(pod, nodeEventLifetime,
-		oneOf("KeyUnavailable", "DiskFailed", "DiskDamaged", health.ReasonRestoreFailed, health.ReasonUnreachable))
+	volumes := d.volumesOf(pod)
+	unopened := func(o *v1alpha1.VolumeObject) bool { return d.openReplica(pod, o) == nil }
+	reachesPeers := func(o *v1alpha1.VolumeObject) bool {
+		r := d.openReplica(pod, o)
+		return r != nil && r.State == report.InSync && r.Leader != "" && voters(o) > 1
+	}
+	reasons := []string{"DiskFailed", "DiskDamaged"}
+	// A replica opens only after its key has arrived and its restore has succeeded.
+	if len(volumes) == 0 || slices.ContainsFunc(volumes, unopened) {
+		reasons = append(reasons, "KeyUnavailable", health.ReasonRestoreFailed)
+	}
+	if !slices.ContainsFunc(volumes, reachesPeers) {
+		reasons = append(reasons, health.ReasonUnreachable)
+	}
+	e := d.newest(pod, nodeEventLifetime, oneOf(reasons...))
 	if e != nil && e.Reason == health.ReasonUnreachable {
 		return stops("if a NetworkPolicy selects the pod, add "+health.EgressRule(d.OwnNamespace),
 			"its sidecar cannot reach any keeper")
 	}
 	return fromEvent(e)
+}
+
+// openReplica returns the report of the data replica that a pod's sidecar runs for a Ready volume,
+// or nil.
+func (d *diagnosis) openReplica(pod *corev1.Pod, o *v1alpha1.VolumeObject) *health.Replica {
+	if o.Status.OwnerUID != string(pod.UID) || o.Status.Remote || o.Status.Phase != v1alpha1.VolumeReady {
+		return nil
+	}
+	for _, m := range o.Status.Members {
+		if m.Node == pod.Spec.NodeName && !m.Witness && d.runs(o, m) {
+			return new(d.Replica(o, m))
+		}
+	}
+	return nil
 }

@@ -214,13 +214,7 @@ func (d *diagnosis) noQuorum(o *v1alpha1.VolumeObject, node string) *cause {
 	down := slices.DeleteFunc(d.Diagnoses(o), func(found rules.Diagnosis) bool {
 		return found.Node == node && found.Cause != rules.CauseGivenUp
 	})
-	voters := 0
-	for _, m := range o.Status.Members {
-		if m.Votes() {
-			voters++
-		}
-	}
-	if voters-len(down) > voters/2 {
+	if n := voters(o); n-len(down) > n/2 {
 		return nil
 	}
 	var causes []string
@@ -232,6 +226,20 @@ func (d *diagnosis) noQuorum(o *v1alpha1.VolumeObject, node string) *cause {
 	}
 	return stops(cmp.Or(d.QuorumFix(o), "see docs/operations.md#recover-from-a-lost-quorum"),
 		"Volume %s has no quorum: %s", o.Name, strings.Join(causes, "; "))
+}
+
+func voters(o *v1alpha1.VolumeObject) (n int) {
+	for _, m := range o.Status.Members {
+		if m.Votes() {
+			n++
+		}
+	}
+	return n
+}
+
+// runs reports whether a node's health report shows a member running without an error.
+func (d *diagnosis) runs(o *v1alpha1.VolumeObject, m v1alpha1.Member) bool {
+	return d.Replica(o, m).State != "" && d.Diagnose(o, m).Cause == rules.CauseNone
 }
 
 // notBootstrapped explains a new volume that waits for the controller to choose its nodes, or for their
@@ -264,6 +272,12 @@ func (d *diagnosis) noReplicas(o *v1alpha1.VolumeObject, ofPod string) *cause {
 		if found := d.Diagnose(o, m); found.Cause == rules.CauseDiskMissing && (m.Votes() || m.Node == ofPod) {
 			return stops(found.Fix, "the new Volume %s: %v", o.Name, found)
 		}
+	}
+	lacksReplica := func(node string) bool {
+		return !slices.ContainsFunc(o.Status.Members, func(m v1alpha1.Member) bool { return m.Node == node && d.runs(o, m) })
+	}
+	if len(nodes) > 0 && !slices.ContainsFunc(nodes, lacksReplica) {
+		return nil // every replica that failed has recovered
 	}
 	return fromEvent(d.newest(o, nodeEventLifetime, oneOf("ReplicaFailed"))).prefixed("the new Volume %s: ", o.Name)
 }

@@ -3,8 +3,10 @@ package waiting
 import (
 	"regexp"
 	"strings"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/remora-storage/remora/internal/finding"
@@ -45,9 +47,10 @@ func rejection(e *corev1.Event, system string) *cause {
 }
 
 // workloads reports the workloads whose pods are rejected. A built-in controller retries at intervals of
-// up to 17 minutes, so its event counts for as long as the workload lacks pods.
+// up to 17 minutes, so its event counts for as long as the workload lacks pods and has created none
+// since.
 func (d *diagnosis) workloads() {
-	seen := map[types.UID]bool{}
+	seen, created := map[types.UID]bool{}, d.lastCreations()
 	for _, e := range d.Warnings {
 		of := e.InvolvedObject
 		if seen[of.UID] || !Rejected(e) {
@@ -57,11 +60,23 @@ func (d *diagnosis) workloads() {
 		last := d.events[of.UID][0]
 		missing, builtIn := d.MissingPods[of.UID]
 		current := missing > 0 || !builtIn && !isBuiltIn(of) && d.Now.Sub(lastSeen(last)) <= nodeEventLifetime
-		if current {
+		if current && !created[of.UID].After(lastSeen(last)) {
 			c := rejection(last, d.OwnNamespace).prefixed("cannot create its pods: ")
 			d.report(strings.ToLower(of.Kind)+" "+of.Namespace+"/"+of.Name, c)
 		}
 	}
+}
+
+// lastCreations returns when each workload created its newest injected pod. Other pods prove
+// nothing, because a workload may have several templates, of which only some use Remora.
+func (d *diagnosis) lastCreations() map[types.UID]time.Time {
+	created := map[types.UID]time.Time{}
+	for _, pod := range d.Pods {
+		if owner := metav1.GetControllerOfNoCopy(pod); owner != nil && pod.CreationTimestamp.After(created[owner.UID]) {
+			created[owner.UID] = pod.CreationTimestamp.Time
+		}
+	}
+	return created
 }
 
 // isBuiltIn reports whether Objects.MissingPods covers the kind of a workload.
