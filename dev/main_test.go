@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net/http"
 	"os"
@@ -23,7 +24,7 @@ import (
 )
 
 // TestMain lets the test binary also act as the supervisor ("supervisor DIR READY-FILE MANIFEST
-// BUDGET") and as the sidecars that the supervisor starts.
+// BUDGET"), and as the binary that the supervisor starts as a sidecar and probes for its version.
 func TestMain(m *testing.M) {
 	var err error
 	switch role := append(os.Args, "")[1]; role {
@@ -31,8 +32,15 @@ func TestMain(m *testing.M) {
 		err = supervise(os.Args[2], os.Args[3], os.Args[4], os.Args[5])
 	case "sidecar":
 		err = fakeSidecar(os.Args[2:])
+	case "version":
+		fmt.Println(`{"formats": []}`)
 	default:
-		os.Exit(m.Run())
+		if role == "" || strings.HasPrefix(role, "-") {
+			os.Exit(m.Run())
+		}
+		// m.Run would ignore the arguments, and run all tests again inside the test that passed
+		// them.
+		err = fmt.Errorf("unknown command %q; add it to TestMain", role)
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "error:", err)
@@ -47,6 +55,11 @@ func supervise(dir, ready, manifest, budget string) error {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
+	// A test binary that times out or is killed runs no cleanup, but its end closes standard input.
+	go func() {
+		_, _ = io.Copy(io.Discard, os.Stdin) // an error also means that the test binary is gone
+		stop()
+	}()
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	injected, err := webhook.Inject([]webhook.File{{Name: "test", Data: []byte(manifest)}}, webhook.Options{Mode: webhook.Dev})
 	if err != nil {

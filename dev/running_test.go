@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/sidecar/session/holder"
@@ -75,12 +76,7 @@ func (o *output) String() string {
 	return o.b.String()
 }
 
-func start(t *testing.T, dir, manifest string) *running {
-	t.Helper()
-	return startWithBudget(t, dir, manifest, 0)
-}
-
-func startWithBudget(t *testing.T, dir, manifest string, budget time.Duration) *running {
+func needFUSE(t *testing.T) {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		t.Skip("needs root, to mount FUSE")
@@ -88,24 +84,40 @@ func startWithBudget(t *testing.T, dir, manifest string, budget time.Duration) *
 	if _, err := os.Stat("/dev/fuse"); err != nil {
 		t.Skip("needs /dev/fuse: ", err)
 	}
-	// Remove stale mounts even if the test fails, because they would hang any process that accesses
-	// them.
-	t.Cleanup(func() {
-		_, err := holder.Sweep(dir, slog.New(slog.DiscardHandler))
-		require.True(t, err == nil || errors.Is(err, syscall.ENOTDIR), err)
-	})
+}
+
+func start(t *testing.T, dir, manifest string) *running {
+	t.Helper()
+	return startWithBudget(t, dir, manifest, 0)
+}
+
+func startWithBudget(t *testing.T, dir, manifest string, budget time.Duration) *running {
+	t.Helper()
+	needFUSE(t)
+	checkMountsAtEnd(t, dir)
 	r := &running{t: t, dir: dir, ready: filepath.Join(t.TempDir(), "ready"), out: &output{}}
 	r.cmd = exec.Command("/proc/self/exe", "supervisor", dir, r.ready, manifest, budget.String())
 	r.cmd.Stdout, r.cmd.Stderr = r.out, r.out
 	r.cmd.Env = append(os.Environ(), "GORACE=atexit_sleep_ms=0")
 	r.cmd.WaitDelay = time.Second
+	// The session identifies the supervisor's descendants. It also lets the supervisor survive a
+	// SIGKILL to the test's process group, and unmount.
+	r.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	// The supervisor stops when this pipe closes. Pdeathsig would also stop it when the starting
+	// thread exits.
+	_, err := r.cmd.StdinPipe()
+	require.NoError(t, err)
 	require.NoError(t, r.cmd.Start())
+	// These are two cleanups, so that the checks also run if stop fails.
+	t.Cleanup(func() {
+		assert.Empty(t, killSession(t, r.cmd.Process.Pid), "processes outlived their supervisor")
+		if t.Failed() {
+			t.Log(r.out.String())
+		}
+	})
 	t.Cleanup(func() {
 		if r.cmd.ProcessState == nil {
 			r.stop()
-		}
-		if t.Failed() {
-			t.Log(r.out.String())
 		}
 	})
 	return r

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -33,6 +34,24 @@ func upgradeAll(dir, pod, binary string) (pods []string, err error) {
 	defer cancel()
 	err = Upgrade(ctx, dir, pod, binary, func(pod string, _ time.Duration) { pods = append(pods, pod) })
 	return pods, err
+}
+
+// TestCommandsRunNoTests checks that the test binary does not run the tests again when a supervisor
+// passes it a command. The supervisor would kill it in the middle of the longest tests.
+func TestCommandsRunNoTests(t *testing.T) {
+	t.Parallel()
+	run := func(args ...string) (string, error) {
+		ctx, cancel := context.WithTimeout(t.Context(), helpTimeout)
+		defer cancel()
+		out, err := exec.CommandContext(ctx, "/proc/self/exe", args...).CombinedOutput()
+		return string(out), err
+	}
+	out, err := run("version", "-o", "json")
+	require.NoError(t, err, out)
+	require.JSONEq(t, `{"formats": []}`, out)
+	out, err = run("other")
+	require.Error(t, err)
+	require.Contains(t, out, `unknown command "other"`)
 }
 
 func TestUpgrade(t *testing.T) {
