@@ -23,7 +23,7 @@ ALSO ?=
 # tests are not skipped.
 PKG ?= ./...
 RUN ?=
-# Flags for `make bench`; see docs/benchmarks.md.
+# Flags for `make bench`; see docs/reference/benchmarks.md.
 BENCH ?=
 # How many times `make storm` kills the sidecar.
 KILLS ?= 200

@@ -98,7 +98,7 @@ func (j job) advise(fs fileSystem, err error) error {
 		return err
 	}
 	return fmt.Errorf("the %s file system is corrupt and was neither mounted nor reformatted; fix: if the volume's "+
-		"state stays Damaged, see `remora check` and docs/block.md, then run `%s %s` and restart the pod: %w",
+		"state stays Damaged, see `remora check` and docs/use/block.md, then run `%s %s` and restart the pod: %w",
 		fs.name, fs.repair, filepath.Join(BackingDir(j.Target), meta.DiskName), err)
 }
 

@@ -59,7 +59,7 @@ func bucketNotes(v *status.Volume) (notes []string) {
 		notes = append(notes, fmt.Sprint("gaps in the shipped log: ", l.Gaps, "; see remora snapshot list"))
 	}
 	if l.Superseded {
-		notes = append(notes, "SUPERSEDED: writes fail, because another site was promoted; see docs/standby.md")
+		notes = append(notes, "SUPERSEDED: writes fail, because another site was promoted; see docs/backup/standby.md")
 	} else if l.Error != "" && v.BucketOutage == nil {
 		notes = append(notes, "log shipping fails: "+l.Error)
 	}

@@ -28,7 +28,7 @@ func (s *supervisor) checkDiskFormat(ctx context.Context, binary string, at plac
 			return nil
 		}
 		return fmt.Errorf("opens only disk format 1, but %s has format 2; "+
-			"convert the replicas back first (docs/upgrade.md#disk-format-2)", replica)
+			"convert the replicas back first (docs/operate/upgrade.md#disk-format-2)", replica)
 	}
 	return nil
 }

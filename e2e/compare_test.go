@@ -12,7 +12,7 @@ import (
 
 // TestLikeExt4 checks that several hundred system calls have the same results on a volume as on
 // ext4: errors, modes, timestamps, content and holes. The intended differences, listed in
-// docs/semantics.md, are not compared.
+// docs/use/semantics.md, are not compared.
 func TestLikeExt4(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()

@@ -11,7 +11,7 @@ import (
 )
 
 // needKernel skips the test if the kernel is older than the given version (see
-// docs/install.md).
+// docs/start/install.md).
 func needKernel(t *testing.T, major, minor int) {
 	t.Helper()
 	var name unix.Utsname

@@ -180,11 +180,11 @@ func TestSpansOfReplicas(t *testing.T) {
 	frozenPeers(t, i)
 }
 
-// requireMetricsDocumented checks that docs/metrics.md lists every metric of a sidecar with a
+// requireMetricsDocumented checks that docs/reference/metrics.md lists every metric of a sidecar with a
 // replicated volume, with the correct type and labels.
 func requireMetricsDocumented(t *testing.T, i *instance) {
 	t.Helper()
-	page, err := os.ReadFile("../docs/metrics.md")
+	page, err := os.ReadFile("../docs/reference/metrics.md")
 	require.NoError(t, err)
 	rows := map[string][]string{} // type and labels, by metric name
 	for _, m := range regexp.MustCompile("(?m)^\\| `(\\w+)` \\| (\\w+) \\| ([^|]*) \\|").FindAllStringSubmatch(string(page), -1) {

@@ -17,7 +17,7 @@ import (
 )
 
 // These flags scale the real-world workloads. `make realwork` runs them at full size (see
-// docs/testing.md), and `make test` runs a small subset.
+// docs/develop/testing.md), and `make test` runs a small subset.
 var (
 	linuxSource = flag.String("linux", "",
 		"path of a Linux source tarball for TestTrees; the default is part of the Go source")

@@ -167,7 +167,7 @@ func TestCorruptionCausesNoCrashLoop(t *testing.T) {
 	mount := i.mount("db-0")
 	i.program("", nil, "sh", "-c", `head -c 2000000 /dev/urandom >"$0"/file; sync "$0"/file`, mount).run(time.Minute)
 	// Add a second journal batch. Corruption in the last batch is indistinguishable from a torn
-	// write (see docs/semantics.md), and on a busy machine the whole first file can be a single
+	// write (see docs/use/semantics.md), and on a busy machine the whole first file can be a single
 	// batch.
 	i.program("", nil, "sh", "-c", `echo more >"$0"/more; sync "$0"/more`, mount).run(time.Minute)
 	pid := i.served("db-0", 0)

@@ -1,5 +1,5 @@
 # A build machine whose work directory is a block volume: ext4 on a disk that Remora serves.
-# See docs/block.md.
+# See docs/use/block.md.
 #
 #     make dev F=examples/block.yaml     # mounted at .remora-dev/pods/build-0/data
 #     kubectl apply -f examples/block.yaml

@@ -1,5 +1,5 @@
 # Migrates the PostgreSQL of statefulset.yaml from PersistentVolumeClaims to Remora, with its data.
-# See docs/migrating.md.
+# See docs/use/migrating.md.
 #
 # The claims are not changed, neither in volumeClaimTemplates nor on disk. The Remora volume has a
 # different name, and an init container copies the claim's data into it. The copy runs once per pod,

@@ -1,5 +1,5 @@
-# Snapshots every volume of the class, in all namespaces, each night. See docs/scheduled-backups.md.
-# It uses the local bucket. For an object store, see docs/snapshots.md.
+# Snapshots every volume of the class, in all namespaces, each night. See docs/backup/scheduled-backups.md.
+# It uses the local bucket. For an object store, see docs/backup/snapshots.md.
 apiVersion: remora.dev/v1alpha1
 kind: VolumeClass
 metadata: {name: nightly}

@@ -1,4 +1,4 @@
-# A VolumeSnapshot, a restore and a clone of the claim data-db-0 (docs/restore-and-clone.md#restore-or-clone). The first two need
+# A VolumeSnapshot, a restore and a clone of the claim data-db-0 (docs/backup/restore-and-clone.md#restore-or-clone). The first two need
 # a bucket in the VolumeClass named default.
 apiVersion: snapshot.storage.k8s.io/v1
 kind: VolumeSnapshot

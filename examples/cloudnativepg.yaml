@@ -1,4 +1,4 @@
-# A CloudNativePG cluster with its data and its WAL on Remora (docs/persistent-volume-claims.md). Install the
+# A CloudNativePG cluster with its data and its WAL on Remora (docs/use/persistent-volume-claims.md). Install the
 # operator first, and label the namespace remora.dev/injection=enabled.
 apiVersion: postgresql.cnpg.io/v1
 kind: Cluster

@@ -1,5 +1,5 @@
 # A 10 GiB volume whose replicas each keep 64 MiB on local disk. The rest is evicted to the bucket.
-# In a cluster, add spec.bucket to the class; see docs/cold-data.md.
+# In a cluster, add spec.bucket to the class; see docs/backup/cold-data.md.
 #     make dev F=examples/cold-data.yaml
 apiVersion: remora.dev/v1alpha1
 kind: VolumeClass

@@ -1,4 +1,4 @@
-# A KubeVirt machine that can migrate live. This has not been run; see docs/virtual-machines.md.
+# A KubeVirt machine that can migrate live. This has not been run; see docs/use/virtual-machines.md.
 # Upload an image to its disk with: virtctl image-upload dv vm-root --no-create --force-bind --image-path IMAGE
 apiVersion: cdi.kubevirt.io/v1beta1
 kind: StorageProfile

@@ -1,5 +1,5 @@
 # A volume whose log is shipped to the bucket, so that it can be restored to any point in time.
-# See docs/snapshots.md.
+# See docs/backup/snapshots.md.
 #     make dev F=examples/point-in-time.yaml
 apiVersion: remora.dev/v1alpha1
 kind: VolumeClass

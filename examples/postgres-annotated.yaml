@@ -1,4 +1,4 @@
-# The database of postgres.yaml, with annotations instead of a claim (docs/quickstart.md). Pod
+# The database of postgres.yaml, with annotations instead of a claim (docs/start/quickstart.md). Pod
 # annotated-0 gets the Volume data-annotated-0.
 apiVersion: apps/v1
 kind: StatefulSet

@@ -1,4 +1,4 @@
-# The PostgreSQL database of docs/quickstart.md. Only storageClassName is specific to Remora. The
+# The PostgreSQL database of docs/start/quickstart.md. Only storageClassName is specific to Remora. The
 # server accepts connections only on a socket inside its container.
 apiVersion: apps/v1
 kind: StatefulSet

@@ -1,4 +1,4 @@
-# A pod that gets a claim as the block device /dev/data. See docs/raw-devices.md.
+# A pod that gets a claim as the block device /dev/data. See docs/use/raw-devices.md.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:

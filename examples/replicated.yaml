@@ -1,4 +1,4 @@
-# A database with three replicas of its volume, on three nodes. See docs/replication.md.
+# A database with three replicas of its volume, on three nodes. See docs/operate/replication.md.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:

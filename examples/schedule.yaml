@@ -1,7 +1,7 @@
-# Snapshots all volumes of the pods labeled app=db together, every minute. See docs/snapshots.md.
+# Snapshots all volumes of the pods labeled app=db together, every minute. See docs/backup/snapshots.md.
 #     make dev F="examples/statefulset.yaml examples/schedule.yaml"
 #     bin/remora snapshot group list
-# In a cluster, the volumes' class must have a bucket. See docs/snapshots.md.
+# In a cluster, the volumes' class must have a bucket. See docs/backup/snapshots.md.
 apiVersion: remora.dev/v1alpha1
 kind: SnapshotSchedule
 metadata: {name: db}

@@ -1,4 +1,4 @@
-# Three pods on any nodes write to one volume (docs/shared-volumes.md).
+# Three pods on any nodes write to one volume (docs/use/shared-volumes.md).
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata: {name: media}

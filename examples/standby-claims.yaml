@@ -1,5 +1,5 @@
 # Standbys for the claims of a database in another cluster. Apply this in a namespace of the same name,
-# before the workload. See docs/standby.md. Both clusters need these classes, with your bucket:
+# before the workload. See docs/backup/standby.md. Both clusters need these classes, with your bucket:
 #
 #   apiVersion: remora.dev/v1alpha1
 #   kind: VolumeClass

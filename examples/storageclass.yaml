@@ -1,4 +1,4 @@
-# A StatefulSet that uses Remora through a claim (docs/persistent-volume-claims.md). Its namespace needs the
+# A StatefulSet that uses Remora through a claim (docs/use/persistent-volume-claims.md). Its namespace needs the
 # label remora.dev/injection=enabled. Only storageClassName is specific to Remora.
 apiVersion: apps/v1
 kind: StatefulSet

@@ -1,5 +1,5 @@
 # A namespace with budgets, and a class with I/O limits that only this namespace may use.
-# docs/tenants.md describes the settings.
+# docs/operate/tenants.md describes the settings.
 apiVersion: v1
 kind: Namespace
 metadata:

@@ -1,4 +1,4 @@
-# Records a web request, its SQL statement and the resulting fsyncs as one trace (docs/tracing.md).
+# Records a web request, its SQL statement and the resulting fsyncs as one trace (docs/operate/tracing.md).
 #   pip install opentelemetry-sdk opentelemetry-exporter-otlp-proto-http
 #   python3 examples/traceparent.py .remora-dev/pods/db-0/data/visits.db & curl -X POST localhost:8000
 import contextlib, http.server, os, sqlite3, sys

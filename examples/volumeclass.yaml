@@ -1,5 +1,5 @@
 # A VolumeClass holds the administrator's settings for volumes and the limits for users' choices.
-# Every field of spec is optional. docs/volume-classes.md describes the fields.
+# Every field of spec is optional. docs/use/volume-classes.md describes the fields.
 apiVersion: remora.dev/v1alpha1
 kind: VolumeClass
 metadata:

@@ -1,5 +1,5 @@
 # A class whose two replicas are on worker nodes, and whose witness is on a control plane node. See
-# docs/placement.md.
+# docs/operate/placement.md.
 apiVersion: remora.dev/v1alpha1
 kind: VolumeClass
 metadata:

@@ -1,4 +1,4 @@
-# A database with two replicas of its volume and a witness, on three nodes. See docs/replication.md.
+# A database with two replicas of its volume and a witness, on three nodes. See docs/operate/replication.md.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:

@@ -1,4 +1,4 @@
-# The VolumeGroupSnapshotClass for Remora's claims (docs/snapshots.md#volumegroupsnapshots). It is not part of the
+# The VolumeGroupSnapshotClass for Remora's claims (docs/backup/snapshots.md#volumegroupsnapshots). It is not part of the
 # installation, because it needs the group CRDs of Kubernetes' snapshot-controller.
 apiVersion: groupsnapshot.storage.k8s.io/v1
 kind: VolumeGroupSnapshotClass

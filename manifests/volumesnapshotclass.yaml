@@ -1,4 +1,4 @@
-# The VolumeSnapshotClass for Remora's claims (docs/snapshots.md#volumesnapshots). It is not part of the installation,
+# The VolumeSnapshotClass for Remora's claims (docs/backup/snapshots.md#volumesnapshots). It is not part of the installation,
 # because it needs the CRDs of Kubernetes' snapshot-controller.
 apiVersion: snapshot.storage.k8s.io/v1
 kind: VolumeSnapshotClass

@@ -18,7 +18,7 @@ import (
 )
 
 // Metrics returns the collectors that Run registers in addition to those of package telemetry. They
-// can only be described, not collected; docs/metrics.md is generated from the descriptions.
+// can only be described, not collected; docs/reference/metrics.md is generated from the descriptions.
 func Metrics() []prometheus.Collector {
 	return []prometheus.Collector{(*disks.Set)(nil), (*host.Reporter)(nil), spaceMetrics{}, usageMetrics{}, newBlockMetrics(nil),
 		limitMetrics{}, blockedMetrics{}, disks.NewSyncHistogram(), (*transport.Transport)(nil), remote.NewMetrics()}

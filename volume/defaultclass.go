@@ -7,7 +7,7 @@ const (
 	WhyImplicitSingleReplica = "VolumeClass default does not set spec.replicas, so new volumes that name no class " +
 		"get one replica instead of three, and are lost with their disk"
 	FixImplicitSingleReplica = "set spec.replicas in the class to 3, or to 1 if that is intended; for existing " +
-		"volumes, see docs/replication.md#number-of-replicas"
+		"volumes, see docs/operate/replication.md#number-of-replicas"
 )
 
 // ImplicitSingleReplica reports whether the VolumeClass objects, by name, take replication away from the

@@ -86,7 +86,7 @@ func singleReplicaWarnings(t corev1.PodTemplateSpec, s spec.Spec, m Mode) []stri
 	}
 	return []string{"the only replica of " + strings.Join(singleReplicaVolumes(s, m), ", ") + " is on the pod's node: " +
 		"autoscalers are asked to keep that node, but an upgrade that replaces nodes deletes the data " +
-		"(docs/components.md#webhook)"}
+		"(docs/reference/components.md#webhook)"}
 }
 
 // Warnings returns the warnings for the author of the workload.

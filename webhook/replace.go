@@ -65,7 +65,7 @@ func (c *checker) nameConflict(key string, v spec.Volume, source string) {
 		c.bad(key, v.Name, "is listed as a Remora volume, but the pod has a "+source+" volume with this name",
 			"an emptyDir, or an annotation that lets Remora replace the volume",
 			fmt.Sprintf("add the annotation %s: %s; the Remora volume starts empty and the data in the %s is not touched "+
-				"(docs/migrating.md shows how to copy it)", annotation, source, source))
+				"(docs/use/migrating.md shows how to copy it)", annotation, source, source))
 	case v.Replaces != source:
 		c.bad(annotation, v.Replaces, "does not match the pod's volume, which is of type "+source, source, "use "+spec.Quote(source))
 	}
@@ -292,7 +292,7 @@ func templateNotRemovable(name, set, namespace string) spec.Problem {
 		What:    "cannot be removed from an existing StatefulSet, whose pods require the claim",
 		Allowed: "a newly created StatefulSet",
 		Fix: "kubectl delete statefulset " + set + namespace + " --cascade=orphan, which keeps its pods and claims, " +
-			"then apply it again; the volumes start empty (docs/migrating.md shows how to copy the data)"}
+			"then apply it again; the volumes start empty (docs/use/migrating.md shows how to copy the data)"}
 }
 
 // templates removes the volumeClaimTemplates that Remora volumes replace, and restores previously

@@ -196,5 +196,5 @@ func fromWarnings(s spec.Spec) []string {
 		return nil
 	}
 	return []string{"with @latest, the volumes " + strings.Join(latest, ", ") + " may be restored to different " +
-		"points in time; fix: if they must be consistent, give all of them the same time or snapshot (docs/restore-and-clone.md)"}
+		"points in time; fix: if they must be consistent, give all of them the same time or snapshot (docs/backup/restore-and-clone.md)"}
 }

@@ -41,4 +41,4 @@ jobs:
           prerelease=false
           if [[ $VERSION == *-* ]]; then prerelease=true; fi
           gh release create "$VERSION" bin/release/* --verify-tag --prerelease=$prerelease --title "Remora $VERSION" \
-            --notes "Read docs/upgrade.md of this version before you upgrade."
+            --notes "Read docs/operate/upgrade.md of this version before you upgrade."

@@ -26,7 +26,7 @@ type metrics struct {
 	restarts    prometheus.Counter
 }
 
-// Metrics returns the keeper's own metrics, from which docs/metrics.md is generated.
+// Metrics returns the keeper's own metrics, from which docs/reference/metrics.md is generated.
 func Metrics() *prometheus.Registry { return newMetrics().registry }
 
 func newMetrics() metrics {

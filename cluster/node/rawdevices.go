@@ -35,7 +35,7 @@ func (n *node) watchDevices(p *pod) {
 		} else if holders := block.Holders(m.Target()); len(holders) > 0 {
 			n.events.podEvent(p.id, true, "DeviceHeld", fmt.Sprintf("node %s has activated %s on the device of volume %s, "+
 				"and may corrupt its content; fix: deactivate them, and make the node's LVM and mdadm ignore loop devices "+
-				"(docs/raw-devices.md#prepare-the-nodes)", n.cfg.Node, strings.Join(holders, ", "), volume))
+				"(docs/use/raw-devices.md#prepare-the-nodes)", n.cfg.Node, strings.Join(holders, ", "), volume))
 		}
 	}
 }

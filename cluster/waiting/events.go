@@ -82,13 +82,13 @@ func fixOf(event string) string {
 	case "DiskMissing":
 		return "mount the node's original disk again, or delete this pod so that it can start on another node"
 	case "KeyUnavailable":
-		return "restore access to the key service (docs/security.md#during-an-outage)"
+		return "restore access to the key service (docs/operate/security.md#during-an-outage)"
 	case "RestoreFailed", "CloneFailed":
-		return "correct the error; the attempt is repeated automatically (docs/troubleshooting.md#a-snapshot-or-restore-fails)"
+		return "correct the error; the attempt is repeated automatically (docs/operate/troubleshooting.md#a-snapshot-or-restore-fails)"
 	case "DiskFailed", "DiskDamaged":
-		return "see docs/troubleshooting.md#a-block-volume-fails"
+		return "see docs/operate/troubleshooting.md#a-block-volume-fails"
 	case "ReplicaFailed":
-		return "check the disk of the node that the message names (docs/offline-tools.md#check-a-disk)"
+		return "check the disk of the node that the message names (docs/backup/offline-tools.md#check-a-disk)"
 	}
-	return "correct what the message names; see " + event + " in docs/troubleshooting.md#event-reasons"
+	return "correct what the message names; see " + event + " in docs/operate/troubleshooting.md#event-reasons"
 }

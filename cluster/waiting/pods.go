@@ -167,7 +167,7 @@ func (d *diagnosis) noPlugin(pod *corev1.Pod) *cause {
 	case !d.isReady(plugin):
 		return stops(describe, "the node plugin on %s is not ready", node)
 	case !d.registered(node, spec.Domain) || len(d.claimsOf(pod)) > 0 && !d.registered(node, pvc.Driver):
-		return stops("set the Helm value kubeletDir to the kubelet's root directory (docs/install.md#kubernetes-distributions), "+
+		return stops("set the Helm value kubeletDir to the kubelet's root directory (docs/start/install.md#kubernetes-distributions), "+
 			"or finish the upgrade of the plugin", "the node plugin on %s is not registered with the kubelet", node)
 	}
 	return nil

@@ -224,7 +224,7 @@ func (d *diagnosis) noQuorum(o *v1alpha1.VolumeObject, node string) *cause {
 	if d.Unconfirmed(o) {
 		return warns(d.QuorumFix(o), "Volume %s may have no quorum: %s", o.Name, strings.Join(causes, "; "))
 	}
-	return stops(cmp.Or(d.QuorumFix(o), "see docs/operations.md#recover-from-a-lost-quorum"),
+	return stops(cmp.Or(d.QuorumFix(o), "see docs/operate/operations.md#recover-from-a-lost-quorum"),
 		"Volume %s has no quorum: %s", o.Name, strings.Join(causes, "; "))
 }
 

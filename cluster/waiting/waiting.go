@@ -219,10 +219,10 @@ func (d *diagnosis) noController() *cause {
 	case slices.ContainsFunc(d.own[controller], works):
 		return nil
 	case d.isReady(controller):
-		return stops("allow TCP port 9444 from the controller's pods to the node plugins (docs/replication.md#network)",
+		return stops("allow TCP port 9444 from the controller's pods to the node plugins (docs/operate/replication.md#network)",
 			"no controller reaches most of the node plugins")
 	case len(d.own[controller]) == 0:
-		return stops("install Remora again, or scale up the Deployment remora-controller (docs/install.md)",
+		return stops("install Remora again, or scale up the Deployment remora-controller (docs/start/install.md)",
 			"Remora's controller is not running")
 	}
 	return stops("see why: kubectl -n "+d.OwnNamespace+" describe pods -l "+labelName+"=remora-controller",

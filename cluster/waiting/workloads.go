@@ -30,7 +30,7 @@ func rejection(e *corev1.Event, system string) *cause {
 		return nil
 	}
 	if m := denied.FindStringSubmatch(e.Message); m != nil {
-		return fromMessage(finding.Stops, "Remora rejects them: "+m[1], "correct the pod template; see docs/annotations.md")
+		return fromMessage(finding.Stops, "Remora rejects them: "+m[1], "correct the pod template; see docs/use/annotations.md")
 	}
 	if text := unreachable.FindString(e.Message); text != "" {
 		return stops("see why: kubectl -n "+system+" describe pods -l "+labelName+"=remora-webhook; "+
@@ -41,7 +41,7 @@ func rejection(e *corev1.Event, system string) *cause {
 			"the sidecar lacks resources that a quota requires: %s", text)
 	}
 	if text := podSecurity.FindString(e.Message); text != "" {
-		return stops("use the node plugin, or allow privileged pods in the namespace (docs/privileged.md)", "the sidecar %s", text)
+		return stops("use the node plugin, or allow privileged pods in the namespace (docs/operate/privileged.md)", "the sidecar %s", text)
 	}
 	return nil
 }

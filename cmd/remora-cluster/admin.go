@@ -111,7 +111,7 @@ func evacuateCommand() *cobra.Command {
 func claimCommand() *cobra.Command {
 	c := &cobra.Command{Use: "claim VOLUME [CLAIM]", Args: cobra.RangeArgs(1, 2),
 		Short: "Bind an existing Volume to a new PersistentVolumeClaim, without copying data",
-		Long: `Bind an existing Volume to a new PersistentVolumeClaim, without copying data (docs/persistent-volume-claims.md). The
+		Long: `Bind an existing Volume to a new PersistentVolumeClaim, without copying data (docs/use/persistent-volume-claims.md). The
 Volume may be annotated, retained or undeleted. CLAIM defaults to the Volume's last claim, or else to
 its name, which is the name that a StatefulSet's volumeClaimTemplate uses. A running pod keeps the
 volume; later pods must mount the claim.`,

@@ -28,10 +28,10 @@ func controllerCommand() *cobra.Command {
 		Use:   "controller",
 		Short: "Run the controller, which places replicas and moves pods off lost nodes",
 		Long: `Run the controller. It places replicas on nodes, moves pods off lost nodes, replaces replicas that
-stay unavailable, blocks unsafe drains and cleans up deleted volumes (docs/replication.md). It is not in
+stay unavailable, blocks unsafe drains and cleans up deleted volumes (docs/operate/replication.md). It is not in
 the I/O path. The Deployment remora-controller runs this command.
 
-The standard OTEL_* variables configure the export of traces and metrics (docs/tracing.md).`,
+The standard OTEL_* variables configure the export of traces and metrics (docs/operate/tracing.md).`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			logger, err := logging.Logger()
@@ -61,7 +61,7 @@ The standard OTEL_* variables configure the export of traces and metrics (docs/t
 	f.DurationVar(&cfg.GarbageAfter, "garbage-after", cfg.GarbageAfter,
 		"how long to keep the data of a removed replica; it is deleted only if all other replicas are in sync")
 	f.Var(&cfg.Rebalance, "rebalance", "which healthy replicas to move: off; pressure, to relieve disks that are over 85% "+
-		"full and to restore zone spread, selectors and tags; or even, to also even out the disks (docs/placement.md)")
+		"full and to restore zone spread, selectors and tags; or even, to also even out the disks (docs/operate/placement.md)")
 	f.BoolVar(&cfg.RequestNodes, "request-nodes", cfg.RequestNodes,
 		"create a pending pod if no node can take a replica, so that an autoscaler adds one")
 	f.StringVar(&cfg.SidecarImage, "sidecar-image", os.Getenv("SIDECAR_IMAGE"),
@@ -71,7 +71,7 @@ The standard OTEL_* variables configure the export of traces and metrics (docs/t
 		"least time between two snapshots of a SnapshotSchedule; more frequent schedules are slowed down")
 	f.IntVar(&cfg.Schedules.PerNamespace, "max-schedules", 50, "number of SnapshotSchedules that run in a namespace; 0 means no limit")
 	f.BoolVar(&cfg.PublicMetrics, "public-tenant-metrics", false,
-		"serve the metrics that name namespaces without a bearer token (docs/metrics.md)")
+		"serve the metrics that name namespaces without a bearer token (docs/reference/metrics.md)")
 	addMaxLimitFlags(c, &cfg.MaxLimits)
 	addBudgetFlags(c, &cfg.Budgets)
 	addKeyServiceFlags(c, &cfg.KeyService)

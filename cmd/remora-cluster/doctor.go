@@ -20,7 +20,7 @@ func doctorCommand() *cobra.Command {
 
 With --bundle, the command also writes an archive for a bug report: objects, events, reports, Remora's
 logs and slow traces. It omits Secrets, keys, the environments, commands and logs of applications, and
-the names of files (docs/troubleshooting.md#report-a-bug). With --namespace, it has only the pods, claims
+the names of files (docs/operate/troubleshooting.md#report-a-bug). With --namespace, it has only the pods, claims
 and volumes of that namespace, and Remora's own pods.`,
 		Example: "  kubectl remora doctor\n  kubectl remora doctor --bundle remora.tar.gz -n shop"}
 	bundle := c.Flags().String("bundle", "", "also write an archive for a bug report to `FILE`, such as remora.tar.gz")

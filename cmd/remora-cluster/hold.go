@@ -32,7 +32,7 @@ func holdCommand() *cobra.Command {
 
 It creates the pod's FUSE mounts under --root, keeps their descriptors open across sidecar restarts,
 claims the pod's Volume objects, and provides the sidecar with disk directories and keys. On SIGTERM,
-it unmounts everything. See docs/privileged.md for requirements and limitations.
+it unmounts everything. See docs/operate/privileged.md for requirements and limitations.
 
 The command receives the sidecar's arguments and ignores flags that are not listed here.`,
 		Args:               cobra.ArbitraryArgs,

@@ -22,7 +22,7 @@ func migrateCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "migrate CLAIM (--to CLASS | --cancel | --rollback PV)",
 		Short: "Move an unused claim to another StorageClass, and keep its name",
-		Long: `Move a PersistentVolumeClaim to another StorageClass, from or to Remora (docs/migrating.md).
+		Long: `Move a PersistentVolumeClaim to another StorageClass, from or to Remora (docs/use/migrating.md).
 
 Stop the pods that use the claim first. The command copies the data to a new volume, compares the two,
 and recreates the claim under its name. No pod can start on the claim meanwhile. The source is mounted

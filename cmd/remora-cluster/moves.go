@@ -15,7 +15,7 @@ import (
 
 func moveCommand() *cobra.Command {
 	c := &cobra.Command{Use: "move VOLUME --from NODE --to NODE[:DISK]", Short: "Move one replica of a volume to another node or disk",
-		Long: `Move one replica of a volume to another node or disk, while the volume is in use (docs/placement.md). The old
+		Long: `Move one replica of a volume to another node or disk, while the volume is in use (docs/operate/placement.md). The old
 replica leaves only after the new one is complete. DISK is the path of one of the node's disks.`,
 		Example: "  kubectl remora move -n shop data-db-0 --from n2 --to n4 --wait 1h\n" +
 			"  kubectl remora move -n shop data-db-0 --from n3 --to n3:/mnt/nvme1"}
@@ -34,7 +34,7 @@ replica leaves only after the new one is complete. DISK is the path of one of th
 func rebalanceCommand() *cobra.Command {
 	c := &cobra.Command{Use: "rebalance", Args: cobra.NoArgs, Short: "Show or make the moves that rebalance the replicas",
 		Long: `Show or make the moves that restore zone spread, selectors and tags, and that balance the disks, in all
-namespaces (docs/placement.md). The controller makes the moves of its own policy without this command.`,
+namespaces (docs/operate/placement.md). The controller makes the moves of its own policy without this command.`,
 		Example: "  kubectl remora rebalance --dry-run\n  kubectl remora rebalance --policy even"}
 	var policy placement.Policy
 	c.Flags().Var(&policy, "policy", "pressure or even (default: the controller's, or pressure if that is off)")

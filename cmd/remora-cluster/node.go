@@ -37,9 +37,9 @@ The plugin creates the FUSE mounts for the pods of one node, keeps their descrip
 sidecar restarts, and assigns disk directories. Mounts stay in place when the plugin exits.
 
 It requires root, and the host's --kubelet-dir mounted with Bidirectional propagation. See
-docs/install.md#requirements for the other requirements.
+docs/start/install.md#requirements for the other requirements.
 
-The standard OTEL_* variables configure the export of traces and metrics (docs/tracing.md).`,
+The standard OTEL_* variables configure the export of traces and metrics (docs/operate/tracing.md).`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			logger, err := logging.Logger()
@@ -90,7 +90,7 @@ The standard OTEL_* variables configure the export of traces and metrics (docs/t
 	f.DurationVar(&cfg.Registration, "registration", 0,
 		"how long to keep running if the kubelet does not register the driver (default 5m)")
 	f.BoolVar(&cfg.NoBlockVolumes, "no-block-volumes", false,
-		"reject block volumes and raw devices, for which this node's kernel reads a disk served by a tenant's sidecar (docs/block.md)")
+		"reject block volumes and raw devices, for which this node's kernel reads a disk served by a tenant's sidecar (docs/use/block.md)")
 	if ip := os.Getenv("POD_IP"); ip != "" {
 		cluster.Address = net.JoinHostPort(ip, strconv.Itoa(health.Port))
 	}
@@ -100,13 +100,13 @@ The standard OTEL_* variables configure the export of traces and metrics (docs/t
 	f.StringVar(&cluster.KeyCache, "key-cache", "/run/remora",
 		"in-memory directory that caches volume keys and bucket settings for API server outages")
 	f.StringArrayVar(&cfg.Disks, "disk", nil, "`PATH[:TAG,...]` at which a disk for new replicas is mounted, with tags "+
-		"that classes can select (repeatable; default: --root; see docs/disks.md)")
+		"that classes can select (repeatable; default: --root; see docs/operate/disks.md)")
 	f.Float64Var(&cfg.Overcommit, "overcommit", 0,
 		"limit the total size of the replicas on a disk to `RATIO` times its size (default: no limit)")
 	f.IntVar(&cfg.DiskShare, "disk-share", 100, "`PERCENT` of each disk that one namespace may fill")
 	f.Var(sizeFlag{&cluster.BackgroundRate}, "background-rate", "bytes per second for all rebuilds, scrubs and uploads on the node")
 	f.Var(&cluster.DiskFormat, "disk-format", "format to which replicas on this node are converted while in use: "+
-		"2, or 1 to keep or restore the ability to roll back (docs/upgrade.md)")
+		"2, or 1 to keep or restore the ability to roll back (docs/operate/upgrade.md)")
 	f.DurationVar(&cluster.SyncTarget, "sync-latency-target", 10*time.Millisecond,
 		"sync latency above which heavy tenants are slowed to a fair share of a disk; 0 turns fair shares off")
 	f.Func("min-fair-share", "`RATE` in bytes per second below which fair shares slow no tenant (default 16Mi)",

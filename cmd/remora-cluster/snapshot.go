@@ -36,7 +36,7 @@ func snapshotCreateCommand() *cobra.Command {
 	var wait time.Duration
 	help := snapshotcli.Help{
 		Long: `Snapshot one or more volumes at the same point in time, and upload the snapshots to the bucket of
-the volumes' class (docs/snapshots.md).
+the volumes' class (docs/backup/snapshots.md).
 
 With -l or --volume, the argument is the snapshot's name. Otherwise it is a Volume or a claim.
 
@@ -90,7 +90,7 @@ administrator's permissions.`,
 func snapshotCoverageCommand() *cobra.Command {
 	c := &cobra.Command{Use: "coverage", Args: cobra.NoArgs, Short: "List the volumes that have no snapshot, or an overdue one",
 		Long: `List the volumes that have no stored snapshot, or whose scheduled snapshot is overdue, with the reason
-(docs/snapshots.md). It covers all namespaces, unless you name one. Volumes that have no data of their
+(docs/backup/snapshots.md). It covers all namespaces, unless you name one. Volumes that have no data of their
 own, such as claims that were never mounted and standbys, are not counted.`,
 		Example: "  kubectl remora snapshot coverage\n  kubectl remora snapshot coverage -n shop --all -o json"}
 	everywhere := c.Flags().BoolP("all-namespaces", "A", false, "check all namespaces, which is the default without -n")
@@ -168,7 +168,7 @@ func restoreCommand() *cobra.Command {
 	var r admin.RestoreRequest
 	help := snapshotcli.Help{
 		Long: `Create a PersistentVolumeClaim that is restored from a snapshot of a Volume or claim
-(docs/restore-and-clone.md). Without @, or with @latest, the newest state in the bucket is restored.
+(docs/backup/restore-and-clone.md). Without @, or with @latest, the newest state in the bucket is restored.
 
 The data is restored when the first pod mounts the new claim, so keep the snapshot until then. An
 existing claim is never changed.`,

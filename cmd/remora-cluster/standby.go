@@ -20,7 +20,7 @@ func standbyCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "standby",
 		Short: "Show, promote and demote claims that exist in two clusters",
-		Long: `A standby claim follows a claim of another cluster through their bucket (docs/standby.md). Only the
+		Long: `A standby claim follows a claim of another cluster through their bucket (docs/backup/standby.md). Only the
 active site can use it. Promotion is never automatic.`,
 		Example: "  kubectl remora standby status -n shop",
 		Args:    cobra.NoArgs,

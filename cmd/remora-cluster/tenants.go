@@ -32,7 +32,7 @@ func (f sizeFlag) Set(text string) (err error) {
 
 func addBudgetFlags(c *cobra.Command, b *node.Budgets) {
 	c.Flags().Var(sizeFlag{&b.Volumes}, "namespace-budget", "limit on the total size of a namespace's volumes, unless "+
-		"it has the annotation "+v1alpha1.AnnotationBudget+"; the node plugin and the controller need the same value (docs/tenants.md)")
+		"it has the annotation "+v1alpha1.AnnotationBudget+"; the node plugin and the controller need the same value (docs/operate/tenants.md)")
 	c.Flags().Var(sizeFlag{&b.MaxSize}, "max-volume-size", "limit on the size of a volume of any class; the node plugin "+
 		"and the controller need the same value")
 }
@@ -40,7 +40,7 @@ func addBudgetFlags(c *cobra.Command, b *node.Budgets) {
 func addKeyServiceFlags(c *cobra.Command, k *node.KeyService) {
 	f := c.Flags()
 	f.StringVar(&k.Address, "key-service-address", "", "`URL` of an OpenBao or Vault server that wraps volume keys; "+
-		"the node plugin and the controller need the same --key-service flags (docs/security.md#key-service)")
+		"the node plugin and the controller need the same --key-service flags (docs/operate/security.md#key-service)")
 	f.StringVar(&k.Namespace, "key-service-namespace", "", "the server's namespace that contains the key and the role, as `PATH`, "+
 		"such as admin")
 	f.StringVar(&k.Key, "key-service-key", "transit/remora", "transit key as `MOUNT/NAME`; none unwraps all volume keys")

@@ -34,7 +34,7 @@ func webhookCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "webhook",
 		Short: "Run the admission webhook, which injects sidecars into pods",
-		Long: `Run the admission webhook (docs/components.md#webhook). The Deployment remora-webhook runs this command.
+		Long: `Run the admission webhook (docs/reference/components.md#webhook). The Deployment remora-webhook runs this command.
 
 In namespaces labeled remora.dev/injection=enabled, the webhook adds the sidecar to annotated pods
 when they are created, exactly as "remora inject" would. It rejects pods and workloads with invalid
@@ -82,7 +82,7 @@ Paths: ` + strings.Join([]string{admission.PathMesh, admission.PathMutatePods, a
 	f := c.Flags()
 	f.StringVar(&mode, "mode", string(webhook.Node), "component that creates the mounts: "+string(webhook.Node)+
 		" (the node plugin) or "+string(webhook.Privileged)+" (each sidecar, in namespaces labeled "+
-		webhook.LabelPrivileged+"="+webhook.PrivilegedAllowed+"; see docs/privileged.md)")
+		webhook.LabelPrivileged+"="+webhook.PrivilegedAllowed+"; see docs/operate/privileged.md)")
 	f.StringVar(&cfg.Inject.Root, "root", webhook.DefaultRoot,
 		"in privileged mode, the directory on each node that holds the disk directories")
 	f.StringVar(&cfg.Inject.KubeletDir, "kubelet-dir", "", "in privileged mode, the kubelet's root directory; lets containers "+
@@ -100,11 +100,11 @@ Paths: ` + strings.Join([]string{admission.PathMesh, admission.PathMutatePods, a
 	f.StringVar(&cfg.Inject.OTLPEndpoint, "otlp-endpoint", "", "URL to which sidecars send traces (default: none are sent)")
 	f.StringArrayVar(&cfg.Inject.OTLPVariables, "otlp-variable", nil, "OpenTelemetry variable `NAME=VALUE` for "+
 		"sidecars, such as OTEL_EXPORTER_OTLP_HEADERS=x-tenant=1 (repeatable; certificate files are read by the "+
-		"webhook; see docs/tracing.md)")
+		"webhook; see docs/operate/tracing.md)")
 	f.BoolVar(&inherit, "otlp-inherit", false, "pass the webhook's own OTEL_* variables, except the trace endpoint, "+
 		"to sidecars; unlike with --otlp-variable, invalid values are logged and ignored")
 	f.StringVar(&cfg.Inject.Revision, "revision", "",
-		"revision name of this injector if there are several, such as a canary; see docs/components.md#webhook")
+		"revision name of this injector if there are several, such as a canary; see docs/reference/components.md#webhook")
 	f.StringVar(&cfg.Listen, "listen", ":9443", "address of the admission server (TLS)")
 	f.StringVar(&cfg.TLSDir, "tls-dir", "", "directory that contains tls.crt and tls.key, such as a cert-manager Secret")
 	f.BoolVar(&selfSigned, "self-signed", false,

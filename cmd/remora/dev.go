@@ -69,11 +69,11 @@ Ctrl-C unmounts the volumes and exits. The data stays in DIR and is used again a
 	f.IntVar(&cfg.Nodes, "nodes", 0,
 		"simulate `N` nodes (default: one per pod, and at least as many as a volume has replicas)")
 	f.StringVar(&cfg.OTLP, "otlp-endpoint", "", "send traces to `URL`: http://HOST:4318, grpc://HOST:4317 or "+
-		"file:PATH (default: from OTEL_EXPORTER_OTLP_ENDPOINT and related variables, see docs/tracing.md; "+
+		"file:PATH (default: from OTEL_EXPORTER_OTLP_ENDPOINT and related variables, see docs/operate/tracing.md; "+
 		"otherwise DIR/traces/<pod>.jsonl)")
 	f.StringVar(&bucketURL, "bucket", "", "`URL` of the S3 bucket: https://HOST/BUCKET, "+
 		"http://HOST:PORT/BUCKET/PREFIX, s3://BUCKET or gs://BUCKET; credentials come from the AWS_* variables, "+
-		"or from the cloud if the URL ends in ?identity=aws or ?identity=gcp (docs/bucket.md)")
+		"or from the cloud if the URL ends in ?identity=aws or ?identity=gcp (docs/backup/bucket.md)")
 	f.BoolVar(&cfg.AllowHooks, "allow-hooks", false, "allow SnapshotSchedule hooks to run on this machine as root")
 	f.DurationVar(&cfg.HangBudget, "hang-budget", 30*time.Second, "abort a mount that no sidecar has served for "+
 		"`DURATION`, so that applications get errors instead of hanging; 0 disables this")

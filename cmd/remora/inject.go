@@ -59,7 +59,7 @@ nothing is written.`,
 	f.StringVar(&cfg.OTLPEndpoint, "otlp-endpoint", "", "URL to which sidecars send traces (default: none are sent)")
 	f.StringArrayVar(&cfg.OTLPVariables, "otlp-variable", nil, "OpenTelemetry variable `NAME=VALUE` for sidecars, "+
 		"such as OTEL_EXPORTER_OTLP_HEADERS=x-tenant=1 (repeatable; certificate files are read by this command; "+
-		"see docs/tracing.md)")
+		"see docs/operate/tracing.md)")
 	f.StringVar(&cfg.Revision, "revision", "", "revision name of the injector; same as the webhook's --revision")
 	return c
 }

@@ -27,11 +27,11 @@ func keeperCommand() *cobra.Command {
 		Use:   "keeper",
 		Short: "Run the keeper, which serves a node's replicas of pods on other nodes",
 		Long: `Run the keeper, which serves the replicas on this node whose pods run elsewhere. It starts one
-process per namespace (docs/replication.md). The DaemonSet remora-keeper runs this command.
+process per namespace (docs/operate/replication.md). The DaemonSet remora-keeper runs this command.
 
 On SIGTERM, the keeper delays its shutdown until all volumes in use keep quorum without it.
 
-The standard OTEL_* variables configure the export of traces and metrics (docs/tracing.md).`,
+The standard OTEL_* variables configure the export of traces and metrics (docs/operate/tracing.md).`,
 		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			logger, err := logging.Logger()
@@ -59,7 +59,7 @@ The standard OTEL_* variables configure the export of traces and metrics (docs/t
 	f.DurationVar(&cfg.LeaveWait, "leave-wait", 5*time.Minute,
 		"maximum time to delay shutdown while volumes need this keeper for quorum")
 	f.BoolVar(&cfg.PublicMetrics, "public-tenant-metrics", false,
-		"serve the metrics of all namespaces without a bearer token (docs/metrics.md)")
+		"serve the metrics of all namespaces without a bearer token (docs/reference/metrics.md)")
 	logging.Add(c, telemetry.LogJSON)
 	return c
 }

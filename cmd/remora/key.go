@@ -36,7 +36,7 @@ func keyNewCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "new FILE",
 		Short: "Create a recovery key",
-		Long: `Create a recovery key pair, write the private key to FILE, and print the public key (docs/security.md#the-recovery-key).
+		Long: `Create a recovery key pair, write the private key to FILE, and print the public key (docs/operate/security.md#the-recovery-key).
 
 Put the public key into spec.bucket.recoveryKey of a VolumeClass. Keep FILE outside the cluster and
 the bucket: anyone who has FILE and the bucket can restore every volume of that class.`,

@@ -59,7 +59,7 @@ func sidecarCommand() *cobra.Command {
 		Long: `Run the sidecar, which serves the volumes of one pod. The webhook or "remora inject" sets its arguments
 and environment (POD_NAME, POD_NAMESPACE, POD_UID, NODE_NAME).
 
-These standard OpenTelemetry variables configure the export of traces and metrics (docs/tracing.md):
+These standard OpenTelemetry variables configure the export of traces and metrics (docs/operate/tracing.md):
 
 ` + variables(),
 		Args: noArgs,
@@ -139,10 +139,10 @@ These standard OpenTelemetry variables configure the export of traces and metric
 	f.StringVar(&cfg.Holder, "holder", "", "socket of the holder, which keeps the mounts open: unix:PATH")
 	f.StringVar(&cfg.Listen, "listen", "", "address on which to serve /readyz, /status and /metrics: unix:PATH or HOST:PORT")
 	f.StringVar(&bucketURL, "bucket", "",
-		"`URL` of the bucket for snapshots; credentials come from the AWS_* variables (docs/bucket.md)")
+		"`URL` of the bucket for snapshots; credentials come from the AWS_* variables (docs/backup/bucket.md)")
 	cfg.DiskFormat = diskdir.NewestFormat
 	f.Var(&cfg.DiskFormat, "disk-format", "in dev mode, the format to which replicas are converted while in use: "+
-		"2, or 1 to keep or restore the ability to roll back (docs/upgrade.md)")
+		"2, or 1 to keep or restore the ability to roll back (docs/operate/upgrade.md)")
 	f.BoolVar(&cfg.NoResend, "no-resend", false, "behave as on a kernel without FUSE_NOTIFY_RESEND (before 6.9)")
 	inlineBytes, _ := strconv.ParseInt(inlineManifestBytes, 10, 64) // 0 if unset
 	f.Int64Var(&cfg.InlineManifestBytes, "inline-manifest-bytes", inlineBytes, "size above which a manifest is paged; 0 means 32 MiB")

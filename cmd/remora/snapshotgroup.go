@@ -57,7 +57,7 @@ func (g *groupFlags) createCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "create NAME",
 		Short: "Snapshot one or more volumes at the same point in time",
-		Long: `Snapshot one or more volumes at the same point in time, and upload the snapshots (docs/snapshots.md).
+		Long: `Snapshot one or more volumes at the same point in time, and upload the snapshots (docs/backup/snapshots.md).
 
 Writes pause until every volume has frozen its state. Hooks run on this machine, once per pod, in
 DIR/pods/POD and with POD_NAME set. If a --before hook fails, no snapshot is taken. Ctrl-C cancels

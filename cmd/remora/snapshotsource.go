@@ -35,7 +35,7 @@ func (o *sourceFlags) bucketFlags(cmd *cobra.Command, dir string) {
 	f := cmd.Flags()
 	f.StringVar(&o.dir, "dir", defaultDir, dir)
 	f.StringVar(&o.bucket, "bucket", "",
-		"`URL` of the bucket, see docs/bucket.md (default: the bucket of the remora dev running on --dir)")
+		"`URL` of the bucket, see docs/backup/bucket.md (default: the bucket of the remora dev running on --dir)")
 }
 
 func (o *sourceFlags) flags(cmd *cobra.Command, dir string) {

@@ -11,7 +11,7 @@ import (
 	"github.com/remora-storage/remora/dev"
 )
 
-var errDiffer = errors.New("the replicas differ, or some did not respond; see the output above and docs/replication.md")
+var errDiffer = errors.New("the replicas differ, or some did not respond; see the output above and docs/operate/replication.md")
 
 func verifyCommand() *cobra.Command {
 	var dir, output string

@@ -37,7 +37,7 @@ func explanations() []explanation {
 		{fs: "xfs", check: re(`symlink/target/4095 bytes`), expectation: re(`.*`),
 			reason: "XFS limits symlink targets to 1023 bytes"},
 		{fs: FSRemora, check: re(`times/success/read(link)?/.*`), expectation: re(`lstat from/file atime is updated`),
-			reason: "Remora does not update atime on reads (docs/semantics.md)"},
+			reason: "Remora does not update atime on reads (docs/use/semantics.md)"},
 		{fs: FSRemora, callers: "named", check: re(`chmod/set-id/.* 6767 by 65533:65533,65534`), expectation: re(`f?l?stat.* mode 2767`),
 			reason: "set-group-ID has no effect without group execute permission; " +
 				"FUSE passes only the caller's primary group"},

@@ -103,7 +103,7 @@ func (e *exerciser) write(f *openFile, o operation) error {
 }
 
 // clearTail zeroes what mapped has stored past the end of the file. A direct write to a later page would turn
-// those bytes into content, as docs/semantics.md describes.
+// those bytes into content, as docs/use/semantics.md describes.
 func (f *openFile) clearTail() error {
 	from, size := f.dirtyTail-pageSize, f.model.Size
 	if size <= from || size >= f.dirtyTail { // the file ends in another page by now

@@ -14,17 +14,17 @@ var (
 	quotedName = regexp.MustCompile("`(\\w+)`")
 )
 
-// TestReasonsPage checks that the tables in docs/troubleshooting.md list exactly the reasons of the
+// TestReasonsPage checks that the tables in docs/operate/troubleshooting.md list exactly the reasons of the
 // events and conditions in the source.
 func TestReasonsPage(t *testing.T) {
 	s, err := read("../..")
 	require.NoError(t, err)
 	reported := list{}
 	s.reasons(reported)
-	page, err := os.ReadFile("../../docs/troubleshooting.md")
+	page, err := os.ReadFile("../../docs/operate/troubleshooting.md")
 	require.NoError(t, err)
 	_, tables, found := strings.Cut(string(page), "\n## Event reasons\n")
-	require.True(t, found, "docs/troubleshooting.md has no section Event reasons")
+	require.True(t, found, "docs/operate/troubleshooting.md has no section Event reasons")
 	tables, _, _ = strings.Cut(tables, "\n## ")
 
 	documented := map[string]bool{}
@@ -35,12 +35,12 @@ func TestReasonsPage(t *testing.T) {
 	}
 	for reason := range reported {
 		if !documented[reason] {
-			t.Errorf("docs/troubleshooting.md lacks the %s; describe it in hack/docgen/reasons.yaml, and run go generate ./hack/docgen", reason)
+			t.Errorf("docs/operate/troubleshooting.md lacks the %s; describe it in hack/docgen/reasons.yaml, and run go generate ./hack/docgen", reason)
 		}
 	}
 	for reason := range documented {
 		if reported[reason] == "" {
-			t.Errorf("docs/troubleshooting.md lists the %s, which no code reports", reason)
+			t.Errorf("docs/operate/troubleshooting.md lists the %s, which no code reports", reason)
 		}
 	}
 }

@@ -148,7 +148,7 @@ func TestFailedDisk(t *testing.T) {
 	s.requireSameReplicas("data-db-0")
 }
 
-// TestRemoveDisk follows docs/disks.md to move all replicas off a disk that was mounted before Remora
+// TestRemoveDisk follows docs/operate/disks.md to move all replicas off a disk that was mounted before Remora
 // started.
 func TestRemoveDisk(t *testing.T) {
 	admin := newFaultySpace(t)

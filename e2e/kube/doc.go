@@ -7,7 +7,7 @@
 //
 // `make e2e` runs the tests on the cluster of `make cluster`. If KUBECONFIG is set, they run on
 // that cluster, whose nodes must already have the images (see
-// docs/testing.md#the-test-cluster).
+// docs/develop/testing.md#the-test-cluster).
 //
 //	go test -tags kube ./e2e/kube -v -run TestStatefulSet
 package kube

@@ -24,7 +24,7 @@ import (
 	"github.com/remora-storage/remora/volume"
 )
 
-// guardChanged is the one error after which docs/operations.md says to repeat a drain. The API server
+// guardChanged is the one error after which docs/operate/operations.md says to repeat a drain. The API server
 // returns it if the controller withdraws its consent during the eviction of a guard.
 const guardChanged = `Operation cannot be fulfilled on Pod "remora-guard-`
 

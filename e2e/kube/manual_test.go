@@ -17,7 +17,7 @@ import (
 	"github.com/remora-storage/remora/e2e/internal/procedure"
 )
 
-// operator runs the commands of docs/upgrade.md and docs/operations.md in a shell, with the test's
+// operator runs the commands of docs/operate/upgrade.md and docs/operate/operations.md in a shell, with the test's
 // namespace as the current one. TestProceduresAreTested checks that the tests name every command.
 type operator struct {
 	*space

@@ -30,7 +30,7 @@ import (
 // sites is one namespace in two clusters that share a bucket: east is the usual test cluster, and west has its
 // own control plane and one node. Both have the StatefulSet db, with its data and its WAL on two claims.
 type sites struct {
-	*operator  // runs the commands of docs/standby.md
+	*operator  // runs the commands of docs/backup/standby.md
 	east, west *site
 	backup     *backup
 }

@@ -25,7 +25,7 @@ var (
 	standbyFor  = flag.Duration("standby-for", 3*time.Minute, "duration of TestStandbyLag")
 )
 
-// TestManualStandby follows docs/standby.md with PostgreSQL and a warm standby.
+// TestManualStandby follows docs/backup/standby.md with PostgreSQL and a warm standby.
 func TestManualStandby(t *testing.T) {
 	s := newSites(t, "replicas: 3, standby: {warm: true}", 2)
 	s.east.writeRandom("db-0", "/data/incompressible", 64) // a full transfer would exceed every limit below

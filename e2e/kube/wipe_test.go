@@ -22,7 +22,7 @@ import (
 	"github.com/remora-storage/remora/e2e/internal/procedure"
 )
 
-// TestWipedBucket follows docs/bucket-recovery.md. With the cluster's credentials, it overwrites or
+// TestWipedBucket follows docs/backup/bucket-recovery.md. With the cluster's credentials, it overwrites or
 // deletes every object of a versioned bucket. PostgreSQL with cold data must then return in a second
 // cluster, from only the bucket and the recovery key, and also in the first.
 func TestWipedBucket(t *testing.T) {

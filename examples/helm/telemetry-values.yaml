@@ -1,4 +1,4 @@
-# Helm values that send traces and metrics to an OpenTelemetry Collector (docs/tracing.md).
+# Helm values that send traces and metrics to an OpenTelemetry Collector (docs/operate/tracing.md).
 otlpEndpoint: http://collector.observability:4318
 otelEnv:
   OTEL_METRICS_EXPORTER: otlp

@@ -3,30 +3,30 @@
   keys:
     injection:
       kind: label
-      text: '`enabled` [opts the namespace in](../components.md#which-pods-are-injected).'
+      text: '`enabled` [opts the namespace in](components.md#which-pods-are-injected).'
     privileged:
       kind: label
-      text: '`allowed` permits sidecars in [privileged mode](../privileged.md).'
+      text: '`allowed` permits sidecars in [privileged mode](../operate/privileged.md).'
     revision:
       kind: label
-      text: 'Selects a [second webhook](../components.md#webhook), such as `canary`. Also on pods and workloads.'
+      text: 'Selects a [second webhook](components.md#webhook), such as `canary`. Also on pods and workloads.'
       unlisted: true
     metrics:
       kind: label
-      text: '`allowed` lets the namespace''s pods scrape Remora through its [NetworkPolicy](../replication.md#network).'
+      text: '`allowed` lets the namespace''s pods scrape Remora through its [NetworkPolicy](../operate/replication.md#network).'
       unlisted: true
     budget:
       kind: annotation
-      text: 'The [total size](../tenants.md) of the namespace''s volumes.'
+      text: 'The [total size](../operate/tenants.md) of the namespace''s volumes.'
     bucket-budget:
       kind: annotation
-      text: 'What the namespace [may store](../tenants.md) in each bucket.'
+      text: 'What the namespace [may store](../operate/tenants.md) in each bucket.'
     clone-to:
       kind: annotation
-      text: 'The namespaces that may [clone its claims and restore its VolumeSnapshots](../restore-and-clone.md#copy-to-another-namespace).'
+      text: 'The namespaces that may [clone its claims and restore its VolumeSnapshots](../backup/restore-and-clone.md#copy-to-another-namespace).'
     hand-over-to:
       kind: annotation
-      text: 'The namespaces that may [import its volumes](../restore-and-clone.md#the-data-mover).'
+      text: 'The namespaces that may [import its volumes](../backup/restore-and-clone.md#the-data-mover).'
     adopt:
       kind: annotation
       text: 'The Volumes that nodes may recreate from the data of an earlier namespace with this name. Set it with `kubectl remora adopt`.'
@@ -37,33 +37,33 @@
   keys:
     volumes:
       kind: annotation
-      text: 'The pod''s [annotated volumes](../annotations.md). That page also lists the keys `VOLUME.remora.dev/...`.'
+      text: 'The pod''s [annotated volumes](../use/annotations.md). That page also lists the keys `VOLUME.remora.dev/...`.'
     inject:
       kind: annotation or label
       text: '`"false"` opts the pod out. As a label, it also bypasses the webhook.'
     port:
       kind: annotation
-      text: 'The [sidecar''s port](../components.md#the-sidecars-port).'
+      text: 'The [sidecar''s port](components.md#the-sidecars-port).'
 - title: On claims
   keys:
     trace:
       kind: annotation
-      text: 'The volume''s [sampling rule](../tracing.md#sampling).'
+      text: 'The volume''s [sampling rule](../operate/tracing.md#sampling).'
     from:
       kind: annotation
-      text: 'The snapshot or time from which a new claim is [restored](../restore-and-clone.md#restore-a-volume).'
+      text: 'The snapshot or time from which a new claim is [restored](../backup/restore-and-clone.md#restore-a-volume).'
     accept-data-loss:
       kind: annotation
       text: '`"true"` completes that restore despite missing or corrupt objects.'
     source-namespace:
       kind: annotation
-      text: 'The [namespace of the claim''s `dataSource`](../restore-and-clone.md#copy-to-another-namespace).'
+      text: 'The [namespace of the claim''s `dataSource`](../backup/restore-and-clone.md#copy-to-another-namespace).'
     standby-of:
       kind: annotation
-      text: 'The claim or volume ID in another cluster that a new claim follows as a [standby](../standby.md).'
+      text: 'The claim or volume ID in another cluster that a new claim follows as a [standby](../backup/standby.md).'
     revert:
       kind: annotation
-      text: 'Requests a [revert](../revert.md). Also on Volumes.'
+      text: 'Requests a [revert](../backup/revert.md). Also on Volumes.'
     revert-with:
       kind: annotation
       text: 'Further claims or Volumes that are reverted together with this one.'
@@ -74,16 +74,16 @@
       text: 'Each new value requests a comparison of the replicas, as `kubectl remora verify` does. A value that starts with `scrub` also reads all content.'
     move:
       kind: annotation
-      text: '`FROM TO` or `FROM TO:DISK` [moves a replica](../placement.md#move-a-replica).'
+      text: '`FROM TO` or `FROM TO:DISK` [moves a replica](../operate/placement.md#move-a-replica).'
     standby:
       kind: annotation
-      text: 'Requests a promotion or a demotion of a [standby](../standby.md).'
+      text: 'Requests a promotion or a demotion of a [standby](../backup/standby.md).'
     accept-loss:
       kind: annotation
-      text: 'Continues from one replica after a [lost quorum](../operations.md#recover-from-a-lost-quorum), which loses data. Set it with `kubectl remora accept-loss`.'
+      text: 'Continues from one replica after a [lost quorum](../operate/operations.md#recover-from-a-lost-quorum), which loses data. Set it with `kubectl remora accept-loss`.'
     delete-replica:
       kind: label
-      text: 'The ID of the replica that the node must [delete](../disks.md#delete-a-single-replica-volume).'
+      text: 'The ID of the replica that the node must [delete](../operate/disks.md#delete-a-single-replica-volume).'
 - title: On other objects
   keys:
     evacuate:
@@ -144,7 +144,7 @@
       text: 'The object was created for a snapshot that was found in the bucket.'
     released-members:
       kind: annotation of a Snapshot
-      text: 'The members of a [group](../snapshots.md#volumegroupsnapshots) whose contents were deleted with the policy `Delete`.'
+      text: 'The members of a [group](../backup/snapshots.md#volumegroupsnapshots) whose contents were deleted with the policy `Delete`.'
     may-go:
       kind: label of a guard pod
       text: 'The pod may be evicted, so its node may be drained.'
@@ -171,11 +171,11 @@
       text: 'The ConfigMap asks the controller for the snapshots of a deleted namespace.'
     selftest:
       kind: label of a namespace
-      text: 'The namespace belongs to a [self-test](../selftest.md).'
+      text: 'The namespace belongs to a [self-test](../start/selftest.md).'
       unlisted: true
     migration:
       kind: label and annotation
-      text: 'The ID of a [migration](../migrating.md) on its PersistentVolume, claims and pods, and its state on the PersistentVolume.'
+      text: 'The ID of a [migration](../use/migrating.md) on its PersistentVolume, claims and pods, and its state on the PersistentVolume.'
 # The names of event sources, and labels that exist only in the controller's cache.
 - keys:
     node: {}

@@ -1,9 +1,9 @@
 // Command docgen generates the manual's reference tables:
 //
-//   - docs/metrics.md, from the metrics that Remora's binaries register with Prometheus
-//   - the event reasons in docs/troubleshooting.md, from the source code and reasons.yaml
-//   - docs/defaults.md, from the binaries' flags and the chart's values.yaml
-//   - the table in docs/volume-operations.md, from package volume
+//   - docs/reference/metrics.md, from the metrics that Remora's binaries register with Prometheus
+//   - the event reasons in docs/operate/troubleshooting.md, from the source code and reasons.yaml
+//   - docs/reference/defaults.md, from the binaries' flags and the chart's values.yaml
+//   - the table in docs/operate/volume-operations.md, from package volume
 //   - docs/reference/resources.md, from the CRDs
 //   - docs/reference/labels-and-annotations.md, from the source code and keys.yaml
 //   - docs/reference/commands.md, from the binaries' help
@@ -57,10 +57,10 @@ func run(args []string) error {
 		rewrite(filepath.Join(root, "docs/reference/resources.md"), from.render),
 		rewrite(filepath.Join(root, "docs/reference/labels-and-annotations.md"), from.render),
 		rewrite(filepath.Join(root, "docs/reference/commands.md"), from.render),
-		rewrite(filepath.Join(root, "docs/metrics.md"), func(page string) (string, error) { return renderTables(page, metrics) }),
-		rewrite(filepath.Join(root, "docs/troubleshooting.md"), from.render),
-		rewrite(filepath.Join(root, "docs/volume-operations.md"), from.render),
-		rewrite(filepath.Join(root, "docs/defaults.md"), from.render))
+		rewrite(filepath.Join(root, "docs/reference/metrics.md"), func(page string) (string, error) { return renderTables(page, metrics) }),
+		rewrite(filepath.Join(root, "docs/operate/troubleshooting.md"), from.render),
+		rewrite(filepath.Join(root, "docs/operate/volume-operations.md"), from.render),
+		rewrite(filepath.Join(root, "docs/reference/defaults.md"), from.render))
 }
 
 // rewrite replaces a page by the result of render, unless render fails.

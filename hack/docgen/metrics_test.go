@@ -7,17 +7,17 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestMetricsPage checks that docs/metrics.md lists the registered metrics with their current help
+// TestMetricsPage checks that docs/reference/metrics.md lists the registered metrics with their current help
 // texts.
 func TestMetricsPage(t *testing.T) {
-	page, err := os.ReadFile("../../docs/metrics.md")
+	page, err := os.ReadFile("../../docs/reference/metrics.md")
 	require.NoError(t, err)
 	all, err := registered()
 	require.NoError(t, err)
 	require.Equal(t, metric{"histogram", "volume, op", "Time from reading a FUSE request to sending its response."}, all["remora_fuse_request_duration_seconds"])
 	text, err := renderTables(string(page), all)
 	require.NoError(t, err)
-	require.Equal(t, text, string(page), "docs/metrics.md is out of date; run go generate ./hack/docgen")
+	require.Equal(t, text, string(page), "docs/reference/metrics.md is out of date; run go generate ./hack/docgen")
 }
 
 func TestRenderTables(t *testing.T) {

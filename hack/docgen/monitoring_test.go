@@ -33,7 +33,7 @@ func TestAlerts(t *testing.T) {
 		}
 	}
 	require.NoError(t, json.Unmarshal(rule.Spec, &spec))
-	cases, page := read(t, "testdata/alerts.yaml"), read(t, "../../docs/metrics.md")
+	cases, page := read(t, "testdata/alerts.yaml"), read(t, "../../docs/reference/metrics.md")
 	for _, group := range spec.Groups {
 		for _, r := range group.Rules {
 			requireExported(t, r.Expr+" "+r.Annotations.Summary)

@@ -1,21 +1,21 @@
 # What each reason of an event or condition means. `go generate ./hack/docgen` takes the reasons from the
 # source code, fails unless this file describes exactly those, and writes the tables in
-# docs/troubleshooting.md. A key is one reason, or several separated by commas. Links are relative to docs.
+# docs/operate/troubleshooting.md. A key is one reason, or several separated by commas. Links are relative to that page.
 
 - title: Pod events
   reasons:
     BudgetExceeded, BudgetInvalid: The volume does not fit the namespace's [budget](tenants.md#budgets), or that annotation is invalid.
     ColdReadFailed: See [cold data](#cold-data-is-unreadable).
-    DeviceHeld: The node has [activated the content](raw-devices.md#prepare-the-nodes) of a raw device.
-    DeviceLost: A raw device has [failed for good](raw-devices.md#a-lost-device).
+    DeviceHeld: The node has [activated the content](../use/raw-devices.md#prepare-the-nodes) of a raw device.
+    DeviceLost: A raw device has [failed for good](../use/raw-devices.md#a-lost-device).
     DiskDamaged, DiskFailed: See [A block volume fails](#a-block-volume-fails).
     DiskMissing: The node's data disk is unmounted or was replaced. Mount it.
     DiskNearlyFull: Writes get `ENOSPC`. Free space on the node.
-    DiskNoDirtyLimit: Dirty pages of a [block volume](block.md#memory) cannot be limited on this node.
+    DiskNoDirtyLimit: Dirty pages of a [block volume](../use/block.md#memory) cannot be limited on this node.
     DiskNotGrown: Online growth failed. Restart the pod.
-    DiskUnfit: The data directory is not on a persistent [local disk](install.md#disk).
+    DiskUnfit: The data directory is not on a persistent [local disk](../start/install.md#disk).
     FUSETimeout: Set the sysctl `fs.fuse.max_request_timeout=0`.
-    KernelTooOld: Upgrade the [kernel](install.md#kernel).
+    KernelTooOld: Upgrade the [kernel](../start/install.md#kernel).
     KeyUnavailable: The [key service](security.md#during-an-outage) is down, sealed or misconfigured.
     KubeletApart: Remora and the kubelet see different directories. The message says which to share.
     NoSuitableDisk: No [disk](disks.md) of the node has the class's tags and enough uncommitted space.
@@ -30,35 +30,35 @@
     PodReplaced: The pod had a claim but no sidecar, or had lost a raw device, so it was deleted to be recreated.
     RestoreFailed: See [A snapshot or restore fails](#a-snapshot-or-restore-fails).
     RestoreSkipped: "`from` was ignored because the volume exists."
-    RestoredWithDataLoss: "[Some data](restore-and-clone.md#missing-or-corrupt-objects) could not be restored."
-    RestoredWithoutData: A [backup tool](restore-and-clone.md#velero) restored the workload, but not its data. The pod waits instead of starting empty.
-    SettingNotApplied: A setting is [not in effect](volume-classes.md#settings-that-are-not-in-effect). The message gives the cause and the fix.
-    TooManyClients: The shared volume is at its [limit](shared-volumes.md#limits) of pods.
+    RestoredWithDataLoss: "[Some data](../backup/restore-and-clone.md#missing-or-corrupt-objects) could not be restored."
+    RestoredWithoutData: A [backup tool](../backup/restore-and-clone.md#velero) restored the workload, but not its data. The pod waits instead of starting empty.
+    SettingNotApplied: A setting is [not in effect](../use/volume-classes.md#settings-that-are-not-in-effect). The message gives the cause and the fix.
+    TooManyClients: The shared volume is at its [limit](../use/shared-volumes.md#limits) of pods.
     VolumeAborted, VolumeMountedAnew: See [I/O errors](#applications-get-io-errors).
-    VolumeReadOnly: The claim is [ReadOnlyMany](persistent-volume-claims.md#readers-on-any-node), so writes fail. Mount it with `readOnly`.
-    VolumeBusy: Like a Multi-Attach error of other drivers. Another pod uses the volume, and this pod [cannot share it](persistent-volume-claims.md#share-a-claim). Wait, or delete that pod.
+    VolumeReadOnly: The claim is [ReadOnlyMany](../use/persistent-volume-claims.md#readers-on-any-node), so writes fail. Mount it with `readOnly`.
+    VolumeBusy: Like a Multi-Attach error of other drivers. Another pod uses the volume, and this pod [cannot share it](../use/persistent-volume-claims.md#share-a-claim). Wait, or delete that pod.
     FSGroupNotApplied: Another pod was using the claim when this pod started, so the files keep their group. Stop all pods of the claim, and start this one first.
-    SELinuxLevelDiffers: The pods of a shared claim have different [SELinux levels](install.md#selinux), so the first loses access to the volume.
+    SELinuxLevelDiffers: The pods of a shared claim have different [SELinux levels](../start/install.md#selinux), so the first loses access to the volume.
     ReplicaMoving: The replica on the pod's node is finishing a [move to another disk](placement.md#move-a-replica). Wait.
     VolumeClassDiffers: The class annotation differs from the Volume's `spec.class`. Patch the Volume.
     VolumeElsewhere: The only replica is on another node. When that node is available, delete the pod.
-    VolumeFenced: Another pod took over the volume, or this pod lost its locks on a [shared volume](shared-volumes.md#failures). Delete this pod.
-    VolumeMissing: The Volume of a claim was deleted. [Recover it](persistent-volume-claims.md#delete-and-recover), or delete the claim.
+    VolumeFenced: Another pod took over the volume, or this pod lost its locks on a [shared volume](../use/shared-volumes.md#failures). Delete this pod.
+    VolumeMissing: The Volume of a claim was deleted. [Recover it](../use/persistent-volume-claims.md#delete-and-recover), or delete the claim.
     VolumeRefused: The request conflicts with the class, the Volume or another user of the claim. Follow the message.
-    VolumeRemote: The pod has a [remote mount](remote-mounts.md). As a warning, it means that the disk of the pod's replica has failed.
+    VolumeRemote: The pod has a [remote mount](../use/remote-mounts.md). As a warning, it means that the disk of the pod's replica has failed.
     VolumeUnlimited: "Without project quotas, an `engine: local` volume can exceed its size."
     Injected, Skipped, SidecarUpgraded, VolumeCreated, VolumeRestored, VolumeTakenOver: Informational.
 
 - title: Claim events
   reasons:
-    AwaitingPopulator: The claim's `dataSourceRef` needs a [volume populator](persistent-volume-claims.md#volume-populators). If nothing happens, install it.
-    ProvisioningFailed: The claim or its StorageClass has an [unsupported setting](persistent-volume-claims.md#settings), or its [dataSource](restore-and-clone.md#restore-or-clone) is unusable. Follow the message.
-    StandbyPlaced, StandbyRefused, VolumeIsStandby, VolumePromoted, VolumeSuperseded: The role of a [standby](standby.md) or of its active site. Pods and Volumes get some of these events too.
-    FormerSitesForgotten: The pins of former sites were [released](standby.md#failback).
-    SingleReplica: Set `replicas` in the [VolumeClass](volume-classes.md) `default`.
-    RevertFailed, RevertSkipped, VolumeReverted, VolumeReverting: The progress of a [revert](revert.md). Pods, and Volumes without a claim, get these events too.
-    VolumeImporting: The claim [imports](restore-and-clone.md#the-data-mover) a volume of another namespace, and its pods wait.
-    PinFailed, PinRestored: The pin on the claim's source cannot be confirmed, or was lost and is back. Follow the message, which may ask for a [repair](offline-tools.md#repair-a-bucket).
+    AwaitingPopulator: The claim's `dataSourceRef` needs a [volume populator](../use/persistent-volume-claims.md#volume-populators). If nothing happens, install it.
+    ProvisioningFailed: The claim or its StorageClass has an [unsupported setting](../use/persistent-volume-claims.md#settings), or its [dataSource](../backup/restore-and-clone.md#restore-or-clone) is unusable. Follow the message.
+    StandbyPlaced, StandbyRefused, VolumeIsStandby, VolumePromoted, VolumeSuperseded: The role of a [standby](../backup/standby.md) or of its active site. Pods and Volumes get some of these events too.
+    FormerSitesForgotten: The pins of former sites were [released](../backup/standby.md#failback).
+    SingleReplica: Set `replicas` in the [VolumeClass](../use/volume-classes.md) `default`.
+    RevertFailed, RevertSkipped, VolumeReverted, VolumeReverting: The progress of a [revert](../backup/revert.md). Pods, and Volumes without a claim, get these events too.
+    VolumeImporting: The claim [imports](../backup/restore-and-clone.md#the-data-mover) a volume of another namespace, and its pods wait.
+    PinFailed, PinRestored: The pin on the claim's source cannot be confirmed, or was lost and is back. Follow the message, which may ask for a [repair](../backup/offline-tools.md#repair-a-bucket).
     VolumeResizeFailed: The request exceeds `maxSize` of the VolumeClass, the overcommit ratio or a limit for tenants. Lower it, or raise the limit that the event names.
     VolumeModifyFailed: The [VolumeAttributesClass](tenants.md#io-limits) is missing or invalid.
     Provisioning, ProvisioningSucceeded, Resizing, VolumeModifySuccessful, VolumeResizeSuccessful: Informational.
@@ -66,10 +66,10 @@
 - title: Volume events and conditions
   reasons:
     CannotResize: The replica count cannot change. Follow the message.
-    ClientLost: A pod of a [shared volume](shared-volumes.md#failures) is on a lost node, and loses its locks.
-    CloneFailed: A keeper cannot copy the replica of a [clone's](restore-and-clone.md#restore-or-clone) source, and retries. The message gives the cause.
+    ClientLost: A pod of a [shared volume](../use/shared-volumes.md#failures) is on a lost node, and loses its locks.
+    CloneFailed: A keeper cannot copy the replica of a [clone's](../backup/restore-and-clone.md#restore-or-clone) source, and retries. The message gives the cause.
     ColdBucketChanged, EvictionBlocked: See [cold data](#cold-data-is-unreadable).
-    ColdDataRecalled, EvictionDisabled, EvictionEnabled: The volume follows a change of its class's [eviction limits](cold-data.md). A restored volume gets `ColdDataRecalled` once it no longer needs its source.
+    ColdDataRecalled, EvictionDisabled, EvictionEnabled: The volume follows a change of its class's [eviction limits](../backup/cold-data.md). A restored volume gets `ColdDataRecalled` once it no longer needs its source.
     CopyExchanged, Evacuating, Resized: Replicas are being moved, added or removed.
     CopyLost: A replica vanished from its disk, or its disk failed, and is being rebuilt.
     Degraded: A replica is not in sync. Run `kubectl remora doctor`.
@@ -77,14 +77,14 @@
     DeletionWaits: Deletion waits for the volume's pod.
     DiskFull: Free space on the named node, or add a node.
     DiskShareExceeded: The namespace has filled its [share](tenants.md#disk-share) of a disk.
-    DownloadFailed, DownloadSlow, Downloading: The progress and problems of a [lazy restore](restore-and-clone.md#follow-a-download).
+    DownloadFailed, DownloadSlow, Downloading: The progress and problems of a [lazy restore](../backup/restore-and-clone.md#follow-a-download).
     LossAccepted, LossNotAccepted: The result of `kubectl remora accept-loss`.
     MoveAborted, MoveRefused: A replica [stays where it is](placement.md#move-a-replica). The message gives the cause.
     DiskNotTagged, DiskOvercommitted, NodeNotSelected, NodesCordoned, ZoneShared, ZoneUnknown: A replica breaks a [rule of placement](placement.md#the-rules).
     Blocked: Writes make no progress although a quorum is in sync. See [gray failures](gray-failures.md).
     NoMajority: Quorum is lost, so writes block. See [Operations](operations.md#recover-from-a-lost-quorum).
     NodeSilent: The pod's node is not responding. Webhook pods on that node are deleted with this reason.
-    PackRepairFailed, PacksLost, PacksRepaired: The [bucket scrub](bucket-scrub.md#when-a-pack-is-lost) has found missing or corrupt packs.
+    PackRepairFailed, PacksLost, PacksRepaired: The [bucket scrub](../backup/bucket-scrub.md#when-a-pack-is-lost) has found missing or corrupt packs.
     ReplicaDeleted, ReplicaNotDeleted: The result of deleting a replica's data.
     ReplicaFailed: A replica stopped or could not be created. Inspect the node's disk.
     Stuck: A replica's catch-up made no progress for 30 s. Check its disk and network.
@@ -99,7 +99,7 @@
 
 - title: Other events
   reasons:
-    BucketProtected, BucketProtectionUnknown, BucketUnprotected: "VolumeClass: whether the bucket is [protected](bucket-recovery.md#check-the-protection) against the cluster's credentials."
+    BucketProtected, BucketProtectionUnknown, BucketUnprotected: "VolumeClass: whether the bucket is [protected](../backup/bucket-recovery.md#check-the-protection) against the cluster's credentials."
     BucketUnusable, BucketUsable: "VolumeClass: the [bucket](#the-bucket-reports-errors) failed or recovered."
     DeletionPending: "Snapshot, in `status.reason`: deleting the data failed, and is retried."
     Warning: "Snapshot, in `status.reason`: `status.message` is a warning, such as a failed hook, that still applies after the upload."
@@ -111,7 +111,7 @@
     ZoneLost: "Controller: [a whole zone](gray-failures.md#zones) appears lost. Delete nodes that will not return."
     FailoverSuspended: "Controller: over a third of the nodes appear lost. Delete nodes that will not return."
     GuardMissing: "Node: the node is at its pod limit, so no guard protects its [drain](operations.md#drain-a-node). Move a pod away."
-    KeyKept: "ConfigMap: a volume was purged, but its key is [kept](snapshots.md#what-is-never-deleted) for snapshots."
+    KeyKept: "ConfigMap: a volume was purged, but its key is [kept](../backup/snapshots.md#what-is-never-deleted) for snapshots."
     KeyServiceUnusable, KeysRewrapped, RewrapFailed: "Controller: the state of the [key service](security.md#key-service), and of the keys that it wraps."
     RecoveryKeyNotRotated, RecoveryKeyRotated: "VolumeClass: the result of [rotating the recovery key](security.md#the-recovery-key)."
     RemovalWaits: "Guard pod: an [autoscaler](node-pools.md#karpenter-and-cluster-autoscaler) is removing the node, whose replicas must move first."

@@ -1,6 +1,6 @@
 # Generated from manifests/chart/templates/controller.yaml by go generate; change that file.
 # The controller places replicas, moves pods off lost nodes, and delays node drains until they are
-# safe (docs/replication.md). Of the two controller pods, only the elected leader is active.
+# safe (docs/operate/replication.md). Of the two controller pods, only the elected leader is active.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

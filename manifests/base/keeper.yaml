@@ -1,5 +1,5 @@
 # Generated from manifests/chart/templates/keeper.yaml by go generate; change that file.
-# The keeper serves the replicas on its node whose pods run on other nodes (docs/replication.md). It has
+# The keeper serves the replicas on its node whose pods run on other nodes (docs/operate/replication.md). It has
 # no API permissions and no service account token.
 apiVersion: v1
 kind: ServiceAccount

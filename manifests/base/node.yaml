@@ -1,6 +1,6 @@
 # Generated from manifests/chart/templates/node.yaml by go generate; change that file.
 # The node plugin mounts volumes, keeps the FUSE file descriptors of the mounts open, and assigns
-# disk directories on the node to pods (docs/components.md#node-plugin).
+# disk directories on the node to pods (docs/reference/components.md#node-plugin).
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -25,7 +25,7 @@ spec:
       - name: node
         image: remora-storage/remora:0.1.0
         # Set --eviction-hard to the kubelet's eviction thresholds if the kubelet does not report
-        # them (docs/components.md#node-plugin).
+        # them (docs/reference/components.md#node-plugin).
         args:
         - node
         - --kubelet-dir=/var/lib/kubelet

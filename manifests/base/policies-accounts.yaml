@@ -1,5 +1,5 @@
 # Generated from manifests/chart/templates/policies-accounts.yaml by go generate; change that file.
-# These policies limit what Remora's service accounts may write, where RBAC cannot (docs/security.md).
+# These policies limit what Remora's service accounts may write, where RBAC cannot (docs/operate/security.md).
 # The namespace allows privileged pods, so whoever may create any pod in it controls every node.
 # The controller only needs guards. Their image is not checked, because it changes during an upgrade.
 apiVersion: admissionregistration.k8s.io/v1

@@ -1,10 +1,10 @@
 # The image for all Remora components, including the injected sidecars.
 image: remora-storage/remora:0.1.0
 # Image pull secrets in the release namespace, such as [{name: registry}]. Pods with sidecars get the
-# same names, and need Secrets of those names in their own namespace (docs/install.md#a-private-registry).
+# same names, and need Secrets of those names in their own namespace (docs/start/install.md#a-private-registry).
 imagePullSecrets: []
 # The component that mounts volumes: "node" for the node plugin (a DaemonSet), or "privileged" for
-# each pod's sidecar, in namespaces where an administrator allows it (docs/privileged.md).
+# each pod's sidecar, in namespaces where an administrator allows it (docs/operate/privileged.md).
 mode: node
 # The source of the webhook's certificate:
 #   self-signed   The webhook generates it.
@@ -17,30 +17,30 @@ caBundle: ""
 # The directory on each node that stores volume data. Put it on a fast disk. Do not change it while
 # volumes exist.
 dataDir: /var/lib/remora
-# The disks for new replicas, such as [{path: /mnt/nvme0, tags: [nvme]}] (docs/disks.md). If empty,
+# The disks for new replicas, such as [{path: /mnt/nvme0, tags: [nvme]}] (docs/operate/disks.md). If empty,
 # replicas are stored in dataDir.
 disks: []
 # Limit the total size of the replicas on a disk to this multiple of its size, such as 2. If null,
 # there is no limit.
 overcommit: null
-# Which healthy replicas are moved (docs/placement.md): "off"; "pressure", to relieve disks that are
+# Which healthy replicas are moved (docs/operate/placement.md): "off"; "pressure", to relieve disks that are
 # over 85% full and to restore zone spread, selectors and tags; or "even", to also even out the disks.
 rebalance: pressure
 # Whether the scheduler keeps the first pod of a claim off nodes without space. Set it to false for a
-# Cluster Autoscaler that then adds no node for such a pod (docs/node-pools.md).
+# Cluster Autoscaler that then adds no node for such a pod (docs/operate/node-pools.md).
 storageCapacity: true
-# Whether remora is the cluster's default StorageClass (docs/install.md#make-remora-the-default).
+# Whether remora is the cluster's default StorageClass (docs/start/install.md#make-remora-the-default).
 defaultStorageClass: false
 # Whether new namespaces get the label remora.dev/injection=enabled, unless they are created with that
 # label. Needs Kubernetes 1.36. Remora's own namespaces, kube-* and openshift-* are always excluded.
 optInNewNamespaces: false
 optInExcludedNamespaces: []
-# Whether to install the StorageClass remora-shared, for ReadWriteMany claims (docs/shared-volumes.md).
+# Whether to install the StorageClass remora-shared, for ReadWriteMany claims (docs/use/shared-volumes.md).
 sharedStorageClass: true
 # Whether pods with claims get one SELinux level per namespace, unless they set their own. Set it to true
-# if the container runtime enforces SELinux, except on OpenShift (docs/install.md#selinux).
+# if the container runtime enforces SELinux, except on OpenShift (docs/start/install.md#selinux).
 selinuxLevels: false
-# Limits for every namespace and every class (docs/tenants.md). Null means no limit.
+# Limits for every namespace and every class (docs/operate/tenants.md). Null means no limit.
 tenants:
   budget: null        # total size of a namespace's volumes, such as 500Gi
   bucketBudget: null  # what a namespace stores in each bucket, such as 2Ti
@@ -51,14 +51,14 @@ tenants:
 # Bytes per second for all rebuilds, scrubs and uploads on a node, or "none". If null, it is 400Mi.
 backgroundRate: null
 # The format of replicas on disk. If null, it is 2. Set 1 to keep or restore the ability to roll back to
-# a release without format 2 (docs/upgrade.md#disk-format-2).
+# a release without format 2 (docs/operate/upgrade.md#disk-format-2).
 diskFormat: null
 # The sync latency above which heavy tenants are slowed to a fair share of a disk. If null, it is
 # 10ms. 0s turns fair shares off.
 syncLatencyTarget: null
 # Bytes per second below which fair shares slow no tenant, in whole Mi or Gi. If null, it is 16Mi.
 minFairShare: null
-# An OpenBao or Vault server that wraps volume keys (docs/security.md#key-service).
+# An OpenBao or Vault server that wraps volume keys (docs/operate/security.md#key-service).
 keyService:
   address: ""             # such as https://openbao.example:8200
   namespace: ""           # the server's namespace, such as admin
@@ -88,14 +88,14 @@ webhookHealthPort: 8081
 # The ports on which the webhook and the node plugin serve /metrics.
 webhookMetricsPort: 8080
 nodeMetricsPort: 9441
-# Whether to create NetworkPolicies for Remora's own pods (docs/replication.md#network).
+# Whether to create NetworkPolicies for Remora's own pods (docs/operate/replication.md#network).
 networkPolicies: false
 # The least severe messages that all components and new sidecars log: debug, info, warn or error.
 logLevel: info
 # The OTLP endpoint to which all components and new sidecars export traces, such as
 # http://collector.observability:4318. If empty, traces are not exported.
 otlpEndpoint: ""
-# OpenTelemetry variables of all components and new sidecars (docs/tracing.md), as strings, such as
+# OpenTelemetry variables of all components and new sidecars (docs/operate/tracing.md), as strings, such as
 # {OTEL_METRICS_EXPORTER: otlp}. Anyone who can read a pod sees the values.
 otelEnv: {}
 # Labels of every Deployment, DaemonSet and StatefulSet, and of their pods.
@@ -124,22 +124,22 @@ nodeTolerations: [{operator: Exists}]
 nodeResources: {requests: {cpu: 20m, memory: 48Mi}}
 nodePodLabels: {}
 nodePodAnnotations: {}
-# The pods of the keepers. The request covers 200 idle volumes; see docs/benchmarks.md for busy ones.
+# The pods of the keepers. The request covers 200 idle volumes; see docs/reference/benchmarks.md for busy ones.
 keeperResources: {requests: {cpu: 100m, memory: 192Mi}}
 keeperPodLabels: {}
 keeperPodAnnotations: {}
-# Annotations of the keepers' service account, for a cloud identity (docs/bucket.md#cloud-identities),
+# Annotations of the keepers' service account, for a cloud identity (docs/backup/bucket.md#cloud-identities),
 # such as {eks.amazonaws.com/role-arn: "arn:aws:iam::111122223333:role/remora"}.
 keeperServiceAccountAnnotations: {}
 # Additional environment variables of the keepers, such as [{name: AWS_REGION, value: eu-west-1}].
 keeperEnv: []
 # The proxy through which keepers reach buckets. The keys are HTTPS_PROXY, HTTP_PROXY and NO_PROXY.
 keeperProxy: {}
-# Additional flags for the controller (docs/replication.md), such as [--lost-after=40s].
+# Additional flags for the controller (docs/operate/replication.md), such as [--lost-after=40s].
 controllerArgs: []
-# Additional flags for the webhook (docs/privileged.md), such as [--kubelet-dir=/var/lib/kubelet].
+# Additional flags for the webhook (docs/operate/privileged.md), such as [--kubelet-dir=/var/lib/kubelet].
 webhookArgs: []
-# A bucket inside the cluster, so that snapshots need no object store (docs/local-bucket.md). The
+# A bucket inside the cluster, so that snapshots need no object store (docs/backup/local-bucket.md). The
 # classes replicated and witnessed then use it, and so does a class named default in `classes`.
 localBucket:
   enabled: false
@@ -155,7 +155,7 @@ localBucket:
   tolerations: []
   podLabels: {}
   podAnnotations: {}
-# VolumeClasses to create, as a map from name to spec (docs/volume-classes.md). The class "default"
+# VolumeClasses to create, as a map from name to spec (docs/use/volume-classes.md). The class "default"
 # applies to volumes that do not specify a class. For example:
 #   default: {replicas: 3, defaultSize: 10Gi, maxSize: 100Gi}
 classes: {}

@@ -77,7 +77,7 @@ func (s *sim) committed() record.Index {
 }
 
 // durableBlock picks a random block of content that a checkpoint covers. Bit rot in newer content
-// is indistinguishable from a torn write (see docs/semantics.md).
+// is indistinguishable from a torn write (see docs/use/semantics.md).
 func (s *sim) durableBlock(l *simLife) (at int64, ok bool) {
 	saved := l.group.replica.Dir.Checkpoint().Acceptance
 	var places []int64

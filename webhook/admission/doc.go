@@ -1,5 +1,5 @@
 // Package admission is the Kubernetes admission webhook server around the pure functions of package
-// webhook. See docs/components.md#webhook for the administrator's guide.
+// webhook. See docs/reference/components.md#webhook for the administrator's guide.
 //
 // # Admission of a pod
 //

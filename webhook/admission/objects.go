@@ -47,19 +47,19 @@ func replicaWarnings(req admission.Request) []string {
 func classWarnings(class spec.Class) (all []string) {
 	if class.Ship > 0 && class.Bucket.URL == "" {
 		all = append(all, "spec.ship: nothing is shipped, because the class has no bucket; "+
-			"fix: add spec.bucket (docs/snapshots.md)")
+			"fix: add spec.bucket (docs/backup/snapshots.md)")
 	}
 	if class.KeepSnapshots > 0 && class.Bucket.URL == "" {
 		all = append(all, "spec.snapshots.keep: no snapshots can be taken, because the class has no bucket; "+
-			"fix: add spec.bucket (docs/snapshots.md)")
+			"fix: add spec.bucket (docs/backup/snapshots.md)")
 	}
 	if class.Scheduled.Schedule != "" && class.Bucket.URL == "" {
 		all = append(all, "spec.snapshots.schedule: no snapshots are taken, because the class has no bucket; "+
-			"fix: add spec.bucket (docs/snapshots.md)")
+			"fix: add spec.bucket (docs/backup/snapshots.md)")
 	}
 	if (class.EvictAbove > 0 || class.EvictAfter > 0) && class.Bucket.URL == "" {
 		all = append(all, "spec.evictAbove, spec.evictAfter: all data stays on disk, because the class has no bucket; "+
-			"fix: add spec.bucket (docs/cold-data.md)")
+			"fix: add spec.bucket (docs/backup/cold-data.md)")
 	}
 	return all
 }

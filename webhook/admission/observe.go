@@ -55,7 +55,7 @@ func newDuration() *prometheus.HistogramVec {
 }
 
 // Metrics returns an empty instance of the collector that Run registers in addition to the
-// telemetry metrics. docs/metrics.md is generated from its description.
+// telemetry metrics. docs/reference/metrics.md is generated from its description.
 func Metrics() prometheus.Collector { return newDuration() }
 
 // webhook wraps h in an HTTP handler that records a metric and a span. The span includes the

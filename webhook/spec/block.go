@@ -93,7 +93,7 @@ func (v Volume) CheckMode(object, fsType string) error {
 	}
 	if v.Raw() || fsType == v1alpha1.FSNone {
 		return Problem{Key: "spec.volumeMode", What: "Volume " + object + " cannot be converted between a raw device and a file system",
-			Allowed: "the mode in which its data was written", Fix: "use a claim with that volumeMode (docs/raw-devices.md)"}
+			Allowed: "the mode in which its data was written", Fix: "use a claim with that volumeMode (docs/use/raw-devices.md)"}
 	}
 	p := Problem{Key: volumeKey(v.Name, AttrMode), Value: string(v.Mode), HasValue: true}
 	has := "a block volume with " + fsType
@@ -107,6 +107,6 @@ func (v Volume) CheckMode(object, fsType string) error {
 	}
 	p.What = fmt.Sprintf("Volume %s is %s and cannot be converted", object, has)
 	p.Fix = fmt.Sprintf("use %q; to migrate, add a second volume of the new type to the pod and copy with "+
-		"`cp -a /old/. /new/` (docs/block.md)", p.Allowed)
+		"`cp -a /old/. /new/` (docs/use/block.md)", p.Allowed)
 	return p
 }

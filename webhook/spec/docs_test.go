@@ -12,12 +12,12 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 )
 
-// TestClassDocumented checks that docs/volume-classes.md lists exactly the fields of a VolumeClass.
+// TestClassDocumented checks that docs/use/volume-classes.md lists exactly the fields of a VolumeClass.
 func TestClassDocumented(t *testing.T) {
-	page, err := os.ReadFile("../../docs/volume-classes.md")
+	page, err := os.ReadFile("../../docs/use/volume-classes.md")
 	require.NoError(t, err)
 	table := regexp.MustCompile("(?m)^\\| field of `spec` \\|.*\n\\|[-|]+\n((?:\\|.*\n)+)").FindSubmatch(page)
-	require.NotNil(t, table, "docs/volume-classes.md has no table of the fields of a VolumeClass")
+	require.NotNil(t, table, "docs/use/volume-classes.md has no table of the fields of a VolumeClass")
 	var documented, fields []string
 	for _, row := range regexp.MustCompile(`(?m)^\|([^|]*)\|`).FindAllSubmatch(table[1], -1) {
 		for _, name := range regexp.MustCompile("`([^`]+)`").FindAllSubmatch(row[1], -1) {
@@ -37,9 +37,9 @@ func TestClassDocumented(t *testing.T) {
 	require.ElementsMatch(t, fields, documented)
 }
 
-// TestDocumented checks that docs/annotations.md lists exactly the supported annotations.
+// TestDocumented checks that docs/use/annotations.md lists exactly the supported annotations.
 func TestDocumented(t *testing.T) {
-	page, err := os.ReadFile("../../docs/annotations.md")
+	page, err := os.ReadFile("../../docs/use/annotations.md")
 	require.NoError(t, err)
 	var ofVolumes, ofPods []string
 	for _, m := range regexp.MustCompile("(?m)^\\| `(VOLUME\\.)?remora\\.dev/([a-z-]+)` \\|").FindAllSubmatch(page, -1) {

@@ -170,7 +170,7 @@ func (s *State) QuorumFix(o *v1alpha1.VolumeObject) string {
 	case s.Unconfirmed(o):
 	case len(o.Status.Members) > 1 && s.quorumWith(o, CauseNone):
 		fixes = append(fixes, fmt.Sprintf("a majority of replicas is running: if they do not catch up, check that "+
-			"they reach the keepers on TCP port %d (docs/replication.md#network)", v1alpha1.PeerPort))
+			"they reach the keepers on TCP port %d (docs/operate/replication.md#network)", v1alpha1.PeerPort))
 	case err == nil && !s.quorumWith(o, CauseNone, CausePluginSilent, CauseNoSidecar, CauseNoKeeper,
 		CauseNodeDown, CauseDiskMissing, CauseFailed):
 		fixes = append(fixes, fmt.Sprintf("if none of those disks can be recovered, this shows what would be lost: "+
@@ -178,7 +178,7 @@ func (s *State) QuorumFix(o *v1alpha1.VolumeObject) string {
 	case errors.Is(err, ErrOnlyIncomplete):
 		fixes = append(fixes, "accept-loss cannot help: "+err.Error())
 	case !s.quorumWith(o, CauseNone, CausePluginSilent, CauseNoSidecar, CauseNoKeeper):
-		fixes = append(fixes, "if the disks are destroyed, see docs/operations.md#recover-from-a-lost-quorum")
+		fixes = append(fixes, "if the disks are destroyed, see docs/operate/operations.md#recover-from-a-lost-quorum")
 	}
 	return strings.Join(fixes, "; ")
 }

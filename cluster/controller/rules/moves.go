@@ -102,7 +102,7 @@ func (p *pass) checkDisk(o *v1alpha1.VolumeObject, m v1alpha1.Move) error {
 		why = "already has the replica"
 	}
 	return fmt.Errorf("%q on node %s %s; allowed: %s", m.Disk, m.To, why,
-		cmp.Or(strings.Join(paths, ", "), "none; fix: add a disk (docs/disks.md), or choose another node"))
+		cmp.Or(strings.Join(paths, ", "), "none; fix: add a disk (docs/operate/disks.md), or choose another node"))
 }
 
 // targetDisks returns the paths of the disks of m.To that can take the member on m.From, the emptiest

@@ -155,7 +155,7 @@ var ErrOnlyIncomplete = errors.New("the only running replicas were still being r
 
 // restoreInstead returns the advice for a volume that no replica can continue.
 func restoreInstead(o *v1alpha1.VolumeObject) string {
-	advice := "restore a snapshot to a new volume (docs/restore-and-clone.md)"
+	advice := "restore a snapshot to a new volume (docs/backup/restore-and-clone.md)"
 	if from := volume.ActivityOf(o).Origin; from.Kind != "" {
 		advice += fmt.Sprintf("; this one was created from %v", from)
 	} else if from := o.Status.RestoredFrom; from != "" {

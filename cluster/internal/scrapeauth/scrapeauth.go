@@ -67,7 +67,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if !withTenants {
 		gatherer = withoutTenants(gatherer)
 		h.warning.Do(func() {
-			h.Logger.Warn("a scrape without a bearer token gets no metrics of tenants; see docs/metrics.md", "client", r.RemoteAddr)
+			h.Logger.Warn("a scrape without a bearer token gets no metrics of tenants; see docs/reference/metrics.md", "client", r.RemoteAddr)
 		})
 	}
 	promhttp.HandlerFor(gatherer, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError}).ServeHTTP(w, r)

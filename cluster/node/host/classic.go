@@ -81,7 +81,7 @@ func inPrivateNamespace(do func() error) error {
 	return <-done
 }
 
-// minKernel is the oldest supported kernel (docs/install.md). The newest system call without a
+// minKernel is the oldest supported kernel (docs/start/install.md). The newest system call without a
 // fallback is openat2(2), added in 5.6.
 const minKernel = "5.10"
 

@@ -55,5 +55,5 @@ func (r scrubResults) warning(v v1alpha1.SnapshotVolume) string {
 		return ""
 	}
 	return memberName(v) + " may use packs that are missing or corrupt in the bucket; reads of their data would fail " +
-		"with EIO (docs/bucket-scrub.md)"
+		"with EIO (docs/backup/bucket-scrub.md)"
 }

@@ -27,7 +27,7 @@ func examineDiskFormat(s *rules.State) (findings []doctor.Finding) {
 					Text: fmt.Sprintf("the replica of %s/%s on %s still has format 2, so a rollback is not possible yet",
 						o.Namespace, o.Name, name),
 					Fix: "wait; a conversion needs a running pod or keeper, free disk space, and no snapshot waiting " +
-						"for its upload (docs/upgrade.md#disk-format-2)"})
+						"for its upload (docs/operate/upgrade.md#disk-format-2)"})
 			}
 		}
 	}

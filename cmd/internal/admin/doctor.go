@@ -231,7 +231,7 @@ func (e *examination) disks(node string) {
 	for _, d := range e.Nodes[node].Report.Disks {
 		if d.ID != "" && d.Fault != "" {
 			e.add(doctor.Warns, "node "+node, "its disk "+d.Path+" is "+d.Fault.Describe(),
-				"mount a healthy, separate file system there; see docs/disks.md")
+				"mount a healthy, separate file system there; see docs/operate/disks.md")
 		}
 	}
 }
@@ -244,7 +244,7 @@ func (e *examination) diskTags() {
 		suitable := func(n rules.Node) bool { return n.Report != nil && len(n.UsableDisks(tags)) > 0 }
 		if len(tags) > 0 && !slices.ContainsFunc(nodes, suitable) {
 			e.add(doctor.Warns, "class "+class, fmt.Sprintf("no node has a usable disk with the tags %v", tags),
-				"correct diskTags in the class, or add the tags to the Helm value disks; see docs/disks.md")
+				"correct diskTags in the class, or add the tags to the Helm value disks; see docs/operate/disks.md")
 		}
 	}
 }

@@ -25,7 +25,7 @@ func examineGroupAPI(served *metav1.APIGroupList) []doctor.Finding {
 				Text: fmt.Sprintf("the cluster serves %s only as %s, so VolumeGroupSnapshots of Remora's claims are never taken",
 					want.Group, strings.Join(versions, ", ")),
 				Fix: "upgrade to external-snapshotter 8.6 or newer, which serves " + want.Version +
-					", or use Remora's own Snapshots (docs/snapshots.md)"}}
+					", or use Remora's own Snapshots (docs/backup/snapshots.md)"}}
 		}
 	}
 	return nil

@@ -28,7 +28,7 @@ func (c *Cluster) examineKeyService(ctx context.Context, s *rules.State) []docto
 		f.Fix = "use an administrator's kubeconfig, and check that the controller has --key-service-address"
 	} else if problem := check.Data[health.KeyServiceProblem]; problem != "" {
 		f.Level, f.Text = doctor.Stops, problem
-		f.Fix = "fix the error before you upgrade Remora or reboot a node; see docs/security.md#key-service"
+		f.Fix = "fix the error before you upgrade Remora or reboot a node; see docs/operate/security.md#key-service"
 	}
 	return []doctor.Finding{f}
 }

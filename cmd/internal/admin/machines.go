@@ -84,12 +84,12 @@ func examineMachines(ctx context.Context, objects client.Reader, s *rules.State)
 				Text: fmt.Sprintf("interface %s has the binding bridge, which gives the address of pod %s to the guest, so its "+
 					"sidecar cannot reach other replicas or the bucket", name, pod.Name),
 				Fix: "replace bridge: {} with masquerade: {} in that interface, list the guest's ports, and restart the " +
-					"machine (docs/virtual-machines.md)"})
+					"machine (docs/use/virtual-machines.md)"})
 		} else if name := m.catchAllInterface(); name != "" {
 			findings = append(findings, doctor.Finding{Level: doctor.Warns, About: "virtual machine " + pod.Namespace + "/" + owner.Name,
 				Text: fmt.Sprintf("interface %s lists no ports, so the guest receives the requests for the status and "+
 					"metrics of the sidecar in pod %s", name, pod.Name),
-				Fix: "list the guest's ports in that interface, and restart the machine (docs/virtual-machines.md)"})
+				Fix: "list the guest's ports in that interface, and restart the machine (docs/use/virtual-machines.md)"})
 		}
 	}
 	return findings

@@ -187,7 +187,7 @@ func (c *Cluster) printJSON(v any) error {
 // DiffSnapshots makes the sidecar of a volume's pod compare two snapshots of the volume.
 func (c *Cluster) DiffSnapshots(ctx context.Context, volume, older, newer string, report func(browse.Change) error,
 ) error {
-	const alternative = "run remora snapshot diff with --bucket and --key (docs/offline-tools.md#work-with-snapshots)"
+	const alternative = "run remora snapshot diff with --bucket and --key (docs/backup/offline-tools.md#work-with-snapshots)"
 	o, err := c.volumeOrClaim(ctx, volume)
 	if err != nil {
 		return err

@@ -136,7 +136,7 @@ func (c *Cluster) PrintStandbys(ctx context.Context, s Selection, asJSON bool) e
 	case asJSON:
 		return c.printJSON(rows)
 	case len(rows) == 0:
-		c.printLine("no volume in %s is a standby or can have one; see docs/standby.md", c.Namespace)
+		c.printLine("no volume in %s is a standby or can have one; see docs/backup/standby.md", c.Namespace)
 		return nil
 	}
 	table := tabwriter.NewWriter(c.Out, 0, 0, 2, ' ', 0)

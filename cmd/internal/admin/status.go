@@ -71,7 +71,7 @@ const stateUnknown = "Unknown"
 func (c *Cluster) Status(ctx context.Context, names []string, asJSON bool) error {
 	var list v1alpha1.VolumeObjectList
 	if err := c.objects.List(ctx, &list, client.InNamespace(c.Namespace)); apimeta.IsNoMatchError(err) {
-		return errors.New("the Volume CRD is not installed in this cluster; install Remora (docs/install.md), " +
+		return errors.New("the Volume CRD is not installed in this cluster; install Remora (docs/start/install.md), " +
 			"or choose another cluster with --context")
 	} else if err != nil {
 		return err

@@ -19,7 +19,7 @@ func examineThrottling(s *rules.State) (findings []doctor.Finding) {
 			Text: fmt.Sprintf("the sidecar of pod %s/%s was throttled by its CPU limit of %s in %d%% of the last minute's "+
 				"scheduling periods, which delays its I/O", pod.Namespace, pod.Name, sidecar.Resources.Limits.Cpu(),
 				report.Throttled[string(pod.UID)]),
-			Fix: "raise spec.sidecar.resources.limits.cpu in the VolumeClass, and restart the pod (docs/components.md#resources)"})
+			Fix: "raise spec.sidecar.resources.limits.cpu in the VolumeClass, and restart the pod (docs/reference/components.md#resources)"})
 	}
 	return findings
 }

@@ -12,7 +12,7 @@ func BucketProtection(about string, p bucket.Protection) Finding {
 		f.Text = "the protection of " + f.Text
 	}
 	if p.Fix != "" {
-		f.Fix = p.Fix + " (docs/bucket-recovery.md)"
+		f.Fix = p.Fix + " (docs/backup/bucket-recovery.md)"
 	}
 	return f
 }

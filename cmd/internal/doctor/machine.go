@@ -37,7 +37,7 @@ func Machine(dir string) []Finding {
 func (m machine) kernel() Finding {
 	release := strings.TrimSpace(m.read("proc/sys/kernel/osrelease"))
 	if err := host.Kernel(); errors.Is(err, host.ErrOldKernel) {
-		return Finding{Level: Stops, About: "kernel", Text: err.Error(), Fix: "boot a newer kernel; see docs/install.md"}
+		return Finding{Level: Stops, About: "kernel", Text: err.Error(), Fix: "boot a newer kernel; see docs/start/install.md"}
 	}
 	return Finding{Level: Fine, About: "kernel", Text: "Linux " + release}
 }

@@ -88,7 +88,7 @@ func (m *Migration) beginRollback(ctx context.Context, source string) (*state, e
 
 func refusal(err error) error { return fmt.Errorf("%w\nNothing was changed", err) }
 
-const askForPermissions = "fix: use an administrator's kubeconfig, or get the permissions in docs/migrating.md#requirements"
+const askForPermissions = "fix: use an administrator's kubeconfig, or get the permissions in docs/use/migrating.md#requirements"
 
 func explainForbidden(err error) error {
 	if apierrors.IsForbidden(err) {
@@ -242,7 +242,7 @@ func (s *state) checkAdmission(ctx context.Context) error {
 				"fix: until the migration has ended, kubectl label --overwrite namespace " + s.Namespace +
 				" pod-security.kubernetes.io/enforce=baseline")
 		default:
-			return fmt.Errorf("%w; fix: let the namespace have two more claims and a pod (docs/migrating.md#requirements)", err)
+			return fmt.Errorf("%w; fix: let the namespace have two more claims and a pod (docs/use/migrating.md#requirements)", err)
 		}
 	}
 	return nil

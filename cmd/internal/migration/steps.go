@@ -190,5 +190,5 @@ func (s *state) summary() string {
 }
 
 func retained(pv, content string) string {
-	return fmt.Sprintf("PersistentVolume %s is retained with %s; to delete it, see docs/migrating.md#delete-the-source", pv, content)
+	return fmt.Sprintf("PersistentVolume %s is retained with %s; to delete it, see docs/use/migrating.md#delete-the-source", pv, content)
 }

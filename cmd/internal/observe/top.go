@@ -24,7 +24,7 @@ func topCommand(program string, t Target) *cobra.Command {
 		Long: `Show live statistics for each volume of a namespace: detected problems, request latency, what the
 requests wait for, the response times of peers, and the slowest requests.
 
-docs/tracing.md explains the wait causes. Press Ctrl-C to stop.`,
+docs/operate/tracing.md explains the wait causes. Press Ctrl-C to stop.`,
 		Example: fmt.Sprintf("  %[1]s top\n  %[1]s top -n shop --once --interval 5s -o json", program),
 		Args:    noArgs,
 		PreRunE: w.check,

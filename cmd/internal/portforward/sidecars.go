@@ -186,7 +186,7 @@ func (s *Sidecars) open(ctx context.Context, method, name, path string) (io.Read
 	case json.Unmarshal(b, &failure) == nil:
 		return nil, errors.New(failure.Error)
 	case response.StatusCode == http.StatusNotFound:
-		return nil, errors.New("the pod's sidecar is older than this command; upgrade it (docs/upgrade.md)")
+		return nil, errors.New("the pod's sidecar is older than this command; upgrade it (docs/operate/upgrade.md)")
 	}
 	return nil, errors.New(response.Status)
 }

@@ -95,7 +95,7 @@ func (m machine) judgeDisk() finding.Finding {
 		return f
 	}
 	f.Level, f.Text = finding.Warns, "slow disk: "+f.Text+", and every commit waits for such a sync"
-	f.Fix = "check the disk's health, load and provisioned IOPS, or store replicas on an SSD (docs/disks.md)"
+	f.Fix = "check the disk's health, load and provisioned IOPS, or store replicas on an SSD (docs/operate/disks.md)"
 	if m.sync.Median >= failingSync {
 		f.Level = finding.Stops
 	}
@@ -117,7 +117,7 @@ func (m machine) judgeLinks() (findings []finding.Finding) {
 			findings = append(findings, finding.Finding{Level: finding.Stops, About: about,
 				Text: fmt.Sprintf("port %d is blocked: %s", v1alpha1.PeerPort, l.Error),
 				Fix: fmt.Sprintf("allow TCP port %d between pods on these nodes, in firewalls, security groups and cluster-wide "+
-					"network policies (docs/replication.md#network)", v1alpha1.PeerPort)})
+					"network policies (docs/operate/replication.md#network)", v1alpha1.PeerPort)})
 		}
 	}
 	if len(working) > 0 {

@@ -105,7 +105,7 @@ func (p plan) judgeNodes() finding.Finding {
 	}
 	if len(p.usable) < needed {
 		f.Level, f.Text = finding.Stops, "too few usable nodes: only "+f.Text
-		f.Fix = "add nodes, or make the listed ones usable; a class with a nodeSelector also uses tainted nodes (docs/placement.md)"
+		f.Fix = "add nodes, or make the listed ones usable; a class with a nodeSelector also uses tainted nodes (docs/operate/placement.md)"
 	}
 	return f
 }

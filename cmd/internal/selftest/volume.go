@@ -53,7 +53,7 @@ func (t *test) tryVolume(ctx context.Context, h hardware) {
 		t.step(ctx, "snapshot", "taking a snapshot", v.snapshot)
 		t.step(ctx, "restore", "restoring the snapshot", v.restore)
 	} else {
-		skip("snapshot", "class "+t.plan.class.Name+" has no bucket (docs/snapshots.md#set-up)")
+		skip("snapshot", "class "+t.plan.class.Name+" has no bucket (docs/backup/snapshots.md#set-up)")
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 
 // Command is one command of a code block.
 type Command struct {
-	Page    string // such as docs/upgrade.md
+	Page    string // such as docs/operate/upgrade.md
 	Section string // the heading above the block
 	Script  string // the command as written, with its continuation lines and its comment
 	Output  string // what the page shows below a command that begins with "$ "
@@ -24,8 +24,8 @@ type Commands []Command
 // Read returns the commands of the quickstart, and of the pages about upgrades, operations, standbys
 // and the recovery of a bucket. root is the repository.
 func Read(root string) (all Commands, _ error) {
-	for _, page := range []string{"docs/quickstart.md", "docs/upgrade.md", "docs/operations.md", "docs/standby.md",
-		"docs/bucket-recovery.md"} {
+	for _, page := range []string{"docs/start/quickstart.md", "docs/operate/upgrade.md", "docs/operate/operations.md", "docs/backup/standby.md",
+		"docs/backup/bucket-recovery.md"} {
 		text, err := os.ReadFile(filepath.Join(root, page))
 		if err != nil {
 			return nil, err
@@ -37,7 +37,7 @@ func Read(root string) (all Commands, _ error) {
 
 // BucketPolicy returns the policy that the manual prescribes for a cluster's credentials.
 func BucketPolicy(root string) (string, error) {
-	text, err := os.ReadFile(filepath.Join(root, "docs", "bucket.md"))
+	text, err := os.ReadFile(filepath.Join(root, "docs", "backup", "bucket.md"))
 	_, rest, _ := strings.Cut(string(text), "```json\n")
 	policy, _, _ := strings.Cut(rest, "```")
 	return policy, err

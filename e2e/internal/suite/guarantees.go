@@ -10,11 +10,11 @@ import (
 )
 
 const (
-	page    = "docs/testing.md"
+	page    = "docs/develop/testing.md"
 	heading = "### In Kubernetes"
 )
 
-// guarantee is a row of the table in docs/testing.md.
+// guarantee is a row of the table in docs/develop/testing.md.
 type guarantee struct {
 	text  string
 	tests []reference
@@ -65,7 +65,7 @@ func parseGuarantees(text string) (all []guarantee) {
 	return all
 }
 
-// InCI returns the tests and subtests of the suite that CI runs: those in bold in docs/testing.md.
+// InCI returns the tests and subtests of the suite that CI runs: those in bold in docs/develop/testing.md.
 func InCI(root string) (names []string, err error) {
 	all, err := readGuarantees(root)
 	for _, g := range all {

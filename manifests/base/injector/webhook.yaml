@@ -1,5 +1,5 @@
 # Generated from manifests/chart/templates/webhook.yaml by go generate; change that file.
-# The admission webhook (docs/components.md#webhook). It runs as two pods, on different nodes if possible,
+# The admission webhook (docs/reference/components.md#webhook). It runs as two pods, on different nodes if possible,
 # because annotated pods in opted-in namespaces cannot be created while the webhook is down.
 apiVersion: apps/v1
 kind: Deployment

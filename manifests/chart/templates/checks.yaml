@@ -17,7 +17,7 @@ name ends in a hash of its disk's path. */}}
   {{- range $volume := (lookup "remora.dev/v1alpha1" "Volume" "" "").items }}
     {{- range ($volume.status).members }}
       {{- if and .disk (not .lost) (regexMatch "^[a-z]+-[0-9]+-[0-9a-f]{8}$" .disk) (not (regexMatch $listed .disk)) }}
-        {{- fail (printf "disks: Volume %s/%s has a replica on node %s whose disk is not listed; fix: keep the disk in the list until `kubectl remora status -A` shows no replica on it (docs/disks.md)" $volume.metadata.namespace $volume.metadata.name .node) }}
+        {{- fail (printf "disks: Volume %s/%s has a replica on node %s whose disk is not listed; fix: keep the disk in the list until `kubectl remora status -A` shows no replica on it (docs/operate/disks.md)" $volume.metadata.namespace $volume.metadata.name .node) }}
       {{- end }}
     {{- end }}
   {{- end }}

@@ -1,5 +1,5 @@
 {{- if eq .Values.mode "node" }}
-# The driver and the StorageClass for PersistentVolumeClaims (docs/persistent-volume-claims.md).
+# The driver and the StorageClass for PersistentVolumeClaims (docs/use/persistent-volume-claims.md).
 apiVersion: storage.k8s.io/v1
 kind: CSIDriver
 metadata: {name: csi.remora.dev, labels: {app.kubernetes.io/component: copies}}

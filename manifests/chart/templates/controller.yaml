@@ -1,6 +1,6 @@
 {{- if eq .Values.mode "node" }}
 # The controller places replicas, moves pods off lost nodes, and delays node drains until they are
-# safe (docs/replication.md). Of the two controller pods, only the elected leader is active.
+# safe (docs/operate/replication.md). Of the two controller pods, only the elected leader is active.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

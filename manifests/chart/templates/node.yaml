@@ -1,6 +1,6 @@
 {{- if eq .Values.mode "node" }}
 # The node plugin mounts volumes, keeps the FUSE file descriptors of the mounts open, and assigns
-# disk directories on the node to pods (docs/components.md#node-plugin).
+# disk directories on the node to pods (docs/reference/components.md#node-plugin).
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -27,7 +27,7 @@ spec:
       - name: node
         image: {{ .Values.image }}
         # Set --eviction-hard to the kubelet's eviction thresholds if the kubelet does not report
-        # them (docs/components.md#node-plugin).
+        # them (docs/reference/components.md#node-plugin).
         args:
         - node
         - --kubelet-dir={{ .Values.kubeletDir }}

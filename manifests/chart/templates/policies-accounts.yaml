@@ -1,4 +1,4 @@
-# These policies limit what Remora's service accounts may write, where RBAC cannot (docs/security.md).
+# These policies limit what Remora's service accounts may write, where RBAC cannot (docs/operate/security.md).
 {{- if eq .Values.mode "node" }}
 # The namespace allows privileged pods, so whoever may create any pod in it controls every node.
 # The controller only needs guards. Their image is not checked, because it changes during an upgrade.

@@ -23,7 +23,7 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: remora-c
 subjects: [{kind: Group, name: "system:authenticated", apiGroup: rbac.authorization.k8s.io}]
 ---
 # Bind this role to the service account whose token scrapes the keepers and the controller
-# (docs/metrics.md).
+# (docs/reference/metrics.md).
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata: {name: remora-metrics}

@@ -1,5 +1,5 @@
 {{- if eq .Values.mode "node" }}
-# Roles and the admission policy for snapshots (docs/snapshots.md).
+# Roles and the admission policy for snapshots (docs/backup/snapshots.md).
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

@@ -1,5 +1,5 @@
 # Scrape configuration and alerts for the Prometheus Operator, and a Grafana dashboard
-# (docs/metrics.md). Add this component to any overlay:
+# (docs/reference/metrics.md). Add this component to any overlay:
 #   components: [../../components/monitoring]
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component

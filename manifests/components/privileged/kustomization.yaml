@@ -1,4 +1,4 @@
-# Privileged mode is for clusters that do not permit the node plugin (docs/privileged.md). Sidecars
+# Privileged mode is for clusters that do not permit the node plugin (docs/operate/privileged.md). Sidecars
 # mount their own volumes, in namespaces where an administrator allows it. Add this component to any
 # overlay:
 #   components: [../../components/privileged]

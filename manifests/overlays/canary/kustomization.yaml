@@ -1,4 +1,4 @@
-# A second injector, for testing another version (docs/components.md#webhook). It handles the namespaces and
+# A second injector, for testing another version (docs/reference/components.md#webhook). It handles the namespaces and
 # pods labeled remora.dev/revision=canary. The default injector must be installed too, and ignores
 # them. The canary has its own self-signed certificate.
 apiVersion: kustomize.config.k8s.io/v1beta1

@@ -74,7 +74,7 @@ func withWarmAdvice(err error, isBlock bool) error {
 	case errors.Is(err, context.Canceled):
 		return errors.New("the replica is closing or receiving a state transfer; run the command again to continue")
 	case errors.Is(err, cold.ErrDownload):
-		return fmt.Errorf("%w; check the bucket and its credentials (docs/troubleshooting.md), "+
+		return fmt.Errorf("%w; check the bucket and its credentials (docs/operate/troubleshooting.md), "+
 			"and run the command again to continue", err)
 	}
 	return err

@@ -22,7 +22,7 @@ import (
 //   - If its journal or superblock is corrupt, the replica has lost its votes and acknowledgments.
 //     It is marked as lost in the Volume object, and a new replica with a new ID is created on the
 //     node and rebuilt. The old directory is kept. If the volume would lose quorum, the replica
-//     instead stays Damaged until an operator decides (docs/replication.md).
+//     instead stays Damaged until an operator decides (docs/operate/replication.md).
 //   - After any other failure, such as a disk error or a bug, the process exits and its successor
 //     retries.
 

@@ -8,7 +8,7 @@ import (
 )
 
 // These constants hold the advice for each class of finding. No advice deletes data that can still
-// be read. e2e/checkadvice_test.go follows each piece of advice, and docs/offline-tools.md#check-a-disk has the details.
+// be read. e2e/checkadvice_test.go follows each piece of advice, and docs/backup/offline-tools.md#check-a-disk has the details.
 const (
 	// noAdvice is used for a finding that is not corruption, or whose own text includes the fix.
 	noAdvice = ""
@@ -26,7 +26,7 @@ const (
 	adviceReplica = "Copy the disk directory first (cp -a --sparse=always). If the volume has other replicas, start it " +
 		"and repeat `remora verify VOLUME --scrub` (in a cluster: `kubectl remora verify`) until it succeeds: Remora " +
 		"repairs or replaces this replica. A replaced replica stays on the disk, unused, and keeps its findings. If " +
-		"this is the only replica, keep it, and restore a snapshot into a new volume (docs/restore-and-clone.md)."
+		"this is the only replica, keep it, and restore a snapshot into a new volume (docs/backup/restore-and-clone.md)."
 
 	adviceBug = "The checksums are valid, so this is probably a bug in Remora and not a disk fault. Copy the disk " +
 		"directory (cp -a --sparse=always), and report the output of `remora check -o json` and `remora dump`."

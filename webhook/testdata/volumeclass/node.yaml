@@ -1,5 +1,5 @@
 # A VolumeClass holds the administrator's settings for volumes and the bounds for user settings. Every field of spec
-# is optional. See docs/volume-classes.md for the fields.
+# is optional. See docs/use/volume-classes.md for the fields.
 apiVersion: remora.dev/v1alpha1
 kind: VolumeClass
 metadata:

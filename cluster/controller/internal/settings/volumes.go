@@ -114,7 +114,7 @@ func (c *check) diskTags(o *v1alpha1.VolumeObject, class spec.Class) {
 		if disk := report.DiskOf(m.Disk); disk.Path != "" && !disk.HasTags(class.DiskTags) {
 			c.notApplied(o, ofClass(class.Name, "diskTags", class.DiskTags),
 				fmt.Sprintf("the replica on node %s is still on the disk %s", m.Node, disk.Path),
-				"tag that disk, move the replica (docs/placement.md), or "+copyFiles)
+				"tag that disk, move the replica (docs/operate/placement.md), or "+copyFiles)
 		}
 	}
 }

@@ -219,7 +219,7 @@ func (w *world) runAdmin() {
 	}
 }
 
-// repairCatalog repairs a lost catalog. As docs/bucket.md says, only volumes that restore their own
+// repairCatalog repairs a lost catalog. As docs/backup/bucket.md says, only volumes that restore their own
 // pins need a hold.
 func (w *world) repairCatalog() bool {
 	if len(w.admin.lost) == 0 {

@@ -66,7 +66,7 @@ func (w *world) backUpEtcd() bool {
 	return true
 }
 
-// restoreEtcd follows docs/operations.md: all nodes run while they repair the Volumes. The
+// restoreEtcd follows docs/operate/operations.md: all nodes run while they repair the Volumes. The
 // administrator allows the versions of the transit key that the backup needs.
 func (w *world) restoreEtcd() bool {
 	b := w.faults.backup

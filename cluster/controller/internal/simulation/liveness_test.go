@@ -334,7 +334,7 @@ func (w *world) checkNoReplicas() error {
 	return nil
 }
 
-// checkNoKeys allows the keys that docs/operations.md says are kept: those that may encrypt
+// checkNoKeys allows the keys that docs/operate/operations.md says are kept: those that may encrypt
 // snapshots.
 func (w *world) checkNoKeys() error {
 	p := &w.promises

@@ -25,7 +25,7 @@ import (
 const (
 	optIn   = "remora.dev/injection"
 	driver  = "remora.dev"
-	install = "kubectl apply --server-side -k manifests/overlays/self-signed (docs/install.md)"
+	install = "kubectl apply --server-side -k manifests/overlays/self-signed (docs/start/install.md)"
 	// reinstall is the fix for a missing component. Applying the manifests over a Helm release
 	// would reset its values.
 	reinstall = "install Remora again the way it was installed: helm upgrade --reuse-values, or " + install
@@ -87,7 +87,7 @@ func (p *checker) version(ctx context.Context) bool {
 		p.report(doctor.Stops, "Kubernetes", v.GitVersion+" has no native sidecars", fmt.Sprintf("upgrade the cluster to 1.%d or newer", fullySupported))
 	case err == nil && v.Major == "1" && minor < fullySupported:
 		p.report(doctor.Warns, "Kubernetes", v.GitVersion+" does not support all of the manifests",
-			"see docs/install.md for what to omit; or upgrade to 1."+strconv.Itoa(fullySupported))
+			"see docs/start/install.md for what to omit; or upgrade to 1."+strconv.Itoa(fullySupported))
 	default:
 		p.report(doctor.Fine, "Kubernetes", v.GitVersion, "")
 	}
@@ -211,7 +211,7 @@ func (p *checker) nodes(ctx context.Context) {
 	}
 	p.report(level, "nodes", "pods with volumes do not start on "+strings.Join(without, ", ")+": the node plugin is not registered there",
 		"see why: kubectl -n "+p.namespace+" get pods -o wide -l app.kubernetes.io/name=remora-node; "+
-			"tainted nodes need tolerations, and a non-default kubelet directory needs its Kustomize component (docs/install.md#kubernetes-distributions)")
+			"tainted nodes need tolerations, and a non-default kubelet directory needs its Kustomize component (docs/start/install.md#kubernetes-distributions)")
 }
 
 func down(n corev1.Node) bool {

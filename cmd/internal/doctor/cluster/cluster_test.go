@@ -90,7 +90,7 @@ func TestCheck(t *testing.T) {
 		text, fix          string
 	}{
 		{"too old", "/version", `{"major":"1","minor":"27","gitVersion":"v1.27.3"}`, doctor.Stops, "v1.27.3", "upgrade"},
-		{"old", "/version", `{"major":"1","minor":"29","gitVersion":"v1.29.3"}`, doctor.Warns, "v1.29.3", "docs/install.md"},
+		{"old", "/version", `{"major":"1","minor":"29","gitVersion":"v1.29.3"}`, doctor.Warns, "v1.29.3", "docs/start/install.md"},
 		{"old kernel", "/api/v1/nodes",
 			`{"items":[{"metadata":{"name":"a"},"status":{"nodeInfo":{"kernelVersion":"5.4.0-42"}}}]}`,
 			doctor.Warns, "5.4.0-42", "kubectl cordon a"},
