@@ -12,10 +12,17 @@ import (
 // printedByReleases are the pages and sections in the docs directory that the messages and help texts
 // of released binaries name. They must stay, at least as stubs.
 var printedByReleases = strings.Fields(`
-	backup-tools.md block.md bucket.md check.md claims.md cluster-snapshots.md cluster.md cold-data.md
-	disks.md install.md keys.md metrics.md node.md#privileged-mode operations.md#recover-from-a-lost-quorum
-	privileged.md recovery.md replication.md#network requirements.md schedules.md snapshots.md
-	storageclass.md tenants.md tracing.md troubleshooting.md upgrade.md webhook.md`)
+	annotations.md backup-tools.md block.md bucket.md check.md claims.md cluster-snapshots.md
+	cluster.md cold-data.md components.md#webhook disks.md install.md#kubernetes-distributions
+	install.md#requirements keys.md local-bucket.md metrics.md migrating.md node.md#privileged-mode
+	offline-tools.md#check-a-disk offline-tools.md#work-with-snapshots
+	operations.md#recover-from-a-lost-quorum persistent-volume-claims.md placement.md privileged.md
+	raw-devices.md#prepare-the-nodes recovery.md replication.md#network requirements.md
+	restore-and-clone.md#velero revert.md schedules.md security.md#during-an-outage
+	security.md#key-service security.md#the-recovery-key snapshots.md standby.md storageclass.md
+	tenants.md tracing.md troubleshooting.md#a-block-volume-fails
+	troubleshooting.md#a-snapshot-or-restore-fails troubleshooting.md#event-reasons
+	upgrade.md#disk-format-2 virtual-machines.md webhook.md`)
 
 // namedPage matches a page, with an optional anchor, as code and manifests name it.
 var namedPage = regexp.MustCompile(`\b(docs/[a-z0-9/-]+\.md)\b(?:#([a-z0-9-]+))?`)
