@@ -56,7 +56,7 @@ SUITES ?=
 # The image name and the architectures for `make image`.
 IMAGE ?= remora:dev
 ARCH ?= amd64,arm64
-# The version that `make release` builds, such as v0.2.0.
+# The version that `make release` builds: by default that of the sources, or a prerelease of it.
 VERSION ?=
 # The image repository and the download URL that a release names.
 REPOSITORY ?=
@@ -250,9 +250,9 @@ image: ## build bin/remora-image.tar, a reproducible multi-architecture image, w
 	@hack/scripts/need build
 	go run ./hack/image/build -name $(IMAGE) -arch $(ARCH) -ldflags "$(STAMP)" -o bin/remora-image.tar
 
-release: ## build a reproducible release in bin/release: binaries, image, Helm chart, manifests, krew manifest, SBOM and checksums (VERSION=v0.2.0, ARCH=, REPOSITORY=, DOWNLOADS=)
+release: ## build a reproducible release in bin/release: binaries, image, Helm chart, manifests, krew manifest, SBOM and checksums (VERSION=, ARCH=, REPOSITORY=, DOWNLOADS=)
 	@hack/scripts/need build
-	go run ./hack/release -version '$(VERSION)' -arch '$(ARCH)' -o bin/release \
+	go run ./hack/release $(if $(VERSION),-version '$(VERSION)') -arch '$(ARCH)' -o bin/release \
 		$(if $(REPOSITORY),-repository '$(REPOSITORY)') $(if $(DOWNLOADS),-downloads '$(DOWNLOADS)')
 
 cluster: ## start a local three-node Kubernetes cluster; the first run builds Kubernetes from its Go modules, which takes minutes
@@ -514,8 +514,8 @@ workflows:
 
 # Checks the links, commands and tables (flags, annotations, metrics, event reasons) in the docs.
 docs:
-	@go test -vet=off ./cmd/remora ./webhook/spec ./hack/docgen ./e2e/interface ./e2e/internal/procedure \
-		-run '^Test(Links|NamedPages|ReleasedPages|NoLinksToStubs|Commands|Flags|(Class)?Documented|MetricsPage|ReasonsPage|ProceduresAreTested)$$'
+	@go test -vet=off ./cmd/remora ./webhook/spec ./hack/docgen ./hack/release ./e2e/interface ./e2e/internal/procedure \
+		-run '^Test(Links|NamedPages|ReleasedPages|NoLinksToStubs|Commands|Flags|(Class)?Documented|MetricsPage|ReasonsPage|OneVersion|ProceduresAreTested)$$'
 
 # Runs the README's single-machine commands in a clone of this tree. Needs root and /dev/fuse.
 readme:

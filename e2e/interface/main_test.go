@@ -2,6 +2,7 @@ package main
 
 import (
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 	"testing/fstest"
@@ -9,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/internal/longtest"
+	"github.com/remora-storage/remora/webhook"
 )
 
 // moved maps released Go package and type names to the current ones. Their routes and JSON must not
@@ -83,6 +85,9 @@ func threeCopies(list string) (now string) {
 	return now
 }
 
+// imageTag matches the default sidecar image, whose tag is the version of each release.
+var imageTag = regexp.MustCompile(`remora-storage/remora:[0-9.]+`)
+
 // TestReleased: everything that a release offered is still there, with the same meaning.
 func TestReleased(t *testing.T) {
 	longtest.Skip(t)
@@ -103,6 +108,7 @@ func TestReleased(t *testing.T) {
 		t.Run(release.commit, func(t *testing.T) {
 			b, err := os.ReadFile("released/" + release.commit + ".txt")
 			require.NoError(t, err)
+			b = imageTag.ReplaceAllLiteral(b, []byte(webhook.DefaultImage))
 			released, err := parse(movedSince78c6fe2b.Replace(release.update(string(b))))
 			require.NoError(t, err)
 			for _, kind := range release.kinds {

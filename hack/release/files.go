@@ -47,9 +47,9 @@ func (r release) write(w io.Writer, files []file) error {
 	return errors.Join(t.Close(), z.Close())
 }
 
-// treeVersion is the version written in the chart and the manifests in the repository. A release
-// replaces it with the release version.
-const treeVersion = "0.1.0"
+// treeVersion is the version that the chart, the manifests, the default sidecar image and the
+// upgrade page name. A prerelease replaces it in the chart and the manifests.
+const treeVersion = "0.2.0"
 
 // chart packages the Helm chart as `helm package` would, with the release's version and image.
 func (r release) chart(dir string) error {

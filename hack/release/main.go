@@ -2,7 +2,7 @@
 // the manifests, a krew manifest, an SBOM and checksums. The same commit and Go version produce the same bytes in
 // any directory:
 //
-//	go run ./hack/release -version v1.2.3 -arch amd64,arm64 -o bin/release
+//	go run ./hack/release -arch amd64,arm64 -o bin/release
 package main
 
 import (
@@ -22,7 +22,7 @@ import (
 const sums = "SHA256SUMS"
 
 func main() {
-	version := flag.String("version", "", "version to release, such as v1.2.3 or v1.2.3-rc.1")
+	version := flag.String("version", "v"+treeVersion, "version to release: that of the sources, or a prerelease such as v"+treeVersion+"-rc.1")
 	archs := flag.String("arch", "amd64,arm64", "comma-separated architectures (GOARCH values)")
 	out := flag.String("o", "bin/release", "output directory; an earlier release in it is replaced")
 	var to destination
@@ -45,7 +45,7 @@ func run(version, architectures, out string, to destination) error {
 		return err
 	}
 	r.destination = to
-	if err := errors.Join(to.check(), replaceable(out)); err != nil {
+	if err := errors.Join(matchesTree(version), to.check(), replaceable(out)); err != nil {
 		return err
 	}
 	if len(r.changes) > 0 {
@@ -73,6 +73,16 @@ func run(version, architectures, out string, to destination) error {
 	list, err := os.ReadFile(filepath.Join(out, sums))
 	fmt.Printf("built %s from commit %s in %s:\n%s", r.version, r.commit, out, list)
 	return err
+}
+
+// matchesTree returns an error unless version is treeVersion or one of its prereleases. Any other
+// release would come with the upgrade instructions of a different version.
+func matchesTree(version string) error {
+	if base, _, _ := strings.Cut(version, "-"); base != "v"+treeVersion {
+		return fmt.Errorf("version %s differs from that of the sources; allowed: v%s or a prerelease of it; "+
+			"fix: change the version as CONTRIBUTING.md describes", version, treeVersion)
+	}
+	return nil
 }
 
 // replaceable returns an error unless the directory out is missing, is empty or holds an earlier

@@ -29,7 +29,7 @@ func newRelease(root, version string) (release, error) {
 	r := release{root: root, version: version}
 	if !semantic.MatchString(version) {
 		return r, fmt.Errorf("version %q is not a semantic version; allowed: vMAJOR.MINOR.PATCH[-PRERELEASE]; "+
-			"fix: make release VERSION=v0.2.0", version)
+			"fix: make release VERSION=v%s", version, treeVersion)
 	}
 	head, err := r.git("log", "-1", "--format=%H %ct")
 	if err != nil {

@@ -80,7 +80,7 @@ spec:
         volume: b
   initContainers:
   - name: remora
-    image: remora-storage/remora:0.1.0
+    image: remora-storage/remora:0.2.0
     args:
     - sidecar
     - --mode=node
