@@ -1,4 +1,4 @@
-# A build machine whose work directory is a block volume: ext4 on a disk that Remora serves.
+# A build machine whose work directory is a block-backed volume: ext4 on a disk that Remora serves.
 # See docs/use/block.md.
 #
 #     make dev F=examples/block.yaml     # mounted at .remora-dev/pods/build-0/data

@@ -1,5 +1,5 @@
 # Pods on one node write to the claim uploads. The claim published shows pods on any node the files
-# that uploads had when the first of those pods was scheduled (docs/use/persistent-volume-claims.md#share-a-claim). That needs a bucket
+# that uploads had when the first of those pods was scheduled (docs/use/persistent-volume-claims.md#same-node-claims). That needs a bucket
 # in the VolumeClass named default.
 apiVersion: storage.k8s.io/v1
 kind: StorageClass

@@ -22,7 +22,7 @@ func SELinuxLevelOf(namespace string) string {
 }
 
 // defaultSELinuxLevel gives a pod a level, unless it has one. A runtime otherwise chooses a random level
-// for each pod, and relabels a shared claim's replica so that only the newest pod can access it.
+// for each pod, and relabels a same-node claim's replica so that only the newest pod can access it.
 func defaultSELinuxLevel(p *corev1.PodSpec, level string) {
 	p.SecurityContext = cmp.Or(p.SecurityContext, &corev1.PodSecurityContext{})
 	p.SecurityContext.SELinuxOptions = cmp.Or(p.SecurityContext.SELinuxOptions, &corev1.SELinuxOptions{})

@@ -46,7 +46,7 @@ func newMetrics(pods *podTable, disk *spaceMonitor) *metrics {
 			"Volumes remounted after their FUSE connection closed. The containers that use them must be restarted."),
 		devicesLost: counter("lost_devices_total", "Pods that must be recreated because a raw device has failed for good."),
 		handovers: counter("handovers_total",
-			"Shared claims that another pod on the node took over when their owner ended."),
+			"Same-node claims that another pod on the node took over when their owner ended."),
 		noQuota: counter("unlimited_directories_total",
 			"Disk directories set up without a size limit because the file system has no project quotas."),
 		eventsDropped: counter("events_dropped_total", "Kubernetes events that could not be written."),

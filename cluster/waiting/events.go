@@ -86,7 +86,7 @@ func fixOf(event string) string {
 	case "RestoreFailed", "CloneFailed":
 		return "correct the error; the attempt is repeated automatically (docs/operate/troubleshooting.md#a-snapshot-or-restore-fails)"
 	case "DiskFailed", "DiskDamaged":
-		return "see docs/operate/troubleshooting.md#a-block-volume-fails"
+		return "see docs/operate/troubleshooting.md#a-block-backed-volume-fails"
 	case "ReplicaFailed":
 		return "check the disk of the node that the message names (docs/backup/offline-tools.md#check-a-disk)"
 	}

@@ -90,7 +90,7 @@ The standard OTEL_* variables configure the export of traces and metrics (docs/o
 	f.DurationVar(&cfg.Registration, "registration", 0,
 		"how long to keep running if the kubelet does not register the driver (default 5m)")
 	f.BoolVar(&cfg.NoBlockVolumes, "no-block-volumes", false,
-		"reject block volumes and raw devices, for which this node's kernel reads a disk served by a tenant's sidecar (docs/use/block.md)")
+		"reject block-backed volumes and raw devices, for which this node's kernel reads a disk served by a tenant's sidecar (docs/use/block.md)")
 	if ip := os.Getenv("POD_IP"); ip != "" {
 		cluster.Address = net.JoinHostPort(ip, strconv.Itoa(health.Port))
 	}

@@ -32,7 +32,7 @@ stopped "remora dev".
 Each finding is printed on one line, followed by advice. The exit code is 1 if there is any finding.
 A crash or power loss alone does not cause findings.
 
-For a block volume, the command also runs "e2fsck -fn" or "xfs_repair -n" on a view of the disk.
+For a block-backed volume, the command also runs "e2fsck -fn" or "xfs_repair -n" on a view of the disk.
 This requires root, /dev/fuse and a loop device.`,
 		Example: "  remora check ./.remora-dev\n  remora check /var/lib/remora/default/disk-0 --keys /etc/remora/keys",
 		Args:    oneDirectory,

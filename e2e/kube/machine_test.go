@@ -67,7 +67,7 @@ func (l launcher) advance() {
 	l.until("the guest in "+l.name, func() bool { return strings.Count(l.console(), "verified") > before+8 })
 }
 
-// TestLiveMigration boots Debian from a shared claim, and migrates it to another node while it writes. The keeper
+// TestLiveMigration boots Debian from a shared volume, and migrates it to another node while it writes. The keeper
 // that owns the volume is killed during the migration.
 func TestLiveMigration(t *testing.T) {
 	newLocalSpace(t).loadQEMU()

@@ -161,7 +161,7 @@ func TestSharedNodeLoss(t *testing.T) {
 	w.finish(3-len(others), others...)
 }
 
-// TestSharedSnapshots restores a snapshot of a shared claim into a shared and an ordinary claim.
+// TestSharedSnapshots restores a snapshot of a shared volume into a shared and an ordinary claim.
 func TestSharedSnapshots(t *testing.T) {
 	startSnapshotController(t)
 	b, classes := newBackup(t), newLocalSpace(t)
@@ -187,7 +187,7 @@ func TestSharedSnapshots(t *testing.T) {
 	s.until("the restored claim to release its source", func() bool { return s.object(s.bound("shared")).Status.Source.Kind == "" })
 }
 
-// TestSharedClone clones a shared claim that has one replica and no bucket, and mounts the clone elsewhere.
+// TestSharedClone clones a shared volume that has one replica and no bucket, and mounts the clone elsewhere.
 func TestSharedClone(t *testing.T) {
 	parallel(t)
 	s := newLocalSpace(t)

@@ -80,7 +80,7 @@ func TestSharedPrograms(t *testing.T) {
 	require.Equal(t, strconv.Itoa(6*31), counted, "ccache counts under a lock")
 }
 
-// TestRemoteConformance runs package conformance on a shared claim, and on a remote mount of an ordinary one.
+// TestRemoteConformance runs package conformance on a shared volume, and on a remote mount of an ordinary one.
 func TestRemoteConformance(t *testing.T) {
 	parallel(t)
 	classes := newLocalSpace(t)

@@ -8,10 +8,10 @@
     ColdReadFailed: See [cold data](#cold-data-is-unreadable).
     DeviceHeld: The node has [activated the content](../use/raw-devices.md#prepare-the-nodes) of a raw device.
     DeviceLost: A raw device has [failed for good](../use/raw-devices.md#a-lost-device).
-    DiskDamaged, DiskFailed: See [A block volume fails](#a-block-volume-fails).
+    DiskDamaged, DiskFailed: See [A block-backed volume fails](#a-block-backed-volume-fails).
     DiskMissing: The node's data disk is unmounted or was replaced. Mount it.
     DiskNearlyFull: Writes get `ENOSPC`. Free space on the node.
-    DiskNoDirtyLimit: Dirty pages of a [block volume](../use/block.md#memory) cannot be limited on this node.
+    DiskNoDirtyLimit: Dirty pages of a [block-backed volume](../use/block.md#memory) cannot be limited on this node.
     DiskNotGrown: Online growth failed. Restart the pod.
     DiskUnfit: The data directory is not on a persistent [local disk](../start/install.md#disk).
     FUSETimeout: Set the sysctl `fs.fuse.max_request_timeout=0`.
@@ -36,9 +36,9 @@
     TooManyClients: The shared volume is at its [limit](../use/shared-volumes.md#limits) of pods.
     VolumeAborted, VolumeMountedAnew: See [I/O errors](#applications-get-io-errors).
     VolumeReadOnly: The claim is [ReadOnlyMany](../use/persistent-volume-claims.md#readers-on-any-node), so writes fail. Mount it with `readOnly`.
-    VolumeBusy: Like a Multi-Attach error of other drivers. Another pod uses the volume, and this pod [cannot share it](../use/persistent-volume-claims.md#share-a-claim). Wait, or delete that pod.
+    VolumeBusy: Like a Multi-Attach error of other drivers. Another pod uses the volume, and this pod [cannot share it](../use/persistent-volume-claims.md#same-node-claims). Wait, or delete that pod.
     FSGroupNotApplied: Another pod was using the claim when this pod started, so the files keep their group. Stop all pods of the claim, and start this one first.
-    SELinuxLevelDiffers: The pods of a shared claim have different [SELinux levels](../start/install.md#selinux), so the first loses access to the volume.
+    SELinuxLevelDiffers: The pods of a same-node claim have different [SELinux levels](../start/install.md#selinux), so the first loses access to the volume.
     ReplicaMoving: The replica on the pod's node is finishing a [move to another disk](placement.md#move-a-replica). Wait.
     VolumeClassDiffers: The class annotation differs from the Volume's `spec.class`. Patch the Volume.
     VolumeElsewhere: The only replica is on another node. When that node is available, delete the pod.
@@ -120,4 +120,4 @@
     SnapshotFailed, SnapshotWarning: "Snapshot: read `status.message`."
     SnapshotDeleted, SnapshotStored: "Snapshot, SnapshotSchedule: informational."
     Unreadable: "ConfigMap: a deleted volume's record is invalid, so its data is kept."
-    DiskBusy: A block volume was flushed, but is still mounted.
+    DiskBusy: A block-backed volume was flushed, but is still mounted.

@@ -47,7 +47,7 @@ func (p *parser) mode(v *Volume) {
 		p.bad(modeKey, "is not supported by class "+Quote(v.Class)+", because the local engine uses a node directory",
 			string(ModeFilesystem), "remove the annotation, or choose another class")
 	case !slices.Contains(fileSystems(), fs):
-		p.bad(fsKey, "is not a supported file system for block volumes", strings.Join(fileSystems(), ", "),
+		p.bad(fsKey, "is not a supported file system for block-backed volumes", strings.Join(fileSystems(), ", "),
 			didYouMean(fs, fileSystems(), `use "ext4", or remove the annotation`))
 	default:
 		v.Mode, v.FSType = ModeBlock, fs
@@ -61,7 +61,7 @@ func (p *parser) diskSize(v *Volume) {
 		minimum = minXFS
 	}
 	if nearest := min(max(v.Size, minimum), maxDisk); v.Size != 0 && v.Size != nearest {
-		p.bad(volumeKey(v.Name, AttrSize), "is out of range for a block volume with "+v.FSType,
+		p.bad(volumeKey(v.Name, AttrSize), "is out of range for a block-backed volume with "+v.FSType,
 			formatSize(minimum)+" to "+formatSize(maxDisk), fmt.Sprintf("use %q", formatSize(nearest)))
 	}
 }

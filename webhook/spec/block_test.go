@@ -11,7 +11,7 @@ func TestBlockAnnotations(t *testing.T) {
 		{mode: "block", size: "16Mi", is: Ext4},
 		{mode: "block", fs: "xfs", size: "300Mi", is: XFS},
 		{mode: "filesystem", size: "1Mi"},
-		{mode: "block", fs: "btrfs", size: "1Gi", problem: `is not a supported file system for block volumes; allowed: ext4, xfs`},
+		{mode: "block", fs: "btrfs", size: "1Gi", problem: `is not a supported file system for block-backed volumes; allowed: ext4, xfs`},
 		{mode: "block", fs: "xfs", size: "299Mi", problem: `with xfs; allowed: 300Mi to 16Ti; fix: use "300Mi"`},
 		{mode: "block", size: "17Ti", problem: `fix: use "16Ti"`},
 		{mode: "filesystem", fs: "xfs", size: "1Gi", problem: "fix: add data.remora.dev/mode: block"},

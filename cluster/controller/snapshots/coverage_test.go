@@ -165,7 +165,7 @@ func TestAClassScheduleCoversEveryWorkload(t *testing.T) {
 	})
 }
 
-// TestABrokenWorkloadDelaysNoOther has two pods that are linked by a shared claim.
+// TestABrokenWorkloadDelaysNoOther has two pods that are linked by a same-node claim.
 func TestABrokenWorkloadDelaysNoOther(t *testing.T) {
 	inScheduledWorld(t, func(w *world) {
 		w.addClaims("a", corev1.PodRunning, "a", "a-log")

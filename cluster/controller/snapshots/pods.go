@@ -89,7 +89,7 @@ func (p *pods) describe(pod *corev1.Pod) group.Pod {
 	for _, use := range pvc.Uses(pod) {
 		o := p.bound[pod.Namespace+"/"+use.Claim]
 		if o == nil || o.Spec.ReadOnly || o.Status.OwnerUID != string(pod.UID) && p.hasOwner(o) {
-			continue // a shared claim is part of its owner's pod
+			continue // a same-node claim is part of its owner's pod
 		}
 		v := group.Volume{InPod: use.Volume, RecoveryKey: p.classes[o.Spec.Class].Bucket.RecoveryKey, Shared: o.Shared()}
 		if v.Name = use.Claim; (o.Status.OwnerUID == string(pod.UID) || v.Shared) && o.Status.Phase == v1alpha1.VolumeReady {
