@@ -44,12 +44,15 @@ func BucketPolicy(root string) (string, error) {
 }
 
 var (
-	heading = regexp.MustCompile(`^#+ (.*)`)
-	comment = regexp.MustCompile(` +# .*`)
+	heading     = regexp.MustCompile(`^#+ (.*)`)
+	comment     = regexp.MustCompile(` +# .*`)
+	notCommands = regexp.MustCompile("(?ms)^```(yaml|mermaid)$.*?^```$")
 )
 
-// Parse returns the commands in the indented and fenced code blocks of a Markdown page.
+// Parse returns the commands in the indented and fenced code blocks of a Markdown page. It skips
+// manifests and diagrams.
 func Parse(page, text string) (all Commands) {
+	text = notCommands.ReplaceAllString(text, "")
 	var section string
 	var block []string
 	fenced, afterBlank := false, true

@@ -61,7 +61,7 @@ func literal(e ast.Expr) (text string) {
 
 func TestParse(t *testing.T) {
 	const page = "# A\n\n- a list\n    that continues\n\n    one   # first\n    one \\\n      two\n\n" +
-		"## B\n\n    $ three\n    NAME\n\n```sh\nfour\n\nfive\n```\n\n1. Then:\n\n       six"
+		"## B\n\n    $ three\n    NAME\n\n```yaml\n# C\nkind: Pod\n```\n\n```sh\nfour\n\nfive\n```\n\n1. Then:\n\n       six"
 	all := Parse("p", page)
 	require.Equal(t, Commands{{"p", "A", "one   # first", ""}, {"p", "A", "one \\\n  two", ""}, {"p", "B", "three", "NAME\n"},
 		{"p", "B", "four", ""}, {"p", "B", "five", ""}, {"p", "B", "six", ""}}, all)
