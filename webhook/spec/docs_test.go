@@ -1,15 +1,19 @@
 package spec
 
 import (
+	"fmt"
 	"os"
+	"path/filepath"
 	"reflect"
 	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"sigs.k8s.io/yaml"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/internal/recoverykey"
 )
 
 // TestClassDocumented checks that docs/use/volume-classes.md lists exactly the fields of a VolumeClass.
@@ -35,6 +39,32 @@ func TestClassDocumented(t *testing.T) {
 		}
 	}
 	require.ElementsMatch(t, fields, documented)
+}
+
+// TestClassesOfTheManual checks that the webhook would accept each VolumeClass that a page shows.
+func TestClassesOfTheManual(t *testing.T) {
+	public, _, err := recoverykey.Generate()
+	require.NoError(t, err)
+	placeholders := strings.NewReplacer("remora-public-...", fmt.Sprint(public), "HOST/BUCKET", "example.com/backups")
+	manifest := regexp.MustCompile("(?ms)^kind: VolumeClass\n(.*?)^(?:---|```)")
+	pages, err := filepath.Glob("../../docs/*/*.md")
+	require.NoError(t, err)
+	seen := 0
+	for _, name := range pages {
+		page, err := os.ReadFile(name)
+		require.NoError(t, err)
+		for _, m := range manifest.FindAllStringSubmatch(placeholders.Replace(string(page)), -1) {
+			var class struct {
+				Metadata struct{ Name string }
+				Spec     v1alpha1.VolumeClassSpec
+			}
+			require.NoError(t, yaml.UnmarshalStrict([]byte(m[1]), &class), name)
+			_, problems := NewClass(class.Metadata.Name, class.Spec)
+			require.Empty(t, problems, name)
+			seen++
+		}
+	}
+	require.GreaterOrEqual(t, seen, 4)
 }
 
 // TestDocumented checks that docs/use/annotations.md lists exactly the supported annotations.
