@@ -19,7 +19,8 @@ import (
 	"github.com/remora-storage/remora/sidecar/authority"
 )
 
-// badFile is a file of a replica, and what docs/operate/replication.md promises if some of its pages are bad.
+// badFile is a file of a replica, and what docs/operate/replication.md promises if some of its
+// pages are bad.
 type badFile struct {
 	name    string
 	pattern string // relative to the replica's directory

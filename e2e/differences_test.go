@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// TestDifferences checks the differences between a volume and ext4 that docs/use/semantics.md lists.
+// TestDifferences checks the differences between a volume and ext4 that docs/use/semantics.md
+// lists.
 func TestDifferences(t *testing.T) {
 	t.Parallel()
 	i := startOne(t)

@@ -180,8 +180,8 @@ func TestSpansOfReplicas(t *testing.T) {
 	frozenPeers(t, i)
 }
 
-// requireMetricsDocumented checks that docs/reference/metrics.md lists every metric of a sidecar with a
-// replicated volume, with the correct type and labels.
+// requireMetricsDocumented checks that docs/reference/metrics.md lists every metric of a sidecar
+// with a replicated volume, with the correct type and labels.
 func requireMetricsDocumented(t *testing.T, i *instance) {
 	t.Helper()
 	page, err := os.ReadFile("../docs/reference/metrics.md")

@@ -1,7 +1,7 @@
 // Package telemetry provides Remora's traces, metrics and logs. Every FUSE request and every group
 // commit produces a span. Files are identified only by inode number, never by name. Directory paths
-// appear in metrics only if SetTree allows them. See docs/operate/tracing.md for the span attributes and
-// docs/reference/metrics.md for the metrics.
+// appear in metrics only if SetTree allows them. See docs/operate/tracing.md for the span
+// attributes and docs/reference/metrics.md for the metrics.
 //
 // # Terms
 //

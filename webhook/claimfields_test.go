@@ -17,8 +17,8 @@ import (
 )
 
 // TestEveryClaimFieldIsDocumented fails when k8s.io/api gains a claim-related field that
-// docs/use/migrating.md does not list. Honor or reject the new field in claimfields.go, and add it to the
-// table.
+// docs/use/migrating.md does not list. Honor or reject the new field in claimfields.go, and add it
+// to the table.
 func TestEveryClaimFieldIsDocumented(t *testing.T) {
 	page, err := os.ReadFile("../docs/use/migrating.md")
 	require.NoError(t, err)

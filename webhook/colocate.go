@@ -47,9 +47,9 @@ func (p Preference) besideUsersOf(claim string) corev1.PodAffinityTerm {
 		LabelSelector: &metav1.LabelSelector{MatchLabels: map[string]string{sharedLabel(claim): p.cohort(claim)}}}
 }
 
-// colocate schedules a pod with the other pods of the same-node claims in now, instead of those in old.
-// It adds no term to the pod's own required pod affinity: the scheduler looks for one pod that matches
-// all terms, so the claim's first pod would never start.
+// colocate schedules a pod with the other pods of the same-node claims in now, instead of those in
+// old. It adds no term to the pod's own required pod affinity: the scheduler looks for one pod that
+// matches all terms, so the claim's first pod would never start.
 func colocate(t *corev1.PodTemplateSpec, now, old Preference) {
 	if len(now.Shared)+len(old.Shared) == 0 {
 		return

@@ -12,9 +12,9 @@ import (
 )
 
 // Privileged mode is for clusters in which the node plugin cannot be installed. The sidecar
-// container does the plugin's work for its own pod (`remora hold`, docs/operate/privileged.md). It mounts
-// volumes under the hostPath <root>/.mounts/pods/<pod UID>/, which the kubelet never inspects or
-// cleans up. From there, the mounts are bound into the pod's other containers
+// container does the plugin's work for its own pod (`remora hold`, docs/operate/privileged.md). It
+// mounts volumes under the hostPath <root>/.mounts/pods/<pod UID>/, which the kubelet never
+// inspects or cleans up. From there, the mounts are bound into the pod's other containers
 // (docs/decisions/0022).
 
 // DefaultRoot is the host directory that contains the disk directories if Config.Root is empty.

@@ -45,7 +45,8 @@ type metrics struct {
 	budgets   *budgetMetrics
 }
 
-// Metrics returns the registry of an idle controller, from which docs/reference/metrics.md is generated.
+// Metrics returns the registry of an idle controller, from which docs/reference/metrics.md is
+// generated.
 func Metrics() *prometheus.Registry { return newMetrics().withRuntime().registry }
 
 // withRuntime adds the metrics of the Go runtime and of the process.

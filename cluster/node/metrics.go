@@ -21,7 +21,8 @@ type metrics struct {
 	saturated     *prometheus.CounterVec
 }
 
-// Metrics returns the registry of a plugin without pods, from which docs/reference/metrics.md is generated.
+// Metrics returns the registry of a plugin without pods, from which docs/reference/metrics.md is
+// generated.
 func Metrics() *prometheus.Registry {
 	registry := newMetrics(&podTable{}, &spaceMonitor{cfg: &Config{}}).registry
 	registry.MustRegister(diskMetrics{})

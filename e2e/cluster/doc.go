@@ -20,7 +20,8 @@
 //
 // A node is a process tree with its own PID, mount, network, UTS and IPC namespaces (node-init.sh).
 // It runs Debian's containerd and runc, a kubelet and kube-proxy. The control plane runs on the
-// host, outside the nodes. All traffic stays on a local bridge. See docs/develop/testing.md#the-test-cluster for usage.
+// host, outside the nodes. All traffic stays on a local bridge. See
+// docs/develop/testing.md#the-test-cluster for usage.
 //
 // The following workarounds may look unnecessary, but are required:
 //

@@ -14,8 +14,8 @@ var (
 	quotedName = regexp.MustCompile("`(\\w+)`")
 )
 
-// TestReasonsPage checks that the tables in docs/operate/troubleshooting.md list exactly the reasons of the
-// events and conditions in the source.
+// TestReasonsPage checks that the tables in docs/operate/troubleshooting.md list exactly the
+// reasons of the events and conditions in the source.
 func TestReasonsPage(t *testing.T) {
 	s, err := read("../..")
 	require.NoError(t, err)

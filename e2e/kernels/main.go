@@ -1,7 +1,7 @@
 // Command kernels is the init process of the VMs that `make kernels` boots (hack/scripts/kernels).
 // It loads the kernel modules, mounts the disk with the binaries, and checks the kernel features
-// listed in docs/start/install.md. It writes one line per check to the console and then powers the VM
-// off. The script passes flags on the kernel command line.
+// listed in docs/start/install.md. It writes one line per check to the console and then powers the
+// VM off. The script passes flags on the kernel command line.
 package main
 
 import (

@@ -12,8 +12,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// excuses records which pods may get I/O errors. According to docs/operate/replication.md, those are only the
-// pods of a node that fails. All others may see a pause, even if their volume loses its quorum.
+// excuses records which pods may get I/O errors. According to docs/operate/replication.md, those
+// are only the pods of a node that fails. All others may see a pause, even if their volume loses
+// its quorum.
 type excuses struct {
 	mu    sync.Mutex
 	nodes []string    // nodes that have failed in this round

@@ -26,9 +26,9 @@ template: {metadata: {labels: {app: %[1]s}, annotations: {%[3]s}}, spec: {termin
 }
 
 // TestClaims migrates a StatefulSet from PersistentVolumeClaims to Remora as described in
-// docs/use/migrating.md. Its writer must find all synced records, also after the claim templates are
-// removed. The test then replaces unbindable claims with Remora volumes, in a second StatefulSet
-// and in a bare pod. The bare pod's volume must get the size of its claim.
+// docs/use/migrating.md. Its writer must find all synced records, also after the claim templates
+// are removed. The test then replaces unbindable claims with Remora volumes, in a second
+// StatefulSet and in a bare pod. The bare pod's volume must get the size of its claim.
 func TestClaims(t *testing.T) {
 	parallel(t)
 	s := newSpace(t)

@@ -148,8 +148,8 @@ func TestFailedDisk(t *testing.T) {
 	s.requireSameReplicas("data-db-0")
 }
 
-// TestRemoveDisk follows docs/operate/disks.md to move all replicas off a disk that was mounted before Remora
-// started.
+// TestRemoveDisk follows docs/operate/disks.md to move all replicas off a disk that was mounted
+// before Remora started.
 func TestRemoveDisk(t *testing.T) {
 	admin := newFaultySpace(t)
 	admin.mountDisks("3G", "old")

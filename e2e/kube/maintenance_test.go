@@ -24,8 +24,8 @@ import (
 	"github.com/remora-storage/remora/volume"
 )
 
-// guardChanged is the one error after which docs/operate/operations.md says to repeat a drain. The API server
-// returns it if the controller withdraws its consent during the eviction of a guard.
+// guardChanged is the one error after which docs/operate/operations.md says to repeat a drain. The
+// API server returns it if the controller withdraws its consent during the eviction of a guard.
 const guardChanged = `Operation cannot be fulfilled on Pod "remora-guard-`
 
 // drainNode runs `kubectl drain` for all pods of a node, and repeats it once after guardChanged.

@@ -17,8 +17,9 @@ import (
 	"github.com/remora-storage/remora/e2e/internal/procedure"
 )
 
-// operator runs the commands of docs/operate/upgrade.md and docs/operate/operations.md in a shell, with the test's
-// namespace as the current one. TestProceduresAreTested checks that the tests name every command.
+// operator runs the commands of docs/operate/upgrade.md and docs/operate/operations.md in a shell,
+// with the test's namespace as the current one. TestProceduresAreTested checks that the tests name
+// every command.
 type operator struct {
 	*space
 	commands procedure.Commands

@@ -36,8 +36,8 @@ func (sh terminal) wrap(script string) string {
 	return fmt.Sprintf("[ ! -e %[1]q ] || . %[1]q\nset -a\ntrap 'export -p >%[1]q' EXIT\n%s", sh.variables, script)
 }
 
-// TestManualQuickstart follows docs/start/quickstart.md, with its steps for the test cluster, from a cluster
-// without Remora to the cleanup.
+// TestManualQuickstart follows docs/start/quickstart.md, with its steps for the test cluster, from
+// a cluster without Remora to the cleanup.
 func TestManualQuickstart(t *testing.T) {
 	u := newOperator(newFaultySpace(t))
 	t.Cleanup(u.uninstallChart)

@@ -26,9 +26,9 @@ import (
 var released = flag.String("released", "422d8e985fabaddabd2e92e9b972e4e5045a221f",
 	"Git commit of the release that TestUpgradeFromReleased upgrades from")
 
-// TestUpgradeFromReleased follows docs/operate/upgrade.md from the released version to the current version
-// and back, with a volume in use. The applications must see no error, and each pod must find its
-// predecessor's data.
+// TestUpgradeFromReleased follows docs/operate/upgrade.md from the released version to the current
+// version and back, with a volume in use. The applications must see no error, and each pod must
+// find its predecessor's data.
 func TestUpgradeFromReleased(t *testing.T) {
 	const image = releasedImage
 	s, install := newReleasedSpace(t, *released)

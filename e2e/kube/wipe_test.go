@@ -22,9 +22,9 @@ import (
 	"github.com/remora-storage/remora/e2e/internal/procedure"
 )
 
-// TestWipedBucket follows docs/backup/bucket-recovery.md. With the cluster's credentials, it overwrites or
-// deletes every object of a versioned bucket. PostgreSQL with cold data must then return in a second
-// cluster, from only the bucket and the recovery key, and also in the first.
+// TestWipedBucket follows docs/backup/bucket-recovery.md. With the cluster's credentials, it
+// overwrites or deletes every object of a versioned bucket. PostgreSQL with cold data must then
+// return in a second cluster, from only the bucket and the recovery key, and also in the first.
 func TestWipedBucket(t *testing.T) {
 	const settings = "evictAbove: 32Mi, ship: 2s,"
 	first := newLocalSpace(t)

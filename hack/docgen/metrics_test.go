@@ -7,8 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestMetricsPage checks that docs/reference/metrics.md lists the registered metrics with their current help
-// texts.
+// TestMetricsPage checks that docs/reference/metrics.md lists the registered metrics with their
+// current help texts.
 func TestMetricsPage(t *testing.T) {
 	page, err := os.ReadFile("../../docs/reference/metrics.md")
 	require.NoError(t, err)

@@ -16,7 +16,8 @@ import (
 	"github.com/remora-storage/remora/internal/recoverykey"
 )
 
-// TestClassDocumented checks that docs/use/volume-classes.md lists exactly the fields of a VolumeClass.
+// TestClassDocumented checks that docs/use/volume-classes.md lists exactly the fields of a
+// VolumeClass.
 func TestClassDocumented(t *testing.T) {
 	page, err := os.ReadFile("../../docs/use/volume-classes.md")
 	require.NoError(t, err)

@@ -81,8 +81,8 @@ func inPrivateNamespace(do func() error) error {
 	return <-done
 }
 
-// minKernel is the oldest supported kernel (docs/start/install.md). The newest system call without a
-// fallback is openat2(2), added in 5.6.
+// minKernel is the oldest supported kernel (docs/start/install.md). The newest system call without
+// a fallback is openat2(2), added in 5.6.
 const minKernel = "5.10"
 
 // ErrOldKernel is wrapped by every error that is caused by a kernel that is too old.

@@ -65,7 +65,8 @@ func parseGuarantees(text string) (all []guarantee) {
 	return all
 }
 
-// InCI returns the tests and subtests of the suite that CI runs: those in bold in docs/develop/testing.md.
+// InCI returns the tests and subtests of the suite that CI runs: those in bold in
+// docs/develop/testing.md.
 func InCI(root string) (names []string, err error) {
 	all, err := readGuarantees(root)
 	for _, g := range all {

@@ -262,7 +262,8 @@ func (c *counted) List(ctx context.Context, prefix, _ string) (all []bucket.Obje
 	return all, "", err
 }
 
-// TestCost checks the figures in docs/backup/bucket.md#stores-without-conditional-put, and that they do not grow with use.
+// TestCost checks the figures in docs/backup/bucket.md#stores-without-conditional-put, and that
+// they do not grow with use.
 func TestCost(t *testing.T) {
 	for faults, want := range map[faulty.Faults][3]int{{}: {1, 1, 1}, ignoring: {3, 13, 4}} {
 		objects := newStore(faults)

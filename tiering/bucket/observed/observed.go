@@ -47,8 +47,8 @@ func newBytes() *prometheus.CounterVec {
 	}, []string{"operation"})
 }
 
-// Metrics returns empty instances of this package's collectors, from which docs/reference/metrics.md is
-// generated.
+// Metrics returns empty instances of this package's collectors, from which
+// docs/reference/metrics.md is generated.
 func Metrics() []prometheus.Collector {
 	return []prometheus.Collector{newDuration(), newBytes(), newOperationDuration()}
 }

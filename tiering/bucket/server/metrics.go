@@ -17,7 +17,8 @@ type metrics struct {
 	size, free prometheus.GaugeFunc
 }
 
-// Metrics returns empty instances of this package's collectors, from which docs/reference/metrics.md is generated.
+// Metrics returns empty instances of this package's collectors, from which
+// docs/reference/metrics.md is generated.
 func Metrics() []prometheus.Collector { return newMetrics(nil).collectors() }
 
 func newMetrics(store *dir.Store) metrics {

@@ -219,8 +219,8 @@ func (w *world) runAdmin() {
 	}
 }
 
-// repairCatalog repairs a lost catalog. As docs/backup/bucket.md says, only volumes that restore their own
-// pins need a hold.
+// repairCatalog repairs a lost catalog. As docs/backup/bucket.md says, only volumes that restore
+// their own pins need a hold.
 func (w *world) repairCatalog() bool {
 	if len(w.admin.lost) == 0 {
 		return false

@@ -89,8 +89,8 @@ func (w *world) stallCache() bool {
 	return true
 }
 
-// skewClock changes the clock of a node or of the API server, within what docs/operate/replication.md
-// allows.
+// skewClock changes the clock of a node or of the API server, within what
+// docs/operate/replication.md allows.
 func (w *world) skewClock() bool {
 	skew := w.between(-150*time.Second, 150*time.Second)
 	if w.chance(25) {
