@@ -180,7 +180,7 @@ func TestPodsOnNodes(t *testing.T) {
 			clear(w.Nodes["n1"].Report.Replicas)
 			w.warn(w.claimPod("old", "www"), health.ReasonRestoreFailed, "no such snapshot")
 			w.claimPod("web", "www")
-		}, "stops pod shop/old: .*no such snapshot", "stops pod shop/web: .*pod old must mount the shared claim www first, but: no such snapshot"),
+		}, "stops pod shop/old: .*no such snapshot", "stops pod shop/web: .*pod old must mount the claim www first, but: no such snapshot"),
 		when("restoring", func(w *world) {
 			p, o := admitted(w)
 			sidecar(p, starting())

@@ -177,7 +177,7 @@ func (d *diagnosis) failingOwner(pod *corev1.Pod, o *v1alpha1.VolumeObject) *cau
 		return nil
 	}
 	return cmp.Or(d.sidecarEvent(owner), d.sidecarFailure(owner), d.notBootstrapped(owner, o)).
-		prefixed("pod %s must mount the shared claim %s first, but: ", owner.Name, o.Spec.Claim)
+		prefixed("pod %s must mount the claim %s first, but: ", owner.Name, o.Spec.Claim)
 }
 
 func (d *diagnosis) missingKey(o *v1alpha1.VolumeObject) *cause {
