@@ -57,8 +57,8 @@ func (w *stallWatch) during(request interval) (sum int64, longest [starvedWakeup
 			}
 		}
 	}
-	for _, stall := range w.stalls[:min(w.count, len(w.stalls))] {
-		add(stall)
+	for n := w.count - 1; n >= max(w.count-len(w.stalls), 0) && w.stalls[n%len(w.stalls)].end > request.start; n-- {
+		add(w.stalls[n%len(w.stalls)])
 	}
 	if w.until = request.end + watchFor; w.due == 0 {
 		w.arm(w.now())
