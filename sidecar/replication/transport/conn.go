@@ -15,8 +15,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// flushBytes is the amount of buffered ciphertext that triggers a write.
-const flushBytes = 256 << 10
+// flushBytes is the amount of buffered ciphertext that triggers a write. The peer decrypts the start of a
+// large record while the sender encrypts the rest.
+const flushBytes = 64 << 10
 
 // socket is the connection underneath TLS. TLS writes records of 16 KiB; between hold and flush,
 // socket combines them into one write. Reads fail if the peer is silent for longer than dead.
