@@ -133,6 +133,7 @@ func (t *timeline) syncing(first uint64, in interval) (sum int64) {
 	for n := first; n < t.count; n++ {
 		if e := t.at(n); e.kind == eventSync {
 			sum += e.within(in).length()
+			in.start = min(max(in.start, e.end), in.end) // commits may overlap
 		}
 	}
 	return sum

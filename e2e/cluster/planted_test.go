@@ -24,7 +24,7 @@ func TestPlantedInCluster(t *testing.T) {
 	require.NoError(t, err)
 	overlay := planted.Overlay(t, absolute, []planted.Edit{{
 		File: "sidecar/replication/journal/sync.go",
-		Old:  "if err = spans[i].s.file.SyncData(); err != nil {",
+		Old:  "if err = sync(spans[i], synced); err != nil {",
 		New:  "if err = error(nil); err != nil {",
 	}})
 	t.Chdir(root)

@@ -40,6 +40,11 @@ func (d *Disk) OpenFlusher(f disk.File) *Flusher {
 // It leaves errors to the sync.
 func (f *Flusher) Flush(ranges ...Range) {
 	f.disk.awaitGap()
+	f.Write(ranges...)
+}
+
+// Write is like Flush, but does not wait for a gap.
+func (f *Flusher) Write(ranges ...Range) {
 	for _, step := range []int{unix.SYNC_FILE_RANGE_WRITE, unix.SYNC_FILE_RANGE_WAIT_AFTER} {
 		for _, r := range ranges {
 			_ = unix.SyncFileRange(int(f.file.Fd()), r.Off, r.Len, step)
@@ -49,6 +54,13 @@ func (f *Flusher) Flush(ranges ...Range) {
 
 // Close closes the second descriptor.
 func (f *Flusher) Close() { _ = f.file.Close() } // nothing was written through it
+
+// Uncache removes the clean pages of a range from the page cache. It is only a hint.
+func Uncache(f disk.File, r Range) {
+	if f.Fd() != vfs.InvalidFd && r.Len > 0 {
+		_ = unix.Fadvise(int(f.Fd()), r.Off, r.Len, unix.FADV_DONTNEED)
+	}
+}
 
 // Cached reports whether the page cache has all of a range. Unlike a read with RWF_NOWAIT, it starts no I/O.
 func Cached(f disk.File, r Range) bool {

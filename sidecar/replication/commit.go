@@ -13,26 +13,43 @@ import (
 // commitOnce runs one group commit: every group proposes its new records, the journal is synced
 // once, and the groups receive the result. Records that arrive during the sync share the next
 // commit. A goroutine that waits for a record runs the commit itself; the background goroutine
-// commits the records that have no waiter.
-
+// commits the records that have no waiter. overlap.go has the variant for disks with latency.
 func (d *Disk) commitOnce(groups []*Group) {
-	var due []*Group
-	for _, g := range groups {
-		if g.log.Propose() {
-			due = append(due, g)
-		}
-	}
+	due := propose(groups)
 	if len(due) == 0 {
+		return
+	} else if d.cfg.WriteAhead {
+		d.finishOverlapped(d.endBatch(due))
 		return
 	}
 	start := telemetry.Now()
 	lsn, err := d.Sync()
 	end := telemetry.Now()
+	d.observeSync(start, end)
+	reportSync(due, lsn, start, end, err)
+}
+
+// propose has all groups propose their new records, and returns the groups that need a sync.
+func propose(groups []*Group) (due []*Group) {
+	for _, g := range groups {
+		if g.log.Propose() {
+			due = append(due, g)
+		}
+	}
+	return due
+}
+
+// observeSync records the duration of a commit's sync.
+func (d *Disk) observeSync(start, end int64) {
 	d.syncSpeed.observe(start, end)
 	d.load.Synced(time.Duration(end - start))
 	if d.cfg.OnSync != nil {
 		d.cfg.OnSync(time.Duration(end - start))
 	}
+}
+
+// reportSync passes the result of a commit's sync to the groups that needed it.
+func reportSync(due []*Group, lsn journal.LSN, start, end int64, err error) {
 	for _, g := range due {
 		// A failed fsync is never retried: the retry could succeed although the data is lost.
 		if err != nil {
@@ -47,6 +64,11 @@ func (d *Disk) commitOnce(groups []*Group) {
 // placed directly in arenas are synced concurrently.
 func (d *Disk) Sync() (journal.LSN, error) {
 	end := d.journal.End()
+	return d.journal.SyncBeside(end, d.syncArenas())
+}
+
+// syncArenas starts to sync the content that was placed before the call. await returns the result.
+func (d *Disk) syncArenas() (await func() error) {
 	d.mu.Lock()
 	groups := d.groups
 	d.mu.Unlock()
@@ -60,12 +82,17 @@ func (d *Disk) Sync() (journal.LSN, error) {
 			go func() { _ = syncPlaced() }() // the second call waits for the result
 		}
 	}
-	return d.journal.SyncBeside(end, func() (err error) {
+	if len(arenas) > 0 {
+		d.mu.Lock()
+		d.overlap.policy.placed(telemetry.Now())
+		d.mu.Unlock()
+	}
+	return func() (err error) {
 		for _, syncPlaced := range arenas {
 			err = cmp.Or(err, syncPlaced())
 		}
 		return cmp.Or(err, d.fs.Failure()) // a concurrent caller may have run the sync that failed
-	})
+	}
 }
 
 // maxCommitRounds limits the consecutive commits that one caller of CommitOrLeave runs on behalf of
@@ -78,7 +105,9 @@ const maxCommitRounds = 4
 func (d *Disk) CommitOrLeave() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.committing {
+	if d.overlapLocked() {
+		return
+	} else if d.committing {
 		d.wanted = true
 		return
 	}
@@ -144,7 +173,9 @@ func (d *Disk) Commit() {
 		return
 	}
 	if d.syncSpeed.slow.Load() || d.load.HasLatency() {
-		d.RequestCommit(true)
+		if !d.startOverlapped() {
+			d.RequestCommit(true)
+		}
 		return
 	}
 	d.CommitOrLeave()
@@ -192,7 +223,9 @@ func (d *Disk) background() {
 		// Clear the flag before the commit, because records appended from now on may miss this
 		// commit.
 		d.armed.Store(false)
-		d.CommitAndWait()
+		if !d.joinOverlapped() {
+			d.CommitAndWait()
+		}
 	}
 }
 

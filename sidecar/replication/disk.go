@@ -51,6 +51,9 @@ type Config struct {
 	MinFiledBlocks int
 	// OnSync, if set, receives the duration of each commit's sync.
 	OnSync func(time.Duration)
+	// WriteAhead makes every commit write and sync the journal as an overlapped one does. It is for tests,
+	// whose disks are too fast for commits to overlap.
+	WriteAhead bool
 	// Manual disables the background goroutines, so that a simulation can drive all work.
 	Manual bool
 }
@@ -93,6 +96,7 @@ type Disk struct {
 
 	commitOwed atomic.Bool // frames were delivered since the last call of Commit
 	syncSpeed  syncSpeed
+	overlap    overlap
 	load       *diskload.Disk // nil with Config.Manual
 	prepare    chan struct{}  // wakes prepareSegments
 	armed      atomic.Bool    // a background commit is scheduled
@@ -109,7 +113,7 @@ func OpenDisk(cfg Config, dir *diskdir.Dir) (*Disk, error) {
 	d.ended = sync.NewCond(&d.mu)
 	d.fs = failstop.New(cfg.FS)
 	if !cfg.Manual {
-		d.load, d.prepare = diskload.New(), make(chan struct{}, 1)
+		d.load, d.prepare, d.overlap.next = diskload.New(), make(chan struct{}, 1), make(chan struct{}, 1)
 	}
 	var err error
 	d.journal, err = journal.Open(journal.Options{FS: d.fs, Dir: dir.JournalDir(), DiskID: dir.DiskID(),
@@ -124,6 +128,9 @@ func OpenDisk(cfg Config, dir *diskdir.Dir) (*Disk, error) {
 	if !d.cfg.Manual {
 		d.wg.Go(d.background)
 		d.wg.Go(d.prepareSegments)
+		for range maxOverlapped {
+			d.wg.Go(d.runOverlapped)
+		}
 	}
 	return d, nil
 }
@@ -181,6 +188,9 @@ func (d *Disk) attach(g *Group) *recovery.History {
 // detach removes a group from the disk's commits. The journal is still retained from the position
 // in the replica's superblock.
 func (d *Disk) detach(g *Group) {
+	d.overlap.groups.Lock()
+	defer d.overlap.groups.Unlock()
+	d.overlap.last.due = nil
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for d.committing {

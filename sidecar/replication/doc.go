@@ -52,5 +52,5 @@
 //
 // The lock order is apply.Loop.applying > space.mu > Disk.mu > recordlog.Log.mu > apply.Loop.mu.
 // Only apply.Loop.applying is held during a sync. Disk.committing is true while a goroutine syncs
-// the journal for a commit; other commits wait until that one has ended.
+// the journal for a commit; other commits wait until that one has ended, unless they overlap (overlap.go).
 package replication

@@ -2,6 +2,7 @@ package replication_test
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -16,6 +17,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/disk/faultfs"
+	"github.com/remora-storage/remora/sidecar/replication"
 )
 
 // TestACommitWaitsForOneSync blocks either sync of a commit with placed content. The other one must run
@@ -144,4 +146,41 @@ func TestCommitsBypassAHungDisk(t *testing.T) {
 	require.Never(t, frozen.Load, 200*time.Millisecond, time.Millisecond, "the store lacks a synced record")
 	release()
 	require.Eventually(t, frozen.Load, 20*time.Second, time.Millisecond)
+}
+
+// TestCommitsOverlap blocks the syncs of a slow disk. The commits of further writers must begin meanwhile, and
+// none may be acknowledged.
+func TestCommitsOverlap(t *testing.T) {
+	c := newSlowTrio(t, time.Hour, 1, 2, 3) // without ticks, a blocked disk is not bypassed
+	n := c.nodes[1]
+	n.own(true)
+	var gate sync.RWMutex
+	n.fs.(*faultfs.FS).Watch(&faultfs.Hooks{Before: func(op *faultfs.Op) error {
+		if op.Kind == faultfs.Sync {
+			time.Sleep(3 * time.Millisecond)
+			gate.RLock()
+			defer gate.RUnlock()
+		}
+		return nil
+	}})
+	for i := range 16 {
+		n.file(fmt.Sprint("slow", i), 0)
+	}
+	gate.Lock()
+	release := sync.OnceFunc(gate.Unlock)
+	defer release()
+	var writers sync.WaitGroup
+	var acknowledged atomic.Int64
+	require.Eventually(t, func() bool {
+		writers.Go(func() {
+			if assert.NoError(t, n.fs1.Barrier()) && assert.NoError(t, n.fs1.Sync(t.Context(), &cachefs.Caller{})) {
+				acknowledged.Add(1)
+			}
+		})
+		return n.disk.OverlappedCommits() == replication.MaxOverlapped
+	}, 20*time.Second, 10*time.Millisecond)
+	require.Never(t, func() bool { return acknowledged.Load() > 0 }, 100*time.Millisecond, time.Millisecond)
+	release()
+	writers.Wait()
+	require.Greater(t, acknowledged.Load(), int64(replication.MaxOverlapped))
 }

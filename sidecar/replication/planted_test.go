@@ -98,6 +98,26 @@ func TestPlantedInConcurrentSyncs(t *testing.T) {
 	require.Contains(t, runPlanted(t, ".", test, []edit{early}), "--- FAIL: "+test+"/arena")
 }
 
+// TestPlantedInOverlappedCommits breaks the rules that make a batch durable although later ones are in flight.
+func TestPlantedInOverlappedCommits(t *testing.T) {
+	const journal, core = "sidecar/replication/journal/overlap.go", "sidecar/replication/overlap.go"
+	for name, bug := range map[string]struct {
+		pkg, test string
+		edit      edit
+	}{
+		"a sync omits the earlier batches": {"./journal", "TestOverlappedBatchesSurvivePowerCuts", edit{journal,
+			"int64(synced-sp.s.base), int64(sp.end-synced))", "int64(sp.end-sp.s.base)-1, 1)"}},
+		"a sync omits the header copy": {"./journal", "TestOverlappedBatchesSurvivePowerCuts", edit{journal,
+			"synced < j.o.firstFrame(sp.s.seq) || sp.end <= synced {", "synced = max(synced, sp.s.base); sp.end <= synced {"}},
+		"a commit is acknowledged after its write": {".", "TestCommitsOverlap", edit{core,
+			"\tvar lsn journal.LSN\n", "\tvar lsn journal.LSN\n\treportSync(c.due, c.batch.End, c.start, written, nil)\n"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			require.Contains(t, runPlanted(t, bug.pkg, bug.test, []edit{bug.edit}), "--- FAIL: "+bug.test)
+		})
+	}
+}
+
 // runPlanted runs a test with the edits applied, and returns its output.
 func runPlanted(t *testing.T, pkg, test string, edits []edit, args ...string) string {
 	var all []planted.Edit

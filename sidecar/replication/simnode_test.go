@@ -231,7 +231,7 @@ func (l *simLife) open() error {
 		return err
 	}
 	d, err := OpenDisk(Config{FS: n.fs, Rand: random, Logger: log, CheckpointBytes: s.plan.checkpointBytes, MemTableBytes: 256 << 10, PlaceBytes: s.plan.placeBytes,
-		SealFileBytes: 1, MinFiledBlocks: 1 + int(mix(s.seed, 52)%6), Manual: true}, dir)
+		SealFileBytes: 1, MinFiledBlocks: 1 + int(mix(s.seed, 52)%6), Manual: true, WriteAhead: mix(s.seed, 53)%3 == 0}, dir)
 	if err != nil {
 		return errors.Join(err, dir.Close())
 	}

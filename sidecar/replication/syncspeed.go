@@ -17,13 +17,13 @@ const (
 // that outlast an election timeout, so the last sync alone is not enough.
 type syncSpeed struct {
 	slow      atomic.Bool
-	slowUntil int64 // used only by observe, whose calls do not overlap
+	slowUntil atomic.Int64
 }
 
 // observe records a sync that ran from start to end.
 func (s *syncSpeed) observe(start, end int64) {
 	if end-start > stalledSync {
-		s.slowUntil = end + stallMemory
+		s.slowUntil.Store(end + stallMemory)
 	}
-	s.slow.Store(end-start > slowSync || end < s.slowUntil)
+	s.slow.Store(end-start > slowSync || end < s.slowUntil.Load())
 }

@@ -63,6 +63,7 @@ func (j *Journal) tryAppend(h frameHeader, parts [][]byte) (end LSN, done bool, 
 	j.end += size
 	j.cur.end = j.end
 	j.trackSyncMark(markFrame{synced: j.synced, end: j.end})
+	j.last.appended(h.kind, h.group, h.replica, parts)
 	return j.end, true, nil
 }
 

@@ -71,6 +71,14 @@ func (j *Journal) tryBatch(group, replica uint64, pieces []Piece, size LSN) (end
 	if done, err := j.ensureSpace(size); !done || err != nil {
 		return 0, false, err
 	}
+	if err := j.writeBatch(group, replica, pieces); err != nil {
+		return 0, false, err
+	}
+	return j.end, true, nil
+}
+
+// writeBatch appends frames that fit into the current segment. j.mu must be held.
+func (j *Journal) writeBatch(group, replica uint64, pieces []Piece) error {
 	buf, at := j.buf[:0], j.end
 	for _, p := range pieces {
 		from := len(buf)
@@ -88,10 +96,13 @@ func (j *Journal) tryBatch(group, replica uint64, pieces []Piece, size LSN) (end
 		at = j.end + LSN(whole)
 	}
 	if err := j.writePadded(buf, int64(j.end-j.cur.base)); err != nil {
-		return 0, false, err
+		return err
 	}
 	j.end = at
 	j.cur.end = j.end
 	j.trackSyncMark(markFrame{synced: j.synced, end: j.end})
-	return j.end, true, nil
+	for _, p := range pieces {
+		j.last.appended(p.Kind, group, replica, p.Parts)
+	}
+	return nil
 }

@@ -132,7 +132,8 @@ func (o *Options) isWhole(f vfs.FileInfo) bool { return f.Size() == o.SegmentByt
 // # Limitations
 //
 // Corruption in the last batch, which no later sync mark covers, is indistinguishable from a torn
-// tail. The journal also cannot detect that its last segment files were deleted. The replica's
+// tail. If commits overlap (overlap.go), that applies to all batches that were in flight together.
+// The journal also cannot detect that its last segment files were deleted. The replica's
 // superblock and store may detect both.
 type Journal struct {
 	o     Options
@@ -159,6 +160,11 @@ type Journal struct {
 	end    LSN
 	synced LSN
 	buf    []byte // scratch buffer of Append
+
+	// These fields are for EndBatch.
+	last     repeatable
+	batchEnd LSN // the result of the latest call
+	filledTo LSN // the end of the log after that call
 
 	// These fields track a write that a full disk interrupted.
 	// torn is the end of partially written frames after the end of the log, or 0 if there are none.
@@ -191,11 +197,12 @@ func (j *Journal) SyncMark() LSN {
 	return j.syncMark
 }
 
-// End returns the LSN at which the next frame will start, if it fits into the segment.
+// End returns an LSN between the frames that were appended so far and the next one. The next frame starts
+// there, unless it does not fit into the segment or follows a call of EndBatch.
 func (j *Journal) End() LSN {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return j.end
+	return j.appendedEnd()
 }
 
 // Start returns the LSN at which the log starts. No frame of the log at or above this LSN has been

@@ -130,6 +130,7 @@ type segment struct {
 	prevEnd    LSN   // where the log ended in the previous segment
 	end        LSN   // end of the segment's last frame
 	written    int64 // file offset up to which appends have written; see Journal.writePadded
+	uncached   bool  // see Journal.endBatch
 	generation uint64
 	file       vfs.File // nil once the segment is finished and fully synced
 }

@@ -26,11 +26,16 @@ func (j *Journal) SyncTo(want LSN) (LSN, error) {
 // SyncBeside is like SyncTo, but the arena content may still be being synced. It calls awaitContent once,
 // after its own syncs, and no frame counts as synced unless that returns nil.
 func (j *Journal) SyncBeside(want LSN, awaitContent func() error) (LSN, error) {
+	return j.syncSpans(want, awaitContent, func(sp span, _ LSN) error { return sp.s.file.SyncData() })
+}
+
+// syncSpans implements SyncBeside. sync must make a span durable, of which the part below synced already is.
+func (j *Journal) syncSpans(want LSN, awaitContent func() error, sync func(sp span, synced LSN) error) (LSN, error) {
 	j.syncing.Lock()
 	defer j.syncing.Unlock()
 	spans, synced, err := j.unsynced(want)
 	for i := 0; i < len(spans) && err == nil; i++ {
-		if err = spans[i].s.file.SyncData(); err != nil {
+		if err = sync(spans[i], synced); err != nil {
 			err = j.fail("sync", spans[i].s.name, err)
 		}
 	}

@@ -99,6 +99,7 @@ func (c Crashes) Run(t testing.TB) *Found {
 	}
 	if c.Tuning == (Tuning{}) {
 		c.Tuning = Small
+		c.Tuning.WriteAhead = c.Seed%3 == 2
 	}
 	rng := rand.New(rand.NewPCG(c.Seed, 11))
 	fs := faultfs.New(rand.New(rand.NewPCG(c.Seed, 12)))
