@@ -15,9 +15,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// flushBytes is the amount of buffered ciphertext that triggers a write. The peer decrypts the start of a
-// large record while the sender encrypts the rest.
-const flushBytes = 64 << 10
+// flushBytes is the amount of buffered ciphertext that triggers a write. The writes up to flushBytes after a
+// hold have only earlyFlushBytes, so that the peer decrypts the start of a commit while the rest is encrypted.
+const (
+	flushBytes      = 256 << 10
+	earlyFlushBytes = 64 << 10
+)
 
 // socket is the connection underneath TLS. TLS writes records of 16 KiB; between hold and flush,
 // socket combines them into one write. Reads fail if the peer is silent for longer than dead.
@@ -31,6 +34,7 @@ type socket struct {
 
 	mu      sync.Mutex // guards the fields below
 	holding bool
+	held    int    // bytes since hold
 	buf     []byte // data not yet written, while holding or after a partial tryFlush
 
 	raw     syscall.RawConn // used by tryFlush with the fields below; nil disables tryFlush
@@ -59,7 +63,11 @@ func (s *socket) Write(b []byte) (int, error) {
 		return s.Conn.Write(b)
 	}
 	s.buf = append(s.buf, b...)
-	if s.holding && len(s.buf) < flushBytes {
+	limit := flushBytes
+	if s.held += len(b); s.held < flushBytes {
+		limit = earlyFlushBytes
+	}
+	if s.holding && len(s.buf) < limit {
 		return len(b), nil
 	}
 	return len(b), s.flushLocked()
@@ -68,7 +76,7 @@ func (s *socket) Write(b []byte) (int, error) {
 func (s *socket) hold() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.holding = true
+	s.holding, s.held = true, 0
 }
 
 func (s *socket) flush() error {
