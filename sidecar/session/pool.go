@@ -7,7 +7,10 @@ import (
 	"syscall"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/telemetry"
 )
 
 // maxWorkers limits the workers of the pool, which have large buffers. Further requests run outside
@@ -19,6 +22,13 @@ const maxWorkers = 8
 const (
 	stuckAfter       = 500 * time.Microsecond
 	maxCheckInterval = 32 * time.Millisecond
+)
+
+const (
+	// largeRequest is the size from which a request counts as part of a stream, in bytes.
+	largeRequest = 128 << 10
+	// trimEvery limits the page faults of a workload that mixes large reads and writes.
+	trimEvery = int64(50 * time.Millisecond)
 )
 
 // pool manages the workers that read FUSE requests.
@@ -45,6 +55,8 @@ type pool struct {
 	all    []*worker
 	parked []*worker // the parked subset of all
 
+	trimmedAt atomic.Int64 // see trimReplyBuffer; nanoseconds on the telemetry clock
+
 	watching atomic.Bool // timer is armed
 	seen     atomic.Uint64
 	pause    atomic.Int64 // delay before the pending check
@@ -62,6 +74,18 @@ func (s *Session) onRequest(in []byte) {
 		return
 	}
 	s.watch(stuckAfter)
+}
+
+// trimReplyBuffer frees the pages that earlier reads have touched in the reply buffer of a pool's worker, if it
+// has a large request. A stream of writes needs that memory.
+func (w *worker) trimReplyBuffer() {
+	c := &w.s.pool
+	if w.size < largeRequest {
+		return
+	}
+	if now, last := telemetry.Now(), c.trimmedAt.Load(); now-last >= trimEvery && c.trimmedAt.CompareAndSwap(last, now) {
+		_ = unix.Madvise(w.out, unix.MADV_DONTNEED) // only saves memory
+	}
 }
 
 // waits reports whether requests like this one often wait for a disk. A write does if it must be durable,

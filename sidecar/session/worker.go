@@ -80,6 +80,7 @@ func (w *worker) loop() {
 		err := w.next()
 		if err == nil && !w.aside {
 			s.onRequest(w.in.b[:w.size])
+			w.trimReplyBuffer()
 		}
 		if !w.serveOne(err) || w.aside || !s.awaitTurn(w) {
 			return
