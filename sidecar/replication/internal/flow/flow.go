@@ -6,7 +6,7 @@
 // it has a backlog. Each checkpoint pauses a follower, so the drain rate is averaged over several
 // seconds. The free rate is the rate at which the owner wrote while it was not limited.
 //
-//  1. A follower with little lag imposes no limit.
+//  1. A follower with little lag imposes no limit, and neither does a new learner with a small backlog.
 //  2. Otherwise the limit is its drain rate times a factor that falls as the lag grows. The factor
 //     is 1 at targetLag, so the lag settles there, and a follower that is further behind catches
 //     up.
@@ -45,6 +45,9 @@ const (
 	// minBacklog is the backlog, in bytes, below which lag is attributed to latency rather than to
 	// low throughput.
 	minBacklog = 256 << 10
+	// startupBacklog takes the place of minBacklog for a learner, until it first exceeds that or farLag. A new
+	// learner applies nothing while it installs its state, but then soon drains a small backlog.
+	startupBacklog = 4 << 20
 
 	// These are fractions of the free rate. A follower is ignored after draining below ignoreBelow
 	// for slowTicks, and is considered again once it drains above resumeAbove. Both apply to the
@@ -234,7 +237,7 @@ func (c *Controller) rateFor(progress Follower, committed Position, afterPromoti
 	}
 	f.farBehind = f.farBehind || lag > farLag
 	f.judge(c.free.value)
-	if f.ignored {
+	if f.settled = f.settled || !f.learner || f.farBehind || backlog >= startupBacklog; f.ignored || !f.settled {
 		return 0
 	}
 	factor, least := max(1+factorStep*float64(targetLag-lag), minFactor), minShare*c.free.value

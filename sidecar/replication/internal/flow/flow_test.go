@@ -205,6 +205,19 @@ func TestTheFirstLearnerCatchesUpWithAFasterOwner(t *testing.T) {
 	}
 }
 
+func TestANewLearnerDoesNotLimitALightWriter(t *testing.T) {
+	const light = 0.005 // about 120 small commits per second
+	eachSeed(t, func(m *model) {
+		m.learner, m.withVoter = true, true
+		m.run(10, light, 1)
+		require.Zero(t, m.run(2, light, 0).limitedTicks, "while it installs its state")
+		require.Zero(t, m.run(10, light, 1).limitedTicks)
+
+		m.run(60, light, 0.85*light)
+		require.Less(t, m.run(60, light, 0.85*light).maxLag, ticksPerSecond, "a learner that stays slow catches up")
+	})
+}
+
 func TestASlowLearnerGetsHalfUnlessItIsVerySlow(t *testing.T) {
 	for share, want := range map[float64]float64{0: 1, 0.01: 1, 0.3: 0.5} {
 		eachSeed(t, func(m *model) {

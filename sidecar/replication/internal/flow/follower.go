@@ -13,6 +13,7 @@ type follower struct {
 	slowFor    int
 	ignored    bool
 	learner    bool
+	settled    bool // its time or backlog as a new learner has run out; see startupBacklog
 	farBehind  bool // has been more than farLag behind, and has not caught up as a voter since
 }
 
