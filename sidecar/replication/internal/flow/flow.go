@@ -237,7 +237,10 @@ func (c *Controller) rateFor(progress Follower, committed Position, afterPromoti
 	}
 	f.farBehind = f.farBehind || lag > farLag
 	f.judge(c.free.value)
-	if f.settled = f.settled || !f.learner || f.farBehind || backlog >= startupBacklog; f.ignored || !f.settled {
+	if f.settled = f.settled || !f.learner || f.farBehind || backlog >= startupBacklog; !f.settled {
+		return 0
+	}
+	if f.ignored {
 		return 0
 	}
 	factor, least := max(1+factorStep*float64(targetLag-lag), minFactor), minShare*c.free.value
