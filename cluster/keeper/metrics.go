@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
 	dto "github.com/prometheus/client_model/go"
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
@@ -41,7 +42,8 @@ func newMetrics() metrics {
 		restarts: prometheus.NewCounter(prometheus.CounterOpts{Name: "remora_keeper_restarts_total",
 			Help: "Tenant processes that exited unexpectedly and were restarted."}),
 	}
-	m.registry.MustRegister(m.connections, m.restarts, m.relayed)
+	m.registry.MustRegister(m.connections, m.restarts, m.relayed,
+		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return m
 }
 
