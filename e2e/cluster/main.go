@@ -29,7 +29,7 @@ func main() {
 }
 
 const commands = "up, down, load, node-up, node-kill, node-cut, node-freeze, node-resume, node-vm, api-down, api-up, " +
-	"etcd-save, etcd-restore, exec, env, or second and one of these"
+	"etcd-save, etcd-restore, registry, exec, env, or second and one of these"
 
 func run(ctx context.Context, args []string) error {
 	if len(args) == 0 {
@@ -61,6 +61,8 @@ func run(ctx context.Context, args []string) error {
 		return c.copyEtcd(ctx, "etcd", "etcd-saved")
 	case "etcd-restore":
 		return c.copyEtcd(ctx, "etcd-saved", "etcd")
+	case "registry":
+		return c.startRegistry(ctx)
 	case "env":
 		fmt.Printf("export KUBECONFIG=%s PATH=%s:$PATH\n", c.kubeconfig(), c.path("bin"))
 		return nil

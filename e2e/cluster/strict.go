@@ -2,19 +2,12 @@ package main
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/base64"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"runtime"
-	"time"
-
-	"golang.org/x/crypto/bcrypt"
 
 	"github.com/remora-storage/remora/e2e/cluster/binaries"
-	"github.com/remora-storage/remora/e2e/cluster/variant"
 	"github.com/remora-storage/remora/hack/image"
 )
 
@@ -54,39 +47,6 @@ func (c cluster) restrictNode(ctx context.Context, n node) error {
 	// kube-network-policies decides about the packets in queue 100. Its own rules, which fill the
 	// queue, need CONFIG_NFT_QUEUE. This rule also works on kernels without that option.
 	return runEach(ctx, "nsenter", in+" iptables -A FORWARD -m conntrack --ctstate NEW -j NFQUEUE --queue-num 100")
-}
-
-// startRegistry starts Debian's docker-registry, with the API server's certificate and one user.
-func (c cluster) startRegistry(ctx context.Context) error {
-	if c.alive("registry") {
-		return nil
-	}
-	password := rand.Text()
-	hash, err := bcrypt.GenerateFromPassword([]byte(password), bcrypt.MinCost)
-	if err != nil {
-		return err
-	}
-	address, config := c.net().Registry(), c.path("registry", "config.yaml")
-	err = errors.Join(os.MkdirAll(c.path("registry"), 0o700),
-		os.WriteFile(c.path("registry", "htpasswd"), fmt.Appendf(nil, "remora:%s\n", hash), 0o600),
-		os.WriteFile(variant.RegistryAuth(c.dir), fmt.Appendf(nil, `{"auths": {%q: {"auth": %q}}}`,
-			address, base64.StdEncoding.EncodeToString([]byte("remora:"+password))), 0o600),
-		os.WriteFile(config, fmt.Appendf(nil, `version: 0.1
-storage: {filesystem: {rootdirectory: %q}}
-auth: {htpasswd: {realm: remora, path: %q}}
-http: {addr: %q, tls: {certificate: %q, key: %q}}
-`, c.path("registry", "data"), c.path("registry", "htpasswd"), address,
-			c.path("pki", "apiserver.crt"), c.path("pki", "apiserver.key")), 0o600))
-	if err != nil {
-		return err
-	}
-	if err := c.daemon("registry", "docker-registry", "serve", config); err != nil {
-		return fmt.Errorf("%w; fix: run hack/scripts/need strict", err)
-	}
-	return until(ctx, time.Minute, func() bool {
-		conn, err := net.DialTimeout("tcp", address, time.Second)
-		return err == nil && conn.Close() == nil
-	})
 }
 
 const policyEngineImage = "remora.test/kube-network-policies:1"

@@ -39,7 +39,8 @@ type chaos struct {
 	bucket       *backup
 	seed         uint64
 	began        time.Time
-	named        int // the number in the newest name of a workload or snapshot
+	writeEvery   time.Duration // the delay between two writes of a client
+	named        int           // the number in the newest name of a workload or snapshot
 	workloads    []*workload
 	snapshots    []*chaosSnapshot
 	recoveryKeys []string // the files of the private keys, oldest first
@@ -65,7 +66,10 @@ type chaos struct {
 //
 // The seed chooses the workloads, actions and faults. Their timing differs from run to run.
 func TestChaos(t *testing.T) {
-	c := newChaos(t)
+	startSnapshotController(t)
+	c := newChaos(t, remoteTuning)
+	t.Logf("seed %d; repeat with: make chaos SEED=%[1]d MINUTES=%.0f ARGS='-chaos-faults=%s -chaos-raw=%t'",
+		c.seed, math.Ceil(chaosTime.Minutes()), *chaosOnly, *chaosRaw)
 	defer c.report()
 	random := rand.New(rand.NewPCG(c.seed, 0))
 	faultOf, actions := faultsInTurn(random, c.seed, selectedFaults(t)), newDeck(random, chaosActions())
@@ -88,14 +92,16 @@ func TestChaos(t *testing.T) {
 	c.finish()
 }
 
-func newChaos(t *testing.T) *chaos {
-	startSnapshotController(t)
-	c := &chaos{bucket: newBackup(t), seed: *chaosSeed, began: time.Now(), evicts: true, counts: map[string]int{}}
+// remoteTuning holds the class settings that only the workloads with remoteMount have.
+const remoteTuning = "remoteWrites: pipelined, peerReads: whenBusy,"
+
+// newChaos creates the namespaces and the classes for all kinds of workloads.
+func newChaos(t *testing.T, tuning string) *chaos {
+	c := &chaos{bucket: newBackup(t), seed: *chaosSeed, began: time.Now(), evicts: true, counts: map[string]int{},
+		writeEvery: chaosPause}
 	for c.seed == 0 {
 		c.seed = rand.Uint64N(1e9)
 	}
-	t.Logf("seed %d; repeat with: make chaos SEED=%[1]d MINUTES=%.0f ARGS='-chaos-faults=%s -chaos-raw=%t'",
-		c.seed, math.Ceil(chaosTime.Minutes()), *chaosOnly, *chaosRaw)
 	c.space, c.recoveryKeys = newFaultySpace(t), []string{c.bucket.keyFile}
 	c.backedClass(c.bucket, "keepFor: 1h,")
 	c.mover = c.neighbor("mover")
@@ -103,9 +109,9 @@ func newChaos(t *testing.T) *chaos {
 	c.annotateNamespace(v1alpha1.AnnotationCloneTo, c.mover.name)
 	c.class(c.volumeClass(true), fmt.Sprintf(`{replicas: 3, keepFor: 1h, evictAbove: 16Mi,
 bucket: {url: %q, secret: %s, recoveryKey: %s}}`, c.bucket.url, c.name, c.bucket.public))
-	c.class(c.remoteClass(), fmt.Sprintf(`{%s keepFor: 1h, remoteWrites: pipelined, peerReads: whenBusy,
+	c.class(c.remoteClass(), fmt.Sprintf(`{%s keepFor: 1h, %s
 bucket: {url: %q, secret: %s, recoveryKey: %s}}`,
-		witnessedRemotely, c.bucket.url, c.name, c.bucket.public))
+		witnessedRemotely, tuning, c.bucket.url, c.name, c.bucket.public))
 	c.class(c.standbyClass(), fmt.Sprintf(`{replicas: 3, keepFor: 1h, ship: 2s, standby: {warm: true},
 bucket: {url: %q, secret: %s, recoveryKey: %s}}`, c.bucket.url, c.name, c.bucket.public))
 	for _, k := range []workloadKind{{}, {block: true}, {cold: true}, {block: true, cold: true}, {mount: remoteMount},

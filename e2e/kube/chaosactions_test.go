@@ -80,6 +80,24 @@ func (c *chaos) start(k workloadKind) *workload {
 	return w
 }
 
+// startEveryKind starts workloads that together have every kind of volume and mount, and waits until
+// all of them write to three replicas.
+func (c *chaos) startEveryKind() {
+	for _, k := range []workloadKind{
+		{mount: localMount, postgres: true, claim: true},
+		{mount: localMount, block: true},
+		{mount: localMount, cold: true},
+		{mount: localMount, claim: true, standby: true},
+		{mount: localMount, claim: true, raw: true},
+		{mount: remoteMount, claim: true},
+		{mount: sharedMount, claim: true},
+	} {
+		c.start(k)
+	}
+	c.verify(c.workloads...)
+	c.awaitRedundancy()
+}
+
 func (c *chaos) launch(w *workload) {
 	c.logf("start %s", w)
 	c.deploy(w, c.claimOf(w))

@@ -24,7 +24,7 @@ import (
 const (
 	// chaosBlocks is the number of blocks that a client writes: 24 MiB of a file, or as many rows.
 	chaosBlocks = 6144
-	// chaosPause is the delay between two writes of a client.
+	// chaosPause is the default delay between two writes of a client.
 	chaosPause = 250 * time.Millisecond
 	blocksPort = "7000"
 )
@@ -88,7 +88,7 @@ func (l *ledgerClient) session(ctx context.Context, p *corev1.Pod) error {
 		return err
 	}
 	defer conn.close()
-	for first := true; pause(ctx, chaosPause); first = false {
+	for first := true; pause(ctx, l.c.writeEvery); first = false {
 		check := l.recheck.Swap(false) || first
 		if check {
 			if err := l.check(ctx, conn); err != nil {

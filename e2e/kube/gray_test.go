@@ -23,7 +23,8 @@ var stressTime = flag.Duration("stress", time.Minute, "how long TestNoFalseAlarm
 
 // newChaosOfEachKind starts a file system, a block volume, a raw device, a remote mount and a shared volume.
 func newChaosOfEachKind(t *testing.T) *chaos {
-	c, plain := newChaos(t), workloadKind{claim: true, mount: localMount}
+	startSnapshotController(t)
+	c, plain := newChaos(t, remoteTuning), workloadKind{claim: true, mount: localMount}
 	for _, k := range []workloadKind{{postgres: true, mount: localMount}, {block: true, mount: localMount},
 		plain.asDevice(), plain.through(remoteMount), plain.through(sharedMount)} {
 		c.start(k)
@@ -91,7 +92,8 @@ func TestLossyNode(t *testing.T) {
 
 // TestSlowDisks lets a backlog grow on the disk of each kind of owner. Only an ordinary volume's pod must move.
 func TestSlowDisks(t *testing.T) {
-	c := newChaos(t)
+	startSnapshotController(t)
+	c := newChaos(t, remoteTuning)
 	for _, mount := range []mountKind{localMount, remoteMount, sharedMount} {
 		w := c.newWorkload(workloadKind{claim: true, mount: mount})
 		w.atReplica = true

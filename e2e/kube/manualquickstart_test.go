@@ -47,16 +47,21 @@ func TestManualQuickstart(t *testing.T) {
 	u.followQuickstart(*remoraName)
 }
 
-// followQuickstart runs the quickstart in a cluster without Remora, and leaves Remora installed. In the strict
-// cluster, it also runs the steps for a private registry and for default-deny policies.
+// followQuickstart runs the quickstart from the sources.
 func (u *operator) followQuickstart(image string) {
-	t, strict := u.t, u.k.variant.Strict
-	sh := terminal{filepath.Join(t.TempDir(), "variables")}
+	sh := terminal{filepath.Join(u.t.TempDir(), "variables")}
 	helmDir := filepath.Dir(u.program("helm", "kubernetes-helm")) // the last variable is PATH
 	u.dir, u.env = u.k.root, append(u.env, u.env[len(u.env)-1]+":"+helmDir, "IMAGE="+image, "AUTH="+variant.RegistryAuth(u.k.stateDir))
+	sh.run(u.step("From the sources", "EXAMPLES="))
+	u.continueQuickstart(sh)
+}
+
+// continueQuickstart runs the numbered steps in a cluster without Remora, and leaves Remora installed. In
+// the strict cluster, it also runs the steps for a private registry and for default-deny policies.
+func (u *operator) continueQuickstart(sh terminal) {
+	t, strict := u.t, u.k.variant.Strict
 	t.Cleanup(func() { u.undoQuickstart(sh) })
 
-	sh.run(u.step("Quickstart", "EXAMPLES="))
 	sh.run(u.step("In the test cluster", "EXAMPLES="))
 	sh.run(u.step("In the test cluster", "sed -i"))
 

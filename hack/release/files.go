@@ -83,6 +83,15 @@ func (r release) manifests(dir string) error {
 	return r.tarball(filepath.Join(dir, r.name("-manifests.tar.gz")), all)
 }
 
+// examples writes the archive of the example manifests, which the quickstart applies.
+func (r release) examples(dir string) error {
+	files, err := r.tree("examples", r.name("-examples"))
+	if err != nil {
+		return err
+	}
+	return r.tarball(filepath.Join(dir, r.name("-examples.tar.gz")), files)
+}
+
 // tree reads the source directory from, skipping Go files, and replaces the image with the
 // release's image. The returned files keep their relative paths, under the directory to.
 func (r release) tree(from, to string) ([]file, error) {
@@ -102,7 +111,7 @@ func (r release) tree(from, to string) ([]file, error) {
 		files = append(files, file{name: to + "/" + filepath.ToSlash(below), data: []byte(strings.ReplaceAll(string(data), image+treeVersion, r.image()))})
 		return err
 	})
-	if err == nil && images == 0 && from != "manifests/components" && from != "manifests/overlays" {
+	if err == nil && images == 0 && (from == "manifests/base" || from == "manifests/chart") {
 		err = fmt.Errorf("%s does not reference the image remora-storage/remora:%s, so it would install the wrong version", from, treeVersion)
 	}
 	return files, err

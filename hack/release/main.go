@@ -1,6 +1,6 @@
 // Command release builds the artifacts of a release: static binaries, the image, the Helm chart,
-// the manifests, a krew manifest, an SBOM and checksums. The same commit and Go version produce the same bytes in
-// any directory:
+// the manifests, the examples, a krew manifest, an SBOM and checksums. The same commit and Go
+// version produce the same bytes in any directory:
 //
 //	go run ./hack/release -arch amd64,arm64 -o bin/release
 package main
@@ -144,7 +144,8 @@ func (r release) make(dir string, archs []string) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(r.chart(dir), r.manifests(dir), r.krewManifest(dir, archs), r.writeSBOM(dir, modules, packages...)); err != nil {
+	if err := errors.Join(r.chart(dir), r.manifests(dir), r.examples(dir), r.krewManifest(dir, archs),
+		r.writeSBOM(dir, modules, packages...)); err != nil {
 		return err
 	}
 	return checksums(dir)

@@ -124,6 +124,7 @@ func TestChartAndManifests(t *testing.T) {
 	for _, dir := range []string{a, b} {
 		require.NoError(t, testRelease().chart(dir))
 		require.NoError(t, testRelease().manifests(dir))
+		require.NoError(t, testRelease().examples(dir))
 		require.NoError(t, checksums(dir))
 	}
 	one, err := os.ReadFile(filepath.Join(a, sums))
@@ -142,7 +143,9 @@ func TestChartAndManifests(t *testing.T) {
 	require.Subset(t, slices.Collect(maps.Keys(chart)), []string{"remora/values.schema.json", "remora/crds/remora.yaml", "remora/templates/node.yaml", "remora/templates/classes.yaml"})
 	manifests := unpacked(t, filepath.Join(a, "remora-7.8.9-manifests.tar.gz"))
 	require.Contains(t, manifests["remora-7.8.9-manifests/base/injector/webhook.yaml"], "--image=remora-storage/remora:7.8.9\n")
-	for _, files := range []map[string]string{chart, manifests} {
+	examples := unpacked(t, filepath.Join(a, "remora-7.8.9-examples.tar.gz"))
+	require.Contains(t, examples["remora-7.8.9-examples/postgres.yaml"], "storageClassName: remora")
+	for _, files := range []map[string]string{chart, manifests, examples} {
 		for name, text := range files {
 			require.NotContains(t, text, "remora:"+treeVersion, name)
 			require.NotEqual(t, ".go", filepath.Ext(name))
