@@ -85,7 +85,7 @@ endif
 # These targets compile as `make build` does, so that the dependencies are compiled once for all of
 # them. Only the race detector needs another build.
 STATIC := sim sim-cluster sim-standby test test-binaries test-slow test-built test-race test-report cluster e2e e2e-short \
-	e2e-cgroup2 e2e-strict e2e-ipv6 e2e-oldest ci-prebuild lint vet patterns vulns generate workflows docs readme
+	e2e-cgroup2 e2e-strict e2e-ipv6 e2e-oldest e2e-release ci-prebuild lint vet patterns vulns generate workflows docs readme
 $(STATIC): export CGO_ENABLED := 0
 $(STATIC): export GOFLAGS := $(GOFLAGS) -trimpath
 
@@ -209,7 +209,7 @@ test-race: ## run the short tests of the data path with the race detector (TURN=
 # The parts of `make test-nightly`. The nightly workflow runs each one in its own job.
 NIGHTLY := nightly-race nightly-replication nightly-sim nightly-sim-cluster nightly-tiering crash planted powercut fsx storm \
 	replication block fuzz stores conformance nightly-chaos $(addprefix nightly-e2e-,$(shell seq $(SHARDS))) e2e-cgroup2 \
-	e2e-strict e2e-ipv6 e2e-oldest test-traces realwork kernels vet
+	e2e-strict e2e-ipv6 e2e-oldest e2e-release age test-traces realwork kernels vet
 .PHONY: nightly-parts $(filter-out nightly-e2e-%,$(NIGHTLY))
 
 test-nightly: ## run everything that CI runs only in part: all cluster tests, chaos, object stores, and the randomized tests at full size; takes many hours
@@ -250,7 +250,7 @@ image: ## build bin/remora-image.tar, a reproducible multi-architecture image, w
 	@hack/scripts/need build
 	go run ./hack/image/build -name $(IMAGE) -arch $(ARCH) -ldflags "$(STAMP)" -o bin/remora-image.tar
 
-release: ## build a reproducible release in bin/release: binaries, image, Helm chart, manifests, krew manifest, SBOM and checksums (VERSION=, ARCH=, REPOSITORY=, DOWNLOADS=)
+release: ## build a reproducible release in bin/release: binaries, image, Helm chart, manifests, examples, krew manifest, SBOM and checksums (VERSION=, ARCH=, REPOSITORY=, DOWNLOADS=)
 	@hack/scripts/need build
 	go run ./hack/release $(if $(VERSION),-version '$(VERSION)') -arch '$(ARCH)' -o bin/release \
 		$(if $(REPOSITORY),-repository '$(REPOSITORY)') $(if $(DOWNLOADS),-downloads '$(DOWNLOADS)')
@@ -309,6 +309,15 @@ e2e-oldest: ## run the core cluster tests in a new local cluster with an old Kub
 	@hack/scripts/need cluster
 	[ -e .cache/kubernetes-$(OLDEST) ] || micromamba create -q -y -p $(CURDIR)/.cache/kubernetes-$(OLDEST) -c conda-forge kubernetes-server=$(OLDEST)
 	$(call IN_VARIANT,--kubernetes=$(CURDIR)/.cache/kubernetes-$(OLDEST)/bin) $(CORE_TESTS)
+
+.PHONY: e2e-release age
+e2e-release: ## publish a release to a local registry; with only its files, run the quickstart and an upgrade under load in a new local cluster, then remove the cluster
+	@hack/scripts/need cluster
+	@hack/scripts/need strict
+	$(call IN_VARIANT,) $(MAKE_UNLESS_DRY) e2e E2E_TAGS=kube,release RUN='$(or $(RUN),-run "^TestRelease\b")'
+
+age: ## run applications for an hour in the cluster of make cluster, with short certificate lifetimes, schedules, scrubs and retention; no resource use may keep growing (ARGS='-age=3h')
+	@$(MAKE) e2e E2E_TAGS=kube,age RUN='-run ^TestAge$$'
 
 .PHONY: e2e-cgroup2
 e2e-cgroup2: ## test kills, OOM kills and memory limits on a cgroup v2 node in QEMU, in a new local cluster, then remove the cluster (ACCEL=kvm)
