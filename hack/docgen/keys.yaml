@@ -26,7 +26,7 @@
       text: 'The namespaces that may [clone its claims and restore its VolumeSnapshots](../backup/restore-and-clone.md#copy-to-another-namespace).'
     hand-over-to:
       kind: annotation
-      text: 'The namespaces that may [import its volumes](../backup/restore-and-clone.md#the-data-mover).'
+      text: 'The namespaces that may [import its volumes](../backup/velero.md#the-data-mover).'
     adopt:
       kind: annotation
       text: 'The Volumes that nodes may recreate from the data of an earlier namespace with this name. Set it with `kubectl remora adopt`.'

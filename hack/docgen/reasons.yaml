@@ -57,7 +57,7 @@
     FormerSitesForgotten: The pins of former sites were [released](../backup/standby.md#failback).
     SingleReplica: Set `replicas` in the [VolumeClass](../use/volume-classes.md) `default`.
     RevertFailed, RevertSkipped, VolumeReverted, VolumeReverting: The progress of a [revert](../backup/revert.md). Pods, and Volumes without a claim, get these events too.
-    VolumeImporting: The claim [imports](../backup/restore-and-clone.md#the-data-mover) a volume of another namespace, and its pods wait.
+    VolumeImporting: The claim [imports](../backup/velero.md#the-data-mover) a volume of another namespace, and its pods wait.
     PinFailed, PinRestored: The pin on the claim's source cannot be confirmed, or was lost and is back. Follow the message, which may ask for a [repair](../backup/offline-tools.md#repair-a-bucket).
     VolumeResizeFailed: The request exceeds `maxSize` of the VolumeClass, the overcommit ratio or a limit for tenants. Lower it, or raise the limit that the event names.
     VolumeModifyFailed: The [VolumeAttributesClass](tenants.md#io-limits) is missing or invalid.
