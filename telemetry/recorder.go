@@ -97,9 +97,9 @@ func New(cfg Config) (*Recorder, error) {
 	return r, nil
 }
 
-// Open creates the recorder of a cluster component, with the component's metrics registry. A span
-// file that cannot be opened disables the export instead of the component. stop flushes the spans
-// for at most a second.
+// Open creates the recorder of a cluster component, with the component's metrics registry, or with
+// one that has the standard metrics of the process if that is nil. A span file that cannot be opened
+// disables the export instead of the component. stop flushes the spans for at most a second.
 func Open(cfg Config, registry *prometheus.Registry) (r *Recorder, stop func()) {
 	if cfg.Service == "" {
 		return nil, func() {}

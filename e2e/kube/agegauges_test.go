@@ -126,7 +126,7 @@ func (g *gauges) measurePod(p *corev1.Pod, port int) {
 	families, err := parser.TextToMetricFamilies(strings.NewReader(text))
 	require.NoError(g.t, err, "metrics of %s", p.Name)
 	pod, sums, count := fmt.Sprintf("%s:%d", p.Name, port), map[gauge]float64{}, 0
-	require.Contains(g.t, families, "go_goroutines", pod)
+	require.NotNil(g.t, families["go_goroutines"], "the runtime metrics of %s", pod)
 	for name, family := range families {
 		count += len(family.GetMetric())
 		q, unit := quantityOf(name)

@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/remora-storage/remora/disk"
 	"github.com/remora-storage/remora/telemetry"
@@ -39,7 +38,7 @@ func Run(ctx context.Context, cfg Config) error {
 		return err
 	}
 	defer func() { _ = store.Close() }() // only releases the lock
-	recorder, stop := telemetry.Open(cfg.Telemetry, prometheus.NewRegistry())
+	recorder, stop := telemetry.Open(cfg.Telemetry, nil)
 	defer stop()
 	m := newMetrics(store)
 	recorder.Registry().MustRegister(m.collectors()...)
