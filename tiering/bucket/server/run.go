@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-
 	"github.com/remora-storage/remora/disk"
 	"github.com/remora-storage/remora/telemetry"
 	"github.com/remora-storage/remora/tiering/bucket/dir"
