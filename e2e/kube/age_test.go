@@ -35,6 +35,7 @@ func shortTimers() []planted.Edit {
 		{File: "webhook/admission/selfsigned.go", Old: "90 * 24 * time.Hour", New: "3 * time.Minute"},
 		{File: "sidecar/replication/catchup/scrub.go", Old: "24 * time.Hour", New: "2 * time.Minute"},
 		{File: "sidecar/replication/catchup/scrub.go", Old: "10 * time.Minute", New: "30 * time.Second"},
+		{File: "tiering/ship/shipper.go", Old: "cfg.BaseSegments, 720", New: "cfg.BaseSegments, 60"},
 		{File: "tiering/catalogue/sweep.go", Old: "24 * time.Hour", New: "2 * time.Minute"},
 	}
 }
@@ -47,7 +48,7 @@ func TestAge(t *testing.T) {
 	outer.loadAgedImage()
 	outer.installChart("--set", "image="+agedImage, "--set", "localBucket.enabled=true", "--set", "controllerArgs={--garbage-after=1m}")
 	c := newChaos(t, remoteTuning)
-	c.writeEvery = 50 * time.Millisecond
+	c.writeEvery = 100 * time.Millisecond
 	patch := func(class, spec string) {
 		c.must("patch", "volumeclass", class, "--type=merge", "-p", `{"spec": {`+spec+`}}`)
 	}

@@ -175,7 +175,7 @@ func (g *gauges) measureSnapshots() {
 	for _, w := range g.workloads {
 		var times []float64
 		for _, s := range stored {
-			if slices.ContainsFunc(s.Status.Volumes, func(v v1alpha1.SnapshotVolume) bool { return v.Name == w.volume }) {
+			if slices.ContainsFunc(s.Status.Volumes, func(v v1alpha1.SnapshotVolume) bool { return v.Name == either(w.claim, w.name, w.volume) }) {
 				times = append(times, float64(s.CreationTimestamp.Unix()))
 			}
 		}

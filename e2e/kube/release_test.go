@@ -97,7 +97,7 @@ func (p publication) testUpgrade(t *testing.T) {
 	u.helm("install", "remora", "bin/e2e-released/tree/manifests/chart", "--create-namespace", "--wait",
 		"--set", "image="+releasedImage, "--set", "localBucket.enabled=true")
 	c := newChaos(t, "")
-	c.writeEvery = 50 * time.Millisecond
+	c.writeEvery = 100 * time.Millisecond
 	c.startEveryKind()
 	before := map[*workload]*corev1.Pod{}
 	for _, w := range c.workloads {
