@@ -113,7 +113,8 @@ func OpenDisk(cfg Config, dir *diskdir.Dir) (*Disk, error) {
 	d.ended = sync.NewCond(&d.mu)
 	d.fs = failstop.New(cfg.FS)
 	if !cfg.Manual {
-		d.load, d.prepare, d.overlap.next = diskload.New(), make(chan struct{}, 1), make(chan struct{}, 1)
+		d.load, d.prepare = diskload.New(), make(chan struct{}, 1)
+		d.overlap.next, d.overlap.starting = make(chan struct{}, 1), make(chan struct{}, 1)
 	}
 	var err error
 	d.journal, err = journal.Open(journal.Options{FS: d.fs, Dir: dir.JournalDir(), DiskID: dir.DiskID(),

@@ -65,8 +65,9 @@ func (p *overlapPolicy) committed(start, written, end int64) {
 type overlap struct {
 	next chan struct{} // requests a commit
 
-	// starting is held by the goroutine that starts the next commit. It is acquired before groups.
-	starting sync.Mutex
+	// starting is a lock of the goroutine that starts the next commit. It is acquired before groups. It is a
+	// channel because it is held while the disk is idle, and a wait for a mutex stops the clock of testing/synctest.
+	starting chan struct{}
 	last     overlappedCommit // last.due is also guarded by groups
 
 	groups sync.RWMutex // held for reading during each commit; acquired before Disk.mu
@@ -120,14 +121,14 @@ func (d *Disk) joinOverlapped() bool {
 func (d *Disk) runOverlapped() {
 	o := &d.overlap
 	for {
-		o.starting.Lock()
+		o.starting <- struct{}{}
 		if !d.awaitOverlapped() {
-			o.starting.Unlock()
+			<-o.starting
 			return
 		}
 		o.groups.RLock()
 		c, needed := d.beginOverlapped()
-		o.starting.Unlock()
+		<-o.starting
 		if needed {
 			d.finishOverlapped(c)
 		}
