@@ -57,6 +57,8 @@ type exerciser struct {
 	buffer  []byte // aligned for O_DIRECT
 	want    []byte
 	counted [kinds]int
+	// keepsTail is the result of kernelKeepsTail.
+	keepsTail bool
 }
 
 // exercise is a worker with the arguments DIR STATE SEED OPS PLACE. It runs OPS operations on files
@@ -108,6 +110,9 @@ func newExerciser(dir string, seed uint64) (*exerciser, error) {
 	}
 	if e.can, err = e.files[0].capabilities(e.buffer); err != nil {
 		return nil, err
+	}
+	if e.keepsTail, err = e.files[0].kernelKeepsTail(); err != nil {
+		return nil, fmt.Errorf("store past the end of a file: %w", err)
 	}
 	e.want = make([]byte, len(e.buffer))
 	e.plan = newPlanner(seed, e.can, models)

@@ -1,7 +1,6 @@
 package fsx
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"slices"
@@ -11,6 +10,11 @@ import (
 
 // perform applies an operation to a file and to its model.
 func (e *exerciser) perform(o operation) error {
+	if f := e.exposesTail(o); f != nil {
+		if err := f.clearTail(); err != nil {
+			return err
+		}
+	}
 	switch f := e.files[o.file]; o.kind {
 	case opOpenTruncate:
 		return f.openTruncate()
@@ -80,11 +84,6 @@ func (f *openFile) drop() error {
 func (e *exerciser) write(f *openFile, o operation) error {
 	b := e.buffer[:o.length]
 	fill(b, o.off, o.n, o.file)
-	if o.kind == opDirectWrite && f.dirtyTail > 0 && o.off >= f.dirtyTail {
-		if err := f.clearTail(); err != nil {
-			return err
-		}
-	}
 	f.model.write(o.off, b)
 	var n int
 	var err error
@@ -100,23 +99,6 @@ func (e *exerciser) write(f *openFile, o operation) error {
 		return fmt.Errorf("%v: wrote %d of %d bytes: %w", o.kind, n, len(b), err)
 	}
 	return nil
-}
-
-// clearTail zeroes what mapped has stored past the end of the file. A direct write to a later page would turn
-// those bytes into content, as docs/use/semantics.md describes.
-func (f *openFile) clearTail() error {
-	from, size := f.dirtyTail-pageSize, f.model.Size
-	if size <= from || size >= f.dirtyTail { // the file ends in another page by now
-		return nil
-	}
-	m, err := unix.Mmap(f.buffered, from, pageSize, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
-	if err != nil {
-		return fmt.Errorf("mmap: %w", err)
-	}
-	if tail := m[size-from:]; len(bytes.Trim(tail, "\x00")) > 0 { // a needless store would allocate a hole
-		clear(tail)
-	}
-	return wrap("munmap", unix.Munmap(m))
 }
 
 // mapped reads or writes through a shared memory map. After half of the writes the map is kept, so
