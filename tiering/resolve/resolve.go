@@ -57,7 +57,25 @@ func From(ctx context.Context, c *inventory.Client, name string, from spec.From,
 			name, restore.FormatTime(newest.end()), newest.Source.Volume,
 			volumes.Locked)
 	}
+	if original := originalOf(newest, histories); original != nil {
+		return nil, fmt.Errorf("two volumes named %s were active at the same time, as in a recovery drill; specify "+
+			"%s@latest (the original, which ends at %s), or %s@latest (created later, which ends at %s)", name,
+			original.Source.Volume, restore.FormatTime(original.end()), newest.Source.Volume, restore.FormatTime(newest.end()))
+	}
 	return restore.Latest(ctx, newest.Source)
+}
+
+// originalOf returns a volume that was created before h and was still active after h had begun, or nil. h may
+// then be a copy that has not replaced it. histories is in the order of creation.
+func originalOf(h history, histories []history) *history {
+	for i, earlier := range histories {
+		if earlier.Source == h.Source {
+			break
+		} else if earlier.end().After(h.begin()) {
+			return &histories[i]
+		}
+	}
+	return nil
 }
 
 func stored(ctx context.Context, c *inventory.Client, name string, from spec.From, more []inventory.Volume,
@@ -79,6 +97,17 @@ func stored(ctx context.Context, c *inventory.Client, name string, from spec.Fro
 type history struct {
 	inventory.Namesake
 	windows []restore.Window
+}
+
+// begin returns the time of the volume's oldest state in the bucket.
+func (h history) begin() time.Time {
+	begin := h.end()
+	for _, s := range h.Catalogue.Snapshots {
+		if s.Phase == pack.Stored && s.Time.Before(begin) {
+			begin = s.Time
+		}
+	}
+	return begin
 }
 
 // end returns the time of the volume's newest state in the bucket. The newest snapshot may be days

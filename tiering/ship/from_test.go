@@ -89,4 +89,15 @@ func TestVolumesWithSameName(t *testing.T) {
 		_, err := restored(from)
 		require.ErrorContains(t, err, want)
 	}
+
+	// A drill that outlasts the original volume must not silently replace it. A later successor does.
+	locked = ""
+	volumes["drill"].shipped(1)
+	_, err = restored(spec.From{})
+	require.ErrorContains(t, err, "specify living@latest (the original")
+	require.ErrorContains(t, err, "or drill@latest (created later")
+	inSuccessor := begin("successor").shipped(1)[0]
+	state, err = restored(spec.From{})
+	require.NoError(t, err)
+	require.Equal(t, inSuccessor.state, state)
 }

@@ -116,9 +116,12 @@ func (c *Cluster) findRestoreSource(ctx context.Context, reference string) (rest
 		} else if !apierrors.IsNotFound(err) {
 			return s, err
 		}
-		if from.Volume != o.Spec.Claim { // the bucket lists the Volume only by claim and by ID
-			s.from = strings.Replace(reference, from.Volume, o.ID(), 1)
-		}
+	}
+	// The bucket lists a claim's Volume only by claim and by ID. Another cluster may also have a newer volume of
+	// the same name. A volume without a snapshot of its own, however, may be an empty successor of the intended one.
+	ownLatest := from.Snapshot == "" && from.Time.IsZero() && !o.Status.Backup.RecoveryPoint.IsZero()
+	if ownLatest || o.Spec.Claim != "" && from.Volume != o.Spec.Claim {
+		s.from = strings.Replace(reference, from.Volume, o.ID(), 1)
 	}
 	if from.Snapshot == "" {
 		return s, nil

@@ -102,6 +102,26 @@ func TestSnapshotRestore(t *testing.T) {
 	}
 }
 
+// TestRestoreOfLatestNamesTheVolume covers a recovery drill, whose volume has the same name in the same bucket.
+func TestRestoreOfLatestNamesTheVolume(t *testing.T) {
+	c := snapshotCluster(t, io.Discard)
+	from := func(reference, to string) string {
+		require.NoError(t, c.Restore(t.Context(), RestoreRequest{From: reference, To: to}))
+		var claim corev1.PersistentVolumeClaim
+		require.NoError(t, c.objects.Get(t.Context(), client.ObjectKey{Namespace: "shop", Name: to}, &claim))
+		return claim.Annotations["remora.dev/from"]
+	}
+	require.Equal(t, "a@latest", from("a@latest", "w"), "the snapshots may be those of a predecessor")
+
+	o, err := c.volumeOrClaim(t.Context(), "a")
+	require.NoError(t, err)
+	o.Status.Backup.RecoveryPoint = metav1.Now()
+	require.NoError(t, c.objects.Update(t.Context(), o))
+	require.Equal(t, "id@latest", from("a@latest", "x"))
+	require.Equal(t, "id", from("a", "y"))
+	require.Equal(t, "a@2027-01-01T00:00:00Z", from("a@2027-01-01T00:00:00Z", "z"))
+}
+
 func TestRestoreOfClaimSnapshots(t *testing.T) {
 	c := snapshotCluster(t, io.Discard)
 	named := func(name string) metav1.ObjectMeta {
