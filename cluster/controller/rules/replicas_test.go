@@ -214,6 +214,16 @@ func TestNewClaimWarnsAboutDeletedNamesake(t *testing.T) {
 	}
 }
 
+func TestASurvivingReplicaWaitsForAQuorum(t *testing.T) {
+	w := newWorld(t, 3)
+	w.reports["n1"] = replica(status.Syncing)
+	w.run(time.Minute)
+	require.Contains(t, message(w.Volumes[0], v1alpha1.ConditionCopies), "the replica on n1 is catching up")
+	w.switchOff("n2", "n3")
+	w.run(time.Minute)
+	require.Contains(t, message(w.Volumes[0], v1alpha1.ConditionCopies), "the replica on n1 is waiting for a quorum")
+}
+
 func TestBriefQuorumLossIsNotReported(t *testing.T) {
 	w := newWorld(t, 3)
 	w.switchOff("n3")

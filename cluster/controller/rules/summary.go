@@ -187,6 +187,13 @@ func (s *State) commitsAlone(o *v1alpha1.VolumeObject) bool {
 	return len(voters) == 1 && o.Status.Cold.Bound() && s.Replica(o, voters[0]).State == status.Syncing
 }
 
+// lacksRunningMajority reports whether too few voters are running for any of them to get in sync.
+func (s *State) lacksRunningMajority(o *v1alpha1.VolumeObject) bool {
+	voters := slices.DeleteFunc(slices.Clone(o.Status.Members), func(m v1alpha1.Member) bool { return !m.Votes() })
+	quorum := len(voters)/2 + 1
+	return len(voters) > 1 && len(slices.DeleteFunc(voters, func(m v1alpha1.Member) bool { return !working(s.Replica(o, m)) })) < quorum
+}
+
 func (p *pass) copiesCondition(o *v1alpha1.VolumeObject) metav1.Condition {
 	const kind = v1alpha1.ConditionCopies
 	v := o.Volume()
@@ -196,6 +203,8 @@ func (p *pass) copiesCondition(o *v1alpha1.VolumeObject) metav1.Condition {
 		switch inSync := p.inSync(o, memberOn(&v, node)); {
 		case inSync && (why == "" || why == drainedText || why == cordonedText):
 			continue
+		case why == "" && p.lacksRunningMajority(o):
+			why = "is waiting for a quorum"
 		case why == "":
 			why = "is catching up"
 		case why == stuckText:
