@@ -142,7 +142,7 @@ func (a Activity) explainSite(s State, r Request) (why, fix string) {
 		why = fmt.Sprintf("%s was superseded, and may have writes that site %.8s lacks", name, site.ActiveSite)
 		fix = fmt.Sprintf("clone the claim to keep those writes, and then run %s demote --discard %s", command, name)
 	case Standby:
-		why, fix = name+" is a standby", fmt.Sprintf("to use it here, run %s promote %s", command, name)
+		why, fix = name+" is a standby", fmt.Sprintf("to use it here, demote it at the active site, and run %s promote %s", command, name)
 	default:
 		why, fix = fmt.Sprintf("%s has the role %s", name, site.Role), "wait, or see "+command+" status"
 	}

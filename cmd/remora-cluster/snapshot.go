@@ -90,14 +90,14 @@ administrator's permissions.`,
 func snapshotCoverageCommand() *cobra.Command {
 	c := &cobra.Command{Use: "coverage", Args: cobra.NoArgs, Short: "List the volumes that have no snapshot, or an overdue one",
 		Long: `List the volumes that have no stored snapshot, or whose scheduled snapshot is overdue, with the reason
-(docs/backup/snapshots.md). It covers all namespaces, unless you name one. Volumes that have no data of their
-own, such as claims that were never mounted and standbys, are not counted.`,
+(docs/backup/scheduled-backups.md). It covers all namespaces, unless you name one. Volumes that have no data
+of their own, such as claims that were never mounted and standbys, are not counted.`,
 		Example: "  kubectl remora snapshot coverage\n  kubectl remora snapshot coverage -n shop --all -o json"}
 	everywhere := c.Flags().BoolP("all-namespaces", "A", false, "check all namespaces, which is the default without -n")
 	all := c.Flags().Bool("all", false, "also list the volumes whose snapshots are current")
 	exitCode := c.Flags().Bool("exit-code", false, "exit with 1 unless every volume has a current snapshot")
 	output := c.Flags().StringP("output", "o", "text", "output `FORMAT`: text or json")
-	return inCluster(c, func(ctx context.Context, in *admin.Cluster, _ []string) error {
+	inCluster(c, func(ctx context.Context, in *admin.Cluster, _ []string) error {
 		if err := doctor.CheckFormat(*output); err != nil {
 			return err
 		}
@@ -110,6 +110,8 @@ own, such as claims that were never mounted and standbys, are not counted.`,
 		}
 		return err
 	})
+	c.Flag("namespace").Usage = "namespace of the volumes (default all)"
+	return c
 }
 
 func snapshotShowCommand() *cobra.Command {

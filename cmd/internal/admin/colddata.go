@@ -24,7 +24,7 @@ func (e *examination) coldData() {
 		}
 	}
 	for _, url := range slices.Sorted(maps.Keys(volumes)) {
-		e.add(doctor.Fine, "cold data", fmt.Sprintf("%s has the only copy of the cold or not yet downloaded data of %d "+
+		e.add(doctor.Fine, "cold data", fmt.Sprintf("%s may have the only copy of the cold or not yet downloaded data of %d "+
 			"volume(s): keep versioning on there, and let no lifecycle rule delete or archive current objects", url, volumes[url]), "")
 	}
 }

@@ -109,6 +109,7 @@ func (c *Cluster) listOrphans(ctx context.Context, namespaces []string, volumeNa
 		c.printLine("Namespace %s does not exist, and the buckets have no matching snapshots of it.", namespaces[0])
 	case incomplete == nil:
 		c.printLine("There are no snapshots of deleted namespaces.")
+		c.printLine("To list those of a lost cluster, name one of its namespaces: kubectl remora snapshot list -n NAMESPACE")
 	}
 	return incomplete
 }

@@ -134,6 +134,7 @@ func (c *Cluster) Snapshots(ctx context.Context, volume string, asJSON bool) err
 		return nil
 	case len(all) == 0:
 		c.printLine("There are no Snapshots. Snapshots in a bucket appear once a pod in the namespace uses that bucket's class.")
+		c.printLine("To list those of a lost cluster, name one of its namespaces with -n, before you create it here.")
 		return nil
 	}
 	return c.printSnapshots(all)

@@ -116,7 +116,8 @@ func (s *Service) openBucket() {
 	if s.cfg.Bucket.URL == "" {
 		s.unavailable = errors.New("no bucket is configured: start remora dev with --bucket URL, or use make dev")
 		if s.cfg.InCluster {
-			s.unavailable = errors.New("no bucket is configured: use node mode and a class with spec.bucket")
+			s.unavailable = errors.New("no bucket is configured: use node mode and a class with spec.bucket, and " +
+				"recreate the pod if it is older than that setting")
 		}
 		return
 	}
