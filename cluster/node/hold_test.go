@@ -125,6 +125,8 @@ func TestHold(t *testing.T) {
 		c.hold.kill()
 		writer.progress() // the sidecar keeps serving without the holder
 		c.startHold()
+		// Until then, the metrics that serves reads count no mounts.
+		r.eventually("the mount is recovered", func() bool { return r.metric("remora_node_mounts") == 1 })
 		r.serves(p, epoch)
 		writer.progress()
 	}
