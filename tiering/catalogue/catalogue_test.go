@@ -3,11 +3,11 @@ package catalogue_test
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/internal/bubble"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
 	"github.com/remora-storage/remora/tiering/catalogue"
@@ -35,7 +35,7 @@ func withSnapshots(t *testing.T, n int) (*catalogue.Client, *faulty.Endpoint) {
 // TestHold checks that a pin lasts as long as its restore, and expires within an hour if the
 // restore is killed.
 func TestHold(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		cl, _ := withSnapshots(t, 4)
 		ctx, interrupt := context.WithCancel(t.Context())
 		release, err := cl.Hold(ctx, 1, "copy-0")
@@ -57,7 +57,7 @@ func TestHold(t *testing.T) {
 
 // TestGrace checks that garbage is kept for a day, and that a dry run changes nothing.
 func TestGrace(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		cl, end := withSnapshots(t, 2)
 		require.NoError(t, cl.Delete(t.Context(), 1, false))
 		sweep := func(o catalogue.SweepOptions) catalogue.Swept {

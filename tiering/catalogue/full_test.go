@@ -4,11 +4,11 @@ import (
 	"context"
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/internal/bubble"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
 	"github.com/remora-storage/remora/tiering/catalogue"
@@ -85,7 +85,7 @@ func TestFinishDeletesKeepsALostManifestVisible(t *testing.T) {
 // TestSweepCollectsAfterAPinExpires checks that Sweep collects an automatic snapshot after its pin
 // expires even if nothing else updates the catalog, as for a deleted volume.
 func TestSweepCollectsAfterAPinExpires(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		cl, end := withSnapshots(t, 0)
 		for range 2 {
 			b, err := cl.Begin(t.Context(), catalogue.Request{Admit: admitAll, Names: 1, Automatic: true})

@@ -5,7 +5,6 @@ import (
 	"encoding/hex"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -13,6 +12,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/internal/bubble"
 )
 
 func sampleUse() savedUse {
@@ -55,7 +55,7 @@ func FuzzLastUseFile(f *testing.F) {
 
 // TestLastUseOfATebibyte reads 2^20 chunks, and passes the reads on to a follower.
 func TestLastUseOfATebibyte(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var owner, follower lastUse
 		pass := func(d time.Duration) {
 			for range d / time.Minute {

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/internal/bubble"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/catalogue"
 )
@@ -33,7 +34,7 @@ func (e *slowlyEmpty) Get(ctx context.Context, _ string, _ []byte, _ int64, _ bu
 
 // TestReadersShareAManifest cancels the first reader, so that one of the others must take over.
 func TestReadersShareAManifest(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		end, reads := &slowlyEmpty{}, &manifestReads{}
 		from := &catalogue.Client{Bucket: bucket.New(end, bucket.Config{}), Volume: "uid"}
 		var readers sync.WaitGroup

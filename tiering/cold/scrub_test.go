@@ -6,11 +6,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/internal/bubble"
 	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
@@ -197,7 +197,7 @@ func TestScrubKeepsItsBudget(t *testing.T) {
 	for _, key := range slices.DeleteFunc(v.Keys(), func(key string) bool { return !strings.Contains(key, "/pack/") }) {
 		size += int64(len(v.Object(key)))
 	}
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		b, start, before := scrub.Budget{Every: 24 * time.Hour, Rate: 1 << 10}, time.Now(), v.got.Load()
 		step := func() bool {
 			more, err := v.scrubberWith(b, false).Step(t.Context())

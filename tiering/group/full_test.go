@@ -2,17 +2,17 @@ package group_test
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/internal/bubble"
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
 	"github.com/remora-storage/remora/tiering/catalogue"
 )
 
 func TestDeleteGroupsFromFullBucket(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		w, ctx := newWorld(t), t.Context()
 		for _, name := range []string{"monday", "tuesday", "wednesday"} {
 			require.NoError(t, w.create(w.snapshot(name, "ab")))
@@ -37,7 +37,7 @@ func TestDeleteGroupsFromFullBucket(t *testing.T) {
 // TestDeleteReleasesPinsOfUnlistedGroup covers a group whose creator crashed after pinning a
 // member. Deleting the member must advise deleting the group, which must then succeed.
 func TestDeleteReleasesPinsOfUnlistedGroup(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		w, ctx := newWorld(t), t.Context()
 		require.NoError(t, w.create(w.snapshot("monday", "a")))
 		require.NoError(t, w.upload(ctx, "a", "tuesday", time.Now()))

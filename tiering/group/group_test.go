@@ -15,13 +15,13 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cachefs/seal"
+	"github.com/remora-storage/remora/internal/bubble"
 	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/internal/recoverykey"
 	"github.com/remora-storage/remora/internal/schedule"
@@ -206,7 +206,7 @@ func TestSteps(t *testing.T) {
 		{"unlock a hangs", "[lock get hold freeze unlock get]", "Crash"},
 		{"look c", all, "Crash"},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			w := newWorld(t)
 			ctx, interrupt := context.WithCancel(t.Context())
 			defer interrupt()
@@ -241,7 +241,7 @@ func TestFaults(t *testing.T) {
 	require.NoError(t, err)
 	stored, failed := 0, 0
 	for seed := range uint64(*seeds) {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			defer func() {
 				if t.Failed() {
 					t.Log("seed", seed)
@@ -279,7 +279,7 @@ func TestFaults(t *testing.T) {
 // TestPodHasMoved checks that a pod's previous node may still upload a snapshot, until the new node
 // has stored a later one.
 func TestPodHasMoved(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		w, ctx := newWorld(t), t.Context()
 		w.moved = map[string]bool{"aleft": true, "alost": true}
 		left := w.snapshot("left", "a")
@@ -308,7 +308,7 @@ func TestPodHasMoved(t *testing.T) {
 func TestPruneKeepsLastGroupOfVolume(t *testing.T) {
 	keep, err := schedule.Parse("@hourly", time.UTC, schedule.Keep{Last: 1})
 	require.NoError(t, err)
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		for i, pods := range []string{"abc", "abc", "ab", "a", "a"} {
 			s := w.snapshot(fmt.Sprint("s", i), pods)
@@ -325,7 +325,7 @@ func TestPruneKeepsLastGroupOfVolume(t *testing.T) {
 }
 
 func TestNames(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		w, ctx := newWorld(t), t.Context()
 		require.NoError(t, w.create(w.snapshot("monday", "ab")))
 		require.ErrorIs(t, w.create(w.snapshot("monday", "a")), inventory.ErrExists)
@@ -393,7 +393,7 @@ func TestSelect(t *testing.T) {
 }
 
 func TestDiscardIsRetriedOnlyIfPinsMayRemain(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		w, ctx := newWorld(t), t.Context()
 		uploading, stored := w.snapshot("uploading", "a"), w.snapshot("stored", "b")
 		require.NoError(t, errors.Join(uploading.Take(ctx), stored.Take(ctx), stored.Store(ctx)))

@@ -2,11 +2,11 @@ package group_test
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/internal/bubble"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/inventory"
@@ -14,7 +14,7 @@ import (
 )
 
 func TestPruneUnscheduled(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		for _, g := range [][3]string{{"nightly", "a", "daily"}, {"1", "a"}, {"both", "ab"}, {"2", "a"}, {"3", "a"}, {"4", "a"}} {
 			s := w.snapshot(g[0], g[1])
@@ -29,7 +29,7 @@ func TestPruneUnscheduled(t *testing.T) {
 }
 
 func TestReleaseKeepsWhatOthersNeed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		w, ctx := newWorld(t), t.Context()
 		require.NoError(t, w.create(w.snapshot("monday", "ab")))
 		source := w.source("a")

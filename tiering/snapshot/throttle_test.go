@@ -2,12 +2,12 @@ package snapshot
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/internal/bubble"
 )
 
 type writtenStore struct {
@@ -37,7 +37,7 @@ func TestThrottle(t *testing.T) {
 		"another snapshot is queued":   {writtenStore{waiting: 2, last: 1e9}, time.Millisecond, 0},
 		"too much data is overwritten": {writtenStore{waiting: 1, last: 1e9, bytes: urgentBytes}, time.Millisecond, 0},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			began := time.Now()
 			upload := &throttle{store: &c.store, resumed: began}
 			for range work / c.step {

@@ -2,16 +2,17 @@ package backup
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/internal/bubble"
 )
 
 // TestHoldExpires checks that writes resume when a hold reaches its limit, and that the expired
 // hold cannot be used for a snapshot.
 func TestHoldExpires(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		start, resumed := time.Now(), make(chan time.Duration, 1)
 		resume := func() { resumed <- time.Since(start) }
 		h := newWriteHold(time.Second)
