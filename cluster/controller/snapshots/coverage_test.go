@@ -215,6 +215,25 @@ func TestTheStatusNamesWhatStopsAClassSchedule(t *testing.T) {
 	}
 }
 
+func TestTheStatusNamesAPodWithoutTheBucketBeforeTheFirstSnapshot(t *testing.T) {
+	inScheduledWorld(t, func(w *world) {
+		w.addClaims("db", corev1.PodRunning, "data")
+		inEffect := &health.Settings{}
+		for _, node := range w.State().Nodes {
+			for key, replica := range node.Report.Replicas {
+				replica.Settings = inEffect
+				node.Report.Replicas[key] = replica
+			}
+		}
+		require.Empty(w.t, w.run(time.Minute, nil))
+		require.Contains(w.t, w.backup("data").Message, "before VolumeClass backed had a bucket")
+
+		inEffect.Bucket = true // the pod has restarted
+		require.Empty(w.t, w.run(time.Minute, nil))
+		require.Empty(w.t, w.backup("data").Message)
+	})
+}
+
 func TestASelectorReportsTheClaimThatItOmits(t *testing.T) {
 	inScheduledWorld(t, func(w *world) {
 		w.setClassSchedule("")

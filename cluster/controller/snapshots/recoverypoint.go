@@ -56,10 +56,21 @@ func (c *coverage) backupStatus(o *v1alpha1.VolumeObject) (status v1alpha1.Backu
 		}
 		if status.Schedule == "" || deadline.Before(status.Deadline.Time) {
 			status.Schedule, status.Deadline = p.name, metav1.NewTime(deadline)
-			status.Message = cmp.Or(c.lastProblemOf(o, status.RecoveryPoint.Time), p.problem)
+			status.Message = cmp.Or(c.missingBucket(o), c.lastProblemOf(o, status.RecoveryPoint.Time), p.problem)
 		}
 	}
 	return status
+}
+
+// missingBucket explains that a volume's snapshots will fail because its pod is older than the bucket of
+// its class. It returns "" if that is not the case, or not known.
+func (c *coverage) missingBucket(o *v1alpha1.VolumeObject) string {
+	inEffect := c.state.Settings(o)
+	if inEffect == nil || inEffect.Bucket || c.state.Classes[o.Spec.Class].Bucket.URL == "" {
+		return ""
+	}
+	return "the volume's pod started before VolumeClass " + o.Spec.Class + " had a bucket, so it cannot store snapshots; " +
+		"fix: restart the workload"
 }
 
 // recoveryPoint returns the stored Snapshot with the newest state of a volume, and the time of that state.
