@@ -173,6 +173,7 @@ func deleteWithSnapshots(s *space) {
 	for _, o := range stored {
 		require.Regexp(s.t, s.name+" +"+o.Name+" ", everywhere)
 	}
+	require.Regexp(s.t, `class +`+stored[0].Status.Class+`\nvolume +\S+@\d+, `, s.mustRemora("snapshot", "show", stored[0].Name))
 	s.until("one snapshot to be deleted", func() bool { _, err := s.remora("snapshot", "delete", stored[0].Name); return err == nil })
 	left := s.mustRemora("snapshot", "list")
 	require.NotContains(s.t, left, stored[0].Name)

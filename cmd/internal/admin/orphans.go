@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -57,6 +58,15 @@ func errorsOf(namespace string, r *orphans.Response) (err error) {
 	return err
 }
 
+// omissionsOf returns why a response may not list all snapshots of a namespace, or nil.
+func omissionsOf(namespace string, r *orphans.Response) error {
+	if r.More == 0 {
+		return errorsOf(namespace, r)
+	}
+	return errors.Join(errorsOf(namespace, r), fmt.Errorf("namespace %s: %d newer snapshots are not listed; fix: delete some, "+
+		"or use remora snapshot group list with the bucket's credentials", namespace, r.More))
+}
+
 // OrphanedSnapshots is like Snapshots for all deleted namespaces that have left a key or a tombstone.
 func (c *Cluster) OrphanedSnapshots(ctx context.Context, volumeName string, asJSON bool) error {
 	var names []string
@@ -89,10 +99,7 @@ func (c *Cluster) listOrphans(ctx context.Context, namespaces []string, volumeNa
 		if err != nil {
 			return err
 		}
-		if incomplete = errors.Join(incomplete, errorsOf(namespace, r)); r.More > 0 {
-			incomplete = errors.Join(incomplete, fmt.Errorf("namespace %s: %d newer snapshots are not listed; fix: delete some, "+
-				"or use remora snapshot group list with the bucket's credentials", namespace, r.More))
-		}
+		incomplete = errors.Join(incomplete, omissionsOf(namespace, r))
 		for _, s := range r.Snapshots {
 			o := orphanedSnapshot(namespace, s)
 			if volumeName == "" || slices.Contains(o.Spec.Volumes, volumeName) {
@@ -133,17 +140,39 @@ func orphanedSnapshot(namespace string, s orphans.Snapshot) *v1alpha1.Snapshot {
 	return o
 }
 
+// noOrphan returns the error for a reference that is not the name of a snapshot of the deleted namespace.
+func (c *Cluster) noOrphan(reference string) error {
+	hint := "choose a NAME from kubectl remora snapshot list -n " + c.Namespace
+	if strings.Contains(reference, "@") {
+		return fmt.Errorf("namespace %s does not exist, so %s cannot be resolved; fix: %s", c.Namespace, reference, hint)
+	}
+	return fmt.Errorf("%w: %s, and namespace %s does not exist; fix: %s", errNoSnapshot, reference, c.Namespace, hint)
+}
+
+// findOrphan returns one snapshot of a deleted namespace.
+func (c *Cluster) findOrphan(ctx context.Context, name string) (foundSnapshot, error) {
+	r, err := c.requestOrphans(ctx, orphans.Request{Namespace: c.Namespace})
+	if err != nil {
+		return foundSnapshot{}, err
+	}
+	for _, s := range r.Snapshots {
+		if s.Name == name {
+			return foundSnapshot{Snapshot: orphanedSnapshot(c.Namespace, s)}, nil
+		}
+	}
+	return foundSnapshot{}, cmp.Or(omissionsOf(c.Namespace, r), c.noOrphan(name))
+}
+
 // deleteOrphan deletes one snapshot of a deleted namespace.
 func (c *Cluster) deleteOrphan(ctx context.Context, name string) error {
-	hint := "choose a NAME from kubectl remora snapshot list -n " + c.Namespace
 	if strings.Contains(name, "@") {
-		return fmt.Errorf("namespace %s does not exist, so %s cannot be resolved; fix: %s", c.Namespace, name, hint)
+		return c.noOrphan(name)
 	}
 	r, err := c.requestOrphans(ctx, orphans.Request{Namespace: c.Namespace, Delete: []string{name}})
 	if err != nil {
 		return err
 	} else if len(r.Deleted)+len(r.Errors) == 0 {
-		return fmt.Errorf("%w: %s, and namespace %s does not exist; fix: %s", errNoSnapshot, name, c.Namespace, hint)
+		return c.noOrphan(name)
 	} else if len(r.Deleted) > 0 {
 		c.printLine("%s is deleted", name)
 	}

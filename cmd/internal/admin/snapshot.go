@@ -155,9 +155,9 @@ func (c *Cluster) printSnapshots(all []foundSnapshot) error {
 func (c *Cluster) ShowSnapshot(ctx context.Context, reference string, asJSON bool) error {
 	o, err := c.findSnapshot(ctx, reference)
 	if errors.Is(err, errNoSnapshot) && c.namespaceIsDeleted(ctx) {
-		return fmt.Errorf("namespace %s does not exist, so its snapshots have no objects to show; fix: use kubectl remora "+
-			"snapshot list -n %[1]s -o json", c.Namespace)
-	} else if err != nil {
+		o, err = c.findOrphan(ctx, reference)
+	}
+	if err != nil {
 		return err
 	} else if asJSON {
 		return c.printJSON(o)
