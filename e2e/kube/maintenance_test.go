@@ -142,7 +142,9 @@ func TestManyVolumes(t *testing.T) {
 	}
 	s.until("all replicas", func() bool { return strings.Count(s.kubectl("get", "volumes.remora.dev"), "3/3") == count*len(names) })
 	time.Sleep(10 * time.Second) // replica groups quiesce after 5 s
-	versions := func() string { return s.kubectl("get", "volumes.remora.dev", "-o=jsonpath={..resourceVersion}") }
+	versions := func() string {
+		return s.kubectl("get", "volumes.remora.dev", "-o=jsonpath={.items[*].metadata.resourceVersion}")
+	}
 	written, requests, before := versions(), s.requestsOfRemora(), s.usage()
 	time.Sleep(span)
 	after := s.usage()
