@@ -188,7 +188,7 @@ func TestColdDataGuards(t *testing.T) {
 	s.awaitCold("db-0", 48*mebibyte)
 
 	report, _ := s.remora("doctor") // other findings do not matter here
-	require.Contains(t, report, b.url+" has the only copy")
+	require.Contains(t, report, b.url+" may have the only copy")
 
 	moved := fmt.Sprintf(`{"bucket":{"url":%q}}`, b.url+"/elsewhere")
 	require.ErrorContains(t, s.patchClass(moved), "is not the bucket that holds cold data of Volume "+s.name+"/data-db-0")
