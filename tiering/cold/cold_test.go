@@ -304,8 +304,9 @@ func TestSmallDisk(t *testing.T) {
 	v.runs = true
 	v.limit.Store(1 << 40)
 	v.fs.Limit(1 << 30)
-	v.start().disk.KeepFree(v.group.DiskRoom() - 24<<20)
-	for range 40 {
+	// The first 16 MiB are never evicted for lack of space, and a write needs room beside them.
+	v.start().disk.KeepFree(v.group.DiskRoom() - 40<<20)
+	for range 64 {
 		v.create(1 << 20)
 	}
 	require.Positive(t, v.tier.Status().Evicted)
