@@ -70,7 +70,16 @@ func (s *simulation) runReadMostly(fault func(*pod)) {
 	}
 	time.Sleep(4 * time.Second)
 	stop.Store(true)
-	calls.Wait()
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		calls.Wait()
+	}()
+	select {
+	case <-done:
+	case <-time.After(time.Hour):
+		require.Fail(s.t, "the calls do not complete")
+	}
 }
 
 func (s *simulation) readMostly(p *pod, stop *atomic.Bool) {

@@ -222,7 +222,7 @@ func (s *Server) awaitAccepted(k *call) error {
 		}
 		err = k.syncObserved()
 	}
-	if err != nil {
+	if err != nil && !errors.Is(err, k.ctx.Err()) { // the end of one connection is no failure of the log
 		s.fail(fmt.Errorf("commit: %w", err))
 	}
 	return err

@@ -2,6 +2,7 @@ package remote
 
 import (
 	"context"
+	"errors"
 	"strconv"
 	"sync"
 	"syscall"
@@ -29,6 +30,27 @@ func withTwoPods(t *testing.T, test func(t *testing.T, a, b *pod, file meta.Ino)
 func (p *pod) cutOff() {
 	p.unreachable.Store(true)
 	p.connections((*pipeEnd).partition)
+}
+
+// TestReconnectingDuringACommitKeepsTheOwner checks that one client cannot interrupt the others by replacing
+// its connection while its request waits for a quorum.
+func TestReconnectingDuringACommitKeepsTheOwner(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newUnownedWorld(t, 1)
+		w.quorum.delay = func() time.Duration { return 500 * time.Millisecond }
+		w.takeOver()
+		p := w.addPod("a")
+		created := make(chan error, 1)
+		go func() {
+			reply, err := p.try(Request{Args: Args{Op: OpCreate, Ino: meta.Root, Mode: syscall.S_IFREG}, Name: "file"})
+			created <- errors.Join(err, reply.Err())
+		}()
+		time.Sleep(600 * time.Millisecond) // the request was admitted, and is not yet accepted
+		p.connection((*pipeEnd).reset)
+		time.Sleep(5 * time.Second)
+		require.NoError(t, context.Cause(w.owner().server.ctx))
+		require.NoError(t, <-created)
+	})
 }
 
 // TestPartitionedLockHolder checks that silence alone releases no lock, and that a holder that was fenced

@@ -99,6 +99,7 @@ func (w *world) takeOver() {
 		defer fs.Close()
 		if err := o.server.Run(); !errors.Is(err, errReplaced) {
 			assert.ErrorIs(w.t, err, context.Canceled)
+			assert.Error(w.t, ctx.Err(), "an owner that was neither replaced nor killed has ended: %v", err)
 		}
 	})
 	w.mu.Lock()
