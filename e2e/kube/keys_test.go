@@ -105,6 +105,23 @@ func (s *space) awaitKeys(name, field, prefix string) {
 	}
 }
 
+// awaitRewrapped waits until a current controller reports that it has handled all keys, including those
+// that earlier tests have left for their deleted volumes.
+func (s *space) awaitRewrapped(text string) {
+	s.t.Helper()
+	s.until("the event KeysRewrapped with "+text, func() bool {
+		events := s.eventsOf("remora-system", "KeysRewrapped")
+		for _, p := range s.readyPods("controller") {
+			for _, e := range events {
+				if e.InvolvedObject.Name == p.Name && strings.Contains(e.Message, text) {
+					return true
+				}
+			}
+		}
+		return false
+	})
+}
+
 func (s *space) awaitKeyServiceFinding(text string) {
 	s.t.Helper()
 	finding := regexp.MustCompile("key service.*" + text)
@@ -131,6 +148,7 @@ func TestKeyService(t *testing.T) {
 
 	vault.run("", "write", "-f", "transit/keys/remora/rotate")
 	s.awaitKeys("data-db-0", "wrapped", "vault:v2:")
+	s.awaitRewrapped("vault:v2")
 	vault.run("", "write", "transit/keys/remora/config", "min_decryption_version=2")
 	s.waitForLoad(load)
 
@@ -162,6 +180,7 @@ func TestKeyService(t *testing.T) {
 	s.configure("keyService: {address: '" + vault.address + "', key: none}")
 	s.awaitKeys("data-db-0", "key", "")
 	s.awaitKeys("data-new-0", "key", "")
+	s.awaitRewrapped("no volume key depends on the key service")
 	require.Equal(t, p.UID, s.waitForLoad(load).UID)
 	s.requireCommits(p, load.stop())
 	s.requireSameReplicas("data-db-0")
