@@ -15,6 +15,9 @@ import (
 // ErrPinned means that a restore or a volume still needs the snapshot.
 var ErrPinned = errors.New("the snapshot is in use")
 
+// ErrInGroup is the ErrPinned of a snapshot that is a member of a snapshot group.
+var ErrInGroup = fmt.Errorf("%w: it belongs to a snapshot group", ErrPinned)
+
 // ErrUnfinished means that the snapshot's upload may still be running.
 var ErrUnfinished = errors.New("the snapshot is still uploading, or its upload was interrupted")
 
@@ -95,7 +98,7 @@ func (cl *Client) InUse(c *pack.Catalogue, p pack.Pin) error {
 			"%s to pin it again; once each of them has run for two minutes, or if there are none, end the wait "+
 			"with remora bucket repair %s --hold 0", ErrPinned, p.Until.Format(time.RFC3339), volume)
 	case p.ID == GroupPin+p.For:
-		return fmt.Errorf("%w: it belongs to a snapshot group; run remora snapshot group delete %s", ErrPinned, p.For)
+		return fmt.Errorf("%w; run remora snapshot group delete %s", ErrInGroup, p.For)
 	case p.ID == RevertPin:
 		return fmt.Errorf("%w: %s is being reverted to a point in time that builds on it; wait for the revert", ErrPinned, p.For)
 	case p.Former:

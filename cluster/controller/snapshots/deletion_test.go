@@ -151,6 +151,24 @@ func TestAnInterruptedSnapshotOfAnUnmountedClaimLeavesNoPin(t *testing.T) {
 	require.False(t, w.stored(1))
 }
 
+func TestADeletionContinuesThatOfAGroupWithTheSameData(t *testing.T) {
+	w, ctx := newWorld(t), t.Context()
+	w.addSnapshot("first", "")
+	in := w.inventory(shop)
+	inv, err := in.Read(ctx)
+	require.NoError(t, err)
+	source := *inv.Group("first")
+	source.Name = "source"
+	require.NoError(t, in.Add(ctx, source))
+	require.NoError(t, in.Retire(ctx, "source"))
+	// A repair of the catalog restores the pins of all listed groups, including those that are being deleted.
+	require.NoError(t, w.catalog.PinForever(ctx, 1, catalogue.GroupPin+"source", "source"))
+
+	require.NoError(t, w.requestDeletion("first"))
+	require.False(t, w.stored(1))
+	require.Empty(t, w.snapshot("first").Name)
+}
+
 func TestAPurgeFinishesTheDeletionsThatColdDataHasDelayed(t *testing.T) {
 	w, ctx := newWorld(t), t.Context()
 	w.addSnapshot("first", "")

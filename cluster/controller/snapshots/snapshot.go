@@ -326,7 +326,7 @@ func (r *runner) delete(ctx context.Context, o *v1alpha1.Snapshot) error {
 	if o.Status.Phase == v1alpha1.SnapshotStored {
 		err := protection.NewGuard(r.Live, o.Namespace).CheckName(ctx, o.Name)
 		if err == nil {
-			err = r.inventory(location{o.Namespace, o.Status.Class}).Delete(ctx, o.Name)
+			err = deleteGroup(ctx, r.inventory(location{o.Namespace, o.Status.Class}), o.Name)
 		}
 		if errors.Is(err, inventory.ErrInUse) {
 			// A request that stayed pending would later override deletionPolicy: Retain.
@@ -346,6 +346,18 @@ func (r *runner) delete(ctx context.Context, o *v1alpha1.Snapshot) error {
 	// and kept the group with that name from being imported.
 	r.listAgain(o.Namespace)
 	return err
+}
+
+// deleteGroup deletes a Snapshot's group. The Snapshot of an unmounted claim shares its data with the group
+// of the claim's source. If that group is being deleted too, no object may be left to continue its deletion.
+func deleteGroup(ctx context.Context, in *inventory.Client, name string) error {
+	if err := in.Delete(ctx, name); !errors.Is(err, catalogue.ErrInGroup) {
+		return err
+	}
+	if err := in.Retire(ctx); err != nil {
+		return err
+	}
+	return in.Delete(ctx, name)
 }
 
 // deferDeletion reports why a Snapshot's data is still in the bucket, and returns an error so that
