@@ -124,7 +124,7 @@ nodeTolerations: [{operator: Exists}]
 nodeResources: {requests: {cpu: 20m, memory: 48Mi}}
 nodePodLabels: {}
 nodePodAnnotations: {}
-# The pods of the keepers. The request covers 200 idle volumes; see docs/reference/benchmarks.md for busy ones.
+# The pods of the keepers. The request covers 200 idle volumes; busy shared volumes need more.
 keeperResources: {requests: {cpu: 100m, memory: 192Mi}}
 keeperPodLabels: {}
 keeperPodAnnotations: {}

@@ -32,8 +32,7 @@ var (
 )
 
 // TestLoad measures the cost of admission. It runs `remora webhook` as a separate process and sends
-// requests over one connection, as the API server does. It makes no assertions about timing. The
-// results are in docs/reference/benchmarks.md.
+// requests over one connection, as the API server does. It makes no assertions about timing.
 func TestLoad(t *testing.T) {
 	k := realCluster(t)
 	ns := k.namespace(t)
