@@ -349,7 +349,8 @@ func (r *runner) delete(ctx context.Context, o *v1alpha1.Snapshot) error {
 }
 
 // deleteGroup deletes a Snapshot's group. The Snapshot of an unmounted claim shares its data with the group
-// of the claim's source. If that group is being deleted too, no object may be left to continue its deletion.
+// of the claim's source. If that group is being deleted too, deleteGroup continues its deletion, because
+// the object that began it may be gone.
 func deleteGroup(ctx context.Context, in *inventory.Client, name string) error {
 	if err := in.Delete(ctx, name); !errors.Is(err, catalogue.ErrInGroup) {
 		return err
