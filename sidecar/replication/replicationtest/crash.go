@@ -100,6 +100,9 @@ func (c Crashes) Run(t testing.TB) *Found {
 	if c.Tuning == (Tuning{}) {
 		c.Tuning = Small
 		c.Tuning.WriteAhead = c.Seed%3 == 2
+		// On a fast machine, a generation ends within the default delay, so nothing would be applied
+		// or checkpointed during its steps.
+		c.Tuning.ApplyDelay = time.Microsecond
 	}
 	rng := rand.New(rand.NewPCG(c.Seed, 11))
 	fs := faultfs.New(rand.New(rand.NewPCG(c.Seed, 12)))

@@ -53,7 +53,7 @@ type Tuning struct {
 	SegmentBytes, CheckpointBytes int64
 	ReserveBytes                  int64
 	MemTableBytes                 uint64
-	MaxDelay                      time.Duration
+	MaxDelay, ApplyDelay          time.Duration
 	WriteAhead                    bool // that of replication.Config
 }
 
@@ -168,7 +168,8 @@ func (m *Machine) Start(format bool) {
 	// Histories make small writes, so PlaceBytes is low to let some of them go directly to the
 	// arena.
 	m.disk, err = replication.OpenDisk(replication.Config{FS: m.fs, Rand: random, Logger: logger, CheckpointBytes: m.tuning.CheckpointBytes,
-		MaxDelay: m.tuning.MaxDelay, MemTableBytes: m.tuning.MemTableBytes, ReserveBytes: m.tuning.ReserveBytes,
+		MaxDelay: m.tuning.MaxDelay, ApplyDelay: m.tuning.ApplyDelay,
+		MemTableBytes: m.tuning.MemTableBytes, ReserveBytes: m.tuning.ReserveBytes,
 		PlaceBytes:    pick(m.rng, []int64{-1, 4096, 4096, 8192}),
 		SealFileBytes: 1, MinFiledBlocks: 2, MovePause: 5 * time.Millisecond, WriteAhead: m.tuning.WriteAhead}, dir)
 	require.NoError(m.t, err)
