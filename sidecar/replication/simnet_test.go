@@ -47,6 +47,7 @@ func (l *simLife) send(to uint64, kind uint8, parts ...[]byte) {
 	link.sent++
 	rng := mrand.New(mrand.NewPCG(mix(s.seed, from, to), link.sent))
 	s.work["messages"]++
+	l.noteVote(to, kind, body)
 	if link.cut || link.failure.drops(len(body), rng) {
 		s.faults["message cut off"]++
 		return

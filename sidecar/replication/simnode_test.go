@@ -56,6 +56,7 @@ type simPart struct {
 	oracle    *simOracle // the oracle of the replica's group
 	replica   diskdir.ID
 	committed record.Index // highest commit index that any of the replica's processes saw
+	vote      simVote      // the last vote that any of the replica's processes granted
 	owner     *simOwner    // neighbor group only: the latest owner
 	epoch     uint64       // neighbor group only: the latest owner's epoch
 }
@@ -303,6 +304,7 @@ func (l *simLife) openGroup(peers *PeersConfig, log *slog.Logger) (err error) {
 	l.group = g
 	if peers != nil {
 		l.part.oracle.checkTermsAscend(l)
+		l.checkVote()
 	}
 	if peers != nil && peers.Force {
 		s.mu.Lock()
