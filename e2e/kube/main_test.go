@@ -9,11 +9,13 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/go-logr/logr"
+	"k8s.io/apimachinery/pkg/util/wait"
 	ctrllog "sigs.k8s.io/controller-runtime/pkg/log"
 
 	"github.com/remora-storage/remora/e2e/cluster/binaries"
@@ -188,7 +190,8 @@ func (k *kube) restart(ctx context.Context) error {
 	return k.rolledOut(ctx)
 }
 
-// rolledOut waits until all of Remora's DaemonSets and Deployments have finished their rollouts.
+// rolledOut waits until all of Remora's DaemonSets and Deployments have finished their rollouts, and
+// only the new webhook pods admit pods.
 func (k *kube) rolledOut(ctx context.Context) error {
 	all, err := k.run(ctx, "", "-n", "remora-system", "get", "daemonset,deployment", "-o", "name")
 	if err != nil {
@@ -199,7 +202,21 @@ func (k *kube) rolledOut(ctx context.Context) error {
 			return err
 		}
 	}
-	return nil
+	return k.awaitReplacedWebhooks(ctx)
+}
+
+// awaitReplacedWebhooks waits until no terminating webhook pod runs. The API server keeps its
+// connection to such a pod, which still admits pods with the old image and settings.
+func (k *kube) awaitReplacedWebhooks(ctx context.Context) error {
+	return wait.PollUntilContextCancel(ctx, 200*time.Millisecond, true, func(ctx context.Context) (bool, error) {
+		out, err := k.run(ctx, "", "-n", "remora-system", "get", "pods", "-l", "app.kubernetes.io/name=remora-webhook",
+			"--field-selector=status.phase=Running", "-o", "jsonpath={.items[*].metadata.deletionTimestamp}")
+		// A pod on a lost node outlasts its grace period, which ends at the deletion timestamp.
+		return !slices.ContainsFunc(strings.Fields(out), func(timestamp string) bool {
+			end, err := time.Parse(time.RFC3339, timestamp)
+			return err == nil && time.Now().Before(end)
+		}), err
+	})
 }
 
 func (k *kube) tearDown(ctx context.Context) error {
