@@ -9,6 +9,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/disk/faultfs"
 	"github.com/remora-storage/remora/sidecar/replication/catchup"
+	"github.com/remora-storage/remora/sidecar/replication/journal"
 	"github.com/remora-storage/remora/sidecar/replication/local"
 	"github.com/remora-storage/remora/sidecar/replication/recordlog"
 )
@@ -42,7 +43,7 @@ func (s *sim) look() {
 			s.note("node %d: stopped: %v", n.id, l.err)
 			s.crashNow(l, faultfs.Killed)
 			s.restart(n)
-		case l.ended.Load() && (l.hasFailed() || s.plan.disks > 1 && isFull(l.err)):
+		case l.ended.Load() && (l.hasFailed() || s.plan.disks > 1 && (isFull(l.err) || errors.Is(l.err, journal.ErrNoSpace))):
 			s.note("node %d: did not start: %v", n.id, l.err)
 			s.crashNow(l, simCut(s.rng))
 			s.restart(n)
