@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/disk/faultfs"
 	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
 )
@@ -105,6 +106,9 @@ func TestFailedReads(t *testing.T) {
 		h := replicationtest.NewSmallHistory(t, s, fs)
 		require.NoError(t, h.RunToFailure(80))
 		require.NoError(t, h.Err())
+		// Records that are not applied yet are read from memory, where no read can fail.
+		require.NoError(t, h.Sync())
+		require.NoError(t, h.Group().Still(t.Context(), func(*store.Store) error { return nil }))
 		var n atomic.Int64
 		fs.Watch(&faultfs.Hooks{Before: func(op *faultfs.Op) error {
 			if k := n.Add(1); op.Kind == faultfs.Read && k%3 == 0 {
