@@ -12,6 +12,8 @@ import (
 	"os"
 	"sync/atomic"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/remora-storage/remora/sidecar/status"
 )
 
@@ -34,7 +36,7 @@ var (
 // ExitStatus returns the exit status for an error of Copy or Compare.
 func ExitStatus(err error) int {
 	switch {
-	case errors.Is(err, ErrTooSmall):
+	case errors.Is(err, ErrTooSmall), errors.Is(err, unix.ENOSPC), errors.Is(err, unix.EDQUOT):
 		return ExitTooSmall
 	case errors.Is(err, ErrNotEmpty):
 		return ExitNotEmpty

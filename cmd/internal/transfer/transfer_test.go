@@ -144,6 +144,19 @@ func TestTargetTooSmall(t *testing.T) {
 	require.Empty(t, names)
 }
 
+// The estimate counts neither inodes nor the blocks that other writers take.
+func TestTargetFillsUpLater(t *testing.T) {
+	c := newTransfer(t)
+	if err := unix.Mount("tmpfs", c.Target, "tmpfs", 0, "nr_inodes=4"); err != nil {
+		t.Skip("cannot mount:", err)
+	}
+	t.Cleanup(func() { require.NoError(t, unix.Unmount(c.Target, 0)) })
+	err := c.Copy(t.Context())
+	require.ErrorIs(t, err, unix.ENOSPC)
+	require.Equal(t, ExitTooSmall, ExitStatus(err))
+	require.Equal(t, ExitTooSmall, ExitStatus(pathError("write", "file", unix.EDQUOT)))
+}
+
 func TestDevice(t *testing.T) {
 	c := &Transfer{Source: filepath.Join(t.TempDir(), "source"), Target: filepath.Join(t.TempDir(), "target")}
 	content := append(make([]byte, 4*chunkSize), bytes.Repeat([]byte("data"), 1000)...)
