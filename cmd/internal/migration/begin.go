@@ -32,7 +32,7 @@ func (m *Migration) begin(ctx context.Context, r Request) (*state, error) {
 	}
 	s.Original, s.SourcePolicy = withoutBinding(s.claim), s.source.Spec.PersistentVolumeReclaimPolicy
 	for _, check := range []func(context.Context) error{m.checkPermissions, s.checkReplaceable, s.chooseSize, s.checkClass,
-		s.chooseImage, s.checkAdmission} {
+		s.chooseImage, s.checkAdmission, s.chooseLevel} {
 		if err := check(ctx); err != nil {
 			return nil, refusal(err)
 		}
@@ -76,9 +76,6 @@ func (m *Migration) beginRollback(ctx context.Context, source string) (*state, e
 			return nil, refusal(err)
 		}
 	}
-	// The claim's owners and labels may have changed, as by the reinstallation of a chart.
-	current := withoutBinding(claim)
-	s.Original.Labels, s.Original.OwnerReferences = current.Labels, current.OwnerReferences
 	if err := s.save(ctx); err != nil {
 		return nil, fmt.Errorf("update PersistentVolume %s: %w", source, err)
 	}
@@ -139,17 +136,6 @@ func (m *Migration) checkPermissions(ctx context.Context) error {
 		return fmt.Errorf("you may not %s; %s", strings.Join(missing, ", "), askForPermissions)
 	}
 	return nil
-}
-
-// checkReplaceable checks that the claim's deletion would finish.
-func (s *state) checkReplaceable(ctx context.Context) error {
-	for _, f := range s.claim.Finalizers {
-		if f != "kubernetes.io/pvc-protection" {
-			return fmt.Errorf("claim %s has the finalizer %s, so it cannot be recreated; fix: wait until its controller has "+
-				"removed the finalizer, such as after a snapshot or a clone", s.Claim, f)
-		}
-	}
-	return s.checkUnused(ctx, anyPod)
 }
 
 func (s *state) chooseSize(context.Context) error {
@@ -244,6 +230,20 @@ func (s *state) checkAdmission(ctx context.Context) error {
 		default:
 			return fmt.Errorf("%w; fix: let the namespace have two more claims and a pod (docs/use/migrating.md#requirements)", err)
 		}
+	}
+	return nil
+}
+
+// chooseLevel lets the pods read files of any SELinux level. The kubelet does not relabel a read-only
+// volume, so its files keep the level of their last pod. If the cluster assigns or restricts levels, as
+// OpenShift does, all pods of the namespace are assumed to have the same.
+func (s *state) chooseLevel(ctx context.Context) error {
+	pod := s.newPod()
+	if err := s.Client.Create(ctx, pod, client.DryRunAll); err != nil || levelOf(pod) != "" {
+		return err
+	}
+	if s.Level = allCategories; s.Client.Create(ctx, s.newPod(), client.DryRunAll) != nil {
+		s.Level = ""
 	}
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
+	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/volume/pvc"
 )
 
@@ -29,8 +30,7 @@ func (s *state) bind(ctx context.Context, pv *corev1.PersistentVolume, replaced 
 		return nil, fmt.Errorf("another client has created claim %s with PersistentVolume %s instead of %s; fix: stop that "+
 			"client and the claim's pods, save anything that they have written, and delete the claim", s.Claim, c.Spec.VolumeName, pv.Name)
 	case c != nil && c.Spec.VolumeName != "":
-		// A pod that waits for the old claim has not got the sidecar that the new one may need.
-		if err := s.checkUnused(ctx, anyPod); err != nil {
+		if err := s.checkReplaceable(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -45,11 +45,10 @@ func (s *state) bind(ctx context.Context, pv *corev1.PersistentVolume, replaced 
 		// Until Kubernetes has seen the reservation, it would provision an empty volume for a new claim.
 		return wait("waiting for PersistentVolume %s to become available", pv.Name), nil
 	case c != nil:
-		return s.remove(c, "claim"), nil
+		return s.removeClaim(), nil
 	}
-	return write(func(ctx context.Context) error {
-		return client.IgnoreAlreadyExists(s.Client.Create(ctx, successor, client.FieldOwner(fieldManager)))
-	}, "created claim %s for PersistentVolume %s", s.Claim, pv.Name), nil
+	return write(func(ctx context.Context) error { return s.createClaim(ctx, successor) },
+		"created claim %s for PersistentVolume %s", s.Claim, pv.Name), nil
 }
 
 // awaitBound completes the binding of a claim that names pv.
@@ -112,6 +111,8 @@ func (s *state) newRestoredClaim() *corev1.PersistentVolumeClaim {
 func (s *state) newMigratedClaim() *corev1.PersistentVolumeClaim {
 	c := s.newRestoredClaim()
 	delete(c.Annotations, corev1.BetaStorageClassAnnotation)
+	delete(c.Annotations, v1alpha1.AnnotationRevert) // a new Volume would take a handled request for a new one
+	delete(c.Annotations, v1alpha1.AnnotationRevertWith)
 	c.Spec = corev1.PersistentVolumeClaimSpec{AccessModes: c.Spec.AccessModes, VolumeMode: c.Spec.VolumeMode,
 		Resources: c.Spec.Resources, StorageClassName: &s.Class, VolumeName: s.Target}
 	return c

@@ -21,6 +21,8 @@ const (
 	container = "transfer"
 	// settingsKey is the annotation with podSettings. The webhook rejects unknown ones in Remora's domain.
 	settingsKey = "kubectl-remora/settings"
+	// allCategories is the SELinux level that dominates the level of every container.
+	allCategories = "s0:c0.c1023"
 )
 
 // podName returns the name of the pod of the current phase.
@@ -58,6 +60,9 @@ func (s *state) newPod() *corev1.Pod {
 		}
 	}
 	spec.Containers = []corev1.Container{c}
+	if s.Level != "" {
+		spec.SecurityContext = &corev1.PodSecurityContext{SELinuxOptions: &corev1.SELinuxOptions{Level: s.Level}}
+	}
 	if s.Node != "" {
 		// nodeName would bypass the scheduler, which binds the target.
 		term := corev1.NodeSelectorTerm{MatchFields: []corev1.NodeSelectorRequirement{
@@ -116,7 +121,8 @@ func errorIn(log string) string {
 func (s *state) podFailed(pod *corev1.Pod, status int32, message string) *step {
 	switch status {
 	case transfer.ExitTooSmall:
-		return s.abandon(fmt.Errorf("%s; fix: migrate again with a --size above %s", message, &s.Size))
+		return s.abandon(fmt.Errorf("%s; fix: migrate again with a --size above %s, or after freeing space on the disks "+
+			"of class %s", message, &s.Size, s.Class))
 	case transfer.ExitNotEmpty:
 		return s.abandon(fmt.Errorf("%s; fix: provide an empty PersistentVolume of class %s, and migrate again", message, s.Class))
 	case transfer.ExitDiffers:
@@ -146,4 +152,11 @@ func (s *state) lastWarning(ctx context.Context, pod *corev1.Pod) (text string) 
 		}
 	}
 	return text
+}
+
+func levelOf(pod *corev1.Pod) string {
+	if c := pod.Spec.SecurityContext; c != nil && c.SELinuxOptions != nil {
+		return c.SELinuxOptions.Level
+	}
+	return ""
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -16,6 +17,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/internal/shell"
 )
 
 // key is the label with the ID of a migration on its source, claims and pods. On the source, it is also
@@ -43,7 +45,9 @@ type record struct {
 	Size  resource.Quantity `json:"size"`
 	Image string            `json:"image"`
 	Node  string            `json:"node,omitempty"`
-	// Original is the claim as it was, without its status.
+	// Level is the SELinux level of the pods. Empty leaves it to the cluster.
+	Level string `json:"seLinuxLevel,omitempty"`
+	// Original is the claim as it was, without its status. Its metadata is updated before each deletion.
 	Original     corev1.PersistentVolumeClaim         `json:"original"`
 	SourcePolicy corev1.PersistentVolumeReclaimPolicy `json:"sourcePolicy"`
 	// Target, TargetPolicy and TargetClaimUID are set once the copy has ended.
@@ -181,7 +185,7 @@ func (m *Migration) checkUnused(ctx context.Context, match func(*corev1.Pod) boo
 			return v.PersistentVolumeClaim != nil && v.PersistentVolumeClaim.ClaimName == m.Claim ||
 				v.Ephemeral != nil && pod.Name+"-"+v.Name == m.Claim
 		}) {
-			return fmt.Errorf("claim %s is %w by pod %s (%s); fix: %s", m.Claim, ErrInUse, pod.Name, pod.Status.Phase, howToStop(&pod))
+			return fmt.Errorf("claim %s is %w by pod %s (%s); fix: %s", m.Claim, ErrInUse, pod.Name, pod.Status.Phase, m.howToStop(ctx, &pod))
 		}
 	}
 	return nil
@@ -190,16 +194,27 @@ func (m *Migration) checkUnused(ctx context.Context, match func(*corev1.Pod) boo
 func anyPod(*corev1.Pod) bool        { return true }
 func scheduled(pod *corev1.Pod) bool { return pod.Spec.NodeName != "" }
 
-func howToStop(pod *corev1.Pod) string {
+func (m *Migration) howToStop(ctx context.Context, pod *corev1.Pod) string {
 	switch owner := metav1.GetControllerOf(pod); {
 	case pod.DeletionTimestamp != nil:
 		return "wait until the pod has terminated"
 	case owner == nil || pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed:
 		return fmt.Sprintf("kubectl -n %s delete pod %s", pod.Namespace, pod.Name)
 	case owner.Kind == "StatefulSet":
-		return fmt.Sprintf("check that StatefulSet %s does not have persistentVolumeClaimRetentionPolicy.whenScaled: Delete, "+
-			"and then run kubectl -n %s scale statefulset %[1]s --replicas=0", owner.Name, pod.Namespace)
+		return m.howToScaleDown(ctx, owner.Name)
 	default:
 		return fmt.Sprintf("stop the workload of %s %s", owner.Kind, owner.Name)
 	}
+}
+
+// howToScaleDown returns the commands that stop the pods of a StatefulSet, and keep its claims.
+func (m *Migration) howToScaleDown(ctx context.Context, name string) string {
+	scale := fmt.Sprintf("kubectl -n %s scale statefulset %s --replicas=0", m.Namespace, shell.Word(name))
+	if set, _ := get[appsv1.StatefulSet](ctx, m.Client, m.Namespace, name); set != nil { // otherwise assume the worst
+		if p := set.Spec.PersistentVolumeClaimRetentionPolicy; p == nil || p.WhenScaled != appsv1.DeletePersistentVolumeClaimRetentionPolicyType {
+			return scale
+		}
+	}
+	return fmt.Sprintf("keep the StatefulSet from deleting its claims, and scale it down: kubectl -n %s patch statefulset %s -p "+
+		`'{"spec":{"persistentVolumeClaimRetentionPolicy":{"whenScaled":"Retain"}}}' && %s`, m.Namespace, shell.Word(name), scale)
 }

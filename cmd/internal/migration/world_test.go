@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	appsv1 "k8s.io/api/apps/v1"
 	authorizationv1 "k8s.io/api/authorization/v1"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
@@ -23,6 +24,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
 	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
 
+	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/volume/pvc"
 )
 
@@ -44,6 +46,7 @@ type world struct {
 	exitStatus int32 // of the pods that compare
 	denied     string
 	rejection  error // of dry runs
+	admit      func(*corev1.Pod) error
 	writes     int
 	afterWrite func()
 	out        strings.Builder
@@ -58,7 +61,8 @@ func newClaim() *corev1.PersistentVolumeClaim {
 
 func newWorld(t *testing.T) *world {
 	kinds := runtime.NewScheme()
-	require.NoError(t, errors.Join(corev1.AddToScheme(kinds), storagev1.AddToScheme(kinds)))
+	require.NoError(t, errors.Join(corev1.AddToScheme(kinds), storagev1.AddToScheme(kinds), appsv1.AddToScheme(kinds),
+		v1alpha1.AddToScheme(kinds)))
 	w := &world{T: t, data: map[string]string{}, api: fake.NewClientBuilder().WithScheme(kinds).
 		WithObjectTracker(clienttesting.NewObjectTracker(kinds, scheme.Codecs.UniversalDecoder())).Build()}
 	claim := newClaim()
@@ -196,7 +200,7 @@ func (w *world) syncPod(pod *corev1.Pod) {
 		return
 	}
 	require.True(w, pod.Spec.Volumes[0].PersistentVolumeClaim.ReadOnly)
-	require.Nil(w, pod.Spec.SecurityContext)
+	require.True(w, pod.Spec.SecurityContext == nil || pod.Spec.SecurityContext.FSGroup == nil)
 	from, to := w.mount(pod.Spec.Volumes[0].PersistentVolumeClaim.ClaimName), w.mount(pod.Spec.Volumes[1].PersistentVolumeClaim.ClaimName)
 	compares := slices.Contains(pod.Spec.Containers[0].Args, "--compare")
 	state := corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{Message: "1 B of 2 B\nremora: it went wrong\n"}}
@@ -257,6 +261,11 @@ func (w *world) run(do action, killAfter int) error {
 	}
 	c := interceptor.NewClient(w.api, interceptor.Funcs{
 		Create: func(ctx context.Context, c client.WithWatch, o client.Object, options ...client.CreateOption) error {
+			if pod, ok := o.(*corev1.Pod); ok && w.admit != nil {
+				if err := w.admit(pod); err != nil {
+					return err
+				}
+			}
 			if review, ok := o.(*authorizationv1.SelfSubjectAccessReview); ok {
 				review.Status.Allowed = review.Spec.ResourceAttributes.Resource != w.denied
 				return nil
