@@ -25,7 +25,8 @@ func (t tool) run(device string) error {
 		cmd := exec.Command(path, args[1:]...)
 		cmd.Env, cmd.Stdout, cmd.Stderr = []string{"LC_ALL=C"}, &out, &out
 		if err := cmd.Run(); err != nil {
-			return fmt.Errorf("%s: %w: %s", args[0], err, strings.Join(strings.Fields(string(out)), " "))
+			// The output can name files, and a bundle redacts only quoted text.
+			return fmt.Errorf("%s: %w: %q", args[0], err, strings.Join(strings.Fields(string(out)), " "))
 		}
 		return nil
 	}
