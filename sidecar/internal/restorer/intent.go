@@ -17,17 +17,11 @@ func (v *Volume) recordRestore(ctx context.Context) error {
 	if err := v.binding.Prepare(ctx); err != nil || v.binding.Object().RestoredFrom == v.spec.Bucket.From {
 		return err
 	}
-	err := v.binding.Modify(ctx, func(o *v1alpha1.Volume) {
+	return v.binding.Modify(ctx, func(o *v1alpha1.Volume) {
 		if o.Phase == v1alpha1.VolumePending {
 			o.RestoredFrom = v.spec.Bucket.From
 		}
 	})
-	if err != nil && v.cfg.InCluster && ctx.Err() == nil { // node plugins of earlier releases reject this update
-		v.cfg.Logger.Warn(`cannot record that the restore has begun; keep the "from" annotation until it completes`,
-			"volume", v.binding.Name(), "err", err)
-		return nil
-	}
-	return err
 }
 
 // checkNoRestoreBegun refuses to initialize an empty volume in place of an unfinished restore. It

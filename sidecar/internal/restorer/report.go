@@ -81,7 +81,7 @@ func (v *Volume) whySkipped() string {
 
 func (v *Volume) howToStartOver() string {
 	if v.cfg.InCluster {
-		return "delete the workload and its Volumes first"
+		return "use another workload name, or kubectl remora snapshot revert, which first saves the current data"
 	}
 	return "use another --dir or another workload name"
 }
