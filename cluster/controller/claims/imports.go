@@ -133,7 +133,8 @@ func (p *pass) checkImport(h pvc.Handle, from *v1alpha1.VolumeObject, pv *corev1
 	case from == nil || from.DeletionTimestamp != nil || from.Status.HandedOverTo != "":
 		return fmt.Errorf("that Volume was deleted or handed over; fix: kubectl remora undelete -n %s %s", h.Namespace, h.ID)
 	case p.hasClaim(from) || p.InUse(from) || len(p.naming[h.String()]) > 1:
-		return fmt.Errorf("it still has a pod, a claim or another PersistentVolume; fix: delete claim %s/%s", h.Namespace, from.Spec.Claim)
+		return fmt.Errorf("it still has a pod, a claim or another PersistentVolume; fix: set the reclaim "+
+			"policy of each PersistentVolume that names it to Retain, and then delete claim %s/%s", h.Namespace, from.Spec.Claim)
 	case from.Spec.ReadOnly || p.volumes[c.Namespace+"/"+h.Name] != nil:
 		return fmt.Errorf("it has no data of its own, or namespace %s has a Volume of that name; fix: clone a claim instead", c.Namespace)
 	case p.Classes[from.Spec.Class].Bucket.URL == "":

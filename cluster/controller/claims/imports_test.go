@@ -40,6 +40,11 @@ func TestAnImportNeedsAGrantAndAReservation(t *testing.T) {
 		"no administrator has chosen": func(w *world) {
 			metav1.SetMetaDataAnnotation(&w.PVs[0].ObjectMeta, annotationBoundByController, "yes")
 		},
+		"to Retain, and then delete": func(w *world) {
+			second := w.PVs[0].DeepCopy()
+			second.Name, second.Spec.ClaimRef = "second", nil
+			w.PVs = append(w.PVs, second)
+		},
 		"has none":         func(w *world) { w.Classes = nil },
 		"has not opted in": func(w *world) { w.Namespaces["lab"].Labels = nil },
 	} {

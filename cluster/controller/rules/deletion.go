@@ -166,6 +166,7 @@ func (p *pass) warnSuccessor(t volume.Tombstone, neighbors []*v1alpha1.VolumeObj
 	for _, o := range neighbors {
 		switch {
 		case volume.IsPlaceholder(o), volume.ActivityOf(old).Is(volume.AwaitingData):
+		case volume.IsRevived(o): // o has the recovered data, and old has only stood in for it
 		case o.Name == old.Name:
 			p.do(Notify, o, warning("DeletedVolumeKept", "an earlier volume with this name was deleted, and its data is "+
 				"kept until %s. To recover it: save any data in this volume, stop the workload, delete this Volume, "+
