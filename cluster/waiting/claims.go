@@ -82,12 +82,11 @@ func (d *diagnosis) whyUnbound(claim *corev1.PersistentVolumeClaim) *cause {
 	if claim.Annotations[annotationProvisioner] != pvc.Driver || populated {
 		return nil
 	}
-	if c := d.noController(); c != nil {
-		return c
-	}
 	o := d.volumes[claim.Namespace+"/pvc-"+string(claim.UID)]
 	if o != nil && volume.ActivityOf(o).Is(volume.WithSource) {
 		return d.awaitedSource(claim, o)
+	} else if c := d.noController(); c != nil {
+		return c
 	} else if o != nil && volume.ActivityOf(o).Is(volume.WithoutReplicas) {
 		return d.standbyProblem(o)
 	}

@@ -12,12 +12,12 @@ func TestIsolatedControllers(t *testing.T) {
 	const (
 		pending  = "stops pod shop/web: cannot start: claim www is Pending: "
 		isolated = pending + "no controller reaches most of the node plugins"
-		other    = pending + "its dataSource .* does not exist"
+		other    = "warns pod shop/web: cannot start: claim www is Pending: the controller has not provisioned it"
 	)
 	// All controllers reported their isolation ten minutes ago. change gets one of them.
 	after := func(name string, change func(*world, *corev1.Pod), want string) scenario {
 		return when(name, func(w *world) {
-			w.clone("shop")
+			w.claim().CreationTimestamp = *w.ago(UnknownAfter)
 			unscheduled(w.claimPod("web", "www"), "")
 			for node := range w.Nodes {
 				pod := w.ownPod("remora-controller-" + node)
@@ -37,6 +37,8 @@ func TestIsolatedControllers(t *testing.T) {
 		pod.Status.ContainerStatuses = append(pod.Status.ContainerStatuses, s)
 	}
 	check(t,
+		after("the claim shows its own cause", func(w *world, _ *corev1.Pod) { w.Claims = nil; w.clone("shop") },
+			pending+"its dataSource .* does not exist"),
 		after("still isolated", func(w *world, p *corev1.Pod) { start(w, p, time.Hour) }, isolated),
 		after("reconnected", func(w *world, p *corev1.Pod) { reconnect(w, p.UID, time.Minute) }, other),
 		after("isolated again", func(w *world, p *corev1.Pod) { reconnect(w, p.UID, 11*time.Minute) }, isolated),

@@ -23,7 +23,7 @@ func (d *diagnosis) awaitedSource(claim *corev1.PersistentVolumeClaim, o *v1alph
 		return stops("create the source claim and let a pod bind it, or recreate this claim with another dataSource",
 			"its dataSource %v does not exist, is not bound, or belongs to another driver", source)
 	}
-	if c := d.noQuorum(o, ""); c != nil { // a clone waits for a replica on its pod's node
+	if c := cmp.Or(d.noController(), d.noQuorum(o, "")); c != nil { // a clone waits for a replica on its pod's node
 		return c
 	}
 	// Progress does not withdraw an earlier failure, but most failures precede the resolution.
