@@ -14,7 +14,7 @@ import (
 // Raft timeouts, in ticks. The driver chooses the duration of a tick.
 const (
 	HeartbeatTicks = 2
-	ElectionTicks  = 10 // an election begins after 10 to 19 ticks without a leader
+	ElectionTicks  = 10 // an election begins after 10 to 19 ticks without a leader; see also backoff.go
 	resendTicks    = 10 // ticks without progress before the owner proposes its records again
 )
 
@@ -62,6 +62,7 @@ type Core struct {
 	probes    probes
 	links     links
 	bypass    bypass
+	backoff   backoff
 
 	stream    stream
 	out       []Message
@@ -90,7 +91,7 @@ func New(cfg Config) (*Core, error) {
 		history: cfg.Terms, logger: cfg.Logger}
 	c.delayed = delayed{held: map[uint64]*pb.Message{}, owners: map[uint64]uint64{}}
 	c.hints.candidateLast, c.presentUntil = map[uint64]uint64{}, map[uint64]uint64{}
-	c.links.peers = map[uint64]link{}
+	c.links.peers, c.backoff.ticks = map[uint64]link{}, ElectionTicks
 	c.log = memory{initial: cfg.Members, base: cfg.Index, term: cfg.Term, entries: cfg.Entries, snapshot: c.snapshot}
 	hard := cfg.Hard
 	hard.Commit = min(max(hard.Commit, cfg.Index), c.log.last())
@@ -140,7 +141,7 @@ func (c *Core) Step(m Message) error {
 				ErrLost, last, m.Raft.Commit)
 			return c.failed
 		}
-		if m.Raft.From == c.leader {
+		if c.backoff.observe(c, m.Raft); m.Raft.From == c.leader {
 			c.alive = c.ticks
 		}
 		if m.Raft.Type == pb.MsgAppResp {
@@ -246,6 +247,9 @@ func (c *Core) handleReady(out *Output) {
 	rd := c.raw.Ready()
 	if rd.SoftState != nil {
 		c.leader, c.leads = rd.SoftState.Lead, rd.SoftState.RaftState == raft.StateLeader
+		if c.leader != 0 {
+			c.backoff.follow(c)
+		}
 		c.stream.next = 0 // propose all unaccepted records to the new leader
 		c.proposals.proposer = 0
 		clear(c.delayed.held)
@@ -259,6 +263,7 @@ func (c *Core) handleReady(out *Output) {
 		case raft.LocalApplyThread:
 			c.commit(m, out)
 		default:
+			c.backoff.annotate(m)
 			if c.hints.annotate(c, m); !c.delayed.hold(c, m, out) {
 				out.Messages = append(out.Messages, Message{To: m.To, From: c.id, Raft: m})
 			}

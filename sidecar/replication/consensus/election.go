@@ -28,6 +28,26 @@ func (c *Core) Tick() {
 	c.hints.sample(c)
 	c.links.tick(c)
 	c.bypass.tick(c)
+	c.backoff.tick(c)
+}
+
+// witnessTicks is the factor by which a witness slows its election clock while it has no leader.
+const witnessTicks = 8
+
+// shouldTickRaft reports whether the current tick advances Raft's clock. When the leader stops
+// responding, a replica that backs off stops its clock, and a witness slows it so that the other
+// voters campaign first. Both still forget the old leader after the normal election timeout, so that
+// they can grant votes.
+func (c *Core) shouldTickRaft() bool {
+	waits := c.backoff.waits(c)
+	if !waits && !c.witness || c.leads {
+		return true
+	}
+	elapsed := c.ticks - c.alive
+	if elapsed == ElectionTicks-1 && c.leader != 0 {
+		_ = c.raw.ForgetLeader() // a no-op for a candidate, which has no leader
+	}
+	return elapsed < ElectionTicks-1 || !waits && elapsed%witnessTicks == 0
 }
 
 // expireLeader makes a learner forget a leader that has been silent for long. A voter does so when it
@@ -57,9 +77,10 @@ func (c *Core) Gone(peer uint64) {
 		return
 	}
 	c.raw.ReportUnreachable(peer)
-	if peer != c.leader || c.leads {
+	if peer != c.leader && (peer != c.backoff.leader || !c.backoff.waits(c)) || c.leads {
 		return
 	}
+	c.backoff.leader = 0
 	if c.raw.ForgetLeader() == nil {
 		c.campaign = c.ticks + campaignDelay(c.Members().Voters, c.id)
 		if c.witness {

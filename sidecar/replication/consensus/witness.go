@@ -6,23 +6,6 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
-// witnessTicks is the factor by which a witness slows its election clock while it has no leader.
-const witnessTicks = 8
-
-// shouldTickRaft reports whether the current tick advances Raft's clock. When the leader stops
-// responding, a witness slows its clock so that the other voters campaign first. It still forgets
-// the old leader after the normal election timeout, so that it can grant their votes.
-func (c *Core) shouldTickRaft() bool {
-	if !c.witness || c.leads {
-		return true
-	}
-	elapsed := c.ticks - c.alive
-	if elapsed == ElectionTicks-1 && c.leader != 0 {
-		_ = c.raw.ForgetLeader() // a no-op for a candidate, which has no leader
-	}
-	return elapsed < ElectionTicks-1 || elapsed%witnessTicks == 0
-}
-
 // AppendCommitted appends committed entries that came from any peer, as if the leader had sent
 // them.
 func (c *Core) AppendCommitted(m *pb.Message) error {
