@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/sidecar/replication/local"
 	"github.com/remora-storage/remora/sidecar/replication/wire"
 )
@@ -23,7 +24,8 @@ const (
 // Room waits for that first. The caller must hold no lock.
 func (g *Group) Room(n int64) error {
 	for {
-		retained := g.RetainedBytes() > 0 // the clock may free it before dropRetained does
+		// Both may free space after takeSpace has measured it.
+		retained, applied := g.RetainedBytes() > 0, g.replica.Applied()
 		ok, err := g.disk.takeSpace(n + overhead)
 		if err != nil {
 			return err
@@ -31,7 +33,7 @@ func (g *Group) Room(n int64) error {
 		if ok && g.awaitStore() {
 			break
 		}
-		if !g.disk.dropRetained() && !retained && !g.reclaim() && !g.evict(n+overhead) && !g.disk.yieldFrozen() {
+		if !g.disk.dropRetained() && !retained && !g.reclaim(applied) && !g.evict(n+overhead) && !g.disk.yieldFrozen() {
 			g.warnFull(wire.Room{Replica: g.replica.ID})
 			return syscall.ENOSPC
 		}
@@ -102,18 +104,18 @@ func (g *Group) sampleFreeSpace() {
 func (g *Group) shortenJournal() {
 	if g.disk.tight() && g.freesSegment() {
 		g.disk.CommitAndWait()
-		g.reclaim()
+		g.reclaim(g.replica.Applied())
 	}
 }
 
 func (g *Group) freesSegment() bool { return g.apply.SinceCheckpoint() > g.disk.dir.SegmentBytes() }
 
 // reclaim waits for a checkpoint that frees disk space. It returns false if there is nothing to
-// free.
-func (g *Group) reclaim() bool {
-	unaccepted := g.log.Owner.Unaccepted() // read before the apply queue, because records move there
-	queued, _ := g.apply.Pending()
-	mayFreeSpace := unaccepted+queued > 0 || g.freesSegment() || g.Store().Freed()
+// free. The records after the index applied count, because the disk has reserved space for them.
+func (g *Group) reclaim(applied record.Index) bool {
+	// Unaccepted comes first, because those records become committed.
+	pending := g.log.Owner.Unaccepted() > 0 || g.log.Position().Committed > applied
+	mayFreeSpace := pending || g.freesSegment() || g.Store().Freed()
 	return mayFreeSpace && !g.replica.Stalled() && g.apply.AwaitSpace()
 }
 
