@@ -31,7 +31,7 @@ type Status struct {
 type Peer struct {
 	Match   uint64
 	Active  bool // the peer has responded recently
-	Lagging bool // the peer needs compacted entries, and thus a state transfer
+	Lagging bool // the peer needs compacted entries, and thus the retained log or a state transfer
 }
 
 // activeTicks is how long a peer counts as active after its last message, regardless of Raft's flag.

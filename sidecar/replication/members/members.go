@@ -72,6 +72,7 @@ type View struct {
 	Tick   int
 
 	Base      uint64 // the in-memory log starts after this index
+	Retained  uint64 // first index of the retained log, which continues up to Base; 0 if there is none
 	Delivered uint64 // last index that is committed and durable on this replica
 	Applied   uint64
 	Proposer  uint64 // the replica that hosts the owner; 0 if unknown
@@ -88,12 +89,16 @@ type View struct {
 func (v *View) votes(id uint64) bool  { return slices.Contains(v.Voters, id) }
 func (v *View) learns(id uint64) bool { return slices.Contains(v.Learners, id) }
 
-// match returns the last index of a member's log, or 0 if that log is about to be discarded.
+// match returns the last index of a member's log, or 0 if the member is about to lose content in a state
+// transfer, or is both lagging and silent. A member may lag for as long as the owner writes more in one round
+// trip than the leader keeps in memory, and only its vote ends that.
 func (v *View) match(id uint64) uint64 {
-	if v.Peers[id].Lagging { // a state transfer will replace the member's log
+	peer := v.Peers[id]
+	replays := v.Retained != 0 && peer.Match+1 >= v.Retained
+	if peer.Lagging && !(peer.Active && (replays || v.Wanted.IsWitness(id))) {
 		return 0
 	}
-	return v.Peers[id].Match
+	return peer.Match
 }
 
 // Report is the status that a member periodically sends to witnesses and to the leader.

@@ -55,6 +55,7 @@ func viewOf(t *testing.T, d *datadriven.TestData, p *members.Planner) *members.V
 	v.Peers = map[uint64]consensus.Peer{}
 	for name, to := range map[string]any{
 		"copies": &v.Copies, "tick": &v.Tick, "base": &v.Base, "owner": &v.Proposer, "commit": &v.Commit,
+		"retained": &v.Retained,
 	} {
 		d.MaybeScanArgs(t, name, to)
 	}

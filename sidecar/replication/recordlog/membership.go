@@ -38,6 +38,9 @@ func (m *Membership) view() *members.View {
 		Avoided: l.core.Avoided(),
 	}
 	v.Delivered, _ = l.core.Delivered()
+	if l.Retained.active {
+		v.Retained = l.Retained.after + 1
+	}
 	if copies := l.replica.Peers.Copies; copies != nil {
 		v.Copies = copies()
 	}

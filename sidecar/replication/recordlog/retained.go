@@ -24,6 +24,7 @@ import (
 //  2. Flush writes them to the spool, outside the log's lock. The applier calls Flush, so a slow
 //     disk slows the owner instead of growing the queue.
 //  3. The follower requests the entries with Next, at its own pace, until Raft can take over again.
+//     A follower that has reached the end before then is reminded at once to request more.
 //  4. Flush also frees the entries that no follower needs or that exceed the budget. A follower
 //     whose entries were freed gets a state transfer.
 type Retained struct {
@@ -320,6 +321,9 @@ func (r *Retained) fromMemory(c *Cursor, buf []byte) (at spool.Range, body []byt
 	if len(m.Entries) == 0 {
 		if m.Index > c.Committed { // no entries are left with which to verify the follower's log
 			err = ErrNotRetained
+		} else if c.started {
+			// The log in memory may move on before the follower acknowledges these entries.
+			l.Restore.remindNow()
 		}
 		return at, nil, false, err
 	}

@@ -51,6 +51,9 @@ func (r *Restore) SentState(index record.Index) {
 // that still need one.
 const remindTicks = 100
 
+// remindNow makes the next tick send the reminder.
+func (r *Restore) remindNow() { r.served = r.log.ticks - remindTicks }
+
 func (r *Restore) remindLagging() {
 	if l := r.log; r.serving == 0 && l.ticks-r.served >= remindTicks {
 		r.served = l.ticks
