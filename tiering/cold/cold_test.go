@@ -346,3 +346,23 @@ func TestNoSpaceForMetadata(t *testing.T) {
 	require.NoError(t, err)
 	require.NotContains(t, names, "restoring-v")
 }
+
+// TestMemoryDoesNotGrowWithSnapshots overwrites, stores and evicts the same files again and again.
+func TestMemoryDoesNotGrowWithSnapshots(t *testing.T) {
+	v := oversizedVolume(t)
+	mostCached := func(cycles int) (most int) {
+		for range cycles {
+			for _, ino := range v.inodes() {
+				require.NoError(t, v.write(ino, 0, v.bytes(fileSize)))
+			}
+			v.settle()
+			v.snapshot()
+			require.Positive(t, v.round().Evicted)
+			most = max(most, v.tier.CachedPacks())
+		}
+		return most
+	}
+	early := mostCached(3)
+	require.Positive(t, early)
+	require.LessOrEqual(t, mostCached(30), early)
+}

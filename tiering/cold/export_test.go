@@ -2,6 +2,7 @@ package cold
 
 import (
 	"context"
+	"reflect"
 	"time"
 )
 
@@ -28,3 +29,9 @@ func (t *Tier) Streamed() int { return len(t.ahead.streamed.slots) }
 
 // SpillAll moves the chunks in memory to the store, as if their reader had stopped.
 func (t *Tier) SpillAll(ctx context.Context) { t.spillOlderThan(ctx, 0) }
+
+// CachedPacks returns the number of pack indexes and filters in memory.
+func (t *Tier) CachedPacks() int {
+	cache := reflect.ValueOf(t.reading.Load()).Elem().FieldByName("indexes").Elem()
+	return cache.FieldByName("byPack").Len() + cache.FieldByName("filters").Len()
+}

@@ -50,7 +50,9 @@ func (t *Tier) repin(ctx context.Context, s *store.Store, evicting bool) error {
 		}
 	}
 	if t.pinned = to; to != nil {
-		t.reading.Store(to)
+		if t.reading.Store(to); to != confirmed {
+			to.DropOtherIndexes()
+		}
 	}
 	return nil
 }

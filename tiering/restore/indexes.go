@@ -73,12 +73,15 @@ func (x *indexes) keep(id pack.ID, e *cachedIndex, index *pack.Index) {
 	slices.Sort(filter)
 	x.mu.Lock()
 	defer x.mu.Unlock()
+	e.Index, e.parts, e.bytes = index, parts, 512+18*index.Blocks+300*len(parts)
+	if x.byPack[id] != e { // dropped during the download
+		return
+	}
 	if x.filters == nil || x.filtered > maxFiltered {
 		x.filters, x.filtered = map[pack.ID][]uint32{}, 0
 	}
 	x.filtered += len(filter) - len(x.filters[id])
 	x.filters[id] = filter
-	e.Index, e.parts, e.bytes = index, parts, 512+18*index.Blocks+300*len(parts)
 	for x.bytes += e.bytes; x.bytes > indexMemory; {
 		oldest, used := pack.ID{}, x.clock+1
 		for id, other := range x.byPack {
@@ -88,6 +91,30 @@ func (x *indexes) keep(id pack.ID, e *cachedIndex, index *pack.Index) {
 		}
 		x.bytes -= x.byPack[oldest].bytes
 		delete(x.byPack, oldest)
+	}
+}
+
+// DropOtherIndexes frees what the cache, which siblings share, holds for packs that this snapshot does
+// not have. A reader that follows a volume's snapshots would otherwise fill it with deleted packs.
+func (s *Snapshot) DropOtherIndexes() {
+	own := make(map[pack.ID]bool, len(s.Packs))
+	for i := range s.Packs {
+		own[s.Packs[i].ID] = true
+	}
+	x := s.indexes
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	for id, e := range x.byPack {
+		if !own[id] {
+			x.bytes -= e.bytes
+			delete(x.byPack, id)
+		}
+	}
+	for id, filter := range x.filters {
+		if !own[id] {
+			x.filtered -= len(filter)
+			delete(x.filters, id)
+		}
 	}
 }
 
