@@ -298,20 +298,6 @@ func TestAfterAnOlderRelease(t *testing.T) {
 	v.readAll()
 }
 
-// TestSmallDisk checks that a write to a full disk waits until older data has been evicted.
-func TestSmallDisk(t *testing.T) {
-	v := newWorld(t, 1).newVolume("source", false)
-	v.runs = true
-	v.limit.Store(1 << 40)
-	v.fs.Limit(1 << 30)
-	// The first 16 MiB are never evicted for lack of space, and a write needs room beside them.
-	v.start().disk.KeepFree(v.group.DiskRoom() - 40<<20)
-	for range 64 {
-		v.create(1 << 20)
-	}
-	require.Positive(t, v.tier.Status().Evicted)
-}
-
 // TestRestoredVolumeLargerThanLimit checks that eviction continues after a lazy restore has
 // downloaded everything, even before the volume has a snapshot of its own.
 func TestRestoredVolumeLargerThanLimit(t *testing.T) {

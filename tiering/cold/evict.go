@@ -16,7 +16,8 @@ import (
 const (
 	// KeepAttribute is the extended attribute that exempts a file from eviction.
 	KeepAttribute = "user.remora.keep"
-	// minLimit is the lowest limit, in bytes, that a shortage of disk space can impose.
+	// minLimit is the lowest limit, in bytes, that a shortage of disk space imposes unless a write
+	// is waiting for space.
 	minLimit = 16 << 20
 )
 
@@ -24,6 +25,7 @@ const (
 type Result struct {
 	Evicted int64 // bytes evicted
 	Unsent  bool  // some cold data could not be evicted because no snapshot has it yet
+	Stuck   bool  // the replica exceeds its limit, but has nothing that may be evicted
 }
 
 // limit returns the limit on resident bytes: the size limit, if any, capped at 85% of the disk space
@@ -36,14 +38,23 @@ func (t *Tier) limit(resident int64) int64 {
 	return min(limit, max(minLimit, (resident+t.cfg.Replica.DiskRoom())/100*85))
 }
 
-// excess returns the number of bytes to evict. Once the limit is exceeded, eviction continues down
-// to 7/8 of the limit.
-func (t *Tier) excess() int64 {
+// excess returns the number of bytes to evict, and the limit that they exceed, which is lower while
+// callers of MakeRoom lack space. Once the limit is exceeded, eviction continues down to 7/8 of it.
+func (t *Tier) excess() (bytes, limit int64) {
 	resident := t.Status().Resident
-	if limit := t.limit(resident); limit > 0 && resident > limit {
-		return resident - limit/8*7
+	limit = t.limit(resident)
+	if wanted := t.wanted.Load(); wanted > 0 {
+		limit = min(limit, max(resident+t.cfg.Replica.DiskRoom()-wanted, 1))
 	}
-	return 0
+	if limit > 0 && resident > limit {
+		bytes = resident - limit/8*7
+	}
+	return bytes, limit
+}
+
+func (t *Tier) overLimit() bool {
+	bytes, _ := t.excess()
+	return bytes > 0
 }
 
 // Round runs one eviction round: steps 1 to 4 of the package comment.
@@ -54,7 +65,7 @@ func (t *Tier) Round(ctx context.Context) (res Result, err error) {
 	idle := t.findIdle(ctx)
 	err = t.withStore(ctx, func(ctx context.Context, s *store.Store) error {
 		t.downloaded.Store(0)
-		evicting := t.excess() > 0
+		evicting := t.overLimit()
 		t.pinning.Lock()
 		err := t.repin(ctx, s, evicting || idle || t.sweep.unsent)
 		t.pinning.Unlock()
@@ -90,7 +101,7 @@ func (t *Tier) Round(ctx context.Context) (res Result, err error) {
 // t.rounding.
 func (t *Tier) updateTracking(ctx context.Context) {
 	t.usage.enable(t.evicts())
-	if t.cfg.Limit() == 0 && t.usage.needsPruning() && t.excess() == 0 {
+	if t.cfg.Limit() == 0 && t.usage.needsPruning() && !t.overLimit() {
 		t.usage.trim()
 	}
 	t.trackAge(ctx)
@@ -134,11 +145,11 @@ func (r *round) evictColdest(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	excess, limit := t.excess(), t.limit(t.Status().Resident)
+	excess, limit := t.excess()
 	t.usage.enable(true)
 	// Do not evict warm data in place of cold data that is waiting for a snapshot, unless the disk
 	// is full.
-	full := t.cfg.Replica.DiskRoom() < limit/16
+	full := t.cfg.Replica.DiskRoom() < max(limit/16, t.wanted.Load())
 	for _, c := range t.usage.order(resident, limit, time.Now()) {
 		if excess <= 0 {
 			break
@@ -154,6 +165,7 @@ func (r *round) evictColdest(ctx context.Context) error {
 		}
 		excess -= evicted
 	}
+	r.Stuck = excess > 0 && r.Evicted == 0 && !r.Unsent
 	return nil
 }
 

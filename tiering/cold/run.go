@@ -25,8 +25,9 @@ type background struct {
 	roundRequested atomic.Bool
 	running        atomic.Bool
 	uploading      atomic.Bool
-	failing        atomic.Bool // the last round failed
-	unsent         atomic.Bool // the last upload failed
+	failing        atomic.Bool  // the last round failed
+	unsent         atomic.Bool  // the last upload failed
+	wanted         atomic.Int64 // bytes for which callers of MakeRoom are waiting
 
 	mu     sync.Mutex
 	next   *outcome // result of the next round to start
@@ -84,7 +85,7 @@ func (t *Tier) Run(ctx context.Context) {
 		needsUpkeep := !t.unpinned.Load() || t.origin.Load() != nil || t.originElsewhere.Load() ||
 			t.usage.needsPruning()
 		t.rounding.Lock()
-		due := t.findIdle(ctx) || since >= delay && t.excess() > 0 || since >= repinEvery && needsUpkeep
+		due := t.findIdle(ctx) || since >= delay && t.overLimit() || since >= repinEvery && needsUpkeep
 		t.rounding.Unlock()
 		if !t.roundRequested.Swap(false) && !due {
 			continue
@@ -216,13 +217,19 @@ func (t *Tier) MakeRoom(ctx context.Context, bytes int64) bool {
 	defer cancel()
 	for t.evicts() && t.running.Load() && !t.failing.Load() {
 		uploading := t.uploading.Load() // an upload's temporary pack files use disk space
-		switch res := t.awaitRound(ctx); {
+		wanted := bytes
+		if bytes > t.Status().Resident+t.cfg.Replica.DiskRoom() {
+			wanted = 0 // evicting everything would not help
+		}
+		t.wanted.Add(wanted)
+		res := t.awaitRound(ctx)
+		switch t.wanted.Add(-wanted); {
 		case t.cfg.Replica.DiskRoom() >= bytes:
 			return true
 		case ctx.Err() != nil:
 			t.failing.Store(true) // spare the next write the same wait
 		case res.Evicted > 0:
-		case !res.Unsent && !uploading || t.unsent.Load():
+		case (res.Stuck || wanted == 0 && !res.Unsent) && !uploading || t.unsent.Load():
 			return false
 		default:
 			backoff.Sleep(ctx, checkEvery)
