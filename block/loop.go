@@ -95,11 +95,25 @@ func attach(target string, size int64) (device *os.File, err error) {
 	return device, nil
 }
 
-// attachFile attaches a free loop device to a file. The device is read-only if the file is.
-func attachFile(backing *os.File, sectorBytes, flags uint32) (device *os.File, _ error) {
-	control, err := openNode("loop-control", unix.S_IFCHR, unix.Mkdev(miscMajor, loopControlMinor))
+// attachFile attaches a free loop device to a disk. The device is read-only if the file is.
+func attachFile(backing *os.File, sectorBytes, flags uint32) (*os.File, error) {
+	device, err := AttachLoop(backing, sectorBytes, flags)
 	if err != nil {
 		return nil, noLoop(err)
+	}
+	if err := enableFlushes(device); err != nil {
+		return nil, errors.Join(err, device.Close())
+	}
+	tune(device)
+	return device, nil
+}
+
+// AttachLoop attaches a free loop device to a file, and opens the device for reading. flags are the
+// LO_FLAGS of loop(4).
+func AttachLoop(backing *os.File, sectorBytes, flags uint32) (device *os.File, _ error) {
+	control, err := openNode("loop-control", unix.S_IFCHR, unix.Mkdev(miscMajor, loopControlMinor))
+	if err != nil {
+		return nil, err
 	}
 	defer control.Close()
 	config := unix.LoopConfig{Fd: uint32(backing.Fd()), Size: sectorBytes, Info: unix.LoopInfo64{Flags: flags}}
@@ -117,12 +131,8 @@ func attachFile(backing *os.File, sectorBytes, flags uint32) (device *os.File, _
 		return nil
 	})
 	if err != nil {
-		return nil, noLoop(err)
+		return nil, err
 	}
-	if err := enableFlushes(device); err != nil {
-		return nil, errors.Join(err, device.Close())
-	}
-	tune(device)
 	return device, nil
 }
 

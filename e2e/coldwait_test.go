@@ -77,7 +77,7 @@ func startColdWait(t *testing.T, fs string) *coldWait {
 	control := t.TempDir()
 	require.NoError(t, unix.Mount("none", control, "fusectl", 0, ""))
 	t.Cleanup(func() { require.NoError(t, unix.Unmount(control, unix.MNT_DETACH)) })
-	w.queue = fmt.Sprintf("%s/%d/waiting", control, unix.Minor(st.Dev))
+	w.queue = fmt.Sprintf("%s/%d/waiting", control, unix.Major(st.Dev)<<20|unix.Minor(st.Dev))
 	w.resume = objects.stall()
 	t.Cleanup(w.resume)
 	return w

@@ -46,6 +46,7 @@ func workers() supervisor.Workers {
 		"map-holes":        mapHoles,
 		"map-tail":         mapTail,
 		"map-times":        mapTimes,
+		"syncfs":           syncWithoutQuorum,
 		"map-full":         mapFull,
 		"maps":             rounds(repeatedMapWrites),
 		"names":            changeNames,

@@ -158,7 +158,7 @@ func TestLinksAreNotFollowed(t *testing.T) {
 	require.NoError(t, os.Remove(disk))
 	require.NoError(t, os.Symlink(trap, disk))
 	require.ErrorContains(t, r.publishDisks(p), "not a directory")
-	require.Equal(t, []string{"fuse.remora " + strings.TrimPrefix(r.target(p, "data"), r.cfg.KubeletDir)}, r.mounts())
+	require.Equal(t, []string{"fuse.remora " + strings.TrimPrefix(r.target(p, "data"), r.cfg.KubeletDir)}, asFUSE(r.mounts()))
 	require.Equal(t, []string{"mount"}, names(t, trap))
 	require.Equal(t, []string{"precious"}, names(t, filepath.Join(trap, "mount")))
 }

@@ -184,7 +184,7 @@ func TestHoldKilledContainer(t *testing.T) {
 	other := r.container(r.privileged("other"))
 	r.serves(other.p, 1)
 	r.eventually("the other pod's container removes the leftover mounts", func() bool {
-		return slices.Equal(r.mountsOfRoot(), []string{"tmpfs /.mounts/pods/" + string(other.p.UID), "fuse.remora /.mounts/pods/" + string(other.p.UID) + "/data"})
+		return slices.Equal(asFUSE(r.mountsOfRoot()), []string{"tmpfs /.mounts/pods/" + string(other.p.UID), "fuse.remora /.mounts/pods/" + string(other.p.UID) + "/data"})
 	})
 	r.eventually("only the other pod's directory and lock file remain", func() bool { return len(names(t, filepath.Join(r.cfg.Root, ".mounts/pods"))) == 2 })
 }
@@ -200,4 +200,12 @@ func TestHoldRefuses(t *testing.T) {
 	c.hold.end(syscall.SIGTERM)
 	require.Empty(t, r.mountsOfRoot())
 	require.Empty(t, names(t, filepath.Join(r.cfg.Root, ".mounts/pods")))
+}
+
+// asFUSE renames the type fuseblk, which volumes have on some kernels, in a list of mounts.
+func asFUSE(mounts []string) []string {
+	for i, m := range mounts {
+		mounts[i] = strings.Replace(m, "fuseblk.", "fuse.", 1)
+	}
+	return mounts
 }

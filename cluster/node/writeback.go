@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"os"
+	"strings"
 	"sync"
 	"time"
 
@@ -57,7 +58,9 @@ func detachAbandoned(dir string, limit time.Duration, log *slog.Logger) error {
 	}
 	for _, found := range mounts {
 		target, isDisk := block.TargetOf(found.Path)
-		if !isDisk {
+		if strings.HasPrefix(found.Type, "fuseblk.") { // its last unmount waits for the sidecar too
+			target = found.Path
+		} else if !isDisk {
 			continue
 		}
 		m, err := holder.Adopt(target, holder.MountOptions{Log: log})

@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -183,7 +182,7 @@ func abortMounts(dir string, logf func(string, ...any)) {
 }
 
 type fuseMount struct {
-	connection uint64 // minor device number of the mount
+	connection uint64 // the kernel's internal device number of the mount
 	dir        string
 }
 
@@ -211,12 +210,11 @@ func parseMounts(table, dir string) []fuseMount {
 		if !strings.HasPrefix(fields[4], filepath.Clean(dir)+"/") {
 			continue
 		}
-		_, minor, _ := strings.Cut(fields[2], ":")
-		n, err := strconv.ParseUint(minor, 10, 64)
-		if err != nil {
+		var major, minor uint64
+		if _, err := fmt.Sscanf(fields[2], "%d:%d", &major, &minor); err != nil {
 			continue
 		}
-		mounts = append(mounts, fuseMount{connection: n, dir: fields[4]})
+		mounts = append(mounts, fuseMount{connection: major<<20 | minor, dir: fields[4]})
 	}
 	return mounts
 }

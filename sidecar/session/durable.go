@@ -16,8 +16,8 @@ func (w *worker) needsCommit(opcode uint32) bool {
 	if w.async.dsync && w.caller.Changed {
 		return true
 	}
-	// A Device saves no replies, and so does not set Changed.
-	return w.s.cfg.SyncWrites && (w.caller.Changed || w.s.cfg.Device != nil && changes(opcode))
+	// A Device saves no replies, and so does not set Changed. A remote owner replies after its commit.
+	return w.s.cfg.SyncWrites && !w.s.forwards() && (w.caller.Changed || w.s.cfg.Device != nil && changes(opcode))
 }
 
 // awaitCommit holds back the reply in w.out[:n] until the change is durable, and returns the length

@@ -56,7 +56,7 @@ func (s *Session) readInit() (*worker, []byte, error) {
 }
 
 func (s *Session) replyToInit(reply []byte) error {
-	if err := s.write(withMaxBackground(withIDMap(s.init, reply))); err != nil {
+	if err := s.write(withMaxBackground(withOffered(s.init, reply, s.unstoredFlags()))); err != nil {
 		return fmt.Errorf("reply to FUSE INIT: %w", err)
 	}
 	return nil

@@ -36,7 +36,9 @@ func opcode(in []byte) uint32 {
 }
 
 // syncs reports whether requests with this opcode wait until the log has committed all records.
-func syncs(opcode uint32) bool { return opcode == opFsync || opcode == opFsyncdir }
+func syncs(opcode uint32) bool {
+	return opcode == opFsync || opcode == opFsyncdir || opcode == opSyncfs
+}
 
 // changes reports whether requests with this opcode create records and must wait until the log
 // admits them. They are setattr, symlink, mknod, mkdir, unlink, rmdir, rename, link, write,

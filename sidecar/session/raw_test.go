@@ -177,6 +177,16 @@ func TestRawDeviceGrowsWhileOpen(t *testing.T) {
 	p.requireStored(data, 512)
 }
 
+// TestRawDeviceWritesThrough writes the page cache back as sync(2) does, which sends no flush.
+func TestRawDeviceWritesThrough(t *testing.T) {
+	p := publishRaw(t)
+	p.serve()
+	before := p.log.flushes.Load()
+	p.write([]byte("data"), 0)
+	require.NoError(t, unix.SyncFileRange(int(p.device.Fd()), 0, 0, unix.SYNC_FILE_RANGE_WRITE_AND_WAIT))
+	require.Greater(t, p.log.flushes.Load(), before)
+}
+
 func TestRawDeviceIsNeverRemounted(t *testing.T) {
 	p := publishRaw(t)
 	p.serve()

@@ -74,7 +74,7 @@ func (s *Session) needsOwner(in []byte) bool {
 			return opcode(in) != opOpen
 		}
 		return !s.hasCached(ino, in)
-	case opFsync, opFsyncdir:
+	case opFsync, opFsyncdir, opSyncfs:
 		return s.behind.hasPending()
 	case opFlush, opRelease:
 		return s.remote != nil && s.remote.client.MayHoldLocks(ino) || s.behind.isPending(ino)

@@ -37,6 +37,7 @@ const (
 	opInterrupt   = 36
 	opNotifyReply = 41
 	opLseek       = 46
+	opSyncfs      = 50
 
 	opCopyFileRange   = 47
 	opCopyFileRange64 = 53
@@ -94,6 +95,10 @@ type Config struct {
 	Raw bool
 	// SyncWrites delays the reply to each change until a quorum of replicas has the change on disk.
 	SyncWrites bool
+	// Syncfs means that sync(2) and syncfs(2) reach the session (syncfs.go).
+	Syncfs bool
+	// SyncfsTimeout is how long those calls wait for a quorum. 0 means 30 s.
+	SyncfsTimeout time.Duration
 	// ConcurrentDirectIO makes a new connection of a file system volume negotiate FUSE_ASYNC_DIO.
 	// A thread can then have several direct requests in flight, but a signal cannot interrupt them.
 	ConcurrentDirectIO bool
@@ -135,7 +140,8 @@ type Session struct {
 	listings      listings
 	growths       growths
 	retrievals    retrievals
-	tookOver      time.Time // when this process began to serve a predecessor's connection
+	overdueSyncs  atomic.Int32 // commits that syncfs has stopped waiting for
+	tookOver      time.Time    // when this process began to serve a predecessor's connection
 
 	pool     pool
 	notifier notifier
@@ -166,6 +172,9 @@ var ErrOtherFlags = errors.New("the FUSE connection was negotiated by an incompa
 	"restart the pod to remount")
 
 func newSession(cfg Config, fs *cachefs.FS) *Session {
+	if cfg.missesSyncs() {
+		cfg.SyncWrites, cfg.PipelineWrites = true, false
+	}
 	s := &Session{cfg: cfg, fs: fs, init: cfg.Init, done: make(chan struct{}), notifier: notifier{command: cfg.Ask, fd: cfg.FD}}
 	s.requests.pageSize = os.Getpagesize()
 	s.snapshotReads = make(chan struct{}, snapshotReads)

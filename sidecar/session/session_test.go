@@ -88,7 +88,7 @@ func connectTo(t *testing.T, v volume) (*kernel, session.Config, *cachefs.FS) {
 	fs, err := cachefs.Open(t.Context(), cachefs.Config{Log: v, State: v, Source: source, Epoch: 1, Incarnation: 1,
 		Session: 1, NewSession: true, Size: 1 << 30, Now: time.Now, Logger: slog.New(slog.DiscardHandler)}, true)
 	require.NoError(t, err)
-	return k, session.Config{FD: fds[1], Connection: &holder{}, Volume: "v", Logger: slog.New(slog.DiscardHandler)}, fs
+	return k, session.Config{FD: fds[1], Connection: &holder{}, Volume: "v", Syncfs: true, Logger: slog.New(slog.DiscardHandler)}, fs
 }
 
 // request sends a request and returns the errno and body of its reply.
@@ -197,10 +197,11 @@ func TestSuccessorAdoptsFlags(t *testing.T) {
 			require.Zero(t, errno)
 			require.Equal(t, c.offered&news, uint64(binary.LittleEndian.Uint32(reply[12:]))&news)
 			h := cfg.Connection.(*holder)
-			// The reply to the kernel enables ID-mapped mounts. The stored reply must not, or older
-			// versions could not take over.
-			require.EqualValues(t, idMap, binary.LittleEndian.Uint32(reply[32:])&idMap)
-			binary.LittleEndian.PutUint32(reply[32:], binary.LittleEndian.Uint32(reply[32:])&^idMap)
+			// The reply to the kernel enables ID-mapped mounts and SYNCFS. The stored reply must not,
+			// or older versions could not take over.
+			const unstored = idMap | 1<<(44-32)
+			require.EqualValues(t, unstored, binary.LittleEndian.Uint32(reply[32:])&unstored)
+			binary.LittleEndian.PutUint32(reply[32:], binary.LittleEndian.Uint32(reply[32:])&^unstored)
 			copy(reply[16:20], h.reply[32:]) // see TestMaxBackground
 			require.True(t, bytes.HasSuffix(h.reply, reply))
 			_, mode := k.mkdir("first")

@@ -265,6 +265,11 @@ func (w *worker) replyStatus(unique uint64, status fuse.Status) int {
 // finished and only the status must be sent.
 func (w *worker) prepare(opcode uint32, node uint64) (status fuse.Status, done bool) {
 	switch {
+	case opcode == opSyncfs:
+		w.waits++
+		w.bufMu.Unlock()
+		defer w.bufMu.Lock()
+		return w.status(w.syncfs()), true
 	case w.fs == nil: // a read-only or a shared volume has no log to wait for
 	case syncs(opcode):
 		if opcode == opFsync {

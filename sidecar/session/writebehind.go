@@ -203,7 +203,7 @@ func (b *writeBehind) clientError() error {
 // saved already.
 func (r remoteWorker) extendStream(in *fuse.WriteIn) (_ *stream, behind bool) {
 	const waits = syscall.O_APPEND | syscall.O_DIRECT | syscall.O_DSYNC
-	if r.w.s.requests.file == nil || r.w.resent || in.Flags&waits != 0 || in.WriteFlags&writeCache != 0 {
+	if r.w.s.cfg.SyncWrites || r.w.s.requests.file == nil || r.w.resent || in.Flags&waits != 0 || in.WriteFlags&writeCache != 0 {
 		return nil, false
 	}
 	return r.w.s.behind.extend(in)

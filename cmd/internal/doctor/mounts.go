@@ -52,12 +52,14 @@ func (m machine) waiting() map[string]string {
 	for line := range strings.Lines(m.read("proc/self/mountinfo")) {
 		own, rest, found := strings.Cut(line, " - ")
 		fields := strings.Fields(own)
-		if !found || len(fields) < 5 || !strings.HasPrefix(rest, "fuse.remora ") {
+		if !found || len(fields) < 5 || !strings.HasPrefix(rest, "fuse.remora ") && !strings.HasPrefix(rest, "fuseblk.remora ") {
 			continue
 		}
-		_, minor, _ := strings.Cut(fields[2], ":")
-		if n := strings.TrimSpace(m.read(filepath.Join("sys/fs/fuse/connections", minor, "waiting"))); n != "" && n != "0" {
-			all[fields[4]] = minor
+		var major, minor int
+		_, _ = fmt.Sscanf(fields[2], "%d:%d", &major, &minor) // the kernel writes this field
+		connection := fmt.Sprint(major<<20 | minor)
+		if n := strings.TrimSpace(m.read(filepath.Join("sys/fs/fuse/connections", connection, "waiting"))); n != "" && n != "0" {
+			all[fields[4]] = connection
 		}
 	}
 	return all

@@ -32,13 +32,13 @@ func Adopt(target string, o MountOptions) (*Mount, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !mounted || entry.fs != fsType {
+	if !mounted || !entry.isRemora() {
 		return nil, fmt.Errorf("adopt %s: %w", m.target, ErrNotMounted)
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.connection, m.orphan = entry.minor, true
-	m.abort, _ = openAbort(entry.minor)
+	m.connection, m.orphan = entry.connection, true
+	m.abort, _ = openAbort(entry.connection)
 	if m.opts.Block {
 		m.raw = block.IsRaw(m.target)
 		m.adoptDisk()
@@ -100,7 +100,7 @@ func (m *Mount) acceptOffer(fd int, r request) error {
 		return err
 	}
 	m.fd, m.session, m.init, m.reply = fd, session, r.Init, r.Reply
-	m.state, m.handed, m.orphan = Ready, true, false
+	m.state, m.handed, m.orphan, m.syncs = Ready, true, false, r.Syncfs
 	m.namespace = pinMountNamespace()
 	return nil
 }

@@ -28,6 +28,7 @@ type Client struct {
 	State     State  // if Fresh, read INIT from FD; otherwise, adopt Init and Reply
 	Init      []byte // the kernel's INIT request; nil if Fresh
 	Reply     []byte // the reply to INIT; nil if Fresh
+	Syncfs    bool   // sync(2) and syncfs(2) arrive as SYNCFS
 	// Requests is the request file (see KeepRequests), or nil if the holder has none. Close closes
 	// it.
 	Requests *os.File
@@ -96,7 +97,8 @@ func (c *Client) Offer(ctx context.Context, path string) error {
 		// the last descriptor.
 		fds = []int{int(c.Requests.Fd()), c.FD}
 	}
-	b, err := line(request{Op: "offer", Volume: c.volume, Session: strconv.FormatUint(c.SessionID, 16), Init: init, Reply: reply, Requests: c.Requests != nil})
+	b, err := line(request{Op: "offer", Volume: c.volume, Session: strconv.FormatUint(c.SessionID, 16), Init: init, Reply: reply,
+		Requests: c.Requests != nil, Syncfs: c.Syncfs})
 	if err == nil {
 		_, _, err = conn.WriteMsgUnix(b, unix.UnixRights(fds...), nil)
 	}
@@ -117,7 +119,7 @@ func (c *Client) Offer(ctx context.Context, path string) error {
 }
 
 func attach(conn *net.UnixConn, volume string) (*Client, error) {
-	b, err := line(request{Op: "attach", Volume: volume, Requests: true})
+	b, err := line(request{Op: "attach", Volume: volume, Requests: true, Syncfs: true})
 	if err != nil {
 		return nil, err
 	}
@@ -133,7 +135,7 @@ func attach(conn *net.UnixConn, volume string) (*Client, error) {
 		closeAll(fds)
 		return nil, fmt.Errorf("parse session ID: %w", err)
 	}
-	c := &Client{FD: fds[0], SessionID: session, State: a.State, Init: a.Init, Reply: a.Reply}
+	c := &Client{FD: fds[0], SessionID: session, State: a.State, Init: a.Init, Reply: a.Reply, Syncfs: a.Syncfs}
 	c.namespace = pinMountNamespace()
 	if len(fds) > 1 {
 		c.Requests = os.NewFile(uintptr(fds[1]), "requests")

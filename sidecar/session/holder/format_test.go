@@ -18,6 +18,8 @@ import (
 var samples = golden.Samples{
 	"attach>":   request{Op: "attach", Volume: "data", Requests: true},
 	"fresh<":    response{Session: "5f", State: Fresh},
+	"syncfs>":   request{Op: "attach", Volume: "data", Requests: true, Syncfs: true},
+	"syncfs<":   response{Session: "5f", State: Fresh, Syncfs: true},
 	"adopted<":  response{Session: "5f", State: Ready, Init: []byte("in"), Reply: []byte("out"), Requests: true},
 	"init>":     request{Op: "init", Init: []byte("in"), Reply: []byte("out")},
 	"requests>": request{Op: "requests"},

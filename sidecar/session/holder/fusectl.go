@@ -44,7 +44,7 @@ func writeAbort(f *os.File) error {
 // the holder's descriptor is not enough, because a hung sidecar keeps its own. MNT_FORCE aborts
 // first and unmounts second; an O_PATH descriptor makes the second step fail, so the mount stays.
 func forceAbort(point string, connection uint32) error {
-	if entry, mounted, err := topmost(point); err != nil || !mounted || entry.fs != fsType || entry.minor != connection {
+	if entry, mounted, err := topmost(point); err != nil || !mounted || !entry.isRemora() || entry.connection != connection {
 		return err
 	}
 	fd, err := unix.Open(point, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
@@ -83,7 +83,7 @@ func Sweep(dir string, log *slog.Logger) ([]string, error) {
 	var cleared []string
 	var errs []error
 	for _, e := range entries {
-		if e.fs != fsType || !strings.HasPrefix(e.point, strings.TrimSuffix(dir, "/")+"/") {
+		if !e.isRemora() || !strings.HasPrefix(e.point, strings.TrimSuffix(dir, "/")+"/") {
 			continue
 		}
 		log.Warn("removing a stale FUSE mount left by a killed supervisor", "mount", e.point)
@@ -97,9 +97,9 @@ func Sweep(dir string, log *slog.Logger) ([]string, error) {
 }
 
 func abortEntry(e mountEntry) error {
-	f, err := openAbort(e.minor)
+	f, err := openAbort(e.connection)
 	if err != nil {
-		return forceAbort(e.point, e.minor)
+		return forceAbort(e.point, e.connection)
 	}
 	defer f.Close()
 	return writeAbort(f)

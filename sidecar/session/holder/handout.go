@@ -2,6 +2,7 @@ package holder
 
 import (
 	"errors"
+	"fmt"
 	"net"
 	"strconv"
 
@@ -11,7 +12,7 @@ import (
 // send passes the FUSE descriptor and the stored INIT exchange to a sidecar, remounting first if
 // the current connection is unusable. The request file is sent only if the sidecar requested it,
 // because older sidecars expect exactly one descriptor.
-func (m *Mount) send(u *net.UnixConn, requests bool) (remade bool, err error) {
+func (m *Mount) send(u *net.UnixConn, r request) (remade bool, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.fd < 0 && !m.orphan {
@@ -27,10 +28,13 @@ func (m *Mount) send(u *net.UnixConn, requests bool) (remade bool, err error) {
 		remade = true
 	}
 	fds := []int{m.fd}
-	if requests = requests && m.requests >= 0; requests {
+	requests := r.Requests && m.requests >= 0
+	if requests {
 		fds = append(fds, m.requests)
 	}
-	b, err := line(response{Session: strconv.FormatUint(m.session, 16), State: m.state, Init: m.init, Reply: m.reply, Requests: requests})
+	m.syncs = m.syncs && r.Syncfs // after one ENOSYS, the kernel never sends SYNCFS again
+	b, err := line(response{Session: strconv.FormatUint(m.session, 16), State: m.state, Init: m.init, Reply: m.reply,
+		Requests: requests, Syncfs: m.syncs})
 	if err != nil {
 		return remade, err
 	}
@@ -57,6 +61,11 @@ func (m *Mount) setReady() error {
 	defer m.mu.Unlock()
 	if m.state == Fresh {
 		return Reject(CodeInvalid, "store INIT and its reply before sending ready")
+	}
+	if m.state == Initialising && m.connection>>minorBits != 0 {
+		if err := reconfigure(unix.AT_FDCWD, m.target, "rw"); err != nil { // see attachTree
+			return fmt.Errorf("make %s writable: %w", m.target, err)
+		}
 	}
 	m.state = Ready
 	m.readAhead()

@@ -35,7 +35,7 @@ var ErrClosed = errors.New("the mount is closed")
 
 // MountOptions are the options of one mount.
 type MountOptions struct {
-	Volume     string // shown as the source of the mount
+	Volume     string // shown as the source of the mount, unless its type is fuseblk
 	AllowOther bool   // allow access by non-root users; the kernel always checks permissions
 	MaxRead    uint32 // maximum size of a READ in bytes; zero means 1 MiB
 	// ReadAhead is the kernel's readahead for sequential reads and page faults, in KiB. Zero means
@@ -48,7 +48,7 @@ type MountOptions struct {
 	Raw Stub
 	// ReadOnly makes the kernel fail all changes with EROFS.
 	ReadOnly bool
-	Log      *slog.Logger // logs failures of a block volume's weekly trim; may be nil
+	Log      *slog.Logger // may be nil
 }
 
 // Mount is a FUSE mount and its connection. It is safe for concurrent use.
@@ -61,8 +61,10 @@ type Mount struct {
 	fd         int      // descriptor of /dev/fuse; -1 after Close
 	abort      *os.File // the connection's abort file; nil if fusectl is unavailable
 	namespace  *os.File // kept open as long as fd; see pinMountNamespace
+	pinned     *os.File // see pinTree; may be nil
 	connection uint32
-	hidden     int // number of entries in the directory underneath the mount
+	syncs      bool // sync(2) and syncfs(2) reach the sidecar (syncfs.go)
+	hidden     int  // number of entries in the directory underneath the mount
 	session    uint64
 	state      State
 	handed     bool // a sidecar has received the descriptor, so INIT may have been read
@@ -119,19 +121,11 @@ func (m *Mount) mount() error {
 	if err := m.makePoint(); err != nil {
 		return err
 	}
-	fd, err := unix.Open("/dev/fuse", unix.O_RDWR|unix.O_CLOEXEC, 0)
+	fd, err := openFUSE()
 	if err != nil {
-		return fmt.Errorf("open /dev/fuse (is the kernel module fuse loaded?): %w", err)
+		return err
 	}
-	data := fmt.Sprintf("fd=%d,rootmode=40000,user_id=0,group_id=0,default_permissions,max_read=%d", fd, m.opts.MaxRead)
-	if m.opts.AllowOther && !m.opts.Block {
-		data += ",allow_other"
-	}
-	flags := uintptr(unix.MS_NODEV)
-	if m.opts.ReadOnly {
-		flags |= unix.MS_RDONLY
-	}
-	if err := unix.Mount(m.opts.Volume, m.point(), fsType, flags, data); err != nil {
+	if err := m.attachTree(fd); err != nil {
 		unix.Close(fd)
 		return fmt.Errorf("mount %s (requires root): %w", m.target, err)
 	}
@@ -142,8 +136,8 @@ func (m *Mount) mount() error {
 		m.teardown()
 		return errors.Join(err, fmt.Errorf("mount %s: the new mount is missing from /proc/self/mountinfo", m.target))
 	}
-	m.connection = entry.minor
-	m.abort, _ = openAbort(entry.minor) // on failure, abortLocked falls back to MNT_FORCE
+	m.connection = entry.connection
+	m.abort, _ = openAbort(entry.connection) // on failure, abortLocked falls back to MNT_FORCE
 	if err := m.openDisk(); err != nil {
 		return errors.Join(err, m.teardown())
 	}
@@ -170,7 +164,11 @@ func (m *Mount) inspectTarget() error {
 // KiB, which keeps only one request in flight. If /sys is not writable, reads are merely slower.
 // m.mu must be held.
 func (m *Mount) readAhead() {
-	file := fmt.Sprintf("/sys/class/bdi/0:%d/read_ahead_kb", m.connection)
+	bdi := fmt.Sprintf("0:%d", m.connection)
+	if major := m.connection >> minorBits; major != 0 {
+		bdi = fmt.Sprintf("%d:%d-fuseblk", major, m.connection%(1<<minorBits))
+	}
+	file := filepath.Join("/sys/class/bdi", bdi, "read_ahead_kb")
 	_ = os.WriteFile(file, []byte(fmt.Sprint(m.opts.ReadAhead)), 0)
 }
 
@@ -257,29 +255,26 @@ func (m *Mount) abortLocked() error {
 	return nil
 }
 
-// Unmount unmounts like umount(8). Dirty memory-mapped pages are written back first, so the sidecar
-// must be serving. Unmount returns ErrBusy while an application has files open. It returns the
-// context's error if the sidecar does not respond; the mount may then be partially removed, and the
-// caller should call Close. The connection stays open until Close.
+// Unmount unmounts like umount(8), and returns ErrBusy while an application has files open. It ends
+// the connection of a file system volume. A block volume is written back first, so its sidecar must
+// be serving; if ctx ends that wait, the mount may be partially removed. The caller must still call
+// Close.
 func (m *Mount) Unmount(ctx context.Context) error {
 	if m.opts.Block { // keep FUSE mounted until Close, so that Adopt and Sweep can find the disk
 		return m.unmountDisk(ctx)
 	}
-	done := make(chan error, 1)
-	// This goroutine ends at the latest when Close aborts the connection.
-	go func() { done <- unix.Unmount(m.target, unix.UMOUNT_NOFOLLOW) }()
-	select {
-	case <-ctx.Done():
-		return fmt.Errorf("unmount %s: %w", m.target, ctx.Err())
-	case err := <-done:
-		switch {
-		case err == nil || errors.Is(err, unix.EINVAL): // EINVAL means that nothing is mounted
-			return nil
-		case errors.Is(err, unix.EBUSY):
-			return fmt.Errorf("unmount %s: %w", m.target, ErrBusy)
-		default:
-			return fmt.Errorf("unmount %s: %w", m.target, err)
-		}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.pinTree()
+	switch err := unix.Unmount(m.target, unix.UMOUNT_NOFOLLOW); {
+	case err == nil:
+		return m.abortLocked()
+	case errors.Is(err, unix.EINVAL): // nothing is mounted
+		return nil
+	case errors.Is(err, unix.EBUSY):
+		return fmt.Errorf("unmount %s: %w", m.target, ErrBusy)
+	default:
+		return fmt.Errorf("unmount %s: %w", m.target, err)
 	}
 }
 
@@ -290,7 +285,23 @@ func (m *Mount) Detach() error {
 	if m.opts.Block {
 		return nil
 	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.pinTree()
 	return detach(m.target)
+}
+
+// pinTree keeps the file system alive until teardown has aborted its connection. Removing the last
+// mount of type fuseblk would wait for a sidecar to reply to DESTROY, and no signal ends that wait.
+// m.mu must be held.
+func (m *Mount) pinTree() {
+	if m.pinned != nil {
+		return
+	}
+	fd, err := unix.OpenTree(unix.AT_FDCWD, m.target, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC|unix.AT_SYMLINK_NOFOLLOW)
+	if err == nil { // otherwise the unmount fails too
+		m.pinned = os.NewFile(uintptr(fd), m.target)
+	}
 }
 
 // Remount aborts and detaches the mount, and mounts again with a new connection and session ID.
@@ -337,6 +348,8 @@ func (m *Mount) teardown() error {
 		m.fd = -1
 	}
 	m.namespace.Close()
+	m.pinned.Close()
+	m.pinned = nil
 	if m.disk != nil {
 		err, m.disk = errors.Join(err, m.disk.Close()), nil
 	}

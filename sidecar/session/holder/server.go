@@ -285,7 +285,7 @@ func (s *Server) attach(ctx context.Context, c *conn, r request) error {
 	if err != nil {
 		return err
 	}
-	remade, err := m.send(c.UnixConn, r.Requests)
+	remade, err := m.send(c.UnixConn, r)
 	if remade {
 		s.cfg.Log.Info("remounted the volume: the previous FUSE connection was aborted, could not be taken over, "+
 			"or lost its sidecar during INIT", "volume", volume, "mount", m.Target())

@@ -66,8 +66,8 @@ func ConnectionAt(target string) (uint32, error) {
 		return 0, err
 	}
 	for _, path := range []string{block.BackingDir(m.target), m.target} {
-		if entry, mounted, err := topmost(path); err != nil || mounted && entry.fs == fsType {
-			return entry.minor, err
+		if entry, mounted, err := topmost(path); err != nil || mounted && entry.isRemora() {
+			return entry.connection, err
 		}
 	}
 	return 0, nil

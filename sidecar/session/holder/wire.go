@@ -22,6 +22,9 @@ type request struct {
 	// precedes the FUSE descriptor.
 	Requests bool          `json:"requests,omitempty"`
 	Disk     block.Request `json:"disk,omitzero"`
+	// Syncfs, in an attach, means that the sidecar serves SYNCFS. An offer repeats the response to
+	// the attach.
+	Syncfs bool `json:"syncfs,omitempty"`
 }
 
 // response is one response line to a sidecar. The response to attach also carries the FUSE
@@ -35,6 +38,7 @@ type response struct {
 	Init     []byte `json:"init,omitempty"`
 	Reply    []byte `json:"reply,omitempty"`
 	Requests bool   `json:"requests,omitempty"` // the request file follows the FUSE descriptor
+	Syncfs   bool   `json:"syncfs,omitempty"`   // sync(2) and syncfs(2) reach the sidecar
 }
 
 func (a response) err() error {

@@ -1,0 +1,68 @@
+package session
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"syscall"
+	"time"
+
+	"github.com/remora-storage/remora/cachefs"
+	"github.com/remora-storage/remora/telemetry"
+)
+
+// SYNCFS is served like an fsync, but with a timeout, because sync(2) in any process on the node
+// sends it to every volume. syncfs(2) returns the error; sync(2) cannot. Where those calls do not
+// reach the session, each change waits for its commit instead, so that they have nothing to wait for.
+
+// defaultSyncfsTimeout is longer than an election or a restart of the other replicas.
+const defaultSyncfsTimeout = 30 * time.Second
+
+// errSyncfsTimeout is the result of a SYNCFS that has not reached a quorum in time.
+var errSyncfsTimeout = fmt.Errorf("%w: syncfs timed out waiting for a quorum; the changes are still pending", syscall.EIO)
+
+// missesSyncs reports whether sync(2) could return without this session learning of it. A file
+// system on a disk ends that call with a flush, but the page cache of a raw disk does not.
+func (c *Config) missesSyncs() bool { return c.Raw || !c.Syncfs && c.disk() == nil }
+
+// syncfs returns nil once all changes that have returned are durable. After a timeout, it fails at
+// once until that commit has ended, so that a stuck volume delays only one sync(2).
+func (w *worker) syncfs() error {
+	s := w.s
+	if s.overdueSyncs.Load() > 0 {
+		return errSyncfsTimeout
+	}
+	stage := telemetry.StageCommit
+	if s.forwards() {
+		stage = telemetry.StageRemote
+	}
+	defer w.caller.IO.Delayed(stage)
+	committed := make(chan error, 1)
+	go func() { committed <- s.commitAll() }() // ends with the commit, or when the volume is closed
+	select {
+	case err := <-committed:
+		return err
+	case <-time.After(cmp.Or(s.cfg.SyncfsTimeout, defaultSyncfsTimeout)):
+	}
+	s.overdueSyncs.Add(1)
+	go func() {
+		<-committed
+		s.overdueSyncs.Add(-1)
+	}()
+	return errSyncfsTimeout
+}
+
+// commitAll waits for all changes that have returned. The kernel itself reports the writeback of
+// mapped pages that has failed.
+func (s *Session) commitAll() error {
+	switch {
+	case s.cfg.Sole != nil:
+		return s.awaitWrites()
+	case s.remote != nil:
+		s.behind.await()
+		return cmp.Or(s.behind.clientError(), s.behind.failure(0, 0))
+	case s.fs != nil:
+		return s.fs.Sync(context.Background(), &cachefs.Caller{})
+	}
+	return nil
+}
