@@ -21,6 +21,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/internal/panics"
+	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/telemetry"
 )
 
@@ -202,7 +203,7 @@ func (c *controller) record(ctx context.Context, a rules.Action) error {
 	// kubectl describe looks in the default namespace for the events of cluster-scoped objects.
 	namespace := cmp.Or(about.Namespace, metav1.NamespaceDefault)
 	event := &corev1.Event{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, GenerateName: "remora-"},
-		InvolvedObject: *about, Type: corev1.EventTypeNormal, Reason: a.Reason, Message: a.Message,
+		InvolvedObject: *about, Type: corev1.EventTypeNormal, Reason: a.Reason, Message: plain.Line(a.Message),
 		Count: 1, FirstTimestamp: now, LastTimestamp: now, Source: corev1.EventSource{Component: leaseName}}
 	if a.Warning {
 		event.Type = corev1.EventTypeWarning

@@ -22,11 +22,12 @@ type eventLog struct {
 	client.Client
 	err      error // returned by Create if set
 	recorded []string
+	last     string // message
 }
 
 func (l *eventLog) Create(_ context.Context, o client.Object, _ ...client.CreateOption) error {
 	if e := o.(*corev1.Event); l.err == nil {
-		l.recorded = append(l.recorded, e.Type+" "+e.Reason)
+		l.recorded, l.last = append(l.recorded, e.Type+" "+e.Reason), e.Message
 	}
 	return l.err
 }
@@ -61,4 +62,11 @@ func TestEachIsolationAndItsEndAreRecordedOnce(t *testing.T) {
 		c.endIsolation(t.Context(), self)
 		require.Equal(t, []string{reconnected}, log.recorded)
 	})
+}
+
+func TestEventsArePlainText(t *testing.T) {
+	log := &eventLog{Client: fake.NewClientBuilder().Build()}
+	c := &controller{live: log}
+	require.NoError(t, c.record(t.Context(), rules.Action{Object: &corev1.Pod{}, Event: rules.Event{Message: "a\x1b[2J\nb"}}))
+	require.Equal(t, `a\u001b[2J b`, log.last)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/remora-storage/remora/cmd/internal/admin"
 	"github.com/remora-storage/remora/cmd/internal/doctor"
+	"github.com/remora-storage/remora/internal/plain"
 )
 
 // writeBundle writes the archive for a bug report to a new file, and describes it on notes.
@@ -21,9 +22,9 @@ func writeBundle(ctx context.Context, in *admin.Cluster, name string, findings [
 	if err = errors.Join(err, file.Close()); err != nil {
 		return errors.Join(fmt.Errorf("write %s: %w", name, err), os.Remove(name))
 	}
-	fmt.Fprintf(notes, "wrote %s; it shows the names and labels of objects, and the addresses of nodes and buckets\n", name)
+	plain.Fprintf(notes, "wrote %s; it shows the names and labels of objects, and the addresses of nodes and buckets\n", name)
 	if len(missing) > 0 {
-		fmt.Fprintf(notes, "missing.txt in the archive lists the parts that could not be read (%d), such as %s\n", len(missing), missing[0])
+		plain.Fprintf(notes, "missing.txt in the archive lists the parts that could not be read (%d), such as %s\n", len(missing), missing[0])
 	}
 	return nil
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/remora-storage/remora/cmd/internal/commandgroup"
+	"github.com/remora-storage/remora/internal/plain"
 	program "github.com/remora-storage/remora/version"
 )
 
@@ -25,7 +26,7 @@ func main() {
 	err := rootCommand(filepath.Base(os.Args[0])).ExecuteContext(ctx)
 	stop()
 	if err != nil {
-		fmt.Fprintln(os.Stderr, "remora:", err)
+		fmt.Fprintln(os.Stderr, "remora:", plain.Text(err.Error()))
 		os.Exit(1)
 	}
 }
@@ -38,6 +39,8 @@ func rootCommand(binary string) *cobra.Command {
 	build := program.Read()
 	root.Version = build.Version // enables --version
 	root.SetVersionTemplate(fmt.Sprintf("remora-cluster %s\n%s %s\n", build, build.Go, build.Platform))
+	root.SetOut(plain.NewWriter(os.Stdout))
+	root.SetErr(plain.NewWriter(os.Stderr))
 	root.SetFlagErrorFunc(commandgroup.FlagError)
 	root.CompletionOptions.HiddenDefaultCmd = true
 	top, trace, ui := observeCommands()

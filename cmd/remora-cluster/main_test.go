@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/cmd/internal/commandgroup"
+	"github.com/remora-storage/remora/internal/plain"
 )
 
 func TestHelpSeparatesComponentCommands(t *testing.T) {
@@ -28,4 +29,10 @@ func TestHelpSeparatesComponentCommands(t *testing.T) {
 	}
 	require.Contains(t, user, "\n  status ")
 	require.Contains(t, plugin, "\n  status ")
+}
+
+func TestAllOutputIsEscaped(t *testing.T) {
+	root := rootCommand("kubectl-remora")
+	require.IsType(t, &plain.Writer{}, root.OutOrStdout())
+	require.IsType(t, &plain.Writer{}, root.ErrOrStderr())
 }

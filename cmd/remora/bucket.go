@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/catalogue"
 )
@@ -81,7 +82,7 @@ func (o *sourceFlags) sweep(ctx context.Context, w io.Writer, text string, optio
 	if !s.Next.IsZero() {
 		more = "; more can be removed at " + s.Next.Local().Format(time.DateTime) + ", or immediately with --now"
 	}
-	_, err = fmt.Fprintf(w, "%s: %s %d objects, %s%s\n", name, verb, s.Objects, mebibytes(s.Bytes), more)
+	_, err = plain.Fprintf(w, "%s: %s %d objects, %s%s\n", name, verb, s.Objects, mebibytes(s.Bytes), more)
 	o.noteHeldPacks(ctx, w, name)
 	return err
 }
@@ -91,10 +92,10 @@ func (o *sourceFlags) sweep(ctx context.Context, w io.Writer, text string, optio
 func finishDeletes(ctx context.Context, w io.Writer, name string, source *catalogue.Client) error {
 	removed, err := source.FinishDeletes(ctx)
 	for _, n := range removed {
-		fmt.Fprintf(w, "%s@%d has no objects left, and is no longer listed\n", name, n)
+		plain.Fprintf(w, "%s@%d has no objects left, and is no longer listed\n", name, n)
 	}
 	if errors.Is(err, bucket.ErrNoRoom) {
-		_, err = fmt.Fprintf(w, "%s: the bucket is still full, so deleted snapshots stay listed; run this command "+
+		_, err = plain.Fprintf(w, "%s: the bucket is still full, so deleted snapshots stay listed; run this command "+
 			"again when it accepts writes\n", name)
 	}
 	return err

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/dev"
+	"github.com/remora-storage/remora/internal/shell"
 	"github.com/remora-storage/remora/tiering/bucketrepair"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
@@ -84,7 +85,7 @@ func deleteCommands(name string, corrupt []restore.Verdict, c *pack.Catalogue) (
 			switch group, isGroup := strings.CutPrefix(p.ID, catalogue.GroupPin); {
 			case isGroup:
 				namespace, _, _ := strings.Cut(c.Volume, "/")
-				command = fmt.Sprintf("`remora snapshot group delete %s -n %s`", group, namespace)
+				command = fmt.Sprintf("`remora snapshot group delete %s -n %s`", shell.Word(group), shell.Word(namespace))
 			case p.ID == pack.LogPin:
 				command = fmt.Sprintf("`remora snapshot delete %s@%d --force`", name, v.Number)
 			case p.ID == catalogue.RepairPin:

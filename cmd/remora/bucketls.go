@@ -17,6 +17,7 @@ import (
 
 	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/dev"
+	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/pack"
 )
@@ -149,7 +150,7 @@ func writeBucketVolumes(w io.Writer, volumes []bucketVolume) error {
 		} else if v.Snapshots > 0 {
 			newest = v.Newest.Local().Format(time.DateTime)
 		}
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\n", name, snapshots, newest, mebibytes(v.Bytes), v.ID,
+		plain.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\n", name, snapshots, newest, mebibytes(v.Bytes), v.ID,
 			cmp.Or(v.KeyID, "-"))
 	}
 	if err := t.Flush(); err != nil {

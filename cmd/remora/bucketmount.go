@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/tiering/browse"
 )
 
@@ -62,6 +63,6 @@ func (o *sourceFlags) mount(cmd *cobra.Command, volume, dir string) error {
 	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGHUP)
 	defer stop()
 	return browse.NewFS(b, slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))).Mount(ctx, dir, func() {
-		fmt.Fprintf(cmd.OutOrStdout(), "The snapshots of %s are in %s. Press Ctrl-C to unmount.\n", volume, dir)
+		plain.Fprintf(cmd.OutOrStdout(), "The snapshots of %s are in %s. Press Ctrl-C to unmount.\n", volume, dir)
 	})
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/remora-storage/remora/dev"
+	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/internal/recoverykey"
 	"github.com/remora-storage/remora/tiering/bucketrepair"
 	"github.com/remora-storage/remora/tiering/catalogue"
@@ -91,7 +92,7 @@ func (r *repairFlags) run(ctx context.Context, w io.Writer, text string) error {
 	case slices.ContainsFunc(findings, func(f bucketrepair.Finding) bool { return f.NeedsRecoveryKey }):
 		return errors.New("a wrapped key is lost; run the command again with " + recoveryKeyFlag)
 	case len(findings) == 0:
-		fmt.Fprintf(w, "%s: nothing to repair; remora bucket verify checks the snapshots themselves\n", name)
+		plain.Fprintf(w, "%s: nothing to repair; remora bucket verify checks the snapshots themselves\n", name)
 	}
 	return nil
 }
@@ -106,19 +107,19 @@ func (r *repairFlags) write(w io.Writer, name string, findings []bucketrepair.Fi
 		} else if r.dryRun {
 			outcome = "would repair"
 		}
-		fmt.Fprintf(w, "%s: %s %s (%s)\n", name, outcome, f.Object, f.Problem)
+		plain.Fprintf(w, "%s: %s %s (%s)\n", name, outcome, f.Object, f.Problem)
 		if len(f.WithoutManifest) > 0 {
-			fmt.Fprintf(w, "%s: snapshots %v have packs but no manifest, and count as deleted; to recover one, put "+
+			plain.Fprintf(w, "%s: snapshots %v have packs but no manifest, and count as deleted; to recover one, put "+
 				"its manifest back and repeat the repair before %s\n", name, f.WithoutManifest,
 				time.Now().Add(r.hold+catalogue.Grace/2).Format(time.DateTime))
 		}
 		switch {
 		case r.dryRun:
 		case strings.HasSuffix(f.Object, "/catalogue") && r.hold > 0:
-			fmt.Fprintf(w, "%s: all snapshots are pinned until %s; before then, start each volume whose cold data "+
+			plain.Fprintf(w, "%s: all snapshots are pinned until %s; before then, start each volume whose cold data "+
 				"or lazy restore depends on them\n", name, time.Now().Add(r.hold).Format(time.DateTime))
 		case strings.HasPrefix(f.Object, "inventory/"):
-			fmt.Fprintf(w, "%s: if the inventory was lost, repair the other volumes of the namespace, too\n", name)
+			plain.Fprintf(w, "%s: if the inventory was lost, repair the other volumes of the namespace, too\n", name)
 		}
 	}
 }

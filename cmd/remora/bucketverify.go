@@ -11,6 +11,7 @@ import (
 
 	"github.com/remora-storage/remora/cmd/internal/progress"
 	"github.com/remora-storage/remora/dev"
+	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/bucketrepair"
 	"github.com/remora-storage/remora/tiering/catalogue"
@@ -128,7 +129,7 @@ func writeDerived(w io.Writer, name string, findings []bucketrepair.Finding) {
 		if f.Harmless {
 			level = "warning"
 		}
-		fmt.Fprintf(w, "%s: %s: %s: %s\n", name, level, f.Object, f.Problem)
+		plain.Fprintf(w, "%s: %s: %s: %s\n", name, level, f.Object, f.Problem)
 	}
 }
 
@@ -143,15 +144,15 @@ func writeCold(w io.Writer, name string, v *dev.ColdVerdict) {
 	switch {
 	case v == nil:
 	case len(v.Lost) == 0:
-		fmt.Fprintf(w, "%s, %s of cold data: ok\n", name, mebibytes(v.Bytes))
+		plain.Fprintf(w, "%s, %s of cold data: ok\n", name, mebibytes(v.Bytes))
 	default:
 		level := "DAMAGED"
 		if v.Elsewhere {
 			level = "NOT IN THIS BUCKET"
 		}
-		fmt.Fprintf(w, "%s, cold data: %s: %s\n", name, level, v.Damage)
+		plain.Fprintf(w, "%s, cold data: %s: %s\n", name, level, v.Damage)
 		for _, path := range v.Lost {
-			fmt.Fprintf(w, "%s: content of %q is missing from the bucket\n", name, path)
+			plain.Fprintf(w, "%s: content of %q is missing from the bucket\n", name, path)
 		}
 	}
 }
@@ -159,17 +160,17 @@ func writeCold(w io.Writer, name string, v *dev.ColdVerdict) {
 func writeVerdicts(w io.Writer, name string, verdicts []restore.Verdict) {
 	for _, v := range verdicts {
 		if len(v.Damage) == 0 {
-			fmt.Fprintf(w, "%s@%d: ok\n", name, v.Number)
+			plain.Fprintf(w, "%s@%d: ok\n", name, v.Number)
 		}
 		if v.Log != nil {
-			fmt.Fprintf(w, "%s@%d, the log after it, %s to %s: ok\n", name, v.Number,
+			plain.Fprintf(w, "%s@%d, the log after it, %s to %s: ok\n", name, v.Number,
 				restore.FormatTime(v.Log.From), restore.FormatTime(v.Log.Until))
 		}
 		for _, what := range v.Warnings {
-			fmt.Fprintf(w, "%s@%d: warning: %s; the snapshot does not depend on this data\n", name, v.Number, what)
+			plain.Fprintf(w, "%s@%d: warning: %s; the snapshot does not depend on this data\n", name, v.Number, what)
 		}
 		for _, what := range v.Damage {
-			fmt.Fprintf(w, "%s@%d: DAMAGED: %s\n", name, v.Number, what)
+			plain.Fprintf(w, "%s@%d: DAMAGED: %s\n", name, v.Number, what)
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/sidecar/replication/check"
 )
 
@@ -85,7 +86,7 @@ func writeReport(w io.Writer, r *check.Report, output string, verbose bool) erro
 		return e.Encode(r)
 	}
 	for _, f := range r.Findings {
-		if _, err := fmt.Fprintln(w, f); err != nil {
+		if _, err := plain.Fprintf(w, "%v\n", f); err != nil {
 			return err
 		}
 	}
@@ -96,10 +97,10 @@ func writeReport(w io.Writer, r *check.Report, output string, verbose bool) erro
 	}
 	if verbose {
 		for _, n := range r.Notes {
-			fmt.Fprintln(w, "note:", n)
+			plain.Fprintf(w, "note: %v\n", n)
 		}
 		for _, p := range r.Replicas {
-			fmt.Fprintf(w, "note: %s: volume %s, index %d (checkpoint %d), %d inodes, %d blobs, %d blocks\n",
+			plain.Fprintf(w, "note: %s: volume %s, index %d (checkpoint %d), %d inodes, %d blobs, %d blocks\n",
 				p.Path, p.Volume, p.Index, p.Checkpoint, p.Inodes, p.Blobs, p.Blocks)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/cmd/internal/commandgroup"
+	"github.com/remora-storage/remora/internal/plain"
 )
 
 func TestHelpGroupsCommands(t *testing.T) {
@@ -29,4 +30,10 @@ func TestHelpGroupsCommands(t *testing.T) {
 	require.Equal(t, strings.Fields("controller hold keeper node sidecar webhook"),
 		listedUnder(commandgroup.ComponentTitle))
 	require.NotContains(t, out.String(), "Additional Commands:", "every command must belong to a group")
+}
+
+func TestAllOutputIsEscaped(t *testing.T) {
+	root := rootCommand()
+	require.IsType(t, &plain.Writer{}, root.OutOrStdout())
+	require.IsType(t, &plain.Writer{}, root.ErrOrStderr())
 }

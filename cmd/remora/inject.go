@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/telemetry"
 	"github.com/remora-storage/remora/version"
 	"github.com/remora-storage/remora/webhook"
@@ -90,10 +91,10 @@ func inject(names []string, o webhook.Options, in io.Reader, out, report io.Writ
 	}
 	for _, w := range result.Workloads {
 		for _, warning := range w.Warnings(o.Mode) {
-			fmt.Fprintf(report, "warning: %s/%s: %s\n", w.Kind, w.Name, warning)
+			plain.Fprintf(report, "warning: %s/%s: %s\n", w.Kind, w.Name, warning)
 		}
 	}
-	_, err = out.Write(webhook.Join(result.Files))
+	_, err = plain.Raw(out).Write(webhook.Join(result.Files)) // an escape would change a YAML value
 	return err
 }
 

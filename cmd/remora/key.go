@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/remora-storage/remora/dev"
+	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/internal/recoverykey"
 	"github.com/remora-storage/remora/tiering/inventory"
 )
@@ -114,7 +115,7 @@ func (o *sourceFlags) recoverKeys(ctx context.Context, out io.Writer, file strin
 		if err != nil {
 			return err
 		}
-		fmt.Fprintln(out, path)
+		plain.Fprintf(out, "%s\n", path)
 	}
 	return failed
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/remora-storage/remora/cmd/internal/commandgroup"
+	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/version"
 )
 
@@ -21,7 +22,7 @@ func main() {
 	err := execute(ctx, rootCommand(), os.Args[1:], shutdownGrace)
 	stop()
 	if err != nil {
-		fmt.Fprintln(os.Stderr, "remora:", err)
+		fmt.Fprintln(os.Stderr, "remora:", plain.Text(err.Error()))
 		os.Exit(exitStatus(err))
 	}
 }
@@ -34,6 +35,8 @@ func rootCommand() *cobra.Command {
 		SilenceErrors: true,
 	}
 	root.CompletionOptions.HiddenDefaultCmd = true
+	root.SetOut(plain.NewWriter(os.Stdout))
+	root.SetErr(plain.NewWriter(os.Stderr))
 	root.SetFlagErrorFunc(commandgroup.FlagError)
 	commandgroup.Add(root, userCommands(), componentCommands())
 	root.Version = version.Read().Version // enables --version

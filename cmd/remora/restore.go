@@ -13,6 +13,7 @@ import (
 	"github.com/remora-storage/remora/cmd/internal/progress"
 	"github.com/remora-storage/remora/cmd/internal/snapshotcli"
 	"github.com/remora-storage/remora/dev"
+	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/provision"
 	"github.com/remora-storage/remora/tiering/restore"
@@ -148,7 +149,7 @@ func (r *restoreFlags) backup(s *restore.Snapshot, warnings io.Writer) *provisio
 		if r.lazy {
 			return fmt.Errorf("a lazy restore must pin the snapshot: %w; make the bucket writable, or restore without --lazy", err)
 		}
-		fmt.Fprintf(warnings, "warning: the snapshot is not pinned; do not delete it during the restore: %v\n", err)
+		plain.Fprintf(warnings, "warning: the snapshot is not pinned; do not delete it during the restore: %v\n", err)
 		return nil
 	}}
 	if r.lazy {
@@ -171,6 +172,6 @@ func (r *restoreFlags) writeResult(out io.Writer, name, node string, s *restore.
 	if s.Records > 0 || r.at != nil {
 		content = "with its log up to " + restore.FormatTime(s.Time) + ", " + content
 	}
-	_, err := fmt.Fprintf(out, "%s: %s@%d, %s; a pod that uses it will run on %s\n", r.to, name, s.Number, content, node)
+	_, err := plain.Fprintf(out, "%s: %s@%d, %s; a pod that uses it will run on %s\n", r.to, name, s.Number, content, node)
 	return err
 }

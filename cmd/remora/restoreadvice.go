@@ -10,6 +10,7 @@ import (
 
 	"github.com/remora-storage/remora/dev"
 	"github.com/remora-storage/remora/disk"
+	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/tiering/restore"
 	"github.com/remora-storage/remora/tiering/snapshot"
 )
@@ -92,7 +93,7 @@ func (r *restoreFlags) reportLoss(out io.Writer, loss *restore.DataLossError) er
 func writeLoss(out io.Writer, loss *restore.DataLossError) error {
 	w := bufio.NewWriter(out)
 	for _, cause := range loss.Causes {
-		fmt.Fprintf(w, "# %v\n", cause)
+		plain.Fprintf(w, "# %v\n", cause)
 	}
 	return errors.Join(loss.WriteList(w), w.Flush())
 }
@@ -105,7 +106,7 @@ func (r *restoreFlags) runAbort(ctx context.Context, out io.Writer) error {
 	if err := dev.AbortRestore(ctx, r.dir, r.to); err != nil {
 		return fmt.Errorf("abort the restore to %s: %w", r.to, err)
 	}
-	_, err := fmt.Fprintf(out, "The restore to %s was discarded. A pod that uses this volume will start empty, "+
+	_, err := plain.Fprintf(out, "The restore to %s was discarded. A pod that uses this volume will start empty, "+
 		"unless it has the \"from\" annotation.\n", r.to)
 	return err
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/remora-storage/remora/cmd/internal/progress"
 	"github.com/remora-storage/remora/cmd/internal/snapshotcli"
 	"github.com/remora-storage/remora/dev"
+	"github.com/remora-storage/remora/internal/plain"
 )
 
 func snapshotCommand() *cobra.Command {
@@ -54,7 +55,7 @@ func createSnapshot(cmd *cobra.Command, of dev.Snapshots, name string, full, noW
 	}
 	s, err := of.Take(cmd.Context(), name, full)
 	if err == nil && noWait {
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s@%s was taken and is waiting for upload\n", of.Volume, s.Name)
+		_, err = plain.Fprintf(cmd.OutOrStdout(), "%s@%s was taken and is waiting for upload\n", of.Volume, s.Name)
 	} else if err == nil {
 		progress.From(cmd.Context()).SetPhase("uploading")
 		err = awaitUpload(cmd, of, s.Name)
@@ -77,9 +78,9 @@ func awaitUpload(cmd *cobra.Command, of dev.Snapshots, name string) error {
 		cmd.PrintErrln("warning:", s.Warning)
 	}
 	out := cmd.OutOrStdout()
-	_, err = fmt.Fprintf(out, "%s@%d: %s, %s sent\n", of.Volume, s.Number, mebibytes(s.Bytes), mebibytes(s.Sent))
+	_, err = plain.Fprintf(out, "%s@%d: %s, %s sent\n", of.Volume, s.Number, mebibytes(s.Bytes), mebibytes(s.Sent))
 	for _, n := range s.Deleted {
-		fmt.Fprintf(out, "%s@%d is deleted because of the class's snapshots.keep\n", of.Volume, n)
+		plain.Fprintf(out, "%s@%d is deleted because of the class's snapshots.keep\n", of.Volume, n)
 	}
 	return err
 }

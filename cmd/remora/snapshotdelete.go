@@ -14,6 +14,8 @@ import (
 	"github.com/remora-storage/remora/cmd/internal/progress"
 	"github.com/remora-storage/remora/cmd/internal/snapshotcli"
 	"github.com/remora-storage/remora/dev"
+	"github.com/remora-storage/remora/internal/plain"
+	"github.com/remora-storage/remora/internal/shell"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
 )
@@ -47,7 +49,7 @@ removed immediately.`,
 		} else if err != nil {
 			return fmt.Errorf("delete %s: %w", snapshot, err)
 		}
-		_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s is deleted\n", snapshot)
+		_, err := plain.Fprintf(cmd.OutOrStdout(), "%s is deleted\n", snapshot)
 		volume, _, _ := strings.Cut(text, "@")
 		from.noteHeldPacks(cmd.Context(), cmd.ErrOrStderr(), volume)
 		return err
@@ -132,9 +134,9 @@ func (o *sourceFlags) noteHeldPacks(ctx context.Context, w io.Writer, volume str
 	id := s.Number.String()
 	// Refer to a waiting snapshot by name, because each upload attempt gets a new number.
 	if o.isWaiting(ctx, volume, s.Name) {
-		id = s.Name
+		id = shell.Word(s.Name)
 	}
-	fmt.Fprintf(w, "note: the unfinished upload %s@%s holds packs that no stored snapshot needs. If it cannot finish, "+
+	plain.Fprintf(w, "note: the unfinished upload %s@%s holds packs that no stored snapshot needs. If it cannot finish, "+
 		"discard that snapshot and free them with `remora snapshot delete %[1]s@%[2]s --abort`, then "+
 		"`remora bucket gc %[1]s --now`\n", volume, id)
 }

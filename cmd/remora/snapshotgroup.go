@@ -18,6 +18,7 @@ import (
 	"github.com/remora-storage/remora/cmd/internal/groupflags"
 	"github.com/remora-storage/remora/cmd/internal/progress"
 	"github.com/remora-storage/remora/dev"
+	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/group"
 	"github.com/remora-storage/remora/tiering/inventory"
@@ -95,9 +96,9 @@ func (g *groupFlags) createGroup(cmd *cobra.Command, name string, of v1alpha1.Sn
 	if err != nil {
 		return fmt.Errorf("snapshot %s was not created: %w", name, err)
 	}
-	_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s: %s; consistency: %s\n", s.Name, membersOf(s.Group), s.Consistency)
+	_, err = plain.Fprintf(cmd.OutOrStdout(), "%s: %s; consistency: %s\n", s.Name, membersOf(s.Group), s.Consistency)
 	if s.Held > 0 {
-		fmt.Fprintf(cmd.OutOrStdout(), "writes waited for at most %v\n", s.Held.Round(time.Millisecond))
+		plain.Fprintf(cmd.OutOrStdout(), "writes waited for at most %v\n", s.Held.Round(time.Millisecond))
 	}
 	return err
 }
@@ -165,7 +166,7 @@ func (g *groupFlags) listGroups(cmd *cobra.Command, asJSON bool) error {
 	case asJSON:
 		return writeJSON(cmd.OutOrStdout(), map[string]any{"groups": append([]inventory.Group{}, inv.Groups...)})
 	case len(inv.Groups) == 0:
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "Namespace %s has no snapshot groups in %s. Use -n for another namespace.\n"+
+		_, err = plain.Fprintf(cmd.OutOrStdout(), "Namespace %s has no snapshot groups in %s. Use -n for another namespace.\n"+
 			"For a cluster's bucket, end the URL with /tenant/%[1]s.\n"+
 			"If the inventory was deleted, run remora bucket repair for each volume of the namespace.\n",
 			g.namespace, g.url)
@@ -177,7 +178,7 @@ func (g *groupFlags) listGroups(cmd *cobra.Command, asJSON bool) error {
 		if s.Deleting {
 			s.Name += " (being deleted)"
 		}
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\n", s.Name, s.Time.Local().Format(time.DateTime), cmp.Or(s.Schedule, "-"),
+		plain.Fprintf(t, "%s\t%s\t%s\t%s\t%s\n", s.Name, s.Time.Local().Format(time.DateTime), cmp.Or(s.Schedule, "-"),
 			s.Consistency, membersOf(s))
 	}
 	return t.Flush()
@@ -201,7 +202,7 @@ func (g *groupFlags) deleteGroup(cmd *cobra.Command, name string) error {
 		err = nil
 	}
 	if err == nil {
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s is deleted\n", name)
+		_, err = plain.Fprintf(cmd.OutOrStdout(), "%s is deleted\n", name)
 	}
 	return err
 }

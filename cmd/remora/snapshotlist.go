@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/remora-storage/remora/cmd/internal/snapshotcli"
+	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/restore"
@@ -157,7 +158,7 @@ func (o *sourceFlags) list(ctx context.Context, name string) (listed, error) {
 
 func writeList(w io.Writer, name string, all listed) error {
 	if len(all.Snapshots) == 0 {
-		_, err := fmt.Fprintf(w, "There are no snapshots of %s. To create one: remora snapshot create %s\n", name, name)
+		_, err := plain.Fprintf(w, "There are no snapshots of %s. To create one: remora snapshot create %s\n", name, name)
 		return err
 	}
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
@@ -171,7 +172,7 @@ func writeList(w io.Writer, name string, all listed) error {
 		if s.Number != 0 {
 			id = fmt.Sprint(uint64(s.Number))
 		}
-		fmt.Fprintf(t, "%s@%s\t%s\t%s\t%s\t%s\t%s\n", name, id, s.Time.Local().Format(time.DateTime), s.state(),
+		plain.Fprintf(t, "%s@%s\t%s\t%s\t%s\t%s\t%s\n", name, id, s.Time.Local().Format(time.DateTime), s.state(),
 			content, sent, cmp.Or(s.Name, "-"))
 	}
 	return t.Flush()

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/remora-storage/remora/cmd/internal/snapshotcli"
+	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/tiering/inventory"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/restore"
@@ -95,13 +96,13 @@ func showManifest(c *pack.Catalogue, m *restore.Snapshot) shown {
 
 func writeShown(w io.Writer, s *shown) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintf(t, "volume\t%s\nsnapshot\t@%d\ntime\t%s\nstate\t%s\n", s.Volume, s.Number, s.Time.Local().Format(time.DateTime), s.state())
+	plain.Fprintf(t, "volume\t%s\nsnapshot\t@%d\ntime\t%s\nstate\t%s\n", s.Volume, s.Number, s.Time.Local().Format(time.DateTime), s.state())
 	if s.Phase == pack.Stored {
 		limit := "none"
 		if s.Size > 0 {
 			limit = mebibytes(s.Size)
 		}
-		fmt.Fprintf(t, "content\t%s\nsent\t%s\nneeds\t%s in the bucket, %d objects\nclass\t%s\nlimit\t%s\n",
+		plain.Fprintf(t, "content\t%s\nsent\t%s\nneeds\t%s in the bucket, %d objects\nclass\t%s\nlimit\t%s\n",
 			mebibytes(s.Bytes), mebibytes(s.Sent), mebibytes(s.Stored), s.Packs, s.Class, limit)
 	}
 	return t.Flush()
@@ -116,10 +117,10 @@ func writeGroup(w io.Writer, g *inventory.Group, asJSON bool) error {
 		state = "being deleted"
 	}
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintf(t, "name\t%s\ntime\t%s\nstate\t%s\nconsistency\t%s\nschedule\t%s\n", g.Name,
+	plain.Fprintf(t, "name\t%s\ntime\t%s\nstate\t%s\nconsistency\t%s\nschedule\t%s\n", g.Name,
 		g.Time.Local().Format(time.DateTime), state, g.Consistency, cmp.Or(g.Schedule, "-"))
 	for _, m := range g.Members {
-		fmt.Fprintf(t, "volume\t%s@%d, %s\n", m.Volume, m.Number, mebibytes(m.Bytes))
+		plain.Fprintf(t, "volume\t%s@%d, %s\n", m.Volume, m.Number, mebibytes(m.Bytes))
 	}
 	return t.Flush()
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/remora-storage/remora/cmd/internal/progress"
 	"github.com/remora-storage/remora/dev"
+	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/restore"
 	"github.com/remora-storage/remora/tiering/site"
@@ -60,7 +61,7 @@ func promoteInDev(ctx context.Context, out io.Writer, flags *sourceFlags, p *sit
 	}
 	s, err := dev.Promote(ctx, flags.dir, name, source, key, p)
 	if err == nil {
-		fmt.Fprintf(out, "%s: promoted, with the writes up to %s\n", name, restore.FormatTime(s.Time))
+		plain.Fprintf(out, "%s: promoted, with the writes up to %s\n", name, restore.FormatTime(s.Time))
 	}
 	return err
 }

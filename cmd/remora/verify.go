@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/remora-storage/remora/dev"
+	"github.com/remora-storage/remora/internal/plain"
 )
 
 var errDiffer = errors.New("the replicas differ, or some did not respond; see the output above and docs/operate/replication.md")
@@ -59,19 +60,19 @@ func writeVerdict(w io.Writer, v *dev.Verdict, output string) error {
 		return e.Encode(v)
 	}
 	for _, r := range v.Replicas {
-		fmt.Fprintf(w, "replica %s index %d digest %s", r.Replica, v.Index, orNone(r.Digest))
+		plain.Fprintf(w, "replica %s index %d digest %s", r.Replica, v.Index, orNone(r.Digest))
 		if s := r.Scrubbed; s != nil {
-			fmt.Fprintf(w, " scrubbed %d MiB, %d bad blocks, %d healed", s.Bytes>>20, s.Bad, s.Healed)
+			plain.Fprintf(w, " scrubbed %d MiB, %d bad blocks, %d healed", s.Bytes>>20, s.Bad, s.Healed)
 			if s.Cached != "" {
-				fmt.Fprintf(w, " (possibly read from the page cache instead of the disk: %s)", s.Cached)
+				plain.Fprintf(w, " (possibly read from the page cache instead of the disk: %s)", s.Cached)
 			}
 		}
 		if r.Err != "" {
-			fmt.Fprintf(w, " error: %s", r.Err)
+			plain.Fprintf(w, " error: %s", r.Err)
 		}
 		fmt.Fprintln(w)
 	}
-	_, err := fmt.Fprintf(w, "%d replicas: %s\n", len(v.Replicas), verdict(v))
+	_, err := plain.Fprintf(w, "%d replicas: %s\n", len(v.Replicas), verdict(v))
 	return err
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/internal/retention"
+	"github.com/remora-storage/remora/internal/shell"
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
@@ -96,9 +97,9 @@ func (cl *Client) InUse(c *pack.Catalogue, p pack.Pin) error {
 		volume := strings.Replace(strings.TrimPrefix(c.Volume, "default/"), "/", ".", 1)
 		return fmt.Errorf("%w: the catalogue was rebuilt, and volumes with cold data or a lazy restore have until "+
 			"%s to pin it again; once each of them has run for two minutes, or if there are none, end the wait "+
-			"with remora bucket repair %s --hold 0", ErrPinned, p.Until.Format(time.RFC3339), volume)
+			"with remora bucket repair %s --hold 0", ErrPinned, p.Until.Format(time.RFC3339), shell.Word(volume))
 	case p.ID == GroupPin+p.For:
-		return fmt.Errorf("%w; run remora snapshot group delete %s", ErrInGroup, p.For)
+		return fmt.Errorf("%w; run remora snapshot group delete %s", ErrInGroup, shell.Word(p.For))
 	case p.ID == RevertPin:
 		return fmt.Errorf("%w: %s is being reverted to a point in time that builds on it; wait for the revert", ErrPinned, p.For)
 	case p.Former:

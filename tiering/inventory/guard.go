@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/remora-storage/remora/internal/shell"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
 )
@@ -57,7 +58,7 @@ func (c *Client) checkGroup(ctx context.Context, g *Group, sources []*catalogue.
 	for _, p := range pinsOf(all, m.Number) {
 		if strings.HasPrefix(p.ID, contentPin) {
 			return fmt.Errorf("%w: %s has pinned %s, possibly from another cluster; fix: delete that content or, if it no "+
-				"longer exists, first run remora snapshot delete %s@%d --force", ErrInUse, p.For, g.Name, m.Volume, m.Number)
+				"longer exists, first run remora snapshot delete %s@%d --force", ErrInUse, p.For, g.Name, shell.Word(m.Volume), m.Number)
 		}
 	}
 	return nil

@@ -13,6 +13,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/apipath"
+	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/volume"
 )
 
@@ -101,7 +102,7 @@ func (c *Client) Record(ctx context.Context, node string, e Event) error {
 	if e.Warning {
 		kind = corev1.EventTypeWarning
 	}
-	if len(e.Message) > maxMessage {
+	if e.Message = plain.Line(e.Message); len(e.Message) > maxMessage {
 		e.Message = e.Message[:maxMessage-3] + "..."
 	}
 	about := corev1.ObjectReference{APIVersion: "v1", Kind: "Pod", Namespace: e.Namespace, Name: e.Pod, UID: types.UID(e.UID)}

@@ -22,6 +22,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller"
 	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/internal/plain"
 )
 
 // Cluster is an administrator's client for one Kubernetes cluster.
@@ -50,7 +51,7 @@ func Connect(cfg *rest.Config, namespace string, out io.Writer) (*Cluster, error
 	return &Cluster{Namespace: namespace, Out: out, REST: cfg, objects: objects, pods: pods, forwards: &sync.Map{}}, err
 }
 
-func (c *Cluster) printLine(format string, args ...any) { fmt.Fprintf(c.Out, format+"\n", args...) }
+func (c *Cluster) printLine(format string, args ...any) { plain.Fprintf(c.Out, format+"\n", args...) }
 
 // system returns the namespace in which Remora is installed.
 func (c *Cluster) system(ctx context.Context) (string, error) {

@@ -15,6 +15,7 @@ import (
 	"github.com/remora-storage/remora/cluster/controller"
 	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/cmd/internal/doctor"
+	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/volume"
 )
 
@@ -119,9 +120,9 @@ func (c *Cluster) Coverage(ctx context.Context, showAll, asJSON bool) (uncovered
 		if !v.RecoveryPoint.IsZero() {
 			point = v.RecoveryPoint.UTC().Format(time.RFC3339)
 		}
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\n", v.Namespace, cmp.Or(v.Claim, v.Volume), v.State, point, cmp.Or(v.Schedule, "-"), v.Message)
+		plain.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\n", v.Namespace, cmp.Or(v.Claim, v.Volume), v.State, point, cmp.Or(v.Schedule, "-"), v.Message)
 	}
-	fmt.Fprintf(t, "Volumes: %d current, %d overdue, %d corrupt, %d without a snapshot.\n",
+	plain.Fprintf(t, "Volumes: %d current, %d overdue, %d corrupt, %d without a snapshot.\n",
 		counts[coverageCurrent], counts[coverageOverdue], counts[coverageCorrupt], counts[coverageNone])
 	return uncovered, t.Flush()
 }

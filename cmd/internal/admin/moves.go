@@ -14,6 +14,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/volume/health"
 	"github.com/remora-storage/remora/volume/placement"
 )
@@ -153,18 +154,18 @@ func (c *Cluster) PrintPlan(ctx context.Context, policy placement.Policy) error 
 		for i, o := range m.Volumes {
 			names[i] = o.Namespace + "/" + o.Name
 		}
-		fmt.Fprintf(table, "%s\t%s\t%s\t%dMi\t%s\n", strings.Join(names, ","), m.From, strings.TrimSuffix(m.To+":"+m.Disk, ":"),
+		plain.Fprintf(table, "%s\t%s\t%s\t%dMi\t%s\n", strings.Join(names, ","), m.From, strings.TrimSuffix(m.To+":"+m.Disk, ":"),
 			m.Bytes>>20, m.Why)
 	}
 	if len(moves) == maxPlanned {
 		fmt.Fprintln(table, "more moves may follow")
 	}
 	if changing > 0 {
-		fmt.Fprintf(table, "volumes that are moving or not in sync, and are left out: %d\n", changing)
+		plain.Fprintf(table, "volumes that are moving or not in sync, and are left out: %d\n", changing)
 	}
 	fmt.Fprintln(table, "\nNODE\tDISK\tUSED\tAFTERWARDS")
 	for i, after := range s.DiskUsages() {
-		fmt.Fprintf(table, "%s\t%s\t%.0f%%\t%.0f%%\n", after.Node, after.Report.Path, before[i].Percent(0), after.Percent(0))
+		plain.Fprintf(table, "%s\t%s\t%.0f%%\t%.0f%%\n", after.Node, after.Report.Path, before[i].Percent(0), after.Percent(0))
 	}
 	return table.Flush()
 }

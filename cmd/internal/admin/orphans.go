@@ -16,6 +16,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/orphans"
+	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/volume"
 )
 
@@ -53,7 +54,7 @@ func (c *Cluster) requestOrphans(ctx context.Context, r orphans.Request) (respon
 
 func errorsOf(namespace string, r *orphans.Response) (err error) {
 	for _, text := range r.Errors {
-		err = errors.Join(err, fmt.Errorf("namespace %s: %s", namespace, text))
+		err = errors.Join(err, fmt.Errorf("namespace %s: %s", namespace, plain.Line(text)))
 	}
 	return err
 }

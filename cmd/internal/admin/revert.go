@@ -16,6 +16,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/volume"
 )
 
@@ -159,7 +160,7 @@ func (c *Cluster) followRevert(ctx context.Context, o *v1alpha1.VolumeObject, te
 	// A Volume and its claim that are restored from a backup must not be reverted again.
 	err = c.setRevert(ctx, o, "", "")
 	if s.Phase == v1alpha1.RevertFailed {
-		return fmt.Errorf("the revert has failed, and the data is unchanged: %s", s.Message)
+		return fmt.Errorf("the revert has failed, and the data is unchanged: %s", plain.Line(s.Message))
 	}
 	c.printLine("reverted to %s; to undo that: kubectl remora snapshot revert %s --restart -n %s", request.Target, s.Safety, c.Namespace)
 	return err

@@ -20,6 +20,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cmd/internal/portforward"
 	"github.com/remora-storage/remora/cmd/internal/progress"
+	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/tiering/browse"
 	"github.com/remora-storage/remora/webhook/spec"
@@ -72,7 +73,7 @@ func (c *Cluster) CreateSnapshot(ctx context.Context, name string, s v1alpha1.Sn
 		err := c.objects.Get(ctx, client.ObjectKeyFromObject(o), o)
 		progress.From(ctx).SetPhase(strings.ToLower(string(cmp.Or(o.Status.Phase, v1alpha1.SnapshotPending))))
 		if o.Status.Phase == v1alpha1.SnapshotFailed {
-			return false, fmt.Errorf("%s has failed: %s", name, o.Status.Message)
+			return false, fmt.Errorf("%s has failed: %s", name, plain.Line(o.Status.Message))
 		} else if o.Status.Message != reported && o.Status.Message != "" {
 			reported = o.Status.Message
 			c.printLine("%s: %s", name, reported)
@@ -144,7 +145,7 @@ func (c *Cluster) printSnapshots(all []foundSnapshot) error {
 	t := tabwriter.NewWriter(c.Out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(t, "NAMESPACE\tNAME\tTIME\tPHASE\tCONSISTENCY\tVOLUMES\tMESSAGE")
 	for _, o := range all {
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", o.Namespace, o.Name, o.time().Format(time.RFC3339),
+		plain.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", o.Namespace, o.Name, o.time().Format(time.RFC3339),
 			cmp.Or(o.Status.Phase, v1alpha1.SnapshotPending), cmp.Or(o.Status.Consistency, "-"),
 			cmp.Or(volumesOf(o.Snapshot), "-"), o.Status.Message)
 	}
@@ -163,18 +164,18 @@ func (c *Cluster) ShowSnapshot(ctx context.Context, reference string, asJSON boo
 		return c.printJSON(o)
 	}
 	t := tabwriter.NewWriter(c.Out, 0, 0, 2, ' ', 0)
-	fmt.Fprintf(t, "name\t%s\ntime\t%s\nphase\t%s\nconsistency\t%s\nschedule\t%s\nclass\t%s\n", o.Name,
+	plain.Fprintf(t, "name\t%s\ntime\t%s\nphase\t%s\nconsistency\t%s\nschedule\t%s\nclass\t%s\n", o.Name,
 		o.time().Format(time.RFC3339), cmp.Or(o.Status.Phase, v1alpha1.SnapshotPending),
 		cmp.Or(o.Status.Consistency, "-"), cmp.Or(o.Labels[v1alpha1.LabelSchedule], "-"), cmp.Or(o.Status.Class, "-"))
 	scrubs := c.scrubResults(ctx)
 	for _, v := range o.Status.Volumes {
-		fmt.Fprintf(t, "volume\t%s, %s\n", memberName(v), status.FormatBytes(uint64(v.Bytes)))
+		plain.Fprintf(t, "volume\t%s, %s\n", memberName(v), status.FormatBytes(uint64(v.Bytes)))
 		if text := scrubs.warning(v); text != "" {
-			fmt.Fprintf(t, "warning\t%s\n", text)
+			plain.Fprintf(t, "warning\t%s\n", text)
 		}
 	}
 	if o.Status.Message != "" {
-		fmt.Fprintf(t, "message\t%s\n", o.Status.Message)
+		plain.Fprintf(t, "message\t%s\n", o.Status.Message)
 	}
 	return t.Flush()
 }
@@ -256,7 +257,8 @@ func (c *Cluster) DeleteSnapshot(ctx context.Context, name string) error {
 		return apierrors.IsNotFound(err) || o.UID != uid, client.IgnoreNotFound(err)
 	})
 	if !gone {
-		return cmp.Or(err, fmt.Errorf("%s is not deleted yet, and the controller is still trying: %s", name, o.Status.Message))
+		return cmp.Or(err, fmt.Errorf("%s is not deleted yet, and the controller is still trying: %s", name,
+			plain.Line(o.Status.Message)))
 	}
 	if failed {
 		name = "the failed " + name

@@ -14,6 +14,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/volume"
 )
 
@@ -142,7 +143,7 @@ func (c *Cluster) PrintStandbys(ctx context.Context, s Selection, asJSON bool) e
 	table := tabwriter.NewWriter(c.Out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "CLAIM\tROLE\tACTIVE SITE\tRECOVERABLE UNTIL\tLAG\tLOCAL COPY")
 	for _, r := range rows {
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\n", r.Claim, cmp.Or(r.Role, "-"), cmp.Or(r.ActiveSite, "-"), r.Until(), r.Lag(), cmp.Or(r.LocalCopy, "-"))
+		plain.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\n", r.Claim, cmp.Or(r.Role, "-"), cmp.Or(r.ActiveSite, "-"), r.Until(), r.Lag(), cmp.Or(r.LocalCopy, "-"))
 	}
 	err = table.Flush()
 	for _, r := range rows {

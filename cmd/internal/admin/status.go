@@ -17,6 +17,8 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/internal/plain"
+	"github.com/remora-storage/remora/internal/shell"
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/health"
@@ -175,7 +177,7 @@ func statusOf(o *v1alpha1.VolumeObject, s *rules.State) VolumeStatus {
 	if v.Operation = activity.Operation(); activity.Is(volume.Superseded) {
 		v.Problems = append(v.Problems, "another site has superseded it; see kubectl remora standby status")
 	}
-	advice := "; kubectl logs -n " + v.Namespace + " " + v.Pod + " -c remora shows the cause"
+	advice := "; kubectl logs -n " + v.Namespace + " " + shell.Word(v.Pod) + " -c remora shows the cause"
 	if o.KeeperOwned() {
 		advice = "; the log of the keeper on node " + st.OwnerNode + " shows the cause"
 	}
@@ -198,13 +200,14 @@ func (c *Cluster) printStatus(all []VolumeStatus) error {
 	}
 	table := tabwriter.NewWriter(c.Out, 0, 0, 2, ' ', 0)
 	hasClaims := slices.ContainsFunc(all, func(v VolumeStatus) bool { return v.Claim != "" })
-	withClaim := func(volume, claim string) string {
+	beginRow := func(namespace, volume, claim string) {
+		plain.Fprintf(table, "%s\t%s\t", namespace, volume)
 		if hasClaims {
-			return volume + "\t" + cmp.Or(claim, "-")
+			plain.Fprintf(table, "%s\t", cmp.Or(claim, "-"))
 		}
-		return volume
 	}
-	fmt.Fprintln(table, "NAMESPACE\t"+withClaim("VOLUME", "CLAIM")+"\tSIZE\tUSED\tPOD\tNODE\tCOPIES\tDURABILITY\tDIRECT-IO\tREPLICAS")
+	beginRow("NAMESPACE", "VOLUME", "CLAIM")
+	fmt.Fprintln(table, "SIZE\tUSED\tPOD\tNODE\tCOPIES\tDURABILITY\tDIRECT-IO\tREPLICAS")
 	var notes []string
 	for _, v := range all {
 		var replicas []string
@@ -231,7 +234,8 @@ func (c *Cluster) printStatus(all []VolumeStatus) error {
 			}
 			replicas = append(replicas, text)
 		}
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", v.Namespace, withClaim(v.Name, v.Claim),
+		beginRow(v.Namespace, v.Name, v.Claim)
+		plain.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
 			v1alpha1.FormatSize(v.Size), v.usedColumn(), cmp.Or(v.podColumn(), "-"), cmp.Or(v.Node, "-"), cmp.Or(v.Copies, "-"),
 			cmp.Or(v.Durability, "-"), cmp.Or(v.DirectIO, "-"), strings.Join(replicas, ", "))
 		if v.Sharing != "" {
@@ -263,7 +267,10 @@ func (c *Cluster) printStatus(all []VolumeStatus) error {
 		}
 	}
 	if len(notes) > 0 {
-		fmt.Fprintln(table, "\n"+strings.Join(notes, "\n"))
+		fmt.Fprintln(table)
+	}
+	for _, note := range notes {
+		plain.Fprintf(table, "%s\n", note)
 	}
 	return table.Flush()
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/volume"
 )
 
@@ -30,7 +31,7 @@ func (c *Cluster) Switch(ctx context.Context, r Switchover) error {
 	}
 	for _, o := range all {
 		if row := standbyStatusOf(o, time.Now()); row.Role == "" || row.Role == v1alpha1.SiteImporting {
-			return fmt.Errorf("%s is neither a standby nor active: %s", row.Claim, cmp.Or(row.Message, "it is being imported"))
+			return fmt.Errorf("%s is neither a standby nor active: %s", row.Claim, cmp.Or(plain.Line(row.Message), "it is being imported"))
 		}
 	}
 	if r.Action == volume.ForcePromote {
@@ -164,7 +165,7 @@ func (c *Cluster) awaitSwitch(ctx context.Context, o *v1alpha1.VolumeObject, lim
 		}
 		switch s := &now.Status.Standby; {
 		case s.Refusal != "" || s.Role == v1alpha1.SiteSuperseded:
-			return false, errors.New(cmp.Or(s.Refusal, standbyStatusOf(now, time.Now()).Message))
+			return false, errors.New(plain.Line(cmp.Or(s.Refusal, standbyStatusOf(now, time.Now()).Message)))
 		case done(now):
 			return true, nil
 		case s.Message != "" && s.Message != shown:

@@ -10,6 +10,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/volume/health"
 )
@@ -59,7 +60,7 @@ func (c *Cluster) Verify(ctx context.Context, name string, scrub bool, limit tim
 	case verdict == nil:
 		return fmt.Errorf("%s: no result within %v; increase --timeout", name, limit)
 	case !verdict.Same || len(verdict.Problems) > 0:
-		problems := strings.Join(verdict.Problems, "; ")
+		problems := plain.Line(strings.Join(verdict.Problems, "; "))
 		for _, m := range o.Status.Members {
 			problems = strings.ReplaceAll(problems, "replica "+m.Replica, "the replica on "+m.Node)
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/cmd/internal/doctor"
+	"github.com/remora-storage/remora/internal/shell"
 	"github.com/remora-storage/remora/sidecar/status"
 )
 
@@ -118,7 +119,7 @@ func growSizeCommand(o *v1alpha1.VolumeObject, patchVolume string) string {
 			v1alpha1.FormatSize(rules.LargerSize(o))
 	}
 	return fmt.Sprintf(`kubectl -n %s patch pvc %s -p '{"spec":{"resources":{"requests":{"storage":%q}}}}'`,
-		o.Namespace, o.Spec.Claim, v1alpha1.FormatSize(rules.LargerSize(o)))
+		o.Namespace, shell.Word(o.Spec.Claim), v1alpha1.FormatSize(rules.LargerSize(o)))
 }
 
 // degrades reports whether a member is one that the volume should keep, and is not healthy.

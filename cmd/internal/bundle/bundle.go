@@ -24,6 +24,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/remora-storage/remora/cmd/internal/progress"
+	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/telemetry"
 	"github.com/remora-storage/remora/webhook"
 )
@@ -160,10 +161,11 @@ func (b *bundle) encode(value any) ([]byte, error) {
 func (b *bundle) miss(name string, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.missing = append(b.missing, fmt.Sprintf("%s: %s", name, b.names.text(err.Error())))
+	b.missing = append(b.missing, fmt.Sprintf("%s: %s", name, plain.Line(b.names.text(err.Error()))))
 }
 
 func (b *bundle) add(name string, content []byte) {
+	content = []byte(plain.Text(string(content)))
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	err := b.archive.WriteHeader(&tar.Header{Name: path.Join(root, name), Mode: 0o600, Size: int64(len(content)), ModTime: time.Now()})

@@ -54,7 +54,7 @@ func collect(t *testing.T, namespace string) map[string]string {
 			if o.Container == "app" || o.Container == "proxy" {
 				return []byte("SECRET\n"), nil
 			}
-			return []byte("volume mounted\nremora: open \"SECRET\""), nil
+			return []byte("volume mounted\x1b[2J\nremora: open \"SECRET\""), nil
 		},
 		Sidecar: func(_ context.Context, _, _, path string) ([]byte, error) {
 			return []byte(`{"mount": "/SECRET", "request": "` + path + `"}`), nil
@@ -81,6 +81,7 @@ func TestBundleHasNoSecrets(t *testing.T) {
 	files := collect(t, "")
 	for name, content := range files {
 		require.NotContains(t, content, "SECRET", name)
+		require.NotContains(t, content, "\x1b", name)
 	}
 	for name, parts := range map[string][]string{
 		"objects/pod.yaml":                         {"claimName: data-db-0", "--mode=node", "data.remora.dev/size: 2Gi", "OOMKilled"},

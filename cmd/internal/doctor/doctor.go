@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/remora-storage/remora/internal/finding"
+	"github.com/remora-storage/remora/internal/plain"
 )
 
 // Level is the severity of a finding.
@@ -51,9 +52,9 @@ func write(w io.Writer, format string, all []Finding) error {
 	}
 	var b strings.Builder
 	for _, f := range all {
-		fmt.Fprintf(&b, "%-6s %s: %s\n", f.Level, f.About, f.Text)
+		plain.Fprintf(&b, "%-6s %s: %s\n", f.Level, f.About, f.Text)
 		if f.Fix != "" {
-			fmt.Fprintf(&b, "       fix: %s\n", f.Fix)
+			plain.Fprintf(&b, "       fix: %s\n", f.Fix)
 		}
 	}
 	_, err := io.WriteString(w, b.String())

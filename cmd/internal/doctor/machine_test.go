@@ -84,3 +84,8 @@ func TestReport(t *testing.T) {
 	require.JSONEq(t, `[{"level":"ok","about":"kernel","text":"Linux 6.1"},{"level":"warns","about":"disk","text":"is in memory","fix":"use another disk"},{"level":"stops","about":"fuse","text":""}]`, b.String())
 	require.ErrorContains(t, CheckFormat("yaml"), "allowed: text, json")
 }
+
+// Any user can choose the path of a FUSE mount.
+func TestPathOfAHungMountIsQuoted(t *testing.T) {
+	require.Contains(t, hungMountFix("/tmp/a; reboot", "57"), "umount -l '/tmp/a; reboot'")
+}

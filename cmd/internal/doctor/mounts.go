@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/remora-storage/remora/internal/shell"
 )
 
 // recheckDelay is how long a mount must have waiting requests to be reported as possibly hung.
@@ -42,7 +44,7 @@ func hungMountFix(path, connection string) string {
 		return path + " belongs to a Kubernetes pod: run kubectl remora doctor"
 	}
 	return fmt.Sprintf("only if no remora dev runs there any more, since unsynced writes are lost: "+
-		"echo 1 > /sys/fs/fuse/connections/%s/abort; umount -l %s", connection, path)
+		"echo 1 > /sys/fs/fuse/connections/%s/abort; umount -l %s", connection, shell.Word(path))
 }
 
 // waiting returns the FUSE connection number of each Remora mount that has waiting requests, keyed

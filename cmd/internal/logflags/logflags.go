@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/telemetry"
 	"github.com/remora-storage/remora/webhook/spec"
 )
@@ -43,5 +44,5 @@ func (f *Flags) Logger() (*slog.Logger, error) {
 		return nil, fmt.Errorf("log level %q is unknown; allowed: debug, info, warn, error; fix: correct --log-level, or "+
 			"the variable %s, which the Helm value logLevel sets", f.Level(), spec.LogLevelVariable)
 	}
-	return telemetry.Logger(os.Stderr, format, level), nil
+	return telemetry.Logger(plain.NewWriter(os.Stderr), format, level), nil
 }

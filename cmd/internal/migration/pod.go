@@ -14,6 +14,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/cmd/internal/transfer"
+	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/volume/pvc"
 )
 
@@ -119,6 +120,7 @@ func errorIn(log string) string {
 // podFailed cancels the migration if another attempt would fail too. Otherwise it deletes the pod, so
 // that the next command creates another.
 func (s *state) podFailed(pod *corev1.Pod, status int32, message string) *step {
+	message = plain.Line(message) // it can name files
 	switch status {
 	case transfer.ExitTooSmall:
 		return s.abandon(fmt.Errorf("%s; fix: migrate again with a --size above %s, or after freeing space on the disks "+
@@ -137,7 +139,7 @@ func (s *state) podFailed(pod *corev1.Pod, status int32, message string) *step {
 // progress returns the last progress line of the current pod.
 func (s *state) progress(ctx context.Context) string {
 	line, _ := s.LastLine(ctx, s.podName(), container) // the migration does not depend on logs
-	return cmp.Or(line, "the data")
+	return cmp.Or(plain.Line(line), "the data")
 }
 
 // lastWarning returns the newest warning about a pod or its target, with a leading colon, or "".

@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"github.com/remora-storage/remora/internal/plain"
 )
 
 func ruleCommand(program string, t Target) *cobra.Command {
@@ -56,7 +58,7 @@ func rule(ctx context.Context, out io.Writer, s Sidecars, volume string, to []st
 	if answer.Rule != answer.AtStart {
 		answer.Rule += " (" + answer.AtStart + " again when its sidecar restarts)"
 	}
-	_, err = fmt.Fprintf(out, "%s: %s\n", volume, answer.Rule)
+	_, err = plain.Fprintf(out, "%s: %s\n", volume, answer.Rule)
 	return err
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/remora-storage/remora/cmd/internal/top"
 	"github.com/remora-storage/remora/internal/backoff"
+	"github.com/remora-storage/remora/internal/plain"
 )
 
 func topCommand(program string, t Target) *cobra.Command {
@@ -57,8 +58,8 @@ func (w *watchFlags) top(ctx context.Context, out io.Writer, interval time.Durat
 		if err != nil {
 			return err
 		}
-		if f, ok := out.(*os.File); ok && term.IsTerminal(int(f.Fd())) && w.output == "text" && !w.once {
-			fmt.Fprint(out, "\x1b[H\x1b[J") // clear the screen
+		if f, ok := plain.Raw(out).(*os.File); ok && term.IsTerminal(int(f.Fd())) && w.output == "text" && !w.once {
+			fmt.Fprint(f, "\x1b[H\x1b[J") // clear the screen
 		}
 		if err := w.print(out, report); err != nil || w.once {
 			return err

@@ -10,6 +10,7 @@ import (
 
 	"github.com/remora-storage/remora/cmd/internal/top"
 	"github.com/remora-storage/remora/internal/backoff"
+	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/telemetry"
 )
 
@@ -57,7 +58,7 @@ func (w *watchFlags) trace(ctx context.Context, out, warnings io.Writer, slow ti
 		}
 		for pod, why := range unanswered {
 			if warned[pod] == "" {
-				fmt.Fprintf(warnings, "pod %s is not responding: %s\n", pod, why)
+				plain.Fprintf(warnings, "pod %s is not responding: %s\n", pod, why)
 			}
 		}
 		warned = unanswered

@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/remora-storage/remora/cmd/internal/ui"
+	"github.com/remora-storage/remora/internal/plain"
 )
 
 // JaegerUsage is the help text of the flag --jaeger.
@@ -31,7 +32,7 @@ The printed URL contains a secret token. Press Ctrl-C to stop.`,
 			if err != nil {
 				return err
 			}
-			fmt.Fprintf(cmd.OutOrStdout(), "Volumes of namespace %s: %s\n", cfg.Namespace, server.URL)
+			plain.Fprintf(cmd.OutOrStdout(), "Volumes of namespace %s: %s\n", cfg.Namespace, server.URL)
 			<-cmd.Context().Done()
 			return server.Close()
 		},

@@ -19,6 +19,7 @@ import (
 	"k8s.io/client-go/kubernetes/scheme"
 	"k8s.io/client-go/rest"
 
+	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/webhook"
 )
@@ -184,7 +185,7 @@ func (s *Sidecars) open(ctx context.Context, method, name, path string) (io.Read
 	var failure struct{ Error string }
 	switch {
 	case json.Unmarshal(b, &failure) == nil:
-		return nil, errors.New(failure.Error)
+		return nil, errors.New(plain.Line(failure.Error))
 	case response.StatusCode == http.StatusNotFound:
 		return nil, errors.New("the pod's sidecar is older than this command; upgrade it (docs/operate/upgrade.md)")
 	}

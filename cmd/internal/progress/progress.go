@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
+	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/sidecar/status"
 )
 
@@ -46,7 +48,7 @@ func From(ctx context.Context) *Line {
 func Wrap(c *cobra.Command, phase string) *cobra.Command {
 	run := c.RunE
 	c.RunE = func(c *cobra.Command, args []string) error {
-		if f, ok := c.ErrOrStderr().(*os.File); ok && term.IsTerminal(int(f.Fd())) {
+		if f, ok := plain.Raw(c.ErrOrStderr()).(*os.File); ok && term.IsTerminal(int(f.Fd())) {
 			stop := start(c, phase, func() int {
 				columns, _, _ := term.GetSize(int(f.Fd())) // 0 if the size is unknown
 				return cmp.Or(max(columns, 0), 80)
@@ -60,9 +62,9 @@ func Wrap(c *cobra.Command, phase string) *cobra.Command {
 
 // start draws the line until stop is called, and makes the output of c erase the line first.
 func start(c *cobra.Command, phase string, columns func() int) (stop func()) {
-	l := &Line{terminal: c.ErrOrStderr(), phase: phase}
+	l := &Line{terminal: plain.Raw(c.ErrOrStderr()), phase: phase}
 	c.SetOut(erasingWriter{l, c.OutOrStdout()})
-	c.SetErr(erasingWriter{l, l.terminal})
+	c.SetErr(erasingWriter{l, c.ErrOrStderr()})
 	c.SetContext(context.WithValue(c.Context(), contextKey{}, l))
 	ctx, cancel := context.WithCancel(c.Context())
 	var drawing sync.WaitGroup
@@ -85,12 +87,12 @@ func start(c *cobra.Command, phase string, columns func() int) (stop func()) {
 	}
 }
 
-// SetPhase replaces the description of what the command is doing. The text must be ASCII.
+// SetPhase replaces the description of what the command is doing.
 func (l *Line) SetPhase(phase string) {
 	if l != nil {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		l.phase = phase
+		l.phase = plain.Line(phase)
 	}
 }
 
@@ -113,7 +115,7 @@ func (l *Line) draw(elapsed time.Duration, columns int) {
 	}
 	text += fmt.Sprintf(" (%v)", elapsed.Truncate(time.Second))
 	// A line that wraps could not be erased.
-	fmt.Fprint(l.terminal, eraseLine, text[:min(len(text), columns-1)])
+	fmt.Fprint(l.terminal, eraseLine, strings.ToValidUTF8(text[:min(len(text), columns-1)], ""))
 	l.visible = true
 }
 

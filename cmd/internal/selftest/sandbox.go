@@ -130,7 +130,7 @@ func (b *sandbox) copySecret(ctx context.Context, name string) error {
 		&corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: b.name, Name: name}, Type: s.Type, Data: s.Data}))
 }
 
-// warnings returns the newest warning events of the namespace, each on a line of its own.
+// warnings returns the newest warning events of the namespace, each after a semicolon.
 func (b *sandbox) warnings(ctx context.Context) string {
 	const listed = 5
 	events, err := b.api.CoreV1().Events(b.name).List(ctx, metav1.ListOptions{FieldSelector: "type=" + corev1.EventTypeWarning})
@@ -140,7 +140,7 @@ func (b *sandbox) warnings(ctx context.Context) string {
 	slices.SortFunc(events.Items, func(x, y corev1.Event) int { return x.CreationTimestamp.Compare(y.CreationTimestamp.Time) })
 	var text strings.Builder
 	for _, e := range events.Items[max(0, len(events.Items)-listed):] {
-		fmt.Fprintf(&text, "\n       event %s of %s: %s", e.Reason, e.InvolvedObject.Name, e.Message)
+		fmt.Fprintf(&text, "; event %s of %s: %s", e.Reason, e.InvolvedObject.Name, e.Message)
 	}
 	return text.String()
 }

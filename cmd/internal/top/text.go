@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/telemetry"
 )
@@ -19,16 +20,16 @@ const opsShown, directoriesShown = 4, 3
 func (r Report) String() string {
 	var b strings.Builder
 	for _, pod := range slices.Sorted(maps.Keys(r.Unanswered)) {
-		fmt.Fprintf(&b, "pod %s is not responding: %s\n", pod, r.Unanswered[pod])
+		plain.Fprintf(&b, "pod %s is not responding: %s\n", pod, r.Unanswered[pod])
 	}
 	for _, v := range r.Volumes {
 		v.write(&b)
 	}
 	if len(r.Slowest) > 0 {
-		fmt.Fprintf(&b, "\nslowest of the last %v:\n", slowestWindow)
+		plain.Fprintf(&b, "\nslowest of the last %v:\n", slowestWindow)
 	}
 	for _, q := range r.Slowest {
-		fmt.Fprintf(&b, "  %s\n", q.headline())
+		plain.Fprintf(&b, "  %s\n", q.headline())
 	}
 	return cmp.Or(b.String(), "no volume is open\n")
 }
@@ -38,33 +39,33 @@ func (v Volume) write(b *strings.Builder) {
 	if v.Claim != "" {
 		user = "claim " + v.Claim + ", " + user
 	}
-	fmt.Fprintf(b, "%s (%s)  %s\n", v.Volume, user, v.summary())
+	plain.Fprintf(b, "%s (%s)  %s\n", v.Volume, user, v.summary())
 	for _, f := range v.Findings {
-		fmt.Fprintf(b, "  ! %s\n", f.Text)
+		plain.Fprintf(b, "  ! %s\n", f.Text)
 	}
 	if f := v.InFlight; f.Requests > 0 {
-		fmt.Fprintf(b, "  in flight: %d, the oldest for %s: %s", f.Requests, Short(f.Oldest), f.OldestOp)
+		plain.Fprintf(b, "  in flight: %d, the oldest for %s: %s", f.Requests, Short(f.Oldest), f.OldestOp)
 		if f.OldestPID != 0 {
-			fmt.Fprintf(b, " of pid %d", f.OldestPID)
+			plain.Fprintf(b, " of pid %d", f.OldestPID)
 		}
 		b.WriteByte('\n')
 	}
 	for _, errno := range slices.Sorted(maps.Keys(v.Errors)) {
-		fmt.Fprintf(b, "  failed with %s: %d\n", errno, v.Errors[errno])
+		plain.Fprintf(b, "  failed with %s: %d\n", errno, v.Errors[errno])
 	}
 	for _, o := range v.Ops[:min(len(v.Ops), opsShown)] {
-		fmt.Fprintf(b, "  %-11s %8.1f/s  p50 %-7s p99 %-7s usual p99 %s\n",
+		plain.Fprintf(b, "  %-11s %8.1f/s  p50 %-7s p99 %-7s usual p99 %s\n",
 			o.Op, o.PerSecond, Short(o.P50), Short(o.P99), Short(o.UsualP99))
 	}
 	for _, d := range v.Directories[:min(len(v.Directories), directoriesShown)] {
-		fmt.Fprintf(b, "  directory %s: %.1f/s, p99 %s, read %s/s, written %s/s\n",
+		plain.Fprintf(b, "  directory %s: %.1f/s, p99 %s, read %s/s, written %s/s\n",
 			d.Directory, d.PerSecond, Short(d.P99), Bytes(d.Read), Bytes(d.Written))
 	}
 	for _, p := range v.Peers {
 		if p.Answers > 0 {
-			fmt.Fprintf(b, "  peer on %s: replicate p99 %s, its disk %s\n", p.Node, Short(p.P99), Short(p.DiskP99))
+			plain.Fprintf(b, "  peer on %s: replicate p99 %s, its disk %s\n", p.Node, Short(p.P99), Short(p.DiskP99))
 		} else if !v.idle() {
-			fmt.Fprintf(b, "  peer on %s: last response %s ago\n", p.Node, Short(p.Silent))
+			plain.Fprintf(b, "  peer on %s: last response %s ago\n", p.Node, Short(p.Silent))
 		}
 	}
 }
@@ -86,7 +87,7 @@ func (v Volume) summary() string {
 }
 
 // String formats the request and its child spans, one per line.
-func (q Request) String() string { return q.headline() + "\n" + tree(q.Children, "    ") }
+func (q Request) String() string { return plain.Line(q.headline()) + "\n" + tree(q.Children, "    ") }
 
 func (q Request) headline() string {
 	line := fmt.Sprintf("%s %s %s", q.Start.UTC().Format("15:04:05.000Z"), q.Volume, describe(&q.Span))
@@ -98,7 +99,7 @@ func (q Request) headline() string {
 
 func tree(spans []*telemetry.Span, indent string) (text string) {
 	for _, s := range spans {
-		text += indent + describe(s) + "\n" + tree(s.Children, indent+"  ")
+		text += indent + plain.Line(describe(s)) + "\n" + tree(s.Children, indent+"  ")
 	}
 	return text
 }

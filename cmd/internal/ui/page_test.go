@@ -23,7 +23,7 @@ import (
 
 var saveTo = flag.String("save", "", "write the pages into this directory, to look at them in a browser")
 
-const markup = `<img src=x>"&</a>`
+const markup = `<img src=x>"&</a>` + "\u202e"
 
 // pod implements ui.Sidecars with a real recorder. Each activity request first records another
 // fsync on every volume.
@@ -92,7 +92,7 @@ func get(t *testing.T, address string, code int, file string) string {
 	require.NoError(t, err)
 	require.Equal(t, code, answer.StatusCode, string(b))
 	// html/template emits ZgotmplZ in place of an unsafe value.
-	for _, never := range []string{"<img", "<script", "ZgotmplZ"} {
+	for _, never := range []string{"<img", "<script", "ZgotmplZ", "\u202e"} {
 		require.NotContains(t, string(b), never)
 	}
 	if *saveTo != "" {

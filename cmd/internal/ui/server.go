@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/cmd/internal/top"
+	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/sidecar/status"
 )
 
@@ -134,7 +135,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Referrer-Policy", "no-referrer")
 	w.Header().Set("Cache-Control", "no-store")
 	w.WriteHeader(code)
-	_, _ = b.WriteTo(w) // a write fails only if the client has disconnected
+	_, _ = b.WriteTo(plain.NewWriter(w)) // a write fails only if the client has disconnected
 }
 
 // SearchURL returns the URL of a Jaeger search for the fsyncs of a volume, or of all volumes if

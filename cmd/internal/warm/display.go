@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/term"
 
+	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/sidecar/status"
 )
 
@@ -26,6 +27,7 @@ type display struct {
 }
 
 func newDisplay(out io.Writer) *display {
+	out = plain.Raw(out) // the display shows only numbers
 	d := &display{out: out, began: time.Now()}
 	if f, ok := out.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
 		if d.columns, _, _ = term.GetSize(int(f.Fd())); d.columns <= 0 {

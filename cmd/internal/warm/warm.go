@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/sidecar/status"
 )
 
@@ -70,13 +71,13 @@ func Run(ctx context.Context, s Sidecars, r Request, out io.Writer) error {
 	last, what := lines.last, strings.TrimSpace(r.Volume+" "+r.Path)
 	switch {
 	case last.Finished:
-		_, err = fmt.Fprintf(out, "%s: %s\n", what, lines.display.summary(last))
+		_, err = plain.Fprintf(out, "%s: %s\n", what, lines.display.summary(last))
 		return err
 	case ctx.Err() != nil:
 		err = fmt.Errorf("%w after downloading %s, which stays on disk; run the command again to continue",
 			ErrStopped, status.FormatBytes(last.Downloaded))
 	case last.Error != "":
-		err = errors.New(last.Error)
+		err = errors.New(plain.Line(last.Error))
 	case lines.received || err == nil:
 		err = fmt.Errorf("lost the connection to pod %s: %w; run the command again to continue",
 			r.Pod, cmp.Or(err, io.ErrUnexpectedEOF))
