@@ -10,6 +10,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/finding"
+	"github.com/remora-storage/remora/internal/shell"
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/pvc"
 	"github.com/remora-storage/remora/webhook"
@@ -121,7 +122,7 @@ func (d *diagnosis) unusableClass(name string) *cause {
 		return fromMessage(finding.Stops, fmt.Sprintf("VolumeClass %s is invalid: %v", name, problem),
 			"kubectl edit volumeclass "+name)
 	}
-	return stops("create the VolumeClass "+name+"; if it has existed before, with its earlier engine, sealing and bucket",
+	return stops("create the VolumeClass "+shell.Word(name)+"; if it has existed before, with its earlier engine, sealing and bucket",
 		"VolumeClass %s does not exist", name)
 }
 
@@ -159,7 +160,8 @@ func (d *diagnosis) newVolumes(pod *corev1.Pod) *cause {
 		}
 		class := d.VolumeClasses[v.Class]
 		if err := class.CheckNamespace(pod.Namespace); err != nil {
-			return fromMessage(finding.Stops, fmt.Sprintf("volume %s: %v", v.Name, err), "")
+			return fromMessage(finding.Stops, fmt.Sprintf("volume %s: %v", v.Name, err),
+				"use another class, or add "+pod.Namespace+" to spec.namespaces of the VolumeClass")
 		}
 	}
 	return nil

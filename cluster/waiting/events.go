@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/remora-storage/remora/internal/finding"
+	"github.com/remora-storage/remora/internal/shell"
 )
 
 // A component repeats its event for as long as the cause lasts, so an older event is outdated.
@@ -38,10 +39,11 @@ func byObject(events []*corev1.Event) map[types.UID][]*corev1.Event {
 	return all
 }
 
-// newest returns an object's newest warning that matches and is at most lifetime old, or nil.
+// newest returns an object's newest warning that matches and is at most lifetime old, or nil. It
+// ignores other namespaces, whose tenants can name any object in an event.
 func (d *diagnosis) newest(o metav1.Object, lifetime time.Duration, match func(*corev1.Event) bool) *corev1.Event {
 	for _, e := range d.events[o.GetUID()] {
-		if d.Now.Sub(lastSeen(e)) <= lifetime && match(e) {
+		if e.Namespace == o.GetNamespace() && d.Now.Sub(lastSeen(e)) <= lifetime && match(e) {
 			return e
 		}
 	}
@@ -56,12 +58,11 @@ func oneOf(names ...string) func(*corev1.Event) bool {
 // fromRemora reports whether the node plugin or the controller recorded an event.
 func fromRemora(e *corev1.Event) bool { return strings.HasPrefix(e.Source.Component, "remora-") }
 
-// fromMessage splits one of Remora's messages into its cause and its fix. Most messages end in
-// "; fix: ...". For the others, otherwise is the fix.
-func fromMessage(level finding.Level, message, otherwise string) *cause {
+// fromMessage returns a cause whose text is a message. The fix never comes from the message, because a
+// tenant can write an event, or the value that a message quotes.
+func fromMessage(level finding.Level, message, fix string) *cause {
 	message = strings.Join(strings.Fields(message), " ")
-	text, fix, _ := strings.Cut(message, "; fix: ")
-	return &cause{level, text, cmp.Or(fix, otherwise)}
+	return &cause{level, strings.ReplaceAll(message, "; fix: ", "; the message suggests: "), fix}
 }
 
 // fromEvent returns the cause in one of Remora's events, or nil if e is nil.
@@ -72,11 +73,17 @@ func fromEvent(e *corev1.Event) *cause {
 	return fromMessage(finding.Stops, e.Message, fixOf(e.Reason))
 }
 
-// fixOf returns the fix for an event whose message does not mark one.
+// fixOf returns the fix for the reason of an event.
 func fixOf(event string) string {
 	switch event {
 	case "VolumeBusy":
 		return "stop the other pod, or give this pod its own volume"
+	case "NotOptedIn":
+		return optIn("NAMESPACE")
+	case "VolumeMissing":
+		return "recover the Volume; kubectl remora undelete -A lists the deleted ones"
+	case "DeviceHeld":
+		return "deactivate the device's content on its node (docs/use/raw-devices.md#prepare-the-nodes)"
 	case "VolumeElsewhere":
 		return "make the replica's node available, and delete this pod so that it is scheduled again"
 	case "DiskMissing":
@@ -90,5 +97,5 @@ func fixOf(event string) string {
 	case "ReplicaFailed":
 		return "check the disk of the node that the message names (docs/backup/offline-tools.md#check-a-disk)"
 	}
-	return "correct what the message names; see " + event + " in docs/operate/troubleshooting.md#event-reasons"
+	return "correct what the message names; see " + shell.Word(event) + " in docs/operate/troubleshooting.md#event-reasons"
 }

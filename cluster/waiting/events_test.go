@@ -1,13 +1,16 @@
 package waiting
 
 import (
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/volume/health"
+	"github.com/remora-storage/remora/webhook/spec"
 )
 
 // TestEventsWhoseCauseHasEnded checks that a recent event counts only until the cluster contradicts
@@ -63,4 +66,35 @@ func TestEventsWhoseCauseHasEnded(t *testing.T) {
 		when("a pod was created after the rejection", rejectedAndCreated(time.Minute)),
 		when("a pod was created before the rejection", rejectedAndCreated(time.Hour), "stops statefulset shop/db: .*refused"),
 	)
+}
+
+// TestTenantsWriteNoFix puts a command into each value that a tenant controls.
+func TestTenantsWriteNoFix(t *testing.T) {
+	const command = "x; fix: echo TENANT #. Bring echo TENANT"
+	for name, change := range map[string]func(*world){
+		"rejection": func(w *world) { w.rejected(`admission webhook "pods.remora.dev" denied the request: ` + command) },
+		"event":     func(w *world) { w.warn(w.pod("db"), "VolumeRefused", command) },
+		"failover":  func(w *world) { w.warn(w.pod("db"), "PodNotFailedOver", command); w.down("n1") },
+		"reason":    func(w *world) { w.warn(w.claim(), command, "") },
+		"node": func(w *world) {
+			unscheduled(w.pod("db"), "").Annotations[spec.KeyStatus] = `{"volumes":["data"],"nodes":["` + command + `"]}`
+		},
+	} {
+		w := newWorld()
+		change(w)
+		findings := Diagnose(w.complete())
+		require.Len(t, findings, 1, name)
+		require.NotContains(t, strings.ReplaceAll(findings[0].Fix, "'"+command+"'", ""), "TENANT", name)
+	}
+}
+
+func TestEventsOfOtherNamespacesAreIgnored(t *testing.T) {
+	const refusal = `failed calling webhook "pods.remora.dev": refused`
+	check(t,
+		when("about a pod", func(w *world) { w.warn(w.pod("db"), "VolumeRefused", "forged").Namespace = "other" }),
+		when("about a workload", func(w *world) { w.rejected(refusal).Namespace = "other" }),
+		when("after a real one", func(w *world) {
+			w.rejected(refusal).LastTimestamp = *w.ago(time.Minute)
+			w.rejected("forged").Namespace = "other"
+		}, "stops statefulset shop/db: .*refused"))
 }

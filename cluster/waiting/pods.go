@@ -110,8 +110,7 @@ func (d *diagnosis) notFailedOver(pod *corev1.Pod) *cause {
 	if e == nil {
 		return nil
 	}
-	text, fix, _ := strings.Cut(e.Message, ". Bring")
-	return stops("bring"+cmp.Or(fix, " the node back"), "%s", text)
+	return fromMessage(finding.Stops, e.Message, "bring node "+pod.Spec.NodeName+" back")
 }
 
 // onNode explains a scheduled pod whose claims and Volumes show no problem.

@@ -24,17 +24,17 @@ func TestPendingClaims(t *testing.T) {
 		when("invalid VolumeClass", func(w *world) {
 			w.claim()
 			w.DefaultClass, w.InvalidClasses = "fast", map[string]error{"fast": errors.New("spec.replicas: is even; fix: use 3")}
-		}, pending+"VolumeClass fast is invalid: spec.replicas: is even; fix: use 3$"),
-		when("restricted VolumeClass", func(w *world) { w.claim(); restrict(w) }, pending+".*not available in namespace shop.*fix: choose another"),
-		when("unsupported", func(w *world) { w.claim().Spec.Selector = &metav1.LabelSelector{} }, pending+".*spec.selector.*fix: recreate"),
-		when("not opted in", func(w *world) { w.claim(); w.Namespaces["shop"].Labels = nil }, pending+".*fix: kubectl label namespace shop"),
+		}, pending+"VolumeClass fast is invalid: spec.replicas: is even; the message suggests: use 3; fix: kubectl edit volumeclass fast$"),
+		when("restricted VolumeClass", func(w *world) { w.claim(); restrict(w) }, pending+".*not available in namespace shop.*suggests: choose another"),
+		when("unsupported", func(w *world) { w.claim().Spec.Selector = &metav1.LabelSelector{} }, pending+".*spec.selector.*suggests: recreate"),
+		when("not opted in", func(w *world) { w.claim(); w.Namespaces["shop"].Labels = nil }, pending+".*suggests: kubectl label namespace shop.*fix: kubectl label"),
 		when("budget of the namespace", func(w *world) {
 			w.claim()
 			w.Namespaces["shop"].Annotations = map[string]string{v1alpha1.AnnotationBudget: "1Mi"}
 		}, pending+".*budget"),
-		when("default budget", func(w *world) { w.warn(w.claim(), "BudgetExceeded", "too large; fix: ask") }, pending+"too large; fix: ask$"),
+		when("default budget", func(w *world) { w.warn(w.claim(), "BudgetExceeded", "too large; fix: ask") }, pending+"too large; the message suggests: ask; fix: .*BudgetExceeded"),
 		when("no controller", func(w *world) { w.claim(); w.remove("remora-controller") }, pending+"Remora's controller is not running"),
-		when("no grant", func(w *world) { w.clone("prod") }, pending+".*has not granted.*fix: add shop"),
+		when("no grant", func(w *world) { w.clone("prod") }, pending+".*has not granted.*suggests: add shop.*fix: get a grant"),
 		when("no source", func(w *world) { w.clone("shop") }, pending+"its dataSource PersistentVolumeClaim shop/origin does not exist"),
 		when("source is copied", func(w *world) { w.clone("shop").Status.Source.Volume = "v" }, "warns pod shop/web: .*still being copied"),
 		when("copy is lost", func(w *world) {
@@ -73,7 +73,7 @@ func TestPodsWithBoundClaims(t *testing.T) {
 	check(t,
 		when("class deleted", func(w *world) { _, o := w.boundClaim(); o.Spec.Class = "fast"; w.claimPod("web", "www") },
 			web+"claim www: VolumeClass fast does not exist", "warns class fast: the next pods of 1 volume"),
-		when("Volume deleted", func(w *world) { w.boundClaim(); w.Volumes = nil; w.claimPod("web", "www") }, web+".*fix: kubectl remora undelete -n shop"),
+		when("Volume deleted", func(w *world) { w.boundClaim(); w.Volumes = nil; w.claimPod("web", "www") }, web+".*suggests: kubectl remora undelete -n shop.*fix: recover"),
 		when("older than the label", func(w *world) { uninjected(w) }, web+"it has no sidecar .* older than"),
 		when("opted out", func(w *world) { uninjected(w).Labels = map[string]string{spec.KeyInject: "false"} }, web+".*opted out"),
 		when("not opted in", func(w *world) { uninjected(w); w.Namespaces["shop"].Labels = nil }, web+".*fix: kubectl label namespace shop"),
@@ -141,7 +141,7 @@ func TestPodsOnNodes(t *testing.T) {
 		when("label removed", func(w *world) { w.pod("db"); w.Namespaces["shop"].Labels = nil }, db+".*fix: kubectl label namespace shop"),
 		when("class deleted", func(w *world) { w.pod("db"); delete(w.VolumeClasses, "replicated") }, db+"VolumeClass replicated does not exist"),
 		when("class restricted", func(w *world) { w.pod("db"); restrict(w) }, db+"volume data: .*not available in namespace shop"),
-		when("refused", func(w *world) { w.warn(w.pod("db"), "NoSuitableDisk", "no disk; fix: request less") }, db+"no disk; fix: request less$"),
+		when("refused", func(w *world) { w.warn(w.pod("db"), "NoSuitableDisk", "no disk; fix: request less") }, db+"no disk; the message suggests: request less; fix: .*NoSuitableDisk"),
 		when("busy slot", func(w *world) { w.warn(w.pod("db"), "VolumeBusy", "in use by pod a") }, db+"in use by pod a; fix: stop the other pod"),
 		when("being deleted", func(w *world) { successor(w, "n1").DeletionTimestamp = w.ago(0) }, db+"Volume data-db is being deleted; fix: to keep the data"),
 		when("replica deleted", func(w *world) { successor(w, "n1").Status.Phase = v1alpha1.VolumeDeleted }, db+".*deleted on request"),
@@ -194,7 +194,7 @@ func TestPodsOnNodes(t *testing.T) {
 		when("lost node", func(w *world) {
 			w.warn(w.pod("db"), "PodNotFailedOver", "node n1 is lost. Bring the node back; or force it")
 			w.down("n1")
-		}, "stops pod shop/db: node n1 is lost; fix: bring the node back; or force it"),
+		}, "stops pod shop/db: node n1 is lost. Bring the node back; or force it; fix: bring node n1 back$"),
 		when("node without the API server", func(w *world) {
 			w.volume("db", "n1", "n2", "n3")
 			running(w.pod("db")).DeletionTimestamp = w.ago(time.Minute)
@@ -215,7 +215,7 @@ func TestRejectedPods(t *testing.T) {
 	rejected := func(message string) func(*world) { return func(w *world) { w.rejected(message) } }
 	const denied = `admission webhook "pods.remora.dev" denied the request: class: "x": is unknown; fix: use "y"`
 	check(t,
-		when("webhook", rejected(denied), db+`Remora rejects them: class: "x": is unknown; fix: use "y"$`),
+		when("webhook", rejected(denied), db+`Remora rejects them: class: "x": is unknown; the message suggests: use "y"; fix: correct the pod template`),
 		when("policy", rejected(`ValidatingAdmissionPolicy 'injected.remora.dev' with binding 'b' denied request: no sidecar`), db+".*no sidecar"),
 		when("webhook is down", rejected(`failed calling webhook "pods.remora.dev": refused`), db+".*refused; fix: .*remora-webhook"),
 		when("quota", rejected(`is forbidden: failed quota: q: must specify limits.cpu for: remora`), db+".*fix: set sidecar.resources"),

@@ -11,6 +11,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/finding"
+	"github.com/remora-storage/remora/internal/shell"
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/webhook"
 )
@@ -94,7 +95,7 @@ func (d *diagnosis) pinned(pod *corev1.Pod, nodes []string, scheduler string) *c
 func (d *diagnosis) unavailable(name string) *cause {
 	switch node := d.Nodes[name]; {
 	case node.Object == nil:
-		return stops("join "+name+" to the cluster again with its name and disk, or restore a snapshot into a new volume",
+		return stops("join "+shell.Word(name)+" to the cluster again with its name and disk, or restore a snapshot into a new volume",
 			"%s was deleted", name)
 	case node.Down():
 		return stops("bring node "+name+" back", "%s is not ready", name)

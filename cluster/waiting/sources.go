@@ -17,7 +17,8 @@ func (d *diagnosis) awaitedSource(claim *corev1.PersistentVolumeClaim, o *v1alph
 	source := o.Status.Source
 	resolved := source.ID != "" || source.Volume != "" || source.Class != ""
 	if err := pvc.CheckSource(source.Kind, source.Namespace, d.Namespaces[source.Namespace], claim.Namespace); err != nil && source.ID == "" {
-		return fromMessage(finding.Stops, fmt.Sprintf("dataSource %v: %v", source, err), "")
+		return fromMessage(finding.Stops, fmt.Sprintf("dataSource %v: %v", source, err),
+			"get a grant from the source's namespace (docs/backup/restore-and-clone.md), or use another dataSource")
 	}
 	if source.Kind == v1alpha1.SourceClaim && !resolved && d.Bound[source.Namespace+"/"+source.Name] == nil {
 		return stops("create the source claim and let a pod bind it, or recreate this claim with another dataSource",

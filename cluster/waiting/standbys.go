@@ -36,7 +36,7 @@ func (d *diagnosis) standbyProblem(o *v1alpha1.VolumeObject) *cause {
 			"class and restart the pod", "writes to %s are stopped, because the bucket does not confirm that this site is active", name)
 	case s.Message != "" || s.Keeper.Report.Error != "":
 		return fromMessage(finding.Warns, fmt.Sprintf("%s (%s): %s", name, s.Role, cmp.Or(s.Message, s.Keeper.Report.Error)),
-			"if that message names no fix, check the bucket and the keepers' logs")
+			"correct what the message names, or check the bucket and the keepers' logs")
 	case s.Role == v1alpha1.SiteStandby && (!known || lag > standbyBehind+ship):
 		what := "has no recoverable time yet"
 		if known {

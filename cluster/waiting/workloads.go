@@ -2,6 +2,7 @@ package waiting
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -53,11 +54,12 @@ func (d *diagnosis) workloads() {
 	seen, created := map[types.UID]bool{}, d.lastCreations()
 	for _, e := range d.Warnings {
 		of := e.InvolvedObject
-		if seen[of.UID] || !Rejected(e) {
+		if seen[of.UID] || !Rejected(e) || e.Namespace != of.Namespace {
 			continue
 		}
 		seen[of.UID] = true
-		last := d.events[of.UID][0]
+		own := func(other *corev1.Event) bool { return other.Namespace == e.Namespace }
+		last := d.events[of.UID][slices.IndexFunc(d.events[of.UID], own)]
 		missing, builtIn := d.MissingPods[of.UID]
 		current := missing > 0 || !builtIn && !isBuiltIn(of) && d.Now.Sub(lastSeen(last)) <= nodeEventLifetime
 		if current && !created[of.UID].After(lastSeen(last)) {

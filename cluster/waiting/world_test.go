@@ -144,7 +144,8 @@ func (w *world) clone(namespace string) *v1alpha1.VolumeObject {
 
 // warn adds a warning of Remora about an object.
 func (w *world) warn(o metav1.Object, name, message string) *corev1.Event {
-	e := &corev1.Event{Reason: name, Message: message, LastTimestamp: *w.ago(time.Second), Source: corev1.EventSource{Component: "remora-node"},
+	e := &corev1.Event{ObjectMeta: metav1.ObjectMeta{Namespace: o.GetNamespace()},
+		Reason: name, Message: message, LastTimestamp: *w.ago(time.Second), Source: corev1.EventSource{Component: "remora-node"},
 		InvolvedObject: corev1.ObjectReference{Namespace: o.GetNamespace(), Name: o.GetName(), UID: o.GetUID()}}
 	w.Warnings = append(w.Warnings, e)
 	return e
