@@ -20,8 +20,8 @@ func doctorCommand() *cobra.Command {
 
 With --bundle, the command also writes an archive for a bug report: objects, events, reports, Remora's
 logs and slow traces. It omits Secrets, keys, the environments, commands and logs of applications, and
-the names of files (docs/operate/troubleshooting.md#report-a-bug). With --namespace, it has only the pods, claims
-and volumes of that namespace, and Remora's own pods.`,
+the names of files (docs/operate/troubleshooting.md#report-a-bug). With --namespace, it has the objects and
+findings of that namespace and of the installation. The logs of Remora's own pods still name all volumes.`,
 		Example: "  kubectl remora doctor\n  kubectl remora doctor --bundle remora.tar.gz -n shop"}
 	bundle := c.Flags().String("bundle", "", "also write an archive for a bug report to `FILE`, such as remora.tar.gz")
 	output := c.Flags().StringP("output", "o", "text", "output `FORMAT`: text or json")

@@ -38,9 +38,11 @@ const (
 // Config names the sources of a bundle. Its functions are called concurrently.
 type Config struct {
 	Objects client.Reader
-	// Namespace restricts the namespaced objects and the sidecars, except Remora's own pods. Empty means
-	// all namespaces.
+	// Namespace restricts the objects and the sidecars to those of one tenant, and Remora's own. Empty
+	// means all namespaces.
 	Namespace string
+	// System is the namespace in which Remora is installed.
+	System string
 	// Reports maps a name to a function that returns the report, which must be encodable as JSON.
 	Reports map[string]func(context.Context) (any, error)
 	// Log returns the log of a container.

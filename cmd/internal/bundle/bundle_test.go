@@ -22,15 +22,18 @@ import (
 type objects struct {
 	client.Reader
 	all []object
+	// only is the one namespace in which the user may list pods. Empty means all.
+	only string
 }
 
 func (c objects) List(_ context.Context, into client.ObjectList, options ...client.ListOption) error {
-	list, after := into.(*unstructured.UnstructuredList), new(client.ListOptions).ApplyOptions(options).Continue
-	if list.GetKind() == "LimitRangeList" {
+	list, asked := into.(*unstructured.UnstructuredList), new(client.ListOptions).ApplyOptions(options)
+	if list.GetKind() == "LimitRangeList" || list.GetKind() == "PodList" && c.only != "" && asked.Namespace != c.only {
 		return errors.New("forbidden")
 	}
 	for _, o := range c.all {
-		if uid := string(o.GetUID()); o.GetKind()+"List" == list.GetKind() && uid > after {
+		if uid := string(o.GetUID()); o.GetKind()+"List" == list.GetKind() && uid > asked.Continue &&
+			(asked.Namespace == "" || asked.Namespace == o.GetNamespace()) {
 			list.Items = []object{*o.DeepCopy()}
 			list.SetContinue(uid)
 			break
@@ -40,13 +43,13 @@ func (c objects) List(_ context.Context, into client.ObjectList, options ...clie
 }
 
 // collect returns the files of a bundle of testdata/cluster.yaml.
-func collect(t *testing.T, namespace string) map[string]string {
+func collect(t *testing.T, namespace, only string) map[string]string {
 	text, err := os.ReadFile("testdata/cluster.yaml")
 	require.NoError(t, err)
-	var cluster objects
+	cluster := objects{only: only}
 	require.NoError(t, yaml.Unmarshal(text, &cluster.all))
 	var archive bytes.Buffer
-	missing, err := Write(t.Context(), &archive, Config{Objects: cluster, Namespace: namespace,
+	missing, err := Write(t.Context(), &archive, Config{Objects: cluster, Namespace: namespace, System: "remora-system",
 		Reports: map[string]func(context.Context) (any, error){"doctor": func(context.Context) (any, error) {
 			return []map[string]any{{"text": `Remora rejects them: "SECRET"`, "id": uint64(1<<63 + 1)}}, nil
 		}},
@@ -60,7 +63,9 @@ func collect(t *testing.T, namespace string) map[string]string {
 			return []byte(`{"mount": "/SECRET", "request": "` + path + `"}`), nil
 		}})
 	require.NoError(t, err)
-	require.Equal(t, []string{"objects/limitrange: forbidden"}, missing)
+	if only == "" {
+		require.Equal(t, []string{"objects/limitrange: forbidden"}, missing)
+	}
 
 	files := map[string]string{}
 	plain, err := gzip.NewReader(&archive)
@@ -78,7 +83,7 @@ func collect(t *testing.T, namespace string) map[string]string {
 }
 
 func TestBundleHasNoSecrets(t *testing.T) {
-	files := collect(t, "")
+	files := collect(t, "", "")
 	for name, content := range files {
 		require.NotContains(t, content, "SECRET", name)
 		require.NotContains(t, content, "\x1b", name)
@@ -103,9 +108,19 @@ func TestBundleHasNoSecrets(t *testing.T) {
 }
 
 func TestBundleOfOneNamespace(t *testing.T) {
-	files := collect(t, "other")
+	files := collect(t, "other", "")
 	require.NotContains(t, files, "pods/shop/db-0/remora.log")
-	require.NotContains(t, files["objects/pod.yaml"]+files["objects/event.yaml"]+files["objects/snapshot.yaml"], "shop")
+	for name, content := range files {
+		require.NotContains(t, content, "shop", name)
+	}
 	require.Contains(t, files, "pods/remora-system/webhook-1/webhook.log")
 	require.Contains(t, files["objects/event.yaml"], "probe of the webhook")
+}
+
+func TestBundleOfAUserWithOneNamespace(t *testing.T) {
+	files := collect(t, "shop", "shop")
+	require.Contains(t, files, "pods/shop/db-0/remora.log")
+	require.Contains(t, files["objects/persistentvolume.yaml"], "shop/pvc-1/1")
+	require.Contains(t, files["objects/namespace.yaml"], "shop")
+	require.Contains(t, files["missing.txt"], "objects/pod: forbidden")
 }

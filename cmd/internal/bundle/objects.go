@@ -22,10 +22,20 @@ type object = unstructured.Unstructured
 // kind is a kind of object in a bundle.
 type kind struct {
 	apiVersion, name string
+	scope            scope
 	// keep removes the fields that may be sensitive, and reports whether the object belongs in the
 	// bundle. Nil keeps every object.
 	keep func(*object) bool
 }
+
+// scope tells where a bundle of one namespace lists a kind.
+type scope int
+
+const (
+	cluster scope = iota // the kind has no namespace
+	tenant               // in that namespace
+	both                 // also in Remora's namespace
+)
 
 // selection is the result of reading the objects.
 type selection struct {
@@ -39,14 +49,18 @@ func (s *selection) kinds() []kind {
 	const storage, snapshots, admission = "storage.k8s.io/v1", "snapshot.storage.k8s.io/v1", "admissionregistration.k8s.io/v1"
 	remora := v1alpha1.Group + "/v1alpha1"
 	return []kind{
-		{remora, "Volume", nil}, {remora, "VolumeClass", nil}, {remora, "Snapshot", nil}, {remora, "SnapshotSchedule", nil},
-		{"v1", "Node", keepNode}, {"v1", "Namespace", nil}, {"v1", "ResourceQuota", nil}, {"v1", "LimitRange", nil},
-		{"v1", "PersistentVolumeClaim", nil}, {"v1", "PersistentVolume", keepPersistentVolume},
-		{storage, "StorageClass", keepStorageClass}, {storage, "CSIDriver", nil}, {storage, "CSINode", nil},
-		{snapshots, "VolumeSnapshot", keepVolumeSnapshot}, {"networking.k8s.io/v1", "NetworkPolicy", nil},
-		{admission, "MutatingWebhookConfiguration", keepWebhooks}, {admission, "ValidatingWebhookConfiguration", keepWebhooks},
-		{"apps/v1", "DaemonSet", keepWorkload}, {"apps/v1", "Deployment", keepWorkload},
-		{"v1", "Pod", s.keepPod}, {"v1", "Event", s.keepEvent},
+		{remora, "Volume", tenant, nil}, {remora, "VolumeClass", cluster, nil},
+		{remora, "Snapshot", tenant, nil}, {remora, "SnapshotSchedule", tenant, nil},
+		{"v1", "Node", cluster, keepNode}, {"v1", "Namespace", cluster, nil},
+		{"v1", "ResourceQuota", tenant, nil}, {"v1", "LimitRange", tenant, nil},
+		{"v1", "PersistentVolumeClaim", tenant, nil}, {"v1", "PersistentVolume", cluster, keepPersistentVolume},
+		{storage, "StorageClass", cluster, keepStorageClass},
+		{storage, "CSIDriver", cluster, nil}, {storage, "CSINode", cluster, nil},
+		{snapshots, "VolumeSnapshot", tenant, keepVolumeSnapshot}, {"networking.k8s.io/v1", "NetworkPolicy", tenant, nil},
+		{admission, "MutatingWebhookConfiguration", cluster, keepWebhooks},
+		{admission, "ValidatingWebhookConfiguration", cluster, keepWebhooks},
+		{"apps/v1", "DaemonSet", both, keepWorkload}, {"apps/v1", "Deployment", both, keepWorkload},
+		{"v1", "Pod", both, s.keepPod}, {"v1", "Event", both, s.keepEvent},
 	}
 }
 
@@ -56,18 +70,21 @@ func (b *bundle) readObjects(ctx context.Context) (map[string][]map[string]any, 
 	all := map[string][]map[string]any{}
 	for _, k := range s.kinds() {
 		name := strings.ToLower(k.name)
-		err := b.list(ctx, k, func(o *object) {
+		visit := func(o *object) {
 			own := isComponent(o.GetLabels()) || k.name == "Event" && s.ours[involved(o)]
-			if elsewhere := b.Namespace != "" && o.GetNamespace() != "" && o.GetNamespace() != b.Namespace; elsewhere && !own {
+			if of := tenantOf(k, o); b.Namespace != "" && of != "" && of != b.Namespace && (!own || of != b.System) {
 				return
 			}
 			if k.keep == nil || k.keep(o) {
 				all[name] = append(all[name], o.Object)
 				s.kept[o.GetUID()], s.ours[o.GetUID()], b.names[o.GetName()] = true, own, true
 			}
-		})
-		if err != nil && !(meta.IsNoMatchError(err) && k.name == "VolumeSnapshot") { // its CRD is optional
-			b.miss("objects/"+name, err)
+		}
+		for _, namespace := range b.namespaces(k) {
+			err := b.list(ctx, k, namespace, visit)
+			if err != nil && !(meta.IsNoMatchError(err) && k.name == "VolumeSnapshot") { // its CRD is optional
+				b.miss("objects/"+name, err)
+			}
 		}
 	}
 	for _, pod := range s.pods {
@@ -81,12 +98,34 @@ func (b *bundle) readObjects(ctx context.Context) (map[string][]map[string]any, 
 	return all, s.pods
 }
 
-func (b *bundle) list(ctx context.Context, k kind, visit func(*object)) error {
+// namespaces returns the namespaces in which to list a kind. The user may have no access to others.
+func (b *bundle) namespaces(k kind) []string {
+	switch {
+	case b.Namespace == "" || k.scope == cluster:
+		return []string{""}
+	case k.scope == both:
+		return slices.Compact([]string{b.Namespace, b.System})
+	}
+	return []string{b.Namespace}
+}
+
+// tenantOf returns the namespace that an object is about, or "".
+func tenantOf(k kind, o *object) string {
+	switch k.name {
+	case "Namespace":
+		return o.GetName()
+	case "PersistentVolume":
+		return field(o, "spec", "claimRef", "namespace")
+	}
+	return o.GetNamespace()
+}
+
+func (b *bundle) list(ctx context.Context, k kind, namespace string, visit func(*object)) error {
 	for next := ""; ; {
 		var page unstructured.UnstructuredList
 		page.SetAPIVersion(k.apiVersion)
 		page.SetKind(k.name + "List")
-		if err := b.Objects.List(ctx, &page, client.Limit(500), client.Continue(next)); err != nil {
+		if err := b.Objects.List(ctx, &page, client.InNamespace(namespace), client.Limit(500), client.Continue(next)); err != nil {
 			return err
 		}
 		for i := range page.Items {

@@ -13,8 +13,8 @@ const redacted = "[redacted]"
 var (
 	// foreignText matches the messages in which Remora repeats a command, a program's output or a file name
 	// without quoting it. Group 1 is kept.
-	foreignText = regexp.MustCompile(`(?s)(\bhook (?:before|after) |; affected: |\b(?:e2fsck|xfs_repair): exit status \d+: |` +
-		`\binvalid path ).*`)
+	foreignText = regexp.MustCompile(`(?s)(\bhook (?:before|after) |; affected: |` +
+		`\b(?:e2fsck|xfs_repair): (?:exit status \d+|signal: [^:]+): |\binvalid path ).*`)
 	quoted      = regexp.MustCompile(`(?s)"(?:[^"\\]|\\.)*"`)
 	urlUser     = regexp.MustCompile(`(://)\S*@`)
 	urlQuery    = regexp.MustCompile(`(://[^\s?"]*\?)[^\s"]*`)

@@ -23,6 +23,7 @@ func leaks() map[string]string {
 		`volume "data": subPath: "SECRET": is invalid`:                                          `volume "data": subPath`,
 		`the value "SECRET was cut off`:                                                         "the value",
 		`e2fsck: exit status 4: [Entry 'SECRET' in /SECRET (12) has an invalid inode`:           "exit status 4",
+		`e2fsck: signal: killed: Entry 'SECRET' in /SECRET (12)`:                                "signal: killed",
 		`bucket https://user:SECRET/x@s3.example/b is unavailable`:                              "s3.example/b is unavailable",
 		`GET https://s3.example/b?sig=SECRET: timeout`:                                          "https://s3.example/b",
 		fmt.Sprintf("%v %q: /SECRET is a symbolic link", cold.ErrBadPath, "/SECRET/x"):          "invalid path",

@@ -59,7 +59,11 @@
   metadata: {uid: v1, name: share, annotations: {remora.dev/migration: '{SECRET}'}}
   spec: {mountOptions: [password=SECRET], csi: {driver: smb.example, volumeHandle: SECRET, volumeAttributes: {a: SECRET}}}
 - {apiVersion: v1, kind: PersistentVolume, metadata: {uid: v2, name: local}, spec: {local: {path: /SECRET}}, status: {message: SECRET}}
-- {apiVersion: v1, kind: PersistentVolume, metadata: {uid: v3, name: pvc-1}, spec: {csi: {driver: csi.remora.dev, volumeHandle: shop/pvc-1/1}}}
+- apiVersion: v1
+  kind: PersistentVolume
+  metadata: {uid: v3, name: pvc-1}
+  spec: {claimRef: {namespace: shop}, csi: {driver: csi.remora.dev, volumeHandle: shop/pvc-1/1}}
+- {apiVersion: v1, kind: Namespace, metadata: {uid: n1, name: shop}}
 - {apiVersion: storage.k8s.io/v1, kind: StorageClass, metadata: {uid: c, name: smb}, parameters: {key: SECRET}, mountOptions: [SECRET]}
 - apiVersion: remora.dev/v1alpha1
   kind: VolumeClass
