@@ -4,7 +4,8 @@
 # The claims are not changed, neither in volumeClaimTemplates nor on disk. The Remora volume has a
 # different name, and an init container copies the claim's data into it. The copy runs once per pod,
 # after the old pod has stopped and before PostgreSQL starts. An interrupted copy starts over. If the
-# volume already contains other data, the init container fails without overwriting anything.
+# volume already contains other data, the init container fails without overwriting anything. It
+# also fails if the claim has changed since the copy, as after a rollback.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -34,8 +35,13 @@ spec:
             - -c
             - |
               set -e
-              [ ! -e /new/.taken-along ] || exit 0 # already copied
               cd /old
+              state=$(find . -path ./lost+found -prune -o ! -type d -exec stat -c '%n %s %Y' {} + | LC_ALL=C sort | md5sum)
+              if [ -s /new/.taken-along ] && [ "$(cat /new/.taken-along)" != "$state" ]; then
+                echo "the claim has changed since it was copied: start over, or remove this container to keep the copy"
+                exit 1
+              fi
+              [ ! -e /new/.taken-along ] || exit 0 # already copied
               set --
               for f in * .[!.]* ..?*; do
                 case $f in lost+found | .taken-along | .taking-along) continue ;; esac
@@ -49,7 +55,7 @@ spec:
                 [ -e .taking-along ] || { echo "$f already exists and is not from an earlier copy; nothing was overwritten"; exit 1; }
                 rm -rf -- "$f" # left over from an interrupted copy
               done
-              touch .taking-along
+              echo "$state" >.taking-along
               cd /old
               need=$(du -skc -- "$@" | tail -n 1 | cut -f 1)
               free=$(df -Pk /new | tail -n 1 | tr -s ' ' | cut -d ' ' -f 4)

@@ -65,6 +65,11 @@ func TestMigrationScript(t *testing.T) {
 			version, err := os.ReadFile(filepath.Join(fresh, "PG_VERSION"))
 			require.NoError(t, err)
 			require.Equal(t, "16\n", string(version), "a second run must not overwrite newer data")
+
+			write(t, old, "base/1", "written after a rollback")
+			out, err = run()
+			require.Error(t, err, "the application would start on an outdated copy")
+			require.Contains(t, out, "has changed since it was copied")
 		})
 	}
 }
