@@ -84,12 +84,13 @@ func ForPods(endpoint string, variables []string) ([]string, error) {
 }
 
 // InheritedByPods returns the variables of this process that sidecars support, as NAME=VALUE, except
-// for the trace endpoint and the names in explicit. Unlike ForPods, it accepts invalid values, which
-// sidecars log and ignore. The error lists the files that it could not read and has left out.
+// for the trace endpoint, the names in explicit, and credentials, which every tenant could read in its
+// pods. Unlike ForPods, it accepts invalid values, which sidecars log and ignore. The error lists the
+// files that it could not read and has left out.
 func InheritedByPods(getenv func(string) string, explicit []string) ([]string, error) {
 	var env []string
 	var errs []error
-	for _, name := range forPods() {
+	for _, name := range slices.DeleteFunc(forPods(), isCredential) {
 		value := getenv(name)
 		if value == "" || slices.ContainsFunc(explicit, func(v string) bool { return strings.HasPrefix(v, name+"=") }) {
 			continue
@@ -116,6 +117,10 @@ func inlineFile(name, value string) (string, error) {
 // endpoint is a separate setting.
 func forPods() []string {
 	return slices.DeleteFunc(Variables(), isTraceEndpoint)
+}
+
+func isCredential(name string) bool {
+	return strings.HasSuffix(name, "_HEADERS") || strings.Contains(name, "_CLIENT_")
 }
 
 func isTraceEndpoint(name string) bool {
