@@ -105,6 +105,9 @@ func (m *Migration) boundClaim(ctx context.Context) (*corev1.PersistentVolumeCla
 	switch {
 	case err != nil:
 		return nil, nil, err
+	case c.Status.Phase == corev1.ClaimLost: // its data may be recoverable
+		return nil, nil, fmt.Errorf("claim %s has lost its PersistentVolume %s; fix: restore that volume or its claimRef",
+			m.Claim, c.Spec.VolumeName)
 	case pv == nil || c.Status.Phase != corev1.ClaimBound || pv.Spec.ClaimRef == nil || pv.Spec.ClaimRef.UID != c.UID:
 		return nil, nil, fmt.Errorf("claim %s is not bound, so it has no data to migrate; fix: recreate it with the new "+
 			"storageClassName", m.Claim)

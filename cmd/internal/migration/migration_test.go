@@ -198,6 +198,7 @@ func TestRefusals(t *testing.T) {
 		"ReadOnlyMany":                         {mode(corev1.ReadOnlyMany), toRemora()},
 		"finalizer example.com/x":              {change(func(c *corev1.PersistentVolumeClaim) { c.Finalizers = []string{"example.com/x"} }), toRemora()},
 		"is not bound":                         {change(func(c *corev1.PersistentVolumeClaim) { c.Status.Phase = corev1.ClaimPending }), toRemora()},
+		"has lost its PersistentVolume":        {change(func(c *corev1.PersistentVolumeClaim) { c.Status.Phase = corev1.ClaimLost }), toRemora()},
 		"you may not update persistentvolumes": {func(w *world) { w.denied = "persistentvolumes" }, toRemora()},
 		"enforce=baseline":                     {func(w *world) { w.rejection = errors.New("violates PodSecurity") }, toRemora()},
 		"exceeded quota; fix":                  {func(w *world) { w.rejection = errors.New("exceeded quota") }, toRemora()},
