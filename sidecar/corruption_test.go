@@ -391,6 +391,7 @@ func TestTwoProcesses(t *testing.T) {
 	p.put(v, "file", newSize, 1)
 	_, err = v.group.Recover(t.Context()) // only waits until all records are applied
 	require.NoError(t, err)
+	require.NoError(t, v.group.Checkpoint(t.Context())) // leaves the first process nothing to write
 	before := takeImage(t, filepath.Join(p.dir, "disks"))
 	_, endSecond, err := p.serve(time.Now)
 	endSecond()

@@ -25,7 +25,7 @@ func (d *Disk) commitOnce(groups []*Group) {
 	start := telemetry.Now()
 	lsn, err := d.Sync()
 	end := telemetry.Now()
-	d.observeSync(start, end)
+	d.observeSync(lsn, start, end)
 	reportSync(due, lsn, start, end, err)
 }
 
@@ -39,8 +39,9 @@ func propose(groups []*Group) (due []*Group) {
 	return due
 }
 
-// observeSync records the duration of a commit's sync.
-func (d *Disk) observeSync(start, end int64) {
+// observeSync records a commit's sync and its duration.
+func (d *Disk) observeSync(lsn journal.LSN, start, end int64) {
+	d.noteCommit(lsn)
 	d.syncSpeed.observe(start, end)
 	d.load.Synced(time.Duration(end - start))
 	if d.cfg.OnSync != nil {

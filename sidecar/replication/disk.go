@@ -99,6 +99,8 @@ type Disk struct {
 	overlap    overlap
 	load       *diskload.Disk // nil with Config.Manual
 	prepare    chan struct{}  // wakes prepareSegments
+	committed  chan struct{}  // wakes markWhenIdle
+	lastCommit atomic.Uint64  // journal position up to which the latest commit has synced
 	armed      atomic.Bool    // a background commit is scheduled
 	kick       chan struct{}  // schedules a background commit
 	now        chan struct{}  // starts the scheduled commit without delay
@@ -114,6 +116,7 @@ func OpenDisk(cfg Config, dir *diskdir.Dir) (*Disk, error) {
 	d.fs = failstop.New(cfg.FS)
 	if !cfg.Manual {
 		d.load, d.prepare = diskload.New(), make(chan struct{}, 1)
+		d.committed = make(chan struct{}, 1)
 		d.overlap.next, d.overlap.starting = make(chan struct{}, 1), make(chan struct{}, 1)
 	}
 	var err error
@@ -129,6 +132,7 @@ func OpenDisk(cfg Config, dir *diskdir.Dir) (*Disk, error) {
 	if !d.cfg.Manual {
 		d.wg.Go(d.background)
 		d.wg.Go(d.prepareSegments)
+		d.wg.Go(d.markWhenIdle)
 		for range maxOverlapped {
 			d.wg.Go(d.runOverlapped)
 		}

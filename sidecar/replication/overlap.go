@@ -191,7 +191,7 @@ func (d *Disk) finishOverlapped(c overlappedCommit) {
 	}
 	d.mu.Unlock()
 	if !c.batch.Empty() { // otherwise, this commit has only waited for the rest of another one
-		d.observeSync(c.start, end)
+		d.observeSync(lsn, c.start, end)
 	}
 	reportSync(c.due, lsn, c.start, end, c.err)
 }

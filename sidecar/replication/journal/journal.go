@@ -133,6 +133,7 @@ func (o *Options) isWhole(f vfs.FileInfo) bool { return f.Size() == o.SegmentByt
 //
 // Corruption in the last batch, which no later sync mark covers, is indistinguishable from a torn
 // tail. If commits overlap (overlap.go), that applies to all batches that were in flight together.
+// The caller keeps that state short by appending a frame when commits pause.
 // The journal also cannot detect that its last segment files were deleted. The replica's
 // superblock and store may detect both.
 type Journal struct {

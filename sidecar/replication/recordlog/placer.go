@@ -1,6 +1,7 @@
 package recordlog
 
 import (
+	"errors"
 	"maps"
 	"sync"
 	"sync/atomic"
@@ -174,6 +175,25 @@ func (l *Log) writeSyncMark() error {
 		return err
 	}
 	return l.syncHardState(commit)
+}
+
+// MarkSynced is like writeSyncMark, for a caller that may run at any time and must not wait for disk
+// space. It reports whether the mark is durable.
+func (l *Log) MarkSynced() bool {
+	l.mu.Lock()
+	ready := l.core != nil && !l.replica.Stopped() && !l.replica.ReplacingState() && l.writer.noSpace == nil
+	var err error
+	if ready {
+		_, err = l.cfg.Journal.AppendHardState(l.replica.Group, l.replica.ID, journal.HardState(l.core.Hard()))
+	}
+	l.mu.Unlock()
+	if ready && err == nil {
+		_, err = l.cfg.Disk.Sync()
+	}
+	if err != nil && !errors.Is(err, journal.ErrNoSpace) {
+		_ = l.Fail(err)
+	}
+	return ready && err == nil
 }
 
 // appendHardState appends the current HardState to the journal. It acquires the log's lock, so that
