@@ -38,9 +38,10 @@ func TestColdFiles(t *testing.T) {
 	t.Cleanup(server.Close)
 	t.Setenv("AWS_ACCESS_KEY_ID", "access")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
-	class := "---\n{apiVersion: remora.dev/v1alpha1, kind: VolumeClass, metadata: {name: default}, " +
-		"spec: {evictAbove: 16Mi}}\n"
-	dev := programs.Start(t, filepath.Join(tempDir(t), "dev"), encrypted+class,
+	class := "        data.remora.dev/class: cold\n" +
+		"---\n{apiVersion: remora.dev/v1alpha1, kind: VolumeClass, metadata: {name: cold}, " +
+		"spec: {replicas: 1, evictAbove: 16Mi}}\n"
+	dev := programs.Start(t, filepath.Join(tempDir(t), "dev"), annotated+class,
 		"--bucket="+server.URL+"/volumes")
 	i := &instance{t: t, dir: dev.Dir, mount: dev.Mount("db-0"), out: dev.Out, supervised: dev}
 	run(t, "sh", "-ec", "cd "+i.mount+"; touch kept; setfattr -n user.remora.keep kept; "+

@@ -18,13 +18,18 @@ const startLimit = supervisor.StartLimit
 const annotated = `
 apiVersion: remora.dev/v1alpha1
 kind: VolumeClass
+metadata: {name: single}
+spec: {replicas: 1}
+---
+apiVersion: remora.dev/v1alpha1
+kind: VolumeClass
 metadata: {name: unsealed}
-spec: {sealing: "off"}
+spec: {replicas: 1, sealing: "off"}
 ---
 apiVersion: remora.dev/v1alpha1
 kind: VolumeClass
 metadata: {name: serial}
-spec: {directIO: serial}
+spec: {replicas: 1, directIO: serial}
 ---
 apiVersion: remora.dev/v1alpha1
 kind: VolumeClass
@@ -53,7 +58,7 @@ spec:
 
 // These manifests give the pod db-0 a volume of each kind.
 const (
-	encrypted   = annotated + "        data.remora.dev/class: default\n"
+	encrypted   = annotated + "        data.remora.dev/class: single\n"
 	unencrypted = annotated + "        data.remora.dev/class: unsealed\n"
 	serial      = annotated + "        data.remora.dev/class: serial\n"
 	pipelined   = annotated + "        data.remora.dev/class: pipelined\n"

@@ -13,7 +13,7 @@ import (
 
 // The block volumes have one replica. An emulated CPU encrypts too slowly to replicate what mkfs
 // writes within the peers' timeouts.
-const exchangeManifest = `
+const exchangeManifest = singleClass + `
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: {name: db}
@@ -25,11 +25,11 @@ spec:
         fuse.remora.dev/size: 64Mi
         ext4.remora.dev/size: 64Mi
         ext4.remora.dev/mode: block
-        ext4.remora.dev/class: default
+        ext4.remora.dev/class: single
         xfs.remora.dev/size: 300Mi
         xfs.remora.dev/mode: block
         xfs.remora.dev/fs: xfs
-        xfs.remora.dev/class: default
+        xfs.remora.dev/class: single
     spec:
       containers:
       - name: app

@@ -17,14 +17,22 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-const manifest = `
+// singleClass defines the VolumeClass single.
+const singleClass = `
+apiVersion: remora.dev/v1alpha1
+kind: VolumeClass
+metadata: {name: single}
+spec: {replicas: 1}
+---`
+
+const manifest = singleClass + `
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: {name: db}
 spec:
   template:
     metadata:
-      annotations: {remora.dev/volumes: data, data.remora.dev/size: 128Mi, data.remora.dev/class: default}
+      annotations: {remora.dev/volumes: data, data.remora.dev/size: 128Mi, data.remora.dev/class: single}
     spec:
       containers:
       - {name: app, image: app, volumeMounts: [{name: data, mountPath: /data}]}
