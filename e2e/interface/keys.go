@@ -11,10 +11,8 @@ import (
 const optionalSuffix = ", or missing"
 
 // keys lists the JSON keys of every top-level struct with JSON tags, including the keys of the
-// structs nested in it. Nested structs are identified by key path, so their Go names may change. If
-// nested is set, nested structs are also listed under their own names, because a released top-level
-// type may have become part of a new type.
-func (s *source) keys(l list, nested bool) {
+// structs nested in it. Nested structs are identified by key path, so their Go names may change.
+func (s *source) keys(l list) {
 	inner := map[ast.Expr]bool{}
 	for _, p := range s.packages {
 		for _, t := range p.types {
@@ -25,7 +23,7 @@ func (s *source) keys(l list, nested bool) {
 	}
 	for _, p := range s.packages {
 		for name, t := range p.types {
-			if st, ok := t.expr.(*ast.StructType); ok && tagged(st) && (nested || !inner[t.expr]) {
+			if st, ok := t.expr.(*ast.StructType); ok && tagged(st) && !inner[t.expr] {
 				s.shape(shape{p: p, file: t.file, path: "json " + p.dir + "." + name + " ", into: l}, t.expr)
 			}
 		}

@@ -6,13 +6,10 @@
 //   - JSON keys, metrics, sockets and HTTP routes
 //   - exported Go names of the public packages (see isPublic)
 //
-// To record a release:
+// hack/docgen checks the references in docs against that list. To see what has changed since a release,
+// compare the output for two source trees:
 //
-//	go run ./e2e/interface [DIR] > e2e/interface/released/COMMIT.txt
-//
-// DIR has the source of any commit (git archive): its programs are built and run, and its source is
-// parsed. A test compares every file in released/ with the working tree. New names pass. The test
-// does not cover the behavior behind a name.
+//	go run ./e2e/interface [DIR]
 package main
 
 import (
@@ -28,7 +25,7 @@ func main() {
 	if len(os.Args) > 1 {
 		dir = os.Args[1]
 	}
-	l, err := of(dir, false)
+	l, err := of(dir)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "interface:", err)
 		os.Exit(1)
@@ -39,14 +36,14 @@ func main() {
 // list maps each name in the interface to its meaning, such as a type or a default value.
 type list map[string]string
 
-// of returns the interface of the source tree in dir. See source.keys for nested.
-func of(dir string, nested bool) (list, error) {
+// of returns the interface of the source tree in dir.
+func of(dir string) (list, error) {
 	l := list{}
 	s, err := read(dir)
 	if err != nil {
 		return nil, err
 	}
-	s.keys(l, nested)
+	s.keys(l)
 	s.reasons(l)
 	s.exports(l)
 	s.metrics(l)
@@ -64,40 +61,4 @@ func (l list) String() string {
 		fmt.Fprintf(&b, "%s = %s\n", name, l[name])
 	}
 	return b.String()
-}
-
-func parse(text string) (list, error) {
-	l := list{}
-	for line := range strings.Lines(text) {
-		name, meaning, ok := strings.Cut(strings.TrimSuffix(line, "\n"), " = ")
-		if !ok {
-			return nil, fmt.Errorf("invalid line %q: want NAME = MEANING", line)
-		}
-		l[name] = meaning
-	}
-	return l, nil
-}
-
-// broken describes each entry of the released list l that is missing or incompatible in now.
-func (l list) broken(now list) (found []string) {
-	for _, name := range slices.Sorted(maps.Keys(l)) {
-		was := l[name]
-		switch is, ok := now[name]; {
-		case !ok:
-			found = append(found, fmt.Sprintf("%s is gone (it was %s)", name, was))
-		case !compatible(was, is):
-			found = append(found, fmt.Sprintf("%s was %s, and is %s", name, was, is))
-		}
-	}
-	return found
-}
-
-// compatible reports whether the meaning of a name still includes its released meaning.
-func compatible(was, is string) bool {
-	if strings.HasPrefix(was, "name=") { // a sidecar's --volume argument, which may gain settings
-		settings := strings.Split(is, ",")
-		return !slices.ContainsFunc(strings.Split(was, ","), func(s string) bool { return !slices.Contains(settings, s) })
-	}
-	// An optional JSON key may become a key that is always present.
-	return is == was || is == strings.TrimSuffix(was, optionalSuffix)
 }
