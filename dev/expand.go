@@ -67,7 +67,7 @@ func expand(workloads []webhook.Workload, nodes int, placed *podPlacement, log *
 		nodes = max(count, voters)
 	case nodes < voters && len(placed.Nodes) < voters:
 		return nil, fmt.Errorf("--nodes %d: a volume with %d replicas needs %d nodes; use --nodes %d, omit the flag, "+
-			"or give the volumes a single-replica class (NAME.remora.dev/class: default)",
+			"or give the volumes a VolumeClass with replicas: 1",
 			nodes, voters, voters, voters)
 	}
 	placed.grow(nodes)

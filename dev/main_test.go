@@ -20,7 +20,9 @@ import (
 	"github.com/remora-storage/remora/sidecar/session/holder"
 	"github.com/remora-storage/remora/sidecar/session/holder/holdertest"
 	"github.com/remora-storage/remora/sidecar/status"
+	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/webhook"
+	"github.com/remora-storage/remora/webhook/spec"
 )
 
 // TestMain lets the test binary also act as the supervisor ("supervisor DIR READY-FILE MANIFEST
@@ -61,7 +63,7 @@ func supervise(dir, ready, manifest, budget string) error {
 		stop()
 	}()
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
-	injected, err := webhook.Inject([]webhook.File{{Name: "test", Data: []byte(manifest)}}, webhook.Options{Mode: webhook.Dev})
+	injected, err := webhook.Inject([]webhook.File{{Name: "test", Data: []byte(manifest)}}, testOptions())
 	if err != nil {
 		return err
 	}
@@ -146,4 +148,10 @@ func serveHTTP(socket string, pod status.Pod) error {
 	mux.HandleFunc("/status", func(w http.ResponseWriter, _ *http.Request) { _ = json.NewEncoder(w).Encode(pod) })
 	go func() { _ = http.Serve(l, mux) }()
 	return nil
+}
+
+// testOptions injects for dev mode, with a class "single" that has one replica.
+func testOptions() webhook.Options {
+	single, _ := spec.NewClass("single", v1alpha1.VolumeClassSpec{Replicas: new(1)})
+	return webhook.Options{Mode: webhook.Dev, Classes: spec.Classes{single.Name: single}}
 }

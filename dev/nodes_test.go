@@ -19,7 +19,7 @@ import (
 )
 
 func replicated(name, namespace string, replicas int) string {
-	return strings.Replace(set(name, namespace, replicas), "class: default", "class: replicated", 1)
+	return strings.Replace(set(name, namespace, replicas), "class: single", "class: replicated", 1)
 }
 
 func (r *running) object(namespace, name string) v1alpha1.Volume {
@@ -217,7 +217,7 @@ func TestReplacementWaitsForDelay(t *testing.T) {
 }
 
 func workloads(t *testing.T, manifest string) []webhook.Workload {
-	injected, err := webhook.Inject([]webhook.File{{Name: "test", Data: []byte(manifest)}}, webhook.Options{Mode: webhook.Dev})
+	injected, err := webhook.Inject([]webhook.File{{Name: "test", Data: []byte(manifest)}}, testOptions())
 	require.NoError(t, err)
 	return injected.Workloads
 }

@@ -37,7 +37,7 @@ spec:
       annotations:
         remora.dev/volumes: data
         data.remora.dev/size: 1Gi
-        data.remora.dev/class: default
+        data.remora.dev/class: single
     spec:
       containers:
       - name: app

@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/e2e/supervisor"
 	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/tiering/bucket/faulty"
 )
@@ -56,7 +57,7 @@ func (i *instance) shellOutput(script string) string {
 }
 
 func (i *instance) setManifest(manifest string) {
-	require.NoError(i.t, os.WriteFile(i.dir+".yaml", []byte(manifest), 0o644))
+	require.NoError(i.t, os.WriteFile(i.dir+".yaml", []byte(supervisor.WithDefaultClass(manifest)), 0o644))
 }
 
 func (i *instance) waitForLog(text string) {

@@ -20,6 +20,7 @@ apiVersion: remora.dev/v1alpha1
 kind: VolumeClass
 metadata: {name: default}
 spec:
+  replicas: 1
   sealing: "off"
   snapshots: {schedule: "@every 2s", retention: {last: 1}}
 `, groupBucket(t))

@@ -33,7 +33,11 @@ func bucketOf(t *testing.T, objects http.Handler) string {
 	return "--bucket=" + server.URL + "/volumes"
 }
 
+// withClass returns a StatefulSet and its class, which has one replica unless spec sets the number.
 func withClass(spec string) string {
+	if !strings.Contains(spec, "replicas") {
+		spec = "{replicas: 1, " + spec[1:]
+	}
 	return statefulSet(1, "20Gi") +
 		"---\napiVersion: remora.dev/v1alpha1\nkind: VolumeClass\nmetadata: {name: default}\nspec: " + spec + "\n"
 }

@@ -152,6 +152,7 @@ apiVersion: remora.dev/v1alpha1
 kind: VolumeClass
 metadata: {name: default}
 spec:
+  replicas: 1
   snapshots: {keep: 1}
   bucket:
     recoveryKey: ` + string(public)

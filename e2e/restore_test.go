@@ -119,7 +119,7 @@ func TestUnfinishedFromBlocksItsPod(t *testing.T) {
 	f := newRestoreFixture(t)
 	const from = "from: data-db-0@1"
 	f.packLost.Store(true)
-	const full = "---\napiVersion: remora.dev/v1alpha1\nkind: VolumeClass\nmetadata: {name: default}\nspec: {restore: full}\n"
+	const full = "---\napiVersion: remora.dev/v1alpha1\nkind: VolumeClass\nmetadata: {name: default}\nspec: {replicas: 1, restore: full}\n"
 	for _, name := range []string{"lossy", "aborted"} {
 		f.sidecarFails(name+"-0", f.workload(name, from)+full, f.bucket, "data.remora.dev/accept-data-loss")
 		require.Contains(t, f.refusal(f.workload(name)), `data.remora.dev/from: "data-db-0@1"`)

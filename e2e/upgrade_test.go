@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/e2e/supervisor"
 )
 
 // upgrade prepares a `remora dev upgrade` command.
@@ -89,7 +91,7 @@ func TestGrowth(t *testing.T) {
 	i := startOne(t)
 	mount, manifest := i.mount("db-0"), i.dir+".yaml"
 	size := func(want string) {
-		require.NoError(t, os.WriteFile(manifest, []byte(statefulSet(1, want)), 0o644))
+		require.NoError(t, os.WriteFile(manifest, []byte(supervisor.WithDefaultClass(statefulSet(1, want))), 0o644))
 	}
 	df := func(want int) {
 		t.Helper()

@@ -51,7 +51,7 @@ func readClass(root *yaml.Node) (spec.Class, []spec.Problem) {
 	r.fields("spec.sidecar.", sidecar, sidecarFields)
 	snapshots := r.snapshotPolicy(r.mapping("spec.snapshots", s))
 	v := v1alpha1.VolumeClassSpec{
-		Replicas:     r.integer("spec.replicas", s, "1, 3, 5", "use 1"),
+		Replicas:     r.integer("spec.replicas", s, "1, 3, 5", "use 3, without quotes"),
 		Witness:      r.flag("spec.witness", s),
 		Durability:   v1alpha1.Durability(r.text("spec.durability", s)),
 		DirectIO:     v1alpha1.DirectIO(r.text("spec.directIO", s)),

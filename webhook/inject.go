@@ -72,7 +72,7 @@ type Result struct {
 // has type Errors and lists every problem in every document, and the Result is then empty. The
 // input data is not modified, but the Result may share memory with it.
 func Inject(files []File, o Options) (Result, error) {
-	in := injector{options: o, classes: spec.BuiltIn(), result: Result{Files: slices.Clone(files)}, claimObjects: map[string]*yaml.Node{}, usersOfClaim: map[string][]object{}}
+	in := injector{options: o, classes: spec.Classes{}, result: Result{Files: slices.Clone(files)}, claimObjects: map[string]*yaml.Node{}, usersOfClaim: map[string][]object{}}
 	in.storageClasses = map[string]storagev1.StorageClass{shippedStorageClass: {Provisioner: pvc.Driver},
 		shippedSharedClass: {Provisioner: pvc.Driver, Parameters: map[string]string{spec.ParameterSharing: spec.SharingCluster}}}
 	_, in.hasDefault = o.Classes[spec.DefaultClass]
@@ -84,6 +84,7 @@ func Inject(files []File, o Options) (Result, error) {
 		in.readStorageClasses(docs[i])
 	}
 	in.readClasses(files, docs)
+	in.classes = ClassesIn(o.Mode, in.classes)
 	for i, f := range files {
 		in.result.Files[i].Data = in.file(f, docs[i])
 	}

@@ -55,10 +55,14 @@ func TestUnnamedClass(t *testing.T) {
 	}{
 		{Dev, pod, nil, "replicated", 3},
 		{Node, pod, nil, "replicated", 3},
-		{Node, pod + "\n---\n" + class, nil, "default", 1},
+		{Node, pod + "\n---\n" + class, nil, "default", 3},
 		{Privileged, pod, nil, "default", 1},
-		{Dev, pod + "\n---\n" + class, nil, "default", 1},
-		{Dev, pod, spec.Classes{spec.DefaultClass: given}, "default", 1},
+		{Dev, pod + "\n---\n" + class, nil, "default", 3},
+		{Dev, pod, spec.Classes{spec.DefaultClass: given}, "default", 3},
+		{Privileged, pod + "\n---\n" + class, nil, "default", 1},
+		{Node, pod + "\n---\n" + strings.Replace(class, "sealing: 'off'", "replicas: 1", 1), nil, "default", 1},
+		{Node, pod + "\n---\n" + strings.Replace(class, "sealing: 'off'", "engine: local", 1), nil, "default", 1},
+		{Node, pod + "\n---\n" + strings.Replace(class, "name: default", "name: replicated", 1), nil, "replicated", 3},
 	} {
 		out, err := Inject([]File{{"p.yaml", []byte(c.manifest)}}, Options{Mode: c.mode, Classes: c.classes})
 		require.NoError(t, err)

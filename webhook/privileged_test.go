@@ -47,7 +47,7 @@ func TestVerifyPrivileged(t *testing.T) {
 	var pod corev1.Pod
 	require.NoError(t, yaml.Unmarshal(data, &pod))
 	made := corev1.PodTemplateSpec{ObjectMeta: pod.ObjectMeta, Spec: pod.Spec}
-	s, problems := spec.Parse(pod.Annotations, spec.BuiltIn(), spec.DefaultClass)
+	s, problems := spec.Parse(pod.Annotations, ClassesIn(Privileged, nil), spec.DefaultClass)
 	require.Empty(t, problems)
 	require.Empty(t, Verify(made, s, Privileged, Config{}))
 	for name, change := range map[string]func(*corev1.PodTemplateSpec){

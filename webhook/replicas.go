@@ -2,6 +2,7 @@ package webhook
 
 import (
 	"cmp"
+	"maps"
 	"reflect"
 	"slices"
 
@@ -18,6 +19,18 @@ func UnnamedClass(m Mode, _ *corev1.PodSpec, hasDefault bool) string {
 		return spec.DefaultClass
 	}
 	return spec.ReplicatedClass
+}
+
+// ClassesIn returns the built-in classes and own, as they apply in a mode.
+func ClassesIn(m Mode, own spec.Classes) spec.Classes {
+	all := spec.BuiltIn()
+	maps.Copy(all, own)
+	if m == Privileged {
+		for name, c := range all {
+			all[name] = c.Unreplicated()
+		}
+	}
+	return all
 }
 
 // Preference holds scheduling hints for a pod whose volumes have replicas on several nodes.

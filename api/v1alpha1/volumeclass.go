@@ -42,7 +42,8 @@ type VolumeClassStatus struct {
 type VolumeClassSpec struct {
 	ClusterPolicy `json:",inline"`
 
-	// Replicas is the number of synchronous replicas. Unset means 1.
+	// Replicas is the number of synchronous replicas. Unset means 3, or 2 with a witness, or 1 with
+	// engine local and in privileged mode.
 	// +kubebuilder:validation:Minimum=1
 	// +kubebuilder:validation:Maximum=5
 	Replicas *int `json:"replicas,omitempty"`

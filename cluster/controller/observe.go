@@ -164,9 +164,6 @@ func policyOf(item *unstructured.Unstructured) (class v1alpha1.VolumeClassSpec, 
 	if size, set := fields["evictAbove"]; set {
 		class.EvictAbove = fmt.Sprint(size)
 	}
-	if replicas, set, _ := unstructured.NestedInt64(fields, "replicas"); set {
-		class.Replicas = new(int(replicas))
-	}
 	var policy v1alpha1.SnapshotPolicy
 	if snapshots, _ := fields["snapshots"].(map[string]any); kruntime.DefaultUnstructuredConverter.FromUnstructured(snapshots, &policy) == nil {
 		class.Snapshots = policy

@@ -398,6 +398,9 @@ func (ad *admitter) checkClass(ctx context.Context, v spec.Volume, newIn string)
 	if err != nil {
 		return err
 	}
+	if ad.cfg.privileged {
+		class = class.Unreplicated()
+	}
 	switch denied := class.CheckNamespace(newIn); {
 	case newIn != "" && denied != nil:
 		return refuse("VolumeRefused", codes.PermissionDenied, "volume %q: %v", v.Name, denied)

@@ -93,7 +93,7 @@ func with(q *csi.NodePublishVolumeRequest, pairs ...string) map[string]string {
 func TestPodsAreRefused(t *testing.T) {
 	r := newRig(t, nil)
 	r.api.put("/api/v1/namespaces/plain", corev1.Namespace{})
-	r.api.put("/apis/remora.dev/v1alpha1/volumeclasses/small", v1alpha1.VolumeClass{Spec: v1alpha1.VolumeClassSpec{MaxSize: "512Mi"}})
+	r.api.put("/apis/remora.dev/v1alpha1/volumeclasses/small", v1alpha1.VolumeClass{Spec: v1alpha1.VolumeClassSpec{Replicas: new(1), MaxSize: "512Mi"}})
 	remora := func(p *corev1.Pod) *corev1.Container { return &p.Spec.InitContainers[0] }
 	for _, c := range []struct {
 		name      string

@@ -43,6 +43,7 @@ func newFakeAPI(t *testing.T) *fakeAPI {
 	a := &fakeAPI{t: t, objects: map[string]map[string]any{}, reads: map[string]int{}}
 	a.server = httptest.NewTLSServer(a)
 	t.Cleanup(a.server.Close)
+	a.put("/apis/remora.dev/v1alpha1/volumeclasses/default", v1alpha1.VolumeClass{Spec: v1alpha1.VolumeClassSpec{Replicas: new(1)}})
 	return a
 }
 

@@ -1,4 +1,11 @@
 # The two volumes that `bench -against one` compares, with one and with three replicas.
+apiVersion: remora.dev/v1alpha1
+kind: VolumeClass
+metadata:
+  name: single
+spec:
+  replicas: 1
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -18,7 +25,7 @@ spec:
         data.remora.dev/size: 8Gi
         data.remora.dev/class: replicated
         one.remora.dev/size: 8Gi
-        one.remora.dev/class: default
+        one.remora.dev/class: single
     spec:
       containers:
         - name: bench

@@ -4,7 +4,15 @@ kind: VolumeClass
 metadata:
   name: unsealed
 spec:
+  replicas: 1
   sealing: "off"
+---
+apiVersion: remora.dev/v1alpha1
+kind: VolumeClass
+metadata:
+  name: single
+spec:
+  replicas: 1
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -23,7 +31,7 @@ spec:
       annotations:
         remora.dev/volumes: data,open
         data.remora.dev/size: 8Gi
-        data.remora.dev/class: default
+        data.remora.dev/class: single
         open.remora.dev/size: 8Gi
         open.remora.dev/class: unsealed
     spec:

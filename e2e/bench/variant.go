@@ -157,9 +157,7 @@ func (v variant) apply(manifest []byte, fs string) ([]byte, error) {
 		return manifest, nil
 	}
 	class := "apiVersion: remora.dev/v1alpha1\nkind: VolumeClass\nmetadata:\n  name: bench\nspec:\n"
-	if v.replicas > 0 {
-		class += fmt.Sprintf("  replicas: %d\n", v.replicas)
-	}
+	class += fmt.Sprintf("  replicas: %d\n", max(v.replicas, 1))
 	if v.durability != "" {
 		class += fmt.Sprintf("  durability: %s\n", v.durability)
 	}

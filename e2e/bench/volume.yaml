@@ -1,4 +1,11 @@
 # The volume that `make bench` measures.
+apiVersion: remora.dev/v1alpha1
+kind: VolumeClass
+metadata:
+  name: single
+spec:
+  replicas: 1
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -16,7 +23,7 @@ spec:
       annotations:
         remora.dev/volumes: data
         data.remora.dev/size: 8Gi
-        data.remora.dev/class: default
+        data.remora.dev/class: single
     spec:
       containers:
         - name: bench

@@ -34,7 +34,7 @@ func TestCloneWithoutBucket(t *testing.T) {
 	require.Zero(t, restarts(s.pod("db-0"), "writer"))
 	s.kubectl("delete", "pod/clone", "statefulset/db", "--wait=false")
 
-	class := s.storageClass("one", "volumeBindingMode: WaitForFirstConsumer, parameters: {class: default, mode: block}")
+	class := s.storageClass("one", "volumeBindingMode: WaitForFirstConsumer, parameters: {class: "+singleClass+", mode: block}")
 	s.apply(claim("single", class, "1Gi"))
 	elsewhere := otherThan(s.mount("single").Spec.NodeName)[0]
 	sum = s.writeRandom("single", "/data/file", 8)

@@ -257,7 +257,7 @@ func TestEvictAfter(t *testing.T) {
 func TestEvictionWithoutBucket(t *testing.T) {
 	parallel(t)
 	s := newSpace(t)
-	s.class(s.name, "{evictAbove: 16Mi}")
+	s.class(s.name, "{replicas: 1, evictAbove: 16Mi}")
 	s.applyBacked(statefulSet("db", 1, idleContainer()), s.name, "")
 	s.ready("db-0")
 	sum := s.writeRandom("db-0", "/data/file", 32)

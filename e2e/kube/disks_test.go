@@ -107,7 +107,7 @@ func TestFailedDisk(t *testing.T) {
 	out, _ := s.remora("doctor") // fails because of the finding
 	require.Contains(t, out, "its disk /run/disks/absent is not mounted")
 	for tag, message := range map[string]string{"hdd": "/run/disks/absent is not mounted", "tape": "instead of [tape]"} {
-		s.class(s.name+tag, "{diskTags: ["+tag+"]}")
+		s.class(s.name+tag, "{replicas: 1, diskTags: ["+tag+"]}")
 		s.applyBacked(barePod(tag, annotated("data"), "", idleContainer()), s.name+tag, "")
 		s.awaitEvent(tag, "NoSuitableDisk", message)
 		s.kubectl("delete", "pod", tag)

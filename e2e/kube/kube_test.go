@@ -105,6 +105,9 @@ func newSpace(t *testing.T) *space {
 	s.apply(fmt.Sprintf(`{apiVersion: v1, kind: Namespace, metadata: {name: %s, labels: {remora.dev/injection: enabled,
 		pod-security.kubernetes.io/enforce: restricted}}}`, s.name))
 	t.Cleanup(s.deleteNamespace)
+	_, err := s.k.run(t.Context(), `{apiVersion: remora.dev/v1alpha1, kind: VolumeClass, metadata: {name: `+singleClass+`},
+		spec: {replicas: 1}}`, "apply", "--server-side", "-f", "-")
+	require.NoError(t, err)
 	s.awaitServiceAccount()
 	return s
 }

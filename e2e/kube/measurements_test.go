@@ -106,7 +106,7 @@ func TestManyPodsOnOneNode(t *testing.T) {
 	s := newSpace(t)
 	// Lower the CPU request, because 100 sidecars with the default of 50m do not fit on a two-core
 	// node.
-	s.class("e2e-crowd", "{sidecar: {resources: {requests: {cpu: 5m, memory: 16Mi}}}}")
+	s.class("e2e-crowd", "{replicas: 1, sidecar: {resources: {requests: {cpu: 5m, memory: 16Mi}}}}")
 	started := time.Now()
 	s.apply(strings.Replace(strings.Replace(strings.Replace(oneReplica(statefulSet("many", *crowd, shell("app", "data", "echo x >/data/x; exec sleep 100000"))), "serviceName: many,",
 		"serviceName: many, podManagementPolicy: Parallel,", 1), "data.remora.dev/size: 8Gi", "data.remora.dev/size: 8Gi, data.remora.dev/class: e2e-crowd", 1), "terminationGracePeriodSeconds: 5,", "terminationGracePeriodSeconds: 1, nodeSelector: {kubernetes.io/hostname: "+s.someNode()+"},", 1))

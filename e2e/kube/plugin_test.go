@@ -80,7 +80,7 @@ func TestImage(t *testing.T) {
 func TestOOM(t *testing.T) {
 	parallel(t)
 	s := newSpace(t)
-	s.class("e2e-limited", "{sidecar: {resources: {requests: {cpu: 50m, memory: 256Mi}, limits: {memory: 256Mi}}}}")
+	s.class("e2e-limited", "{replicas: 1, sidecar: {resources: {requests: {cpu: 50m, memory: 256Mi}, limits: {memory: 256Mi}}}}")
 	s.apply(strings.Replace(statefulSet("db", 1, busyWriter("data")), "data.remora.dev/size: 8Gi", "data.remora.dev/size: 8Gi, data.remora.dev/class: e2e-limited", 1))
 	s.ready("db-0")
 	for range 3 {

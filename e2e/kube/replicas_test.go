@@ -351,8 +351,11 @@ func TestMoreCopies(t *testing.T) {
 	t.Log("FIGURE longest call:", s.waitForWrites(p))
 }
 
-// oneReplica gives a manifest's volume the class "default", which has one replica.
-func oneReplica(manifest string) string { return withClass(manifest, "default") }
+// singleClass is a VolumeClass with one replica, which newSpace creates.
+const singleClass = "e2e-single"
+
+// oneReplica gives a manifest's volume one replica.
+func oneReplica(manifest string) string { return withClass(manifest, singleClass) }
 
 func withClass(manifest, class string) string {
 	return strings.Replace(manifest, "data.remora.dev/size", "data.remora.dev/class: "+class+", data.remora.dev/size", 1)

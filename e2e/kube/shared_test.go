@@ -191,7 +191,7 @@ func TestSharedSnapshots(t *testing.T) {
 func TestSharedClone(t *testing.T) {
 	parallel(t)
 	s := newLocalSpace(t)
-	class := s.storageClass("single", "volumeBindingMode: WaitForFirstConsumer, parameters: {sharing: cluster, class: default}")
+	class := s.storageClass("single", "volumeBindingMode: WaitForFirstConsumer, parameters: {sharing: cluster, class: "+singleClass+"}")
 	s.apply(sharedAcrossNodes("source", class, "1Gi"))
 	s.mount("source")
 	sum := s.writeRandom("source", "/data/file", 4)

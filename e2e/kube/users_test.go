@@ -170,13 +170,13 @@ func TestPodOnWrongNode(t *testing.T) {
 	if len(nodes) < 2 {
 		t.Skip("needs two nodes")
 	}
-	for name, class := range map[string]string{"replicated": "default", "local": "e2e-local"} {
+	for name, class := range map[string]string{"replicated": singleClass, "local": "e2e-local"} {
 		pod := func(more string) string {
 			return strings.Replace(barePod(name, oneReplica(annotated("data")), more, writerContainer("data")), "size: 8Gi", "size: 8Gi, data.remora.dev/class: "+class, 1)
 		}
 		s.apply(pod(""))
 		p := s.ready(name)
-		require.Equal(t, class == "default", len(p.Spec.InitContainers) == 1,
+		require.Equal(t, class == singleClass, len(p.Spec.InitContainers) == 1,
 			"the pod must have a sidecar unless the engine is local")
 		require.Zero(t, s.waitForResume(name))
 		s.kubectl("delete", "pod", name, "--timeout=240s")

@@ -53,7 +53,7 @@ func TestDoctorExplainsWaitingPods(t *testing.T) {
 	s.kubectl("scale", "statefulset/db", "--replicas=1")
 	claimPod("second", "shared", "nodeName: n2,")
 	s.kubectl("delete", "volumes.remora.dev", s.bound("shared"), "--wait=false")
-	s.apply(claim("bound", s.storageClass("now", "parameters: {class: default}"), "100Mi"))
+	s.apply(claim("bound", s.storageClass("now", "parameters: {class: "+singleClass+"}"), "100Mi"))
 	s.apply(barePod("opted-out", `labels: {remora.dev/inject: "false"}`, usesClaim("bound"), idleContainer()))
 
 	pod := func(name, text string) string { return "pod " + s.name + "/" + name + ": cannot start: " + text }

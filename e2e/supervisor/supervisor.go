@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -60,7 +61,7 @@ type Supervisor struct {
 func (p *Programs) Start(t *testing.T, dir, manifest string, args ...string) *Supervisor {
 	t.Helper()
 	file := dir + ".yaml"
-	require.NoError(t, os.WriteFile(file, []byte(manifest), 0o644))
+	require.NoError(t, os.WriteFile(file, []byte(WithDefaultClass(manifest)), 0o644))
 	s := &Supervisor{Dir: dir, Out: &Output{}, remora: p.Remora, env: p.Env, ready: dir + ".ready"}
 	s.Args = append(append([]string{"dev", "-f", file, "--dir", dir}, args...), "--ready-file", s.ready)
 	t.Cleanup(func() { s.cleanUp(t) })
@@ -182,4 +183,13 @@ func (s *Supervisor) Status(t *testing.T) Status {
 	var st Status
 	require.NoError(t, json.Unmarshal(s.StatusJSON(t), &st))
 	return st
+}
+
+// WithDefaultClass gives the class "default" one replica, if a manifest uses that class without
+// defining it. Most tests need no replication, and run faster without it.
+func WithDefaultClass(manifest string) string {
+	if !strings.Contains(manifest, "class: default") || strings.Contains(manifest, "{name: default}") {
+		return manifest
+	}
+	return manifest + "\n---\n{apiVersion: remora.dev/v1alpha1, kind: VolumeClass, metadata: {name: default}, spec: {replicas: 1}}\n"
 }

@@ -55,7 +55,6 @@
     ProvisioningFailed: The claim or its StorageClass has an [unsupported setting](../use/persistent-volume-claims.md#settings), or its [dataSource](../backup/restore-and-clone.md#restore-or-clone) is unusable. Follow the message.
     StandbyPlaced, StandbyRefused, VolumeIsStandby, VolumePromoted, VolumeSuperseded: The role of a [standby](../backup/standby.md) or of its active site. Pods and Volumes get some of these events too.
     FormerSitesForgotten: The pins of former sites were [released](../backup/standby.md#failback).
-    SingleReplica: Set `replicas` in the [VolumeClass](../use/volume-classes.md) `default`.
     RevertFailed, RevertSkipped, VolumeReverted, VolumeReverting: The progress of a [revert](../backup/revert.md). Pods, and Volumes without a claim, get these events too.
     VolumeImporting: The claim [imports](../backup/velero.md#the-data-mover) a volume of another namespace, and its pods wait.
     PinFailed, PinRestored: The pin on the claim's source cannot be confirmed, or was lost and is back. Follow the message, which may ask for a [repair](../backup/offline-tools.md#repair-a-bucket).

@@ -155,7 +155,8 @@ localBucket:
   tolerations: []
   podLabels: {}
   podAnnotations: {}
-# VolumeClasses to create, as a map from name to spec (docs/use/volume-classes.md). The class "default"
-# applies to volumes that do not specify a class. For example:
-#   default: {replicas: 3, defaultSize: 10Gi, maxSize: 100Gi}
+# VolumeClasses to create, as a map from name to spec (docs/use/volume-classes.md). Values for
+# "replicated" and "witnessed" merge with those built-in classes. Volumes that specify no class get
+# "replicated", or "default" if you define it. For example:
+#   replicated: {defaultSize: 10Gi, maxSize: 100Gi}
 classes: {}

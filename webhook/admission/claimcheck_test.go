@@ -233,7 +233,7 @@ func TestUpdatesThatWouldBeIgnoredAreRefused(t *testing.T) {
 		{bounded, `"engine":"local"`, "spec.engine: is fixed", ""},
 		{bounded, `"maxSize":"512Mi","defaultSize":null`, "spec.maxSize", ""},
 		{bounded, `"defaultSize":"512Mi"`, "", "spec.defaultSize"},
-		{bounded, `"replicas":3`, "", "apply to new volumes only"},
+		{bounded, `"replicas":5`, "", "apply to new volumes only"},
 		{bounded, `"trace":{"default":"off"}`, "", "running pods keep the old settings"},
 		{bounded, `"maxSize":"4Gi","reclaim":"Delete"`, "", ""},
 		{unsealed, `"sealing":"on"`, "", ""},

@@ -55,8 +55,7 @@ func (h *pods) requestedVolumes(ctx context.Context, req admission.Request, pod 
 	if err != nil {
 		return spec.Spec{}, fmt.Errorf("look up classes: %w", err)
 	}
-	known := spec.BuiltIn()
-	maps.Copy(known, own)
+	known := webhook.ClassesIn(h.mode, own)
 	_, hasDefault := own[spec.DefaultClass]
 	s, _ := spec.Parse(pod.Annotations, known, webhook.UnnamedClass(h.mode, &pod.Spec, hasDefault))
 	return s.WithProvisioned(claims.list(), known), nil

@@ -2,13 +2,11 @@ package admission
 
 import (
 	"context"
-	"encoding/json"
 
 	admissionv1 "k8s.io/api/admission/v1"
 	"sigs.k8s.io/controller-runtime/pkg/webhook/admission"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/webhook"
 	"github.com/remora-storage/remora/webhook/spec"
 )
@@ -30,17 +28,7 @@ func validateObject(_ context.Context, req admission.Request) (admission.Respons
 	if len(problems) > 0 {
 		return refuse(problems), refused
 	}
-	return admission.Allowed("").WithWarnings(classWarnings(class)...).WithWarnings(replicaWarnings(req)...), accepted
-}
-
-// replicaWarnings warns of a class that lowers the default number of replicas by omission.
-func replicaWarnings(req admission.Request) []string {
-	var class struct{ Spec struct{ Replicas *int } }
-	if req.Kind.Kind != v1alpha1.KindVolumeClass || json.Unmarshal(req.Object.Raw, &class) != nil ||
-		!volume.ImplicitSingleReplica(map[string]v1alpha1.VolumeClassSpec{req.Name: {Replicas: class.Spec.Replicas}}) {
-		return nil
-	}
-	return []string{volume.WhyImplicitSingleReplica + "; fix: " + volume.FixImplicitSingleReplica}
+	return admission.Allowed("").WithWarnings(classWarnings(class)...), accepted
 }
 
 // classWarnings returns warnings for VolumeClass fields that have no effect.

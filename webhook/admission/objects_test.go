@@ -37,17 +37,6 @@ func TestValidateObject(t *testing.T) {
 	}
 }
 
-func TestADefaultClassWithoutReplicasGetsAWarning(t *testing.T) {
-	for fields, warnings := range map[string]int{`"keepFor": "1h"`: 1, `"replicas": 1`: 0, `"replicas": 3`: 0} {
-		var req admission.Request
-		req.Name, req.Kind.Kind = "default", "VolumeClass"
-		req.Object.Raw = []byte(`{"metadata": {"name": "default"}, "spec": {` + fields + "}}")
-		r, _ := validateObject(t.Context(), req)
-		require.True(t, r.Allowed, fields)
-		require.Len(t, r.Warnings, warnings, fields)
-	}
-}
-
 func admitObject(t *testing.T, kind, fields string) admission.Response {
 	var req admission.Request
 	req.Name, req.Kind.Kind, req.Object.Raw = "a", kind, []byte(`{"metadata": {"name": "a"}, "spec": {`+fields+"}}")

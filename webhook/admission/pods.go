@@ -160,17 +160,14 @@ func (h *pods) verify(ctx context.Context, req admission.Request, pod *corev1.Po
 		}
 		return admission.Allowed(""), unchanged
 	}
-	known := spec.BuiltIn()
-	for name, c := range good {
-		known[name] = c
-	}
+	known := webhook.ClassesIn(h.mode, good)
 	_, hasDefault := good[spec.DefaultClass]
 	unnamed := webhook.UnnamedClass(h.mode, &pod.Spec, hasDefault)
 	s, problems := spec.Parse(pod.Annotations, known, unnamed)
 	if found, err := h.classes.unknown(ctx, problems, known, bad); err != nil {
 		return admission.Errored(http.StatusInternalServerError, fmt.Errorf("remora: look up classes: %w", err)), failed
 	} else if found {
-		s, problems = spec.Parse(pod.Annotations, known, unnamed)
+		s, problems = spec.Parse(pod.Annotations, webhook.ClassesIn(h.mode, known), unnamed)
 	}
 	if problems = append(problems, lostBackups(pod.Annotations, s, bad)...); len(problems) > 0 {
 		return refuse(explain(problems, bad)), refused

@@ -233,7 +233,7 @@ func (p *parser) volume(name string) {
 		names := p.classes.Names()
 		p.bad(key(AttrClass), "is not a known class", strings.Join(names, ", "),
 			didYouMean(v.Class, names, "choose one of these, or add its VolumeClass to the input"))
-		class = BuiltIn()[DefaultClass]
+		class = BuiltIn()[DefaultClass].Unreplicated() // which is valid in every mode
 	}
 	v.Replicas, v.Witness = class.Replicas, class.Witness
 	v.KeepSnapshots, v.EvictAbove = class.KeepSnapshots, class.EvictAbove

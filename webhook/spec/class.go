@@ -15,8 +15,8 @@ import (
 
 // Names of the built-in classes. A VolumeClass with the same name overrides a built-in class.
 const (
-	// DefaultClass has one replica. A volume without a class annotation uses it if the pod cannot
-	// have three replicas, or if the administrator has defined a VolumeClass with this name.
+	// DefaultClass sets nothing. A volume without a class annotation uses it in privileged mode, or if
+	// the administrator has defined a VolumeClass with this name.
 	DefaultClass = "default"
 	// ReplicatedClass has three replicas on three nodes. A volume without a class annotation uses
 	// it unless DefaultClass applies.
@@ -30,9 +30,11 @@ const (
 type Class struct {
 	Name     string
 	Replicas int
-	Witness  bool
-	Sealing  v1alpha1.Sealing
-	Engine   v1alpha1.Engine
+	// ImplicitReplicas means that the class leaves the number of replicas to Remora; see Unreplicated.
+	ImplicitReplicas bool
+	Witness          bool
+	Sealing          v1alpha1.Sealing
+	Engine           v1alpha1.Engine
 	// SyncWrites is set for durability "write": each change waits for a quorum of disks.
 	SyncWrites bool
 	// ConcurrentDirectIO is set for directIO "concurrent".
@@ -89,14 +91,13 @@ type Class struct {
 // Classes maps class names to classes.
 type Classes map[string]Class
 
-// BuiltIn returns the classes that exist without a VolumeClass: one replica, three replicas, and
-// two replicas with a witness. All of them allow any size and any trace setting.
+// BuiltIn returns the classes that exist without a VolumeClass. All of them allow any size and any
+// trace setting.
 func BuiltIn() Classes {
-	one, two, three, witness := 1, 2, 3, true
-	single, _ := NewClass(DefaultClass, v1alpha1.VolumeClassSpec{Replicas: &one})
-	replicated, _ := NewClass(ReplicatedClass, v1alpha1.VolumeClassSpec{Replicas: &three})
-	witnessed, _ := NewClass(WitnessedClass, v1alpha1.VolumeClassSpec{Replicas: &two, Witness: &witness})
-	return Classes{DefaultClass: single, ReplicatedClass: replicated, WitnessedClass: witnessed}
+	plain, _ := NewClass(DefaultClass, v1alpha1.VolumeClassSpec{})
+	replicated, _ := NewClass(ReplicatedClass, v1alpha1.VolumeClassSpec{Replicas: new(DefaultReplicas)})
+	witnessed, _ := NewClass(WitnessedClass, v1alpha1.VolumeClassSpec{Witness: new(true)})
+	return Classes{DefaultClass: plain, ReplicatedClass: replicated, WitnessedClass: witnessed}
 }
 
 // Names returns the sorted class names.
@@ -112,25 +113,13 @@ func (c Classes) Names() []string {
 // NewClass validates a VolumeClass. The keys of the problems are field paths such as
 // "spec.minSize".
 func NewClass(name string, s v1alpha1.VolumeClassSpec) (Class, []Problem) {
-	c := Class{Name: name, Replicas: 1, Reclaim: s.Reclaim}
+	c := Class{Name: name, Reclaim: s.Reclaim}
 	var ps []Problem
 	if why := validation.IsDNS1123Subdomain(name); len(why) > 0 {
 		ps = append(ps, Problem{Key: "metadata.name", Value: name, HasValue: true, What: "is not a valid name",
 			Allowed: "a DNS subdomain: lowercase letters, digits, - and .", Fix: `use, for example, "replicated"`})
 	}
-	c.Witness = s.Witness != nil && *s.Witness
-	switch {
-	case c.Witness && s.Replicas == nil:
-		c.Replicas = 2
-	case c.Witness && *s.Replicas != 2:
-		ps = append(ps, Problem{Key: "spec.replicas", Value: strconv.Itoa(*s.Replicas), HasValue: true,
-			What: "cannot be combined with a witness", Allowed: "2", Fix: "use 2, or omit spec.witness"})
-	case c.Witness:
-		c.Replicas = 2
-	case s.Replicas != nil:
-		c.Replicas = *s.Replicas
-		ps = append(ps, checkReplicas(c.Replicas)...)
-	}
+	ps = append(ps, c.setReplicas(s)...)
 	ps = append(ps, c.setDurability(s)...)
 	ps = append(ps, c.setDirectIO(s)...)
 	ps = append(ps, c.setPeerReads(s)...)
@@ -169,26 +158,6 @@ func (c *Class) setKeep(keep *int) []Problem {
 	}
 	c.KeepSnapshots = *keep
 	return nil
-}
-
-// checkReplicas accepts 1, 3 or 5 replicas. An even number tolerates no more failures than the odd
-// number below it.
-func checkReplicas(n int) []Problem {
-	p := Problem{Key: "spec.replicas", Value: strconv.Itoa(n), HasValue: true, Allowed: "1, 3, 5"}
-	switch {
-	case n == 1 || n == 3 || n == 5:
-		return nil
-	case n < 1:
-		p.What, p.Fix = "is less than one replica", "use 1"
-	case n > 5:
-		p.What, p.Fix = "exceeds the maximum number of replicas", "use 5"
-	default:
-		p.What, p.Fix = "is even, so it tolerates no more failures than one replica fewer", fmt.Sprintf("use %d", n+1)
-		if n == 2 {
-			p.Fix += ", or add witness: true"
-		}
-	}
-	return []Problem{p}
 }
 
 // setSealing sets whether volumes are encrypted. Encryption is on unless the class turns it off.

@@ -1,9 +1,11 @@
 package spec
 
 import (
+	"fmt"
 	"maps"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -11,6 +13,58 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 )
+
+// DefaultReplicas is the number of replicas of a class that sets neither replicas nor a witness.
+const DefaultReplicas = 3
+
+// setReplicas sets the number of replicas, and whether there is a witness.
+func (c *Class) setReplicas(s v1alpha1.VolumeClassSpec) []Problem {
+	c.Witness = s.Witness != nil && *s.Witness
+	switch {
+	case c.Witness:
+		if c.Replicas = 2; s.Replicas != nil && *s.Replicas != 2 {
+			return []Problem{{Key: "spec.replicas", Value: strconv.Itoa(*s.Replicas), HasValue: true,
+				What: "cannot be combined with a witness", Allowed: "2", Fix: "use 2, or omit spec.witness"}}
+		}
+	case s.Replicas != nil:
+		c.Replicas = *s.Replicas
+		return checkReplicas(c.Replicas)
+	case s.Engine == v1alpha1.EngineLocal:
+		c.Replicas = 1
+	default:
+		c.Replicas, c.ImplicitReplicas = DefaultReplicas, true
+	}
+	return nil
+}
+
+// Unreplicated returns the class as it applies in privileged mode, which supports only one replica.
+// A class that requests more is unchanged, so that its pods are refused.
+func (c Class) Unreplicated() Class {
+	if c.ImplicitReplicas {
+		c.Replicas = 1
+	}
+	return c
+}
+
+// checkReplicas accepts 1, 3 or 5 replicas. An even number tolerates no more failures than the odd
+// number below it.
+func checkReplicas(n int) []Problem {
+	p := Problem{Key: "spec.replicas", Value: strconv.Itoa(n), HasValue: true, Allowed: "1, 3, 5"}
+	switch {
+	case n == 1 || n == 3 || n == 5:
+		return nil
+	case n < 1:
+		p.What, p.Fix = "is less than one replica", "use 3"
+	case n > 5:
+		p.What, p.Fix = "exceeds the maximum number of replicas", "use 5"
+	default:
+		p.What, p.Fix = "is even, so it tolerates no more failures than one replica fewer", fmt.Sprintf("use %d", n+1)
+		if n == 2 {
+			p.Fix += ", or add witness: true"
+		}
+	}
+	return []Problem{p}
+}
 
 // OneCopyOnly returns the pod setting that limits the pod's volumes to one replica.
 //

@@ -76,8 +76,8 @@ func TestParse(t *testing.T) {
 	}, classes, DefaultClass)
 	require.Empty(t, problems)
 	require.Equal(t, []Volume{
-		{Name: "data", Size: 2 << 30, Class: "default", Replicas: 1, Sealing: v1alpha1.SealingOn, Engine: v1alpha1.EngineReplicated, Mode: ModeFilesystem, Access: ReadWriteOnce, Trace: Trace{Kind: TraceSlow}},
-		{Name: "logs", Size: 1 << 30, Class: "small", Replicas: 1, Sealing: v1alpha1.SealingOn, Engine: v1alpha1.EngineReplicated, Mode: ModeFilesystem, Access: ReadWriteOnce, Trace: Trace{Kind: TraceRatio, Ratio: 0.5},
+		{Name: "data", Size: 2 << 30, Class: "default", Replicas: 3, Sealing: v1alpha1.SealingOn, Engine: v1alpha1.EngineReplicated, Mode: ModeFilesystem, Access: ReadWriteOnce, Trace: Trace{Kind: TraceSlow}},
+		{Name: "logs", Size: 1 << 30, Class: "small", Replicas: 3, Sealing: v1alpha1.SealingOn, Engine: v1alpha1.EngineReplicated, Mode: ModeFilesystem, Access: ReadWriteOnce, Trace: Trace{Kind: TraceRatio, Ratio: 0.5},
 			TracePolicy: &TracePolicy{Default: "ratio:0.5", Allowed: []string{}}},
 	}, s.Volumes)
 	require.Zero(t, s.Resources())

@@ -310,14 +310,3 @@ func TestAnUndeletedVolumeReturnsToItsClaim(t *testing.T) {
 		require.EqualValues(t, w.Claims[0].UID, w.Volumes[0].Labels[pvc.LabelUID])
 	}
 }
-
-func TestAClaimIsWarnedOfAnImplicitSingleReplica(t *testing.T) {
-	for _, replicas := range []*int{nil, new(1)} {
-		w := newWorld(t)
-		w.DefaultClass, w.Classes = "default", map[string]v1alpha1.VolumeClassSpec{"default": {Replicas: replicas}}
-		w.addClaim("data")
-		w.settle()
-		require.Equal(t, "default", w.Volumes[0].Spec.Class)
-		require.Equal(t, replicas == nil, w.events["SingleReplica"] != "")
-	}
-}

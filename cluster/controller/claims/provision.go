@@ -81,9 +81,6 @@ func (p *pass) provision(c *corev1.PersistentVolumeClaim) {
 			}
 			rules.Introduce(o, p.Now)
 			p.write(rules.Create, o)
-			if v.Class == spec.DefaultClass && v.Replicas == 1 && volume.ImplicitSingleReplica(p.Classes) {
-				p.warn(c, "SingleReplica", "%s; fix: %s", volume.WhyImplicitSingleReplica, volume.FixImplicitSingleReplica)
-			}
 		}
 	case o.DeletionTimestamp == nil && volume.FollowsOther(o, standbyOf):
 		p.write(rules.Delete, o) // the annotation was corrected

@@ -130,9 +130,6 @@ func examine(s *rules.State, unreachable []corev1.Event, revision func(pod *core
 		e.add(doctor.Stops, "controller", "no controller pod is ready: new volumes wait, and pods on lost nodes do not fail over",
 			"see why: kubectl -n "+e.system+" describe pods -l app.kubernetes.io/name=remora-controller")
 	}
-	if volume.ImplicitSingleReplica(s.Classes) {
-		e.add(doctor.Warns, "class default", volume.WhyImplicitSingleReplica, volume.FixImplicitSingleReplica)
-	}
 	for _, m := range s.Contacts {
 		e.node(health.ParseContact(m.Name, m.Data))
 	}

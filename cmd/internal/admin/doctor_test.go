@@ -45,7 +45,6 @@ func TestExamine(t *testing.T) {
 		"remora-keeper --prefix":  fails(v1alpha1.ConditionCopies, rules.ReasonStuck),
 		"add nodes":               fails(v1alpha1.ConditionCopies, rules.ReasonTooFew),
 		`{"spec":{"replicas":3}}`: pool("cloud.google.com/gke-nodepool", "a", 1),
-		"one replica instead":     func(s *rules.State) { s.Classes = map[string]v1alpha1.VolumeClassSpec{"default": {}} },
 		"spot nodes":              pool("karpenter.sh/capacity-type", "spot", 3),
 	} {
 		ready := corev1.PodStatus{Conditions: []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue}}}

@@ -909,8 +909,9 @@ spec:
                 - pipelined
                 type: string
               replicas:
-                description: Replicas is the number of synchronous replicas. Unset
-                  means 1.
+                description: |-
+                  Replicas is the number of synchronous replicas. Unset means 3, or 2 with a witness, or 1 with
+                  engine local and in privileged mode.
                 maximum: 5
                 minimum: 1
                 type: integer

@@ -46,8 +46,10 @@ metadata:
     b.remora.dev/class: large
     b.remora.dev/size: 2Gi
     cluster-autoscaler.kubernetes.io/safe-to-evict: "false"
+    config.linkerd.io/skip-outbound-ports: "9442"
     karpenter.sh/do-not-disrupt: "true"
-    remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["a","tmp","b"],"added":["remora-disks","a","tmp","b"],"annotations":["cluster-autoscaler.kubernetes.io/safe-to-evict","karpenter.sh/do-not-disrupt"]}'
+    remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["a","tmp","b"],"added":["remora-disks","a","tmp","b"],"annotations":["cluster-autoscaler.kubernetes.io/safe-to-evict","karpenter.sh/do-not-disrupt","config.linkerd.io/skip-outbound-ports","traffic.sidecar.istio.io/excludeOutboundPorts"]}'
+    traffic.sidecar.istio.io/excludeOutboundPorts: "9442"
 spec:
   containers:
   - name: app
@@ -84,8 +86,8 @@ spec:
     args:
     - sidecar
     - --mode=node
-    - --volume=name=a,size=1073741824,class=small,replicas=1,sealing=on,trace=every
-    - --volume=name=b,size=2147483648,class=large,replicas=1,sealing=on,trace=every
+    - --volume=name=a,size=1073741824,class=small,replicas=3,sealing=on,trace=every
+    - --volume=name=b,size=2147483648,class=large,replicas=3,sealing=on,trace=every
     - --disks=/remora/disks
     - --holder=unix:/remora/disks/run/node.sock
     - --authority=unix:/remora/disks/run/node.sock

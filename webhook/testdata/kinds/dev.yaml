@@ -257,7 +257,7 @@ spec:
             args:
             - sidecar
             - --mode=dev
-            - --volume=name=data,size=1000000000,class=default,replicas=1,sealing=on,trace=every
+            - --volume=name=data,size=1000000000,class=default,replicas=3,sealing=on,trace=every
             - --disks=/remora/disks
             - --listen=unix:/remora/run/sidecar.sock
             - --holder=unix:/remora/run/holder.sock

@@ -305,9 +305,9 @@ metadata:
   annotations:
     remora.dev/volumes: data
     data.remora.dev/class: tuned
-    cluster-autoscaler.kubernetes.io/safe-to-evict: "false"
-    karpenter.sh/do-not-disrupt: "true"
-    remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["data"],"added":["remora-disks","data"],"annotations":["cluster-autoscaler.kubernetes.io/safe-to-evict","karpenter.sh/do-not-disrupt"]}'
+    config.linkerd.io/skip-outbound-ports: "9442"
+    remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["data"],"added":["remora-disks","data"],"annotations":["config.linkerd.io/skip-outbound-ports","traffic.sidecar.istio.io/excludeOutboundPorts"]}'
+    traffic.sidecar.istio.io/excludeOutboundPorts: "9442"
 spec:
   containers:
     - name: app
@@ -332,7 +332,7 @@ spec:
       args:
         - sidecar
         - --mode=node
-        - --volume=name=data,size=1073741824,class=tuned,replicas=1,sealing=on,trace=every
+        - --volume=name=data,size=1073741824,class=tuned,replicas=3,sealing=on,trace=every
         - --disks=/remora/disks
         - --holder=unix:/remora/disks/run/node.sock
         - --authority=unix:/remora/disks/run/node.sock

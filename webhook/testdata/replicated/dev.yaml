@@ -4,6 +4,11 @@ kind: VolumeClass
 metadata: {name: five}
 spec: {replicas: 5, sealing: "off"}
 ---
+apiVersion: remora.dev/v1alpha1
+kind: VolumeClass
+metadata: {name: one}
+spec: {replicas: 1}
+---
 apiVersion: v1
 kind: Pod
 metadata:
@@ -14,7 +19,7 @@ metadata:
     a.remora.dev/size: 1Gi
     b.remora.dev/class: five
     b.remora.dev/size: 2Gi
-    c.remora.dev/class: default
+    c.remora.dev/class: one
     c.remora.dev/size: 3Gi
     remora.dev/status: '{"revision":"1","mode":"dev","containers":["remora"],"volumes":["a","b","c"],"added":["remora-disks","remora-run","remora-volumes","remora-keys","a","b","c"]}'
 spec:
@@ -47,7 +52,7 @@ spec:
     - --mode=dev
     - --volume=name=a,size=1073741824,class=replicated,replicas=3,sealing=on,trace=every
     - --volume=name=b,size=2147483648,class=five,replicas=5,sealing=off,trace=every
-    - --volume=name=c,size=3221225472,class=default,replicas=1,sealing=on,trace=every
+    - --volume=name=c,size=3221225472,class=one,replicas=1,sealing=on,trace=every
     - --disks=/remora/disks
     - --listen=unix:/remora/run/sidecar.sock
     - --holder=unix:/remora/run/holder.sock

@@ -4,6 +4,11 @@ kind: VolumeClass
 metadata: {name: five}
 spec: {replicas: 5, sealing: "off"}
 ---
+apiVersion: remora.dev/v1alpha1
+kind: VolumeClass
+metadata: {name: one}
+spec: {replicas: 1}
+---
 apiVersion: v1
 kind: Pod
 metadata:
@@ -14,7 +19,7 @@ metadata:
     a.remora.dev/size: 1Gi
     b.remora.dev/class: five
     b.remora.dev/size: 2Gi
-    c.remora.dev/class: default
+    c.remora.dev/class: one
     c.remora.dev/size: 3Gi
 spec:
   containers:
