@@ -42,16 +42,23 @@ func TestRefused(t *testing.T) {
 	}
 }
 
-// TestNotOptedIn checks that, in a namespace without the injection label, no sidecar is injected
-// and the CSI driver refuses to mount a volume that a pod declares directly.
+// TestNotOptedIn checks that, in a namespace without the injection label, an annotated pod does not run on
+// its emptyDir, and that the CSI driver refuses to mount a volume that a pod declares directly.
 func TestNotOptedIn(t *testing.T) {
 	parallel(t)
 	s := newSpace(t)
-	_, err := s.k.run(t.Context(), "", "label", "namespace", s.name, "remora.dev/injection-")
-	require.NoError(t, err)
-	s.apply(`{apiVersion: v1, kind: Pod, metadata: {name: annotated, ` + annotated("data") + `}, spec: {` + podSecurity + `, containers: [` + writerContainer("data") + `],
-		volumes: [{name: data, emptyDir: {}}]}}`)
-	require.Empty(t, s.ready("annotated").Spec.InitContainers)
+	const emptyDir = "volumes: [{name: data, emptyDir: {}}],"
+	s.apply(statefulSet("db", 0, idleContainer()))
+	s.kubectl("label", "namespace", s.name, "remora.dev/injection-")
+	s.until("the refusal of a new pod template", func() bool {
+		_, err := s.try("set", "env", "statefulset/db", "CHANGED=yes", "--dry-run=server")
+		return err != nil && strings.Contains(err.Error(), "kubectl label namespace "+s.name)
+	})
+	require.ErrorContains(t, s.tryApply(barePod("bare", annotated("data"), emptyDir, idleContainer())), "remora.dev/injection=enabled")
+	s.kubectl("scale", "statefulset/db", "--replicas=1")
+	s.awaitEvent("db", "FailedCreate", "remora.dev/injection=enabled")
+	require.Nil(t, s.pod("db-0"))
+
 	s.apply(`{apiVersion: v1, kind: Pod, metadata: {name: helps-itself}, spec: {` + podSecurity + `, containers: [` + writerContainer("data") + `],
 		volumes: [{name: data, csi: {driver: remora.dev, volumeAttributes: {kind: mount, volume: data}}}]}}`)
 	s.until("an event that names the injection label", func() bool {

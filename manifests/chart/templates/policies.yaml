@@ -16,8 +16,9 @@ spec:
   validations:
   - expression: "'remora.dev/status' in object.metadata.annotations"
     message: >-
-      the pod asks for Remora volumes and was not injected; allowed: pods that the Remora webhook has processed; fix: check that the
-      MutatingWebhookConfiguration remora and the Deployment remora-webhook exist
+      the pod asks for Remora volumes and was not injected, so it would lose its data; allowed: pods that the Remora webhook has
+      processed, which excludes those of kube-system and of Remora's namespace; fix: kubectl label namespace NAME
+      remora.dev/injection=enabled; if it has that label, check that the MutatingWebhookConfiguration remora exists
   - expression: >-
       !('remora.dev/status' in object.metadata.annotations) || !object.metadata.annotations['remora.dev/status'].contains('"containers":["remora"]') ||
       (has(object.spec.initContainers) && object.spec.initContainers.exists(c, c.name == 'remora' && has(c.restartPolicy) && c.restartPolicy == 'Always'))
@@ -28,17 +29,10 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata: {name: injected.remora.dev}
-spec:
-  policyName: injected.remora.dev
-  validationActions: [Deny]
-  matchResources:
-    namespaceSelector:
-      matchExpressions:
-      - {key: remora.dev/injection, operator: In, values: [enabled]}
-      - {key: kubernetes.io/metadata.name, operator: NotIn, values: [kube-system, kube-public, kube-node-lease, {{ .Release.Namespace }}]}
+spec: {policyName: injected.remora.dev, validationActions: [Deny]}
 ---
-# Remora annotations have no effect in a namespace that has not opted in. This policy returns a
-# warning and rejects nothing.
+# The policy above would reject the pods of an annotated workload in a namespace that has not opted in.
+# This one tells the user who applies the workload. Updates that keep the pod template are allowed.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata: {name: not-opted-in.remora.dev}
@@ -46,22 +40,27 @@ spec:
   failurePolicy: Ignore
   matchConstraints:
     resourceRules:
-    - {apiGroups: [""], apiVersions: [v1], operations: [CREATE], resources: [pods], scope: Namespaced}
     - {apiGroups: [apps], apiVersions: [v1], operations: [CREATE, UPDATE], resources: [deployments, statefulsets, daemonsets], scope: Namespaced}
     - {apiGroups: [batch], apiVersions: [v1], operations: [CREATE, UPDATE], resources: [jobs, cronjobs], scope: Namespaced}
+  variables:
+  - {name: template, expression: "object.kind == 'CronJob' ? object.spec.jobTemplate.spec.template : object.spec.template"}
   validations:
   - expression: >-
-      ![object.metadata, (object.kind == 'Pod' ? object : object.kind == 'CronJob' ? object.spec.jobTemplate.spec.template : object.spec.template).metadata].exists(m,
-      has(m.annotations) && 'remora.dev/volumes' in m.annotations)
-    message: >-
-      remora.dev/volumes does nothing here: the namespace did not opt in; fix: kubectl label namespace NAME remora.dev/injection=enabled
+      !variables.template.metadata.?annotations[?'remora.dev/volumes'].hasValue() ||
+      variables.template.metadata.?annotations[?'remora.dev/inject'].orValue('') == 'false' ||
+      variables.template.metadata.?labels[?'remora.dev/inject'].orValue('') == 'false' ||
+      request.operation == 'UPDATE' &&
+      variables.template == (object.kind == 'CronJob' ? oldObject.spec.jobTemplate.spec.template : oldObject.spec.template)
+    messageExpression: >-
+      'the pod template has the annotation remora.dev/volumes, but its pods would get no volumes, because the namespace has not ' +
+      'opted in; fix: kubectl label namespace ' + request.namespace + ' --overwrite remora.dev/injection=enabled'
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata: {name: not-opted-in.remora.dev}
 spec:
   policyName: not-opted-in.remora.dev
-  validationActions: [Warn]
+  validationActions: [Deny]
   matchResources:
     namespaceSelector:
       matchExpressions: [{key: remora.dev/injection, operator: NotIn, values: [enabled]}]
