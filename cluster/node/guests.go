@@ -3,6 +3,7 @@ package node
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,10 +12,12 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/pvc"
+	"github.com/remora-storage/remora/webhook/spec"
 )
 
 // Pods on one node may share a ReadWriteOnce claim. The first is the owner, whose sidecar serves the
@@ -44,6 +47,10 @@ func (ad *admitter) join(ctx context.Context, id podID, pod *corev1.Pod, c bound
 	}
 	busy := &refusal{reason: "VolumeBusy",
 		terminating: !slices.ContainsFunc(users, func(p *corev1.Pod) bool { return p.DeletionTimestamp == nil })}
+	replaced, err := ad.replacedWriter(ctx, pod, c, users)
+	if err != nil {
+		return false, err
+	}
 	why, holder := "", ad.pods.holderOf(id.Namespace, o.Name)
 	switch {
 	case o.PodNode() != ad.cfg.Node && volume.FailingOver(o):
@@ -53,6 +60,10 @@ func (ad *admitter) join(ctx context.Context, id podID, pod *corev1.Pod, c bound
 			"if this pod has a controller and may run on that node, it is recreated there"
 	case busy.terminating || pvc.Exclusive(&c.object.Spec):
 		why = "this pod starts after the other is deleted"
+	case replaced != nil:
+		users, busy.terminating = append(users, replaced), replaced.DeletionTimestamp != nil
+		why = "this pod replaces that pod, and starts after it is deleted, so that the claim has one writer; if the " +
+			"rollout does not delete it, give the workload the strategy Recreate, or maxSurge: 0"
 	case owner == nil: // a guest that has the volume mounted is about to take over
 		return holder != nil && len(ad.pods.guestsOf(id.Namespace, o.Name)) > 0, nil
 	case holder == nil && ad.pods.overtaken(o):
@@ -70,6 +81,33 @@ func (ad *admitter) join(ctx context.Context, id podID, pod *corev1.Pod, c bound
 	busy.err = status.Errorf(codes.FailedPrecondition, "claim %s is in use by pod %s on node %s; %s",
 		c.Claim, users[len(users)-1].Name, o.PodNode(), why)
 	return false, busy
+}
+
+// replacedWriter returns the user of a claim that a pod is about to replace in a rollout, if both write
+// to the claim. A workload with several replicas, or with a ReadWriteMany claim, expects several writers.
+func (ad *admitter) replacedWriter(ctx context.Context, pod *corev1.Pod, c boundClaim, users []*corev1.Pod) (*corev1.Pod, error) {
+	by := metav1.GetControllerOf(pod)
+	if by == nil || by.Kind != "ReplicaSet" && by.Kind != "DaemonSet" || pvc.Shared(&c.object.Spec) || !pvc.Writes(&pod.Spec, c.Claim) {
+		return nil, nil
+	}
+	for _, user := range users {
+		if other := metav1.GetControllerOf(user); other == nil || other.Kind != by.Kind || !pvc.Writes(&user.Spec, c.Claim) {
+			continue
+		}
+		// A workload with one replica has one slot, which both pods would take for an annotated volume.
+		own, _, err := ad.slots(ctx, pod, nil)
+		if err != nil || len(own) > 1 {
+			return nil, err
+		}
+		slot, err := spec.Owners{API: ad.cfg.API}.Slot(ctx, user, nil)
+		if err != nil && !errors.Is(err, spec.ErrOwnerGone) {
+			return nil, unavailable("read the owner of pod "+user.Name, err)
+		}
+		if own[0] == cmp.Or(slot.Name, slot.Workload+"-0") {
+			return user, nil
+		}
+	}
+	return nil, nil
 }
 
 // warnOfFSGroup reports that a guest's fsGroup differs from the owner's. It is not applied, because

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/uuid"
@@ -151,6 +152,49 @@ func TestAClaimInUseIsRefused(t *testing.T) {
 	})
 	require.NoError(t, r.publishClaim(r.claimPod("first", "n1")))
 	require.ErrorContains(t, r.publishClaim(r.claimPod("second", "n1")), "starts after the other is deleted")
+}
+
+// TestARolloutGivesAClaimOneWriter starts a pod of a Deployment beside the pod of its previous revision.
+func TestARolloutGivesAClaimOneWriter(t *testing.T) {
+	for name, c := range map[string]struct {
+		workload       string
+		replicas       int32
+		mode           corev1.PersistentVolumeAccessMode
+		readOnly, wait bool
+	}{
+		"one replica":      {workload: "web", replicas: 1, mode: corev1.ReadWriteOnce, wait: true},
+		"two replicas":     {workload: "web", replicas: 2, mode: corev1.ReadWriteOnce},
+		"another workload": {workload: "backup", replicas: 1, mode: corev1.ReadWriteOnce},
+		"a reader":         {workload: "web", replicas: 1, mode: corev1.ReadWriteOnce, readOnly: true},
+		"ReadWriteMany":    {workload: "web", replicas: 1, mode: corev1.ReadWriteMany},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t, nil)
+			r.provision(func(b boundClaim) { b.claim.Spec.AccessModes = []corev1.PersistentVolumeAccessMode{c.mode} })
+			podOf := func(workload, hash string, readOnly bool) *corev1.Pod {
+				set := workload + "-" + hash
+				owner := func(kind, name string) []metav1.OwnerReference {
+					return []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: kind, Name: name, Controller: new(true)}}
+				}
+				r.api.put("/apis/apps/v1/namespaces/default/deployments/"+workload,
+					&appsv1.Deployment{Spec: appsv1.DeploymentSpec{Replicas: &c.replicas}})
+				r.api.put("/apis/apps/v1/namespaces/default/replicasets/"+set,
+					&appsv1.ReplicaSet{ObjectMeta: metav1.ObjectMeta{OwnerReferences: owner("Deployment", workload)}})
+				p := r.claimPod(set+"-x", "n1")
+				p.Labels, p.OwnerReferences = map[string]string{"pod-template-hash": hash}, owner("ReplicaSet", set)
+				p.Spec.Containers[0].VolumeMounts[0].ReadOnly = readOnly
+				r.api.put(podPath(p.Namespace, p.Name), p)
+				return p
+			}
+			r.startClaimPod(podOf("web", "old", false))
+			next := podOf(c.workload, "new", c.readOnly)
+			if c.wait {
+				require.ErrorContains(t, r.publishClaim(next), "in use by pod web-old-x on node n1; this pod replaces that pod")
+				r.api.remove(podPath("default", "web-old-x"))
+			}
+			r.eventually("the claim is published", func() bool { return r.publishClaim(next) == nil })
+		})
+	}
 }
 
 // TestAGuestTakesOver has a guest write without errors while its owner ends, while the plugin

@@ -141,7 +141,7 @@ func (c *chaos) grow(w *workload, random *rand.Rand) {
 	})
 }
 
-// share rolls a Deployment, whose new pod mounts the claim before the old one ends.
+// share rolls a Deployment, whose new pod gets the claim of the old one.
 func (c *chaos) share(w *workload, _ *rand.Rand) {
 	c.must("rollout", "restart", w.resource())
 	c.retry("the rollout of "+w.name, func() error {

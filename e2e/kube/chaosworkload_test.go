@@ -85,7 +85,7 @@ func (w *workload) String() string { return fmt.Sprintf("%s (%s)", w.name, w.wor
 
 func (w *workload) size() string { return fmt.Sprintf("%dMi", w.mebibytes) }
 
-// shares reports whether the workload is a Deployment, whose pods overlap during a rollout.
+// shares reports whether the workload is a Deployment with a claim.
 func (w *workload) shares() bool { return w.claim && !w.postgres }
 
 func (w *workload) resource() string {

@@ -156,6 +156,7 @@ func TestSharedClaim(t *testing.T) {
 			require.Equal(t, first.Spec.NodeName, guest.Spec.NodeName)
 			s.waitForWrites(guest)
 
+			require.Equal(t, "Recreate", s.kubectl("get", "deployment/web", "-o", "jsonpath={.spec.strategy.type}"))
 			s.kubectl("rollout", "restart", "deployment/web")
 			s.kubectl("rollout", "status", "deployment/web", "--timeout=240s")
 			s.awaitEvent("guest", "VolumeTakenOver", first.Name)

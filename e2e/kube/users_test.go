@@ -89,16 +89,19 @@ func TestRollout(t *testing.T) {
 	require.Zero(t, restarts(s.ready("db-1"), "writer"))
 }
 
-// TestScale checks that a Deployment is rejected, with advice, if its rolling updates would give a
-// volume two owners. When scaled to two, each pod must get its own volume. A new pod must reuse the
+// TestScale checks that a Deployment gets the strategy Recreate, and is rejected if it asks for rolling
+// updates that give a volume two owners. When scaled to two, each pod must get its own volume. A new pod must reuse the
 // volume of a removed pod.
 func TestScale(t *testing.T) {
 	parallel(t)
 	s := newSpace(t)
 	web := `{apiVersion: apps/v1, kind: Deployment, metadata: {name: web}, spec: {replicas: 1,%s selector: {matchLabels: {app: web}}, template: ` +
 		podTemplate("{app: web}", writerContainer("data")) + `}}`
-	require.ErrorContains(t, s.tryApply(fmt.Sprintf(web, "")), "Recreate")
-	s.apply(fmt.Sprintf(web, " strategy: {type: Recreate},"))
+	require.ErrorContains(t, s.tryApply(fmt.Sprintf(web, " strategy: {rollingUpdate: {maxSurge: 1}},")), "Recreate")
+	for range 2 { // as a GitOps tool would
+		s.apply(fmt.Sprintf(web, ""))
+		require.Equal(t, "Recreate 1", s.kubectl("get", "deployment/web", "-o", "jsonpath={.spec.strategy.type} {.metadata.generation}"))
+	}
 	first := s.podOf("app=web")
 	s.ready(first)
 	s.kubectl("scale", "deployment/web", "--replicas=2")

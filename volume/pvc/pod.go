@@ -49,3 +49,17 @@ func Uses(pod *corev1.Pod) (all []Use) {
 	}
 	return all
 }
+
+// Writes reports whether a container of a pod can change the named claim.
+func Writes(pod *corev1.PodSpec, claim string) bool {
+	return slices.ContainsFunc(pod.Volumes, func(v corev1.Volume) bool {
+		source := v.PersistentVolumeClaim
+		if source == nil || source.ClaimName != claim || source.ReadOnly {
+			return false
+		}
+		return slices.ContainsFunc(slices.Concat(pod.InitContainers, pod.Containers), func(c corev1.Container) bool {
+			return slices.ContainsFunc(c.VolumeMounts, func(m corev1.VolumeMount) bool { return m.Name == v.Name && !m.ReadOnly }) ||
+				slices.ContainsFunc(c.VolumeDevices, func(d corev1.VolumeDevice) bool { return d.Name == v.Name })
+		})
+	})
+}

@@ -229,22 +229,33 @@ func TestUnannotatedAndOptedOutPodsAreUnchanged(t *testing.T) {
 	}
 }
 
-// TestNotOptedIn checks that an annotated pod in a namespace without the injection label is not
-// injected, and that the user gets a warning.
+// TestNotOptedIn checks that neither a pod nor a workload can ask for volumes in a namespace without
+// the injection label, where the pod would run on its emptyDir.
 func TestNotOptedIn(t *testing.T) {
 	k := realCluster(t)
-	ns := k.namespace(t, "remora.dev/injection", "disabled")
-	eventually(t, func() error { // the API server loads its policies after a delay
-		k.warned.take()
-		pod := annotated(ns, "p", nil)
-		pod.Spec.Volumes = []corev1.Volume{{Name: "data"}}
-		require.NoError(t, k.client.Create(t.Context(), pod, client.DryRunAll))
-		require.Empty(t, pod.Spec.InitContainers)
-		if warned := k.warned.take(); !strings.Contains(warned, "remora.dev/volumes does nothing here: the namespace did not opt in") {
-			return fmt.Errorf("warned of %q", warned)
-		}
-		return nil
-	})
+	ns := k.namespace(t)
+	earlier := deployment(ns, "earlier")
+	require.NoError(t, k.client.Create(t.Context(), earlier))
+	require.NoError(t, k.client.Patch(t.Context(), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: ns}},
+		client.RawPatch(types.MergePatchType, []byte(`{"metadata":{"labels":{"remora.dev/injection":null}}}`))))
+	d := deployment(ns, "web")
+	d.Spec.Template.Spec.Volumes = []corev1.Volume{{Name: "data"}}
+	pod := &corev1.Pod{ObjectMeta: annotated(ns, "p", nil).ObjectMeta, Spec: d.Spec.Template.Spec}
+	for _, o := range []client.Object{pod, d} {
+		eventually(t, func() error { // the API server loads its policies and the label after a delay
+			err := k.client.Create(t.Context(), o.DeepCopyObject().(client.Object), client.DryRunAll)
+			if !strings.Contains(fmt.Sprint(err), "fix: kubectl label namespace") {
+				return fmt.Errorf("not refused with the fix: %w", err)
+			}
+			return nil
+		})
+	}
+	earlier.Spec.Replicas = new(int32(0))
+	require.NoError(t, k.client.Update(t.Context(), earlier), "an existing workload can be scaled")
+	earlier.Spec.Template.Spec.Containers[0].Image = "next"
+	require.ErrorContains(t, k.client.Update(t.Context(), earlier), "kubectl label namespace "+ns)
+	d.Spec.Template.Annotations["remora.dev/inject"] = "false"
+	require.NoError(t, k.client.Create(t.Context(), d))
 }
 
 // TestSystemNamespaces checks that pods in the Kubernetes and Remora system namespaces never depend
@@ -260,8 +271,7 @@ func TestSystemNamespaces(t *testing.T) {
 		}
 		label(t.Context(), `"enabled"`)
 		t.Cleanup(func() { label(background(), "null") })
-		pod := annotated(name, "p", nil)
-		pod.Spec.Volumes = []corev1.Volume{{Name: "data"}}
+		pod := withUnknownClaim(name)
 		require.NoError(t, k.client.Create(t.Context(), pod, client.DryRunAll))
 		require.Empty(t, pod.Spec.InitContainers, name)
 	}
@@ -273,10 +283,24 @@ func TestSystemNamespaces(t *testing.T) {
 		}
 		return nil
 	})
-	pod := annotated("kube-system", "p", nil)
-	pod.Spec.Volumes = []corev1.Volume{{Name: "data"}}
+	pod := withUnknownClaim("kube-system")
 	require.NoError(t, k.client.Create(t.Context(), pod, client.DryRunAll))
 	require.Empty(t, pod.Spec.InitContainers)
+	pod = annotated("kube-system", "p", nil)
+	pod.Spec.Volumes = []corev1.Volume{{Name: "data"}}
+	require.ErrorContains(t, k.client.Create(t.Context(), pod, client.DryRunAll), "excludes those of kube-system")
+}
+
+// withUnknownClaim returns a pod that gets a sidecar wherever the webhook sees it.
+func withUnknownClaim(namespace string) *corev1.Pod {
+	pod := annotated(namespace, "p", nil)
+	pod.Annotations, pod.Spec.Volumes = nil, claimVolume("unknown")
+	return pod
+}
+
+func claimVolume(claim string) []corev1.Volume {
+	return []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{
+		PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: claim}}}}
 }
 
 // TestMistypedLabel checks that a mistyped namespace label produces a warning when it is set. The

@@ -28,7 +28,9 @@ type podClaim struct {
 	spec.Provisioned
 	volume    *v1alpha1.VolumeObject // nil until the claim is bound
 	exclusive bool
-	shared    string // the claim's name if it is ReadWriteMany
+	// singleWriter means that the claim is known to be Remora's, and is neither ReadWriteMany nor read-only.
+	singleWriter bool
+	shared       string // the claim's name if it is ReadWriteMany
 }
 
 type podClaims []podClaim
@@ -156,7 +158,11 @@ func (l claimLookup) unbound(ctx context.Context, storageClass string, claim *co
 	class := cmp.Or(sc.Parameters[spec.AttrClass], l.defaultClass)
 	restores := claim.Annotations[spec.Domain+"/"+spec.AttrFrom] != "" || claim.Spec.DataSource != nil || claim.Spec.DataSourceRef != nil
 	return &podClaim{Provisioned: spec.Provisioned{Class: class, Replicas: l.classes[class].Replicas, Restores: restores},
-		shared: nameIfShared(claim, sc.Parameters[spec.ParameterSharing] == spec.SharingCluster)}, nil
+		singleWriter: hasSingleWriter(claim), shared: nameIfShared(claim, sc.Parameters[spec.ParameterSharing] == spec.SharingCluster)}, nil
+}
+
+func hasSingleWriter(claim *corev1.PersistentVolumeClaim) bool {
+	return !pvc.Shared(&claim.Spec) && !pvc.ReadOnly(&claim.Spec)
 }
 
 // nameIfShared returns the name of a claim whose pods must be scheduled together, and otherwise "".
@@ -171,7 +177,7 @@ func nameIfShared(claim *corev1.PersistentVolumeClaim, acrossNodes bool) string 
 // pod still gets its sidecar, and the node plugin reports the cause.
 func (l claimLookup) bound(ctx context.Context, claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume) (*podClaim, error) {
 	c := &podClaim{Provisioned: spec.Provisioned{Class: l.defaultClass, Restores: true}, exclusive: pvc.Exclusive(&claim.Spec),
-		shared: nameIfShared(claim, false)}
+		singleWriter: hasSingleWriter(claim), shared: nameIfShared(claim, false)}
 	handle, invalid := pvc.Resolve(pv)
 	if invalid != nil {
 		return c, nil //nolint:nilerr // see above

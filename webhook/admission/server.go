@@ -39,6 +39,7 @@ const (
 	PathMesh              = "/mesh"
 	PathValidatePods      = "/validate-pods"
 	PathMutateWorkloads   = "/mutate-workloads"
+	PathMutateStrategy    = "/mutate-strategy"
 	PathValidateWorkloads = "/validate-workloads"
 	PathValidateObjects   = "/validate-objects"
 	PathMutateEvictions   = "/mutate-evictions"
@@ -246,6 +247,7 @@ func handlers(o *observer, p *pods, w *workloads) http.Handler {
 	mux.Handle(PathMesh, o.webhook("admission.mesh", PathMesh, p.excludeFromMesh))
 	mux.Handle(PathValidatePods, o.webhook("admission.validate_pods", PathValidatePods, p.validate))
 	mux.Handle(PathMutateWorkloads, o.webhook("admission.mutate_workloads", PathMutateWorkloads, w.mutate))
+	mux.Handle(PathMutateStrategy, o.webhook("admission.mutate_strategy", PathMutateStrategy, strategies{w.mode, w.live}.mutate))
 	mux.Handle(PathValidateWorkloads, o.webhook("admission.validate_workloads", PathValidateWorkloads, w.validate))
 	mux.Handle(PathValidateObjects, o.webhook("admission.validate_objects", PathValidateObjects, updates{w.classes, w.mode}.validate))
 	mux.Handle(PathMutateEvictions, o.webhook("admission.mutate_evictions", PathMutateEvictions, evictions{w.live}.mutate))

@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/util/intstr"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/yaml"
 )
@@ -51,8 +52,8 @@ func TestWorkloads(t *testing.T) {
 	d := deployment(ns, "recreate")
 	require.NoError(t, k.client.Create(t.Context(), d))
 	surge := deployment(ns, "surge")
-	surge.Spec.Strategy = appsv1.DeploymentStrategy{}
-	require.ErrorContains(t, k.client.Create(t.Context(), surge), `spec.strategy.rollingUpdate.maxSurge: "25%": lets a new pod start before the old pod has stopped, but only one pod can own a volume; allowed: 0; fix: set maxSurge: 0`)
+	surge.Spec.Strategy = appsv1.DeploymentStrategy{RollingUpdate: &appsv1.RollingUpdateDeployment{MaxSurge: new(intstr.FromInt32(1))}}
+	require.ErrorContains(t, k.client.Create(t.Context(), surge), `spec.strategy.rollingUpdate.maxSurge: "1": lets a new pod start before the old pod has stopped, but only one pod can own a volume; allowed: 0; fix: set maxSurge: 0`)
 	wrong := deployment(ns, "wrong")
 	wrong.Annotations = map[string]string{"remora.dev/volumes": "other"}
 	wrong.Spec.Template.Annotations["data.remora.dev/size"] = "20GiB"
@@ -162,15 +163,15 @@ func TestExamples(t *testing.T) {
 }
 
 // TestOldWorkload checks that controllers can still update the metadata of an invalid workload that
-// predates its namespace's opt-in. Changes that affect its pods are rejected.
+// the webhook has not seen. Changes that affect its pods are rejected.
 func TestOldWorkload(t *testing.T) {
 	k := realCluster(t)
-	ns := k.namespace(t, "remora.dev/injection", "disabled")
+	ns := k.namespace(t, "remora.dev/revision", "none") // no webhook serves this revision
 	d := deployment(ns, "old")
-	d.Spec.Strategy = appsv1.DeploymentStrategy{}
+	d.Spec.Template.Annotations["data.remora.dev/size"] = "20GiB"
 	d.Spec.Template.Spec.Volumes = []corev1.Volume{{Name: "data"}}
 	require.NoError(t, k.client.Create(t.Context(), d))
-	opt := client.RawPatch("application/merge-patch+json", []byte(`{"metadata":{"labels":{"remora.dev/injection":"enabled"}}}`))
+	opt := client.RawPatch("application/merge-patch+json", []byte(`{"metadata":{"labels":{"remora.dev/revision":null}}}`))
 	require.NoError(t, k.client.Patch(t.Context(), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: ns}}, opt))
 	merge := func(text string) error {
 		return k.client.Patch(t.Context(), d.DeepCopy(), client.RawPatch("application/merge-patch+json", []byte(text)))
@@ -179,7 +180,7 @@ func TestOldWorkload(t *testing.T) {
 	seconds := 0
 	eventually(t, func() error {
 		seconds++
-		return wantError(merge(fmt.Sprintf(`{"spec":{"minReadySeconds":%d}}`, seconds)), "maxSurge")
+		return wantError(merge(fmt.Sprintf(`{"spec":{"minReadySeconds":%d}}`, seconds)), "20GiB")
 	})
 	require.NoError(t, merge(`{"metadata":{"annotations":{"deployment.kubernetes.io/revision":"2"},"finalizers":["example.com/f"]}}`))
 	require.ErrorContains(t, merge(`{"metadata":{"annotations":{"remora.dev/volumes":"x"}}}`), "is set on the workload")
@@ -205,7 +206,7 @@ func TestClasses(t *testing.T) {
 	class("tiny", map[string]any{"defaultSize": "64Mi", "sidecar": map[string]any{"resources": map[string]any{"limits": map[string]any{"memory": "96Mi", "cpu": int64(1)}}}})
 	p := pod("tiny")
 	require.NoError(t, k.client.Create(t.Context(), p), "a new class is usable even before the webhook's cache has it")
-	require.Contains(t, p.Spec.InitContainers[0].Args, "--volume=name=data,size=67108864,class=tiny,replicas=1,sealing=on,trace=every")
+	require.Contains(t, p.Spec.InitContainers[0].Args, "--volume=name=data,size=67108864,class=tiny,replicas=3,sealing=on,trace=every")
 	require.Equal(t, "96Mi", p.Spec.InitContainers[0].Resources.Limits.Memory().String())
 	halfway := newClass()
 	halfway.SetName("halfway")

@@ -118,6 +118,28 @@ webhooks:
   failurePolicy: Fail
   sideEffects: None
   timeoutSeconds: 5
+# This webhook makes a Deployment stop its old pod before it starts the new one, if its volumes allow
+# only one writer. Its failures are ignored, because the node plugin then makes the new pod wait.
+- name: strategy.remora.dev
+  admissionReviewVersions: [v1]
+  clientConfig: {service: {namespace: remora-system, name: remora-webhook, path: /mutate-strategy}}
+  rules: [{apiGroups: [apps], apiVersions: [v1], operations: [CREATE, UPDATE], resources: [deployments], scope: Namespaced}]
+  namespaceSelector:
+    matchExpressions:
+    - {key: remora.dev/injection, operator: In, values: [enabled]}
+    - {key: kubernetes.io/metadata.name, operator: NotIn, values: [kube-system, kube-public, kube-node-lease, remora-system]}
+  matchConditions:
+  - name: rolls
+    expression: >-
+      object.spec.strategy.type == 'RollingUpdate' && (request.operation == 'CREATE' ||
+      object.spec.template != oldObject.spec.template || object.spec.strategy != oldObject.spec.strategy)
+  - name: has-volumes
+    expression: >-
+      has(object.spec.template.metadata.annotations) && 'remora.dev/volumes' in object.spec.template.metadata.annotations ||
+      has(object.spec.template.spec.volumes) && object.spec.template.spec.volumes.exists(v, has(v.persistentVolumeClaim))
+  failurePolicy: Ignore
+  sideEffects: None
+  timeoutSeconds: 5
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingWebhookConfiguration

@@ -20,7 +20,8 @@ patches:
 # any opted-in namespace.
 - target: {kind: MutatingWebhookConfiguration}
   patch: |
-    - {op: remove, path: /webhooks/3} # the default revision handles guards, classes and schedules
+    - {op: remove, path: /webhooks/4} # the default revision handles strategies, guards, classes and schedules
+    - {op: remove, path: /webhooks/3}
     - {op: remove, path: /webhooks/2}
     - {op: copy, from: /webhooks/0, path: /webhooks/-}
     - {op: copy, from: /webhooks/1, path: /webhooks/-}
