@@ -147,6 +147,43 @@ func TestValues(t *testing.T) {
 	require.Contains(t, notes, "kubectl -n remora-system rollout status daemonset/remora-node")
 }
 
+func TestValuesMergeWithBuiltInClasses(t *testing.T) {
+	for _, c := range []struct{ mode, name, given, want string }{
+		{"node", "replicated", `{"keepFor":"1h"}`, `{"keepFor":"1h","replicas":3}`},
+		{"node", "replicated", `{"replicas":1}`, `{"replicas":1}`},
+		{"node", "replicated", `{"witness":true}`, `{"witness":true}`},
+		{"node", "replicated", `{"engine":"local"}`, `{"engine":"local"}`},
+		{"privileged", "replicated", `{"keepFor":"1h"}`, `{"keepFor":"1h"}`},
+		{"node", "witnessed", `{"keepFor":"1h"}`, `{"keepFor":"1h","replicas":2,"witness":true}`},
+		{"node", "witnessed", `{"replicas":2}`, `{"replicas":2,"witness":true}`},
+		{"node", "witnessed", `{"witness":false}`, `{"witness":false}`},
+	} {
+		var given node
+		require.NoError(t, json.Unmarshal([]byte(c.given), &given))
+		all := render(t, readTemplate(t, "classes.yaml"), node{"mode": c.mode, "classes": node{c.name: given}})
+		got, _ := json.Marshal(all["VolumeClass /"+c.name]["spec"])
+		require.JSONEq(t, c.want, string(got), c)
+	}
+}
+
+func TestTheDataDirectoryCannotChangeUnderVolumes(t *testing.T) {
+	check := func(mode, dataDir string, volumes ...node) error {
+		pod := node{"volumes": []node{{"name": "keys"}, {"name": "root", "hostPath": node{"path": "/srv/fast"}}},
+			"containers": []node{{"args": []string{"webhook", "--root=/srv/fast"}}}}
+		running := map[string]string{"node": "DaemonSet remora-system/remora-node", "privileged": "Deployment remora-system/remora-webhook"}
+		_, err := executeIn(map[string]node{"CustomResourceDefinition": {"spec": nil}, "Volume": {"items": volumes},
+			running[mode]: {"spec": node{"template": node{"spec": pod}}}},
+			readTemplate(t, "checks.yaml"), valuesWith(t, node{"mode": mode, "dataDir": dataDir}))
+		return err
+	}
+	volume := node{"status": node{"members": nil}}
+	for _, mode := range []string{"node", "privileged"} {
+		require.ErrorContains(t, check(mode, "/var/lib/remora", volume), "fix: set dataDir to /srv/fast")
+		require.NoError(t, check(mode, "/srv/fast", volume))
+		require.NoError(t, check(mode, "/var/lib/remora"))
+	}
+}
+
 func TestSharedStorageClass(t *testing.T) {
 	const id = "StorageClass /remora-shared"
 	text := readTemplate(t, "claims.yaml")

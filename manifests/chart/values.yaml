@@ -14,7 +14,7 @@ mode: node
 certificate: self-signed
 # The CA certificate for certificate "secret", as base64-encoded PEM: base64 -w0 ca.crt
 caBundle: ""
-# The directory on each node that stores volume data. Put it on a fast disk. Do not change it while
+# The directory on each node that stores volume data. Put it on a fast disk. It cannot change while
 # volumes exist.
 dataDir: /var/lib/remora
 # The disks for new replicas, such as [{path: /mnt/nvme0, tags: [nvme]}] (docs/operate/disks.md). If empty,

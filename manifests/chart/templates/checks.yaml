@@ -14,7 +14,21 @@ name ends in a hash of its disk's path. */}}
 {{- if lookup "apiextensions.k8s.io/v1" "CustomResourceDefinition" "" "volumes.remora.dev" }}
   {{- $listed := "^$" }}
   {{- range .Values.disks }}{{ $listed = printf "%s|-%.8s$" $listed (sha256sum .path) }}{{ end }}
-  {{- range $volume := (lookup "remora.dev/v1alpha1" "Volume" "" "").items }}
+  {{- $volumes := (lookup "remora.dev/v1alpha1" "Volume" "" "").items }}
+  {{- /* With another data directory, every node would start without its replicas. */}}
+  {{- $dataDir := .Values.dataDir }}
+  {{- with lookup "apps/v1" "Deployment" .Release.Namespace "remora-webhook" }}
+    {{- range (first .spec.template.spec.containers).args }}
+      {{- if and (eq $.Values.mode "privileged") (hasPrefix "--root=" .) }}{{ $dataDir = trimPrefix "--root=" . }}{{ end }}
+    {{- end }}
+  {{- end }}
+  {{- with lookup "apps/v1" "DaemonSet" .Release.Namespace "remora-node" }}
+    {{- range .spec.template.spec.volumes }}{{ if eq .name "root" }}{{ $dataDir = .hostPath.path }}{{ end }}{{ end }}
+  {{- end }}
+  {{- if and $volumes (ne $dataDir .Values.dataDir) }}
+    {{- fail (printf "dataDir: %s differs from %s, where the nodes keep their state and existing volumes; fix: set dataDir to %s. To store replicas elsewhere, use the value disks (docs/operate/disks.md)" .Values.dataDir $dataDir $dataDir) }}
+  {{- end }}
+  {{- range $volume := $volumes }}
     {{- range ($volume.status).members }}
       {{- if and .disk (not .lost) (regexMatch "^[a-z]+-[0-9]+-[0-9a-f]{8}$" .disk) (not (regexMatch $listed .disk)) }}
         {{- fail (printf "disks: Volume %s/%s has a replica on node %s whose disk is not listed; fix: keep the disk in the list until `kubectl remora status -A` shows no replica on it (docs/operate/disks.md)" $volume.metadata.namespace $volume.metadata.name .node) }}
