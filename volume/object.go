@@ -38,9 +38,13 @@ func Concerned(o *v1alpha1.VolumeObject) []string {
 	return slices.DeleteFunc(slices.Compact(nodes), func(node string) bool { return node == "" })
 }
 
-// Watchers returns the nodes that must know a volume: those that it concerns, and those of its clients.
+// Watchers returns the nodes that must know a volume: those that it concerns, those of its clients,
+// and its key holder.
 func Watchers(o *v1alpha1.VolumeObject) []string {
 	nodes := Concerned(o)
+	if holder := KeyHolder(o); holder != "" {
+		nodes = append(nodes, holder)
+	}
 	for _, c := range o.Status.Clients {
 		nodes = append(nodes, c.Node)
 	}
@@ -115,8 +119,10 @@ func Revived(gone *v1alpha1.VolumeObject) *v1alpha1.VolumeObject {
 	v := o.Volume()
 	o.Status.ID = gone.ID() // the status of a volume that was never mounted may not have it yet
 	o.ObjectMeta = metav1.ObjectMeta{Namespace: o.Namespace, Name: o.Name, Labels: o.Labels}
-	if class := gone.Annotations[v1alpha1.AnnotationBucketClass]; class != "" {
-		metav1.SetMetaDataAnnotation(&o.ObjectMeta, v1alpha1.AnnotationBucketClass, class)
+	for _, key := range []string{v1alpha1.AnnotationBucketClass, AnnotationKeyHolder, AnnotationAwaitsClaim} {
+		if value := gone.Annotations[key]; value != "" {
+			metav1.SetMetaDataAnnotation(&o.ObjectMeta, key, value)
+		}
 	}
 	SetReverts(o, gone.Reverts())
 	o.Status.Conditions, o.Status.Copies, o.Status.Avoid, o.Status.ObservedGeneration = nil, "", nil, 0
@@ -235,9 +241,3 @@ func Slot(o *v1alpha1.VolumeObject) string {
 	}
 	return o.Namespace + "/" + cmp.Or(o.Labels[v1alpha1.LabelSlot], o.Status.OwnerPod)
 }
-
-// KeySecret returns the name of the Secret that holds a volume's encryption key.
-func KeySecret(id string) string { return "volume-" + id }
-
-// LabelKeyNamespace on a key Secret names the namespace of the volume.
-const LabelKeyNamespace = v1alpha1.Group + "/namespace"

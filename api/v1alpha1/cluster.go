@@ -25,8 +25,8 @@ const (
 	// AnnotationMove requests that a replica moves to another node. The value is "FROM TO", or
 	// "FROM TO:DISK" with the path of a disk. The controller removes it when it starts or refuses the move.
 	AnnotationMove = Group + "/move"
-	// AnnotationAdopt on a namespace lists Volumes that nodes may recreate from the data of an
-	// earlier namespace with the same name.
+	// AnnotationAdopt on a namespace lists the names or IDs of Volumes that nodes may recreate from
+	// the data of an earlier namespace with the same name.
 	AnnotationAdopt = Group + "/adopt"
 	// AnnotationAbandon on a namespace lists the IDs of volumes that nodes must not recreate.
 	AnnotationAbandon = Group + "/abandon"

@@ -60,9 +60,18 @@ func (c *controller) keepKey(ctx context.Context, o *v1alpha1.VolumeObject) erro
 	if err := c.live.Get(ctx, client.ObjectKey{Namespace: c.cfg.Namespace, Name: volume.KeySecret(o.ID())}, &key); err != nil {
 		return err
 	}
+	if err := c.dropShare(ctx, o); err != nil {
+		return err
+	}
 	key.ObjectMeta = metav1.ObjectMeta{
 		Namespace: v1alpha1.KeysNamespace, Name: key.Name, Labels: key.Labels, Annotations: key.Annotations}
 	return c.create(ctx, &key)
+}
+
+// dropShare deletes the share of a key that a node has offered while the key was lost.
+func (c *controller) dropShare(ctx context.Context, o *v1alpha1.VolumeObject) error {
+	return client.IgnoreNotFound(c.live.Delete(ctx,
+		&corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: c.cfg.Namespace, Name: volume.KeyShareSecret(o.ID())}}))
 }
 
 // dropKey deletes a volume's key and then its tombstone, as the last step of deleting the volume.
@@ -80,6 +89,9 @@ func (c *controller) dropKey(ctx context.Context, record *corev1.ConfigMap) erro
 	if need, keep := needs.Derive(needs.Objects{Snapshots: snapshots.Items}).Key(t.Volume.ID()); keep {
 		c.recordEvent(ctx, record, rules.KeyKept(t.Volume, need))
 		return c.live.Delete(ctx, record)
+	}
+	if err := c.dropShare(ctx, t.Volume); err != nil {
+		return err
 	}
 	for _, namespace := range []string{c.cfg.Namespace, v1alpha1.KeysNamespace} {
 		var key corev1.Secret

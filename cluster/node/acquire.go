@@ -107,6 +107,9 @@ func (ad *admitter) readSlot(ctx context.Context, id acquirer, name string, want
 	for _, v := range want {
 		o, err := ad.readVolume(ctx, id.Namespace, v.Name+"-"+name)
 		if errors.Is(err, kube.ErrNotFound) {
+			if err := ad.checkStranded(id.namespace, v.Name+"-"+name); err != nil {
+				return nil, err
+			}
 			s.objects = append(s.objects, nil)
 			continue
 		}

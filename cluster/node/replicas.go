@@ -37,6 +37,8 @@ type Cluster struct {
 	DiskFormat diskdir.Format
 	// KeyService means that Config.Keys can unwrap keys.
 	KeyService bool
+	// Escrow keeps what restores lost keys on the disk. It may be nil.
+	Escrow replicas.Escrow
 }
 
 // openReplicas sets up replication. It leaves n.replicas nil if every volume has one replica, which is
@@ -52,7 +54,8 @@ func (n *node) openReplicas() (err error) {
 		Node: n.cfg.Node, Root: n.cfg.Root, Namespace: c.Namespace, Pod: c.Pod, Address: c.Address, API: c.API,
 		Pods: podsOf{n}, Readmit: n.readmitClient, Continue: n.continueRemotely, LostDevices: n.pods.lostDevices,
 		Disks: disksOf{n}, Key: n.key, Event: n.events.enqueue, Logger: n.cfg.Logger,
-		EnsureKey: keys.ensure, PrefetchKey: keys.prefetch, CacheDir: c.KeyCache, Read: n.cfg.API.Read, Trace: n.spans,
+		EnsureKey: keys.ensure, PrefetchKey: keys.prefetch, Escrow: c.Escrow, CacheDir: c.KeyCache,
+		Read: n.cfg.API.Read, Trace: n.spans,
 		KeepFree: n.space.keepFree, DataDisks: n.disks.data, Budgets: n.cfg.Budgets, KeyService: c.KeyService,
 		BackgroundRate: c.BackgroundRate, SyncTarget: c.SyncTarget, MinShare: c.MinShare, DiskFormat: c.DiskFormat,
 		Saturated: func(path string) { n.metrics.saturated.WithLabelValues(path).Inc() }})

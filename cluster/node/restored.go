@@ -40,6 +40,17 @@ func (ad *admitter) checkRestored(ctx context.Context, pod *corev1.Pod, o *v1alp
 		evidence, v.Name, pod.Namespace, name, spec.Domain)
 }
 
+// checkStranded refuses to create an empty Volume in place of one that the API server has lost.
+func (ad *admitter) checkStranded(namespace *corev1.Namespace, name string) error {
+	if ad.replicas == nil {
+		return nil
+	}
+	if stranded, found := ad.replicas.Stranded(namespace, name); found {
+		return refuse(volume.ReasonStranded, codes.FailedPrecondition, "%s", stranded.Advice())
+	}
+	return nil
+}
+
 // restoredObject names the pod or its controller if a backup tool has restored it, or returns "".
 func (ad *admitter) restoredObject(ctx context.Context, pod *corev1.Pod) (string, error) {
 	if volume.Restored(pod) {

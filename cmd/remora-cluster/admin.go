@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -139,10 +140,29 @@ func undeleteCommand() *cobra.Command {
 }
 
 func adoptCommand() *cobra.Command {
-	c := &cobra.Command{Use: "adopt VOLUME",
-		Short:   "Recreate a Volume object from the replicas on disk after etcd was lost",
-		Example: "  kubectl remora adopt -n shop data-db-0"}
-	return inCluster(c, func(ctx context.Context, in *admin.Cluster, args []string) error { return in.Adopt(ctx, args[0]) })
+	c := &cobra.Command{Use: "adopt [VOLUME | CLAIM | ID]", Args: cobra.MaximumNArgs(1),
+		Short: "Recover volumes from the nodes' disks after etcd was lost, or list them",
+		Long: `Recover volumes from the nodes' disks after etcd was lost (docs/operate/operations.md#recover-from-a-lost-etcd).
+The nodes recreate each volume's object and key, and the next claim with the old name gets the volume.
+A missing namespace is created. Without a volume and without --all, the command only lists.`,
+		Example: "  kubectl remora adopt -A\n  kubectl remora adopt -A --all\n  kubectl remora adopt -n shop data-db-0"}
+	everywhere := c.Flags().BoolP("all-namespaces", "A", false, "look in all namespaces")
+	all := c.Flags().Bool("all", false, "recover every listed volume that was not deleted")
+	abandon := c.Flags().Bool("abandon", false, "let an empty volume take the name instead; the data stays on the disks")
+	return inCluster(c, func(ctx context.Context, in *admin.Cluster, args []string) error {
+		if *everywhere {
+			in.Namespace = ""
+		}
+		switch {
+		case *all && len(args) > 0:
+			return fmt.Errorf("--all cannot be combined with the volume %q; fix: omit one of them", args[0])
+		case *all || len(args) > 0:
+			return in.Adopt(ctx, append(args, "")[0], *abandon)
+		case *abandon:
+			return errors.New("--abandon needs a volume, or --all")
+		}
+		return in.ListStranded(ctx)
+	})
 }
 
 func acceptLossCommand() *cobra.Command {

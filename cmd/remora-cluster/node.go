@@ -64,6 +64,7 @@ The standard OTEL_* variables configure the export of traces and metrics (docs/o
 			if cluster.Address != "" {
 				cluster.API, cluster.Namespace, cluster.Pod = client, namespace, os.Getenv("POD_NAME")
 				cfg.Cluster, keys.Fallback = &cluster, v1alpha1.KeysNamespace
+				cluster.Escrow = keys
 			}
 			cfg.API, cfg.Keys = client, keys
 			return node.Run(cmd.Context(), cfg)

@@ -136,7 +136,7 @@ func TestManualUninstall(t *testing.T) {
 	u.gone("namespace", u.name)
 	u.createNamespace()
 	reinstall()
-	u.step("Restore etcd", "adopt").run()
+	u.step("Recover from a lost etcd", "data-db-0").run()
 	u.startAgain()
 
 	remove()

@@ -1,10 +1,12 @@
 package health
 
 import (
+	"encoding/json"
 	"fmt"
 	"strings"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/volume"
 )
 
 // LabelContact marks the ConfigMaps that hold a Contact.
@@ -20,6 +22,8 @@ type Contact struct {
 	Pod       string // name of the plugin's pod
 	// Blocked has the entries of Node.Blocked for which the node is cut off, as JSON. It is usually empty.
 	Blocked string `json:"-"`
+	// Stranded lists the node's volume.Stranded, as JSON. It is usually empty.
+	Stranded string `json:"-"`
 }
 
 // ContactName returns the name of a node's Contact ConfigMap.
@@ -28,7 +32,8 @@ func ContactName(node string) string { return "node." + node }
 // ParseContact decodes a Contact from the name and data of its ConfigMap.
 func ParseContact(name string, data map[string]string) Contact {
 	return Contact{Node: strings.TrimPrefix(name, ContactName("")),
-		Authority: data["authority"], Keeper: data["keeper"], Plugin: data["plugin"], Pod: data["pod"], Blocked: data["blocked"]}
+		Authority: data["authority"], Keeper: data["keeper"], Plugin: data["plugin"], Pod: data["pod"], Blocked: data["blocked"],
+		Stranded: data["stranded"]}
 }
 
 // Data encodes the contact as ConfigMap data; see ParseContact.
@@ -37,7 +42,16 @@ func (c Contact) Data() map[string]string {
 	if c.Blocked != "" {
 		data["blocked"] = c.Blocked
 	}
+	if c.Stranded != "" {
+		data["stranded"] = c.Stranded
+	}
 	return data
+}
+
+// StrandedVolumes decodes Stranded.
+func (c Contact) StrandedVolumes() (all []volume.Stranded) {
+	_ = json.Unmarshal([]byte(c.Stranded), &all) // fails if the node has none
+	return all
 }
 
 // PluginTenant is the tenant name in a node plugin's certificate. It is not a valid namespace name,

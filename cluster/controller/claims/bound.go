@@ -30,6 +30,10 @@ func (p *pass) reconcileBound(pv *corev1.PersistentVolume, c *corev1.PersistentV
 	case o.Labels[pvc.LabelUID] != string(c.UID):
 		p.reassign(o, pv, c)
 	case volume.ActivityOf(o).Is(volume.Importing):
+	case o.Annotations[volume.AnnotationAwaitsClaim] != "":
+		o = o.DeepCopy()
+		delete(o.Annotations, volume.AnnotationAwaitsClaim)
+		p.write(rules.Update, o)
 	case lacksImportMark(o, pv):
 		p.markImported(o, pv)
 	default:

@@ -5,6 +5,7 @@
 //
 //	provision.go  a new claim gets a Volume, and then a PV
 //	source.go     with a dataSource, the PV waits until the Volume has its data
+//	adopted.go    after the loss of etcd, a claim gets the Volume that its name had
 //	bound.go      a Volume is assigned to the claim that its PV is bound to
 //	imports.go    a PV that is bound in another namespace gets a copy of its Volume there
 //	expand.go     a claim's request grows its Volume
@@ -17,6 +18,7 @@ package claims
 
 import (
 	"fmt"
+	"sync"
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
@@ -24,6 +26,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/cluster/internal/budget"
+	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/pvc"
 	"github.com/remora-storage/remora/webhook/spec"
 )
@@ -56,14 +59,22 @@ type pass struct {
 	naming   map[string][]*corev1.PersistentVolume // by volume handle
 	accounts map[string]*budget.Account
 	actions  []rules.Action
+
+	awaitingClaims map[string][]*v1alpha1.VolumeObject // adopted Volumes, by the claim's namespace/name
+	stranded       func() []rules.StrandedVolume
+	awaitsContacts func() bool
 }
 
 func newPass(s *State) *pass {
 	p := &pass{State: s, volumes: make(map[string]*v1alpha1.VolumeObject, len(s.Volumes)),
 		pvs: map[string]*corev1.PersistentVolume{}, claims: map[string]*corev1.PersistentVolumeClaim{},
-		naming: map[string][]*corev1.PersistentVolume{}}
+		naming: map[string][]*corev1.PersistentVolume{}, awaitingClaims: map[string][]*v1alpha1.VolumeObject{},
+		stranded: sync.OnceValue(s.Stranded), awaitsContacts: sync.OnceValue(s.AwaitsContacts)}
 	for _, o := range s.Volumes {
 		p.volumes[o.Namespace+"/"+o.Name] = o
+		if claim := o.Namespace + "/" + o.Spec.Claim; o.Annotations[volume.AnnotationAwaitsClaim] != "" && o.DeletionTimestamp == nil {
+			p.awaitingClaims[claim] = append(p.awaitingClaims[claim], o)
+		}
 	}
 	for _, c := range s.Claims {
 		p.claims[c.Namespace+"/"+c.Name] = c

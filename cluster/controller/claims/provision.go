@@ -63,6 +63,7 @@ func (p *pass) provision(c *corev1.PersistentVolumeClaim) {
 		p.warn(c, "ProvisioningFailed", "StorageClass %s has VolumeClass %s, which uses the local bucket, so the bucket would "+
 			"depend on itself; fix: unset the Helm value localBucket.storageClass, and delete this claim", sc.Name, v.Class)
 	case c.Annotations[annotationProvisioner] != pvc.Driver && !standby: // a standby follows without a pod
+	case o == nil && p.recoverEarlier(c, sc):
 	case o == nil && v.Bucket.From != "" && v.Bucket.Class == "":
 		p.warn(c, "ProvisioningFailed", "annotation %s/%s: %q: class %s has no bucket to restore from; fix: add spec.bucket "+
 			"to the class, or use the class that the snapshot was taken with", spec.Domain, spec.AttrFrom, v.Bucket.From, v.Class)

@@ -46,7 +46,6 @@ func (p *pass) reconcileCold(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) (chan
 			"or evictAfter but has no bucket; add spec.bucket to the class, and restart the workload", name)
 	case !cold.Bound():
 		cold.Class, cold.Bucket, changed = name, class.Bucket.URL, true
-		volume.Protect(o) // so that deleting the volume also deletes its cold data
 	}
 	switch was := (spec.Eviction{Above: v.EvictAbove, After: v.EvictAfter}); {
 	case was == limits && !limits.Enabled() && p.recalled(o):

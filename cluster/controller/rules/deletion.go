@@ -19,9 +19,6 @@ import (
 // volume with reclaim policy Delete has been gone.
 func (p *pass) updateOrphaned(o *v1alpha1.VolumeObject) {
 	deletes := p.Reclaim(o) == v1alpha1.ReclaimDelete
-	if deletes {
-		volume.Protect(o)
-	}
 	switch gone, known := p.Orphans[o.UID]; {
 	case !deletes || known && !gone || p.Owner(o) != nil:
 		apimeta.RemoveStatusCondition(&o.Status.Conditions, v1alpha1.ConditionOrphaned)
@@ -146,9 +143,9 @@ func KeyKept(o *v1alpha1.VolumeObject, need needs.Key) Event {
 		o.Namespace, o.Name, volume.KeySecret(o.ID()), need.By)
 }
 
-// onAnyNode reports whether a node may still have a replica of a deleted volume.
+// onAnyNode reports whether a node may still have a replica of a deleted volume, or a share of its key.
 func (s *State) onAnyNode(t volume.Tombstone) bool {
-	return slices.ContainsFunc(volume.Concerned(t.Volume), func(node string) bool {
+	return slices.ContainsFunc(append(volume.Concerned(t.Volume), volume.KeyHolder(t.Volume)), func(node string) bool {
 		n := s.Nodes[node]
 		return n.Object != nil && (n.Report == nil || slices.Contains(n.Report.Volumes, t.Volume.ID()))
 	})

@@ -95,11 +95,13 @@ func (p *pass) reconcileVolume(was *v1alpha1.VolumeObject) {
 	}
 	event = cmp.Or(event, p.summarize(o))
 	p.updateOrphaned(o)
+	p.chooseKeyHolder(o)
+	volume.Protect(o) // so that nodes can tell a deletion from the loss of the object
 	o.Set(o.Volume()) // gives a Volume of an older version its ID and labels
 	volume.Label(o)
 	outdated := p.present(o)
 	if o.Status.Generation != was.Status.Generation || v.Phase == v1alpha1.VolumeReady && !reflect.DeepEqual(o.Status, was.Status) || outdated ||
-		o.Spec != was.Spec || !maps.Equal(o.Labels, was.Labels) || len(o.Finalizers)+len(o.Annotations) != len(was.Finalizers)+len(was.Annotations) {
+		o.Spec != was.Spec || !maps.Equal(o.Labels, was.Labels) || len(o.Finalizers) != len(was.Finalizers) || !maps.Equal(o.Annotations, was.Annotations) {
 		p.do(Update, o, event)
 	} else if event.Reason != "" {
 		p.do(Notify, o, event)

@@ -29,6 +29,7 @@
 //	rollout.go   sidecar upgrades
 //	guards.go    which node may be drained or removed
 //	needs.go     the evidence from which package needs decides what must be kept
+//	recovery.go  what brings volumes back after the loss of etcd
 //	deletion.go  orphaned and deleted volumes, and their keys
 package rules
 

@@ -53,9 +53,7 @@ func FormatKey(key []byte) []byte { return volumekey.Format(key) }
 // Make stores the key of a new volume and returns it. If the volume already has a key, Make returns
 // the existing key.
 func (k Keys) Make(ctx context.Context, v v1alpha1.Volume, key []byte) ([]byte, error) {
-	s := &corev1.Secret{Type: "remora.dev/volume-key",
-		ObjectMeta: metav1.ObjectMeta{Name: volume.KeySecret(v.UID), Namespace: k.Namespace, Labels: map[string]string{volume.LabelKeyNamespace: v.Namespace},
-			Annotations: map[string]string{"remora.dev/volume": v.Namespace + "/" + v.Name}}}
+	s := k.secretOf(v)
 	if err := k.service.Write(ctx, s, key); err != nil {
 		return nil, err
 	}
@@ -64,4 +62,11 @@ func (k Keys) Make(ctx context.Context, v v1alpha1.Volume, key []byte) ([]byte, 
 		return nil, err
 	}
 	return k.Key(ctx, v)
+}
+
+// secretOf returns the Secret for the key of a volume, without data.
+func (k Keys) secretOf(v v1alpha1.Volume) *corev1.Secret {
+	return &corev1.Secret{Type: "remora.dev/volume-key", ObjectMeta: metav1.ObjectMeta{
+		Name: volume.KeySecret(v.UID), Namespace: k.Namespace, Labels: map[string]string{volume.LabelKeyNamespace: v.Namespace},
+		Annotations: map[string]string{"remora.dev/volume": v.Namespace + "/" + v.Name}}}
 }

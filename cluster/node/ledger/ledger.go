@@ -25,6 +25,7 @@ import (
 	"sync"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/internal/volumekey"
 	"github.com/remora-storage/remora/cluster/node/kube"
 )
 
@@ -50,6 +51,8 @@ type Record struct {
 	Object *v1alpha1.VolumeObject `json:"object"`         // never modified in place
 	Disk   string                 `json:"disk,omitempty"` // directory chosen for a replica that a keeper will create
 	Grant  Grant                  `json:"grant,omitzero"`
+	// Escrow restores the volume's key if its Secrets are lost.
+	Escrow volumekey.Escrow `json:"escrow,omitzero"`
 	// Unlisted means that Disk is a new directory that no version of the object has named. The volume
 	// has no data there, because a replica receives none before it is a member.
 	Unlisted bool `json:"unlisted,omitempty"`
@@ -154,9 +157,10 @@ func (l *Ledger) UpdateRecord(o *v1alpha1.VolumeObject, change func(*Record) err
 		return os.RemoveAll(file)
 	}
 	err := l.writeFile(file, r)
-	// Only grants must be durable, and the fact that a directory may hold data. A full disk must not
+	// Only grants and escrows must be durable, and the fact that a directory may hold data. A full disk must not
 	// hide other changes from sidecars and keepers.
-	if before := l.records[k]; err != nil && r.Grant == before.Grant && (r.Unlisted || !before.Unlisted) {
+	if before := l.records[k]; err != nil && r.Grant == before.Grant && r.Escrow == before.Escrow &&
+		(r.Unlisted || !before.Unlisted) {
 		l.cfg.Logger.Error("cannot save a volume record to disk; keeping it in memory only", "volume", o.Name, "err", err)
 		err = nil
 	}

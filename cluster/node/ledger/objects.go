@@ -53,7 +53,8 @@ func (l *Ledger) accept(o *v1alpha1.VolumeObject) (newer *v1alpha1.VolumeObject,
 			if r.Unlisted && r.Retired {
 				r.Disk, r.Unlisted = "", false // its deletion may have begun
 			}
-			*r = Record{Object: o.DeepCopy(), Disk: r.Disk, Grant: r.Grant, Unlisted: r.Unlisted && !Names(o, l.cfg.Node, r.Disk)}
+			*r = Record{Object: o.DeepCopy(), Disk: r.Disk, Grant: r.Grant, Escrow: r.Escrow,
+				Unlisted: r.Unlisted && !Names(o, l.cfg.Node, r.Disk)}
 			r.Object.ManagedFields = nil
 		}
 		return nil

@@ -22,7 +22,6 @@ import (
 	"github.com/remora-storage/remora/cmd/internal/doctor"
 	"github.com/remora-storage/remora/internal/identity"
 	"github.com/remora-storage/remora/sidecar/status"
-	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/health"
 	"github.com/remora-storage/remora/volume/placement"
 )
@@ -88,7 +87,8 @@ func (c *Cluster) examineData(ctx context.Context, s *rules.State) []doctor.Find
 		}
 		return found.Status.UpdateRevision
 	})
-	return slices.Concat(copies, examineClients(ctx, s, c.ownerError), examineBuckets(c.bucketProblems(ctx)),
+	return slices.Concat(copies, c.strandedFindings(ctx, s), examineClients(ctx, s, c.ownerError),
+		examineBuckets(c.bucketProblems(ctx)),
 		c.examineProtection(ctx), examineLocalBucket(s), c.examineKeyService(ctx, s), examineDiskFormat(s), examineThrottling(s))
 }
 

@@ -124,34 +124,6 @@ func (c *Cluster) Undelete(ctx context.Context, which string) error {
 	return nil
 }
 
-// Adopt makes the nodes recreate a lost Volume object from the replicas on their disks.
-func (c *Cluster) Adopt(ctx context.Context, name string) error {
-	namespace, err := c.checkVacant(ctx, name)
-	if err != nil {
-		return err
-	}
-	if deleted, _, _ := c.tombstones(ctx); slices.ContainsFunc(deleted, func(t volume.Tombstone) bool { return t.Volume.Name == name }) {
-		c.printLine("a volume of this name was deleted; to recover that volume: kubectl remora undelete -n %s %s", c.Namespace, name)
-	}
-	if err := c.annotate(ctx, namespace, v1alpha1.AnnotationAdopt, name); err != nil {
-		return err
-	}
-	c.printLine("searching the nodes for %s/%s, for up to %v", c.Namespace, name, requestTimeout)
-	found, err := await(ctx, requestTimeout, func() (bool, error) {
-		_, err := c.volume(ctx, name)
-		return err == nil, client.IgnoreNotFound(err)
-	})
-	if err = errors.Join(err, c.annotate(context.WithoutCancel(ctx), namespace, v1alpha1.AnnotationAdopt, nil)); err != nil {
-		return err
-	}
-	if !found {
-		return fmt.Errorf("no node recreated the Volume. The nodes must have their original names and disks, and "+
-			"namespace %s must contain the volume's key. For a deleted volume, use kubectl remora undelete", v1alpha1.KeysNamespace)
-	}
-	c.printLine("%s/%s is recovered; you can start its workload", c.Namespace, name)
-	return nil
-}
-
 // AcceptLoss recovers a volume that has lost quorum from one surviving replica. Unless confirmed is
 // set, it only returns an error that explains the consequences.
 func (c *Cluster) AcceptLoss(ctx context.Context, name string, confirmed bool) error {

@@ -19,6 +19,7 @@ import (
 	"github.com/remora-storage/remora/cluster/node/kube"
 	"github.com/remora-storage/remora/cluster/node/ledger"
 	"github.com/remora-storage/remora/internal/identity"
+	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/health"
 )
 
@@ -52,6 +53,7 @@ type Book struct {
 	keeper     string                    // address of this node's keeper
 	keeperSeen time.Time
 	blocked    string // see health.Contact
+	stranded   string // likewise
 }
 
 // Open returns a Book with the contacts that a previous plugin process saved.
@@ -80,15 +82,33 @@ func (b *Book) SetKeeper(address string) {
 }
 
 // SetBlocked sets the reports that Publish adds to the contact, and reports whether they have changed.
-func (b *Book) SetBlocked(all []health.Blocked) (changed bool) {
+func (b *Book) SetBlocked(all []health.Blocked) (changed bool) { return setList(b, &b.blocked, all) }
+
+// SetStranded is like SetBlocked, for the node's stranded volumes.
+func (b *Book) SetStranded(all []volume.Stranded) (changed bool) { return setList(b, &b.stranded, all) }
+
+func setList[T health.Blocked | volume.Stranded](b *Book, field *string, all []T) (changed bool) {
 	var text []byte
 	if len(all) > 0 {
-		text, _ = json.Marshal(all) // consists only of strings
+		text, _ = json.Marshal(all) // cannot fail for strings and numbers
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	changed, b.blocked = b.blocked != string(text), string(text)
+	changed, *field = *field != string(text), string(text)
 	return changed
+}
+
+// Stranded returns the stranded volumes of all nodes.
+func (b *Book) Stranded() (all []volume.Stranded) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	all = health.Contact{Stranded: b.stranded}.StrandedVolumes()
+	for node, c := range b.contacts {
+		if node != b.cfg.Node && c.Stranded != "" {
+			all = append(all, c.StrandedVolumes()...)
+		}
+	}
+	return all
 }
 
 // Keeper returns the last known address of this node's keeper, and whether SetKeeper was called recently.
@@ -146,7 +166,7 @@ func (b *Book) ofPeers() map[string]health.Contact {
 	peers := map[string]health.Contact{}
 	for _, node := range nodes {
 		if c, known := b.contacts[node]; known {
-			c.Blocked = "" // only for the controller
+			c.Blocked, c.Stranded = "", "" // they do not concern the node's replicas
 			peers[node] = c
 		}
 	}
@@ -171,7 +191,7 @@ func (b *Book) Save(context.Context) error {
 func (b *Book) Publish(ctx context.Context) error {
 	own := health.Contact{Node: b.cfg.Node, Authority: b.cfg.CA.Roots(), Plugin: b.cfg.Address, Pod: b.cfg.Pod}
 	b.mu.Lock()
-	own.Keeper, own.Blocked = b.keeper, b.blocked
+	own.Keeper, own.Blocked, own.Stranded = b.keeper, b.blocked, b.stranded
 	written := b.contacts[b.cfg.Node] == own
 	b.mu.Unlock()
 	if written {

@@ -145,6 +145,9 @@ func (h *Handler) Key(ctx context.Context, name string) ([]byte, error) {
 		return nil, fmt.Errorf("%w: Volume %s has no data replica on this node", podsocket.ErrRefused, name)
 	}
 	key, err := h.s.cfg.Key(ctx, r.Object.Volume(), by.MayChooseKey())
+	if errors.Is(err, kube.ErrNotFound) && !r.Gone && h.s.ensureKey(ctx, r) == nil {
+		key, err = h.s.cfg.Key(ctx, r.Object.Volume(), false)
+	}
 	if errors.Is(err, volumekey.ErrService) && ctx.Err() == nil {
 		e := kube.Event{Namespace: r.Object.Namespace, Pod: name, UID: string(r.Object.UID), Volume: true, Warning: true,
 			Reason: "KeyUnavailable", Message: fmt.Sprintf("node %s is waiting for the key of Volume %s: %v", h.s.cfg.Node, name, err)}

@@ -13,6 +13,7 @@ import (
 	"github.com/remora-storage/remora/cluster/node/internal/keepersocket"
 	"github.com/remora-storage/remora/cluster/node/internal/mailbox"
 	"github.com/remora-storage/remora/cluster/node/kube"
+	"github.com/remora-storage/remora/cluster/node/ledger"
 	"github.com/remora-storage/remora/internal/backoff"
 	"github.com/remora-storage/remora/internal/snapshotapi"
 	"github.com/remora-storage/remora/sidecar/podsocket"
@@ -20,7 +21,11 @@ import (
 	"github.com/remora-storage/remora/volume/health"
 )
 
-const longestRetry = 5 * time.Second
+const (
+	longestRetry = 5 * time.Second
+	// firstListTimeout is how long the node's contact waits for the first list of its Volumes.
+	firstListTimeout = 10 * time.Second
+)
 
 // Run runs the Service until ctx is canceled. The caller must first recover the pods of a previous
 // plugin process.
@@ -50,13 +55,22 @@ func (s *Service) Run(ctx context.Context) error {
 			return nil
 		})
 	}
-	repeat("watch Volumes", nil, time.Second, s.watchVolumes)
+	// The controller provisions claims once the nodes have contacts, which must have their stranded volumes.
+	listing, listed := context.WithTimeout(ctx, firstListTimeout)
+	defer listed()
+	repeat("watch Volumes", nil, time.Second, func(ctx context.Context) error { return s.watchVolumes(ctx, listed) })
 	repeat("watch node contacts", nil, time.Second, s.contacts.Watch)
-	repeat("publish this node's contact", s.republish, 5*time.Second, s.contacts.Publish)
+	repeat("publish this node's contact", s.republish, 5*time.Second, func(ctx context.Context) error {
+		<-listing.Done()
+		return s.contacts.Publish(ctx)
+	})
 	repeat("test the links of blocked volumes", nil, health.Every, s.testLinks)
 	repeat("assign disk directories", s.reassign, PodGrace/2, func(context.Context) error { s.assign(); return nil })
 	repeat("save the addresses of peers", s.resave, sweepEvery, s.contacts.Save)
 	repeat("cache volume keys", nil, prefetchEvery, s.prefetchKeys)
+	if s.cfg.Escrow != nil {
+		repeat("keep shares of volume keys", nil, prefetchEvery, s.escrowKeys())
+	}
 	repeat("collect garbage", s.resweep, sweepEvery, s.sweep)
 	all.Go(func() error { s.cfg.DataDisks.Run(ctx); return nil })
 	for _, d := range s.cfg.DataDisks.All() {
@@ -83,7 +97,8 @@ func (s *Service) forward(ctx context.Context, to mailbox.Recipient, route snaps
 	return s.mailbox.Send(ctx, to, route)
 }
 
-func (s *Service) watchVolumes(ctx context.Context) error {
+// watchVolumes keeps the ledger up to date until the watch ends. It calls listed after each full list.
+func (s *Service) watchVolumes(ctx context.Context, listed func()) error {
 	// One object that cannot be repaired must not stop the watch for the others.
 	skip := func(err error) error {
 		if errors.Is(err, kube.ErrRefused) {
@@ -95,7 +110,10 @@ func (s *Service) watchVolumes(ctx context.Context) error {
 	return s.cfg.API.WatchVolumes(ctx, volume.NodeLabel(s.cfg.Node), kube.Watcher[v1alpha1.VolumeObject]{
 		Listed: func(all []v1alpha1.VolumeObject) error {
 			defer wake(s.resweep)
-			return skip(s.ledger.Listed(ctx, all))
+			defer listed()
+			err := s.ledger.Listed(ctx, all)
+			s.publishStranded(slices.DeleteFunc(s.ledger.All(), func(r ledger.Record) bool { return !r.Gone || r.Deleted }), nil)
+			return skip(err)
 		},
 		Changed: func(o *v1alpha1.VolumeObject, removed bool) error {
 			if !removed {

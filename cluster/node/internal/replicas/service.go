@@ -134,9 +134,11 @@ type Config struct {
 	EnsureKey func(context.Context, v1alpha1.Volume) error
 	// PrefetchKey, if not nil, puts a volume's key into the node's cache.
 	PrefetchKey func(context.Context, v1alpha1.Volume) error
-	KeepFree    func() int64 // bytes that volumes must leave free in the data directory
-	DataDisks   *datadisk.Set
-	Budgets     budget.Defaults
+	// Escrow may be nil, which keeps nothing of a key on the disk.
+	Escrow    Escrow
+	KeepFree  func() int64 // bytes that volumes must leave free in the data directory
+	DataDisks *datadisk.Set
+	Budgets   budget.Defaults
 	// BackgroundRate, SyncTarget, MinShare and Saturated are those of fairshare.Config.
 	BackgroundRate int64
 	SyncTarget     time.Duration

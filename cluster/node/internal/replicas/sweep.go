@@ -3,17 +3,12 @@ package replicas
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
-
-	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cachefs/diskdir"
-	"github.com/remora-storage/remora/cluster/node/kube"
 	"github.com/remora-storage/remora/cluster/node/ledger"
 	"github.com/remora-storage/remora/volume"
 )
@@ -68,104 +63,6 @@ func (s *Service) sharedWith(r ledger.Record, dir Dir) bool {
 		return other.Object.Namespace == dir.Namespace && other.Object.ID() != r.Object.ID() &&
 			slices.Contains(s.namedBy(other), dir.Name)
 	})
-}
-
-// Revive recreates a Volume object that disappeared without a tombstone, so that an empty volume
-// cannot take its name.
-func (s *Service) Revive(ctx context.Context, namespace, name string) error {
-	if r, known := s.ledger.Find(namespace, name); !known || !volume.Protected(r.Object) && !r.Gone {
-		return nil
-	}
-	if err := s.ledger.Refresh(ctx, namespace, name); err != nil {
-		return err
-	}
-	_, err := s.resolveGone(ctx, &types.NamespacedName{Namespace: namespace, Name: name})
-	return err
-}
-
-// resolveGone looks for a tombstone for each missing object, or only for the one that a pod has requested,
-// and recreates the objects that have none. Without a request, it leaves that to the nodes of the replicas.
-// It returns the volumes whose data must be purged.
-func (s *Service) resolveGone(ctx context.Context, requested *types.NamespacedName) (purged []*v1alpha1.VolumeObject, _ error) {
-	gone := slices.DeleteFunc(s.ledger.All(), func(r ledger.Record) bool {
-		return !r.Gone || requested != nil && (r.Object.Namespace != requested.Namespace || r.Object.Name != requested.Name)
-	})
-	if len(gone) == 0 {
-		return nil, nil
-	}
-	all, err := s.cfg.API.ConfigMaps(ctx, v1alpha1.KeysNamespace, volume.LabelTombstone)
-	if err != nil {
-		return nil, err
-	}
-	var tombstones []volume.Tombstone
-	var errs []error
-	for i := range all {
-		if t, err := volume.ParseTombstone(&all[i]); err == nil { // the controller reports unparsable tombstones
-			tombstones = append(tombstones, t)
-		}
-	}
-	for _, r := range gone {
-		i := slices.IndexFunc(tombstones, func(t volume.Tombstone) bool {
-			// A restored etcd may contain the tombstone of a deletion that was later undone.
-			return t.Of(r.Object) && (t.Volume.UID == r.Object.UID || !volume.Behind(t.Volume, r.Object))
-		})
-		if i < 0 {
-			if requested != nil || !volume.OnlyMountedOn(r.Object, s.cfg.Node) {
-				errs = append(errs, s.revive(ctx, r))
-			}
-			continue
-		}
-		errs = append(errs, s.ledger.UpdateRecord(r.Object, func(r *ledger.Record) error {
-			if r.Retired, r.Deleted = r.Gone, r.Gone; r.Gone && tombstones[i].Purge {
-				r.Purged, purged = true, append(purged, r.Object)
-			}
-			return nil
-		}))
-	}
-	return purged, errors.Join(errs...)
-}
-
-// revive recreates a Volume object from its record. This is automatic in the volume's original
-// namespace. In a recreated namespace of the same name, an administrator must request it with an
-// annotation.
-func (s *Service) revive(ctx context.Context, r ledger.Record) error {
-	o := volume.Revived(r.Object)
-	namespace, err := s.cfg.API.Namespace(ctx, o.Namespace)
-	if errors.Is(err, kube.ErrNotFound) {
-		return nil
-	} else if err != nil {
-		return err
-	}
-	lists := func(key, name string) bool {
-		return slices.Contains(strings.Split(namespace.Annotations[key], ","), name)
-	}
-	same := string(namespace.UID) == o.Status.NamespaceUID ||
-		o.Status.NamespaceUID == "" && !r.Object.CreationTimestamp.Before(&namespace.CreationTimestamp)
-	if !lists(v1alpha1.AnnotationAdopt, o.Name) && (r.Deleted || !same) || lists(v1alpha1.AnnotationAbandon, o.ID()) ||
-		namespace.DeletionTimestamp != nil {
-		return nil
-	}
-	if _, taken := s.ledger.Find(o.Namespace, o.Name); taken && r.Retired {
-		return nil
-	}
-	if o.Status.KeyID != "" {
-		if err := s.cfg.EnsureKey(ctx, o.Volume()); errors.Is(err, kube.ErrNotFound) {
-			return fmt.Errorf("node %s has data of an earlier Volume %s whose encryption key is missing: restore the "+
-				"Secret %s in namespace %s; or, to start with an empty volume: kubectl annotate namespace %s %s=%s",
-				s.cfg.Node, o.Name,
-				volume.KeySecret(o.ID()), v1alpha1.KeysNamespace, o.Namespace, v1alpha1.AnnotationAbandon, o.ID())
-		} else if err != nil {
-			return err
-		}
-	}
-	o.Status.NamespaceUID = string(namespace.UID)
-	if made, err := s.cfg.API.CreateVolume(ctx, o); err == nil {
-		s.volumeEvent(made, true, "VolumeAdopted",
-			"the Volume object was missing, and node %s recreated it from its local record", s.cfg.Node)
-	} else if !errors.Is(err, kube.ErrConflict) {
-		return err
-	}
-	return s.ledger.Refresh(ctx, o.Namespace, o.Name)
 }
 
 // deleteCondemned deletes each directory that holds only replicas approved for deletion. Replicas
