@@ -96,6 +96,10 @@ func (s *sidecar) readyz(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
+	if s.cfg.inCluster() && s.cluster.View().MountLost {
+		http.Error(w, "a container has lost its mount or its raw device; fix: delete the pod, and create it again", http.StatusServiceUnavailable)
+		return
+	}
 	if err := s.reporter.Ready(); err != nil {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return

@@ -36,8 +36,8 @@
 // Mounts survive a restart of the plugin, which keeps one state file per pod in <plugin
 // directory>/state. The new plugin listens on every pod's socket again, and the sidecars, which
 // kept serving, send their descriptors back. If a sidecar also exited in the meantime, the FUSE
-// connection is closed. The next sidecar then gets a new mount, and an event reports that the
-// containers must be restarted to see it.
+// connection is closed. The next sidecar then gets a new mount, and the pod is replaced so that
+// its containers see that mount (remounts.go).
 //
 // # Isolation
 //

@@ -53,6 +53,7 @@ type pod struct {
 	noHeir     bool                // no guest can take over the remaining mounts
 	dirty      bool                // serving has changes that are not in the state file yet
 	deviceLost bool                // see loseDevice
+	remounts   remounts
 	// readmitted is when the pod was last added to the clients of a shared volume that had lost it.
 	readmitted time.Time
 }
@@ -264,9 +265,6 @@ func (n *node) notify(p *pod, e holder.Event) {
 		}
 		n.metrics.remade.Inc()
 		s.served, s.since = false, time.Now() // no application is blocked on the new mount
-		n.events.podEvent(p.id, true, "VolumeMountedAnew", fmt.Sprintf(remountedMessage, e.Volume, s.name))
+		n.noteRemount(p, e.Volume, s.name)
 	}
 }
-
-const remountedMessage = "volume %s (Volume %s) was remounted because its FUSE connection had closed. " +
-	`Containers that started before the remount get "transport endpoint is not connected" until they are restarted`

@@ -98,7 +98,7 @@ func (n *node) loseDevice(p *pod, volume string) {
 func (t *podTable) lostDevices() (uids []string) {
 	for _, p := range t.allPods() {
 		p.live.Lock()
-		if p.deviceLost {
+		if p.deviceLost || p.remounts.dead {
 			uids = append(uids, p.id.UID)
 		}
 		p.live.Unlock()

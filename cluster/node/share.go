@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 
 	"google.golang.org/grpc/codes"
@@ -147,7 +146,9 @@ func (n *node) refreshShares(p *pod) {
 			continue
 		}
 		if !p.gone && p.shareOf(volume) == s && n.rebind(p, v, m, s.Target) {
-			n.events.podEvent(p.id, true, "VolumeMountedAnew", fmt.Sprintf(remountedMessage, volume, v.Name))
+			p.live.Lock()
+			n.noteRemount(p, volume, v.Name)
+			p.live.Unlock()
 		}
 		p.mu.Unlock()
 	}

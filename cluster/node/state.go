@@ -4,9 +4,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/remora-storage/remora/cluster/node/host"
 	"github.com/remora-storage/remora/sidecar/session/holder"
@@ -23,6 +25,7 @@ type state struct {
 	Locals     map[string]string     `json:"locals,omitempty"`
 	Shares     map[string]share      `json:"shares,omitempty"`
 	DeviceLost bool                  `json:"deviceLost,omitempty"`
+	Remounted  map[string]time.Time  `json:"remounted,omitempty"`
 }
 
 type mountState struct {
@@ -39,7 +42,7 @@ func (n *node) save(p *pod) error {
 	for volume, m := range p.mounts {
 		s.Mounts[volume] = mountState{Target: m.target, Name: m.name, Served: p.serving[volume].served}
 	}
-	p.dirty, s.DeviceLost = false, p.deviceLost
+	p.dirty, s.DeviceLost, s.Remounted = false, p.deviceLost, maps.Clone(p.remounts.at)
 	p.live.Unlock()
 	b, err := json.MarshalIndent(s, "", "  ")
 	if err != nil {
@@ -95,7 +98,7 @@ func (n *node) recoverPod(file string) error {
 	defer n.release(p)
 	p.admission.Store(s.Admission)
 	p.live.Lock()
-	p.deviceLost = s.DeviceLost
+	p.deviceLost, p.remounts.at = s.DeviceLost, s.Remounted
 	p.live.Unlock()
 	for volume, m := range s.Mounts {
 		v, _ := s.Admission.byVolume(volume)

@@ -27,6 +27,7 @@ func (n *node) watch(ctx context.Context) {
 			n.watchPod(ctx, p)
 			n.refreshShares(p)
 			n.watchDevices(p)
+			n.watchRemounts(ctx, p)
 		}
 	}
 }
@@ -87,7 +88,7 @@ func (n *node) abort(p *pod, volume string, s *serving, waited time.Duration) {
 	}
 	n.events.podEvent(p.id, true, "VolumeAborted", fmt.Sprintf("volume %s (Volume %s) was aborted because no sidecar "+
 		"has served it for %v. Applications now get I/O errors instead of blocking; when the sidecar "+
-		"(container %s) is running again, restart the containers that use the volume",
+		"(container %s) is running again, it remounts the volume",
 		volume, s.name, waited.Round(time.Second), sidecarName))
 }
 

@@ -53,7 +53,7 @@ The standard OTEL_* variables configure the export of traces and metrics (docs/o
 	f.DurationVar(&cfg.LostAfter, "lost-after", cfg.LostAfter,
 		"how long a node's Lease may go unrenewed before the node is considered lost, if no keeper reaches it either")
 	f.DurationVar(&cfg.FailoverEvery, "failover-every", cfg.FailoverEvery,
-		"minimum time between two failovers of a pod with the same name")
+		"minimum time between two moves of a pod with the same name, unless its node is lost")
 	f.DurationVar(&cfg.ReplaceAfter, "replace-after", cfg.ReplaceAfter,
 		"how long a replica may be unavailable before it is rebuilt on another node")
 	f.DurationVar(&cfg.DrainedAfter, "drained-after", cfg.DrainedAfter,

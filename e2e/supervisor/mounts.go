@@ -13,7 +13,7 @@ import (
 
 // Mount is a FUSE mount.
 type Mount struct {
-	Connection uint64 // FUSE connection ID, which is the minor number of the mount's device
+	Connection uint64 // FUSE connection ID, which is the kernel's internal number of the mount's device
 	Dir        string
 }
 
@@ -28,15 +28,15 @@ func Mounts(dir string) ([]Mount, error) {
 	for line := range strings.Lines(string(table)) {
 		left, right, _ := strings.Cut(line, " - ")
 		fields := strings.Fields(left)
-		if len(fields) < 6 || !strings.HasPrefix(right, "fuse.") || !strings.HasPrefix(fields[4], filepath.Clean(dir)+"/") {
+		if len(fields) < 6 || !strings.HasPrefix(right, "fuse.") && !strings.HasPrefix(right, "fuseblk.") ||
+			!strings.HasPrefix(fields[4], filepath.Clean(dir)+"/") {
 			continue
 		}
-		_, minor, _ := strings.Cut(fields[2], ":")
-		n, err := strconv.ParseUint(minor, 10, 64)
-		if err != nil {
+		var major, minor uint64
+		if _, err := fmt.Sscanf(fields[2], "%d:%d", &major, &minor); err != nil {
 			return nil, fmt.Errorf("mountinfo: %q: %w", line, err)
 		}
-		mounts = append(mounts, Mount{Connection: n, Dir: fields[4]})
+		mounts = append(mounts, Mount{Connection: major<<20 | minor, Dir: fields[4]})
 	}
 	return mounts, nil
 }

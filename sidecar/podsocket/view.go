@@ -41,6 +41,8 @@ type View struct {
 	// DiskFormat is the format to which the process converts its disk directories. Zero means that they
 	// keep their format.
 	DiskFormat diskdir.Format `json:"diskFormat,omitempty"`
+	// MountLost means that a container of the pod has a mount or a raw device that will never work again.
+	MountLost bool `json:"mountLost,omitempty"`
 }
 
 // Assigned is a volume whose replica on this node the process must serve.

@@ -117,7 +117,7 @@ type Node struct {
 	Unconverted []string `json:"unconverted,omitempty"`
 	// Throttled has Process.Throttled of each sidecar for which it is notable, by the UID of its pod.
 	Throttled map[string]int `json:"throttled,omitempty"`
-	// LostDevices has the UIDs of the pods with a raw device that has failed for good.
+	// LostDevices has the UIDs of the pods with a raw device or a mount that has failed for good.
 	LostDevices []string  `json:"lostDevices,omitempty"`
 	Blocked     []Blocked `json:"blocked,omitempty"`
 }

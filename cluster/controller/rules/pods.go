@@ -40,7 +40,8 @@ func (p *pass) reconcilePods() {
 	}
 	for i, pod := range p.Pods {
 		if p.DeviceLost(pod) && metav1.GetControllerOfNoCopy(pod) != nil && !p.lost[pod.Spec.NodeName] {
-			p.do(Delete, pod, warning("PodReplaced", "deleted the pod because it has lost a raw device; its replacement finds all flushed data"))
+			p.do(Delete, pod, warning("PodReplaced", "deleted the pod because it has lost a mount or a raw device; "+
+				"its replacement finds all flushed data"))
 			continue
 		}
 		claimed, _ := p.ClaimsOf(pod)
@@ -68,7 +69,7 @@ func (p *pass) reconcilePods() {
 	p.rollSidecars(volumes)
 }
 
-// DeviceLost reports whether a pod that has not ended has a raw device that has failed for good.
+// DeviceLost reports whether a pod that has not ended has a mount or a raw device that has failed for good.
 func (s *State) DeviceLost(pod *corev1.Pod) bool {
 	report := s.Nodes[pod.Spec.NodeName].Report
 	return report != nil && slices.Contains(report.LostDevices, string(pod.UID)) && pod.DeletionTimestamp == nil &&
@@ -116,7 +117,7 @@ func (p *pass) undeletable(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) st
 	switch claimed, otherClaims := p.ClaimsOf(pod); {
 	case otherClaims:
 		return "it has a PersistentVolumeClaim of another driver, which Remora cannot fence"
-	case !p.deleted[nameOf(pod)].IsZero():
+	case p.movedRecently(pod):
 		return fmt.Sprintf("a pod with the same name was moved less than %v ago (--failover-every)", p.FailoverEvery)
 	case pod.Status.Phase == corev1.PodPending && !slices.ContainsFunc(volumes, begun):
 		return "" // the pod has no data yet
@@ -135,6 +136,17 @@ func (p *pass) undeletable(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) st
 	}
 	return ""
 }
+
+// movedRecently reports whether a pod must wait for FailoverEvery. The pods of a lost node need not, unless
+// their controller keeps creating them on that node.
+func (p *pass) movedRecently(pod *corev1.Pod) bool {
+	if p.lost[pod.Spec.NodeName] {
+		return pod.Status.Phase == corev1.PodPending && !p.deleted[nameOnNode(pod)].IsZero()
+	}
+	return !p.deleted[nameOf(pod)].IsZero()
+}
+
+func nameOnNode(pod *corev1.Pod) string { return nameOf(pod) + "@" + pod.Spec.NodeName }
 
 // failOver force-deletes a pod on a lost node. If the pod is in fact still running, the next pod's
 // higher epoch fences it.

@@ -21,9 +21,22 @@ func TestFailover(t *testing.T) {
 	require.Equal(t, []string{"n1"}, w.Volumes[0].Status.Avoid, "the node is avoided before the next pod is created")
 	require.Equal(t, "2/3", w.Volumes[0].Status.Copies)
 	require.Equal(t, []string{"PodFailedOver"}, w.run(2*time.Second))
-	w.Pods = append(w.Pods, pod)
-	require.NotContains(t, w.run(4*time.Minute), "PodFailedOver")
+	pod.Status.Phase, w.Pods = corev1.PodPending, append(w.Pods, pod)
+	require.NotContains(t, w.run(4*time.Minute), "PodFailedOver", "a pod that is bound to the lost node causes no loop")
 	require.Contains(t, w.run(2*time.Minute), "PodFailedOver")
+}
+
+func TestASecondNodeFailureIsFailedOverAtOnce(t *testing.T) {
+	w := newWorld(t, 3)
+	pod := w.Pods[0]
+	w.switchOff("n1")
+	require.Contains(t, w.run(22*time.Second), "PodFailedOver")
+	clear(w.off)
+	clear(w.stale)
+	pod.Spec.NodeName, w.Pods = "n2", append(w.Pods, pod)
+	w.run(30 * time.Second)
+	w.switchOff("n2")
+	require.Contains(t, w.run(22*time.Second), "PodFailedOver")
 }
 
 func TestFailoverNeedsTwoSignals(t *testing.T) {

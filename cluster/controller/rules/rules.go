@@ -52,7 +52,8 @@ import (
 type Config struct {
 	// LostAfter is how long a node's Lease may go unrenewed before the node is considered lost.
 	LostAfter time.Duration
-	// FailoverEvery is the minimum time between two deletions of pods with the same name.
+	// FailoverEvery is the minimum time between two moves of pods with the same name off nodes that are
+	// not lost.
 	FailoverEvery time.Duration
 	// ReplaceAfter is how long a replica may be unavailable before it is replaced.
 	ReplaceAfter time.Duration
@@ -125,7 +126,7 @@ func warning(reason, format string, args ...any) Event {
 type Decider struct {
 	Config
 	since   map[fact]time.Time
-	deleted map[string]time.Time // when each pod was deleted, by namespace/name; see also reunite
+	deleted map[string]time.Time // when each pod was deleted, by nameOf and nameOnNode; see also reunite
 	rolling *rollout
 	planned time.Time            // when a move was last looked for
 	aborted map[string]time.Time // when a move to each node was aborted
@@ -163,6 +164,7 @@ type pass struct {
 
 	suspect, lost map[string]bool // sets of node names
 	suspended     bool            // too many nodes appear lost, so failover is suspended
+	replacing     bool            // see chooseReplacement
 	isolated      bool            // most reports are missing because of this controller; implies suspended
 	lostZone      string
 	load          map[string]int64 // bytes placed on each node
@@ -209,7 +211,7 @@ func (d *Decider) Done(a Action, now time.Time) {
 	switch {
 	case !ok:
 	case a.Verb == Delete || a.Verb == ForceDelete:
-		if d.deleted[nameOf(pod)] = now; a.Reason == reasonReunited {
+		if d.deleted[nameOf(pod)], d.deleted[nameOnNode(pod)] = now, now; a.Reason == reasonReunited {
 			d.deleted[string(metav1.GetControllerOf(pod).UID)] = now
 		}
 	case a.Reason == reasonSidecar:

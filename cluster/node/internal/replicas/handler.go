@@ -239,6 +239,7 @@ func (h *Handler) view(ctx context.Context) (view podsocket.View, err error) {
 	s.addSpaceLimits(&view)
 	view.BackgroundRate = s.shares.BackgroundRate(h.process)
 	view.DiskFormat = s.diskFormat()
+	view.MountLost = h.pod != nil && s.cfg.LostDevices != nil && slices.Contains(s.cfg.LostDevices(), h.pod.UID)
 	view.Requests = s.mailbox.For(h.podUID(), view.Volumes)
 	view.Certificate, err = h.certificate.Get(s.ca, h.self)
 	return view, err
