@@ -65,8 +65,8 @@ type Config struct {
 
 	// Disks lists the disks for new replicas, each as PATH or PATH:TAG,TAG. Empty means Root.
 	Disks []string
-	// Overcommit limits the total size of the replicas on a disk to this multiple of its size. Zero
-	// means no limit.
+	// Overcommit limits the total size of the replicas on a disk to this multiple of the space that they
+	// can use. It is zero in privileged mode, where no process knows all replicas of a node.
 	Overcommit float64
 	// DiskShare is the percentage of each disk that one namespace may fill. Zero means all of it.
 	DiskShare int
@@ -173,7 +173,7 @@ func (c Config) withDefaults() (Config, error) {
 		errs = append(errs, err)
 	}
 	if c.Overcommit != 0 && !(c.Overcommit >= 0.1) || math.IsInf(c.Overcommit, 0) {
-		errs = append(errs, fmt.Errorf("--overcommit %v: allowed is a ratio of 0.1 or more, such as 2; omit it for no limit", c.Overcommit))
+		errs = append(errs, fmt.Errorf("--overcommit %v: allowed is a ratio of 0.1 or more, such as 2", c.Overcommit))
 	}
 	if c.DiskShare < 0 || c.DiskShare > 100 {
 		errs = append(errs, fmt.Errorf("--disk-share %d: allowed is a percentage from 1 to 100", c.DiskShare))

@@ -85,8 +85,8 @@ func (ad *admitter) explainNoDisk(v spec.Volume, err error) error {
 		return err
 	}
 	return refuse("NoSuitableDisk", codes.ResourceExhausted, "volume %q of %s and class %s, on node %s: %v; fix: run the "+
-		"pod on another node, request less, correct the class's diskTags or the node's disks, or give the class "+
-		"locality: preferred",
+		"pod on another node, request less, correct the class's diskTags or the node's disks, give the class "+
+		"locality: preferred, or raise the Helm value overcommit",
 		v.Name, v1alpha1.FormatSize(v.Size), v.Class, ad.cfg.Node, err)
 }
 

@@ -53,7 +53,7 @@ The standard OTEL_* variables configure the export of traces and metrics (docs/o
 			if err != nil {
 				return err
 			}
-			if err := checkTenantFlags(cmd, cfg, cluster); err != nil {
+			if err := checkTenantFlags(cfg, cluster); err != nil {
 				return err
 			}
 			keys, err := kube.Keys{Client: client, Namespace: namespace}.WithService(keyService)
@@ -102,8 +102,8 @@ The standard OTEL_* variables configure the export of traces and metrics (docs/o
 		"in-memory directory that caches volume keys and bucket settings for API server outages")
 	f.StringArrayVar(&cfg.Disks, "disk", nil, "`PATH[:TAG,...]` at which a disk for new replicas is mounted, with tags "+
 		"that classes can select (repeatable; default: --root; see docs/operate/disks.md)")
-	f.Float64Var(&cfg.Overcommit, "overcommit", 0,
-		"limit the total size of the replicas on a disk to `RATIO` times its size (default: no limit)")
+	f.Float64Var(&cfg.Overcommit, "overcommit", 1,
+		"limit the total size of the replicas on a disk to `RATIO` times the space that they can use")
 	f.IntVar(&cfg.DiskShare, "disk-share", 100, "`PERCENT` of each disk that one namespace may fill")
 	f.Var(sizeFlag{&cluster.BackgroundRate}, "background-rate", "bytes per second for all rebuilds, scrubs and uploads on the node")
 	f.Var(&cluster.DiskFormat, "disk-format", "format to which replicas on this node are converted while in use: "+
@@ -128,12 +128,12 @@ The standard OTEL_* variables configure the export of traces and metrics (docs/o
 }
 
 // checkTenantFlags refuses the values that Config would take for "no limit".
-func checkTenantFlags(cmd *cobra.Command, cfg node.Config, cluster node.Cluster) error {
+func checkTenantFlags(cfg node.Config, cluster node.Cluster) error {
 	switch {
 	case cfg.DiskShare == 0:
 		return errors.New("--disk-share 0: allowed is a percentage from 1 to 100")
-	case cfg.Overcommit == 0 && cmd.Flags().Changed("overcommit"):
-		return errors.New("--overcommit 0: allowed is a ratio of 0.1 or more, such as 2; omit it for no limit")
+	case cfg.Overcommit == 0:
+		return errors.New("--overcommit 0: allowed is a ratio of 0.1 or more, such as 2")
 	case cluster.SyncTarget < 0:
 		return fmt.Errorf("--sync-latency-target %v: must not be negative", cluster.SyncTarget)
 	}

@@ -36,6 +36,9 @@ var (
 	remoraName  = flag.String("image", "remora:dev", "Remora container image to test")
 )
 
+// overcommit lets the tests run many large volumes that they never fill.
+const overcommit = 100
+
 // here is the cluster under test. TestMain sets it before any test runs.
 var here *kube
 
@@ -176,6 +179,10 @@ patches:
     - {op: add, path: /spec/template/spec/containers/0/args/-, value: --failover-every=5s}
     - {op: add, path: /spec/template/spec/containers/0/args/-, value: --garbage-after=5s}
 `, overlay, name, tag, "--image="+image, "--allow-image="+image+"*", lostAfter)
+	if image != releasedImage { // whose default is no limit
+		text += fmt.Sprintf("- {target: {kind: DaemonSet, name: remora-node}, patch: "+
+			"'[{op: add, path: /spec/template/spec/containers/0/args/-, value: --overcommit=%d}]'}\n", overcommit)
+	}
 	if k.lacksPolicies {
 		text += "- {target: {kind: ValidatingAdmissionPolicy.*}, patch: '{$patch: delete, apiVersion: v1, kind: Any, metadata: {name: any}}'}\n"
 	}

@@ -39,6 +39,18 @@ func TestLocalBucket(t *testing.T) {
 	require.ErrorContains(t, err, "depend on itself")
 }
 
+func TestLocalBucketKeepsItsSize(t *testing.T) {
+	existing := map[string]node{"PersistentVolumeClaim": {"spec": node{"resources": node{"requests": node{"storage": "100Gi"}}}}}
+	for want, c := range map[string]struct {
+		cluster map[string]node
+		size    string
+	}{"20Gi": {}, "100Gi": {cluster: existing}, "1Ti": {existing, "1Ti"}} {
+		out, err := executeIn(c.cluster, bucketTemplates(t), valuesWith(t, node{"localBucket": localBucket(t, node{"size": c.size})}))
+		require.NoError(t, err)
+		require.Contains(t, out, "{storage: "+want+"}")
+	}
+}
+
 func TestLocalBucketIsNotPruned(t *testing.T) {
 	all := render(t, bucketTemplates(t), node{"localBucket": localBucket(t, nil)})
 	for _, kind := range []string{"Namespace ", "VolumeClass ", "StorageClass ", "PersistentVolumeClaim remora-bucket"} {

@@ -20,8 +20,8 @@ dataDir: /var/lib/remora
 # The disks for new replicas, such as [{path: /mnt/nvme0, tags: [nvme]}] (docs/operate/disks.md). If empty,
 # replicas are stored in dataDir.
 disks: []
-# Limit the total size of the replicas on a disk to this multiple of its size, such as 2. If null,
-# there is no limit.
+# Limit the total size of the replicas on a disk to this multiple of the space that they can use. If
+# null, it is 1, so every volume can be filled (docs/operate/disks.md#overcommit).
 overcommit: null
 # Which healthy replicas are moved (docs/operate/placement.md): "off"; "pressure", to relieve disks that are
 # over 85% full and to restore zone spread, selectors and tags; or "even", to also even out the disks.
@@ -143,7 +143,7 @@ webhookArgs: []
 # classes replicated and witnessed then use it, and so does a class named default in `classes`.
 localBucket:
   enabled: false
-  size: 100Gi
+  size: ""                     # if empty, 20Gi, or the size of the existing claim
   storageClass: ""             # such as that of a NAS; if empty, Remora stores the bucket
   accessMode: ReadWriteOncePod # ReadWriteOnce for a StorageClass without a CSI driver
   replicas: 3                  # of the bucket's volume, if Remora stores it

@@ -62,11 +62,12 @@ func (s served) Read(_ context.Context, path string, _ any) (bool, error) { retu
 // TestWarnings checks the warnings for a pod or workload that lets an autoscaler delete its only
 // replica, and for a pod whose generated name prevents it from finding its volumes again.
 func TestWarnings(t *testing.T) {
-	h := newGoldenServer(t, webhook.Node, nil)
+	h := newGoldenServer(t, webhook.Node, []map[string]any{{"apiVersion": "remora.dev/v1alpha1", "kind": "VolumeClass",
+		"metadata": map[string]any{"name": "single"}, "spec": map[string]any{"replicas": int64(1)}}})
 	pod := annotated("default", "p", nil)
 	pod.Annotations["cluster-autoscaler.kubernetes.io/safe-to-evict"] = "true"
 	pod.Annotations["karpenter.sh/do-not-disrupt"] = "true"
-	pod.Annotations["data.remora.dev/class"] = "default"
+	pod.Annotations["data.remora.dev/class"] = "single"
 	const want = `cluster-autoscaler.kubernetes.io/safe-to-evict: "true": lets an autoscaler delete the pod's node, which holds the only replica of data; fix: remove the annotation so that Remora sets it to "false"`
 	set := &appsv1.StatefulSet{ObjectMeta: metav1.ObjectMeta{Name: "db"}, Spec: appsv1.StatefulSetSpec{Template: corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Annotations: pod.Annotations}, Spec: pod.Spec}}}
 	require.Equal(t, []string{want}, h.ask(t, PathValidateWorkloads, "StatefulSet", typed(t, "apps/v1", "StatefulSet", set)).Warnings)

@@ -20,8 +20,8 @@ import (
 // labelDriver marks the CSIStorageCapacity objects that the controller manages.
 const labelDriver = "csi.storage.k8s.io/drivername"
 
-// publishCapacity maintains a CSIStorageCapacity for each node and StorageClass. Volumes are thin, so
-// a node with any usable space accepts claims of every size that its overcommit ratio allows: the
+// publishCapacity maintains a CSIStorageCapacity for each node and StorageClass. A node with any
+// usable space accepts claims of every size that its overcommit ratio allows: the
 // objects keep pods off full nodes and off those without a suitable disk, and reserve nothing.
 func (p *pass) publishCapacity() {
 	owner := p.Budgets[rules.Guard]

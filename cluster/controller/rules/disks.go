@@ -93,6 +93,8 @@ func (p *pass) lacksSpace(node string, o *v1alpha1.VolumeObject, as kind) string
 	for _, d := range n.UsableDisks(p.tagsFor(o, as)) {
 		switch its := lacksSpaceOn(d, p.content(o, as), size); {
 		case its == noSpace:
+		case p.replacing && d.Capacity > 0 && d.Committed > d.Capacity:
+			return "" // the disk has no promise left to break, and the volume needs its redundancy
 		case its != "" || size > 0 && capacity > 0 && size > capacity-p.load[node]:
 			why = overcommitted
 		default:
@@ -125,7 +127,7 @@ func (s *State) CheckGrowth(o *v1alpha1.VolumeObject, size int64) error {
 	for _, m := range o.Status.Members {
 		if r := s.Nodes[m.Node].Report; r != nil && !m.Lost && !m.Witness && r.DiskOf(m.Disk).Uncommitted() < more {
 			return fmt.Errorf("size %s exceeds the overcommit ratio of the disk %s on node %s; fix: request less, or "+
-				"ask an administrator to free that disk or to raise --overcommit", v1alpha1.FormatSize(size), r.DiskOf(m.Disk).Path, m.Node)
+				"ask an administrator to free that disk or to raise the Helm value overcommit", v1alpha1.FormatSize(size), r.DiskOf(m.Disk).Path, m.Node)
 		}
 	}
 	return nil

@@ -109,6 +109,27 @@ func TestPlacementRespectsTheOvercommitRatio(t *testing.T) {
 	require.Equal(t, "n5", w.replacementOfN2())
 }
 
+// TestAnOvercommittedClusterRepairsItsVolumes covers a cluster that was filled before it had a limit.
+func TestAnOvercommittedClusterRepairsItsVolumes(t *testing.T) {
+	w := newWorld(t, 5)
+	w.twoDisks()
+	w.listed["n4"] = []health.Disk{{Path: "/", Free: 1 << 40, Capacity: 1 << 40, Committed: 1 << 40}}
+	w.listed["n5"] = []health.Disk{{Path: "/", Free: 1 << 40, Capacity: 1 << 40, Committed: 2 << 40}}
+	require.Equal(t, "n5", w.replacementOfN2())
+}
+
+func TestANewVolumeWaitsForPromisedSpace(t *testing.T) {
+	w := newWorld(t, 3)
+	w.listed = map[string][]health.Disk{"n3": {{Path: "/", Free: 1 << 40, Capacity: 1 << 40, Committed: 1 << 40}}}
+	o := w.addPod("new", "n1")
+	o.Spec.Replicas, o.Status.Replicas, o.Status.Phase, o.Status.Nodes, o.Status.Members = 3, 3, v1alpha1.VolumePending, nil, nil
+	require.Contains(t, w.run(2*time.Minute), "TooFewNodes")
+	require.Empty(t, o.Status.Nodes, "it must not start with one replica")
+	w.listed["n3"][0].Committed = 0
+	w.run(2 * time.Second)
+	require.Len(t, o.Status.Nodes, 3)
+}
+
 func TestHugeVolumesDoNotAttractReplicas(t *testing.T) {
 	w := newWorld(t, 7)
 	for i := range 8 {

@@ -290,7 +290,7 @@ func (p *pass) replaceReplica(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Even
 		if !due || p.suspended || p.awaitsZone(node) || !p.Majority(o) || node == v.OwnerNode && p.localOwner(o) != nil {
 			continue
 		}
-		if by := p.choose(o, kindOn(o, node), without(v.Nodes, node), 1, node); len(by) == 0 {
+		if by := p.chooseReplacement(o, v, node); len(by) == 0 {
 			p.requestReplacement(o, node)
 		} else if !p.busy(by[0]) {
 			volume.Replace(v, node, by[0], false)
@@ -303,6 +303,18 @@ func (p *pass) replaceReplica(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Even
 		}
 	}
 	return Event{}
+}
+
+// chooseReplacement returns the node for the replacement of a member, if there is one. If no node can promise
+// the space, it accepts one that is already overcommitted.
+func (p *pass) chooseReplacement(o *v1alpha1.VolumeObject, v *v1alpha1.Volume, node string) []string {
+	others := without(v.Nodes, node)
+	if by := p.choose(o, kindOn(o, node), others, 1, node); len(by) > 0 {
+		return by
+	}
+	p.replacing = true
+	defer func() { p.replacing = false }()
+	return p.choose(o, kindOn(o, node), others, 1, node)
 }
 
 func without(nodes []string, node string) []string {

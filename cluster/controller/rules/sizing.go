@@ -78,6 +78,11 @@ func (p *pass) place(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
 		return Event{}
 	case !waited && strings.Contains(p.otherNodes(o, as), noKeeper): // a keeper may still be starting
 		return Event{}
+	case strings.Contains(p.otherNodes(o, as), overcommitted):
+		p.requestGrowth(o, l)
+		return warning("TooFewNodes", "too few nodes can promise %s for the volume's %d replicas (%s), so the pod cannot start; "+
+			"fix: request less, add disks or nodes, or raise the Helm value overcommit",
+			v1alpha1.FormatSize(reservation(o, asReplica)), o.Spec.Replicas, p.otherNodes(o, as))
 	case o.Spec.Witness:
 		p.requestGrowth(o, l)
 		return warning("TooFewNodes", "two replicas and a witness need three nodes (%s), so the pod cannot start; "+

@@ -52,7 +52,7 @@ metadata: {name: remora-bucket, namespace: remora-bucket, annotations: { {{- $ke
 spec:
   accessModes: [{{ .accessMode | default "ReadWriteOncePod" }}]
   storageClassName: {{ .storageClass | default "remora-bucket" | toJson }}
-  resources: {requests: {storage: {{ .size | default "100Gi" }}}}
+  resources: {requests: {storage: {{ .size | default (dig "spec" "resources" "requests" "storage" "20Gi" (lookup "v1" "PersistentVolumeClaim" "remora-bucket" "remora-bucket")) }}}}
 ---
 apiVersion: v1
 kind: Service

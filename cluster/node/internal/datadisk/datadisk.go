@@ -27,8 +27,8 @@ import (
 type Config struct {
 	Root  string
 	Disks []Spec
-	// Overcommit limits the total size of the replicas on a disk to this multiple of its size. Zero
-	// means no limit.
+	// Overcommit limits the total size of the replicas on a disk to this multiple of the space that
+	// they can use. Zero means no limit.
 	Overcommit float64
 	// TenantPercent is how much of each disk one tenant may fill. Zero means all of it.
 	TenantPercent int
@@ -65,6 +65,7 @@ type Disk struct {
 	mu    sync.Mutex
 	mount health.DiskFault
 	space Space           // as of the last probe
+	other int64           // bytes of the files that are not in disk directories; see followOtherFiles
 	full  map[string]bool // the tenants that have used up their share
 }
 
@@ -109,6 +110,9 @@ func (s *Set) Run(ctx context.Context) {
 	var loops sync.WaitGroup
 	for _, d := range s.disks {
 		loops.Go(func() { s.probeDisk(ctx, d) })
+		if s.cfg.Overcommit > 0 {
+			loops.Go(func() { s.followOtherFiles(ctx, d) })
+		}
 		if s.cfg.TenantPercent > 0 && s.cfg.TenantPercent < 100 {
 			loops.Go(func() { s.followTenants(ctx, d) })
 		}
@@ -192,6 +196,7 @@ func (s *Set) Of(directory string) (*Disk, error) {
 type Load struct {
 	Replicas int
 	Bytes    int64 // their total size
+	Local    int64 // the part of Bytes that has engine local
 }
 
 // Report describes the disks that get new replicas. loads is keyed by disk ID.
@@ -204,7 +209,7 @@ func (s *Set) Report(loads map[string]Load) (all []health.Disk) {
 		if r.Fault == "" || d.ID == "" {
 			space := s.measure(d)
 			r.Free, r.Used = max(space.Free-space.Keep, 0), space.Total-space.Free
-			r.Capacity = int64(min(s.cfg.Overcommit*float64(space.Total), math.MaxInt64/2))
+			r.Capacity = s.capacity(d, space, loads[d.ID])
 		}
 		all = append(all, r)
 	}
@@ -274,7 +279,7 @@ func unsuitable(d health.Disk, r Request) string {
 	case d.Fault != "" && d.ID != "":
 		return "is " + d.Fault.Describe()
 	case r.Optional && d.Uncommitted() < r.Bytes:
-		return fmt.Sprintf("accepts only %d MiB more at its overcommit ratio", d.Uncommitted()>>20)
+		return fmt.Sprintf("has only %d MiB that are not promised to other volumes (Helm value overcommit)", d.Uncommitted()>>20)
 	}
 	return ""
 }

@@ -1,6 +1,7 @@
 package datadisk
 
 import (
+	"bytes"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -64,9 +65,21 @@ func TestOvercommit(t *testing.T) {
 	loads := map[string]Load{idOf("/a"): {Bytes: 150 * gib}, idOf("/b"): {Bytes: 190 * gib}, idOf("/c"): {Bytes: 100 * gib}}
 	require.Equal(t, "/a", n.choose(Request{Bytes: 50 * gib}, loads))
 	require.Equal(t, "/c", n.choose(Request{Bytes: 51 * gib, Optional: true}, loads))
-	require.Contains(t, n.choose(Request{Bytes: 101 * gib, Optional: true}, loads), "/c accepts only 102400 MiB more")
+	require.Contains(t, n.choose(Request{Bytes: 101 * gib, Optional: true}, loads), "/c has only 102400 MiB")
 	require.Equal(t, "/b", n.choose(Request{Bytes: 101 * gib}, loads), "a failover is not refused")
 	require.ErrorIs(t, n.Check("disk-0-"+idOf("/b"), Request{Bytes: 11 * gib, Optional: true}, loads), ErrNoDisk)
+}
+
+func TestOnlyUsableSpaceIsPromised(t *testing.T) {
+	const mib = 1 << 20
+	root := t.TempDir()
+	require.NoError(t, os.MkdirAll(root+"/shop/disk-0", 0o700))
+	require.NoError(t, os.WriteFile(root+"/shop/disk-0/arena", bytes.Repeat([]byte{1}, 10*mib), 0o600))
+	s := New(Config{Root: root, Overcommit: 1, Logger: slog.New(slog.DiscardHandler),
+		Measure: func(string) (Space, error) { return Space{Total: 100 * mib, Free: 60 * mib, Keep: 15 * mib}, nil }})
+	s.measureOtherFiles(s.disks[0])
+	require.InDelta(t, 55*mib, s.Report(nil)[0].Capacity, mib, "30 MiB belong to other files")
+	require.InDelta(t, 75*mib, s.Report(map[string]Load{"": {Bytes: 20 * mib, Local: 20 * mib}})[0].Capacity, mib)
 }
 
 func TestUnusableDisksGetNothing(t *testing.T) {

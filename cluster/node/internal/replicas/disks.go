@@ -2,6 +2,7 @@ package replicas
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/node/internal/datadisk"
@@ -18,7 +19,11 @@ func (s *Service) Loads() map[string]datadisk.Load {
 		for _, dir := range []string{s.diskOf(r), s.nextDisk(r)} {
 			if dir != "" && s.wanted(r) {
 				l := loads[health.DiskID(dir)]
-				loads[health.DiskID(dir)] = datadisk.Load{Replicas: l.Replicas + 1, Bytes: health.AddSizes(l.Bytes, s.sizeHere(r.Object))}
+				l.Replicas, l.Bytes = l.Replicas+1, health.AddSizes(l.Bytes, s.sizeHere(r.Object))
+				if strings.HasPrefix(dir, "local-") {
+					l.Local = health.AddSizes(l.Local, s.sizeHere(r.Object))
+				}
+				loads[health.DiskID(dir)] = l
 			}
 		}
 	}
