@@ -29,10 +29,12 @@ const (
 	claimsRelease release = "78c6fe2bca50310ecb3d949e01be16bcdd9bfbcc"
 	// sharingRelease adds disk format 2, shared volumes, standbys, raw disks and the local bucket.
 	sharingRelease release = "4be76229dad39e36418a299f5562557ca6ef6a71"
+	// cachingRelease adds caching on shared volumes, and paged manifests.
+	cachingRelease release = "fb41f930c57e903899776c051027d47949f6a8a1"
 )
 
 // releases lists all releases, oldest first.
-var releases = []release{firstRelease, tieringRelease, claimsRelease, sharingRelease}
+var releases = []release{firstRelease, tieringRelease, claimsRelease, sharingRelease, cachingRelease}
 
 func (r release) binary(t *testing.T) string {
 	t.Helper()

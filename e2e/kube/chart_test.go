@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/e2e/cluster/binaries"
@@ -47,6 +48,9 @@ func (s *space) configure(values string) {
 	s.t.Helper()
 	dir := s.t.TempDir()
 	values += fmt.Sprintf("\nimage: %s\ncontrollerArgs: [--lost-after=%v, --failover-every=5s, --garbage-after=5s]", *remoraName, lostAfter)
+	if !strings.Contains(values, "overcommit:") {
+		values += fmt.Sprint("\novercommit: ", overcommit)
+	}
 	require.NoError(s.t, os.WriteFile(filepath.Join(dir, "values.yaml"), []byte(values), 0o644))
 	s.helm("template", "remora", "manifests/chart", "--kube-version", binaries.Version, "-f", filepath.Join(dir, "values.yaml"),
 		"--output-dir", dir)
@@ -60,7 +64,7 @@ func (s *space) configure(values string) {
 	s.awaitOldPods()
 }
 
-var releasedWithChart = flag.String("released-chart", "78c6fe2b,4be76229",
+var releasedWithChart = flag.String("released-chart", "78c6fe2b,4be76229,fb41f930",
 	"comma-separated Git commits of the releases that TestUpgradeFromReleasedChart upgrades from; 05cf93a or later")
 
 // TestUpgradeFromReleasedChart upgrades the chart of each recent release under load, and rolls it back.
@@ -94,6 +98,10 @@ func upgradeFromChart(t *testing.T, commit string) {
 		"containers:", "hostNetwork: true, containers:", 1))
 	s.waitForWrites(s.ready("host-0"))
 	hostReplicas := new(s.object("data-host-0").Volume()).DesiredReplicas()
+	s.class(s.name+"-unset", "{}")
+	s.apply(withClass(statefulSet("unset", 1, writerContainer("data", "-pause", "20ms")), s.name+"-unset"))
+	s.apply(strings.Replace(statefulSet("huge", 1, writerContainer("data", "-pause", "20ms")), "size: 8Gi", "size: 100Ti", 1))
+	others := []*corev1.Pod{s.ready("unset-0"), s.ready("huge-0")}
 	first := s.ready("db-0")
 	require.Equal(t, image, first.Spec.InitContainers[0].Image)
 	undisturbed := func(step string) {
@@ -112,6 +120,18 @@ func upgradeFromChart(t *testing.T, commit string) {
 	s.helm("upgrade", "remora", chart, "--reuse-values", "--set", "image="+*remoraName)
 	undisturbed("upgraded")
 
+	// The new defaults change no existing volume, and an overcommitted cluster keeps starting its pods.
+	for _, p := range others {
+		s.waitForWrites(p)
+		require.Equal(t, p.UID, s.pod(p.Name).UID)
+		require.Zero(t, restarts(s.pod(p.Name), "writer"))
+		s.successor(p.Name, *remoraName)
+	}
+	require.Equal(t, 1, s.object("data-unset-0").Spec.Replicas)
+	s.apply(statefulSet("new", 1, idleContainer()))
+	s.awaitEvent("new-0", "NoSuitableDisk", "overcommit")
+	s.kubectl("delete", "statefulset", "new", "huge", "--cascade=foreground")
+
 	// Older releases gave a hostNetwork pod one replica. The volume keeps its count until it is changed.
 	s.successor("host-0", *remoraName)
 	require.Equal(t, hostReplicas, new(s.object("data-host-0").Volume()).DesiredReplicas())
@@ -124,4 +144,6 @@ func upgradeFromChart(t *testing.T, commit string) {
 	s.helm("rollback", "remora")
 	undisturbed("rolled-back")
 	s.requireSameReplicas("data-db-0")
+	s.waitForWrites(s.ready("unset-0")) // the newer plugin mounted its volume
+	s.successor("unset-0", image)
 }
