@@ -29,10 +29,10 @@
       text: 'The namespaces that may [import its volumes](../backup/velero.md#the-data-mover).'
     adopt:
       kind: annotation
-      text: 'The Volumes that nodes may recreate from the data of an earlier namespace with this name. Set it with `kubectl remora adopt`.'
+      text: 'The names or IDs of the Volumes that nodes may recreate from the data of an earlier namespace with this name. Set it with `kubectl remora adopt`.'
     abandon:
       kind: annotation
-      text: 'The IDs of volumes that nodes must not recreate.'
+      text: 'The IDs of volumes that nodes must not recreate, and whose names are free. Set it with `kubectl remora adopt --abandon`.'
 - title: On pods and pod templates
   keys:
     volumes:
@@ -84,6 +84,12 @@
     delete-replica:
       kind: label
       text: 'The ID of the replica that the node must [delete](../operate/disks.md#delete-a-single-replica-volume).'
+    key-holder:
+      kind: annotation
+      text: 'The node that keeps the second [share of the key](../operate/security.md#encryption-and-keys) of a volume with one replica. The controller sets it.'
+    awaits-claim:
+      kind: annotation
+      text: 'Marks an [adopted](../operate/operations.md#recover-from-a-lost-etcd) Volume that the next claim with its `spec.claim` gets.'
 - title: On other objects
   keys:
     evacuate:

@@ -27,7 +27,7 @@
     PodNotFailedOver: The node is lost, but the pod [cannot move](replication.md#failover). Follow the message.
     PodNotMoved: A volume does not work on this node, but the pod [cannot move](gray-failures.md#when-a-pod-is-moved). Run `doctor`.
     PodRescheduled: The pod's claim is in use on another node, so the pod was deleted to be recreated there.
-    PodReplaced: The pod had a claim but no sidecar, or had lost a raw device, so it was deleted to be recreated.
+    PodReplaced: The pod had a claim but no sidecar, or had lost a mount or a raw device, so it was deleted to be recreated.
     RestoreFailed: See [A snapshot or restore fails](#a-snapshot-or-restore-fails).
     RestoreSkipped: "`from` was ignored because the volume exists."
     RestoredWithDataLoss: "[Some data](../backup/restore-and-clone.md#missing-or-corrupt-objects) could not be restored."
@@ -36,6 +36,7 @@
     TooManyClients: The shared volume is at its [limit](../use/shared-volumes.md#limits) of pods.
     VolumeAborted, VolumeMountedAnew: See [I/O errors](#applications-get-io-errors).
     VolumeReadOnly: The claim is [ReadOnlyMany](../use/persistent-volume-claims.md#readers-on-any-node), so writes fail. Mount it with `readOnly`.
+    VolumeStranded: The nodes have an earlier volume with this name, whose object was lost. [Adopt or abandon it](operations.md#recover-from-a-lost-etcd).
     VolumeBusy: Like a Multi-Attach error of other drivers. Another pod uses the volume, and this pod [cannot share it](../use/persistent-volume-claims.md#same-node-claims). Wait, or delete that pod.
     FSGroupNotApplied: Another pod was using the claim when this pod started, so the files keep their group. Stop all pods of the claim, and start this one first.
     SELinuxLevelDiffers: The pods of a same-node claim have different [SELinux levels](../start/install.md#selinux), so the first loses access to the volume.
@@ -87,8 +88,8 @@
     ReplicaDeleted, ReplicaNotDeleted: The result of deleting a replica's data.
     ReplicaFailed: A replica stopped or could not be created. Inspect the node's disk.
     Stuck: A replica's catch-up made no progress for 30 s. Check its disk and network.
-    TooFewNodes: Add nodes to get all replicas.
-    VolumeAdopted: A node recreated a missing Volume object.
+    TooFewNodes: Add nodes to get all replicas. If the nodes lack [unpromised space](disks.md#overcommit), the pod waits.
+    VolumeAdopted, KeyRecovered: A node recreated a missing Volume object, or the Secret with its key.
     VolumeAssigned: The Volume now belongs to another claim.
     VolumeDeleted: The Volume or its only replica was deleted. The message says whether data is kept.
     VolumeFillingUp, VolumeAlmostFull: See [Operations](operations.md#a-volume-is-filling-up).
