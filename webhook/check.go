@@ -127,6 +127,7 @@ func (c *checker) isSidecar(list string, k *container) bool {
 // volumes rejects Remora volumes that no container mounts or whose names conflict with other
 // volumes.
 func (c *checker) volumes(claims []string) {
+	mounted := c.mounted()
 	for _, v := range c.spec.Volumes {
 		// A claim template takes precedence, because the StatefulSet controller overrides any pod
 		// volume with the same name.
@@ -147,14 +148,14 @@ func (c *checker) volumes(claims []string) {
 		} else if i >= 0 && !isEmptyDir(c.pod.Volumes[i]) && !isInline(c.pod.Volumes[i]) && !c.wasOurs(c.pod.Volumes[i]) {
 			c.nameConflict("spec.volumes", v, sourceOf(c.pod.Volumes[i]))
 		}
-		if mounted := c.mounted(); !slices.Contains(mounted, v.Name) {
+		if !slices.Contains(mounted, v.Name) && len(c.problems) <= spec.MaxProblems {
 			fix := fmt.Sprintf("add {name: %s, mountPath: /PATH} to the volumeMounts of a container, or remove the volume from the list", v.Name)
 			if near := spec.Nearest(v.Name, mounted); near != "" {
 				fix = "use " + spec.Quote(near) + ", or " + fix
 			}
 			allowed := "volumes that a container mounts"
 			if len(mounted) > 0 {
-				allowed += ": " + strings.Join(mounted, ", ")
+				allowed += ": " + spec.Names(mounted)
 			}
 			c.bad(spec.KeyVolumes, v.Name, "is not mounted by any container", allowed, fix)
 		}
@@ -163,10 +164,11 @@ func (c *checker) volumes(claims []string) {
 
 // mounted returns the names of the volumes that containers other than the sidecar mount.
 func (c *checker) mounted() (names []string) {
+	seen := map[string]bool{}
 	eachContainer(c.pod, func(list string, k *container) {
 		for _, m := range k.VolumeMounts {
-			if !c.isSidecar(list, k) && !slices.Contains(names, m.Name) {
-				names = append(names, m.Name)
+			if !c.isSidecar(list, k) && !seen[m.Name] {
+				names, seen[m.Name] = append(names, m.Name), true
 			}
 		}
 	})

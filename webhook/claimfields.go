@@ -186,7 +186,7 @@ func (c *claimCheck) document(node *yaml.Node) {
 		if n == nil {
 			continue
 		}
-		data, err := toJSON(n)
+		data, err := toJSONFor(part.into, n)
 		if err == nil {
 			d := json.NewDecoder(bytes.NewReader(data))
 			if part.name == "spec" {

@@ -30,7 +30,7 @@ func decodeInto[T any](n *yaml.Node, into *T) bool {
 	if n == nil {
 		return false
 	}
-	data, err := toJSON(n)
+	data, err := toJSONFor(into, n)
 	return err == nil && kjson.Unmarshal(data, into) == nil
 }
 

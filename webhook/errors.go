@@ -34,9 +34,5 @@ type Errors []Error
 
 // Error returns one line per problem.
 func (es Errors) Error() string {
-	lines := make([]string, len(es))
-	for i, e := range es {
-		lines[i] = e.Error()
-	}
-	return strings.Join(lines, "\n")
+	return strings.Join(spec.Lines(es), "\n")
 }

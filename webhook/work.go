@@ -170,7 +170,7 @@ func (w *work) annotations(n *yaml.Node) (all map[string]string, unquoted []spec
 // template decodes the pod template.
 func (w *work) template(node *yaml.Node, annotations map[string]string) (t corev1.PodTemplateSpec, ok bool) {
 	where := strings.Join(append(slices.Clone(w.kind.template), "spec"), ".")
-	data, err := toJSON(&yaml.Node{Kind: yaml.MappingNode, Content: pick(node, "spec")})
+	data, err := toJSONFor(t, &yaml.Node{Kind: yaml.MappingNode, Content: pick(node, "spec")})
 	if err == nil {
 		err = kjson.Unmarshal(data, &t)
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/remora-storage/remora/cluster/node/host"
 	"github.com/remora-storage/remora/cluster/node/ledger"
+	"github.com/remora-storage/remora/internal/quantity"
 )
 
 // The kubelet evicts pods when free disk space falls below its thresholds, long before the disk is
@@ -84,7 +85,7 @@ func (t thresholds) set(signal, value string) error {
 		t[signal] = threshold{percent: percent}
 		return nil
 	}
-	q, err := resource.ParseQuantity(value)
+	q, err := quantity.Parse(value)
 	if err != nil || q.Sign() < 0 {
 		return fmt.Errorf("%s<%s: allowed: 0%% to 100%%, or a quantity like 10Gi", signal, value)
 	}

@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"k8s.io/apimachinery/pkg/api/resource"
 
 	"github.com/remora-storage/remora/cmd/internal/admin"
 	"github.com/remora-storage/remora/cmd/internal/migration"
 	"github.com/remora-storage/remora/cmd/internal/progress"
+	"github.com/remora-storage/remora/internal/quantity"
 )
 
 func migrateCommand() *cobra.Command {
@@ -42,7 +42,7 @@ If the command is interrupted, run it again to continue, or with --cancel to use
 		case size == "":
 			return nil
 		}
-		if r.Size, err = resource.ParseQuantity(size); err != nil || r.Size.Sign() <= 0 {
+		if r.Size, err = quantity.Parse(size); err != nil || r.Size.Sign() <= 0 {
 			return fmt.Errorf("invalid --size %q; allowed: a positive quantity, such as 20Gi", size)
 		}
 		return nil

@@ -15,6 +15,7 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 	"github.com/remora-storage/remora/version"
 	"github.com/remora-storage/remora/webhook"
+	"github.com/remora-storage/remora/webhook/spec"
 )
 
 func injectCommand() *cobra.Command {
@@ -81,8 +82,8 @@ func inject(names []string, o webhook.Options, in io.Reader, out, report io.Writ
 		for _, err := range unread {
 			fmt.Fprintln(report, err)
 		}
-		for _, err := range problems {
-			fmt.Fprintln(report, err)
+		for _, line := range spec.Lines(problems) {
+			fmt.Fprintln(report, line)
 		}
 		return fmt.Errorf("nothing was injected: %d %s", n, plural(n, "problem"))
 	}

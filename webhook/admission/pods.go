@@ -93,13 +93,10 @@ func (h *pods) mutate(ctx context.Context, req admission.Request) (admission.Res
 
 // refuse returns a denial that lists all the problems.
 func refuse(problems []spec.Problem) admission.Response {
-	lines := make([]string, len(problems))
-	for i, p := range problems {
-		lines[i] = p.String()
-	}
+	lines := spec.Lines(problems)
 	text := "remora: " + lines[0]
 	if len(lines) > 1 {
-		text = fmt.Sprintf("remora: %d problems:\n- %s", len(lines), strings.Join(lines, "\n- "))
+		text = fmt.Sprintf("remora: %d problems:\n- %s", len(problems), strings.Join(lines, "\n- "))
 	}
 	return admission.Denied(text)
 }

@@ -2,6 +2,7 @@ package spec
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -40,6 +41,11 @@ func Parse(annotations map[string]string, classes Classes, defaultClass string) 
 		return Spec{}, nil
 	}
 	p := parser{annotations: annotations, classes: classes, defaultClass: defaultClass}
+	if n := strings.Count(annotations[KeyVolumes], ",") + 1; n > MaxVolumes {
+		p.bad(KeyVolumes, fmt.Sprintf("lists %d volumes", n), fmt.Sprint("at most ", MaxVolumes),
+			"mount directories of fewer volumes with subPath, or use several pods")
+		return Spec{}, p.problems
+	}
 	p.volumeNames()
 	p.keys()
 	for _, name := range p.names {
@@ -141,7 +147,11 @@ func adminOnlyAttrs() []string {
 // keys reports every Remora annotation that is unknown or refers to an unlisted volume.
 func (p *parser) keys() {
 	_, listed := p.annotations[KeyVolumes]
-	for key, value := range p.annotations {
+	for _, key := range slices.Sorted(maps.Keys(p.annotations)) {
+		value := p.annotations[key]
+		if len(p.problems) > MaxProblems {
+			return
+		}
 		if !Ours(key) || key == KeyVolumes || key == KeyStatus {
 			continue
 		}
@@ -192,7 +202,7 @@ func or(list []string, otherwise string) string {
 	if len(list) == 0 {
 		return otherwise
 	}
-	return strings.Join(list, ", ")
+	return Names(list)
 }
 
 func (p *parser) unknownKey(key string) {

@@ -62,7 +62,7 @@ func oneLine(s string) string {
 
 // Nearest returns the candidate that s is most likely a misspelling of, or "" if none is close.
 func Nearest(s string, candidates []string) string {
-	if len(s) > 256 {
+	if len(s) > 256 || len(candidates) > MaxVolumes {
 		return ""
 	}
 	best, bestDistance := "", len(s)/3+2

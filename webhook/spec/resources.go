@@ -5,9 +5,9 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/api/resource"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/internal/quantity"
 )
 
 // setResources parses the sidecar resources of the class. As for any container, a limit without a
@@ -19,7 +19,7 @@ func (c *Class) setResources(r *v1alpha1.SidecarResources) (ps []Problem) {
 	read := func(key string, from map[string]string) corev1.ResourceList {
 		list := corev1.ResourceList{}
 		for _, name := range slices.Sorted(maps.Keys(from)) {
-			q, err := resource.ParseQuantity(from[name])
+			q, err := quantity.Parse(from[name])
 			bad := func(what, allowed, fix string) {
 				ps = append(ps, Problem{Key: key + "." + name, Value: from[name], HasValue: true, What: what, Allowed: allowed, Fix: fix})
 			}

@@ -5,6 +5,8 @@ import (
 	"strings"
 
 	"k8s.io/apimachinery/pkg/api/resource"
+
+	"github.com/remora-storage/remora/internal/quantity"
 )
 
 // MinSize and MaxSize bound the size of every volume, regardless of its class. The minimum equals
@@ -20,10 +22,6 @@ const (
 	sizeExample = `use, for example, "20Gi"`
 )
 
-// quantityForm matches a Kubernetes quantity whose exponent has at most two digits. ParseQuantity
-// uses arbitrary precision, so a value such as 1e2000000000 would effectively hang it.
-var quantityForm = regexp.MustCompile(`^[+-]?[0-9]{1,40}(\.[0-9]{0,40})?([numkMGTPE]|[KMGTPE]i|[eE][+-]?[0-9]{1,2})?$`)
-
 // ParseSize parses a size in bytes. For an invalid size, it returns a Problem whose Key the caller
 // must set.
 func ParseSize(s string) (int64, *Problem) {
@@ -33,8 +31,8 @@ func ParseSize(s string) (int64, *Problem) {
 	if s == "" {
 		return bad("is empty", sizeExample)
 	}
-	q, err := resource.ParseQuantity(s)
-	if !quantityForm.MatchString(s) || err != nil {
+	q, err := quantity.Parse(s)
+	if err != nil {
 		return bad("is not a size", sizeFix(s))
 	}
 	switch {

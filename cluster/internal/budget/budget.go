@@ -10,9 +10,9 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/api/resource"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/internal/quantity"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
@@ -38,7 +38,7 @@ func Parse(text string) (int64, error) {
 	if strings.TrimSpace(text) == none {
 		return 0, nil
 	}
-	q, err := resource.ParseQuantity(strings.TrimSpace(text))
+	q, err := quantity.Parse(strings.TrimSpace(text))
 	if err != nil || q.CmpInt64(spec.MinSize) < 0 || q.CmpInt64(spec.MaxSize) > 0 {
 		return 0, fmt.Errorf("allowed is a size from %s to %s, such as 500Gi, or %q for no limit",
 			v1alpha1.FormatSize(spec.MinSize), v1alpha1.FormatSize(spec.MaxSize), none)
