@@ -68,6 +68,8 @@ type Config struct {
 	// Overcommit limits the total size of the replicas on a disk to this multiple of the space that they
 	// can use. It is zero in privileged mode, where no process knows all replicas of a node.
 	Overcommit float64
+	// RefuseVolatile keeps new replicas out of a Root that loses its data at a restart, such as a tmpfs.
+	RefuseVolatile bool
 	// DiskShare is the percentage of each disk that one namespace may fill. Zero means all of it.
 	DiskShare int
 	// Budgets are the limits of namespaces and volumes. Reservations enforces the limits of

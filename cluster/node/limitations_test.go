@@ -40,6 +40,16 @@ func TestNodeLimitationsAreReported(t *testing.T) {
 	require.Contains(t, lacks, "fs.fuse.max_request_timeout=0")
 }
 
+func TestAVolatileDataDirectoryGetsNoVolume(t *testing.T) {
+	r := newRig(t, func(c *node.Config) {
+		require.NoError(t, unix.Mount("disk", c.Root, "tmpfs", 0, "size=256m"))
+		c.RefuseVolatile = true
+	})
+	p := r.api.pod("default", "db-0", "n1", []string{"data"}, nil)
+	require.ErrorContains(t, r.publishMount(p, "data"), "loses data at a restart")
+	require.Empty(t, r.mounts())
+}
+
 // sysctls creates a stand-in for /proc/sys that holds one setting.
 func sysctls(t *testing.T, name, value string) string {
 	dir := t.TempDir()

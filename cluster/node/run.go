@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/remora-storage/remora/cluster/node/host"
 	"github.com/remora-storage/remora/cluster/node/internal/datadisk"
 	"github.com/remora-storage/remora/cluster/node/internal/replicas"
 	"github.com/remora-storage/remora/sidecar/session/holder"
@@ -59,6 +60,10 @@ func newNode(ctx context.Context, cfg Config) *node {
 	n.disks = &diskDirs{cfg: &n.cfg, metrics: n.metrics, spare: map[spareKey][]string{}, made: map[string]bool{}}
 	n.disks.data = datadisk.New(datadisk.Config{Root: cfg.Root, Disks: cfg.disks, Overcommit: cfg.Overcommit,
 		TenantPercent: cfg.DiskShare, KubeletDir: n.space.nodefs(), Logger: cfg.Logger,
+		Volatile: func(path string) bool {
+			kind, _ := host.KindOf(path) // diskLimitations logs the error
+			return kind.Volatile && cfg.RefuseVolatile
+		},
 		Changed: func() { n.replicas.Reassign() }, // only the Service runs the Set
 		Measure: func(path string) (datadisk.Space, error) {
 			r, err := n.space.measureAt(path)

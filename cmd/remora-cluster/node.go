@@ -66,7 +66,7 @@ The standard OTEL_* variables configure the export of traces and metrics (docs/o
 				cfg.Cluster, keys.Fallback = &cluster, v1alpha1.KeysNamespace
 				cluster.Escrow = keys
 			}
-			cfg.API, cfg.Keys = client, keys
+			cfg.API, cfg.Keys, cfg.RefuseVolatile = client, keys, true
 			return node.Run(cmd.Context(), cfg)
 		},
 	}

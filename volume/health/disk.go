@@ -38,6 +38,9 @@ func (f DiskFault) Describe() string {
 // Failed reports whether the data on a disk with this fault cannot be used.
 func (f DiskFault) Failed() bool { return f != "" && f != DiskSlow }
 
+// WhyVolatile completes the sentence "the disk is ..." for Disk.Volatile.
+const WhyVolatile = "in memory or in a container's root file system, which loses data at a restart (Helm value dataDir)"
+
 // Disk is the report about one of the disks on which a node creates replicas.
 type Disk struct {
 	ID    string    `json:"id,omitempty"` // see DiskID
@@ -45,6 +48,8 @@ type Disk struct {
 	Tags  []string  `json:"tags,omitempty"`
 	Fault DiskFault `json:"fault,omitempty"`
 	Free  int64     `json:"free"` // bytes still available to volumes
+	// Volatile means that the disk loses its data at a restart, so it gets no new replicas.
+	Volatile bool `json:"volatile,omitempty"`
 	// Used is the bytes that all files on the disk occupy. Older plugins omit it.
 	Used int64 `json:"used,omitempty"`
 	// Capacity is the total size of the replicas that the disk accepts, or 0 if there is no limit.

@@ -63,7 +63,7 @@ func (n Node) hasSlowDisk() bool {
 // UsableDisks returns the healthy disks of a node that have the tags. The node must have a report.
 func (n Node) UsableDisks(tags []string) (disks []health.Disk) {
 	for _, d := range n.Report.DataDisks() {
-		if d.Fault == "" && n.Report.Disk == "" && d.HasTags(tags) {
+		if d.Fault == "" && !d.Volatile && n.Report.Disk == "" && d.HasTags(tags) {
 			disks = append(disks, d)
 		}
 	}
@@ -78,6 +78,8 @@ func (n Node) lacksDisk(tags []string) string {
 		return ""
 	case tagged < 0:
 		return fmt.Sprintf("without a disk that has the tags %v", tags)
+	case n.Report.DataDisks()[tagged].Volatile:
+		return "with a disk that is " + health.WhyVolatile
 	}
 	return "with a disk that is " + cmp.Or(n.Report.Disk, n.Report.DataDisks()[tagged].Fault).Describe()
 }

@@ -153,3 +153,9 @@ func TestLimitsComeFromVolumeClassAndInstallation(t *testing.T) {
 	w.decider, w.Classes = New(cfg), nil
 	require.Equal(t, cfg.MaxLimits, limits())
 }
+
+func TestAVolatileDiskGetsNoReplica(t *testing.T) {
+	n := Node{Report: &health.Node{Disks: []health.Disk{{Volatile: true}}}}
+	require.Empty(t, n.UsableDisks(nil))
+	require.Contains(t, n.lacksDisk(nil), "loses data at a restart")
+}

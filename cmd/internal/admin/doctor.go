@@ -226,6 +226,10 @@ func (e *examination) disks(node string) {
 		return
 	}
 	for _, d := range e.Nodes[node].Report.Disks {
+		if d.Volatile {
+			e.add(doctor.Warns, "node "+node, "it gets no new replicas, because "+d.Path+" is "+health.WhyVolatile,
+				"mount a disk there, and delete the node's remora-node and remora-keeper pods")
+		}
 		if d.ID != "" && d.Fault != "" {
 			e.add(doctor.Warns, "node "+node, "its disk "+d.Path+" is "+d.Fault.Describe(),
 				"mount a healthy, separate file system there; see docs/operate/disks.md")

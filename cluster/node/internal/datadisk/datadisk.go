@@ -30,6 +30,8 @@ type Config struct {
 	// Overcommit limits the total size of the replicas on a disk to this multiple of the space that
 	// they can use. Zero means no limit.
 	Overcommit float64
+	// Volatile reports whether a path loses its data at a restart. It may be nil.
+	Volatile func(path string) bool
 	// TenantPercent is how much of each disk one tenant may fill. Zero means all of it.
 	TenantPercent int
 	// KubeletDir is a directory on the kubelet's file system.
@@ -58,9 +60,10 @@ type Set struct {
 // Disk is one file system of a Set.
 type Disk struct {
 	Spec
-	ID     string
-	listed bool // it gets new replicas
-	probe  diskProbe
+	ID       string
+	listed   bool // it gets new replicas
+	volatile bool // see health.Disk; another disk than the data directory counts as not mounted instead
+	probe    diskProbe
 
 	mu    sync.Mutex
 	mount health.DiskFault
@@ -69,9 +72,10 @@ type Disk struct {
 	full  map[string]bool // the tenants that have used up their share
 }
 
-// New returns a Set. It accesses none of the disks.
+// New returns a Set. It accesses no disk but the data directory.
 func New(cfg Config) *Set {
 	root := &Disk{Spec: Spec{Path: cfg.Root}, listed: len(cfg.Disks) == 0}
+	root.volatile = cfg.Volatile != nil && cfg.Volatile(cfg.Root)
 	s := &Set{cfg: cfg, disks: []*Disk{root}}
 	for _, spec := range cfg.Disks {
 		if spec.Path == cfg.Root {
@@ -205,7 +209,7 @@ func (s *Set) Report(loads map[string]Load) (all []health.Disk) {
 		if !d.listed {
 			continue
 		}
-		r := health.Disk{ID: d.ID, Path: d.Path, Tags: d.Tags, Fault: d.Fault(), Committed: loads[d.ID].Bytes}
+		r := health.Disk{ID: d.ID, Path: d.Path, Tags: d.Tags, Fault: d.Fault(), Volatile: d.volatile, Committed: loads[d.ID].Bytes}
 		if r.Fault == "" || d.ID == "" {
 			space := s.measure(d)
 			r.Free, r.Used = max(space.Free-space.Keep, 0), space.Total-space.Free
@@ -278,6 +282,8 @@ func unsuitable(d health.Disk, r Request) string {
 		return fmt.Sprintf("has the tags %v instead of %v", d.Tags, r.Tags)
 	case d.Fault != "" && d.ID != "":
 		return "is " + d.Fault.Describe()
+	case d.Volatile:
+		return "is " + health.WhyVolatile
 	case r.Optional && d.Uncommitted() < r.Bytes:
 		return fmt.Sprintf("has only %d MiB that are not promised to other volumes (Helm value overcommit)", d.Uncommitted()>>20)
 	}
