@@ -71,6 +71,8 @@ type Config struct {
 	Holder    string // unix:PATH of the process that holds the mounts
 	Listen    string // unix:PATH or HOST:PORT for /readyz, /status and /metrics
 	NoResend  bool   // behave as on a kernel without FUSE_NOTIFY_RESEND; for tests
+	// DirectWrites is for tests: behave as on a kernel whose writeback erases appends.
+	DirectWrites bool
 	// FormatFile is the file that holds the equivalent of status.format in dev mode. If it is empty, the
 	// other replicas may be of any release.
 	FormatFile string

@@ -144,10 +144,11 @@ These standard OpenTelemetry variables configure the export of traces and metric
 	f.Var(&cfg.DiskFormat, "disk-format", "in dev mode, the format to which replicas are converted while in use: "+
 		"2, or 1 to keep or restore the ability to roll back (docs/operate/upgrade.md)")
 	f.BoolVar(&cfg.NoResend, "no-resend", false, "behave as on a kernel without FUSE_NOTIFY_RESEND (before 6.9)")
+	f.BoolVar(&cfg.DirectWrites, "direct-writes", false, "behave as on a kernel whose writeback erases appends")
 	inlineBytes, _ := strconv.ParseInt(inlineManifestBytes, 10, 64) // 0 if unset
 	f.Int64Var(&cfg.InlineManifestBytes, "inline-manifest-bytes", inlineBytes, "size above which a manifest is paged; 0 means 32 MiB")
 	// These flags are for tests. MarkHidden fails only for an unknown flag.
-	_, _ = f.MarkHidden("no-resend"), f.MarkHidden("inline-manifest-bytes")
+	_, _, _ = f.MarkHidden("no-resend"), f.MarkHidden("direct-writes"), f.MarkHidden("inline-manifest-bytes")
 	f.String("root", "", "in privileged mode, this container's path to the node's disk directories; "+
 		"read only by remora hold, which gets the same arguments")
 	logging.Add(c, telemetry.LogText)

@@ -91,10 +91,10 @@ type instance struct {
 
 // startDev starts `remora dev` and waits until its volume is mounted. The process is stopped when
 // the test ends.
-func startDev(t *testing.T, manifest string) *instance {
+func startDev(t *testing.T, manifest string, flags ...string) *instance {
 	t.Helper()
 	supervisor.Need(t)
-	dev := programs.Start(t, filepath.Join(tempDir(t), "dev"), manifest)
+	dev := programs.Start(t, filepath.Join(tempDir(t), "dev"), manifest, flags...)
 	return &instance{t: t, dir: dev.Dir, mount: dev.Mount("db-0"), out: dev.Out, supervised: dev}
 }
 

@@ -99,10 +99,10 @@ func ruler(t *testing.T, workRole, verifyRole string) {
 }
 
 // volume runs the workers on a volume, and kills the sidecar during every second batch.
-func volume(t *testing.T, manifest, workRole, verifyRole string) {
+func volume(t *testing.T, manifest, workRole, verifyRole string, flags ...string) {
 	t.Helper()
 	t.Parallel()
-	i := startDev(t, manifest)
+	i := startDev(t, manifest, flags...)
 	used := i.status().Used
 	k := newKiller(i, rand.Uint64())
 	batches(t, batch{dir: i.mount, place: "volume", workRole: workRole, verifyRole: verifyRole}, func(b *batch, n int) {
@@ -141,6 +141,19 @@ func TestSerialDirectIO(t *testing.T) {
 	longtest.Skip(t)
 	t.Run("files", func(t *testing.T) { volume(t, serial, "exercise", "verify") })
 	t.Run("lanes", func(t *testing.T) { volume(t, serial, "drive", "verifylanes") })
+}
+
+// TestDirectWrites is TestFiles, TestLanes and TestMappers as on a kernel whose writeback erases appends.
+func TestDirectWrites(t *testing.T) {
+	longtest.Skip(t)
+	const flag = "--sidecar-arg=--direct-writes"
+	for kind, manifest := range map[string]string{
+		"local": encrypted, "serial": serial, "pipelined": pipelined, "shared": sharedClaim,
+	} {
+		t.Run(kind+"-files", func(t *testing.T) { volume(t, manifest, "exercise", "verify", flag) })
+		t.Run(kind+"-lanes", func(t *testing.T) { volume(t, manifest, "drive", "verifylanes", flag) })
+		t.Run(kind+"-mappers", func(t *testing.T) { mappedVolume(t, manifest, flag) })
+	}
 }
 
 // TestFilesRuler is TestFiles on a plain directory.

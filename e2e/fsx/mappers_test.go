@@ -217,9 +217,9 @@ func exerciseMappers(t *testing.T, dir string, k *killer) {
 // allocate, zero, punch and seek in it, at unaligned offsets.
 func TestMappers(t *testing.T) { mappedVolume(t, encrypted) }
 
-func mappedVolume(t *testing.T, manifest string) {
+func mappedVolume(t *testing.T, manifest string, flags ...string) {
 	t.Parallel()
-	i := startDev(t, manifest)
+	i := startDev(t, manifest, flags...)
 	used := i.status().Used
 	exerciseMappers(t, i.mount, newKiller(i, rand.Uint64()))
 	i.waitUntilEmpty(used)

@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-
-	"golang.org/x/sys/unix"
 )
 
 // A mapper is one of several processes that keep the same file mapped. They work in rounds, in which
@@ -172,20 +170,7 @@ func (p *mapPlan) extend() []step {
 	if p.r.IntN(2) == 0 {
 		grow.off += p.r.Int64N(pageSize)
 	}
-	if lastPageEnd := old + -old&(pageSize-1); grow.kind != stepZero && kernelErasesAppends() {
-		grow.off = max(grow.off, lastPageEnd)
-	}
 	return append(p.within(old, mappers-1), grow)
-}
-
-// kernelErasesAppends reports whether the writeback of a file's last page can erase a concurrent append to that
-// page, in any FUSE file system (docs/use/semantics.md).
-func kernelErasesAppends() bool {
-	var name unix.Utsname
-	version := make([]int, 2)
-	_ = unix.Uname(&name) // cannot fail with a valid pointer
-	_, _ = fmt.Sscanf(unix.ByteSliceToString(name.Release[:]), "%d.%d", &version[0], &version[1])
-	return slices.Compare(version, []int{6, 17}) >= 0 && slices.Compare(version, []int{7, 3}) < 0
 }
 
 // explain adds the last rounds to an error.

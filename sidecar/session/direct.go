@@ -18,7 +18,7 @@ import (
 //  4. The same holds for the page cache. A concurrent buffered read would cache the old data.
 
 // asyncWrite describes the current request if it is a direct write to a file with FUSE_ASYNC_DIO.
-// It is zero otherwise.
+// Otherwise, its range is empty.
 type asyncWrite struct {
 	pages
 	dsync bool
@@ -30,11 +30,15 @@ func (s *Session) asyncDirect() bool { return s.flags&fuse.CAP_ASYNC_DIO != 0 }
 // noteWrite sets w.async and w.caller for a WRITE request, and reports whether it is an asyncWrite.
 // Only direct writes have a lock owner.
 func (w *worker) noteWrite(in *fuse.WriteIn) bool {
-	if !w.s.asyncDirect() || in.WriteFlags&fuse.WRITE_LOCKOWNER == 0 {
+	if in.WriteFlags&fuse.WRITE_LOCKOWNER == 0 {
+		return false
+	}
+	// No FSYNC follows an uncached write either (uncached.go).
+	w.async.dsync = in.Flags&syscall.O_DSYNC != 0 && (w.s.asyncDirect() || w.s.directWrites())
+	if !w.s.asyncDirect() {
 		return false
 	}
 	w.async.pages = pages{node: in.NodeId, from: in.Offset, to: in.Offset + uint64(in.Size)}
-	w.async.dsync = in.Flags&syscall.O_DSYNC != 0
 	w.caller.Whole = true
 	return true
 }

@@ -127,7 +127,7 @@ func (s *Session) awaitGrowth(node uint64) bool {
 // a regular file. It asks to invalidate a name in the file (fuse_notify_inval_entry_out), which the
 // kernel rejects with ENOTDIR after it has taken the lock.
 func awaitInodeLock(node uint64) []byte {
-	const name = "nothing" // gives the message the length that the notifier's helper expects
+	const name = "nothing" // gives the message the length that the notifier's helper requires
 	out := binary.LittleEndian.AppendUint64(nil, node)
 	out = binary.LittleEndian.AppendUint64(out, uint64(len(name))) // namelen, flags
 	return notification(notifyInvalEntry, append(out, name+"\x00"...))

@@ -37,7 +37,7 @@ type notifier struct {
 // notifierIdle is how long an idle helper process keeps running.
 const notifierIdle = 10 * time.Second
 
-// messageBytes is the size of a message to the helper: an ID, followed by a fuse_out_header and a
+// messageBytes is the minimum size of a message to the helper: an ID, followed by a fuse_out_header and a
 // body of the size of fuse_notify_inval_inode_out.
 const messageBytes = 8 + outHeader + 24
 
@@ -195,6 +195,10 @@ func Ask(fd int, in io.Reader, out io.Writer) error {
 			if errors.Is(err, io.EOF) {
 				return nil
 			}
+			return err
+		}
+		b = append(b, make([]byte, 8+int(binary.LittleEndian.Uint32(b[8:]))-messageBytes)...)
+		if _, err := io.ReadFull(in, b[messageBytes:]); err != nil {
 			return err
 		}
 		go func() { // ends when the kernel returns or the process exits

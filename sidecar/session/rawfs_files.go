@@ -83,7 +83,7 @@ func setAttr(in *fuse.SetAttrIn) cachefs.SetAttr {
 }
 
 // Open returns ENOSYS, after which the kernel stops sending OPEN (NO_OPEN_SUPPORT) and keeps its
-// page cache across opens. File handles carry no state.
+// page cache across opens. File handles carry no state. With directWrites, replyOpen replaces it.
 func (w *worker) Open(<-chan struct{}, *fuse.OpenIn, *fuse.OpenOut) fuse.Status { return fuse.ENOSYS }
 
 // Flush returns ENOSYS, after which the kernel stops sending FLUSH. There is nothing to flush,
@@ -97,7 +97,7 @@ func (w *worker) Flush(_ <-chan struct{}, in *fuse.FlushIn) fuse.Status {
 
 func (w *worker) Read(_ <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.ReadResult, fuse.Status) {
 	w.caller.IO.SetRange(int64(in.Offset), int(in.Size))
-	if w.s.asyncDirect() && in.ReadFlags&fuse.READ_LOCKOWNER == 0 {
+	if (w.s.asyncDirect() || w.s.directWrites()) && in.ReadFlags&fuse.READ_LOCKOWNER == 0 {
 		w.s.bufferedReads.add(pages{node: in.NodeId, from: in.Offset, to: in.Offset + uint64(in.Size)})
 	}
 	n, err := w.fs.Read(&w.caller, meta.Ino(in.NodeId), in.Offset, buf)
@@ -109,14 +109,27 @@ func (w *worker) Read(_ <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.Read
 
 func (w *worker) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (uint32, fuse.Status) {
 	w.caller.IO.SetRange(int64(in.Offset), len(data))
+	if w.s.directWrites() && in.WriteFlags&writeCache != 0 {
+		defer w.s.uncached.beginWriteback(in.NodeId, in.Offset, data)()
+	}
+	direct := in.WriteFlags&fuse.WRITE_LOCKOWNER != 0
+	if direct && w.s.directWrites() {
+		if err := w.removeCapabilities(in.NodeId); err != nil {
+			return 0, w.status(err)
+		}
+	}
 	if w.noteWrite(in) {
-		defer w.dropStalePages()
 		defer w.s.known(meta.Ino(in.NodeId)) // invalidates the attributes, which also covers demote
 	} else {
 		defer w.demote(in.NodeId)
 	}
+	if direct && w.s.directWrites() && in.Flags&syscall.O_DIRECT == 0 {
+		n, err := w.writeUncached(in, data)
+		return uint32(n), w.status(err)
+	}
+	defer w.dropStalePages()
 	n, err := w.write(in, data)
-	buffered := in.WriteFlags&(writeCache|fuse.WRITE_LOCKOWNER) == 0
+	buffered := !direct && in.WriteFlags&writeCache == 0
 	if n < len(data) && buffered && !w.misses.Pending() {
 		w.dropUnwritten(in, n)
 	}
@@ -127,6 +140,10 @@ func (w *worker) write(in *fuse.WriteIn, data []byte) (int, error) {
 	if b, ok := w.firstReply(); ok {
 		return cachefs.AnswerSize(b, len(data)), nil
 	}
+	return w.executeWrite(in, data)
+}
+
+func (w *worker) executeWrite(in *fuse.WriteIn, data []byte) (int, error) {
 	ino := meta.Ino(in.NodeId)
 	w.caller.Stored = in.WriteFlags&writeCache != 0
 	if !w.caller.Stored && w.fs.WasMapped(ino) {
@@ -227,6 +244,9 @@ func (w *worker) SetXAttr(_ <-chan struct{}, in *fuse.SetXAttrIn, name string, d
 	}
 	if w.refusedACL(name) {
 		return fuse.Status(syscall.EOPNOTSUPP)
+	}
+	if name == xattrCapability {
+		defer w.s.uncached.capabilitySlot(in.NodeId).Store(0)
 	}
 	return w.once(func() error { return w.fs.SetXattr(&w.caller, meta.Ino(in.NodeId), name, data, w.xattrFlags(in)) })
 }

@@ -132,12 +132,12 @@ func (w *worker) Symlink(_ <-chan struct{}, h *fuse.InHeader, target, name strin
 }
 
 func (w *worker) Create(_ <-chan struct{}, in *fuse.CreateIn, name string, out *fuse.CreateOut) fuse.Status {
-	out.OpenOut = fuse.OpenOut{OpenFlags: fuse.FOPEN_KEEP_CACHE}
+	out.OpenOut = fuse.OpenOut{OpenFlags: w.s.openFlags(in.Flags)}
 	return w.create(in.NodeId, name, w.regular(in), &out.EntryOut)
 }
 
 func (w *worker) Tmpfile(_ <-chan struct{}, in *fuse.CreateIn, out *fuse.CreateOut) fuse.Status {
-	out.OpenOut = fuse.OpenOut{OpenFlags: fuse.FOPEN_KEEP_CACHE}
+	out.OpenOut = fuse.OpenOut{OpenFlags: w.s.openFlags(in.Flags)}
 	a, err := w.firstEntry(func() (cachefs.Attr, error) {
 		return w.fs.Tmpfile(&w.caller, meta.Ino(in.NodeId), w.regular(in))
 	})

@@ -51,8 +51,10 @@ func (r remoteWorker) handle(flags uint32) fuse.OpenOut {
 // bypassesCache reports whether a file with these flags of open(2) uses no cached pages. Appends must not, because
 // the owner chooses their offset, and the kernel would split them at page boundaries. O_APPEND can also be set
 // later, so that applies to all files that are only written, unless the kernel would then leave mappings stale.
+// With directWrites, it applies to all writable files.
 func (r remoteWorker) bypassesCache(flags uint32) bool {
-	return flags&syscall.O_APPEND != 0 || flags&syscall.O_ACCMODE == syscall.O_WRONLY && r.w.s.flags&fuse.CAP_DIRECT_IO_ALLOW_MMAP != 0
+	return flags&syscall.O_APPEND != 0 || r.w.s.openFlags(flags)&fuse.FOPEN_DIRECT_IO != 0 ||
+		flags&syscall.O_ACCMODE == syscall.O_WRONLY && r.w.s.flags&fuse.CAP_DIRECT_IO_ALLOW_MMAP != 0
 }
 
 // Open gets the file's attributes, because no lookup precedes the open of a file that is bind-mounted.

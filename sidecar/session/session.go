@@ -102,6 +102,8 @@ type Config struct {
 	// ConcurrentDirectIO makes a new connection of a file system volume negotiate FUSE_ASYNC_DIO.
 	// A thread can then have several direct requests in flight, but a signal cannot interrupt them.
 	ConcurrentDirectIO bool
+	// DirectWrites keeps writes out of the page cache, where the kernel could erase them (uncached.go).
+	DirectWrites bool
 	// PipelineWrites lets the writes to Sole return before they are durable (pipelined.go).
 	PipelineWrites bool
 	// RestartError, if not nil, is an error after which this process restarts and can serve the
@@ -137,6 +139,7 @@ type Session struct {
 	replies       *semaphore.Weighted // of replyBudget
 	interrupts    interrupts
 	bufferedReads bufferedReads
+	uncached      uncachedWrites
 	listings      listings
 	growths       growths
 	retrievals    retrievals
@@ -175,6 +178,7 @@ func newSession(cfg Config, fs *cachefs.FS) *Session {
 	if cfg.missesSyncs() {
 		cfg.SyncWrites, cfg.PipelineWrites = true, false
 	}
+	cfg.DirectWrites = cfg.DirectWrites && cfg.disk() == nil && !cfg.Raw // nothing appends to a disk
 	s := &Session{cfg: cfg, fs: fs, init: cfg.Init, done: make(chan struct{}), notifier: notifier{command: cfg.Ask, fd: cfg.FD}}
 	s.requests.pageSize = os.Getpagesize()
 	s.snapshotReads = make(chan struct{}, snapshotReads)

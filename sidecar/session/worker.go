@@ -203,6 +203,9 @@ func (w *worker) execute(opcode uint32, node, unique uint64) (int, error) {
 		w.receivePages(node, unique)
 		return 0, nil
 	}
+	if opcode == opOpen && w.s.directWrites() && w.s.remote == nil {
+		return w.replyOpen(unique), nil
+	}
 	if err := w.awaitLimits(opcode); err != nil {
 		return 0, err
 	}

@@ -29,6 +29,8 @@ type Client struct {
 	Init      []byte // the kernel's INIT request; nil if Fresh
 	Reply     []byte // the reply to INIT; nil if Fresh
 	Syncfs    bool   // sync(2) and syncfs(2) arrive as SYNCFS
+	// DirectWrites means that the kernel can erase an append in the page cache.
+	DirectWrites bool
 	// Requests is the request file (see KeepRequests), or nil if the holder has none. Close closes
 	// it.
 	Requests *os.File
@@ -135,7 +137,8 @@ func attach(conn *net.UnixConn, volume string) (*Client, error) {
 		closeAll(fds)
 		return nil, fmt.Errorf("parse session ID: %w", err)
 	}
-	c := &Client{FD: fds[0], SessionID: session, State: a.State, Init: a.Init, Reply: a.Reply, Syncfs: a.Syncfs}
+	c := &Client{FD: fds[0], SessionID: session, State: a.State, Init: a.Init, Reply: a.Reply, Syncfs: a.Syncfs,
+		DirectWrites: a.DirectWrites}
 	c.namespace = pinMountNamespace()
 	if len(fds) > 1 {
 		c.Requests = os.NewFile(uintptr(fds[1]), "requests")

@@ -20,6 +20,7 @@ var samples = golden.Samples{
 	"fresh<":    response{Session: "5f", State: Fresh},
 	"syncfs>":   request{Op: "attach", Volume: "data", Requests: true, Syncfs: true},
 	"syncfs<":   response{Session: "5f", State: Fresh, Syncfs: true},
+	"direct<":   response{Session: "5f", State: Fresh, DirectWrites: true},
 	"adopted<":  response{Session: "5f", State: Ready, Init: []byte("in"), Reply: []byte("out"), Requests: true},
 	"init>":     request{Op: "init", Init: []byte("in"), Reply: []byte("out")},
 	"requests>": request{Op: "requests"},

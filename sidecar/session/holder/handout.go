@@ -12,7 +12,7 @@ import (
 // send passes the FUSE descriptor and the stored INIT exchange to a sidecar, remounting first if
 // the current connection is unusable. The request file is sent only if the sidecar requested it,
 // because older sidecars expect exactly one descriptor.
-func (m *Mount) send(u *net.UnixConn, r request) (remade bool, err error) {
+func (m *Mount) send(u *net.UnixConn, r request, directWrites bool) (remade bool, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.fd < 0 && !m.orphan {
@@ -34,7 +34,7 @@ func (m *Mount) send(u *net.UnixConn, r request) (remade bool, err error) {
 	}
 	m.syncs = m.syncs && r.Syncfs // after one ENOSYS, the kernel never sends SYNCFS again
 	b, err := line(response{Session: strconv.FormatUint(m.session, 16), State: m.state, Init: m.init, Reply: m.reply,
-		Requests: requests, Syncfs: m.syncs})
+		Requests: requests, Syncfs: m.syncs, DirectWrites: directWrites})
 	if err != nil {
 		return remade, err
 	}

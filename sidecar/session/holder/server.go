@@ -60,6 +60,9 @@ type Config struct {
 type Server struct {
 	cfg Config
 
+	appendsTest  sync.Once
+	directWrites bool // set by appendsTest
+
 	mu     sync.Mutex
 	mounts map[string]*served
 	conns  map[*net.UnixConn]struct{}
@@ -285,7 +288,7 @@ func (s *Server) attach(ctx context.Context, c *conn, r request) error {
 	if err != nil {
 		return err
 	}
-	remade, err := m.send(c.UnixConn, r)
+	remade, err := m.send(c.UnixConn, r, !m.opts.Block && !m.opts.ReadOnly && s.needsDirectWrites())
 	if remade {
 		s.cfg.Log.Info("remounted the volume: the previous FUSE connection was aborted, could not be taken over, "+
 			"or lost its sidecar during INIT", "volume", volume, "mount", m.Target())

@@ -80,8 +80,8 @@ func newTree(fsType, source string, fd, attributes int, options ...string) (tree
 		return -1, os.NewSyscallError("fsopen", err)
 	}
 	defer unix.Close(fs)
-	options = append(options, "source="+source, "subtype="+subtype, fmt.Sprint("fd=", fd), "rootmode=40000", "user_id=0", "group_id=0")
-	if err := configure(fs, options); err != nil {
+	defaults := []string{"source=" + source, "subtype=" + subtype, fmt.Sprint("fd=", fd), "rootmode=40000", "user_id=0", "group_id=0"}
+	if err := configure(fs, append(defaults, options...)); err != nil {
 		return -1, err
 	} else if err := unix.FsconfigCreate(fs); err != nil {
 		return -1, fmt.Errorf("create a file system of type %s: %w", fsType, err)
@@ -149,7 +149,7 @@ func receivesSyncfs(fsType string) (bool, error) {
 		return false, err
 	}
 	defer unix.Close(tree) // after the connection has ended
-	if err := acceptInit(fd); err != nil {
+	if _, err := acceptInit(fd, capSyncfs); err != nil {
 		unix.Close(fd)
 		return false, err
 	}
@@ -167,18 +167,27 @@ func receivesSyncfs(fsType string) (bool, error) {
 	return ready[0].Revents&unix.POLLIN != 0, errors.Join(err, <-synced)
 }
 
-// acceptInit replies to INIT, and requests only capSyncfs.
-func acceptInit(fd int) error {
-	in := make([]byte, 8192) // FUSE_MIN_READ_BUFFER
+// minReadBuffer is FUSE_MIN_READ_BUFFER.
+const minReadBuffer = 8192
+
+// acceptInit replies to INIT, and returns the flags that the kernel offers. The requested flags must
+// all be in flags2. With FUSE_REQUEST_TIMEOUT, the connection gets the shortest possible timeout.
+func acceptInit(fd int, flags uint64) (offered uint64, err error) {
+	const flags2 = 56 // offset in the request
+	le, in := binary.LittleEndian, make([]byte, minReadBuffer)
 	if _, err := unix.Read(fd, in); err != nil {
-		return fmt.Errorf("read FUSE INIT: %w", err)
+		return 0, fmt.Errorf("read FUSE INIT: %w", err)
 	}
-	reply := struct {
-		fuse.OutHeader
-		fuse.InitOut
-	}{InitOut: fuse.InitOut{Major: 7, Minor: 36, Flags: fuse.CAP_INIT_EXT, Flags2: capSyncfs >> 32}}
-	reply.Length, reply.Unique = uint32(binary.Size(reply)), binary.LittleEndian.Uint64(in[8:])
-	out, err := binary.Append(nil, binary.LittleEndian, reply)
+	reply := fuse.InitOut{Major: 7, Minor: 36, Flags: fuse.CAP_INIT_EXT, Flags2: uint32(flags >> 32), RequestTimeout: 1}
+	return uint64(le.Uint32(in[flags2:])) << 32, writeMessage(fd, le.Uint64(in[8:]), 0, reply)
+}
+
+// writeMessage writes a reply to the kernel, or a notification if unique is 0.
+func writeMessage(fd int, unique uint64, status int32, body any) error {
+	header := fuse.OutHeader{Unique: unique, Status: status}
+	header.Length = uint32(binary.Size(header) + binary.Size(body))
+	out, _ := binary.Append(nil, binary.LittleEndian, header) // cannot fail for this type
+	out, err := binary.Append(out, binary.LittleEndian, body)
 	if err == nil {
 		_, err = unix.Write(fd, out)
 	}

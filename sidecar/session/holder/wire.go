@@ -39,6 +39,8 @@ type response struct {
 	Reply    []byte `json:"reply,omitempty"`
 	Requests bool   `json:"requests,omitempty"` // the request file follows the FUSE descriptor
 	Syncfs   bool   `json:"syncfs,omitempty"`   // sync(2) and syncfs(2) reach the sidecar
+	// DirectWrites means that the kernel can erase an append in the page cache (appends.go).
+	DirectWrites bool `json:"directWrites,omitempty"`
 }
 
 func (a response) err() error {
