@@ -63,6 +63,8 @@ func RunHelper(in io.Reader, out io.Writer) error {
 		err = ifMounted(j.Target, thaw)
 	case Sync:
 		err = ifMounted(j.Target, syncfs)
+	case opWriteBack:
+		err = writeBack(j.Target)
 	case opTrim:
 		err = ifMounted(j.Target, trim)
 	case opUsage:

@@ -26,6 +26,8 @@ const (
 	opAttach Op = "attach"
 	opTrim   Op = "trim"
 	opCheck  Op = "check"
+
+	opWriteBack Op = "write-back"
 )
 
 // Request describes one operation on a disk.

@@ -209,8 +209,8 @@ func sameAt(path string, at int64, want byte) error {
 	return check(b[0] == want, "%s: byte %d is %d, want %d", path, at, b[0], want)
 }
 
-// mapTimes is a worker that writes to a memory map and expects the file's mtime to change before
-// the kernel's periodic writeback starts.
+// mapTimes is a worker that stores to a memory map and expects the file's mtime to change before
+// the kernel's periodic writeback starts: at the first store, and in each part of the file.
 func mapTimes(args []string) error {
 	path := filepath.Join(args[0], "database")
 	if err := os.WriteFile(path, make([]byte, 1<<20), 0o600); err != nil {
@@ -226,22 +226,27 @@ func mapTimes(args []string) error {
 		return err
 	}
 	defer func() { _ = unix.Munmap(m) }()
-	m[100] = 1
-	if err := unix.Msync(m, unix.MS_SYNC); err != nil {
-		return err
-	}
 	yesterday := time.Now().Add(-24 * time.Hour)
-	if err := os.Chtimes(path, yesterday, yesterday); err != nil {
-		return err
+	for _, offset := range []int{100, 200, 1 << 19} {
+		if err := errors.Join(unix.Msync(m, unix.MS_SYNC), os.Chtimes(path, yesterday, yesterday)); err != nil {
+			return err
+		}
+		m[offset] = 1
+		if err := awaitOtherMtime(path, yesterday); err != nil {
+			return fmt.Errorf("store at offset %d: %w", offset, err)
+		}
 	}
-	m[200] = 1
+	return nil
+}
+
+func awaitOtherMtime(path string, old time.Time) error {
 	// Limit the number of polls instead of the time. A slow machine needs no more polls, and a
 	// one-minute timeout would include the kernel's own writeback.
 	tick := time.Tick(50 * time.Millisecond)
 	for range 100 {
 		<-tick
 		st, err := os.Stat(path)
-		if err != nil || !st.ModTime().Equal(yesterday) {
+		if err != nil || !st.ModTime().Equal(old) {
 			return err
 		}
 	}

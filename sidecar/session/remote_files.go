@@ -122,6 +122,7 @@ func (r remoteWorker) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (u
 	reply, status := r.do(q)
 	if behind.report(from, &reply); q.Flags&remote.WriteStored != 0 && reply.Errno != 0 {
 		r.w.s.remote.lostWrites.Store(in.NodeId, true)
+		r.w.s.lostWriteback.Store(true)
 	}
 	return uint32(reply.Value), status
 }

@@ -21,6 +21,10 @@ const defaultSyncfsTimeout = 30 * time.Second
 // errSyncfsTimeout is the result of a SYNCFS that has not reached a quorum in time.
 var errSyncfsTimeout = fmt.Errorf("%w: syncfs timed out waiting for a quorum; the changes are still pending", syscall.EIO)
 
+// errLostWriteback is the result of a SYNCFS after a failed writeback. The kernel reports that only
+// once, possibly to the holder.
+var errLostWriteback = fmt.Errorf("%w: data that was written through a memory mapping is lost", syscall.EIO)
+
 // missesSyncs reports whether sync(2) could return without this session learning of it. A file
 // system on a disk ends that call with a flush, but the page cache of a raw disk does not.
 func (c *Config) missesSyncs() bool { return c.Raw || !c.Syncfs && c.disk() == nil }
@@ -41,6 +45,9 @@ func (w *worker) syncfs() error {
 	go func() { committed <- s.commitAll() }() // ends with the commit, or when the volume is closed
 	select {
 	case err := <-committed:
+		if err == nil && s.lostWriteback.Load() {
+			return errLostWriteback
+		}
 		return err
 	case <-time.After(cmp.Or(s.cfg.SyncfsTimeout, defaultSyncfsTimeout)):
 	}
@@ -52,8 +59,7 @@ func (w *worker) syncfs() error {
 	return errSyncfsTimeout
 }
 
-// commitAll waits for all changes that have returned. The kernel itself reports the writeback of
-// mapped pages that has failed.
+// commitAll waits for all changes that have returned.
 func (s *Session) commitAll() error {
 	switch {
 	case s.cfg.Sole != nil:

@@ -6,9 +6,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
+	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/sidecar/session"
 )
 
@@ -71,4 +73,14 @@ func TestChangesWaitWhereSyncfsDoesNotArrive(t *testing.T) {
 	k.chmod()
 	log.nextWait(t) <- nil
 	require.NoError(t, k.expectReplies(1))
+}
+
+func TestSyncfsReportsALostWriteback(t *testing.T) {
+	k, cfg, fs := connect(t)
+	k.serve(cfg, fs)
+	k.sendWrite(k.mknod("file"), cachefs.MaxFileSize, "data", fuse.WRITE_CACHE, 0)
+	errno, _ := k.replyAfterNotifications()
+	require.NotZero(t, errno)
+	errno, _ = k.request(50, 1, uint64(0))
+	require.Equal(t, syscall.EIO, errno)
 }

@@ -164,11 +164,7 @@ func (m *Mount) inspectTarget() error {
 // KiB, which keeps only one request in flight. If /sys is not writable, reads are merely slower.
 // m.mu must be held.
 func (m *Mount) readAhead() {
-	bdi := fmt.Sprintf("0:%d", m.connection)
-	if major := m.connection >> minorBits; major != 0 {
-		bdi = fmt.Sprintf("%d:%d-fuseblk", major, m.connection%(1<<minorBits))
-	}
-	file := filepath.Join("/sys/class/bdi", bdi, "read_ahead_kb")
+	file := filepath.Join("/sys/class/bdi", bdiName(m.connection), "read_ahead_kb")
 	_ = os.WriteFile(file, []byte(fmt.Sprint(m.opts.ReadAhead)), 0)
 }
 

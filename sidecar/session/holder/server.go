@@ -62,6 +62,7 @@ type Server struct {
 
 	appendsTest  sync.Once
 	directWrites bool // set by appendsTest
+	writebacks   sync.WaitGroup
 
 	mu     sync.Mutex
 	mounts map[string]*served
@@ -83,6 +84,8 @@ type conn struct {
 	served *served       // the mount of volume
 	gone   chan struct{} // closed when the sidecar is gone
 	rights rights        // descriptors received with requests
+
+	stopWriteback context.CancelFunc // nil until the sidecar serves; see startWriteback
 }
 
 // NewServer returns a server without mounts.
@@ -122,6 +125,7 @@ func (s *Server) Remove(volume string) {
 // their handlers, and returns nil.
 func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	var handlers sync.WaitGroup
+	defer s.writebacks.Wait()
 	defer handlers.Wait()
 	defer s.closeConns()
 	stop := context.AfterFunc(ctx, func() { l.Close() })
@@ -201,7 +205,7 @@ func (s *Server) do(ctx context.Context, c *conn, r request, text []byte) error 
 	case "usage":
 		return s.doUsage(ctx, c, r)
 	case "init", "requests", "ready", "lost":
-		return s.doAttached(c, r)
+		return s.doAttached(ctx, c, r)
 	}
 	if s.cfg.Other == nil {
 		return Reject(CodeUnsupported, "unknown op %q; allowed: attach, offer, disk, usage, init, requests, ready and lost", r.Op)
@@ -217,7 +221,7 @@ func (s *Server) do(ctx context.Context, c *conn, r request, text []byte) error 
 	return err
 }
 
-func (s *Server) doAttached(c *conn, r request) error {
+func (s *Server) doAttached(ctx context.Context, c *conn, r request) error {
 	m, err := s.mountOf(c)
 	if err != nil {
 		return err
@@ -236,6 +240,7 @@ func (s *Server) doAttached(c *conn, r request) error {
 		return err
 	}
 	if r.Op == "ready" {
+		s.startWriteback(ctx, c, m)
 		s.cfg.Notify(Event{Kind: Serving, Volume: c.volume, PID: c.pid})
 	}
 	b, _ := line(response{OK: true})
@@ -274,6 +279,7 @@ func (s *Server) offer(ctx context.Context, c *conn, r request) error {
 				"volume", r.Volume, "pid", c.pid, "err", err)
 		}
 	}
+	s.startWriteback(ctx, c, m)
 	s.cfg.Notify(Event{Kind: Attached, Volume: r.Volume, Target: m.Target(), PID: c.pid})
 	s.cfg.Notify(Event{Kind: Serving, Volume: r.Volume, PID: c.pid})
 	b, _ := line(response{OK: true})
@@ -354,6 +360,9 @@ func (s *Server) tryAcquire(c *conn, volume string) (*Mount, *conn, error) {
 // release cleans up after a connection has closed.
 func (s *Server) release(c *conn) {
 	c.Close()
+	if c.stopWriteback != nil {
+		c.stopWriteback()
+	}
 	s.mu.Lock()
 	delete(s.conns, c.UnixConn)
 	s.mu.Unlock()
