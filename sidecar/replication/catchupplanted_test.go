@@ -40,7 +40,7 @@ func TestPlantedInCatchUp(t *testing.T) {
 		{"every replica downloads the origin", "TestARestoreSurvivesTheLossOfItsFirstNode",
 			edit{core + "catchup/downloaded.go", "return f.Log.Alone() || ", "return f.Replica.ID != 0 || "}},
 		{"a follower is sent its whole backlog", "TestASlowFollowerIsNotFlooded",
-			edit{core + "recordlog/window.go", "LogBytes * 3 / 4", "LogBytes * 100"}},
+			edit{core + "recordlog/window.go", "LogBytes*3/4", "LogBytes*100"}},
 	} {
 		t.Run(bug.name, func(t *testing.T) {
 			require.Contains(t, runPlanted(t, ".", bug.test, []edit{bug.edit}), "--- FAIL: "+bug.test)
