@@ -87,6 +87,9 @@ func (s *Store) apply(entries []Entry) error {
 	s.arena.noteFreed()
 	err := mutate(batch, newest)
 	if err == nil {
+		err = s.blobs.findFreedSeals(touched)
+	}
+	if err == nil {
 		err = s.savePosition(batch)
 	}
 	if err == nil {
@@ -190,7 +193,7 @@ func (s *Store) applyOp(at record.Index, n record.Name, o *record.BlockOp, touch
 		s.arena.freed.add(freed{at: at, slot: b.slot, blob: o.Blob, first: o.First, count: o.Count})
 	case record.FreeBlob:
 		s.arena.freed.addBlob(at, o.Blob, b.slot, b.present.Or(b.filled))
-		b.gone = true
+		b.gone, b.sparse = true, b.present.Count() < record.ChunkBlocks/2
 		none := meta.Bitmap{}
 		b.present, b.filled, b.evicted, b.returned = none, none, none, none
 		delete(s.blobs.bad, o.Blob)

@@ -44,13 +44,13 @@ type arena struct {
 	// taken before mu.
 	cleaning sync.Mutex
 
-	mu      sync.Mutex      // never held during disk I/O
-	next    uint32          // first slot that has never been allocated
-	free    []uint32        // free slots without disk blocks
-	warm    warmSlots       // free slots that still have disk blocks; used for whole-chunk writes
-	old     []uint32        // free slots that may hold a previous process's data; used last
-	fresh   bool            // set until replay ends; freed slots are not reused while it is set
-	unclean map[uint32]bool // slots from old that have not been punched yet
+	mu      sync.Mutex // never held during disk I/O
+	next    uint32     // first slot that has never been allocated
+	free    []uint32   // free slots without disk blocks
+	warm    warmSlots  // free slots that still have disk blocks; used for whole-chunk writes
+	old     []uint32   // free slots that may hold a previous process's data; used last
+	fresh   bool       // set until replay ends; freed slots are not reused while it is set
+	unclean slotSet    // slots from old that have not been punched yet
 }
 
 func openArena(fs disk.FS, path string, used []uint32, seals *filing) (*arena, error) {
@@ -62,7 +62,7 @@ func openArena(fs disk.FS, path string, used []uint32, seals *filing) (*arena, e
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open arena: %w", err), f.Close())
 	}
-	a := &arena{file: f, direct: f, seals: seals, fresh: true, unclean: map[uint32]bool{}, freed: newFreedSpace()}
+	a := &arena{file: f, direct: f, seals: seals, fresh: true, freed: newFreedSpace()}
 	if p, ok := f.(*retryFile); ok {
 		a.direct = p.File
 	}
@@ -78,7 +78,7 @@ func openArena(fs disk.FS, path string, used []uint32, seals *filing) (*arena, e
 	for s := range a.next {
 		if !taken[s] {
 			a.old = append(a.old, s)
-			a.unclean[s] = true
+			a.unclean.add(s)
 		}
 	}
 	return a, nil
@@ -113,7 +113,7 @@ func (a *arena) adopt(slots map[uint32]bool) {
 	a.old = slices.DeleteFunc(a.old, func(s uint32) bool { return slots[s] })
 	for s := range slots {
 		a.next = max(a.next, s+1)
-		delete(a.unclean, s)
+		a.unclean.remove(s)
 	}
 }
 
@@ -147,8 +147,7 @@ func (a *arena) clean(f disk.File, slot uint32) error {
 	a.cleaning.Lock()
 	defer a.cleaning.Unlock()
 	a.mu.Lock()
-	unclean := a.unclean[slot]
-	delete(a.unclean, slot)
+	unclean := a.unclean.remove(slot)
 	a.mu.Unlock()
 	if !unclean {
 		return nil

@@ -31,6 +31,7 @@ type blob struct {
 	stored sealfile.Groups             // the loaded groups that Pebble has
 	dirty  sealfile.Groups             // the groups with unsaved changes
 	gone   bool                        // the blob was freed
+	sparse bool                        // it had few blocks when it was freed
 	pinned bool                        // has unsaved changes, so it must stay in the cache
 
 	evicted  meta.Bitmap // present blocks whose data was evicted from the arena

@@ -197,3 +197,34 @@ func (s *Store) loadBlobs(entries []Entry) {
 	}
 	loads.Wait()
 }
+
+// findFreedSeals finds out which seal groups Pebble has for the sparse blobs that were freed. One seek
+// costs much less than deleting 32 keys that mostly do not exist. Store.applyMu must be held.
+func (c *blobCache) findFreedSeals(touched map[record.BlobID]*blob) error {
+	var ids []record.BlobID
+	c.mu.RLock()
+	for id, b := range touched {
+		if b.sparse && b.loaded|b.filed.Groups != sealfile.AllGroups {
+			ids = append(ids, id)
+		}
+	}
+	if c.mu.RUnlock(); len(ids) == 0 {
+		return nil
+	}
+	slices.Sort(ids)
+	keys := newCursors(c.db.pebble)
+	for _, id := range ids {
+		var found sealfile.Groups
+		err := keys.scan(sealKey(id, 0), sealKey(id, sealGroups), func(key, _ []byte) error {
+			found |= 1 << key[9]
+			return nil
+		})
+		if err != nil {
+			return errors.Join(c.db.checkReadError(err), keys.close())
+		}
+		c.mu.Lock()
+		touched[id].stored, touched[id].loaded = found, sealfile.AllGroups
+		c.mu.Unlock()
+	}
+	return keys.close()
+}

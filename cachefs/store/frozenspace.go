@@ -77,7 +77,8 @@ func (all *frozenStates) unlist(f *Frozen, a *arena) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, slot := range free {
-		a.old, a.unclean[slot] = append(a.old, slot), true
+		a.old = append(a.old, slot)
+		a.unclean.add(slot)
 		a.reclaimable.Store(true)
 		a.surplus.Store(true)
 	}

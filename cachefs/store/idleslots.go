@@ -3,6 +3,7 @@ package store
 import (
 	"cmp"
 	"slices"
+	"sort"
 
 	"github.com/remora-storage/remora/disk"
 )
@@ -17,22 +18,31 @@ const (
 
 // warmSlots holds the free slots that still have disk blocks.
 type warmSlots struct {
-	slots  []freed // in ascending order
-	blocks int64   // the sum of their counts
-	keep   int     // how many slots are not surplus: maxWarm or 0
-	active bool    // a slot was added or reused since the last call of Store.ExpireWarm
-	reused int64   // blocks reused since the last call of arena.noteFreed
+	slots  []warmSlot // in ascending order
+	blocks int64      // the sum of their counts
+	keep   int        // how many slots are not surplus: maxWarm or 0
+	active bool       // a slot was added or reused since the last call of Store.ExpireWarm
+	reused int64      // blocks reused since the last call of arena.noteFreed
 }
 
+// warmSlot is a slot, and the number of its blocks that may use disk space. Deleting a large file leaves
+// millions of them.
+type warmSlot struct{ slot, count uint32 }
+
+// add merges slots into the list. It moves only the entries above the lowest new one.
 func (w *warmSlots) add(slots []freed) {
 	if len(slots) == 0 {
 		return
 	}
-	for _, f := range slots {
+	slices.SortFunc(slots, func(a, b freed) int { return cmp.Compare(a.slot, b.slot) })
+	old := len(w.slots)
+	w.slots = slices.Grow(w.slots, len(slots))[:old+len(slots)]
+	for i, f := range slices.Backward(slots) {
+		at := sort.Search(old, func(k int) bool { return w.slots[k].slot > f.slot })
+		copy(w.slots[at+i+1:], w.slots[at:old])
+		w.slots[at+i], old = warmSlot{f.slot, f.count}, at
 		w.blocks += int64(f.count)
 	}
-	w.slots = append(w.slots, slots...)
-	slices.SortFunc(w.slots, func(a, b freed) int { return cmp.Compare(a.slot, b.slot) })
 	w.keep, w.active = maxWarm, true
 }
 
@@ -44,6 +54,25 @@ func (w *warmSlots) reuse() uint32 {
 	w.reused += int64(f.count)
 	w.active = true
 	return f.slot
+}
+
+// slotSet is a set of slots, with one bit for each.
+type slotSet []uint64
+
+func (s *slotSet) add(slot uint32) {
+	if missing := int(slot/64) + 1 - len(*s); missing > 0 {
+		*s = append(*s, make([]uint64, missing)...)
+	}
+	(*s)[slot/64] |= 1 << (slot % 64)
+}
+
+// remove reports whether the slot was in the set.
+func (s *slotSet) remove(slot uint32) bool {
+	if int(slot/64) >= len(*s) || (*s)[slot/64]&(1<<(slot%64)) == 0 {
+		return false
+	}
+	(*s)[slot/64] &^= 1 << (slot % 64)
+	return true
 }
 
 // slotRun is a range of adjacent slots.
@@ -69,7 +98,7 @@ func (a *arena) takeIdle(keep int) (r slotRun) {
 		return r
 	}
 	for r.first = a.old[0]; len(a.old) > 0 && a.old[0] == r.first+r.count && r.count < maxRun; r.count++ {
-		delete(a.unclean, a.old[0])
+		a.unclean.remove(a.old[0])
 		a.old = a.old[1:]
 	}
 	return r
@@ -86,7 +115,8 @@ func (a *arena) giveBack(f disk.File, r slotRun) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for slot := r.first; slot < r.first+r.count; slot++ {
-		a.old, a.unclean[slot] = append(a.old, slot), true
+		a.old = append(a.old, slot)
+		a.unclean.add(slot)
 	}
 	return err
 }
