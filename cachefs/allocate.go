@@ -15,12 +15,6 @@ const (
 	FallocZeroRange = 0x10
 )
 
-// Whence values for Seek, as in lseek(2).
-const (
-	SeekData = 3
-	SeekHole = 4
-)
-
 // Fallocate implements fallocate(2). A plain allocation writes no data: it checks that the disk has
 // enough free space and then reserves that space within the volume's size limit.
 func (fs *FS) Fallocate(caller *Caller, ino meta.Ino, mode uint32, off, n uint64) error {
@@ -51,6 +45,9 @@ func (fs *FS) fallocate(caller *Caller, ino meta.Ino, mode uint32, off, n uint64
 	}
 	fs.changeMu.Lock()
 	defer fs.changeMu.Unlock()
+	if err := fs.claim(ino); err != nil {
+		return err
+	}
 	in, err := fs.view.regular(ino)
 	if err != nil {
 		return err
@@ -70,7 +67,8 @@ func (fs *FS) fallocate(caller *Caller, ino meta.Ino, mode uint32, off, n uint64
 	}
 	grows := mode&FallocKeepSize == 0 && off+n > in.Size
 	end := min(off+n, max(in.Size, off))
-	if err := fs.punch(caller, ino, off, end, grows); err != nil || off < end && !grows {
+	yield := func() error { return fs.yieldFile(ino) }
+	if _, err := fs.punch(caller, ino, span{off, end}, grows, yield); err != nil || off < end && !grows {
 		return err
 	}
 	return fs.finishAllocation(caller, ino, mode, off, n)
@@ -80,17 +78,18 @@ func (fs *FS) fallocate(caller *Caller, ino meta.Ino, mode uint32, off, n uint64
 // allocation, and sets the file's size and times. fs.changeMu must be held.
 func (fs *FS) finishAllocation(caller *Caller, ino meta.Ino, mode uint32, off, n uint64) error {
 	in, err := fs.view.regular(ino)
-	if err == nil && mode&FallocKeepSize == 0 {
-		in, err = fs.beforeGrowth(ino, in, off+n)
+	var edit reservationEdit
+	if err == nil && (mode == FallocKeepSize || mode == 0 && !staysInline(&in, off+n)) {
+		if edit, err = fs.planAllocation(ino, off, n, false); err == nil {
+			in, err = fs.view.regular(ino)
+		}
 	}
 	if err != nil {
 		return err
 	}
 	c := fs.begin(caller)
-	if mode == FallocKeepSize || mode == 0 && !staysInline(&in, off+n) {
-		if err := c.allocate(ino, off, n); err != nil {
-			return err
-		}
+	if err := c.allocate(ino, edit); err != nil {
+		return err
 	}
 	if mode&FallocKeepSize == 0 && off+n > in.Size {
 		if _, err := c.resize(ino, &in, off+n); err != nil {
@@ -118,10 +117,12 @@ func (fs *FS) releaseHole(ino meta.Ino, off, end, size uint64) error {
 	if end >= size {
 		end = size + -size%record.BlockSize
 	}
-	c := fs.begin(&Caller{})
-	if err := c.release(ino, off, end); err != nil || len(c.rec.Muts) == 0 {
+	edit, err := fs.planRelease(ino, off, end)
+	if err != nil || len(edit.changed) == 0 {
 		return err
 	}
+	c := fs.begin(&Caller{})
+	c.editReservation(ino, edit)
 	return c.commit(nil)
 }
 
@@ -131,9 +132,13 @@ func (fs *FS) reserveZeroed(ino meta.Ino, in *meta.Inode, off, n uint64) error {
 	if off+n <= in.Size && staysInline(in, off+n) {
 		return nil
 	}
+	edit, err := fs.planAllocation(ino, off, n, true)
+	if err != nil {
+		return err
+	}
 	c := fs.begin(&Caller{})
 	c.keepsReservations = true
-	if err := c.allocate(ino, off, n); err != nil {
+	if err := c.allocate(ino, edit); err != nil {
 		return err
 	}
 	return c.commit(nil)
@@ -163,7 +168,7 @@ func (fs *FS) checkSpaceToAllocate(ino meta.Ino, mode uint32, off, n uint64) err
 			return err
 		}
 		fs.mu.RLock()
-		missing, scanErr := fs.view.missing(ino, off, n)
+		missing, scanErr := fs.readScanner().missing(ino, blocksOf(off, n))
 		fs.mu.RUnlock()
 		if scanErr != nil || missing == 0 && off+n <= in.Size {
 			// A file that already has all blocks in the range and does not grow needs no space.
@@ -176,49 +181,36 @@ func (fs *FS) checkSpaceToAllocate(ino meta.Ino, mode uint32, off, n uint64) err
 	return nil
 }
 
-// missing returns the number of blocks in the byte range [off, off+n) that have no data. FS.mu must
-// be held at least for reading.
-func (v *view) missing(ino meta.Ino, off, n uint64) (uint64, error) {
-	first, last := off/record.BlockSize, (off+n-1)/record.BlockSize
-	missing := last - first + 1
-	lower, upper := meta.ChunkKey(ino, off/record.ChunkSize), meta.ChunkKey(ino, chunks(off+n))
-	err := v.scan(lower, upper, func(key, value []byte) (bool, error) {
-		ch, err := meta.DecodeChunk(value)
-		start := meta.ChunkIndex(key) * record.ChunkBlocks
-		for b := max(first, start); b <= min(last, start+record.ChunkBlocks-1); b++ {
-			if ch.Blocks.Has(uint32(b - start)) {
-				missing--
+// punch makes a range of a file read as zeros, calls yield between its steps, and returns the number
+// of bytes freed. Only the last record of a request carries the request ID. If the request is re-sent
+// before that record exists, the whole operation is repeated, which is safe because punching is
+// idempotent. If more is true, the caller adds that last record itself.
+func (fs *FS) punch(caller *Caller, ino meta.Ino, hole span, more bool, yield func() error) (freed uint64, _ error) {
+	for off := hole.from; off < hole.to; {
+		if off > hole.from {
+			if err := yield(); err != nil {
+				return freed, err
 			}
 		}
-		return err == nil, err
-	})
-	return missing, err
-}
-
-// punch makes [off, end) of a file read as zeros, with a bounded number of chunks per record. Only
-// the last record of a request carries the request ID. If the request is re-sent before that record
-// exists, the whole operation is repeated, which is safe because punching is idempotent. If more is
-// true, the caller adds that last record itself.
-func (fs *FS) punch(caller *Caller, ino meta.Ino, off, end uint64, more bool) error {
-	for off < end {
 		in, err := fs.view.inode(ino)
 		if err != nil {
-			return err
+			return freed, err
 		}
-		c := fs.begin(caller)
-		if off, err = c.punchRange(ino, &in, off, end); err != nil {
-			return err
+		c, used := fs.begin(caller), fs.counters.Used
+		if off, err = c.punchRange(ino, &in, off, hole.to); err != nil {
+			return freed, err
 		}
 		c.allocated(ino, &in)
 		c.setInode(ino, in)
-		if more || off < end {
+		if more || off < hole.to {
 			c.rec.Unique = 0
 		}
-		if err := c.commit(nil); err != nil {
-			return err
+		if err := c.commitStep(nil); err != nil {
+			return freed, err
 		}
+		freed += used - fs.counters.Used
 	}
-	return nil
+	return freed, nil
 }
 
 // punchRange makes as much of [off, end) read as zeros as fits in one record, and returns the
@@ -257,70 +249,4 @@ func (c *change) punchRange(ino meta.Ino, in *meta.Inode, off, end uint64) (uint
 		}
 	}
 	return end, nil
-}
-
-// Seek returns the offset of the next data or hole at or after off.
-func (fs *FS) Seek(ino meta.Ino, off uint64, whence uint32) (uint64, error) {
-	fs.mu.RLock()
-	defer fs.mu.RUnlock()
-	in, err := fs.view.regular(ino)
-	if err != nil {
-		return 0, err
-	}
-	if whence != SeekData && whence != SeekHole {
-		return 0, syscall.EINVAL
-	}
-	if off >= in.Size {
-		return 0, syscall.ENXIO
-	}
-	if in.Flags&meta.FlagInline != 0 {
-		if whence == SeekData {
-			return off, nil
-		}
-		return in.Size, nil
-	}
-	if whence == SeekData {
-		return fs.view.seekData(ino, &in, off)
-	}
-	return fs.view.seekHole(ino, &in, off)
-}
-
-func (v *view) seekData(ino meta.Ino, in *meta.Inode, off uint64) (uint64, error) {
-	found := in.Size
-	lower, upper := meta.ChunkKey(ino, off/record.ChunkSize), meta.ChunkKey(ino+1, 0)
-	err := v.scan(lower, upper, func(key, value []byte) (bool, error) {
-		ch, err := meta.DecodeChunk(value)
-		if err != nil {
-			return false, err
-		}
-		start := meta.ChunkIndex(key) * record.ChunkSize
-		for b := uint32(0); b < record.ChunkBlocks; b++ {
-			if at := start + uint64(b)*record.BlockSize; at+record.BlockSize > off && ch.Blocks.Has(b) {
-				found = max(at, off)
-				return false, nil
-			}
-		}
-		return true, nil
-	})
-	if err == nil && found >= in.Size {
-		err = syscall.ENXIO
-	}
-	return found, err
-}
-
-func (v *view) seekHole(ino meta.Ino, in *meta.Inode, off uint64) (uint64, error) {
-	for at := off; at < in.Size; {
-		ch, err := v.chunk(chunkID{ino, at / record.ChunkSize})
-		if err != nil {
-			return 0, err
-		}
-		start := at - at%record.ChunkSize
-		for b := uint32(at % record.ChunkSize / record.BlockSize); b < record.ChunkBlocks; b++ {
-			if !ch.Blocks.Has(b) {
-				return min(max(start+uint64(b)*record.BlockSize, off), in.Size), nil
-			}
-		}
-		at = start + record.ChunkSize
-	}
-	return in.Size, nil
 }

@@ -64,6 +64,11 @@ func (fs *FS) setAttr(caller *Caller, ino meta.Ino, s SetAttr) (Attr, error) {
 	}
 	fs.changeMu.Lock()
 	defer fs.changeMu.Unlock()
+	if s.Size != nil {
+		if err := fs.claim(ino); err != nil {
+			return Attr{}, err
+		}
+	}
 	in, err := fs.view.inode(ino)
 	if err != nil {
 		return Attr{}, err

@@ -70,7 +70,7 @@ func (fs *FS) copyRange(f *fetcher, from meta.Ino, off uint64, to meta.Ino, toOf
 }
 
 // segment returns the length of the run of data, or of the hole, that starts at off. The length is
-// 0 at EOF.
+// 0 at EOF, and at most one chunk for data.
 func (fs *FS) segment(ino meta.Ino, off uint64) (length uint64, hole bool, err error) {
 	fs.mu.RLock()
 	defer fs.mu.RUnlock()
@@ -81,14 +81,14 @@ func (fs *FS) segment(ino meta.Ino, off uint64) (length uint64, hole bool, err e
 	if in.Flags&meta.FlagInline != 0 {
 		return in.Size - off, false, nil
 	}
-	data, err := fs.view.seekData(ino, &in, off)
+	data, err := fs.view.seekData(ino, off, in.Size)
 	switch {
 	case errors.Is(err, syscall.ENXIO):
 		return in.Size - off, true, nil
 	case err != nil || data > off:
 		return data - off, true, err
 	}
-	end, err := fs.view.seekHole(ino, &in, off)
+	end, err := fs.readScanner().seekHole(ino, off, min(in.Size, off+record.ChunkSize))
 	return end - off, false, err
 }
 
@@ -99,10 +99,10 @@ func (fs *FS) copyHole(caller *Caller, ino meta.Ino, off, n uint64) (int, error)
 	}
 	fs.changeMu.Lock()
 	defer fs.changeMu.Unlock()
-	in, err := fs.view.regular(ino)
-	if err == nil {
-		in, err = fs.beforeGrowth(ino, in, off+n)
+	if err := fs.claim(ino); err != nil {
+		return 0, err
 	}
+	in, err := fs.view.regular(ino)
 	if err != nil {
 		return 0, err
 	}

@@ -163,9 +163,8 @@ func (d *Device) discard(caller *Caller, off, n uint64) error {
 	if err != nil || off >= in.Size {
 		return err
 	}
-	before := fs.counters.Used
-	err = fs.punch(caller, d.ino, off, off+min(n, in.Size-off), false)
-	d.discarded.Add(before - fs.counters.Used)
+	freed, err := fs.punch(caller, d.ino, span{off, off + min(n, in.Size-off)}, false, fs.yield)
+	d.discarded.Add(freed)
 	return err
 }
 

@@ -47,8 +47,9 @@
 // FS.changeMu serializes changes, and FS.mu excludes reads. They are taken in that order, before any
 // lock of the store or the log, and are never held during fsync. A change looks up its metadata,
 // encrypts its blocks and writes the journal under changeMu alone. It takes mu only for step 3
-// (see PublishingLog). Reads can therefore see the state between two records of a large truncate or
-// hole punch, which is also a state that a crash can leave.
+// (see PublishingLog). Work that grows with a file releases both locks between bounded steps
+// (steps.go). Reads can therefore see the state between two records of a large truncate or hole
+// punch, which is also a state that a crash can leave.
 //
 // A read shares mu while it looks up metadata, which may have to come from the disk. It loads seals
 // and blocks without a lock: a block that changes concurrently fails its checksum, and the read is

@@ -92,6 +92,29 @@ type fetcher struct {
 	caller *Caller
 	loaded []loadedBlock
 	own    Misses // used if the caller has no Misses
+	// settled is set once the operation has been repeated with no removal in progress.
+	settled bool
+}
+
+// awaitSpace reports whether an operation that failed with err should be repeated, because a deleted
+// file is returning its space. It waits for the next step of that removal.
+func (f *fetcher) awaitSpace(err error) bool {
+	if !errors.Is(err, syscall.ENOSPC) {
+		return false
+	}
+	progress, ever := f.fs.reaper.freeing()
+	if progress == nil { // a removal may have ended since the operation failed
+		again := ever && !f.settled
+		f.settled = true
+		return again
+	}
+	f.settled = false
+	select {
+	case <-progress:
+		return true
+	case <-f.fs.fetches.Done():
+		return false
+	}
 }
 
 // fetch fetches the blocks that err reports as missing, or leaves that to a caller that has Misses.
@@ -102,7 +125,9 @@ func (f *fetcher) fetch(err error) error {
 		return nil
 	}
 	blocks, ok := errors.AsType[*missingBlocksError](err)
-	if f.fs.cfg.Source == nil || !ok {
+	if !ok && f.awaitSpace(err) {
+		return nil
+	} else if f.fs.cfg.Source == nil || !ok {
 		return err
 	}
 	m := f.caller.Misses

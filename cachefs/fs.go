@@ -139,8 +139,8 @@ type FS struct {
 	cfg Config
 
 	// changeMu serializes changes. Modifying a field below mu requires both locks, so either is
-	// enough to read it. nonces, edges, unfinished, keptZero, announcements and clients need only
-	// changeMu.
+	// enough to read it. nonces, edges, steps, unfinished, keptZero, announcements and clients need
+	// only changeMu.
 	changeMu sync.Mutex
 	mu       sync.RWMutex
 	seq      record.Seq // sequence number of the newest record
@@ -150,9 +150,10 @@ type FS struct {
 	edges    edges
 	resizes  resizes
 	observer changeObserver
-	// unfinished holds the files that still have chunks past EOF because the disk filled up during
-	// a truncation.
-	unfinished    map[meta.Ino]bool
+	steps    steps
+	// unfinished holds the files that may still have chunks past EOF, each with an index below which
+	// there are none.
+	unfinished    map[meta.Ino]uint64
 	keptZero      map[meta.Ino]span   // see KeepZero
 	announcements map[meta.Ino][]byte // see setid.go
 	clients       clientTable
@@ -245,7 +246,7 @@ func Open(ctx context.Context, cfg Config, format bool) (*FS, error) {
 	if err := fs.loadClients(); err != nil {
 		return nil, err
 	}
-	if err := fs.finishOrphans(); err != nil {
+	if err := fs.resumeOrphans(); err != nil {
 		return nil, err
 	}
 	if cfg.Session == SharedSession {
@@ -253,7 +254,7 @@ func Open(ctx context.Context, cfg Config, format bool) (*FS, error) {
 			return nil, err
 		}
 	}
-	fs.reaper.workers.Go(fs.reaper.run)
+	fs.reaper.start()
 	return fs, nil
 }
 
@@ -261,7 +262,8 @@ func unopened(cfg Config) *FS {
 	fs := &FS{
 		cfg:           cfg,
 		view:          view{state: cfg.State, over: newOverlay(), cache: newMetaCache()},
-		unfinished:    map[meta.Ino]bool{},
+		unfinished:    map[meta.Ino]uint64{},
+		steps:         steps{claimed: map[meta.Ino]chan struct{}{}},
 		highWater:     map[record.BlobID]uint32{},
 		reservations:  map[meta.Ino]reservation{},
 		announcements: map[meta.Ino][]byte{},
@@ -345,6 +347,19 @@ func (fs *FS) lockForWrite(caller *Caller, ino meta.Ino, off uint64, n int) {
 		caller.IO.Delayed(telemetry.StageQueue)
 	}
 	fs.changeMu.Lock()
+}
+
+// claimForWrite is like lockForWrite, and also claims the file. After an error, it holds no lock.
+func (fs *FS) claimForWrite(caller *Caller, ino meta.Ino, off uint64, n int) error {
+	for fs.lockForWrite(caller, ino, off, n); fs.claimWaits(ino); fs.lockForWrite(caller, ino, off, n) {
+		fs.unlockAfterWrite(n) // a waiting write must not occupy the log's window
+		fs.changeMu.Lock()
+		err := fs.claim(ino)
+		if fs.changeMu.Unlock(); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (fs *FS) unlockAfterWrite(n int) {

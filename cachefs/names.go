@@ -216,7 +216,7 @@ func (fs *FS) Link(caller *Caller, ino, parent meta.Ino, name string) (Attr, err
 	defer fs.changeMu.Unlock()
 	// An unlinked file has a single orphan marker, which is deleted below. Any pending truncation
 	// depends on that marker and must finish first.
-	if err := fs.endTruncate(ino); err != nil {
+	if err := fs.claim(ino); err != nil {
 		return Attr{}, err
 	}
 	in, err := fs.view.inode(ino)

@@ -1,6 +1,7 @@
 package cachefs
 
 import (
+	"cmp"
 	"syscall"
 
 	"github.com/remora-storage/remora/cachefs/meta"
@@ -17,12 +18,14 @@ func (fs *FS) OpenExisting(caller *Caller, parent meta.Ino, name string, access 
 	fs.preloadName(parent, name)
 	fs.changeMu.Lock()
 	defer fs.changeMu.Unlock()
-	dir, err := fs.view.directory(parent)
-	if err != nil {
-		return Attr{}, err
-	}
 	d, err := fs.view.dirent(parent, name)
-	if err != nil {
+	for ; err == nil && access.Truncate && fs.claimWaits(d.Ino); d, err = fs.view.dirent(parent, name) {
+		if err := fs.claim(d.Ino); err != nil {
+			return Attr{}, err
+		}
+	}
+	dir, errDir := fs.view.directory(parent)
+	if err = cmp.Or(errDir, err); err != nil {
 		return Attr{}, err
 	}
 	in, err := fs.view.inode(d.Ino)

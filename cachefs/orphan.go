@@ -2,6 +2,8 @@ package cachefs
 
 import (
 	"errors"
+	"maps"
+	"slices"
 	"syscall"
 
 	"github.com/remora-storage/remora/cachefs/meta"
@@ -37,80 +39,151 @@ func (fs *FS) TookOver(known func(meta.Ino) bool) {
 	fs.reaper.reapInherited()
 }
 
+// removeOrphan runs the first step of removing an unlinked inode, which suffices unless it is large.
 func (fs *FS) removeOrphan(ino meta.Ino) error {
-	fs.changeMu.Lock()
-	defer fs.changeMu.Unlock()
-	return fs.removeOrphanLocked(ino)
-}
-
-func (fs *FS) removeOrphanLocked(ino meta.Ino) error {
-	in, err := fs.view.inode(ino)
-	if err != nil || in.Nlink > 0 {
+	if err := fs.paceSteps(); err != nil {
 		return err
 	}
-	if _, err = fs.freePastEOF(ino, true); err == nil {
-		delete(fs.unfinished, ino)
-	}
-	return err
-}
-
-// beforeGrowth finishes a pending truncation if the file is about to grow to size, so that old data
-// cannot reappear. It returns the updated inode. fs.changeMu must be held.
-func (fs *FS) beforeGrowth(ino meta.Ino, in meta.Inode, size uint64) (meta.Inode, error) {
-	if size <= in.Size || !fs.unfinished[ino] {
-		return in, nil
-	}
-	if err := fs.endTruncate(ino); err != nil {
-		return in, err
-	}
-	return fs.view.inode(ino)
-}
-
-// endTruncate frees the chunks that an unfinished truncation left past EOF. fs.changeMu must be held.
-func (fs *FS) endTruncate(ino meta.Ino) error {
-	if !fs.unfinished[ino] {
+	fs.changeMu.Lock()
+	defer fs.changeMu.Unlock()
+	if fs.steps.claimed[ino] != nil {
+		fs.reaper.continueSoon(ino, true)
 		return nil
 	}
-	_, err := fs.freePastEOF(ino, false)
-	if err == nil {
-		delete(fs.unfinished, ino)
+	return fs.beginRemoval(ino)
+}
+
+// beginRemoval is like removeOrphan, for a caller that holds fs.changeMu. The file must be unclaimed.
+func (fs *FS) beginRemoval(ino meta.Ino) error {
+	more, err := fs.freeStep(ino, true)
+	if more && err == nil {
+		fs.reaper.continueSoon(ino, true)
 	}
 	return err
 }
 
-// finishOrphans completes the work of a previous process. It always finishes truncations. It
-// removes unlinked files only in a new session, because otherwise they may still be open. Work that
-// fails with ENOSPC is retried later.
-func (fs *FS) finishOrphans() error {
+// finishOrphan runs all remaining steps of a removal or a truncation.
+func (fs *FS) finishOrphan(ino meta.Ino, remove bool) error {
+	if err := fs.paceSteps(); err != nil {
+		return err
+	}
+	fs.changeMu.Lock()
+	defer fs.changeMu.Unlock()
+	if !remove {
+		return fs.claim(ino)
+	}
+	fs.awaitUnclaimed(ino)
+	return fs.free(ino, true)
+}
+
+// free calls freeStep until nothing is left. fs.changeMu must be held, and is released between steps.
+func (fs *FS) free(ino meta.Ino, remove bool) error {
+	for {
+		if more, err := fs.freeStep(ino, remove); err != nil || !more {
+			return err
+		}
+		if err := fs.yieldFile(ino); err != nil {
+			return err
+		}
+	}
+}
+
+// freeStep frees the next chunks past the end of a file, in one record. If remove is true, it
+// truncates an unlinked file to size 0, and deletes the inode in the last step. fs.changeMu must be
+// held.
+func (fs *FS) freeStep(ino meta.Ino, remove bool) (more bool, err error) {
+	in, err := fs.view.inode(ino)
+	if err != nil || remove && in.Nlink > 0 {
+		return false, err
+	}
+	c, from := fs.begin(&Caller{}), max(fs.unfinished[ino], chunks(in.Size))
+	if remove {
+		c.editReservation(ino, fs.reservations[ino].releaseAll())
+		if in.Size > 0 && in.Flags&meta.FlagInline == 0 {
+			in.Size, from = 0, 0
+		}
+	}
+	next, err := c.freeChunks(ino, &in, from)
+	switch more = next != 0; {
+	case err != nil:
+	case more:
+		c.setInode(ino, in)
+	case remove:
+		more, err = c.removeInode(ino, &in)
+	case in.Nlink > 0:
+		c.delete(meta.OrphanKey(ino))
+		c.setInode(ino, in)
+	case len(c.rec.Muts) > 0:
+		c.setInode(ino, in)
+	}
+	if err == nil && len(c.rec.Muts) > 0 {
+		err = c.commitStep(nil)
+	}
+	if err != nil {
+		return false, err
+	}
+	if delete(fs.unfinished, ino); next != 0 {
+		fs.unfinished[ino] = next
+	}
+	return more, nil
+}
+
+// removeInode deletes an inode with its inline data, extended attributes and orphan marker. If more is
+// true, it has only deleted some of the attributes. The inode's chunks must already be freed.
+func (c *change) removeInode(ino meta.Ino, in *meta.Inode) (more bool, err error) {
+	if more, err = c.deleteXattrs(ino, in); err != nil || more {
+		c.setInode(ino, *in)
+		return more, err
+	}
+	if in.Flags&meta.FlagInline != 0 {
+		if err := c.use(-int64(in.Size)); err != nil {
+			return false, err
+		}
+		c.delete(meta.InlineKey(ino))
+	}
+	c.delete(meta.OrphanKey(ino))
+	c.deleteInode(ino)
+	return false, nil
+}
+
+// resumeOrphans continues the work of a previous process. It always finishes truncations. It removes
+// unlinked files only in a new session, because otherwise they may still be open. It runs about one
+// stepWindow itself, and leaves the rest to the reaper.
+func (fs *FS) resumeOrphans() error {
 	kinds, err := fs.orphans()
 	if err != nil {
 		return err
 	}
 	fs.changeMu.Lock()
 	defer fs.changeMu.Unlock()
-	for ino, kind := range kinds {
-		remove := kind == meta.OrphanUnlinked && fs.cfg.NewSession
-		if !remove {
-			if kind == meta.OrphanUnlinked {
-				if hasChunksPastEOF, err := fs.view.hasChunksPastEOF(ino); err != nil {
-					return err
-				} else if !hasChunksPastEOF {
-					continue
-				}
-			}
-			fs.unfinished[ino] = true
+	for i, ino := range slices.Sorted(maps.Keys(kinds)) {
+		remove, more := kinds[ino] == meta.OrphanUnlinked && fs.cfg.NewSession, true
+		fs.unfinished[ino] = 0 // the marker of an unlinked file hides that of a truncation
+		for err = nil; more && err == nil && i < stepWindow && fs.steps.last == 0; {
+			more, err = fs.freeStep(ino, remove)
 		}
-		_, err := fs.freePastEOF(ino, remove)
 		switch {
 		case errors.Is(err, syscall.ENOSPC):
 			fs.reaper.retryLater(ino, remove)
 		case err != nil:
 			return err
-		default:
-			delete(fs.unfinished, ino)
+		case more:
+			fs.reaper.continueSoon(ino, remove)
 		}
 	}
 	return nil
+}
+
+// FinishOrphans completes the removals and truncations that Open has left to the background. It is for
+// an owner that serves no mount, because it also removes unlinked files that are open.
+func (fs *FS) FinishOrphans() error {
+	kinds, err := fs.orphans()
+	for ino, kind := range kinds {
+		if err := fs.finishOrphan(ino, kind == meta.OrphanUnlinked); err != nil && !errors.Is(err, syscall.ESTALE) {
+			return err
+		}
+	}
+	return err
 }
 
 // orphans returns the inodes whose removal or truncation is pending.
@@ -119,7 +192,7 @@ func (fs *FS) orphans() (map[meta.Ino]meta.OrphanKind, error) {
 	defer fs.mu.RUnlock()
 	kinds := map[meta.Ino]meta.OrphanKind{}
 	lower, upper := meta.OrphanRange()
-	err := fs.view.scan(lower, upper, func(key, value []byte) (bool, error) {
+	err := fs.readScanner().scan(lower, upper, func(key, value []byte) (bool, error) {
 		if len(value) == 1 {
 			kinds[meta.OrphanIno(key)] = meta.OrphanKind(value[0])
 		}

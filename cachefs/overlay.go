@@ -58,6 +58,35 @@ func (o *overlay) get(key []byte) (value []byte, deleted, ok bool) {
 	return e.value, e.deleted, ok
 }
 
+// overCursor reads a range of the overlay's keys a few at a time, because most scans end early.
+type overCursor struct {
+	over        *overlay
+	next, upper []byte // the keys that are not in batch yet; next is nil if there are none
+	batch       []overKey
+}
+
+// peek returns the first remaining key, or nil.
+func (c *overCursor) peek() *overKey {
+	const batchKeys = 64
+	if from := c.next; len(c.batch) == 0 && from != nil {
+		c.next = nil
+		c.over.keys.AscendRange(overKey{key: from}, overKey{key: c.upper}, func(e overKey) bool {
+			if len(c.batch) == batchKeys {
+				c.next = e.key
+				return false
+			}
+			c.batch = append(c.batch, e)
+			return true
+		})
+	}
+	if len(c.batch) == 0 {
+		return nil
+	}
+	return &c.batch[0]
+}
+
+func (c *overCursor) pop() { c.batch = c.batch[1:] }
+
 // add inserts a record that was appended to the log, and takes over a reference to its Buffer.
 func (o *overlay) add(r *record.Record) {
 	seq := r.Name.Seq

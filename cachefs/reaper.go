@@ -1,6 +1,7 @@
 package cachefs
 
 import (
+	"context"
 	"errors"
 	"sync"
 	"sync/atomic"
@@ -10,11 +11,13 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 )
 
-// reaper removes unlinked inodes in the background once the kernel no longer references them. It also
-// retries removals and truncations that failed because the disk was full.
+// reaper removes unlinked inodes in the background once the kernel no longer references them. One
+// goroutine runs the first step of each removal. Another finishes large removals and interrupted
+// truncations, and retries those that failed because the disk was full.
 type reaper struct {
 	fs      *FS
 	queue   chan meta.Ino // unlinked inodes that the kernel has forgotten
+	wake    chan struct{} // signals work in deferred
 	workers sync.WaitGroup
 	closing atomic.Bool
 
@@ -22,14 +25,18 @@ type reaper struct {
 	unlinked map[meta.Ino]bool   // inodes whose link count is 0
 	lookups  map[meta.Ino]uint64 // kernel reference counts; only maintained while known is nil
 	known    func(meta.Ino) bool // asks the kernel whether it still references an inode; may be nil
-	deferred map[meta.Ino]bool   // inodes to remove (true) or truncate (false) when retry fires
+	deferred map[meta.Ino]bool   // inodes to remove (true) or truncate (false) after wake or retry
 	retry    *time.Timer
+	// progress is closed after each step while deferred work is due or running, and is nil otherwise.
+	progress chan struct{}
+	hasFreed bool // progress has been set at least once
 }
 
 func newReaper(fs *FS) *reaper {
 	return &reaper{
 		fs:       fs,
 		queue:    make(chan meta.Ino, 1024),
+		wake:     make(chan struct{}, 1),
 		unlinked: map[meta.Ino]bool{},
 		lookups:  map[meta.Ino]uint64{},
 		deferred: map[meta.Ino]bool{},
@@ -37,7 +44,13 @@ func newReaper(fs *FS) *reaper {
 	}
 }
 
-// close waits until the queue is drained and all goroutines of the reaper have exited.
+func (r *reaper) start() {
+	r.workers.Go(r.run)
+	r.workers.Go(r.runDeferred)
+}
+
+// close waits until the queue is drained and all goroutines of the reaper have exited. The next
+// process continues a long operation.
 func (r *reaper) close() {
 	close(r.queue)
 	r.workers.Wait()
@@ -65,8 +78,13 @@ func (r *reaper) dropRefs(ino meta.Ino, n uint64) {
 	delete(r.lookups, ino)
 	unlinked := r.unlinked[ino]
 	r.mu.Unlock()
-	if unlinked {
-		r.queue <- ino
+	if !unlinked {
+		return
+	}
+	select {
+	case r.queue <- ino:
+	default: // a FORGET must not block a worker of the mount
+		r.continueSoon(ino, true)
 	}
 }
 
@@ -110,29 +128,70 @@ func (r *reaper) setLinked(ino meta.Ino, has bool) {
 	}
 }
 
-// run removes the orphans that the kernel has forgotten, until the reaper is closed. It retries
-// work that failed because the disk was full.
+// run removes the orphans that the kernel has forgotten, until the reaper is closed.
 func (r *reaper) run() {
 	var run reapRun
+	for ino := range r.queue {
+		r.reapOne(ino)
+		if run.next(time.Now()) && len(r.queue) == 0 && r.fs.Statfs().halfFree() {
+			time.Sleep(reapPause)
+		}
+	}
+}
+
+// runDeferred finishes removals and truncations, until the FS is closed.
+func (r *reaper) runDeferred() {
 	for {
 		select {
-		case ino, ok := <-r.queue:
-			if !ok {
-				return
-			}
-			r.reapOne(ino)
-			if run.next(time.Now()) && len(r.queue) == 0 && r.fs.Statfs().halfFree() {
-				time.Sleep(reapPause)
-			}
+		case <-r.fs.fetches.Done():
+			return
+		case <-r.wake:
 		case <-r.retry.C:
-			for ino, remove := range r.takeDeferred() {
-				if remove {
-					r.reapOne(ino)
-				} else {
-					r.truncateOne(ino)
-				}
+		}
+		for ino, remove := range r.takeDeferred() {
+			if !r.closing.Load() {
+				remove = remove && !r.inUse(ino)
+				r.handleResult(ino, remove, r.fs.finishOrphan(ino, remove))
 			}
 		}
+		r.mu.Lock()
+		if len(r.wake) == 0 && r.progress != nil {
+			close(r.progress)
+			r.progress = nil
+		}
+		r.mu.Unlock()
+	}
+}
+
+// continueSoon passes the remaining steps of a removal or truncation to runDeferred.
+func (r *reaper) continueSoon(ino meta.Ino, remove bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.deferred[ino] = r.deferred[ino] || remove
+	if r.hasFreed = true; r.progress == nil {
+		r.progress = make(chan struct{})
+	}
+	select {
+	case r.wake <- struct{}{}:
+	default:
+	}
+}
+
+// freeing returns a channel that is closed after the next step, or nil if no space is being freed in
+// the background. ever reports whether any has been.
+func (r *reaper) freeing() (progress <-chan struct{}, ever bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.progress, r.hasFreed
+}
+
+// reportProgress wakes the operations that wait for space.
+func (r *reaper) reportProgress() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.progress != nil {
+		close(r.progress)
+		r.progress = make(chan struct{})
 	}
 }
 
@@ -153,30 +212,26 @@ func (r *reaper) takeDeferred() map[meta.Ino]bool {
 	return deferred
 }
 
-// truncateOne finishes an interrupted truncation.
-func (r *reaper) truncateOne(ino meta.Ino) {
-	r.fs.changeMu.Lock()
-	err := r.fs.endTruncate(ino)
-	r.fs.changeMu.Unlock()
-	r.handleResult(ino, false, err)
-}
-
-// reapOne removes an unlinked inode unless the kernel still references it.
-func (r *reaper) reapOne(ino meta.Ino) {
+// inUse reports whether the kernel still references an inode. It will then send a FORGET later.
+func (r *reaper) inUse(ino meta.Ino) bool {
 	r.mu.Lock()
 	known := r.known
 	r.mu.Unlock()
-	if known != nil && known(ino) {
-		return // the kernel will send a FORGET later
+	return known != nil && known(ino)
+}
+
+// reapOne begins to remove an unlinked inode unless the kernel still references it.
+func (r *reaper) reapOne(ino meta.Ino) {
+	if !r.inUse(ino) {
+		r.handleResult(ino, true, r.fs.removeOrphan(ino))
 	}
-	r.handleResult(ino, true, r.fs.removeOrphan(ino))
 }
 
 // handleResult handles the outcome of a background removal or truncation. It schedules a retry
 // after ENOSPC and logs other errors.
 func (r *reaper) handleResult(ino meta.Ino, remove bool, err error) {
 	switch {
-	case err == nil, errors.Is(err, syscall.ESTALE):
+	case err == nil, errors.Is(err, syscall.ESTALE), errors.Is(err, context.Canceled):
 	case errors.Is(err, syscall.ENOSPC):
 		r.retryLater(ino, remove)
 	default:

@@ -94,16 +94,30 @@ func (c *change) deletePages(ino meta.Ino, set runSet) {
 	}
 }
 
-// unwrittenBlocks returns the number of blocks in the runs that have no data.
-func (v *view) unwrittenBlocks(ino meta.Ino, all []run) (unwritten uint64, err error) {
+// blocksOf returns the blocks that n bytes at off touch.
+func blocksOf(off, n uint64) run {
+	return run{off / record.BlockSize, (off + n + record.BlockSize - 1) / record.BlockSize}
+}
+
+// missing returns the number of a file's blocks in the runs that have no data.
+func (s *scanner) missing(ino meta.Ino, all ...run) (missing uint64, _ error) {
 	for _, r := range all {
-		n, err := v.missing(ino, r.from*record.BlockSize, (r.to-r.from)*record.BlockSize)
+		missing += r.to - r.from
+		lower, upper := meta.ChunkKey(ino, r.from/record.ChunkBlocks), meta.ChunkKey(ino, chunks(r.to*record.BlockSize))
+		err := s.scan(lower, upper, func(key, value []byte) (bool, error) {
+			ch, err := meta.DecodeChunk(value)
+			start := meta.ChunkIndex(key) * record.ChunkBlocks
+			if from, to := max(r.from, start), min(r.to, start+record.ChunkBlocks); to-from < record.ChunkBlocks {
+				ch.Blocks = ch.Blocks.And(meta.BitmapOf(uint32(from-start), uint32(to-from)))
+			}
+			missing -= uint64(ch.Blocks.Count())
+			return err == nil, err
+		})
 		if err != nil {
 			return 0, err
 		}
-		unwritten += n
 	}
-	return unwritten, nil
+	return missing, nil
 }
 
 // dropFullReservations deletes the reservations whose blocks have all been written, except those
@@ -117,60 +131,76 @@ func (c *change) dropFullReservations() {
 	}
 }
 
-// allocate reserves the blocks of the byte range [off, off+n). It returns ENOSPC if those without
-// data would exceed the volume's size. It must precede the change's block operations.
-func (c *change) allocate(ino meta.Ino, off, n uint64) error {
-	missing, err := c.fs.view.missing(ino, off, n)
-	if err != nil || missing == 0 && !c.keepsReservations {
-		return err
-	}
-	p := c.reservation(ino)
-	if p == nil {
-		c.reservations = append(c.reservations, reservationChange{ino: ino})
-		p = c.reservation(ino)
-	}
-	r := run{off / record.BlockSize, (off + n + record.BlockSize - 1) / record.BlockSize}
-	reserved, err := c.fs.view.unwrittenBlocks(ino, p.within(r))
-	if err != nil {
-		return err
-	}
-	c.consumeReserved(p, -int64(missing-reserved))
-	edit, ok := p.edit(r, true, maxPages)
-	if !ok || c.exceedsSize(c.counters.Used) {
-		return syscall.ENOSPC
-	}
-	p.runSet = edit.set
-	c.storePages(ino, edit.changed)
-	return nil
+// reservationEdit is a planned change to a file's reservation. Planning it is a long operation, so
+// the file must be claimed. The zero value changes nothing.
+type reservationEdit struct {
+	runEdit
+	added int64 // the change in the number of reserved blocks without data
 }
 
-// release releases the reserved blocks that lie entirely within the byte range [off, end). If the
-// reservation cannot hold the additional run that this leaves, it stays unchanged. release must
-// precede the change's block operations.
-func (c *change) release(ino meta.Ino, off, end uint64) error {
-	p := c.reservation(ino)
-	r := run{(off + record.BlockSize - 1) / record.BlockSize, end / record.BlockSize}
-	if p == nil || r.from >= r.to {
-		return nil
+// planAllocation plans to reserve the byte range [off, off+n). Unless always is true, a range without
+// holes needs no reservation.
+func (fs *FS) planAllocation(ino meta.Ino, off, n uint64, always bool) (reservationEdit, error) {
+	s, p, r := fs.fileScanner(ino), fs.reservations[ino], blocksOf(off, n)
+	missing, err := s.missing(ino, r)
+	if err != nil || missing == 0 && !always {
+		return reservationEdit{}, err
+	}
+	reserved, err := s.missing(ino, p.within(r)...)
+	edit, ok := p.edit(r, true, maxPages)
+	if err == nil && !ok {
+		err = syscall.ENOSPC
+	}
+	return reservationEdit{edit, int64(missing - reserved)}, err
+}
+
+// planRelease plans to release the reserved blocks that lie entirely within the byte range [off, end).
+// If the reservation cannot hold the additional run that this leaves, it stays unchanged.
+func (fs *FS) planRelease(ino meta.Ino, off, end uint64) (reservationEdit, error) {
+	p, r := fs.reservations[ino], run{(off + record.BlockSize - 1) / record.BlockSize, end / record.BlockSize}
+	if r.from >= r.to {
+		return reservationEdit{}, nil
 	}
 	parts := p.within(r)
-	if len(parts) == 0 {
-		return nil
-	}
 	edit, ok := p.edit(r, false, maxPages)
-	if !ok {
-		return nil
+	switch {
+	case len(parts) == 0 || !ok:
+		return reservationEdit{}, nil
+	case len(edit.set) == 0:
+		return p.releaseAll(), nil
 	}
-	released := p.unwritten
-	if len(edit.set) > 0 {
-		var err error
-		if released, err = c.fs.view.unwrittenBlocks(ino, parts); err != nil {
-			return err
-		}
+	released, err := fs.fileScanner(ino).missing(ino, parts...)
+	return reservationEdit{edit, -int64(released)}, err
+}
+
+// releaseAll plans to delete the reservation.
+func (p reservation) releaseAll() reservationEdit {
+	edit := reservationEdit{added: -int64(p.unwritten)}
+	for _, page := range p.runSet {
+		edit.changed = append(edit.changed, runPage{id: page.id})
 	}
-	c.consumeReserved(p, int64(released))
+	return edit
+}
+
+// editReservation adds a planned edit to the change. It must precede the change's block operations.
+func (c *change) editReservation(ino meta.Ino, edit reservationEdit) {
+	if len(edit.changed) == 0 {
+		return
+	}
+	if c.reservation(ino) == nil {
+		c.reservations = append(c.reservations, reservationChange{ino: ino})
+	}
+	p := c.reservation(ino)
+	c.consumeReserved(p, -edit.added)
 	p.runSet = edit.set
 	c.storePages(ino, edit.changed)
+}
+
+// allocate is like editReservation, but returns ENOSPC if the edit exceeds the volume's size.
+func (c *change) allocate(ino meta.Ino, edit reservationEdit) error {
+	if c.editReservation(ino, edit); c.exceedsSize(c.counters.Used) {
+		return syscall.ENOSPC
+	}
 	return nil
 }
 
@@ -212,14 +242,14 @@ func (fs *FS) loadReservations() error {
 	}
 	removed := map[meta.Ino]runSet{}
 	for ino, set := range sets {
-		_, err := fs.view.inode(ino)
+		in, err := fs.view.inode(ino)
 		if errors.Is(err, syscall.ESTALE) {
 			removed[ino] = set
 			continue
 		}
 		p := reservation{runSet: set}
 		if err == nil {
-			p.unwritten, err = fs.view.unwrittenBlocks(ino, set.within(run{0, MaxFileSize}))
+			p.unwritten, err = fs.view.unwrittenBlocks(ino, &in, set)
 		}
 		if err != nil {
 			return err
@@ -237,15 +267,33 @@ func (fs *FS) loadReservations() error {
 	return nil
 }
 
+// unwrittenBlocks returns the number of blocks in a reservation that have no data. If most of the file
+// is reserved, it reads only the chunks outside the reservation.
+func (v *view) unwrittenBlocks(ino meta.Ino, in *meta.Inode, set runSet) (uint64, error) {
+	const fileBlocks = MaxFileSize / record.BlockSize
+	s, all := scanner{view: v, pause: func() error { return nil }}, set.within(run{0, fileBlocks})
+	var gaps []run
+	var reserved, end uint64
+	for _, r := range append(all, run{fileBlocks, fileBlocks}) {
+		if r.from > end {
+			gaps = append(gaps, run{end, r.from})
+		}
+		reserved, end = reserved+r.to-r.from, r.to
+	}
+	if reserved < in.Blocks/2 {
+		return s.missing(ino, all...)
+	}
+	missingOutside, err := s.missing(ino, gaps...)
+	return fileBlocks - in.Blocks - missingOutside, err
+}
+
 // reservedRuns reads the stored pages of all reservations.
 func (v *view) reservedRuns() (map[meta.Ino]runSet, error) {
 	sets := map[meta.Ino]runSet{}
-	lower, upper := meta.XattrRange(meta.Root)
+	lower := meta.XattrKey(meta.Root, reservationPrefix)
+	upper := append(slices.Clone(lower), 0xff)
 	err := v.scan(lower, upper, func(key, value []byte) (bool, error) {
-		name, ok := strings.CutPrefix(meta.XattrName(key), reservationPrefix)
-		if !ok {
-			return true, nil
-		}
+		name := string(key[len(lower):])
 		number, err := strconv.ParseUint(name, 16, 64)
 		if err != nil || number>>pageShift >= maxPages {
 			return false, fmt.Errorf("%w: fallocate reservation has invalid number %q", meta.ErrMalformed, name)

@@ -39,14 +39,18 @@ func (fs *FS) Orphans() []Orphan {
 	return all
 }
 
-// Reap removes an orphan that no client uses, unless it has been given a name since.
+// Reap removes an orphan that no client uses, unless it has been given a name since. The removal of a
+// large file continues in the background, and Orphans returns the file until that is complete.
 func (fs *FS) Reap(o Orphan) error {
+	if err := fs.paceSteps(); err != nil {
+		return err
+	}
 	fs.changeMu.Lock()
 	defer fs.changeMu.Unlock()
-	if fs.clients.unnamed[o.Ino] != o.Creator {
+	if fs.clients.unnamed[o.Ino] != o.Creator || fs.steps.claimed[o.Ino] != nil {
 		return nil
 	}
-	return fs.removeOrphanLocked(o.Ino)
+	return fs.beginRemoval(o.Ino)
 }
 
 // NextIno returns a number that is above those of all existing inodes.

@@ -8,13 +8,9 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
-// chunksPerRecord is the maximum number of chunks that one record of a truncate or delete frees.
-const chunksPerRecord = 512
-
-// setAttrSize implements SetAttr with a new size. A truncate that frees many chunks writes one
-// record that sets the size and marks the inode as an orphan, followed by bounded records that free
-// the chunks. After a crash in between, finishOrphans completes the truncate before the file is
-// accessible.
+// setAttrSize implements SetAttr with a new size, for a claimed file. A truncate that frees many
+// chunks writes one record that sets the size and marks the inode as an orphan, and then frees the
+// other chunks in steps. After a crash in between, the reaper or the next claim continues.
 func (fs *FS) setAttrSize(caller *Caller, ino meta.Ino, in meta.Inode, s SetAttr, response []byte) (Attr, error) {
 	if in.Mode&syscall.S_IFMT == syscall.S_IFDIR {
 		return Attr{}, syscall.EISDIR
@@ -25,18 +21,20 @@ func (fs *FS) setAttrSize(caller *Caller, ino meta.Ino, in meta.Inode, s SetAttr
 	if *s.Size > MaxFileSize {
 		return Attr{}, syscall.EFBIG
 	}
-	in, err := fs.beforeGrowth(ino, in, *s.Size)
-	if err != nil {
-		return Attr{}, err
-	}
-	c := fs.begin(caller)
-	changed := in.Size != *s.Size
+	var release reservationEdit
+	var err error
 	if *s.Size <= in.Size { // as on ext4, only growth keeps the space that is reserved past the end
-		if err := c.release(ino, *s.Size, MaxFileSize); err != nil {
+		if release, err = fs.planRelease(ino, *s.Size, MaxFileSize); err == nil {
+			in, err = fs.view.inode(ino)
+		}
+		if err != nil {
 			return Attr{}, err
 		}
 	}
-	more, err := c.resize(ino, &in, *s.Size)
+	c := fs.begin(caller)
+	c.editReservation(ino, release)
+	changed := in.Size != *s.Size
+	next, err := c.resize(ino, &in, *s.Size)
 	if err != nil {
 		return Attr{}, err
 	}
@@ -47,47 +45,54 @@ func (fs *FS) setAttrSize(caller *Caller, ino meta.Ino, in meta.Inode, s SetAttr
 		in.Mtime = c.now
 	}
 	c.setInode(ino, in)
-	if more && in.Nlink > 0 { // an unlinked file already has an orphan marker and keeps it
+	if next != 0 && in.Nlink > 0 { // an unlinked file already has an orphan marker and keeps it
 		c.set(meta.OrphanKey(ino), []byte{byte(meta.OrphanTruncated)})
 	}
-	if err := c.commit(response); err != nil {
-		return Attr{}, err
+	if err := c.commitStep(response); err != nil || next == 0 {
+		return fs.attr(ino, in), err
 	}
-	if !more {
-		return fs.attr(ino, in), nil
+	fs.unfinished[ino] = next
+	return fs.finishTruncate(ino)
+}
+
+// finishTruncate runs the steps that follow the first record of a truncate.
+func (fs *FS) finishTruncate(ino meta.Ino) (Attr, error) {
+	err := fs.yieldFile(ino)
+	if err == nil {
+		err = fs.free(ino, false)
 	}
-	after, err := fs.freePastEOF(ino, false)
 	// The size is already correct, so report success. The remaining chunks are freed when the disk
 	// has space again.
 	if errors.Is(err, syscall.ENOSPC) {
-		fs.unfinished[ino] = true
 		fs.reaper.retryLater(ino, false)
-		return fs.attr(ino, in), nil
+	} else if err != nil {
+		return Attr{}, err
 	}
-	return fs.attr(ino, after), err
+	in, err := fs.view.inode(ino)
+	return fs.attr(ino, in), err
 }
 
-// resize changes a file's size and frees the first chunks past the new size. more reports whether
-// chunks remain to be freed.
-func (c *change) resize(ino meta.Ino, in *meta.Inode, size uint64) (more bool, err error) {
+// resize changes a file's size and frees the first chunks past the new size. next is like that of
+// freeChunks.
+func (c *change) resize(ino meta.Ino, in *meta.Inode, size uint64) (next uint64, err error) {
 	if in.Flags&meta.FlagInline != 0 || in.Size == 0 && in.Blocks == 0 && size <= InlineMax {
 		if size <= InlineMax && (size <= in.Size || !c.firstBlockReserved(ino)) {
-			return false, c.resizeInline(ino, in, size)
+			return 0, c.resizeInline(ino, in, size)
 		}
 		if err := c.spill(ino, in); err != nil {
-			return false, err
+			return 0, err
 		}
 	}
 	if size < in.Size {
 		if err := c.zeroTail(ino, in, size); err != nil {
-			return false, err
+			return 0, err
 		}
-		if more, err = c.freeChunks(ino, in, chunks(size)); err != nil {
-			return false, err
+		if next, err = c.freeChunks(ino, in, chunks(size)); err != nil {
+			return 0, err
 		}
 	}
 	in.Size = size
-	return more, nil
+	return next, nil
 }
 
 // chunks returns the number of chunks that a file of the given size spans.
@@ -182,99 +187,25 @@ func (c *change) punchBlocks(id chunkID, ch *meta.Chunk, in *meta.Inode, first, 
 	return nil
 }
 
-// freeChunks frees a file's chunks starting at index from, up to chunksPerRecord of them.
-func (c *change) freeChunks(ino meta.Ino, in *meta.Inode, from uint64) (more bool, err error) {
+// freeChunks frees a file's chunks starting at index from, up to chunksPerRecord of them. It returns
+// the index of the next chunk to free, or 0 if there is none.
+func (c *change) freeChunks(ino meta.Ino, in *meta.Inode, from uint64) (next uint64, err error) {
 	if in.Blocks == 0 {
-		return false, nil
+		return 0, nil
 	}
 	lower, upper := meta.ChunkKey(ino, from), meta.ChunkKey(ino+1, 0)
 	n := 0
 	err = c.fs.view.scan(lower, upper, func(key, value []byte) (bool, error) {
 		if n == chunksPerRecord {
-			more = true
+			next = meta.ChunkIndex(key)
 			return false, nil
 		}
 		n++
 		ch, err := meta.DecodeChunk(value)
-		if err != nil {
-			return false, err
+		if err == nil {
+			err = c.punchBlocks(chunkID{ino, meta.ChunkIndex(key)}, &ch, in, 0, record.ChunkBlocks)
 		}
-		return true, c.punchBlocks(chunkID{ino, meta.ChunkIndex(key)}, &ch, in, 0, record.ChunkBlocks)
+		return in.Blocks > 0, err
 	})
-	return more, err
-}
-
-// freePastEOF frees all chunks past the end of a file, in records of bounded size. If remove is
-// true, it frees all chunks and deletes the inode. fs.changeMu must be held.
-func (fs *FS) freePastEOF(ino meta.Ino, remove bool) (meta.Inode, error) {
-	for {
-		in, err := fs.view.inode(ino)
-		if err != nil {
-			return in, err
-		}
-		c := fs.begin(&Caller{})
-		from := chunks(in.Size)
-		if remove {
-			from = 0
-			if err := c.release(ino, 0, MaxFileSize); err != nil {
-				return in, err
-			}
-		}
-		more, err := c.freeChunks(ino, &in, from)
-		if err != nil {
-			return in, err
-		}
-		switch {
-		case more:
-			c.setInode(ino, in)
-		case remove:
-			if err := c.removeInode(ino, &in); err != nil {
-				return in, err
-			}
-		default:
-			if in.Nlink > 0 {
-				c.delete(meta.OrphanKey(ino))
-			}
-			c.setInode(ino, in)
-		}
-		if err := c.commit(nil); err != nil || !more {
-			return in, err
-		}
-	}
-}
-
-// hasChunksPastEOF reports whether a file still has chunks past its end. FS.mu must be held.
-func (v *view) hasChunksPastEOF(ino meta.Ino) (found bool, err error) {
-	in, err := v.inode(ino)
-	if err != nil {
-		return false, err
-	}
-	lower, upper := meta.ChunkKey(ino, chunks(in.Size)), meta.ChunkKey(ino+1, 0)
-	err = v.scan(lower, upper, func(_, _ []byte) (bool, error) {
-		found = true
-		return false, nil
-	})
-	return found, err
-}
-
-// removeInode deletes an inode with its inline data, extended attributes and orphan marker. The
-// inode's chunks must already be freed.
-func (c *change) removeInode(ino meta.Ino, in *meta.Inode) error {
-	if in.Flags&meta.FlagInline != 0 {
-		if err := c.use(-int64(in.Size)); err != nil {
-			return err
-		}
-		c.delete(meta.InlineKey(ino))
-	}
-	var err error
-	if in.Flags&meta.FlagPlain == 0 {
-		lower, upper := meta.XattrRange(ino)
-		err = c.fs.view.scan(lower, upper, func(key, _ []byte) (bool, error) {
-			c.delete(append([]byte{}, key...))
-			return true, nil
-		})
-	}
-	c.delete(meta.OrphanKey(ino))
-	c.deleteInode(ino)
-	return err
+	return next, err
 }

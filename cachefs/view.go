@@ -31,25 +31,20 @@ func (v *view) get(key []byte) ([]byte, bool, error) {
 // scan calls visit with the newest value of each key in [lower, upper), in order, until visit
 // returns false. FS.mu must be held.
 func (v *view) scan(lower, upper []byte, visit func(key, value []byte) (bool, error)) error {
-	var over []overKey
-	v.over.keys.AscendRange(overKey{key: lower}, overKey{key: upper}, func(e overKey) bool {
-		over = append(over, e)
-		return true
-	})
-	i := 0
+	over := overCursor{over: &v.over, next: lower, upper: upper}
 	more := true
 	// upTo visits the remaining overlay keys below key, or all of them if key is nil.
-	upTo := func(key []byte) error {
-		for ; more && i < len(over) && (key == nil || bytes.Compare(over[i].key, key) < 0); i++ {
-			if over[i].deleted {
-				continue
+	upTo := func(key []byte) (err error) {
+		for more && err == nil {
+			e := over.peek()
+			if e == nil || key != nil && bytes.Compare(e.key, key) >= 0 {
+				break
 			}
-			var err error
-			if more, err = visit(over[i].key, over[i].value); err != nil {
-				return err
+			if over.pop(); !e.deleted {
+				more, err = visit(e.key, e.value)
 			}
 		}
-		return nil
+		return err
 	}
 	err := v.state.Scan(lower, upper, func(key, value []byte) error {
 		if err := upTo(key); err != nil {
@@ -58,10 +53,8 @@ func (v *view) scan(lower, upper []byte, visit func(key, value []byte) (bool, er
 		if !more {
 			return errStop
 		}
-		if i < len(over) && bytes.Equal(over[i].key, key) {
-			e := over[i]
-			i++
-			if e.deleted {
+		if e := over.peek(); e != nil && bytes.Equal(e.key, key) {
+			if over.pop(); e.deleted {
 				return nil
 			}
 			value = e.value

@@ -47,7 +47,9 @@ func (fs *FS) write(f *fetcher, ino meta.Ino, off uint64, data []byte, rule setI
 	if err := fs.cfg.Log.Room(int64(len(data))); err != nil {
 		return 0, err
 	}
-	fs.lockForWrite(caller, ino, off, len(data))
+	if err := fs.claimForWrite(caller, ino, off, len(data)); err != nil {
+		return 0, err
+	}
 	defer fs.unlockAfterWrite(len(data))
 	in, err := fs.view.regular(ino)
 	if err == nil && fs.otherKernels(caller) {
@@ -55,8 +57,6 @@ func (fs *FS) write(f *fetcher, ino meta.Ino, off uint64, data []byte, rule setI
 	}
 	if err == nil && len(data) == 0 && caller.Stored {
 		return asked, nil
-	} else if err == nil {
-		in, err = fs.beforeGrowth(ino, in, off+uint64(len(data)))
 	}
 	if err != nil || len(data) == 0 {
 		return 0, err
@@ -76,6 +76,9 @@ func (fs *FS) write(f *fetcher, ino meta.Ino, off uint64, data []byte, rule setI
 	}
 	err = c.write(ino, &in, off, data)
 	if errors.Is(err, syscall.ENOSPC) && !caller.Whole {
+		if progress, _ := fs.reaper.freeing(); progress != nil {
+			return 0, err // the fetcher waits for the space
+		}
 		n, errFits := fs.fits(ino, &before, off, len(data))
 		if errFits != nil || n == 0 {
 			return 0, errors.Join(errFits, err)

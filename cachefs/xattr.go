@@ -1,6 +1,7 @@
 package cachefs
 
 import (
+	"bytes"
 	"cmp"
 	"strings"
 	"syscall"
@@ -184,4 +185,26 @@ func (fs *FS) RemoveXattr(caller *Caller, ino meta.Ino, name string) error {
 	in.Ctime = c.now
 	c.setInode(ino, in)
 	return c.commit(nil)
+}
+
+// deleteXattrs deletes as many attributes of an inode as one step may scan, and reports whether
+// others remain.
+func (c *change) deleteXattrs(ino meta.Ino, in *meta.Inode) (more bool, err error) {
+	if in.Flags&meta.FlagPlain != 0 {
+		return false, nil
+	}
+	scanned := 0
+	lower, upper := meta.XattrRange(ino)
+	err = c.fs.view.scan(lower, upper, func(key, value []byte) (bool, error) {
+		if more = scanned >= scanStepBytes; more {
+			return false, nil
+		}
+		scanned += max(len(value), scanKeyBytes)
+		if name := meta.XattrName(key); isACL(name) {
+			in.Flags &^= aclFlag(name)
+		}
+		c.delete(bytes.Clone(key))
+		return true, nil
+	})
+	return more, err
 }

@@ -101,6 +101,14 @@ func (g *Group) Wait(_ context.Context, seq record.Seq) (telemetry.SpanRef, erro
 	return g.log.Owner.Wait(seq)
 }
 
+// AwaitApplied blocks until the store has all records of this owner up to seq.
+func (g *Group) AwaitApplied(ctx context.Context, seq record.Seq) error {
+	if g.disk.cfg.Manual {
+		return nil
+	}
+	return g.log.Owner.AwaitApplied(ctx, seq)
+}
+
 // Confirm returns nil once a quorum has shown that this owner is current; see recordlog.Owner.Confirm.
 func (g *Group) Confirm(ctx context.Context) error { return g.log.Owner.Confirm(ctx) }
 

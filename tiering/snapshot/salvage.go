@@ -34,7 +34,7 @@ const (
 // salvage turns a store with absent blocks into a complete one. It acts as the volume's next
 // owner and changes the store through the file system, which keeps all counters consistent:
 //
-//  1. Opening the file system frees the content of deleted and truncated files.
+//  1. The content of deleted and truncated files is freed.
 //  2. Each lost range becomes a hole.
 //  3. Unless the volume is a block volume, the affected files are renamed and listed in LossReport.
 //
@@ -49,6 +49,9 @@ func (p *Place) salvage(ctx context.Context, to *store.Store, loss *restore.Data
 		return err
 	}
 	defer fs.Close()
+	if err := fs.FinishOrphans(); err != nil {
+		return fmt.Errorf("free the content of deleted files: %w", err)
+	}
 	for _, f := range loss.Files {
 		if err := ctx.Err(); err != nil {
 			return err

@@ -96,7 +96,7 @@ func (a *Loop) releaseJournal(index record.Index) error {
 	defer a.mu.Unlock()
 	a.checkpointedAt, a.checkpointWanted, a.spaceWanted = end, false, false
 	a.checkpoints++
-	a.checkpointing, a.budget.spent = false, 0
+	a.checkpointing, a.budget.spent, a.budget.work = false, 0, 0
 	a.changed.Broadcast()
 	return err
 }

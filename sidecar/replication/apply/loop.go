@@ -53,14 +53,15 @@ type Loop struct {
 	applying  sync.Mutex
 	writeback writeback
 
-	mu        sync.Mutex
-	work      *sync.Cond // signaled when Run has work
-	changed   *sync.Cond // signaled when a checkpoint completes, and by Wake
-	queue     []recordlog.Item
-	queued    int64 // size of the queue in bytes
-	due       bool  // the oldest queued record has waited for Config.Delay
-	urgent    int   // number of active ApplyNow calls
-	onApplied func([]*record.Record)
+	mu         sync.Mutex
+	work       *sync.Cond // signaled when Run has work
+	changed    *sync.Cond // signaled when a checkpoint completes, and by Wake
+	queue      []recordlog.Item
+	queued     int64 // size of the queue in bytes
+	queuedWork int   // sum of its recordlog.Item.Work
+	due        bool  // the oldest queued record has waited for Config.Delay
+	urgent     int   // number of active ApplyNow calls
+	onApplied  func([]*record.Record)
 
 	checkpointWanted bool
 	wantedAfter      record.Index // the last entry that was queued when the checkpoint was requested
@@ -195,9 +196,10 @@ func (a *Loop) applyBatch(items []recordlog.Item) error {
 	if a.writeback.applied(unplacedBytes(items), a.replica.Store().HasSealFile()) || a.replica.Smooth() {
 		a.replica.Store().StartWriteback()
 	}
+	work := workOf(items)
 	clear(items) // let the garbage collector free the records
 	took := time.Since(start)
-	if a.chargeBatch(len(items), took) || a.replica.Store().Pending() >= maxPending || a.requestIsOverdue(last) {
+	if a.chargeBatch(len(items), work, took) || a.replica.Store().Pending() >= maxPending || a.requestIsOverdue(last) {
 		if err := a.Checkpoint(); err != nil {
 			return err
 		}

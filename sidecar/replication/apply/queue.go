@@ -9,6 +9,7 @@ import (
 
 const (
 	batchRecords = 512     // maximum number of records in one batch
+	batchWork    = 2048    // sum of recordlog.Item.Work at which a batch ends
 	batchBytes   = 1 << 20 // queue size at which a batch is applied without further delay
 )
 
@@ -22,7 +23,7 @@ func (a *Loop) Enqueue(items []recordlog.Item) {
 		a.delay.Reset(a.cfg.Delay)
 	}
 	a.queue = append(a.queue, items...)
-	a.queued += sizeOf(items)
+	a.queued, a.queuedWork = a.queued+sizeOf(items), a.queuedWork+workOf(items)
 	if a.batchIsDue() {
 		a.work.Signal()
 	}
@@ -30,7 +31,7 @@ func (a *Loop) Enqueue(items []recordlog.Item) {
 
 // batchIsDue reports whether a batch should be applied now. The caller holds a.mu.
 func (a *Loop) batchIsDue() bool {
-	return len(a.queue) >= batchRecords || a.queued >= batchBytes ||
+	return len(a.queue) >= batchRecords || a.queued >= batchBytes || a.queuedWork >= batchWork ||
 		len(a.queue) > 0 && (a.due || a.urgent > 0)
 }
 
@@ -69,11 +70,20 @@ func (a *Loop) dequeue() []recordlog.Item {
 	if a.replica.ReplacingState() {
 		return nil
 	}
-	items := a.queue[:min(len(a.queue), batchRecords)]
+	items := firstBatch(a.queue)
 	a.queue = a.queue[len(items):]
-	a.queued -= sizeOf(items)
+	a.queued, a.queuedWork = a.queued-sizeOf(items), a.queuedWork-workOf(items)
 	a.due = a.due && len(a.queue) > 0
 	return items
+}
+
+// firstBatch returns the leading items that form one batch.
+func firstBatch(items []recordlog.Item) []recordlog.Item {
+	n := 0
+	for work := 0; n < min(len(items), batchRecords) && work < batchWork; n++ {
+		work += items[n].Work()
+	}
+	return items[:n]
 }
 
 // Discard drops the queued entries up to the index of a transferred state, and returns their size.
@@ -82,7 +92,7 @@ func (a *Loop) Discard(upTo record.Index) (bytes int64) {
 	defer a.mu.Unlock()
 	a.queue = slices.DeleteFunc(a.queue, func(it recordlog.Item) bool { return it.Index <= upTo })
 	bytes = a.queued - sizeOf(a.queue)
-	a.queued -= bytes
+	a.queued, a.queuedWork = a.queued-bytes, workOf(a.queue)
 	return bytes
 }
 
@@ -91,4 +101,11 @@ func sizeOf(items []recordlog.Item) (bytes int64) {
 		bytes += items[i].Size()
 	}
 	return bytes
+}
+
+func workOf(items []recordlog.Item) (work int) {
+	for i := range items {
+		work += items[i].Work()
+	}
+	return work
 }

@@ -2,7 +2,6 @@ package apply
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/remora-storage/remora/sidecar/replication/recovery"
 )
@@ -21,10 +20,12 @@ func (a *Loop) Replay(h *recovery.History) error {
 	}
 	a.mu.Lock()
 	items := a.queue
-	a.queue, a.queued = nil, 0
+	a.queue, a.queued, a.queuedWork = nil, 0, 0
 	a.mu.Unlock()
 	s := a.replica.Store()
-	for batch := range slices.Chunk(items, batchRecords) {
+	for rest := items; len(rest) > 0; {
+		batch := firstBatch(rest)
+		rest = rest[len(batch):]
 		if err := s.Apply(entries(batch)); err != nil {
 			return fmt.Errorf("replay: %w", err)
 		}

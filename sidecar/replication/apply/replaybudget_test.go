@@ -27,7 +27,7 @@ func TestSlowBatchesLimitWhatARestartReplays(t *testing.T) {
 			batches := 1
 			a := New(Config{ReplayTime: c.budget, CheckpointBytes: 16 << 20,
 				JournalEnd: func() journal.LSN { return journal.LSN(batches << 20) }})
-			for !a.chargeBatch(c.records, c.took) {
+			for !a.chargeBatch(c.records, c.records, c.took) {
 				batches++
 			}
 			require.Equal(t, c.checkpoint, batches)

@@ -3,6 +3,8 @@ package recordlog
 import (
 	"context"
 	"errors"
+	"fmt"
+	"syscall"
 
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/sidecar/replication/local"
@@ -48,6 +50,9 @@ func (l *Log) Applied(index record.Index, items []Item) {
 	for i := range items {
 		l.unapplied -= items[i].Size()
 		l.table.markApplied(&items[i])
+		if r := items[i].Record; r != nil && r.Name.Epoch == l.Owner.name.Epoch && r.Name.Seq == l.Owner.applied+1 {
+			l.Owner.applied++
+		}
 		items[i].release()
 	}
 	l.changed.Broadcast()
@@ -88,6 +93,31 @@ func (l *Log) AwaitApplied(ctx context.Context) error {
 			return errors.Join(local.ErrUnavailable, l.replica.Err(), ctx.Err())
 		}
 		l.changed.Wait()
+	}
+	return nil
+}
+
+// AwaitApplied blocks until the records of the current epoch up to seq are applied. It returns ENOSPC
+// if a full disk prevents that.
+func (o *Owner) AwaitApplied(ctx context.Context, seq record.Seq) error {
+	l := o.log
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if o.applied >= seq {
+		return nil
+	}
+	defer context.AfterFunc(ctx, l.Wake)()
+	defer l.applier.ApplyNow()()
+	l.cfg.Disk.RequestCommit(true)
+	for ; o.applied < seq; l.changed.Wait() {
+		switch {
+		case o.err() != nil || ctx.Err() != nil:
+			return errors.Join(o.err(), ctx.Err())
+		case l.replica.Closing():
+			return ErrClosed
+		case l.replica.Stalled() || l.writer.noSpace != nil:
+			return fmt.Errorf("apply the log: %w", syscall.ENOSPC)
+		}
 	}
 	return nil
 }

@@ -187,7 +187,7 @@ func (l *Log) itemsOf(done []consensus.Committed) (items []Item, own accepted, e
 			it = *have
 			it.retain() // until Applied
 			if c.Accepted {
-				l.Owner.acceptRecovered(c.Name)
+				l.Owner.dropRecovered(record.Acceptance{Epoch: c.Name.Epoch, Incarnation: c.Name.Incarnation, Last: c.Name.Seq})
 			}
 			if have.own && c.Accepted {
 				have.own = false

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"syscall"
 
 	"github.com/remora-storage/remora/cachefs/record"
@@ -57,7 +56,7 @@ func (o *Owner) BeginEpoch(ctx context.Context, owner *record.Record) error {
 		return err
 	}
 	o.log.mu.Lock()
-	o.name = owner.Name
+	o.name, o.applied = owner.Name, 0
 	o.log.mu.Unlock()
 	if err := o.Append(owner, telemetry.SpanRef{}); err != nil {
 		return err
@@ -120,20 +119,18 @@ func (o *Owner) checkFence() {
 		"records", o.lost)
 }
 
-// acceptRecovered removes an accepted record from the records that Recover would propose.
-func (o *Owner) acceptRecovered(n record.Name) {
-	o.recovered = slices.DeleteFunc(o.recovered, func(it Item) bool { return it.Record.Name == n })
-}
-
 // dropRecovered discards the recovered records that are already accepted, or that never will be
 // because another owner has taken over. They would otherwise pin the journal forever if no owner
-// starts on this node again.
+// starts on this node again. The records are in the order of acceptance, so these come first.
 func (o *Owner) dropRecovered(a record.Acceptance) {
-	o.recovered = slices.DeleteFunc(o.recovered, func(it Item) bool {
-		if it.Record.Name.Epoch < a.Epoch {
+	for len(o.recovered) > 0 {
+		if n := o.recovered[0].Record.Name; n.Epoch < a.Epoch {
 			o.lost++
-			return true
+		} else if !a.Includes(n) {
+			return
 		}
-		return a.Includes(it.Record.Name)
-	})
+		o.recovered[0] = Item{}
+		o.recovered = o.recovered[1:]
+	}
+	o.recovered = nil
 }

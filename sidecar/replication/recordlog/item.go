@@ -32,6 +32,15 @@ type Item struct {
 // Size returns the encoded size of the record, in bytes.
 func (it *Item) Size() int64 { return int64(it.size) }
 
+// Work estimates the time and memory that applying the item takes, in units of one small record. The
+// size does not show that: 20 KiB can free 512 chunks.
+func (it *Item) Work() int {
+	if it.Record == nil {
+		return 1
+	}
+	return 1 + len(it.Record.Ops) + len(it.Record.Muts)/4
+}
+
 // memory returns how many bytes of the record are held in memory.
 func (it *Item) memory() int64 {
 	if it.unopened {

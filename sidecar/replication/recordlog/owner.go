@@ -22,6 +22,7 @@ var ErrFenced = errors.New("another owner has taken over the volume")
 type Owner struct {
 	log        *Log
 	name       record.Name // name of the Owner record of this process's epoch
+	applied    record.Seq  // the last record of that epoch that the store has applied
 	unaccepted int64       // size of the unaccepted records, in bytes
 	appending  journal.LSN // lower bound on the position of the append in progress; 0 if there is none
 	recovered  []Item      // unaccepted records that a crashed owner on this node had acknowledged
