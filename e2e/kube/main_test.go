@@ -181,7 +181,7 @@ patches:
 `, overlay, name, tag, "--image="+image, "--allow-image="+image+"*", lostAfter)
 	if image != releasedImage { // whose default is no limit
 		text += fmt.Sprintf("- {target: {kind: DaemonSet, name: remora-node}, patch: "+
-			"'[{op: add, path: /spec/template/spec/containers/0/args/-, value: --overcommit=%d}]'}\n", overcommit)
+			"'- {op: add, path: /spec/template/spec/containers/0/args/-, value: --overcommit=%d}'}\n", overcommit)
 	}
 	if k.lacksPolicies {
 		text += "- {target: {kind: ValidatingAdmissionPolicy.*}, patch: '{$patch: delete, apiVersion: v1, kind: Any, metadata: {name: any}}'}\n"
