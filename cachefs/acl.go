@@ -1,6 +1,7 @@
 package cachefs
 
 import (
+	"bytes"
 	"fmt"
 	"syscall"
 
@@ -45,31 +46,30 @@ func (c *change) putACL(ino meta.Ino, in *meta.Inode, name string, value []byte,
 		if in.Mode&syscall.S_IFMT != syscall.S_IFDIR {
 			return syscall.EACCES
 		}
-		c.set(meta.XattrKey(ino, name), append([]byte{}, value...))
-		in.Flags = in.Flags&^meta.FlagPlain | meta.FlagDefaultACL
-		return nil
+		in.Flags |= meta.FlagDefaultACL
+		return c.putXattr(ino, in, name, bytes.Clone(value))
 	}
-	c.setAccessACL(ino, in, a)
 	if killSgid {
 		in.Mode &^= syscall.S_ISGID
 	}
-	return nil
+	return c.setAccessACL(ino, in, a)
 }
 
 // setAccessACL updates the mode from the ACL a, and stores a if it has entries beyond the mode
 // bits.
-func (c *change) setAccessACL(ino meta.Ino, in *meta.Inode, a meta.ACL) {
+func (c *change) setAccessACL(ino meta.Ino, in *meta.Inode, a meta.ACL) error {
 	perm, extended := a.Mode()
 	in.Mode = in.Mode&^0o777 | perm
-	key := meta.XattrKey(ino, meta.XattrAccessACL)
-	switch {
-	case extended:
-		c.set(key, a.Append(nil))
-		in.Flags = in.Flags&^meta.FlagPlain | meta.FlagAccessACL
-	case in.Flags&meta.FlagAccessACL != 0:
-		c.delete(key)
-		in.Flags &^= meta.FlagAccessACL
+	if extended {
+		in.Flags |= meta.FlagAccessACL
+		return c.putXattr(ino, in, meta.XattrAccessACL, a.Append(nil))
+	} else if in.Flags&meta.FlagAccessACL == 0 {
+		return nil
 	}
+	key := meta.XattrKey(ino, meta.XattrAccessACL)
+	old, _, err := c.fs.view.get(key)
+	c.deleteXattr(in, key, old)
+	return err
 }
 
 // chmodACL updates the inode's access ACL, if any, to match the inode's new mode.
@@ -79,7 +79,7 @@ func (c *change) chmodACL(ino meta.Ino, in *meta.Inode) error {
 	}
 	a, err := c.fs.view.acl(ino, meta.XattrAccessACL)
 	if err == nil {
-		c.setAccessACL(ino, in, a.Chmod(in.Mode))
+		err = c.setAccessACL(ino, in, a.Chmod(in.Mode))
 	}
 	return err
 }
@@ -98,10 +98,9 @@ func (c *change) inheritACL(parent meta.Ino, dir *meta.Inode, ino meta.Ino, in *
 	if err != nil {
 		return err
 	}
-	c.setAccessACL(ino, in, a.Inherit(in.Mode))
-	if in.Mode&syscall.S_IFMT == syscall.S_IFDIR {
-		c.set(meta.XattrKey(ino, meta.XattrDefaultACL), a.Append(nil))
-		in.Flags = in.Flags&^meta.FlagPlain | meta.FlagDefaultACL
+	if err := c.setAccessACL(ino, in, a.Inherit(in.Mode)); err != nil || in.Mode&syscall.S_IFMT != syscall.S_IFDIR {
+		return err
 	}
-	return nil
+	in.Flags |= meta.FlagDefaultACL
+	return c.putXattr(ino, in, meta.XattrDefaultACL, a.Append(nil))
 }

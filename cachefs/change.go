@@ -35,6 +35,7 @@ type change struct {
 	reservations []reservationChange
 	unnamed      []Orphan // changes of clientTable.unnamed
 	unwritten    int64    // the new value of FS.unwritten
+	xattrBytes   uint64   // the new value of FS.xattrs.bytes
 	plaintext    []plaintext
 	spareSeals   []record.Seal // preallocated seals for the record
 	// keepsReservations is set if the next change frees the blocks that this one reserves.
@@ -71,7 +72,7 @@ func (fs *FS) begin(caller *Caller) *change {
 		Session: fs.cfg.Session, Unique: caller.Client.requestID(caller.Unique), Time: t.UnixNano(),
 	}, Muts: k.muts[:0], Ops: k.ops[:0]}
 	m.change = change{fs: fs, caller: caller, counters: fs.counters, unwritten: fs.unwritten, now: meta.TimeOf(t), began: caller.IO.Began(), rec: &k.rec, spareSeals: k.seals[:],
-		inodes: m.inodes[:0], chunks: m.chunks[:0], plaintext: m.plaintext[:0]}
+		xattrBytes: fs.xattrs.bytes, inodes: m.inodes[:0], chunks: m.chunks[:0], plaintext: m.plaintext[:0]}
 	return &m.change
 }
 
@@ -165,7 +166,7 @@ func (c *change) use(delta int64) error {
 // exceedsSize reports whether the change, with the given bytes of data, needs more space than the
 // volume has. On a volume that is already over its size, a change fits if it adds nothing.
 func (c *change) exceedsSize(data uint64) bool {
-	return data+uint64(c.unwritten)*record.BlockSize > max(c.fs.cfg.Size, c.fs.used())
+	return data+c.xattrBytes+uint64(c.unwritten)*record.BlockSize > max(c.fs.cfg.Size, c.fs.used())
 }
 
 // commit appends the change to the log and makes it visible to reads. If commit fails, nothing has
@@ -204,6 +205,9 @@ func (c *change) finishRecord(response []byte) error {
 	if c.counters != c.fs.counters {
 		c.set(meta.CountersKey(), c.counters.Append(make([]byte, 0, 40)))
 	}
+	if c.xattrBytes != c.fs.xattrs.bytes {
+		c.storeXattrBytes()
+	}
 	c.rec.Answer = response
 	c.rec.Answered = append(c.fs.delivered.take(), c.rec.Answered...)
 	return c.seal()
@@ -227,7 +231,7 @@ func (c *change) publish() {
 	fs := c.fs
 	fs.seq, fs.nonces = c.rec.Name.Seq, 0
 	first := fs.counters.NextBlob
-	fs.counters = c.counters
+	fs.counters, fs.xattrs.bytes = c.counters, c.xattrBytes
 	fs.view.over.add(c.rec)
 	fs.edges.take(c)
 	c.caller.Changed = true

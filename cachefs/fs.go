@@ -139,13 +139,14 @@ type FS struct {
 	cfg Config
 
 	// changeMu serializes changes. Modifying a field below mu requires both locks, so either is
-	// enough to read it. nonces, edges, steps, unfinished, keptZero, announcements and clients need
-	// only changeMu.
+	// enough to read it. nonces, edges, steps, unfinished, keptZero, listSizes, announcements and
+	// clients need only changeMu.
 	changeMu sync.Mutex
 	mu       sync.RWMutex
 	seq      record.Seq // sequence number of the newest record
 	nonces   uint16     // nonces consumed by failed attempts to append the next record
 	counters meta.Counters
+	xattrs   xattrSpace
 	view     view
 	edges    edges
 	resizes  resizes
@@ -155,6 +156,7 @@ type FS struct {
 	// there are none.
 	unfinished    map[meta.Ino]uint64
 	keptZero      map[meta.Ino]span   // see KeepZero
+	listSizes     map[meta.Ino]int    // see listSize
 	announcements map[meta.Ino][]byte // see setid.go
 	clients       clientTable
 	// highWater holds, for blobs that this process created, the block number after the highest
@@ -243,6 +245,9 @@ func Open(ctx context.Context, cfg Config, format bool) (*FS, error) {
 	if err := fs.loadReservations(); err != nil {
 		return nil, err
 	}
+	if err := fs.loadXattrSpace(); err != nil {
+		return nil, err
+	}
 	if err := fs.loadClients(); err != nil {
 		return nil, err
 	}
@@ -255,6 +260,7 @@ func Open(ctx context.Context, cfg Config, format bool) (*FS, error) {
 		}
 	}
 	fs.reaper.start()
+	fs.reaper.workers.Go(fs.finishXattrCount)
 	return fs, nil
 }
 
@@ -267,6 +273,7 @@ func unopened(cfg Config) *FS {
 		highWater:     map[record.BlobID]uint32{},
 		reservations:  map[meta.Ino]reservation{},
 		announcements: map[meta.Ino][]byte{},
+		listSizes:     map[meta.Ino]int{},
 		keptZero:      map[meta.Ino]span{},
 		clients:       clientTable{bySlot: map[uint8]*Client{}, unnamed: map[meta.Ino]*Client{}, locks: map[meta.Ino]*fileLocks{}},
 		lostWrites:    lostWrites{files: map[meta.Ino]bool{}},

@@ -55,7 +55,7 @@ func (fs *FS) removeOrphan(ino meta.Ino) error {
 
 // beginRemoval is like removeOrphan, for a caller that holds fs.changeMu. The file must be unclaimed.
 func (fs *FS) beginRemoval(ino meta.Ino) error {
-	more, err := fs.freeStep(ino, true)
+	more, err := fs.freeStep(&freeing{ino: ino, remove: true})
 	if more && err == nil {
 		fs.reaper.continueSoon(ino, true)
 	}
@@ -78,8 +78,8 @@ func (fs *FS) finishOrphan(ino meta.Ino, remove bool) error {
 
 // free calls freeStep until nothing is left. fs.changeMu must be held, and is released between steps.
 func (fs *FS) free(ino meta.Ino, remove bool) error {
-	for {
-		if more, err := fs.freeStep(ino, remove); err != nil || !more {
+	for f := (freeing{ino: ino, remove: remove}); ; {
+		if more, err := fs.freeStep(&f); err != nil || !more {
 			return err
 		}
 		if err := fs.yieldFile(ino); err != nil {
@@ -88,10 +88,18 @@ func (fs *FS) free(ino meta.Ino, remove bool) error {
 	}
 }
 
-// freeStep frees the next chunks past the end of a file, in one record. If remove is true, it
+// freeing is a removal or a truncation. It is valid as long as its file stays claimed.
+type freeing struct {
+	ino    meta.Ino
+	remove bool
+	xattr  string // the attributes before this name are deleted
+}
+
+// freeStep frees the next chunks past the end of a file, in one record. If f.remove is true, it
 // truncates an unlinked file to size 0, and deletes the inode in the last step. fs.changeMu must be
 // held.
-func (fs *FS) freeStep(ino meta.Ino, remove bool) (more bool, err error) {
+func (fs *FS) freeStep(f *freeing) (more bool, err error) {
+	ino, remove := f.ino, f.remove
 	in, err := fs.view.inode(ino)
 	if err != nil || remove && in.Nlink > 0 {
 		return false, err
@@ -109,7 +117,8 @@ func (fs *FS) freeStep(ino meta.Ino, remove bool) (more bool, err error) {
 	case more:
 		c.setInode(ino, in)
 	case remove:
-		more, err = c.removeInode(ino, &in)
+		f.xattr, err = c.removeInode(ino, &in, f.xattr)
+		more = f.xattr != ""
 	case in.Nlink > 0:
 		c.delete(meta.OrphanKey(ino))
 		c.setInode(ino, in)
@@ -128,22 +137,22 @@ func (fs *FS) freeStep(ino meta.Ino, remove bool) (more bool, err error) {
 	return more, nil
 }
 
-// removeInode deletes an inode with its inline data, extended attributes and orphan marker. If more is
-// true, it has only deleted some of the attributes. The inode's chunks must already be freed.
-func (c *change) removeInode(ino meta.Ino, in *meta.Inode) (more bool, err error) {
-	if more, err = c.deleteXattrs(ino, in); err != nil || more {
+// removeInode deletes an inode with its inline data, extended attributes and orphan marker, unless
+// deleteXattrs leaves a next attribute. The inode's chunks must already be freed.
+func (c *change) removeInode(ino meta.Ino, in *meta.Inode, xattr string) (next string, err error) {
+	if next, err = c.deleteXattrs(ino, in, xattr); err != nil || next != "" {
 		c.setInode(ino, *in)
-		return more, err
+		return next, err
 	}
 	if in.Flags&meta.FlagInline != 0 {
 		if err := c.use(-int64(in.Size)); err != nil {
-			return false, err
+			return "", err
 		}
 		c.delete(meta.InlineKey(ino))
 	}
 	c.delete(meta.OrphanKey(ino))
 	c.deleteInode(ino)
-	return false, nil
+	return "", nil
 }
 
 // resumeOrphans continues the work of a previous process. It always finishes truncations. It removes
@@ -159,8 +168,9 @@ func (fs *FS) resumeOrphans() error {
 	for i, ino := range slices.Sorted(maps.Keys(kinds)) {
 		remove, more := kinds[ino] == meta.OrphanUnlinked && fs.cfg.NewSession, true
 		fs.unfinished[ino] = 0 // the marker of an unlinked file hides that of a truncation
+		f := freeing{ino: ino, remove: remove}
 		for err = nil; more && err == nil && i < stepWindow && fs.steps.last == 0; {
-			more, err = fs.freeStep(ino, remove)
+			more, err = fs.freeStep(&f)
 		}
 		switch {
 		case errors.Is(err, syscall.ENOSPC):

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 	"syscall"
 
 	"github.com/remora-storage/remora/cachefs/meta"
@@ -32,9 +31,6 @@ const (
 	// lower bits are the inode number.
 	pageShift = 50
 )
-
-// isReservation reports whether name is the hidden extended attribute of a reservation.
-func isReservation(name string) bool { return strings.HasPrefix(name, reservationPrefix) }
 
 func reservationKey(ino meta.Ino, page uint16) []byte {
 	return meta.XattrKey(meta.Root, reservationPrefix+strconv.FormatUint(uint64(page)<<pageShift|uint64(ino), 16))
@@ -216,9 +212,11 @@ func (c *change) refreshReservations() {
 	c.fs.unwritten = c.unwritten
 }
 
-// used returns the number of bytes that hold data or are reserved. fs.mu must be held at least for
-// reading.
-func (fs *FS) used() uint64 { return fs.counters.Used + uint64(fs.unwritten)*record.BlockSize }
+// used returns the number of bytes that hold data or attributes, or are reserved. fs.mu must be held
+// at least for reading.
+func (fs *FS) used() uint64 {
+	return fs.counters.Used + fs.xattrs.bytes + uint64(fs.unwritten)*record.BlockSize
+}
 
 // attr returns the attributes that stat reports, with reserved blocks included in the block count.
 // fs.mu must be held at least for reading.
@@ -293,6 +291,9 @@ func (v *view) reservedRuns() (map[meta.Ino]runSet, error) {
 	lower := meta.XattrKey(meta.Root, reservationPrefix)
 	upper := append(slices.Clone(lower), 0xff)
 	err := v.scan(lower, upper, func(key, value []byte) (bool, error) {
+		if meta.XattrName(key) == meta.XattrBytes {
+			return true, nil
+		}
 		name := string(key[len(lower):])
 		number, err := strconv.ParseUint(name, 16, 64)
 		if err != nil || number>>pageShift >= maxPages {

@@ -19,8 +19,8 @@ import (
 const (
 	// chunksPerRecord is the maximum number of chunks that one step frees.
 	chunksPerRecord = 512
-	// stepWindow is the work, in records and block operations, that steps may append before they wait
-	// for the preceding window to be applied.
+	// stepWindow is the work, in records, block operations and KiB of attributes, that steps may do before
+	// they wait for the preceding window to be applied.
 	stepWindow = 2048
 	// scanStepBytes is how much one step may scan. A key counts as at least scanKeyBytes.
 	scanStepBytes = 1 << 20
@@ -40,7 +40,7 @@ type steps struct {
 
 // commitStep commits a change that frees data.
 func (c *change) commitStep(response []byte) error {
-	work := 1 + len(c.rec.Ops) + len(c.rec.Muts)/8
+	work := 1 + len(c.rec.Ops) + len(c.rec.Muts)/8 + int((c.fs.xattrs.bytes-min(c.xattrBytes, c.fs.xattrs.bytes))/scanKeyBytes)
 	if err := c.commit(response); err != nil {
 		return err
 	}

@@ -26,11 +26,6 @@ func badXattr(name string) error {
 	return syscall.EOPNOTSUPP
 }
 
-// isHidden reports whether an attribute holds the file system's own state.
-func isHidden(name string) bool {
-	return isReservation(name) || strings.HasPrefix(name, clientPrefix) || outlastsRevert(name)
-}
-
 // xattrSELinux is the attribute for SELinux labels, which the kernel does not set on this file
 // system. If a file has no label, GetXattr returns EOPNOTSUPP, so that tools such as ls -l and cp
 // -a ask once instead of once per file.
@@ -54,7 +49,7 @@ func (fs *FS) GetXattr(ino meta.Ino, name string) ([]byte, error) {
 	ok := false
 	// Skip the lookup if possible: the kernel requests security.capability on the first write to
 	// every file.
-	if in.Flags&meta.FlagPlain == 0 && !isHidden(name) {
+	if in.Flags&meta.FlagPlain == 0 && !meta.IsHiddenXattr(name) {
 		b, ok, err = fs.view.get(meta.XattrKey(ino, name))
 	}
 	if err == nil && !ok {
@@ -75,14 +70,19 @@ func (fs *FS) ListXattr(ino meta.Ino) ([]string, error) {
 		return nil, err
 	}
 	var names []string
+	err = fs.readScanner().xattrNames(ino, func(name string) { names = append(names, name) })
+	return names, err
+}
+
+// xattrNames calls visit for the visible extended attributes of an inode.
+func (s *scanner) xattrNames(ino meta.Ino, visit func(name string)) error {
 	lower, upper := meta.XattrRange(ino)
-	err = fs.view.scan(lower, upper, func(key, _ []byte) (bool, error) {
-		if name := meta.XattrName(key); !isHidden(name) {
-			names = append(names, name)
+	return s.scan(lower, upper, func(key, _ []byte) (bool, error) {
+		if name := meta.XattrName(key); !meta.IsHiddenXattr(name) {
+			visit(name)
 		}
 		return true, nil
 	})
-	return names, err
 }
 
 // Flags for SetXattr.
@@ -107,104 +107,127 @@ func (fs *FS) SetXattr(caller *Caller, ino meta.Ino, name string, value []byte, 
 	if err := badXattr(name); err != nil {
 		return err
 	}
+	for f := (fetcher{fs: fs, caller: caller}); ; {
+		if err := fs.setXattr(caller, ino, name, value, flags); !f.awaitSpace(err) {
+			return err
+		}
+	}
+}
+
+func (fs *FS) setXattr(caller *Caller, ino meta.Ino, name string, value []byte, flags uint32) error {
 	if err := fs.cfg.Log.Room(int64(len(value))); err != nil {
 		return err
 	}
 	fs.changeMu.Lock()
 	defer fs.changeMu.Unlock()
-	in, err := fs.view.inode(ino)
-	if err != nil {
-		return err
+	fs.awaitUnclaimed(ino)
+	_, exists, err := fs.view.get(meta.XattrKey(ino, name))
+	var listed int
+	if err == nil && !exists {
+		listed, err = fs.listSize(ino)
 	}
-	key := meta.XattrKey(ino, name)
-	_, exists, err := fs.view.get(key)
+	in, errInode := fs.view.inode(ino)
 	switch {
-	case err != nil:
-		return err
+	case errInode != nil || err != nil:
+		return cmp.Or(errInode, err)
 	case exists && flags&XattrCreate != 0:
 		return syscall.EEXIST
 	case !exists && flags&XattrReplace != 0:
 		return syscall.ENODATA
-	}
-	if !exists {
-		if err := fs.view.listFits(ino, name); err != nil {
-			return err
-		}
+	case !exists && listed+len(name)+1 > maxXattrList: // the kernel could not list the names
+		return syscall.ENOSPC
 	}
 	c := fs.begin(caller)
-	if !isACL(name) {
-		in.Flags &^= meta.FlagPlain
-		c.set(key, append([]byte{}, value...))
-	} else if err := c.putACL(ino, &in, name, value, flags&XattrKillSgid != 0); err != nil {
+	if isACL(name) {
+		err = c.putACL(ino, &in, name, value, flags&XattrKillSgid != 0)
+	} else {
+		err = c.putXattr(ino, &in, name, append([]byte{}, value...))
+	}
+	if err != nil {
 		return err
 	}
 	in.Ctime = c.now
 	c.setInode(ino, in)
-	return c.commit(nil)
-}
-
-// listFits returns ENOSPC if adding name would make the inode's list of attribute names longer than
-// the kernel can return. FS.mu must be held.
-func (v *view) listFits(ino meta.Ino, name string) error {
-	size := len(name) + 1
-	lower, upper := meta.XattrRange(ino)
-	err := v.scan(lower, upper, func(key, _ []byte) (bool, error) {
-		if name := meta.XattrName(key); !isHidden(name) {
-			size += len(name) + 1
-		}
-		return true, nil
-	})
-	if err == nil && size > maxXattrList {
-		err = syscall.ENOSPC
+	if err = c.commit(nil); err == nil && (!exists || isACL(name)) {
+		fs.noteListed(ino, name, 1)
 	}
 	return err
+}
+
+// maxListSizes limits the entries of FS.listSizes.
+const maxListSizes = 1024
+
+// listSize returns the length of an inode's list of attribute names. It is a long operation, because a
+// scan also loads the values, so its result is cached. The file must be unclaimed.
+func (fs *FS) listSize(ino meta.Ino) (size int, _ error) {
+	if size, ok := fs.listSizes[ino]; ok {
+		return size, nil
+	}
+	if in, err := fs.view.inode(ino); err != nil || in.Flags&meta.FlagPlain != 0 {
+		return 0, err
+	}
+	if err := fs.fileScanner(ino).xattrNames(ino, func(name string) { size += len(name) + 1 }); err != nil {
+		return 0, err
+	}
+	evictIfFull(fs.listSizes, maxListSizes)
+	fs.listSizes[ino] = size
+	return size, nil
+}
+
+// noteListed updates the cache of listSize after a name was added (sign 1) or removed (sign -1).
+func (fs *FS) noteListed(ino meta.Ino, name string, sign int) {
+	if size, ok := fs.listSizes[ino]; ok && !isACL(name) {
+		fs.listSizes[ino] = size + sign*(len(name)+1)
+	} else {
+		delete(fs.listSizes, ino) // setting an ACL may also remove it
+	}
 }
 
 // RemoveXattr removes an extended attribute.
 func (fs *FS) RemoveXattr(caller *Caller, ino meta.Ino, name string) error {
 	fs.changeMu.Lock()
 	defer fs.changeMu.Unlock()
+	fs.awaitUnclaimed(ino)
 	in, err := fs.view.inode(ino)
 	if err != nil {
 		return err
 	}
 	key := meta.XattrKey(ino, name)
-	if _, exists, err := fs.view.get(key); err != nil {
+	value, exists, err := fs.view.get(key)
+	if err != nil {
 		return err
-	} else if !exists || isHidden(name) {
+	} else if !exists || meta.IsHiddenXattr(name) {
 		if isACL(name) {
 			return nil // local file systems also report success for a missing ACL
 		}
 		return cmp.Or(badXattr(name), error(syscall.ENODATA))
 	}
 	c := fs.begin(caller)
-	c.delete(key)
-	if isACL(name) {
-		in.Flags &^= aclFlag(name)
-	}
+	c.deleteXattr(&in, key, value)
 	in.Ctime = c.now
 	c.setInode(ino, in)
-	return c.commit(nil)
+	if err = c.commit(nil); err == nil {
+		fs.noteListed(ino, name, -1)
+	}
+	return err
 }
 
-// deleteXattrs deletes as many attributes of an inode as one step may scan, and reports whether
-// others remain.
-func (c *change) deleteXattrs(ino meta.Ino, in *meta.Inode) (more bool, err error) {
+// deleteXattrs deletes as many attributes of an inode as one step may scan, starting at the name from.
+// It returns the name of the next one, or "" if there is none.
+func (c *change) deleteXattrs(ino meta.Ino, in *meta.Inode, from string) (next string, err error) {
 	if in.Flags&meta.FlagPlain != 0 {
-		return false, nil
+		return "", nil
 	}
 	scanned := 0
-	lower, upper := meta.XattrRange(ino)
-	err = c.fs.view.scan(lower, upper, func(key, value []byte) (bool, error) {
-		if more = scanned >= scanStepBytes; more {
+	_, upper := meta.XattrRange(ino)
+	err = c.fs.view.scan(meta.XattrKey(ino, from), upper, func(key, value []byte) (bool, error) {
+		if scanned >= scanStepBytes {
+			next = meta.XattrName(key)
 			return false, nil
 		}
 		scanned += max(len(value), scanKeyBytes)
-		if name := meta.XattrName(key); isACL(name) {
-			in.Flags &^= aclFlag(name)
-		}
-		c.delete(bytes.Clone(key))
+		c.deleteXattr(in, bytes.Clone(key), value)
 		return true, nil
 	})
-	return more, err
+	return next, err
 }

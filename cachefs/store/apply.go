@@ -85,6 +85,9 @@ func (s *Store) apply(entries []Entry) error {
 		}
 	}
 	s.arena.noteFreed()
+	if n := newest[string(xattrBytesKey)]; n != nil {
+		s.deadXattrs.observe(n.m.Value)
+	}
 	err := mutate(batch, newest)
 	if err == nil {
 		err = s.blobs.findFreedSeals(touched)

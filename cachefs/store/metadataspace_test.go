@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/disk"
@@ -47,4 +48,35 @@ func TestSealsOfDeletedContentAreReleased(t *testing.T) {
 	_, err = s.Checkpoint()
 	require.NoError(t, err)
 	require.Eventually(t, func() bool { return s.MetadataBytes() < full/4 }, 2*time.Minute, 10*time.Millisecond)
+}
+
+// TestDeletedXattrsAreReleased replaces large values with too few bytes to fill a memtable.
+func TestDeletedXattrsAreReleased(t *testing.T) {
+	const values, size = 1200, 64 << 10
+	cfg := store.Config{FS: disk.OS, Dir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}
+	s, err := store.Open(cfg)
+	require.NoError(t, err)
+	defer func() { require.NoError(t, s.Close()) }()
+	var index record.Index
+	apply := func(kind record.Kind, muts ...record.Mutation) {
+		r := &record.Record{Header: record.Header{Kind: kind, Name: record.Name{Epoch: 1, Incarnation: 1, Seq: record.Seq(index)}}, Muts: muts}
+		index++
+		require.NoError(t, s.Apply([]store.Entry{{Index: index, Record: r}}))
+	}
+	apply(record.Owner)
+	random, sum := rand.NewChaCha8([32]byte{}), meta.XattrKey(meta.Root, meta.XattrBytes)
+	shrink := []record.Mutation{{Key: sum, Value: meta.EncodeXattrBytes(values)}}
+	for n := range uint64(values) {
+		key, value := meta.XattrKey(meta.Ino(n+2), "user.a"), make([]byte, size)
+		_, _ = random.Read(value) // never fails
+		apply(record.Change, record.Mutation{Key: key, Value: value}, record.Mutation{Key: sum, Value: meta.EncodeXattrBytes(n * size)})
+		shrink = append(shrink, record.Mutation{Key: key, Value: []byte{1}})
+	}
+	_, err = s.Checkpoint()
+	require.NoError(t, err)
+	require.False(t, s.HasDeadXattrs())
+	apply(record.Change, shrink...)
+	require.True(t, s.HasDeadXattrs())
+	s.CompactXattrs(1 << 30)
+	require.Eventually(t, func() bool { return s.MetadataBytes() < values*size/4 }, time.Minute, 10*time.Millisecond)
 }

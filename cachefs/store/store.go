@@ -145,6 +145,8 @@ type Store struct {
 	responses responseTable
 	evictions evictions
 
+	deadXattrs deadXattrs
+
 	blobs  blobCache
 	frozen frozenStates
 
@@ -227,6 +229,9 @@ func (s *Store) load() error {
 	if err := s.loadEvictions(); err != nil {
 		return err
 	}
+	if err := s.deadXattrs.load(s.db); err != nil {
+		return err
+	}
 	if err := s.loadFrozen(); err != nil {
 		return err
 	}
@@ -282,6 +287,7 @@ func (s *Store) Stopped() bool { return s.failure() != nil }
 // Close closes the store's files. It does not make changes durable; use Checkpoint for that.
 func (s *Store) Close() error {
 	s.db.beginClose()
+	s.deadXattrs.close()
 	err := errors.Join(s.frozen.close(), s.db.close())
 	if s.arena != nil {
 		err = errors.Join(err, s.arena.close())

@@ -65,7 +65,7 @@ func (a *Loop) surplusLocked() bool {
 // Otherwise it releases pieces for at most as long as the batch took. The caller holds a.applying.
 func (a *Loop) giveBackAfterBatch(took time.Duration) error {
 	s := a.replica.Store()
-	if !s.Freed() {
+	if !s.Freed() && !s.HasDeadXattrs() {
 		return nil
 	}
 	a.watchFreed()
@@ -110,7 +110,8 @@ func (a *Loop) giveBackOne() error {
 func (a *Loop) watchFreed() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if s := a.replica.Store(); !a.giveBack.watching && s != nil && s.Freed() && !a.replica.Stopped() {
+	if s := a.replica.Store(); !a.giveBack.watching && s != nil && (s.Freed() || s.HasDeadXattrs()) &&
+		!a.replica.Stopped() {
 		a.giveBack.watching = true
 		time.AfterFunc(freedInterval, a.checkFreed)
 	}
@@ -120,6 +121,9 @@ func (a *Loop) watchFreed() {
 func (a *Loop) checkFreed() {
 	if s := a.replica.Store(); s != nil {
 		s.ExpireWarm()
+		if free, err := a.cfg.DiskRoom(); err == nil {
+			s.CompactXattrs(free)
+		}
 		if s.Pending() > 0 {
 			a.RequestCheckpoint()
 		}

@@ -36,6 +36,8 @@ type content struct {
 	beyondEOF []beyondEOF
 
 	used       uint64 // bytes of blocks and of inline content
+	xattrBytes uint64
+	xattrSum   *uint64 // the stored sum of xattrBytes, if there is one
 	lastIno    meta.Ino
 	lastBlob   record.BlobID
 	lastCookie uint64
@@ -177,6 +179,9 @@ func (c *content) checkCounters() {
 	}
 	if n.Used != c.used {
 		c.find(c.path, "counters", "used", "the counter is %d bytes, but files use %d", n.Used, c.used)
+	}
+	if c.xattrSum != nil && *c.xattrSum != c.xattrBytes {
+		c.find(c.path, "counters", "attributes", "the counter is %d bytes, but extended attributes use %d", *c.xattrSum, c.xattrBytes)
 	}
 	if n.Inodes != uint64(len(c.inodes)) {
 		c.find(c.path, "counters", "inodes", "the counter is %d, but %d inodes exist", n.Inodes, len(c.inodes))

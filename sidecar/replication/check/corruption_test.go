@@ -150,6 +150,8 @@ var semantic = []struct {
 		k.set(meta.XattrKey(meta.Ino(binary.BigEndian.Uint64(key[1:])), meta.XattrAccessACL), someACL.Append(nil))
 		k.inode(syscall.S_IFREG, func(in *meta.Inode) { in.Flags |= meta.FlagAccessACL })
 	}, "but the inode has mode"},
+	{"attribute bytes", func(k keys) { k.set(meta.XattrKey(meta.Root, meta.XattrBytes), meta.EncodeXattrBytes(1<<40)) },
+		"attributes: the counter is"},
 	{"used bytes", func(k keys) { k.counters(func(c *meta.Counters) { c.Used += 4096 }) }, "used: the counter is"},
 	{"number of inodes", func(k keys) { k.counters(func(c *meta.Counters) { c.Inodes-- }) }, "inodes: the counter is"},
 	{"next inode", func(k keys) { k.counters(func(c *meta.Counters) { c.NextIno = 2 }) }, "numbers would be allocated twice"},

@@ -169,7 +169,12 @@ func (c *content) xattr(k meta.Key, value []byte) error {
 	if in.plain {
 		return errors.New("extended attribute is invisible because the inode is flagged as having none")
 	}
+	c.xattrBytes += meta.XattrCharge(meta.XattrKey(k.Ino, k.Name), value)
 	switch k.Name {
+	case meta.XattrBytes:
+		sum, err := meta.DecodeXattrBytes(value)
+		c.xattrSum = &sum
+		return err
 	case meta.XattrAccessACL:
 		return in.acl(meta.FlagAccessACL, value)
 	case meta.XattrDefaultACL:

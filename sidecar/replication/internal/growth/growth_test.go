@@ -64,6 +64,17 @@ func (v *volume) fallocate(ino meta.Ino, mode uint32, off, n uint64) {
 	require.NoError(v.t, v.Fallocate(&cachefs.Caller{}, ino, mode, off, n))
 }
 
+// addAttributes gives a file n KiB of extended attributes. It waits for the store, so that any scan of
+// the earlier ones is counted.
+func (v *volume) addAttributes(ino meta.Ino, n int) {
+	for i := range n / 64 {
+		require.NoError(v.t, v.SetXattr(&cachefs.Caller{}, ino, fmt.Sprint("user.", i), make([]byte, cachefs.MaxXattr), 0))
+		if i%8 == 0 {
+			v.settle()
+		}
+	}
+}
+
 var operations = []operation{
 	onLargeFile("unlink", func(v *volume, ino meta.Ino, _ uint64) {
 		v.remove("large", ino)
@@ -103,6 +114,27 @@ var operations = []operation{
 		_, err := v.CopyRange(&cachefs.Caller{}, ino, 0, v.create("copy"), 0, record.BlockSize)
 		require.NoError(v.t, err)
 	}),
+	{"add attributes", false, func(v *volume, n int) func() {
+		ino := v.create("file")
+		return func() { v.addAttributes(ino, n) }
+	}},
+	{"list attributes", false, func(v *volume, n int) func() {
+		ino := v.create("file")
+		v.addAttributes(ino, n)
+		return func() {
+			_, err := v.ListXattr(ino)
+			require.NoError(v.t, err)
+		}
+	}},
+	{"unlink with attributes", false, func(v *volume, n int) func() {
+		ino := v.create("file")
+		v.addAttributes(ino, n)
+		return func() {
+			v.remove("file", ino)
+			v.awaitFiles(0)
+			require.Zero(v.t, v.Used())
+		}
+	}},
 	{"remove many files", false, func(v *volume, n int) func() {
 		inos := make([]meta.Ino, n)
 		for i := range inos {
