@@ -55,15 +55,20 @@ func TestManualQuickstart(t *testing.T) {
 // loseEtcd powers off all nodes, which discards the keys in their memory, and restores a backup of etcd from
 // before the quickstart. It then recovers the databases from the disks, and a snapshot from the local bucket.
 func (u *operator) loseEtcd(sh terminal) {
-	t := u.t
-	u.apply(oneReplica(statefulSet("db", 1, idleContainer())))
-	u.ready("db-0")
-	sum := u.writeRandom("db-0", "/data/file", 4)
+	t, demo := u.t, *u.space
+	demo.name = "demo"
+	startSingle := func() {
+		demo.class(singleClass, "{replicas: 1}")
+		demo.apply(oneReplica(statefulSet("db", 1, idleContainer())))
+	}
+	startSingle()
+	demo.ready("db-0")
+	sum := demo.writeRandom("db-0", "/data/file", 4)
 	for _, pod := range []string{"pg-0", "annotated-0"} {
-		u.kubectl("-n", "demo", "exec", pod, "--", "psql", "-c", "CREATE TABLE late AS SELECT generate_series(1, 5000)")
+		demo.kubectl("exec", pod, "--", "psql", "-c", "CREATE TABLE late AS SELECT generate_series(1, 5000)")
 	}
 	u.until("the shares of the single replica's key", func() bool {
-		o := u.object("data-db-0")
+		o := demo.object("data-db-0")
 		return u.hasKeyShare(o.PodNode(), o.ID()) && u.hasKeyShare(volume.KeyHolder(o), o.ID())
 	})
 	for _, node := range allNodes {
@@ -73,12 +78,15 @@ func (u *operator) loseEtcd(sh terminal) {
 	for _, node := range allNodes {
 		u.clusterCommand("node-up", node)
 	}
-	require.Empty(t, u.kubectl("get", "namespace", "remora-keys", "remora-system", "demo", "--ignore-not-found"))
+	require.Empty(t, u.kubectl("get", "namespace", "remora-system", "remora-bucket", "demo", "--ignore-not-found"))
+	require.Empty(t, u.kubectl("get", "secrets", "-A", "-o", "name", "-l", volume.LabelKeyNamespace+"=demo"))
 
 	sh.run(u.step("1. Install Remora", "namespace.yaml"))
 	sh.run(u.step("1. Install Remora", "helm install"))
-	u.apply(oneReplica(statefulSet("db", 1, idleContainer())))
-	u.awaitEvent("db-0", volume.ReasonStranded, "kubectl remora adopt")
+	sh.run(u.step("3. Run PostgreSQL on a claim", "create namespace"))
+	sh.run(u.step("3. Run PostgreSQL on a claim", "label"))
+	startSingle() // too early
+	demo.awaitEvent("db-0", volume.ReasonStranded, "kubectl remora adopt")
 	require.Regexp(t, `demo +pvc-.* data-pg-0 .*Stranded`, sh.run(u.step("Recover from a lost etcd", "kubectl remora adopt -A")))
 	sh.run(u.step("Recover from a lost etcd", "--all"))
 	sh.run(u.step("3. Run PostgreSQL on a claim", "postgres.yaml"))
@@ -86,14 +94,14 @@ func (u *operator) loseEtcd(sh terminal) {
 	sh.run(u.step("6. Use annotations instead of a claim", "apply"))
 	sh.run(u.step("6. Use annotations instead of a claim", "rollout status"))
 	for _, pod := range []string{"pg-0", "annotated-0"} {
-		require.Equal(t, "5000\n", u.kubectl("-n", "demo", "exec", pod, "--", "psql", "-Atc", "SELECT count(*) FROM late"))
+		require.Equal(t, "5000\n", demo.kubectl("exec", pod, "--", "psql", "-Atc", "SELECT count(*) FROM late"))
 	}
-	u.ready("db-0")
-	require.Equal(t, sum, u.readDirect("db-0", "/data/file"))
+	demo.ready("db-0")
+	require.Equal(t, sum, demo.readDirect("db-0", "/data/file"))
 
 	sh.run(u.step("2. Check the installation", "doctor"))
 	u.until("the snapshot to be listed again", func() bool {
-		_, err := u.try("-n", "demo", "get", "snapshots.remora.dev", "monday")
+		_, err := demo.try("get", "snapshots.remora.dev", "monday")
 		return err == nil
 	})
 	sh.run(u.step("5. Take a snapshot and restore it", "DROP TABLE"))
