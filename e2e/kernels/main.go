@@ -39,8 +39,8 @@ func (d *dev) checks(kills int) []check {
 	return []check{
 		{"mounting and writing to a volume", "", d.startAndWrite},
 		{"I/O resumes after the sidecar is killed", "", func() (string, error) { return killSidecars(kills) }},
-		{"mmap: pages that extend past EOF or contain a hole", "", all(mapPastEOF, mapPunchedHole)},
-		{"mmap: content and timestamps", "", all(worker("map-tail", volume+"/map-tail"), worker("map-times", volume+"/map-times"))},
+		{"mmap: pages that extend past EOF or contain a hole", "", all(d.startAndWrite, mapPunchedHole, mapPastEOF)},
+		{"mmap: content and timestamps", "", all(d.startAndWrite, worker("map-tail", volume+"/map-tail"), worker("map-times", volume+"/map-times"))},
 		{"mmap: an append during the writeback of its page", "", all(d.startAndWrite, appendDuringWriteback, appendBesideStores)},
 		{"mmap: random operations beside an append (fsx)", "", all(d.startAndWrite, run(disk+"/fsx.test", "worker", "mappers", volume, "1 8 100"))},
 		{"unnamed files (O_TMPFILE)", "6.1", makeUnnamed},

@@ -20,12 +20,17 @@ func (d *dev) syncWaitsForQuorum() (string, error) {
 	if err := d.start(dir, strings.Replace(manifest, "replicas: 1", "replicas: 3", 1)); err != nil {
 		return "", err
 	}
+	// A child process that starts later would flush the file, which waits for a blocked write.
+	keepers, err := keeperPIDs(dir)
+	if err != nil {
+		return "", err
+	}
 	f, err := os.Create(dir + "/pods/db-0/data/file")
 	if err != nil {
 		return "", err
 	}
 	defer f.Close()
-	if err := errors.Join(f.Sync(), signalKeepers(dir, syscall.SIGSTOP)); err != nil {
+	if err := errors.Join(f.Sync(), signalAll(keepers, syscall.SIGSTOP)); err != nil {
 		return "", err
 	}
 	written, synced := make(chan error, 1), make(chan struct{})
@@ -44,16 +49,23 @@ func (d *dev) syncWaitsForQuorum() (string, error) {
 			detail = ": the call waits"
 		}
 	}
-	err = errors.Join(err, signalKeepers(dir, syscall.SIGCONT), <-written)
+	err = errors.Join(err, signalAll(keepers, syscall.SIGCONT), <-written)
 	<-synced
 	return detail, errors.Join(err, unix.Syncfs(int(f.Fd())))
 }
 
-// signalKeepers signals the processes of all pods other than db-0.
-func signalKeepers(dir string, signal syscall.Signal) error {
+func signalAll(pids []int, signal syscall.Signal) (err error) {
+	for _, pid := range pids {
+		err = errors.Join(err, syscall.Kill(pid, signal))
+	}
+	return err
+}
+
+// keeperPIDs returns the processes of all pods other than db-0.
+func keeperPIDs(dir string) (pids []int, err error) {
 	out, err := exec.Command(disk+"/remora", "status", "--dir", dir, "-o", "json").Output()
 	if err != nil {
-		return fmt.Errorf("remora status: %w", err)
+		return nil, fmt.Errorf("remora status: %w", err)
 	}
 	var status struct {
 		Pods []struct {
@@ -61,11 +73,11 @@ func signalKeepers(dir string, signal syscall.Signal) error {
 			PID  int
 		}
 	}
-	errs := []error{json.Unmarshal(out, &status)}
+	err = json.Unmarshal(out, &status)
 	for _, pod := range status.Pods {
 		if pod.Name != "db-0" && pod.PID > 0 {
-			errs = append(errs, syscall.Kill(pod.PID, signal))
+			pids = append(pids, pod.PID)
 		}
 	}
-	return errors.Join(errs...)
+	return pids, err
 }
