@@ -109,8 +109,10 @@ func (w *worker) Read(_ <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.Read
 
 func (w *worker) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (uint32, fuse.Status) {
 	w.caller.IO.SetRange(int64(in.Offset), len(data))
-	if w.s.directWrites() && in.WriteFlags&writeCache != 0 {
-		defer w.s.uncached.beginWriteback(in.NodeId, in.Offset, data)()
+	if in.WriteFlags&writeCache != 0 {
+		w.s.writingBack.RLock()
+		defer w.s.writingBack.RUnlock()
+		w.s.uncached.applyTo(in.NodeId, in.Offset, data)
 	}
 	direct := in.WriteFlags&fuse.WRITE_LOCKOWNER != 0
 	if direct && w.s.directWrites() {

@@ -147,6 +147,9 @@ type Session struct {
 	lostWriteback atomic.Bool  // the writeback of a mapped page has failed
 	tookOver      time.Time    // when this process began to serve a predecessor's connection
 
+	// writingBack is held for reading while the writeback of mapped pages is executed.
+	writingBack sync.RWMutex
+
 	pool     pool
 	notifier notifier
 	stopping atomic.Bool

@@ -58,10 +58,6 @@ func (w *worker) replyOpen(unique uint64) int {
 
 // uncachedWrites holds the writes that step 1 applies to.
 type uncachedWrites struct {
-	// writingBack is held for reading during a writeback, so that none that has missed a write is
-	// executed after that write.
-	writingBack sync.RWMutex
-
 	mu     sync.Mutex
 	writes []*uncachedWrite
 
@@ -75,8 +71,6 @@ type uncachedWrite struct {
 }
 
 func (u *uncachedWrites) begin(write *uncachedWrite) {
-	u.writingBack.Lock()
-	defer u.writingBack.Unlock()
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.writes = append(u.writes, write)
@@ -96,9 +90,8 @@ func (u *uncachedWrites) end(write *uncachedWrite) {
 	u.writes = slices.DeleteFunc(u.writes, func(w *uncachedWrite) bool { return w == write })
 }
 
-// beginWriteback implements step 1 for data. The caller must call end once it has stored the data.
-func (u *uncachedWrites) beginWriteback(node, off uint64, data []byte) (end func()) {
-	u.writingBack.RLock()
+// applyTo implements step 1 for the data of a writeback.
+func (u *uncachedWrites) applyTo(node, off uint64, data []byte) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for _, w := range u.writes {
@@ -106,7 +99,6 @@ func (u *uncachedWrites) beginWriteback(node, off uint64, data []byte) (end func
 			copy(data[from-off:to-off], w.data[from-w.from:])
 		}
 	}
-	return u.writingBack.RUnlock
 }
 
 func (u *uncachedWrites) capabilitySlot(node uint64) *atomic.Uint64 {
@@ -118,7 +110,9 @@ func (w *worker) writeUncached(in *fuse.WriteIn, data []byte) (int, error) {
 	s, u := w.s, &w.s.uncached
 	write := &uncachedWrite{pages{node: in.NodeId, from: in.Offset, to: in.Offset + uint64(len(data))}, data}
 	raise := w.extendsLastPage(write.pages)
+	s.writingBack.Lock() // a writeback that has missed the write must not be executed after it
 	u.begin(write)
+	s.writingBack.Unlock()
 	// A resent write is executed again, because a resent writeback may have undone it.
 	n, err := w.executeWrite(in, data)
 	written := pages{node: write.node, from: write.from, to: write.from + uint64(n)}

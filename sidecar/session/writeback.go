@@ -91,9 +91,24 @@ func (w *worker) awaitPages(p pages) bool {
 		if !w.s.writeBack(p) {
 			return false
 		}
+		w.s.awaitCopiedPages(p.node)
 		done = p.to
 	}
 	return true
+}
+
+// inPlaceWriteback is the minor version of the protocol in Linux 6.16. Older kernels write back a
+// copy of a page, and consider the page clean at once.
+const inPlaceWriteback = 44
+
+// awaitCopiedPages waits for the writebacks that an older kernel has queued, which writeBack does
+// not cover. The kernel queues its response to inspect behind them.
+func (s *Session) awaitCopiedPages(node uint64) {
+	if binary.LittleEndian.Uint32(s.init[inHeaderSize+4:]) < inPlaceWriteback {
+		s.inspect(pages{node: node})
+		s.writingBack.Lock()
+		defer s.writingBack.Unlock()
+	}
 }
 
 // writeBack makes the kernel write back the given pages and drop them from its cache

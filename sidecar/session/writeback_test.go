@@ -164,3 +164,32 @@ func TestWriteAfterAGapDoesNotWait(t *testing.T) {
 	require.NoError(t, k.expectReplies(1))
 	require.False(t, exists(dir, "started"))
 }
+
+// TestSeekWaitsForCopiedPages has a kernel before 6.16 deliver a writeback after the sidecar has
+// dropped its page.
+func TestSeekWaitsForCopiedPages(t *testing.T) {
+	const notifyRetrieve, opNotifyReply = 5, 41
+	le := binary.LittleEndian
+	k, cfg, fs := connect(t)
+	k.send(26, 0, [16]uint32{7, 37, 1 << 20, 1<<32 - 1})
+	s, err := session.Start(cfg, fs)
+	require.NoError(t, err)
+	t.Cleanup(func() {
+		require.NoError(t, unix.Close(k.fd))
+		<-s.Done()
+		fs.Close()
+	})
+	require.NoError(t, k.expectReplies(1))
+	file := k.hole("file")
+
+	k.seek(file)
+	message := k.reply()
+	for ; le.Uint32(message[4:]) != notifyRetrieve; message = k.reply() {
+		require.Zero(t, le.Uint64(message[8:]), "the seek has not waited")
+	}
+	k.sendWrite(file, 0, "data", fuse.WRITE_CACHE, 0)
+	k.requireSuccess()
+	k.unique = le.Uint64(message[16:]) - 2 // send adds 2
+	k.send(opNotifyReply, file, [5]uint64{})
+	k.requireSuccess()
+}
