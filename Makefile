@@ -444,7 +444,7 @@ admission: ## load-test `remora webhook` with API server admission requests: lat
 	go vet -tags load ./webhook/admission
 	go test -tags load ./webhook/admission -run '^TestLoad$$' -count=1 -v -timeout 10m -args -load=60s
 
-kernels: ## boot Debian's kernels 5.10, 6.1 and 6.12, and arm64 with 16 KiB pages, in QEMU and print which features work on each (SUITES=bookworm for one)
+kernels: ## boot Debian's kernels 5.10, 6.1, 6.12 and 7.3, and arm64 with 16 KiB pages, in QEMU and print which features work on each (SUITES=bookworm for one)
 	@hack/scripts/need kernels
 	@$(MAKE) build
 	hack/scripts/kernels $(SUITES)
