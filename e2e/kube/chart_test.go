@@ -127,7 +127,7 @@ func upgradeFromChart(t *testing.T, commit string) {
 		require.Zero(t, restarts(s.pod(p.Name), "writer"))
 		s.successor(p.Name, *remoraName)
 	}
-	require.Equal(t, 1, s.object("data-unset-0").Spec.Replicas)
+	require.Equal(t, 1, new(s.object("data-unset-0").Volume()).DesiredReplicas())
 	s.apply(statefulSet("new", 1, idleContainer()))
 	s.awaitEvent("new-0", "NoSuitableDisk", "overcommit")
 	s.kubectl("delete", "statefulset", "new", "huge", "--cascade=foreground")
