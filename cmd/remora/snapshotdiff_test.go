@@ -44,6 +44,9 @@ func TestSnapshotDiff(t *testing.T) {
 	}
 	tagged := create(meta.Root, "tagged", file)
 	create(meta.Root, "was", file)
+	for _, name := range []string{"same", "untagged"} {
+		require.NoError(t, fs.SetXattr(c, create(meta.Root, name, directory), "user.a", nil, 0))
+	}
 	store("before")
 	m, err := b.cfg.Catalogue().Manifest(t.Context(), 1)
 	require.NoError(t, err)
@@ -53,9 +56,13 @@ func TestSnapshotDiff(t *testing.T) {
 	require.NoError(t, fs.SetXattr(c, tagged, "user.a", nil, 0))
 	require.NoError(t, fs.Unlink(c, meta.Root, "was"))
 	create(create(meta.Root, "was", directory), "two\nlines", file)
+	require.NoError(t, fs.Rmdir(c, meta.Root, "same"))
+	require.NoError(t, fs.SetXattr(c, create(meta.Root, "same", directory), "user.a", nil, 0))
+	require.NoError(t, fs.Rmdir(c, meta.Root, "untagged"))
+	create(meta.Root, "untagged", directory)
 	store("after")
 
-	require.Equal(t, "M /dir/large\nM /dir/small\nU /tagged\n- /was\n+ /was/\n+ \"/was/two\\nlines\"\n",
+	require.Equal(t, "M /dir/large\nM /dir/small\nU /tagged\nU /untagged/\n- /was\n+ /was/\n+ \"/was/two\\nlines\"\n",
 		b.succeeds("snapshot", "diff", volume+"@before", volume+"@2"))
 	require.Contains(t, b.succeeds("snapshot", "diff", volume+"@2", volume+"@1", "-o", "json"),
 		`{"change":"removed","path":"/was/"}`+"\n")

@@ -3,8 +3,7 @@ package browse
 import (
 	"context"
 	"fmt"
-	"maps"
-	"slices"
+	"syscall"
 
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
@@ -29,84 +28,81 @@ type Change struct {
 
 // Diff reports the changes between two snapshots of a volume. It reports a directory before its
 // entries, and entries in name order. It reads only metadata, so a file that was written to counts
-// as modified even if its bytes are the same.
-func Diff(ctx context.Context, from, to cachefs.Image, report func(Change) error) error {
+// as modified even if its bytes are the same. It keeps two bits for each inode that differs.
+func Diff(ctx context.Context, from, to cachefs.Image, report func(Change) error) (err error) {
 	d := differ{images: [2]cachefs.Image{from, to}, report: report}
-	for i, im := range d.images {
-		var err error
-		if d.inodes[i], err = summarize(ctx, im); err != nil {
-			return fmt.Errorf("read the inodes: %w", err)
-		}
+	if d.changed, err = findChanged(ctx, d.images); err != nil {
+		return fmt.Errorf("read the inodes: %w", err)
 	}
-	return d.walk(ctx, "", [2]meta.Ino{meta.Root, meta.Root})
+	root := meta.Dirent{Ino: meta.Root, Type: syscall.DT_DIR}
+	return d.walk(ctx, "", root, root)
 }
 
 type differ struct {
-	images [2]cachefs.Image
-	inodes [2]summaries
-	report func(Change) error
+	images  [2]cachefs.Image
+	changed changedInodes
+	report  func(Change) error
 }
 
 // walk compares a path in both snapshots. Inode 0 means that the path does not exist on that side.
-func (d *differ) walk(ctx context.Context, path string, inos [2]meta.Ino) (err error) {
-	var sides [2]summary
-	for i, ino := range inos {
-		if s := d.inodes[i].find(ino); s != nil {
-			sides[i] = s.summary
-		} else if ino != 0 {
-			return fmt.Errorf("read %q: %w: inode %d is missing", path, meta.ErrMalformed, ino)
-		}
-	}
-	was, is := sides[0], sides[1]
-	if was.mode != 0 && is.mode != 0 && was.isDir() != is.isDir() {
-		if err := d.walk(ctx, path, [2]meta.Ino{inos[0], 0}); err != nil {
+func (d *differ) walk(ctx context.Context, path string, was, is meta.Dirent) error {
+	wasDir, isDir := was.Type == syscall.DT_DIR, is.Type == syscall.DT_DIR
+	if was.Ino != 0 && is.Ino != 0 && wasDir != isDir {
+		if err := d.walk(ctx, path, was, meta.Dirent{}); err != nil {
 			return err
 		}
-		return d.walk(ctx, path, [2]meta.Ino{0, inos[1]})
+		return d.walk(ctx, path, meta.Dirent{}, is)
 	}
-	dir := was.isDir() || is.isDir()
-	if dir {
+	if wasDir || isDir {
 		path += "/"
 	}
-	if was != is {
-		err = d.report(Change{kindOf(was, is), path})
-	}
-	if err != nil || !dir {
-		return err
-	}
-	return d.entries(ctx, path, inos)
-}
-
-func (d *differ) entries(ctx context.Context, path string, dirs [2]meta.Ino) error {
-	entries := map[string][2]meta.Ino{}
-	for i, im := range d.images {
-		err := im.Scan(meta.CookieKey(dirs[i], 0), meta.CookieKey(dirs[i]+1, 0), func(key, value []byte) error {
-			e, err := meta.DecodeCookieEntry(key, value)
-			inos := entries[e.Name]
-			inos[i] = e.Ino
-			entries[e.Name] = inos
-			return err
-		})
-		if err != nil {
-			return fmt.Errorf("list %q: %w", path, err)
-		}
-	}
-	for _, name := range slices.Sorted(maps.Keys(entries)) {
-		if err := d.walk(ctx, path+name, entries[name]); err != nil {
+	if kind, err := d.kindOf(ctx, was, is); err != nil {
+		return fmt.Errorf("read %q: %w", path, err)
+	} else if kind != "" {
+		if err := d.report(Change{kind, path}); err != nil {
 			return err
 		}
 	}
-	return ctx.Err()
+	if !wasDir && !isDir {
+		return nil
+	}
+	return d.entries(ctx, path, was.Ino, is.Ino)
 }
 
-func kindOf(was, is summary) Kind {
+func (d *differ) entries(ctx context.Context, path string, from, to meta.Ino) error {
+	names := func(dir meta.Ino) keyRange { return keyRange{meta.DirentKey(dir, ""), meta.DirentKey(dir+1, "")} }
+	return merge(ctx, d.images, [2]keyRange{names(from), names(to)}, afterIno, func(was, is row) (err error) {
+		var name []byte
+		var sides [2]meta.Dirent
+		for i, r := range [2]row{was, is} {
+			if r.key == nil {
+				continue
+			}
+			name = r.key[afterIno:]
+			if sides[i], err = meta.DecodeDirent(r.value); err != nil {
+				return fmt.Errorf("list %q: %w", path, err)
+			}
+		}
+		return d.walk(ctx, path+string(name), sides[0], sides[1])
+	})
+}
+
+// kindOf returns how a path has changed, or "" if it has not.
+func (d *differ) kindOf(ctx context.Context, was, is meta.Dirent) (Kind, error) {
 	switch {
-	case was.mode == 0:
-		return Added
-	case is.mode == 0:
-		return Removed
-	case was.content != is.content:
-		return Modified
+	case was.Ino == 0:
+		return Added, nil
+	case is.Ino == 0:
+		return Removed, nil
+	case was.Ino != is.Ino && is.Type == syscall.DT_DIR:
+		if differ, err := attributesDiffer(ctx, d.images, [2]meta.Ino{was.Ino, is.Ino}); !differ {
+			return "", err
+		}
+		return Metadata, nil
+	case was.Ino != is.Ino, d.changed.content.has(is.Ino):
+		return Modified, nil
+	case d.changed.attributes.has(is.Ino):
+		return Metadata, nil
 	}
-	return Metadata
+	return "", nil
 }
