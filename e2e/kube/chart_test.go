@@ -144,6 +144,5 @@ func upgradeFromChart(t *testing.T, commit string) {
 	s.helm("rollback", "remora")
 	undisturbed("rolled-back")
 	s.requireSameReplicas("data-db-0")
-	s.waitForWrites(s.ready("unset-0")) // the newer plugin mounted its volume
-	s.successor("unset-0", image)
+	s.successor("unset-0", image) // an older plugin cannot adopt a mount of type fuseblk
 }

@@ -34,6 +34,7 @@ func TestUpgradeFromReleased(t *testing.T) {
 	s, install := newReleasedSpace(t, *released)
 	install()
 	s.apply(statefulSet("db", 1, writerContainer("data"), shell("sqlite", "data", sqliteScript)))
+	s.apply(statefulSet("remounted", 1, writerContainer("data", "-pause", "20ms")))
 	require.Equal(t, image, s.ready("db-0").Spec.InitContainers[0].Image)
 	undisturbed := func(after string) {
 		t.Helper()
@@ -43,6 +44,7 @@ func TestUpgradeFromReleased(t *testing.T) {
 		require.Zero(t, restarts(p, "sqlite"), "%s: SQLite saw an error", after)
 	}
 	s.waitForResume("db-0")
+	s.waitForWrites(s.ready("remounted-0"))
 
 	require.NoError(t, s.k.install(t.Context(), "self-signed"))
 	undisturbed("webhook and node plugin are upgraded")
@@ -54,11 +56,12 @@ func TestUpgradeFromReleased(t *testing.T) {
 	undisturbed("the sidecar is upgraded")
 	s.restartSidecar("db-0")
 	undisturbed("the new sidecar is killed")
-	s.successor("db-0", *remoraName)
+	s.successor("remounted-0", *remoraName)
 
 	install()
 	undisturbed("webhook and node plugin are downgraded")
 	s.successor("db-0", image)
+	s.successor("remounted-0", image) // an older plugin cannot adopt a mount of type fuseblk
 }
 
 const releasedImage = "remora:released"
