@@ -21,6 +21,9 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
+// ErrAmbiguous means that a reference to the newest state fits several volumes.
+var ErrAmbiguous = errors.New("ambiguous volume name")
+
 // From returns the initial state of the new volume with the given name. more lists the volumes that
 // exist locally, which the inventory may not contain.
 func From(ctx context.Context, c *inventory.Client, name string, from spec.From, more ...inventory.Volume,
@@ -47,35 +50,30 @@ func From(ctx context.Context, c *inventory.Client, name string, from spec.From,
 		}
 		return s, err
 	}
-	newest := slices.MaxFunc(histories, func(a, b history) int { return a.end().Compare(b.end()) })
-	existsHere := slices.ContainsFunc(more, func(v inventory.Volume) bool { return v.ID == newest.Source.Volume })
-	// The locked volume may have continued in another cluster, for example after a recovery drill
-	// here.
-	if volumes.Locked != nil && !existsHere {
-		return nil, fmt.Errorf("of the volumes named %s whose keys are available, the newest ends at %s: specify "+
-			"that time or %s@latest. Another volume of that name may be newer: %w",
-			name, restore.FormatTime(newest.end()), newest.Source.Volume,
-			volumes.Locked)
-	}
-	if original := originalOf(newest, histories); original != nil {
-		return nil, fmt.Errorf("two volumes named %s were active at the same time, as in a recovery drill; specify "+
-			"%s@latest (the original, which ends at %s), or %s@latest (created later, which ends at %s)", name,
-			original.Source.Volume, restore.FormatTime(original.end()), newest.Source.Volume, restore.FormatTime(newest.end()))
-	}
-	return restore.Latest(ctx, newest.Source)
+	return latest(ctx, name, histories, volumes.Locked, more)
 }
 
-// originalOf returns a volume that was created before h and was still active after h had begun, or nil. h may
-// then be a copy that has not replaced it. histories is in the order of creation.
-func originalOf(h history, histories []history) *history {
-	for i, earlier := range histories {
-		if earlier.Source == h.Source {
-			break
-		} else if earlier.end().After(h.begin()) {
-			return &histories[i]
+// latest returns the newest state of the one volume that a name denotes: the local volume of that name
+// if it has a snapshot, or else the only volume that has had the name. It never chooses by time, because
+// the bucket does not show whether a later volume has replaced an earlier one, or is a drill's copy.
+// locked is as in inventory.Namesakes.
+func latest(ctx context.Context, name string, histories []history, locked error, local []inventory.Volume,
+) (*restore.Snapshot, error) {
+	var choices []string
+	for _, h := range slices.Backward(histories) {
+		existsHere := slices.ContainsFunc(local, func(v inventory.Volume) bool { return v.ID == h.Source.Volume })
+		if existsHere || len(histories) == 1 && locked == nil {
+			return restore.Latest(ctx, h.Source)
 		}
+		choices = append(choices, fmt.Sprintf("%s@latest (data from %s to %s)", h.Source.Volume,
+			restore.FormatTime(h.begin().Truncate(time.Second)), restore.FormatTime(h.end().Truncate(time.Second))))
 	}
-	return nil
+	err := fmt.Errorf("%w: several volumes were named %s, as after a drill or an earlier restore; specify a snapshot "+
+		"group as @NAME, or one volume by its ID: %s", ErrAmbiguous, name, strings.Join(choices, ", or "))
+	if locked != nil {
+		err = fmt.Errorf("%w; or, if you mean another volume of that name: %w", err, locked)
+	}
+	return nil, err
 }
 
 func stored(ctx context.Context, c *inventory.Client, name string, from spec.From, more []inventory.Volume,

@@ -48,7 +48,7 @@ func TestVolumesWithSameName(t *testing.T) {
 		return living.describe(resolve.From(t.Context(), tenant, "data", from))
 	}
 	for from, want := range map[spec.From]string{
-		{}:                                   last.state, // wins although the drill volume has a newer snapshot
+		{Volume: "living"}:                   last.state,
 		{Volume: "old"}:                      old.Now(),
 		{Time: inOld.time}:                   inOld.state,
 		{Time: inLiving.time}:                inLiving.state,
@@ -81,7 +81,7 @@ func TestVolumesWithSameName(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, last.state, state)
 	for from, want := range map[spec.From]string{
-		{}:                              "ends at " + format(second.Until) + ": specify that time or living@latest",
+		{}:                              "if you mean another volume of that name: no key",
 		{Time: inOld.time}:              "Another volume named data may have it: no key",
 		{Volume: "data", Snapshot: "1"}: "specify living@1",
 		{Volume: "old"}:                 "no key",
@@ -90,14 +90,17 @@ func TestVolumesWithSameName(t *testing.T) {
 		require.ErrorContains(t, err, want)
 	}
 
-	// A drill that outlasts the original volume must not silently replace it. A later successor does.
+	// No order of the volumes in time shows which one is meant. The successor may be a drill, too.
 	locked = ""
-	volumes["drill"].shipped(1)
-	_, err = restored(spec.From{})
-	require.ErrorContains(t, err, "specify living@latest (the original")
-	require.ErrorContains(t, err, "or drill@latest (created later")
-	inSuccessor := begin("successor").shipped(1)[0]
-	state, err = restored(spec.From{})
+	for _, change := range []func(){func() {}, func() { volumes["drill"].shipped(1) }, func() { begin("successor").shipped(1) }} {
+		change()
+		_, err = restored(spec.From{})
+		require.ErrorIs(t, err, resolve.ErrAmbiguous)
+		require.Regexp(t, `drill@latest \(.*, or living@latest \(.*, or old@latest \(data from .* to `+
+			format(first.Until.Truncate(time.Second)), err.Error())
+	}
+	state, err = living.describe(resolve.From(t.Context(), tenant, "copy", spec.From{Volume: "data"},
+		inventory.Volume{Name: "data", ID: "living"}))
 	require.NoError(t, err)
-	require.Equal(t, inSuccessor.state, state)
+	require.Equal(t, last.state, state, "the name denotes the local volume")
 }
