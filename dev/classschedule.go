@@ -11,7 +11,6 @@ import (
 	"github.com/remora-storage/remora/internal/backoff"
 	"github.com/remora-storage/remora/internal/schedule"
 	"github.com/remora-storage/remora/tiering/inventory"
-	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
@@ -75,8 +74,8 @@ func (s *supervisor) snapshotWorkload(ctx context.Context, series inventory.Seri
 		return
 	}
 	storeScheduled(ctx, g, log, func() ([]string, error) {
-		return g.Inventory.PruneByVolume(ctx, series, func(id pack.Volume) bool {
-			return slices.ContainsFunc(g.Members, func(m inventory.Member) bool { return m.ID == id })
+		return g.Inventory.PruneByVolume(ctx, series, func(old inventory.Group) bool {
+			return slices.ContainsFunc(g.Members, func(m inventory.Member) bool { return old.Has(m.ID) })
 		})
 	})
 }

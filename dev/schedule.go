@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"sync"
 	"time"
 
@@ -150,8 +149,13 @@ func storeScheduled(ctx context.Context, g *group.Snapshot, log *slog.Logger, pr
 
 // prune applies the retention of the SnapshotSchedule that has taken a group.
 func (s *supervisor) prune(ctx context.Context, g *group.Snapshot, times *schedule.Schedule) (deleted []string, _ error) {
-	volumes, unread := s.volumeStore(g.Inventory.Tenant).List(ctx)
-	return g.Inventory.Prune(ctx, g.Schedule, times, func(id pack.Volume) bool {
-		return unread != nil || slices.ContainsFunc(volumes, func(v v1alpha1.Volume) bool { return v.UID == string(id) })
-	})
+	volumes, err := s.volumeStore(g.Inventory.Tenant).List(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("list the volumes: %w", err)
+	}
+	local := inventory.Local{}
+	for _, v := range volumes {
+		local[pack.Volume(v.UID)] = inventory.LocalVolume{}
+	}
+	return g.Inventory.Prune(ctx, g.Schedule, times, local)
 }

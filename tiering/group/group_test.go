@@ -260,13 +260,13 @@ func TestFaults(t *testing.T) {
 				s := w.snapshot(fmt.Sprint("s", i), "abc")
 				if s.Schedule = "hourly"; w.create(s) == nil {
 					made = append(made, s.Name)
-					_, _ = w.c.Prune(t.Context(), s.Schedule, keep, func(pack.Volume) bool { return true })
+					_, _ = w.c.Prune(t.Context(), s.Schedule, keep, local("abc"))
 				}
 				w.end.Fail(faulty.Faults{})
 				require.Subset(t, w.restorable(), made[max(0, len(made)-2):])
 			}
 			w.end.Settle()
-			_, err := w.c.Prune(t.Context(), "hourly", keep, func(pack.Volume) bool { return true })
+			_, err := w.c.Prune(t.Context(), "hourly", keep, local("abc"))
 			require.NoError(t, err)
 			require.Equal(t, made[max(0, len(made)-2):], w.restorable())
 			stored, failed = stored+len(made), failed+5-len(made)
@@ -315,12 +315,42 @@ func TestPruneKeepsLastGroupOfVolume(t *testing.T) {
 			s.Schedule = "hourly"
 			require.NoError(t, w.create(s))
 		}
-		for _, c := range [][2]string{{"abc", "[s1 s2 s4]"}, {"ac", "[s1 s4]"}, {"", "[s4]"}} {
-			exists := func(id pack.Volume) bool { return strings.Contains(c[0], string(id)) }
-			_, err := w.c.Prune(t.Context(), "hourly", keep, exists)
+		for _, c := range [][2]string{{"abc", "[s1 s2 s4]"}, {"ac", "[s1 s4]"}, {"a", "[s4]"}} {
+			_, err := w.c.Prune(t.Context(), "hourly", keep, local(c[0]))
 			require.NoError(t, err)
 			require.Equal(t, c[1], fmt.Sprint(w.restorable()))
 		}
+	})
+}
+
+// local returns the volumes whose IDs are the given letters.
+func local(ids string) inventory.Local {
+	all := inventory.Local{}
+	for _, id := range ids {
+		all[pack.Volume(id)] = inventory.LocalVolume{}
+	}
+	return all
+}
+
+// TestPruneSparesOtherClusters runs a schedule of the same name in two clusters. The first has the volumes
+// a and b. The second has c, and has promoted a standby of b.
+func TestPruneSparesOtherClusters(t *testing.T) {
+	keep, err := schedule.Parse("@hourly", time.UTC, schedule.Keep{Last: 2})
+	require.NoError(t, err)
+	bubble.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		for i, pods := range []string{"a", "ab", "ab", "b", "c", "bc", "bc"} {
+			s := w.snapshot(fmt.Sprint("s", i), pods)
+			s.Schedule = "hourly"
+			require.NoError(t, w.create(s))
+		}
+		deleted, err := w.c.Prune(t.Context(), "hourly", keep, inventory.Local{"b": {MultiSite: true}, "c": {}})
+		require.NoError(t, err)
+		require.Equal(t, []string{"s3", "s4"}, deleted)
+
+		deleted, err = w.c.Prune(t.Context(), "hourly", keep, inventory.Local{"a": {}, "b": {MultiSite: true}})
+		require.NoError(t, err)
+		require.Equal(t, []string{"s0"}, deleted)
 	})
 }
 

@@ -21,7 +21,7 @@ func TestPruneUnscheduled(t *testing.T) {
 			s.Schedule = g[2]
 			require.NoError(t, w.create(s))
 		}
-		deleted, err := w.c.PruneUnscheduled(t.Context(), 2)
+		deleted, err := w.c.PruneUnscheduled(t.Context(), 2, local("ab").Owns)
 		require.NoError(t, err)
 		require.Equal(t, []string{"1", "2"}, deleted)
 		require.Equal(t, []string{"nightly", "both", "3", "4"}, w.restorable())

@@ -257,9 +257,9 @@ func (c *Client) Discard(ctx context.Context, g Group, volumes []Volume) error {
 }
 
 // Prune deletes the groups of a schedule that its retention policy does not keep, and continues
-// after errors. It also keeps the last group that contains each existing volume, because a volume
-// without a pod is not included in newer groups.
-func (c *Client) Prune(ctx context.Context, name string, s *schedule.Schedule, exists func(pack.Volume) bool,
+// after errors. It neither counts nor deletes a group that local does not own. It also keeps the last
+// group that contains each local volume, because a volume without a pod is not included in newer groups.
+func (c *Client) Prune(ctx context.Context, name string, s *schedule.Schedule, local Local,
 ) (deleted []string, failed error) {
 	inv, err := c.Read(ctx)
 	if err != nil {
@@ -271,7 +271,7 @@ func (c *Client) Prune(ctx context.Context, name string, s *schedule.Schedule, e
 	for _, g := range inv.Groups {
 		if g.Deleting {
 			expired = append(expired, g.Name)
-		} else if g.Schedule == name {
+		} else if g.Schedule == name && local.Owns(g) {
 			for _, m := range g.Members {
 				if m.Number >= highest[m.ID] { // the times may come from the clocks of different nodes
 					lastWith[m.ID], highest[m.ID] = len(names), m.Number
@@ -282,7 +282,8 @@ func (c *Client) Prune(ctx context.Context, name string, s *schedule.Schedule, e
 	}
 	kept := s.Kept(times)
 	for id, i := range lastWith {
-		kept[i] = kept[i] || exists(id)
+		_, exists := local[id]
+		kept[i] = kept[i] || exists
 	}
 	for i, name := range names {
 		if !kept[i] {

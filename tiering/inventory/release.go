@@ -118,9 +118,9 @@ func (c *Client) deleteMatching(ctx context.Context, source *catalogue.Client, v
 	return sweep(ctx, source)
 }
 
-// PruneUnscheduled deletes each group without a schedule once every one of its volumes is in at
-// least keep newer groups of that kind. It continues after errors.
-func (c *Client) PruneUnscheduled(ctx context.Context, keep int) (deleted []string, _ error) {
+// PruneUnscheduled deletes each affected group without a schedule once every one of its volumes is in
+// at least keep newer groups of that kind. It continues after errors.
+func (c *Client) PruneUnscheduled(ctx context.Context, keep int, affected func(Group) bool) (deleted []string, _ error) {
 	inv, err := c.Read(ctx)
 	if err != nil {
 		return nil, err
@@ -135,7 +135,9 @@ func (c *Client) PruneUnscheduled(ctx context.Context, keep int) (deleted []stri
 		}
 	}
 	for _, g := range retention.Expired(counted, Group.retained, keep) {
-		expired = append(expired, g.Name)
+		if affected(g) {
+			expired = append(expired, g.Name)
+		}
 	}
 	return c.deleteAll(ctx, expired)
 }

@@ -2,7 +2,6 @@ package inventory
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/remora-storage/remora/internal/schedule"
@@ -19,8 +18,8 @@ type Series struct {
 
 // PruneByVolume applies the retention policy of a series to each volume separately, and deletes the
 // groups that none of their volumes keeps. Every volume thus keeps its last snapshot, even after the
-// volume was deleted. Only groups with an affected volume are deleted. It continues after errors.
-func (c *Client) PruneByVolume(ctx context.Context, s Series, affected func(pack.Volume) bool) (deleted []string, _ error) {
+// volume was deleted. Only affected groups are deleted. It continues after errors.
+func (c *Client) PruneByVolume(ctx context.Context, s Series, affected func(Group) bool) (deleted []string, _ error) {
 	inv, err := c.Read(ctx)
 	if err != nil {
 		return nil, err
@@ -28,8 +27,7 @@ func (c *Client) PruneByVolume(ctx context.Context, s Series, affected func(pack
 	var expired []string
 	kept := s.kept(inv.Groups)
 	for _, g := range inv.Groups {
-		if g.Schedule == s.Name && (g.Deleting ||
-			!kept[g.Name] && slices.ContainsFunc(g.Members, func(m Member) bool { return affected(m.ID) })) {
+		if g.Schedule == s.Name && (g.Deleting || !kept[g.Name] && affected(g)) {
 			expired = append(expired, g.Name)
 		}
 	}

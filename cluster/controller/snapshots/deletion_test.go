@@ -12,6 +12,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/internal/volumekey"
+	"github.com/remora-storage/remora/internal/schedule"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/inventory"
 	"github.com/remora-storage/remora/volume"
@@ -49,12 +50,36 @@ func TestRetentionSparesWhatIsNeeded(t *testing.T) {
 	}
 }
 
+func TestRetentionSparesTheSnapshotsOfAnotherCluster(t *testing.T) {
+	for _, series := range []string{"nightly", "", schedule.ClassSeries(shop.class)} {
+		w, ctx := newWorld(t), t.Context()
+		class := w.State().Classes[shop.class]
+		class.Snapshots.Schedule = "@daily"
+		w.State().Classes[shop.class] = class
+		require.NoError(t, w.inventory(shop).Register(ctx, inventory.Volume{Name: "data", ID: "foreign"}, ""))
+		for _, name := range []string{"foreign-1", "foreign-2"} {
+			w.storeGroup(&catalogue.Client{Bucket: w.catalog.Bucket, Volume: "foreign"}, name, series)
+		}
+		w.addSnapshot("own-1", series)
+		w.addSnapshot("own-2", series)
+		if series != "" {
+			waiting := w.snapshot("own-2")
+			waiting.Status.Phase = v1alpha1.SnapshotUploading // as while the bucket is full
+			require.NoError(t, w.prune(ctx, waiting))
+		}
+		inv, err := w.inventory(shop).Read(ctx)
+		require.NoError(t, err)
+		var left []string
+		for _, g := range inv.Groups {
+			left = append(left, g.Name)
+		}
+		require.Equal(t, []string{"foreign-1", "foreign-2", "own-2"}, left, "series %q", series)
+	}
+}
+
 func TestRetentionKeepsTheLatestStateWhateverTheClocks(t *testing.T) {
 	for _, schedule := range []string{"nightly", ""} {
 		w := newWorld(t)
-		source := pendingRestore("")
-		source.Status.ID = "id"
-		w.State().Volumes = append(w.State().Volumes, source)
 		w.addSnapshot("first", schedule)
 		w.now = w.now.Add(-5 * time.Minute)
 		w.addSnapshot("second", schedule)

@@ -14,6 +14,7 @@ import (
 	"github.com/remora-storage/remora/internal/schedule"
 	"github.com/remora-storage/remora/tiering/inventory"
 	"github.com/remora-storage/remora/tiering/pack"
+	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
@@ -50,7 +51,7 @@ func (r *runner) prune(ctx context.Context, s *v1alpha1.Snapshot) error {
 		if times == nil {
 			return nil
 		}
-		deleted, err := r.inventory(at).PruneByVolume(ctx, inventory.Series{Name: series, Schedule: times}, affectedBy(s))
+		deleted, err := r.inventory(at).PruneByVolume(ctx, inventory.Series{Name: series, Schedule: times}, r.affectedBy(s))
 		r.reportPruning(ctx, s, "snapshots.retention of class "+name, deleted, err)
 		return r.mirror(ctx, at)
 	}
@@ -64,13 +65,11 @@ func (r *runner) prune(ctx context.Context, s *v1alpha1.Snapshot) error {
 	}
 	var deleted []string
 	if series == o.Name {
-		deleted, err = r.inventory(at).Prune(ctx, o.Name, times, func(id pack.Volume) bool {
-			return slices.ContainsFunc(r.State().Volumes, func(v *v1alpha1.VolumeObject) bool { return v.ID() == string(id) })
-		})
+		deleted, err = r.inventory(at).Prune(ctx, o.Name, times, r.localVolumes(s.Namespace))
 	}
 	if wholeNamespace(o.Spec.SnapshotSpec) {
 		rest := inventory.Series{Name: schedule.RestSeries(o.Name), Beside: o.Name, Schedule: times}
-		more, errRest := r.inventory(at).PruneByVolume(ctx, rest, affectedBy(s))
+		more, errRest := r.inventory(at).PruneByVolume(ctx, rest, r.affectedBy(s))
 		deleted, err = append(deleted, more...), errors.Join(err, errRest)
 	}
 	r.reportPruning(ctx, o, "spec.keep", deleted, err)
@@ -89,11 +88,24 @@ func (r *runner) scheduleOf(ctx context.Context, s *v1alpha1.Snapshot) (*v1alpha
 	return nil, err
 }
 
-// affectedBy selects the volumes to prune: those of a stored Snapshot, so that the snapshots of one run do
-// not all delete the same groups, or all volumes while the bucket is full.
-func affectedBy(s *v1alpha1.Snapshot) func(pack.Volume) bool {
-	return func(id pack.Volume) bool {
-		return s.Status.Phase != v1alpha1.SnapshotStored || memberOf(s, string(id)) != nil
+func (r *runner) localVolumes(namespace string) inventory.Local {
+	local := inventory.Local{}
+	for _, o := range r.State().Volumes {
+		if o.Namespace == namespace {
+			local[pack.Volume(o.ID())] = inventory.LocalVolume{MultiSite: volume.ActivityOf(o).Fenced}
+		}
+	}
+	return local
+}
+
+// affectedBy selects the groups to prune among those of this cluster. After a Snapshot is stored, these are
+// the groups of its volumes, so that the snapshots of one run do not all delete the same groups, and a class
+// does not delete those of another class. While the bucket is full, it selects all of them.
+func (r *runner) affectedBy(s *v1alpha1.Snapshot) func(inventory.Group) bool {
+	local := r.localVolumes(s.Namespace)
+	return func(g inventory.Group) bool {
+		return local.Owns(g) && (s.Status.Phase != v1alpha1.SnapshotStored ||
+			slices.ContainsFunc(s.Status.Volumes, func(v v1alpha1.SnapshotVolume) bool { return g.Has(pack.Volume(v.ID)) }))
 	}
 }
 
@@ -113,7 +125,7 @@ func (r *runner) pruneByClass(ctx context.Context, stored *v1alpha1.Snapshot) er
 		return nil
 	}
 	at := location{stored.Namespace, stored.Status.Class}
-	deleted, err := r.inventory(at).PruneUnscheduled(ctx, *keep)
+	deleted, err := r.inventory(at).PruneUnscheduled(ctx, *keep, r.affectedBy(stored))
 	r.reportPruning(ctx, stored, "snapshots.keep of class "+at.class, deleted, err)
 	return r.mirror(ctx, at)
 }

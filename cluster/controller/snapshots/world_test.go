@@ -82,22 +82,32 @@ func (w *world) create(o client.Object) { require.NoError(w.t, w.Live.Create(w.t
 // addSnapshot stores an empty snapshot as a group, and applies retention as the controller then does.
 // schedule may be empty.
 func (w *world) addSnapshot(name, schedule string) {
+	w.storeGroup(w.catalog, name, schedule)
+	source := volume.NewObject("shop", "data", shop.class, 1<<30, 1)
+	source.Status.ID = "id"
+	before := w.State().Volumes
+	w.State().Volumes = append(before, source)
+	defer func() { w.State().Volumes = before }()
+	if schedule == "" {
+		require.NoError(w.t, w.pruneByClass(w.t.Context(), w.snapshot(name)))
+	} else {
+		require.NoError(w.t, w.prune(w.t.Context(), w.snapshot(name)))
+	}
+}
+
+// storeGroup stores an empty snapshot of a volume named "data" as a group, and creates its Snapshot.
+func (w *world) storeGroup(catalog *catalogue.Client, name, schedule string) {
 	t, ctx := w.t, w.t.Context()
 	w.now = w.now.Add(time.Minute)
-	begun, err := w.catalog.Begin(ctx, catalogue.Request{Names: 1, Admit: func(pack.Owner) error { return nil }})
+	begun, err := catalog.Begin(ctx, catalogue.Request{Names: 1, Admit: func(pack.Owner) error { return nil }})
 	require.NoError(t, err)
-	_, err = w.catalog.Bucket.PutNew(ctx, w.catalog.Volume.Manifest(begun.Number), bucket.Bytes([]byte("manifest")))
+	_, err = catalog.Bucket.PutNew(ctx, catalog.Volume.Manifest(begun.Number), bucket.Bytes([]byte("manifest")))
 	require.NoError(t, err)
-	_, err = w.catalog.Commit(ctx, &pack.Manifest{Number: begun.Number, Time: w.now}, 0)
+	_, err = catalog.Commit(ctx, &pack.Manifest{Number: begun.Number, Time: w.now}, 0)
 	require.NoError(t, err)
-	members := []inventory.Member{{Volume: "data", ID: "id", Number: begun.Number}}
+	members := []inventory.Member{{Volume: "data", ID: catalog.Volume, Number: begun.Number}}
 	require.NoError(t, w.inventory(shop).Add(ctx, inventory.Group{Name: name, Schedule: schedule, Time: w.now, Members: members}))
 	require.NoError(t, w.mirror(ctx, shop))
-	if schedule == "" {
-		require.NoError(t, w.pruneByClass(ctx, w.snapshot(name)))
-	} else {
-		require.NoError(t, w.prune(ctx, w.snapshot(name)))
-	}
 }
 
 // snapshot returns a Snapshot object, which is empty if it does not exist.

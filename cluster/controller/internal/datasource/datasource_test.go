@@ -89,7 +89,7 @@ func TestAnUnfitVolumeGetsNoSource(t *testing.T) {
 func TestOnlyPolicyDeleteDeletesData(t *testing.T) {
 	w := newWorld(t)
 	require.ErrorIs(t, protection.NewGuard(w.Live, "prod").CheckName(t.Context(), content), inventory.ErrInUse)
-	deleted, err := w.Inventory("prod", "").PruneUnscheduled(t.Context(), 0)
+	deleted, err := w.Inventory("prod", "").PruneUnscheduled(t.Context(), 0, everyGroup)
 	require.NoError(t, err)
 	require.Empty(t, deleted)
 	require.NoError(t, w.Live.Delete(t.Context(), w.reconcileContent(content)))

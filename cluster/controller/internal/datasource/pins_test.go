@@ -99,11 +99,13 @@ func (w *world) addOrdinaryContent() {
 	require.NoError(w.t, in.Retire(ctx, content))
 }
 
+func everyGroup(inventory.Group) bool { return true }
+
 func TestAContentHoldsOffTheRetentionOfOtherClusters(t *testing.T) {
 	w := newWorld(t)
 	w.addOrdinaryContent()
 	requireKept := func() {
-		_, err := w.outsider().PruneUnscheduled(t.Context(), 0)
+		_, err := w.outsider().PruneUnscheduled(t.Context(), 0, everyGroup)
 		require.NoError(t, err)
 		_, _, err = w.outsider().FindGroup(t.Context(), "source", "monday")
 		require.NoError(t, err)
@@ -114,7 +116,7 @@ func TestAContentHoldsOffTheRetentionOfOtherClusters(t *testing.T) {
 	requireKept()
 
 	w.deleteNamedContent("monday", snapv1.VolumeSnapshotContentRetain)
-	_, err := w.outsider().PruneUnscheduled(t.Context(), 0)
+	_, err := w.outsider().PruneUnscheduled(t.Context(), 0, everyGroup)
 	require.NoError(t, err)
 	require.Zero(t, w.packs("prod"))
 }
