@@ -15,6 +15,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/internal/membudget"
 	"github.com/remora-storage/remora/telemetry"
 )
 
@@ -100,6 +101,7 @@ type Config struct {
 	// RetryAfter is the delay before work that failed with ENOSPC is retried. 0 means 1 s.
 	RetryAfter time.Duration
 	Logger     *slog.Logger
+	Memory     *membudget.Budget // limits the cache of metadata; may be nil
 }
 
 // Unknown is the UID and GID of a caller that the kernel does not identify. On mounts that allow ID
@@ -259,6 +261,7 @@ func Open(ctx context.Context, cfg Config, format bool) (*FS, error) {
 			return nil, err
 		}
 	}
+	context.AfterFunc(fs.fetches, fs.view.cache.join(cfg.Memory))
 	fs.reaper.start()
 	fs.reaper.workers.Go(fs.finishXattrCount)
 	return fs, nil

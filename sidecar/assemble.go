@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"os"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -13,6 +14,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/cachefs/seal"
+	"github.com/remora-storage/remora/internal/membudget"
 	"github.com/remora-storage/remora/sidecar/authority"
 	"github.com/remora-storage/remora/sidecar/internal/backup"
 	"github.com/remora-storage/remora/sidecar/internal/binding"
@@ -48,6 +50,7 @@ type sidecar struct {
 	shared   *sharedVolumes
 	lacks    atomic.Pointer[[]string] // features that the node lacks, as reported by the node plugin
 
+	memory        memory
 	background    *pace.Background
 	damper        *sysmon.Damper
 	blocks        *blockMetrics
@@ -60,7 +63,7 @@ type sidecar struct {
 // caller must call closeTrace.
 func newSidecar(cfg Config) (_ *sidecar, err error) {
 	s := &sidecar{cfg: cfg, auth: authority.Files{Dir: strings.TrimPrefix(cfg.Authority, "file:")},
-		background: pace.NewBackground(), damper: sysmon.NewDamper()}
+		background: pace.NewBackground(), damper: sysmon.NewDamper(), memory: newMemory(&cfg, membudget.ReadCgroup(os.DirFS("/")))}
 	if cfg.inCluster() {
 		s.cluster = clusterview.New(s.cfg.plugin())
 		s.auth = s.cluster
@@ -71,7 +74,8 @@ func newSidecar(cfg Config) (_ *sidecar, err error) {
 	}
 	registry, syncs := s.trace.Registry(), disks.NewSyncHistogram()
 	s.disks = disks.New(disks.Config{Root: cfg.Disks, Tenant: cfg.Namespace, SegmentBytes: cfg.SegmentBytes,
-		Owns: s.cfg.owns, Syncs: syncs, OnSync: s.damper.Busy, FS: cfg.fs, Rand: cfg.rand, Logger: cfg.Logger})
+		Owns: s.cfg.owns, Syncs: syncs, OnSync: s.damper.Busy, FS: cfg.fs, Rand: cfg.rand, Logger: cfg.Logger,
+		Memory: s.memory.SharedMemory})
 	if cfg.Mode == ModeDev {
 		s.disks.SetFormat(cfg.DiskFormat)
 	}
@@ -97,7 +101,7 @@ func newSidecar(cfg Config) (_ *sidecar, err error) {
 		return nil, errors.Join(err, s.closeTrace())
 	}
 	registry.MustRegister(syncs, spaceMetrics{s}, ship.Collector(s.backup.Shippers), s.blocks, usageMetrics{s}, limitMetrics{s},
-		blockedMetrics{s}, s.sharedMetrics)
+		blockedMetrics{s}, s.sharedMetrics, s.memory.Budget())
 	return s, nil
 }
 
@@ -114,6 +118,7 @@ func (s *sidecar) hostConfig() host.Config {
 		Objects: s.auth, Cluster: s.cluster, Disks: s.disks, KeyDir: cfg.keyDir(),
 		Networked: cfg.Identity != "" || cfg.Mode == ModeNode, Identity: cfg.Identity, Listener: cfg.Peers,
 		RebuildRate: cfg.RebuildRate, WitnessBytes: cfg.WitnessBytes, Background: s.background,
+		QueueBytes: s.memory.queueBytes(len(cfg.Volumes)),
 		Attach: func(g *replication.Group, o *v1alpha1.Volume, r *diskdir.Replica, keys *seal.Keys) {
 			s.backup.Attach(g, o, r, keys) // s.backup is created after the host
 		},

@@ -47,6 +47,7 @@ func (s *sidecar) serve(ctx context.Context) error {
 	if s.cfg.SpareProcessors {
 		t.Go(func() { s.damper.Run(ctx) })
 	}
+	t.Go(func() { s.memory.rebalance(ctx) })
 	s.host.Start(ctx)
 	t.Go(func() { s.traceBlocked(ctx) })
 	s.startRemotes(ctx, t)

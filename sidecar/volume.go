@@ -207,7 +207,7 @@ func (v *volume) beginEpoch(ctx context.Context) (cfg cachefs.Config, recovered 
 	return cachefs.Config{
 		Log: v.group, State: v.group.Store(), Source: v.group, Keys: v.keys, Epoch: owner.Name.Epoch, Incarnation: owner.Name.Incarnation,
 		Session: cachefs.SharedSession, SoleClient: v.binding.Object().Remote, Size: uint64(v.binding.Object().Size), Free: v.group.Free,
-		Now: v.s.cfg.now, Logger: v.s.cfg.Logger.With("volume", v.binding.Name()),
+		Memory: v.s.memory.Budget(), Now: v.s.cfg.now, Logger: v.s.cfg.Logger.With("volume", v.binding.Name()),
 	}, recovered, nil
 }
 

@@ -26,12 +26,14 @@ type blobCache struct {
 	// residencies holds the residencies of blobs that have left entries. No blob is in both. In a
 	// large volume, it saves one of the two lookups of a random request.
 	residencies map[record.BlobID]residency
+	capacity    int    // of entries: Config.BlobCache, or less if memory is short
 	saves       uint64 // number of times that changed blobs were committed to Pebble
 }
 
 func newBlobCache(db *metaDB) blobCache {
 	return blobCache{
 		db:       db,
+		capacity: db.cfg.BlobCache,
 		entries:  map[record.BlobID]*blob{},
 		reserved: map[record.BlobID]uint32{},
 		filled:   map[record.BlobID]*blob{},
@@ -60,13 +62,22 @@ func (c *blockCounts) count(b *blob, sign int) {
 // nearly all cached blobs are pinned, and a full search for each new blob would be quadratic.
 const evictionProbes = 8
 
+// The memory of a cached blob with all its seals, and of a cached residency.
+const (
+	blobBytes      = 14 << 10
+	residencyBytes = 160
+)
+
 // add inserts b into the cache. If the cache is full, it samples a few entries and evicts those
 // that are not pinned. Pinned blobs have changes that are not in Pebble yet, so the cache may
 // exceed its limit until the next checkpoint.
 func (c *blobCache) add(id record.BlobID, b *blob) {
+	const perEntry = blobBytes + residenciesPerBlob*residencyBytes
+	used := int64(len(c.entries)*blobBytes + len(c.residencies)*residencyBytes)
+	c.capacity = max(int(c.db.memory.blobs.Limit(used, int64(c.db.cfg.BlobCache)*perEntry)/perEntry), 1)
 	probes := int64(0)
 	for other, o := range c.entries {
-		if len(c.entries) < c.db.cfg.BlobCache || probes == evictionProbes {
+		if len(c.entries) < c.capacity || probes == evictionProbes {
 			break
 		}
 		if probes++; !o.pinned {
@@ -88,7 +99,10 @@ func (c *blobCache) keepResidency(id record.BlobID, r residency) {
 	if r.present.Count() <= sealGroup { // small files are rarely read at random, and there may be millions
 		return
 	}
-	if len(c.residencies) >= residenciesPerBlob*c.db.cfg.BlobCache {
+	for range 2 { // one more than is added, so that the cache can shrink
+		if len(c.residencies) < residenciesPerBlob*c.capacity {
+			break
+		}
 		for other := range c.residencies {
 			delete(c.residencies, other)
 			break

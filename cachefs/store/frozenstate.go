@@ -41,7 +41,7 @@ func (f *Frozen) open() (*FrozenState, error) {
 	// Corruption here is not corruption of the replica. It is returned to the reader instead of
 	// being logged.
 	cfg.Logger = slog.New(slog.DiscardHandler)
-	then := newStore(newMetaDB(cfg, &retryFS{FS: cfg.FS}, f.s.db.cache))
+	then := newStore(newMetaDB(cfg, &retryFS{FS: cfg.FS}, &storeMemory{cache: f.s.db.memory.cache}))
 	then.db.seals = f.s.db.seals
 	dir, options := filepath.Join(f.dir, "meta"), then.db.pebbleOptions()
 	options.ReadOnly, options.ErrorIfNotExists, options.DisableTableStats = true, true, true

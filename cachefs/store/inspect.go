@@ -138,7 +138,7 @@ func (db *metaDB) verifyTable(ctx context.Context, name string) error {
 // VerifyTable verifies the checksums of one Pebble table. It works even if the store is too corrupt
 // to open.
 func VerifyTable(ctx context.Context, cfg Config, name string) error {
-	return newMetaDB(cfg, &retryFS{FS: cfg.FS, logger: cfg.Logger}, nil).verifyTable(ctx, name)
+	return newMetaDB(cfg, &retryFS{FS: cfg.FS, logger: cfg.Logger}, &storeMemory{}).verifyTable(ctx, name)
 }
 
 func verifyTable(ctx context.Context, path string, o *pebble.Options) error {

@@ -28,7 +28,7 @@ type metaDB struct {
 	cfg    Config
 	disk   *retryFS          // holds the metadata and the arena
 	last   *manifestFailStop // the file system directly below Pebble
-	cache  *pebble.Cache
+	memory *storeMemory
 	pebble *pebble.DB
 	seals  *filing // shared with the frozen states
 	// cursors serves point lookups in a frozen state and during Store.ReadInOrder. Otherwise it is
@@ -47,9 +47,9 @@ type metaDB struct {
 }
 
 // newMetaDB returns a metaDB whose Pebble database is not open yet.
-func newMetaDB(cfg Config, on *retryFS, cache *pebble.Cache) *metaDB {
+func newMetaDB(cfg Config, on *retryFS, memory *storeMemory) *metaDB {
 	stop := &stopState{logger: cfg.Logger, stopped: make(chan struct{})}
-	return &metaDB{stopState: stop, cfg: cfg, disk: on, cache: cache, compactions: newCompactionScheduler()}
+	return &metaDB{stopState: stop, cfg: cfg, disk: on, memory: memory, compactions: newCompactionScheduler()}
 }
 
 // get implements Store.Get.
@@ -103,27 +103,23 @@ func (db *metaDB) scanFew(lower, upper []byte, visit func(key, value []byte) err
 
 // openMeta opens only the metadata database, without the arena.
 func openMeta(cfg Config) (*metaDB, error) {
-	if cfg.CacheBytes == 0 {
-		cfg.CacheBytes = 20 << 20
-	}
-	if cfg.MemTableBytes == 0 {
-		cfg.MemTableBytes = 4 << 20
-	}
+	memory := openMemory(cfg)
+	cfg.MemTableBytes = memory.memTableBytes
 	if cfg.BlobCache == 0 {
 		cfg.BlobCache = 1024
 	}
 	cfg.MinFiledBlocks = cmp.Or(cfg.MinFiledBlocks, minFiledBlocks)
 	on := &retryFS{FS: cfg.FS, logger: cfg.Logger, onFull: cfg.OnFull}
-	db := newMetaDB(cfg, on, pebble.NewCache(cfg.CacheBytes))
+	db := newMetaDB(cfg, on, memory)
 	db.replaceable.Store(cfg.Replaceable)
 	dir, options := filepath.Join(cfg.Dir, "meta"), db.pebbleOptions()
 	var err error
 	if db.pebble, err = pebble.Open(dir, options); err != nil {
-		db.cache.Unref()
+		memory.close()
 		return nil, fmt.Errorf("open metadata of %s: %w", cfg.Dir, openError(options, dir, db.markBadSector(err)))
 	}
 	if db.seals, err = openFiling(db); err != nil {
-		defer db.cache.Unref()
+		defer memory.close()
 		return nil, errors.Join(err, db.pebble.Close())
 	}
 	db.last.open()
@@ -167,7 +163,7 @@ func (db *metaDB) pebbleOptions() *pebble.Options {
 	}
 	o := &pebble.Options{
 		FS:                          fs,
-		Cache:                       db.cache,
+		Cache:                       db.memory.cache,
 		DisableWAL:                  true,
 		FormatMajorVersion:          FormatVersion,
 		MemTableSize:                db.cfg.MemTableBytes,
@@ -335,6 +331,6 @@ func (db *metaDB) beginClose() {
 
 // close closes Pebble and the seal file, and releases Pebble's block cache.
 func (db *metaDB) close() error {
-	defer db.cache.Unref()
+	defer db.memory.close()
 	return errors.Join(db.pebble.Close(), db.seals.Close())
 }

@@ -75,6 +75,8 @@ type Config struct {
 	MinFiledBlocks int
 	// MemTableBytes is how much metadata Pebble buffers in memory before it flushes; 0 means 4 MiB.
 	MemTableBytes uint64
+	// Memory, if set, lowers CacheBytes, BlobCache and MemTableBytes to the store's share of it.
+	Memory *SharedMemory
 	// Bulk tunes Pebble for a store that is loaded in key order, as by a restore. It makes each
 	// checkpoint write more files, so it does not suit a store that serves a volume.
 	Bulk bool

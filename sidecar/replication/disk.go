@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/cachefs/diskdir"
+	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/disk"
 	"github.com/remora-storage/remora/disk/failstop"
 	"github.com/remora-storage/remora/internal/diskload"
@@ -24,6 +25,8 @@ type Config struct {
 	FS     disk.FS
 	Rand   io.Reader
 	Logger *slog.Logger
+	// Memory lowers the limits of a group when the other groups of the process need memory. It may be nil.
+	Memory *store.SharedMemory
 
 	MaxDelay   time.Duration // until a record without a waiter is committed; 0 means 10 ms
 	ApplyDelay time.Duration // batching delay before accepted records are applied; 0 means 20 ms
@@ -193,6 +196,7 @@ func (d *Disk) attach(g *Group) *recovery.History {
 // detach removes a group from the disk's commits. The journal is still retained from the position
 // in the replica's superblock.
 func (d *Disk) detach(g *Group) {
+	g.memory.Close()
 	d.overlap.groups.Lock()
 	defer d.overlap.groups.Unlock()
 	d.overlap.last.due = nil

@@ -12,6 +12,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/internal/membudget"
 	"github.com/remora-storage/remora/internal/sharedbuf"
 	"github.com/remora-storage/remora/sidecar/replication/apply"
 	"github.com/remora-storage/remora/sidecar/replication/catchup"
@@ -24,8 +25,9 @@ import (
 
 // Group is this node's replica of a volume, together with its view of the volume's replicated log.
 type Group struct {
-	key  recovery.Key
-	disk *Disk
+	key    recovery.Key
+	disk   *Disk
+	memory *membudget.Account // of the log
 
 	replica   *local.Replica
 	log       *recordlog.Log

@@ -10,6 +10,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/internal/membudget"
 	"github.com/remora-storage/remora/sidecar/replication/apply"
 	"github.com/remora-storage/remora/sidecar/replication/catchup"
 	"github.com/remora-storage/remora/sidecar/replication/local"
@@ -61,6 +62,7 @@ func (d *Disk) OpenGroup(cfg GroupConfig) (*Group, error) {
 	}
 	g := d.newGroup(cfg)
 	if err := g.replica.OpenStore(); err != nil {
+		g.memory.Close()
 		return nil, err
 	}
 	if err := g.replay(); err != nil {
@@ -86,16 +88,18 @@ func (d *Disk) OpenGroup(cfg GroupConfig) (*Group, error) {
 
 // newGroup creates and connects the components of a replica.
 func (d *Disk) newGroup(cfg GroupConfig) *Group {
-	g := &Group{key: keyOf(cfg.Replica.Info()), disk: d, convert: make(chan struct{}, 1)}
+	g := &Group{key: keyOf(cfg.Replica.Info()), disk: d, convert: make(chan struct{}, 1),
+		memory: d.cfg.Memory.Budget().Open(membudget.Records)}
 	g.replica = local.New(local.Config{
 		Dir: cfg.Replica, FS: d.fs, Keys: cfg.Keys, Peers: *cfg.Peers, Logger: cfg.Logger,
 		StoreOptions: store.Config{
 			Rand: d.cfg.Rand, MemTableBytes: d.cfg.MemTableBytes, Offline: d.cfg.Manual, OnFull: g.stalled,
-			Smooth: cfg.Peers.Smooth, Load: d.load, MinFiledBlocks: d.cfg.MinFiledBlocks},
+			Smooth: cfg.Peers.Smooth, Load: d.load, MinFiledBlocks: d.cfg.MinFiledBlocks, Memory: d.cfg.Memory},
 	})
 	g.log = recordlog.New(recordlog.Config{
 		Replica: g.replica, Journal: d.journal, Disk: d, Load: d.load, Trace: cfg.Trace, OnCommit: cfg.Committed,
 		MaxUnaccepted: d.cfg.MaxUnaccepted, MaxUnapplied: d.cfg.MaxUnapplied, PlaceBytes: d.cfg.PlaceBytes,
+		Memory: g.memory,
 	})
 	g.apply = apply.New(apply.Config{
 		Replica: g.replica, Log: g.log, JournalEnd: d.journal.End, DiskRoom: d.spare,

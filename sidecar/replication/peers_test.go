@@ -24,6 +24,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/seal"
+	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/disk"
 	"github.com/remora-storage/remora/disk/faultfs"
 	"github.com/remora-storage/remora/sidecar/replication"
@@ -87,7 +88,8 @@ type node struct {
 	dead  bool // the node has lost power and sends nothing
 	ended sync.WaitGroup
 
-	linkRate atomic.Int64 // bytes per second at which frames arrive; 0 means unlimited
+	memory   *store.SharedMemory // may be nil
+	linkRate atomic.Int64        // bytes per second at which frames arrive; 0 means unlimited
 }
 
 func newTrio(t *testing.T, founders ...uint64) *trio { return newSlowTrio(t, 0, founders...) }
@@ -150,7 +152,8 @@ func (n *node) tryStart(founders []uint64) error {
 	dir, err := diskdir.Open(n.fs, "disk-0", "tenant", 4<<20, rand.Reader)
 	require.NoError(t, err)
 	n.dir = dir
-	n.disk, err = replication.OpenDisk(replication.Config{FS: n.fs, Rand: rand.Reader, Logger: log, CheckpointBytes: 1 << 20, MemTableBytes: 256 << 10}, dir)
+	n.disk, err = replication.OpenDisk(replication.Config{FS: n.fs, Rand: rand.Reader, Logger: log, CheckpointBytes: 1 << 20, MemTableBytes: 256 << 10,
+		Memory: n.memory}, dir)
 	require.NoError(t, err)
 	n.keys, err = seal.New(n.trio.key, "tenant")
 	require.NoError(t, err)

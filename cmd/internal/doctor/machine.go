@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/remora-storage/remora/cluster/node/host"
+	"github.com/remora-storage/remora/internal/membudget"
 )
 
 // These are the minimum resources for `remora dev`. The journal of a disk directory uses up to 1
@@ -144,28 +145,7 @@ func (m machine) space() Finding {
 
 // memory checks the memory limit of the process's cgroup and its ancestors, for cgroup v1 and v2.
 func (m machine) memory() Finding {
-	least := uint64(1<<64 - 1)
-	for line := range strings.Lines(m.read("proc/self/cgroup")) {
-		part := strings.SplitN(strings.TrimSpace(line), ":", 3)
-		if len(part) != 3 {
-			continue
-		}
-		mount, file := "sys/fs/cgroup", "memory.max"
-		if part[1] == "memory" {
-			mount, file = "sys/fs/cgroup/memory", "memory.limit_in_bytes"
-		} else if part[1] != "" {
-			continue
-		}
-		for group := part[2]; ; group = filepath.Dir(group) {
-			// Parsing fails if the limit is "max" or the file is missing.
-			if n, err := strconv.ParseUint(strings.TrimSpace(m.read(filepath.Join(mount, group, file))), 10, 64); err == nil {
-				least = min(least, n)
-			}
-			if group == "/" || group == "." {
-				break
-			}
-		}
-	}
+	least := membudget.ReadCgroup(os.DirFS(m.root)).Limit
 	if least < minMemory {
 		return Finding{Level: Warns, About: "memory", Text: fmt.Sprintf("this cgroup is limited to %d MiB; a busy volume needs a few "+
 			"hundred MiB per replica", least>>20),

@@ -18,6 +18,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/remora-storage/remora/cachefs/diskdir"
+	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/disk"
 	"github.com/remora-storage/remora/sidecar/internal/failure"
 	"github.com/remora-storage/remora/sidecar/replication"
@@ -35,6 +36,8 @@ type Config struct {
 	Syncs *prometheus.HistogramVec
 	// OnSync is called after each journal sync. It may be nil, and must not block.
 	OnSync func()
+	// Memory is shared by all replicas. It may be nil.
+	Memory *store.SharedMemory
 
 	FS     disk.FS
 	Rand   io.Reader
@@ -251,7 +254,8 @@ func (d *Set) start(o *Directory) (*Directory, error) {
 	if err != nil {
 		return nil, errors.Join(err, o.Dir.Close())
 	}
-	cfg := replication.Config{FS: d.cfg.FS, Rand: d.cfg.Rand, Logger: d.cfg.Logger, OnSync: d.syncObserver(o.Name)}
+	cfg := replication.Config{FS: d.cfg.FS, Rand: d.cfg.Rand, Logger: d.cfg.Logger, OnSync: d.syncObserver(o.Name),
+		Memory: d.cfg.Memory}
 	o.Disk, err = replication.OpenDisk(cfg, o.Dir)
 	if err != nil {
 		return nil, errors.Join(err, o.Dir.Close())

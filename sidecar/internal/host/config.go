@@ -46,6 +46,7 @@ type Config struct {
 
 	RebuildRate  v1alpha1.Rate // for volumes that set no rate; empty means the default
 	WitnessBytes int64         // records that a witness retains for an unavailable replica; 0 means the default
+	QueueBytes   int           // see transport.Config
 
 	// Background paces rebuilds and scrubs. The Host sets its rate. It may be nil.
 	Background *pace.Background

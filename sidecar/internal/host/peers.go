@@ -79,7 +79,7 @@ func (p *peers) newTransport(ctx context.Context) (*transport.Transport, error) 
 	if p.cfg.Cluster != nil {
 		return transport.Open(ctx, transport.Config{Listener: p.cfg.Listener, TLS: p.cfg.Cluster.Credentials.TLS,
 			Self: identity.Identity{Tenant: p.cfg.Tenant, Pod: p.cfg.Pod}, Handler: p, Lost: p.lost, ServeStream: p.cfg.ServeRemote,
-			Logger: p.cfg.Logger})
+			QueueBytes: p.cfg.QueueBytes, Logger: p.cfg.Logger})
 	}
 	files, err := identity.Open(identity.FilesConfig{Dir: strings.TrimPrefix(p.cfg.Identity, "file:"), Logger: p.cfg.Logger})
 	if err != nil {
@@ -90,7 +90,7 @@ func (p *peers) newTransport(ctx context.Context) (*transport.Transport, error) 
 		return nil, fmt.Errorf("--identity %s is the certificate of %s, but this pod is %s/%s", p.cfg.Identity, self, p.cfg.Tenant, p.cfg.Pod)
 	}
 	return transport.Open(ctx, transport.Config{Listen: "127.0.0.1:0", TLS: files.TLS, Self: self,
-		Handler: p, Lost: p.lost, ServeStream: p.cfg.ServeRemote, Logger: p.cfg.Logger})
+		Handler: p, Lost: p.lost, ServeStream: p.cfg.ServeRemote, QueueBytes: p.cfg.QueueBytes, Logger: p.cfg.Logger})
 }
 
 // transport returns the transport, or nil if it has not been opened.

@@ -57,7 +57,7 @@ func (l *Log) Applied(index record.Index, items []Item) {
 	}
 	l.changed.Broadcast()
 
-	keep := l.replica.Peers.LogBytes
+	keep := l.keptBytes()
 	if l.table.bytes > laggingFactor*keep {
 		l.forget(min(index, l.indexToFree(l.table.bytes-laggingFactor*keep*7/8)))
 	}
@@ -66,6 +66,7 @@ func (l *Log) Applied(index record.Index, items []Item) {
 		most /= 2
 	}
 	l.compact(func() { l.core.Compact(uint64(index), most) })
+	l.memoryLimit() // returns the freed memory to the other logs
 }
 
 // indexToFree returns the index up to which the in-memory log must be compacted to free the given

@@ -100,7 +100,7 @@ func (o *Owner) BeginWrite(bytes int) (waited bool) {
 	return o.log.IsLarge(bytes) && o.enterWindow(bytes) || waited
 }
 
-// reserveBacklog waits until a write fits into half of Config.MaxUnapplied. That bounds the memory of many
+// reserveBacklog waits until a write fits into half of maxUnapplied. That bounds the memory of many
 // concurrent writers, which have all passed Admit, and leaves the other half to commits during a checkpoint.
 // A longer stall than backlogTimeout is left to Admit, where waiting writes do not delay reads.
 func (o *Owner) reserveBacklog(bytes int64) (waited bool) {
@@ -110,7 +110,7 @@ func (o *Owner) reserveBacklog(bytes int64) (waited bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	full := func() bool {
-		return l.unapplied+o.reserved > l.cfg.MaxUnapplied/2 && time.Now().Before(end) &&
+		return l.unapplied+o.reserved > l.maxUnapplied()/2 && time.Now().Before(end) &&
 			o.err() == nil && !l.replica.Closing() && !l.replica.Stalled()
 	}
 	if waited = full(); waited {

@@ -45,7 +45,7 @@ func (l *Log) Receive(kind uint8, from uint64, body []byte, buffer *sharedbuf.Bu
 	if len(items) > 0 && m.Raft != nil && l.Room.refuses(m.Raft) {
 		return false, nil
 	}
-	if len(items) > 0 && !l.shrinkTable(l.table.limit) {
+	if len(items) > 0 && l.overloaded() {
 		return false, nil // this replica is overloaded; the sender retransmits the records
 	}
 	l.table.putAll(items)

@@ -87,7 +87,7 @@ func (v *liveness) tick() {
 	if v.admitting > 0 {
 		v.admitTicks++
 	}
-	if v.admitting > 0 || l.unapplied > l.cfg.MaxUnapplied/4 {
+	if v.admitting > 0 || l.unapplied > l.maxUnapplied()/4 {
 		v.disks.Backlogged(self)
 	}
 	// Writers that wait for the local disk give the others nothing to sync, so the last result stands.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/internal/diskload"
+	"github.com/remora-storage/remora/internal/membudget"
 	"github.com/remora-storage/remora/sidecar/replication/consensus"
 	"github.com/remora-storage/remora/sidecar/replication/internal/spool"
 	"github.com/remora-storage/remora/sidecar/replication/journal"
@@ -58,6 +59,7 @@ type Config struct {
 	Disk    Disk
 	Load    *diskload.Disk // may be nil
 	Trace   *telemetry.VolumeRecorder
+	Memory  *membudget.Account // may be nil; see memoryLimit
 	// OnCommit, if set, is called for every committed entry, with the log's lock held.
 	OnCommit func(index record.Index, term uint64, r *record.Record)
 

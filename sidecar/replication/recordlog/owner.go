@@ -68,7 +68,7 @@ func (o *Owner) Admit() error {
 // congested reports whether too much data is in flight or the group is making no progress.
 func (o *Owner) congested() bool {
 	l := o.log
-	return o.unaccepted > l.cfg.MaxUnaccepted || l.unapplied > l.cfg.MaxUnapplied || l.core.Undecided() >= stallTicks ||
+	return o.unaccepted > l.cfg.MaxUnaccepted || l.unapplied > l.maxUnapplied() || l.core.Undecided() >= stallTicks ||
 		l.applier.Backlogged()
 }
 

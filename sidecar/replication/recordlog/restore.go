@@ -299,7 +299,7 @@ func (r *Restore) appendCommitted(ctx context.Context, decoder wire.Decoder, fro
 	}
 	l.mu.Lock()
 	defer l.unlock()
-	for !l.replica.Stopped() && ctx.Err() == nil && !l.shrinkTable(l.table.limit/2) {
+	for !l.replica.Stopped() && ctx.Err() == nil && (!l.shrinkTable(l.table.limit/2) || l.overloaded()) {
 		l.mu.Unlock()
 		time.Sleep(tablePause)
 		l.mu.Lock()

@@ -10,6 +10,7 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/internal/sharedbuf"
 	"github.com/remora-storage/remora/sidecar/replication/consensus"
 	"github.com/remora-storage/remora/sidecar/replication/internal/spool"
 	"github.com/remora-storage/remora/sidecar/replication/local"
@@ -47,7 +48,6 @@ type Retained struct {
 	mu      sync.Mutex // acquired before Log.mu
 	spool   *spool.Spool
 	encoder wire.Encoder
-	buf     []byte
 }
 
 // evicted is a run of entries that is waiting to be written to the spool.
@@ -79,6 +79,8 @@ const (
 	reelectionTicks = 200
 	// spoolSegmentFactor times PeersConfig.LogBytes is the size of a segment of the spool.
 	spoolSegmentFactor = 2
+	// spoolBufferBytes fits most messages of the spool.
+	spoolBufferBytes = 1<<20 + 64<<10
 )
 
 // SetBudget sets the disk space that the retained log may use. Flush enforces it.
@@ -222,14 +224,18 @@ func (r *Retained) publish() {
 }
 
 func (r *Retained) write(queue []evicted) error {
+	if len(queue) == 0 {
+		return nil
+	}
+	buf, memory := sharedbuf.Get(spoolBufferBytes)
+	defer memory.Release()
 	for _, e := range queue {
 		for m := e.message; len(m.Entries) > 0; {
-			body, n, err := r.encoder.AppendLogMessage(r.buf[:0], m, e.payloads)
+			body, n, err := r.encoder.AppendLogMessage(buf[:0], m, e.payloads)
 			if err != nil {
 				r.spool.Clear()
 				return err
 			}
-			r.buf = body
 			last := m.Entries[n-1]
 			if err := r.spool.Append(spool.Range{After: m.Index, Last: last.Index}, body); err != nil {
 				return err

@@ -30,7 +30,9 @@ type sentFrame struct {
 const windowEntries = 512
 
 // windowBytes returns the size of a window, which is smaller than the transport's queue, and never empty.
-func (s *sender) windowBytes() int64 { return max(s.log.replica.Peers.LogBytes*3/4, 1<<10) }
+func (s *sender) windowBytes() int64 {
+	return max(min(s.log.replica.Peers.LogBytes*3/4, s.log.memoryLimit()/2), 1<<10)
+}
 
 // hasCapacity reports whether more entries may be sent to a follower. Besides the window, it
 // considers the records that the follower has acknowledged but not applied. A follower drops what
