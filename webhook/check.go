@@ -20,6 +20,7 @@ func Check(t corev1.PodTemplateSpec, claims []string, s spec.Spec, m Mode) []spe
 	c := checker{pod: &t.Spec, spec: s, mode: m}
 	c.status(t.Annotations)
 	c.reserved()
+	c.memory()
 	if len(s.Volumes) > 0 {
 		c.volumes(claims)
 		c.engines()

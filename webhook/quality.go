@@ -40,12 +40,7 @@ func resources(s spec.Spec, p *corev1.PodSpec) corev1.ResourceRequirements {
 // busySidecar returns the resources that a sidecar needs under load, including memory for log data
 // that waits to be shipped to the bucket.
 func busySidecar(s spec.Spec, p *corev1.PodSpec) corev1.ResourceList {
-	memory := resource.MustParse("256Mi")
-	for _, v := range s.Served() {
-		if v.Ship > 0 {
-			memory.Add(resource.MustParse("128Mi"))
-		}
-	}
+	memory := *resource.NewQuantity(s.Memory().Default(), resource.BinarySI)
 	return corev1.ResourceList{corev1.ResourceCPU: sidecarCPU(p), corev1.ResourceMemory: memory}
 }
 

@@ -85,6 +85,7 @@ func (v *verifier) sidecar(want corev1.Container, cfg Config) {
 			v.changed(key+".volumeMounts", w.Name, "was changed", w.MountPath)
 		}
 	}
+	v.memory(key, have, want)
 	v.securityContext(key, have.SecurityContext, want.SecurityContext)
 }
 

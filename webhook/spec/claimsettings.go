@@ -192,6 +192,7 @@ func (s Spec) WithProvisioned(claims []Provisioned, classes Classes) Spec {
 	for _, c := range claims {
 		if class, known := classes[c.Class]; known {
 			s.classResources = append(slices.Clip(s.classResources), class.Resources)
+			s.claims.Add(class.Ship > 0)
 		}
 	}
 	return s

@@ -20,6 +20,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/internal/membudget"
 )
 
 // Domain is the prefix of all Remora annotations: "remora.dev/KEY" for a pod and
@@ -67,6 +68,17 @@ type Spec struct {
 	Port int32
 	// classResources are the sidecar resources that the class of each volume sets.
 	classResources []corev1.ResourceRequirements
+	// claims counts the entries of Provisioned whose class is known.
+	claims membudget.Sidecar
+}
+
+// Memory returns the volumes that need memory in the sidecar.
+func (s Spec) Memory() membudget.Sidecar {
+	all := s.claims
+	for _, v := range s.Served() {
+		all.Add(v.Ship > 0)
+	}
+	return all
 }
 
 // Served returns the volumes that the sidecar serves, which are all except those of the local
