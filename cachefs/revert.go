@@ -189,7 +189,7 @@ func (r *revert) commit(bytes int, last []byte, build func(*change) error) error
 
 func (r *revert) append(bytes int, build func(*change) error) error {
 	r.fs.Throttle(nil)
-	err := r.fs.Admit()
+	err := cmp.Or(r.fs.paceSteps(), r.fs.Admit())
 	if err == nil && bytes > 0 {
 		err = r.fs.cfg.Log.Room(int64(bytes))
 	}
@@ -202,7 +202,7 @@ func (r *revert) append(bytes int, build func(*change) error) error {
 	if err := build(c); err != nil {
 		return err
 	}
-	return c.commit(nil)
+	return c.commitStep(nil)
 }
 
 // copyKeys sets or deletes keys to match the target.

@@ -1,6 +1,7 @@
 package growth
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -64,6 +65,17 @@ func (v *volume) fallocate(ino meta.Ino, mode uint32, off, n uint64) {
 	require.NoError(v.t, v.Fallocate(&cachefs.Caller{}, ino, mode, off, n))
 }
 
+// copy copies the first size bytes of a file, as cp does with copy_file_range.
+func (v *volume) copy(from, to meta.Ino, size uint64) {
+	for off := uint64(0); off < size; {
+		require.NoError(v.t, v.Admit())
+		n, err := v.CopyRange(&cachefs.Caller{}, from, off, to, off, size-off)
+		require.NoError(v.t, err)
+		require.NotZero(v.t, n)
+		off += uint64(n)
+	}
+}
+
 // addAttributes gives a file n KiB of extended attributes. It waits for the store, so that any scan of
 // the earlier ones is counted.
 func (v *volume) addAttributes(ino meta.Ino, n int) {
@@ -114,6 +126,26 @@ var operations = []operation{
 		_, err := v.CopyRange(&cachefs.Caller{}, ino, 0, v.create("copy"), 0, record.BlockSize)
 		require.NoError(v.t, err)
 	}),
+	onLargeFile("copy a file", func(v *volume, ino meta.Ino, size uint64) {
+		before := v.Used()
+		v.copy(ino, v.create("copy"), size-mib+record.BlockSize)
+		require.Equal(v.t, 2*before, v.Used())
+	}),
+	onLargeFile("copy a hole over", func(v *volume, ino meta.Ino, size uint64) {
+		hole := v.create("hole")
+		v.truncate(hole, size)
+		v.copy(hole, ino, size)
+		require.Zero(v.t, v.Used())
+	}),
+	{"revert a creation", false, func(v *volume, n int) func() {
+		v.largeFile("large", n)
+		return v.revertTo(newVolume(v.t))
+	}},
+	{"revert a deletion", false, func(v *volume, n int) func() {
+		earlier := newVolume(v.t)
+		earlier.largeFile("large", n)
+		return v.revertTo(earlier)
+	}},
 	{"add attributes", false, func(v *volume, n int) func() {
 		ino := v.create("file")
 		return func() { v.addAttributes(ino, n) }
@@ -145,6 +177,14 @@ var operations = []operation{
 			for i, ino := range inos {
 				v.remove(strconv.Itoa(i), ino)
 			}
+			v.awaitFiles(0)
+		}
+	}},
+	{"remove a tree", false, func(v *volume, n int) func() {
+		v.tree(meta.Root, "tree", n)
+		v.restart()
+		return func() {
+			v.removeAll(meta.Root, "tree")
 			v.awaitFiles(0)
 		}
 	}},
@@ -226,9 +266,14 @@ func TestReplay(t *testing.T) {
 			require.NoError(t, err)
 		}
 		t.Run(fmt.Sprint(round), func(t *testing.T) {
-			next := &volume{t: t, dir: t.TempDir(), epoch: v.epoch}
+			next := &volume{t: t, epoch: v.epoch}
 			v.settle()
-			require.NoError(t, v.group.Still(t.Context(), func(*store.Store) error { return os.CopyFS(next.dir, os.DirFS(v.dir)) }))
+			err := os.ErrNotExist
+			for tries := 0; errors.Is(err, os.ErrNotExist) && tries < 10; tries++ { // the journal renames its next segment
+				next.dir = t.TempDir()
+				err = v.group.Still(t.Context(), func(*store.Store) error { return os.CopyFS(next.dir, os.DirFS(v.dir)) })
+			}
+			require.NoError(t, err)
 			next.start()
 			defer next.stop()
 			most = max(most, next.replayed)

@@ -50,6 +50,13 @@ func newVolume(t *testing.T) *volume {
 }
 
 func (v *volume) start() {
+	var err error
+	v.FS, err = cachefs.Open(v.t.Context(), v.beginEpoch(), true)
+	require.NoError(v.t, err)
+}
+
+// beginEpoch opens the replica, and returns the configuration for its new owner.
+func (v *volume) beginEpoch() cachefs.Config {
 	t, logger, on := v.t, slog.New(slog.DiscardHandler), thinFS{disk.OS, &v.arenaSize}
 	dir, err := diskdir.Open(on, filepath.Join(v.dir, "disk-0"), "tenant", 4<<20, rand.Reader)
 	require.NoError(t, err)
@@ -73,10 +80,9 @@ func (v *volume) start() {
 	meta.PutEpoch(salt, v.epoch)
 	require.NoError(t, v.group.BeginEpoch(t.Context(), &record.Record{Header: record.Header{Kind: record.Owner, Name: name},
 		Muts: []record.Mutation{{Key: meta.SaltKey(uint32(name.Incarnation)), Value: salt}}}))
-	v.FS, err = cachefs.Open(t.Context(), cachefs.Config{Log: meteredLog{v.group, &v.meter}, State: meteredState{v.group.Store(), v},
+	return cachefs.Config{Log: meteredLog{v.group, &v.meter}, State: meteredState{v.group.Store(), v},
 		Epoch: name.Epoch, Incarnation: name.Incarnation, Session: uint64(v.epoch), NewSession: true, Size: 1 << 45,
-		Now: time.Now, Logger: logger}, true)
-	require.NoError(t, err)
+		Now: time.Now, Logger: logger}
 }
 
 func (v *volume) stop() {
