@@ -96,7 +96,7 @@ func (s *sidecar) readyz(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	if s.cfg.inCluster() && s.cluster.View().MountLost {
+	if s.cluster != nil && s.cluster.View().MountLost {
 		http.Error(w, "a container has lost its mount or its raw device; fix: delete the pod, and create it again", http.StatusServiceUnavailable)
 		return
 	}
