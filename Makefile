@@ -121,7 +121,7 @@ SOURCES = $(filter-out bin/,$(wildcard */))
 PLANTED = $(addprefix ./,$(sort $(dir $(shell grep -rl --include='*_test.go' '^//go:build planted' $(SOURCES)))))
 TAGS = $(shell grep -rh --include='*_test.go' '^//go:build' $(SOURCES) | cut -d' ' -f2- | grep -oE '[a-z0-9]+' | sort -u | paste -sd,)
 
-.PHONY: help build dev image release cluster cluster-down e2e e2e-short conformance stores test test-all test-long test-nightly test-report check bench bench-commit bench-tiering bench-catchup bench-small-files failover extremes posix storm fsx replication crash planted sim sim-cluster sim-standby chaos powercut block realwork admission kernels fuzz clean
+.PHONY: help build dev image release cluster cluster-down e2e e2e-short conformance stores test test-all test-long test-nightly test-report check bench bench-commit bench-tiering bench-catchup bench-small-files failover extremes bounded posix storm fsx replication crash planted sim sim-cluster sim-standby chaos powercut block realwork admission kernels fuzz clean
 
 help: ## list the targets
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z0-9-]+):.*## /make \1|/' | column -t -s '|' 2>/dev/null || \
@@ -410,6 +410,11 @@ bench-small-files: ## measure the CPU time of the bucket commands at 30,000 and 
 extremes: ## test 100,000 open files, a directory with a million entries, and a kill during a 1 GiB write
 	@hack/scripts/need test
 	go test ./e2e -run '^Test(ManyOpenFiles|LargeDirectory|KilledInAWrite)$$' -count=1 -v -timeout 60m -args -open-files=100000 -entries=1000000
+
+bounded: ## free a file that stands for SPARSE_MIB, one of DENSE_MIB and FILES files in 256 MiB of memory, beside a writer
+	@hack/scripts/need test
+	go test ./e2e -run '^TestFreeing$$' -count=1 -v -timeout 12h -args -slowest-commit=500ms \
+		-sparse-mib=$(or $(SPARSE_MIB),4194304) -dense-mib=$(or $(DENSE_MIB),30720) -removed-files=$(or $(FILES),2000000)
 
 storm: ## kill -9 the sidecar KILLS times under pgbench, random I/O and a metadata storm; prints the longest pause
 	@hack/scripts/need test

@@ -18,6 +18,10 @@ func workers() supervisor.Workers {
 	return supervisor.Workers{
 		"append":           appendRecords,
 		"big-writes":       rounds(largeWrites),
+		"busy":             keepBusy,
+		"chunks":           writeChunks,
+		"commits":          keepCommitting,
+		"files":            writeFiles,
 		"call":             makeUnansweredCall,
 		"check-1g":         checkGib,
 		"compare":          compare,
