@@ -20,8 +20,10 @@ func TestDoctor(t *testing.T) {
 	require.NotContains(t, out, "stops")
 
 	s.kubectl("label", "namespace", s.name, "remora.dev/injection-")
-	s.apply(`{apiVersion: v1, kind: Pod, metadata: {name: late, annotations: {remora.dev/volumes: data, data.remora.dev/size: 1Gi}}, spec: {` + podSecurity +
+	s.apply(`{apiVersion: v1, kind: Pod, metadata: {name: late}, spec: {` + podSecurity +
 		`, volumes: [{name: data, emptyDir: {}}], containers: [{name: app, image: ` + toolsImage + `, command: [sleep, "1000"], ` + restricted + `, volumeMounts: [{name: data, mountPath: /data}]}]}}`)
+	// Admission rejects such a pod, but it can be older than the policy.
+	s.kubectl("annotate", "pod", "late", "remora.dev/volumes=data", "data.remora.dev/size=1Gi")
 	out, err = doctor()
 	require.Error(t, err)
 	require.Contains(t, out, "stops  namespace "+s.name)
