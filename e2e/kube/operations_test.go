@@ -158,12 +158,12 @@ func TestUnmountedDisks(t *testing.T) {
 	others := otherThan(p.Spec.NodeName)
 	remount := sync.OnceFunc(func() {
 		for _, node := range others {
-			s.inNode(node, "umount -l /var/lib/remora && rm -r /var/lib/empty")
+			s.inNode(node, "umount -l /var/lib/remora && rm -r /var/lib/remora/.empty")
 		}
 	})
 	defer remount()
 	for _, node := range others {
-		s.inNode(node, "mkdir -p /var/lib/empty && mount --bind /var/lib/empty /var/lib/remora")
+		s.inNode(node, "mkdir -p /var/lib/remora/.empty && mount --bind /var/lib/remora/.empty /var/lib/remora")
 		s.kubectl("-n", "remora-system", "delete", "pods", "--wait=false", "--field-selector=spec.nodeName="+node,
 			"-l", "app.kubernetes.io/name in (remora-node,remora-keeper)")
 	}
