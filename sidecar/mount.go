@@ -113,8 +113,8 @@ func (v *volume) mount(context.Context) error {
 		Ask: v.s.cfg.Ask, Device: v.device.Load(), Snapshots: v.backup.SnapshotView(), SyncWrites: v.spec.SyncWrites,
 		ConcurrentDirectIO: v.concurrentDirectIO(), RestartError: recordlog.ErrMounted, Limiter: v.limiter,
 		DiskFailed: func() bool { return v.diskFailed() || v.group.AwaitsRepair() }, Raw: v.spec.Raw(), Syncfs: v.client.Syncfs,
-		DirectWrites: v.client.DirectWrites || v.s.cfg.DirectWrites,
-		Volume:       v.binding.Name(), Trace: v.trace, Logger: v.s.cfg.Logger,
+		DirectWrites: v.client.DirectWrites || v.s.cfg.DirectWrites, BufferBytes: v.s.memory.mountBytes,
+		Volume: v.binding.Name(), Trace: v.trace, Logger: v.s.cfg.Logger,
 	}, v.fs)
 	if err != nil {
 		return err

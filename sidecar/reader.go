@@ -28,7 +28,7 @@ func (v *volume) serveReadOnly(ctx context.Context) error {
 	}
 	v.session, err = session.Start(session.Config{
 		FD: v.client.FD, Connection: v.client, Init: v.client.Init, Reply: v.client.Reply, Requests: v.client.Requests,
-		NoResend: v.s.cfg.NoResend, Snapshots: v.backup.ReadOnlyView(source), Raw: v.spec.Raw(),
+		NoResend: v.s.cfg.NoResend, Snapshots: v.backup.ReadOnlyView(source), Raw: v.spec.Raw(), BufferBytes: v.s.memory.mountBytes,
 		Volume: v.binding.Name(), Trace: v.trace, Logger: v.s.cfg.Logger,
 	}, nil)
 	if err == nil && v.spec.Raw() {

@@ -22,7 +22,7 @@ const (
 // behind them.
 func (w *worker) deferLocal() (deferred bool, err error) {
 	s, op := w.s, opcode(w.in.b)
-	if w.aside || s.pool.waiting.Load() > 0 || s.pool.active.Load() < maxWorkers ||
+	if w.aside || s.pool.waiting.Load() > 0 || s.pool.active.Load() < s.pool.most ||
 		op == opForget || op == opBatchForget || op == opInterrupt || op == opNotifyReply ||
 		s.requests.full(w.size) || s.requests.asides.Load() >= maxHandoffs {
 		return false, nil

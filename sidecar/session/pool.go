@@ -47,6 +47,7 @@ const (
 // this cost.
 type pool struct {
 	base    int32        // number of workers that are never parked
+	most    int32        // maxWorkers, or fewer if memory is short
 	waiting atomic.Int32 // number of workers waiting for a request
 	active  atomic.Int32 // number of workers that are not parked; modified under mu
 	served  atomic.Uint64
@@ -117,7 +118,7 @@ func (s *Session) grow() bool {
 		w.wake <- struct{}{}
 		return true
 	}
-	if len(c.all) >= maxWorkers {
+	if len(c.all) >= int(c.most) {
 		return s.lend()
 	}
 	w, _, err := s.newWorker()
@@ -256,7 +257,7 @@ func (s *Session) checkStuck() {
 }
 
 // mark records which workers are waiting for the log or a fetch, and which of them were in the same
-// wait at the previous check. It reports whether the pool has reached maxWorkers, and whether some
+// wait at the previous check. It reports whether the pool has all its workers, and whether some
 // workers are newly waiting and so may lend their buffers at the next check.
 func (s *Session) mark() (full, some bool) {
 	c := &s.pool
@@ -271,5 +272,5 @@ func (s *Session) mark() (full, some bool) {
 		some = some || !w.long
 		w.bufMu.Unlock()
 	}
-	return len(c.all) >= maxWorkers, some
+	return len(c.all) >= int(c.most), some
 }

@@ -29,6 +29,8 @@ type requests struct {
 	resends  bool         // the kernel can resend requests, so the file has only saved writes
 	saved    []savedWrite // the writes that adopt has found
 	pageSize int          // the kernel's page size, in bytes
+	// largeAsides replaces asideLimit for large requests. It is lower if memory is short.
+	largeAsides int64
 
 	mu    sync.Mutex
 	slots int   // number of slots in the file
@@ -108,6 +110,9 @@ func (r *requests) open(slot int) (buffer, error) {
 // full reports whether setting aside a request of this size would exceed a limit.
 func (r *requests) full(size int) bool {
 	if r.inFile() && r.asides.Load()*int64(r.pageSize) >= asidePageLimit {
+		return true
+	}
+	if size >= largeRequest && r.asideBytes.Load()+int64(size) > r.largeAsides {
 		return true
 	}
 	return r.asides.Load() >= asideCount || r.asideBytes.Load()+int64(size) > asideLimit

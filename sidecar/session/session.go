@@ -112,9 +112,21 @@ type Config struct {
 	// DiskFailed, if not nil, reports whether the local disk has failed or is corrupt, and other replicas
 	// can take over. A request that then fails with EIO or EROFS gets no reply either.
 	DiskFailed func() bool
+	// BufferBytes is about the most memory for the buffers of requests and replies. 0 means 32 MiB, which is
+	// also the maximum.
+	BufferBytes int64
 	// InterruptAfter is how long a request waits for a fetch before a signal can end it with EINTR.
 	// 0 means 10 s.
 	InterruptAfter time.Duration
+}
+
+// scaled lowers a limit in proportion to BufferBytes, but not below least.
+func (c Config) scaled(limit, least int64) int64 {
+	const ample = 2*maxWorkers*maxRequest + asideLimit + replyBudget
+	if c.BufferBytes == 0 {
+		return limit
+	}
+	return max(limit*min(c.BufferBytes, ample)/ample, least)
 }
 
 // Session serves one FUSE connection.
@@ -186,7 +198,8 @@ func newSession(cfg Config, fs *cachefs.FS) *Session {
 	s := &Session{cfg: cfg, fs: fs, init: cfg.Init, done: make(chan struct{}), notifier: notifier{command: cfg.Ask, fd: cfg.FD}}
 	s.requests.pageSize = os.Getpagesize()
 	s.snapshotReads = make(chan struct{}, snapshotReads)
-	s.replies, s.handoffs = semaphore.NewWeighted(replyBudget), make(chan handoff)
+	s.replies, s.handoffs = semaphore.NewWeighted(cfg.scaled(replyBudget, slotSize)), make(chan handoff)
+	s.pool.most, s.requests.largeAsides = int32(cfg.scaled(maxWorkers, 2)), cfg.scaled(asideLimit, slotSize)
 	s.opts = fuse.MountOptions{
 		MaxWrite: maxRequest, MaxReadAhead: maxRequest, MaxBackground: storedBackground, ExplicitDataCacheControl: true,
 		ExtraCapabilities: capabilities, EnableSymlinkCaching: true,
@@ -224,7 +237,7 @@ func Start(cfg Config, fs *cachefs.FS) (_ *Session, err error) {
 	if err != nil {
 		return nil, err
 	}
-	s.pool.base, s.pool.timer = baseWorkers(), time.AfterFunc(time.Hour, s.checkStuck)
+	s.pool.base, s.pool.timer = min(baseWorkers(), s.pool.most), time.AfterFunc(time.Hour, s.checkStuck)
 	if s.remote != nil {
 		cfg.Remote.OnOrphans(s.unusedOrphans)
 		// No lookup refreshes the permissions of the directory at which a path begins.
@@ -264,7 +277,7 @@ func (s *Session) begin(first *worker) error {
 func (s *Session) resume(w *worker, l leftover) (err error) {
 	w.size, w.leftover = l.size, true
 	mayWait := syncs(l.opcode) || changes(l.opcode) || slices.Contains([]uint32{opGetattr, opLseek, opRead}, l.opcode)
-	if !s.forwards() && !mayWait && len(s.pool.all) < maxWorkers {
+	if !s.forwards() && !mayWait && len(s.pool.all) < int(s.pool.most) {
 		return s.join(w, &l)
 	}
 	if w.in, err = s.requests.load(l); err == nil {
