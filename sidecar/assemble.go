@@ -27,6 +27,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/podsocket"
 	"github.com/remora-storage/remora/sidecar/remote"
 	"github.com/remora-storage/remora/sidecar/replication"
+	"github.com/remora-storage/remora/sidecar/session"
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/telemetry"
 	"github.com/remora-storage/remora/tiering/ship"
@@ -51,6 +52,7 @@ type sidecar struct {
 	lacks    atomic.Pointer[[]string] // features that the node lacks, as reported by the node plugin
 
 	memory        memory
+	helper        *session.Helper
 	background    *pace.Background
 	damper        *sysmon.Damper
 	blocks        *blockMetrics
@@ -63,7 +65,8 @@ type sidecar struct {
 // caller must call closeTrace.
 func newSidecar(cfg Config) (_ *sidecar, err error) {
 	s := &sidecar{cfg: cfg, auth: authority.Files{Dir: strings.TrimPrefix(cfg.Authority, "file:")},
-		background: pace.NewBackground(), damper: sysmon.NewDamper(), memory: newMemory(&cfg, membudget.ReadCgroup(os.DirFS("/")))}
+		background: pace.NewBackground(), damper: sysmon.NewDamper(), helper: session.NewHelper(cfg.Ask),
+		memory: newMemory(&cfg, membudget.ReadCgroup(os.DirFS("/")))}
 	if cfg.inCluster() {
 		s.cluster = clusterview.New(s.cfg.plugin())
 		s.auth = s.cluster

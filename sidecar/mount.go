@@ -110,7 +110,7 @@ func (v *volume) mount(context.Context) error {
 	var err error
 	v.session, err = session.Start(session.Config{
 		FD: v.client.FD, Connection: v.client, Init: v.client.Init, Reply: v.client.Reply, Requests: v.client.Requests, NoResend: v.s.cfg.NoResend,
-		Ask: v.s.cfg.Ask, Device: v.device.Load(), Snapshots: v.backup.SnapshotView(), SyncWrites: v.spec.SyncWrites,
+		Helper: v.s.helper, Device: v.device.Load(), Snapshots: v.backup.SnapshotView(), SyncWrites: v.spec.SyncWrites,
 		ConcurrentDirectIO: v.concurrentDirectIO(), RestartError: recordlog.ErrMounted, Limiter: v.limiter,
 		DiskFailed: func() bool { return v.diskFailed() || v.group.AwaitsRepair() }, Raw: v.spec.Raw(), Syncfs: v.client.Syncfs,
 		DirectWrites: v.client.DirectWrites || v.s.cfg.DirectWrites, BufferBytes: v.s.memory.mountBytes,

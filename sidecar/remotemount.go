@@ -77,7 +77,7 @@ func (v *volume) serveRemote(ctx context.Context) (err error) {
 func (v *volume) startRemote(owner *remote.Client) (err error) {
 	cfg := session.Config{
 		FD: v.client.FD, Connection: v.client, Init: v.client.Init, Reply: v.client.Reply, Requests: v.client.Requests,
-		NoResend: v.s.cfg.NoResend, Ask: v.s.cfg.Ask, Volume: v.binding.Name(), Trace: v.trace, Logger: v.s.cfg.Logger,
+		NoResend: v.s.cfg.NoResend, Helper: v.s.helper, Volume: v.binding.Name(), Trace: v.trace, Logger: v.s.cfg.Logger,
 		PipelineWrites: v.spec.Remote && v.spec.PipelineWrites, Syncfs: v.client.Syncfs,
 		DirectWrites: v.client.DirectWrites || v.s.cfg.DirectWrites,
 	}

@@ -15,9 +15,9 @@ const askKernel = "ask-kernel"
 func askKernelCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:    askKernel,
-		Short:  "Wait for kernel writeback on behalf of a sidecar (internal; the FUSE connection is descriptor 3)",
+		Short:  "Wait for kernel writeback on behalf of a sidecar (internal)",
 		Hidden: true,
 		Args:   noArgs,
-		RunE:   func(*cobra.Command, []string) error { return session.Ask(3, os.Stdin, os.Stdout) },
+		RunE:   func(*cobra.Command, []string) error { return session.Ask(os.Stdin, os.Stdout) },
 	}
 }

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -14,24 +15,45 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// notifier sends writeback notifications to the kernel from a helper process. The sender of a
-// notification blocks uninterruptibly until this process has served the resulting WRITE requests.
-// If the sidecar sent notifications itself and was killed meanwhile, it could never exit, and its
-// successor could never start.
+// notifier sends the notifications of one connection that may block.
 type notifier struct {
-	command []string // command line of the helper; nil sends from this process
-	fd      int      // descriptor of the FUSE connection
+	helper *Helper // nil sends from this process
+	fd     int     // descriptor of the FUSE connection
 
-	mu   sync.Mutex
-	last uint64
-	// waits holds the pending notifications of the running helper. A channel receives true on
-	// completion and is closed if the helper exits.
-	waits  map[uint64]chan bool
-	in     io.WriteCloser // standard input of the helper; nil if none is running
-	idle   *time.Timer
+	mu     sync.Mutex
 	closed bool
 
 	open sync.WaitGroup // counts pending notifications
+}
+
+// Helper sends writeback notifications to the kernel from another process. The sender of a
+// notification blocks uninterruptibly until this process has served the resulting WRITE requests.
+// If the sidecar sent notifications itself and was killed meanwhile, it could never exit, and its
+// successor could never start.
+//
+// All sessions share one Helper, because its process takes several MiB. It runs only while it is needed.
+type Helper struct {
+	command []string
+
+	mu    sync.Mutex
+	last  uint64
+	waits map[uint64]pending // of the running process
+	in    *os.File           // its standard input, a unix socket; nil if none is running
+	idle  *time.Timer
+}
+
+// pending is a notification that the helper has not completed.
+type pending struct {
+	done chan bool // receives true on completion, and is closed if the helper exits
+	open *sync.WaitGroup
+}
+
+// NewHelper returns a Helper whose command calls Ask. It returns nil if command is nil.
+func NewHelper(command []string) *Helper {
+	if command == nil {
+		return nil
+	}
+	return &Helper{command: command}
 }
 
 // notifierIdle is how long an idle helper process keeps running.
@@ -68,7 +90,7 @@ func (a *notifier) send(msg []byte, done <-chan struct{}, limit time.Duration) (
 			return false, nil
 		}
 	}
-	return false, fmt.Errorf("helper %s exited %d times without responding", a.command, maxAttempts)
+	return false, fmt.Errorf("helper %s exited %d times without responding", a.helper.command, maxAttempts)
 }
 
 func (a *notifier) put(msg []byte) (<-chan bool, error) {
@@ -78,25 +100,14 @@ func (a *notifier) put(msg []byte) (<-chan bool, error) {
 		return nil, errClosed
 	}
 	wait := make(chan bool, 1)
-	if a.command == nil {
+	if a.helper == nil {
 		a.open.Go(func() { // ends when the kernel has processed the notification
 			_, _ = syscall.Write(a.fd, msg) // errors are ignored, as in Ask
 			wait <- true
 		})
 		return wait, nil
 	}
-	if a.in == nil {
-		if err := a.start(); err != nil {
-			return nil, fmt.Errorf("start %s: %w", a.command, err)
-		}
-	}
-	a.last++
-	a.waits[a.last] = wait
-	a.open.Add(1)
-	a.idle.Reset(notifierIdle)
-	// If the helper has exited, listen detects that.
-	_, _ = a.in.Write(append(binary.LittleEndian.AppendUint64(nil, a.last), msg...))
-	return wait, nil
+	return wait, a.helper.put(a.fd, msg, pending{wait, &a.open})
 }
 
 // close rejects new notifications and waits for the pending ones. A process that is blocked in a
@@ -109,29 +120,50 @@ func (a *notifier) close() {
 	a.open.Wait()
 }
 
-// start starts the helper process. The helper inherits only the FUSE connection, because any other
-// descriptor would stay open or locked after the sidecar dies.
-func (a *notifier) start() error {
-	fd, err := unix.FcntlInt(uintptr(a.fd), unix.F_DUPFD_CLOEXEC, 0)
+// put passes a notification to the helper process, together with the descriptor of its connection.
+func (a *Helper) put(fd int, msg []byte, p pending) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.in == nil {
+		if err := a.start(); err != nil {
+			return fmt.Errorf("start %s: %w", a.command, err)
+		}
+	}
+	a.last++
+	a.waits[a.last] = p
+	p.open.Add(1)
+	a.idle.Reset(notifierIdle)
+	msg = append(binary.LittleEndian.AppendUint64(nil, a.last), msg...)
+	err := error(syscall.EINTR)
+	for errors.Is(err, syscall.EINTR) {
+		err = unix.Sendmsg(int(a.in.Fd()), msg, unix.UnixRights(fd), nil, unix.MSG_NOSIGNAL)
+	}
+	if err != nil { // the helper exits at the end of its input, and listen then ends the wait
+		a.in.Close()
+		a.in = nil
+	}
+	return nil
+}
+
+// start starts the helper process. The helper inherits no descriptor, because that would stay open or
+// locked after the sidecar dies.
+func (a *Helper) start() error {
+	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return err
 	}
-	connection := os.NewFile(uintptr(fd), "/dev/fuse")
-	defer connection.Close()
+	in, stdin := os.NewFile(uintptr(pair[0]), "helper"), os.NewFile(uintptr(pair[1]), "stdin")
+	defer stdin.Close()
 	c := exec.Command(a.command[0], a.command[1:]...)
-	c.Env, c.ExtraFiles = []string{"GOMAXPROCS=1"}, []*os.File{connection}
-	in, err := c.StdinPipe()
-	if err != nil {
-		return err
-	}
+	c.Env, c.Stdin = []string{"GOMAXPROCS=1"}, stdin
 	out, err := c.StdoutPipe()
+	if err == nil {
+		err = c.Start()
+	}
 	if err != nil {
-		return err
+		return errors.Join(err, in.Close())
 	}
-	if err := c.Start(); err != nil {
-		return err
-	}
-	waits := map[uint64]chan bool{}
+	waits := map[uint64]pending{}
 	a.in, a.waits = in, waits
 	a.idle = time.AfterFunc(notifierIdle, func() { a.stopIfIdle(in) })
 	go func() { // ends when the helper exits
@@ -142,7 +174,7 @@ func (a *notifier) start() error {
 }
 
 // stopIfIdle stops the helper process unless notifications are pending.
-func (a *notifier) stopIfIdle(in io.WriteCloser) {
+func (a *Helper) stopIfIdle(in *os.File) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	switch {
@@ -156,7 +188,7 @@ func (a *notifier) stopIfIdle(in io.WriteCloser) {
 }
 
 // listen delivers the helper's completions to their waiters until the helper exits.
-func (a *notifier) listen(out io.Reader, in io.WriteCloser, waits map[uint64]chan bool) {
+func (a *Helper) listen(out io.Reader, in *os.File, waits map[uint64]pending) {
 	b := make([]byte, 8)
 	for {
 		_, err := io.ReadFull(out, b)
@@ -167,45 +199,65 @@ func (a *notifier) listen(out io.Reader, in io.WriteCloser, waits map[uint64]cha
 				in.Close()
 			}
 			for _, w := range waits {
-				close(w)
-				a.open.Done()
+				close(w.done)
+				w.open.Done()
 			}
 			clear(waits)
 			a.mu.Unlock()
 			return
 		}
 		n := binary.LittleEndian.Uint64(b)
-		if w := waits[n]; w != nil {
-			w <- true
+		if w, ok := waits[n]; ok {
+			w.done <- true
 			delete(waits, n)
-			a.open.Done()
+			w.open.Done()
 		}
 		a.mu.Unlock()
 	}
 }
 
-// Ask is the main function of the notifier's helper process. It reads notifications from in, writes
-// each one to the FUSE descriptor fd, and writes its ID to out once the kernel has processed it.
-// Ask returns at the end of the input.
-func Ask(fd int, in io.Reader, out io.Writer) error {
+// Ask is the main function of a Helper's process. It reads notifications from the unix socket in, writes
+// each one to the FUSE descriptor that comes with it, and writes its ID to out once the kernel has processed
+// it. Ask returns at the end of the input.
+func Ask(in *os.File, out io.Writer) error {
 	var mu sync.Mutex
 	for {
-		b := make([]byte, messageBytes)
-		if _, err := io.ReadFull(in, b); err != nil {
-			if errors.Is(err, io.EOF) {
-				return nil
-			}
-			return err
-		}
-		b = append(b, make([]byte, 8+int(binary.LittleEndian.Uint32(b[8:]))-messageBytes)...)
-		if _, err := io.ReadFull(in, b[messageBytes:]); err != nil {
+		b, fd, err := receiveNotification(in)
+		if errors.Is(err, io.EOF) {
+			return nil
+		} else if err != nil {
 			return err
 		}
 		go func() { // ends when the kernel returns or the process exits
 			_, _ = syscall.Write(fd, b[8:]) // ENOENT means that the kernel has no cached pages of the file
+			_ = syscall.Close(fd)           // the sidecar has its own descriptor
 			mu.Lock()
 			defer mu.Unlock()
 			_, _ = out.Write(b[:8]) // fails only if the sidecar has exited
 		}()
 	}
+}
+
+// receiveNotification returns a message of Helper.put and its descriptor.
+func receiveNotification(in *os.File) (b []byte, fd int, err error) {
+	b, oob := make([]byte, messageBytes), make([]byte, unix.CmsgSpace(4))
+	var n, oobBytes int
+	for err = syscall.EINTR; errors.Is(err, syscall.EINTR); {
+		n, oobBytes, _, _, err = unix.Recvmsg(int(in.Fd()), b, oob, 0)
+	}
+	if err != nil || n == 0 {
+		return nil, 0, cmp.Or(err, io.EOF)
+	}
+	var fds []int
+	if control, _ := unix.ParseSocketControlMessage(oob[:oobBytes]); len(control) == 1 {
+		fds, _ = unix.ParseUnixRights(&control[0]) // an error leaves fds empty
+	}
+	if len(fds) != 1 {
+		return nil, 0, errors.New("a notification arrived without the descriptor of its FUSE connection")
+	}
+	if _, err = io.ReadFull(in, b[n:]); err == nil {
+		b = append(b, make([]byte, 8+int(binary.LittleEndian.Uint32(b[8:]))-messageBytes)...)
+		_, err = io.ReadFull(in, b[messageBytes:])
+	}
+	return b, fds[0], err
 }

@@ -76,9 +76,8 @@ type Config struct {
 	FD          int // blocking descriptor of /dev/fuse
 	Connection  Connection
 	Init, Reply []byte // INIT exchange of a previous process; nil for a new connection
-	// Ask is the command line of a helper that calls Ask with descriptor 3, stdin and stdout. If it
-	// is nil, this process sends writeback notifications itself.
-	Ask          []string
+	// Helper sends writeback notifications. If it is nil, this process sends them itself.
+	Helper       *Helper
 	Requests     *os.File // the file that a previous process passed to KeepRequests; may be nil
 	NoResend     bool     // do not request HAS_RESEND, to simulate a kernel before 6.9
 	Limits       string   // directory of the FUSE sysctls; empty means /proc/sys/fs/fuse
@@ -195,7 +194,7 @@ func newSession(cfg Config, fs *cachefs.FS) *Session {
 		cfg.SyncWrites, cfg.PipelineWrites = true, false
 	}
 	cfg.DirectWrites = cfg.DirectWrites && cfg.disk() == nil && !cfg.Raw // nothing appends to a disk
-	s := &Session{cfg: cfg, fs: fs, init: cfg.Init, done: make(chan struct{}), notifier: notifier{command: cfg.Ask, fd: cfg.FD}}
+	s := &Session{cfg: cfg, fs: fs, init: cfg.Init, done: make(chan struct{}), notifier: notifier{helper: cfg.Helper, fd: cfg.FD}}
 	s.requests.pageSize = os.Getpagesize()
 	s.snapshotReads = make(chan struct{}, snapshotReads)
 	s.replies, s.handoffs = semaphore.NewWeighted(cfg.scaled(replyBudget, slotSize)), make(chan handoff)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/sidecar/session"
 )
 
 // sendWrite sends a WRITE with the given flags of the request and of open(2).
@@ -72,8 +73,8 @@ func TestStalePageDoesNotUndoUncachedWrite(t *testing.T) {
 	k, cfg, fs := connect(t)
 	dir := t.TempDir()
 	// The helper responds at once to the notification that only waits for its start.
-	cfg.DirectWrites, cfg.Ask = true, []string{"/bin/sh", "-c", `head -c 48 | head -c 8; head -c 48 >$0/asked
-		until test -e $0/dropped; do sleep 0.01; done; head -c 8 $0/asked`, dir}
+	cfg.DirectWrites, cfg.Helper = true, session.NewHelper([]string{"/bin/sh", "-c", `head -c 48 | head -c 8; head -c 48 >$0/asked
+		until test -e $0/dropped; do sleep 0.01; done; head -c 8 $0/asked`, dir})
 	k.serve(cfg, fs)
 	file := k.mknod("file")
 	k.sendWrite(file, 0, "old old", fuse.WRITE_LOCKOWNER, 0)

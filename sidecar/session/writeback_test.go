@@ -34,7 +34,7 @@ func startWithHelper(t *testing.T, flags uint64, command string) (*kernel, *sess
 	t.Helper()
 	k, cfg, fs := connect(t)
 	dir := t.TempDir()
-	cfg.Ask, cfg.ConcurrentDirectIO = []string{"/bin/sh", "-c", command, dir}, true
+	cfg.Helper, cfg.ConcurrentDirectIO = session.NewHelper([]string{"/bin/sh", "-c", command, dir}), true
 	k.init(flags)
 	s, err := session.Start(cfg, fs)
 	require.NoError(t, err)
