@@ -114,7 +114,9 @@ func TestSettingsNotInEffect(t *testing.T) {
 	parallel(t)
 	s := newSpace(t)
 	s.kubectl("label", "namespace", s.name, "remora.dev/injection-")
-	s.apply(barePod("early", annotated("data"), "volumes: [{name: data, emptyDir: {}}],", idleContainer()))
+	s.apply(barePod("early", "", "volumes: [{name: data, emptyDir: {}}],", idleContainer()))
+	// Admission rejects such a pod, but it can be older than the policy.
+	s.kubectl("annotate", "pod", "early", "remora.dev/volumes=data", "data.remora.dev/size=1Gi")
 	s.kubectl("label", "namespace", s.name, "remora.dev/injection=enabled")
 	s.class(s.name, "{replicas: 1}")
 	s.applyBacked(statefulSet("db", 1, idleContainer()), s.name, "")
