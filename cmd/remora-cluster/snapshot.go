@@ -172,8 +172,8 @@ func restoreCommand() *cobra.Command {
 		Long: `Create a PersistentVolumeClaim that is restored from a snapshot of a Volume or claim
 (docs/backup/restore-and-clone.md). Without @, or with @latest, the newest state in the bucket is restored.
 
-The data is restored when the first pod mounts the new claim, so keep the snapshot until then. An
-existing claim is never changed.`,
+The data is restored when the first pod mounts the new claim. An existing claim is never
+changed.`,
 		Example: `  kubectl remora restore data-db-0@monday --to data-copy-0 -n shop
   kubectl remora restore data-db-0 --at -10m --to data-past-0
   kubectl remora restore data-db-0@1 --to data-db-0 --size 20Gi --storage-class remora`,

@@ -7,7 +7,7 @@
 //     absence of a pin never permits a deletion.
 //
 // A need ends only on positive evidence: status.independent of a Volume, the purge of a tombstone,
-// or the deletion of a VolumeSnapshotContent.
+// or the deletion of a VolumeSnapshotContent or of the object that requests a restore.
 package needs
 
 import (
@@ -30,6 +30,7 @@ type Objects struct {
 	Contents      []snapv1.VolumeSnapshotContent       // of any driver
 	GroupContents []groupv1.VolumeGroupSnapshotContent // of any driver
 	Snapshots     []v1alpha1.Snapshot
+	Requests      []Request
 	// Buckets maps each existing class, including the built-in ones, to the URL of its bucket, which
 	// may be empty. It affects only Set.Keys.
 	Buckets map[string]string
@@ -56,6 +57,9 @@ func Derive(from Objects) *Set {
 		} else {
 			s.addVolume(by, o)
 		}
+	}
+	for _, r := range from.Requests {
+		s.addRequest(r, from.Volumes)
 	}
 	for i := range from.Contents {
 		s.addContent(&from.Contents[i])
@@ -87,6 +91,9 @@ const (
 	KindContent      Kind = "VolumeSnapshotContent"
 	KindGroupContent Kind = "VolumeGroupSnapshotContent"
 	KindSnapshot     Kind = "Snapshot"
+	KindClaim        Kind = "claim"
+	KindPod          Kind = "pod"
+	KindStatefulSet  Kind = "StatefulSet"
 )
 
 // Dependent is an object that needs a snapshot, a key or a class.

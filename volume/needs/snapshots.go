@@ -14,7 +14,7 @@ import (
 type Snapshot struct {
 	By        Dependent
 	Namespace string
-	Class     string // the class that names the bucket
+	Class     string // the class that names the bucket; empty for a Request
 
 	Group  string // name of a snapshot group
 	Volume string // ID or name of the volume that the snapshot was taken of
@@ -50,6 +50,11 @@ func (s Snapshot) Covers(namespace string, m Member) bool {
 // Explain names what needs the snapshot, and how to end that need.
 func (s Snapshot) Explain() string {
 	switch {
+	case s.By.Kind == KindClaim:
+		return fmt.Sprintf("%v has yet to be restored from it; fix: start a pod on that claim, or %s", s.By, s.By.Removal())
+	case s.By.Kind == KindPod || s.By.Kind == KindStatefulSet:
+		return fmt.Sprintf("%v has yet to restore a volume from it; fix: wait until the workload has started, or remove "+
+			`its annotation "from"`, s.By)
 	case s.By.Kind != KindVolume:
 		return fmt.Sprintf("%v needs it; fix: %s", s.By, s.By.Removal())
 	case s.Revert:

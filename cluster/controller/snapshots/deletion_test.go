@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -16,6 +17,7 @@ import (
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/inventory"
 	"github.com/remora-storage/remora/volume"
+	"github.com/remora-storage/remora/webhook/spec"
 )
 
 // users returns the objects that will look up the snapshot "first" by its name or number.
@@ -24,7 +26,51 @@ func users() map[string]client.Object {
 		"content":           contentOf("first"),
 		"restore by name":   pendingRestore("data@first"),
 		"restore by number": pendingRestore("data@1"),
+		"unbound claim": &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "rescue",
+			Annotations: map[string]string{"remora.dev/from": "data@first"}}},
+		"pending pod": restoringPod(corev1.PodPending),
 	}
+}
+
+// restoringPod returns a pod of the StatefulSet "copy", whose annotated volume is restored from "first".
+func restoringPod(phase corev1.PodPhase) *corev1.Pod {
+	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "copy-0",
+		Annotations:     map[string]string{spec.KeyVolumes: "data"},
+		OwnerReferences: []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: "StatefulSet", Name: "copy", Controller: new(true)}}}}
+	pod.Spec.InitContainers = []corev1.Container{{Name: "remora",
+		Env: []corev1.EnvVar{{Name: spec.BucketVariable, Value: `{"data": {"from": "data@first"}}`}}}}
+	pod.Status.Phase = phase
+	return pod
+}
+
+func TestRetentionWaitsForTheLastPodOfAStatefulSet(t *testing.T) {
+	w := newWorld(t)
+	w.addSnapshot("first", "")
+	set := &appsv1.StatefulSet{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "copy"},
+		Spec: appsv1.StatefulSetSpec{Replicas: new(int32(2))}, Status: appsv1.StatefulSetStatus{Replicas: 1}}
+	w.create(set)
+	w.create(restoringPod(corev1.PodRunning))
+	w.addSnapshot("second", "")
+	require.Equal(t, []string{"first", "second"}, w.restorable())
+
+	set.Status.Replicas = 2
+	require.NoError(t, w.Live.Status().Update(t.Context(), set))
+	w.addSnapshot("third", "")
+	require.Equal(t, []string{"third"}, w.restorable())
+}
+
+func TestAFinishedRestoreHoldsNoSnapshot(t *testing.T) {
+	w := newWorld(t)
+	w.addSnapshot("first", "")
+	claim := users()["unbound claim"].(*corev1.PersistentVolumeClaim)
+	claim.Spec.VolumeName, claim.Status.Phase = "pv", corev1.ClaimBound
+	restored := volume.NewObject("shop", "data-copy-0", shop.class, 1<<30, 1)
+	restored.Status.Phase, restored.Status.RestoredFrom = v1alpha1.VolumeReady, "data@first"
+	for _, o := range []client.Object{claim, restored, restoringPod(corev1.PodPending)} { // the pod is restarting
+		w.create(o)
+	}
+	w.addSnapshot("second", "")
+	require.Equal(t, []string{"second"}, w.restorable())
 }
 
 func TestRetentionSparesWhatIsNeeded(t *testing.T) {

@@ -85,8 +85,8 @@ func (c *Cluster) createRestoredClaim(ctx context.Context, name, class string, s
 	} else if err != nil {
 		return fmt.Errorf("create claim %s: %w", name, err)
 	}
-	c.printLine("claim %s/%s was created (%s, StorageClass %s); %s is restored when the first pod mounts the claim, "+
-		"so keep the snapshot until then", c.Namespace, name, v1alpha1.FormatSize(size), class, source.from)
+	c.printLine("claim %s/%s was created (%s, StorageClass %s); %s is restored when the first pod mounts the claim",
+		c.Namespace, name, v1alpha1.FormatSize(size), class, source.from)
 	if size < source.size {
 		c.printLine("warning: the source now has size %s; the restore fails if it was larger than %s at the time of "+
 			"the snapshot", v1alpha1.FormatSize(source.size), v1alpha1.FormatSize(size))
@@ -155,7 +155,7 @@ func (c *Cluster) findRestoreSource(ctx context.Context, reference string) (rest
 }
 
 // checkNoPendingRestore returns an error if a claim names a snapshot in its annotation, and has not been
-// restored from it yet. Unlike a dataSource, the annotation does not pin the snapshot.
+// restored from it yet. The controller would refuse the deletion too, but only in an event.
 func (c *Cluster) checkNoPendingRestore(ctx context.Context, snapshot string) error {
 	var claims corev1.PersistentVolumeClaimList
 	if err := c.objects.List(ctx, &claims, client.InNamespace(c.Namespace)); err != nil && !apierrors.IsForbidden(err) {
