@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/internal/bubble"
@@ -187,6 +188,95 @@ func TestAFailingBucketLosesNoPack(t *testing.T) {
 	v.Fail(faulty.Faults{})
 	v.Settle()
 	require.Equal(t, report.BucketScrub{}, v.scrub(s))
+}
+
+// stalled returns the value of the gauge remora_bucket_scrub_stalled.
+func stalled(t *testing.T, s *scrub.Scrubber) bool {
+	var all scrub.Scrubbers
+	all.Add("source", s)
+	registry := prometheus.NewPedanticRegistry()
+	require.NoError(t, registry.Register(&all))
+	families, err := registry.Gather()
+	require.NoError(t, err)
+	for _, f := range families {
+		if f.GetName() == "remora_bucket_scrub_stalled" {
+			return f.Metric[0].GetGauge().GetValue() == 1
+		}
+	}
+	require.Fail(t, "the gauge is missing")
+	return false
+}
+
+// inBubble runs f with a fake clock, while the volume is stopped.
+func (v *volume) inBubble(t *testing.T, f func(*testing.T)) {
+	v.stop()
+	bubble.Test(t, func(inner *testing.T) {
+		v.t = inner // a wait for a context from outside the bubble would stop the clock
+		defer func() { v.t = t }()
+		f(inner)
+	})
+	v.start()
+}
+
+// TestAnUnreadablePackDoesNotStopTheScrub makes one pack fail with an error that proves no loss, and
+// corrupts a later one.
+func TestAnUnreadablePackDoesNotStopTheScrub(t *testing.T) {
+	for _, failure := range []error{bucket.ErrSlowDown, bucket.ErrUnavailable, bucket.ErrDenied} {
+		v := scrubbedVolume(t)
+		packs := v.newest().Packs
+		v.broken.Store(v.id.Pack(packs[1].ID), failure)
+		v.Corrupt(v.id.Pack(packs[5].ID), 5000)
+		v.inBubble(t, func(t *testing.T) {
+			b := scrub.Budget{Every: 24 * time.Hour}
+			require.Equal(t, report.BucketScrub{Found: 1, Lost: 1, Failing: true}, v.scrub(v.scrubberWith(b, false)), failure)
+
+			s, start := v.scrubberWith(b, false), time.Now() // a restart must not skip the suspect
+			for v.scrub(s).Failing && time.Since(start) < 2*time.Hour {
+				require.Zero(t, s.Status().Completed)
+				require.True(t, stalled(t, s))
+				time.Sleep(10 * time.Minute)
+			}
+			require.GreaterOrEqual(t, time.Since(start), time.Hour)
+			require.Equal(t, 2, s.Status().Lost, failure)
+			completed := s.Status().Completed
+			require.NotZero(t, completed)
+			require.False(t, stalled(t, s))
+
+			time.Sleep(b.Every)
+			require.Equal(t, report.BucketScrub{Lost: 2}, v.scrub(s))
+			require.True(t, s.Status().Completed.After(completed), "the lost pack must not stop the next pass")
+		})
+		require.NoError(t, v.queueSnapshot(t.Context(), snapshot.Request{}))
+		v.requireRestorable()
+	}
+}
+
+func TestAPackThatRecoversOrAnOutageLosesNothing(t *testing.T) {
+	v := scrubbedVolume(t)
+	key := v.id.Pack(v.newest().Packs[1].ID)
+	v.inBubble(t, func(t *testing.T) {
+		s := v.scrubberWith(scrub.Budget{Every: 24 * time.Hour}, false)
+		v.broken.Store(key, bucket.ErrSlowDown)
+		require.Equal(t, report.BucketScrub{Failing: true}, v.scrub(s))
+		for range 10 { // each outage begins after the step has read the catalog
+			time.Sleep(time.Hour)
+			gets := v.gets.Load()
+			v.intercept(func(context.Context) error {
+				if v.gets.Load() > gets {
+					return bucket.ErrUnavailable
+				}
+				return nil
+			})
+			_, err := s.Step(t.Context())
+			require.ErrorIs(t, err, bucket.ErrUnavailable)
+		}
+		v.intercept(nil)
+		require.Equal(t, report.BucketScrub{Failing: true}, v.scrub(s))
+		v.broken.Delete(key)
+		time.Sleep(time.Hour)
+		require.Equal(t, report.BucketScrub{}, v.scrub(s))
+		require.NotZero(t, s.Status().Completed)
+	})
 }
 
 // TestScrubKeepsItsBudget restarts the scrubber after every step.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"math/rand/v2"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -31,6 +32,7 @@ type world struct {
 	gets   atomic.Int64
 	got    atomic.Int64                                // bytes downloaded
 	before atomic.Pointer[func(context.Context) error] // hook called before each PUT and GET
+	broken sync.Map                                    // by key, the error of every GET
 }
 
 func newWorld(t testing.TB, seed uint64) *world {
@@ -61,6 +63,9 @@ func (w *world) Get(ctx context.Context, key string, p []byte, at int64, same bu
 ) (int, bucket.Info, error) {
 	if err := (*w.before.Load())(ctx); err != nil {
 		return 0, bucket.Info{}, err
+	}
+	if err, ok := w.broken.Load(key); ok {
+		return 0, bucket.Info{}, err.(error)
 	}
 	w.gets.Add(1)
 	n, info, err := w.Endpoint.Get(ctx, key, p, at, same)

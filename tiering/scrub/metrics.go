@@ -21,6 +21,9 @@ var (
 	completedDesc = prometheus.NewDesc("remora_bucket_scrub_completed_timestamp_seconds",
 		"When the bucket scrub last completed a pass over the volume's packs. Absent before the first.",
 		[]string{"volume"}, nil)
+	stalledDesc = prometheus.NewDesc("remora_bucket_scrub_stalled",
+		"1 while the bucket scrub fails to read the bucket or a pack, or its pass has outlasted bucketScrub.every.",
+		[]string{"volume"}, nil)
 )
 
 // Scrubbers holds the Scrubbers of a process by volume name. It implements prometheus.Collector.
@@ -45,7 +48,7 @@ func (ss *Scrubbers) Status(volume string) *report.BucketScrub {
 
 // Describe implements prometheus.Collector.
 func (*Scrubbers) Describe(to chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{bytesDesc, foundDesc, lostDesc, damagedDesc, completedDesc} {
+	for _, d := range []*prometheus.Desc{bytesDesc, foundDesc, lostDesc, damagedDesc, completedDesc, stalledDesc} {
 		to <- d
 	}
 }
@@ -61,6 +64,11 @@ func (ss *Scrubbers) Collect(to chan<- prometheus.Metric) {
 		}
 		to <- prometheus.MustNewConstMetric(lostDesc, prometheus.GaugeValue, float64(st.Lost), volume)
 		to <- prometheus.MustNewConstMetric(damagedDesc, prometheus.GaugeValue, float64(st.Damaged), volume)
+		stalled := 0.0
+		if st.Failing || st.Behind {
+			stalled = 1
+		}
+		to <- prometheus.MustNewConstMetric(stalledDesc, prometheus.GaugeValue, stalled, volume)
 		if !st.Completed.IsZero() {
 			to <- prometheus.MustNewConstMetric(completedDesc, prometheus.GaugeValue, float64(st.Completed.Unix()), volume)
 		}

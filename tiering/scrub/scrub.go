@@ -54,7 +54,9 @@ type Config struct {
 //     its position, so any process can continue it.
 //  2. A pack is lost if two reads find it missing or corrupt, and a manifest lists it. The catalog then
 //     lists it too, and uploads no longer reuse it.
-//  3. While the newest snapshot uses a lost pack, the Scrubber requests another snapshot.
+//  3. A pack that fails in any other way, while the catalog is readable, is a suspect. The pass continues
+//     with the next pack, but does not end until each suspect was read, or has failed for an hour and is lost.
+//  4. While the newest snapshot uses a lost pack, the Scrubber requests another snapshot.
 //
 // A Scrubber deletes nothing. Only Status may be called concurrently.
 type Scrubber struct {
@@ -67,6 +69,7 @@ type Scrubber struct {
 	recheckFrom int // index in the list of lost packs
 	repairAt    time.Time
 	listed      listing
+	suspects    suspects
 	intactFrom  pack.Number // last argument of Config.Repaired
 	recent      int         // see report.BucketScrub.Found
 	lastFound   time.Time
@@ -100,7 +103,7 @@ func (s *Scrubber) Run(ctx context.Context) {
 	}
 }
 
-// Step does the work that is due, for a few minutes at most. It reports whether the pass has more.
+// Step does the work that is due, for a few minutes at most. It reports whether more is due.
 func (s *Scrubber) Step(ctx context.Context) (more bool, err error) {
 	c, err := s.cfg.Catalogue.Catalogue(ctx)
 	if errors.Is(err, catalogue.ErrNoSnapshot) ||
@@ -139,8 +142,13 @@ func (s *Scrubber) advance(ctx context.Context, c *pack.Catalogue) (_ *pack.Cata
 		p.Started, p.Next, p.Last = time.Now().UTC(), pack.ID{}, c.Newest().Number
 	}
 	err := s.recheck(ctx, p)
-	if err == nil && p.Last != 0 {
-		err = s.continuePass(ctx, c, p)
+	if s.suspects.follow(p.Started); err == nil && p.Last != 0 {
+		more, err = s.continuePass(ctx, c, p)
+		if first, waits := s.suspects.first(c); waits {
+			p.Next = first
+		} else if !more && err == nil {
+			p.Completed, p.Next, p.Last = time.Now().UTC(), pack.ID{}, 0
+		}
 	}
 	after, errSave := s.cfg.Catalogue.UpdateScrub(ctx, func(saved *pack.Scrub) {
 		saved.Started, saved.Completed, saved.Next, saved.Last = p.Started, p.Completed, p.Next, p.Last
@@ -152,13 +160,14 @@ func (s *Scrubber) advance(ctx context.Context, c *pack.Catalogue) (_ *pack.Cata
 		}
 	})
 	if errSave != nil {
+		s.suspects = suspects{} // the packs that were found must be examined again
 		return c, false, errors.Join(err, errSave)
 	}
 	if len(p.found) > 0 {
 		s.found.Add(int64(len(p.found)))
 		s.recent, s.lastFound = s.recent+len(p.found), time.Now()
 	}
-	return after, p.Last != 0, err
+	return after, more, err
 }
 
 // progress is the result of one call of advance.
@@ -167,8 +176,8 @@ type progress struct {
 	found, intact []pack.ID // changes to the list of lost packs
 }
 
-// continuePass verifies packs until the pass ends, or its progress should be saved.
-func (s *Scrubber) continuePass(ctx context.Context, c *pack.Catalogue, p *progress) error {
+// continuePass verifies packs until none is due, or its progress should be saved.
+func (s *Scrubber) continuePass(ctx context.Context, c *pack.Catalogue, p *progress) (more bool, _ error) {
 	deadline := time.Now().Add(saveEvery)
 	for _, held := range c.Packs {
 		if held.Upload < p.Next.Upload || held.Upload > p.Last ||
@@ -176,14 +185,14 @@ func (s *Scrubber) continuePass(ctx context.Context, c *pack.Catalogue, p *progr
 			continue
 		}
 		for id := range held.IDs() {
-			if id.Compare(p.Next) < 0 || id.In(p.Lost) {
+			if id.Compare(p.Next) < 0 || id.In(p.Lost) || !s.suspects.due(id, s.cfg.Budget()) {
 				continue
 			}
 			if p.Next = id; time.Now().After(deadline) || len(p.found) == maxLost || s.cfg.Budget() == (Budget{}) {
-				return nil
+				return true, nil
 			}
-			if cause, err := s.examine(ctx, c, id); err != nil {
-				return err
+			if cause, err := s.judge(ctx, c, id); err != nil {
+				return true, err
 			} else if cause != nil {
 				s.cfg.Logger.Error("pack in the bucket is missing or corrupt", "pack", id.String(), "err", cause)
 				if p.found = append(p.found, id); len(p.found) == 1 {
@@ -192,8 +201,7 @@ func (s *Scrubber) continuePass(ctx context.Context, c *pack.Catalogue, p *progr
 			}
 		}
 	}
-	p.Completed, p.Next, p.Last = time.Now().UTC(), pack.ID{}, 0
-	return nil
+	return false, nil
 }
 
 // recheck finds the lost packs that were put back.
@@ -205,12 +213,13 @@ func (s *Scrubber) recheck(ctx context.Context, p *progress) error {
 	for left, still := len(p.Lost), 0; left > 0 && still < recheckLost; left-- {
 		s.recheckFrom = (s.recheckFrom + 1) % len(p.Lost)
 		id := p.Lost[s.recheckFrom]
-		if err := s.verify(ctx, id); isLoss(err) {
-			still++
-		} else if err != nil {
-			return err
-		} else {
+		err := s.verify(ctx, id)
+		if err == nil {
 			p.intact = append(p.intact, id)
+			continue
+		}
+		if still++; !isLoss(err) && s.checkBucket(ctx) != nil {
+			return err
 		}
 	}
 	return nil
@@ -237,14 +246,14 @@ func (s *Scrubber) publish(ctx context.Context, c *pack.Catalogue) error {
 	if time.Since(s.lastFound) > maxPoll {
 		s.recent = 0
 	}
-	st := &report.BucketScrub{Completed: c.Scrub.Completed, Found: s.recent,
+	st := &report.BucketScrub{Completed: c.Scrub.Completed, Found: s.recent, Failing: c.Scrub.Last != 0 && len(s.suspects.byID) > 0,
 		Behind: c.Scrub.Last != 0 && time.Since(c.Scrub.Started) > s.cfg.Budget().Every}
 	damaged := map[pack.Number]bool{}
 	for _, id := range c.Scrub.Lost {
 		for _, n := range catalogue.Holders(c, id) {
 			if n != c.Newest().Number {
 				damaged[n], st.NewestDamaged = true, max(st.NewestDamaged, uint64(n))
-			} else if listed, err := s.lists(ctx, n, id); err != nil {
+			} else if listed, err := s.mayList(ctx, n, id); err != nil {
 				return err
 			} else if listed {
 				st.Lost++

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/internal/backoff"
+	"github.com/remora-storage/remora/internal/readbudget"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
@@ -15,6 +16,23 @@ import (
 
 // minRequestBytes is what each request costs of the budget at least, which limits the rate of requests.
 const minRequestBytes = 64 << 10
+
+// judge is like examine, but returns an error only if the whole bucket fails. Any other failure makes the
+// pack a suspect, and eventually lost.
+func (s *Scrubber) judge(ctx context.Context, c *pack.Catalogue, id pack.ID) (cause, _ error) {
+	cause, err := s.examine(ctx, c, id)
+	if err != nil {
+		if errors.Is(err, readbudget.ErrExhausted) || ctx.Err() != nil || s.checkBucket(ctx) != nil {
+			return nil, err
+		} else if !s.suspects.fail(id) {
+			s.cfg.Logger.Warn("bucket scrub failed to read a pack, continuing with the next", "pack", id.String(), "err", err)
+			return nil, nil
+		}
+		cause = err
+	}
+	s.suspects.settle(id)
+	return cause, nil
+}
 
 // examine returns why a pack is lost, or nil if it is intact or no longer needed.
 func (s *Scrubber) examine(ctx context.Context, c *pack.Catalogue, id pack.ID) (cause, err error) {
@@ -81,6 +99,16 @@ func (s *Scrubber) spend(ctx context.Context, n int64) error {
 type listing struct {
 	number pack.Number
 	packs  []pack.ID // sorted
+}
+
+// mayList is like lists for a pack that is lost. A manifest that is unreadable, while the bucket is not, may
+// have its list in that pack.
+func (s *Scrubber) mayList(ctx context.Context, n pack.Number, id pack.ID) (bool, error) {
+	listed, err := s.lists(ctx, n, id)
+	if err != nil && !errors.Is(err, readbudget.ErrExhausted) && ctx.Err() == nil && s.checkBucket(ctx) == nil {
+		return true, nil
+	}
+	return listed, err
 }
 
 // lists reports whether the manifest of snapshot n lists a pack. A corrupt manifest counts as listing it,

@@ -9,7 +9,7 @@ import (
 type BucketScrub struct {
 	Completed time.Time `json:"completed,omitzero"` // when a pass over all packs last ended
 	Behind    bool      `json:"behind,omitempty"`   // the current pass has outlasted the interval
-	Failing   bool      `json:"failing,omitempty"`  // the last attempt failed without a result
+	Failing   bool      `json:"failing,omitempty"`  // the bucket or a pack is unreadable, without proof of a loss
 	// Lost is the number of missing or corrupt packs that the newest snapshot uses.
 	Lost int `json:"lost,omitempty"`
 	// Irreparable means that no replica had all content of those packs.

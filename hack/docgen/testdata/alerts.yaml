@@ -275,7 +275,14 @@ tests:
   - {series: 'remora_bucket_lost_packs_total{volume="good"}', values: 3x20}
   - {series: 'remora_bucket_unrepaired_packs{volume="bad"}', values: 2x20}
   - {series: 'remora_bucket_unrepaired_packs{volume="good"}', values: 0x15 1x5}
+  - {series: 'remora_bucket_scrub_stalled{volume="bad"}', values: 1x80}
+  - {series: 'remora_bucket_scrub_stalled{volume="good"}', values: 0x60 1x20}
   alert_rule_test:
+  - alertname: RemoraBucketScrubStalled
+    eval_time: 390m
+    exp_alerts:
+    - exp_labels: {severity: warning, volume: bad}
+      exp_annotations: {summary: "The verification of the packs of volume bad does not complete. For the cause, run kubectl remora doctor."}
   - alertname: RemoraPacksLost
     eval_time: 90m
     exp_alerts:

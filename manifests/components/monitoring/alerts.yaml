@@ -130,6 +130,12 @@ spec:
       labels: {severity: critical}
       annotations:
         summary: The newest snapshot of volume {{ $labels.volume }} cannot be restored completely. For the fix, run kubectl remora doctor.
+    - alert: RemoraBucketScrubStalled
+      expr: remora_bucket_scrub_stalled == 1
+      for: 6h
+      labels: {severity: warning}
+      annotations:
+        summary: The verification of the packs of volume {{ $labels.volume }} does not complete. For the cause, run kubectl remora doctor.
     - alert: RemoraDiskUnusable
       expr: remora_node_data_disk_usable == 0
       for: 5m
