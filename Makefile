@@ -334,7 +334,7 @@ conformance: ## run Kubernetes' external storage suite in the cluster of make cl
 
 stores: ## test real object stores from PATH: MinIO, SeaweedFS, Garage, rclone, Ceph RGW, versitygw and Azurite (RUN='-run TestStores/garage')
 	@hack/scripts/need dev
-	go test -tags stores ./e2e -count=1 -v -timeout 1h $(or $(RUN),-run '^TestStores$$')
+	go test -tags stores ./e2e -count=1 -v -timeout 1h $(or $(RUN),-run '^(TestStores|TestProtectionOnMinIO)$$')
 
 bench: ## benchmark a three-replica volume against a plain directory on the same disk, and one replica against an unencrypted volume (BENCH='-only w1 -rounds 5')
 	@hack/scripts/need bench

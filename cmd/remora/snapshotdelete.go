@@ -63,7 +63,7 @@ removed immediately.`,
 }
 
 func warnStillListed(cmd *cobra.Command, err error) {
-	cmd.PrintErrf("warning: %v; delete more snapshots or raise the quota, then repeat this command\n", err)
+	cmd.PrintErrf("warning: %v; raise the quota or, if the bucket has no versioning, delete more snapshots, then repeat this command\n", err)
 }
 
 func (o *sourceFlags) delete(ctx context.Context, text string, abort, force bool) error {

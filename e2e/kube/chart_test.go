@@ -22,13 +22,20 @@ import (
 // program returns the path of a program. One that is not in PATH is installed from conda-forge.
 func (s *space) program(name, condaPackage string) string {
 	s.t.Helper()
-	program, err := exec.LookPath(name)
-	if prefix := filepath.Join(s.k.root, ".cache", name); err != nil {
-		program = filepath.Join(prefix, "bin", name)
-		if _, err := os.Stat(program); err != nil {
-			out, err := exec.Command("micromamba", "create", "-q", "-y", "-p", prefix, "-c", "conda-forge", condaPackage).CombinedOutput()
-			require.NoError(s.t, err, "%s", out)
-		}
+	if program, err := exec.LookPath(name); err == nil {
+		return program
+	}
+	return s.condaProgram(name, condaPackage)
+}
+
+// condaProgram is like program, but ignores PATH, which may have an older release.
+func (s *space) condaProgram(name, condaPackage string) string {
+	s.t.Helper()
+	prefix := filepath.Join(s.k.root, ".cache", name)
+	program := filepath.Join(prefix, "bin", name)
+	if _, err := os.Stat(program); err != nil {
+		out, err := exec.Command("micromamba", "create", "-q", "-y", "-p", prefix, "-c", "conda-forge", condaPackage).CombinedOutput()
+		require.NoError(s.t, err, "%s", out)
 	}
 	return program
 }

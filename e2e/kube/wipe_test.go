@@ -33,6 +33,12 @@ func TestWipedBucket(t *testing.T) {
 	u.examples = append(u.examples, "https://HOST", server, "shop", first.name)
 	u.env = append(u.env, "AWS_ACCESS_KEY_ID="+b.access, "AWS_SECRET_ACCESS_KEY="+b.secret, "AWS_CA_BUNDLE=",
 		"RCLONE_CONFIG="+filepath.Join(u.dir, "rclone.conf"))
+	rclone := filepath.Dir(first.condaProgram("rclone", "rclone")) // Debian's is older than the manual requires
+	for i, variable := range u.env {
+		if path, ok := strings.CutPrefix(variable, "PATH="); ok {
+			u.env[i] = "PATH=" + rclone + ":" + path
+		}
+	}
 	require.NoError(t, os.Symlink(b.keyFile, filepath.Join(u.dir, "recovery.key")))
 	u.step("Protect a bucket", "config create").run()
 	u.step("Protect a bucket", "versioning").run()
@@ -140,7 +146,7 @@ func (s *space) startMinIO() *backup {
 	require.NoError(t, server.Start())
 	t.Cleanup(func() { _, _ = server.Process.Kill(), server.Wait() })
 	s.until("MinIO", func() bool {
-		return b.client(t, "").MakeBucket(t.Context(), "volumes", minio.MakeBucketOptions{}) == nil
+		return b.client(t, "").MakeBucket(t.Context(), "volumes", minio.MakeBucketOptions{ObjectLocking: true}) == nil
 	})
 	public, err := exec.Command(filepath.Join(here.root, "bin", "remora"), "key", "new", b.keyFile).Output()
 	require.NoError(t, err)
@@ -157,7 +163,7 @@ func (b *backup) client(t *testing.T, token string) *minio.Client {
 
 // restricted returns the bucket with temporary credentials that have only the policy of the manual.
 func (b *backup) restricted(t *testing.T) (_ *backup, token string) {
-	policy, err := procedure.BucketPolicy(here.root)
+	policy, err := procedure.MinIOPolicy(here.root)
 	require.NoError(t, err)
 	issuer, err := credentials.NewSTSAssumeRole(strings.TrimSuffix(b.url, "/volumes"), credentials.STSAssumeRoleOptions{
 		AccessKey: b.access, SecretKey: b.secret,

@@ -36,17 +36,30 @@ func Read(root string) (all Commands, _ error) {
 }
 
 // BucketPolicy returns the policy that the manual prescribes for a cluster's credentials.
-func BucketPolicy(root string) (string, error) {
-	text, err := os.ReadFile(filepath.Join(root, "docs", "backup", "bucket.md"))
+func BucketPolicy(root string) (string, error) { return jsonBlock(root, "bucket.md") }
+
+// MinIOPolicy returns BucketPolicy with the statement that the manual adds for MinIO.
+func MinIOPolicy(root string) (string, error) {
+	policy, err := BucketPolicy(root)
+	if err != nil {
+		return "", err
+	}
+	statement, err := jsonBlock(root, "bucket-recovery.md")
+	return strings.TrimSuffix(policy, "]}\n") + "," + statement + "]}", err
+}
+
+// jsonBlock returns the first JSON example of a page about backups.
+func jsonBlock(root, page string) (string, error) {
+	text, err := os.ReadFile(filepath.Join(root, "docs", "backup", page))
 	_, rest, _ := strings.Cut(string(text), "```json\n")
-	policy, _, _ := strings.Cut(rest, "```")
-	return policy, err
+	block, _, _ := strings.Cut(rest, "```")
+	return block, err
 }
 
 var (
 	heading     = regexp.MustCompile(`^#+ (.*)`)
 	comment     = regexp.MustCompile(` +# .*`)
-	notCommands = regexp.MustCompile("(?ms)^```(yaml|mermaid)$.*?^```$")
+	notCommands = regexp.MustCompile("(?ms)^```(yaml|json|mermaid)$.*?^```$")
 )
 
 // Parse returns the commands in the indented and fenced code blocks of a Markdown page. It skips

@@ -69,7 +69,7 @@ func (e *Endpoint) responseError(status int, code bloberror.Code) error {
 	case status == http.StatusUnauthorized && e.cfg.Identity:
 		return fmt.Errorf("%w (%s); if this persists, %s", bucket.ErrExpired, code, identityFix)
 	case status == http.StatusForbidden && e.cfg.Identity:
-		return fmt.Errorf("%w (%s); grant the role Storage Blob Data Contributor on the container %s, and check the "+
+		return fmt.Errorf("%w (%s); grant a role that can read, write and delete blobs in the container %s, and check the "+
 			"account's firewall", bucket.ErrDenied, code, e.location.container)
 	case status == http.StatusForbidden, status == http.StatusUnauthorized:
 		return fmt.Errorf("%w (%s); %s, and check the account's firewall and this machine's clock", bucket.ErrDenied, code, e.cfg.CredentialsFix)

@@ -1,23 +1,17 @@
 package s3
 
 import (
+	"cmp"
 	"context"
-	"crypto/md5"
 	"crypto/rand"
-	"crypto/sha256"
-	"encoding/base64"
-	"encoding/hex"
 	"encoding/xml"
-	"errors"
 	"fmt"
-	"io"
 	"net/http"
+	"slices"
 	"strings"
-	"time"
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/lifecycle"
-	"github.com/minio/minio-go/v7/pkg/signer"
 
 	"github.com/remora-storage/remora/tiering/bucket"
 )
@@ -29,32 +23,30 @@ const nullVersion = "null"
 //
 //  1. A new object gets a version ID.
 //  2. The server denies the deletion of versions.
-//  3. The server denies changes to the bucket's versioning, lifecycle rules and policy.
-//  4. The lifecycle rules expire no current object, and keep old versions for a number of days, however many
-//     there are.
-//  5. No part of the prefix is excluded from versioning, as far as the credentials can see.
+//  3. Neither of MinIO's extensions, a PUT with a version ID and a forced DELETE, destroys a version.
+//  4. The server denies changes to the bucket's versioning, lifecycle rules and policy.
+//  5. No part of the prefix is excluded from versioning.
+//  6. The lifecycle rules archive nothing, expire no current object, and keep old versions for a number of
+//     days, however many there are.
+//
+// Evidence against one of these makes the bucket unprotected, even if another is unknown.
 func (e *Endpoint) CheckProtection(ctx context.Context) (bucket.Protection, error) {
 	if e.location.google {
 		return bucket.UncheckedStore(), nil
 	}
-	for _, check := range []func(context.Context) (*bucket.Protection, error){e.checkVersions, e.checkSettings, e.checkExclusions} {
-		if flaw, err := check(ctx); err != nil {
+	var result *bucket.Protection
+	for _, check := range []func(context.Context) (*bucket.Protection, error){
+		e.checkVersions, e.checkSettings, e.checkExclusions, e.checkLifecycle,
+	} {
+		found, err := check(ctx)
+		if err != nil {
 			return bucket.Protection{}, err
-		} else if flaw != nil {
-			return *flaw, nil
+		} else if found != nil && found.State == bucket.Unprotected {
+			return *found, nil
 		}
+		result = cmp.Or(result, found)
 	}
-	rules, err := e.client.GetBucketLifecycle(ctx, e.location.bucket)
-	switch code := minio.ToErrorResponse(err).Code; {
-	case code == "NoSuchLifecycleConfiguration" || code == "NotImplemented":
-		return retentionOf(nil, ""), nil
-	case accessDenied(err):
-		return *unknown("the credentials cannot read the lifecycle rules, which decide how long old versions are kept",
-			"allow s3:GetLifecycleConfiguration on the bucket"), nil
-	case err != nil:
-		return bucket.Protection{}, e.explain(ctx, err, bucket.Condition{})
-	}
-	return retentionOf(rules.Rules, e.location.prefix), nil
+	return *result, nil
 }
 
 func unprotected(detail, fix string) *bucket.Protection {
@@ -69,7 +61,7 @@ func unknown(detail, fix string) *bucket.Protection {
 // signature or clock.
 func accessDenied(err error) bool { return minio.ToErrorResponse(err).Code == "AccessDenied" }
 
-// checkVersions creates an object, and tries to delete its version. It returns nil if it finds no flaw.
+// checkVersions creates an object, and tries to destroy its version. It returns nil if it finds no flaw.
 func (e *Endpoint) checkVersions(ctx context.Context) (*bucket.Protection, error) {
 	const fix = "deny s3:DeleteObjectVersion to these credentials"
 	key := "check/" + rand.Text() + "-version"
@@ -99,7 +91,7 @@ func (e *Endpoint) checkVersions(ctx context.Context) (*bucket.Protection, error
 	// packs. A version that does not exist has no lock, so its deletion tests only the permission.
 	switch err := remove(nullVersion); {
 	case accessDenied(err) && accessDenied(refusal):
-		return nil, nil
+		return e.checkExtensions(ctx, key, created.VersionID)
 	case err == nil || minio.ToErrorResponse(err).StatusCode == http.StatusNotFound:
 		return unprotected("the credentials can delete old versions once their Object Lock has expired", fix), nil
 	case accessDenied(err):
@@ -115,10 +107,12 @@ func (e *Endpoint) checkSettings(ctx context.Context) (*bucket.Protection, error
 	for _, setting := range []struct{ name, action string }{
 		{"lifecycle", "s3:PutLifecycleConfiguration"}, {"versioning", "s3:PutBucketVersioning"}, {"policy", "s3:PutBucketPolicy"},
 	} {
-		response, err := e.putInvalidSetting(ctx, setting.name)
+		res, err := e.send(ctx, rawRequest{method: http.MethodPut, query: setting.name + "=",
+			body: "<permission check by Remora; invalid on purpose"})
 		if err != nil {
-			return nil, e.explain(ctx, err, bucket.Condition{})
+			return nil, err
 		}
+		response := res.failure
 		if accessDenied(response) || response.StatusCode == http.StatusNotImplemented {
 			continue
 		}
@@ -133,12 +127,14 @@ func (e *Endpoint) checkSettings(ctx context.Context) (*bucket.Protection, error
 	return nil, nil
 }
 
-// checkExclusions looks for prefixes that MinIO excludes from versioning. It returns nil if it finds none, which
-// includes that the credentials may not read the setting.
+// checkExclusions looks for prefixes that MinIO excludes from versioning. It returns nil if there are none.
 func (e *Endpoint) checkExclusions(ctx context.Context) (*bucket.Protection, error) {
 	settings, err := e.client.GetBucketVersioning(ctx, e.location.bucket)
-	if err := e.explain(ctx, err, bucket.Condition{}); bucket.Temporary(err) {
-		return nil, err
+	if accessDenied(err) {
+		return unknown("the credentials cannot read the versioning settings, which may exclude some objects",
+			"allow s3:GetBucketVersioning on the bucket"), nil
+	} else if err != nil {
+		return nil, e.explain(ctx, err, bucket.Condition{})
 	}
 	for _, excluded := range settings.ExcludedPrefixes {
 		if literal, _, _ := strings.Cut(excluded.Prefix, "*"); overlaps(literal, e.location.prefix) {
@@ -157,42 +153,50 @@ func overlaps(scope, prefix string) bool {
 	return strings.HasPrefix(prefix, scope) || strings.HasPrefix(scope, prefix)
 }
 
-// putInvalidSetting returns the response to a PUT of a bucket's setting that is neither XML nor JSON.
-// minio-go sends only well-formed settings.
-func (e *Endpoint) putInvalidSetting(ctx context.Context, setting string) (response minio.ErrorResponse, _ error) {
-	const body = "<permission check by Remora; invalid on purpose"
-	target, err := e.client.Presign(ctx, http.MethodPut, e.location.bucket, "", time.Minute, nil)
-	if err != nil {
-		return response, err
+// lifecycleRule replaces the transitions of lifecycle.Rule, which has room for only one of each kind.
+type lifecycleRule struct {
+	lifecycle.Rule
+	Current    []struct{ StorageClass string } `xml:"Transition"`
+	Noncurrent []struct{ StorageClass string } `xml:"NoncurrentVersionTransition"`
+}
+
+// archive returns the storage class without immediate access to which the rule moves objects, or "".
+func (r *lifecycleRule) archive() string {
+	for _, to := range slices.Concat(r.Current, r.Noncurrent) {
+		if class := strings.ToUpper(to.StorageClass); class == "GLACIER" || strings.Contains(class, "ARCHIVE") {
+			return to.StorageClass
+		}
 	}
-	target.RawQuery = setting + "=" // policies can treat presigned requests differently
-	req, err := http.NewRequestWithContext(ctx, http.MethodPut, target.String(), strings.NewReader(body))
-	if err != nil {
-		return response, err
+	return ""
+}
+
+// checkLifecycle returns the protection that the bucket's lifecycle rules leave, which is never nil.
+func (e *Endpoint) checkLifecycle(ctx context.Context) (*bucket.Protection, error) {
+	res, err := e.send(ctx, rawRequest{method: http.MethodGet, query: "lifecycle="})
+	var rules struct {
+		XMLName xml.Name        `xml:"LifecycleConfiguration"`
+		All     []lifecycleRule `xml:"Rule"`
 	}
-	keys, err := e.client.GetCreds()
-	if err != nil {
-		return response, err
+	switch code := res.failure.Code; {
+	case err != nil:
+		return nil, err
+	case code == "NoSuchLifecycleConfiguration" || code == "NotImplemented":
+	case accessDenied(res.failure):
+		return unknown("the credentials cannot read the lifecycle rules, which decide how long old versions are kept",
+			"allow s3:GetLifecycleConfiguration on the bucket"), nil
+	case !res.succeeded():
+		return nil, e.explain(ctx, res.failure, bucket.Condition{})
+	default:
+		if err := xml.Unmarshal(res.body, &rules); err != nil {
+			return nil, fmt.Errorf("parse the lifecycle rules: %w", err)
+		}
 	}
-	sha, sum := sha256.Sum256([]byte(body)), md5.Sum([]byte(body))
-	req.Header.Set("X-Amz-Content-Sha256", hex.EncodeToString(sha[:]))
-	req.Header.Set("Content-Md5", base64.StdEncoding.EncodeToString(sum[:]))
-	res, err := e.transport.RoundTrip(signer.SignV4(*req, keys.AccessKeyID, keys.SecretAccessKey, keys.SessionToken,
-		e.location.region))
-	if err != nil {
-		return response, err
-	}
-	defer res.Body.Close()
-	if err := xml.NewDecoder(io.LimitReader(res.Body, 64<<10)).Decode(&response); err != nil && !errors.Is(err, io.EOF) {
-		response = minio.ErrorResponse{} // not an S3 error
-	}
-	response.StatusCode = res.StatusCode
-	return response, nil
+	return new(retentionOf(rules.All, e.location.prefix)), nil
 }
 
 // retentionOf returns the protection that lifecycle rules leave for the objects under a prefix. It
 // assumes that filters for tags and sizes match.
-func retentionOf(rules []lifecycle.Rule, prefix string) bucket.Protection {
+func retentionOf(rules []lifecycleRule, prefix string) bucket.Protection {
 	days := 0
 	for _, r := range rules {
 		scope := r.Prefix + r.RuleFilter.Prefix + r.RuleFilter.And.Prefix // at most one is set
@@ -209,6 +213,10 @@ func retentionOf(rules []lifecycle.Rule, prefix string) bucket.Protection {
 		if !tagged && (r.Expiration.Days > 0 || !r.Expiration.Date.IsZero()) {
 			return *unprotected(fmt.Sprintf("the lifecycle rule %q expires current objects, which snapshots need for as long as "+
 				"their content is unchanged", r.ID), "let the rule expire only noncurrent versions")
+		}
+		if class := r.archive(); class != "" && !tagged {
+			return *unprotected(fmt.Sprintf("the lifecycle rule %q moves objects to the storage class %s, from which they "+
+				"cannot be read", r.ID, class), "remove the transition, and copy the archived objects to a class with immediate access")
 		}
 		for _, limit := range []int{int(old.NoncurrentDays), r.DelMarkerExpiration.Days} {
 			if limit > 0 && (days == 0 || limit < days) {

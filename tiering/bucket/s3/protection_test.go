@@ -35,7 +35,7 @@ func TestProtection(t *testing.T) {
 	expect := func(allowed string, state bucket.ProtectionState, text string) {
 		t.Helper()
 		require.NoError(t, g.SetPolicy(ctx, user, `{"Version": "2012-10-17", "Statement": [{"Effect": "Allow",
-			"Action": ["s3:PutObject", "s3:GetObject", "s3:DeleteObject", "s3:`+allowed+`"],
+			"Action": ["s3:PutObject", "s3:GetObject", "s3:DeleteObject", "s3:GetBucketVersioning", "s3:`+allowed+`"],
 			"Resource": ["arn:aws:s3:::BUCKET", "arn:aws:s3:::BUCKET/*"]}]}`))
 		before, err := admin.GetBucketPolicy(ctx, "volumes")
 		require.NoError(t, err)
@@ -77,6 +77,13 @@ func TestProtectionResponses(t *testing.T) {
 	excluding := func(prefix string) string {
 		return "<VersioningConfiguration><ExcludedPrefixes><Prefix>" + prefix + "</Prefix></ExcludedPrefixes></VersioningConfiguration>"
 	}
+	moving := func(element string, classes ...string) (action string) {
+		for _, class := range classes {
+			action += fmt.Sprintf("<%s><StorageClass>%s</StorageClass></%[1]s>", element, class)
+		}
+		return rules(rule("Enabled", "", action))
+	}
+	const unused = "versionId=00000000-0000-4000-8000-000000000001"
 	month := rule("Enabled", "", old("NoncurrentDays", 30))
 	for _, c := range []struct {
 		request string
@@ -93,6 +100,20 @@ func TestProtectionResponses(t *testing.T) {
 		{"GET lifecycle=", 200, rules(month, rule("Enabled", "", "<Expiration><Days>7</Days></Expiration>")), bucket.Unprotected, "current objects"},
 		{"GET versioning=", 200, excluding("east/tenant/*"), bucket.Unprotected, "excluded from versioning"},
 		{"GET versioning=", 200, excluding("eastern/*"), bucket.Protected, "the last 30 day"},
+		{"GET versioning=", 403, refusal("AccessDenied"), bucket.ProtectionUnknown, "allow s3:GetBucketVersioning"},
+		{"GET versioning=", 501, refusal("NotImplemented"), bucket.ProtectionUnknown, "the check failed"},
+		{"GET lifecycle=", 200, moving("Transition", "GLACIER", "STANDARD_IA"), bucket.Unprotected, "class GLACIER"},
+		{"GET lifecycle=", 200, moving("NoncurrentVersionTransition", "DEEP_ARCHIVE"), bucket.Unprotected, "class DEEP_ARCHIVE"},
+		{"GET lifecycle=", 200, moving("Transition", "STANDARD_IA", "GLACIER_IR"), bucket.Protected, "no lifecycle rule"},
+		{"GET lifecycle=", 200, "<html>proxy</html>", bucket.ProtectionUnknown, "the check failed"},
+		{"PUT versionId=v1", 200, "", bucket.Unprotected, "overwrite old versions"},
+		{"PUT versionId=v1", 400, refusal("InvalidRequest"), bucket.Protected, "the last 30 day"},
+		{"PUT " + unused, 200, "", bucket.Unprotected, "overwrite old versions"},
+		{"PUT " + unused, 400, refusal("InvalidRequest"), bucket.ProtectionUnknown, "HTTP 400 InvalidRequest"},
+		{"PUT " + unused, 400, refusal("InvalidArgument"), bucket.Protected, "the last 30 day"},
+		{"HEAD versionId=v1", 404, "", bucket.Unprotected, "x-minio-force-delete"},
+		{"DELETE ", 204, "", bucket.ProtectionUnknown, "allow s3:GetObjectVersion"},
+		{"DELETE ", 503, refusal("SlowDown"), bucket.ProtectionUnknown, "the check failed"},
 		{"GET lifecycle=", 403, refusal("AccessDenied"), bucket.ProtectionUnknown, "allow s3:GetLifecycleConfiguration"},
 		{"PUT lifecycle=", 400, refusal("MalformedXML"), bucket.ProtectionUnknown, "deny s3:PutLifecycleConfiguration"},
 		{"PUT policy=", 403, refusal("SignatureDoesNotMatch"), bucket.ProtectionUnknown, "the check failed"},
@@ -105,7 +126,13 @@ func TestProtectionResponses(t *testing.T) {
 			query, _, _ := strings.Cut(r.URL.RawQuery, "&")
 			switch r.Method + " " + query {
 			case c.request:
+				w.Header().Set("X-Amz-Version-Id", r.URL.Query().Get("versionId"))
 				status, body = c.status, c.body
+			case "GET versioning=":
+				status, body = http.StatusOK, "<VersioningConfiguration/>"
+			case "DELETE ":
+				w.Header().Set("X-Amz-Delete-Marker", "true")
+				status, body = http.StatusNoContent, ""
 			case "GET lifecycle=":
 				status, body = http.StatusOK, rules(month)
 			case "PUT ":
