@@ -6,13 +6,13 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
 
 	"github.com/remora-storage/remora/internal/longtest"
 )
@@ -93,12 +93,11 @@ func (i *instance) freeBesideCommits(free *child) {
 	assert.Less(t, slowest, *slowestCommit)
 }
 
-// cpuTimeOf returns the CPU time that a process has used.
+// cpuTimeOf returns the CPU time of a process, with all of its threads.
 func cpuTimeOf(t *testing.T, pid int) time.Duration {
-	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	require.NoError(t, err)
-	fields := strings.Fields(string(stat))
-	return time.Duration(number(t, fields[13], "")+number(t, fields[14], "")) * 10 * time.Millisecond
+	var now unix.Timespec
+	require.NoError(t, unix.ClockGettime(int32(^pid<<3|2), &now)) // as clock_getcpuclockid(3) encodes it
+	return time.Duration(now.Nano())
 }
 
 // slowestCommits returns the longest commit in a report of keepCommitting, apart from the one that waited

@@ -19,7 +19,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
-	"golang.org/x/sys/unix"
 )
 
 var (
@@ -124,13 +123,6 @@ func writeSmallFiles(t *testing.T, root string, n, step int) {
 		})
 	}
 	require.NoError(t, writers.Wait())
-}
-
-// cpuTimeOf returns the CPU time of a process, with all of its threads.
-func cpuTimeOf(t *testing.T, pid int) time.Duration {
-	var now unix.Timespec
-	require.NoError(t, unix.ClockGettime(int32(^pid<<3|2), &now)) // as clock_getcpuclockid(3) encodes it
-	return time.Duration(now.Nano())
 }
 
 // awaitIdle waits up to 30 s for background work such as compactions, and returns the CPU time.
