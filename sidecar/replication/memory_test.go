@@ -85,13 +85,28 @@ func TestLogsKeepToTheirShareOfMemory(t *testing.T) {
 		func() {
 			pause.Lock()
 			defer pause.Unlock()
+			c.nodes[1].file("first", smallRecord) // a follower without work accepts a whole window
+			require.Eventually(t, func() bool { return c.nodes[2].group.Status().UnappliedBytes >= smallRecord },
+				time.Minute, time.Millisecond)
 			require.NoError(t, c.nodes[1].writeRecords(new(atomic.Int64)))
-			require.Never(t, func() bool {
-				st := c.nodes[2].group.Status()
-				return (st.Committed-st.Applied)*smallRecord > share
-			}, 300*time.Millisecond, 10*time.Millisecond, "%+v", c.nodes[2].group.Status())
+			require.Never(t, func() bool { return c.nodes[2].group.Status().UnappliedBytes > share },
+				300*time.Millisecond, 10*time.Millisecond)
 		}()
 		c.agree()
+	})
+	t.Run("small records count with their overhead", func(t *testing.T) {
+		c := crowdedTrio(t, 1, new(sync.Mutex))
+		c.agree()
+		c.nodes[3].stop()
+		owner := c.nodes[1]
+		for range 8000 {
+			require.NoError(t, owner.fs1.Admit())
+			_, err := owner.fs1.SetAttr(&cachefs.Caller{}, meta.Root, cachefs.SetAttr{MtimeNow: true})
+			require.NoError(t, err)
+		}
+		require.NoError(t, owner.fs1.Sync(t.Context(), &cachefs.Caller{}))
+		c.agree()
+		require.Less(t, uint64(owner.group.Status().Applied)-owner.group.LogBase(), uint64(6000))
 	})
 	t.Run("a leader forgets what a follower has missed", func(t *testing.T) {
 		c := crowdedTrio(t, 1, new(sync.Mutex))

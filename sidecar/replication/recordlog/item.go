@@ -19,6 +19,7 @@ type Item struct {
 	lsn     journal.LSN // start of the payload frame; 0 if it is not written yet
 	sealed  []byte      // see wire.Payload; a witness drops it once the journal has it
 	size    int         // encoded size of the whole record
+	extra   int         // memory beyond size, as counted by the table
 	own     bool        // appended by the local owner and not yet accepted
 	applied bool
 	// unopened means that a witness stores the record encrypted, so Record has only the kind and
@@ -38,7 +39,7 @@ func (it *Item) Work() int {
 	if it.Record == nil {
 		return 1
 	}
-	return 1 + len(it.Record.Ops) + len(it.Record.Muts)/4
+	return 1 + len(it.Record.Ops) + len(it.Record.Muts)/4 + len(it.sealed)>>10
 }
 
 // memory returns how many bytes of the record are held in memory.

@@ -8,7 +8,12 @@ const minMemory = 2<<20 + 64<<10
 // memoryLimit returns how many bytes of records the log may keep, given what the other logs of the
 // process use. The owner's backlog may take half of that, and the rest is for followers that lag.
 func (l *Log) memoryLimit() int64 {
-	return max(l.cfg.Memory.Limit(l.table.bytes, math.MaxInt64), minMemory)
+	if l.cfg.Memory == nil {
+		return math.MaxInt64
+	}
+	used := l.table.bytes + l.table.extra
+	limit := max(l.cfg.Memory.Limit(used, math.MaxInt64), minMemory)
+	return int64(float64(limit) * float64(l.table.bytes+1) / float64(used+1)) // small records take several times their size
 }
 
 // maxUnapplied returns the backlog above which the owner's changes wait.

@@ -14,6 +14,9 @@ import (
 // laggingFactor times PeersConfig.LogBytes is kept in memory for peers that are available but lag.
 const laggingFactor = 4
 
+// recordOverhead is about the memory of a small record besides its bytes.
+const recordOverhead = 768
+
 // table holds the records of the in-memory log, and the local owner's records that are not in the
 // log yet. A record is removed once it is applied and no available peer needs it. Unapplied records
 // in the table pin their journal segments. The table has a reference to the Buffer of each record.
@@ -22,6 +25,7 @@ type table struct {
 	frames  map[record.Index]journal.LSN // journal position of each unapplied index
 	bytes   int64                        // size of the records in memory
 	total   int64                        // size of all records, including those a witness has only on disk
+	extra   int64                        // their memory beyond bytes: the structs, and the decrypted copy of the metadata
 	// limit is the size at which a replica that cannot write or apply records stops receiving more.
 	// It exceeds the amount that an owner may have unaccepted.
 	limit int64
@@ -45,6 +49,10 @@ func (t *table) put(it *Item) *Item {
 	it.retain()
 	t.bytes += it.memory()
 	t.total += it.Size()
+	if !it.unopened {
+		it.extra = len(it.sealed) + recordOverhead
+		t.extra += int64(it.extra)
+	}
 	return it
 }
 
@@ -57,6 +65,7 @@ func (t *table) putAll(items []Item) {
 func (t *table) drop(it *Item) {
 	t.bytes -= it.memory()
 	t.total -= it.Size()
+	t.extra -= int64(it.extra)
 	delete(t.records, it.Record.Name)
 	it.release()
 }

@@ -31,16 +31,21 @@ func (h *History) Log(from store.Checkpoint, commit record.Index, keys *seal.Key
 		return nil, nil, err
 	}
 	acceptance := from.Acceptance
+	opened := map[record.Name]Entry{} // saves a second copy of records that are in both results
 	for _, e := range log {
 		if e.Record != nil && e.Index <= commit {
 			acceptance.Step(e.Record.Kind, e.Record.Name)
+		} else if e.Record != nil && len(e.Record.Ops) == 0 { // content may be loaded into an operation later
+			opened[e.Record.Name] = e
 		}
 	}
 	for _, p := range h.payloads {
 		head, err := record.DecodeHeader(p.body)
 		if err == nil && acceptance.Step(head.Kind, head.Name) {
-			var e Entry
-			e, err = h.read(nameOf(head.Name), func(p *payload) (Entry, error) { return p.open(keys) })
+			e, ok := opened[head.Name]
+			if e.Index, e.Term = 0, 0; !ok {
+				e, err = h.read(nameOf(head.Name), func(p *payload) (Entry, error) { return p.open(keys) })
+			}
 			acked = append(acked, e)
 		}
 		if err != nil {
