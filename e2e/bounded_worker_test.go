@@ -81,7 +81,8 @@ func keepBusy(args []string) error {
 			}
 			var writers errgroup.Group
 			for n := range 8 {
-				writers.Go(func() error { return writeChunks([]string{filepath.Join(dir, fmt.Sprint("large", n)), "4", "1048576"}) })
+				file, chunks := filepath.Join(dir, fmt.Sprint("large", n)), max(64/len(args), 1)
+				writers.Go(func() error { return writeChunks([]string{file, strconv.Itoa(chunks), "1048576"}) })
 			}
 			return writers.Wait()
 		})
