@@ -9,6 +9,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/remora-storage/remora/block"
+	"github.com/remora-storage/remora/internal/membudget"
 	"github.com/remora-storage/remora/sidecar/internal/disks"
 	"github.com/remora-storage/remora/sidecar/internal/host"
 	"github.com/remora-storage/remora/sidecar/remote"
@@ -21,7 +22,8 @@ import (
 // can only be described, not collected; docs/reference/metrics.md is generated from the descriptions.
 func Metrics() []prometheus.Collector {
 	return []prometheus.Collector{(*disks.Set)(nil), (*host.Reporter)(nil), spaceMetrics{}, usageMetrics{}, newBlockMetrics(nil),
-		limitMetrics{}, blockedMetrics{}, disks.NewSyncHistogram(), (*transport.Transport)(nil), remote.NewMetrics()}
+		limitMetrics{}, blockedMetrics{}, disks.NewSyncHistogram(), (*transport.Transport)(nil), remote.NewMetrics(),
+		membudget.New(0)}
 }
 
 var (
