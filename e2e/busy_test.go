@@ -11,11 +11,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/internal/longtest"
+	"github.com/remora-storage/remora/internal/membudget"
 )
 
 var (
 	busyVolumes = flag.Int("busy-volumes", 16, "number of volumes in TestBusyVolumes")
-	busyLimit   = flag.Int("busy-limit-mib", 256, "memory limit of each process in TestBusyVolumes")
+	keeperLimit = flag.Int("keeper-mib", 256, "memory limit of each keeper in TestBusyVolumes")
 )
 
 // TestBusyVolumes loads many replicated volumes of one pod at once. The sidecar and each keeper run in a
@@ -34,7 +35,11 @@ metadata: {name: app, annotations: {remora.dev/volumes: %q, %s}}, spec: {contain
 		strings.Join(names, ","), strings.Join(settings, ", "), strings.Join(mounts, ", ")))
 	var groups []*testCgroup
 	for _, process := range []string{"app", "keeper-node-1", "keeper-node-2"} {
-		binary, g := limitedBinary(t, *busyLimit<<20)
+		limit := *keeperLimit << 20
+		if process == "app" {
+			limit = int(membudget.Sidecar{Volumes: *busyVolumes}.Default())
+		}
+		binary, g := limitedBinary(t, limit)
 		i.upgrade("--binary", binary, process).run(10 * time.Minute)
 		groups = append(groups, g)
 	}
