@@ -1,7 +1,6 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -179,6 +178,7 @@ func livePod(ctx context.Context, api Objects, id podID) (*corev1.Pod, error) {
 // them.
 func (ad *admitter) acquireSlot(ctx context.Context, id acquirer, s *slot, want []spec.Volume) (*admission, error) {
 	s.remote = make([]string, len(want))
+	want, declined := ad.limitGrowth(id.podID, s, want)
 	for i, v := range want {
 		var err error
 		if s.remote[i], err = ad.whyRemote(ctx, id.pod, s.objects[i], v); err != nil {
@@ -217,7 +217,8 @@ func (ad *admitter) acquireSlot(ctx context.Context, id acquirer, s *slot, want 
 		recordRequest(o, v)
 		recordReplacedClaim(o, id.replacedClaims[v.Name])
 		granted := admitted{Volume: v.Name, Name: o.Name, Size: max(v.Size, o.Spec.Size), Disk: disks[i], Local: isLocal(v),
-			Block: v.Mode == spec.ModeBlock, StartsEmpty: v.Bucket.From == "", Remote: s.isRemote(i), OwnerSettings: ad.settingsIfRemote(v)}
+			Block: v.Mode == spec.ModeBlock, StartsEmpty: v.Bucket.From == "", Remote: s.isRemote(i), OwnerSettings: ad.settingsIfRemote(v),
+			DeclinedSize: declined[i]}
 		if o, err = ad.acquireAs(ctx, id, o, granted, s.remote[i]); err != nil {
 			// Reuse the directories only after a definite rejection. After other errors, the write
 			// may have succeeded.
@@ -300,7 +301,7 @@ func (ad *admitter) check(ctx context.Context, namespace string, o *v1alpha1.Vol
 	case o == nil:
 		return ad.checkClass(ctx, v, namespace)
 	case v.Size > o.Spec.Size:
-		return cmp.Or(ad.checkClass(ctx, v, ""), ad.checkGrowth(o, v))
+		return ad.checkClass(ctx, v, "")
 	}
 	if err := v.CheckShrink(o.Name, o.Spec.Size, spec.RequestedSize(o)); err != nil {
 		return refuse("VolumeRefused", codes.FailedPrecondition, "%v", err)

@@ -98,6 +98,9 @@ func (d *podAPI) Update(ctx context.Context, now v1alpha1.Volume) (v1alpha1.Volu
 		return now, err
 	}
 	was := o.Volume()
+	if v.DeclinedSize != 0 && now.Size == v.DeclinedSize { // the sidecar takes this size from its arguments
+		now.Size = was.Size
+	}
 	if now.Size < was.Size { // editing spec.size keeps the generation
 		return now, fmt.Errorf("%w: %s has %d bytes, not %d", authority.ErrConflict, now.Name, was.Size, now.Size)
 	}

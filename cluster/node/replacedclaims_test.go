@@ -2,6 +2,7 @@ package node_test
 
 import (
 	"net/http"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -9,6 +10,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/node"
+	"github.com/remora-storage/remora/sidecar/podsocket"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
@@ -102,4 +105,27 @@ func TestPodOfAnotherClassIsReported(t *testing.T) {
 	})
 	require.NoError(t, r.publishMount(p, "data"))
 	r.eventually("the event is recorded", func() bool { return contains(r.api.reasons("db"), "VolumeClassDiffers") })
+}
+
+func TestPodKeepsItsSizeIfTheDiskCannotPromiseMore(t *testing.T) {
+	const was, tooLarge = 1 << 30, 16 << 40
+	r := newRig(t, func(cfg *node.Config) { cfg.Overcommit = 1 })
+	start := func(size int64) *corev1.Pod {
+		p := r.api.pod("default", "db", "n1", []string{"data"}, func(p *corev1.Pod) {
+			args := p.Spec.InitContainers[0].Args
+			args[len(args)-1] = strings.Replace(args[len(args)-1], strconv.Itoa(was), strconv.FormatInt(size, 10), 1)
+		})
+		r.publishAll(p)
+		return p
+	}
+	start(was)
+	api := podsocket.Client{Socket: r.socket(start(tooLarge))}
+	r.eventually("the event is recorded", func() bool { return contains(r.api.reasons("db"), "NoSuitableDisk") })
+	v, err := api.Get(t.Context(), "data-db")
+	require.NoError(t, err)
+	v.Size = tooLarge
+	v, err = api.Update(t.Context(), v)
+	require.NoError(t, err)
+	require.EqualValues(t, was, v.Size)
+	start(was) // not a shrink
 }
