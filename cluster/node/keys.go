@@ -26,7 +26,7 @@ func (n *node) key(ctx context.Context, v v1alpha1.Volume, owner bool) ([]byte, 
 	}
 	if !owner || v.Phase != v1alpha1.VolumePending || v.KeyID != "" {
 		return nil, refused("the encryption key of Volume %s is missing, so its data cannot be read; "+
-			"restore the key's Secret: %w", v.Name, err)
+			"restore the key's Secret or, after the loss of etcd, run kubectl remora adopt: %w", v.Name, err)
 	}
 	fresh := make([]byte, keySize)
 	_, _ = rand.Read(fresh) // never fails (crypto/rand)

@@ -134,7 +134,8 @@ func (c *Cluster) Snapshots(ctx context.Context, volume string, asJSON bool) err
 		c.printLine("There are no snapshots of %s. To create one: kubectl remora snapshot create %[1]s", volume)
 		return nil
 	case len(all) == 0:
-		c.printLine("There are no Snapshots. Snapshots in a bucket appear once a pod in the namespace uses that bucket's class.")
+		c.printLine("There are no Snapshots. Snapshots in a bucket appear soon after a pod in the namespace uses that " +
+			"bucket's class, if the bucket is reachable.")
 		c.printLine("To list those of a lost cluster, name one of its namespaces with -n, before you create it here.")
 		return nil
 	}
