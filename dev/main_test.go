@@ -17,10 +17,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/sidecar/session/holder"
 	"github.com/remora-storage/remora/sidecar/session/holder/holdertest"
 	"github.com/remora-storage/remora/sidecar/status"
-	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/webhook"
 	"github.com/remora-storage/remora/webhook/spec"
 )

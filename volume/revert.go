@@ -58,6 +58,12 @@ func RevertPrecedes(a, b *v1alpha1.RevertStatus) bool {
 	return a.ID == b.ID && slices.Index(phases, a.Phase) < slices.Index(phases, b.Phase)
 }
 
+// HasUnfinishedRevert reports whether a revert is in progress, or whether the annotation requests the next one.
+func HasUnfinishedRevert(o *v1alpha1.VolumeObject, annotation string) bool {
+	request, invalid := ParseRevertRequest(annotation)
+	return ActivityOf(o).Is(Reverting) || invalid == nil && request.Number == o.Reverts()+1
+}
+
 // revertBehind is the part of Behind that concerns reverts. The generation is not enough, because the
 // repair by a node with an outdated record increases it too.
 func revertBehind(o, seen *v1alpha1.VolumeObject) bool {

@@ -1,18 +1,9 @@
 package needs
 
 import (
-	"context"
-	"fmt"
 	"slices"
-	"strings"
-
-	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/webhook/spec"
 )
 
 // Request is a restore that has been requested, but that no Volume may record yet.
@@ -21,77 +12,6 @@ type Request struct {
 	From string // the value of the annotation "from"
 	// Volume, if not empty, names the Volume that is restored. The request ends once that is no longer Pending.
 	Volume string
-}
-
-// ReadRequests returns the requests of a namespace: those of unbound claims, of pods that have not
-// started, and of StatefulSets that have yet to create some pods. live must not be a cache. Call it
-// before Read, so that a request that becomes a Volume in between is found by one of the two.
-func ReadRequests(ctx context.Context, live client.Reader, namespace string) (all []Request, _ error) {
-	var claims corev1.PersistentVolumeClaimList
-	if err := live.List(ctx, &claims, client.InNamespace(namespace)); err != nil {
-		return nil, fmt.Errorf("list PersistentVolumeClaims: %w", err)
-	}
-	for _, c := range claims.Items {
-		from := c.Annotations[spec.Domain+"/"+spec.AttrFrom]
-		if from != "" && c.DeletionTimestamp == nil && (c.Spec.VolumeName == "" || c.Status.Phase == corev1.ClaimPending) {
-			all = append(all, Request{By: Dependent{Kind: KindClaim, Namespace: namespace, Name: c.Name}, From: from})
-		}
-	}
-	var pods corev1.PodList
-	if err := live.List(ctx, &pods, client.InNamespace(namespace)); err != nil {
-		return nil, fmt.Errorf("list pods: %w", err)
-	}
-	bySet := map[string][]string{} // the values of "from" in the pods of each StatefulSet
-	for i := range pods.Items {
-		pod := &pods.Items[i]
-		all = append(all, requestsOfPod(pod)...)
-		owner := metav1.GetControllerOf(pod)
-		for _, use := range spec.BucketUsesOf(pod) {
-			if use.From != "" && !use.Lazy && owner != nil && owner.Kind == string(KindStatefulSet) {
-				bySet[owner.Name] = append(bySet[owner.Name], use.From)
-			}
-		}
-	}
-	more, err := requestsOfStatefulSets(ctx, live, namespace, bySet)
-	return append(all, more...), err
-}
-
-// requestsOfPod returns the requests for a pod's annotated volumes, whose Volumes record a restore only
-// once the sidecar has begun it.
-func requestsOfPod(pod *corev1.Pod) (all []Request) {
-	if pod.Status.Phase != corev1.PodPending || pod.DeletionTimestamp != nil {
-		return nil
-	}
-	uses := spec.BucketUsesOf(pod)
-	for _, name := range strings.Fields(strings.ReplaceAll(pod.Annotations[spec.KeyVolumes], ",", " ")) {
-		if from := uses[name].From; from != "" {
-			all = append(all, Request{By: Dependent{Kind: KindPod, Namespace: pod.Namespace, Name: pod.Name},
-				From: from, Volume: name + "-" + pod.Name})
-		}
-	}
-	return all
-}
-
-// requestsOfStatefulSets covers the pods that a StatefulSet creates only after their predecessors are ready.
-func requestsOfStatefulSets(ctx context.Context, live client.Reader, namespace string, bySet map[string][]string,
-) (all []Request, _ error) {
-	for name, froms := range bySet {
-		var set unstructured.Unstructured
-		set.SetAPIVersion("apps/v1")
-		set.SetKind(string(KindStatefulSet))
-		if err := live.Get(ctx, client.ObjectKey{Namespace: namespace, Name: name}, &set); client.IgnoreNotFound(err) != nil {
-			return nil, fmt.Errorf("read StatefulSet %s: %w", name, err)
-		}
-		wanted, _, _ := unstructured.NestedInt64(set.Object, "spec", "replicas")
-		created, _, _ := unstructured.NestedInt64(set.Object, "status", "replicas")
-		if created >= wanted {
-			continue
-		}
-		for _, from := range froms {
-			all = append(all, Request{By: Dependent{Kind: KindStatefulSet, Namespace: namespace, Name: name}, From: from})
-		}
-	}
-	return all, nil
 }
 
 // addRequest adds the snapshot that a request names, unless its volume already has data.

@@ -122,6 +122,6 @@ func declares(d *appsv1.Deployment, field ...string) bool {
 	}
 	return has([]byte(d.Annotations[corev1.LastAppliedConfigAnnotation]), "") ||
 		slices.ContainsFunc(d.ManagedFields, func(m metav1.ManagedFieldsEntry) bool {
-			return m.Operation == metav1.ManagedFieldsOperationApply && m.FieldsV1 != nil && has(m.FieldsV1.Raw, "f:")
+			return m.Operation == metav1.ManagedFieldsOperationApply && m.FieldsV1 != nil && has(m.FieldsV1.GetRawBytes(), "f:")
 		})
 }

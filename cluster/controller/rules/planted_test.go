@@ -32,7 +32,7 @@ func TestPlantedBugs(t *testing.T) {
 		{"a node's CA signs for another node", "TestPeerMayActOnlyForItsOwnNode",
 			"sidecar/internal/clusterview/clusterview.go", "p.Node != m.Node", "false"},
 		{"data deleted by directory name", "TestGarbageIsDeletedByReplicaID", "cluster/node/internal/replicas/sweep.go", "!slices.Contains(ids, id)", "ids == nil"},
-		{"data deleted with the object", "TestOnlyATombstoneDeletes", "cluster/node/internal/replicas/sweep.go", " && tombstones[i].Purge", ""},
+		{"data deleted with the object", "TestOnlyATombstoneDeletes", "cluster/node/internal/replicas/revive.go", " && tombstones[i].Purge", ""},
 		{"a claim gets a Volume with another ID", "TestAClaimGetsOnlyItsOwnVolume", "cluster/node/pvc.go",
 			"case err != nil || !c.handle.Names(o):", "case err != nil:"},
 		{"a claim gets another namespace's Volume", "TestAClaimGetsOnlyItsOwnVolume", "cluster/node/pvc.go",

@@ -61,8 +61,7 @@ func (s *state) checkNoRevert(ctx context.Context) error {
 	if err != nil || o == nil {
 		return err
 	}
-	request, invalid := volume.ParseRevertRequest(s.claim.Annotations[v1alpha1.AnnotationRevert])
-	if volume.ActivityOf(o).Is(volume.Reverting) || invalid == nil && request.Number == o.Reverts()+1 {
+	if volume.HasUnfinishedRevert(o, s.claim.Annotations[v1alpha1.AnnotationRevert]) {
 		return fmt.Errorf("claim %s has an unfinished revert; fix: let it finish, which needs a bound claim, or run "+
 			"kubectl remora snapshot revert -n %s --cancel %[1]s", s.Claim, s.Namespace)
 	}

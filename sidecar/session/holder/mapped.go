@@ -2,6 +2,7 @@ package holder
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -61,7 +62,7 @@ func writeBackMapped(ctx context.Context, target string, stats *os.File) {
 			return
 		case <-timer.C:
 		}
-		if n, err := stats.ReadAt(text, 0); err == io.EOF && !dirtyInodes.Match(text[:n]) {
+		if n, err := stats.ReadAt(text, 0); errors.Is(err, io.EOF) && !dirtyInodes.Match(text[:n]) {
 			pause = dirtyCheckInterval
 			continue
 		}

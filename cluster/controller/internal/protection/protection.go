@@ -61,7 +61,7 @@ func member(group string, m inventory.Member) needs.Member {
 // check returns refusal if a need that applies covers the snapshot.
 func (g *Guard) check(ctx context.Context, refusal error, m needs.Member, applies func(needs.Snapshot) bool) error {
 	if g.set == nil {
-		requests, errRequests := needs.ReadRequests(ctx, g.live, g.namespace)
+		requests, errRequests := readRequests(ctx, g.live, g.namespace)
 		objects, err := needs.Read(ctx, g.live, g.namespace)
 		if err = cmp.Or(errRequests, err); err != nil {
 			return fmt.Errorf("check whether the snapshot is needed: %w", err)
