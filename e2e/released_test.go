@@ -2,6 +2,8 @@ package e2e
 
 import (
 	"fmt"
+	"log/slog"
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -14,6 +16,7 @@ import (
 
 	"github.com/remora-storage/remora/e2e/supervisor"
 	"github.com/remora-storage/remora/internal/longtest"
+	"github.com/remora-storage/remora/sidecar/session/holder"
 )
 
 // release is a released commit. Every later binary must open the data that the release stored, and
@@ -77,6 +80,11 @@ func startProgram(t *testing.T, program, dir, manifest string, args ...string) *
 	t.Helper()
 	p := programs
 	p.Remora, p.Env = program, localCredentials
+	// A release does not recognize the fuseblk mount of a killed supervisor, and tells the user to unmount it.
+	if _, err := os.Stat(dir); err == nil && program != programs.Remora {
+		_, err := holder.Sweep(dir, slog.New(slog.DiscardHandler))
+		require.NoError(t, err)
+	}
 	dev := p.Start(t, dir, manifest, args...)
 	return &instance{t: t, dir: dir, args: dev.Args, out: dev.Out, supervised: dev}
 }
