@@ -172,6 +172,19 @@ func (p *pods) checkIdle(ctx context.Context, members int) error {
 	return nil
 }
 
+// idleReplicaLeft reports whether the replica that was chosen for a volume without a pod has been removed since.
+func (p *pods) idleReplicaLeft(ctx context.Context) bool {
+	for _, at := range p.replicas {
+		now := &v1alpha1.VolumeObject{}
+		if slices.ContainsFunc(p.idle, func(o *v1alpha1.VolumeObject) bool { return o.Name == at.volume }) &&
+			p.Live.Get(ctx, client.ObjectKey{Namespace: p.namespace, Name: at.volume}, now) == nil &&
+			!volume.HasMember(new(now.Volume()), at.node) {
+			return true
+		}
+	}
+	return false
+}
+
 // resumeClaim restores an entry of p.replicas from the status of a Snapshot.
 func (p *pods) resumeClaim(v v1alpha1.SnapshotVolume) {
 	for _, o := range p.volumes {

@@ -210,7 +210,10 @@ func (r *runner) freeze(ctx context.Context, o *v1alpha1.Snapshot, pods *pods, c
 			g.Discard(ctx)
 		}
 	}
-	if err != nil {
+	if err != nil && !hasHooks(o.Spec) && pods.idleReplicaLeft(ctx) { // the next attempt chooses another one
+		o.Status = v1alpha1.SnapshotStatus{Phase: o.Status.Phase, Message: rules.OneLine(err)}
+		return nil, cmp.Or(r.save(ctx, o, v1alpha1.SnapshotPending), err)
+	} else if err != nil {
 		return nil, r.fail(ctx, o, err)
 	}
 	setStatus(&o.Status, g.Group)
