@@ -21,6 +21,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/disk"
+	"github.com/remora-storage/remora/internal/membudget"
 	"github.com/remora-storage/remora/sidecar/replication"
 )
 
@@ -67,7 +68,10 @@ func (v *volume) beginEpoch() cachefs.Config {
 		replica, err = dir.OpenReplica(replicaID)
 	}
 	require.NoError(t, err)
-	v.disk, err = replication.OpenDisk(replication.Config{FS: on, Rand: rand.Reader, Logger: logger, ReplayTime: time.Hour}, dir)
+	// Logs and caches grow until they reach the budget. With a small one, the smaller size already fills them.
+	memory := membudget.New(80 << 20)
+	v.disk, err = replication.OpenDisk(replication.Config{FS: on, Rand: rand.Reader, Logger: logger, ReplayTime: time.Hour,
+		Memory: store.NewSharedMemory(memory, 1)}, dir)
 	require.NoError(t, err)
 	var committed atomic.Int64
 	v.group, err = v.disk.OpenGroup(replication.GroupConfig{Replica: replica, Logger: logger,
@@ -82,7 +86,7 @@ func (v *volume) beginEpoch() cachefs.Config {
 		Muts: []record.Mutation{{Key: meta.SaltKey(uint32(name.Incarnation)), Value: salt}}}))
 	return cachefs.Config{Log: meteredLog{v.group, &v.meter}, State: meteredState{v.group.Store(), v},
 		Epoch: name.Epoch, Incarnation: name.Incarnation, Session: uint64(v.epoch), NewSession: true, Size: 1 << 45,
-		Now: time.Now, Logger: logger}
+		Now: time.Now, Logger: logger, Memory: memory}
 }
 
 func (v *volume) stop() {
