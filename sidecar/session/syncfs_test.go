@@ -60,11 +60,15 @@ func TestSyncfsTimesOutOnce(t *testing.T) {
 
 	stuck <- nil
 	go func() {
-		for commit := range log.waits {
-			commit <- nil
+		for {
+			select {
+			case commit := <-log.waits:
+				commit <- nil
+			case <-t.Context().Done():
+				return
+			}
 		}
 	}()
-	defer close(log.waits)
 	require.Eventually(t, func() bool { k.syncfs(); return k.expectReplies(1) == nil }, time.Minute, time.Millisecond)
 }
 
