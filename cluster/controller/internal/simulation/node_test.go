@@ -305,8 +305,9 @@ func (n *node) warn(about client.Object, reason string, err error) {
 			return
 		}
 	}
-	n.w.recordEvent(&corev1.Event{InvolvedObject: corev1.ObjectReference{Name: about.GetName(), UID: about.GetUID()},
-		Type: corev1.EventTypeWarning, Reason: reason, Message: fmt.Sprintf("node %s: %v", n.name, err),
+	n.w.recordEvent(&corev1.Event{ObjectMeta: metav1.ObjectMeta{Namespace: about.GetNamespace()},
+		InvolvedObject: corev1.ObjectReference{Name: about.GetName(), UID: about.GetUID()},
+		Type:           corev1.EventTypeWarning, Reason: reason, Message: fmt.Sprintf("node %s: %v", n.name, err),
 		LastTimestamp: metav1.Now()})
 }
 
