@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/e2e/supervisor"
 	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/sidecar/session/holder"
@@ -155,7 +156,11 @@ func releasedDataOpens(t *testing.T, old string) {
 	require.True(t, i.end(syscall.SIGKILL))
 
 	i = startProgram(t, old, dir, twoVolumeManifest)
-	require.Equal(t, want, i.inventory(), "released binary, after the current binary was killed")
+	got := i.inventory()
+	if old == firstRelease.binary(t) { // it lists Remora's own attributes, which later releases hide
+		got = regexp.MustCompile(regexp.QuoteMeta(meta.XattrBytes)+`=[0-9a-f]+`).ReplaceAllString(got, "")
+	}
+	require.Equal(t, want, got, "released binary, after the current binary was killed")
 	i.stop()
 	i.program("", nil, programs.Remora, "check", dir).run(time.Minute)
 	i = startProgram(t, programs.Remora, dir, twoVolumeManifest)
