@@ -198,8 +198,8 @@ test-built:
 	@go run ./e2e/testreport run bin/test-built.json
 
 # The packages of the data path, or with TURN every second one. They do not import client-go, whose
-# race build takes minutes.
-RACED = $$(go list ./{block,cachefs,disk,sidecar,telemetry,tiering}/... | grep -v /bucket/s3 $(if $(TURN),| awk 'NR % 2 == $(TURN) % 2'))
+# race build takes minutes. So would the growth test, which measures work and memory.
+RACED = $$(go list ./{block,cachefs,disk,sidecar,telemetry,tiering}/... | grep -v -e /bucket/s3 -e /internal/growth $(if $(TURN),| awk 'NR % 2 == $(TURN) % 2'))
 
 test-race: ## run the short tests of the data path with the race detector (TURN=)
 	@hack/scripts/need test
