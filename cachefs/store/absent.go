@@ -53,6 +53,9 @@ type Counts struct {
 	ResidentBytes int64 // bytes of data currently in the arena
 	EvictedBytes  int64 // bytes of data currently evicted from the arena
 	CacheProbes   int64 // blob cache entries examined for eviction
+	// Partial means that ResidentBytes and EvictedBytes are too low, because a large store has just been
+	// opened. EvictedBytes is still positive if any block is evicted.
+	Partial bool
 }
 
 // Counts returns the store's current statistics.
@@ -67,6 +70,12 @@ func (s *Store) Counts() Counts {
 	c.UnsavedBytes = s.blobs.unsaved
 	c.EvictedBytes = s.blobs.blocks.evicted.Load() * record.BlockSize
 	c.ResidentBytes = s.blobs.blocks.sealed.Load()*record.BlockSize - c.EvictedBytes
+	if c.Partial = s.blobs.blocks.partial.Load(); c.Partial {
+		c.ResidentBytes = max(c.ResidentBytes, 0)
+		if s.blobs.blocks.any.Load() {
+			c.EvictedBytes = max(c.EvictedBytes, record.BlockSize)
+		}
+	}
 	return c
 }
 

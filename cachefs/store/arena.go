@@ -40,6 +40,9 @@ type arena struct {
 	pending     atomic.Int64 // freed bytes that wait for a checkpoint
 	unreleased  atomic.Int64 // pending, warm and due bytes
 
+	inherited uint32        // the number of slots at Open
+	replayed  chan struct{} // closed by endReplay
+
 	// cleaning is held while a slot is punched before its first use, to exclude writers. It is
 	// taken before mu.
 	cleaning sync.Mutex
@@ -51,36 +54,21 @@ type arena struct {
 	old     []uint32   // free slots that may hold a previous process's data; used last
 	fresh   bool       // set until replay ends; freed slots are not reused while it is set
 	unclean slotSet    // slots from old that have not been punched yet
+	adopted slotSet    // slots that the journal referred to at Open
 }
 
-func openArena(fs disk.FS, path string, used []uint32, seals *filing) (*arena, error) {
+// openArena opens an arena whose slots below next may be in use. See inherit for the free ones.
+func openArena(fs disk.FS, path string, next uint32, seals *filing) (*arena, error) {
 	f, err := fs.OpenReadWrite(path, disk.Category)
 	if err != nil {
 		return nil, fmt.Errorf("open arena: %w", err)
 	}
-	info, err := f.Stat()
-	if err != nil {
-		return nil, errors.Join(fmt.Errorf("open arena: %w", err), f.Close())
-	}
-	a := &arena{file: f, direct: f, seals: seals, fresh: true, freed: newFreedSpace()}
+	a := &arena{file: f, direct: f, seals: seals, fresh: true, freed: newFreedSpace(), next: next, inherited: next,
+		replayed: make(chan struct{})}
 	if p, ok := f.(*retryFile); ok {
 		a.direct = p.File
 	}
 	a.uncached, a.async, a.medium = disk.OpenDirectWriter(f), aio.Open(f), disk.OpenMedium(f)
-	a.next = uint32((info.Size() + record.ChunkSize - 1) / record.ChunkSize)
-	for _, s := range used {
-		a.next = max(a.next, s+1)
-	}
-	taken := make([]bool, a.next)
-	for _, s := range used {
-		taken[s] = true
-	}
-	for s := range a.next {
-		if !taken[s] {
-			a.old = append(a.old, s)
-			a.unclean.add(s)
-		}
-	}
 	return a, nil
 }
 
@@ -114,6 +102,27 @@ func (a *arena) adopt(slots map[uint32]bool) {
 	for s := range slots {
 		a.next = max(a.next, s+1)
 		a.unclean.remove(s)
+		a.adopted.add(s)
+	}
+}
+
+// cover keeps new blobs from extending the arena into a slot that a blob already has.
+func (a *arena) cover(slot uint32) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.next = max(a.next, slot+1)
+}
+
+// addOld adds free slots that may still hold data.
+func (a *arena) addOld(slots []uint32) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.old = append(a.old, slots...); len(slots) > 0 && !a.fresh {
+		a.reclaimable.Store(true)
+		a.surplus.Store(true)
+	}
+	for _, slot := range slots {
+		a.unclean.add(slot)
 	}
 }
 
@@ -131,6 +140,9 @@ func (a *arena) release(r slotRun) {
 func (a *arena) endReplay() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	if a.fresh {
+		close(a.replayed)
+	}
 	a.fresh = false
 }
 

@@ -58,8 +58,9 @@ func TestLeftoverSlotIsPunchedOnce(t *testing.T) {
 	_, err = f.WriteAt(bytes.Repeat([]byte{9}, record.BlockSize), slots*record.ChunkSize-record.BlockSize)
 	require.NoError(t, err)
 	require.NoError(t, f.Close())
-	a, err := openArena(slowPunch{disk.OS, make(chan struct{})}, path, nil, &filing{File: new(sealfile.File)})
+	a, err := openArena(slowPunch{disk.OS, make(chan struct{})}, path, slots, &filing{File: new(sealfile.File)})
 	require.NoError(t, err)
+	new(frozenStates).inherit(a, nil)
 	a.endReplay()
 	content := func(writer int) []byte { return bytes.Repeat([]byte{byte(writer + 1)}, blocks*record.BlockSize) }
 	for range slots {

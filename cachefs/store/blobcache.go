@@ -48,6 +48,7 @@ type blockCounts struct {
 	any     atomic.Bool  // whether any eviction mark has existed since Open
 	sealed  atomic.Int64 // blocks whose seal is in this store
 	evicted atomic.Int64 // blocks that have a seal but were evicted from the arena
+	partial atomic.Bool  // the counts lack the blobs that existed at Open
 }
 
 // count adds a blob's blocks to the totals if sign is 1, or subtracts them if sign is -1.

@@ -29,6 +29,7 @@ type evictions struct {
 	// These fields are guarded by Store.applyMu.
 	unpunched          map[record.BlobID]int // the value of flushed when each blob was last marked
 	flushed, reclaimed int                   // number of checkpoints made and reclaimed so far
+	repeated           bool                  // the marks that existed at Open have been punched
 }
 
 // Holding describes which blocks of a chunk a replica has. The embedded Want lists all blocks that
@@ -125,7 +126,7 @@ func (s *Store) Evict(h *Holding, blocks meta.Bitmap) (int64, error) {
 func (s *Store) EvictAgain(id record.BlobID) (int64, error) {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
-	if _, recent := s.evictions.unpunched[id]; recent || s.failure() != nil {
+	if _, recent := s.evictions.unpunched[id]; recent || s.evictions.reclaimed == 0 || s.failure() != nil {
 		return 0, s.failure()
 	}
 	slot, blocks := s.blobs.takeReturned(id)
@@ -175,7 +176,29 @@ func (s *Store) checksumMatchesHole(b *blob, block uint32) bool {
 func (s *Store) PunchEvicted(ctx context.Context) error {
 	s.applyMu.Lock()
 	ids := slices.Sorted(maps.Keys(s.evictions.unpunched))
+	repeat := !s.evictions.repeated && s.evictions.reclaimed > 0
 	s.applyMu.Unlock()
+	if err := s.punchInBatches(ctx, ids); err != nil || !repeat {
+		return err
+	}
+	for from := record.BlobID(0); ; from = ids[len(ids)-1] + 1 {
+		var err error
+		if ids, err = s.db.markedBlobs(from, ids[:0]); err == nil {
+			err = s.punchInBatches(ctx, ids)
+		}
+		if err != nil {
+			return err
+		} else if len(ids) == 0 {
+			break
+		}
+	}
+	s.applyMu.Lock()
+	defer s.applyMu.Unlock()
+	s.evictions.repeated = true
+	return nil
+}
+
+func (s *Store) punchInBatches(ctx context.Context, ids []record.BlobID) error {
 	for batch := range slices.Chunk(ids, 8) {
 		if err := cmp.Or(s.punchEvicted(batch), ctx.Err()); err != nil {
 			return err

@@ -2,6 +2,7 @@ package store
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -49,15 +50,26 @@ func (b *blob) saveEvicted(to pebble.Writer, id record.BlobID, o *pebble.WriteOp
 	return nil
 }
 
-// loadEvictions counts the evicted blocks when the store is opened. Install, and older releases
-// without eviction, modify blobs without updating their marks. For such blobs, the arena's contents
-// decide which blocks are still evicted.
-func (s *Store) loadEvictions() error {
-	s.evictions.unpunched = map[record.BlobID]int{}
+// markedBlobs appends to ids the next few blobs that have an Eviction, beginning at from.
+func (db *metaDB) markedBlobs(from record.BlobID, ids []record.BlobID) ([]record.BlobID, error) {
+	err := db.scan(evictedKey(from), []byte{evictedPrefix + 1}, func(key, _ []byte) error {
+		if ids = append(ids, keyBlob(key)); len(ids) == 1024 {
+			return errStopScan
+		}
+		return nil
+	})
+	if errors.Is(err, errStopScan) {
+		err = nil
+	}
+	return ids, err
+}
+
+// repairEvictions corrects outdated marks. Install, and older releases without eviction, modify blobs
+// without updating their marks. For such blobs, the arena's contents decide which blocks are still evicted.
+func (s *Store) repairEvictions() error {
 	s.blobs.mu.Lock()
 	defer s.blobs.mu.Unlock()
 	return s.Scan([]byte{evictedPrefix}, []byte{evictedPrefix + 1}, func(key, value []byte) error {
-		s.blobs.blocks.any.Store(true)
 		e, err := decodeEviction(key, value)
 		if err != nil {
 			return err
@@ -69,11 +81,9 @@ func (s *Store) loadEvictions() error {
 			return s.db.pebble.Delete(key, pebble.NoSync)
 		}
 		if b.last != e.Last || b.evicted.And(b.present) != b.evicted {
-			err = s.keepHoles(e.Blob, b)
+			return s.keepHoles(e.Blob, b)
 		}
-		s.blobs.blocks.evicted.Add(int64(b.evicted.Count()))
-		s.evictions.unpunched[e.Blob] = 0
-		return err
+		return nil
 	})
 }
 

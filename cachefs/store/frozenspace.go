@@ -74,14 +74,20 @@ func (all *frozenStates) unlist(f *Frozen, a *arena) {
 	all.parked = nil
 	free := slices.DeleteFunc(parked, all.parkLocked)
 	slices.Sort(free) // so that adjacent slots are released together
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	for _, slot := range free {
-		a.old = append(a.old, slot)
-		a.unclean.add(slot)
-		a.reclaimable.Store(true)
-		a.surplus.Store(true)
+	a.addOld(free)
+}
+
+// inherit gives the arena the slots that were free at Open, except those that frozen states need.
+func (all *frozenStates) inherit(a *arena, used slotSet) {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	var free []uint32
+	for slot := range a.inherited {
+		if !used.has(slot) && !a.adopted.has(slot) && !all.parkLocked(slot) {
+			free = append(free, slot)
+		}
 	}
+	a.addOld(free)
 }
 
 // minYieldBytes is the minimum size of a frozen state that is worth aborting to free disk space.

@@ -66,9 +66,13 @@ func (s *slotSet) add(slot uint32) {
 	(*s)[slot/64] |= 1 << (slot % 64)
 }
 
+func (s *slotSet) has(slot uint32) bool {
+	return int(slot/64) < len(*s) && (*s)[slot/64]&(1<<(slot%64)) != 0
+}
+
 // remove reports whether the slot was in the set.
 func (s *slotSet) remove(slot uint32) bool {
-	if int(slot/64) >= len(*s) || (*s)[slot/64]&(1<<(slot%64)) == 0 {
+	if !s.has(slot) {
 		return false
 	}
 	(*s)[slot/64] &^= 1 << (slot % 64)

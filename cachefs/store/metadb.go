@@ -74,7 +74,12 @@ func (db *metaDB) get(key []byte) ([]byte, bool, error) {
 
 // scan implements Store.Scan.
 func (db *metaDB) scan(lower, upper []byte, visit func(key, value []byte) error) error {
-	it, err := db.pebble.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
+	return db.scanOf(db.pebble, lower, upper, visit)
+}
+
+// scanOf is like scan, for the database or a snapshot of it.
+func (db *metaDB) scanOf(from pebble.Reader, lower, upper []byte, visit func(key, value []byte) error) error {
+	it, err := from.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
 	if err != nil {
 		return fmt.Errorf("scan metadata: %w", db.checkReadError(err))
 	}

@@ -60,6 +60,9 @@ func (s *Store) repairSeals(ops []redoOp) error {
 			if err != nil {
 				return err
 			}
+			if r != nil {
+				s.arena.cover(r.slot) // a power cut may have shortened the arena
+			}
 			if r != nil && r.filed.Groups != 0 {
 				repair = &sealfile.Repair{Location: r.location(o.Blob), Filed: r.filed.Groups, Present: r.present,
 					Shared: s.sealsAreShared()}

@@ -108,7 +108,7 @@ func (r *replica) super() (state byte, at store.Checkpoint) {
 
 func (r *replica) config(at store.Checkpoint) store.Config {
 	return store.Config{FS: r.fs, Dir: "r", Checkpoint: at, Keys: r.keys, Rand: &lockedReader{r: seeded{rand.New(rand.NewPCG(7, 7))}}, BlobCache: 4,
-		MinFiledBlocks: 3, MemTableBytes: 16 << 10, Logger: slog.New(slog.DiscardHandler)}
+		MinFiledBlocks: 3, SurveyAbove: 1, MemTableBytes: 16 << 10, Logger: slog.New(slog.DiscardHandler)}
 }
 
 type seeded struct{ r *rand.Rand }
@@ -144,6 +144,7 @@ func (r *replica) open(v *volume, upTo record.Index) {
 	require.NoError(r.t, err)
 	r.save(serving, at)
 	require.NoError(r.t, r.store.Reclaim(at.Index, false))
+	require.NoError(r.t, r.store.AwaitSurvey(r.t.Context()))
 	require.NoError(r.t, r.store.SetSealFile(!r.format1))
 }
 

@@ -67,7 +67,7 @@ func (p *sampler) close() {
 func (s *Store) MetadataBytes() int64 {
 	m := s.db.metrics()
 	if s.HasSealFile() {
-		return int64(m.DiskSpaceUsage()) + s.blobs.blocks.sealed.Load()*sealfile.SlotBytes/record.ChunkBlocks
+		return int64(m.DiskSpaceUsage()) + max(s.blobs.blocks.sealed.Load(), 0)*sealfile.SlotBytes/record.ChunkBlocks
 	}
 	return int64(m.DiskSpaceUsage())
 }

@@ -30,7 +30,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 
@@ -77,6 +76,9 @@ type Config struct {
 	MemTableBytes uint64
 	// Memory, if set, lowers CacheBytes, BlobCache and MemTableBytes to the store's share of it.
 	Memory *SharedMemory
+	// SurveyAbove is the number of arena slots above which Open leaves the survey of all blobs to the
+	// background; 0 means never.
+	SurveyAbove uint32
 	// Bulk tunes Pebble for a store that is loaded in key order, as by a restore. It makes each
 	// checkpoint write more files, so it does not suit a store that serves a volume.
 	Bulk bool
@@ -147,6 +149,7 @@ type Store struct {
 	responses responseTable
 	evictions evictions
 
+	survey     survey
 	deadXattrs deadXattrs
 
 	blobs  blobCache
@@ -185,7 +188,8 @@ func Open(cfg Config) (*Store, error) {
 
 // newStore returns a store on top of db, without an arena.
 func newStore(db *metaDB) *Store {
-	return &Store{stopState: db.stopState, cfg: db.cfg, db: db, blobs: newBlobCache(db)}
+	return &Store{stopState: db.stopState, cfg: db.cfg, db: db, blobs: newBlobCache(db),
+		evictions: evictions{unpunched: map[record.BlobID]int{}}}
 }
 
 // load reads the store's position and local state, and opens the arena.
@@ -215,22 +219,12 @@ func (s *Store) load() error {
 			return err
 		}
 	}
-	used, end, err := s.usedSlots()
-	if err == nil {
-		err = s.checkArena(end, len(used))
-	}
-	if err != nil {
-		return err
-	}
-	if s.arena, err = openArena(s.db.disk, filepath.Join(s.cfg.Dir, "arena"), used, s.db.seals); err != nil {
+	if err := s.loadArena(); err != nil {
 		return err
 	}
 	s.arena.smooth = s.cfg.Smooth
 	s.arena.pace(s.cfg.Load)
 	s.writes.arena = s.arena
-	if err := s.loadEvictions(); err != nil {
-		return err
-	}
 	if err := s.deadXattrs.load(s.db); err != nil {
 		return err
 	}
@@ -288,6 +282,7 @@ func (s *Store) Stopped() bool { return s.failure() != nil }
 
 // Close closes the store's files. It does not make changes durable; use Checkpoint for that.
 func (s *Store) Close() error {
+	s.survey.close()
 	s.db.beginClose()
 	s.deadXattrs.close()
 	err := errors.Join(s.frozen.close(), s.db.close())

@@ -86,6 +86,9 @@ func (d *Disk) OpenGroup(cfg GroupConfig) (*Group, error) {
 	return g, nil
 }
 
+// surveyAbove is the size of a replica, in MiB, up to which it reads all its blobs before it serves.
+const surveyAbove = 16 << 10
+
 // newGroup creates and connects the components of a replica.
 func (d *Disk) newGroup(cfg GroupConfig) *Group {
 	g := &Group{key: keyOf(cfg.Replica.Info()), disk: d, convert: make(chan struct{}, 1),
@@ -94,7 +97,8 @@ func (d *Disk) newGroup(cfg GroupConfig) *Group {
 		Dir: cfg.Replica, FS: d.fs, Keys: cfg.Keys, Peers: *cfg.Peers, Logger: cfg.Logger,
 		StoreOptions: store.Config{
 			Rand: d.cfg.Rand, MemTableBytes: d.cfg.MemTableBytes, Offline: d.cfg.Manual, OnFull: g.stalled,
-			Smooth: cfg.Peers.Smooth, Load: d.load, MinFiledBlocks: d.cfg.MinFiledBlocks, Memory: d.cfg.Memory},
+			Smooth: cfg.Peers.Smooth, Load: d.load, MinFiledBlocks: d.cfg.MinFiledBlocks, Memory: d.cfg.Memory,
+			SurveyAbove: surveyAbove},
 	})
 	g.log = recordlog.New(recordlog.Config{
 		Replica: g.replica, Journal: d.journal, Disk: d, Load: d.load, Trace: cfg.Trace, OnCommit: cfg.Committed,

@@ -13,7 +13,11 @@ func (g *Group) budgetRetained(free int64) {
 	if limit == 0 {
 		limit = minRetained
 		if s := g.Store(); s != nil && used > minRetained/2 {
-			limit = max(limit, s.Counts().ResidentBytes/4)
+			if counts := s.Counts(); counts.Partial {
+				limit = max(limit, used)
+			} else {
+				limit = max(limit, counts.ResidentBytes/4)
+			}
 		}
 	}
 	g.log.Retained.SetBudget(max(min(limit, (free+used)/2), 0))

@@ -64,6 +64,9 @@ func (t *Tier) Round(ctx context.Context) (res Result, err error) {
 	t.updateTracking(ctx)
 	idle := t.findIdle(ctx)
 	err = t.withStore(ctx, func(ctx context.Context, s *store.Store) error {
+		if err := s.AwaitSurvey(ctx); err != nil {
+			return err
+		}
 		t.downloaded.Store(0)
 		evicting := t.overLimit()
 		t.pinning.Lock()
