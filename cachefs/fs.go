@@ -166,6 +166,8 @@ type FS struct {
 	highWater    map[record.BlobID]uint32
 	reservations map[meta.Ino]reservation
 	unwritten    int64 // total number of reserved blocks that have no data yet
+	// reservationWeight is the sum of the reservations' weights.
+	reservationWeight int
 
 	// Each of the following parts has its own lock.
 	streams     streams

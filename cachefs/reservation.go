@@ -23,6 +23,27 @@ import (
 type reservation struct {
 	runSet
 	unwritten uint64
+	weight    int // of the runSet
+}
+
+// All reservations are held in memory and read at Open, so their total weight is limited. A run weighs 1.
+const (
+	fileWeight           = 128
+	maxReservationWeight = 16384 * (fileWeight + 1)
+)
+
+func (s runSet) weight() int {
+	weight := min(len(s), 1) * fileWeight
+	for _, p := range s {
+		weight += len(p.runs)
+	}
+	return weight
+}
+
+// tooHeavy reports whether replacing a reservation with a set would exceed maxReservationWeight.
+func (fs *FS) tooHeavy(p reservation, set runSet) bool {
+	added := set.weight() - p.weight
+	return added > 0 && fs.reservationWeight+added > maxReservationWeight
 }
 
 const (
@@ -146,6 +167,8 @@ func (fs *FS) planAllocation(ino meta.Ino, off, n uint64, always bool) (reservat
 	edit, ok := p.edit(r, true, maxPages)
 	if err == nil && !ok {
 		err = syscall.ENOSPC
+	} else if err == nil && fs.tooHeavy(p, edit.set) {
+		err = syscall.EOPNOTSUPP // which makes posix_fallocate write zeros instead
 	}
 	return reservationEdit{edit, int64(missing - reserved)}, err
 }
@@ -160,7 +183,7 @@ func (fs *FS) planRelease(ino meta.Ino, off, end uint64) (reservationEdit, error
 	parts := p.within(r)
 	edit, ok := p.edit(r, false, maxPages)
 	switch {
-	case len(parts) == 0 || !ok:
+	case len(parts) == 0 || !ok || fs.tooHeavy(p, edit.set):
 		return reservationEdit{}, nil
 	case len(edit.set) == 0:
 		return p.releaseAll(), nil
@@ -188,7 +211,7 @@ func (c *change) editReservation(ino meta.Ino, edit reservationEdit) {
 	}
 	p := c.reservation(ino)
 	c.consumeReserved(p, -edit.added)
-	p.runSet = edit.set
+	p.runSet, p.weight = edit.set, edit.set.weight()
 	c.storePages(ino, edit.changed)
 }
 
@@ -203,9 +226,11 @@ func (c *change) allocate(ino meta.Ino, edit reservationEdit) error {
 // refreshReservations copies the change's reservations into the FS.
 func (c *change) refreshReservations() {
 	for _, p := range c.reservations {
+		c.fs.reservationWeight -= c.fs.reservations[p.ino].weight
 		if len(p.runSet) == 0 {
 			delete(c.fs.reservations, p.ino)
 		} else {
+			c.fs.reservationWeight += p.weight
 			c.fs.reservations[p.ino] = p.reservation
 		}
 	}
@@ -245,7 +270,7 @@ func (fs *FS) loadReservations() error {
 			removed[ino] = set
 			continue
 		}
-		p := reservation{runSet: set}
+		p := reservation{runSet: set, weight: set.weight()}
 		if err == nil {
 			p.unwritten, err = fs.view.unwrittenBlocks(ino, &in, set)
 		}
@@ -253,6 +278,7 @@ func (fs *FS) loadReservations() error {
 			return err
 		}
 		fs.reservations[ino] = p
+		fs.reservationWeight += p.weight
 		fs.unwritten += int64(p.unwritten)
 	}
 	for ino, set := range removed {

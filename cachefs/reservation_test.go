@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"maps"
 	"math/rand/v2"
+	"strconv"
 	"syscall"
 	"testing"
 	"time"
@@ -285,4 +286,34 @@ func TestAppendsToAllocatedSpace(t *testing.T) {
 	_, err = fs.Write(&Caller{}, log.Ino, 10*k, make([]byte, line), false)
 	require.ErrorIs(t, err, syscall.ENOSPC)
 	require.EqualValues(t, 11*k, fs.Statfs().Used)
+}
+
+// TestReservationsOfAVolumeAreLimited checks the limit, and that writing or removing a file makes room.
+func TestReservationsOfAVolumeAreLimited(t *testing.T) {
+	fs, _ := newFS(t, 1<<40)
+	reserve := func(name string) (meta.Ino, error) {
+		a, err := fs.Create(&Caller{}, meta.Root, name, Node{Mode: syscall.S_IFREG | 0o644})
+		require.NoError(t, err)
+		return a.Ino, fs.Fallocate(&Caller{}, a.Ino, 0, 0, 2*record.BlockSize)
+	}
+	var last meta.Ino
+	for i := range 16384 {
+		var err error
+		last, err = reserve(strconv.Itoa(i))
+		require.NoError(t, err)
+	}
+	free := fs.Statfs().Avail
+	_, err := reserve("refused")
+	require.ErrorIs(t, err, syscall.EOPNOTSUPP)
+	require.Equal(t, free, fs.Statfs().Avail)
+	require.NoError(t, fs.Fallocate(&Caller{}, last, 0, 0, 3*record.BlockSize), "a run may still grow")
+
+	_, err = fs.Write(&Caller{}, last, 0, make([]byte, 3*record.BlockSize), false)
+	require.NoError(t, err)
+	last, err = reserve("after a write")
+	require.NoError(t, err)
+	_, err = fs.SetAttr(&Caller{}, last, SetAttr{Size: new(uint64)})
+	require.NoError(t, err)
+	_, err = reserve("after a truncation")
+	require.NoError(t, err)
 }
