@@ -2,11 +2,13 @@ package e2e
 
 import (
 	"io/fs"
+	"os/exec"
 	"path/filepath"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/internal/longtest"
@@ -46,4 +48,20 @@ func TestDiskUseFollowsContent(t *testing.T) {
 			require.Eventually(t, func() bool { return i.replicaMiB() < empty+30 }, 3*time.Minute, 100*time.Millisecond)
 		})
 	}
+}
+
+// TestSmallFilesOnXFS checks that a replica on XFS takes about as much space as its files.
+func TestSmallFilesOnXFS(t *testing.T) {
+	longtest.Skip(t)
+	needRoot(t)
+	t.Parallel()
+	image, mount := filepath.Join(tempDir(t), "xfs.img"), tempDir(t)
+	out, err := exec.Command("sh", "-ec", `truncate -s 4G $0; mkfs.xfs -q $0; mount -o loop $0 $1`, image, mount).CombinedOutput()
+	require.NoError(t, err, "%s", out)
+	t.Cleanup(func() { assert.NoError(t, syscall.Unmount(mount, syscall.MNT_DETACH)) })
+	i := start(t, filepath.Join(mount, "dev"), statefulSet(1, "1Gi"))
+	empty := i.replicaMiB()
+	i.shellOutput("head -c 16M /dev/urandom | split -a 4 -b 8K; sync -f .")
+	require.Eventually(t, func() bool { return i.replicaMiB() >= empty+16 }, time.Minute, 100*time.Millisecond)
+	require.Less(t, i.replicaMiB(), empty+32)
 }

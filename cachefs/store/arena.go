@@ -24,8 +24,9 @@ type arena struct {
 	uncached *disk.DirectWriter // the same file, for writes that bypass the page cache
 	async    *aio.Writer        // like uncached, for writes that the caller does not wait for
 	medium   *disk.Medium       // the same file, for reads that bypass the page cache
-	smooth   func() bool        // Config.Smooth
-	seals    *filing            // its slots are released together with those of the arena
+	extender *disk.Extender
+	smooth   func() bool // Config.Smooth
+	seals    *filing     // its slots are released together with those of the arena
 	placed   placedRanges
 	freed    freedSpace // guarded by Store.applyMu
 
@@ -69,6 +70,7 @@ func openArena(fs disk.FS, path string, next uint32, seals *filing) (*arena, err
 		a.direct = p.File
 	}
 	a.uncached, a.async, a.medium = disk.OpenDirectWriter(f), aio.Open(f), disk.OpenMedium(f)
+	a.extender = disk.NewExtender(a.direct, offset(next, 0))
 	return a, nil
 }
 
@@ -178,6 +180,7 @@ func (a *arena) punchSlots(f disk.File, r slotRun) error {
 // prepare makes a slot ready for place or startPlacing. The slot may have a write in flight whose record
 // the journal has rejected.
 func (a *arena) prepare(slot uint32) error {
+	a.extender.Cover(offset(slot+1, 0))
 	if err := a.async.WaitFor(offset(slot, 0), record.ChunkSize); err != nil {
 		return asyncError(err)
 	}
@@ -250,6 +253,7 @@ func offset(slot uint32, block uint32) int64 {
 // have crashed on a disk error. A crash between the punch and the write loses nothing, because the
 // journal has the replayed data.
 func (a *arena) write(slot, block uint32, data []byte) error {
+	a.extender.Cover(offset(slot+1, 0))
 	if a.replaying() {
 		if err := disk.PrepareRewrite(a.file, offset(slot, block), int64(len(data))); err != nil {
 			return err

@@ -15,6 +15,7 @@ func (a *arena) preallocate(slot, first, count uint32) error {
 	if err := a.clean(a.direct, slot); err != nil { // a later punch would undo the allocation
 		return err
 	}
+	a.extender.Cover(offset(slot+1, 0))
 	_ = a.direct.Preallocate(offset(slot, first), int64(count)*record.BlockSize)
 	return nil
 }
