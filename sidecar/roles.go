@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"sync"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/remora-storage/remora/sidecar/internal/failure"
 	"github.com/remora-storage/remora/sidecar/internal/restorer"
 	"github.com/remora-storage/remora/sidecar/status"
@@ -109,7 +111,7 @@ func (s *sidecar) startGuest(ctx context.Context, t *tasks) {
 
 // serveAsOwner restores and opens the pod's volumes, and serves them until all have ended.
 func (s *sidecar) serveAsOwner(ctx context.Context, t *tasks) error {
-	if err := s.openVolumes(ctx); err != nil {
+	if err := s.openVolumes(ctx, t); err != nil {
 		if ctx.Err() != nil {
 			return failureCause(ctx)
 		}
@@ -142,8 +144,12 @@ func (s *sidecar) serveAsOwner(ctx context.Context, t *tasks) error {
 	return failureCause(ctx)
 }
 
-// openVolumes restores the volumes that need it, and then opens the volumes one after another.
-func (s *sidecar) openVolumes(ctx context.Context) error {
+// concurrentOpens is the number of volumes that are opened at once. Opening mostly waits for peers.
+const concurrentOpens = 32
+
+// openVolumes restores the volumes that need it, and then opens all volumes. The first one that fails to
+// open stops the process.
+func (s *sidecar) openVolumes(ctx context.Context, t *tasks) error {
 	var restorers []*restorer.Volume
 	for _, v := range s.volumes {
 		restorers = append(restorers, v.restorer)
@@ -151,19 +157,30 @@ func (s *sidecar) openVolumes(ctx context.Context) error {
 	if err := restorer.RestoreAll(s.trace.Join(ctx, s.workflow), restorers); err != nil {
 		return err
 	}
+	var opening errgroup.Group
+	opening.SetLimit(concurrentOpens)
 	for _, v := range s.volumes {
-		err := v.open(ctx)
-		if err == nil || v.lostDevice(err) {
-			continue
-		}
-		state := failure.State(err)
-		if ctx.Err() == nil && (state == status.Damaged || state == status.MajorityLost) {
-			// A restart would fail in the same way, so keep running and report the state.
-			// Replicas of other volumes are still served.
-			s.cfg.Logger.Error("volume is not mounted", "volume", v.binding.Name(), "state", state, "err", err)
-			<-ctx.Done()
-		}
-		return fmt.Errorf("volume %s: %w", v.binding.Name(), err)
+		opening.Go(func() error {
+			if ctx.Err() != nil {
+				return ctx.Err()
+			}
+			err := v.open(ctx)
+			if err == nil || v.lostDevice(err) {
+				return nil
+			}
+			if state := failure.State(err); ctx.Err() == nil && (state == status.Damaged || state == status.MajorityLost) {
+				// A restart would fail in the same way, so keep running and report the state.
+				// Replicas of other volumes are still served.
+				s.cfg.Logger.Error("volume is not mounted", "volume", v.binding.Name(), "state", state, "err", err)
+			} else {
+				t.stop(fmt.Errorf("volume %s: %w", v.binding.Name(), err))
+			}
+			return err
+		})
 	}
-	return nil
+	err := opening.Wait()
+	if err != nil {
+		<-ctx.Done()
+	}
+	return err
 }

@@ -167,8 +167,11 @@ func (h *Host) JoinOwn(ctx context.Context, volume, keyID string) (*Replica, err
 			"to connect to peers (--identity)", first.DesiredReplicas())
 	}
 	h.volumes.put(first)
+	_ = h.volumes.refresh(ctx) // poll logs errors of the listing
 	for logged := false; ; logged = true {
-		_ = h.volumes.refresh(ctx) // poll logs errors of the listing
+		if now, err := h.cfg.Objects.Get(ctx, volume); err == nil {
+			h.volumes.put(now)
+		}
 		o, _ := h.volumes.get(volume)
 		own, err := h.ensureOwn(ctx, &o, keyID)
 		if err != nil {
