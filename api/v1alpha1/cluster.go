@@ -37,9 +37,14 @@ const (
 	// AnnotationBucketClass on a Volume names the first class through which the volume could store
 	// snapshots. The controller sets it, and then never deletes the volume's key.
 	AnnotationBucketClass = Group + "/bucket-class"
-	// AnnotationBucketMoved on a VolumeClass confirms that its snapshots were copied to the bucket
-	// whose URL is the value. spec.bucket.url may then change to that URL.
+	// AnnotationBucketMoved on a VolumeClass lets it switch to the bucket whose URL is the value, without
+	// a copy of the previous bucket. With the value NoBucket, the class may leave its Snapshots behind.
 	AnnotationBucketMoved = Group + "/bucket-moved"
+	// NoBucket is a value of AnnotationBucketMoved.
+	NoBucket = "none"
+	// AnnotationInheritSnapshots set to "true" on a namespace lets it list, restore and delete the snapshots
+	// of earlier namespaces with its name, and of those in other clusters.
+	AnnotationInheritSnapshots = Group + "/inherit-snapshots"
 	// KeysNamespace holds the encryption keys of volumes and the tombstones of deleted volumes.
 	// Uninstalling Remora does not delete this namespace.
 	KeysNamespace = "remora-keys"

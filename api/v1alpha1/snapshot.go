@@ -180,6 +180,21 @@ type SnapshotVolume struct {
 	Bytes int64 `json:"bytes,omitempty"`
 	// Node is the node that takes the snapshot of spec.claim or spec.claims.
 	Node string `json:"node,omitempty"`
+	// Claim describes the volume and its claim at the time of the snapshot.
+	// +optional
+	Claim SnapshotClaim `json:"claim,omitzero"`
+}
+
+// SnapshotClaim has the settings with which a restore recreates a claim.
+type SnapshotClaim struct {
+	// Size is the size of the volume, in bytes.
+	Size int64 `json:"size,omitempty"`
+	// StorageClass is the class of the claim. An annotated volume has none.
+	StorageClass string `json:"storageClass,omitempty"`
+	// AccessMode is ReadWriteOnce, ReadWriteOncePod or ReadWriteMany.
+	AccessMode string `json:"accessMode,omitempty"`
+	// VolumeMode is Block for a raw device.
+	VolumeMode string `json:"volumeMode,omitempty"`
 }
 
 // SnapshotSchedule creates Snapshots periodically and deletes expired ones.

@@ -29,8 +29,11 @@ type VolumeClass struct {
 type VolumeClassStatus struct {
 	// ObservedGeneration is the metadata.generation that the status describes.
 	ObservedGeneration int64 `json:"observedGeneration,omitempty"`
-	// Conditions has Ready, which is true if the class is valid and its bucket is usable. A class with a
-	// bucket also has BucketUsable.
+	// Bucket is the bucket that holds the class's snapshots.
+	// +optional
+	Bucket BucketStatus `json:"bucket,omitzero"`
+	// Conditions has Ready, which is true if the class is valid, and spec.bucket is usable and in use. A
+	// class with a bucket also has BucketUsable.
 	// +listType=map
 	// +listMapKey=type
 	Conditions []metav1.Condition `json:"conditions,omitempty"`

@@ -41,6 +41,7 @@ type metrics struct {
 	keys      rewrap.Metrics
 	bucketUp  *prometheus.GaugeVec
 	protected *prometheus.GaugeVec
+	toMove    *prometheus.GaugeVec
 	standbys  *standby.Metrics
 	budgets   *budgetMetrics
 }
@@ -81,7 +82,7 @@ func newMetrics() metrics {
 	}
 	m.registry.MustRegister(m.actions, m.leader, m.volumes, m.silent, m.blocked, m.passes, m.misplaced, m.moves)
 	m.snapshots, m.keys, m.budgets = snapshots.NewMetrics(m.registry), rewrap.NewMetrics(m.registry), &budgetMetrics{}
-	m.protected = bucketcheck.NewProtectionMetric(m.registry)
+	m.protected, m.toMove = bucketcheck.NewProtectionMetric(m.registry), bucketcheck.NewMoveMetric(m.registry)
 	m.bucketUp, m.standbys = bucketcheck.NewMetric(m.registry), &standby.Metrics{}
 	m.registry.MustRegister(m.budgets, m.standbys)
 	return m

@@ -111,8 +111,9 @@ func (c *controller) observe(ctx context.Context, cached client.Reader, volumes 
 	s.Tombstones, s.KeptKeys, s.Budgets = sorted(tombstones.Items), map[string]bool{}, map[string]*policyv1.PodDisruptionBudget{}
 	c.parseTombstones(s)
 	s.Classes = make(map[string]v1alpha1.VolumeClassSpec, len(classes))
+	s.Buckets = make(map[string]rules.ClassBucket, len(classes))
 	for name, class := range classes {
-		s.Classes[name] = class.policy
+		s.Classes[name], s.Buckets[name] = class.policy, class.bucket
 	}
 	for _, key := range keys.Items {
 		s.KeptKeys[strings.TrimPrefix(key.Name, volume.KeySecret(""))] = true
@@ -136,21 +137,27 @@ func (c *controller) observe(ctx context.Context, cached client.Reader, volumes 
 	return s, err
 }
 
-// ReadClasses returns the part of each VolumeClass that the rules use. It reads unstructured
-// objects, because a class's sizes may be numbers or strings.
-func ReadClasses(ctx context.Context, from client.Reader) (map[string]v1alpha1.VolumeClassSpec, error) {
-	list, classes := classList(), map[string]v1alpha1.VolumeClassSpec{}
+// ReadClasses sets the Classes and Buckets of a State, or leaves them alone after an error. It reads
+// unstructured objects, because a class's sizes may be numbers or strings.
+func ReadClasses(ctx context.Context, from client.Reader, into *rules.State) error {
+	list, classes, buckets := classList(), map[string]v1alpha1.VolumeClassSpec{}, map[string]rules.ClassBucket{}
 	err := from.List(ctx, list)
 	for i := range list.Items {
 		class, invalid := policyOf(&list.Items[i])
-		classes[list.Items[i].GetName()], err = class, errors.Join(err, invalid)
+		name := list.Items[i].GetName()
+		classes[name], buckets[name], err = class, rules.BucketOf(&list.Items[i]), errors.Join(err, invalid)
 	}
-	return classes, err
+	if err == nil {
+		into.Classes, into.Buckets = classes, buckets
+	}
+	return err
 }
 
+// policyOf returns the part of a class that the rules use. Its bucket is the one in use.
 func policyOf(item *unstructured.Unstructured) (class v1alpha1.VolumeClassSpec, err error) {
 	fields, _ := item.Object["spec"].(map[string]any)
 	err = kruntime.DefaultUnstructuredConverter.FromUnstructured(fields, &class.ClusterPolicy)
+	class.Bucket = rules.BucketOf(item).InUse()
 	// A value of the wrong type is left out. The webhook refuses the pods of such a class.
 	class.EvictAfter, _ = fields["evictAfter"].(string)
 	sealing, _ := fields["sealing"].(string)
@@ -174,6 +181,7 @@ func policyOf(item *unstructured.Unstructured) (class v1alpha1.VolumeClassSpec, 
 // decodedClass is a VolumeClass as packages rules and claims use it.
 type decodedClass struct {
 	policy   v1alpha1.VolumeClassSpec
+	bucket   rules.ClassBucket
 	settings spec.Class
 	valid    bool // settings can be used
 }
@@ -189,7 +197,8 @@ func (c *controller) observeClasses(ctx context.Context, cached client.Reader) (
 			policy, errPolicy := policyOf(item)
 			data, err := item.MarshalJSON()
 			settings, problems := webhook.ParseClass(data)
-			return decodedClass{policy, settings, len(problems) == 0}, errors.Join(errPolicy, err)
+			settings.Bucket = policy.Bucket
+			return decodedClass{policy, rules.BucketOf(item), settings, len(problems) == 0}, errors.Join(errPolicy, err)
 		})
 		classes[item.GetName()], err = class, errors.Join(err, invalid)
 	}

@@ -9,13 +9,14 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller"
+	"github.com/remora-storage/remora/cluster/controller/rules"
 )
 
 // TestClassesHaveTheirSealing checks the field by which a clone is matched with its source.
 func TestClassesHaveTheirSealing(t *testing.T) {
 	class := &unstructured.Unstructured{Object: map[string]any{"apiVersion": v1alpha1.APIVersion, "kind": v1alpha1.KindVolumeClass,
 		"metadata": map[string]any{"name": "plain"}, "spec": map[string]any{"sealing": "off"}}}
-	classes, err := controller.ReadClasses(t.Context(), fake.NewClientBuilder().WithObjects(class).Build())
-	require.NoError(t, err)
-	require.Equal(t, v1alpha1.SealingOff, classes["plain"].Sealing)
+	var s rules.State
+	require.NoError(t, controller.ReadClasses(t.Context(), fake.NewClientBuilder().WithObjects(class).Build(), &s))
+	require.Equal(t, v1alpha1.SealingOff, s.Classes["plain"].Sealing)
 }

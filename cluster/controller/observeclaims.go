@@ -44,6 +44,7 @@ func (c *controller) observeClaims(ctx context.Context, from client.Reader, s *r
 			s.Site = string(ns.UID)
 		}
 	}
+	s.Tenants = cs.Namespaces
 	if err := c.observeLimits(ctx, from, cs); err != nil {
 		return nil, err
 	}

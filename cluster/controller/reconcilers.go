@@ -9,6 +9,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/internal/access"
 	"github.com/remora-storage/remora/cluster/controller/internal/bucketcheck"
+	"github.com/remora-storage/remora/cluster/controller/internal/bucketmove"
 	"github.com/remora-storage/remora/cluster/controller/internal/colddata"
 	"github.com/remora-storage/remora/cluster/controller/internal/datasource"
 	"github.com/remora-storage/remora/cluster/controller/internal/keyrotation"
@@ -45,8 +46,12 @@ func (p *passes) runReconcilers(ctx context.Context, through Connections) error 
 
 	defer p.metrics.bucketUp.Reset()
 	defer p.metrics.protected.Reset()
+	defer p.metrics.toMove.Reset()
+	mover := bucketmove.AddLoop(set, bucketmove.Config{Live: p.live, Access: peers, State: set.State,
+		Record: p.recordClassEvent, Spans: p.spans})
 	bucketcheck.AddLoops(set, bucketcheck.Config{Live: p.live, Cached: p.cached, Access: peers, State: set.State,
-		Record: p.recordClassEvent, Up: p.metrics.bucketUp, Protection: p.metrics.protected})
+		Record: p.recordClassEvent, Up: p.metrics.bucketUp, Protection: p.metrics.protected,
+		Remaining: p.metrics.toMove, Progress: mover.Progress})
 
 	datasource.AddLoops(set, p.cached, datasource.Config{Live: p.live, Cached: p.cached, State: set.State, Keys: p.keys,
 		Inventory: peers.Inventory, Record: p.recordEvent, Spans: p.spans, Logger: p.cfg.Logger})

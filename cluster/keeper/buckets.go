@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -39,6 +40,8 @@ type buckets struct {
 }
 
 type classBucket struct {
+	writes atomic.Int64 // in progress
+
 	mu     sync.Mutex // held during requests to the plugin and the bucket
 	config podsocket.Bucket
 	read   time.Time
@@ -60,27 +63,36 @@ func (b *buckets) open(ctx context.Context, class string) (bucket.Endpoint, erro
 	c := stored.(*classBucket)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if time.Since(c.read) > rereadAfter {
-		switch config, err := b.plugin.Bucket(ctx, class); {
-		case errors.Is(err, podsocket.ErrRefused):
-			b.byClass.Delete(class)
-			return nil, unknownBucket{err}
-		case err != nil && c.read.IsZero():
-			b.byClass.Delete(class)
-			return nil, fmt.Errorf("%w: read class %s: %w", bucket.ErrUnavailable, class, err)
-		case err != nil: // keep the cached configuration while the API server is unavailable
-		case config.URL != c.config.URL || config.Secret != c.config.Secret || config.Identity != c.config.Identity ||
-			config.Address != c.config.Address || !maps.Equal(config.Variables, c.config.Variables):
-			c.config, c.end, c.full = config, nil, nil
-		default:
-			c.config.Namespaces = config.Namespaces
+	// A paused class is about to use another bucket, after which even a read of this one would be stale.
+	if time.Since(c.read) > rereadAfter || c.config.Paused {
+		if err := b.reread(ctx, class, c); err != nil {
+			return nil, err
 		}
-		c.read = time.Now()
 	}
 	if c.end != nil {
 		return c.end, nil
 	}
 	return b.check(ctx, class, c)
+}
+
+// reread updates the configuration of a bucket. c.mu must be held.
+func (b *buckets) reread(ctx context.Context, class string, c *classBucket) error {
+	switch config, err := b.plugin.Bucket(ctx, class); {
+	case errors.Is(err, podsocket.ErrRefused):
+		b.byClass.Delete(class)
+		return unknownBucket{err}
+	case err != nil && c.read.IsZero():
+		b.byClass.Delete(class)
+		return fmt.Errorf("%w: read class %s: %w", bucket.ErrUnavailable, class, err)
+	case err != nil: // keep the cached configuration while the API server is unavailable
+	case config.URL != c.config.URL || config.Secret != c.config.Secret || config.Identity != c.config.Identity ||
+		config.Address != c.config.Address || !maps.Equal(config.Variables, c.config.Variables):
+		c.config, c.end, c.full = config, nil, nil
+	default:
+		c.config = config
+	}
+	c.read = time.Now()
+	return nil
 }
 
 // authorize refuses writes to the bucket of a class that is reserved for other namespaces. A namespace
@@ -132,7 +144,7 @@ func (b *buckets) check(ctx context.Context, class string, c *classBucket) (_ bu
 
 // fullBucket refuses writes, so that none reaches a bucket whose conditional PUTs are unchecked.
 type fullBucket struct {
-	bucket.Endpoint
+	listingEndpoint
 	err error
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/sidecar/podsocket"
 	"github.com/remora-storage/remora/tiering/bucket"
+	"github.com/remora-storage/remora/volume"
 )
 
 const (
@@ -38,6 +39,9 @@ type bucketUsage struct {
 
 // admit returns bucket.ErrNoRoom if a write of size bytes would exceed the tenant's budget.
 func (b *bucketBudgets) admit(ctx context.Context, end bucket.Endpoint, tenant, class string, size int64, replaces bool) error {
+	if _, full := end.(fullBucket); full || volume.BucketRef(class).Direct() {
+		return nil // a fullBucket refuses the write itself, and a move must copy all objects
+	}
 	stored, _ := b.usage.LoadOrStore([2]string{tenant, class}, &bucketUsage{})
 	u := stored.(*bucketUsage)
 	u.mu.Lock()
@@ -56,9 +60,7 @@ func (b *bucketBudgets) admit(ctx context.Context, end bucket.Endpoint, tenant, 
 	if age := time.Since(u.listed); age > relistAfter || !fits() && age > relistWhenFull {
 		var used int64
 		err := bucket.New(end, bucket.Config{Patience: time.Nanosecond}).List(ctx, "tenant/"+tenant, func(o bucket.Object) { used += o.Size })
-		if errors.Is(err, errors.ErrUnsupported) { // a fullBucket, which refuses the write itself
-			return nil
-		} else if err != nil {
+		if err != nil {
 			return fmt.Errorf("measure the namespace's objects for its bucket budget: %w", err)
 		}
 		u.used, u.listed = used, time.Now()

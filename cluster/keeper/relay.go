@@ -30,6 +30,7 @@ func (k *keeper) serveRelay(ctx context.Context, plugin bucketSource) {
 	server := &http.Server{ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 8 << 10,
 		ErrorLog: slog.NewLogLogger(k.cfg.Logger.Handler(), slog.LevelDebug),
 		Handler: &relay.Server{Open: all.open, Authorize: all.authorize, Admit: budgets.admit, Trace: k.spans,
+			BeginWrite: all.beginWrite, Refresh: all.refresh,
 			Observe: func(tenant, outcome string) { k.metrics.relayed.WithLabelValues(tenant, outcome).Inc() }}}
 	defer server.Close()
 	// Serve always returns an error.

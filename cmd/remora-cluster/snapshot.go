@@ -16,7 +16,7 @@ import (
 
 func snapshotCommand() *cobra.Command {
 	return snapshotcli.Tree(snapshotCreateCommand(), snapshotListCommand(), snapshotShowCommand(), snapshotDiffCommand(),
-		snapshotDeleteCommand(), restoreCommand(), snapshotRevertCommand(), snapshotCoverageCommand())
+		snapshotDeleteCommand(), restoreCommand(), snapshotRevertCommand(), snapshotCoverageCommand(), snapshotMoveCommand())
 }
 
 // connection is the cluster that a command of package snapshotcli works on.
@@ -114,6 +114,25 @@ of their own, such as claims that were never mounted and standbys, are not count
 	return c
 }
 
+func snapshotMoveCommand() *cobra.Command {
+	c := &cobra.Command{Use: "move [CLASS...]", Args: cobra.ArbitraryArgs,
+		Short: "Follow the copy of snapshots and cold data to a class's new bucket",
+		Long: `Wait until VolumeClasses have moved to the bucket in their spec.bucket (docs/backup/bucket-move.md). Without
+arguments, it covers all classes.
+
+After a change of spec.bucket.url, the controller copies the snapshots, the shipped log and the cold data to the
+new bucket, verifies them, and then switches the class. This command shows the progress, and exits with 0 once
+the classes no longer need their previous buckets. It fails if a move keeps failing. Interrupting it does not
+stop the move.`,
+		Example: "  kubectl remora snapshot move\n  kubectl remora snapshot move replicated --wait 10m"}
+	wait := c.Flags().Duration("wait", 24*time.Hour, "how long to wait; with 0, only report whether the classes have moved")
+	inCluster(c, func(ctx context.Context, in *admin.Cluster, classes []string) error {
+		return in.AwaitBucketMove(ctx, classes, *wait)
+	})
+	c.Flag("namespace").Hidden = true // classes have none
+	return progress.Wrap(c, "moving")
+}
+
 func snapshotShowCommand() *cobra.Command {
 	var in connection
 	help := snapshotcli.Help{Example: "  kubectl remora snapshot show monday -n shop\n  kubectl remora snapshot show data-db-0@1 -o json"}
@@ -176,7 +195,8 @@ The data is restored when the first pod mounts the new claim. An existing claim 
 changed.`,
 		Example: `  kubectl remora restore data-db-0@monday --to data-copy-0 -n shop
   kubectl remora restore data-db-0 --at -10m --to data-past-0
-  kubectl remora restore data-db-0@1 --to data-db-0 --size 20Gi --storage-class remora`,
+  kubectl remora restore data-db-0@1 --to data-db-0 --size 20Gi --storage-class remora
+  kubectl remora restore data-db-0@monday --to data-db-0 -n recreated-shop --inherit`,
 	}
 	c := snapshotcli.RestoreCommand(help, func(c *cobra.Command, request snapshotcli.RestoreRequest) error {
 		if r.From, r.To = request.From, request.To; request.At != nil {
@@ -188,5 +208,7 @@ changed.`,
 	c.Flags().StringVar(&r.Size, "size", "", "`SIZE` of the new claim, such as 20Gi (default: that of the source)")
 	c.Flags().StringVar(&r.StorageClass, "storage-class", "",
 		"`NAME` of a StorageClass that uses the snapshot's bucket (default: that of the source claim)")
+	c.Flags().BoolVar(&r.Inherit, "inherit", false,
+		"let the namespace use the snapshots of earlier namespaces with its name, also of other clusters (administrators only)")
 	return progress.Wrap(in.addTo(c), "creating the claim")
 }

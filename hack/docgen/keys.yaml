@@ -21,6 +21,9 @@
     bucket-budget:
       kind: annotation
       text: 'What the namespace [may store](../operate/tenants.md) in each bucket.'
+    inherit-snapshots:
+      kind: annotation
+      text: '`"true"` lets the namespace use the snapshots of [earlier namespaces with its name](../backup/restore-and-clone.md#restore-a-deleted-namespace), and of other clusters.'
     clone-to:
       kind: annotation
       text: 'The namespaces that may [clone its claims and restore its VolumeSnapshots](../backup/restore-and-clone.md#copy-to-another-namespace).'
@@ -97,7 +100,7 @@
       text: 'Moves all replicas off the node. Set it with `kubectl remora evacuate`.'
     bucket-moved:
       kind: annotation of a VolumeClass
-      text: 'Confirms that the snapshots were copied to this URL, so that `bucket.url` may change to it.'
+      text: 'The class [switches to this URL without a copy](../backup/bucket-move.md#switch-without-a-copy). With `none`, it may leave its Snapshots behind.'
     delete-data:
       kind: annotation of a Snapshot
       text: '`"true"` deletes the snapshot from the bucket, and then the object. Set it with `kubectl remora snapshot delete`.'

@@ -69,6 +69,7 @@
     ClientLost: A pod of a [shared volume](../use/shared-volumes.md#failures) is on a lost node, and loses its locks.
     CloneFailed: A keeper cannot copy the replica of a [clone's](../backup/restore-and-clone.md#restore-or-clone) source, and retries. The message gives the cause.
     ColdBucketChanged, EvictionBlocked: See [cold data](#cold-data-is-unreadable).
+    ColdDataMoved: The volume's class has [moved to another bucket](../backup/bucket-move.md).
     ColdDataRecalled, EvictionDisabled, EvictionEnabled: The volume follows a change of its class's [eviction limits](../backup/cold-data.md). A restored volume gets `ColdDataRecalled` once it no longer needs its source.
     CopyExchanged, Evacuating, Resized: Replicas are being moved, added or removed.
     CopyLost: A replica vanished from its disk, or its disk failed, and is being rebuilt.
@@ -99,6 +100,7 @@
 
 - title: Other events
   reasons:
+    BucketMoveFailed, BucketMoved, BucketMoving: The state of a [move to another bucket](../backup/bucket-move.md).
     BucketProtected, BucketProtectionUnknown, BucketUnprotected: "VolumeClass: whether the bucket is [protected](../backup/bucket-recovery.md#check-the-protection) against the cluster's credentials."
     BucketUnusable, BucketUsable: "VolumeClass: the [bucket](#the-bucket-reports-errors) failed or recovered."
     DeletionPending: "Snapshot, in `status.reason`: deleting the data failed, and is retried."

@@ -292,6 +292,26 @@ spec:
                       description: Bytes is the size of the volume's content.
                       format: int64
                       type: integer
+                    claim:
+                      description: Claim describes the volume and its claim at the
+                        time of the snapshot.
+                      properties:
+                        accessMode:
+                          description: AccessMode is ReadWriteOnce, ReadWriteOncePod
+                            or ReadWriteMany.
+                          type: string
+                        size:
+                          description: Size is the size of the volume, in bytes.
+                          format: int64
+                          type: integer
+                        storageClass:
+                          description: StorageClass is the class of the claim. An
+                            annotated volume has none.
+                          type: string
+                        volumeMode:
+                          description: VolumeMode is Block for a raw device.
+                          type: string
+                      type: object
                     id:
                       description: ID is status.id of the Volume.
                       type: string

@@ -434,10 +434,56 @@ spec:
             description: VolumeClassStatus is the observed state of a class, written
               by the controller.
             properties:
+              bucket:
+                description: Bucket is the bucket that holds the class's snapshots.
+                properties:
+                  former:
+                    description: Former lists the URLs of earlier buckets whose content
+                      was copied to this one.
+                    items:
+                      type: string
+                    type: array
+                  identity:
+                    description: Identity is the last spec.bucket.identity with this
+                      URL.
+                    type: string
+                  move:
+                    description: Move is the progress of the copy to the bucket in
+                      spec.bucket.
+                    properties:
+                      copiedBytes:
+                        description: CopiedBytes is how much of TotalBytes is in the
+                          new bucket, and verified.
+                        format: int64
+                        type: integer
+                      problem:
+                        description: Problem is why the last attempt has failed. The
+                          controller retries.
+                        type: string
+                      to:
+                        description: To is the URL of the new bucket.
+                        type: string
+                      totalBytes:
+                        description: TotalBytes is the size of the objects to copy.
+                        format: int64
+                        type: integer
+                    type: object
+                  paused:
+                    description: Paused makes keepers delay writes to the bucket,
+                      during the last step of a move.
+                    type: boolean
+                  secret:
+                    description: Secret is the last spec.bucket.secret with this URL.
+                    type: string
+                  url:
+                    description: URL of the bucket. It is empty until a bucket has
+                      passed its check.
+                    type: string
+                type: object
               conditions:
                 description: |-
-                  Conditions has Ready, which is true if the class is valid and its bucket is usable. A class with a
-                  bucket also has BucketUsable.
+                  Conditions has Ready, which is true if the class is valid, and spec.bucket is usable and in use. A
+                  class with a bucket also has BucketUsable.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.

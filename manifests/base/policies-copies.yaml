@@ -81,3 +81,32 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata: {name: controller.remora.dev, labels: {app.kubernetes.io/component: copies}}
 spec: {policyName: controller.remora.dev, validationActions: [Deny]}
+---
+# The claim of the local bucket holds the only copy of the snapshots of the classes that use it. The
+# policy is evaluated for each VolumeClass.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata: {name: local-bucket.remora.dev, labels: {app.kubernetes.io/component: copies}}
+spec:
+  paramKind: {apiVersion: remora.dev/v1alpha1, kind: VolumeClass}
+  failurePolicy: Ignore # the CRD may be gone
+  matchConstraints:
+    resourceRules:
+    - {apiGroups: [""], apiVersions: [v1], operations: [DELETE], resources: [namespaces, persistentvolumeclaims], resourceNames: [remora-bucket]}
+  validations:
+  - expression: >-
+      request.kind.kind != 'Namespace' && request.namespace != 'remora-bucket' ||
+      params.metadata.?annotations[?'remora.dev/bucket-moved'].orValue('') == 'none' ||
+      params.?status.?bucket.?url.orValue('') != 'https://remora-bucket.remora-bucket.svc/local'
+    messageExpression: >-
+      'the local bucket has the only copy of the snapshots of VolumeClass ' + params.metadata.name +
+      '; fix: give the class another spec.bucket and run kubectl remora snapshot move; or, to give up its snapshots, ' +
+      'set its annotation remora.dev/bucket-moved to none'
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata: {name: local-bucket.remora.dev, labels: {app.kubernetes.io/component: copies}}
+spec:
+  policyName: local-bucket.remora.dev
+  paramRef: {selector: {}, parameterNotFoundAction: Allow}
+  validationActions: [Deny]

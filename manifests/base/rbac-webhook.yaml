@@ -15,7 +15,8 @@ rules:
 # replaces.
 - {apiGroups: [""], resources: [persistentvolumeclaims, persistentvolumes], verbs: [get]}
 - {apiGroups: [storage.k8s.io], resources: [storageclasses], verbs: [get, list]}
-# To keep a VolumeClass whose bucket holds a VolumeSnapshot.
+# To keep a VolumeClass whose bucket holds a Snapshot or a VolumeSnapshot.
+- {apiGroups: [remora.dev], resources: [snapshots], verbs: [list]}
 - {apiGroups: [snapshot.storage.k8s.io], resources: [volumesnapshotcontents], verbs: [list]}
 - {apiGroups: [groupsnapshot.storage.k8s.io], resources: [volumegroupsnapshotcontents], verbs: [list]}
 # To add no affinity to a node on which the pod cannot run.

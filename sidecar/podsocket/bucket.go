@@ -34,6 +34,10 @@ type Bucket struct {
 	Address string `json:"address,omitempty"`
 	// Namespaces is the class's spec.namespaces. If it is empty, all namespaces may use the class.
 	Namespaces []string `json:"namespaces,omitempty"`
+	// Paused is the class's status.bucket.paused.
+	Paused bool `json:"paused,omitempty"`
+	// Detached means that the class no longer refers to this bucket, whose settings come from a cache.
+	Detached bool `json:"detached,omitempty"`
 }
 
 // Source identifies the volume that another volume is restored from.
@@ -41,6 +45,8 @@ type Source struct {
 	ID      string   `json:"id"`
 	KeyID   string   `json:"keyID"`
 	Wrapped [][]byte `json:"wrapped,omitempty"` // the volume's key, wrapped with each recovery key
+	// NamespaceUID is the owner of an unencrypted volume. The response then only admits the restore.
+	NamespaceUID string `json:"namespaceUID,omitempty"`
 }
 
 // Outcome is the result of a restore.

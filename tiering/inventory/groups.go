@@ -1,6 +1,7 @@
 package inventory
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -62,12 +63,14 @@ func (c *Client) Add(ctx context.Context, g Group) error {
 			return fmt.Errorf("volume %s: %w", m.Volume, err)
 		}
 	}
+	g.Owner, g.Class = c.Owner, c.Class
 	return c.edit(ctx, func(inv *Inventory) error {
 		// This is another inventory if the class was given another bucket after the first read.
 		for _, m := range g.Members {
 			if inv.Volume(m.ID) == nil {
 				return c.notListed(m)
 			}
+			inv.Volume(m.ID).Owner = cmp.Or(c.Owner, inv.Volume(m.ID).Owner)
 		}
 		if other := inv.Group(g.Name); other == nil {
 			inv.Groups = append(inv.Groups, g)

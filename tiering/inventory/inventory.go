@@ -13,6 +13,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/readbudget"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/catalogue"
@@ -33,6 +34,13 @@ type Volume struct {
 	ID           pack.Volume `json:"id"`
 	KeyID        string      `json:"keyID,omitempty"` // empty if the volume is unencrypted
 	RecoveryKeys []string    `json:"recoveryKeys,omitempty"`
+	Owner        Owner       `json:"owner,omitzero"` // that of the volume's latest group
+}
+
+// Owner identifies a namespace among those with the same name. It is zero if it is unknown.
+type Owner struct {
+	Cluster      string `json:"cluster,omitempty"` // the UID of the namespace kube-system
+	NamespaceUID string `json:"namespaceUID,omitempty"`
 }
 
 // Group is a set of snapshots of several volumes at one point in time.
@@ -43,6 +51,8 @@ type Group struct {
 	Consistency string    `json:"consistency"`
 	Deleting    bool      `json:"deleting,omitempty"`
 	Members     []Member  `json:"members"`
+	Owner       Owner     `json:"owner,omitzero"`
+	Class       string    `json:"class,omitempty"` // the VolumeClass through which the group was stored
 }
 
 // The consistency levels of a Group.
@@ -53,11 +63,12 @@ const (
 
 // Member is one volume's snapshot in a Group.
 type Member struct {
-	Volume string      `json:"volume"`
-	ID     pack.Volume `json:"id"`
-	Time   time.Time   `json:"time"`
-	Number pack.Number `json:"number"` // 0 until the snapshot is stored
-	Bytes  int64       `json:"bytes"`
+	Volume string                 `json:"volume"`
+	ID     pack.Volume            `json:"id"`
+	Time   time.Time              `json:"time"`
+	Number pack.Number            `json:"number"` // 0 until the snapshot is stored
+	Bytes  int64                  `json:"bytes"`
+	Claim  v1alpha1.SnapshotClaim `json:"claim,omitzero"`
 }
 
 // Group returns the group with the given name, or nil.
@@ -83,6 +94,11 @@ type Client struct {
 	// Key returns the key of an encrypted volume. wrapped contains the copies of that key in the
 	// bucket, each wrapped with a recovery key.
 	Key func(ctx context.Context, v Volume, wrapped [][]byte) ([]byte, error)
+	// Admit, if not nil, may refuse access to an unencrypted volume whose owner is known.
+	Admit func(ctx context.Context, v Volume) error
+	// Owner and Class are recorded in the groups that Add lists.
+	Owner Owner
+	Class string
 	// Guard is consulted before a snapshot is deleted. If it is nil, only pins prevent a deletion.
 	Guard Guard
 	// Writer returns the identity with which a catalog is updated. Nil means one that belongs to no site.
@@ -113,7 +129,7 @@ func (c *Client) read(ctx context.Context) (*Inventory, bucket.ETag, error) {
 		return nil, "", err
 	}
 	var invalid error
-	err = readbudget.Decode(ctx, readbudget.Inventory, b, func() { invalid = decode(c.object(), b, inv) })
+	err = readbudget.Decode(ctx, readbudget.Inventory, b, func() { invalid = Decode(c.object(), b, inv) })
 	if errors.Is(err, readbudget.ErrTooComplex) {
 		return inv, info.ETag, fmt.Errorf("%w: %s: %w; remora bucket repair rebuilds it", pack.ErrDamaged, c.object(), err)
 	} else if err != nil {
@@ -132,12 +148,12 @@ func (c *Client) edit(ctx context.Context, change func(*Inventory) error) error 
 		if err != nil {
 			return err
 		}
-		before := encode(inv)
-		if err := change(inv); err != nil || bytes.Equal(before, encode(inv)) {
+		before := Encode(inv)
+		if err := change(inv); err != nil || bytes.Equal(before, Encode(inv)) {
 			return err
 		}
 		inv.Nonce = rand.Text()
-		after := encode(inv)
+		after := Encode(inv)
 		if len(after) > maxSize || len(after) > maxSize/2 && len(after) > len(before)+len(`"deleting":true,`) {
 			return fmt.Errorf("%s exceeds %d MiB; delete some group snapshots", c.object(), maxSize/2>>20)
 		}
@@ -151,12 +167,14 @@ func (c *Client) edit(ctx context.Context, change func(*Inventory) error) error 
 	return fmt.Errorf("write %s: %w, %d times in a row", c.object(), bucket.ErrChanged, tries)
 }
 
-func encode(document any) []byte {
+// Encode returns a document in the form of the objects in FORMAT.md.
+func Encode(document any) []byte {
 	text, _ := json.Marshal(document) // cannot fail for strings, numbers and times
 	return fmt.Appendf(text, "\n%08x", bucket.Sum(text))
 }
 
-func decode(object string, b []byte, document any) error {
+// Decode parses a result of Encode that has version 1. object is its key, for messages.
+func Decode(object string, b []byte, document any) error {
 	text, sum, _ := bytes.Cut(b, []byte("\n"))
 	var head struct{ Version int }
 	switch {

@@ -40,15 +40,15 @@ func TestGoldenObjects(t *testing.T) {
 	require.Equal(t, map[pack.Volume]VolumeKey{"id": {1, "shop", "data-db-0", []byte("key")}}, keys)
 	inv, err := c.Read(ctx)
 	require.NoError(t, err)
-	require.Equal(t, goldenInventory, string(encode(inv)))
+	require.Equal(t, goldenInventory, string(Encode(inv)))
 	require.EqualValues(t, 7, inv.Group("monday").Members[0].Number)
 
 	for i := range len(goldenInventory) {
 		damaged := []byte(goldenInventory)
 		damaged[i] ^= 1
-		require.ErrorIs(t, decode("", damaged, inv), pack.ErrDamaged)
+		require.ErrorIs(t, Decode("", damaged, inv), pack.ErrDamaged)
 	}
-	require.ErrorIs(t, decode("", encode(Inventory{Version: 2}), inv), pack.ErrNewer)
+	require.ErrorIs(t, Decode("", Encode(Inventory{Version: 2}), inv), pack.ErrNewer)
 }
 
 // FuzzInventory checks that arbitrary inventories are handled safely, because the controller reads

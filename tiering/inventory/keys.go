@@ -30,7 +30,7 @@ func keyObject(id pack.Volume, recoveryKeyID string) string {
 func readKey(ctx context.Context, b *bucket.Bucket, object string) (k VolumeKey, _ error) {
 	text, _, err := b.GetAll(ctx, object, 1<<10)
 	if err == nil {
-		err = decode(object, text, &k)
+		err = Decode(object, text, &k)
 	}
 	return k, err
 }
@@ -69,7 +69,7 @@ func (c *Client) storeKey(ctx context.Context, v Volume, recoveryKey string) (id
 		key, err = public.Wrap(c.Tenant, string(v.ID), key)
 	}
 	if err == nil {
-		_, err = c.Bucket.PutNew(ctx, object, bucket.Bytes(encode(VolumeKey{version, c.Tenant, v.Name, key})))
+		_, err = c.Bucket.PutNew(ctx, object, bucket.Bytes(Encode(VolumeKey{version, c.Tenant, v.Name, key})))
 	}
 	if errors.Is(err, bucket.ErrExists) {
 		err = nil
@@ -80,7 +80,7 @@ func (c *Client) storeKey(ctx context.Context, v Volume, recoveryKey string) (id
 // ErrKeyLookup marks an error of Client.Key that leaves open whether the key exists.
 var ErrKeyLookup = errors.New("cannot read the volume's key")
 
-// noKeyError wraps any other error from Client.Key.
+// noKeyError wraps any other error from Client.Key or Client.Admit.
 type noKeyError struct{ error }
 
 func (e noKeyError) Unwrap() error { return e.error }
@@ -91,8 +91,16 @@ func (c *Client) Open(ctx context.Context, v Volume) (*catalogue.Client, error) 
 	if c.Writer != nil {
 		source.Writer = c.Writer(v.ID)
 	}
-	if _, err := pack.ParseVolume(string(v.ID)); err != nil || v.KeyID == "" {
+	if _, err := pack.ParseVolume(string(v.ID)); err != nil {
 		return source, err
+	}
+	if v.KeyID == "" {
+		if c.Admit != nil && v.Owner.NamespaceUID != "" {
+			if err := c.Admit(ctx, v); err != nil {
+				return nil, noKeyError{err}
+			}
+		}
+		return source, nil
 	}
 	var wrapped [][]byte
 	for _, id := range v.RecoveryKeys {

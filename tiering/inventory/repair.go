@@ -87,7 +87,7 @@ func (c *Client) reset(ctx context.Context) error {
 	if _, _, err := c.read(ctx); !isCorrupt(err) {
 		return err
 	}
-	_, err = c.Bucket.Replace(ctx, c.object(), info.ETag, encode(Inventory{Version: version, Nonce: rand.Text()}))
+	_, err = c.Bucket.Replace(ctx, c.object(), info.ETag, Encode(Inventory{Version: version, Nonce: rand.Text()}))
 	return err
 }
 

@@ -1,6 +1,8 @@
 package needs
 
 import (
+	"slices"
+
 	"github.com/remora-storage/remora/api/v1alpha1"
 )
 
@@ -15,6 +17,8 @@ const (
 	UseSnapshot
 	// UseColdData means that the class must name the bucket Class.Bucket, which holds volume data.
 	UseColdData
+	// UseListing means that the class must have a bucket, because a Snapshot is shown as stored there.
+	UseListing
 )
 
 // Class is a VolumeClass that must be kept.
@@ -25,15 +29,15 @@ type Class struct {
 	Bucket string // the URL, for UseColdData
 }
 
-// Class returns what needs a class for the given use. url is the class's current bucket. Cold data in
-// another bucket does not count, so that a class can return to that bucket.
-func (s *Set) Class(name, url string, use Use) (Class, bool) {
+// Class returns what needs a class for the given use. url is the class's current bucket, and former lists those
+// that were copied to it. Cold data in another bucket does not count, so that a class can return to that bucket.
+func (s *Set) Class(name, url string, use Use, former ...string) (Class, bool) {
 	return first(s.Classes, func(c Class) bool {
 		switch {
 		case c.Name != name || c.Use != use:
 			return false
 		case use == UseColdData:
-			return c.Bucket == url
+			return c.Bucket == url || slices.Contains(former, c.Bucket)
 		}
 		return use == UseSettings || url != ""
 	})

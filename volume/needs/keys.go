@@ -37,8 +37,11 @@ func (s *Set) addKeyOfPurged(o *v1alpha1.VolumeObject, buckets map[string]string
 	}
 }
 
-func (s *Set) addKeysOfSnapshot(o *v1alpha1.Snapshot) {
+func (s *Set) addSnapshot(o *v1alpha1.Snapshot) {
 	by := Dependent{Kind: KindSnapshot, Namespace: o.Namespace, Name: o.Name}
+	if o.Status.Phase == v1alpha1.SnapshotStored {
+		s.Classes = append(s.Classes, Class{By: by, Name: o.Status.Class, Use: UseListing})
+	}
 	for _, v := range o.Status.Volumes {
 		s.Keys = append(s.Keys, Key{By: by, ID: v.ID})
 	}

@@ -68,7 +68,7 @@ func Derive(from Objects) *Set {
 		s.addGroupContent(&from.GroupContents[i])
 	}
 	for i := range from.Snapshots {
-		s.addKeysOfSnapshot(&from.Snapshots[i])
+		s.addSnapshot(&from.Snapshots[i])
 	}
 	return s
 }

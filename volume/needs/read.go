@@ -37,6 +37,17 @@ func Read(ctx context.Context, live client.Reader, namespace string) (Objects, e
 	return o, nil
 }
 
+// ReadWithSnapshots is like Read for all namespaces, and also lists the Snapshots.
+func ReadWithSnapshots(ctx context.Context, live client.Reader) (Objects, error) {
+	var snapshots v1alpha1.List[v1alpha1.Snapshot]
+	if err := live.List(ctx, &snapshots); err != nil {
+		return Objects{}, fmt.Errorf("list Snapshots: %w", err)
+	}
+	o, err := Read(ctx, live, "")
+	o.Snapshots = snapshots.Items
+	return o, err
+}
+
 func readVolumes(ctx context.Context, live client.Reader, namespace string) (o Objects, err error) {
 	// A deletion creates the tombstone before it removes the Volume, and an undelete does the reverse.
 	// Listing the tombstones before and after the Volumes therefore finds the volume in both cases.

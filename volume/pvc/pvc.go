@@ -170,3 +170,13 @@ func ModeOf(o *v1alpha1.VolumeObject) *corev1.PersistentVolumeMode {
 // a conflict when they change the size.
 const ManageOnlyVolumeName = `{"metadata":{"managedFields":[{"manager":"kubectl-remora","operation":"Update",
 "apiVersion":"v1","fieldsType":"FieldsV1","fieldsV1":{"f:spec":{"f:volumeName":{}}}}]}}`
+
+// WriteMode returns the access mode of a claim that can replace the given one, and be written to.
+func WriteMode(claim *corev1.PersistentVolumeClaimSpec) corev1.PersistentVolumeAccessMode {
+	for _, mode := range []corev1.PersistentVolumeAccessMode{corev1.ReadWriteMany, corev1.ReadWriteOncePod} {
+		if slices.Contains(claim.AccessModes, mode) {
+			return mode
+		}
+	}
+	return corev1.ReadWriteOnce
+}

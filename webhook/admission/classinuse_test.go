@@ -3,6 +3,7 @@ package admission
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 
 	groupv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumegroupsnapshot/v1"
@@ -24,14 +25,18 @@ import (
 )
 
 // changeClass submits a change of a class with the bucket s3://first, in a cluster with one object. An
-// empty url deletes the class. It returns the refusal, or "".
-func changeClass(t *testing.T, existing client.Object, name, url, movedTo string) string {
+// empty url deletes the class, and "none" removes its bucket. It returns the refusal, or "".
+func changeClass(t *testing.T, existing client.Object, name, url, movedTo string, status ...string) string {
 	scheme := runtime.NewScheme()
 	require.NoError(t, errors.Join(corev1.AddToScheme(scheme), v1alpha1.AddToScheme(scheme), snapv1.AddToScheme(scheme), groupv1.AddToScheme(scheme)))
 	api := fake.NewClientBuilder().WithScheme(scheme).WithObjects(existing).Build()
 	class := func(url string) []byte {
+		bucket := fmt.Sprintf(`, "bucket": {"url": %q, "secret": "s"}`, url)
+		if url == "none" {
+			bucket = ""
+		}
 		return fmt.Appendf(nil, `{"metadata": {"name": %q, "annotations": {"remora.dev/bucket-moved": %q}},
-			"spec": {"sealing": "off", "bucket": {"url": %q, "secret": "s"}}}`, name, movedTo, url)
+			"spec": {"sealing": "off"%s}, "status": {"bucket": {%s}}}`, name, movedTo, bucket, strings.Join(status, ","))
 	}
 	var req admission.Request
 	req.Name, req.Kind.Kind, req.Operation = name, v1alpha1.KindVolumeClass, admissionv1.Delete
@@ -55,11 +60,19 @@ func TestAClassThatIsNeededIsKept(t *testing.T) {
 		Driver: pvc.Driver, Source: snapv1.VolumeSnapshotContentSource{SnapshotHandle: new("shop/backed/monday")}}}
 	ready := unready.DeepCopy()
 	ready.Status = &snapv1.VolumeSnapshotContentStatus{ReadyToUse: new(true)}
+	moved := cold.DeepCopy()
+	moved.Status.Cold.Bucket = "s3://former"
+	stored := &v1alpha1.Snapshot{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "monday"},
+		Status: v1alpha1.SnapshotStatus{Phase: v1alpha1.SnapshotStored, Class: "backed"}}
+	const checked = `"url": "s3://first", "former": ["s3://former"]`
+	require.Contains(t, changeClass(t, moved, "backed", "none", "none", checked), "cold data")
+	require.Empty(t, changeClass(t, stored, "backed", "none", "none", checked))
+	require.Empty(t, changeClass(t, stored, "backed", "", "none", checked))
 
 	for name, c := range map[string]struct {
 		existing client.Object
 		named    string // in each refusal
-		// Whether the deletion, a new URL and a confirmed move of the bucket are refused.
+		// Whether the deletion, a new URL and a confirmed move are refused, for a bucket that was never checked.
 		deletion, url, move bool
 	}{
 		"Volume":             {plain, "Volume shop/data-db-0", true, false, false},
@@ -69,6 +82,7 @@ func TestAClassThatIsNeededIsKept(t *testing.T) {
 		"purged cold data":   {volume.Tombstone{Volume: cold, Purge: true}.ConfigMap(""), "", false, false, false},
 		"source of a clone":  {clone, "Volume shop/data-clone", true, true, false},
 		"content":            {ready, "VolumeSnapshotContent monday", true, true, false},
+		"Snapshot":           {stored, "Snapshot shop/monday", true, true, false},
 		"content, not found": {unready, "", false, false, false},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -81,6 +95,8 @@ func TestAClassThatIsNeededIsKept(t *testing.T) {
 			check(c.deletion, changeClass(t, c.existing, "backed", "", ""))
 			check(c.url, changeClass(t, c.existing, "backed", "s3://second", "s3://third"))
 			check(c.move, changeClass(t, c.existing, "backed", "s3://second", "s3://second"))
+			check(c.url, changeClass(t, c.existing, "backed", "none", "", checked))
+			check(false, changeClass(t, c.existing, "backed", "s3://second", "", checked))
 			check(false, changeClass(t, c.existing, "other", "", ""))
 		})
 	}

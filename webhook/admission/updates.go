@@ -138,8 +138,8 @@ func warnOfClassChange(old, now spec.Class, r *updateCheck) {
 		r.warn("spec.diskTags: existing replicas stay on their disks, unless rebalancing can move them to other nodes")
 	}
 	forPods := func(c spec.Class) []any {
-		if c.Bucket.RetiredKey = ""; c.Bucket.URL != "" { // the controller rotates the recovery key
-			c.Bucket.RecoveryKey = ""
+		if c.Bucket.RetiredKey = ""; c.Bucket.URL != "" { // pods know only that there is a bucket
+			c.Bucket = v1alpha1.BucketSpec{URL: "any"}
 		}
 		return []any{c.Resources, c.Trace, c.Allowed, c.TracePolicy, c.Ship, c.ShipKeep, c.Bucket, c.SyncWrites,
 			c.ConcurrentDirectIO, c.SerialDirectIO, c.BalanceReads, c.PipelineWrites, c.MayBeRemote, c.Standby}

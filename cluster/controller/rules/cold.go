@@ -16,6 +16,7 @@ const (
 	ReasonEvictionDisabled = "EvictionDisabled"
 	ReasonEvictionBlocked  = "EvictionBlocked"
 	ReasonBucketChanged    = "ColdBucketChanged"
+	ReasonColdDataMoved    = "ColdDataMoved"
 	ReasonRecalled         = "ColdDataRecalled"
 )
 
@@ -33,7 +34,13 @@ func (p *pass) reconcileCold(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) (chan
 	name := cmp.Or(cold.Class, o.Spec.Class)
 	class := p.Classes[name]
 	limits := spec.EvictionOf(class)
+	if class.Bucket.Local { // the limits are meant for the bucket that the class is moving to
+		limits = spec.Eviction{}
+	}
 	switch {
+	case cold.Bound() && class.Bucket.URL != cold.Bucket && p.ColdBucketKnown(o):
+		cold.Bucket = class.Bucket.URL
+		return true, normal(ReasonColdDataMoved, "the volume's cold data is now read from the bucket %s", cold.Bucket)
 	case cold.Bound() && class.Bucket.URL != cold.Bucket:
 		// The limits stay, because the volume's data may not fit on the disks.
 		return false, warning(ReasonBucketChanged, "the volume's cold data is in the bucket %s, but VolumeClass %s "+
@@ -120,10 +127,10 @@ func requestUnpin(o *v1alpha1.VolumeObject, replica string) {
 	}
 }
 
-// ColdBucketKnown reports whether a volume is bound to a bucket that its class still names.
+// ColdBucketKnown reports whether a volume is bound to the bucket that its class uses, or has moved from.
 func (s *State) ColdBucketKnown(o *v1alpha1.VolumeObject) bool {
 	cold := o.Status.Cold
-	return cold.Bound() && s.Classes[cold.Class].Bucket.URL == cold.Bucket
+	return cold.Bound() && s.Buckets[cold.Class].Status.Holds(s.Classes[cold.Class].Bucket, cold.Bucket)
 }
 
 // onDisk returns how much of a volume's content, given in bytes, each replica keeps on its disk.

@@ -23,11 +23,12 @@ import (
 type State struct {
 	Now     time.Time
 	Volumes []*v1alpha1.VolumeObject
-	Classes map[string]v1alpha1.VolumeClassSpec
-	Nodes   map[string]Node // by name; a deleted node has no entry
-	Pods    []*corev1.Pod   // injected pods that have not terminated
-	OwnPods []*corev1.Pod   // pods in Remora's own namespace
-	Self    *corev1.Pod     // the controller's pod, whose image the guards use; nil outside a cluster
+	Classes map[string]v1alpha1.VolumeClassSpec // each with the bucket that it uses
+	Buckets map[string]ClassBucket              // by class
+	Nodes   map[string]Node                     // by name; a deleted node has no entry
+	Pods    []*corev1.Pod                       // injected pods that have not terminated
+	OwnPods []*corev1.Pod                       // pods in Remora's own namespace
+	Self    *corev1.Pod                         // the controller's pod, whose image the guards use; nil outside a cluster
 	Budgets map[string]*policyv1.PodDisruptionBudget
 
 	// Uninjected lists the pending pods that have claims, but no sidecar.
@@ -47,6 +48,8 @@ type State struct {
 	// Orphans records whether a Volume's workload is gone. It has entries only for recently checked
 	// Volumes whose reclaim policy is Delete.
 	Orphans map[types.UID]bool
+	// Tenants holds the namespaces, by name.
+	Tenants map[string]*corev1.Namespace
 	// Site identifies the cluster to its standbys. It is the UID of the namespace kube-system.
 	Site string
 	// Uninstalling is true while the Volume CRD, and with it every Volume, is being deleted.

@@ -43,8 +43,8 @@ func locationsInUse(s *rules.State) map[location]bool {
 // maxImported limits how many Snapshot objects a tenant's inventory can make the controller create.
 const maxImported = 1000
 
-// mirror creates a Snapshot object for each snapshot group in the bucket, and deletes the objects
-// whose group no longer exists.
+// mirror creates a Snapshot object for each snapshot group that the namespace may see, and deletes the
+// objects whose group no longer exists.
 func (r *runner) mirror(ctx context.Context, at location) error {
 	imported, err := r.mirrorOnce(ctx, at)
 	if imported && err == nil { // a group may have been deleted before its object existed
@@ -63,11 +63,15 @@ func (r *runner) mirrorOnce(ctx context.Context, at location) (imported bool, _ 
 	if err != nil {
 		return false, err
 	}
+	audience, err := r.audienceOf(ctx, at, inv)
+	if err != nil {
+		return false, err
+	}
 	have := map[string]bool{}
 	for _, o := range objects.Items {
 		switch g := inv.Group(o.Name); {
-		case o.Status.Phase == "" && finished(&o) && g != nil: // finish an interrupted import
-			err = errors.Join(err, r.saveImported(ctx, at, o.DeepCopy(), *g))
+		case o.Status.Phase == "" && finished(&o) && g != nil && audience.sees(inv, *g): // finish an interrupted import
+			err = errors.Join(err, r.saveImported(ctx, audience.locationOf(*g), o.DeepCopy(), *g))
 		case o.Status.Phase == v1alpha1.SnapshotStored && o.Status.Class == at.class && !deleteRequested(&o) &&
 			(g == nil || g.Deleting):
 			err = errors.Join(err, r.deleteObject(ctx, &o))
@@ -75,8 +79,8 @@ func (r *runner) mirrorOnce(ctx context.Context, at location) (imported bool, _ 
 		have[o.Name] = true
 	}
 	for _, g := range inv.Groups[max(0, len(inv.Groups)-maxImported):] {
-		if !have[g.Name] && !g.Deleting && err == nil {
-			imported, err = true, r.importGroup(ctx, at, g)
+		if !have[g.Name] && !g.Deleting && err == nil && audience.sees(inv, g) {
+			imported, err = true, r.importGroup(ctx, audience.locationOf(g), g)
 		}
 	}
 	return imported, err

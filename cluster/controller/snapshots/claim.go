@@ -217,6 +217,7 @@ func (r *runner) storeUnmounted(ctx context.Context, s *v1alpha1.Snapshot) (bool
 	// Record the group first. After an interruption the claim may be mounted or gone, and the next attempt
 	// must still find the group's pin.
 	s.Status.Class, s.Status.Message = o.Spec.Class, ""
+	describeClaims(state, s.Namespace, g.Members)
 	setStatus(&s.Status, g)
 	if err := r.save(ctx, s, v1alpha1.SnapshotPending); err != nil {
 		return false, err
@@ -228,7 +229,8 @@ func (r *runner) storeUnmounted(ctx context.Context, s *v1alpha1.Snapshot) (bool
 func (r *runner) addUnmounted(ctx context.Context, s *v1alpha1.Snapshot) error {
 	g := inventory.Group{Name: s.Name, Time: s.Status.Time.UTC(), Consistency: inventory.Crash}
 	for _, v := range s.Status.Volumes {
-		g.Members = append(g.Members, inventory.Member{Volume: v.Name, ID: pack.Volume(v.ID), Number: pack.Number(v.Number), Time: g.Time})
+		g.Members = append(g.Members, inventory.Member{Volume: v.Name, ID: pack.Volume(v.ID), Number: pack.Number(v.Number),
+			Time: g.Time, Claim: v.Claim})
 	}
 	at := location{s.Namespace, s.Status.Class}
 	switch err := r.inventory(at).Add(ctx, g); {

@@ -216,6 +216,7 @@ func (r *runner) freeze(ctx context.Context, o *v1alpha1.Snapshot, pods *pods, c
 	} else if err != nil {
 		return nil, r.fail(ctx, o, err)
 	}
+	describeClaims(r.State(), o.Namespace, g.Members)
 	setStatus(&o.Status, g.Group)
 	for i, v := range o.Status.Volumes {
 		o.Status.Volumes[i].Node = pods.replicas[v.Name].node
@@ -303,7 +304,7 @@ func (r *runner) resume(ctx context.Context, o *v1alpha1.Snapshot) *group.Snapsh
 	g := r.groupOf(ctx, o, pods)
 	g.Time, g.Consistency = o.Status.Time.UTC(), o.Status.Consistency
 	for _, v := range o.Status.Volumes {
-		m := inventory.Member{Volume: v.Name, ID: pack.Volume(v.ID), Time: v.Time.UTC()}
+		m := inventory.Member{Volume: v.Name, ID: pack.Volume(v.ID), Time: v.Time.UTC(), Claim: v.Claim}
 		pods.resumeClaim(v)
 		p := pods.ownerOf(m, o.Status.Class)
 		if last := len(g.Pods) - 1; last >= 0 && g.Pods[last].Name == p.Name {
@@ -320,7 +321,7 @@ func setStatus(s *v1alpha1.SnapshotStatus, g inventory.Group) {
 	s.Time, s.Consistency, s.Volumes = metav1.NewTime(g.Time), g.Consistency, nil
 	for _, m := range g.Members {
 		s.Volumes = append(s.Volumes, v1alpha1.SnapshotVolume{Name: m.Volume, ID: string(m.ID),
-			Time: metav1.NewTime(m.Time), Number: uint64(m.Number), Bytes: m.Bytes})
+			Time: metav1.NewTime(m.Time), Number: uint64(m.Number), Bytes: m.Bytes, Claim: m.Claim})
 	}
 }
 

@@ -84,10 +84,7 @@ func (c *Cluster) readState(ctx context.Context, from *pager) (*rules.State, err
 	if err != nil {
 		return nil, err
 	}
-	// Classes stays nil for a user who may not list them.
-	if classes, err := controller.ReadClasses(ctx, from); err == nil {
-		s.Classes = classes
-	}
+	_ = controller.ReadClasses(ctx, from, s) // Classes stays nil for a user who may not list them
 	return s, c.fetchReports(ctx, s)
 }
 

@@ -35,10 +35,14 @@ func (c *Cluster) Claim(ctx context.Context, volumeName, name, storageClass stri
 	if err != nil {
 		return err
 	}
+	mode := corev1.ReadWriteOnce
+	if o.Spec.Sharing != "" {
+		mode = corev1.ReadWriteMany
+	}
 	claim := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: c.Namespace, Name: name},
 		Spec: corev1.PersistentVolumeClaimSpec{StorageClassName: &storageClass, VolumeName: cmp.Or(pv.Name, "remora-"+o.ID()),
 			VolumeMode:  pvc.ModeOf(o),
-			AccessModes: []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce},
+			AccessModes: []corev1.PersistentVolumeAccessMode{mode},
 			Resources:   corev1.VolumeResourceRequirements{Requests: pvc.Storage(o.Spec.Size)}}}
 	if err := c.createClaim(ctx, claim); err != nil {
 		return err

@@ -96,11 +96,9 @@ func (c *Cluster) Coverage(ctx context.Context, showAll, asJSON bool) (uncovered
 	if len(list.Items) == 0 && c.namespaceIsDeleted(ctx) {
 		return 0, fmt.Errorf("namespace %s does not exist; fix: choose one from kubectl get namespaces", c.Namespace)
 	}
-	classes, err := controller.ReadClasses(ctx, from)
-	if err != nil {
-		classes = nil // they only refine the messages
-	}
-	all, counts := coverageOf(pointers(list.Items), classes, time.Now()), map[string]int{}
+	var state rules.State
+	_ = controller.ReadClasses(ctx, from, &state) // they only refine the messages
+	all, counts := coverageOf(pointers(list.Items), state.Classes, time.Now()), map[string]int{}
 	markCorrupt(all, c.scrubResults(ctx))
 	listed := []volumeCoverage{}
 	for _, v := range all {

@@ -88,7 +88,7 @@ func (c *Cluster) examineData(ctx context.Context, s *rules.State) []doctor.Find
 		return found.Status.UpdateRevision
 	})
 	return slices.Concat(copies, c.strandedFindings(ctx, s), examineClients(ctx, s, c.ownerError),
-		examineBuckets(c.bucketProblems(ctx)),
+		examineBuckets(c.bucketProblems(ctx)), examineBucketMoves(s),
 		c.examineProtection(ctx), examineLocalBucket(s), c.examineKeyService(ctx, s), examineDiskFormat(s), examineThrottling(s))
 }
 

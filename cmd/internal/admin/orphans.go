@@ -136,7 +136,7 @@ func orphanedSnapshot(namespace string, s orphans.Snapshot) *v1alpha1.Snapshot {
 	for _, m := range s.Members {
 		o.Spec.Volumes = append(o.Spec.Volumes, m.Volume)
 		o.Status.Volumes = append(o.Status.Volumes, v1alpha1.SnapshotVolume{Name: m.Volume, ID: string(m.ID),
-			Time: metav1.NewTime(m.Time), Number: uint64(m.Number), Bytes: m.Bytes})
+			Time: metav1.NewTime(m.Time), Number: uint64(m.Number), Bytes: m.Bytes, Claim: m.Claim})
 	}
 	return o
 }

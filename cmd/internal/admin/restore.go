@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -25,6 +27,7 @@ type RestoreRequest struct {
 	To           string // name of the new claim
 	Size         string // quantity such as 20Gi; empty means the size of the source
 	StorageClass string // empty means that of the source claim
+	Inherit      bool   // first let the namespace use the snapshots of its predecessors
 }
 
 // restoreSource is what the cluster knows about the source of a restore. Unknown values are zero.
@@ -36,11 +39,47 @@ type restoreSource struct {
 	accessModes   []corev1.PersistentVolumeAccessMode
 }
 
+// use takes over the settings that a snapshot has recorded. Earlier releases recorded none.
+func (s *restoreSource) use(claim v1alpha1.SnapshotClaim) {
+	s.size, s.storageClass = max(s.size, claim.Size), cmp.Or(claim.StorageClass, s.storageClass)
+	if claim.AccessMode != "" {
+		s.accessModes = []corev1.PersistentVolumeAccessMode{corev1.PersistentVolumeAccessMode(claim.AccessMode)}
+	}
+	if claim.VolumeMode != "" {
+		s.volumeMode = new(corev1.PersistentVolumeMode(claim.VolumeMode))
+	}
+}
+
+// inheritTimeout is how long the controller may take to list a namespace's inherited snapshots.
+const inheritTimeout = 30 * time.Second
+
+// inherit grants the namespace the snapshots of its predecessors, and waits until the source is listed.
+func (c *Cluster) inherit(ctx context.Context, reference string) error {
+	namespace := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: c.Namespace}}
+	if err := c.annotate(ctx, namespace, v1alpha1.AnnotationInheritSnapshots, "true"); err != nil {
+		return fmt.Errorf("--inherit needs an existing namespace, and the permission to annotate it: %w", err)
+	}
+	c.printLine("namespace %s now inherits the snapshots of all namespaces with that name", c.Namespace)
+	from, _ := spec.ParseFrom(reference) // the restore reports an error, and a source that is not listed
+	_, err := await(ctx, inheritTimeout, func() (bool, error) {
+		all, err := c.listSnapshots(ctx, from.Volume)
+		return slices.ContainsFunc(all, func(s foundSnapshot) bool {
+			return s.member.Number != 0 && slices.Contains([]string{"", s.Name, fmt.Sprint(s.member.Number)}, from.Snapshot)
+		}), err
+	})
+	return err
+}
+
 // Restore creates a claim that is restored from the bucket when its first pod starts.
 func (c *Cluster) Restore(ctx context.Context, r RestoreRequest) error {
 	if len(validation.IsDNS1123Subdomain(r.To)) > 0 {
 		return fmt.Errorf("invalid --to %q; allowed: the name of a new claim, with lowercase letters, digits, - and .; "+
 			"fix: use, for example, --to data-copy-0", r.To)
+	}
+	if r.Inherit {
+		if err := c.inherit(ctx, r.From); err != nil {
+			return err
+		}
 	}
 	source, err := c.findRestoreSource(ctx, r.From)
 	if err != nil {
@@ -56,7 +95,8 @@ func (c *Cluster) Restore(ctx context.Context, r RestoreRequest) error {
 	switch {
 	case size == 0:
 		return fmt.Errorf("%s names no Volume or claim in namespace %s; fix: correct the name, or, if the volume "+
-			"was deleted, set --size and --storage-class", r.From, c.Namespace)
+			"was deleted, set --size and --storage-class; or, for a snapshot of an earlier namespace, add --inherit",
+			r.From, c.Namespace)
 	case class == "":
 		return fmt.Errorf("%s has no claim to take the StorageClass from; fix: set --storage-class to a StorageClass "+
 			"whose VolumeClass uses the snapshot's bucket", r.From)
@@ -124,13 +164,19 @@ func (c *Cluster) findRestoreSource(ctx context.Context, reference string) (rest
 		s.from = strings.Replace(reference, from.Volume, o.ID(), 1)
 	}
 	if from.Snapshot == "" {
+		if all, err := c.listSnapshots(ctx, from.Volume); err == nil && !exists {
+			for _, found := range all { // the newest one that describes the claim counts
+				s.use(found.member.Claim)
+			}
+		}
 		return s, nil
 	}
 	found, err := c.findSnapshot(ctx, reference)
 	if errors.Is(err, errNoSnapshot) && !exists {
 		// A recreated namespace has no Snapshot objects until its first pod starts.
 		if all, err := c.listSnapshots(ctx, ""); err == nil && len(all) == 0 {
-			c.printLine("warning: namespace %s has no Snapshot objects, so %s was not checked", c.Namespace, reference)
+			c.printLine("warning: namespace %s has no Snapshot objects, so %s was not checked; a snapshot of an earlier "+
+				"namespace needs --inherit", c.Namespace, reference)
 			return s, nil
 		}
 	}
@@ -148,6 +194,9 @@ func (c *Cluster) findRestoreSource(ctx context.Context, reference string) (rest
 	}
 	if text := c.scrubResults(ctx).warning(found.member); text != "" {
 		c.printLine("warning: %s", text)
+	}
+	if !exists || found.member.ID != o.ID() || s.storageClass == "" {
+		s.use(found.member.Claim)
 	}
 	// Unlike a number, the snapshot's name stays unambiguous if the volume is recreated.
 	s.from, s.content = found.member.Name+"@"+found.Name, found.member.Bytes

@@ -79,20 +79,20 @@ func TestSnapshotDeleteSparesOtherVolumes(t *testing.T) {
 func TestSnapshotRestore(t *testing.T) {
 	c := snapshotCluster(t, io.Discard)
 	for want, r := range map[string]RestoreRequest{
-		"invalid --to":                   {"a@2", "", "", ""},
-		"no such snapshot":               {"a@9", "x", "", ""},
-		"already exists":                 {"a@2", "a", "", ""},
-		"set --size and --storage-class": {"b@1", "x", "", ""},
-		`--size "much"`:                  {"a@2", "x", "much", ""},
-		"less than the snapshot":         {"a@2", "x", "100Mi", ""},
-		"invalid --storage-class":        {"a@2", "x", "", "nfs"},
+		"invalid --to":                   {From: "a@2", To: ""},
+		"no such snapshot":               {From: "a@9", To: "x"},
+		"already exists":                 {From: "a@2", To: "a"},
+		"set --size and --storage-class": {From: "b@1", To: "x"},
+		`--size "much"`:                  {From: "a@2", To: "x", Size: "much"},
+		"less than the snapshot":         {From: "a@2", To: "x", Size: "100Mi"},
+		"invalid --storage-class":        {From: "a@2", To: "x", StorageClass: "nfs"},
 	} {
 		require.ErrorContains(t, c.Restore(t.Context(), r), want)
 	}
 	for want, r := range map[string]RestoreRequest{
-		"a@both 1Gi fast":    {"a@2", "x", "", ""},
-		"id@latest 1Gi fast": {"pvc-a@latest", "y", "", ""},
-		"b@both 2Gi fast":    {"b@1", "z", "2Gi", "fast"},
+		"a@both 1Gi fast":    {From: "a@2", To: "x"},
+		"id@latest 1Gi fast": {From: "pvc-a@latest", To: "y"},
+		"b@both 2Gi fast":    {From: "b@1", To: "z", Size: "2Gi", StorageClass: "fast"},
 	} {
 		require.NoError(t, c.Restore(t.Context(), r))
 		var claim corev1.PersistentVolumeClaim

@@ -154,6 +154,16 @@ tests:
       exp_annotations: {summary: "The bucket of class bad is unusable. For the cause, run kubectl remora doctor."}
 - interval: 1m
   input_series:
+  - {series: 'remora_controller_bucket_move_remaining_bytes{class="bad",state="failing"}', values: 0x30}
+  - {series: 'remora_controller_bucket_move_remaining_bytes{class="good",state="copying"}', values: 9x30}
+  alert_rule_test:
+  - alertname: RemoraBucketMoveFailing
+    eval_time: 25m
+    exp_alerts:
+    - exp_labels: {severity: warning, class: bad}
+      exp_annotations: {summary: "Class bad cannot move to its new bucket. For the cause, run kubectl remora doctor."}
+- interval: 1m
+  input_series:
   - {series: 'remora_node_data_disk_usable{pod="p",path="/bad"}', values: 0x30}
   - {series: 'remora_node_data_disk_usable{pod="p",path="/good"}', values: 1x23 0x7}
   - {series: 'remora_controller_key_service_up{pod="bad"}', values: 0x30}

@@ -293,6 +293,26 @@ spec:
                       description: Bytes is the size of the volume's content.
                       format: int64
                       type: integer
+                    claim:
+                      description: Claim describes the volume and its claim at the
+                        time of the snapshot.
+                      properties:
+                        accessMode:
+                          description: AccessMode is ReadWriteOnce, ReadWriteOncePod
+                            or ReadWriteMany.
+                          type: string
+                        size:
+                          description: Size is the size of the volume, in bytes.
+                          format: int64
+                          type: integer
+                        storageClass:
+                          description: StorageClass is the class of the claim. An
+                            annotated volume has none.
+                          type: string
+                        volumeMode:
+                          description: VolumeMode is Block for a raw device.
+                          type: string
+                      type: object
                     id:
                       description: ID is status.id of the Volume.
                       type: string
@@ -1091,10 +1111,56 @@ spec:
             description: VolumeClassStatus is the observed state of a class, written
               by the controller.
             properties:
+              bucket:
+                description: Bucket is the bucket that holds the class's snapshots.
+                properties:
+                  former:
+                    description: Former lists the URLs of earlier buckets whose content
+                      was copied to this one.
+                    items:
+                      type: string
+                    type: array
+                  identity:
+                    description: Identity is the last spec.bucket.identity with this
+                      URL.
+                    type: string
+                  move:
+                    description: Move is the progress of the copy to the bucket in
+                      spec.bucket.
+                    properties:
+                      copiedBytes:
+                        description: CopiedBytes is how much of TotalBytes is in the
+                          new bucket, and verified.
+                        format: int64
+                        type: integer
+                      problem:
+                        description: Problem is why the last attempt has failed. The
+                          controller retries.
+                        type: string
+                      to:
+                        description: To is the URL of the new bucket.
+                        type: string
+                      totalBytes:
+                        description: TotalBytes is the size of the objects to copy.
+                        format: int64
+                        type: integer
+                    type: object
+                  paused:
+                    description: Paused makes keepers delay writes to the bucket,
+                      during the last step of a move.
+                    type: boolean
+                  secret:
+                    description: Secret is the last spec.bucket.secret with this URL.
+                    type: string
+                  url:
+                    description: URL of the bucket. It is empty until a bucket has
+                      passed its check.
+                    type: string
+                type: object
               conditions:
                 description: |-
-                  Conditions has Ready, which is true if the class is valid and its bucket is usable. A class with a
-                  bucket also has BucketUsable.
+                  Conditions has Ready, which is true if the class is valid, and spec.bucket is usable and in use. A
+                  class with a bucket also has BucketUsable.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.

@@ -36,6 +36,27 @@ name ends in a hash of its disk's path. */}}
     {{- end }}
   {{- end }}
 {{- end }}
+{{- /* Without its server, the snapshots in the local bucket could not be restored or moved. */}}
+{{- if and (not (.Values.localBucket).enabled) (lookup "apps/v1" "StatefulSet" "remora-bucket" "remora-bucket") }}
+  {{- $local := dict }}
+  {{- range (lookup "remora.dev/v1alpha1" "VolumeClass" "" "").items }}
+    {{- $url := dig "status" "bucket" "url" "" . }}
+    {{- if and (or (hasPrefix "https://remora-bucket.remora-bucket.svc/" $url) (dig "spec" "bucket" "local" false .)) (ne (dig "metadata" "annotations" "remora.dev/bucket-moved" "" .) "none") }}
+      {{- $_ := set $local .metadata.name true }}
+    {{- end }}
+  {{- end }}
+  {{- $fix := "fix: keep it enabled, give the class another spec.bucket, and run `kubectl remora snapshot move`; or, to leave the snapshots behind, set the class's annotation remora.dev/bucket-moved to none (docs/backup/local-bucket.md)" }}
+  {{- range (lookup "remora.dev/v1alpha1" "Snapshot" "" "").items }}
+    {{- if hasKey $local (dig "status" "class" "" .) }}
+      {{- fail (printf "localBucket.enabled: the local bucket has the only copy of Snapshot %s/%s, of class %s; %s" .metadata.namespace .metadata.name .status.class $fix) }}
+    {{- end }}
+  {{- end }}
+  {{- range (lookup "remora.dev/v1alpha1" "Volume" "" "").items }}
+    {{- if and (hasKey $local (dig "spec" "class" "" .)) (or (dig "status" "cold" "bucket" "" .) (dig "status" "backup" "recoveryPoint" "" .)) }}
+      {{- fail (printf "localBucket.enabled: the local bucket has the only backup or the cold data of Volume %s/%s, of class %s; %s" .metadata.namespace .metadata.name .spec.class $fix) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
 {{- if and (not (.Values.keyService).address) (or (.Values.keyService).tokenSecret (.Values.keyService).caSecret) }}
   {{- fail "keyService.address is missing, so volume keys would not be wrapped; fix: set it, or unset tokenSecret and caSecret" }}
 {{- end }}

@@ -119,6 +119,12 @@ spec:
       labels: {severity: warning}
       annotations:
         summary: The bucket of class {{ $labels.class }} is unusable. For the cause, run kubectl remora doctor.
+    - alert: RemoraBucketMoveFailing
+      expr: count by (class) (last_over_time(remora_controller_bucket_move_remaining_bytes{state="failing"}[2m]))
+      for: 10m
+      labels: {severity: warning}
+      annotations:
+        summary: Class {{ $labels.class }} cannot move to its new bucket. For the cause, run kubectl remora doctor.
     - alert: RemoraPacksLost
       expr: increase(remora_bucket_lost_packs_total[6h]) > 0
       labels: {severity: warning}

@@ -31,6 +31,12 @@ func (v *Volume) Inventory() *inventory.Client {
 		}
 		return plugin.SourceKey(ctx, own.Name, podsocket.Source{ID: string(of.ID), KeyID: of.KeyID, Wrapped: wrapped})
 	}
+	c.Admit = func(ctx context.Context, of inventory.Volume) (err error) {
+		if string(of.ID) != own.UID {
+			_, err = plugin.SourceKey(ctx, own.Name, podsocket.Source{ID: string(of.ID), NamespaceUID: of.Owner.NamespaceUID})
+		}
+		return err
+	}
 	return c
 }
 

@@ -26,13 +26,14 @@ const (
 )
 
 type request struct {
-	Op     string      `json:"op"` // put, get, head, delete or protection
+	Op     string      `json:"op"` // see FORMAT.md
 	Class  string      `json:"class"`
 	Key    string      `json:"key"`
 	Same   bucket.ETag `json:"same,omitempty"`
 	Offset int64       `json:"offset,omitempty"`
 	Length int64       `json:"length,omitempty"`
 	CRC32C uint32      `json:"crc32c,omitempty"`
+	Token  string      `json:"token,omitempty"`
 }
 
 type response struct {
@@ -41,6 +42,10 @@ type response struct {
 	Error string      `json:"error,omitempty"`
 
 	Protection bucket.Protection `json:"protection,omitzero"`
+	Objects    []bucket.Object   `json:"objects,omitempty"`
+	Tenants    []string          `json:"tenants,omitempty"`
+	Token      string            `json:"token,omitempty"`
+	Paused     bool              `json:"paused,omitempty"`
 }
 
 func (a response) err() error {

@@ -32,6 +32,10 @@ type Server struct {
 	Authorize func(ctx context.Context, caller identity.Identity, class string) error
 	// Admit, if not nil, may refuse a tenant's write of size bytes to the bucket of a class.
 	Admit func(ctx context.Context, end bucket.Endpoint, tenant, class string, size int64, replaces bool) error
+	// BeginWrite, if not nil, may refuse a put or a delete. Otherwise done is called when that has ended.
+	BeginWrite func(caller identity.Identity, class string, end bucket.Endpoint) (done func(), _ error)
+	// Refresh implements Admin.Refresh.
+	Refresh func(ctx context.Context, class string) (paused bool, _ error)
 	// Observe is called for each request with its outcome: "ok", "other" or an error kind.
 	Observe func(tenant, outcome string)
 	// Trace records the requests that are part of a trace. It may be nil.
@@ -91,8 +95,18 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 
 func (s *Server) forward(ctx context.Context, caller identity.Identity, r request, body io.Reader,
 ) (a response, content []byte, _ error) {
-	key := "tenant/" + caller.Tenant + "/" + r.Key
+	if r.Op == "list" || r.Op == "tenants" || r.Op == "refresh" {
+		a, err := s.administer(ctx, caller, r)
+		return a, nil, err
+	}
+	key := prefixOf(caller.Tenant) + r.Key
 	end, err := s.Open(ctx, r.Class)
+	if err == nil && (r.Op == "put" || r.Op == "delete") && s.BeginWrite != nil {
+		var done func()
+		if done, err = s.BeginWrite(caller, r.Class, end); err == nil {
+			defer done()
+		}
+	}
 	if err == nil && r.Op == "put" && s.Authorize != nil {
 		err = s.Authorize(ctx, caller, r.Class)
 	}

@@ -7,9 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"slices"
 	"sync/atomic"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/validation"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
@@ -34,6 +36,10 @@ type Connections struct {
 	// OpenBucket returns a namespace's part of the bucket of a class, given as a volume.BucketRef. Nil
 	// means that requests go through a keeper.
 	OpenBucket func(namespace, class string) *bucket.Bucket
+	// ListTenants replaces Client.Tenants.
+	ListTenants func(ctx context.Context, ref volume.BucketRef) ([]string, error)
+	// RefreshKeeper replaces Client.Refresh.
+	RefreshKeeper func(ctx context.Context, node, class string) (paused bool, _ error)
 	// CallSidecar sends a request to the process that serves a volume on a node. Nil means that it goes
 	// through the node plugin.
 	CallSidecar func(ctx context.Context, node, namespace string, r snapshotapi.Request) (snapshotapi.Reply, error)
@@ -63,16 +69,51 @@ func (c *Client) Relay(namespace, class string) *relay.Client {
 	return relay.NewClient(access, func(string) string { return class })
 }
 
-func (c *Client) openBucket(namespace, class string) *bucket.Bucket {
+// Bucket is like Relay, with retries as cfg specifies. The bucket can be listed.
+func (c *Client) Bucket(namespace, class string, cfg bucket.Config) *bucket.Bucket {
 	if c.OpenBucket != nil {
 		return c.OpenBucket(namespace, class)
 	}
-	return bucket.New(c.Relay(namespace, class), bucket.Config{})
+	return bucket.New(relay.Admin{Client: c.Relay(namespace, class)}, cfg)
+}
+
+// Store returns the endpoint whose protection is checked for a class. With OpenBucket, there is none.
+func (c *Client) Store(class string) bucket.Endpoint {
+	if c.OpenBucket != nil {
+		return nil
+	}
+	return c.Relay(c.Namespace, class)
+}
+
+// Tenants returns the sorted namespaces that have objects in a bucket. It lists the whole bucket.
+func (c *Client) Tenants(ctx context.Context, ref volume.BucketRef, cfg bucket.Config) ([]string, error) {
+	if c.ListTenants != nil {
+		return c.ListTenants(ctx, ref)
+	}
+	all, err := relay.Admin{Client: c.Relay(c.Namespace, string(ref))}.Tenants(ctx, cfg)
+	return slices.DeleteFunc(all, func(name string) bool { return len(validation.IsDNS1123Label(name)) > 0 }), err
+}
+
+// Refresh makes the keeper on a node reread a class; see relay.Admin.Refresh.
+func (c *Client) Refresh(ctx context.Context, node, class string) (paused bool, _ error) {
+	if c.RefreshKeeper != nil {
+		return c.RefreshKeeper(ctx, node, class)
+	}
+	access := func(ctx context.Context) (identity.Access, error) {
+		return callPlugin[identity.Access](ctx, c, node, health.RelayPath, url.Values{"tenant": {c.Namespace}})
+	}
+	return relay.Admin{Client: relay.NewClient(access, func(string) string { return class })}.Refresh(ctx)
 }
 
 // Inventory returns a client for one operation. Its deletions spare what the cluster needs.
 func (c *Client) Inventory(namespace, class string) *inventory.Client {
-	return &inventory.Client{Tenant: namespace, Bucket: c.openBucket(namespace, class), Guard: protection.NewGuard(c.Live, namespace),
+	var owner inventory.Owner
+	if state := c.State(); state != nil && state.Tenants[namespace] != nil {
+		owner = inventory.Owner{Cluster: state.Site, NamespaceUID: string(state.Tenants[namespace].UID)}
+	}
+	return &inventory.Client{Owner: owner, Class: volume.BucketRef(class).Class(),
+		Tenant: namespace, Bucket: c.Bucket(namespace, class, bucket.Config{}),
+		Guard: protection.NewGuard(c.Live, namespace),
 		Writer: func(pack.Volume) catalogue.Writer {
 			return catalogue.Writer{SiteID: pack.SiteID{Cluster: c.State().Site}}
 		},

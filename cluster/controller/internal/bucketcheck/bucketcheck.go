@@ -40,6 +40,9 @@ type Config struct {
 	Record     func(ctx context.Context, class string, e rules.Event)
 	Up         *prometheus.GaugeVec // from NewMetric
 	Protection *prometheus.GaugeVec // from NewProtectionMetric
+	Remaining  *prometheus.GaugeVec // from NewMoveMetric
+	// Progress returns the state of a class's move to the bucket at url.
+	Progress func(class, url string) v1alpha1.BucketMove
 }
 
 // NewMetric creates the gauge of Config.Up, and registers it with r.
@@ -97,9 +100,10 @@ func (r *checker) checkBuckets(ctx context.Context, _ settingsKey) error {
 	problems, buckets := map[string]string{}, bucketsOf(r.State())
 	for class := range buckets {
 		checks.Go(func() error {
+			r.refreshKeepers(ctx, class, buckets[class])
 			problem := r.checkBucket(ctx, class)
 			if problem == "" {
-				r.checkProtection(ctx, class, buckets[class], r.Access.Relay(r.Access.Namespace, class))
+				r.checkProtection(ctx, class, buckets[class], r.Access.Store(class))
 			}
 			mu.Lock()
 			defer mu.Unlock()
@@ -131,7 +135,7 @@ func (r *checker) checkBuckets(ctx context.Context, _ settingsKey) error {
 func (r *checker) checkBucket(ctx context.Context, class string) (problem string) {
 	ctx, cancel := context.WithTimeout(ctx, 2*checkTimeout)
 	defer cancel()
-	b := bucket.New(r.Access.Relay(r.Access.Namespace, class), bucket.Config{Patience: checkTimeout})
+	b := r.Access.Bucket(r.Access.Namespace, class, bucket.Config{Patience: checkTimeout})
 	_, _, err := b.GetAll(ctx, "check", 1)
 	if err == nil || errors.Is(err, bucket.ErrNotFound) {
 		return ""

@@ -33,7 +33,7 @@ func newChecker(t *testing.T, bucket v1alpha1.BucketSpec) *checker {
 	}
 	return &checker{Config: Config{Live: api, Cached: api, State: state, Access: &access.Client{Live: api, State: state},
 		Record: func(context.Context, string, rules.Event) {}, Up: NewMetric(prometheus.NewRegistry()),
-		Protection: NewProtectionMetric(prometheus.NewRegistry())}}
+		Protection: NewProtectionMetric(prometheus.NewRegistry()), Remaining: NewMoveMetric(prometheus.NewRegistry())}}
 }
 
 func newClass() *unstructured.Unstructured {

@@ -46,9 +46,11 @@ func (r *checker) updateClasses(ctx context.Context, wanted bool) error {
 	list.SetAPIVersion(v1alpha1.APIVersion)
 	list.SetKind(v1alpha1.KindVolumeClass + "List")
 	err := r.Cached.List(ctx, list)
+	r.Remaining.Reset()
 	for i := range list.Items {
 		class := list.Items[i].DeepCopy()
-		if !wanted {
+		// Only the status shows where the data of a class is that has changed its bucket.
+		if b := rules.BucketOf(class); !wanted && !b.Leaving() && len(b.Status.Former) == 0 {
 			delete(class.Object, "status")
 		} else if invalid := r.setStatus(class); invalid != nil {
 			err = errors.Join(err, invalid)
@@ -75,13 +77,17 @@ func (r *checker) setStatus(class *unstructured.Unstructured) error {
 		apimeta.SetStatusCondition(&status.Conditions, c)
 	}
 	ready := metav1.Condition{Status: metav1.ConditionTrue, Reason: "Valid"}
-	if bucket := bucketOf(class); bucket.URL != "" {
+	b := rules.BucketOf(class)
+	if bucket := b.InUse(); bucket.URL != "" {
 		ready = r.bucketCondition(class.GetName(), bucket)
 		set(v1alpha1.ConditionBucketUsable, ready)
 		set(v1alpha1.ConditionBucketProtected, r.protectionOf(class.GetName(), bucket).condition())
 	} else {
 		apimeta.RemoveStatusCondition(&status.Conditions, v1alpha1.ConditionBucketUsable)
 		apimeta.RemoveStatusCondition(&status.Conditions, v1alpha1.ConditionBucketProtected)
+	}
+	if status.Bucket = r.bucketStatus(class.GetName(), b, ready.Status == metav1.ConditionTrue); b.Leaving() {
+		ready = movingCondition(status.Bucket)
 	}
 	if _, problems := webhook.ParseClass(text); len(problems) > 0 {
 		ready = metav1.Condition{Status: metav1.ConditionFalse, Reason: "Invalid", Message: rules.OneLine(spec.Join(problems))}
@@ -91,15 +97,10 @@ func (r *checker) setStatus(class *unstructured.Unstructured) error {
 	if fields == nil {
 		fields = map[string]any{}
 	}
+	delete(fields, "bucket")
 	maps.Copy(fields, known)
 	class.Object["status"] = fields
 	return err
-}
-
-func bucketOf(class *unstructured.Unstructured) (bucket v1alpha1.BucketSpec) {
-	fields, _, _ := unstructured.NestedMap(class.Object, "spec", "bucket")
-	_ = runtime.DefaultUnstructuredConverter.FromUnstructured(fields, &bucket) // ParseClass reports an invalid one
-	return bucket.WithDefaults()
 }
 
 // bucketCondition is Unknown until the class's current bucket has been checked.

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"time"
 
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
@@ -14,13 +15,18 @@ import (
 	"github.com/remora-storage/remora/volume/needs"
 )
 
-// Guard implements inventory.Guard for one namespace. It reads the cluster's objects once, when it is
-// first consulted, so each operation must use a new Guard. It is not safe for concurrent use.
+// Guard implements inventory.Guard for one namespace. It reads the cluster's objects when it is first
+// consulted, so each operation must use a new Guard. It is not safe for concurrent use.
 type Guard struct {
 	live      client.Reader
 	namespace string
 	set       *needs.Set
+	read      time.Time // when set was derived
 }
+
+// maxAge is how long a Guard uses what it has read. A pruning can take minutes, during which a restore may
+// be requested.
+const maxAge = 250 * time.Millisecond
 
 // NewGuard returns a Guard. live must not be a cache.
 func NewGuard(live client.Reader, namespace string) *Guard {
@@ -60,14 +66,14 @@ func member(group string, m inventory.Member) needs.Member {
 
 // check returns refusal if a need that applies covers the snapshot.
 func (g *Guard) check(ctx context.Context, refusal error, m needs.Member, applies func(needs.Snapshot) bool) error {
-	if g.set == nil {
+	if g.set == nil || time.Since(g.read) > maxAge {
 		requests, errRequests := readRequests(ctx, g.live, g.namespace)
 		objects, err := needs.Read(ctx, g.live, g.namespace)
 		if err = cmp.Or(errRequests, err); err != nil {
 			return fmt.Errorf("check whether the snapshot is needed: %w", err)
 		}
 		objects.Requests = requests
-		g.set = needs.Derive(objects)
+		g.set, g.read = needs.Derive(objects), time.Now()
 	}
 	for _, need := range g.set.Snapshots {
 		if applies(need) && need.Covers(g.namespace, m) {

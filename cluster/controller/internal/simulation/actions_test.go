@@ -61,6 +61,9 @@ func actions() []action {
 		{"bind a content to a Snapshot", user, 8, retention, (*world).bindContent},
 		{"restore a VolumeSnapshot", user, 10, retention | sources | repairs | classes | etcd, (*world).restoreVolumeSnapshot},
 		{"restore a Snapshot", user, 6, retention | keys | machines, (*world).restoreSnapshot},
+		{"another cluster stores a snapshot", user, 4, retention | classes | oneSite, (*world).storeInOtherCluster},
+		{"recreate a namespace", user, 2, retention | classes | oneSite, (*world).recreateNamespace},
+		{"let a namespace inherit", user, 1, retention | classes | oneSite, (*world).grantInheritance},
 		{"take a VolumeGroupSnapshot", user, 8, reverts, (*world).takeGroupSnapshot},
 		{"delete a VolumeGroupSnapshot", user, 1, reverts, (*world).deleteGroupSnapshot},
 		{"revert to a snapshot", user, 12, reverts, (*world).revertVolumes},
@@ -86,6 +89,7 @@ func actions() []action {
 
 		{"change a class", user, 2, classes | retention, (*world).changeClass},
 		{"change the bucket of a class", user, 3, classes | keys | oneSite, (*world).changeBucket},
+		{"move all classes to another bucket", user, 3, classes | retention | sources | oneSite, (*world).moveClasses},
 		{"delete or recreate a class", user, 4, classes | keys | oneSite, (*world).toggleClass},
 		{"change the class of a workload", user, 3, classes | keys, (*world).changeWorkloadClass},
 		{"rotate the wrapping key", user, 6, keys, (*world).rotateWrappingKey},

@@ -158,10 +158,6 @@ func (w *world) editSomeClass(change func(*v1alpha1.VolumeClass)) bool {
 
 func (w *world) changeClass() bool { return w.editSomeClass(w.setPolicy) }
 
-func (w *world) changeBucket() bool {
-	return w.editSomeClass(func(class *v1alpha1.VolumeClass) { w.setBucket(class, oneOf(w, firstBucket, secondBucket, "", "")) })
-}
-
 func (w *world) toggleClass() bool {
 	installed := oneOf(w, w.admin.classes...)
 	if current := w.class(installed.Name); current != nil {

@@ -210,7 +210,7 @@ func (w *world) describe(object client.Object) string {
 			st.Independent, len(st.Garbage), st.Revert.Request+string(st.Revert.Phase)+st.Revert.Message,
 			string(st.Standby.Role)+" "+st.Standby.Message)
 	case *v1alpha1.VolumeClass:
-		return fmt.Sprintf("replicas=%d bucket=%s evict=%s keepFor=%s", *o.Spec.Replicas, o.Spec.Bucket.URL,
+		return fmt.Sprintf("replicas=%d bucket=%s %+v evict=%s keepFor=%s", *o.Spec.Replicas, o.Spec.Bucket.URL, o.Status.Bucket,
 			o.Spec.EvictAbove, o.Spec.KeepFor)
 	case *v1alpha1.Snapshot:
 		return fmt.Sprintf("claim=%s %s %v %s", o.Spec.Claim, o.Status.Phase, o.Annotations, o.Status.Message)

@@ -49,15 +49,6 @@ func (w *world) bucket(url, namespace string) *tenantBucket {
 	return b
 }
 
-// resolve returns the bucket to which a keeper would relay a request.
-func (w *world) resolve(namespace string, ref volume.BucketRef) (*tenantBucket, error) {
-	class := w.class(ref.Class())
-	if class == nil || class.Spec.Bucket.URL == "" || !ref.Matches(class.Spec.Bucket.URL) {
-		return nil, fmt.Errorf("%w: class %s does not name the bucket", bucket.ErrNoBucket, ref.Class())
-	}
-	return w.bucket(class.Spec.Bucket.URL, namespace), nil
-}
-
 // relay is a bucket.Endpoint with faults. The requests of nodes pass no gate, and are not retried.
 type relay struct {
 	w         *world
@@ -78,23 +69,40 @@ func (w *world) nodeBucket(namespace string, ref volume.BucketRef) *bucket.Bucke
 
 func (r relay) begin(ctx context.Context, key string) (*tenantBucket, error) {
 	if r.from != nil {
-		if err := r.from.await(ctx, key, 0); err != nil {
+		if err := r.from.await(ctx, string(r.ref)+" "+key, 0); err != nil {
 			return nil, err
 		}
 	}
 	if time.Now().Before(r.w.faults.bucketDown) {
 		r.w.count("effect: a bucket request times out")
-		return nil, r.fail(ctx, 2*time.Second)
+		return nil, r.fail(ctx, key, 2*time.Second)
 	}
 	if r.w.strikes(r.w.faults.bucketFlaky, "effect: a bucket request fails") {
-		return nil, r.fail(ctx, time.Second)
+		return nil, r.fail(ctx, key, time.Second)
 	}
 	return r.w.resolve(r.namespace, r.ref)
 }
 
-func (r relay) fail(ctx context.Context, after time.Duration) error {
+func (r relay) beginWrite(ctx context.Context, key string) (*tenantBucket, error) {
+	b, err := r.begin(ctx, key)
+	if err == nil && r.w.isPaused(r.ref) {
+		r.w.count("effect: a write meets a paused bucket")
+		return nil, r.fail(ctx, key, time.Second)
+	}
+	return b, err
+}
+
+func (r relay) List(ctx context.Context, folder, token string) ([]bucket.Object, string, error) {
+	b, err := r.begin(ctx, folder)
+	if err != nil {
+		return nil, "", err
+	}
+	return b.objects.List(ctx, folder, token)
+}
+
+func (r relay) fail(ctx context.Context, key string, after time.Duration) error {
 	if r.from != nil {
-		if err := r.from.await(ctx, "timeout", after); err != nil {
+		if err := r.from.await(ctx, "timeout "+string(r.ref)+key, after); err != nil {
 			return err
 		}
 	}
@@ -125,13 +133,13 @@ func (r relay) wrote(ctx context.Context, b *tenantBucket, verb, key string) err
 		return nil
 	}
 	if r.w.strikes(r.w.faults.bucketFlaky, "effect: a bucket response is lost") {
-		return r.fail(ctx, time.Second)
+		return r.fail(ctx, key, time.Second)
 	}
 	return r.from.wrote(ctx)
 }
 
 func (r relay) Put(ctx context.Context, key string, body bucket.Body, c bucket.Condition) (tag bucket.ETag, _ error) {
-	b, err := r.begin(ctx, key)
+	b, err := r.beginWrite(ctx, key)
 	if err == nil {
 		tag, err = b.objects.Put(ctx, key, body, c)
 	}
@@ -158,7 +166,7 @@ func (r relay) Head(ctx context.Context, key string) (bucket.Info, error) {
 }
 
 func (r relay) Delete(ctx context.Context, key string) error {
-	b, err := r.begin(ctx, key)
+	b, err := r.beginWrite(ctx, key)
 	if err == nil {
 		err = b.objects.Delete(ctx, key)
 	}

@@ -143,6 +143,12 @@ func (c liveClient) List(ctx context.Context, into client.ObjectList, options ..
 	if err := c.read(ctx, "list "+reflect.TypeOf(into).String()); err != nil {
 		return err
 	}
+	if list, ok := into.(*unstructured.UnstructuredList); ok {
+		for class := range each[*v1alpha1.VolumeClass](c.w.api.objects) {
+			list.Items = append(list.Items, *asUnstructured(class))
+		}
+		return nil
+	}
 	return reader{objects: c.w.api.objects}.List(ctx, into, options...)
 }
 
@@ -182,6 +188,10 @@ type statusWriter struct {
 }
 
 func (s statusWriter) Update(ctx context.Context, o client.Object, _ ...client.SubResourceUpdateOption) error {
+	if u, ok := o.(*unstructured.Unstructured); ok {
+		o = &v1alpha1.VolumeClass{}
+		must(runtime.DefaultUnstructuredConverter.FromUnstructured(u.Object, o))
+	}
 	return s.c.replace(ctx, o, true)
 }
 
@@ -205,6 +215,9 @@ func (c liveClient) replace(ctx context.Context, o client.Object, status bool) e
 		next.SetDeletionTimestamp(current.GetDeletionTimestamp())
 		if err := validateUpdate(current, next); err != nil {
 			return err
+		}
+		if class, ok := next.(*v1alpha1.VolumeClass); ok {
+			c.w.noteMove(current.(*v1alpha1.VolumeClass).Status.Bucket, class.Status.Bucket)
 		}
 		c.w.update(next)
 		return respond(o, next)

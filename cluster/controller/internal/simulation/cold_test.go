@@ -139,11 +139,11 @@ func (n *node) followBucket(r *record, p *replica) {
 }
 
 func (n *node) canRead(o *v1alpha1.VolumeObject, ref *snapshotRef) bool {
-	b, err := n.w.resolve(o.Namespace, bucketOf(o))
+	moved, err := n.w.follow(bucketOf(o).Class(), *ref)
 	if err == nil {
-		_, err = ref.read()
+		_, err = moved.read()
 	}
-	return err == nil && b == ref.in && !time.Now().Before(n.w.faults.bucketDown)
+	return err == nil && !time.Now().Before(n.w.faults.bucketDown)
 }
 
 // evict pins the newest snapshot, and drops the data that it contains. It takes one first if that

@@ -65,7 +65,8 @@ func (w *world) startController() {
 	in := controller.Environment{Live: liveClient{incarnation: c}, NewCache: c.newCache, Keys: c.keys(),
 		Reports: c.reports, Pause: c.pause,
 		Connections: controller.Connections{Schedule: c.add,
-			Connections: access.Connections{OpenBucket: c.openBucket, CallSidecar: c.callSidecar}}}
+			Connections: access.Connections{OpenBucket: c.openBucket, CallSidecar: c.callSidecar,
+				ListTenants: c.listTenants, RefreshKeeper: c.refreshKeeper}}}
 	go func() {
 		err := controller.Lead(c.ctx, cfg, in)
 		if c.await(c.ctx, "exit", 0) == nil {
@@ -172,9 +173,6 @@ func (w *world) startPass() {
 
 // add implements workers.Scheduler.
 func (c *incarnation) add(t workers.Task) {
-	if t.Reconciler == "bucket-check" || t.Reconciler == "class-status" { // only report on the connection through a keeper
-		return
-	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.added[t.Reconciler+" "+t.Key] = t

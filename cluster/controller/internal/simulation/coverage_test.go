@@ -44,7 +44,7 @@ func (w *world) checkCoverage() error {
 		if class == nil || class.Spec.Snapshots.Schedule == "" || !volume.NeedsBackup(o) {
 			continue
 		}
-		_, g := w.findGroup(o.Namespace, backup.Snapshot)
+		_, g := w.findGroup(o.Namespace, o.Spec.Class, backup.Snapshot)
 		switch {
 		case g != nil && backup.RecoveryPoint.After(w.calmSince.Add(-time.Minute)) &&
 			slices.ContainsFunc(g.Members, func(m inventory.Member) bool { return string(m.ID) == o.ID() }):

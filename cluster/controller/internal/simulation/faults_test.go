@@ -186,13 +186,6 @@ func (w *world) loseCatalog() bool {
 	return true
 }
 
-func urlOf(s store, class string) string {
-	if c := find[*v1alpha1.VolumeClass](s, "", class); c != nil {
-		return c.Spec.Bucket.URL
-	}
-	return ""
-}
-
 // endFaults repairs everything that an administrator can. Skewed clocks stay.
 func (w *world) endFaults() {
 	w.log("THE FAULTS END")

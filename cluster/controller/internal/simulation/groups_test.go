@@ -106,7 +106,9 @@ func (w *world) checkGroupContents() error {
 		if !needs.GroupContentReady(c) || w.promises.forfeited[c.Name] {
 			continue
 		}
-		b, g := w.findGroup(c.Spec.VolumeGroupSnapshotRef.Namespace, c.Name)
+		h, err := pvc.ParseSnapshotHandle(*c.Status.VolumeGroupSnapshotHandle)
+		must(err)
+		b, g := w.findGroup(h.Namespace, h.Class, c.Name)
 		if g == nil || len(g.Members) != 2 {
 			return fmt.Errorf("the group of content %s is not in the bucket", c.Name)
 		}

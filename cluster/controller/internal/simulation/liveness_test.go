@@ -109,7 +109,9 @@ func (w *world) diagnose() []finding.Finding {
 			StorageClasses: slices.Collect(each[*storagev1.StorageClass](objects))}}
 	s.Classes = map[string]v1alpha1.VolumeClassSpec{}
 	for class := range each[*v1alpha1.VolumeClass](objects) {
-		s.Classes[class.Name] = class.Spec
+		policy := class.Spec
+		policy.Bucket = class.Status.Bucket.InUse(policy.Bucket)
+		s.Classes[class.Name] = policy
 		o.VolumeClasses[class.Name], _ = spec.NewClass(class.Name, class.Spec) // the webhook has validated it
 	}
 	for namespace := range each[*corev1.Namespace](objects) {
@@ -183,7 +185,7 @@ func (w *world) restoreClasses() {
 		if old := w.class(class.Name); old == nil || old.Spec.Bucket.URL == "" && w.promises.keepsKeys[class.Name] {
 			next := copyOf(class)
 			if w.setBucket(next, firstBucket); old != nil {
-				next.ObjectMeta = old.ObjectMeta
+				next.ObjectMeta, next.Status = old.ObjectMeta, old.Status
 			}
 			w.applyClass(old, next)
 		}
@@ -259,6 +261,7 @@ func (w *world) deleteEverything() {
 	if exists[*snapv1.VolumeSnapshotContent](w) != nil {
 		return
 	}
+	w.grantInheritance()
 	// No pod has to run any more, so the holds of repairs can end.
 	for _, c := range w.admin.held {
 		for _, t := range w.eachTombstone(w.api.objects) {
@@ -353,6 +356,9 @@ func (w *world) checkNoKeys() error {
 func (w *world) checkNoPins() error {
 	return w.eachPin(func(ref snapshotRef, pin pack.Pin) error {
 		name, ofGroup := strings.CutPrefix(pin.ID, catalogue.GroupPin)
+		if slices.ContainsFunc(w.strangers.elsewhere, func(s storedElsewhere) bool { return s.group.Name == name }) {
+			return nil // only the other cluster deletes it
+		}
 		reported := func(e *corev1.Event) bool {
 			return e.InvolvedObject.Name == name && strings.HasPrefix(e.Message, "cleanup failed") &&
 				strings.Contains(e.Message, "remora bucket repair")

@@ -385,9 +385,15 @@ func (p *pair) move() *attempt {
 	}).name
 	p.annotateMove(o, m)
 	a.done = func() bool {
-		o := p.volumeOf(a.on)
-		return o != nil && o.Annotations[v1alpha1.AnnotationMove] == "" && o.Status.Move.To == "" &&
-			volume.HasMember(new(o.Volume()), m.To)
+		now := p.volumeOf(a.on)
+		if now == nil || now.Annotations[v1alpha1.AnnotationMove] != "" || now.Status.Move.To != "" {
+			return false
+		}
+		// A second move may have returned the replica since the last look, under a new ID.
+		returned := slices.ContainsFunc(now.Status.Members, func(is v1alpha1.Member) bool {
+			return is.Node == m.From && !slices.ContainsFunc(o.Status.Members, func(was v1alpha1.Member) bool { return was.Replica == is.Replica })
+		})
+		return returned || volume.HasMember(new(now.Volume()), m.To)
 	}
 	a.withdrawn = func() bool { // the volume has no replicas any more, or a second request has replaced this one
 		now := p.volumeOf(a.on)

@@ -108,6 +108,24 @@ func TestPlantedBugs(t *testing.T) {
 		{"a superseded volume admits pods", "only the active site admits pods", []planted.Edit{
 			replace("volume/admission.go", `"superseded", row{no,`, `"superseded", row{yes,`),
 			replace(controller+"internal/standby/observe.go", ".Err().Error()", ".Why")}},
+		{"a class switches buckets without a copy", "can be read", []planted.Edit{
+			replace(controller+"internal/bucketmove/steps.go", "err = j.copy(ctx, true)", "err = nil")}},
+		{"a move keeps an outdated catalog", "can be read", []planted.Edit{
+			replace("tiering/move/move.go", "case to.catalog == nil || from.supersedes(to, m.cfg.FromURL):", "case to.catalog == nil:")}},
+		{"a move ignores the writes during its last step", "can be read", []planted.Edit{
+			replace(simulation+"bucket_test.go", "err == nil && r.w.isPaused(r.ref)", "false")}},
+		{"a class drops the bucket of its Snapshots", "every stored Snapshot", []planted.Edit{
+			replace("webhook/admission/classinuse.go", "find(needs.UseListing); ok", "find(needs.UseListing); ok && false")}},
+		{"retention counts the groups of another cluster", "others are left alone", []planted.Edit{
+			replace("tiering/inventory/local.go", "return all", "return all || true"),
+			replace(controller+"snapshots/retention.go", "return g.Has(pack.Volume(v.ID))", "return g.Has(pack.Volume(v.ID)) || true")}},
+		{"the newest volume of a name is the latest", "never a drill", []planted.Edit{
+			replace("tiering/resolve/resolve.go", "if existsHere ||", "if true || existsHere ||")}},
+		{"a recreated namespace inherits", "others are left alone", []planted.Edit{
+			replace(controller+"snapshots/identity.go", "g.Owner.NamespaceUID == string(namespace.UID)", "g.Owner.Cluster == a.state.Site")}},
+		{"retention ignores a requested restore", "keeps its source", []planted.Edit{
+			replace(controller+"internal/protection/protection.go", "objects.Requests = requests", "_ = requests"),
+			replace("volume/needs/snapshots.go", "need.setFrom(cmp.Or(o.Status.RestoredFrom, o.Spec.From))", "")}},
 		{"a clone starts empty", "no claim gets an empty", []planted.Edit{
 			replace(datasource+"replica.go", `worker == "" && NeverWritten(from)`, `worker == "" && from != nil`)}},
 	} {

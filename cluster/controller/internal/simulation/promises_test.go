@@ -44,6 +44,8 @@ type promises struct {
 	// staysPinned holds the names of the contents for which an event has reported that their pin stays.
 	staysPinned map[string]bool
 
+	restores []*requestedRestore
+
 	prunes    bool                // a class has had snapshots.keep
 	keepsKeys map[string]bool     // classes that have had a bucket, or have been deleted
 	classesOf map[string][]string // the classes that each volume and its pods have had, by its ID

@@ -158,7 +158,7 @@ func (w *world) checkRevertMayBegin(o *v1alpha1.VolumeObject) error {
 			return fmt.Errorf("pod %s still uses Volume %s", pod.Name, o.Name)
 		}
 	}
-	if b, safety := w.findGroup(o.Namespace, s.Safety); safety != nil {
+	if b, safety := w.findGroup(o.Namespace, o.Spec.Class, s.Safety); safety != nil {
 		for _, m := range safety.Members {
 			if string(m.ID) == o.ID() {
 				return w.checkSnapshot(snapshotRef{b, m.ID, m.Number}, g.version)

@@ -13,6 +13,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/tiering/inventory"
 	"github.com/remora-storage/remora/tiering/pack"
+	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/pvc"
 )
 
@@ -31,6 +32,8 @@ func invariants() []property {
 		{"every recoverable tombstone can be read", (*world).checkTombstones},
 		{"every ready VolumeSnapshot can be read", (*world).checkContents},
 		{"every stored Snapshot can be read", (*world).checkSnapshots},
+		{"a requested restore keeps its source", (*world).checkRequestedRestores},
+		{"the snapshots of others are left alone", (*world).checkStrangers},
 		{"every listed snapshot can be read", (*world).checkInventories},
 		{"a later snapshot never holds an earlier state", (*world).checkOrder},
 		{"a pod that runs stays a client", (*world).checkClients},
@@ -202,10 +205,11 @@ func (w *world) checkDurable(o *v1alpha1.VolumeObject) error {
 
 // checkReachable is checkSnapshot for a snapshot that is read through a class.
 func (w *world) checkReachable(class string, ref snapshotRef, want version) error {
-	if urlOf(w.api.objects, class) != ref.in.url {
+	moved, err := w.follow(class, ref)
+	if err != nil {
 		return fmt.Errorf("class %s no longer names the bucket of %v", class, ref)
 	}
-	return w.checkSnapshot(ref, want)
+	return w.checkSnapshot(moved, want)
 }
 
 func (w *world) checkSnapshot(ref snapshotRef, want version) error {
@@ -219,10 +223,10 @@ func (w *world) checkSnapshot(ref snapshotRef, want version) error {
 	return err
 }
 
-// findGroup returns a group that can be restored, from any bucket, or nil.
-func (w *world) findGroup(namespace, name string) (*tenantBucket, *inventory.Group) {
-	for _, b := range w.buckets {
-		if g := b.inventory().Group(name); b.namespace == namespace && g != nil && !g.Deleting {
+// findGroup returns a group that can be restored through a class, or nil.
+func (w *world) findGroup(namespace, class, name string) (*tenantBucket, *inventory.Group) {
+	if b, err := w.resolve(namespace, volume.BucketRef(class)); err == nil {
+		if g := b.inventory().Group(name); g != nil && !g.Deleting {
 			return b, g
 		}
 	}
@@ -238,7 +242,7 @@ func memberOf(b *tenantBucket, g *inventory.Group) snapshotRef {
 func (w *world) checkGroup(b *tenantBucket, g *inventory.Group, want version) error {
 	switch {
 	case g == nil:
-		return errors.New("its group is not in the bucket")
+		return errors.New("its group is not in the bucket that its class uses")
 	case len(g.Members) > 0:
 		return w.checkSnapshot(memberOf(b, g), want)
 	case want != 0:
@@ -253,12 +257,8 @@ func (w *world) checkContents() error {
 			continue
 		}
 		h := handleOf(c)
-		b, g := w.findGroup(h.Namespace, h.Name)
-		err := w.checkGroup(b, g, w.promises.expected[c.Spec.VolumeSnapshotRef.Name])
-		if err == nil && len(g.Members) > 0 {
-			err = w.checkReachable(h.Class, memberOf(b, g), 0)
-		}
-		if err != nil {
+		b, g := w.findGroup(h.Namespace, h.Class, h.Name)
+		if err := w.checkGroup(b, g, w.promises.expected[c.Spec.VolumeSnapshotRef.Name]); err != nil {
 			return fmt.Errorf("content %s: %w", c.Name, err)
 		}
 	}
@@ -271,7 +271,7 @@ func (w *world) checkSnapshots() error {
 		if s.Status.Phase != v1alpha1.SnapshotStored || inventory.Managed(s.Name) || p.discarded[s.Name] {
 			continue
 		}
-		b, g := w.findGroup(s.Namespace, s.Name)
+		b, g := w.findGroup(s.Namespace, s.Status.Class, s.Name)
 		if g == nil && (p.prunes || s.Labels[v1alpha1.LabelSchedule] != "") && w.isSuperseded(s) {
 			p.discarded[s.Name] = true
 		} else if err := w.checkGroup(b, g, p.expected[s.Name]); err != nil {

@@ -84,7 +84,7 @@ func (w *world) pickStoredSnapshot() (*v1alpha1.Snapshot, *storedSnapshot) {
 	if s == nil {
 		return nil, nil
 	}
-	b, g := w.findGroup(s.Namespace, s.Name)
+	b, g := w.findGroup(s.Namespace, s.Status.Class, s.Name)
 	if g == nil || len(g.Members) == 0 {
 		return nil, nil
 	}
@@ -138,6 +138,7 @@ func (w *world) restoreSnapshot() bool {
 	claim := w.derivedClaim(s.Namespace, s.Status.Class, data.size)
 	metav1.SetMetaDataAnnotation(&claim.ObjectMeta, spec.Domain+"/"+spec.AttrFrom, s.Status.Volumes[0].Name+"@"+s.Name)
 	w.submit(claim, data.version)
+	w.noteRestore(claim.Name, s)
 	return true
 }
 

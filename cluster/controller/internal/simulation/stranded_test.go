@@ -62,7 +62,10 @@ func (w *world) isStrandedSnapshot(ref snapshotRef) bool {
 
 func (w *world) isStranded(object client.Object) bool {
 	switch o := object.(type) {
-	case *v1alpha1.Snapshot, *groupv1.VolumeGroupSnapshotContent:
+	case *v1alpha1.Snapshot: // that of a clone is deleted after its copy in another namespace
+		id, ofClone := strings.CutPrefix(o.Name, inventory.ClonePrefix)
+		return w.isStrandedGroup(o.Name) || ofClone && w.rollback.keys[inventory.CopyPrefix+id]
+	case *groupv1.VolumeGroupSnapshotContent:
 		return w.isStrandedGroup(o.GetName())
 	case *snapv1.VolumeSnapshotContent:
 		return w.isStrandedGroup(o.Name) || w.isStrandedGroup(handleOf(o).Name)

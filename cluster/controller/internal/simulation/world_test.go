@@ -53,6 +53,7 @@ type world struct {
 	promises   promises
 	rollback   rollback
 	moves      moves
+	strangers  strangers
 	sites      map[string]*history // by volume ID
 }
 
@@ -85,7 +86,7 @@ func (w *world) run() error {
 		w.turn()
 		w.sleep(w.stepDuration())
 	}
-	for _, phase := range []func(){w.endFaults, w.bringVolumesBack, w.awaitCoverage, w.awaitPods, w.awaitPlacement,
+	for _, phase := range []func(){w.endFaults, w.bringVolumesBack, w.awaitMoves, w.awaitCoverage, w.awaitPods, w.awaitPlacement,
 		w.surviveGrayFailure, w.replacePool, w.awaitEmptyCluster} {
 		if w.violation == nil {
 			phase()
@@ -107,9 +108,7 @@ func (w *world) stepDuration() time.Duration {
 // install creates a cluster with Remora, and starts the controller. adjust, unless nil, overrides the
 // random choices for each class and its StorageClass.
 func (w *world) install(adjust func(*v1alpha1.VolumeClass, *storagev1.StorageClass)) {
-	if w.standbys {
-		w.create(&corev1.Namespace{ObjectMeta: named("", metav1.NamespaceSystem)})
-	}
+	w.create(&corev1.Namespace{ObjectMeta: named("", metav1.NamespaceSystem)})
 	for _, name := range []string{"shop", "lab"} {
 		w.create(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name,
 			Labels: map[string]string{spec.Domain + "/injection": "enabled"},

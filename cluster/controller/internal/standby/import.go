@@ -23,7 +23,11 @@ import (
 func (s *step) importVolume(ctx context.Context) error {
 	inv, keys := s.Inventory(s.o.Namespace, s.o.Spec.Class), map[pack.Volume][]byte{}
 	lookUp := inv.Key
+	inv.Admit = s.checkInheritance
 	inv.Key = func(ctx context.Context, v inventory.Volume, wrapped [][]byte) (_ []byte, err error) {
+		if err := s.checkInheritance(ctx, v); err != nil {
+			return nil, err
+		}
 		keys[v.ID], err = lookUp(ctx, v, wrapped)
 		return keys[v.ID], err
 	}
@@ -43,6 +47,16 @@ func (s *step) importVolume(ctx context.Context) error {
 	s.bindToBucket()
 	s.setRole(v1alpha1.SiteStandby)
 	s.event = rules.Event{Reason: ReasonStandby, Message: fmt.Sprintf("the claim follows volume %s; %v", s.o.ID(), found.Catalogue.Site)}
+	return nil
+}
+
+// checkInheritance refuses a volume that an earlier namespace of this cluster has left behind.
+func (s *step) checkInheritance(_ context.Context, v inventory.Volume) error {
+	namespace := s.state.Tenants[s.o.Namespace]
+	if namespace != nil && !volume.Inherits(namespace) && v.Owner.Cluster != "" && v.Owner.Cluster == s.state.Site &&
+		v.Owner.NamespaceUID != string(namespace.UID) {
+		return volume.NotInherited(s.o.Namespace, "volume "+string(v.ID))
+	}
 	return nil
 }
 

@@ -42,7 +42,7 @@ func New(cfg Config) *Source { return &Source{cfg: cfg} }
 // cachedBucketTimeout limits the wait for the API server when the bucket's settings are cached.
 const cachedBucketTimeout = 2 * time.Second
 
-var bucketRef = regexp.MustCompile(`^[^@]+(@[0-9a-f]{24})?$`)
+var bucketRef = regexp.MustCompile(`^[^@+]+([@+][0-9a-f]{24})?$`)
 
 // Get returns the bucket that name refers to, or podsocket.ErrRefused. The name is a volume.BucketRef.
 //
@@ -60,26 +60,39 @@ func (s *Source) Get(ctx context.Context, name string) (podsocket.Bucket, error)
 		ctx, cancel = context.WithTimeout(ctx, cachedBucketTimeout)
 		defer cancel()
 	}
-	b, err := s.read(ctx, ref)
-	switch {
+	var class volumeClass
+	var b podsocket.Bucket
+	_, err := s.cfg.Read(ctx, "/apis/"+v1alpha1.APIVersion+"/volumeclasses/"+ref.Class(), &class)
+	if err == nil {
+		b, err = s.resolve(ctx, ref, class)
+	}
+	switch refused := errors.Is(err, podsocket.ErrRefused); {
+	case ref.Direct():
 	case err == nil:
-		s.store(ref.Class(), b)
-	case known && (ref.Exact() || !errors.Is(err, podsocket.ErrRefused)):
+		b.Paused = class.Status.Bucket.Paused
+		s.store(volume.RefsInUse(ref.Class(), class.Spec.Bucket, class.Status.Bucket), b)
+	case known && (ref.Exact() || !refused):
+		_, inUse := ref.Resolve(class.Spec.Bucket, class.Status.Bucket)
+		cached.Detached = refused && !inUse
 		return cached, nil
 	}
 	return b, err
 }
 
-// read reads a class and its Secret from the API server.
-func (s *Source) read(ctx context.Context, ref volume.BucketRef) (b podsocket.Bucket, _ error) {
-	var class struct{ Spec v1alpha1.ClusterPolicy }
+// volumeClass has the fields of a VolumeClass that concern its bucket.
+type volumeClass struct {
+	Spec   v1alpha1.ClusterPolicy
+	Status v1alpha1.VolumeClassStatus
+}
+
+// resolve finds a bucket of a class, and reads its Secret from the API server.
+func (s *Source) resolve(ctx context.Context, ref volume.BucketRef, class volumeClass) (b podsocket.Bucket, _ error) {
 	name := ref.Class()
-	if _, err := s.cfg.Read(ctx, "/apis/"+v1alpha1.APIVersion+"/volumeclasses/"+name, &class); err != nil {
-		return b, err
-	}
-	named := class.Spec.Bucket
+	named, found := ref.Resolve(class.Spec.Bucket, class.Status.Bucket)
 	switch {
-	case !ref.Matches(named.URL):
+	case !found && ref.Direct():
+		return b, podsocket.Refusef("spec.bucket of VolumeClass %s has changed", name)
+	case !found:
 		return b, podsocket.Refusef("VolumeClass %s was deleted, or no longer names the bucket that holds the volume's cold "+
 			"data; restore the class with the URL in status.cold.bucket of the Volume", name)
 	case named.URL != "" && named.Identity != "" && named.Secret == "":
@@ -137,14 +150,13 @@ func (s *Source) cached(ref volume.BucketRef) (b podsocket.Bucket, known bool) {
 	return b, err == nil && json.Unmarshal(text, &b) == nil
 }
 
-func (s *Source) store(class string, b podsocket.Bucket) {
+func (s *Source) store(refs []volume.BucketRef, b podsocket.Bucket) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	text, _ := json.Marshal(b) // plain data, so encoding cannot fail
-	for _, ref := range []volume.BucketRef{volume.BucketRef(class),
-		volume.ColdBucket(v1alpha1.ColdStatus{Class: class, Bucket: b.URL})} {
+	for _, ref := range refs {
 		if err := os.WriteFile(s.file(ref), text, 0o600); err != nil {
-			s.cfg.Logger.Warn("cannot cache a bucket's settings for API server outages", "class", class, "err", err)
+			s.cfg.Logger.Warn("cannot cache a bucket's settings for API server outages", "class", ref.Class(), "err", err)
 		}
 	}
 }

@@ -57,7 +57,12 @@ func (h *Handler) Respond(response podsocket.Response) { h.s.mailbox.Respond(res
 // SourceKey implements podsocket.BucketHandler. A tenant cannot get another tenant's key, because both
 // the key's Secret and the wrapped key are bound to the tenant.
 func (h *Handler) SourceKey(ctx context.Context, name string, source podsocket.Source) ([]byte, error) {
-	if err := h.checkSource(ctx, name, source.ID); err != nil {
+	encrypted := source.NamespaceUID == ""
+	declared, err := h.checkSource(ctx, name, source.ID)
+	if err == nil && !declared {
+		err = h.checkInheritance(ctx, source, encrypted)
+	}
+	if err != nil || !encrypted {
 		return nil, err
 	}
 	key, err := h.s.cfg.Key(ctx, v1alpha1.Volume{Namespace: h.self.Tenant, UID: source.ID, KeyID: source.KeyID}, false)
@@ -76,15 +81,15 @@ func (h *Handler) SourceKey(ctx context.Context, name string, source podsocket.S
 
 // checkSource returns an error unless the process shows or restores a snapshot as the named volume.
 //
-// A claim's dataSource fixes the source's ID. The annotation "from" may give a name instead, which
+// A claim's dataSource declares the source's ID. The annotation "from" may give a name instead, which
 // only the tenant's inventory resolves, so the ID can then be that of any volume of the tenant.
-func (h *Handler) checkSource(ctx context.Context, name, id string) error {
+func (h *Handler) checkSource(ctx context.Context, name, id string) (declared bool, _ error) {
 	if h.pod != nil && id != "" && h.pod.Sources[name] == id {
-		return nil
+		return true, nil
 	}
 	r, by, err := h.read(ctx, name)
 	if err != nil {
-		return err
+		return false, err
 	}
 	restores := by.Owner && r.Object.Status.Phase == v1alpha1.VolumePending
 	if h.pod == nil {
@@ -93,10 +98,11 @@ func (h *Handler) checkSource(ctx context.Context, name, id string) error {
 	} else {
 		restores = restores && !h.pod.Volumes[name].StartsEmpty
 	}
-	if declared := cmp.Or(volume.ActivityOf(r.Object).Origin.Volume, id); !restores || id != declared || len(validation.IsDNS1123Label(id)) > 0 {
-		return podsocket.Refusef("Volume %s is not being restored from %q", name, id)
+	origin := volume.ActivityOf(r.Object).Origin.Volume
+	if !restores || id != cmp.Or(origin, id) || len(validation.IsDNS1123Label(id)) > 0 {
+		return false, podsocket.Refusef("Volume %s is not being restored from %q", name, id)
 	}
-	return nil
+	return origin != "", nil
 }
 
 // Restored implements podsocket.BucketHandler. A keeper's outcome is an event of the Volume.

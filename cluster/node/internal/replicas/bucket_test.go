@@ -115,6 +115,7 @@ func TestOnlyControllerCanCallSidecars(t *testing.T) {
 
 func TestASourceKeyIsOnlyForTheDeclaredSource(t *testing.T) {
 	w := newWorld(t)
+	w.has(nil)
 	w.s.cfg.Key = func(context.Context, v1alpha1.Volume, bool) ([]byte, error) { return []byte("the key"), nil }
 	request := func(pod Pod, id string) error {
 		_, err := w.s.PodHandler(pod, nil).SourceKey(t.Context(), "data-db-0", podsocket.Source{ID: id})

@@ -1,0 +1,93 @@
+package bucketmove
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/tiering/bucket"
+	"github.com/remora-storage/remora/volume"
+	"github.com/remora-storage/remora/volume/needs"
+	"github.com/remora-storage/remora/webhook/spec"
+)
+
+// readNeeds returns what the classes are needed for, according to the API server.
+func (j *job) readNeeds(ctx context.Context) (*needs.Set, error) {
+	objects, err := needs.ReadWithSnapshots(ctx, j.Live)
+	return needs.Derive(objects), err
+}
+
+// skipsCopy reports whether the classes switch without a copy. Cold data is always copied, because the
+// volumes would lose data if the administrator's copy were incomplete.
+func (j *job) skipsCopy(ctx context.Context) (bool, error) {
+	if !j.confirmed {
+		return false, nil
+	}
+	set, err := j.readNeeds(ctx)
+	return !slices.ContainsFunc(set.Classes, func(need needs.Class) bool {
+		return need.Use == needs.UseColdData && slices.Contains(j.classes, need.Name)
+	}), err
+}
+
+// selectTenants returns the namespaces to copy: all in the bucket, except those that use it only through
+// other classes. A namespace moves as a whole, because its groups, clones and restores span classes.
+func (j *job) selectTenants(ctx context.Context) ([]string, error) {
+	if err := j.checkStandbys(); err != nil {
+		return nil, err
+	}
+	all, err := j.Access.Tenants(ctx, j.ref(j.from), bucket.Config{Patience: requestTimeout})
+	if err != nil {
+		return nil, fmt.Errorf("cannot read the previous bucket: %w; fix: restore its server and its Secret; or, if it is "+
+			"lost for good, set the annotation %s of the class to the new URL", err, v1alpha1.AnnotationBucketMoved)
+	}
+	moving, staying, err := j.users(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range all {
+		if moving[name] != "" && staying[name] != "" {
+			return nil, fmt.Errorf("namespace %s uses the previous bucket through the classes %s and %s, which can only move "+
+				"together; fix: give class %[3]s the same spec.bucket.url", name, moving[name], staying[name])
+		}
+	}
+	return slices.DeleteFunc(all, func(name string) bool { return staying[name] != "" }), nil
+}
+
+// users returns, by namespace, one class of the job that it uses, and one other class with the same bucket.
+func (j *job) users(ctx context.Context) (moving, staying map[string]string, _ error) {
+	moving, staying = map[string]string{}, map[string]string{}
+	state := j.State()
+	note := func(namespace, class string) {
+		if slices.Contains(j.classes, class) {
+			moving[namespace] = max(moving[namespace], class)
+		} else if state.Classes[class].Bucket.URL == j.from.URL {
+			staying[namespace] = max(staying[namespace], class)
+		}
+	}
+	set, err := j.readNeeds(ctx)
+	for _, need := range set.Classes {
+		note(need.By.Namespace, need.Name)
+	}
+	for _, need := range set.Snapshots {
+		note(need.Namespace, need.Class)
+	}
+	for _, pod := range state.Pods {
+		for _, use := range spec.BucketUsesOf(pod) {
+			note(pod.Namespace, use.Class)
+		}
+	}
+	return moving, staying, err
+}
+
+// checkStandbys refuses to copy the catalogs that keep two sites from serving one volume. Each site would
+// then have its own.
+func (j *job) checkStandbys() error {
+	for _, o := range j.State().Volumes {
+		if volume.ActivityOf(o).Fenced && slices.Contains(j.classes, o.Spec.Class) {
+			return fmt.Errorf("volume %s/%s can have standbys, whose sites must share one bucket; fix: restore "+
+				"spec.bucket, and restore the volume's snapshot into a class with the new bucket", o.Namespace, o.Name)
+		}
+	}
+	return nil
+}

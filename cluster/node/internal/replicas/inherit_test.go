@@ -1,0 +1,66 @@
+package replicas
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/sidecar/podsocket"
+	"github.com/remora-storage/remora/volume"
+)
+
+func TestARecreatedNamespaceNeedsAGrant(t *testing.T) {
+	w, created := newWorld(t), time.Unix(1e9, 0)
+	w.namespace.UID, w.namespace.CreationTimestamp = "second", metav1.NewTime(created)
+	w.s.cfg.Key = func(context.Context, v1alpha1.Volume, bool) ([]byte, error) { return []byte("the key"), nil }
+	w.Object.UID, w.Object.Status.ID, w.Object.Status.Phase = "new", "new", v1alpha1.VolumePending
+	w.kept()
+	objects := map[string]any{}
+	for id, age := range map[string]time.Duration{"earlier": time.Hour, "undeleted": time.Hour, "own": -time.Hour} {
+		objects[volume.KeySecret(id)] = corev1.Secret{ObjectMeta: metav1.ObjectMeta{CreationTimestamp: metav1.NewTime(created.Add(-age)),
+			Annotations: map[string]string{"remora.dev/volume": "shop/data"}}}
+	}
+	objects["data"] = v1alpha1.VolumeObject{ObjectMeta: metav1.ObjectMeta{UID: "undeleted"}}
+	w.has(objects)
+	for _, granted := range []string{"false", "true"} {
+		w.namespace.Annotations = map[string]string{v1alpha1.AnnotationInheritSnapshots: granted}
+		for source, own := range map[*podsocket.Source]bool{{ID: "earlier"}: false, {ID: "undeleted"}: true, {ID: "own"}: true,
+			{ID: "plain", NamespaceUID: "first"}: false, {ID: "plain", NamespaceUID: "second"}: true,
+			{ID: "earlier", NamespaceUID: "second"}: false} {
+			key, err := w.s.PodHandler(owner, nil).SourceKey(t.Context(), "data-db-0", *source)
+			if !own && granted == "false" {
+				require.ErrorIs(t, err, podsocket.ErrRefused, source)
+				continue
+			}
+			require.NoError(t, err, source)
+			require.Equal(t, source.NamespaceUID == "", key != nil, source)
+		}
+	}
+}
+
+func TestKeepersUseTheBucketInTheStatus(t *testing.T) {
+	w := newWorld(t)
+	var class v1alpha1.VolumeClass
+	class.Spec.Bucket = v1alpha1.BucketSpec{URL: "gs://next", Identity: v1alpha1.BucketIdentityGCP}
+	class.Status.Bucket = v1alpha1.BucketStatus{URL: "s3://current", Identity: v1alpha1.BucketIdentityAWS,
+		Former: []string{"s3://former"}, Paused: true}
+	w.has(map[string]any{"backed": class})
+	bound := func(url string) volume.BucketRef {
+		return volume.ColdBucket(v1alpha1.ColdStatus{Class: "backed", Bucket: url})
+	}
+	current := podsocket.Bucket{URL: "s3://current", Identity: "aws", Paused: true}
+	for ref, want := range map[volume.BucketRef]podsocket.Bucket{
+		"backed": current, bound("s3://current"): current, bound("s3://former"): current, bound("gs://next"): {},
+		volume.DirectBucket("backed", class.Spec.Bucket):                      {URL: "gs://next", Identity: "gcp"},
+		volume.DirectBucket("backed", v1alpha1.BucketSpec{URL: "s3://other"}): {},
+	} {
+		got, err := w.s.keeperHandler(podsocket.Keeper{}).Bucket(t.Context(), string(ref))
+		require.Equal(t, want.URL == "", err != nil, ref)
+		require.Equal(t, want, got, ref)
+	}
+}
