@@ -56,6 +56,8 @@ func TestAge(t *testing.T) {
 		patch(class, `"snapshots": {"schedule": "*/2 * * * *", "retention": {"last": 2}}, "bucketScrub": {"every": "1m"}`)
 	}
 	patch(c.standbyClass(), `"shipKeep": "2m"`)
+	patch(c.remoteClass(), `"bucket": null`) // a change of the URL would wait for the other classes
+	c.awaitClass(c.remoteClass(), "True")
 	patch(c.remoteClass(), `"bucket": {"local": true, "url": null, "secret": null}`)
 	c.class(c.name+"-brief", "{replicas: 3, keepFor: 0s}")
 	c.apply(fmt.Sprintf(briefJobs, c.storageClass("brief", "parameters: {class: "+c.name+"-brief}"), podSecurity,

@@ -16,6 +16,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -117,6 +118,18 @@ func newBackup(t *testing.T) *backup {
 	require.NoError(t, err)
 	b.public = strings.TrimSpace(string(public))
 	return b
+}
+
+// refuseExcept makes the server refuse all objects of tenants, except under the given prefixes.
+func (b *backup) refuseExcept(prefixes ...string) {
+	b.intercept.Store(new(func(w http.ResponseWriter, r *http.Request, next http.Handler) {
+		prefix, _, ofTenant := strings.Cut(strings.TrimPrefix(r.URL.Path, "/volumes/"), "/tenant/")
+		if ofTenant && !slices.Contains(prefixes, prefix) {
+			w.WriteHeader(http.StatusServiceUnavailable)
+			return
+		}
+		next.ServeHTTP(w, r)
+	}))
 }
 
 func readsPack(r *http.Request) bool {

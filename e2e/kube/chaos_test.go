@@ -44,6 +44,7 @@ type chaos struct {
 	workloads    []*workload
 	snapshots    []*chaosSnapshot
 	recoveryKeys []string // the files of the private keys, oldest first
+	place        int      // selects the bucket of the classes; see prefixOf
 	evicts       bool     // the class of the cold workloads has its limit
 	reason       string   // why the current wait has not ended
 
@@ -103,17 +104,18 @@ func newChaos(t *testing.T, tuning string) *chaos {
 		c.seed = rand.Uint64N(1e9)
 	}
 	c.space, c.recoveryKeys = newFaultySpace(t), []string{c.bucket.keyFile}
-	c.backedClass(c.bucket, "keepFor: 1h,")
+	url := c.bucket.url + "/" + c.prefixOf(false)
+	c.backedClass(&backup{url: url, access: c.bucket.access, secret: c.bucket.secret, public: c.bucket.public}, "keepFor: 1h,")
 	c.mover = c.neighbor("mover")
 	c.mover.annotateNamespace(v1alpha1.AnnotationHandOverTo, c.name)
 	c.annotateNamespace(v1alpha1.AnnotationCloneTo, c.mover.name)
 	c.class(c.volumeClass(true), fmt.Sprintf(`{replicas: 3, keepFor: 1h, evictAbove: 16Mi,
-bucket: {url: %q, secret: %s, recoveryKey: %s}}`, c.bucket.url, c.name, c.bucket.public))
+bucket: {url: %q, secret: %s, recoveryKey: %s}}`, url, c.name, c.bucket.public))
 	c.class(c.remoteClass(), fmt.Sprintf(`{%s keepFor: 1h, %s
 bucket: {url: %q, secret: %s, recoveryKey: %s}}`,
-		witnessedRemotely, tuning, c.bucket.url, c.name, c.bucket.public))
+		witnessedRemotely, tuning, url, c.name, c.bucket.public))
 	c.class(c.standbyClass(), fmt.Sprintf(`{replicas: 3, keepFor: 1h, ship: 2s, standby: {warm: true},
-bucket: {url: %q, secret: %s, recoveryKey: %s}}`, c.bucket.url, c.name, c.bucket.public))
+bucket: {url: %q, secret: %s, recoveryKey: %s}}`, c.bucket.url+"/"+c.prefixOf(true), c.name, c.bucket.public))
 	for _, k := range []workloadKind{{}, {block: true}, {cold: true}, {block: true, cold: true}, {mount: remoteMount},
 		{mount: remoteMount, block: true}, {mount: sharedMount}, {mount: sharedMount, cold: true}, {standby: true}, {standby: true, block: true}} {
 		c.storageClass(strings.TrimPrefix(c.storageClassOf(k), c.name+"-"), fmt.Sprintf("parameters: {class: %s, mode: %s, sharing: %s}",

@@ -49,6 +49,8 @@ func chaosActions() []action {
 		{"delete-snapshot", hasSnapshots, (*chaos).deleteAnySnapshot},
 		{"repair-bucket", (*chaos).hasStoredSnapshot, (*chaos).repairBucket},
 		{"change-class", nil, (*chaos).toggleEviction},
+		{"change-bucket", nil, (*chaos).changeBucket},
+		{"recreate-namespace", nil, (*chaos).recreateNamespace},
 		{"delete-class", nil, (*chaos).deleteClass},
 		{"rotate-key", nil, (*chaos).rotateRecoveryKey},
 	}

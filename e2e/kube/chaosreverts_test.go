@@ -56,7 +56,7 @@ func (c *chaos) revert(w *workload, random *rand.Rand) {
 
 // groupSnapshot takes a VolumeGroupSnapshot of two claims. Each member becomes a snapshot like any other.
 func (c *chaos) groupSnapshot(w *workload, _ *rand.Rand) {
-	i := slices.IndexFunc(c.workloads, func(other *workload) bool { return other != w && other.claim })
+	i := slices.IndexFunc(c.workloads, func(other *workload) bool { return other != w && other.claim && other.standby == w.standby })
 	if i < 0 {
 		return
 	}

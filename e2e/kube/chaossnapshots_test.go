@@ -158,7 +158,7 @@ func (c *chaos) repairBucket(w *workload, _ *rand.Rand) {
 	c.retry("the key of "+w.name, func() error {
 		errs := []error{errors.New("no recovery key opens it")}
 		for _, file := range slices.Backward(c.recoveryKeys) {
-			errs = append(errs, c.inBucket("key", "recover", file, "--dir", dir))
+			errs = append(errs, c.inBucket(w, "key", "recover", file, "--dir", dir))
 			if found, _ := filepath.Glob(filepath.Join(dir, "keys", c.name, "*@"+id+".key")); len(found) > 0 {
 				key = found[0]
 				return nil
@@ -166,20 +166,20 @@ func (c *chaos) repairBucket(w *workload, _ *rand.Rand) {
 		}
 		return errors.Join(errs...)
 	})
-	catalog := filepath.Join("volumes", "tenant", c.name, "v", id, "catalogue")
+	catalog := filepath.Join("volumes", c.prefixOf(w.standby), "tenant", c.name, "v", id, "catalogue")
 	require.NoError(c.t, os.Remove(filepath.Join(c.bucket.dir, "objects", catalog)))
 	require.NoError(c.t, os.RemoveAll(filepath.Join(c.bucket.dir, "attributes", catalog))) // the server's record of the object
 	c.retry("the repair of "+w.name, func() error {
-		return c.inBucket("bucket", "repair", c.name+"."+w.volume, "--key", key, "--hold", "3m")
+		return c.inBucket(w, "bucket", "repair", c.name+"."+w.volume, "--key", key, "--hold", "3m")
 	})
 	if w.standby {
 		c.standby(w, "promote", "--force")
 	}
 }
 
-// inBucket runs the remora binary on the objects of the test's namespace.
-func (c *chaos) inBucket(args ...string) error {
-	args = append(args, "--bucket", c.bucket.url+"/tenant/"+c.name)
+// inBucket runs the remora binary on the objects of the test's namespace, in the bucket of a workload.
+func (c *chaos) inBucket(w *workload, args ...string) error {
+	args = append(args, "--bucket", c.bucket.url+"/"+c.prefixOf(w.standby)+"/tenant/"+c.name)
 	cmd := exec.CommandContext(c.t.Context(), filepath.Join(c.k.root, "bin", "remora"), args...)
 	cmd.Env = []string{"AWS_ACCESS_KEY_ID=" + c.bucket.access, "AWS_SECRET_ACCESS_KEY=" + c.bucket.secret}
 	if out, err := cmd.CombinedOutput(); err != nil {

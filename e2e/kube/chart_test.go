@@ -42,11 +42,16 @@ func (s *space) condaProgram(name, condaPackage string) string {
 
 func (s *space) helm(args ...string) {
 	s.t.Helper()
+	out, err := s.tryHelm(args...)
+	require.NoError(s.t, err, "helm %v: %s", args, out)
+}
+
+func (s *space) tryHelm(args ...string) (string, error) {
 	require.NoError(s.t, exclusive("helm"))
 	cmd := exec.Command(s.program("helm", "kubernetes-helm"), append(args, "--kubeconfig", s.k.config, "-n", "remora-system")...)
 	cmd.Dir = s.k.root
 	out, err := cmd.CombinedOutput()
-	require.NoError(s.t, err, "helm %v: %s", args, out)
+	return string(out), err
 }
 
 // configure gives the node plugin, the keeper and the controller the chart's values in a YAML document,

@@ -190,19 +190,19 @@ func TestColdDataGuards(t *testing.T) {
 	report, _ := s.remora("doctor") // other findings do not matter here
 	require.Contains(t, report, b.url+" may have the only copy")
 
-	moved := fmt.Sprintf(`{"bucket":{"url":%q}}`, b.url+"/elsewhere")
-	require.ErrorContains(t, s.patchClass(moved), "is not the bucket that holds cold data of Volume "+s.name+"/data-db-0")
+	const removed = `{"bucket":null}`
+	require.ErrorContains(t, s.patchClass(removed), "is not the bucket that holds cold data of Volume "+s.name+"/data-db-0")
 	_, err := s.try("delete", "volumeclass", s.name)
 	require.ErrorContains(t, err, "cannot be deleted, because its bucket holds cold data")
 	require.ErrorContains(t, s.setSpec("data-db-0", `{"class":"replicated"}`), "cannot change while the volume has cold data")
 
 	// The label exempts the class from the webhook, as an outage of the webhook would.
 	s.kubectl("label", "volumeclass", s.name, "remora.dev/revision=none")
-	require.NoError(t, s.patchClass(moved))
+	require.NoError(t, s.patchClass(removed))
 	s.waitForEvent("ColdBucketChanged", b.url)
 	s.stopKeeper(s.ready("db-0").Spec.NodeName)
 	require.Equal(t, sum, s.readDirect("db-0", "/data/file"), "the volume must keep using its own bucket")
-	require.NoError(t, s.patchClass(fmt.Sprintf(`{"bucket":{"url":%q}}`, b.url)))
+	require.NoError(t, s.patchClass(fmt.Sprintf(`{"bucket":{"url":%q,"secret":%q,"recoveryKey":%q}}`, b.url, s.name, b.public)))
 	s.kubectl("label", "volumeclass", s.name, "remora.dev/revision-")
 
 	s.awaitCold("db-0", 48*mebibyte)

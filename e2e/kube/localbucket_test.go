@@ -32,7 +32,9 @@ func (s *space) uninstallChart() {
 		return
 	}
 	ctx := context.WithoutCancel(s.t.Context())
-	_, err := s.k.run(ctx, "", "delete", "namespace/remora-bucket", "storageclass/remora-bucket", "--ignore-not-found", "--timeout=3m")
+	_, err := s.k.run(ctx, "", "annotate", "volumeclasses", "--all", "--overwrite", v1alpha1.AnnotationBucketMoved+"="+v1alpha1.NoBucket)
+	require.NoError(s.t, err)
+	_, err = s.k.run(ctx, "", "delete", "namespace/remora-bucket", "storageclass/remora-bucket", "--ignore-not-found", "--timeout=3m")
 	require.NoError(s.t, err)
 	s.helm("uninstall", "remora", "--wait", "--ignore-not-found")
 	_, err = s.k.run(ctx, "", "delete", "volumeclass/remora-bucket", "--ignore-not-found")

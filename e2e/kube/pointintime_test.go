@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
 )
 
 // waitForShippedLog waits until `kubectl remora status` reports that the log of a pod's volume is
@@ -51,6 +53,7 @@ func TestPointInTimeRestore(t *testing.T) {
 	s.deleteNamespace()
 	s.until("the nodes to delete the volumes", func() bool { return !strings.Contains(s.mustRemora("undelete"), s.name) })
 	s.createNamespace()
+	s.annotateNamespace(v1alpha1.AnnotationInheritSnapshots, "true")
 	s.applyBacked(database(2), s.name, "@latest")
 	for _, pod := range pods {
 		s.ready(pod)

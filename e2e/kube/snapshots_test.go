@@ -103,6 +103,7 @@ func TestNamespaceRestore(t *testing.T) {
 	s.deleteNamespace()
 	s.until("the nodes to delete the volumes", func() bool { return !strings.Contains(s.mustRemora("undelete"), "data-db") })
 	s.createNamespace()
+	s.annotateNamespace(v1alpha1.AnnotationInheritSnapshots, "true")
 	began := time.Now()
 	s.applyBacked(database(2), s.name, "@monday")
 	s.ready("db-1")
