@@ -59,6 +59,7 @@ type Client struct {
 	// Guarded by FS.changeMu.
 	ended bool
 	locks int // number of lock ranges
+	uses  int // number of those that stand for uses
 
 	mu    sync.Mutex
 	saved map[uint64][]byte // responses that may not have reached the kernel, by request ID

@@ -93,11 +93,14 @@ func (fs *FS) SetLock(caller *Caller, ino meta.Ino, l Lock) (retry <-chan struct
 			return nil, err
 		}
 	}
-	f := t.locks[ino]
+	return t.locks[ino].nextChange(), syscall.EAGAIN
+}
+
+func (f *fileLocks) nextChange() <-chan struct{} {
 	if f.changed == nil {
 		f.changed = make(chan struct{})
 	}
-	return f.changed, syscall.EAGAIN
+	return f.changed
 }
 
 // ReleaseLocks releases the locks of caller.Client on a file for which match is true.
@@ -114,11 +117,12 @@ func (fs *FS) LockedFiles(cl *Client) []meta.Ino {
 	return fs.clients.lockedBy(cl)
 }
 
-// HoldsLocks reports whether a client holds any lock on a file.
-func (fs *FS) HoldsLocks(cl *Client, ino meta.Ino) bool {
+// HoldsLocks reports whether a client holds any lock on a file, and whether they all stand for uses.
+func (fs *FS) HoldsLocks(cl *Client, ino meta.Ino) (holds, onlyUses bool) {
 	fs.changeMu.Lock()
 	defer fs.changeMu.Unlock()
-	return len(fs.clients.heldBy(ino, cl)) > 0
+	held := fs.clients.heldBy(ino, cl)
+	return len(held) > 0, len(held) > 0 && countUses(held) == len(held)
 }
 
 // withLock returns a client's locks on a file after the request l. Adjacent ranges of one type merge.
@@ -156,7 +160,7 @@ func (fs *FS) replaceLocks(caller *Caller, ino meta.Ino, next []Lock) error {
 		return ErrClientEnded
 	case slices.Equal(was, next):
 		return nil
-	case len(next) > maxFileLocks || cl.locks+len(next)-len(was) > maxClientLocks:
+	case cl.exceedsLimits(was, next):
 		return syscall.ENOLCK
 	}
 	c := fs.begin(caller)
@@ -195,6 +199,7 @@ func (t *clientTable) setLocks(ino meta.Ino, cl *Client, locks []Lock) {
 		t.locks[ino] = f
 	}
 	cl.locks += len(locks) - len(f.byClient[cl])
+	cl.uses += countUses(locks) - countUses(f.byClient[cl])
 	if f.byClient[cl] = locks; len(locks) == 0 {
 		delete(f.byClient, cl)
 	}

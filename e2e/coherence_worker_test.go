@@ -105,11 +105,12 @@ func raceToCreate(args []string) error {
 	})
 }
 
-// appendLate has all mounts append lines to a file that they have opened without O_APPEND.
+// appendLate has all mounts append lines to a file that they have opened without O_APPEND. The first of those that
+// also read it appends through its page cache.
 func appendLate(args []string) error {
-	const lines, length = 100, 300
+	const lines, length = 200, 1500
 	err := onAll(args, func(n int, dir string) error {
-		f, err := os.OpenFile(filepath.Join(dir, "log"), os.O_WRONLY|os.O_CREATE, 0o644)
+		f, err := os.OpenFile(filepath.Join(dir, "log"), []int{os.O_RDWR, os.O_WRONLY}[n%2]|os.O_CREATE, 0o644)
 		if err != nil {
 			return err
 		}

@@ -119,7 +119,7 @@ func TestSnapshotDirectory(t *testing.T) {
 	readers.ok(time.Minute)
 
 	require.Equal(t, sum, i.inVolume("cp -a .snapshots/1/dir .; "+archive))
-	for _, change := range []string{"rm $d/file", "tee -a $d/small <new", "touch $d/x", "mkdir .snapshots/x",
+	for _, change := range []string{"rm $d/file", "tee -a $d/small <new", "touch $d/x", "rmdir .snapshots/first",
 		"chmod 0 $d", "mv new $d", "mv $d/file .", "ln $d/file x", "cp new $d/file"} {
 		require.Contains(t, i.inVolume("d=.snapshots/first/dir; ! LC_ALL=C "+change+" 2>&1"), "Read-only", change)
 	}

@@ -75,7 +75,7 @@ func TestShared(t *testing.T) {
 		run  func(*instance)
 	}{
 		{"visibility", sharedVisibility}, {"caches", sharedCaches}, {"coherence", sharedCoherence},
-		{"programs", sharedPrograms},
+		{"uses", sharedUses}, {"metadata", checkMetadata}, {"programs", sharedPrograms},
 		{"write-behind", sharedWriteBehind}, {"faults", sharedFaults}, {"frozen reader", sharedFrozenReader},
 		{"inherited appender", sharedInheritedAppender},
 	} {
@@ -112,12 +112,8 @@ func sharedVisibility(i *instance) {
 func sharedCaches(i *instance) {
 	t, in := i.t, func(n int, name string) string { return filepath.Join(i.mount(fmt.Sprint("db-", n)), name) }
 	i.inSharedPod(0, "head -c 4096 /dev/zero >mapped").run(time.Minute)
-	var counters []*child
-	for n := range 3 {
-		counters = append(counters, i.worker("", "share-map", in(n, "mapped")).start())
-	}
-	for _, c := range counters {
-		c.ok(time.Minute)
+	for n := range 3 { // one pod at a time can map it
+		i.worker("", "share-map", in(n, "mapped")).run(time.Minute)
 	}
 	require.Equal(t, "150", strings.TrimSpace(i.inSharedPod(1, "od -An -tu1 -N1 mapped").run(time.Minute)), "stores under a lock")
 

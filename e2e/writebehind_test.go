@@ -41,7 +41,8 @@ func sharedWriteBehind(i *instance) {
 	i.worker("", "share-behind", args...).run(3 * time.Minute)
 	i.served("db-0", *pods[0].PID)
 	i.inSync("db-0")
-	require.Equal(i.t, "no space left on device\n", i.worker("", "share-late-error", args[:2]...).run(3*time.Minute))
+	// Another pod has just read the first file, which is therefore not written behind.
+	require.Equal(i.t, "no space left on device\n", i.worker("", "share-late-error", args[0]+"2", args[1]+"2").run(3*time.Minute))
 }
 
 func streamData(size int) []byte {

@@ -14,6 +14,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/podsocket"
 	"github.com/remora-storage/remora/sidecar/remote"
 	"github.com/remora-storage/remora/sidecar/session"
+	"github.com/remora-storage/remora/sidecar/session/holder"
 	"github.com/remora-storage/remora/sidecar/status"
 )
 
@@ -80,6 +81,9 @@ func (v *volume) startRemote(owner *remote.Client) (err error) {
 		NoResend: v.s.cfg.NoResend, Helper: v.s.helper, Volume: v.binding.Name(), Trace: v.trace, Logger: v.s.cfg.Logger,
 		PipelineWrites: v.spec.Remote && v.spec.PipelineWrites, Syncfs: v.client.Syncfs,
 		DirectWrites: v.client.DirectWrites || v.s.cfg.DirectWrites,
+		DirectoryLocks: func(ctx context.Context) ([]holder.DirectoryLock, error) {
+			return v.client.DirectoryLocks(ctx, v.s.socket(v.s.cfg.Holder))
+		},
 	}
 	if cfg.Raw = v.spec.Raw(); !v.spec.Remote && !cfg.Raw {
 		cfg.Remote = owner

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"reflect"
 	"sync"
 	"sync/atomic"
@@ -156,7 +157,8 @@ func (sv *sharedVolume) serveClients(ctx context.Context, o *sharedOwner) error 
 		FS: o.fs, Sole: o.binding.Object().Remote, Device: o.device.Load(), Formatted: o.markFormatted,
 		Confirm: o.confirm, Standing: o.standing, ApplyFSGroup: o.applyFSGroup, Limiter: o.limiter,
 		Caching: o.allowsCaching, GrantTotal: &sv.s.shared.grants, PodName: o.podName,
-		Fence: o.fence.Await, AwaitsRepair: o.group.AwaitsRepair,
+		Conflict: func(c remote.Conflict) { tasks.Go(func() { o.reportConflict(ctx, c) }) },
+		Fence:    o.fence.Await, AwaitsRepair: o.group.AwaitsRepair,
 		Trace: o.trace, Metrics: metrics, Logger: sv.s.cfg.Logger.With("volume", sv.name),
 	})
 	o.backup.StartShipping(ctx)
@@ -261,4 +263,19 @@ func (o *sharedOwner) podName(uid string) string {
 func (o *sharedOwner) applyFSGroup(ctx context.Context, rule fsgroup.Rule) error {
 	_, err := o.walkFSGroup(ctx, rule)
 	return err
+}
+
+// reportConflict logs a refusal between two pods, and emits the Volume's event.
+func (o *sharedOwner) reportConflict(ctx context.Context, c remote.Conflict) {
+	level := slog.LevelWarn
+	if c.Harmless() {
+		level = slog.LevelInfo
+	}
+	o.s.cfg.Logger.Log(ctx, level, "two pods use one file", "volume", o.binding.Name(), "conflict", c.String())
+	if o.s.cfg.inCluster() {
+		ctx, cancel := context.WithTimeout(ctx, takeoverTimeout)
+		defer cancel()
+		outcome := podsocket.Outcome{Conflict: true, Failed: !c.Harmless(), Message: c.String()}
+		_ = o.s.cfg.plugin().Restored(ctx, o.binding.Name(), outcome) // best effort; the log has the message
+	}
 }

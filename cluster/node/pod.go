@@ -132,6 +132,7 @@ func (n *node) serve(p *pod) error {
 	server := holder.NewServer(holder.Config{
 		Log:         n.cfg.Logger.With("namespace", p.id.Namespace, "pod", p.id.Name),
 		Notify:      func(e holder.Event) { n.notify(p, e) },
+		LockTable:   "/host/locks", // the DaemonSet mounts the node's /proc/locks there
 		Ending:      func(ctx context.Context) bool { return limit.Allow() && !n.pods.hasGuests(p) && n.podIsDone(ctx, p) },
 		AwaitGuests: func(ctx context.Context, volume string) bool { return n.awaitLeavingGuests(ctx, p, volume, limit) },
 		DiskSize:    func(volume string) int64 { return n.diskSize(p, volume) },

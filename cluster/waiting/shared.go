@@ -11,6 +11,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/internal/finding"
 	"github.com/remora-storage/remora/volume/health"
 	"github.com/remora-storage/remora/webhook"
 )
@@ -95,6 +96,17 @@ func (d *diagnosis) fencedClients() {
 			d.report(about("pod", pod), warns(fmt.Sprintf("kubectl -n %s delete pod %s", pod.Namespace, pod.Name),
 				"container %s may still have a mount that was fenced %v ago, on which all calls fail",
 				pod.Status.ContainerStatuses[i].Name, d.Now.Sub(lastSeen(e)).Round(time.Second)))
+		}
+	}
+}
+
+// sharingConflicts reports the shared volumes whose owner has recently refused one pod because of another.
+func (d *diagnosis) sharingConflicts() {
+	const lifetime = 10 * time.Minute // the owner repeats the event after half of that
+	for _, o := range d.Volumes {
+		if e := d.newest(o, lifetime, oneOf("SharingConflict")); e != nil {
+			d.report(about("Volume", o), fromMessage(finding.Warns, e.Message,
+				"let only one pod at a time map the file or lock the directory; see docs/use/shared-volumes.md#memory-maps"))
 		}
 	}
 }

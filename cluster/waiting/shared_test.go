@@ -39,6 +39,10 @@ func TestPodsOfSharedClaims(t *testing.T) {
 	}
 	check(t,
 		shared("fenced", fenced(time.Minute), "warns pod shop/web: container app may still have a mount that was fenced"),
+		shared("conflict", func(w *world, pod *corev1.Pod, o *v1alpha1.VolumeObject) {
+			running(pod)
+			w.warn(o, "SharingConflict", "pod web cannot map inode 7")
+		}, "warns Volume shop/data-old: pod web cannot map inode 7"),
 		shared("fenced and restarted", fenced(2*time.Second)),
 		shared("not admitted yet", func(_ *world, _ *corev1.Pod, o *v1alpha1.VolumeObject) { o.Status.Clients = o.Status.Clients[:1] }),
 		shared("outdated refusal", func(w *world, pod *corev1.Pod, _ *v1alpha1.VolumeObject) { w.warn(pod, "VolumeRefused", "earlier") }),

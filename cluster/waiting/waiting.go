@@ -138,6 +138,7 @@ func Diagnose(o *Objects) []finding.Finding {
 		}
 	}
 	d.fencedClients()
+	d.sharingConflicts()
 	d.devices()
 	d.unusedClaims()
 	d.missingClasses()

@@ -88,6 +88,17 @@ func (w *sharedWriters) requireCurrentCache() {
 	require.Equal(w.t, "new\n", w.inPod("n3", "cat /data/site/*"))
 }
 
+// requireDirectoryLock checks that a pod cannot write under a lock on a directory that another pod holds.
+func (w *sharedWriters) requireDirectoryLock() {
+	w.inPod("n1", `mkdir /data/store; flock /data/store sh -c 'touch /data/store/first; until [ -e /data/store/end ]; do sleep 0.2; done' \
+		>/dev/null 2>&1 & until [ -e /data/store/first ]; do sleep 0.2; done`)
+	require.Contains(w.t, w.inPod("n2", "flock /data/store touch /data/store/second 2>&1 || true"), "busy")
+	w.inPod("n1", "touch /data/store/end")
+	w.awaitEvent(w.volume, "SharingConflict", "because pod n1 has locked that too")
+	out, _ := w.remora("doctor")
+	require.Contains(w.t, out, "pod n2 cannot write")
+}
+
 // TestSharedAcrossNodes writes from three nodes while a sidecar is killed, the claim grows and the owner's
 // keeper is replaced.
 func TestSharedAcrossNodes(t *testing.T) {
@@ -108,6 +119,7 @@ func TestSharedAcrossNodes(t *testing.T) {
 	s.requireSameReplicas(w.volume)
 	require.Contains(t, s.mustRemora("status"), "shared; the keeper on "+w.owner()+" owns it")
 	s.mustRemora("doctor")
+	w.requireDirectoryLock()
 	s.kubectl("delete", "pod", "--all", "--timeout=2m")
 	s.until("the clients to be removed", func() bool { return len(s.object(w.volume).Status.Clients) == 0 })
 }

@@ -74,6 +74,8 @@
     CopyExchanged, Evacuating, Resized: Replicas are being moved, added or removed.
     CopyLost: A replica vanished from its disk, or its disk failed, and is being rebuilt.
     Degraded: A replica is not in sync. Run `kubectl remora doctor`.
+    SharedMapsDisabled: Two pods of a shared volume have one file open for reading and writing, so only the first can [map](../use/shared-volumes.md#memory-maps) it. Nothing else is affected.
+    SharingConflict: A call on a shared volume has [failed](../use/shared-volumes.md#conflicts), because it could have lost another pod's data. The message names both pods and the fix.
     DeletedVolumeKept: A deleted volume with this name can still be [undeleted](operations.md#delete-and-undelete-a-volume).
     DeletionWaits: Deletion waits for the volume's pod.
     DiskFull: Free space on the named node, or add a node.

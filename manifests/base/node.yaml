@@ -57,6 +57,7 @@ spec:
         - {name: root, mountPath: /var/lib/remora, mountPropagation: HostToContainer}
         - {name: keys, mountPath: /run/remora}
         - {name: devices, mountPath: /var/lib/kubelet/plugins/kubernetes.io/csi/volumeDevices/publish, mountPropagation: Bidirectional}
+        - {name: locks, mountPath: /host/locks, readOnly: true}
       volumes:
       - {name: pods, hostPath: {path: /var/lib/kubelet/pods, type: Directory}}
       - {name: plugin, hostPath: {path: /var/lib/kubelet/plugins/remora.dev, type: DirectoryOrCreate}}
@@ -64,3 +65,5 @@ spec:
       - {name: root, hostPath: {path: /var/lib/remora, type: DirectoryOrCreate}}
       - {name: keys, emptyDir: {medium: Memory}}
       - {name: devices, hostPath: {path: /var/lib/kubelet/plugins/kubernetes.io/csi/volumeDevices/publish, type: DirectoryOrCreate}}
+      # Linux does not pass locks on directories to a file system, so shared volumes look them up.
+      - {name: locks, hostPath: {path: /proc/locks}}

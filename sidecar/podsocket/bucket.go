@@ -58,8 +58,10 @@ type Outcome struct {
 	// ColdRead is set, together with Failed, if the failure is a read of cold data and not a restore.
 	ColdRead bool `json:"coldRead,omitempty"`
 	// Fenced is set, together with Failed, if the owner of a shared volume has ended the pod's mount.
-	Fenced  bool   `json:"fenced,omitempty"`
-	Message string `json:"message"`
+	Fenced bool `json:"fenced,omitempty"`
+	// Conflict is set if two pods use one file of a shared volume. Failed then means that a call was refused.
+	Conflict bool   `json:"conflict,omitempty"`
+	Message  string `json:"message"`
 }
 
 // Request is a snapshot request from the controller to a sidecar. It stays in the View as long as

@@ -53,7 +53,8 @@ type operation struct {
 	recall func(k *call, saved []byte) error
 }
 
-func (op Op) changesVolume() bool { return op < numOps && operations[op].class == changes }
+// ChangesVolume reports whether the operation may change more than locks.
+func (op Op) ChangesVolume() bool { return op < numOps && operations[op].class == changes }
 
 // run executes a call and waits until it may be replied to. An error means that it must get no reply.
 func (k *call) run(io *telemetry.IO) error {
@@ -109,7 +110,7 @@ func (k *call) trustsRecentConfirmation() bool {
 	if k.Op == OpLookup || k.Op == OpReadDir || k.Op == opLookupAll {
 		return k.c.s.cfg.Sole || k.c.s.caches() // the next owner then waits for longer than the exemption lasts
 	}
-	return operations[k.Op].class == readsContent && !k.onDisk() || k.c.s.cfg.Sole && k.Op != opAttach
+	return k.Op == OpFlush || operations[k.Op].class == readsContent && !k.onDisk() || k.c.s.cfg.Sole && k.Op != opAttach
 }
 
 // batchTime limits how long a write in order delays its commit for those behind it.
@@ -193,7 +194,7 @@ func (k *call) admit(op *operation) error {
 // passFence applies ServerConfig.Fence to a change. opSetDiskType is exempt, because every sidecar of
 // a block volume sends it when it starts.
 func (k *call) passFence() error {
-	if fence := k.c.s.cfg.Fence; fence != nil && k.Op.changesVolume() && k.Op != opSetDiskType {
+	if fence := k.c.s.cfg.Fence; fence != nil && k.Op.ChangesVolume() && k.Op != opSetDiskType {
 		return fence(k.ctx)
 	}
 	return nil
@@ -220,7 +221,12 @@ func (k *call) describe(op *operation, failure error) {
 	r.Demoted = k.caller.Demoted
 	if cl != nil {
 		_, r.Saved = cl.SavedResponse(k.Unique)
-		r.Locked = op.class == changesLocks && k.fs.HoldsLocks(cl, k.Ino)
+	}
+	if cl != nil && op.class == changesLocks {
+		var onlyUses bool
+		if r.Locked, onlyUses = k.fs.HoldsLocks(cl, k.Ino); onlyUses {
+			r.Limit = limitOnlyUses
+		}
 	}
 	if failure == nil {
 		return

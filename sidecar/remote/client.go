@@ -65,7 +65,8 @@ type Client struct {
 	silence  silences // used only by run
 
 	hits, requests prometheus.Counter
-	recalled       atomic.Pointer[func(meta.Ino)] // see OnRecall
+	recalled       atomic.Pointer[func(meta.Ino)]   // see OnRecall
+	withdrawn      atomic.Pointer[func(Withdrawal)] // see OnWithdrawal
 
 	mu        sync.Mutex
 	link      *link         // nil while there is no attached connection
@@ -92,6 +93,9 @@ func (c *Client) Close() {
 	c.end(ErrClosed)
 	c.running.Wait()
 }
+
+// Context ends when the Client has been closed or fenced.
+func (c *Client) Context() context.Context { return c.ctx }
 
 // Done is closed when the Client has been closed or fenced.
 func (c *Client) Done() <-chan struct{} { return c.ctx.Done() }
@@ -127,6 +131,9 @@ func (c *Client) OnOrphans(unused func([]meta.Ino) []meta.Ino) {
 
 // MayHoldLocks reports whether closing a file may have to release locks.
 func (c *Client) MayHoldLocks(ino meta.Ino) bool { return c.locked.mayHave(ino) }
+
+// LockedFiles returns a superset of the files on which the client has locks or uses, once it has attached.
+func (c *Client) LockedFiles() []meta.Ino { return c.locked.list() }
 
 // Delivered reports that the kernel has the reply to a request, and will not send the request again.
 func (c *Client) Delivered(unique uint64) {
@@ -179,6 +186,14 @@ func (c *Client) Do(r *Request) (reply Reply, err error) {
 	if r.Op >= OpSetLock && r.Op <= OpRelease {
 		end := c.locked.begin(r.Ino)
 		defer func() { end(reply.Locked || err != nil) }()
+	} else if r.Op == OpWrite && r.Flags&WriteUnfinished != 0 {
+		defer c.locked.begin(r.Ino)(true)
+	} else if (r.Op == OpCreate || r.Op == OpTmpfile) && r.Flags&CreateMappable != 0 {
+		defer func() {
+			if reply.Ino != 0 {
+				c.locked.begin(reply.Ino)(true)
+			}
+		}()
 	}
 	r.delivered = c.takeDelivered()
 	for {
@@ -226,6 +241,9 @@ func (c *Client) await(ctx context.Context) (*link, error) {
 // run keeps one connection to the owner until the Client ends.
 func (c *Client) run() {
 	connected := c.cfg.Metrics.connected.WithLabelValues(c.cfg.Volume)
+	if !c.cfg.New && !c.cfg.Sole {
+		backoff.Sleep(c.ctx, kernelCacheLimit)
+	}
 	for isNew := c.cfg.New; c.ctx.Err() == nil; isNew = false {
 		began := time.Now()
 		l := c.connect(isNew)
@@ -240,6 +258,9 @@ func (c *Client) run() {
 		c.linked = make(chan struct{})
 		c.mu.Unlock()
 		err := l.wait()
+		if cache := l.cache.Load(); cache != nil { // the next attach ends the lease
+			c.withdraw(Withdrawal{Leased: cache.leased()})
+		}
 		c.silence.ended(l, err)
 		connected.Set(0)
 		c.mu.Lock()

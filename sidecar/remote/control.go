@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/internal/backoff"
 )
@@ -34,13 +35,14 @@ func (c *Client) cacheWith(l *link, token uint64) error {
 		return err
 	}
 	ctx, stop := context.WithCancelCause(l.ctx)
-	cache := newLeasedCache(c.cfg.Clock.orBootTime())
+	cache := newLeasedCache(c.cfg.Clock.orBootTime(), c.withdraw)
 	l.cache.Store(cache)
 	var tasks sync.WaitGroup
 	tasks.Go(func() { stop(cache.receive(f)) })
 	tasks.Go(func() { c.reportRecalls(ctx, cache) })
 	stop(cache.renew(ctx, f))
 	cache.drop()
+	c.withdraw(Withdrawal{Leased: cache.leased()})
 	_ = f.send(kindRelease, 0, nil, nil) // otherwise the lease expires
 	_ = f.conn.Close()
 	tasks.Wait()
@@ -70,5 +72,42 @@ func (c *Client) reportRecalls(ctx context.Context, cache *leasedCache) {
 				(*changed)(dir)
 			}
 		}
+	}
+}
+
+// KernelCacheTime is how long a kernel may keep the attributes of an open file, if Client.Covers allows it. A new
+// sidecar of a mount waits for that long before it attaches, because it does not know which files are open.
+const KernelCacheTime = 100 * time.Millisecond
+
+// kernelCacheLimit includes the rounding of the kernel's timeouts.
+const kernelCacheLimit = KernelCacheTime + 20*time.Millisecond
+
+// Covers reports whether no change of an inode can return within KernelCacheTime, unless the function of
+// OnWithdrawal has first returned.
+func (c *Client) Covers(a *cachefs.Attr) bool { return c.covers(a, kernelCacheLimit) }
+
+// Granted reports whether the function of OnWithdrawal will be called soon after the next change of an inode.
+func (c *Client) Granted(a *cachefs.Attr) bool { return c.covers(a, 0) }
+
+func (c *Client) covers(a *cachefs.Attr, further time.Duration) bool {
+	l := c.cachingLink(&Request{Args: Args{Op: OpGetAttr}})
+	return l != nil && l.cache.Load().covers(a, further)
+}
+
+// Withdrawal is the end of some grants.
+type Withdrawal struct {
+	Inos []meta.Ino // nil means all
+	// Leased is false if the lease has ended, and with it all that Covers has allowed. The change may then have
+	// returned already.
+	Leased bool
+}
+
+// OnWithdrawal sets a function that is called when grants have ended, before the owner learns of that. It must not
+// wait for the owner.
+func (c *Client) OnWithdrawal(withdrawn func(Withdrawal)) { c.withdrawn.Store(&withdrawn) }
+
+func (c *Client) withdraw(w Withdrawal) {
+	if withdrawn := c.withdrawn.Load(); withdrawn != nil {
+		(*withdrawn)(w)
 	}
 }

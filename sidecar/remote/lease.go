@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/sidecar/remote/internal/grants"
 )
@@ -18,9 +19,10 @@ const renewEvery = 500 * time.Millisecond
 // connection, the control connection, because requests can fill the first for seconds. The cache lasts as long as
 // that connection.
 type leasedCache struct {
-	now    Clock
-	wanted chan struct{} // signals a new renewal
-	dirs   chan meta.Ino // recalled directories, for Client.OnRecall
+	now      Clock
+	wanted   chan struct{}    // signals a new renewal
+	dirs     chan meta.Ino    // recalled directories, for Client.OnRecall
+	withdraw func(Withdrawal) // see Client.OnWithdrawal
 
 	mu                sync.Mutex
 	cache             *cache // nil once it was dropped
@@ -33,8 +35,8 @@ type renewal struct {
 	done  chan struct{}
 }
 
-func newLeasedCache(now Clock) *leasedCache {
-	return &leasedCache{now: now, cache: newCache(), wanted: make(chan struct{}, 1), dirs: make(chan meta.Ino, 256)}
+func newLeasedCache(now Clock, withdraw func(Withdrawal)) *leasedCache {
+	return &leasedCache{now: now, withdraw: withdraw, cache: newCache(), wanted: make(chan struct{}, 1), dirs: make(chan meta.Ino, 256)}
 }
 
 // get returns the reply to a request from the cache. If only the lease is missing, it returns the renewal that is
@@ -73,6 +75,24 @@ func (c *leasedCache) await(ctx context.Context, r *Request) (_ Reply, hit bool)
 	case <-ctx.Done():
 	}
 	return reply, hit
+}
+
+// leased reports whether the lease lasts, also after the cache was dropped.
+func (c *leasedCache) leased() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.now() < c.leaseEnd
+}
+
+// covers reports whether the cache has a grant for this version of an inode, and a lease for a further time.
+func (c *leasedCache) covers(a *cachefs.Attr, further time.Duration) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.cache == nil || further > 0 && c.now()+further >= c.leaseEnd {
+		return false
+	}
+	in := c.cache.inodes[a.Ino]
+	return in != nil && in.attr.Inode == a.Inode
 }
 
 // begin must be called before a cacheable request is sent. Its result is for put.
@@ -139,9 +159,11 @@ func (c *leasedCache) receive(f *framer) error {
 			err = c.endRenewal(fr.id == leaseRenewed)
 		case fr.kind == kindRecall:
 			d := &decoder{b: fr.head}
-			if c.recall(numbers[meta.Ino](d)); d.err != nil {
+			inos := numbers[meta.Ino](d)
+			if c.recall(inos); d.err != nil {
 				return d.err
 			}
+			c.withdraw(Withdrawal{inos, c.leased()})
 			err = f.send(kindRecalled, fr.id, nil, nil)
 		default:
 			err = fmt.Errorf("%w: unexpected frame of kind %d", ErrMalformed, fr.kind)

@@ -108,7 +108,8 @@ func TestClientsThatHaveNoCacheDelayNobody(t *testing.T) {
 	for name, event := range map[string]func(*pod){
 		"an idle one is cut off": func(p *pod) { time.Sleep(grants.OwnerLease); p.cutOff() },
 		"a sidecar exits":        func(p *pod) { p.client.Load().Close() },
-		"a sidecar is restarted": (*pod).killSidecar,
+		// Its kernel can use attributes for that long.
+		"a sidecar is restarted": func(p *pod) { p.killSidecar(); time.Sleep(kernelCacheLimit) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			withTwoPods(t, func(t *testing.T, a, b *pod, file meta.Ino) {

@@ -1,6 +1,8 @@
 package remote
 
 import (
+	"maps"
+	"slices"
 	"sync"
 
 	"github.com/remora-storage/remora/cachefs/meta"
@@ -23,6 +25,12 @@ func (l *lockedFiles) mayHave(ino meta.Ino) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return !l.known || l.files[ino] != nil
+}
+
+func (l *lockedFiles) list() []meta.Ino {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Collect(maps.Keys(l.files))
 }
 
 func (l *lockedFiles) load(inos []meta.Ino) {

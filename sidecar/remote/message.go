@@ -41,7 +41,7 @@ const (
 	OpTestLock
 	OpSetLock
 	OpWaitLock
-	OpFlush     // releases the fcntl locks of Lock.Owner
+	OpFlush     // releases the fcntl locks of Lock.Owner, and announces the OpRelease of Lock.Handle
 	OpRelease   // releases the locks that were taken through Lock.Handle
 	opLookupAll // looks up the NUL-separated names in Data; only clients of earlier releases send it
 
@@ -67,9 +67,14 @@ const (
 	WriteStored                  // writeback of a memory mapping
 	WriteKillSetID               // the caller may not keep set-ID bits
 	writeWhole                   // see cachefs.Caller.Whole
-	WriteReportSpace             // the reply's Limit is the free space for each client, or 0 while I/O is limited
+	WriteReportSpace             // the reply's Limit is the free space for each client, or 0 if the client must not write behind
 	writeInOrder                 // executed after the connection's previous write with this flag
+	WriteUnfinished              // an append through Lock.Handle that the next one may continue; see rule 5 in uses.go
 )
+
+// ListChanges is the flag of OpTestLock, OpSetLock and OpWaitLock that asks for the files whose content other clients
+// have changed since the position in Offset. See Reply.Changes.
+const ListChanges = 1
 
 // readDirAttrs is the flag of OpReadDir that adds the attributes to each entry.
 const readDirAttrs = 1
@@ -86,7 +91,12 @@ const (
 	CreateOrRead = 1 << iota
 	CreateOrWrite
 	CreateOrTruncate
+	// CreateMappable asks for cachefs.UseMappable through Lock.Handle, also with OpTmpfile.
+	CreateMappable
 )
+
+// NotMappable is the Value of a reply that refuses CreateMappable.
+const NotMappable = 1
 
 // MaxData is the most that a request reads or writes.
 const MaxData = 1 << 20
@@ -128,7 +138,7 @@ type Result struct {
 	Errno   uint32
 	Saved   bool // the owner keeps the response until Client.Delivered is called
 	Demoted bool // set-ID bits were cleared
-	Locked  bool // the client holds locks on the file
+	Locked  bool // the client has locks or uses on the file
 	End     bool // a listing has no further entries
 	Mapped  bool // see cachefs.Attr
 	// Value is a number of bytes, an offset, or the first unused cookie of a listing.
@@ -167,6 +177,12 @@ func (r *Reply) decodeHead(head []byte) error {
 func (r *Result) Attr() *cachefs.Attr {
 	return &cachefs.Attr{Ino: r.Ino, Inode: r.Inode, Mapped: r.Mapped}
 }
+
+// limitOnlyUses is the Limit of a result with Locked if the file has no lock of an application.
+const limitOnlyUses = 1
+
+// ApplicationLocked reports, after a change of locks, whether the client's applications may still have one on the file.
+func (r *Result) ApplicationLocked() bool { return r.Locked && r.Limit != limitOnlyUses }
 
 // Err returns the error of the call as a syscall.Errno, or nil.
 func (r *Result) Err() error {

@@ -10,6 +10,7 @@ type Metrics struct {
 
 	granted                                *prometheus.GaugeVec
 	hits, requests, recalls, expiredLeases *prometheus.CounterVec
+	conflicts                              *prometheus.CounterVec
 }
 
 // NewMetrics returns Metrics without any series.
@@ -35,12 +36,16 @@ func NewMetrics() *Metrics {
 		requests:      counter("requests_total", "Requests that a sidecar has sent to the owner, without retries and renewals."),
 		recalls:       counter("recalls_total", "Inodes that the owner has told a client to drop from its cache."),
 		expiredLeases: counter("expired_leases_total", "Times that requests have waited for the lease of an unresponsive client to expire."),
+
+		conflicts: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "remora_shared_conflicts_total",
+			Help: "Calls that the owner has refused because of how another pod uses a file. The kind open only refuses maps."},
+			[]string{"volume", "kind"}),
 	}
 }
 
 func (m *Metrics) all() []prometheus.Collector {
 	return []prometheus.Collector{m.clients, m.lockWaits, m.orphans, m.connected, m.takeovers, m.fenced, m.retries, m.writesBehind,
-		m.granted, m.hits, m.requests, m.recalls, m.expiredLeases}
+		m.granted, m.hits, m.requests, m.recalls, m.expiredLeases, m.conflicts}
 }
 
 // Describe implements prometheus.Collector.
@@ -61,6 +66,7 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 type VolumeMetrics struct {
 	clients, lockWaits, orphans, granted prometheus.Gauge
 	fenced, recalls, expiredLeases       prometheus.Counter
+	conflicts                            *prometheus.CounterVec // by kind
 }
 
 // Own counts a takeover and returns the series for the volume's Server. release removes the gauges.
@@ -68,7 +74,8 @@ func (m *Metrics) Own(volume string) (_ *VolumeMetrics, release func()) {
 	m.takeovers.WithLabelValues(volume).Inc()
 	v := &VolumeMetrics{clients: m.clients.WithLabelValues(volume), lockWaits: m.lockWaits.WithLabelValues(volume),
 		orphans: m.orphans.WithLabelValues(volume), fenced: m.fenced.WithLabelValues(volume), granted: m.granted.WithLabelValues(volume),
-		recalls: m.recalls.WithLabelValues(volume), expiredLeases: m.expiredLeases.WithLabelValues(volume)}
+		recalls: m.recalls.WithLabelValues(volume), expiredLeases: m.expiredLeases.WithLabelValues(volume),
+		conflicts: m.conflicts.MustCurryWith(prometheus.Labels{"volume": volume})}
 	return v, func() {
 		for _, gauge := range []*prometheus.GaugeVec{m.clients, m.lockWaits, m.orphans, m.granted} {
 			gauge.DeleteLabelValues(volume)

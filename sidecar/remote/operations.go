@@ -9,7 +9,6 @@ import (
 
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
-	"github.com/remora-storage/remora/internal/backoff"
 	"github.com/remora-storage/remora/internal/fsgroup"
 	"github.com/remora-storage/remora/internal/sharedbuf"
 	"github.com/remora-storage/remora/sidecar/remote/internal/grants"
@@ -22,8 +21,8 @@ var operations = [numOps]operation{
 	OpGetAttr:     {telemetry.OpGetattr, readsContent, (*call).getAttr, nil},
 	OpSetAttr:     {telemetry.OpSetattr, changes, (*call).setAttr, (*call).recallAttr},
 	OpReadlink:    {telemetry.OpReadlink, readsContent, (*call).readlink, nil},
-	OpCreate:      {telemetry.OpCreate, changes, (*call).create, (*call).recallEntry},
-	OpTmpfile:     {telemetry.OpTmpfile, changes, (*call).create, (*call).recallEntry},
+	OpCreate:      {telemetry.OpCreate, changes, (*call).create, (*call).recallCreated},
+	OpTmpfile:     {telemetry.OpTmpfile, changes, (*call).create, (*call).recallCreated},
 	OpLink:        {telemetry.OpLink, changes, (*call).link, (*call).recallEntry},
 	OpUnlink:      {telemetry.OpUnlink, changes, (*call).unlink, nil},
 	OpRmdir:       {telemetry.OpRmdir, changes, (*call).rmdir, nil},
@@ -42,8 +41,8 @@ var operations = [numOps]operation{
 	OpTestLock:    {telemetry.OpGetlk, readsNames, (*call).testLock, nil},
 	OpSetLock:     {telemetry.OpSetlk, changesLocks, (*call).setLock, (*call).recallLock},
 	OpWaitLock:    {telemetry.OpSetlk, changesLocks, (*call).setLock, (*call).recallLock},
-	OpFlush:       {telemetry.OpFlush, changesLocks, (*call).releaseLocks, nil},
-	OpRelease:     {telemetry.OpRelease, changesLocks, (*call).releaseLocks, nil},
+	OpFlush:       {telemetry.OpFlush, changesLocks, (*call).flush, (*call).recallFlush},
+	OpRelease:     {telemetry.OpRelease, changesLocks, (*call).releaseHandle, nil},
 	opLookupAll:   {telemetry.OpLookup, readsNames, (*call).lookupAll, nil},
 
 	opMapped:        {telemetry.OpGetattr, readsContent, (*call).mapped, nil},
@@ -119,7 +118,11 @@ func (k *call) setAttr() error {
 	if err != nil {
 		return syscall.EINVAL
 	}
-	return k.returnAttr(k.fs.SetAttr(&k.caller, k.Ino, s))
+	change := func() error { return k.returnAttr(k.fs.SetAttr(&k.caller, k.Ino, s)) }
+	if s.Size == nil {
+		return change()
+	}
+	return k.changeContent(k.Ino, change)
 }
 
 func (k *call) readlink() (err error) {
@@ -137,10 +140,22 @@ func (k *call) create() error {
 		k.Op == OpTmpfile && n.Mode&syscall.S_IFMT != syscall.S_IFREG:
 		return syscall.EINVAL
 	case k.Op == OpTmpfile:
-		return k.returnEntry(func() (cachefs.Attr, error) { return k.fs.Tmpfile(&k.caller, k.Ino, n) })
+		return k.openCreated(k.returnEntry(func() (cachefs.Attr, error) { return k.fs.Tmpfile(&k.caller, k.Ino, n) }))
 	}
-	return k.returnEntry(func() (cachefs.Attr, error) { return k.createOrOpen(n) })
+	return k.openCreated(k.returnEntry(func() (cachefs.Attr, error) { return k.createOrOpen(n) }))
 }
+
+// openCreated applies CreateMappable, unless the creation has failed.
+func (k *call) openCreated(failure error) error {
+	if failure != nil || k.Flags&CreateMappable == 0 {
+		return failure
+	} else if k.addUse(k.reply.Ino, cachefs.UseMappable) != nil { // the file exists, so the open must not fail
+		k.reply.Value = NotMappable
+	}
+	return nil
+}
+
+func (k *call) recallCreated(saved []byte) error { return k.openCreated(k.recallEntry(saved)) }
 
 func (k *call) createOrOpen(n cachefs.Node) (cachefs.Attr, error) {
 	access := cachefs.Access{Read: k.Flags&CreateOrRead != 0, Write: k.Flags&CreateOrWrite != 0, Truncate: k.Flags&CreateOrTruncate != 0}
@@ -149,10 +164,24 @@ func (k *call) createOrOpen(n cachefs.Node) (cachefs.Attr, error) {
 		if !errors.Is(err, syscall.EEXIST) || access == (cachefs.Access{}) {
 			return a, err
 		}
-		if a, err = k.fs.OpenExisting(&k.caller, k.Ino, k.Name, access); !errors.Is(err, syscall.ENOENT) {
+		if a, err = k.openExisting(access); !errors.Is(err, syscall.ENOENT) {
 			return a, err
 		}
 	}
+}
+
+// openExisting leaves the truncation of a file that has uses to the kernel's next attempt.
+func (k *call) openExisting(access cachefs.Access) (cachefs.Attr, error) {
+	if access.Truncate {
+		found, err := k.fs.Lookup(k.Ino, k.Name)
+		if err != nil {
+			return found, err
+		} else if found.Size > 0 && len(k.usesOf(found.Ino).all) > 0 {
+			return found, syscall.EEXIST
+		}
+		defer k.c.s.changes.add(found.Ino, k.caller.Client)
+	}
+	return k.fs.OpenExisting(&k.caller, k.Ino, k.Name, access)
 }
 
 func validType(mode uint32) bool {
@@ -226,6 +255,7 @@ func (k *call) readDir() error {
 
 func (k *call) read() error {
 	k.caller.IO.SetRange(int64(k.Offset), int(min(k.Length, MaxData)))
+	k.c.s.changes.addRead(k.Ino, k.caller.Client, k.c.s.now())
 	k.buffer.Release()
 	k.reply.Data, k.buffer = sharedbuf.Get(int(min(k.Length, MaxData)))
 	n, err := k.fs.Read(&k.caller, k.Ino, k.Offset, k.reply.Data)
@@ -243,9 +273,15 @@ func (k *call) write() error {
 		}
 		return k.c.s.cfg.Device.WriteFor(&k.caller, k.Offset, k.Data)
 	}
-	n, err := k.fs.Write(&k.caller, k.Ino, k.Offset, k.Data, k.Flags&WriteKillSetID != 0)
-	k.reply.Value = uint64(n)
-	if k.Flags&WriteReportSpace != 0 && !k.c.s.limited() {
+	err := k.changeContent(k.Ino, func() error {
+		n, err := k.fs.Write(&k.caller, k.Ino, k.Offset, k.Data, k.Flags&WriteKillSetID != 0)
+		k.reply.Value = uint64(n)
+		return err
+	})
+	if !k.caller.Misses.Pending() {
+		err = cmp.Or(err, k.endAppend())
+	}
+	if s := k.c.s; k.Flags&WriteReportSpace != 0 && !s.limited() && !s.changes.followed(k.Ino, k.caller.Client, s.now()) {
 		k.reply.Limit = k.fs.Statfs().Avail / uint64(max(len(k.fs.Clients()), 1))
 	}
 	return err
@@ -253,7 +289,7 @@ func (k *call) write() error {
 
 func (k *call) recallSize(saved []byte) error {
 	k.reply.Value = uint64(cachefs.AnswerSize(saved, len(k.Data)))
-	return nil
+	return k.endAppend()
 }
 
 func (k *call) fallocate() error {
@@ -261,15 +297,17 @@ func (k *call) fallocate() error {
 	if k.onDisk() && k.Mode&(cachefs.FallocPunchHole|cachefs.FallocZeroRange) != 0 {
 		return k.c.s.cfg.Device.DiscardFor(&k.caller, k.Offset, k.Length)
 	}
-	return k.fs.Fallocate(&k.caller, k.Ino, k.Mode, k.Offset, k.Length)
+	return k.changeContent(k.Ino, func() error { return k.fs.Fallocate(&k.caller, k.Ino, k.Mode, k.Offset, k.Length) })
 }
 
 // copyRange takes the page size of the client's kernel in Flags.
 func (k *call) copyRange() error {
 	k.caller.PageSize = uint64(k.Flags)
-	n, err := k.fs.CopyRange(&k.caller, k.Ino, k.Offset, k.ToIno, k.ToOffset, min(k.Length, MaxData))
-	k.reply.Value = uint64(n)
-	return err
+	return k.changeContent(k.ToIno, func() error {
+		n, err := k.fs.CopyRange(&k.caller, k.Ino, k.Offset, k.ToIno, k.ToOffset, min(k.Length, MaxData))
+		k.reply.Value = uint64(n)
+		return err
+	})
 }
 
 func (k *call) recallCopied(saved []byte) error {
@@ -310,59 +348,4 @@ func (k *call) removeXattr() error {
 		return err
 	}
 	return k.getAttr()
-}
-
-func (k *call) testLock() error {
-	k.reply.Lock = k.fs.TestLock(&k.caller, k.Ino, k.Lock)
-	return nil
-}
-
-func (k *call) setLock() error {
-	for {
-		retry, err := k.fs.SetLock(&k.caller, k.Ino, k.Lock)
-		switch {
-		case err == nil:
-			return k.recallLock(nil)
-		case retry == nil || k.Op != OpWaitLock:
-			return err
-		case k.wait == nil:
-			return syscall.ENOLCK
-		}
-		if k.awaitChange(retry); k.wait.Err() != nil {
-			return syscall.EINTR
-		}
-	}
-}
-
-func (k *call) awaitChange(changed <-chan struct{}) {
-	waits := k.c.s.cfg.Metrics.lockWaits
-	waits.Inc()
-	defer waits.Dec()
-	defer k.caller.IO.Delayed(telemetry.StageQueue)
-	select {
-	case <-changed:
-	case <-k.wait.Done():
-	}
-}
-
-// recallLock returns the attributes of a file that was locked, so that the client can refresh its caches.
-func (k *call) recallLock([]byte) error {
-	if k.Lock.Type == cachefs.Unlock {
-		return nil
-	}
-	return k.getAttr()
-}
-
-// releaseLocks must not fail, because the kernel does not repeat a close.
-func (k *call) releaseLocks() error {
-	match := func(l cachefs.Lock) bool { return !l.Flock && l.Owner == k.Lock.Owner }
-	if k.Op == OpRelease {
-		match = func(l cachefs.Lock) bool { return l.Handle == k.Lock.Handle }
-	}
-	for {
-		err := k.fs.ReleaseLocks(&k.caller, k.Ino, match)
-		if !errors.Is(err, syscall.ENOSPC) || !backoff.Sleep(k.ctx, fullRetry) {
-			return err
-		}
-	}
 }

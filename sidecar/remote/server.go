@@ -65,10 +65,12 @@ type ServerConfig struct {
 	Clock      Clock       // nil means the time since boot
 	// ApplyFSGroup applies the fsGroup of a pod that finds no other client. It may be nil.
 	ApplyFSGroup func(context.Context, fsgroup.Rule) error
-	Limiter      Limiter                   // may be nil
-	Trace        *telemetry.VolumeRecorder // may be nil
-	Metrics      *VolumeMetrics
-	Logger       *slog.Logger
+	// Conflict receives some of the refusals between clients, at a low rate. It must not block, and may be nil.
+	Conflict func(Conflict)
+	Limiter  Limiter                   // may be nil
+	Trace    *telemetry.VolumeRecorder // may be nil
+	Metrics  *VolumeMetrics
+	Logger   *slog.Logger
 
 	grantLimit int // see grants.Config.Limit
 }
@@ -93,6 +95,10 @@ type Server struct {
 	grants    *grants.Table
 	orphans   *orphans
 	budget    *semaphore.Weighted
+	uses      useTable
+	closing   closingHandles
+	changes   *changeList
+	conflicts conflictReports
 
 	// attaching is held while a client is added or ended. It is taken before mu.
 	attaching sync.Mutex
@@ -109,6 +115,8 @@ func NewServer(ctx context.Context, cfg ServerConfig) *Server {
 	s.ctx, s.fail = context.WithCancelCause(ctx)
 	s.now = cfg.Clock.orBootTime()
 	s.startGrants()
+	s.changes, s.conflicts.last = newChangeList(), map[Conflict]time.Duration{}
+	s.closing.started, s.closing.flushed = s.now(), map[fileHandle]time.Duration{}
 	s.budget = semaphore.NewWeighted(budget)
 	s.orphans = newOrphans(cfg.FS, cfg.Sole, s.connectionOf, cfg.Logger)
 	return s
@@ -121,6 +129,7 @@ func (s *Server) Run() error {
 		if err := errors.Join(s.reviewClients(), s.orphans.sweep(s.ctx)); err != nil && !errors.Is(err, syscall.ENOSPC) {
 			s.fail(err)
 		}
+		s.closing.sweep(s.now())
 		s.cfg.Metrics.observe(len(s.cfg.FS.Clients()), s.orphans.count(), s.grants.Sweep())
 	}
 	s.mu.Lock() // Serve adds no connection after this
@@ -276,7 +285,7 @@ func (s *Server) reviewClients() error {
 		} else if !noted {
 			s.lostSince[cl] = time.Now()
 		}
-		if standing == Listed || standing == Lost && len(s.cfg.FS.LockedFiles(cl)) == 0 && time.Since(s.lostSince[cl]) < lostGrace {
+		if standing == Listed || standing == Lost && !s.blocksOthers(cl) && time.Since(s.lostSince[cl]) < lostGrace {
 			continue
 		} else if !s.grants.Revoke(cl) { // the next owner would not wait for the lease of a client that has ended
 			continue
@@ -292,6 +301,12 @@ func (s *Server) reviewClients() error {
 	return nil
 }
 
+// blocksOthers reports whether a client has locks, or uses that another client has met.
+func (s *Server) blocksOthers(cl *cachefs.Client) bool {
+	_, met := s.uses.obstacles.Load(cl)
+	return s.cfg.FS.HasApplicationLocks(cl) || met && len(s.cfg.FS.LockedFiles(cl)) > 0
+}
+
 // end removes a client that no longer uses its cache. s.attaching must be held.
 func (s *Server) end(cl *cachefs.Client) error {
 	if err := s.cfg.FS.EndClient(cl); err != nil {
@@ -299,6 +314,7 @@ func (s *Server) end(cl *cachefs.Client) error {
 	}
 	delete(s.lostSince, cl)
 	s.grants.Remove(cl)
+	s.uses.obstacles.Delete(cl)
 	if c := s.connectionOf(cl); c != nil {
 		c.close()
 	}

@@ -17,7 +17,7 @@ func newClientWindow() clientWindow {
 // acquire waits for space. After an error, the window must not be used again.
 func (w clientWindow) acquire(ctx context.Context, r *Request) error {
 	n := cost(&r.Args, len(r.Data))
-	if r.Op.changesVolume() {
+	if r.Op.ChangesVolume() {
 		if err := w.changes.Acquire(ctx, n); err != nil {
 			return err
 		}
@@ -28,7 +28,7 @@ func (w clientWindow) acquire(ctx context.Context, r *Request) error {
 func (w clientWindow) release(r *Request) {
 	n := cost(&r.Args, len(r.Data))
 	w.all.Release(n)
-	if r.Op.changesVolume() {
+	if r.Op.ChangesVolume() {
 		w.changes.Release(n)
 	}
 }

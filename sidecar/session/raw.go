@@ -45,6 +45,9 @@ func (t rawTree) GetAttr(_ <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOu
 }
 
 // SetAttr changes nothing. The holder truncates the file so that the kernel learns its size from the reply.
+// Statx makes the kernel use GETATTR.
+func (rawTree) Statx(<-chan struct{}, *fuse.StatxIn, *fuse.StatxOut) fuse.Status { return fuse.ENOSYS }
+
 func (t rawTree) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
 	return t.GetAttr(cancel, &fuse.GetAttrIn{InHeader: in.InHeader}, out)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/internal/statx"
 	"github.com/remora-storage/remora/telemetry"
 )
 
@@ -28,10 +29,22 @@ func (w *worker) attr(a *cachefs.Attr, err error, out *fuse.AttrOut) fuse.Status
 }
 
 func (w *worker) GetAttr(_ <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
+	_, status := w.getAttr(in, out)
+	return status
+}
+
+func (w *worker) Statx(_ <-chan struct{}, in *fuse.StatxIn, out *fuse.StatxOut) fuse.Status {
+	return statx.Serve(in, out, w.getAttr)
+}
+
+func (w *worker) getAttr(in *fuse.GetAttrIn, out *fuse.AttrOut) (birth meta.Time, _ fuse.Status) {
+	if in.NodeId == snapshotsNode {
+		return birth, w.snapshotsAttr(&out.Attr)
+	}
 	a, err := w.fs.Attr(meta.Ino(in.NodeId))
 	status := w.attr(&a, err, out)
 	w.holdNewSize(in, &out.Attr)
-	return status
+	return a.Btime, status
 }
 
 func (w *worker) SetAttr(_ <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {

@@ -49,10 +49,16 @@ func fillEntry(a *cachefs.Attr, out *fuse.EntryOut) {
 // Lookup replies to a missing name with node ID 0, which the kernel caches as a negative entry.
 func (w *worker) Lookup(_ <-chan struct{}, h *fuse.InHeader, name string, out *fuse.EntryOut) fuse.Status {
 	a, err := w.fs.Lookup(meta.Ino(h.NodeId), name)
+	if err == nil && name == "." && a.Nlink == 0 { // the handle of a deleted file, whose removal may have begun
+		w.fs.Forget(a.Ino, 1)
+		err = syscall.ESTALE
+	}
 	status := w.status(err)
 	switch status {
 	case fuse.OK:
-		w.found(&a, h.NodeId)
+		if name != "." {
+			w.found(&a, h.NodeId)
+		}
 		fillEntry(&a, out)
 	case fuse.ENOENT:
 		if !w.lookupSnapshots(h.NodeId, name, out) {

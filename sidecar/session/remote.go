@@ -22,8 +22,9 @@ import (
 //   - The kernel caches no names, because it cannot be made to drop one without the directory's lock. Each
 //     component of a path thus sends LOOKUP, which the cache of remote.Client usually serves. The kernel keeps
 //     attributes for remoteCacheTime, but LOOKUP and OPEN refresh them.
-//   - The kernel drops cached pages when it sees another size or mtime. OPEN and a lock also drop them
-//     after any other change (remoteinodes.go).
+//   - The kernel drops cached pages when it sees another size or mtime. A read sees those at once (remoteattrs.go).
+//     OPEN also drops them after any other change (remoteinodes.go), and a lock does so for maps (remotepages.go).
+//   - Only one mount at a time can map a file for writing (remote_open.go).
 //   - A stream of writes does not wait for its commits (writebehind.go).
 //   - Almost every other request waits for the network. One worker of the pool therefore never waits, but
 //     hands its request to a worker outside the pool. That also applies to a sole client.
@@ -34,7 +35,11 @@ type remoteMount struct {
 	mapped     *remote.Mount // tracks the writeback of mapped pages
 	inodes     *remoteInodes
 	overtaking overtakingReads
-	// lostWrites is the set of node IDs for which the writeback of a mapped page has failed.
+	pages      *remotePages
+	dirLocks   *directoryLocks
+	appends    splitAppends
+	running    sync.Map // the set of handles of files that are executed
+	// lostWrites has the error of each node ID for which the writeback of a mapped page has failed.
 	lostWrites sync.Map
 }
 
@@ -55,10 +60,42 @@ const (
 func (s *Session) useRemote() {
 	s.remote = &remoteMount{client: s.cfg.Remote, mapped: remote.NewMount(s.cfg.Remote),
 		inodes: newRemoteInodes(s.cfg.Init != nil, s.known)}
+	s.remote.pages, s.remote.dirLocks = newRemotePages(s), newDirectoryLocks(s)
+	if s.cfg.Init == nil && !s.cfg.DirectWrites { // see remote_open.go
+		s.opts.ExtraCapabilities &^= fuse.CAP_DIRECT_IO_ALLOW_MMAP
+	}
 	s.behind = newWriteBehind(s.cfg.Remote)
 	s.cfg.RestartError = remote.ErrClosed
 	s.opts.EnableLocks, s.opts.ExplicitDataCacheControl = true, false
 	s.opts.DisabledCapabilities = fuse.CAP_READDIRPLUS // the kernel would look up each file again anyway
+}
+
+// startRemote starts the background work of a remote mount, which ends with its client.
+func (s *Session) startRemote() error {
+	m := s.remote
+	saved, err := s.requests.openHandles(!m.inodes.inherited)
+	if err != nil {
+		return err
+	}
+	m.inodes.adopt(saved)
+	for ino := range m.inodes.opened {
+		m.pages.mayStore(ino)
+	}
+	m.client.OnOrphans(s.unusedOrphans)
+	// No lookup refreshes the permissions of the directory at which a path begins.
+	m.client.OnRecall(func(dir meta.Ino) { m.inodes.expire(dir) })
+	m.client.OnWithdrawal(func(w remote.Withdrawal) {
+		if m.inodes.withdraw(w) {
+			m.pages.wake()
+		}
+	})
+	ctx := m.client.Context()
+	go m.pages.watch(ctx)
+	go m.dirLocks.watch(ctx)
+	if m.inodes.inherited {
+		go s.endInheritedAppends(ctx)
+	}
+	return nil
 }
 
 // forwards reports whether the mount is remote.
@@ -69,9 +106,11 @@ func (s *Session) needsOwner(in []byte) bool {
 	switch ino := meta.Ino(binary.LittleEndian.Uint64(in[16:])); opcode(in) {
 	case opForget, opBatchForget, opInterrupt, opOpendir, opReleasedir:
 		return false
-	case opLookup, opGetattr, opOpen, opGetxattr:
+	case opLookup, opGetattr, opStatx, opOpen, opGetxattr:
 		if s.remote == nil { // a sole client has no cache, and its opens are local
 			return opcode(in) != opOpen
+		} else if opcode(in) == opOpen && wantsMaps(binary.LittleEndian.Uint32(in[inHeaderSize:])) {
+			return true
 		}
 		return !s.hasCached(ino, in)
 	case opFsync, opFsyncdir, opSyncfs:
@@ -119,6 +158,11 @@ func (r remoteWorker) ask(q *remote.Request) (remote.Reply, error) {
 	written := w.s.behind.pendingFiles() // before the cache is read, because their recalls may still be due
 	if reply, hit := client.Cached(q); hit && !slices.Contains(written, cmp.Or(reply.Ino, q.Ino)) {
 		return reply, nil
+	}
+	if q.Op.ChangesVolume() && q.Op != remote.OpWrite && !w.resent { // Write asks before it may write behind
+		if err := w.s.remote.dirLocks.admit(); err != nil {
+			return remote.Reply{}, err
+		}
 	}
 	q.Unique, q.UID, q.GID, q.Parent = w.caller.Unique, w.caller.UID, w.caller.GID, w.caller.IO.AsParent()
 	w.s.behind.await()

@@ -10,20 +10,36 @@ import (
 
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/internal/statx"
 	"github.com/remora-storage/remora/sidecar/remote"
 	"github.com/remora-storage/remora/telemetry"
 )
 
 func onInode(op remote.Op, h *fuse.InHeader) *remote.Request { return inDirectory(op, h, "") }
 
-func (r remoteWorker) attr(q *remote.Request, out *fuse.AttrOut) fuse.Status {
+func (r remoteWorker) attr(q *remote.Request, out *fuse.AttrOut) (birth meta.Time, _ fuse.Status) {
 	reply, status := r.do(q)
-	out.SetTimeout(remoteCacheTime)
+	out.SetTimeout(r.inodes.timeout(reply.Attr(), r.w.s.remote.client))
 	fillRemoteAttr(reply.Attr(), &out.Attr)
-	return status
+	return reply.Inode.Btime, status
 }
 
 func (r remoteWorker) GetAttr(_ <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
+	getAttr := func() fuse.Status {
+		_, status := r.getAttr(in, out)
+		return status
+	}
+	if in.Flags()&fuse.FUSE_GETATTR_FH != 0 {
+		return r.revalidate(meta.Ino(in.NodeId), &out.Attr, getAttr)
+	}
+	return getAttr()
+}
+
+func (r remoteWorker) Statx(_ <-chan struct{}, in *fuse.StatxIn, out *fuse.StatxOut) fuse.Status {
+	return statx.Serve(in, out, r.getAttr)
+}
+
+func (r remoteWorker) getAttr(in *fuse.GetAttrIn, out *fuse.AttrOut) (birth meta.Time, _ fuse.Status) {
 	defer r.w.holdNewSize(in, &out.Attr)
 	return r.attr(onInode(remote.OpGetAttr, &in.InHeader), out)
 }
@@ -35,47 +51,20 @@ func (r remoteWorker) SetAttr(_ <-chan struct{}, in *fuse.SetAttrIn, out *fuse.A
 		r.w.markGrowing(in.NodeId)
 		defer r.w.s.known(q.Ino) // expires the cached attributes
 	}
-	return r.attr(q, out)
-}
-
-// handle describes a file that the current request opens. The request's ID is a file handle that no
-// sidecar of the mount uses again.
-func (r remoteWorker) handle(flags uint32) fuse.OpenOut {
-	out := fuse.OpenOut{Fh: r.w.caller.Unique}
-	if r.bypassesCache(flags) {
-		out.OpenFlags = fuse.FOPEN_DIRECT_IO
-	}
-	return out
-}
-
-// bypassesCache reports whether a file with these flags of open(2) uses no cached pages. Appends must not, because
-// the owner chooses their offset, and the kernel would split them at page boundaries. O_APPEND can also be set
-// later, so that applies to all files that are only written, unless the kernel would then leave mappings stale.
-// With directWrites, it applies to all writable files.
-func (r remoteWorker) bypassesCache(flags uint32) bool {
-	return flags&syscall.O_APPEND != 0 || r.w.s.openFlags(flags)&fuse.FOPEN_DIRECT_IO != 0 ||
-		flags&syscall.O_ACCMODE == syscall.O_WRONLY && r.w.s.flags&fuse.CAP_DIRECT_IO_ALLOW_MMAP != 0
-}
-
-// Open gets the file's attributes, because no lookup precedes the open of a file that is bind-mounted.
-func (r remoteWorker) Open(_ <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
-	*out = r.handle(in.Flags)
-	reply, err := r.ask(onInode(remote.OpGetAttr, &in.InHeader))
-	if err = cmp.Or(err, reply.Err()); err != nil {
-		return r.w.status(err)
-	}
-	current, err := r.inodes.open(reply.Attr(), out.Fh)
-	if current {
-		out.OpenFlags |= fuse.FOPEN_KEEP_CACHE
-	}
-	return r.w.status(err)
+	_, status := r.attr(q, out)
+	return status
 }
 
 func (r remoteWorker) Read(_ <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.ReadResult, fuse.Status) {
 	r.w.caller.IO.SetRange(int64(in.Offset), int(in.Size))
 	q := onInode(remote.OpRead, &in.InHeader)
+	r.inodes.applied(q.Ino)
 	q.Offset, q.Length, q.Into = in.Offset, uint64(len(buf)), buf
-	if in.Flags&(syscall.O_DIRECT|syscall.O_APPEND) == 0 { // the reply fills cached pages
+	if in.ReadFlags&fuse.READ_LOCKOWNER == 0 { // the reply fills cached pages
+		if r.refusesPages(in) {
+			return nil, fuse.EIO
+		}
+		r.w.s.remote.pages.fill(q.Ino, in.Fh)
 		defer r.w.s.remote.overtaking.beginRead(r.access(in.NodeId, in.Offset, len(buf)))()
 	}
 	reply, status := r.do(q)
@@ -89,18 +78,30 @@ func (r remoteWorker) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (u
 	r.w.caller.IO.SetRange(int64(in.Offset), len(data))
 	q := onInode(remote.OpWrite, &in.InHeader)
 	q.Offset, q.Data = in.Offset, data
+	r.inodes.applied(q.Ino)
+	if err := r.w.s.remote.dirLocks.admit(); err != nil && !r.w.resent { // a resent write may have taken effect
+		return 0, r.w.status(err)
+	}
 	if in.WriteFlags&writeCache != 0 {
+		if in.Fh&unmappable != 0 {
+			r.w.s.remote.lostWrites.Store(in.NodeId, syscall.EBUSY)
+			return 0, fuse.EBUSY
+		}
 		q.Flags = remote.WriteStored
 		defer r.w.s.remote.mapped.BeginWriteback(q.Ino, in.Offset, data)()
 	} else if in.Flags&syscall.O_APPEND != 0 {
 		q.Flags = remote.WriteAppend
+		defer r.beginAppend(in, q)()
 	} else if in.Flags&syscall.O_DIRECT == 0 {
 		defer r.protectWrite(in, data)()
+	}
+	if in.WriteFlags&(writeCache|fuse.WRITE_LOCKOWNER) == 0 {
+		r.w.s.remote.pages.fill(q.Ino, in.Fh)
 	}
 	if in.WriteFlags&writeCache == 0 && r.w.s.remote.mapped.WasMapped(q.Ino) {
 		r.w.markGrowing(in.NodeId)
 	}
-	if in.WriteFlags&writeCache == 0 && r.bypassesCache(in.Flags) {
+	if in.WriteFlags&fuse.WRITE_LOCKOWNER != 0 {
 		if err := r.removeCapabilities(q.Ino); err != nil {
 			return 0, r.w.status(err)
 		}
@@ -120,8 +121,10 @@ func (r remoteWorker) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (u
 		return uint32(len(data)), r.w.status(r.writeBehind(q, in.Fh, from))
 	}
 	reply, status := r.do(q)
-	if behind.report(from, &reply); q.Flags&remote.WriteStored != 0 && reply.Errno != 0 {
-		r.w.s.remote.lostWrites.Store(in.NodeId, true)
+	if behind.report(from, &reply); q.Flags&remote.WriteStored != 0 && reply.Errno == 0 {
+		r.w.s.remote.pages.stored(q.Ino)
+	} else if q.Flags&remote.WriteStored != 0 {
+		r.w.s.remote.lostWrites.Store(in.NodeId, syscall.Errno(reply.Errno))
 		r.w.s.lostWriteback.Store(true)
 	}
 	return uint32(reply.Value), status

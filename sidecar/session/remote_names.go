@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// remoteCacheTime is how long the kernel keeps attributes. Without that, each read would send GETATTR.
+	// remoteCacheTime is how long the kernel keeps the attributes of inodes other than regular files.
 	remoteCacheTime = time.Second
 	// remoteBlockSize is the st_blksize of a remote mount. Applications that choose their buffers by it
 	// then need fewer commits.
@@ -26,8 +26,8 @@ func fillRemoteAttr(a *cachefs.Attr, out *fuse.Attr) {
 	out.Blksize = remoteBlockSize
 }
 
-// entry forwards a request that gives the kernel an inode. If handle is not 0, it also opens the inode.
-func (r remoteWorker) entry(q *remote.Request, handle uint64, out *fuse.EntryOut) fuse.Status {
+// entry forwards a request that gives the kernel an inode. If opened is not nil, it also opens the inode.
+func (r remoteWorker) entry(q *remote.Request, opened *opening, out *fuse.EntryOut) fuse.Status {
 	defer r.inodes.beginNaming().Done()
 	if len(q.Name) > cachefs.MaxName {
 		return fuse.Status(syscall.ENAMETOOLONG)
@@ -36,14 +36,19 @@ func (r remoteWorker) entry(q *remote.Request, handle uint64, out *fuse.EntryOut
 	if !status.Ok() {
 		return status
 	}
-	r.inodes.named(reply.Ino, handle)
-	return r.fillEntry(reply.Attr(), q.Ino, out)
-}
-
-func (r remoteWorker) fillEntry(a *cachefs.Attr, dir meta.Ino, out *fuse.EntryOut) fuse.Status {
-	r.w.found(a, uint64(dir))
+	a := reply.Attr()
+	if q.Name == "." && a.Nlink == 0 { // the handle of a deleted file, which the owner may be about to remove
+		return fuse.Status(syscall.ESTALE)
+	} else if opened == nil {
+		r.inodes.named(a.Ino, 0)
+		out.SetAttrTimeout(r.inodes.timeout(a, r.w.s.remote.client))
+	} else {
+		r.finishOpen(opened, a.Ino, reply.Value != remote.NotMappable)
+		r.inodes.named(a.Ino, opened.out.Fh)
+		out.SetAttrTimeout(r.inodes.createdTimeout(a, opened.flags))
+	}
+	r.w.found(a, uint64(q.Ino))
 	out.NodeId, out.Generation = uint64(a.Ino), 1
-	out.SetAttrTimeout(remoteCacheTime)
 	fillRemoteAttr(a, &out.Attr)
 	return fuse.OK
 }
@@ -53,7 +58,7 @@ func inDirectory(op remote.Op, h *fuse.InHeader, name string) *remote.Request {
 }
 
 func (r remoteWorker) Lookup(_ <-chan struct{}, h *fuse.InHeader, name string, out *fuse.EntryOut) fuse.Status {
-	return r.entry(inDirectory(remote.OpLookup, h, name), 0, out)
+	return r.entry(inDirectory(remote.OpLookup, h, name), nil, out)
 }
 
 func (r remoteWorker) Forget(node, _ uint64) { r.inodes.forget(meta.Ino(node)) }
@@ -64,25 +69,24 @@ func creation(op remote.Op, h *fuse.InHeader, name string, n cachefs.Node) *remo
 
 func (r remoteWorker) Mknod(_ <-chan struct{}, in *fuse.MknodIn, name string, out *fuse.EntryOut) fuse.Status {
 	n := cachefs.Node{Mode: in.Mode, Umask: r.w.umask(in.Umask), Rdev: in.Rdev}
-	return r.entry(creation(remote.OpCreate, &in.InHeader, name, n), 0, out)
+	return r.entry(creation(remote.OpCreate, &in.InHeader, name, n), nil, out)
 }
 
 func (r remoteWorker) Mkdir(_ <-chan struct{}, in *fuse.MkdirIn, name string, out *fuse.EntryOut) fuse.Status {
 	n := cachefs.Node{Mode: in.Mode&0o7777 | syscall.S_IFDIR, Umask: r.w.umask(in.Umask)}
-	return r.entry(creation(remote.OpCreate, &in.InHeader, name, n), 0, out)
+	return r.entry(creation(remote.OpCreate, &in.InHeader, name, n), nil, out)
 }
 
 func (r remoteWorker) Symlink(_ <-chan struct{}, h *fuse.InHeader, target, name string, out *fuse.EntryOut) fuse.Status {
-	return r.entry(creation(remote.OpCreate, h, name, cachefs.Node{Mode: syscall.S_IFLNK | 0o777, Target: target}), 0, out)
+	return r.entry(creation(remote.OpCreate, h, name, cachefs.Node{Mode: syscall.S_IFLNK | 0o777, Target: target}), nil, out)
 }
 
 // Create opens a file that another client has created since the kernel's lookup. If the owner cannot check its
 // permissions, Create returns ESTALE, after which the kernel repeats the lookup once.
 func (r remoteWorker) Create(_ <-chan struct{}, in *fuse.CreateIn, name string, out *fuse.CreateOut) fuse.Status {
-	out.OpenOut = r.handle(in.Flags)
 	q := creation(remote.OpCreate, &in.InHeader, name, r.w.regular(in))
 	q.Flags = existingAccess(in.Flags)
-	status := r.entry(q, out.Fh, &out.EntryOut)
+	status := r.createAndOpen(q, in, out)
 	if status == fuse.Status(syscall.EEXIST) && in.Flags&syscall.O_EXCL == 0 {
 		return fuse.Status(syscall.ESTALE)
 	}
@@ -107,13 +111,12 @@ func existingAccess(open uint32) (flags uint32) {
 }
 
 func (r remoteWorker) Tmpfile(_ <-chan struct{}, in *fuse.CreateIn, out *fuse.CreateOut) fuse.Status {
-	out.OpenOut = r.handle(in.Flags)
-	return r.entry(creation(remote.OpTmpfile, &in.InHeader, "", r.w.regular(in)), out.Fh, &out.EntryOut)
+	return r.createAndOpen(creation(remote.OpTmpfile, &in.InHeader, "", r.w.regular(in)), in, out)
 }
 
 func (r remoteWorker) Link(_ <-chan struct{}, in *fuse.LinkIn, name string, out *fuse.EntryOut) fuse.Status {
 	return r.entry(&remote.Request{Args: remote.Args{Op: remote.OpLink, Ino: meta.Ino(in.Oldnodeid), ToIno: meta.Ino(in.NodeId)},
-		Name: name}, 0, out)
+		Name: name}, nil, out)
 }
 
 func (r remoteWorker) Unlink(_ <-chan struct{}, h *fuse.InHeader, name string) fuse.Status {
@@ -135,11 +138,8 @@ func (r remoteWorker) Readlink(_ <-chan struct{}, h *fuse.InHeader) ([]byte, fus
 	return reply.Data, status
 }
 
-// OpenDir sets no flags, so that the kernel does not cache listings.
-func (remoteWorker) OpenDir(<-chan struct{}, *fuse.OpenIn, *fuse.OpenOut) fuse.Status { return fuse.OK }
-
 func (r remoteWorker) ReadDir(_ <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList) fuse.Status {
-	if in.Offset&lastEntry != 0 {
+	if r.w.s.remote.dirLocks.listed(in.Fh); in.Offset&lastEntry != 0 {
 		r.w.s.listings.end(in.NodeId, in.Offset>>slotShift%listingSlots)
 		return fuse.OK
 	}

@@ -16,18 +16,20 @@ import (
 
 const xattrCapability = "security.capability"
 
-// maxRemoteInodes limits the entries of remoteInodes. Losing an entry only costs the file's cached pages.
+// maxRemoteInodes limits the entries of remoteInodes for files that are not open. Losing an entry only costs the file's cached pages.
 const maxRemoteInodes = 1 << 16
 
 // remoteInodes tracks what the kernel of a remote mount knows about each inode.
 type remoteInodes struct {
-	inherited bool // a previous sidecar served the mount, so files may be open that are not counted
+	inherited    bool // a previous sidecar served the mount
+	unknownOpens bool // and files may be open that are not counted
 	// expireAttr is Session.known.
 	expireAttr func(meta.Ino) (known bool)
 
 	mu       sync.Mutex
 	byIno    map[meta.Ino]*remoteInode
 	opened   map[meta.Ino][]uint64      // the handles of each open file
+	saved    *savedHandles              // a copy of opened
 	naming   *sync.WaitGroup            // the requests in flight that may give the kernel an inode
 	releases map[meta.Ino]chan struct{} // closed when the latest RELEASE of a file has its reply
 }
@@ -44,11 +46,31 @@ type remoteInode struct {
 	noCapabilities           bool // they were removed from this version
 	released                 bool // the owner was told that the orphan is unused
 	writeLocked              bool // a write lock was granted since the file last had no locks
+	attrState
+	pageState
+	dropState
 }
 
 func newRemoteInodes(inherited bool, expireAttr func(meta.Ino) bool) *remoteInodes {
 	return &remoteInodes{inherited: inherited, expireAttr: expireAttr, byIno: map[meta.Ino]*remoteInode{}, opened: map[meta.Ino][]uint64{},
 		naming: &sync.WaitGroup{}, releases: map[meta.Ino]chan struct{}{}}
+}
+
+// adopt sets where the handles are saved, and loads those of a previous sidecar.
+func (t *remoteInodes) adopt(saved *savedHandles) {
+	opened, complete := saved.load()
+	t.saved, t.opened, t.unknownOpens = saved, opened, t.inherited && !complete
+	for ino := range opened {
+		t.entry(ino).paged = true
+	}
+}
+
+// addHandle records an open file, unless its request was resent. t.mu must be held.
+func (t *remoteInodes) addHandle(ino meta.Ino, handle uint64) {
+	if !t.inherited || !slices.Contains(t.opened[ino], handle) {
+		t.opened[ino] = append(t.opened[ino], handle)
+		t.saved.add(ino, handle)
+	}
 }
 
 // observe records attributes that the kernel is about to get. It reports whether an open file may have changed
@@ -61,19 +83,27 @@ func (t *remoteInodes) observe(a *cachefs.Attr, lookup bool) (hidden bool) {
 	return hidden
 }
 
-// record notes the version of an inode. t.mu must be held.
-func (t *remoteInodes) record(a *cachefs.Attr) (_ *remoteInode, hidden bool) {
-	in := t.byIno[a.Ino]
+// entry returns the state of an inode, which it adds if necessary. t.mu must be held.
+func (t *remoteInodes) entry(ino meta.Ino) *remoteInode {
+	in := t.byIno[ino]
 	if in == nil {
 		for other := range t.byIno {
-			if len(t.byIno) < maxRemoteInodes {
+			if len(t.byIno) < maxRemoteInodes+len(t.opened) {
 				break
+			} else if len(t.opened[other]) == 0 {
+				delete(t.byIno, other)
 			}
-			delete(t.byIno, other)
 		}
 		in = &remoteInode{}
-		t.byIno[a.Ino] = in
+		in.paged = t.unknownOpens
+		t.byIno[ino] = in
 	}
+	return in
+}
+
+// record notes the version of an inode. t.mu must be held.
+func (t *remoteInodes) record(a *cachefs.Attr) (_ *remoteInode, hidden bool) {
+	in := t.entry(a.Ino)
 	if in.changes == 0 || in.ctime != a.Ctime || in.size != a.Size {
 		in.changes, in.noCapabilities = in.changes+1, false
 	}
@@ -118,7 +148,7 @@ func (t *remoteInodes) named(ino meta.Ino, handle uint64) {
 		in.released = false
 	}
 	if handle != 0 {
-		t.opened[ino] = append(t.opened[ino], handle)
+		t.addHandle(ino, handle)
 	}
 }
 
@@ -166,37 +196,23 @@ func (t *remoteInodes) open(a *cachefs.Attr, handle uint64) (current bool, _ err
 	if in.released && a.Nlink == 0 {
 		return false, syscall.ESTALE // the kernel looks up the name again
 	}
-	t.opened[a.Ino] = append(t.opened[a.Ino], handle)
+	t.addHandle(a.Ino, handle)
 	in.expired = t.settle(a.Ino, in) || in.expired
-	current, in.cached = in.changes == in.cached, in.changes
+	if in.unbacked {
+		in.unbacked, in.expired = false, in.expired || t.expireAttr(a.Ino)
+	}
+	current, in.cached, in.checked = in.changes == in.cached, in.changes, a.Ctime
 	return current, nil
 }
 
-// close forgets a file handle. That of an earlier sidecar is unknown.
+// close forgets a file handle. That of an earlier sidecar may be unknown.
 func (t *remoteInodes) close(ino meta.Ino, handle uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	t.saved.remove(handle)
 	if t.opened[ino] = slices.DeleteFunc(t.opened[ino], func(h uint64) bool { return h == handle }); len(t.opened[ino]) == 0 {
 		delete(t.opened, ino)
 	}
-}
-
-// refresh calls drop unless the kernel's cached pages of a file are current, and returns its result.
-func (t *remoteInodes) refresh(ino meta.Ino, drop func() bool) bool {
-	t.mu.Lock()
-	in := t.byIno[ino]
-	if in == nil {
-		in = &remoteInode{changes: 1}
-	}
-	changes, current := in.changes, in.changes == in.cached
-	t.mu.Unlock()
-	if !current && !drop() {
-		return false
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	in.cached = changes
-	return true
 }
 
 // setWriteLocked records whether the mount may hold a write lock on a file.

@@ -25,10 +25,11 @@ const (
 // this process died. Otherwise, the buffers are private memory. A remote mount also
 // has the file if it uses write-behind (savedwrite.go).
 type requests struct {
-	file     *os.File     // the request file; may be nil
-	resends  bool         // the kernel can resend requests, so the file has only saved writes
-	saved    []savedWrite // the writes that adopt has found
-	pageSize int          // the kernel's page size, in bytes
+	file        *os.File     // the request file; may be nil
+	resends     bool         // the kernel can resend requests, so the file has only saved writes
+	saved       []savedWrite // the writes that adopt has found
+	handlesSlot *int         // the slot of savedHandles, or nil
+	pageSize    int          // the kernel's page size, in bytes
 	// largeAsides replaces asideLimit for large requests. It is lower if memory is short.
 	largeAsides int64
 

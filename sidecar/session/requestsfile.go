@@ -64,6 +64,9 @@ func (r *requests) adopt(f *os.File, awaited func(unique uint64) bool) ([]leftov
 		if w, ok := parseSaved(slot, head); ok {
 			r.saved = append(r.saved, w)
 			continue
+		} else if opcode(head) == handlesTag {
+			r.handlesSlot = &slot
+			continue
 		}
 		size, unique := parseSlot(head)
 		if size > 0 && !seen[unique] && awaited(unique) {

@@ -20,6 +20,7 @@ import (
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/sidecar/remote"
+	"github.com/remora-storage/remora/sidecar/session/holder"
 	"github.com/remora-storage/remora/telemetry"
 )
 
@@ -38,6 +39,7 @@ const (
 	opNotifyReply = 41
 	opLseek       = 46
 	opSyncfs      = 50
+	opStatx       = 52
 
 	opCopyFileRange   = 47
 	opCopyFileRange64 = 53
@@ -90,6 +92,8 @@ type Config struct {
 	Limiter      Limiter         // may be nil
 	Trace        *telemetry.VolumeRecorder
 	Logger       *slog.Logger
+	// DirectoryLocks returns the kernel's locks on the mount of Remote. It may be nil.
+	DirectoryLocks func(context.Context) ([]holder.DirectoryLock, error)
 	// Raw means that the mount has only a disk, and that Stub has negotiated the connection (raw.go).
 	Raw bool
 	// SyncWrites delays the reply to each change until a quorum of replicas has the change on disk.
@@ -238,9 +242,9 @@ func Start(cfg Config, fs *cachefs.FS) (_ *Session, err error) {
 	}
 	s.pool.base, s.pool.timer = min(baseWorkers(), s.pool.most), time.AfterFunc(time.Hour, s.checkStuck)
 	if s.remote != nil {
-		cfg.Remote.OnOrphans(s.unusedOrphans)
-		// No lookup refreshes the permissions of the directory at which a path begins.
-		cfg.Remote.OnRecall(func(dir meta.Ino) { s.remote.inodes.expire(dir) })
+		if err := s.startRemote(); err != nil {
+			return nil, err
+		}
 	}
 	return s, s.begin(first)
 }
@@ -275,7 +279,7 @@ func (s *Session) begin(first *worker) error {
 // resume starts w on a request that a previous process had read. pool.mu must be held.
 func (s *Session) resume(w *worker, l leftover) (err error) {
 	w.size, w.leftover = l.size, true
-	mayWait := syncs(l.opcode) || changes(l.opcode) || slices.Contains([]uint32{opGetattr, opLseek, opRead}, l.opcode)
+	mayWait := syncs(l.opcode) || changes(l.opcode) || slices.Contains([]uint32{opGetattr, opStatx, opLseek, opRead}, l.opcode)
 	if !s.forwards() && !mayWait && len(s.pool.all) < int(s.pool.most) {
 		return s.join(w, &l)
 	}

@@ -202,6 +202,9 @@ func TestSuccessorAdoptsFlags(t *testing.T) {
 			const unstored = idMap | 1<<(44-32)
 			require.EqualValues(t, unstored, binary.LittleEndian.Uint32(reply[32:])&unstored)
 			binary.LittleEndian.PutUint32(reply[32:], binary.LittleEndian.Uint32(reply[32:])&^unstored)
+			const exportSupport = 1 << 4 // the same holds for file handles
+			require.NotZero(t, reply[12]&exportSupport)
+			reply[12] &^= exportSupport
 			copy(reply[16:20], h.reply[32:]) // see TestMaxBackground
 			require.True(t, bytes.HasSuffix(h.reply, reply))
 			_, mode := k.mkdir("first")

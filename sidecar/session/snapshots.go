@@ -2,8 +2,13 @@ package session
 
 import (
 	"encoding/binary"
+	"errors"
+	"syscall"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+
+	"github.com/remora-storage/remora/cachefs"
+	"github.com/remora-storage/remora/cachefs/meta"
 )
 
 // Snapshots is the file system below .snapshots. Its node IDs have bit 63 set, and it does not need
@@ -19,6 +24,9 @@ type Snapshots interface {
 // this name takes precedence.
 const snapshotsName = ".snapshots"
 
+// snapshotsNode is the node ID of the directory itself.
+const snapshotsNode = 1 << 63
+
 const (
 	opForget  = 2
 	opRename  = 12
@@ -32,10 +40,56 @@ func (w *worker) lookupSnapshots(dir uint64, name string, out *fuse.EntryOut) bo
 	if name != snapshotsName || dir != fuse.FUSE_ROOT_ID || w.s.cfg.Snapshots == nil {
 		return false
 	}
-	if !w.s.cfg.Snapshots.Entry(out) {
+	if !w.s.cfg.Snapshots.Entry(out) || !w.snapshotsAttr(&out.Attr).Ok() {
 		*out = fuse.EntryOut{}
 	}
 	return true
+}
+
+// snapshotsAttr returns the attributes of .snapshots. Everyone can list it, and whoever may write to the volume's
+// root may write to it too, which the kernel checks before replaceSnapshots.
+func (w *worker) snapshotsAttr(out *fuse.Attr) fuse.Status {
+	var entry fuse.EntryOut
+	if w.s.cfg.Snapshots == nil || !w.s.cfg.Snapshots.Entry(&entry) {
+		return fuse.Status(syscall.ESTALE)
+	}
+	root, err := w.fs.Attr(meta.Root)
+	*out = entry.Attr
+	out.Mode, out.Owner = out.Mode|root.Mode&0o222, fuse.Owner{Uid: root.UID, Gid: root.GID}
+	return w.status(err)
+}
+
+// fillsDirectory reports whether a copy of a tree sends this opcode for a directory that it finds at its target.
+// They are setattr, symlink, mknod, mkdir, setxattr and create.
+func fillsDirectory(opcode uint32) bool {
+	const all = 1<<4 | 1<<6 | 1<<8 | 1<<9 | 1<<21 | 1<<35
+	return opcode < 64 && uint64(all)>>opcode&1 != 0
+}
+
+// replaceSnapshots creates a real .snapshots, because an application has found the built-in one, and changes it
+// like its own. After ESTALE, the kernel looks up the path again and repeats the call.
+func (w *worker) replaceSnapshots() fuse.Status {
+	root, err := w.fs.Attr(meta.Root)
+	if err != nil {
+		return w.status(err)
+	}
+	creator := &cachefs.Caller{UID: w.caller.UID, GID: w.caller.GID}
+	if creator.UID == cachefs.Unknown {
+		creator.UID, creator.GID = root.UID, root.GID
+	}
+	if err = w.fs.Admit(); err != nil {
+		return w.status(err)
+	}
+	a, err := w.fs.Create(creator, meta.Root, snapshotsName, cachefs.Node{Mode: syscall.S_IFDIR | root.Mode&0o777})
+	if err == nil {
+		w.fs.Forget(a.Ino, 1)                                                       // the kernel gets no reference
+		_ = w.s.notify(notifyInval, invalidation(wholeFile(meta.Root))[outHeader:]) // drops the cached listing
+		w.s.cfg.Logger.Warn("an application has created its own .snapshots, which hides the snapshots until it is renamed or removed",
+			"volume", w.s.cfg.Volume)
+	} else if !errors.Is(err, syscall.EEXIST) {
+		return w.status(err)
+	}
+	return fuse.Status(syscall.ESTALE)
 }
 
 // targetsSnapshots reports whether a request refers to a node below .snapshots.
@@ -43,7 +97,7 @@ func targetsSnapshots(in []byte) bool {
 	le, body := binary.LittleEndian, in[inHeaderSize:]
 	nodes := le.Uint64(in[16:])
 	switch op := opcode(in); {
-	case op == opForget:
+	case op == opForget || nodes == snapshotsNode && (op == opGetattr || op == opStatx || fillsDirectory(op)):
 		return false
 	case (op == opRename || op == opRename2 || op == opLink) && len(body) >= 8:
 		nodes |= le.Uint64(body)

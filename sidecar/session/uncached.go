@@ -47,9 +47,12 @@ func (s *Session) openFlags(flags uint32) uint32 {
 
 // replyOpen puts the reply to an OPEN into w.out and returns its length. It also serves the files
 // below .snapshots, because a single ENOSYS would end all OPEN requests.
-func (w *worker) replyOpen(unique uint64) int {
+func (w *worker) replyOpen(node, unique uint64) int {
 	const size = outHeader + 16 // fuse_open_out: fh, open_flags, backing_id
 	le := binary.LittleEndian
+	if node > snapshotsNode && le.Uint32(w.in.b[inHeaderSize:])&syscall.O_ACCMODE != syscall.O_RDONLY {
+		return w.replyStatus(unique, fuse.EROFS)
+	}
 	clear(w.out[w.replyStatus(unique, fuse.OK):size])
 	le.PutUint32(w.out, size)
 	le.PutUint32(w.out[outHeader+8:], w.s.openFlags(le.Uint32(w.in.b[inHeaderSize:])))

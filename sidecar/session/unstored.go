@@ -18,23 +18,26 @@ const capSyncfs = 1 << 44
 // caller's mapped IDs only in requests that create an inode; in all others the caller is
 // cachefs.Unknown. It accepts the flag only on mounts with default_permissions, which the holder
 // always sets.
+//
+// With FUSE_EXPORT_SUPPORT, the kernel looks up "." and ".." to open a file handle whose inode it
+// has dropped from its cache. Inode numbers are never reused, so a handle needs no generation.
 func (s *Session) unstoredFlags() uint64 {
+	const always = fuse.CAP_ALLOW_IDMAP | fuse.CAP_EXPORT_SUPPORT
 	if s.cfg.Syncfs {
-		return fuse.CAP_ALLOW_IDMAP | capSyncfs
+		return always | capSyncfs
 	}
-	return fuse.CAP_ALLOW_IDMAP
+	return always
 }
 
 // withOffered returns an INIT reply that also requests those of the flags that the kernel offers.
-// They must all be in flags2.
 func withOffered(init, reply []byte, flags uint64) []byte {
-	// offered and asked are the offsets of flags2 in fuse_init_in and fuse_init_out.
-	const offered, asked = inHeaderSize + 16, outHeader + 32
-	if len(init) < offered+4 || len(reply) < asked+4 {
-		return reply
-	}
 	le := binary.LittleEndian
 	reply = bytes.Clone(reply)
-	le.PutUint32(reply[asked:], le.Uint32(reply[asked:])|le.Uint32(init[offered:])&uint32(flags>>32))
+	// These are the offsets of flags and flags2 in fuse_init_in and fuse_init_out.
+	for word, at := range []struct{ offered, asked int }{{inHeaderSize + 12, outHeader + 12}, {inHeaderSize + 16, outHeader + 32}} {
+		if len(init) >= at.offered+4 && len(reply) >= at.asked+4 {
+			le.PutUint32(reply[at.asked:], le.Uint32(reply[at.asked:])|le.Uint32(init[at.offered:])&uint32(flags>>(32*word)))
+		}
+	}
 	return reply
 }

@@ -207,7 +207,7 @@ func (w *worker) execute(opcode uint32, node, unique uint64) (int, error) {
 		return 0, nil
 	}
 	if opcode == opOpen && w.s.directWrites() && w.s.remote == nil {
-		return w.replyOpen(unique), nil
+		return w.replyOpen(node, unique), nil
 	}
 	if err := w.awaitLimits(opcode); err != nil {
 		return 0, err
@@ -277,6 +277,8 @@ func (w *worker) prepare(opcode uint32, node uint64) (status fuse.Status, done b
 		defer w.bufMu.Lock()
 		return w.status(w.syncfs()), true
 	case w.fs == nil: // a read-only or a shared volume has no log to wait for
+	case node == snapshotsNode && fillsDirectory(opcode):
+		return w.replaceSnapshots(), true
 	case syncs(opcode):
 		if opcode == opFsync {
 			if err := w.fs.MappedWriteError(meta.Ino(node)); err != nil {

@@ -36,7 +36,7 @@ func (w *worker) pagesToAwait(in []byte) pages {
 	p := pages{node: le.Uint64(in[16:])}
 	switch op, body := opcode(in), in[inHeaderSize:]; {
 	case w.s.cfg.Raw: // nothing maps its file
-	case op == opGetattr:
+	case op == opGetattr || op == opStatx:
 		p.from, p.to = w.fs.Mapped(meta.Ino(p.node))
 	case op == opLseek && len(body) >= 24: // fuse_lseek_in: fh, offset, whence
 		p.from, p.to = w.fs.Unseen(meta.Ino(p.node), le.Uint64(body[8:]), le.Uint32(body[16:]))
@@ -82,7 +82,7 @@ func (w *worker) deferRequest() (bool, error) {
 // awaitPages waits until cachefs knows about the modified pages that a deferred request depends on,
 // starting with p. It returns false if the session is stopping.
 func (w *worker) awaitPages(p pages) bool {
-	if opcode(w.in.b) == opGetattr {
+	if opcode(w.in.b) != opLseek {
 		w.s.inspect(p)
 		return true
 	}

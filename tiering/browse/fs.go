@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"math"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -14,6 +16,7 @@ import (
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/internal/statx"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/snapshot"
@@ -78,7 +81,7 @@ func (fs *FS) snapshotOf(ctx context.Context, node uint64) (pack.Snapshot, error
 // listAttr returns the attributes of the snapshot list directory. The timestamps change on every
 // call, so that the kernel does not cache the listing.
 func listAttr() fuse.Attr {
-	a, now := fuse.Attr{Ino: ListNode, Mode: syscall.S_IFDIR | 0o555, Nlink: 1, Blksize: record.BlockSize}, time.Now()
+	a, now := fuse.Attr{Ino: numberOfNode(ListNode), Mode: syscall.S_IFDIR | 0o555, Nlink: 1, Blksize: record.BlockSize}, time.Now()
 	a.SetTimes(&now, &now, &now)
 	return a
 }
@@ -123,7 +126,7 @@ func (fs *FS) with(node uint64, read func(file) error) fuse.Status {
 
 func (f file) attr(a *cachefs.Attr) fuse.Attr {
 	out := fuse.Attr{
-		Ino: f.base | uint64(a.Ino), Size: a.Size, Blocks: a.Blocks * 8, Mode: a.Mode, Nlink: a.Nlink, Rdev: a.Rdev,
+		Ino: numberOfNode(f.base | uint64(a.Ino)), Size: a.Size, Blocks: a.Blocks * 8, Mode: a.Mode, Nlink: a.Nlink, Rdev: a.Rdev,
 		Atime: uint64(a.Atime.Sec), Mtime: uint64(a.Mtime.Sec), Ctime: uint64(a.Ctime.Sec),
 		Atimensec: a.Atime.Nsec, Mtimensec: a.Mtime.Nsec, Ctimensec: a.Ctime.Nsec,
 		Owner: fuse.Owner{Uid: a.UID, Gid: a.GID}, Blksize: record.ChunkSize,
@@ -163,8 +166,23 @@ func (fs *FS) Lookup(_ <-chan struct{}, h *fuse.InHeader, name string, out *fuse
 		if err != nil {
 			return err
 		}
-		return f.entry(&a, out)
+		if err = f.entry(&a, out); f.refusesWriters(name, &a) {
+			out.Gid = math.MaxUint32
+			out.SetEntryTimeout(0)
+			out.SetAttrTimeout(0)
+		}
+		return err
 	})
+}
+
+// refusesWriters reports whether an open of a file for writing must fail. A volume's kernel opens files without a
+// request, so the first change fails instead. SQLite, however, reads a database with a write-ahead log only if it can
+// either change the index of that log, or not even open it for writing.
+//
+// The lookup before each open of such a file therefore reports an invalid group, for which the kernel refuses all
+// writers with EACCES. Those attributes expire at once, so stat and the check for a reader get the real group.
+func (f file) refusesWriters(name string, a *cachefs.Attr) bool {
+	return f.base != 0 && a.Mode&syscall.S_IFMT == syscall.S_IFREG && strings.HasSuffix(name, "-shm")
 }
 
 func (fs *FS) rootOf(ctx context.Context, name string) (uint64, error) {
@@ -182,16 +200,27 @@ func (fs *FS) rootOf(ctx context.Context, name string) (uint64, error) {
 
 // GetAttr implements fuse.RawFileSystem.
 func (fs *FS) GetAttr(_ <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
+	_, status := fs.getAttr(in, out)
+	return status
+}
+
+// Statx implements fuse.RawFileSystem.
+func (fs *FS) Statx(_ <-chan struct{}, in *fuse.StatxIn, out *fuse.StatxOut) fuse.Status {
+	return statx.Serve(in, out, fs.getAttr)
+}
+
+func (fs *FS) getAttr(in *fuse.GetAttrIn, out *fuse.AttrOut) (birth meta.Time, status fuse.Status) {
 	if fs.isList(in.NodeId) {
 		out.Attr = listAttr()
-		return fuse.OK
+		return birth, fuse.OK
 	}
-	return fs.with(in.NodeId, func(f file) error {
+	status = fs.with(in.NodeId, func(f file) error {
 		a, err := f.Attr(f.ino)
-		out.Attr = f.attr(&a)
+		out.Attr, birth = f.attr(&a), a.Btime
 		out.SetTimeout(cacheTime)
 		return err
 	})
+	return birth, status
 }
 
 // ReadDir implements fuse.RawFileSystem.
@@ -215,8 +244,8 @@ func (fs *FS) readDir(in *fuse.ReadIn, add func(fuse.DirEntry) *fuse.EntryOut) f
 	}
 	return fs.with(in.NodeId, func(f file) error {
 		return f.ReadDirAttr(f.ino, in.Offset, func(e meta.CookieEntry, a *cachefs.Attr) bool {
-			out := add(fuse.DirEntry{Mode: uint32(e.Type) << 12, Name: e.Name, Ino: f.base | uint64(e.Ino), Off: e.Cookie})
-			if out != nil && a != nil {
+			out := add(fuse.DirEntry{Mode: uint32(e.Type) << 12, Name: e.Name, Ino: numberOfNode(f.base | uint64(e.Ino)), Off: e.Cookie})
+			if out != nil && a != nil && !f.refusesWriters(e.Name, a) {
 				_ = f.entry(a, out) // on error, the kernel looks the name up separately
 			}
 			return out != nil
@@ -233,13 +262,13 @@ func (fs *FS) readList(ctx context.Context, after uint64, add func(fuse.DirEntry
 	}
 	entries, taken := []fuse.DirEntry{}, map[string]bool{}
 	for _, s := range slices.Backward(all) {
-		e := fuse.DirEntry{Name: nameOf(s), Ino: fs.tags.rootOf(s)}
+		e := fuse.DirEntry{Name: nameOf(s), Ino: numberOfNode(fs.tags.rootOf(s))}
 		if taken[e.Name] {
 			e.Name = numberOf(s)
 		}
 		entries, taken[e.Name] = append(entries, e), true
 	}
-	entries = append(entries, fuse.DirEntry{Name: "..", Ino: fuse.FUSE_ROOT_ID}, fuse.DirEntry{Name: ".", Ino: ListNode})
+	entries = append(entries, fuse.DirEntry{Name: "..", Ino: fuse.FUSE_ROOT_ID}, fuse.DirEntry{Name: ".", Ino: numberOfNode(ListNode)})
 	slices.Reverse(entries)
 	for i, e := range entries {
 		if e.Mode, e.Off = syscall.S_IFDIR, uint64(i+1); e.Off > after && add(e) == nil {

@@ -23,6 +23,15 @@ const (
 
 func inoOf(node uint64) meta.Ino { return meta.Ino(node & inoMask) }
 
+// numberOfNode returns the inode number that applications see. It is below 2^53, because some hold it in a double,
+// and above those of a volume. It is unique within a snapshot, and across snapshots below 2^28 inodes.
+func numberOfNode(node uint64) uint64 {
+	if node < ListNode {
+		return node
+	}
+	return 1<<52 + (node>>inoBits&tagMask)<<28 + node&inoMask
+}
+
 // tags assigns a unique node ID tag to each snapshot that is looked up.
 type tags struct {
 	mu    sync.Mutex

@@ -88,6 +88,7 @@ spec:
         - {name: root, mountPath: {{ .Values.dataDir }}, mountPropagation: HostToContainer}
         - {name: keys, mountPath: /run/remora}
         - {name: devices, mountPath: {{ .Values.kubeletDir }}/plugins/kubernetes.io/csi/volumeDevices/publish, mountPropagation: Bidirectional}
+        - {name: locks, mountPath: /host/locks, readOnly: true}
         {{- template "remora.diskMounts" . }}
         {{- if or (.Values.keyService).tokenSecret (.Values.keyService).caSecret }}
         - {name: key-service, mountPath: /key-service, readOnly: true}
@@ -99,6 +100,8 @@ spec:
       - {name: root, hostPath: {path: {{ .Values.dataDir }}, type: DirectoryOrCreate}}
       - {name: keys, emptyDir: {medium: Memory}}
       - {name: devices, hostPath: {path: {{ .Values.kubeletDir }}/plugins/kubernetes.io/csi/volumeDevices/publish, type: DirectoryOrCreate}}
+      # Linux does not pass locks on directories to a file system, so shared volumes look them up.
+      - {name: locks, hostPath: {path: /proc/locks}}
       {{- template "remora.diskVolumes" . }}
       {{- if or (.Values.keyService).tokenSecret (.Values.keyService).caSecret }}
       {{- template "remora.keyServiceVolume" .Values.keyService }}

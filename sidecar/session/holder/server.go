@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+	"golang.org/x/time/rate"
 
 	"github.com/remora-storage/remora/block"
 )
@@ -54,6 +55,8 @@ type Config struct {
 	DiskSize func(volume string) int64
 	// DiskFailed, if set, is called when an operation on a block volume fails.
 	DiskFailed func(volume string, err *block.Error)
+	// LockTable is the path of the /proc/locks that shows the pod's processes. Empty means this process's own.
+	LockTable string
 }
 
 // Server hands the mounts of one pod to its sidecar.
@@ -63,6 +66,7 @@ type Server struct {
 	appendsTest  sync.Once
 	directWrites bool // set by appendsTest
 	writebacks   sync.WaitGroup
+	lockReads    *rate.Limiter // each read of the table briefly stops all locks on the node
 
 	mu     sync.Mutex
 	mounts map[string]*served
@@ -99,7 +103,7 @@ func NewServer(cfg Config) *Server {
 	if cfg.Notify == nil {
 		cfg.Notify = func(Event) {}
 	}
-	return &Server{cfg: cfg, mounts: map[string]*served{}, conns: map[*net.UnixConn]struct{}{}}
+	return &Server{lockReads: rate.NewLimiter(20, 20), cfg: cfg, mounts: map[string]*served{}, conns: map[*net.UnixConn]struct{}{}}
 }
 
 // Add makes m available to the sidecar under the pod's name for the volume. The caller keeps
@@ -202,6 +206,8 @@ func (s *Server) do(ctx context.Context, c *conn, r request, text []byte) error 
 		return s.offer(ctx, c, r)
 	case "disk":
 		return s.doDisk(ctx, c, r)
+	case "locks":
+		return s.doLocks(ctx, c, r)
 	case "usage":
 		return s.doUsage(ctx, c, r)
 	case "init", "requests", "ready", "lost":

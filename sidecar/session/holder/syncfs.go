@@ -34,7 +34,7 @@ func (m *Mount) attachTree(fd int) error {
 	if m.opts.AllowOther && !m.opts.Block {
 		options = append(options, "allow_other")
 	}
-	fsType, attributes := typeFUSE, unix.MOUNT_ATTR_NODEV
+	fsType, attributes := typeFUSE, unix.MOUNT_ATTR_NODEV|unix.MOUNT_ATTR_NOATIME
 	if m.syncs = false; m.opts.ReadOnly {
 		options, attributes = append(options, "ro"), attributes|unix.MOUNT_ATTR_RDONLY
 	} else if !m.opts.Block { // a disk gets flushes instead

@@ -13,7 +13,7 @@ const maxLine = 16 << 10
 
 // request is one request line from a sidecar.
 type request struct {
-	Op      string `json:"op"` // attach, offer, init, requests, ready, lost, disk or usage
+	Op      string `json:"op"` // attach, offer, init, requests, ready, lost, disk, usage or locks
 	Volume  string `json:"volume,omitempty"`
 	Session string `json:"session,omitempty"` // hexadecimal session ID, for offer, disk and usage
 	Init    []byte `json:"init,omitempty"`

@@ -129,6 +129,10 @@ func (h *Handler) Restored(name string, o podsocket.Outcome) {
 
 func reasonOf(o podsocket.Outcome) (reason string) {
 	switch {
+	case o.Conflict && o.Failed:
+		reason = "SharingConflict"
+	case o.Conflict:
+		reason = "SharedMapsDisabled"
 	case o.Fenced:
 		reason = "VolumeFenced"
 	case o.ColdRead:
