@@ -43,7 +43,7 @@ SEED ?=
 # The first seed of `make sim`, `make sim-cluster` and `make sim-standby`.
 FROM ?= 1
 # The tests that `make realwork` runs.
-WORK ?= TestTrees|TestGitOfATree|TestRsync|TestLinuxBuild|TestPostgresRegression|TestLSM|TestDeployments
+WORK ?= TestTrees|TestGitOfATree|TestRsync|TestLinuxBuild|TestPostgresRegression|TestLSM|TestDeployments|TestStoresInTwoPods
 # The vulnerability database for `make check`, on machines that cannot reach the public one:
 # VULNDB=file:///srv/vulndb
 VULNDB ?=

@@ -43,6 +43,7 @@ func workers() supervisor.Workers {
 		"makeshared":   makeShared,
 		"sameshared":   sameShared,
 		"removein":     removeIn,
+		"twonodes":     useOnTwoNodes,
 	}
 	for name, do := range all {
 		all[name] = func(args []string) error {

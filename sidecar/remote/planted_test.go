@@ -72,3 +72,20 @@ func TestPlantedInRemedies(t *testing.T) {
 		})
 	}
 }
+
+// TestPlantedInOpenFiles removes one safeguard of open and mapped files at a time, and checks that a simulation fails.
+func TestPlantedInOpenFiles(t *testing.T) {
+	const dir = "sidecar/remote/"
+	for name, edit := range map[string]planted.Edit{
+		"a recall leaves the kernel's attributes": {File: dir + "lease.go", Old: "c.withdraw(Withdrawal{inos, c.leased()})", New: ""},
+		"a new sidecar attaches at once":          {File: dir + "client.go", Old: "backoff.Sleep(c.ctx, kernelCacheLimit)", New: ""},
+		"an overwritten page is written back":     {File: dir + "uses.go", Old: "f.overwritten(ConflictWriteback)", New: "nil"},
+		"a write is not recorded": {File: dir + "uses.go", Old: "if u.Use == cachefs.UseMappable && u.Client != f.own &&",
+			New: "if false &&"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			out := planted.Run(t, "../..", []planted.Edit{edit}, ".", "-failfast", "-run", "^TestSimulationOf(OpenFiles|Maps)$", "-seeds", "200")
+			require.Regexp(t, "the history is not linearizable|an acknowledged byte was lost", out)
+		})
+	}
+}
