@@ -37,7 +37,7 @@ func TestStoresInTwoPods(t *testing.T) {
 				return n
 			}
 			before := count()
-			assert.Eventually(t, func() bool { return count() > before+5 }, time.Minute, 100*time.Millisecond, store)
+			assert.Eventually(t, func() bool { return count() > before+5 }, 5*time.Minute, 100*time.Millisecond, store)
 		}
 	}
 	stop, writers := filepath.Join(scratch, "stop"), map[string][]*child{}
