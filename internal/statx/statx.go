@@ -5,24 +5,27 @@ package statx
 import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
-
-	"github.com/remora-storage/remora/cachefs/meta"
 )
 
-// GetAttr serves a GETATTR, and also returns the birth time, which is zero if there is none.
-type GetAttr func(*fuse.GetAttrIn, *fuse.AttrOut) (birth meta.Time, _ fuse.Status)
+// timestamp is the underlying type of the file system's times.
+type timestamp = struct {
+	Sec  int64
+	Nsec uint32
+}
 
-// Serve fills in the reply to a STATX.
-func Serve(in *fuse.StatxIn, out *fuse.StatxOut, getAttr GetAttr) fuse.Status {
+// Serve fills in the reply to a STATX. getAttr serves a GETATTR, and also returns the birth time, which is zero if
+// there is none.
+func Serve[T ~timestamp](in *fuse.StatxIn, out *fuse.StatxOut, getAttr func(*fuse.GetAttrIn, *fuse.AttrOut) (T, fuse.Status)) fuse.Status {
 	var a fuse.AttrOut
-	birth, status := getAttr(&fuse.GetAttrIn{InHeader: in.InHeader, Flags_: in.GetattrFlags, Fh_: in.Fh}, &a)
+	born, status := getAttr(&fuse.GetAttrIn{InHeader: in.InHeader, Flags_: in.GetattrFlags, Fh_: in.Fh}, &a)
+	birth := timestamp(born)
 	*out = fuse.StatxOut{AttrValid: a.AttrValid, AttrValidNsec: a.AttrValidNsec, Statx: fuse.Statx{
 		Mask: unix.STATX_BASIC_STATS, Blksize: a.Blksize, Nlink: a.Nlink, Uid: a.Uid, Gid: a.Gid, Mode: uint16(a.Mode),
 		Ino: a.Ino, Size: a.Size, Blocks: a.Blocks, RdevMajor: unix.Major(uint64(a.Rdev)), RdevMinor: unix.Minor(uint64(a.Rdev)),
 		Atime: fuse.SxTime{Sec: a.Atime, Nsec: a.Atimensec}, Mtime: fuse.SxTime{Sec: a.Mtime, Nsec: a.Mtimensec},
 		Ctime: fuse.SxTime{Sec: a.Ctime, Nsec: a.Ctimensec}, Btime: fuse.SxTime{Sec: uint64(birth.Sec), Nsec: birth.Nsec},
 	}}
-	if birth != (meta.Time{}) {
+	if birth != (timestamp{}) {
 		out.Mask |= unix.STATX_BTIME
 	}
 	return status
