@@ -29,6 +29,7 @@ var (
 	chaosSeed = flag.Uint64("chaos-seed", 69171762, "seed of TestChaos; 0 chooses one")
 	chaosRaw  = flag.Bool("chaos-raw", false, "give all workloads of TestChaos raw devices, instead of some of those that it adds")
 	chaosOnly = flag.String("chaos-faults", "", "comma-separated faults that TestChaos injects; empty for all")
+	chaosActs = flag.String("chaos-actions", "", "comma-separated actions that users perform in TestChaos; empty for all")
 )
 
 // chaos is the state of TestChaos. The test's goroutine performs the actions of users, another
@@ -69,11 +70,11 @@ type chaos struct {
 func TestChaos(t *testing.T) {
 	startSnapshotController(t)
 	c := newChaos(t, remoteTuning)
-	t.Logf("seed %d; repeat with: make chaos SEED=%[1]d MINUTES=%.0f ARGS='-chaos-faults=%s -chaos-raw=%t'",
-		c.seed, math.Ceil(chaosTime.Minutes()), *chaosOnly, *chaosRaw)
+	t.Logf("seed %d; repeat with: make chaos SEED=%[1]d MINUTES=%.0f ARGS='-chaos-faults=%s -chaos-actions=%s -chaos-raw=%t'",
+		c.seed, math.Ceil(chaosTime.Minutes()), *chaosOnly, *chaosActs, *chaosRaw)
 	defer c.report()
 	random := rand.New(rand.NewPCG(c.seed, 0))
-	faultOf, actions := faultsInTurn(random, c.seed, selectedFaults(t)), newDeck(random, chaosActions())
+	faultOf, actions := faultsInTurn(random, c.seed, selectedFaults(t)), newDeck(random, selectedActions(t))
 	// Whatever the first kind is, any two features occur together in three of four combinations.
 	first := random.IntN(16)
 	for _, flipped := range []int{0b0000, 0b0111, 0b1011} {

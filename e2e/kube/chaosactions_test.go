@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"testing"
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
@@ -54,6 +55,20 @@ func chaosActions() []action {
 		{"delete-class", nil, (*chaos).deleteClass},
 		{"rotate-key", nil, (*chaos).rotateRecoveryKey},
 	}
+}
+
+// selectedActions returns the actions that the flag -chaos-actions names, or all.
+func selectedActions(t *testing.T) (chosen []action) {
+	all := chaosActions()
+	if *chaosActs == "" {
+		return all
+	}
+	for name := range strings.SplitSeq(*chaosActs, ",") {
+		i := slices.IndexFunc(all, func(a action) bool { return a.name == name })
+		require.GreaterOrEqual(t, i, 0, "-chaos-actions: there is no action %q; see chaosActions", name)
+		chosen = append(chosen, all[i])
+	}
+	return chosen
 }
 
 // act performs an action with a random workload, if it applies to any.

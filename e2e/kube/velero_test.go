@@ -134,6 +134,7 @@ func TestVeleroRestore(t *testing.T) {
 	s.awaitEvent("data-claimed-0", volume.ReasonRestoredWithoutData, "remora.dev/from=@latest")
 	s.kubectl("delete", "pod", "restored-0") // its successor has no label of Velero
 	s.awaitEvent("restored-0", volume.ReasonRestoredWithoutData, "Volume data-restored-0 was restored")
+	s.annotateNamespace(v1alpha1.AnnotationInheritSnapshots, "true")
 	s.snapshotIn("nightly", v1alpha1.SnapshotStored)
 	for _, pod := range pods {
 		s.until(pod, func() bool { return s.pod(pod) != nil })
