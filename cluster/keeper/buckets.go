@@ -136,7 +136,7 @@ func (b *buckets) check(ctx context.Context, class string, c *classBucket) (_ bu
 		c.full = end
 		return fullBucket{end, err}, nil
 	case err != nil:
-		return nil, fmt.Errorf("bucket of class %s: %w", class, err)
+		return nil, fmt.Errorf("bucket of class %s: %w", volume.BucketRef(class).Class(), err)
 	}
 	c.end, c.full = end, nil
 	return end, nil

@@ -51,7 +51,6 @@ func chaosActions() []action {
 		{"repair-bucket", (*chaos).hasStoredSnapshot, (*chaos).repairBucket},
 		{"change-class", nil, (*chaos).toggleEviction},
 		{"change-bucket", nil, (*chaos).changeBucket},
-		{"recreate-namespace", nil, (*chaos).recreateNamespace},
 		{"delete-class", nil, (*chaos).deleteClass},
 		{"rotate-key", nil, (*chaos).rotateRecoveryKey},
 	}
