@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -90,10 +91,16 @@ func (w *sharedWriters) requireCurrentCache() {
 
 // requireDirectoryLock checks that a pod cannot write under a lock on a directory that another pod holds.
 func (w *sharedWriters) requireDirectoryLock() {
-	w.inPod("n1", `mkdir /data/store; flock /data/store sh -c 'touch /data/store/first; until [ -e /data/store/end ]; do sleep 0.2; done' \
-		>/dev/null 2>&1 & until [ -e /data/store/first ]; do sleep 0.2; done`)
-	require.Contains(w.t, w.inPod("n2", "flock /data/store touch /data/store/second 2>&1 || true"), "busy")
-	w.inPod("n1", "touch /data/store/end")
+	var first sync.WaitGroup
+	holder := w.pod("n1")
+	first.Go(func() {
+		w.onMount(holder, `mkdir store; timeout 60 flock store sh -c 'touch store/first; until [ -e store/end ]; do sleep 0.2; done'`)
+	})
+	refusal := w.onMount(w.pod("n2"), `timeout 60 sh -c 'until [ -e store/first ]; do sleep 0.2; done'
+		LC_ALL=C flock store touch store/second 2>&1 || true`)
+	w.inPod("n3", "touch /data/store/end")
+	first.Wait()
+	require.Contains(w.t, refusal, "busy")
 	w.awaitEvent(w.volume, "SharingConflict", "because pod n1 has locked that too")
 	out, _ := w.remora("doctor")
 	require.Contains(w.t, out, "pod n2 cannot write")
