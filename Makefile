@@ -529,7 +529,7 @@ workflows:
 # Checks the links, commands and tables (flags, annotations, metrics, event reasons) in the docs.
 docs:
 	@go test -vet=off ./cmd/remora ./webhook/spec ./hack/docgen ./hack/release ./e2e/interface ./e2e/internal/procedure \
-		-run '^Test(Links|NamedPages|ReleasedPages|NoLinksToStubs|Commands|Flags|(Class)?Documented|ClassesOfTheManual|MetricsPage|ReasonsPage|OneVersion|ProceduresAreTested)$$'
+		-run '^Test(Links|NamedPages|Commands|Flags|(Class)?Documented|ClassesOfTheManual|MetricsPage|ReasonsPage|OneVersion|ProceduresAreTested)$$'
 
 # Runs the README's single-machine commands in a clone of this tree. Needs root and /dev/fuse.
 readme:

@@ -9,7 +9,6 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
-	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
 )
@@ -104,58 +103,11 @@ func parse(data []byte, skipped int) (n *yaml.Node, err error) {
 // no typed errors. Its grammar errors, unlike its scanner errors, count lines from 0 and may refer
 // to the line after the last.
 func notYAML(err error, data []byte, skipped int) error {
-	before := skipped
 	last := skipped + bytes.Count(bytes.TrimRight(data, "\n"), []byte("\n")) + 1
 	if grammar.MatchString(err.Error()) {
 		skipped++
 	}
-	return errors.New("is not YAML: " + moveLines(strings.TrimPrefix(err.Error(), "yaml: "), skipped, last) + hint(data, before))
-}
-
-// hint describes the first line with a common mistake that is hard to see or comes from pasting: a
-// tab in the indentation, a no-break space from a web page, a Markdown code fence or an unrendered
-// template.
-func hint(data []byte, skipped int) string {
-	for i, l := range bytes.Split(data, []byte("\n")) {
-		text := bytes.TrimLeft(l, " \t")
-		what := ""
-		switch {
-		case bytes.ContainsRune(l, '\u00a0'):
-			what = "has a no-break space, U+00A0: use a regular space"
-		case bytes.IndexByte(l[:len(l)-len(text)], '\t') >= 0:
-			what = "is indented with a tab: use spaces"
-		case bytes.HasPrefix(text, []byte("```")):
-			what = "is a Markdown code fence: remove it"
-		case bytes.HasPrefix(text, []byte("//")):
-			what = "begins with //: comments begin with #"
-		case bytes.IndexByte(l, '\x1b') >= 0:
-			what = "contains terminal color codes: save the file without them"
-		case template.Match(l):
-			what = "contains template syntax: render it first, for example with helm template"
-		default:
-			continue
-		}
-		return fmt.Sprintf(" (line %d %s)", i+1+skipped, what)
-	}
-	return ""
-}
-
-// template matches {{ at the start of a key, list element or value. Inside quotes or other text, {{
-// is valid YAML.
-var template = regexp.MustCompile(`^\s*(- +)*([\w./-]+: +)?\{\{`)
-
-// notUTF8 returns an error that identifies the first line that is not valid UTF-8.
-func notUTF8(body []byte, line int) error {
-	valid := 0
-	for valid < len(body) {
-		r, n := utf8.DecodeRune(body[valid:])
-		if r == utf8.RuneError && n <= 1 {
-			break
-		}
-		valid += n
-	}
-	return fmt.Errorf("is not UTF-8 text: line %d has the byte %#x, which suggests a Windows code page "+
-		"(save the file as UTF-8)", line+bytes.Count(body[:valid], []byte("\n")), body[valid])
+	return errors.New("is not YAML: " + moveLines(strings.TrimPrefix(err.Error(), "yaml: "), skipped, last))
 }
 
 var grammar = regexp.MustCompile(`did not find expected (<|key|node content|'-'|',')`)

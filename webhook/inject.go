@@ -2,6 +2,7 @@ package webhook
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -192,7 +193,7 @@ func (in *injector) read(f File) (docs []*document) {
 	for _, s := range split(data) {
 		d, err := read(s)
 		if !utf8.Valid(s.body) {
-			err = notUTF8(s.body, s.line)
+			err = errors.New("is not UTF-8 text (save the file as UTF-8)")
 		}
 		if err != nil {
 			in.bad(f, d, "", spec.Problem{Key: "manifest", What: err.Error(), Allowed: allowed + ", each document a mapping with apiVersion and kind", Fix: "correct the document, or remove it from the input"})

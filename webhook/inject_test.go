@@ -94,13 +94,13 @@ func TestClassesApplyToAllFiles(t *testing.T) {
 	require.Equal(t, class, out.Files[1].Data)
 
 	files[1].Data = bytes.Replace(class, []byte("replicas: 1"), []byte("replicas: 2"), 1)
-	_, err = Inject(append(files, File{"broken.yaml", []byte("a: [")}, File{"utf16.yaml", []byte("\xff\xfea\x00\x00\xd8b\x00")}), Options{Mode: Dev})
+	_, err = Inject(append(files, File{"broken.yaml", []byte("a: [")}, File{"latin.yaml", []byte("a: \xf6")}), Options{Mode: Dev})
 	var list Errors
 	require.True(t, errors.As(err, &list))
 	require.Len(t, list, 3)
 	require.True(t, strings.HasPrefix(list[0].Error(), `class.yaml: document 1 (line 3): VolumeClass/small: spec.replicas: "2": is even, so it tolerates no more failures than one replica fewer;`), list[0])
 	require.True(t, strings.HasPrefix(list[1].Error(), `broken.yaml: document 1 (line 1): manifest: is not YAML: line 1:`), list[1])
-	require.True(t, strings.HasPrefix(list[2].Error(), `utf16.yaml: document 1 (line 1): manifest: starts as UTF-16 or UTF-32 but contains an invalid character;`), list[2])
+	require.True(t, strings.HasPrefix(list[2].Error(), `latin.yaml: document 1 (line 1): manifest: is not UTF-8 text`), list[2])
 }
 
 func TestJoin(t *testing.T) {
@@ -192,11 +192,11 @@ func TestReadingYAML(t *testing.T) {
 		"\n" + pod + "x: &a\n- *a\n":       `in: document 1 (line 2): Pod/p: manifest: line 6: alias "a" is inside its own anchor;`,
 		pod + "x: {<<: [1]}\n":             `in: document 1 (line 1): Pod/p: manifest: a merge key (<<) refers to a value that is not a mapping;`,
 		"a: 1\n---\nb: \x00\n":             `in: document 2 (line 3): manifest: is not YAML: control characters are not allowed;`,
-		"a: 1\n\n--- \nb: \xff\n":          `in: document 2 (line 4): manifest: is not UTF-8 text: line 4 has the byte 0xff`,
+		"a: 1\n\n--- \nb: \xff\n":          `in: document 2 (line 4): manifest: is not UTF-8 text`,
 		"a: 1\r--- 2\r\n":                  `in: document 1 (line 1): manifest: is not one YAML document: another begins at line 2`,
 		"# c\n\nb: |\n  x\n y: [\n\n":      `in: document 1 (line 3): manifest: is not YAML: line 5:`,
-		"a: 1\n---\nb:\n  c: 1\n \td: 2\n": `in: document 2 (line 3): manifest: is not YAML: line 4: found a tab character that violates indentation (line 5 is indented with a tab: use spaces);`,
-		"a: 1\n\u00a0b:\u00a02\nc: 3\n":    `in: document 1 (line 1): manifest: is not YAML: line 2: could not find expected ':' (line 2 has a no-break space, U+00A0: use a regular space);`,
+		"a: 1\n---\nb:\n  c: 1\n \td: 2\n": `in: document 2 (line 3): manifest: is not YAML: line 4: found a tab character that violates indentation;`,
+		"a: 1\n\u00a0b:\u00a02\nc: 3\n":    `in: document 1 (line 1): manifest: is not YAML: line 2: could not find expected ':';`,
 		"{\"a\": 1}\n{\"b\": }\n":          `in: document 1 (line 1): manifest: is not YAML: line 2:`,
 	} {
 		_, err := Inject([]File{{"in", []byte(in)}}, Options{Mode: Privileged})

@@ -199,3 +199,6 @@ func TestFlags(t *testing.T) {
 		}
 	}
 }
+
+// namedPage matches a page, with an optional anchor, as code and manifests name it.
+var namedPage = regexp.MustCompile(`\b(docs/[a-z0-9/-]+\.md)\b(?:#([a-z0-9-]+))?`)

@@ -95,7 +95,7 @@ func run(ctx context.Context, args []string) error {
 		return runEach(ctx, "ip", "link set "+n.link()+" nomaster")
 	case command == "node-freeze":
 		return c.signal(n, syscall.SIGSTOP, func(name string) bool { return len(args) == 1 || name == args[1] })
-	case command == "node-resume" || command == "node-mend": // node-mend is a deprecated alias
+	case command == "node-resume":
 		return errors.Join(runEach(ctx, "ip", "link set "+n.link()+" master "+bridge),
 			c.signal(n, syscall.SIGCONT, func(name string) bool { return len(args) == 1 || name != args[1] }))
 	case command == "exec":

@@ -1,5 +1,5 @@
 // Command apidiff prints the incompatible changes of Go packages between an older source tree and
-// the working directory, one on each line. hack/scripts/apidiff runs it for each release:
+// the working directory, one on each line. hack/scripts/apidiff runs it for the last release:
 //
 //	apidiff OLD_DIR ./PACKAGE...
 //

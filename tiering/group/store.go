@@ -22,11 +22,6 @@ const warnEvery = 30 * time.Second
 // ErrWaiting matches the warnings that no longer apply once Store returns.
 var ErrWaiting = errors.New("waiting")
 
-// Waiting is the prefix of the text of such a warning.
-//
-// Deprecated: Use ErrWaiting.
-const Waiting = "waiting: "
-
 var errUploading = errors.New("the snapshot is uploading")
 
 // Store blocks until the group that Take froze is in the bucket, and waits out bucket outages.

@@ -71,17 +71,6 @@ func Resolve(pv *corev1.PersistentVolume) (Handle, error) {
 	return h, nil
 }
 
-// HandleIn is like Resolve, but refuses a handle of another namespace.
-//
-// Deprecated: use Resolve, which also works for imported volumes.
-func HandleIn(pv *corev1.PersistentVolume, namespace string) (Handle, error) {
-	h, err := Resolve(pv)
-	if err == nil && h.Namespace != namespace {
-		return Handle{}, fmt.Errorf("PersistentVolume %s names a Volume of namespace %s, not %s", pv.Name, h.Namespace, namespace)
-	}
-	return h, err
-}
-
 // NewPersistentVolume returns a PV for a stored Volume, reserved for a claim. The PV has no node
 // affinity, which is immutable whereas replicas move.
 func NewPersistentVolume(name string, o *v1alpha1.VolumeObject, claim *corev1.PersistentVolumeClaim,

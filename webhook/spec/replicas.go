@@ -8,7 +8,6 @@ import (
 	"strconv"
 	"strings"
 
-	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
@@ -65,11 +64,6 @@ func checkReplicas(n int) []Problem {
 	}
 	return []Problem{p}
 }
-
-// OneCopyOnly returns the pod setting that limits the pod's volumes to one replica.
-//
-// Deprecated: no pod setting does, so the result is always "".
-func OneCopyOnly(*corev1.PodSpec) string { return "" }
 
 var keepFor = regexp.MustCompile(`^([0-9]{1,5}[hms])*$`)
 

@@ -1,7 +1,6 @@
 package spec
 
 import (
-	"regexp"
 	"strings"
 
 	"k8s.io/apimachinery/pkg/api/resource"
@@ -33,7 +32,7 @@ func ParseSize(s string) (int64, *Problem) {
 	}
 	q, err := quantity.Parse(s)
 	if err != nil {
-		return bad("is not a size", sizeFix(s))
+		return bad("is not a size", sizeExample)
 	}
 	switch {
 	case q.Sign() < 0:
@@ -63,33 +62,6 @@ func positiveFix(s string) string {
 		return "use " + Quote(strings.TrimPrefix(s, "-"))
 	}
 	return sizeExample
-}
-
-var looseSize = regexp.MustCompile(`^\s*\+?([0-9]{1,18}(?:\.[0-9]{1,9})?)\s*([A-Za-z]*)\s*$`)
-
-// sizeFix suggests the intended size: 20GiB and "20 gi" become 20Gi, and 20GB becomes 20G.
-func sizeFix(s string) string {
-	m := looseSize.FindStringSubmatch(s)
-	if m == nil {
-		return sizeExample
-	}
-	unit := strings.ToLower(m[2])
-	for _, tail := range []string{"ytes", "yte"} {
-		unit = strings.TrimSuffix(unit, tail)
-	}
-	unit = strings.TrimSuffix(unit, "b")
-	suffix, ok := map[string]string{
-		"": "", "k": "k", "m": "M", "g": "G", "t": "T", "p": "P", "e": "E",
-		"ki": "Ki", "mi": "Mi", "gi": "Gi", "ti": "Ti", "pi": "Pi", "ei": "Ei",
-		"kibi": "Ki", "mebi": "Mi", "gibi": "Gi", "tebi": "Ti", "kilo": "k", "mega": "M", "giga": "G", "tera": "T",
-	}[unit]
-	if !ok {
-		return sizeExample
-	}
-	if _, bad := ParseSize(m[1] + suffix); bad != nil {
-		return sizeExample
-	}
-	return "use " + Quote(m[1]+suffix)
 }
 
 // formatSize formats n bytes as the shortest exact Kubernetes quantity.

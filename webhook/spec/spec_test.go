@@ -19,14 +19,12 @@ func TestParseSize(t *testing.T) {
 		require.Equal(t, want, n, text)
 	}
 	for text, want := range map[string]string{
-		"20GiB": `is not a size|use "20Gi"`, "20GB": `is not a size|use "20G"`, "20 gi": `is not a size|use "20Gi"`,
-		"20gibibytes": `is not a size|use "20Gi"`, "20 mebibytes": `is not a size|use "20Mi"`,
-		"20000000K": `is not a size|use "20000000k"`, "5 Megabytes": `is not a size|use "5M"`,
+		"20GiB": `is not a size|use, for example, "20Gi"`, "20 gi": `is not a size|use, for example, "20Gi"`,
 		"-1": `is negative|use, for example, "20Gi"`, "-2Gi": `is negative|use "2Gi"`, "0": `is zero|use, for example, "20Gi"`, "0Gi": `is zero|use, for example, "20Gi"`,
 		"500m": `is a fraction of a byte|use, for example, "20Gi"`, "1048576.5": `is not a whole number of bytes|use, for example, "20Gi"`,
 		"1": `is too small|use "1Mi" or more`, "2Ei": `is too large|use "1Ei" or less`, "9e99": `is too large|use "1Ei" or less`,
 		"": `is empty|use, for example, "20Gi"`, "1e2000000000": `is not a size|use, for example, "20Gi"`, "1_000": `is not a size|use, for example, "20Gi"`,
-		"0x10": `is not a size|use, for example, "20Gi"`, "NaN": `is not a size|use, for example, "20Gi"`, "1Gi\n": `is not a size|use "1Gi"`,
+		"0x10": `is not a size|use, for example, "20Gi"`, "NaN": `is not a size|use, for example, "20Gi"`, "1Gi\n": `is not a size|use, for example, "20Gi"`,
 	} {
 		n, bad := ParseSize(text)
 		require.Zero(t, n, text)

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/moby/sys/mountinfo"
+
 	"github.com/remora-storage/remora/internal/shell"
 )
 
@@ -51,17 +53,12 @@ func hungMountFix(path, connection string) string {
 // by mount path.
 func (m machine) waiting() map[string]string {
 	all := map[string]string{}
-	for line := range strings.Lines(m.read("proc/self/mountinfo")) {
-		own, rest, found := strings.Cut(line, " - ")
-		fields := strings.Fields(own)
-		if !found || len(fields) < 5 || !strings.HasPrefix(rest, "fuse.remora ") && !strings.HasPrefix(rest, "fuseblk.remora ") {
-			continue
-		}
-		var major, minor int
-		_, _ = fmt.Sscanf(fields[2], "%d:%d", &major, &minor) // the kernel writes this field
-		connection := fmt.Sprint(major<<20 | minor)
+	mounts, _ := mountinfo.GetMountsFromReader(strings.NewReader(m.read("proc/self/mountinfo")),
+		mountinfo.FSTypeFilter("fuse.remora", "fuseblk.remora")) // the kernel writes valid lines
+	for _, mount := range mounts {
+		connection := fmt.Sprint(mount.Major<<20 | mount.Minor)
 		if n := strings.TrimSpace(m.read(filepath.Join("sys/fs/fuse/connections", connection, "waiting"))); n != "" && n != "0" {
-			all[fields[4]] = connection
+			all[mount.Mountpoint] = connection
 		}
 	}
 	return all

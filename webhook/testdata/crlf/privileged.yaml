@@ -1,4 +1,4 @@
-﻿# leading comment
+# leading comment
 %YAML 1.1
 ---   # sep comment
 # about the pod

@@ -1,6 +1,0 @@
-package seal
-
-// ErrDamaged is the former name of ErrCorrupt.
-//
-// Deprecated: use ErrCorrupt.
-var ErrDamaged = ErrCorrupt

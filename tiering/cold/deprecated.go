@@ -1,6 +1,0 @@
-package cold
-
-// Patience is the former name of FetchTimeout.
-//
-// Deprecated: use FetchTimeout.
-const Patience = FetchTimeout
