@@ -90,8 +90,7 @@ func (p *pod) newInstance(ctx context.Context) (*instance, error) {
 // setCommand sets the command for all later sidecar starts.
 func (i *instance) setCommand(want *podSpec) error {
 	bucket, variables := i.s.cfg.Bucket.flags()
-	cmd, err := sidecarCommand(want, i.s.layout, i.uid, slices.Concat(i.s.otlpVariables(i.title), variables,
-		[]string{i.s.format.variable()}))
+	cmd, err := sidecarCommand(want, i.s.layout, i.uid, slices.Concat(i.s.otlpVariables(i.title), variables))
 	if err != nil {
 		return err
 	}

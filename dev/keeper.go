@@ -76,7 +76,7 @@ func (k *keeper) command() process.Command {
 			"--authority=file:" + l.volumes(k.at.namespace), "--keys=file:" + l.keys(k.at.namespace), "--identity=file:" + l.identity(k.title)},
 			append(bucket, k.s.cfg.SidecarArgs...)...),
 		Env: append([]string{"PATH=" + os.Getenv("PATH"), "HOME=/root", "POD_NAME=" + k.name, "POD_NAMESPACE=" + k.at.namespace, "POD_UID=" + k.name,
-			"NODE_NAME=" + k.at.node, k.s.format.variable()}, append(k.s.otlpVariables(k.title), variables...)...),
+			"NODE_NAME=" + k.at.node}, append(k.s.otlpVariables(k.title), variables...)...),
 	}
 }
 

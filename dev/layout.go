@@ -32,7 +32,6 @@ func (l layout) volumes(ns string) string     { return filepath.Join(string(l), 
 func (l layout) keys(ns string) string        { return filepath.Join(string(l), "keys", ns) }
 func (l layout) run(pod string) string        { return filepath.Join(string(l), "run", pod) }
 func (l layout) bin() string                  { return filepath.Join(string(l), "bin") }
-func (l layout) format() string               { return filepath.Join(l.bin(), "format") }
 func (l layout) holder(pod string) string     { return filepath.Join(l.run(pod), "holder.sock") }
 func (l layout) sidecar(pod string) string    { return filepath.Join(l.run(pod), "sidecar.sock") }
 func (l layout) log(pod string) string        { return filepath.Join(string(l), "logs", pod+".log") }

@@ -30,7 +30,6 @@ type supervisor struct {
 	ctx          context.Context // the context of Run
 	issuer       *issuer
 	keepers      *keepers
-	format       *formatFile
 	reconcileNow chan struct{} // wakes the reconcile loop
 	// failing is held during a node failure or return, until the affected pods are ready. Acquire
 	// it before pod.life.
@@ -115,10 +114,7 @@ func open(ctx context.Context, cfg Config) (*supervisor, error) {
 	if _, err := holder.Sweep(string(l), cfg.Log); err != nil {
 		cfg.Log.Error("cannot clear all stale mounts", "err", err)
 	}
-	if err = l.prepare(); err == nil {
-		s.format, err = newFormatFile(l.format())
-	}
-	if err != nil {
+	if err = l.prepare(); err != nil {
 		err = unusable(cfg.Dir, err)
 	} else if s.issuer, err = newIssuer(l); err == nil {
 		err = s.place(ctx)

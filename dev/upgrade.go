@@ -10,7 +10,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 )
 
@@ -47,30 +46,10 @@ func (s *supervisor) upgrade(ctx context.Context, title, path string) (pause tim
 	if err != nil {
 		return 0, fmt.Errorf("pod %s was not changed: %w", title, err)
 	}
-	var at place
 	if k != nil {
-		at = k.at
-	} else {
-		at = place{node: p.wanted().node, namespace: p.namespace}
+		return k.restart(ctx, staged)
 	}
-	if err := s.checkDiskFormat(ctx, staged, at); err != nil {
-		return 0, fmt.Errorf("pod %s was not changed: --binary %s: %w", title, path, err)
-	}
-	readsPaged := slices.Contains(s.formatsOf(ctx, staged), "paged manifest")
-	if !readsPaged {
-		if err := s.format.set(title, false); err != nil {
-			return 0, fmt.Errorf("pod %s was not changed: %w", title, err)
-		}
-	}
-	if k != nil {
-		pause, err = k.restart(ctx, staged)
-	} else {
-		pause, err = p.upgrade(ctx, staged)
-	}
-	if err == nil && readsPaged {
-		err = s.format.set(title, true)
-	}
-	return pause, err
+	return p.upgrade(ctx, staged)
 }
 
 // stage copies a binary to DIR/bin under a name derived from its hash, and checks that it is a

@@ -173,29 +173,3 @@ func TestHeldWrites(t *testing.T) {
 	require.Equal(t, "held\nbefore\nafter\n", i.inVolume("ls .snapshots; cat .snapshots/held/file file"))
 	i.stop()
 }
-
-// TestReleaseOpensReplicaWithFrozenState checks that the first release can serve a replica that has
-// a frozen state (a snapshot awaiting upload). The old binary overwrites blocks of that snapshot,
-// so the current binary must drop the snapshot rather than upload wrong data.
-func TestReleaseOpensReplicaWithFrozenState(t *testing.T) {
-	longtest.Skip(t)
-	program, manifest := releasedProgram(t), withClass("{replicas: 1}")
-	bucket, unavailable, _ := switchableBucket(t)
-	i := start(t, filepath.Join(tempDir(t), "dev"), manifest, bucket)
-	unavailable.Store(true)
-	const write = "dd if=/dev/urandom of=file bs=1M conv=notrunc,fsync status=none count="
-	i.inVolume(write + "3; cp file gone")
-	require.Contains(t, i.takeSnapshot("old"), "was taken")
-	sum := i.inVolume("rm gone; " + write + "1; cksum file")
-	i.stop()
-	i = startProgram(t, program, i.dir, manifest)
-	require.Equal(t, sum, i.inVolume("cksum file"))
-	sum = i.inVolume(write + "6; cksum file")
-	i.end(syscall.SIGTERM)
-	unavailable.Store(false)
-	i = start(t, i.dir, manifest, bucket)
-	i.takeSnapshot("new")
-	require.NotContains(t, i.awaitStored(1), "old")
-	require.Equal(t, sum+sum, i.inVolume("cksum file; cd .snapshots/new; cksum file"))
-	i.stop()
-}

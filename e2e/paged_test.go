@@ -1,9 +1,7 @@
 package e2e
 
 import (
-	"context"
 	"fmt"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -25,22 +23,12 @@ func (b *localBucket) catalog() (key string, version byte) {
 	return key, b.objects.Object(key)[4]
 }
 
-// versions returns the ETag of every object.
-func (b *localBucket) versions() map[string]string {
-	all := map[string]string{}
-	for _, key := range b.objects.Keys() {
-		info, _ := b.objects.Head(context.Background(), key) // the key was just listed
-		all[key] = string(info.ETag)
-	}
-	return all
-}
-
 // TestPagedManifests lets a volume with cold data outgrow manifests of version 1. It must survive a
-// failover and the loss of its catalog, and be cloned and restored. The previous release must refuse it.
+// failover and the loss of its catalog, and be cloned and restored.
 func TestPagedManifests(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	old, b := sharingRelease.binary(t), newLocalBucket(t)
+	b := newLocalBucket(t)
 	manifest := smallWithClass("{replicas: 3, evictAbove: 16Mi}")
 	i := startProgram(t, programs.Remora, filepath.Join(tempDir(t), "dev"), manifest, b.flag, smallManifests)
 	snapshot := func(name string) (catalogVersion byte) {
@@ -73,57 +61,4 @@ func TestPagedManifests(t *testing.T) {
 	clone.stop()
 	i.requireRestores(b, "", small, "data-db-0@small")
 	i.requireRestores(b, "", live, "data-db-0@repaired")
-	i.requireRefusedBy(old, b, manifest)
-}
-
-// requireRefusedBy checks that an older binary refuses the paged snapshots of a stopped instance, and
-// changes nothing in the bucket, even if the catalog is lost.
-func (i *instance) requireRefusedBy(old string, b *localBucket, manifest string) {
-	t, before := i.t, b.versions()
-	refuses := func(version string, args ...string) {
-		cmd := exec.CommandContext(t.Context(), old, append(args, "--dir", i.dir)...)
-		cmd.Env = localCredentials
-		out, err := cmd.CombinedOutput()
-		require.Error(t, err, "%v: %s", args, out)
-		require.Contains(t, string(out), "format version "+version, args)
-		require.Equal(t, before, b.versions(), args)
-	}
-	refuses("3", "snapshot", "delete", "data-db-0@small", "--force", b.flag)
-	refuses("3", "bucket", "gc", "data-db-0", "--now", b.flag)
-	refuses("3", "bucket", "repair", "data-db-0", b.flag)
-	refuses("3", "restore", "data-db-0@large", "--to", "data-copy-0", "--lazy", b.flag)
-	running := startProgram(t, old, i.dir, manifest, b.flag)
-	refuses("3", "snapshot", "create", "data-db-0")
-	running.stop()
-
-	catalog, _ := b.catalog()
-	require.NoError(t, b.objects.Delete(t.Context(), catalog))
-	delete(before, catalog)
-	refuses("2", "bucket", "repair", "data-db-0", b.flag)
-}
-
-// TestPagingWaitsForOlderReplicas checks that a snapshot that needs a paged manifest is refused while a
-// keeper runs the previous release.
-func TestPagingWaitsForOlderReplicas(t *testing.T) {
-	longtest.Skip(t)
-	t.Parallel()
-	b := newLocalBucket(t)
-	// The previous release lacks the flag that lowers the limit.
-	old := wrapped(t, `for a; do shift; case $a in --inline-manifest-bytes*) ;; *) set -- "$@" "$a";; esac; done; exec `+
-		sharingRelease.binary(t)+` "$@"`, "")
-	i := startProgram(t, programs.Remora, filepath.Join(tempDir(t), "dev"), smallWithClass("{replicas: 3}"), b.flag,
-		"--sidecar-arg=--inline-manifest-bytes=200")
-	i.inSync("db-0")
-	const keeper = "keeper-node-1"
-	i.upgrade(keeper, "--binary", old).run(time.Minute)
-	i.inVolume(fmt.Sprintf(overwriteFile, 16))
-	require.Contains(t, i.commandOutput("snapshot", "create", "data-db-0"), "size limit of the bucket format reached")
-	_, version := b.catalog()
-	require.EqualValues(t, 1, version)
-
-	i.upgrade(keeper).run(time.Minute)
-	i.mustRun("snapshot", "create", "data-db-0", "--dir", i.dir)
-	_, version = b.catalog()
-	require.EqualValues(t, 3, version)
-	i.stop()
 }

@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -14,65 +13,36 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/e2e/supervisor"
 	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/sidecar/session/holder"
 )
 
-// release is a released commit. Every later binary must open the data that the release stored, and
-// must replicate with it.
-type release string
-
+// The released commits. Every later binary must open the data that they stored.
 const (
 	// firstRelease has file volumes and replication.
-	firstRelease release = "422d8e985fabaddabd2e92e9b972e4e5045a221f"
+	firstRelease = "422d8e9"
 	// tieringRelease adds block volumes and everything that uses a bucket.
-	tieringRelease release = "05cf93a0362c3011d9b95b98d44ed808ee78d911"
+	tieringRelease = "05cf93a"
 	// claimsRelease adds claims, clones, eviction by age and keys that a key service wraps.
-	claimsRelease release = "78c6fe2bca50310ecb3d949e01be16bcdd9bfbcc"
+	claimsRelease = "78c6fe2b"
 	// sharingRelease adds disk format 2, shared volumes, standbys, raw disks and the local bucket.
-	sharingRelease release = "4be76229dad39e36418a299f5562557ca6ef6a71"
-	// cachingRelease adds caching on shared volumes, and paged manifests.
-	cachingRelease release = "fb41f930c57e903899776c051027d47949f6a8a1"
+	sharingRelease = "4be76229"
+	// lastRelease adds caching on shared volumes, and paged manifests. The current binary must also
+	// run beside it.
+	lastRelease = "fb41f930"
 )
 
 // releases lists all releases, oldest first.
-var releases = []release{firstRelease, tieringRelease, claimsRelease, sharingRelease, cachingRelease}
+var releases = []string{firstRelease, tieringRelease, claimsRelease, sharingRelease, lastRelease}
 
-func (r release) binary(t *testing.T) string {
+// releasedBinary builds the binary of a release, unless it is cached.
+func releasedBinary(t *testing.T, commit string) string {
 	t.Helper()
 	needRoot(t)
-	program, err := supervisor.Released(t.Context(), string(r))
+	program, err := supervisor.Released(t.Context(), commit)
 	require.NoError(t, err)
 	return program
-}
-
-// releasedProgram returns the path of the first release's binary.
-func releasedProgram(t *testing.T) string { return firstRelease.binary(t) }
-
-// eachRelease runs a test with the binary of each release, in parallel.
-func eachRelease(t *testing.T, test func(t *testing.T, old string)) {
-	eachOf(t, releases, test)
-}
-
-// eachBucketRelease is like eachRelease, for the releases that support buckets and block volumes.
-func eachBucketRelease(t *testing.T, test func(t *testing.T, old string)) {
-	eachSince(t, tieringRelease, test)
-}
-
-// eachSince is like eachRelease, for the release that added a feature and all later ones.
-func eachSince(t *testing.T, first release, test func(t *testing.T, old string)) {
-	eachOf(t, releases[slices.Index(releases, first):], test)
-}
-
-func eachOf(t *testing.T, releases []release, test func(t *testing.T, old string)) {
-	for _, r := range releases {
-		t.Run(string(r[:7]), func(t *testing.T) {
-			t.Parallel()
-			test(t, r.binary(t))
-		})
-	}
 }
 
 // startProgram is like start, but runs the given binary as the supervisor and its sidecars. It
@@ -133,17 +103,13 @@ func (i *instance) inventory() string {
 	return all
 }
 
-// TestReleasedDataOpens checks that the current binary reads every byte and attribute that a
-// released binary stored, and the reverse. Each binary is killed while running, so that the other
+// TestReleasedDataOpens checks that the current binary reads every byte and attribute that the
+// last release stored, and the reverse. Each binary is killed while running, so that the other
 // must also replay its journals.
 func TestReleasedDataOpens(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	eachRelease(t, releasedDataOpens)
-}
-
-func releasedDataOpens(t *testing.T, old string) {
-	dir := filepath.Join(tempDir(t), "dev")
+	old, dir := releasedBinary(t, lastRelease), filepath.Join(tempDir(t), "dev")
 	i := startProgram(t, old, dir, twoVolumeManifest)
 	want := i.populateVolumes("released")
 	require.True(t, i.end(syscall.SIGKILL)) // also kills the sidecars
@@ -156,11 +122,7 @@ func releasedDataOpens(t *testing.T, old string) {
 	require.True(t, i.end(syscall.SIGKILL))
 
 	i = startProgram(t, old, dir, twoVolumeManifest)
-	got := i.inventory()
-	if old == firstRelease.binary(t) { // it lists Remora's own attributes, which later releases hide
-		got = regexp.MustCompile(regexp.QuoteMeta(meta.XattrBytes)+`=[0-9a-f]+`).ReplaceAllString(got, "")
-	}
-	require.Equal(t, want, got, "released binary, after the current binary was killed")
+	require.Equal(t, want, i.inventory(), "released binary, after the current binary was killed")
 	i.stop()
 	i.program("", nil, programs.Remora, "check", dir).run(time.Minute)
 	i = startProgram(t, programs.Remora, dir, twoVolumeManifest)
@@ -173,27 +135,15 @@ func releasedDataOpens(t *testing.T, old string) {
 func TestMixedVersionReplicas(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	eachRelease(t, mixedVersionReplicas)
-}
-
-func mixedVersionReplicas(t *testing.T, old string) {
-	dir := tempDir(t)
+	old, dir := releasedBinary(t, lastRelease), tempDir(t)
 	for _, c := range []struct {
 		name, from, to string
 		ownerFirst     bool
 	}{{"forward", old, programs.Remora, false}, {"back", programs.Remora, old, true}} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			// These releases do not know concurrent direct I/O, so they can return only to their own mounts.
-			ownMount := c.to == old && (old == releases[0].binary(t) || old == tieringRelease.binary(t))
-			i := startProgram(t, map[bool]string{false: c.from, true: old}[ownMount], filepath.Join(dir, c.name), replicated(1))
+			i := startProgram(t, c.from, filepath.Join(dir, c.name), replicated(1))
 			i.inSync("db-0")
-			for _, pod := range []string{"keeper-node-1", "keeper-node-2", "db-0"} {
-				if ownMount {
-					i.upgrade(pod, "--binary", c.from).run(time.Minute)
-					i.inSync("db-0")
-				}
-			}
 			tree := filepath.Join(i.mount("db-0"), "tree")
 			i.program("", nil, "mkdir", tree).run(time.Minute)
 			i.worker("", "tree", tree, "1").run(time.Minute)

@@ -1,16 +1,12 @@
 package e2e
 
 import (
-	"bytes"
-	"cmp"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
@@ -77,12 +73,6 @@ func (i *instance) requireIntact() string {
 	}
 }
 
-// endings lists the ways in which a test terminates the released binary.
-var endings = map[string]func(*instance){
-	"stopped": (*instance).stop,
-	"killed":  func(i *instance) { require.True(i.t, i.end(syscall.SIGKILL)) },
-}
-
 // smallWithClass is withClass for a volume of 1Gi.
 func smallWithClass(spec string) string { return strings.Replace(withClass(spec), "20Gi", "1Gi", 1) }
 
@@ -110,134 +100,13 @@ func (i *instance) restoreElsewhere(b *localBucket, source ...string) (dir strin
 	return dir
 }
 
-// TestReleasedVolumesAndSnapshots creates a file or block volume and two snapshots with the
-// released binary. The current binary then checks, mounts and verifies the volume, and restores
-// both snapshots.
-//
-// With one replica, the second snapshot is left as a frozen state, which the current binary must
-// upload. That case is omitted with three replicas, because a replica that lags after a restart
-// receives a state transfer and drops its frozen states. TestReleasedBucket covers file volumes
-// with three replicas.
-func TestReleasedVolumesAndSnapshots(t *testing.T) {
-	longtest.Skip(t)
-	t.Parallel()
-	for _, c := range []struct {
-		release
-		fs, ending string
-		replicas   int
-	}{
-		{tieringRelease, "", "stopped", 1}, {tieringRelease, "", "killed", 1},
-		{tieringRelease, "ext4", "stopped", 1}, {tieringRelease, "ext4", "killed", 3},
-		{tieringRelease, "xfs", "stopped", 3}, {tieringRelease, "xfs", "killed", 1},
-		{claimsRelease, "", "killed", 1}, {claimsRelease, "ext4", "stopped", 1}, {claimsRelease, "xfs", "killed", 3},
-		{sharingRelease, "", "killed", 1}, {sharingRelease, "ext4", "killed", 3},
-	} {
-		t.Run(fmt.Sprintf("%.7s-%s-%s-%d", c.release, cmp.Or(c.fs, "files"), c.ending, c.replicas), func(t *testing.T) {
-			t.Parallel()
-			releasedVolume(t, c.binary(t), c.fs, c.replicas, endings[c.ending])
-		})
-	}
-}
-
-func releasedVolume(t *testing.T, old, fs string, replicas int, end func(*instance)) {
-	b, frozen := newLocalBucket(t), replicas == 1
-	manifest := withFS(smallWithClass(fmt.Sprintf("{replicas: %d}", replicas)), fs)
-	i := startProgram(t, old, filepath.Join(tempDir(t), "dev"), manifest, b.flag)
-	first := i.inVolume(fmt.Sprintf(overwriteFile, 48))
-	i.mustRun("snapshot", "create", "data-db-0", "--name", "first", "--dir", i.dir)
-	second := i.inVolume(fmt.Sprintf(overwriteFile, 20))
-	b.unavailable.Store(frozen)
-	i.mustRun("snapshot", "create", "data-db-0", "--name", "second", fmt.Sprint("--no-wait=", frozen), "--dir", i.dir)
-	live := i.inVolume(fmt.Sprintf(overwriteFile, 30))
-	end(i)
-
-	report := i.requireIntact()
-	require.Equal(t, fs != "", strings.Contains(report, "clean after journal replay"), report)
-	b.unavailable.Store(false)
-	i = startProgram(t, programs.Remora, i.dir, manifest, b.flag)
-	require.Equal(t, live, i.inVolume(readFile))
-	if frozen {
-		require.Contains(t, report, "second: waiting for upload to the bucket")
-		i.awaitStored(2)
-	} else {
-		require.NotRegexp(t, ` [1-9]\d* bad`, i.verifyReplicas("data-db-0"))
-	}
-	i.mustRun("bucket", "verify", "data-db-0", "--dir", i.dir)
-	i.stop()
-	i.requireRestores(b, fs, first, "data-db-0@first")
-	i.requireRestores(b, fs, second, "data-db-0@second")
-}
-
-// TestReleasedBucket lets the released binary create evicted data, a shipped log, a group snapshot,
-// a volume key wrapped by a recovery key, and a lazy restore. The current binary must be able to
-// use all of them, even after it has added a snapshot and collected garbage in the same bucket.
-func TestReleasedBucket(t *testing.T) {
-	longtest.Skip(t)
-	t.Parallel()
-	eachBucketRelease(t, func(t *testing.T, old string) {
-		for name, end := range endings {
-			t.Run(name, func(t *testing.T) {
-				t.Parallel()
-				releasedBucket(t, old, end)
-			})
-		}
-	})
-}
-
-func releasedBucket(t *testing.T, old string, end func(*instance)) {
-	b, dir := newLocalBucket(t), tempDir(t)
-	recoveryKey := filepath.Join(dir, "recovery.key")
-	public, err := exec.Command(old, "key", "new", recoveryKey).Output()
-	require.NoError(t, err)
-	recoverable := fmt.Sprintf("bucket: {recoveryKey: %s}", bytes.TrimSpace(public))
-	manifest := smallWithClass("{replicas: 3, evictAbove: 16Mi, ship: 1s, " + recoverable + "}")
-	i := startProgram(t, old, filepath.Join(dir, "dev"), manifest, b.flag)
-	i.waitForShippedLog(time.Time{})
-	grouped := i.inVolume(fmt.Sprintf(overwriteFile, 384))
-	i.mustRun("snapshot", "group", "create", "monday", "--volume=data", "--dir", i.dir)
-	i.waitForArenaSize(17)
-	lazy := i.restoreElsewhere(b, "data-db-0@monday", "--lazy")
-	shipped, pointInTime := i.inVolume(fmt.Sprintf(overwriteFile, 2)), time.Now()
-	live := i.inVolume(fmt.Sprintf(overwriteFile, 1))
-	i.waitForShippedLog(time.Now())
-	end(i)
-
-	require.Contains(t, i.requireIntact(), "bytes are evicted")
-	i = startProgram(t, programs.Remora, i.dir, manifest, b.flag)
-	require.Equal(t, live, i.inVolume(readFile))
-	require.NotRegexp(t, ` [1-9]\d* bad`, i.verifyReplicas("data-db-0"))
-	i.mustRun("bucket", "verify", "data-db-0", "--dir", i.dir)
-	i.mustRun("snapshot", "create", "data-db-0", "--name", "today", "--dir", i.dir)
-	i.mustRun("bucket", "gc", "data-db-0", "--now", "--dir", i.dir)
-	i.mustRun("bucket", "verify", "data-db-0", "--dir", i.dir)
-	i.stop()
-	i.requireRestores(b, "", shipped, "data-db-0", "--at", pointInTime.Format(time.RFC3339Nano))
-	i.requireRestores(b, "", live, "data-db-0@today")
-
-	there := startProgram(t, programs.Remora, lazy, smallWithClass("{}"), b.flag)
-	require.Equal(t, grouped, there.inVolume(readFile), "the lazy restore")
-	there.stop()
-
-	// A new machine has only the bucket and the recovery key.
-	recovered := filepath.Join(dir, "recovered")
-	i.mustRun("key", "recover", recoveryKey, b.flag, "--dir", recovered)
-	fromGroup := strings.Replace(smallWithClass("{"+recoverable+"}"),
-		"annotations:", "annotations:\n        data.remora.dev/from: '@monday'", 1)
-	there = startProgram(t, programs.Remora, recovered, fromGroup, b.flag)
-	require.Equal(t, grouped, there.inVolume(readFile), "the group snapshot")
-	there.stop()
-}
-
 // TestReleasedReplicasShareABucket uses a mixed-version replica group. The followers must evict
 // data that an owner of the other version has uploaded, and read it back after the owner's node is
 // lost.
 func TestReleasedReplicasShareABucket(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	eachBucketRelease(t, replicasShareABucket)
-}
-
-func replicasShareABucket(t *testing.T, old string) {
+	old := releasedBinary(t, lastRelease)
 	for name, binaries := range map[string]struct{ followers, owner string }{
 		"new-owner": {old, programs.Remora}, "old-owner": {programs.Remora, old},
 	} {

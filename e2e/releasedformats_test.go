@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -18,36 +17,6 @@ import (
 	"github.com/remora-storage/remora/tiering/bucket/s3"
 	"github.com/remora-storage/remora/tiering/pack"
 )
-
-// TestReleasedConvertedReplica lets the released binary convert a replica to disk format 2. Each
-// binary then reads what the other wrote before it was killed.
-func TestReleasedConvertedReplica(t *testing.T) {
-	longtest.Skip(t)
-	t.Parallel()
-	eachSince(t, sharingRelease, func(t *testing.T, old string) {
-		manifest := withFS(statefulSet(1, "2Gi"), "")
-		i := startProgram(t, old, filepath.Join(tempDir(t), "dev"), manifest)
-		i.inVolume(fmt.Sprintf(overwriteFile, 256))
-		// A replica converts at 1 GiB, and keeps its format when it shrinks.
-		i.inVolume("yes | dd of=ballast bs=1M count=1024 iflag=fullblock oflag=direct conv=fsync status=none")
-		require.Eventually(t, func() bool {
-			log, _ := os.ReadFile(filepath.Join(i.dir, "logs", "db-0.log"))
-			return strings.Contains(string(log), "finished moving the replica's seals")
-		}, startLimit, 20*time.Millisecond)
-		i.inVolume("rm ballast")
-		i.stop() // a kill could undo the latest moves
-		i.startAgain()
-
-		for _, next := range []string{programs.Remora, old} {
-			want := i.inVolume(fmt.Sprintf(overwriteFile, 70))
-			require.True(t, i.end(syscall.SIGKILL))
-			i.requireIntact()
-			i = startProgram(t, next, i.dir, manifest)
-			require.Equal(t, want, i.inVolume(readFile), next)
-			i.awaitSealFiles(1)
-		}
-	})
-}
 
 // releasedSharedManifest has the pods db-0, db-1 and db-2, which mount the volume "common".
 const releasedSharedManifest = `
@@ -77,18 +46,17 @@ spec:
 func TestReleasedSharedVolume(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	eachSince(t, sharingRelease, func(t *testing.T, old string) {
-		i := startProgram(t, old, filepath.Join(tempDir(t), "dev"), releasedSharedManifest)
-		want := i.shareWithClient(programs.Remora, "first")
-		require.True(t, i.end(syscall.SIGKILL))
-		i.requireIntact()
+	old := releasedBinary(t, lastRelease)
+	i := startProgram(t, old, filepath.Join(tempDir(t), "dev"), releasedSharedManifest)
+	want := i.shareWithClient(programs.Remora, "first")
+	require.True(t, i.end(syscall.SIGKILL))
+	i.requireIntact()
 
-		i = startProgram(t, programs.Remora, i.dir, releasedSharedManifest)
-		require.Equal(t, want, i.sharedInventory(0, "first"))
-		i.shareWithClient(old, "second")
-		i.stop()
-		i.requireIntact()
-	})
+	i = startProgram(t, programs.Remora, i.dir, releasedSharedManifest)
+	require.Equal(t, want, i.sharedInventory(0, "first"))
+	i.shareWithClient(old, "second")
+	i.stop()
+	i.requireIntact()
 }
 
 // shareWithClient switches one client of the shared volume to another binary, while its application
@@ -146,36 +114,35 @@ func (i *instance) sharedInventory(pod int, dir string) string {
 func TestReleasedStandbyCatalog(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	eachSince(t, sharingRelease, func(t *testing.T, old string) {
-		b, manifest := newLocalBucket(t), smallWithClass("{replicas: 1, ship: 1s, standby: {lease: 10s}}")
-		east := startProgram(t, old, filepath.Join(tempDir(t), "east"), manifest, b.flag)
-		monday := east.inVolume(fmt.Sprintf(overwriteFile, 48))
-		east.mustRun("snapshot", "create", "data-db-0", "--name", "monday", "--dir", east.dir)
+	old := releasedBinary(t, lastRelease)
+	b, manifest := newLocalBucket(t), smallWithClass("{replicas: 1, ship: 1s, standby: {lease: 10s}}")
+	east := startProgram(t, old, filepath.Join(tempDir(t), "east"), manifest, b.flag)
+	monday := east.inVolume(fmt.Sprintf(overwriteFile, 48))
+	east.mustRun("snapshot", "create", "data-db-0", "--name", "monday", "--dir", east.dir)
 
-		dir, key := filepath.Join(tempDir(t), "west"), filepath.Join(east.dir, "keys", "default", "data-db-0.key")
-		promote := func(force bool) *child {
-			return east.program("", localCredentials, programs.Remora, "standby", "promote", "data-db-0",
-				fmt.Sprint("--force=", force), "--dir", dir, "--key", key, b.flag).start()
-		}
-		refusal := promote(false)
-		require.Error(t, refusal.wait(time.Minute))
-		require.Contains(t, refusal.out.String(), "was not demoted")
+	dir, key := filepath.Join(tempDir(t), "west"), filepath.Join(east.dir, "keys", "default", "data-db-0.key")
+	promote := func(force bool) *child {
+		return east.program("", localCredentials, programs.Remora, "standby", "promote", "data-db-0",
+			fmt.Sprint("--force=", force), "--dir", dir, "--key", key, b.flag).start()
+	}
+	refusal := promote(false)
+	require.Error(t, refusal.wait(time.Minute))
+	require.Contains(t, refusal.out.String(), "was not demoted")
 
-		var shipped string
-		for n, binary := range []string{programs.Remora, old} {
-			east.upgrade("db-0", "--binary", binary).run(time.Minute)
-			shipped = east.inVolume(fmt.Sprintf(overwriteFile, 2-n))
-			east.waitForShippedLog(time.Now())
-		}
-		promote(true).ok(time.Minute)
-		require.Contains(t, east.inVolume("mkdir late 2>&1 || true"), "Input/output error")
+	var shipped string
+	for n, binary := range []string{programs.Remora, old} {
+		east.upgrade("db-0", "--binary", binary).run(time.Minute)
+		shipped = east.inVolume(fmt.Sprintf(overwriteFile, 2-n))
+		east.waitForShippedLog(time.Now())
+	}
+	promote(true).ok(time.Minute)
+	require.Contains(t, east.inVolume("mkdir late 2>&1 || true"), "Input/output error")
 
-		west := startProgram(t, programs.Remora, dir, manifest, b.flag)
-		require.Equal(t, shipped, west.inVolume(readFile+"; mkdir new; sync ."))
-		west.waitForShippedLog(time.Now())
-		west.mustRun("bucket", "verify", "data-db-0", "--dir", dir)
-		west.requireRestores(b, "", monday, "data-db-0@monday")
-	})
+	west := startProgram(t, programs.Remora, dir, manifest, b.flag)
+	require.Equal(t, shipped, west.inVolume(readFile+"; mkdir new; sync ."))
+	west.waitForShippedLog(time.Now())
+	west.mustRun("bucket", "verify", "data-db-0", "--dir", dir)
+	west.requireRestores(b, "", monday, "data-db-0@monday")
 }
 
 // TestReleasedLocalBucket serves one directory with the released, the current and again the released
@@ -183,26 +150,25 @@ func TestReleasedStandbyCatalog(t *testing.T) {
 func TestReleasedLocalBucket(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	eachSince(t, sharingRelease, func(t *testing.T, old string) {
-		server := newBucketServer(t)
-		b, manifest := &localBucket{flag: "--bucket=" + server.url()}, smallWithClass("{replicas: 1}")
-		server.switchTo(old)
-		i := startProgram(t, old, filepath.Join(tempDir(t), "dev"), manifest, b.flag)
-		for n, next := range []string{programs.Remora, old} {
-			name := fmt.Sprint("snapshot-", n)
-			sum := i.inVolume(fmt.Sprintf(overwriteFile, 48>>n))
-			i.mustRun("snapshot", "create", "data-db-0", "--name", name, "--dir", i.dir)
-			i.stop()
-			want := server.objects()
-			server.switchTo(next)
-			require.Equal(t, want, server.objects(), next)
-			i.mustRun("bucket", "verify", "data-db-0", "--dir", i.dir, b.flag) // client and server differ
-			i.requireRestores(b, "", sum, "data-db-0@"+name)
-			if next != old {
-				i = startProgram(t, next, i.dir, manifest, b.flag)
-			}
+	old := releasedBinary(t, lastRelease)
+	server := newBucketServer(t)
+	b, manifest := &localBucket{flag: server.flag()}, smallWithClass("{replicas: 1}")
+	server.switchTo(old)
+	i := startProgram(t, old, filepath.Join(tempDir(t), "dev"), manifest, b.flag)
+	for n, next := range []string{programs.Remora, old} {
+		name := fmt.Sprint("snapshot-", n)
+		sum := i.inVolume(fmt.Sprintf(overwriteFile, 48>>n))
+		i.mustRun("snapshot", "create", "data-db-0", "--name", name, "--dir", i.dir)
+		i.stop()
+		want := server.objects()
+		server.switchTo(next)
+		require.Equal(t, want, server.objects(), next)
+		i.mustRun("bucket", "verify", "data-db-0", "--dir", i.dir, b.flag) // client and server differ
+		i.requireRestores(b, "", sum, "data-db-0@"+name)
+		if next != old {
+			i = startProgram(t, next, i.dir, manifest, b.flag)
 		}
-	})
+	}
 }
 
 // bucketServer runs `remora bucket serve` on one directory and address.
@@ -223,6 +189,8 @@ func newBucketServer(t *testing.T) *bucketServer {
 	require.NoError(t, err)
 	return &bucketServer{instance: withoutSupervisor(t), address: fmt.Sprint("127.0.0.1:", bound.(*syscall.SockaddrInet4).Port)}
 }
+
+func (s *bucketServer) flag() string { return "--bucket=" + s.url() }
 
 func (s *bucketServer) url() string { return "http://" + s.address + "/local" }
 

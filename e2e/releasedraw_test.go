@@ -26,30 +26,29 @@ const rawDiskSize = 32 << 20
 func TestReleasedRawDisk(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	eachSince(t, sharingRelease, func(t *testing.T, old string) {
-		i := withoutSupervisor(t)
-		run := func(script string) { i.program("", nil, "sh", "-ec", `cd "$0"; `+script, i.dir).run(time.Minute) }
-		run(fmt.Sprint("mkdir -p nodes/node-0/default volumes/default keys/default; touch device; truncate model -s ", rawDiskSize))
-		const compare = "dd if=device bs=1M iflag=direct status=none | cmp - model"
-		offset := 0
-		for _, sidecars := range [][]string{{old}, {programs.Remora, old, programs.Remora}, {old}} {
-			uid, unpublish := rand.Text(), i.publishRawDisk()
-			for _, binary := range sidecars {
-				sidecar := i.startRawSidecar(binary, uid)
-				run(compare)
-				// The writes start within a block, and overlap those of the previous sidecar.
-				offset += 1<<20 + 512
-				run(fmt.Sprintf(`head -c 3M /dev/urandom >new
-					for to in device model; do
-						dd if=new of=$to bs=1M seek=%d oflag=seek_bytes conv=notrunc,fsync status=none
-						fallocate --punch-hole -o %d -l 64K $to; sync $to
-					done; `, offset, offset&^4095+8192) + compare)
-				sidecar.kill()
-			}
-			unpublish()
-			require.Contains(t, i.requireIntact(), "the content of a raw device")
+	old := releasedBinary(t, lastRelease)
+	i := withoutSupervisor(t)
+	run := func(script string) { i.program("", nil, "sh", "-ec", `cd "$0"; `+script, i.dir).run(time.Minute) }
+	run(fmt.Sprint("mkdir -p nodes/node-0/default volumes/default keys/default; touch device; truncate model -s ", rawDiskSize))
+	const compare = "dd if=device bs=1M iflag=direct status=none | cmp - model"
+	offset := 0
+	for _, sidecars := range [][]string{{old}, {programs.Remora, old, programs.Remora}, {old}} {
+		uid, unpublish := rand.Text(), i.publishRawDisk()
+		for _, binary := range sidecars {
+			sidecar := i.startRawSidecar(binary, uid)
+			run(compare)
+			// The writes start within a block, and overlap those of the previous sidecar.
+			offset += 1<<20 + 512
+			run(fmt.Sprintf(`head -c 3M /dev/urandom >new
+				for to in device model; do
+					dd if=new of=$to bs=1M seek=%d oflag=seek_bytes conv=notrunc,fsync status=none
+					fallocate --punch-hole -o %d -l 64K $to; sync $to
+				done; `, offset, offset&^4095+8192) + compare)
+			sidecar.kill()
 		}
-	})
+		unpublish()
+		require.Contains(t, i.requireIntact(), "the content of a raw device")
+	}
 }
 
 // publishRawDisk plays the node plugin, because dev mode has no raw disks. It publishes the file

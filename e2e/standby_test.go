@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"os/exec"
 	"path/filepath"
 	"testing"
 	"time"
@@ -67,20 +66,4 @@ func TestFenceOfEachKind(t *testing.T) {
 			require.Equal(t, "kept\n", start(t, dir, k.manifest, bucket).inVolume("mkdir new; sync .; cat file"))
 		})
 	}
-}
-
-// TestReleasedVersionsRefuseAFencedCatalog checks that a release that does not know the fence cannot ignore it.
-func TestReleasedVersionsRefuseAFencedCatalog(t *testing.T) {
-	longtest.Skip(t)
-	needRoot(t)
-	b := newLocalBucket(t)
-	i := startProgram(t, programs.Remora, filepath.Join(tempDir(t), "dev"), withClass("{ship: 1s, standby: {}}"), b.flag)
-	i.waitForShippedLog(time.Now())
-	eachOf(t, []release{tieringRelease, claimsRelease}, func(t *testing.T, old string) {
-		cmd := exec.CommandContext(t.Context(), old, "snapshot", "delete", "data-db-0@1", "--force", "--dir", i.dir, b.flag)
-		cmd.Env = localCredentials
-		out, err := cmd.CombinedOutput()
-		require.Error(t, err)
-		require.Contains(t, string(out), "version 2")
-	})
 }

@@ -80,7 +80,7 @@ func newSidecar(cfg Config) (_ *sidecar, err error) {
 		Owns: s.cfg.owns, Syncs: syncs, OnSync: s.damper.Busy, FS: cfg.fs, Rand: cfg.rand, Logger: cfg.Logger,
 		Memory: s.memory.SharedMemory})
 	if cfg.Mode == ModeDev {
-		s.disks.SetFormat(cfg.DiskFormat)
+		s.disks.SetFormat(diskdir.NewestFormat)
 	}
 	s.shared, s.sharedMetrics = newSharedVolumes(s), remote.NewMetrics()
 	s.host = host.New(s.hostConfig())
@@ -136,7 +136,7 @@ func (s *sidecar) backupConfig() backup.Config {
 		Disks:  s.cfg.Disks,
 		Tenant: cfg.Namespace, Node: cfg.Node, InCluster: cfg.inCluster(), KeyDir: cfg.keyDir(),
 		Bucket: cfg.Bucket, Relay: s.pluginIf(cfg.relayed()), Cluster: s.cluster, Objects: s.auth, Host: s.host,
-		Pace: s.background.Pace, FormatFile: cfg.FormatFile, InlineManifestBytes: cfg.InlineManifestBytes,
+		Pace: s.background.Pace, InlineManifestBytes: cfg.InlineManifestBytes,
 		Trace: s.trace, FS: cfg.fs, Rand: cfg.rand, Now: cfg.now, Logger: cfg.Logger,
 	}
 }

@@ -34,7 +34,6 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/disk"
 	"github.com/remora-storage/remora/internal/fsgroup"
 	"github.com/remora-storage/remora/sidecar/podsocket"
@@ -73,9 +72,6 @@ type Config struct {
 	NoResend  bool   // behave as on a kernel without FUSE_NOTIFY_RESEND; for tests
 	// DirectWrites is for tests: behave as on a kernel whose writeback erases appends.
 	DirectWrites bool
-	// FormatFile is the file that holds the equivalent of status.format in dev mode. If it is empty, the
-	// other replicas may be of any release.
-	FormatFile string
 	// InlineManifestBytes is the size above which a manifest is paged; 0 means the format's limit.
 	InlineManifestBytes int64
 	// SpareProcessors means that GOMAXPROCS exceeds the number of CPUs, so that a busy process can
@@ -84,9 +80,8 @@ type Config struct {
 	// Ask is the command line of a helper process that makes the kernel write back memory-mapped
 	// data (see session.Ask). If Ask is nil, the sidecar does that itself.
 	Ask          []string
-	SegmentBytes int64          // segment size of a new journal; 0 means 16 MiB
-	DiskFormat   diskdir.Format // see replication.Disk.SetFormat; in a cluster, the node plugin sets it
-	RebuildRate  v1alpha1.Rate  // for volumes that set no rate; empty means 200Mi
+	SegmentBytes int64         // segment size of a new journal; 0 means 16 MiB
+	RebuildRate  v1alpha1.Rate // for volumes that set no rate; empty means 200Mi
 	// WitnessBytes limits the records that a witness retains for an unavailable replica. 0 means
 	// 256 MiB.
 	WitnessBytes int64

@@ -26,20 +26,6 @@ const (
 // String returns the version number.
 func (f Format) String() string { return strconv.Itoa(int(f)) }
 
-// Set implements pflag.Value.
-func (f *Format) Set(text string) error {
-	for known := FormatSealsInMetadata; known <= NewestFormat; known++ {
-		if text == known.String() {
-			*f = known
-			return nil
-		}
-	}
-	return errors.New("allowed are 2, which is faster for large volumes, and 1, which earlier releases can open")
-}
-
-// Type implements pflag.Value.
-func (*Format) Type() string { return "version" }
-
 // Format returns the directory's format.
 func (d *Dir) Format() Format { return d.block.format }
 

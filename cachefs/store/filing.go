@@ -32,7 +32,6 @@ type filing struct {
 	movable atomic.Bool  // MoveSeals has begun a pass, or may find work in another
 
 	// These fields are guarded by Store.applyMu.
-	enabled bool          // false while seals move back to Pebble
 	spilled bool          // a group has moved to Pebble since the last call of writeSeals
 	cursor  record.BlobID // the first blob that the current pass of MoveSeals has not visited
 	inPass  bool
@@ -52,7 +51,7 @@ func openFiling(db *metaDB) (*filing, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &filing{File: file, enabled: file.Exists()}, nil
+	return &filing{File: file}, nil
 }
 
 // release returns the disk space of the seals of free slots, unless a Snapshot may still read them or
@@ -106,7 +105,7 @@ func (r *residency) location(id record.BlobID) sealfile.Location {
 func (c *blobCache) fileChanges(id record.BlobID, b *blob, allowed bool) {
 	file, minBlocks := c.db.seals, c.db.cfg.MinFiledBlocks
 	var fileable sealfile.Groups
-	if allowed && file.enabled {
+	if allowed && file.Exists() {
 		fileable = b.fileable(minBlocks) &^ b.stored &^ groupsWith(b.filled)
 	}
 	for g := range b.dirty.All() {
@@ -120,7 +119,7 @@ func (c *blobCache) fileChanges(id record.BlobID, b *blob, allowed bool) {
 			file.spilled = file.spilled || wasFiled
 		}
 	}
-	if file.enabled && b.movable(minBlocks) {
+	if file.Exists() && b.movable(minBlocks) {
 		file.passed = false
 		file.movable.Store(true)
 	}

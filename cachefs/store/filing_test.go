@@ -102,26 +102,19 @@ func (v *volume) overwrite(block int, followers ...*replica) {
 	}
 }
 
-func TestConversionInBothDirections(t *testing.T) {
+func TestConversion(t *testing.T) {
 	const chunks, blocks = 3, 3 * record.ChunkBlocks
 	v, owner, r := withChunks(t, chunks, true)
 	owner.requireSeals(0, blocks)
 	r.requireSeals(blocks, 0)
 	require.False(t, r.store.HasSealFile())
 
-	require.NoError(t, r.store.SetSealFile(true))
+	require.NoError(t, r.store.CreateSealFile())
 	v.overwrite(7, r)
 	r.checkpoint() // completes the pass
 	r.requireSeals(0, blocks)
 	require.False(t, r.store.SealsToMove())
 	require.Equal(t, owner.digest(), r.digest())
-
-	require.NoError(t, r.store.SetSealFile(false))
-	v.overwrite(300, r)
-	require.Equal(t, chunks, r.moveSeals())
-	r.requireSeals(blocks, 0)
-	_, err := r.fs.Stat(sealPath)
-	require.Error(t, err, "the seal file is left")
 	r.restart(v)
 	require.Equal(t, owner.digest(), r.digest())
 	r.scrub(0)
@@ -130,7 +123,7 @@ func TestConversionInBothDirections(t *testing.T) {
 func TestConversionResumesAfterARestart(t *testing.T) {
 	v, _, r := withChunks(t, 2, true)
 	r.checkpoint()
-	require.NoError(t, r.store.SetSealFile(true))
+	require.NoError(t, r.store.CreateSealFile())
 	require.NoError(t, r.store.Close())
 	r.format1 = false
 	r.open(v, v.log.end())
@@ -380,8 +373,8 @@ func TestCrashWhileConverted(t *testing.T) {
 			}
 			r.apply(v, v.log.end())
 			switch {
-			case step%15 == 5:
-				require.NoError(t, r.store.SetSealFile(step != 35))
+			case step == 5:
+				require.NoError(t, r.store.CreateSealFile())
 			case rng.IntN(8) == 0:
 				r.checkpoint()
 			case rng.IntN(3) == 0:

@@ -15,21 +15,17 @@ const (
 	moveScan  = 16384
 )
 
-// SetSealFile sets where the store keeps seals: in a seal file, which it creates if necessary, or only
-// in Pebble. MoveSeals moves the existing ones. A store that is opened uses a seal file if it has one.
-func (s *Store) SetSealFile(enabled bool) error {
+// CreateSealFile makes the store keep seals in a seal file from now on. MoveSeals moves the existing ones.
+func (s *Store) CreateSealFile() error {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
 	f := s.db.seals
-	if err := s.failure(); err != nil || f.enabled == enabled {
+	if err := s.failure(); err != nil || f.Exists() {
 		return err
 	}
-	if enabled && !f.Exists() {
-		if err := f.Create(); err != nil {
-			return s.fail(err)
-		}
+	if err := f.Create(); err != nil {
+		return s.fail(err)
 	}
-	f.enabled, f.inPass = enabled, false
 	f.movable.Store(true)
 	return nil
 }
@@ -44,9 +40,8 @@ type Moved struct {
 	More  bool // the pass over the store is not complete, and the next call continues it
 }
 
-// MoveSeals moves the seals of a few blobs to where SetSealFile wants them. Once the seal file is neither
-// wanted nor needed, it removes the file. It does nothing while a frozen state or a Snapshot exists. A
-// crash loses only the moves since the last checkpoint. ENOSPC does not stop the store.
+// MoveSeals moves the seals of a few blobs to the seal file. It does nothing while a frozen state or a
+// Snapshot exists. A crash loses only the moves since the last checkpoint. ENOSPC does not stop the store.
 func (s *Store) MoveSeals() (m Moved, err error) {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
@@ -68,13 +63,10 @@ func (s *Store) MoveSeals() (m Moved, err error) {
 		return m, fmt.Errorf("move seals: %w", err)
 	}
 	f.cursor, f.inPass = next, next != 0
-	if m.More = f.inPass; m.More {
-		return m, nil
+	if m.More = f.inPass; !m.More {
+		f.movable.Store(!f.passed)
 	}
-	if f.movable.Store(!f.passed); !f.enabled {
-		err = s.removeSealFile()
-	}
-	return m, err
+	return m, nil
 }
 
 // nextToMove returns the next blobs with seals in the wrong place, and the cursor after them, which is 0
@@ -87,7 +79,7 @@ func (s *Store) nextToMove() (ids []record.BlobID, next record.BlobID, _ error) 
 			return errStopScan
 		}
 		r, err := decodeResidency(value)
-		if f.enabled && r.movable(s.cfg.MinFiledBlocks) || !f.enabled && r.filed.Groups != 0 {
+		if r.movable(s.cfg.MinFiledBlocks) {
 			ids = append(ids, keyBlob(key))
 		}
 		return err
@@ -113,18 +105,7 @@ func (s *Store) move(ids []record.BlobID) (int, error) {
 		}
 		blobs[id] = b
 	}
-	if s.db.seals.enabled {
-		return s.moveToFile(ids, blobs)
-	}
-	s.blobs.mu.Lock()
-	for _, b := range blobs {
-		b.dirty |= b.filed.Groups
-	}
-	s.blobs.mu.Unlock()
-	if err := s.saveBlobs(blobs); err != nil {
-		return 0, s.fail(err)
-	}
-	return len(ids), nil
+	return s.moveToFile(ids, blobs)
 }
 
 // moveToFile writes the groups that pinned blobs have in Pebble to the seal file, and deletes them from
@@ -198,15 +179,4 @@ func (c *blobCache) imported(ids []record.BlobID, blobs map[record.BlobID]*blob,
 		return err
 	}
 	return c.db.commit(batch)
-}
-
-// removeSealFile removes the seal file after a pass that has moved all seals to Pebble.
-func (s *Store) removeSealFile() error {
-	if err := s.db.flush(); err != nil {
-		return err
-	}
-	if err := s.db.seals.Remove(); err != nil {
-		return s.fail(err)
-	}
-	return nil
 }

@@ -145,7 +145,9 @@ func (r *replica) open(v *volume, upTo record.Index) {
 	r.save(serving, at)
 	require.NoError(r.t, r.store.Reclaim(at.Index, false))
 	require.NoError(r.t, r.store.AwaitSurvey(r.t.Context()))
-	require.NoError(r.t, r.store.SetSealFile(!r.format1))
+	if !r.format1 {
+		require.NoError(r.t, r.store.CreateSealFile())
+	}
 }
 
 // moveSeals completes a pass of MoveSeals, and returns the number of blobs that it has changed.

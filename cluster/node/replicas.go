@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/cluster/node/host"
 	"github.com/remora-storage/remora/cluster/node/internal/datadisk"
 	"github.com/remora-storage/remora/cluster/node/internal/keepersocket"
@@ -33,8 +32,6 @@ type Cluster struct {
 	SyncTarget time.Duration
 	// MinShare is the bytes per second below which fair shares slow no tenant. Zero means 16 MiB.
 	MinShare int64
-	// DiskFormat is the format to which the node's disk directories are converted. Zero converts none.
-	DiskFormat diskdir.Format
 	// KeyService means that Config.Keys can unwrap keys.
 	KeyService bool
 	// Escrow keeps what restores lost keys on the disk. It may be nil.
@@ -57,7 +54,7 @@ func (n *node) openReplicas() (err error) {
 		EnsureKey: keys.ensure, PrefetchKey: keys.prefetch, Escrow: c.Escrow, CacheDir: c.KeyCache,
 		Read: n.cfg.API.Read, Trace: n.spans,
 		KeepFree: n.space.keepFree, DataDisks: n.disks.data, Budgets: n.cfg.Budgets, KeyService: c.KeyService,
-		BackgroundRate: c.BackgroundRate, SyncTarget: c.SyncTarget, MinShare: c.MinShare, DiskFormat: c.DiskFormat,
+		BackgroundRate: c.BackgroundRate, SyncTarget: c.SyncTarget, MinShare: c.MinShare,
 		Saturated: func(path string) { n.metrics.saturated.WithLabelValues(path).Inc() }})
 	n.disks.replicas, n.admitter.replicas = n.replicas, n.replicas
 	return err

@@ -11,7 +11,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/cluster/node"
 	"github.com/remora-storage/remora/cluster/node/kube"
 	"github.com/remora-storage/remora/cmd/internal/logflags"
@@ -24,7 +23,7 @@ import (
 func nodeCommand() *cobra.Command {
 	var cfg node.Config
 	var keyService node.KeyService
-	cluster := node.Cluster{BackgroundRate: 400 << 20, DiskFormat: diskdir.NewestFormat}
+	cluster := node.Cluster{BackgroundRate: 400 << 20}
 	var kubeconfig, namespace string
 	var logging logflags.Flags
 	c := &cobra.Command{
@@ -106,8 +105,6 @@ The standard OTEL_* variables configure the export of traces and metrics (docs/o
 		"limit the total size of the replicas on a disk to `RATIO` times the space that they can use")
 	f.IntVar(&cfg.DiskShare, "disk-share", 100, "`PERCENT` of each disk that one namespace may fill")
 	f.Var(sizeFlag{&cluster.BackgroundRate}, "background-rate", "bytes per second for all rebuilds, scrubs and uploads on the node")
-	f.Var(&cluster.DiskFormat, "disk-format", "format to which replicas on this node are converted while in use: "+
-		"2, or 1 to keep or restore the ability to roll back (docs/operate/upgrade.md)")
 	f.DurationVar(&cluster.SyncTarget, "sync-latency-target", 10*time.Millisecond,
 		"sync latency above which heavy tenants are slowed to a fair share of a disk; 0 turns fair shares off")
 	f.Func("min-fair-share", "`RATE` in bytes per second below which fair shares slow no tenant (default 16Mi)",

@@ -13,9 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/cmd/internal/logflags"
-	"github.com/remora-storage/remora/dev"
 	"github.com/remora-storage/remora/internal/fsgroup"
 	"github.com/remora-storage/remora/sidecar"
 	"github.com/remora-storage/remora/sidecar/heap"
@@ -87,7 +85,6 @@ These standard OpenTelemetry variables configure the export of traces and metric
 			}
 			cfg.Pod, cfg.Namespace = os.Getenv("POD_NAME"), os.Getenv("POD_NAMESPACE")
 			cfg.PodUID, cfg.Node = os.Getenv("POD_UID"), os.Getenv("NODE_NAME")
-			cfg.FormatFile = os.Getenv(dev.FormatVariable)
 			cfg.Bucket = connect.FromEnvironment(os.Getenv, bucketURL)
 			cfg.Ask = []string{"/proc/self/exe", askKernel}
 			var unread error
@@ -140,9 +137,6 @@ These standard OpenTelemetry variables configure the export of traces and metric
 	f.StringVar(&cfg.Listen, "listen", "", "address on which to serve /readyz, /status and /metrics: unix:PATH or HOST:PORT")
 	f.StringVar(&bucketURL, "bucket", "",
 		"`URL` of the bucket for snapshots; credentials come from the AWS_* variables (docs/backup/bucket.md)")
-	cfg.DiskFormat = diskdir.NewestFormat
-	f.Var(&cfg.DiskFormat, "disk-format", "in dev mode, the format to which replicas are converted while in use: "+
-		"2, or 1 to keep or restore the ability to roll back (docs/operate/upgrade.md)")
 	f.BoolVar(&cfg.NoResend, "no-resend", false, "behave as on a kernel without FUSE_NOTIFY_RESEND (before 6.9)")
 	f.BoolVar(&cfg.DirectWrites, "direct-writes", false, "behave as on a kernel whose writeback erases appends")
 	inlineBytes, _ := strconv.ParseInt(inlineManifestBytes, 10, 64) // 0 if unset

@@ -4,13 +4,12 @@ package kube
 
 import (
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 )
 
-// TestDiskFormat lets a volume outgrow format 1, and then follows the steps before a rollback.
+// TestDiskFormat lets a volume outgrow format 1 while it is in use.
 func TestDiskFormat(t *testing.T) {
 	if !here.own {
 		t.Skip("reads the nodes' disks, which needs the cluster of `make cluster`")
@@ -22,14 +21,6 @@ func TestDiskFormat(t *testing.T) {
 	sum := s.writeRandom("large", "/data/file", 1100)
 	s.inSync(s.bound("large"), 3)
 	s.until("format 2 on all nodes", func() bool { return len(s.sealFiles()) == 3 })
-	s.requireSameReplicas(s.bound("large"))
-
-	s.configure("diskFormat: 1")
-	s.until("doctor to allow a rollback", func() bool {
-		out, _ := s.remora("doctor") // other findings may make it fail
-		return strings.Contains(out, "every replica has format 1")
-	})
-	require.Empty(t, s.sealFiles())
 	require.Equal(t, sum, s.readDirect("large", "/data/file"))
 	require.Zero(t, restarts(s.pod("large"), "remora"))
 	s.requireSameReplicas(s.bound("large"))

@@ -235,7 +235,6 @@ func TestBadValues(t *testing.T) {
 		{map[string]any{"tenants": map[string]any{"budget": "0Gi"}}, "budget"},
 		{map[string]any{"certificate": "letsencrypt"}, "certificate"},
 		{map[string]any{"mode": "dev"}, "mode"},
-		{map[string]any{"diskFormat": 3}, "diskFormat"},
 		{map[string]any{"kubeletDir": "var/lib"}, "kubeletDir"},
 		{map[string]any{"dataDir": "/srv/"}, "dataDir"},
 		{map[string]any{"image": "remora:1 2"}, "image"},

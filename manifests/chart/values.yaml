@@ -50,9 +50,6 @@ tenants:
   maxBandwidth: null  # of one volume, such as 250Mi
 # Bytes per second for all rebuilds, scrubs and uploads on a node, or "none". If null, it is 400Mi.
 backgroundRate: null
-# The format of replicas on disk. If null, it is 2. Set 1 to keep or restore the ability to roll back to
-# a release without format 2 (docs/operate/upgrade.md#disk-format-2).
-diskFormat: null
 # The sync latency above which heavy tenants are slowed to a fair share of a disk. If null, it is
 # 10ms. 0s turns fair shares off.
 syncLatencyTarget: null

@@ -26,7 +26,8 @@ type Keeper struct {
 	Tenant  string `json:"tenant,omitempty"`  // empty for the keeper's parent process
 	Token   string `json:"token,omitempty"`   // see KeeperToken
 	Address string `json:"address,omitempty"` // where the parent process listens for peers
-	// DiskFormat is the newest disk format that the parent process opens. Zero means format 1.
+	// DiskFormat is the newest disk format that the parent process opens. A plugin of 0.2.0 converts
+	// no replica without it.
 	DiskFormat diskdir.Format `json:"diskFormat,omitempty"`
 }
 

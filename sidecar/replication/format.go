@@ -17,11 +17,9 @@ import (
 
 // format converts a disk directory and its replicas while they are in use.
 //
-// For format 2, a replica that has outgrown Config.SealFileBytes raises the directory's format, creates
-// its seal file, and moves its seals there. For format 1, each replica moves its seals back and removes
-// the file, and the last one lowers the directory's format. A release that knows only format 1
-// therefore never opens a seal file. Replicas convert independently, because the messages between them
-// are the same in both formats.
+// A replica that has outgrown Config.SealFileBytes raises the directory's format to 2, creates its seal
+// file, and moves its seals there. Replicas convert independently, because the messages between them are
+// the same in both formats.
 type format struct {
 	wanted atomic.Uint32 // a diskdir.Format
 	actual atomic.Uint32
@@ -36,8 +34,8 @@ const (
 	moveSpace = 16 << 20
 )
 
-// SetFormat sets the format to which the directory is converted in the background. Until it is called,
-// and for the zero value, the directory keeps its format.
+// SetFormat sets the newest format to which the directory may be converted in the background. Until it is
+// called, the directory keeps its format.
 func (d *Disk) SetFormat(f diskdir.Format) {
 	if f > diskdir.NewestFormat {
 		f = diskdir.NewestFormat
@@ -45,7 +43,6 @@ func (d *Disk) SetFormat(f diskdir.Format) {
 	if d.format.wanted.Swap(uint32(f)) == uint32(f) {
 		return
 	}
-	d.lowerFormat()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, g := range d.groups {
@@ -80,22 +77,6 @@ func (d *Disk) changeFormat(to diskdir.Format) error {
 	return nil
 }
 
-// lowerFormat returns the directory to format 1 if that is wanted and possible.
-func (d *Disk) lowerFormat() {
-	if d.wantedFormat() != diskdir.FormatSealsInMetadata || d.Format() == diskdir.FormatSealsInMetadata {
-		return
-	}
-	d.format.mu.Lock()
-	defer d.format.mu.Unlock()
-	needed, err := d.dir.NeededFormat()
-	if err == nil {
-		err = d.changeFormat(needed)
-	}
-	if err != nil {
-		d.cfg.Logger.Error("cannot return the disk directory to format 1", "dir", d.dir.Path(), "err", err)
-	}
-}
-
 // useSealFile makes a store use a seal file.
 func (d *Disk) useSealFile(s *store.Store) error {
 	d.format.mu.Lock()
@@ -103,7 +84,7 @@ func (d *Disk) useSealFile(s *store.Store) error {
 	if err := d.changeFormat(diskdir.FormatSealFile); err != nil {
 		return err
 	}
-	return s.SetSealFile(true)
+	return s.CreateSealFile()
 }
 
 // needsSealFile reports whether a store should have a seal file, and has none yet.
@@ -114,11 +95,7 @@ func (d *Disk) needsSealFile(s *store.Store) bool {
 // conversionPending reports whether the replica's seals are not where they belong.
 func (g *Group) conversionPending() bool {
 	s := g.Store()
-	if s == nil {
-		return false
-	}
-	unwanted := s.HasSealFile() && g.disk.wantedFormat() == diskdir.FormatSealsInMetadata
-	return unwanted || s.SealsToMove() || g.disk.needsSealFile(s)
+	return s != nil && (s.SealsToMove() || g.disk.needsSealFile(s))
 }
 
 // checkConversion wakes runConversion if it has work.
@@ -186,32 +163,25 @@ func (g *Group) Convert() (moved store.Moved, err error) {
 		}
 		return nil
 	})
-	g.disk.lowerFormat()
 	if local.IsNoSpace(err) {
 		err = nil
 	}
 	return moved, err
 }
 
-func (g *Group) convertStore(s *store.Store) (moved store.Moved, err error) {
-	d, had := g.disk, s.HasSealFile()
-	if !had && !d.needsSealFile(s) {
-		return moved, nil
+func (g *Group) convertStore(s *store.Store) (store.Moved, error) {
+	d := g.disk
+	if !s.HasSealFile() && !d.needsSealFile(s) {
+		return store.Moved{}, nil
 	}
-	free, errFree := d.spare()
-	hasSpace := errFree != nil || free >= min(moveSpace, d.cfg.SealFileBytes)
-	switch wanted := d.wantedFormat(); {
-	case wanted == diskdir.FormatSealsInMetadata:
-		err = s.SetSealFile(false)
-	case wanted == diskdir.FormatSealFile && (had || hasSpace):
-		err = d.useSealFile(s)
+	if free, err := d.spare(); err == nil && free < min(moveSpace, d.cfg.SealFileBytes) {
+		return store.Moved{}, nil
 	}
-	if err != nil || !hasSpace {
-		return moved, err
+	if !s.HasSealFile() {
+		if err := d.useSealFile(s); err != nil {
+			return store.Moved{}, err
+		}
+		g.replica.Logger.Info("replica changed its format", "replica", local.Name(g.replica.ID))
 	}
-	moved, err = s.MoveSeals()
-	if has := s.HasSealFile(); has != had {
-		g.replica.Logger.Info("replica changed its format", "replica", local.Name(g.replica.ID), "seal_file", has)
-	}
-	return moved, err
+	return s.MoveSeals()
 }

@@ -176,7 +176,7 @@ func (l *simProcess) liftLimit() { l.fs.Limit(0) }
 // isFull reports whether err means that the disk is full.
 func isFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
 
-// convert runs one step of the conversion between disk formats. The wanted format changes about once per
+// convert runs one step of the conversion to disk format 2. The permitted format changes about once per
 // second, and differs between nodes.
 func (l *simLife) convert() {
 	s := l.s
@@ -193,5 +193,5 @@ func (l *simLife) convert() {
 	if err != nil {
 		s.note("node %d cannot move seals: %v", l.n.id, err)
 	}
-	s.worked("blobs with seals moved for format "+format.String(), moved.Blobs)
+	s.worked("blobs with seals moved", moved.Blobs)
 }

@@ -111,10 +111,6 @@ type Node struct {
 	Disks []Disk `json:"disks,omitempty"`
 	// KeyService means that the plugin can read volume keys that a key service has wrapped.
 	KeyService bool `json:"keyService,omitempty"`
-	// DiskFormat is the disk format that the plugin is set to. If it is 1, Unconverted has the IDs of
-	// the volumes whose replica on the node still needs format 2.
-	DiskFormat  int      `json:"diskFormat,omitempty"`
-	Unconverted []string `json:"unconverted,omitempty"`
 	// Throttled has Process.Throttled of each sidecar for which it is notable, by the UID of its pod.
 	Throttled map[string]int `json:"throttled,omitempty"`
 	// LostDevices has the UIDs of the pods with a raw device or a mount that has failed for good.

@@ -103,7 +103,7 @@ func nodeReports(s *rules.State, namespace string) map[string]*health.Node {
 			continue
 		}
 		maps.DeleteFunc(r.Replicas, func(key string, _ health.Replica) bool { return other(path.Dir(key)) })
-		r.Volumes, r.Unconverted = slices.DeleteFunc(r.Volumes, other), slices.DeleteFunc(r.Unconverted, other)
+		r.Volumes = slices.DeleteFunc(r.Volumes, other)
 		r.Blocked = slices.DeleteFunc(r.Blocked, func(b health.Blocked) bool { return other(b.Volume) })
 	}
 	return reports

@@ -26,7 +26,7 @@ func TestReportsOfOneNamespaceNameNoOther(t *testing.T) {
 
 	s := healthy()
 	report := s.Nodes["n1"].Report
-	report.Volumes, report.Unconverted = []string{"bank", s.Volumes[0].ID()}, []string{"bank"}
+	report.Volumes = []string{"bank", s.Volumes[0].ID()}
 	report.Replicas[health.ReplicaKey("bank", "1")], report.Blocked = health.Replica{}, []health.Blocked{{Volume: "bank"}}
 	text, err := json.Marshal(nodeReports(s, "shop"))
 	require.NoError(t, err)

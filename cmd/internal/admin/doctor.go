@@ -89,7 +89,7 @@ func (c *Cluster) examineData(ctx context.Context, s *rules.State) []doctor.Find
 	})
 	return slices.Concat(copies, c.strandedFindings(ctx, s), examineClients(ctx, s, c.ownerError),
 		examineBuckets(c.bucketProblems(ctx)), examineBucketMoves(s),
-		c.examineProtection(ctx), examineLocalBucket(s), c.examineKeyService(ctx, s), examineDiskFormat(s), examineThrottling(s))
+		c.examineProtection(ctx), examineLocalBucket(s), c.examineKeyService(ctx, s), examineThrottling(s))
 }
 
 // rollsOut reports whether a StatefulSet replaces a pod by itself when its template changes.

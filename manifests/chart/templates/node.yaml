@@ -55,9 +55,6 @@ spec:
         {{- with .Values.backgroundRate }}
         - --background-rate={{ . }}
         {{- end }}
-        {{- with .Values.diskFormat }}
-        - --disk-format={{ . }}
-        {{- end }}
         {{- with .Values.syncLatencyTarget }}
         - --sync-latency-target={{ . }}
         {{- end }}

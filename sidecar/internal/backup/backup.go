@@ -59,8 +59,7 @@ type Config struct {
 	// Cluster is the node plugin's view. It is required if Relay is set.
 	Cluster *clusterview.Cache
 
-	FormatFile          string // in dev mode, the file with the equivalent of status.format
-	InlineManifestBytes int64  // see upload.Config.InlineBytes
+	InlineManifestBytes int64 // see upload.Config.InlineBytes
 
 	Objects authority.GetUpdater // the Volume store
 	Host    Host

@@ -191,10 +191,9 @@ func (m *Machine) Start(format bool) {
 	require.NoError(m.t, err)
 }
 
-// format returns the disk format for the next start. Most starts use a seal file, and the others convert
-// the replica back.
+// format returns the disk format for the next start. Most starts allow a seal file.
 func (m *Machine) format() diskdir.Format {
-	if m.epoch%5 == 3 {
+	if m.epoch%5 == 0 {
 		return diskdir.FormatSealsInMetadata
 	}
 	return diskdir.FormatSealFile

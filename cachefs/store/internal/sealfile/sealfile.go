@@ -112,15 +112,6 @@ func (f *File) Create() error {
 	return disk.SyncDir(f.fs, filepath.Dir(f.path))
 }
 
-// Remove durably deletes the file and the buffered changes.
-func (f *File) Remove() error {
-	f.dropPending()
-	if err := errors.Join(f.Close(), f.fs.Remove(f.path)); err != nil {
-		return fmt.Errorf("remove seal file: %w", err)
-	}
-	return disk.SyncDir(f.fs, filepath.Dir(f.path))
-}
-
 // Close closes the file without writing the buffered changes.
 func (f *File) Close() error {
 	f.using.Lock()

@@ -88,7 +88,7 @@ func (c *cluster) join(id diskdir.ID) {
 	c.must(err)
 	c.replica = &replica{Store: s, dir: dir, super: super, keys: p.Keys}
 	if c.checkpoint(); c.oneIn(2) {
-		c.must(s.SetSealFile(true))
+		c.must(s.CreateSealFile())
 	}
 	c.modify(func(v *v1alpha1.Volume) {
 		volume.Join(v, v1alpha1.Member{Replica: id.String(), Node: "n1", Disk: p.Disks})

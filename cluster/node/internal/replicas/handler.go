@@ -48,9 +48,6 @@ func (s *Service) keeperHandler(k podsocket.Keeper) *Handler {
 	if k.Tenant == "" {
 		s.contacts.SetKeeper(k.Address)
 		wake(s.republish)
-		if old := s.keeperFormat.Swap(uint32(k.DiskFormat)); old != uint32(k.DiskFormat) {
-			s.notify()
-		}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -238,18 +235,9 @@ func (h *Handler) view(ctx context.Context) (view podsocket.View, err error) {
 	h.addOthers(&view)
 	s.addSpaceLimits(&view)
 	view.BackgroundRate = s.shares.BackgroundRate(h.process)
-	view.DiskFormat = s.diskFormat()
+	view.DiskFormat = diskdir.NewestFormat
 	view.MountLost = h.pod != nil && s.cfg.LostDevices != nil && slices.Contains(s.cfg.LostDevices(), h.pod.UID)
 	view.Requests = s.mailbox.For(h.podUID(), view.Volumes)
 	view.Certificate, err = h.certificate.Get(s.ca, h.self)
 	return view, err
-}
-
-// diskFormat returns the format for the node's disk directories. It converts none to a format that the
-// node's keeper cannot open, because the keeper takes over a directory when its pod has left.
-func (s *Service) diskFormat() diskdir.Format {
-	if s.cfg.DiskFormat > max(diskdir.Format(s.keeperFormat.Load()), diskdir.FormatSealsInMetadata) {
-		return 0
-	}
-	return s.cfg.DiskFormat
 }

@@ -1,15 +1,8 @@
 package replicas
 
 import (
-	"errors"
-	"io/fs"
-	"os"
-	"path/filepath"
 	"slices"
 
-	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/cachefs/diskdir"
-	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/cluster/node/kube"
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/volume/health"
@@ -70,7 +63,7 @@ func (s *Service) Usage(h pvc.Handle) health.Usage {
 func (s *Service) Health() health.Node {
 	n := s.reports.Merge()
 	_, n.Keeper = s.contacts.Keeper()
-	n.KeyService, n.DiskFormat = s.cfg.KeyService, int(s.cfg.DiskFormat)
+	n.KeyService = s.cfg.KeyService
 	n.Blocked = s.blocked()
 	s.addDisks(&n)
 	if s.cfg.LostDevices != nil {
@@ -78,9 +71,6 @@ func (s *Service) Health() health.Node {
 	}
 	for _, r := range s.ledger.All() {
 		n.Volumes = append(n.Volumes, r.Object.ID())
-		if s.cfg.DiskFormat == diskdir.FormatSealsInMetadata && s.hasSealFile(r.Object) {
-			n.Unconverted = append(n.Unconverted, r.Object.ID())
-		}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -88,15 +78,4 @@ func (s *Service) Health() health.Node {
 		n.Replicas[key] = health.Replica{Hosted: status.Hosted{State: status.Missing}}
 	}
 	return n
-}
-
-// hasSealFile reports whether a volume's replica on this node may have a seal file.
-func (s *Service) hasSealFile(o *v1alpha1.VolumeObject) bool {
-	for id, disk := range s.replicasHere(o) {
-		_, err := os.Lstat(filepath.Join(s.cfg.Root, o.Namespace, disk, "replicas", id, store.SealFileName))
-		if !errors.Is(err, fs.ErrNotExist) {
-			return true
-		}
-	}
-	return false
 }

@@ -24,13 +24,11 @@ import (
 	"log/slog"
 	"path/filepath"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/cluster/internal/budget"
 	"github.com/remora-storage/remora/cluster/node/internal/classbucket"
 	"github.com/remora-storage/remora/cluster/node/internal/contacts"
@@ -144,7 +142,6 @@ type Config struct {
 	SyncTarget     time.Duration
 	MinShare       int64
 	Saturated      func(path string)
-	DiskFormat     diskdir.Format
 	KeyService     bool // see health.Node
 	Event          func(kube.Event)
 	Trace          *telemetry.Recorder // may be nil
@@ -170,8 +167,6 @@ type Service struct {
 	// grown holds the volume bytes for which the quota of a pod's directory was raised. Only assign
 	// uses it.
 	grown map[Dir]int64
-	// keeperFormat is the podsocket.Keeper.DiskFormat of the last request of the keeper's parent process.
-	keeperFormat atomic.Uint32
 
 	mu       sync.Mutex
 	changed  chan struct{}        // closed and replaced whenever a view may have changed
