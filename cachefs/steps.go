@@ -20,8 +20,9 @@ const (
 	// chunksPerRecord is the maximum number of chunks that one step frees.
 	chunksPerRecord = 512
 	// stepWindow is the work, in records, block operations and KiB of attributes, that steps may do before
-	// they wait for the preceding window to be applied.
-	stepWindow = 2048
+	// they wait for the preceding window to be applied. Two windows must stay below the backlog at which a
+	// slow store makes all writers wait (see replayBudget in sidecar/replication/apply).
+	stepWindow = 1024
 	// scanStepBytes is how much one step may scan. A key counts as at least scanKeyBytes.
 	scanStepBytes = 1 << 20
 	scanKeyBytes  = 1 << 10

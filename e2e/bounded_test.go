@@ -114,6 +114,9 @@ func slowestCommits(t *testing.T, report string, killed time.Time) (slowest, res
 		if restart == 0 && time.Unix(0, began).Add(took).After(killed.Add(20*time.Millisecond)) {
 			restart = took
 		} else {
+			if took > 100*time.Millisecond {
+				t.Logf("a commit that began %v after the kill took %v", time.Unix(0, began).Sub(killed).Round(time.Millisecond), took)
+			}
 			slowest = max(slowest, took)
 		}
 	}
