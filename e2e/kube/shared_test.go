@@ -98,7 +98,7 @@ func (w *sharedWriters) requireDirectoryLock() {
 	})
 	refusal := w.onMount(w.pod("n2"), `timeout 60 sh -c 'until [ -e store/first ]; do sleep 0.2; done'
 		LC_ALL=C flock store touch store/second 2>&1 || true`)
-	w.inPod("n3", "touch /data/store/end")
+	w.onMount(w.pod("n3"), "touch store/end")
 	first.Wait()
 	require.Contains(w.t, refusal, "busy")
 	w.awaitEvent(w.volume, "SharingConflict", "because pod n1 has locked that too")
