@@ -241,9 +241,10 @@ func mapTimes(args []string) error {
 
 func awaitOtherMtime(path string, old time.Time) error {
 	// Limit the number of polls instead of the time. A slow machine needs no more polls, and a
-	// one-minute timeout would include the kernel's own writeback.
+	// one-minute timeout would include the kernel's own writeback. After a slow writeback, the sidecar
+	// pauses for 20 times its duration.
 	tick := time.Tick(50 * time.Millisecond)
-	for range 100 {
+	for range 400 {
 		<-tick
 		st, err := os.Stat(path)
 		if err != nil || !st.ModTime().Equal(old) {

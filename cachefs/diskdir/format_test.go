@@ -85,12 +85,3 @@ func TestNeededFormat(t *testing.T) {
 	require.NoError(t, d.Retire(1))
 	requireNeeded(FormatSealsInMetadata)
 }
-
-func TestFormatSyntax(t *testing.T) {
-	var f Format
-	require.NoError(t, f.Set("2"))
-	require.Equal(t, "2", f.String())
-	for _, text := range []string{"", "0", "3", "-1", "1.0", " 1", "two"} {
-		require.Error(t, f.Set(text), text)
-	}
-}

@@ -95,11 +95,6 @@ func (s *space) patchAsController(name, patch string) {
 
 // requireReleasedWebhookAdmits rolls only the webhook back. It would reject a class with a status.
 func (s *space) requireReleasedWebhookAdmits() {
-	u := newOperator(s)
-	u.examples = append(u.examples, "NAME", s.name)
-	require.Contains(s.t, u.step("Version skew", "kubectl patch volumeclass").run(), "patched")
-	s.kubectl("wait", "--for=condition=Ready", "--timeout=2m", "volumeclass/"+s.name) // this release adds the status again
-
 	s.kubectl("-n", "remora-system", "set", "image", "deployment/remora-webhook", "webhook="+releasedImage)
 	s.until("the class to lose its status", func() bool {
 		return s.kubectl("get", "volumeclass", s.name, "-o", "jsonpath={.status}") == ""

@@ -157,7 +157,8 @@ func TestRBACMatchesRequests(t *testing.T) {
 	require.NoError(t, resolveOwners(t.Context(), c))
 	webhook := append(slices.Collect(maps.Keys(asked)), "get pods", "get nodes", "get persistentvolumeclaims", "get persistentvolumes",
 		"get storageclasses.storage.k8s.io", "list storageclasses.storage.k8s.io", "create events.events.k8s.io", "patch events.events.k8s.io",
-		"list volumesnapshotcontents.snapshot.storage.k8s.io", "list volumegroupsnapshotcontents.groupsnapshot.storage.k8s.io")
+		"list volumesnapshotcontents.snapshot.storage.k8s.io", "list volumegroupsnapshotcontents.groupsnapshot.storage.k8s.io",
+		"list snapshots.remora.dev")
 	for _, verb := range []string{"get", "list", "watch"} {
 		webhook = append(webhook, verb+" volumes.remora.dev", verb+" volumeclasses.remora.dev")
 	}
