@@ -146,7 +146,7 @@ func (s *Store) readResidencies(ctx context.Context, from pebble.Reader, file ar
 		case durable && r.end() > file.bytes:
 			return fmt.Errorf("%w: data file %s has %d bytes, but at least %d were synced; it was truncated or only partly copied",
 				ErrCorrupt, file.path, file.bytes, r.end())
-		case used.set.has(r.slot):
+		case s.survey.done != nil && used.set.has(r.slot): // a truncated arena was extended before its survey
 			return fmt.Errorf("%w: two blobs have slot %d of data file %s", ErrCorrupt, r.slot, file.path)
 		}
 		if file.hasSeals && !s.db.seals.movable.Load() && r.movable(s.cfg.MinFiledBlocks) {
