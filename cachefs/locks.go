@@ -117,12 +117,19 @@ func (fs *FS) LockedFiles(cl *Client) []meta.Ino {
 	return fs.clients.lockedBy(cl)
 }
 
-// HoldsLocks reports whether a client holds any lock on a file, and whether they all stand for uses.
-func (fs *FS) HoldsLocks(cl *Client, ino meta.Ino) (holds, onlyUses bool) {
+// HoldsLocks reports whether a client holds any lock on a file.
+func (fs *FS) HoldsLocks(cl *Client, ino meta.Ino) bool {
+	fs.changeMu.Lock()
+	defer fs.changeMu.Unlock()
+	return len(fs.clients.heldBy(ino, cl)) > 0
+}
+
+// HoldsOnlyUses reports whether a client holds locks on a file, all of which stand for uses.
+func (fs *FS) HoldsOnlyUses(cl *Client, ino meta.Ino) bool {
 	fs.changeMu.Lock()
 	defer fs.changeMu.Unlock()
 	held := fs.clients.heldBy(ino, cl)
-	return len(held) > 0, len(held) > 0 && countUses(held) == len(held)
+	return len(held) > 0 && countUses(held) == len(held)
 }
 
 // withLock returns a client's locks on a file after the request l. Adjacent ranges of one type merge.

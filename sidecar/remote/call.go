@@ -223,9 +223,10 @@ func (k *call) describe(op *operation, failure error) {
 		_, r.Saved = cl.SavedResponse(k.Unique)
 	}
 	if cl != nil && op.class == changesLocks {
-		var onlyUses bool
-		if r.Locked, onlyUses = k.fs.HoldsLocks(cl, k.Ino); onlyUses {
-			r.Limit = limitOnlyUses
+		if k.fs.HoldsOnlyUses(cl, k.Ino) {
+			r.Locked, r.Limit = true, limitOnlyUses
+		} else {
+			r.Locked = k.fs.HoldsLocks(cl, k.Ino)
 		}
 	}
 	if failure == nil {
