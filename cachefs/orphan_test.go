@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -45,4 +46,25 @@ func TestTookOver(t *testing.T) {
 	_, err = fs.Attr(forgotten)
 	require.ErrorIs(t, err, syscall.ESTALE)
 	require.Equal(t, uint64(1<<16), fs.Statfs().Used)
+}
+
+// TestTookOverBeforeTmpfileResponse checks that a takeover keeps an O_TMPFILE file that the kernel has yet
+// to receive, and removes it later if the kernel never does.
+func TestTookOverBeforeTmpfileResponse(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		log := &recordingLog{}
+		fs, err := Open(t.Context(), Config{Log: log, State: log, Epoch: 1, Incarnation: 1, Session: 7, Size: 1 << 30,
+			Now: time.Now, Logger: slog.New(slog.DiscardHandler)}, true)
+		require.NoError(t, err)
+		defer fs.Close()
+		a, err := fs.Tmpfile(&Caller{}, meta.Root, Node{Mode: syscall.S_IFREG | 0o600})
+		require.NoError(t, err)
+		fs.TookOver(func(meta.Ino) bool { return false })
+		time.Sleep(10 * time.Second)
+		_, err = fs.Attr(a.Ino)
+		require.NoError(t, err)
+		time.Sleep(time.Minute)
+		_, err = fs.Attr(a.Ino)
+		require.ErrorIs(t, err, syscall.ESTALE)
+	})
 }

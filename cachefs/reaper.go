@@ -108,12 +108,33 @@ func (r *reaper) reapInherited() {
 		}
 	}
 	r.workers.Go(func() {
+		var empty []meta.Ino
 		for ino, kind := range orphans {
-			if kind == meta.OrphanUnlinked && !r.closing.Load() {
+			if kind != meta.OrphanUnlinked || r.closing.Load() {
+				continue
+			} else if a, err := r.fs.Attr(ino); err == nil && a.Size == 0 {
+				empty = append(empty, ino)
+			} else {
 				r.reapOne(ino)
 			}
 		}
+		r.reapAfterResend(empty)
 	})
+}
+
+// reapAfterResend is like reapOne for inherited empty files, once the kernel has had time to resend its
+// requests. The kernel does not know an O_TMPFILE file until it receives the response that names the file.
+func (r *reaper) reapAfterResend(empty []meta.Ino) {
+	const resendDelays = 30 // in units of Config.RetryAfter
+	select {
+	case <-r.fs.fetches.Done():
+	case <-time.After(resendDelays * r.fs.cfg.RetryAfter):
+	}
+	for _, ino := range empty {
+		if r.fs.fetches.Err() == nil {
+			r.reapOne(ino)
+		}
+	}
 }
 
 // setLinked records whether an inode has a name. Inodes without a name are removed when the kernel
