@@ -25,8 +25,8 @@ import (
 
 var (
 	chaosTime = flag.Duration("chaos", 2*time.Minute, "how long TestChaos starts new rounds")
-	// The default seed begins with a blackout, and includes a revert.
-	chaosSeed = flag.Uint64("chaos-seed", 69171762, "seed of TestChaos; 0 chooses one")
+	// The default seed begins with a blackout.
+	chaosSeed = flag.Uint64("chaos-seed", 35732533, "seed of TestChaos; 0 chooses one")
 	chaosRaw  = flag.Bool("chaos-raw", false, "give all workloads of TestChaos raw devices, instead of some of those that it adds")
 	chaosOnly = flag.String("chaos-faults", "", "comma-separated faults that TestChaos injects; empty for all")
 	chaosActs = flag.String("chaos-actions", "", "comma-separated actions that users perform in TestChaos; empty for all")

@@ -51,6 +51,10 @@ func chaosActions() []action {
 		{"repair-bucket", (*chaos).hasStoredSnapshot, (*chaos).repairBucket},
 		{"change-class", nil, (*chaos).toggleEviction},
 		{"change-bucket", nil, (*chaos).changeBucket},
+		{"drill", nil, (*chaos).drill},
+		{"second-cluster", nil, (*chaos).secondCluster},
+		{"recreate-namespace", nil, (*chaos).recreateNamespace},
+		{"expire-source", nil, (*chaos).expireSource},
 		{"delete-class", nil, (*chaos).deleteClass},
 		{"rotate-key", nil, (*chaos).rotateRecoveryKey},
 	}

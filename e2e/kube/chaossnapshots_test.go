@@ -3,6 +3,7 @@
 package kube
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -177,11 +178,21 @@ func (c *chaos) repairBucket(w *workload, _ *rand.Rand) {
 	}
 }
 
-// inBucket runs the remora binary on the objects of the test's namespace, in the bucket of a workload.
+// tenantURL returns the location of the test's namespace in the bucket of a workload.
+func (c *chaos) tenantURL(w *workload) string {
+	return c.bucket.url + "/" + c.prefixOf(w.standby) + "/tenant/" + c.name
+}
+
+// withBucket returns a command of the remora binary that works on tenantURL.
+func (c *chaos) withBucket(ctx context.Context, w *workload, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, filepath.Join(c.k.root, "bin", "remora"), append(args, "--bucket", c.tenantURL(w))...)
+	cmd.Env = []string{"AWS_ACCESS_KEY_ID=" + c.bucket.access, "AWS_SECRET_ACCESS_KEY=" + c.bucket.secret, "PATH=" + os.Getenv("PATH")}
+	return cmd
+}
+
+// inBucket runs the command of withBucket.
 func (c *chaos) inBucket(w *workload, args ...string) error {
-	args = append(args, "--bucket", c.bucket.url+"/"+c.prefixOf(w.standby)+"/tenant/"+c.name)
-	cmd := exec.CommandContext(c.t.Context(), filepath.Join(c.k.root, "bin", "remora"), args...)
-	cmd.Env = []string{"AWS_ACCESS_KEY_ID=" + c.bucket.access, "AWS_SECRET_ACCESS_KEY=" + c.bucket.secret}
+	cmd := c.withBucket(c.t.Context(), w, args...)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("%w: %s", err, out)
 	}
