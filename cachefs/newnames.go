@@ -24,7 +24,13 @@ type newNames struct {
 }
 
 // restart empties the filter. It then covers the directories that are created from inode next on.
-func (f *newNames) restart(next meta.Ino) { *f = newNames{from: next, seed: maphash.MakeSeed()} }
+// If the volume has never had a file, it also covers the root.
+func (f *newNames) restart(next meta.Ino) {
+	if next == meta.Root+1 {
+		next = meta.Root
+	}
+	*f = newNames{from: next, seed: maphash.MakeSeed()}
+}
 
 func (f *newNames) covers(dir meta.Ino) bool { return f.from != 0 && dir >= f.from }
 

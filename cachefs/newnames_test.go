@@ -33,9 +33,11 @@ func TestCreatingFilesInANewDirectoryDoesNotSearchTheStore(t *testing.T) {
 	state := &searchedState{State: log}
 	fs.view.state = state
 	for i := range 1000 {
-		_, err := fs.Lookup(dir, strconv.Itoa(i))
-		require.ErrorIs(t, err, syscall.ENOENT)
-		mustCreate(t, fs, dir, strconv.Itoa(i), syscall.S_IFREG)
+		for _, parent := range []meta.Ino{dir, meta.Root} {
+			_, err := fs.Lookup(parent, strconv.Itoa(i))
+			require.ErrorIs(t, err, syscall.ENOENT)
+			mustCreate(t, fs, parent, strconv.Itoa(i), syscall.S_IFREG)
+		}
 	}
 	require.Less(t, state.gets, 10, "only false positives may reach the store")
 }
