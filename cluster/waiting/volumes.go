@@ -62,6 +62,8 @@ func (d *diagnosis) unusableVolumes(pod *corev1.Pod, claims []*corev1.Persistent
 			return d.awaitedSource(claim, o).prefixed("claim %s: ", claim.Name)
 		case blocked.Cause&volume.Reverting != 0:
 			return d.reverting(o)
+		case blocked.Cause == volume.Superseded:
+			return stops(blocked.Fix, "%s", blocked.Why)
 		case blocked.Cause&volume.Inactive != 0:
 			return warns(blocked.Fix, "%s", blocked.Why)
 		}

@@ -320,7 +320,11 @@ func (w *world) recordEvent(e *corev1.Event) {
 	w.log("    event %s on %s: %s", e.Reason, e.InvolvedObject.Name, e.Message)
 	w.count("event: " + e.Reason)
 	if e.Reason == "PinFailed" && strings.Contains(e.Message, "stays pinned") {
-		w.promises.staysPinned[e.InvolvedObject.Name] = true
+		for c := range each[*snapv1.VolumeSnapshotContent](w.api.objects) {
+			if name := e.InvolvedObject.Name; name == c.Name || name == c.Spec.VolumeSnapshotRef.Name {
+				w.promises.staysPinned[c.Name] = true
+			}
+		}
 	}
 	if e.Type == corev1.EventTypeWarning {
 		w.api.warnings = append(w.api.warnings, e)

@@ -33,7 +33,7 @@
 //	sidecar      takes and uploads snapshots; cold restores and evicts
 //	bucket       buckets; keys is the key service
 //	moves        changes of a class's bucket
-//	strangers    other clusters and earlier namespaces with the same names
+//	others       other clusters and earlier namespaces with the same names
 //	actions      the table of actions, which are in claims, snapshots, admin and faults
 //	reverts      the actions and invariants of reverts; groups and imports are alike
 //	coverage     the schedules of classes

@@ -76,6 +76,11 @@ func (w *world) restoreEtcd() bool {
 	w.checkSafety()
 	w.noteLostVolumes(b.objects)
 	w.noteLostSnapshots(b.objects)
+	for class := range each[*v1alpha1.VolumeClass](w.api.objects) {
+		if url := urlOf(w.api.objects, class.Name); len(class.Status.Bucket.Former) > 0 && url != urlOf(b.objects, class.Name) {
+			w.promises.abandoned[url] = true // the restore undoes the move
+		}
+	}
 	w.restartController(w.between(time.Second, 20*time.Second))
 	w.log("etcd goes back to its backup")
 	w.api.objects, w.api.warnings, w.faults.backup = b.objects, nil, nil

@@ -356,7 +356,7 @@ func (w *world) checkNoKeys() error {
 func (w *world) checkNoPins() error {
 	return w.eachPin(func(ref snapshotRef, pin pack.Pin) error {
 		name, ofGroup := strings.CutPrefix(pin.ID, catalogue.GroupPin)
-		if slices.ContainsFunc(w.strangers.elsewhere, func(s storedElsewhere) bool { return s.group.Name == name }) {
+		if slices.ContainsFunc(w.others.elsewhere, func(s storedElsewhere) bool { return s.group.Name == name }) {
 			return nil // only the other cluster deletes it
 		}
 		reported := func(e *corev1.Event) bool {

@@ -33,7 +33,7 @@ func invariants() []property {
 		{"every ready VolumeSnapshot can be read", (*world).checkContents},
 		{"every stored Snapshot can be read", (*world).checkSnapshots},
 		{"a requested restore keeps its source", (*world).checkRequestedRestores},
-		{"the snapshots of others are left alone", (*world).checkStrangers},
+		{"the snapshots of others are left alone", (*world).checkOthers},
 		{"every listed snapshot can be read", (*world).checkInventories},
 		{"a later snapshot never holds an earlier state", (*world).checkOrder},
 		{"a pod that runs stays a client", (*world).checkClients},

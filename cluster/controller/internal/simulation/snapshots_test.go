@@ -78,8 +78,12 @@ func (w *world) toggleSchedule() bool {
 
 // pickStoredSnapshot returns a Snapshot that a user has taken and that has data, and its content.
 func (w *world) pickStoredSnapshot() (*v1alpha1.Snapshot, *storedSnapshot) {
+	return w.pickStoredWhere(func(*v1alpha1.Snapshot) bool { return true })
+}
+
+func (w *world) pickStoredWhere(fits func(*v1alpha1.Snapshot) bool) (*v1alpha1.Snapshot, *storedSnapshot) {
 	s := pick(w, func(s *v1alpha1.Snapshot) bool {
-		return s.Status.Phase == v1alpha1.SnapshotStored && !inventory.Managed(s.Name)
+		return s.Status.Phase == v1alpha1.SnapshotStored && !inventory.Managed(s.Name) && fits(s)
 	})
 	if s == nil {
 		return nil, nil

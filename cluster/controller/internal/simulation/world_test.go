@@ -53,7 +53,7 @@ type world struct {
 	promises   promises
 	rollback   rollback
 	moves      moves
-	strangers  strangers
+	others     others
 	sites      map[string]*history // by volume ID
 }
 

@@ -22,8 +22,8 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// strangers holds the snapshots of other namespaces with the same names as the cluster's.
-type strangers struct {
+// others holds the snapshots of other namespaces with the same names as the cluster's.
+type others struct {
 	elsewhere []storedElsewhere
 	// earlier holds the names of the groups that a namespace had before it was recreated.
 	earlier   map[string]bool
@@ -40,13 +40,16 @@ type storedElsewhere struct {
 // storeInOtherCluster has a drill, or an unrelated cluster, store a snapshot with the same namespace, volume
 // name and schedule as one of this cluster. This cluster has its key, as it would with the recovery key.
 func (w *world) storeInOtherCluster() bool {
-	s, _ := w.pickStoredSnapshot()
-	if s == nil || len(s.Status.Volumes) == 0 || len(w.strangers.elsewhere) >= 3 {
+	s, _ := w.pickStoredWhere(func(s *v1alpha1.Snapshot) bool { return s.Labels[v1alpha1.LabelSchedule] != "" })
+	if s == nil {
+		s, _ = w.pickStoredSnapshot()
+	}
+	if s == nil || len(s.Status.Volumes) == 0 || len(w.others.elsewhere) >= 3 {
 		return false
 	}
 	b, _ := w.findGroup(s.Namespace, s.Status.Class, s.Name)
 	o := volume.NewObject(s.Namespace, s.Status.Volumes[0].Name, s.Status.Class, gibibyte, 1)
-	o.Status.ID = w.newName("stranger")
+	o.Status.ID = w.newName("other")
 	key := fmt.Appendf(nil, "%32s", o.ID())
 	secret := &corev1.Secret{ObjectMeta: named(v1alpha1.KeysNamespace, volume.KeySecret(o.ID()))}
 	secret.Labels = map[string]string{volume.LabelKeyNamespace: o.Namespace}
@@ -65,11 +68,14 @@ func (w *world) storeInOtherCluster() bool {
 	must(w.upload(o, to, &frozenState{state: state{epoch: 1}, name: g.Name, size: gibibyte, time: g.Time}))
 	must(in.Register(w.ctx, inventory.Volume{Name: o.Name, ID: to.Volume, KeyID: to.Keys.ID()}, w.admin.recoveryKey))
 	must(in.Add(w.ctx, g))
-	w.strangers.elsewhere, w.changed = append(w.strangers.elsewhere, storedElsewhere{b, g}), true
+	w.others.elsewhere, w.changed = append(w.others.elsewhere, storedElsewhere{b, g}), true
 
 	original := b.inventory().Volume(pack.Volume(s.Status.Volumes[0].ID))
 	if found, err := resolvefrom.From(w.ctx, in, o.Name, spec.From{}); err == nil && original.Name == o.Name {
 		w.violate("the latest state is never a drill's", fmt.Errorf("%s@latest is volume %s", o.Name, found.Volume()))
+	}
+	for end := time.Now().Add(150 * time.Second); g.Schedule != "" && time.Now().Before(end); w.sleep(5 * time.Second) {
+		w.turn() // two runs of the schedule would age the group out
 	}
 	return true
 }
@@ -77,10 +83,10 @@ func (w *world) storeInOtherCluster() bool {
 // recreateNamespace deletes the objects of a namespace. If they disappear soon, it gives the name to a new one.
 func (w *world) recreateNamespace() bool {
 	const name = "shop"
-	if w.strangers.earlier != nil || w.faults.backup != nil || len(where(w.api.objects, func(s *v1alpha1.Snapshot) bool { return s.Namespace == name })) == 0 {
+	if w.others.earlier != nil || w.faults.backup != nil || len(where(w.api.objects, func(s *v1alpha1.Snapshot) bool { return s.Namespace == name })) == 0 {
 		return false
 	}
-	w.strangers.earlier, w.strangers.undeleted = map[string]bool{}, map[string]bool{}
+	w.others.earlier, w.others.undeleted = map[string]bool{}, map[string]bool{}
 	for range 20 {
 		for pv := range each[*corev1.PersistentVolume](w.api.objects) {
 			w.promises.noteRetention(pv)
@@ -125,7 +131,7 @@ func (w *world) replaceNamespace(name string) {
 	removeIn[*v1alpha1.Snapshot](w, name)
 	for _, b := range w.buckets {
 		for _, g := range b.inventory().Groups {
-			w.strangers.earlier[g.Name] = w.strangers.earlier[g.Name] || b.namespace == name && !inventory.Managed(g.Name)
+			w.others.earlier[g.Name] = w.others.earlier[g.Name] || b.namespace == name && !inventory.Managed(g.Name)
 		}
 	}
 	old := find[*corev1.Namespace](w.api.objects, "", name)
@@ -144,33 +150,33 @@ func (w *world) replaceNamespace(name string) {
 // grantInheritance lets a recreated namespace have the snapshots of its predecessor.
 func (w *world) grantInheritance() bool {
 	namespace := find[*corev1.Namespace](w.api.objects, "", "shop")
-	if len(w.strangers.earlier) == 0 || volume.Inherits(namespace) {
+	if len(w.others.earlier) == 0 || volume.Inherits(namespace) {
 		return false
 	}
-	w.strangers.granted = map[string]bool{namespace.Name: true}
+	w.others.granted = map[string]bool{namespace.Name: true}
 	edit(w, namespace, func(n *corev1.Namespace) {
 		metav1.SetMetaDataAnnotation(&n.ObjectMeta, v1alpha1.AnnotationInheritSnapshots, "true")
 	})
 	return true
 }
 
-// checkStrangers checks that the cluster neither deletes nor shows the snapshots of others.
-func (w *world) checkStrangers() error {
+// checkOthers checks that the cluster neither deletes nor shows the snapshots of others.
+func (w *world) checkOthers() error {
 	theirs := map[string]bool{}
 	for o := range each[*v1alpha1.VolumeObject](w.api.objects) {
-		if len(w.strangers.earlier) > 0 {
-			w.strangers.undeleted[o.ID()] = true
+		if len(w.others.earlier) > 0 {
+			w.others.undeleted[o.ID()] = true
 		}
 	}
-	for _, s := range w.strangers.elsewhere {
+	for _, s := range w.others.elsewhere {
 		theirs[s.group.Name] = true
 		if g := s.in.inventory().Group(s.group.Name); (g == nil || g.Deleting) && !w.promises.discarded[s.group.Name] {
 			return fmt.Errorf("the group %s of another cluster was deleted", s.group.Name)
 		}
 	}
 	for s := range each[*v1alpha1.Snapshot](w.api.objects) {
-		undeleted := slices.ContainsFunc(s.Status.Volumes, func(v v1alpha1.SnapshotVolume) bool { return w.strangers.undeleted[v.ID] })
-		if (theirs[s.Name] || w.strangers.earlier[s.Name] && !undeleted) && !w.strangers.granted[s.Namespace] {
+		undeleted := slices.ContainsFunc(s.Status.Volumes, func(v v1alpha1.SnapshotVolume) bool { return w.others.undeleted[v.ID] })
+		if (theirs[s.Name] || w.others.earlier[s.Name] && !undeleted) && !w.others.granted[s.Namespace] {
 			return fmt.Errorf("namespace %s shows the Snapshot %s of another one", s.Namespace, s.Name)
 		}
 	}
