@@ -87,7 +87,7 @@ data.remora.dev/size: %[5]s%[6]s}}, spec: {containers: [{name: app, image: app, 
 	dev.Stdout, dev.Stderr = &log, &log
 	require.NoError(c.t, dev.Start())
 	user := exec.CommandContext(ctx, "sh", "-ec", `until [ -e $1 ]; do sleep 0.1; done; rm -rf "$2"/pods/*/data/*
-for name in first second; do $0 snapshot create $3 --dir $2; done`, dev.Path, ready, site, w.volume)
+for name in first second; do $0 snapshot create $3 --dir $2; done`, dev.Path, ready, site, c.name+"."+w.volume)
 	user.Env, user.WaitDelay = dev.Env, time.Second
 	out, err := user.CombinedOutput()
 	cancel()
