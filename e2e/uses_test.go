@@ -83,16 +83,35 @@ func sharedUses(i *instance) {
 	}
 	p.do(0, "store b one", "msync b = EBUSY", "lock lock", "lock lock end")
 	p.do(1, "close b", "open b r", "read b = two")
+	i.inSharedPod(0, "if sync -f . 2>/dev/null; then exit 1; fi; rm uses/b; sync -f .").run(time.Minute)
 
 	p.do(0, "close a", "close store")
 	p.do(1, "open a rw", "map a rw", "store a two", "msync a", "open store r", "lock store", "write c map")
 	p.do(0, "await c map") // without a lock
+
+	i.countUnderDirectoryLock()
 
 	i.inSharedPod(0, "cp /bin/sleep uses/").run(time.Minute)
 	running := i.inSharedPod(0, "exec uses/sleep 600").start()
 	defer running.kill()
 	require.Contains(i.t, i.inSharedPod(2, "until ! printf x 2>&1 >>uses/sleep; do sleep 0.5; done; cp /bin/true uses/sleep 2>&1 || true").
 		run(time.Minute), "Text file busy")
+}
+
+// countUnderDirectoryLock has two pods increment a counter under short locks on its directory. Increments may be
+// refused, but none that has succeeded may be lost.
+func (i *instance) countUnderDirectoryLock() {
+	const increments = `for i in $(seq 25); do
+		flock counter sh -ec 'n=$(cat counter/n); echo $((n+1)) >counter/$0; mv counter/$0 counter/n' pod%d 2>/dev/null && echo counted
+	done; true`
+	i.inSharedPod(0, "mkdir counter; echo 0 >counter/n").run(time.Minute)
+	other := i.inSharedPod(1, fmt.Sprintf(increments, 1)).start()
+	out := i.inSharedPod(2, fmt.Sprintf(increments, 2)).run(time.Minute)
+	other.ok(time.Minute)
+	counted := strings.Count(out+other.out.String(), "counted")
+	i.t.Logf("%d of 50 increments have succeeded", counted)
+	require.Positive(i.t, counted)
+	require.Equal(i.t, fmt.Sprintln(counted), i.inSharedPod(0, "cat counter/n").run(time.Minute))
 }
 
 // TestUsesWithDirectWrites is for kernels that cannot refuse a map. Its first use then fails.

@@ -66,6 +66,7 @@ func (k *call) run(io *telemetry.IO) error {
 	}
 	k.granting = k.getsGrants()
 	since := s.grants.Newest()
+	defer k.recordTurn()
 	failure := k.executeOnce(op)
 	if k.executed != nil {
 		close(k.executed)

@@ -49,6 +49,8 @@ func (k *call) setLock() error {
 func (k *call) setUse() error {
 	if k.Lock.Type == cachefs.Unlock {
 		return k.endUse(k.Lock.Use(), k.Lock.Handle)
+	} else if k.Flags&Overlapped != 0 {
+		return k.withdrawTurn()
 	} else if err := k.addUse(k.Ino, k.Lock.Use()); err != nil {
 		return err
 	}

@@ -76,6 +76,10 @@ const (
 // have changed since the position in Offset. See Reply.Changes.
 const ListChanges = 1
 
+// Overlapped is the flag of OpSetLock that withdraws a lock on a directory, and has the owner report the conflict.
+// See Reply.Overlaps.
+const Overlapped = 2
+
 // readDirAttrs is the flag of OpReadDir that adds the attributes to each entry.
 const readDirAttrs = 1
 

@@ -21,7 +21,7 @@ import (
 //     be outdated, so their writebacks fail, and the client gets no further such handle until they are closed.
 //  4. No other client changes the content of a running file.
 //  5. No other client appends between the parts of an append that a kernel has split.
-//  6. A lock on a directory excludes those of other clients, as in flock(2).
+//  6. A lock on a directory excludes those of other clients, as in flock(2). See also directoryTurns.
 //
 // A use is logged before the change that depends on it.
 
@@ -33,6 +33,8 @@ type useTable struct {
 
 	// obstacles is the set of clients whose uses have stopped another client.
 	obstacles sync.Map
+
+	turns directoryTurns
 }
 
 func (t *useTable) of(ino meta.Ino) *sync.RWMutex { return &t.byFile[ino%meta.Ino(len(t.byFile))] }

@@ -125,7 +125,7 @@ func (r remoteWorker) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (u
 		r.w.s.remote.pages.stored(q.Ino)
 	} else if q.Flags&remote.WriteStored != 0 {
 		r.w.s.remote.lostWrites.Store(in.NodeId, syscall.Errno(reply.Errno))
-		r.w.s.lostWriteback.Store(true)
+		r.w.s.lostWriteback.Store(q.Ino, true)
 	}
 	return uint32(reply.Value), status
 }

@@ -26,6 +26,8 @@ const (
 	promptChecks = 16
 	// dirLocksTimeout limits a request to the holder.
 	dirLocksTimeout = 5 * time.Second
+	// maxLockedBefore limits the directories that a mount remembers as locked before.
+	maxLockedBefore = 1024
 	// dirHandle is the handle of all uses of directories, which belong to the mount as a whole.
 	dirHandle = 1
 )
@@ -34,9 +36,11 @@ const (
 // second holder can only be stopped afterward:
 //
 //  1. A comparison reads the kernel's locks through the holder, and has the owner record them as uses. If another
-//     mount has a conflicting one, this mount's changes fail with EBUSY until its own lock is gone.
+//     mount has a conflicting one, or has made a change under one since this lock may have been taken, this mount's
+//     changes fail with EBUSY until its own lock is gone.
 //  2. The first change after a directory was opened waits for a comparison, unless the directory has been listed.
-//     That takes some milliseconds, so its rate is limited.
+//     That takes some milliseconds, so its rate is limited. While a directory that was locked before is open
+//     without a known lock, every change waits for one.
 //  3. Other comparisons run in the background: for a directory that stays open, and while the mount has such a lock.
 type directoryLocks struct {
 	s       *Session
@@ -53,17 +57,21 @@ type directoryLocks struct {
 	mu       sync.Mutex
 	open     map[uint64]openDirectory // by handle
 	unlisted map[uint64]bool          // the handles that step 2 applies to
+	// lockedBefore has the directories that have had a lock. The value reports whether held has it now.
+	lockedBefore map[meta.Ino]bool
 }
 
 type openDirectory struct {
 	ino      meta.Ino
 	opened   time.Time
+	unlocked time.Time // the latest time at which the handle certainly had no lock
 	compared bool
 }
 
 func newDirectoryLocks(s *Session) *directoryLocks {
 	d := &directoryLocks{s: s, prompt: rate.NewLimiter(rate.Every(dirLocksEvery), promptChecks), due: make(chan struct{}, 1),
-		held: map[meta.Ino]cachefs.Use{}, disabled: s.cfg.DirectoryLocks == nil, open: map[uint64]openDirectory{}, unlisted: map[uint64]bool{}}
+		held: map[meta.Ino]cachefs.Use{}, disabled: s.cfg.DirectoryLocks == nil, open: map[uint64]openDirectory{},
+		unlisted: map[uint64]bool{}, lockedBefore: map[meta.Ino]bool{}}
 	if s.cfg.Init != nil { // the previous sidecar may have refused changes
 		d.unlisted[0] = true
 	}
@@ -76,7 +84,8 @@ func (r remoteWorker) OpenDir(_ <-chan struct{}, in *fuse.OpenIn, out *fuse.Open
 	out.Fh = r.w.caller.Unique
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.open[out.Fh], d.unlisted[out.Fh] = openDirectory{ino: meta.Ino(in.NodeId), opened: time.Now()}, true
+	now := time.Now()
+	d.open[out.Fh], d.unlisted[out.Fh] = openDirectory{ino: meta.Ino(in.NodeId), opened: now, unlocked: now}, true
 	signal(d.due)
 	return fuse.OK
 }
@@ -122,12 +131,12 @@ func (d *directoryLocks) listed(handle uint64) {
 // admit implements steps 1 and 2 for a change of the volume.
 func (d *directoryLocks) admit() error {
 	d.changed.Store(true)
-	if !d.hasUnlisted() && !d.refused.Load() {
+	if !d.hasUnlisted() && !d.refused.Load() && !d.expectsLock() {
 		return nil
 	}
 	d.comparing.Lock()
 	defer d.comparing.Unlock()
-	if d.refused.Load() || d.hasUnlisted() && d.prompt.Allow() {
+	if d.refused.Load() || d.expectsLock() || d.hasUnlisted() && d.prompt.Allow() {
 		d.compare()
 	}
 	if d.refused.Load() {
@@ -142,13 +151,52 @@ func (d *directoryLocks) hasUnlisted() bool {
 	return len(d.unlisted) > 0
 }
 
+// expectsLock reports whether a directory that was locked before is open without a known lock.
+func (d *directoryLocks) expectsLock() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if len(d.lockedBefore) == 0 {
+		return false
+	}
+	for _, dir := range d.open {
+		if held, before := d.lockedBefore[dir.ino]; before && !held {
+			return true
+		}
+	}
+	return false
+}
+
+func (d *directoryLocks) setLocked(ino meta.Ino, held bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if len(d.lockedBefore) >= maxLockedBefore {
+		maps.DeleteFunc(d.lockedBefore, func(_ meta.Ino, held bool) bool { return !held })
+	}
+	d.lockedBefore[ino] = held
+}
+
+// lockedSince returns the earliest time at which the current lock on a directory can have been taken.
+func (d *directoryLocks) lockedSince(ino meta.Ino) time.Time {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	since := time.Now() // the handle may be that of an earlier sidecar
+	for _, dir := range d.open {
+		if dir.ino == ino && dir.unlocked.Before(since) {
+			since = dir.unlocked
+		}
+	}
+	return since
+}
+
 // compare implements step 1. d.comparing must be held.
 func (d *directoryLocks) compare() {
 	d.changed.Store(false)
 	d.mu.Lock()
 	covered := maps.Clone(d.open)
 	d.mu.Unlock()
-	if locks, ok := d.read(); ok {
+	began := time.Now()
+	locks, ok := d.read()
+	if ok {
 		for ino := range d.held {
 			if locks[ino] == 0 {
 				d.end(ino)
@@ -165,7 +213,9 @@ func (d *directoryLocks) compare() {
 	delete(d.unlisted, 0)
 	for handle := range covered {
 		if dir, isOpen := d.open[handle]; isOpen {
-			dir.compared = true
+			if dir.compared = true; ok && locks[dir.ino] == 0 {
+				dir.unlocked = began
+			}
 			d.open[handle] = dir
 			delete(d.unlisted, handle)
 		}
@@ -198,11 +248,17 @@ func (d *directoryLocks) read() (_ map[meta.Ino]cachefs.Use, ok bool) {
 func (d *directoryLocks) begin(ino meta.Ino, use cachefs.Use) {
 	m, earlier := d.s.remote, d.held[ino]
 	reply, err := m.client.Do(useRequest(ino, use, dirHandle))
+	if err == nil && earlier == 0 && reply.Overlaps(d.lockedSince(ino)) {
+		withdrawal := useRequest(ino, use, dirHandle)
+		withdrawal.Flags = remote.Overlapped
+		reply, err = m.client.Do(withdrawal)
+	}
 	if err != nil {
 		return
 	} else if earlier != 0 {
 		m.endUse(ino, earlier, dirHandle)
 	}
+	d.setLocked(ino, true)
 	if d.held[ino] = use; errors.Is(reply.Err(), syscall.EBUSY) {
 		d.held[ino] = 0
 		d.refused.Store(true)
@@ -215,6 +271,7 @@ func (d *directoryLocks) end(ino meta.Ino) {
 	if !known {
 		return
 	}
+	d.setLocked(ino, false)
 	if delete(d.held, ino); use != 0 { // an error means that the client has ended
 		_, _ = d.s.remote.client.Do(&remote.Request{Args: remote.Args{Op: remote.OpRelease, Ino: ino, Lock: use.Lock(dirHandle)}})
 		return

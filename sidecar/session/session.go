@@ -159,7 +159,7 @@ type Session struct {
 	growths       growths
 	retrievals    retrievals
 	overdueSyncs  atomic.Int32 // commits that syncfs has stopped waiting for
-	lostWriteback atomic.Bool  // the writeback of a mapped page has failed
+	lostWriteback sync.Map     // the set of inodes for which the writeback of a mapped page has failed
 	tookOver      time.Time    // when this process began to serve a predecessor's connection
 
 	// writingBack is held for reading while the writeback of mapped pages is executed.

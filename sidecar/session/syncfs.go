@@ -3,11 +3,14 @@ package session
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"syscall"
 	"time"
 
 	"github.com/remora-storage/remora/cachefs"
+	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/sidecar/remote"
 	"github.com/remora-storage/remora/telemetry"
 )
 
@@ -42,12 +45,9 @@ func (w *worker) syncfs() error {
 	}
 	defer w.caller.IO.Delayed(stage)
 	committed := make(chan error, 1)
-	go func() { committed <- s.commitAll() }() // ends with the commit, or when the volume is closed
+	go func() { committed <- cmp.Or(s.commitAll(), s.checkWritebacks()) }() // ends with the commit, or when the volume is closed
 	select {
 	case err := <-committed:
-		if err == nil && s.lostWriteback.Load() {
-			return errLostWriteback
-		}
 		return err
 	case <-time.After(cmp.Or(s.cfg.SyncfsTimeout, defaultSyncfsTimeout)):
 	}
@@ -57,6 +57,30 @@ func (w *worker) syncfs() error {
 		s.overdueSyncs.Add(-1)
 	}()
 	return errSyncfsTimeout
+}
+
+// checkWritebacks returns errLostWriteback while a file that has lost a page has a name.
+func (s *Session) checkWritebacks() (err error) {
+	for key := range s.lostWriteback.Range {
+		if ino := key.(meta.Ino); s.isDeleted(ino) {
+			s.lostWriteback.Delete(ino)
+		} else {
+			err = fmt.Errorf("%w; fix: restore or delete the file with inode %d", errLostWriteback, ino)
+		}
+	}
+	return err
+}
+
+// isDeleted reports whether an inode is known to have no name.
+func (s *Session) isDeleted(ino meta.Ino) bool {
+	if fs := s.fileSystem(&cachefs.Caller{}); fs != nil {
+		a, err := fs.Attr(ino)
+		return errors.Is(err, syscall.ESTALE) || err == nil && a.Nlink == 0
+	} else if s.remote == nil {
+		return false
+	}
+	reply, err := s.remote.client.Do(&remote.Request{Args: remote.Args{Op: remote.OpGetAttr, Ino: ino}})
+	return err == nil && (errors.Is(reply.Err(), syscall.ESTALE) || reply.Errno == 0 && reply.Inode.Nlink == 0)
 }
 
 // commitAll waits for all changes that have returned.

@@ -172,7 +172,7 @@ func (w *worker) serve() error {
 	errno := -int32(le.Uint32(w.out[4:]))
 	w.report(opcode, node, errno)
 	if errno != 0 && w.caller.Stored {
-		w.s.lostWriteback.Store(true)
+		w.s.lostWriteback.Store(meta.Ino(node), true)
 	}
 	if w.grows != 0 { // before the reply, after which the next request for the file can arrive
 		w.s.growths.set(w.grows, time.Now())
