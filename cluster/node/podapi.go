@@ -29,7 +29,8 @@ func refused(format string, args ...any) error {
 func knownOp(op string) string {
 	switch podsocket.Op(op) {
 	case podsocket.OpNames, podsocket.OpGet, podsocket.OpUpdate, podsocket.OpKey, podsocket.OpWatch, podsocket.OpReport,
-		podsocket.OpRelay, podsocket.OpSourceKey, podsocket.OpRestored, podsocket.OpRespond, podsocket.OpContinue:
+		podsocket.OpRelay, podsocket.OpSourceKey, podsocket.OpSourceVolume, podsocket.OpRestored, podsocket.OpRespond,
+		podsocket.OpContinue:
 		return op
 	}
 	return "other"
@@ -39,7 +40,7 @@ func knownOp(op string) string {
 // node has a ledger.
 func mayReachAPIServer(op podsocket.Op) bool {
 	return op == podsocket.OpUpdate || op == podsocket.OpKey || op == podsocket.OpSourceKey || op == podsocket.OpRestored ||
-		op == podsocket.OpContinue
+		op == podsocket.OpSourceVolume || op == podsocket.OpContinue
 }
 
 // Pod returns the information that the sidecar needs at startup.

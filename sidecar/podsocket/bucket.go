@@ -3,6 +3,7 @@ package podsocket
 import (
 	"context"
 
+	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/identity"
 	"github.com/remora-storage/remora/internal/snapshotapi"
 )
@@ -17,6 +18,9 @@ type BucketHandler interface {
 	// SourceKey returns the key of another volume of the tenant, while the named volume is being
 	// restored from that volume.
 	SourceKey(ctx context.Context, name string, source Source) ([]byte, error)
+	// SourceVolume returns the Name, UID and KeyID of the tenant's volume or claim that is now called from,
+	// while the named volume is being restored. It returns volume.ErrNoSuchVolume if there is none.
+	SourceVolume(ctx context.Context, name, from string) (v1alpha1.Volume, error)
 	// Restored emits an event with the outcome of a restore.
 	Restored(name string, outcome Outcome)
 	// Respond receives the response to a Request in the View.

@@ -90,6 +90,11 @@ func (c Client) SourceKey(ctx context.Context, name string, source Source) ([]by
 	return a.Key, err
 }
 
+// SourceVolume implements BucketHandler.
+func (c Client) SourceVolume(ctx context.Context, name, from string) (v1alpha1.Volume, error) {
+	return objectOf(callWithRetry[volumeResponse](ctx, c, sourceVolumeRequest{c.envelope(OpSourceVolume), name, from}))
+}
+
 // ContinueRemotely implements ContinueHandler.
 func (c Client) ContinueRemotely(ctx context.Context, name string) error {
 	_, err := callWithRetry[result](ctx, c, volumeRequest{c.envelope(OpContinue), name})

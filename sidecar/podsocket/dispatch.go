@@ -25,7 +25,7 @@ func Dispatch(ctx context.Context, h Handler, op string, line []byte) (any, erro
 			return serve(line, func(r volumeRequest) (response, error) { return result{}, h.ContinueRemotely(ctx, r.Volume) })
 		}
 		return nil, holder.Reject(holder.CodeUnsupported, "op %q: remote mounts require node mode and the keeper DaemonSet", op)
-	case OpRelay, OpBucket, OpSourceKey, OpRestored, OpRespond:
+	case OpRelay, OpBucket, OpSourceKey, OpSourceVolume, OpRestored, OpRespond:
 		if h, ok := h.(BucketHandler); ok {
 			return dispatchBucket(ctx, h, op, line)
 		}
@@ -114,6 +114,11 @@ func dispatchBucket(ctx context.Context, h BucketHandler, op Op, line []byte) (r
 		return serve(line, func(r sourceKeyRequest) (response, error) {
 			key, err := h.SourceKey(ctx, r.Volume, r.Source)
 			return keyResponse{Key: key}, err
+		})
+	case OpSourceVolume:
+		return serve(line, func(r sourceVolumeRequest) (response, error) {
+			v, err := h.SourceVolume(ctx, r.Volume, r.From)
+			return volumeResponse{Object: &v}, err
 		})
 	case OpRestored:
 		return serve(line, func(r restoredRequest) (response, error) {

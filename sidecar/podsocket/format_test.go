@@ -75,6 +75,11 @@ func (p *plugin) Bucket(_ context.Context, class string) (Bucket, error) {
 	return settings, nil
 }
 
+func (p *plugin) SourceVolume(_ context.Context, name, from string) (v1alpha1.Volume, error) {
+	p.record("SourceVolume", name, from)
+	return v1alpha1.Volume{UID: "u0"}, nil
+}
+
 func (p *plugin) SourceKey(_ context.Context, name string, s Source) ([]byte, error) {
 	p.record("SourceKey", name, s)
 	return key, nil
@@ -136,6 +141,8 @@ func exchanges(ctx context.Context) map[string]exchange {
 		"respond":      {func(c Client) (any, error) { return nil, c.Respond(ctx, reply) }, []any{"Respond", reply}, nil},
 		"mayScrape":    {func(c Client) (any, error) { return c.MayScrape(ctx, "b") }, []any{"MayScrape", "b"}, true},
 		"usesClass":    {func(c Client) (any, error) { return c.UsesClass(ctx, "shop", "c") }, []any{"UsesClass", "shop", "c"}, true},
+		"sourceVolume": {func(c Client) (any, error) { return c.SourceVolume(ctx, "v", "db") }, []any{"SourceVolume", "v", "db"},
+			v1alpha1.Volume{UID: "u0"}},
 		"bucket": {func(c Client) (any, error) {
 			c.Keeper = Keeper{Token: "t", Address: "10.0.0.1:9442"}
 			return c.Bucket(ctx, "backed")
@@ -208,7 +215,7 @@ func TestGoldenMessages(t *testing.T) {
 func TestReleasedMessages(t *testing.T) {
 	released := golden.Released(t)
 	for name, e := range exchanges(newCalls(t)) {
-		if name == "usesClass" { // newer than the release
+		if name == "usesClass" || name == "sourceVolume" { // newer than the release
 			continue
 		}
 		t.Run(name, func(t *testing.T) {

@@ -27,6 +27,7 @@ const (
 	OpRelay        Op = "relay"        // Envelope, relayResponse
 	OpBucket       Op = "bucket"       // bucketRequest, bucketResponse
 	OpSourceKey    Op = "sourceKey"    // sourceKeyRequest, keyResponse
+	OpSourceVolume Op = "sourceVolume" // sourceVolumeRequest, volumeResponse
 	OpRestored     Op = "restored"     // restoredRequest, result
 	OpRespond      Op = "respond"      // respondRequest, result
 	OpBucketBudget Op = "bucketBudget" // budgetRequest, budgetResponse
@@ -74,6 +75,12 @@ type sourceKeyRequest struct {
 	Envelope
 	Volume string `json:"volume,omitempty"`
 	Source Source `json:"source,omitzero"`
+}
+
+type sourceVolumeRequest struct {
+	Envelope
+	Volume string `json:"volume,omitempty"`
+	From   string `json:"from,omitempty"`
 }
 
 type restoredRequest struct {

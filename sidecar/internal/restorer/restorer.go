@@ -224,6 +224,15 @@ func (v *Volume) Source(ctx context.Context) (*restore.Snapshot, error) {
 	return s, nil
 }
 
+// existing returns the tenant's volume that now has a name.
+func (v *Volume) existing(ctx context.Context, name string) (v1alpha1.Volume, error) {
+	o, err := v.cfg.Objects.Get(ctx, name)
+	if err != nil && v.cfg.Events != nil { // a sidecar may read only its own Volumes
+		return v.cfg.Events.SourceVolume(ctx, v.binding.Name(), name)
+	}
+	return o, err
+}
+
 func (v *Volume) findSource(ctx context.Context) (*restore.Snapshot, error) {
 	from, err := spec.ParseFrom(v.spec.Bucket.From)
 	if err = cmp.Or(v.backup.Unavailable(), err); err != nil {
@@ -231,7 +240,7 @@ func (v *Volume) findSource(ctx context.Context) (*restore.Snapshot, error) {
 	}
 	var known []inventory.Volume
 	if from.Volume != "" {
-		if o, err := v.cfg.Objects.Get(ctx, from.Volume); err == nil {
+		if o, err := v.existing(ctx, from.Volume); err == nil {
 			known = append(known, backup.InventoryEntry(o))
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
@@ -18,6 +19,7 @@ import (
 	"github.com/remora-storage/remora/tiering/bucket/relay"
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/health"
+	"github.com/remora-storage/remora/volume/pvc"
 )
 
 // RelayAccess implements podsocket.BucketHandler.
@@ -79,6 +81,45 @@ func (h *Handler) SourceKey(ctx context.Context, name string, source podsocket.S
 	return key, nil
 }
 
+// SourceVolume implements podsocket.BucketHandler.
+func (h *Handler) SourceVolume(ctx context.Context, name, from string) (v1alpha1.Volume, error) {
+	r, by, err := h.read(ctx, name)
+	if err != nil {
+		return v1alpha1.Volume{}, err
+	} else if !h.restores(r.Object, by) || len(validation.IsDNS1123Subdomain(from)) > 0 {
+		return v1alpha1.Volume{}, podsocket.Refusef("Volume %s is not being restored from %q", name, from)
+	}
+	var claim corev1.PersistentVolumeClaim
+	var bound corev1.PersistentVolume
+	var o v1alpha1.VolumeObject
+	err = h.readObject(ctx, &claim, "v1", h.self.Tenant, "persistentvolumeclaims", from)
+	if err == nil && claim.Spec.VolumeName != "" {
+		_, err = h.s.cfg.Read(ctx, "/api/v1/persistentvolumes/"+claim.Spec.VolumeName, &bound)
+	}
+	object := from
+	if csi := bound.Spec.CSI; csi != nil {
+		if handle, err := pvc.ParseHandle(csi.VolumeHandle); err == nil {
+			object = handle.Name
+		}
+	}
+	err = cmp.Or(err, h.readObject(ctx, &o, v1alpha1.APIVersion, h.self.Tenant, "volumes", object))
+	if err == nil && o.Name == "" {
+		err = volume.ErrNoSuchVolume
+	}
+	return v1alpha1.Volume{Name: from, UID: o.ID(), KeyID: o.Status.KeyID}, err
+}
+
+// restores reports whether the process is restoring a volume.
+func (h *Handler) restores(o *v1alpha1.VolumeObject, by volume.Server) bool {
+	if !by.Owner || o.Status.Phase != v1alpha1.VolumePending {
+		return false
+	} else if h.pod != nil {
+		return !h.pod.Volumes[o.Name].StartsEmpty
+	}
+	annotated, _ := podsocket.ParseOwnerSettings(o.Status.OwnerSettings) // zero after an error
+	return o.Spec.From+annotated.Bucket.From != "" && o.Status.OwnerNode == by.Node
+}
+
 // checkSource returns an error unless the process shows or restores a snapshot as the named volume.
 //
 // A claim's dataSource declares the source's ID. The annotation "from" may give a name instead, which
@@ -91,15 +132,8 @@ func (h *Handler) checkSource(ctx context.Context, name, id string) (declared bo
 	if err != nil {
 		return false, err
 	}
-	restores := by.Owner && r.Object.Status.Phase == v1alpha1.VolumePending
-	if h.pod == nil {
-		annotated, _ := podsocket.ParseOwnerSettings(r.Object.Status.OwnerSettings) // zero after an error
-		restores = restores && r.Object.Spec.From+annotated.Bucket.From != "" && r.Object.Status.OwnerNode == by.Node
-	} else {
-		restores = restores && !h.pod.Volumes[name].StartsEmpty
-	}
 	origin := volume.ActivityOf(r.Object).Origin.Volume
-	if !restores || id != cmp.Or(origin, id) || len(validation.IsDNS1123Label(id)) > 0 {
+	if !h.restores(r.Object, by) || id != cmp.Or(origin, id) || len(validation.IsDNS1123Label(id)) > 0 {
 		return false, podsocket.Refusef("Volume %s is not being restored from %q", name, id)
 	}
 	return origin != "", nil

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/sidecar/podsocket"
@@ -41,6 +42,34 @@ func TestARecreatedNamespaceNeedsAGrant(t *testing.T) {
 			require.Equal(t, source.NamespaceUID == "", key != nil, source)
 		}
 	}
+}
+
+func TestARestoreLearnsWhichVolumeHasAName(t *testing.T) {
+	w := newWorld(t)
+	w.Object.UID, w.Object.Status.ID, w.Object.Status.Phase = "new", "new", v1alpha1.VolumePending
+	w.kept()
+	object := func(name, id string) v1alpha1.VolumeObject {
+		return v1alpha1.VolumeObject{ObjectMeta: metav1.ObjectMeta{Name: name, UID: types.UID(id)}}
+	}
+	var bound corev1.PersistentVolume
+	bound.Spec.CSI = &corev1.CSIPersistentVolumeSource{VolumeHandle: "shop/renamed/second"}
+	w.has(map[string]any{"annotated": object("annotated", "first"), "renamed": object("renamed", "second"), "pv": bound,
+		"claim": corev1.PersistentVolumeClaim{Spec: corev1.PersistentVolumeClaimSpec{VolumeName: "pv"}}})
+	source := func(from string) (v1alpha1.Volume, error) {
+		return w.s.PodHandler(owner, nil).SourceVolume(t.Context(), "data-db-0", from)
+	}
+	for from, id := range map[string]string{"annotated": "first", "claim": "second"} {
+		v, err := source(from)
+		require.NoError(t, err)
+		require.Equal(t, v1alpha1.Volume{Name: from, UID: id}, v)
+	}
+	_, err := source("absent")
+	require.ErrorIs(t, err, volume.ErrNoSuchVolume)
+
+	w.Object.UID, w.Object.Status.ID, w.Object.Status.Phase = "ready", "ready", v1alpha1.VolumeReady
+	w.kept()
+	_, err = source("annotated")
+	require.ErrorIs(t, err, podsocket.ErrRefused)
 }
 
 func TestKeepersUseTheBucketInTheStatus(t *testing.T) {
