@@ -52,6 +52,18 @@ func inheritingLocations(s *rules.State) map[location]bool {
 	return locations
 }
 
+// restoredLocations returns the locations from which a volume has been restored. An administrator may have
+// provided the recovery key for that after the location was first listed.
+func restoredLocations(s *rules.State) map[location]bool {
+	locations := map[location]bool{}
+	for _, o := range s.Volumes {
+		if o.Status.RestoredFrom != "" && o.DeletionTimestamp == nil && s.Classes[o.Spec.Class].Bucket.URL != "" {
+			locations[location{o.Namespace, o.Spec.Class}] = true
+		}
+	}
+	return locations
+}
+
 // audience decides which groups of a bucket a namespace is shown.
 type audience struct {
 	state       *rules.State

@@ -26,6 +26,7 @@ func AddLoops(set *loops.Set, cfg Config) (listAgain func(namespace string)) {
 	set.Observe(cfg.Metrics.volumes.state.Store)
 	r.imports.Poll("import", loops.FewWorkers, 0, r.mirror)
 	loops.NewTrigger(set, inheritingLocations).Poll("inherit", loops.FewWorkers, 0, r.mirror)
+	loops.NewTrigger(set, restoredLocations).Poll("restored", loops.FewWorkers, 0, r.mirror)
 	return r.listAgain
 }
 
