@@ -66,8 +66,18 @@ type candidates struct {
 	zones  []string       // of the nodes that suit the member, or will once they have recovered
 }
 
+// placer chooses nodes for replicas, and counts what the pass has already placed on them.
+type placer struct {
+	*pass
+	load        map[string]int64    // bytes placed on each node
+	slots       map[string][]string // the nodes of each set of siblings
+	candidates  map[string]candidates
+	unaccounted []*v1alpha1.VolumeObject // added to load and slots when a node is chosen
+	replacing   bool                     // see chooseReplacement
+}
+
 // candidatesFor examines the nodes once per pass for all members with the same constraints.
-func (p *pass) candidatesFor(o *v1alpha1.VolumeObject, as kind) candidates {
+func (p *placer) candidatesFor(o *v1alpha1.VolumeObject, as kind) candidates {
 	constraints := o.Spec.Class
 	if as == asWitness {
 		constraints += "/witness"
@@ -113,7 +123,7 @@ func isTransient(t corev1.Taint) bool {
 }
 
 // unsuitable returns why a node cannot take a new member of a volume of any size, or "" if it can.
-func (p *pass) unsuitable(name string, o *v1alpha1.VolumeObject, as kind) string {
+func (p *placer) unsuitable(name string, o *v1alpha1.VolumeObject, as kind) string {
 	return p.whyUnsuitable(p.Nodes[name], o, as, p.suspect[name])
 }
 
@@ -150,7 +160,7 @@ func siblings(o *v1alpha1.VolumeObject) string {
 }
 
 // choose returns up to n nodes for new members, excluding the nodes in have and not.
-func (p *pass) choose(o *v1alpha1.VolumeObject, as kind, have []string, n int, not ...string) []string {
+func (p *placer) choose(o *v1alpha1.VolumeObject, as kind, have []string, n int, not ...string) []string {
 	open := p.candidatesFor(o, as).nodes
 	if n <= 0 || !slices.ContainsFunc(open, func(name string) bool { return !slices.Contains(have, name) }) {
 		return nil
@@ -173,7 +183,7 @@ func (p *pass) choose(o *v1alpha1.VolumeObject, as kind, have []string, n int, n
 
 // otherNodes summarizes, for a user-facing message, why the nodes without a replica of the volume
 // cannot take one.
-func (p *pass) otherNodes(o *v1alpha1.VolumeObject, as kind) string {
+func (p *placer) otherNodes(o *v1alpha1.VolumeObject, as kind) string {
 	c, have := p.candidatesFor(o, as), volume.Nodes(new(o.Volume()))
 	counts := maps.Clone(c.others)
 	for _, name := range have {

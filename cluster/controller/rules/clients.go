@@ -98,14 +98,14 @@ func (p *pass) reconcileClients(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) (e
 // the node of a client if possible.
 func (p *pass) chooseFirstNode(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
 	if len(v.Clients) == 0 || volume.HasMember(v, v.OwnerNode) || v.OwnerNode != "" &&
-		(p.unsuitable(v.OwnerNode, o, asReplica) == "" || !p.lasted(firstNodeTimeout, fact{"first node", string(o.UID), v.OwnerNode})) {
+		(p.placer.unsuitable(v.OwnerNode, o, asReplica) == "" || !p.lasted(firstNodeTimeout, fact{"first node", string(o.UID), v.OwnerNode})) {
 		return Event{}
 	}
-	nodes := p.choose(o, asReplica, nil, 1)
+	nodes := p.placer.choose(o, asReplica, nil, 1)
 	if len(nodes) == 0 {
-		return warning("TooFewNodes", "no node can store the volume (%s), so its pods cannot start", p.otherNodes(o, asReplica))
+		return warning("TooFewNodes", "no node can store the volume (%s), so its pods cannot start", p.placer.otherNodes(o, asReplica))
 	}
-	if own := v.Clients[0].Node; slices.Contains(p.candidatesFor(o, asReplica).nodes, own) && p.lacksSpace(own, o, asReplica) == "" {
+	if own := v.Clients[0].Node; slices.Contains(p.placer.candidatesFor(o, asReplica).nodes, own) && p.placer.lacksSpace(own, o, asReplica) == "" {
 		nodes[0] = own
 	}
 	v.OwnerNode, v.AssignedNode = nodes[0], nodes[0]

@@ -63,7 +63,7 @@ func (p *pass) reconcileCold(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) (chan
 	case !limits.Enabled():
 		v.EvictAbove, v.EvictAfter = 0, 0
 		return changed, normal(ReasonEvictionDisabled, "the replicas are downloading their cold data from the bucket")
-	case !was.Enabled() && p.formatOfAll(o) < v1alpha1.FormatCold:
+	case !was.Enabled() && p.summary.formatOfAll(o) < v1alpha1.FormatCold:
 		return changed, p.whyNoEviction(o)
 	}
 	v.EvictAbove, v.EvictAfter = limits.Above, limits.After

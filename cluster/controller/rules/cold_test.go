@@ -100,11 +100,12 @@ func TestPlacementCountsWhatStaysOnDisk(t *testing.T) {
 	w := newColdWorld(t)
 	o := w.Volumes[0]
 	o.Spec.Size, o.Status.Used = 16<<40, "50%" // nodes have 1 TiB free
-	p := &pass{State: &w.State, candidates: map[string]candidates{}}
-	require.Equal(t, []string{"n4"}, p.choose(o, asReplica, o.Status.Nodes, 1))
+	p := &pass{State: &w.State}
+	p.placer = &placer{pass: p, candidates: map[string]candidates{}}
+	require.Equal(t, []string{"n4"}, p.placer.choose(o, asReplica, o.Status.Nodes, 1))
 	o.Status.EvictAbove = 0
-	require.Empty(t, p.choose(o, asReplica, o.Status.Nodes, 1))
-	require.Contains(t, p.otherNodes(o, asReplica), "1 without enough free space")
+	require.Empty(t, p.placer.choose(o, asReplica, o.Status.Nodes, 1))
+	require.Contains(t, p.placer.otherNodes(o, asReplica), "1 without enough free space")
 }
 
 func TestTombstoneWaitsForTheColdPurge(t *testing.T) {

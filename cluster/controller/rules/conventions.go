@@ -21,7 +21,7 @@ func Introduce(o *v1alpha1.VolumeObject, now time.Time) {
 
 // present updates the fields that only users and tools read, and reports whether that alone justifies
 // a write. It does not while a pod creates the volume, whose updates would conflict with it.
-func (p *pass) present(o *v1alpha1.VolumeObject) (outdated bool) {
+func (p *summarizer) present(o *v1alpha1.VolumeObject) (outdated bool) {
 	if volume.IsPlaceholder(o) {
 		return false
 	}

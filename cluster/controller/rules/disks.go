@@ -86,7 +86,7 @@ func (n Node) lacksDisk(tags []string) string {
 
 // lacksSpace returns why no disk of a suitable node has space for a new member, or "" if one has.
 // The node's load also covers the replicas that were placed after its last report.
-func (p *pass) lacksSpace(node string, o *v1alpha1.VolumeObject, as kind) string {
+func (p *placer) lacksSpace(node string, o *v1alpha1.VolumeObject, as kind) string {
 	n, size, why := p.Nodes[node], reservation(o, as), noSpace
 	var capacity int64
 	for _, d := range n.Report.Disks {

@@ -14,7 +14,7 @@ import (
 )
 
 // maintainGuard creates, updates or deletes the guard of a node. It returns the guard if that stays.
-func (p *pass) maintainGuard(node string, owner *policyv1.PodDisruptionBudget, annotate bool) (guard *corev1.Pod) {
+func (p *guardRules) maintainGuard(node string, owner *policyv1.PodDisruptionBudget, annotate bool) (guard *corev1.Pod) {
 	n, guards, needed := p.Nodes[node], p.index().guards[node], len(p.index().volumesOn[node]) > 0
 	current := slices.IndexFunc(guards, func(pod *corev1.Pod) bool { return !outdatedGuard(pod) })
 	for i, pod := range guards {
@@ -54,7 +54,7 @@ const (
 
 // guardAnnotations tells autoscalers whether they may choose a node. They may not if one of its
 // replicas has nowhere to go, because a removal cannot be withdrawn.
-func (p *pass) guardAnnotations(node string) map[string]string {
+func (p *guardRules) guardAnnotations(node string) map[string]string {
 	if slices.ContainsFunc(p.index().volumesOn[node], func(o *v1alpha1.VolumeObject) bool { return !p.canLeave(o, node) }) {
 		return map[string]string{annotationSafeToEvict: "false", annotationDoNotDisrupt: "true"}
 	}
@@ -62,19 +62,19 @@ func (p *pass) guardAnnotations(node string) map[string]string {
 }
 
 // canLeave reports whether another node could take a volume's member without a loss of zone spread.
-func (p *pass) canLeave(o *v1alpha1.VolumeObject, node string) bool {
+func (p *guardRules) canLeave(o *v1alpha1.VolumeObject, node string) bool {
 	as, nodes := kindOn(o, node), o.Status.Nodes
 	if !slices.Contains(nodes, node) {
 		return len(nodes) > 0 // it is already leaving, unless the volume has never had a replica group
 	}
-	return len(nodes) > 1 && slices.ContainsFunc(p.candidatesFor(o, as).nodes, func(to string) bool {
-		return !slices.Contains(nodes, to) && p.crowdingChange(o, node, p.Nodes[to].zone()) <= 0 && p.lacksSpace(to, o, as) == ""
+	return len(nodes) > 1 && slices.ContainsFunc(p.placer.candidatesFor(o, as).nodes, func(to string) bool {
+		return !slices.Contains(nodes, to) && p.crowdingChange(o, node, p.Nodes[to].zone()) <= 0 && p.placer.lacksSpace(to, o, as) == ""
 	})
 }
 
 // releasePod removes the autoscaler annotations that were injected for a single replica, once all
 // volumes of the pod are replicated. Karpenter would never evict the pod.
-func (p *pass) releasePod(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) {
+func (p *guardRules) releasePod(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) {
 	single := func(o *v1alpha1.VolumeObject) bool { return len(o.Status.Nodes) < 2 }
 	if len(volumes) == 0 || slices.ContainsFunc(volumes, single) ||
 		len(volumes) < len(webhook.VolumesOf(pod.Annotations))+len(webhook.ProvisionedOf(pod.Annotations)) {
@@ -92,7 +92,7 @@ func (p *pass) releasePod(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) {
 	}
 }
 
-func (p *pass) annotateGuard(guard *corev1.Pod) {
+func (p *guardRules) annotateGuard(guard *corev1.Pod) {
 	if want := p.guardAnnotations(guard.Spec.NodeName); want[annotationSafeToEvict] != guard.Annotations[annotationSafeToEvict] {
 		keep := "null"
 		if want[annotationDoNotDisrupt] != "" {
@@ -115,14 +115,14 @@ func guardName(node string) string {
 }
 
 // newGuard returns a pod that bypasses the scheduler, so only NoExecute taints affect it.
-func (p *pass) newGuard(node string, owner *policyv1.PodDisruptionBudget) *corev1.Pod {
+func (p *guardRules) newGuard(node string, owner *policyv1.PodDisruptionBudget) *corev1.Pod {
 	guard := p.newIdlePod(guardName(node), owner)
 	guard.Annotations, guard.Spec.NodeName, guard.Spec.PriorityClassName = p.guardAnnotations(node), node, p.Self.Spec.PriorityClassName
 	guard.Spec.Tolerations = []corev1.Toleration{{Operator: corev1.TolerationOpExists, Effect: corev1.TaintEffectNoExecute}}
 	return guard
 }
 
-func (p *pass) newIdlePod(name string, owner *policyv1.PodDisruptionBudget) *corev1.Pod {
+func (p *guardRules) newIdlePod(name string, owner *policyv1.PodDisruptionBudget) *corev1.Pod {
 	own := p.Self.Spec.DeepCopy()
 	return &corev1.Pod{ObjectMeta: OwnedBy(owner, name, guardLabels()), Spec: corev1.PodSpec{
 		ImagePullSecrets: own.ImagePullSecrets, ServiceAccountName: Guard, AutomountServiceAccountToken: new(false),

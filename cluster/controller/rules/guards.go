@@ -71,7 +71,13 @@ func (s *State) unwritable(o *v1alpha1.VolumeObject) (nodes []string) {
 	return nodes
 }
 
-func (p *pass) guardNodes() {
+// guardRules maintains the pods that delay drains and request nodes.
+type guardRules struct {
+	*pass
+	spares map[string]*corev1.Pod // the spare guards that this pass needs, by name
+}
+
+func (p *guardRules) guardNodes() {
 	owner := p.Budgets[Guard]
 	if owner == nil || p.Self == nil {
 		return
@@ -110,13 +116,13 @@ func (p *pass) guardNodes() {
 const guardStartTimeout = 5 * time.Minute
 
 // starting reports whether a guard is expected to become ready.
-func (p *pass) starting(guard *corev1.Pod) bool {
+func (p *guardRules) starting(guard *corev1.Pod) bool {
 	return !Ready(guard) && p.Nodes[guard.Spec.NodeName].Report != nil &&
 		!p.lasted(guardStartTimeout, fact{what: "starting", of: string(guard.UID)})
 }
 
 // label adds or removes LabelMayGo on the guards, and reports whether any guard needed a change.
-func (p *pass) label(guards []*corev1.Pod, mayGo bool) (changed bool) {
+func (p *guardRules) label(guards []*corev1.Pod, mayGo bool) (changed bool) {
 	value := "null"
 	if mayGo {
 		value = `"true"`
@@ -134,7 +140,7 @@ func (p *pass) label(guards []*corev1.Pod, mayGo bool) (changed bool) {
 // allowOne sets the budget's minAvailable so that only one of the guards can be evicted, and
 // reports whether the budget needed a change. A constant maxUnavailable would be simpler, but works
 // only for the pods of workloads.
-func (p *pass) allowOne(guards []*corev1.Pod, owner *policyv1.PodDisruptionBudget) bool {
+func (p *guardRules) allowOne(guards []*corev1.Pod, owner *policyv1.PodDisruptionBudget) bool {
 	ready := slices.DeleteFunc(slices.Clone(guards), func(pod *corev1.Pod) bool { return !Ready(pod) })
 	keep := intstr.FromInt(max(len(ready)-1, 0))
 	budget, verb := p.Budgets[mayGoBudget].DeepCopy(), Update

@@ -35,7 +35,7 @@ func (m misplacement) aboutZones() bool {
 
 // misplacements returns at most one broken rule for each member of a volume. Those of the node of its
 // pod come last.
-func (p *pass) misplacements(o *v1alpha1.VolumeObject) (all []misplacement) {
+func (p *placer) misplacements(o *v1alpha1.VolumeObject) (all []misplacement) {
 	if len(o.Status.Nodes) < 2 {
 		return nil
 	}
@@ -52,7 +52,7 @@ func (p *pass) misplacements(o *v1alpha1.VolumeObject) (all []misplacement) {
 	return append(all, ofOwner...)
 }
 
-func (p *pass) brokenRule(o *v1alpha1.VolumeObject, node string) (reason, why string) {
+func (p *placer) brokenRule(o *v1alpha1.VolumeObject, node string) (reason, why string) {
 	n, as := p.Nodes[node], kindOn(o, node)
 	if n.Object == nil {
 		return "", "" // the condition Copies reports it
@@ -96,17 +96,17 @@ func (s *State) crowdingChange(o *v1alpha1.VolumeObject, from, zone string) int 
 
 // placementCondition returns the condition Placement, and whether it has held for long enough to be
 // reported. Most misplacements are corrected sooner.
-func (p *pass) placementCondition(o *v1alpha1.VolumeObject) (_ metav1.Condition, settled bool) {
+func (p *summarizer) placementCondition(o *v1alpha1.VolumeObject) (_ metav1.Condition, settled bool) {
 	const kind = v1alpha1.ConditionPlacement
-	all := p.misplacements(o)
+	all := p.placer.misplacements(o)
 	cordoned := slices.DeleteFunc(slices.Clone(o.Status.Nodes), func(node string) bool { return !p.Nodes[node].cordoned() })
 	var c metav1.Condition
 	switch {
 	case len(cordoned) > 1 && p.poolIsCordoned(o):
 		c = fails(kind, ReasonPoolCordoned, "the replicas on the cordoned nodes %s are lost if those are deleted, and are "+
-			"waiting for other nodes (%s)", strings.Join(cordoned, ", "), p.otherNodes(o, asReplica))
+			"waiting for other nodes (%s)", strings.Join(cordoned, ", "), p.placer.otherNodes(o, asReplica))
 	case len(all) > 0:
-		c = fails(kind, all[0].reason, "the replica on %s %s; %s", all[0].node, all[0].why, p.prospect(o, all[0]))
+		c = fails(kind, all[0].reason, "the replica on %s %s; %s", all[0].node, all[0].why, p.placer.prospect(o, all[0]))
 	default:
 		return holds(kind, ReasonPlaced), true
 	}
@@ -114,7 +114,7 @@ func (p *pass) placementCondition(o *v1alpha1.VolumeObject) (_ metav1.Condition,
 }
 
 // prospect tells whether a misplacement will be corrected.
-func (p *pass) prospect(o *v1alpha1.VolumeObject, m misplacement) string {
+func (p *placer) prospect(o *v1alpha1.VolumeObject, m misplacement) string {
 	switch {
 	case p.HoldsReplica(o, m.node):
 		return "it cannot move while pod " + o.Status.OwnerPod + " runs there"
@@ -131,7 +131,7 @@ func (p *pass) prospect(o *v1alpha1.VolumeObject, m misplacement) string {
 
 // correction returns the move that corrects a misplacement. Its To is empty if there is none. It excludes
 // the nodes in not, and prefers another disk of the same node.
-func (p *pass) correction(o *v1alpha1.VolumeObject, m misplacement, not map[string]bool) v1alpha1.Move {
+func (p *placer) correction(o *v1alpha1.VolumeObject, m misplacement, not map[string]bool) v1alpha1.Move {
 	as, excluded := kindOn(o, m.node), []string{m.node}
 	open, move := p.candidatesFor(o, as).nodes, v1alpha1.Move{From: m.node, To: m.node}
 	if (m.reason == ReasonNotTagged || m.reason == ReasonOvercommitted) && as == asReplica && !not[m.node] && slices.Contains(open, m.node) {

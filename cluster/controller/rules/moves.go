@@ -69,9 +69,9 @@ func (p *pass) checkMove(o *v1alpha1.VolumeObject, m v1alpha1.Move) error {
 		slices.ContainsFunc(without(nodes, m.From), func(node string) bool { return !p.inSync(o, memberOn(new(o.Volume()), node)) }):
 		return fmt.Errorf("the volume's other replicas are not all in sync; fix: wait, and see kubectl remora status -n %s", o.Namespace)
 	}
-	why := p.unsuitable(m.To, o, as)
+	why := p.placer.unsuitable(m.To, o, as)
 	if why == "" && m.To != m.From {
-		why = p.lacksSpace(m.To, o, as)
+		why = p.placer.lacksSpace(m.To, o, as)
 	}
 	switch worse := p.crowdingChange(o, m.From, to.zone()) > 0; {
 	case to.Down():
@@ -91,7 +91,7 @@ func (p *pass) checkMove(o *v1alpha1.VolumeObject, m v1alpha1.Move) error {
 }
 
 func (p *pass) checkDisk(o *v1alpha1.VolumeObject, m v1alpha1.Move) error {
-	paths, report := p.targetDisks(o, m), p.Nodes[m.To].Report
+	paths, report := p.placer.targetDisks(o, m), p.Nodes[m.To].Report
 	if m.Disk == "" || slices.Contains(paths, m.Disk) {
 		return nil
 	}
@@ -107,7 +107,7 @@ func (p *pass) checkDisk(o *v1alpha1.VolumeObject, m v1alpha1.Move) error {
 
 // targetDisks returns the paths of the disks of m.To that can take the member on m.From, the emptiest
 // first. m.To must have a report.
-func (p *pass) targetDisks(o *v1alpha1.VolumeObject, m v1alpha1.Move) (paths []string) {
+func (p *placer) targetDisks(o *v1alpha1.VolumeObject, m v1alpha1.Move) (paths []string) {
 	as, own := kindOn(o, m.From), health.DiskID(memberOn(new(o.Volume()), m.From).Disk)
 	disks := p.Nodes[m.To].UsableDisks(p.tagsFor(o, as))
 	slices.SortStableFunc(disks, func(a, b health.Disk) int { return cmp.Compare(b.Free, a.Free) })

@@ -12,6 +12,14 @@ import (
 // considered lost. Half of LostAfter applies if that is shorter.
 const minSilence = 10 * time.Second
 
+// nodeHealth is computed by classifyNodes at the start of a pass, and is read-only afterward.
+type nodeHealth struct {
+	suspect, lost map[string]bool // sets of node names
+	suspended     bool            // too many nodes appear lost, so failover is suspended
+	isolated      bool            // most reports are missing because of this controller; implies suspended
+	lostZone      string
+}
+
 // classifyNodes finds the lost nodes. A node is lost if two failure signals agree: its Lease is not
 // being renewed, and no keeper receives traffic from it. A node becomes suspect after 60% of
 // LostAfter, so that the next pod already avoids it.

@@ -23,7 +23,10 @@ const blockedPodTimeout = 2 * time.Minute
 // continueTimeout is how long a pod whose disk has failed gets to continue on a remote mount.
 const continueTimeout = 45 * time.Second
 
-func (p *pass) reconcilePods() {
+// podRules decides which pods are moved or restarted.
+type podRules struct{ *pass }
+
+func (p *podRules) reconcilePods() {
 	// Delete webhook pods on suspect nodes. Otherwise the API server would call them to admit the
 	// replacements for that node's pods.
 	for _, pod := range p.OwnPods {
@@ -48,7 +51,7 @@ func (p *pass) reconcilePods() {
 		serving := pod.Spec.NodeName != "" && Ready(pod) && !p.lost[pod.Spec.NodeName]
 		if serving && pod.Annotations[annotationDoNotDisrupt]+pod.Annotations[annotationSafeToEvict] != "" && p.inRotation(i) {
 			annotated := slices.DeleteFunc(slices.Clone(volumes[nameOf(pod)]), func(o *v1alpha1.VolumeObject) bool { return o.Spec.Claim != "" })
-			p.releasePod(pod, append(annotated, claimed...))
+			p.guards.releasePod(pod, append(annotated, claimed...))
 		}
 		if serving && p.allHealthy(claimed) && p.allHealthy(volumes[nameOf(pod)]) {
 			continue
@@ -93,7 +96,7 @@ func usesVolume(pod *corev1.Pod, o *v1alpha1.VolumeObject) bool {
 func begun(o *v1alpha1.VolumeObject) bool { return o.Status.Phase != v1alpha1.VolumePending }
 
 // immovable returns why a pod must not be deleted to move it to another node, or "" if it may be.
-func (p *pass) immovable(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) string {
+func (p *podRules) immovable(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) string {
 	if !isRecreated(pod) {
 		return "no controller would recreate it on another node"
 	}
@@ -113,7 +116,7 @@ func runsToCompletion(pod *corev1.Pod) bool {
 }
 
 // undeletable returns why a pod's volumes must stay on its node, or "" if they need not.
-func (p *pass) undeletable(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) string {
+func (p *podRules) undeletable(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) string {
 	switch claimed, otherClaims := p.ClaimsOf(pod); {
 	case otherClaims:
 		return "it has a PersistentVolumeClaim of another driver, which Remora cannot fence"
@@ -139,7 +142,7 @@ func (p *pass) undeletable(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) st
 
 // movedRecently reports whether a pod must wait for FailoverEvery. The pods of a lost node need not, unless
 // their controller keeps creating them on that node.
-func (p *pass) movedRecently(pod *corev1.Pod) bool {
+func (p *podRules) movedRecently(pod *corev1.Pod) bool {
 	if p.lost[pod.Spec.NodeName] {
 		return pod.Status.Phase == corev1.PodPending && !p.deleted[nameOnNode(pod)].IsZero()
 	}
@@ -150,7 +153,7 @@ func nameOnNode(pod *corev1.Pod) string { return nameOf(pod) + "@" + pod.Spec.No
 
 // failOver force-deletes a pod on a lost node. If the pod is in fact still running, the next pod's
 // higher epoch fences it.
-func (p *pass) failOver(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) {
+func (p *podRules) failOver(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) {
 	node := pod.Spec.NodeName
 	notAvoided := func(o *v1alpha1.VolumeObject) bool {
 		used := slices.Contains(o.Status.Nodes, node) || o.Status.Remote && o.PodNode() == node
@@ -178,7 +181,7 @@ func (p *pass) failOver(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) {
 
 // manualFailover completes the advice for a pod on a lost node. It names a forced deletion only if
 // the next pod could then start on another node.
-func (p *pass) manualFailover(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) string {
+func (p *podRules) manualFailover(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) string {
 	stranded := func(o *v1alpha1.VolumeObject) bool { return begun(o) && !p.Majority(o, pod.Spec.NodeName) }
 	force := fmt.Sprintf("kubectl -n %s delete pod %s --force", pod.Namespace, pod.Name)
 	switch controller := metav1.GetControllerOf(pod); {
@@ -193,7 +196,7 @@ func (p *pass) manualFailover(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject)
 }
 
 // moveBlockedPod deletes a pod whose node cannot serve one of its volumes, if another node could.
-func (p *pass) moveBlockedPod(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) {
+func (p *podRules) moveBlockedPod(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) {
 	node := pod.Spec.NodeName
 	for _, o := range volumes {
 		a, owner := volume.ActivityOf(o), p.Owner(o)
@@ -219,7 +222,7 @@ func (p *pass) moveBlockedPod(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject)
 		} else if p.onFailedDisk(m) {
 			timeout = joinTimeout
 		}
-		if why != "" && elsewhere && (!p.Replica(o, m).Full || len(p.choose(o, asReplica, v.Nodes, 1)) > 0) &&
+		if why != "" && elsewhere && (!p.Replica(o, m).Full || len(p.placer.choose(o, asReplica, v.Nodes, 1)) > 0) &&
 			p.lasted(timeout, fact{what: "waits", of: string(pod.UID)}) && p.immovable(pod, volumes) == "" {
 			p.do(Delete, pod, warning("PodMoved", "the replica of Volume %s on node %s %s (for at least %v), and other "+
 				"nodes have in-sync replicas; deleted the pod so that it is rescheduled", o.Name, node, why, timeout))
@@ -230,7 +233,7 @@ func (p *pass) moveBlockedPod(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject)
 
 // retryUnscheduled deletes an unschedulable pod that is pinned to a node, or avoids one, for a reason
 // that no longer holds. The pod's node affinity is immutable, so only a new pod can use other nodes.
-func (p *pass) retryUnscheduled(pod *corev1.Pod, claimed []*v1alpha1.VolumeObject) {
+func (p *podRules) retryUnscheduled(pod *corev1.Pod, claimed []*v1alpha1.VolumeObject) {
 	if p.pinOutdated(pod, claimed) && p.lasted(joinTimeout, fact{what: "pinned", of: string(pod.UID)}) {
 		p.do(Delete, pod, normal("PodMoved", "deleted the unschedulable pod because its claims no longer "+
 			"restrict it to node %s", webhook.PinnedTo(pod.Annotations)[0]))
@@ -255,7 +258,7 @@ func (p *pass) retryUnscheduled(pod *corev1.Pod, claimed []*v1alpha1.VolumeObjec
 
 // pinOutdated reports whether a pod was pinned to a node in order to share claims with a pod that
 // is no longer there, or because of a volume that now has more replicas.
-func (p *pass) pinOutdated(pod *corev1.Pod, claimed []*v1alpha1.VolumeObject) bool {
+func (p *podRules) pinOutdated(pod *corev1.Pod, claimed []*v1alpha1.VolumeObject) bool {
 	pinned := webhook.PinnedTo(pod.Annotations)
 	if len(pinned) != 1 || len(claimed) == 0 || len(webhook.VolumesOf(pod.Annotations)) > 0 || metav1.GetControllerOf(pod) == nil {
 		return false
@@ -270,7 +273,7 @@ func (p *pass) pinOutdated(pod *corev1.Pod, claimed []*v1alpha1.VolumeObject) bo
 
 // spreadControllers deletes one controller pod if drains have left both on the same node, because
 // no controller would remain to handle that node's failure.
-func (p *pass) spreadControllers() {
+func (p *podRules) spreadControllers() {
 	const spreadAfter = 5 * time.Second // time for the scheduler to learn about the free node
 	if p.Self == nil {
 		return

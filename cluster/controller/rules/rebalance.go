@@ -28,7 +28,7 @@ type Move struct {
 //
 // A move involves only nodes that take part in no rebuild, so it delays no repair. It builds the new
 // replica before the old one leaves, and never reduces the zone spread.
-func (p *pass) nextMove() Move {
+func (p *placer) nextMove() Move {
 	if !p.Rebalance.Moves() || p.suspended || p.lostZone != "" {
 		return Move{}
 	}
@@ -52,7 +52,7 @@ func (p *pass) nextMove() Move {
 
 // occupiedNodes returns the nodes that send or receive a rebuild, or to which a move has failed. A
 // rebuild that cannot run does not count, because it may never end.
-func (p *pass) occupiedNodes() map[string]bool {
+func (p *placer) occupiedNodes() map[string]bool {
 	occupied := map[string]bool{}
 	for node := range p.aborted {
 		occupied[node] = true
@@ -75,7 +75,7 @@ func (p *pass) occupiedNodes() map[string]bool {
 }
 
 // isAtRest reports whether a volume is replicated and in sync, and nothing else is about to change it.
-func (p *pass) isAtRest(o *v1alpha1.VolumeObject, occupied map[string]bool) bool {
+func (p *placer) isAtRest(o *v1alpha1.VolumeObject, occupied map[string]bool) bool {
 	st := &o.Status
 	return p.healthy[o] && len(st.Nodes) > 1 && o.DeletionTimestamp == nil &&
 		volume.ActivityOf(o).Admit(volume.ToMove).Verdict == volume.Admit &&
@@ -113,7 +113,7 @@ func (s *State) DiskUsages() (all []DiskUsage) {
 }
 
 // balance returns the move that placement.Rebalance chooses, or one without volumes.
-func (p *pass) balance(occupied map[string]bool) Move {
+func (p *placer) balance(occupied map[string]bool) Move {
 	usages := p.DiskUsages()
 	disks, moves := make([]placement.Disk, len(usages)), make([][]Move, len(usages))
 	for i, u := range usages {
@@ -141,7 +141,7 @@ func (p *pass) balance(occupied map[string]bool) Move {
 
 // movableFrom returns a Move without a target for each disk directory whose replicas can all leave a
 // disk. Moving only some of them would free nothing.
-func (p *pass) movableFrom(u DiskUsage, occupied map[string]bool) (all []Move) {
+func (p *placer) movableFrom(u DiskUsage, occupied map[string]bool) (all []Move) {
 	byDirectory, fixed := map[string]Move{}, map[string]bool{}
 	for _, o := range p.index().volumesOn[u.Node] {
 		member := memberOn(new(o.Volume()), u.Node)
@@ -165,7 +165,7 @@ func (p *pass) movableFrom(u DiskUsage, occupied map[string]bool) (all []Move) {
 
 // accepts reports whether a disk can take the replicas of a move. A replica does not return to a node
 // that still has its garbage, or within its node to such a disk.
-func (p *pass) accepts(to DiskUsage, m Move) bool {
+func (p *placer) accepts(to DiskUsage, m Move) bool {
 	var reserved int64
 	for _, o := range m.Volumes {
 		taken := slices.Contains(volume.Concerned(o), to.Node)
@@ -189,13 +189,13 @@ func Plan(s *State, policy placement.Policy, limit int) (moves []Move) {
 	for len(moves) < limit {
 		s.indexed = nil
 		p := s.passWithoutHistory(policy)
-		p.unaccounted = s.Volumes
-		m := p.nextMove()
+		p.placer.unaccounted = s.Volumes
+		m := p.placer.nextMove()
 		if len(m.Volumes) == 0 {
 			break
 		}
 		for _, o := range m.Volumes {
-			p.assume(o, m.Move)
+			p.placer.assume(o, m.Move)
 		}
 		moves = append(moves, m)
 	}
@@ -209,7 +209,7 @@ func (s *State) passWithoutHistory(policy placement.Policy) *pass {
 }
 
 // assume changes a volume and the reports of its nodes as if a move had finished.
-func (p *pass) assume(o *v1alpha1.VolumeObject, m v1alpha1.Move) {
+func (p *placer) assume(o *v1alpha1.VolumeObject, m v1alpha1.Move) {
 	v, as := o.Volume(), kindOn(o, m.From)
 	member, source, target := v.Member(memberOn(&v, m.From).Replica), p.Nodes[m.From].Report, p.Nodes[m.To].Report
 	o.Status.Garbage = append(o.Status.Garbage, v1alpha1.Garbage{Node: m.From, Disk: member.Disk})

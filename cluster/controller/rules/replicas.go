@@ -32,14 +32,14 @@ const (
 // fewest replicas in sync.
 func (p *pass) reconcileVolumes() {
 	if p.Now.Sub(p.planned) >= planEvery {
-		p.move, p.planned = p.nextMove(), p.Now
+		p.move, p.planned = p.placer.nextMove(), p.Now
 	}
 	due, skipped := p.splitSteady()
-	p.unaccounted = skipped
+	p.placer.unaccounted = skipped
 	inSync := make(map[*v1alpha1.VolumeObject]int, len(due))
 	for _, o := range due {
 		inSync[o] = p.replicasInSync(o)
-		p.account(o, nil)
+		p.placer.account(o, nil)
 	}
 	fewest := func(a, b *v1alpha1.VolumeObject) int {
 		return cmp.Or(inSync[a]-inSync[b], len(a.Status.Nodes)-len(b.Status.Nodes))
@@ -91,15 +91,15 @@ func (p *pass) reconcileVolume(was *v1alpha1.VolumeObject) {
 	p.noteBucketUse(o)
 	if p.condemnGarbage(o) || rebound || independent || !volume.Equal(v, was.Volume()) {
 		volume.Store(o, v, p.Now)
-		p.account(o, was.Status.Nodes)
+		p.placer.account(o, was.Status.Nodes)
 	}
-	event = cmp.Or(event, p.summarize(o))
+	event = cmp.Or(event, p.summary.summarize(o))
 	p.updateOrphaned(o)
 	p.chooseKeyHolder(o)
 	volume.Protect(o) // so that nodes can tell a deletion from the loss of the object
 	o.Set(o.Volume()) // gives a Volume of an older version its ID and labels
 	volume.Label(o)
-	outdated := p.present(o)
+	outdated := p.summary.present(o)
 	if o.Status.Generation != was.Status.Generation || v.Phase == v1alpha1.VolumeReady && !reflect.DeepEqual(o.Status, was.Status) || outdated ||
 		o.Spec != was.Spec || !maps.Equal(o.Labels, was.Labels) || len(o.Finalizers) != len(was.Finalizers) || !maps.Equal(o.Annotations, was.Annotations) {
 		p.do(Update, o, event)
@@ -112,7 +112,7 @@ func (p *pass) reconcileVolume(was *v1alpha1.VolumeObject) {
 }
 
 // account adds a volume to the load of each of its nodes, except those in counted.
-func (p *pass) account(o *v1alpha1.VolumeObject, counted []string) {
+func (p *placer) account(o *v1alpha1.VolumeObject, counted []string) {
 	v, slot := o.Volume(), siblings(o)
 	if a := volume.ActivityOf(o); a.Is(volume.WithoutReplicas) && a.Worker != "" {
 		node := a.Worker
@@ -290,8 +290,8 @@ func (p *pass) replaceReplica(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Even
 		if !due || p.suspended || p.awaitsZone(node) || !p.Majority(o) || node == v.OwnerNode && p.localOwner(o) != nil {
 			continue
 		}
-		if by := p.chooseReplacement(o, v, node); len(by) == 0 {
-			p.requestReplacement(o, node)
+		if by := p.placer.chooseReplacement(o, v, node); len(by) == 0 {
+			p.guards.requestReplacement(o, node)
 		} else if !p.busy(by[0]) {
 			volume.Replace(v, node, by[0], false)
 			// The next pass may choose this node for another replica, which must not be due at once.
@@ -307,7 +307,7 @@ func (p *pass) replaceReplica(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Even
 
 // chooseReplacement returns the node for the replacement of a member, if there is one. If no node can promise
 // the space, it accepts one that is already overcommitted.
-func (p *pass) chooseReplacement(o *v1alpha1.VolumeObject, v *v1alpha1.Volume, node string) []string {
+func (p *placer) chooseReplacement(o *v1alpha1.VolumeObject, v *v1alpha1.Volume, node string) []string {
 	others := without(v.Nodes, node)
 	if by := p.choose(o, kindOn(o, node), others, 1, node); len(by) > 0 {
 		return by

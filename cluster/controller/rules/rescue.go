@@ -47,7 +47,7 @@ type evidence struct {
 }
 
 // addEvidence records that a pod's node is unfit in this pass, and returns the new balance.
-func (p *pass) addEvidence(pod *corev1.Pod) time.Duration {
+func (p *podRules) addEvidence(pod *corev1.Pod) time.Duration {
 	e, known := p.evidence[pod.UID]
 	if elapsed := p.Now.Sub(e.at); known && e.at.Equal(p.lastPass) {
 		e.balance += elapsed
@@ -60,7 +60,7 @@ func (p *pass) addEvidence(pod *corev1.Pod) time.Duration {
 
 // unfit returns why a pod's volume would work on another node but does not on this one, or "". blocked means
 // that the pod could not finish its writes if it were given time.
-func (p *pass) unfit(pod *corev1.Pod, o *v1alpha1.VolumeObject) (why string, blocked bool) {
+func (p *podRules) unfit(pod *corev1.Pod, o *v1alpha1.VolumeObject) (why string, blocked bool) {
 	node, local := pod.Spec.NodeName, p.localOwner(o) == pod || !o.KeeperOwned() && IsGuest(o, pod)
 	_, link := p.failedLink(o, node)
 	_, found := p.obstacles(o)
@@ -94,7 +94,7 @@ func (p *pass) unfit(pod *corev1.Pod, o *v1alpha1.VolumeObject) (why string, blo
 }
 
 // rescuedBefore reports whether an earlier pod of a volume was rescued within diskRescueEvery.
-func (p *pass) rescuedBefore(pod *corev1.Pod, o *v1alpha1.VolumeObject) bool {
+func (p *podRules) rescuedBefore(pod *corev1.Pod, o *v1alpha1.VolumeObject) bool {
 	for place, r := range p.rescues {
 		if place.volume == o.UID && (place.node != pod.Spec.NodeName || p.Now.Sub(r.at) >= avoidFor) {
 			return true
@@ -104,7 +104,7 @@ func (p *pass) rescuedBefore(pod *corev1.Pod, o *v1alpha1.VolumeObject) bool {
 }
 
 // rescuedFrom returns the nodes that a volume's pods are leaving, or have just left.
-func (p *pass) rescuedFrom(o *v1alpha1.VolumeObject) (nodes []string) {
+func (p *podRules) rescuedFrom(o *v1alpha1.VolumeObject) (nodes []string) {
 	for place, r := range p.rescues {
 		if place.volume == o.UID && p.Now.Sub(r.at) < avoidFor {
 			nodes = append(nodes, place.node)
@@ -115,7 +115,7 @@ func (p *pass) rescuedFrom(o *v1alpha1.VolumeObject) (nodes []string) {
 }
 
 // reviewRescues prolongs the rescues whose pods are terminating, and forgets those that were canceled or are old.
-func (p *pass) reviewRescues() {
+func (p *podRules) reviewRescues() {
 	maps.DeleteFunc(p.evidence, func(_ types.UID, e evidence) bool { return p.lastPass.Sub(e.at) > e.balance })
 	for place, r := range p.rescues {
 		switch pod := p.index().pods[string(r.pod)]; {
@@ -135,7 +135,7 @@ func (s *State) hasOtherNode(pod *corev1.Pod) bool {
 }
 
 // rescuePod deletes a pod whose node is unfit for one of its volumes, and reports whether that is the case.
-func (p *pass) rescuePod(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) bool {
+func (p *podRules) rescuePod(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) bool {
 	for _, o := range volumes {
 		why, blocked := p.unfit(pod, o)
 		if why == "" || p.suspended {

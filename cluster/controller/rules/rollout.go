@@ -22,7 +22,7 @@ type rollout struct {
 
 // rollSidecars upgrades running pods to Config.SidecarImage, one at a time. It continues only while
 // every upgraded pod is healthy, so a bad image stops the rollout at the first pod.
-func (p *pass) rollSidecars(volumes map[string][]*v1alpha1.VolumeObject) {
+func (p *podRules) rollSidecars(volumes map[string][]*v1alpha1.VolumeObject) {
 	if p.SidecarImage == "" {
 		return
 	}

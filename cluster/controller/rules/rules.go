@@ -155,31 +155,30 @@ func New(cfg Config) *Decider {
 		evidence: map[types.UID]evidence{}}
 }
 
-// pass holds the state of one call of Decide.
+// pass holds the state of one call of Decide, and has the rules for volumes. The other rules are its parts, which
+// keep their own state.
 type pass struct {
 	*Decider
 	*State
+	nodeHealth
 	seen    map[fact]time.Time
 	actions []Action
 
-	suspect, lost map[string]bool // sets of node names
-	suspended     bool            // too many nodes appear lost, so failover is suspended
-	replacing     bool            // see chooseReplacement
-	isolated      bool            // most reports are missing because of this controller; implies suspended
-	lostZone      string
-	load          map[string]int64 // bytes placed on each node
-	rebuilds      map[string]int   // rebuilds in progress on each node
-	candidates    map[string]candidates
-	healthy       map[*v1alpha1.VolumeObject]bool
-	unaccounted   []*v1alpha1.VolumeObject // added to load and slots when a node is chosen
-	slots         map[string][]string
-	move          Move                   // the move that this pass starts, if any
-	spares        map[string]*corev1.Pod // the spare guards that this pass needs, by name
+	rebuilds map[string]int // rebuilds in progress on each node
+	healthy  map[*v1alpha1.VolumeObject]bool
+	move     Move // the move that this pass starts, if any
+
+	placer  *placer
+	guards  *guardRules
+	pods    *podRules
+	summary *summarizer
 }
 
 func (d *Decider) newPass(s *State) *pass {
-	p := &pass{Decider: d, State: new(*s), seen: make(map[fact]time.Time, len(d.since)), candidates: map[string]candidates{},
-		load: map[string]int64{}, rebuilds: map[string]int{}, slots: map[string][]string{}, spares: map[string]*corev1.Pod{}}
+	p := &pass{Decider: d, State: new(*s), seen: make(map[fact]time.Time, len(d.since)), rebuilds: map[string]int{}}
+	p.placer = &placer{pass: p, load: map[string]int64{}, slots: map[string][]string{}, candidates: map[string]candidates{}}
+	p.guards = &guardRules{pass: p, spares: map[string]*corev1.Pod{}}
+	p.pods, p.summary = &podRules{p}, &summarizer{p}
 	p.BuildIndex()
 	p.classifyNodes()
 	p.healthy = p.findHealthy()
@@ -191,14 +190,14 @@ func (d *Decider) Decide(s *State) []Action {
 	maps.DeleteFunc(d.deleted, func(_ string, at time.Time) bool { return s.Now.Sub(at) >= d.FailoverEvery })
 	maps.DeleteFunc(d.aborted, func(_ string, at time.Time) bool { return s.Now.Sub(at) >= retryMoveAfter })
 	p := d.newPass(s)
-	p.reviewRescues()
+	p.pods.reviewRescues()
 	if !p.isolated {
-		p.reconcilePods()
+		p.pods.reconcilePods()
 	}
-	p.guardNodes()
+	p.guards.guardNodes()
 	p.reconcileVolumes()
 	if !p.isolated {
-		p.maintainSpares()
+		p.guards.maintainSpares()
 	}
 	p.reconcileTombstones()
 	d.since, d.lastPass = p.seen, s.Now

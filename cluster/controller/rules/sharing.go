@@ -14,7 +14,7 @@ import (
 
 // waitsForClaimOf returns a pod that cannot start while a pod on a lost node holds a claim, and the
 // name of that claim. It returns nil if there is none.
-func (p *pass) waitsForClaimOf(holder *corev1.Pod) (waiter *corev1.Pod, claim string) {
+func (p *podRules) waitsForClaimOf(holder *corev1.Pod) (waiter *corev1.Pod, claim string) {
 	held, _ := p.ClaimsOf(holder)
 	for _, pod := range p.Pods {
 		if pod.Namespace != holder.Namespace || pod.Status.Phase != corev1.PodPending || pod.DeletionTimestamp != nil ||
@@ -36,7 +36,7 @@ const reasonReunited = "PodRescheduled"
 // reunite deletes a pod that was scheduled before other pods took its claim to another node, because
 // the webhook sends its successor there. It reports whether it did. A workload gets that once per
 // FailoverEvery, since its successor may be unable to follow.
-func (p *pass) reunite(pod *corev1.Pod, claimed []*v1alpha1.VolumeObject) bool {
+func (p *podRules) reunite(pod *corev1.Pod, claimed []*v1alpha1.VolumeObject) bool {
 	if pod.Status.Phase != corev1.PodPending || !isRecreated(pod) || runsToCompletion(pod) ||
 		!p.deleted[string(metav1.GetControllerOf(pod).UID)].IsZero() {
 		return false

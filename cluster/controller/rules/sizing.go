@@ -26,13 +26,13 @@ func (l lineup) nodes() []string {
 func (p *pass) complete(l *lineup, o *v1alpha1.VolumeObject, not ...string) {
 	addWitness := func() {
 		if o.Spec.Witness && l.witness == "" {
-			l.witness = cmp.Or(p.choose(o, asWitness, l.nodes(), 1, not...)...)
+			l.witness = cmp.Or(p.placer.choose(o, asWitness, l.nodes(), 1, not...)...)
 		}
 	}
 	if len(p.Classes[o.Spec.Class].WitnessNodeSelector) > 0 {
 		addWitness()
 	}
-	l.replicas = append(l.replicas, p.choose(o, asReplica, l.nodes(), o.Spec.Replicas-len(l.replicas), not...)...)
+	l.replicas = append(l.replicas, p.placer.choose(o, asReplica, l.nodes(), o.Spec.Replicas-len(l.replicas), not...)...)
 	addWitness()
 }
 
@@ -76,17 +76,17 @@ func (p *pass) place(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
 			volume.Place(v, l.nodes(), o.Spec.Witness)
 		}
 		return Event{}
-	case !waited && strings.Contains(p.otherNodes(o, as), noKeeper): // a keeper may still be starting
+	case !waited && strings.Contains(p.placer.otherNodes(o, as), noKeeper): // a keeper may still be starting
 		return Event{}
-	case strings.Contains(p.otherNodes(o, as), overcommitted):
-		p.requestGrowth(o, l)
+	case strings.Contains(p.placer.otherNodes(o, as), overcommitted):
+		p.guards.requestGrowth(o, l)
 		return warning("TooFewNodes", "too few nodes can promise %s for the volume's %d replicas (%s), so the pod cannot start; "+
 			"fix: request less, add disks or nodes, or raise the Helm value overcommit",
-			v1alpha1.FormatSize(reservation(o, asReplica)), o.Spec.Replicas, p.otherNodes(o, as))
+			v1alpha1.FormatSize(reservation(o, asReplica)), o.Spec.Replicas, p.placer.otherNodes(o, as))
 	case o.Spec.Witness:
-		p.requestGrowth(o, l)
+		p.guards.requestGrowth(o, l)
 		return warning("TooFewNodes", "two replicas and a witness need three nodes (%s), so the pod cannot start; "+
-			"add a node, or use the class replicated, which can start with one replica", p.otherNodes(o, as))
+			"add a node, or use the class replicated, which can start with one replica", p.placer.otherNodes(o, as))
 	}
 	volume.Place(v, l.replicas[:odd(len(l.replicas))], false)
 	return warning("TooFewNodes", "the volume starts with %d of %d replicas; the rest are added when nodes are available",
@@ -118,7 +118,7 @@ func (p *pass) resize(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event {
 func (p *pass) grow(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) bool {
 	have, l := v.DesiredReplicas(), lineup{replicas: volume.Nodes(v)}
 	p.complete(&l, o)
-	p.requestGrowth(o, l)
+	p.guards.requestGrowth(o, l)
 	// The replicas of a lazy restore vote without a rebuild, and its pod waits for them.
 	urgent := have == 1 && needs.ReadsSource(o)
 	switch more := l.nodes()[have:max(have, odd(len(l.nodes())))]; {

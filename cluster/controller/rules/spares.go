@@ -24,14 +24,14 @@ const (
 )
 
 // requestReplacement asks for a node to which the member on another node can move.
-func (p *pass) requestReplacement(o *v1alpha1.VolumeObject, node string) {
+func (p *guardRules) requestReplacement(o *v1alpha1.VolumeObject, node string) {
 	if p.Nodes[node].Removing() || p.inNodePool(o) {
 		p.requestNode(o, kindOn(o, node), node, without(o.Status.Nodes, node))
 	}
 }
 
 // requestGrowth asks for the nodes that a lineup lacks.
-func (p *pass) requestGrowth(o *v1alpha1.VolumeObject, l lineup) {
+func (p *guardRules) requestGrowth(o *v1alpha1.VolumeObject, l lineup) {
 	if !p.inNodePool(o) {
 		return
 	}
@@ -60,7 +60,7 @@ func (s *State) inNodePool(o *v1alpha1.VolumeObject) bool {
 
 // requestNode records that a spare is needed, preferably in another zone than the given nodes. purpose
 // distinguishes the spares of a class. It returns the spare's name.
-func (p *pass) requestNode(o *v1alpha1.VolumeObject, as kind, purpose string, others []string) (name string) {
+func (p *guardRules) requestNode(o *v1alpha1.VolumeObject, as kind, purpose string, others []string) (name string) {
 	name = fmt.Sprintf("%s-spare-%.5x", Guard, sha256.Sum256(fmt.Append(nil, o.Spec.Class, "/", as, "/", purpose)))
 	if !p.RequestNodes || p.Self == nil || p.Budgets[Guard] == nil || p.spares[name] != nil {
 		return name
@@ -105,7 +105,7 @@ func spreadSpare(spec *corev1.PodSpec, zones []string) {
 }
 
 // maintainSpares creates the spares that this pass has requested, and deletes the others.
-func (p *pass) maintainSpares() {
+func (p *guardRules) maintainSpares() {
 	for _, spare := range p.index().spares {
 		n, needed := p.Nodes[spare.Spec.NodeName], p.spares[spare.Name] != nil
 		delete(p.spares, spare.Name)

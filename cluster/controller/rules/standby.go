@@ -23,8 +23,8 @@ func (p *pass) placeStandby(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event 
 	var event Event
 	next := ""
 	if task.Warm || task.Kind == volume.PromoteCopy {
-		if next = cmp.Or(p.choose(o, asReplica, nil, 1, worker)...); next == "" {
-			return warning("TooFewNodes", "no node can store the standby (%s); add a node or a disk", p.otherNodes(o, asReplica))
+		if next = cmp.Or(p.placer.choose(o, asReplica, nil, 1, worker)...); next == "" {
+			return warning("TooFewNodes", "no node can store the standby (%s); add a node or a disk", p.placer.otherNodes(o, asReplica))
 		}
 		event = normal("StandbyPlaced", "node %s downloads the volume", next)
 	}

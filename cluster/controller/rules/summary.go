@@ -58,8 +58,11 @@ func (s *State) replicasInSync(o *v1alpha1.VolumeObject) (n int) {
 	return n
 }
 
+// summarizer derives the parts of a Volume's status that only describe it.
+type summarizer struct{ *pass }
+
 // summarize updates the conditions and other user-facing fields of a volume's status.
-func (p *pass) summarize(o *v1alpha1.VolumeObject) (event Event) {
+func (p *summarizer) summarize(o *v1alpha1.VolumeObject) (event Event) {
 	st, v := &o.Status, o.Volume()
 	ownerChanged := p.updateOwner(o)
 	if v.Phase != v1alpha1.VolumeReady {
@@ -107,7 +110,7 @@ func (p *pass) summarize(o *v1alpha1.VolumeObject) (event Event) {
 
 // updateOwner makes the summary name the volume's pod for as long as it exists, and reports
 // whether that changed the summary.
-func (p *pass) updateOwner(o *v1alpha1.VolumeObject) (changed bool) {
+func (p *summarizer) updateOwner(o *v1alpha1.VolumeObject) (changed bool) {
 	summary, before := &o.Status.Summary, o.Status.Summary
 	if pod := p.Owner(o); pod != nil {
 		summary.Pod, summary.Node = pod.Name, pod.Spec.NodeName
@@ -123,7 +126,7 @@ func (p *pass) updateOwner(o *v1alpha1.VolumeObject) (changed bool) {
 
 // formatOfAll returns the newest format version that every member supports, or 0 if any member has
 // not reported one.
-func (p *pass) formatOfAll(o *v1alpha1.VolumeObject) (format int) {
+func (p *summarizer) formatOfAll(o *v1alpha1.VolumeObject) (format int) {
 	for i, m := range o.Status.Members {
 		if reads := p.Replica(o, m).Format; i == 0 || reads < format {
 			format = reads
@@ -134,7 +137,7 @@ func (p *pass) formatOfAll(o *v1alpha1.VolumeObject) (format int) {
 
 // avoid returns the nodes that the volume's next pod must avoid. The scheduler treats a dead node
 // as ready for much longer than the controller does.
-func (p *pass) avoid(o *v1alpha1.VolumeObject) (nodes []string) {
+func (p *summarizer) avoid(o *v1alpha1.VolumeObject) (nodes []string) {
 	v := o.Volume()
 	for _, node := range v.Nodes {
 		if p.suspect[node] || !v.KeeperOwned() && p.failing(o, memberOn(&v, node)) != "" && p.Majority(o, node) {
@@ -144,7 +147,7 @@ func (p *pass) avoid(o *v1alpha1.VolumeObject) (nodes []string) {
 	if node := o.PodNode(); v.Remote && p.suspect[node] && !slices.Contains(nodes, node) {
 		nodes = append(nodes, node)
 	}
-	for _, node := range slices.Concat(p.rescuedFrom(o), p.lostNeighbors(o)) {
+	for _, node := range slices.Concat(p.pods.rescuedFrom(o), p.lostNeighbors(o)) {
 		if !slices.Contains(nodes, node) {
 			nodes = append(nodes, node)
 		}
@@ -194,7 +197,7 @@ func (s *State) lacksRunningMajority(o *v1alpha1.VolumeObject) bool {
 	return len(voters) > 1 && len(slices.DeleteFunc(voters, func(m v1alpha1.Member) bool { return !working(s.Replica(o, m)) })) < quorum
 }
 
-func (p *pass) copiesCondition(o *v1alpha1.VolumeObject) metav1.Condition {
+func (p *summarizer) copiesCondition(o *v1alpha1.VolumeObject) metav1.Condition {
 	const kind = v1alpha1.ConditionCopies
 	v := o.Volume()
 	reason, lines := ReasonDegraded, []string(nil)
@@ -223,7 +226,7 @@ func (p *pass) copiesCondition(o *v1alpha1.VolumeObject) metav1.Condition {
 		} else if due && p.awaitsZone(node) {
 			why += ", and is not replaced while all of zone " + p.lostZone + " is lost, unless you delete the Node"
 		} else if due {
-			why += ", and is waiting for a replacement node (" + p.otherNodes(o, kindOn(o, node)) + ")"
+			why += ", and is waiting for a replacement node (" + p.placer.otherNodes(o, kindOn(o, node)) + ")"
 		}
 		// Keep this wording: released versions of doctor search the message for "replica on NODE ".
 		lines = append(lines, "the replica on "+node+" "+why)
@@ -243,11 +246,11 @@ func (p *pass) copiesCondition(o *v1alpha1.VolumeObject) metav1.Condition {
 		p.complete(&l, o)
 		as, _ := l.lacking(o)
 		return fails(kind, ReasonTooFew, "%d of %d replicas; more are added in pairs when nodes are available (%s)",
-			v.DesiredReplicas(), want, p.otherNodes(o, as))
+			v.DesiredReplicas(), want, p.placer.otherNodes(o, as))
 	}
 }
 
-func (p *pass) diskSpaceCondition(o *v1alpha1.VolumeObject) metav1.Condition {
+func (p *summarizer) diskSpaceCondition(o *v1alpha1.VolumeObject) metav1.Condition {
 	var full []string
 	voters, withSpace := 0, 0
 	for _, m := range o.Status.Members {
@@ -273,7 +276,7 @@ func (p *pass) diskSpaceCondition(o *v1alpha1.VolumeObject) metav1.Condition {
 		strings.Join(full, " and of node "), effect)
 }
 
-func (p *pass) ownerNodeCondition(o *v1alpha1.VolumeObject) metav1.Condition {
+func (p *summarizer) ownerNodeCondition(o *v1alpha1.VolumeObject) metav1.Condition {
 	if node := o.Status.OwnerNode; p.suspect[node] {
 		return fails(v1alpha1.ConditionOwnerHeard, "NodeSilent",
 			"node %s is not renewing its Lease, and no keeper receives traffic from it", node)

@@ -50,7 +50,7 @@ func Percentages(u health.Usage) (bytes, inodes string) {
 
 // updateUsage stores the reported usage in the status, and warns when it reaches a threshold.
 // Without a report the last values stay: a volume does not change while it has no pod.
-func (p *pass) updateUsage(o *v1alpha1.VolumeObject) {
+func (p *summarizer) updateUsage(o *v1alpha1.VolumeObject) {
 	st, usage := &o.Status, p.Usage(o)
 	if EngineLocal(o) {
 		st.Used = "" // local volumes are not measured; older controllers wrote 0%

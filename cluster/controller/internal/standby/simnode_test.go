@@ -88,7 +88,7 @@ func (c *cluster) join(id diskdir.ID) {
 	c.must(err)
 	c.replica = &replica{Store: s, dir: dir, super: super, keys: p.Keys}
 	if c.checkpoint(); c.oneIn(2) {
-		c.must(s.CreateSealFile())
+		c.must(s.SealMover.CreateSealFile())
 	}
 	c.modify(func(v *v1alpha1.Volume) {
 		volume.Join(v, v1alpha1.Member{Replica: id.String(), Node: "n1", Disk: p.Disks})
@@ -97,7 +97,7 @@ func (c *cluster) join(id diskdir.ID) {
 
 func (c *cluster) checkpoint() {
 	at, err := c.replica.Checkpoint()
-	c.must(errors.Join(err, c.replica.super.SaveCheckpoint(at, 0), c.replica.Reclaim(at.Index, false)))
+	c.must(errors.Join(err, c.replica.super.SaveCheckpoint(at, 0), c.replica.Reclaimer.Reclaim(at.Index, false)))
 }
 
 // closeReplica closes the replica, often without a checkpoint.
