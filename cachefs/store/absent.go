@@ -80,20 +80,20 @@ func (s *Store) Counts() Counts {
 }
 
 // Complete reports whether no block is absent. Corrupt blocks count as present; Scrub finds them.
-func (s *Store) Complete() bool { return !s.incomplete.Load() }
+func (s *Filler) Complete() bool { return !s.incomplete.Load() }
 
 // Cursor is a position in an iteration over chunks. A nil Cursor is the start.
 type Cursor []byte
 
 // Missing returns up to n chunks after the cursor that have absent blocks, and the cursor for the
 // next call. The returned cursor is nil at the end.
-func (s *Store) Missing(ctx context.Context, after Cursor, n int) (wants []Want, next Cursor, err error) {
+func (s *Filler) Missing(ctx context.Context, after Cursor, n int) (wants []Want, next Cursor, err error) {
 	return s.db.pageOfChunks(ctx, after, n, s.blobs.absent)
 }
 
 // StillMissing removes from a result of Missing the blocks that have arrived since. It reuses the
 // slice.
-func (s *Store) StillMissing(wants []Want) ([]Want, error) {
+func (s *Filler) StillMissing(wants []Want) ([]Want, error) {
 	left := wants[:0]
 	for _, w := range wants {
 		var err error
@@ -126,7 +126,7 @@ func decodeChunkRow(key, value []byte) (Want, error) {
 // any of them is absent or evicted, the result includes all absent and evicted blocks of the chunk.
 // It also includes the corrupt blocks within the range. The result is zero if the range is
 // readable.
-func (s *Store) Want(ino meta.Ino, chunk uint64, first, n uint32) (Want, error) {
+func (s *Filler) Want(ino meta.Ino, chunk uint64, first, n uint32) (Want, error) {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
 	w, err := s.db.row(ino, chunk)
@@ -150,7 +150,7 @@ func (s *Store) Want(ino meta.Ino, chunk uint64, first, n uint32) (Want, error) 
 		want = absent
 	}
 	if b != nil {
-		bad, err := s.findBad(w.Blob, b, have.And(asked).And(w.Blocks))
+		bad, err := s.Scrubber.findBad(w.Blob, b, have.And(asked).And(w.Blocks))
 		if err != nil {
 			return Want{}, err
 		}
@@ -165,12 +165,12 @@ func (s *Store) Want(ino meta.Ino, chunk uint64, first, n uint32) (Want, error) 
 
 // Cached returns the reason why Scrub may have read from the page cache instead of the disk, or ""
 // if it reads from the disk.
-func (s *Store) Cached() string { return s.arena.medium.Cached() }
+func (s *Filler) Cached() string { return s.arena.medium.Cached() }
 
 // findBad reads blocks both through the page cache and directly from the disk. It returns the
 // blocks that fail their checksum, and records those that no unapplied entry explains. applyMu must be
 // held, so that no block changes concurrently.
-func (s *Store) findBad(id record.BlobID, b *blob, blocks meta.Bitmap) (bad meta.Bitmap, err error) {
+func (s *Scrubber) findBad(id record.BlobID, b *blob, blocks meta.Bitmap) (bad meta.Bitmap, err error) {
 	if blocks.IsZero() {
 		return bad, nil
 	}

@@ -62,7 +62,7 @@ func (s *Store) Apply(entries []Entry) error {
 func (s *Store) apply(entries []Entry) error {
 	s.loadBlobs(entries)
 	s.prefetchSeals(entries)
-	s.preserve(entries)
+	s.Freezer.preserve(entries)
 	batch := s.db.pebble.NewBatch()
 	defer batch.Close()
 	touched := make(map[record.BlobID]*blob, len(entries))
@@ -344,6 +344,6 @@ func (s *Store) Checkpoint() (Checkpoint, error) {
 	if err := s.db.seals.Sync(); err != nil {
 		return Checkpoint{}, s.fail(fmt.Errorf("checkpoint: %w", err))
 	}
-	s.evictions.flushed++
+	s.Evictor.evictions.flushed++
 	return s.position, nil
 }

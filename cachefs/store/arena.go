@@ -308,7 +308,7 @@ func (a *arena) sync() error {
 	return nil
 }
 
-// syncPlaced makes the slots durable that Store.Place has written.
+// syncPlaced makes the slots durable that Filler.Place has written.
 func (a *arena) syncPlaced() error {
 	runs, whole := a.placed.take()
 	if err := a.async.Wait(); err != nil {

@@ -13,9 +13,9 @@ import (
 
 // fetchAll exports from a peer everything that the replica is missing.
 func (r *replica) fetchAll(from *replica) (batch []store.Fetched) {
-	wants, _, err := r.store.Missing(r.t.Context(), nil, 1000)
+	wants, _, err := r.store.Filler.Missing(r.t.Context(), nil, 1000)
 	require.NoError(r.t, err)
-	require.NoError(r.t, from.store.ExportAll(wants, func(w store.Want, c store.Content, err error) error {
+	require.NoError(r.t, from.store.Exporter.ExportAll(wants, func(w store.Want, c store.Content, err error) error {
 		c.Data = slices.Clone(c.Data)
 		batch = append(batch, store.Fetched{Want: w, Content: c})
 		return err
@@ -43,7 +43,7 @@ func TestFillAllDuringWrites(t *testing.T) {
 		v.steps(20)
 		v.applyAll()
 		c.apply(v, a.store.Position().Index)
-		c.store.FillAll(batch)
+		c.store.Filler.FillAll(batch)
 		for _, f := range batch {
 			require.NoError(t, f.Err)
 		}
@@ -60,7 +60,7 @@ func TestFillAllRefuses(t *testing.T) {
 	v.create()
 	v.write(v.inos[0], 0, 64<<10)
 	v.applyAll()
-	old, err := a.store.Export(a.all()[0])
+	old, err := a.store.Exporter.Export(a.all()[0])
 	require.NoError(t, err)
 	v.write(v.inos[0], 0, record.BlockSize)
 	v.applyAll()
@@ -70,7 +70,7 @@ func TestFillAllRefuses(t *testing.T) {
 	batch := c.fetchAll(a)
 	batch[0].Content.Data[5000] ^= 1
 	batch = append(batch, store.Fetched{Want: batch[0].Want, Content: old})
-	c.store.FillAll(batch)
+	c.store.Filler.FillAll(batch)
 	require.ErrorIs(t, batch[0].Err, store.ErrForged)
 	require.ErrorIs(t, batch[1].Err, store.ErrBehind)
 	require.Equal(t, 16, c.requirePart(a))
@@ -89,9 +89,9 @@ func TestSaveFilled(t *testing.T) {
 		c := newReplica(t, rng, v.key)
 		require.NoError(t, c.install(a))
 		c.open(v, a.store.Position().Index)
-		c.store.FillAll(c.fetchAll(a))
+		c.store.Filler.FillAll(c.fetchAll(a))
 		require.NotZero(t, c.store.Counts().UnsavedBytes)
-		require.NoError(t, c.store.SaveFilled())
+		require.NoError(t, c.store.Filler.SaveFilled())
 		require.Zero(t, c.store.Counts().UnsavedBytes)
 		require.Equal(t, a.digest(), c.digest())
 	})

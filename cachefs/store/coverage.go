@@ -11,12 +11,12 @@ import (
 // present, so a store stays covered until its next state transfer.
 
 // MissingSince is like Missing, but omits the blocks that are unchanged since the change at.
-func (s *Store) MissingSince(ctx context.Context, at meta.Change, after Cursor, n int) (wants []Want, next Cursor, err error) {
+func (s *Filler) MissingSince(ctx context.Context, at meta.Change, after Cursor, n int) (wants []Want, next Cursor, err error) {
 	return s.db.pageOfChunks(ctx, after, n, func(w *Want) (meta.Bitmap, error) { return s.absentSince(w, at) })
 }
 
 // absentSince returns the blocks of w that are absent, and may have changed since the change at.
-func (s *Store) absentSince(w *Want, at meta.Change) (meta.Bitmap, error) {
+func (s *Filler) absentSince(w *Want, at meta.Change) (meta.Bitmap, error) {
 	absent, err := s.blobs.absent(w)
 	if err != nil || absent.IsZero() {
 		return absent, err
@@ -27,7 +27,7 @@ func (s *Store) absentSince(w *Want, at meta.Change) (meta.Bitmap, error) {
 
 // CoveredBy reports whether the store is covered by the volume's state at the change at. The result is
 // durable after the next checkpoint.
-func (s *Store) CoveredBy(ctx context.Context, at meta.Change) (bool, error) {
+func (s *Filler) CoveredBy(ctx context.Context, at meta.Change) (bool, error) {
 	for after := Cursor(nil); ; {
 		suspects, next, err := s.MissingSince(ctx, at, after, recheckChunks)
 		if err != nil {
@@ -41,7 +41,7 @@ func (s *Store) CoveredBy(ctx context.Context, at meta.Change) (bool, error) {
 }
 
 // coveredNow rechecks chunks that a scan has found, which may have been overwritten or deleted since.
-func (s *Store) coveredNow(chunks []Want, at meta.Change) (bool, error) {
+func (s *Filler) coveredNow(chunks []Want, at meta.Change) (bool, error) {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
 	for i := range chunks {
@@ -58,7 +58,7 @@ func (s *Store) coveredNow(chunks []Want, at meta.Change) (bool, error) {
 
 // Present returns the blocks of a peer's request that are not absent here. It does not wait for Apply,
 // so the result is only a hint.
-func (s *Store) Present(request Want) (meta.Bitmap, error) {
+func (s *Filler) Present(request Want) (meta.Bitmap, error) {
 	w, err := s.db.row(request.Ino, request.Chunk)
 	if err != nil || w.Blob != request.Blob || w.Blob == 0 {
 		return meta.Bitmap{}, err

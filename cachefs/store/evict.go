@@ -40,8 +40,14 @@ type Holding struct {
 	Seals                     [record.ChunkBlocks]record.Seal // the seals of all blocks that are not absent
 }
 
+// Evictor is the part of a Store that releases blocks which the bucket has, and keeps their seals.
+type Evictor struct {
+	*Store
+	evictions evictions // guarded by applyMu
+}
+
 // Holding returns the local state of a chunk. Blob is 0 if the chunk does not exist.
-func (s *Store) Holding(ino meta.Ino, chunk uint64) (*Holding, error) {
+func (s *Evictor) Holding(ino meta.Ino, chunk uint64) (*Holding, error) {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
 	row, err := s.db.row(ino, chunk)
@@ -65,10 +71,10 @@ func (s *Store) Holding(ino meta.Ino, chunk uint64) (*Holding, error) {
 }
 
 // Resident is like Missing but lists the blocks that are in the arena.
-func (s *Store) Resident(ctx context.Context, after Cursor, n int) ([]Want, Cursor, error) {
+func (s *Evictor) Resident(ctx context.Context, after Cursor, n int) ([]Want, Cursor, error) {
 	return s.db.pageOfChunks(ctx, after, n, func(w *Want) (meta.Bitmap, error) {
 		evicted, err := s.blobs.evictedOf(w)
-		if err != nil || s.Complete() {
+		if err != nil || s.Filler.Complete() {
 			return w.Blocks.Without(evicted), err
 		}
 		absent, err := s.blobs.absent(w)
@@ -77,14 +83,14 @@ func (s *Store) Resident(ctx context.Context, after Cursor, n int) ([]Want, Curs
 }
 
 // Evicted is like Missing but lists the evicted blocks.
-func (s *Store) Evicted(ctx context.Context, after Cursor, n int) ([]Want, Cursor, error) {
+func (s *Evictor) Evicted(ctx context.Context, after Cursor, n int) ([]Want, Cursor, error) {
 	return s.db.pageOfChunks(ctx, after, n, s.blobs.evictedOf)
 }
 
 // Evict marks the given blocks of a chunk as evicted, except blocks that have changed since h was
 // read. It returns the number of bytes marked. The caller must have verified that the blocks can be
 // fetched again.
-func (s *Store) Evict(h *Holding, blocks meta.Bitmap) (int64, error) {
+func (s *Evictor) Evict(h *Holding, blocks meta.Bitmap) (int64, error) {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
 	if err := s.failure(); err != nil {
@@ -123,7 +129,7 @@ func (s *Store) Evict(h *Holding, blocks meta.Bitmap) (int64, error) {
 // EvictAgain evicts the blocks that Fill has restored to a blob since the last checkpoint, provided
 // that the blob's eviction marks are durable. The effect is the same as that of a power cut, so no
 // checkpoint is needed, and the blocks usually never reach the disk.
-func (s *Store) EvictAgain(id record.BlobID) (int64, error) {
+func (s *Evictor) EvictAgain(id record.BlobID) (int64, error) {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
 	if _, recent := s.evictions.unpunched[id]; recent || s.evictions.reclaimed == 0 || s.failure() != nil {
@@ -163,7 +169,7 @@ var (
 // checksumMatchesHole reports whether a block is not all zeros but has the same checksum as a block
 // of zeros. Such a block must not be evicted: a reader that located it before the eviction would
 // accept the hole as valid data.
-func (s *Store) checksumMatchesHole(b *blob, block uint32) bool {
+func (s *Evictor) checksumMatchesHole(b *blob, block uint32) bool {
 	if b.seal(block).CRC != zeroChecksum {
 		return false
 	}
@@ -173,7 +179,7 @@ func (s *Store) checksumMatchesHole(b *blob, block uint32) bool {
 
 // PunchEvicted releases the disk space of the blocks that were evicted before the last reclaimed
 // checkpoint. It works in small batches so that Apply can run in between.
-func (s *Store) PunchEvicted(ctx context.Context) error {
+func (s *Evictor) PunchEvicted(ctx context.Context) error {
 	s.applyMu.Lock()
 	ids := slices.Sorted(maps.Keys(s.evictions.unpunched))
 	repeat := !s.evictions.repeated && s.evictions.reclaimed > 0
@@ -198,7 +204,7 @@ func (s *Store) PunchEvicted(ctx context.Context) error {
 	return nil
 }
 
-func (s *Store) punchInBatches(ctx context.Context, ids []record.BlobID) error {
+func (s *Evictor) punchInBatches(ctx context.Context, ids []record.BlobID) error {
 	for batch := range slices.Chunk(ids, 8) {
 		if err := cmp.Or(s.punchEvicted(batch), ctx.Err()); err != nil {
 			return err
@@ -209,7 +215,7 @@ func (s *Store) punchInBatches(ctx context.Context, ids []record.BlobID) error {
 
 // punchEvicted punches the evicted blocks of the given blobs. It merges adjacent ranges, because on
 // disks with discard enabled, the number of calls matters more than their length.
-func (s *Store) punchEvicted(ids []record.BlobID) error {
+func (s *Evictor) punchEvicted(ids []record.BlobID) error {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
 	var holes [][2]int64

@@ -21,7 +21,7 @@ import (
 //  2. The arena is extended to the last of the blocks and synced, because Open rejects an arena
 //     that ends before a present block.
 //  3. Each blob's residency, seals and eviction marks go to Pebble in one batch.
-func (s *Store) EvictAbsent(lists []SealList) (bytes int64, _ error) {
+func (s *Evictor) EvictAbsent(lists []SealList) (bytes int64, _ error) {
 	slots, err := s.extendArena(lists)
 	if err != nil || len(slots) == 0 {
 		return 0, err
@@ -31,7 +31,7 @@ func (s *Store) EvictAbsent(lists []SealList) (bytes int64, _ error) {
 			return 0, s.fail(err)
 		}
 	}
-	if err := s.syncArena(s.arena.sync); err != nil {
+	if err := s.Filler.syncArena(s.arena.sync); err != nil {
 		return 0, err
 	}
 	for batch := range slices.Chunk(lists, sealBatch) {
@@ -45,7 +45,7 @@ func (s *Store) EvictAbsent(lists []SealList) (bytes int64, _ error) {
 
 // extendArena reserves and returns the slots for EvictAbsent, and writes zeros to the block with
 // the highest offset. It removes from the lists the blocks that EvictAbsent must skip.
-func (s *Store) extendArena(lists []SealList) (slots []uint32, _ error) {
+func (s *Evictor) extendArena(lists []SealList) (slots []uint32, _ error) {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
 	if err := s.failure(); err != nil {
@@ -82,7 +82,7 @@ func (s *Store) extendArena(lists []SealList) (slots []uint32, _ error) {
 
 // keepAbsent restricts l to the blocks that are absent and whose record is applied, and returns the
 // chunk's row. applyMu must be held.
-func (s *Store) keepAbsent(l *SealList) (Want, error) {
+func (s *Evictor) keepAbsent(l *SealList) (Want, error) {
 	row, err := s.absentNow(l.Ino, l.Chunk)
 	if err != nil {
 		return row, err
@@ -101,7 +101,7 @@ func (s *Store) keepAbsent(l *SealList) (Want, error) {
 }
 
 // markAbsent is the last step of EvictAbsent.
-func (s *Store) markAbsent(lists []SealList) (bytes int64, _ error) {
+func (s *Evictor) markAbsent(lists []SealList) (bytes int64, _ error) {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
 	if err := s.db.admit(); err != nil {
@@ -128,14 +128,14 @@ func (s *Store) markAbsent(lists []SealList) (bytes int64, _ error) {
 
 // markBlob adds the blocks of l to their blob as evicted, and returns the pinned blob. applyMu must
 // be held.
-func (s *Store) markBlob(l *SealList, row *Want) (*blob, error) {
+func (s *Evictor) markBlob(l *SealList, row *Want) (*blob, error) {
 	b, err := s.blobs.pin(l.Blob)
 	if err != nil {
 		return nil, err
 	}
 	made := b == nil
 	if made {
-		b = s.newBlob(row, false)
+		b = s.Filler.newBlob(row, false)
 	}
 	s.blobs.mu.Lock()
 	defer s.blobs.mu.Unlock()

@@ -18,16 +18,16 @@ import (
 // evictAll evicts every block of a replica.
 func (r *replica) evictAll() {
 	for _, w := range r.all() {
-		h, err := r.store.Holding(w.Ino, w.Chunk)
+		h, err := r.store.Evictor.Holding(w.Ino, w.Chunk)
 		require.NoError(r.t, err)
-		_, err = r.store.Evict(h, h.Blocks)
+		_, err = r.store.Evictor.Evict(h, h.Blocks)
 		require.NoError(r.t, err)
 	}
 }
 
 // sealLists requests the seals of evicted blocks from a peer, through the wire encoding.
 func (r *replica) sealLists(wants []store.Want, from *replica) []store.SealList {
-	lists, err := from.store.ExportEvicted(wants)
+	lists, err := from.store.Evictor.ExportEvicted(wants)
 	require.NoError(r.t, err)
 	var b []byte
 	for i := range lists {
@@ -41,7 +41,7 @@ func (r *replica) sealLists(wants []store.Want, from *replica) []store.SealList 
 // recall restores all evicted blocks from a peer at the same index. Fill accepts a block only if
 // the local seal equals the peer's.
 func (r *replica) recall(from *replica) {
-	evicted, _, err := r.store.Evicted(r.t.Context(), nil, 1<<20)
+	evicted, _, err := r.store.Evictor.Evicted(r.t.Context(), nil, 1<<20)
 	require.NoError(r.t, err)
 	for _, w := range evicted {
 		f, err := r.fill(w, from)
@@ -73,7 +73,7 @@ func TestCrashWhileEvictingAbsent(t *testing.T) {
 		evicted := int64(0)
 		for range 12 {
 			tiered.evictAll()
-			wants, _, err := c.store.Missing(t.Context(), nil, 1+rng.IntN(4))
+			wants, _, err := c.store.Filler.Missing(t.Context(), nil, 1+rng.IntN(4))
 			require.NoError(t, err)
 			for i := range wants {
 				wants[i].Blocks = wants[i].Blocks.Without(meta.BitmapOf(rng.Uint32N(192), rng.Uint32N(64)))
@@ -84,12 +84,12 @@ func TestCrashWhileEvictingAbsent(t *testing.T) {
 				w.upTo.Store(uint64(v.log.end()))
 				rebuildStep(t, rng, v, a, c)
 			}
-			n, err := c.store.EvictAbsent(lists)
+			n, err := c.store.Evictor.EvictAbsent(lists)
 			require.NoError(t, err)
 			if evicted += n; rng.IntN(2) == 0 {
 				tiered.apply(v, v.log.end())
 			}
-			require.NoError(t, c.store.PunchEvicted(t.Context()))
+			require.NoError(t, c.store.Evictor.PunchEvicted(t.Context()))
 		}
 		c.checkpoint()
 		c.fs.Watch(nil)
@@ -121,11 +121,11 @@ func TestEvictAbsentSkipsNewerBlocks(t *testing.T) {
 	v.applyAll()
 	a.evictAll()
 
-	n, err := c.store.EvictAbsent(c.sealLists(c.all(), a))
+	n, err := c.store.Evictor.EvictAbsent(c.sealLists(c.all(), a))
 	require.NoError(t, err)
 	require.EqualValues(t, 7*record.BlockSize, n)
 	c.apply(v, v.log.end())
-	_, err = c.store.Progress(t.Context())
+	_, err = c.store.Filler.Progress(t.Context())
 	require.NoError(t, err)
 	c.checkpoint()
 	require.NoError(t, c.store.Close())

@@ -66,7 +66,7 @@ func (db *metaDB) markedBlobs(from record.BlobID, ids []record.BlobID) ([]record
 
 // repairEvictions corrects outdated marks. Install, and older releases without eviction, modify blobs
 // without updating their marks. For such blobs, the arena's contents decide which blocks are still evicted.
-func (s *Store) repairEvictions() error {
+func (s *Evictor) repairEvictions() error {
 	s.blobs.mu.Lock()
 	defer s.blobs.mu.Unlock()
 	return s.Scan([]byte{evictedPrefix}, []byte{evictedPrefix + 1}, func(key, value []byte) error {
@@ -89,7 +89,7 @@ func (s *Store) repairEvictions() error {
 
 // keepHoles clears the eviction marks of blocks that are valid in the arena or no longer belong to
 // the blob. s.blobs.mu must be held.
-func (s *Store) keepHoles(id record.BlobID, b *blob) error {
+func (s *Evictor) keepHoles(id record.BlobID, b *blob) error {
 	if _, err := s.blobs.get(id, 0, record.ChunkBlocks); err != nil {
 		return err
 	}

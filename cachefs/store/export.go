@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"sync"
 
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
@@ -18,22 +19,28 @@ var ErrBehind = errors.New("replica has not applied the requested change yet")
 // will apply the same record eventually.
 var ErrGone = errors.New("requested blob has been freed")
 
+// Exporter is the part of a Store that reads sealed blocks for other replicas.
+type Exporter struct {
+	*Store
+	exportBuffers sync.Pool // of *[record.ChunkSize]byte
+}
+
 // Export returns the requested blocks for a peer. It verifies each block's checksum and omits
 // blocks that are absent, evicted or corrupt. It returns ErrBehind if the local blob is older than
 // the requester's, and ErrGone if the blob has been freed.
-func (s *Store) Export(w Want) (Content, error) { return s.exportTo(w, Content{}, s.arena.file) }
+func (s *Exporter) Export(w Want) (Content, error) { return s.exportTo(w, Content{}, s.arena.file) }
 
 // ExportTo is like Export but is meant for a single pass over a volume. It reuses the buffers of
 // old, and reads whole chunks with direct I/O, which saves a memory copy and leaves the page cache
 // to applications.
-func (s *Store) ExportTo(w Want, old Content) (Content, error) {
+func (s *Exporter) ExportTo(w Want, old Content) (Content, error) {
 	if w.Bytes() == record.ChunkSize {
 		return s.exportTo(w, old, pacedReader{s.arena, s.arena.medium})
 	}
 	return s.exportTo(w, old, s.arena.file)
 }
 
-func (s *Store) exportTo(w Want, old Content, arena io.ReaderAt) (Content, error) {
+func (s *Exporter) exportTo(w Want, old Content, arena io.ReaderAt) (Content, error) {
 	s.applyMu.Lock()
 	c, slot, err := s.exportable(&w, old.Seals)
 	s.applyMu.Unlock()
@@ -46,7 +53,7 @@ func (s *Store) exportTo(w Want, old Content, arena io.ReaderAt) (Content, error
 // ExportAll is like Export for each Want, but waits for Apply only once, so that a rebuild
 // progresses under write load. It calls visit with each result, in order, until visit returns an
 // error. The Content is valid only until visit returns.
-func (s *Store) ExportAll(wants []Want, visit func(Want, Content, error) error) error {
+func (s *Exporter) ExportAll(wants []Want, visit func(Want, Content, error) error) error {
 	type located struct {
 		c    Content
 		slot uint32
@@ -75,7 +82,7 @@ func (s *Store) ExportAll(wants []Want, visit func(Want, Content, error) error) 
 }
 
 // readExport adds the data to a result of exportable, in buf if it fits.
-func (s *Store) readExport(w Want, c Content, slot uint32, buf []byte, arena io.ReaderAt) (Content, error) {
+func (s *Exporter) readExport(w Want, c Content, slot uint32, buf []byte, arena io.ReaderAt) (Content, error) {
 	size := len(c.Seals) * record.BlockSize
 	if c.Data = slices.Grow(buf[:0], size)[:size]; exportRuns(&c, arena, slot) {
 		return c, nil
@@ -104,7 +111,7 @@ func exportRuns(c *Content, arena io.ReaderAt, slot uint32) bool {
 
 // exportQuiesced repeats an export with Apply blocked, so that a checksum mismatch means corruption
 // and not a concurrent write.
-func (s *Store) exportQuiesced(w Want) (Content, error) {
+func (s *Exporter) exportQuiesced(w Want) (Content, error) {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
 	all, slot, err := s.exportable(&w, nil)
@@ -117,7 +124,7 @@ func (s *Store) exportQuiesced(w Want) (Content, error) {
 	if err != nil || b == nil {
 		return Content{}, err
 	}
-	bad, err := s.findBad(w.Blob, b, all.Blocks)
+	bad, err := s.Scrubber.findBad(w.Blob, b, all.Blocks)
 	if err != nil {
 		return Content{}, err
 	}
@@ -132,12 +139,12 @@ func (s *Store) exportQuiesced(w Want) (Content, error) {
 
 // exportable returns the requested blocks that are in the arena, without their data, and their
 // slot. It reuses the buffer seals. applyMu must be held.
-func (s *Store) exportable(w *Want, seals []record.Seal) (c Content, slot uint32, err error) {
+func (s *Exporter) exportable(w *Want, seals []record.Seal) (c Content, slot uint32, err error) {
 	return s.exportSeals(w, seals, (*blob).resident)
 }
 
 // exportSeals is like exportable for the requested blocks that pick returns.
-func (s *Store) exportSeals(w *Want, seals []record.Seal, pick func(*blob) meta.Bitmap,
+func (s *Exporter) exportSeals(w *Want, seals []record.Seal, pick func(*blob) meta.Bitmap,
 ) (c Content, slot uint32, err error) {
 	if err := s.failure(); err != nil {
 		return c, 0, err

@@ -67,7 +67,9 @@ func (f *filing) release(r slotRun) error {
 }
 
 // sealsAreShared reports whether an earlier state of the store depends on the seal file.
-func (s *Store) sealsAreShared() bool { return s.db.seals.views.Load() > 0 || len(s.Frozen()) > 0 }
+func (s *Store) sealsAreShared() bool {
+	return s.db.seals.views.Load() > 0 || len(s.Freezer.Frozen()) > 0
+}
 
 // groupsWith returns the groups that have any of the given blocks.
 func groupsWith(blocks meta.Bitmap) (groups sealfile.Groups) {

@@ -109,11 +109,11 @@ func TestConversion(t *testing.T) {
 	r.requireSeals(blocks, 0)
 	require.False(t, r.store.HasSealFile())
 
-	require.NoError(t, r.store.CreateSealFile())
+	require.NoError(t, r.store.SealMover.CreateSealFile())
 	v.overwrite(7, r)
 	r.checkpoint() // completes the pass
 	r.requireSeals(0, blocks)
-	require.False(t, r.store.SealsToMove())
+	require.False(t, r.store.SealMover.SealsToMove())
 	require.Equal(t, owner.digest(), r.digest())
 	r.restart(v)
 	require.Equal(t, owner.digest(), r.digest())
@@ -123,11 +123,11 @@ func TestConversion(t *testing.T) {
 func TestConversionResumesAfterARestart(t *testing.T) {
 	v, _, r := withChunks(t, 2, true)
 	r.checkpoint()
-	require.NoError(t, r.store.CreateSealFile())
+	require.NoError(t, r.store.SealMover.CreateSealFile())
 	require.NoError(t, r.store.Close())
 	r.format1 = false
 	r.open(v, v.log.end())
-	require.True(t, r.store.SealsToMove())
+	require.True(t, r.store.SealMover.SealsToMove())
 	require.Equal(t, 2, r.moveSeals())
 }
 
@@ -148,7 +148,7 @@ func TestReplayKeepsFrozenSeals(t *testing.T) {
 	require.NoError(t, r.store.Close())
 
 	r.open(v, v.log.end())
-	require.Zero(t, was.countMissing(t, r.store.Frozen()[0]))
+	require.Zero(t, was.countMissing(t, r.store.Freezer.Frozen()[0]))
 	r.scrub(0)
 }
 
@@ -243,7 +243,7 @@ func TestScrubReadsSealsFromTheDisk(t *testing.T) {
 	r.checkpoint() // the seals stay in memory
 	r.store.MayBeReplaced()
 	require.NoError(t, r.fs.Flip(sealPath, 5000, 1))
-	_, err := r.store.Scrub(t.Context(), nil, 0, func(store.Want) error { return nil })
+	_, err := r.store.Scrubber.Scrub(t.Context(), nil, 0, func(store.Want) error { return nil })
 	require.ErrorIs(t, err, sealfile.ErrMismatch)
 	require.True(t, r.store.Stopped(), "a state transfer must repair the replica")
 }
@@ -264,7 +264,7 @@ func TestUnreadableSealsAreRepairedOnlyOnAWorkingDisk(t *testing.T) {
 	}})
 	for _, works := range []bool{false, true} {
 		writable.Store(works)
-		_, err := r.store.Scrub(t.Context(), nil, 0, func(store.Want) error { return nil })
+		_, err := r.store.Scrubber.Scrub(t.Context(), nil, 0, func(store.Want) error { return nil })
 		require.ErrorIs(t, err, syscall.EIO)
 		require.Equal(t, works, r.store.Stopped(), "%v", err)
 	}
@@ -301,7 +301,7 @@ func TestEarlierStatesKeepTheirSeals(t *testing.T) {
 		},
 		"frozen state": func(t *testing.T, r *replica) (func() (store.Digest, error), func()) {
 			r.checkpoint()
-			f, err := r.store.Freeze(store.Label{Name: "s"})
+			f, err := r.store.Freezer.Freeze(store.Label{Name: "s"})
 			require.NoError(t, err)
 			return func() (d store.Digest, _ error) {
 				return d, f.Use(func(st *store.FrozenState) error {
@@ -322,7 +322,7 @@ func TestEarlierStatesKeepTheirSeals(t *testing.T) {
 			v.write(v.inos[0], 1<<20, 1<<20) // frees a blob
 			v.overwrite(2, r)
 			r.checkpoint()
-			require.NoError(t, r.store.Reclaim(r.store.Position().Index, true))
+			require.NoError(t, r.store.Reclaimer.Reclaim(r.store.Position().Index, true))
 			got, err := digest()
 			require.NoError(t, err)
 			require.Equal(t, want, got)
@@ -345,7 +345,7 @@ func TestFreedSealsReturnTheirSpace(t *testing.T) {
 	v.applyAll()
 	r.apply(v, v.log.end())
 	r.checkpoint()
-	require.NoError(t, r.store.Reclaim(r.store.Position().Index, true))
+	require.NoError(t, r.store.Reclaimer.Reclaim(r.store.Position().Index, true))
 	require.Equal(t, make([]byte, 2*sealfile.SlotBytes), r.readFile(sealPath, 0, 2*sealfile.SlotBytes))
 }
 
@@ -374,7 +374,7 @@ func TestCrashWhileConverted(t *testing.T) {
 			r.apply(v, v.log.end())
 			switch {
 			case step == 5:
-				require.NoError(t, r.store.CreateSealFile())
+				require.NoError(t, r.store.SealMover.CreateSealFile())
 			case rng.IntN(8) == 0:
 				r.checkpoint()
 			case rng.IntN(3) == 0:

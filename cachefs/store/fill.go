@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"fmt"
+	"sync/atomic"
 
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
@@ -22,6 +23,12 @@ type Filled struct {
 	Newer  int // blocks rejected because their record is not applied here yet; retry later
 }
 
+// Filler is the part of a Store that finds its missing blocks, and stores those that peers or the bucket provide.
+type Filler struct {
+	*Store
+	incomplete atomic.Bool // set after Install, while blocks may be absent
+}
+
 // Fill stores blocks received from a peer. It stores absent blocks, and replaces corrupt or evicted
 // blocks if the seal is unchanged. Intact local blocks are kept. Fill returns ErrBehind if the blob
 // has changed locally since the data was sent, and ErrForged if the data fails verification.
@@ -34,7 +41,7 @@ type Filled struct {
 // change, so it includes every locally applied write to the block. And the record named in the
 // block's seal is not after that change, so no record that only the sender has applied has modified
 // the block.
-func (s *Store) Fill(c Content) (Filled, error) {
+func (s *Filler) Fill(c Content) (Filled, error) {
 	if err := s.verify(&c); err != nil {
 		return Filled{}, err
 	}
@@ -43,7 +50,7 @@ func (s *Store) Fill(c Content) (Filled, error) {
 
 // FillSealed is like Fill but skips verification. It is for blocks that this process has just
 // encrypted with the store's keys.
-func (s *Store) FillSealed(c Content) (Filled, error) {
+func (s *Filler) FillSealed(c Content) (Filled, error) {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
 	return s.fillIfCurrent(&c, nil)
@@ -61,7 +68,7 @@ type Fetched struct {
 // load. It waits for Apply only once. And it accepts a blob that has changed locally since it was
 // requested: Apply makes every block that it writes present, so the blocks that are still absent
 // have not changed.
-func (s *Store) FillAll(batch []Fetched) {
+func (s *Filler) FillAll(batch []Fetched) {
 	for i := range batch {
 		batch[i].Err = s.verify(&batch[i].Content)
 	}
@@ -76,7 +83,7 @@ func (s *Store) FillAll(batch []Fetched) {
 
 // fillIfCurrent stores verified blocks, unless they are older than the local blob and than the
 // request, which may be nil. applyMu must be held.
-func (s *Store) fillIfCurrent(c *Content, request *Want) (Filled, error) {
+func (s *Filler) fillIfCurrent(c *Content, request *Want) (Filled, error) {
 	if err := s.failure(); err != nil {
 		return Filled{}, err
 	}
@@ -96,7 +103,7 @@ func (s *Store) fillIfCurrent(c *Content, request *Want) (Filled, error) {
 }
 
 // verify checks the location, checksum and authentication tag of every block in c.
-func (s *Store) verify(c *Content) error {
+func (s *Filler) verify(c *Content) error {
 	if n := c.Blocks.Count(); len(c.Seals) != n || len(c.Data) != n*record.BlockSize {
 		return fmt.Errorf("%w: block response lists %d blocks but has %d checksums and %d bytes",
 			ErrMalformed, n, len(c.Seals), len(c.Data))
@@ -136,7 +143,7 @@ func list(m meta.Bitmap) []uint32 {
 }
 
 // fill selects the blocks of c that should be stored, and stores them. applyMu must be held.
-func (s *Store) fill(c *Content, row *Want) (f Filled, err error) {
+func (s *Filler) fill(c *Content, row *Want) (f Filled, err error) {
 	b, err := s.blobs.pin(c.Blob)
 	if err != nil {
 		return f, err
@@ -145,7 +152,7 @@ func (s *Store) fill(c *Content, row *Want) (f Filled, err error) {
 	var have, bad, sealed meta.Bitmap
 	if b != nil {
 		have, sealed = b.resident(), b.have()
-		if bad, err = s.findBad(c.Blob, b, have.And(c.Blocks).And(row.Blocks)); err != nil {
+		if bad, err = s.Scrubber.findBad(c.Blob, b, have.And(c.Blocks).And(row.Blocks)); err != nil {
 			return f, err
 		}
 	}
@@ -180,7 +187,7 @@ func (s *Store) fill(c *Content, row *Want) (f Filled, err error) {
 
 // fillArena writes blocks to the blob's slot, and allocates a slot if necessary. It does not wait
 // for free space. Corrupt blocks are punched before they are rewritten (see disk.Harden).
-func (s *Store) fillArena(c *Content, row *Want, b *blob, take, bad meta.Bitmap) (*blob, error) {
+func (s *Filler) fillArena(c *Content, row *Want, b *blob, take, bad meta.Bitmap) (*blob, error) {
 	made := b == nil
 	if made {
 		b = s.newBlob(row, take.Count() == record.ChunkBlocks)
@@ -223,7 +230,7 @@ func (s *Store) fillArena(c *Content, row *Want, b *blob, take, bad meta.Bitmap)
 
 // newBlob reserves a slot for a chunk of which this replica has no part, and returns an empty blob
 // that is not in the cache yet. whole means that the slot will be written in full.
-func (s *Store) newBlob(row *Want, whole bool) *blob {
+func (s *Filler) newBlob(row *Want, whole bool) *blob {
 	s.blobs.mu.Lock()
 	defer s.blobs.mu.Unlock()
 	slot, reserved := s.blobs.reserved[row.Blob]
@@ -236,7 +243,7 @@ func (s *Store) newBlob(row *Want, whole bool) *blob {
 
 // fillBlob updates the blob's in-memory state so that the blocks that fillArena wrote become
 // readable.
-func (s *Store) fillBlob(c *Content, b *blob, take, bad meta.Bitmap) {
+func (s *Filler) fillBlob(c *Content, b *blob, take, bad meta.Bitmap) {
 	s.blobs.mu.Lock()
 	defer s.blobs.mu.Unlock()
 	s.blobs.blocks.count(b, -1)
@@ -267,7 +274,7 @@ func (s *Store) fillBlob(c *Content, b *blob, take, bad meta.Bitmap) {
 // SaveFilled releases the memory that filled blocks use: it syncs the arena and records the blocks
 // in Pebble. It is cheaper than a checkpoint because it does not flush Pebble, so the blocks are
 // not durable yet.
-func (s *Store) SaveFilled() error {
+func (s *Filler) SaveFilled() error {
 	s.arena.writeback.Drain()
 	if err := s.syncArena(s.arena.sync); err != nil { // writes most of the data without blocking Apply
 		return err

@@ -25,7 +25,7 @@ func (p *peer) Fetch(_ context.Context, ino meta.Ino, chunk uint64, first, n uin
 	if p.before != nil {
 		p.before()
 	}
-	w, err := p.to.store.Want(ino, chunk, first, n)
+	w, err := p.to.store.Filler.Want(ino, chunk, first, n)
 	if err != nil || w.IsZero() {
 		return err
 	}
@@ -49,7 +49,7 @@ func TestRebuild(t *testing.T) {
 		c := newReplica(t, rng, v.key)
 		require.NoError(t, c.install(a))
 		c.open(v, a.store.Position().Index)
-		require.False(t, c.store.Complete())
+		require.False(t, c.store.Filler.Complete())
 		_, err := c.store.Digest(t.Context())
 		require.ErrorIs(t, err, store.ErrIncomplete)
 		require.NotZero(t, c.requirePart(a))
@@ -68,14 +68,14 @@ func TestRebuild(t *testing.T) {
 		v.applyAll()
 		require.NoError(t, c.install(a))
 		c.open(v, a.store.Position().Index)
-		p, err := c.store.Progress(t.Context())
+		p, err := c.store.Filler.Progress(t.Context())
 		require.NoError(t, err)
 		require.Less(t, p.AbsentBytes, p.Bytes, "unchanged blocks are kept")
 		c.requirePart(a)
 		c.complete(a)
 		require.NoError(t, c.store.Close())
 		c.open(v, a.store.Position().Index)
-		require.True(t, c.store.Complete(), "after a restart")
+		require.True(t, c.store.Filler.Complete(), "after a restart")
 		v.check()
 	})
 }
@@ -89,9 +89,9 @@ func rebuildStep(t *testing.T, rng *rand.Rand, v *volume, a, c *replica) {
 	case 1:
 		c.checkpoint()
 	case 2:
-		require.NoError(t, c.store.SaveFilled())
+		require.NoError(t, c.store.Filler.SaveFilled())
 	default:
-		wants, _, err := c.store.Missing(t.Context(), nil, 1+rng.IntN(3))
+		wants, _, err := c.store.Filler.Missing(t.Context(), nil, 1+rng.IntN(3))
 		require.NoError(t, err)
 		for _, w := range wants {
 			if rng.IntN(2) == 0 { // request only some of the blocks
@@ -165,7 +165,7 @@ func TestHeal(t *testing.T) {
 		require.EqualValues(t, m, c.store.Counts().Unhealed)
 		for _, w := range found {
 			// A replica does not export its corrupt blocks.
-			x, err := c.store.Export(w)
+			x, err := c.store.Exporter.Export(w)
 			require.NoError(t, err)
 			require.True(t, x.Blocks.IsZero())
 			f, err := c.fill(w, a)
@@ -211,17 +211,17 @@ func TestFillRefuses(t *testing.T) {
 	c := newReplica(t, rng, v.key)
 	require.NoError(t, c.install(a))
 	c.open(v, a.store.Position().Index)
-	w, err := c.store.Want(ino, 0, 3, 1)
+	w, err := c.store.Filler.Want(ino, 0, 3, 1)
 	require.NoError(t, err)
 	require.EqualValues(t, 64<<10, w.Bytes(), "the whole chunk is requested")
 	content := func() store.Content {
-		x, err := a.store.Export(w)
+		x, err := a.store.Exporter.Export(w)
 		require.NoError(t, err)
 		return x
 	}
 	refused := func(x store.Content, want error) {
 		t.Helper()
-		_, err := c.store.Fill(x)
+		_, err := c.store.Filler.Fill(x)
 		require.ErrorIs(t, err, want)
 	}
 	x := content()
@@ -245,11 +245,11 @@ func TestFillRefuses(t *testing.T) {
 	v.applyAll()
 	c.apply(v, v.log.end())
 	refused(old, store.ErrBehind)
-	_, err = a.store.Export(store.Want{Ino: ino, Blob: w.Blob, Last: meta.Change{Epoch: v.epoch, Seq: 1000}, Blocks: w.Blocks})
+	_, err = a.store.Exporter.Export(store.Want{Ino: ino, Blob: w.Blob, Last: meta.Change{Epoch: v.epoch, Seq: 1000}, Blocks: w.Blocks})
 	require.ErrorIs(t, err, store.ErrBehind)
 	v.write(ino, 16384, 4096)
 	v.applyAll()
-	f, err := c.store.Fill(content())
+	f, err := c.store.Filler.Fill(content())
 	require.NoError(t, err)
 	require.Equal(t, store.Filled{Blocks: 14, Newer: 1}, f, "block 2 is already applied; block 4 is too new")
 	c.apply(v, v.log.end())
@@ -257,12 +257,12 @@ func TestFillRefuses(t *testing.T) {
 	v.unlink(ino)
 	v.applyAll()
 	a.apply(v, v.log.end())
-	_, err = a.store.Export(w)
+	_, err = a.store.Exporter.Export(w)
 	require.ErrorIs(t, err, store.ErrGone)
-	late, err := c.store.Export(w)
+	late, err := c.store.Exporter.Export(w)
 	require.NoError(t, err)
 	c.apply(v, v.log.end())
-	f, err = c.store.Fill(late)
+	f, err = c.store.Filler.Fill(late)
 	require.NoError(t, err)
 	require.Zero(t, f)
 }
@@ -321,7 +321,7 @@ func TestInstallOverCorruptMetadata(t *testing.T) {
 	require.ErrorIs(t, err, store.ErrCorrupt)
 	require.NoError(t, c.install(a))
 	c.open(v, a.store.Position().Index)
-	p, err := c.store.Progress(t.Context())
+	p, err := c.store.Filler.Progress(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, p.Bytes, p.AbsentBytes)
 	c.complete(a)

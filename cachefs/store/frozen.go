@@ -77,8 +77,14 @@ type frozenStates struct {
 	parked []uint32   // slots that the live store has freed but a frozen state still needs
 }
 
+// Freezer is the part of a Store that keeps its frozen states.
+type Freezer struct {
+	*Store
+	frozen frozenStates
+}
+
 // Frozen returns the frozen states, oldest first. The caller must not modify the slice.
-func (s *Store) Frozen() []*Frozen { return s.frozen.load() }
+func (s *Freezer) Frozen() []*Frozen { return s.frozen.load() }
 
 func (all *frozenStates) load() []*Frozen {
 	if list := all.list.Load(); list != nil {
@@ -89,7 +95,7 @@ func (all *frozenStates) load() []*Frozen {
 
 // CanFreeze checks whether a state with this name can be frozen. It returns nil, or an error that
 // wraps ErrTooManyFrozen or ErrFrozenExists.
-func (s *Store) CanFreeze(name string) error {
+func (s *Freezer) CanFreeze(name string) error {
 	all := s.Frozen()
 	if slices.ContainsFunc(all, func(f *Frozen) bool { return f.Name == name }) {
 		return fmt.Errorf("%s: %w; choose another name", name, ErrFrozenExists)
@@ -103,7 +109,7 @@ func (s *Store) CanFreeze(name string) error {
 
 // Freeze durably preserves the current state. The caller must have persisted a checkpoint and
 // applied nothing since.
-func (s *Store) Freeze(l Label) (*Frozen, error) {
+func (s *Freezer) Freeze(l Label) (*Frozen, error) {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
 	if err := errors.Join(s.failure(), s.CanFreeze(l.Name)); err != nil {
@@ -125,8 +131,8 @@ func (s *Store) Freeze(l Label) (*Frozen, error) {
 	return f, nil
 }
 
-func (s *Store) newFrozen(number int) *Frozen {
-	return &Frozen{s: s, dir: filepath.Join(s.cfg.Dir, frozenDir, strconv.Itoa(number)), undo: newUndoLog(),
+func (s *Freezer) newFrozen(number int) *Frozen {
+	return &Frozen{s: s.Store, dir: filepath.Join(s.cfg.Dir, frozenDir, strconv.Itoa(number)), undo: newUndoLog(),
 		done: make(chan struct{})}
 }
 
@@ -176,7 +182,7 @@ func (f *Frozen) drop(cause error) (first bool) {
 		f.mu.Unlock()
 		close(f.done)
 		f.warn(f.removeHeader())
-		f.s.frozen.unlist(f, f.s.arena)
+		f.s.Freezer.frozen.unlist(f, f.s.arena)
 	})
 	if first {
 		f.warn(errors.Join(f.undo.close(), ignoreMissing(f.s.cfg.FS.Remove(filepath.Join(f.dir, undoFile)))))

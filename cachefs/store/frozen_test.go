@@ -23,11 +23,11 @@ func (r *replica) freeze(name string) (*store.Frozen, frozenContent) {
 	r.checkpoint()
 	var m frozenContent
 	for _, w := range r.all() {
-		c, err := r.store.Export(w)
+		c, err := r.store.Exporter.Export(w)
 		require.NoError(r.t, err)
 		m = append(m, c)
 	}
-	f, err := r.store.Freeze(store.Label{Name: name})
+	f, err := r.store.Freezer.Freeze(store.Label{Name: name})
 	require.NoError(r.t, err)
 	return f, m
 }
@@ -82,15 +82,15 @@ func TestFrozenStates(t *testing.T) {
 			v.steps(8)
 			v.applyAll()
 			if i >= store.MaxFrozen {
-				require.ErrorIs(t, r.store.CanFreeze("fifth"), store.ErrTooManyFrozen)
-				r.store.Frozen()[rng.IntN(store.MaxFrozen)].Drop()
+				require.ErrorIs(t, r.store.Freezer.CanFreeze("fifth"), store.ErrTooManyFrozen)
+				r.store.Freezer.Frozen()[rng.IntN(store.MaxFrozen)].Drop()
 				r.reopen(v)
 			}
 			_, contents[fmt.Sprint(i)] = r.freeze(fmt.Sprint(i))
 		}
-		require.ErrorIs(t, r.store.CanFreeze("5"), store.ErrFrozenExists)
-		require.Len(t, r.store.Frozen(), store.MaxFrozen)
-		for _, f := range r.store.Frozen() {
+		require.ErrorIs(t, r.store.Freezer.CanFreeze("5"), store.ErrFrozenExists)
+		require.Len(t, r.store.Freezer.Frozen(), store.MaxFrozen)
+		for _, f := range r.store.Freezer.Frozen() {
 			require.Zero(t, contents[f.Name].countMissing(t, f))
 		}
 		v.check()
@@ -106,7 +106,7 @@ func TestFreedSlotsStayFrozen(t *testing.T) {
 	r.fs.Limit(1 << 30)
 	mebibytes := func() uint64 {
 		r.checkpoint()
-		require.NoError(t, r.store.Reclaim(r.store.Position().Index, true))
+		require.NoError(t, r.store.Reclaimer.Reclaim(r.store.Position().Index, true))
 		usage, err := r.fs.GetDiskUsage("r")
 		require.NoError(t, err)
 		return usage.UsedBytes >> 20
@@ -117,11 +117,11 @@ func TestFreedSlotsStayFrozen(t *testing.T) {
 	v.applyAll()
 	require.EqualValues(t, 2, mebibytes())
 	r.reopen(v)
-	r.store.Frozen()[0].Drop()
+	r.store.Freezer.Frozen()[0].Drop()
 	v.fillFile()
 	require.EqualValues(t, 4, mebibytes())
-	require.EqualValues(t, 2, r.store.FrozenBytes()>>20)
-	f := r.store.Frozen()[0]
+	require.EqualValues(t, 2, r.store.Freezer.FrozenBytes()>>20)
+	f := r.store.Freezer.Frozen()[0]
 	require.Zero(t, was.countMissing(t, f))
 	f.Drop()
 	require.ErrorIs(t, f.Use(nil), store.ErrDropped)
@@ -143,9 +143,9 @@ func TestFrozenBlockOfTheSameChecksum(t *testing.T) {
 	}
 	sum := write(1)
 	f, was := r.freeze("old")
-	h, err := r.store.Holding(v.inos[0], 0)
+	h, err := r.store.Evictor.Holding(v.inos[0], 0)
 	require.NoError(t, err)
-	_, err = r.store.Evict(h, [4]uint64{1})
+	_, err = r.store.Evictor.Evict(h, [4]uint64{1})
 	require.NoError(t, err)
 	require.Equal(t, sum, write(2))
 	v.truncate(v.inos[0], 0)
@@ -169,8 +169,8 @@ func TestFrozenStateFailsAlone(t *testing.T) {
 	f, _ = r.freeze("rots")
 	require.NoError(t, r.fs.Flip(f.Dir()+"/header", 20, 1))
 	r.reopen(v)
-	require.Empty(t, r.store.Frozen())
-	require.Len(t, r.store.UnreadableFrozen(), 1)
+	require.Empty(t, r.store.Freezer.Frozen())
+	require.Len(t, r.store.Freezer.UnreadableFrozen(), 1)
 	v.check()
 }
 
@@ -188,10 +188,10 @@ func TestFrozenAfterAnOlderRelease(t *testing.T) {
 	v.write(v.inos[0], 1<<20, 1<<20)
 	require.NoError(t, r.fs.Rename("r/unseen", "r/frozen"))
 	r.reopen(v)
-	f := r.store.Frozen()[0]
+	f := r.store.Freezer.Frozen()[0]
 	require.Positive(t, was.countMissing(t, f))
 	f.Drop()
-	require.NoError(t, r.store.Reclaim(0, true))
+	require.NoError(t, r.store.Reclaimer.Reclaim(0, true))
 	v.check()
 	r.scrub(0)
 }
@@ -229,7 +229,7 @@ func TestCrashWhileFrozen(t *testing.T) {
 				c.open(v, w.images[i].upTo)
 				c.apply(v, a.store.Position().Index)
 				c.complete(a)
-				for _, f := range c.store.Frozen() {
+				for _, f := range c.store.Freezer.Frozen() {
 					states++
 					require.Zero(t, contents[f.Name].countMissing(t, f))
 				}
@@ -255,7 +255,7 @@ func TestFrozenExportLeavesTheLiveStoreAlone(t *testing.T) {
 	v.truncate(v.inos[2], 0)
 	v.applyAll()
 	for _, ino := range v.inos[10:] { // fills the cache, so that loading another blob evicts one
-		_, err := r.store.Holding(ino, 0)
+		_, err := r.store.Evictor.Holding(ino, 0)
 		require.NoError(t, err)
 	}
 	before := r.store.Counts().CacheProbes

@@ -78,7 +78,7 @@ func ignoreMissing(err error) error {
 }
 
 // loadFrozen loads the frozen states from disk, and removes incomplete and unreadable ones.
-func (s *Store) loadFrozen() error {
+func (s *Freezer) loadFrozen() error {
 	dir := filepath.Join(s.cfg.Dir, frozenDir)
 	names, err := s.cfg.FS.List(dir)
 	if err != nil {
@@ -108,7 +108,7 @@ func (s *Store) loadFrozen() error {
 }
 
 // UnreadableFrozen returns the frozen states that Open aborted, as a map from directory to error.
-func (s *Store) UnreadableFrozen() map[string]error { return s.frozen.unreadable }
+func (s *Freezer) UnreadableFrozen() map[string]error { return s.frozen.unreadable }
 
 func (f *Frozen) load() error {
 	on := f.s.cfg.FS

@@ -12,7 +12,7 @@ func (f *Frozen) Bytes() int64 { return f.undo.fileBytes.Load() + f.undo.slotByt
 
 // FrozenBytes estimates the disk space of all frozen states. The states share freed blobs, so only
 // the largest amount that any one state keeps is counted for those.
-func (s *Store) FrozenBytes() int64 {
+func (s *Freezer) FrozenBytes() int64 {
 	var files, slots int64
 	for _, f := range s.Frozen() {
 		files, slots = files+f.undo.fileBytes.Load(), max(slots, f.undo.slotBytes.Load())
@@ -96,7 +96,7 @@ const minYieldBytes = 1 << 20
 // YieldFrozen aborts one frozen state to free space on a full disk. It picks the oldest expendable
 // state, or else the oldest state. It returns false if no state is large enough to be worth
 // aborting.
-func (s *Store) YieldFrozen() bool {
+func (s *Freezer) YieldFrozen() bool {
 	large := slices.DeleteFunc(slices.Clone(s.Frozen()),
 		func(f *Frozen) bool { return f.Bytes()+f.metadataBytes() < minYieldBytes })
 	if len(large) == 0 {

@@ -21,8 +21,6 @@ type metadata interface {
 	Get(key []byte) ([]byte, bool, error)
 	Scan(lower, upper []byte, visit func(key, value []byte) error) error
 	Seals(id record.BlobID, first, count uint32) ([]record.Seal, error)
-	Holding(ino meta.Ino, chunk uint64) (*Holding, error)
-	Unchanged(id record.BlobID, absent meta.Bitmap, at meta.Change) (meta.Bitmap, error)
 	Snapshot() (*Snapshot, error)
 	Each(visit func(key, value []byte) error) error
 }
@@ -67,6 +65,16 @@ func (f *Frozen) open() (*FrozenState, error) {
 	return &FrozenState{then, then, f}, nil
 }
 
+// Holding is like Evictor.Holding.
+func (v *FrozenState) Holding(ino meta.Ino, chunk uint64) (*Holding, error) {
+	return v.then.Evictor.Holding(ino, chunk)
+}
+
+// Unchanged is like Filler.Unchanged.
+func (v *FrozenState) Unchanged(id record.BlobID, absent meta.Bitmap, at meta.Change) (meta.Bitmap, error) {
+	return v.then.Filler.Unchanged(id, absent, at)
+}
+
 // checkForEvictions sets c.blocks.any if Pebble has an eviction mark.
 func (c *blobCache) checkForEvictions() error {
 	err := c.db.scan([]byte{evictedPrefix}, []byte{evictedPrefix + 1}, func(_, _ []byte) error { return errStopScan })
@@ -84,7 +92,7 @@ func (st *FrozenState) close() error {
 	return errors.Join(st.then.db.cursors.Load().close(), st.then.db.pebble.Close())
 }
 
-// ExportTo is like Store.ExportTo. It omits blocks that are corrupt, that are absent or evicted, or
+// ExportTo is like Exporter.ExportTo. It omits blocks that are corrupt, that are absent or evicted, or
 // that were absent or evicted when they were overwritten.
 //
 // It does not block Apply. A block that changes while the arena is being read has already been
@@ -166,7 +174,7 @@ func (st *FrozenState) chunk(ino meta.Ino, chunk uint64) (h frozenChunk, err err
 // filledSince returns the blocks of w that were absent at the freeze, and that the live store has
 // since fetched but not modified.
 func (f *Frozen) filledSince(w Want) (same Content) {
-	c, err := f.s.Export(w)
+	c, err := f.s.Exporter.Export(w)
 	if err != nil {
 		return same // the blob was freed, or the live store cannot provide it
 	}

@@ -97,7 +97,7 @@ func (l *missingBlocks) add(since meta.Change, blocks meta.Bitmap) {
 
 // Unchanged returns the absent blocks of a blob that are known not to have been modified since the
 // change at.
-func (s *Store) Unchanged(id record.BlobID, absent meta.Bitmap, at meta.Change) (same meta.Bitmap, _ error) {
+func (s *Filler) Unchanged(id record.BlobID, absent meta.Bitmap, at meta.Change) (same meta.Bitmap, _ error) {
 	value, ok, err := s.Get(missingKey(id))
 	if err != nil || !ok {
 		return same, err

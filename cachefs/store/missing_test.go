@@ -45,7 +45,7 @@ func (r *replica) installInterrupted(from *replica, rng *rand.Rand) {
 // fillFrom fetches as many absent blocks as the other replica can provide.
 func (r *replica) fillFrom(from *replica) {
 	for after := store.Cursor(nil); ; {
-		wants, next, err := r.store.Missing(r.t.Context(), after, 3)
+		wants, next, err := r.store.Filler.Missing(r.t.Context(), after, 3)
 		require.NoError(r.t, err)
 		for _, w := range wants {
 			_, err := r.fill(w, from)

@@ -15,8 +15,11 @@ const (
 	moveScan  = 16384
 )
 
+// SealMover is the part of a Store that moves its seals from Pebble to the seal file.
+type SealMover struct{ *Store }
+
 // CreateSealFile makes the store keep seals in a seal file from now on. MoveSeals moves the existing ones.
-func (s *Store) CreateSealFile() error {
+func (s *SealMover) CreateSealFile() error {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
 	f := s.db.seals
@@ -32,7 +35,7 @@ func (s *Store) CreateSealFile() error {
 
 // SealsToMove reports whether MoveSeals may have work to do, now or once no frozen state or Snapshot
 // is left.
-func (s *Store) SealsToMove() bool { return s.db.seals.movable.Load() && s.HasSealFile() }
+func (s *SealMover) SealsToMove() bool { return s.db.seals.movable.Load() && s.HasSealFile() }
 
 // Moved describes one call of MoveSeals.
 type Moved struct {
@@ -42,7 +45,7 @@ type Moved struct {
 
 // MoveSeals moves the seals of a few blobs to the seal file. It does nothing while a frozen state or a
 // Snapshot exists. A crash loses only the moves since the last checkpoint. ENOSPC does not stop the store.
-func (s *Store) MoveSeals() (m Moved, err error) {
+func (s *SealMover) MoveSeals() (m Moved, err error) {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
 	f := s.db.seals
@@ -71,7 +74,7 @@ func (s *Store) MoveSeals() (m Moved, err error) {
 
 // nextToMove returns the next blobs with seals in the wrong place, and the cursor after them, which is 0
 // at the end.
-func (s *Store) nextToMove() (ids []record.BlobID, next record.BlobID, _ error) {
+func (s *SealMover) nextToMove() (ids []record.BlobID, next record.BlobID, _ error) {
 	f, seen := s.db.seals, 0
 	err := s.db.scan(residencyKey(f.cursor), []byte{residencyPrefix + 1}, func(key, value []byte) error {
 		if seen++; len(ids) == moveBlobs || seen > moveScan {
@@ -91,7 +94,7 @@ func (s *Store) nextToMove() (ids []record.BlobID, next record.BlobID, _ error) 
 }
 
 // move moves the seals of some blobs, and returns how many blobs it has changed.
-func (s *Store) move(ids []record.BlobID) (int, error) {
+func (s *SealMover) move(ids []record.BlobID) (int, error) {
 	blobs := make(map[record.BlobID]*blob, len(ids))
 	defer func() {
 		for _, b := range blobs {
@@ -110,7 +113,7 @@ func (s *Store) move(ids []record.BlobID) (int, error) {
 
 // moveToFile writes the groups that pinned blobs have in Pebble to the seal file, and deletes them from
 // Pebble once the disk has them.
-func (s *Store) moveToFile(ids []record.BlobID, blobs map[record.BlobID]*blob) (int, error) {
+func (s *SealMover) moveToFile(ids []record.BlobID, blobs map[record.BlobID]*blob) (int, error) {
 	f := s.db.seals
 	if f.spilled { // the durable metadata may still expect the old contents of a group in the file
 		if err := s.writeSeals(); err != nil {
@@ -142,7 +145,7 @@ func (s *Store) moveToFile(ids []record.BlobID, blobs map[record.BlobID]*blob) (
 }
 
 // importable returns the groups of a blob that can move from Pebble to the seal file now.
-func (s *Store) importable(id record.BlobID, b *blob) sealfile.Groups {
+func (s *SealMover) importable(id record.BlobID, b *blob) sealfile.Groups {
 	// For the groups with filled blocks, saveFilled requests another pass.
 	groups := b.stored & b.fileable(s.cfg.MinFiledBlocks) &^ groupsWith(b.filled)
 	for g := range groups.All() {

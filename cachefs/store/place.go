@@ -16,7 +16,7 @@ import (
 //
 // buffer holds the data, and may be nil. The write may still be in flight when Place returns, but it
 // survives the death of the process.
-func (s *Store) Place(o *record.BlockOp, buffer *sharedbuf.Buffer) (uint32, error) {
+func (s *Filler) Place(o *record.BlockOp, buffer *sharedbuf.Buffer) (uint32, error) {
 	slot, err := s.blobs.slotOf(s.arena, o.Blob, o.Count == record.ChunkBlocks)
 	if err == nil {
 		err = s.place(slot, o, buffer)
@@ -32,7 +32,7 @@ func (s *Store) Place(o *record.BlockOp, buffer *sharedbuf.Buffer) (uint32, erro
 // space after Place has returned stops the store.
 const asyncSpace = 1 << 30
 
-func (s *Store) place(slot uint32, o *record.BlockOp, buffer *sharedbuf.Buffer) error {
+func (s *Filler) place(slot uint32, o *record.BlockOp, buffer *sharedbuf.Buffer) error {
 	if o.Count == record.ChunkBlocks && s.arena.async != nil {
 		if usage, err := s.cfg.FS.GetDiskUsage(s.cfg.Dir); err == nil && usage.AvailBytes >= asyncSpace {
 			if started, err := s.arena.startPlacing(slot, o.Data, buffer); started || err != nil {
@@ -65,7 +65,7 @@ func (c *blobCache) slotOf(a *arena, id record.BlobID, whole bool) (uint32, erro
 // Adopt reserves the slots of the data that a previous process placed. It must be called before
 // those records are applied. entries holds log entries, and records that have no log index yet
 // (index 0). Entries that the metadata already includes are skipped.
-func (s *Store) Adopt(entries []Entry) error {
+func (s *Filler) Adopt(entries []Entry) error {
 	s.blobs.mu.Lock()
 	defer s.blobs.mu.Unlock()
 	slots := map[uint32]bool{}
@@ -93,10 +93,10 @@ func (s *Store) Adopt(entries []Entry) error {
 }
 
 // SyncPlaced makes the data of all earlier calls to Place durable. Calls must be serialized.
-func (s *Store) SyncPlaced() error { return s.syncArena(s.arena.syncPlaced) }
+func (s *Filler) SyncPlaced() error { return s.syncArena(s.arena.syncPlaced) }
 
 // syncArena runs a sync of the arena, and stops the store if it fails.
-func (s *Store) syncArena(sync func() error) error {
+func (s *Filler) syncArena(sync func() error) error {
 	if err := s.failure(); err != nil {
 		return err
 	}
@@ -107,7 +107,7 @@ func (s *Store) syncArena(sync func() error) error {
 }
 
 // Placed reads the data that Place wrote for o, and verifies its checksums.
-func (s *Store) Placed(slot uint32, o *record.BlockOp) ([]byte, error) {
+func (s *Filler) Placed(slot uint32, o *record.BlockOp) ([]byte, error) {
 	b := make([]byte, int(o.Count)*record.BlockSize)
 	if err := s.arena.read(slot, o.First, b); err != nil {
 		return nil, err

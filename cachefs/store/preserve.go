@@ -10,7 +10,7 @@ import (
 // preserve saves the blocks that entries will overwrite to the undo logs of the frozen states, and
 // syncs the logs. Entries that Pebble already had at Open were preserved before they were first
 // applied. applyMu must be held.
-func (s *Store) preserve(entries []Entry) {
+func (s *Freezer) preserve(entries []Entry) {
 	for _, f := range s.Frozen() {
 		p := preserver{f: f, noted: map[record.BlobID]meta.Bitmap{}}
 		if err := p.run(entries); err != nil {

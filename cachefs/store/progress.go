@@ -32,7 +32,7 @@ const recheckChunks = 256
 // deleted since looks absent. Under write load there is always such a chunk. Progress therefore
 // rechecks the chunks that look absent, until it finds one that is. From then on, the count may be
 // too high.
-func (s *Store) Progress(ctx context.Context) (Progress, error) {
+func (s *Filler) Progress(ctx context.Context) (Progress, error) {
 	var p Progress
 	var suspects []Want
 	err := s.db.chunks(ctx, nil, func(_ []byte, w Want) (err error) {
@@ -58,7 +58,7 @@ func (s *Store) Progress(ctx context.Context) (Progress, error) {
 }
 
 // recheck adds to p the blocks of the given chunks that are absent now.
-func (s *Store) recheck(chunks []Want, p *Progress) error {
+func (s *Filler) recheck(chunks []Want, p *Progress) error {
 	if len(chunks) == 0 {
 		return nil
 	}
@@ -76,7 +76,7 @@ func (s *Store) recheck(chunks []Want, p *Progress) error {
 
 // complete removes the store's "incomplete" marker. Pebble persists batches in order, so the
 // removal cannot become durable before the filled blocks do.
-func (s *Store) complete() error {
+func (s *Filler) complete() error {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
 	if err := s.failure(); err != nil {

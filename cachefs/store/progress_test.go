@@ -35,15 +35,15 @@ func TestRebuildCompletesWhileChunksAreReplaced(t *testing.T) {
 	require.NoError(t, c.install(a))
 	c.open(v, a.store.Position().Index)
 
-	p, err := c.store.Progress(t.Context())
+	p, err := c.store.Filler.Progress(t.Context())
 	require.NoError(t, err)
 	require.EqualValues(t, record.ChunkSize, p.AbsentBytes)
-	require.False(t, c.store.Complete())
+	require.False(t, c.store.Filler.Complete())
 
-	c.store.FillAll(c.fetchAll(a))
-	require.NoError(t, c.store.SaveFilled())
+	c.store.Filler.FillAll(c.fetchAll(a))
+	require.NoError(t, c.store.Filler.SaveFilled())
 	scanned := a.all()[0].Blob
-	p, err = c.store.Progress(duringScan{t.Context(), sync.OnceFunc(func() {
+	p, err = c.store.Filler.Progress(duringScan{t.Context(), sync.OnceFunc(func() {
 		v.write(v.inos[0], 0, record.ChunkSize)
 		v.applyAll()
 		c.apply(v, a.store.Position().Index)
@@ -51,5 +51,5 @@ func TestRebuildCompletesWhileChunksAreReplaced(t *testing.T) {
 	require.NoError(t, err)
 	require.NotEqual(t, scanned, a.all()[0].Blob)
 	require.Zero(t, p.AbsentBytes)
-	require.True(t, c.store.Complete())
+	require.True(t, c.store.Filler.Complete())
 }

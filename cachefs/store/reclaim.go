@@ -20,16 +20,19 @@ import (
 // maxSurplus is the number of warm and due blocks above which growth has to be paid for.
 const maxSurplus = 128 << 20 / record.BlockSize
 
+// Reclaimer is the part of a Store that returns freed space to the arena and to the file system.
+type Reclaimer struct{ *Store }
+
 // Reclaim makes the slots that were freed at or below the durable checkpoint at available for
 // reuse. If all is true, it also releases their disk space immediately.
-func (s *Store) Reclaim(at record.Index, all bool) error {
+func (s *Reclaimer) Reclaim(at record.Index, all bool) error {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
 	a := s.arena
-	s.frozen.parkOld(a)
+	s.Freezer.frozen.parkOld(a)
 	a.endReplay()
-	s.evictions.reclaimed = s.evictions.flushed
-	slots := slices.DeleteFunc(a.freed.take(at), func(f freed) bool { return s.frozen.park(f.slot) })
+	s.Evictor.evictions.reclaimed = s.Evictor.evictions.flushed
+	slots := slices.DeleteFunc(a.freed.take(at), func(f freed) bool { return s.Freezer.frozen.park(f.slot) })
 	a.mu.Lock()
 	a.warm.add(slots)
 	a.mu.Unlock()
@@ -49,7 +52,7 @@ type Released struct{ Done, Left int }
 
 // GiveBack releases the disk space of a few adjacent surplus slots, or of one blob's punched ranges.
 // It must not be called before the first Reclaim.
-func (s *Store) GiveBack() (r Released, err error) {
+func (s *Reclaimer) GiveBack() (r Released, err error) {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
 	s.arena.mu.Lock()
@@ -63,26 +66,26 @@ func (s *Store) GiveBack() (r Released, err error) {
 }
 
 // Freed reports whether a checkpoint followed by Reclaim would free disk space.
-func (s *Store) Freed() bool { return s.arena.reclaimable.Load() }
+func (s *Reclaimer) Freed() bool { return s.arena.reclaimable.Load() }
 
 // Pending returns the number of freed bytes that wait for a checkpoint.
-func (s *Store) Pending() int64 { return s.arena.pending.Load() }
+func (s *Reclaimer) Pending() int64 { return s.arena.pending.Load() }
 
 // Unreleased returns the number of freed bytes that are known to still use disk space.
-func (s *Store) Unreleased() int64 { return s.arena.unreleased.Load() }
+func (s *Reclaimer) Unreleased() int64 { return s.arena.unreleased.Load() }
 
 // Surplus reports whether GiveBack has disk space to release.
-func (s *Store) Surplus() bool { return s.arena.surplus.Load() }
+func (s *Reclaimer) Surplus() bool { return s.arena.surplus.Load() }
 
 // Overdrawn reports whether GiveBack must be called before more records are applied.
-func (s *Store) Overdrawn() bool {
+func (s *Reclaimer) Overdrawn() bool {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
 	return s.arena.freed.owed >= record.ChunkBlocks && s.Surplus()
 }
 
 // ExpireWarm makes all warm slots surplus, unless one was added or reused since the last call.
-func (s *Store) ExpireWarm() {
+func (s *Reclaimer) ExpireWarm() {
 	a := s.arena
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -113,7 +116,7 @@ func (a *arena) noteFreed() (surplus int) {
 
 // giveBackOne releases the next piece, but leaves up to keep warm slots. It returns the number of
 // slots or blobs in the piece. applyMu must be held.
-func (s *Store) giveBackOne(keep int) (int, error) {
+func (s *Reclaimer) giveBackOne(keep int) (int, error) {
 	a := s.arena
 	if r := a.takeIdle(keep); r.count > 0 {
 		a.freed.owed -= r.blocks
@@ -128,7 +131,7 @@ func (s *Store) giveBackOne(keep int) (int, error) {
 // punchAbsent releases the punched blocks of a blob that have not been rewritten since. It skips
 // freed blobs, whose whole slot is released separately. It also skips blocks that were punched
 // again after the checkpoint, because the checkpoint may still refer to them.
-func (s *Store) punchAbsent(id record.BlobID, blocks meta.Bitmap) error {
+func (s *Reclaimer) punchAbsent(id record.BlobID, blocks meta.Bitmap) error {
 	s.blobs.mu.Lock()
 	b, err := s.blobs.get(id, 0, 0)
 	s.blobs.mu.Unlock()

@@ -26,14 +26,14 @@ func TestGiveBackKeepsTheBlocksOfTheCheckpoint(t *testing.T) {
 	v.write(file, record.BlockSize, record.BlockSize)
 	v.applyAll()
 	a.checkpoint()
-	require.True(t, a.store.Surplus())
+	require.True(t, a.store.Reclaimer.Surplus())
 
 	arena, err := a.fs.Open("r/arena")
 	require.NoError(t, err)
 	defer arena.Close()
 	afterGiveBack := func() []byte {
-		for a.store.Surplus() {
-			_, err := a.store.GiveBack()
+		for a.store.Reclaimer.Surplus() {
+			_, err := a.store.Reclaimer.GiveBack()
 			require.NoError(t, err)
 		}
 		block := make([]byte, record.BlockSize)
@@ -51,8 +51,8 @@ func TestGiveBackKeepsTheBlocksOfTheCheckpoint(t *testing.T) {
 
 // giveBack releases the whole surplus, and returns the number of slots or blobs in each piece.
 func (r *replica) giveBack() (pieces []int) {
-	for r.store.Surplus() {
-		released, err := r.store.GiveBack()
+	for r.store.Reclaimer.Surplus() {
+		released, err := r.store.Reclaimer.GiveBack()
 		require.NoError(r.t, err)
 		pieces = append(pieces, released.Done)
 	}
@@ -78,20 +78,20 @@ func TestFreedSlotsAreReleased(t *testing.T) {
 	defer v.fs.Close()
 	v.unlink(v.writeChunks(104, record.BlockSize))
 	v.applyAll()
-	require.EqualValues(t, 104*record.BlockSize, a.store.Pending())
+	require.EqualValues(t, 104*record.BlockSize, a.store.Reclaimer.Pending())
 	require.Empty(t, a.giveBack())
 	a.checkpoint()
-	require.Zero(t, a.store.Pending())
+	require.Zero(t, a.store.Reclaimer.Pending())
 	require.Equal(t, []int{32, 8}, a.giveBack())
-	require.EqualValues(t, 64*record.BlockSize, a.store.Unreleased())
+	require.EqualValues(t, 64*record.BlockSize, a.store.Reclaimer.Unreleased())
 
-	a.store.ExpireWarm()
+	a.store.Reclaimer.ExpireWarm()
 	v.writeChunks(1, record.ChunkSize)
-	a.store.ExpireWarm()
+	a.store.Reclaimer.ExpireWarm()
 	require.Empty(t, a.giveBack(), "a warm slot was reused")
-	a.store.ExpireWarm()
+	a.store.Reclaimer.ExpireWarm()
 	require.Equal(t, []int{32, 31}, a.giveBack())
-	require.False(t, a.store.Freed())
+	require.False(t, a.store.Reclaimer.Freed())
 }
 
 // TestGrowthIsPaidFor checks that a store with a large surplus cannot grow without releasing as much.
@@ -103,11 +103,11 @@ func TestGrowthIsPaidFor(t *testing.T) {
 	v.applyAll()
 	a.checkpoint()
 	v.writeChunks(4, record.ChunkSize)
-	require.False(t, a.store.Overdrawn(), "whole chunks reuse warm slots")
+	require.False(t, a.store.Reclaimer.Overdrawn(), "whole chunks reuse warm slots")
 	v.writeChunks(4, record.ChunkSize/2)
-	require.True(t, a.store.Overdrawn())
-	_, err := a.store.GiveBack()
+	require.True(t, a.store.Reclaimer.Overdrawn())
+	_, err := a.store.Reclaimer.GiveBack()
 	require.NoError(t, err)
 	v.writeChunks(80, record.ChunkSize/2)
-	require.False(t, a.store.Overdrawn(), "the surplus is small now")
+	require.False(t, a.store.Reclaimer.Overdrawn(), "the surplus is small now")
 }

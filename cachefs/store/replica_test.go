@@ -143,10 +143,10 @@ func (r *replica) open(v *volume, upTo record.Index) {
 	at, err = r.store.EndReplay()
 	require.NoError(r.t, err)
 	r.save(serving, at)
-	require.NoError(r.t, r.store.Reclaim(at.Index, false))
-	require.NoError(r.t, r.store.AwaitSurvey(r.t.Context()))
+	require.NoError(r.t, r.store.Reclaimer.Reclaim(at.Index, false))
+	require.NoError(r.t, r.store.Surveyor.AwaitSurvey(r.t.Context()))
 	if !r.format1 {
-		require.NoError(r.t, r.store.CreateSealFile())
+		require.NoError(r.t, r.store.SealMover.CreateSealFile())
 	}
 }
 
@@ -154,7 +154,7 @@ func (r *replica) open(v *volume, upTo record.Index) {
 func (r *replica) moveSeals() (blobs int) {
 	for m := (store.Moved{More: true}); m.More; blobs += m.Blobs {
 		var err error
-		m, err = r.store.MoveSeals()
+		m, err = r.store.SealMover.MoveSeals()
 		require.NoError(r.t, err)
 	}
 	return blobs
@@ -174,7 +174,7 @@ func (r *replica) checkpoint() {
 	at, err := r.store.Checkpoint()
 	require.NoError(r.t, err)
 	r.save(serving, at)
-	require.NoError(r.t, r.store.Reclaim(at.Index, false))
+	require.NoError(r.t, r.store.Reclaimer.Reclaim(at.Index, false))
 }
 
 // install performs a state transfer from another replica. The receiving store must be closed.
@@ -200,20 +200,20 @@ func (r *replica) install(from *replica) error {
 func (r *replica) fill(w store.Want, from *replica) (store.Filled, error) {
 	want, err := store.DecodeWant(w.Append(nil))
 	require.NoError(r.t, err)
-	c, err := from.store.Export(want)
+	c, err := from.store.Exporter.Export(want)
 	if err != nil {
 		return store.Filled{}, err
 	}
 	c, err = store.DecodeContent(c.Append(nil))
 	require.NoError(r.t, err)
-	return r.store.Fill(c)
+	return r.store.Filler.Fill(c)
 }
 
 // complete fetches all absent blocks from a peer, and checks that both replicas are then equal.
 func (r *replica) complete(from *replica) {
 	for after, wants := store.Cursor(nil), []store.Want{{}}; len(wants) > 0; {
 		var err error
-		wants, after, err = r.store.Missing(context.Background(), after, 3)
+		wants, after, err = r.store.Filler.Missing(context.Background(), after, 3)
 		require.NoError(r.t, err)
 		for _, w := range wants {
 			f, err := r.fill(w, from)
@@ -224,14 +224,14 @@ func (r *replica) complete(from *replica) {
 			break
 		}
 	}
-	_, err := r.store.Scrub(context.Background(), nil, 0, func(w store.Want) error { return fmt.Errorf("bad: %+v", w) })
+	_, err := r.store.Scrubber.Scrub(context.Background(), nil, 0, func(w store.Want) error { return fmt.Errorf("bad: %+v", w) })
 	require.NoError(r.t, err)
 	r.checkpoint()
 	r.invariants()
-	p, err := r.store.Progress(context.Background())
+	p, err := r.store.Filler.Progress(context.Background())
 	require.NoError(r.t, err)
 	require.Zero(r.t, p.AbsentBytes)
-	require.True(r.t, r.store.Complete())
+	require.True(r.t, r.store.Filler.Complete())
 	r.checkpoint()
 	require.Equal(r.t, from.digest(), r.digest())
 	r.scrub(0)
@@ -246,7 +246,7 @@ func (r *replica) digest() store.Digest {
 // scrub runs a scrub and requires that it finds exactly want corrupt blocks.
 func (r *replica) scrub(want int) (found []store.Want) {
 	blocks := 0
-	next, err := r.store.Scrub(context.Background(), nil, 0, func(w store.Want) error {
+	next, err := r.store.Scrubber.Scrub(context.Background(), nil, 0, func(w store.Want) error {
 		found = append(found, w)
 		blocks += int(w.Bytes() / record.BlockSize)
 		return nil

@@ -8,18 +8,21 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 )
 
+// Scrubber is the part of a Store that verifies its blocks.
+type Scrubber struct{ *Store }
+
 // Scrub verifies the checksum of every block in the arena, bypassing the page cache if possible
 // (see Cached). For each chunk with corrupt blocks, it calls found with a Want that can be sent to
 // a peer. An error from found ends the scrub.
 //
 // Scrub starts at the cursor from (nil for the beginning) and reads at most rate bytes per second
 // (0 for no limit). It returns the cursor at which it stopped, or nil at the end of the volume.
-func (s *Store) Scrub(ctx context.Context, from Cursor, rate int64, found func(Want) error) (next Cursor, err error) {
+func (s *Scrubber) Scrub(ctx context.Context, from Cursor, rate int64, found func(Want) error) (next Cursor, err error) {
 	return s.ScrubWithin(ctx, from, rate, func(context.Context, int64) {}, found)
 }
 
 // ScrubWithin is like Scrub, but also passes the bytes of each chunk to budget, which may block.
-func (s *Store) ScrubWithin(ctx context.Context, from Cursor, rate int64, budget func(context.Context, int64),
+func (s *Scrubber) ScrubWithin(ctx context.Context, from Cursor, rate int64, budget func(context.Context, int64),
 	found func(Want) error,
 ) (next Cursor, err error) {
 	pace := pacer{rate: rate, start: time.Now()}
@@ -50,7 +53,7 @@ const scrubPause = 100 * time.Millisecond
 
 func allBlocks(w *Want) (meta.Bitmap, error) { return w.Blocks, nil }
 
-func (s *Store) scrub(ctx context.Context, w *Want, pace *pacer, found func(Want) error) error {
+func (s *Scrubber) scrub(ctx context.Context, w *Want, pace *pacer, found func(Want) error) error {
 	bytes, suspect, err := s.suspect(w)
 	if err == nil {
 		err = s.scrubSeals(w.Blob)
@@ -72,7 +75,7 @@ func (s *Store) scrub(ctx context.Context, w *Want, pace *pacer, found func(Want
 
 // scrubSeals verifies a blob's pages of the seal file on the disk. A mismatch or an unreadable page is
 // corrupt metadata.
-func (s *Store) scrubSeals(id record.BlobID) error {
+func (s *Scrubber) scrubSeals(id record.BlobID) error {
 	verify := func() error {
 		s.blobs.mu.Lock()
 		b, err := s.blobs.get(id, 0, 0)
@@ -94,7 +97,7 @@ func (s *Store) scrubSeals(id record.BlobID) error {
 
 // suspect reads a chunk from the disk and reports whether any block fails its checksum. Such a
 // block is corrupt, was just overwritten, or was overwritten before a crash (see unapplied).
-func (s *Store) suspect(w *Want) (bytes int64, suspect bool, err error) {
+func (s *Scrubber) suspect(w *Want) (bytes int64, suspect bool, err error) {
 	s.blobs.mu.Lock()
 	b, err := s.blobs.getUnlocking(w.Blob, 0, record.ChunkBlocks)
 	if err != nil || b == nil {
@@ -129,7 +132,7 @@ func (s *Store) suspect(w *Want) (bytes int64, suspect bool, err error) {
 
 // confirmCorrupt rechecks a suspect chunk with Apply blocked, and calls found if blocks are
 // corrupt.
-func (s *Store) confirmCorrupt(w *Want, found func(Want) error) error {
+func (s *Scrubber) confirmCorrupt(w *Want, found func(Want) error) error {
 	s.applyMu.Lock()
 	now, bad, err := s.badOf(w)
 	s.applyMu.Unlock()
@@ -141,7 +144,7 @@ func (s *Store) confirmCorrupt(w *Want, found func(Want) error) error {
 }
 
 // badOf returns the corrupt blocks of a chunk. applyMu must be held.
-func (s *Store) badOf(w *Want) (now Want, bad meta.Bitmap, err error) {
+func (s *Scrubber) badOf(w *Want) (now Want, bad meta.Bitmap, err error) {
 	if now, err = s.db.row(w.Ino, w.Chunk); err != nil || now.Blob != w.Blob {
 		return now, bad, err
 	}

@@ -86,7 +86,7 @@ const sealBatch = 32
 
 // ExportEvicted returns, for each Want of a peer, the requested blocks that this replica has
 // evicted. The list is empty in the cases in which Export returns ErrBehind or ErrGone.
-func (s *Store) ExportEvicted(wants []Want) ([]SealList, error) {
+func (s *Evictor) ExportEvicted(wants []Want) ([]SealList, error) {
 	lists := make([]SealList, len(wants))
 	for i := range wants {
 		lists[i].Want = wants[i]
@@ -100,7 +100,7 @@ func (s *Store) ExportEvicted(wants []Want) ([]SealList, error) {
 }
 
 // exportEvicted replaces the request in each list with its response.
-func (s *Store) exportEvicted(lists []SealList) error {
+func (s *Evictor) exportEvicted(lists []SealList) error {
 	s.applyMu.Lock()
 	defer s.applyMu.Unlock()
 	for i := range lists {
@@ -112,7 +112,7 @@ func (s *Store) exportEvicted(lists []SealList) error {
 		if l.Blocks = l.Blocks.And(evicted); l.IsZero() {
 			continue
 		}
-		c, _, err := s.exportSeals(&l.Want, nil, func(b *blob) meta.Bitmap { return b.evicted })
+		c, _, err := s.Exporter.exportSeals(&l.Want, nil, func(b *blob) meta.Bitmap { return b.evicted })
 		switch {
 		case errors.Is(err, ErrBehind) || errors.Is(err, ErrGone):
 			l.Blocks = meta.Bitmap{}

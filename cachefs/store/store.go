@@ -147,20 +147,23 @@ type Store struct {
 	unapplied unapplied
 	writes    mergedWrites
 	responses responseTable
-	evictions evictions
 
-	survey     survey
 	deadXattrs deadXattrs
 
-	blobs  blobCache
-	frozen frozenStates
+	blobs   blobCache
+	batches atomic.Int64 // number of calls to Apply
+	counts  counts
+	onRead  atomic.Pointer[func(record.BlobID, meta.Bitmap)]
 
-	incomplete atomic.Bool  // set after Install, while blocks may be absent
-	batches    atomic.Int64 // number of calls to Apply
-	counts     counts
-	onRead     atomic.Pointer[func(record.BlobID, meta.Bitmap)]
-
-	exportBuffers sync.Pool // of *[record.ChunkSize]byte
+	// The parts do everything except applying records and reading. Each keeps its own state.
+	Evictor   *Evictor
+	Exporter  *Exporter
+	Filler    *Filler
+	Freezer   *Freezer
+	Reclaimer *Reclaimer
+	Scrubber  *Scrubber
+	SealMover *SealMover
+	Surveyor  *Surveyor
 }
 
 var appliedKey = []byte{meta.LocalPrefix, 0}
@@ -188,8 +191,11 @@ func Open(cfg Config) (*Store, error) {
 
 // newStore returns a store on top of db, without an arena.
 func newStore(db *metaDB) *Store {
-	return &Store{stopState: db.stopState, cfg: db.cfg, db: db, blobs: newBlobCache(db),
-		evictions: evictions{unpunched: map[record.BlobID]int{}}}
+	s := &Store{stopState: db.stopState, cfg: db.cfg, db: db, blobs: newBlobCache(db)}
+	s.Evictor = &Evictor{Store: s, evictions: evictions{unpunched: map[record.BlobID]int{}}}
+	s.Exporter, s.Filler, s.Freezer, s.Surveyor = &Exporter{Store: s}, &Filler{Store: s}, &Freezer{Store: s}, &Surveyor{Store: s}
+	s.Reclaimer, s.Scrubber, s.SealMover = &Reclaimer{s}, &Scrubber{s}, &SealMover{s}
+	return s
 }
 
 // load reads the store's position and local state, and opens the arena.
@@ -219,7 +225,7 @@ func (s *Store) load() error {
 			return err
 		}
 	}
-	if err := s.loadArena(); err != nil {
+	if err := s.Surveyor.loadArena(); err != nil {
 		return err
 	}
 	s.arena.smooth = s.cfg.Smooth
@@ -228,7 +234,7 @@ func (s *Store) load() error {
 	if err := s.deadXattrs.load(s.db); err != nil {
 		return err
 	}
-	if err := s.loadFrozen(); err != nil {
+	if err := s.Freezer.loadFrozen(); err != nil {
 		return err
 	}
 	// The directory entries of meta/ and arena must be as durable as their contents.
@@ -245,7 +251,7 @@ func (s *Store) loadMarks() error {
 		return fmt.Errorf("%w: a state transfer was interrupted and must be repeated", ErrCorrupt)
 	}
 	_, incomplete, err := s.Get(incompleteKey)
-	s.incomplete.Store(incomplete)
+	s.Filler.incomplete.Store(incomplete)
 	return err
 }
 
@@ -282,10 +288,10 @@ func (s *Store) Stopped() bool { return s.failure() != nil }
 
 // Close closes the store's files. It does not make changes durable; use Checkpoint for that.
 func (s *Store) Close() error {
-	s.survey.close()
+	s.Surveyor.survey.close()
 	s.db.beginClose()
 	s.deadXattrs.close()
-	err := errors.Join(s.frozen.close(), s.db.close())
+	err := errors.Join(s.Freezer.frozen.close(), s.db.close())
 	if s.arena != nil {
 		err = errors.Join(err, s.arena.close())
 	}

@@ -37,7 +37,13 @@ type arenaFile struct {
 
 func (f arenaFile) slots() uint32 { return uint32((f.bytes + record.ChunkSize - 1) / record.ChunkSize) }
 
-func (s *Store) statArena() (arenaFile, error) {
+// Surveyor is the part of a Store that finds the used slots of the arena after a restart.
+type Surveyor struct {
+	*Store
+	survey survey
+}
+
+func (s *Surveyor) statArena() (arenaFile, error) {
 	f := arenaFile{path: filepath.Join(s.cfg.Dir, "arena"), hasSeals: s.db.seals.Exists()}
 	info, err := s.cfg.FS.Stat(f.path)
 	if f.missing = errors.Is(err, fs.ErrNotExist); f.missing {
@@ -50,13 +56,13 @@ func (s *Store) statArena() (arenaFile, error) {
 }
 
 // loadArena opens the arena, and runs or starts the survey.
-func (s *Store) loadArena() error {
+func (s *Surveyor) loadArena() error {
 	file, err := s.statArena()
 	if err != nil {
 		return err
 	}
 	// A complete store with a seal file has no outdated eviction marks (see repairEvictions).
-	later := s.Complete() && file.hasSeals && s.cfg.SurveyAbove > 0 && file.slots() > s.cfg.SurveyAbove
+	later := s.Filler.Complete() && file.hasSeals && s.cfg.SurveyAbove > 0 && file.slots() > s.cfg.SurveyAbove
 	var used usedSlots
 	if !later { // a corrupt store must stay unchanged
 		if used, err = s.readResidencies(context.Background(), s.db.pebble, file); err != nil {
@@ -73,13 +79,13 @@ func (s *Store) loadArena() error {
 		s.startSurvey(file)
 		return nil
 	}
-	if err := s.repairEvictions(); err != nil {
+	if err := s.Evictor.repairEvictions(); err != nil {
 		return err
 	}
 	return s.finishSurvey(context.Background(), s.db.pebble, used)
 }
 
-func (s *Store) startSurvey(file arenaFile) {
+func (s *Surveyor) startSurvey(file arenaFile) {
 	ctx, cancel := context.WithCancel(context.Background())
 	s.survey = survey{cancel, make(chan struct{})}
 	s.blobs.blocks.partial.Store(true)
@@ -103,7 +109,7 @@ func (s *Store) startSurvey(file arenaFile) {
 }
 
 // AwaitSurvey waits until Counts is no longer partial. It must not be called before the first Reclaim.
-func (s *Store) AwaitSurvey(ctx context.Context) error {
+func (s *Surveyor) AwaitSurvey(ctx context.Context) error {
 	if s.survey.done == nil {
 		return nil
 	}
@@ -131,7 +137,7 @@ type usedSlots struct {
 
 // readResidencies returns ErrCorrupt if the arena is missing, or ends before a block that was durable
 // at the checkpoint. Newer blocks may be missing, because replay rewrites them.
-func (s *Store) readResidencies(ctx context.Context, from pebble.Reader, file arenaFile) (usedSlots, error) {
+func (s *Surveyor) readResidencies(ctx context.Context, from pebble.Reader, file arenaFile) (usedSlots, error) {
 	at, used := s.cfg.Checkpoint.Acceptance, usedSlots{}
 	err := s.db.scanOf(from, []byte{residencyPrefix}, []byte{residencyPrefix + 1}, func(_, value []byte) error {
 		r, err := decodeResidency(value)
@@ -164,7 +170,7 @@ func missingFile(path string) error {
 }
 
 // finishSurvey counts the evicted blocks, and hands the free slots to the arena.
-func (s *Store) finishSurvey(ctx context.Context, from pebble.Reader, used usedSlots) error {
+func (s *Surveyor) finishSurvey(ctx context.Context, from pebble.Reader, used usedSlots) error {
 	var evicted int64
 	err := s.db.scanOf(from, []byte{evictedPrefix}, []byte{evictedPrefix + 1}, func(key, value []byte) error {
 		e, err := decodeEviction(key, value)
@@ -174,7 +180,7 @@ func (s *Store) finishSurvey(ctx context.Context, from pebble.Reader, used usedS
 	if err != nil {
 		return err
 	}
-	s.frozen.inherit(s.arena, used.set)
+	s.Freezer.frozen.inherit(s.arena, used.set)
 	s.blobs.mu.Lock()
 	defer s.blobs.mu.Unlock()
 	s.blobs.blocks.sealed.Add(used.blocks)

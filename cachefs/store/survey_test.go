@@ -53,8 +53,8 @@ func TestCountsDuringTheSurvey(t *testing.T) {
 		require.True(t, s.Counts().Partial)
 		require.Equal(t, evicted, s.Counts().EvictedBytes > 0)
 
-		require.NoError(t, s.Reclaim(at.Index, false))
-		require.NoError(t, s.AwaitSurvey(t.Context()))
+		require.NoError(t, s.Reclaimer.Reclaim(at.Index, false))
+		require.NoError(t, s.Surveyor.AwaitSurvey(t.Context()))
 		c := s.Counts()
 		require.False(t, c.Partial)
 		require.EqualValues(t, 10*record.BlockSize, c.ResidentBytes+c.EvictedBytes)
@@ -86,8 +86,8 @@ func TestSurveyStopsATruncatedStore(t *testing.T) {
 	s, err := store.Open(a.config(at))
 	require.NoError(t, err)
 	defer s.Close()
-	require.NoError(t, s.Reclaim(at.Index, false))
-	require.ErrorIs(t, s.AwaitSurvey(t.Context()), store.ErrCorrupt)
+	require.NoError(t, s.Reclaimer.Reclaim(at.Index, false))
+	require.ErrorIs(t, s.Surveyor.AwaitSurvey(t.Context()), store.ErrCorrupt)
 	require.True(t, s.Stopped())
 }
 

@@ -58,7 +58,7 @@ func newBackups(t *testing.T) *backups {
 
 	g := b.history.Group()
 	require.NoError(t, g.Still(t.Context(), func(s *store.Store) (err error) {
-		b.shipper, err = ship.New(ship.Config{Catalogue: b.cfg.Catalogue(), Name: b.cfg.Name, Store: s,
+		b.shipper, err = ship.New(ship.Config{Catalogue: b.cfg.Catalogue(), Name: b.cfg.Name, Store: s.Exporter,
 			Every: time.Hour, Settle: g.Settle, Now: time.Now, Rand: rand.Reader, Logger: b.cfg.Logger, BaseSegments: 3,
 			Observe: func(ctx context.Context, _ string, work func(context.Context) error) error { return work(ctx) }})
 		g.OnApplied(b.shipper.Take)
@@ -173,7 +173,7 @@ func (b *bucketFixture) digest(s *restore.Snapshot) (_ string, err error) {
 	to, err := store.Open(cfg)
 	require.NoError(b.t, err)
 	defer to.Close()
-	require.NoError(b.t, to.Reclaim(1, false))
+	require.NoError(b.t, to.Reclaimer.Reclaim(1, false))
 	if err := s.Fill(ctx, to, nil, func() error { _, err := to.Checkpoint(); return err }); err != nil {
 		return "", err
 	}

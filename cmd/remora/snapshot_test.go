@@ -71,7 +71,7 @@ func newBucketFixture(t *testing.T) *bucketFixture {
 	return &bucketFixture{t: t, history: h, end: end, intercept: intercept,
 		flags: []string{"--dir", filepath.Join(t.TempDir(), "none"), "--bucket", server.URL + "/volumes", "--key", key},
 		cfg: upload.Config{Bucket: bucket.New(end, bucket.Config{}), Volume: "uid", Name: "tenant/data-db-0", Class: "local", Keys: keys, FS: h.FS(), Dir: h.ReplicaDir(),
-			Store: h.Group().Store(), Rand: rand.Reader, Now: time.Now, Logger: slog.New(slog.DiscardHandler)}}
+			Store: h.Group().Store().Exporter, Rand: rand.Reader, Now: time.Now, Logger: slog.New(slog.DiscardHandler)}}
 }
 
 func (b *bucketFixture) create() {

@@ -64,10 +64,10 @@ func rot(t *testing.T, fs fileSystem) {
 	defer func() { require.NoError(t, image.Close()) }()
 
 	s, other := openStore(t, h, h.ReplicaDir()), openStore(t, h, peer)
-	require.Empty(t, s.Cached(), "reads on %s do not bypass the page cache", fs.name)
-	require.NotEmpty(t, other.Cached(), "a store on tmpfs must report cached reads")
+	require.Empty(t, s.Filler.Cached(), "reads on %s do not bypass the page cache", fs.name)
+	require.NotEmpty(t, other.Filler.Cached(), "a store on tmpfs must report cached reads")
 	scrub := func() (found []store.Want) {
-		_, err := s.Scrub(t.Context(), nil, 0, func(w store.Want) error { found = append(found, w); return nil })
+		_, err := s.Scrubber.Scrub(t.Context(), nil, 0, func(w store.Want) error { found = append(found, w); return nil })
 		require.NoError(t, err)
 		return found
 	}
@@ -76,9 +76,9 @@ func rot(t *testing.T, fs fileSystem) {
 	found := scrub()
 	require.Len(t, found, 1, "the scrub missed the corruption on the disk")
 	require.EqualValues(t, record.BlockSize, found[0].Bytes())
-	good, err := other.Export(found[0])
+	good, err := other.Exporter.Export(found[0])
 	require.NoError(t, err)
-	filled, err := s.Fill(good)
+	filled, err := s.Filler.Fill(good)
 	require.NoError(t, err)
 	require.Equal(t, store.Filled{Healed: 1}, filled)
 	_, err = s.Checkpoint()
@@ -163,6 +163,6 @@ func openStore(t *testing.T, h *replicationtest.History, dir string) *store.Stor
 	require.NoError(t, err)
 	at, err := s.EndReplay()
 	require.NoError(t, err)
-	require.NoError(t, s.Reclaim(at.Index, false))
+	require.NoError(t, s.Reclaimer.Reclaim(at.Index, false))
 	return s
 }

@@ -84,7 +84,7 @@ func (d *Disk) useSealFile(s *store.Store) error {
 	if err := d.changeFormat(diskdir.FormatSealFile); err != nil {
 		return err
 	}
-	return s.CreateSealFile()
+	return s.SealMover.CreateSealFile()
 }
 
 // needsSealFile reports whether a store should have a seal file, and has none yet.
@@ -95,7 +95,7 @@ func (d *Disk) needsSealFile(s *store.Store) bool {
 // conversionPending reports whether the replica's seals are not where they belong.
 func (g *Group) conversionPending() bool {
 	s := g.Store()
-	return s != nil && (s.SealsToMove() || g.disk.needsSealFile(s))
+	return s != nil && (s.SealMover.SealsToMove() || g.disk.needsSealFile(s))
 }
 
 // checkConversion wakes runConversion if it has work.
@@ -183,5 +183,5 @@ func (g *Group) convertStore(s *store.Store) (store.Moved, error) {
 		}
 		g.replica.Logger.Info("replica changed its format", "replica", local.Name(g.replica.ID))
 	}
-	return s.MoveSeals()
+	return s.SealMover.MoveSeals()
 }

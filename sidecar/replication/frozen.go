@@ -27,7 +27,7 @@ func (d *Disk) yieldFrozen() bool {
 	var groups []*Group
 	d.mu.Lock()
 	for _, g := range d.groups {
-		if s := g.Store(); s != nil && len(s.Frozen()) > 0 {
+		if s := g.Store(); s != nil && len(s.Freezer.Frozen()) > 0 {
 			groups = append(groups, g)
 		}
 	}
@@ -38,6 +38,6 @@ func (d *Disk) yieldFrozen() bool {
 			return false
 		}
 		defer release()
-		return g.Store().YieldFrozen()
+		return g.Store().Freezer.YieldFrozen()
 	})
 }

@@ -44,7 +44,7 @@ func TestPlantedBugs(t *testing.T) {
 		{"the journal is not synced after a process crash", points, []edit{
 			{journal + "open.go", "\treturn f.SyncData()\n", "\treturn nil\n"}}},
 		{"the journal is synced without the arena content that its frames refer to", points, []edit{
-			{core + "recordlog/placer.go", "\tif err := l.replica.Store().SyncPlaced(); err != nil {\n", "\tif err := error(nil); err != nil {\n"}}},
+			{core + "recordlog/placer.go", "\tif err := l.replica.Store().Filler.SyncPlaced(); err != nil {\n", "\tif err := error(nil); err != nil {\n"}}},
 		{"recovery does not verify the arena content that frames refer to", points, []edit{
 			{journal + "walk.go", "; err != nil || !good {\n", "; err != nil || !good && false {\n"}}},
 		{"the seal file is not repaired from the journal", points, []edit{

@@ -48,7 +48,7 @@ func TestBlocksAwaitingReapplicationAreNotCorrupt(t *testing.T) {
 	for ; ; block++ {
 		require.Less(t, block, 60, "every commit index reached the journal before its entry was applied")
 		n.killAfterApplying(ino, block)
-		want, err := n.group.Store().Want(ino, 0, uint32(block), 1) // as a read does
+		want, err := n.group.Store().Filler.Want(ino, 0, uint32(block), 1) // as a read does
 		require.NoError(t, err)
 		if !want.IsZero() {
 			break
@@ -59,14 +59,14 @@ func TestBlocksAwaitingReapplicationAreNotCorrupt(t *testing.T) {
 	}
 	s := n.group.Store()
 	scrub := func() (bad meta.Bitmap) {
-		_, err := s.Scrub(t.Context(), nil, 0, func(w store.Want) error { bad = bad.Or(w.Blocks); return nil })
+		_, err := s.Scrubber.Scrub(t.Context(), nil, 0, func(w store.Want) error { bad = bad.Or(w.Blocks); return nil })
 		require.NoError(t, err)
 		return bad
 	}
-	all, err := s.Want(ino, 0, 0, record.ChunkBlocks)
+	all, err := s.Filler.Want(ino, 0, 0, record.ChunkBlocks)
 	require.NoError(t, err)
 	all.Blocks = meta.BitmapOf(0, 64)
-	_, err = s.Export(all) // as a peer's request does
+	_, err = s.Exporter.Export(all) // as a peer's request does
 	require.NoError(t, err)
 	require.Zero(t, scrub())
 	require.Zero(t, s.Counts().BadBlocks)

@@ -94,7 +94,7 @@ func (g *Group) sampleFreeSpace() {
 	g.untilSample.Store(max(free/8, sampleBytes))
 	g.log.Room.SetHere(free)
 	g.budgetRetained(free)
-	if s := g.Store(); free <= scarceBytes && s != nil && s.Freed() {
+	if s := g.Store(); free <= scarceBytes && s != nil && s.Reclaimer.Freed() {
 		g.apply.RequestSpace()
 	}
 }
@@ -115,7 +115,7 @@ func (g *Group) freesSegment() bool { return g.apply.SinceCheckpoint() > g.disk.
 func (g *Group) reclaim(applied record.Index) bool {
 	// Unaccepted comes first, because those records become committed.
 	pending := g.log.Owner.Unaccepted() > 0 || g.log.Position().Committed > applied
-	mayFreeSpace := pending || g.freesSegment() || g.Store().Freed()
+	mayFreeSpace := pending || g.freesSegment() || g.Store().Reclaimer.Freed()
 	return mayFreeSpace && !g.replica.Stalled() && g.apply.AwaitSpace()
 }
 

@@ -206,7 +206,7 @@ func TestAChangedBlockIsNotReadFromTheOrigin(t *testing.T) {
 	defer release()
 	_, err = learner.tier().Fetch(ctx, c.ino, 0, 0, record.ChunkBlocks)
 	require.NoError(t, err)
-	h, err := learner.group.Store().Holding(c.ino, 0)
+	h, err := learner.group.Store().Evictor.Holding(c.ino, 0)
 	require.NoError(t, err)
 	require.Equal(t, meta.BitmapOf(1, 1), h.Absent)
 	require.Never(t, learner.group.Filled, time.Second, 10*time.Millisecond)

@@ -50,7 +50,7 @@ func (s *sim) rotSoon() {
 			continue
 		}
 		l := n.life
-		if l == nil || l.alone || !l.opened.Load() || l.closing.Load() || l.applying.Load() || n.rotten || l.group.replica.ReplacingState() || !l.group.Store().Complete() {
+		if l == nil || l.alone || !l.opened.Load() || l.closing.Load() || l.applying.Load() || n.rotten || l.group.replica.ReplacingState() || !l.group.Store().Filler.Complete() {
 			return
 		}
 		// With only two full replicas, a lagging one would leave a single valid copy of the data.

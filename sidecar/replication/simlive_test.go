@@ -132,7 +132,7 @@ func (s *sim) whyBehind(index record.Index) string {
 		case l.group.replica.Applied() < index:
 			return fmt.Sprintf("node %d has applied %d of %d", n.id, l.group.replica.Applied(), index)
 		case n.witness:
-		case l.group.replica.ReplacingState() || !l.group.Store().Complete():
+		case l.group.replica.ReplacingState() || !l.group.Store().Filler.Complete():
 			return fmt.Sprintf("node %d is not fully rebuilt", n.id)
 		case n.rotten:
 			return fmt.Sprintf("node %d has corrupt content", n.id)

@@ -134,7 +134,7 @@ func (s *sim) canLoseForReplacement(lost *simNode) bool {
 			continue
 		}
 		l := n.life
-		if n.damaged.Load() || l == nil || !l.opened.Load() || l.closing.Load() || l.applying.Load() || l.group.replica.ReplacingState() || !l.group.Store().Complete() {
+		if n.damaged.Load() || l == nil || !l.opened.Load() || l.closing.Load() || l.applying.Load() || l.group.replica.ReplacingState() || !l.group.Store().Filler.Complete() {
 			return false
 		}
 	}

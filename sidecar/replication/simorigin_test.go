@@ -83,7 +83,7 @@ func (s *sim) restoreInto(n *simNode, replica *diskdir.Replica) {
 	st, err := store.Open(cfg)
 	require.NoError(s.t, err)
 	_, err = st.Checkpoint()
-	require.NoError(s.t, errors.Join(err, st.Reclaim(at.Index, false), st.Close(), replica.SaveCheckpoint(at, 0)))
+	require.NoError(s.t, errors.Join(err, st.Reclaimer.Reclaim(at.Index, false), st.Close(), replica.SaveCheckpoint(at, 0)))
 	n.pinned.Store(true)
 	s.worked("lazy restores", 1)
 	s.after(50*time.Millisecond, s.growSoon)
@@ -112,7 +112,7 @@ func (s *sim) downloadSoon() {
 				return
 			}
 			defer release()
-			wants, _, _ := l.group.Store().Missing(ctx, nil, simFiles*simChunks) // the process may have crashed
+			wants, _, _ := l.group.Store().Filler.Missing(ctx, nil, simFiles*simChunks) // the process may have crashed
 			for _, w := range wants {
 				if cold, _ := (simTier{l}).Fetch(ctx, w.Ino, w.Chunk, 0, simBlocks); cold {
 					return
@@ -142,12 +142,12 @@ type simTier struct{ l *simLife }
 
 func (t simTier) Fetch(_ context.Context, ino meta.Ino, chunk uint64, first, n uint32) (bool, error) {
 	st, origin := t.l.group.Store(), t.l.s.origin
-	h, err := st.Holding(ino, chunk)
+	h, err := st.Evictor.Holding(ino, chunk)
 	if err != nil || !t.Restoring() {
 		return false, err
 	}
 	c := store.Content{Ino: ino, Chunk: chunk, Blob: h.Blob, Last: h.Last}
-	if c.Blocks, err = st.Unchanged(h.Blob, h.Absent.And(meta.BitmapOf(first, n)), origin.at); err != nil || c.Blocks.IsZero() {
+	if c.Blocks, err = st.Filler.Unchanged(h.Blob, h.Absent.And(meta.BitmapOf(first, n)), origin.at); err != nil || c.Blocks.IsZero() {
 		return false, err
 	}
 	for i := range uint32(simBlocks) {
@@ -156,7 +156,7 @@ func (t simTier) Fetch(_ context.Context, ino meta.Ino, chunk uint64, first, n u
 		}
 	}
 	t.l.s.worked("blocks downloaded", len(c.Seals))
-	_, err = st.FillSealed(c)
+	_, err = st.Filler.FillSealed(c)
 	return true, err
 }
 
@@ -165,7 +165,7 @@ func (t simTier) OriginAt(context.Context) (meta.Change, bool, error) {
 }
 
 func (t simTier) OriginFile() ([]byte, error) {
-	if !t.Restoring() || t.l.group.Store().Complete() {
+	if !t.Restoring() || t.l.group.Store().Filler.Complete() {
 		return nil, nil
 	}
 	return []byte("origin"), nil

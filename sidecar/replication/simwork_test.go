@@ -216,7 +216,7 @@ func (s *sim) fillSoon(n *simNode) {
 	if l == nil || !l.opened.Load() || l.closing.Load() || l.filling.Load() || n.thaws() > 0 {
 		return
 	}
-	if st := l.group.Store(); st == nil || st.Complete() {
+	if st := l.group.Store(); st == nil || st.Filler.Complete() {
 		return
 	}
 	l.filling.Store(true)

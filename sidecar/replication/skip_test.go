@@ -60,7 +60,7 @@ func TestMissedElectionKeepsTheStore(t *testing.T) {
 			late.crash()
 			late.start(nil)
 			require.False(t, late.group.Status().Replaced)
-			require.Len(t, late.group.Store().Frozen(), 1)
+			require.Len(t, late.group.Store().Freezer.Frozen(), 1)
 			late.own(false)
 			late.check("before", 2<<20)
 			late.file("after", 200_000)

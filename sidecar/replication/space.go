@@ -167,7 +167,7 @@ func (d *Disk) reserve() int64 {
 		if s := g.Store(); s != nil {
 			need += min(s.MetadataBytes(), compaction)
 			// Each frozen state may keep the old version of every overwritten block.
-			need += int64(len(s.Frozen())) * unapplied
+			need += int64(len(s.Freezer.Frozen())) * unapplied
 		}
 	}
 	return need

@@ -33,7 +33,7 @@ func (g *Group) Checkpoint(ctx context.Context) error {
 	defer release()
 	// Sync most of the data now, while records are still being applied. A sync error stops the
 	// store, so the checkpoint below fails too.
-	_ = g.Store().SyncPlaced()
+	_ = g.Store().Filler.SyncPlaced()
 	if err := g.apply.AwaitNewCheckpoint(ctx); err != nil {
 		return err
 	}

@@ -41,14 +41,14 @@ func coldTrio(t *testing.T, evicting uint64, tier lostTier) (*trio, []store.Want
 	c.nodes[1].file("cold", 8192)
 	c.nodes[1].file("warm", 8192)
 	c.agree()
-	chunks, _, err := c.nodes[1].group.Store().Resident(t.Context(), nil, 10)
+	chunks, _, err := c.nodes[1].group.Store().Evictor.Resident(t.Context(), nil, 10)
 	require.NoError(t, err)
 	for id := range evicting {
 		g := c.nodes[id+1].group
 		g.AttachTier(tier)
-		h, err := g.Store().Holding(chunks[0].Ino, 0)
+		h, err := g.Store().Evictor.Holding(chunks[0].Ino, 0)
 		require.NoError(t, err)
-		_, err = g.Store().Evict(h, h.Blocks)
+		_, err = g.Store().Evictor.Evict(h, h.Blocks)
 		require.NoError(t, err)
 	}
 	return c, chunks

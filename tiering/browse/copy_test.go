@@ -47,7 +47,7 @@ func newSource(t *testing.T, seed uint64) upload.Config {
 	defer h.Stop()
 	cfg := newTarget(t, h.Key())
 	cfg.Keys.SaltsFrom(func(i record.Incarnation) ([]byte, error) {
-		owner, err := upload.OwnerOf(h.Group().Store(), i)
+		owner, err := upload.OwnerOf(h.Group().Store().Exporter, i)
 		return owner.Salt, err
 	})
 	file, err := h.Volume().Create(&cachefs.Caller{}, meta.Root, "file", cachefs.Node{Mode: 0o100644})

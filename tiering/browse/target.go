@@ -38,7 +38,7 @@ func WithTarget(ctx context.Context, s *restore.Snapshot, staging store.Config, 
 	}
 	at, err := replayed.EndReplay()
 	if err == nil {
-		err = replayed.Reclaim(at.Index, false)
+		err = replayed.Reclaimer.Reclaim(at.Index, false)
 	}
 	if err == nil {
 		err = use(replayedTarget{replayed, staging.Keys, base})
@@ -121,7 +121,7 @@ func (t replayedTarget) Plaintext(w store.Want) ([]byte, error) {
 	logged, older, err := t.split(w)
 	var fromLog, fromBase store.Content
 	if err == nil && !logged.IsZero() {
-		if fromLog, err = t.ExportTo(logged, store.Content{}); err == nil {
+		if fromLog, err = t.Exporter.ExportTo(logged, store.Content{}); err == nil {
 			_, err = decrypt(logged, fromLog, t.keys)
 		}
 	}

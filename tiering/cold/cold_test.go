@@ -72,7 +72,7 @@ func TestEvictionFreesTheDisk(t *testing.T) {
 	after, err := s.Digest(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, digest, after)
-	_, err = s.Scrub(t.Context(), nil, 0, func(store.Want) error { return store.ErrCorrupt })
+	_, err = s.Scrubber.Scrub(t.Context(), nil, 0, func(store.Want) error { return store.ErrCorrupt })
 	require.NoError(t, err)
 	require.Zero(t, v.misses(kept))
 	require.ErrorContains(t, v.client().Delete(t.Context(), 1, false), "has cold data that exists only in this snapshot")
@@ -227,7 +227,7 @@ func TestOriginHasOnlyOldBlocks(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, want, fetched)
 	}
-	h, err := f.store.Holding(ino, 0)
+	h, err := f.store.Evictor.Holding(ino, 0)
 	require.NoError(t, err)
 	require.Equal(t, meta.BitmapOf(0, 1), h.Absent)
 }
@@ -306,7 +306,7 @@ func TestRestoredVolumeLargerThanLimit(t *testing.T) {
 	c.readAll()
 	require.Positive(t, c.round().Evicted)
 	require.NoError(t, c.tier.Fill(t.Context()))
-	require.True(t, c.group.Store().Complete())
+	require.True(t, c.group.Store().Filler.Complete())
 	c.readAll()
 	require.Positive(t, c.round().Evicted)
 	c.snapshot()

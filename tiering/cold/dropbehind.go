@@ -78,7 +78,7 @@ func (t *Tier) dropBehind(ctx context.Context, s *store.Store, c passedChunk) er
 		return nil
 	}
 	t.pinning.Lock()
-	bytes, err := s.EvictAgain(c.blob)
+	bytes, err := s.Evictor.EvictAgain(c.blob)
 	t.pinning.Unlock()
 	t.usage.dropped(c.blob, bytes, limit)
 	t.downloaded.Add(-bytes)

@@ -61,17 +61,17 @@ func TestEvictAgain(t *testing.T) {
 	ino := v.create(fileSize)
 	v.snapshot()
 	s := v.group.Store()
-	h, err := s.Holding(ino, 0)
+	h, err := s.Evictor.Holding(ino, 0)
 	require.NoError(t, err)
 	again := func() int64 {
 		require.NoError(t, v.group.Fetch(t.Context(), ino, 0, 0, record.ChunkBlocks))
 		require.NoError(t, v.write(ino, 0, v.bytes(block)))
 		v.settle()
-		n, err := s.EvictAgain(h.Blob)
+		n, err := s.Evictor.EvictAgain(h.Blob)
 		require.NoError(t, err)
 		return n
 	}
-	_, err = s.Evict(h, h.Blocks)
+	_, err = s.Evictor.Evict(h, h.Blocks)
 	require.NoError(t, err)
 	require.Zero(t, again())
 	v.snapshot()

@@ -64,7 +64,7 @@ func (t *Tier) Round(ctx context.Context) (res Result, err error) {
 	t.updateTracking(ctx)
 	idle := t.findIdle(ctx)
 	err = t.withStore(ctx, func(ctx context.Context, s *store.Store) error {
-		if err := s.AwaitSurvey(ctx); err != nil {
+		if err := s.Surveyor.AwaitSurvey(ctx); err != nil {
 			return err
 		}
 		t.downloaded.Store(0)
@@ -89,7 +89,7 @@ func (t *Tier) Round(ctx context.Context) (res Result, err error) {
 		if res = r.Result; res.Evicted > 0 {
 			err = errors.Join(err, t.cfg.Replica.Checkpoint(ctx))
 		}
-		err = errors.Join(err, s.PunchEvicted(ctx))
+		err = errors.Join(err, s.Evictor.PunchEvicted(ctx))
 		t.pinning.Lock()
 		defer t.pinning.Unlock()
 		return errors.Join(err, t.leaveOrigin(ctx, s))
@@ -132,7 +132,7 @@ func (r *round) prepare(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if !r.s.Complete() { // downloaded blocks can be evicted only once their seals are durable
+	if !r.s.Filler.Complete() { // downloaded blocks can be evicted only once their seals are durable
 		return t.cfg.Replica.Checkpoint(ctx)
 	}
 	return nil
@@ -175,7 +175,7 @@ func (r *round) evictColdest(ctx context.Context) error {
 // resident lists the chunks on disk, except those of files with KeepAttribute.
 func (r *round) resident(ctx context.Context) (all []store.Want, _ error) {
 	kept := keepMarks{s: r.s}
-	err := lister(r.s.Resident).each(ctx, func(w store.Want) error {
+	err := lister(r.s.Evictor.Resident).each(ctx, func(w store.Want) error {
 		keep, err := kept.has(w.Ino)
 		if !keep {
 			all = append(all, w)
@@ -211,7 +211,7 @@ func (r *round) evict(ctx context.Context, w store.Want, inUse func(store.Want) 
 	if err != nil {
 		return 0, false, err
 	}
-	h, err := r.s.Holding(w.Ino, w.Chunk)
+	h, err := r.s.Evictor.Holding(w.Ino, w.Chunk)
 	if err != nil || h.Blob != w.Blob {
 		return 0, true, err
 	}
@@ -229,7 +229,7 @@ func (r *round) evict(ctx context.Context, w store.Want, inUse func(store.Want) 
 		stored = stored.Or(same(&p, h, r.from == r.t.pinned))
 	}
 	if !inUse(h.Want) {
-		evicted, err = r.s.Evict(h, stored)
+		evicted, err = r.s.Evictor.Evict(h, stored)
 	}
 	return evicted, w.Blocks.Without(stored).Count() == 0, err
 }

@@ -43,7 +43,7 @@ var errNotInBucket = errors.New("no snapshot in this bucket contains the request
 // returns false if none of them is cold. The caller must hold the store (see Replica.Hold).
 func (t *Tier) Fetch(ctx context.Context, ino meta.Ino, chunk uint64, first, n uint32) (bool, error) {
 	s, id := t.cfg.Replica.Store(), chunkID{ino, chunk}
-	h, err := s.Holding(ino, chunk)
+	h, err := s.Evictor.Holding(ino, chunk)
 	if blocks := meta.BitmapOf(first, n); err != nil || t.cold(h).And(blocks).Count() == 0 {
 		return err == nil && t.ahead.overtook(h.Blob, blocks.And(h.Resident)), err
 	}
@@ -125,7 +125,7 @@ func (t *Tier) download(ctx context.Context, s *store.Store, id chunkID, blocks 
 		return err
 	}
 	for attempt := 1; ; attempt++ {
-		h, err := s.Holding(id.ino, id.chunk)
+		h, err := s.Evictor.Holding(id.ino, id.chunk)
 		if blocks = blocks.And(h.Blocks); !heal {
 			blocks = blocks.And(t.cold(h))
 		}
@@ -184,7 +184,7 @@ func (f *fetch) fromOrigin(ctx context.Context) error {
 	// After a state transfer from a peer, blocks that changed since the origin snapshot are also
 	// absent, and must not be read from the origin.
 	at := meta.Change{Epoch: from.Position.Epoch, Seq: from.Position.Seq}
-	unchanged, err := f.s.Unchanged(f.h.Blob, f.h.Absent, at)
+	unchanged, err := f.s.Filler.Unchanged(f.h.Blob, f.h.Absent, at)
 	if err != nil {
 		return err
 	}
@@ -244,7 +244,7 @@ func (f *fetch) fill(c store.Content) error {
 	// that is still absent has not changed, and the store compares the seals of all other blocks.
 	c.Last = meta.Change{Epoch: math.MaxInt64}
 	c.Awaited = true
-	filled, err := f.s.FillSealed(c)
+	filled, err := f.s.Filler.FillSealed(c)
 	if err == nil && filled.Newer == 0 {
 		f.left = f.left.Without(c.Blocks)
 	}

@@ -27,7 +27,7 @@ func coldFiles(t *testing.T, n int) (v *volume, evicted []meta.Ino) {
 	v.limit.Store(block)
 	v.round()
 	for _, ino := range v.inodes() {
-		h, err := v.group.Store().Holding(ino, 0)
+		h, err := v.group.Store().Evictor.Holding(ino, 0)
 		require.NoError(t, err)
 		if h.Evicted.Has(0) {
 			evicted = append(evicted, ino)

@@ -28,7 +28,7 @@ const (
 var errNoSpace = errors.New("not enough free disk space: free some space, or set evictAbove in the volume's class")
 
 // restoring reports whether a lazy restore still has blocks to download from the origin.
-func (t *Tier) restoring(s *store.Store) bool { return t.origin.Load() != nil && !s.Complete() }
+func (t *Tier) restoring(s *store.Store) bool { return t.origin.Load() != nil && !s.Filler.Complete() }
 
 // Restoring reports whether the replica still depends on the snapshot that it was restored from.
 func (t *Tier) Restoring() bool { return t.origin.Load() != nil }
@@ -71,7 +71,7 @@ func (t *Tier) Fill(ctx context.Context) error {
 			if t.restoring(s) {
 				return t.restore(ctx, s)
 			}
-			return t.fillAll(ctx, s, s.Evicted, func() bool { return true })
+			return t.fillAll(ctx, s, s.Evictor.Evicted, func() bool { return true })
 		})
 	})
 }
@@ -84,7 +84,7 @@ func (t *Tier) restore(ctx context.Context, s *store.Store) error {
 	from, err := o.open(ctx, s)
 	if err == nil {
 		from.Warm(ctx)
-		err = t.fillAll(ctx, s, s.Missing, t.mayDownload)
+		err = t.fillAll(ctx, s, s.Filler.Missing, t.mayDownload)
 	}
 	if err != nil {
 		t.recordDownload(ctx, nil, err)
@@ -105,7 +105,7 @@ func (t *Tier) recordDownload(ctx context.Context, w *store.Want, err error) {
 // absent.
 func (t *Tier) countAbsent(ctx context.Context, s *store.Store) error {
 	filled := s.Counts().FilledBytes
-	p, err := s.Progress(ctx)
+	p, err := s.Filler.Progress(ctx)
 	if err == nil {
 		t.absent.Store(p.AbsentBytes + filled)
 		t.meter.total.Store(p.Bytes)

@@ -37,7 +37,7 @@ func (f *follower) Checkpoint(context.Context) (err error) {
 	if f.at, err = f.store.Checkpoint(); err != nil {
 		return err
 	}
-	return f.store.Reclaim(f.at.Index, false)
+	return f.store.Reclaimer.Reclaim(f.at.Index, false)
 }
 
 func (f *follower) config() store.Config {
@@ -91,7 +91,7 @@ func (f *follower) powerCut() {
 // readAll fetches all evicted blocks and verifies all blocks against their seals.
 func (f *follower) readAll() {
 	t := f.of.t
-	evicted, _, err := f.store.Evicted(t.Context(), nil, 1<<20)
+	evicted, _, err := f.store.Evictor.Evicted(t.Context(), nil, 1<<20)
 	require.NoError(t, err)
 	for _, w := range evicted {
 		_, err := f.tier.Fetch(t.Context(), w.Ino, w.Chunk, 0, record.ChunkBlocks)
@@ -99,10 +99,10 @@ func (f *follower) readAll() {
 	}
 	require.Zero(t, f.store.Counts().EvictedBytes)
 	f.apply(f.most) // blocks of later records may have reached the disk before a power failure
-	all, _, err := f.store.Resident(t.Context(), nil, 1<<20)
+	all, _, err := f.store.Evictor.Resident(t.Context(), nil, 1<<20)
 	require.NoError(t, err)
 	for _, w := range all {
-		c, err := f.store.Export(w)
+		c, err := f.store.Exporter.Export(w)
 		require.NoError(t, err)
 		require.Equal(t, w.Blocks, c.Blocks)
 	}

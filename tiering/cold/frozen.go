@@ -28,7 +28,7 @@ func (t *Tier) InOrigin(absent store.Want) (meta.Bitmap, error) {
 	if !known {
 		return absent.Blocks, nil
 	}
-	return t.cfg.Replica.Store().Unchanged(absent.Blob, absent.Blocks, at)
+	return t.cfg.Replica.Store().Filler.Unchanged(absent.Blob, absent.Blocks, at)
 }
 
 // OriginSeals returns the seals of a frozen state's absent blocks, if the origin is one of the volume's own

@@ -100,7 +100,7 @@ func (s *frozenSim) run() {
 	}
 	s.verify()
 	require.Empty(s.t, s.moments)
-	require.Empty(s.t, s.group.Store().Frozen())
+	require.Empty(s.t, s.group.Store().Freezer.Frozen())
 	s.readAll()
 }
 
@@ -287,7 +287,7 @@ func TestFrozenStatesYieldDiskSpace(t *testing.T) {
 	v.fs.Limit(1 << 30)
 	v.fs.Limit(1<<30 - v.group.DiskRoom())
 	v.create(size / 4)
-	require.Empty(t, v.group.Store().Frozen())
+	require.Empty(t, v.group.Store().Freezer.Frozen())
 	q.Guard(t.Context())
 	st, err := q.Wait(t.Context(), "mine")
 	require.ErrorContains(t, err, "writes need the space")

@@ -33,7 +33,7 @@ func (t *Tier) Hot(ctx context.Context) ([]store.Want, error) {
 	defer t.hot.mu.Unlock()
 	if time.Since(t.hot.listed) >= t.scanPause() {
 		var chunks []store.Want
-		err := lister(t.cfg.Replica.Store().Resident).each(ctx, func(w store.Want) error {
+		err := lister(t.cfg.Replica.Store().Evictor.Resident).each(ctx, func(w store.Want) error {
 			if len(chunks) < maxHot && t.usage.reread(w.Blob) {
 				chunks = append(chunks, w)
 			}

@@ -29,7 +29,7 @@ func TestFollowerLearnsWhatIsHot(t *testing.T) {
 		_, err := f.tier.Round(t.Context())
 		require.NoError(t, err)
 		for _, ino := range v.inodes()[:3] {
-			h, err := f.store.Holding(ino, 0)
+			h, err := f.store.Evictor.Holding(ino, 0)
 			require.NoError(t, err)
 			blocks += h.Resident.Count()
 		}

@@ -130,7 +130,7 @@ func (o *origin) openPinned(ctx context.Context, s *store.Store) (*restore.Snaps
 // t.rounding.
 func (t *Tier) leaveOrigin(ctx context.Context, s *store.Store) error {
 	o := t.origin.Load()
-	if o == nil || !s.Complete() || s.Counts().EvictedBytes > 0 && t.pinned == nil || len(s.Frozen()) > 0 {
+	if o == nil || !s.Filler.Complete() || s.Counts().EvictedBytes > 0 && t.pinned == nil || len(s.Freezer.Frozen()) > 0 {
 		return nil
 	}
 	if err := t.cfg.Replica.Checkpoint(ctx); err != nil {

@@ -27,7 +27,7 @@ func (t *Tier) repin(ctx context.Context, s *store.Store, evicting bool) error {
 	move := catalogue.Move{Replica: t.cfg.ID, From: c.PinnedBy(t.cfg.ID), Members: t.cfg.Members}
 	var to *restore.Snapshot
 	// A frozen state may need blocks that were evicted and have since been overwritten.
-	if evicting || s.Counts().EvictedBytes > 0 || move.From != 0 && len(s.Frozen()) > 0 {
+	if evicting || s.Counts().EvictedBytes > 0 || move.From != 0 && len(s.Freezer.Frozen()) > 0 {
 		if to, err = t.choose(ctx, s, c); err != nil {
 			return err
 		} else if to != nil {

@@ -91,7 +91,7 @@ func (t *Tier) prefetchAll(ctx context.Context, sel selection, p *Progress) erro
 	err := sel.each(ctx, func(w store.Want) error {
 		t.usage.promote(w.Blob)
 		t.lastUse.read(w.Blob)
-		h, err := sel.s.Holding(w.Ino, w.Chunk)
+		h, err := sel.s.Evictor.Holding(w.Ino, w.Chunk)
 		if err != nil {
 			return err
 		}

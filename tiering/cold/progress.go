@@ -108,10 +108,10 @@ func (t *Tier) runMeter(ctx context.Context) {
 	var countedAt time.Time
 	complete := false
 	sample := func(ctx context.Context, s *store.Store) (err error) {
-		if s.Complete() && !complete {
+		if s.Filler.Complete() && !complete {
 			t.Wake()
 		}
-		if complete = s.Complete(); !complete && (s != counted || time.Since(countedAt) >= recountEvery) {
+		if complete = s.Filler.Complete(); !complete && (s != counted || time.Since(countedAt) >= recountEvery) {
 			counted, countedAt = s, time.Now()
 			err = t.countAbsent(ctx, s)
 		}

@@ -141,7 +141,7 @@ func (t *Tier) prefetch(ctx context.Context, s *store.Store, id chunkID) error {
 	if t.ahead.streamed.has(id) {
 		return nil
 	}
-	h, err := s.Holding(id.ino, id.chunk)
+	h, err := s.Evictor.Holding(id.ino, id.chunk)
 	if err != nil || t.cold(h).Count() == 0 {
 		return err
 	}

@@ -50,7 +50,7 @@ func (t *Tier) evictAbsent(ctx context.Context, s *store.Store, lists []store.Se
 		lists[i].Keep(stored)
 		err = nil
 	}
-	_, errStore := s.EvictAbsent(lists)
+	_, errStore := s.Evictor.EvictAbsent(lists)
 	return errors.Join(err, errStore)
 }
 

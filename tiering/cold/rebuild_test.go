@@ -16,9 +16,9 @@ func rebuilding(v *volume) (*follower, []store.SealList) {
 	f := &follower{of: v, fs: v.newDisk()}
 	f.install()
 	v.t.Cleanup(func() { require.NoError(v.t, f.store.Close()) })
-	wants, _, err := f.store.Missing(v.t.Context(), nil, 100)
+	wants, _, err := f.store.Filler.Missing(v.t.Context(), nil, 100)
 	require.NoError(v.t, err)
-	lists, err := v.group.Store().ExportEvicted(wants)
+	lists, err := v.group.Store().Evictor.ExportEvicted(wants)
 	require.NoError(v.t, err)
 	return f, lists
 }

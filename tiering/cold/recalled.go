@@ -4,7 +4,7 @@ package cold
 // blocks, and has released the snapshot that it was restored from.
 func (t *Tier) Independent() bool {
 	s := t.cfg.Replica.Store()
-	return s != nil && s.Complete() && t.origin.Load() == nil && !t.originUnreadable
+	return s != nil && s.Filler.Complete() && t.origin.Load() == nil && !t.originUnreadable
 }
 
 // Recalled reports whether the replica no longer depends on the bucket: it is Independent, has no

@@ -22,7 +22,7 @@ func (t *Tier) findCovering(ctx context.Context, s *store.Store, c *pack.Catalog
 		}
 		from, err := t.snapshot(ctx, entry.Number)
 		if err == nil {
-			err = lister(s.Evicted).each(ctx, func(w store.Want) error { return checkCovered(ctx, s, from, w) })
+			err = lister(s.Evictor.Evicted).each(ctx, func(w store.Want) error { return checkCovered(ctx, s, from, w) })
 		}
 		if err == nil || !isLost(err) {
 			return from, err
@@ -37,7 +37,7 @@ func checkCovered(ctx context.Context, s *store.Store, from *restore.Snapshot, w
 	if err != nil {
 		return err
 	}
-	h, err := s.Holding(w.Ino, w.Chunk)
+	h, err := s.Evictor.Holding(w.Ino, w.Chunk)
 	if err != nil {
 		return err
 	}

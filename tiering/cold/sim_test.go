@@ -214,7 +214,7 @@ func (s *sim) recall() {
 		require.NoError(t, s.tier.Fill(ctx))
 	}
 	s.round()
-	p, err := s.group.Store().Progress(ctx)
+	p, err := s.group.Store().Filler.Progress(ctx)
 	require.NoError(t, err)
 	require.Equal(t, p.Bytes, s.tier.Status().Resident)
 	if s.follower != nil {

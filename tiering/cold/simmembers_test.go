@@ -160,7 +160,7 @@ func (s *memberSim) work(f *follower) {
 		from, to := f.store.Position().Index, s.group.Store().Position().Index
 		f.apply(min(to, from+record.Index(s.rng.IntN(2*int(to-from)+1))))
 	}
-	wants, _, err := f.store.Missing(ctx, nil, 1+s.rng.IntN(4))
+	wants, _, err := f.store.Filler.Missing(ctx, nil, 1+s.rng.IntN(4))
 	require.NoError(s.t, err)
 	switch n := s.rng.IntN(8); {
 	case n < 4 && len(wants) > 0:
@@ -180,7 +180,7 @@ func (s *memberSim) skipCold(f *follower, wants []store.Want) {
 	if peer == f.store || s.rng.IntN(2) == 0 {
 		peer = s.group.Store()
 	}
-	lists, err := peer.ExportEvicted(wants)
+	lists, err := peer.Evictor.ExportEvicted(wants)
 	require.NoError(s.t, err)
 	before := f.store.Counts().EvictedBytes
 	_ = f.tier.EvictAbsent(s.t.Context(), lists)
@@ -189,9 +189,9 @@ func (s *memberSim) skipCold(f *follower, wants []store.Want) {
 
 func (s *memberSim) copyFromOwner(f *follower, w store.Want) {
 	_, _ = s.tier.Fetch(s.t.Context(), w.Ino, w.Chunk, 0, record.ChunkBlocks)
-	if c, err := s.group.Store().Export(w); !errors.Is(err, store.ErrGone) {
+	if c, err := s.group.Store().Exporter.Export(w); !errors.Is(err, store.ErrGone) {
 		require.NoError(s.t, err)
-		_, err = f.store.Fill(c)
+		_, err = f.store.Filler.Fill(c)
 		require.NoError(s.t, err)
 	}
 }
@@ -215,7 +215,7 @@ func (s *memberSim) finish() error {
 	s.settle()
 	for _, f := range s.followers {
 		f.apply(s.group.Store().Position().Index)
-		wants, _, err := f.store.Missing(ctx, nil, 1<<20)
+		wants, _, err := f.store.Filler.Missing(ctx, nil, 1<<20)
 		require.NoError(t, err)
 		s.skipCold(f, wants)
 		for _, w := range wants {
@@ -233,7 +233,7 @@ func (s *memberSim) finish() error {
 	for _, f := range s.followers {
 		f.powerCut()
 		f.readAll()
-		_, err := f.store.Progress(ctx)
+		_, err := f.store.Filler.Progress(ctx)
 		require.NoError(t, err)
 		got, err := f.store.Digest(ctx)
 		require.NoError(t, err)

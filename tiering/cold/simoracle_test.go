@@ -27,7 +27,7 @@ func (s *memberSim) check() error {
 
 func (s *memberSim) checkReplica(id string, replica *store.Store) error {
 	t, ctx := s.t, s.t.Context()
-	evicted, _, err := replica.Evicted(ctx, nil, 1<<20)
+	evicted, _, err := replica.Evictor.Evicted(ctx, nil, 1<<20)
 	require.NoError(t, err)
 	if len(evicted) == 0 {
 		return nil
@@ -54,7 +54,7 @@ func (s *memberSim) checkReplica(id string, replica *store.Store) error {
 
 // stored returns the blocks of w that a snapshot has in the replica's version.
 func (s *memberSim) stored(in *restore.Snapshot, replica *store.Store, w store.Want) (blocks meta.Bitmap) {
-	h, err := replica.Holding(w.Ino, w.Chunk)
+	h, err := replica.Evictor.Holding(w.Ino, w.Chunk)
 	require.NoError(s.t, err)
 	pieces, err := in.Locate(s.t.Context(), w)
 	require.NoError(s.t, err)

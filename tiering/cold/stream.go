@@ -175,7 +175,7 @@ func (t *Tier) spill(s *store.Store, id chunkID) error {
 		return nil
 	}
 	defer t.ahead.streamed.free(c)
-	h, err := s.Holding(id.ino, id.chunk)
+	h, err := s.Evictor.Holding(id.ino, id.chunk)
 	if err != nil {
 		return err
 	}

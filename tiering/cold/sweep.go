@@ -101,7 +101,7 @@ func (t *Tier) findIdle(ctx context.Context) bool {
 	err := t.withStore(ctx, func(ctx context.Context, s *store.Store) error {
 		kept := keepMarks{s: s}
 		for {
-			page, next, err := s.Resident(ctx, w.cursor, sweepBatch/4)
+			page, next, err := s.Evictor.Resident(ctx, w.cursor, sweepBatch/4)
 			for i := 0; i < len(page) && err == nil; i++ {
 				keep := !t.lastUse.isIdle(page[i])
 				if !keep {

@@ -56,7 +56,7 @@ func (v *volume) pass(d time.Duration, reading ...meta.Ino) {
 // onDisk returns the files whose first chunk is at least partly on a replica's disk.
 func (v *volume) onDisk(s *store.Store) (inodes []meta.Ino) {
 	for _, ino := range v.inodes() {
-		h, err := s.Holding(ino, 0)
+		h, err := s.Evictor.Holding(ino, 0)
 		require.NoError(v.t, err)
 		if h.Resident.Count() > 0 {
 			inodes = append(inodes, ino)

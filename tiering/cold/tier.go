@@ -157,7 +157,7 @@ func (t *Tier) Status() Status {
 	if s := t.cfg.Replica.Store(); s != nil {
 		c := s.Counts()
 		st.Resident, st.Evicted = c.ResidentBytes, c.EvictedBytes
-		if !s.Complete() {
+		if !s.Filler.Complete() {
 			st.Absent = max(t.absent.Load()-c.FilledBytes, 0)
 		}
 	}

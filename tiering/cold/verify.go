@@ -28,7 +28,7 @@ func (t *Tier) Verify(ctx context.Context, read bool) (v Verdict, err error) {
 	err = t.withStore(ctx, func(ctx context.Context, s *store.Store) error {
 		var lost []meta.Ino
 		t.reading.Store(nil) // the cached snapshot may no longer be in the catalog
-		for _, list := range []lister{s.Evicted, s.Missing} {
+		for _, list := range []lister{s.Evictor.Evicted, s.Filler.Missing} {
 			err := list.each(ctx, func(w store.Want) error {
 				bytes, err := t.verify(ctx, s, w, read)
 				if v.Bytes += bytes; !isLost(err) || errors.Is(err, catalogue.ErrNeedsRepair) {
@@ -53,7 +53,7 @@ func (t *Tier) Verify(ctx context.Context, read bool) (v Verdict, err error) {
 
 func (t *Tier) verify(ctx context.Context, s *store.Store, w store.Want, read bool) (bytes int64, err error) {
 	for attempt := 1; ; attempt++ {
-		h, err := s.Holding(w.Ino, w.Chunk)
+		h, err := s.Evictor.Holding(w.Ino, w.Chunk)
 		if w.Blocks = w.Blocks.And(t.cold(h)); err != nil || w.IsZero() {
 			return 0, err
 		}

@@ -124,7 +124,7 @@ func (v *volume) start() *volume {
 		replication.GroupConfig{Replica: replica, Keys: v.sealing, Logger: quiet, Committed: v.committed})
 	require.NoError(t, err)
 	v.own(format)
-	for _, f := range v.group.Store().Frozen() {
+	for _, f := range v.group.Store().Freezer.Frozen() {
 		if !v.queued {
 			f.Drop()
 		}

@@ -40,7 +40,7 @@ func newSource(t *testing.T) *catalogue.Client {
 		return b[8:], err
 	})
 	cfg := upload.Config{Bucket: bucket.New(faulty.New(), bucket.Config{}), Volume: "uid", Name: "tenant/old",
-		Keys: keys, FS: h.FS(), Dir: h.ReplicaDir(), Store: h.Group().Store(), Rand: rand.Reader, Now: time.Now,
+		Keys: keys, FS: h.FS(), Dir: h.ReplicaDir(), Store: h.Group().Store().Exporter, Rand: rand.Reader, Now: time.Now,
 		Logger: slog.New(slog.DiscardHandler)}
 	_, err = snapshot.Create(t.Context(), cfg, h.Group(), func(context.Context) error { return h.Sync() })
 	require.NoError(t, err)

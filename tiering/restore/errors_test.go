@@ -59,7 +59,7 @@ func TestCorruptBlocksAreRepairedBeforeUpload(t *testing.T) {
 	var at int64
 	good := make([]byte, record.BlockSize)
 	m.still(func(s *store.Store) error {
-		w, err := s.Want(ino, 0, 0, 1)
+		w, err := s.Filler.Want(ino, 0, 0, 1)
 		require.NoError(t, err)
 		require.True(t, w.IsZero())
 		require.NoError(t, s.Scan(meta.ChunkKey(ino, 0), meta.ChunkKey(ino, 1), func(_, v []byte) error {

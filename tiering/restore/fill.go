@@ -44,7 +44,7 @@ func (s *Snapshot) fill(ctx context.Context, to *store.Store, keys *seal.Keys, s
 	if err := errors.Join(f.takeAll(ctx, packs), save()); err != nil {
 		return err
 	}
-	p, err := to.Progress(ctx)
+	p, err := to.Filler.Progress(ctx)
 	if err != nil || p.AbsentBytes == 0 {
 		return err
 	}
@@ -287,7 +287,7 @@ func (f *filler) writeAll(from *pack.Info, queue <-chan store.Content) (err erro
 }
 
 func (f *filler) write(from *pack.Info, c store.Content) error {
-	filled, err := f.to.FillSealed(c)
+	filled, err := f.to.Filler.FillSealed(c)
 	if err == nil && filled.Blocks != len(c.Seals) {
 		err = fmt.Errorf("%w: pack %v has blocks of blob %d that are newer than the snapshot",
 			pack.ErrDamaged, from.ID, c.Blob)

@@ -110,7 +110,7 @@ func TestLocateSkipsPacksWithoutTheBlob(t *testing.T) {
 		_, err := m.try()
 		require.NoError(t, err)
 	}
-	h, err := m.Group().Store().Holding(middle, 0)
+	h, err := m.Group().Store().Evictor.Holding(middle, 0)
 	require.NoError(t, err)
 	s := m.newest()
 	s.Warm(t.Context())

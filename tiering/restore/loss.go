@@ -109,13 +109,13 @@ func (u *unreadable) current(to *store.Store, p *pack.Part, wanted meta.Bitmap) 
 	if !slices.ContainsFunc(u.unknown, func(info *pack.Info) bool { return info.Chunks.MayHave(p.Ino, p.Chunk) }) {
 		return wanted, nil
 	}
-	return to.Unchanged(p.Blob, wanted, p.Last)
+	return to.Filler.Unchanged(p.Blob, wanted, p.Last)
 }
 
 // lostFiles maps the blocks that are absent from a store to files and byte ranges.
 func lostFiles(ctx context.Context, s *store.Store) (files []LostFile, _ error) {
 	for after, more := store.Cursor(nil), true; more; more = after != nil {
-		wants, next, err := s.Missing(ctx, after, 1024)
+		wants, next, err := s.Filler.Missing(ctx, after, 1024)
 		if after = next; err != nil {
 			return nil, err
 		}

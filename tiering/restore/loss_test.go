@@ -41,7 +41,7 @@ func (m *machine) restoreAndMount(place snapshot.Place, use func(*cachefs.FS)) {
 	require.NoError(m.t, err)
 	c := openClone(m.t, place, name, id)
 	defer c.close()
-	require.True(m.t, c.store.Complete())
+	require.True(m.t, c.store.Filler.Complete())
 	fs := c.own()
 	defer fs.Close()
 	use(fs)

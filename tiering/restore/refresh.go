@@ -60,14 +60,14 @@ const sparseRequests = 8
 // FillSparse is like Fill. If most blocks are present, it downloads only the absent ones instead of whole
 // packs, and stops at the first error.
 func (s *Snapshot) FillSparse(ctx context.Context, to *store.Store, keys *seal.Keys, save func() error) error {
-	if p, err := to.Progress(ctx); err != nil {
+	if p, err := to.Filler.Progress(ctx); err != nil {
 		return err
 	} else if p.AbsentBytes > p.Bytes/2 {
 		return s.Fill(ctx, to, keys, save)
 	}
 	s.SaltsFrom(to)
 	for after := store.Cursor(nil); ; {
-		wants, next, err := to.Missing(ctx, after, 8*sparseRequests)
+		wants, next, err := to.Filler.Missing(ctx, after, 8*sparseRequests)
 		var requests errgroup.Group
 		requests.SetLimit(sparseRequests)
 		for _, w := range wants {
@@ -79,7 +79,7 @@ func (s *Snapshot) FillSparse(ctx context.Context, to *store.Store, keys *seal.K
 		if after = next; err != nil {
 			return err
 		} else if after == nil {
-			_, err = to.Progress(ctx) // marks the store as complete
+			_, err = to.Filler.Progress(ctx) // marks the store as complete
 			return errors.Join(err, save())
 		}
 	}
@@ -90,7 +90,7 @@ func (s *Snapshot) fillChunk(ctx context.Context, to *store.Store, keys *seal.Ke
 	for i := 0; i < len(pieces) && err == nil; i++ {
 		err = s.Read(ctx, pieces[i], keys, func(c store.Content) error {
 			c.Last = w.Last
-			_, err := to.FillSealed(c)
+			_, err := to.Filler.FillSealed(c)
 			return err
 		})
 	}

@@ -32,7 +32,7 @@ func (s *Snapshot) replay(ctx context.Context, cfg store.Config) (err error) {
 	if err != nil {
 		return err
 	}
-	p, err := to.Progress(ctx)
+	p, err := to.Filler.Progress(ctx)
 	s.Blocks = p.Bytes / record.BlockSize
 	return errors.Join(err, r.save())
 }
@@ -64,7 +64,7 @@ func (r *replayer) save() error {
 	if r.unsaved = 0; err != nil {
 		return err
 	}
-	return r.to.Reclaim(at.Index, false)
+	return r.to.Reclaimer.Reclaim(at.Index, false)
 }
 
 // records calls visit with every record between the base snapshot and the target position, exactly

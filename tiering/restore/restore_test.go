@@ -71,7 +71,7 @@ func newMachine(t testing.TB, rng *mrand.Rand, end bucket.Endpoint) *machine {
 	t.Cleanup(m.Stop)
 	m.cfg = upload.Config{Bucket: m.bucket, Volume: volume, Name: "default/data-db-0", Keys: keysOf(t, m.Key()), Size: 1 << 30,
 		FS: m.FS(), Dir: m.ReplicaDir(), Rand: rand.Reader, Now: time.Now, Logger: slog.New(slog.DiscardHandler)}
-	m.cfg.Store = m.Group().Store()
+	m.cfg.Store = m.Group().Store().Exporter
 	m.cfg.PackBlocks, m.cfg.Names = 16<<rng.IntN(6), 1+rng.Uint32N(8)
 	m.noise = mrand.NewChaCha8([32]byte{byte(rng.Uint32())})
 	m.cfg.Keys.SaltsFrom(func(i record.Incarnation) ([]byte, error) {
@@ -127,7 +127,7 @@ func (c *clone) save() error {
 	at, err := c.store.Checkpoint()
 	if err == nil {
 		c.cfg.Checkpoint = at
-		err = c.store.Reclaim(at.Index, false)
+		err = c.store.Reclaimer.Reclaim(at.Index, false)
 	}
 	return err
 }
@@ -150,7 +150,7 @@ func restoreTo(t testing.TB, rng *mrand.Rand, b *bucket.Bucket, was, is []byte, 
 	require.NoError(t, err)
 	c := install(t, rng, s, is, index)
 	require.NoError(t, s.Fill(ctx, c.store, c.cfg.Keys, c.save))
-	require.True(t, c.store.Complete())
+	require.True(t, c.store.Filler.Complete())
 	return c
 }
 
@@ -174,7 +174,7 @@ func (c *clone) open() {
 	require.NoError(c.t, err)
 	c.cfg.Checkpoint, err = c.store.EndReplay()
 	require.NoError(c.t, err)
-	require.NoError(c.t, c.store.Reclaim(c.cfg.Checkpoint.Index, false))
+	require.NoError(c.t, c.store.Reclaimer.Reclaim(c.cfg.Checkpoint.Index, false))
 }
 
 func (c *clone) close() { require.NoError(c.t, c.store.Close()) }

@@ -82,7 +82,7 @@ func (m *machine) image() *faultfs.FS {
 func (m *machine) moveTo(fs *faultfs.FS) {
 	m.Stop()
 	m.Move(fs, m.Root())
-	m.cfg.FS, m.cfg.Store = fs, m.Group().Store()
+	m.cfg.FS, m.cfg.Store = fs, m.Group().Store().Exporter
 }
 
 // TestOnlyChanges checks that only changed blocks are uploaded, even if another owner took the
@@ -116,7 +116,7 @@ func (f filling) Store() *store.Store { return f.store }
 func (f filling) Freeze(_ context.Context, fixed func() (store.Label, error)) (*store.Frozen, error) {
 	label, err := fixed()
 	require.NoError(f.t, errors.Join(err, f.save()))
-	return f.store.Freeze(label)
+	return f.store.Freezer.Freeze(label)
 }
 
 // TestEmptyReplica checks that a replica without data fetches only the changed chunks for an
@@ -137,11 +137,11 @@ func TestEmptyReplica(t *testing.T) {
 	var fetched []uint64
 	fetch := func(ino meta.Ino, chunk uint64, first, n uint32) error {
 		fetched = append(fetched, chunk)
-		w, err := empty.store.Want(ino, chunk, first, n)
+		w, err := empty.store.Filler.Want(ino, chunk, first, n)
 		require.NoError(t, err)
-		c, err := m.Group().Store().Export(w)
+		c, err := m.Group().Store().Exporter.Export(w)
 		require.NoError(t, err)
-		_, err = empty.store.Fill(c)
+		_, err = empty.store.Filler.Fill(c)
 		return err
 	}
 	uploadedBlocks := func(automatic bool) int {
@@ -252,7 +252,7 @@ func TestAnotherOwner(t *testing.T) {
 	m.moveTo(m.image())
 	m.uploadedBlocks()
 	before := end.Object(volume.Catalogue())
-	m.cfg.Store = copied.store
+	m.cfg.Store = copied.store.Exporter
 	for range 3 { // with an older, an equal and a newer epoch
 		_, err := upload.Begin(t.Context(), m.cfg)
 		require.ErrorIs(t, err, upload.ErrNotOwner)

@@ -136,15 +136,15 @@ func (v *largeVolume) restoreLazily() {
 		require.Len(t, pieces, 1)
 		require.NoError(t, s.Read(t.Context(), pieces[0], nil, func(content store.Content) error {
 			content.Last = w.Last
-			_, err := c.store.FillSealed(content)
+			_, err := c.store.Filler.FillSealed(content)
 			return err
 		}))
-		got, err := c.store.Export(w)
+		got, err := c.store.Exporter.Export(w)
 		require.NoError(t, err)
 		want, _ := v.ExportTo(w, store.Content{})
 		require.True(t, bytes.Equal(want.Data, got.Data), "chunk %d", chunk)
 	}
-	p, err := c.store.Progress(t.Context())
+	p, err := c.store.Filler.Progress(t.Context())
 	require.NoError(t, err)
 	require.EqualValues(t, (v.chunks-uint64(len(v.samples)))*record.ChunkSize, p.AbsentBytes)
 }

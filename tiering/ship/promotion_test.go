@@ -87,7 +87,7 @@ func TestThePinsOfAFormerSiteStayUntilTheyAreDropped(t *testing.T) {
 }
 
 // reverting is a store in the middle of a revert.
-type reverting struct{ *store.Store }
+type reverting struct{ *store.Exporter }
 
 func (s reverting) Get(key []byte) ([]byte, bool, error) {
 	if bytes.Equal(key, meta.XattrKey(meta.Root, meta.XattrRevert)) {
@@ -104,9 +104,9 @@ func TestARevertIsTheLatestStateOnlyOnceItIsComplete(t *testing.T) {
 	uploadRevert := func(complete bool) {
 		require.NoError(t, v.Group().Still(ctx, func(s *store.Store) error {
 			cfg := upload.Config{Bucket: v.bucket, Volume: v.id, Keys: v.cfg.Catalogue.Keys, Automatic: true,
-				Store: reverting{s}, FS: v.FS(), Dir: v.Root(), Rand: rand.Reader, Now: time.Now, Logger: quiet}
+				Store: reverting{s.Exporter}, FS: v.FS(), Dir: v.Root(), Rand: rand.Reader, Now: time.Now, Logger: quiet}
 			if complete {
-				cfg.Store, cfg.Reverted = s, true
+				cfg.Store, cfg.Reverted = s.Exporter, true
 			}
 			_, err := upload.Run(ctx, cfg)
 			return err

@@ -50,7 +50,7 @@ func TestRevertToPointsInTime(t *testing.T) {
 	require.NoError(t, err)
 	defer live.Close()
 	_, err = live.EndReplay()
-	require.NoError(t, errors.Join(err, live.Reclaim(1, false)))
+	require.NoError(t, errors.Join(err, live.Reclaimer.Reclaim(1, false)))
 	require.NoError(t, newest.Fill(ctx, live, replica.Keys, func() error { _, err := live.Checkpoint(); return err }))
 
 	nextOwner := func() cachefs.Config {

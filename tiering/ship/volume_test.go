@@ -101,14 +101,14 @@ func (v *volume) client() *catalogue.Client {
 func (v *volume) own() {
 	v.end.putsLeft.Store(endless)
 	c, g := &v.cfg, v.Group()
-	c.Catalogue, c.Name, c.Store, c.Settle, c.Snapshot = v.client(), "data", liveStore{g.Store(), v}, g.Settle, v.snapshot
+	c.Catalogue, c.Name, c.Store, c.Settle, c.Snapshot = v.client(), "data", liveStore{g.Store().Exporter, v}, g.Settle, v.snapshot
 	c.Every, c.Rand, c.Logger = cmp.Or(c.Every, time.Hour), rand.Reader, quiet
 	if c.Now == nil {
 		c.Now = time.Now
 	}
 	c.Observe = func(ctx context.Context, _ string, work func(context.Context) error) error { return work(ctx) }
 	c.Catalogue.Keys.SaltsFrom(func(i record.Incarnation) ([]byte, error) {
-		o, err := upload.OwnerOf(g.Store(), i)
+		o, err := upload.OwnerOf(g.Store().Exporter, i)
 		return o.Salt, err
 	})
 	require.NoError(v.t, g.Still(v.t.Context(), func(*store.Store) (err error) {
@@ -122,7 +122,7 @@ func (v *volume) own() {
 
 // liveStore lets the shipper of a replaced owner keep running although its store is closed.
 type liveStore struct {
-	*store.Store
+	*store.Exporter
 	v *volume
 }
 
@@ -153,7 +153,7 @@ func (v *volume) store(ctx context.Context, kind upload.Config) (stored pack.Sna
 	err = v.Group().Still(ctx, func(s *store.Store) error {
 		stored, err = upload.Run(ctx, upload.Config{Bucket: v.bucket, Volume: c.Volume, Name: "data", Keys: c.Keys,
 			Automatic: kind.Automatic, Full: kind.Full,
-			Store: s, FS: v.FS(), Dir: v.Root(), Rand: rand.Reader, Now: c.Now, Logger: quiet, Names: 2})
+			Store: s.Exporter, FS: v.FS(), Dir: v.Root(), Rand: rand.Reader, Now: c.Now, Logger: quiet, Names: 2})
 		return err
 	})
 	return stored, err
@@ -215,7 +215,7 @@ func (v *volume) describe(s *restore.Snapshot, err error) (string, error) {
 	to, err := store.Open(cfg)
 	require.NoError(t, err)
 	defer to.Close()
-	require.NoError(t, to.Reclaim(1, false))
+	require.NoError(t, to.Reclaimer.Reclaim(1, false))
 	if err := s.Fill(ctx, to, cfg.Keys, func() error { _, err := to.Checkpoint(); return err }); err != nil {
 		return "", err
 	}

@@ -73,7 +73,7 @@ func (p *Place) stageClone(from image, at store.Checkpoint) (err error) {
 	if err := p.fillFrom(from, to); err != nil {
 		return err
 	}
-	if progress, err := to.Progress(from.ctx); err != nil || !to.Complete() {
+	if progress, err := to.Filler.Progress(from.ctx); err != nil || !to.Filler.Complete() {
 		return cmp.Or(err, fmt.Errorf("%d bytes of the source were not copied", progress.AbsentBytes))
 	}
 	return saveStaged(to) // persists that the store is complete
@@ -103,7 +103,7 @@ func installFrom(from image, cfg store.Config, at store.Checkpoint) error {
 // fillFrom copies all blocks of a frozen state.
 func (p *Place) fillFrom(from image, to *store.Store) error {
 	for after := store.Cursor(nil); ; {
-		wants, next, err := to.Missing(from.ctx, after, 64)
+		wants, next, err := to.Filler.Missing(from.ctx, after, 64)
 		for i := 0; i < len(wants) && err == nil; i++ {
 			err = cmp.Or(p.copyChunk(from, to, wants[i]), from.ctx.Err())
 		}
@@ -126,7 +126,7 @@ func (p *Place) copyChunk(from image, to *store.Store, w store.Want) error {
 		err = p.Keys.Reencrypt(source.Keys, c.Seals, c.Data)
 	}
 	if err == nil {
-		_, err = to.FillSealed(c)
+		_, err = to.Filler.FillSealed(c)
 	}
 	return err
 }

@@ -88,7 +88,7 @@ func (p *Place) Follow(ctx context.Context, source *catalogue.Client, warm bool)
 	if err != nil {
 		return p.explainFull(err)
 	}
-	if warm && !to.Complete() {
+	if warm && !to.Filler.Complete() {
 		if err = p.checkFreeForContent(s, to); err == nil {
 			err = s.FillSparse(ctx, to, p.Keys, func() error { return saveStaged(to) })
 		}
@@ -126,12 +126,12 @@ func (p *Place) openFollowed(ctx context.Context, s *restore.Snapshot) (_ *store
 func (p *Place) checkpointFollowed(to *store.Store, base pack.Number) error {
 	at, err := to.Checkpoint()
 	if err == nil {
-		err = to.Reclaim(at.Index, false)
+		err = to.Reclaimer.Reclaim(at.Index, false)
 	}
 	if err != nil { // a failed sync is never retried
 		return errors.Join(err, p.remove(p.Staging(), followedFile))
 	}
-	return p.saveFollowed(followed{Checkpoint: at, Base: base, Complete: to.Complete()})
+	return p.saveFollowed(followed{Checkpoint: at, Base: base, Complete: to.Filler.Complete()})
 }
 
 // reinstall installs the base of s over the store that f describes.

@@ -132,12 +132,12 @@ func (q *Queue) Prepare(ctx context.Context) error {
 // prepare fetches the blocks that only peers have. Once the application overwrites such a block, no
 // replica would have the version that the snapshot needs.
 func (q *Queue) prepare(ctx context.Context, s *store.Store, r Request) error {
-	for _, f := range slices.Backward(s.Frozen()) { // automatic snapshots yield their slots to requested ones
-		if !r.Automatic && len(s.Frozen()) >= store.MaxFrozen && newJob(f).request.Automatic {
+	for _, f := range slices.Backward(s.Freezer.Frozen()) { // automatic snapshots yield their slots to requested ones
+		if !r.Automatic && len(s.Freezer.Frozen()) >= store.MaxFrozen && newJob(f).request.Automatic {
 			f.Drop()
 		}
 	}
-	if err := s.CanFreeze(r.Name); err != nil || s.Complete() {
+	if err := s.Freezer.CanFreeze(r.Name); err != nil || s.Filler.Complete() {
 		return err
 	}
 	// An automatic snapshot exists to free disk space, possibly for these very blocks, and is
@@ -148,8 +148,8 @@ func (q *Queue) prepare(ctx context.Context, s *store.Store, r Request) error {
 			stored = newest.Position
 		}
 	}
-	for after := store.Cursor(nil); !s.Complete(); {
-		wants, next, err := s.Missing(ctx, after, 64)
+	for after := store.Cursor(nil); !s.Filler.Complete(); {
+		wants, next, err := s.Filler.Missing(ctx, after, 64)
 		for i := 0; i < len(wants) && err == nil; i++ {
 			if last := wants[i].Last; cmp.Or(cmp.Compare(last.Epoch, stored.Epoch), cmp.Compare(last.Seq, stored.Seq)) > 0 {
 				err = q.fill(ctx, s, wants[i])
@@ -191,7 +191,7 @@ func (q *Queue) fill(ctx context.Context, s *store.Store, w store.Want) error {
 		if err := q.cfg.Replica.Still(ctx, func(*store.Store) error { return nil }); err != nil {
 			return err
 		}
-		h, err := s.Holding(w.Ino, w.Chunk)
+		h, err := s.Evictor.Holding(w.Ino, w.Chunk)
 		if err != nil {
 			return err
 		}

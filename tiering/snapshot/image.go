@@ -65,7 +65,7 @@ func (im image) AbsentSeals(absent store.Want) ([]record.Seal, error) {
 // store.ErrDropped if that snapshot is not on the local disk, or is dropped during the read.
 func (q *Queue) Read(ctx context.Context, moment time.Time, read func(cachefs.Image) error) error {
 	return q.withStore(ctx, func(ctx context.Context, s *store.Store) error {
-		for _, f := range s.Frozen() {
+		for _, f := range s.Freezer.Frozen() {
 			if f.Time.Equal(moment) {
 				return f.Use(func(st *store.FrozenState) error { return read(image{st, ctx, q}) })
 			}

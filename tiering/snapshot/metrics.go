@@ -50,8 +50,8 @@ func (*Queues) Describe(to chan<- *prometheus.Desc) {
 func (qs *Queues) Collect(to chan<- prometheus.Metric) {
 	for volume, q := range qs.byVolume.Oldest() {
 		if s := q.cfg.Replica.Store(); s != nil {
-			to <- prometheus.MustNewConstMetric(waitingDesc, prometheus.GaugeValue, float64(len(s.Frozen())), volume)
-			to <- prometheus.MustNewConstMetric(frozenDesc, prometheus.GaugeValue, float64(s.FrozenBytes()), volume)
+			to <- prometheus.MustNewConstMetric(waitingDesc, prometheus.GaugeValue, float64(len(s.Freezer.Frozen())), volume)
+			to <- prometheus.MustNewConstMetric(frozenDesc, prometheus.GaugeValue, float64(s.Freezer.FrozenBytes()), volume)
 		}
 		for _, u := range q.limits.all() {
 			to <- prometheus.MustNewConstMetric(limitDesc, prometheus.GaugeValue, u.Ratio(), volume, string(u.Limit))

@@ -162,7 +162,7 @@ var errReplaced = fmt.Errorf("%w: the replica's state was replaced by a state tr
 func (q *Queue) refresh(s *store.Store) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	frozen := s.Frozen()
+	frozen := s.Freezer.Frozen()
 	for _, j := range q.jobs {
 		if j.frozen == nil || j.active || j.frozen.Err() == nil && slices.Contains(frozen, j.frozen) {
 			continue
@@ -290,7 +290,7 @@ func (q *Queue) Wait(ctx context.Context, name string) (Status, error) {
 // upload is already in flight, the snapshot is stored anyway.
 func (q *Queue) Cancel(name string) error {
 	return q.withStore(context.Background(), func(_ context.Context, s *store.Store) error {
-		for _, f := range s.Frozen() {
+		for _, f := range s.Freezer.Frozen() {
 			if f.Name == name {
 				f.Abort(errors.New("the snapshot was deleted"))
 				q.refresh(s)

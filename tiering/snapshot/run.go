@@ -80,15 +80,15 @@ func (q *Queue) Guard(ctx context.Context) {
 			return err
 		}
 		defer q.refresh(s)
-		percent, all := int64(usage.TotalBytes/100), s.Frozen()
+		percent, all := int64(usage.TotalBytes/100), s.Freezer.Frozen()
 		scheduled := slices.IndexFunc(all, func(f *store.Frozen) bool { return f.Expendable && f.Bytes() > 0 })
 		freesSpace := q.cfg.Cold != nil && q.cfg.Cold.Evicts() // completing this upload lets eviction free space
 		switch {
-		case scheduled >= 0 && s.FrozenBytes() > SharePercent*percent:
+		case scheduled >= 0 && s.Freezer.FrozenBytes() > SharePercent*percent:
 			all[scheduled].Abort(fmt.Errorf("snapshots waiting for upload use more than %d %% of the disk",
 				SharePercent))
-		case s.Stalled() || !freesSpace && !s.Freed() && q.cfg.Replica.DiskRoom() < min(minFreeBytes, percent):
-			s.YieldFrozen()
+		case s.Stalled() || !freesSpace && !s.Reclaimer.Freed() && q.cfg.Replica.DiskRoom() < min(minFreeBytes, percent):
+			s.Freezer.YieldFrozen()
 		}
 		return nil
 	})

@@ -80,7 +80,7 @@ func (q *Queue) send(ctx context.Context, s *store.Store, f *store.Frozen, r Req
 	// Automatic snapshots are never throttled: writes are waiting for free space, or the shipped
 	// log has a gap.
 	if !r.Automatic {
-		cfg.Throttle = (&throttle{store: s, batches: s.Batches(), resumed: time.Now()}).pause
+		cfg.Throttle = (&throttle{store: s.Freezer, batches: s.Batches(), resumed: time.Now()}).pause
 	} else {
 		cfg.Pace = nil
 	}

@@ -62,7 +62,7 @@ func (p *Place) stage(ctx context.Context, s *restore.Snapshot, check func(*stor
 	if err := save(); err != nil || p.Origin != nil && !p.MustFit {
 		return err
 	}
-	if err := to.Reclaim(restoredIndex, true); err != nil { // frees what an earlier run wrote after its last checkpoint
+	if err := to.Reclaimer.Reclaim(restoredIndex, true); err != nil { // frees what an earlier run wrote after its last checkpoint
 		return err
 	}
 	if err := p.checkFreeForContent(s, to); err != nil {
@@ -91,7 +91,7 @@ func saveStaged(s *store.Store) error {
 	if _, err := s.Checkpoint(); err != nil {
 		return err
 	}
-	return s.Reclaim(restoredIndex, false)
+	return s.Reclaimer.Reclaim(restoredIndex, false)
 }
 
 // completeWithout discards the lost ranges and advances s to the store's new position.
@@ -104,9 +104,9 @@ func (p *Place) completeWithout(ctx context.Context, s *restore.Snapshot, to *st
 	if err := p.salvage(ctx, to, loss); err != nil {
 		return err
 	}
-	if progress, err := to.Progress(ctx); err != nil {
+	if progress, err := to.Filler.Progress(ctx); err != nil {
 		return err
-	} else if !to.Complete() {
+	} else if !to.Filler.Complete() {
 		return fmt.Errorf("%d bytes are still absent after discarding the lost ranges", progress.AbsentBytes)
 	}
 	s.Advance(restoredIndex, to.Position())

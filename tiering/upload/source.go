@@ -9,7 +9,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/store"
 )
 
-// Source is the immutable state to upload. Its methods behave like those of store.Store and must be
+// Source is the immutable state to upload. Its methods behave like those of store.Exporter and must be
 // safe for concurrent use.
 type Source interface {
 	Position() store.Checkpoint

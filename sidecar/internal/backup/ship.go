@@ -71,7 +71,7 @@ func (v *Volume) WrapLog(g *replication.Group, keys *seal.Keys) (cachefs.Log, er
 	}
 	shipper, err := ship.New(ship.Config{
 		Catalogue: catalog, Heartbeat: heartbeat, Confirm: confirm,
-		Name: o.Namespace + "/" + o.Name, Store: g.Store(), Every: v.spec.Ship, Keep: v.spec.ShipKeep,
+		Name: o.Namespace + "/" + o.Name, Store: g.Store().Exporter, Every: v.spec.Ship, Keep: v.spec.ShipKeep,
 		Now: s.cfg.Now, Rand: s.cfg.Rand, Logger: logger, Settle: g.Settle,
 		Snapshot: func(ctx context.Context) error {
 			_, err := v.snapshot(ctx, snapshot.Request{Automatic: true})

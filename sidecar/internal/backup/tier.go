@@ -103,7 +103,7 @@ func UsesBucket(s *store.Store, fs disk.FS) bool {
 		return false
 	}
 	_, err := fs.Stat(filepath.Join(s.Dir(), pack.OriginFile))
-	return s.Counts().EvictedBytes > 0 || err == nil && !s.Complete()
+	return s.Counts().EvictedBytes > 0 || err == nil && !s.Filler.Complete()
 }
 
 // CheckTier returns an error if some of the volume's data is only in the bucket and no bucket is

@@ -105,7 +105,7 @@ func (rep *Reporter) Collect(ch chan<- prometheus.Metric) {
 		send(replicaAbsent, prometheus.GaugeValue, st.AbsentBytes)
 		send(replicaRetained, prometheus.GaugeValue, g.RetainedBytes())
 		if s := g.Store(); s != nil {
-			send(replicaUnreleased, prometheus.GaugeValue, s.Unreleased())
+			send(replicaUnreleased, prometheus.GaugeValue, s.Reclaimer.Unreleased())
 		}
 		if room, known := g.RoomHere(); known {
 			send(replicaRoom, prometheus.GaugeValue, room)

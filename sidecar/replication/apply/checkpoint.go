@@ -44,7 +44,7 @@ func (a *Loop) saveCheckpoint(at store.Checkpoint, needed journal.LSN) error {
 	a.mu.Lock()
 	all := a.spaceWanted
 	a.mu.Unlock()
-	if err := a.replica.Store().Reclaim(at.Index, all); err != nil {
+	if err := a.replica.Store().Reclaimer.Reclaim(at.Index, all); err != nil {
 		return err
 	}
 	a.watchFreed()

@@ -20,7 +20,7 @@ func (a *Loop) Freeze(ctx context.Context, fixed func() (store.Label, error)) (f
 		if err := a.Checkpoint(); err != nil {
 			return a.log.Fail(a.replica.MarkIfDamaged(err))
 		}
-		f, err = s.Freeze(label)
+		f, err = s.Freezer.Freeze(label)
 		return err
 	})
 	return f, err

@@ -58,18 +58,18 @@ func (a *Loop) surplus() bool {
 
 func (a *Loop) surplusLocked() bool {
 	s := a.replica.Store()
-	return s != nil && !a.giveBack.paused && !a.replica.ReplacingState() && s.Surplus()
+	return s != nil && !a.giveBack.paused && !a.replica.ReplacingState() && s.Reclaimer.Surplus()
 }
 
 // giveBackAfterBatch releases what the batch has added to an overdrawn store, despite any pause.
 // Otherwise it releases pieces for at most as long as the batch took. The caller holds a.applying.
 func (a *Loop) giveBackAfterBatch(took time.Duration) error {
 	s := a.replica.Store()
-	if !s.Freed() && !s.HasDeadXattrs() {
+	if !s.Reclaimer.Freed() && !s.HasDeadXattrs() {
 		return nil
 	}
 	a.watchFreed()
-	for start := time.Now(); s.Overdrawn() || a.surplus() && time.Since(start) < took; {
+	for start := time.Now(); s.Reclaimer.Overdrawn() || a.surplus() && time.Since(start) < took; {
 		if err := a.giveBackOne(); err != nil {
 			return err
 		}
@@ -80,10 +80,10 @@ func (a *Loop) giveBackAfterBatch(took time.Duration) error {
 // giveBackOne releases one piece and starts the pause before the next. The caller holds a.applying.
 func (a *Loop) giveBackOne() error {
 	s, start := a.replica.Store(), time.Now()
-	if s == nil || !s.Surplus() {
+	if s == nil || !s.Reclaimer.Surplus() {
 		return nil
 	}
-	released, err := s.GiveBack()
+	released, err := s.Reclaimer.GiveBack()
 	if err != nil {
 		return err
 	}
@@ -110,7 +110,7 @@ func (a *Loop) giveBackOne() error {
 func (a *Loop) watchFreed() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if s := a.replica.Store(); !a.giveBack.watching && s != nil && (s.Freed() || s.HasDeadXattrs()) &&
+	if s := a.replica.Store(); !a.giveBack.watching && s != nil && (s.Reclaimer.Freed() || s.HasDeadXattrs()) &&
 		!a.replica.Stopped() {
 		a.giveBack.watching = true
 		time.AfterFunc(freedInterval, a.checkFreed)
@@ -120,11 +120,11 @@ func (a *Loop) watchFreed() {
 // checkFreed moves freed space along on a volume that has too few writes to do so.
 func (a *Loop) checkFreed() {
 	if s := a.replica.Store(); s != nil {
-		s.ExpireWarm()
+		s.Reclaimer.ExpireWarm()
 		if free, err := a.cfg.DiskRoom(); err == nil {
 			s.CompactXattrs(free)
 		}
-		if s.Pending() > 0 {
+		if s.Reclaimer.Pending() > 0 {
 			a.RequestCheckpoint()
 		}
 	}

@@ -199,7 +199,7 @@ func (a *Loop) applyBatch(items []recordlog.Item) error {
 	work := workOf(items)
 	clear(items) // let the garbage collector free the records
 	took := time.Since(start)
-	if a.chargeBatch(len(items), work, took) || a.replica.Store().Pending() >= maxPending || a.requestIsOverdue(last) {
+	if a.chargeBatch(len(items), work, took) || a.replica.Store().Reclaimer.Pending() >= maxPending || a.requestIsOverdue(last) {
 		if err := a.Checkpoint(); err != nil {
 			return err
 		}

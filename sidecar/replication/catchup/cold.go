@@ -39,7 +39,7 @@ func (r *rebuild) skipCold(ctx context.Context, page *coldPage, wants []store.Wa
 			return nil, err
 		}
 		page.failed = tier.EvictAbsent(ctx, lists) != nil // the tier logs its failures
-		if wants, err = r.store.StillMissing(wants); err != nil || len(wants) == 0 || page.failed {
+		if wants, err = r.store.Filler.StillMissing(wants); err != nil || len(wants) == 0 || page.failed {
 			return wants, err
 		}
 	}
@@ -79,7 +79,7 @@ func (s *Server) sendEvicted(ctx context.Context, request []byte, w io.Writer) e
 	if err := s.Log.AwaitApplied(ctx); err != nil {
 		return err
 	}
-	lists, err := s.Replica.Store().ExportEvicted(wants)
+	lists, err := s.Replica.Store().Evictor.ExportEvicted(wants)
 	if err != nil {
 		return err
 	}

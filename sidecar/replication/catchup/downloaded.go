@@ -82,11 +82,11 @@ func (r *rebuild) copyPage(ctx context.Context, workers *errgroup.Group, wants [
 // reader falls back to the bucket, so errors are ignored.
 func (f *Filler) copyOnDemand(ctx context.Context, ino meta.Ino, chunk uint64, first, n uint32) {
 	s := f.Replica.Store()
-	if s.Complete() || !f.Restoring() || f.MayDownload() {
+	if s.Filler.Complete() || !f.Restoring() || f.MayDownload() {
 		return
 	}
 	for _, peer := range f.peers() {
-		want, err := s.Want(ino, chunk, first, n)
+		want, err := s.Filler.Want(ino, chunk, first, n)
 		if err != nil || want.IsZero() {
 			return
 		}
@@ -143,7 +143,7 @@ func (s *Server) sendPresent(request []byte, w io.Writer) error {
 	}
 	response := make([]byte, 0, len(wants)*bitmapSize)
 	for _, want := range wants {
-		present, err := s.Replica.Store().Present(want)
+		present, err := s.Replica.Store().Filler.Present(want)
 		if err != nil {
 			return err
 		}

@@ -47,7 +47,7 @@ func (f *Filler) Fetch(ctx context.Context, ino meta.Ino, chunk uint64, first, n
 		return nil
 	}
 	s := f.Replica.Store()
-	want, err := s.Want(ino, chunk, first, n)
+	want, err := s.Filler.Want(ino, chunk, first, n)
 	if err != nil || want.IsZero() {
 		return err
 	}
@@ -164,7 +164,7 @@ func (f *Filler) storeContent(s *store.Store, peer uint64, b []byte) error {
 	if err != nil {
 		return err
 	}
-	filled, err := s.Fill(c)
+	filled, err := s.Filler.Fill(c)
 	return f.fillOutcome(peer, &c, filled, err)
 }
 

@@ -100,7 +100,7 @@ func (f *Filler) Attempt(ctx context.Context) error {
 	}
 	defer done()
 	s := f.Replica.Store()
-	if s.Complete() {
+	if s.Filler.Complete() {
 		return nil
 	}
 	before := s.Counts()
@@ -120,7 +120,7 @@ func (f *Filler) Attempt(ctx context.Context) error {
 		return err
 	}
 	err = f.countAbsent(ctx, s)
-	if !s.Complete() {
+	if !s.Filler.Complete() {
 		return err
 	}
 	f.Replica.Logger.Info("rebuild complete; the replica has all content", "bytes", s.Counts().FilledBytes)
@@ -133,7 +133,7 @@ func (f *Filler) Attempt(ctx context.Context) error {
 // attemptBesideOrigin is Attempt for a replica that has pinned its origin. Most such passes copy
 // little, so they do not wait for a checkpoint.
 func (f *Filler) attemptBesideOrigin(ctx context.Context, s *store.Store, at meta.Change) error {
-	if err := errors.Join(f.fillBesideOrigin(ctx, s, at), f.countAbsent(ctx, s)); err != nil || s.Complete() {
+	if err := errors.Join(f.fillBesideOrigin(ctx, s, at), f.countAbsent(ctx, s)); err != nil || s.Filler.Complete() {
 		return err
 	}
 	if f.Status().AbsentChunks == 0 {
@@ -161,7 +161,7 @@ func (f *Filler) traced(name string, s *store.Store, pass func() error) error {
 // countAbsent recounts the missing content.
 func (f *Filler) countAbsent(ctx context.Context, s *store.Store) error {
 	filled := s.Counts().FilledBytes
-	progress, err := s.Progress(ctx)
+	progress, err := s.Filler.Progress(ctx)
 	if err != nil {
 		return err
 	}
@@ -178,7 +178,7 @@ func (f *Filler) Status() FillStatus {
 	if s == nil || f.Replica.ReplacingState() {
 		return FillStatus{}
 	}
-	st := FillStatus{Complete: s.Complete(), Counts: s.Counts()}
+	st := FillStatus{Complete: s.Filler.Complete(), Counts: s.Counts()}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	st.Progress = f.progress

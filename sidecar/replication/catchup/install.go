@@ -105,11 +105,11 @@ func (in *Installer) commitInstalled(state consensus.State, salts local.Salts) e
 	if err != nil {
 		return err
 	}
-	if err = s.Adopt(restore.PlacedAfter(index)); err == nil {
+	if err = s.Filler.Adopt(restore.PlacedAfter(index)); err == nil {
 		_, err = s.EndReplay()
 	}
 	if err == nil {
-		err = s.Reclaim(index, false) // the checkpoint is durable, so freed slots may be reused
+		err = s.Reclaimer.Reclaim(index, false) // the checkpoint is durable, so freed slots may be reused
 	}
 	if err != nil {
 		return errors.Join(err, s.Close())

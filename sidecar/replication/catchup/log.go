@@ -20,7 +20,7 @@ func (in *Installer) replayRetained(ctx context.Context, leader uint64) (done bo
 		return false, nil
 	}
 	// A rebuild does several lookups for each chunk, which deferred compactions would slow.
-	if s := in.Replica.Store(); s != nil && s.Complete() {
+	if s := in.Replica.Store(); s != nil && s.Filler.Complete() {
 		defer s.DeferMaintenance()()
 	}
 	entries, bytes, err := in.fetchRetained(ctx, leader, status.Commit, status.Last)

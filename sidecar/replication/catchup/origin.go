@@ -129,7 +129,7 @@ func (f *Filler) fillBesideOrigin(ctx context.Context, s *store.Store, at meta.C
 func (f *Filler) fillChanged(ctx context.Context, s *store.Store, at meta.Change) error {
 	r := f.newRebuild(s)
 	r.missing = func(ctx context.Context, after store.Cursor, n int) ([]store.Want, store.Cursor, error) {
-		return s.MissingSince(ctx, at, after, n)
+		return s.Filler.MissingSince(ctx, at, after, n)
 	}
 	return f.traced("rebuild.content", s, func() error { return r.run(ctx, func() error { return nil }) })
 }
@@ -139,7 +139,7 @@ func (f *Filler) cover(ctx context.Context, s *store.Store, at meta.Change) erro
 	if f.Replica.HasContent() {
 		return nil
 	}
-	covered, err := s.CoveredBy(ctx, at)
+	covered, err := s.Filler.CoveredBy(ctx, at)
 	if err != nil || !covered {
 		return err
 	}

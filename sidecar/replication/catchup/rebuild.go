@@ -65,7 +65,7 @@ func (f *Filler) fillAbsent(ctx context.Context, s *store.Store) error {
 }
 
 func (f *Filler) newRebuild(s *store.Store) *rebuild {
-	r := &rebuild{Filler: f, store: s, missing: s.Missing, started: time.Now(), saved: time.Now(), useless: map[uint64]bool{}}
+	r := &rebuild{Filler: f, store: s, missing: s.Filler.Missing, started: time.Now(), saved: time.Now(), useless: map[uint64]bool{}}
 	r.buffers.New = func() any { return new(bytes.Buffer) }
 	r.yield.positions = func() (uint64, uint64) { return uint64(f.Replica.Applied()), f.Log.Status().Target }
 	return r
@@ -132,7 +132,7 @@ func (r *rebuild) splitPage(ctx context.Context, wants []store.Want, fill func([
 			return err
 		}
 		if wants = wants[n:]; time.Since(listed) > staleAfter {
-			wants, err = r.store.StillMissing(wants)
+			wants, err = r.store.Filler.StillMissing(wants)
 			listed = time.Now()
 		}
 	}
@@ -167,7 +167,7 @@ func (r *rebuild) admit(ctx context.Context, size int64) error {
 	// A checkpoint also releases the memory, but one for every few batches would make Pebble compact
 	// the seals again and again.
 	if ctx.Err() == nil && r.store.Counts().UnsavedBytes >= fillUnsaved {
-		return r.store.SaveFilled()
+		return r.store.Filler.SaveFilled()
 	}
 	return ctx.Err()
 }
@@ -265,7 +265,7 @@ func (r *rebuild) fillFrom(ctx context.Context, peer uint64, wants []store.Want)
 		}
 	}
 	if len(batch) > 0 {
-		r.store.FillAll(batch)
+		r.store.Filler.FillAll(batch)
 	}
 	for i := range batch {
 		f := &batch[i]
@@ -337,7 +337,7 @@ func (s *Server) sendContents(ctx context.Context, request []byte, w io.Writer) 
 		return err
 	}
 	for batch := range slices.Chunk(wants, batchChunks) { // bounds how long Apply is blocked
-		if err := s.Replica.Store().ExportAll(batch, send); err != nil {
+		if err := s.Replica.Store().Exporter.ExportAll(batch, send); err != nil {
 			return err
 		}
 	}

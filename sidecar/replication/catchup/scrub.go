@@ -72,7 +72,7 @@ func (f *Filler) Scrub(ctx context.Context, rate int64) (Scrubbed, error) {
 	s := f.Replica.Store()
 	before := s.Counts()
 	var left error
-	_, err = s.ScrubWithin(ctx, nil, rate, f.Replica.Pace, func(w store.Want) error {
+	_, err = s.Scrubber.ScrubWithin(ctx, nil, rate, f.Replica.Pace, func(w store.Want) error {
 		bad := w.Bytes() / record.BlockSize
 		r.Bad += bad
 		if err := f.heal(ctx, s, w); err != nil {
@@ -83,7 +83,7 @@ func (f *Filler) Scrub(ctx context.Context, rate int64) (Scrubbed, error) {
 		return nil
 	})
 	r.Bytes = s.Counts().ScrubbedBytes - before.ScrubbedBytes
-	if r.Cached = s.Cached(); r.Cached != "" {
+	if r.Cached = s.Filler.Cached(); r.Cached != "" {
 		f.Replica.Logger.Warn("scrub could not bypass the page cache; "+
 			"cached data may hide corruption on disk", "why", r.Cached)
 	}

@@ -135,7 +135,7 @@ func (s *Server) sendContent(ctx context.Context, request []byte, w io.Writer) e
 	if err != nil {
 		return err
 	}
-	c, err := s.Replica.Store().Export(want)
+	c, err := s.Replica.Store().Exporter.Export(want)
 	if err == nil {
 		c, err = s.Verifier.Filler.withEvicted(ctx, want, c)
 	}

@@ -89,5 +89,5 @@ func (f *Filler) withEvicted(ctx context.Context, want store.Want, c store.Conte
 			break // send the local blocks; the requester asks other peers for the remainder
 		}
 	}
-	return f.Replica.Store().Export(want)
+	return f.Replica.Store().Exporter.Export(want)
 }

@@ -12,11 +12,11 @@ import (
 // bucket.
 func (r *replicaCheck) frozen(ctx context.Context) error {
 	const lost = "%v: this snapshot is lost; the volume is not affected"
-	unreadable := r.store.UnreadableFrozen()
+	unreadable := r.store.Freezer.UnreadableFrozen()
 	for _, dir := range slices.Sorted(maps.Keys(unreadable)) {
 		r.find(dir, "snapshot", "", lost, unreadable[dir])
 	}
-	for _, f := range r.store.Frozen() {
+	for _, f := range r.store.Freezer.Frozen() {
 		var bad, cold int
 		err := f.Use(func(st *store.FrozenState) (err error) {
 			bad, cold, err = st.Verify(ctx)

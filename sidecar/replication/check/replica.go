@@ -307,7 +307,7 @@ func (r *replicaCheck) tables(ctx context.Context) error {
 // replay applies the log after the checkpoint, as recovery does, and reports whether that
 // succeeded.
 func (r *replicaCheck) replay(ctx context.Context) bool {
-	if err := r.store.Adopt(recovery.StoreEntries(slices.Concat(r.log.Bound, r.log.Open, r.log.Unbound))); err != nil {
+	if err := r.store.Filler.Adopt(recovery.StoreEntries(slices.Concat(r.log.Bound, r.log.Open, r.log.Unbound))); err != nil {
 		r.find(r.path, "log", "", "recovery cannot apply the log: %v", err)
 		return false
 	}

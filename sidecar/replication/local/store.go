@@ -49,7 +49,7 @@ func (r *Replica) SetCovered(s *store.Store) { r.covered.Store(s) }
 // HasContent reports whether the replica can read all content without its peers.
 func (r *Replica) HasContent() bool {
 	s := r.Store()
-	return s != nil && (s.Complete() || r.covered.Load() == s)
+	return s != nil && (s.Filler.Complete() || r.covered.Load() == s)
 }
 
 // DropStore waits for all holds to be released and closes the store, so that a transferred state

@@ -50,7 +50,7 @@ func withContent(s *store.Store, e store.Entry) (_ *record.Record, err error) {
 	r := *e.Record
 	r.Ops = slices.Clone(r.Ops)
 	for _, p := range e.Placed {
-		if r.Ops[p.Op].Data, err = s.Placed(p.Slot, &r.Ops[p.Op]); err != nil {
+		if r.Ops[p.Op].Data, err = s.Filler.Placed(p.Slot, &r.Ops[p.Op]); err != nil {
 			return nil, err
 		}
 	}

@@ -32,7 +32,7 @@ func (l *Log) Load(h *recovery.History, applier Applier) error {
 		return err
 	}
 	if s := l.replica.Store(); s != nil {
-		if err := s.Adopt(recovery.StoreEntries(slices.Concat(log, acked))); err != nil {
+		if err := s.Filler.Adopt(recovery.StoreEntries(slices.Concat(log, acked))); err != nil {
 			return fmt.Errorf("replay: %w", err)
 		}
 		s.ExpectEntries(recovery.StoreEntries(log))

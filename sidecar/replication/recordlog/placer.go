@@ -58,7 +58,7 @@ func (p *placer) place(it *Item) (inFrame []journal.Placement, err error) {
 		if !o.Fresh || !p.takes(len(o.Data)) || p.replica.ReplacingState() || p.paused.Load() {
 			continue
 		}
-		slot, err := p.replica.Store().Place(o, it.Record.Buffer)
+		slot, err := p.replica.Store().Filler.Place(o, it.Record.Buffer)
 		// Set the flag after Place, or a concurrent sync could clear it without covering the
 		// content. It must also be set before the frame is appended.
 		p.unsynced.Store(true)
@@ -146,7 +146,7 @@ func (l *Log) SyncPlaced() error {
 	if !l.placer.unsynced.Swap(false) {
 		return nil
 	}
-	if err := l.replica.Store().SyncPlaced(); err != nil {
+	if err := l.replica.Store().Filler.SyncPlaced(); err != nil {
 		return l.Fail(err)
 	}
 	return nil

@@ -40,7 +40,7 @@ func (fs *frozenStates) markDurable(s *store.Store, but ...*store.Frozen) {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
 	fs.durable = nil
-	for _, f := range s.Frozen() {
+	for _, f := range s.Freezer.Frozen() {
 		if !slices.Contains(but, f) {
 			fs.durable = append(fs.durable, f.Name)
 		}
@@ -71,7 +71,7 @@ func (m *Machine) DescribeFrozen(f *store.Frozen) (state string) {
 
 func (h *History) freezeOrDrop() {
 	s := h.group.Store()
-	all := s.Frozen()
+	all := s.Freezer.Frozen()
 	require.Len(h.t, all, len(h.frozen.durable), "a frozen state was dropped unexpectedly")
 	if h.rng.IntN(store.MaxFrozen) < len(all) {
 		f := pick(h.rng, all)
@@ -90,7 +90,7 @@ func (h *History) freezeOrDrop() {
 // matches the model at the time of its creation. It returns the number of frozen states.
 func (h *History) checkFrozen(durable []string) int {
 	names := []string{}
-	for _, f := range h.group.Store().Frozen() {
+	for _, f := range h.group.Store().Freezer.Frozen() {
 		was, _ := h.frozen.models.Load(f.Name)
 		require.Equal(h.t, was, h.DescribeFrozen(f), "frozen state %s", f.Name)
 		names = append(names, f.Name)
